@@ -13,7 +13,6 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/gated"
-	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
@@ -73,7 +72,7 @@ func Start(cfg Config) (*Node, error) {
 			}
 			handle(event)
 		},
-	}, greeting.GuardConfig{Members: core.appendPeers, Mender: mender{core}})
+	}, gated.Config{Members: core.appendPeers, Recoverer: recoverer{core}})
 	close(ready)
 	if err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)

@@ -24,14 +24,14 @@ func (c *Core) outdated(e Outdated) {
 	c.Emit(e)
 }
 
-// mender is the way back of a Node on an empty journal or an older copy, as a greeting.Mender. A mark counts the changes of one
+// recoverer recovers a Node on an empty journal or an older copy, as a gated.Recoverer. A mark counts the changes of one
 // node. The peers take no message from the node meanwhile, so its new changes cannot hide the lost ones.
-type mender struct{ core *Core }
+type recoverer struct{ core *Core }
 
-func (m mender) Mark(id coterie.NodeID) uint64 { return m.core.cfg.State.Version().Get(id) }
+func (m recoverer) Mark(id coterie.NodeID) uint64 { return m.core.cfg.State.Version().Get(id) }
 
-// Mend waits for all peers, because any of them may be the only peer with a lost change.
-func (m mender) Mend(_ time.Time, own uint64, marks map[coterie.NodeID]uint64) bool {
+// Recover waits for all peers, because any of them may be the only peer with a lost change.
+func (m recoverer) Recover(_ time.Time, own uint64, marks map[coterie.NodeID]uint64) bool {
 	c := m.core
 	for i := range c.peers {
 		if id := c.peers[i].id; marks[id] > own && c.failed == nil {

@@ -18,7 +18,8 @@ const EnvelopeBytes = 5
 // Tag stands for an incarnation in an envelope. 0 means that a message had no envelope.
 type Tag uint32
 
-func (f *Folder) tag() Tag { return max(Tag(f.incarnation()), 1) }
+// Tag returns the Tag of the present incarnation.
+func (f *Folder) Tag() Tag { return max(Tag(f.Incarnation()), 1) }
 
 // Unwrap returns the message inside an envelope, and the Tag of its sender. Any other payload stays as it is.
 func Unwrap(payload []byte) (message []byte, tag Tag) {
@@ -35,8 +36,8 @@ func (t Tag) append(b []byte) []byte {
 	return binary.BigEndian.AppendUint32(append(b, envelopeMark), uint32(t))
 }
 
-// wrap returns a copy of a message in an envelope.
-func (t Tag) wrap(message []byte) []byte {
+// Wrap returns a copy of a message in an envelope.
+func (t Tag) Wrap(message []byte) []byte {
 	return append(t.append(make([]byte, 0, EnvelopeBytes+len(message))), message...)
 }
 
@@ -48,14 +49,15 @@ func (g *Gate) Seal(sends []coterie.Envelope) {
 	for i := range sends {
 		e := &sends[i]
 		message, tag := Unwrap(e.Payload)
-		switch p := g.pass(e.To); {
+		switch p := g.senders.find(e.To); {
 		case Is(e.Payload):
 			greets = true
-		case p == nil || !p.wraps():
+		case p == nil || !p.usesEnvelopes():
 			e.Payload = message
 		case tag == 0:
-			if len(message) == 0 || len(message) != len(plain) || &message[0] != &plain[0] {
-				plain, wrapped = message, g.tag.wrap(message)
+			if !sameSlice(message, plain) {
+				plain = message
+				wrapped = g.tag.Wrap(message)
 			}
 			e.Payload = wrapped
 		}
@@ -64,8 +66,10 @@ func (g *Gate) Seal(sends []coterie.Envelope) {
 		slices.SortStableFunc(sends, func(a, b coterie.Envelope) int { return rank(a) - rank(b) })
 	}
 	// A batch that begins an incarnation may hold promises of the former one, so only the next batch gets the new tag.
-	g.tag = g.self.tag()
+	g.tag = g.self.Tag()
 }
+
+func sameSlice(a, b []byte) bool { return len(a) > 0 && len(a) == len(b) && &a[0] == &b[0] }
 
 // rank sorts greetings before the messages whose way they open.
 func rank(e coterie.Envelope) int {
@@ -77,8 +81,8 @@ func rank(e coterie.Envelope) int {
 
 // relayerTag returns the Tag by which a relayed message is judged; see Policy.Relayed.
 func (g *Gate) relayerTag(from coterie.NodeID, author Tag) Tag {
-	if author != 0 && slices.ContainsFunc(g.passes, func(p *pass) bool { return p.tag == author && p.verdict == Open }) {
-		return g.issue(from).tag
+	if author != 0 && slices.ContainsFunc(g.senders.all, func(p *sender) bool { return p.tag == author && p.verdict == Open }) {
+		return g.sender(from).tag
 	}
 	return author
 }

@@ -22,6 +22,11 @@ type pinger struct {
 	size   int // a setting that must be equal
 }
 
+// A ping promises nothing, so it also passes from a peer that recovers its disk.
+var policy = greeting.Policy[*pinger, []byte]{
+	Recovering: func(_ *pinger, _ coterie.NodeID, message []byte) bool { return string(message) == "ping" },
+}
+
 func (c *pinger) Replay(record []byte) error {
 	r := wire.NewReader(record)
 	c.folder = greeting.ReadFolder(&r)
@@ -59,7 +64,9 @@ func (c *pinger) Step(now time.Time, from coterie.NodeID, payload []byte) error 
 		}
 		return err
 	}
-	if message, tag := greeting.Unwrap(payload); c.gate.Judge(from, tag) == greeting.Open && string(message) == "ping" {
+	message, tag := greeting.Unwrap(payload)
+	_, ok := policy.Admit(c.gate, c, from, tag, message)
+	if ok && string(message) == "ping" {
 		c.out.Send(from, []byte("pong"))
 	}
 	return nil
@@ -67,8 +74,8 @@ func (c *pinger) Step(now time.Time, from coterie.NodeID, payload []byte) error 
 
 func (c *pinger) Ready() coterie.Ready {
 	c.gate.Settle()
-	c.gate.Ready(c.now, &c.out)
-	if m, ok := c.gate.Changed(); ok && m.Settled {
+	m, changed := c.gate.Flush(c.now, &c.out)
+	if changed && m.Settled {
 		c.memory = m
 		c.save()
 	}

@@ -37,8 +37,8 @@ func (f *Folder) Start(source rand.Source) {
 	f.Starts++
 }
 
-// incarnation returns the present incarnation.
-func (f *Folder) incarnation() ID {
+// Incarnation returns the present incarnation.
+func (f *Folder) Incarnation() ID {
 	if len(f.Incarnations) == 0 {
 		return 0
 	}
@@ -97,7 +97,7 @@ func (d Disk) Lost() bool { return d == OtherDisk || d == OlderDisk }
 // precedes reports whether the incarnation of f is an earlier incarnation of newer. A node that gets the same seed at each start
 // repeats its incarnations, so the starts decide too.
 func (f *Folder) precedes(newer *Folder) bool {
-	return f.Starts < newer.Starts && len(newer.Incarnations) > 0 && slices.Contains(newer.Incarnations[1:], f.incarnation())
+	return f.Starts < newer.Starts && len(newer.Incarnations) > 0 && slices.Contains(newer.Incarnations[1:], f.Incarnation())
 }
 
 // compare compares the known folder f with next, the folder of a new incarnation.
@@ -109,10 +109,22 @@ func (f *Folder) compare(next *Folder) Disk {
 		return FirstDisk
 	case f.Disk != next.Disk:
 		return OtherDisk
-	case f.incarnation() == next.incarnation(), slices.Contains(next.Incarnations, f.incarnation()):
+	case f.Incarnation() == next.Incarnation(), slices.Contains(next.Incarnations, f.Incarnation()):
 		return SameDisk
 	case next.Starts >= f.Starts+remembered:
 		return SameDisk // too long ago to be in its list
 	}
 	return OlderDisk
+}
+
+// branchBits is the number of low bits of Folder.Disk that a node draws again when it learns of its loss. The folder that it has lost
+// may return later, and the number of starts cannot tell the two apart.
+const branchBits = 32
+
+// lineage returns the part of Folder.Disk that all copies of a folder keep.
+func (id ID) lineage() ID { return id >> branchBits << branchBits }
+
+// sameStart reports whether two folders name the same group, disk and incarnation.
+func (f *Folder) sameStart(other *Folder) bool {
+	return f.Incarnation() == other.Incarnation() && f.Disk == other.Disk && f.Group == other.Group
 }

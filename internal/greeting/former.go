@@ -3,6 +3,13 @@ package greeting
 import "github.com/coterie-go/coterie"
 
 // A node that has started on an unmounted volume may return on its former disk. That is safe only if the new disk has never counted.
+// Suppose that b's new disk is proved and acknowledges entry 9. The former disk lacks that entry, so it must not vote again.
+
+// folderHistory dates the known folder of a peer. It keeps the folder before that only while the successor cannot have counted.
+type folderHistory struct {
+	since  uint64      // the position at which the known folder was met or proved; only a later proof replaces that folder
+	former *formerDisk // nil unless the known folder was Recovering when it was met
+}
 
 // formerDisk is the knowledge that a Recovering folder has replaced.
 type formerDisk struct {
@@ -13,35 +20,88 @@ type formerDisk struct {
 	retracted bool // folder is the known folder again
 }
 
+func (h *folderHistory) reset(since uint64) { h.since = since }
+
+func (h *folderHistory) advance(position uint64) { h.since = max(h.since, position) }
+
+func (h *folderHistory) retracted() bool { return h.former != nil && h.former.retracted }
+
+func (h *folderHistory) dropFormer() { h.former = nil }
+
+// follow takes the newest greeting of a peer. before is the known folder before that greeting.
+func (h *folderHistory) follow(q *peer, before Folder, recovering bool) {
+	switch {
+	case !recovering:
+		if !q.disk.Lost() { // the present folder counts
+			h.dropFormer()
+		}
+	case h.former == nil:
+		if q.known.Disk != before.Disk {
+			h.former = &formerDisk{folder: before, since: h.since, successor: q.known.Disk}
+		}
+	case h.former.retracted:
+		q.remember(before)
+	case h.former.successor != q.said.Disk: // this is a third disk, and the successor may have counted meanwhile
+		h.dropFormer()
+	}
+}
+
+// askOnce reports true once for each former folder.
+func (h *folderHistory) askOnce() bool {
+	if h.former == nil || h.former.asked {
+		return false
+	}
+	h.former.asked = true
+	return true
+}
+
+// retract returns the former folder, which is the known folder from now on.
+func (h *folderHistory) retract() Folder {
+	h.former.retracted = true
+	h.since = h.former.since
+	return h.former.folder
+}
+
 // Retract lets the Recovering peers return on their former folders, if so many disks are lost that no proof can succeed. The function
 // provable says whether the sound nodes are enough for a proof. last is the end of the log. Call Retract after each greeting.
 //
 // An old verdict may have missed a proof. So the peers are asked again, and must all still be Recovering.
 func (g *Gate) Retract(last uint64, provable func(sound func(coterie.NodeID) bool) bool) {
-	mends := func(id coterie.NodeID) bool { return g.Verdict(id) == Recovering || (id == g.cfg.ID && g.own.lost) }
-	if provable(func(id coterie.NodeID) bool { return !mends(id) }) {
+	if provable(func(id coterie.NodeID) bool { return !g.recovers(id) }) {
 		return
 	}
-	for _, p := range g.passes {
-		if p.former != nil && !p.former.asked {
-			p.former.asked = true
+	for _, s := range g.senders.all {
+		first := s.history.askOnce()
+		if first {
 			g.announce()
 		}
 	}
-	stillMends := func(id coterie.NodeID) bool {
-		q := g.find(id)
-		return mends(id) && (id == g.cfg.ID || (q != nil && q.answered))
-	}
-	if provable(func(id coterie.NodeID) bool { return !stillMends(id) }) {
+	if provable(func(id coterie.NodeID) bool { return !g.stillRecovers(id) }) {
 		return
 	}
 	for _, q := range g.peers {
-		if p := g.pass(q.id); stillMends(q.id) && p.former != nil && !p.former.retracted {
-			q.known, p.since = p.former.folder, p.former.since
-			p.former.retracted, g.retracted, g.changed = true, true, true
+		if !g.stillRecovers(q.id) {
+			continue
+		}
+		if h := &g.sender(q.id).history; h.former != nil && !h.retracted() {
+			q.remember(h.retract())
+			g.retracted = true
 			g.stalledAt = last
+			g.changed = true
 		}
 	}
+}
+
+func (g *Gate) recovers(id coterie.NodeID) bool {
+	return g.Verdict(id) == Recovering || (id == g.cfg.ID && g.own.lost)
+}
+
+// stillRecovers reports whether a node was Recovering when it answered this node's newest greeting. Suppose that b was proved while
+// this node was cut off. By the old verdict, b's former disk could return without the entries that b has acknowledged since.
+func (g *Gate) stillRecovers(id coterie.NodeID) bool {
+	q := g.find(id)
+	current := id == g.cfg.ID || (q != nil && q.answered)
+	return current && g.recovers(id)
 }
 
 // Commit undoes a retraction once the group commits again, because a new folder can then be proved.
@@ -51,11 +111,12 @@ func (g *Gate) Commit(position uint64) {
 	}
 	g.retracted = false
 	for _, q := range g.peers {
-		if p := g.pass(q.id); p != nil && p.former != nil && p.former.retracted {
+		if p := g.senders.find(q.id); p != nil && p.history.retracted() {
 			if p.verdict == Recovering {
-				q.known, g.changed = q.said.Folder, true
+				q.remember(q.said.Folder)
+				g.changed = true
 			}
-			p.former = nil
+			p.history.dropFormer()
 		}
 	}
 }
@@ -64,14 +125,14 @@ func (g *Gate) Commit(position uint64) {
 // a proof. A folder that was met or proved after that position stays.
 func (g *Gate) Retire(id coterie.NodeID, successor ID, position uint64) {
 	q := g.find(id)
-	if q == nil || q.known.Disk == 0 || q.known.Disk == successor || g.issue(id).since >= position {
+	if q == nil || q.known.Disk == 0 || q.known.Disk == successor || g.sender(id).history.since >= position {
 		return
 	}
-	q.known = Folder{Group: q.known.Group, Disk: ^successor} // no node has this disk
+	q.remember(Folder{Group: q.known.Group, Disk: ^successor}) // no node has this disk
 	g.changed = true
-	if q.heard != 0 && !foreign(&g.self, &q.said) {
-		q.judge(g.cfg.Lone)
+	if g.greetedInGroup(q) {
+		q.compareFolder(g.cfg.Lone)
 		g.judgeMember(q, q.known)
-		q.owed, g.quiet = true, false
+		g.greetNow(q)
 	}
 }

@@ -7,24 +7,6 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// Verdict says whether the messages of a peer count.
-type Verdict uint8
-
-// The verdicts. A protocol drops a message unless it is Open, or part of the way back of a node that has lost its disk.
-const (
-	Unjudged   Verdict = iota // the sender's incarnation has not greeted yet; the Gate asks it to
-	Open                      // the message counts
-	Refused                   // the sender's settings do not fit
-	Stale                     // this node knows a later folder of the sender, and the sender may not have heard so
-	Recovering                // the sender has saved that its disk does not count, and waits for the protocol's proof
-)
-
-// Lost reports whether the sender may have lost data that it acknowledged.
-func (v Verdict) Lost() bool { return v == Stale || v == Recovering }
-
-// maxVisitors bounds the passes of nodes that are no members, as far as this node knows. A new leader can be one.
-const maxVisitors = 64
-
 // asksPerRetry is how often, within Config.Retry, the dropped messages of a peer make the Gate greet it.
 const asksPerRetry = 8
 
@@ -35,79 +17,62 @@ const asksPerRetry = 8
 // A Gate tells two groups apart only by their greetings. So a protocol names its Group in each message too.
 type Gate struct {
 	*Peers
-	own      standing
+	senders  senderTable
+	own      status
 	settings []Setting // the protocol's settings
-	tag      Tag       // in this node's envelopes
-	passes   []*pass
-	index    map[coterie.NodeID]*pass // finds the passes, for a Gate with Config.Clients
-	visitors int                      // the bound of their passes
-	position uint64                   // as Step last said
+	tag      Tag       // the tag in this node's envelopes
+	position uint64    // the progress of the group, as Step last said
 
-	asking  bool // a pass has ask
-	changed bool // the Memory
+	changed bool // the Memory has changed since the last call of Changed
 	renewed bool // Settle has asked for the second time
 
-	retracted bool
+	retracted bool   // a retraction is in force; see Retract
 	stalledAt uint64 // the end of the log at the last retraction
 }
 
-// pass is the judgement of one peer or visitor.
-type pass struct {
-	id       coterie.NodeID
-	said     Greeting // its newest greeting that was not of another group
-	gated    bool     // that greeting announces a Gate
-	tag      Tag      // the tag of said; 0 before the first greeting
-	verdict  Verdict  // on said
-	admitted Tag      // the last incarnation that was Open; it may still run, beside a stranger with its name
-	since    uint64   // the position at which the known folder was met or proved; only a later proof replaces that folder
-	lenient  bool     // the peer may not know yet that this node's folder has an identity, and so expects envelopes
-
-	former *formerDisk // nil unless the known folder was Recovering when it was met
-
-	ask   bool // a message was dropped in this batch
-	asked time.Time
-
-	// Only a Guard sets these fields.
-	greeted time.Time // the time of its newest greeting
-	mute    bool      // it has spoken without a greeting, as an earlier release does
-}
-
-// wraps reports whether the peer expects envelopes. A node whose folder has no identity may go back to release 1 without a word.
-func (p *pass) wraps() bool { return p.gated && p.said.Disk != 0 }
-
 // NewGate returns a Gate. It sends no greetings before Say.
 func NewGate(cfg Config) *Gate {
-	g := &Gate{Peers: New(cfg), own: standing{gated: true}, visitors: max(maxVisitors, cfg.Clients)}
-	if cfg.Clients > 0 {
-		g.index = map[coterie.NodeID]*pass{}
-	}
-	return g
+	return &Gate{Peers: New(cfg), own: status{gated: true}, senders: newSenderTable(cfg.Clients)}
 }
 
 // Say sets the information that this node announces, and sends it to all peers. lost says that the node has saved that its disk
 // does not count, until [Gate.Prove]. A node that learns so begins a new incarnation first, so that its earlier promises stay Stale.
 func (g *Gate) Say(folder Folder, lost bool, settings ...Setting) {
 	for _, q := range g.peers {
-		if folder.Group != g.self.Group && (g.self.Group != 0 || q.known.Group != 0 && q.known.Group != folder.Group) {
-			q.known, g.issue(q.id).since, g.changed = Folder{}, 0, true // the folder was met in another group
+		if metInOtherGroup(&q.known, g.self.Group, folder.Group) {
+			q.remember(Folder{})
+			g.sender(q.id).history.reset(0)
+			g.changed = true
 		}
 	}
 	if g.tag == 0 {
-		g.tag = folder.tag()
+		g.tag = folder.Tag()
 	}
-	g.own.lost, g.settings, g.self.Folder = lost, settings, folder
-	g.announce()
+	g.own.lost = lost
+	g.settings = settings
+	g.announceFolder(folder)
 	for _, q := range g.peers {
-		if q.heard != 0 && !foreign(&g.self, &q.said) {
+		if g.greetedInGroup(q) {
 			known := q.known
-			q.judge(g.cfg.Lone)
+			q.compareFolder(g.cfg.Lone)
 			g.judgeMember(q, known)
 		}
 	}
 }
 
-func (g *Gate) announce() {
-	g.Peers.Say(g.self.Folder, append(slices.Clip(g.settings), g.own.setting())...)
+// metInOtherGroup reports whether a known folder loses its meaning when this node's group changes. Suppose that a cluster is recovered
+// under a new identity, and b joins it with an empty disk. The folder from the former cluster would make b Stale.
+func metInOtherGroup(known *Folder, old, next ID) bool {
+	if next == old {
+		return false
+	}
+	return old != 0 || (known.Group != 0 && known.Group != next)
+}
+
+func (g *Gate) announce() { g.announceFolder(g.self.Folder) }
+
+func (g *Gate) announceFolder(folder Folder) {
+	g.Peers.Say(folder, append(slices.Clip(g.settings), g.own.setting())...)
 }
 
 // Prove ends a loss: the protocol has shown that this node is up to date through a position. A peer that met the former folder
@@ -117,204 +82,146 @@ func (g *Gate) Prove(position uint64) {
 	if !g.own.lost && position == g.own.proved {
 		return
 	}
-	g.own.lost, g.own.proved, g.changed = false, position, true
+	g.own.lost = false
+	g.own.proved = position
+	g.changed = true
 	g.announce()
 }
+
+// Proved returns the position of this node's last proof, or 0.
+func (g *Gate) Proved() uint64 { return g.own.proved }
 
 // Step handles a greeting, as [Peers.Step] does. position is the progress of the group as this node knows it, such as its last
 // committed index; see [Gate.Prove].
 func (g *Gate) Step(from coterie.NodeID, payload []byte, position uint64, out *coterie.Outbox) (Report, error) {
-	var known Folder
-	q := g.find(from)
-	if q != nil {
-		known = q.known
-	}
+	known := g.Known(from)
 	r, err := g.Peers.Step(from, payload, out)
-	if p := g.pass(from); p != nil && r.Foreign {
-		was, is := &p.said, &r.Greeting
-		later := is.Starts > was.Starts || is.incarnation() == was.incarnation() && is.serial > was.serial
-		r.Renamed = later && was.Disk == is.Disk && was.Group == g.self.Group
-	}
-	if r.Peer == "" || r.Foreign {
+	if r.Peer == "" {
 		return r, err
 	}
-	g.position = position
-	if q == nil {
-		g.rule(g.issue(from), &r.Greeting, r.Err, false)
+	if r.Foreign {
+		r.Renamed = g.renamed(from, &r.Greeting)
 		return r, nil
 	}
-	if r.Disk = g.judgeMember(q, known); q.answered && g.self.Disk != 0 {
-		g.issue(from).lenient = false
+	g.position = position
+	q := g.find(from)
+	if q == nil { // the Gate knows no folder of a visitor, so a visitor is never Stale
+		g.sender(from).judgeGreeting(&g.self.Folder, &r.Greeting, r.Err, false)
+		return r, nil
+	}
+	r.Disk = g.judgeMember(q, known)
+	if q.answered && g.self.Disk != 0 {
+		g.sender(from).requireEnvelopes()
 	}
 	r.Stranger = g.self.Group == 0 && q.said.Group == 0 && q.stranger()
 	return r, nil
 }
 
-// judgeMember rules on the newest greeting of a member. known is its known folder before that greeting. The result is the comparison
-// with that folder, even if the new folder is known from now on.
-func (g *Gate) judgeMember(q *peer, known Folder) Disk {
-	p, theirs := g.issue(q.id), standingOf(&q.said)
-	if q.said.Disk == 0 && q.known.Disk != 0 {
-		q.disk = OtherDisk // an empty folder, or a copy from before the folder got its identity
-	}
-	disk, ours := q.disk, q.said.Group == g.self.Group
-	q.withheld = false
+// renamed reports whether a foreign greeting comes from a disk that was in this node's group before.
+func (g *Gate) renamed(from coterie.NodeID, said *Greeting) bool {
+	s := g.senders.find(from)
+	return s != nil && said.follows(&s.said) && s.said.Disk == said.Disk && s.said.Group == g.self.Group
+}
+
+// judgeMember gives the verdict on the newest greeting of a member. before is its known folder before that greeting. The result is
+// the comparison with that folder, even if the new folder is known from now on.
+func (g *Gate) judgeMember(q *peer, before Folder) Disk {
+	s := g.sender(q.id)
+	theirs := statusOf(&q.said)
+	q.beginVerdict()
+	disk := q.disk
+
+	// Choose the folder to remember.
 	switch {
-	case g.self.Group == 0 && !ours:
-		q.known = known // a wrong address may lead to that group; Say judges again when this node has one
-	case disk.Lost() && ours && (theirs.lost || theirs.proved > p.since) && g.accepts(q):
-		q.known, q.disk = q.said.Folder, SameDisk
+	case g.self.Group == 0 && q.said.Group != 0:
+		q.remember(before) // a wrong address may lead to that group; Say judges again when this node has one
+	case disk.Lost() && g.mayReplaceFolder(q, s.history.since):
+		g.replaceFolder(q)
 	}
-	switch {
-	case !theirs.lost && !q.disk.Lost():
-		p.former = nil
-	case p.former != nil && p.former.successor != q.said.Disk && theirs.lost && !p.former.retracted:
-		p.former = nil // the successor may have counted
-	case p.former != nil && p.former.retracted && theirs.lost:
-		q.known = known
-	case p.former == nil && theirs.lost && q.known.Disk != known.Disk:
-		p.former = &formerDisk{folder: known, since: p.since, successor: q.known.Disk}
+	s.history.follow(q, before, theirs.lost)
+
+	// Only a proof from after this moment can replace that folder.
+	if !q.known.sameStart(&before) {
+		s.history.advance(g.position)
+		g.changed = true
 	}
-	if q.known.incarnation() != known.incarnation() || q.known.Disk != known.Disk || q.known.Group != known.Group {
-		p.since, g.changed = max(p.since, g.position), true
+	if q.known.Starts != before.Starts {
+		g.changed = true
 	}
-	g.changed = g.changed || q.known.Starts != known.Starts
-	if !q.disk.Lost() && theirs.proved > p.since {
-		p.since, g.changed = theirs.proved, true
+	if !q.disk.Lost() && theirs.proved > s.history.since {
+		s.history.advance(theirs.proved)
+		g.changed = true
 	}
-	g.rule(p, &q.said, q.refused, q.disk.Lost() && !q.adopt)
-	if p.verdict == Open && ours && theirs.settled && !g.own.settled && g.sameMembers(&q.said) && g.settledPeers() > g.cfg.Faulty {
-		g.own.settled, g.changed = true, true
-		g.announce()
+
+	s.judgeGreeting(&g.self.Folder, &q.said, q.refused, q.disk.Lost() && !q.adopt)
+	if s.verdict == Open && !g.own.settled && g.attestsSettled(&q.said) {
+		g.settle()
 	}
 	return disk
 }
 
-// rule notes a greeting, and the verdict on its incarnation.
-func (g *Gate) rule(p *pass, said *Greeting, refused error, stale bool) {
-	theirs := standingOf(said)
-	p.lenient = g.self.Disk == 0 || p.lenient && p.tag == said.tag()
-	p.said, p.gated, p.tag = *said, theirs.gated, said.tag()
-	switch {
-	case refused != nil:
-		p.verdict = Refused
-	case theirs.lost:
-		p.verdict = Recovering
-	case stale:
-		p.verdict = Stale
-	default:
-		p.verdict, p.admitted = Open, p.tag
-		return
-	}
-	if p.admitted == p.tag {
-		p.admitted = 0
-	}
+// mayReplaceFolder reports whether a member's other folder may become its known folder. The member must have saved its loss, or
+// have a proof from after the position since.
+//
+// Suppose that b is proved at position 5, and its folder is copied. Then b restarts, and acknowledges entry 9. The copy names the
+// proof at 5 too, but it lacks entry 9. A position of another group proves nothing either.
+func (g *Gate) mayReplaceFolder(q *peer, since uint64) bool {
+	theirs := statusOf(&q.said)
+	return q.said.Group == g.self.Group && (theirs.lost || theirs.proved > since)
 }
 
-// Gated reports whether the node has a Gate. A node of release 2 has none: it neither says that it is lost, nor names its proof.
-func (g *Greeting) Gated() bool { return standingOf(g).gated }
-
-// Adopt lets a Stale peer count, after the peer has been told the verdict. It is for peers whose loss the protocol handles in
-// another way, such as nodes of release 2.
-func (g *Gate) Adopt(id coterie.NodeID) {
-	if p := g.pass(id); p != nil && p.verdict == Stale {
-		p.verdict = Open
-		if p.said.Disk != 0 && p.said.Group == g.self.Group {
-			g.Peers.Adopt(id)
-			g.changed = true
-		}
-	}
-}
-
-// judge returns the verdict on a message. tag is from [Unwrap]. If the sender is Unjudged or Stale, the next Ready greets it again,
-// so neither a lost greeting nor a lost verdict lasts. It also does so if a stranger has greeted under the sender's name since.
+// judge returns the verdict on a message. If the sender is Unjudged or Stale, the next Flush greets it again, so neither a lost
+// greeting nor a lost verdict lasts. It also does so if a stranger has greeted under the sender's name since.
 func (g *Gate) judge(from coterie.NodeID, tag Tag) Verdict {
 	if from == g.cfg.ID {
 		return Open
 	}
-	p := g.issue(from)
-	verdict := Unjudged
-	switch {
-	case tag != 0 && tag == p.tag:
-		verdict, p.lenient = p.verdict, false
-	case tag != 0 && tag == p.admitted:
-		verdict = Open
-	case tag != 0:
-	case p.tag == 0:
-		if q := g.find(from); g.self.Group == 0 && (q == nil || q.known.Disk == 0) {
-			verdict = Open // it may run release 1, which never greets
-		}
-	case !p.wraps() || p.lenient:
-		verdict = p.verdict
+	s := g.sender(from)
+	var verdict Verdict
+	if tag != 0 {
+		verdict = s.judgeEnvelope(tag)
+	} else {
+		verdict = g.judgeBare(s)
 	}
-	if verdict == Unjudged || verdict == Stale || tag != 0 && tag != p.tag {
-		p.ask, g.asking = true, true
+	otherIncarnation := tag != 0 && tag != s.tag
+	if verdict == Unjudged || verdict == Stale || otherIncarnation {
+		g.senders.ask(s)
 	}
 	return verdict
 }
 
-// Verdict returns the verdict on the newest greeting of a node. Unlike [Gate.Judge], it asks for no greeting.
+// Verdict returns the verdict on the newest greeting of a node. Unlike [Policy.Admit], it asks for no greeting.
 func (g *Gate) Verdict(id coterie.NodeID) Verdict {
-	if p := g.pass(id); p != nil {
-		return p.verdict
+	if s := g.senders.find(id); s != nil {
+		return s.verdict
 	}
 	return Unjudged
 }
 
+// Ask makes the next Flush greet a node again, as a dropped message of that node does.
+func (g *Gate) Ask(id coterie.NodeID) { g.senders.ask(g.sender(id)) }
+
 // Flush sends the greetings that are due, asks for the next Tick, and returns the Memory if it has changed. Call it in each Ready,
 // and save the Memory in the same batch: no verdict may leave before its reason is durable.
 func (g *Gate) Flush(now time.Time, out *coterie.Outbox) (m Memory, changed bool) {
-	g.sendGreetings(now, out)
+	g.SendGreetings(now, out)
 	return g.Changed()
 }
 
-func (g *Gate) sendGreetings(now time.Time, out *coterie.Outbox) {
-	if g.asking && g.sum != 0 {
-		g.asking = false
-		for _, p := range g.passes {
-			if p.ask && now.Sub(p.asked) >= g.cfg.Retry/asksPerRetry {
-				p.asked = now
-				g.askAgain(p.id, out)
-			}
-			p.ask = false
+// SendGreetings is Flush for a protocol that calls [Gate.Changed] at another point of the batch, or stores no folders.
+func (g *Gate) SendGreetings(now time.Time, out *coterie.Outbox) {
+	if g.senders.asking && g.sum != 0 {
+		for _, id := range g.senders.takeAsked(now, g.cfg.Retry/asksPerRetry) {
+			g.GreetAgain(id, out)
 		}
 	}
 	g.Peers.Ready(now, out)
 }
 
-func (g *Gate) askAgain(id coterie.NodeID, out *coterie.Outbox) {
-	if q := g.find(id); q != nil {
-		q.answered, q.owed, q.wait, g.quiet = false, true, g.cfg.Retry, false
-		return
+// sender returns the entry of a node, which may be new.
+func (g *Gate) sender(id coterie.NodeID) *sender {
+	if s := g.senders.find(id); s != nil {
+		return s
 	}
-	out.Send(id, (&letter{Greeting: g.self, ask: true}).encode())
-}
-
-func (g *Gate) pass(id coterie.NodeID) *pass {
-	if g.index != nil {
-		return g.index[id]
-	}
-	for _, p := range g.passes {
-		if p.id == id {
-			return p
-		}
-	}
-	return nil
-}
-
-// issue returns the pass of a node. A new pass may take the place of the oldest visitor's.
-func (g *Gate) issue(id coterie.NodeID) *pass {
-	if p := g.pass(id); p != nil {
-		return p
-	}
-	if len(g.passes) >= len(g.peers)+g.visitors {
-		oldest := slices.IndexFunc(g.passes, func(p *pass) bool { return g.find(p.id) == nil })
-		delete(g.index, g.passes[oldest].id)
-		g.passes = slices.Delete(g.passes, oldest, oldest+1)
-	}
-	p := &pass{id: id}
-	if g.passes = append(g.passes, p); g.index != nil {
-		g.index[id] = p
-	}
-	return p
+	return g.senders.add(id, g.Peers)
 }

@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/groupname"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -59,7 +60,7 @@ func newPair(t require.TestingT) *pair {
 func (p *pair) start(id coterie.NodeID, disk stored, settings ...Setting) *gated {
 	disk.Group = 1
 	disk.Start(p.rand)
-	disk.history = append(slices.Clip(disk.history), disk.incarnation())
+	disk.history = append(slices.Clip(disk.history), disk.Incarnation())
 	n := &gated{Gate: NewGate(Config{ID: id, Peers: []coterie.NodeID{"a", "b"}}), disk: disk}
 	n.Say(disk.Folder, disk.lost, settings...)
 	if disk.memory != nil {
@@ -74,8 +75,8 @@ func (p *pair) start(id coterie.NodeID, disk stored, settings ...Setting) *gated
 // flush ends a batch of a node, and returns its messages.
 func (p *pair) flush(id coterie.NodeID) []coterie.Envelope {
 	n := p.nodes[id]
-	n.Ready(p.now, &n.out)
-	if m, ok := n.Changed(); ok && m.Settled {
+	m, changed := n.Flush(p.now, &n.out)
+	if changed && m.Settled {
 		n.disk.memory = m.Append(nil)
 	}
 	sends := n.out.Take().Send
@@ -116,14 +117,14 @@ func (p *pair) sealed(from coterie.NodeID) []byte {
 func (p *pair) verdict(payload []byte) Verdict {
 	message, tag := Unwrap(payload)
 	require.Equal(p.t, "promise", string(message))
-	return p.nodes["a"].Judge("b", tag)
+	return p.nodes["a"].judge("b", tag)
 }
 
 // wait lets every greeting become due.
 func (p *pair) wait() { p.now = p.now.Add(maxRetry * time.Second) }
 
-// mend takes b one step on its way back, if it has heard that it needs one.
-func (p *pair) mend(promises []ID) {
+// recoverDisk takes b one step on its way back, if it has heard that it needs one.
+func (p *pair) recoverDisk(promises []ID) {
 	switch b := p.nodes["b"]; {
 	case b.disk.lost:
 		p.prove(promises)
@@ -138,7 +139,7 @@ func (p *pair) mend(promises []ID) {
 func (p *pair) prove(promises []ID) {
 	b := p.nodes["b"]
 	p.position++
-	b.disk.lost, b.disk.history = false, append(slices.Clip(promises), b.disk.incarnation())
+	b.disk.lost, b.disk.history = false, append(slices.Clip(promises), b.disk.Incarnation())
 	b.Prove(p.position)
 }
 
@@ -149,15 +150,15 @@ func TestStaleNodeNeverCounts(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := newPair(t)
 		copies, all := []stored{{}}, []ID(nil) // all: every incarnation so far
-		counted := p.nodes["b"].disk.incarnation()
+		counted := p.nodes["b"].disk.Incarnation()
 		check := func() Verdict {
 			b := p.nodes["b"]
-			all = append(all, b.disk.incarnation())
+			all = append(all, b.disk.Incarnation())
 			v := p.verdict(p.sealed("b"))
 			if v == Open {
 				require.Contains(t, b.disk.history, counted)
 				require.False(t, b.disk.lost)
-				counted = b.disk.incarnation()
+				counted = b.disk.Incarnation()
 			}
 			return v
 		}
@@ -176,14 +177,14 @@ func TestStaleNodeNeverCounts(t *testing.T) {
 			"a greets":  func(*rapid.T) { p.wait(); p.greet("a") },
 			"b greets":  func(*rapid.T) { p.wait(); p.greet("b") },
 			"lose":      func(*rapid.T) { p.flush("a") },
-			"way back":  func(*rapid.T) { p.mend(all) },
+			"way back":  func(*rapid.T) { p.recoverDisk(all) },
 			"":          func(*rapid.T) { check() },
 		})
 		for range 4 {
 			check()
 			p.wait()
 			p.talk()
-			p.mend(all)
+			p.recoverDisk(all)
 		}
 		require.Equal(t, Open, check())
 	})
@@ -258,7 +259,7 @@ func TestStrangerWithTheNameOfAMemberDoesNotLockItOut(t *testing.T) {
 		p := newPair(t)
 		stranger := Folder{Group: group}
 		stranger.Start(p.rand)
-		l := letter{Greeting: Greeting{Folder: stranger, Version: Version, Settings: []Setting{standing{lost: true}.setting()}}}
+		l := letter{Greeting: Greeting{Folder: stranger, Version: Version, Settings: []Setting{status{lost: true}.setting()}}}
 		a := p.nodes["a"]
 		_, err := a.Step("b", l.encode(), 0, &a.out)
 		require.NoError(t, err)
@@ -286,35 +287,35 @@ func TestEarlierReleasesGetNoEnvelopeAndCauseNoRecord(t *testing.T) {
 	require.NoError(t, err)
 	a.Settle()
 	require.Equal(t, "promise", string(p.sealed("a")))
-	require.Equal(t, Open, a.Judge("b", 0))
+	require.Equal(t, Open, a.judge("b", 0))
 	require.Nil(t, a.disk.memory)
 
 	first := NewGate(Config{ID: "a", Peers: []coterie.NodeID{"b"}})
 	first.Say(Passing(p.rand), false)
-	require.Equal(t, Open, first.Judge("b", 0), "release 1 never greets")
+	require.Equal(t, Open, first.judge("b", 0), "release 1 never greets")
 	first.Say(a.disk.Folder, false)
-	require.Equal(t, Unjudged, first.Judge("b", 0), "a group with an identity has no node of release 1")
+	require.Equal(t, Unjudged, first.judge("b", 0), "a group with an identity has no node of release 1")
 }
 
 func TestVisitorsAreBounded(t *testing.T) {
 	p := newPair(t)
 	a := p.nodes["a"]
 	for i := range 1000 {
-		require.Equal(t, Unjudged, a.Judge(coterie.NodeID(fmt.Sprint(i)), 7))
+		require.Equal(t, Unjudged, a.judge(coterie.NodeID(fmt.Sprint(i)), 7))
 	}
-	require.Len(t, a.passes, 1+maxVisitors)
+	require.Len(t, a.senders.all, 1+maxVisitors)
 	require.Equal(t, Open, p.verdict(p.sealed("b")))
 }
 
-// TestGoldenFormatsOfTheGate pins the envelope, the standing and the records. UPDATE_GOLDEN=1 writes the files of new formats.
+// TestGoldenFormatsOfTheGate pins the envelope, the status and the records. UPDATE_GOLDEN=1 writes the files of new formats.
 func TestGoldenFormatsOfTheGate(t *testing.T) {
-	own := standing{gated: true, lost: true, settled: true, proved: 300}
+	own := status{gated: true, lost: true, settled: true, proved: 300}
 	setting := own.setting()
-	memory := Memory{Settled: true, proved: 300, peers: []remembrance{{"b", goldenLetter().Folder, 200}}}
-	guard := guardRecord{owner: "a", folder: goldenLetter().Folder, lost: true, mark: 7, agreed: 8, memory: memory}
+	memory := Memory{Settled: true, proved: 300, peers: []knownFolder{{"b", goldenLetter().Folder, 200}}}
+	guard := Record{owner: "a", folder: goldenLetter().Folder, lost: true, mark: 7, agreed: 8, memory: memory}
 	for name, got := range map[string][]byte{
 		"envelope1": (&Gate{tag: 0x01020304}).Envelope(nil), "standing1": setting.append(nil), "memory1": memory.Append(nil),
-		"guard1": guard.encode(), "label1": LabelOf("prod"),
+		"guard1": guard.Encode(), "label1": groupname.PrefixOf("prod"),
 	} {
 		file := filepath.Join("testdata", "golden", name)
 		if os.Getenv("UPDATE_GOLDEN") == "1" {
@@ -324,10 +325,10 @@ func TestGoldenFormatsOfTheGate(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, got, name)
 	}
-	require.Equal(t, own, standingOf(&Greeting{Settings: []Setting{setting}}))
+	require.Equal(t, own, statusOf(&Greeting{Settings: []Setting{setting}}))
 	r := wire.NewReader(memory.Append(nil))
 	require.Equal(t, memory, ReadMemory(&r))
-	decoded, err := decodeGuardRecord(guard.encode())
+	decoded, err := decodeRecord(guard.Encode())
 	require.NoError(t, err)
 	require.Equal(t, guard, decoded)
 }
@@ -340,15 +341,15 @@ func TestOriginalBesideItsCopyIsToldSo(t *testing.T) {
 	p.talk()
 	p.nodes["b"] = original
 	for range 2 {
-		require.Equal(t, Open, p.nodes["b"].Judge("a", p.nodes["a"].tag))
+		require.Equal(t, Open, p.nodes["b"].judge("a", p.nodes["a"].tag))
 		require.NotEqual(t, Open, p.verdict(p.sealed("b")))
 		p.wait()
 		p.talk()
 	}
 	require.Equal(t, OlderDisk, original.find("a").ours)
-	p.mend(nil)
+	p.recoverDisk(nil)
 	p.talk()
-	p.mend(nil)
+	p.recoverDisk(nil)
 	p.talk()
 	require.Equal(t, Open, p.verdict(p.sealed("b")))
 }
@@ -400,13 +401,18 @@ func TestRestartsDoNotRenewAnOlderCopy(t *testing.T) {
 func TestRelayedMessageNeedsAnOpenAuthorAndSender(t *testing.T) {
 	p := newPair(t)
 	a, author := p.nodes["a"], p.nodes["b"].tag
-	require.Equal(t, Unjudged, a.JudgeRelayed("c", author))
-	relay := Greeting{Folder: Folder{Group: 1, Disk: 2, Incarnations: []ID{3}}, Settings: []Setting{standing{}.setting()}}
-	a.rule(a.issue("c"), &relay, nil, false)
-	require.Equal(t, Open, a.JudgeRelayed("c", author))
-	require.Equal(t, Unjudged, a.JudgeRelayed("c", author+1))
-	a.rule(a.issue("c"), &relay, nil, true)
-	require.Equal(t, Stale, a.JudgeRelayed("c", author))
+	relayed := func(tag Tag) Verdict {
+		policy := Policy[any, any]{Relayed: Always[any, any]}
+		verdict, _ := policy.Admit(a.Gate, nil, "c", tag, nil)
+		return verdict
+	}
+	require.Equal(t, Unjudged, relayed(author))
+	relay := Greeting{Folder: Folder{Group: 1, Disk: 2, Incarnations: []ID{3}}, Settings: []Setting{status{}.setting()}}
+	a.sender("c").judgeGreeting(&a.self.Folder, &relay, nil, false)
+	require.Equal(t, Open, relayed(author))
+	require.Equal(t, Unjudged, relayed(author+1))
+	a.sender("c").judgeGreeting(&a.self.Folder, &relay, nil, true)
+	require.Equal(t, Stale, relayed(author))
 }
 
 // TestProofOfANodeWithoutAGroupReplacesNoFolder: the position may be of another group.
@@ -414,16 +420,16 @@ func TestProofOfANodeWithoutAGroupReplacesNoFolder(t *testing.T) {
 	p := newPair(t)
 	a, folder := p.nodes["a"], Folder{}
 	folder.Start(p.rand)
-	l := letter{Greeting: Greeting{Folder: folder, Version: Version, Settings: []Setting{standing{proved: 5}.setting()}}}
+	l := letter{Greeting: Greeting{Folder: folder, Version: Version, Settings: []Setting{status{proved: 5}.setting()}}}
 	_, err := a.Step("b", l.encode(), 0, &a.out)
 	require.NoError(t, err)
-	require.Equal(t, Stale, a.Judge("b", folder.tag()))
+	require.Equal(t, Stale, a.judge("b", folder.Tag()))
 	require.Equal(t, p.nodes["b"].disk.Folder, a.Known("b"))
 
 	l.Group, l.serial = 1, 1
 	_, err = a.Step("b", l.encode(), 0, &a.out)
 	require.NoError(t, err)
-	require.Equal(t, Open, a.Judge("b", folder.tag()), "it has learned the Group since")
+	require.Equal(t, Open, a.judge("b", folder.Tag()), "it has learned the Group since")
 }
 
 // TestGreetingOfAStrangerEndsWithTheWrongAddress: the member has no reason to greet again by itself.

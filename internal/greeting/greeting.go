@@ -1,45 +1,3 @@
-// Package greeting lets the nodes of a group exchange their identities: the group, the data folder, the version of the
-// library, and the settings. Its [Gate] decides from them whether the messages of a peer count. It is for the authors of protocols.
-//
-// A name is not an identity. The following identities are random and drawn once:
-//   - the group: its first leader draws it, and every node stores it with the data;
-//   - the folder of a node: drawn when the folder is empty. A wiped disk gets another one;
-//   - the incarnation: drawn at each start. The folder lists the newest ones, so that peers recognise an older copy.
-//
-// Nodes exchange greetings after each start, and again when something in them has changed. A peer that does not answer is
-// greeted again, at intervals that double from Config.Retry to 64 times that. [Peers] does this part alone, and decides nothing.
-//
-// # How a Core uses the Gate
-//
-// A protocol without a leader, whose earlier releases did not greet, needs none of these steps. Its Node runs the Core
-// behind a [Guard], by package gated. The known folders then stand for the identity of the group. A Byzantine
-// protocol takes a [Jury].
-//
-// The Example of this package is a whole protocol.
-//
-//  1. At the first Tick, call [Folder.Start], and save the Folder. Then call [Gate.Say] and [Gate.Restore].
-//  2. In Step, give the payloads for which [Is] reports true to [Gate.Step], and emit each Report that has News.
-//  3. Pass every other payload through [Unwrap] and [Gate.Judge]. Drop it unless the verdict is Open.
-//  4. In Ready, call [Gate.Settle] and [Gate.Ready], save the Memory of [Gate.Changed], and end with [Gate.Seal].
-//
-// # The way back
-//
-// Each protocol has its own proof that a node with a lost disk is up to date again. The Gate carries only the result:
-//
-//  1. The node reads the verdict in Report.Ours. It saves that it is lost, begins an incarnation, and calls Say.
-//  2. Its peers judge its messages as Recovering. The protocol takes only the messages that its proof needs.
-//  3. After the proof the node calls [Gate.Prove], and is Open again.
-//
-// A node that never does so stays Stale.
-//
-// # Earlier releases
-//
-// Nodes of release 1 send no greetings. They drop a greeting as a message of a newer format, log the error, and continue.
-// Until [Peers.All] reports true, a protocol must write only records, and send only messages, that those nodes can
-// read. They cannot read the record of the Folder. Until the protocol may write it, the node calls Say with a [Passing]
-// Folder. Then it calls Start, saves the Folder, and calls Say again.
-//
-// Nodes of release 2 greet, but their messages name no incarnation. The Gate judges these messages by the sender's last greeting.
 package greeting
 
 import (
@@ -84,6 +42,14 @@ type Greeting struct {
 	serial   uint64 // counts the changes within an incarnation
 }
 
+// Setting returns the setting of that name.
+func (g *Greeting) Setting(name string) (Setting, bool) { return find(g.Settings, name) }
+
+// follows reports whether g is a later greeting than old, if both are from one folder.
+func (g *Greeting) follows(old *Greeting) bool {
+	return g.Starts > old.Starts || (g.Incarnation() == old.Incarnation() && g.serial > old.serial)
+}
+
 // letter is a greeting on its way to one peer.
 type letter struct {
 	Greeting
@@ -121,9 +87,12 @@ func decode(payload []byte) (letter, error) {
 	if _, err := r.Format(format, "greeting"); err != nil {
 		return l, err
 	}
-	l.heard, l.disk, l.ask = r.Uint64(), Disk(r.Byte()), r.Bool()
+	l.heard = r.Uint64()
+	l.disk = Disk(r.Byte())
+	l.ask = r.Bool()
 	l.Folder = ReadFolder(&r)
-	l.Version, l.serial = r.Uvarint(), r.Uvarint()
+	l.Version = r.Uvarint()
+	l.serial = r.Uvarint()
 	for range r.Count(3) {
 		l.Settings = append(l.Settings, readSetting(&r))
 	}

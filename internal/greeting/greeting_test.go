@@ -54,7 +54,7 @@ func TestGoldenFormat(t *testing.T) {
 func FuzzStep(f *testing.F) {
 	l := goldenLetter()
 	f.Add(l.encode())
-	f.Add((&guardRecord{owner: "a", folder: l.Folder}).encode())
+	f.Add((&Record{owner: "a", folder: l.Folder}).Encode())
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		var out coterie.Outbox
 		p := New(Config{ID: "a", Peers: []coterie.NodeID{"b"}})
@@ -65,7 +65,7 @@ func FuzzStep(f *testing.F) {
 		p.Ready(time.Unix(0, 0), &out)
 		_ = Describe(payload)
 		if IsRecord(payload) {
-			_, _ = decodeGuardRecord(payload)
+			_, _ = decodeRecord(payload)
 		}
 		if l, err := decode(payload); err == nil {
 			again, err := decode(l.encode())
@@ -343,9 +343,9 @@ func TestFolderWithoutIdentityGetsOneLater(t *testing.T) {
 	n.run()
 	require.True(t, n.peers["a"].All(Version))
 	require.Equal(t, UnknownDisk, n.peers["a"].Disk("b"))
-	incarnation := f.incarnation()
+	incarnation := f.Incarnation()
 	f.Start(n.rand)
-	require.Equal(t, incarnation, f.incarnation())
+	require.Equal(t, incarnation, f.Incarnation())
 	n.peers["b"].Say(f)
 	n.run()
 	require.Equal(t, FirstDisk, n.peers["a"].Disk("b"))

@@ -1,53 +1,97 @@
 package greeting
 
-import "github.com/coterie-go/coterie"
+import (
+	"fmt"
+	"iter"
 
-// This file serves the protocols without a Group that hold a Gate themselves, because their earlier releases greeted. As with a
-// Guard, the known folders stand for the identity of the group.
+	"github.com/coterie-go/coterie"
+)
+
+// This file serves the groups that have no leader to draw a Group. The known folders stand for the identity of such a group. A node
+// of another group has another folder than the member with its name, and says the same about this node. So only the first meeting
+// of two names is unchecked.
+
+// StrangerError is an event: a peer and this node each know another folder under the other's name.
+type StrangerError struct{ Peer coterie.NodeID }
+
+// Error names the causes and the remedy.
+func (s StrangerError) Error() string {
+	return fmt.Sprintf("%s belongs to another group: correct the address that leads there, or give each node a folder of this group", s.Peer)
+}
+
+// stranger reports whether the peer belongs to another group, so that its verdict means nothing. Suppose that a wrong address joins
+// a with the b of another group. Each knows another folder of the other, and both would give up their sound disks.
+func (q *peer) stranger() bool {
+	return q.disk == OtherDisk && q.ours == OtherDisk && q.said.Disk.lineage() != q.known.Disk.lineage()
+}
 
 // Counts reports whether a member belongs to this node's group, as far as its newest greeting shows. The protocol neither sends
-// to any other member, nor takes its messages. The next Ready greets such a member again. Counts is true for all other names.
+// to any other member, nor takes its messages. The next Flush greets such a member again. Counts is true for all other names.
 func (g *Gate) Counts(id coterie.NodeID) bool {
 	switch q := g.find(id); {
 	case q == nil:
 		return true
 	case q.refused != nil:
 		return false
-	case q.adopt, q.heard != 0 && !q.disk.Lost(), q.known.Disk == 0 && !g.own.settled:
+	case q.adopt, q.heard != 0 && !q.disk.Lost():
+		return true
+	case q.known.Disk == 0 && !g.own.settled: // it may run release 1, which never greets
 		return true
 	}
 	g.Ask(id)
 	return false
 }
 
-// Ask makes the next Ready greet a node again, as a dropped message of that node does.
-func (g *Gate) Ask(id coterie.NodeID) { g.issue(id).ask, g.asking = true, true }
-
-// accepts reports whether a member with another folder may replace its known folder; see Config.Mutual. A member that has not
-// judged this node yet gets no verdict, which would send it on its way back once more.
-func (g *Gate) accepts(q *peer) bool {
-	if !g.cfg.Mutual {
-		return true
-	}
-	q.withheld = q.ours == UnknownDisk
-	if q.withheld || q.ours.Lost() {
-		return false
-	}
-	q.owed, g.quiet = true, false
-	return true
+// Member is a copy of the Gate's knowledge of one peer.
+type Member struct {
+	ID        coterie.NodeID
+	Greeting  Greeting // its newest greeting; zero if it has not greeted
+	Verdict   Verdict  // the verdict on that greeting
+	Refusal   error    // see Peers.Refusal
+	Stranger  bool     // see StrangerError
+	Answered  bool     // it has this node's newest greeting
+	Admitted  bool     // one of its incarnations is Open
+	Ungreeted bool     // it speaks but has not greeted, as an older release does
 }
 
-// Known returns the known folder of a peer, or the zero value.
-func (m *Memory) Known(id coterie.NodeID) Folder {
-	for _, r := range m.peers {
-		if r.id == id {
-			return r.folder
+// Member returns the state of a peer, and false for any other node.
+func (g *Gate) Member(id coterie.NodeID) (Member, bool) {
+	if q := g.find(id); q != nil {
+		return g.member(q), true
+	}
+	return Member{}, false
+}
+
+// Members yields the state of each peer, in the order of Greet.
+func (g *Gate) Members() iter.Seq[Member] {
+	return func(yield func(Member) bool) {
+		for _, q := range g.peers {
+			if !yield(g.member(q)) {
+				return
+			}
 		}
 	}
-	return Folder{}
 }
 
-// Add adds the known folder of a peer, from a record with a layout of its own.
-func (m *Memory) Add(id coterie.NodeID, known Folder) {
-	m.peers = append(m.peers, remembrance{id: id, folder: known})
+func (g *Gate) member(q *peer) Member {
+	s := g.sender(q.id)
+	return Member{
+		ID: q.id, Greeting: q.said, Verdict: s.verdict, Refusal: q.refused, Stranger: q.stranger(),
+		Answered: q.answered, Admitted: s.admitted != 0, Ungreeted: s.ungreeted && s.tag == 0,
+	}
 }
+
+// Revoke ends the admission of a peer's earlier incarnation. The verdict on its newest greeting stays.
+func (g *Gate) Revoke(id coterie.NodeID) { g.sender(id).revoke() }
+
+// ForgetGreeting discards the newest greeting of a peer, and keeps its known folder. It is for a Gate with a [Record].
+func (g *Gate) ForgetGreeting(id coterie.NodeID) {
+	if q := g.find(id); q != nil {
+		q.forgetGreeting()
+		g.sender(id).forgetGreeting()
+		g.expectGate(q)
+	}
+}
+
+// Stop is an event that ends the host with an error. It is for a node whose protocol cannot recover a lost disk.
+type Stop struct{ Err error }

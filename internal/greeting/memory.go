@@ -15,14 +15,29 @@ type Memory struct {
 	Settled bool
 
 	proved uint64 // see Gate.Prove
-	peers  []remembrance
+	peers  []knownFolder
 }
 
-// remembrance is the known folder of one peer.
-type remembrance struct {
+// knownFolder is the known folder of one peer.
+type knownFolder struct {
 	id     coterie.NodeID
 	folder Folder
-	since  uint64 // see pass
+	since  uint64 // see folderHistory
+}
+
+// Known returns the known folder of a peer, or the zero value.
+func (m *Memory) Known(id coterie.NodeID) Folder {
+	for _, r := range m.peers {
+		if r.id == id {
+			return r.folder
+		}
+	}
+	return Folder{}
+}
+
+// Add adds the known folder of a peer, from a record with a layout of its own.
+func (m *Memory) Add(id coterie.NodeID, known Folder) {
+	m.peers = append(m.peers, knownFolder{id: id, folder: known})
 }
 
 // AppendFolders appends the known folders to a record.
@@ -37,7 +52,7 @@ func (m *Memory) AppendFolders(b []byte) []byte {
 // ReadFolders reads the output of AppendFolders. If it is malformed, the Reader has the error.
 func ReadFolders(r *wire.Reader) (m Memory) {
 	for range r.Count(2) {
-		m.peers = append(m.peers, remembrance{id: coterie.NodeID(r.String()), folder: ReadFolder(r)})
+		m.peers = append(m.peers, knownFolder{id: coterie.NodeID(r.String()), folder: ReadFolder(r)})
 	}
 	return m
 }
@@ -54,7 +69,8 @@ func (m *Memory) Append(b []byte) []byte {
 // ReadMemory reads the output of Append. If it is malformed, the Reader has the error.
 func ReadMemory(r *wire.Reader) Memory {
 	m := ReadFolders(r)
-	m.Settled, m.proved = true, r.Uvarint()
+	m.Settled = true
+	m.proved = r.Uvarint()
 	for i := range m.peers {
 		m.peers[i].since = r.Uvarint()
 	}
@@ -63,22 +79,23 @@ func ReadMemory(r *wire.Reader) Memory {
 
 // Check returns an error if the Memory belongs to another node: it lists this node as a peer. Call it during the replay.
 func (m *Memory) Check(self coterie.NodeID) error {
-	if slices.ContainsFunc(m.peers, func(r remembrance) bool { return r.id == self }) {
+	if slices.ContainsFunc(m.peers, func(r knownFolder) bool { return r.id == self }) {
 		return fmt.Errorf("the journal belongs to a peer of node %q: give each node its own", self)
 	}
 	return nil
 }
 
-// Changed returns the Memory if it has changed since the last call. Call it after [Gate.Ready], and save the Memory in the same
-// batch: no verdict leaves before its reason is durable.
+// Changed returns the Memory if it has changed since the last call. [Gate.Flush] calls it. A protocol calls it only to
+// save the Memory earlier in a batch.
 func (g *Gate) Changed() (m Memory, ok bool) {
 	if !g.changed {
 		return m, false
 	}
-	g.changed, m.Settled, m.proved = false, g.own.settled, g.own.proved
+	g.changed = false
+	m = Memory{Settled: g.own.settled, proved: g.own.proved}
 	for _, q := range g.peers {
 		if q.known.Disk != 0 {
-			m.peers = append(m.peers, remembrance{q.id, q.known, g.issue(q.id).since})
+			m.peers = append(m.peers, knownFolder{q.id, q.known, g.sender(q.id).history.since})
 		}
 	}
 	return m, true
@@ -88,26 +105,19 @@ func (g *Gate) Changed() (m Memory, ok bool) {
 func (g *Gate) Restore(m Memory) {
 	for _, r := range m.peers {
 		if q := g.find(r.id); q != nil && (r.folder.Group == 0 || r.folder.Group == g.self.Group) {
-			q.known, g.issue(r.id).since = r.folder, r.since
+			q.remember(r.folder)
+			g.sender(r.id).history.reset(r.since)
 		}
 	}
-	g.own.proved, g.own.settled = m.proved, m.Settled
+	g.own.proved = m.proved
+	g.own.settled = m.Settled
 	g.announce()
-}
-
-// resume is Restore for a group in which only nodes with a Gate ever named a folder.
-func (g *Gate) resume(m Memory) {
-	g.Restore(m)
-	for _, q := range g.peers {
-		g.expectGate(q)
-	}
 }
 
 // expectGate lets the first messages to a known peer leave in envelopes. It is right if only nodes with a Gate ever named a folder.
 func (g *Gate) expectGate(q *peer) {
 	if q.known.Disk != 0 {
-		p := g.issue(q.id)
-		p.gated, p.said.Disk = true, q.known.Disk
+		g.sender(q.id).expectEnvelopes(q.known.Disk)
 	}
 }
 
@@ -115,44 +125,9 @@ func (g *Gate) expectGate(q *peer) {
 func (g *Gate) Greet(ids ...coterie.NodeID) {
 	for _, q := range g.peers {
 		if q.known.Disk != 0 && !slices.Contains(ids, q.id) {
-			g.issue(q.id).since, g.changed = 0, true
+			g.sender(q.id).history.reset(0)
+			g.changed = true
 		}
 	}
 	g.Peers.Greet(ids...)
-}
-
-// Settle finds out whether all members have a Gate. From then on no node goes back to an earlier release, and the Memory is
-// Settled. It asks the members twice, because one of them may have gone back since it greeted.
-//
-// Call it from time to time on a node that knows the present members. The other nodes learn the result from its greeting.
-func (g *Gate) Settle() {
-	if g.own.settled {
-		return
-	}
-	for _, q := range g.peers {
-		if !standingOf(&q.said).gated || q.refused != nil {
-			g.renewed = false
-			return
-		}
-		if q.stale {
-			return
-		}
-	}
-	if !g.renewed {
-		g.renewed = true
-		g.Renew()
-		return
-	}
-	g.own.settled, g.changed = true, true
-	g.announce()
-}
-
-// settledPeers returns the number of peers that claim to be Settled.
-func (g *Gate) settledPeers() (n int) {
-	for _, q := range g.peers {
-		if standingOf(&q.said).settled {
-			n++
-		}
-	}
-	return n
 }

@@ -43,26 +43,6 @@ type Peers struct {
 	peers []*peer
 }
 
-// peer is the state of one peer.
-type peer struct {
-	id      coterie.NodeID
-	said    Greeting
-	heard   uint64 // checksum of said; 0 if it has not greeted
-	refused error  // why it does not fit to this node
-	known   Folder // the last folder that was not taken for a loss
-	disk    Disk   // the comparison of the folder in said with known
-	ours    Disk   // the peer's judgement of this node's folder
-
-	withheld bool // it is not told disk yet, see Gate.accepts
-	adopt    bool // its folder is to be known from the next greeting on
-	stale    bool // Renew has asked it again
-	doubted  bool // an earlier incarnation has greeted since said, and this node's greeting is newer than that
-	answered bool // it has the newest greeting of this node
-	owed     bool // a greeting, now
-	due      time.Time
-	wait     time.Duration
-}
-
 // New returns Peers. They send no greetings before Say.
 func New(cfg Config) *Peers {
 	if cfg.Retry <= 0 {
@@ -77,18 +57,26 @@ func New(cfg Config) *Peers {
 // Greet sets the nodes to greet. It discards the greetings of all other nodes.
 func (p *Peers) Greet(ids ...coterie.NodeID) {
 	old := p.peers
-	p.peers, p.quiet = nil, false
+	p.peers = nil
+	p.quiet = false
 	for _, id := range ids {
 		if id == p.cfg.ID || p.find(id) != nil {
 			continue
 		}
 		i := slices.IndexFunc(old, func(q *peer) bool { return q.id == id })
 		if i < 0 {
-			old, i = append(old, &peer{id: id, owed: true, wait: p.cfg.Retry}), len(old)
+			i = len(old)
+			old = append(old, &peer{id: id, owed: true, wait: p.cfg.Retry})
 		}
 		p.peers = append(p.peers, old[i])
 	}
 }
+
+// Len returns the number of peers.
+func (p *Peers) Len() int { return len(p.peers) }
+
+// Has reports whether a node is a peer.
+func (p *Peers) Has(id coterie.NodeID) bool { return p.find(id) != nil }
 
 func (p *Peers) find(id coterie.NodeID) *peer {
 	for _, q := range p.peers {
@@ -103,9 +91,10 @@ func (p *Peers) find(id coterie.NodeID) *peer {
 func (p *Peers) Say(folder Folder, settings ...Setting) {
 	folder.Incarnations = slices.Clone(folder.Incarnations)
 	p.self = Greeting{Folder: folder, Version: Version, Settings: settings, serial: p.self.serial + 1}
-	p.sum, p.quiet = checksum(&p.self), false
+	p.sum = checksum(&p.self)
+	p.quiet = false
 	for _, q := range p.peers {
-		q.answered, q.owed, q.wait = false, true, p.cfg.Retry
+		q.askAgain(p.cfg.Retry)
 		if q.heard != 0 {
 			q.refused = p.cfg.compare(q.id, &p.self, &q.said)
 		}
@@ -115,29 +104,12 @@ func (p *Peers) Say(folder Folder, settings ...Setting) {
 // Postpone delays the greetings of the last Say. A peer that asks still gets its answer at once.
 func (p *Peers) Postpone(until time.Time) {
 	for _, q := range p.peers {
-		q.owed, q.due = false, until
+		q.owed = false
+		q.due = until
 	}
 }
 
 func checksum(g *Greeting) uint64 { return max(xxhash.Sum64(g.append(nil)), 1) }
-
-// Report is an event: the result of a received greeting.
-type Report struct {
-	Self, Peer coterie.NodeID
-	Greeting   Greeting
-	News       bool  // it differs from the last Report on this peer: the application should hear of it
-	Err        error // why the peer is refused: a *MismatchError, or several joined
-	Foreign    bool  // it is of another group
-	Asks       bool  // it wants an answer, as a first greeting to a member does; an answer to a stranger never does
-	Disk       Disk  // the peer's folder, compared with the known one
-	Ours       Disk  // this node's folder, as the peer judges it
-	Answers    bool  // it answers this node's newest greeting
-	Renamed    bool  // it is Foreign now, and was of this group before, on the same disk; only a Gate says so
-	Stranger   bool  // see the type StrangerError; only a Gate says so
-	// Learned is true if Greeting.Folder becomes the known folder of the peer. A protocol that recognises its peers
-	// after a restart saves the folder, and passes it to Recall during the replay.
-	Learned bool
-}
 
 // Step handles a greeting. A malformed greeting gives an error and changes nothing. If this node does not greet the
 // sender, Step judges and answers the greeting, but does not store it.
@@ -157,85 +129,112 @@ func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (
 		}
 		return r, nil
 	}
+	p.challenge(q, &l)
 	if p.late(q, &l) {
 		return Report{}, nil
 	}
 	q.doubted = false
-	if q.stale && l.incarnation() != q.said.incarnation() {
+	if q.renewing && l.Incarnation() != q.said.Incarnation() {
 		defer p.Renew() // it was not running when the others answered, and they may have gone back since
 	}
-	if l.heard != p.sum {
+	r.Answers = l.heard == p.sum
+	if !r.Answers {
 		r.Ours = UnknownDisk // it refers to an earlier greeting of this node
 	}
-	r.News = heard != q.heard || r.Ours != q.ours && (r.Ours.Lost() || q.ours.Lost())
+	lossChanged := r.Ours != q.ours && (r.Ours.Lost() || q.ours.Lost())
+	r.News = heard != q.heard || lossChanged
 	if heard != q.heard {
-		q.said, q.heard = l.Greeting, heard
+		q.said = l.Greeting
+		q.heard = heard
 		q.refused = p.cfg.compare(from, &p.self, &q.said)
-		if q.disk = UnknownDisk; !foreign(&p.self, &q.said) {
-			r.Learned = q.judge(p.cfg.Lone)
+		q.disk = UnknownDisk
+		if !r.Foreign {
+			r.Learned = q.compareFolder(p.cfg.Lone)
 		}
 	}
-	q.ours, q.stale, q.answered = r.Ours, false, l.heard == p.sum
+	q.ours = r.Ours
+	q.renewing = false
+	q.answered = r.Answers
 	switch {
 	case q.refused == nil:
 		q.owed = q.owed || l.ask || !q.answered
 	case r.News:
-		q.owed, q.wait = true, p.cfg.Retry
-		fallthrough
+		q.askAgain(p.cfg.Retry)
 	default:
 		q.answered = false // another node may answer under this name later, so it is asked again, more and more rarely
 	}
 	p.quiet = p.quiet && !q.owed && q.answered
-	r.Err, r.Disk, r.Answers = q.refused, q.disk, l.heard == p.sum
+	r.Err = q.refused
+	r.Disk = q.disk
 	return r, nil
 }
 
-// late reports whether the peer has already sent a newer greeting.
-//
-// An earlier incarnation still runs if the newer one was started on a copy of its folder. A Gate would drop its messages for
-// ever. So it makes a new greeting: only a node that still runs can answer that.
+// late reports whether the peer has already sent a newer greeting. Suppose that b restarts, and the network then delivers a greeting
+// of its former start. This node would take b for an older copy.
 func (p *Peers) late(q *peer, l *letter) bool {
 	switch {
-	case l.incarnation() == q.said.incarnation() && l.Starts == q.said.Starts:
+	case q.fromPresentStart(&l.Folder):
 		return l.serial < q.said.serial
-	case l.incarnation() == q.said.incarnation() && l.Starts < q.said.Starts, l.precedes(&q.said.Folder), l.precedes(&q.known):
-		if !q.doubted && p.self.Gated() {
-			q.doubted = true
-			p.Say(p.self.Folder, p.self.Settings...)
-		}
-		return !q.doubted || l.heard != p.sum
+	case q.fromEarlierStart(&l.Folder):
+		stillRuns := q.doubted && l.heard == p.sum
+		return !stillRuns
 	}
 	return false
 }
 
-// judge compares the peer's folder with the known folder. It reports whether the peer's folder becomes the known one.
-func (q *peer) judge(lone bool) (learned bool) {
-	q.disk = q.known.compare(&q.said.Folder)
-	if q.disk == OlderDisk {
-		q.known.Starts = max(q.known.Starts, q.said.Starts) // or its restarts would make it seem new, see remembered
+// challenge makes a new greeting when an earlier incarnation of a peer greets. Only a node that still runs can answer it.
+// The earlier incarnation still runs if the newer one was started on a copy of its folder. A Gate would drop its messages for ever.
+func (p *Peers) challenge(q *peer, l *letter) {
+	if q.fromEarlierStart(&l.Folder) && !q.doubted && p.self.Gated() {
+		q.doubted = true
+		p.Say(p.self.Folder, p.self.Settings...)
 	}
-	if q.disk == FirstDisk && q.refused != nil && !lone {
-		return false // the peer has never counted, so it may return with the right settings and an empty folder
+}
+
+// greetedInGroup reports whether a peer has greeted, and names no other group.
+func (p *Peers) greetedInGroup(q *peer) bool { return q.heard != 0 && !foreign(&p.self, &q.said) }
+
+// replaceFolder makes a peer's other folder its known folder, unless Config.Mutual forbids that.
+func (p *Peers) replaceFolder(q *peer) {
+	switch {
+	case !p.cfg.Mutual:
+		q.acceptFolder()
+	case q.ours == UnknownDisk:
+		q.withheld = true // the peer has not judged this node yet, and a verdict would make it recover once more
+	case !q.ours.Lost():
+		q.acceptFolder()
+		p.greetNow(q)
 	}
-	if q.said.Disk == 0 || q.disk.Lost() || q.known.incarnation() == q.said.incarnation() && q.known.Group == q.said.Group {
-		return false
+}
+
+func (p *Peers) greetNow(q *peer) {
+	q.owed = true
+	p.quiet = false
+}
+
+// GreetAgain asks a node for its greeting in this batch. A peer is asked until it answers, and any other node once.
+func (p *Peers) GreetAgain(id coterie.NodeID, out *coterie.Outbox) {
+	if q := p.find(id); q != nil {
+		q.askAgain(p.cfg.Retry)
+		p.quiet = false
+		return
 	}
-	q.known = q.said.Folder
-	return true
+	out.Send(id, (&letter{Greeting: p.self, ask: true}).encode())
 }
 
 // Adopt accepts the present folder of a peer, even if it differs from the known folder. It takes effect after the peer
 // has received this node's judgement of its folder.
 func (p *Peers) Adopt(id coterie.NodeID) {
 	if q := p.find(id); q != nil && q.disk.Lost() {
-		q.adopt, q.owed, p.quiet = true, true, false
+		q.adopt = true
+		p.greetNow(q)
 	}
 }
 
 // Recall sets the known folder of a peer, as saved before this node restarted.
 func (p *Peers) Recall(id coterie.NodeID, known Folder) {
 	if q := p.find(id); q != nil {
-		q.known = known
+		q.remember(known)
 	}
 }
 
@@ -251,30 +250,23 @@ func (p *Peers) Known(id coterie.NodeID) Folder {
 // older version. When all have answered, all of them have run at one moment.
 func (p *Peers) Renew() {
 	for _, q := range p.peers {
-		q.stale, q.owed, q.answered, q.wait = true, true, false, p.cfg.Retry
+		q.renewing = true
+		q.askAgain(p.cfg.Retry)
 		p.quiet = false
 	}
 }
 
 // Ready sends the greetings that are due, and asks for the next Tick. Call it in the Ready of each batch. now is the time
-// of the batch.
+// of the batch. With a Gate, call [Gate.Flush] instead.
 func (p *Peers) Ready(now time.Time, out *coterie.Outbox) {
 	if p.quiet || p.sum == 0 {
 		return
 	}
 	p.quiet = true
 	for _, q := range p.peers {
-		if q.owed || !q.answered && !now.Before(q.due) {
-			l := letter{Greeting: p.self, heard: q.heard, disk: q.disk, ask: !q.answered}
-			if q.withheld {
-				l.disk = UnknownDisk
-			}
+		if q.greetingDue(now) {
+			l := q.nextLetter(&p.self, now, maxRetry*p.cfg.Retry)
 			out.Send(q.id, l.encode())
-			if q.adopt {
-				q.known, q.disk, q.adopt = q.said.Folder, SameDisk, false
-			}
-			q.owed, q.due = false, now.Add(q.wait)
-			q.wait = min(2*q.wait, maxRetry*p.cfg.Retry)
 		}
 		if !q.answered {
 			out.Wake(q.due)
@@ -305,6 +297,16 @@ func (p *Peers) Accepted(by coterie.NodeID) bool {
 	return q != nil && (q.ours == FirstDisk || q.ours == SameDisk)
 }
 
+// Accusers returns the number of peers that claim to know a later folder of this node, despite its newest greeting.
+func (p *Peers) Accusers() (n int) {
+	for _, q := range p.peers {
+		if q.answered && q.ours.Lost() {
+			n++
+		}
+	}
+	return n
+}
+
 // Find returns the newest greeting of a peer.
 func (p *Peers) Find(id coterie.NodeID) (g Greeting, ok bool) {
 	if q := p.find(id); q != nil && q.heard != 0 {
@@ -315,7 +317,7 @@ func (p *Peers) Find(id coterie.NodeID) (g Greeting, ok bool) {
 
 // All reports whether every peer has announced the given version or a newer one.
 func (p *Peers) All(version uint64) bool {
-	return !slices.ContainsFunc(p.peers, func(q *peer) bool { return q.stale || q.said.Version < version })
+	return !slices.ContainsFunc(p.peers, func(q *peer) bool { return q.renewing || q.said.Version < version })
 }
 
 // AllName reports whether the newest greeting of every peer has a setting. The function exempt may be nil.

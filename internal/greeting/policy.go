@@ -2,7 +2,8 @@ package greeting
 
 import "github.com/coterie-go/coterie"
 
-// Predicate is one condition of a [Policy], on a message and the state of its receiver. It changes neither of them.
+// Predicate is one condition of a [Policy], on a message and the state of its receiver. It changes neither of them, but it may
+// ask for a greeting.
 type Predicate[S, M any] func(state S, from coterie.NodeID, m M) bool
 
 // Policy declares which messages a protocol takes from a sender in each state. The zero value takes all messages of Open senders,

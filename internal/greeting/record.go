@@ -2,7 +2,7 @@ package greeting
 
 import (
 	"fmt"
-	"slices"
+	"math/rand/v2"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -13,77 +13,152 @@ const (
 	recordFormat = 1
 )
 
-// IsRecord reports whether a Guard or a Jury has saved the record. A Core that runs without them passes over such records.
+// IsRecord reports whether a record of a journal is a [Record]. A Core that runs without a Gate passes over such records.
 func IsRecord(record []byte) bool { return len(record) > 0 && record[0] == recordMark }
 
-// guardRecord is the durable state of a Guard or a Jury. Each record replaces the earlier ones.
-type guardRecord struct {
+// Record is the durable state of a Gate, for a protocol whose releases before the Gate did not greet. Each Record in a journal
+// replaces the earlier ones. Those releases cannot read it, so it is never Unsaved before the folder has an identity.
+type Record struct {
 	owner     coterie.NodeID
 	folder    Folder
 	lost      bool
 	confirmed bool   // a peer has accepted the folder since mark was taken
-	mark      uint64 // the argument own of Mender.Mend
+	mark      uint64 // the protocol's progress before it did anything that its peers may not have seen
 	agreed    uint64 // the checksum of the settings that a peer has last accepted; 0 for none
 	memory    Memory
+
+	dirty bool // the journal lacks a change
 }
 
-func (s *guardRecord) encode() []byte {
+// NewRecord returns the Record of an empty folder.
+func NewRecord(owner coterie.NodeID) Record { return Record{owner: owner} }
+
+// Start begins an incarnation after the replay, and restores the Gate. The function say must call [Gate.Say] with the new Folder.
+func (s *Record) Start(g *Gate, source rand.Source, say func()) {
+	if !s.HasIdentity() {
+		s.folder = Passing(source)
+		say()
+		return
+	}
+	s.BeginIncarnation(source)
+	say()
+	g.Restore(s.memory)
+	for _, q := range g.peers {
+		g.expectGate(q)
+	}
+}
+
+// BeginIncarnation is [Folder.Start]. It gives a Passing folder its identity, so the Gate must be Settled.
+func (s *Record) BeginIncarnation(source rand.Source) {
+	s.folder.Start(source)
+	s.dirty = true
+}
+
+// Folder returns this node's folder.
+func (s *Record) Folder() Folder { return s.folder }
+
+// HasIdentity reports whether the folder has an identity. Until then the Record must not be saved.
+func (s *Record) HasIdentity() bool { return s.folder.Disk != 0 }
+
+// Remember takes the results of [Gate.Flush].
+func (s *Record) Remember(m Memory, changed bool) {
+	if changed {
+		s.memory = m
+		s.dirty = true
+	}
+}
+
+// KnownPeers lists the peers whose folders the Record has.
+func (s *Record) KnownPeers() (ids []coterie.NodeID) {
+	for _, p := range s.memory.peers {
+		ids = append(ids, p.id)
+	}
+	return ids
+}
+
+// Lost reports whether the node is Recovering.
+func (s *Record) Lost() bool { return s.lost }
+
+// BeginLoss notes that the disk does not count, and gives it another identity of the same lineage. Call BeginIncarnation next.
+func (s *Record) BeginLoss(source rand.Source) {
+	s.lost = true
+	s.confirmed = false
+	if !s.HasIdentity() {
+		s.folder.Start(source) // this keeps the incarnation
+	}
+	s.folder.Disk = s.folder.Disk.lineage() | max(Draw(source)>>branchBits, 1)
+}
+
+// EndLoss notes that the disk counts again. Call BeginIncarnation next.
+func (s *Record) EndLoss() { s.lost = false }
+
+// Mark returns the argument of the last SetMark.
+func (s *Record) Mark() uint64 { return s.mark }
+
+// SetMark notes the protocol's progress. It is saved with the next incarnation.
+func (s *Record) SetMark(mark uint64) {
+	s.mark = mark
+	s.confirmed = false
+}
+
+// Confirm notes that a peer has accepted the folder, and the settings with that checksum.
+func (s *Record) Confirm(settings uint64) {
+	s.agreed = settings
+	s.confirmed = true
+	s.dirty = true
+}
+
+// Confirmed reports whether a peer has accepted the folder since the last SetMark or BeginLoss.
+func (s *Record) Confirmed() bool { return s.confirmed }
+
+// Agreed returns the argument of the last Confirm, or 0.
+func (s *Record) Agreed() uint64 { return s.agreed }
+
+// Unsaved reports whether this batch must save the Record.
+func (s *Record) Unsaved() bool { return s.dirty && s.HasIdentity() }
+
+// Take is Encode, and ends Unsaved.
+func (s *Record) Take() []byte {
+	s.dirty = false
+	return s.Encode()
+}
+
+// Encode returns the bytes for the journal.
+func (s *Record) Encode() []byte {
 	b := s.folder.Append(wire.AppendString([]byte{recordMark, recordFormat}, s.owner))
 	b = wire.AppendBool(wire.AppendBool(b, s.lost), s.confirmed)
 	return s.memory.Append(wire.AppendUint64(wire.AppendUvarint(b, s.mark), s.agreed))
 }
 
-func decodeGuardRecord(record []byte) (s guardRecord, err error) {
+func decodeRecord(record []byte) (s Record, err error) {
 	r := wire.NewReader(record[1:])
 	if _, err := r.Format(recordFormat, "record of the folder"); err != nil {
 		return s, err
 	}
-	s = guardRecord{coterie.NodeID(r.String()), ReadFolder(&r), r.Bool(), r.Bool(), r.Uvarint(), r.Uint64(), ReadMemory(&r)}
+	s = Record{
+		owner: coterie.NodeID(r.String()), folder: ReadFolder(&r), lost: r.Bool(), confirmed: r.Bool(),
+		mark: r.Uvarint(), agreed: r.Uint64(), memory: ReadMemory(&r),
+	}
 	if err := r.Done(); err != nil {
 		return s, fmt.Errorf("record of the folder: %w", err)
 	}
 	return s, nil
 }
 
-// replay takes a record of the node self.
-func (s *guardRecord) replay(record []byte, self coterie.NodeID) error {
-	saved, err := decodeGuardRecord(record)
+// Replay takes a record for which [IsRecord] reports true. It refuses the record of another node.
+func (s *Record) Replay(record []byte) error {
+	saved, err := decodeRecord(record)
 	switch {
 	case err != nil:
 		return err
-	case saved.owner != self:
-		return OtherNode(saved.owner, self)
+	case saved.owner != s.owner:
+		return OtherNode(saved.owner, s.owner)
 	}
 	*s = saved
 	return nil
 }
 
-// interleaving knows where the records of a Guard stand among the records of its Core. The Core counts only its own in Keep.
-type interleaving struct {
-	records int   // the Core's records since the start of the replay
-	places  []int // for each record of the Guard in the journal, the number of the Core's records before it
-}
-
-// own notes a record of the Guard at the end of the journal.
-func (j *interleaving) own() { j.places = append(j.places, j.records) }
-
-// pass notes the records of a batch of the Core, and corrects its Keep. It reports whether Keep releases all records of the Guard.
-func (j *interleaving) pass(r *coterie.Ready) (cut bool) {
-	j.records += len(r.Save)
-	if r.Keep == 0 {
-		return false
-	}
-	released, _ := slices.BinarySearch(j.places, j.records-r.Keep+1)
-	j.places = j.places[released:]
-	r.Keep += len(j.places)
-	return len(j.places) == 0
-}
-
-// add puts a record of the Guard behind the records of a batch, so that it is never durable without them.
-func (j *interleaving) add(r *coterie.Ready, record []byte) {
-	j.own()
-	r.Save = append(slices.Clip(r.Save), record)
-	if r.Keep > 0 {
-		r.Keep++
-	}
+// OtherNode returns the error for the journal of another node.
+func OtherNode(owner, self coterie.NodeID) error {
+	return fmt.Errorf("the journal belongs to node %q, not to %q: give each node its own", owner, self)
 }

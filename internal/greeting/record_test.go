@@ -1,37 +1,40 @@
 package greeting
 
 import (
-	"slices"
+	"math/rand/v2"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
-	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
 )
 
-// The oracle is a journal that deletes all that Keep permits.
-func TestKeepLeavesTheRecordsOfTheCoreAndOneOfTheGuard(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		var j interleaving
-		var journal, wanted [][]byte
-		for batch := range rapid.IntRange(1, 30).Draw(t, "batches") {
-			var r coterie.Ready
-			for i := range rapid.IntRange(0, 3).Draw(t, "records") {
-				r.Save = append(r.Save, []byte{1, byte(batch), byte(i)})
-			}
-			wanted = append(wanted, r.Save...)
-			if r.Keep = rapid.IntRange(0, len(wanted)).Draw(t, "keep"); r.Keep > 0 {
-				wanted = wanted[len(wanted)-r.Keep:]
-			}
-			if cut := j.pass(&r); cut || batch == 0 || rapid.Bool().Draw(t, "changed") {
-				j.add(&r, []byte{recordMark})
-			}
-			if journal = append(journal, r.Save...); r.Keep > 0 {
-				journal = journal[len(journal)-r.Keep:]
-			}
-			require.True(t, slices.ContainsFunc(journal, IsRecord))
-			require.True(t, slices.EqualFunc(wanted, slices.DeleteFunc(slices.Clone(journal), IsRecord), slices.Equal))
+func TestOneLiarEndsNoUpgrade(t *testing.T) {
+	source := rand.NewPCG(1, 2)
+	g := NewGate(Config{ID: "a", Peers: []coterie.NodeID{"a", "b", "c", "d"}, Faulty: 1})
+	record := NewRecord("a")
+	record.Start(g, source, func() { g.Say(record.Folder(), false) })
+	var out coterie.Outbox
+	claim := func(from coterie.NodeID) (records [][]byte) {
+		l := letter{Greeting: Greeting{Version: Version, Settings: []Setting{status{settled: true}.setting()}}}
+		l.Start(source)
+		_, err := g.Step(from, l.encode(), 0, &out)
+		require.NoError(t, err)
+		g.Settle()
+		if g.Settled() {
+			record.BeginIncarnation(source)
 		}
-	})
+		record.Remember(g.Flush(time.Unix(1, 0), &out))
+		if record.Unsaved() {
+			records = append(records, record.Take())
+		}
+		return records
+	}
+	require.Empty(t, claim("b"))
+	records := claim("c")
+	require.Len(t, records, 1)
+	require.False(t, record.Unsaved())
+	other := NewRecord("b")
+	require.ErrorContains(t, other.Replay(records[0]), `belongs to node "a"`)
 }

@@ -128,3 +128,6 @@ func QuorumChecksum[Set any](read, write Quorums[Set], members []coterie.NodeID)
 	}
 	return max(xxhash.Sum64(answers), 1)
 }
+
+// SettingsChecksum returns a checksum of settings, never 0.
+func SettingsChecksum(settings []Setting) uint64 { return checksum(&Greeting{Settings: settings}) }

@@ -12,10 +12,5 @@ const Mending = Recovering
 // Judge gives way to [Policy.Admit].
 func (g *Gate) Judge(from coterie.NodeID, tag Tag) Verdict { return g.judge(from, tag) }
 
-// JudgeRelayed gives way to Policy.Relayed.
-func (g *Gate) JudgeRelayed(from coterie.NodeID, tag Tag) Verdict {
-	return g.judge(from, g.relayerTag(from, tag))
-}
-
 // Ready gives way to [Gate.Flush].
-func (g *Gate) Ready(now time.Time, out *coterie.Outbox) { g.sendGreetings(now, out) }
+func (g *Gate) Ready(now time.Time, out *coterie.Outbox) { g.SendGreetings(now, out) }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/election"
+	"github.com/coterie-go/coterie/internal/gated"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/lock/internal/peer"
@@ -89,8 +90,8 @@ func Start(cfg Config) (*Node, error) {
 	}
 	common := cfg.common()
 	common.TryWait = cmp.Or(cfg.TryWait, math.MaxInt64)
-	n, err := peer.OpenGated("centralized", core, common, &greeting.GuardConfig{
-		Members: greeting.Fixed(core.peers), Mender: mender{core},
+	n, err := peer.OpenGated("centralized", core, common, &gated.Config{
+		Members: gated.Fixed(core.peers), Recoverer: recoverer{core},
 		Settings: []greeting.Setting{greeting.Checksum("Config.Peers", core.peers), greeting.Equal("Config.Lost < 0", cfg.Lost < 0)},
 	})
 	if err != nil {

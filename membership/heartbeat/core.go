@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/groupname"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/membership"
@@ -101,7 +101,7 @@ func (s *set) add(i int)      { s[i/64] |= 1 << (i % 64) }
 // use.
 type Core struct {
 	cfg    Config
-	label  greeting.Label // the label of Config.Group
+	prefix groupname.Prefix // the prefix of Config.Group
 	me     int
 	sum    uint64 // the checksum of Members; heartbeats of a member with another list are refused
 	peers  []peer
@@ -125,7 +125,7 @@ func NewCore(cfg Config) (*Core, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	c := &Core{cfg: cfg, label: greeting.LabelOf(cfg.Group), me: slices.Index(cfg.Members, cfg.ID), peers: make([]peer, len(cfg.Members))}
+	c := &Core{cfg: cfg, prefix: groupname.PrefixOf(cfg.Group), me: slices.Index(cfg.Members, cfg.ID), peers: make([]peer, len(cfg.Members))}
 	h := fnv.New64a()
 	for i, id := range cfg.Members {
 		_, _ = h.Write(wire.AppendString(nil, id))
@@ -285,7 +285,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if !ok {
 		return fmt.Errorf("heartbeat: %q is not one of the members", from)
 	}
-	payload, foreign := c.label.Cut(payload)
+	payload, foreign := c.prefix.Cut(payload)
 	rows, err := c.decode(payload)
 	if err = cmp.Or(foreign, err); err != nil {
 		return err
@@ -328,7 +328,7 @@ func (c *Core) heard(now time.Time, i int) {
 // Ready returns the effects of the calls since the last one.
 func (c *Core) Ready() coterie.Ready {
 	c.out.Wake(c.beatAt)
-	return c.label.Add(c.out.Take())
+	return c.prefix.Add(c.out.Take())
 }
 
 // Members returns the known state of each member: values that are safe to keep. Incarnation counts its heartbeats.

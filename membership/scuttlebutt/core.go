@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/groupname"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -62,7 +62,7 @@ type Metrics struct {
 // Core is one node's part of the protocol. Its invariant: a copy at version v has every entry up to v that the owner has
 // not overwritten. So one number says which entries a copy lacks. A Core is not safe for concurrent use.
 type Core struct {
-	label   greeting.Label
+	prefix  groupname.Prefix
 	cfg     Config
 	rand    *rand.Rand
 	own     *state
@@ -85,8 +85,8 @@ func NewCore(cfg Config) (*Core, error) {
 		return nil, err
 	}
 	c := &Core{cfg: cfg, rand: rand.New(rand.NewPCG(cfg.Seed, 0)), own: &state{owner: cfg.ID}}
-	c.label = greeting.LabelOf(cfg.Group)
-	c.cfg.MaxPacket -= len(c.label)
+	c.prefix = groupname.PrefixOf(cfg.Group)
+	c.cfg.MaxPacket -= len(c.prefix)
 	return c, c.SetPeers(cfg.Peers...)
 }
 
@@ -196,7 +196,7 @@ func (c *Core) Tick(now time.Time) {
 
 // Step takes one packet. A malformed packet is an error and changes nothing.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
-	payload, foreign := c.label.Cut(payload)
+	payload, foreign := c.prefix.Cut(payload)
 	kind, parts, err := decode(payload)
 	if err := cmp.Or(foreign, err); err != nil {
 		c.metrics.Malformed++
@@ -220,5 +220,5 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 // Ready returns the effects of the calls since the last Ready.
 func (c *Core) Ready() coterie.Ready {
 	c.out.Wake(c.roundAt)
-	return c.label.Add(c.out.Take())
+	return c.prefix.Add(c.out.Take())
 }

@@ -72,7 +72,7 @@ func (c *Core) ask(now time.Time, op *operation) {
 
 // request sends the request of the present round, unless the server may belong to another group.
 func (c *Core) request(to coterie.NodeID, op *operation) {
-	if c.counts(to) {
+	if c.inGroup(to) {
 		c.out.SendEarly(to, op.request)
 	}
 }

@@ -255,8 +255,12 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	}
 	payload, tag := greeting.Unwrap(payload)
 	m, err := decodeMessage(payload)
-	if err != nil || !c.passes(from, tag, m.kind) {
+	if err != nil {
 		return err
+	}
+	_, ok := policy.Admit(c.gate, c, from, tag, m.kind)
+	if !ok {
+		return nil
 	}
 	switch m.kind {
 	case msgQuery:
@@ -279,7 +283,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 func (c *Core) Tick(now time.Time) {
 	c.now = now
 	if c.started.IsZero() {
-		c.meet()
+		c.startGate()
 	}
 	c.askPages()
 	for len(c.resends) > 0 && !c.resends[0].at.After(now) {

@@ -23,9 +23,6 @@ import (
 // maxClients is the number of clients whose greetings a server keeps. An earlier client must greet again.
 const maxClients = 1 << 14
 
-// judgement is how long a server waits for verdicts on its folder, until the gate is settled. Servers of release 1 give none.
-const judgement = time.Second
-
 // identity is the state of a node that concerns folders.
 type identity struct {
 	gate      *greeting.Gate
@@ -48,20 +45,20 @@ func newIdentity(cfg Config) identity {
 
 func (c *Core) isServer(id coterie.NodeID) bool { return c.cfg.System.Set(id) != 0 }
 
-// meet begins to greet the servers after a start.
-func (c *Core) meet() {
+// startGate begins to greet the servers after a start.
+func (c *Core) startGate() {
 	c.started = c.now
 	if c.folder.Disk == 0 {
 		c.folder = greeting.Passing(c.chance)
 		c.say()
 	} else {
-		c.incarnate()
+		c.beginIncarnation()
 	}
 	c.gate.Restore(c.memory)
 }
 
-// incarnate begins an incarnation. The first one gives the folder its identity, which release 1 cannot read.
-func (c *Core) incarnate() {
+// beginIncarnation begins an incarnation. The first one gives the folder its identity, which release 1 cannot read.
+func (c *Core) beginIncarnation() {
 	c.folder.Start(c.chance)
 	c.saveFolder()
 	c.say()
@@ -92,45 +89,61 @@ func (c *Core) onGreeting(from coterie.NodeID, payload []byte) error {
 	if !c.isServer(r.Peer) || r.Err != nil || c.cfg.Faulty > 0 || c.started.IsZero() {
 		return nil
 	}
-	if !r.Greeting.Gated() && slices.Contains(r.Greeting.Settings, recoveredSetting(r.Greeting.Folder)) {
+	if recoveredOnRelease2(&r.Greeting) {
 		c.gate.Adopt(from)
 	}
-	if !slices.Equal(before.Incarnations, r.Greeting.Incarnations) || before.Disk != r.Greeting.Disk {
+	if newIncarnation(&before.Folder, &r.Greeting.Folder) {
 		c.repeatRounds()
 		c.askPage(from)
 	}
-	if !c.gate.Disk(from).Lost() { // or it is a stranger, or its knowledge is as old as its folder
-		c.heed(r)
+	if c.mayJudge(from) {
+		c.applyVerdict(r)
 	}
 	return nil
 }
 
-// heed acts on a server's verdict on this node's folder.
-func (c *Core) heed(r greeting.Report) {
+// newIncarnation reports whether a server has begun an incarnation, so that the rounds in progress must begin again. Suppose that b
+// acknowledges a write, is wiped, and recovers from a and c. Then the write reaches a. It would complete, although only a has it.
+func newIncarnation(before, now *greeting.Folder) bool {
+	return !slices.Equal(before.Incarnations, now.Incarnations) || before.Disk != now.Disk
+}
+
+// mayJudge reports whether a server's verdict on this node counts. Suppose that a has recovered on a new disk, and b restarts on a
+// copy from before that. Then b may take a's sound disk for lost. A server of another group would do the same.
+func (i *identity) mayJudge(id coterie.NodeID) bool { return !i.gate.Disk(id).Lost() }
+
+// applyVerdict acts on a server's verdict on this node's folder.
+func (c *Core) applyVerdict(r greeting.Report) {
 	switch {
 	case r.Ours == greeting.UnknownDisk:
 	case !r.Ours.Lost():
 		c.witnesses |= c.cfg.System.Set(r.Peer)
-	case c.recovered && !r.Greeting.Gated(): // release 2 repeats its verdict once more when it accepts the folder
+	case c.repeatedByRelease2(&r):
 	case c.recovery == nil:
 		c.beginRecovery()
 	}
 }
 
-// whole reports whether this server may take its registers for complete. The gates of other nodes do not suffice: a server reads
+// mayReport reports whether this server may take its registers for complete. The gates of other nodes do not suffice: a server reads
 // from itself, and a new client knows no earlier folder.
-func (c *Core) whole() bool {
+func (c *Core) mayReport() bool {
 	switch {
 	case c.recovery != nil, c.outnumbered():
 		return false
-	case c.witnesses != 0 && c.cfg.System.IsRead(c.witnesses|c.cfg.System.Set(c.cfg.ID)), len(c.nodes) == 1, c.cfg.Faulty > 0:
+	case len(c.nodes) == 1, c.cfg.Faulty > 0: // no server can give a verdict that counts
 		return true
 	}
-	return !c.memory.Settled && c.now.Sub(c.started) >= judgement
+	return c.acceptedByReadQuorum() || c.waitedForRelease1()
 }
 
-// outnumbered reports whether the servers with other settings are at least as many as this server and its witnesses. Its own
-// quorums may need none of them, so it would miss their writes.
+// acceptedByReadQuorum reports whether this server and its witnesses, at least one, are a read quorum. Suppose that a and b have
+// stored a write, and b restarts on an older copy. Before any verdict, b could read from itself and c, and miss the write.
+func (c *Core) acceptedByReadQuorum() bool {
+	return c.witnesses != 0 && c.cfg.System.IsRead(c.witnesses|c.cfg.System.Set(c.cfg.ID))
+}
+
+// outnumbered reports whether the servers with other settings are at least as many as this server and its witnesses. Suppose that
+// a is set to read from one server, while b and c write to a majority. Then a would miss the writes that only b and c have.
 func (c *Core) outnumbered() bool {
 	lead := 1 + c.witnesses.Len()
 	if c.cfg.Faulty > 0 || 2*lead > len(c.nodes) {
@@ -146,55 +159,80 @@ func (c *Core) outnumbered() bool {
 
 // askWitnesses greets the servers whose verdicts are missing. After a long partition the next greeting could be a minute away.
 func (c *Core) askWitnesses() {
+	if c.recovery != nil || !c.memory.Settled {
+		return
+	}
 	for _, id := range c.nodes {
-		if id != c.cfg.ID && c.witnesses&c.cfg.System.Set(id) == 0 && c.recovery == nil && c.memory.Settled {
+		if id != c.cfg.ID && c.witnesses&c.cfg.System.Set(id) == 0 {
 			c.gate.Ask(id)
 		}
 	}
 }
 
-// passes reports whether the gate lets a message in.
-func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, kind byte) bool {
-	verdict := c.gate.Judge(from, tag)
-	switch kind {
-	case msgAskPage: // a server that cannot save its loss stays Stale
-		return verdict != greeting.Unjudged && verdict != greeting.Refused && c.isServer(from)
-	case msgQuery, msgStore: // the operations of a mending server rely on other servers
-		return (verdict == greeting.Open || verdict == greeting.Recovering) && c.counts(from)
-	}
-	return verdict == greeting.Open && c.counts(from)
+// policy lets only an Open server answer. Suppose that a and b have stored a write, and b is wiped. With the reports of b and c,
+// a read would miss that write.
+var policy = greeting.Policy[*Core, byte]{
+	Open:       (*Core).takesFromOpen,
+	Recovering: (*Core).takesFromRecovering,
+	Stale:      (*Core).fetchesRegisters, // a server that cannot save its loss stays Stale
 }
 
-// counts reports whether this node works with another node. Once the gate is settled, a server whose folder has no identity is out
-// of touch with the other servers. A new client must not read from it.
-func (c *Core) counts(id coterie.NodeID) bool {
-	if g, greeted := c.gate.Find(id); greeted && g.Disk == 0 && c.memory.Settled {
+func (c *Core) takesFromOpen(from coterie.NodeID, kind byte) bool {
+	if kind == msgAskPage {
+		return c.isServer(from)
+	}
+	return c.inGroup(from)
+}
+
+// takesFromRecovering also lets a recovering server be a client, because its operations rely on other servers.
+func (c *Core) takesFromRecovering(from coterie.NodeID, kind byte) bool {
+	if kind == msgQuery || kind == msgStore {
+		return c.inGroup(from)
+	}
+	return c.fetchesRegisters(from, kind)
+}
+
+// fetchesRegisters selects the requests of a server's recovery.
+func (c *Core) fetchesRegisters(from coterie.NodeID, kind byte) bool {
+	return kind == msgAskPage && c.isServer(from)
+}
+
+// inGroup reports whether this node works with another node. It asks a doubtful server for a new greeting.
+func (c *Core) inGroup(id coterie.NodeID) bool {
+	if c.lacksIdentity(id) {
 		c.gate.Ask(id)
 		return false
 	}
 	return c.cfg.Faulty > 0 || c.gate.Counts(id)
 }
 
+// lacksIdentity reports whether a server's folder has no identity, although the gate is settled. Suppose that b is wiped, and cut
+// off from the other servers. It hears no verdict, and serves after verdictWait. A new client knows no earlier folder of b, and
+// would read its empty registers.
+func (i *identity) lacksIdentity(id coterie.NodeID) bool {
+	g, greeted := i.gate.Find(id)
+	return greeted && g.Disk == 0 && i.memory.Settled
+}
+
 // flushGate sends the greetings that are due, and saves the folders that they have shown.
 func (c *Core) flushGate() {
 	if c.cfg.Faulty > 0 {
-		c.gate.Ready(c.now, &c.out)
+		c.gate.SendGreetings(c.now, &c.out)
 		return
 	}
 	if c.recovery != nil && c.cfg.AcceptJournal {
 		c.endRecovery()
 	}
 	c.gate.Settle()
-	c.remember()
-	if c.folder.Disk == 0 && (c.memory.Settled || c.gate.All(greeting.Version)) {
-		c.incarnate()
+	c.remember(c.gate.Changed())
+	if c.folder.Disk == 0 && c.pastRelease1() {
+		c.beginIncarnation()
 	}
-	c.gate.Ready(c.now, &c.out)
-	c.remember()
+	c.remember(c.gate.Flush(c.now, &c.out))
 }
 
-func (c *Core) remember() {
-	if m, ok := c.gate.Changed(); ok {
+func (c *Core) remember(m greeting.Memory, changed bool) {
+	if changed {
 		c.memory = m
 		c.saveFolder()
 	}
@@ -218,11 +256,15 @@ func (c *Core) saveFolder() {
 
 func (c *Core) replayFolder(record []byte) error {
 	r := wire.NewReader(record[1:])
-	owner, folder := coterie.NodeID(r.String()), greeting.ReadFolder(&r)
+	owner := coterie.NodeID(r.String())
+	folder := greeting.ReadFolder(&r)
 	var memory greeting.Memory
-	lost, system := false, c.system
+	lost := false
+	system := c.system // the record of release 2 has no checksum
 	if record[0] == gatedFormat {
-		memory, lost, system = greeting.ReadMemory(&r), r.Bool(), r.Uint64()
+		memory = greeting.ReadMemory(&r)
+		lost = r.Bool()
+		system = r.Uint64()
 	} else {
 		memory = greeting.ReadFolders(&r)
 	}
@@ -235,7 +277,9 @@ func (c *Core) replayFolder(record []byte) error {
 		return fmt.Errorf("abd: Config.System is %v, but the journal was written with other quorums: "+
 			"give it the former value, or copy the registers into a new group", c.cfg.System)
 	}
-	c.folder, c.memory, c.recovery = folder, memory, nil
+	c.folder = folder
+	c.memory = memory
+	c.recovery = nil
 	if lost {
 		c.recovery = c.newRecovery()
 	}

@@ -40,11 +40,6 @@ type listing struct {
 	size  int      // the size of a page
 }
 
-// recoveredSetting tells nodes of release 2 that this incarnation has fetched all registers. They announce their own recovery so.
-func recoveredSetting(f greeting.Folder) greeting.Setting {
-	return greeting.Least("recovered", uint64(f.Incarnations[0]))
-}
-
 func (c *Core) newRecovery() *recovery {
 	c.round++
 	return &recovery{done: map[coterie.NodeID]bool{}, after: map[coterie.NodeID]string{}, round: c.round}
@@ -58,10 +53,10 @@ func (c *Core) lost() bool { return c.recovery != nil && c.memory.Settled }
 func (c *Core) beginRecovery() {
 	c.gate.Greet()
 	c.gate.Greet(c.cfg.System.Nodes()...)
-	c.remember()
+	c.remember(c.gate.Changed())
 	c.recovery, c.recovered = c.newRecovery(), false
 	c.folder.Disk = greeting.Draw(c.chance) // or the original of a copy could pass for the copy's successor
-	c.incarnate()
+	c.beginIncarnation()
 	c.askPages()
 }
 
@@ -72,7 +67,7 @@ func (c *Core) endRecovery() {
 		c.witnesses |= c.cfg.System.Set(id)
 	}
 	c.recovery, c.recovered = nil, true
-	c.incarnate()
+	c.beginIncarnation()
 	c.gate.Prove(uint64(max(c.now.UnixMilli(), 1)))
 }
 
@@ -99,12 +94,12 @@ func (c *Core) sendPage(to coterie.NodeID, m message) {
 	if l == nil || l.round != m.round {
 		l = &listing{round: m.round, size: longPage}
 		if c.listings[to] = l; c.folder.Disk != 0 {
-			c.incarnate()
+			c.beginIncarnation()
 			c.repeatRounds()
 			c.fencing = true
 		}
 	}
-	if c.fencing || !c.whole() {
+	if c.fencing || !c.mayReport() {
 		return // the server asks again
 	}
 	if l.keys == nil {

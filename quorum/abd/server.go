@@ -10,7 +10,7 @@ import (
 // answerQuery reports this server's register. The report leaves only when the register is on disk. A read that finds
 // the same value at a whole quorum relies on all its servers to keep it.
 func (c *Core) answerQuery(from coterie.NodeID, m message) {
-	if !c.whole() {
+	if !c.mayReport() {
 		c.askWitnesses()
 		return // it may have had a newer one
 	}

@@ -104,7 +104,7 @@ func (c Config) withDefaults() Config {
 func (c Config) least() int {
 	most := c.MaxMessage + overhead
 	if c.Order == Causal {
-		most += 8 * len(newRoster(c).peers)
+		most += 8 * len(newMembership(c).peers)
 	}
 	return 2 * len(c.Peers) * most
 }
@@ -137,7 +137,7 @@ func (c Config) checkFormerPeers(v *valid.Faults) {
 	if len(c.FormerPeers) == 0 {
 		return
 	}
-	r := newRoster(c)
+	r := newMembership(c)
 	if len(r.peers) > maxPeers || len(c.FormerPeers) > maxPeers {
 		v.Fail("FormerPeers has %d lists, and with Peers %d names; the limit of each is %d", len(c.FormerPeers), len(r.peers), maxPeers)
 		return

@@ -47,7 +47,7 @@ type Behind struct{ Peer coterie.NodeID }
 // A Core is not safe for concurrent use.
 type Core struct {
 	cfg Config
-	roster
+	membership
 	self     int // place in peers
 	rng      *rand.Rand
 	now      time.Time
@@ -105,10 +105,10 @@ func NewCore(cfg Config) (*Core, error) {
 		return nil, err
 	}
 	cfg = cfg.withDefaults()
-	r := newRoster(cfg)
+	r := newMembership(cfg)
 	n := len(r.peers)
 	c := &Core{
-		cfg: cfg, roster: r, self: slices.Index(r.peers, cfg.ID), rng: rand.New(rand.NewPCG(cfg.Seed, 0)),
+		cfg: cfg, membership: r, self: slices.Index(r.peers, cfg.ID), rng: rand.New(rand.NewPCG(cfg.Seed, 0)),
 		ledgers: make([]ledger, n), know: make([][]uint64, n), peer: make([]peer, n),
 	}
 	for i := range n {
@@ -224,7 +224,9 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		return c.onGreeting(place, payload)
 	}
 	payload, tag := greeting.Unwrap(payload)
-	if c.now = now; !c.passes(place, tag) {
+	c.now = now
+	_, ok := policy.Admit(c.gate, &c.identity, from, tag, place)
+	if !ok {
 		return nil
 	}
 	m := &c.in

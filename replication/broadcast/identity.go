@@ -14,7 +14,7 @@ import (
 
 // Every message passes the gate, and the known folders stand for the identity of the group. A peer that comes back with another
 // folder, or with an older copy, has forgotten its acknowledgements and the numbers that it has used. It has no way back under its
-// name; see roster.go. Release 2 reads the record of the folders, and it is not saved while a peer may run release 1.
+// name; see generations.go. Release 2 reads the record of the folders, and it is not saved while a peer may run release 1.
 
 var errExpelled = fmt.Errorf("broadcast: %w: the other nodes remember another folder of this node, or a later state of this one. "+
 	"Start the node on its latest folder, or replace it: on all nodes, append Config.Peers to Config.FormerPeers, and "+
@@ -100,15 +100,21 @@ func (c *Core) onGreeting(from int, payload []byte) error {
 	return nil
 }
 
-// passes reports whether the message of a peer counts. A peer that greets must have judged this node's folder first. Otherwise
-// its acknowledgements may refer to the messages of a later folder, whose numbers this node uses again.
-func (c *Core) passes(from int, tag greeting.Tag) bool {
-	id := c.peers[from]
-	if c.expelled || c.gate.Judge(id, tag) != greeting.Open || !c.gate.Counts(id) {
+// policy takes only the messages of Open peers. A lost disk has no recovery here.
+var policy = greeting.Policy[*identity, int]{Ignore: (*identity).isExpelled, Open: (*identity).mutuallyAccepted}
+
+// isExpelled reports whether this node must take no message. Suppose that it has sent message 7, and restarts on a copy that ends
+// at 6. It would take the acknowledgements of the old message 7 for a new message with that number.
+func (i *identity) isExpelled(coterie.NodeID, int) bool { return i.expelled }
+
+// mutuallyAccepted reports whether this node and the peer at a place have accepted each other's folders. Before the peer's verdict,
+// this node cannot know that it is expelled. A peer of release 1 never greets, and gives no verdict.
+func (i *identity) mutuallyAccepted(id coterie.NodeID, place int) bool {
+	if !i.gate.Counts(id) {
 		return false
 	}
-	if _, greets := c.gate.Find(id); greets && c.witnesses&(1<<from) == 0 {
-		c.gate.Ask(id)
+	if _, greets := i.gate.Find(id); greets && i.witnesses&(1<<place) == 0 {
+		i.gate.Ask(id)
 		return false
 	}
 	return true
@@ -125,7 +131,7 @@ func (c *Core) seal() coterie.Ready {
 	if c.folder.Disk == 0 && (c.memory.Settled || c.gate.All(greeting.Version)) {
 		c.incarnate()
 	}
-	c.gate.Ready(c.now, &c.out)
+	c.gate.SendGreetings(c.now, &c.out)
 	ready := c.out.Take()
 	ready.Send = slices.DeleteFunc(ready.Send, func(e coterie.Envelope) bool {
 		return !greeting.Is(e.Payload) && (c.expelled || !c.gate.Counts(e.To))

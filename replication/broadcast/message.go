@@ -13,7 +13,7 @@ import (
 
 // A payload or record is: format byte | kind | group (4 bytes) | fields. The group is a checksum of the order and the
 // ids of all nodes. Nodes that do not agree on them would misread each other's numbers. A node is written as its place;
-// see roster.go.
+// see generations.go.
 const (
 	format = 1
 

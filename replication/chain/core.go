@@ -177,7 +177,11 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		return fmt.Errorf("chain: %v from %q: %w", m.kind, from, wire.ErrMalformed)
 	}
 	c.now = now
-	if !c.passes(from, tag, &m) {
+	_, ok := policy.Admit(c.identity.gate, &c.identity, from, tag, header{m.kind, m.group})
+	if ok && from != c.cfg.ID {
+		ok = c.screen(from, &m)
+	}
+	if !ok {
 		return nil
 	}
 	switch m.kind {

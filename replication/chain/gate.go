@@ -16,26 +16,32 @@ import (
 // Any single node can be the whole next view, and then no gate stands between it and its clients. So a node that starts takes
 // no part until every other node of the chain has judged its folder. And any node that knows it to be stale tells the master.
 
-// passes reports whether a message counts. Before this node takes part, it only learns of newer views.
-func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, m *message) bool {
+// policy takes only the messages of Open nodes of this chain.
+var policy = greeting.Policy[*identity, header]{Ignore: (*identity).isForeign, Relayed: (*identity).isRelayed}
+
+// header is the part of a message that the policy reads.
+type header struct {
+	kind  kind
+	group uint64
+}
+
+// isForeign reports whether a peer's message names another chain. Suppose that two chains have nodes of the same names, and one
+// address is wrong. The updates of one chain would continue the history of the other.
+func (i *identity) isForeign(_ coterie.NodeID, h header) bool {
+	return h.kind != kindSaved && h.group != 0 && i.folder.Group != 0 && h.group != uint64(i.folder.Group)
+}
+
+// isRelayed selects the Update, which goes down the chain as it came, and confirms nothing.
+func (*identity) isRelayed(_ coterie.NodeID, h header) bool { return h.kind == kindUpdate }
+
+// screen handles the message of an Open peer as far as the two nodes may not share a chain yet. It reports whether the protocol
+// takes the message. Before this node takes part, it only learns of newer views.
+func (c *Core) screen(from coterie.NodeID, m *message) bool {
 	i := &c.identity
-	var verdict greeting.Verdict
-	switch {
-	case from == c.cfg.ID:
-		return true
-	case m.group != 0 && i.folder.Group != 0 && m.group != uint64(i.folder.Group):
-		return false
-	case m.kind == kindUpdate: // it goes down the chain as it came, and confirms nothing
-		verdict = i.gate.JudgeRelayed(from, tag)
-	default:
-		verdict = i.gate.Judge(from, tag)
-	}
-	if verdict != greeting.Open {
-		return false
-	}
 	if m.group == 0 {
 		g, greeted := i.gate.Find(from)
-		if i.folder.Group != 0 && (!greeted || g.Group != 0) { // else it is about to learn the identity
+		aboutToLearn := greeted && g.Group == 0
+		if i.folder.Group != 0 && !aboutToLearn {
 			if m.term.epoch < c.view.Epoch {
 				c.tellOutsider(from) // it may have been cut off before it learned the identity
 			}
@@ -45,8 +51,7 @@ func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, m *message) bool {
 			i.mute[from] = c.now
 		}
 	}
-	// Another chain may feed a node of this name. That chain knows another folder, unless it has just let its node in.
-	fed := i.checked && (m.group == 0 || !c.empty() || i.gate.Accepted(from))
+	fed := c.mayBeFedBy(from, m)
 	if !fed && m.term.epoch > c.view.Epoch {
 		c.current(from, m.term.epoch) // asks for the view, without which an empty node greets nobody
 	}
@@ -54,6 +59,12 @@ func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, m *message) bool {
 		return c.takesView(from, m)
 	}
 	return fed
+}
+
+// mayBeFedBy reports whether this node takes data from a peer. Suppose that this node is empty, and another chain has a node of its
+// name. A wrong address would give it that chain's history. That chain knows another folder, unless it has just let its node in.
+func (c *Core) mayBeFedBy(from coterie.NodeID, m *message) bool {
+	return c.identity.checked && (m.group == 0 || !c.empty() || c.identity.gate.Accepted(from))
 }
 
 // empty reports whether this node has nothing by which it could tell its chain from another chain.
@@ -121,8 +132,7 @@ func (c *Core) heed(r greeting.Report) {
 // flushGate sends the greetings that are due, and saves the folders that they have shown.
 func (c *Core) flushGate() {
 	i := &c.identity
-	i.gate.Ready(c.now, &c.out)
-	m, changed := i.gate.Changed()
+	m, changed := i.gate.Flush(c.now, &c.out)
 	if changed {
 		i.memory = m
 	}

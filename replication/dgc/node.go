@@ -45,8 +45,8 @@ func Start(cfg Config) (*Node, error) {
 	}
 	n := &Node{core: core}
 	n.host, err = gated.Start(wrapped, host.Config{Transport: cfg.Transport, Journal: cfg.Journal, Handle: n.handle, Log: cfg.Log},
-		greeting.GuardConfig{
-			Members: greeting.Fixed(cfg.Members), Accept: cfg.AcceptJournal, Remedy: "start the whole group again with empty journals",
+		gated.Config{
+			Members: gated.Fixed(cfg.Members), Accept: cfg.AcceptJournal, Remedy: "start the whole group again with empty journals",
 			Settings: []greeting.Setting{greeting.Equal("Config.Method", uint8(cfg.Method))},
 		})
 	if err != nil {

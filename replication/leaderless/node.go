@@ -102,7 +102,7 @@ func Start(cfg Config) (*Node, error) {
 	n.node = n
 	n.host, err = gated.Start(&ahead{Core: core}, host.Config{
 		Transport: fragment.New(cfg.Transport), Journal: cfg.Journal, Handle: n.event, Log: cfg.Log, TooLarge: core.tooLarge,
-	}, greeting.GuardConfig{
+	}, gated.Config{
 		Members: core.appendMembers, Settings: []greeting.Setting{greeting.Equal("Config.N", core.cfg.N)},
 		Accept: cfg.AcceptJournal, Remedy: "replace it in the ring by a node with a new name",
 	})

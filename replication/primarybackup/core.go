@@ -99,8 +99,13 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if own := m.kind == kindSaved; m.kind >= kindState && m.kind < kindForgot || own && from != c.cfg.ID || !own && m.kind != kindSealed && from == c.cfg.ID {
 		return fmt.Errorf("primarybackup: %v from %s: %w", &m, from, wire.ErrMalformed)
 	}
-	if !c.passes(from, tag, &m) {
+	h := c.headerOf(&m)
+	sender, ok := policy.Admit(c.identity.gate, c, from, tag, h)
+	if !ok {
 		return nil
+	}
+	if sender == greeting.Open && c.joins(from, h) {
+		c.name(m.group)
 	}
 	switch m.kind {
 	case kindAppend:

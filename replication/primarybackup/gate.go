@@ -16,46 +16,65 @@ func sharedSettings(cfg Config) (list []greeting.Setting) {
 	return append(list, replica.Shared(cfg.StateMachine)...)
 }
 
-// passes reports whether the gate lets a message in. Of a node that has lost its disk, only the messages of its way back pass.
-func (c *Core) passes(from coterie.NodeID, tag greeting.Tag, m *message) bool {
-	i := &c.identity
-	own := uint64(i.folder.Group)
-	if own != 0 && m.group != 0 && m.group != own {
-		return false
+// policy takes the messages of this group. Of a node that has lost its disk, only the messages of its recovery pass.
+var policy = greeting.Policy[*Core, header]{
+	Ignore:     (*Core).isForeign,
+	Open:       (*Core).sharesGroup,
+	Stale:      (*Core).servesRecoveryOfRelease2,
+	Recovering: (*Core).servesRecovery,
+}
+
+// header is the part of a message that the policy reads.
+type header struct {
+	kind     kind
+	group    uint64
+	epoch    uint64
+	hasView  bool
+	sameView bool // the message has this node's view
+}
+
+func (c *Core) headerOf(m *message) header {
+	hasView := m.view.Epoch != 0
+	return header{kind: m.kind, group: m.group, epoch: m.term.Epoch, hasView: hasView, sameView: hasView && m.view.equal(&c.view)}
+}
+
+// isForeign reports whether a message names another group. Suppose that two groups have nodes of the same names, and one address
+// is wrong. The primary of one group would overwrite the log of the other group's backup.
+func (c *Core) isForeign(_ coterie.NodeID, m header) bool {
+	own := uint64(c.identity.folder.Group)
+	return own != 0 && m.group != 0 && m.group != own
+}
+
+// sharesGroup reports whether a message is of this node's group, although one side may not know the identity yet.
+func (c *Core) sharesGroup(from coterie.NodeID, m header) bool {
+	switch own := uint64(c.identity.folder.Group); {
+	case m.group == own:
+		return true
+	case own != 0:
+		return c.belongs(from, m)
 	}
-	switch i.gate.Judge(from, tag) {
-	case greeting.Open:
-		return m.group == own || own == 0 && c.joins(from, m) || own != 0 && c.belongs(from, m)
-	case greeting.Stale:
-		if !c.ungated(from) { // a node of release 2 cannot say that it has saved its loss
-			return false
-		}
-	case greeting.Recovering:
-	case greeting.Unjudged, greeting.Refused:
-		return false
-	}
+	return c.joins(from, m) || c.answersOutdatedPrimary(from, m)
+}
+
+// servesRecovery selects the messages that pass from a node with a lost disk. Suppose that the primary restarts on an older copy.
+// If its Append passed, it could replace entries that the group has committed since.
+func (c *Core) servesRecovery(_ coterie.NodeID, m header) bool {
 	switch m.kind {
 	case kindAck, kindInstalled: // they count for nothing before the proof
 		return true
 	case kindRefused, kindForgot: // they can only stop a primary
-		return m.group == own
+		return m.group == uint64(c.identity.folder.Group)
 	default:
 		return false
 	}
 }
 
-// ungated reports whether a member runs release 2.
-func (c *Core) ungated(id coterie.NodeID) bool {
-	g, greeted := c.identity.gate.Find(id)
-	return greeted && !g.Gated() && !c.identity.memory.Settled
-}
-
 // belongs reports whether a node with an identity takes a message that names no group. It does so from a member that is about
 // to learn the identity, and from a primary that was deposed before and must hear of that.
-func (c *Core) belongs(from coterie.NodeID, m *message) bool {
+func (c *Core) belongs(from coterie.NodeID, m header) bool {
 	g, _ := c.identity.gate.Find(from)
 	return from == c.cfg.ID || g.Disk != 0 && g.Group == 0 || m.kind == kindAck || m.kind == kindInstalled ||
-		m.kind == kindAppend && m.term.Epoch < c.view.Epoch
+		m.kind == kindAppend && m.epoch < c.view.Epoch
 }
 
 // joins reports whether a node without an identity takes a message that names a group. The node then takes that identity.
@@ -63,21 +82,23 @@ func (c *Core) belongs(from coterie.NodeID, m *message) bool {
 // A founder of the group knows the sender's folder, or has the identity in its log. An empty node has neither, and a wrong address
 // may lead it to another group. So it follows only a primary whose view is the view of its own master, and only while no two
 // members name different groups.
-func (c *Core) joins(from coterie.NodeID, m *message) bool {
+func (c *Core) joins(from coterie.NodeID, m header) bool {
 	i := &c.identity
 	switch {
+	case i.folder.Group != 0 || m.group == 0:
+		return false
 	case i.gate.Disk(from) == greeting.SameDisk || slices.ContainsFunc(c.log.entries, func(e Entry) bool { return e.group() == m.group }):
+		return true
 	case c.rival(greeting.ID(m.group)) != "":
 		return false
-	case m.kind == kindRefused && c.lead != nil && c.metNameless(from): // deposed before the group got its identity
-	case m.kind != kindAppend: // an outdated primary needs the answers of release 2, see abdicates
-		return i.outdated && c.ungated(from) && (m.kind == kindSealed || m.kind == kindRefused)
-	case c.ungated(from): // release 2 does not repeat its view
-	case m.view.Epoch == 0 || !c.cfg.Manual && !m.view.equal(&c.view):
+	case m.kind == kindRefused:
+		return c.lead != nil && c.metNameless(from) // deposed before the group got its identity
+	case m.kind != kindAppend:
 		return false
+	case c.ungated(from): // release 2 does not repeat its view
+		return true
 	}
-	c.name(m.group)
-	return true
+	return m.sameView || (m.hasView && c.cfg.Manual)
 }
 
 // metNameless reports whether the newest greeting of a member names no group.
@@ -141,8 +162,8 @@ func (c *Core) greetAgain() {
 // flushGate sends the greetings that are due, and saves the folders that they have shown.
 func (c *Core) flushGate() {
 	i := &c.identity
-	i.gate.Ready(c.now, &c.out)
-	if m, ok := i.gate.Changed(); ok {
+	m, changed := i.gate.Flush(c.now, &c.out)
+	if changed {
 		i.memory = m
 		c.saveFolder()
 	}

@@ -27,8 +27,7 @@ type mending struct {
 
 // lost reports whether the gate says that the disk of a node does not count.
 func (c *Core) lost(id coterie.NodeID) bool {
-	v := c.identity.gate.Verdict(id)
-	return v == greeting.Stale || v == greeting.Recovering
+	return c.identity.gate.Verdict(id).Lost()
 }
 
 // heed acts on the verdicts of a member's greeting: this node's on the member's disk, and the member's on this node's disk.

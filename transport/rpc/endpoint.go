@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/groupname"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport"
@@ -27,7 +27,7 @@ type Endpoint struct {
 	transport coterie.Transport
 	server    *Server
 	malformed atomic.Uint64
-	label     greeting.Label // the label of ServerConfig.Group
+	prefix    groupname.Prefix // the prefix of ServerConfig.Group
 	warned    notice.Limiter
 
 	mu      sync.Mutex // guards the fields below
@@ -55,7 +55,7 @@ func NewEndpoint(t coterie.Transport, s *Server) *Endpoint {
 		calls: make(map[uint64]*datagramCall), running: make(map[remoteCall]*call),
 	}
 	if s != nil {
-		e.label = greeting.LabelOf(s.cfg.Group)
+		e.prefix = groupname.PrefixOf(s.cfg.Group)
 		s.mu.Lock()
 		s.endpoints[e] = struct{}{}
 		s.mu.Unlock()
@@ -103,7 +103,7 @@ func (e *Endpoint) cancelRunning() {
 
 // receive is the transport's handler: it does not block.
 func (e *Endpoint) receive(from coterie.NodeID, payload []byte) {
-	payload, err := e.label.Cut(payload)
+	payload, err := e.prefix.Cut(payload)
 	if err != nil && e.warned.Due(string(from)) { // only an Endpoint with a server has a name
 		e.server.cfg.Log.Warn("rpc: peer refused", "node", e.transport.LocalID(), "peer", from, "err", err)
 	}
@@ -189,7 +189,7 @@ func (e *Endpoint) answer(c *call, buf []byte, failure *Error, payload []byte) [
 
 // begin starts a payload of about so many bytes.
 func (e *Endpoint) begin(kind byte, size int) []byte {
-	return append(append(make([]byte, 0, len(e.label)+size), e.label...), endpointFormat, kind)
+	return append(append(make([]byte, 0, len(e.prefix)+size), e.prefix...), endpointFormat, kind)
 }
 
 func (e *Endpoint) send(to coterie.NodeID, p *response) error {

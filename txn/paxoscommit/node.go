@@ -57,8 +57,8 @@ func Start(cfg Config) (*Node, error) {
 	})
 	core.emit = n.handle
 	core.unchecked = core.rank < 0
-	n.host, err = gated.Start(core, host.Config{Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log}, greeting.GuardConfig{
-		Members: greeting.Fixed(cfg.Acceptors), Accept: cfg.AcceptJournal,
+	n.host, err = gated.Start(core, host.Config{Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log}, gated.Config{
+		Members: gated.Fixed(cfg.Acceptors), Accept: cfg.AcceptJournal,
 		Settings: []greeting.Setting{greeting.Equal("the checksum of Config.Acceptors", core.group)},
 		Remedy:   "leave it down: the other acceptors go on while they are a majority",
 	})

@@ -8,7 +8,6 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/gated"
-	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/txn"
@@ -52,8 +51,8 @@ func Start(cfg Config) (*Node, error) {
 	n.host, err = gated.Start(core, host.Config{
 		Transport: greeter, Journal: cfg.Journal, Log: cfg.Log,
 		Handle: func(_ time.Time, event any) { n.handle(core, event, ready) },
-	}, greeting.GuardConfig{
-		Members: greeting.Fixed(cfg.Peers.list()), Accept: cfg.AcceptJournal,
+	}, gated.Config{
+		Members: gated.Fixed(cfg.Peers.list()), Accept: cfg.AcceptJournal,
 		Remedy: "give it a new name, and end its prepared transactions by hand",
 	})
 	if err != nil {

@@ -48,6 +48,7 @@ type RosterConfig struct {
 //
 // A greeting.Gate knows the folders and gives the verdicts. The messages keep the envelope of release 2, which names the disk and
 // not the incarnation. That is enough, because a node sends nothing to a member until that member has accepted its incarnation.
+// A greeting.Policy needs the incarnation, so Admit takes its place.
 type Roster struct {
 	IDs  []coterie.NodeID // sorted
 	Self int              // the position of this node
@@ -137,7 +138,8 @@ func (r *Roster) Replay(record []byte) error {
 	if owner != r.IDs[r.Self] || !slices.Equal(ids, r.IDs) {
 		return fmt.Errorf("the journal belongs to %q of %q, not to %q of %q: the members cannot change", owner, ids, r.IDs[r.Self], r.IDs)
 	}
-	r.folder, r.replayed = own, greeting.ReadFolders(&list)
+	r.folder = own
+	r.replayed = greeting.ReadFolders(&list)
 	return nil
 }
 
@@ -167,7 +169,8 @@ func (r *Roster) Admit(from coterie.NodeID, payload []byte) (member int, ok bool
 		return member, err == nil, err
 	}
 	report, err := r.gate.Step(from, payload, 0, r.out)
-	if _, changed := r.gate.Changed(); changed {
+	_, changed := r.gate.Changed()
+	if changed {
 		r.Save()
 	}
 	if report.Peer != "" {
@@ -221,7 +224,8 @@ func (r *Roster) warn(text string, peer coterie.NodeID, err error) {
 	}
 }
 
-// Trusted returns the members that this node talks to, including itself.
+// Trusted returns the members that this node talks to, including itself. Each of them must have accepted this node's disk.
+// Suppose that b restarts on an older copy, and its greeting is lost. The copy names the same disk, so its votes would count.
 func (r *Roster) Trusted() Set {
 	if r.Lost {
 		return 0
@@ -261,5 +265,5 @@ func (r *Roster) Ready(now time.Time) {
 		r.renewAt = now.Add(r.timeout)
 		r.gate.Renew()
 	}
-	r.gate.Ready(now, r.out)
+	r.gate.SendGreetings(now, r.out) // Admit has saved the folders
 }

@@ -49,11 +49,11 @@ type ClientConfig struct {
 type Client struct {
 	protocol string // begins the errors
 
-	cfg    ClientConfig
-	nodes  []coterie.NodeID // the servers, sorted; one name for each address
-	roster roster           // has the same indexes as nodes
-	ask    func(ctx context.Context, to coterie.NodeID, signed []byte) ([]byte, error)
-	http   *http.Client // nil with Config.Ask
+	cfg       ClientConfig
+	nodes     []coterie.NodeID // the servers, sorted; one name for each address
+	directory directory        // has the same indexes as nodes
+	ask       func(ctx context.Context, to coterie.NodeID, signed []byte) ([]byte, error)
+	http      *http.Client // nil with Config.Ask
 
 	mu     sync.Mutex  // guards the fields below
 	idle   []*identity // not used by a call now
@@ -98,11 +98,11 @@ func newClient(protocol string, cfg ClientConfig) (*Client, error) {
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	c.roster.listed = len(c.nodes)
+	c.directory.listed = len(c.nodes)
 	if cfg.Ask == nil {
 		c.nodes = withoutRepeatedAddrs(c.nodes, cfg.Addrs)
 	}
-	c.roster.servers = make([]server, len(c.nodes))
+	c.directory.servers = make([]server, len(c.nodes))
 	if c.cfg.TryTimeout == 0 {
 		c.cfg.TryTimeout = 2 * time.Second
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"math/rand/v2"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
@@ -23,6 +24,39 @@ var (
 		`see "Lost disks in other groups" in docs/groups.md`)
 )
 
+// gate is the greeting.Gate of a replica, with its record. It gets only fresh letters with the signature of their sender. So a
+// replica can lie about its own folder alone, and each replica judges its peers by their own words. The signatures also name the group.
+type gate struct {
+	*greeting.Gate
+	record  greeting.Record
+	backlog greeting.Backlog
+	source  rand.Source
+	letters coterie.Outbox // the greetings, before they are signed
+}
+
+func (g *gate) start() { g.record.Start(g.Gate, g.source, g.say) }
+
+func (g *gate) say() { g.Say(g.record.Folder(), false, replica.Current) }
+
+// proveAgain makes each proof later than the last one, so that repeated proofs convince a peer that is ahead.
+func (g *gate) proveAgain(position uint64) { g.Prove(max(position, g.Proved()) + 1) }
+
+// takeLetters returns the letters that are due, a record to save before they leave, and the time of the next call.
+func (g *gate) takeLetters(now time.Time, maySettle bool) coterie.Ready {
+	if maySettle && g.Len() > 0 {
+		g.Settle()
+	}
+	if g.Settled() && !g.record.HasIdentity() {
+		g.record.BeginIncarnation(g.source)
+		g.say()
+	}
+	g.record.Remember(g.Flush(now, &g.letters))
+	if g.record.Unsaved() {
+		g.letters.Save(g.record.Take())
+	}
+	return g.letters.Take()
+}
+
 // proposalBytes is about the size of the heads and signatures around a lone command.
 const proposalBytes = 208
 
@@ -34,7 +68,12 @@ func (t *Terms) Run(driver consensus.Config, accept bool, source rand.Source) {
 	t.own.sessions = sessionLimits(driver)
 	t.own.sessionsSignature = t.group.Sign(t.key, sessionsText(t.own.sessions))
 	t.peers[t.me].said = t.own
-	t.jury = greeting.NewJury(t.group.IDs[t.me], t.group.IDs, t.group.Faulty, source, replica.Current)
+	id := t.group.IDs[t.me]
+	t.gate = &gate{
+		Gate:   greeting.NewGate(greeting.Config{ID: id, Peers: t.group.IDs, Faulty: t.group.Faulty}),
+		record: greeting.NewRecord(id),
+		source: source,
+	}
 	t.Payload.Frame = proposalBytes
 	t.own.incarnation, t.accept = source.Uint64(), accept
 	if accept {
@@ -44,22 +83,22 @@ func (t *Terms) Run(driver consensus.Config, accept bool, source rand.Source) {
 
 // Restore takes a record for which greeting.IsRecord reports true.
 func (t *Terms) Restore(record []byte) error {
-	if t.jury == nil {
+	if t.gate == nil {
 		return nil
 	}
-	return t.jury.Replay(record)
+	return t.gate.record.Replay(record)
 }
 
 // Save saves the record of the gate again, because the Core releases its older records.
 func (t *Terms) Save() {
-	if t.jury != nil {
-		t.jury.Save(t.out)
+	if t.gate != nil && t.gate.record.HasIdentity() {
+		t.out.Save(t.gate.record.Encode())
 	}
 }
 
 // Counts reports whether a vote of a replica counts. The payload is still in its envelope.
 func (t *Terms) Counts(from int, payload []byte) bool {
-	return t.jury == nil || t.jury.Counts(t.group.IDs[from], payload)
+	return t.gate == nil || t.gate.backlog.Admit(t.gate.Gate, t.group.IDs[from], payload) == greeting.Open
 }
 
 // StepEarly gives step the votes that have waited for the last announcement. Call it after Step.
@@ -74,44 +113,44 @@ func (t *Terms) StepEarly(step func(payload []byte) error) (err error) {
 
 // Accusers returns the number of peers that wait for a proof from this replica. Up to f of them may lie.
 func (t *Terms) Accusers() int {
-	if t.jury == nil || t.accept {
+	if t.gate == nil || t.accept {
 		return 0
 	}
-	return t.jury.Accusers()
+	return t.gate.Accusers()
 }
 
 // Prove tells the peers that no forgotten vote of this replica can matter any more. The replica has executed through a position.
 func (t *Terms) Prove(position uint64) {
-	if t.jury != nil {
-		t.jury.Prove(position)
+	if t.gate != nil {
+		t.gate.proveAgain(position)
 	}
 }
 
 // Take takes the effects of a batch from the Outbox, and names this incarnation in the messages. Call it last in each Ready.
 func (t *Terms) Take() coterie.Ready {
 	r := t.out.Take()
-	if t.jury != nil {
-		t.jury.Seal(r.Send)
+	if t.gate != nil {
+		t.gate.Seal(r.Send)
 	}
 	return r
 }
 
 // takeLetter passes the letter in a fresh announcement to the gate.
 func (t *Terms) takeLetter(from int, letter []byte, position uint64) error {
-	if t.jury == nil || len(letter) == 0 {
+	if t.gate == nil || len(letter) == 0 {
 		return nil
 	}
-	r, err := t.jury.Step(t.group.IDs[from], letter, position)
-	t.early = t.jury.Early(t.group.IDs[from])
-	t.Payload.Watch(replica.FindOutdated(t.jury.Peers(), true).Peer, t.out)
-	if r.News && r.Disk.Lost() && !t.jury.Open(r.Peer) {
+	r, err := t.gate.Step(t.group.IDs[from], letter, position, &t.gate.letters)
+	t.early = t.gate.backlog.Take(t.gate.Gate, t.group.IDs[from])
+	t.Payload.Watch(replica.FindOutdated(t.gate.Peers, true).Peer, t.out)
+	if r.News && r.Disk.Lost() && t.gate.Verdict(r.Peer) != greeting.Open {
 		t.out.Emit(replica.Warning{Text: "peer has lost its disk, or runs on an older copy", Peer: r.Peer, Err: errPeerLost})
 	}
 	if r.News && r.Ours.Lost() {
 		t.out.Emit(replica.Warning{Text: "peer knows a later folder of this replica", Peer: r.Peer, Err: errOwnLoss})
 	}
-	if t.accept && t.jury.Accusers() > 0 {
-		t.jury.Prove(position)
+	if t.accept && t.gate.Accusers() > 0 {
+		t.gate.proveAgain(position)
 	}
 	return err
 }

@@ -42,7 +42,7 @@ func (p *poll) ask(i int) {
 	go func() {
 		reply, err := p.c.request(p.ctx, i, p.signed)
 		if err != nil && p.ctx.Err() == nil {
-			p.c.roster.noteFailure(i)
+			p.c.directory.noteFailure(i)
 		}
 		p.answers <- answer{i, reply, err}
 	}()
@@ -50,7 +50,7 @@ func (p *poll) ask(i int) {
 
 // request gives a request to a server. The server must introduce itself first.
 func (c *Client) request(ctx context.Context, i int, signed []byte) ([]byte, error) {
-	if !c.roster.isCurrent(i) {
+	if !c.directory.isCurrent(i) {
 		reply, err := c.ask(ctx, c.nodes[i], slices.Clone(question))
 		if err != nil {
 			return nil, err
@@ -59,7 +59,7 @@ func (c *Client) request(ctx context.Context, i int, signed []byte) ([]byte, err
 		if err != nil {
 			return nil, fmt.Errorf("%s: %s: %w", c.protocol, c.nodes[i], err)
 		}
-		c.roster.meet(i, in)
+		c.directory.meet(i, in)
 	}
 	return c.ask(ctx, c.nodes[i], signed)
 }
@@ -91,7 +91,7 @@ func (p *poll) decided(known census) bool {
 
 // agree asks f+1 servers, then all again and again, until f+1 replicas have answered alike (§4.1). Dial asks all at once.
 func (c *Client) agree(ctx context.Context, cancel func(), signed []byte, first int) ([]byte, error) {
-	n, known := len(c.nodes), c.roster.census()
+	n, known := len(c.nodes), c.directory.census()
 	p := &poll{c: c, ctx: ctx, signed: signed, answers: make(chan answer, n), asked: make([]bool, n), said: make([][]byte, n)}
 	defer func() { // wait for all requests in flight
 		cancel()
@@ -120,11 +120,11 @@ func (c *Client) agree(ctx context.Context, cancel func(), signed []byte, first 
 			if failed[a.from] = a.err != nil; a.err != nil && ctx.Err() == nil { // it may be asked again
 				cause = a.err
 			}
-			known = c.roster.census()
+			known = c.directory.census()
 			p.take(a, known)
 		case <-again.C:
 			again.Reset(c.cfg.TryTimeout)
-			known, p.late = c.roster.census(), true
+			known, p.late = c.directory.census(), true
 			c.mu.Lock()
 			c.first = (first + 1) % n // others first, the next time
 			c.mu.Unlock()

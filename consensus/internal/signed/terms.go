@@ -11,7 +11,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/fragment"
-	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
@@ -54,7 +53,7 @@ type Terms struct {
 	sessionsFit bool   // that streak is confirmed
 	sessionsDue bool   // the replica has not proposed its limits since that confirmation
 
-	jury   *greeting.Jury // nil without Run
+	gate   *gate // nil without Run
 	accept bool
 	early  [][]byte // for StepEarly
 }
@@ -115,8 +114,8 @@ func NewTerms(g *Group, me int, key ed25519.PrivateKey, app coterie.StateMachine
 // Start takes a number that no earlier incarnation of this replica had. It comes after the replay, and before Step and Ready.
 func (t *Terms) Start(incarnation uint64) {
 	t.own.incarnation += incarnation
-	if t.jury != nil {
-		t.jury.Start()
+	if t.gate != nil {
+		t.gate.start()
 	}
 }
 
@@ -139,9 +138,9 @@ func (t *Terms) Ready(now time.Time) {
 	if t.peers == nil {
 		return
 	}
-	if t.jury != nil {
-		t.jury.Unfit = len(t.unequal) > 0 && !t.limitsFirst
-		t.postLetters(t.jury.Ready(now))
+	if t.gate != nil {
+		limitsAgree := len(t.unequal) == 0 || t.limitsFirst
+		t.postLetters(t.gate.takeLetters(now, limitsAgree))
 	}
 	repeat := !now.Before(t.sendAt)
 	if repeat {
@@ -271,7 +270,7 @@ func (t *Terms) Commit(index uint64, entries []consensus.Entry) {
 
 // founding reports whether unequal limits could still give unequal states. The gate settles only after that, and remembers it.
 // A replica that has lost its disk learns it from its peers.
-func (t *Terms) founding() bool { return t.jury != nil && !t.jury.Settled() }
+func (t *Terms) founding() bool { return t.gate != nil && !t.gate.Settled() }
 
 func (t *Terms) hasOtherLimits(p *termsPeer) bool {
 	return t.own.limits != nil && len(p.said.limits) > 0 && !bytes.Equal(p.said.limits, t.own.limits)

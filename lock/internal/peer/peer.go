@@ -10,7 +10,6 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/gated"
-	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/transport/host"
@@ -56,8 +55,8 @@ func Open[C lock.PeerCore](algorithm string, core C, cfg Config, earlier ...erro
 	return OpenGated(algorithm, core, cfg, nil, earlier...)
 }
 
-// OpenGated is Open with a gate in front of the core, unless guard is nil.
-func OpenGated[C lock.PeerCore](algorithm string, core C, cfg Config, guard *greeting.GuardConfig, earlier ...error) (*Node[C], error) {
+// OpenGated is Open with a gate in front of the core, unless gateConfig is nil.
+func OpenGated[C lock.PeerCore](algorithm string, core C, cfg Config, gateConfig *gated.Config, earlier ...error) (*Node[C], error) {
 	v := valid.New(algorithm+": Config.", earlier...)
 	if v.Require(cfg.Transport != nil, "Transport is required") {
 		v.Require(cfg.Transport.LocalID() == cfg.ID, "Transport is of %q, Config.ID is %q", cfg.Transport.LocalID(), cfg.ID)
@@ -66,14 +65,14 @@ func OpenGated[C lock.PeerCore](algorithm string, core C, cfg Config, guard *gre
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	n, err := start(core, cfg, guard)
+	n, err := start(core, cfg, gateConfig)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", algorithm, err)
 	}
 	return n, nil
 }
 
-func start[C lock.PeerCore](core C, cfg Config, guard *greeting.GuardConfig) (*Node[C], error) {
+func start[C lock.PeerCore](core C, cfg Config, gateConfig *gated.Config) (*Node[C], error) {
 	if cfg.TryWait < 0 {
 		return nil, errors.New("lock: Config.TryWait is negative")
 	}
@@ -86,10 +85,10 @@ func start[C lock.PeerCore](core C, cfg Config, guard *greeting.GuardConfig) (*N
 		Handle: func(_ time.Time, event any) { n.handle(event) },
 	}
 	var err error
-	if guard == nil {
+	if gateConfig == nil {
 		n.host, err = host.Start(core, hosting)
 	} else {
-		n.host, err = gated.Start(core, hosting, *guard)
+		n.host, err = gated.Start(core, hosting, *gateConfig)
 	}
 	if err != nil {
 		return nil, err

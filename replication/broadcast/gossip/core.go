@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/groupname"
 )
 
 // Delivered is the event of a message that came to this node, its own included.
@@ -30,7 +30,7 @@ type Delivered struct {
 // A Core is not safe for concurrent use.
 type Core struct {
 	cfg     Config
-	label   greeting.Label // the label of Config.Group
+	prefix  groupname.Prefix // the prefix of Config.Group
 	rng     *rand.Rand
 	now     time.Time
 	started bool
@@ -69,7 +69,7 @@ func NewCore(cfg Config) (*Core, error) {
 	cfg = cfg.withDefaults()
 	peers := slices.Compact(slices.Sorted(slices.Values(cfg.Peers)))
 	peers = slices.DeleteFunc(peers, func(id coterie.NodeID) bool { return id == cfg.ID })
-	c := &Core{cfg: cfg, label: greeting.LabelOf(cfg.Group), peers: peers, rng: rand.New(rand.NewPCG(cfg.Seed, 0))}
+	c := &Core{cfg: cfg, prefix: groupname.PrefixOf(cfg.Group), peers: peers, rng: rand.New(rand.NewPCG(cfg.Seed, 0))}
 	c.store.init()
 	c.tree.init()
 	c.meetNeighbours()
@@ -138,7 +138,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if from == c.cfg.ID || from == "" {
 		return fmt.Errorf("gossip: message from %q", from)
 	}
-	payload, foreign := c.label.Cut(payload)
+	payload, foreign := c.prefix.Cut(payload)
 	m, err := decode(payload)
 	if err = cmp.Or(foreign, err); err != nil {
 		return fmt.Errorf("gossip: message from %s: %w", from, err)
@@ -230,7 +230,7 @@ func (c *Core) Ready() coterie.Ready {
 		c.out.Wake(c.roundAt)
 	}
 	c.out.Wake(c.tree.next())
-	return c.label.Add(c.out.Take())
+	return c.prefix.Add(c.out.Take())
 }
 
 // Metrics returns the counters.

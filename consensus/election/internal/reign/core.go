@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/election"
+	"github.com/coterie-go/coterie/internal/gated"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
 )
@@ -284,11 +285,11 @@ func (c *Core) Send(to int, m Message) {
 // Resend sends without counting.
 func (c *Core) Resend(to int, m Message) { c.Out.Send(c.ranks[to], c.Encode(m)) }
 
-// guard configures the gate in front of a Node. The first claim waits for the peers, because the journal may be an older copy.
-func (c *Core) guard(settings []greeting.Setting) greeting.GuardConfig {
-	return greeting.GuardConfig{
-		Members: greeting.Fixed(c.ranks), Settings: append(settings, greeting.Equal("the checksum of Config.Peers", c.sum)),
-		Patience: c.timeout / 2, Hold: true, Mender: mender{c},
+// gateConfig configures the gate in front of a Node. The first claim waits for the peers, because the journal may be an older copy.
+func (c *Core) gateConfig(settings []greeting.Setting) gated.Config {
+	return gated.Config{
+		Members: gated.Fixed(c.ranks), Settings: append(settings, greeting.Equal("the checksum of Config.Peers", c.sum)),
+		Patience: c.timeout / 2, Hold: true, Recoverer: recoverer{c},
 	}
 }
 

@@ -21,7 +21,7 @@ type Elector interface {
 	coterie.Core
 	Elect(now time.Time)
 	Leader() (coterie.NodeID, uint64)
-	guard([]greeting.Setting) greeting.GuardConfig
+	gateConfig([]greeting.Setting) gated.Config
 }
 
 // Config holds the settings of a Node apart from its core.
@@ -65,7 +65,7 @@ func Start[C Elector](pkg string, core C, cfg Config, earlier ...error) (*Node[C
 				n.publish(e)
 			}
 		},
-	}, core.guard(cfg.Settings))
+	}, core.gateConfig(cfg.Settings))
 	if err != nil {
 		return nil, err
 	}
@@ -115,9 +115,10 @@ func (n *Node[C]) Watch(f func(election.Elected)) (cancel func()) {
 
 // Elect begins an election now, for a caller that knows before the time-out that the leader is gone.
 func (n *Node[C]) Elect(ctx context.Context) error {
-	return n.host.Host.Do(ctx, func(now time.Time, g *greeting.Guard[C]) {
-		if g.At(now); g.Running() { // else the first Tick begins an election
-			g.Core.Elect(now)
+	return n.host.Host.Do(ctx, func(now time.Time, g *gated.Core[C]) {
+		g.At(now)
+		if g.Running() { // else the first Tick begins an election
+			g.Inner.Elect(now)
 		}
 	})
 }

@@ -10,13 +10,13 @@ import (
 // heard of, and an election asks no quorum that could know them.
 const unseenClaims = 1 << 10
 
-// mender is the way back of a node that has lost its disk, as a greeting.Mender. The mark is the greatest epoch heard of.
-type mender struct{ core *Core }
+// recoverer recovers a node that has lost its disk, as a gated.Recoverer. The mark is the greatest epoch heard of.
+type recoverer struct{ core *Core }
 
-func (m mender) Mark(coterie.NodeID) uint64 { return m.core.seen }
+func (m recoverer) Mark(coterie.NodeID) uint64 { return m.core.seen }
 
-// Mend needs one peer. It saves the new bound as an epoch without a leader, so that the bound survives a restart.
-func (m mender) Mend(now time.Time, _ uint64, marks map[coterie.NodeID]uint64) bool {
+// Recover needs one peer. It saves the new bound as an epoch without a leader, so that the bound survives a restart.
+func (m recoverer) Recover(now time.Time, _ uint64, marks map[coterie.NodeID]uint64) bool {
 	if len(marks) == 0 {
 		return false
 	}

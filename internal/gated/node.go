@@ -1,4 +1,8 @@
-// Package gated runs a Core on a host, behind a greeting.Guard. A Node takes it in the place of package host.
+// Package gated wires a greeting.Gate around a Core, and runs both on a host. A Node takes it in the place of package host.
+//
+// It is for protocols that take only the messages of Open peers, and have no leader that could draw the identity of the group.
+// Their releases before the gate did not greet. Package greeting gives all verdicts. This package acts on them: it holds, stops
+// or recovers the node.
 package gated
 
 import (
@@ -15,24 +19,25 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-// Host is a host.Host whose calls get the guarded Core. Its methods are safe for concurrent use.
+// Host is a host.Host whose calls get the inner Core. Its methods are safe for concurrent use.
 type Host[C coterie.Core] struct {
-	*host.Host[*greeting.Guard[C]]
+	*host.Host[*Core[C]]
 
-	log      *slog.Logger
-	id       coterie.NodeID
-	warned   notice.Limiter
-	standing atomic.Pointer[greeting.Standing]
-	judged   chan struct{}
+	log    *slog.Logger
+	id     coterie.NodeID
+	warned notice.Limiter
+	status atomic.Pointer[Status]
+	judged chan struct{}
 }
 
-// Start is host.Start. It sets guard.ID and guard.Source, and logs the events of the Guard.
-func Start[C coterie.Core](core C, cfg host.Config, guard greeting.GuardConfig) (h *Host[C], err error) {
+// Start is host.Start. It sets gate.ID and gate.Source, and logs the events of the gate.
+func Start[C coterie.Core](core C, cfg host.Config, gate Config) (h *Host[C], err error) {
 	// A seed of the user may be the same at each start, and then an empty folder would get the identity of the lost one.
-	guard.ID, guard.Source = cfg.Transport.LocalID(), rand.NewPCG(rand.Uint64(), rand.Uint64())
-	h = &Host[C]{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: guard.ID, judged: make(chan struct{})}
-	h.standing.Store(&greeting.Standing{})
-	if guard.Accept {
+	gate.Source = rand.NewPCG(rand.Uint64(), rand.Uint64())
+	gate.ID = cfg.Transport.LocalID()
+	h = &Host[C]{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: gate.ID, judged: make(chan struct{})}
+	h.status.Store(&Status{})
+	if gate.Accept {
 		h.log.Warn("Config.AcceptJournal is set, so this node counts even if it has lost data; unset it for the next start", "node", h.id)
 	}
 	handle := cfg.Handle
@@ -41,13 +46,13 @@ func Start[C coterie.Core](core C, cfg host.Config, guard greeting.GuardConfig) 
 			handle(now, event)
 		}
 	}
-	if h.Host, err = host.Start(greeting.NewGuard(core, guard), cfg); err != nil {
+	if h.Host, err = host.Start(NewCore(core, gate), cfg); err != nil {
 		return nil, err
 	}
 	return h, nil
 }
 
-// handle takes the events of the Guard, and reports false for all others.
+// handle takes the events of the gate, and reports false for all others.
 func (h *Host[C]) handle(event any) bool {
 	switch e := event.(type) {
 	case greeting.Report:
@@ -60,10 +65,10 @@ func (h *Host[C]) handle(event any) bool {
 		if h.warned.Due("stranger " + string(e.Peer)) {
 			h.log.Warn("peer refused", "node", h.id, "peer", e.Peer, "err", e)
 		}
-	case greeting.Unguarded:
+	case Ungated:
 		h.log.Warn("no lost disk is noticed until these members have run this release", "node", h.id, "members", e.Peers)
-	case greeting.Standing:
-		was := h.standing.Swap(&e)
+	case Status:
+		was := h.status.Swap(&e)
 		switch {
 		case e.Lost && !was.Lost:
 			h.log.Warn("this node has lost its disk, or runs on an older copy; it counts again when its peers have answered", "node", h.id)
@@ -80,15 +85,15 @@ func (h *Host[C]) handle(event any) bool {
 }
 
 // Refusal returns an error while the node has met only members that refuse it. Check it before a write.
-func (h *Host[C]) Refusal() error { return h.standing.Load().Refusal }
+func (h *Host[C]) Refusal() error { return h.status.Load().Refusal }
 
-// Doubted is greeting.Standing.Doubted.
-func (h *Host[C]) Doubted() bool { return h.standing.Load().Doubted }
+// Doubted is Status.Doubted.
+func (h *Host[C]) Doubted() bool { return h.status.Load().Doubted }
 
 // Admit is Refusal for a write that needs no peer. After the start it first waits for the verdicts on this node's folder,
-// so that a node with a lost disk acknowledges nothing. It waits at most GuardConfig.Patience, and half the time that ctx has left.
+// so that a node with a lost disk acknowledges nothing. It waits at most Config.Patience, and half the time that ctx has left.
 func (h *Host[C]) Admit(ctx context.Context) error {
-	if s := h.standing.Load(); s.Judged {
+	if s := h.status.Load(); s.Judged {
 		return s.Refusal
 	}
 	if end, ok := ctx.Deadline(); ok {
@@ -104,15 +109,21 @@ func (h *Host[C]) Admit(ctx context.Context) error {
 	return h.Refusal()
 }
 
-// Wrap is greeting.Standing.Wrap.
-func (h *Host[C]) Wrap(message []byte) []byte { return h.standing.Load().Wrap(message) }
+// Wrap is Status.Wrap.
+func (h *Host[C]) Wrap(message []byte) []byte { return h.status.Load().Wrap(message) }
 
 // Do is host.Host.Do.
 func (h *Host[C]) Do(ctx context.Context, f func(now time.Time, core C)) error {
-	return h.Host.Do(ctx, func(now time.Time, g *greeting.Guard[C]) { g.At(now); f(now, g.Core) })
+	return h.Host.Do(ctx, func(now time.Time, g *Core[C]) {
+		g.At(now)
+		f(now, g.Inner)
+	})
 }
 
 // Post is host.Host.Post.
 func (h *Host[C]) Post(f func(now time.Time, core C)) error {
-	return h.Host.Post(func(now time.Time, g *greeting.Guard[C]) { g.At(now); f(now, g.Core) })
+	return h.Host.Post(func(now time.Time, g *Core[C]) {
+		g.At(now)
+		f(now, g.Inner)
+	})
 }

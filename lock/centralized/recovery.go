@@ -9,11 +9,11 @@ import (
 
 const incarnationBits = 64 - requestBits
 
-// mender is the way back of a node that has lost its disk, as a greeting.Mender. The node has forgotten its promise and the
+// recoverer recovers a node that has lost its disk, as a gated.Recoverer. The node has forgotten its promise and the
 // number of its incarnation. A mark has the highest epoch that a peer has heard of, and the incarnation that its desk knows.
-type mender struct{ core *Core }
+type recoverer struct{ core *Core }
 
-func (m mender) Mark(lost coterie.NodeID) uint64 {
+func (m recoverer) Mark(lost coterie.NodeID) uint64 {
 	c := m.core
 	mark := c.seen << incarnationBits
 	if place, ok := slices.BinarySearch(c.peers, lost); ok && c.desk != nil {
@@ -22,9 +22,9 @@ func (m mender) Mark(lost coterie.NodeID) uint64 {
 	return mark
 }
 
-// Mend waits for one other node of each majority: one of them has promised every epoch that this node has helped to open. If
+// Recover waits for one other node of each majority: one of them has promised every epoch that this node has helped to open. If
 // no peer is ever given up, it waits for all. A coordinator that gave no mark reports the loss again when it meets this node.
-func (m mender) Mend(now time.Time, _ uint64, marks map[coterie.NodeID]uint64) bool {
+func (m recoverer) Recover(now time.Time, _ uint64, marks map[coterie.NodeID]uint64) bool {
 	c := m.core
 	need := min(len(c.peers)-len(c.peers)/2, len(c.peers)-1)
 	if c.cfg.Lost < 0 {

@@ -28,8 +28,8 @@ type generation struct {
 	sum     uint32 // checksum of the order and of all lists up to this one
 }
 
-// roster is the names that the group has ever had.
-type roster struct {
+// membership is the names that the group has ever had.
+type membership struct {
 	peers       []coterie.NodeID // by place: the new names of each generation, sorted
 	generations []generation
 	all         uint64 // a bit for each present member
@@ -37,8 +37,8 @@ type roster struct {
 	group       uint32 // the sum of the present generation
 }
 
-func newRoster(cfg Config) roster {
-	var r roster
+func newMembership(cfg Config) membership {
+	var r membership
 	names := []byte{byte(cfg.Order)}
 	for _, list := range append(slices.Clip(cfg.FormerPeers), cfg.Peers) {
 		r.all = 0
@@ -56,17 +56,17 @@ func newRoster(cfg Config) roster {
 	return r
 }
 
-func (r *roster) member(place int) bool { return place >= 0 && r.all&(1<<place) != 0 }
+func (r *membership) member(place int) bool { return place >= 0 && r.all&(1<<place) != 0 }
 
 // origins has a bit for each place.
-func (r *roster) origins() uint64 { return 1<<len(r.peers) - 1 }
+func (r *membership) origins() uint64 { return 1<<len(r.peers) - 1 }
 
 // firstBallot is the lowest ballot of the present generation.
-func (r *roster) firstBallot() uint64 { return uint64(len(r.generations)-1) << generationShift }
+func (r *membership) firstBallot() uint64 { return uint64(len(r.generations)-1) << generationShift }
 
 // elected reports whether promises suffice to lead. They must come from a majority, and meet each majority of the earlier
 // generations. The leader of a reported proposal has done that for the generations before its own.
-func (r *roster) elected(promises uint64, reports []accepted) bool {
+func (r *membership) elected(promises uint64, reports []accepted) bool {
 	var newest uint64
 	for _, a := range reports {
 		newest = max(newest, a.ballot>>generationShift)

@@ -1,4 +1,4 @@
-package greeting_test
+package gated_test
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/gated"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -87,7 +88,7 @@ func (c *numberer) Ready() coterie.Ready {
 
 func (c *numberer) Mark(id coterie.NodeID) uint64 { return c.highest[id] }
 
-func (c *numberer) Mend(_ time.Time, _ uint64, marks map[coterie.NodeID]uint64) bool {
+func (c *numberer) Recover(_ time.Time, _ uint64, marks map[coterie.NodeID]uint64) bool {
 	if len(marks) < len(trio)-1 {
 		return false
 	}
@@ -102,13 +103,13 @@ func (c *numberer) Mend(_ time.Time, _ uint64, marks map[coterie.NodeID]uint64) 
 type numbering struct {
 	*sim.World
 	t       *testing.T
-	old     map[coterie.NodeID]bool     // these nodes start without a Guard
-	tune    func(*greeting.GuardConfig) // at each start; may be nil
+	old     map[coterie.NodeID]bool // these nodes start without a gate
+	tune    func(*gated.Config)     // at each start; may be nil
 	starts  uint64
 	groups  map[uint64]string                   // by stamp
 	stamps  map[string]uint64                   // by receiver, sender and number
 	took    map[[2]coterie.NodeID]time.Duration // by receiver and sender: the latest time
-	events  map[coterie.NodeID][]any            // of the Guards
+	events  map[coterie.NodeID][]any            // of the gates
 	refusal map[coterie.NodeID]error
 	wrong   error
 }
@@ -135,11 +136,11 @@ func (n *numbering) add(group string) {
 			if n.old[id] {
 				return c, app
 			}
-			cfg := greeting.GuardConfig{ID: name, Members: greeting.Fixed(trio), Source: rand.NewPCG(n.Seed(), n.starts), Mender: c}
+			cfg := gated.Config{ID: name, Members: gated.Fixed(trio), Source: rand.NewPCG(n.Seed(), n.starts), Recoverer: c}
 			if n.tune != nil {
 				n.tune(&cfg)
 			}
-			return greeting.NewGuard(c, cfg), app
+			return gated.NewCore(c, cfg), app
 		}}))
 	}
 }
@@ -152,7 +153,7 @@ func (n *numbering) event(group string, at coterie.NodeID, event any) {
 			n.wrong = errors.New(key)
 		}
 		n.stamps[key], n.took[[2]coterie.NodeID{at, e.from}] = e.stamp, n.Elapsed()
-	case greeting.Standing:
+	case gated.Status:
 		n.refusal[at] = e.Refusal
 	default:
 		n.events[at] = append(n.events[at], event)
@@ -181,7 +182,7 @@ func (n *numbering) restart(id coterie.NodeID) {
 	n.Restart(id)
 }
 
-func TestGuardLetsNoLostDiskCount(t *testing.T) {
+func TestGateLetsNoLostDiskCount(t *testing.T) {
 	for seed := range uint64(testsize.N(25, 5000)) {
 		n := newNumbering(t, seed+1)
 		n.add("")
@@ -216,9 +217,9 @@ func TestGuardLetsNoLostDiskCount(t *testing.T) {
 	}
 }
 
-func noWayBack(cfg *greeting.GuardConfig) { cfg.Mender = nil }
+func noWayBack(cfg *gated.Config) { cfg.Recoverer = nil }
 
-func TestGuardWithoutAWayBackWaitsForTheKnownFolder(t *testing.T) {
+func TestGateWithoutAWayBackWaitsForTheKnownFolder(t *testing.T) {
 	n := newNumbering(t, 1)
 	n.tune = noWayBack
 	n.add("")
@@ -237,8 +238,8 @@ func TestGuardWithoutAWayBackWaitsForTheKnownFolder(t *testing.T) {
 	n.works("")
 }
 
-func TestGuardsOfTwoGroupsLeaveNoTrace(t *testing.T) {
-	for _, tune := range []func(*greeting.GuardConfig){nil, noWayBack} {
+func TestGatesOfTwoGroupsLeaveNoTrace(t *testing.T) {
+	for _, tune := range []func(*gated.Config){nil, noWayBack} {
 		n := newNumbering(t, 1)
 		n.tune = tune
 		n.add("x/")
@@ -267,7 +268,7 @@ func TestGuardsOfTwoGroupsLeaveNoTrace(t *testing.T) {
 	}
 }
 
-func TestGuardSavesNothingBeforeTheLastUpgrade(t *testing.T) {
+func TestGateSavesNothingBeforeTheLastUpgrade(t *testing.T) {
 	n := newNumbering(t, 1)
 	n.old = map[coterie.NodeID]bool{"a": true, "b": true, "c": true}
 	n.add("")
@@ -296,7 +297,7 @@ func TestOperatorMayRestoreBackupsThatWereTakenOneByOne(t *testing.T) {
 		backups[id] = n.CopyDisk(id)
 		n.Restart(id)
 	}
-	n.tune = func(cfg *greeting.GuardConfig) { cfg.Mender, cfg.Accept = nil, true }
+	n.tune = func(cfg *gated.Config) { cfg.Recoverer, cfg.Accept = nil, true }
 	for _, id := range trio {
 		n.Crash(id)
 		n.RestoreDisk(id, backups[id])
@@ -314,7 +315,7 @@ func TestOperatorMayRestoreBackupsThatWereTakenOneByOne(t *testing.T) {
 func TestOnlyTheNodeWithChangedSettingsIsRefused(t *testing.T) {
 	n := newNumbering(t, 1)
 	size := func(size int) {
-		n.tune = func(cfg *greeting.GuardConfig) { cfg.Settings = []greeting.Setting{greeting.Equal("Size", size)} }
+		n.tune = func(cfg *gated.Config) { cfg.Settings = []greeting.Setting{greeting.Equal("Size", size)} }
 	}
 	size(1)
 	n.add("")
@@ -332,7 +333,7 @@ func TestOnlyTheNodeWithChangedSettingsIsRefused(t *testing.T) {
 
 func TestRefusedNodeMayGoBackToAnEarlierRelease(t *testing.T) {
 	n := newNumbering(t, 1)
-	n.tune = func(cfg *greeting.GuardConfig) {
+	n.tune = func(cfg *gated.Config) {
 		cfg.Settings = []greeting.Setting{greeting.Equal("Odd", cfg.ID == "a")}
 	}
 	n.add("")
@@ -348,15 +349,15 @@ func TestRefusedNodeMayGoBackToAnEarlierRelease(t *testing.T) {
 func TestPeerWithOtherMembersEndsNoUpgrade(t *testing.T) {
 	n := newNumbering(t, 1)
 	n.old["c"] = true
-	n.tune = func(cfg *greeting.GuardConfig) {
+	n.tune = func(cfg *gated.Config) {
 		if cfg.ID == "a" {
-			cfg.Members = greeting.Fixed(trio[:2])
+			cfg.Members = gated.Fixed(trio[:2])
 		}
 	}
 	n.add("")
 	n.run(2 * time.Minute)
 	require.False(t, slices.ContainsFunc(n.Records("b"), greeting.IsRecord))
-	require.Contains(t, n.events["b"], greeting.Unguarded{Peers: []coterie.NodeID{"c"}})
+	require.Contains(t, n.events["b"], gated.Ungated{Peers: []coterie.NodeID{"c"}})
 }
 
 func TestMessageThatOvertakesTheGreetingIsNotLost(t *testing.T) {

@@ -47,9 +47,9 @@ func readIntroduction(reply []byte) (in Introduction, err error) {
 	return in, errors.New("the reply is no introduction of a replica")
 }
 
-// roster holds a client's knowledge of its servers. The client's list may lack replicas, or name one replica twice, so the
+// directory holds a client's knowledge of its servers. The client's list may lack replicas, or name one replica twice, so the
 // client counts by the introductions. It is safe for concurrent use.
-type roster struct {
+type directory struct {
 	listed int // the number of names in the ClientConfig
 
 	mu      sync.Mutex
@@ -62,20 +62,20 @@ type server struct {
 	current bool // no request has failed since the last answer, so the same process still serves the address
 }
 
-func (r *roster) isCurrent(i int) bool {
+func (r *directory) isCurrent(i int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.servers[i].current
 }
 
-func (r *roster) noteFailure(i int) {
+func (r *directory) noteFailure(i int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.servers[i].current = false
 }
 
 // meet takes an answer to the question. A replica that has gone back to an old release keeps its introduction.
-func (r *roster) meet(i int, in Introduction) {
+func (r *directory) meet(i int, in Introduction) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := &r.servers[i]
@@ -85,13 +85,13 @@ func (r *roster) meet(i int, in Introduction) {
 }
 
 // census returns a copy of the present knowledge.
-func (r *roster) census() census {
+func (r *directory) census() census {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return census{r.listed, slices.Clone(r.servers)}
 }
 
-// census is the content of a roster at one moment.
+// census is the content of a directory at one moment.
 type census struct {
 	listed  int
 	servers []server

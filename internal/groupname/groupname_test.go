@@ -1,4 +1,4 @@
-package greeting
+package groupname
 
 import (
 	"testing"
@@ -11,9 +11,9 @@ import (
 func TestOnlyTwoDifferentNamesRefuseEachOther(t *testing.T) {
 	groups := []string{"", "prod", "test"}
 	for _, from := range groups {
-		sent := LabelOf(from).Add(coterie.Ready{Send: []coterie.Envelope{{Payload: []byte("a long message")}}}).Send[0].Payload
+		sent := PrefixOf(from).Add(coterie.Ready{Send: []coterie.Envelope{{Payload: []byte("a long message")}}}).Send[0].Payload
 		for _, to := range groups {
-			message, err := LabelOf(to).Cut(sent)
+			message, err := PrefixOf(to).Cut(sent)
 			require.Equal(t, "a long message", string(message))
 			require.Equal(t, from != "" && to != "" && from != to, err != nil, "from %q to %q", from, to)
 		}

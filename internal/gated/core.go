@@ -1,0 +1,292 @@
+package gated
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+)
+
+// Config configures a Core. ID, Members and Source are required, and either Recoverer or Remedy.
+type Config struct {
+	ID coterie.NodeID
+	// Members appends the nodes whose folders this node remembers. The Core calls it in each batch, so they may change.
+	Members  func([]coterie.NodeID) []coterie.NodeID
+	Settings []greeting.Setting
+	Source   rand.Source // must differ in each incarnation
+
+	// Patience is how long after its start the node waits for the verdicts of its peers; see Status. Default 1 s.
+	Patience time.Duration
+	Hold     bool // the inner Core gets its first Tick only when the node is judged, and is neither lost nor refused
+
+	Recoverer Recoverer // recovers a lost disk; without it the node stops
+	Accept    bool      // without a Recoverer: the operator has decided that the folder counts, whatever it has lost
+	Remedy    string    // completes "If that folder is gone, ..." in the error of a node that stops
+}
+
+// Fixed returns a Config.Members for members that never change.
+func Fixed(members []coterie.NodeID) func([]coterie.NodeID) []coterie.NodeID {
+	members = slices.Clone(members)
+	return func(ids []coterie.NodeID) []coterie.NodeID { return append(ids, members...) }
+}
+
+const (
+	retry      = time.Second // greeting.Config.Retry
+	maxClients = 1024        // greeting.Config.Clients: nodes that only coordinate are no members, and there can be many
+)
+
+// Core wires a greeting.Gate around a Core that knows nothing of greetings. The inner Core gets only the messages of Open peers.
+// The gate's record stands among the inner Core's records, but not before all members have a Gate.
+type Core[C coterie.Core] struct {
+	Inner C
+
+	cfg      Config
+	gate     *greeting.Gate
+	record   greeting.Record
+	backlog  greeting.Backlog
+	journal  interleaving
+	recovery recovery
+	settings settingsCheck
+	misfits  misfits
+	status   Status
+	out      coterie.Outbox
+
+	members, scratch []coterie.NodeID
+
+	now        time.Time
+	deadline   time.Time // the end of the wait for verdicts; zero before the first Tick
+	wake       time.Time // the time of the inner Core's next Tick
+	warnAt     time.Time // the time of the next warnUngated
+	running    bool      // the inner Core has had its first Tick
+	stopped    bool
+	asksFormer bool // see greetFormer
+}
+
+// NewCore wraps a Core that has not started.
+func NewCore[C coterie.Core](inner C, cfg Config) *Core[C] {
+	cfg.Patience = cmp.Or(cfg.Patience, time.Second)
+	return &Core[C]{
+		Inner:    inner,
+		cfg:      cfg,
+		gate:     greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: retry, Clients: maxClients}),
+		record:   greeting.NewRecord(cfg.ID),
+		settings: settingsCheck{sum: greeting.SettingsChecksum(cfg.Settings)},
+	}
+}
+
+// Replay refuses the journal of another node.
+func (c *Core[C]) Replay(record []byte) error {
+	if !greeting.IsRecord(record) {
+		c.journal.inner()
+		return c.Inner.Replay(record)
+	}
+	c.journal.own()
+	return c.record.Replay(record)
+}
+
+// At tells the time of a typed call of the inner Core.
+func (c *Core[C]) At(now time.Time) { c.now = now }
+
+// Running reports whether the inner Core has had its first Tick; see Config.Hold.
+func (c *Core[C]) Running() bool { return c.running }
+
+// Tick implements coterie.Core.
+func (c *Core[C]) Tick(now time.Time) {
+	c.now = now
+	due := func(at time.Time) bool { return !at.IsZero() && !now.Before(at) }
+	switch {
+	case c.deadline.IsZero():
+		c.start()
+	case c.running && due(c.wake):
+		c.Inner.Tick(now)
+	}
+	if !c.status.Judged || c.record.Lost() {
+		c.review()
+	}
+	if due(c.misfits.due) {
+		silence := misfitSilence
+		if c.asksFormer {
+			silence = formerSilence
+		}
+		c.misfits.greet(now, silence, c.gate, &c.out)
+		c.review()
+	}
+	if due(c.warnAt) {
+		c.warnUngated()
+	}
+}
+
+func (c *Core[C]) start() {
+	c.deadline = c.now.Add(c.cfg.Patience)
+	if !c.cfg.Hold {
+		c.run()
+	}
+	// A mark that no peer has confirmed stays: the last incarnation may have worked on an older copy already.
+	if c.record.Confirmed() || !c.record.HasIdentity() {
+		c.takeOwnMark()
+	}
+	c.followMembers()
+	c.greetFormer()
+	c.record.Start(c.gate, c.cfg.Source, c.say)
+	if c.record.HasIdentity() {
+		c.status.Doubted = true
+		c.emitIncarnation()
+	} else {
+		c.warnAt = c.now.Add(ungatedAfter)
+	}
+}
+
+func (c *Core[C]) run() {
+	if c.asksFormer {
+		c.gate.Greet(c.members...)
+	}
+	c.running = true
+	c.Inner.Tick(c.now)
+}
+
+// beginIncarnation starts an incarnation, or gives the folder its identity.
+func (c *Core[C]) beginIncarnation() {
+	c.record.BeginIncarnation(c.cfg.Source)
+	c.warnAt = time.Time{}
+	c.emitIncarnation()
+	c.say()
+}
+
+func (c *Core[C]) emitIncarnation() {
+	folder := c.record.Folder()
+	c.status.tag = folder.Tag()
+	c.out.Emit(c.status)
+}
+
+func (c *Core[C]) say() {
+	settings := slices.Concat(c.cfg.Settings, c.recovery.given)
+	settings = append(settings, greeting.MembersSetting(c.cfg.ID, c.members))
+	c.gate.Say(c.record.Folder(), c.record.Lost(), settings...)
+}
+
+// followMembers greets the present members of the inner Core.
+func (c *Core[C]) followMembers() (changed bool) {
+	c.scratch = c.cfg.Members(c.scratch[:0])
+	if slices.Equal(c.scratch, c.members) {
+		return false
+	}
+	c.members, c.scratch = c.scratch, c.members
+	c.gate.Greet(c.members...)
+	c.misfits.keep(c.gate.Has)
+	return true
+}
+
+// greetFormer lets a held node whose new settings leave it alone ask its former peers. If they still run, they refuse it.
+// Otherwise the node would be a second group beside them, with higher epochs than theirs.
+func (c *Core[C]) greetFormer() {
+	if !c.cfg.Hold || c.gate.Len() > 0 || c.record.Agreed() == c.settings.sum {
+		return
+	}
+	former := c.record.KnownPeers()
+	c.gate.Greet(former...)
+	c.asksFormer = len(former) > 0
+}
+
+// Step gives the inner Core the messages that count.
+func (c *Core[C]) Step(now time.Time, from coterie.NodeID, payload []byte) error {
+	c.now = now
+	switch {
+	case c.stopped:
+		return nil
+	case from == c.cfg.ID:
+		return c.Inner.Step(now, from, payload)
+	case greeting.Is(payload):
+		return c.onGreeting(from, payload)
+	}
+	verdict := c.backlog.Admit(c.gate, from, payload)
+	if verdict == greeting.Refused && !c.gate.Has(from) { // a client does not greet by itself when its settings are corrected
+		c.gate.Ask(from)
+	}
+	if verdict != greeting.Open {
+		return nil
+	}
+	message, tag := greeting.Unwrap(payload)
+	if tag == 0 {
+		c.noteUngreeted(from)
+	}
+	if !c.running {
+		return nil
+	}
+	return c.Inner.Step(now, from, message)
+}
+
+func (c *Core[C]) onGreeting(from coterie.NodeID, payload []byte) error {
+	r, err := c.gate.Step(from, payload, 0, &c.out)
+	if r.Peer == "" {
+		return err
+	}
+	if r.Stranger {
+		c.out.Emit(greeting.StrangerError{Peer: from})
+	} else if r.News {
+		c.out.Emit(r)
+	}
+	if m, ok := c.gate.Member(from); ok {
+		c.misfits.heard(c.now, m)
+		if r.Ours.Lost() && !isMisfit(m) { // a misfit may mean a node of another group
+			c.onLoss(from)
+		}
+	}
+	c.review()
+	for _, payload := range c.backlog.Take(c.gate, from) {
+		if c.running {
+			message, _ := greeting.Unwrap(payload)
+			err = cmp.Or(err, c.Inner.Step(c.now, from, message))
+		}
+	}
+	return err
+}
+
+// Ready adds the greetings and the gate's record to the effects of the inner Core.
+func (c *Core[C]) Ready() coterie.Ready {
+	changed := c.followMembers()
+	if changed {
+		c.say()
+		c.review()
+	}
+	c.settle()
+	c.record.Remember(c.gate.Flush(c.now, &c.out))
+
+	r := c.Inner.Ready()
+	c.wake = r.Wake
+	c.scheduleTick()
+	if !c.misfits.due.IsZero() { // a refused peer may have forgotten this node's greeting, and take it for an earlier release
+		r.Send = slices.DeleteFunc(r.Send, func(e coterie.Envelope) bool { return c.gate.Refusal(e.To) != nil })
+	}
+	released := c.journal.pass(&r)
+	if c.record.Unsaved() || (released && c.record.HasIdentity()) {
+		c.journal.add(&r, c.record.Take())
+	}
+	own := c.out.Take()
+	r.Send = join(own.Send, r.Send)
+	r.Events = join(own.Events, r.Events)
+	r.Wake = own.Wake
+	c.gate.Seal(r.Send)
+	return r
+}
+
+func (c *Core[C]) scheduleTick() {
+	if c.running {
+		c.out.Wake(c.wake)
+	}
+	if !c.status.Judged && !c.stopped {
+		c.out.Wake(c.deadline)
+	}
+	c.out.Wake(c.recovery.until)
+	c.out.Wake(c.misfits.due)
+	c.out.Wake(c.warnAt)
+}
+
+func join[T any](own, core []T) []T {
+	if len(own) == 0 {
+		return core
+	}
+	return slices.Concat(own, core)
+}

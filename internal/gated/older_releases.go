@@ -1,0 +1,44 @@
+package gated
+
+import (
+	"time"
+
+	"github.com/coterie-go/coterie"
+)
+
+// Ungated is an event: for a minute the node has not met a member with a Gate under these names. So it remembers no folders.
+type Ungated struct{ Peers []coterie.NodeID }
+
+const ungatedAfter = time.Minute
+
+// settle gives the folder its identity as soon as all members have a Gate.
+func (c *Core[C]) settle() {
+	if c.gate.Len() > 0 { // a node alone may yet join nodes of an earlier release
+		c.gate.Settle()
+	}
+	if c.gate.Settled() && !c.record.HasIdentity() && !c.stopped {
+		c.beginIncarnation()
+	}
+}
+
+// noteUngreeted ends the wait for verdicts if a member speaks without a greeting. An older release gives no verdict.
+func (c *Core[C]) noteUngreeted(id coterie.NodeID) {
+	news := c.gate.NoteUngreeted(id)
+	if news {
+		c.review()
+	}
+}
+
+// warnUngated names the members that keep the folder from getting its identity.
+func (c *Core[C]) warnUngated() {
+	c.warnAt = time.Time{}
+	var missing []coterie.NodeID
+	for m := range c.gate.Members() {
+		if !m.Greeting.Gated() {
+			missing = append(missing, m.ID)
+		}
+	}
+	if missing != nil {
+		c.out.Emit(Ungated{missing})
+	}
+}

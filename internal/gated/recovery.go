@@ -1,0 +1,154 @@
+package gated
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+)
+
+// Recoverer lets an inner Core count again after a lost disk. Each peer tells the node one number, its mark, and the node
+// decides from the marks. Until then none of the node's messages count.
+type Recoverer interface {
+	// Mark returns the number that a node needs from this node after it has lost its disk, such as the greatest epoch.
+	Mark(lost coterie.NodeID) uint64
+	// Recover reports whether the Core may count again, and saves the records that this needs. It is called until it returns true.
+	// own is this node's Mark for itself, from before it did anything that its peers may not have seen. If another peer
+	// has accepted the folder since then, own is from the moment of the verdict. The peers took their marks after they had learned of
+	// the loss. A peer that has lost its disk too is listed only if all peers are.
+	Recover(now time.Time, own uint64, marks map[coterie.NodeID]uint64) bool
+}
+
+// recovery exchanges the marks. A mark names the incarnation that it is for, and stays the same while that incarnation recovers.
+type recovery struct {
+	given []greeting.Setting // the marks for the peers that are Recovering
+
+	// The peer that told of the loss must meet the node while it is Recovering. Otherwise the peer would tell of the loss again.
+	accuser coterie.NodeID
+	until   time.Time // the end of the wait for the accuser's mark
+}
+
+// accuserWait is the wait for the accuser's mark.
+const accuserWait = 4 * retry
+
+// markName names the setting with the mark for one incarnation.
+func markName(f greeting.Folder) string { return "coterie.mark " + f.Incarnation().String() }
+
+func (r *recovery) begin(now time.Time, accuser coterie.NodeID) {
+	r.accuser = accuser
+	r.until = now.Add(accuserWait)
+}
+
+// give keeps a mark for each of the Recovering members, and no others. Without a Recoverer the marks are 0.
+func (r *recovery) give(recovering []greeting.Member, source Recoverer) (changed bool) {
+	var marks []greeting.Setting
+	for _, m := range recovering {
+		mark := greeting.Setting{Name: markName(m.Greeting.Folder)}
+		if i := slices.IndexFunc(r.given, func(s greeting.Setting) bool { return s.Name == mark.Name }); i >= 0 {
+			mark = r.given[i]
+		} else if source != nil {
+			mark.Limit = source.Mark(m.ID)
+		}
+		marks = append(marks, mark)
+	}
+	changed = !slices.Equal(marks, r.given)
+	r.given = marks
+	return changed
+}
+
+// collect returns the marks for this node's incarnation, or false while it waits for the accuser.
+//
+// The mark of a Recovering peer is left out. Suppose that only a and b know epoch 7, and both are wiped. The mark of b would tell a
+// that the epoch is unused. Once all peers have given marks, no better mark can come, and all are listed.
+func (r *recovery) collect(now time.Time, own greeting.Folder, members iter.Seq[greeting.Member]) (map[coterie.NodeID]uint64, bool) {
+	all := map[coterie.NodeID]uint64{}
+	sound := map[coterie.NodeID]uint64{}
+	complete := true
+	for m := range members {
+		switch mark, given := m.Greeting.Setting(markName(own)); {
+		case given && m.Verdict == greeting.Open:
+			all[m.ID] = mark.Limit
+			sound[m.ID] = mark.Limit
+		case given && m.Verdict == greeting.Recovering:
+			all[m.ID] = mark.Limit
+		default:
+			complete = false
+		}
+	}
+	if _, heard := all[r.accuser]; !heard && now.Before(r.until) {
+		return nil, false
+	}
+	r.until = time.Time{}
+	if complete {
+		return all, true
+	}
+	return sound, true
+}
+
+// onLoss takes the verdict of a peer that this node's disk is lost.
+func (c *Core[C]) onLoss(accuser coterie.NodeID) {
+	if c.record.Lost() {
+		return
+	}
+	if c.cfg.Recoverer == nil && !c.cfg.Accept {
+		c.stop(accuser)
+		return
+	}
+	if c.record.Confirmed() { // another peer has accepted this folder, and may have its newer work
+		c.takeOwnMark()
+	}
+	c.recovery.begin(c.now, accuser)
+	c.gate.AssumeSettled() // or the peer would know no folder
+	c.record.BeginLoss(c.cfg.Source)
+	c.beginIncarnation()
+}
+
+// stop ends a node that cannot recover. The node neither says nor saves that it is lost. The peers go on waiting for the folder that
+// they know, and a verdict that came from a wrong address leaves no trace.
+func (c *Core[C]) stop(accuser coterie.NodeID) {
+	c.stopped = true
+	c.running = false
+	c.out.Emit(greeting.Stop{Err: fmt.Errorf("%w: %s has met %s with a later journal, or belongs to another group. "+
+		"Check the addresses, and start the node on its own folder. If that folder is gone, %s. "+
+		"After a restore of the whole group, set Config.AcceptJournal for one start",
+		coterie.ErrLostDisk, accuser, c.cfg.ID, c.cfg.Remedy)})
+}
+
+func (c *Core[C]) takeOwnMark() {
+	if c.cfg.Recoverer != nil {
+		c.record.SetMark(c.cfg.Recoverer.Mark(c.cfg.ID))
+	}
+}
+
+// giveMarks announces a mark for each member that is Recovering.
+func (c *Core[C]) giveMarks() {
+	var recovering []greeting.Member
+	for m := range c.gate.Members() {
+		if m.Verdict == greeting.Recovering {
+			c.gate.Revoke(m.ID) // a late message of the lost folder could outdate the mark
+			recovering = append(recovering, m)
+		}
+	}
+	changed := c.recovery.give(recovering, c.cfg.Recoverer)
+	if changed {
+		c.say()
+	}
+}
+
+// tryRecovery offers the marks of the peers to the Recoverer.
+func (c *Core[C]) tryRecovery() {
+	if !c.record.Lost() {
+		return
+	}
+	marks, ok := c.recovery.collect(c.now, c.record.Folder(), c.gate.Members())
+	if ok && c.cfg.Recoverer != nil {
+		ok = c.cfg.Recoverer.Recover(c.now, c.record.Mark(), marks)
+	}
+	if ok {
+		c.record.EndLoss()
+		c.beginIncarnation() // the messages from before the proof stay void
+	}
+}

@@ -1,0 +1,58 @@
+package greeting
+
+import (
+	"slices"
+
+	"github.com/coterie-go/coterie"
+)
+
+// Backlog holds the messages that have come before the greetings of their senders. They wait for those greetings, which saves
+// a repetition. The zero value is empty.
+type Backlog struct {
+	messages []earlyMessage
+	bytes    int
+}
+
+type earlyMessage struct {
+	from    coterie.NodeID
+	payload []byte
+}
+
+// The bounds of the early messages. The oldest ones are dropped.
+const (
+	maxEarly      = 256
+	maxEarlyBytes = 1 << 20
+)
+
+// Admit applies the zero [Policy] to a whole payload: only Open passes. It keeps a copy if the sender's greeting may still come.
+func (b *Backlog) Admit(g *Gate, from coterie.NodeID, payload []byte) Verdict {
+	_, tag := Unwrap(payload)
+	verdict := g.judge(from, tag)
+	if verdict != Unjudged || tag == 0 || len(payload) > maxEarlyBytes {
+		return verdict
+	}
+	b.messages = append(b.messages, earlyMessage{from, slices.Clone(payload)})
+	b.bytes += len(payload)
+	for len(b.messages) > maxEarly || b.bytes > maxEarlyBytes {
+		b.bytes -= len(b.messages[0].payload)
+		b.messages = slices.Delete(b.messages, 0, 1)
+	}
+	return verdict
+}
+
+// Take removes the messages of a peer that has just greeted, and returns those that count. The others get no further chance.
+func (b *Backlog) Take(g *Gate, from coterie.NodeID) (payloads [][]byte) {
+	b.messages = slices.DeleteFunc(b.messages, func(m earlyMessage) bool {
+		if m.from != from {
+			return false
+		}
+		b.bytes -= len(m.payload)
+		_, tag := Unwrap(m.payload)
+		verdict := g.judge(from, tag)
+		if verdict == Open {
+			payloads = append(payloads, m.payload)
+		}
+		return true
+	})
+	return payloads
+}

@@ -1,0 +1,138 @@
+package greeting
+
+import (
+	"slices"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// Gated reports whether the node has a Gate. A node of release 2 has none: it neither says that it is lost, nor names its proof.
+func (g *Greeting) Gated() bool { return statusOf(g).gated }
+
+// judgeBare returns the verdict on a message without an envelope.
+//
+// Such a message must not pass under the greeting of a peer that uses envelopes. Suppose that b is Open and is then wiped. The
+// empty b knows no peer with a Gate, so its vote has no envelope.
+func (g *Gate) judgeBare(s *sender) Verdict {
+	greeted := s.tag != 0
+	switch {
+	case !greeted && g.mayRunRelease1(s.id):
+		return Open
+	case greeted && (!s.usesEnvelopes() || s.mayOmitEnvelope):
+		return s.verdict
+	}
+	return Unjudged
+}
+
+// mayRunRelease1 reports whether a node may count without a greeting. Release 1 cannot read the identity of a group or a folder.
+// So once either exists, a node without a greeting may be a wiped member whose greeting was lost.
+func (g *Gate) mayRunRelease1(id coterie.NodeID) bool {
+	return g.self.Group == 0 && g.Known(id).Disk == 0
+}
+
+// NoteUngreeted takes the sender of an admitted message without an envelope. It reports whether that makes the sender Member.Ungreeted.
+func (g *Gate) NoteUngreeted(id coterie.NodeID) bool { return g.sender(id).noteUngreeted() }
+
+func (s *sender) noteUngreeted() (news bool) {
+	if s.tag != 0 || s.ungreeted {
+		return false
+	}
+	s.ungreeted = true
+	return true
+}
+
+// Adopt lets a Stale peer count, after the peer has been told the verdict. It is for peers whose loss the protocol handles in
+// another way, such as nodes of release 2.
+func (g *Gate) Adopt(id coterie.NodeID) {
+	s := g.senders.find(id)
+	if s == nil || s.verdict != Stale {
+		return
+	}
+	s.adopt()
+	if s.said.Disk != 0 && s.said.Group == g.self.Group {
+		g.Peers.Adopt(id)
+		g.changed = true
+	}
+}
+
+func (s *sender) adopt() { s.verdict = Open }
+
+// Settle finds out whether all members have a Gate. From then on no node goes back to an earlier release, and the Memory is
+// Settled. It asks the members twice, because one of them may have gone back since it greeted.
+//
+// Call it from time to time on a node that knows the present members. The other nodes learn the result from its greeting.
+func (g *Gate) Settle() {
+	if g.own.settled {
+		return
+	}
+	for _, q := range g.peers {
+		if !q.said.Gated() || q.refused != nil {
+			g.renewed = false
+			return
+		}
+		if q.renewing {
+			return
+		}
+	}
+	if !g.renewed {
+		g.renewed = true
+		g.Renew()
+		return
+	}
+	g.settle()
+}
+
+// settledPeers returns the number of peers that claim to be Settled.
+func (g *Gate) settledPeers() (n int) {
+	for _, q := range g.peers {
+		if statusOf(&q.said).settled {
+			n++
+		}
+	}
+	return n
+}
+
+func (g *Gate) settle() {
+	g.own.settled = true
+	g.changed = true
+	g.announce()
+}
+
+// Settled is Memory.Settled.
+func (g *Gate) Settled() bool { return g.own.settled }
+
+// AssumeSettled settles the Gate without asking. The next Say announces that.
+func (g *Gate) AssumeSettled() { g.own.settled = true }
+
+// attestsSettled reports whether a peer's greeting shows that all members of this node have a Gate.
+//
+// Suppose that a lists only b, while b also lists c, which runs an older release. If b believed a, then b would save a record that
+// bars its own downgrade. A Byzantine peer could cause the same by a false claim.
+func (g *Gate) attestsSettled(said *Greeting) bool {
+	if said.Group != g.self.Group || !statusOf(said).settled {
+		return false
+	}
+	return g.sameMembers(said) && g.settledPeers() > g.cfg.Faulty
+}
+
+const membersName = "coterie.members"
+
+// MembersSetting announces a checksum of the members, for a protocol whose nodes may list different ones. The Gate then learns
+// that it is Settled only from peers with the same members.
+func MembersSetting(self coterie.NodeID, members []coterie.NodeID) Setting {
+	var b []byte
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(append(slices.Clip(members), self)))) {
+		b = wire.AppendString(b, id)
+	}
+	return Setting{Name: membersName, Limit: xxhash.Sum64(b)}
+}
+
+// sameMembers reports whether a peer has this node's members, or neither node announces any.
+func (g *Gate) sameMembers(theirs *Greeting) bool {
+	ours, _ := find(g.settings, membersName)
+	s, _ := find(theirs.Settings, membersName)
+	return s == ours
+}

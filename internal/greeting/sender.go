@@ -1,0 +1,164 @@
+package greeting
+
+import (
+	"slices"
+	"time"
+
+	"github.com/coterie-go/coterie"
+)
+
+// Verdict is the state of a peer's incarnation. The package comment draws the transitions.
+type Verdict uint8
+
+// The verdicts. A [Policy] says which messages pass under each of them.
+const (
+	Unjudged   Verdict = iota // the sender's incarnation has not greeted yet; the Gate asks it to
+	Open                      // the message counts
+	Refused                   // the sender's settings do not fit
+	Stale                     // this node knows a later folder of the sender, and the sender may not have heard so
+	Recovering                // the sender has saved that its disk does not count, and waits for the protocol's proof
+)
+
+// Lost reports whether the sender may have lost data that it acknowledged.
+func (v Verdict) Lost() bool { return v == Stale || v == Recovering }
+
+// sender holds the verdict on one member or visitor. A greeting that is not accepted ends the admission of its own incarnation,
+// and of no other incarnation.
+type sender struct {
+	id              coterie.NodeID
+	said            Greeting // its newest greeting that was not of another group
+	gated           bool     // that greeting announces a Gate
+	tag             Tag      // the tag of said; 0 before the first greeting
+	verdict         Verdict  // the verdict on said
+	admitted        Tag      // the last incarnation that was Open; it may still run, beside a stranger with its name
+	mayOmitEnvelope bool     // it may not know yet that this node's folder has an identity
+	ungreeted       bool     // it has spoken without a greeting; see Gate.NoteUngreeted
+
+	history folderHistory
+
+	ask   bool      // a message was dropped in this batch
+	asked time.Time // the time of the last greeting for that reason
+}
+
+// usesEnvelopes reports whether the peer expects envelopes. A node whose folder has no identity may go back to release 1 without a word.
+func (s *sender) usesEnvelopes() bool { return s.gated && s.said.Disk != 0 }
+
+// expectEnvelopes assumes that the peer has a Gate and runs on a disk, until it greets.
+func (s *sender) expectEnvelopes(disk ID) {
+	s.gated = true
+	s.said.Disk = disk
+}
+
+// requireEnvelopes notes that the peer knows the identity of this node's folder.
+func (s *sender) requireEnvelopes() { s.mayOmitEnvelope = false }
+
+// judgeGreeting notes a greeting, and the verdict on its incarnation. own is this node's folder.
+func (s *sender) judgeGreeting(own *Folder, said *Greeting, refused error, stale bool) {
+	theirs := statusOf(said)
+	s.mayOmitEnvelope = own.Disk == 0 || (s.mayOmitEnvelope && s.tag == said.Tag())
+	s.said = *said
+	s.gated = theirs.gated
+	s.tag = said.Tag()
+	switch {
+	case refused != nil:
+		s.verdict = Refused
+	case theirs.lost:
+		s.verdict = Recovering
+	case stale:
+		s.verdict = Stale
+	default:
+		s.verdict = Open
+		s.admitted = s.tag
+		return
+	}
+	if s.admitted == s.tag {
+		s.revoke()
+	}
+}
+
+// judgeEnvelope returns the verdict on the incarnation that a message names.
+//
+// A verdict on one incarnation says nothing about another. Suppose that b is Open and is then wiped, and its new greeting is lost.
+// Under the old verdict, the empty b could vote.
+func (s *sender) judgeEnvelope(tag Tag) Verdict {
+	switch tag {
+	case s.tag:
+		s.requireEnvelopes()
+		return s.verdict
+	case s.admitted:
+		return Open
+	}
+	return Unjudged
+}
+
+func (s *sender) revoke() { s.admitted = 0 }
+
+// forgetGreeting keeps only the facts about the incarnation that has counted.
+func (s *sender) forgetGreeting() {
+	*s = sender{id: s.id, admitted: s.admitted, history: folderHistory{since: s.history.since}}
+}
+
+// senderTable holds a sender for each member, and for a bounded number of visitors. It never evicts a member.
+type senderTable struct {
+	all      []*sender                  // the oldest first
+	index    map[coterie.NodeID]*sender // nil without Config.Clients: a search among a few members is faster
+	visitors int                        // the bound
+	asking   bool                       // a sender has ask
+}
+
+// maxVisitors bounds the senders that are no members, as far as this node knows. A new leader can be one.
+const maxVisitors = 64
+
+func newSenderTable(clients int) senderTable {
+	t := senderTable{visitors: max(maxVisitors, clients)}
+	if clients > 0 {
+		t.index = map[coterie.NodeID]*sender{}
+	}
+	return t
+}
+
+func (t *senderTable) find(id coterie.NodeID) *sender {
+	if t.index != nil {
+		return t.index[id]
+	}
+	for _, s := range t.all {
+		if s.id == id {
+			return s
+		}
+	}
+	return nil
+}
+
+// add adds a node that the table lacks. It may take the place of the oldest visitor.
+func (t *senderTable) add(id coterie.NodeID, members *Peers) *sender {
+	if len(t.all) >= members.Len()+t.visitors {
+		oldest := slices.IndexFunc(t.all, func(s *sender) bool { return !members.Has(s.id) })
+		delete(t.index, t.all[oldest].id)
+		t.all = slices.Delete(t.all, oldest, oldest+1)
+	}
+	s := &sender{id: id}
+	t.all = append(t.all, s)
+	if t.index != nil {
+		t.index[id] = s
+	}
+	return s
+}
+
+// ask notes that a sender should be greeted again.
+func (t *senderTable) ask(s *sender) {
+	s.ask = true
+	t.asking = true
+}
+
+// takeAsked returns the senders to greet now. It drops the request for a sender that was greeted within the pause.
+func (t *senderTable) takeAsked(now time.Time, pause time.Duration) (ids []coterie.NodeID) {
+	t.asking = false
+	for _, s := range t.all {
+		if s.ask && now.Sub(s.asked) >= pause {
+			s.asked = now
+			ids = append(ids, s.id)
+		}
+		s.ask = false
+	}
+	return ids
+}

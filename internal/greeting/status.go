@@ -1,0 +1,34 @@
+package greeting
+
+// status is the part of a greeting that a Gate adds. It travels as a limit, which nodes of release 2 pass over.
+type status struct {
+	gated   bool   // the node has a Gate, and reads envelopes
+	lost    bool   // it has saved that its disk does not count
+	settled bool   // it knows that all members have a Gate
+	proved  uint64 // the position at which its last loss ended; 0 if there was none
+}
+
+const statusName = "coterie.gate"
+
+// The low bits of the limit. The position is in the others.
+const (
+	statusLost = 1 << iota
+	statusSettled
+	statusBits = iota
+)
+
+func (s status) setting() Setting {
+	limit := s.proved << statusBits
+	if s.lost {
+		limit |= statusLost
+	}
+	if s.settled {
+		limit |= statusSettled
+	}
+	return Setting{Name: statusName, Limit: limit}
+}
+
+func statusOf(g *Greeting) status {
+	s, ok := find(g.Settings, statusName)
+	return status{gated: ok, lost: s.Limit&statusLost != 0, settled: s.Limit&statusSettled != 0, proved: s.Limit >> statusBits}
+}

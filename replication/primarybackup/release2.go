@@ -1,0 +1,23 @@
+package primarybackup
+
+import (
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+)
+
+// ungated reports whether a member runs release 2.
+func (c *Core) ungated(id coterie.NodeID) bool {
+	g, greeted := c.identity.gate.Find(id)
+	return greeted && !g.Gated() && !c.identity.memory.Settled
+}
+
+// servesRecoveryOfRelease2 is servesRecovery for a Stale node. A node of release 2 cannot say that it has saved its loss.
+func (c *Core) servesRecoveryOfRelease2(from coterie.NodeID, m header) bool {
+	return c.ungated(from) && c.servesRecovery(from, m)
+}
+
+// answersOutdatedPrimary selects the answers of release 2 that an outdated primary without an identity needs; see abdicates.
+func (c *Core) answersOutdatedPrimary(from coterie.NodeID, m header) bool {
+	isAnswer := m.kind == kindSealed || m.kind == kindRefused
+	return isAnswer && c.identity.outdated && c.ungated(from) && c.rival(greeting.ID(m.group)) == ""
+}
