@@ -91,3 +91,18 @@ func TestOnePackageKnowsTheFolders(t *testing.T) {
 		t.Error("no package has a Gate: the test looks for the wrong thing")
 	}
 }
+
+// A Gate has the method Ready of its Peers, which does not greet the senders of dropped messages.
+func TestGatesAreFlushed(t *testing.T) {
+	bypass := callOf(`(?i)\b(gate|peers)\.Ready\(.+\)`, "Ready")
+	for _, p := range load(t) {
+		if p.path == "internal/greeting" {
+			continue
+		}
+		for _, f := range p.files {
+			for _, n := range nodesOf(f, bypass) {
+				t.Errorf("%s: call greeting.Gate.Flush instead", p.fset.Position(n.Pos()))
+			}
+		}
+	}
+}

@@ -41,7 +41,7 @@ func (r *RollCall) Explain(now Instant, s Standstill) string {
 		switch verdict := s.Peers.Verdict(id); {
 		case s.Peers.Refusal(id) != nil:
 			reasons = append(reasons, s.Peers.Refusal(id).Error())
-		case verdict == greeting.Stale, verdict == greeting.Mending, s.Lost(id):
+		case verdict.Lost(), s.Lost(id):
 			lost = append(lost, id)
 			continue
 		case s.Campaigns && id != s.Self && (!ever || now-heard > 3*s.Timeout):
