@@ -118,7 +118,9 @@ func (e *election) noteAbstention(id coterie.NodeID) {
 }
 
 // askAbstainers asks the nodes with lost disks again, once the backers meet every majority. A forgotten vote or entry then has a
-// witness among the backers, which would have refused this candidate.
+// counterpart on one of the backers, which would have refused this candidate.
+//
+// Suppose that c leads with the vote of a, and a is wiped. If a voted for b without the backing of c, the term would have two leaders.
 func (e *election) askAbstainers() {
 	backs := func(id coterie.NodeID) bool { return slices.Contains(e.backers, id) }
 	if len(e.abstainers) == 0 || !e.meetsEveryMajority(backs) {

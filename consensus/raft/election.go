@@ -135,8 +135,8 @@ func (s *server) handleVoteReply(from coterie.NodeID, m *message) {
 		return
 	}
 	s.countVote(from, !m.refused)
-	campaigns := s.role == PreCandidate || s.role == Candidate
-	if !m.refused && campaigns {
+	// The answer may have ended the pre-vote. Then it backs nothing in the election, because its sender may still vote for another node.
+	if !m.refused && s.election.awaits(m) {
 		s.election.noteBacker(from)
 	}
 }

@@ -236,3 +236,20 @@ func TestLostDisksOfMostNodesAreNotHealed(t *testing.T) {
 	require.NotZero(t, g.nodes["b"].admission.ident.folder.lost)
 	require.NotZero(t, g.nodes["c"].admission.ident.folder.lost)
 }
+
+// A pre-vote promises nothing: c grants one to b, and then wins the term itself with the vote of a, which is wiped.
+func TestPreVoteDoesNotBackTheVoteOfALostDisk(t *testing.T) {
+	g, a, b := settled(t, 3, nil)
+	g.cut["b"] = true
+	c := g.elect("c")
+	b.tick(0)
+	require.Equal(t, PreCandidate, b.role)
+	g.mail = nil
+	a.wipe()
+	a.crash()
+	g.cut = map[coterie.NodeID]bool{"c": true}
+	b.hear("c", message{kind: kindVoteReply, term: c.term, pre: true})
+	g.deliver()
+	require.Equal(t, c.term, b.term)
+	require.Equal(t, Candidate, b.role, "c leads this term")
+}
