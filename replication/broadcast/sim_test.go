@@ -1,9 +1,11 @@
 package broadcast
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -368,16 +370,16 @@ func run(t *testing.T, seed uint64, cfg Config, trace *sim.Trace) (*world, error
 
 // confirmAll confirms what the applications had left.
 func (c *world) confirmAll() {
+	inOrder := func(a, b name) int { return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(a.number, b.number)) }
 	for _, id := range c.ids {
 		if c.dead[id] {
 			continue
 		}
 		_ = c.Do(id, func(now time.Time, core coterie.Core) {
-			for m := range c.logs[id].again {
-				_ = core.(*Core).Confirm(now, m.from, m.number)
-			}
-			for m := range c.logs[id].missed {
-				_ = core.(*Core).Confirm(now, m.from, m.number)
+			for _, names := range []map[name]bool{c.logs[id].again, c.logs[id].missed} {
+				for _, m := range slices.SortedFunc(maps.Keys(names), inOrder) { // sorted, so that a seed repeats its run
+					_ = core.(*Core).Confirm(now, m.from, m.number)
+				}
 			}
 		})
 	}
