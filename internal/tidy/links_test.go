@@ -97,3 +97,18 @@ func TestSourcesNameExistingSections(t *testing.T) {
 		}
 	})
 }
+
+// The design page is the index of the safety rules, so a rule must not move without it.
+func TestDesignLinksToDeclarations(t *testing.T) {
+	page, err := fs.ReadFile(repository, "docs/design.md")
+	links := regexp.MustCompile("\\[`(\\w+)`"+`\]\(\.\./(\S+\.go)\)`).FindAllStringSubmatch(string(page), -1)
+	if err != nil || len(links) == 0 {
+		t.Fatalf("no links to code: %v", err)
+	}
+	for _, link := range links {
+		source, err := fs.ReadFile(repository, link[2])
+		if err != nil || !regexp.MustCompile(`(?m)^(type|func( \([^)]+\))?) `+link[1]+`\b`).Match(source) {
+			t.Errorf("docs/design.md: %s does not declare %s", link[2], link[1])
+		}
+	}
+}
