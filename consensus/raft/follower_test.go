@@ -119,8 +119,8 @@ func TestNewNodeAnswersTheLeaderOfAnotherClusterInTheSameTerm(t *testing.T) {
 	require.Len(t, g.take(kindAppendReply, "c"), 1)
 }
 
-// mending returns a follower that has the whole log on a new disk, and the lost message that would end its loss.
-func mending(t *testing.T) (g *group, b *member, whole message) {
+// recoveringDisk returns a follower that has the whole log on a new disk, and the lost message that would end its loss.
+func recoveringDisk(t *testing.T) (g *group, b *member, whole message) {
 	t.Helper()
 	g, _, b = settled(t, 3, nil)
 	caught := g.intercept(ofKind(kindDiskRestored))
@@ -132,7 +132,7 @@ func mending(t *testing.T) (g *group, b *member, whole message) {
 }
 
 func TestLossEndsOnlyByTheLeadersProofOfIt(t *testing.T) {
-	g, b, whole := mending(t)
+	g, b, whole := recoveringDisk(t)
 	otherLoss, laterEntry := whole, whole
 	otherLoss.lost++
 	laterEntry.proofIndex++
@@ -147,13 +147,13 @@ func TestLossEndsOnlyByTheLeadersProofOfIt(t *testing.T) {
 }
 
 func TestAbstentionTellsALateCandidateTheTerm(t *testing.T) {
-	g, b, _ := mending(t)
+	g, b, _ := recoveringDisk(t)
 	b.hear("c", message{kind: kindVote, term: 1, pre: true, lastIndex: 9, lastTerm: 1})
 	require.EqualValues(t, 1, g.take(kindVoteReply, "c")[0].term)
 }
 
-func TestHeartbeatWritesNothingToAMendingDisk(t *testing.T) {
-	g, b, _ := mending(t)
+func TestHeartbeatWritesNothingToARecoveringDisk(t *testing.T) {
+	g, b, _ := recoveringDisk(t)
 	records := len(b.journal)
 	g.heartbeat("a")
 	require.Len(t, b.journal, records)

@@ -70,7 +70,7 @@ func TestClustersDoNotMix(t *testing.T) {
 
 	var out coterie.Outbox
 	leader.admission.peers.Renew()
-	leader.admission.peers.Ready(two.now, &out)
+	leader.admission.peers.SendGreetings(two.now, &out)
 	for _, e := range out.Take().Send {
 		if e.To == "b" {
 			require.NoError(t, b.Core.Step(one.now, "a", e.Payload))

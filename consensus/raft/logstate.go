@@ -8,9 +8,9 @@ import (
 )
 
 // logState is a node's copy of the replicated log: the snapshot, the entries behind it, and their way to the state machine.
-//   - applied <= emitted <= committed <= the last index (§5.3)
-//   - the terms of the entries never decrease (§5.3)
-//   - a committed entry leaves the log only for a snapshot, or for the journal alone
+//   - applied <= emitted <= committed <= the last index (§5.3).
+//   - The terms of the entries never decrease (§5.3).
+//   - A committed entry leaves the memory only if a snapshot or the journal has it.
 type logState struct {
 	*env
 	log       entryLog

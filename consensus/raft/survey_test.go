@@ -40,7 +40,7 @@ func TestQuietLeaderWithAMajorityRefusesARecovery(t *testing.T) {
 }
 
 func TestLastDiskCountsAfterARecovery(t *testing.T) {
-	g, b, _ := mending(t)
+	g, b, _ := recoveringDisk(t)
 	g.cut["b"] = true
 	require.NoError(t, b.recover(1, "b"))
 	require.False(t, b.Metrics().DiskLost)
@@ -50,8 +50,8 @@ func TestLastDiskCountsAfterARecovery(t *testing.T) {
 	require.Zero(t, b.Metrics().PendingBytes)
 }
 
-func TestMendingNodeWithDataKeepsItsClusterAfterARecovery(t *testing.T) {
-	g, b, _ := mending(t)
+func TestRecoveringNodeWithDataKeepsItsClusterAfterARecovery(t *testing.T) {
+	g, b, _ := recoveringDisk(t)
 	a, former := g.nodes["a"], b.admission.ident.group()
 	g.cut["a"] = true
 	g.advance(3 * testTimeout)

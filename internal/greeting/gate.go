@@ -215,7 +215,7 @@ func (g *Gate) SendGreetings(now time.Time, out *coterie.Outbox) {
 			g.GreetAgain(id, out)
 		}
 	}
-	g.Peers.Ready(now, out)
+	g.Ready(now, out)
 }
 
 // sender returns the entry of a node, which may be new.

@@ -134,8 +134,8 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		c.onAsk(from, &m)
 	case kindReturn:
 		err = c.onReturn(from, &m)
-	case kindWhole:
-		c.onWhole(from, &m)
+	case kindDiskRestored:
+		c.onDiskRestored(from, &m)
 	case kindState, kindBase, kindFolder, lastKind:
 	}
 	if err != nil {

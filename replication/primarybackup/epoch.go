@@ -125,7 +125,7 @@ func (c *Core) renew(l *reign) {
 	for _, id := range c.view.members()[1:] {
 		p := &peer{id: id, next: c.log.last() + 1}
 		if i := slices.IndexFunc(old, func(p *peer) bool { return p.id == id }); i >= 0 {
-			p.match, p.next, p.mending, p.silent = old[i].match, old[i].match+1, old[i].mending, old[i].silent
+			p.match, p.next, p.loss, p.silent = old[i].match, old[i].match+1, old[i].loss, old[i].silent
 		}
 		c.review(p)
 		if live := c.live[id]; live != coterie.Dead {

@@ -164,7 +164,7 @@ func (c *Core) fit(p *peer) bool {
 			newest = b
 		}
 	}
-	return !c.dead(p.id) && p.mending == nil && newest.round > 0 && p.match >= max(l.floor, newest.committed) && c.now.Sub(p.heard) < 4*c.cfg.Heartbeat
+	return !c.dead(p.id) && p.loss == nil && newest.round > 0 && p.match >= max(l.floor, newest.committed) && c.now.Sub(p.heard) < 4*c.cfg.Heartbeat
 }
 
 // fenced reports whether some node obeys only a later epoch, and none has come.

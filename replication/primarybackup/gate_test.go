@@ -103,7 +103,7 @@ func (b *bench) write() bool {
 // readable demands that no message to a node and no record of another node has a newer format than the given one.
 func (b *bench) readable(to coterie.NodeID, newest byte) {
 	for _, e := range b.wire {
-		require.True(b.t, e.To != to || greeting.Is(e.Payload) || e.Payload[0] <= newest && kind(e.Payload[1]) < kindWhole, "%x", e.Payload)
+		require.True(b.t, e.To != to || greeting.Is(e.Payload) || e.Payload[0] <= newest && kind(e.Payload[1]) < kindDiskRestored, "%x", e.Payload)
 	}
 	for _, l := range b.labs {
 		for _, record := range l.disk {
@@ -322,7 +322,7 @@ func TestRecordAndMessagesOfAnAppendShareTheirBytes(t *testing.T) {
 }
 
 func TestFormatsOfTheGateArePinned(t *testing.T) {
-	whole := message{kind: kindWhole, group: 7, term: Term{1, 2}, index: 3, disk: 4}
+	whole := message{kind: kindDiskRestored, group: 7, term: Term{1, 2}, index: 3, disk: 4}
 	decoded, err := decode(whole.encode())
 	require.NoError(t, err)
 	require.Equal(t, whole, decoded)

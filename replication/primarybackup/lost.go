@@ -18,8 +18,8 @@ import (
 //     and then confirms no round. So no candidate holds a seal that the node has forgotten. A dead backup delays the proof until
 //     it leaves the view; the master then refuses all candidates of the former view.
 
-// mending is the primary's knowledge of a peer whose disk does not count.
-type mending struct {
+// diskLoss is the primary's knowledge of a peer whose disk does not count.
+type diskLoss struct {
 	disk    greeting.ID // the folder that is being filled
 	round   uint64      // the first round after the primary has heard of the loss
 	through uint64      // the end of the primary's log at that moment
@@ -37,7 +37,7 @@ func (c *Core) heed(r greeting.Report) {
 	case r.Ours.Lost() && (i.folder.Group == 0 || r.Greeting.Group == i.folder.Group):
 		c.outdate()
 	case i.outdated && r.Peer == c.view.Primary && c.ungated(r.Peer) && r.Ours != greeting.UnknownDisk && c.caughtUp():
-		c.mend(c.committed) // a primary of release 2 sends no proof, but accepts the folder when it has filled it
+		c.endLoss(c.committed) // a primary of release 2 sends no proof, but accepts the folder when it has filled it
 	}
 	switch {
 	case c.lead != nil:
@@ -76,8 +76,8 @@ func (c *Core) outdate() {
 	c.cand, c.deadAt = nil, c.now
 }
 
-// mend lets this node's disk count again. The disk holds the log through the index. flushGate saves the change.
-func (c *Core) mend(index uint64) {
+// endLoss lets this node's disk count again. The disk holds the log through the index. flushGate saves the change.
+func (c *Core) endLoss(index uint64) {
 	c.identity.outdated = false
 	c.identity.gate.Prove(index + 1) // a member may have met the former folder at this very index
 }
@@ -85,7 +85,7 @@ func (c *Core) mend(index uint64) {
 // overrule lets an outdated node lead, because an operator has decided so. It first asks its backups for entries.
 func (c *Core) overrule() {
 	if c.identity.outdated {
-		c.mend(c.log.last())
+		c.endLoss(c.log.last())
 		c.recovery.restarted = true
 	}
 }
@@ -95,9 +95,9 @@ func (c *Core) review(p *peer) {
 	g, _ := c.identity.gate.Find(p.id)
 	switch {
 	case !c.lost(p.id):
-		p.mending = nil
-	case p.mending == nil || p.mending.disk != g.Disk:
-		p.mending = &mending{disk: g.Disk, round: c.lead.round + 1, through: c.log.last()}
+		p.loss = nil
+	case p.loss == nil || p.loss.disk != g.Disk:
+		p.loss = &diskLoss{disk: g.Disk, round: c.lead.round + 1, through: c.log.last()}
 		p.met, p.round = false, 0
 		p.restart(c.log.last())
 	}
@@ -106,8 +106,8 @@ func (c *Core) review(p *peer) {
 // prove tells a peer that its disk counts again, if the two conditions hold. The peer's next greeting ends the repetition.
 func (c *Core) prove(p *peer) {
 	l := c.lead
-	if p.match < max(p.mending.through, l.floor) || slices.ContainsFunc(l.peers, func(q *peer) bool {
-		return q.mending == nil && q.round < p.mending.round && (c.view.isBackup(q.id) || l.pending.isBackup(q.id))
+	if p.match < max(p.loss.through, l.floor) || slices.ContainsFunc(l.peers, func(q *peer) bool {
+		return q.loss == nil && q.round < p.loss.round && (c.view.isBackup(q.id) || l.pending.isBackup(q.id))
 	}) {
 		return
 	}
@@ -116,13 +116,13 @@ func (c *Core) prove(p *peer) {
 		c.review(p)
 		return
 	}
-	c.send(p.id, &message{kind: kindWhole, term: c.term, index: p.match, disk: uint64(p.mending.disk)})
+	c.send(p.id, &message{kind: kindDiskRestored, term: c.term, index: p.match, disk: uint64(p.loss.disk)})
 }
 
-// onWhole takes the primary's proof.
-func (c *Core) onWhole(from coterie.NodeID, m *message) {
+// onDiskRestored takes the primary's proof.
+func (c *Core) onDiskRestored(from coterie.NodeID, m *message) {
 	i := &c.identity
 	if i.outdated && from == c.view.Primary && m.term == c.term && greeting.ID(m.disk) == i.folder.Disk && m.index <= c.equalThrough() {
-		c.mend(m.index)
+		c.endLoss(m.index)
 	}
 }

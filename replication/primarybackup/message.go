@@ -20,22 +20,22 @@ const (
 type kind byte
 
 const (
-	kindAppend    kind = iota + 1 // primary to all: the entries after an index, or none: a heartbeat
-	kindAck                       // the answer
-	kindRefused                   // to a node that speaks for an epoch that is over
-	kindSeal                      // candidate to the group: obey no epoch before this one
-	kindSealed                    // the answer: promised, and how far the log goes
-	kindInstall                   // primary to a node that needs it: a chunk of a snapshot
-	kindInstalled                 // the answer: send on from this offset
-	kindView                      // a node that learned of a view to its primary
-	kindSaved                     // a primary to itself: the log is durable so far
-	kindState                     // record: the promises of a node
-	kindBase                      // record: the log begins after a snapshot
-	kindFolder                    // record: the known facts about the folders of this node and of the others
-	kindForgot                    // backup to a primary that lacks what it has committed in this epoch
-	kindAsk                       // restarted primary to a backup: asks for the entries behind this entry
-	kindReturn                    // the answer, an append for the primary
-	kindWhole                     // primary to an outdated node with a gate: its disk counts again
+	kindAppend       kind = iota + 1 // primary to all: the entries after an index, or none: a heartbeat
+	kindAck                          // the answer
+	kindRefused                      // to a node that speaks for an epoch that is over
+	kindSeal                         // candidate to the group: obey no epoch before this one
+	kindSealed                       // the answer: promised, and how far the log goes
+	kindInstall                      // primary to a node that needs it: a chunk of a snapshot
+	kindInstalled                    // the answer: send on from this offset
+	kindView                         // a node that learned of a view to its primary
+	kindSaved                        // a primary to itself: the log is durable so far
+	kindState                        // record: the promises of a node
+	kindBase                         // record: the log begins after a snapshot
+	kindFolder                       // record: the known facts about the folders of this node and of the others
+	kindForgot                       // backup to a primary that lacks what it has committed in this epoch
+	kindAsk                          // restarted primary to a backup: asks for the entries behind this entry
+	kindReturn                       // the answer, an append for the primary
+	kindDiskRestored                 // primary to an outdated node with a gate: its disk counts again
 	lastKind
 )
 
@@ -148,7 +148,7 @@ func (m *message) append(b []byte) []byte {
 		b = appendTerm(b, m.term)
 		b = appendTerm(wire.AppendUvarint(b, m.index), m.at)
 		b = wire.AppendUvarint(wire.AppendUvarint(b, m.commit), m.start)
-	case kindWhole:
+	case kindDiskRestored:
 		b = wire.AppendUint64(wire.AppendUvarint(appendTerm(b, m.term), m.index), m.disk)
 	case kindFolder, lastKind:
 	}
@@ -244,7 +244,7 @@ func (m *message) decodeFields(r *wire.Reader) {
 		m.term = readTerm(r)
 	case kindAsk:
 		m.term, m.index, m.at, m.commit, m.start = readTerm(r), r.Uvarint(), readTerm(r), r.Uvarint(), r.Uvarint()
-	case kindWhole:
+	case kindDiskRestored:
 		m.term, m.index, m.disk = readTerm(r), r.Uvarint(), r.Uint64()
 	case kindFolder, lastKind:
 	}
@@ -393,7 +393,7 @@ func (m *message) String() string {
 		return fmt.Sprintf("Ask after=%d/%v", m.index, m.at)
 	case kindReturn:
 		return fmt.Sprintf("Return after=%d/%v entries=%d", m.index, m.at, len(m.entries))
-	case kindWhole:
+	case kindDiskRestored:
 		return fmt.Sprintf("Whole term=%v index=%d disk=%v", m.term, m.index, greeting.ID(m.disk))
 	case kindFolder, lastKind:
 	}

@@ -54,7 +54,7 @@ func (c *Core) confirmed(round uint64) bool {
 func (c *Core) confirmedBy(v *View, round uint64) bool {
 	n := 0
 	for _, id := range v.Backups {
-		if p := c.lead.find(id); p != nil && p.mending == nil && p.round >= round {
+		if p := c.lead.find(id); p != nil && p.loss == nil && p.round >= round {
 			n++
 		}
 	}

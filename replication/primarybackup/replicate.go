@@ -63,8 +63,8 @@ type peer struct {
 	told  bool   // it was sent one in this Ready
 	heard time.Time
 
-	silent  int      // periods since its last answer, see silence.go
-	mending *mending // not nil while its disk does not count
+	silent int       // periods since its last answer, see silence.go
+	loss   *diskLoss // not nil while its disk does not count
 
 	inflight      []batch // sent and not answered; without payloads
 	inflightBytes int
@@ -112,7 +112,7 @@ func (l *reign) match(id coterie.NodeID) uint64 {
 
 // counted is match, but 0 for a node whose disk does not count.
 func (l *reign) counted(id coterie.NodeID) uint64 {
-	if p := l.find(id); p != nil && p.mending == nil {
+	if p := l.find(id); p != nil && p.loss == nil {
 		return p.match
 	}
 	return 0
@@ -364,7 +364,7 @@ func (c *Core) onAck(from coterie.NodeID, m *message) error {
 	if m.round > l.round || m.status == taken && m.index > c.log.last() {
 		return fmt.Errorf("%w: an acknowledgement of entries that were never sent", wire.ErrMalformed)
 	}
-	if p.mending != nil && m.round < p.mending.round {
+	if p.loss != nil && m.round < p.loss.round {
 		return nil // the former disk may have sent it
 	}
 	p.heard, p.silent = c.now, 0
@@ -376,7 +376,7 @@ func (c *Core) onAck(from coterie.NodeID, m *message) error {
 	switch m.status {
 	case taken:
 		p.acknowledge(m.index)
-		if p.mending != nil {
+		if p.loss != nil {
 			c.prove(p)
 		}
 		c.advance()
