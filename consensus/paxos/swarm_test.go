@@ -79,7 +79,7 @@ func TestHardWeathers(t *testing.T) {
 	}{
 		{"any", anyWeather, []uint64{3}},
 		{"slowDisks", slowDisks, []uint64{33}},
-		{"duels", duels, []uint64{1, 2, 6}},
+		{"duels", duels, []uint64{1, 2, 6, 4}},
 		{"asking", asking, []uint64{516}},
 		{"leases", leases, []uint64{4, 364}},
 		{"changing", changing, []uint64{11}},
