@@ -172,6 +172,7 @@ func (d *driver) untag(r io.Reader) (io.Reader, error) {
 	return plain, nil
 }
 
+// checkEmpty guards a restore, which replaces the whole state. In a cluster that is in use, it would drop acknowledged writes.
 func (m *Machine) checkEmpty() error {
 	empty := !m.used
 	if r := m.app.Restorable; r != nil {
@@ -230,6 +231,8 @@ func (m *Machine) applyPiece(body []byte) (refusal, final error) {
 	m.used = true
 	m.app.Base = base
 	m.now = max(m.now, then, m.now+lead)
+	// The database has this restore already, and perhaps later entries. A second restore would drop them, and the replay would skip
+	// them.
 	if m.app.Skips() {
 		return nil, nil
 	}

@@ -282,6 +282,7 @@ func (d *driver) await(ctx context.Context, id uint64, w *waiter) (o Outcome, er
 	case <-ctx.Done():
 		waited, handed := d.intake.abandon(id)
 		switch {
+		// The entry may still commit. After a plain error the caller would repeat the command, and it could be applied twice.
 		case waited && handed:
 			err = fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, ctx.Err())
 		case waited:

@@ -148,6 +148,7 @@ func here(ctx context.Context) context.Context { return context.WithValue(ctx, h
 // forwardToLeader sends a request that this node has refused to the leader. It returns the error of the refusal if there is no
 // other node to ask. It waits as long as this node knows of no other leader.
 func (d *driver) forwardToLeader(ctx context.Context, refused error, a ask) ([]byte, error) {
+	// After another error the command may be in the log. Without a session, a forwarded copy would be applied a second time.
 	if !errors.Is(refused, coterie.ErrNotLeader) || ctx.Value(hereKey{}) != nil {
 		return nil, refused
 	}

@@ -93,6 +93,7 @@ func (in *intake) take(now time.Time, wall int64, done batch[*waiter], applied *
 	}
 	q.clock.See(now, applied.clock.Load())
 	allKnowLimits := q.preamble.upgraded || members.allCurrent()
+	// A member of an older release would keep the limits of its Config, and could refuse a write that the others accept.
 	if allKnowLimits && !applied.used.Load() {
 		q.beginWithLimits(new(waiter))
 	}
@@ -153,6 +154,7 @@ func (in *intake) failAll() {
 	in.requests.clear(func(who *waiter, handed bool) {
 		switch {
 		case who.answer == nil:
+		// The other nodes may still commit the entry, see mayBeApplied.
 		case handed:
 			who.answer <- Outcome{Err: unknown}
 		default:

@@ -99,6 +99,7 @@ func (m *Machine) Apply(c Committed) (outcomes []Outcome, err error) {
 func (m *Machine) applyCommand(index uint64, command []byte) (o Outcome, final error) {
 	e, err := decode(command)
 	if err != nil {
+		// Upgraded replicas apply a command of a newer format. If this replica skipped it, their states would differ.
 		if newer := (*coterie.FormatError)(nil); errors.As(err, &newer) {
 			return o, fmt.Errorf("consensus: entry %d: %w", index, err)
 		}
@@ -264,6 +265,7 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 		upload = dump.ReadUpload(&in)
 	}
 	table.readFixed(&in)
+	// With the state of another index, the replica would skip entries, or apply them twice.
 	if now < 0 || at != index {
 		in.Fail("state through %d where %d was expected", at, index)
 	}

@@ -149,6 +149,8 @@ func (q *requests[W]) take(now time.Time, wall int64, done batch[W]) batch[W] {
 	kept := taken.proposals[:0]
 	for _, p := range taken.proposals {
 		s := q.slot(p.id)
+		// The caller has got a plain error, and may repeat the command. If this proposal went on, the command could be applied
+		// twice.
 		if !s.waiting {
 			q.free(s) // withdrawn before it was handed over
 			continue
@@ -170,6 +172,7 @@ const maxBufferHint = 64 << 10
 // answered removes the waiter of the proposal and returns it. ok is false if there is none.
 func (q *requests[W]) answered(id uint64) (who W, ok bool) {
 	s := q.slot(id)
+	// Ids share slots. A second answer to an ended proposal would otherwise reach the caller of another command.
 	if s.id != id || id == 0 {
 		return who, false
 	}

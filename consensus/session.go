@@ -112,6 +112,7 @@ func (s *Session) finish(seq uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.over[seq] = true
+	// An earlier command is still in flight. If low passed it, the replicas would forget its result, and refuse its retry.
 	if seq != s.low {
 		return
 	}

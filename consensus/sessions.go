@@ -81,6 +81,7 @@ func (s *session) record(seq uint64, result []byte) {
 
 // acknowledge forgets the results below low, and returns their size.
 func (s *session) acknowledge(low uint64) (bytes int) {
+	// A delayed retry brings an older low. If the session took it, a forgotten command would pass for new, and be applied twice.
 	if low <= s.low {
 		return 0
 	}
@@ -152,6 +153,7 @@ func (t *sessions) remove(el *list.Element) {
 // means that it was not applied by this call.
 func (t *sessions) apply(tag Tag, now int64, app *replica.Machine, command []byte) ([]byte, error) {
 	el := t.byID[tag.Session]
+	// Suppose that a command is applied, its session expires, and a retry arrives. A new session would apply the command again.
 	if el == nil {
 		return nil, fmt.Errorf("%w: session %d", ErrSessionExpired, tag.Session)
 	}

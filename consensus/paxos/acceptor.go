@@ -91,6 +91,8 @@ func (s *server) handleAccept(from coterie.NodeID, m *message, payload []byte) {
 		s.net.refuse(from)
 		return
 	}
+	// A vote is a promise too. Suppose that b helps to choose y in ballot 2, whose Prepare it has missed. Without the promise, a
+	// late Accept of ballot 1 would replace y.
 	if s.promised.Less(m.ballot) {
 		s.promise(m.ballot)
 		s.becomeFollower(from)
@@ -126,6 +128,7 @@ func (a *acceptor) acceptRun(m *message, payload []byte) {
 		if !ok {
 			return
 		}
+		// Suppose that b votes for x without a record, and restarts. Its next promise would hide x, which may be chosen.
 		if news {
 			a.saveRun(m, payload)
 		}
@@ -156,6 +159,8 @@ func (a *acceptor) flushAck() {
 
 // echo makes an answer to a round due. It drops the votes of another ballot.
 func (k *ack) echo(ballot Ballot, round uint64) {
+	// Suppose that one batch has x for slot 5 in ballot 1, and then a heartbeat of ballot 2. The new leader would count the vote for
+	// x as a vote for its own value.
 	if !k.due || k.ballot != ballot {
 		*k = ack{due: true, ballot: ballot, spans: k.spans[:0]}
 	}

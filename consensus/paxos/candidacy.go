@@ -131,6 +131,7 @@ func (c *candidacy) phase1Done(conf *configuration) bool {
 	read := conf.quorums.Read()
 	var promised quorum.Set
 	for i := range c.promises {
+		// The missing part of a promise may report a chosen value, whose slot would seem free.
 		if p := &c.promises[i]; p.done {
 			promised |= read.Set(p.id)
 		}
@@ -176,12 +177,14 @@ func (r *reports) release(slot uint64) { delete(r.values, slot) }
 // A slot without any value is free, and gets a no-op (Lamport 2001, §3).
 func (r *reports) valueFor(slot uint64, log *slotLog, ballot Ballot) value {
 	var v value
+	// Suppose that a and b have chosen x, and a completes phase 1 with c. Only the own log tells a of x.
 	if s, e := log.get(slot); s != nil && s.state != empty {
 		v = value{meta{s.state, log.ballot(s.ballot), log.ballot(s.origin)}, *e}
 	}
 	if reported := r.values[slot]; reported.outranks(v.meta) {
 		v = reported
 	}
+	// Any reported value may be chosen already, so a no-op must not replace it.
 	if v.state == empty {
 		return noop(ballot)
 	}

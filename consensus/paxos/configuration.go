@@ -73,6 +73,8 @@ func (c *configuration) address(id coterie.NodeID) string {
 }
 
 // chooses reports whether the votes are a phase 2 quorum.
+//
+// Suppose that a applies x by its own vote alone. Then b and c complete phase 1 without hearing of x, and choose y.
 func (c *configuration) chooses(votes quorum.Set) bool {
 	if votes == c.wins && votes != 0 {
 		return true

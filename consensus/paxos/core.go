@@ -134,6 +134,7 @@ func (c *Core) check(from coterie.NodeID, m *message) error {
 		return m.wrong("is a record, not a message")
 	case kindPrepare, kindAccept:
 		switch {
+		// Two proposers in one ballot could give a slot two values, and their votes would add up.
 		case m.ballot.Node != from:
 			return m.wrong("is from " + string(from))
 		case from == c.cfg.ID:

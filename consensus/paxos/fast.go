@@ -125,6 +125,7 @@ func (s *FastSynod) Step(now time.Time, from coterie.NodeID, payload []byte) err
 
 func (s *FastSynod) handlePropose(from coterie.NodeID, value []byte) {
 	acceptor := &s.synod.acceptor
+	// An acceptor votes once in the fast round. With a second vote, two values could each get a fast quorum.
 	if acceptor.promised.IsZero() {
 		acceptor.Accept(Proposal{fastRound, value})
 		s.synod.saveAcceptor()
@@ -139,6 +140,7 @@ func (s *FastSynod) handlePropose(from coterie.NodeID, value []byte) {
 func (s *FastSynod) handleVoted(now time.Time, from coterie.NodeID, value []byte) {
 	vote := Proposal{fastRound, value}
 	s.votes[from] = vote
+	// A majority is not enough. Suppose that a and b vote for x, and c for y. A coordinator that hears b and c could choose y.
 	if value != nil && s.votes.count(vote) >= s.fast.Smallest() {
 		s.synod.learner.Learn(value)
 		s.synod.chosen(value)

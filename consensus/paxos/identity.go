@@ -188,6 +188,9 @@ func (i *identity) flushGate() {
 }
 
 // setIdentity notes the identity of the cluster, as the log or a snapshot has it. The first one counts.
+//
+// Suppose that two leaders each get an identity chosen. A node that took the second one would refuse the nodes that have only the
+// first.
 func (i *identity) setIdentity(id greeting.ID, alpha uint64) {
 	if id == 0 || i.folder.Group != 0 {
 		return

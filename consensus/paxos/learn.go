@@ -18,6 +18,8 @@ func (n *notice) covers(slot uint64, ballot Ballot) bool {
 }
 
 // follow forgets the notice of another ballot.
+//
+// Suppose that c holds x from ballot 1, and the leader of ballot 2 reports the slot as chosen. Under the old ballot, c would apply x.
 func (n *notice) follow(ballot Ballot) {
 	if ballot != n.ballot {
 		*n = notice{ballot: ballot}
@@ -29,6 +31,7 @@ func (n *notice) reset() { *n = notice{} }
 // extend raises the notice, and marks the newly covered slots of the log as chosen. It skips the slots through after.
 func (n *notice) extend(log *slotLog, after, through uint64) {
 	for i := max(n.through, after) + 1; i <= min(through, log.last()); i++ {
+		// A value of an earlier ballot may differ from the chosen value, see covers.
 		if s, _ := log.at(i); s.state == accepted && log.ballot(s.ballot) == n.ballot {
 			s.choose()
 		}

@@ -188,6 +188,7 @@ func (l *logState) learnValue(i uint64, v *value) {
 // takeChosen moves on to the next slot if that slot is chosen, and returns its entry. Otherwise it returns nil.
 func (l *logState) takeChosen() *consensus.Entry {
 	i := l.chosen - l.log.start
+	// A later ballot may replace a value that is only accepted. A node that had applied it would differ from the others.
 	if i >= uint64(len(l.log.slots)) || l.log.slots[i].state != chosen {
 		return nil
 	}

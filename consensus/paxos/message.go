@@ -119,6 +119,8 @@ func (m *message) directs() bool {
 }
 
 // invites reports whether the sender takes the receiver for a member, or for a nominee.
+//
+// An answer invites no node. A wrong address would otherwise give a new node the log of another cluster, see founding.uninvited.
 func (m *message) invites() bool { return m.kind == kindPrepare || m.kind == kindAccept }
 
 // wrong is the error of a message or record that no correct node sends or saves.

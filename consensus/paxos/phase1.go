@@ -56,6 +56,7 @@ func (s *server) handlePromise(from coterie.NodeID, m *message) {
 		s.lead.handleNominee(from, m)
 	case s.candidacy == nil || !s.candidacy.answeredBy(m):
 	// The ballot is over.
+	// An answer to a poll reports no values. As a promise it would hide a chosen value.
 	case m.poll:
 		s.handlePollAnswer(from, m.willing)
 	default:

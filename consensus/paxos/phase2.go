@@ -88,6 +88,7 @@ func (l *leadership) proposable() uint64 {
 		l.prepared = conf
 	}
 	for _, other := range l.confs {
+		// The next configuration needs its own phase 1. Otherwise the leader could replace a value that its members have chosen.
 		if other.from > l.next {
 			return min(limit, other.from-1)
 		}
@@ -192,6 +193,9 @@ func (s *server) handleAccepted(from coterie.NodeID, m *message) {
 }
 
 // countVotes counts an acceptor's votes. A slot is chosen when a phase 2 quorum of its configuration has accepted it in this ballot.
+//
+// Suppose that d, e and f decide on slot 9, and the leader counts the former members a and b. Phase 1 among d and e would miss the
+// value.
 func (l *leadership) countVotes(from coterie.NodeID, first, last uint64) {
 	var conf *configuration
 	var bit quorum.Set

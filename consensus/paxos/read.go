@@ -54,6 +54,7 @@ func (s *server) handleRead(from coterie.NodeID, m *message) {
 
 // handleReadReply answers every read that was asked for by this question or an earlier one.
 func (s *server) handleReadReply(m *message) {
+	// Suppose that b asks, restarts, and asks again under the same number. The first answer would miss the writes in between.
 	if !m.leading || !s.reads.ask.Known(m.epoch, m.question) {
 		return // the answer is outdated, or its sender does not lead; the node asks again
 	}

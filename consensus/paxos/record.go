@@ -122,6 +122,7 @@ func (s *state) replayRun(m *message) {
 	last := m.last()
 	s.records.markSlots(last)
 	if m.kind == kindAccept {
+		// This may be the only record of the promise, see saveRun. Without it, a lower ballot could replace the accepted values.
 		if s.promised.Less(m.ballot) {
 			s.promised = m.ballot
 		}

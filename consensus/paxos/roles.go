@@ -33,6 +33,7 @@ func (a *Acceptor) State() (promised Ballot, accepted Proposal) { return a.promi
 // Prepare answers phase 1a: if no higher ballot was promised, the acceptor promises to accept nothing lower than b, and
 // returns the highest proposal that it has accepted. Asked again in the same ballot, it says the same again.
 func (a *Acceptor) Prepare(b Ballot) (accepted Proposal, ok bool) {
+	// Suppose that a late Prepare of ballot 1 lowers a promise of ballot 2. Each ballot could then choose its own value.
 	if b.Less(a.promised) || b.IsZero() {
 		return Proposal{}, false
 	}
@@ -42,6 +43,8 @@ func (a *Acceptor) Prepare(b Ballot) (accepted Proposal, ok bool) {
 
 // Accept answers phase 2a: the proposal is accepted unless a higher ballot was promised (P1a).
 func (a *Acceptor) Accept(p Proposal) bool {
+	// Suppose that this acceptor has reported no value to ballot 2, which proposes y. With a vote for x in ballot 1, both could be
+	// chosen.
 	if p.Ballot.Less(a.promised) || p.Ballot.IsZero() {
 		return false
 	}
@@ -93,16 +96,21 @@ func (p *Proposer) Ballot() Ballot { return Ballot{p.round, p.id} }
 // none. The Value is nil if both are missing: then nothing has been chosen, nor can be in a lower ballot. Promises are
 // counted by acceptor and ballot, however often and late they come.
 func (p *Proposer) Promise(from coterie.NodeID, b Ballot, accepted Proposal) (proposal Proposal, ready bool) {
+	// A promise of an earlier ballot would hide the values accepted since. A promise after the quorum could give the ballot a second
+	// value.
 	if b != p.Ballot() || p.promises.Outcome() != quorum.Pending {
 		return Proposal{}, false
 	}
+	// Suppose that only a accepts x in ballot 1, and b and c choose y in ballot 2. A proposal of x would replace the chosen value.
 	if p.highest.Ballot.Less(accepted.Ballot) {
 		p.highest = accepted
 	}
+	// Fewer promises could all come from acceptors that have missed a chosen value.
 	if p.promises.Add(from, true) != quorum.Won {
 		return Proposal{}, false
 	}
 	p.proposal = Proposal{p.Ballot(), p.own}
+	// The reported value may be chosen already. The proposer's own value would be a second one.
 	if !p.highest.Ballot.IsZero() {
 		p.proposal.Value = p.highest.Value
 	}
@@ -151,6 +159,7 @@ func (l *Learner) Accepted(from coterie.NodeID, p Proposal) (chosen bool) {
 			l.newest = p.Ballot
 		}
 	}
+	// With fewer votes, a later ballot could miss the value in phase 1, and choose another one.
 	if t.Add(from, true) != quorum.Won {
 		return false
 	}

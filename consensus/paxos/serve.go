@@ -103,6 +103,7 @@ func (s *supplier) tick() {
 // handleLearn answers with values that are chosen, or a piece of the snapshot in their place.
 func (s *supplier) handleLearn(from coterie.NodeID, m *message) {
 	switch {
+	// The asker would apply the answer, although a later ballot may replace a value that is only accepted.
 	case m.first > s.chosen || from == s.cfg.ID:
 	case m.first > s.spool.logStart():
 		s.spool.noteStraggler(from, m.first-1, 0, "")

@@ -109,6 +109,7 @@ func (s *server) flush() {
 		s.acceptor.flushAck()
 	}
 	s.reads.flush()
+	// After a restart without this record, the node could accept a lower ballot, see state.promise.
 	if s.records.promiseUnsaved {
 		s.saveState()
 	}

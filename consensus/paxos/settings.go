@@ -49,6 +49,7 @@ func (s *memberSettings) measure(peers *greeting.Gate, members []coterie.NodeID)
 			return // another node has answered under its name
 		}
 	}
+	// A member that has not greeted may have a shorter time-out. It could elect another leader while the lease lasts.
 	if peers.All(greeting.Version) {
 		s.leaseTime = time.Duration(peers.Least("ElectionTimeout"))
 	}

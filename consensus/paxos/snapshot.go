@@ -37,6 +37,7 @@ func (r *receiving) wants(m *message) bool {
 	if len(m.body) < r.piece && int64(m.offset)+int64(len(m.body)) < m.snap.Size {
 		return false
 	}
+	// Two nodes may write the same state in different bytes. A file with pieces of both would be corrupt.
 	return r.base.slot == m.through && r.base.snapshot.Checksum == m.snap.Checksum && r.base.snapshot.Size == m.snap.Size
 }
 

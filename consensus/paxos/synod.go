@@ -311,6 +311,7 @@ func (s *Synod) saveAcceptor() {
 
 // phase2 proposes, or ends a read that found nothing.
 func (s *Synod) phase2(now time.Time, p Proposal) {
+	// Suppose that the empty promises are delayed, another node gets x chosen, and then a Read begins. Unchosen would be stale.
 	if p.Value == nil && s.late {
 		s.busy = false
 		s.begin(now)

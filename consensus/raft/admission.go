@@ -85,6 +85,9 @@ func (a *admission) noteSender(from coterie.NodeID, m *message) (replaced bool) 
 }
 
 // prepareForLog marks an empty disk as lost before it gets entries or a snapshot. The node cannot know whether it had a disk before.
+//
+// Suppose that a and b have committed entry 7, and b is wiped and gets only entry 1. Without the mark, b could elect c, which lacks
+// entry 7.
 func (a *admission) prepareForLog(m *message) {
 	if m.modern && a.ident.empty() {
 		a.enroll(false)
@@ -164,6 +167,9 @@ func (a *admission) votingForSelf() {
 }
 
 // voted makes a node with an empty disk a founder, if it has voted for one.
+//
+// Any other vote leaves the disk marked as lost. Suppose that b acknowledges entry 7, is wiped, and gives a backed vote. As a
+// founder, b would count at once, and could later elect a node without entry 7.
 func (a *admission) voted(request *message) {
 	if request.modern && a.ident.empty() {
 		a.enroll(request.lastIndex == 0)
@@ -171,6 +177,9 @@ func (a *admission) voted(request *message) {
 }
 
 // refusedPreVote tells a node that wants to create a cluster that this node's cluster lists it.
+//
+// Suppose that a and b are wiped, and c refuses them and then fails. Without this word their wait would end, and they would create a
+// second cluster.
 func (a *admission) refusedPreVote(candidate coterie.NodeID, request *message) {
 	listed := a.ident.group() != 0 && a.conf.Identity == a.ident.group() && a.conf.has(candidate)
 	if request.createsCluster() && listed {

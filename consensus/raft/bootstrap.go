@@ -66,6 +66,7 @@ func (b *bootstrap) permit() error {
 	if err := b.cfg.founders.sound(); err != nil {
 		return fmt.Errorf("raft: Config.Voters and Witnesses: %w", err)
 	}
+	// Suppose that a cluster has grown from this node, and this node is wiped. With the permission it would create a second cluster.
 	if b.now < b.outsider.until {
 		return fmt.Errorf("raft: node %s has a cluster that lists this node, so this node founds none", b.outsider.id)
 	}
@@ -116,6 +117,8 @@ func (b *bootstrap) reportBlocker() {
 }
 
 // createsCluster reports whether the candidate of a request would be the first leader of a cluster.
+//
+// Only such a candidate gets the vote of an empty disk without backers. For any other candidate the disk may be wiped, see abstains.
 func (m *message) createsCluster() bool { return m.lastIndex == 0 && m.group == 0 }
 
 // concerns reports whether observe may learn from a message.

@@ -27,6 +27,7 @@ func (s *server) handleAppendReply(from coterie.NodeID, m *message) {
 		return // No correct peer says so: the answer is of this leader's term, and the leader's log only grows.
 	}
 	// "If successful: update nextIndex and matchIndex for follower (§5.3)."
+	// A late answer names fewer entries than the peer has, so matchIndex does not follow it.
 	if m.matchIndex > p.match {
 		p.advance(m.matchIndex, m.round, s.cfg.MaxInflightBytes)
 		if p.seat.votes() {
@@ -74,6 +75,9 @@ func (s *server) advanceCommit() {
 func (t *tracker) ofOwnTerm(index uint64) bool { return index >= t.begin }
 
 // commitTo learns that the log is decided through an index that it holds.
+//
+// The commit index never goes back. Suppose that b has applied entry 7, and a new leader still has the commit index 5. If b took
+// that index, it could install a late snapshot of entry 6, and its state would go back in time.
 func (s *server) commitTo(index uint64) {
 	if index <= s.committed {
 		return

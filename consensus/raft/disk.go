@@ -202,6 +202,8 @@ func (d *diskProver) endLoss(p *peer) {
 }
 
 // cancelLoss ends the loss of a peer that has returned on its former disk. That is too late once the new disk may have voted.
+//
+// Suppose that the new disk of b is released, and votes for c. The former disk lacks that vote, so b could vote twice in the term.
 func (d *diskProver) cancelLoss(p *peer) {
 	if p.disk.counts() || p.disk.released {
 		return
@@ -213,6 +215,9 @@ func (d *diskProver) cancelLoss(p *peer) {
 }
 
 // restore tells a peer that its disk counts again, once that is proven. It repeats that at each marked answer.
+//
+// Suppose that a and b have committed entry 7, and b is wiped. If b counted before it had caught up, it could elect c without entry
+// 7.
 func (d *diskProver) restore(p *peer) {
 	caughtUp := p.match >= p.disk.proof // condition 3
 	if caughtUp && (p.disk.released || d.proven(p)) {

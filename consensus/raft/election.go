@@ -10,6 +10,7 @@ import (
 
 // becomeFollower enters a term, or stays in it, without leading. A new term forgets the vote.
 func (s *server) becomeFollower(term uint64, leader coterie.NodeID) {
+	// Suppose that b votes for a, and then times out in the same term. If b forgot its vote here, it could elect c too.
 	if term > s.term {
 		s.enterTerm(term)
 		s.follow.forgetLeader()
@@ -32,6 +33,7 @@ func (s *server) becomeFollower(term uint64, leader coterie.NodeID) {
 // campaign asks the voters whether they would elect this node (pre-vote, thesis §9.6). So a node that is cut off does not
 // raise its term, which would depose the leader at its return.
 func (s *server) campaign() {
+	// As the leader, a witness would send entries without their commands. A lost disk could lead without an acknowledged entry.
 	if !s.mayLead {
 		s.timer.stop()
 		return
@@ -130,6 +132,7 @@ func (s *server) handleVoteReply(from coterie.NodeID, m *message) {
 	if !s.election.awaits(m) {
 		return
 	}
+	// An abstention is not final. As a refusal it would end an election that the backed vote of its sender can still win.
 	if m.lost != 0 {
 		s.election.noteAbstention(from)
 		return
@@ -143,6 +146,9 @@ func (s *server) handleVoteReply(from coterie.NodeID, m *message) {
 
 // countVote is the second rule for candidates of figure 2: a majority makes the leader. A lost election is tried again after
 // the time-out.
+//
+// A majority of pre-votes only begins the election. Suppose that b grants pre-votes to a and to c. Both would lead if that were
+// enough.
 func (s *server) countVote(from coterie.NodeID, granted bool) {
 	outcome := s.election.count(from, granted)
 	switch {

@@ -45,6 +45,9 @@ func (s *server) acceptLeader(from coterie.NodeID, quiet bool) {
 
 // storeEntries is steps 3 and 4 of AppendEntries. It returns the last entry of the message that the log has now.
 // The bytes of the message are the record.
+//
+// Suppose that b kept entry 7 of a deposed leader, and acknowledged the new leader's entry 7. The two would apply different
+// commands.
 func (s *server) storeEntries(m *message, payload []byte) (last uint64) {
 	last = m.prevIndex + uint64(m.count)
 	first := s.follow.firstNew(m)
@@ -62,6 +65,8 @@ func (s *server) storeEntries(m *message, payload []byte) (last uint64) {
 	// Step 4: append the new entries.
 	s.appendReceived(m.entries[first-m.prevIndex-1:])
 	for index := first; index <= last; index++ {
+		// A configuration applies before its commit. Suppose that this node stores two changes, and hears of neither commit. A
+		// majority of the oldest members could elect it, beside a leader of the newest members.
 		if isConfiguration(s.log.at(index)) {
 			s.noteConfiguration(index)
 			s.useNewestMembers()
@@ -193,6 +198,8 @@ type reply struct {
 
 // begin makes an answer due, and notes the round and the configuration to echo. A reply is about one term and leader.
 func (r *reply) begin(to coterie.NodeID, term, round, configIndex uint64) {
+	// Suppose that one batch has entries through 9 from a, and then entry 5 from the next leader c. With the old match, c would
+	// count copies of its entries 6 to 9 that this node lacks.
 	if !r.due || r.term != term {
 		*r = reply{due: true, to: to, term: term}
 	}

@@ -171,6 +171,8 @@ func (r *snapshotReceiver) writeChunk() {
 
 // chunkWritten reports whether the snapshot is on the disk now.
 func (r *snapshotReceiver) chunkWritten(id uint64, err error) (complete bool) {
+	// The result of an abandoned transfer must not count for the present one, which would be installed before its last chunk is
+	// written.
 	if r.ID != id || !r.Writing() {
 		return false
 	}

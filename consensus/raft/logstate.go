@@ -33,6 +33,9 @@ type base struct {
 type position struct{ index, term uint64 }
 
 // atLeast reports whether a log that ends at p is at least as up to date as a log that ends at other (§5.4.1).
+//
+// The term decides first. Suppose that the deposed leader a has entries 7 to 9, and b and c have committed another entry 7. By
+// length alone, b would elect a, which would replace the committed entry.
 func (p position) atLeast(other position) bool {
 	if p.term != other.term {
 		return p.term > other.term
@@ -183,6 +186,8 @@ func (l *logState) loadBase() {
 }
 
 // superseded reports whether a name stands for a snapshot that the journal no longer needs.
+//
+// Suppose that the application deleted the snapshot of the base. A restart would find neither the compacted entries nor their state.
 func (l *logState) superseded(name string) bool { return name != "" && name != l.base.snapshot.Name }
 
 // releaseSnapshot lets the application delete a snapshot, if it is superseded.

@@ -192,6 +192,7 @@ func (change Change) apply(m Membership) (Membership, error) {
 			old.Address = set.Address
 			continue
 		}
+		// The log of a witness has no commands. If it became a voter, the leader would count copies that do not exist.
 		if (old.Role == Witness) != (set.Role == Witness) {
 			return m, fmt.Errorf("%w: %s is a %v and cannot become a %v: remove it, and add another node",
 				ErrInvalidChange, set.ID, old.Role, set.Role)
@@ -239,6 +240,8 @@ func sortMembers(members []Member) {
 // stepTo returns the configuration to append first on the way from m to next. That is next itself if at most one voter
 // comes or goes: every majority of m then meets every majority of next (thesis §4.1). Otherwise it is the joint
 // configuration (§6).
+//
+// Suppose that a, b and c add d and e in one step. Then a, d and e could commit, while b and c elect another leader.
 func (m Membership) stepTo(next Membership) Membership {
 	before := m.Voters()
 	after := next.Voters()

@@ -104,6 +104,9 @@ func (s *snapshotSchedule) replaceDamaged() {
 }
 
 // needs reports whether a snapshot through an index is better than the newest one.
+//
+// Suppose that the node begins a snapshot of entry 5, and then installs a received snapshot of entry 9. If the first snapshot became
+// the base, nothing would hold the entries 6 to 9.
 func (s *snapshotSchedule) needs(index uint64) bool {
 	if index == s.base.index {
 		return s.damaged

@@ -49,12 +49,15 @@ func (s *server) handleRead(from coterie.NodeID, m *message) {
 
 // handleReadReply answers every read that was asked for by this question or an earlier one.
 func (s *server) handleReadReply(m *message) {
+	// A refusal has the read index 0. A read at that index could miss any write.
 	if m.refused || !s.ask.awaits(m) {
 		return // the question is repeated
 	}
 	if m.readIndex <= s.committed {
 		s.requireSame(m.readIndex, m.readTerm)
 	}
+	// Suppose that the read index is 7, and this log has entry 7 of a deposed leader. Without the test of the term, the node would
+	// apply it.
 	if s.lead == nil && s.log.matches(m.readIndex, m.readTerm) {
 		// The entry at that index is the committed one, so that this node need not wait to be told.
 		s.commitTo(m.readIndex)
@@ -84,6 +87,7 @@ type leaderReads struct {
 	waiting part.Reads
 }
 
+// mayUseLease reports whether a read needs no round. committedOwnEntry and leased each tell the stale read that they prevent.
 func (l *leaderReads) mayUseLease() bool {
 	return l.cfg.LeaseReads && l.peers.committedOwnEntry() && l.contact.leased() && len(l.waiting) == 0
 }

@@ -105,6 +105,7 @@ func (s *state) replay(record []byte) error {
 		if err := s.replayAppend(&m); err != nil {
 			return err
 		}
+		// Only a later term forgets the vote. Otherwise the node could vote twice in one term after a restart.
 		if m.term > s.term {
 			s.restoreTerm(m.term, "")
 		}
@@ -151,6 +152,9 @@ func (l *logState) replayAppend(m *message) error {
 }
 
 // replayBase repeats a compaction or an installation: the log goes on behind the snapshot if it agrees with it.
+//
+// Suppose that a received snapshot has replaced the entries of a deposed leader. Their records remain, and would bring these entries
+// back.
 func (l *logState) replayBase(b base) {
 	l.base = b
 	if b.index >= l.log.start && !l.log.matches(b.index, b.term) {

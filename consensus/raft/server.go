@@ -111,6 +111,8 @@ func (s *server) step(from coterie.NodeID, m *message, payload []byte) {
 			s.lead.snapshots.handleReply(from, m)
 		}
 	case kindTimeoutNow: // the end of a leadership transfer (thesis §3.10)
+		// The voters of a forced election ignore their promises. Unless the leader has asked for it, its lease could outlast the
+		// election.
 		if from == s.leader && s.lead == nil && s.mayLead {
 			s.becomeCandidate(true)
 		}

@@ -53,6 +53,8 @@ func (r *recovery) silentAndBusy(all []survivor) (silent, busy []coterie.NodeID)
 }
 
 // isMajority reports whether a majority of the voters is among these members, has answered at any time, and has sound disks.
+//
+// Suppose that a recovers alone, while b and c run on sound disks. They would continue the former cluster beside the new one.
 func (r *recovery) isMajority(all []survivor) bool {
 	sound := quorum.NewTally(r.conf.System(), 0)
 	for _, s := range all {

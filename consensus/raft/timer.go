@@ -57,6 +57,8 @@ func (t *electionTimer) setLeaseless(leaseless bool) { t.leaseless = leaseless }
 func (t *electionTimer) lostLeader() {
 	t.orphaned = true
 	t.setQuiet(false)
+	// Suppose that only the connection has failed, and the leader still has its lease. An earlier election would make its reads
+	// stale.
 	if t.leaseless {
 		t.dropPromise()
 	}

@@ -143,6 +143,7 @@ func majorityOf(peers []*peer, value levels, outgoing bool) uint64 {
 	var few [9]uint64
 	sorted := few[:0]
 	for _, p := range peers {
+		// Suppose that the leader a commits an entry with two learners. The voters b and c could elect a leader without that entry.
 		if !p.seat.votesOn(outgoing) {
 			continue
 		}

@@ -33,6 +33,8 @@ func (s *state) withholdsAcks() bool {
 
 // witnessBase returns the base for a witness that lags too far: the last committed entry. A witness has no state, so it
 // needs no snapshot. The result is false while the configuration there does not have the node as a witness.
+//
+// The base has no data. A node that took it in another role would lose its state.
 func (l *logState) witnessBase(id coterie.NodeID) (base, bool) {
 	term, _ := l.log.term(l.committed)
 	b := base{index: l.committed, term: term, members: l.membersAt(l.committed), known: true}

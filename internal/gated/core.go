@@ -205,6 +205,7 @@ func (c *Core[C]) Step(now time.Time, from coterie.NodeID, payload []byte) error
 	if verdict == greeting.Refused && !c.gate.Has(from) { // a client does not greet by itself when its settings are corrected
 		c.gate.Ask(from)
 	}
+	// Suppose that b gives a promise, and is wiped. The inner Core would count an answer of b that breaks this promise.
 	if verdict != greeting.Open {
 		return nil
 	}
@@ -261,6 +262,7 @@ func (c *Core[C]) Ready() coterie.Ready {
 		r.Send = slices.DeleteFunc(r.Send, func(e coterie.Envelope) bool { return c.gate.Refusal(e.To) != nil })
 	}
 	released := c.journal.pass(&r)
+	// A compaction may release the gate's record. Without a new one, this node would accept a wiped peer after its next restart.
 	if c.record.Unsaved() || (released && c.record.HasIdentity()) {
 		c.journal.add(&r, c.record.Take())
 	}

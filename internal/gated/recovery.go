@@ -93,6 +93,7 @@ func (c *Core[C]) onLoss(accuser coterie.NodeID) {
 	if c.record.Lost() {
 		return
 	}
+	// Nothing can bring back the promises of the lost disk. If the node went on, it could break them.
 	if c.cfg.Recoverer == nil && !c.cfg.Accept {
 		c.stop(accuser)
 		return

@@ -49,6 +49,7 @@ func (b *Backlog) Take(g *Gate, from coterie.NodeID) (payloads [][]byte) {
 		b.bytes -= len(m.payload)
 		_, tag := Unwrap(m.payload)
 		verdict := g.judge(from, tag)
+		// The greeting may have shown a wiped disk, whose early vote must not count either.
 		if verdict == Open {
 			payloads = append(payloads, m.payload)
 		}

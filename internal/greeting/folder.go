@@ -101,6 +101,9 @@ func (f *Folder) precedes(newer *Folder) bool {
 }
 
 // compare compares the known folder f with next, the folder of a new incarnation.
+//
+// Suppose that b's folder is copied, and b restarts and acknowledges entry 7. On the copy, b would vote without entry 7. The copy
+// names the same disk, so only the missing incarnation shows its age. A wiped folder names another disk.
 func (f *Folder) compare(next *Folder) Disk {
 	switch {
 	case next.Disk == 0:

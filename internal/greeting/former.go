@@ -123,6 +123,8 @@ func (g *Gate) Commit(position uint64) {
 
 // Retire refuses the known folder of a peer, because the disk successor may count from a position on. From then on the peer needs
 // a proof. A folder that was met or proved after that position stays.
+//
+// Suppose that the new disk of b helps to choose x, and b then returns on its former disk. Its promise would hide x.
 func (g *Gate) Retire(id coterie.NodeID, successor ID, position uint64) {
 	q := g.find(id)
 	if q == nil || q.known.Disk == 0 || q.known.Disk == successor || g.sender(id).history.since >= position {

@@ -78,6 +78,8 @@ func ReadMemory(r *wire.Reader) Memory {
 }
 
 // Check returns an error if the Memory belongs to another node: it lists this node as a peer. Call it during the replay.
+//
+// Suppose that a and b have committed entry 7, and b starts on a copy of the journal of c. Then b could vote without entry 7.
 func (m *Memory) Check(self coterie.NodeID) error {
 	if slices.ContainsFunc(m.peers, func(r knownFolder) bool { return r.id == self }) {
 		return fmt.Errorf("the journal belongs to a peer of node %q: give each node its own", self)

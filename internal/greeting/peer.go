@@ -36,6 +36,7 @@ func (q *peer) compareFolder(lone bool) (learned bool) {
 		return false // the peer has never counted, so it may return with the right settings and an empty folder
 	}
 	unchanged := q.known.Incarnation() == q.said.Incarnation() && q.known.Group == q.said.Group
+	// If a wiped folder became the known one, its next greeting would pass. The peer would vote without its former promises.
 	if q.said.Disk == 0 || q.disk.Lost() || unchanged {
 		return false
 	}

@@ -138,6 +138,7 @@ func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (
 		defer p.Renew() // it was not running when the others answered, and they may have gone back since
 	}
 	r.Answers = l.heard == p.sum
+	// Suppose that a peer accepts this node's disk, and the verdict arrives after a wipe. It would confirm the empty disk.
 	if !r.Answers {
 		r.Ours = UnknownDisk // it refers to an earlier greeting of this node
 	}
@@ -148,6 +149,7 @@ func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (
 		q.heard = heard
 		q.refused = p.cfg.compare(from, &p.self, &q.said)
 		q.disk = UnknownDisk
+		// Suppose that a wrong address leads to the b of another group. If its folder became known, the true b would pass for wiped.
 		if !r.Foreign {
 			r.Learned = q.compareFolder(p.cfg.Lone)
 		}
@@ -316,6 +318,9 @@ func (p *Peers) Find(id coterie.NodeID) (g Greeting, ok bool) {
 }
 
 // All reports whether every peer has announced the given version or a newer one.
+//
+// Suppose that b announces a version, and is then downgraded. By its old greeting, the leader would append an entry that b cannot
+// read.
 func (p *Peers) All(version uint64) bool {
 	return !slices.ContainsFunc(p.peers, func(q *peer) bool { return q.renewing || q.said.Version < version })
 }

@@ -151,6 +151,7 @@ func (s *Record) Replay(record []byte) error {
 	switch {
 	case err != nil:
 		return err
+	// On another node's journal, this node would lack its own promises, and could break them.
 	case saved.owner != s.owner:
 		return OtherNode(saved.owner, s.owner)
 	}

@@ -53,6 +53,9 @@ func (s *sender) expectEnvelopes(disk ID) {
 func (s *sender) requireEnvelopes() { s.mayOmitEnvelope = false }
 
 // judgeGreeting notes a greeting, and the verdict on its incarnation. own is this node's folder.
+//
+// Only Open lets the sender vote. With other settings, its quorums may not meet this node's quorums. With a lost disk, it could
+// elect a leader without an entry that it has acknowledged.
 func (s *sender) judgeGreeting(own *Folder, said *Greeting, refused error, stale bool) {
 	theirs := statusOf(said)
 	s.mayOmitEnvelope = own.Disk == 0 || (s.mayOmitEnvelope && s.tag == said.Tag())
@@ -71,6 +74,7 @@ func (s *sender) judgeGreeting(own *Folder, said *Greeting, refused error, stale
 		s.admitted = s.tag
 		return
 	}
+	// Otherwise the greeting of a later incarnation would let the late messages of this one pass again, see judgeEnvelope.
 	if s.admitted == s.tag {
 		s.revoke()
 	}

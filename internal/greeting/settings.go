@@ -75,11 +75,16 @@ const (
 )
 
 // foreign reports whether two nodes belong to different groups.
+//
+// Suppose that a wrong address leads to the b of another group. Its vote would complete a quorum that the true b knows nothing of.
 func foreign(ours, theirs *Greeting) bool {
 	return ours.Group != 0 && theirs.Group != 0 && ours.Group != theirs.Group
 }
 
 // compare returns why two greetings do not fit together: a MismatchError, several joined, or nil.
+//
+// Suppose that two nodes are configured with different quorums. Their quorums might not meet, and each could decide on its own
+// value.
 func (cfg *Config) compare(peer coterie.NodeID, ours, theirs *Greeting) error {
 	self := cfg.ID
 	var errs []error

@@ -43,6 +43,9 @@ func (m *Machine) Reached() uint64 {
 }
 
 // current reports whether the state of the application is the state at Index.
+//
+// During a replay the database is ahead, and after an interrupted Restore it is incomplete. A snapshot would spread that state under
+// a wrong index.
 func (m *Machine) current() bool { return !m.Skips() && !m.batches.restoring }
 
 // holds reports whether a durable application needs no snapshot for the log through an index.
@@ -108,6 +111,7 @@ func (m *Machine) endBatch() error {
 	b.endReplay()
 	switch {
 	case m.Index == b.ended:
+	// The database may hold a part of each state. Further entries would make it differ from the other replicas.
 	case b.restoring:
 		m.fail(fmt.Errorf("a crash has interrupted its Restore, and the log has no snapshot to repeat it; %s", mismatchRemedy))
 	default:

@@ -113,6 +113,9 @@ func (c *catalog) mayBeOnlyCopy(i int) bool {
 }
 
 // mayBeReplaced reports whether the Core may have superseded a file in favour of a later file.
+//
+// Suppose that the journal names a spared file, and the Core refuses the next snapshot. If that removed the spared file, a restart
+// would fail.
 func (c *catalog) mayBeReplaced(i int) bool { return !c.isNewest(i) && !c.files[i].refused }
 
 // journalHasPassed reports whether the end of a file proves that the journal names a later snapshot.

@@ -53,6 +53,7 @@ func (a *Applier) readDatabase(names []string) (others []string, err error) {
 		return err == nil
 	})
 	if m.Durable == nil {
+		// The snapshots of this folder may be stubs. A state machine without the database would lack the compacted entries.
 		if named != 0 {
 			return nil, fmt.Errorf("%s: wrong folder: its state is in the database of a consensus.Durable, but Config.StateMachine "+
 				"lacks a method of that interface; to change the state machine, empty the folder and let the node join again", pkg)
@@ -134,6 +135,7 @@ func (a *Applier) companion(index uint64, whole string) []byte {
 	return stub
 }
 
+// intactStub tests the checksum. A damaged header could restore wrong sessions, and a retry would then be applied twice.
 func intactStub(stub []byte) bool {
 	n := len(stub) - 8
 	return n >= 0 && xxhash.Sum64(stub[:n]) == binary.BigEndian.Uint64(stub[n:])

@@ -14,6 +14,9 @@ import (
 const kindPrefix = "kind-"
 
 // CheckKind returns an error unless the state machine may take data of a kind. If one side has no kind, it may.
+//
+// Suppose that a queue starts on the folder of a key-value store. It would misread the log, and its next snapshot would replace the
+// data.
 func (m *Methods) CheckKind(kind string) error {
 	if m.Kind == "" || kind == "" || m.Kind == kind {
 		return nil

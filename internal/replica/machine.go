@@ -45,6 +45,7 @@ func NewMachine(protocol string, app coterie.StateMachine, spacing Spacing) *Mac
 // An error is final: the log has a gap, step or the batch has failed, or the command has a newer format. An application
 // reports a newer format by a panic with a *coterie.FormatError. Index then names the entry before.
 func (m *Machine) Advance(first uint64, n int, step func(i int) (size int, err error)) (err error) {
+	// A replica that skipped or repeated an entry would differ from the others, and would not notice.
 	if n > 0 && first != m.Index+1 {
 		return fmt.Errorf("%s: entry %d committed after %d", m.protocol, first, m.Index)
 	}
@@ -131,6 +132,8 @@ func (m *Machine) Await(id, index uint64) { m.reads = append(m.reads, read{id, i
 // Readable calls f with the id of each read whose index is applied, and forgets the read.
 func (m *Machine) Readable(f func(id uint64)) {
 	m.reads = slices.DeleteFunc(m.reads, func(r read) bool {
+		// Suppose that the leader has acknowledged entry 7, and this replica has applied only entry 6. An answer now would miss that
+		// write.
 		if r.index > m.Index {
 			return false
 		}

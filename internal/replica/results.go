@@ -127,6 +127,8 @@ func (r *results) beforeChange(epoch uint64, at time.Time) bool {
 }
 
 // reach follows each move of the Machine's index. It returns an error if a new version has failed its trial.
+//
+// Suppose that a write is acknowledged, and the node restarts with a stricter Validate. The replay would drop that write silently.
 func (r *results) reach(index uint64) error {
 	if r == nil || r.former == nil {
 		return nil
@@ -210,6 +212,8 @@ func (a *Applier) loadResults() *formerRun {
 }
 
 // removeResults removes the file of the last run, unless a trial still needs it.
+//
+// Suppose that the file stays, and this run applies more entries and crashes. The next trial would compare only the older results.
 func (a *Applier) removeResults() error {
 	if !a.staleResults || a.cfg.Machine.results.onTrial() {
 		return nil

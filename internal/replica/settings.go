@@ -129,6 +129,8 @@ func (a *Applier) readSettings(names []string) (others []string, err error) {
 }
 
 // admitChange returns an error for a changed setting, unless the replay can prove the change harmless.
+//
+// Under another setting, the replay could refuse a write that this node has acknowledged.
 func (a *Applier) admitChange(name, former, value string) error {
 	change := fmt.Sprintf("%s is %s, but the log in this folder was applied with %s", name, value, former)
 	results := a.cfg.Machine.results

@@ -47,6 +47,7 @@ func (u *Upgrade) DueWithout(peers *greeting.Peers, exempt func(coterie.NodeID) 
 	if !u.On || u.done || !peers.All(greeting.Version) {
 		return false
 	}
+	// A member without the ability would stop at the entry, or diverge after it.
 	if !peers.AllName(u.setting(), exempt) {
 		u.renewed = false
 		return false
