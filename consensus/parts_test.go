@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -76,4 +77,20 @@ func TestWindowKnowsEachAppliedCommand(t *testing.T) {
 		_, applied := s.applied(seq)
 		require.Equal(t, want, applied)
 	}
+}
+
+func TestPlaceIsDialledRarelyUntilItGreets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := place{candidates: []string{"host:1"}}
+		for range ungreetedTries {
+			_, err := p.beginDial(true)
+			require.NoError(t, err)
+			p.connected(nil, 0)
+		}
+		_, err := p.beginDial(true)
+		require.ErrorContains(t, err, "never greeted")
+		p.meet()
+		_, err = p.beginDial(true)
+		require.NoError(t, err)
+	})
 }

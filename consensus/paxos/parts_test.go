@@ -21,6 +21,8 @@ func (plainLayer) leaseTime() time.Duration                   { return time.Seco
 func (plainLayer) nomineeVote(coterie.NodeID, bool) voteState { return voteCounts }
 func (plainLayer) answersInBursts(coterie.NodeID) bool        { return true }
 
+func (plainLayer) abstains() bool { return false }
+
 // envelope names no incarnation.
 func (plainLayer) envelope(b []byte) []byte {
 	return greeting.NewGate(greeting.Config{ID: "b"}).Envelope(b)
@@ -250,6 +252,39 @@ func TestPartSurveyRefusesWhileTheOthersAreAQuorum(t *testing.T) {
 	require.NoError(t, v.handleReply("c", &reply))
 	_, err = v.conclude()
 	require.ErrorIs(t, err, ErrBusy)
+}
+
+func TestPartServerReportsItsVoteAndRefusesTheFormerBallot(t *testing.T) {
+	st := testState(t)
+	s := newServer(st, &st.cfg)
+	s.step("b", decoded(t, acceptOf(leaderB, 1, "x")), []byte("record"))
+	s.now += s.cfg.ElectionTimeout // the lease of b ends
+	s.step("c", &message{kind: kindPrepare, ballot: Ballot{9, "c"}, first: 1}, nil)
+	promise := decoded(t, takeSent(t, st)[0])
+	require.Equal(t, "x", string(promise.entries[0].Command))
+	s.step("b", decoded(t, acceptOf(leaderB, 2, "y")), []byte("record"))
+	require.EqualValues(t, 1, s.log.last())
+	require.Equal(t, kindRefused, takeSent(t, st)[0].kind)
+}
+
+func TestPartAdmissionTakesNoLogWithoutAnInvitation(t *testing.T) {
+	id := testIdentity(t)
+	a := admission{identity: id, disk: newDiskCheck(id, nil)}
+	values := &message{kind: kindChosen, group: cluster}
+	require.False(t, a.belongs("b", values))
+	a.disk.founding.noteInvitation(&message{kind: kindPrepare, group: cluster})
+	require.True(t, a.belongs("b", values))
+}
+
+func TestPartRecoveryTakesPartInOneCallAndSaysSo(t *testing.T) {
+	id := testIdentity(t)
+	r := newRecovery(new(newServer(id.state, &id.cfg)), newDiskCheck(id, nil), &id.cfg)
+	for _, from := range []coterie.NodeID{"b", "c", "b"} {
+		r.step(from, &message{kind: kindSurvey, enlists: true})
+		require.Equal(t, from == "c", takeSent(t, id.state)[0].busy)
+	}
+	d := diagnosis{identity: id, recovery: &r}
+	require.Contains(t, d.problem(), "waits for the snapshot of b")
 }
 
 // The golden files lack these messages.

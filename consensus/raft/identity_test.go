@@ -1,8 +1,6 @@
 package raft
 
 import (
-	"errors"
-	"io"
 	"slices"
 	"testing"
 
@@ -11,6 +9,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
 )
 
 // TestNewClusterHasAnIdentity: it stands in the first entry, which does not wait for absent members.
@@ -208,7 +207,7 @@ func TestSettingsOfTheStateMachineAreCompared(t *testing.T) {
 	for i, id := range []coterie.NodeID{"a", "b"} {
 		g.add(Config{
 			ID: id, Voters: map[coterie.NodeID]string{"a": "", "b": ""}, ElectionTimeout: testTimeout, HeartbeatInterval: testTimeout / 10,
-			StateMachine: bounded(i), MaxCommandBytes: 100 * (i + 1),
+			StateMachine: bounded{bound: i}, MaxCommandBytes: 100 * (i + 1),
 		})
 	}
 	g.advance(20 * testTimeout)
@@ -221,18 +220,14 @@ func TestSettingsOfTheStateMachineAreCompared(t *testing.T) {
 }
 
 // bounded is a state machine with a setting.
-type bounded int
+type bounded struct {
+	workload.Nothing
+	bound int
+}
 
 func (b bounded) Settings() map[string]string {
-	return map[string]string{"Bound": string(rune('0' + int(b)))}
+	return map[string]string{"Bound": string(rune('0' + b.bound))}
 }
-
-func (bounded) Apply(coterie.Entry) []byte   { return nil }
-func (bounded) Query([]byte) ([]byte, error) { return nil, errors.New("no state") }
-func (bounded) Snapshot() (func(io.Writer) error, error) {
-	return nil, errors.New("no state")
-}
-func (bounded) Restore(io.Reader) error { return nil }
 
 // TestLeaseLastsForTheLeastTimeout: b has a shorter time-out than the leader, so that it promises less. After a restart with a
 // shorter time-out a node keeps its former promise.

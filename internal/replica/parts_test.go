@@ -85,3 +85,11 @@ func TestComparisonTakesOneDigestOfItsIndex(t *testing.T) {
 	c.setTheirs("a", []byte("digest"))
 	require.False(t, c.awaits(8))
 }
+
+func TestGrowthMustReachTheSizeOfTheLastSnapshot(t *testing.T) {
+	var g growth
+	g.addEntry(100)
+	require.True(t, g.reaches(&Spacing{Bytes: 10}, 100))
+	require.False(t, g.reaches(&Spacing{Bytes: 10}, 101))
+	require.True(t, g.reaches(&Spacing{Bytes: 10, Entries: 1}, 101))
+}
