@@ -30,7 +30,8 @@ func (c *Core) markDiskLost() {
 	if a.diskLoss() != 0 || a.ident.empty() {
 		return
 	}
-	if c.server.lead != nil {
+	// Suppose that a has elected c, returns on an older copy, and campaigns in the same term. Its own vote would make a second leader.
+	if c.role != Follower {
 		c.server.becomeFollower(c.term, "")
 	}
 	c.metrics.DiskLosses++
@@ -139,6 +140,7 @@ func (e *election) askAbstainers() {
 type peerDisk struct {
 	lost          uint64 // the present loss; 0 while the disk counts
 	proof         uint64 // the index of the entry E for the present loss
+	round         uint64 // the leader's round when it heard of the present loss
 	released      bool   // the leader has told the peer that its disk counts again
 	recoveredLoss uint64 // the last loss from which the peer has recovered
 }
@@ -149,9 +151,16 @@ type peerDisk struct {
 // answer, it would commit beside c.
 func (d *peerDisk) counts() bool { return d.lost == 0 }
 
+// confirmedBy reports whether an answer without a mark shows that the peer has ended its loss.
+//
+// Suppose that the release of b is lost, and then an answer of its former disk arrives. The leader would take all further marked
+// answers for late, and b would not count again in this term.
+func (d *peerDisk) confirmedBy(round uint64) bool { return d.released && round > d.round }
+
 func (d *peerDisk) release() { d.released = true }
 
-func (d *peerDisk) beginLoss(loss, proof uint64) {
+func (d *peerDisk) beginLoss(loss, proof, round uint64) {
+	d.round = round
 	d.lost = loss
 	d.proof = proof
 	d.released = false
@@ -175,11 +184,11 @@ type diskProver struct {
 //
 // Suppose that b acknowledges entry 7, is wiped, and reports the loss. Then the first answer arrives. The leader would count a
 // copy that is gone.
-func (d *diskProver) acceptAnswer(p *peer, loss uint64) bool {
+func (d *diskProver) acceptAnswer(p *peer, loss, round uint64) bool {
 	switch loss {
 	case p.disk.lost:
 	case 0:
-		if !p.disk.released {
+		if !p.disk.confirmedBy(round) {
 			return false // from before the loss
 		}
 		d.endLoss(p)
@@ -189,7 +198,7 @@ func (d *diskProver) acceptAnswer(p *peer, loss uint64) bool {
 		p.forgetDisk()
 		d.metrics.LostDisks++
 		d.appendOwn(consensus.Entry{Term: d.term, Internal: true}) // the entry E
-		p.disk.beginLoss(loss, d.log.last())
+		p.disk.beginLoss(loss, d.log.last(), d.peers.round)
 		d.out.Emit(DiskLost{ID: p.id})
 	}
 	return true

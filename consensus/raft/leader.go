@@ -86,7 +86,7 @@ func (l *leadership) acceptReply(from coterie.NodeID, m *message) *peer {
 	if p == nil || p.seat.predates(m) {
 		return nil
 	}
-	accepted := l.disks.acceptAnswer(p, m.lost)
+	accepted := l.disks.acceptAnswer(p, m.lost, m.round)
 	if !accepted {
 		return nil
 	}

@@ -215,17 +215,17 @@ func TestPartMemberChangeWaitsForAFitMajority(t *testing.T) {
 func TestPartDiskProverNeedsBothOtherVoters(t *testing.T) {
 	l, b, c := leaderParts()
 	const loss = 9
-	require.True(t, l.disks.acceptAnswer(b, loss))
-	require.False(t, l.disks.acceptAnswer(b, 0), "an answer from before the loss")
+	require.True(t, l.disks.acceptAnswer(b, loss, 0))
+	require.False(t, l.disks.acceptAnswer(b, 0, 0), "an answer from before the loss")
 	for _, p := range []*peer{b, l.peers.self, c} {
 		require.Empty(t, l.takeSent())
 		l.peers.acknowledge(p, 3)
 		l.disks.restore(b)
 	}
 	require.Equal(t, []string{"b: Whole term=2 index=3"}, l.takeSent())
-	require.True(t, l.disks.acceptAnswer(b, 0))
+	require.True(t, l.disks.acceptAnswer(b, 0, 1))
 	require.True(t, b.disk.counts())
-	require.False(t, l.disks.acceptAnswer(b, loss), "an answer from during the loss")
+	require.False(t, l.disks.acceptAnswer(b, loss, 0), "an answer from during the loss")
 }
 
 func TestPartSnapshotSenderKeepsAFileForItsLastTransfer(t *testing.T) {

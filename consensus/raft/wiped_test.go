@@ -65,3 +65,61 @@ func TestVoterWithAnEarlierTermCompletesTheMajority(t *testing.T) {
 	g.advance(10 * testTimeout)
 	require.Equal(t, []string{"x"}, b.applied)
 }
+
+// A node on an older copy learns of its loss during its campaign. It must not count its own vote any more.
+func TestLostDiskEndsTheCampaign(t *testing.T) {
+	for _, phase := range []State{PreCandidate, Candidate} {
+		t.Run(phase.String(), func(t *testing.T) {
+			g, a, b := settled(t, 3, nil)
+			backup := slices.Clone(a.journal)
+			g.cut["b"] = true
+			a.crash()
+			c := g.elect("c")
+			c.write("acknowledged")
+			require.Equal(t, []string{"acknowledged"}, c.applied)
+
+			a.journal = backup
+			a.crash()
+			late := slices.DeleteFunc(slices.Clone(g.hello), func(x mail) bool { return x.to != "c" })
+			g.cut = map[coterie.NodeID]bool{"c": true}
+			g.greet()
+			a.tick(2 * testTimeout)
+			for i := 0; i < 5 && a.role != phase; i++ {
+				g.deliverOnce()
+			}
+			require.Equal(t, phase, a.role)
+
+			g.cut["c"] = false
+			g.hello = append(g.hello, late...)
+			g.greet()
+			require.EqualValues(t, 1, a.metrics.DiskLosses, "c has told a of its loss")
+			g.cut["c"] = true
+			term := c.term
+			g.deliver()
+			require.Zero(t, a.metrics.Elections, "a has won term %d, which c has led", term)
+			g.advance(5 * testTimeout)
+			g.cut["c"] = false
+			require.NotPanics(t, func() { g.advance(20 * testTimeout) })
+			require.Equal(t, []string{"acknowledged"}, b.applied)
+		})
+	}
+}
+
+// The word that restores b is lost once, and an answer from before the wipe arrives. The leader must not take it for the confirmation.
+func TestLateAnswerDoesNotEndALoss(t *testing.T) {
+	g, a, b := settled(t, 3, nil)
+	late := g.intercept(func(x mail) bool { return x.from == "b" && x.kind() == kindAppendReply })
+	a.write("x")
+	b.wipe()
+	b.crash()
+	restored := g.intercept(ofKind(kindDiskRestored))
+	for i := 0; i < 20 && len(*restored) == 0; i++ {
+		g.heartbeat("a")
+	}
+	require.NotEmpty(t, *restored)
+	g.lose = nil
+	g.mail = append(g.mail, (*late)[0])
+	g.deliver()
+	g.advance(50 * testTimeout)
+	require.Zero(t, b.admission.diskLoss(), "b never counts again, and the leader has reported %v", find[DiskRestored](a))
+}
