@@ -61,6 +61,7 @@ func (a *applier) perform(event any) error {
 	switch e := event.(type) {
 	case Committed:
 		outcomes, err := a.machine.Apply(e)
+		// If the replica went on after a failed entry, it would lack a command that the others have applied.
 		if err != nil {
 			return err
 		}
@@ -68,6 +69,7 @@ func (a *applier) perform(event any) error {
 	case ReadAt:
 		a.machine.ReadAt(e)
 	case Installed:
+		// After a failed restore the state may be partial. Later entries and reads would work on a state that no other replica has.
 		if err := a.Install(e.Index, snap.File(e.Snapshot)); err != nil {
 			return err
 		}
@@ -102,6 +104,8 @@ func (a *applier) compact(index uint64, file snap.File, done func()) {
 }
 
 // check asks the state machine about a proposal.
+//
+// Suppose that a command of a newer format entered the log. Each replica that does not know it would stop there, also after a restart.
 func (a *applier) check(e *envelope, status func() coterie.Status) error {
 	if !a.needsCheck(e) {
 		return nil

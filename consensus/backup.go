@@ -32,6 +32,7 @@ func (d *driver) Freeze(ctx context.Context) (backup.View, error) {
 	var left atomic.Bool // by the caller or by the applying goroutine; after an error the later one releases the state
 	err := d.inspect(ctx, func(m *Machine) (err error) {
 		f.index = m.app.Base + m.app.Index
+		// If the backup had an earlier time than its last entry, the log's clock could go back in the restored cluster.
 		now := max(m.now, d.intake.readClock(wall))
 		f.clock = wire.AppendVarint(wire.AppendVarint(nil, now), now-wall)
 		f.write, err = m.app.Freeze()
@@ -74,6 +75,7 @@ func (f *frozen) Write(ctx context.Context, _ uint64, w io.Writer) (through uint
 		return 0, fmt.Errorf("consensus: a view is written only once: %w", coterie.ErrClosed)
 	}
 	return 0, dump.Write(w, dump.Header{Kind: f.kind, Through: f.index}, func(frames io.Writer) error {
+		// A backup without its first frame, or with a part of the state, must not pass for complete. Its restore would lack writes.
 		if _, err := frames.Write(f.clock); err != nil {
 			return err
 		}
@@ -120,6 +122,7 @@ func (d *driver) Restore(ctx context.Context, r io.Reader, gap uint64) error {
 	if err != nil {
 		return err
 	}
+	// The old cluster may have given out fencing tokens after the backup. Without the gap, the new cluster would give them again.
 	if advance := d.run.machine.app.AdvanceSnapshot; advance != nil {
 		if r, err = advanceBackup(r, gap, advance); err != nil {
 			return fmt.Errorf("consensus: restore: %w", err)
@@ -127,6 +130,7 @@ func (d *driver) Restore(ctx context.Context, r io.Reader, gap uint64) error {
 	}
 	return dump.Send(r, rand.Uint64(), gap, func(p dump.Piece) error {
 		// Only this node judges whether the state is empty. A command after the second check ends the upload on all nodes.
+		// See checkEmpty and noteCommand for the writes that would be lost.
 		if p.Offset == 0 || len(p.Data) == 0 {
 			if err := d.inspect(ctx, (*Machine).checkEmpty); err != nil {
 				return err
@@ -146,6 +150,7 @@ func advanceBackup(r io.Reader, gap uint64, advance func([]byte, uint64) ([]byte
 		}
 		snapshot = append(snapshot, frame.Rest()...)
 	})
+	// The frames get new checksums below. Without this error, a damaged backup would pass for sound on all replicas.
 	if err != nil {
 		return nil, err
 	}
@@ -166,6 +171,7 @@ func (d *driver) untag(r io.Reader) (io.Reader, error) {
 	if err != nil {
 		return nil, fmt.Errorf("consensus: restore: %w", err)
 	}
+	// The state machine would misread the snapshot of another kind; see replica.Methods.CheckKind.
 	if err := d.run.machine.app.CheckKind(kind); err != nil {
 		return nil, fmt.Errorf("consensus: %w: %w", backup.ErrForeign, err)
 	}
@@ -192,6 +198,7 @@ func (m *Machine) noteCommand() {
 	if m.upload.Idle() {
 		return
 	}
+	// During a replay the database is ahead. Its present answer could end an upload that the other replicas have completed.
 	inUse := m.app.Recall(0, func() []byte { return wire.AppendBool(nil, m.checkEmpty() != nil) })
 	if bytes.Equal(inUse, wire.AppendBool(nil, true)) {
 		m.upload = dump.Upload{}
@@ -210,6 +217,7 @@ func (m *Machine) applyPiece(body []byte) (refusal, final error) {
 		again = m.upload.Content()
 	}
 	whole, err := m.upload.Add(p, maxRestoreBytes)
+	// The backup is incomplete, or a write has ended the upload; see noteCommand.
 	if whole == nil {
 		return err, nil
 	}
@@ -224,18 +232,21 @@ func (m *Machine) applyPiece(body []byte) (refusal, final error) {
 			frame.Rest()
 		}
 	})
+	// The base must exceed the indexes of the backup and must not go back. Otherwise two lock holders could get one fencing token.
 	base, overflow := dump.Skip(max(h.Through, m.app.Base), p.Gap)
+	// A damaged backup must be refused here. In Replace it would fail halfway, and would leave all replicas with a partial state.
 	if err = cmp.Or(err, overflow); err != nil {
 		return fmt.Errorf("consensus: restore: %w", err), nil
 	}
 	m.used = true
 	m.app.Base = base
+	// The restored state has times up to then. With an earlier clock, Entry.Time would go back, and leases would outlast their terms.
 	m.now = max(m.now, then, m.now+lead)
-	// The database has this restore already, and perhaps later entries. A second restore would drop them, and the replay would skip
-	// them.
+	// The database has this restore already, and perhaps later entries. A second restore would drop them, and the replay would skip them.
 	if m.app.Skips() {
 		return nil, nil
 	}
+	// The state may be partial. If this replica went on, it would differ from the replicas whose Restore has succeeded.
 	if err := m.app.Replace(dump.Data(again)); err != nil {
 		return nil, fmt.Errorf("consensus: the state machine cannot restore the backup: %w", err)
 	}

@@ -27,6 +27,7 @@ func (d *Driver[C]) Call(ctx context.Context, f func(now time.Time, core C, id u
 		return err
 	}
 	outcome, err := waiting.Await(ctx, d.Done(), answer)
+	// The core has the call. After a plain error, an operator would rely on the old members while the change still commits.
 	if err != nil {
 		return fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, err)
 	}

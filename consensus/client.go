@@ -208,6 +208,7 @@ func (c *Client) call(ctx context.Context, a ask) ([]byte, error) {
 		}
 		c.mu.Unlock()
 		// Only a node that says who leads is worth another try at once.
+		// After an unknown outcome, a refusal by the second node would hide that the first try may be applied; see retry.
 		if not := (*coterie.NotLeaderError)(nil); hop > 0 || !errors.As(err, &not) || not.Leader != next {
 			return b, err
 		}
@@ -216,6 +217,8 @@ func (c *Client) call(ctx context.Context, a ask) ([]byte, error) {
 }
 
 // unlisted reports whether an error names a leader without an address in the ClientConfig.
+//
+// Only such a refusal is forwarded. After an unknown outcome, the error of a second try would hide the first try; see retry.
 func (c *Client) unlisted(err error) bool {
 	not, ok := errors.AsType[*coterie.NotLeaderError](err)
 	return ok && not.Leader != "" && c.cfg.Addrs[not.Leader] == ""

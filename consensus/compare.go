@@ -33,6 +33,7 @@ type comparer interface {
 //   - In a Byzantine group, call it on any replica. That replica fills the log up to the next snapshot, which costs up to
 //     Config.SnapshotBytes of the protocol. Each replica then names the replicas that differ from f+1 others.
 func (d *driver) CompareStates(ctx context.Context) error {
+	// A Byzantine replica must not believe one digest. A faulty proposer could make all correct replicas report a wrong state.
 	if d.comparer != nil {
 		return d.do(ctx, func(now time.Time, _ Core) { d.comparer.CompareStates(now) })
 	}
@@ -48,6 +49,8 @@ func (d *driver) CompareStates(ctx context.Context) error {
 
 // skippedEnvelope returns the envelope of an entry that no release gives to the state machine: it belongs to the session 0,
 // which is never open.
+//
+// With a new kind, a replica of an earlier release would stop at the entry. As a plain command, it would reach that state machine.
 func skippedEnvelope(body []byte) *envelope {
 	return &envelope{kind: kindSession, tag: Tag{Seq: 1, Low: 1}, body: body}
 }

@@ -43,6 +43,7 @@ func (d *directory) learn(now time.Time, members iter.Seq2[coterie.NodeID, strin
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	reached := d.displacement.learn(now, d.self, all)
+	// If the timer began before a leader has reached it, a lone copy would dial the originals; see displacement.mayBeCopy.
 	if reached && d.displacement.mayAwaitAnswer() {
 		d.displacement.awaitAnswer(d.endDisplacement)
 	}
@@ -117,6 +118,7 @@ func (d *directory) endDisplacement() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	p := &d.displacement
+	// A peer has answered at its configured address, so this node may be a copy among copies; see displacement.mayBeCopy.
 	if p.lasts {
 		return
 	}

@@ -81,6 +81,7 @@ func (p *displacement) mayBeCopy(self coterie.NodeID, peers map[coterie.NodeID]s
 
 // learn takes the members of an event. It reports whether the event shows that a leader has reached the displaced node.
 func (p *displacement) learn(now time.Time, self coterie.NodeID, members map[coterie.NodeID]string) (reached bool) {
+	// A copy replays the same events as its original. If they counted as a leader's, the copy could dial the originals; see mayBeCopy.
 	if replayed := now.Equal(p.start); replayed {
 		if p.displaced() && !p.resumed {
 			for _, logged := range members {
@@ -97,6 +98,8 @@ func (p *displacement) learn(now time.Time, self coterie.NodeID, members map[cot
 }
 
 // filter returns the logged address of a member, or "" if the node must not dial it.
+//
+// A former address may lead to an original; see mayBeCopy for the failure.
 func (p *displacement) filter(id coterie.NodeID, logged string) string {
 	if p.former[logged] {
 		p.withheld[id] = logged
@@ -130,6 +133,7 @@ func (p *displacement) setRunning(running bool) { p.running = running }
 // saveMark saves the knowledge for the next start.
 func (p *displacement) saveMark(self coterie.NodeID, peers map[coterie.NodeID]string) error {
 	m := placeMark{Configured: p.configured, Logged: p.logged}
+	// A mark with the new Config and without Former would let a copy pass for an original at its next start; see mayBeCopy.
 	if p.displaced() && !p.lasts { // the node does not know yet whether it is a copy
 		m = p.found
 	} else if len(p.withheld) > 0 {
@@ -141,6 +145,7 @@ func (p *displacement) saveMark(self coterie.NodeID, peers map[coterie.NodeID]st
 	return p.file.save(m)
 }
 
+// needsMark reports whether the next start may depend on the mark; see wasDisplaced for the failure without it.
 func (p *displacement) needsMark(self coterie.NodeID, peers map[coterie.NodeID]string) bool {
 	switch {
 	case len(peers) == 0:
@@ -153,6 +158,8 @@ func (p *displacement) needsMark(self coterie.NodeID, peers map[coterie.NodeID]s
 }
 
 // dropRemoved frees the addresses of the nodes that are no members any more. The operator may add a new node there.
+//
+// The address of a member must stay withheld, because its original may run there; see mayBeCopy.
 func (p *displacement) dropRemoved(members map[coterie.NodeID]string) {
 	for id, address := range p.withheld {
 		if _, member := members[id]; !member {
@@ -163,6 +170,7 @@ func (p *displacement) dropRemoved(members map[coterie.NodeID]string) {
 }
 
 // allDiffer reports whether the Config and the log agree on no address.
+// See mayBeCopy for the failure if a copy goes unnoticed.
 func (p *displacement) allDiffer(self coterie.NodeID, peers map[coterie.NodeID]string) bool {
 	for id, address := range peers {
 		if p.logged[id] == address {
@@ -176,6 +184,8 @@ func (p *displacement) allDiffer(self coterie.NodeID, peers map[coterie.NodeID]s
 }
 
 // listensAt reports whether a listener gets the connections to an address.
+//
+// A wrong true would let a copy pass for its original; see displacement.mayBeCopy.
 func listensAt(listen, address string) bool {
 	ownHost, ownPort, err := net.SplitHostPort(listen)
 	host, port, _ := net.SplitHostPort(address)

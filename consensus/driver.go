@@ -62,8 +62,7 @@ type driver struct {
 var errStopped = fmt.Errorf("consensus: %w", coterie.ErrClosed)
 
 // Start replays the journal into the core, restores the state machine from the snapshot it names, and runs both until
-// Close. The core is the driver's from now on. Start returns ErrCorruptSnapshot if the file of that snapshot is
-// damaged.
+// Close. The core is the driver's from now on. Start returns ErrCorruptSnapshot if the file of that snapshot is damaged.
 func Start[C Core](core C, cfg Config) (*Driver[C], error) {
 	d := new(Driver[C])
 	if err := d.start(core, cfg); err != nil {
@@ -112,9 +111,11 @@ func (d *driver) start(core Core, cfg Config) error {
 	if err != nil {
 		return err
 	}
+	// Without its snapshot the replica would run on a state that lacks the compacted writes.
 	if err := replica.Restore[Installed](d.run.Applier); err != nil {
 		return err
 	}
+	// See preamble.needsLimits for a new cluster without these limits, and intake.take for a member of an older release.
 	if settle := d.run.machine.app.Settle; settle != nil && !d.applied.used.Load() && d.fit.knowsReleases() {
 		d.intake.setLimits(settle())
 	}
@@ -213,6 +214,7 @@ func (d *driver) Propose(ctx context.Context, command []byte) ([]byte, error) {
 // ProposeAs is Propose of one try of a session's command: of all tries with one Tag at most one is applied, and all
 // that are answered give its result. Use a Session, which numbers and retries.
 func (d *driver) ProposeAs(ctx context.Context, tag Tag, command []byte) ([]byte, error) {
+	// With Low above Seq, the command would acknowledge itself before it is applied. The replicas refuse such an entry; see decode.
 	if tag.Low == 0 || tag.Low > tag.Seq {
 		return nil, fmt.Errorf("consensus: Tag.Low %d is not from 1 to Tag.Seq %d", tag.Low, tag.Seq)
 	}
@@ -249,6 +251,7 @@ func (d *driver) propose(ctx context.Context, e *envelope) (Outcome, error) {
 	if err := ctx.Err(); err != nil {
 		return Outcome{}, err
 	}
+	// See applier.check and fit: in the log, such a command would stop the replicas or block all later commands.
 	if err := d.run.check(e, d.Status); err != nil {
 		return Outcome{}, err
 	}
@@ -333,6 +336,7 @@ func (d *driver) read(ctx context.Context, query []byte, inspect func(*Machine) 
 	case o := <-w.answer:
 		d.waiters.Put(w)
 		return o.Result, o.Err
+	// The waiter must not return to the pool. Another call would take it, and would get the stale answer to this read.
 	case <-ctx.Done():
 		return nil, ctx.Err() // the waiter is left to its answer
 	}

@@ -90,6 +90,7 @@ func appendLimits(b []byte, l limits) []byte {
 }
 
 func readLimits(r *wire.Reader) limits {
+	// With a negative time to live, each entry would end all sessions, and no retry could learn its result.
 	l := limits{ttl: int64(r.Uvarint()), count: r.Int(wire.MaxCount), bytes: r.Int(min(1<<60, math.MaxInt))}
 	if l.ttl < 0 {
 		r.Fail("negative time to live")
@@ -111,6 +112,7 @@ func logTime(stamp int64) time.Time { return time.Unix(0, stamp).UTC() }
 // that trusts its nodes need not call CheckCommand. The commands of [Driver.Restore] are refused too.
 func CheckCommand(command []byte) error {
 	e, err := decode(command)
+	// One faulty replica could otherwise replace the state of all replicas, or raise their counters until they overflow.
 	if e.kind == kindRestore || e.kind == kindGap {
 		return errors.New("consensus: a protocol for Byzantine faults takes no restore from one node")
 	}
@@ -132,6 +134,7 @@ func CommandBytes(command []byte) int {
 func decode(b []byte) (envelope, error) {
 	r := wire.NewReader(b)
 	format, err := r.Format(maxKind, "command")
+	// See Machine.applyCommand: a replica that guessed at a newer kind, or skipped it, would differ from the upgraded replicas.
 	if err != nil {
 		return envelope{}, err
 	}
@@ -147,6 +150,7 @@ func decode(b []byte) (envelope, error) {
 		e.tag.Session = r.Uvarint()
 		e.tag.Seq = r.Uvarint()
 		behind := r.Uvarint()
+		// Low would be 0, or would wrap around. The session would then drop the results that its retries still need.
 		if behind >= e.tag.Seq {
 			r.Fail("sequence number %d with %d below it", e.tag.Seq, behind)
 		}
@@ -161,6 +165,7 @@ func decode(b []byte) (envelope, error) {
 		e.tag.Session = r.Uvarint()
 	case kindEpoch:
 		e.epoch = r.Uint64()
+		// The epoch 0 means none. Sessions would be named by their indexes again, which can repeat; see preamble.needsEpoch.
 		if e.epoch == 0 {
 			r.Fail("epoch 0")
 		}
@@ -168,6 +173,7 @@ func decode(b []byte) (envelope, error) {
 		e.gap = r.Uvarint()
 	case kindTick:
 	}
+	// A truncated envelope would be applied with zeros in its missing fields. Such limits would end all sessions.
 	if err := r.Done(); err != nil {
 		return envelope{}, err
 	}

@@ -107,6 +107,7 @@ func (f *forwarder) to(leadership context.Context, leader coterie.NodeID) (*rpc.
 	if f.client != nil && f.leader == leader {
 		return f.client, nil
 	}
+	// With other Semantics, the resent request of a caller without a session could be applied twice.
 	c, err := rpc.NewClient(rpc.ClientConfig{
 		Endpoint: f.endpoint, Peer: leader, MaxMessage: maxRequest, RetryRate: math.Inf(1),
 		Options: rpc.Options{Semantics: rpc.AtMostOnce, TryTimeout: forwardPatience},
@@ -176,6 +177,7 @@ func (d *driver) forwardToLeader(ctx context.Context, refused error, a ask) ([]b
 	defer context.AfterFunc(leadership, cancel)()
 	answer, err := askRPC(during, client, leader, a)
 	if err != nil && ctx.Err() != nil && d.forward.silent() {
+		// The leader may have got the call. After the plain refusal, the caller would repeat a command that may be applied.
 		if !errors.Is(err, coterie.ErrUnknownOutcome) {
 			err = refused // the call was not sent, so the refusal stands
 		}

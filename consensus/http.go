@@ -32,6 +32,8 @@ const (
 )
 
 // faults are the errors that keep their meaning over HTTP, the first that matches counts.
+//
+// The unknown outcome must stay first. An error can also be "closed", and by that name a client would repeat an applied command.
 var faults = []struct {
 	name   string
 	err    error
@@ -78,6 +80,7 @@ type httpServer struct{ replica Replica }
 
 func (s httpServer) propose(w http.ResponseWriter, r *http.Request) {
 	tag, err := readTag(r.Header)
+	// A command with a broken tag must not run without its session. Each retry would be applied again.
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
@@ -87,6 +90,7 @@ func (s httpServer) propose(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	var result []byte
+	// Propose does not deduplicate. If a tagged command went there, a retry after a lost answer would be applied twice.
 	if tag == (Tag{}) {
 		result, err = s.replica.Propose(r.Context(), command)
 	} else {
@@ -131,11 +135,13 @@ func readTag(h http.Header) (Tag, error) {
 	var tag Tag
 	for name, field := range map[string]*uint64{headerSession: &tag.Session, headerSeq: &tag.Seq, headerLow: &tag.Low} {
 		v, err := strconv.ParseUint(h.Get(name), 10, 64)
+		// With zeros the tag could pass for none, and each retry would be applied again.
 		if err != nil || v == 0 {
 			return Tag{}, fmt.Errorf("%s %q is not a number from 1", name, h.Get(name))
 		}
 		*field = v
 	}
+	// The command would acknowledge itself; see driver.ProposeAs.
 	if tag.Low > tag.Seq {
 		return Tag{}, fmt.Errorf("%s %d is over %s %d", headerLow, tag.Low, headerSeq, tag.Seq)
 	}
@@ -144,6 +150,7 @@ func readTag(h http.Header) (Tag, error) {
 
 func readBody(w http.ResponseWriter, r *http.Request) (body []byte, ok bool) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequest))
+	// If a connection breaks within the body, the first part of a command must not be proposed as a whole command.
 	if err == nil {
 		return body, true
 	}
@@ -156,6 +163,7 @@ func readBody(w http.ResponseWriter, r *http.Request) (body []byte, ok bool) {
 }
 
 func respond(w http.ResponseWriter, result []byte, err error) {
+	// A client takes the status 200 for an acknowledgement, so a failed write must never get it.
 	if err == nil {
 		w.Header().Set("Content-Type", "application/octet-stream")
 		_, _ = w.Write(result) // the client has gone
@@ -164,6 +172,7 @@ func respond(w http.ResponseWriter, result []byte, err error) {
 	name := "other"
 	status := http.StatusUnprocessableEntity
 	for _, f := range faults {
+		// The first match wins; see faults for the failure.
 		if errors.Is(err, f.err) {
 			name = f.name
 			status = f.status
@@ -193,6 +202,7 @@ func (c *Client) askHTTP(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 	if err != nil {
 		return nil, fmt.Errorf("consensus: %w", err)
 	}
+	// Without these headers the replica could not deduplicate, and a retry would be applied twice.
 	if a.tag != (Tag{}) {
 		req.Header.Set(headerSession, strconv.FormatUint(a.tag.Session, 10))
 		req.Header.Set(headerSeq, strconv.FormatUint(a.tag.Seq, 10))
@@ -205,6 +215,7 @@ func (c *Client) askHTTP(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
+		// Only a failed dial proves that nothing was sent. After another error the command may be applied; see requests.mayBeApplied.
 		if op := (*net.OpError)(nil); errors.As(err, &op) && op.Op == "dial" {
 			return nil, fmt.Errorf("consensus: %s is %w: %w", node, errUnreachable, err)
 		}
@@ -212,14 +223,17 @@ func (c *Client) askHTTP(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 	}
 	b, err := io.ReadAll(resp.Body)
 	_ = resp.Body.Close() // read to its end or given up
+	// The replica may have applied the command. A part of the body would be a wrong result, and a plain error would invite a repeat.
 	if err != nil {
 		return nil, fmt.Errorf("consensus: %s: %w: %w", node, coterie.ErrUnknownOutcome, err)
 	}
 	// A redirect can end at a page for logging in, which is a success by its status.
+	// The caller would take that page for the acknowledgement of a write that no replica has seen.
 	if last := resp.Request; last != nil && (last.Method != method || !strings.HasSuffix(last.URL.Path, path)) {
 		return nil, fmt.Errorf("consensus: %s: redirected to %s, which is no replica; the request may lack credentials",
 			node, last.URL.Redacted())
 	}
+	// A gateway can answer 202 or 204 by itself. As a success, that would acknowledge a write that no replica has applied.
 	if resp.StatusCode == http.StatusOK {
 		return b, nil
 	}
@@ -233,6 +247,7 @@ func httpError(node coterie.NodeID, resp *http.Response, body []byte) error {
 	if name == "" {
 		var meaning error
 		switch {
+		// After a plain error the caller would repeat the command, and it could be applied twice.
 		case resp.StatusCode >= http.StatusInternalServerError:
 			meaning = coterie.ErrUnknownOutcome // the replica can have done the work, and died before it answered
 		case resp.StatusCode == http.StatusTooManyRequests:
@@ -247,6 +262,7 @@ func httpError(node coterie.NodeID, resp *http.Response, body []byte) error {
 	if name == "not-leader" {
 		return fmt.Errorf("consensus: %s: %w", node, &coterie.NotLeaderError{Leader: coterie.NodeID(resp.Header.Get(headerLeader))})
 	}
+	// This says that nothing was done. A command that the closed replica may have applied comes as an unknown outcome; see faults.
 	if name == "closed" {
 		return fmt.Errorf("consensus: %s is %w: %s", node, errUnreachable, text)
 	}

@@ -76,6 +76,7 @@ func (n *Inline) do(f func(now time.Time, core Core)) {
 func (n *Inline) after(d time.Duration, f func()) {
 	n.cfg.World.After(d, func() {
 		switch {
+		// A timer from before a crash would write or remove snapshots in the folder of the next incarnation.
 		case !n.cfg.World.Up(n.cfg.ID) || n.cfg.World.Incarnation(n.cfg.ID) != n.incarnation:
 		case n.run.machine.app.Proposes(): // that needs the node's time, which only its core is told
 			n.do(func(now time.Time, _ Core) {
@@ -98,6 +99,7 @@ func (n *Inline) Status() coterie.Status { return n.status }
 // session. The command must not change until done is called. After a crash done is not called.
 func (n *Inline) Propose(tag Tag, command []byte, done func(Outcome)) {
 	e := envelope{kind: kindPlain, body: command}
+	// Without its tag, a retry would be applied twice; see session.applied.
 	if tag != (Tag{}) {
 		e.kind = kindSession
 		e.tag = tag
@@ -179,6 +181,7 @@ func (n *Inline) Event(now time.Time, event any) {
 	}
 }
 
+// must stops the simulation where a Driver would stop. A replica that went on after a failed entry or restore would diverge.
 func (n *Inline) must(err error) {
 	if err != nil {
 		panic(err)

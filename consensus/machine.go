@@ -80,6 +80,7 @@ func (m *Machine) Apply(c Committed) (outcomes []Outcome, err error) {
 		e := &c.Entries[i]
 		index := c.Index + uint64(i)
 		var o Outcome
+		// An entry of the protocol has no envelope. If its bytes happened to decode as one, the application would apply a false command.
 		if !e.Internal {
 			o, final = m.applyCommand(index, e.Command)
 		}
@@ -90,6 +91,7 @@ func (m *Machine) Apply(c Committed) (outcomes []Outcome, err error) {
 		}
 		return len(e.Command) + entryOverhead, final
 	})
+	// The batch may not be stored, so no proposer must get a result from it; see Batcher.
 	if err != nil {
 		return nil, err
 	}
@@ -108,6 +110,7 @@ func (m *Machine) applyCommand(index uint64, command []byte) (o Outcome, final e
 		o.Err = fmt.Errorf("consensus: entry %d: %w", index, err)
 		return o, nil
 	}
+	// A new leader's clock may be behind. With its stamp, Entry.Time would go back, and a lease that has ended would seem valid again.
 	m.now = max(m.now, e.stamp)
 	m.sessions.expire(m.now)
 	switch e.kind {
@@ -128,6 +131,7 @@ func (m *Machine) applyCommand(index uint64, command []byte) (o Outcome, final e
 		m.noteCommand()
 	case kindOpen:
 		entry := m.app.Entry(m.now, nil)
+		// An index alone can repeat after a restore, so two clients could share a session; see preamble.needsEpoch.
 		o.Index = m.sessions.open(cmp.Or(entry.Unique, entry.Index), e.limits, m.now)
 	case kindLimits:
 		m.sessions.fix(e.limits)
@@ -199,6 +203,9 @@ func (m *Machine) Written(size int64) { m.app.Written(size) }
 const snapshotFormat = 4
 
 // format returns the oldest format that can hold the state.
+//
+// With a newer format, an earlier release could neither install the snapshot nor start on it after a downgrade.
+// With an older format, the restored replica would lack the fixed limits, the base, the upload or the epoch. It would then diverge.
 func (m *Machine) format() byte {
 	switch {
 	case m.sessions.fixed:
@@ -222,6 +229,7 @@ func (m *Machine) header() (header io.Reader, size int) {
 	b := wire.AppendUvarint(nil, m.app.Index)
 	b = wire.AppendUvarint(b, uint64(m.now))
 	b = m.sessions.append(b)
+	// The fields must match the format; see format for the failure with more or fewer fields.
 	if m.format() >= 2 {
 		b = wire.AppendUint64(b, m.app.Epoch)
 	}
@@ -257,6 +265,7 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 	table := readSessions(&in)
 	var epoch, base uint64
 	var upload dump.Upload
+	// Older formats end earlier. A field that is present must be read, or this replica would diverge; see format.
 	if in.More() {
 		epoch = in.Uint64()
 	}
@@ -269,6 +278,7 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 	if now < 0 || at != index {
 		in.Fail("state through %d where %d was expected", at, index)
 	}
+	// A truncated header could pass for an older format. The replica would lose its epoch or some sessions, and would diverge.
 	if err = in.Done(); err == nil && header.N > 0 {
 		err = io.ErrUnexpectedEOF
 	}

@@ -22,6 +22,8 @@ type placeMark struct {
 }
 
 // describes reports whether the mark belongs to a log. A restore may have replaced the log, and left the mark.
+//
+// The mark of another log could permit the Config of a copy; see displacement.mayBeCopy for the failure.
 func (m *placeMark) describes(logged map[coterie.NodeID]string) bool {
 	for id, address := range m.Logged {
 		if logged[id] == address {
@@ -32,6 +34,8 @@ func (m *placeMark) describes(logged map[coterie.NodeID]string) bool {
 }
 
 // permits reports whether the node has worked in its cluster under a Config. A copy would have another address of its own there.
+//
+// The mark of a displaced run permits nothing. Otherwise a copy would dial the originals after a restart; see displacement.mayBeCopy.
 func (m *placeMark) permits(self coterie.NodeID, configured map[coterie.NodeID]string) bool {
 	if len(m.Former) > 0 {
 		return false
@@ -68,6 +72,7 @@ func openMark(dir string, files coterie.Snapshots) (f markFile, m placeMark) {
 			_ = file.Close() // read only: nothing is lost
 		}
 	}
+	// A misread mark could lack Former, and would let a copy pass for its original; see placeMark.permits.
 	if len(content) == 0 || content[0] != markFormat || json.Unmarshal(content[1:], &m) != nil {
 		return f, placeMark{}
 	}

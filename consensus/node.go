@@ -37,8 +37,7 @@ type NodeConfig struct {
 	Listen string
 	// Alone says that the cluster has no other member. Without an address the node then opens no port.
 	Alone bool
-	// TLS proves the identities of this node and of the others to each other. Without it everything travels in the
-	// clear.
+	// TLS proves the identities of this node and of the others to each other. Without it everything travels in the clear.
 	TLS *transport.Identity
 	// MaxPayload is the longest message of the core, in bytes.
 	MaxPayload int
@@ -57,8 +56,7 @@ type NodeConfig struct {
 	Departed func(event any) coterie.NodeID
 	// Greets is set if the core greets its peers, by package internal/greeting, and emits the reports.
 	Greets bool
-	// Log receives reports of opened files and connections, and the driver's faults if Driver.Log is nil. Default
-	// silent.
+	// Log receives reports of opened files and connections, and the driver's faults if Driver.Log is nil. Default silent.
 	Log *slog.Logger
 }
 
@@ -67,11 +65,13 @@ func (cfg NodeConfig) Validate() error {
 	v := valid.New(cfg.Protocol + ": Config.")
 	d := cfg.Driver
 	v.Refuse(d.StateMachine == nil, "StateMachine is nil")
+	// The files would land in the working directory. After a start from another directory, the node would lack its votes and entries.
 	v.Refuse(cfg.Dir == "" && (d.Journal == nil || d.Snapshots == nil), "Dir is empty, and Journal and Snapshots are not both given")
 	switch {
 	case d.Transport == nil && cfg.listen() == "" && !cfg.Alone:
 		v.Fail("Listen is empty, and no member's address is that of this node")
 	case d.Transport == nil:
+	// The peers would take the votes and acknowledgements of this node for those of another member.
 	case d.Transport.LocalID() != cfg.ID:
 		v.Fail("Transport belongs to %q, not to %q", d.Transport.LocalID(), cfg.ID)
 	case cfg.TLS != nil:
@@ -83,8 +83,7 @@ func (cfg NodeConfig) Validate() error {
 func (cfg NodeConfig) listen() string { return cmp.Or(cfg.Listen, cfg.Peers[cfg.ID]) }
 
 // StartNode starts the node of a protocol. It opens the parts that the config lacks: a log and snapshots on disk, and a
-// TCP transport. It gives the transport the addresses that the log has for the members. The driver's Close closes these
-// parts.
+// TCP transport. It gives the transport the addresses that the log has for the members. The driver's Close closes these parts.
 //
 // A Node that has no calls of its own is no more than this:
 //
@@ -195,6 +194,7 @@ func (cfg NodeConfig) follow(members *directory, places *addresses) func(time.Ti
 		if cfg.Departed != nil {
 			members.forget(cfg.Departed(event))
 		}
+		// Without this call, a copy among copies would end its displacement, and would dial the originals; see displacement.mayBeCopy.
 		if r, ok := event.(greeting.Report); ok && r.Answers {
 			members.answered()
 		}

@@ -18,6 +18,8 @@ func (f *fit) unsplit() coterie.NodeID {
 }
 
 // allCurrent reports whether the core has said that no member runs an earlier release.
+//
+// Such a member could not join fragments, and might ignore the first limits; see checkUnsplit and intake.take.
 func (f *fit) allCurrent() bool { return f.knowsReleases() && f.unsplit() == "" }
 
 // checkUnsplit returns an error unless a command reaches such a member in one payload.

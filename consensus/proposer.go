@@ -28,10 +28,12 @@ func (p *Proposer) Propose(ctx context.Context, command []byte) ([]byte, error) 
 			return nil, err
 		}
 		result, err := s.Propose(ctx, command)
+		// Only an expired session justifies a new tag. After a lost answer, the same command under a new tag would be applied twice.
 		if !errors.Is(err, ErrSessionExpired) {
 			return result, err
 		}
 		p.session.CompareAndSwap(s, nil)
+		// Suppose that a try is applied without an answer, and the session expires. A new session would apply the command again.
 		if errors.Is(err, coterie.ErrUnknownOutcome) {
 			return nil, err // an earlier try may have been applied: a new session would not know
 		}

@@ -9,8 +9,7 @@ import (
 )
 
 // requests holds the calls that wait for an answer; W is the type of a waiter. It also gathers the next batch: all requests
-// since the last batch was handed to the core. The driver and the simulator share it. It is as deterministic as its
-// calls.
+// since the last batch was handed to the core. The driver and the simulator share it. It is as deterministic as its calls.
 //
 // Invariant: the id of a pending proposal is found in slots[id mod len(slots)].
 type requests[W any] struct {
@@ -109,6 +108,7 @@ func (q *requests[W]) proposeFirst(e *envelope, who W) (id uint64) {
 }
 
 // needsEpoch reports whether beginEpoch must precede the next take.
+// See preamble.needsEpoch for the failure.
 func (q *requests[W]) needsEpoch() bool { return q.preamble.needsEpoch() && len(q.batch.proposals) > 0 }
 
 // beginEpoch puts an epoch before the batch.
@@ -118,6 +118,7 @@ func (q *requests[W]) beginEpoch(random uint64, who W) {
 }
 
 // beginWithLimits puts the limits before the first batch of a new cluster.
+// See preamble.needsLimits for the failure.
 func (q *requests[W]) beginWithLimits(who W) {
 	if !q.preamble.needsLimits() || len(q.batch.proposals) == 0 {
 		return
@@ -149,8 +150,7 @@ func (q *requests[W]) take(now time.Time, wall int64, done batch[W]) batch[W] {
 	kept := taken.proposals[:0]
 	for _, p := range taken.proposals {
 		s := q.slot(p.id)
-		// The caller has got a plain error, and may repeat the command. If this proposal went on, the command could be applied
-		// twice.
+		// The caller has got a plain error, and may repeat the command. If this proposal went on, the command could be applied twice.
 		if !s.waiting {
 			q.free(s) // withdrawn before it was handed over
 			continue
@@ -159,6 +159,7 @@ func (q *requests[W]) take(now time.Time, wall int64, done batch[W]) batch[W] {
 		kept = append(kept, p)
 	}
 	taken.proposals = kept
+	// Each batch needs a read of its own. The index of an earlier read could lack a write that was acknowledged since.
 	if len(taken.reads) > 0 {
 		taken.readID = q.newID()
 		q.reads[taken.readID] = taken.reads
@@ -186,6 +187,7 @@ func (q *requests[W]) answered(id uint64) (who W, ok bool) {
 // was not handed to the core yet never will be.
 func (q *requests[W]) abandon(id uint64) (waited, handed bool) {
 	s := q.slot(id)
+	// The proposal has its answer, and the slot may belong to another call. Withdrawing that call would drop its command or its answer.
 	if s.id != id || !s.waiting {
 		return false, true
 	}
@@ -247,6 +249,8 @@ func (q *requests[W]) free(s *slot[W]) {
 func (q *requests[W]) slot(id uint64) *slot[W] { return &q.slots[id&uint64(len(q.slots)-1)] }
 
 // newID returns the next id whose slot is free.
+//
+// A proposal in a used slot would overwrite the earlier waiter, which would never learn that its command was applied.
 func (q *requests[W]) newID() uint64 {
 	if 2*q.count >= len(q.slots) {
 		q.grow()

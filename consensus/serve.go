@@ -62,8 +62,10 @@ func Serve(server *rpc.Server, replica Replica) {
 	handle(verbPropose, func(ctx context.Context, body []byte) ([]byte, error) {
 		tag, command, err := decodeProposal(body)
 		switch {
+		// A request that cannot be decoded has no tag and no command. The next case would acknowledge it, although the write is lost.
 		case err != nil:
 			return nil, &rpc.Error{Code: rpc.BadRequest, Message: err.Error(), NotRun: true}
+		// Propose does not deduplicate. If a tagged command went there, a retry after a lost answer would be applied twice.
 		case tag == Tag{}:
 			return replica.Propose(ctx, command)
 		}
@@ -89,6 +91,7 @@ func toRPC(err error) error {
 	if err == nil {
 		return nil
 	}
+	// The code would hide an unknown outcome. A Proposer would then repeat the command in a new session, and could apply it twice.
 	if errors.Is(err, ErrSessionExpired) && !errors.Is(err, coterie.ErrUnknownOutcome) {
 		return &rpc.Error{Code: codeExpired, Message: err.Error()}
 	}
@@ -121,10 +124,12 @@ func appendProposal(b []byte, tag Tag, command []byte) []byte {
 
 func decodeProposal(b []byte) (tag Tag, command []byte, err error) {
 	r := wire.NewReader(b)
+	// In a newer format the fields may stand elsewhere. The replica would apply a wrong command, or take it for a retry of another.
 	if _, err := r.Format(proposalFormat, "proposal"); err != nil {
 		return Tag{}, nil, err
 	}
 	tag = Tag{Session: r.Uvarint(), Seq: r.Uvarint(), Low: r.Uvarint()}
+	// The session 0 belongs to the driver's own entries; see skippedEnvelope. For Low, see driver.ProposeAs.
 	if tag != (Tag{}) && (tag.Session == 0 || tag.Low == 0 || tag.Low > tag.Seq) {
 		r.Fail("command %d of session %d, with %d the oldest", tag.Seq, tag.Session, tag.Low)
 	}
@@ -180,6 +185,7 @@ func askRPC(ctx context.Context, remote *rpc.Client, node coterie.NodeID, a ask)
 		method += callopt.SecretSuffix
 	}
 	answer, err := rpc.Call[[]byte, []byte](ctx, remote, method, body)
+	// Only an unknown method proves that nothing has run. After another error, a second call could apply a plain command twice.
 	if plain, secret := strings.CutSuffix(method, callopt.SecretSuffix); secret && errors.Is(err, rpc.ErrUnknownMethod) { // release 1 or 2
 		answer, err = rpc.Call[[]byte, []byte](ctx, remote, plain, body)
 	}
@@ -190,11 +196,13 @@ func askRPC(ctx context.Context, remote *rpc.Client, node coterie.NodeID, a ask)
 	switch {
 	case failure != nil && failure.Code == rpc.TooLarge && errors.Is(failure, coterie.ErrUnknownOutcome):
 		// The answer is too large, and would be so in every further try.
+		// The command was applied. ErrTooLarge would deny that, and the caller could apply it again in smaller parts.
 		if a.verb == verbPropose {
 			err = fmt.Errorf("%w: %s", ErrResultTooLarge, failure.Message)
 		} else {
 			err = fmt.Errorf("%w: %s", rpc.ErrTooLarge, failure.Message)
 		}
+	// An unknown outcome must not reach the cases that say "nothing was done". The caller would repeat an applied command.
 	case errors.Is(err, coterie.ErrUnknownOutcome), errors.Is(err, coterie.ErrNotLeader):
 	case failure != nil && refusesCaller(failure.Code):
 		failure.NotRun = true // the handler of Serve has run, but not the replica behind its guard
@@ -207,6 +215,7 @@ func askRPC(ctx context.Context, remote *rpc.Client, node coterie.NodeID, a ask)
 		err = fmt.Errorf("%w: %w", errUnreachable, err) // it ended before anything was sent
 	case failure != nil && (failure.Code == rpc.Canceled || failure.Code == rpc.DeadlineExceeded):
 		// The context of the replica ended, perhaps because the replica was closed. The context of this call may go on.
+		// The command may still commit, so a plain error would be wrong; see requests.mayBeApplied.
 		err = fmt.Errorf("%w: %s", coterie.ErrUnknownOutcome, err.Error())
 	}
 	if failure != nil && failure.Code != rpc.NotLeader && failure.Detail != "" {

@@ -66,8 +66,7 @@ func (s *Session) ID() uint64 { return s.id }
 // Propose replicates a command and returns its result. Propose retries, with growing pauses, while there is no leader,
 // the replica is overloaded, or the outcome is unknown. It gives up when ctx ends. The error then wraps the last
 // attempt's error and ctx.Err(). It also wraps ErrUnknownOutcome if any attempt may have been applied, or may be
-// applied later. ErrSessionExpired says that the replicas have forgotten the session; ErrClosed that the replica is
-// closed.
+// applied later. ErrSessionExpired says that the replicas have forgotten the session; ErrClosed that the replica is closed.
 func (s *Session) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	tag, err := s.begin(ctx)
 	if err != nil {
@@ -91,6 +90,7 @@ func (s *Session) Close(ctx context.Context) error {
 func (s *Session) begin(ctx context.Context) (Tag, error) {
 	for {
 		s.mu.Lock()
+		// The replicas refuse a command beyond the window; see session.beyondWindow.
 		if s.next-s.low < sessionWindow {
 			tag := Tag{Session: s.id, Seq: s.next, Low: s.low}
 			s.next++
@@ -144,6 +144,7 @@ func retry(ctx context.Context, try func() error) error {
 			}
 			err = fmt.Errorf("%w: %w", err, ctx.Err())
 		}
+		// Both cases keep the unknown outcome of an earlier try. A caller that saw only a refusal would repeat an applied command.
 		if e, ok := errors.AsType[*rpc.Error](err); ok && unknown && refusesCaller(e.Code) {
 			err = &rpc.Error{Code: e.Code, Message: err.Error()} // without NotRun, because only the last try was refused
 		}

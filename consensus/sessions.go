@@ -101,10 +101,12 @@ func newSessions() *sessions {
 
 // open adds a session, makes room for it, and returns its id: the one given, or the next free one.
 func (t *sessions) open(id uint64, l limits, now int64) uint64 {
+	// In a Byzantine group a faulty replica could otherwise open a session with tiny limits, and so end the sessions of all clients.
 	if !t.fixed {
 		t.limits = l
 	}
 	t.expire(now)
+	// If two clients shared an id, a command of one would pass for a retry of the other. It would be acknowledged, but never applied.
 	for t.byID[id] != nil {
 		id++
 	}
@@ -128,6 +130,8 @@ func (t *sessions) end(id uint64) {
 }
 
 // expire forgets the sessions that have been idle for too long.
+//
+// The time and the limit must come from the log. Otherwise one replica would refuse a command that the others apply.
 func (t *sessions) expire(now int64) {
 	for el := t.order.Front(); el != nil && el.Value.(*session).active <= now-t.limits.ttl; el = t.order.Front() {
 		t.remove(el)
@@ -135,6 +139,8 @@ func (t *sessions) expire(now int64) {
 }
 
 // shrink forgets the sessions idle for longest until the table is within its limits; it spares the newest.
+//
+// The limits must come from the log; see expire.
 func (t *sessions) shrink() {
 	for t.order.Len() > 1 && (t.order.Len() > t.limits.count || t.bytes > t.limits.bytes) {
 		t.remove(t.order.Front())
@@ -205,6 +211,7 @@ func readSessions(r *wire.Stream) *sessions {
 	var last int64
 	for range r.Count(4) {
 		s := &session{id: r.Uvarint(), active: int64(r.Uvarint()), low: r.Uvarint()}
+		// With another order or a repeated id, this replica would expire other sessions than its peers, and would refuse other commands.
 		if s.active < last || s.low == 0 || t.byID[s.id] != nil {
 			r.Fail("session %d out of order", s.id)
 		}

@@ -45,6 +45,7 @@ func readHeader(r io.Reader) (header *io.LimitedReader, rest io.Reader, err erro
 		return nil, nil, fmt.Errorf("consensus: snapshot header: %w", err)
 	}
 	head := wire.NewReader([]byte{format})
+	// A newer format may hold state that this version would drop or misread. The replica would then differ from its peers.
 	if _, err := head.Format(snapshotFormat, "consensus snapshot"); err != nil {
 		return nil, nil, err
 	}

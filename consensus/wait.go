@@ -69,8 +69,8 @@ func (d *driver) currentLeader() (coterie.NodeID, context.Context) {
 }
 
 // WaitLeader returns the leader as soon as this node knows one. A new cluster has none until its first election, so Propose
-// fails before. Another node may lead by the next call; a [Session] follows such changes. It returns the error of ctx, or
-// coterie.ErrClosed.
+// fails before. Another node may lead by the next call; a [Session] follows such changes.
+// It returns the error of ctx, or coterie.ErrClosed.
 func (d *driver) WaitLeader(ctx context.Context) (coterie.NodeID, error) {
 	for {
 		leader, leadership := d.currentLeader()
@@ -94,6 +94,7 @@ const withoutLeader = time.Second
 // Read answers a query linearizably. A query that waits is answered from the state of this node.
 func (w *watchable) Read(ctx context.Context, query []byte) ([]byte, error) {
 	q := w.store.Ask(query)
+	// An ordinary query must go through the replica. The local store may lack a write that the leader has acknowledged.
 	if q == nil {
 		return w.Replica.Read(ctx, query)
 	}
@@ -101,6 +102,7 @@ func (w *watchable) Read(ctx context.Context, query []byte) ([]byte, error) {
 	if err := ctx.Err(); err != nil && rest != nil {
 		return nil, err
 	}
+	// Only the replica can confirm that there is no news. A node that is cut off would report none while the others commit writes.
 	if rest != nil {
 		return w.Replica.Read(ctx, rest)
 	}
@@ -154,6 +156,7 @@ func (w *watchable) await(ctx context.Context, q Question) (answer, rest []byte)
 		if !over {
 			continue
 		}
+		// Suppose that a key changes between the last Look and Query. The rest of a watch would begin behind that change, and miss it.
 		if rest := q.Query(); len(me) == 0 {
 			return nil, rest
 		}
@@ -167,8 +170,7 @@ func (w *watchable) stopped() bool {
 	return leadership.Err() != nil
 }
 
-// limit sets the timer for the end of a wait, which is soon if there is no leader. The result is closed when the leader
-// changes.
+// limit sets the timer for the end of a wait, which is soon if there is no leader. The result is closed when the leader changes.
 func (w *watchable) limit(timer *time.Timer, end time.Time) <-chan struct{} {
 	if w.leaderWatcher == nil {
 		return nil

@@ -13,8 +13,7 @@ import (
 	"github.com/coterie-go/coterie/internal/snap"
 )
 
-// Config holds the resources of an Applier, and the parts that a protocol adds. The applying goroutine calls all its
-// functions.
+// Config holds the resources of an Applier, and the parts that a protocol adds. The applying goroutine calls all its functions.
 type Config struct {
 	Node        coterie.NodeID
 	Incarnation uint64 // differs at each start
@@ -94,6 +93,7 @@ func New(cfg Config) (*Applier, error) {
 		return nil, fmt.Errorf("%s: snapshots: %w", cfg.Folder.Package, err)
 	}
 	a := &Applier{cfg: cfg, pieces: pieces{PieceIO: snap.NewPieceIO(cfg.Folder)}}
+	// See Methods.CheckKind, admitChange and foreignDatabase for the failures that these three checks prevent.
 	if names, err = a.readKind(names); err != nil {
 		return nil, err
 	}
@@ -146,10 +146,12 @@ func (a *Applier) handle(event any) (err error) {
 	default:
 		err = a.cfg.Event(event)
 	}
+	// A comparison has refuted the state. If the replica went on, it would serve that state to readers and peers; see confirm.
 	if r := a.cfg.Machine.results; r != nil && r.diverged != nil {
 		return r.diverged
 	}
 	a.warnUnproven()
+	// After an error the folder may belong to another state machine. With these labels, it would refuse its true owner.
 	if a.labels != nil && err == nil && a.folderAccepted() {
 		a.storeLabels()
 		err = a.removeResults()
@@ -203,10 +205,12 @@ type inline struct {
 
 func (s *inline) put(event any) {
 	s.queue = append(s.queue, event)
+	// A nested event would run in the middle of another event. It could capture a snapshot of a half-applied batch.
 	if len(s.queue) > 1 {
 		return // the loop of an outer call performs the event
 	}
 	for i := 0; i < len(s.queue); i++ {
+		// See applyAll for the failure if later events went on.
 		if err := s.applier.handle(s.queue[i]); err != nil {
 			s.Fail(err)
 			return // the queue stays, so no later event is performed

@@ -18,6 +18,7 @@ const mismatchRemedy = "the database and the folder of a node belong together; "
 // application has no receipt, its receipts will have the given id, and the result is 0.
 func (m *Machine) Resume(database uint64) (found uint64, err error) {
 	stored, err := m.Durable.Receipts()
+	// Without its receipts the database would pass for empty, and the replay would apply its entries twice; see Skips.
 	if err != nil {
 		return 0, fmt.Errorf("%s: state machine: Receipts: %w", m.protocol, err)
 	}
@@ -64,6 +65,7 @@ func (m *Machine) Recall(question uint64, ask func() []byte) []byte {
 	a := answer{index: m.Index + 1, question: uint32(question)}
 	if m.Skips() {
 		result, ok := b.replay(a.index, a.question)
+		// The database has applied another log; see batches.replay.
 		if !ok {
 			m.mismatch()
 		}
@@ -81,6 +83,8 @@ func (m *Machine) applyDurably(e coterie.Entry) []byte {
 }
 
 // endEntry follows each entry. An error is final.
+//
+// An unused answer shows that the database has applied a command that this log lacks. The replica would diverge; see batches.replay.
 func (m *Machine) endEntry() error {
 	if m.Skips() {
 		_, unused := m.batches.stored.take(m.Index + 1)
@@ -105,17 +109,21 @@ func (m *Machine) fail(err error) {
 // endBatch ends the batch of the entries through Index. An error is final.
 func (m *Machine) endBatch() error {
 	b := &m.batches
+	// After a failure, a later receipt would cover entries that the database lacks.
+	// During a replay, a receipt would replace the stored answers of its index, so the next start would fail.
 	if m.EndBatch == nil || b.failure != nil || m.Skips() {
 		return b.failure
 	}
 	b.endReplay()
 	switch {
+	// A second receipt for this index would replace the first, and lose the answers that the next replay needs.
 	case m.Index == b.ended:
 	// The database may hold a part of each state. Further entries would make it differ from the other replicas.
 	case b.restoring:
 		m.fail(fmt.Errorf("a crash has interrupted its Restore, and the log has no snapshot to repeat it; %s", mismatchRemedy))
 	default:
 		err := m.store(m.Index)
+		// A failed batch must not count as stored. The database would lack entries that holds and Skips take for applied.
 		if err == nil {
 			b.endAt(m.Index)
 		}
@@ -131,9 +139,11 @@ func (m *Machine) store(index uint64) error {
 	if m.Durable != nil {
 		encoded = b.takeReceipt(index)
 	}
+	// No receipt must precede the label; see batches.claimOnce.
 	if err == nil {
 		err = m.EndBatch(index, encoded)
 	}
+	// If the replica went on, the next receipt would cover the lost batch, and no replay would bring its writes back.
 	if err != nil {
 		b.fail(fmt.Errorf("%s: state machine: batch through entry %d: %w", m.protocol, index, err))
 	}
@@ -143,6 +153,7 @@ func (m *Machine) store(index uint64) error {
 // replace calls Restore of the application, for the state at an index. A durable application first stores a receipt that
 // declares its state unusable. So the next start repeats an interrupted Restore, which need not be atomic.
 func (m *Machine) replace(index uint64, r io.Reader) error {
+	// The open batch must end first. If it were written after Restore, it would put older values into the new state.
 	if err := m.endBatch(); err != nil {
 		return err
 	}
@@ -154,12 +165,14 @@ func (m *Machine) replace(index uint64, r io.Reader) error {
 		return m.app.Restore(r)
 	}
 	b.beginRestore()
+	// The receipt must be durable first. Otherwise a crash within Restore would leave a partial state that passes for the old state.
 	if err := m.store(index); err != nil {
 		return err
 	}
 	if err := m.Durable.SyncBatches(0); err != nil {
 		return err
 	}
+	// The mark of the restore must stay. Otherwise the next receipt would declare a partial state complete.
 	if err := m.app.Restore(r); err != nil {
 		return err
 	}

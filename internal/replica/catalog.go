@@ -67,6 +67,7 @@ func (c *catalog) add(name string, index uint64) {
 
 // install notes that the state now comes from a snapshot. The journal names that snapshot, so no file needs to be spared.
 func (c *catalog) install(name string, index uint64) {
+	// An earlier record of this file may be spared. Then removeSpared would delete the snapshot that the journal names.
 	c.files = slices.DeleteFunc(c.files, func(f keptFile) bool { return f.name == name })
 	c.removeSpared(len(c.files))
 	c.files = append(c.files, keptFile{name: name, index: index, installed: true})
@@ -74,6 +75,7 @@ func (c *catalog) install(name string, index uint64) {
 }
 
 // refuse takes a [Refused].
+// See mayBeReplaced and journalHasPassed for the failures without this mark.
 func (c *catalog) refuse(name string) {
 	if i := c.find(name); i >= 0 {
 		c.files[i].refused = true
@@ -128,6 +130,8 @@ func (c *catalog) journalHasPassed(i int) bool {
 }
 
 // removeSpared removes the spared files among the oldest n.
+//
+// The journal may still name a file that the Core has not superseded. Without that file a restart would fail; see mayBeOnlyCopy.
 func (c *catalog) removeSpared(n int) {
 	for i := n - 1; i >= 0; i-- {
 		if c.files[i].spared {

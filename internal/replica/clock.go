@@ -32,6 +32,7 @@ func (r reading) ran(now time.Time) time.Duration {
 	if r.at.IsZero() {
 		return 0
 	}
+	// A negative time would let Read return less than the last stamp, so the log's clock would go back.
 	return max(0, now.Sub(r.at))
 }
 
@@ -53,6 +54,7 @@ const (
 func (c *Clock) Read(now time.Time, wall int64) int64 {
 	wall = c.believe(now, wall)
 	if wall >= c.stamp-int64(maxAhead) {
+		// A new leader's wall clock may be a little behind. Without max, its entries would be older than their predecessors.
 		return max(wall, c.stamp)
 	}
 	ran := c.ran(now)
@@ -66,6 +68,7 @@ func (c *Clock) believe(now time.Time, wall int64) int64 {
 		if c.leapt.IsZero() {
 			c.leapt = now
 		}
+		// See leaps for the failure if the leap counted at once.
 		if now.Sub(c.leapt) < probation {
 			return expected
 		}
@@ -89,11 +92,13 @@ func (c *Clock) leaps(now time.Time, wall, expected int64) bool {
 
 // See notes the stamp of an entry.
 func (c *Clock) See(now time.Time, stamp int64) {
+	// An older entry, as in a replay, must not turn the clock back. This node would stamp new entries before the committed ones.
 	if stamp <= c.stamp {
 		return
 	}
 	c.reading = reading{stamp, now}
 	switch ran := c.pace.ran(now); {
+	// The stamps of a replay are old. If the node trusted them, it would take its correct wall clock for a leap.
 	case c.pace.at.IsZero(), (time.Duration(stamp-c.pace.stamp) - ran).Abs() > maxAhead:
 		c.pace = c.reading
 	case ran >= inStep:
@@ -116,6 +121,8 @@ func (c *Clock) Stamp(now time.Time, wall int64) int64 {
 var latestWall = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // StampOf is a wall clock as a stamp. A clock outside 1970 to 2200 stands still at its end.
+//
+// UnixNano is negative before 1970, and overflows in 2262. The replicas would skip each command with a negative stamp as malformed.
 func StampOf(wall time.Time) int64 {
 	switch {
 	case wall.Unix() < 0:

@@ -47,6 +47,9 @@ func (a *Applier) warnUnproven() {
 
 // compareAfterChange makes a leader compare the states of all replicas once, if its ValidateVersion has changed. Byzantine
 // replicas compare their states at each snapshot anyway.
+//
+// Without it, a replica whose looser Validate has executed a refused write would differ unnoticed; see [results].
+// If equal states give different snapshots, the comparison would stop sound replicas.
 func (a *Applier) compareAfterChange() {
 	m := a.cfg.Machine
 	r := m.results
@@ -68,9 +71,11 @@ func (a *Applier) compareAfterChange() {
 func (a *Applier) confirm(peer coterie.NodeID, equal bool) {
 	m := a.cfg.Machine
 	r := m.results
+	// The peer may be the wrong one. If proven replicas stopped too, one wrong leader would stop the whole group.
 	if r == nil || !r.unproven {
 		return
 	}
+	// Only an equal digest proves the state. Otherwise the replica would go on with a write that the others have refused.
 	if equal {
 		r.prove()
 		return

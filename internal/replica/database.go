@@ -44,6 +44,7 @@ func IsStub(name string) bool { return strings.HasPrefix(name, stubPrefix) }
 func (a *Applier) readDatabase(names []string) (others []string, err error) {
 	m := a.cfg.Machine
 	pkg := a.cfg.Folder.Package
+	// Such a protocol may answer before the batch is stored, or take an applied entry back. The database would lack or keep that write.
 	if m.EndBatch != nil && (a.cfg.Header == nil || m.Byzantine) {
 		return nil, fmt.Errorf("%s: a state machine with the method EndBatch needs a protocol with one log and crash faults, such as raft: %w", pkg, errors.ErrUnsupported)
 	}
@@ -71,6 +72,7 @@ func (a *Applier) readDatabase(names []string) (others []string, err error) {
 	case foreignDatabase(found, named):
 		return nil, fmt.Errorf("%s: wrong folder: the state machine has the database %016x, and the snapshots lack the file %s%016[2]x; %[4]s",
 			pkg, found, databasePrefix, mismatchRemedy)
+	// Without the label, the next start would refuse its own database; see batches.claimOnce.
 	case named == 0: // see storeLabels for the time
 		m.batches.claimBy(func() error { return a.storeLabel(label{name: fmt.Sprintf("%s%016x", databasePrefix, id)}) })
 	}
@@ -84,6 +86,8 @@ func (a *Applier) readDatabase(names []string) (others []string, err error) {
 func foreignDatabase(found, named uint64) bool { return found != 0 && found != named }
 
 // captureStub returns the function that makes the applied entries durable, and then writes a stub.
+//
+// Suppose that the Core compacted its log for a stub without that sync. A power failure would take the entries from the database too.
 func (a *Applier) captureStub() (write func(io.Writer) error, _ error) {
 	m := a.cfg.Machine
 	header := a.cfg.Header()
@@ -120,6 +124,7 @@ func (a *Applier) captureCompanion(whole string) (save func()) {
 // companion returns the content of the stub beside a whole snapshot. It returns nil if the application needs the whole
 // snapshot, or if the stub is missing or damaged.
 func (a *Applier) companion(index uint64, whole string) []byte {
+	// A database that is behind the snapshot would lack the entries in between; see Machine.holds.
 	if !a.cfg.Machine.holds(index) || IsStub(whole) {
 		return nil
 	}
@@ -152,6 +157,7 @@ func (a *Applier) restoreStub(index uint64, r io.Reader) error {
 		return err
 	}
 	in := wire.NewReader(format[:])
+	// A newer stub may have another layout. A misread header would restore wrong sessions; see intactStub.
 	if _, err := in.Format(stubFormat, "stub of a snapshot"); err != nil {
 		return err
 	}

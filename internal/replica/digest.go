@@ -50,6 +50,7 @@ func (c *comparison) setTheirs(peer coterie.NodeID, digest []byte) {
 // setOwn ends the hashing. The digest is ignored after an error.
 func (c *comparison) setOwn(digest []byte, err error) {
 	c.err = err
+	// The digest of a partial state would differ from the peer's, and confirm could stop a sound replica.
 	if err == nil {
 		c.own = digest
 	}
@@ -123,6 +124,7 @@ func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
 // reportComparison reports the result once both digests are known.
 func (a *Applier) reportComparison(c *comparison) {
+	// A missing digest would count as a difference, and confirm could stop a sound replica.
 	if c.own == nil || c.theirs == nil {
 		return
 	}

@@ -29,4 +29,6 @@ const indexBits = 48
 //
 // A faulty replica may begin an epoch of its choice at any index. So the low bits of an epoch must be 0. They then hold the
 // index in each Unique, and no sequence of epochs gives two of the first 2^48 entries the same Unique.
+//
+// The result is never 0, which means no epoch. Entries would then have no Unique, and ids could repeat after a restore.
 func AlignedEpoch(random uint64) uint64 { return max(random&(1<<63-1)>>indexBits, 1) << indexBits }

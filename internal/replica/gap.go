@@ -17,6 +17,7 @@ const KindGap = 9
 // GapEntry returns the first command after a recovery, or nil if the state machine gives out no numbers. The lost nodes may have
 // given out revisions and fencing tokens that this log lacks. The command is: kind | stamp | gap.
 func GapEntry(machine any) []byte {
+	// Without the entry, two lock holders could get the same token. A needless entry would keep releases 1 to 3 from reading the log.
 	if m := Find(machine); m.Restorable == nil && m.AdvanceSnapshot == nil {
 		return nil
 	}
@@ -41,9 +42,11 @@ func gapAt(stamp int64) []byte {
 // LeaveGap raises the counters of the application, as a restore does. An error is final.
 func (m *Machine) LeaveGap(now time.Time, gap uint64) error {
 	m.Base += gap
+	// The database has this gap already. A second gap would raise its counters above those of the other replicas.
 	if m.Skips() {
 		return nil
 	}
+	// A replica that went on without the gap would give out tokens again, and would differ from the others; see GapEntry.
 	if m.AdvanceSnapshot != nil {
 		if err := m.advance(gap); err != nil {
 			return fmt.Errorf("%s: the state machine cannot leave the gap of a recovery: %w", m.protocol, err)
@@ -61,6 +64,7 @@ func (m *Machine) advance(gap uint64) error {
 		return err
 	}
 	var state bytes.Buffer
+	// A partial snapshot would replace the whole state below.
 	if err := write(&state); err != nil {
 		return err
 	}

@@ -66,6 +66,7 @@ func (j checkedJournal) Replay(f func(record []byte) error) error {
 		records++
 		return f(record)
 	})
+	// An empty journal may be a lost journal; see checkNew.
 	if err != nil || records > 0 {
 		return err
 	}
@@ -96,6 +97,7 @@ func Restore[Installed any](a *Applier) error {
 	} else if event, ok := mailbox.TakeFirst[Installed](t.events); ok {
 		err = a.handle(event)
 	}
+	// After an error the catalog may lack the snapshot that the journal names. The only copy of the state would be removed as an orphan.
 	if err == nil {
 		err = a.RemoveOrphans(a.keeper.catalog.newest().name)
 	}
@@ -128,6 +130,7 @@ func (a *Applier) applyAll() error {
 			if _, done := event.(hostDone); done {
 				return a.threads.host.Err()
 			}
+			// The state may lack an entry, or be half restored. Later events would serve that state to readers, or keep it in a snapshot.
 			if err := a.handle(event); err != nil {
 				a.cfg.Log.Error("replica stopped", "node", a.cfg.Node, "err", err)
 				return err
@@ -161,6 +164,7 @@ func (a *Applier) stop(err error) {
 	t.pieces.Put(hostDone{})
 	select {
 	case <-t.host.Done():
+		// After a failure the checksum may cover a wrong state, or a part of an entry. The next trial must not take it for a proof.
 		if err == nil {
 			a.storeResults()
 		}

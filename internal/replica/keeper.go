@@ -102,6 +102,7 @@ func (k *keeper) canShrink(index uint64) bool {
 // asking. Without a stub in between, the log would never be compacted, and would fill the disk.
 func (k *keeper) writesStub(logGrown bool) bool {
 	switch {
+	// Without a database only the snapshot has the state. After a stub, the Core would compact the only copy of the writes.
 	case !k.stubs:
 		return false
 	case k.peerWaits:
@@ -111,6 +112,8 @@ func (k *keeper) writesStub(logGrown bool) bool {
 }
 
 // newName returns a name that no kept snapshot has, even if an earlier run had the same incarnation.
+//
+// Otherwise the new file would replace the snapshot that the journal names, and would be removed when the Core supersedes that name.
 func (k *keeper) newName(prefix string, node coterie.NodeID, index, incarnation uint64) string {
 	for {
 		k.serial++
@@ -124,6 +127,7 @@ func (k *keeper) newName(prefix string, node coterie.NodeID, index, incarnation 
 // written takes the result of saving a snapshot, and reports whether the Core must get it.
 func (k *keeper) written(name string, index uint64, err error) (compact bool) {
 	k.writing = false
+	// If the Core compacted its log for a file that is not durable, a restart would find neither the entries nor their state.
 	if err != nil {
 		k.pending = true
 		k.peerWaits = false // a peer that still waits asks again
@@ -131,6 +135,7 @@ func (k *keeper) written(name string, index uint64, err error) (compact bool) {
 		return false
 	}
 	k.retry.reset()
+	// The catalog would take the older file for the newest, and would no longer protect the installed one; see catalog.mayBeOnlyCopy.
 	if k.catalog.covers(index) { // a newer snapshot was installed meanwhile
 		k.catalog.remove(name)
 		return false

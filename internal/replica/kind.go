@@ -15,8 +15,8 @@ const kindPrefix = "kind-"
 
 // CheckKind returns an error unless the state machine may take data of a kind. If one side has no kind, it may.
 //
-// Suppose that a queue starts on the folder of a key-value store. It would misread the log, and its next snapshot would replace the
-// data.
+// Suppose that a queue starts on the folder of a key-value store.
+// It would misread the log, and its next snapshot would replace the data.
 func (m *Methods) CheckKind(kind string) error {
 	if m.Kind == "" || kind == "" || m.Kind == kind {
 		return nil
@@ -40,6 +40,7 @@ func (a *Applier) readKind(names []string) (snapshots []string, err error) {
 		}
 		due = false
 	}
+	// Without the label, a state machine of another kind could adopt the folder; see CheckKind.
 	if due { // the content is for an operator; only the name is read
 		a.labels = append(a.labels, label{kindPrefix + url.QueryEscape(m.Kind), []byte(m.Kind + "\n")})
 	}

@@ -49,12 +49,14 @@ func (m *Machine) Advance(first uint64, n int, step func(i int) (size int, err e
 	if n > 0 && first != m.Index+1 {
 		return fmt.Errorf("%s: entry %d committed after %d", m.protocol, first, m.Index)
 	}
+	// Without Resume the Machine does not know the position of the database, and would apply its entries twice; see Skips.
 	if m.Durable != nil && m.batches.database == 0 {
 		return fmt.Errorf("%s: a durable state machine needs a Driver or an Inline: %w", m.protocol, errors.ErrUnsupported)
 	}
 	defer func() {
 		if r := recover(); r != nil {
 			newer, ok := r.(*coterie.FormatError)
+			// A panic may leave a command half applied. If the replica went on, it would differ from the others.
 			if !ok {
 				panic(r)
 			}
@@ -63,6 +65,7 @@ func (m *Machine) Advance(first uint64, n int, step func(i int) (size int, err e
 	}()
 	for i := range n {
 		size, err := step(i)
+		// Index must not pass a failed entry. This replica would lack a command that the others have applied.
 		if err != nil {
 			return err
 		}
@@ -82,6 +85,7 @@ func (m *Machine) Advance(first uint64, n int, step func(i int) (size int, err e
 // Entry returns the entry at which Advance stands. The stamp is the log's clock in Unix nanoseconds.
 func (m *Machine) Entry(stamp int64, command []byte) coterie.Entry {
 	e := coterie.Entry{Index: m.Base + m.Index + 1, Time: time.Unix(0, stamp).UTC(), Command: command}
+	// Without an epoch, Unique would be only the index, which repeats after a restore. A replica of an earlier release would see 0.
 	if m.Epoch != 0 {
 		e.Unique = m.Epoch + m.Index + 1
 	}
@@ -100,12 +104,14 @@ func (m *Machine) ApplyUnordered(unique uint64, command []byte) (result []byte) 
 
 func (m *Machine) apply(e coterie.Entry) (result []byte) {
 	m.last = e.Time
+	// The database may have this entry already, and would apply it twice; see Skips.
 	if m.Durable != nil {
 		result = m.applyDurably(e)
 	} else {
 		result = m.app.Apply(e)
 	}
 	m.results.add(m.Epoch, e.Time, result)
+	// See limitSource.needsSnapshot for the write that a restart would otherwise lose.
 	if m.awaitsLimits() && len(e.Command) > 0 {
 		m.limits.applied(m.Settle() == nil)
 	}
@@ -120,6 +126,7 @@ func (m *Machine) awaitsLimits() bool {
 
 // Query asks the application.
 func (m *Machine) Query(query []byte) ([]byte, error) {
+	// The database may be half restored, or may come from another history. A reader would get values that the cluster does not have.
 	if !m.current() { // a read waits for all committed entries, so the log lacks some that the application has
 		return nil, fmt.Errorf("%s: the state machine is at entry %d, and the log at %d; %s", m.protocol, m.batches.ended, m.Index, mismatchRemedy)
 	}
@@ -132,8 +139,7 @@ func (m *Machine) Await(id, index uint64) { m.reads = append(m.reads, read{id, i
 // Readable calls f with the id of each read whose index is applied, and forgets the read.
 func (m *Machine) Readable(f func(id uint64)) {
 	m.reads = slices.DeleteFunc(m.reads, func(r read) bool {
-		// Suppose that the leader has acknowledged entry 7, and this replica has applied only entry 6. An answer now would miss that
-		// write.
+		// Suppose that the leader has acknowledged entry 7, and this replica has applied only entry 6. An answer now would miss that write.
 		if r.index > m.Index {
 			return false
 		}
@@ -175,6 +181,7 @@ func (m *Machine) replaying() bool { return !m.current() || m.results.proving() 
 
 // Freeze freezes the state of the application, and returns the function that writes it.
 func (m *Machine) Freeze() (write func(io.Writer) error, err error) {
+	// The snapshot would lack the writes of an open or failed batch, although its index covers them.
 	if err := m.endBatch(); err != nil {
 		return nil, err
 	}
@@ -221,6 +228,8 @@ func (m *Machine) Replace(r io.Reader) error { return m.replace(m.Index+1, r) }
 // Restore is Replace for a snapshot of the log through an index. The reader stands behind the protocol's header. A durable
 // application keeps its state if that state is as new as the snapshot.
 func (m *Machine) Restore(index uint64, r io.Reader) error {
+	// A database that is behind would lack the compacted entries; see holds.
+	// A database that is ahead would lose entries that its receipts still cover.
 	if !m.holds(index) {
 		if err := m.replace(index, r); err != nil {
 			return fmt.Errorf("%s: state machine restored at %d: %w", m.protocol, index, err)
@@ -229,6 +238,7 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 	m.Index = index
 	m.growth = growth{}
 	m.checkpoints = checkpoints{last: index}
+	// Wrongly set, logged would prevent the snapshot of limitSource.needsSnapshot. A database that is ahead says nothing on this index.
 	m.limits = limitSource{logged: m.Settle != nil && m.current() && m.Settle() == nil}
 	return cmp.Or(m.results.restored(index), m.endBatch())
 }

@@ -11,6 +11,8 @@ import (
 var Current = greeting.Least("coterie.release", 4)
 
 // IsCurrent reports whether a peer has announced [Current].
+//
+// A peer without it would stop at a [GapEntry].
 func IsCurrent(peers *greeting.Peers, id coterie.NodeID) bool {
 	g, _ := peers.Find(id)
 	return slices.ContainsFunc(g.Settings, func(s greeting.Setting) bool { return s.Name == Current.Name })
@@ -20,6 +22,8 @@ func IsCurrent(peers *greeting.Peers, id coterie.NodeID) bool {
 type Outdated struct{ Peer coterie.NodeID }
 
 // FindOutdated takes whether all members greet, which release 1 does not. If they do, a silent member is only down.
+//
+// Suppose that a silent member of release 1 passed for current. It would get fragments that it cannot join, and limits that it ignores.
 func FindOutdated(peers *greeting.Peers, allGreet bool) Outdated {
 	for _, id := range peers.Without(Current.Name) {
 		if _, greeted := peers.Find(id); greeted || !allGreet {

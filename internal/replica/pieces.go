@@ -30,6 +30,7 @@ func (a *Applier) ReadPiece(name string, offset int64, limit int, answer func(da
 	a.runner.files(func() {
 		var data []byte
 		err := errStub
+		// A stub has no state. A peer that took it for a snapshot would drop its log, and could not restore the entries.
 		if !IsStub(name) {
 			data, err = a.pieces.Read(name, offset, limit)
 		}

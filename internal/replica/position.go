@@ -29,6 +29,7 @@ type batches struct {
 // resume continues after the newest stored receipt. Without a receipt, the database gets the given id.
 func (b *batches) resume(newest receipt, stored answers, database uint64) {
 	*b = batches{database: cmp.Or(newest.database, database), ended: newest.index, restoring: newest.restoring, stored: stored}
+	// Otherwise the half-restored database would pass for the state at that index, and Restore would not be repeated; see Machine.holds.
 	if newest.restoring {
 		b.ended-- // the state has not reached the index of that receipt
 	}

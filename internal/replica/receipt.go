@@ -31,6 +31,9 @@ func (r receipt) encode() []byte {
 	return append(wire.AppendBool(b, r.restoring), r.answers...)
 }
 
+// decodeReceipt refuses a damaged receipt, and a newer format.
+// By a misread index, the replay would skip entries that the database lacks, or apply entries twice.
+// A misread answer would give a retry a wrong result.
 func decodeReceipt(b []byte) (receipt, error) {
 	in := wire.NewReader(b)
 	_, newer := in.Format(receiptFormat, "receipt")
@@ -68,11 +71,13 @@ func (list *answers) take(index uint64) (answer, bool) {
 	for ; len(*list) > 0; *list = (*list)[1:] {
 		for r := wire.NewReader((*list)[0]); r.Len() > 0; {
 			a := readAnswer(&r)
+			// The answer belongs to a later entry. If it were consumed now, the replay would refuse a sound database at that entry.
 			if a.index > index {
 				return answer{}, false
 			}
 			consumed := len((*list)[0]) - r.Len()
 			(*list)[0] = (*list)[0][consumed:]
+			// The answer of an earlier entry would give a session the result of another command.
 			if a.index == index {
 				return a, true
 			}
@@ -86,10 +91,13 @@ func readReceipts(stored [][]byte) (newest receipt, all answers, err error) {
 	for i, b := range stored {
 		r, err := decodeReceipt(b)
 		switch {
+		// If the newest receipt were skipped, the replay would apply its batch twice.
 		case err != nil:
 			return r, nil, fmt.Errorf("receipt %d of %d: %w", i+1, len(stored), err)
+		// The last receipt gives the position. If an older receipt came last, the replay would apply the later batches twice.
 		case r.index <= newest.index:
 			return r, nil, fmt.Errorf("the receipt with index %d follows index %d; Receipts must sort them by index", r.index, newest.index)
+		// Only the newest id is compared with the folder. A database that two nodes have written would pass; see foreignDatabase.
 		case i > 0 && r.database != newest.database:
 			return r, nil, errors.New("the receipts are from two nodes")
 		}

@@ -23,6 +23,9 @@ const ValidateVersion = "kv.Config.ValidateVersion"
 const Refusal = "kv: refused by validation"
 
 // MayHaveChanged reports whether an earlier run of a state machine may have had another Validate. The machine may be nil.
+//
+// Raft then sends a snapshot in place of the entries that it covers.
+// A follower would judge them by the new Validate, and could lose a write.
 func MayHaveChanged(machine any) bool {
 	settings := Find(machine).Settings
 	return settings != nil && cmp.Or(settings()[ValidateVersion], "0") != "0"
@@ -78,6 +81,7 @@ type results struct {
 }
 
 // onTrial reports whether the folder must still name the former version, so that the node can go back.
+// See Applier.folderAccepted for the failure.
 func (r *results) onTrial() bool { return r != nil && r.change != "" }
 
 // proving reports whether the state may differ from the state of the last run. No snapshot must keep such a state.
@@ -105,9 +109,11 @@ func (r *results) add(epoch uint64, at time.Time, result []byte) {
 	}
 	r.sum = 31*r.sum + xxhash.Sum64(result)
 	switch {
+	// If the replay counted as over too early, Close would store a checksum that lacks acknowledged entries; see complete.
 	case !r.replayed: // after a crash, only a new entry shows that the replay is over
 		r.replayed = r.former == nil && at.After(r.started)
 	case !r.onTrial():
+	// The leader may have acknowledged this entry under the former version. A refusal would lose that write; see part 2 at [results].
 	case r.beforeChange(epoch, at):
 		r.unproven = true
 		r.differs = r.differs || bytes.Contains(result, []byte(Refusal))
@@ -118,6 +124,8 @@ func (r *results) add(epoch uint64, at time.Time, result []byte) {
 
 // beforeChange reports whether the former version has written an entry. The time of the start alone does not show that,
 // because the other nodes may have started earlier.
+//
+// If such an entry ended the trial, the new version could refuse the acknowledged writes behind it unnoticed; see part 2 at [results].
 func (r *results) beforeChange(epoch uint64, at time.Time) bool {
 	if at.Before(r.former.closed) {
 		return true
@@ -150,6 +158,7 @@ func (r *results) reach(index uint64) error {
 func (r *results) captured(index uint64) {
 	if r != nil {
 		r.marks = append(r.marks[max(len(r.marks)+1-keptMarks, 0):], mark{index, r.sum})
+		// See outlivesRestart for a refuted state that a snapshot brings back.
 		r.kept = r.unproven
 	}
 }
@@ -161,6 +170,7 @@ func (r *results) restored(index uint64) error {
 	}
 	if r.former != nil {
 		for _, m := range r.former.marks {
+			// The replay adds the results behind the snapshot. With a later mark they would count twice, and a harmless version would fail.
 			if m.index <= index {
 				r.sum = m.sum
 			}
@@ -205,6 +215,7 @@ func (a *Applier) loadResults() *formerRun {
 	for range r.Count(9) {
 		former.marks = append(former.marks, mark{r.Uvarint(), r.Uint64()})
 	}
+	// A misread end could close the trial before all acknowledged entries are compared; see results.complete.
 	if err != nil || r.Done() != nil || len(former.marks) == 0 {
 		return nil
 	}
@@ -228,6 +239,7 @@ func (a *Applier) removeResults() error {
 // storeResults follows the last entry of a run.
 func (a *Applier) storeResults() {
 	m := a.cfg.Machine
+	// See complete for a partial checksum. Beside an empty journal, an earlier release would refuse the file; see storeLabels.
 	if !m.results.complete() || m.Index == 0 {
 		return
 	}

@@ -17,6 +17,8 @@ import (
 type Settings map[string]string
 
 // Shared returns the settings and the rules of a state machine for a greeting. The machine may be nil.
+//
+// Without that comparison, a node with other settings would join, and could refuse a write that the others accept.
 func Shared(machine any) (list []greeting.Setting) {
 	if settings := Find(machine).Settings; settings != nil {
 		values := settings()
@@ -49,6 +51,8 @@ func ReadSettings(r *wire.Reader) Settings {
 
 // Differs returns the first setting that has another value in other. A setting that only one side has is not compared, so
 // that a new version can add one.
+//
+// With different values, one replica could refuse a write that the other accepts.
 func (s Settings) Differs(other Settings) (name string, differs bool) {
 	for _, name := range slices.Sorted(maps.Keys(s)) {
 		if value, both := other[name]; both && value != s[name] {
@@ -105,6 +109,7 @@ func (a *Applier) readSettings(names []string) (others []string, err error) {
 	own := Settings(a.cfg.Machine.Settings())
 	stored := Settings{}
 	if slices.Contains(names, settingsFile) {
+		// Unreadable settings must not pass for none. A changed setting would go unnoticed; see admitChange for the failure.
 		if stored, err = LoadSettings(a.cfg.Folder.Files); sealed.Mismatch(err) {
 			return nil, fmt.Errorf("%s: %w", a.cfg.Folder.Package, err)
 		} else if err != nil {
@@ -122,6 +127,7 @@ func (a *Applier) readSettings(names []string) (others []string, err error) {
 	}
 	merged := maps.Clone(stored)
 	maps.Copy(merged, own)
+	// A setting that is not stored could change unnoticed at the next start; see admitChange.
 	if !maps.Equal(merged, stored) {
 		a.labels = append(a.labels, label{settingsFile, merged.Append([]byte{settingsFormat})})
 	}
@@ -139,10 +145,12 @@ func (a *Applier) admitChange(name, former, value string) error {
 		return fmt.Errorf("%s: "+settingsRemedy, change, settingsFile)
 	case a.cfg.Leader == nil || a.cfg.Leader.Compare == nil: // without one order of the commands, neither the replay nor a comparison proves anything
 		return fmt.Errorf("%s: "+settingsRemedy, change, settingsFile)
+	// The folder has a refuted state, which the replica would serve again; see results.outlivesRestart.
 	case former == divergedVersion:
 		return errDiverged
 	case value == "0": // see MayHaveChanged
 		return fmt.Errorf(`%s: give this Validate a number other than 0; to undo a failed change, see "Change Validate" in docs/groups.md`, change)
+	// Without a checksum no trial could fail, so a stricter Validate would drop acknowledged writes unnoticed.
 	case results.former == nil:
 		return fmt.Errorf("%s, and the last run has left no results to compare: %s", change, validateRemedy)
 	}

@@ -15,14 +15,15 @@ import (
 )
 
 // SnapshotName returns a name that no other snapshot has: not of another node, not of another incarnation, and not of the
-// same index. Thus no snapshot is replaced or removed in the place of another. The serial counts the snapshots of an
-// incarnation.
+// same index. Thus no snapshot is replaced or removed in the place of another. The serial counts the snapshots of an incarnation.
 func SnapshotName(node coterie.NodeID, index, incarnation, serial uint64) string {
 	return fmt.Sprintf("%020d-%016x", index, xxhash.Sum64(fmt.Appendf(nil, "%s %d %d", node, incarnation, serial)))
 }
 
 // RemoveOrphans removes the snapshots that were there at the start, except the snapshot that the journal names. Later
 // calls do nothing.
+//
+// The log before the named snapshot is compacted, so that file is the only copy. A file that came after the start may be named next.
 func (a *Applier) RemoveOrphans(named string) error {
 	names := slices.DeleteFunc(a.orphans, func(name string) bool { return name == stubPrefix+named })
 	a.orphans = nil
@@ -33,6 +34,7 @@ func (a *Applier) RemoveOrphans(named string) error {
 func (a *Applier) Install(index uint64, file snap.File) error {
 	a.lock()
 	defer a.unlock()
+	// After a failed restore the state may be partial. If the replica went on, it would differ from the others.
 	if err := a.load(index, file); err != nil {
 		return err
 	}
@@ -42,12 +44,14 @@ func (a *Applier) Install(index uint64, file snap.File) error {
 }
 
 func (a *Applier) load(index uint64, file snap.File) error {
+	// A stub has no state, so restoreStub must first check the database; see Machine.holds.
 	if IsStub(file.Name) {
 		return a.cfg.Folder.Load(file, func(r io.Reader) error { return a.restoreStub(index, r) })
 	}
 	if stub := a.companion(index, file.Name); stub != nil {
 		return a.restoreStub(index, bytes.NewReader(stub))
 	}
+	// A failed restore gets no stub, because the header would not belong to this snapshot.
 	if err := a.cfg.Folder.Load(file, func(r io.Reader) error { return a.cfg.Restore(index, r) }); err != nil {
 		return err
 	}
@@ -126,6 +130,7 @@ func (a *Applier) capture(done chan<- error) {
 			}
 		}
 		compact := k.written(file.Name, index, err)
+		// The Core must not compact its log for a failed or outdated file; see keeper.written.
 		if !compact {
 			answer()
 			return
@@ -153,6 +158,7 @@ func (a *Applier) SnapshotNow(compact func(file snap.File, err error)) {
 	index := a.cfg.Machine.Index
 	a.save(false, func(file snap.File, err error) {
 		a.noteSnapshot(err)
+		// A failed file would pass for the newest snapshot, so the only sound file could be removed; see catalog.mayBeOnlyCopy.
 		if err == nil {
 			a.keeper.catalog.add(file.Name, index)
 			a.Expect(file)

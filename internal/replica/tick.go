@@ -48,6 +48,7 @@ func (t *ticker) duties(leads, upgraded bool) duties {
 	if t.pending {
 		return duties{}
 	}
+	// An older member may know neither command; see maySetLimits and maySwitchRules.
 	leadsUpgraded := leads && upgraded
 	return duties{limits: t.maySetLimits(leadsUpgraded), rules: t.maySwitchRules(leadsUpgraded), ticks: leads}
 }
@@ -107,6 +108,7 @@ func (a *Applier) Answered() { a.Put(func() { a.ticker.answered() }) }
 // tick proposes the limits or the rules of the application, or a tick, if this node may and one is due. Else it sets a timer.
 func (a *Applier) tick() {
 	t := &a.ticker
+	// A database that is ahead or half restored would answer Settle, Upgrade and Deadline for another state; see Machine.current.
 	if !a.cfg.Machine.Proposes() || a.cfg.Leader == nil || !a.cfg.Machine.current() {
 		return // before the clocks are read: this runs for every batch
 	}
@@ -132,6 +134,7 @@ func (a *Applier) next(clock time.Time, may duties) (command []byte, at time.Tim
 	a.lock()
 	defer a.unlock()
 	m := a.cfg.Machine
+	// See ticker.maySetLimits and ticker.maySwitchRules for the members that would diverge without these two permissions.
 	if may.limits && m.Settle != nil {
 		command = m.Settle()
 	}

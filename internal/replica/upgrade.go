@@ -27,6 +27,7 @@ func (u *Upgrade) setting() string { return cmp.Or(u.Ability, "Epochs") }
 
 // Announce adds this node's ability to the settings of its greeting.
 func (u *Upgrade) Announce(settings ...greeting.Setting) []greeting.Setting {
+	// If a node announced an ability that it lacks, the leader would append an entry that it cannot apply; see DueWithout.
 	if !u.On {
 		return settings
 	}
@@ -44,6 +45,7 @@ func (u *Upgrade) Due(peers *greeting.Peers) bool { return u.DueWithout(peers, n
 
 // DueWithout is Due for a group in which some members apply no entries, and so need not announce the ability.
 func (u *Upgrade) DueWithout(peers *greeting.Peers, exempt func(coterie.NodeID) bool) bool {
+	// A member that has not greeted, or not answered Renew, may run an older release. It would stop at the entry.
 	if !u.On || u.done || !peers.All(greeting.Version) {
 		return false
 	}
@@ -103,6 +105,7 @@ func (f *FirstLimits) Take(peers *greeting.Peers) (command []byte) {
 		return nil
 	}
 	for _, id := range peers.Without(new(Upgrade).setting()) {
+		// This member runs a release without the command. It would keep its own limits, and could refuse a write that the others accept.
 		if _, greeted := peers.Find(id); greeted {
 			return nil
 		}
