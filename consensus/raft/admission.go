@@ -45,6 +45,7 @@ func (a *admission) assemble(st *state, net *messenger) {
 func (a *admission) start() {
 	a.peers.open(&a.cfg)
 	a.introduceSelf()
+	// Without an identity a member may run release 1, which could not read the driver's newer entries.
 	if a.ident.group() != 0 {
 		a.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
@@ -78,6 +79,7 @@ func (a *admission) noteSender(from coterie.NodeID, m *message) (replaced bool) 
 	if !m.kind.leads() {
 		return false
 	}
+	// A node with a log keeps the format of its cluster, see identity.modern.
 	if a.log.last() == 0 {
 		a.copyFormat(from, m)
 	}
@@ -87,7 +89,7 @@ func (a *admission) noteSender(from coterie.NodeID, m *message) (replaced bool) 
 // prepareForLog marks an empty disk as lost before it gets entries or a snapshot. The node cannot know whether it had a disk before.
 //
 // Suppose that a and b have committed entry 7, and b is wiped and gets only entry 1. Without the mark, b could elect c, which lacks
-// entry 7.
+// entry 7. A leader of release 1 causes no mark, see identity.modern.
 func (a *admission) prepareForLog(m *message) {
 	if m.modern && a.ident.empty() {
 		a.enroll(false)
@@ -115,6 +117,8 @@ func (a *admission) diskLoss() uint64      { return a.ident.folder.lost }
 func (a *admission) leaseTimeout() time.Duration { return a.peers.leastTimeout }
 
 // firstMembers draws the identity of a new cluster.
+//
+// Suppose that each leader drew an identity. A member that runs release 1 could not read the entry, see firstIdentity.
 func (a *admission) firstMembers() *Membership {
 	if a.log.last() > 0 || !a.ident.modern() {
 		return nil
@@ -159,7 +163,7 @@ func (a *admission) problem(attempts uint64) string {
 	})
 }
 
-// votingForSelf makes a candidate with an empty disk a founder.
+// votingForSelf makes a candidate with an empty disk a founder. A disk with data of release 1 keeps its format, see saveBase.
 func (a *admission) votingForSelf() {
 	if a.ident.empty() {
 		a.enroll(true)
@@ -188,6 +192,7 @@ func (a *admission) refusedPreVote(candidate coterie.NodeID, request *message) {
 }
 
 // followed takes the identity of the leader when it is time. configCommitted speaks of the leader's newest configuration.
+// See mayJoin for the failures of an earlier or a later time.
 func (a *admission) followed(group uint64, configCommitted bool) {
 	if a.ident.group() == 0 && group != 0 && a.ident.mayJoin(group, configCommitted) {
 		a.takeIdentity(group)
@@ -207,7 +212,7 @@ func (a *admission) membersChanged() {
 	a.reportVersions()
 }
 
-// membersCommitted lets a leader take the identity that it has committed.
+// membersCommitted lets a leader take the identity that it has committed. See mayJoin for the failure of an earlier time.
 func (a *admission) membersCommitted() {
 	if a.role == Leader && a.ident.group() == 0 && a.conf.Identity != 0 {
 		a.takeIdentity(a.conf.Identity)

@@ -36,6 +36,8 @@ func (q *applyQueue) beginLoading()    { q.loading = true }
 func (q *applyQueue) full(bytes, limit int) bool { return q.pending > 0 && q.pending+bytes > limit }
 
 // next returns the last committed entry that may be emitted within the limit of the unapplied bytes, and the bytes up to it.
+//
+// Suppose that a applied entry 7 before its commit. The next leader could replace the entry, and the states would differ.
 func (q *applyQueue) next(log *entryLog, committed uint64, limit int) (through uint64, bytes int) {
 	for through = q.emitted; through < committed; through++ {
 		n := len(log.at(through + 1).Command)
@@ -65,6 +67,7 @@ func (q *applyQueue) skip(through uint64, bytes int) {
 // advance takes the index of the state machine, and reports whether applied has grown.
 func (q *applyQueue) advance(index uint64) bool {
 	q.loading = q.loading && index < q.applied
+	// A late report may be from before a received snapshot. An index beyond emitted would let trim cut entries that were never applied.
 	if index <= q.applied || index > q.emitted {
 		return false
 	}
@@ -94,7 +97,7 @@ func (s *server) emitCommitted() {
 	}
 	switch through, bytes := s.apply.next(&s.log, s.committed, s.cfg.MaxUnapplied); {
 	case through == after:
-	case s.witness:
+	case s.witness: // see lacksCommands
 		s.apply.skip(through, bytes)
 		if s.committed-s.base.index >= witnessLog+uint64(max(s.cfg.TrailingEntries, 0)) {
 			s.compact(s.committed, consensus.Snapshot{})

@@ -45,6 +45,7 @@ type sighting struct {
 func (c *Core) Found(now time.Time) error {
 	c.enter(now)
 	defer c.checkInvariants()
+	// A node with a log has a cluster. With Config.Voters in the place of its members, it could win by a majority of the wrong voters.
 	if c.cfg.founders == nil || c.log.last() > 0 || c.admission.ident.group() != 0 {
 		return nil
 	}
@@ -74,11 +75,12 @@ func (b *bootstrap) permit() error {
 	return nil
 }
 
+// permitted reports whether the permission of Found lasts. See mayCampaign for why it must end.
 func (b *bootstrap) permitted() bool { return b.now < b.until }
 
 func (b *bootstrap) end() { *b = bootstrap{state: b.state, ident: b.ident} }
 
-// possible reports whether this node could still create a cluster.
+// possible reports whether this node could still create a cluster. Such a node must look for an existing cluster, see blocker.
 func (b *bootstrap) possible() bool {
 	return b.log.last() == 0 && b.ident.group() == 0 && len(b.conf.Members) > 0
 }
@@ -121,7 +123,7 @@ func (b *bootstrap) reportBlocker() {
 // Only such a candidate gets the vote of an empty disk without backers. For any other candidate the disk may be wiped, see abstains.
 func (m *message) createsCluster() bool { return m.lastIndex == 0 && m.group == 0 }
 
-// concerns reports whether observe may learn from a message.
+// concerns reports whether observe may learn from a message. A missed message could allow a second cluster, see blocker.
 func (b *bootstrap) concerns(from coterie.NodeID, m *message) bool {
 	return b.fromOutsider(from, m) || (m.kind != kindAppend && b.possible())
 }
@@ -135,6 +137,7 @@ func (b *bootstrap) fromOutsider(from coterie.NodeID, m *message) bool {
 }
 
 // observe looks for an existing cluster in a message, before the message can be refused as foreign.
+// Each sighting prevents a second cluster: see blocker, fromOutsider and refusedPreVote.
 func (b *bootstrap) observe(from coterie.NodeID, m *message) {
 	if b.fromOutsider(from, m) {
 		b.outsider = b.sighted(from, m.group)
@@ -151,6 +154,7 @@ func (b *bootstrap) observe(from coterie.NodeID, m *message) {
 }
 
 // observeGreeting looks for an existing cluster in a greeting. The voter may also have lost its cluster.
+// See blocker for the second cluster that a sighting prevents.
 func (b *bootstrap) observeGreeting(from coterie.NodeID, group uint64) {
 	if !b.possible() {
 		return
@@ -174,6 +178,7 @@ func (b *bootstrap) add(s sighting) {
 		b.sightings = append(b.sightings, s)
 		return
 	}
+	// A later refusal must not shorten the endless wait of a listed node, see refusedPreVote.
 	if b.sightings[i].group == s.group {
 		s.until = max(s.until, b.sightings[i].until)
 	}

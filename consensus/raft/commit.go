@@ -23,6 +23,7 @@ func (s *server) handleAppendReply(from coterie.NodeID, m *message) {
 		l.replicator.handleRefusal(p, m)
 		return
 	}
+	// Such a match would count as a copy of the next entries, and commit them without a majority.
 	if m.matchIndex > s.log.last() {
 		return // No correct peer says so: the answer is of this leader's term, and the leader's log only grows.
 	}
@@ -55,7 +56,7 @@ func (s *server) handleAppendReply(from coterie.NodeID, m *message) {
 }
 
 // advanceCommit is the last rule of figure 2. The commit index becomes the highest index that a majority has matched, if the
-// entry there is of the leader's term (§5.4.2).
+// entry there is of the leader's term (§5.4.2). See ofOwnTerm and quorumOf for the entries that would be lost otherwise.
 func (s *server) advanceCommit() {
 	peers := &s.lead.peers
 	index := peers.quorumOf(matchOf)
@@ -91,7 +92,7 @@ func (s *server) commitTo(index uint64) {
 func (c *Core) Resume(now time.Time, index uint64) {
 	c.enter(now)
 	defer c.checkInvariants()
-	if index <= c.log.last() {
+	if index <= c.log.last() { // see setCommitted
 		c.server.commitTo(index)
 	}
 }

@@ -145,6 +145,8 @@ func (cfg Config) withDefaults() Config {
 func (cfg Config) validate() error {
 	v := valid.New("raft: Config.")
 	v.Refuse(cfg.ID == "", "ID is empty")
+	// With a forgotten Seed each incarnation would draw the same numbers. A late answer could give a
+	// stale read, see forwardedReads.awaits.
 	v.Refuse(cfg.Seed == 0, "Seed is 0")
 	_, voter := cfg.Voters[cfg.ID]
 	_, witness := cfg.Witnesses[cfg.ID]
@@ -171,6 +173,7 @@ func (cfg Config) validate() error {
 	} else if cfg.HeartbeatInterval <= 0 || cfg.ElectionTimeout < 2*cfg.HeartbeatInterval {
 		v.Fail("ElectionTimeout %v is less than twice HeartbeatInterval %v", cfg.ElectionTimeout, cfg.HeartbeatInterval)
 	}
+	// With a negative drift a lease would outlast the promises, and give stale reads. See quorumContact.leased.
 	v.Refuse(cfg.ClockDrift < 0 || cfg.ClockDrift > 0.5, "ClockDrift %g is not within 0 and 0.5", cfg.ClockDrift)
 	v.Refuse(cfg.QuiesceAfter < 0, "QuiesceAfter %v is negative", cfg.QuiesceAfter)
 	for name, n := range map[string]int{
@@ -252,6 +255,8 @@ func (cfg Config) founders() *Membership {
 }
 
 // bootstrap returns the configuration that a new cluster begins with.
+//
+// A node with Join has none. Otherwise the new nodes d and e, which list a, d and e but cannot reach a, would create a second cluster.
 func (cfg Config) bootstrap() Membership {
 	if cfg.Join {
 		return Membership{}

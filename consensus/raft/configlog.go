@@ -20,6 +20,7 @@ type configLog struct {
 	arrivals      arrivals
 }
 
+// useNewest takes the newest configuration, committed or not. See storeEntries for the two leaders that an older one allows.
 func (l *configLog) useNewest(b *base) {
 	l.configuration = configuration{b.index, b.members}
 	if n := len(l.logged); n > 0 {
@@ -37,13 +38,16 @@ func (l *configLog) push(b *base, conf configuration) {
 func (l *configLog) forgetMoves() { l.arrivals = nil }
 
 // truncate removes the configurations after the entry last.
+//
+// Suppose that a deposed leader's change stayed in use after its entry was replaced. This node would count majorities of members that
+// the cluster never had, and could become a second leader.
 func (l *configLog) truncate(last uint64) {
 	for len(l.logged) > 0 && l.logged[len(l.logged)-1].index > last {
 		l.logged = l.logged[:len(l.logged)-1]
 	}
 }
 
-// compact removes the configurations that a snapshot through an index covers.
+// compact removes the configurations that a snapshot through an index covers. A later configuration must stay, see useNewest.
 func (l *configLog) compact(through uint64) {
 	for len(l.logged) > 0 && l.logged[0].index <= through {
 		l.logged = l.logged[1:]
@@ -51,6 +55,8 @@ func (l *configLog) compact(through uint64) {
 }
 
 // at returns the members at an index of the log, from the base on.
+//
+// Suppose that a snapshot of entry 5 stored the members of entry 7. They would stay in use if entry 7 were replaced, see truncate.
 func (l *configLog) at(b *base, index uint64) Membership {
 	members := b.members
 	for _, conf := range l.logged {
@@ -69,7 +75,7 @@ func (l *configLog) previous(b *base) Membership {
 	return b.members
 }
 
-// hadWitness reports whether a configuration after the base lists the node as a witness.
+// hadWitness reports whether a configuration after the base lists the node as a witness. See lacksCommands for the danger.
 func (l *configLog) hadWitness(id coterie.NodeID) bool {
 	return slices.ContainsFunc(l.logged, func(conf configuration) bool { return conf.isWitness(id) })
 }

@@ -52,11 +52,14 @@ func (c *Core) boot(now time.Time) {
 	c.startClock(now)
 	fresh := c.endReplay()
 	promised := a.ident.restart()
+	// The first members must be stored, or an edited Config.Voters could give this node another majority. Each start must be stored
+	// too, or the peers could not recognise an older copy. See supersededBy.
 	if fresh || a.ident.folder.enrolled() {
 		c.saveBase()
 	}
 	c.server.restore(promised)
 	a.start()
+	// Without the snapshot, the state machine would apply the log to a state that lacks the compacted writes.
 	if c.base.snapshot.Name != "" {
 		c.loadBase()
 	}
@@ -145,7 +148,7 @@ func (c *Core) deliver(from coterie.NodeID, m *message, payload []byte) {
 	c.server.trace.receiving(m, from)
 	current := c.server.compareTerms(from, m)
 	c.server.trace.catchUp()
-	if !current {
+	if !current { // see compareTerms
 		return
 	}
 	switch {

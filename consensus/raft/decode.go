@@ -31,6 +31,9 @@ func (k kind) newestFormat() byte {
 }
 
 // decode reads all of a message or record but the entries of an append, which readEntries takes from body.
+//
+// It refuses a newer format, an unknown kind and surplus bytes. Otherwise a node could misread a newer journal, and go on without a
+// vote or an entry that it has acknowledged.
 func (m *message) decode(payload []byte) error {
 	*m = message{}
 	r := wire.NewReader(payload)
@@ -109,6 +112,7 @@ func (m *message) decodeAppend(r *wire.Reader) error {
 		r.Fail("byte %d of %v", manner, m.kind)
 	}
 	m.count = r.Count(2)
+	// The test of the terms in readEntries would overflow, and accept any term.
 	if m.prevTerm > m.term {
 		r.Fail("entry %d is of term %d, after the leader's %d", m.prevIndex, m.prevTerm, m.term)
 	}
@@ -139,12 +143,15 @@ func (m *message) readEntries(into []consensus.Entry) error {
 		head := r.Uvarint()
 		command := r.Bytes()
 		older := head >> 1
+		// With a decreasing term, the end of the log would look older than a committed entry. upToDate could then accept a
+		// candidate without that entry.
 		if older > m.term-before {
 			r.Fail("entry %d is of an older term than the one before", m.prevIndex+1+uint64(i))
 			break
 		}
 		before = m.term - older
 		e := consensus.Entry{Term: before, Internal: head&1 == 1, Command: command}
+		// An unreadable configuration must not enter the log: this node could not know its majorities, see noteConfiguration.
 		if e.Internal && len(command) > 0 {
 			if _, err := decodeMembership(command); err != nil {
 				return fmt.Errorf("entry %d: %w", m.prevIndex+1+uint64(i), err)
@@ -210,12 +217,14 @@ func (m *message) readChunk(r *wire.Reader) {
 	m.snap = readSnapshot(r)
 	m.offset = readNumber(r)
 	m.chunk = r.Bytes()
+	// A damaged or overlong chunk would corrupt the file that is to replace the log.
 	if sum := r.Uint64(); r.Err() == nil && sum != xxhash.Sum64(m.chunk) {
 		r.Fail("chunk does not have its checksum")
 	}
 	if m.offset+uint64(len(m.chunk)) > uint64(m.snap.Size) {
 		r.Fail("chunk ends beyond the snapshot")
 	}
+	// Such a snapshot would replace the log by a base that replay refuses, or that elects no leader.
 	if m.snapTerm > m.term || len(m.members.Voters()) == 0 {
 		r.Fail("snapshot of term %d with %d voters", m.snapTerm, len(m.members.Voters()))
 	}
@@ -230,6 +239,7 @@ func (m *message) readBase(r *wire.Reader, f byte) {
 	if m.modern {
 		m.folder = readFolder(r)
 	}
+	// Without these folders a restarted node would accept the older copy of a peer, see safeFromStaleDisk.
 	if f == formatGated {
 		m.folder.memory = greeting.ReadMemory(r)
 	}

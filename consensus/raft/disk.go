@@ -24,7 +24,7 @@ import (
 // A new node starts in this state too, for it cannot know whether it had a disk before. Only nodes that found a cluster
 // together skip it: an empty node votes for a candidate whose log is empty.
 
-// markDiskLost marks this node's disk as lost, because a peer knows of a newer state of the disk.
+// markDiskLost marks this node's disk as lost, because a peer knows of a newer state of the disk. See supersededBy for the danger.
 func (c *Core) markDiskLost() {
 	a := &c.admission
 	if a.diskLoss() != 0 || a.ident.empty() {
@@ -77,6 +77,7 @@ func (a *admission) endLoss(proofIndex uint64) {
 	// The forgotten vote may have elected this leader. A second vote in the term could elect another one.
 	a.voteFor(a.leader)
 	// The proof counts only with the identity, and the leader may need this node for the commit that mayJoin awaits.
+	// The log must name the same cluster, or its data could be of another cluster. See mayJoin.
 	if g, _ := a.peers.Find(a.leader); a.ident.group() == 0 && g.Group != 0 && uint64(g.Group) == a.conf.Identity {
 		a.takeIdentity(a.conf.Identity)
 	}
@@ -225,8 +226,7 @@ func (d *diskProver) cancelLoss(p *peer) {
 
 // restore tells a peer that its disk counts again, once that is proven. It repeats that at each marked answer.
 //
-// Suppose that a and b have committed entry 7, and b is wiped. If b counted before it had caught up, it could elect c without entry
-// 7.
+// Suppose that a and b have committed entry 7, and b is wiped. If b counted before it had caught up, it could elect c without entry 7.
 func (d *diskProver) restore(p *peer) {
 	caughtUp := p.match >= p.disk.proof // condition 3
 	if caughtUp && (p.disk.released || d.proven(p)) {
@@ -263,7 +263,7 @@ func (d *diskProver) checkRefusal(p *peer, m *message) {
 	if m.refusedIndex > p.match || m.round <= p.matchRound {
 		return
 	}
-	if modern, _ := d.net.labels.label(kindVerifyMatch); !modern {
+	if modern, _ := d.net.labels.label(kindVerifyMatch); !modern { // release 1 could not read the question
 		p.resendLog()
 		return
 	}

@@ -78,7 +78,7 @@ func (s *server) handleVote(from coterie.NodeID, m *message) {
 	reply := message{kind: kindVoteReply, term: s.term, pre: m.pre, refused: true}
 	switch {
 	case !s.upToDate(m):
-	case m.lastIndex == 0 && !s.outer.mayBootstrap():
+	case m.lastIndex == 0 && !s.outer.mayBootstrap(): // a second cluster, see bootstrap.blocker
 	case s.outer.abstains(m):
 		reply.lost = max(s.outer.diskLoss(), emptyDisk)
 		if m.pre && m.term > s.term {
@@ -147,15 +147,14 @@ func (s *server) handleVoteReply(from coterie.NodeID, m *message) {
 // countVote is the second rule for candidates of figure 2: a majority makes the leader. A lost election is tried again after
 // the time-out.
 //
-// A majority of pre-votes only begins the election. Suppose that b grants pre-votes to a and to c. Both would lead if that were
-// enough.
+// A majority of pre-votes only begins the election. Suppose that b grants pre-votes to a and to c. Both would lead if that were enough.
 func (s *server) countVote(from coterie.NodeID, granted bool) {
 	outcome := s.election.count(from, granted)
 	switch {
 	case outcome == quorum.Lost:
 		s.setRole(Follower, s.leader)
 		s.trace.catchUp()
-	case outcome == quorum.Won && s.role == PreCandidate && s.outer.mayBootstrap():
+	case outcome == quorum.Won && s.role == PreCandidate && s.outer.mayBootstrap(): // see bootstrap.blocker
 		s.becomeCandidate(false)
 	case outcome == quorum.Won && s.role == Candidate:
 		s.becomeLeader()
@@ -211,6 +210,9 @@ func (e *election) request() message {
 }
 
 // poll begins a count, and sends the request to every voter of both sides of the configuration.
+//
+// Suppose that a count kept the votes or the backers of an earlier count. These nodes may have elected another leader
+// of the present term.
 func (e *election) poll(request message) {
 	system := e.conf.System()
 	e.ballots = quorum.NewTally(system, request.term)

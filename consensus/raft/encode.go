@@ -16,7 +16,8 @@ const (
 	formatGated  = 3 // a base only: formatModern, and then the folders of the members
 )
 
-// encode appends the message to b. Entries of an append stand in body.
+// encode appends the message to b. Entries of an append stand in body. Only a modern message has the fields that release 1
+// cannot read, see identity.modern.
 func (m *message) encode(b []byte) []byte {
 	b = m.header(b)
 	switch m.kind {
@@ -81,6 +82,9 @@ func appendNumbers(b []byte, numbers ...uint64) []byte {
 }
 
 // header starts a message or record.
+//
+// It takes the oldest format that suffices. Suppose that a base had formatGated before the memory is settled. The node could not go
+// back to release 2. For formatModern, see identity.modern.
 func (m *message) header(b []byte) []byte {
 	switch {
 	case m.folder != nil && m.folder.memory.Settled:
@@ -94,6 +98,7 @@ func (m *message) header(b []byte) []byte {
 }
 
 // appendReply appends the answer to an append. An acceptance and a refusal share three numbers.
+// Release 1 could not read the mark of a loss, see identity.modern.
 func (m *message) appendReply(b []byte) []byte {
 	b = wire.AppendBool(b, m.refused)
 	switch {
@@ -112,7 +117,7 @@ func (m *message) appendReply(b []byte) []byte {
 	return b
 }
 
-// appendMembers appends the members, with the identity of their cluster if the format has it.
+// appendMembers appends the members, with the identity of their cluster if the format has it. See identity.modern.
 func (m *message) appendMembers(b []byte) []byte {
 	b = appendMembership(b, m.members)
 	if m.modern {
@@ -121,6 +126,7 @@ func (m *message) appendMembers(b []byte) []byte {
 	return b
 }
 
+// appendBase appends a base record. Release 1 could not read the folder, see saveBase.
 func (m *message) appendBase(b []byte) []byte {
 	b = wire.AppendString(b, m.vote)
 	b = wire.AppendUvarint(b, m.snapIndex)
@@ -150,6 +156,7 @@ func appendHeader(b []byte, m *message) []byte {
 	if m.quiet {
 		manner = mannerQuiet
 	}
+	// An append is also a record. Release 1 could not replay it with this bit.
 	if m.modern && m.leaseless {
 		manner |= mannerLeaseless
 	}

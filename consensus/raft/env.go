@@ -38,6 +38,7 @@ func (c *nodeClock) time(at instant) time.Time   { return c.origin.Add(at) }
 
 func (e *env) startClock(origin time.Time) { e.clock = nodeClock{started: true, origin: origin} }
 
+// advanceClock never goes back. Otherwise a lease that has ended would hold again, and give stale reads. See quorumContact.leased.
 func (e *env) advanceClock(now time.Time) { e.now = max(e.now, e.clock.instant(now)) }
 
 // reject answers a proposal or a read with an error.

@@ -66,8 +66,7 @@ func (p *applyPace) note(now instant, peer, leader uint64) {
 	}
 }
 
-// furthest returns the other fit voter with the longest log, "" if there is none. Among equal logs the newest answer
-// decides.
+// furthest returns the other fit voter with the longest log, "" if there is none. Among equal logs the newest answer decides.
 func (t *tracker) furthest() coterie.NodeID {
 	var best *peer
 	for _, p := range t.all {

@@ -26,6 +26,7 @@ func (s *server) handleAppend(from coterie.NodeID, m *message, payload []byte) {
 		// Step 5. The commit index stops at the last entry of the message. Behind it the log may have entries of a deposed
 		// leader, which would be applied in the place of the committed ones.
 		s.commitTo(min(m.commit, last))
+		// The answer stops there too, or at the commit index. The leader would count a deposed leader's entries as copies of its own.
 		f.ack.accept(max(last, s.committed))
 	} else {
 		// Step 2.
@@ -46,13 +47,12 @@ func (s *server) acceptLeader(from coterie.NodeID, quiet bool) {
 // storeEntries is steps 3 and 4 of AppendEntries. It returns the last entry of the message that the log has now.
 // The bytes of the message are the record.
 //
-// Suppose that b kept entry 7 of a deposed leader, and acknowledged the new leader's entry 7. The two would apply different
-// commands.
+// Suppose that b kept entry 7 of a deposed leader, and acknowledged the new leader's entry 7. The two would apply different commands.
 func (s *server) storeEntries(m *message, payload []byte) (last uint64) {
 	last = m.prevIndex + uint64(m.count)
 	first := s.follow.firstNew(m)
 	switch {
-	case first > last:
+	case first > last: // a late append must not shorten the log, see firstNew
 		return last
 	case first <= s.log.last():
 		// Step 3: delete the conflicting entry, and all entries behind it.
@@ -87,7 +87,7 @@ type follower struct {
 }
 
 func (f *follower) forgetLeader()             { f.leaderConfig = 0 }
-func (f *follower) noteConfig(index uint64)   { f.leaderConfig = max(f.leaderConfig, index) }
+func (f *follower) noteConfig(index uint64)   { f.leaderConfig = max(f.leaderConfig, index) } // see predatesConfig
 func (f *follower) setExpelled(expelled bool) { f.expelled = expelled }
 
 // predatesConfig reports whether the leader has named a newer configuration since it sent an append. The append counts as lost then.

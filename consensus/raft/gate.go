@@ -24,18 +24,19 @@ func (g *gate) open(cfg *settings) {
 	g.Gate = greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: cfg.ElectionTimeout, Remedy: joinRemedy})
 }
 
-// updateLimits computes the limits again after a new greeting.
+// updateLimits computes the limits again after a new greeting. See leaseTimeout for the stale read that the least time-out prevents.
 func (g *gate) updateLimits() {
 	g.maxCommand = int(g.Least("MaxCommandBytes"))
 	g.leastTimeout = time.Duration(g.Least("ElectionTimeout"))
 }
 
-// admit reports whether the gate lets a message in.
+// admit reports whether the gate lets a message in. See safeFromStaleDisk for the entry that would be lost otherwise.
 func (a *admission) admit(from coterie.NodeID, tag greeting.Tag, m *message) bool {
 	if a.cfg.driven && a.leader == "" && a.conf.has(from) {
 		a.roll.Hear(a.now, from)
 	}
 	sender, ok := policy.Admit(a.peers.Gate, struct{}{}, from, tag, m)
+	// Only the mark shows that the peer knows of its loss. Before that it would still vote.
 	if sender == greeting.Stale && m.lost != 0 {
 		a.peers.adoptRelease2(from)
 	}
@@ -151,6 +152,8 @@ func (a *admission) introduceSelf() {
 func (a *admission) flush() {
 	a.peers.Commit(a.committed)
 	memory, changed := a.peers.Flush(a.clock.time(a.now), &a.out)
+	// Release 2 could not read the folders, so they wait until no member can go back. If they were never saved, a restart would let the
+	// older copy of a peer vote.
 	if changed && memory.Settled {
 		a.ident.folder.remember(memory)
 		a.saveBase()

@@ -51,7 +51,7 @@ func (c *memberChange) begin(id uint64, wish Change, next Membership, until inst
 
 // proceed returns the configuration that was wished for, once the cluster can work with it.
 func (c *memberChange) proceed() *Membership {
-	if c.wish == nil || !c.configCommitted() {
+	if c.wish == nil || !c.configCommitted() { // one change at a time, see mayChangeMembers
 		return nil
 	}
 	next, err := c.wish.apply(c.conf.Membership)
@@ -103,13 +103,14 @@ func (c *memberChange) awaitMajority(next Membership) (pending bool, err error) 
 	return false, err
 }
 
-// appended notes a new configuration entry, which may be the last step.
+// appended notes a new configuration entry, which may be the last step. Only that step answers the call, see answerIfCommitted.
 func (c *memberChange) appended() {
 	if !c.conf.Joint() && c.wish == nil {
 		c.index = c.conf.index
 	}
 }
 
+// answerIfCommitted reports success once the last step is committed. Before that, the next leader could drop the acknowledged change.
 func (c *memberChange) answerIfCommitted() {
 	if c.id != 0 && c.index != 0 && c.index <= c.committed {
 		c.finish(c.id, nil)
@@ -118,6 +119,7 @@ func (c *memberChange) answerIfCommitted() {
 }
 
 // undoneBy reports whether another change only removes learners that this change has added and waits for.
+// Such a change alters no majority, so it alone may bypass mayChangeMembers.
 func (c *memberChange) undoneBy(other Change) bool {
 	if c.wish == nil || len(other.Set) > 0 || len(other.Remove) == 0 {
 		return false

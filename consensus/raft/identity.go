@@ -33,13 +33,14 @@ type folder struct {
 	memory greeting.Memory // the folders of the members; stored only once it is settled
 }
 
-// enrolled reports whether the disk has an identity.
+// enrolled reports whether the disk has an identity. Until then its records stay readable for release 1, see saveBase.
 func (f *folder) enrolled() bool { return f.Starts > 0 }
 
 // remember takes the folders of the members for the next base record.
 func (f *folder) remember(memory greeting.Memory) { f.memory = memory }
 
 // restore takes the folder of a base record, if the record has one. It refuses the folder of another node.
+// See greeting.Memory.Check for the entry that would be lost.
 func (f *folder) restore(stored *folder, self coterie.NodeID) error {
 	if stored == nil {
 		return nil
@@ -54,7 +55,7 @@ func (f *folder) restore(stored *folder, self coterie.NodeID) error {
 func (f *folder) append(b []byte) []byte {
 	b = f.Append(b)
 	b = wire.AppendUvarint(wire.AppendUvarint(wire.AppendUint64(b, f.former), f.lost), uint64(f.timeout))
-	if f.memory.Settled {
+	if f.memory.Settled { // release 2 could not read it, see message.header
 		b = f.memory.Append(b)
 	}
 	return b
@@ -68,6 +69,7 @@ func readFolder(r *wire.Reader) *folder {
 func (id *identity) group() uint64 { return uint64(id.folder.Group) }
 
 // empty reports whether nothing has ever been on this disk, as far as this node can tell.
+// Such a disk may have been wiped, see abstains.
 func (id *identity) empty() bool { return !id.folder.enrolled() && id.log.last() == 0 && !id.legacy }
 
 // restart begins an incarnation, and returns the election time-out of the previous incarnation.
@@ -75,6 +77,8 @@ func (id *identity) restart() (previous time.Duration) {
 	f := &id.folder
 	previous = f.timeout
 	f.timeout = id.cfg.ElectionTimeout
+	// The count of starts shows an older copy to the peers, see supersededBy. A disk without an identity must not get one here. A wiped
+	// disk would skip the mark of prepareForLog.
 	if f.enrolled() {
 		f.Start(&id.rand)
 	} else {
@@ -86,7 +90,7 @@ func (id *identity) restart() (previous time.Duration) {
 	return previous
 }
 
-// enroll gives the disk its identity. Unless the node founds the cluster, the disk begins as lost.
+// enroll gives the disk its identity. Unless the node founds the cluster, the disk begins as lost. See prepareForLog for the danger.
 func (id *identity) enroll(founder bool) {
 	id.folder.Start(&id.rand)
 	if !founder {
@@ -114,6 +118,7 @@ func (id *identity) join(group uint64) {
 
 // groupFor returns the cluster that a kind of message names. A leader or candidate names the identity in its log, because it may
 // not know yet that the entry is committed. Other nodes must not: their log may be about to be cut.
+// The next leader could have another identity, see mayJoin.
 func (id *identity) groupFor(k kind) uint64 {
 	if id.group() == 0 && k.leads() {
 		return id.conf.Identity

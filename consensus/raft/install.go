@@ -30,12 +30,15 @@ func (s *server) handleSnapshot(from coterie.NodeID, m *message) {
 }
 
 // acknowledgeCommitted answers a snapshot. Only the committed entries are known to agree with the leader's log.
+// Later entries may be a deposed leader's, and the leader would count them as copies of its own.
 func (f *follower) acknowledgeCommitted(configIndex uint64) {
 	f.ack.begin(f.leader, f.term, 0, configIndex)
 	f.ack.accept(f.committed)
 }
 
 // ChunkWritten goes on with the snapshot that is coming in, or installs it.
+//
+// Suppose that the node installed an incomplete file, and released its log. A restart would find neither the entries nor their state.
 func (c *Core) ChunkWritten(now time.Time, id uint64, err error) {
 	c.enter(now)
 	defer c.checkInvariants()
@@ -73,6 +76,7 @@ func (s *server) replaceLog(b base) {
 	s.useNewestMembers()
 	s.saveBase()
 	s.metrics.Installs++
+	// Otherwise the state machine would go on behind the snapshot, without the writes in it.
 	if !s.witness {
 		s.loadBase()
 	}
@@ -125,6 +129,7 @@ func (r *snapshotReceiver) continues(m *message) bool {
 }
 
 // add takes a chunk. It reports true for a snapshot without data, which is complete at once.
+// Any other snapshot must be on the disk first, see Core.ChunkWritten.
 func (r *snapshotReceiver) add(from coterie.NodeID, m *message, incarnation uint64) (complete bool) {
 	r.from = from
 	r.configIndex = m.configIndex
@@ -154,6 +159,7 @@ func (r *snapshotReceiver) add(from coterie.NodeID, m *message, incarnation uint
 func (r *snapshotReceiver) begin(m *message, incarnation uint64) {
 	r.count++
 	file := consensus.Snapshot{Size: m.snap.Size, Checksum: m.snap.Checksum}
+	// The name is unique, so no transfer overwrites the file of the base. A snapshot without data gets none, see lacksCommands.
 	if file.Size != 0 {
 		file.Name = fmt.Sprintf("received-%016x-%016x-%x", m.snapIndex, incarnation, r.count)
 	}
@@ -171,8 +177,7 @@ func (r *snapshotReceiver) writeChunk() {
 
 // chunkWritten reports whether the snapshot is on the disk now.
 func (r *snapshotReceiver) chunkWritten(id uint64, err error) (complete bool) {
-	// The result of an abandoned transfer must not count for the present one, which would be installed before its last chunk is
-	// written.
+	// The result of an abandoned transfer must not count for the present one, which would be installed before its last chunk is written.
 	if r.ID != id || !r.Writing() {
 		return false
 	}

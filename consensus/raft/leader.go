@@ -98,6 +98,7 @@ func (l *leadership) acceptReply(from coterie.NodeID, m *message) *peer {
 		l.out.Emit(MemberFound{ID: p.id})
 		l.noteWork()
 	}
+	// A round that has not begun would confirm later reads in advance, and they could be stale. See awaitNextRound.
 	if m.round > p.round && m.round <= l.peers.round {
 		p.setRound(m.round)
 		l.confirm()

@@ -62,7 +62,7 @@ func (l *entryLog) lastTerm() uint64 {
 	return term
 }
 
-// term returns the term of the entry at an index; ok is false if the log does not know it.
+// term returns the term of the entry at an index; ok is false if the log does not know it. A guess could pass for a match, see matches.
 func (l *entryLog) term(index uint64) (term uint64, ok bool) {
 	switch {
 	case index == l.start:
@@ -74,6 +74,7 @@ func (l *entryLog) term(index uint64) (term uint64, ok bool) {
 }
 
 // matches reports whether the log holds the entry of this term at this index (§5.3).
+// By the index alone, the entry of a deposed leader would pass for the committed entry. See matchesPrevious.
 func (l *entryLog) matches(index, term uint64) bool {
 	got, ok := l.term(index)
 	return ok && got == term

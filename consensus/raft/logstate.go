@@ -46,6 +46,7 @@ func (p position) atLeast(other position) bool {
 func (l *logState) lastPosition() position { return position{l.log.last(), l.log.lastTerm()} }
 
 // termAt returns the term of an entry between the newest snapshot and the end of the log.
+// A snapshot stores that term. With too low a term, the node could elect a candidate without the snapshot's entries, see upToDate.
 func (l *logState) termAt(index uint64) uint64 {
 	if index == l.base.index {
 		return l.base.term
@@ -68,7 +69,8 @@ func (l *logState) committedMembers() Membership {
 	return Membership{}
 }
 
-// configCommitted reports whether the configuration in use is committed.
+// configCommitted reports whether the configuration in use is committed. See mayChangeMembers and afterCommit for the
+// steps that must wait.
 func (l *logState) configCommitted() bool { return l.conf.index <= l.committed }
 
 // electable reports whether the configurations let this node lead. A voter stays electable until its removal is committed
@@ -98,6 +100,7 @@ func (l *logState) appendReceived(entries []consensus.Entry) {
 	l.log.extend(len(entries))
 }
 
+// isConfiguration reports whether an entry changes the members. A node that missed one could become a second leader, see storeEntries.
 func isConfiguration(e *consensus.Entry) bool { return e.Internal && len(e.Command) > 0 }
 
 // noteConfiguration registers the configuration entry at an index. The entry was checked before it entered the log.
@@ -110,6 +113,9 @@ func (l *logState) noteConfiguration(index uint64) {
 }
 
 // truncate removes the entries after an index, and rejects their proposals with err.
+//
+// If another node may have the entries, err must be ErrUnknownOutcome. A later leader could still commit them, and a client that
+// repeated its command would write twice.
 func (l *logState) truncate(last uint64, err error) {
 	for i := last; i < l.log.last(); i++ {
 		e := l.log.at(i + 1)
@@ -122,6 +128,7 @@ func (l *logState) truncate(last uint64, err error) {
 	l.conf.truncate(last)
 }
 
+// setCommitted refuses an index beyond the log. The node would acknowledge entries that it lacks, see acknowledgeCommitted.
 func (l *logState) setCommitted(index uint64) {
 	if index > l.log.last() {
 		panic(fmt.Sprintf("raft: told of commit %d, the log ends at %d", index, l.log.last()))

@@ -46,7 +46,7 @@ type Member struct {
 	AutoPromote bool
 }
 
-// votes reports whether the member counts in quorums.
+// votes reports whether the member counts in quorums. See majorityOf for why a learner must not.
 func (m *Member) votes() bool { return m.Role != Learner }
 
 // bare reports whether the member has an address and an ID, and nothing else.
@@ -65,7 +65,7 @@ type Membership struct {
 // Joint reports whether the cluster is between two configurations.
 func (m Membership) Joint() bool { return len(m.Outgoing) > 0 }
 
-// isWitness reports whether a node holds no data, on either side of a joint configuration.
+// isWitness reports whether a node holds no data, on either side of a joint configuration. See lacksCommands for the danger.
 func (m Membership) isWitness(id coterie.NodeID) bool {
 	is := func(x Member) bool { return x.ID == id && x.Role == Witness }
 	return slices.ContainsFunc(m.Members, is) || slices.ContainsFunc(m.Outgoing, is)
@@ -111,6 +111,7 @@ func votersOf(members []Member) []coterie.NodeID {
 // System returns the quorum system of the configuration: a majority of the voters, while joint one of both sets.
 func (m Membership) System() quorum.System {
 	system := quorum.Majority(m.Voters()...)
+	// Suppose that a, b and c change to c, d and e. With one side alone, d and e could elect a leader, and a and b another.
 	if m.Joint() {
 		system = quorum.And(system, quorum.Majority(votersOf(m.Outgoing)...))
 	}
@@ -211,7 +212,7 @@ func (change Change) apply(m Membership) (Membership, error) {
 
 // sound returns an error unless the members can be a cluster. A witness may hold the index and term of an entry whose
 // command no other member holds any more; it then votes for none of them. Therefore the voters with data must be a
-// majority without the witnesses.
+// majority without the witnesses. Also, a majority of witnesses could attest an entry whose command is on no disk.
 func (m Membership) sound() error {
 	voters := 0
 	witnesses := 0
@@ -304,6 +305,7 @@ func readMembers(r *wire.Reader) []Member {
 		if r.Err() != nil {
 			return nil
 		}
+		// Find needs the order. A repeated member would count twice in meetsEveryMajority, and could prove a lost disk too early.
 		if m.ID == "" || m.Role > Witness || len(members) > 0 && members[len(members)-1].ID >= m.ID {
 			r.Fail("bad member %q", m.ID)
 			return nil
@@ -318,6 +320,7 @@ func readMembers(r *wire.Reader) []Member {
 func decodeMembership(command []byte) (Membership, error) {
 	r := wire.NewReader(command)
 	f := r.Byte()
+	// A misread configuration would give this node other majorities than its peers have.
 	if f > formatModern {
 		return Membership{}, &coterie.FormatError{What: "raft configuration", Got: f, Max: formatModern}
 	}
@@ -333,6 +336,7 @@ func decodeMembership(command []byte) (Membership, error) {
 	return m, r.Done()
 }
 
+// encodeMembership keeps the first format until the cluster has an identity. Otherwise no node could go back to release 1.
 func encodeMembership(m Membership) []byte {
 	if m.Identity == 0 {
 		return appendMembership([]byte{format}, m)

@@ -36,6 +36,7 @@ func (s *server) trim() {
 }
 
 // prepareCut returns the last applied entry that must leave the memory, so that so many bytes remain. It keeps the terms for termAt.
+// An entry that left before it was applied could be missing from the state.
 func (l *logState) prepareCut(bytes int) (through uint64) {
 	through = l.log.start
 	for size := l.log.size; through < l.apply.applied && size > bytes; {
@@ -61,7 +62,7 @@ type termRun struct{ last, term uint64 }
 // termRuns holds the terms of entries that are not in memory, oldest first.
 type termRuns []termRun
 
-// add notes the term of the next entry.
+// add notes the term of the next entry. See termAt for the danger of a wrong term.
 func (r *termRuns) add(index, term uint64) {
 	if n := len(*r); n > 0 && (*r)[n-1].term == term {
 		(*r)[n-1].last = index
@@ -75,7 +76,7 @@ func (r *termRuns) at(index uint64) uint64 {
 	return (*r)[slices.IndexFunc(*r, func(run termRun) bool { return index <= run.last })].term
 }
 
-// compact removes the runs that end at an index or before it.
+// compact removes the runs that end at an index or before it. The next snapshot needs the later runs, see termAt.
 func (r *termRuns) compact(through uint64) {
 	for len(*r) > 0 && (*r)[0].last <= through {
 		*r = (*r)[1:]

@@ -44,9 +44,10 @@ func (k kind) String() string {
 }
 
 // carriesLog reports whether this kind brings entries or a snapshot. Only the leader of the term sends it.
+// See prepareForLog for the danger to an empty disk.
 func (k kind) carriesLog() bool { return k == kindAppend || k == kindSnapshot }
 
-// leads reports whether only a leader or a candidate sends this kind.
+// leads reports whether only a leader or a candidate sends this kind. From another cluster it would mix two histories, see belongs.
 func (k kind) leads() bool {
 	switch k {
 	case kindAppend, kindVote, kindSnapshot, kindTimeoutNow, kindIntroduce, kindVerifyMatch, kindDiskRestored:

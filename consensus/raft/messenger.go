@@ -18,7 +18,7 @@ type messenger struct {
 	arena  arena // small encoded messages
 }
 
-// stamp gives a message or record the format and the cluster that this node uses now.
+// stamp gives a message or record the format and the cluster that this node uses now. See identity.modern and belongs for the reasons.
 func (n *messenger) stamp(m *message) {
 	if modern, group := n.labels.label(m.kind); modern {
 		m.modern = true
@@ -55,7 +55,7 @@ func (n *messenger) sendChunk(to coterie.NodeID, m *message) {
 	n.out.SendEarly(to, m.encode(make([]byte, 0, len(m.chunk)+512)))
 }
 
-// sendAppend sends an encoded append. An early one leaves before the sync.
+// sendAppend sends an encoded append. An early one leaves before the sync. See syncsFirstEntry for the append that must not.
 func (n *messenger) sendAppend(to coterie.NodeID, payload []byte, early bool) {
 	n.trace.sentAppend(payload, to)
 	if early {

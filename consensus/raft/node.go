@@ -103,6 +103,7 @@ func (cfg Config) node() consensus.NodeConfig {
 	d.Journal = cfg.Journal
 	d.Snapshots = cfg.Snapshots
 	d.StateMachine = cfg.StateMachine
+	// Only a witness may go without a state machine. A voter would acknowledge writes, and then compact them into an empty snapshot.
 	if _, witness := cfg.Witnesses[cfg.ID]; witness && d.StateMachine == nil {
 		d.StateMachine = nothing{}
 	}

@@ -11,6 +11,7 @@ import (
 // upgradeCluster switches on the formats and rules that all members know. A leader calls it at each heartbeat.
 // It returns a configuration to append, or nil.
 func (a *admission) upgradeCluster(mayChangeMembers bool) *Membership {
+	// Without an identity a member may still go back to release 1, which could read neither the folders nor the new rules.
 	if a.ident.group() != 0 {
 		a.peers.Settle()
 		due := a.cfg.rules.DueWithout(a.peers.Peers, a.conf.isWitness)
@@ -18,7 +19,7 @@ func (a *admission) upgradeCluster(mayChangeMembers bool) *Membership {
 			a.out.Emit(replica.Agreed{})
 		}
 	}
-	if !mayChangeMembers {
+	if !mayChangeMembers { // see leadership.mayChangeMembers
 		return nil
 	}
 	return a.firstIdentity()
@@ -34,12 +35,14 @@ func (a *admission) reportVersions() {
 
 // leavesLossToLeader reports whether the gate must let a peer with a lost disk in. Such a peer could never show its proof: the
 // cluster has no identity, or the peer runs release 2. The leader sees to it that the disk does not count.
+// Any other peer must stay out, see safeFromStaleDisk.
 func (a *admission) leavesLossToLeader(r *greeting.Report) bool {
 	release2 := !r.Greeting.Gated() && !a.ident.folder.memory.Settled
 	return a.ident.group() == 0 || release2
 }
 
 // adoptRelease2 lets a Stale peer in after a marked answer, if it runs release 2. It has no other way to say that it has saved the loss.
+// A newer peer must stay out until its greeting says so, see safeFromStaleDisk.
 func (g *gate) adoptRelease2(id coterie.NodeID) {
 	if said, _ := g.Find(id); !said.Gated() {
 		g.Adopt(id)

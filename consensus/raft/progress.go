@@ -48,7 +48,7 @@ func (p *peer) beginBatch()           { p.sentNow = false }
 
 func (p *peer) forgetMatch() { p.match = 0 }
 
-// forgetDisk takes back all answers of a peer that has lost its disk.
+// forgetDisk takes back all answers of a peer that has lost its disk. Otherwise copies that are gone would commit entries.
 func (p *peer) forgetDisk() {
 	p.match = 0
 	p.round = 0
@@ -151,7 +151,7 @@ func (s *seat) predates(answer *message) bool { return answer.configIndex < s.si
 // votes reports whether the peer counts for a quorum, on either side.
 func (s *seat) votes() bool { return s.voter || s.outgoing }
 
-// votesOn reports whether the peer votes on one side of the configuration.
+// votesOn reports whether the peer votes on one side of the configuration. See majorityOf and quorumOf for the danger.
 func (s *seat) votesOn(outgoing bool) bool {
 	if outgoing {
 		return s.outgoing
@@ -166,7 +166,7 @@ func (s *seat) vacate() {
 	s.witness = false
 }
 
-// add gives the peer its role on one side of the configuration.
+// add gives the peer its role on one side of the configuration. A vote on the wrong side would fake a majority, see quorumOf.
 func (s *seat) add(m Member, outgoing bool) {
 	if outgoing {
 		s.outgoing = m.votes()
@@ -176,7 +176,8 @@ func (s *seat) add(m Member, outgoing bool) {
 	s.witness = s.witness || m.Role == Witness
 }
 
-// leave marks the peer as removed. A second call keeps the first deadline.
+// leave marks the peer as removed. A second call keeps the first deadline. The peer loses its votes: the members could elect a leader
+// without an entry that the peer has helped to commit.
 func (s *seat) leave(deadline instant) {
 	if !s.leaving {
 		s.leaving = true

@@ -38,7 +38,7 @@ func (s *server) read(id uint64) {
 // handleRead takes a follower's question. Question 0 only wakes the leader of a quiet group.
 func (s *server) handleRead(from coterie.NodeID, m *message) {
 	switch {
-	case s.lead == nil:
+	case s.lead == nil: // the commit index of a follower may lack acknowledged writes
 		s.net.send(from, &message{kind: kindReadReply, term: s.term, asker: m.asker, question: m.question, refused: true})
 	case m.question == 0:
 		s.lead.noteWork()
@@ -48,6 +48,7 @@ func (s *server) handleRead(from coterie.NodeID, m *message) {
 }
 
 // handleReadReply answers every read that was asked for by this question or an earlier one.
+// A later read must wait, because the index may lack a write that was acknowledged before that read.
 func (s *server) handleReadReply(m *message) {
 	// A refusal has the read index 0. A read at that index could miss any write.
 	if m.refused || !s.ask.awaits(m) {
@@ -101,7 +102,7 @@ func (l *leaderReads) awaitNextRound(r part.Read) {
 	l.waiting = append(l.waiting, r)
 }
 
-// serveConfirmed serves the reads whose rounds a quorum has answered.
+// serveConfirmed serves the reads whose rounds a quorum has answered. See awaitNextRound and committedOwnEntry for the stale reads.
 func (l *leaderReads) serveConfirmed() {
 	if len(l.waiting) > 0 && l.peers.committedOwnEntry() {
 		l.waiting.Confirmed(l.contact.Confirmed, l.serve)

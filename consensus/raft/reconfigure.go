@@ -117,12 +117,13 @@ func (s *server) appendMembers(m *Membership) {
 	s.lead.change.appended()
 }
 
-// useNewestMembers uses the newest configuration in the log, committed or not (§6).
+// useNewestMembers uses the newest configuration in the log, committed or not (§6). See storeEntries for the reason.
 func (s *server) useNewestMembers() {
 	s.conf.useNewest(&s.base)
 	s.findSelf(s.outer.admitsAsLeader())
 	s.outer.membersChanged()
 	s.news.announceMembers(s.follow.lacksConfig())
+	// A leader that kept counting the former members could commit an entry that the next majority lacks, see quorumOf.
 	if s.lead != nil {
 		s.lead.rebuildPeers()
 	} else if s.timer.running() != s.mayLead {
@@ -132,6 +133,9 @@ func (s *server) useNewestMembers() {
 
 // afterCommit runs the steps that wait for a configuration to be committed. The present leader follows a joint
 // configuration with the new configuration alone (§6). A leader that is no voter any more steps down.
+//
+// Suppose that a leader left the joint configuration before its commit. The new voters alone could commit, while the old voters, who
+// know of no change, elect another leader.
 func (s *server) afterCommit() {
 	if !s.configCommitted() {
 		return

@@ -38,6 +38,9 @@ func (j *journal) addState() { j.records++ }
 
 // release gives up the records of the entries through needless, in a log that ends at last. It returns how many of the newest
 // records must stay, at least one.
+//
+// Suppose that a snapshot ends at entry 5, and one record has the entries 5 to 7. Without that record, a restart would
+// lose two acknowledged entries.
 func (j *journal) release(needless, last uint64) (keep int) {
 	n := 0
 	for n < len(j.marks) && (j.marks[n].last <= needless || needless == last) {
@@ -72,6 +75,8 @@ func (s *state) saveBase() {
 		kind: kindBase, term: s.term, vote: s.vote, snapIndex: s.base.index, snapTerm: s.base.term,
 		members: s.base.members, snap: s.base.snapshot,
 	}
+	// Release 1 could not read the folder. But an enrolled disk must store it, or a restart would forget the cluster and the
+	// mark of a loss.
 	if s.folder.enrolled() {
 		m.modern = true
 		m.group = uint64(s.folder.Group)
@@ -80,6 +85,7 @@ func (s *state) saveBase() {
 	s.out.Save(m.encode(nil))
 	s.journal.addState()
 	s.markSaved()
+	// After trim, the log in memory starts behind the snapshot. Only the journal has the entries between, so a restart would lose them.
 	s.out.Keep(s.journal.release(min(s.log.start, s.base.index), s.log.last()))
 }
 
@@ -112,6 +118,7 @@ func (s *state) replay(record []byte) error {
 		s.journal.addEntries(s.log.last())
 	case kindBase:
 		voterless := len(m.members.Members) > 0 && len(m.members.Voters()) == 0
+		// With a term behind its log, the node could vote again in a term that has had a leader.
 		if m.term < m.snapTerm || voterless {
 			return m.wrong("makes no sense")
 		}
@@ -122,6 +129,7 @@ func (s *state) replay(record []byte) error {
 		s.replayBase(base{m.snapIndex, m.snapTerm, m.members, m.snap, true})
 		s.journal.addState()
 	default:
+		// To skip it could drop a vote or an acknowledged entry.
 		return m.wrong("is no record")
 	}
 	return nil
@@ -138,11 +146,13 @@ func (l *logState) replayAppend(m *message) error {
 		// is none, server.restore finds that out.
 		l.log.reset(m.prevIndex, m.prevTerm)
 	}
+	// The records of replaced entries remain. Without the cut these entries would return, and shift the new entries to other indexes.
 	l.log.truncate(m.prevIndex)
 	l.conf.truncate(m.prevIndex)
 	copy(l.log.room(len(entries)), entries)
 	l.log.extend(len(entries))
 	for i := range entries {
+		// Otherwise a restart would bring former members back, and their majority could elect a second leader.
 		if isConfiguration(&entries[i]) {
 			l.noteConfiguration(m.prevIndex + 1 + uint64(i))
 		}
@@ -153,8 +163,8 @@ func (l *logState) replayAppend(m *message) error {
 
 // replayBase repeats a compaction or an installation: the log goes on behind the snapshot if it agrees with it.
 //
-// Suppose that a received snapshot has replaced the entries of a deposed leader. Their records remain, and would bring these entries
-// back.
+// Suppose that a received snapshot has replaced the entries of a deposed leader. Their records remain, and would
+// bring these entries back.
 func (l *logState) replayBase(b base) {
 	l.base = b
 	if b.index >= l.log.start && !l.log.matches(b.index, b.term) {
@@ -183,6 +193,7 @@ func (l *logState) dropUnfitTail() {
 	for i := l.base.index; i > l.log.start; i-- {
 		e := l.log.at(i)
 		stripped := !e.Internal && len(e.Command) == 0
+		// A follower that applied a stripped entry would lack that write.
 		if stripped || l.cfg.revalidated {
 			l.log.compact(l.base.index)
 			return

@@ -54,6 +54,7 @@ const (
 	unconfirmed         // answers from a lost disk can keep a leader in its place, but they confirm nothing
 )
 
+// support tells a recovery whether the cluster still works. A recovery beside a confirmed leader would make two clusters, see obstacle.
 func (s *server) support() support {
 	switch {
 	case s.lead == nil:
@@ -97,7 +98,7 @@ func (c *Core) UnsafeRecover(now time.Time, id uint64, voters []coterie.NodeID) 
 	switch {
 	case err != nil:
 		c.finish(id, err)
-	case c.recovery != nil, c.server.support() == confirmed && !r.repeats(confirmed):
+	case c.recovery != nil, c.server.support() == confirmed && !r.repeats(confirmed): // two clusters, see obstacle
 		c.finish(id, ErrBusy)
 	default:
 		c.recovery = r
@@ -122,6 +123,7 @@ func newRecovery(a *admission, timer *electionTimer, id uint64, voters []coterie
 		}
 	}
 	for _, m := range r.knownMembers() {
+		// An unnamed member may have a leader or newer entries, so it is asked too. See obstacle and covers.
 		if !next.has(m.ID) && findSurvivor(r.bystanders, m.ID) == nil {
 			r.bystanders = append(r.bystanders, newSurvivor(m.ID))
 		}
@@ -160,6 +162,7 @@ func (r *recovery) survivors(voters []coterie.NodeID) (next Membership, err erro
 				"if it was removed, leave it out", ErrInvalidChange, r.cfg.ID, v)
 		}
 		m := known[i]
+		// As a voter, a witness would count for copies of commands that it never had.
 		if m.Role == Witness || (v == r.cfg.ID && r.witness) {
 			return next, errWitness(v)
 		}
@@ -180,7 +183,7 @@ func errWitness(id coterie.NodeID) error {
 	return fmt.Errorf("%w: %s is no member that holds data; leave it out", ErrInvalidChange, id)
 }
 
-// proceedRecovery takes the steps of a recovery that are due.
+// proceedRecovery takes the steps of a recovery that are due. Nothing changes before the survey has ended, see obstacle and covers.
 func (c *Core) proceedRecovery() {
 	r := c.recovery
 	obstacle := r.obstacle(c.server.support())
@@ -310,7 +313,7 @@ func (r *recovery) checkDisks(repeated bool) error {
 }
 
 // firstEntries returns the entries with which the recovered cluster begins. The gap goes first, because a voter that has the
-// configuration may lead.
+// configuration may lead. Without the gap, the cluster could repeat a revision or a fencing token that the lost nodes have given out.
 func (r *recovery) firstEntries() (entries []consensus.Entry) {
 	switch {
 	case !r.cfg.driven || r.cfg.gap == nil:
@@ -323,6 +326,7 @@ func (r *recovery) firstEntries() (entries []consensus.Entry) {
 }
 
 // renameCluster draws a new identity, unless one of the voters does not know identities yet.
+// That voter could not read the new configuration.
 func (r *recovery) renameCluster() {
 	r.ident.markParting()
 	if slices.ContainsFunc(r.next.Members, r.admission.mayRunRelease1) {
@@ -333,7 +337,7 @@ func (r *recovery) renameCluster() {
 	r.admission.takeIdentity(r.next.Identity)
 }
 
-// sendIdentity gives the new identity to a voter of the former cluster.
+// sendIdentity gives the new identity to a voter of the former cluster. The caller must have compared the logs, see renamedBy.
 func (r *recovery) sendIdentity(s survivor) {
 	if r.inFormerCluster(s) && r.conf.Identity == r.ident.group() {
 		r.net.sendAs(uint64(s.Group), s.ID, &message{kind: kindIntroduce, term: r.term, members: r.conf.Membership})

@@ -9,6 +9,9 @@ import (
 // have greeted. Until then messages and records have the first format, so that each node can go back.
 
 // modern reports whether this node writes and sends formatModern: its cluster has an identity, or is about to begin.
+//
+// Suppose that b is upgraded first, and uses formatModern at once. Its peers could not read its messages, and release 1 could not
+// read its journal any more.
 func (id *identity) modern() bool {
 	if id.group() != 0 || id.conf.Identity != 0 || id.folder.lost != 0 {
 		return true
@@ -19,6 +22,7 @@ func (id *identity) modern() bool {
 func (id *identity) setLegacy(legacy bool) { id.legacy = legacy }
 
 // copyFormat lets a node with an empty log use the format of a leader or candidate.
+// Otherwise a new member of a cluster of release 1 could not go back, see modern.
 func (a *admission) copyFormat(from coterie.NodeID, m *message) {
 	if a.conf.Identity == 0 && from != a.cfg.ID {
 		a.ident.setLegacy(!m.modern)
@@ -27,7 +31,7 @@ func (a *admission) copyFormat(from coterie.NodeID, m *message) {
 }
 
 // showsRelease1Data reports whether the sender of an answer has a log without an identity. An empty node would have copied the
-// format of the question.
+// format of the question. Empty nodes must not create a second cluster beside that log, see blocker.
 func (id *identity) showsRelease1Data(answer *message) bool { return !answer.modern && !id.legacy }
 
 // firstIdentity returns the configuration that gives a cluster of release 1 its identity, or nil.
@@ -46,7 +50,7 @@ func (a *admission) firstIdentity() *Membership {
 	return a.withNewIdentity()
 }
 
-// mayRunRelease1 reports whether a member may be unable to read an identity.
+// mayRunRelease1 reports whether a member may be unable to read an identity. See modern for the consequence.
 func (a *admission) mayRunRelease1(m Member) bool {
 	if m.ID == a.cfg.ID || a.ident.group() != 0 || a.conf.Identity != 0 {
 		return false

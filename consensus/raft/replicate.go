@@ -83,7 +83,7 @@ func (r *replicator) saveNew() {
 // maySend reports whether a peer lacks entries, and the flow control permits another append.
 func (r *replicator) maySend(p *peer) bool {
 	switch {
-	case p.next > r.saved, p.mode == installing:
+	case p.next > r.saved, p.mode == installing: // a resigning leader rejects its unsaved entries; a sent one could still commit
 		return false
 	case p.mode == probing:
 		return !p.probeSent
@@ -98,7 +98,7 @@ func (r *replicator) sendEntries(p *peer) {
 		r.introduce(p) // the entries that come now may hold addresses that the members have left
 	}
 	for r.maySend(p) {
-		if p.next <= r.spool.startFor(p) {
+		if p.next <= r.spool.startFor(p) { // the entries are gone, or unfit for this peer: see witnessedUntil
 			r.snapshots.begin(p)
 			return
 		}
@@ -204,6 +204,7 @@ const strippedSize = 8
 // their commands. fit bounds the encoded entries, for a transport that has refused a message.
 func (r *replicator) encode(log *entryLog, prev uint64, stripped bool, fit int) batch {
 	for i := range r.batches {
+		// A voter that got the bytes for a witness would acknowledge entries without their commands, and lose those writes.
 		if b := &r.batches[i]; b.prev == prev && b.last > prev && b.stripped == stripped && len(b.payload) <= fit {
 			return *b
 		}

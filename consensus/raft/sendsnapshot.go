@@ -48,7 +48,7 @@ func (p *peer) snapshotOffset() int64 {
 // begin sends a peer the snapshot, because entries that it needs are gone.
 func (s *snapshotSender) begin(p *peer) {
 	b := s.base
-	if p.seat.witness {
+	if p.seat.witness { // any other member would lose its state, see witnessBase
 		var listed bool
 		b, listed = s.witnessBase(p.id)
 		if !listed {

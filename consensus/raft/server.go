@@ -83,6 +83,7 @@ func (s *server) assemble(st *state, outer outerLayer, seed uint64, durable bool
 
 // restore sets the volatile state after the replay. promised is the election time-out of the previous incarnation.
 func (s *server) restore(promised time.Duration) {
+	// If the node went on, its state would lack the writes in the gap.
 	if s.log.start > s.base.index {
 		panic("raft: the journal lacks the entries between the snapshot and the log")
 	}
@@ -111,8 +112,7 @@ func (s *server) step(from coterie.NodeID, m *message, payload []byte) {
 			s.lead.snapshots.handleReply(from, m)
 		}
 	case kindTimeoutNow: // the end of a leadership transfer (thesis §3.10)
-		// The voters of a forced election ignore their promises. Unless the leader has asked for it, its lease could outlast the
-		// election.
+		// The voters of a forced election ignore their promises. Unless the leader has asked for it, its lease could outlast the election.
 		if from == s.leader && s.lead == nil && s.mayLead {
 			s.becomeCandidate(true)
 		}
@@ -139,6 +139,7 @@ func (s *server) check(from coterie.NodeID, m *message) error {
 		case entry.index == 0 && entry.term != 0:
 			return m.wrong("names a term of entry 0")
 		case m.term == s.term && s.role == Leader:
+			// Two leaders of one term can have different entries with the same index and term. No later check could tell them apart.
 			return m.wrong("from a second leader of the term")
 		}
 	case kindVote, kindVerifyMatch, kindDiskRestored:
@@ -191,6 +192,7 @@ func (s *server) compareTerms(from coterie.NodeID, m *message) bool {
 }
 
 // outsideTerms reports whether the rules on terms do not apply to a message.
+// No such message brings entries or a binding vote. See compareTerms for the danger of the others.
 func (m *message) outsideTerms() bool {
 	switch m.kind {
 	case kindReadReply: // a read index that a leader has confirmed stays right
@@ -227,7 +229,7 @@ func (s *server) propose(id uint64, command []byte) {
 	switch {
 	case s.follow.removed():
 		s.reject(id, ErrRemoved)
-	case s.lead == nil:
+	case s.lead == nil: // a follower's own entry would have the index and term of another entry of the leader
 		s.noteWork()
 		s.reject(id, s.notLeader())
 	case s.lead.handover.target != "":

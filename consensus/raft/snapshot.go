@@ -17,6 +17,7 @@ func (c *Core) Compact(now time.Time, index uint64, snapshot consensus.Snapshot)
 	c.enter(now)
 	defer c.checkInvariants()
 	// A log that release 1 began lacks the first configuration, so a node that joins may know none. A snapshot must name its members.
+	// A snapshot beyond applied would release entries whose writes it lacks. For an older snapshot, see needs.
 	if !c.server.schedule.needs(index) || index > c.apply.applied || len(c.membersAt(index).Members) == 0 {
 		c.out.Emit(replica.Refused{Name: snapshot.Name})
 		c.server.retire(snapshot.Name)
@@ -42,7 +43,7 @@ func (s *server) compact(index uint64, snapshot consensus.Snapshot) {
 	s.trace.event(TraceSnapshot)
 }
 
-// retire releases a snapshot, unless the journal names it: at once, or when its transfers have ended.
+// retire releases a snapshot, unless the journal names it: at once, or when its transfers have ended. See superseded.
 func (s *server) retire(name string) {
 	if s.lead != nil {
 		s.lead.snapshots.retire(name)

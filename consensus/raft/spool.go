@@ -51,7 +51,7 @@ func (s *spooledLog) enabled() bool { return s.cfg.demands || s.cfg.driven }
 // start returns the index after which a leader can send entries.
 func (s *spooledLog) start() uint64 { return s.Start(s.log.start) }
 
-// startFor returns the index after which a peer can get the log as entries.
+// startFor returns the index after which a peer can get the log as entries. For the floor, see witnessedUntil.
 func (s *spooledLog) startFor(p *peer) uint64 {
 	if p.seat.witness {
 		return max(s.log.start, p.floor)
@@ -227,6 +227,7 @@ func (s *spooledLog) logFor(p *peer) *entryLog {
 	err := m.decode(data)
 	segment := new(entryLog)
 	segment.reset(m.prevIndex, m.prevTerm)
+	// The peer would store and apply half-decoded entries in the place of the committed ones.
 	if err = cmp.Or(err, m.readEntries(segment.room(m.count))); err != nil {
 		panic(fmt.Sprintf("raft: a segment of the spool has its checksum, but: %v", err))
 	}

@@ -45,6 +45,7 @@ func newState(cfg Config, f *folder) *state {
 }
 
 // findSelf finds the role of this node in its configuration. admitted is the answer of questions.admitsAsLeader.
+// See lacksCommands and campaign for the writes that a witness or a lost disk would lose.
 func (s *state) findSelf(admitted bool) {
 	s.witness = s.conf.isWitness(s.cfg.ID) || s.lacksCommands()
 	s.mayLead = admitted && !s.witness && s.electable()
@@ -73,7 +74,7 @@ func (t *termState) votedForOther(candidate coterie.NodeID) bool {
 	return t.vote != "" && t.vote != candidate
 }
 
-// voteFor spends the vote of this term, unless it is spent already.
+// voteFor spends the vote of this term, unless it is spent already. See votedForOther for the two leaders.
 func (t *termState) voteFor(candidate coterie.NodeID) {
 	if t.vote == "" {
 		t.vote = candidate

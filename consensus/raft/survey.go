@@ -21,6 +21,7 @@ type survivor struct {
 
 func newSurvivor(id coterie.NodeID) survivor { return survivor{Survivor: part.NewSurvivor(id)} }
 
+// hear notes an answer. A busy member holds the recovery back, see obstacle. A lost disk attests nothing, see namesMajority.
 func (s *survivor) hear(now instant, m *message) {
 	s.exact = m.kind == kindSurveyReply
 	unexplained := m.refused && m.lost == 0 // see answeredAsPreVote
@@ -40,6 +41,7 @@ func findSurvivor(all []survivor, id coterie.NodeID) *survivor {
 }
 
 // silentAndBusy returns the members that have not answered lately, and the members that are busy.
+// A silent member may have newer entries, see covers. A busy member may continue the former cluster, see obstacle.
 func (r *recovery) silentAndBusy(all []survivor) (silent, busy []coterie.NodeID) {
 	for _, s := range all {
 		switch {
@@ -98,6 +100,9 @@ func (r *recovery) survey(s survivor) {
 
 // lastOf returns the last entry of this log that a node of a cluster can have. For a former cluster that is the entry before
 // the recovery; ok is false if this node no longer knows that entry.
+//
+// Suppose that a repeats a recovery, and b has committed more entries in the former cluster meanwhile. By the high term of the
+// recovery, the log of a would look newer. The entries of b would be lost.
 func (r *recovery) lastOf(group uint64) (last position, ok bool) {
 	before := r.base.members.Identity
 	for _, conf := range r.conf.logged {
@@ -122,7 +127,7 @@ func (r *recovery) lastOf(group uint64) (last position, ok bool) {
 	return position{}, false
 }
 
-// isPresent reports whether a message with this label can come from the present cluster of this node.
+// isPresent reports whether a message with this label can come from the present cluster of this node. See lastOf for the danger.
 func (r *recovery) isPresent(group uint64) bool {
 	return group == 0 || group == r.ident.group() || group == r.conf.Identity
 }
@@ -130,12 +135,14 @@ func (r *recovery) isPresent(group uint64) bool {
 // answerSurvey tells a recovering node how far this log is.
 func (c *Core) answerSurvey(to coterie.NodeID) {
 	c.server.noteWork() // a quiet group must find out whether it has a leader
+	// Suppose that a and b each recover alone, at the same time. Unless they answer as busy, both go on, and there are two clusters.
 	surveysToo := c.recovery != nil && !c.recovery.decided
 	m := message{
 		kind: kindSurveyReply, modern: true, term: c.term, lastIndex: c.log.last(), lastTerm: c.log.lastTerm(),
 		commit: c.committed, commitTerm: c.termAt(c.committed),
 		busy: c.server.timer.hasLeader() || surveysToo, lost: c.admission.diskLoss(), witness: c.witness,
 	}
+	// A wiped disk must not complete a majority, or the recovery would not wait for the remaining copy of an entry. See namesMajority.
 	if c.admission.ident.empty() {
 		m.lost = emptyDisk
 	}
@@ -152,12 +159,12 @@ func (r *recovery) handleAnswer(from coterie.NodeID, m *message) error {
 	}
 	last, ok := r.lastOf(m.group)
 	switch {
-	case s == nil || !ok:
+	case s == nil || !ok: // without that entry the logs cannot be compared, see lastOf
 		return nil
 	case r.answeredAsPreVote(s, m):
-	case m.kind != kindSurveyReply:
+	case m.kind != kindSurveyReply: // any other message could hide newer entries, see covers
 		return nil
-	case m.witness && named && !r.decided:
+	case m.witness && named && !r.decided: // see survivors
 		return errWitness(from)
 	default:
 		switch err := r.covers(last, from, m); {
@@ -172,7 +179,7 @@ func (r *recovery) handleAnswer(from coterie.NodeID, m *message) error {
 	}
 	s.hear(r.now, m)
 	covered := s.exact || !s.Busy // the refusal of an earlier release may stand for newer entries
-	if r.decided && covered {
+	if r.decided && covered {     // see renamedBy
 		r.sendIdentity(*s)
 	}
 	return nil
@@ -190,6 +197,7 @@ func (r *recovery) covers(last position, member coterie.NodeID, m *message) erro
 		return fmt.Errorf("%w: the log of %s ends with entry %d of term %d, the log of %s with entry %d of term %d; "+
 			"recover on %[2]s, or stop it to give up its entries", ErrInvalidChange, member, m.lastIndex, m.lastTerm, r.cfg.ID, last.index, last.term)
 	case m.commit > last.index, m.commit >= r.base.index && r.termAt(m.commit) != m.commitTerm:
+		// The member may have applied an entry that this log lacks. Their states would differ for ever, see requireSame.
 		return fmt.Errorf("%w: %s has committed entry %d of term %d, which %s lacks; stop %[5]s, and recover on %[2]s without it",
 			ErrInvalidChange, member, m.commit, m.commitTerm, r.cfg.ID)
 	}

@@ -57,8 +57,7 @@ func (t *electionTimer) setLeaseless(leaseless bool) { t.leaseless = leaseless }
 func (t *electionTimer) lostLeader() {
 	t.orphaned = true
 	t.setQuiet(false)
-	// Suppose that only the connection has failed, and the leader still has its lease. An earlier election would make its reads
-	// stale.
+	// Suppose that only the connection has failed, and the leader still has its lease. An earlier election would make its reads stale.
 	if t.leaseless {
 		t.dropPromise()
 	}
@@ -89,7 +88,7 @@ func (t *electionTimer) forbidsVote(request *message) bool {
 	return !request.forced && t.protectsLeader()
 }
 
-// hasLeader reports whether this node leads, or has heard a leader lately.
+// hasLeader reports whether this node leads, or has heard a leader lately. A recovery would then make a second cluster, see obstacle.
 func (t *electionTimer) hasLeader() bool { return t.leader != "" && t.protectsLeader() }
 
 // keepFormerPromise keeps the longest promise that the previous incarnation can have made. Its time-out may have been longer.

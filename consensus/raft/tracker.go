@@ -81,11 +81,13 @@ func (t *tracker) rebuild() (ended []*peer) {
 		}
 	}
 	voters := t.conf.System().Nodes()
+	// A leader that is alone needs no answer for its lease. If another node could be elected, its reads would be stale.
 	t.alone = len(voters) == 1 && voters[0] == t.cfg.ID
 	return ended
 }
 
-// keepOrAdd returns the peer of a member during rebuild.
+// keepOrAdd returns the peer of a member during rebuild. A member that returns after its removal gets a new peer, because its old
+// matchIndex may stand for a wiped disk. See seat.predates.
 func (t *tracker) keepOrAdd(old []*peer, id coterie.NodeID) *peer {
 	p := t.find(id)
 	if p != nil {
@@ -118,7 +120,7 @@ type levels func(*peer) uint64
 func matchOf(p *peer) uint64 { return p.counted(p.match) }
 func roundOf(p *peer) uint64 { return p.counted(p.round) }
 
-// counted returns a value of the peer as a quorum sees it.
+// counted returns a value of the peer as a quorum sees it. See peerDisk.counts for why a lost disk has none.
 func (p *peer) counted(value uint64) uint64 {
 	if !p.disk.counts() {
 		return 0
@@ -158,6 +160,7 @@ func majorityOf(peers []*peer, value levels, outgoing bool) uint64 {
 	if len(sorted) == 0 {
 		return 0
 	}
+	// More than half have reached this value. With a minority, the other voters could elect a leader without a committed entry.
 	return sorted[len(sorted)/2]
 }
 
