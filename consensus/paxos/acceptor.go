@@ -73,6 +73,7 @@ func (s *server) handlePrepare(from coterie.NodeID, m *message) {
 	case s.acceptor.promisedHigher(m.ballot):
 		s.net.refuse(from)
 		return
+	// After a report without a promise, this node could still vote in a lower ballot, see promisedHigher.
 	case s.promised.Less(m.ballot):
 		if s.acceptor.owesLease(from) {
 			s.metrics.Ignored++
@@ -120,11 +121,13 @@ func (a *acceptor) hasRoomFor(last uint64) bool {
 
 // acceptRun stores a run of slots, and votes for it.
 func (a *acceptor) acceptRun(m *message, payload []byte) {
+	// appendRun would put any other run into the wrong slots, or drop the origins that tell its values apart (see chosenOtherwise).
 	if m.first == a.log.last()+1 && len(m.metas) == 0 {
 		a.appendRun(m)
 		a.saveRun(m, payload)
 	} else {
 		news, ok := a.acceptOver(m)
+		// The vote would stand for a value that this node does not hold, see chosenOtherwise.
 		if !ok {
 			return
 		}
@@ -139,11 +142,13 @@ func (a *acceptor) acceptRun(m *message, payload []byte) {
 // saveRun makes an Accept its own record.
 func (a *acceptor) saveRun(m *message, payload []byte) {
 	for i := range m.entries {
+		// The value may be a renewal, whose acceptors must refuse the former disks; see retireDisks.
 		if e := &m.entries[i]; e.Internal {
 			a.outer.acceptedInternal(m.first+uint64(i), e.Command)
 		}
 	}
 	a.save(payload, m.last())
+	// The record of a lower ballot would not restore the promise after a restart, see state.promise.
 	if m.ballot == a.promised {
 		a.records.promiseSaved() // this record holds the promise too
 	}
@@ -168,6 +173,7 @@ func (k *ack) echo(ballot Ballot, round uint64) {
 }
 
 func (k *ack) add(slots span) {
+	// A span across a gap would vote for slots that this node has not accepted. They could be chosen without a quorum.
 	if n := len(k.spans); n > 0 && k.spans[n-1].last+1 == slots.first {
 		k.spans[n-1].last = slots.last
 		return

@@ -41,6 +41,7 @@ func (a *admission) replay(m *message) error {
 	if err := a.replayRecord(m); err != nil {
 		return err
 	}
+	// A recovered log must not return under the former identity, see replayRename.
 	if m.kind == kindBase {
 		a.replayRename(m.group)
 	}
@@ -65,6 +66,7 @@ func (a *admission) handleGreeting(from coterie.NodeID, payload []byte) error {
 		a.out.Emit(r)
 	}
 	a.reviewGreetings()
+	// The record of the folder bars a downgrade to release 1, so it waits until no member runs that release.
 	if a.folder.Starts == 0 && a.isNew() && a.allKnowIdentities() {
 		a.enroll()
 	}
@@ -83,6 +85,7 @@ func (a *admission) belongs(from coterie.NodeID, m *message) bool {
 }
 
 // takesCluster reports whether this node listens to the cluster that a message names.
+// A message of another cluster could mix two histories in this log, see part.OfCluster and founding.uninvited.
 func (a *admission) takesCluster(m *message) bool {
 	switch {
 	case a.group() != 0:
@@ -114,6 +117,7 @@ func bringsAddress(own *folder, _ coterie.NodeID, m *message) bool {
 }
 
 // admit reports whether the gate lets a message in.
+// The promise of a lost disk could hide a chosen value, see castsNoVote. For other settings, see checkAlpha and checkQuorums.
 func (a *admission) admit(from coterie.NodeID, tag greeting.Tag, m *message) bool {
 	sender, ok := gatePolicy.Admit(a.peers, &a.folder, from, tag, m)
 	if sender.Lost() {
@@ -157,6 +161,7 @@ func (a *admission) acceptedInternal(slot uint64, value []byte) { a.retireDisks(
 
 func (a *admission) configurationChosen(slot uint64, conf *configuration, renews bool) {
 	a.noteAlpha(slot)
+	// The promises and votes of a former disk must count no longer, see ballotSurvivesRenewal and retireDisks.
 	if renews {
 		a.noteRenewal(slot, conf)
 	}
@@ -212,6 +217,7 @@ func (a *admission) identityChosen(r *wire.Reader) {
 		return
 	}
 	same := func(a, b Member) bool { return a.ID == b.ID }
+	// With its own Voters, this node would count quorums that need not meet the cluster's quorums. A slot could get two values.
 	if !slices.EqualFunc(a.confs.newest().members, members, same) {
 		conf, err := newConfiguration(from, members, a.cfg.Quorums)
 		if err != nil {

@@ -20,6 +20,7 @@ func (b Ballot) Compare(other Ballot) int {
 	if b.Round != other.Round {
 		return cmp.Compare(b.Round, other.Round)
 	}
+	// Suppose that 2.a and 2.b compared as equal. An acceptor that has promised one would vote in both, and two values could be chosen.
 	return cmp.Compare(b.Node, other.Node)
 }
 
@@ -36,8 +37,7 @@ func appendBallot(b []byte, v Ballot) []byte {
 	return wire.AppendString(wire.AppendUvarint(b, v.Round), v.Node)
 }
 
-// readBallot reads a ballot. If its node equals like.Node, it shares that string, so that the common case does not
-// allocate.
+// readBallot reads a ballot. If its node equals like.Node, it shares that string, so that the common case does not allocate.
 func readBallot(r *wire.Reader, like Ballot) Ballot {
 	round := readNumber(r)
 	node := r.Bytes()

@@ -83,6 +83,7 @@ func (c *candidacy) takePart(p *promise, m *message) {
 	if c.lead == nil {
 		c.timer.restart(c.now)
 	}
+	// A further part may report a chosen value, whose slot would seem free if the promise counted now.
 	if m.next == 0 {
 		p.done = true
 		return
@@ -168,6 +169,7 @@ func (r *reports) keep(slot uint64, v value) {
 		r.values = map[uint64]value{}
 	}
 	r.values[slot] = v
+	// If last went back, fill would give a new command to a slot whose reported value may be chosen.
 	r.last = max(r.last, slot)
 }
 

@@ -37,8 +37,7 @@ type Config struct {
 	StateMachine coterie.StateMachine
 	// Dir is the node's folder, for its log and its snapshots.
 	Dir string
-	// TLS proves the identities of this node and of the others to each other. Without it everything travels in the
-	// clear.
+	// TLS proves the identities of this node and of the others to each other. Without it everything travels in the clear.
 	TLS *transport.Identity
 	// Listen is where to accept the other nodes, if not at the node's own address in Voters.
 	Listen string
@@ -117,6 +116,7 @@ func (cfg Config) withDefaults() Config {
 	if cfg.HeartbeatInterval == 0 {
 		cfg.HeartbeatInterval = cfg.ElectionTimeout / 10
 	}
+	// Without a margin, the lease on a slow clock would outlast the promises, see part.Contact.Leased.
 	if cfg.ClockDrift == 0 {
 		cfg.ClockDrift = 0.05
 	}
@@ -142,6 +142,7 @@ func majorities(members []coterie.NodeID) (quorum.ReadWrite, error) {
 func (cfg Config) validate() error {
 	v := valid.New("paxos: Config.")
 	v.Refuse(cfg.ID == "", "ID is empty")
+	// With the same seed at each start, a wiped disk could draw its former identity, and vote without its promises.
 	v.Refuse(cfg.Seed == 0, "Seed is 0")
 	_, voter := cfg.Voters[cfg.ID]
 	switch {
@@ -157,6 +158,7 @@ func (cfg Config) validate() error {
 	}
 	v.Refuse(cfg.HeartbeatInterval <= 0 || cfg.ElectionTimeout < 2*cfg.HeartbeatInterval,
 		"ElectionTimeout %v is less than twice HeartbeatInterval %v", cfg.ElectionTimeout, cfg.HeartbeatInterval)
+	// A negative drift would make the lease outlast the promises, see part.Contact.Leased.
 	v.Refuse(cfg.ClockDrift < 0 || cfg.ClockDrift > 0.5, "ClockDrift %g is not within 0 and 0.5", cfg.ClockDrift)
 	v.Refuse(cfg.Alpha > 1<<20, "Alpha %d is over 1,048,576", cfg.Alpha)
 	for _, f := range []struct {
@@ -178,6 +180,7 @@ func (cfg Config) validate() error {
 
 // members returns the members that a new cluster begins with, none on a node that joins.
 func (cfg Config) members() []Member {
+	// A joining node that took its Voters for members could begin a second cluster with other empty nodes.
 	if cfg.Join {
 		return nil
 	}

@@ -39,6 +39,7 @@ func newConfiguration(from uint64, members []Member, quorums func([]coterie.Node
 		if m.ID == "" {
 			return nil, errors.New("a member's ID is empty")
 		}
+		// Config.Quorums may depend on the order. Nodes with different orders could count quorums that do not meet.
 		if i > 0 && members[i-1].ID >= m.ID {
 			return nil, fmt.Errorf("members %q and %q are not in order", members[i-1].ID, m.ID)
 		}
@@ -116,6 +117,7 @@ type configurations []*configuration
 func (cs configurations) newest() *configuration { return cs[len(cs)-1] }
 
 // since returns the configurations that decide on a slot and on all later slots. The slot must be after the base.
+// Under another configuration, two quorums of a slot need not meet; see leadership.countVotes.
 func (cs configurations) since(slot uint64) configurations {
 	i := len(cs) - 1
 	for i > 0 && cs[i].from > slot {

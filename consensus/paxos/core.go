@@ -88,6 +88,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		return c.stepRecovery(now, from, m)
 	}
 	recovers := c.recovery.transfers(from, m)
+	// A message of another cluster could mix two histories in this log, see takesCluster.
 	if !recovers && !c.admission.belongs(from, m) {
 		return nil
 	}

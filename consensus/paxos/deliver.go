@@ -28,6 +28,7 @@ func (d *delivery) emit(out *coterie.Outbox, log *slotLog, chosen uint64, maxUna
 	after := d.emitted
 	through := after
 	bytes := 0
+	// A later slot may still get another value, see takeChosen.
 	for through < chosen {
 		_, e := log.at(through + 1)
 		n := len(e.Command)
@@ -58,6 +59,7 @@ func (d *delivery) emitLeader(out *coterie.Outbox, leader consensus.Leader) {
 // apply notes that the state machine has applied the slots through index.
 func (d *delivery) apply(index uint64) {
 	d.loaded = max(d.loaded, min(index, d.emitted))
+	// An index beyond emitted would let a snapshot replace slots that it does not hold, see mayRebase.
 	if index <= d.applied || index > d.emitted {
 		return
 	}

@@ -56,6 +56,7 @@ type greeter struct {
 }
 
 // confirms reports whether the node has never met another disk under this node's name.
+// A node that has given no verdict may be the only one that knows of a lost disk, see confirmedByAll.
 func (a greeter) confirms() bool {
 	return a.verdict == greeting.FirstDisk || a.verdict == greeting.SameDisk
 }
@@ -76,8 +77,11 @@ func (d *diskCheck) note(r greeting.Report) {
 	}
 	old := d.met[r.Peer]
 	met := greeter{fits: r.Err == nil || r.Foreign, verdict: old.verdict} // a foreign node's messages name its cluster
+	// Only a first folder may be forgotten, see forgetUnsure.
 	met.first = r.Disk == greeting.FirstDisk || (old.first && r.Disk == greeting.SameDisk)
+	// A cluster that lists this node must keep it from beginning a second cluster, see outsider.
 	met.lists = old.lists || (d.isNew() && r.Asks)
+	// A greeting without a verdict must not erase a reported loss, see reportedLost.
 	if r.Ours != greeting.UnknownDisk {
 		met.verdict = r.Ours
 	}
@@ -141,10 +145,14 @@ func (d *diskCheck) confirmedByAll() bool {
 			return false
 		}
 	}
+	// The members cannot remember a disk without an identity. If it voted, they would not notice a later wipe.
 	return d.folder.Starts > 0
 }
 
 // confirmedBy reports whether a member accepts this node's disk. Before the cluster has an identity, the member must be new too.
+//
+// Suppose that the empty b and c name a as a first voter, and a has data already. If the word of a counted, b and c could begin a
+// second cluster. A member whose settings do not fit may begin a cluster with other Voters.
 func (d *diskCheck) confirmedBy(id coterie.NodeID) bool {
 	if met := d.met[id]; !met.fits || !met.confirms() {
 		return false
@@ -201,6 +209,7 @@ func (d *diskCheck) forgetUnsure() {
 		return
 	}
 	for id, met := range d.met {
+		// Any other folder may have voted. If this node forgot it, a wiped disk of that member would pass for its first disk.
 		if met.first && d.says(id, unsure) {
 			d.peers.Recall(id, greeting.Folder{})
 		}

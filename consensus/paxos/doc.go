@@ -19,8 +19,7 @@
 // [Config].Quorums may return any [quorum.ReadWrite]; the default is majorities. Its reads elect (phase 1), and its writes
 // replicate (phase 2). A small phase 2 quorum makes commits cheap, and requires a large phase 1 quorum for elections.
 //
-// [Synod] chooses one value, once. Its roles [Proposer], [Acceptor] and [Learner] are plain values, for a protocol of your
-// own.
+// [Synod] chooses one value, once. Its roles [Proposer], [Acceptor] and [Learner] are plain values, for a protocol of your own.
 //
 // [FastSynod] is Fast Paxos, for study: one round trip for any proposer, unless proposals collide.
 //

@@ -26,6 +26,7 @@ func (m *message) reportFields() (firstFlag, secondFlag *bool, slot *uint64) {
 
 // runField returns the third number of a run of slots.
 func (m *message) runField() *uint64 {
+	// A restart with another Alpha would otherwise go unnoticed, see checkAlpha.
 	if m.holdsAlpha() {
 		return &m.alpha
 	}
@@ -49,6 +50,8 @@ func (m *message) snapshotField() *uint64 {
 }
 
 func header(b []byte, k kind, group greeting.ID, ballot Ballot) []byte {
+	// Release 1 cannot read formatNamed, so an earlier use would bar a downgrade. Later, the identity keeps
+	// clusters apart; see takesCluster.
 	if group == 0 {
 		return appendBallot(append(b, format, byte(k)), ballot)
 	}
@@ -111,6 +114,7 @@ func (m *message) encode(b []byte) []byte {
 		b = appendSnapshot(b, m.snap)
 	case kindFolder:
 		b = m.folder.append(b)
+		// Release 2 cannot read formatGated, so an earlier use would bar a downgrade.
 		if m.folder.memory.Settled {
 			b[begin] = formatGated
 		}
@@ -167,6 +171,7 @@ func (m *message) decode(payload []byte, like Ballot) error {
 	spans := m.spans[:0]
 	*m = message{entries: m.entries[:0], metas: m.metas[:0], spans: spans}
 	r := wire.NewReader(payload)
+	// A payload of a newer format could decode as another promise or value.
 	f, _ := r.Format(newestFormat(payload), "paxos message") // r keeps the error
 	if err := r.Err(); err != nil {
 		return err
@@ -217,6 +222,7 @@ func (m *message) decode(payload []byte, like Ballot) error {
 	default:
 		r.Fail("unknown %v", m.kind)
 	}
+	// A payload that is cut short would read as zeros. A part of a promise could then pass for the last part, and hide chosen values.
 	return r.Done()
 }
 
@@ -251,6 +257,7 @@ func (m *message) readPiece(r *wire.Reader) {
 	m.body = r.Bytes()
 	*m.snapshotField() = slot // the field depends on the body
 	sum := r.Uint64()
+	// A damaged piece, or a piece beyond the end, would corrupt the file that is to replace the log.
 	if r.Err() == nil && sum != xxhash.Sum64(m.body) {
 		r.Fail("piece of a snapshot does not have its checksum")
 	}
@@ -264,6 +271,7 @@ func (m *message) readBase(r *wire.Reader) {
 	m.through = readNumber(r)
 	m.confs = readConfs(r)
 	m.snap = readSnapshot(r)
+	// Neither the snapshot nor the log would hold the chosen slots in between.
 	if m.start > m.through {
 		r.Fail("log starts at %d, after the base %d", m.start, m.through)
 	}

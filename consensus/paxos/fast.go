@@ -107,6 +107,7 @@ func (s *FastSynod) Propose(now time.Time, value []byte) error {
 func (s *FastSynod) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if !isFast(payload) {
 		var m synodMessage
+		// The Proposer alone could select a value that has lost the fast round, see votes.choose.
 		if m.decode(payload) == nil && m.kind == synodPromise {
 			s.handlePromise(from, m)
 		}
@@ -117,6 +118,7 @@ func (s *FastSynod) Step(now time.Time, from coterie.NodeID, payload []byte) err
 	case err != nil:
 	case payload[1] == fastPropose:
 		s.handlePropose(from, value)
+	// The vote of a node that is no acceptor could complete a fast quorum, whose value a coordinator would miss.
 	case s.want != nil && !s.synod.told && s.fast.Has(from):
 		s.handleVoted(now, from, value)
 	}
@@ -131,6 +133,7 @@ func (s *FastSynod) handlePropose(from coterie.NodeID, value []byte) {
 		s.synod.saveAcceptor()
 	}
 	var vote []byte
+	// Votes of different rounds must not add up to a quorum, see Learner.Accepted.
 	if acceptor.accepted.Ballot == fastRound {
 		vote = acceptor.accepted.Value
 	}
@@ -156,9 +159,12 @@ func (s *FastSynod) beginClassic(now time.Time) {
 
 // handlePromise replaces the Proposer's choice, which assumes one value in each round.
 func (s *FastSynod) handlePromise(from coterie.NodeID, m synodMessage) {
+	// A promise of an earlier ballot hides later votes, and a node that is no acceptor distorts the count. Either could make choose
+	// miss the chosen value.
 	if m.ballot != s.synod.proposer.Ballot() || !s.fast.Has(from) {
 		return
 	}
+	// The stored promises of an earlier ballot hide later votes too.
 	if m.ballot != s.ballot {
 		s.ballot = m.ballot
 		s.promises = votes{}
@@ -169,6 +175,7 @@ func (s *FastSynod) handlePromise(from coterie.NodeID, m synodMessage) {
 
 func (v votes) count(p Proposal) (n int) {
 	for _, vote := range v {
+		// The fast round has several values. If the votes for x counted for y too, both could seem chosen.
 		if vote.Ballot == p.Ballot && bytes.Equal(vote.Value, p.Value) {
 			n++
 		}
@@ -177,12 +184,16 @@ func (v votes) count(p Proposal) (n int) {
 }
 
 // mayHaveChosen reports whether the voters for p and the silent acceptors together are a fast quorum.
+// The silent acceptors may all have voted for p. Without them, a coordinator could replace a chosen value; see choose.
 func (v votes) mayHaveChosen(p Proposal, fast quorum.System) bool {
 	return v.count(p)+fast.Len()-len(v) >= fast.Smallest()
 }
 
 // choose is the coordinator's rule. Only the highest round counts. In it, the value wins that a fast quorum may have chosen.
 // The votes of a classic quorum leave at most one such value. Without such a value, any vote of that round is safe.
+//
+// Suppose that four of five acceptors choose x in the fast round, and a coordinator hears y, x and x. A proposal of y would get a
+// second value chosen. For the highest round, see meta.outranks.
 func (v votes) choose(fast quorum.System) (choice Proposal) {
 	for _, id := range fast.Nodes() {
 		if vote := v[id]; choice.Ballot.Less(vote.Ballot) || vote.Ballot == choice.Ballot && v.mayHaveChosen(vote, fast) {

@@ -48,6 +48,8 @@ func (f *founding) uninvited(m *message) bool {
 
 // givenUp reports whether the cluster begins without a first voter. Either it never answered, or it knew nothing of this node
 // and has fallen silent.
+//
+// Suppose that b and c are wiped, and the greeting of a is slow. If they gave up on a at once, they would begin a second cluster.
 func (d *diskCheck) givenUp(id coterie.NodeID) bool {
 	met, ok := d.met[id]
 	if !ok {
@@ -57,6 +59,7 @@ func (d *diskCheck) givenUp(id coterie.NodeID) bool {
 }
 
 // outsider reports whether a first voter of this new node has answered from a cluster that does not list this node.
+// A cluster that lists this node may hold its former votes. If the node gave up on that cluster, it could begin a second one.
 func (d *diskCheck) outsider(id coterie.NodeID) bool {
 	met, ok := d.met[id]
 	return ok && d.isNew() && !met.lists && met.verdict == greeting.UnknownDisk && !d.says(id, voters)
@@ -76,6 +79,7 @@ func (d *diskCheck) askOutsiders() {
 }
 
 // tickFounding begins a cluster without the first voters that do not answer. It asks them once more before.
+// Without the wait and the last question, wiped nodes could begin a second cluster beside a voter that runs; see givenUp.
 func (d *diskCheck) tickFounding() {
 	switch {
 	case d.now < d.founding.due:

@@ -41,6 +41,7 @@ type folder struct {
 func (f *folder) append(b []byte) []byte {
 	b = wire.AppendUvarint(f.Append(b), f.alpha)
 	b = wire.AppendBool(wire.AppendUvarint(b, uint64(f.timeout)), f.unsure)
+	// Release 2 cannot read the longer layout, so an earlier use would bar a downgrade.
 	if !f.memory.Settled {
 		return f.memory.AppendFolders(b)
 	}
@@ -87,6 +88,7 @@ func (i *identity) identify() {
 	i.timer.setFormerTimeout(i.folder.timeout)
 	i.peers = greeting.NewGate(greeting.Config{ID: i.cfg.ID, Retry: i.cfg.ElectionTimeout, Remedy: growRemedy})
 	i.greetMembers()
+	// Without a saved incarnation, an older copy would pass for this disk. But the first such record bars a downgrade to release 1.
 	if i.folder.Group != 0 || i.folder.Starts > 0 {
 		i.folder.Start(&i.rand)
 		i.saveFolder()
@@ -97,6 +99,7 @@ func (i *identity) identify() {
 	i.introduce()
 	i.peers.Restore(i.folder.memory)
 	i.reviewGreetings()
+	// After this event the driver may write data that release 1 cannot read, which bars a downgrade.
 	if i.folder.Group != 0 {
 		i.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
@@ -111,6 +114,7 @@ func (i *identity) mayBeWiped() bool {
 }
 
 // isNew reports whether this node knows of no chosen value, and is named by its config as a first voter.
+// Such a node may be wiped, or have a wrong address; see mayBeWiped and founding.uninvited.
 func (i *identity) isNew() bool {
 	return i.folder.Group == 0 && i.chosen == 0 && !i.cfg.Join && len(i.confs[0].members) > 0
 }
@@ -121,6 +125,7 @@ func (i *identity) awaitsFounders() bool { return i.folder.unsure && i.isNew() }
 // introduce sends this node's identity and settings to the members.
 func (i *identity) introduce() {
 	settings := slices.Clone(i.settings.own)
+	// Nodes with different first Voters must refuse each other. Their quorums need not meet, so they could begin two clusters.
 	if i.isNew() {
 		var names []string
 		for _, m := range i.confs[0].members {
@@ -181,6 +186,7 @@ func (i *identity) reviewGreetings() {
 // flushGate sends the greetings that are due, and saves the folders that they have shown.
 func (i *identity) flushGate() {
 	m, changed := i.peers.Flush(i.origin.Add(i.now), &i.out)
+	// Without the record, this node would accept a wiped member after its next restart.
 	if changed {
 		i.folder.memory = m
 		i.saveFolder()
@@ -189,8 +195,7 @@ func (i *identity) flushGate() {
 
 // setIdentity notes the identity of the cluster, as the log or a snapshot has it. The first one counts.
 //
-// Suppose that two leaders each get an identity chosen. A node that took the second one would refuse the nodes that have only the
-// first.
+// Suppose that two leaders each get an identity chosen. A node that took the second one would refuse the nodes that have only the first.
 func (i *identity) setIdentity(id greeting.ID, alpha uint64) {
 	if id == 0 || i.folder.Group != 0 {
 		return
@@ -217,6 +222,7 @@ func (i *identity) rename(group greeting.ID) {
 
 // replayRename takes the identity in the record of a base. It differs from the folder's after a recovery, if a crash has cut off
 // the next record.
+// Under the former identity, the node would pass the recovered values to the former cluster, which may have chosen other values.
 func (i *identity) replayRename(group greeting.ID) {
 	if group != 0 && i.folder.Group != 0 && group != i.folder.Group {
 		i.folder.Group = group
@@ -227,6 +233,7 @@ func (i *identity) replayRename(group greeting.ID) {
 // markLost makes this node abstain.
 func (i *identity) markLost() {
 	i.folder.unsure = true
+	// Suppose that an older copy promises before it hears of its loss. That promise may hide a chosen value.
 	if i.folder.Starts > 0 {
 		// The promises of the former incarnation must not count when this one does, and no restart may end the loss.
 		i.folder.Disk = 0
@@ -245,6 +252,7 @@ func (i *identity) markSure() {
 
 // enroll gives the folder an identity of its own.
 func (i *identity) enroll() {
+	// The members cannot remember a disk without an identity, so they would not notice a later wipe.
 	if i.folder.Starts == 0 {
 		i.folder.Start(&i.rand)
 	}
@@ -255,6 +263,7 @@ func (i *identity) enroll() {
 
 // saveFolder makes the folder's identity durable. Nodes of release 1 cannot read this record.
 func (i *identity) saveFolder() {
+	// A member may still run release 1, and the record would bar this node's downgrade.
 	if i.folder.Disk == 0 {
 		return
 	}

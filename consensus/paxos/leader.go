@@ -32,6 +32,7 @@ type leadership struct {
 
 // newLeadership continues the node's candidacy, which has completed phase 1.
 func newLeadership(st *state) *leadership {
+	// Any slot through inherited may hold an acknowledged write, which an early read would miss; see current.
 	return &leadership{
 		tracker:   tracker{state: st, ballot: st.candidacy.ballot, contact: part.NewContact(st.now, st.cfg.ElectionTimeout)},
 		next:      st.chosen + 1,
@@ -85,6 +86,7 @@ func (l *leadership) sendBeat() {
 }
 
 // phase1DoneAll reports whether phase 1 is done for all configurations in force.
+// The members of a newer configuration may have chosen a write that a read would miss, see candidacy.phase1Done.
 func (l *leadership) phase1DoneAll() bool {
 	for _, conf := range l.active() {
 		if conf != l.prepared && !l.candidacy.phase1Done(conf) {
@@ -137,6 +139,7 @@ func (l *leadership) stepDown() {
 	}
 	if ch := l.change; ch != nil {
 		err := coterie.ErrUnknownOutcome
+		// The next leader may complete a proposed change. After ErrNotLeader the operator could discard nodes that are members by then.
 		if ch.probe != nil {
 			err = l.notLeader() // nothing was proposed
 			l.withdraw()

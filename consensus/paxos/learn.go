@@ -30,6 +30,7 @@ func (n *notice) reset() { *n = notice{} }
 
 // extend raises the notice, and marks the newly covered slots of the log as chosen. It skips the slots through after.
 func (n *notice) extend(log *slotLog, after, through uint64) {
+	// A slot after through may lack its quorum, and a later ballot could replace its value.
 	for i := max(n.through, after) + 1; i <= min(through, log.last()); i++ {
 		// A value of an earlier ballot may differ from the chosen value, see covers.
 		if s, _ := log.at(i); s.state == accepted && log.ballot(s.ballot) == n.ballot {
@@ -53,6 +54,7 @@ func (s *server) handleChosen(from coterie.NodeID, m *message, payload []byte) {
 	if last <= s.chosen || m.count == 0 {
 		return // the run brings nothing new
 	}
+	// The replay would take the record of a distant run for a sign of compaction, and drop the slots before it; see replayRun.
 	if m.first > s.chosen+1 {
 		s.fetcher.noteGap(from)
 		return
@@ -84,6 +86,7 @@ func (s *server) advance() {
 		if e == nil {
 			break
 		}
+		// A node that skipped a configuration would count the wrong quorums, see countVotes. So would a node that took a command for one.
 		if e.Internal && len(e.Command) > 0 {
 			s.adoptChosen(s.chosen, e.Command)
 		}

@@ -16,6 +16,7 @@ type slot struct {
 }
 
 // set notes another ballot of the slot. The votes of the former ballot do not count in it.
+// They may be votes for another value, see votesForLeader.
 func (s *slot) set(state slotState, ballot, origin ballotRef) {
 	*s = slot{state: state, ballot: ballot, origin: origin}
 }
@@ -57,6 +58,7 @@ func logOfRun(m *message) *slotLog {
 // ballotRef returns the place of a ballot in the list, where it is put if it is new.
 func (l *slotLog) ballotRef(b Ballot) ballotRef {
 	for i, of := range slices.Backward(l.ballots) {
+		// Two ballots with one place would make a replaced value pass for the chosen value, see notice.covers.
 		if of == b {
 			return ballotRef(i)
 		}
@@ -77,6 +79,7 @@ func (l *slotLog) trimBallots() {
 	old := l.ballots
 	l.ballots = nil
 	for i := range l.slots {
+		// With its former place, a slot would report another ballot, and phase 1 could prefer the wrong value; see meta.outranks.
 		if s := &l.slots[i]; s.state != empty {
 			s.ballot = l.ballotRef(old[s.ballot])
 			s.origin = l.ballotRef(old[s.origin])
@@ -101,6 +104,7 @@ func (l *slotLog) get(i uint64) (*slot, *consensus.Entry) {
 
 // grow makes the log hold the slots through last, empty where they are new.
 func (l *slotLog) grow(last uint64) {
+	// A late Accept of an earlier slot would otherwise cut off the later slots, for which this node has voted.
 	if last <= l.last() {
 		return
 	}
@@ -142,6 +146,7 @@ func (l *slotLog) compact(through uint64) {
 		return
 	}
 	defer l.trimBallots()
+	// Any later slot must stay, or the next promise would hide a value that may be chosen.
 	if through >= l.last() {
 		*l = slotLog{start: through}
 		return

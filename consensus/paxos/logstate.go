@@ -65,9 +65,11 @@ func (l *logState) replaceConfigurations(conf *configuration) { l.confs = config
 func (l *logState) savedConfs(slot uint64) []savedConf {
 	var confs []savedConf
 	for i, conf := range l.confs {
+		// A later slot holds this configuration. A node that resumes at the snapshot would adopt it twice.
 		if i > 0 && conf.from > slot+uint64(l.cfg.Alpha) {
 			break
 		}
+		// Only a configuration that has ended may be left out. Otherwise the wrong members would decide on its slots, see countVotes.
 		if i+1 < len(l.confs) && l.confs[i+1].from <= slot+1 {
 			continue
 		}
@@ -77,6 +79,7 @@ func (l *logState) savedConfs(slot uint64) []savedConf {
 }
 
 func (l *logState) restoreConfs(saved []savedConf) ([]*configuration, error) {
+	// With a configuration missing or out of order, this node would count the wrong quorums; see countVotes.
 	var confs []*configuration
 	for i, s := range saved {
 		conf, err := newConfiguration(s.from, s.members, l.cfg.Quorums)
@@ -114,12 +117,14 @@ func (l *logState) acceptOver(m *message) (news, ok bool) {
 		n := m.first + uint64(i)
 		s, _ := l.log.get(n)
 		if s == nil {
+			// A vote for a new slot needs a record, see acceptRun.
 			news = news || n > l.log.last()
 			continue
 		}
 		if l.chosenOtherwise(s, m.meta(i).origin) {
 			return false, false
 		}
+		// The same value in a higher ballot needs a record too. Under its former ballot, it could lose phase 1 although it is chosen.
 		news = news || s.state == empty || s.ballot != of
 	}
 	for i := range m.entries {
@@ -139,8 +144,8 @@ func (l *logState) chosenOtherwise(s *slot, origin Ballot) bool {
 	return s.state == chosen && l.log.ballot(s.origin) != origin
 }
 
-// contradicts returns an error for a message that would change a chosen value: a node has lost its disk, or is
-// Byzantine.
+// contradicts returns an error for a message that would change a chosen value: a node has lost its disk, or is Byzantine.
+// If this node took the later slots of that message, its state would mix two histories.
 func (l *logState) contradicts(m *message) error {
 	for i := range m.metas {
 		s, _ := l.log.get(m.first + uint64(i))
@@ -156,11 +161,13 @@ func (l *logState) contradicts(m *message) error {
 func (l *logState) put(i uint64, v *value) {
 	l.log.grow(i)
 	s, e := l.log.at(i)
+	// If a repeated Accept made the slot merely accepted, another value could replace an entry that the state machine has got.
 	if s.state == chosen {
 		s.set(chosen, l.log.ballotRef(v.ballot), s.origin) // its value stays
 		return
 	}
 	origin := l.log.ballotRef(v.origin)
+	// If the former value stayed, this node would vote for y but hold x, and later apply x.
 	if s.state == empty || s.origin != origin {
 		if e.ID != 0 {
 			// Another value was proposed in its place. A later ballot may still come back to it.
@@ -175,8 +182,7 @@ func (l *logState) put(i uint64, v *value) {
 	}
 }
 
-// learnValue makes a slot chosen. If this node had accepted the same value, the slot keeps the ballot of that
-// acceptance.
+// learnValue makes a slot chosen. If this node had accepted the same value, the slot keeps the ballot of that acceptance.
 func (l *logState) learnValue(i uint64, v *value) {
 	v.state = chosen
 	if s, _ := l.log.get(i); s != nil && s.state == accepted && l.log.ballot(s.origin) == v.origin {
@@ -198,6 +204,7 @@ func (l *logState) takeChosen() *consensus.Entry {
 
 // abandonProposals ends this node's proposals in the slots that are not known to be chosen.
 // The next leader may not know of these slots, and an idle cluster then never decides on them.
+// The next leader may also choose them. After ErrNotLeader a client would repeat its command, which would then be applied twice.
 func (l *logState) abandonProposals() {
 	for i := l.chosen + 1; i <= l.log.last(); i++ {
 		if _, e := l.log.at(i); e.ID != 0 {
@@ -220,12 +227,14 @@ func (l *logState) mayRebase(slot uint64) bool {
 	if slot == l.base.slot {
 		return l.base.damaged
 	}
+	// A snapshot cannot hold a slot that is not applied yet, so the compaction would lose that slot.
 	return l.base.slot < slot && slot <= l.delivery.applied
 }
 
 // rebase makes a snapshot of this node the base. The slots before it stay until the log is compacted.
 func (l *logState) rebase(slot uint64, snapshot consensus.Snapshot) {
 	l.base = base{slot: slot, snapshot: snapshot, known: true}
+	// A configuration stays while it decides on a slot after the base, see savedConfs.
 	for len(l.confs) > 1 && l.confs[1].from <= slot+1 {
 		l.confs = l.confs[1:]
 	}

@@ -107,6 +107,7 @@ func (m *message) last() uint64 { return m.first + uint64(m.count) - 1 }
 func (m *message) onlyAddress() bool { return m.kind == kindSnapshot && len(m.body) == 0 }
 
 // directs reports whether the receiver would follow the message: it would promise, change its log, or begin to vote.
+// Such a message must name the cluster, or it could mix two histories in one log; see part.OfCluster.
 func (m *message) directs() bool {
 	switch m.kind {
 	case kindAccept, kindChosen, kindSnapshot, kindDiskRestored:

@@ -36,6 +36,7 @@ var _ consensus.Replica = (*Node)(nil)
 //
 // Start refuses the journal of one of the node's peers.
 func Start(cfg Config) (*Node, error) {
+	// Each start needs another seed, or a wiped disk could draw its former identity; see Config.validate.
 	if cfg.Seed == 0 {
 		cfg.Seed = rand.Uint64() | 1
 	}
@@ -147,8 +148,7 @@ func (n *Node) UnsafeRecover(ctx context.Context, voters ...coterie.NodeID) erro
 	})
 }
 
-// Metrics returns the counters of this node's Core. It waits for the present step of the Core; the error is ctx's or
-// ErrClosed.
+// Metrics returns the counters of this node's Core. It waits for the present step of the Core; the error is ctx's or ErrClosed.
 func (n *Node) Metrics(ctx context.Context) (Metrics, error) {
 	var m Metrics
 	err := n.Do(ctx, func(_ time.Time, core *Core) { m = core.Metrics() })

@@ -9,9 +9,11 @@ import (
 // and disturbs no leader.
 func (s *server) campaign() {
 	s.becomeFollower("")
+	// The snapshot of the recovery would replace the values of this ballot, see recovery.frozen.
 	if s.outer.frozen() {
 		return
 	}
+	// A candidate counts its own promise, which may hide a chosen value after a lost disk; see identity.abstains and castsNoVote.
 	if !s.member() || s.outer.abstains() {
 		s.fetcher.inquire(s.book.contacts)
 		s.outer.timedOut(false)

@@ -51,8 +51,10 @@ func (l *leadership) fill() {
 	for {
 		limit := l.proposable()
 		switch {
+		// Other members may decide on that slot, and choose another value; see proposable.
 		case l.next > limit:
 			return
+		// A reported or accepted value may be chosen already. A new command in its slot would be a second chosen value.
 		case l.next <= max(l.candidacy.last, l.log.last()):
 			v := l.candidacy.valueFor(l.next, &l.log, l.ballot)
 			l.candidacy.release(l.next)
@@ -61,6 +63,7 @@ func (l *leadership) fill() {
 			l.put(l.next, &v)
 			l.next++
 		case len(l.queue) > 0:
+			// The limit holds for the last of these slots too, see proposable.
 			n := int(min(uint64(len(l.queue)), limit-l.next+1))
 			l.fillQueued(l.queue[:n])
 			l.unqueue(n)
@@ -177,6 +180,7 @@ func (s *server) handleAccepted(from coterie.NodeID, m *message) {
 		l.confirm()
 	}
 	for _, slots := range m.spans {
+		// A slot from next on may hold the value of an earlier ballot, which no vote of this ballot must make chosen.
 		l.countVotes(from, max(slots.first, s.chosen+1), min(slots.last, l.next-1))
 	}
 	before := s.chosen
@@ -194,8 +198,7 @@ func (s *server) handleAccepted(from coterie.NodeID, m *message) {
 
 // countVotes counts an acceptor's votes. A slot is chosen when a phase 2 quorum of its configuration has accepted it in this ballot.
 //
-// Suppose that d, e and f decide on slot 9, and the leader counts the former members a and b. Phase 1 among d and e would miss the
-// value.
+// Suppose that d, e and f decide on slot 9, and the leader counts the former members a and b. Phase 1 among d and e would miss the value.
 func (l *leadership) countVotes(from coterie.NodeID, first, last uint64) {
 	var conf *configuration
 	var bit quorum.Set

@@ -8,6 +8,8 @@ import (
 
 // read answers a read from the lease, or lets it wait for a round.
 func (l *leadership) read(r part.Read) {
+	// Without the user's promise on clocks, a lease may outlast the next election, and the read would be stale. See
+	// also current and leased.
 	if l.cfg.LeaseReads && len(l.reads) == 0 && l.current() && l.leased() {
 		l.metrics.LeaseReads++
 		l.serveRead(r)
@@ -29,6 +31,7 @@ func (l *leadership) confirm() {
 }
 
 // answerReads serves the reads whose rounds are confirmed.
+// An earlier answer could miss a write of the next leader (see read), or of the former leader (see current).
 func (l *leadership) answerReads() {
 	if len(l.reads) > 0 && l.reads[0].Round <= l.contact.Confirmed && l.current() {
 		l.reads.Confirmed(l.contact.Confirmed, l.serveRead)
@@ -45,6 +48,7 @@ func (l *leadership) serveRead(r part.Read) {
 
 // handleRead takes another node's question.
 func (s *server) handleRead(from coterie.NodeID, m *message) {
+	// A follower may not know yet of an acknowledged write, so its last chosen slot would give a stale read.
 	if s.lead == nil {
 		s.net.send(from, &message{kind: kindReadReply, ballot: s.promised, epoch: m.epoch, question: m.question})
 		return
@@ -55,6 +59,7 @@ func (s *server) handleRead(from coterie.NodeID, m *message) {
 // handleReadReply answers every read that was asked for by this question or an earlier one.
 func (s *server) handleReadReply(m *message) {
 	// Suppose that b asks, restarts, and asks again under the same number. The first answer would miss the writes in between.
+	// The answer of a node that does not lead names slot 0, which would allow a read of any stale state.
 	if !m.leading || !s.reads.ask.Known(m.epoch, m.question) {
 		return // the answer is outdated, or its sender does not lead; the node asks again
 	}

@@ -162,6 +162,7 @@ func (s *server) configured() {
 	if s.booted() || !s.cfg.driven { // else locateAll follows
 		s.book.locate(s.now, &s.out, conf.members)
 	}
+	// The new members have granted no lease, see endLease.
 	if s.lead != nil {
 		s.lead.adoptMembers()
 	}
@@ -193,6 +194,7 @@ func (l *leadership) handedOver() bool {
 }
 
 // finishChange answers the call of Reconfigure, if the configuration in force is its result.
+// After an earlier answer, the operator could discard the former members while only they hold the chosen values; see handedOver.
 func (l *leadership) finishChange() {
 	if ch := l.change; ch != nil && ch.slot != 0 && ch.slot < l.active()[0].from {
 		l.change = nil

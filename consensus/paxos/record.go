@@ -42,11 +42,13 @@ func (r *records) markBase() { r.marks = append(r.marks, mark{number: r.count, b
 func (r *records) release(out *coterie.Outbox, start uint64) {
 	oldest := len(r.marks) - 1
 	for i, k := range r.marks {
+		// Without this record, a restart would forget an accepted value that may be chosen.
 		if !k.base && k.last > start {
 			oldest = i
 			break
 		}
 	}
+	// The replay skips the slots before the first base, so they would be lost too.
 	for !r.marks[oldest].base {
 		if oldest == 0 {
 			return // unreachable: the first mark is a base
@@ -103,6 +105,7 @@ func (s *state) replayRecord(m *message) error {
 		}
 	case kindFolder: // the outer layer has read it
 	default:
+		// A record that was skipped could hold a promise or a vote, which this node would then break.
 		return m.wrong("is no record")
 	}
 	s.records.countReplayed()
@@ -116,8 +119,7 @@ func (s *state) replayRecord(m *message) error {
 	return nil
 }
 
-// replayRun repeats the effect of acceptRun, sendAccept or handleChosen, and marks the slots that the message reports as
-// chosen.
+// replayRun repeats the effect of acceptRun, sendAccept or handleChosen, and marks the slots that the message reports as chosen.
 func (s *state) replayRun(m *message) {
 	last := m.last()
 	s.records.markSlots(last)
@@ -139,12 +141,14 @@ func (s *state) replayRun(m *message) {
 			continue
 		}
 		v := m.value(i)
+		// A learned value is final. The value of an Accept may still be replaced, so it must not be applied; see takeChosen.
 		if m.kind == kindChosen {
 			s.learnValue(n, &v)
 		} else {
 			s.put(n, &v)
 		}
 	}
+	// Only an Accept speaks for the leader of told. Another record could mark a replaced value as chosen, see notice.covers.
 	if m.kind == kindAccept {
 		s.told.extend(&s.log, s.log.start, m.chosen)
 	}
@@ -153,14 +157,17 @@ func (s *state) replayRun(m *message) {
 // endReplay continues after the base. The slots behind it are found to be chosen again.
 func (s *state) endReplay() {
 	s.trimReplayed()
+	// The state machine would miss the writes in those slots.
 	if s.log.start > s.base.slot {
 		panic("paxos: the journal lacks the slots between the snapshot and the log")
 	}
 	s.resumeAtBase()
+	// The next replay would skip all promises and votes that precede the first base.
 	if !s.base.known {
 		s.setBase(base{known: true}, s.confs)
 		s.saveBase()
 	}
+	// A lease may still rest on this node, see assumeLeaderAtStart.
 	if !s.promised.IsZero() {
 		s.timer.assumeLeaderAtStart()
 	}
@@ -169,6 +176,7 @@ func (s *state) endReplay() {
 // replayChosen marks the slots that were chosen when the state was saved. The earlier records hold their values. No
 // other record marks the last slots of a ballot, because heartbeats are not saved.
 func (l *logState) replayChosen(through uint64) {
+	// A slot after through may still get another value. An empty slot that passed for chosen would replace a write by an empty command.
 	for i := max(l.chosen, l.log.start) + 1; i <= min(through, l.log.last()); i++ {
 		if s, _ := l.log.at(i); s.state == accepted {
 			s.choose()
@@ -179,6 +187,9 @@ func (l *logState) replayChosen(through uint64) {
 
 // trimReplayed cuts the head of the log through the last slot before the base that is not marked as chosen. All these
 // slots are chosen, but the remaining records may lack their values.
+//
+// Suppose that a kept record has x in slot 5, and a snapshot has since brought y. This node would send x to a learner as chosen. The
+// cut ends at the base, because the later slots hold this node's votes.
 func (l *logState) trimReplayed() {
 	start := l.log.start
 	for i := start + 1; i <= min(l.base.slot, l.log.last()); i++ {

@@ -52,6 +52,7 @@ func (r *recovery) begin(id uint64, voters []coterie.NodeID) error {
 	if err != nil {
 		return err
 	}
+	// Two recoveries with this node would each begin a cluster, see mustDecline.
 	if r.call != nil || r.frozen() {
 		return fmt.Errorf("%w: another recovery is in progress", ErrBusy)
 	}
@@ -73,6 +74,7 @@ func (r *recovery) survivingMembers(voters []coterie.NodeID) (*configuration, er
 	switch {
 	case !slices.Contains(voters, r.cfg.ID):
 		return nil, fmt.Errorf("%w: the node itself, %s, is not among the voters", ErrInvalidChange, r.cfg.ID)
+	// If no other member answered, the recovered cluster would begin without any of the acknowledged writes.
 	case r.log.last() == 0:
 		return nil, fmt.Errorf("%w: %s has an empty folder; recover on a node with data", ErrInvalidChange, r.cfg.ID)
 	case err != nil:
@@ -129,9 +131,12 @@ func (r *recovery) chooseFound() {
 	r.promiseNextBallot()
 	found := &r.call.found
 	first := r.chosen + 1
+	// Any reported or accepted value may be an acknowledged write, which an earlier end would drop.
 	last := max(found.last, r.log.last()) + 1
 	for i := first; i <= last; i++ {
 		v := found.valueFor(i, &r.log, r.promised)
+		// Without the gap, the cluster would repeat the fencing tokens of the lost nodes. In an earlier slot, the gap
+		// would replace a write.
 		if i == last && r.gap != nil {
 			v.entry.Internal = false
 			v.entry.Command = r.gap
@@ -148,6 +153,7 @@ func (r *recovery) chooseFound() {
 }
 
 // awaitsSnapshot reports whether a snapshot that ends with the slot holds all values of the recovery.
+// beginCluster drops the whole log. With an earlier snapshot, the values behind that snapshot would be lost.
 func (r *recovery) awaitsSnapshot(slot uint64) bool { return r.isAt(capturing) && slot == r.chosen }
 
 func (r *recovery) isAt(s stage) bool { return r.call != nil && r.call.stage == s }
@@ -173,6 +179,7 @@ func (r *recovery) leaveCluster(group greeting.ID) {
 }
 
 // joinCluster ends this node's participation, if a received snapshot is of the recovered cluster.
+// Under the former identity, the node would mix two histories; see replayRename. Any other snapshot must not let a lost disk vote.
 func (r *recovery) joinCluster(group greeting.ID) {
 	if r.participation.awaits(group) {
 		r.leaveCluster(group)
@@ -191,6 +198,7 @@ func (p *participation) awaits(group greeting.ID) bool { return p.group != 0 && 
 // extend takes a further question of the recovery.
 func (p *participation) extend(until instant, m *message) {
 	p.until = until
+	// An earlier question may name the former cluster. A snapshot of that cluster would then let a lost disk vote, see joinCluster.
 	if m.snapshotReady {
 		p.group = m.group
 	}
@@ -205,6 +213,9 @@ func (r *recovery) frozen() bool {
 }
 
 // transfers reports whether a message belongs to the transfer of the snapshot from the new identity to the former one.
+//
+// These messages bypass the check of the cluster and the gate. Any other snapshot could replace this node's data by another history. A
+// Learn for later slots would bring values of the recovered cluster to a node of the former one.
 func (r *recovery) transfers(from coterie.NodeID, m *message) bool {
 	switch m.kind {
 	case kindLearn:
@@ -245,6 +256,7 @@ func (r *recovery) handleSurvey(from coterie.NodeID, m *message) {
 	r.server.book.keep(r.now, &r.out, from)
 	recovered := m.snapshotReady && m.group == r.group()
 	busy := !recovered && r.mustDecline(from, m)
+	// A named voter must choose nothing after its report, see frozen. For a busy voter, see mustDecline.
 	if m.enlists && !busy && !recovered {
 		if !r.frozen() {
 			r.server.becomeFollower("")

@@ -10,6 +10,7 @@ import (
 // without members.
 
 // allKnowIdentities reports whether every member has greeted, and so runs a later release.
+// Until then, a record with an identity would bar the downgrade to release 1; see also mayHaveRelease1.
 func (i *identity) allKnowIdentities() bool { return i.peers.All(greeting.Version) }
 
 // mayHaveRelease1 reports whether the leader must wait with the identity. Only a cluster that had a log before can be that old.
@@ -27,6 +28,7 @@ func (i *identity) answersInBursts(id coterie.NodeID) bool {
 // read the record, so it repeats the chosen slot, with Alpha in the field of the round. Only this record names no last
 // chosen slot.
 func (i *identity) noteAlpha(slot uint64) {
+	// Without either record, a restart with another Alpha would go unnoticed; see checkAlpha.
 	if i.folder.alpha != 0 {
 		return
 	}

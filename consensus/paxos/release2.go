@@ -13,6 +13,8 @@ func (i *identity) provesDiskByPoll(id coterie.NodeID) bool {
 // forgetFoldersOfRelease2 forgets the folders of the members at a received snapshot, while one of them may run release 2.
 // The snapshot may hide that such a node was removed, and added again with another disk.
 func (i *identity) forgetFoldersOfRelease2() {
+	// Once all members name their proofs, the folders stay. A wiped member would otherwise pass for a first disk, and
+	// its votes would count.
 	if !i.folder.memory.Settled {
 		i.peers.Greet()
 	}

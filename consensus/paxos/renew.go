@@ -52,6 +52,7 @@ func (r *renewal) proceed() {
 	switch {
 	case len(present) == 0:
 		r.restart(nil)
+	// Before the renewal is chosen, no slot bounds the votes of the former disk. The member could hide a chosen value, see restoresDisk.
 	case r.from != 0:
 		for _, id := range slices.Sorted(maps.Keys(present)) {
 			r.net.send(id, &message{kind: kindDiskRestored, ballot: r.candidacy.ballot, chosen: r.from - 1, incarnation: present[id]})
@@ -93,6 +94,8 @@ func (r *renewal) unsureMembers() (found map[coterie.NodeID]greeting.ID) {
 
 // retireDisks takes a value of the protocol's own that this node accepts or learns. In a renewal, the names and the new disks
 // follow the members. Each later quorum has an acceptor of that value, which refuses the former disks.
+//
+// Suppose that the new disk of b helps to choose x, and b then returns on its former disk. Its promise would hide x.
 func (i *identity) retireDisks(slot uint64, value []byte) {
 	r := wire.NewReader(value)
 	if len(value) == 0 || !i.booted() || len(readMembers(&r)) == 0 {

@@ -43,8 +43,8 @@ func (a *Acceptor) Prepare(b Ballot) (accepted Proposal, ok bool) {
 
 // Accept answers phase 2a: the proposal is accepted unless a higher ballot was promised (P1a).
 func (a *Acceptor) Accept(p Proposal) bool {
-	// Suppose that this acceptor has reported no value to ballot 2, which proposes y. With a vote for x in ballot 1, both could be
-	// chosen.
+	// Suppose that this acceptor has reported no value to ballot 2, which proposes y. With a vote for x in ballot 1,
+	// both could be chosen.
 	if p.Ballot.Less(a.promised) || p.Ballot.IsZero() {
 		return false
 	}
@@ -74,6 +74,7 @@ func NewProposer(id coterie.NodeID, quorums quorum.ReadWrite) *Proposer {
 
 // After makes the proposer use only ballots of higher rounds than b. Call it with the last ballot from before a
 // restart, and with the ballot of a refusal.
+// A ballot that is used twice could get two values, whose votes would add up.
 func (p *Proposer) After(b Ballot) { p.round = max(p.round, b.Round) }
 
 // Begin starts phase 1 of a new ballot. Send the ballot to the acceptors as Prepare. The proposer tries to get value
@@ -96,8 +97,8 @@ func (p *Proposer) Ballot() Ballot { return Ballot{p.round, p.id} }
 // none. The Value is nil if both are missing: then nothing has been chosen, nor can be in a lower ballot. Promises are
 // counted by acceptor and ballot, however often and late they come.
 func (p *Proposer) Promise(from coterie.NodeID, b Ballot, accepted Proposal) (proposal Proposal, ready bool) {
-	// A promise of an earlier ballot would hide the values accepted since. A promise after the quorum could give the ballot a second
-	// value.
+	// A promise of an earlier ballot would hide the values accepted since. A promise after the quorum could give the
+	// ballot a second value.
 	if b != p.Ballot() || p.promises.Outcome() != quorum.Pending {
 		return Proposal{}, false
 	}
@@ -144,6 +145,8 @@ func (l *Learner) Accepted(from coterie.NodeID, p Proposal) (chosen bool) {
 	if l.chosen || p.Ballot.IsZero() {
 		return false
 	}
+	// Each ballot has its own tally. Suppose that a accepts x in ballot 1, c accepts y in ballot 2, and b accepts x in ballot 3. A
+	// majority holds x, but ballot 4 may hear a and c, and choose y.
 	t := l.ballots[p.Ballot]
 	if t == nil {
 		if len(l.ballots) >= maxBallots {
@@ -178,4 +181,5 @@ func (l *Learner) Learn(value []byte) {
 func (l *Learner) Chosen() (value []byte, ok bool) { return l.value, l.chosen }
 
 // UnmarshalJSON returns an error, because JSON does not hold the whole state.
+// An acceptor that was restored from JSON would break its promises.
 func (a *Acceptor) UnmarshalJSON([]byte) error { return wire.RefuseJSON(a) }

@@ -43,6 +43,7 @@ func (n *messenger) encode(m *message) []byte {
 	}
 	begin := len(n.arena)
 	b := m.encode(n.outer.envelope(n.arena))
+	// The next message would otherwise overwrite this one before it leaves.
 	if cap(b) == cap(n.arena) {
 		n.arena = b
 	} // else the message was too long for the arena, and has memory of its own
@@ -56,12 +57,14 @@ func (n *messenger) report(to coterie.NodeID, m message, first uint64) {
 	m.first = first
 	m.chosen = n.chosen
 	m.start = n.log.start
+	// A report without the compacted slots must not count, which the receiver sees from start; see omitsCompacted.
 	if first > n.log.start {
 		bytes := 0
 		for i := first; i <= n.log.last(); i++ {
 			s, e := n.log.at(i)
 			full := bytes+len(e.Command) > n.cfg.MaxMessageBytes || len(m.body)+len(e.Command) > n.fit
 			if (m.count > 0 && full) || m.count >= 1<<16 {
+				// Without next, the receiver would take the remaining slots for free, and could replace their chosen values.
 				m.next = i
 				break
 			}
@@ -105,6 +108,7 @@ func (n *messenger) encodeSlots(log *slotLog, k kind, ballot Ballot, first, next
 	of := log.ballotRef(ballot)
 	for i := first; i < next; i++ {
 		s, e := log.at(i)
+		// The origin names the value. If two values of a slot had one origin, the receiver would keep the wrong one; see logState.put.
 		if s.origin == of {
 			b = appendOwn(b, e)
 		} else {

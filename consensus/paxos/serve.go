@@ -161,6 +161,7 @@ func (s *supplier) chunkRead(id uint64, data []byte, err error) {
 		if former >= 0 {
 			s.snapshots.release(&s.out, former)
 		}
+	// A piece must name the slot and the members of its own snapshot. With another slot, the receiver would skip or repeat writes.
 	case current:
 		s.sendPiece(p, s.base, s.savedConfs(s.base.slot), data)
 	case former >= 0:

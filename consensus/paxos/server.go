@@ -39,6 +39,7 @@ func newServer(st *state, cfg *Config) server {
 func (s *server) restore() {
 	s.supplier.spool.noteSnapshot(s.base.snapshot)
 	s.endReplay()
+	// The state machine would otherwise apply the log without the writes in the snapshot.
 	if s.base.snapshot.Name != "" {
 		s.out.Emit(consensus.Installed{Index: s.base.slot, Snapshot: s.base.snapshot})
 	}
@@ -53,6 +54,7 @@ func (s *server) restore() {
 // beginFollowing starts the election timer of a new incarnation.
 func (s *server) beginFollowing() {
 	s.becomeFollower("")
+	// With other members, an early ballot could break a lease that rests on this node; see assumeLeaderAtStart.
 	if ids := s.memberIDs(); len(ids) == 1 && ids[0] == s.cfg.ID {
 		s.timer.fireAt(s.now) // no other node can lead
 	}
@@ -90,6 +92,7 @@ func (s *server) tick() {
 	switch {
 	case s.lead != nil:
 		s.lead.tick()
+	// A candidate promises its own ballot. An earlier campaign could break the lease that rests on this node, see owesLease.
 	case s.now >= s.timer.due:
 		s.campaign()
 	case s.candidacy != nil:
@@ -150,6 +153,8 @@ func (s *server) resign() {
 
 // heardLeader notes a message of the leader.
 func (s *server) heardLeader(from coterie.NodeID) {
+	// The answer grants a lease. If this node went on with its poll, or still exempted the former leader, it could break
+	// the lease; see owesLease.
 	if s.leader != from || s.candidacy != nil {
 		s.becomeFollower(from)
 	}

@@ -45,6 +45,7 @@ func (s *memberSettings) measure(peers *greeting.Gate, members []coterie.NodeID)
 		s.maxCommand = int(least)
 	}
 	for _, id := range members {
+		// The true member may have a shorter time-out, and could elect another leader while the lease lasts.
 		if peers.Refusal(id) != nil {
 			return // another node has answered under its name
 		}

@@ -111,11 +111,13 @@ func (f *fetcher) writePiece() {
 // pieceWritten goes on with the incoming snapshot, and reports whether all of it is written.
 func (f *fetcher) pieceWritten(id uint64, err error) (complete bool) {
 	r := &f.recv
+	// A late answer may belong to an abandoned transfer. If it counted, an incomplete file could replace the log.
 	if r.ID != id || !r.Writing() {
 		return false
 	}
 	f.heard = f.now // the sender is not to blame for the time that the write took
 	complete = r.Wrote(f.now, err)
+	// The file lacks a piece or is damaged, so it must not replace the log.
 	if err != nil {
 		f.metrics.ChunkErrors++
 		r.end()
@@ -151,6 +153,7 @@ func (s *server) chunkWritten(id uint64, err error) {
 		return
 	}
 	complete := s.fetcher.pieceWritten(id, err)
+	// install releases the log. With an incomplete file, nothing here would hold those slots.
 	if complete {
 		s.install()
 	}
@@ -166,6 +169,7 @@ func (s *server) install() {
 		return
 	}
 	confs, err := s.restoreConfs(r.confs)
+	// Without the members of the snapshot, this node would count the wrong quorums; see countVotes.
 	if err != nil {
 		s.metrics.ChunkErrors++
 		s.out.Emit(consensus.Superseded{Name: r.base.snapshot.Name})
@@ -176,6 +180,7 @@ func (s *server) install() {
 	s.discardThrough(r.base.slot)
 	s.supplier.spool.Clear()
 	s.supplier.spool.noteSnapshot(r.base.snapshot)
+	// The ballot could count the promise of a lost disk, see ballotSurvivesRenewal.
 	if s.candidacy != nil {
 		s.becomeFollower("") // the snapshot may hide a renewal
 	}

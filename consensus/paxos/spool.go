@@ -135,6 +135,7 @@ func (s *spooledLog) tend() {
 }
 
 // sendChosen sends the chosen values from a slot on, in at most so many answers.
+// The answers end at the last chosen slot. The receiver would apply a later value too, although another ballot may replace it.
 func (s *spooledLog) sendChosen(to coterie.NodeID, first, answers uint64) {
 	var log *slotLog
 	for ; answers > 0 && first <= s.chosen; answers-- {

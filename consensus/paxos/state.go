@@ -37,6 +37,7 @@ func (e *env) start(origin time.Time) {
 	e.origin = origin
 }
 
+// advanceClock never goes back. An earlier time would revive a lease that has ended, and allow a stale read.
 func (e *env) advanceClock(now time.Time) { e.now = max(e.now, now.Sub(e.origin)) }
 
 func (e *env) reject(id uint64, err error) {
@@ -85,6 +86,7 @@ func (s *state) promise(ballot Ballot) {
 }
 
 // seeRound keeps the next ballot of this node above another ballot.
+// Otherwise prepare could lower this node's promise (see promisedHigher), or use a ballot again with other values.
 func (s *state) seeRound(b Ballot) { s.highestRound = max(s.highestRound, b.Round) }
 
 // nextBallot returns a ballot of this node above all that it has seen.

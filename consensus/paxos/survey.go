@@ -58,6 +58,7 @@ func (v *survey) ask(s *survivor) {
 	m := message{kind: kindSurvey, ballot: v.promised, snapshotReady: v.stage == spreading, through: v.logStart()}
 	collects := v.mayCollect()
 	m.enlists = s.named && (collects || v.stage != surveying)
+	// A voter that reported before it froze could choose further values, which the snapshot would replace; see recovery.frozen.
 	if collects && !s.complete {
 		m.first = s.next // 0 asks for no values
 	}
@@ -77,6 +78,7 @@ func (v *survey) mayCollect() bool {
 
 // led reports whether this node has a leader that can commit, other than a lone one. With flexible quorums a node may win each
 // election, and resign a time-out later.
+// A recovery beside a leader that can commit would begin a second cluster.
 func (s *state) led() bool {
 	if s.lead != nil {
 		return len(s.lead.peers) > 1 && s.now < s.lead.contact.At+s.cfg.ElectionTimeout
@@ -93,11 +95,13 @@ func (v *survey) handleReply(from coterie.NodeID, m *message) error {
 	s := v.survivors[i]
 	s.Hear(v.now, part.SurveyAnswer{Group: m.group, Busy: m.busy, Lost: !m.canVote})
 	v.seeRound(m.ballot)
+	// Suppose that b reports, and then chooses x under a leader. With the former report, the recovery would drop x.
 	if s.Busy {
 		// Its values may still change.
 		s.complete = false
 		s.next = v.chosen + 1
 	}
+	// A part out of order could complete a report that lacks an acknowledged write, see promise.continuedBy.
 	if v.stage != surveying || s.Busy || s.complete || m.first != s.next {
 		return nil
 	}
@@ -109,6 +113,7 @@ func (v *survey) handleReply(from coterie.NodeID, m *message) error {
 		v.found.keep(m.first+uint64(i), m.value(i))
 	}
 	s.next = m.next
+	// A further part may hold acknowledged writes.
 	s.complete = m.next == 0
 	if !s.complete {
 		v.ask(s)
@@ -130,11 +135,13 @@ func (v *survey) cannotMerge(reply *message) bool {
 
 // conclude reports whether the quorum is lost, and all values are collected. An error ends the call.
 func (v *survey) conclude() (lost bool, err error) {
+	// The members need time to answer. A running quorum would otherwise pass for lost, see worksWith.
 	if v.now < v.pace.After(recoveryGrace) {
 		return false, nil
 	}
 	var silent, busy, sound []coterie.NodeID
 	reporting := false
+	// Each of these cases holds the recovery back. The next switch gives the reasons.
 	for _, s := range v.survivors {
 		switch answers := !s.Silent(v.now, v.cfg.ElectionTimeout); {
 		case answers && s.Busy:
@@ -148,15 +155,18 @@ func (v *survey) conclude() (lost bool, err error) {
 		}
 	}
 	switch conf := v.active()[0]; {
+	// A silent voter may hold acknowledged writes, which the snapshot would replace.
 	case silent != nil:
 		err = fmt.Errorf("paxos: recovery: %v do not answer; start or upgrade them, or leave them out: %w", silent, coterie.ErrNoQuorum)
 	case v.led() && slices.Equal(conf.members, v.next.members): // an earlier call may have left a voter behind
 		v.stage = spreading
 		return false, nil
+	// In this case and the next, the leader or the other recovery would continue a second cluster.
 	case v.led():
 		err = fmt.Errorf("%w: the cluster has a leader, %s", ErrBusy, v.leader)
 	case busy != nil:
 		err = fmt.Errorf("%w: %v have a leader, or take part in another recovery", ErrBusy, busy)
+	// The rest of a report may hold acknowledged writes, which the recovery would drop.
 	case reporting:
 		return false, nil
 	case conf.worksWith(sound):

@@ -124,6 +124,7 @@ func (m *synodMessage) encode() []byte {
 
 func (m *synodMessage) decode(payload []byte) error {
 	r := wire.NewReader(payload)
+	// A payload of a newer format could decode as another promise or value.
 	if _, err := r.Format(format, "paxos synod message"); err != nil {
 		return err
 	}
@@ -139,6 +140,7 @@ func (m *synodMessage) decode(payload []byte) error {
 	default:
 		r.Fail("unknown kind %d", m.kind)
 	}
+	// A promise that is cut short would report no value, and could hide the chosen one.
 	return r.Done()
 }
 
@@ -149,9 +151,11 @@ func (s *Synod) Replay(record []byte) error {
 		return err
 	}
 	switch m.kind {
+	// An acceptor that forgot its promise or its vote could help to choose a second value, see Acceptor.Accept.
 	case synodState:
 		s.acceptor.Restore(m.ballot, Proposal{m.accepted, m.value})
 		s.proposer.After(m.ballot)
+	// A ballot that is used again could get a second value, see Proposer.After.
 	case synodBegun:
 		s.proposer.After(m.ballot)
 	case synodChosen:
@@ -162,9 +166,9 @@ func (s *Synod) Replay(record []byte) error {
 	return nil
 }
 
-// Propose asks for a value to be chosen. Chosen reports the chosen value, which may be another value. The value is not
-// empty.
+// Propose asks for a value to be chosen. Chosen reports the chosen value, which may be another value. The value is not empty.
 func (s *Synod) Propose(now time.Time, value []byte) error {
+	// An empty value decodes as none. A Read would report Unchosen although it is chosen, see phase2.
 	if len(value) == 0 {
 		return errors.New("paxos: the value is empty")
 	}
@@ -175,8 +179,7 @@ func (s *Synod) Propose(now time.Time, value []byte) error {
 }
 
 // Read asks whether a value is chosen, linearizably: the answer is Chosen or Unchosen. A value that some acceptor has
-// accepted is brought to a quorum before it is reported. Otherwise one Read could see it and a later one not
-// (CASSANDRA-12126).
+// accepted is brought to a quorum before it is reported. Otherwise one Read could see it and a later one not (CASSANDRA-12126).
 func (s *Synod) Read(now time.Time) {
 	s.late = s.busy
 	s.reads = true
@@ -235,6 +238,7 @@ func (s *Synod) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	}
 	switch m.kind {
 	case synodPrepare:
+		// Two proposers in one ballot could give it two values, and their votes would add up.
 		if m.ballot.Node != from {
 			return fmt.Errorf("paxos: %s prepares ballot %v of another", from, m.ballot)
 		}
@@ -244,6 +248,7 @@ func (s *Synod) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 			s.phase2(now, proposal)
 		}
 	case synodAccept:
+		// The ballot could get a second value, as above.
 		if m.ballot.Node != from {
 			return fmt.Errorf("paxos: %s proposes in ballot %v of another", from, m.ballot)
 		}
@@ -317,6 +322,7 @@ func (s *Synod) phase2(now time.Time, p Proposal) {
 		s.begin(now)
 		return
 	}
+	// A reported value may be chosen already, so Unchosen would be stale for it; see Read.
 	if p.Value == nil {
 		s.busy = false
 		s.wants = s.want != nil

@@ -79,6 +79,9 @@ func (t *electionTimer) hearPrepare(now instant, first uint64) {
 func (t *electionTimer) leaderLasts() bool { return t.heard-t.since > t.least*3/2 }
 
 // leaderIsRecent reports whether the leader's lease may still rest on this node.
+//
+// Suppose that b grants a lease, and restarts with a shorter time-out. If b promised c after that time-out, c could commit a write
+// that the leader's reads miss. See also acceptor.owesLease.
 func (t *electionTimer) leaderIsRecent(now instant) bool {
 	timeout := t.least
 	if now < 2*t.former {

@@ -79,6 +79,7 @@ func (t *tracker) rebuildPeers() {
 	}
 	t.alone = true
 	for _, conf := range t.active() {
+		// A lone leader needs no lease. If any configuration could elect without it, its reads could miss the writes of another leader.
 		t.alone = t.alone && conf.accepts.Len() > 0 && conf.accepts.IsQuorum(conf.accepts.Set(t.cfg.ID))
 	}
 	t.extend()
@@ -107,6 +108,7 @@ func (t *tracker) hear(from coterie.NodeID, round, chosen uint64) bool {
 		return false
 	}
 	p.knows = max(p.knows, chosen)
+	// A round that has not begun would confirm later reads in advance, and they could be stale; see leadership.read.
 	if round <= p.round || round > t.round {
 		return false
 	}
@@ -119,6 +121,8 @@ func (t *tracker) hear(from coterie.NodeID, round, chosen uint64) bool {
 func (t *tracker) confirmRound() (newer bool) {
 	round := t.round
 	for _, conf := range t.active() {
+		// Each configuration must answer. The new members could elect a leader and commit a write while the former
+		// members confirm a read.
 		round = min(round, conf.accepts.Committed(t.roundOf))
 	}
 	newer = t.contact.Confirm(round)

@@ -19,6 +19,7 @@ type value struct {
 }
 
 // value returns the value in one of the message's slots.
+// If an older value took the ballot of its message, it could outrank the chosen value; see meta.outranks.
 func (m *message) value(i int) value {
 	if len(m.metas) > 0 {
 		return value{m.metas[i], m.entries[i]}
@@ -27,6 +28,7 @@ func (m *message) value(i int) value {
 }
 
 // meta is value without the entry.
+// With a wrong origin, another value could pass for the chosen one; see chosenOtherwise.
 func (m *message) meta(i int) meta {
 	if len(m.metas) > 0 {
 		return m.metas[i]
@@ -47,6 +49,7 @@ const (
 // appendOwn appends a value that was first proposed in the message's ballot.
 func appendOwn(b []byte, e *consensus.Entry) []byte {
 	head := byte(0)
+	// Without the flag, the receiver would apply a configuration as a command, and keep the former members.
 	if e.Internal {
 		head = headInternal
 	}
@@ -56,6 +59,7 @@ func appendOwn(b []byte, e *consensus.Entry) []byte {
 // appendOlder appends a value that was first proposed in another ballot.
 func appendOlder(b []byte, e *consensus.Entry, origin Ballot) []byte {
 	head := byte(headOrigin)
+	// The receiver must not take a configuration for a command, see appendOwn.
 	if e.Internal {
 		head |= headInternal
 	}
@@ -65,9 +69,11 @@ func appendOlder(b []byte, e *consensus.Entry, origin Ballot) []byte {
 // appendReport appends a slot of a promise.
 func (l *slotLog) appendReport(b []byte, s *slot, e *consensus.Entry) []byte {
 	head := byte(headOrigin)
+	// The receiver must not take a configuration for a command, see appendOwn.
 	if e.Internal {
 		head |= headInternal
 	}
+	// The proposer ranks the values by state and ballot, and could otherwise replace the chosen one; see meta.outranks.
 	switch s.state {
 	case empty:
 		return append(b, headEmpty)
@@ -89,6 +95,7 @@ func (m *message) readValues() error {
 	plain := m.kind == kindAccept
 	for i := range m.count {
 		head := r.Byte()
+		// An origin follows. It would otherwise be read as the command, and this node would store another value than the leader.
 		if plain && head&^headInternal != 0 {
 			plain = false
 			for range i {
@@ -100,6 +107,7 @@ func (m *message) readValues() error {
 			v := m.readMeta(&r, head)
 			origin = v.origin
 			m.metas = append(m.metas, v)
+			// An empty slot keeps its place, or the later values would move to the wrong slots.
 			if v.state == empty {
 				m.entries = append(m.entries, consensus.Entry{})
 				continue
@@ -110,6 +118,7 @@ func (m *message) readValues() error {
 			break
 		}
 	}
+	// A run that is cut short would give an empty command in the place of a write.
 	return r.Done()
 }
 
@@ -128,6 +137,7 @@ func (m *message) readRecordValues() error {
 }
 
 // allowsHead reports whether a value of this message may have the head. Only a report tells the state of a slot.
+// An Accept could otherwise mark a value as chosen without a quorum, or empty a slot for which this node has voted.
 func (m *message) allowsHead(head byte) bool {
 	if m.kind == kindPromise || m.kind == kindSurveyReply {
 		return head <= headEmpty // an empty slot has no other flag
@@ -144,12 +154,15 @@ func (m *message) readMeta(r *wire.Reader, head byte) meta {
 		return meta{}
 	}
 	v := meta{accepted, m.ballot, m.ballot}
+	// Any other value may still be replaced, see takeChosen.
 	if head&headChosen != 0 || m.kind == kindChosen {
 		v.state = chosen
 	}
+	// Under the ballot of the promise, an outdated value could outrank the chosen one; see meta.outranks.
 	if head&headBallot != 0 {
 		v.ballot = readBallot(r, m.ballot)
 	}
+	// With a wrong origin, two values of a slot could pass for one; see logState.put.
 	if head&headOrigin != 0 {
 		v.origin = readBallot(r, m.ballot)
 	}

@@ -100,6 +100,7 @@ func (c *Core[C]) Tick(now time.Time) {
 	switch {
 	case c.deadline.IsZero():
 		c.start()
+	// A held or stopped Core may have lost its disk, see Status.mayAct.
 	case c.running && due(c.wake):
 		c.Inner.Tick(now)
 	}
@@ -108,6 +109,7 @@ func (c *Core[C]) Tick(now time.Time) {
 	}
 	if due(c.misfits.due) {
 		silence := misfitSilence
+		// A short outage of the former peers must not let this node begin a second group, see greetFormer.
 		if c.asksFormer {
 			silence = formerSilence
 		}
@@ -121,10 +123,12 @@ func (c *Core[C]) Tick(now time.Time) {
 
 func (c *Core[C]) start() {
 	c.deadline = c.now.Add(c.cfg.Patience)
+	// A held Core could otherwise act on a lost disk, see Status.mayAct.
 	if !c.cfg.Hold {
 		c.run()
 	}
 	// A mark that no peer has confirmed stays: the last incarnation may have worked on an older copy already.
+	// A new mark would include that work, which the Recoverer could then take for work that the peers have seen.
 	if c.record.Confirmed() || !c.record.HasIdentity() {
 		c.takeOwnMark()
 	}
@@ -194,6 +198,7 @@ func (c *Core[C]) greetFormer() {
 func (c *Core[C]) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.now = now
 	switch {
+	// The node could break the promises of its lost disk, see onLoss.
 	case c.stopped:
 		return nil
 	case from == c.cfg.ID:
@@ -213,6 +218,7 @@ func (c *Core[C]) Step(now time.Time, from coterie.NodeID, payload []byte) error
 	if tag == 0 {
 		c.noteUngreeted(from)
 	}
+	// A held Core could answer from a lost disk, see Status.mayAct.
 	if !c.running {
 		return nil
 	}
@@ -231,12 +237,14 @@ func (c *Core[C]) onGreeting(from coterie.NodeID, payload []byte) error {
 	}
 	if m, ok := c.gate.Member(from); ok {
 		c.misfits.heard(c.now, m)
+		// A node that ignored the verdict could break its former promises at the peers that know no better.
 		if r.Ours.Lost() && !isMisfit(m) { // a misfit may mean a node of another group
 			c.onLoss(from)
 		}
 	}
 	c.review()
 	for _, payload := range c.backlog.Take(c.gate, from) {
+		// The greeting may have stopped this node, see onLoss.
 		if c.running {
 			message, _ := greeting.Unwrap(payload)
 			err = cmp.Or(err, c.Inner.Step(c.now, from, message))
@@ -258,6 +266,7 @@ func (c *Core[C]) Ready() coterie.Ready {
 	r := c.Inner.Ready()
 	c.wake = r.Wake
 	c.scheduleTick()
+	// The peer could count these messages, although its quorums need not meet this node's quorums.
 	if !c.misfits.due.IsZero() { // a refused peer may have forgotten this node's greeting, and take it for an earlier release
 		r.Send = slices.DeleteFunc(r.Send, func(e coterie.Envelope) bool { return c.gate.Refusal(e.To) != nil })
 	}

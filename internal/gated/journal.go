@@ -19,6 +19,9 @@ func (j *interleaving) inner() { j.records++ }
 func (j *interleaving) own() { j.places = append(j.places, j.records) }
 
 // pass notes the records of a batch of the Core, and corrects its Keep. It reports whether Keep releases all records of the gate.
+//
+// The host counts the gate's records too. Without the correction, it would drop records that the Core needs. A Keep of 0 keeps all
+// records, and must stay 0.
 func (j *interleaving) pass(r *coterie.Ready) (cut bool) {
 	j.records += len(r.Save)
 	if r.Keep == 0 {
@@ -34,6 +37,7 @@ func (j *interleaving) pass(r *coterie.Ready) (cut bool) {
 func (j *interleaving) add(r *coterie.Ready, record []byte) {
 	j.own()
 	r.Save = append(slices.Clip(r.Save), record)
+	// The new record would otherwise push out the oldest record that the Core needs. A Keep of 0 that became 1 would drop them all.
 	if r.Keep > 0 {
 		r.Keep++
 	}

@@ -85,6 +85,7 @@ func (h *Host[C]) handle(event any) bool {
 }
 
 // Refusal returns an error while the node has met only members that refuse it. Check it before a write.
+// The members would never take that write, so this node would diverge from them.
 func (h *Host[C]) Refusal() error { return h.status.Load().Refusal }
 
 // Doubted is Status.Doubted.
@@ -93,6 +94,7 @@ func (h *Host[C]) Doubted() bool { return h.status.Load().Doubted }
 // Admit is Refusal for a write that needs no peer. After the start it first waits for the verdicts on this node's folder,
 // so that a node with a lost disk acknowledges nothing. It waits at most Config.Patience, and half the time that ctx has left.
 func (h *Host[C]) Admit(ctx context.Context) error {
+	// Before the verdicts, a wiped node could acknowledge a write and then stop, so that no peer ever gets the write.
 	if s := h.status.Load(); s.Judged {
 		return s.Refusal
 	}

@@ -12,6 +12,7 @@ type Ungated struct{ Peers []coterie.NodeID }
 const ungatedAfter = time.Minute
 
 // settle gives the folder its identity as soon as all members have a Gate.
+// An earlier release cannot read the record of that identity, so an earlier record would bar a downgrade.
 func (c *Core[C]) settle() {
 	if c.gate.Len() > 0 { // a node alone may yet join nodes of an earlier release
 		c.gate.Settle()

@@ -35,6 +35,7 @@ type recovery struct {
 const accuserWait = 4 * retry
 
 // markName names the setting with the mark for one incarnation.
+// A mark for an earlier loss would miss the epochs since then, and the node could use one of them again.
 func markName(f greeting.Folder) string { return "coterie.mark " + f.Incarnation().String() }
 
 func (r *recovery) begin(now time.Time, accuser coterie.NodeID) {
@@ -78,6 +79,7 @@ func (r *recovery) collect(now time.Time, own greeting.Folder, members iter.Seq[
 			complete = false
 		}
 	}
+	// The accuser has met the later folder, and may be the only peer that knows its last epoch. The node could use that epoch again.
 	if _, heard := all[r.accuser]; !heard && now.Before(r.until) {
 		return nil, false
 	}
@@ -98,6 +100,7 @@ func (c *Core[C]) onLoss(accuser coterie.NodeID) {
 		c.stop(accuser)
 		return
 	}
+	// An unconfirmed mark must stay, see start.
 	if c.record.Confirmed() { // another peer has accepted this folder, and may have its newer work
 		c.takeOwnMark()
 	}
@@ -128,6 +131,7 @@ func (c *Core[C]) takeOwnMark() {
 func (c *Core[C]) giveMarks() {
 	var recovering []greeting.Member
 	for m := range c.gate.Members() {
+		// Suppose that this node gives the mark 7, and then takes a late message of epoch 8. The recovered peer could use epoch 8 again.
 		if m.Verdict == greeting.Recovering {
 			c.gate.Revoke(m.ID) // a late message of the lost folder could outdate the mark
 			recovering = append(recovering, m)
@@ -140,6 +144,7 @@ func (c *Core[C]) giveMarks() {
 }
 
 // tryRecovery offers the marks of the peers to the Recoverer.
+// The loss lasts until the Recoverer agrees. With too few marks, the node could use an epoch of its lost disk again.
 func (c *Core[C]) tryRecovery() {
 	if !c.record.Lost() {
 		return

@@ -42,6 +42,7 @@ const lateVerdicts = 5
 
 // review draws the conclusions from the newest greetings of the members.
 func (c *Core[C]) review() {
+	// The end of the wait would otherwise start the inner Core on a lost disk, see onLoss.
 	if c.stopped {
 		return
 	}
@@ -51,16 +52,19 @@ func (c *Core[C]) review() {
 	allAnswered := true
 	anyFits := false
 	for m := range c.gate.Members() {
+		// A stranger does not answer for the true member, which may know a later folder; see mayAct.
 		allAnswered = allAnswered && m.Answered && !m.Stranger
 		anyFits = anyFits || m.Admitted || m.Ungreeted
 		if m.Ungreeted {
 			next.Judged = true // its verdict will never come
 		}
+		// Any other answer could confirm an older copy. The next start would then replace its mark, see start.
 		if m.Answered && !next.Lost && c.gate.Accepted(m.ID) {
 			c.onAccepted()
 			next.Doubted = false
 		}
 	}
+	// A member that has yet to answer may be the only one that knows a later folder, see mayAct.
 	if (allAnswered && !next.Lost) || !c.now.Before(c.deadline) {
 		next.Judged = true
 	}
@@ -95,6 +99,9 @@ type settingsCheck struct {
 }
 
 // check returns why a node without a fitting member must not act, or nil. agreed is greeting.Record.Agreed.
+//
+// Suppose that a restarts with other settings, and its peers refuse it. If a acted, it could lead or take writes as a second group.
+// The refusal lasts, because the silent peers may only be cut off.
 func (s *settingsCheck) check(members iter.Seq[greeting.Member], agreed uint64, alone bool) error {
 	cause := s.lasting
 	for m := range members {

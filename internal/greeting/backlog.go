@@ -25,6 +25,7 @@ const (
 )
 
 // Admit applies the zero [Policy] to a whole payload: only Open passes. It keeps a copy if the sender's greeting may still come.
+// A sender that is not Open may have lost its promises, see sender.judgeGreeting.
 func (b *Backlog) Admit(g *Gate, from coterie.NodeID, payload []byte) Verdict {
 	_, tag := Unwrap(payload)
 	verdict := g.judge(from, tag)

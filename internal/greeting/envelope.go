@@ -19,6 +19,7 @@ const EnvelopeBytes = 5
 type Tag uint32
 
 // Tag returns the Tag of the present incarnation.
+// It is never 0, or the message could pass under the greeting of another incarnation; see Gate.judgeBare.
 func (f *Folder) Tag() Tag { return max(Tag(f.Incarnation()), 1) }
 
 // Unwrap returns the message inside an envelope, and the Tag of its sender. Any other payload stays as it is.
@@ -52,9 +53,12 @@ func (g *Gate) Seal(sends []coterie.Envelope) {
 		switch p := g.senders.find(e.To); {
 		case Is(e.Payload):
 			greets = true
+		// The peer may run an earlier release, or go back to one. It could then read no message.
 		case p == nil || !p.usesEnvelopes():
 			e.Payload = message
+		// A message with an envelope keeps it. Under a newer tag, a promise from before a loss would count.
 		case tag == 0:
+			// The receiver would otherwise get the previous message, such as a vote for another node.
 			if !sameSlice(message, plain) {
 				plain = message
 				wrapped = g.tag.Wrap(message)
@@ -80,6 +84,7 @@ func rank(e coterie.Envelope) int {
 }
 
 // relayerTag returns the Tag by which a relayed message is judged; see Policy.Relayed.
+// The author must be Open. Otherwise a wiped sender could pass its own messages under the greeting of its former disk.
 func (g *Gate) relayerTag(from coterie.NodeID, author Tag) Tag {
 	if author != 0 && slices.ContainsFunc(g.senders.all, func(p *sender) bool { return p.tag == author && p.verdict == Open }) {
 		return g.sender(from).tag

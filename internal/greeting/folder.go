@@ -27,9 +27,11 @@ func Passing(source rand.Source) Folder { return Folder{Incarnations: []ID{Draw(
 // Start begins an incarnation. If the folder has no identity yet, for example after Passing, Start draws one. Save the
 // Folder in the same batch: Peers.Ready sends greetings when the records of their batch are durable.
 func (f *Folder) Start(source rand.Source) {
+	// The peers cannot remember a folder without an identity, so they would not notice a later wipe.
 	if f.Disk == 0 {
 		f.Disk = Draw(source)
 	}
+	// Without a new incarnation, a copy from before this start would pass for the present folder; see compare.
 	if f.Starts > 0 || len(f.Incarnations) == 0 {
 		f.Incarnations = slices.Insert(slices.Clone(f.Incarnations), 0, Draw(source))
 		f.Incarnations = f.Incarnations[:min(len(f.Incarnations), remembered)]
@@ -92,6 +94,7 @@ func (d Disk) String() string {
 }
 
 // Lost reports whether the peer may have lost data that it acknowledged.
+// Its vote could then elect a leader without that data, see Folder.compare.
 func (d Disk) Lost() bool { return d == OtherDisk || d == OlderDisk }
 
 // precedes reports whether the incarnation of f is an earlier incarnation of newer. A node that gets the same seed at each start
@@ -128,6 +131,7 @@ const branchBits = 32
 func (id ID) lineage() ID { return id >> branchBits << branchBits }
 
 // sameStart reports whether two folders name the same group, disk and incarnation.
+// Any other folder must be saved and dated, or an older copy could pass for it; see Gate.judgeMember.
 func (f *Folder) sameStart(other *Folder) bool {
 	return f.Incarnation() == other.Incarnation() && f.Disk == other.Disk && f.Group == other.Group
 }

@@ -22,6 +22,7 @@ type formerDisk struct {
 
 func (h *folderHistory) reset(since uint64) { h.since = since }
 
+// advance never goes back, or the outdated proof of an older copy would count; see Gate.mayReplaceFolder.
 func (h *folderHistory) advance(position uint64) { h.since = max(h.since, position) }
 
 func (h *folderHistory) retracted() bool { return h.former != nil && h.former.retracted }
@@ -29,6 +30,9 @@ func (h *folderHistory) retracted() bool { return h.former != nil && h.former.re
 func (h *folderHistory) dropFormer() { h.former = nil }
 
 // follow takes the newest greeting of a peer. before is the known folder before that greeting.
+//
+// It drops the former folder once a successor may have counted. Retract could otherwise let that folder vote without the entries that
+// the successor has acknowledged.
 func (h *folderHistory) follow(q *peer, before Folder, recovering bool) {
 	switch {
 	case !recovering:
@@ -67,11 +71,13 @@ func (h *folderHistory) retract() Folder {
 //
 // An old verdict may have missed a proof. So the peers are asked again, and must all still be Recovering.
 func (g *Gate) Retract(last uint64, provable func(sound func(coterie.NodeID) bool) bool) {
+	// While a proof can succeed, a new disk may acknowledge entries. Its former disk would vote without them.
 	if provable(func(id coterie.NodeID) bool { return !g.recovers(id) }) {
 		return
 	}
 	for _, s := range g.senders.all {
 		first := s.history.askOnce()
+		// Only a new greeting makes the peers answer again, see stillRecovers.
 		if first {
 			g.announce()
 		}
@@ -105,6 +111,8 @@ func (g *Gate) stillRecovers(id coterie.NodeID) bool {
 }
 
 // Commit undoes a retraction once the group commits again, because a new folder can then be proved.
+//
+// Suppose that the new disk of b is proved, and acknowledges entry 9. Under the retraction, its former disk could vote without entry 9.
 func (g *Gate) Commit(position uint64) {
 	if !g.retracted || position <= g.stalledAt {
 		return
@@ -132,6 +140,7 @@ func (g *Gate) Retire(id coterie.NodeID, successor ID, position uint64) {
 	}
 	q.remember(Folder{Group: q.known.Group, Disk: ^successor}) // no node has this disk
 	g.changed = true
+	// The former disk may run now, and would stay Open until its next greeting.
 	if g.greetedInGroup(q) {
 		q.compareFolder(g.cfg.Lone)
 		g.judgeMember(q, q.known)

@@ -45,6 +45,7 @@ func (g *Gate) Say(folder Folder, lost bool, settings ...Setting) {
 			g.changed = true
 		}
 	}
+	// Later only Seal changes the tag, or the promises from before a loss could leave under the new incarnation.
 	if g.tag == 0 {
 		g.tag = folder.Tag()
 	}
@@ -52,6 +53,7 @@ func (g *Gate) Say(folder Folder, lost bool, settings ...Setting) {
 	g.settings = settings
 	g.announceFolder(folder)
 	for _, q := range g.peers {
+		// The peer's settings may fit no longer. Under the former verdict its votes would count, see sender.judgeGreeting.
 		if g.greetedInGroup(q) {
 			known := q.known
 			q.compareFolder(g.cfg.Lone)
@@ -63,6 +65,7 @@ func (g *Gate) Say(folder Folder, lost bool, settings ...Setting) {
 // metInOtherGroup reports whether a known folder loses its meaning when this node's group changes. Suppose that a cluster is recovered
 // under a new identity, and b joins it with an empty disk. The folder from the former cluster would make b Stale.
 func metInOtherGroup(known *Folder, old, next ID) bool {
+	// Within one group the folders must stay, or a wiped peer would pass for a first disk and vote.
 	if next == old {
 		return false
 	}
@@ -99,6 +102,7 @@ func (g *Gate) Step(from coterie.NodeID, payload []byte, position uint64, out *c
 	if r.Peer == "" {
 		return r, err
 	}
+	// The folder or the proof of another group must not replace the knowledge of the true member, see foreign.
 	if r.Foreign {
 		r.Renamed = g.renamed(from, &r.Greeting)
 		return r, nil
@@ -110,6 +114,7 @@ func (g *Gate) Step(from coterie.NodeID, payload []byte, position uint64, out *c
 		return r, nil
 	}
 	r.Disk = g.judgeMember(q, known)
+	// From now on, a message without an envelope may be the vote of a wiped peer; see judgeBare.
 	if q.answered && g.self.Disk != 0 {
 		g.sender(from).requireEnvelopes()
 	}
@@ -141,13 +146,16 @@ func (g *Gate) judgeMember(q *peer, before Folder) Disk {
 	s.history.follow(q, before, theirs.lost)
 
 	// Only a proof from after this moment can replace that folder.
+	// An older copy could otherwise pass by its outdated proof (see mayReplaceFolder), or after a restart of this node.
 	if !q.known.sameStart(&before) {
 		s.history.advance(g.position)
 		g.changed = true
 	}
+	// Without the saved count, an older copy could pass by its many starts after this node has restarted; see peer.compareFolder.
 	if q.known.Starts != before.Starts {
 		g.changed = true
 	}
+	// Each proof counts once. An older copy names the same proof, and would vote without the later entries; see mayReplaceFolder.
 	if !q.disk.Lost() && theirs.proved > s.history.since {
 		s.history.advance(theirs.proved)
 		g.changed = true
@@ -178,6 +186,7 @@ func (g *Gate) judge(from coterie.NodeID, tag Tag) Verdict {
 	}
 	s := g.sender(from)
 	var verdict Verdict
+	// A wiped peer must not vote under the greeting of its former disk, see judgeEnvelope and judgeBare.
 	if tag != 0 {
 		verdict = s.judgeEnvelope(tag)
 	} else {

@@ -84,6 +84,7 @@ func decode(payload []byte) (letter, error) {
 	if r.Byte() != mark {
 		r.Fail("no greeting")
 	}
+	// A greeting of a newer format could decode as another folder or verdict, and let a lost disk count.
 	if _, err := r.Format(format, "greeting"); err != nil {
 		return l, err
 	}
@@ -99,6 +100,7 @@ func decode(payload []byte) (letter, error) {
 	if len(l.Incarnations) == 0 {
 		r.Fail("no incarnation")
 	}
+	// A greeting that is cut short lacks settings, which would not be compared. Its sender could vote with other quorums or a lost disk.
 	if err := r.Err(); err != nil {
 		return letter{}, fmt.Errorf("greeting: %w", err)
 	}

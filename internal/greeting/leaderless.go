@@ -27,6 +27,9 @@ func (q *peer) stranger() bool {
 
 // Counts reports whether a member belongs to this node's group, as far as its newest greeting shows. The protocol neither sends
 // to any other member, nor takes its messages. The next Flush greets such a member again. Counts is true for all other names.
+//
+// Suppose that a wrong address leads to the b of another group. If b counted before its greeting, or with another folder, the data of
+// both groups would mix.
 func (g *Gate) Counts(id coterie.NodeID) bool {
 	switch q := g.find(id); {
 	case q == nil:

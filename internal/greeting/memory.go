@@ -96,6 +96,7 @@ func (g *Gate) Changed() (m Memory, ok bool) {
 	g.changed = false
 	m = Memory{Settled: g.own.settled, proved: g.own.proved}
 	for _, q := range g.peers {
+		// If a known folder were left out, a wiped disk of that peer would pass for its first disk after a restart.
 		if q.known.Disk != 0 {
 			m.peers = append(m.peers, knownFolder{q.id, q.known, g.sender(q.id).history.since})
 		}
@@ -106,6 +107,7 @@ func (g *Gate) Changed() (m Memory, ok bool) {
 // Restore takes back the Memory of an earlier incarnation. Call it in the first batch, after Greet and Say.
 func (g *Gate) Restore(m Memory) {
 	for _, r := range m.peers {
+		// Without its known folder, a wiped peer would pass for a first disk and vote. For another group's folder, see metInOtherGroup.
 		if q := g.find(r.id); q != nil && (r.folder.Group == 0 || r.folder.Group == g.self.Group) {
 			q.remember(r.folder)
 			g.sender(r.id).history.reset(r.since)
@@ -126,6 +128,7 @@ func (g *Gate) expectGate(q *peer) {
 // Greet sets the members. It forgets the folders of all other nodes, so a node that was removed may return with another disk.
 func (g *Gate) Greet(ids ...coterie.NodeID) {
 	for _, q := range g.peers {
+		// A member that stays keeps its position, or an outdated proof would let its older copy vote; see mayReplaceFolder.
 		if q.known.Disk != 0 && !slices.Contains(ids, q.id) {
 			g.sender(q.id).history.reset(0)
 			g.changed = true

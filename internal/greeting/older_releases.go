@@ -48,10 +48,12 @@ func (s *sender) noteUngreeted() (news bool) {
 // another way, such as nodes of release 2.
 func (g *Gate) Adopt(id coterie.NodeID) {
 	s := g.senders.find(id)
+	// A Refused peer would vote with other quorums, and a Recovering peer without its proof; see sender.judgeGreeting.
 	if s == nil || s.verdict != Stale {
 		return
 	}
 	s.adopt()
+	// A folder without an identity would erase the known one, and any older copy would then pass. For another group, see Peers.Step.
 	if s.said.Disk != 0 && s.said.Group == g.self.Group {
 		g.Peers.Adopt(id)
 		g.changed = true
@@ -64,6 +66,9 @@ func (s *sender) adopt() { s.verdict = Open }
 // Settled. It asks the members twice, because one of them may have gone back since it greeted.
 //
 // Call it from time to time on a node that knows the present members. The other nodes learn the result from its greeting.
+//
+// Suppose that b greets, and is then downgraded. If a settled before b has answered again, a would save a record that bars its own
+// downgrade. A refused greeting may come from another node than the member.
 func (g *Gate) Settle() {
 	if g.own.settled {
 		return
@@ -131,6 +136,7 @@ func MembersSetting(self coterie.NodeID, members []coterie.NodeID) Setting {
 }
 
 // sameMembers reports whether a peer has this node's members, or neither node announces any.
+// A peer with other members may overlook an older release, and its word would bar a downgrade; see attestsSettled.
 func (g *Gate) sameMembers(theirs *Greeting) bool {
 	ours, _ := find(g.settings, membersName)
 	s, _ := find(theirs.Settings, membersName)

@@ -29,9 +29,11 @@ type peer struct {
 // compareFolder compares the peer's folder with the known folder. It reports whether the peer's folder becomes the known one.
 func (q *peer) compareFolder(lone bool) (learned bool) {
 	q.disk = q.known.compare(&q.said.Folder)
+	// Suppose that an older copy restarts eight times. Folder.compare would take it for the known disk, and it would vote.
 	if q.disk == OlderDisk {
 		q.known.Starts = max(q.known.Starts, q.said.Starts) // or its restarts would make it seem new, see remembered
 	}
+	// A lone peer may acknowledge writes although it is refused. Without its folder, this node would not notice their loss.
 	if q.disk == FirstDisk && q.refused != nil && !lone {
 		return false // the peer has never counted, so it may return with the right settings and an empty folder
 	}
@@ -55,6 +57,7 @@ func (q *peer) acceptFolder() {
 // beginVerdict completes the comparison for a Gate, which also notices the loss of a folder's identity.
 func (q *peer) beginVerdict() {
 	q.withheld = false
+	// A wiped peer greets with a Passing folder. As UnknownDisk it would be Open, and vote without its former promises.
 	if q.said.Disk == 0 && q.known.Disk != 0 {
 		q.disk = OtherDisk // an empty folder, or a copy from before the folder got its identity
 	}
@@ -91,6 +94,7 @@ func (q *peer) nextLetter(self *Greeting, now time.Time, maxWait time.Duration) 
 	if q.withheld {
 		l.disk = UnknownDisk
 	}
+	// The letter has the verdict already. If the folder were accepted sooner, the peer would never hear of its loss, and would vote.
 	if q.adopt {
 		q.acceptFolder()
 		q.adopt = false

@@ -30,8 +30,7 @@ type Config struct {
 	Lone bool
 }
 
-// maxRetry limits the retry interval to this multiple of Config.Retry. Nodes of release 1 never answer, and log each
-// greeting.
+// maxRetry limits the retry interval to this multiple of Config.Retry. Nodes of release 1 never answer, and log each greeting.
 const maxRetry = 64
 
 // Peers greets the peers of one node and stores the newest greeting of each. It is not safe for concurrent use.
@@ -64,6 +63,7 @@ func (p *Peers) Greet(ids ...coterie.NodeID) {
 			continue
 		}
 		i := slices.IndexFunc(old, func(q *peer) bool { return q.id == id })
+		// A peer that stays keeps its known folder, or its wiped disk would pass for a first disk and vote.
 		if i < 0 {
 			i = len(old)
 			old = append(old, &peer{id: id, owed: true, wait: p.cfg.Retry})
@@ -95,6 +95,7 @@ func (p *Peers) Say(folder Folder, settings ...Setting) {
 	p.quiet = false
 	for _, q := range p.peers {
 		q.askAgain(p.cfg.Retry)
+		// This node's new group or settings may not fit the peer, whose votes must then count no longer; see Config.compare.
 		if q.heard != 0 {
 			q.refused = p.cfg.compare(q.id, &p.self, &q.said)
 		}
@@ -134,6 +135,7 @@ func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (
 		return Report{}, nil
 	}
 	q.doubted = false
+	// By their former answers, this node could write data that a downgraded peer cannot read; see All.
 	if q.renewing && l.Incarnation() != q.said.Incarnation() {
 		defer p.Renew() // it was not running when the others answered, and they may have gone back since
 	}
@@ -144,6 +146,7 @@ func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (
 	}
 	lossChanged := r.Ours != q.ours && (r.Ours.Lost() || q.ours.Lost())
 	r.News = heard != q.heard || lossChanged
+	// Under its former greeting, a peer could vote with a wiped disk or other quorums; see Folder.compare and Config.compare.
 	if heard != q.heard {
 		q.said = l.Greeting
 		q.heard = heard
@@ -176,6 +179,7 @@ func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (
 func (p *Peers) late(q *peer, l *letter) bool {
 	switch {
 	case q.fromPresentStart(&l.Folder):
+		// The earlier greeting may lack a group or a setting for which the peer is refused, and would let it vote again.
 		return l.serial < q.said.serial
 	case q.fromEarlierStart(&l.Folder):
 		stillRuns := q.doubted && l.heard == p.sum
@@ -194,9 +198,13 @@ func (p *Peers) challenge(q *peer, l *letter) {
 }
 
 // greetedInGroup reports whether a peer has greeted, and names no other group.
+// The folder of any other node must not become the known one, see Step.
 func (p *Peers) greetedInGroup(q *peer) bool { return q.heard != 0 && !foreign(&p.self, &q.said) }
 
 // replaceFolder makes a peer's other folder its known folder, unless Config.Mutual forbids that.
+//
+// Suppose that a wrong address leads to the b of another group, which has a proof of its own. Without a Group, only its verdict on
+// this node gives it away. If its folder became known, its votes would count here.
 func (p *Peers) replaceFolder(q *peer) {
 	switch {
 	case !p.cfg.Mutual:
@@ -294,6 +302,7 @@ func (p *Peers) Disk(id coterie.NodeID) Disk {
 }
 
 // Accepted reports whether the newest greeting of a peer has judged this node's folder, and found no loss.
+// A peer without a verdict may know a later folder. If that passed for acceptance, this node could act on an older copy.
 func (p *Peers) Accepted(by coterie.NodeID) bool {
 	q := p.find(by)
 	return q != nil && (q.ours == FirstDisk || q.ours == SameDisk)
@@ -319,13 +328,13 @@ func (p *Peers) Find(id coterie.NodeID) (g Greeting, ok bool) {
 
 // All reports whether every peer has announced the given version or a newer one.
 //
-// Suppose that b announces a version, and is then downgraded. By its old greeting, the leader would append an entry that b cannot
-// read.
+// Suppose that b announces a version, and is then downgraded. By its old greeting, the leader would append an entry that b cannot read.
 func (p *Peers) All(version uint64) bool {
 	return !slices.ContainsFunc(p.peers, func(q *peer) bool { return q.renewing || q.said.Version < version })
 }
 
 // AllName reports whether the newest greeting of every peer has a setting. The function exempt may be nil.
+// A peer without the setting may run an older release, which could not read the data that the setting announces; see All.
 func (p *Peers) AllName(setting string, exempt func(coterie.NodeID) bool) bool {
 	return !slices.ContainsFunc(p.peers, func(q *peer) bool {
 		_, ok := find(q.said.Settings, setting)
@@ -334,6 +343,7 @@ func (p *Peers) AllName(setting string, exempt func(coterie.NodeID) bool) bool {
 }
 
 // Without lists the peers whose newest greeting lacks a setting, and the peers that have not greeted.
+// Both kinds may run an older release, see AllName.
 func (p *Peers) Without(setting string) (ids []coterie.NodeID) {
 	for _, q := range p.peers {
 		if _, ok := find(q.said.Settings, setting); !ok {
@@ -345,6 +355,9 @@ func (p *Peers) Without(setting string) (ids []coterie.NodeID) {
 
 // Least returns the smallest limit that this node and its peers have announced for a setting. Peers that have not
 // greeted, or that belong to another group, do not count.
+//
+// Suppose that b has a shorter election time-out than the leader. A lease of the leader's length would outlast the promise of b, and
+// allow a stale read.
 func (p *Peers) Least(name string) uint64 {
 	s, _ := find(p.self.Settings, name)
 	for _, q := range p.peers {

@@ -30,14 +30,17 @@ func Always[S, M any](S, coterie.NodeID, M) bool { return true }
 // Admit reports whether the protocol takes a message, and returns the state of its sender. tag is from [Unwrap]. This node is
 // always Open for itself. The sender of an ignored message is Unjudged.
 func (p *Policy[S, M]) Admit(g *Gate, state S, from coterie.NodeID, tag Tag, m M) (sender Verdict, ok bool) {
+	// A node of another group may have the name of an Open member, and its vote could complete a quorum; see foreign.
 	if p.Ignore != nil && p.Ignore(state, from, m) {
 		return Unjudged, false
 	}
+	// A promise must be judged by its own envelope, or a wiped sender could pass under its former greeting; see sender.judgeEnvelope.
 	if p.Relayed != nil && p.Relayed(state, from, m) {
 		tag = g.relayerTag(from, tag)
 	}
 	sender = g.judge(from, tag)
 	var exception Predicate[S, M]
+	// A sender that is not Open may have lost its promises, or have other quorums; see sender.judgeGreeting.
 	switch sender {
 	case Open:
 		return Open, p.Open == nil || p.Open(state, from, m)

@@ -35,6 +35,7 @@ func NewRecord(owner coterie.NodeID) Record { return Record{owner: owner} }
 
 // Start begins an incarnation after the replay, and restores the Gate. The function say must call [Gate.Say] with the new Folder.
 func (s *Record) Start(g *Gate, source rand.Source, say func()) {
+	// An identity would make the Record Unsaved, and bar a downgrade before all members have a Gate.
 	if !s.HasIdentity() {
 		s.folder = Passing(source)
 		say()
@@ -58,10 +59,12 @@ func (s *Record) BeginIncarnation(source rand.Source) {
 func (s *Record) Folder() Folder { return s.folder }
 
 // HasIdentity reports whether the folder has an identity. Until then the Record must not be saved.
+// An earlier release cannot read the Record, so it would bar a downgrade.
 func (s *Record) HasIdentity() bool { return s.folder.Disk != 0 }
 
 // Remember takes the results of [Gate.Flush].
 func (s *Record) Remember(m Memory, changed bool) {
+	// Without the record, this node would accept a wiped peer after its next restart.
 	if changed {
 		s.memory = m
 		s.dirty = true
@@ -83,6 +86,7 @@ func (s *Record) Lost() bool { return s.lost }
 func (s *Record) BeginLoss(source rand.Source) {
 	s.lost = true
 	s.confirmed = false
+	// The first Start keeps the incarnation. If that were BeginIncarnation, the promises from before the loss would share the new tag.
 	if !s.HasIdentity() {
 		s.folder.Start(source) // this keeps the incarnation
 	}
@@ -115,6 +119,7 @@ func (s *Record) Confirmed() bool { return s.confirmed }
 func (s *Record) Agreed() uint64 { return s.agreed }
 
 // Unsaved reports whether this batch must save the Record.
+// A restart would otherwise forget a loss or a known folder, and a wiped disk could vote. For the downgrade, see HasIdentity.
 func (s *Record) Unsaved() bool { return s.dirty && s.HasIdentity() }
 
 // Take is Encode, and ends Unsaved.
@@ -131,6 +136,7 @@ func (s *Record) Encode() []byte {
 }
 
 func decodeRecord(record []byte) (s Record, err error) {
+	// A record of a newer format, or a damaged record, could read as no loss and no known folders. A wiped disk would then vote.
 	r := wire.NewReader(record[1:])
 	if _, err := r.Format(recordFormat, "record of the folder"); err != nil {
 		return s, err

@@ -20,6 +20,7 @@ const (
 )
 
 // Lost reports whether the sender may have lost data that it acknowledged.
+// Its vote could then elect a leader without that data.
 func (v Verdict) Lost() bool { return v == Stale || v == Recovering }
 
 // sender holds the verdict on one member or visitor. A greeting that is not accepted ends the admission of its own incarnation,
@@ -58,6 +59,7 @@ func (s *sender) requireEnvelopes() { s.mayOmitEnvelope = false }
 // elect a leader without an entry that it has acknowledged.
 func (s *sender) judgeGreeting(own *Folder, said *Greeting, refused error, stale bool) {
 	theirs := statusOf(said)
+	// The exception ends with the peer's incarnation, because the vote of a wiped peer has no envelope either; see Gate.judgeBare.
 	s.mayOmitEnvelope = own.Disk == 0 || (s.mayOmitEnvelope && s.tag == said.Tag())
 	s.said = *said
 	s.gated = theirs.gated
@@ -136,6 +138,7 @@ func (t *senderTable) find(id coterie.NodeID) *sender {
 // add adds a node that the table lacks. It may take the place of the oldest visitor.
 func (t *senderTable) add(id coterie.NodeID, members *Peers) *sender {
 	if len(t.all) >= members.Len()+t.visitors {
+		// An evicted member would lose its history, and an outdated proof could let its older copy vote; see Gate.mayReplaceFolder.
 		oldest := slices.IndexFunc(t.all, func(s *sender) bool { return !members.Has(s.id) })
 		delete(t.index, t.all[oldest].id)
 		t.all = slices.Delete(t.all, oldest, oldest+1)

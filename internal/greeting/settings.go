@@ -83,8 +83,7 @@ func foreign(ours, theirs *Greeting) bool {
 
 // compare returns why two greetings do not fit together: a MismatchError, several joined, or nil.
 //
-// Suppose that two nodes are configured with different quorums. Their quorums might not meet, and each could decide on its own
-// value.
+// Suppose that two nodes are configured with different quorums. Their quorums might not meet, and each could decide on its own value.
 func (cfg *Config) compare(peer coterie.NodeID, ours, theirs *Greeting) error {
 	self := cfg.ID
 	var errs []error

@@ -19,9 +19,11 @@ const (
 
 func (s status) setting() Setting {
 	limit := s.proved << statusBits
+	// Without this bit, a peer that knows no later folder would count the votes of the lost disk.
 	if s.lost {
 		limit |= statusLost
 	}
+	// A false claim would make the peers save records that bar their downgrade, see Gate.attestsSettled.
 	if s.settled {
 		limit |= statusSettled
 	}

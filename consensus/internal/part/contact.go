@@ -39,6 +39,7 @@ func (c *Contact) Confirm(round uint64) bool {
 	}
 	c.Confirmed = round
 	n := 0
+	// The stamp of an unanswered round would make the lease outlast the promises, see Leased.
 	for n < len(c.stamps) && c.stamps[n].round <= round {
 		c.At = c.stamps[n].at
 		n++
@@ -60,6 +61,9 @@ func (c *Contact) Extend(now Instant, timeout time.Duration) {
 // Leased reports whether the lease holds: no other node can have been elected yet. Each node of a quorum has promised
 // that for one time-out of its own clock. The promise began when the node heard the round, and so after the round
 // began. Clocks may gain or lose the drift, a fraction.
+//
+// Suppose that the leader is cut off, and its clock is slow. The others elect a leader and commit a write. A longer lease would allow
+// a read without that write.
 func (c *Contact) Leased(now Instant, timeout time.Duration, drift float64) bool {
 	return now < c.At+time.Duration(float64(timeout)*(1-drift)/(1+drift))
 }

@@ -33,6 +33,7 @@ func hasKind(payload []byte, kind byte) bool {
 }
 
 // Open checks the format byte, and returns a Reader of the rest. An error calls the payload by the name.
+// A payload of a newer format could otherwise decode as another vote or entry.
 func Open(name string, payload []byte) (wire.Reader, error) {
 	r := wire.NewReader(payload)
 	_, _ = r.Format(Format, name)

@@ -23,6 +23,7 @@ func NewQuestions(epoch uint64) Questions { return Questions{Epoch: epoch, Due: 
 
 // Add adds a read to the question that Fresh is going to ask for.
 func (q *Questions) Add(id uint64, giveUp Instant) {
+	// A read must not join a question that has left. The answer could predate a write that ended before the read began.
 	if !q.fresh {
 		q.last++
 		q.fresh = true
@@ -48,12 +49,15 @@ func (q *Questions) Ask(due Instant) (question uint64, ok bool) {
 }
 
 // Known reports whether this incarnation has asked the question.
+//
+// Suppose that b asks, restarts, and asks again under the same number. The first answer would miss the writes in between.
 func (q *Questions) Known(epoch, question uint64) bool {
 	return epoch == q.Epoch && (question < q.last || question == q.last && !q.fresh)
 }
 
 // Answered removes the reads that an answer serves, and calls serve for each. These are the reads of that question and
 // of earlier questions.
+// A read of a later question must wait. It may have begun after a write that this answer misses.
 func (q *Questions) Answered(question uint64, serve func(id uint64)) {
 	n := 0
 	for n < len(q.reads) && q.reads[n].question <= question {
@@ -93,6 +97,8 @@ type Read struct {
 type Reads []Read
 
 // Confirmed takes out the reads of rounds that a quorum has answered.
+//
+// Suppose that a quorum answers round 4, and then another leader commits a write. A read that waits for round 5 would miss that write.
 func (r *Reads) Confirmed(round uint64, serve func(Read)) {
 	n := 0
 	for n < len(*r) && (*r)[n].Round <= round {

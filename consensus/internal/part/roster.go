@@ -96,6 +96,7 @@ func namesChecksum(ids []coterie.NodeID) string {
 }
 
 // Majority returns the size of the smallest majority.
+// Two smaller sets need not meet, so each could decide on its own value.
 func (r *Roster) Majority() int { return len(r.IDs)/2 + 1 }
 
 // IsRoster reports whether a record belongs to Roster.Replay.
@@ -135,6 +136,7 @@ func (r *Roster) Replay(record []byte) error {
 	if err := in.Done(); err != nil {
 		return err
 	}
+	// On another node's journal, this node could break its own promises. A majority of other members could miss a committed entry.
 	if owner != r.IDs[r.Self] || !slices.Equal(ids, r.IDs) {
 		return fmt.Errorf("the journal belongs to %q of %q, not to %q of %q: the members cannot change", owner, ids, r.IDs[r.Self], r.IDs)
 	}
@@ -162,6 +164,7 @@ func (r *Roster) Admit(from coterie.NodeID, payload []byte) (member int, ok bool
 		return 0, false, fmt.Errorf("a message from %q, which is not among the members %q", from, r.IDs)
 	}
 	if !greeting.Is(payload) {
+		// The member may have lost its disk, or have other settings; see Trusted and judge.
 		if !r.Trusted().Has(member) {
 			return member, false, nil
 		}
@@ -170,6 +173,7 @@ func (r *Roster) Admit(from coterie.NodeID, payload []byte) (member int, ok bool
 	}
 	report, err := r.gate.Step(from, payload, 0, r.out)
 	_, changed := r.gate.Changed()
+	// Without the record, this node would accept a wiped member after its next restart.
 	if changed {
 		r.Save()
 	}
@@ -180,6 +184,7 @@ func (r *Roster) Admit(from coterie.NodeID, payload []byte) (member int, ok bool
 }
 
 // checkSender refuses a node of another cluster that has the name of a member. It need not greet first: addresses can change.
+// The vote of that node would complete a quorum for an entry that the true member does not hold.
 func (r *Roster) checkSender(member int, payload []byte) error {
 	_, disk := Unwrap(payload)
 	known := r.known(member).Disk
@@ -208,11 +213,14 @@ func (r *Roster) judge(member int, report greeting.Report) {
 	}
 	r.refused &^= Set(0).With(member)
 	switch {
+	// On an older copy, the member could break its promises. With other members, its majorities need not meet this node's majorities.
 	case r.gate.Verdict(report.Peer) != greeting.Open:
 		r.refused = r.refused.With(member) // it may belong to another cluster, so its verdict on this disk does not count
+	// Suppose that a and b have committed x, and b is wiped. If b still talked to c, they would be a majority without x.
 	case report.Ours.Lost():
 		r.Lost = true
 		r.warn("the peer knows a later folder of this node, so this node takes no part; start it on its own folder", report.Peer, coterie.ErrLostDisk)
+	// A member that has given no verdict may know a later folder, see Trusted.
 	case report.Ours != greeting.UnknownDisk:
 		r.approved = r.approved.With(member)
 	}
@@ -227,6 +235,7 @@ func (r *Roster) warn(text string, peer coterie.NodeID, err error) {
 // Trusted returns the members that this node talks to, including itself. Each of them must have accepted this node's disk.
 // Suppose that b restarts on an older copy, and its greeting is lost. The copy names the same disk, so its votes would count.
 func (r *Roster) Trusted() Set {
+	// This node could break the promises of its former disk, see judge.
 	if r.Lost {
 		return 0
 	}
@@ -244,6 +253,7 @@ func (r *Roster) Wrap(message []byte) []byte {
 
 // Send sends a payload to a member, if the member is trusted.
 func (r *Roster) Send(member int, payload []byte) {
+	// The member could otherwise count the vote of an older copy, see Trusted.
 	if r.Trusted().Has(member) {
 		r.out.Send(r.IDs[member], r.Wrap(payload))
 	}
@@ -253,6 +263,7 @@ func (r *Roster) Send(member int, payload []byte) {
 func (r *Roster) Broadcast(payload []byte, except Set) {
 	wrapped, receivers := r.Wrap(payload), r.Trusted()&^except
 	for member, id := range r.IDs {
+		// The member could otherwise count the vote of an older copy, see Trusted.
 		if receivers.Has(member) {
 			r.out.Send(id, wrapped)
 		}

@@ -128,6 +128,7 @@ func (s *Spool) ChunkRead(id uint64, data []byte, err error) {
 	if g == nil {
 		return
 	}
+	// The peer would apply a damaged segment as committed entries, and its state would diverge.
 	if err != nil || xxhash.Sum64(data) != g.file.Checksum {
 		s.fail("it is damaged or gone; check the disk")
 		return

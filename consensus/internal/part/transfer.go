@@ -56,6 +56,7 @@ func (t *Transfer) Replace(file consensus.Snapshot) {
 }
 
 // Discard has the file of a snapshot removed, unless it is the current one.
+// The journal names the current file, and lacks the entries in it. Without the file, a restart could not restore them.
 func (t *Transfer) Discard(file consensus.Snapshot) {
 	if file.Name != "" && file.Name != t.Current.Name {
 		t.roster.out.Emit(consensus.Superseded{Name: file.Name})
@@ -91,6 +92,7 @@ func (t *Transfer) Step(now Instant, from int, payload []byte) error {
 	r := wire.NewReader(payload[2:])
 	checksum, offset := r.Uint64(), int64(ReadNumber(&r))
 	if payload[1] == kindPiece {
+		// Both sides compare the checksum. If the source has replaced its snapshot, the file would otherwise get pieces of two snapshots.
 		if data, d := r.Bytes(), t.download; r.Done() == nil && d != nil && checksum == d.file.Checksum {
 			d.Add(now, offset, data)
 		}
@@ -107,6 +109,7 @@ func (t *Transfer) Step(now Instant, from int, payload []byte) error {
 func (t *Transfer) ChunkRead(id uint64, data []byte, err error) {
 	switch p, ok := t.sender.Done(id); {
 	case !ok:
+	// The bytes of a failed read would corrupt the receiver's copy.
 	case err != nil:
 		t.Unreadable = t.Unreadable || p.File.Name == t.Current.Name
 	default:
@@ -124,6 +127,7 @@ func (t *Transfer) TooLarge(to coterie.NodeID, bytes int) (shorter bool) {
 // ChunkWritten returns the snapshot once it is whole and durable. Pass it to Replace or to Discard.
 func (t *Transfer) ChunkWritten(now Instant, id uint64, err error) (file consensus.Snapshot, whole bool) {
 	d := t.download
+	// Each of these three checks keeps an incomplete file from replacing the log. A late answer may belong to an aborted download.
 	if d == nil || d.ID != id || !d.Writing() {
 		return file, false
 	}
