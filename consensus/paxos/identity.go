@@ -185,6 +185,9 @@ func (i *identity) reviewGreetings() {
 
 // flushGate sends the greetings that are due, and saves the folders that they have shown.
 func (i *identity) flushGate() {
+	if i.peers.Idle() {
+		return
+	}
 	m, changed := i.peers.Flush(i.origin.Add(i.now), &i.out)
 	// Without the record, this node would accept a wiped member after its next restart.
 	if changed {

@@ -222,6 +222,6 @@ func (c *Core) Ready() coterie.Ready {
 	}
 	ready := c.out.Take()
 	c.admission.peers.Seal(ready.Send)
-	c.server.trace.ready(ready)
+	c.server.trace.ready(ready.Send)
 	return ready
 }

@@ -153,7 +153,7 @@ func (f *follower) sendReply(loss uint64) {
 	if a.term != f.term {
 		return // A later leader may have replaced the entries within this batch. The former leader must not count them.
 	}
-	m := message{kind: kindAppendReply, term: a.term, round: a.round, configIndex: a.configIndex, lost: loss}
+	m := &message{kind: kindAppendReply, term: a.term, round: a.round, configIndex: a.configIndex, lost: loss}
 	switch {
 	case a.refuses():
 		m.refused = true
@@ -168,7 +168,7 @@ func (f *follower) sendReply(loss uint64) {
 			m.applied = f.apply.applied
 		}
 	}
-	f.net.send(a.to, &m)
+	f.net.send(a.to, m)
 }
 
 // mayAgree returns the last entry, up to an index, that can agree with the log of a leader whose entry there has the given

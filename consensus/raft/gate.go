@@ -151,6 +151,9 @@ func (a *admission) introduceSelf() {
 // flush sends the greetings that are due, and saves the folders that they have shown.
 func (a *admission) flush() {
 	a.peers.Commit(a.committed)
+	if a.peers.Idle() {
+		return
+	}
 	memory, changed := a.peers.Flush(a.clock.time(a.now), &a.out)
 	// Release 2 could not read the folders, so they wait until no member can go back. If they were never saved, a restart would let the
 	// older copy of a peer vote.

@@ -136,11 +136,11 @@ func (t *tracer) call(kind TraceKind, m *message, peer coterie.NodeID) {
 }
 
 // ready ends a batch. The greetings in it were made by another package.
-func (t *tracer) ready(ready coterie.Ready) {
+func (t *tracer) ready(sent []coterie.Envelope) {
 	if t.cfg.Trace == nil {
 		return
 	}
-	for _, e := range ready.Send {
+	for _, e := range sent {
 		if greeting.Is(e.Payload) {
 			t.greeting(TraceSend, e.To)
 		}

@@ -210,6 +210,9 @@ func (g *Gate) Verdict(id coterie.NodeID) Verdict {
 // Ask makes the next Flush greet a node again, as a dropped message of that node does.
 func (g *Gate) Ask(id coterie.NodeID) { g.senders.ask(g.sender(id)) }
 
+// Idle reports whether Flush has nothing to do, as in nearly every batch. A busy protocol skips the call then.
+func (g *Gate) Idle() bool { return g.quiet && !g.senders.asking && !g.changed }
+
 // Flush sends the greetings that are due, asks for the next Tick, and returns the Memory if it has changed. Call it in each Ready,
 // and save the Memory in the same batch: no verdict may leave before its reason is durable.
 func (g *Gate) Flush(now time.Time, out *coterie.Outbox) (m Memory, changed bool) {
