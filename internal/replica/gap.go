@@ -59,6 +59,9 @@ func (m *Machine) LeaveGap(now time.Time, gap uint64) error {
 }
 
 func (m *Machine) advance(gap uint64) error {
+	if m.batches.restoring { // the state from before the gap was only in memory
+		return fmt.Errorf("a crash has interrupted its Restore; %s", mismatchRemedy)
+	}
 	write, err := m.Freeze()
 	if err != nil {
 		return err

@@ -93,3 +93,9 @@ func TestGrowthMustReachTheSizeOfTheLastSnapshot(t *testing.T) {
 	require.False(t, g.reaches(&Spacing{Bytes: 10}, 101))
 	require.True(t, g.reaches(&Spacing{Bytes: 10, Entries: 1}, 101))
 }
+
+func TestInterruptedGapNamesTheRemedy(t *testing.T) {
+	var m Machine
+	m.batches.resume(receipt{index: 1, restoring: true}, nil, 7)
+	require.ErrorContains(t, m.advance(1), mismatchRemedy)
+}
