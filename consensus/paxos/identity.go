@@ -31,7 +31,7 @@ const (
 type folder struct {
 	greeting.Folder               // its Group is the identity of the cluster
 	alpha           uint64        // Config.Alpha of the cluster; 0 until it has an identity
-	timeout         time.Duration // Config.ElectionTimeout of the newest incarnation: the node may have promised to wait for so long
+	timeout         time.Duration // the longest election time-out for which a promise of the node may still last
 	unsure          bool          // the disk may have been wiped or replaced, see disk.go
 
 	memory  greeting.Memory // the folders of the other members
@@ -185,6 +185,9 @@ func (i *identity) reviewGreetings() {
 
 // flushGate sends the greetings that are due, and saves the folders that they have shown.
 func (i *identity) flushGate() {
+	if i.folder.timeout > i.timer.promiseTime(i.now) {
+		i.saveFolder() // the longer promise has ended
+	}
 	if i.peers.Idle() {
 		return
 	}
@@ -271,6 +274,9 @@ func (i *identity) saveFolder() {
 		return
 	}
 	i.folder.timeout = i.cfg.ElectionTimeout
+	if i.cfg.LeaseReads { // a second restart must not forget a longer promise, see assumeLeaderAtStart
+		i.folder.timeout = i.timer.promiseTime(i.now)
+	}
 	i.folder.quorums = i.confs.newest().print()
 	m := message{kind: kindFolder, folder: &i.folder}
 	i.records.save(&i.out, m.encode(nil))

@@ -143,3 +143,22 @@ func TestLongerPromiseSurvivesRestart(t *testing.T) {
 	n.now = n.now.Add(3 * time.Second)
 	require.Len(t, n.receive("c", message{kind: kindPrepare, ballot: Ballot{9, "c"}, first: 1}), 1)
 }
+
+func TestLongerPromiseBindsACandidateAndOutlivesTwoRestarts(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.cfg.LeaseReads = true
+	n.cfg.ElectionTimeout = 10 * time.Second
+	n.boot()
+	n.receive("b", acceptOf(Ballot{3, "b"}, 1, "x"))
+	n.cfg.ElectionTimeout = time.Second
+	for range 2 {
+		n.boot()
+		n.after(4 * time.Second)
+		require.Zero(t, n.Metrics().Polls)
+	}
+	n.after(20 * time.Second)
+	require.NotZero(t, n.Metrics().Polls)
+	n.boot()
+	n.after(2 * time.Second)
+	require.NotZero(t, n.Metrics().Polls, "the promise has ended for good")
+}

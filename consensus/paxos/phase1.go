@@ -19,6 +19,9 @@ func (s *server) campaign() {
 		s.outer.timedOut(false)
 		return
 	}
+	if s.cfg.LeaseReads && len(s.memberIDs()) > 1 && s.timer.boundByLongerTimeout(s.now) {
+		return
+	}
 	s.metrics.Polls++
 	s.outer.timedOut(true)
 	s.seeRound(s.promised)

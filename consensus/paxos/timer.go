@@ -82,10 +82,20 @@ func (t *electionTimer) leaderLasts() bool { return t.heard-t.since > t.least*3/
 //
 // Suppose that b grants a lease, and restarts with a shorter time-out. If b promised c after that time-out, c could commit a write
 // that the leader's reads miss. See also acceptor.owesLease.
-func (t *electionTimer) leaderIsRecent(now instant) bool {
-	timeout := t.least
+func (t *electionTimer) leaderIsRecent(now instant) bool { return now < t.heard+t.promiseTime(now) }
+
+// promiseTime returns how long a promise to the leader lasts. After a restart the leader may not know yet that the time-out is shorter.
+func (t *electionTimer) promiseTime(now instant) time.Duration {
 	if now < 2*t.former {
-		timeout = max(timeout, t.former) // the leader may not know yet that the time-out is shorter now
+		return max(t.least, t.former)
 	}
-	return now < t.heard+timeout
+	return t.least
+}
+
+// boundByLongerTimeout reports whether a promise outlasts the present time-out. It binds a candidate too.
+//
+// Suppose that b gives a a lease of 10 s, and restarts with a time-out of 1 s. With the promise of c, b would commit a write that
+// the reads of a miss.
+func (t *electionTimer) boundByLongerTimeout(now instant) bool {
+	return t.former > t.least && t.leaderIsRecent(now)
 }

@@ -39,11 +39,12 @@ func (s *server) campaign() {
 		return
 	}
 	s.becomeFollower(s.term, "")
-	if !s.outer.mayCampaign() {
+	hasPeers := len(s.conf.System().Nodes()) > 1
+	if !s.outer.mayCampaign() || (hasPeers && s.timer.boundByLongerTimeout()) {
 		return
 	}
 	attempts := s.election.countAttempt()
-	if s.apply.loading && attempts == 1 && len(s.conf.System().Nodes()) > 1 {
+	if s.apply.loading && attempts == 1 && hasPeers {
 		return // As the leader it could answer nothing yet, so the others get one time-out more.
 	}
 	s.setRole(PreCandidate, "")

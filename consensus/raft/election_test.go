@@ -146,6 +146,25 @@ func TestPromiseOfALongerTimeoutOutlivesARestart(t *testing.T) {
 	require.EqualValues(t, 1, b.Metrics().VotesIgnored)
 }
 
+func TestLongerPromiseBindsACandidateAndOutlivesTwoRestarts(t *testing.T) {
+	_, _, b := settled(t, 3, func(cfg *Config) { cfg.LeaseReads = true })
+	b.cfg.ElectionTimeout = 10 * testTimeout
+	b.crash()
+	b.cfg.ElectionTimeout = testTimeout
+	for range 2 {
+		b.crash()
+		b.hear("a", message{kind: kindAppend, term: 1})
+		b.tick(5 * testTimeout)
+		require.Equal(t, Follower, b.role)
+		require.True(t, b.server.timer.protectsLeader())
+	}
+	b.tick(5 * testTimeout)
+	require.Equal(t, PreCandidate, b.role)
+	b.crash()
+	b.tick(2 * testTimeout)
+	require.Equal(t, PreCandidate, b.role, "the promise has ended for good")
+}
+
 func TestClosedConnectionOfAnotherNodeHastensNoCampaign(t *testing.T) {
 	g, _, b := settled(t, 3, nil)
 	b.Disconnected(g.now, "c")

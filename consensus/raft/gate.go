@@ -150,6 +150,10 @@ func (a *admission) introduceSelf() {
 
 // flush sends the greetings that are due, and saves the folders that they have shown.
 func (a *admission) flush() {
+	expired := a.ident.expirePromise()
+	if expired {
+		a.saveBase()
+	}
 	a.peers.Commit(a.committed)
 	if a.peers.Idle() {
 		return

@@ -27,7 +27,7 @@ type identity struct {
 type folder struct {
 	greeting.Folder               // its Group is the identity of the cluster, once that is committed
 	former          uint64        // identity that the cluster had before UnsafeRecover; 0 for none
-	timeout         time.Duration // the election time-out of the newest start: the node may have promised to wait for so long
+	timeout         time.Duration // the longest election time-out for which a promise of the node may still last
 	lost            uint64        // not 0 while the copies on this disk do not count, see disk.go
 
 	memory greeting.Memory // the folders of the members; stored only once it is settled
@@ -77,6 +77,9 @@ func (id *identity) restart() (previous time.Duration) {
 	f := &id.folder
 	previous = f.timeout
 	f.timeout = id.cfg.ElectionTimeout
+	if id.cfg.LeaseReads { // a second restart must not forget a longer promise, see keepFormerPromise
+		f.timeout = max(f.timeout, previous)
+	}
 	// The count of starts shows an older copy to the peers, see supersededBy. A disk without an identity must not get one here. A wiped
 	// disk would skip the mark of prepareForLog.
 	if f.enrolled() {
@@ -88,6 +91,15 @@ func (id *identity) restart() (previous time.Duration) {
 		f.lost = uint64(greeting.Draw(&id.rand))
 	}
 	return previous
+}
+
+// expirePromise lowers the stored time-out once a longer promise has ended, and reports whether the folder has changed.
+func (id *identity) expirePromise() (changed bool) {
+	if f := &id.folder; f.timeout > id.cfg.ElectionTimeout && id.now >= f.timeout {
+		f.timeout = id.cfg.ElectionTimeout
+		return true
+	}
+	return false
 }
 
 // enroll gives the disk its identity. Unless the node founds the cluster, the disk begins as lost. See prepareForLog for the danger.

@@ -7,11 +7,12 @@ import "time"
 type electionTimer struct {
 	*state
 	quietMode
-	due       instant // the time of the next campaign
-	timeout   instant // this node's election time-out, drawn again at every change
-	heard     instant // the time of the leader's last message, which begins the promise
-	leaseless bool    // the leader has said that it never answers reads by lease
-	orphaned  bool    // the connection from the last leader has closed; since then this node has heard no leader, nor given way
+	due        instant // the time of the next campaign
+	timeout    instant // this node's election time-out, drawn again at every change
+	heard      instant // the time of the leader's last message, which begins the promise
+	boundUntil instant // the end of a promise under a longer time-out; 0 without Config.LeaseReads
+	leaseless  bool    // the leader has said that it never answers reads by lease
+	orphaned   bool    // the connection from the last leader has closed; since then this node has heard no leader, nor given way
 }
 
 // reset draws a new election time-out (§5.2): between one and two of the configured one, and half of one more
@@ -80,7 +81,7 @@ func (t *electionTimer) wake() {
 // Suppose that b answers a heartbeat of a, which gives a its lease. If b now elected c, then c could commit a write, while a
 // still answers reads without it.
 func (t *electionTimer) protectsLeader() bool {
-	return t.role == Leader || t.now < t.heard+t.patience(t.cfg.ElectionTimeout)
+	return t.role == Leader || t.boundByLongerTimeout() || t.now < t.heard+t.patience(t.cfg.ElectionTimeout)
 }
 
 // forbidsVote reports whether the promise of protectsLeader applies to a request. A leader that hands over has voided its lease.
@@ -95,10 +96,23 @@ func (t *electionTimer) hasLeader() bool { return t.leader != "" && t.protectsLe
 //
 // Suppose that b gives a its lease, and restarts at once. If b had forgotten that, it could elect c while the lease lasts.
 func (t *electionTimer) keepFormerPromise(timeout time.Duration) {
-	if t.term > 0 {
-		t.heard = max(0, timeout-t.cfg.ElectionTimeout)
+	if t.term == 0 {
+		return
+	}
+	t.heard = max(0, timeout-t.cfg.ElectionTimeout)
+	if t.cfg.LeaseReads && timeout > t.cfg.ElectionTimeout {
+		t.boundUntil = timeout
 	}
 }
 
+// boundByLongerTimeout reports whether a promise of an earlier incarnation outlasts the present time-out. It binds a candidate too.
+//
+// Suppose that b gives a a lease of 10 s, and restarts with a time-out of 1 s. Its own vote and the vote of c would elect b, while
+// a still answers reads.
+func (t *electionTimer) boundByLongerTimeout() bool { return t.now < t.boundUntil }
+
 // dropPromise is for a node that knows that no lease rests on its promise.
-func (t *electionTimer) dropPromise() { t.heard = long }
+func (t *electionTimer) dropPromise() {
+	t.heard = long
+	t.boundUntil = 0
+}
