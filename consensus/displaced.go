@@ -71,7 +71,8 @@ func (p *displacement) wasDisplaced() bool {
 // mayBeCopy reports whether nothing shows that this node is the member that its log describes.
 //
 // Suppose that a copy of a starts in a restore drill, and dials the original b. Then b would take it for a later start of a.
-// From then on the original a would pass for an older copy, and would lose its vote.
+// From then on the original a would pass for an older copy, and would lose its vote. Writes that the copy acknowledges would
+// lose their majority at the end of the drill.
 func (p *displacement) mayBeCopy(self coterie.NodeID, peers map[coterie.NodeID]string) bool {
 	if p.found.describes(p.logged) && p.found.permits(self, p.configured) {
 		return false

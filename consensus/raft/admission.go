@@ -102,7 +102,7 @@ func (a *admission) admitsAsLeader() bool {
 		return false // A candidate votes for itself, see abstains.
 	}
 	// A voter of a recovery takes the new identity before it gets the new configuration. If it led in between, the new cluster
-	// would have the old members.
+	// would have the old members. Their majority could commit beside the majority of the recovered voters.
 	return a.ident.group() == 0 || a.ident.group() == a.conf.Identity
 }
 

@@ -184,7 +184,7 @@ type diskProver struct {
 // acceptAnswer takes the mark on an answer, and reports whether the answer is from the peer's present disk.
 //
 // Suppose that b acknowledges entry 7, is wiped, and reports the loss. Then the first answer arrives. The leader would count a
-// copy that is gone.
+// copy that is gone, and commit an entry that the next leader may lack.
 func (d *diskProver) acceptAnswer(p *peer, loss, round uint64) bool {
 	switch loss {
 	case p.disk.lost:

@@ -151,7 +151,7 @@ func (f *follower) sendReply(loss uint64) {
 	a := &f.ack
 	a.end()
 	if a.term != f.term {
-		return // A later leader may have replaced the entries within this batch. The former leader must not count them.
+		return // A later leader may have replaced the entries within this batch. The former leader would commit by copies that are gone.
 	}
 	m := &message{kind: kindAppendReply, term: a.term, round: a.round, configIndex: a.configIndex, lost: loss}
 	switch {

@@ -36,7 +36,7 @@ func (a *admission) admit(from coterie.NodeID, tag greeting.Tag, m *message) boo
 		a.roll.Hear(a.now, from)
 	}
 	sender, ok := policy.Admit(a.peers.Gate, struct{}{}, from, tag, m)
-	// Only the mark shows that the peer knows of its loss. Before that it would still vote.
+	// Only the mark shows that the peer knows of its loss. Before that it would still vote, and could elect a leader without its entries.
 	if sender == greeting.Stale && m.lost != 0 {
 		a.peers.adoptRelease2(from)
 	}
@@ -84,6 +84,7 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 	}
 	if r.Renamed && c.log.last() == 0 && a.diskLoss() != 0 {
 		// This node has its identity from late messages, which a transport kept from before a recovery. It has no data to mix.
+		// A node with a log must keep its identity, or it could bring a second history into the recovered cluster.
 		a.takeIdentity(uint64(r.Greeting.Group))
 		return nil
 	}

@@ -33,7 +33,8 @@ type folder struct {
 	memory greeting.Memory // the folders of the members; stored only once it is settled
 }
 
-// enrolled reports whether the disk has an identity. Until then its records stay readable for release 1, see saveBase.
+// enrolled reports whether the disk has an identity. Until then its records stay readable for release 1.
+// From then on they hold the folder. Otherwise a wiped node would forget its loss at a restart, and vote without its entries.
 func (f *folder) enrolled() bool { return f.Starts > 0 }
 
 // remember takes the folders of the members for the next base record.

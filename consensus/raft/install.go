@@ -113,7 +113,8 @@ func (r *snapshotReceiver) setReordering(reorders bool) { r.reorders = reorders 
 // Suppose that b has applied entry 9, and a late snapshot ends at entry 5. If b installed it, its state would go back in time.
 func (r *snapshotReceiver) wants(index uint64) bool {
 	if r.withholdsAcks() {
-		// The entries have no commands, so none may stay. To drop one without a replacement would take back an acknowledgement.
+		// The entries have no commands, so none may stay. To drop one without a replacement would take back an acknowledgement,
+		// and this node could elect a leader without that entry.
 		return index >= r.log.last()
 	}
 	return index > r.committed

@@ -145,7 +145,7 @@ type seat struct {
 // predates reports whether an answer is from a former membership of the peer.
 //
 // Suppose that b acknowledges entry 7, and the answer is late. Meanwhile b is removed, wiped and added again, in the same term.
-// The leader would count a copy of entry 7 that is gone.
+// The leader would commit entry 7 by a copy that is gone, and the next leader could lack it.
 func (s *seat) predates(answer *message) bool { return answer.configIndex < s.since }
 
 // votes reports whether the peer counts for a quorum, on either side.

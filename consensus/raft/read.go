@@ -18,7 +18,7 @@ func (c *Core) Read(now time.Time, id uint64) {
 
 func (s *server) read(id uint64) {
 	switch {
-	case s.witness: // it has no state to read
+	case s.witness: // it applies no commands, so its answer would miss acknowledged writes
 		s.reject(id, s.notLeader())
 	case s.follow.removed():
 		s.reject(id, ErrRemoved)

@@ -76,7 +76,7 @@ func (s *state) saveBase() {
 		members: s.base.members, snap: s.base.snapshot,
 	}
 	// Release 1 could not read the folder. But an enrolled disk must store it, or a restart would forget the cluster and the
-	// mark of a loss.
+	// mark of a loss. A wiped node could then elect a leader that lacks acknowledged entries.
 	if s.folder.enrolled() {
 		m.modern = true
 		m.group = uint64(s.folder.Group)
@@ -143,7 +143,7 @@ func (l *logState) replayAppend(m *message) error {
 	}
 	if m.prevIndex > l.log.last() || m.prevIndex < l.log.start {
 		// The entries between were in records that are released, because a base further on takes their place. If there
-		// is none, server.restore finds that out.
+		// is none, server.restore finds that out. Without the reset, these entries would get wrong indexes.
 		l.log.reset(m.prevIndex, m.prevTerm)
 	}
 	// The records of replaced entries remain. Without the cut these entries would return, and shift the new entries to other indexes.

@@ -233,6 +233,7 @@ func (r *replicator) encode(log *entryLog, prev uint64, stripped bool, fit int) 
 	payload = appendHeader(m.header(payload), &m)
 	for entries := range log.runs(prev, last) {
 		for i := range entries {
+			// A witness needs the configurations. Without them it would not know that it lacks commands, see getsNoCommands.
 			if stripped && !entries[i].Internal {
 				payload = appendEntry(payload, &consensus.Entry{Term: entries[i].Term}, r.term)
 				continue

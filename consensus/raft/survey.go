@@ -174,7 +174,7 @@ func (r *recovery) handleAnswer(from coterie.NodeID, m *message) error {
 		case !m.busy:
 			return err
 		case m.group != r.ident.group():
-			return nil // it has another history, so it must not get the identity
+			return nil // it has another history, so it must not get the identity: see renamedBy
 		}
 	}
 	s.hear(r.now, m)

@@ -21,7 +21,7 @@ func (l *logState) lacksCommands() bool {
 // withholdsAcks reports whether this node is no witness any more, but still has the disk of one. It votes and sends refusals.
 //
 // Suppose that the witness w is removed, and is added as a voter on its old folder. If w acknowledged its log, the leader would
-// count copies of commands that w never had.
+// count copies of commands that w never had. The loss of one other disk could then lose acknowledged writes.
 func (s *state) withholdsAcks() bool {
 	if !s.witness || s.conf.isWitness(s.cfg.ID) {
 		return false
@@ -64,5 +64,5 @@ func (l *logState) witnessedUntil(id coterie.NodeID, first uint64) (index uint64
 // getsNoCommands reports whether the next entries go to a peer without their commands.
 //
 // Suppose that a new witness got such entries, and crashed before the configuration that makes it a witness. Its disk would not
-// show that it lacks commands. So the entries through that configuration keep their commands.
+// show that it lacks commands, and as a voter it would later lose those writes. So the entries through that configuration are whole.
 func (p *peer) getsNoCommands() bool { return p.seat.witness && p.next > p.seat.since }
