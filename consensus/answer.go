@@ -40,6 +40,7 @@ func (d *driver) answerRead(id uint64) {
 }
 
 // leaderState is replica.Leader.State.
+// If upgraded were true too early, an older member would diverge; see replica.ticker.maySetLimits.
 func (d *driver) leaderState() (clock time.Time, leads, upgraded bool) {
 	now := time.Now()
 	wall := replica.StampOf(d.cfg.Clock())

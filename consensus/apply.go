@@ -46,9 +46,12 @@ func (a *applier) route(event any) {
 		a.WritePiece(snap.File(e.Snapshot), e.Offset, e.Data, func(err error) {
 			a.post(func(now time.Time, core Core) { core.ChunkWritten(now, e.ID, err) })
 		})
+	// With Expect, a damaged file is not sent on. Without Put, the state would lack the entries that the snapshot replaces.
 	case Installed:
 		a.Expect(snap.File(e.Snapshot))
 		a.Put(event)
+	// One queue keeps the order. A Superseded that overtook its Installed would remove the file before the state is restored.
+	// A lost Refused could cost the snapshot that the journal names; see replica.catalog.mayBeReplaced.
 	case Committed, ReadAt, Superseded, SnapshotDue, replica.Warning, replica.Consent, replica.Agreed, replica.Refused:
 		a.Put(event)
 	case Leader, Upgraded: // a tick may be due
@@ -66,6 +69,7 @@ func (a *applier) perform(event any) error {
 			return err
 		}
 		a.applied(outcomes)
+	// The read waits for its index. An answer now could miss an acknowledged write.
 	case ReadAt:
 		a.machine.ReadAt(e)
 	case Installed:
@@ -121,6 +125,7 @@ func (a *applier) check(e *envelope, status func() coterie.Status) error {
 }
 
 // needsCheck reports whether the body of an envelope is checked as a command of the application.
+// An unchecked command could stop the replicas; see check.
 func (a *applier) needsCheck(e *envelope) bool {
 	if e.skipped() {
 		return a.machine.app.Byzantine // elsewhere the body belongs to a comparison of the states

@@ -154,6 +154,7 @@ func advanceBackup(r io.Reader, gap uint64, advance func([]byte, uint64) ([]byte
 	if err != nil {
 		return nil, err
 	}
+	// Without the advanced snapshot, the replicas would get no state, or would give out old fencing tokens again.
 	if snapshot, err = advance(snapshot, max(gap, 1)); err != nil {
 		return nil, err
 	}
@@ -166,6 +167,7 @@ func advanceBackup(r io.Reader, gap uint64, advance func([]byte, uint64) ([]byte
 }
 
 // untag checks the kind of the state machine in a backup, and returns the backup as the replicas read it.
+// The replicas do not see the kind, so each error must end the restore. They could otherwise load the state of another application.
 func (d *driver) untag(r io.Reader) (io.Reader, error) {
 	kind, plain, err := dump.Untag(r)
 	if err != nil {
@@ -250,6 +252,7 @@ func (m *Machine) applyPiece(body []byte) (refusal, final error) {
 	if err := m.app.Replace(dump.Data(again)); err != nil {
 		return nil, fmt.Errorf("consensus: the state machine cannot restore the backup: %w", err)
 	}
+	// Without the gap in its counters, the state machine would give out fencing tokens of the old cluster again.
 	if r := m.app.Restorable; r != nil {
 		r.Restored(m.Now(), max(p.Gap, 1))
 	}

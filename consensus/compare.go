@@ -55,6 +55,7 @@ func skippedEnvelope(body []byte) *envelope {
 	return &envelope{kind: kindSession, tag: Tag{Seq: 1, Low: 1}, body: body}
 }
 
+// skipped reports whether the entry is the driver's own. A caller's command that passed for such an entry would never be applied.
 func (e *envelope) skipped() bool { return e.kind == kindSession && e.tag.Session == 0 }
 
 func (d *driver) diverged(index uint64, peer coterie.NodeID) { d.show(Diverged{index, peer}) }

@@ -137,6 +137,7 @@ func (d *directory) answered() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	changed := d.displacement.keep()
+	// If the mark lacked this answer, a restarted copy could dial an original; see displacement.wasDisplaced.
 	if changed {
 		d.mark()
 	}

@@ -41,6 +41,7 @@ const answerTime = 5 * time.Second
 
 // begin takes the newest addresses of the replayed log, and reports whether the node becomes displaced. Later calls do nothing.
 func (p *displacement) begin(now time.Time, self coterie.NodeID, peers, logged map[coterie.NodeID]string) (displaced bool) {
+	// A second start would forget the withheld addresses. The mark would lack them, so a copy could dial an original; see wasDisplaced.
 	if !p.start.IsZero() {
 		return false
 	}
@@ -58,6 +59,8 @@ func (p *displacement) begin(now time.Time, self coterie.NodeID, peers, logged m
 	return p.displaced()
 }
 
+// displaced reports whether the node withholds its logged addresses.
+// After a wrong false, a copy would dial the originals; see mayBeCopy.
 func (p *displacement) displaced() bool { return p.former != nil }
 
 // wasDisplaced reports whether the last run was displaced, under the same Config.
@@ -113,11 +116,13 @@ func (p *displacement) filter(id coterie.NodeID, logged string) string {
 }
 
 // mayAwaitAnswer reports whether the wait for a peer at the configured addresses has neither begun nor ended.
+// After an answer the node may be a copy among copies, so no timer must free the addresses of the originals; see mayBeCopy.
 func (p *displacement) mayAwaitAnswer() bool { return p.timer == nil && !p.lasts }
 
 func (p *displacement) awaitAnswer(timeout func()) { p.timer = time.AfterFunc(answerTime, timeout) }
 
 // keep makes the present state last, and reports whether that is a change.
+// If the timer still ended the displacement, a copy among copies would dial the originals; see mayBeCopy.
 func (p *displacement) keep() (changed bool) {
 	if p.timer != nil {
 		p.timer.Stop()
@@ -140,6 +145,7 @@ func (p *displacement) saveMark(self coterie.NodeID, peers map[coterie.NodeID]st
 	} else if len(p.withheld) > 0 {
 		m.Former = p.former
 	}
+	// Before the start has succeeded, the folder may belong to another node. This mark would overwrite the mark of that node.
 	if !p.running || m.Configured == nil || !p.needsMark(self, peers) {
 		return nil
 	}

@@ -149,6 +149,7 @@ func (d *driver) handle(now time.Time, event any) {
 		d.view.install(e.Index)
 	case Done:
 		d.calls.Answer(e.ID, e.Err)
+	// Without these events no epoch begins, and two clients could share a session; see preamble.needsEpoch.
 	case Upgraded, replica.Unanimous:
 		d.intake.observe(event)
 	case Leader:
@@ -214,7 +215,7 @@ func (d *driver) Propose(ctx context.Context, command []byte) ([]byte, error) {
 // ProposeAs is Propose of one try of a session's command: of all tries with one Tag at most one is applied, and all
 // that are answered give its result. Use a Session, which numbers and retries.
 func (d *driver) ProposeAs(ctx context.Context, tag Tag, command []byte) ([]byte, error) {
-	// With Low above Seq, the command would acknowledge itself before it is applied. The replicas refuse such an entry; see decode.
+	// With Low above Seq, the command would acknowledge itself. The session would drop results that its retries still need.
 	if tag.Low == 0 || tag.Low > tag.Seq {
 		return nil, fmt.Errorf("consensus: Tag.Low %d is not from 1 to Tag.Seq %d", tag.Low, tag.Seq)
 	}
@@ -267,6 +268,7 @@ func (d *driver) propose(ctx context.Context, e *envelope) (Outcome, error) {
 	defer d.waiters.Put(w) // no other goroutine uses it then: it leaves the intake before its answer, or by abandon
 	w.began = d.meter.now()
 	id, err := d.ask(e, w, callopt.IsSecret(ctx))
+	// The command is in no batch. Without this error the caller would take it for applied.
 	if err != nil {
 		return Outcome{}, err
 	}
@@ -294,6 +296,7 @@ func (d *driver) await(ctx context.Context, id uint64, w *waiter) (o Outcome, er
 			o = <-w.answer // it is on its way
 		}
 	}
+	// A rejected proposal must return its error. Otherwise the caller would take a lost write for acknowledged.
 	if err == nil {
 		err = o.Err
 	}

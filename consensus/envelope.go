@@ -59,6 +59,7 @@ type limits struct {
 
 const stampAt = 1
 
+// append encodes the envelope. Its cases must match decode; see there for the failure.
 func (e *envelope) append(b []byte) []byte {
 	b = append(b, byte(e.kind))
 	b = wire.AppendUint64(b, uint64(e.stamp))
@@ -131,6 +132,8 @@ func CommandBytes(command []byte) int {
 
 // decode takes an envelope apart; its body is part of b. A *coterie.FormatError means that a newer version wrote the
 // command. Any other error is the same in every version.
+//
+// The fields of each kind must never change. A replay would otherwise misread or skip acknowledged commands.
 func decode(b []byte) (envelope, error) {
 	r := wire.NewReader(b)
 	format, err := r.Format(maxKind, "command")

@@ -29,6 +29,7 @@ func (f *fit) setOutdated(o replica.Outdated) { f.outdated.Store(&o) }
 func (f *fit) assume(bytes int) { f.taken.Store(int64(bytes)) }
 
 // knowsReleases reports whether the core tells which members run an earlier release.
+// Without that knowledge, the first limits could reach a member that ignores them. It could refuse a write that the others accept.
 func (f *fit) knowsReleases() bool { return f.outdated.Load() != nil }
 
 func (f *fit) check(t coterie.Transport, commandBytes int) error {

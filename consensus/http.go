@@ -86,6 +86,7 @@ func (s httpServer) propose(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	command, ok := readBody(w, r)
+	// A part of a command must not be applied; see readBody.
 	if !ok {
 		return
 	}
@@ -128,6 +129,7 @@ func (s httpServer) status(w http.ResponseWriter, _ *http.Request) {
 }
 
 // readTag is zero if the headers name no session.
+// A tag that passed for none would let each retry be applied again.
 func readTag(h http.Header) (Tag, error) {
 	if h.Get(headerSession) == "" {
 		return Tag{}, nil
@@ -135,13 +137,12 @@ func readTag(h http.Header) (Tag, error) {
 	var tag Tag
 	for name, field := range map[string]*uint64{headerSession: &tag.Session, headerSeq: &tag.Seq, headerLow: &tag.Low} {
 		v, err := strconv.ParseUint(h.Get(name), 10, 64)
-		// With zeros the tag could pass for none, and each retry would be applied again.
 		if err != nil || v == 0 {
 			return Tag{}, fmt.Errorf("%s %q is not a number from 1", name, h.Get(name))
 		}
 		*field = v
 	}
-	// The command would acknowledge itself; see driver.ProposeAs.
+	// The command would acknowledge itself, and the session would drop results that its retries still need.
 	if tag.Low > tag.Seq {
 		return Tag{}, fmt.Errorf("%s %d is over %s %d", headerLow, tag.Low, headerSeq, tag.Seq)
 	}
@@ -241,6 +242,8 @@ func (c *Client) askHTTP(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 }
 
 // httpError is the error that a replica answered with, or a gateway in its place.
+//
+// An unknown outcome must keep its meaning, and must not pass for a refusal. The caller would repeat an applied command.
 func httpError(node coterie.NodeID, resp *http.Response, body []byte) error {
 	text := strings.TrimSpace(string(body))
 	name := resp.Header.Get(headerError)
@@ -277,6 +280,7 @@ func httpError(node coterie.NodeID, resp *http.Response, body []byte) error {
 }
 
 // httpRequest is how a verb is said over HTTP.
+// A command on another path could get the status 200, which would acknowledge a write that no replica has applied.
 func (v verb) httpRequest(session uint64) (method, path string) {
 	switch v {
 	case verbPropose:

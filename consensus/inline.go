@@ -118,6 +118,7 @@ func (n *Inline) EndSession(id uint64, done func(Outcome)) {
 }
 
 func (n *Inline) propose(e *envelope, done func(Outcome)) {
+	// In the log, a refused command could stop the replicas; see applier.check.
 	if err := cmp.Or(n.run.check(e, n.Status), n.requests.room(len(e.body)+maxHeader)); err != nil {
 		done(Outcome{Err: err})
 		return
@@ -161,17 +162,21 @@ func (n *Inline) drain(now time.Time, core Core) {
 func (n *Inline) Event(now time.Time, event any) {
 	n.now = now
 	switch e := event.(type) {
+	// If the journal names a snapshot, Installed has come first, and this call does nothing.
+	// In the other order it would remove the only copy of the compacted writes.
 	case Committed:
 		n.must(n.run.RemoveOrphans(""))
 		n.status.Committed = e.Index + uint64(len(e.Entries)) - 1
 	case Rejected:
 		n.reject(e)
+	// The named snapshot must stay, because it is the only copy of the compacted writes.
 	case Installed:
 		n.must(n.run.RemoveOrphans(e.Snapshot.Name))
 		n.status.Committed = max(n.status.Committed, e.Index)
 	case Leader:
 		n.status.Leader = e.ID
 		n.status.Term = e.Term
+	// Without these events no epoch begins, and two clients could share a session; see preamble.needsEpoch.
 	case Upgraded, replica.Unanimous:
 		n.requests.preamble.observe(event)
 	}
@@ -226,6 +231,7 @@ func (n *Inline) answerRead(id uint64) {
 }
 
 // leaderState is replica.Leader.State.
+// If upgraded were true too early, an older member would diverge; see replica.ticker.maySetLimits.
 func (n *Inline) leaderState() (clock time.Time, leads, upgraded bool) {
 	stamp := n.requests.clock.Read(n.now, replica.StampOf(n.cfg.Clock()))
 	return logTime(stamp), n.status.Leader == n.cfg.ID, n.requests.preamble.upgraded

@@ -131,6 +131,7 @@ func (in *intake) rejected(id uint64) (proposer *waiter, reads []read[*waiter]) 
 	return proposer, in.requests.answeredRead(id)
 }
 
+// abandon is requests.abandon. After a wrong false in handed, a command could be applied twice; see requests.mayBeApplied.
 func (in *intake) abandon(id uint64) (waited, handed bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -154,7 +155,7 @@ func (in *intake) failAll() {
 	in.requests.clear(func(who *waiter, handed bool) {
 		switch {
 		case who.answer == nil:
-		// The other nodes may still commit the entry, see mayBeApplied.
+		// The other nodes may still commit the entry. After a plain error the caller would repeat the command, which could be applied twice.
 		case handed:
 			who.answer <- Outcome{Err: unknown}
 		default:
@@ -183,6 +184,7 @@ func (in *intake) readClock(wall int64) int64 {
 }
 
 // leaderState notes the stamp of the last applied entry. It returns the log's clock, and whether all members are upgraded.
+// After a wrong true, an older member would get limits that it ignores, and would diverge.
 func (in *intake) leaderState(now time.Time, wall, applied int64) (clock int64, upgraded bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -98,6 +98,7 @@ func (m *Machine) Apply(c Committed) (outcomes []Outcome, err error) {
 	return m.outcomes, nil
 }
 
+// applyCommand applies one envelope. The effect of each kind must never change, or replicas of different versions would diverge.
 func (m *Machine) applyCommand(index uint64, command []byte) (o Outcome, final error) {
 	e, err := decode(command)
 	if err != nil {
@@ -120,6 +121,7 @@ func (m *Machine) applyCommand(index uint64, command []byte) (o Outcome, final e
 		o.Result = m.app.Apply(m.now, e.body)
 		m.noteCommand()
 	case kindSession:
+		// Only the driver's own entries may bypass the sessions. A caller's command would be acknowledged without being applied.
 		if e.skipped() {
 			compared := m.compare != nil && m.compare(e.body)
 			if compared {
@@ -171,6 +173,7 @@ type Capture struct {
 }
 
 // Capture freezes the state, so that it can be written while the Machine goes on.
+// After an error of Capture or WriteTo, the log must not be compacted. A restart would find neither the entries nor their state.
 func (m *Machine) Capture() (*Capture, error) {
 	write, err := m.capture()
 	if err != nil {
@@ -179,6 +182,7 @@ func (m *Machine) Capture() (*Capture, error) {
 	return &Capture{Index: m.app.Index, write: write}, nil
 }
 
+// capture passes on each error. A partial snapshot that passed for whole would replace the log, and would lose its writes.
 func (m *Machine) capture() (write func(io.Writer) error, err error) {
 	header := m.framedHeader()
 	state, err := m.app.Capture(nil)
@@ -256,6 +260,7 @@ func (c *Capture) WriteTo(w io.Writer) (int64, error) {
 // nothing has changed. After an error of the application the Machine must not be used any more.
 func (m *Machine) Restore(index uint64, r io.Reader) error {
 	header, rest, err := readHeader(r)
+	// A misread header would make this replica differ from its peers; see readHeader.
 	if err != nil {
 		return err
 	}
@@ -285,6 +290,7 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("consensus: snapshot header: %w", err)
 	}
+	// The state may be partial. If the replica went on, it would differ from the others.
 	if err := m.app.Restore(index, rest); err != nil {
 		return err
 	}

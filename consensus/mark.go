@@ -58,6 +58,7 @@ type markFile struct {
 }
 
 // openMark takes an unreadable mark for none. Start reports a folder that cannot be read.
+// It must look where save writes. A copy that missed its mark could dial an original; see displacement.wasDisplaced.
 func openMark(dir string, files coterie.Snapshots) (f markFile, m placeMark) {
 	var content []byte
 	f.files = files
@@ -72,13 +73,14 @@ func openMark(dir string, files coterie.Snapshots) (f markFile, m placeMark) {
 			_ = file.Close() // read only: nothing is lost
 		}
 	}
-	// A misread mark could lack Former, and would let a copy pass for its original; see placeMark.permits.
+	// A misread mark could lack Former, and would let a copy pass for its original; see displacement.mayBeCopy.
 	if len(content) == 0 || content[0] != markFormat || json.Unmarshal(content[1:], &m) != nil {
 		return f, placeMark{}
 	}
 	return f, m
 }
 
+// save writes a changed mark where openMark looks. With a stale mark, a copy could dial an original; see displacement.wasDisplaced.
 func (f *markFile) save(m placeMark) error {
 	text, _ := json.Marshal(m) // these types have no errors
 	content := append([]byte{markFormat}, text...)

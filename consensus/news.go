@@ -71,8 +71,10 @@ type interest struct {
 // end is a Span's To.
 type end string
 
+// after reports whether a key lies before the end. See interest.wake for the failure after a wrong false.
 func (e end) after(key string) bool { return e == "" || key < string(e) }
 
+// max returns the later end. With the earlier end, a watch could miss a change; see interest.wake.
 func (e end) max(f end) end {
 	if e == "" || f != "" && e > f {
 		return e
@@ -172,6 +174,7 @@ func joinInterests(a, b *interest) *interest {
 	return b.update()
 }
 
+// wake wakes each call whose span has the key. A watch that slept on would continue behind the change, and would never report it.
 func (i *interest) wake(key string) {
 	if i == nil || !i.last.after(key) {
 		return

@@ -101,6 +101,7 @@ func StartNode[C Core](core C, cfg NodeConfig) (*Driver[C], error) {
 		return nil, errors.Join(err, closeAll(own))
 	}
 	d.own = own
+	// Without the mark, a restarted copy could dial an original; see displacement.wasDisplaced.
 	if runs.members != nil {
 		runs.members.markStart()
 	}
@@ -172,6 +173,7 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 func (cfg NodeConfig) directory(book transport.PeerLocator, peers map[coterie.NodeID]string, files coterie.Snapshots) *directory {
 	d := newDirectory(cfg.ID, book, peers, cfg.Log)
 	listen := cfg.Listen
+	// The true listener tells a copy from its original. With a wrong address, a copy could dial the originals; see displacement.mayBeCopy.
 	if l, ok := cfg.Driver.Transport.(transport.Listener); ok && l.Addr() != nil {
 		listen = l.Addr().String()
 	} else if cfg.Driver.Transport == nil {
@@ -185,6 +187,7 @@ func (cfg NodeConfig) directory(book transport.PeerLocator, peers map[coterie.No
 // follow returns a Config.Event that tells the transport of addresses. places is nil on a transport of the caller.
 func (cfg NodeConfig) follow(members *directory, places *addresses) func(time.Time, any) {
 	return func(now time.Time, event any) {
+		// The newest addresses must come first. A copy that matched an older address would pass for its original; see displacement.mayBeCopy.
 		if logged, ok := event.(replica.Logged); ok {
 			members.compare(now, logged)
 		}

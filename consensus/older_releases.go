@@ -10,6 +10,7 @@ import (
 // Releases 1 to 3 join no fragments.
 
 // unsplit returns a member that joins no fragments, or "".
+// After a wrong "", that member could get limits that it ignores, and would diverge; see intake.take.
 func (f *fit) unsplit() coterie.NodeID {
 	if o := f.outdated.Load(); o != nil {
 		return o.Peer
@@ -55,6 +56,7 @@ func (l forwardLink) Send(to coterie.NodeID, payload []byte) error {
 // mayHaveOldConfig reports whether a displaced node may dial its logged addresses without waiting for a leader.
 //
 // Releases 1 to 3 wrote no mark. Suppose that such a cluster has moved, and restarts with its old Configs. All nodes would wait for each other.
+// A node with a mark, or with a listener at its configured address, must wait. It may be a copy; see mayBeCopy for the failure.
 func (p *displacement) mayHaveOldConfig() bool {
 	return p.found.Configured == nil && !listensAt(p.listen, p.own)
 }

@@ -18,6 +18,7 @@ type preamble struct {
 }
 
 // observe takes an [Upgraded] or a replica.Unanimous.
+// Each permits epochs, without which two clients could share a session; see needsEpoch.
 func (p *preamble) observe(event any) {
 	switch event.(type) {
 	case Upgraded:
@@ -66,6 +67,7 @@ func (p *preamble) epoch(random uint64) *envelope {
 func epochOf(random uint64) uint64 { return random>>1 | 1 }
 
 // isLimits reports whether an encoded envelope holds the limits.
+// After a wrong true, a write would precede the limits, and the replicas could diverge; see needsLimits.
 func (p *preamble) isLimits(encoded []byte) bool {
 	e, _ := decode(encoded) // after an error the kind is 0
 	return e.kind == kindPlain && bytes.Equal(e.body, p.limits)

@@ -88,6 +88,7 @@ func Serve(server *rpc.Server, replica Replica) {
 
 // toRPC is the error by which a replica's error travels.
 func toRPC(err error) error {
+	// Only a success may travel as nil. The client would otherwise take a failed write for acknowledged.
 	if err == nil {
 		return nil
 	}
@@ -129,10 +130,12 @@ func decodeProposal(b []byte) (tag Tag, command []byte, err error) {
 		return Tag{}, nil, err
 	}
 	tag = Tag{Session: r.Uvarint(), Seq: r.Uvarint(), Low: r.Uvarint()}
-	// The session 0 belongs to the driver's own entries; see skippedEnvelope. For Low, see driver.ProposeAs.
+	// A command of the session 0 could pass for an entry of the driver, and be acknowledged without being applied.
+	// With Low above Seq, the session would drop results that its retries still need.
 	if tag != (Tag{}) && (tag.Session == 0 || tag.Low == 0 || tag.Low > tag.Seq) {
 		r.Fail("command %d of session %d, with %d the oldest", tag.Seq, tag.Session, tag.Low)
 	}
+	// A truncated tag could pass for none. The replica would acknowledge an empty command in place of the write.
 	if err := r.Err(); err != nil {
 		return Tag{}, nil, fmt.Errorf("consensus: proposal: %w", err)
 	}
@@ -172,6 +175,7 @@ func (c *Client) makeRPC() error {
 func askRPC(ctx context.Context, remote *rpc.Client, node coterie.NodeID, a ask) ([]byte, error) {
 	body := a.body
 	switch a.verb {
+	// The tag must travel with the command, or a retry would be applied twice.
 	case verbPropose:
 		body = appendProposal(make([]byte, 0, 24+len(body)), a.tag, body)
 	case verbEnd:
@@ -189,6 +193,7 @@ func askRPC(ctx context.Context, remote *rpc.Client, node coterie.NodeID, a ask)
 	if plain, secret := strings.CutSuffix(method, callopt.SecretSuffix); secret && errors.Is(err, rpc.ErrUnknownMethod) { // release 1 or 2
 		answer, err = rpc.Call[[]byte, []byte](ctx, remote, plain, body)
 	}
+	// Only an answer of the replica acknowledges a write. After any error the write may be lost.
 	if err == nil {
 		return answer, nil
 	}

@@ -69,6 +69,7 @@ func (s *Session) ID() uint64 { return s.id }
 // applied later. ErrSessionExpired says that the replicas have forgotten the session; ErrClosed that the replica is closed.
 func (s *Session) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	tag, err := s.begin(ctx)
+	// The zero tag names no session. A replica behind a Client would apply each retry again.
 	if err != nil {
 		return nil, err
 	}

@@ -63,6 +63,7 @@ func (s *session) beyondWindow(seq uint64) bool { return seq-s.low >= sessionWin
 // applied returns the result of a command within the window, if an earlier entry had the same command.
 //
 // Suppose that a leader commits a command, and crashes before it answers. The client retries, so the log has the command twice.
+// Without the stored result, the second entry would be applied too.
 func (s *session) applied(seq uint64) (result []byte, ok bool) {
 	at := int(seq - s.low)
 	if at >= len(s.window) {
@@ -196,6 +197,7 @@ func (t *sessions) append(b []byte) []byte {
 		b = wire.AppendUvarint(b, uint64(len(s.window)))
 		for _, a := range s.window {
 			b = wire.AppendBool(b, a.applied)
+			// A restored replica needs the flag and the result. Otherwise it would apply a retry again, or give it another result.
 			if a.applied {
 				b = wire.AppendBytes(b, a.result)
 			}
@@ -223,6 +225,7 @@ func readSessions(r *wire.Stream) *sessions {
 		}
 		for range n {
 			a := answer{applied: r.Bool()}
+			// This must mirror append. With misread answers, this replica would apply a retry that its peers skip.
 			if a.applied {
 				a.result = r.Bytes()
 				t.bytes += len(a.result)

@@ -38,6 +38,7 @@ func folder(store coterie.Snapshots) snap.Folder {
 }
 
 // readHeader finds the header of a snapshot. After the header, rest reads the application's state.
+// It refuses a damaged beginning. A misplaced header would restore wrong sessions and a wrong state.
 func readHeader(r io.Reader) (header *io.LimitedReader, rest io.Reader, err error) {
 	buffered := bufio.NewReaderSize(r, 64<<10)
 	format, err := buffered.ReadByte()

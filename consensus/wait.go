@@ -137,6 +137,7 @@ func (w *watchable) await(ctx context.Context, q Question) (answer, rest []byte)
 				return answer, nil
 			}
 			same = slices.Equal(next, keys)
+			// A change of a key that News does not know would wake nobody. The rest of a watch would begin behind that change, and miss it.
 			if !same {
 				news.remove(me, keys)
 				news.add(me, next)

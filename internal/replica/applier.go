@@ -89,6 +89,7 @@ type Applier struct {
 // with other settings, or with another database.
 func New(cfg Config) (*Applier, error) {
 	names, err := cfg.Folder.Files.Names() // before a peer can send a snapshot
+	// Without the names, the folder would pass for new. The node could start without its promises; see checkedJournal.checkNew.
 	if err != nil {
 		return nil, fmt.Errorf("%s: snapshots: %w", cfg.Folder.Package, err)
 	}
@@ -139,8 +140,10 @@ func (a *Applier) handle(event any) (err error) {
 		a.ticker.agree(e)
 	case Warning:
 		a.warn(e)
+	// A refusal that passed for a replacement could remove the snapshot that the journal names; see catalog.mayBeReplaced.
 	case Refused:
 		a.keeper.catalog.refuse(e.Name)
+	// A sync has failed. If the replica went on, a later stub would compact writes that the database has lost.
 	case failure:
 		err = e.err
 	default:
@@ -176,6 +179,7 @@ func (a *Applier) idle() {
 	a.compareAfterChange()
 }
 
+// lock keeps the queries of other goroutines out. They could otherwise read a half-restored state.
 func (a *Applier) lock() {
 	if a.cfg.Lock != nil {
 		a.cfg.Lock.Lock()

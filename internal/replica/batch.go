@@ -36,6 +36,7 @@ func (m *Machine) Resume(database uint64) (found uint64, err error) {
 func (m *Machine) Skips() bool { return m.Index < m.batches.ended }
 
 // Reached returns the last entry that a durable application has begun to apply, also before a restart.
+// The Core takes that entry for committed. With a higher index, it could apply an entry that a later leader replaces.
 func (m *Machine) Reached() uint64 {
 	if m.batches.restoring {
 		return m.batches.ended + 1
@@ -57,6 +58,8 @@ func (m *Machine) holds(index uint64) bool { return m.Durable != nil && index <=
 
 // Recall returns the result of ask, which asks the application about its state at the present entry. For an entry that
 // is skipped, Recall returns the result of that time. The question must tell the entry from the entries of another log.
+//
+// The database is ahead of a skipped entry. If ask ran, it would apply a command twice, or answer for a later state.
 func (m *Machine) Recall(question uint64, ask func() []byte) []byte {
 	if m.Durable == nil {
 		return ask()
@@ -100,6 +103,7 @@ func (m *Machine) mismatch() {
 }
 
 // fail keeps the first error of the application.
+// If the error were lost, the replica would go on with a database that differs from its log.
 func (m *Machine) fail(err error) {
 	if m.batches.failure == nil {
 		m.batches.fail(fmt.Errorf("%s: state machine at entry %d: %w", m.protocol, m.Index+1, err))
@@ -136,6 +140,7 @@ func (m *Machine) store(index uint64) error {
 	b := &m.batches
 	err := b.claimOnce()
 	var encoded []byte
+	// Without a receipt, the replay after a restart would apply this batch twice.
 	if m.Durable != nil {
 		encoded = b.takeReceipt(index)
 	}

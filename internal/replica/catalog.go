@@ -32,6 +32,7 @@ type Refused struct{ Name string }
 func (c *catalog) empty() bool { return len(c.files) == 0 }
 
 // newest returns the newest snapshot. Without a snapshot it returns the empty state.
+// A start keeps only this file. A wrong result would remove the only copy of the compacted writes as an orphan.
 func (c *catalog) newest() keptFile {
 	if c.empty() {
 		return keptFile{}
@@ -39,10 +40,12 @@ func (c *catalog) newest() keptFile {
 	return c.files[len(c.files)-1]
 }
 
+// find returns the position of a file, or -1. After a wrong -1, supersede could remove the only copy of the state; see mayBeOnlyCopy.
 func (c *catalog) find(name string) int {
 	return slices.IndexFunc(c.files, func(f keptFile) bool { return f.name == name })
 }
 
+// isNewest reports whether no file follows. After a wrong false, the only copy of the state could be removed; see mayBeOnlyCopy.
 func (c *catalog) isNewest(i int) bool { return i == len(c.files)-1 }
 
 // covers reports whether a snapshot at the index would add nothing.
@@ -52,6 +55,7 @@ func (c *catalog) isNewest(i int) bool { return i == len(c.files)-1 }
 func (c *catalog) covers(index uint64) bool {
 	newest := c.newest()
 	switch {
+	// An older snapshot would pass for the newest, so the only copy of the later state could be removed; see mayBeOnlyCopy.
 	case index != newest.index:
 		return index < newest.index
 	case c.empty():

@@ -38,6 +38,7 @@ const (
 var errStub = errors.New("the snapshot is a stub; a whole snapshot is being written")
 
 // IsStub reports whether a snapshot lacks the state of the application, so that it cannot be sent.
+// A peer that took a stub for a whole snapshot would drop its log, and could not restore the entries.
 func IsStub(name string) bool { return strings.HasPrefix(name, stubPrefix) }
 
 // readDatabase resumes a durable application, and checks that it belongs to the folder. It returns the names of the other files.
@@ -51,6 +52,7 @@ func (a *Applier) readDatabase(names []string) (others []string, err error) {
 	var named uint64
 	others = slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		_, err := fmt.Sscanf(name, databasePrefix+"%x", &named)
+		// The label must not pass for a snapshot. It would be removed as an orphan, and the next start would refuse its own database.
 		return err == nil
 	})
 	if m.Durable == nil {
@@ -62,11 +64,13 @@ func (a *Applier) readDatabase(names []string) (others []string, err error) {
 		return others, nil
 	}
 	id := named
+	// Each folder needs an id of its own, or a node would accept the state of another node; see foreignDatabase.
 	if id == 0 {
 		id = xxhash.Sum64(fmt.Appendf(nil, "%s %d", a.cfg.Node, a.cfg.Incarnation)) | 1
 	}
 	found, err := m.Resume(id)
 	switch {
+	// Without its position the database would pass for empty, and the replay would apply its entries twice.
 	case err != nil:
 		return nil, err
 	case foreignDatabase(found, named):
@@ -100,6 +104,7 @@ func (a *Applier) captureStub() (write func(io.Writer) error, _ error) {
 			return err
 		}
 		sum := xxhash.New()
+		// The Core would compact its log for a partial stub, and a restart could not restore the sessions.
 		if _, err := io.Copy(io.MultiWriter(w, sum), io.MultiReader(bytes.NewReader([]byte{stubFormat}), header)); err != nil {
 			return err
 		}

@@ -52,12 +52,14 @@ func (m *Machine) LeaveGap(now time.Time, gap uint64) error {
 			return fmt.Errorf("%s: the state machine cannot leave the gap of a recovery: %w", m.protocol, err)
 		}
 	}
+	// Its own counters need the gap too, or two lock holders could get the same token.
 	if m.Restorable != nil {
 		m.Restorable.Restored(now, gap)
 	}
 	return nil
 }
 
+// advance passes the state through AdvanceSnapshot. Each error must end it, or a partial or empty state would replace the whole state.
 func (m *Machine) advance(gap uint64) error {
 	if m.batches.restoring { // the state from before the gap was only in memory
 		return fmt.Errorf("a crash has interrupted its Restore; %s", mismatchRemedy)
@@ -67,7 +69,6 @@ func (m *Machine) advance(gap uint64) error {
 		return err
 	}
 	var state bytes.Buffer
-	// A partial snapshot would replace the whole state below.
 	if err := write(&state); err != nil {
 		return err
 	}

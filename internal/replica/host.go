@@ -92,6 +92,7 @@ func (j checkedJournal) checkNew() error {
 func Restore[Installed any](a *Applier) error {
 	t := a.threads
 	err := t.firstTick()
+	// The named snapshot must enter the catalog first. Otherwise it would be removed below, with the only copy of the compacted writes.
 	if err != nil {
 		err = fmt.Errorf("%s: %w", a.cfg.Folder.Package, err)
 	} else if event, ok := mailbox.TakeFirst[Installed](t.events); ok {
@@ -101,6 +102,7 @@ func Restore[Installed any](a *Applier) error {
 	if err == nil {
 		err = a.RemoveOrphans(a.keeper.catalog.newest().name)
 	}
+	// The replica must not run on a partial state. It would serve reads without the compacted writes.
 	if err != nil {
 		return errors.Join(err, t.host.Close())
 	}

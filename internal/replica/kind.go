@@ -31,6 +31,7 @@ func (a *Applier) readKind(names []string) (snapshots []string, err error) {
 	for _, name := range names {
 		escaped, ok := strings.CutPrefix(name, kindPrefix)
 		kind, err := url.QueryUnescape(escaped)
+		// A label that passed for a snapshot would be removed as an orphan. Another kind could then overwrite the data; see CheckKind.
 		if !ok || err != nil {
 			snapshots = append(snapshots, name)
 			continue

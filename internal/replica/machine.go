@@ -120,6 +120,7 @@ func (m *Machine) apply(e coterie.Entry) (result []byte) {
 
 // awaitsLimits reports whether the Machine looks for the entry with its limits. A Byzantine replica does not, because it
 // takes snapshots only at the checkpoints of its group.
+// After a wrong false, no snapshot would follow the limits, and a restart could lose a write; see limitSource.needsSnapshot.
 func (m *Machine) awaitsLimits() bool {
 	return !m.limits.logged && m.Settle != nil && !m.Byzantine && m.current()
 }
@@ -196,6 +197,7 @@ func (m *Machine) Freeze() (write func(io.Writer) error, err error) {
 }
 
 // Capture is Freeze for a snapshot of the log. The function writes the protocol's header first.
+// It passes on each error. A partial snapshot that passed for whole would replace the log, and would lose its writes.
 func (m *Machine) Capture(header []byte) (write func(io.Writer) error, err error) {
 	state, err := m.Freeze()
 	if err != nil {
@@ -231,6 +233,7 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 	// A database that is behind would lack the compacted entries; see holds.
 	// A database that is ahead would lose entries that its receipts still cover.
 	if !m.holds(index) {
+		// The state may be partial. If Index moved on, the replica would serve that state, and would differ from the others.
 		if err := m.replace(index, r); err != nil {
 			return fmt.Errorf("%s: state machine restored at %d: %w", m.protocol, index, err)
 		}

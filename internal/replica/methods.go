@@ -74,6 +74,13 @@ type Wrapper interface {
 }
 
 // Find returns the optional methods of a state machine.
+//
+// A missed method switches its protection off silently:
+//   - Without EndBatch, acknowledged writes are never stored. Without Durable, a replay applies them twice.
+//   - Without Settle or Settings, replicas can decide a command by different limits or settings, and diverge.
+//   - Without CheckCommand, one command can stop all replicas. Without CheckSettle, one faulty replica can change the limits.
+//   - Without MachineKind, another application can overwrite the folder.
+//   - Without AdvanceSnapshot or Restorable, fencing tokens repeat after a restore.
 func Find(machine any) (m Methods) {
 	if w, ok := machine.(Wrapper); ok {
 		return w.Methods()
@@ -121,6 +128,7 @@ func Find(machine any) (m Methods) {
 }
 
 // Proposes reports whether a leader may have to propose entries for the state machine: ticks, its limits, or its rules.
+// After a wrong false, each replica would keep the limits of its Config, and could refuse a write that the others accept.
 func (m *Methods) Proposes() bool { return m.Deadline != nil || m.Settle != nil || m.Upgrade != nil }
 
 // CheckUnlessTick is Check for a protocol whose ticks are empty commands. The state machine is not asked about them.

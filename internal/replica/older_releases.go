@@ -24,6 +24,7 @@ type Outdated struct{ Peer coterie.NodeID }
 // FindOutdated takes whether all members greet, which release 1 does not. If they do, a silent member is only down.
 //
 // Suppose that a silent member of release 1 passed for current. It would get fragments that it cannot join, and limits that it ignores.
+// It could then refuse a write that the others accept.
 func FindOutdated(peers *greeting.Peers, allGreet bool) Outdated {
 	for _, id := range peers.Without(Current.Name) {
 		if _, greeted := peers.Find(id); greeted || !allGreet {

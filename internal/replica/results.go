@@ -196,6 +196,7 @@ func (a *Applier) followResults(own Settings, fresh bool) {
 }
 
 // wall reads the clock by which this node would stamp entries.
+// By another clock, an old entry could pass for new and end a trial early. A write could then be lost; see results.beforeChange.
 func (a *Applier) wall() time.Time {
 	if l := a.cfg.Leader; l != nil && l.Wall != nil {
 		return l.Wall()

@@ -100,6 +100,8 @@ const settingsRemedy = "start with the former settings; to change them on purpos
 	"all earlier commands as before, and remove the file %q from the folder of the snapshots"
 
 // readSettings compares the stored settings with the state machine's settings, and returns the names of the other files.
+//
+// If the comparison were skipped, or its file removed as an orphan, a replay under other settings could drop acknowledged writes.
 func (a *Applier) readSettings(names []string) (others []string, err error) {
 	others = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == settingsFile || name == resultsFile })
 	a.staleResults = slices.Contains(names, resultsFile)
@@ -159,6 +161,7 @@ func (a *Applier) admitChange(name, former, value string) error {
 }
 
 // LoadSettings reads the stored settings. Without them the error is fs.ErrNotExist.
+// Unreadable settings must not pass for none, or a changed setting could drop writes in the replay; see Applier.admitChange.
 func LoadSettings(files coterie.Snapshots) (Settings, error) {
 	content, err := readLabel(files, settingsFile)
 	if err != nil {

@@ -51,7 +51,7 @@ func (a *Applier) load(index uint64, file snap.File) error {
 	if stub := a.companion(index, file.Name); stub != nil {
 		return a.restoreStub(index, bytes.NewReader(stub))
 	}
-	// A failed restore gets no stub, because the header would not belong to this snapshot.
+	// The state may be partial, so the replica must stop. A stub would give the next start the sessions of another state.
 	if err := a.cfg.Folder.Load(file, func(r io.Reader) error { return a.cfg.Restore(index, r) }); err != nil {
 		return err
 	}
@@ -177,6 +177,7 @@ func (a *Applier) save(stub bool, then func(file snap.File, err error)) {
 	}
 	capture := a.cfg.Capture
 	prefix := ""
+	// A stub needs its prefix. Otherwise a peer would get it as a whole snapshot, and would drop its log for a file without state.
 	if stub {
 		capture = a.captureStub
 		prefix = stubPrefix
@@ -186,6 +187,7 @@ func (a *Applier) save(stub bool, then func(file snap.File, err error)) {
 	a.lock()
 	write, err := capture()
 	a.unlock()
+	// The Core must not compact its log without a snapshot. A restart would find neither the entries nor their state.
 	if err != nil {
 		finish(snap.File{}, err)
 		return

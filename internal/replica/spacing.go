@@ -45,6 +45,7 @@ type limitSource struct {
 }
 
 // applied follows each command until the limits are logged.
+// Without configUsed no snapshot would follow, and a replay could refuse an acknowledged write; see needsSnapshot.
 func (l *limitSource) applied(logged bool) {
 	l.logged = logged
 	if !logged {

@@ -41,6 +41,7 @@ func (u *Upgrade) NewTerm() {
 }
 
 // Due reports whether the leader must append the entry now. It returns true once in a term. The peers are all other members.
+// After a wrong true, an older member would stop at the entry, or diverge after it.
 func (u *Upgrade) Due(peers *greeting.Peers) bool { return u.DueWithout(peers, nil) }
 
 // DueWithout is Due for a group in which some members apply no entries, and so need not announce the ability.
@@ -85,6 +86,7 @@ type Agreed struct {
 type FirstLimits struct{ command []byte }
 
 // FirstLimitsOf takes a state machine that has applied nothing.
+// Without its command, one replica could refuse an early write that the others accept.
 func FirstLimitsOf(machine any) FirstLimits {
 	if settle := Find(machine).Settle; settle != nil {
 		return FirstLimits{settle()}
@@ -93,6 +95,7 @@ func FirstLimitsOf(machine any) FirstLimits {
 }
 
 // Pending reports whether Take may still return a command.
+// After a wrong false, a write would precede the limits, and replicas with different Configs could diverge.
 func (f *FirstLimits) Pending() bool { return f.command != nil }
 
 // Take returns the command that must precede the first command of a caller, or nil. It returns nil if a member may not know the
