@@ -106,6 +106,7 @@ func (a *admission) admitsAsLeader() bool {
 	return a.ident.group() == 0 || a.ident.group() == a.conf.Identity
 }
 
+// mayCampaign and mayBootstrap prevent a second cluster, see bootstrap.mayCampaign and bootstrap.blocker.
 func (a *admission) mayCampaign() bool     { return a.bootstrap.mayCampaign() }
 func (a *admission) mayBootstrap() bool    { return a.bootstrap.blocker() == "" }
 func (a *admission) syncsFirstEntry() bool { return a.bootstrap.syncsFirstEntry() }
@@ -116,7 +117,7 @@ func (a *admission) diskLoss() uint64      { return a.ident.folder.lost }
 // Suppose that the leader a has 5 s, and b and c have 1 s. They could elect another leader while a lease of 5 s lasts.
 func (a *admission) leaseTimeout() time.Duration { return a.peers.leastTimeout }
 
-// firstMembers draws the identity of a new cluster.
+// firstMembers draws the identity of a new cluster. Without it, a wrong address could mix the logs of two clusters.
 //
 // Suppose that each leader drew an identity. A member that runs release 1 could not read the entry, see firstIdentity.
 func (a *admission) firstMembers() *Membership {

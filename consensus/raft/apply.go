@@ -67,7 +67,7 @@ func (q *applyQueue) skip(through uint64, bytes int) {
 // advance takes the index of the state machine, and reports whether applied has grown.
 func (q *applyQueue) advance(index uint64) bool {
 	q.loading = q.loading && index < q.applied
-	// A late report may be from before a received snapshot. An index beyond emitted would let trim cut entries that were never applied.
+	// A late report may be from before a received snapshot. Beyond emitted, trim could cut entries whose writes the state lacks.
 	if index <= q.applied || index > q.emitted {
 		return false
 	}
@@ -93,7 +93,7 @@ func (s *server) emitCommitted() {
 		return
 	}
 	if s.witness && !s.configCommitted() {
-		return // The configuration that makes this node a witness may yet be taken back. Skipped entries would then be missing.
+		return // The configuration that makes this node a witness may yet be taken back. Its state would then lack the skipped writes.
 	}
 	switch through, bytes := s.apply.next(&s.log, s.committed, s.cfg.MaxUnapplied); {
 	case through == after:

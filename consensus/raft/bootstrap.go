@@ -45,7 +45,7 @@ type sighting struct {
 func (c *Core) Found(now time.Time) error {
 	c.enter(now)
 	defer c.checkInvariants()
-	// A node with a log has a cluster. With Config.Voters in the place of its members, it could win by a majority of the wrong voters.
+	// A node with a log has a cluster. With Config.Voters in the place of its members, the wrong voters could elect a second leader.
 	if c.cfg.founders == nil || c.log.last() > 0 || c.admission.ident.group() != 0 {
 		return nil
 	}

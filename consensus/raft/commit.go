@@ -23,7 +23,7 @@ func (s *server) handleAppendReply(from coterie.NodeID, m *message) {
 		l.replicator.handleRefusal(p, m)
 		return
 	}
-	// Such a match would count as a copy of the next entries, and commit them without a majority.
+	// Such a match would count as a copy of the next entries. They would commit without a majority, and the next leader could lack them.
 	if m.matchIndex > s.log.last() {
 		return // No correct peer says so: the answer is of this leader's term, and the leader's log only grows.
 	}

@@ -47,7 +47,7 @@ func (l *configLog) truncate(last uint64) {
 	}
 }
 
-// compact removes the configurations that a snapshot through an index covers. A later configuration must stay, see useNewest.
+// compact removes the configurations that a snapshot through an index covers. A later configuration must stay, see storeEntries.
 func (l *configLog) compact(through uint64) {
 	for len(l.logged) > 0 && l.logged[0].index <= through {
 		l.logged = l.logged[1:]
@@ -56,7 +56,8 @@ func (l *configLog) compact(through uint64) {
 
 // at returns the members at an index of the log, from the base on.
 //
-// Suppose that a snapshot of entry 5 stored the members of entry 7. They would stay in use if entry 7 were replaced, see truncate.
+// Suppose that a snapshot of entry 5 stored the members of entry 7. They would stay in use if entry 7 were replaced.
+// Their majority could then elect a second leader.
 func (l *configLog) at(b *base, index uint64) Membership {
 	members := b.members
 	for _, conf := range l.logged {

@@ -52,7 +52,7 @@ func (c *Core) boot(now time.Time) {
 	c.startClock(now)
 	fresh := c.endReplay()
 	promised := a.ident.restart()
-	// The first members must be stored, or an edited Config.Voters could give this node another majority. Each start must be stored
+	// The first members must be stored, or an edited Config.Voters could let other voters elect a second leader. Each start is stored
 	// too, or the peers could not recognise an older copy. See supersededBy.
 	if fresh || a.ident.folder.enrolled() {
 		c.saveBase()
@@ -117,6 +117,9 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 
 // screen reports whether a message is for the protocol of this node's cluster. A bootstrap and a recovery see the message first,
 // because they learn from other clusters too.
+//
+// A foreign message could mix two histories in the log. A bootstrap that missed a message could create a second cluster.
+// A recovery that went on after an error could drop acknowledged entries, see covers.
 func (c *Core) screen(now time.Time, from coterie.NodeID, m *message) bool {
 	a := &c.admission
 	if c.log.last() == 0 && a.bootstrap.concerns(from, m) {

@@ -112,7 +112,8 @@ func (m *message) decodeAppend(r *wire.Reader) error {
 		r.Fail("byte %d of %v", manner, m.kind)
 	}
 	m.count = r.Count(2)
-	// The test of the terms in readEntries would overflow, and accept any term.
+	// The test of the terms in readEntries would overflow, and accept a decreasing term. That could elect a leader that lacks a
+	// committed entry.
 	if m.prevTerm > m.term {
 		r.Fail("entry %d is of term %d, after the leader's %d", m.prevIndex, m.prevTerm, m.term)
 	}
@@ -151,7 +152,7 @@ func (m *message) readEntries(into []consensus.Entry) error {
 		}
 		before = m.term - older
 		e := consensus.Entry{Term: before, Internal: head&1 == 1, Command: command}
-		// An unreadable configuration must not enter the log: this node could not know its majorities, see noteConfiguration.
+		// An unreadable configuration must not enter the log: with the former members, this node could become a second leader.
 		if e.Internal && len(command) > 0 {
 			if _, err := decodeMembership(command); err != nil {
 				return fmt.Errorf("entry %d: %w", m.prevIndex+1+uint64(i), err)

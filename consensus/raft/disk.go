@@ -77,7 +77,7 @@ func (a *admission) endLoss(proofIndex uint64) {
 	// The forgotten vote may have elected this leader. A second vote in the term could elect another one.
 	a.voteFor(a.leader)
 	// The proof counts only with the identity, and the leader may need this node for the commit that mayJoin awaits.
-	// The log must name the same cluster, or its data could be of another cluster. See mayJoin.
+	// The log must name the same cluster, or it could bring the data of another cluster, and the replicas would diverge.
 	if g, _ := a.peers.Find(a.leader); a.ident.group() == 0 && g.Group != 0 && uint64(g.Group) == a.conf.Identity {
 		a.takeIdentity(a.conf.Identity)
 	}

@@ -140,6 +140,7 @@ func (s *server) handleVoteReply(from coterie.NodeID, m *message) {
 	}
 	s.countVote(from, !m.refused)
 	// The answer may have ended the pre-vote. Then it backs nothing in the election, because its sender may still vote for another node.
+	// With such a backer, a wiped node could elect a second leader, see askAbstainers.
 	if !m.refused && s.election.awaits(m) {
 		s.election.noteBacker(from)
 	}

@@ -17,7 +17,7 @@ const (
 )
 
 // encode appends the message to b. Entries of an append stand in body. Only a modern message has the fields that release 1
-// cannot read, see identity.modern.
+// cannot read, see identity.modern. Without the field lost, a wiped disk would count, see peerDisk.counts.
 func (m *message) encode(b []byte) []byte {
 	b = m.header(b)
 	switch m.kind {
@@ -182,6 +182,7 @@ func uvarintLen(v uint64) int { return (bits.Len64(v|1) + 6) / 7 }
 // the entry is, and whether it is the protocol's own. The command follows.
 func appendEntry(b []byte, e *consensus.Entry, term uint64) []byte {
 	head := (term - e.Term) << 1
+	// Without the bit, a follower would miss a configuration, and the former members could elect it as a second leader.
 	if e.Internal {
 		head |= 1
 	}

@@ -38,6 +38,7 @@ func (s *server) handleAppend(from coterie.NodeID, m *message, payload []byte) {
 // acceptLeader applies two rules of figure 2 to a message of this term's leader. A candidate becomes a follower, and the wait
 // for the next election begins again.
 func (s *server) acceptLeader(from coterie.NodeID, quiet bool) {
+	// The answer may give the leader a lease. A pre-candidate that went on could be elected during that lease, and make reads stale.
 	if s.role != Follower || s.leader != from {
 		s.becomeFollower(s.term, from)
 	}
@@ -151,7 +152,7 @@ func (f *follower) sendReply(loss uint64) {
 	a := &f.ack
 	a.end()
 	if a.term != f.term {
-		return // A later leader may have replaced the entries within this batch. The former leader would commit by copies that are gone.
+		return // A later leader may have replaced the entries within this batch. The former leader would acknowledge writes that are lost.
 	}
 	m := &message{kind: kindAppendReply, term: a.term, round: a.round, configIndex: a.configIndex, lost: loss}
 	switch {
@@ -199,7 +200,7 @@ type reply struct {
 // begin makes an answer due, and notes the round and the configuration to echo. A reply is about one term and leader.
 func (r *reply) begin(to coterie.NodeID, term, round, configIndex uint64) {
 	// Suppose that one batch has entries through 9 from a, and then entry 5 from the next leader c. With the old match, c would
-	// count copies of its entries 6 to 9 that this node lacks.
+	// count copies of its entries 6 to 9 that this node lacks. It would commit entries that the next leader may lack.
 	if !r.due || r.term != term {
 		*r = reply{due: true, to: to, term: term}
 	}

@@ -109,7 +109,7 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 
 func (a *admission) noteGreeting(r *greeting.Report) {
 	a.bootstrap.observeGreeting(r.Peer, uint64(r.Greeting.Group))
-	if r.News {
+	if r.News { // a lease that ignored a shorter time-out could give stale reads, see leaseTimeout
 		a.peers.updateLimits()
 		a.reportVersions()
 	}
@@ -139,7 +139,7 @@ func (id *identity) supersededBy(r *greeting.Report) bool {
 }
 
 // backOnKnownDisk reports whether a peer has restarted on the disk that last counted, as after a start on an unmounted volume.
-// Any other disk may lack an acknowledged entry, and needs the proof of disk.go.
+// Any other disk needs the proof of disk.go, or it could elect a leader without an acknowledged entry.
 func (g *gate) backOnKnownDisk(r *greeting.Report) bool {
 	return r.Learned && r.Disk == greeting.SameDisk && r.Greeting.Gated() && g.Verdict(r.Peer) == greeting.Open
 }
@@ -161,7 +161,7 @@ func (a *admission) flush() {
 	}
 	memory, changed := a.peers.Flush(a.clock.time(a.now), &a.out)
 	// Release 2 could not read the folders, so they wait until no member can go back. If they were never saved, a restart would let the
-	// older copy of a peer vote.
+	// older copy of a peer elect a leader without an acknowledged entry.
 	if changed && memory.Settled {
 		a.ident.folder.remember(memory)
 		a.saveBase()

@@ -56,7 +56,8 @@ func (f *folder) restore(stored *folder, self coterie.NodeID) error {
 func (f *folder) append(b []byte) []byte {
 	b = f.Append(b)
 	b = wire.AppendUvarint(wire.AppendUvarint(wire.AppendUint64(b, f.former), f.lost), uint64(f.timeout))
-	if f.memory.Settled { // release 2 could not read it, see message.header
+	// Release 2 could not read the memory. Once settled, it must outlast a restart, see safeFromStaleDisk.
+	if f.memory.Settled {
 		b = f.memory.Append(b)
 	}
 	return b
@@ -82,7 +83,7 @@ func (id *identity) restart() (previous time.Duration) {
 		f.timeout = max(f.timeout, previous)
 	}
 	// The count of starts shows an older copy to the peers, see supersededBy. A disk without an identity must not get one here. A wiped
-	// disk would skip the mark of prepareForLog.
+	// disk would skip the mark of prepareForLog, and could elect a leader without an acknowledged entry.
 	if f.enrolled() {
 		f.Start(&id.rand)
 	} else {
@@ -95,6 +96,7 @@ func (id *identity) restart() (previous time.Duration) {
 }
 
 // expirePromise lowers the stored time-out once a longer promise has ended, and reports whether the folder has changed.
+// If it did so earlier, the node could restart and elect another leader during a lease. Reads by that lease would be stale.
 func (id *identity) expirePromise() (changed bool) {
 	if f := &id.folder; f.timeout > id.cfg.ElectionTimeout && id.now >= f.timeout {
 		f.timeout = id.cfg.ElectionTimeout
@@ -168,6 +170,7 @@ func (id *identity) invited(m *message) bool {
 }
 
 // noteCaller notes a leader or candidate, and reports whether it has replaced another caller.
+// Only a node without an identity may report that, because the report resets the guard against lost writes in predatesConfig.
 func (id *identity) noteCaller(from coterie.NodeID, group uint64) (replaced bool) {
 	if id.group() != 0 || group == 0 {
 		return false
@@ -185,9 +188,10 @@ func (id *identity) noteCaller(from coterie.NodeID, group uint64) (replaced bool
 func (id *identity) mayJoin(group uint64, configCommitted bool) bool {
 	if id.folder.lost == 0 {
 		// The node had data before it met this leader. They may be the data of another cluster, until the log has the identity.
+		// If it joined with such data, the replicas would diverge.
 		return configCommitted && id.conf.Identity == group
 	}
-	// A new node must not wait once it has committed data. Another cluster that lists it could continue these data.
+	// A new node must not wait once it has committed data. Another cluster that lists it could continue these data, and mix two histories.
 	hasData := id.committed > 0 && id.membersAt(id.committed).Identity != 0
 	return configCommitted || hasData
 }

@@ -177,6 +177,7 @@ func (r *snapshotReceiver) writeChunk() {
 }
 
 // chunkWritten reports whether the snapshot is on the disk now.
+// If an incomplete file replaced the log, a restart would find neither the entries nor their state.
 func (r *snapshotReceiver) chunkWritten(id uint64, err error) (complete bool) {
 	// The result of an abandoned transfer must not count for the present one, which would be installed before its last chunk is written.
 	if r.ID != id || !r.Writing() {

@@ -61,7 +61,7 @@ func (l *logState) termAt(index uint64) uint64 {
 func (l *logState) membersAt(index uint64) Membership { return l.conf.at(&l.base, index) }
 
 // committedMembers returns the committed configuration, whose members a change may still need. The members from before a recovery are
-// of another cluster, and no step waits for them.
+// of another cluster, and no step waits for them. Any other committed members could elect a second leader, see meetsEveryMajority.
 func (l *logState) committedMembers() Membership {
 	if m := l.membersAt(l.committed); m.Identity == l.conf.Identity {
 		return m
@@ -104,6 +104,7 @@ func (l *logState) appendReceived(entries []consensus.Entry) {
 func isConfiguration(e *consensus.Entry) bool { return e.Internal && len(e.Command) > 0 }
 
 // noteConfiguration registers the configuration entry at an index. The entry was checked before it entered the log.
+// A node that skipped an unreadable entry would keep the former members, and they could elect it as a second leader.
 func (l *logState) noteConfiguration(index uint64) {
 	members, err := decodeMembership(l.log.at(index).Command)
 	if err != nil {
@@ -128,7 +129,8 @@ func (l *logState) truncate(last uint64, err error) {
 	l.conf.truncate(last)
 }
 
-// setCommitted refuses an index beyond the log. The node would acknowledge entries that it lacks, see acknowledgeCommitted.
+// setCommitted refuses an index beyond the log. The node would acknowledge entries that it lacks.
+// They could commit without a majority, and be lost with the leader.
 func (l *logState) setCommitted(index uint64) {
 	if index > l.log.last() {
 		panic(fmt.Sprintf("raft: told of commit %d, the log ends at %d", index, l.log.last()))
@@ -159,7 +161,8 @@ func (l *logState) rebase(index uint64, snapshot consensus.Snapshot) {
 // installBase makes a received snapshot the base. The entries behind it stay only if the log agrees with the snapshot (figure 13).
 //
 // Suppose that the log has entries 7 and 8 of a deposed leader, and the snapshot ends with another entry 7. Entry 8 would then
-// follow an entry that its leader never had, which breaks Log Matching. Entries that agree must stay: a leader may have counted them.
+// follow an entry that its leader never had, and the replicas could diverge.
+// Entries that agree must stay: a leader may have committed them by this copy, and the next leader could lack them.
 func (l *logState) installBase(b base) {
 	agrees := l.log.matches(b.index, b.term)
 	for i := l.apply.emitted; i < l.log.last(); i++ {

@@ -63,6 +63,7 @@ type Membership struct {
 }
 
 // Joint reports whether the cluster is between two configurations.
+// A decision then needs a majority of both, or each side could elect its own leader.
 func (m Membership) Joint() bool { return len(m.Outgoing) > 0 }
 
 // isWitness reports whether a node holds no data, on either side of a joint configuration. See lacksCommands for the danger.
@@ -180,7 +181,7 @@ func (change Change) apply(m Membership) (Membership, error) {
 		}
 		if slices.Contains(change.Remove, set.ID) {
 			// A member that is removed and added again begins a new membership, between two changes. Otherwise the
-			// acknowledgements of its old disk, perhaps without data, would count.
+			// acknowledgements of its old disk, perhaps without data, would commit writes that the next leader may lack.
 			return m, fmt.Errorf("%w: %s is set and removed", ErrInvalidChange, set.ID)
 		}
 		i := slices.IndexFunc(next.Members, func(m Member) bool { return m.ID == set.ID })
@@ -194,6 +195,7 @@ func (change Change) apply(m Membership) (Membership, error) {
 			continue
 		}
 		// The log of a witness has no commands. If it became a voter, the leader would count copies that do not exist.
+		// The loss of one other disk could then lose acknowledged writes.
 		if (old.Role == Witness) != (set.Role == Witness) {
 			return m, fmt.Errorf("%w: %s is a %v and cannot become a %v: remove it, and add another node",
 				ErrInvalidChange, set.ID, old.Role, set.Role)
@@ -212,7 +214,7 @@ func (change Change) apply(m Membership) (Membership, error) {
 
 // sound returns an error unless the members can be a cluster. A witness may hold the index and term of an entry whose
 // command no other member holds any more; it then votes for none of them. Therefore the voters with data must be a
-// majority without the witnesses. Also, a majority of witnesses could attest an entry whose command is on no disk.
+// majority without the witnesses. Also, a majority of witnesses could commit a write whose command is on no disk, and so is lost.
 func (m Membership) sound() error {
 	voters := 0
 	witnesses := 0
@@ -306,6 +308,7 @@ func readMembers(r *wire.Reader) []Member {
 			return nil
 		}
 		// Find needs the order. A repeated member would count twice in meetsEveryMajority, and could prove a lost disk too early.
+		// That disk could then help a deposed leader to commit beside the present leader.
 		if m.ID == "" || m.Role > Witness || len(members) > 0 && members[len(members)-1].ID >= m.ID {
 			r.Fail("bad member %q", m.ID)
 			return nil
@@ -320,7 +323,7 @@ func readMembers(r *wire.Reader) []Member {
 func decodeMembership(command []byte) (Membership, error) {
 	r := wire.NewReader(command)
 	f := r.Byte()
-	// A misread configuration would give this node other majorities than its peers have.
+	// A misread configuration would give this node other majorities than its peers have, and so allow two leaders.
 	if f > formatModern {
 		return Membership{}, &coterie.FormatError{What: "raft configuration", Got: f, Max: formatModern}
 	}

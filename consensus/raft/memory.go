@@ -71,7 +71,7 @@ func (r *termRuns) add(index, term uint64) {
 	}
 }
 
-// at returns the term of an entry that was added.
+// at returns the term of an entry that was added. See termAt for the danger of a wrong term.
 func (r *termRuns) at(index uint64) uint64 {
 	return (*r)[slices.IndexFunc(*r, func(run termRun) bool { return index <= run.last })].term
 }

@@ -115,7 +115,7 @@ type message struct {
 // emptyDisk is the value of message.lost for a disk without an identity, which has drawn no name for its loss.
 const emptyDisk = 1
 
-// position returns the entry that a message is about.
+// position returns the entry that a message is about. See upToDate and covers for the entries that a wrong position could lose.
 func (m *message) position() position {
 	switch m.kind {
 	case kindAppend:
@@ -139,6 +139,8 @@ func (m *message) position() position {
 // introducesPeer reports whether a list of members comes from any member, and not from a leader. Term 0 says so.
 func (m *message) introducesPeer() bool { return m.kind == kindIntroduce && m.term == 0 }
 
+// isPreVote reports whether a RequestVote binds no voter. A stale disk, or a sender without the identity, may ask only in this way.
+// A binding vote could elect a leader that lacks an entry or has another history, see safeFromStaleDisk and part.OfCluster.
 func (m *message) isPreVote() bool { return m.kind == kindVote && m.pre }
 
 // releaseEntries gives back the room behind the log that the decoded entries took.

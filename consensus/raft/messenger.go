@@ -18,7 +18,8 @@ type messenger struct {
 	arena  arena // small encoded messages
 }
 
-// stamp gives a message or record the format and the cluster that this node uses now. See identity.modern and belongs for the reasons.
+// stamp gives a message or record the format and the cluster that this node uses now. For the format, see identity.modern.
+// Without the cluster, a wrong address could mix two histories, see part.OfCluster.
 func (n *messenger) stamp(m *message) {
 	if modern, group := n.labels.label(m.kind); modern {
 		m.modern = true

@@ -50,7 +50,10 @@ func (g *gate) adoptRelease2(id coterie.NodeID) {
 }
 
 // answeredAsPreVote reports whether a message is the answer of release 1 or 2 to the survey. Such a node takes the question for a
-// pre-vote, and grants it if its log is not newer. A late grant of another pre-vote would hide newer entries, so the term must match.
+// pre-vote, and grants it if its log is not newer.
+//
+// A vote, or the late grant of another pre-vote, does not compare the present logs. Nor may a pre-vote replace an exact answer.
+// Each could hide newer entries of the member, and the recovery would drop these acknowledged writes.
 func (r *recovery) answeredAsPreVote(s *survivor, m *message) bool {
 	if m.kind != kindVoteReply || !m.pre || s.exact {
 		return false

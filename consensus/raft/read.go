@@ -58,7 +58,7 @@ func (s *server) handleReadReply(m *message) {
 		s.requireSame(m.readIndex, m.readTerm)
 	}
 	// Suppose that the read index is 7, and this log has entry 7 of a deposed leader. Without the test of the term, the node would
-	// apply it.
+	// apply it, and its state would diverge.
 	if s.lead == nil && s.log.matches(m.readIndex, m.readTerm) {
 		// The entry at that index is the committed one, so that this node need not wait to be told.
 		s.commitTo(m.readIndex)

@@ -48,7 +48,7 @@ func (j *journal) release(needless, last uint64) (keep int) {
 	}
 	j.marks = append([]mark(nil), j.marks[n:]...)
 	if len(j.marks) == 0 {
-		return 1
+		return 1 // the base: without it a restart would lose the snapshot and the vote
 	}
 	return int(j.records - j.marks[0].number + 1)
 }
@@ -98,6 +98,7 @@ func (c *Core) Replay(record []byte) error {
 	return nil
 }
 
+// replay restores one record. If it skipped a record, even an unreadable one, the node could vote twice or lose an acknowledged entry.
 func (s *state) replay(record []byte) error {
 	var m message
 	if err := m.decode(record); err != nil {
@@ -118,7 +119,7 @@ func (s *state) replay(record []byte) error {
 		s.journal.addEntries(s.log.last())
 	case kindBase:
 		voterless := len(m.members.Members) > 0 && len(m.members.Voters()) == 0
-		// With a term behind its log, the node could vote again in a term that has had a leader.
+		// With a term behind its log, the node could vote again in a past term, and elect a second leader of that term.
 		if m.term < m.snapTerm || voterless {
 			return m.wrong("makes no sense")
 		}
@@ -143,7 +144,7 @@ func (l *logState) replayAppend(m *message) error {
 	}
 	if m.prevIndex > l.log.last() || m.prevIndex < l.log.start {
 		// The entries between were in records that are released, because a base further on takes their place. If there
-		// is none, server.restore finds that out. Without the reset, these entries would get wrong indexes.
+		// is none, server.restore finds that out. Without the reset, these entries would get wrong indexes, and the replicas would diverge.
 		l.log.reset(m.prevIndex, m.prevTerm)
 	}
 	// The records of replaced entries remain. Without the cut these entries would return, and shift the new entries to other indexes.
@@ -164,7 +165,7 @@ func (l *logState) replayAppend(m *message) error {
 // replayBase repeats a compaction or an installation: the log goes on behind the snapshot if it agrees with it.
 //
 // Suppose that a received snapshot has replaced the entries of a deposed leader. Their records remain, and would
-// bring these entries back.
+// bring these entries back. The log would contradict the snapshot, and the replicas could diverge.
 func (l *logState) replayBase(b base) {
 	l.base = b
 	if b.index >= l.log.start && !l.log.matches(b.index, b.term) {
@@ -176,6 +177,7 @@ func (l *logState) replayBase(b base) {
 }
 
 // endReplay reports whether the journal had no base, so that the members come from the Config.
+// They must then be stored, or an edited Config.Voters could let other voters elect a second leader.
 func (l *logState) endReplay() (fresh bool) {
 	fresh = !l.base.known
 	l.base.known = true

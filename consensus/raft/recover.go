@@ -118,7 +118,7 @@ func newRecovery(a *admission, timer *electionTimer, id uint64, voters []coterie
 	}
 	r.next = next
 	for _, v := range next.Voters() {
-		if v != r.cfg.ID {
+		if v != r.cfg.ID { // the recovery could drop the acknowledged entries of a voter that it has not asked, see covers
 			r.others = append(r.others, newSurvivor(v))
 		}
 	}
@@ -162,7 +162,7 @@ func (r *recovery) survivors(voters []coterie.NodeID) (next Membership, err erro
 				"if it was removed, leave it out", ErrInvalidChange, r.cfg.ID, v)
 		}
 		m := known[i]
-		// As a voter, a witness would count for copies of commands that it never had.
+		// As a voter, a witness would count for copies of commands that it never had. One lost disk could then lose these writes.
 		if m.Role == Witness || (v == r.cfg.ID && r.witness) {
 			return next, errWitness(v)
 		}
@@ -255,6 +255,7 @@ func (r *recovery) repeats(s support) bool {
 // obstacle returns why the present step of a recovery cannot end yet.
 //
 // Suppose that an operator recovers on a, while b and c still work. There would be two clusters, and both would take writes.
+// A member that has not answered may have the last copy of an acknowledged entry, which the recovery would drop.
 func (r *recovery) obstacle(s support) error {
 	silent, busy := r.silentAndBusy(r.others)
 	absent, busyToo := r.silentAndBusy(r.bystanders)
@@ -288,6 +289,7 @@ func (r *recovery) obstacle(s support) error {
 
 // namesMajority reports whether the named voters with sound disks are a majority. The other members can then have neither a leader
 // nor a committed entry that the survey of the named voters would miss.
+// Otherwise the recovery must wait for them, or it could make a second cluster or drop that entry.
 func (r *recovery) namesMajority() bool {
 	self := newSurvivor(r.cfg.ID)
 	self.Hear(r.now, part.SurveyAnswer{Lost: r.ident.folder.lost != 0 || r.ident.empty()})
@@ -326,7 +328,7 @@ func (r *recovery) firstEntries() (entries []consensus.Entry) {
 }
 
 // renameCluster draws a new identity, unless one of the voters does not know identities yet.
-// That voter could not read the new configuration.
+// That voter could not read the new configuration. Under the old identity, a lost node that returns could bring a second history.
 func (r *recovery) renameCluster() {
 	r.ident.markParting()
 	if slices.ContainsFunc(r.next.Members, r.admission.mayRunRelease1) {

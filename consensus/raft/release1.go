@@ -11,7 +11,8 @@ import (
 // modern reports whether this node writes and sends formatModern: its cluster has an identity, or is about to begin.
 //
 // Suppose that b is upgraded first, and uses formatModern at once. Its peers could not read its messages, and release 1 could not
-// read its journal any more.
+// read its journal any more. But only formatModern names the cluster and marks a lost disk. Without it two histories could mix,
+// or a wiped disk could help a deposed leader to commit.
 func (id *identity) modern() bool {
 	if id.group() != 0 || id.conf.Identity != 0 || id.folder.lost != 0 {
 		return true
@@ -51,6 +52,7 @@ func (a *admission) firstIdentity() *Membership {
 }
 
 // mayRunRelease1 reports whether a member may be unable to read an identity. See modern for the consequence.
+// A needless true would leave a recovery without a new identity, so a lost node that returns could bring a second history.
 func (a *admission) mayRunRelease1(m Member) bool {
 	if m.ID == a.cfg.ID || a.ident.group() != 0 || a.conf.Identity != 0 {
 		return false

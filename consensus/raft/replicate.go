@@ -31,7 +31,7 @@ type batch struct {
 	payload    []byte
 }
 
-// hasNew reports whether the log has entries without a record.
+// hasNew reports whether the log has entries without a record. See saveNew for the loss of an entry that counts without one.
 func (r *replicator) hasNew() bool { return r.saved < r.log.last() }
 
 // someLag reports whether some peer would be sent entries now.
@@ -83,7 +83,8 @@ func (r *replicator) saveNew() {
 // maySend reports whether a peer lacks entries, and the flow control permits another append.
 func (r *replicator) maySend(p *peer) bool {
 	switch {
-	case p.next > r.saved, p.mode == installing: // a resigning leader rejects its unsaved entries; a sent one could still commit
+	// A resigning leader rejects its unsaved entries. A sent entry could still commit, and the client's retry would write twice.
+	case p.next > r.saved, p.mode == installing:
 		return false
 	case p.mode == probing:
 		return !p.probeSent

@@ -112,7 +112,8 @@ func (s *server) step(from coterie.NodeID, m *message, payload []byte) {
 			s.lead.snapshots.handleReply(from, m)
 		}
 	case kindTimeoutNow: // the end of a leadership transfer (thesis §3.10)
-		// The voters of a forced election ignore their promises. Unless the leader has asked for it, its lease could outlast the election.
+		// The voters of a forced election ignore their promises. Unless the leader has asked for it, its lease could give stale reads.
+		// A witness or a lost disk would lead without acknowledged writes.
 		if from == s.leader && s.lead == nil && s.mayLead {
 			s.becomeCandidate(true)
 		}
@@ -139,7 +140,7 @@ func (s *server) check(from coterie.NodeID, m *message) error {
 		case entry.index == 0 && entry.term != 0:
 			return m.wrong("names a term of entry 0")
 		case m.term == s.term && s.role == Leader:
-			// Two leaders of one term can have different entries with the same index and term. No later check could tell them apart.
+			// Two leaders of one term can have different entries with the same index and term. The replicas would diverge unnoticed.
 			return m.wrong("from a second leader of the term")
 		}
 	case kindVote, kindVerifyMatch, kindDiskRestored:
@@ -229,7 +230,7 @@ func (s *server) propose(id uint64, command []byte) {
 	switch {
 	case s.follow.removed():
 		s.reject(id, ErrRemoved)
-	case s.lead == nil: // a follower's own entry would have the index and term of another entry of the leader
+	case s.lead == nil: // a follower's own entry would pass for the leader's entry of that index and term, and the replicas would diverge
 		s.noteWork()
 		s.reject(id, s.notLeader())
 	case s.lead.handover.target != "":

@@ -154,6 +154,8 @@ func (c *Core) answerSurvey(to coterie.NodeID) {
 func (r *recovery) handleAnswer(from coterie.NodeID, m *message) error {
 	s := findSurvivor(r.others, from)
 	named := s != nil
+	// An unnamed member of this cluster may have a leader or newer entries. Without its answer, the recovery could make a second
+	// cluster or drop acknowledged writes. An answer from another cluster must not stand in for it.
 	if !named && r.isPresent(m.group) {
 		s = findSurvivor(r.bystanders, from)
 	}

@@ -85,6 +85,7 @@ func (t *electionTimer) protectsLeader() bool {
 }
 
 // forbidsVote reports whether the promise of protectsLeader applies to a request. A leader that hands over has voided its lease.
+// Any other vote could elect a leader during a lease, and reads by that lease would be stale.
 func (t *electionTimer) forbidsVote(request *message) bool {
 	return !request.forced && t.protectsLeader()
 }
