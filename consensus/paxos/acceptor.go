@@ -69,7 +69,7 @@ func (s *server) handlePrepare(from coterie.NodeID, m *message) {
 	}
 	switch {
 	case s.outer.abstains():
-		return // this node may have promised a higher ballot, and forgotten it
+		return // this node may have promised a higher ballot, and forgotten it; see identity.abstains
 	case s.acceptor.promisedHigher(m.ballot):
 		s.net.refuse(from)
 		return
@@ -99,6 +99,7 @@ func (s *server) handleAccept(from coterie.NodeID, m *message, payload []byte) {
 		s.becomeFollower(from)
 	}
 	s.heardLeader(from)
+	// The vote of a lost disk could get a second value chosen, see identity.abstains.
 	if !s.outer.abstains() {
 		s.acceptor.accept(m, payload)
 	}
@@ -115,13 +116,15 @@ func (a *acceptor) accept(m *message, payload []byte) {
 
 // hasRoomFor reports whether this node accepts slots through last. Otherwise the message counts as lost. So a node that is far
 // behind, or whose state machine lags, holds no more than the others.
+// The replay relies on the bound too. It would drop the saved votes before a more distant run, see replayRun.
 func (a *acceptor) hasRoomFor(last uint64) bool {
 	return last <= a.chosen+2*uint64(a.cfg.Alpha) && !a.applyLags()
 }
 
 // acceptRun stores a run of slots, and votes for it.
 func (a *acceptor) acceptRun(m *message, payload []byte) {
-	// appendRun would put any other run into the wrong slots, or drop the origins that tell its values apart (see chosenOtherwise).
+	// appendRun would put any other run into the wrong slots, or drop the origins that tell its values apart.
+	// This node could then apply other values than the chosen ones.
 	if m.first == a.log.last()+1 && len(m.metas) == 0 {
 		a.appendRun(m)
 		a.saveRun(m, payload)
@@ -165,7 +168,7 @@ func (a *acceptor) flushAck() {
 // echo makes an answer to a round due. It drops the votes of another ballot.
 func (k *ack) echo(ballot Ballot, round uint64) {
 	// Suppose that one batch has x for slot 5 in ballot 1, and then a heartbeat of ballot 2. The new leader would count the vote for
-	// x as a vote for its own value.
+	// x as a vote for its own value. It could acknowledge that value without a quorum, and a later ballot could replace it.
 	if !k.due || k.ballot != ballot {
 		*k = ack{due: true, ballot: ballot, spans: k.spans[:0]}
 	}

@@ -26,6 +26,7 @@ func newAdmission(s *server, cfg *Config) admission {
 }
 
 // replay restores a record in both layers.
+// An error must end the start. A node that skipped a promise or a vote could help to choose a second value.
 func (a *admission) replay(m *message) error {
 	if err := m.readRecordValues(); err != nil {
 		return err
@@ -112,6 +113,7 @@ func castsNoVote(_ *folder, _ coterie.NodeID, m *message) bool {
 // bringsAddress reports whether this node takes the leader's address from a message, before the leader has greeted.
 //
 // Suppose that d is added while c is down, and becomes the leader. Without the address, c could never ask d for its greeting.
+// Any other message must wait for the greeting, because it may be the promise of a wiped disk; see castsNoVote.
 func bringsAddress(own *folder, _ coterie.NodeID, m *message) bool {
 	return m.onlyAddress() && (own.Group != 0 || own.Starts == 0)
 }
@@ -190,6 +192,7 @@ func (a *admission) proposeIdentity() {
 	case a.folder.Group != 0:
 		a.peers.Settle()
 		agreed := a.settings.rules.Due(a.peers.Peers)
+		// An earlier agreement would let a member with the former rules diverge, see replica.Upgrade.DueWithout.
 		if agreed {
 			a.out.Emit(replica.Agreed{})
 		}

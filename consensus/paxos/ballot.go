@@ -52,6 +52,7 @@ const maxNumber = 1 << 62
 
 func readNumber(r *wire.Reader) uint64 {
 	v := r.Uvarint()
+	// After an overflow, a proposer would use a low ballot again. That ballot could get two values, whose votes would add up.
 	if v > maxNumber {
 		r.Fail("number %d out of range", v)
 	}

@@ -74,6 +74,7 @@ func (p *promise) continuedBy(m *message) bool { return !p.done && m.first == p.
 // takePart takes the next part of a promise, and asks for the rest.
 func (c *candidacy) takePart(p *promise, m *message) {
 	for i := range m.entries {
+		// Only a chosen or proposed slot needs no report. Any other slot would seem free, and could get a second chosen value.
 		if n := m.first + uint64(i); n > c.chosen && !c.hasProposed(n) {
 			c.keep(n, m.value(i))
 		}
@@ -113,6 +114,7 @@ func (c *candidacy) repeatPrepare() {
 		if !p.done && id != c.cfg.ID {
 			// Slots that are chosen or proposed by now need no phase 1. Their values may even be gone there.
 			p.next = max(p.next, c.chosen+1)
+			// The question must not skip an open slot, whose chosen value the promise would then hide.
 			if c.lead != nil {
 				p.next = max(p.next, c.lead.next)
 			}

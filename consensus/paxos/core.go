@@ -293,6 +293,7 @@ func (c *Core) TooLarge(_ time.Time, to coterie.NodeID, bytes int) (shorter bool
 func (c *Core) Replay(record []byte) error {
 	var m message
 	err := m.decode(record, c.promised)
+	// A node that started without this record could help to choose a second value, see admission.replay.
 	if err == nil {
 		err = c.admission.replay(&m)
 	}

@@ -146,6 +146,7 @@ func (d *diskCheck) confirmedByAll() bool {
 		}
 	}
 	// The members cannot remember a disk without an identity. If it voted, they would not notice a later wipe.
+	// The wiped node could then hide a chosen value, see castsNoVote.
 	return d.folder.Starts > 0
 }
 
@@ -174,6 +175,7 @@ func (d *diskCheck) handleNomination(from coterie.NodeID, poll *message) {
 }
 
 // nominate notes a poll, and returns the sender's last chosen slot at its first poll since the newest configuration.
+// With too early a slot, this node could vote before it has learned the values of its former disk; see removedAt.
 func (d *diskCheck) nominate(poll *message, newest *configuration) uint64 {
 	if n := d.nominated; n.ballot != poll.ballot || n.chosen+1 < newest.from {
 		d.nominated = nomination{poll.ballot, poll.first - 1}
@@ -210,6 +212,7 @@ func (d *diskCheck) forgetUnsure() {
 	}
 	for id, met := range d.met {
 		// Any other folder may have voted. If this node forgot it, a wiped disk of that member would pass for its first disk.
+		// Its promise could then hide a chosen value, see castsNoVote.
 		if met.first && d.says(id, unsure) {
 			d.peers.Recall(id, greeting.Folder{})
 		}

@@ -171,7 +171,7 @@ func (m *message) decode(payload []byte, like Ballot) error {
 	spans := m.spans[:0]
 	*m = message{entries: m.entries[:0], metas: m.metas[:0], spans: spans}
 	r := wire.NewReader(payload)
-	// A payload of a newer format could decode as another promise or value.
+	// A payload of a newer format could decode as another promise or value, and the replicas could diverge.
 	f, _ := r.Format(newestFormat(payload), "paxos message") // r keeps the error
 	if err := r.Err(); err != nil {
 		return err

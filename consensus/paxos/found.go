@@ -41,7 +41,7 @@ func (f *founding) noteInvitation(m *message) {
 // uninvited reports whether a message comes from a cluster that has not invited this node.
 //
 // Suppose that a new node asks its first voters for chosen slots, and one wrong address leads to another cluster.
-// The answer would give the node the log and the identity of that cluster.
+// The answer would give the node the log and the identity of that cluster. It would diverge from its own cluster.
 func (f *founding) uninvited(m *message) bool {
 	return m.group != 0 && m.group != f.invited && !m.invites()
 }
@@ -66,6 +66,7 @@ func (d *diskCheck) outsider(id coterie.NodeID) bool {
 }
 
 // askOutsiders greets again while an outsider holds this node back, because an outsider speaks only when it is asked.
+// A running outsider must not pass for silent, or this node could begin a second cluster beside it.
 func (d *diskCheck) askOutsiders() {
 	for _, id := range d.contacts {
 		met := d.met[id]

@@ -88,7 +88,8 @@ func (i *identity) identify() {
 	i.timer.setFormerTimeout(i.folder.timeout)
 	i.peers = greeting.NewGate(greeting.Config{ID: i.cfg.ID, Retry: i.cfg.ElectionTimeout, Remedy: growRemedy})
 	i.greetMembers()
-	// Without a saved incarnation, an older copy would pass for this disk. But the first such record bars a downgrade to release 1.
+	// Without a saved incarnation, an older copy would pass for this disk, and its promise could hide a chosen value.
+	// But the first such record bars a downgrade to release 1.
 	if i.folder.Group != 0 || i.folder.Starts > 0 {
 		i.folder.Start(&i.rand)
 		i.saveFolder()
@@ -193,6 +194,7 @@ func (i *identity) flushGate() {
 	}
 	m, changed := i.peers.Flush(i.origin.Add(i.now), &i.out)
 	// Without the record, this node would accept a wiped member after its next restart.
+	// The promise of that member could hide a chosen value, see castsNoVote.
 	if changed {
 		i.folder.memory = m
 		i.saveFolder()
@@ -259,6 +261,7 @@ func (i *identity) markSure() {
 // enroll gives the folder an identity of its own.
 func (i *identity) enroll() {
 	// The members cannot remember a disk without an identity, so they would not notice a later wipe.
+	// The wiped node could then hide a chosen value, see castsNoVote.
 	if i.folder.Starts == 0 {
 		i.folder.Start(&i.rand)
 	}

@@ -4,6 +4,7 @@ import "fmt"
 
 // checkInvariants panics if an invariant in Core's comment does not hold. It runs at the end of every input in tests and
 // under the race detector.
+// A node that went on could apply a value that is not chosen, or help to choose a second value.
 func (c *Core) checkInvariants() {
 	if !checked {
 		return

@@ -65,6 +65,7 @@ type outerParts struct {
 	diagnosis *diagnosis
 }
 
+// frozen keeps this node from choosing a value that a recovery would replace, see recovery.frozen.
 func (o *outerParts) frozen() bool { return o.recovery.frozen() }
 
 func (o *outerParts) timedOut(campaigns bool) {

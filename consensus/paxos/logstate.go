@@ -36,6 +36,7 @@ func (l *logState) configAt(slot uint64) *configuration { return l.confs.since(s
 func (l *logState) active() configurations { return l.confs.since(l.chosen + 1) }
 
 // member reports whether this node is in an active configuration.
+// A wiped member that passed for removed could vote again and hide a chosen value, see diskCheck.removedAt.
 func (l *logState) member() bool {
 	return slices.ContainsFunc(l.active(), func(conf *configuration) bool { return conf.has(l.cfg.ID) })
 }
@@ -128,6 +129,7 @@ func (l *logState) acceptOver(m *message) (news, ok bool) {
 		news = news || s.state == empty || s.ballot != of
 	}
 	for i := range m.entries {
+		// A vote for a value that is missing from the log would let the next promise hide a chosen value.
 		if n := m.first + uint64(i); news && n > l.log.start {
 			v := m.value(i)
 			l.put(n, &v)
@@ -139,7 +141,7 @@ func (l *logState) acceptOver(m *message) (news, ok bool) {
 // chosenOtherwise reports whether a slot has another chosen value than the value from the ballot origin.
 //
 // Suppose that b has learned y, which ballot 2 chose without b. A late Accept of ballot 1 brings x. Since b keeps y, its
-// vote would stand for a value that it does not hold.
+// vote would stand for a value that it does not hold. That vote could make x a second chosen value.
 func (l *logState) chosenOtherwise(s *slot, origin Ballot) bool {
 	return s.state == chosen && l.log.ballot(s.origin) != origin
 }
@@ -169,6 +171,7 @@ func (l *logState) put(i uint64, v *value) {
 	origin := l.log.ballotRef(v.origin)
 	// If the former value stayed, this node would vote for y but hold x, and later apply x.
 	if s.state == empty || s.origin != origin {
+		// After a definite error the client would repeat the command, which could be applied twice.
 		if e.ID != 0 {
 			// Another value was proposed in its place. A later ballot may still come back to it.
 			l.reject(e.ID, coterie.ErrUnknownOutcome)
@@ -246,6 +249,7 @@ func (l *logState) markBaseDamaged() { l.base.damaged = true }
 func (l *logState) discardThrough(slot uint64) {
 	for i := max(l.delivery.emitted, l.log.start); i < min(l.log.last(), slot); i++ {
 		// No node will report the outcome of a proposal that the snapshot hides.
+		// It may be chosen, so a definite error could get it applied twice; see abandonProposals.
 		if _, e := l.log.at(i + 1); e.ID != 0 {
 			l.reject(e.ID, coterie.ErrUnknownOutcome)
 		}

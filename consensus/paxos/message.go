@@ -104,6 +104,7 @@ type savedConf struct {
 func (m *message) last() uint64 { return m.first + uint64(m.count) - 1 }
 
 // onlyAddress reports whether the message is the empty piece of a snapshot that carries the leader's address.
+// Such a message passes before its sender is judged. The promise of a wiped disk must not, see castsNoVote.
 func (m *message) onlyAddress() bool { return m.kind == kindSnapshot && len(m.body) == 0 }
 
 // directs reports whether the receiver would follow the message: it would promise, change its log, or begin to vote.

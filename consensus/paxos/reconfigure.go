@@ -35,6 +35,7 @@ type change struct {
 }
 
 // findSlot looks for the change among the entries that get the slots from first on.
+// With too early a slot, Reconfigure could return while only the former members hold the chosen values; see finishChange.
 func (ch *change) findSlot(first uint64, entries []consensus.Entry) {
 	if ch.slot != 0 {
 		return
@@ -131,6 +132,7 @@ func (l *leadership) withdraw() {
 
 // adoptChosen takes up the configuration that was chosen in a slot: it decides from Alpha slots on (Lamport 2001, §3).
 // Every node skips an invalid configuration in the same way; no correct leader proposes it.
+// If only some nodes adopted it, their quorums need not meet the quorums of the others. A slot could get two values.
 func (s *server) adoptChosen(slot uint64, value []byte) {
 	r := wire.NewReader(value)
 	members := readMembers(&r)
@@ -162,7 +164,7 @@ func (s *server) configured() {
 	if s.booted() || !s.cfg.driven { // else locateAll follows
 		s.book.locate(s.now, &s.out, conf.members)
 	}
-	// The new members have granted no lease, see endLease.
+	// The new members have granted no lease. A read from the former lease could miss their writes, see endLease.
 	if s.lead != nil {
 		s.lead.adoptMembers()
 	}

@@ -86,6 +86,8 @@ func (s *state) saveBase() {
 }
 
 // replayRecord restores the protocol's share of a record.
+// Every record from the first base on takes effect.
+// A node that forgot a promise, a vote or the members could help to choose a second value.
 func (s *state) replayRecord(m *message) error {
 	switch m.kind {
 	case kindAccept, kindChosen:
@@ -130,6 +132,7 @@ func (s *state) replayRun(m *message) {
 		}
 		s.told.follow(m.ballot)
 	}
+	// A nearer run must cut nothing, or the next promise could hide a chosen value. hasRoomFor keeps that distance.
 	if far := 2 * uint64(s.cfg.Alpha); m.first > s.log.last()+1+far {
 		// A node holds no slot so far beyond what it knows to be chosen: the records of those between are gone because
 		// a base further on takes their place. If there is none, boot finds that out.

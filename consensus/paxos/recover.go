@@ -96,6 +96,7 @@ func (r *recovery) due() instant {
 }
 
 // proceed takes the steps of the call that are due.
+// The survey must conclude first. An earlier recovery could drop acknowledged writes, or begin a second cluster; see survey.conclude.
 func (r *recovery) proceed() {
 	r.call.repeat()
 	switch r.call.stage {
@@ -193,6 +194,8 @@ type participation struct {
 	group greeting.ID // the identity of the recovered cluster; 0 until its snapshot is ready
 }
 
+// awaits reports whether an identity names the recovered cluster.
+// The snapshot of any other cluster could replace this node's data by another history, see transfers.
 func (p *participation) awaits(group greeting.ID) bool { return p.group != 0 && p.group == group }
 
 // extend takes a further question of the recovery.
@@ -274,12 +277,14 @@ func (r *recovery) handleSurvey(from coterie.NodeID, m *message) {
 func (r *recovery) mustDecline(from coterie.NodeID, m *message) bool {
 	switch {
 	case r.led():
-		// Suppose that a is only cut off from the leader. Its recovery would take this node out of a working cluster.
+		// Suppose that a is only cut off from the leader.
+		// Its recovery would take this node out of a working cluster, and begin a second cluster beside it.
 		return true
 	case r.call != nil, r.frozen() && r.participation.from != from:
 		// Suppose that a and c both name b. If b took part in both calls, each would begin a cluster.
 		return true
 	}
 	// Suppose that this node has accepted values since its report. The snapshot lacks them, or would continue with them.
+	// Acknowledged writes could be lost, or two histories could mix.
 	return m.snapshotReady && r.log.last() >= m.through
 }

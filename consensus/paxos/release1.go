@@ -39,4 +39,5 @@ func (i *identity) noteAlpha(slot uint64) {
 }
 
 // holdsAlpha reports whether a run of slots may be the record of noteAlpha.
+// If the replay missed that record, a restart with another Alpha could give a slot two values; see checkAlpha.
 func (m *message) holdsAlpha() bool { return m.kind == kindChosen && m.chosen == 0 }

@@ -70,6 +70,7 @@ func (r *renewal) proceed() {
 }
 
 // noteChosen takes the configuration that this leader has proposed.
+// An earlier renewal may precede votes of the lost disk. The restored member could hide a chosen value, see covers.
 func (r *renewal) noteChosen(conf *configuration) {
 	if r.proposed {
 		r.proposed = false
@@ -146,6 +147,7 @@ func (i *identity) restoresDisk(from coterie.NodeID, m *message) bool {
 		return false
 	case from != i.leader || m.ballot != i.promised:
 		// Suppose that the leader of ballot 8 rests on the promise of the former disk. Without that promise, b could vote in ballot 7.
+		// Both ballots could then choose their own values.
 		return false
 	}
 	// Suppose that the former disk has helped to choose x in slot 7. Until b has learned that slot, its promise would hide x.

@@ -45,6 +45,7 @@ func (a *Acceptor) Prepare(b Ballot) (accepted Proposal, ok bool) {
 func (a *Acceptor) Accept(p Proposal) bool {
 	// Suppose that this acceptor has reported no value to ballot 2, which proposes y. With a vote for x in ballot 1,
 	// both could be chosen.
+	// A vote in the zero Ballot would read as no vote, and stay hidden from phase 1.
 	if p.Ballot.Less(a.promised) || p.Ballot.IsZero() {
 		return false
 	}

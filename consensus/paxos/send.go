@@ -44,6 +44,7 @@ func (n *messenger) encode(m *message) []byte {
 	begin := len(n.arena)
 	b := m.encode(n.outer.envelope(n.arena))
 	// The next message would otherwise overwrite this one before it leaves.
+	// Its receiver could count a vote that this node never gave it.
 	if cap(b) == cap(n.arena) {
 		n.arena = b
 	} // else the message was too long for the arena, and has memory of its own

@@ -46,11 +46,13 @@ func (s *memberSettings) measure(peers *greeting.Gate, members []coterie.NodeID)
 	}
 	for _, id := range members {
 		// The true member may have a shorter time-out, and could elect another leader while the lease lasts.
+		// Reads from that lease would be stale.
 		if peers.Refusal(id) != nil {
 			return // another node has answered under its name
 		}
 	}
 	// A member that has not greeted may have a shorter time-out. It could elect another leader while the lease lasts.
+	// Reads from that lease would be stale.
 	if peers.All(greeting.Version) {
 		s.leaseTime = time.Duration(peers.Least("ElectionTimeout"))
 	}
@@ -68,7 +70,7 @@ func (s *memberSettings) errTooLarge(command []byte) error {
 // checkAlpha compares a stored Alpha with the Config. 0 is none.
 //
 // Suppose that slot 5 holds new members, and a node restarts with Alpha 8 in the place of 4. It lets the old members decide on
-// slot 9, while the other nodes let the new members decide.
+// slot 9, while the other nodes let the new members decide. The slot could get two values.
 func (cfg Config) checkAlpha(stored uint64) error {
 	if stored != 0 && stored != uint64(cfg.Alpha) {
 		return fmt.Errorf("paxos: Config.Alpha is %d, but %d in this cluster: give it the former value", cfg.Alpha, stored)

@@ -176,6 +176,7 @@ func (s *spooledLog) logWith(first uint64) *slotLog {
 		return nil
 	}
 	var m message
+	// The straggler would otherwise apply damaged values as chosen.
 	if err := cmp.Or(m.decode(data, s.promised), m.readValues()); err != nil {
 		panic(fmt.Sprintf("paxos: a segment of the spool has its checksum, but: %v", err))
 	}

@@ -120,6 +120,7 @@ func (r *role) countPoll() { r.polls++ }
 func (r *role) noteWorkingLeader() { r.polls = 0 }
 
 // hasProposed reports whether this node leads, and has passed the slot in its ballot.
+// Phase 1 ignores the reports of such a slot. For any other slot that could hide a chosen value, see candidacy.takePart.
 func (r *role) hasProposed(slot uint64) bool { return r.lead != nil && slot < r.lead.next }
 
 func (r *role) notLeader() error { return &coterie.NotLeaderError{Leader: r.leader} }

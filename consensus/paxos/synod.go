@@ -124,7 +124,7 @@ func (m *synodMessage) encode() []byte {
 
 func (m *synodMessage) decode(payload []byte) error {
 	r := wire.NewReader(payload)
-	// A payload of a newer format could decode as another promise or value.
+	// A payload of a newer format could decode as another promise or value, and a second value could be chosen.
 	if _, err := r.Format(format, "paxos synod message"); err != nil {
 		return err
 	}
@@ -147,6 +147,7 @@ func (m *synodMessage) decode(payload []byte) error {
 // Replay takes back the acceptor's state, or a ballot that was begun.
 func (s *Synod) Replay(record []byte) error {
 	var m synodMessage
+	// A skipped record may hold a promise or a vote. Without it, the acceptor could help to choose a second value.
 	if err := m.decode(record); err != nil {
 		return err
 	}
@@ -213,7 +214,7 @@ func (s *Synod) save(m synodMessage) {
 	s.out.Save(m.encode())
 	s.saves++
 	if s.saves%64 == 0 {
-		// The two records below replace all earlier records.
+		// The two records below replace all earlier records. Without either, a restart could get a second value chosen; see Replay.
 		promised, accepted := s.acceptor.State()
 		state := synodMessage{kind: synodState, ballot: promised, accepted: accepted.Ballot, value: accepted.Value}
 		begun := synodMessage{kind: synodBegun, ballot: s.proposer.Ballot()}

@@ -76,6 +76,7 @@ func (t *electionTimer) hearPrepare(now instant, first uint64) {
 }
 
 // leaderLasts reports whether the leader has stayed longer than it can without a phase 2 quorum.
+// A recovery beside such a leader would begin a second cluster, see state.led.
 func (t *electionTimer) leaderLasts() bool { return t.heard-t.since > t.least*3/2 }
 
 // leaderIsRecent reports whether the leader's lease may still rest on this node.
@@ -85,6 +86,7 @@ func (t *electionTimer) leaderLasts() bool { return t.heard-t.since > t.least*3/
 func (t *electionTimer) leaderIsRecent(now instant) bool { return now < t.heard+t.promiseTime(now) }
 
 // promiseTime returns how long a promise to the leader lasts. After a restart the leader may not know yet that the time-out is shorter.
+// If the promise ended before the lease, the leader's reads could be stale; see leaderIsRecent.
 func (t *electionTimer) promiseTime(now instant) time.Duration {
 	if now < 2*t.former {
 		return max(t.least, t.former)

@@ -40,6 +40,7 @@ func (t *tracker) find(id coterie.NodeID) *peer {
 }
 
 // roundOf returns the newest round that a member has answered.
+// Too high a round would confirm a stale read, see leadership.read.
 func (t *tracker) roundOf(id coterie.NodeID) uint64 {
 	if p := t.find(id); p != nil {
 		return p.round
@@ -48,6 +49,7 @@ func (t *tracker) roundOf(id coterie.NodeID) uint64 {
 }
 
 // knows returns the slot through which a member knows all slots to be chosen.
+// With too high a slot, Reconfigure could return while only the former members hold the chosen values; see finishChange.
 func (t *tracker) knows(id coterie.NodeID) uint64 {
 	switch p := t.find(id); p {
 	case nil:
@@ -151,6 +153,7 @@ func (t *tracker) lostQuorum() bool { return t.now >= t.contact.Until }
 //
 // Suppose that a is cut off, and these promises end. Then b is elected and commits a write. A read from the state of a would miss it.
 func (t *tracker) leased() bool {
+	// Every phase 1 quorum contains a lone leader, so no other node can commit a write without its knowledge.
 	if t.alone {
 		return true
 	}

@@ -50,6 +50,7 @@ const (
 func appendOwn(b []byte, e *consensus.Entry) []byte {
 	head := byte(0)
 	// Without the flag, the receiver would apply a configuration as a command, and keep the former members.
+	// Its state and its quorums would diverge from the sender's.
 	if e.Internal {
 		head = headInternal
 	}
@@ -107,7 +108,7 @@ func (m *message) readValues() error {
 			v := m.readMeta(&r, head)
 			origin = v.origin
 			m.metas = append(m.metas, v)
-			// An empty slot keeps its place, or the later values would move to the wrong slots.
+			// An empty slot keeps its place, or the later values would move to the wrong slots and could replace chosen values.
 			if v.state == empty {
 				m.entries = append(m.entries, consensus.Entry{})
 				continue

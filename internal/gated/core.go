@@ -78,6 +78,7 @@ func NewCore[C coterie.Core](inner C, cfg Config) *Core[C] {
 }
 
 // Replay refuses the journal of another node.
+// On that journal this node would lack the writes that it has acknowledged, see greeting.Record.Replay.
 func (c *Core[C]) Replay(record []byte) error {
 	if !greeting.IsRecord(record) {
 		c.journal.inner()
@@ -91,6 +92,7 @@ func (c *Core[C]) Replay(record []byte) error {
 func (c *Core[C]) At(now time.Time) { c.now = now }
 
 // Running reports whether the inner Core has had its first Tick; see Config.Hold.
+// Before that, a call of the inner Core could claim an epoch that is used already; see Status.mayAct.
 func (c *Core[C]) Running() bool { return c.running }
 
 // Tick implements coterie.Core.
@@ -129,6 +131,7 @@ func (c *Core[C]) start() {
 	}
 	// A mark that no peer has confirmed stays: the last incarnation may have worked on an older copy already.
 	// A new mark would include that work, which the Recoverer could then take for work that the peers have seen.
+	// It would overlook the lost changes, and the replicas would diverge.
 	if c.record.Confirmed() || !c.record.HasIdentity() {
 		c.takeOwnMark()
 	}
@@ -211,6 +214,7 @@ func (c *Core[C]) Step(now time.Time, from coterie.NodeID, payload []byte) error
 		c.gate.Ask(from)
 	}
 	// Suppose that b gives a promise, and is wiped. The inner Core would count an answer of b that breaks this promise.
+	// It could lose an acknowledged write, or elect a second leader.
 	if verdict != greeting.Open {
 		return nil
 	}
@@ -237,7 +241,7 @@ func (c *Core[C]) onGreeting(from coterie.NodeID, payload []byte) error {
 	}
 	if m, ok := c.gate.Member(from); ok {
 		c.misfits.heard(c.now, m)
-		// A node that ignored the verdict could break its former promises at the peers that know no better.
+		// A node that ignored the verdict could break its former promises at the peers that know no better; see onLoss.
 		if r.Ours.Lost() && !isMisfit(m) { // a misfit may mean a node of another group
 			c.onLoss(from)
 		}
@@ -267,11 +271,13 @@ func (c *Core[C]) Ready() coterie.Ready {
 	c.wake = r.Wake
 	c.scheduleTick()
 	// The peer could count these messages, although its quorums need not meet this node's quorums.
+	// Each side could then decide on its own value.
 	if !c.misfits.due.IsZero() { // a refused peer may have forgotten this node's greeting, and take it for an earlier release
 		r.Send = slices.DeleteFunc(r.Send, func(e coterie.Envelope) bool { return c.gate.Refusal(e.To) != nil })
 	}
 	released := c.journal.pass(&r)
 	// A compaction may release the gate's record. Without a new one, this node would accept a wiped peer after its next restart.
+	// That peer would count without the writes that it has acknowledged.
 	if c.record.Unsaved() || (released && c.record.HasIdentity()) {
 		c.journal.add(&r, c.record.Take())
 	}

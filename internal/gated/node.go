@@ -89,6 +89,7 @@ func (h *Host[C]) handle(event any) bool {
 func (h *Host[C]) Refusal() error { return h.status.Load().Refusal }
 
 // Doubted is Status.Doubted.
+// Such a folder may be an older copy, on which the caller could give out an ID for the second time.
 func (h *Host[C]) Doubted() bool { return h.status.Load().Doubted }
 
 // Admit is Refusal for a write that needs no peer. After the start it first waits for the verdicts on this node's folder,

@@ -44,6 +44,7 @@ func (r *recovery) begin(now time.Time, accuser coterie.NodeID) {
 }
 
 // give keeps a mark for each of the Recovering members, and no others. Without a Recoverer the marks are 0.
+// A mark that is too low would let the member use an epoch of its lost disk again.
 func (r *recovery) give(recovering []greeting.Member, source Recoverer) (changed bool) {
 	var marks []greeting.Setting
 	for _, m := range recovering {
@@ -96,6 +97,7 @@ func (c *Core[C]) onLoss(accuser coterie.NodeID) {
 		return
 	}
 	// Nothing can bring back the promises of the lost disk. If the node went on, it could break them.
+	// The group could lose an acknowledged write, or elect a second leader.
 	if c.cfg.Recoverer == nil && !c.cfg.Accept {
 		c.stop(accuser)
 		return

@@ -29,12 +29,15 @@ func (s *Status) Wrap(message []byte) []byte {
 	return s.tag.Wrap(message)
 }
 
+// differs reports whether the Host must hear of s.
+// If it missed a Refusal, it would take writes that no member accepts; see Host.Refusal.
 func (s *Status) differs(old *Status) bool {
 	return s.Judged != old.Judged || s.Lost != old.Lost || s.Doubted != old.Doubted || (s.Refusal == nil) != (old.Refusal == nil)
 }
 
 // mayAct reports whether a held Core may start. Suppose that a leads in epoch 5, and is wiped. If a acted before the verdicts of
-// its peers, it could claim an epoch that it has used before.
+// its peers, it could claim an epoch that it has used before. Two leaderships would share that epoch.
+// A refused node could lead a second group, see settingsCheck.check.
 func (s *Status) mayAct() bool { return s.Judged && !s.Lost && s.Refusal == nil }
 
 // lateVerdicts divides Config.Patience: once a member has accepted the folder, the others get one of so many parts.
@@ -83,6 +86,7 @@ func (c *Core[C]) review() {
 // onAccepted notes that a member has accepted this node's folder and settings.
 func (c *Core[C]) onAccepted() {
 	markUnconfirmed := c.cfg.Recoverer != nil && !c.record.Confirmed()
+	// Without the saved checksum, the refusal of changed settings would not last. This node could act as a second group, see check.
 	if markUnconfirmed || c.record.Agreed() != c.settings.sum {
 		c.record.Confirm(c.settings.sum)
 	}
@@ -133,6 +137,9 @@ type misfits struct {
 	heardAt map[coterie.NodeID]time.Time // the time of each member's newest greeting
 }
 
+// isMisfit reports whether a member has other settings, or is of another group.
+// While misfits.due is set for it, Core.Ready sends nothing to a refused peer.
+// The two sides could otherwise decide on different values.
 func isMisfit(m greeting.Member) bool { return m.Refusal != nil || m.Stranger }
 
 // heard notes the greeting of a member.
@@ -158,6 +165,8 @@ func (f *misfits) greet(now time.Time, silence time.Duration, gate *greeting.Gat
 		if !isMisfit(m) {
 			continue
 		}
+		// The refusal may end with the greeting.
+		// After too short a silence, this node could act as a second group beside running peers.
 		if now.Sub(f.heardAt[m.ID]) >= silence {
 			gate.ForgetGreeting(m.ID)
 		} else {

@@ -57,8 +57,10 @@ func (g *Gate) Seal(sends []coterie.Envelope) {
 		case p == nil || !p.usesEnvelopes():
 			e.Payload = message
 		// A message with an envelope keeps it. Under a newer tag, a promise from before a loss would count.
+		// That promise could hide an acknowledged write.
 		case tag == 0:
 			// The receiver would otherwise get the previous message, such as a vote for another node.
+			// Two leaders could count that vote.
 			if !sameSlice(message, plain) {
 				plain = message
 				wrapped = g.tag.Wrap(message)
@@ -73,6 +75,7 @@ func (g *Gate) Seal(sends []coterie.Envelope) {
 	g.tag = g.self.Tag()
 }
 
+// sameSlice reports whether two messages share their bytes. A false match could give one vote to two candidates, see Seal.
 func sameSlice(a, b []byte) bool { return len(a) > 0 && len(a) == len(b) && &a[0] == &b[0] }
 
 // rank sorts greetings before the messages whose way they open.
@@ -85,6 +88,7 @@ func rank(e coterie.Envelope) int {
 
 // relayerTag returns the Tag by which a relayed message is judged; see Policy.Relayed.
 // The author must be Open. Otherwise a wiped sender could pass its own messages under the greeting of its former disk.
+// Its vote could elect a leader without an acknowledged write.
 func (g *Gate) relayerTag(from coterie.NodeID, author Tag) Tag {
 	if author != 0 && slices.ContainsFunc(g.senders.all, func(p *sender) bool { return p.tag == author && p.verdict == Open }) {
 		return g.sender(from).tag

@@ -28,6 +28,7 @@ func Passing(source rand.Source) Folder { return Folder{Incarnations: []ID{Draw(
 // Folder in the same batch: Peers.Ready sends greetings when the records of their batch are durable.
 func (f *Folder) Start(source rand.Source) {
 	// The peers cannot remember a folder without an identity, so they would not notice a later wipe.
+	// The wiped node would vote without the writes that it has acknowledged.
 	if f.Disk == 0 {
 		f.Disk = Draw(source)
 	}
@@ -99,6 +100,7 @@ func (d Disk) Lost() bool { return d == OtherDisk || d == OlderDisk }
 
 // precedes reports whether the incarnation of f is an earlier incarnation of newer. A node that gets the same seed at each start
 // repeats its incarnations, so the starts decide too.
+// A wrong result drops the newest greeting, or takes an outdated one. Either could let a lost disk vote, see Peers.late.
 func (f *Folder) precedes(newer *Folder) bool {
 	return f.Starts < newer.Starts && len(newer.Incarnations) > 0 && slices.Contains(newer.Incarnations[1:], f.Incarnation())
 }

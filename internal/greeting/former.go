@@ -25,6 +25,8 @@ func (h *folderHistory) reset(since uint64) { h.since = since }
 // advance never goes back, or the outdated proof of an older copy would count; see Gate.mayReplaceFolder.
 func (h *folderHistory) advance(position uint64) { h.since = max(h.since, position) }
 
+// retracted reports whether the former folder is the known one again.
+// If Gate.Commit missed that, the folder could vote without the entries that its successor acknowledges.
 func (h *folderHistory) retracted() bool { return h.former != nil && h.former.retracted }
 
 func (h *folderHistory) dropFormer() { h.former = nil }
@@ -51,6 +53,7 @@ func (h *folderHistory) follow(q *peer, before Folder, recovering bool) {
 }
 
 // askOnce reports true once for each former folder.
+// Without that question, an old verdict could let the folder vote without acknowledged entries; see Gate.stillRecovers.
 func (h *folderHistory) askOnce() bool {
 	if h.former == nil || h.former.asked {
 		return false
@@ -98,6 +101,8 @@ func (g *Gate) Retract(last uint64, provable func(sound func(coterie.NodeID) boo
 	}
 }
 
+// recovers reports whether a node is Recovering.
+// If a sound node passed for that, Retract could let a former disk vote without acknowledged entries.
 func (g *Gate) recovers(id coterie.NodeID) bool {
 	return g.Verdict(id) == Recovering || (id == g.cfg.ID && g.own.lost)
 }

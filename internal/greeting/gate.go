@@ -46,6 +46,7 @@ func (g *Gate) Say(folder Folder, lost bool, settings ...Setting) {
 		}
 	}
 	// Later only Seal changes the tag, or the promises from before a loss could leave under the new incarnation.
+	// They would count after the proof, and could hide an acknowledged write.
 	if g.tag == 0 {
 		g.tag = folder.Tag()
 	}
@@ -102,7 +103,8 @@ func (g *Gate) Step(from coterie.NodeID, payload []byte, position uint64, out *c
 	if r.Peer == "" {
 		return r, err
 	}
-	// The folder or the proof of another group must not replace the knowledge of the true member, see foreign.
+	// The folder or the proof of another group must not replace the knowledge of the true member.
+	// The foreign node could become Open, and complete a quorum that the true member knows nothing of.
 	if r.Foreign {
 		r.Renamed = g.renamed(from, &r.Greeting)
 		return r, nil
@@ -123,6 +125,7 @@ func (g *Gate) Step(from coterie.NodeID, payload []byte, position uint64, out *c
 }
 
 // renamed reports whether a foreign greeting comes from a disk that was in this node's group before.
+// An empty node may then take the new identity. By any other greeting, it could join a foreign or a former group, and diverge.
 func (g *Gate) renamed(from coterie.NodeID, said *Greeting) bool {
 	s := g.senders.find(from)
 	return s != nil && said.follows(&s.said) && s.said.Disk == said.Disk && s.said.Group == g.self.Group
@@ -138,6 +141,7 @@ func (g *Gate) judgeMember(q *peer, before Folder) Disk {
 
 	// Choose the folder to remember.
 	switch {
+	// With a foreign folder as the known one, a node of another group could complete a quorum in the member's place.
 	case g.self.Group == 0 && q.said.Group != 0:
 		q.remember(before) // a wrong address may lead to that group; Say judges again when this node has one
 	case disk.Lost() && g.mayReplaceFolder(q, s.history.since):
@@ -211,6 +215,7 @@ func (g *Gate) Verdict(id coterie.NodeID) Verdict {
 func (g *Gate) Ask(id coterie.NodeID) { g.senders.ask(g.sender(id)) }
 
 // Idle reports whether Flush has nothing to do, as in nearly every batch. A busy protocol skips the call then.
+// A changed Memory must not wait. After a restart without it, a wiped peer could vote without its acknowledged writes.
 func (g *Gate) Idle() bool { return g.quiet && !g.senders.asking && !g.changed }
 
 // Flush sends the greetings that are due, asks for the next Tick, and returns the Memory if it has changed. Call it in each Ready,

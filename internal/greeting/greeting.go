@@ -46,6 +46,7 @@ type Greeting struct {
 func (g *Greeting) Setting(name string) (Setting, bool) { return find(g.Settings, name) }
 
 // follows reports whether g is a later greeting than old, if both are from one folder.
+// A late greeting that passed for newer could take an empty node back to a former group, see Gate.renamed.
 func (g *Greeting) follows(old *Greeting) bool {
 	return g.Starts > old.Starts || (g.Incarnation() == old.Incarnation() && g.serial > old.serial)
 }

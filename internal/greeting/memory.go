@@ -97,6 +97,7 @@ func (g *Gate) Changed() (m Memory, ok bool) {
 	m = Memory{Settled: g.own.settled, proved: g.own.proved}
 	for _, q := range g.peers {
 		// If a known folder were left out, a wiped disk of that peer would pass for its first disk after a restart.
+		// It would vote without the writes that it has acknowledged.
 		if q.known.Disk != 0 {
 			m.peers = append(m.peers, knownFolder{q.id, q.known, g.sender(q.id).history.since})
 		}

@@ -15,7 +15,7 @@ func (g *Greeting) Gated() bool { return statusOf(g).gated }
 // judgeBare returns the verdict on a message without an envelope.
 //
 // Such a message must not pass under the greeting of a peer that uses envelopes. Suppose that b is Open and is then wiped. The
-// empty b knows no peer with a Gate, so its vote has no envelope.
+// empty b knows no peer with a Gate, so its vote has no envelope. That vote could elect a leader without an acknowledged write.
 func (g *Gate) judgeBare(s *sender) Verdict {
 	greeted := s.tag != 0
 	switch {
@@ -29,6 +29,7 @@ func (g *Gate) judgeBare(s *sender) Verdict {
 
 // mayRunRelease1 reports whether a node may count without a greeting. Release 1 cannot read the identity of a group or a folder.
 // So once either exists, a node without a greeting may be a wiped member whose greeting was lost.
+// Its vote could elect a leader without an acknowledged write.
 func (g *Gate) mayRunRelease1(id coterie.NodeID) bool {
 	return g.self.Group == 0 && g.Known(id).Disk == 0
 }
@@ -53,7 +54,8 @@ func (g *Gate) Adopt(id coterie.NodeID) {
 		return
 	}
 	s.adopt()
-	// A folder without an identity would erase the known one, and any older copy would then pass. For another group, see Peers.Step.
+	// A folder without an identity would erase the known one, and any older copy would then pass.
+	// That copy could vote without acknowledged writes. For another group, see foreign.
 	if s.said.Disk != 0 && s.said.Group == g.self.Group {
 		g.Peers.Adopt(id)
 		g.changed = true

@@ -29,7 +29,8 @@ type peer struct {
 // compareFolder compares the peer's folder with the known folder. It reports whether the peer's folder becomes the known one.
 func (q *peer) compareFolder(lone bool) (learned bool) {
 	q.disk = q.known.compare(&q.said.Folder)
-	// Suppose that an older copy restarts eight times. Folder.compare would take it for the known disk, and it would vote.
+	// Suppose that an older copy restarts eight times.
+	// Folder.compare would take it for the known disk, and it would vote without acknowledged writes.
 	if q.disk == OlderDisk {
 		q.known.Starts = max(q.known.Starts, q.said.Starts) // or its restarts would make it seem new, see remembered
 	}
@@ -64,11 +65,13 @@ func (q *peer) beginVerdict() {
 }
 
 // fromPresentStart reports whether a folder is of the same start as the newest greeting.
+// A wiped disk that passed for the same start could have its greeting dropped, and go on voting; see Peers.late.
 func (q *peer) fromPresentStart(f *Folder) bool {
 	return f.Incarnation() == q.said.Incarnation() && f.Starts == q.said.Starts
 }
 
 // fromEarlierStart reports whether a folder is of another start than the newest greeting, and this node has met a later start.
+// If such a greeting replaced the newest one, it could end the verdict on a lost disk, which would vote again; see Peers.late.
 func (q *peer) fromEarlierStart(f *Folder) bool {
 	if q.fromPresentStart(f) {
 		return false

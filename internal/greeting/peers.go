@@ -141,6 +141,7 @@ func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (
 	}
 	r.Answers = l.heard == p.sum
 	// Suppose that a peer accepts this node's disk, and the verdict arrives after a wipe. It would confirm the empty disk.
+	// This node would vote without the writes that it has acknowledged.
 	if !r.Answers {
 		r.Ours = UnknownDisk // it refers to an earlier greeting of this node
 	}
@@ -176,6 +177,8 @@ func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (
 
 // late reports whether the peer has already sent a newer greeting. Suppose that b restarts, and the network then delivers a greeting
 // of its former start. This node would take b for an older copy.
+// Two mistakes could also hide a loss: a late greeting that is taken, or a new greeting that is dropped.
+// Under the outdated verdict, a wiped b could vote without the writes that it has acknowledged.
 func (p *Peers) late(q *peer, l *letter) bool {
 	switch {
 	case q.fromPresentStart(&l.Folder):
@@ -198,7 +201,7 @@ func (p *Peers) challenge(q *peer, l *letter) {
 }
 
 // greetedInGroup reports whether a peer has greeted, and names no other group.
-// The folder of any other node must not become the known one, see Step.
+// The folder of any other node must not become the known one, or its vote could complete a quorum here; see foreign.
 func (p *Peers) greetedInGroup(q *peer) bool { return q.heard != 0 && !foreign(&p.self, &q.said) }
 
 // replaceFolder makes a peer's other folder its known folder, unless Config.Mutual forbids that.
@@ -302,7 +305,8 @@ func (p *Peers) Disk(id coterie.NodeID) Disk {
 }
 
 // Accepted reports whether the newest greeting of a peer has judged this node's folder, and found no loss.
-// A peer without a verdict may know a later folder. If that passed for acceptance, this node could act on an older copy.
+// A peer without a verdict may know a later folder.
+// If that passed for acceptance, this node could act on an older copy, which lacks acknowledged writes.
 func (p *Peers) Accepted(by coterie.NodeID) bool {
 	q := p.find(by)
 	return q != nil && (q.ours == FirstDisk || q.ours == SameDisk)

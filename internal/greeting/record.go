@@ -65,6 +65,7 @@ func (s *Record) HasIdentity() bool { return s.folder.Disk != 0 }
 // Remember takes the results of [Gate.Flush].
 func (s *Record) Remember(m Memory, changed bool) {
 	// Without the record, this node would accept a wiped peer after its next restart.
+	// That peer would vote without the writes that it has acknowledged.
 	if changed {
 		s.memory = m
 		s.dirty = true
@@ -80,6 +81,7 @@ func (s *Record) KnownPeers() (ids []coterie.NodeID) {
 }
 
 // Lost reports whether the node is Recovering.
+// Until EndLoss, its vote could elect a leader without an acknowledged write.
 func (s *Record) Lost() bool { return s.lost }
 
 // BeginLoss notes that the disk does not count, and gives it another identity of the same lineage. Call BeginIncarnation next.
@@ -87,6 +89,7 @@ func (s *Record) BeginLoss(source rand.Source) {
 	s.lost = true
 	s.confirmed = false
 	// The first Start keeps the incarnation. If that were BeginIncarnation, the promises from before the loss would share the new tag.
+	// They could count later, and hide an acknowledged write.
 	if !s.HasIdentity() {
 		s.folder.Start(source) // this keeps the incarnation
 	}
@@ -113,6 +116,7 @@ func (s *Record) Confirm(settings uint64) {
 }
 
 // Confirmed reports whether a peer has accepted the folder since the last SetMark or BeginLoss.
+// An unconfirmed mark must stay. A new mark could count work on an older copy, and so hide the loss of acknowledged changes.
 func (s *Record) Confirmed() bool { return s.confirmed }
 
 // Agreed returns the argument of the last Confirm, or 0.
@@ -157,7 +161,7 @@ func (s *Record) Replay(record []byte) error {
 	switch {
 	case err != nil:
 		return err
-	// On another node's journal, this node would lack its own promises, and could break them.
+	// On another node's journal, this node would lack its own promises, and could vote without the writes that it has acknowledged.
 	case saved.owner != s.owner:
 		return OtherNode(saved.owner, s.owner)
 	}

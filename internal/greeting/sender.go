@@ -42,6 +42,7 @@ type sender struct {
 }
 
 // usesEnvelopes reports whether the peer expects envelopes. A node whose folder has no identity may go back to release 1 without a word.
+// From any other peer with a Gate, a bare message may be the vote of a wiped disk; see Gate.judgeBare.
 func (s *sender) usesEnvelopes() bool { return s.gated && s.said.Disk != 0 }
 
 // expectEnvelopes assumes that the peer has a Gate and runs on a disk, until it greets.
@@ -76,7 +77,8 @@ func (s *sender) judgeGreeting(own *Folder, said *Greeting, refused error, stale
 		s.admitted = s.tag
 		return
 	}
-	// Otherwise the greeting of a later incarnation would let the late messages of this one pass again, see judgeEnvelope.
+	// Otherwise the greeting of a later incarnation would let the late messages of this one pass again.
+	// Among them may be the vote of a lost disk, which lacks acknowledged writes.
 	if s.admitted == s.tag {
 		s.revoke()
 	}

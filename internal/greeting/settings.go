@@ -110,6 +110,7 @@ const exactMembers = 12
 
 // QuorumChecksum returns a checksum of the sets of members that are quorums, never 0. Two ways to write one system have the same
 // checksum. It depends on the order of the members, but not on their names. Nodes store it, so it must never change.
+// Two systems that differ only in a skipped set pass for equal. Their quorums might not meet, see Config.compare.
 func QuorumChecksum[Set any](read, write Quorums[Set], members []coterie.NodeID) uint64 {
 	draw := rand.NewPCG(1, 1)
 	contains := func(set, member int) bool {
