@@ -72,6 +72,7 @@ func (a *applier) perform(event any) error {
 	// The read waits for its index. An answer now could miss an acknowledged write.
 	case ReadAt:
 		a.machine.ReadAt(e)
+	// Without the snapshot, later entries would apply to a state that lacks the compacted commands.
 	case Installed:
 		// After a failed restore the state may be partial. Later entries and reads would work on a state that no other replica has.
 		if err := a.Install(e.Index, snap.File(e.Snapshot)); err != nil {

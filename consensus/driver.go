@@ -220,6 +220,7 @@ func (d *driver) ProposeAs(ctx context.Context, tag Tag, command []byte) ([]byte
 		return nil, fmt.Errorf("consensus: Tag.Low %d is not from 1 to Tag.Seq %d", tag.Low, tag.Seq)
 	}
 	o, err := d.propose(ctx, &envelope{kind: kindSession, tag: tag, body: command})
+	// A failed try may never commit. An answer without an error would acknowledge a write that no replica applies.
 	if err != nil {
 		return d.forwardToLeader(ctx, err, ask{verb: verbPropose, tag: tag, body: command})
 	}

@@ -143,6 +143,7 @@ const maxBallots = 16
 
 // Accepted counts that an acceptor has accepted a proposal, and reports whether that shows a value to be chosen.
 func (l *Learner) Accepted(from coterie.NodeID, p Proposal) (chosen bool) {
+	// The zero ballot says that the acceptor has accepted nothing. A quorum of such reports would choose a value that nobody proposed.
 	if l.chosen || p.Ballot.IsZero() {
 		return false
 	}

@@ -44,6 +44,7 @@ func (b *Backlog) Admit(g *Gate, from coterie.NodeID, payload []byte) Verdict {
 // Take removes the messages of a peer that has just greeted, and returns those that count. The others get no further chance.
 func (b *Backlog) Take(g *Gate, from coterie.NodeID) (payloads [][]byte) {
 	b.messages = slices.DeleteFunc(b.messages, func(m earlyMessage) bool {
+		// The caller takes each payload as this peer's. Another peer's vote could count twice, and complete a false majority.
 		if m.from != from {
 			return false
 		}

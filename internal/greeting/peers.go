@@ -245,6 +245,7 @@ func (p *Peers) Adopt(id coterie.NodeID) {
 }
 
 // Recall sets the known folder of a peer, as saved before this node restarted.
+// Without it, a peer that was wiped meanwhile would pass as new, and vote without the writes that it acknowledged.
 func (p *Peers) Recall(id coterie.NodeID, known Folder) {
 	if q := p.find(id); q != nil {
 		q.remember(known)
