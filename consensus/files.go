@@ -50,7 +50,7 @@ func (f *SnapshotFiles) Handle(event any) (answer func(now time.Time, core Core)
 func (f *SnapshotFiles) Save(index uint64, write func(io.Writer) error) (Snapshot, error) {
 	// The present files stand for the incarnation. A random number would keep a simulation from repeating.
 	names, err := f.store.Names()
-	// Without the list, the name could equal that of an earlier run, and the file would replace the snapshot that the journal names.
+	// Without the list, this run could reuse a file name. The new file would replace the snapshot that the journal names.
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // Create may make the folder again
 		return Snapshot{}, err
 	}

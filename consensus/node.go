@@ -71,7 +71,7 @@ func (cfg NodeConfig) Validate() error {
 	case d.Transport == nil && cfg.listen() == "" && !cfg.Alone:
 		v.Fail("Listen is empty, and no member's address is that of this node")
 	case d.Transport == nil:
-	// The peers would take the votes and acknowledgements of this node for those of another member.
+	// With another ID on the transport, the peers would count this node's votes and acknowledgements for the wrong member.
 	case d.Transport.LocalID() != cfg.ID:
 		v.Fail("Transport belongs to %q, not to %q", d.Transport.LocalID(), cfg.ID)
 	case cfg.TLS != nil:

@@ -56,7 +56,7 @@ type greeter struct {
 }
 
 // confirms reports whether the node has never met another disk under this node's name.
-// A node that has given no verdict may be the only one that knows of a lost disk, see confirmedByAll.
+// Silence does not confirm: the silent node may be the only witness of a lost disk; see confirmedByAll.
 func (a greeter) confirms() bool {
 	return a.verdict == greeting.FirstDisk || a.verdict == greeting.SameDisk
 }
