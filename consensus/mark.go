@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/wholefile"
 )
 
 // placeMark tells the next start where a folder has last run; see displacement. The zero value is no mark.
@@ -57,7 +58,7 @@ type markFile struct {
 	content []byte // as it was last read or written
 }
 
-// openMark takes an unreadable mark for none. Start reports a folder that cannot be read.
+// openMark takes a damaged mark for a mark that permits nothing. Start reports a folder that cannot be read.
 // It must look where save writes. A copy that missed its mark could dial an original; see displacement.wasDisplaced.
 func openMark(dir string, files coterie.Snapshots) (f markFile, m placeMark) {
 	var content []byte
@@ -73,9 +74,13 @@ func openMark(dir string, files coterie.Snapshots) (f markFile, m placeMark) {
 			_ = file.Close() // read only: nothing is lost
 		}
 	}
-	// A misread mark could lack Former, and would let a copy pass for its original; see displacement.mayBeCopy.
-	if len(content) == 0 || content[0] != markFormat || json.Unmarshal(content[1:], &m) != nil {
+	if content == nil {
 		return f, placeMark{}
+	}
+	// A misread mark could lack Former, and a folder without a mark passes for release 3.
+	// In both cases a copy could dial its original; see displacement.mayBeCopy.
+	if len(content) == 0 || content[0] != markFormat || json.Unmarshal(content[1:], &m) != nil {
+		return f, placeMark{Configured: map[coterie.NodeID]string{}}
 	}
 	return f, m
 }
@@ -87,13 +92,20 @@ func (f *markFile) save(m placeMark) error {
 	if bytes.Equal(content, f.content) {
 		return nil
 	}
+	if err := f.write(content); err != nil {
+		return err
+	}
 	f.content = content
+	return nil
+}
+
+func (f *markFile) write(content []byte) error {
 	if f.dir != "" {
 		mode := fs.FileMode(0o600)
 		if log, err := os.Stat(filepath.Join(f.dir, "log")); err == nil { // a backup agent that reads the log must read the mark too
 			mode = log.Mode() & 0o644
 		}
-		return os.WriteFile(filepath.Join(f.dir, markName), content, mode)
+		return wholefile.Write(filepath.Join(f.dir, markName), content, mode, os.Rename)
 	}
 	file, err := f.files.Create(markName)
 	if err != nil {

@@ -20,6 +20,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/wholefile"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -139,9 +140,5 @@ func issue(base string, template *x509.Certificate, authority *tls.Certificate) 
 
 // writePEM writes a whole file or none, because a running node may read it. With os.Link it replaces no file.
 func writePEM(name, kind string, der []byte, publish func(from, to string) error) error {
-	defer func() { _ = os.Remove(name + ".new") }()
-	if err := os.WriteFile(name+".new", pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600); err != nil {
-		return err
-	}
-	return publish(name+".new", name)
+	return wholefile.Write(name, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600, publish)
 }
