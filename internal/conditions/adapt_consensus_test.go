@@ -69,7 +69,7 @@ func raftConfig(p *process, sm coterie.StateMachine) raft.Config {
 	cfg := raft.Config{
 		ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
 		Seed: p.seed, Driver: driver(p), TrailingBytes: tuned(p, small, "TrailingBytes", smallLog),
-		Join: tuned(p, restored, "Join", true),
+		Join: tuned(p, restored, "Join", true), ElectionTimeout: p.electionTimeout, LeaseReads: p.leaseReads,
 	}
 	if p.mux == nil {
 		cfg.Driver.Forward = tuned(p, usual, "Driver.Forward", p.link(1))
@@ -94,7 +94,7 @@ func openPaxos(p *process, sm coterie.StateMachine) (*paxos.Node, error) {
 	cfg := paxos.Config{
 		ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
 		Seed: p.seed, Driver: driver(p), TrailingBytes: tuned(p, small, "TrailingBytes", smallLog),
-		Alpha: pick(p.setting == "Alpha", 16),
+		Alpha: pick(p.setting == "Alpha", 16), ElectionTimeout: p.electionTimeout, LeaseReads: p.leaseReads,
 	}
 	if p.setting == "Quorums" {
 		cfg.Quorums = func([]id) (quorum.ReadWrite, error) { return onlyOne(p), nil }

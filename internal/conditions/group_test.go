@@ -22,6 +22,10 @@ type options struct {
 	tuning       tuning
 	otherMachine bool   // run another kind of state machine
 	setting      string // one of adapter.settings, which gets its unusual value
+
+	// Only Raft and Paxos take these options, in tests outside the table.
+	electionTimeout time.Duration
+	leaseReads      bool
 }
 
 // alone is a setting that needs no code in an adapter: the node lists only itself as a member.
