@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// The next four methods return the fields that stand at one place of the encoding. Both encode and decode use them.
+// The next three methods, and runField, return the fields that stand at one place of the encoding. Both encode and decode use them.
 
 // reportFields returns the fields in which the messages of a recovery differ from a Promise.
 func (m *message) reportFields() (firstFlag, secondFlag *bool, slot *uint64) {
@@ -22,15 +22,6 @@ func (m *message) reportFields() (firstFlag, secondFlag *bool, slot *uint64) {
 	default:
 		return &m.poll, &m.willing, &m.chosen
 	}
-}
-
-// runField returns the third number of a run of slots.
-func (m *message) runField() *uint64 {
-	// A restart with another Alpha would otherwise go unnoticed, see checkAlpha.
-	if m.holdsAlpha() {
-		return &m.alpha
-	}
-	return &m.round
 }
 
 // learnField returns the last number of a Learn.

@@ -41,9 +41,8 @@ type folder struct {
 func (f *folder) append(b []byte) []byte {
 	b = wire.AppendUvarint(f.Append(b), f.alpha)
 	b = wire.AppendBool(wire.AppendUvarint(b, uint64(f.timeout)), f.unsure)
-	// Release 2 cannot read the longer layout, so an earlier use would bar a downgrade.
 	if !f.memory.Settled {
-		return f.memory.AppendFolders(b)
+		return f.appendRelease2Tail(b)
 	}
 	return wire.AppendUint64(appendMembers(f.memory.Append(b), f.quorums.members), f.quorums.sum)
 }
@@ -51,7 +50,7 @@ func (f *folder) append(b []byte) []byte {
 func readFolder(r *wire.Reader, settled bool) *folder {
 	f := &folder{Folder: greeting.ReadFolder(r), alpha: r.Uvarint(), timeout: time.Duration(r.Int64(math.MaxInt64)), unsure: r.Bool()}
 	if !settled {
-		f.memory = greeting.ReadFolders(r)
+		f.readRelease2Tail(r)
 		return f
 	}
 	f.memory = greeting.ReadMemory(r)

@@ -41,3 +41,12 @@ func (i *identity) noteAlpha(slot uint64) {
 // holdsAlpha reports whether a run of slots may be the record of noteAlpha.
 // If the replay missed that record, a restart with another Alpha could give a slot two values; see checkAlpha.
 func (m *message) holdsAlpha() bool { return m.kind == kindChosen && m.chosen == 0 }
+
+// runField returns the third number of a run of slots.
+func (m *message) runField() *uint64 {
+	// A restart with another Alpha would otherwise go unnoticed, see checkAlpha.
+	if m.holdsAlpha() {
+		return &m.alpha
+	}
+	return &m.round
+}

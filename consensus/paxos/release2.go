@@ -1,6 +1,10 @@
 package paxos
 
-import "github.com/coterie-go/coterie"
+import (
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/wire"
+)
 
 // A node of release 2 greets, but has no gate. It never names the proof that lets a new disk count.
 
@@ -19,3 +23,10 @@ func (i *identity) forgetFoldersOfRelease2() {
 		i.peers.Greet()
 	}
 }
+
+// appendRelease2Tail ends the record of a folder whose memory is not settled. It omits the proofs and the quorums.
+// Release 2 cannot read the longer layout, so an earlier use would bar a downgrade.
+func (f *folder) appendRelease2Tail(b []byte) []byte { return f.memory.AppendFolders(b) }
+
+// readRelease2Tail reads the output of appendRelease2Tail.
+func (f *folder) readRelease2Tail(r *wire.Reader) { f.memory = greeting.ReadFolders(r) }

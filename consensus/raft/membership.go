@@ -339,10 +339,10 @@ func decodeMembership(command []byte) (Membership, error) {
 	return m, r.Done()
 }
 
-// encodeMembership keeps the first format until the cluster has an identity. Otherwise no node could go back to release 1.
+// encodeMembership returns the command of a configuration entry.
 func encodeMembership(m Membership) []byte {
 	if m.Identity == 0 {
-		return appendMembership([]byte{format}, m)
+		return encodeRelease1Membership(m)
 	}
 	return wire.AppendUint64(appendMembership([]byte{formatModern}, m), m.Identity)
 }

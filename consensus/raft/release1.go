@@ -7,6 +7,9 @@ import (
 
 // Release 1 knows neither identities nor greetings. Its cluster gets an identity by a configuration entry, as soon as all its members
 // have greeted. Until then messages and records have the first format, so that each node can go back.
+//
+// The first format is formatModern without some fields, so both share one encoder and one decoder. A record of kindState always has
+// the first format.
 
 // modern reports whether this node writes and sends formatModern: its cluster has an identity, or is about to begin.
 //
@@ -67,3 +70,9 @@ func (p *peer) resendLog() {
 	p.mode = probing
 	p.inflight.clear()
 }
+
+// encodeRelease1Membership keeps the first format until the cluster has an identity. Otherwise no node could go back to release 1.
+func encodeRelease1Membership(m Membership) []byte { return appendMembership([]byte{format}, m) }
+
+// exceedsRelease1 reports whether an append of the first format has a bit that release 1 cannot replay; see appendHeader.
+func (m *message) exceedsRelease1() bool { return m.leaseless && !m.modern }

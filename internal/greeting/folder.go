@@ -20,10 +20,6 @@ type Folder struct {
 // often than that without meeting a peer.
 const remembered = 8
 
-// Passing returns the Folder to announce for a data folder without an identity, as long as the node may not save one.
-// It contains only an incarnation.
-func Passing(source rand.Source) Folder { return Folder{Incarnations: []ID{Draw(source)}} }
-
 // Start begins an incarnation. If the folder has no identity yet, for example after Passing, Start draws one. Save the
 // Folder in the same batch: Peers.Ready sends greetings when the records of their batch are durable.
 func (f *Folder) Start(source rand.Source) {

@@ -119,13 +119,6 @@ func (g *Gate) Restore(m Memory) {
 	g.announce()
 }
 
-// expectGate lets the first messages to a known peer leave in envelopes. It is right if only nodes with a Gate ever named a folder.
-func (g *Gate) expectGate(q *peer) {
-	if q.known.Disk != 0 {
-		g.sender(q.id).expectEnvelopes(q.known.Disk)
-	}
-}
-
 // Greet sets the members. It forgets the folders of all other nodes, so a node that was removed may return with another disk.
 func (g *Gate) Greet(ids ...coterie.NodeID) {
 	for _, q := range g.peers {

@@ -1,6 +1,7 @@
 package greeting
 
 import (
+	"math/rand/v2"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
@@ -144,3 +145,27 @@ func (g *Gate) sameMembers(theirs *Greeting) bool {
 	s, _ := find(theirs.Settings, membersName)
 	return s == ours
 }
+
+// usesEnvelopes reports whether the peer expects envelopes. A node whose folder has no identity may go back to release 1 without a word.
+// From any other peer with a Gate, a bare message may be the vote of a wiped disk; see Gate.judgeBare.
+func (s *sender) usesEnvelopes() bool { return s.gated && s.said.Disk != 0 }
+
+// expectEnvelopes assumes that the peer has a Gate and runs on a disk, until it greets.
+func (s *sender) expectEnvelopes(disk ID) {
+	s.gated = true
+	s.said.Disk = disk
+}
+
+// requireEnvelopes notes that the peer knows the identity of this node's folder.
+func (s *sender) requireEnvelopes() { s.mayOmitEnvelope = false }
+
+// expectGate lets the first messages to a known peer leave in envelopes. It is right if only nodes with a Gate ever named a folder.
+func (g *Gate) expectGate(q *peer) {
+	if q.known.Disk != 0 {
+		g.sender(q.id).expectEnvelopes(q.known.Disk)
+	}
+}
+
+// Passing returns the Folder to announce for a data folder without an identity, as long as the node may not save one.
+// It contains only an incarnation.
+func Passing(source rand.Source) Folder { return Folder{Incarnations: []ID{Draw(source)}} }

@@ -41,19 +41,6 @@ type sender struct {
 	asked time.Time // the time of the last greeting for that reason
 }
 
-// usesEnvelopes reports whether the peer expects envelopes. A node whose folder has no identity may go back to release 1 without a word.
-// From any other peer with a Gate, a bare message may be the vote of a wiped disk; see Gate.judgeBare.
-func (s *sender) usesEnvelopes() bool { return s.gated && s.said.Disk != 0 }
-
-// expectEnvelopes assumes that the peer has a Gate and runs on a disk, until it greets.
-func (s *sender) expectEnvelopes(disk ID) {
-	s.gated = true
-	s.said.Disk = disk
-}
-
-// requireEnvelopes notes that the peer knows the identity of this node's folder.
-func (s *sender) requireEnvelopes() { s.mayOmitEnvelope = false }
-
 // judgeGreeting notes a greeting, and the verdict on its incarnation. own is this node's folder.
 //
 // Only Open lets the sender vote. With other settings, its quorums may not meet this node's quorums. With a lost disk, it could
