@@ -50,7 +50,7 @@ func (a *admission) replay(m *message) error {
 }
 
 func (a *admission) beginIncarnation() {
-	a.identify()
+	a.startGate()
 	if a.awaitsFounders() {
 		a.disk.founding.waitUntil(foundingPatience * a.cfg.ElectionTimeout)
 	}

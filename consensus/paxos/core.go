@@ -316,7 +316,5 @@ func (c *Core) Ready() coterie.Ready {
 	if at := min(c.server.due(), c.admission.disk.founding.due, c.recovery.due()); at != never {
 		c.out.Wake(c.origin.Add(at))
 	}
-	ready := c.out.Take()
-	c.admission.peers.Seal(ready.Send)
-	return ready
+	return c.admission.peers.Seal(c.out.Take())
 }

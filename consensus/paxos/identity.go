@@ -82,8 +82,8 @@ func (i *identity) refusal(id coterie.NodeID) error { return i.peers.Refusal(id)
 // But c has heard of no value, and gets y chosen.
 func (i *identity) abstains() bool { return i.folder.unsure }
 
-// identify begins an incarnation, and greets the members.
-func (i *identity) identify() {
+// startGate begins an incarnation, and greets the members.
+func (i *identity) startGate() {
 	i.timer.setFormerTimeout(i.folder.timeout)
 	i.peers = greeting.NewGate(greeting.Config{ID: i.cfg.ID, Retry: i.cfg.ElectionTimeout, Remedy: growRemedy})
 	i.greetMembers()

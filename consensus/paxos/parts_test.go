@@ -84,7 +84,7 @@ func testIdentity(t *testing.T) *identity {
 	t.Helper()
 	id := &identity{state: testState(t)}
 	id.start(time.Time{})
-	id.identify()
+	id.startGate()
 	return id
 }
 

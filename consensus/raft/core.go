@@ -211,7 +211,7 @@ func (c *Core) Ready() coterie.Ready {
 		c.proceedRecovery()
 	}
 	c.server.flush()
-	c.admission.flush()
+	c.admission.flushGate()
 	changed := c.server.news.announceLeader()
 	if changed && c.leader != "" {
 		c.server.election.resetAttempts()
@@ -223,8 +223,7 @@ func (c *Core) Ready() coterie.Ready {
 	if wake != never {
 		c.out.Wake(c.clock.time(wake))
 	}
-	ready := c.out.Take()
-	c.admission.peers.Seal(ready.Send)
+	ready := c.admission.peers.Seal(c.out.Take())
 	c.server.trace.ready(ready.Send)
 	return ready
 }

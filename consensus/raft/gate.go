@@ -149,8 +149,8 @@ func (a *admission) introduceSelf() {
 	a.peers.Say(a.ident.folder.Folder, a.ident.folder.lost != 0, a.cfg.shared...)
 }
 
-// flush sends the greetings that are due, and saves the folders that they have shown.
-func (a *admission) flush() {
+// flushGate sends the greetings that are due, and saves the folders that they have shown.
+func (a *admission) flushGate() {
 	expired := a.ident.expirePromise()
 	if expired {
 		a.saveBase()

@@ -285,8 +285,7 @@ func (c *Core[C]) Ready() coterie.Ready {
 	r.Send = join(own.Send, r.Send)
 	r.Events = join(own.Events, r.Events)
 	r.Wake = own.Wake
-	c.gate.Seal(r.Send)
-	return r
+	return c.gate.Seal(r)
 }
 
 func (c *Core[C]) scheduleTick() {

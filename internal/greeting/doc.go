@@ -35,10 +35,37 @@
 //
 // A protocol declares a [Policy]: the messages that it takes from a peer in each state. The Example is a whole protocol.
 //
-//  1. At the first Tick, call [Folder.Start], and save the Folder. Then call [Gate.Say] and [Gate.Restore].
+//  1. At the first Tick, begin an incarnation. A protocol without earlier releases calls [Folder.Start] in place of [Folder.Resume].
 //  2. In Step, give the payloads for which [Is] reports true to [Gate.Step], and emit each Report that has News.
 //  3. Pass every other payload through [Unwrap] and [Policy.Admit].
-//  4. In Ready, call [Gate.Settle], save the Memory that [Gate.Flush] returns, and end with [Gate.Seal].
+//  4. In Ready, save the Memory that [Gate.Flush] returns, and end with [Gate.Seal].
+//
+// Steps 1 and 4 have this form:
+//
+//	// startGate
+//	save := c.folder.Resume(source)
+//	if save {
+//		c.saveFolder()
+//	}
+//	c.gate.Say(c.folder, lost, settings...) // again whenever an argument changes
+//	c.gate.Restore(c.memory)                // the Gate must know the members by now
+//
+//	// flushGate
+//	c.gate.Settle() // only on a node that knows the present members
+//	memory, changed := c.gate.Flush(now, &c.out)
+//	if changed {
+//		c.memory = memory
+//		c.saveFolder()
+//	}
+//
+//	// the end of Ready
+//	return c.gate.Seal(c.out.Take())
+//
+// Flush and Seal are two calls, because the record between them must be in the same batch. These protocols depart from the form:
+//   - Raft and Paxos choose between Start and [Passing] themselves, because their folders also hold the state of a new cluster.
+//   - Broadcast and abd call [Gate.Changed] before they greet, because a Settled Memory gives their folder its identity.
+//     Broadcast then needs only [Gate.SendGreetings], as does the Byzantine form of abd, which stores no folders.
+//   - The Roster of package part has its own envelope, and so neither a Policy nor Seal. Its comment gives the reasons.
 //
 // Two parts are optional. A [Record] stores the Folder and the Memory, if the protocol's records have no place for them. A [Backlog]
 // keeps the messages that overtake a greeting. Package gated does all four steps around a Core that needs only the zero Policy.

@@ -42,9 +42,14 @@ func (t Tag) Wrap(message []byte) []byte {
 	return append(t.append(make([]byte, 0, EnvelopeBytes+len(message))), message...)
 }
 
-// Seal puts the messages of a batch into envelopes for the peers that read them, and takes them out for all others. Call it last
-// in each Ready.
-func (g *Gate) Seal(sends []coterie.Envelope) {
+// Seal puts the messages of a batch into envelopes for the peers that read them, and takes them out for all others. It changes
+// ready.Send in place. Each Ready of a protocol returns the result.
+func (g *Gate) Seal(ready coterie.Ready) coterie.Ready {
+	g.seal(ready.Send)
+	return ready
+}
+
+func (g *Gate) seal(sends []coterie.Envelope) {
 	var plain, wrapped []byte // the last copy, which the next receiver may share
 	greets := false
 	for i := range sends {

@@ -79,9 +79,7 @@ func (c *pinger) Ready() coterie.Ready {
 		c.memory = m
 		c.save()
 	}
-	ready := c.out.Take()
-	c.gate.Seal(ready.Send)
-	return ready
+	return c.gate.Seal(c.out.Take())
 }
 
 // Example runs three nodes. One of them has another setting, and the others refuse it.

@@ -80,7 +80,7 @@ func (p *pair) flush(id coterie.NodeID) []coterie.Envelope {
 		n.disk.memory = m.Append(nil)
 	}
 	sends := n.out.Take().Send
-	n.Seal(sends)
+	n.seal(sends)
 	return sends
 }
 

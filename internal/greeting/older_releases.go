@@ -169,3 +169,14 @@ func (g *Gate) expectGate(q *peer) {
 // Passing returns the Folder to announce for a data folder without an identity, as long as the node may not save one.
 // It contains only an incarnation.
 func Passing(source rand.Source) Folder { return Folder{Incarnations: []ID{Draw(source)}} }
+
+// Resume is [Folder.Start] after the replay, for a protocol with a release that stores no Folder. It reports whether the caller must
+// save the Folder. A folder without an identity becomes [Passing], because its record would bar a downgrade.
+func (f *Folder) Resume(source rand.Source) (save bool) {
+	if f.Disk == 0 {
+		*f = Passing(source)
+		return false
+	}
+	f.Start(source)
+	return true
+}

@@ -35,14 +35,12 @@ func NewRecord(owner coterie.NodeID) Record { return Record{owner: owner} }
 
 // Start begins an incarnation after the replay, and restores the Gate. The function say must call [Gate.Say] with the new Folder.
 func (s *Record) Start(g *Gate, source rand.Source, say func()) {
-	// An identity would make the Record Unsaved, and bar a downgrade before all members have a Gate.
-	if !s.HasIdentity() {
-		s.folder = Passing(source)
-		say()
+	save := s.folder.Resume(source)
+	say()
+	if !save {
 		return
 	}
-	s.BeginIncarnation(source)
-	say()
+	s.dirty = true
 	g.Restore(s.memory)
 	for _, q := range g.peers {
 		g.expectGate(q)

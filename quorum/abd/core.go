@@ -309,8 +309,6 @@ func (c *Core) Ready() coterie.Ready {
 	if c.recovery != nil {
 		c.out.Wake(c.recovery.again)
 	}
-	ready := c.out.Take()
-	c.gate.Seal(ready.Send)
 	c.fencing = false
-	return ready
+	return c.gate.Seal(c.out.Take())
 }

@@ -48,12 +48,11 @@ func (c *Core) isServer(id coterie.NodeID) bool { return c.cfg.System.Set(id) !=
 // startGate begins to greet the servers after a start.
 func (c *Core) startGate() {
 	c.started = c.now
-	if c.folder.Disk == 0 {
-		c.folder = greeting.Passing(c.chance)
-		c.say()
-	} else {
-		c.beginIncarnation()
+	save := c.folder.Resume(c.chance)
+	if save {
+		c.saveFolder()
 	}
+	c.say()
 	c.gate.Restore(c.memory)
 }
 

@@ -312,7 +312,7 @@ func (c *Core) begin() {
 			}
 		}
 	}
-	c.introduce()
+	c.startGate()
 	if len(c.peers) > 1 && c.cfg.Order != BestEffort {
 		c.sendOthers(c.encodeAck(c.origins(), true), 0)
 	}

@@ -42,19 +42,18 @@ type identity struct {
 	payload fragment.Limit
 }
 
-// introduce greets the peers after a start.
-func (c *Core) introduce() {
-	if c.folder.Disk == 0 {
-		c.folder = greeting.Passing(c.rng)
-		c.say()
-	} else {
-		c.incarnate()
+// startGate greets the peers after a start.
+func (c *Core) startGate() {
+	save := c.folder.Resume(c.rng)
+	if save {
+		c.saveFolder()
 	}
+	c.say()
 	c.gate.Restore(c.memory)
 }
 
-// incarnate begins an incarnation. The first one gives the folder its identity.
-func (c *Core) incarnate() {
+// beginIncarnation begins an incarnation. The first one gives the folder its identity.
+func (c *Core) beginIncarnation() {
 	c.folder.Start(c.rng)
 	c.saveFolder()
 	c.say()
@@ -129,15 +128,14 @@ func (c *Core) seal() coterie.Ready {
 		c.saveFolder()
 	}
 	if c.folder.Disk == 0 && (c.memory.Settled || c.gate.All(greeting.Version)) {
-		c.incarnate()
+		c.beginIncarnation()
 	}
 	c.gate.SendGreetings(c.now, &c.out)
 	ready := c.out.Take()
 	ready.Send = slices.DeleteFunc(ready.Send, func(e coterie.Envelope) bool {
 		return !greeting.Is(e.Payload) && (c.expelled || !c.gate.Counts(e.To))
 	})
-	c.gate.Seal(ready.Send)
-	return ready
+	return c.gate.Seal(ready)
 }
 
 // saveFolder saves this node's name and folder, then the folders of all places. It returns the number of records.

@@ -294,7 +294,7 @@ func (c *Core) begin() {
 	}
 	c.reads.round, c.reads.known = c.boot<<32, c.boot<<32
 	c.save(c.encode(c.state()))
-	c.introduce()
+	c.startGate()
 	c.out.Emit(Began{c.boot, c.snapshots.current})
 	if c.view.Epoch > 0 {
 		c.out.Emit(ViewChanged{c.view.clone()})
@@ -359,9 +359,7 @@ func (c *Core) Ready() coterie.Ready {
 			c.out.Wake(c.lease.hold)
 		}
 	}
-	ready := c.out.Take()
-	c.identity.gate.Seal(ready.Send)
-	return ready
+	return c.identity.gate.Seal(c.out.Take())
 }
 
 // receiveSaved takes this node's message to itself: its saved records are durable.

@@ -55,15 +55,13 @@ func newIdentity(cfg Config) identity {
 	}
 }
 
-// introduce begins an incarnation, with the first Tick.
-func (c *Core) introduce() {
+// startGate begins an incarnation, with the first Tick.
+func (c *Core) startGate() {
 	i := &c.identity
 	i.source.Seed(c.cfg.Seed^xxhash.Sum64String(string(c.cfg.ID)), uint64(c.now.UnixNano()))
-	if i.folder.Disk != 0 {
-		i.folder.Start(&i.source)
+	save := i.folder.Resume(&i.source)
+	if save {
 		c.saveFolder()
-	} else {
-		i.folder = greeting.Passing(&i.source)
 	}
 	released := c.boot > 1 && i.folder.Disk == 0 // a journal of release 1 has nothing to compare
 	i.outside = !c.view.Has(c.cfg.ID)

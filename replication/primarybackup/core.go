@@ -161,7 +161,7 @@ func (c *Core) Tick(now time.Time) {
 // begin continues from the journal. It counts another start, which is durable before any message that names it leaves.
 func (c *Core) begin() {
 	c.begun = true
-	c.introduce()
+	c.startGate()
 	c.recovery.restarted = c.journal.records > 0
 	if c.journal.torn {
 		panic("primarybackup: the journal lacks entries after its snapshot")
@@ -196,9 +196,7 @@ func (c *Core) Ready() coterie.Ready {
 		c.wake()
 		c.flushGate()
 	}
-	ready := c.out.Take()
-	c.identity.gate.Seal(ready.Send)
-	return ready
+	return c.identity.gate.Seal(c.out.Take())
 }
 
 func (c *Core) wake() {

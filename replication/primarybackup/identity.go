@@ -44,17 +44,16 @@ func newIdentity(cfg Config) identity {
 	return identity{gate: gate, rules: replica.RulesOf(cfg.StateMachine)}
 }
 
-// introduce begins an incarnation. It numbers the start so that an older copy of the folder never repeats a number: two logs
+// startGate begins an incarnation. It numbers the start so that an older copy of the folder never repeats a number: two logs
 // with an entry of one term must be equal up to it.
-func (c *Core) introduce() {
+func (c *Core) startGate() {
 	i := &c.identity
 	i.source.Seed(c.cfg.Seed^xxhash.Sum64String(string(c.cfg.ID)), uint64(c.now.UnixNano()))
-	if i.folder.Disk == 0 {
-		i.folder = greeting.Passing(&i.source)
-		c.start++
-	} else {
-		i.folder.Start(&i.source)
+	stored := i.folder.Resume(&i.source)
+	if stored {
 		c.start = (c.start>>32+1)<<32 | i.source.Uint64()>>32
+	} else {
+		c.start++
 	}
 	c.greetMembers()
 	c.say()

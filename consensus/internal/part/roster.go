@@ -46,9 +46,14 @@ type RosterConfig struct {
 // Roster holds the members of a cluster whose members never change. Two members talk only after they have compared their
 // settings and recognised each other's disk. It emits a greeting.Report for each change.
 //
-// A greeting.Gate knows the folders and gives the verdicts. The messages keep the envelope of release 2, which names the disk and
-// not the incarnation. That is enough, because a node sends nothing to a member until that member has accepted its incarnation.
-// A greeting.Policy needs the incarnation, so Admit takes its place.
+// A greeting.Gate compares the folders and the settings, and gives the verdicts. The Roster repeats none of these rules.
+// But [Roster.Admit] takes the place of greeting.Policy.Admit, which package gated uses too, because their jobs differ:
+//   - A Policy judges the incarnation in the envelope. The Roster keeps the envelope of release 2, which names only the disk.
+//   - Under a Policy the receiver alone decides. Here an older copy names the same disk, so the sender must hold its messages back.
+//     Two members talk only after each has accepted the other; see [Roster.Trusted].
+//   - A Policy drops a message silently, and greets its Unjudged or Stale sender again. Admit asks for no greeting.
+//     It returns an error for a node that is no member, and for another disk under a trusted name.
+//   - A Policy can admit visitors, nodes of release 1 and nodes that recover a disk. A Roster admits none of them.
 type Roster struct {
 	IDs  []coterie.NodeID // sorted
 	Self int              // the position of this node

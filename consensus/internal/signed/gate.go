@@ -128,11 +128,10 @@ func (t *Terms) Prove(position uint64) {
 
 // Take takes the effects of a batch from the Outbox, and names this incarnation in the messages. Call it last in each Ready.
 func (t *Terms) Take() coterie.Ready {
-	r := t.out.Take()
-	if t.gate != nil {
-		t.gate.Seal(r.Send)
+	if t.gate == nil {
+		return t.out.Take()
 	}
-	return r
+	return t.gate.Seal(t.out.Take())
 }
 
 // takeLetter passes the letter in a fresh announcement to the gate.
