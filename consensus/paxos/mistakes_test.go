@@ -14,7 +14,7 @@ import (
 
 // addForeigners starts a second cluster, whose nodes have the same names and write all the time.
 func (s *simCluster) addForeigners() {
-	s.foreign = swarmtest.AddForeigners(s.Cluster, func(name coterie.NodeID, seed uint64) (*Core, error) {
+	swarmtest.AddForeigners(s.Cluster, func(name coterie.NodeID, seed uint64) (*Core, error) {
 		cfg := s.cfg
 		cfg.ID = name
 		cfg.Seed = seed
@@ -31,9 +31,9 @@ func TestSwarmOfOperatorsMistakes(t *testing.T) {
 			runs := 0
 			simtest.Seeds(t, testsize.N(20, 1000), func(t *testing.T, seed uint64) {
 				o := drawOptions(seed, nodes)
-				o.kinds = []sim.FaultKind{sim.FaultForeign, sim.FaultFull, sim.FaultFar}
+				o.ExtraFaults = []sim.FaultKind{sim.FaultForeign, sim.FaultFull, sim.FaultFar}
 				if seed%2 == 0 { // a node that has nothing learns from every node that answers, so that the two do not go together
-					o.kinds[0], o.changes = sim.FaultWipe, false
+					o.ExtraFaults[0], o.changes = sim.FaultWipe, false
 				}
 				o.each = func(id coterie.NodeID, cfg *Config) {
 					cfg.ElectionTimeout += time.Duration(id[0]-'a') * 30 * time.Millisecond

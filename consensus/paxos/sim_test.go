@@ -25,7 +25,6 @@ type simOptions struct {
 	changes bool // members change
 	driven  bool // the cores spool their logs and renew disks, as in a Node
 	each    func(coterie.NodeID, *Config)
-	kinds   []sim.FaultKind   // beside the usual ones
 	script  func(*simCluster) // more that goes wrong
 }
 
@@ -40,7 +39,6 @@ type simCluster struct {
 	decided []decision // by slot, 0 for the beginning
 	applied map[string]uint64
 	issued  map[string]bool
-	foreign []coterie.NodeID // nodes of another cluster, with the same names
 	nextOp  int
 	counter swarmtest.CounterLog
 	counted int // operations on it
@@ -136,18 +134,20 @@ func newSimCluster(o simOptions) *simCluster {
 		o.config(&s.cfg)
 	}
 	for _, id := range s.IDs {
-		if err := s.Add(id, sim.Node{New: func(incarnation uint64) (coterie.Core, sim.App) { return s.start(id, incarnation) }}); err != nil {
-			panic(err)
-		}
+		s.add(id)
 	}
 	s.Invariant("agreement", func(*sim.World) error { return s.check() })
 	return s
 }
 
-func (s *simCluster) start(id coterie.NodeID, incarnation uint64) (coterie.Core, sim.App) {
+func (s *simCluster) add(id coterie.NodeID) {
+	s.AddNode(id, func(seed uint64) (swarmtest.Fitter, sim.App) { return s.start(id, seed) })
+}
+
+func (s *simCluster) start(id coterie.NodeID, seed uint64) (*Core, sim.App) {
 	cfg := s.cfg
 	cfg.ID = id
-	cfg.Seed = s.o.Seed*1000003 + incarnation*7919 + xxhash.Sum64String(string(id))
+	cfg.Seed = seed
 	if s.o.each != nil {
 		s.o.each(id, &cfg)
 	}
@@ -161,7 +161,7 @@ func (s *simCluster) start(id coterie.NodeID, incarnation uint64) (coterie.Core,
 		Config: consensus.Config{StateMachine: n.machine, SnapshotEntries: 20 + s.Rand.IntN(60), Clock: s.Clock(id).Now},
 	})
 	s.nodes[id] = n
-	return s.o.Limit(core), n
+	return core, n
 }
 
 // Event checks what a node says is decided, then lets its application have it.
@@ -229,9 +229,9 @@ func (s *simCluster) check() error {
 }
 
 // target is the node that a client turns to: mostly one that believes to lead.
-func (s *simCluster) target() *simNode {
-	return s.nodes[s.Target(func(id coterie.NodeID) bool { return s.nodes[id].core.lead != nil })]
-}
+func (s *simCluster) target() *simNode { return s.nodes[s.Target(s.leads)] }
+
+func (s *simCluster) leads(id coterie.NodeID) bool { return s.nodes[id].core.lead != nil }
 
 // write proposes a new value of a register, or adds one to the counter.
 func (s *simCluster) write() {
@@ -278,10 +278,7 @@ func (s *simCluster) issue(n *simNode, command string, done func(consensus.Outco
 }
 
 func (s *simCluster) read() {
-	n := s.nodes[s.AnyID()]
-	if s.Rand.IntN(2) == 0 {
-		n = s.target()
-	}
+	n := s.nodes[s.ReadTarget(s.leads)]
 	if !s.Up(n.id) {
 		return
 	}
@@ -317,17 +314,12 @@ func (s *simCluster) change() {
 	for _, i := range s.Rand.Perm(len(s.IDs))[:1+s.Rand.IntN(len(s.IDs))] {
 		members = append(members, Member{ID: s.IDs[i]})
 	}
-	_ = s.Do(n.id, func(now time.Time, core coterie.Core) { swarmtest.Unwrap[*Core](core).Reconfigure(now, 1, members) })
+	_ = swarmtest.Call(s.Cluster, n.id, func(now time.Time, core *Core) { core.Reconfigure(now, 1, members) })
 }
 
 // run is one simulation.
 func (s *simCluster) run() error {
 	err := s.Run(swarmtest.Protocol{
-		Limits: func(l *sim.Limits) {
-			if len(s.o.kinds) > 0 {
-				l.Kinds, l.Foreign = append(sim.FaultKinds(), s.o.kinds...), s.foreign
-			}
-		},
 		Write: s.write, Read: s.read, Disturb: s.disturb, Timeout: s.cfg.ElectionTimeout, CaughtUp: s.caughtUp, Describe: s.describe,
 	})
 	if err != nil {

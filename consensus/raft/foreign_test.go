@@ -17,7 +17,7 @@ import (
 
 // addForeigners starts a second cluster, whose nodes have the same names and write all the time.
 func (s *simCluster) addForeigners() {
-	s.foreign = swarmtest.AddForeigners(s.Cluster, func(name coterie.NodeID, seed uint64) (*Core, error) {
+	swarmtest.AddForeigners(s.Cluster, func(name coterie.NodeID, seed uint64) (*Core, error) {
 		cfg := s.cfg
 		cfg.ID = name
 		cfg.Seed = seed
@@ -35,9 +35,9 @@ func TestSwarmOfOperatorsMistakes(t *testing.T) {
 			simtest.Seeds(t, testsize.N(10, 1000), func(t *testing.T, seed uint64) {
 				o := drawOptions(seed, nodes)
 				o.witness = false // an entry that only the wiped disk and a witness have is lost
-				o.kinds = []sim.FaultKind{sim.FaultForeign, sim.FaultFull, sim.FaultFar}
+				o.ExtraFaults = []sim.FaultKind{sim.FaultForeign, sim.FaultFull, sim.FaultFar}
 				if seed%2 == 0 { // a node that has nothing joins whoever answers, so that the two do not go together
-					o.kinds[0] = sim.FaultWipe
+					o.ExtraFaults[0] = sim.FaultWipe
 				}
 				s := newSimCluster(o)
 				s.addForeigners()

@@ -59,7 +59,6 @@ type simOptions struct {
 	changes bool              // members change
 	unlike  bool              // one node has another setting of LeaseReads
 	script  func(*simCluster) // more that goes wrong
-	kinds   []sim.FaultKind   // beside the usual ones
 	old     bool              // the cluster begins as one of release 1, and gets its identity on the way
 	blow    *blow             // see strike
 	driven  bool              // the cores spool their logs and hold early appends, as in a Node
@@ -78,8 +77,6 @@ type simCluster struct {
 	nodes map[coterie.NodeID]*simNode
 	order []*simNode
 	cfg   Config
-
-	foreign []coterie.NodeID // of another cluster, with the same names
 
 	inv       invariants
 	nextOp    uint64
@@ -119,13 +116,13 @@ func newSimCluster(o simOptions) *simCluster {
 
 // add starts a node; one that joins waits to be added to the configuration.
 func (s *simCluster) add(id coterie.NodeID, join bool) {
-	err := s.Add(id, sim.Node{New: func(incarnation uint64) (coterie.Core, sim.App) {
+	s.AddNode(id, func(seed uint64) (swarmtest.Fitter, sim.App) {
 		cfg := s.cfg
 		cfg.ID, cfg.Join = id, join
 		if s.o.unlike && id == s.IDs[0] {
 			cfg.LeaseReads = !cfg.LeaseReads
 		}
-		cfg.Seed = s.o.Seed*1000003 + incarnation*7919 + xxhash.Sum64String(string(id))
+		cfg.Seed = seed
 		core, err := NewCore(cfg)
 		if err != nil {
 			panic(err)
@@ -141,11 +138,8 @@ func (s *simCluster) add(id coterie.NodeID, join bool) {
 				}
 			}
 		})
-		return s.o.Limit(core), n
-	}})
-	if err != nil {
-		panic(err)
-	}
+		return core, n
+	})
 }
 
 // Event is the application.
@@ -183,7 +177,7 @@ func (n *simNode) Event(_ time.Time, event any) {
 }
 
 func (n *simNode) do(f func(time.Time, *Core)) {
-	_ = n.s.Do(n.id, func(now time.Time, core coterie.Core) { f(now, swarmtest.Unwrap[*Core](core)) })
+	_ = swarmtest.Call(n.s.Cluster, n.id, f)
 }
 
 func (n *simNode) apply(e consensus.Committed) {
@@ -338,9 +332,9 @@ func (n *simNode) writeChunk(e consensus.WriteChunk) error {
 // Clients: registers written with unique values, and read.
 
 // target is the node that a client turns to: mostly one that believes to lead.
-func (s *simCluster) target() *simNode {
-	return s.nodes[s.Target(func(id coterie.NodeID) bool { return s.nodes[id].core.role == Leader })]
-}
+func (s *simCluster) target() *simNode { return s.nodes[s.Target(s.leads)] }
+
+func (s *simCluster) leads(id coterie.NodeID) bool { return s.nodes[id].core.role == Leader }
 
 func (s *simCluster) write() {
 	s.nextOp++
@@ -350,7 +344,7 @@ func (s *simCluster) write() {
 	op := log.Invoke(int(id), consistency.Access[string]{Kind: consistency.Write, Value: value})
 	s.ops[id] = simOp{log, op}
 	command := []byte(key + "=" + value)
-	if err := s.Do(s.target().id, func(now time.Time, core coterie.Core) { swarmtest.Unwrap[*Core](core).Propose(now, id, command) }); err != nil {
+	if err := swarmtest.Call(s.Cluster, s.target().id, func(now time.Time, core *Core) { core.Propose(now, id, command) }); err != nil {
 		delete(s.ops, id)
 		log.Fail(op)
 	}
@@ -361,12 +355,9 @@ func (s *simCluster) read() {
 	id := s.nextOp
 	key, log := s.Registers.Any(s.Rand)
 	op := log.Invoke(int(id), consistency.Access[string]{Kind: consistency.Read})
-	n := s.nodes[s.AnyID()]
-	if s.Rand.IntN(2) == 0 {
-		n = s.target()
-	}
+	n := s.nodes[s.ReadTarget(s.leads)]
 	n.reads[id] = simRead{log: log, op: op, key: key}
-	if s.Do(n.id, func(now time.Time, core coterie.Core) { swarmtest.Unwrap[*Core](core).Read(now, id) }) != nil {
+	if swarmtest.Call(s.Cluster, n.id, func(now time.Time, core *Core) { core.Read(now, id) }) != nil {
 		log.Fail(op)
 		delete(n.reads, id)
 	}
@@ -417,12 +408,6 @@ func (s *simCluster) run() error {
 
 func (s *simCluster) simulate() error {
 	return s.Run(swarmtest.Protocol{
-		Limits: func(l *sim.Limits) {
-			if len(s.o.kinds) > 0 {
-				l.Kinds = append(sim.FaultKinds(), s.o.kinds...)
-				l.Foreign = s.foreign
-			}
-		},
 		Write: s.write, Read: s.read, Disturb: s.disturb, Timeout: s.cfg.ElectionTimeout, CaughtUp: s.caughtUp, Describe: s.describe,
 	})
 }
@@ -488,12 +473,12 @@ func (s *simCluster) change() {
 	n := s.target()
 	var c Change
 	conf := n.core.conf.Membership
-	if len(s.o.kinds) > 0 && len(conf.Voters()) < 5 {
+	if len(s.o.ExtraFaults) > 0 && len(conf.Voters()) < 5 {
 		// The only voter that has an entry may lose its disk: members are added only.
 		for _, id := range s.IDs {
 			c.Set = append(c.Set, Member{ID: id, Priority: s.Rand.IntN(2)})
 		}
-		_ = s.Do(n.id, func(now time.Time, core coterie.Core) { swarmtest.Unwrap[*Core](core).Reconfigure(now, 1, c) })
+		_ = swarmtest.Call(s.Cluster, n.id, func(now time.Time, core *Core) { core.Reconfigure(now, 1, c) })
 		return
 	}
 	for range 1 + s.Rand.IntN(2) {
@@ -512,11 +497,11 @@ func (s *simCluster) change() {
 			c.Set = append(c.Set, Member{ID: id, Role: role, AutoPromote: role == Learner && s.Rand.IntN(2) == 0, Priority: s.Rand.IntN(2)})
 		}
 	}
-	_ = s.Do(n.id, func(now time.Time, core coterie.Core) { swarmtest.Unwrap[*Core](core).Reconfigure(now, 1, c) })
+	_ = swarmtest.Call(s.Cluster, n.id, func(now time.Time, core *Core) { core.Reconfigure(now, 1, c) })
 }
 
 func (s *simCluster) transfer() {
 	n := s.target()
 	to := s.AnyID()
-	_ = s.Do(n.id, func(now time.Time, core coterie.Core) { swarmtest.Unwrap[*Core](core).Transfer(now, 2, to) })
+	_ = swarmtest.Call(s.Cluster, n.id, func(now time.Time, core *Core) { core.Transfer(now, 2, to) })
 }

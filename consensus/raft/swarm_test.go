@@ -179,7 +179,7 @@ func TestSwarmOfWitnessDisks(t *testing.T) {
 				if _, member := n.core.conf.Find(w); !member {
 					change = Change{Set: []Member{{ID: w, Role: Role(s.Rand.IntN(3))}}}
 				}
-				_ = s.Do(n.id, func(now time.Time, core coterie.Core) { swarmtest.Unwrap[*Core](core).Reconfigure(now, 1, change) })
+				_ = swarmtest.Call(s.Cluster, n.id, func(now time.Time, core *Core) { core.Reconfigure(now, 1, change) })
 			})
 		}
 		s := newSimCluster(o)

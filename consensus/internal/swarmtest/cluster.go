@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport/sim"
@@ -29,7 +31,8 @@ type Options struct {
 	NoFaults bool          // only the test itself causes faults
 	Trace    *sim.Trace
 
-	MaxPayload int // the limit of the transport, see Limit; 0 is none
+	ExtraFaults []sim.FaultKind // the kinds of faults beside sim.FaultKinds
+	MaxPayload  int             // the limit of the transport, see Limit; 0 is none
 }
 
 // DrawWeather draws links and disks: half of the time sound ones.
@@ -50,8 +53,9 @@ type Cluster struct {
 	Registers Registers        // the registers that clients write and read
 	Acked     int              // writes that clients know to be done
 
-	o    Options
-	fail error
+	o       Options
+	foreign []coterie.NodeID // the nodes of AddForeigners
+	fail    error
 }
 
 // New makes a world without nodes.
@@ -72,6 +76,22 @@ func New(o Options) *Cluster {
 		c.IDs = append(c.IDs, coterie.NodeID(rune('a'+i)))
 	}
 	return c
+}
+
+// AddNode adds a node. Each of its incarnations comes from start, with a seed of its own.
+func (c *Cluster) AddNode(id coterie.NodeID, start func(seed uint64) (Fitter, sim.App)) {
+	err := c.Add(id, sim.Node{New: func(incarnation uint64) (coterie.Core, sim.App) {
+		core, app := start(c.o.Seed*1000003 + incarnation*7919 + xxhash.Sum64String(string(id)))
+		return c.o.Limit(core), app
+	}})
+	if err != nil {
+		panic(err)
+	}
+}
+
+// Call is sim.World.Do for a node of AddNode.
+func Call[C coterie.Core](c *Cluster, id coterie.NodeID, f func(now time.Time, core C)) error {
+	return c.Do(id, func(now time.Time, core coterie.Core) { f(now, Unwrap[C](core)) })
 }
 
 // Broken notes what an application or a client has found wrong. The first counts.
@@ -97,6 +117,15 @@ func (c *Cluster) Target(leads func(coterie.NodeID) bool) coterie.NodeID {
 		}
 	}
 	return c.AnyID()
+}
+
+// ReadTarget returns the node that a reader turns to: any node or a Target, with equal chances.
+func (c *Cluster) ReadTarget(leads func(coterie.NodeID) bool) coterie.NodeID {
+	id := c.AnyID()
+	if c.Rand.IntN(2) == 0 {
+		return c.Target(leads)
+	}
+	return id
 }
 
 // Every calls f again and again, at random intervals of the mean given, until the phase with faults is over.
@@ -144,6 +173,10 @@ func (c *Cluster) Run(p Protocol) error {
 	}
 	if !o.NoFaults {
 		limits := sim.Limits{Nodes: c.IDs, Length: o.Length, MaxDrift: o.Drift}
+		if len(o.ExtraFaults) > 0 {
+			limits.Kinds = append(sim.FaultKinds(), o.ExtraFaults...)
+			limits.Foreign = c.foreign
+		}
 		if p.Limits != nil {
 			p.Limits(&limits)
 		}

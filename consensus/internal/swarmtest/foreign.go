@@ -13,13 +13,14 @@ import (
 // ForeignPrefix begins the ids of the nodes of another cluster, and is their only command.
 const ForeignPrefix = "x/"
 
-// AddForeigners starts a second cluster, whose nodes have the same names and write all the time. It returns their ids.
+// AddForeigners starts a second cluster, whose nodes have the same names and write all the time.
+// A sim.FaultForeign among Options.ExtraFaults leads to these nodes.
 func AddForeigners[C consensus.Core](
 	c *Cluster, newCore func(name coterie.NodeID, seed uint64) (C, error), leads func(C) bool,
-) (ids []coterie.NodeID) {
+) {
 	for _, name := range c.IDs {
 		id := ForeignPrefix + name
-		ids = append(ids, id)
+		c.foreign = append(c.foreign, id)
 		err := c.Add(id, sim.Node{Name: name, New: func(incarnation uint64) (coterie.Core, sim.App) {
 			core, err := newCore(name, c.o.Seed*31+incarnation*17+xxhash.Sum64String(string(id)))
 			if err != nil {
@@ -32,7 +33,7 @@ func AddForeigners[C consensus.Core](
 		}
 	}
 	c.Every(20*time.Millisecond, func() {
-		for _, id := range ids {
+		for _, id := range c.foreign {
 			f, up := c.App(id).(*foreigner)
 			if !up {
 				continue
@@ -45,7 +46,6 @@ func AddForeigners[C consensus.Core](
 			})
 		}
 	})
-	return ids
 }
 
 // foreigner is the application of a node of another cluster.
