@@ -167,7 +167,7 @@ func (a *acceptor) flushAck() {
 
 // echo makes an answer to a round due. It drops the votes of another ballot.
 func (k *ack) echo(ballot Ballot, round uint64) {
-	// Suppose that one batch has x for slot 5 in ballot 1, and then a heartbeat of ballot 2. The new leader would count the vote for
+	// Suppose that a batch has x for slot 5 in ballot 1, and then a heartbeat of ballot 2. The new leader would count the vote for
 	// x as a vote for its own value. It could acknowledge that value without a quorum, and a later ballot could replace it.
 	if !k.due || k.ballot != ballot {
 		*k = ack{due: true, ballot: ballot, spans: k.spans[:0]}

@@ -17,13 +17,12 @@ import (
 
 // Core is one node of Multi-Paxos, proposer, acceptor and learner in one: a consensus.Core. Its invariants, held
 // between calls:
-//   - applied <= emitted <= chosen, and every slot through chosen has a chosen value (Lamport 2001, §3)
-//   - the ballot promised never goes back, and no slot was accepted in a higher one (P1a)
-//   - the value of a chosen slot never changes (P2)
-//   - a leader leads the ballot that it has promised
-//   - it proposes one value per slot and ballot, and in no slot beyond chosen + Alpha
-//   - that value is from the highest ballot that a phase 1 quorum reported, if any (P2c)
-//   - votes are counted by node, slot and ballot; the leader's own vote is a message to itself, after the sync
+//   - The slots are ordered: applied <= emitted <= chosen. Every slot through chosen has a chosen value (Lamport 2001, §3).
+//   - The promised ballot never goes back. No slot was accepted in a higher ballot (P1a).
+//   - The value of a chosen slot never changes (P2).
+//   - A leader leads the ballot that it has promised. It proposes one value per slot and ballot, and in no slot beyond chosen + Alpha.
+//     That value is from the highest ballot that a phase 1 quorum reported, if any (P2c).
+//   - Votes are counted by node, slot and ballot. The leader's own vote is a message to itself, after the sync.
 //
 // A Core is not safe for concurrent use.
 type Core struct {
@@ -227,7 +226,7 @@ func (c *Core) Reconfigure(now time.Time, id uint64, members []Member) {
 //
 // These errors come within five election time-outs, and mean that nothing has changed:
 //   - coterie.ErrNoQuorum names the voters that do not answer. A node of release 3 or earlier never answers, and its values are lost.
-//   - ErrInvalidChange names a running member with a newer snapshot, on which the call belongs, or voters without quorums.
+//   - ErrInvalidChange names a running member with a newer snapshot: call that member instead. It can also name voters without quorums.
 //   - ErrBusy says that the cluster has a leader or a quorum without the named voters, or that another recovery is in progress.
 //
 // The result is nil once the voters have a leader. If a voter fails in between, the error is coterie.ErrUnknownOutcome: repeat the

@@ -36,7 +36,7 @@
 //
 // # What differs from raft
 //
-//   - Slots are accepted and chosen in any order, so that a lost message delays no later vote.
+//   - Slots are accepted and chosen in any order. A lost message therefore delays no later vote.
 //   - A new leader proposes again the values that a phase 1 quorum has accepted. Gaps get no-ops.
 //   - A node that lacks chosen values asks any other node for them.
 //   - A new configuration is a value of the log. It comes into force [Config].Alpha slots later, in one step from any members

@@ -262,7 +262,7 @@ func (m *message) readBase(r *wire.Reader) {
 	m.through = readNumber(r)
 	m.confs = readConfs(r)
 	m.snap = readSnapshot(r)
-	// Neither the snapshot nor the log would hold the chosen slots in between.
+	// The chosen slots in between would be missing from both the snapshot and the log.
 	if m.start > m.through {
 		r.Fail("log starts at %d, after the base %d", m.start, m.through)
 	}

@@ -9,6 +9,8 @@ import (
 )
 
 // logState is a node's copy of the replicated log: the snapshot, the slots behind it, and their way to the state machine.
+//
+// Its invariants are:
 //   - log.start <= base.slot <= chosen, and applied <= emitted <= chosen.
 //   - The value of a chosen slot never changes (P2).
 type logState struct {

@@ -230,7 +230,7 @@ func (r *recovery) transfers(from coterie.NodeID, m *message) bool {
 	}
 }
 
-// lineage holds the bits of an identity that a recovery keeps. So a repeated call reaches the voters that the first call has left
+// lineage holds the bits of an identity that a recovery keeps. A repeated call thus reaches the voters that the first call has left
 // behind, but no foreign cluster.
 const lineage greeting.ID = 0xffffffff << 32
 

@@ -11,7 +11,7 @@ import (
 )
 
 // admission is the outer layer. Raft assumes that a name stands for one member of one cluster, and that a disk forgets nothing.
-// Operators break both assumptions. So admission decides which messages reach the server, and answers the server's questions.
+// Operators break both assumptions. This layer decides which messages reach the server, and answers the server's questions.
 //
 //	identity.go    which cluster does a node belong to?
 //	bootstrap.go   may a node with an empty folder create a cluster?

@@ -8,7 +8,7 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// A node with an empty folder cannot tell a new cluster from a wiped disk. So it asks the other Config.Voters, by its greeting
+// A node with an empty folder cannot tell a new cluster from a wiped disk. It therefore asks the other Config.Voters, by its greeting
 // and by each pre-vote. While one of them belongs to a cluster, the node neither founds a cluster nor votes for a founder. A
 // voter that never answers delays nothing.
 

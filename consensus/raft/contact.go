@@ -88,6 +88,6 @@ func (q *quorumContact) leased() bool {
 
 // voidLease ends the leases of this term for good.
 //
-// Suppose that a tells b to campaign, and the message is late. So a gives up the transfer, and gets a new lease. Then b campaigns,
+// Suppose that a tells b to campaign, and the message is late. Node a gives up the transfer, and gets a new lease. Then b campaigns,
 // and its voters ignore their promises. A read by lease on a would miss the writes of b.
 func (q *quorumContact) voidLease() { q.leaseVoid = true }

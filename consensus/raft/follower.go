@@ -199,7 +199,7 @@ type reply struct {
 
 // begin makes an answer due, and notes the round and the configuration to echo. A reply is about one term and leader.
 func (r *reply) begin(to coterie.NodeID, term, round, configIndex uint64) {
-	// Suppose that one batch has entries through 9 from a, and then entry 5 from the next leader c. With the old match, c would
+	// Suppose that a batch has entries through 9 from a, and then entry 5 from the next leader c. With the old match, c would
 	// count copies of its entries 6 to 9 that this node lacks. It would commit entries that the next leader may lack.
 	if !r.due || r.term != term {
 		*r = reply{due: true, to: to, term: term}

@@ -8,6 +8,8 @@ import (
 )
 
 // logState is a node's copy of the replicated log: the snapshot, the entries behind it, and their way to the state machine.
+//
+// Its invariants are:
 //   - applied <= emitted <= committed <= the last index (§5.3).
 //   - The terms of the entries never decrease (§5.3).
 //   - A committed entry leaves the memory only if a snapshot or the journal has it.

@@ -134,8 +134,8 @@ func (s *server) useNewestMembers() {
 // afterCommit runs the steps that wait for a configuration to be committed. The present leader follows a joint
 // configuration with the new configuration alone (§6). A leader that is no voter any more steps down.
 //
-// Suppose that a leader left the joint configuration before its commit. The new voters alone could commit, while the old voters, who
-// know of no change, elect another leader.
+// Suppose that a leader left the joint configuration before its commit. The new voters alone could commit.
+// The old voters know of no change, and could elect another leader.
 func (s *server) afterCommit() {
 	if !s.configCommitted() {
 		return

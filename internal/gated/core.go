@@ -23,7 +23,7 @@ type Config struct {
 	Hold     bool // the inner Core gets its first Tick only when the node is judged, and is neither lost nor refused
 
 	Recoverer Recoverer // recovers a lost disk; without it the node stops
-	Accept    bool      // without a Recoverer: the operator has decided that the folder counts, whatever it has lost
+	Accept    bool      // without a Recoverer: the operator has decided that the folder counts, even if it has lost data
 	Remedy    string    // completes "If that folder is gone, ..." in the error of a node that stops
 }
 

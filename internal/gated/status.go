@@ -67,7 +67,7 @@ func (c *Core[C]) review() {
 			next.Doubted = false
 		}
 	}
-	// A member that has yet to answer may be the only one that knows a later folder, see mayAct.
+	// Perhaps only a member that has yet to answer knows a later folder, see mayAct.
 	if (allAnswered && !next.Lost) || !c.now.Before(c.deadline) {
 		next.Judged = true
 	}

@@ -2,9 +2,9 @@
 // library, and the settings. Its [Gate] decides from them whether the messages of a peer count. It is for the authors of protocols.
 //
 // A name is not an identity. The following identities are random and drawn once:
-//   - the group: its first leader draws it, and every node stores it with the data;
-//   - the folder of a node: drawn when the folder is empty. A wiped disk gets another one;
-//   - the incarnation: drawn at each start. The folder lists the newest ones, so that peers recognise an older copy.
+//   - The group's first leader draws the identity of the group. Every node stores it with the data.
+//   - A node draws the identity of its folder when the folder is empty. A wiped disk gets another identity.
+//   - A node draws an incarnation at each start. The folder lists the newest ones, so that peers recognise an older copy.
 //
 // Nodes exchange greetings after each start, and again when something in them has changed. A peer that does not answer is
 // greeted again, at intervals that double from Config.Retry to 64 times that. [Peers] does this part alone, and decides nothing.
@@ -62,8 +62,8 @@
 //	return c.gate.Seal(c.out.Take())
 //
 // Flush and Seal are two calls, because the record between them must be in the same batch. These protocols depart from the form:
-//   - Raft and Paxos choose between Start and [Passing] themselves, because their folders also hold the state of a new cluster.
-//   - Broadcast and abd call [Gate.Changed] before they greet, because a Settled Memory gives their folder its identity.
+//   - Raft and Paxos choose between Start and [Passing] themselves. They test Folder.Starts, and Paxos also tests Folder.Group.
+//   - Broadcast and abd call [Gate.Changed] first. A Settled Memory gives their folder its identity, which the greetings name.
 //     Broadcast then needs only [Gate.SendGreetings], as does the Byzantine form of abd, which stores no folders.
 //   - The Roster of package part has its own envelope, and so neither a Policy nor Seal. Its comment gives the reasons.
 //

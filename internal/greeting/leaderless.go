@@ -8,10 +8,10 @@ import (
 )
 
 // This file serves the groups that have no leader to draw a Group. The known folders stand for the identity of such a group. A node
-// of another group has another folder than the member with its name, and says the same about this node. So only the first meeting
+// of another group has another folder than the member with its name, and says the same about this node. Only the first meeting
 // of two names is unchecked.
 
-// StrangerError is an event: a peer and this node each know another folder under the other's name.
+// StrangerError is an event: this node knows another folder under a peer's name, and that peer says the same about this node.
 type StrangerError struct{ Peer coterie.NodeID }
 
 // Error names the causes and the remedy.

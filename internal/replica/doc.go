@@ -9,10 +9,10 @@
 // the entries that have a receipt, and the Applier gives the Core stubs in the place of snapshots.
 //
 // The Applier and the Machine do the I/O and call the application. Their parts hold the state and make the decisions:
-//   - The keeper decides when a snapshot begins. Its catalog says when a file is removed, and its offer protects a snapshot that travels.
+//   - The keeper decides when a snapshot begins. Its catalog says when a file is removed. Its offer protects a snapshot that travels.
 //   - The ticker decides when the node proposes a tick, its limits or new rules.
 //   - The growth, the limitSource and the checkpoints say when the log needs a snapshot.
-//   - The batches know which entries a durable application has, and their answers.
+//   - The batches know which entries a durable application has. They also keep the answers.
 //   - The results and the comparison tell whether the state equals the state of the last run, and of a peer.
 //
 // A protocol keeps the parts that differ: its entries, its sessions, the header of its snapshots, and its waiting calls.

@@ -42,7 +42,7 @@ func gapAt(stamp int64) []byte {
 // LeaveGap raises the counters of the application, as a restore does. An error is final.
 func (m *Machine) LeaveGap(now time.Time, gap uint64) error {
 	m.Base += gap
-	// The database has this gap already. A second gap would raise its counters above those of the other replicas.
+	// The database has this gap already. A second gap would raise its counters above the counters of the other replicas.
 	if m.Skips() {
 		return nil
 	}

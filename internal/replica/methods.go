@@ -77,7 +77,7 @@ type Wrapper interface {
 //
 // A missed method switches its protection off silently:
 //   - Without EndBatch, acknowledged writes are never stored. Without Durable, a replay applies them twice.
-//   - Without Settle or Settings, replicas can decide a command by different limits or settings, and diverge.
+//   - Without Settle or Settings, replicas can decide a command by different limits or settings. They then diverge.
 //   - Without CheckCommand, one command can stop all replicas. Without CheckSettle, one faulty replica can change the limits.
 //   - Without MachineKind, another application can overwrite the folder.
 //   - Without AdvanceSnapshot or Restorable, fencing tokens repeat after a restore.

@@ -11,7 +11,7 @@ import (
 )
 
 // Each list of Config.FormerPeers, and then Config.Peers, is one generation of the group. A name keeps its place for ever, and a new
-// name gets a new place. So an older record is read with zeros for the new places, and the members still pass on the messages of a
+// name gets a new place. An older record is thus read with zeros for the new places. The members still pass on the messages of a
 // node that has left. Nodes of different generations refuse each other, and a journal never goes back to an earlier generation.
 //
 // Only the total order needs majorities to intersect. The ballots of a generation are above all earlier ballots, and its first
@@ -24,7 +24,7 @@ const generationShift = 48
 // generation is one list of members.
 type generation struct {
 	members uint64 // a bit for each place
-	places  int    // of this generation and the earlier ones: the length of a vector
+	places  int    // the length of a vector: the places of this generation and all earlier generations
 	sum     uint32 // checksum of the order and of all lists up to this one
 }
 
