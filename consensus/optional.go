@@ -80,6 +80,9 @@ type Restorable interface {
 
 // Advancer is a small StateMachine that raises its counters in the backup itself, before [Driver.Restore] sends it.
 // Unlike a new method Restored, that changes no rule of the log. So replicas of an earlier version may take part.
+//
+// UnsafeRecover also passes the present state through AdvanceSnapshot and Restore. If the machine is [Durable], a crash in that
+// Restore loses the state of the node. Copy the database and the folder before a recovery, or implement [Restorable] instead.
 type Advancer interface {
 	// AdvanceSnapshot returns a snapshot whose counters are raised by gap. It must not use the state of the receiver.
 	AdvanceSnapshot(snapshot []byte, gap uint64) ([]byte, error)

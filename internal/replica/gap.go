@@ -59,10 +59,13 @@ func (m *Machine) LeaveGap(now time.Time, gap uint64) error {
 	return nil
 }
 
+const gapRemedy = "if the other nodes have a leader and the data, empty the database and the folder; " +
+	"otherwise bring back the copy from before the recovery, with the folder, and recover again"
+
 // advance passes the state through AdvanceSnapshot. Each error must end it, or a partial or empty state would replace the whole state.
 func (m *Machine) advance(gap uint64) error {
 	if m.batches.restoring { // the state from before the gap was only in memory
-		return fmt.Errorf("a crash has interrupted its Restore; %s", mismatchRemedy)
+		return fmt.Errorf("a crash has interrupted its Restore; %s", gapRemedy)
 	}
 	write, err := m.Freeze()
 	if err != nil {

@@ -97,5 +97,5 @@ func TestGrowthMustReachTheSizeOfTheLastSnapshot(t *testing.T) {
 func TestInterruptedGapNamesTheRemedy(t *testing.T) {
 	var m Machine
 	m.batches.resume(receipt{index: 1, restoring: true}, nil, 7)
-	require.ErrorContains(t, m.advance(1), mismatchRemedy)
+	require.ErrorContains(t, m.advance(1), gapRemedy)
 }
