@@ -10,9 +10,9 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// A node is displaced if its Config and its log agree on no address, not even on its own. Either the whole cluster has moved, or
+// A node is displaced if each address in its Config differs from the address in its log. Either the whole cluster has moved, or
 // the node runs on a copy, as in a restore drill. A copy must not dial the addresses in its log. The originals would take it for
-// a later start of its node, and then take their own disks for older copies.
+// a later start of its node. They would then take their own disks for older copies.
 //
 // So a displaced node dials only the addresses in its Config. That ends if a leader reaches it while no peer answers at those
 // addresses. The cluster then knows the node at its present address, which it never does for a copy.

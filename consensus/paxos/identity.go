@@ -275,10 +275,7 @@ func (i *identity) saveFolder() {
 	if i.folder.Disk == 0 {
 		return
 	}
-	i.folder.timeout = i.cfg.ElectionTimeout
-	if i.cfg.LeaseReads { // a second restart must not forget a longer promise, see assumeLeaderAtStart
-		i.folder.timeout = i.timer.promiseTime(i.now)
-	}
+	i.folder.timeout = i.timer.promiseTime(i.now) // a second restart must not forget a longer promise, see assumeLeaderAtStart
 	i.folder.quorums = i.confs.newest().print()
 	m := message{kind: kindFolder, folder: &i.folder}
 	i.records.save(&i.out, m.encode(nil))

@@ -19,7 +19,7 @@ func (s *server) campaign() {
 		s.outer.timedOut(false)
 		return
 	}
-	if s.cfg.LeaseReads && len(s.memberIDs()) > 1 && s.timer.boundByLongerTimeout(s.now) {
+	if len(s.memberIDs()) > 1 && s.timer.boundByLongerTimeout(s.now) {
 		return
 	}
 	s.metrics.Polls++

@@ -78,10 +78,7 @@ func (id *identity) empty() bool { return !id.folder.enrolled() && id.log.last()
 func (id *identity) restart() (previous time.Duration) {
 	f := &id.folder
 	previous = f.timeout
-	f.timeout = id.cfg.ElectionTimeout
-	if id.cfg.LeaseReads { // a second restart must not forget a longer promise, see keepFormerPromise
-		f.timeout = max(f.timeout, previous)
-	}
+	f.timeout = max(id.cfg.ElectionTimeout, previous) // a second restart must not forget a longer promise, see keepFormerPromise
 	// The count of starts shows an older copy to the peers, see supersededBy. A disk without an identity must not get one here. A wiped
 	// disk would skip the mark of prepareForLog, and could elect a leader without an acknowledged entry.
 	if f.enrolled() {

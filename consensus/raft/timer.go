@@ -10,7 +10,7 @@ type electionTimer struct {
 	due        instant // the time of the next campaign
 	timeout    instant // this node's election time-out, drawn again at every change
 	heard      instant // the time of the leader's last message, which begins the promise
-	boundUntil instant // the end of a promise under a longer time-out; 0 without Config.LeaseReads
+	boundUntil instant // the end of a promise under a longer time-out; 0 if there is none
 	leaseless  bool    // the leader has said that it never answers reads by lease
 	orphaned   bool    // the connection from the last leader has closed; since then this node has heard no leader, nor given way
 }
@@ -101,7 +101,7 @@ func (t *electionTimer) keepFormerPromise(timeout time.Duration) {
 		return
 	}
 	t.heard = max(0, timeout-t.cfg.ElectionTimeout)
-	if t.cfg.LeaseReads && timeout > t.cfg.ElectionTimeout {
+	if timeout > t.cfg.ElectionTimeout { // the leader may have LeaseReads, even if this node has not
 		t.boundUntil = timeout
 	}
 }

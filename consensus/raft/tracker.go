@@ -90,6 +90,7 @@ func (t *tracker) rebuild() (ended []*peer) {
 // matchIndex may stand for a wiped disk. See seat.predates.
 func (t *tracker) keepOrAdd(old []*peer, id coterie.NodeID) *peer {
 	p := t.find(id)
+	// A member of both sides of a joint configuration has one peer. If it were listed twice, it could count twice, and a minority could commit.
 	if p != nil {
 		return p
 	}

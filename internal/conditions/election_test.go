@@ -20,6 +20,14 @@ func TestLeaseOutlivesAShorterTimeout(t *testing.T) {
 	}
 }
 
+func TestLeaseBindsAFollowerWithoutLeaseReads(t *testing.T) {
+	playElection(t, func(g *group) {
+		ids := g.beginWithLongLease()
+		g.leaseReads = false
+		g.shortenTimeout(ids, 2)
+	})
+}
+
 // playElection runs a scenario for Raft and Paxos, on slow links and disks.
 func playElection(t *testing.T, run func(*group)) {
 	for _, a := range []*adapter{&raftAdapter, &paxosAdapter} {
