@@ -12,6 +12,7 @@ import (
 func (d *driver) answerApplied(outcomes []Outcome) {
 	m := d.run.machine
 	mustReport := d.applied.publish(m.Index(), m.now, m.used)
+	d.indexWaits.advance(m.entryIndex()) // after publish, so that a woken caller finds its entry in Status
 	if mustReport {
 		_ = d.host.Post(d.tell) // if it has ended, nobody needs to know
 	}

@@ -21,20 +21,30 @@ import (
 // the state machine. The kind of the state machine is the tag of the dump. It does not travel through the log.
 const dumpKind = "consensus"
 
+func clockFrame(now, lead int64) []byte { return wire.AppendVarint(wire.AppendVarint(nil, now), lead) }
+
 const maxRestoreBytes = 64 << 30
 
 // Freeze implements [backup.Source]. It calls Snapshot of the state machine at the point of a linearizable read.
 // The function that Snapshot returns may run beside the function of another snapshot. The View writes the whole state, once.
 // Sessions and members are not a part of the backup.
 func (d *driver) Freeze(ctx context.Context) (backup.View, error) {
+	f, err := d.freeze(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+func (d *driver) freeze(ctx context.Context) (*frozen, error) {
 	f := &frozen{kind: dump.Tag(dumpKind, d.run.machine.app.Kind)}
 	wall := replica.StampOf(d.cfg.Clock())
 	var left atomic.Bool // by the caller or by the applying goroutine; after an error the later one releases the state
 	err := d.inspect(ctx, func(m *Machine) (err error) {
-		f.index = m.app.Base + m.app.Index
+		f.index = m.entryIndex()
 		// If the backup had an earlier time than its last entry, the log's clock could go back in the restored cluster.
 		now := max(m.now, d.intake.readClock(wall))
-		f.clock = wire.AppendVarint(wire.AppendVarint(nil, now), now-wall)
+		f.clock = clockFrame(now, now-wall)
 		f.write, err = m.app.Freeze()
 		f.release = m.app.Releaser()
 		callerLeft := left.Swap(true)
@@ -139,6 +149,44 @@ func (d *driver) Restore(ctx context.Context, r io.Reader, gap uint64) error {
 		_, err := d.propose(ctx, &envelope{kind: kindRestore, body: p.Append(nil)})
 		return err
 	})
+}
+
+// ImportState is [Driver.Restore] for a plain snapshot, as Restore of the state machine reads it. Each later Entry.Index is above index.
+// The rules and limits of Restore hold. A plain snapshot has no checksum and no kind, so check it first: if the state machine
+// refuses it, all replicas stop. Then empty their folders, and begin again.
+func (d *driver) ImportState(ctx context.Context, snapshot io.Reader, index uint64) error {
+	if _, err := dump.Skip(index, 1); err != nil {
+		return fmt.Errorf("consensus: import: %w", err)
+	}
+	return d.Restore(ctx, dump.Wrap(dump.Header{Kind: dumpKind, Through: index}, clockFrame(0, 0), snapshot), 1)
+}
+
+// ExportState writes a plain snapshot of the state machine, at the point of a linearizable read. It returns the index for
+// [Driver.ImportState]. After an error, w may have a part of the snapshot. For a backup use [Driver.Freeze], which keeps the log's clock.
+func (d *driver) ExportState(ctx context.Context, w io.Writer) (index uint64, err error) {
+	f, err := d.freeze(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer f.release()
+	buffer := bufio.NewWriterSize(contextWriter{ctx, w}, dump.FrameBytes)
+	if err := cmp.Or(f.write(buffer), buffer.Flush()); err != nil {
+		return 0, fmt.Errorf("consensus: export: %w", err)
+	}
+	return f.index, nil
+}
+
+// contextWriter fails once its context has ended.
+type contextWriter struct {
+	ctx context.Context
+	w   io.Writer
+}
+
+func (c contextWriter) Write(p []byte) (int, error) {
+	if err := c.ctx.Err(); err != nil {
+		return 0, err
+	}
+	return c.w.Write(p)
 }
 
 // advanceBackup passes the snapshot in a backup through an [Advancer].

@@ -72,6 +72,12 @@
 //
 // [Handler] serves a replica over HTTP. With [Watchable], reads can wait for changes.
 //
+// # Leaders and local reads
+//
+//   - For work that only the leader does, follow [Driver.Leadership]. Begin with [Driver.Barrier], and check by [Driver.VerifyLeader].
+//   - To read your own write on another node, pass the index of [Driver.ProposeIndexed] to [Driver.WaitApplied].
+//   - [Driver.ReadStale] saves the round trip of a read, and bounds the age of the answer.
+//
 // # Guarantees
 //
 // On a Core that keeps the contract:

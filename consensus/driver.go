@@ -49,6 +49,9 @@ type driver struct {
 	view    clusterView
 	applied progress
 
+	indexWaits indexWaits
+	freshness  freshness
+
 	done  batch[*waiter]                 // the last batch, whose slices are used again; of the host's goroutine
 	drain func(now time.Time, core Core) // hands the batch to the core
 	tell  func(now time.Time, core Core) // tells the core the applied index
@@ -96,6 +99,7 @@ func (d *driver) start(core Core, cfg Config) error {
 	if err != nil {
 		return err
 	}
+	d.run.machine.countAsApplication()
 	d.comparer, _ = core.(comparer)
 	if d.comparer == nil {
 		d.run.machine.compareBy(d.run.Compare)
@@ -314,36 +318,6 @@ func (d *driver) ask(e *envelope, w *waiter, secret bool) (id uint64, err error)
 		_ = d.host.Post(d.drain) // if it has ended, everyone who waits is told
 	}
 	return id, nil
-}
-
-// Read answers a query linearizably. All reads that wait for one round of the core share it. If ctx ends first the
-// error is ctx.Err(). The query may be changed after the return.
-func (d *driver) Read(ctx context.Context, query []byte) ([]byte, error) {
-	return d.read(ctx, query, nil)
-}
-
-func (d *driver) read(ctx context.Context, query []byte, inspect func(*Machine) error) ([]byte, error) {
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	w := d.waiters.Get().(*waiter)
-	w.inspect = inspect
-	first, err := d.intake.read(query, w)
-	if err != nil {
-		d.waiters.Put(w)
-		return nil, err
-	}
-	if first {
-		_ = d.host.Post(d.drain) // if it has ended, everyone who waits is told
-	}
-	select {
-	case o := <-w.answer:
-		d.waiters.Put(w)
-		return o.Result, o.Err
-	// The waiter must not return to the pool. Another call would take it, and would get the stale answer to this read.
-	case <-ctx.Done():
-		return nil, ctx.Err() // the waiter is left to its answer
-	}
 }
 
 // Do runs f with the core between two of its steps and waits for f to return: for a protocol's own calls. Its errors

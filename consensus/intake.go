@@ -79,6 +79,16 @@ func (in *intake) read(query []byte, w *waiter) (first bool, err error) {
 	return first, nil
 }
 
+// readLocal is requests.readLocal.
+func (in *intake) readLocal(query []byte, w *waiter) (id uint64, err error) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if err := in.admit(len(query)); err != nil {
+		return 0, err
+	}
+	return in.requests.readLocal(query, w), nil
+}
+
 // take returns the stamped batch with its preamble. It uses the slices of done again.
 func (in *intake) take(now time.Time, wall int64, done batch[*waiter], applied *progress, members *fit) batch[*waiter] {
 	q := in.requests

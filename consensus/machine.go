@@ -39,6 +39,7 @@ type Machine struct {
 	sessions *sessions
 	now      int64 // the log's clock: the largest stamp so far
 	outcomes []Outcome
+	addsBase bool                           // see countAsApplication
 	compare  func(entry []byte) (ours bool) // replica.Applier.Compare; nil if the replica takes no part in comparisons
 
 	upload dump.Upload // the received part of a restore in progress
@@ -61,6 +62,12 @@ func NewMachine(cfg MachineConfig) *Machine {
 
 // compareBy makes the replica take part in comparisons of the states.
 func (m *Machine) compareBy(compare func(entry []byte) (ours bool)) { m.compare = compare }
+
+// countAsApplication makes each Outcome.Index an Entry.Index, except for the id of a session.
+func (m *Machine) countAsApplication() { m.addsBase = true }
+
+// entryIndex is Index as the application counts it.
+func (m *Machine) entryIndex() uint64 { return m.app.Base + m.app.Index }
 
 // Index is the index of the last entry applied.
 func (m *Machine) Index() uint64 { return m.app.Index }
@@ -85,6 +92,9 @@ func (m *Machine) Apply(c Committed) (outcomes []Outcome, err error) {
 			o, final = m.applyCommand(index, e.Command)
 		}
 		if e.ID != 0 {
+			if m.addsBase {
+				index += m.app.Base
+			}
 			o.ID = e.ID
 			o.Index = cmp.Or(o.Index, index)
 			m.outcomes = append(m.outcomes, o)

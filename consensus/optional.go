@@ -94,6 +94,8 @@ type Advancer interface {
 // Apply collects the changes of a batch. Apply, Settle and the methods of [Restorable] must see the earlier changes in that batch.
 // If Apply fails, for example on a disk, it keeps the error for EndBatch. Replicas cut the log into different batches,
 // so no result may depend on the batches.
+//
+// The node always calls the function that Snapshot returns, perhaps with a writer that fails. So that function can release the frozen view.
 type Batcher interface {
 	// EndBatch ends the batch, which has the entries through an index and may be empty. Until it returns nil, no proposer gets a
 	// result, and Query, Snapshot and Restore are not called. A call also follows each Restore.
@@ -114,8 +116,7 @@ type Batcher interface {
 // The node then does the rest:
 //   - At a start it skips Restore, and all entries through the last receipt. A [Session] still gets its stored results.
 //   - It compacts its log only after SyncBatches, at the intervals in [Config].
-//   - It calls Snapshot only for a peer that lacks the log, for a backup, and for [Driver.CompareStates]. It always calls the
-//     function that Snapshot returns, perhaps with a writer that fails. So that function can release the frozen view.
+//   - It calls Snapshot only for a peer that lacks the log, for a backup, and for [Driver.CompareStates].
 //   - It repeats a Restore that a crash has interrupted, before it asks for anything but Receipts, EndBatch and SyncBatches.
 //     So Restore need not be atomic. It must delete any state that is there, and must leave the receipts alone.
 //   - It refuses the database of another node, and a database that is older than its compacted log. Keep the database and

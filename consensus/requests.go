@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -138,6 +139,15 @@ func (q *requests[W]) read(query []byte, who W) {
 	q.count++
 	q.bytes += len(query)
 	q.batch.reads = append(q.batch.reads, read[W]{who, q.batch.buf[begin:len(q.batch.buf):len(q.batch.buf)]})
+}
+
+// readLocal adds a query that the core does not see. It returns the id for answeredRead.
+func (q *requests[W]) readLocal(query []byte, who W) (id uint64) {
+	id = q.newID()
+	q.count++
+	q.bytes += len(query)
+	q.reads[id] = []read[W]{{who, slices.Clone(query)}}
+	return id
 }
 
 // take stamps the batch and starts the next one, with the slices of a batch that is done with.

@@ -14,6 +14,8 @@ import (
 type clusterView struct {
 	mu         sync.Mutex
 	leader     Leader
+	history    leaderHistory
+	stopped    bool
 	committed  uint64
 	leadership context.Context // ends when there is another leader or term, or the driver stops
 	cancel     context.CancelFunc
@@ -26,6 +28,9 @@ func (v *clusterView) setLeader(l Leader) {
 		v.cancel()
 	}
 	v.leader = l
+	if !v.stopped {
+		v.history.add(l)
+	}
 	v.leadership, v.cancel = context.WithCancel(context.Background())
 }
 
@@ -33,7 +38,19 @@ func (v *clusterView) setLeader(l Leader) {
 func (v *clusterView) stop() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	v.stopped = true
+	v.history.add(Leader{Term: v.leader.Term})
 	v.cancel()
+}
+
+// changesAfter is leaderHistory.after. The channel is closed at the next change. It is nil if no change will follow.
+func (v *clusterView) changesAfter(seen uint64) (changes []Leader, count uint64, changed <-chan struct{}) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if !v.stopped {
+		changed = v.leadership.Done()
+	}
+	return v.history.after(seen), v.history.count, changed
 }
 
 func (v *clusterView) commit(index uint64) {

@@ -131,12 +131,32 @@ func (n *Node) Read(ctx context.Context, query []byte) ([]byte, error) {
 //   - The leader's Config has this address for the member. Use that if a new connection takes over one election time-out.
 //   - The transport falls back to another address at which the member answers.
 func (n *Node) Reconfigure(ctx context.Context, members ...Member) error {
+	if err := n.checkAddresses(members...); err != nil {
+		return err
+	}
+	return n.Call(ctx, func(now time.Time, core *Core, id uint64) { core.Reconfigure(now, id, members) })
+}
+
+// AddVoter is Reconfigure with the present members and one more. A repeated call changes nothing, and another address moves the member.
+// The call waits for other changes of the members, so several nodes can join at once. ErrBusy comes only with the error of ctx.
+func (n *Node) AddVoter(ctx context.Context, id coterie.NodeID, address string) error {
+	member := Member{ID: id, Address: address}
+	if err := n.checkAddresses(member); err != nil {
+		return err
+	}
+	return part.WhileBusy(ctx, ErrBusy, func() error {
+		return n.Call(ctx, func(now time.Time, core *Core, call uint64) { core.addVoter(now, call, member) })
+	})
+}
+
+// checkAddresses refuses addresses that the TCP transport of this package could not dial.
+func (n *Node) checkAddresses(members ...Member) error {
 	for _, m := range members {
 		if err := part.CheckAddress(m.ID, m.Address); err != nil && n.ownsNetwork {
 			return fmt.Errorf("%w: %w", ErrInvalidChange, err)
 		}
 	}
-	return n.Call(ctx, func(now time.Time, core *Core, id uint64) { core.Reconfigure(now, id, members) })
+	return nil
 }
 
 // UnsafeRecover makes the given voters the whole cluster, after the quorum has been lost for good. This node must be one of them.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
@@ -48,6 +49,20 @@ func (ch *change) findSlot(first uint64, entries []consensus.Entry) {
 }
 
 func (ch *change) endProbe() { ch.probe = nil }
+
+// addVoter begins a call of Node.AddVoter.
+func (c *Core) addVoter(now time.Time, id uint64, added Member) {
+	c.enter(now)
+	present := c.confs.newest()
+	added.Address = cmp.Or(added.Address, present.address(added.ID))
+	// Unless the members are stable, a removal may be on its way. The caller would rely on a member that is gone.
+	if c.lead != nil && c.lead.membersStable() && slices.Contains(present.members, added) {
+		c.out.Emit(Done{ID: id})
+		return
+	}
+	others := slices.DeleteFunc(slices.Clone(present.members), func(m Member) bool { return m.ID == added.ID })
+	c.Reconfigure(now, id, append(others, added))
+}
 
 // reconfigure begins a call of Core.Reconfigure.
 func (s *server) reconfigure(id uint64, members []Member) error {

@@ -139,6 +139,7 @@ func (s *server) becomeFollower(leader coterie.NodeID) {
 	l := s.lead
 	s.setFollower(leader)
 	if l != nil {
+		s.timer.noteContact(l.contact.At)
 		l.stepDown()
 		s.supplier.spool.tend()
 	}

@@ -2,6 +2,7 @@ package paxos
 
 import (
 	"slices"
+	"time"
 
 	"github.com/coterie-go/coterie"
 )
@@ -62,4 +63,17 @@ func (c *Core) Metrics() Metrics {
 		Cluster: c.admission.folder.Group.String(), Unsure: c.admission.folder.unsure,
 		SpoolBytes: c.server.supplier.spool.Bytes(), Problem: c.diagnosis.problem(),
 	}
+}
+
+// LastContact implements [consensus.Driver.LastContact].
+func (c *Core) LastContact(now time.Time) time.Time {
+	c.enter(now)
+	at := c.server.timer.contact
+	if l := c.lead; l != nil {
+		at = max(at, l.contact.At)
+	}
+	if at == 0 {
+		return time.Time{}
+	}
+	return now.Add(at - c.now)
 }

@@ -13,6 +13,7 @@ type electionTimer struct {
 	timeout   time.Duration // drawn between least and twice as much
 	due       instant       // when to begin a ballot; never while this node leads
 	heard     instant       // when the last message of the leader came
+	contact   instant       // the last contact with a leader, or as a leader with a quorum; only for LastContact; 0 is none
 	since     instant       // when the first message of the leader came
 	reported  uint64        // the highest first slot of a Prepare of the promised ballot
 	fruitless int           // the ballots that a Node has promised since it last had a leader
@@ -62,9 +63,12 @@ func (t *electionTimer) setFormerTimeout(timeout time.Duration) { t.former = tim
 // hearLeader notes a message of the leader.
 func (t *electionTimer) hearLeader(now instant) {
 	t.heard = now
+	t.noteContact(now)
 	t.fruitless = 0
 	t.restart(now)
 }
+
+func (t *electionTimer) noteContact(at instant) { t.contact = max(t.contact, at) }
 
 // hearPrepare restarts the timer if a candidate asks for a later part of the promise. No other ballot must end a phase 1
 // that makes progress.

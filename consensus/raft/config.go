@@ -20,13 +20,13 @@ type Config struct {
 	ID coterie.NodeID
 	// Voters are the first voters of a new cluster and their addresses, the same on all of them. After the first start
 	// the journal holds the members, and a new voter in this list has no effect. To add a voter, start the new node
-	// with Join, then call AddLearner and Promote. A node dials the address that the cluster has committed for a
+	// with Join, then call AddVoter. A node dials the address that the cluster has committed for a
 	// member, and then the address in this list. An address may be empty if the Transport knows it.
 	Voters map[coterie.NodeID]string
 	// Witnesses are first members that vote but hold no data, and their addresses.
 	Witnesses map[coterie.NodeID]string
 	// Join is set on a node that is added to a running cluster. The node starts without a configuration. It waits until
-	// AddLearner or Reconfigure makes a leader bring it up to date. Voters then names the members to contact first.
+	// AddVoter, AddLearner or Reconfigure makes a leader bring it up to date. Voters then names the members to contact first.
 	Join bool
 
 	// StateMachine is the application. A witness has none.

@@ -47,7 +47,7 @@
 //
 // A cluster has a random identity, which every message and every folder names. A node refuses another cluster and logs both
 // identities, for example when an address is wrong. These ways lead to one cluster:
-//   - To grow, start the new node with [Config].Join and an empty folder, then call [Node.AddLearner] and [Node.Promote].
+//   - To grow, start the new node with [Config].Join and an empty folder, then call [Node.AddVoter].
 //     Another list of Voters on a node that has data changes nothing; on nodes without data it can begin a second cluster.
 //   - After the loss of a majority, [Node.UnsafeRecover] makes a new cluster of the voters that it names.
 //

@@ -19,6 +19,7 @@ func (s *server) becomeFollower(term uint64, leader coterie.NodeID) {
 	s.setRole(Follower, leader)
 	if l := s.lead; l != nil {
 		s.lead = nil
+		s.timer.noteContact(l.contact.At)
 		s.spool.detach()
 		// Entries without a record were never sent, so their proposals have certainly failed.
 		s.truncate(l.replicator.saved, s.notLeader())

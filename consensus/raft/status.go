@@ -1,6 +1,10 @@
 package raft
 
-import "github.com/coterie-go/coterie"
+import (
+	"time"
+
+	"github.com/coterie-go/coterie"
+)
 
 // Metrics describes the state of a node, and counts its work since it started.
 type Metrics struct {
@@ -83,4 +87,20 @@ func (c *Core) Metrics() Metrics {
 		}
 	}
 	return m
+}
+
+// LastContact implements [consensus.Driver.LastContact].
+func (c *Core) LastContact(now time.Time) time.Time {
+	c.enter(now)
+	at := c.server.timer.contact
+	if l := c.server.lead; l != nil {
+		if l.peers.alone {
+			return now
+		}
+		at = max(at, l.contact.At)
+	}
+	if at == 0 {
+		return time.Time{}
+	}
+	return now.Add(at - c.now)
 }

@@ -10,6 +10,7 @@ type electionTimer struct {
 	due        instant // the time of the next campaign
 	timeout    instant // this node's election time-out, drawn again at every change
 	heard      instant // the time of the leader's last message, which begins the promise
+	contact    instant // the last contact with a leader, or as a leader with a quorum; only for LastContact; 0 is none
 	boundUntil instant // the end of a promise under a longer time-out; 0 if there is none
 	leaseless  bool    // the leader has said that it never answers reads by lease
 	orphaned   bool    // the connection from the last leader has closed; since then this node has heard no leader, nor given way
@@ -47,10 +48,13 @@ func (t *electionTimer) postpone(due instant) {
 // heardLeader notes a message of the leader. The wait for the next message begins again; in a quiet group it is long.
 func (t *electionTimer) heardLeader(quiet bool) {
 	t.heard = t.now
+	t.noteContact(t.now)
 	t.orphaned = false
 	t.setQuiet(quiet)
 	t.postpone(t.now + t.patience(t.timeout))
 }
+
+func (t *electionTimer) noteContact(at instant) { t.contact = max(t.contact, at) }
 
 func (t *electionTimer) setLeaseless(leaseless bool) { t.leaseless = leaseless }
 

@@ -6,6 +6,7 @@ package dump
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -140,6 +141,38 @@ func (d *dataReader) Read(p []byte) (n int, err error) {
 	}
 	n = copy(p, d.unread)
 	d.unread = d.unread[n:]
+	return n, nil
+}
+
+// Wrap returns a dump with a first frame, which must not be empty, and some data. It is the reverse of [Data].
+func Wrap(h Header, first []byte, data io.Reader) io.Reader {
+	return &wrapper{data: data, unread: wire.AppendBytes(wire.AppendBytes(nil, h.encode()), first)}
+}
+
+type wrapper struct {
+	data          io.Reader // nil after the last frame
+	content       bytes.Buffer
+	frame, unread []byte
+}
+
+func (w *wrapper) Read(p []byte) (n int, err error) {
+	if len(w.unread) == 0 {
+		if w.data == nil {
+			return 0, io.EOF
+		}
+		w.content.Reset()
+		// Only io.EOF ends the data. With io.ReadFull, the io.ErrUnexpectedEOF of a truncated archive would pass for the end.
+		if _, err := w.content.ReadFrom(io.LimitReader(w.data, FrameBytes)); err != nil {
+			return 0, err
+		}
+		if w.content.Len() == 0 {
+			w.data = nil
+		}
+		w.frame = wire.AppendBytes(w.frame[:0], w.content.Bytes())
+		w.unread = w.frame
+	}
+	n = copy(p, w.unread)
+	w.unread = w.unread[n:]
 	return n, nil
 }
 

@@ -190,7 +190,7 @@ func (m *Machine) Freeze() (write func(io.Writer) error, err error) {
 		return nil, fmt.Errorf("%w: the node replays its log", coterie.ErrOverloaded)
 	}
 	write, err = m.app.Snapshot()
-	if err == nil && m.Durable != nil {
+	if err == nil && m.EndBatch != nil {
 		write = m.batches.freeze(write)
 	}
 	return write, err

@@ -34,6 +34,7 @@ type id = coterie.NodeID
 
 type node interface {
 	coterie.Replica
+	serviceCalls
 	Snapshot(context.Context) error
 	UnsafeRecover(context.Context, ...id) error
 }
@@ -61,6 +62,7 @@ type cluster struct {
 	quiesce       time.Duration
 
 	messages, bytes, restores, restoredAt atomic.Int64
+	lastEntry                             atomic.Uint64 // the Entry.Index of the last Apply
 
 	mu     sync.Mutex
 	random *rand.Rand
@@ -224,7 +226,8 @@ type counter struct {
 	count uint64
 }
 
-func (m *counter) Apply(coterie.Entry) []byte {
+func (m *counter) Apply(e coterie.Entry) []byte {
+	m.c.lastEntry.Store(e.Index)
 	m.count++
 	return binary.BigEndian.AppendUint64(nil, m.count)
 }
