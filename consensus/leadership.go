@@ -83,7 +83,7 @@ func (h *leaderHistory) after(seen uint64) []Leader {
 
 // VerifyLeader returns nil if a quorum confirms that this node has led at a moment of the call. Its state machine then has all
 // writes that were acknowledged before the call. It costs as much as a Read, and relies on the same leases.
-// The errors are those of Read, and a [*coterie.NotLeaderError]. In a Byzantine group it returns [errors.ErrUnsupported].
+// The errors are the same as for Read, and a [*coterie.NotLeaderError]. In a Byzantine group it returns [errors.ErrUnsupported].
 func (d *driver) VerifyLeader(ctx context.Context) error {
 	if d.comparer != nil {
 		return fmt.Errorf("consensus: the reads of a Byzantine group confirm no leader: %w", errors.ErrUnsupported)
@@ -110,7 +110,7 @@ type contactReporter interface {
 // LastContact returns the time at which this node last heard a leader, or the zero time if it has heard none since its start.
 // On a leader it is the time of the last contact with a quorum. In a quiet group of Raft these contacts are rare.
 //
-// It does not bound the age of the state, because the node may lag; [Driver.ReadStale] does. The errors are those of Do, and
+// It does not bound the age of the state, because the node may lag; [Driver.ReadStale] does. The errors are the same as for Do, and
 // [errors.ErrUnsupported] for a Core without a method LastContact. Raft and Paxos have that method.
 func (d *driver) LastContact(ctx context.Context) (at time.Time, err error) {
 	unsupported := false

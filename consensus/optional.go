@@ -95,7 +95,7 @@ type Advancer interface {
 // If Apply fails, for example on a disk, it keeps the error for EndBatch. Replicas cut the log into different batches,
 // so no result may depend on the batches.
 //
-// The node always calls the function that Snapshot returns, perhaps with a writer that fails. So that function can release the frozen view.
+// The node always calls the function that Snapshot returns, perhaps with a writer that fails. That function can therefore release the frozen view.
 type Batcher interface {
 	// EndBatch ends the batch, which has the entries through an index and may be empty. Until it returns nil, no proposer gets a
 	// result, and Query, Snapshot and Restore are not called. A call also follows each Restore.

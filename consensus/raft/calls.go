@@ -35,7 +35,7 @@ func (n *Node) AddLearner(ctx context.Context, id coterie.NodeID, address string
 // AddVoter adds a voter, or promotes a learner. Call it on the leader. The node must run, with Config.Join. It gets its vote when it
 // has caught up, and the call returns then. A repeated call changes nothing, and another address moves the member.
 //
-// The call waits for other changes of the members, so several nodes can join at once. The errors are those of Reconfigure, but
+// The call waits for other changes of the members, so several nodes can join at once. The errors are the same as for Reconfigure, but
 // ErrBusy comes only with the error of ctx. The error for a node that does not answer is ErrNotCaughtUp.
 func (n *Node) AddVoter(ctx context.Context, id coterie.NodeID, address string) error {
 	return n.join(ctx, Member{ID: id, Address: address, Role: Voter})

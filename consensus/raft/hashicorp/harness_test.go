@@ -207,12 +207,12 @@ func aloneIn(dir string) raft.Config {
 	return raft.Config{ID: "a", Voters: map[coterie.NodeID]string{"a": ""}, Dir: dir}
 }
 
-func startAlone(t testing.TB, dir string, fsm hraft.FSM) *hashicorp.Node {
+func startAlone(tb testing.TB, dir string, fsm hraft.FSM) *hashicorp.Node {
 	n, err := hashicorp.Start(aloneIn(dir), fsm)
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = n.Close() }) // some tests stop the node by an error
-	_, err = n.WaitLeader(t.Context())
-	require.NoError(t, err)
-	require.NoError(t, n.VerifyLeader(t.Context()))
+	require.NoError(tb, err)
+	tb.Cleanup(func() { _ = n.Close() }) // some tests stop the node by an error
+	_, err = n.WaitLeader(tb.Context())
+	require.NoError(tb, err)
+	require.NoError(tb, n.VerifyLeader(tb.Context()))
 	return n
 }

@@ -35,7 +35,7 @@ const (
 // Import only reads the source. It refuses a folder in use, a snapshot that is damaged, unfinished or older than the index, and a
 // command after the index. Such an error names the remedy, and leaves the new cluster unchanged.
 //
-// The other errors and the limits are those of ImportState. Each node holds the snapshot in memory. After a change of leader, call
+// The other errors and the limits are the same as for ImportState. Each node holds the snapshot in memory. After a change of leader, call
 // Import on the new leader. It returns [backup.ErrNotEmpty] only if an earlier import or restore has succeeded.
 func (n *Node) Import(ctx context.Context, from Source) error {
 	if from.Dir == "" || from.Index == 0 {

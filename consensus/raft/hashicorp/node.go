@@ -40,7 +40,7 @@ func Start(cfg raft.Config, fsm hraft.FSM) (*Node, error) {
 }
 
 // Apply replicates a command. It returns the response of this node's FSM, and the Log.Index of the command. Call it on the leader.
-// The errors are those of Propose. An error that the FSM returns is a response, as in hashicorp/raft.
+// The errors are the same as for Propose. An error that the FSM returns is a response, as in hashicorp/raft.
 func (n *Node) Apply(ctx context.Context, command []byte) (response any, index uint64, err error) {
 	from := n.machine.upcoming.Load()
 	_, index, err = n.ProposeIndexed(ctx, command)
@@ -51,7 +51,7 @@ func (n *Node) Apply(ctx context.Context, command []byte) (response any, index u
 }
 
 // Export writes a snapshot of the FSM that has all acknowledged writes. Give the result and the bytes to Restore of hashicorp/raft,
-// on the leader of a new cluster. Its indexes then continue above those of this cluster.
+// on the leader of a new cluster. Its indexes then continue above the indexes of this cluster.
 //
 // Any node can export. Export waits for a snapshot in progress. After an error, w may have a part of the snapshot.
 func (n *Node) Export(ctx context.Context, w io.Writer) (*hraft.SnapshotMeta, error) {
