@@ -185,7 +185,12 @@ func (i *identity) reviewGreetings() {
 
 // flushGate sends the greetings that are due, and saves the folders that they have shown.
 func (i *identity) flushGate() {
-	if i.folder.timeout > i.timer.promiseTime(i.now) {
+	// Without LeaseReads the cluster probably has no leases, and should not wait. But until the leader knows the shorter time-out,
+	// a campaign could make reads stale; see boundByLongerTimeout.
+	if i.folder.timeout > i.cfg.ElectionTimeout && !i.cfg.LeaseReads && i.peers.LeaderInformed(i.leader) {
+		i.timer.excuse()
+	}
+	if i.folder.timeout > i.timer.bindingTime(i.now) {
 		i.saveFolder() // the longer promise has ended
 	}
 	if i.peers.Idle() {
@@ -275,7 +280,7 @@ func (i *identity) saveFolder() {
 	if i.folder.Disk == 0 {
 		return
 	}
-	i.folder.timeout = i.timer.promiseTime(i.now) // a second restart must not forget a longer promise, see assumeLeaderAtStart
+	i.folder.timeout = i.timer.bindingTime(i.now) // a second restart must not forget a longer promise, see assumeLeaderAtStart
 	i.folder.quorums = i.confs.newest().print()
 	m := message{kind: kindFolder, folder: &i.folder}
 	i.records.save(&i.out, m.encode(nil))

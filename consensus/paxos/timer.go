@@ -10,6 +10,7 @@ import (
 type electionTimer struct {
 	least     time.Duration // Config.ElectionTimeout
 	former    time.Duration // Config.ElectionTimeout of the former incarnation
+	excused   bool          // see excuse
 	timeout   time.Duration // drawn between least and twice as much
 	due       instant       // when to begin a ballot; never while this node leads
 	heard     instant       // when the last message of the leader came
@@ -103,5 +104,16 @@ func (t *electionTimer) promiseTime(now instant) time.Duration {
 // Suppose that b gives a a lease of 10 s, and restarts with a time-out of 1 s. With the promise of c, b would commit a write that
 // the reads of a miss.
 func (t *electionTimer) boundByLongerTimeout(now instant) bool {
-	return t.former > t.least && t.leaderIsRecent(now)
+	return t.bindingTime(now) > t.least && t.leaderIsRecent(now)
 }
+
+// bindingTime is promiseTime for this node's own campaigns, and for its next incarnation.
+func (t *electionTimer) bindingTime(now instant) time.Duration {
+	if t.excused {
+		return t.least
+	}
+	return t.promiseTime(now)
+}
+
+// excuse notes that the leader knows the shorter time-out, which cuts its lease.
+func (t *electionTimer) excuse() { t.excused = true }

@@ -211,6 +211,7 @@ func (c *Core) Ready() coterie.Ready {
 		c.proceedRecovery()
 	}
 	c.server.flush()
+	c.endLongerPromise()
 	c.admission.flushGate()
 	changed := c.server.news.announceLeader()
 	if changed && c.leader != "" {

@@ -149,12 +149,26 @@ func (a *admission) introduceSelf() {
 	a.peers.Say(a.ident.folder.Folder, a.ident.folder.lost != 0, a.cfg.shared...)
 }
 
-// flushGate sends the greetings that are due, and saves the folders that they have shown.
-func (a *admission) flushGate() {
-	expired := a.ident.expirePromise()
-	if expired {
+// endLongerPromise ends the promise of an earlier incarnation, when its time has passed.
+//
+// Without LeaseReads the cluster probably has no leases, and should not wait. So the promise also ends when the leader knows the
+// shorter time-out, which cuts its lease. Before that, a campaign could make reads stale; see boundByLongerTimeout.
+func (c *Core) endLongerPromise() {
+	a := &c.admission
+	promised := a.ident.folder.timeout
+	if promised <= c.cfg.ElectionTimeout {
+		return
+	}
+	excused := !c.cfg.LeaseReads && a.peers.LeaderInformed(c.leader)
+	if excused || c.now >= promised {
+		c.server.timer.endLongerPromise()
+		a.ident.endLongerPromise()
 		a.saveBase()
 	}
+}
+
+// flushGate sends the greetings that are due, and saves the folders that they have shown.
+func (a *admission) flushGate() {
 	a.peers.Commit(a.committed)
 	if a.peers.Idle() {
 		return

@@ -92,15 +92,7 @@ func (id *identity) restart() (previous time.Duration) {
 	return previous
 }
 
-// expirePromise lowers the stored time-out once a longer promise has ended, and reports whether the folder has changed.
-// If it did so earlier, the node could restart and elect another leader during a lease. Reads by that lease would be stale.
-func (id *identity) expirePromise() (changed bool) {
-	if f := &id.folder; f.timeout > id.cfg.ElectionTimeout && id.now >= f.timeout {
-		f.timeout = id.cfg.ElectionTimeout
-		return true
-	}
-	return false
-}
+func (id *identity) endLongerPromise() { id.folder.timeout = id.cfg.ElectionTimeout }
 
 // enroll gives the disk its identity. Unless the node founds the cluster, the disk begins as lost. See prepareForLog for the danger.
 func (id *identity) enroll(founder bool) {

@@ -116,6 +116,8 @@ func (t *electionTimer) keepFormerPromise(timeout time.Duration) {
 // a still answers reads.
 func (t *electionTimer) boundByLongerTimeout() bool { return t.now < t.boundUntil }
 
+func (t *electionTimer) endLongerPromise() { t.boundUntil = 0 }
+
 // dropPromise is for a node that knows that no lease rests on its promise.
 func (t *electionTimer) dropPromise() {
 	t.heard = long

@@ -28,6 +28,23 @@ func TestLeaseBindsAFollowerWithoutLeaseReads(t *testing.T) {
 	})
 }
 
+func TestShorterTimeoutAppliesOnceAllMembersKnowIt(t *testing.T) {
+	playElection(t, func(g *group) {
+		g.electionTimeout = 10 * patience
+		g.start(g.ids...)
+		time.Sleep(10 * g.electionTimeout)
+		g.progress(patience, "before", g.ids...)
+		g.begun.Store(true)
+		g.electionTimeout = 0
+		for range 2 {
+			g.kill(g.ids...)
+			g.start(g.ids...)
+			time.Sleep(settle)
+		}
+		g.progress(patience, "after", g.ids...)
+	})
+}
+
 // playElection runs a scenario for Raft and Paxos, on slow links and disks.
 func playElection(t *testing.T, run func(*group)) {
 	for _, a := range []*adapter{&raftAdapter, &paxosAdapter} {
