@@ -123,6 +123,7 @@ func (d *driver) CheckRestore(ctx context.Context, r io.Reader) error {
 //
 // Limits:
 //   - The cluster is empty if it has applied no command and loaded no snapshot, or if its [Restorable] says so.
+//     A snapshot from the middle of a restore does not count.
 //   - A [Kinded] state machine refuses the backup of another kind.
 //   - Each replica holds the backup in memory, at most 64 GiB. It releases the bytes as the state machine reads them.
 //   - If Restore of the state machine fails, the replicas stop, as for any bad snapshot.
@@ -138,55 +139,21 @@ func (d *driver) Restore(ctx context.Context, r io.Reader, gap uint64) error {
 			return fmt.Errorf("consensus: restore: %w", err)
 		}
 	}
+	sent := 0
 	return dump.Send(r, rand.Uint64(), gap, func(p dump.Piece) error {
-		// Only this node judges whether the state is empty. A command after the second check ends the upload on all nodes.
-		// See checkEmpty and noteCommand for the writes that would be lost.
-		if p.Offset == 0 || len(p.Data) == 0 {
+		// Only this node judges whether the state is empty. A command after the first piece ends the upload on all nodes.
+		// See checkEmpty, noteCommand and uploadProvesEmpty for the writes that would be lost.
+		if sent < 2 || len(p.Data) == 0 {
 			if err := d.inspect(ctx, (*Machine).checkEmpty); err != nil {
 				return err
 			}
 		}
 		_, err := d.propose(ctx, &envelope{kind: kindRestore, body: p.Append(nil)})
+		if err == nil {
+			sent++
+		}
 		return err
 	})
-}
-
-// ImportState is [Driver.Restore] for a plain snapshot, as Restore of the state machine reads it. Each later Entry.Index is above index.
-// The rules and limits of Restore hold. A plain snapshot has no checksum and no kind, so check it first: if the state machine
-// refuses it, all replicas stop. Then empty their folders, and begin again.
-func (d *driver) ImportState(ctx context.Context, snapshot io.Reader, index uint64) error {
-	if _, err := dump.Skip(index, 1); err != nil {
-		return fmt.Errorf("consensus: import: %w", err)
-	}
-	return d.Restore(ctx, dump.Wrap(dump.Header{Kind: dumpKind, Through: index}, clockFrame(0, 0), snapshot), 1)
-}
-
-// ExportState writes a plain snapshot of the state machine, at the point of a linearizable read. It returns the index for
-// [Driver.ImportState]. After an error, w may have a part of the snapshot. For a backup use [Driver.Freeze], which keeps the log's clock.
-func (d *driver) ExportState(ctx context.Context, w io.Writer) (index uint64, err error) {
-	f, err := d.freeze(ctx)
-	if err != nil {
-		return 0, err
-	}
-	defer f.release()
-	buffer := bufio.NewWriterSize(contextWriter{ctx, w}, dump.FrameBytes)
-	if err := cmp.Or(f.write(buffer), buffer.Flush()); err != nil {
-		return 0, fmt.Errorf("consensus: export: %w", err)
-	}
-	return f.index, nil
-}
-
-// contextWriter fails once its context has ended.
-type contextWriter struct {
-	ctx context.Context
-	w   io.Writer
-}
-
-func (c contextWriter) Write(p []byte) (int, error) {
-	if err := c.ctx.Err(); err != nil {
-		return 0, err
-	}
-	return c.w.Write(p)
 }
 
 // advanceBackup passes the snapshot in a backup through an [Advancer].
@@ -238,6 +205,14 @@ func (m *Machine) checkEmpty() error {
 		return fmt.Errorf("consensus: the state machine is in use at entry %d: %w", m.app.Index, backup.ErrNotEmpty)
 	}
 	return nil
+}
+
+// uploadProvesEmpty reports whether a snapshot was taken in the middle of a restore, and so has an empty state.
+//
+// The first piece proves nothing: a write may have come between the check and that piece, and the next restore would drop the write.
+// Restore checks again before the second piece.
+func (m *Machine) uploadProvesEmpty() bool {
+	return m.app.Restorable == nil && m.app.Base == 0 && m.upload.PastFirstPiece()
 }
 
 // noteCommand follows each command of the application. It ends an upload if the state is no longer empty.

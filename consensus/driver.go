@@ -372,6 +372,7 @@ func (d *driver) CloseWith(own []io.Closer) error {
 
 func (d *driver) halt() error {
 	d.intake.refuse(errStopped)
+	d.view.stop() // the readers of Leadership must not wait for a slow Apply
 	d.unwatch()
 	if d.forward != nil {
 		_ = d.forward.close() // forwarded calls in flight get no answer

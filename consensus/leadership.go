@@ -17,7 +17,8 @@ import (
 //   - A Leader without an ID stands between two terms of one leader, and is the last element when the node stops.
 //   - A reader that falls more than 64 changes behind gets a Leader without an ID in place of the older changes.
 //
-// A leader that is cut off learns of its loss late. Guard work outside the log by [Driver.VerifyLeader], and fence it by the Term.
+// A leader learns of its loss late if it is cut off, or if its disk hangs.
+// Guard work outside the log by [Driver.VerifyLeader], and fence it by the Term.
 func (d *driver) Leadership(ctx context.Context) iter.Seq[Leader] {
 	return func(yield func(Leader) bool) {
 		var seen uint64

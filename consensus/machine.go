@@ -309,6 +309,6 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 	m.now = now
 	m.sessions = table
 	m.upload = upload
-	m.used = true
+	m.used = !m.uploadProvesEmpty()
 	return nil
 }

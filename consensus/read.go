@@ -48,10 +48,13 @@ func (d *driver) awaitRead(ctx context.Context, w *waiter) ([]byte, error) {
 }
 
 // ReadStale answers a query from the state of this node. That state has each write that was acknowledged more than maxAge before
-// the call. The bound also holds on a follower that lags, and on a leader that is cut off. A maxAge of math.MaxInt64 sets no bound.
+// the call. The bound also holds on a follower that lags, and on a leader that is cut off.
 //
 // A linearizable read proves the age, and later calls share that proof. So the first call costs a Read, and can fail as Read does.
 // Further calls renew the proof in the background, four times in maxAge. Without a leader they succeed until the proof is too old.
+//
+// A maxAge of math.MaxInt64 sets no bound, so a new node or a witness answers from an empty state. After a restart, a [Durable]
+// state machine answers only when the log has reached its database again. That may need a leader.
 func (d *driver) ReadStale(ctx context.Context, query []byte, maxAge time.Duration) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -77,7 +80,8 @@ func (d *driver) ReadStale(ctx context.Context, query []byte, maxAge time.Durati
 	if err != nil {
 		return nil, err
 	}
-	d.run.Put(ReadAt{ID: id})
+	m := d.run.machine
+	d.run.Put(func() { m.ReadAt(ReadAt{ID: id, Index: m.app.Reached()}) })
 	return d.awaitRead(ctx, w)
 }
 

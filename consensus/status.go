@@ -38,8 +38,10 @@ func (v *clusterView) setLeader(l Leader) {
 func (v *clusterView) stop() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	if !v.stopped {
+		v.history.add(Leader{Term: v.leader.Term})
+	}
 	v.stopped = true
-	v.history.add(Leader{Term: v.leader.Term})
 	v.cancel()
 }
 

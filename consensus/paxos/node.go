@@ -24,7 +24,8 @@ import (
 type Node struct {
 	*consensus.Driver[*Core]
 
-	ownsNetwork bool              // Start has opened the transport
+	ownsNetwork bool // Start has opened the transport
+	turns       part.Turns
 	diverged    atomic.Uint64     // for Metrics
 	clock       *func() time.Time // Config.Driver.Clock; the pointer keeps a Node comparable
 }
@@ -44,7 +45,7 @@ func Start(cfg Config) (*Node, error) {
 	core, err := NewCore(cfg)
 	runs := cfg.node()
 	news := reporter{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: cfg.ID}
-	n := &Node{clock: new(cfg.Driver.Clock), ownsNetwork: cfg.Transport == nil}
+	n := &Node{turns: part.NewTurns(), clock: new(cfg.Driver.Clock), ownsNetwork: cfg.Transport == nil}
 	outer := runs.Driver.Event
 	runs.Driver.Event = func(now time.Time, event any) {
 		news.report(event)
@@ -139,12 +140,13 @@ func (n *Node) Reconfigure(ctx context.Context, members ...Member) error {
 
 // AddVoter is Reconfigure with the present members and one more. A repeated call changes nothing, and another address moves the member.
 // The call waits for other changes of the members, so several nodes can join at once. ErrBusy comes only with the error of ctx.
+// A node that is slow to apply the log can cause ErrNotCaughtUp: repeat the call then.
 func (n *Node) AddVoter(ctx context.Context, id coterie.NodeID, address string) error {
 	member := Member{ID: id, Address: address}
 	if err := n.checkAddresses(member); err != nil {
 		return err
 	}
-	return part.WhileBusy(ctx, ErrBusy, func() error {
+	return n.turns.Run(ctx, ErrBusy, func() error {
 		return n.Call(ctx, func(now time.Time, core *Core, call uint64) { core.addVoter(now, call, member) })
 	})
 }

@@ -120,6 +120,11 @@ func (n *Node) NewSession(ctx context.Context) (*consensus.Session, error) {
 	return consensus.NewSession(ctx, n)
 }
 
+// ProposeIndexed is Propose that also returns the Entry.Index of the command.
+func (n *Node) ProposeIndexed(ctx context.Context, command []byte) (result []byte, index uint64, err error) {
+	return n.Driver.ProposeIndexed(ctx, signed.Local(command))
+}
+
 // ProposeAs is Propose of one try of a session's command; see consensus.Session.
 func (n *Node) ProposeAs(ctx context.Context, tag consensus.Tag, command []byte) ([]byte, error) {
 	return n.Driver.ProposeAs(ctx, tag, signed.Local(command))

@@ -26,7 +26,7 @@ func (n *Node) Found(ctx context.Context) error {
 // AddLearner adds a node that gets the log but does not count, on the leader. It must run, with Config.Join. Promote
 // it when it has caught up; or add it with AutoPromote, by Reconfigure.
 //
-// A member that votes keeps its role, so a program may call AddLearner at each start. Another address moves it, as [Node.Move] does.
+// A member keeps its role and its settings, so a program may call AddLearner at each start. Another address moves it, as [Node.Move] does.
 // To take a vote away, call Reconfigure. AddLearner waits for other changes, as [Node.AddVoter] does.
 func (n *Node) AddLearner(ctx context.Context, id coterie.NodeID, address string) error {
 	return n.join(ctx, Member{ID: id, Address: address, Role: Learner})
@@ -48,10 +48,10 @@ func (n *Node) join(ctx context.Context, wish Member) error {
 	return n.callInTurn(ctx, func(now time.Time, core *Core, call uint64) {
 		member := wish
 		switch present, ok := core.conf.Find(wish.ID); {
-		case ok && present.votes():
+		case ok && (wish.Role == Learner || present.Role == Voter):
 			member = present
 			member.Address = cmp.Or(wish.Address, present.Address)
-		case ok && wish.Role == Voter:
+		case ok:
 			member.Priority = present.Priority
 		}
 		core.Reconfigure(now, call, Change{Set: []Member{member}})
@@ -60,7 +60,7 @@ func (n *Node) join(ctx context.Context, wish Member) error {
 
 // callInTurn is Call for a change that waits until the other changes have ended.
 func (n *Node) callInTurn(ctx context.Context, f func(now time.Time, core *Core, call uint64)) error {
-	return part.WhileBusy(ctx, ErrBusy, func() error { return n.Call(ctx, f) })
+	return n.turns.Run(ctx, ErrBusy, func() error { return n.Call(ctx, f) })
 }
 
 // Promote makes a learner a voter, on the leader. It is ErrNotCaughtUp as long as the learner has not applied the log: try

@@ -16,6 +16,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 )
 
 // Node is a running member of a cluster, and a coterie.Replica of its state machine. The Driver in it has the calls
@@ -28,6 +29,7 @@ type Node struct {
 	ownsNetwork bool             // Start has opened it
 	diverged    atomic.Uint64    // for Metrics
 	clock       func() time.Time // Config.Driver.Clock
+	turns       part.Turns
 	leaving     sync.Once
 	patience    time.Duration // with a voter that takes over at Close
 
@@ -48,7 +50,7 @@ func Start(cfg Config) (*Node, error) {
 	}
 	cfg.driven = true
 	cfg.demands = cfg.Driver.SnapshotBytes >= 0 || cfg.Driver.SnapshotEntries > 0
-	n := &Node{clock: cfg.Driver.Clock, watchers: map[*watcher]struct{}{}}
+	n := &Node{turns: part.NewTurns(), clock: cfg.Driver.Clock, watchers: map[*watcher]struct{}{}}
 	runs := cfg.node()
 	outer := runs.Driver.Event
 	news := reporter{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: cfg.ID}

@@ -55,6 +55,9 @@ type Upload struct {
 // Idle reports whether no restore is in progress.
 func (u *Upload) Idle() bool { return u.size == 0 }
 
+// PastFirstPiece reports whether the restore in progress has more than the bytes of one piece.
+func (u *Upload) PastFirstPiece() bool { return u.size > pieceBytes }
+
 // Add keeps a piece. A piece at offset 0 replaces the restore in progress. After the last piece, Add returns the content.
 func (u *Upload) Add(p Piece, limit uint64) (whole io.Reader, err error) {
 	if p.Offset == 0 {

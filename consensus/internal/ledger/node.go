@@ -101,6 +101,11 @@ func (n *Node[C]) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	return n.Driver.Propose(ctx, signed.Local(command))
 }
 
+// ProposeIndexed is Propose that also returns the Entry.Index of the command.
+func (n *Node[C]) ProposeIndexed(ctx context.Context, command []byte) (result []byte, index uint64, err error) {
+	return n.Driver.ProposeIndexed(ctx, signed.Local(command))
+}
+
 // ProposeAs is Propose for one try of a session's command.
 func (n *Node[C]) ProposeAs(ctx context.Context, tag consensus.Tag, command []byte) ([]byte, error) {
 	return n.Driver.ProposeAs(ctx, tag, signed.Local(command))

@@ -7,10 +7,12 @@ import (
 	"io"
 	"iter"
 	"math"
+	"slices"
 	"testing"
 	"testing/iotest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
@@ -113,7 +115,10 @@ func TestImportedClusterCountsAsItsStateMachine(t *testing.T) {
 		require.ErrorIs(c, leader.ImportState(c.Context(), truncated, 5000), io.ErrUnexpectedEOF)
 		require.ErrorIs(c, leader.ImportState(c.Context(), bytes.NewReader(state), math.MaxUint64), coterie.ErrTooLarge)
 		require.NoError(c, leader.ImportState(c.Context(), bytes.NewReader(state), 5000))
-		require.ErrorIs(c, leader.ImportState(c.Context(), bytes.NewReader(state), 5000), backup.ErrNotEmpty)
+		require.ErrorIs(c, leader.ImportState(c.Context(), bytes.NewReader(state), 5000), consensus.ErrImported)
+		err = leader.ImportState(c.Context(), bytes.NewReader(state), 5010)
+		require.ErrorIs(c, err, backup.ErrNotEmpty)
+		require.NotErrorIs(c, err, consensus.ErrImported)
 
 		result, index, err := leader.ProposeIndexed(c.Context(), []byte("x"))
 		require.NoError(c, err)
@@ -229,5 +234,49 @@ func TestSimultaneousJoinsSucceed(t *testing.T) {
 		require.Equal(c, first, joinAll(), "a repeated join changes nothing")
 		c.stop(leader)
 		c.write()
+	})
+}
+
+func TestRetriesForADeadNodeStarveNoJoin(t *testing.T) {
+	onEach(t, both, "abc", func(c *cluster) {
+		leader, _ := c.begin()
+		c.join = true
+		c.start("d")
+		n := c.nodes[leader]
+		ctx := c.within(time.Minute)
+		go func() {
+			for ctx.Err() == nil {
+				_ = n.AddVoter(ctx, "dead", "")
+			}
+		}()
+		time.Sleep(time.Second)
+		assert.NoError(c, n.AddVoter(c.within(10*time.Second), "d", ""))
+		<-ctx.Done()
+	})
+}
+
+func TestRepeatedJoinLeavesALearnerItsSettings(t *testing.T) {
+	onEach(t, "raft", "a", func(c *cluster) {
+		c.begin()
+		n := c.nodes["a"].(*raft.Node)
+		learner := raft.Member{ID: "b", Role: raft.Learner, AutoPromote: true, Priority: 3}
+		require.NoError(c, n.Reconfigure(c.Context(), raft.Change{Set: []raft.Member{learner}}))
+		require.NoError(c, n.AddLearner(c.Context(), "b", ""))
+		require.Contains(c, n.Metrics().Members.Members, learner)
+	})
+}
+
+func TestCloseEndsTheLeadershipBeforeASlowStateMachineReturns(t *testing.T) {
+	onEach(t, both, "a", func(c *cluster) {
+		c.restoreTime = time.Hour
+		c.start("a")
+		c.awaitRead("a")
+		n := c.nodes["a"]
+		require.ErrorIs(c, n.ImportState(c.within(time.Second), bytes.NewReader(make([]byte, 8)), 1), context.DeadlineExceeded)
+		var closing errgroup.Group
+		closing.Go(n.Close)
+		seen := slices.Collect(n.Leadership(c.within(time.Minute)))
+		require.NoError(c, closing.Wait())
+		require.Empty(c, seen[len(seen)-1].ID)
 	})
 }
