@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"runtime/debug"
 	"time"
 
@@ -20,6 +21,9 @@ type boltLog struct {
 }
 
 func openLog(path string) (*boltLog, error) {
+	if info, err := os.Stat(path); err == nil && info.Size() == 0 { // bbolt would try to write a new database
+		return nil, fmt.Errorf("%s is empty; check Source.LogFile, or copy the file again", path)
+	}
 	store, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{ReadOnly: true, Timeout: 100 * time.Millisecond}})
 	switch {
 	case errors.Is(err, bolterrors.ErrTimeout):

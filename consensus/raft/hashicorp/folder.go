@@ -41,7 +41,7 @@ func newestSnapshots(dir string) (finished, unfinished snapshotName, err error) 
 	entries, err := os.ReadDir(filepath.Join(dir, "snapshots"))
 	for _, e := range entries {
 		s := snapshotName{path: filepath.Join(dir, "snapshots", e.Name())}
-		if _, err := fmt.Sscanf(e.Name(), "%d-%d-%d", &s.term, &s.index, &s.millis); err != nil || !e.IsDir() {
+		if _, err := fmt.Sscanf(e.Name(), "%d-%d-%d", &s.term, &s.index, &s.millis); err != nil || e.Type().IsRegular() {
 			continue
 		}
 		newest := &finished

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-
-	"github.com/coterie-go/coterie/replication/backup"
 )
 
 // Source names the files of a stopped node of hashicorp/raft.
@@ -30,13 +28,13 @@ const (
 // The log of hashicorp/raft does not say which entries are committed, so the snapshot must have all writes. On the old leader:
 //  1. End all writes.
 //  2. Call Barrier. Its future is an IndexFuture, which gives [Source].Index.
-//  3. Call Snapshot, and stop the node.
+//  3. Call Snapshot, and stop all old nodes for good. Import cannot see a write that the other nodes accept later.
 //
 // Import only reads the source. It refuses a folder in use, a snapshot that is damaged, unfinished or older than the index, and a
 // command after the index. Such an error names the remedy, and leaves the new cluster unchanged.
 //
 // The other errors and the limits are the same as for ImportState. Each node holds the snapshot in memory. After a change of leader, call
-// Import on the new leader. It returns [backup.ErrNotEmpty] only if an earlier import or restore has succeeded.
+// Import on the new leader. It returns consensus.ErrImported if the first call has succeeded.
 func (n *Node) Import(ctx context.Context, from Source) error {
 	if from.Dir == "" || from.Index == 0 {
 		return errors.New("hashicorp: Source.Dir and Source.Index are required")
@@ -66,13 +64,5 @@ func (n *Node) importFrom(ctx context.Context, from Source) error {
 		return err
 	}
 	defer func() { _ = state.Close() }() // read only: nothing is lost
-	err = n.ImportState(ctx, state, last)
-	// A caller takes ErrNotEmpty for the success of an earlier try. Here it would go on without the old data.
-	if errors.Is(err, backup.ErrNotEmpty) && !n.restored() {
-		return errors.New("the cluster is in use without an import; import into a new cluster, before its first command")
-	}
-	return err
+	return n.ImportState(ctx, state, last)
 }
-
-// restored reports whether an import or a restore has raised the indexes of the FSM above the indexes of the log.
-func (n *Node) restored() bool { return n.AppliedIndex() > n.Status().Applied }

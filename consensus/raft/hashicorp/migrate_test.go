@@ -5,12 +5,14 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	hraft "github.com/hashicorp/raft"
@@ -18,6 +20,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft/hashicorp"
 	"github.com/coterie-go/coterie/replication/backup"
 )
@@ -105,7 +108,7 @@ func TestServiceMovesOverAndBack(t *testing.T) {
 	before := describe(t, source.Dir)
 	first := c.leader()
 	require.NoError(t, first.Import(t.Context(), source))
-	require.ErrorIs(t, first.Import(t.Context(), source), backup.ErrNotEmpty)
+	require.ErrorIs(t, first.Import(t.Context(), source), consensus.ErrImported)
 	require.Equal(t, before, describe(t, source.Dir))
 
 	acknowledged.writeDuring(t, first, func() { c.kill(first.Status().ID) })
@@ -191,6 +194,7 @@ var mistakes = map[string]func(*scene){
 	"raft.db is damaged": func(s *scene) {
 		s.editLog(func(b []byte) []byte { return b[:2*os.Getpagesize()] })
 	},
+	"raft.db is empty": func(s *scene) { s.editLog(func([]byte) []byte { return nil }) },
 	"ends at entry": func(s *scene) {
 		s.changeEntries(func(log *raftboltdb.BoltStore) error { return log.DeleteRange(0, s.source.Index) })
 	},
@@ -265,8 +269,8 @@ func TestEarlyWriteDoesNotPassForAnImport(t *testing.T) {
 	_, _, err := n.Apply(t.Context(), []byte("early=1"))
 	require.NoError(t, err)
 	err = n.Import(t.Context(), source)
-	require.ErrorContains(t, err, "in use without an import")
-	require.NotErrorIs(t, err, backup.ErrNotEmpty)
+	require.ErrorIs(t, err, backup.ErrNotEmpty)
+	require.NotErrorIs(t, err, consensus.ErrImported)
 }
 
 func TestSnapshotOfAnyStoreIsImportedFromItsFuture(t *testing.T) {
@@ -280,4 +284,23 @@ func TestSnapshotOfAnyStoreIsImportedFromItsFuture(t *testing.T) {
 	require.NoError(t, startAlone(t, t.TempDir(), fsm).ImportState(t.Context(), state, meta.Index))
 	require.NoError(t, state.Close())
 	require.Equal(t, old.store.copy(), fsm.copy())
+}
+
+func TestInterruptedImportIsRepeatedAfterASnapshotAndARestart(t *testing.T) {
+	old, _ := startOld(t, t.TempDir())
+	old.write(t, "sky=blue")
+	source := old.finish(t)
+	old.stop()
+	for command, want := range map[string]error{"": nil, "early=1": backup.ErrNotEmpty} {
+		dir := t.TempDir()
+		n := startAlone(t, dir, newStore())
+		broken := io.MultiReader(bytes.NewReader(make([]byte, 2<<20)), iotest.ErrReader(io.ErrClosedPipe))
+		require.ErrorIs(t, n.ImportState(t.Context(), broken, source.Index), io.ErrClosedPipe)
+		if command != "" {
+			_, _, err := n.Apply(t.Context(), []byte(command))
+			require.NoError(t, err)
+		}
+		require.NoError(t, errors.Join(n.Snapshot(t.Context()), n.Close()))
+		require.ErrorIs(t, startAlone(t, dir, newStore()).Import(t.Context(), source), want)
+	}
 }

@@ -54,6 +54,7 @@ func (n *Node) Apply(ctx context.Context, command []byte) (response any, index u
 // on the leader of a new cluster. Its indexes then continue above the indexes of this cluster.
 //
 // Any node can export. Export waits for a snapshot in progress. After an error, w may have a part of the snapshot.
+// Persist runs within this call, so Close does not wait for it. The bytes have no checksum; add your own if they travel.
 func (n *Node) Export(ctx context.Context, w io.Writer) (*hraft.SnapshotMeta, error) {
 	counter := &countingWriter{w: w}
 	for {
