@@ -123,7 +123,7 @@ func (d *driver) CheckRestore(ctx context.Context, r io.Reader) error {
 //
 // Limits:
 //   - The cluster is empty if it has applied no command and loaded no snapshot, or if its [Restorable] says so.
-//     A snapshot from the middle of a restore does not count.
+//     A snapshot from the middle of a restore does not count, unless it has only the first 512 KiB.
 //   - A [Kinded] state machine refuses the backup of another kind.
 //   - Each replica holds the backup in memory, at most 64 GiB. It releases the bytes as the state machine reads them.
 //   - If Restore of the state machine fails, the replicas stop, as for any bad snapshot.
@@ -140,7 +140,7 @@ func (d *driver) Restore(ctx context.Context, r io.Reader, gap uint64) error {
 		}
 	}
 	sent := 0
-	return dump.Send(r, rand.Uint64(), gap, func(p dump.Piece) error {
+	return dump.Send(r, checksSecondPiece<<32|uint64(rand.Uint32()), gap, func(p dump.Piece) error {
 		// Only this node judges whether the state is empty. A command after the first piece ends the upload on all nodes.
 		// See checkEmpty, noteCommand and uploadProvesEmpty for the writes that would be lost.
 		if sent < 2 || len(p.Data) == 0 {
@@ -210,10 +210,14 @@ func (m *Machine) checkEmpty() error {
 // uploadProvesEmpty reports whether a snapshot was taken in the middle of a restore, and so has an empty state.
 //
 // The first piece proves nothing: a write may have come between the check and that piece, and the next restore would drop the write.
-// Restore checks again before the second piece.
+// Restore checks again before the second piece. Releases 2 and 3 did not, so their uploads prove nothing either.
 func (m *Machine) uploadProvesEmpty() bool {
-	return m.app.Restorable == nil && m.app.Base == 0 && m.upload.PastFirstPiece()
+	checked := m.upload.ID()>>32 == checksSecondPiece && m.upload.PastFirstPiece()
+	return checked && m.app.Restorable == nil && m.app.Base == 0
 }
+
+// checksSecondPiece is the upper half of the id of an upload. Earlier releases drew the whole id at random.
+const checksSecondPiece = 0x63686b32
 
 // noteCommand follows each command of the application. It ends an upload if the state is no longer empty.
 //

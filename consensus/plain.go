@@ -33,7 +33,7 @@ func (d *driver) ImportState(ctx context.Context, snapshot io.Reader, index uint
 	return d.inspect(ctx, func(m *Machine) error {
 		// Suppose that a rehearsal has left an older state. A caller that got ErrImported would go on without the later writes.
 		if m.app.Base != base {
-			return fmt.Errorf("%w; it has other data, so import into a new cluster", err)
+			return fmt.Errorf("%w; it may have other data, so import into a new cluster", err)
 		}
 		return ErrImported
 	})

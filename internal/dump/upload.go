@@ -55,6 +55,9 @@ type Upload struct {
 // Idle reports whether no restore is in progress.
 func (u *Upload) Idle() bool { return u.size == 0 }
 
+// ID returns the Piece.ID of the restore in progress.
+func (u *Upload) ID() uint64 { return u.id }
+
 // PastFirstPiece reports whether the restore in progress has more than the bytes of one piece.
 func (u *Upload) PastFirstPiece() bool { return u.size > pieceBytes }
 
