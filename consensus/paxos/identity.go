@@ -187,7 +187,7 @@ func (i *identity) reviewGreetings() {
 func (i *identity) flushGate() {
 	// Without LeaseReads the cluster probably has no leases, and should not wait. But until the leader knows the shorter time-out,
 	// a campaign could make reads stale; see boundByLongerTimeout.
-	if i.folder.timeout > i.cfg.ElectionTimeout && !i.cfg.LeaseReads && i.peers.LeaderInformed(i.leader) {
+	if i.folder.timeout > i.cfg.ElectionTimeout && !i.cfg.LeaseReads && i.peers.Informed(i.leader) {
 		i.timer.excuse()
 	}
 	if i.folder.timeout > i.timer.bindingTime(i.now) {

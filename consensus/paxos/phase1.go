@@ -2,6 +2,7 @@ package paxos
 
 import (
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/quorum"
 )
 
@@ -20,6 +21,9 @@ func (s *server) campaign() {
 		return
 	}
 	if len(s.memberIDs()) > 1 && s.timer.boundByLongerTimeout(s.now) {
+		if s.cfg.driven {
+			s.out.Emit(part.FormerPromise())
+		}
 		return
 	}
 	s.metrics.Polls++

@@ -5,6 +5,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/quorum"
 )
 
@@ -41,7 +42,13 @@ func (s *server) campaign() {
 	}
 	s.becomeFollower(s.term, "")
 	hasPeers := len(s.conf.System().Nodes()) > 1
-	if !s.outer.mayCampaign() || (hasPeers && s.timer.boundByLongerTimeout()) {
+	if !s.outer.mayCampaign() {
+		return
+	}
+	if hasPeers && s.timer.boundByLongerTimeout() {
+		if s.cfg.driven {
+			s.out.Emit(part.FormerPromise())
+		}
 		return
 	}
 	attempts := s.election.countAttempt()

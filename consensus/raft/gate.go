@@ -153,13 +153,14 @@ func (a *admission) introduceSelf() {
 //
 // Without LeaseReads the cluster probably has no leases, and should not wait. So the promise also ends when the leader knows the
 // shorter time-out, which cuts its lease. Before that, a campaign could make reads stale; see boundByLongerTimeout.
+// The answers of all known members would not do, because a node that lags may not know the leader as a member.
 func (c *Core) endLongerPromise() {
 	a := &c.admission
 	promised := a.ident.folder.timeout
 	if promised <= c.cfg.ElectionTimeout {
 		return
 	}
-	excused := !c.cfg.LeaseReads && a.peers.LeaderInformed(c.leader)
+	excused := !c.cfg.LeaseReads && a.peers.Informed(c.leader)
 	if excused || c.now >= promised {
 		c.server.timer.endLongerPromise()
 		a.ident.endLongerPromise()

@@ -2,6 +2,7 @@ package conditions
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -28,7 +29,7 @@ func TestLeaseBindsAFollowerWithoutLeaseReads(t *testing.T) {
 	})
 }
 
-func TestShorterTimeoutAppliesOnceAllMembersKnowIt(t *testing.T) {
+func TestShorterTimeoutAppliesOnceTheLeaderKnowsIt(t *testing.T) {
 	playElection(t, func(g *group) {
 		g.electionTimeout = 10 * patience
 		g.start(g.ids...)
@@ -36,12 +37,33 @@ func TestShorterTimeoutAppliesOnceAllMembersKnowIt(t *testing.T) {
 		g.progress(patience, "before", g.ids...)
 		g.begun.Store(true)
 		g.electionTimeout = 0
+		ids := g.roles()
+		for range 2 { // the first start still refuses other candidates
+			for _, follower := range ids[1:] {
+				g.restart(follower)
+			}
+			time.Sleep(2 * patience) // a heartbeat comes once in patience
+		}
+		g.survives(ids[0], patience)
+	})
+}
+
+func TestLongerPromiseLastsWithoutALeaderAndIsLogged(t *testing.T) {
+	playElection(t, func(g *group) {
+		g.beginWithLongLease()
+		g.leaseReads = false
+		g.electionTimeout = 0
 		for range 2 {
 			g.kill(g.ids...)
 			g.start(g.ids...)
-			time.Sleep(settle)
+			time.Sleep(longTimeout / 2)
 		}
-		g.progress(patience, "after", g.ids...)
+		var log string
+		g.locked(func() { log = fmt.Sprint(g.lines) })
+		if leader := g.process(g.ids[0]).node.leader(); leader != "" || !strings.Contains(log, "longer Config.ElectionTimeout") {
+			fail("the leader is %q, or no node says why it waits", leader)
+		}
+		g.progress(longTimeout+patience, "after", g.ids...)
 	})
 }
 

@@ -313,14 +313,11 @@ func (p *Peers) Accepted(by coterie.NodeID) bool {
 	return q != nil && (q.ours == FirstDisk || q.ours == SameDisk)
 }
 
-// LeaderInformed reports whether the leader has this node's newest settings. Without a leader, whose id is "", all peers must have them.
-// After a wrong true, a lease could rest on a former time-out of this node, and allow a stale read.
-func (p *Peers) LeaderInformed(leader coterie.NodeID) bool {
-	uninformed := func(q *peer) bool { return q == nil || !q.answered || q.refused != nil }
-	if leader != "" {
-		return !uninformed(p.find(leader))
-	}
-	return !slices.ContainsFunc(p.peers, uninformed)
+// Informed reports whether a peer has this node's newest settings.
+// After a wrong true, its lease could rest on a former time-out of this node, and allow a stale read.
+func (p *Peers) Informed(id coterie.NodeID) bool {
+	q := p.find(id)
+	return q != nil && q.answered && q.refused == nil
 }
 
 // Accusers returns the number of peers that claim to know a later folder of this node, despite its newest greeting.

@@ -1,6 +1,10 @@
 package part
 
-import "time"
+import (
+	"time"
+
+	"github.com/coterie-go/coterie/internal/replica"
+)
 
 // Contact is a leader's knowledge of its quorum. The leader numbers its rounds. Every message carries the newest round,
 // and every answer echoes it. An answer of a quorum to a round proves that no other leader had been elected when the
@@ -66,4 +70,9 @@ func (c *Contact) Extend(now Instant, timeout time.Duration) {
 // a read without that write.
 func (c *Contact) Leased(now Instant, timeout time.Duration, drift float64) bool {
 	return now < c.At+time.Duration(float64(timeout)*(1-drift)/(1+drift))
+}
+
+// FormerPromise is the event of a Node that would campaign, but is bound by the longer time-out of an earlier incarnation.
+func FormerPromise() replica.Warning {
+	return replica.Warning{Text: "this node does not campaign until its former, longer Config.ElectionTimeout has passed; a lease may rest on it"}
 }
