@@ -66,8 +66,10 @@ func (r *runner[T]) read(ctx context.Context, source int, after uint64) {
 			continue
 		}
 		first := cmp.Or(instantOf(a.events[0].Logged), never)
+		// The place must not advance before the operators have the next event. The other sources would run on across a gap in
+		// this log, while this source still holds their windows open. The place 1 only says that the source has answered.
+		r.pace.set(source, place{logged: min(max(logged, 1), first)})
 		after, heard, logged = a.events[n-1].Position, time.Now(), cmp.Or(instantOf(a.events[n-1].Logged), never)
-		r.pace.set(source, place{logged: first})
 		switch unpaced += n; {
 		case first == never || len(r.operators) == 0:
 		case wait == 0: // the first answers tell the operators which sources are silent
@@ -76,6 +78,7 @@ func (r *runner[T]) read(ctx context.Context, source int, after uint64) {
 			if waits, _ := r.pace.holds(first); waits { // one event tells the operators how far ahead this source is
 				pass(answer[T]{source: source, events: a.events[:1]})
 				a.events = a.events[1:]
+				r.pace.set(source, place{logged: first})
 				r.pace.await(ctx, first)
 			}
 			unpaced = n
