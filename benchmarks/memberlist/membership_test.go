@@ -1,4 +1,4 @@
-package benchmarks
+package memberlist
 
 import (
 	"context"
