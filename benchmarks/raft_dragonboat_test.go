@@ -1,7 +1,6 @@
 package benchmarks
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"net"
@@ -42,12 +41,42 @@ func raftDragonboatMemory(b *testing.B) raftCluster {
 	return raftDragonboat(b, dir)
 }
 
-// raftDragonboat starts three NodeHosts on loopback TCP, its only transport, with the tan log store.
-func raftDragonboat(b *testing.B, dir string) raftCluster {
-	b.Helper()
-	for _, name := range []string{"raft", "rsm", "transport", "grpc", "dragonboat", "logdb", "tan", "config", "settings"} {
+const dragonboatShard = 1
+
+// dragonboatHost starts a silent NodeHost with the tan log store.
+func dragonboatHost(dir, address string) (*dragonboat.NodeHost, error) {
+	for _, name := range []string{"raft", "raftpb", "rsm", "transport", "grpc", "dragonboat", "logdb", "tan", "config", "settings"} {
 		logger.GetLogger(name).SetLevel(logger.CRITICAL)
 	}
+	return dragonboat.NewNodeHost(dconfig.NodeHostConfig{
+		WALDir: dir, NodeHostDir: dir, RTTMillisecond: 50, RaftAddress: address,
+		Expert: dconfig.ExpertConfig{LogDBFactory: tan.Factory},
+	})
+}
+
+func dragonboatConfig(id uint64) dconfig.Config {
+	return dconfig.Config{ReplicaID: id, ShardID: dragonboatShard, ElectionRTT: 20, HeartbeatRTT: 2, CheckQuorum: true, PreVote: true}
+}
+
+// dragonboatProposer avoids SyncPropose, which needs a context with a timer for each call. The other libraries have no such cost here.
+func dragonboatProposer(host *dragonboat.NodeHost) func(command []byte) error {
+	session := host.GetNoOPSession(dragonboatShard)
+	return func(command []byte) error {
+		request, err := host.Propose(session, command, 10*time.Second)
+		if err != nil {
+			return err
+		}
+		defer request.Release()
+		if result := <-request.AppliedC(); !result.Completed() {
+			return fmt.Errorf("dragonboat: the proposal ended with %+v", result)
+		}
+		return nil
+	}
+}
+
+// raftDragonboat starts three NodeHosts on loopback TCP, its only transport.
+func raftDragonboat(b *testing.B, dir string) raftCluster {
+	b.Helper()
 	members := map[uint64]dragonboat.Target{}
 	for id := uint64(1); id <= 3; id++ {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -59,17 +88,11 @@ func raftDragonboat(b *testing.B, dir string) raftCluster {
 	}
 	var hosts []*dragonboat.NodeHost
 	for id := uint64(1); id <= 3; id++ {
-		path := filepath.Join(dir, fmt.Sprint(id))
-		host, err := dragonboat.NewNodeHost(dconfig.NodeHostConfig{
-			WALDir: path, NodeHostDir: path, RTTMillisecond: 50, RaftAddress: members[id],
-			Expert: dconfig.ExpertConfig{LogDBFactory: tan.Factory},
-		})
+		host, err := dragonboatHost(filepath.Join(dir, fmt.Sprint(id)), members[id])
 		if err != nil {
 			b.Fatal(err)
 		}
-		err = host.StartReplica(members, false, func(uint64, uint64) sm.IStateMachine { return dragonboatNothing{} }, dconfig.Config{
-			ReplicaID: id, ShardID: 1, ElectionRTT: 20, HeartbeatRTT: 2, CheckQuorum: true,
-		})
+		err = host.StartReplica(members, false, func(uint64, uint64) sm.IStateMachine { return dragonboatNothing{} }, dragonboatConfig(id))
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -77,7 +100,7 @@ func raftDragonboat(b *testing.B, dir string) raftCluster {
 	}
 	var leader *dragonboat.NodeHost
 	for deadline := time.Now().Add(20 * time.Second); leader == nil; {
-		if id, _, ok, err := hosts[0].GetLeaderID(1); err == nil && ok {
+		if id, _, ok, err := hosts[0].GetLeaderID(dragonboatShard); err == nil && ok {
 			leader = hosts[id-1]
 		}
 		if time.Now().After(deadline) {
@@ -85,14 +108,8 @@ func raftDragonboat(b *testing.B, dir string) raftCluster {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	session := leader.GetNoOPSession(1)
 	return raftCluster{
-		propose: func(command []byte) error {
-			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-			defer cancel()
-			_, err := leader.SyncPropose(ctx, session, command)
-			return err
-		},
+		propose: dragonboatProposer(leader),
 		close: func() {
 			for _, h := range hosts {
 				h.Close()

@@ -21,7 +21,20 @@ func (hashicorpNothing) Persist(s hraft.SnapshotSink) error   { return s.Close()
 func (hashicorpNothing) Release()                             {}
 func (hashicorpNothing) ApplyBatch(logs []*hraft.Log) []any   { return make([]any, len(logs)) }
 
-// raftHashicorp starts three nodes on the library's in-memory transport, with raft-wal in dir or its in-memory store.
+// hashicorpCachedEntries is the size of a LogCache. It holds all proposals in flight, so the leader replicates them without a read from its disk.
+const hashicorpCachedEntries = 8192
+
+// hashicorpConfig has the library's settings for throughput. Without BatchApplyCh the leader gathers only the callers that already wait.
+func hashicorpConfig(id hraft.ServerID) *hraft.Config {
+	cfg := hraft.DefaultConfig()
+	cfg.LocalID = id
+	cfg.Logger = hclog.NewNullLogger()
+	cfg.BatchApplyCh = true
+	cfg.MaxAppendEntries = 1024 // the highest value that the library accepts
+	return cfg
+}
+
+// raftHashicorp starts three nodes on the library's in-memory transport, with its in-memory store, or with raft-wal in dir behind a LogCache.
 func raftHashicorp(b *testing.B, dir string) raftCluster {
 	b.Helper()
 	var nodes []*hraft.Raft
@@ -41,11 +54,6 @@ func raftHashicorp(b *testing.B, dir string) raftCluster {
 		}
 	}
 	for i, t := range transports {
-		cfg := hraft.DefaultConfig()
-		cfg.LocalID = servers[i].ID
-		cfg.Logger = hclog.NewNullLogger()
-		cfg.MaxAppendEntries = 512
-		cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLeaseTimeout = time.Second, time.Second, 500*time.Millisecond
 		var logs hraft.LogStore
 		var stable hraft.StableStore
 		if dir == "" {
@@ -61,9 +69,12 @@ func raftHashicorp(b *testing.B, dir string) raftCluster {
 				b.Fatal(err)
 			}
 			closers = append(closers, w)
-			logs, stable = w, w
+			stable = w
+			if logs, err = hraft.NewLogCache(hashicorpCachedEntries, w); err != nil {
+				b.Fatal(err)
+			}
 		}
-		r, err := hraft.NewRaft(cfg, hashicorpNothing{}, logs, stable, hraft.NewInmemSnapshotStore(), t)
+		r, err := hraft.NewRaft(hashicorpConfig(servers[i].ID), hashicorpNothing{}, logs, stable, hraft.NewInmemSnapshotStore(), t)
 		if err != nil {
 			b.Fatal(err)
 		}
