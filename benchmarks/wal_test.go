@@ -35,14 +35,24 @@ func walTidwall(noSync bool) walPeer {
 			b.Fatal(err)
 		}
 		b.Cleanup(func() { _ = l.Close() })
-		var mu sync.Mutex
 		var index uint64
-		return func(record []byte) error {
-			mu.Lock()
-			defer mu.Unlock()
-			index++
-			return l.Write(index, record)
+		if noSync { // there is no sync to share
+			var mu sync.Mutex
+			return func(record []byte) error {
+				mu.Lock()
+				defer mu.Unlock()
+				index++
+				return l.Write(index, record)
+			}
 		}
+		var batch tidwall.Batch // WriteBatch clears it
+		return walGroupCommit(func(records [][]byte) error {
+			for _, record := range records {
+				index++
+				batch.Write(index, record)
+			}
+			return l.WriteBatch(&batch)
+		})
 	}}
 }
 
@@ -52,14 +62,16 @@ var walRaftWAL = walPeer{"raft-wal", func(b *testing.B, dir string) func([]byte)
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { _ = l.Close() })
-	var mu sync.Mutex
 	var index uint64
-	return func(record []byte) error {
-		mu.Lock()
-		defer mu.Unlock()
-		index++
-		return l.StoreLog(&raft.Log{Index: index, Term: 1, Data: record})
-	}
+	var logs []*raft.Log
+	return walGroupCommit(func(records [][]byte) error {
+		logs = logs[:0]
+		for _, record := range records {
+			index++
+			logs = append(logs, &raft.Log{Index: index, Term: 1, Data: record})
+		}
+		return l.StoreLogs(logs)
+	})
 }}
 
 // walLoop is group commit and nothing else: no checksum, no head, no segment, no way to read it back.
@@ -69,19 +81,35 @@ var walLoop = walPeer{"loop", func(b *testing.B, dir string) func([]byte) error 
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { _ = f.Close() })
+	var out []byte
+	return walGroupCommit(func(records [][]byte) error {
+		out = out[:0]
+		for _, record := range records {
+			out = append(out, record...)
+		}
+		if _, err := f.Write(out); err != nil {
+			return err
+		}
+		return f.Sync()
+	})
+}}
+
+// walGroupCommit gathers the records that arrive during one call of write, and passes them to the next call.
+// The calls come one at a time, each on the goroutine of a waiting appender.
+func walGroupCommit(write func(records [][]byte) error) (appendOne func(record []byte) error) {
 	var (
 		mu             sync.Mutex
 		wake           = sync.NewCond(&mu)
-		pending, spare []byte
+		pending, spare [][]byte
 		gathering      = 1 // number of the batch being gathered
-		written        int // and of the last one written
+		written        int // number of the last batch written
 		busy           bool
 		failed         error
 	)
 	return func(record []byte) error {
 		mu.Lock()
 		defer mu.Unlock()
-		pending = append(pending, record...)
+		pending = append(pending, record)
 		for mine := gathering; written < mine && failed == nil; {
 			if busy {
 				wake.Wait()
@@ -92,19 +120,17 @@ var walLoop = walPeer{"loop", func(b *testing.B, dir string) func([]byte) error 
 			pending = spare[:0]
 			gathering++
 			mu.Unlock()
-			_, err := f.Write(out)
-			if err == nil {
-				err = f.Sync()
-			}
+			err := write(out)
 			mu.Lock()
 			busy, spare, written, failed = false, out, number, err
 			wake.Broadcast()
 		}
 		return failed
 	}
-}}
+}
 
-// BenchmarkWALAppendSync appends records of 64 bytes, each durable when its append returns.
+// BenchmarkWALAppendSync appends records of 64 bytes, each durable when its append returns. The peers have no group commit
+// of their own, so they get batches from the same group commit as loop.
 func BenchmarkWALAppendSync(b *testing.B) {
 	for _, appenders := range []int{1, 64} {
 		for _, peer := range []walPeer{walCoterie(false), walTidwall(false), walRaftWAL, walLoop} {
