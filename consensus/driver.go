@@ -53,6 +53,7 @@ type driver struct {
 	freshness  freshness
 
 	done  batch[*waiter]                 // the last batch, whose slices are used again; of the host's goroutine
+	lent  []byte                         // the buffer of that batch, until the core has copied its commands; of the host's goroutine
 	drain func(now time.Time, core Core) // hands the batch to the core
 	tell  func(now time.Time, core Core) // tells the core the applied index
 
@@ -149,6 +150,9 @@ func (d *driver) handle(now time.Time, event any) {
 	case replica.Pace:
 		d.pacer.Set(e)
 		shown = false
+	case replica.Copied:
+		d.reclaim()
+		shown = false
 	case Installed:
 		d.view.install(e.Index)
 	case Done:
@@ -176,6 +180,18 @@ func (d *driver) drainBatch(now time.Time, core Core) {
 		core.Read(time.Now(), b.readID)
 	}
 	d.done = batch[*waiter]{proposals: b.proposals}
+	d.lent = b.buf
+	if len(b.proposals) == 0 {
+		d.reclaim()
+	}
+}
+
+// reclaim lets a later batch overwrite the buffer of the last one. The core must not refer to that buffer any more.
+func (d *driver) reclaim() {
+	if d.lent != nil {
+		d.done.buf = d.lent
+		d.lent = nil
+	}
 }
 
 func (d *driver) tellApplied(now time.Time, core Core) {

@@ -37,9 +37,11 @@ type slot[W any] struct {
 	who     W
 }
 
-// batch is the set of requests that the core gets at one time. Its envelopes are in one buffer, which is never reused.
+// batch is the set of requests that the core gets at one time. Its envelopes are in one buffer. The core keeps
+// that buffer for ever, unless it emits replica.Copied.
 type batch[W any] struct {
 	buf       []byte
+	queries   []byte // not in buf, because a read may wait for longer than the core needs the envelopes
 	proposals []proposal
 	reads     []read[W]
 	readID    uint64
@@ -134,11 +136,11 @@ func (q *requests[W]) beginWithLimits(who W) {
 
 // read adds a query to the batch.
 func (q *requests[W]) read(query []byte, who W) {
-	begin := len(q.batch.buf)
-	q.batch.buf = append(q.batch.buf, query...)
+	begin := len(q.batch.queries)
+	q.batch.queries = append(q.batch.queries, query...)
 	q.count++
 	q.bytes += len(query)
-	q.batch.reads = append(q.batch.reads, read[W]{who, q.batch.buf[begin:len(q.batch.buf):len(q.batch.buf)]})
+	q.batch.reads = append(q.batch.reads, read[W]{who, slices.Clip(q.batch.queries[begin:])})
 }
 
 // readLocal adds a query that the core does not see. It returns the id for answeredRead.
@@ -155,8 +157,7 @@ func (q *requests[W]) take(now time.Time, wall int64, done batch[W]) batch[W] {
 	stamp := q.clock.Stamp(now, wall)
 	taken := q.batch
 	clear(done.proposals)
-	// A buffer of the last one's size saves its growth, unless that was a burst.
-	q.batch = batch[W]{buf: make([]byte, 0, min(len(taken.buf), maxBufferHint)), proposals: done.proposals[:0]}
+	q.batch = batch[W]{buf: nextBuffer(taken.buf, done.buf), queries: nextBuffer(taken.queries, nil), proposals: done.proposals[:0]}
 	kept := taken.proposals[:0]
 	for _, p := range taken.proposals {
 		s := q.slot(p.id)
@@ -178,7 +179,20 @@ func (q *requests[W]) take(now time.Time, wall int64, done batch[W]) batch[W] {
 	return taken
 }
 
-const maxBufferHint = 64 << 10
+// An idle node holds its next buffer, so these two bound what a burst leaves behind.
+const (
+	maxNewBuffer   = 64 << 10
+	maxSpareBuffer = 4 << 20
+)
+
+// nextBuffer returns the empty buffer that follows the buffer last. That is spare, if there is one. Else a new buffer of the
+// last one's size saves its growth.
+func nextBuffer(last, spare []byte) []byte {
+	if cap(spare) > 0 && cap(spare) <= maxSpareBuffer {
+		return spare[:0]
+	}
+	return make([]byte, 0, min(len(last), maxNewBuffer))
+}
 
 // answered removes the waiter of the proposal and returns it. ok is false if there is none.
 func (q *requests[W]) answered(id uint64) (who W, ok bool) {

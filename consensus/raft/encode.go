@@ -189,6 +189,11 @@ func appendEntry(b []byte, e *consensus.Entry, term uint64) []byte {
 	return wire.AppendBytes(wire.AppendUvarint(b, head), e.Command)
 }
 
+// entryLen is how many bytes appendEntry appends for an entry with n bytes of its command.
+func entryLen(e *consensus.Entry, n int, term uint64) int {
+	return uvarintLen((term-e.Term)<<1) + uvarintLen(uint64(n)) + n
+}
+
 func appendSnapshot(b []byte, s consensus.Snapshot) []byte {
 	b = wire.AppendString(b, s.Name)
 	b = wire.AppendUvarint(b, uint64(s.Size))

@@ -6,6 +6,7 @@ import (
 
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // replicator is the sender of AppendEntries. It encodes each run of entries once, for the journal and for all peers.
@@ -74,10 +75,30 @@ func (r *replicator) saveNew() {
 	for r.hasNew() {
 		b := r.encode(&r.log, r.saved, false, math.MaxInt)
 		r.saveEntries(b.payload[greeting.EnvelopeBytes:], b.last)
+		r.adopt(&b)
 		r.saved = b.last
+	}
+	if r.cfg.driven {
+		r.out.Emit(replica.Copied{})
 	}
 	own := message{kind: kindAppendReply, term: r.term, matchIndex: r.saved, round: r.peers.round, configIndex: r.conf.index}
 	r.net.send(r.cfg.ID, &own)
+}
+
+// adopt makes the new entries of an append take their commands from its bytes, as the entries of a follower do. The log then holds
+// no buffer of a proposer. No entry after saved is committed, so no event shares these entries yet.
+//
+// Suppose that an entry kept its command in the driver's buffer. Later proposals would overwrite it, and the replicas would diverge.
+func (r *replicator) adopt(b *batch) {
+	end := len(b.payload)
+	for index := b.last; index > b.prev; index-- {
+		e := r.log.at(index)
+		n := len(e.Command)
+		if n > 0 {
+			e.Command = b.payload[end-n : end : end]
+		}
+		end -= entryLen(e, n, r.term)
+	}
 }
 
 // maySend reports whether a peer lacks entries, and the flow control permits another append.
@@ -226,7 +247,7 @@ func (r *replicator) encode(log *entryLog, prev uint64, stripped bool, fit int) 
 		}
 		last++
 		bytes += counted
-		size += n + uvarintLen((r.term-e.Term)<<1) + uvarintLen(uint64(n))
+		size += entryLen(e, n, r.term)
 	}
 	m := r.header(prev)
 	m.count = int(last - prev)

@@ -39,7 +39,7 @@ const (
 // inbox holds the items that wait for the host's goroutine, within the bounds of Config.
 type inbox struct {
 	host   *loop
-	signal chan struct{} // one token: there is something, and the goroutine sleeps
+	signal chan struct{} // one token: an item has come during a sleep, the timer has fired, or Close was called
 	places chan struct{} // one token for each Do in progress
 	checks sync.WaitGroup
 
@@ -92,10 +92,15 @@ func (in *inbox) put(it item) bool {
 func (in *inbox) wakeUp() {
 	if in.sleeping {
 		in.sleeping = false
-		select {
-		case in.signal <- struct{}{}:
-		default:
-		}
+		in.notify()
+	}
+}
+
+// notify ends the present or the next sleep of the goroutine.
+func (in *inbox) notify() {
+	select {
+	case in.signal <- struct{}{}:
+	default:
 	}
 }
 

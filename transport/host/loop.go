@@ -28,6 +28,7 @@ type loop struct {
 	stop    chan struct{} // closed by Close
 	done    chan struct{} // closed when the goroutine has ended
 	err     error         // why it ended by itself; written before done is closed
+	fired   atomic.Bool   // timer has fired, and wait has not seen it yet
 
 	// Of the goroutine alone.
 	batch []item      // the items of this round
@@ -142,6 +143,7 @@ func (l *loop) failure() error {
 func (l *loop) close() error {
 	l.closing.Do(func() {
 		close(l.stop)
+		l.in.notify()
 		l.cfg.Transport.Receive(nil)
 	})
 	for {
@@ -189,7 +191,7 @@ func (l *loop) closedError() error {
 
 // run is the host's goroutine.
 func (l *loop) run() {
-	l.timer = time.NewTimer(time.Hour)
+	l.timer = time.AfterFunc(time.Hour, l.fire)
 	l.timer.Stop()
 	l.err = errExit
 	defer func() {
@@ -343,11 +345,11 @@ func (l *loop) remember(records [][]byte, keep int) (err error) {
 	default:
 		return nil
 	}
-	begun := time.Now()
-	l.writing.Store(int64(begun.Sub(l.started)))
+	begun := time.Since(l.started) // it reads one clock, where time.Now reads two
+	l.writing.Store(int64(begun))
 	if len(records) > 0 {
 		err = l.cfg.Journal.Append(records...)
-		took := time.Since(begun)
+		took := time.Since(l.started) - begun
 		if l.costly = took >= costly; err == nil {
 			l.metrics.syncLatency.Record(took)
 		}

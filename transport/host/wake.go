@@ -19,29 +19,41 @@ func roundUp(t time.Time) time.Time {
 }
 
 // wait returns when there is something to do, false if it is to end.
+//
+// Items, the timer and Close all give the one signal of the inbox. A select with the channel of a timer would put the timer
+// into the runtime's heap and take it out again in each round.
 func (l *loop) wait() bool {
-	for {
-		select {
-		case <-l.stop:
-			return false
-		default:
-		}
+	for !l.stopping() {
 		if len(l.self) > 0 || !l.in.sleep() {
 			return true
 		}
 		l.arm()
-		select {
-		case <-l.in.signal:
-			return true
-		case <-l.stop:
-			return false
-		case <-l.timer.C:
-			l.armed = time.Time{}
-			if !l.wake.IsZero() && !time.Now().Before(l.wake) {
-				return true
-			}
+		<-l.in.signal
+		if !l.fired.Load() {
+			return !l.stopping()
+		}
+		l.fired.Store(false)
+		l.armed = time.Time{}
+		if !l.wake.IsZero() && !time.Now().Before(l.wake) {
+			return !l.stopping()
 		}
 	}
+	return false
+}
+
+func (l *loop) stopping() bool {
+	select {
+	case <-l.stop:
+		return true
+	default:
+		return false
+	}
+}
+
+// fire is the function of the timer.
+func (l *loop) fire() {
+	l.fired.Store(true)
+	l.in.notify()
 }
 
 // arm makes the timer fire in time for wake. A timer that fires too early costs less than moving it in each round,
