@@ -72,6 +72,7 @@ func InspectSnapshots(dir string) *Snapshots { return &Snapshots{dir: dir, fs: r
 type readOnly struct{ vfs.OS }
 
 func (readOnly) Create(string, int64) (vfs.File, error) { return nil, fs.ErrPermission }
+func (readOnly) Hold(string) vfs.Blocks                 { return nil }
 func (readOnly) Remove(string) error                    { return fs.ErrPermission }
 
 func (readOnly) Open(name string) (vfs.File, error) {
@@ -84,4 +85,5 @@ func (readOnly) Open(name string) (vfs.File, error) {
 
 type readOnlyFile struct{ *os.File }
 
-func (f readOnlyFile) Size() (int64, error) { return f.Seek(0, io.SeekEnd) }
+func (readOnlyFile) WriteBack(_, _ int64) error { return fs.ErrPermission }
+func (f readOnlyFile) Size() (int64, error)     { return f.Seek(0, io.SeekEnd) }

@@ -21,7 +21,12 @@ func (l *Log) roll(need int64) error {
 	old := l.head
 	size := max(min(2*old.seg.size, l.cfg.SegmentSize), need+headerSize)
 	h := header{number: old.seg.number + 1, size: size, prevEnd: old.off, prevSalt: old.seg.salt}
+	freeing := l.reaper.held() > 0
 	next, err := l.newHead(h)
+	if err != nil && freeing { // a full disk may have room once the removed segments are freed
+		l.reaper.wait()
+		next, err = l.newHead(h)
+	}
 	if err != nil {
 		return err
 	}
@@ -91,10 +96,7 @@ func (l *Log) removeUnneeded() error {
 		l.segments = append(l.segments[:0], l.segments[1:]...)
 		l.metrics.Removed++
 		l.mu.Unlock()
-		err = l.fs.Remove(path)
-		if err == nil {
-			err = l.fs.SyncDir(l.cfg.Dir)
-		}
+		err = l.reaper.remove(l.fs, path)
 		l.mu.Lock()
 		if err != nil {
 			l.poison(err)

@@ -133,10 +133,19 @@ func (s *Snapshots) Remove(name string) error {
 	if err != nil {
 		return err
 	}
-	if err := s.fs.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("wal: %w", err)
+	blocks := s.fs.Hold(path)
+	err = s.fs.Remove(path)
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		err = s.fs.SyncDir(s.dir)
 	}
-	if err := s.fs.SyncDir(s.dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	switch {
+	case blocks == nil:
+	case err == nil:
+		blocks.Free()
+	default:
+		blocks.Drop()
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("wal: %w", err)
 	}
 	return nil
@@ -162,15 +171,24 @@ type snapshotReader struct {
 	io.Closer
 }
 
-// appender writes a file from its start.
+// appender writes a file from its start, and passes it to the disk in steps. One sync of a whole snapshot would fill the
+// disk's queue, and the next sync of the log would wait behind all of it.
 type appender struct {
-	f   vfs.File
-	off int64
+	f      vfs.File
+	off    int64
+	passed int64 // the bytes before this offset are on their way to the disk
 }
+
+// writeBackStep is the size of such a step. At most two steps are in flight.
+const writeBackStep = 512 << 10
 
 func (a *appender) Write(b []byte) (int, error) {
 	n, err := a.f.WriteAt(b, a.off)
 	a.off += int64(n)
+	for err == nil && a.off-a.passed >= writeBackStep {
+		err = a.f.WriteBack(a.passed, writeBackStep)
+		a.passed += writeBackStep
+	}
 	return n, err
 }
 

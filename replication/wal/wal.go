@@ -99,6 +99,7 @@ type Log struct {
 	metrics   Metrics
 	recovered Recovery
 
+	reaper      reaper
 	syncLatency metrics.Histogram
 	head        head // the leader owns it; mu guards it while there is no leader
 }
@@ -268,6 +269,7 @@ func (l *Log) Close() error {
 	} else {
 		err = nil // the callers of the failed append have its error
 	}
+	l.reaper.wait()
 	return errors.Join(err, l.head.f.Close(), l.lock.Close())
 }
 

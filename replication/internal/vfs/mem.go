@@ -31,7 +31,7 @@ type Mem struct {
 // Op is an operation about to be done.
 type Op struct {
 	Number int    // counts from 0
-	Kind   string // create, write, sync, truncate, rename, remove, syncdir
+	Kind   string // create, write, writeback, sync, truncate, rename, remove, syncdir
 	Name   string // the name of the file or folder
 	Size   int    // bytes of a write
 }
@@ -343,6 +343,19 @@ func (f *memFile) Sync() error {
 	return nil
 }
 
+func (f *memFile) WriteBack(_, length int64) error {
+	f.m.mu.Lock()
+	defer f.m.mu.Unlock()
+	if err := f.down(); err != nil {
+		return err
+	}
+	if fault := f.m.begin("writeback", f.name, int(length)); fault != nil {
+		clear(f.ino.dirty)
+		return fault.Err
+	}
+	return nil
+}
+
 func (f *memFile) Truncate(size int64) error {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
@@ -366,3 +379,6 @@ func (f *memFile) Size() (int64, error) {
 }
 
 func (f *memFile) Close() error { return nil }
+
+// Hold returns nil, because memory has no blocks.
+func (*Mem) Hold(string) Blocks { return nil }

@@ -21,6 +21,9 @@ type FS interface {
 	Rename(from, to string) error
 	// Remove deletes a file.
 	Remove(name string) error
+	// Hold keeps the blocks of a large file in use beyond Remove, which is then quick. It returns nil for a small file, and
+	// where the system cannot do so.
+	Hold(name string) Blocks
 	// SyncDir makes durable which files the folder holds.
 	SyncDir(dir string) error
 	// Lock takes a lock that ends with the process or with Close, and makes its file if need be. Where another holder
@@ -36,8 +39,20 @@ type File interface {
 	// Sync makes the written data and the file's size durable. After an error, the state of everything written since
 	// the last successful Sync is unknown, even if a later Sync succeeds.
 	Sync() error
+	// WriteBack starts to move a range to the disk, and waits for the bytes before the range. It makes nothing durable, but
+	// leaves little work for Sync. An error counts as an error of Sync.
+	WriteBack(offset, length int64) error
 	// Truncate sets the size.
 	Truncate(size int64) error
 	// Size returns the size in bytes.
 	Size() (int64, error)
+}
+
+// Blocks is the space of a file on the disk. Call one of its methods, once.
+type Blocks interface {
+	// Free gives the space back in small steps, so that the syncs of other files can go between them. The removal of the
+	// file must be durable, or a crash could bring back a part of it.
+	Free()
+	// Drop gives up the hold, and leaves the file to the system.
+	Drop()
 }
