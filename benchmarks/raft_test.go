@@ -77,6 +77,9 @@ func BenchmarkRaftDurable(b *testing.B) {
 					raftLoop(b, c, size, proposers)
 				})
 			}
+			if size == 1024 { // with short commands the time of a sync depends on the layout of the file
+				b.Run(fmt.Sprintf("size=%d/proposers=%d/impl=disk", size, proposers), func(b *testing.B) { raftDisk(b, size, proposers) })
+			}
 		}
 	}
 }
