@@ -21,6 +21,9 @@ import (
 // goroutine of its own. It keeps the sessions, by which a command is applied exactly once. It takes and sends
 // snapshots, and gives the log its clock. The Node of a protocol wraps a Driver and adds its own calls by Do.
 //
+// Concurrent proposals share a sync. While an earlier batch is in flight, the next one may wait for it: at most as long as
+// a sync takes, and never over 10 ms. A lone proposal and a read do not wait.
+//
 // A Driver owns the goroutine of its host, one for the state machine, one for chunks of snapshots, and one while it
 // writes a snapshot. All have ended when Close returns nil. Its methods are safe for concurrent use.
 type Driver[C Core] struct{ driver }
@@ -46,6 +49,7 @@ type driver struct {
 	calls   calls
 	waiters sync.Pool // holds *waiter
 	intake  intake
+	gather  gatherer
 	view    clusterView
 	applied progress
 
@@ -88,6 +92,7 @@ func (d *driver) start(core Core, cfg Config) error {
 	// A method value allocates, so these two are made once.
 	d.drain = d.drainBatch
 	d.tell = d.tellApplied
+	d.gather.resume = d.postDrain
 	d.waiters.New = func() any { return &waiter{answer: make(chan Outcome, 1)} }
 	d.view.setLeader(Leader{})
 	d.run = applier{applied: d.answerApplied, post: func(f func(time.Time, Core)) {
@@ -110,8 +115,8 @@ func (d *driver) start(core Core, cfg Config) error {
 		link = directed{link, cfg.members}
 	}
 	d.host, err = replica.Host(d.run.Applier, core, host.Config{
-		Transport: fragment.New(link), Journal: cfg.Journal, Handle: d.handle, Check: cfg.Check, Log: cfg.Log,
-		CloseTimeout: cfg.CloseTimeout, TooLarge: tooLarge(core),
+		Transport: fragment.New(link), Journal: timedJournal{cfg.Journal, &d.meter, &d.gather.lastSync},
+		Handle: d.handle, Check: cfg.Check, Log: cfg.Log, CloseTimeout: cfg.CloseTimeout, TooLarge: tooLarge(core),
 	})
 	if err != nil {
 		return err
@@ -171,6 +176,12 @@ func (d *driver) handle(now time.Time, event any) {
 
 // drainBatch hands the core all that has been asked since the last time.
 func (d *driver) drainBatch(now time.Time, core Core) {
+	if d.gather.hold() {
+		if d.intake.hasReads() { // see askRead
+			d.gather.release()
+		}
+		return
+	}
 	wall := replica.StampOf(d.cfg.Clock())
 	b := d.intake.take(now, wall, d.done, &d.applied, &d.fit)
 	b.proposeTo(now, core)
@@ -293,7 +304,9 @@ func (d *driver) propose(ctx context.Context, e *envelope) (Outcome, error) {
 	if err != nil {
 		return Outcome{}, err
 	}
+	d.gather.enter()
 	o, err := d.await(ctx, id, w)
+	d.gather.leave()
 	d.meter.end(w.began, err)
 	return o, err
 }
@@ -331,9 +344,13 @@ func (d *driver) ask(e *envelope, w *waiter, secret bool) (id uint64, err error)
 		return 0, err
 	}
 	if first {
-		_ = d.host.Post(d.drain) // if it has ended, everyone who waits is told
+		d.postDrain()
 	}
 	return id, nil
+}
+
+func (d *driver) postDrain() {
+	_ = d.host.Post(d.drain) // if it has ended, everyone who waits is told
 }
 
 // Do runs f with the core between two of its steps and waits for f to return: for a protocol's own calls. Its errors

@@ -79,6 +79,13 @@ func (in *intake) read(query []byte, w *waiter) (first bool, err error) {
 	return first, nil
 }
 
+// hasReads reports whether the batch has a query.
+func (in *intake) hasReads() bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return len(in.requests.batch.reads) > 0
+}
+
 // readLocal is requests.readLocal.
 func (in *intake) readLocal(query []byte, w *waiter) (id uint64, err error) {
 	in.mu.Lock()

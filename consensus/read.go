@@ -31,8 +31,9 @@ func (d *driver) read(ctx context.Context, query []byte, inspect func(*Machine) 
 func (d *driver) askRead(query []byte, w *waiter) error {
 	first, err := d.intake.read(query, w)
 	if first {
-		_ = d.host.Post(d.drain) // if it has ended, everyone who waits is told
+		d.postDrain()
 	}
+	d.gather.release() // a read needs no sync, so it gains nothing by a wait
 	return err
 }
 
