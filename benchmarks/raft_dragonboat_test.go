@@ -59,10 +59,10 @@ func dragonboatConfig(id uint64) dconfig.Config {
 }
 
 // dragonboatProposer avoids SyncPropose, which needs a context with a timer for each call. The other libraries have no such cost here.
-func dragonboatProposer(host *dragonboat.NodeHost) func(command []byte) error {
+func dragonboatProposer(host *dragonboat.NodeHost, timeout time.Duration) func(command []byte) error {
 	session := host.GetNoOPSession(dragonboatShard)
 	return func(command []byte) error {
-		request, err := host.Propose(session, command, 10*time.Second)
+		request, err := host.Propose(session, command, timeout)
 		if err != nil {
 			return err
 		}
@@ -109,7 +109,7 @@ func raftDragonboat(b *testing.B, dir string) raftCluster {
 		time.Sleep(10 * time.Millisecond)
 	}
 	return raftCluster{
-		propose: dragonboatProposer(leader),
+		propose: dragonboatProposer(leader, 10*time.Second),
 		close: func() {
 			for _, h := range hosts {
 				h.Close()

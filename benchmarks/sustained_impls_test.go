@@ -175,7 +175,8 @@ func sustainedDragonboat(s sustainedSettings, state *sustainedState) (sustainedR
 	machine := func(uint64, uint64) sm.IConcurrentStateMachine { return dragonboatPages{state} }
 	err = host.StartConcurrentReplica(members, false, machine, cfg)
 	return sustainedReplica{
-		propose: dragonboatProposer(host),
+		// A proposal that an election has lost waits for its whole time-out. The longest election time-out is 2 s.
+		propose: dragonboatProposer(host, 2*time.Second),
 		snapshot: func(ctx context.Context) error {
 			_, err := host.SyncRequestSnapshot(ctx, dragonboatShard, dragonboat.DefaultSnapshotOption)
 			return err
