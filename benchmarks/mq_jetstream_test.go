@@ -126,9 +126,11 @@ func mqJetStreamQueue(nodes int, syncAlways bool) func(*testing.B) float64 {
 	}
 }
 
-func mqJetStreamAppend(b *testing.B) float64 {
-	js, _ := mqJetStream(b, true, jetstream.StreamConfig{Replicas: 3})
-	return mqBatches(b, 100, mqJetStreamPublisher(js, 100))
+func mqJetStreamAppend(syncAlways bool) func(*testing.B) float64 {
+	return func(b *testing.B) float64 {
+		js, _ := mqJetStream(b, syncAlways, jetstream.StreamConfig{Replicas: 3})
+		return mqBatches(b, 100, mqJetStreamPublisher(js, 100))
+	}
 }
 
 func mqJetStreamRead(b *testing.B) float64 {

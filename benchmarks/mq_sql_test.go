@@ -44,8 +44,10 @@ func mqPostgres(tb testing.TB) *pgxpool.Pool {
 	return pool
 }
 
-func mqSQLite(tb testing.TB) *sql.DB {
-	db, err := sql.Open("sqlite3", filepath.Join(tb.TempDir(), "db")+"?_journal=WAL&_sync=FULL")
+// mqSQLite opens a database with a write-ahead log. If synchronous is FULL, each commit syncs.
+// With NORMAL, the driver's default, only checkpoints sync.
+func mqSQLite(tb testing.TB, synchronous string) *sql.DB {
+	db, err := sql.Open("sqlite3", filepath.Join(tb.TempDir(), "db")+"?_journal=WAL&_sync="+synchronous)
 	mqCheck(tb, err)
 	tb.Cleanup(func() { db.Close() })
 	db.SetMaxOpenConns(1)
@@ -93,8 +95,10 @@ func mqRiver(b *testing.B) float64 {
 	})
 }
 
-func mqGoqite(b *testing.B) float64 {
-	db := mqSQLite(b)
+func mqGoqite(b *testing.B) float64        { return mqGoqiteOn(b, mqSQLite(b, "FULL")) }
+func mqGoqiteDefault(b *testing.B) float64 { return mqGoqiteOn(b, mqSQLite(b, "NORMAL")) }
+
+func mqGoqiteOn(b *testing.B, db *sql.DB) float64 {
 	// Only the columns and the index that the statements of goqite need.
 	_, err := db.Exec(`CREATE TABLE goqite (
 		id TEXT PRIMARY KEY DEFAULT (hex(randomblob(16))), created REAL DEFAULT (julianday()),
@@ -116,7 +120,7 @@ func mqGoqite(b *testing.B) float64 {
 
 // The test of mq.SQLOutbox is in this module, because the root module has no SQL driver.
 func TestMQTwoRelaysPublishEachRowOnce(t *testing.T) {
-	t.Run("sqlite", func(t *testing.T) { mqRelayRows(t, mqSQLite(t), "INTEGER", "BLOB") })
+	t.Run("sqlite", func(t *testing.T) { mqRelayRows(t, mqSQLite(t, "FULL"), "INTEGER", "BLOB") })
 	t.Run("postgres", func(t *testing.T) { mqRelayRows(t, stdlib.OpenDBFromPool(mqPostgres(t)), "BIGSERIAL", "BYTEA") })
 }
 

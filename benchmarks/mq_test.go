@@ -33,16 +33,18 @@ type mqRow struct {
 }
 
 // BenchmarkMQ compares consensus/mq with JetStream, River and goqite. Every node syncs before it answers, except in the rows
-// "jetstream-default". Nodes talk over TCP. The clients of coterie and JetStream are in the leader's process, without a socket.
+// "PEER-default". Nodes talk over TCP. The clients of coterie and JetStream are in the leader's process, without a socket.
 // The rows of coterie show their rate as a multiple of each peer's rate ("x-PEER").
 //
 // The row of River needs the URL of a PostgreSQL database in COTERIE_POSTGRES. It uses a temporary schema there.
 func BenchmarkMQ(b *testing.B) {
 	mqCompare(b, "work=queue/nodes=3", mqQueue(3),
 		mqRow{"jetstream", mqJetStreamQueue(3, true)}, mqRow{"jetstream-default", mqJetStreamQueue(3, false)})
-	mqCompare(b, "work=queue/nodes=1", mqQueue(1), mqRow{"river", mqRiver}, mqRow{"goqite", mqGoqite},
+	mqCompare(b, "work=queue/nodes=1", mqQueue(1), mqRow{"river", mqRiver},
+		mqRow{"goqite", mqGoqite}, mqRow{"goqite-default", mqGoqiteDefault},
 		mqRow{"jetstream", mqJetStreamQueue(1, true)}, mqRow{"jetstream-default", mqJetStreamQueue(1, false)})
-	mqCompare(b, "work=append/nodes=3", mqAppend(100), mqRow{"jetstream", mqJetStreamAppend})
+	mqCompare(b, "work=append/nodes=3", mqAppend(100),
+		mqRow{"jetstream", mqJetStreamAppend(true)}, mqRow{"jetstream-default", mqJetStreamAppend(false)})
 	for _, size := range []int{1, 10, 100, 1000} {
 		mqCompare(b, fmt.Sprintf("work=batches/size=%d", size), mqAppend(size))
 	}

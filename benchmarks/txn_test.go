@@ -99,9 +99,9 @@ func txnFloor(b *testing.B) func(client int) error {
 	}
 }
 
-// txnBadger is one store on one disk: two reads and two writes in a transaction, synced.
-func txnBadger(b *testing.B) func(client int) error {
-	db, err := badger.Open(badger.DefaultOptions(b.TempDir()).WithSyncWrites(true).WithLogger(nil))
+// txnBadger is one store on one disk: two reads and two writes in a transaction.
+func txnBadger(b *testing.B, syncWrites bool) func(client int) error {
+	db, err := badger.Open(badger.DefaultOptions(b.TempDir()).WithSyncWrites(syncWrites).WithLogger(nil))
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -140,14 +140,17 @@ func txnRun(b *testing.B, clients int, unit string, each int, call func(client, 
 
 // BenchmarkTwoPhase commits transactions over four participants and a coordinator, each with a synced log of its own:
 // "coterie" is the protocol with resources in memory, as "floor" is, "coterie-redo" has each resource note its writes too;
-// "badger" is one store on one node. "paxoscommit" has F = 1: the coordinator and two participants are the acceptors.
+// "badger" is one store on one node, and "badger-default" does not sync.
+// "paxoscommit" has F = 1: the coordinator and two participants are the acceptors.
 func BenchmarkTwoPhase(b *testing.B) {
 	impls := []struct {
 		name  string
 		start func(b *testing.B) func(client int) error
 	}{
 		{"coterie", txnload.Commits(txnload.TwoPhase, false)}, {"coterie-redo", txnload.Commits(txnload.TwoPhase, true)},
-		{"paxoscommit", txnload.Commits(txnPaxos, false)}, {"floor", txnFloor}, {"badger", txnBadger},
+		{"paxoscommit", txnload.Commits(txnPaxos, false)}, {"floor", txnFloor},
+		{"badger", func(b *testing.B) func(int) error { return txnBadger(b, true) }},
+		{"badger-default", func(b *testing.B) func(int) error { return txnBadger(b, false) }},
 	}
 	for _, clients := range []int{1, 16, 512} {
 		for _, impl := range impls {
