@@ -139,7 +139,10 @@ func BenchmarkLinearizable(b *testing.B) {
 			})
 			b.Run(path+"porcupine", func(b *testing.B) {
 				long := w.name == "register50" || w.name == "register" && ops > 1000
-				if ops > 10_000 || testing.Short() && long {
+				if ops > 10_000 {
+					b.Skip("the history is too long for porcupine")
+				}
+				if testing.Short() && long {
 					b.Skip("over 2 s")
 				}
 				var events []porcupine.Operation

@@ -18,9 +18,9 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit/workload/textload"
 )
 
-// crdtTrace returns the edits of the automerge-paper trace and the text that they end in. Without the trace, from the
-// folder of COTERIE_TRACES or beside the repository, it makes up as many edits of the same kinds.
-func crdtTrace(b *testing.B) (edits []textload.Edit, end string) {
+// crdtTrace returns the name of a trace for its rows, its edits, and the text that they end in. The trace automerge-paper comes from
+// the folder of COTERIE_TRACES, or from beside the repository. Without it, crdtTrace reports a skip, and generates similar edits.
+func crdtTrace(b *testing.B) (name string, edits []textload.Edit, end string) {
 	b.Helper()
 	dir := os.Getenv("COTERIE_TRACES")
 	if dir == "" {
@@ -28,8 +28,9 @@ func crdtTrace(b *testing.B) (edits []textload.Edit, end string) {
 	}
 	f, err := os.Open(filepath.Join(dir, "automerge-paper.json.gz"))
 	if err != nil {
-		fmt.Printf("no editing trace (%v): using a generated one\n", err)
-		return textload.Typing(b, 259_778)
+		b.Run("trace=automerge-paper", func(b *testing.B) { b.Skip("set COTERIE_TRACES to a folder with automerge-paper.json.gz") })
+		edits, end = textload.Typing(b, 259_778)
+		return "trace=generated", edits, end
 	}
 	defer f.Close()
 	z, err := gzip.NewReader(f)
@@ -48,7 +49,7 @@ func crdtTrace(b *testing.B) (edits []textload.Edit, end string) {
 	for _, txn := range trace.Txns {
 		edits = append(edits, txn.Patches...)
 	}
-	return edits, trace.EndContent
+	return "trace=automerge-paper", edits, trace.EndContent
 }
 
 // crdtHeap returns the bytes of heap in use.
@@ -64,15 +65,15 @@ func crdtHeap() uint64 {
 // a slice of runes without history, which is what an editor of one user would do. yjs runs in node where COTERIE_YJS
 // names a folder with node_modules/yjs in it.
 func BenchmarkTextReplay(b *testing.B) {
-	edits, end := crdtTrace(b)
-	b.Run("trace=automerge-paper/impl=coterie", func(b *testing.B) {
+	trace, edits, end := crdtTrace(b)
+	b.Run(trace+"/impl=coterie", func(b *testing.B) {
 		before := crdtHeap()
 		doc := textload.ReplayEdits(b, edits, end)
 		used := float64(crdtHeap() - before)
 		b.ReportMetric(used/float64(doc.Len()), "heap-B/char")
 		runtime.KeepAlive(doc)
 	})
-	b.Run("trace=automerge-paper/impl=slice", func(b *testing.B) {
+	b.Run(trace+"/impl=slice", func(b *testing.B) {
 		var doc []rune
 		for b.Loop() {
 			doc = doc[:0]
@@ -93,7 +94,7 @@ func BenchmarkTextReplay(b *testing.B) {
 		}
 		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*len(edits)), "ns/edit")
 	})
-	b.Run("trace=automerge-paper/impl=yjs", func(b *testing.B) { crdtYjs(b, edits) })
+	b.Run(trace+"/impl=yjs", func(b *testing.B) { crdtYjs(b, edits) })
 }
 
 // crdtYjs runs the trace once through yjs in node.
@@ -115,19 +116,19 @@ console.log(JSON.stringify({'ns/edit': Number(start) / edits.length, 'wire-B': Y
 
 // BenchmarkTextRemote applies the deltas of the same history at another replica.
 func BenchmarkTextRemote(b *testing.B) {
-	edits, end := crdtTrace(b)
-	b.Run("trace=automerge-paper/impl=coterie", func(b *testing.B) { textload.MergeEdits(b, edits, end) })
+	trace, edits, end := crdtTrace(b)
+	b.Run(trace+"/impl=coterie", func(b *testing.B) { textload.MergeEdits(b, edits, end) })
 }
 
 // BenchmarkTextEncode encodes and decodes the whole text with all that merges need.
 func BenchmarkTextEncode(b *testing.B) {
-	edits, end := crdtTrace(b)
+	trace, edits, end := crdtTrace(b)
 	var doc text.Text
 	for _, e := range edits {
 		_, err := e.Apply(&doc)
 		workload.Check(b, err)
 	}
-	b.Run("trace=automerge-paper/op=encode/impl=coterie", func(b *testing.B) {
+	b.Run(trace+"/op=encode/impl=coterie", func(b *testing.B) {
 		var wire []byte
 		for b.Loop() {
 			wire, _ = doc.AppendBinary(wire[:0])
@@ -135,7 +136,7 @@ func BenchmarkTextEncode(b *testing.B) {
 		b.ReportMetric(float64(len(wire)), "wire-B")
 		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*len(edits)), "ns/edit")
 	})
-	b.Run("trace=automerge-paper/op=decode/impl=coterie", func(b *testing.B) {
+	b.Run(trace+"/op=decode/impl=coterie", func(b *testing.B) {
 		wire, _ := doc.MarshalBinary()
 		var read text.Text
 		for b.Loop() {

@@ -6,13 +6,14 @@ import (
 	"net"
 	"net/url"
 	"os"
-	"sync"
+	"os/exec"
 	"testing"
 	"time"
 
 	"github.com/go-redsync/redsync/v4"
 	redsyncgo "github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.etcd.io/etcd/server/v3/embed"
@@ -20,6 +21,8 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/workload"
 	"github.com/coterie-go/coterie/internal/testkit/workload/lockload"
 	"github.com/coterie-go/coterie/lock/leased"
 )
@@ -37,8 +40,8 @@ var lockImpls = []struct {
 
 // BenchmarkLock measures acquisitions with releases of one lock: by a caller alone, and by 16 that contend for it.
 // coterie is three nodes in one process, each of which syncs its disk, and beside the row stands the rate at which the
-// same cluster commits the puts of one client; etcd is one embedded node that syncs; redsync is one Redis, at
-// REDIS_ADDR or localhost:6379, as that is configured. The rows with client=tcp split the time of Acquire: see lockSplit.
+// same cluster commits the puts of one client; etcd is one embedded node that syncs; redsync is one Redis that does not
+// sync, or the Redis at REDIS_ADDR. The rows with client=tcp split the time of Acquire: see lockSplit.
 func BenchmarkLock(b *testing.B) {
 	for _, callers := range []int{1, 16} {
 		for _, impl := range lockImpls {
@@ -149,22 +152,29 @@ func lockEtcd(b *testing.B, callers int) (calls []func() error) {
 	return calls
 }
 
-// lockSkipped has the benchmark say once why rows are missing.
-var lockSkipped sync.Once
-
-func lockRedsync(b *testing.B, callers int) (calls []func() error) {
+// lockRedis returns a client of the Redis at REDIS_ADDR. Without that variable, it starts a Redis that keeps nothing on disk.
+func lockRedis(b *testing.B) *redis.Client {
 	addr := os.Getenv("REDIS_ADDR")
 	if addr == "" {
-		addr = "localhost:6379"
+		if _, err := exec.LookPath("redis-server"); err != nil {
+			b.Skip("redis-server is not installed, and REDIS_ADDR is not set")
+		}
+		addr = testkit.Address(b)
+		host, port, err := net.SplitHostPort(addr)
+		workload.Check(b, err)
+		embedProcess(b, exec.Command("redis-server", "--bind", host, "--port", port, "--dir", b.TempDir(), "--save", ""))
 	}
-	conn, err := net.DialTimeout("tcp", addr, time.Second)
-	if err != nil {
-		lockSkipped.Do(func() { fmt.Printf("# impl=redsync is skipped: no Redis at %s (set REDIS_ADDR)\n", addr) })
-		b.Skip(err)
-	}
-	_ = conn.Close()
+	require.Eventually(b, func() bool {
+		conn, err := net.DialTimeout("tcp", addr, time.Second)
+		return err == nil && conn.Close() == nil
+	}, 10*time.Second, 5*time.Millisecond, "no Redis listens at %s", addr)
 	client := redis.NewClient(&redis.Options{Addr: addr})
 	b.Cleanup(func() { _ = client.Close() })
+	return client
+}
+
+func lockRedsync(b *testing.B, callers int) (calls []func() error) {
+	client := lockRedis(b)
 	rs := redsync.New(redsyncgo.NewPool(client))
 	for range callers {
 		mutex := rs.NewMutex("coterie-benchmark", redsync.WithTries(1<<30), redsync.WithRetryDelay(time.Millisecond))

@@ -19,6 +19,9 @@ func inNode(b *testing.B, npmPackage, script string, input any) {
 	if _, err := os.Stat(filepath.Join(dir, "node_modules", npmPackage)); dir == "" || err != nil {
 		b.Skip("COTERIE_YJS names no folder with node_modules/" + npmPackage)
 	}
+	if _, err := exec.LookPath("node"); err != nil {
+		b.Skip("node is not installed")
+	}
 	in, err := json.Marshal(input)
 	workload.Check(b, err)
 	var figures map[string]float64

@@ -85,8 +85,8 @@ func BenchmarkOTApply(b *testing.B) {
 
 // BenchmarkOTOrCRDT gives the figures in the comment of crdt/ot. A server decodes and applies each keystroke of a paper.
 func BenchmarkOTOrCRDT(b *testing.B) {
-	edits, end := crdtTrace(b)
-	b.Run("trace=automerge-paper/impl=ot", func(b *testing.B) {
+	trace, edits, end := crdtTrace(b)
+	b.Run(trace+"/impl=ot", func(b *testing.B) {
 		s := otServe(b, len(edits), func(i int) ([]byte, error) {
 			return json.Marshal(ot.Edit{ID: fmt.Sprintf("%016d", i), Rev: uint64(i), Op: ot.Replace(edits[i].Pos, edits[i].Del, edits[i].Ins)})
 		}, func(s *ot.Server, message []byte) (err error) {
@@ -105,7 +105,7 @@ func BenchmarkOTOrCRDT(b *testing.B) {
 		workload.Check(b, write(&stored))
 		b.ReportMetric(float64(stored.Len()), "stored-B")
 	})
-	b.Run("trace=automerge-paper/impl=text", func(b *testing.B) {
+	b.Run(trace+"/impl=text", func(b *testing.B) {
 		var author text.Text
 		s := otServe(b, len(edits), func(i int) ([]byte, error) {
 			delta, err := edits[i].Apply(&author)

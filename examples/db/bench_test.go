@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"os/exec"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -83,7 +82,8 @@ func burst(b *testing.B, address, op string, pipeline, keys int) float64 {
 	return float64(done.Load()) / time.Since(start).Seconds()
 }
 
-// BenchmarkRedis alternates between three nodes and one Redis, and reports medians. One key is the default of redis-benchmark.
+// BenchmarkRedis alternates between three nodes and one Redis. Each node serves one round, because only one node leads a key.
+// One key is the default of redis-benchmark.
 func BenchmarkRedis(b *testing.B) {
 	peer := startRedis(b)
 	var c trial.Cluster
@@ -103,19 +103,22 @@ func BenchmarkRedis(b *testing.B) {
 			op       string
 			pipeline int
 		}{{"set", 16}, {"get", 16}, {"set", 1}, {"get", 1}, {"readonly", 16}} {
-			b.Run(fmt.Sprintf("keys=%d/op=%s/pipeline=%d", keys, row.op, row.pipeline), func(b *testing.B) {
-				rates := map[string][]float64{}
-				for i := 0; b.Loop(); i++ {
-					ours, theirs := burst(b, c.Nodes[i%3].Listen, row.op, row.pipeline, keys), burst(b, peer, row.op, row.pipeline, keys)
-					for unit, v := range map[string]float64{"calls/s": ours, "redis-calls/s": theirs, "ratio": ours / theirs} {
-						rates[unit] = append(rates[unit], v)
+			measure := func(impl, address string) {
+				b.Run(fmt.Sprintf("keys=%d/op=%s/pipeline=%d/impl=%s", keys, row.op, row.pipeline, impl), func(b *testing.B) {
+					var sum float64
+					for b.Loop() {
+						sum += burst(b, address, row.op, row.pipeline, keys)
 					}
+					b.ReportMetric(sum/float64(b.N), "calls/s")
+				})
+			}
+			for _, node := range c.Nodes {
+				measure("coterie", node.Listen)
+				measure("redis", peer)
+				if testing.Short() {
+					break
 				}
-				for unit, all := range rates {
-					slices.Sort(all)
-					b.ReportMetric(all[len(all)/2], unit)
-				}
-			})
+			}
 		}
 	}
 }

@@ -262,25 +262,37 @@ func BenchmarkCurl(b *testing.B) {
 	c, source := start(b, 3), filepath.Join(b.TempDir(), "source")
 	peer := httptest.NewServer(&webdav.Handler{FileSystem: webdav.Dir(b.TempDir()), LockSystem: webdav.NewMemLS()})
 	defer peer.Close()
-	rates := map[string][]float64{}
-	curl := func(unit string, args ...string) {
+	curl := func(b *testing.B, args ...string) (seconds float64) {
 		out, err := exec.Command("curl", append(args, "-fsS", "-o", os.DevNull, "-w", "%{time_total}")...).Output()
 		seconds, parseErr := strconv.ParseFloat(string(out), 64)
 		require.NoError(b, cmp.Or(err, parseErr))
-		rates[unit+"-MB/s"] = append(rates[unit+"-MB/s"], 64/seconds)
+		return seconds
 	}
-	for i := 0; b.Loop(); i++ {
-		name := fmt.Sprint("/", i)
-		require.NoError(b, os.WriteFile(source, contentOf(name, 64e6), 0o600))
-		curl("up", "-T", source, "http://"+c.Nodes[0].Listen+name)
-		curl("down", "http://"+c.Nodes[1].Listen+name)
-		curl("cached", "http://"+c.Nodes[1].Listen+name)
-		curl("webdav-up", "-T", source, peer.URL+name)
-		curl("webdav-down", peer.URL+name)
-		os.Remove(source)
+	files := 0
+	// measure uploads new files, and downloads each file so many times. It reports the speed of the last transfer.
+	measure := func(row, upload, download string, downloads int) {
+		b.Run(row, func(b *testing.B) {
+			var speeds []float64
+			for b.Loop() {
+				files++
+				name := fmt.Sprint("/", files)
+				require.NoError(b, os.WriteFile(source, contentOf(name, 64e6), 0o600))
+				seconds := curl(b, "-T", source, upload+name)
+				for range downloads {
+					seconds = curl(b, download+name)
+				}
+				speeds = append(speeds, 64/seconds)
+				os.Remove(source)
+			}
+			slices.Sort(speeds)
+			b.ReportMetric(speeds[len(speeds)/2], "MB/s")
+			b.ReportMetric(0, "ns/op")
+		})
 	}
-	for unit, all := range rates {
-		slices.Sort(all)
-		b.ReportMetric(all[len(all)/2], unit)
-	}
+	first, second := "http://"+c.Nodes[0].Listen, "http://"+c.Nodes[1].Listen
+	measure("op=up/impl=coterie", first, second, 0)
+	measure("op=up/impl=webdav", peer.URL, peer.URL, 0)
+	measure("op=down/impl=coterie", first, second, 1)
+	measure("op=down/impl=webdav", peer.URL, peer.URL, 1)
+	measure("op=cached/impl=coterie", first, second, 2)
 }
