@@ -1,0 +1,165 @@
+package main
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+)
+
+// These paths are relative to the root of the repository.
+const (
+	dataFile    = "benchmarks/results.txt"
+	resultsFile = "benchmarks/RESULTS.md"
+	pictureFile = "benchmarks/sustained.svg"
+	readmeFile  = "README.md"
+)
+
+const (
+	ours      = "coterie"
+	rounds    = 5                        // samples of each implementation in a headline
+	sustained = "BenchmarkRaftSustained" // alternates by itself, and runs last and without a time limit
+)
+
+// A plan says what to measure, and for how long.
+type plan struct {
+	root      string            // the repository
+	folders   []string          // the packages with benchmarks, relative to root
+	headlines []headline        // in the order of the table
+	plainTime time.Duration     // the length of the one sample of an ordinary row
+	roundTime time.Duration     // the length of each sample of a headline
+	counts    map[string]string // the -benchtime of the families for which plainTime does not fit
+	limit     time.Duration     // ends a process that hangs
+}
+
+func (p plan) path(file string) string { return filepath.Join(p.root, filepath.FromSlash(file)) }
+
+func coteriePlan(root string) plan {
+	folders := []string{"benchmarks"}
+	nested, _ := filepath.Glob(filepath.Join(root, "benchmarks", "*", "go.mod")) // only a malformed pattern is an error
+	for _, file := range nested {
+		folders = append(folders, "benchmarks/"+filepath.Base(filepath.Dir(file)))
+	}
+	return plan{
+		root:      root,
+		folders:   append(folders, "examples/db", "examples/files", "examples/gateway", "examples/mapreduce", "replication/stream/onbeam"),
+		headlines: headlines,
+		plainTime: 200 * time.Millisecond,
+		roundTime: time.Second,
+		counts:    map[string]string{"BenchmarkCurl": "3x", sustained: "1x"},
+		limit:     10 * time.Minute,
+	}
+}
+
+// A headline is a row that is measured in alternating rounds, and shown as ratios.
+type headline struct {
+	primitive, label   string
+	family, work, unit string
+	peers              []string // libraries or baselines
+	readme             bool     // the README also shows the row
+}
+
+func (h headline) impls() []string { return append([]string{ours}, h.peers...) }
+
+var headlines = []headline{
+	{
+		primitive: "clock", label: "a Lamport clock witnesses a time",
+		family: "BenchmarkLamport", work: "op=witness", unit: "ns/op", peers: []string{"serf"},
+	},
+	{
+		primitive: "crdt", label: "a replica applies an edit of a record",
+		family: "BenchmarkRecord", work: "work=apply", unit: "ns/edit", peers: []string{"yjs"},
+	},
+	{
+		primitive: "consensus", label: "Raft, fsync on three nodes, 16 B, 64 proposers", readme: true,
+		family: "BenchmarkRaftDurable", work: "size=16/proposers=64", unit: "commits/s", peers: []string{"etcd", "hashicorp", "dragonboat"},
+	},
+	{
+		primitive: "consensus", label: "Raft, fsync on three nodes, 1 KiB, 64 proposers", readme: true,
+		family: "BenchmarkRaftDurable", work: "size=1024/proposers=64", unit: "commits/s", peers: []string{"etcd", "hashicorp", "dragonboat", "disk"},
+	},
+	{
+		primitive: "consensus", label: "Raft, fsync on three nodes, 1 KiB, 512 proposers", readme: true,
+		family: "BenchmarkRaftDurable", work: "size=1024/proposers=512", unit: "commits/s", peers: []string{"etcd", "hashicorp", "dragonboat", "disk"},
+	},
+	{
+		primitive: "consensus", label: "Raft in memory, 1 KiB, 512 proposers",
+		family: "BenchmarkRaftMemory", work: "size=1024/proposers=512", unit: "commits/s", peers: []string{"etcd", "hashicorp"},
+	},
+	{
+		primitive: "consensus", label: "Raft in memory, 16 B, 1 proposer",
+		family: "BenchmarkRaftMemory", work: "size=16/proposers=1", unit: "commits/s", peers: []string{"etcd"},
+	},
+	{
+		primitive: "consensus", label: "Raft for 60 s with TCP, fsync and snapshots, at half the best peer's top rate", readme: true,
+		family: sustained, work: "load=50%", unit: "p99-us", peers: []string{"hashicorp", "dragonboat"},
+	},
+	{
+		primitive: "consensus", label: "three servers, fsync, 256 B, 64 callers: put", readme: true,
+		family: "BenchmarkEmbed", work: "work=put/callers=64", unit: "calls/s", peers: []string{"etcd"},
+	},
+	{
+		primitive: "consensus", label: "the same servers: get", readme: true,
+		family: "BenchmarkEmbed", work: "work=get/callers=64", unit: "calls/s", peers: []string{"etcd"},
+	},
+	{
+		primitive: "consensus", label: "the same servers: put by JSON", readme: true,
+		family: "BenchmarkEmbed", work: "work=put-json/callers=64", unit: "calls/s", peers: []string{"etcd"},
+	},
+	{
+		primitive: "consensus", label: "queue, fsync on three nodes, 100 B; JetStream's default does not sync", readme: true,
+		family: "BenchmarkMQ", work: "work=queue/nodes=3", unit: "msgs/s", peers: []string{"jetstream", "jetstream-default"},
+	},
+	{
+		primitive: "replication", label: "write-ahead log, fsync, 64 appenders",
+		family: "BenchmarkWALAppendSync", work: "appenders=64", unit: "records/s", peers: []string{"tidwall", "raft-wal"},
+	},
+	{
+		primitive: "quorum", label: "a tally of five votes",
+		family: "BenchmarkTally", work: "system=majority/n=5", unit: "ns/op", peers: []string{"etcd"},
+	},
+	{
+		primitive: "membership", label: "32 nodes join until all see all",
+		family: "BenchmarkJoin", work: "nodes=32", unit: "all-ms", peers: []string{"memberlist"},
+	},
+	{
+		primitive: "hashring", label: "a lookup on a ring of 100 nodes",
+		family: "BenchmarkLocate", work: "scheme=ring/nodes=100", unit: "ns/op", peers: []string{"buraksezer"},
+	},
+	{
+		primitive: "hashring", label: "one node joins or leaves the default table of 100",
+		family: "BenchmarkUpdate", work: "scheme=default/nodes=100", unit: "ns/update", peers: []string{"rebuild"},
+	},
+	{
+		primitive: "lock", label: "16 callers contend for a lock; redsync's one Redis does not sync",
+		family: "BenchmarkLock", work: "callers=16", unit: "calls/s", peers: []string{"etcd", "redsync"},
+	},
+	{
+		primitive: "txn", label: "two-phase commit, 512 clients",
+		family: "BenchmarkTwoPhase", work: "clients=512", unit: "commits/s", peers: []string{"floor"},
+	},
+	{
+		primitive: "txn", label: "transactions in memory, 16 B, 16 callers", readme: true,
+		family: "BenchmarkMVCC", work: "op=txn/keys=disjoint", unit: "txns/s", peers: []string{"badger"},
+	},
+	{
+		primitive: "transport", label: "calls of 64 B, 64 callers", readme: true,
+		family: "BenchmarkEcho", work: "size=64/callers=64", unit: "calls/s", peers: []string{"grpc-stream", "nats", "netrpc"},
+	},
+}
+
+// ownColumns are parts of this library whose names do not begin with "coterie".
+var ownColumns = []string{"hotstuff", "maps", "mvcc", "ot", "paxoscommit", "raft", "tendermint", "text", "view", "wal"}
+
+// baselines are columns that no user would choose instead of this library. benchmarks/README.md explains each one.
+var baselines = []string{
+	"aes-gcm", "alternating", "atomic", "bare-tcp", "by-hand", "disk", "floor", "goroutines", "hash", "loop", "map", "mod", "mutex",
+	"mux", "raw", "rebuild", "scan", "shardmap", "slice", "store-alone", "timenow", "unwrapped",
+}
+
+func isOwn(impl string) bool {
+	return strings.HasPrefix(impl, ours) || slices.Contains(ownColumns, impl)
+}
+
+// isPeer is true for an unknown column, so that a new library's wins are never hidden.
+func isPeer(impl string) bool { return !isOwn(impl) && !slices.Contains(baselines, impl) }

@@ -1,0 +1,147 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// A run measures families, and stores each one when it has ended.
+type run struct {
+	plan
+	data     *store
+	progress io.Writer
+	failures []error // the errors after which the run went on
+}
+
+// measureAll measures the families in only, or all families if only is empty. It leaves out the families in except.
+func (r *run) measureAll(ctx context.Context, only, except []string) error {
+	for _, name := range slices.Concat(only, except) {
+		if !slices.ContainsFunc(r.folders, func(folder string) bool { return declares(r.path(folder), name) }) {
+			return fmt.Errorf("there is no family %s in %s", name, strings.Join(r.folders, ", "))
+		}
+	}
+	scratch, err := os.MkdirTemp("", "coterie-report")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(scratch)
+	binaries, err := r.buildAll(ctx, only, scratch)
+	if err != nil {
+		return err
+	}
+	if len(only) == 0 {
+		r.dropRemoved(binaries)
+	}
+	if err := r.keep(); err != nil {
+		return err
+	}
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(binaries)), func(name string) bool {
+		return slices.Contains(except, name) || len(only) > 0 && !slices.Contains(only, name)
+	})
+	if i := slices.Index(names, sustained); i >= 0 {
+		names = append(slices.Delete(names, i, i+1), sustained)
+	}
+	installed, begun := programs(ctx), time.Now()
+	for i, name := range names {
+		fmt.Fprintf(r.progress, "%d/%d %s: ", i+1, len(names), shortName(name))
+		if err := r.measureOne(ctx, binaries[name], name, installed); err != nil {
+			return err
+		}
+	}
+	fmt.Fprintf(r.progress, "measured for %v\n", time.Since(begun).Round(time.Second))
+	return nil
+}
+
+// buildAll returns the binary of each family. It builds only the folders that the run needs.
+func (r *run) buildAll(ctx context.Context, only []string, scratch string) (map[string]*binary, error) {
+	binaries := map[string]*binary{}
+	for _, folder := range r.folders {
+		wanted := slices.DeleteFunc(slices.Clone(only), func(name string) bool { return !declares(r.path(folder), name) })
+		if len(only) > 0 && len(wanted) == 0 {
+			continue
+		}
+		fmt.Fprintf(r.progress, "building %s\n", folder)
+		b, err := build(ctx, r.plan, folder, scratch)
+		if ctx.Err() != nil {
+			return nil, context.Cause(ctx)
+		}
+		if err != nil {
+			r.fail(folder, "does not build", err)
+			continue
+		}
+		delete(r.data.problems, folder)
+		for _, name := range b.families {
+			if other := binaries[name]; other != nil {
+				return nil, fmt.Errorf("%s and %s both have %s; rename one function", other.folder, folder, name)
+			}
+			binaries[name] = b
+		}
+		for _, name := range wanted {
+			if binaries[name] == nil {
+				return nil, fmt.Errorf("a build constraint excludes %s from %s", name, folder)
+			}
+		}
+	}
+	return binaries, nil
+}
+
+// dropRemoved drops the families that no longer exist. A folder that does not build keeps its families.
+func (r *run) dropRemoved(binaries map[string]*binary) {
+	maps.DeleteFunc(r.data.problems, func(subject, _ string) bool {
+		return binaries[subject] == nil && !slices.Contains(r.folders, subject)
+	})
+	for _, f := range r.data.sorted() {
+		if _, broken := r.data.problems[f.setup["folder"]]; binaries[f.name] == nil && !broken {
+			fmt.Fprintf(r.progress, "dropped %s, which no longer exists\n", f.name)
+			delete(r.data.families, f.name)
+		}
+	}
+}
+
+// measureOne returns an error only if the run cannot go on.
+func (r *run) measureOne(ctx context.Context, b *binary, name, installed string) error {
+	begun := time.Now()
+	f := &family{name: name, setup: map[string]string{
+		"folder": b.folder, "date": begun.UTC().Format(time.DateOnly), "cores": strconv.Itoa(runtime.GOMAXPROCS(0)),
+		"go": b.compiler, "modules": b.modules, "programs": installed,
+	}}
+	err := measurement{r.plan, b, f}.take(ctx)
+	fmt.Fprintf(r.progress, "%.1f s\n", time.Since(begun).Seconds())
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if err != nil {
+		r.fail(name, "failed", err)
+		return r.keep()
+	}
+	for _, s := range f.skips {
+		fmt.Fprintf(r.progress, "  skipped %s: %s\n", s.name, s.reason)
+	}
+	// The whole family is replaced, so no ratio mixes two runs.
+	r.data.families[name] = f
+	delete(r.data.problems, name)
+	return r.keep()
+}
+
+// fail prints the whole error, and stores its beginning.
+func (r *run) fail(subject, verdict string, err error) {
+	fmt.Fprintf(r.progress, "  %s %s: %v\n", subject, verdict, err)
+	r.data.problems[subject] = fmt.Sprintf("%s: %.200s", verdict, oneLine(err.Error()))
+	r.failures = append(r.failures, fmt.Errorf("%s %s, and keeps its old rows", subject, verdict))
+}
+
+// keep also draws, so that the documents agree with the data after an interrupted run.
+func (r *run) keep() error {
+	if err := r.data.save(r.path(dataFile)); err != nil {
+		return err
+	}
+	return draw(r.plan, r.data)
+}

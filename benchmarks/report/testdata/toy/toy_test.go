@@ -1,0 +1,40 @@
+// Package toy has benchmarks with dictated results, for the tests of the command report.
+package toy
+
+import (
+	"flag"
+	"os"
+	"strconv"
+	"testing"
+)
+
+// row reports the rate in $TOY_RATE, times the factor. It reports a fixed ns/op, so that the count of a round is known.
+func row(b *testing.B, name string, factor float64) {
+	b.Run(name, func(b *testing.B) {
+		switch name {
+		case os.Getenv("TOY_SKIP"):
+			b.Skip("the peer is not installed")
+		case os.Getenv("TOY_FAIL"):
+			b.Fatal("the disk is full")
+		}
+		for b.Loop() {
+		}
+		rate, _ := strconv.ParseFloat(os.Getenv("TOY_RATE"), 64)
+		b.ReportMetric(rate*factor, "calls/s")
+		b.ReportMetric(1000, "ns/op")
+		b.ReportMetric(float64(os.Getpid()), "pid")
+		if benchtime := flag.Lookup("test.benchtime").Value.String(); benchtime[len(benchtime)-1] == 'x' {
+			b.ReportMetric(float64(b.N), "count")
+		}
+	})
+}
+
+func BenchmarkCall(b *testing.B) {
+	row(b, "n=1/impl=coterie", 2)
+	row(b, "n=1/impl=slow", 1)
+	row(b, "n=1/impl=fast", 4)
+	row(b, "n=10/impl=coterie", 1)
+	row(b, "n=10/impl=slow", 2)
+}
+
+func BenchmarkOther(b *testing.B) { row(b, "impl=coterie", 1) }
