@@ -227,13 +227,15 @@ func number(v float64) string {
 	return fmt.Sprintf("%.3g%s", v, suffixes[0])
 }
 
-// factor formats a ratio. It keeps two decimals near 1, where they decide the winner.
+// factor formats a ratio. It keeps more decimals near 1, where they decide the winner.
 func factor(v float64) string {
 	switch {
 	case v >= 10:
 		return fmt.Sprintf("%.0f", v)
 	case v >= 2:
 		return fmt.Sprintf("%.1f", v)
+	case v >= 0.995 && v < 1:
+		return fmt.Sprintf("%.3f", v)
 	case v >= 0.1:
 		return fmt.Sprintf("%.2f", v)
 	}

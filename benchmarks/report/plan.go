@@ -95,7 +95,7 @@ var headlines = []headline{
 		family: sustained, work: "load=50%", unit: "p99-us", peers: []string{"hashicorp", "dragonboat"},
 	},
 	{
-		primitive: "consensus", label: "three servers, fsync, 256 B, 64 callers: put", readme: true,
+		primitive: "consensus", label: "three processes of `coterie serve`, fsync, 256 B, 64 callers: put", readme: true,
 		family: "BenchmarkEmbed", work: "work=put/callers=64", unit: "calls/s", peers: []string{"etcd"},
 	},
 	{
