@@ -45,13 +45,13 @@ func lockSplit(b *testing.B, callers int) {
 		return []*metrics.Histogram{atLeader.times.Clone(), atClient.times.Clone(), client.Metrics().Wait}
 	}
 	before := timers()
-	raftMeasure(b, callers, "calls/s", call)
+	acquired := raftMeasure(b, callers, "calls/s", call)
 	after, inner := timers(), 0.0
 	for i, unit := range []string{"commit-us", "network-us", "queue-us"} {
-		if n := after[i].Count() - before[i].Count(); n != uint64(b.N) {
-			b.Fatalf("the timer for %s saw %d of %d acquisitions", unit, n, b.N)
+		if n := after[i].Count() - before[i].Count(); n != uint64(acquired) {
+			b.Fatalf("the timer for %s saw %d of %d acquisitions", unit, n, acquired)
 		}
-		mean := (after[i].SumSeconds() - before[i].SumSeconds()) * 1e6 / float64(b.N)
+		mean := (after[i].SumSeconds() - before[i].SumSeconds()) * 1e6 / float64(acquired)
 		b.ReportMetric(mean-inner, unit)
 		inner = mean
 	}

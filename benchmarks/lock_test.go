@@ -35,13 +35,23 @@ var lockImpls = []struct {
 }{
 	{"coterie", lockCoterie},
 	{"etcd", lockEtcd},
-	{"redsync", lockRedsync},
+	{"redsync", func(b *testing.B, callers int) []func() error {
+		return lockRedsync(b, lockStartRedis(b, "--appendonly", "yes", "--appendfsync", "always"), callers)
+	}},
+	{"redsync-default", func(b *testing.B, callers int) []func() error {
+		address := os.Getenv("REDIS_ADDR")
+		if address == "" {
+			address = lockStartRedis(b)
+		}
+		return lockRedsync(b, address, callers)
+	}},
 }
 
 // BenchmarkLock measures acquisitions with releases of one lock: by a caller alone, and by 16 that contend for it.
 // coterie is three nodes in one process, each of which syncs its disk, and beside the row stands the rate at which the
-// same cluster commits the puts of one client; etcd is one embedded node that syncs; redsync is one Redis that does not
-// sync, or the Redis at REDIS_ADDR. The rows with client=tcp split the time of Acquire: see lockSplit.
+// same cluster commits the puts of one client; etcd is one embedded node that syncs; redsync is one Redis that syncs.
+// redsync-default is one Redis that does not sync, or the Redis at REDIS_ADDR.
+// The rows with client=tcp split the time of Acquire: see lockSplit.
 func BenchmarkLock(b *testing.B) {
 	for _, callers := range []int{1, 16} {
 		for _, impl := range lockImpls {
@@ -152,29 +162,25 @@ func lockEtcd(b *testing.B, callers int) (calls []func() error) {
 	return calls
 }
 
-// lockRedis returns a client of the Redis at REDIS_ADDR. Without that variable, it starts a Redis that keeps nothing on disk.
-func lockRedis(b *testing.B) *redis.Client {
-	addr := os.Getenv("REDIS_ADDR")
-	if addr == "" {
-		if _, err := exec.LookPath("redis-server"); err != nil {
-			b.Skip("redis-server is not installed, and REDIS_ADDR is not set")
-		}
-		addr = testkit.Address(b)
-		host, port, err := net.SplitHostPort(addr)
-		workload.Check(b, err)
-		embedProcess(b, exec.Command("redis-server", "--bind", host, "--port", port, "--dir", b.TempDir(), "--save", ""))
+// lockStartRedis returns the address of a new Redis, which may not listen yet.
+func lockStartRedis(b *testing.B, settings ...string) (address string) {
+	if _, err := exec.LookPath("redis-server"); err != nil {
+		b.Skip("redis-server is not installed")
 	}
+	address = testkit.Address(b)
+	host, port, err := net.SplitHostPort(address)
+	workload.Check(b, err)
+	embedProcess(b, exec.Command("redis-server", append([]string{"--bind", host, "--port", port, "--dir", b.TempDir()}, settings...)...))
+	return address
+}
+
+func lockRedsync(b *testing.B, addr string, callers int) (calls []func() error) {
 	require.Eventually(b, func() bool {
 		conn, err := net.DialTimeout("tcp", addr, time.Second)
 		return err == nil && conn.Close() == nil
 	}, 10*time.Second, 5*time.Millisecond, "no Redis listens at %s", addr)
 	client := redis.NewClient(&redis.Options{Addr: addr})
 	b.Cleanup(func() { _ = client.Close() })
-	return client
-}
-
-func lockRedsync(b *testing.B, callers int) (calls []func() error) {
-	client := lockRedis(b)
 	rs := redsync.New(redsyncgo.NewPool(client))
 	for range callers {
 		mutex := rs.NewMutex("coterie-benchmark", redsync.WithTries(1<<30), redsync.WithRetryDelay(time.Millisecond))

@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -95,19 +97,25 @@ func raftLoop(b *testing.B, c raftCluster, size, proposers int) {
 	raftMeasure(b, proposers, "commits/s", func() error { return c.propose(command) })
 }
 
-// raftMeasure runs f b.N times from so many goroutines, and reports rate, latency and processor time.
-func raftMeasure(b *testing.B, workers int, unit string, f func() error) {
+// raftMeasure runs f from so many goroutines, and reports rate, latency and processor time. It returns the number of calls.
+//
+// If -benchtime is a time, the first attempt fills that time. Package testing then makes no further attempt, which would
+// start a new cluster and wait for its election.
+func raftMeasure(b *testing.B, workers int, unit string, f func() error) int {
+	length, _ := time.ParseDuration(flag.Lookup("test.benchtime").Value.String()) // zero for a count
 	var next atomic.Int64
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
 	samples := make([][]time.Duration, workers)
 	var wg sync.WaitGroup
 	cpu := raftCPU()
 	b.ReportAllocs()
 	b.ResetTimer()
+	end := time.Now().Add(length)
 	for w := range workers {
 		wg.Go(func() {
 			mine := make([]time.Duration, 0, b.N/workers+16)
-			for next.Add(1) <= int64(b.N) {
-				begin := time.Now()
+			for begin := time.Now(); begin.Before(end) || next.Add(1) <= int64(b.N); begin = time.Now() {
 				if err := f(); err != nil {
 					b.Error(err)
 					return
@@ -119,14 +127,22 @@ func raftMeasure(b *testing.B, workers int, unit string, f func() error) {
 	}
 	wg.Wait()
 	b.StopTimer()
+	cpu = raftCPU() - cpu
+	runtime.ReadMemStats(&after)
 	all := slices.Sorted(slices.Values(slices.Concat(samples...)))
 	if len(all) == 0 {
-		return
+		return 0
 	}
-	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), unit)
+	calls := float64(len(all))
+	b.ReportMetric(calls/b.Elapsed().Seconds(), unit)
 	b.ReportMetric(float64(all[len(all)/2].Nanoseconds())/1000, "p50-us")
 	b.ReportMetric(float64(all[len(all)*99/100].Nanoseconds())/1000, "p99-us")
-	b.ReportMetric(float64((raftCPU()-cpu).Nanoseconds())/1000/float64(b.N), "cpu-us/op")
+	b.ReportMetric(float64(cpu.Nanoseconds())/1000/calls, "cpu-us/op")
+	// Package testing would divide these figures by b.N.
+	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/calls, "ns/op")
+	b.ReportMetric(float64(after.TotalAlloc-before.TotalAlloc)/calls, "B/op")
+	b.ReportMetric(float64(after.Mallocs-before.Mallocs)/calls, "allocs/op")
+	return len(all)
 }
 
 func raftCPU() time.Duration {

@@ -31,11 +31,16 @@ func portOf(address string) string { return address[strings.LastIndex(address, "
 // startRedis runs one Redis that syncs before it answers.
 func startRedis(tb testing.TB) (address string) {
 	tb.Helper()
+	return startRedisWith(tb, "--save", "", "--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0")
+}
+
+func startRedisWith(tb testing.TB, settings ...string) (address string) {
+	tb.Helper()
 	need(tb, "redis-server")
 	address, err := trial.FreeAddress()
 	require.NoError(tb, err)
-	server := exec.CommandContext(tb.Context(), "redis-server", "--bind", "127.0.0.1", "--port", portOf(address), "--dir", tb.TempDir(),
-		"--save", "", "--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0")
+	place := []string{"--bind", "127.0.0.1", "--port", portOf(address), "--dir", tb.TempDir()}
+	server := exec.CommandContext(tb.Context(), "redis-server", append(place, settings...)...)
 	require.NoError(tb, server.Start())
 	tb.Cleanup(func() { server.Wait() })
 	client := dial(address)
@@ -83,9 +88,10 @@ func burst(b *testing.B, address, op string, pipeline, keys int) float64 {
 }
 
 // BenchmarkRedis alternates between three nodes and one Redis. Each node serves one round, because only one node leads a key.
-// One key is the default of redis-benchmark.
+// One key is the default of redis-benchmark. The writes also go to redis-default, which does not sync before it answers.
 func BenchmarkRedis(b *testing.B) {
 	peer := startRedis(b)
+	unsynced := startRedisWith(b)
 	var c trial.Cluster
 	defer c.Close()
 	clients, err := begin(b.Context(), &c, 3)
@@ -115,6 +121,9 @@ func BenchmarkRedis(b *testing.B) {
 			for _, node := range c.Nodes {
 				measure("coterie", node.Listen)
 				measure("redis", peer)
+				if row.op == "set" {
+					measure("redis-default", unsynced)
+				}
 				if testing.Short() {
 					break
 				}
