@@ -164,9 +164,8 @@ func TestCallersInALoopShareEachSync(t *testing.T) {
 			_, err := leader.Propose(t.Context(), []byte("x"))
 			return err
 		})
-		t.Log(leader.DriverMetrics().Host.Syncs-before)
-		// A caller that returns after the next batch has left waits for one sync more.
-		require.LessOrEqual(t, leader.DriverMetrics().Host.Syncs-before, uint64(2*calls+5))
+		// A caller that comes just after a batch has left needs a further sync.
+		require.LessOrEqual(t, leader.DriverMetrics().Host.Syncs-before, uint64(calls+calls/2))
 	})
 }
 
