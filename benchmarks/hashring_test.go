@@ -132,7 +132,8 @@ func BenchmarkLocate(b *testing.B) {
 	}
 }
 
-// BenchmarkUpdate removes and adds one node; ns/op is for one of the two.
+// BenchmarkUpdate removes and adds one node; ns/update is for one of the two. impl=rebuild makes a fresh table of the
+// changed members instead.
 func BenchmarkUpdate(b *testing.B) {
 	for _, n := range ringSizes {
 		nodes := ringNodes(n)
@@ -151,6 +152,13 @@ func BenchmarkUpdate(b *testing.B) {
 				b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/2, "ns/update")
 			})
 		}
+		b.Run(fmt.Sprintf("scheme=default/nodes=%d/impl=rebuild", n), func(b *testing.B) {
+			for b.Loop() {
+				ringScheme(b, "default", nodes[:n-1])
+				ringScheme(b, "default", nodes)
+			}
+			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/2, "ns/update")
+		})
 		if !ringPeersBuild(n) {
 			continue
 		}

@@ -24,7 +24,7 @@
 // All schemes implement [Locator]:
 //
 //	scheme      lookup, 100 nodes   memory a node    peak to mean of 100   moves beside the node's own   depends on  paper
-//	Table       1.1x hash%N         9-12 B/partition 1.06                  none                          the set     Thaler and Ravishankar 1998
+//	Table       1.1x hash%N         11-14 B/part.    1.06                  none                          the set     Thaler and Ravishankar 1998
 //	Ring        4x                  2.4 kB           1.20 (V=256)          none                          the set     Karger et al. 1997
 //	Rendezvous  11x, O(N)           100 B            1.03                  none                          the set     Thaler and Ravishankar 1998
 //	Maglev      1.05x               4 B/entry        1.03                  about 1% of keys              the set     Eisenbud et al. 2016
@@ -34,8 +34,8 @@
 // (Measured on 2 cores, Go 1.26, 21-byte keys, one million of them; 1.03 is the noise of a million keys.)
 //
 //   - [Table] is the default. It needs one load for a lookup, and has weights and replicas that take over when the owner
-//     leaves. Its partitions have numbers, so a store can hand them over one by one. A change takes a tenth of a second, and
-//     less with fewer [Config].Partitions.
+//     leaves. Its partitions have numbers, so a store can hand them over one by one. Building it takes about 0.2 s, and less
+//     with fewer [Config].Partitions. A change of one node among 100 or more takes a tenth of that time.
 //   - [Ring] is for quick changes, or for thousands of nodes of widely different weight; raise [Config].VirtualNodes for
 //     balance.
 //   - [Rendezvous] is for a few nodes, or when memory is scarce.

@@ -3,7 +3,6 @@ package hashring
 import (
 	"errors"
 	"iter"
-	"math"
 	"math/bits"
 
 	"github.com/cespare/xxhash/v2"
@@ -28,25 +27,16 @@ import (
 // 20%. Set Config.Partitions to a power of two near 1,000 times the expected number of nodes, such as 8,192 for 8 nodes. Set it
 // once, because another number gives another placement.
 //
-// A change rebuilds the table. This takes about 0.5 us per partition for any number of changed nodes. It takes 9 to 12
-// bytes per partition, or 1 to 4 with Config.Replicas 1.
+// Building a table takes about 0.5 us per partition. A change repeats the draws only for the partitions in which a
+// changed node is or becomes a replica. For one node of 100 or more, that takes about a tenth of the time. A change that
+// concerns over half of the partitions builds the table again. A table takes 11 to 14 bytes per partition, or 3 to 6 with
+// Config.Replicas 1.
 //
 // A Table is safe for concurrent use.
 type Table[N comparable] struct {
 	set[N, slots]
 	bits     uint // the base-2 logarithm of the number of partitions
 	replicas int
-}
-
-// slots holds the owners of the partitions: ranks in the sorted members, Replicas for each partition, in columns. The
-// first column determines the speed of a lookup, so it uses the smallest possible integer type.
-type slots struct {
-	narrow []uint8  // up to 256 nodes
-	wide   []uint16 // up to 65,536 nodes
-	full   []uint32
-	shift  uint
-	more   []uint32 // the other columns; the entries of one partition are adjacent
-	depth  int      // the number of columns in more
 }
 
 // NewTable returns a Table with the given nodes. The error names the wrong field of Config, or is ErrDuplicate.
@@ -111,17 +101,6 @@ func (t *Table[N]) LocateHash(hash uint64) N {
 	return p.nodes[p.place.owner(hash)]
 }
 
-func (s *slots) owner(hash uint64) uint32 {
-	i := hash >> 1 >> s.shift
-	switch {
-	case s.narrow != nil:
-		return uint32(s.narrow[i])
-	case s.wide != nil:
-		return uint32(s.wide[i])
-	}
-	return s.full[i]
-}
-
 // LocateN returns n nodes for a key, spread over the failure domains.
 func (t *Table[N]) LocateN(key string, n int) []N {
 	return spread(t.Order(xxhash.Sum64String(key)), n, t.naming.spreads(t.Domains))
@@ -170,153 +149,18 @@ func (t *Table[N]) Order(hash uint64) iter.Seq[N] {
 	}
 }
 
-// draw is the state while the nodes draw partitions.
-type draw struct {
-	depth int
-	shift uint
-	when  []float64 // the first draws of each partition, sorted, depth side by side
-	who   []uint32
-	last  []float64 // the latest of when for each partition; apart, for it is all that most draws look at
-	open  int       // partitions that lack a draw
-}
-
-// fill lets the nodes draw until no later draw can change the result.
-func (t *Table[N]) fill(_ *placed[N, slots], members []member[N]) (*slots, error) {
-	n := 1 << t.bits
-	d := &draw{depth: max(min(t.replicas, len(members)), 1), shift: 63 - t.bits, open: n, last: make([]float64, n)}
-	if len(members) > 0 {
-		d.when, d.who = make([]float64, n*d.depth), make([]uint32, n*d.depth)
-		for i := range d.when {
-			d.when[i] = math.Inf(1)
-		}
-		for i := range d.last {
-			d.last[i] = math.Inf(1)
-		}
-		run(d, members)
+// fill computes the placement of the members. It takes from the old placement the partitions that the change leaves alone.
+func (t *Table[N]) fill(old *placed[N, slots], members []member[N]) (*slots, error) {
+	s := newSlots(t.bits, len(members), t.replicas)
+	if len(members) == 0 {
+		return s, nil
 	}
-	return d.columns(len(members)), nil
-}
-
-func run[N comparable](d *draw, members []member[N]) {
 	streams := make([]stream, len(members))
 	for i := range members {
 		streams[i] = stream{hash: members[i].hash, weight: members[i].weight}
 	}
-	now := 0.0
-	for d.open > 0 {
-		pace := 0.0
-		for i := range streams {
-			if !streams[i].over() {
-				pace += streams[i].weight
-			}
-		}
-		now += float64(len(d.last)) / pace / 2
-		for i := range streams {
-			streams[i].until(d, uint32(i), uint64(streams[i].weight*now))
-		}
-	}
-	latest := 0.0
-	for _, t := range d.last {
-		latest = max(latest, t)
-	}
-	for i := range streams {
-		streams[i].until(d, uint32(i), uint64(streams[i].weight*latest)+1)
-	}
-}
-
-// stream is one node's sequence of draws. Draw j comes at a random time within [j, j+1) of the node's own pace.
-type stream struct {
-	hash   uint64
-	weight float64
-	next   uint64
-
-	// Only a node's first draw of a partition counts. A heavy node, or one of few nodes, can draw as often as there are
-	// partitions. From then on it marks each partition that it draws, with one bit, and stops when all are marked.
-	// Otherwise it would continue, with a million draws for each draw of a node with a millionth of its weight.
-	seen []uint64
-	left int // partitions not marked
-}
-
-func (s *stream) over() bool { return s.seen != nil && s.left == 0 }
-
-func (s *stream) until(d *draw, node uint32, end uint64) {
-	for ; s.next < end && !s.over(); s.next++ {
-		x := mix(s.hash ^ mix(s.next))
-		slot := x >> 1 >> d.shift
-		if s.next >= uint64(len(d.last)) {
-			if s.seen == nil {
-				s.seen, s.left = make([]uint64, (len(d.last)+63)/64), len(d.last)
-			}
-			bit := uint64(1) << (slot & 63)
-			if s.seen[slot>>6]&bit != 0 {
-				continue
-			}
-			s.seen[slot>>6] |= bit
-			s.left--
-		}
-		at := (float64(s.next) + float64(uint32(x))/(1<<32)) / s.weight
-		if at <= d.last[slot] {
-			d.take(int(slot), at, node)
-		}
-	}
-}
-
-// take records a draw among the first draws of its partition. If two draws have the same time, the lower rank comes
-// first.
-func (d *draw) take(slot int, at float64, node uint32) {
-	when, who := d.when[slot*d.depth:(slot+1)*d.depth], d.who[slot*d.depth:(slot+1)*d.depth]
-	i := 0
-	for ; i < d.depth && (when[i] < at || when[i] == at && who[i] <= node); i++ {
-		if who[i] == node {
-			return // it has drawn this one before
-		}
-	}
-	if i == d.depth {
-		return
-	}
-	lacked := math.IsInf(when[d.depth-1], 1)
-	copy(when[i+1:], when[i:])
-	copy(who[i+1:], who[i:])
-	when[i], who[i] = at, node
-	d.last[slot] = when[d.depth-1]
-	if lacked && !math.IsInf(d.last[slot], 1) {
-		d.open--
-	}
-}
-
-// columns converts the result into the layout for lookups.
-func (d *draw) columns(nodes int) *slots {
-	n := len(d.last)
-	s := &slots{shift: d.shift}
-	owner := func(i int) uint32 {
-		if nodes == 0 {
-			return 0
-		}
-		return d.who[i*d.depth]
-	}
-	switch {
-	case nodes <= 1<<8:
-		s.narrow = make([]uint8, n)
-		for i := range n {
-			s.narrow[i] = uint8(owner(i))
-		}
-	case nodes <= 1<<16:
-		s.wide = make([]uint16, n)
-		for i := range n {
-			s.wide[i] = uint16(owner(i))
-		}
-	default:
-		s.full = make([]uint32, n)
-		for i := range n {
-			s.full[i] = owner(i)
-		}
-	}
-	if nodes > 0 {
-		s.depth = d.depth - 1
-		s.more = make([]uint32, 0, n*s.depth)
-		for i := range n {
-			s.more = append(s.more, d.who[i*d.depth+1:(i+1)*d.depth]...)
-		}
-	}
-	return s
+	d := newDraw(s, inherit(s, old, members))
+	d.run(streams)
+	d.store(s)
+	return s, nil
 }
