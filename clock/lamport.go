@@ -43,7 +43,7 @@ func (l *Lamport) Tick() uint64 { return l.time.Add(1) }
 // than t and all earlier times of this clock. A t above MaxTime gives ErrOverflow and leaves the clock as it was.
 func (l *Lamport) Witness(t uint64) (uint64, error) {
 	if t > MaxTime {
-		return 0, fmt.Errorf("witness %d: %w", t, ErrOverflow)
+		return 0, witnessError(t)
 	}
 	for {
 		now := l.time.Load()
@@ -56,6 +56,13 @@ func (l *Lamport) Witness(t uint64) (uint64, error) {
 		}
 	}
 }
+
+// witnessError is the ErrOverflow of a witnessed time. A call of fmt.Errorf would keep the compiler from inlining Witness.
+type witnessError uint64
+
+func (e witnessError) Error() string { return fmt.Sprintf("witness %d: %v", uint64(e), ErrOverflow) }
+
+func (witnessError) Unwrap() error { return ErrOverflow }
 
 // MarshalJSON returns the number that Now returns. Pass a pointer to json.Marshal, also for a struct that contains a Lamport.
 func (l *Lamport) MarshalJSON() ([]byte, error) { return strconv.AppendUint(nil, l.Now(), 10), nil }

@@ -3,6 +3,7 @@ package clock
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"sync"
@@ -33,6 +34,7 @@ func TestLamportRefusesTimesNearTheMaximum(t *testing.T) {
 	for _, far := range []uint64{math.MaxUint64, math.MaxUint64 - 1, MaxTime + 1} {
 		_, err := l.Witness(far)
 		require.ErrorIs(t, err, ErrOverflow)
+		require.EqualError(t, err, fmt.Sprintf("witness %d: clock: time too close to the maximum", far))
 		require.Equal(t, uint64(1), l.Now())
 	}
 	got, err := l.Witness(MaxTime)
