@@ -7,12 +7,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
+	"unicode"
 	"unicode/utf8"
 
 	"golang.org/x/sync/semaphore"
@@ -41,6 +45,16 @@ func (c *call) require(ok bool, format string, args ...any) {
 	}
 }
 
+// permitParams refuses each other parameter, and a repeated parameter.
+func (c *call) permitParams(params []string) {
+	if len(c.query) == 0 {
+		return
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.query)) {
+		c.require(slices.Contains(params, name) && len(c.query[name]) == 1, "the parameter %q is unknown or repeated; this route has %v", name, params)
+	}
+}
+
 func (c *call) parseNumber(name, text string, bits int) uint64 {
 	n, err := strconv.ParseUint(text, 10, bits)
 	c.require(err == nil, "%s is %q; want a whole number of at most %d bits", name, text, bits)
@@ -63,9 +77,14 @@ func (c *call) flag(name string) bool {
 	return on
 }
 
+// duration returns a parameter, or 0 if it is missing or empty.
 func (c *call) duration(name string) time.Duration {
-	d, err := time.ParseDuration(cmp.Or(c.query.Get(name), "0"))
-	c.require(err == nil && d >= 0 && d <= kv.MaxTTL, `%s is %q; want a duration such as "2s"`, name, c.query.Get(name))
+	text := c.query.Get(name)
+	if text == "" {
+		return 0
+	}
+	d, err := time.ParseDuration(text)
+	c.require(err == nil && d >= 0 && d <= kv.MaxTTL, `%s is %q; want a duration such as "2s"`, name, text)
 	return d
 }
 
@@ -94,11 +113,31 @@ func decodeStrictly(text []byte, v any) error {
 	if _, err := checkNested(text); err != nil {
 		return err
 	}
-	in := json.NewDecoder(bytes.NewReader(text))
-	in.DisallowUnknownFields()
-	in.UseNumber()
-	return in.Decode(v)
+	d := decoders.Get().(*decoder)
+	d.text.Reset(text)
+	if err := d.json.Decode(v); err != nil {
+		return err // a json.Decoder may keep its error, so it does not return to the pool
+	}
+	if len(text) <= smallBodyBytes { // the buffer of the decoder has grown to this size
+		d.text.Reset(nil)
+		decoders.Put(d)
+	}
+	return nil
 }
+
+// decoder is a strict json.Decoder that reads one valid text after another, with the same buffers.
+type decoder struct {
+	text bytes.Reader
+	json *json.Decoder
+}
+
+var decoders = sync.Pool{New: func() any {
+	d := new(decoder)
+	d.json = json.NewDecoder(&d.text)
+	d.json.DisallowUnknownFields()
+	d.json.UseNumber()
+	return d
+}}
 
 // checkNested reads valid JSON up to the bracket that closes the present level. It refuses a repeated key, and a long list: each
 // "{}," would take a hundred times its size. The tokens of a json.Decoder would cost more than all the rest of a request's JSON.
@@ -126,7 +165,7 @@ func checkNested(text []byte) (rest []byte, err error) {
 				err = fmt.Errorf("a list is %w: the limit is %d entries", coterie.ErrTooLarge, mq.MaxBatch)
 			}
 		case ':':
-			key := strings.ToLower(strings.ToUpper(unquote(last))) // encoding/json ignores the case, also beyond ASCII
+			key := strings.Map(foldCase, unquote(last))
 			if keys[key] {
 				err = fmt.Errorf("the key %.40q stands twice", key)
 			}
@@ -135,6 +174,9 @@ func checkNested(text []byte) (rest []byte, err error) {
 	}
 	return text, err
 }
+
+// foldCase maps all cases of a letter to one case. The keys of encoding/json ignore the case, also beyond ASCII.
+func foldCase(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }
 
 // unquote returns the content of a valid JSON string.
 func unquote(quoted []byte) string {

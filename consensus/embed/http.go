@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -121,9 +120,7 @@ func (n *Node) serve(route route) http.HandlerFunc {
 		if r.Method == http.MethodPost && route.traits&hasBody == 0 {
 			c.addBodyParams()
 		}
-		for _, name := range slices.Sorted(maps.Keys(c.query)) {
-			c.require(slices.Contains(params, name) && len(c.query[name]) == 1, "the parameter %q is unknown or repeated; this route has %v", name, params)
-		}
+		c.permitParams(params)
 		c.require(route.traits&guarded != 0 || r.Method == http.MethodGet || r.Method == http.MethodHead || r.Header["If-Match"] == nil && r.Header["If-None-Match"] == nil,
 			"only the write of one key obeys If-Match and If-None-Match; use /v1/txn")
 		answer, err := n.run(route, c)
@@ -146,8 +143,12 @@ func (n *Node) run(route route, c *call) (answer any, err error) {
 	if route.traits&endless == 0 {
 		limit = cmp.Or(limit, defaultTimeout) + wait
 	}
-	ctx, lapse := context.WithCancelCause(c.r.Context())
-	defer lapse(nil)
+	ctx, waiting := c.r.Context(), route.traits&waits != 0 || wait > 0
+	var lapse context.CancelCauseFunc // ends a wait whose token or right has ended
+	if waiting {
+		ctx, lapse = context.WithCancelCause(ctx)
+		defer lapse(nil)
+	}
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(limit, kv.MaxTTL))
 	defer cancel()
 	if n.cfg.Guard != nil {
@@ -164,7 +165,7 @@ func (n *Node) run(route route, c *call) (answer any, err error) {
 	}
 	defer n.requests.Done()
 	defer c.leaveRoom()
-	if route.traits&waits != 0 || wait > 0 {
+	if waiting {
 		defer n.waiting.Add(-1)
 		if n.waiting.Add(1) > int64(n.cfg.MaxWaiting) {
 			return nil, fmt.Errorf("embed: %d requests wait, the limit of Config.MaxWaiting: %w", n.cfg.MaxWaiting, coterie.ErrOverloaded)

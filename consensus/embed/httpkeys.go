@@ -195,17 +195,26 @@ func (n *Node) getRange(c *call) (any, error) {
 	}
 	res, revision, err := n.keys.Range(c.ctx, get)
 	answer := toResult(res)
-	answer["revision"] = revision
+	answer.Revision = &revision
 	return answer, err
 }
 
-func toResult(r kv.Result) object {
+// resultJSON is the result of one operation. A put has only Key. Each other operation has Count and KVs, also if they are empty.
+type resultJSON struct {
+	Count    *int     `json:"count,omitzero"`
+	Key      blob     `json:"key,omitempty"`
+	KVs      []kvJSON `json:"kvs,omitzero"`
+	Next     blob     `json:"next,omitempty"`
+	Revision *uint64  `json:"revision,omitzero"` // only outside a transaction
+}
+
+func toResult(r kv.Result) resultJSON {
 	if r.Key != "" {
-		return object{"key": blob(r.Key)}
+		return resultJSON{Key: blob(r.Key)}
 	}
-	answer := object{"count": r.Count, "kvs": convert(r.KVs, toKV)}
+	answer := resultJSON{Count: new(r.Count), KVs: convert(r.KVs, toKV)}
 	if r.More {
-		answer["next"] = blob(kv.Key(r.KVs[len(r.KVs)-1].Key).To)
+		answer.Next = blob(kv.Key(r.KVs[len(r.KVs)-1].Key).To)
 	}
 	return answer
 }
@@ -283,9 +292,9 @@ func (n *Node) transact(c *call) (any, error) {
 		Ack:     convert(j.Ack, func(t tokenJSON) mq.Delivery { return mq.Delivery{Queue: t.Queue, Token: t.Token} }),
 	})
 	return struct {
-		Published []object `json:"published"`
-		Results   []object `json:"results"`
-		Revision  uint64   `json:"revision"`
-		Succeeded bool     `json:"succeeded"`
+		Published []object     `json:"published"`
+		Results   []resultJSON `json:"results"`
+		Revision  uint64       `json:"revision"`
+		Succeeded bool         `json:"succeeded"`
 	}{convert(res.Published, toPublished), convert(res.Results, toResult), res.Revision, res.Succeeded}, err
 }
