@@ -37,9 +37,6 @@ func newDraw(s *slots, contested bitset) *draw {
 
 // slot returns the slot of a contested partition.
 func (d *draw) slot(partition uint64) uint64 {
-	if uint64(len(d.last)) == d.partitions {
-		return partition
-	}
 	earlier := d.contested[partition/64] & (1<<(partition%64) - 1)
 	return uint64(d.before[partition/64]) + uint64(bits.OnesCount64(earlier))
 }
@@ -127,14 +124,16 @@ func (s *stream) over() bool { return s.seen != nil && s.left == 0 }
 
 // until makes the node's draws before draw end.
 func (s *stream) until(d *draw, node uint32, end uint64) {
-	j := s.next
+	j, whole := s.next, uint64(len(d.last)) == d.partitions
 	for ; j < end && !s.over(); j++ {
 		x := s.random(j)
-		partition := x >> 1 >> d.shift
-		if !d.contested.has(partition) {
-			continue
+		slot := x >> 1 >> d.shift // the partition; in a draw of the whole table it is also the slot
+		if !whole {
+			if !d.contested.has(slot) {
+				continue
+			}
+			slot = d.slot(slot)
 		}
-		slot := d.slot(partition)
 		if j >= d.partitions && !s.mark(slot, len(d.last)) {
 			continue
 		}
