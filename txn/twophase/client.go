@@ -182,7 +182,7 @@ func (c *Coordinator) prepare(id txn.ID, members []member, crowded bool) {
 		c.mu.Lock()
 	}
 	ballots := c.ballots
-	c.ballots = nil
+	c.ballots = make([]ballot, 0, len(ballots))
 	c.mu.Unlock()
 	// The core hears of the questions before any answer comes.
 	err := c.host.Post(func(now time.Time, core *Core) {

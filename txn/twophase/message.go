@@ -85,12 +85,20 @@ type message struct {
 	at   position       // decode sets it to the place of the transaction in that coordinator's order
 }
 
-func (m *message) encode() []byte {
-	size := 2 + 10 + len(m.id) + 8 + len(m.reason) + sizeOf(m.members) + 10*len(m.work)
-	if m.kind == kindPrepare || m.kind == kindPrepareIn {
-		size += 20
-	}
-	b := append(make([]byte, 0, size), format, byte(m.kind))
+// usualBytes holds nearly every message and record. They are encoded on the stack, and then copied at their exact size.
+const usualBytes = 256
+
+func exactCopy(b []byte) []byte {
+	c := make([]byte, len(b))
+	copy(c, b)
+	return c
+}
+
+func (m *message) encode() []byte { return exactCopy(m.encodeIn(make([]byte, usualBytes))) }
+
+// encodeIn overwrites a buffer with the message, and grows the buffer if necessary.
+func (m *message) encodeIn(buffer []byte) []byte {
+	b := append(buffer[:0], format, byte(m.kind))
 	if m.kind == kindStarted {
 		return wire.AppendUvarint(b, m.epoch)
 	}
@@ -192,15 +200,6 @@ func (m *message) String() string {
 	default:
 		return fmt.Sprintf("%v %s", m.kind, m.id)
 	}
-}
-
-// sizeOf is at least how many bytes appendNodes appends.
-func sizeOf(nodes []coterie.NodeID) int {
-	n := 2
-	for _, id := range nodes {
-		n += 2 + len(id)
-	}
-	return n
 }
 
 func appendNodes(b []byte, nodes []coterie.NodeID) []byte {

@@ -31,6 +31,8 @@ type openTxn struct {
 	time    uint64 // the proposed time of a participant, or the commit time of a coordinator; 0 for none
 }
 
+func (o openTxn) timed() bool { return o.time != 0 }
+
 // record is any record; which fields count depends on the kind.
 type record struct {
 	kind recordKind
@@ -45,7 +47,7 @@ type record struct {
 }
 
 func (rec *record) encode() []byte {
-	b := append(make([]byte, 0, 2+10+len(rec.id)+sizeOf(rec.members)), format, byte(rec.kind))
+	b := append(make([]byte, 0, usualBytes), format, byte(rec.kind))
 	switch rec.kind {
 	case recordCheckpoint:
 		b = wire.AppendString(b, rec.node)
@@ -62,23 +64,13 @@ func (rec *record) encode() []byte {
 	case recordEnd, recordRefused, recordFinished:
 		b = wire.AppendString(b, rec.id)
 	}
-	timed := false
-	rec.eachTime(func(t uint64) uint64 { timed = timed || t != 0; return t })
-	if timed {
+	if rec.timed() || slices.ContainsFunc(rec.committed, openTxn.timed) || slices.ContainsFunc(rec.prepared, openTxn.timed) {
 		b[0] = formatTimed
-		rec.eachTime(func(t uint64) uint64 { b = wire.AppendUvarint(b, t); return t })
+		b = wire.AppendUvarint(b, rec.time)
+		b = appendTimes(b, rec.committed)
+		b = appendTimes(b, rec.prepared)
 	}
-	return b
-}
-
-// eachTime replaces each time of the record by the result of f, in the order of the encoding.
-func (rec *record) eachTime(f func(uint64) uint64) {
-	rec.time = f(rec.time)
-	for _, list := range [...][]openTxn{rec.committed, rec.prepared} {
-		for i := range list {
-			list[i].time = f(list[i].time)
-		}
-	}
+	return exactCopy(b)
 }
 
 func decodeRecord(p []byte) (rec record, err error) {
@@ -107,7 +99,9 @@ func decodeRecord(p []byte) (rec record, err error) {
 		r.Fail("record kind %d", byte(rec.kind))
 	}
 	if timed {
-		rec.eachTime(func(uint64) uint64 { return r.Uvarint() })
+		rec.time = r.Uvarint()
+		readTimes(&r, rec.committed)
+		readTimes(&r, rec.prepared)
 	}
 	return rec, r.Done()
 }
@@ -127,6 +121,19 @@ func readOpen(r *wire.Reader) []openTxn {
 		list[i] = openTxn{id: readID(r), members: readNodes(r)}
 	}
 	return list
+}
+
+func appendTimes(b []byte, list []openTxn) []byte {
+	for _, o := range list {
+		b = wire.AppendUvarint(b, o.time)
+	}
+	return b
+}
+
+func readTimes(r *wire.Reader, list []openTxn) {
+	for i := range list {
+		list[i].time = r.Uvarint()
+	}
 }
 
 // Replay restores one record. It refuses the journal of another node.
