@@ -83,8 +83,16 @@ var ringSchemes = []string{"default", "ring", "rendezvous", "maglev", "jump", "a
 var ringSizes = []int{100, 1000, 10_000}
 
 // ringPeersBuild reports whether stathat and buraksezer run with so many nodes. They sort all points for each node that
-// they add, so a ring of 10,000 nodes takes them minutes.
-func ringPeersBuild(nodes int) bool { return nodes <= 100 || nodes <= 1000 && !testing.Short() }
+// they add, so a ring of 10,000 nodes takes them minutes. A peer that does not run is named as skipped.
+func ringPeersBuild(b *testing.B, nodes int, peers ...string) bool {
+	if nodes <= 100 || nodes <= 1000 && !testing.Short() {
+		return true
+	}
+	for _, peer := range peers {
+		b.Run(fmt.Sprintf("scheme=ring/nodes=%d/impl=%s", nodes, peer), func(b *testing.B) { b.Skip("its ring takes too long to build") })
+	}
+	return false
+}
 
 // ringBench runs locate over the keys.
 func ringBench(b *testing.B, name string, keys []string, locate func(key string) string) {
@@ -116,7 +124,7 @@ func BenchmarkLocate(b *testing.B) {
 		})
 		r := rendezvous.New(nodes, xxhash.Sum64String)
 		ringBench(b, fmt.Sprintf("scheme=rendezvous/nodes=%d/impl=rendezvous", n), keys, r.Lookup)
-		if !ringPeersBuild(n) {
+		if !ringPeersBuild(b, n, "stathat", "buraksezer") {
 			continue
 		}
 		s := stathat.New()
@@ -159,7 +167,7 @@ func BenchmarkUpdate(b *testing.B) {
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/2, "ns/update")
 		})
-		if !ringPeersBuild(n) {
+		if !ringPeersBuild(b, n, "buraksezer") {
 			continue
 		}
 		b.Run(fmt.Sprintf("scheme=ring/nodes=%d/impl=buraksezer", n), func(b *testing.B) {
@@ -184,7 +192,7 @@ func BenchmarkBuild(b *testing.B) {
 				}
 			})
 		}
-		if !ringPeersBuild(n) {
+		if !ringPeersBuild(b, n, "stathat", "buraksezer") {
 			continue
 		}
 		b.Run(fmt.Sprintf("scheme=ring/nodes=%d/impl=stathat", n), func(b *testing.B) {

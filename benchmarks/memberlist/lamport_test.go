@@ -16,20 +16,25 @@ type alone[C any] struct {
 	_     [128]byte
 }
 
-// BenchmarkLamport is one clock shared by all procs (-cpu 1,2). A witnessed time is one ahead of the clock's own, so
-// that both clocks have to move. If another proc has passed that time meanwhile, coterie still counts the receipt, and
-// serf writes nothing. So only -cpu 1 gives both sides the same writes.
+// BenchmarkLamport is one clock, used by one goroutine and then by all procs. A witnessed time is one ahead of the clock's
+// own, so that both clocks have to move. If another proc has passed that time meanwhile, coterie still counts the receipt,
+// and serf writes nothing. So only the rows with procs=1 give both sides the same writes.
 func BenchmarkLamport(b *testing.B) {
 	ours, theirs := &new(alone[clock.Lamport]).clock, &new(alone[serf.LamportClock]).clock
 	for _, row := range []struct {
-		name string
-		op   func()
+		op, impl string
+		call     func()
 	}{
-		{"op=tick/impl=coterie", func() { ours.Tick() }},
-		{"op=tick/impl=serf", func() { theirs.Increment() }},
-		{"op=witness/impl=coterie", func() { _, _ = ours.Witness(ours.Now() + 1) }},
-		{"op=witness/impl=serf", func() { theirs.Witness(theirs.Time() + 1) }},
+		{"tick", "coterie", func() { ours.Tick() }},
+		{"tick", "serf", func() { theirs.Increment() }},
+		{"witness", "coterie", func() { _, _ = ours.Witness(ours.Now() + 1) }},
+		{"witness", "serf", func() { theirs.Witness(theirs.Time() + 1) }},
 	} {
-		b.Run(row.name, func(b *testing.B) { clockload.Parallel(b, row.op) })
+		b.Run("op="+row.op+"/procs=1/impl="+row.impl, func(b *testing.B) {
+			for b.Loop() {
+				row.call()
+			}
+		})
+		b.Run("op="+row.op+"/procs=all/impl="+row.impl, func(b *testing.B) { clockload.Parallel(b, row.call) })
 	}
 }

@@ -64,7 +64,11 @@ func (h headline) impls() []string { return append([]string{ours}, h.peers...) }
 var headlines = []headline{
 	{
 		primitive: "clock", label: "a Lamport clock witnesses a time",
-		family: "BenchmarkLamport", work: "op=witness", unit: "ns/op", peers: []string{"serf"},
+		family: "BenchmarkLamport", work: "op=witness/procs=1", unit: "ns/op", peers: []string{"serf"},
+	},
+	{
+		primitive: "clock", label: "the same on all cores at once; serf does not count a late time",
+		family: "BenchmarkLamport", work: "op=witness/procs=all", unit: "ns/op", peers: []string{"serf"},
 	},
 	{
 		primitive: "crdt", label: "a replica applies an edit of a record",
@@ -131,8 +135,8 @@ var headlines = []headline{
 		family: "BenchmarkUpdate", work: "scheme=default/nodes=100", unit: "ns/update", peers: []string{"rebuild"},
 	},
 	{
-		primitive: "lock", label: "16 callers contend for a lock; redsync's one Redis does not sync",
-		family: "BenchmarkLock", work: "callers=16", unit: "calls/s", peers: []string{"etcd", "redsync"},
+		primitive: "lock", label: "16 callers contend for a lock on three nodes; each peer has one node",
+		family: "BenchmarkLock", work: "callers=16", unit: "calls/s", peers: []string{"etcd", "redsync", "redsync-default"},
 	},
 	{
 		primitive: "txn", label: "two-phase commit, 512 clients",
