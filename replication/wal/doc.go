@@ -53,7 +53,7 @@
 //
 // Large writes and removals delay the syncs of all files on a disk. On Linux, a snapshot therefore goes to the disk in steps while it
 // is written, and a removed file is freed in steps. The space of a segment returns shortly after Keep, and before Close returns.
-// A removed file stays whole while it has another link or a reader.
+// With less than 1 GiB of free space, it returns before Keep does. A removed file stays whole while it has another link or a reader.
 //
 // A stream that keeps little and goes quiet would hold all later segments. To prevent this, the log copies the records
 // of the streams in the oldest segment to the head, at most a quarter of a segment at a time. It does so once it is

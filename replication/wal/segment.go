@@ -23,7 +23,7 @@ func (l *Log) roll(need int64) error {
 	h := header{number: old.seg.number + 1, size: size, prevEnd: old.off, prevSalt: old.seg.salt}
 	freeing := l.reaper.held() > 0
 	next, err := l.newHead(h)
-	if err != nil && freeing { // a full disk may have room once the removed segments are freed
+	if err != nil && freeing { // a quota or a large segment may need the space of the removed segments
 		l.reaper.wait()
 		next, err = l.newHead(h)
 	}

@@ -13,7 +13,7 @@ const freeStep = 2 << 20
 func (OS) Hold(name string) Blocks {
 	// Through a symbolic link, Free would look at a file that Remove does not delete.
 	info, err := os.Lstat(name)
-	if err != nil || !info.Mode().IsRegular() || info.Size() <= freeStep {
+	if err != nil || !info.Mode().IsRegular() || info.Size() <= freeStep || !hasRoom(name, info.Size()) {
 		return nil
 	}
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
@@ -21,6 +21,19 @@ func (OS) Hold(name string) Blocks {
 		return nil // Remove frees the blocks itself
 	}
 	return openBlocks{f, info.Size()}
+}
+
+// minRoom is the free space below which no file is held, in bytes.
+const minRoom = 1 << 30
+
+// hasRoom reports whether the disk can do without the space of a file for a while. On a nearly full disk the next write may
+// need that space, and a log that fails to write stops for good.
+func hasRoom(name string, size int64) bool {
+	var disk syscall.Statfs_t
+	if syscall.Statfs(name, &disk) != nil {
+		return false
+	}
+	return disk.Bavail*uint64(disk.Bsize) >= minRoom+uint64(size)
 }
 
 type openBlocks struct {

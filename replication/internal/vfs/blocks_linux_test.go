@@ -17,6 +17,9 @@ func largeFile(t *testing.T) string {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "file")
 	require.NoError(t, os.WriteFile(name, large, 0o600))
+	if !hasRoom(name, int64(len(large))) {
+		t.Skip("the disk is nearly full")
+	}
 	return name
 }
 
@@ -69,4 +72,15 @@ func TestHoldIgnoresASymbolicLink(t *testing.T) {
 	name := largeFile(t)
 	require.NoError(t, os.Symlink(name, name+".link"))
 	require.Nil(t, OS{}.Hold(name+".link"))
+}
+
+func TestANearlyFullDiskHoldsNoFile(t *testing.T) {
+	dir := t.TempDir()
+	if err := syscall.Mount("none", dir, "tmpfs", 0, "size=48m"); err != nil {
+		t.Skipf("no small file system: %v", err)
+	}
+	defer func() { require.NoError(t, syscall.Unmount(dir, syscall.MNT_DETACH)) }()
+	name := filepath.Join(dir, "file")
+	require.NoError(t, os.WriteFile(name, large, 0o600))
+	require.Nil(t, OS{}.Hold(name))
 }

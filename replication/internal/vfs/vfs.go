@@ -21,8 +21,8 @@ type FS interface {
 	Rename(from, to string) error
 	// Remove deletes a file.
 	Remove(name string) error
-	// Hold keeps the blocks of a large file in use beyond Remove, which is then quick. It returns nil for a small file, and
-	// where the system cannot do so.
+	// Hold keeps the blocks of a large file in use beyond Remove, which is then quick. It returns nil for a small file, on a
+	// nearly full disk, and where the system cannot do so.
 	Hold(name string) Blocks
 	// SyncDir makes durable which files the folder holds.
 	SyncDir(dir string) error
