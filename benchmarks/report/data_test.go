@@ -178,3 +178,37 @@ func TestCommittedDocumentsComeFromTheCommittedData(t *testing.T) {
 		require.Equal(t, string(want), string(got), "%s is stale; run: go run -C benchmarks ./report -draw", file)
 	}
 }
+
+func TestADamagedDataFileIsRefused(t *testing.T) {
+	const head, sample = "\nfamily: BenchmarkX\n", "BenchmarkX 1 5 ns/op\n"
+	file := filepath.Join(t.TempDir(), "results.txt")
+	loadText := func(text string) error {
+		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+		_, err := load(file)
+		return err
+	}
+	require.NoError(t, loadText(head+sample))
+	require.NoError(t, loadText(strings.ReplaceAll(head+sample, "\n", "\r\n")))
+	for name, text := range map[string]string{
+		"a merge conflict": head + "<<<<<<< ours\n" + sample + "=======\n" + sample + ">>>>>>> theirs\n",
+		"a family twice":   head + sample + head + sample,
+		"a cut line":       head + strings.TrimSuffix(sample, "op\n"),
+		"a tail of zeros":  head + sample + "\x00\x00",
+	} {
+		require.ErrorContains(t, loadText(text), "is damaged or out of place", name)
+	}
+}
+
+func TestALostDataFileLeavesTheDocumentsAlone(t *testing.T) {
+	p := plan{root: t.TempDir()}
+	const page = "# Results\n\n## BenchmarkX\n"
+	require.NoError(t, os.Mkdir(p.path("benchmarks"), 0o700))
+	require.NoError(t, os.WriteFile(p.path(readmeFile), []byte(beginMarker+endMarker), 0o600))
+	require.NoError(t, os.WriteFile(p.path(resultsFile), []byte(page), 0o600))
+	for _, arg := range []string{"-draw", "X"} {
+		require.ErrorContains(t, command(t.Context(), p, []string{arg}, new(strings.Builder)), "has no samples")
+	}
+	after, err := os.ReadFile(p.path(resultsFile))
+	require.NoError(t, err)
+	require.Equal(t, page, string(after))
+}

@@ -16,6 +16,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -38,6 +39,9 @@ func command(ctx context.Context, p plan, args []string, progress io.Writer) err
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
+	if i := slices.IndexFunc(flags.Args(), func(arg string) bool { return strings.HasPrefix(arg, "-") }); i >= 0 {
+		return fmt.Errorf("the flag %s must stand before the families", flags.Arg(i))
+	}
 	only := familyNames(flags.Args())
 	left := familyNames(strings.FieldsFunc(*except, func(r rune) bool { return r == ',' }))
 	if *drawOnly && len(only)+len(left) > 0 {
@@ -51,6 +55,9 @@ func command(ctx context.Context, p plan, args []string, progress io.Writer) err
 	if err != nil {
 		return err
 	}
+	if len(data.families) == 0 && (*drawOnly || len(only) > 0) && hasFigures(p) {
+		return fmt.Errorf("%s has no samples, so %s would lose its rows; restore the file from git, or measure all families", dataFile, resultsFile)
+	}
 	if !*drawOnly {
 		r := run{plan: p, data: data, progress: progress}
 		if err := r.measureAll(ctx, only, left); err != nil {
@@ -59,6 +66,11 @@ func command(ctx context.Context, p plan, args []string, progress io.Writer) err
 		err = errors.Join(r.failures...)
 	}
 	return errors.Join(err, draw(p, data), checkHeadlines(p.headlines, data))
+}
+
+func hasFigures(p plan) bool {
+	page, _ := os.ReadFile(p.path(resultsFile)) // a missing page has none
+	return strings.Contains(string(page), "\n## Benchmark")
 }
 
 // familyNames accepts each name with or without its prefix "Benchmark".

@@ -36,7 +36,8 @@ func load(file string) (*store, error) {
 		return nil, err
 	}
 	data := &store{families: map[string]*family{}, problems: map[string]string{}}
-	sections := strings.Split("\n"+strings.ReplaceAll(string(text), "\r\n", "\n"), familyPrefix)
+	content := strings.ReplaceAll(string(text), "\r\n", "\n")
+	sections := strings.Split("\n"+content, familyPrefix)
 	for line := range strings.Lines(sections[0]) {
 		line = strings.TrimSpace(line)
 		if problem, ok := strings.CutPrefix(line, problemPrefix); ok {
@@ -60,7 +61,27 @@ func load(file string) (*store, error) {
 		}
 		data.families[name] = f
 	}
+	if err := data.checkAgainst(content); err != nil {
+		return nil, fmt.Errorf("%s: %w; restore the file from git, and measure the changed families again", file, err)
+	}
 	return data, nil
+}
+
+// checkAgainst refuses a text that save would not have written. The Go benchmark format skips unknown lines, so both sides of
+// a merge conflict would pass for one run.
+func (s *store) checkAgainst(text string) error {
+	written, err := s.encode()
+	if err != nil {
+		return err
+	}
+	want := slices.Collect(strings.Lines(string(written)))
+	got := slices.Collect(strings.Lines(text))
+	for i, line := range got {
+		if i >= len(want) || line != want[i] {
+			return fmt.Errorf("line %d, %.60q, is damaged or out of place", i+1, line)
+		}
+	}
+	return nil
 }
 
 // setting finds the line "key: value".
@@ -71,6 +92,14 @@ func setting(text, key string) (value string, ok bool) {
 }
 
 func (s *store) save(file string) error {
+	text, err := s.encode()
+	if err != nil {
+		return err
+	}
+	return replaceFile(file, text)
+}
+
+func (s *store) encode() ([]byte, error) {
 	var b bytes.Buffer
 	for _, subject := range slices.Sorted(maps.Keys(s.problems)) {
 		fmt.Fprintf(&b, "%s%s: %s\n", problemPrefix, subject, s.problems[subject])
@@ -87,14 +116,14 @@ func (s *store) save(file string) error {
 		writer := benchfmt.NewWriter(&b)
 		for _, sample := range f.samples {
 			if err := writer.Write(sample.result); err != nil {
-				return err
+				return nil, err
 			}
 		}
 		for _, skip := range f.skips {
 			fmt.Fprintf(&b, "    %s\n--- SKIP: %s\n", skip.reason, skip.name)
 		}
 	}
-	return replaceFile(file, b.Bytes())
+	return b.Bytes(), nil
 }
 
 // sorted returns the families by folder and name, so that neighbours in the file share most of their setup.
