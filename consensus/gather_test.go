@@ -40,9 +40,9 @@ func TestABatchWaitsNoLongerThanASync(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			g, resumed := busyGatherer(t, lastSync)
 			require.True(t, g.hold())
-			time.Sleep(limit - 1)
+			time.Sleep(limit - time.Nanosecond)
 			require.Zero(t, resumed.Load())
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			synctest.Wait()
 			require.EqualValues(t, 1, resumed.Load())
 			require.False(t, g.hold())

@@ -121,6 +121,7 @@ func emptyChart() *plot.Plot {
 	p.Y.Scale = plot.LogScale{}
 	p.Title.Padding = 8
 	p.Legend.Top, p.Legend.YOffs, p.Legend.Padding = true, -6, 3
+	p.Legend.Left, p.Legend.XOffs = true, 0.6*pictureWidth // the text follows its symbol, so a wider font covers nothing
 	for _, style := range []*shapes.TextStyle{
 		&p.Title.TextStyle, &p.X.Label.TextStyle, &p.X.Tick.Label, &p.Y.Tick.Label, &p.Legend.TextStyle,
 	} {
