@@ -49,6 +49,7 @@ func TestEachEventEndsInAnOutputAReportOrACounter(outer *testing.T) {
 		w.OnLate = func(e event, _ error) { inWindow = append(inWindow, e.Value.id) }
 		w.MaxAhead = rapid.SampledFrom([]time.Duration{0, time.Hour}).Draw(t, "ahead")
 		*rapid.SampledFrom([]*time.Duration{&w.Wait, &w.Idle, &w.Skip}).Draw(t, "option") = seconds(20)
+		w.FollowDropped = rapid.Bool().Draw(t, "follow")
 		p := pattern(60, isA, Not(has(2))) // each taken event is a match
 		p.MaxPartial = 3
 		j := newJob(newDisk(), make([]reader, len(logs))...)

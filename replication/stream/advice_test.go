@@ -97,11 +97,15 @@ func TestAdviceOnUploadsBehindAFilter(t *testing.T) {
 			events[i].Logged = time.Now().Add(time.Hour)
 		}
 		time.Sleep(time.Hour)
-		for idle, late := range map[time.Duration]uint64{0: 3, 2 * time.Hour: 0} {
+		for _, c := range []struct {
+			idle, skip time.Duration
+			follow     bool
+			late       uint64
+		}{{}, {skip: time.Minute}, {idle: 2 * time.Hour}, {idle: 2 * time.Hour, follow: true}, {follow: true, late: 3}} {
 			w := ids(Tumbling(time.Minute))
-			w.Idle = idle
+			w.Idle, w.Skip, w.FollowDropped = c.idle, c.skip, c.follow
 			j := newJob(newDisk(), logOf(events, ErrEnd)).withWindow(w).behindFilter(func(id int) bool { return id == 0 || id%2 == 1 })
-			require.Equal(t, late, j.runFor(t, time.Second).Operators["window"].Late)
+			require.Equal(t, c.late, j.runFor(t, time.Second).Operators["window"].Late, "%+v", c)
 		}
 	})
 }

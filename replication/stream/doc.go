@@ -28,7 +28,8 @@
 // An empty or silent source holds the watermark. [SourceMetrics.Holds] shows that source, and after a minute the log names it.
 // Set [Window.Skip] to go on without it. Set [Window.Idle] instead if windows must also close while all sources are silent.
 // An operator whose Time returns [Stamp.Processed] needs neither, because it follows the clock of its Task.
-// If Processed only stands in for a missing time, return Processed.Add(-1), which starts no clock. For filters, see [FlatMap].
+// If Processed only stands in for a missing time, return Processed.Add(-1), which starts no clock.
+// A source also holds the watermark while a [FlatMap] drops all its events; see [Window.FollowDropped].
 //
 // # Wrong times
 //
@@ -44,7 +45,7 @@
 //   - The pace of the sources changes no final value, if the order of Add does not matter. It can change the revisions,
 //     and the order of outputs with one end.
 //   - These two rules exclude processing time, refused events, Idle and Skip: the events of a source that returns may be late.
-//     They also exclude events that are late because of the estimate in [FlatMap].
+//     They also exclude events that are late because of [Window.FollowDropped].
 //   - Each event is taken, late or refused: see [OperatorMetrics].
 //   - A producer's fast clock makes no event late that reaches the log within Wait. Without [Stamp.Logged], set [Window.MaxAhead].
 //   - After a crash at any point, each event has changed the state once.

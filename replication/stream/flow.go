@@ -78,13 +78,16 @@ func follower[U, T any](in *Flow[T]) *Flow[U] {
 // FlatMap returns the flow of the values that f emits, so it can filter and split. An error stops the Task, which reads
 // the event again at its next start.
 //
-// A dropped event advances its source if it has a [Stamp.Logged], once the log is a minute further. The source moves as far as the log,
-// but not beyond the own time of a dropped event. So the operator calls its Time for one dropped event a minute, and ignores a panic there.
-//   - That needs an operator on T, or on the value of such an [Event]. Any other operator waits, and the log names the source.
-//     With [Window.Skip] it goes by the log alone.
-//   - If the emitted events can fall over a minute behind the dropped events, as uploads behind heartbeats do, they are late.
-//     Set [Window.Idle] above the longest delay then. With Idle, a dropped event counts as silence.
-//   - Without Logged, filter in [Window.Add] or in the steps of the [Pattern].
+// By default a dropped event does not advance the watermark. Windows wait for the next emitted event, and the log names the
+// source. There are two ways to close them earlier, and both need a [Stamp.Logged]:
+//   - With [Window.Idle], a dropped event counts as silence. Set Idle above the longest delay of the emitted events.
+//   - With [Window.FollowDropped], a dropped event advances its source once the log is a minute further.
+//
+// Without Logged, filter in [Window.Add] or in the steps of the [Pattern].
+//
+// FollowDropped moves the source as far as the log, but not beyond the dropped event's own time. So the operator calls its Time
+// for one dropped event a minute, and ignores a panic there. That needs an operator on T, or on the value of such an [Event].
+// Any other operator also needs [Window.Skip], and then goes by the log alone.
 func FlatMap[T, U any](in *Flow[T], f func(value T, emit func(U)) error) *Flow[U] {
 	out := follower[U](in)
 	var current U

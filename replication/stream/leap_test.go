@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -76,4 +77,32 @@ func TestMaxAheadProtectsFilesThatAreMergedByTheirOwnTimes(t *testing.T) {
 	o := must(w.Open())
 	require.NoError(t, firstError(o.Over(Merge(Events(source(wrong), own), Events(source(right), own)))))
 	require.EqualValues(t, 200, o.Metrics().Taken)
+}
+
+func TestOnlyAnotherEventConfirmsTheLeapOfASplitEvent(t *testing.T) {
+	for name, c := range map[string]struct {
+		events    []event
+		watermark int
+	}{
+		"a wrong first row": {withWrongRow(0, years), 99},
+		"a wrong later row": {withWrongRow(10, years), 99},
+		"a true leap":       {at(1, 2, years, years+1, years+2), years + 2},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := ids(Tumbling(seconds(10)))
+			w.MaxAhead = time.Hour
+			j := newJob(newDisk(), logOf(c.events, nil))
+			j.Build = func(events *Flow[event]) {
+				w.On(FlatMap(events, func(e event, emit func(event)) error {
+					for range 3 {
+						emit(e)
+					}
+					return nil
+				}), "items")
+			}
+			counts := j.runFor(t, time.Second).Operators["items"]
+			require.EqualValues(t, 3*len(c.events), counts.Taken, name)
+			require.Equal(t, second(c.watermark).Unix(), counts.Watermark, name)
+		})
+	}
 }

@@ -23,6 +23,7 @@ type Pattern[T any, K comparable] struct {
 	Overlap bool
 
 	Wait, Idle, Skip, MaxAhead time.Duration               // as in Window
+	FollowDropped              bool                        // as in Window
 	OnLate                     func(event T, reason error) // as in Window
 	MaxKeys                    int                         // bounds the keys with stored events; default 1 million
 	// MaxPartial bounds the stored events of one key; default 100,000. An event that passes a test is stored until the
@@ -53,6 +54,7 @@ func (p Pattern[T, K]) On(events *Flow[T], name string) *Flow[Match[T, K]] {
 func (p Pattern[T, K]) Open() (*Operator[T, Match[T, K]], error) {
 	v := valid.New("stream: Pattern.")
 	o := newOperator[T, Match[T, K]](v, p.Time, p.OnLate, p.Wait, p.Idle, p.Skip, p.MaxAhead)
+	o.watermark.followsDropped = p.FollowDropped
 	a := &automaton[T]{states: []state{{final: true}}}
 	a.start = a.begin(p.Steps, 0)
 	v.Require(a.fault == "", "Steps %s", a.fault)

@@ -160,6 +160,7 @@ func (r *runner[T]) take(ctx context.Context, a answer[T]) error {
 		}
 		e.Source, e.Sources, e.Processed = a.source, at.sources, processed
 		*position, at.logged, r.changed = e.Position, instantOf(e.Logged), true
+		at.position = e.Position
 		if r.events.push(e); r.err != nil {
 			r.err = fmt.Errorf("source %q, position %d: %w", name, *position, r.err)
 		}

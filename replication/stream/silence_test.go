@@ -38,8 +38,14 @@ func (j *job) behindBlindFilter(keep func(id int) bool) *job {
 	return j
 }
 
-func skipping() Window[event, string, []int] {
+func following() Window[event, string, []int] {
 	w := ids(Tumbling(seconds(10)))
+	w.FollowDropped = true
+	return w
+}
+
+func skipping() Window[event, string, []int] {
+	w := following()
 	w.Skip = seconds(5)
 	return w
 }
@@ -57,7 +63,7 @@ func TestDroppedEventsAdvanceTheirSource(t *testing.T) {
 	for _, age := range []time.Duration{0, time.Hour} {
 		for _, skip := range []time.Duration{0, seconds(5)} {
 			synctest.Test(t, func(t *testing.T) {
-				w := ids(Tumbling(seconds(10)))
+				w := following()
 				w.Skip = skip
 				j := newJob(newDisk(), slow(logOf(live(upTo(200, 1)...), nil), seconds(3)), logOf(live(upTo(200, 2)...), nil))
 				j.withWindow(w).behindFilter(func(id int) bool { return id == 1 })
@@ -69,6 +75,30 @@ func TestDroppedEventsAdvanceTheirSource(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestLogNamesTheOptionThatEndsAWaitBehindAFilter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, p := ids(Tumbling(seconds(10))), pattern(10, Is(func(event) bool { return true }), Not(has(2)))
+		matches := 0
+		j := newJob(newDisk(), logOf(live(upTo(600, 1)...), nil))
+		j.Build = func(events *Flow[event]) {
+			w.On(events, "window").Each(j.emitPane)
+			p.On(events, "pattern").Each(func(Match[event, string]) { matches++ })
+		}
+		log := j.behindFilter(func(id int) bool { return id == 1 }).keepLog()
+		require.Equal(t, 2, j.runFor(t, 3*time.Minute).Sources[0].Holds)
+		require.Empty(t, j.got)
+		require.Zero(t, matches)
+		require.Regexp(t, `WARN.*FollowDropped.*operator=window sources=\[log0\]`, log.String())
+
+		w.FollowDropped, p.FollowDropped = true, true
+		log = j.keepLog()
+		j.runFor(t, 3*time.Minute)
+		require.Len(t, j.got, 1)
+		require.Equal(t, 1, matches)
+		require.NotContains(t, log.String(), "WARN")
+	})
 }
 
 func TestDroppedEventsMakeNoBacklogLate(t *testing.T) {
@@ -90,13 +120,13 @@ func TestEstimateForDroppedEventsLearnsALongerDelay(t *testing.T) {
 		rare := func(id int) bool { return id%300 == 0 }
 		require.EqualValues(t, 1, j.behindBlindFilter(rare).runFor(t, time.Second).Operators["window"].Late)
 
-		j = newJob(newDisk(), logOf(events, nil)).withWindow(ids(Tumbling(seconds(10)))).behindFilter(rare)
+		j = newJob(newDisk(), logOf(events, nil)).withWindow(following()).behindFilter(rare)
 		require.Zero(t, j.runFor(t, time.Second).Operators["window"].Late, "the dropped events show the delay")
 		require.Len(t, j.got, 10)
 
-		j = newJob(newDisk(), logOf(events, nil)).withWindow(ids(Tumbling(seconds(10)))).behindBlindFilter(rare)
+		j = newJob(newDisk(), logOf(events, nil)).withWindow(following()).behindBlindFilter(rare)
 		log := j.keepLog()
-		require.Zero(t, j.runFor(t, 2*stallWarning).Operators["window"].Late, "by default the operator makes no guess")
+		require.Zero(t, j.runFor(t, 2*stallWarning).Operators["window"].Late, "without Skip the operator makes no guess")
 		require.Contains(t, log.String(), "sources=[log0]")
 	})
 }

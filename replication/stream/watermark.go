@@ -44,6 +44,7 @@ func floor(t instant, step int64) instant {
 // arrival is the part of a Stamp that operators need.
 type arrival struct {
 	source, sources   int
+	position          uint64 // set by a Task; all values that a FlatMap makes from one event share it
 	logged, processed instant
 	silent            time.Duration
 	polled            bool // the silence was seen before the latest events of other sources, but after the preceding silence
@@ -54,11 +55,20 @@ type arrival struct {
 type watermark struct {
 	wait, idle, maxAhead int64
 	skips                bool // idle comes from Skip
+	followsDropped       bool // see Window.FollowDropped
 	derived              bool // the events come from another operator
 	marks
 	leaps  []leap // for each source
-	blind  bool   // since the last event, a filter has dropped an event without a usable time
-	lowest int    // the source that holds the watermark back
+	blind  bool   // since the last event, a filter has dropped events that could not advance their source
+	input  input
+	lowest int // the source that holds the watermark back
+}
+
+// input is the event of a Task whose values an operator is taking. No batch ends within an event, so it is not saved.
+type input struct {
+	source   int
+	position uint64
+	previous instant // the Previous of the source before this event
 }
 
 // marks is the saved part of a watermark.
@@ -91,6 +101,7 @@ func (w *watermark) source(a *arrival) *sourceTime {
 // the pace of other sources does not decide whether an event is late.
 func (w *watermark) event(a *arrival, t instant) (instant, error) {
 	s, arrived, trusted := w.source(a), a.logged, t
+	confirmed := w.confirmed(a, s)
 	switch {
 	case t == 0:
 		w.pause(a)
@@ -105,7 +116,7 @@ func (w *watermark) event(a *arrival, t instant) (instant, error) {
 	case arrived != 0 && !w.doubtsLog(a, t):
 		trusted = min(t, arrived)
 	case w.maxAhead > 0 && t-max(s.Newest, w.Mark+w.wait) > w.maxAhead:
-		trusted = min(t, s.Previous)
+		trusted = min(t, confirmed)
 		arrived = min(arrived, trusted)
 	}
 	w.noteLeap(a, t, s.Newest, trusted)
@@ -126,11 +137,21 @@ func (w *watermark) event(a *arrival, t instant) (instant, error) {
 	return w.Mark, nil
 }
 
-// begin follows the first event of all sources. That event gives a time to the events that a filter has dropped before it.
+// confirmed returns the time up to which a source may leap with this value. Both the previous value and the previous event
+// must have reached it. Otherwise the second item of an order with a wrong year would confirm the first item.
+func (w *watermark) confirmed(a *arrival, s *sourceTime) instant {
+	sameEvent := a.position != 0 && a.position == w.input.position && a.source == w.input.source
+	if !sameEvent {
+		w.input = input{a.source, a.position, s.Previous}
+	}
+	return min(s.Previous, w.input.previous)
+}
+
+// begin follows the first event of all sources. With FollowDropped, it gives a time to the events that were dropped before it.
 func (w *watermark) begin(t, arrived instant) {
 	for i := range w.Sources {
 		s := &w.Sources[i]
-		if s.Arrived != 0 && arrived != 0 {
+		if w.followsDropped && s.Arrived != 0 && arrived != 0 {
 			s.Newest = t + s.Arrived - arrived
 		} else {
 			s.Arrived = arrived
@@ -175,7 +196,7 @@ func (w *watermark) straggler(a *arrival, t instant, taken bool) {
 		w.pause(a)
 	}
 	// If only dropped events have passed this event, the delay has grown. With the old delay all further events would be late.
-	if !w.runsOn() && s.Resumed != 0 && t > s.Previous {
+	if w.followsDropped && !w.runsOn() && s.Resumed != 0 && t > s.Previous {
 		s.Previous = t
 		s.Arrived = max(s.Arrived, a.logged+s.Newest-t)
 	}
@@ -200,7 +221,11 @@ func (w *watermark) pass(a *arrival, ownTime func() instant) {
 	switch {
 	case s.Resumed == 0 || a.logged < s.Resumed:
 		s.Resumed = a.logged
-	case a.logged-s.Resumed >= int64(backlogGrace):
+	case a.logged-s.Resumed < int64(backlogGrace):
+	case !w.followsDropped:
+		w.blind = true
+		s.Resumed = a.logged
+	default:
 		limit := ownTime()
 		w.blind = limit == 0 && !w.skips // the log alone would make the events of a lagging producer late
 		if !w.blind {

@@ -35,10 +35,14 @@ type Window[T any, K comparable, A any] struct {
 	// Skip is like Idle, but time stands still while all sources are silent. So the last windows wait for further events.
 	// After such a silence each source has this time again to deliver its backlog. Set at most one of Idle and Skip.
 	Skip time.Duration
+	// FollowDropped lets the events that a FlatMap drops advance the watermark, so windows close although few events pass the filter.
+	// Do not set it if the emitted events can fall over a minute behind the dropped events, as uploads behind heartbeats do.
+	// Such events would be late. It has no effect with Idle. See FlatMap for the requirements.
+	FollowDropped bool
 	// MaxAhead bounds the time by which an event may be after its Stamp.Logged; default 1 hour. For the watermark, no event
 	// is newer than its Logged. If Logged is missing, or only repeats the time of the event, there is no default.
 	// Set MaxAhead then: a longer leap moves the watermark only if the next event of the source confirms it.
-	// See "Wrong times" in the package comment.
+	// The values that FlatMap makes from one event do not confirm each other. See "Wrong times" in the package comment.
 	MaxAhead time.Duration
 	// Revise keeps closed windows for this time, so that a late event yields its panes again. Each such pane of a sliding
 	// window combines all of its slides again. Sessions do not allow it. Default 0.
@@ -92,6 +96,7 @@ func (w Window[T, K, A]) On(events *Flow[T], name string) *Flow[Pane[K, A]] {
 func (w Window[T, K, A]) Open() (*Operator[T, Pane[K, A]], error) {
 	v, a, values := valid.New("stream: Window."), w.Assign, codec.For[A]("value")
 	o := newOperator[T, Pane[K, A]](v, w.Time, w.OnLate, w.Wait, w.Idle, w.Skip, w.MaxAhead)
+	o.watermark.followsDropped = w.FollowDropped
 	switch sized := a.Size != 0 || a.Slide != 0; {
 	case sized && a.Gap == 0 && a.Func == nil:
 		checkDuration(v, "Assign.Size", a.Size, 1)

@@ -16,7 +16,7 @@
 //   - On unbounded input, Prism splits sessions, also without this package. Try sessions there with bounded input only.
 //   - The keys 0.0 and -0.0 differ.
 //
-// The sources of the pipeline make the watermark, and the runner manages the memory. So Idle, Skip and MaxKeys have no effect.
+// The sources of the pipeline make the watermark, and the runner manages the memory. So Idle, Skip, FollowDropped and MaxKeys have no effect.
 // A window yields only its final pane, when that watermark is Wait plus Revise after its end. The runner drops later events.
 //
 // # Timestamps
