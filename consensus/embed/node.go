@@ -142,7 +142,7 @@ func (n *Node) open() (err error) {
 	n.stores = newStores(whole, &n.keeper)
 	n.peers = n.servePeers()
 	n.own = append(n.own, n.peers)
-	if consensus.Serve(n.server, whole); port != nil {
+	if consensus.Serve(n.server, served{whole}); port != nil {
 		n.loops.Go(func() { _ = n.server.Serve(port.clients) }) // it ends with Shutdown
 	}
 	return errors.Join(err,

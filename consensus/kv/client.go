@@ -289,10 +289,7 @@ func (c *Client) askOnce(ctx context.Context, q *query) (r wire.Reader, revision
 	} else {
 		a, err = c.replica.Read(ctx, b)
 	}
-	if err != nil {
-		return r, 0, err
-	}
-	return readAnswer(a)
+	return c.readResponse(a, err)
 }
 
 // do has a command applied, exactly once if there are sessions.
@@ -306,8 +303,17 @@ func (c *Client) do(ctx context.Context, b []byte) (r wire.Reader, revision uint
 	} else {
 		a, err = c.once.Propose(ctx, b)
 	}
-	if err != nil {
-		return r, 0, err
+	return c.readResponse(a, err)
+}
+
+// readResponse decodes the result of a call to the replica. The Client has checked its request, so a server that finds it
+// malformed is probably not a plain Store.
+func (c *Client) readResponse(response []byte, err error) (r wire.Reader, revision uint64, _ error) {
+	if err == nil {
+		r, revision, err = readAnswer(response)
 	}
-	return readAnswer(a)
+	if _, dialed := c.replica.(*consensus.Client); dialed && errors.Is(err, ErrBadCommand) {
+		err = fmt.Errorf("%w; for the nodes of package embed and of coterie serve, connect by embed.Dial, not by consensus.Dial", err)
+	}
+	return r, revision, err
 }

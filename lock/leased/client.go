@@ -19,7 +19,7 @@ import (
 
 // Config has the store and the duration of the leases.
 type Config struct {
-	// Replica is a replica of a kv.Store, in this process or from consensus.Dial. A replica in this process should be
+	// Replica is a replica of a kv.Store, local or remote; see the package comment. A replica in this process should be
 	// kv.Watchable, so that waiters are notified at once. It is required. The Client does not close it. A Replica that
 	// is not a consensus.Replica has no sessions. Then an unknown outcome costs the Client all locks with the same TTL.
 	Replica coterie.Replica

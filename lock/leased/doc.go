@@ -6,12 +6,18 @@
 // replicated log, see lock/centralized. Where the state itself can be kept in consensus/kv, a transaction
 // needs no lock.
 //
-// A process uses it through a [Client], over its own replica or over a connection to remote replicas from
-// consensus.Dial:
+// A process uses it through a [Client]. For a cluster of coterie serve, or of [github.com/coterie-go/coterie/consensus/embed]:
 //
-//	cluster, err := consensus.Dial(ctx, consensus.ClientConfig{Addrs: addrs}) // of replicas of a kv.Store, served
-//	locks, err := leased.New(leased.Config{Replica: cluster})
+//	cluster, err := embed.Dial(ctx, embed.ClientConfig{Peers: peers}) // the addresses in -peers, not the HTTP addresses
+//	locks, err := leased.New(leased.Config{Replica: cluster.Replica()})
 //	err = locks.Do(ctx, "report", func(ctx context.Context, token uint64) error { return write(ctx, token) })
+//
+// For an etcd cluster, use the module github.com/coterie-go/coterie/consensus/kv/etcd:
+//
+//	replica, err := etcd.New(etcd.Config{Client: client}) // a *clientv3.Client with a keep-alive
+//	locks, err := leased.New(leased.Config{Replica: replica})
+//
+// If you run a kv.Store on Raft or Paxos yourself, pass the local node, or the result of consensus.Dial.
 //
 // # Guarantees
 //
