@@ -150,13 +150,10 @@ func (c *call) discardBody() {
 // addBodyParams adds the parameters in the body of a POST to the query. The body is a JSON object or a form.
 // The server also notices a caller that leaves only after the end of the body.
 func (c *call) addBodyParams() {
-	if c.r.Body == nil {
-		return
-	}
 	body, err := c.readUpTo(nil, smallBodyBytes)
 	c.err = cmp.Or(c.err, err)
 	c.require(len(body) <= smallBodyBytes, "the parameters in the body have over %d bytes", smallBodyBytes)
-	params, err := parseParams(bytes.TrimSpace(bytes.TrimPrefix(body, []byte("\ufeff"))))
+	params, err := parseParams(body)
 	c.require(err == nil, "the body is neither a JSON object nor a form with parameters: %v", err)
 	for name, values := range params {
 		inPath := c.r.PathValue(name) != "" && slices.Equal(values, []string{c.r.PathValue(name)})
@@ -166,7 +163,23 @@ func (c *call) addBodyParams() {
 	}
 }
 
+// addBodyTimeout takes the timeout from a body that may be any note. The timeout in the URL wins.
+func (c *call) addBodyTimeout() {
+	body, err := c.readUpTo(nil, smallBodyBytes)
+	c.err = cmp.Or(c.err, err)
+	if len(body) > smallBodyBytes {
+		c.discardBody()
+		return
+	}
+	params, _ := parseParams(body) // a note need not be well-formed
+	if params.Has("timeout") && !c.query.Has("timeout") {
+		c.query["timeout"] = params["timeout"]
+	}
+}
+
+// parseParams returns the readable parameters also with an error.
 func parseParams(body []byte) (url.Values, error) {
+	body = bytes.TrimSpace(bytes.TrimPrefix(body, []byte("\ufeff")))
 	if slices.Contains([]string{"null", "[]", `""`, "'{}'"}, string(body)) { // some clients encode a missing body so
 		return nil, nil
 	}

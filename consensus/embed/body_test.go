@@ -68,6 +68,46 @@ func TestParametersInTheBodyOfAPost(t *testing.T) {
 	})
 }
 
+func TestNoteInTheBodyOfAPostWithoutParameters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, node := singleSite(t, nil)
+		s.ok("PUT /v1/queues/q", "")
+		renew := fmt.Sprint("POST /v1/leases/", must(node.KV().Grant(soon(t), time.Minute)), "/renew")
+		for _, note := range []string{"ping", `{"worker":"w1"}`, `{"load":{"cpu":[1]}}`, "{", "100%; \xff", strings.Repeat("x", 2*smallBodyBytes)} {
+			time.Sleep(40 * time.Second) // the lease survives only if each renewal applies
+			s.ok(renew, note)
+			s.ok("POST /v1/topics/q", "job")
+			s.ok("POST /v1/queues/q/release/"+s.token("q"), note)
+			token := s.token("q")
+			s.fails(400, "POST /v1/queues/q/retry/"+token, note)
+			s.fails(400, "POST /v1/queues/q/purge", note)
+			s.ok("POST /v1/queues/q/extend/"+token, note)
+			s.ok("POST /v1/queues/q/ack/"+token, note)
+			require.Zero(t, s.depth("q"))
+			s.ok("POST /v1/queues/q/redrive", note)
+			s.ok("POST /v1/admin/compare", note)
+		}
+		s.fails(400, renew+"?worker=w1", "")
+		s.fails(400, renew, "timeout=soon")
+	})
+}
+
+func TestTimeoutInANoteApplies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t).start("abc", "abc").ready("abc")
+		c.stop("b", "c")
+		time.Sleep(time.Minute)
+		for body, query := range map[string]string{
+			`{"timeout":"2s"}`: "", `{"timeout":"2s","load":[1]}`: "", "worker=w1&timeout=2s": "", "timeout=5s": "?timeout=2s",
+		} {
+			begun := time.Now()
+			request := httptest.NewRequest(http.MethodPost, "/v1/leases/1/renew"+query, strings.NewReader(body))
+			c.nodes["a"].Handler().ServeHTTP(httptest.NewRecorder(), request)
+			require.Equal(t, 2*time.Second, time.Since(begun), body)
+		}
+	})
+}
+
 // RFC 9110, sections 13.1.1 and 13.1.2.
 func TestConditionalGet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

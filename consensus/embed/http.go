@@ -45,7 +45,14 @@ const (
 	guarded                    // it obeys If-Match and If-None-Match
 	endless                    // it has no default time-out
 	hasBody                    // the body of this POST is data; in any other POST it has parameters
+	hasNote                    // the body of this POST may be any note; only a timeout in it applies
 )
+
+// takesNote reports whether the body of a request can be ignored without harm. Elsewhere an unknown name may be a misspelt
+// parameter, or a filter that a purge would not obey. A retry shares its route with verbs that have no parameters.
+func (route route) takesNote(r *http.Request) bool {
+	return route.traits&hasNote != 0 && r.PathValue("verb") != "retry"
+}
 
 // Handler serves [Node.DataHandler] and [Node.AdminHandler] together. docs/http.md describes the routes.
 //
@@ -117,7 +124,11 @@ func (n *Node) serve(route route) http.HandlerFunc {
 		if c.query, c.err = url.ParseQuery(r.URL.RawQuery); c.err != nil {
 			c.err = fmt.Errorf("%w: %w", errBadRequest, c.err)
 		}
-		if r.Method == http.MethodPost && route.traits&hasBody == 0 {
+		switch {
+		case r.Method != http.MethodPost, r.Body == nil, route.traits&hasBody != 0:
+		case route.takesNote(r):
+			c.addBodyTimeout()
+		default:
 			c.addBodyParams()
 		}
 		c.permitParams(params)

@@ -31,7 +31,7 @@ func (n *Node) adminRoutes() []route {
 			return object{}, n.Move(c.ctx, id(c), c.query.Get("address"))
 		}},
 		{"POST /v1/admin/handover", "to", 0, func(c *call) (any, error) { return object{}, n.HandOver(c.ctx, coterie.NodeID(c.query.Get("to"))) }},
-		{"POST /v1/admin/compare", "", 0, func(c *call) (any, error) { return object{"equal": true}, n.Compare(c.ctx) }},
+		{"POST /v1/admin/compare", "", hasNote, func(c *call) (any, error) { return object{"equal": true}, n.Compare(c.ctx) }},
 		{"POST /v1/admin/recover", "voters", endless, func(c *call) (any, error) {
 			ctx, cancel := context.WithTimeout(c.ctx, 15*n.cfg.ElectionTimeout)
 			defer cancel()

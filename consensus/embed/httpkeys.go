@@ -32,7 +32,7 @@ func (n *Node) keyRoutes() []route {
 			info, err := n.keys.Lease(c.ctx, c.pathNumber("lease"))
 			return object{"ttl": duration(info.TTL), "left": duration(info.Left), "keys": info.Keys}, cmp.Or(c.err, err)
 		}},
-		{"POST /v1/leases/{lease}/renew", "", 0, func(c *call) (any, error) {
+		{"POST /v1/leases/{lease}/renew", "", hasNote, func(c *call) (any, error) {
 			id := c.pathNumber("lease")
 			return act(c, func() error { return n.keys.Renew(c.ctx, id) })
 		}},

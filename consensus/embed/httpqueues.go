@@ -19,12 +19,12 @@ func (n *Node) queueRoutes() []route {
 		{"DELETE /v1/queues/{name}", "", once, func(c *call) (any, error) { return object{}, n.queues.Delete(c.ctx, name(c)) }},
 		{"POST /v1/topics/{topic}", "key id delay ttl priority", once | hasBody, n.publish},
 		{"POST /v1/queues/{name}/take", "max wait", 0, n.take},
-		{"POST /v1/queues/{name}/{verb}/{token}", "after reason permanent", once, n.settle},
+		{"POST /v1/queues/{name}/{verb}/{token}", "after reason permanent", once | hasNote, n.settle},
 		{"GET /v1/queues/{name}/messages", "after max", 0, n.peek},
 		{"POST /v1/queues/{name}/purge", "", once, func(c *call) (any, error) {
 			return reply(c, "removed", func() (int, error) { return n.queues.Purge(c.ctx, name(c)) })
 		}},
-		{"POST /v1/queues/{name}/redrive", "", 0, func(c *call) (any, error) {
+		{"POST /v1/queues/{name}/redrive", "", hasNote, func(c *call) (any, error) {
 			return reply(c, "moved", func() (int, error) { return n.queues.Redrive(c.ctx, name(c)) })
 		}},
 		{"POST /v1/groups/{name}/seek/{position}", "partition", once, func(c *call) (any, error) {
