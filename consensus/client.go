@@ -64,6 +64,8 @@ var errUnreachable = errors.New("unreachable")
 
 // Dial makes a Client. It returns when one of the replicas answers, be there a leader or not, or with an error when ctx
 // ends. The client's session is opened by its first Propose.
+//
+// For the nodes of package embed and of the command coterie serve, use embed.Dial instead.
 func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	v := valid.New("consensus: ClientConfig.")
 	v.Refuse(len(cfg.Addrs) == 0, "Addrs is required")
@@ -98,8 +100,7 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	return c, nil
 }
 
-// Propose replicates a command exactly once, whichever replica leads, see Session.Propose. If the cluster has forgotten
-// the client's session because it was idle for too long, the next one is opened.
+// Propose replicates a command exactly once, whichever replica leads, also after a long idle time. See [Proposer.Propose].
 func (c *Client) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	if c.closed.Load() {
 		return nil, errStopped
@@ -144,11 +145,11 @@ func (c *Client) Status() (status coterie.Status) {
 
 // OpenSession opens a session, in one try.
 func (c *Client) OpenSession(ctx context.Context) (uint64, error) {
-	b, err := c.call(ctx, ask{verb: verbOpen})
+	b, err := c.call(ctx, ask{verb: verbOpen, body: []byte(wantTTL)})
 	if err != nil {
 		return 0, err
 	}
-	return decodeSession(b)
+	return decodeSession(ctx, b)
 }
 
 // ProposeAs makes one try of a session's command.

@@ -54,12 +54,12 @@
 //
 // # Who may propose
 //
-// Every node, by a [Session]. In raft and paxos its commands reach the leader over the connections of the nodes, and are
+// Every node, by a [Proposer]. In raft and paxos its commands reach the leader over the connections of the nodes, and are
 // applied exactly once. A plain Propose is one try at one node. If another node leads, the error is a
 // [*coterie.NotLeaderError]. Every node answers reads.
 //
-//	session, err := node.NewSession(ctx)
-//	result, err := session.Propose(ctx, command)
+//	proposer := consensus.NewProposer(node) // keep it for all commands
+//	result, err := proposer.Propose(ctx, command)
 //
 // A process without a node proposes by a [Client], to servers beside the nodes:
 //
@@ -85,7 +85,7 @@
 //     back.
 //   - A proposal that returned nil has been applied, and every later Read on any replica sees it. A proposal that returned
 //     [coterie.ErrUnknownOutcome] may have been applied, or may be applied later.
-//   - A command of a Session is applied exactly once while its session lives, however often it is sent, across leaders,
+//   - A command of a Proposer or a [Session] is applied exactly once while its session lives, however often it is sent, across leaders,
 //     restarts and snapshots (Ongaro, Consensus: Bridging Theory and Practice, 2014, §6.3). After the session has expired the
 //     error is [ErrSessionExpired], and the command is not applied again.
 //   - After a restore from a backup no id of a session is given again. This needs a Core that emits [Upgraded].

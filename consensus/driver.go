@@ -228,7 +228,7 @@ func (d *driver) answer(who *waiter, o Outcome) {
 	}
 }
 
-// Propose replicates a command and returns the result of the state machine. It is not tried again; a Session does that
+// Propose replicates a command and returns the result of the state machine. It is not tried again; a [Proposer] does that
 // without applying it twice. Beside the errors of coterie.Replica: if ctx ends first the error is ctx.Err(), and
 // ErrUnknownOutcome too unless the command has not left this node. The command may be changed after the return.
 func (d *driver) Propose(ctx context.Context, command []byte) ([]byte, error) {
@@ -244,7 +244,7 @@ func (d *driver) Propose(ctx context.Context, command []byte) ([]byte, error) {
 }
 
 // ProposeAs is Propose of one try of a session's command: of all tries with one Tag at most one is applied, and all
-// that are answered give its result. Use a Session, which numbers and retries.
+// that are answered give its result. Use a [Proposer], which numbers and retries.
 func (d *driver) ProposeAs(ctx context.Context, tag Tag, command []byte) ([]byte, error) {
 	// With Low above Seq, the command would acknowledge itself. The session would drop results that its retries still need.
 	if tag.Low == 0 || tag.Low > tag.Seq {
@@ -262,13 +262,14 @@ func (d *driver) ProposeAs(ctx context.Context, tag Tag, command []byte) ([]byte
 func (d *driver) OpenSession(ctx context.Context) (id uint64, err error) {
 	o, err := d.propose(ctx, &envelope{kind: kindOpen, limits: d.cfg.limits()})
 	if err == nil {
+		reportTTL(ctx, d.cfg.SessionTTL)
 		return o.Index, nil
 	}
-	answer, err := d.forwardToLeader(ctx, err, ask{verb: verbOpen})
+	answer, err := d.forwardToLeader(ctx, err, ask{verb: verbOpen, body: []byte(wantTTL)})
 	if err != nil {
 		return 0, err
 	}
-	return decodeSession(answer)
+	return decodeSession(ctx, answer)
 }
 
 // EndSession makes the replicas forget a session.
@@ -415,4 +416,5 @@ func (d *driver) halt() error {
 
 // NewSession opens a session, by which proposals are tried again without being applied twice. It reaches the leader from any
 // node if there is a Config.Forward; without one it waits until this node leads.
+// An idle session expires, so most programs use [NewProposer] instead.
 func (d *driver) NewSession(ctx context.Context) (*Session, error) { return NewSession(ctx, d) }

@@ -67,13 +67,9 @@ func Example() {
 	}
 	defer replica.Close()
 	ctx := context.Background()
-	session, err := replica.NewSession(ctx) // tries again until there is a leader
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
+	proposer := consensus.NewProposer(replica) // it waits for a leader, retries, and applies each command once
 	for _, word := range []string{"exactly", " once"} {
-		result, err := session.Propose(ctx, []byte(word))
+		result, err := proposer.Propose(ctx, []byte(word))
 		fmt.Println(string(result), err)
 	}
 	all, err := replica.Read(ctx, nil)

@@ -56,7 +56,7 @@ var faults = []struct {
 //
 //	POST   /propose       the body is a command, the answer its result
 //	POST   /read          the body is a query, the answer its result
-//	POST   /session       the answer is a new session's id
+//	POST   /session       the answer is a new session's id; the body "ttl" adds a space and its TTL, or 0s if that is unknown
 //	DELETE /session/{id}  ends a session
 //	GET    /status        coterie.Status as JSON
 //
@@ -110,8 +110,9 @@ func (s httpServer) read(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s httpServer) open(w http.ResponseWriter, r *http.Request) {
-	id, err := s.replica.OpenSession(r.Context())
-	respond(w, strconv.AppendUint(nil, id, 10), err)
+	request, _ := io.ReadAll(io.LimitReader(r.Body, int64(len(wantTTL))+1)) // any other body is ignored, also a broken one
+	response, err := serveOpen(r.Context(), s.replica, request)
+	respond(w, response, err)
 }
 
 func (s httpServer) end(w http.ResponseWriter, r *http.Request) {

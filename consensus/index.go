@@ -11,7 +11,7 @@ import (
 // The calls of this file count entries as the state machine does, in Entry.Index. After a restore that is more than in Status.
 
 // ProposeIndexed is Propose that also returns the Entry.Index of the command. Give the index to [Driver.WaitApplied] on another node,
-// to read your own write there. With a [Session], let the state machine put the index into its result.
+// to read your own write there. With a [Proposer], let the state machine put the index into its result.
 func (d *driver) ProposeIndexed(ctx context.Context, command []byte) (result []byte, index uint64, err error) {
 	o, err := d.propose(ctx, &envelope{kind: kindPlain, body: command})
 	return o.Result, o.Index, err

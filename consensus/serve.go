@@ -18,8 +18,8 @@ import (
 var methods = [...]string{
 	verbPropose: "consensus/propose", // format, session, seq and low, which are 0 without a session, and the command
 	verbRead:    "consensus/read",    // the query
-	verbOpen:    "consensus/open",    // answered by the session's id as decimal digits, as over HTTP
-	verbEnd:     "consensus/end",     // the session's id likewise
+	verbOpen:    "consensus/open",    // see serveOpen
+	verbEnd:     "consensus/end",     // the session's id in decimal digits
 	verbStatus:  "consensus/status",  // answered by coterie.Status as JSON
 }
 
@@ -72,10 +72,7 @@ func Serve(server *rpc.Server, replica Replica) {
 		return replica.ProposeAs(ctx, tag, command)
 	})
 	handle(verbRead, replica.Read)
-	handle(verbOpen, func(ctx context.Context, _ []byte) ([]byte, error) {
-		id, err := replica.OpenSession(ctx)
-		return strconv.AppendUint(nil, id, 10), err
-	})
+	handle(verbOpen, func(ctx context.Context, body []byte) ([]byte, error) { return serveOpen(ctx, replica, body) })
 	handle(verbEnd, func(ctx context.Context, body []byte) ([]byte, error) {
 		id, err := strconv.ParseUint(string(body), 10, 64)
 		if err != nil {
@@ -104,15 +101,6 @@ func toRPC(err error) error {
 }
 
 func refusesCaller(code rpc.Code) bool { return code == rpc.Unauthenticated || code == rpc.Forbidden }
-
-// decodeSession takes the id out of the answer to verbOpen.
-func decodeSession(answer []byte) (uint64, error) {
-	id, err := strconv.ParseUint(string(answer), 10, 64)
-	if err != nil {
-		return 0, fmt.Errorf("consensus: session id: %w", err)
-	}
-	return id, nil
-}
 
 // proposalFormat is the first byte of a proposal's request.
 const proposalFormat = 1

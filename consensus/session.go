@@ -27,6 +27,9 @@ type Replica interface {
 // retries each command until it has the answer. The replicas deduplicate the commands: they remember each answer, in
 // their snapshots too, for as long as the Session may retry.
 //
+// Most programs should use a [Proposer]. A Session expires when it has been idle for Config.SessionTTL, by default an hour.
+// Each later Propose then fails with [ErrSessionExpired]. A Proposer opens new sessions by itself.
+//
 // A Session stays with its Replica. A Session of a node works under every leader if the nodes can forward its commands
 // (Config.Forward). The Node of a protocol has Forward on its own network and on a channel of a transport.Mux. Without
 // Forward the Session waits until this node leads. The log then names the remedy once, and so does the error when the
@@ -68,6 +71,14 @@ func (s *Session) ID() uint64 { return s.id }
 // attempt's error and ctx.Err(). It also wraps ErrUnknownOutcome if any attempt may have been applied, or may be
 // applied later. ErrSessionExpired says that the replicas have forgotten the session; ErrClosed that the replica is closed.
 func (s *Session) Propose(ctx context.Context, command []byte) ([]byte, error) {
+	result, err := s.propose(ctx, command)
+	if errors.Is(err, ErrSessionExpired) {
+		err = fmt.Errorf("%w; use consensus.NewProposer, which opens new sessions by itself", err)
+	}
+	return result, err
+}
+
+func (s *Session) propose(ctx context.Context, command []byte) ([]byte, error) {
 	tag, err := s.begin(ctx)
 	// The zero tag names no session. A replica behind a Client would apply each retry again.
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 
 // ErrSessionExpired is returned for a command of a session that the replicas have forgotten. The session was idle for
 // longer than Config.SessionTTL, or the table was full and no other session was idle for longer. The command was not
-// applied now. Whether an earlier attempt was applied is unknown. Open a new session.
+// applied now. Whether an earlier attempt was applied is unknown. Use a [Proposer], which opens new sessions by itself.
 var ErrSessionExpired = errors.New("consensus: session expired")
 
 // sessionWindow is how far sequence numbers may run ahead of the lowest unacknowledged number. It bounds the answers

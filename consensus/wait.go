@@ -69,7 +69,7 @@ func (d *driver) currentLeader() (coterie.NodeID, context.Context) {
 }
 
 // WaitLeader returns the leader as soon as this node knows one. A new cluster has none until its first election, so Propose
-// fails before. Another node may lead by the next call; a [Session] follows such changes.
+// fails before. Another node may lead by the next call; a [Proposer] follows such changes.
 // It returns the error of ctx, or coterie.ErrClosed.
 func (d *driver) WaitLeader(ctx context.Context) (coterie.NodeID, error) {
 	for {

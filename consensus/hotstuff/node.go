@@ -52,7 +52,7 @@ type Config struct {
 //
 //	Propose(ctx, command) ([]byte, error)        replicates a command, as coterie.Replica says
 //	Read(ctx, query) ([]byte, error)             answers linearizably; it costs a commit
-//	NewSession(ctx) (*consensus.Session, error)  for retries that are applied once
+//	NewSession(ctx) (*consensus.Session, error)  expires when idle; consensus.NewProposer(node) lasts
 //	Request(ctx, signed) ([]byte, error)         executes the request of a Client
 //	Metrics(ctx) (Metrics, error)
 //	Status() coterie.Status                      its Term is the view

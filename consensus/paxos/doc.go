@@ -13,8 +13,8 @@
 //			return quorum.FlexiblePaxos(2, members...) // two nodes commit, four elect
 //		},
 //	})
-//	session, err := node.NewSession(ctx)
-//	result, err := session.Propose(ctx, command)
+//	proposer := consensus.NewProposer(node) // keep it for all commands
+//	result, err := proposer.Propose(ctx, command)
 //
 // [Config].Quorums may return any [quorum.ReadWrite]; the default is majorities. Its reads elect (phase 1), and its writes
 // replicate (phase 2). A small phase 2 quorum makes commits cheap, and requires a large phase 1 quorum for elections.

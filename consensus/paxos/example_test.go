@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/paxos"
 	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/transport/sim"
@@ -42,12 +43,8 @@ func ExampleStart() {
 	defer node.Close()
 
 	ctx := context.Background()
-	session, err := node.NewSession(ctx) // tries again until there is a leader, and never applies a command twice
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	result, err := session.Propose(ctx, []byte("42"))
+	proposer := consensus.NewProposer(node) // it waits for a leader, retries, and applies each command once
+	result, err := proposer.Propose(ctx, []byte("42"))
 	fmt.Println(string(result), err)
 	value, err := node.Read(ctx, nil)
 	fmt.Println(string(value), err)

@@ -116,6 +116,7 @@ func (n *Node) Read(ctx context.Context, query []byte) ([]byte, error) {
 }
 
 // NewSession opens a session, by which proposals are tried again without being applied twice.
+// An idle session expires, so most programs use [consensus.NewProposer] instead.
 func (n *Node) NewSession(ctx context.Context) (*consensus.Session, error) {
 	return consensus.NewSession(ctx, n)
 }

@@ -13,8 +13,10 @@
 //		Voters: map[coterie.NodeID]string{"a": "10.0.0.1:7000", "b": "10.0.0.2:7000", "c": "10.0.0.3:7000"},
 //		Dir:    "/var/lib/app", StateMachine: app,
 //	})
+//	proposer := consensus.NewProposer(node) // keep it for all commands
+//	result, err := proposer.Propose(ctx, command)
 //
-// Every node answers reads. By a [consensus.Session] from [consensus.Driver.NewSession], every node also takes proposals.
+// Every node answers reads. By a [consensus.Proposer], every node also takes proposals.
 // Package [consensus] shows how processes without a node take part.
 //
 // # Guarantees

@@ -44,12 +44,8 @@ func ExampleStart() {
 	defer node.Close()
 
 	ctx := context.Background()
-	session, err := node.NewSession(ctx) // tries again until a leader is elected, and never applies a command twice
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	result, err := session.Propose(ctx, []byte("42"))
+	proposer := consensus.NewProposer(node) // it waits for a leader, retries, and applies each command once
+	result, err := proposer.Propose(ctx, []byte("42"))
 	fmt.Println(string(result), err)
 	value, err := node.Read(ctx, nil)
 	fmt.Println(string(value), err)

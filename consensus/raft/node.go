@@ -165,7 +165,7 @@ func (nothing) Snapshot() (func(io.Writer) error, error) {
 func (nothing) Restore(io.Reader) error { return nil }
 
 // Propose replicates a command and returns the result of the state machine, as coterie.Replica says. Only a leader
-// takes one; elsewhere the error is a *coterie.NotLeaderError. A Session reaches the leader from any node, and has each
+// takes one; elsewhere the error is a *coterie.NotLeaderError. A [consensus.Proposer] reaches the leader from any node, and has each
 // command applied exactly once.
 func (n *Node) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	return n.Driver.Propose(ctx, command)

@@ -595,3 +595,16 @@ func TestAShortLackOfATokenCostsNoOtherLock(t *testing.T) {
 		require.NoError(t, kept.Release(t.Context()))
 	})
 }
+
+func TestHeldLockSurvivesALostRequestAfterAnIdleTime(t *testing.T) {
+	runCluster(t, 1, false, func(t *testing.T, c *cluster) {
+		client, link := c.client(Config{TTL: time.Minute})
+		defer client.Close()
+		held := mustAcquire(t, client, "held", lock.Options{})
+		time.Sleep(70 * time.Minute) // renewals use no session
+		link.cut.Store(true)
+		time.AfterFunc(time.Second, func() { link.cut.Store(false) })
+		mustAcquire(t, client, "other", lock.Options{})
+		require.NoError(t, held.Release(t.Context()))
+	})
+}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/paxos"
 	"github.com/coterie-go/coterie/transport"
 )
@@ -60,11 +61,8 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	session, err := nodes[leader].NewSession(ctx) // it retries, and applies each command once
-	if err != nil {
-		return err
-	}
-	if _, err := session.Propose(ctx, []byte("add")); err != nil {
+	proposer := consensus.NewProposer(nodes[leader]) // it retries, and applies each command once
+	if _, err := proposer.Propose(ctx, []byte("add")); err != nil {
 		return err
 	}
 	count, err := nodes[leader].Read(ctx, nil) // it sees every command that has returned
