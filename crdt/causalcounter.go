@@ -69,6 +69,9 @@ func (c CausalCounter) Value() int64 {
 }
 
 // Merge merges another replica's state or delta into c.
+//
+// Merge only replicas of one counter. For a total of different counters, such as the fields of several records, add their
+// Values. A merge would take two sums of one replica for an older and a newer state, and would count only one of them.
 func (c *CausalCounter) Merge(o CausalCounter) { c.s.Merge(o.s) }
 
 // Clone returns a copy that shares no memory with c.

@@ -150,3 +150,24 @@ func TestMergeOfTheCountersOfTwoKeysIsTheirSum(t *testing.T) {
 	total.Add("a", 4)
 	require.EqualValues(t, 7, total.Value())
 }
+
+// No rule of Merge can both add the counters of two records, and keep the newer of two states of one record.
+func TestTotalOfRecordsIsTheSumOfTheirValues(t *testing.T) {
+	type chore struct{ Hours crdt.CausalCounter }
+	var two, one crdt.ORMap[string, crdt.Record[chore]]
+	add := func(m *crdt.ORMap[string, crdt.Record[chore]], key string, n int64) []byte {
+		m.Update(key, crdt.Edit(func(c *chore) { c.Hours.Add("a", n) }))
+		record, _ := m.Get(key)
+		state, err := record.Value().Hours.MarshalBinary()
+		require.NoError(t, err)
+		return state
+	}
+	require.Equal(t, add(&two, "pack", 2), add(&one, "pack", 2))
+	require.Equal(t, add(&two, "paint", 3), add(&one, "pack", 1), "equal states, but the totals are 5 and 3")
+
+	var total int64
+	for _, record := range two.All() {
+		total += record.Value().Hours.Value()
+	}
+	require.EqualValues(t, 5, total)
+}
