@@ -27,9 +27,13 @@ func checkouts(t *testing.T) []string {
 	return sources
 }
 
-func lastRelease(t *testing.T) (source string) {
-	all := checkouts(t)
-	return all[len(all)-1]
+// sinceRelease3 runs a subtest with the sources of release 3, and of each later release.
+func sinceRelease3(t *testing.T, test func(t *testing.T, source string)) {
+	sources := checkouts(t)[2:]
+	t.Parallel()
+	for _, source := range sources {
+		t.Run(filepath.Base(source), func(t *testing.T) { test(t, source) })
+	}
 }
 
 // build makes a program with the library in the given checkout.

@@ -54,8 +54,10 @@ func startCRDTs(t *testing.T, source, name string) (replicas []crdtReplica) {
 	return replicas
 }
 
-func TestCRDTsBesideTheLastRelease(t *testing.T) {
-	replicas := append(startCRDTs(t, lastRelease(t), "old"), startCRDTs(t, today, "new")...)
+func TestCRDTsBesideReleases(t *testing.T) { sinceRelease3(t, checkCRDTs) }
+
+func checkCRDTs(t *testing.T, source string) {
+	replicas := append(startCRDTs(t, source, "old"), startCRDTs(t, today, "new")...)
 	for _, kind := range []string{"PNCounter", "CausalCounter", "BoundedCounter", "TwoPhaseSet", "RWSet", "LWWMap", "List", "ORMap", "Record"} {
 		t.Run(kind, rapid.MakeCheck(func(t *rapid.T) { converge(t, kind, replicas) }))
 	}

@@ -24,13 +24,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestExamplesOfTheLastRelease runs the godoc Examples of that release against today's code.
+// TestReleasedExamples runs the godoc Examples of a release against today's code.
 //
 // The Examples of each package become an ordinary package in an overlay, and one test binary for each module calls them all.
 // Linking a binary for each package would take minutes.
-func TestExamplesOfTheLastRelease(t *testing.T) {
-	source := lastRelease(t)
-	t.Parallel()
+func TestReleasedExamples(t *testing.T) { sinceRelease3(t, checkExamples) }
+
+func checkExamples(t *testing.T, source string) {
 	byModule := map[string][]string{}
 	require.NoError(t, fs.WalkDir(os.DirFS(source), ".", func(dir string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.IsDir() {

@@ -12,10 +12,11 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit"
 )
 
-// TestHTTPManualOfTheLastRelease runs the commands of that docs/http.md against today's server.
-func TestHTTPManualOfTheLastRelease(t *testing.T) {
-	manual := string(readFile(t, lastRelease(t), "docs/http.md"))
-	t.Parallel()
+// TestReleasedHTTPManuals runs the commands of a release's docs/http.md against today's server.
+func TestReleasedHTTPManuals(t *testing.T) { sinceRelease3(t, checkManual) }
+
+func checkManual(t *testing.T, source string) {
+	manual := string(readFile(t, source, "docs/http.md"))
 	s := serve(t, build(t, today, command), testkit.Address(t), "-dev")
 	s.awaitReady()
 	for _, block := range testkit.Consoles(t, manual) {

@@ -42,7 +42,7 @@ func startNarrow(t *testing.T, binary string, args ...string) func(count, bytes 
 func TestShortPayloadsBesideRelease3(t *testing.T) {
 	program, err := filepath.Abs("testdata/narrow/main.go")
 	require.NoError(t, err)
-	former, present := build(t, lastRelease(t), program), build(t, today, program)
+	former, present := build(t, checkouts(t)[2], program), build(t, today, program)
 	for _, protocol := range []string{"pbft", "hotstuff", "tendermint", "broadcast"} {
 		t.Run(protocol, func(t *testing.T) {
 			t.Parallel()

@@ -70,6 +70,8 @@ var keepers = []keeper{
 	{"ot", writeEdits, checkEdits},
 	{"record", writeRecord, checkRecord},
 	{"shard", writeShards, checkShards},
+	// Releases 1 to 3 have no data of the following keeper.
+	{"stream-filtered", writeSales, checkSales},
 }
 
 // TestMain runs more tests at a time than a small machine has cores, because most of them wait for a sync.

@@ -22,10 +22,10 @@ import (
 )
 
 // TestRollingUpgradeOfTheServer replaces three processes of coterie serve one by one, and lets one go back halfway. The
-// command of the last release is the only client.
-func TestRollingUpgradeOfTheServer(t *testing.T) {
-	source := lastRelease(t)
-	t.Parallel()
+// command of the older release is the only client.
+func TestRollingUpgradeOfTheServer(t *testing.T) { sinceRelease3(t, upgradeServer) }
+
+func upgradeServer(t *testing.T, source string) {
 	older, newer, dir := build(t, source, command), build(t, today, command), t.TempDir()
 	var peers, addresses []string
 	for _, id := range three {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -35,3 +36,42 @@ func addUp(t *testing.T, dir string, first, last uint64) uint64 {
 
 func writeTask(t *testing.T, dir string) { addUp(t, dir, 1, 60) }
 func checkTask(t *testing.T, dir string) { require.EqualValues(t, 5050, addUp(t, dir, 61, 100)) }
+
+// countSales runs a task over one event a minute, up to a position. A filter keeps each tenth event, and a window counts these
+// by the hour. The result has the windows that this run has closed.
+func countSales(t *testing.T, dir string, last uint64) (counts []int) {
+	type event = stream.Event[time.Time]
+	read := func(ctx context.Context, r stream.Read) ([]event, error) {
+		if r.After >= last {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		at := writingDay.AddDate(0, 0, -1).Add(time.Duration(r.After) * time.Minute)
+		return []event{{Value: at, Stamp: stream.Stamp{Position: r.After + 1, Logged: at}}}, nil
+	}
+	hourly := stream.Window[event, string, int]{
+		Assign: stream.Tumbling(time.Hour),
+		Time:   func(e event) time.Time { return e.Value },
+		Key:    func(event) string { return "all" },
+		Add:    func(n int, _ event) int { return n + 1 },
+	}
+	task, err := stream.Start(stream.Config[time.Time]{
+		Name: "sales", Sources: []stream.Source[time.Time]{{Name: "till", Read: read}},
+		Journal: openLog(t, dir, "a"), Snapshots: openSnapshots(t, dir),
+		Build: func(events *stream.Flow[event]) {
+			sales := stream.FlatMap(events, func(e event, emit func(event)) error {
+				if e.Position%10 == 1 {
+					emit(e)
+				}
+				return nil
+			})
+			hourly.On(sales, "hourly").Each(func(p stream.Pane[string, int]) { counts = append(counts, p.Value) })
+		},
+	})
+	require.NoError(t, err)
+	require.NoError(t, errors.Join(task.Await(t.Context(), 0, last), task.Close()))
+	return counts
+}
+
+func writeSales(t *testing.T, dir string) { require.Equal(t, []int{6}, countSales(t, dir, 89)) }
+func checkSales(t *testing.T, dir string) { require.Equal(t, []int{6}, countSales(t, dir, 121)) }
