@@ -97,5 +97,6 @@ func (r *runner[T]) watch(o *runningOperator) {
 	for _, source := range holders {
 		names = append(names, r.Sources[source].Name)
 	}
-	r.warn(o.name, "stream: sources hold the watermark, so outputs wait; see Window.Skip, and Window.FollowDropped behind a FlatMap", "sources", names)
+	r.warn(o.name, "stream: sources hold the watermark, so outputs wait; see Window.Skip and Idle; "+
+		"behind a FlatMap see Window.FollowDropped, unless the emitted events can lag behind the dropped events", "sources", names)
 }

@@ -79,30 +79,46 @@ func TestMaxAheadProtectsFilesThatAreMergedByTheirOwnTimes(t *testing.T) {
 	require.EqualValues(t, 200, o.Metrics().Taken)
 }
 
-func TestOnlyAnotherEventConfirmsTheLeapOfASplitEvent(t *testing.T) {
+func TestSplitEventDoesNotConfirmItsWrongYear(t *testing.T) {
 	for name, c := range map[string]struct {
-		events    []event
-		watermark int
+		events []event
+		step   int // the seconds between the three items of an event
+		newest int
 	}{
-		"a wrong first row": {withWrongRow(0, years), 99},
-		"a wrong later row": {withWrongRow(10, years), 99},
-		"a true leap":       {at(1, 2, years, years+1, years+2), years + 2},
+		"a wrong first row":                  {withWrongRow(0, years), 0, 99},
+		"a wrong later row":                  {withWrongRow(10, years), 0, 99},
+		"items with own times in the future": {withWrongRow(10, 50*years), 1, 101},
+		"a true leap":                        {at(1, 2, years, years+1, years+2), 0, years + 2},
+		"the first file":                     {at(0), 60, 120},
+		"daily files":                        {at(0, 24*hours), 60, 24*hours + 120},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			w := ids(Tumbling(seconds(10)))
-			w.MaxAhead = time.Hour
+			w.MaxAhead, w.Wait = time.Hour, seconds(2)
 			j := newJob(newDisk(), logOf(c.events, nil))
 			j.Build = func(events *Flow[event]) {
 				w.On(FlatMap(events, func(e event, emit func(event)) error {
 					for range 3 {
 						emit(e)
+						e.Value.at += c.step
 					}
 					return nil
 				}), "items")
 			}
 			counts := j.runFor(t, time.Second).Operators["items"]
 			require.EqualValues(t, 3*len(c.events), counts.Taken, name)
-			require.Equal(t, second(c.watermark).Unix(), counts.Watermark, name)
+			require.Equal(t, second(c.newest).Add(-w.Wait).Unix(), counts.Watermark, name)
 		})
 	}
+}
+
+func TestLogNamesTheSourceOfAnUnconfirmedFirstEvent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := ids(Tumbling(seconds(10)))
+		w.MaxAhead = time.Hour
+		j := newJob(newDisk(), logOf(at(1, 500), nil)).withWindow(w).behindFilter(func(id int) bool { return id == 1 })
+		log := j.keepLog()
+		j.runFor(t, 2*stallWarning)
+		require.Contains(t, log.String(), "sources=[log0]")
+	})
 }

@@ -3,6 +3,7 @@ package stream
 import (
 	"cmp"
 	"math"
+	"slices"
 	"time"
 )
 
@@ -101,7 +102,7 @@ func (w *watermark) source(a *arrival) *sourceTime {
 // the pace of other sources does not decide whether an event is late.
 func (w *watermark) event(a *arrival, t instant) (instant, error) {
 	s, arrived, trusted := w.source(a), a.logged, t
-	confirmed := w.confirmed(a, s)
+	confirmed := w.confirmed(a, s, t)
 	switch {
 	case t == 0:
 		w.pause(a)
@@ -137,14 +138,19 @@ func (w *watermark) event(a *arrival, t instant) (instant, error) {
 	return w.Mark, nil
 }
 
-// confirmed returns the time up to which a source may leap with this value. Both the previous value and the previous event
-// must have reached it. Otherwise the second item of an order with a wrong year would confirm the first item.
-func (w *watermark) confirmed(a *arrival, s *sourceTime) instant {
+// confirmed returns the time up to which a source may leap with a value of the time t. Usually that is the previous value's time.
+//
+// The second item of an order with a wrong year must not confirm the first item, but the rows of a file must confirm each other.
+// So within one event a repeated time confirms nothing, nor does a time that the Task's clock contradicts.
+func (w *watermark) confirmed(a *arrival, s *sourceTime, t instant) instant {
 	sameEvent := a.position != 0 && a.position == w.input.position && a.source == w.input.source
 	if !sameEvent {
 		w.input = input{a.source, a.position, s.Previous}
 	}
-	return min(s.Previous, w.input.previous)
+	if t == s.Previous || t-a.processed > w.maxAhead {
+		return min(s.Previous, w.input.previous)
+	}
+	return s.Previous
 }
 
 // begin follows the first event of all sources. With FollowDropped, it gives a time to the events that were dropped before it.
@@ -322,7 +328,8 @@ func (w *watermark) raise() {
 // holders returns the sources that keep the watermark behind newer events.
 func (w *watermark) holders() (sources []int) {
 	newer := w.Newest-w.wait > w.Mark || w.blind
-	if !newer || w.Newest == 0 || w.derived {
+	begun := w.Newest != 0 || slices.ContainsFunc(w.Sources, func(s sourceTime) bool { return s.Previous != 0 })
+	if !newer || !begun || w.derived {
 		return nil
 	}
 	quiet := w.runOn()

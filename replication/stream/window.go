@@ -42,7 +42,8 @@ type Window[T any, K comparable, A any] struct {
 	// MaxAhead bounds the time by which an event may be after its Stamp.Logged; default 1 hour. For the watermark, no event
 	// is newer than its Logged. If Logged is missing, or only repeats the time of the event, there is no default.
 	// Set MaxAhead then: a longer leap moves the watermark only if the next event of the source confirms it.
-	// The values that FlatMap makes from one event do not confirm each other. See "Wrong times" in the package comment.
+	// The values that FlatMap makes from one event confirm each other only if their times differ, and are at most MaxAhead
+	// ahead of the Task's clock. See "Wrong times" in the package comment.
 	MaxAhead time.Duration
 	// Revise keeps closed windows for this time, so that a late event yields its panes again. Each such pane of a sliding
 	// window combines all of its slides again. Sessions do not allow it. Default 0.

@@ -23,7 +23,7 @@
 // The table follows Birrell and Nelson, Implementing Remote Procedure Calls, 1984, and Lee et al., RIFL, 2015. Its size
 // is bounded. The server refuses a call that the table can no longer deduplicate. With ServerConfig.Journal the table
 // survives a crash. In this package a "session" is the part of that table with the calls of one client. It is not a
-// consensus.Proposer.
+// consensus.Session.
 //
 // Fault model: connections break, hang and are cut at any byte. Over an Endpoint messages are lost, repeated, delayed
 // and reordered. Servers crash and lose all data that their journal has not made durable. The bytes of a peer are not
