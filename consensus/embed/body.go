@@ -172,8 +172,9 @@ func (c *call) addBodyTimeout() {
 		return
 	}
 	params, _ := parseParams(body) // a note need not be well-formed
-	if params.Has("timeout") && !c.query.Has("timeout") {
-		c.query["timeout"] = params["timeout"]
+	timeout := params.Get("timeout")
+	if _, ok := parseDuration(timeout); ok && !c.query.Has("timeout") {
+		c.query.Set("timeout", timeout)
 	}
 }
 

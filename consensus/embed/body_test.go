@@ -73,7 +73,7 @@ func TestNoteInTheBodyOfAPostWithoutParameters(t *testing.T) {
 		s, node := singleSite(t, nil)
 		s.ok("PUT /v1/queues/q", "")
 		renew := fmt.Sprint("POST /v1/leases/", must(node.KV().Grant(soon(t), time.Minute)), "/renew")
-		for _, note := range []string{"ping", `{"worker":"w1"}`, `{"load":{"cpu":[1]}}`, "{", "100%; \xff", strings.Repeat("x", 2*smallBodyBytes)} {
+		for _, note := range []string{"ping", `{"worker":"w1"}`, `{"load":{"cpu":[1]}}`, `{"timeout":30}`, "{", "100%; \xff", strings.Repeat("x", 2*smallBodyBytes)} {
 			time.Sleep(40 * time.Second) // the lease survives only if each renewal applies
 			s.ok(renew, note)
 			s.ok("POST /v1/topics/q", "job")
@@ -88,7 +88,7 @@ func TestNoteInTheBodyOfAPostWithoutParameters(t *testing.T) {
 			s.ok("POST /v1/admin/compare", note)
 		}
 		s.fails(400, renew+"?worker=w1", "")
-		s.fails(400, renew, "timeout=soon")
+		s.fails(400, renew+"?timeout=soon", "")
 	})
 }
 

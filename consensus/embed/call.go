@@ -83,9 +83,14 @@ func (c *call) duration(name string) time.Duration {
 	if text == "" {
 		return 0
 	}
-	d, err := time.ParseDuration(text)
-	c.require(err == nil && d >= 0 && d <= kv.MaxTTL, `%s is %q; want a duration such as "2s"`, name, text)
+	d, ok := parseDuration(text)
+	c.require(ok, `%s is %q; want a duration such as "2s"`, name, text)
 	return d
+}
+
+func parseDuration(text string) (_ time.Duration, ok bool) {
+	d, err := time.ParseDuration(text)
+	return d, err == nil && d >= 0 && d <= kv.MaxTTL
 }
 
 func (c *call) timeout() time.Duration { return cmp.Or(c.duration("timeout"), defaultTimeout) }

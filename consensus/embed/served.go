@@ -40,7 +40,7 @@ func explain(request []byte, call func() ([]byte, error)) ([]byte, error) {
 	_, unreadable := errors.AsType[*coterie.FormatError](err)
 	forbidden := errors.Is(err, rpc.ErrForbidden) // a Guard demands the right to all keys for a command that it cannot read
 	if (unreadable || forbidden) && lacksKeysHeader(request) {
-		err = fmt.Errorf("%s; otherwise the client is newer than this server: %w", errWrongDial.Error(), err)
+		err = fmt.Errorf("%s; if it does, it is newer than this server: %w", errWrongDial.Error(), err)
 	}
 	return response, err
 }
