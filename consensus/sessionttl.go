@@ -10,7 +10,7 @@ import (
 )
 
 // A Proposer must know the Config.SessionTTL of the node that has opened its session. Replica.OpenSession returns only an id,
-// and users wrap that method. So the TTL returns through the context, and between processes behind the id.
+// and users wrap that method. So the TTL returns through the context. In a response, it follows the id.
 
 // wantTTL is the body of a verbOpen whose caller can read a TTL. Releases 1 to 4 ignore the body, and send only the id.
 const wantTTL = "ttl"
