@@ -279,9 +279,14 @@ func TestStartReadsAWholeSnapshotOnlyWithoutASoundStub(t *testing.T) {
 		g.count(leader, "w", 20)
 		counters[late] = afterCrash(counters[late], 0)
 		g.requireCount(g.start(late, counters[late]), "w", "20")
+		// The leader stops last. A handover would add an entry, and a stub could then replace the whole snapshot.
+		last := leader.driven().Status().ID
 		for _, id := range g.Founders {
-			g.crash(id)
+			if id != last {
+				g.crash(id)
+			}
 		}
+		g.crash(last)
 		checked := 0
 		for id, m := range g.members {
 			for _, whole := range g.wholeSnapshots(m) {
