@@ -21,7 +21,6 @@ type Gate struct {
 	own      status
 	settings []Setting // the protocol's settings
 	tag      Tag       // the tag in this node's envelopes
-	position uint64    // the progress of the group, as Step last said
 
 	changed bool // the Memory has changed since the last call of Changed
 	renewed bool // Settle has asked for the second time
@@ -109,12 +108,12 @@ func (g *Gate) Step(from coterie.NodeID, payload []byte, position uint64, out *c
 		r.Renamed = g.renamed(from, &r.Greeting)
 		return r, nil
 	}
-	g.position = position
 	q := g.find(from)
 	if q == nil { // the Gate knows no folder of a visitor, so a visitor is never Stale
 		g.sender(from).judgeGreeting(&g.self.Folder, &r.Greeting, r.Err, false)
 		return r, nil
 	}
+	g.sender(from).probe.note(q, g.self.serial, position)
 	r.Disk = g.judgeMember(q, known)
 	// From now on, a message without an envelope may be the vote of a wiped peer; see judgeBare.
 	if q.answered && g.self.Disk != 0 {
@@ -145,6 +144,11 @@ func (g *Gate) judgeMember(q *peer, before Folder) Disk {
 	case g.self.Group == 0 && q.said.Group != 0:
 		q.remember(before) // a wrong address may lead to that group; Say judges again when this node has one
 	case disk.Lost() && g.mayReplaceFolder(q, s.history.since):
+		if theirs.lost && !g.confirmRunning(s) {
+			q.withheld = true
+			s.deferVerdict(&g.self.Folder, &q.said, q.refused)
+			return disk
+		}
 		g.replaceFolder(q)
 	}
 	s.history.follow(q, before, theirs.lost)
@@ -152,9 +156,10 @@ func (g *Gate) judgeMember(q *peer, before Folder) Disk {
 	// Only a proof from after this moment can replace that folder.
 	// An older copy could otherwise pass by its outdated proof (see mayReplaceFolder), or after a restart of this node.
 	if !q.known.sameStart(&before) {
-		s.history.advance(g.position)
+		s.probe.requestDate()
 		g.changed = true
 	}
+	g.dateFolder(s)
 	// Without the saved count, an older copy could pass by its many starts after this node has restarted; see peer.compareFolder.
 	if q.known.Starts != before.Starts {
 		g.changed = true

@@ -121,6 +121,11 @@ func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (
 	}
 	r := Report{Self: p.cfg.ID, Peer: from, Greeting: l.Greeting, Ours: l.disk, Asks: l.ask, Foreign: foreign(&p.self, &l.Greeting)}
 	heard := checksum(&l.Greeting)
+	// A verdict on an earlier greeting of this node says nothing about its current disk. Suppose that a peer accepts a disk, and the
+	// verdict arrives after a wipe. It would confirm the empty disk. The outdated verdict of a removed node would condemn a healthy disk.
+	if l.heard != p.sum {
+		r.Ours = UnknownDisk
+	}
 	q := p.find(from)
 	if q == nil {
 		r.Err = p.cfg.compare(from, &p.self, &l.Greeting)
@@ -140,11 +145,6 @@ func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (
 		defer p.Renew() // it was not running when the others answered, and they may have gone back since
 	}
 	r.Answers = l.heard == p.sum
-	// Suppose that a peer accepts this node's disk, and the verdict arrives after a wipe. It would confirm the empty disk.
-	// This node would vote without the writes that it has acknowledged.
-	if !r.Answers {
-		r.Ours = UnknownDisk // it refers to an earlier greeting of this node
-	}
 	lossChanged := r.Ours != q.ours && (r.Ours.Lost() || q.ours.Lost())
 	r.News = heard != q.heard || lossChanged
 	// Under its former greeting, a peer could vote with a wiped disk or other quorums; see Folder.compare and Config.compare.

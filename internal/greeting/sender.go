@@ -36,6 +36,7 @@ type sender struct {
 	ungreeted       bool     // it has spoken without a greeting; see Gate.NoteUngreeted
 
 	history folderHistory
+	probe   probe
 
 	ask   bool      // a message was dropped in this batch
 	asked time.Time // the time of the last greeting for that reason
@@ -68,6 +69,15 @@ func (s *sender) judgeGreeting(own *Folder, said *Greeting, refused error, stale
 	// Among them may be the vote of a lost disk, which lacks acknowledged writes.
 	if s.admitted == s.tag {
 		s.revoke()
+	}
+}
+
+// deferVerdict notes the greeting of a lost disk that may be late. Its messages wait until its folder is the known one.
+// Otherwise that disk could be proved and acknowledge writes, while this node would still accept the previous disk.
+func (s *sender) deferVerdict(own *Folder, said *Greeting, refused error) {
+	s.judgeGreeting(own, said, refused, true)
+	if s.verdict == Recovering {
+		s.verdict = Unjudged
 	}
 }
 
