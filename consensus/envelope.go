@@ -14,14 +14,14 @@ import (
 type kind byte
 
 const (
-	kindPlain   kind = iota + 1 // a command of no session
-	kindSession                 // a command of a session
-	kindOpen                    // opens a session, named by the unique number of this entry, or by its index
-	kindEnd                     // ends a session
-	kindTick                    // moves the log's clock on
-	kindEpoch                   // begins an epoch; no kind before it is newer than release 1
-	kindRestore                 // a piece of a backup
-	kindLimits                  // fixes the limits of the sessions, so that no kindOpen changes them; for Byzantine groups
+	kindPlain   kind = iota + replica.KindPlain // a command of no session
+	kindSession                                 // a command of a session
+	kindOpen                                    // opens a session, named by the unique number of this entry, or by its index
+	kindEnd                                     // ends a session
+	kindTick                                    // moves the log's clock on
+	kindEpoch                                   // begins an epoch; no kind before it is newer than release 1
+	kindRestore                                 // a piece of a backup
+	kindLimits                                  // fixes the limits of the sessions, so that no kindOpen changes them; for Byzantine groups
 
 	kindGap kind = replica.KindGap // raises the counters of the state machine after a recovery
 )

@@ -15,6 +15,7 @@ import (
 //
 //	identity.go    which cluster does a node belong to?
 //	bootstrap.go   may a node with an empty folder create a cluster?
+//	conflict.go    has a lone voter created a second cluster?
 //	gate.go        is the sender the incarnation that has greeted, on its known disk?
 //	disk.go        when does a wiped or older disk count again?
 //	recover.go     which nodes go on after the loss of a majority?
@@ -26,6 +27,7 @@ type admission struct {
 
 	ident     identity
 	bootstrap bootstrap
+	conflict  part.Conflict
 	peers     gate
 	roll      part.RollCall // the members that have spoken while no leader was known
 	renewedIn uint64        // the term in which this leader has asked all members for their version a second time
@@ -146,6 +148,7 @@ func (a *admission) campaigned(attempts uint64, expelled bool) {
 			if _, heard := a.peers.Find(id); !heard && id != a.cfg.ID {
 				e.Unheard = append(e.Unheard, id)
 			}
+			a.introduceCluster(id) // a wiped voter may lack the address to report a conflict
 		}
 		a.out.Emit(e)
 	}
@@ -186,9 +189,15 @@ func (a *admission) voted(request *message) {
 // Suppose that a and b are wiped, and c refuses them and then fails. Without this word their wait would end, and they would create a
 // second cluster.
 func (a *admission) refusedPreVote(candidate coterie.NodeID, request *message) {
-	listed := a.ident.group() != 0 && a.conf.Identity == a.ident.group() && a.conf.has(candidate)
-	if request.createsCluster() && listed {
-		a.net.send(candidate, &message{kind: kindIntroduce, members: a.conf.Membership})
+	if request.createsCluster() {
+		a.introduceCluster(candidate)
+	}
+}
+
+// introduceCluster tells another member that this node's cluster lists it.
+func (a *admission) introduceCluster(to coterie.NodeID) {
+	if a.ident.group() != 0 && a.conf.Identity == a.ident.group() && a.conf.has(to) && to != a.cfg.ID {
+		a.net.send(to, &message{kind: kindIntroduce, members: a.conf.Membership})
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
@@ -219,6 +220,7 @@ type settings struct {
 	shared []greeting.Setting // told to the other members, and compared
 	rules  replica.Upgrade    // the versions of the state machine's rules
 	gap    []byte             // the first command after a recovery; may be nil
+	setup  part.Setup         // empty unless a Node may bootstrap alone
 }
 
 func (cfg Config) settings() settings {
@@ -231,7 +233,15 @@ func (cfg Config) settings() settings {
 		MaxLogBytes: cfg.MaxLogBytes, demands: cfg.demands, driven: cfg.driven,
 		join: cfg.Join, founders: cfg.founders(), shared: cfg.shared(), rules: replica.RulesOf(cfg.StateMachine),
 		listed: cfg.addresses(), revalidated: replica.MayHaveChanged(cfg.StateMachine), gap: replica.GapEntry(cfg.StateMachine),
+		setup: cfg.setup(),
 	}
+}
+
+func (cfg Config) setup() part.Setup {
+	if !cfg.driven || len(cfg.Voters) != 1 {
+		return nil
+	}
+	return part.SetupOf(cfg.StateMachine)
 }
 
 // shared returns the settings that the members compare: the bound of commands, and those that the state machine names.

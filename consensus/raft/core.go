@@ -137,6 +137,8 @@ func (c *Core) screen(now time.Time, from coterie.NodeID, m *message) bool {
 	}
 	if !a.ident.belongs(from, m) {
 		c.metrics.Foreign++
+		c.enter(now)
+		c.noteForeignCall(from, m)
 		return false
 	}
 	return true
@@ -185,6 +187,7 @@ func (c *Core) Tick(now time.Time) {
 	c.enter(now)
 	defer c.checkInvariants()
 	c.stepEarly()
+	c.admission.expireConflict()
 	heartbeat := c.server.tick()
 	if heartbeat {
 		c.server.appendMembers(c.admission.upgradeCluster(c.server.lead.mayChangeMembers()))
@@ -197,6 +200,10 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 	c.enter(now)
 	if limit := c.admission.peers.maxCommand; len(command) > limit && consensus.CommandBytes(command) > limit {
 		c.reject(id, fmt.Errorf("%w: %d bytes, Config.MaxCommandBytes is %d", ErrTooLarge, consensus.CommandBytes(command), limit))
+		return
+	}
+	if err := c.admission.conflict.Rejection(); err != nil {
+		c.reject(id, err)
 		return
 	}
 	c.server.propose(id, command)

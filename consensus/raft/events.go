@@ -5,6 +5,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
 )
 
@@ -85,6 +86,8 @@ func (r *reporter) report(event any) {
 	case ClusterExists:
 		r.log.Warn("raft: a voter belongs to a cluster, so this node founds none; add this node there, recover that cluster, "+
 			"or stop that voter and empty its folder", "node", r.id, "peer", e.ID)
+	case part.ConflictFound:
+		r.log.Warn("raft: another cluster lists this node", "node", r.id, "problem", e.Problem)
 	case Leaderless:
 		if e.Removed {
 			r.log.Info("raft: the leader says that this node was removed; stop this node, or add it again", "node", r.id)

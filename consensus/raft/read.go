@@ -13,6 +13,10 @@ import (
 func (c *Core) Read(now time.Time, id uint64) {
 	c.enter(now)
 	defer c.checkInvariants()
+	if err := c.admission.conflict.Rejection(); err != nil {
+		c.reject(id, err)
+		return
+	}
 	c.server.read(id)
 }
 

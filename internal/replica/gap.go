@@ -11,6 +11,12 @@ import (
 // recoveryGap is a tenth of the least gap of a restore. So the restore of an earlier backup stays above a recovered store.
 const recoveryGap = 100_000_000
 
+// KindPlain and KindSession are the first bytes of the entries in which a driver wraps the commands of users.
+const (
+	KindPlain = iota + 1
+	KindSession
+)
+
 // KindGap is the first byte of a [GapEntry], among the kinds of commands in package consensus.
 const KindGap = 9
 
