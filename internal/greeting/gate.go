@@ -165,7 +165,8 @@ func (g *Gate) judgeMember(q *peer, before Folder) Disk {
 		g.changed = true
 	}
 	// Each proof counts once. An older copy names the same proof, and would vote without the later entries; see mayReplaceFolder.
-	if !q.disk.Lost() && theirs.proved > s.history.since {
+	isKnown := !q.disk.Lost() && q.known.Disk == q.said.Disk
+	if isKnown && theirs.proved > s.history.since {
 		s.history.advance(theirs.proved)
 		g.changed = true
 	}
