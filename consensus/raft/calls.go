@@ -89,6 +89,10 @@ func (n *Node) Move(ctx context.Context, id coterie.NodeID, address string) erro
 // Remove removes a member. Call it on the leader, which may be that member itself. The id may be added again, with its old
 // folder, or with Config.Join and an empty one. A former Witness may come back in any role on its old disk. That disk has no
 // data. It counts for no copy until a snapshot that is newer than all of its log has been taken and has arrived: see Snapshot.
+//
+// The leader of two voters can remove or demote the other voter even if that voter has just failed. If that voter has missed the
+// change, add it again or delete its directory. It still takes itself for one of two voters. If the leader's disk were wiped later,
+// it could get the vote of the empty node, and lead without the later writes.
 func (n *Node) Remove(ctx context.Context, id coterie.NodeID) error {
 	return n.Reconfigure(ctx, Change{Remove: []coterie.NodeID{id}})
 }

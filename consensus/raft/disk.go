@@ -60,7 +60,13 @@ func (a *admission) abstains(request *message) bool {
 // Suppose that the folder of b is copied while b runs. Then b acknowledges entry 7, and restarts on the copy. Its greeting shows no
 // loss, so b could elect a leader without entry 7.
 func (a *admission) lacksAcknowledged(from coterie.NodeID, m *message) bool {
-	return from == a.leader && m.matchIndex > a.log.start && !a.log.matches(m.matchIndex, m.matchTerm)
+	if from != a.leader || m.matchIndex <= a.log.start {
+		return false
+	}
+	if m.matchTerm == 0 { // the leader has compacted the entry
+		return m.matchIndex > a.log.last()
+	}
+	return !a.log.matches(m.matchIndex, m.matchTerm)
 }
 
 // provesDisk reports whether the leader's word is about the present loss, and whether condition 3 holds.
@@ -73,7 +79,6 @@ func (a *admission) provesDisk(from coterie.NodeID, m *message) bool {
 
 // endLoss lets this disk count again.
 func (a *admission) endLoss(proofIndex uint64) {
-	a.ident.endLoss()
 	// The forgotten vote may have elected this leader. A second vote in the term could elect another one.
 	a.voteFor(a.leader)
 	// The proof counts only with the identity, and the leader may need this node for the commit that mayJoin awaits.
@@ -81,7 +86,12 @@ func (a *admission) endLoss(proofIndex uint64) {
 	if g, _ := a.peers.Find(a.leader); a.ident.group() == 0 && g.Group != 0 && uint64(g.Group) == a.conf.Identity {
 		a.takeIdentity(a.conf.Identity)
 	}
+	// One record ends the loss and holds the proof. After a crash between two records, a peer would condemn the healthy disk.
+	a.ident.endLoss()
 	a.peers.Prove(proofIndex)
+	if memory, _ := a.peers.Changed(); memory.Settled {
+		a.ident.folder.remember(memory)
+	}
 	a.saveBase()
 }
 
@@ -128,22 +138,29 @@ func (e *election) askAbstainers() {
 	if len(e.abstainers) == 0 || !e.meetsEveryMajority(backs) {
 		return
 	}
+	// Suppose that the candidate was paused. Meanwhile a backer may have been wiped and proven, and have forgotten its vote.
+	if e.now > e.timer.due {
+		return
+	}
 	request := e.request()
 	request.backed = true
 	for _, id := range e.abstainers {
 		e.net.send(id, &request)
 	}
 	e.abstainers = e.abstainers[:0]
-	e.timer.postpone(e.now + e.timer.timeout) // The new question takes one more round trip.
+	// The new request takes one more round trip. Without a bound, repeated abstentions would prevent the next campaign forever.
+	if !e.extended {
+		e.extended = true
+		e.timer.postpone(e.now + e.timer.timeout)
+	}
 }
 
 // peerDisk is a leader's knowledge of the disk of a peer. A number that the peer has drawn names each loss.
 type peerDisk struct {
-	lost          uint64 // the present loss; 0 while the disk counts
-	proof         uint64 // the index of the entry E for the present loss
-	round         uint64 // the leader's round when it heard of the present loss
-	released      bool   // the leader has told the peer that its disk counts again
-	recoveredLoss uint64 // the last loss from which the peer has recovered
+	lost     uint64 // the present loss; 0 while the disk counts
+	proof    uint64 // the index of the entry E for the present loss
+	round    uint64 // the leader's round at the last change of lost
+	released bool   // the leader has told the peer that its disk counts again
 }
 
 // counts reports whether the answers of the peer count for commits, reads and leases.
@@ -152,26 +169,7 @@ type peerDisk struct {
 // answer, it would commit beside c.
 func (d *peerDisk) counts() bool { return d.lost == 0 }
 
-// confirmedBy reports whether an answer without a mark shows that the peer has ended its loss.
-//
-// Suppose that the release of b is lost, and then an answer of its former disk arrives. The leader would take all further marked
-// answers for late, and b would not count again in this term.
-func (d *peerDisk) confirmedBy(round uint64) bool { return d.released && round > d.round }
-
 func (d *peerDisk) release() { d.released = true }
-
-func (d *peerDisk) beginLoss(loss, proof, round uint64) {
-	d.round = round
-	d.lost = loss
-	d.proof = proof
-	d.released = false
-}
-
-func (d *peerDisk) endLoss() {
-	d.recoveredLoss = d.lost
-	d.lost = 0
-	d.released = false
-}
 
 // diskProver is the leader's share of the outer layer. It takes each lost disk through the three conditions above.
 // The matchIndex of a peer never outlasts the disk that has acknowledged it.
@@ -185,43 +183,24 @@ type diskProver struct {
 //
 // Suppose that b acknowledges entry 7, is wiped, and reports the loss. Then the first answer arrives. The leader would count a
 // copy that is gone, and commit an entry that the next leader may lack.
+//
+// So the mark changes only by a response to a round that began after its last change. If a late response of a previous disk
+// changes it, the next response of the current disk corrects it.
 func (d *diskProver) acceptAnswer(p *peer, loss, round uint64) bool {
-	switch loss {
-	case p.disk.lost:
-	case 0:
-		if !p.disk.confirmedBy(round) {
-			return false // from before the loss
-		}
-		d.endLoss(p)
-	case p.disk.recoveredLoss:
-		return false // from a loss that has ended
+	switch {
+	case loss == p.disk.lost:
+	case round <= p.disk.round:
+		return false
+	case loss == 0: // the peer is proven, or is back on its own disk; the gate rejects any other disk
+		p.endLoss(d.peers.round)
+		d.out.Emit(DiskRestored{ID: p.id})
 	default:
-		p.forgetDisk()
 		d.metrics.LostDisks++
 		d.appendOwn(consensus.Entry{Term: d.term, Internal: true}) // the entry E
-		p.disk.beginLoss(loss, d.log.last(), d.peers.round)
+		p.beginLoss(peerDisk{lost: loss, proof: d.log.last(), round: d.peers.round})
 		d.out.Emit(DiskLost{ID: p.id})
 	}
 	return true
-}
-
-func (d *diskProver) endLoss(p *peer) {
-	p.disk.endLoss()
-	p.forgetMatch() // the peer's entries count from its next acknowledgement on
-	d.out.Emit(DiskRestored{ID: p.id})
-}
-
-// cancelLoss ends the loss of a peer that has returned on its former disk. That is too late once the new disk may have voted.
-//
-// Suppose that the new disk of b is released, and votes for c. The former disk lacks that vote, so b could vote twice in the term.
-func (d *diskProver) cancelLoss(p *peer) {
-	if p.disk.counts() || p.disk.released {
-		return
-	}
-	d.endLoss(p)
-	if p.mode == replicating {
-		p.probe(p.next)
-	}
 }
 
 // restore tells a peer that its disk counts again, once that is proven. It repeats that at each marked answer.

@@ -38,8 +38,12 @@
 //   - An older copy is recognised by a peer that has met a later start of the node, or by the leader that had its answers. If
 //     all of these are down, the node counts at once. So no peer recognises a copy that was made of the leader while it ran.
 //   - Until every member has once run a version after release 2, a peer forgets the starts that it has met when it restarts.
+//     A node that restarts may then have to prove its new disk a second time.
 //   - An entry that a witness and one voter hold is lost with the disk of that voter.
 //   - Until the last founding member has been up to date once, it counts as a lost disk.
+//   - During a membership change the bound applies to the old and to the new voters. Two losses within one election count together.
+//   - A leader of release 4 or earlier adds or removes one voter in a single step. A voter that has missed that step counts as a
+//     lost disk, even if it was removed. The same holds if the leader of two voters removes the other one: see [Node.Remove].
 //
 // If a majority starts on empty folders, for example on unmounted volumes, it can return on its own disks.
 // The own disk of a node in a minority counts as lost then, so the node needs a majority without it.
@@ -58,10 +62,14 @@
 // that voter answers, and at most ten election time-outs longer. A silent voter delays nothing: a majority of empty Voters
 // founds a cluster.
 //
+// A lone voter has no peer to ask. If a cluster has grown from one node, give that node [Config].Join and the other Voters.
+// Otherwise it bootstraps a second cluster after a wipe, and serves requests until the first cluster calls it. While these calls last,
+// it rejects proposals and reads, unless it has data already. Both sides log the conflict, and [Metrics].Problem names it.
+//
 // # Features
 //
 //   - Elections: pre-vote, check-quorum, priorities and a transfer of the leadership. A leader whose disk hangs loses its place.
-//   - Members: learners, witnesses, joint consensus and single steps. A change needs a majority of the new voters that answers.
+//   - Members: learners, witnesses, and joint consensus. A change needs a majority of the old voters and of the new voters.
 //   - Reads: by ReadIndex or by a lease, also on followers.
 //   - Replication: batches, pipelining and flow control. Snapshots travel in chunks, and resume after a loss.
 //   - Many groups in one process: a quiet group sleeps.

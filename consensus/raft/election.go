@@ -35,12 +35,11 @@ func (s *server) becomeFollower(term uint64, leader coterie.NodeID) {
 // campaign asks the voters whether they would elect this node (pre-vote, thesis §9.6). So a node that is cut off does not
 // raise its term, which would depose the leader at its return.
 func (s *server) campaign() {
+	s.becomeFollower(s.term, "")
 	// As the leader, a witness would send entries without their commands. A lost disk could lead without an acknowledged entry.
 	if !s.mayLead {
-		s.timer.stop()
 		return
 	}
-	s.becomeFollower(s.term, "")
 	hasPeers := len(s.conf.System().Nodes()) > 1
 	if !s.outer.mayCampaign() {
 		return
@@ -120,8 +119,15 @@ func (s *server) handleVote(from coterie.NodeID, m *message) {
 // upToDate is the election restriction (§5.4.1): the log of a candidate must be at least as up to date as this log.
 //
 // Suppose that a and b have committed entry 7, and c lacks it. If b voted for c, then c would lead, and replace entry 7.
-func (l *logState) upToDate(request *message) bool {
-	return request.position().atLeast(l.lastPosition())
+//
+// A lost disk defends only its committed entries, because the backers of a candidate defend all others. Suppose that a, of a and b,
+// returns on a copy with an entry that b never got. If a rejected b for that entry, neither could ever lead.
+func (s *server) upToDate(request *message) bool {
+	own := s.lastPosition()
+	if s.outer.diskLoss() != 0 {
+		own = position{s.committed, s.termAt(s.committed)}
+	}
+	return request.position().atLeast(own)
 }
 
 // showLeader answers a node that asks for votes because a leader, if there is one, does not reach it. The leader sends
@@ -199,6 +205,7 @@ type election struct {
 	ballots    quorum.Tally
 	backers    []coterie.NodeID // the nodes that have voted for this node
 	abstainers []coterie.NodeID // the nodes that have abstained because of a lost disk, see askAbstainers
+	extended   bool             // the count has got more time for the abstainers
 	attempts   uint64           // the campaigns since this node last knew a leader
 }
 
@@ -228,6 +235,7 @@ func (e *election) poll(request message) {
 	e.ballots = quorum.NewTally(system, request.term)
 	e.backers = e.backers[:0]
 	e.abstainers = e.abstainers[:0]
+	e.extended = false
 	for _, id := range system.Nodes() {
 		if id != e.cfg.ID {
 			e.net.send(id, &request)

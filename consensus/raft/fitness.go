@@ -86,23 +86,40 @@ func (t *tracker) furthest() coterie.NodeID {
 // eligible reports whether a peer could be the next leader: a voter of the newest configuration.
 func (p *peer) eligible() bool { return p.seat.voter && !p.seat.witness && p.disk.counts() }
 
-// feasible returns an error unless a majority of the next voters is fit. The voters in except do not count.
+// feasible returns an error unless the cluster can commit a change. A majority of the next voters must be fit. A joint
+// configuration also needs responses from a majority of the current voters. The voters in except do not count.
 //
 // Suppose that c of a, b and c is down, and the leader a removes b. The change applies at once, and needs c for its commit.
 // The leader could neither commit it nor take it back.
 func (t *tracker) feasible(next Membership, except ...coterie.NodeID) error {
 	voters := next.Voters()
-	var down []coterie.NodeID
+	if down := t.unavailable(voters, except, t.fit); 2*len(down) >= len(voters) {
+		return fmt.Errorf("%w: %v do not answer, are not up to date or are new witnesses, of the voters %v that the change would leave",
+			coterie.ErrNoQuorum, down, voters)
+	}
+	if !t.conf.stepTo(next, t.cfg.ID).Joint() {
+		return nil
+	}
+	voters = t.conf.Voters()
+	if down := t.unavailable(voters, except, t.responds); 2*len(down) >= len(voters) {
+		return fmt.Errorf("%w: %v do not respond, and the change needs a majority of the current voters %v", coterie.ErrNoQuorum, down, voters)
+	}
+	return nil
+}
+
+// responds reports whether a peer has responded lately. Its log and its state machine may lag.
+func (t *tracker) responds(p *peer) bool {
+	return !p.presence.closed && p.presence.silence(t.now) <= t.cfg.ElectionTimeout
+}
+
+// unavailable returns the other voters that fail a test, or are in except.
+func (t *tracker) unavailable(voters, except []coterie.NodeID, test func(*peer) bool) (down []coterie.NodeID) {
 	for _, id := range voters {
 		p := t.find(id)
-		up := p != nil && !p.seat.leaving && t.fit(p) && p.presence.atNewAddress() && !slices.Contains(except, id)
+		up := p != nil && !p.seat.leaving && test(p) && p.presence.atNewAddress() && !slices.Contains(except, id)
 		if !up && id != t.cfg.ID {
 			down = append(down, id)
 		}
 	}
-	if 2*len(down) >= len(voters) {
-		return fmt.Errorf("%w: %v do not answer, are not up to date or are new witnesses, of the voters %v that the change would leave",
-			coterie.ErrNoQuorum, down, voters)
-	}
-	return nil
+	return down
 }

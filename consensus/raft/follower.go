@@ -160,12 +160,13 @@ func (f *follower) sendReply(loss uint64) {
 		m.refused = true
 		m.refusedIndex = a.missing.index
 		m.agreeIndex, m.agreeTerm = f.mayAgree(a.missing.index, a.missing.term)
-	case f.withholdsAcks():
+	// An outdated configuration does not show the role of this node. A witness that is added again must get past its own removal.
+	case f.withholdsAcks() && !f.lacksConfig():
 		return
 	default:
 		m.matchIndex = a.match
-		m.hasApplied = !f.witness
-		if m.hasApplied && !f.apply.loading {
+		m.hasApplied = !f.witness || f.withholdsAcks() // a disk without commands has applied nothing, so it is not promoted
+		if !f.witness && !f.apply.loading {
 			m.applied = f.apply.applied
 		}
 	}

@@ -161,7 +161,7 @@ func TestHeartbeatWritesNothingToARecoveringDisk(t *testing.T) {
 
 func TestLeaderSearchesTheLogOfALostDiskAgain(t *testing.T) {
 	_, a, _ := settled(t, 3, nil)
-	a.hear("b", message{kind: kindAppendReply, term: 1, configIndex: 1, lost: 7})
+	a.hear("b", message{kind: kindAppendReply, term: 1, configIndex: 1, round: 1, lost: 7})
 	require.Equal(t, PeerMetrics{ID: "b", Mode: "probe", Next: 2}, a.progress("b"))
 }
 

@@ -2,7 +2,6 @@ package raft
 
 import (
 	"errors"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,10 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport"
-	"github.com/coterie-go/coterie/transport/sim"
-	"github.com/coterie-go/coterie/transport/sim/simtest"
 )
 
 // TestWipedMajorityFoundsNoSecondCluster: b and c lose their disks. They wait for the cluster of a, also while a is silent, until a
@@ -198,41 +194,6 @@ func TestFoundYieldsToACandidateOutsideVoters(t *testing.T) {
 	g.cut["c"] = true
 	g.advance(foundingPatience * testTimeout)
 	require.NoError(t, a.Found(g.now))
-}
-
-// TestSwarmOfFounders begins with empty nodes that have Join. One node repeats Found while all nodes are empty, as a program does.
-// Messages are lost, and nodes restart. The invariants of figure 3 hold throughout, and all nodes end as voters of one cluster.
-func TestSwarmOfFounders(t *testing.T) {
-	simtest.Seeds(t, testsize.N(100, 10_000), func(t *testing.T, seed uint64) {
-		o := drawOptions(seed, 1+int(seed%5))
-		o.join, o.witness, o.changes, o.NoFaults, o.Length = true, false, false, true, time.Second
-		o.Link = &sim.Link{Loss: 0.3 * float64(seed%7) / 6, Duplicate: 0.1, Reorder: 0.2}
-		s := newSimCluster(o)
-		founder := s.AnyID()
-		var repeat func()
-		repeat = func() {
-			if !slices.ContainsFunc(s.order, func(n *simNode) bool { return n.core.log.last() > 0 }) {
-				s.nodes[founder].do(func(now time.Time, c *Core) { require.NoError(t, c.Found(now)) })
-			}
-			s.After(swarmTimeout/2, repeat)
-		}
-		s.After(0, repeat)
-		for range s.Rand.IntN(8) { // the founding takes a few milliseconds
-			at, down := time.Duration(s.Rand.ExpFloat64()*float64(10*time.Millisecond)), time.Duration(s.Rand.Int64N(int64(swarmTimeout)))
-			s.After(at, func() { s.CrashFor(s.AnyID(), down) })
-		}
-		whole := func() bool {
-			return s.formed() && !slices.ContainsFunc(s.order, func(n *simNode) bool { return n.core.admission.ident.group() == 0 || !n.core.mayLead })
-		}
-		if err := s.RunUntil(whole, 200*swarmTimeout); err != nil {
-			t.Fatal(err, s.describe())
-		}
-		for _, n := range s.order {
-			require.Equal(t, s.order[0].core.admission.ident.group(), n.core.admission.ident.group())
-			require.Equal(t, s.IDs, n.core.conf.Voters())
-		}
-		require.NoError(t, s.simulate())
-	})
 }
 
 func TestNodeFounds(t *testing.T) {

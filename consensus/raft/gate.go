@@ -96,13 +96,8 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 	if c.server.lead == nil {
 		return nil
 	}
-	if p := c.server.lead.peers.find(r.Peer); p != nil {
-		if r.Learned || r.Disk.Lost() {
-			p.catchUp.restart()
-		}
-		if a.peers.backOnKnownDisk(&r) {
-			c.server.lead.disks.cancelLoss(p)
-		}
+	if p := c.server.lead.peers.find(r.Peer); p != nil && (r.Learned || r.Disk.Lost()) {
+		p.catchUp.restart()
 	}
 	return nil
 }
@@ -136,12 +131,6 @@ func (id *identity) supersededBy(r *greeting.Report) bool {
 	}
 	// Another cluster has a node of this name too, so a node without an identity believes only the cluster that addresses it.
 	return id.group() != 0 || r.Peer == id.caller
-}
-
-// backOnKnownDisk reports whether a peer has restarted on the disk that last counted, as after a start on an unmounted volume.
-// Any other disk needs the proof of disk.go, or it could elect a leader without an acknowledged entry.
-func (g *gate) backOnKnownDisk(r *greeting.Report) bool {
-	return r.Learned && r.Disk == greeting.SameDisk && r.Greeting.Gated() && g.Verdict(r.Peer) == greeting.Open
 }
 
 // introduceSelf tells the members who this node is.

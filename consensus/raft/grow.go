@@ -68,7 +68,7 @@ func (c *memberChange) proceed() *Membership {
 		}
 	}
 	c.wish = nil
-	return new(c.conf.stepTo(next))
+	return new(c.conf.stepTo(next, c.cfg.ID))
 }
 
 // awaitLearners waits until the new voters are fit. A voter without the log would hold up each commit that needs it (thesis §4.2.1).
@@ -91,7 +91,7 @@ func (c *memberChange) awaitLearners(next Membership) (pending bool, err error) 
 	return false, nil
 }
 
-// awaitMajority waits until a majority of the next voters is fit.
+// awaitMajority waits until the cluster can commit the change, see feasible.
 func (c *memberChange) awaitMajority(next Membership) (pending bool, err error) {
 	if c.trialEnd != 0 {
 		return false, nil // tryAddresses asks again at the end of the trial

@@ -62,10 +62,16 @@ func (l *logState) termAt(index uint64) uint64 {
 // membersAt returns the configuration at an index between the base and the commit index.
 func (l *logState) membersAt(index uint64) Membership { return l.conf.at(&l.base, index) }
 
-// committedMembers returns the committed configuration, whose members a change may still need. The members from before a recovery are
-// of another cluster, and no step waits for them. Any other committed members could elect a second leader, see meetsEveryMajority.
+// committedMembers returns the newest committed configuration, whose members a change may still need. A leader changes the voters
+// only after the previous change is committed, so the log shows that commit even if a restart has reset the commit index.
+//
+// The members from before a recovery are of another cluster, and no step waits for them. Any other committed members could elect a
+// second leader, see meetsEveryMajority.
 func (l *logState) committedMembers() Membership {
-	if m := l.membersAt(l.committed); m.Identity == l.conf.Identity {
+	if l.configCommitted() {
+		return l.conf.Membership
+	}
+	if m := l.conf.previous(&l.base); m.Identity == l.conf.Identity {
 		return m
 	}
 	return Membership{}

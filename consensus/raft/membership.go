@@ -148,8 +148,7 @@ func (m Membership) clone() Membership {
 	return Membership{Members: slices.Clone(m.Members), Outgoing: slices.Clone(m.Outgoing), Identity: m.Identity}
 }
 
-// Change is a wish for another configuration. It is carried out through a joint configuration if more than one voter
-// comes or goes, else in a single step.
+// Change is a membership change request. If a voter comes or goes, the cluster passes through a joint configuration.
 type Change struct {
 	// Set adds members, or changes their role, address or priority. An empty address keeps the present one.
 	//
@@ -240,35 +239,31 @@ func sortMembers(members []Member) {
 	slices.SortFunc(members, func(a, b Member) int { return strings.Compare(string(a.ID), string(b.ID)) })
 }
 
-// stepTo returns the configuration to append first on the way from m to next. That is next itself if at most one voter
-// comes or goes: every majority of m then meets every majority of next (thesis §4.1). Otherwise it is the joint
-// configuration (§6).
+// stepTo returns the configuration that a leader appends first on the way from m to next. That is the joint configuration (§6)
+// if the voters change.
 //
-// Suppose that a, b and c add d and e in one step. Then a, d and e could commit, while b and c elect another leader.
-func (m Membership) stepTo(next Membership) Membership {
+// The single steps of thesis §4.1 do not tolerate a lost disk. Suppose that a and b add c while b is down, and a and c commit entry 7.
+// Then a is wiped. By the old configuration, b is half of the voters. It would get the vote of a, and lead without entry 7.
+//
+// The leader of two voters removes the other one in a single step, because that must work after the other one has stopped.
+// A cluster of one tolerates no lost disk anyway. See Node.Remove for the limit that remains.
+func (m Membership) stepTo(next Membership, leader coterie.NodeID) Membership {
 	before := m.Voters()
 	after := next.Voters()
-	differ := 0
-	for _, id := range before {
-		if !slices.Contains(after, id) {
-			differ++
-		}
-	}
-	for _, id := range after {
-		if !slices.Contains(before, id) {
-			differ++
-		}
-	}
-	if differ <= 1 {
+	leaderRemains := len(before) == 2 && slices.Equal(after, []coterie.NodeID{leader})
+	if slices.Equal(before, after) || leaderRemains {
 		return next
 	}
-	next = next.clone()
+	joint := next.clone()
 	for _, old := range m.Members {
+		if stays, ok := next.Find(old.ID); ok {
+			old.Address = stays.Address // the transport has one address for both sides
+		}
 		if old.votes() {
-			next.Outgoing = append(next.Outgoing, old)
+			joint.Outgoing = append(joint.Outgoing, old)
 		}
 	}
-	return next
+	return joint
 }
 
 func appendMembership(b []byte, m Membership) []byte {

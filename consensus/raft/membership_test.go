@@ -64,7 +64,7 @@ func TestSingleStepMajoritiesMeet(t *testing.T) {
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		old, next := draw(t, "old"), draw(t, "next")
-		step := old.stepTo(next)
+		step := old.stepTo(next, "a")
 		for _, m := range []Membership{old, step} {
 			if _, err := quorum.NewReadWrite(m.System(), step.System()); err != nil {
 				t.Fatalf("%v -> %v by %v: %v", old, next, step, err)
@@ -154,12 +154,11 @@ func TestWitnessesAreFewerThanVoters(t *testing.T) {
 }
 
 // TestSingleStepChange: one voter more or less needs no joint configuration, and is used as soon as it is appended.
-func TestSingleStepChange(t *testing.T) {
+func TestRemovalOfOneVoter(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.elect("a")
 	a.Reconfigure(g.now, 1, Change{Remove: []coterie.NodeID{"c"}})
-	require.False(t, a.conf.Joint())
-	require.Equal(t, "a b", a.conf.String())
+	require.Equal(t, "a b <- a b c", a.conf.String())
 	a.Reconfigure(g.now, 2, Change{Remove: []coterie.NodeID{"b"}})
 	a.ready()
 	g.deliver()
@@ -196,9 +195,9 @@ func TestConfigurationIsThatOfTheLog(t *testing.T) {
 	a.Reconfigure(g.now, 1, Change{Remove: []coterie.NodeID{"c"}})
 	a.ready()
 	g.deliver()
-	require.Equal(t, "a b", a.conf.String())
+	require.Equal(t, "a b <- a b c", a.conf.String())
 	a.crash()
-	require.Equal(t, "a b", a.conf.String(), "it was saved, and is used until it is replaced")
+	require.Equal(t, "a b <- a b c", a.conf.String(), "it was saved, and is used until it is replaced")
 	g.elect("b")
 	g.cut["a"] = false
 	g.heartbeat("b")
@@ -266,6 +265,9 @@ func TestLeaderThatIsRemovedHandsOver(t *testing.T) {
 	a := g.elect("a")
 	a.Reconfigure(g.now, 1, Change{Remove: []coterie.NodeID{"a"}})
 	a.ready()
+	for a.conf.Joint() {
+		g.deliverOnce()
+	}
 	early := g.mail
 	g.mail = nil
 	a.propose(5, "late")

@@ -209,23 +209,25 @@ func TestPartMemberChangeWaitsForAFitMajority(t *testing.T) {
 	next := cluster(0, "a", "b")
 	require.Nil(t, l.change.begin(7, Change{Remove: []coterie.NodeID{"c"}}, next, 0))
 	l.peers.acknowledge(b, 2)
-	require.Equal(t, &next, l.change.proceed())
+	require.Equal(t, "a b <- a b c", l.change.proceed().String())
 }
 
 func TestPartDiskProverNeedsBothOtherVoters(t *testing.T) {
 	l, b, c := leaderParts()
 	const loss = 9
-	require.True(t, l.disks.acceptAnswer(b, loss, 0))
-	require.False(t, l.disks.acceptAnswer(b, 0, 0), "an answer from before the loss")
+	l.peers.beginRound()
+	require.True(t, l.disks.acceptAnswer(b, loss, 1))
+	require.False(t, l.disks.acceptAnswer(b, 0, 1), "an answer from before the loss")
 	for _, p := range []*peer{b, l.peers.self, c} {
 		require.Empty(t, l.takeSent())
 		l.peers.acknowledge(p, 3)
 		l.disks.restore(b)
 	}
 	require.Equal(t, []string{"b: Whole term=2 index=3"}, l.takeSent())
-	require.True(t, l.disks.acceptAnswer(b, 0, 1))
+	l.peers.beginRound()
+	require.True(t, l.disks.acceptAnswer(b, 0, 2))
 	require.True(t, b.disk.counts())
-	require.False(t, l.disks.acceptAnswer(b, loss, 0), "an answer from during the loss")
+	require.False(t, l.disks.acceptAnswer(b, loss, 2), "an answer from during the loss")
 }
 
 func TestPartSnapshotSenderKeepsAFileForItsLastTransfer(t *testing.T) {

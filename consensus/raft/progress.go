@@ -46,10 +46,15 @@ func (p *peer) setRound(round uint64) { p.round = round }
 func (p *peer) setFloor(index uint64) { p.floor = index }
 func (p *peer) beginBatch()           { p.sentNow = false }
 
-func (p *peer) forgetMatch() { p.match = 0 }
+// endLoss lets the entries of a peer count, from its next acknowledgement on. round is the leader's current round.
+func (p *peer) endLoss(round uint64) {
+	p.disk = peerDisk{round: round}
+	p.match = 0
+}
 
-// forgetDisk takes back all answers of a peer that has lost its disk. Otherwise copies that are gone would commit entries.
-func (p *peer) forgetDisk() {
+// beginLoss takes back all answers of a peer that has lost its disk. Otherwise copies that are gone would commit entries.
+func (p *peer) beginLoss(disk peerDisk) {
+	p.disk = disk
 	p.match = 0
 	p.round = 0
 	if p.mode == replicating {

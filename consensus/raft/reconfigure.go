@@ -14,9 +14,9 @@ import (
 //
 // A node is fit if it has answered lately and has applied the log. New voters are learners until they are fit. If one of them
 // does not answer for four election time-outs, the change is withdrawn, with ErrNotCaughtUp. If no majority of the next voters is
-// fit within two election time-outs, the change is refused, with coterie.ErrNoQuorum. A new witness is not fit, because it gets
-// the log only as a member. If that majority needs a voter whose address changes, the leader tries the address first: see
-// [Node.Move].
+// fit within two election time-outs, the change is refused, with coterie.ErrNoQuorum. A change of the voters also needs responses
+// from a majority of the current voters. A new witness is not fit, because it gets the log only as a member. If a majority needs a
+// voter whose address changes, the leader tries the address first: see [Node.Move].
 func (c *Core) Reconfigure(now time.Time, id uint64, change Change) {
 	c.enter(now)
 	defer c.checkInvariants()
@@ -99,7 +99,7 @@ func (l *leadership) autoPromotion() *Membership {
 		next, err := Change{Set: []Member{m}}.apply(l.conf.Membership)
 		if err == nil && l.peers.feasible(next) == nil {
 			l.metrics.Promotions++
-			return new(l.conf.stepTo(next))
+			return new(l.conf.stepTo(next, l.cfg.ID))
 		}
 	}
 	return nil
@@ -126,7 +126,7 @@ func (s *server) useNewestMembers() {
 	// A leader that kept counting the former members could commit an entry that the next majority lacks, see quorumOf.
 	if s.lead != nil {
 		s.lead.rebuildPeers()
-	} else if s.timer.running() != s.mayLead {
+	} else if s.mayLead && !s.timer.running() {
 		s.timer.reset()
 	}
 }

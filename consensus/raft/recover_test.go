@@ -258,8 +258,8 @@ func TestRecoveryAsksAMemberThatItWasRemoving(t *testing.T) {
 	a := g.elect("a")
 	g.commit("x")
 	g.cut["a"] = true
-	a.Reconfigure(g.now, 1, Change{Remove: []coterie.NodeID{"b"}})
-	require.ErrorIs(t, a.await(1), coterie.ErrUnknownOutcome)
+	a.removeInOneStep("b")
+	g.advance(2 * testTimeout)
 	require.False(t, a.conf.has("b"))
 	g.commit("y")
 	g.cut = map[coterie.NodeID]bool{"c": true, "d": true, "e": true}
@@ -392,8 +392,8 @@ func TestNodeRecoversThoughItsRemovalIsInItsLog(t *testing.T) {
 	a := g.elect("a")
 	g.commit("x")
 	g.cut["b"], g.cut["c"] = true, true
-	a.Reconfigure(g.now, 1, Change{Remove: []coterie.NodeID{"a"}})
-	require.ErrorIs(t, a.await(1), coterie.ErrUnknownOutcome)
+	a.removeInOneStep("a")
+	g.advance(2 * testTimeout)
 	require.False(t, a.conf.has("a"))
 	require.NoError(t, a.recover(2, "a"))
 	g.commit("y")

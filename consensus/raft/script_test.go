@@ -56,6 +56,15 @@ func (m *member) change(change Change) {
 	require.NoError(m.g.t, m.await(id))
 }
 
+// removeInOneStep appends a removal without a joint configuration, as a leader of release 4 does.
+func (m *member) removeInOneStep(id coterie.NodeID) {
+	m.g.t.Helper()
+	next, err := Change{Remove: []coterie.NodeID{id}}.apply(m.conf.Membership)
+	require.NoError(m.g.t, err)
+	m.server.appendMembers(&next)
+	m.ready()
+}
+
 // progress returns the leader's knowledge of a peer.
 func (m *member) progress(id coterie.NodeID) PeerMetrics {
 	m.g.t.Helper()

@@ -41,6 +41,8 @@ type simNode struct {
 	}
 	snapshots int
 	lastSnap  uint64
+
+	diskLosses uint64 // the part of Counters.DiskLosses that checkHealthy has seen
 }
 
 type simRead struct {
@@ -62,6 +64,19 @@ type simOptions struct {
 	old     bool              // the cluster begins as one of release 1, and gets its identity on the way
 	blow    *blow             // see strike
 	driven  bool              // the cores spool their logs and hold early appends, as in a Node
+
+	spares     int           // the last nodes are no initial members
+	lossEvery  time.Duration // the mean time between attempts to destroy a disk; 0 is never
+	interrupts bool          // see simOperator.interrupt
+	delays     bool          // see simOperator.delay
+}
+
+// voters returns the number of initial members.
+func (o *simOptions) voters() int { return o.Nodes - o.spares }
+
+// calm reports whether a leader keeps its place, unless it loses its disk.
+func (o *simOptions) calm() bool {
+	return o.NoFaults && !o.changes && !o.delays && o.script == nil && o.Link == nil && o.Disk == nil && o.voters() > 2
 }
 
 // simOp is a write under way.
@@ -77,7 +92,9 @@ type simCluster struct {
 	nodes map[coterie.NodeID]*simNode
 	order []*simNode
 	cfg   Config
+	joins map[coterie.NodeID]bool // Config.Join at the next start
 
+	operator  simOperator
 	inv       invariants
 	nextOp    uint64
 	lastAcked uint64           // the newest write that a client knows to be done
@@ -91,8 +108,8 @@ func newSimCluster(o simOptions) *simCluster {
 		HeartbeatInterval: 30 * time.Millisecond, TrailingEntries: 8, SnapshotChunkBytes: 64, MaxMessageBytes: 256,
 		MaxInflightBytes: 1024,
 	}
-	for i, id := range s.IDs {
-		if o.witness && i == o.Nodes-1 {
+	for i, id := range s.IDs[:o.voters()] {
+		if o.witness && i == o.voters()-1 && i >= 2 {
 			s.cfg.Witnesses = map[coterie.NodeID]string{id: ""}
 		} else {
 			s.cfg.Voters[id] = ""
@@ -107,27 +124,50 @@ func newSimCluster(o simOptions) *simCluster {
 		s.cfg.MaxLogBytes *= 10
 	}
 	s.inv.init(s)
-	for _, id := range s.IDs {
-		s.add(id, o.join)
+	s.operator = simOperator{simCluster: s, losses: map[coterie.NodeID]simLoss{}, backups: map[coterie.NodeID][]simBackup{}}
+	s.joins = map[coterie.NodeID]bool{}
+	for i, id := range s.IDs {
+		s.joins[id] = o.join || i >= o.voters()
+		s.add(id)
+	}
+	if slices.Contains(o.ExtraFaults, sim.FaultForeign) {
+		s.addForeigners()
 	}
 	s.Invariant("figure 3", func(*sim.World) error { return s.inv.check() })
+	s.Invariant("healthy disks", s.operator.checkHealthy)
 	return s
 }
 
-// add starts a node; one that joins waits to be added to the configuration.
-func (s *simCluster) add(id coterie.NodeID, join bool) {
-	s.AddNode(id, func(seed uint64) (swarmtest.Fitter, sim.App) {
+// addForeigners starts a second cluster, whose nodes have the same names and write all the time.
+func (s *simCluster) addForeigners() {
+	swarmtest.AddForeigners(s.Cluster, func(name coterie.NodeID, seed uint64) (*Core, error) {
 		cfg := s.cfg
-		cfg.ID, cfg.Join = id, join
-		if s.o.unlike && id == s.IDs[0] {
-			cfg.LeaseReads = !cfg.LeaseReads
-		}
+		cfg.ID = name
 		cfg.Seed = seed
-		core, err := NewCore(cfg)
-		if err != nil {
-			panic(err)
-		}
-		core.admission.ident.legacy = s.o.old
+		return NewCore(cfg)
+	}, func(c *Core) bool { return c.server.lead != nil })
+}
+
+func (s *simCluster) newCore(id coterie.NodeID, seed uint64) *Core {
+	cfg := s.cfg
+	cfg.ID = id
+	cfg.Join = s.joins[id]
+	cfg.Seed = seed
+	if s.o.unlike && id == s.IDs[0] {
+		cfg.LeaseReads = !cfg.LeaseReads
+	}
+	core, err := NewCore(cfg)
+	if err != nil {
+		panic(err)
+	}
+	core.admission.ident.legacy = s.o.old && s.inv.members().Identity == 0
+	return core
+}
+
+// add starts a node.
+func (s *simCluster) add(id coterie.NodeID) {
+	s.AddNode(id, func(seed uint64) (swarmtest.Fitter, sim.App) {
+		core := s.newCore(id, seed)
 		n := &simNode{s: s, id: id, core: core, regs: map[string]string{}, reads: map[uint64]simRead{}}
 		n.seen = seenLog{terms: []uint64{0}, hashes: []uint64{0}}
 		s.nodes[id] = n
@@ -400,15 +440,46 @@ func (s *simCluster) run() error {
 	if s.o.old {
 		return s.simulate()
 	}
-	if err := s.RunUntil(s.formed, 100*s.cfg.ElectionTimeout); err != nil {
+	if s.o.join {
+		s.bootstrapByFound()
+	}
+	if err := s.RunUntil(s.formed, 200*s.cfg.ElectionTimeout); err != nil {
 		return fmt.Errorf("the cluster did not form: %w: %s", err, s.describe())
 	}
 	return s.simulate()
 }
 
+// bootstrapByFound lets one node repeat Found while all nodes are empty, as a program does. Nodes restart meanwhile.
+func (s *simCluster) bootstrapByFound() {
+	voters := slices.Sorted(maps.Keys(s.cfg.Voters))
+	first := voters[s.Rand.IntN(len(voters))]
+	var repeat func()
+	repeat = func() {
+		if !slices.ContainsFunc(s.order, func(n *simNode) bool { return n.core.log.last() > 0 }) {
+			s.nodes[first].do(func(now time.Time, c *Core) {
+				if err := c.Found(now); err != nil {
+					s.Broken("Found: %v", err)
+				}
+			})
+		}
+		if s.inv.decidedThrough() == 0 {
+			s.After(swarmTimeout/2, repeat)
+		}
+	}
+	s.After(0, repeat)
+	for range s.Rand.IntN(8) { // the bootstrap takes a few milliseconds
+		at := time.Duration(s.Rand.ExpFloat64() * float64(10*time.Millisecond))
+		s.After(at, func() { s.CrashFor(s.AnyID(), s.upTo(swarmTimeout)) })
+	}
+}
+
 func (s *simCluster) simulate() error {
+	timeout := s.cfg.ElectionTimeout
+	if s.o.lossEvery > 0 && s.o.Link != nil && s.o.Link.Loss > 0 {
+		timeout *= 5 // an election with backed votes fails if one of a dozen messages is lost
+	}
 	return s.Run(swarmtest.Protocol{
-		Write: s.write, Read: s.read, Disturb: s.disturb, Timeout: s.cfg.ElectionTimeout, CaughtUp: s.caughtUp, Describe: s.describe,
+		Write: s.write, Read: s.read, Disturb: s.disturb, Timeout: timeout, CaughtUp: s.caughtUp, Describe: s.describe,
 	})
 }
 
@@ -428,8 +499,15 @@ func (s *simCluster) disconnect() {
 func (s *simCluster) disturb() {
 	s.Every(300*time.Millisecond, s.disconnect)
 	if s.o.changes {
-		s.Every(400*time.Millisecond, s.change)
+		s.Every(200*time.Millisecond, s.operator.change)
 		s.Every(700*time.Millisecond, s.transfer)
+	}
+	if s.o.lossEvery > 0 {
+		s.Every(s.o.lossEvery, s.operator.loseDisk)
+		s.Every(s.o.lossEvery, func() { s.operator.backUp(s.AnyID()) })
+	}
+	if s.o.delays {
+		s.Every(500*time.Millisecond, func() { s.operator.delay(s.AnyID(), s.AnyID()) })
 	}
 	if s.o.script != nil {
 		s.o.script(s)
@@ -439,16 +517,31 @@ func (s *simCluster) disturb() {
 // formed reports whether the disk of every first member counts. Until then the cluster bears no fault: a new disk cannot be
 // told from a wiped one.
 func (s *simCluster) formed() bool {
-	return !slices.ContainsFunc(s.order, func(n *simNode) bool {
-		return n.core.admission.ident.folder.Starts == 0 || n.core.admission.ident.folder.lost != 0
-	})
+	for _, foreigner := range s.Nodes()[len(s.IDs):] {
+		if !s.Up(foreigner) || s.Core(foreigner).(*Core).folder.Group == 0 {
+			return false
+		}
+	}
+	waits := func(c *Core) bool { return c.folder.Group == 0 || c.folder.lost != 0 }
+	first := s.order[:s.o.voters()]
+	return !slices.ContainsFunc(first, func(n *simNode) bool { return waits(n.core) }) &&
+		!slices.ContainsFunc(first, func(n *simNode) bool { return waits(s.stored(n.id)) })
 }
 
-// caughtUp reports whether every member has all that is decided.
+// caughtUp reports whether every member has all that is decided, and the leader counts its disk.
 func (s *simCluster) caughtUp() bool {
 	last := s.inv.decidedThrough()
-	for _, n := range s.order {
-		if m, ok := s.inv.members().Find(n.id); ok && m.Role != Witness && !n.core.withholdsAcks() && n.index < last {
+	i := slices.IndexFunc(s.order, func(n *simNode) bool { return n.core.role == Leader && n.core.committed == last })
+	if i < 0 {
+		return false
+	}
+	for _, m := range s.inv.members().Members {
+		n := s.nodes[m.ID]
+		if m.Role != Witness && n.core.withholdsAcks() {
+			continue // the disk of a witness waits for the next snapshot, see Node.Remove
+		}
+		p := s.order[i].core.server.lead.peers.find(m.ID)
+		if p == nil || matchOf(p) < last || n.core.folder.lost != 0 || m.Role != Witness && n.index < last {
 			return false
 		}
 	}
@@ -466,38 +559,6 @@ func (s *simCluster) describe() string {
 		}
 	}
 	return text + "\n" + fmt.Sprint("decided ", s.inv.decidedThrough(), " members ", s.inv.members())
-}
-
-// change asks a leader for other members: some of the nodes come and go.
-func (s *simCluster) change() {
-	n := s.target()
-	var c Change
-	conf := n.core.conf.Membership
-	if len(s.o.ExtraFaults) > 0 && len(conf.Voters()) < 5 {
-		// The only voter that has an entry may lose its disk: members are added only.
-		for _, id := range s.IDs {
-			c.Set = append(c.Set, Member{ID: id, Priority: s.Rand.IntN(2)})
-		}
-		_ = swarmtest.Call(s.Cluster, n.id, func(now time.Time, core *Core) { core.Reconfigure(now, 1, c) })
-		return
-	}
-	for range 1 + s.Rand.IntN(2) {
-		id := s.AnyID()
-		m, ok := conf.Find(id)
-		switch {
-		case slices.Contains(c.Remove, id) || slices.ContainsFunc(c.Set, func(m Member) bool { return m.ID == id }):
-		case ok && m.Role == Witness:
-		case ok && s.Rand.IntN(2) == 0 && len(conf.Voters()) > 2:
-			c.Remove = append(c.Remove, id)
-		default:
-			role := Voter
-			if s.Rand.IntN(3) == 0 {
-				role = Learner
-			}
-			c.Set = append(c.Set, Member{ID: id, Role: role, AutoPromote: role == Learner && s.Rand.IntN(2) == 0, Priority: s.Rand.IntN(2)})
-		}
-	}
-	_ = swarmtest.Call(s.Cluster, n.id, func(now time.Time, core *Core) { core.Reconfigure(now, 1, c) })
 }
 
 func (s *simCluster) transfer() {

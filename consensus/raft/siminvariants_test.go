@@ -14,10 +14,18 @@ import (
 // invariants are those of the paper's figure 3, and that configurations agree on the committed prefix. They are kept
 // up event by event: what a node's log was is remembered, so that only what has changed is looked at.
 type invariants struct {
-	s       *simCluster
-	decided []decision // by index, 0 for the beginning
-	leaders map[uint64]coterie.NodeID
-	prefix  map[[2]uint64]uint64 // hash of the log through an entry, by its index and term
+	s        *simCluster
+	decided  []decision // by index, 0 for the beginning
+	leaders  map[uint64]coterie.NodeID
+	prefix   map[[2]uint64]uint64 // hash of the log through an entry, by its index and term
+	commands map[[2]uint64]uint64 // hash of the command of an entry
+	steps    []step               // all configuration entries that a leader has appended
+}
+
+// step is a configuration entry.
+type step struct {
+	position
+	members Membership
 }
 
 // decision is what is known of a committed index.
@@ -25,6 +33,7 @@ type decision struct {
 	prefix  uint64 // hash of the log through it
 	chain   uint64 // hash of what state machines have applied through it
 	term    uint64 // in which it was seen to be committed
+	entry   position
 	members Membership
 	config  uint64 // index of the entry that made them so
 }
@@ -52,12 +61,32 @@ func (v *invariants) init(s *simCluster) {
 	v.s = s
 	v.decided = []decision{{members: s.cfg.bootstrap()}}
 	v.leaders = map[uint64]coterie.NodeID{}
+	v.commands = map[[2]uint64]uint64{}
 	v.prefix = map[[2]uint64]uint64{}
 }
 
 func (v *invariants) decidedThrough() uint64 { return uint64(len(v.decided) - 1) }
 
 func (v *invariants) members() Membership { return v.decided[len(v.decided)-1].members }
+
+// undecidedMembers returns the configurations that are not committed, but still may be.
+func (v *invariants) undecidedMembers() (all []Membership) {
+	for _, s := range v.steps {
+		if !v.decided[len(v.decided)-1].entry.atLeast(s.position) {
+			all = append(all, s.members)
+		}
+	}
+	return all
+}
+
+// noteStep takes an entry that no log has had before.
+func (v *invariants) noteStep(index uint64, e *consensus.Entry) {
+	if isConfiguration(e) {
+		members, _ := decodeMembership(e.Command) // commit checks the error
+		v.steps = append(v.steps, step{position{index, e.Term}, members})
+		v.s.operator.interrupt()
+	}
+}
 
 func (v *invariants) chainAt(index uint64) (uint64, bool) {
 	if index >= uint64(len(v.decided)) {
@@ -143,8 +172,12 @@ func (v *invariants) log(n *simNode, l *seenLog) error {
 		key := [2]uint64{i, e.Term}
 		if known, ok := v.prefix[key]; !ok {
 			v.prefix[key] = h
-		} else if known != h && !c.witness {
+			v.noteStep(i, e)
+		} else if known != h {
 			return fmt.Errorf("log matching: %s's log through %d of term %d is another", n.id, i, e.Term)
+		}
+		if !c.witness && !v.sameCommand(key, e) {
+			return fmt.Errorf("log matching: %s has another command in entry %d of term %d", n.id, i, e.Term)
 		}
 		if e.Term < l.terms[i-1] && i-1 > c.log.start {
 			return fmt.Errorf("%s: terms decrease at %d", n.id, i)
@@ -154,6 +187,15 @@ func (v *invariants) log(n *simNode, l *seenLog) error {
 	return nil
 }
 
+// sameCommand reports whether an entry has the command that it had in other logs.
+func (v *invariants) sameCommand(key [2]uint64, e *consensus.Entry) bool {
+	sum := xxhash.Sum64(e.Command)
+	known, seen := v.commands[key]
+	v.commands[key] = sum
+	return !seen || known == sum
+}
+
+// prefixOf leaves the command out, because a witness may be the first node that shows an entry.
 func prefixOf(before uint64, e *consensus.Entry) uint64 {
 	var b [17]byte
 	binary.BigEndian.PutUint64(b[:], before)
@@ -161,7 +203,7 @@ func prefixOf(before uint64, e *consensus.Entry) uint64 {
 	if e.Internal {
 		b[16] = 1
 	}
-	return xxhash.Sum64(b[:]) ^ xxhash.Sum64(e.Command)*31
+	return xxhash.Sum64(b[:])
 }
 
 // complete checks leader completeness: what was committed in an earlier term is in the log of the leader.
@@ -189,7 +231,7 @@ func (v *invariants) commit(n *simNode, l *seenLog) error {
 			return fmt.Errorf("%s has a snapshot through %d, committed is %d", n.id, c.log.start, len(v.decided)-1)
 		}
 		e := c.log.at(i)
-		d := decision{prefix: l.hashes[i], chain: chainOf(v.decided[i-1].chain, *e), term: c.term}
+		d := decision{prefix: l.hashes[i], chain: chainOf(v.decided[i-1].chain, *e), term: c.term, entry: position{i, e.Term}}
 		d.members, d.config = v.decided[i-1].members, v.decided[i-1].config
 		if e.Internal && len(e.Command) > 0 {
 			m, err := decodeMembership(e.Command)
@@ -203,6 +245,9 @@ func (v *invariants) commit(n *simNode, l *seenLog) error {
 	d := v.decided[c.committed]
 	if l.hashes[c.committed] != d.prefix {
 		return fmt.Errorf("state machine safety: %s has committed another log through %d", n.id, c.committed)
+	}
+	if d.config == 0 && c.cfg.join {
+		return nil // a log of release 1 does not name its initial members
 	}
 	if got := c.membersAt(c.committed); !got.Equal(d.members) {
 		return fmt.Errorf("%s: configuration at %d is %v, committed is %v", n.id, c.committed, got, d.members)

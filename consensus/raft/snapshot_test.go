@@ -84,7 +84,7 @@ func TestSnapshotKeepsItsConfiguration(t *testing.T) {
 		if n < len(full) {
 			require.Equal(t, conf, a.conf.Membership)
 		} else {
-			require.Equal(t, "a b", a.conf.String())
+			require.Equal(t, "a b <- a b c", a.conf.String())
 		}
 		require.Equal(t, conf, a.base.members)
 	}

@@ -1,10 +1,11 @@
 package raft
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
@@ -22,9 +23,6 @@ func drawOptions(seed uint64, nodes int) simOptions {
 		},
 		changes: r.IntN(2) == 0, witness: nodes > 2 && r.IntN(8) == 0, unlike: r.IntN(3) == 0,
 	}
-	if testsize.Soak() {
-		o.Length = 30 * time.Second
-	}
 	o.DrawWeather(r)
 	lease, quiet, bounded := r.IntN(2) == 0, r.IntN(4) == 0, r.IntN(2) == 0
 	o.config = func(c *Config) {
@@ -39,77 +37,97 @@ func drawOptions(seed uint64, nodes int) simOptions {
 	return o
 }
 
-// TestSwarm runs many clusters through many climates of faults, and none may break an invariant of figure 3, lose or
-// repeat what a client was told, or stay down once the faults are over. Two runs of three have slow links and disks.
-// They end with a fault that lasts, after which the time to the next commit has a bound: see strike.
+// drawSwarm adds all other kinds of faults to drawOptions. Each kind is in some runs and missing from others.
+func drawSwarm(seed uint64) simOptions {
+	r := rand.New(rand.NewPCG(seed, 5678))
+	oneIn := func(n int) bool { return r.IntN(n) == 0 }
+	o := drawOptions(seed, []int{3, 3, 3, 4, 4, 5, 6, 7}[r.IntN(8)])
+	o.DrawLimit()
+	o.driven = !oneIn(8) // users also run a Core without Start
+	o.changes = !oneIn(4)
+	o.interrupts = o.changes && oneIn(2)
+	o.witness = oneIn(4)
+	o.delays = oneIn(2)
+	o.NoFaults = oneIn(3)
+	o.old = oneIn(8)
+	o.join = !o.old && oneIn(4)
+	o.ExtraFaults = []sim.FaultKind{sim.FaultFull, sim.FaultFar}
+	if oneIn(10) {
+		climates := []func(*simOptions){splitVotes, churn, slowDisks, handovers, leasedHandovers}
+		climates[r.IntN(len(climates))](&o)
+	} else if oneIn(3) {
+		o.drawSlow()
+	}
+	// A node without an identity follows any cluster that lists it. So wrong addresses come without such nodes.
+	if !o.old && !o.NoFaults && oneIn(8) {
+		o.ExtraFaults = append(o.ExtraFaults, sim.FaultForeign)
+		return o
+	}
+	o.spares = r.IntN(o.Nodes)
+	if !oneIn(6) {
+		o.lossEvery = time.Duration(2+r.IntN(8)) * swarmTimeout
+	}
+	return o
+}
+
+// TestSwarm mixes all faults. No run may break an invariant of figure 3, show clients two histories, or mark a healthy disk as lost.
+// After the faults every member must catch up. The runs with slow links end with a lasting fault: see strike.
 func TestSwarm(t *testing.T) {
 	testsize.OneGoroutine(t)
-	var seen Counters
-	runs, named, blows := 0, 0, 0
-	for _, nodes := range []int{3, 5, 7} {
-		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
-			simtest.Seeds(t, testsize.N(30, 1000), func(t *testing.T, seed uint64) {
-				o := drawOptions(seed, nodes)
-				o.DrawLimit()
-				o.driven = seed%5 > 1
-				o.old = seed%4 == 0
-				if seed%3 != 0 {
-					o.drawSlow()
-				}
-				s := newSimCluster(o)
-				if err := s.run(); err != nil {
-					t.Fatal(err)
-				}
-				if o.blow != nil && o.MaxPayload == 0 { // without fragments, a new leader needs round trips to learn the limit
-					if struck, err := s.strike(); err != nil {
-						t.Fatal(err)
-					} else if struck {
-						blows++
-					}
-				}
-				runs++
-				if o.old && s.inv.members().Identity != 0 {
-					named++
-				}
-				for _, n := range s.order {
-					m := n.core.metrics
-					seen.Elections += m.Elections
-					seen.Truncated += m.Truncated
-					seen.Installs += m.Installs
-					seen.Transfers += m.Transfers
-					seen.ConfigChanges += m.ConfigChanges
-					seen.Promotions += m.Promotions
-					seen.LeaseReads += m.LeaseReads
-					seen.ReadsForwarded += m.ReadsForwarded
-					seen.Resigned += m.Resigned
-				}
-			})
-		})
-	}
-	if runs < 90 {
-		return // one seed or one size alone, or the race detector's few
-	}
-	if blows < runs/4 {
-		t.Errorf("only %d of %d runs ended with a lasting fault", blows, runs)
-	}
-	if named == 0 {
-		t.Error("no old cluster got an identity")
-	}
-	for name, n := range map[string]uint64{
-		"elections": seen.Elections, "truncated entries": seen.Truncated, "installed snapshots": seen.Installs,
-		"transfers": seen.Transfers, "changes of members": seen.ConfigChanges, "promotions": seen.Promotions,
-		"lease reads": seen.LeaseReads, "follower reads": seen.ReadsForwarded, "leaders without a quorum": seen.Resigned,
-	} {
-		if n == 0 {
-			t.Errorf("the weather was too fine: no %s", name)
+	const seeds = 200
+	runs := 0
+	seen := map[string]uint64{}
+	simtest.Seeds(t, testsize.N(seeds, 10_000), func(t *testing.T, seed uint64) {
+		s := newSimCluster(drawSwarm(seed))
+		require.NoError(t, s.run())
+		if s.o.blow != nil && s.o.MaxPayload == 0 { // without fragments, a new leader needs round trips to learn the limit
+			struck, err := s.strike()
+			require.NoError(t, err)
+			if struck {
+				seen["lasting faults"]++
+			}
 		}
+		runs++
+		s.countEvents(seen)
+	})
+	t.Log(seen)
+	if runs < seeds {
+		return // one seed alone, or the race detector's few
+	}
+	require.Contains(t, seen, "lasting faults")
+	require.Contains(t, seen, "upgrades from release 1")
+	for name, n := range seen {
+		require.NotZero(t, n, "no run had %s", name)
+	}
+}
+
+// countEvents adds the events that show which code a run has reached.
+func (s *simCluster) countEvents(seen map[string]uint64) {
+	if s.o.old && s.inv.members().Identity != 0 {
+		seen["upgrades from release 1"]++
+	}
+	seen["wipes"] += s.operator.wipes
+	seen["older copies"] += s.operator.restores
+	for _, n := range s.order {
+		m := n.core.metrics
+		seen["elections"] += m.Elections
+		seen["truncated entries"] += m.Truncated
+		seen["installed snapshots"] += m.Installs
+		seen["transfers"] += m.Transfers
+		seen["membership changes"] += m.ConfigChanges
+		seen["promotions"] += m.Promotions
+		seen["lease reads"] += m.LeaseReads
+		seen["follower reads"] += m.ReadsForwarded
+		seen["leaders without a quorum"] += m.Resigned
+		seen["recognised copies"] += m.DiskLosses
+		seen["foreign messages"] += m.Foreign
 	}
 }
 
 // TestSwarmIsDeterministic: the same seed is the same run, byte for byte.
 func TestSwarmIsDeterministic(t *testing.T) {
 	swarmtest.RequireDeterministic(t, func(seed uint64, trace *sim.Trace) error {
-		o := drawOptions(seed, 3)
+		o := drawSwarm(seed)
 		o.Trace, o.Length = trace, 3*time.Second
 		return newSimCluster(o).run()
 	})
@@ -143,54 +161,6 @@ func TestSwarmAtCriticalSeeds(t *testing.T) {
 				t.Fatal(err)
 			}
 		})
-	}
-}
-
-// TestSwarmInHarshClimates runs the climates that aim at single rules, over many seeds in the long form.
-func TestSwarmInHarshClimates(t *testing.T) {
-	for name, climate := range map[string]func(*simOptions){
-		"split-votes": splitVotes, "churn": churn, "slow-disks": slowDisks, "handovers": handovers, "leases": leasedHandovers,
-	} {
-		t.Run(name, func(t *testing.T) {
-			simtest.Seeds(t, testsize.N(2, 1000), func(t *testing.T, seed uint64) {
-				o := drawOptions(seed, 3+2*int(seed%2))
-				o.Length = 8 * time.Second
-				climate(&o)
-				if err := newSimCluster(o).run(); err != nil {
-					t.Fatal(err)
-				}
-			})
-		})
-	}
-}
-
-// TestSwarmOfWitnessDisks removes a witness and adds it again, as a voter, a learner or a witness, on the disk that it
-// has, again and again.
-func TestSwarmOfWitnessDisks(t *testing.T) {
-	runs, healed := 0, uint64(0)
-	simtest.Seeds(t, testsize.N(15, 1000), func(t *testing.T, seed uint64) {
-		o := drawOptions(seed, 3+2*int(seed%2))
-		o.witness, o.changes = true, false
-		o.script = func(s *simCluster) {
-			w := s.IDs[len(s.IDs)-1]
-			s.Every(400*time.Millisecond, func() {
-				n := s.target()
-				change := Change{Remove: []coterie.NodeID{w}}
-				if _, member := n.core.conf.Find(w); !member {
-					change = Change{Set: []Member{{ID: w, Role: Role(s.Rand.IntN(3))}}}
-				}
-				_ = swarmtest.Call(s.Cluster, n.id, func(now time.Time, core *Core) { core.Reconfigure(now, 1, change) })
-			})
-		}
-		s := newSimCluster(o)
-		if err := s.run(); err != nil {
-			t.Fatal(err)
-		}
-		runs++
-		healed += s.nodes[s.IDs[len(s.IDs)-1]].core.metrics.Installs
-	})
-	if runs >= 15 && healed == 0 {
-		t.Error("no snapshot took the place of entries without data")
 	}
 }
 

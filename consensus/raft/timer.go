@@ -2,8 +2,8 @@ package raft
 
 import "time"
 
-// electionTimer decides when a node campaigns, and when it may vote against its leader. due is never on a leader, and on a node
-// that must not lead.
+// electionTimer decides when a node campaigns, and when it may vote against its leader. due is never on a leader. On a node
+// that must not lead, it is the time to forget a silent leader.
 type electionTimer struct {
 	*state
 	quietMode
@@ -29,7 +29,7 @@ func (t *electionTimer) reset() {
 		}
 	}
 	t.due = never
-	if t.mayLead {
+	if t.mayLead || t.leader != "" {
 		t.due = t.now + t.timeout
 	}
 }
