@@ -153,7 +153,7 @@ func TestWitnessesAreFewerThanVoters(t *testing.T) {
 	require.ErrorContains(t, err, "witnesses")
 }
 
-// TestSingleStepChange: one voter more or less needs no joint configuration, and is used as soon as it is appended.
+// A configuration is used as soon as it is appended, and a second change must wait for it.
 func TestRemovalOfOneVoter(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.elect("a")

@@ -143,6 +143,8 @@ func (s *simCluster) addForeigners() {
 	swarmtest.AddForeigners(s.Cluster, func(name coterie.NodeID, seed uint64) (*Core, error) {
 		cfg := s.cfg
 		cfg.ID = name
+		cfg.demands = false // these nodes take no snapshots
+		cfg.MaxLogBytes = 0
 		cfg.Seed = seed
 		return NewCore(cfg)
 	}, func(c *Core) bool { return c.server.lead != nil })

@@ -1,0 +1,208 @@
+package raft
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+)
+
+// These tests combine a lost disk or an absent node with a membership change, a crash or a late message.
+
+func removal(id coterie.NodeID) Change { return Change{Remove: []coterie.NodeID{id}} }
+
+func TestPromotionNeedsAMajorityOfTheCurrentVoters(t *testing.T) {
+	g, a, _ := settled(t, 2, nil)
+	g.joiner("c")
+	a.change(Change{Set: []Member{{ID: "c", Role: Learner}}})
+	g.advance(testTimeout)
+	g.cut["b"] = true
+	a.Disconnected(g.now, "b")
+	a.Promote(g.now, 1, "c")
+	require.Error(t, a.await(1))
+	require.Equal(t, "a b c(learner)", a.conf.String())
+}
+
+func TestSlowStateMachineOfALeavingVoterDelaysNoChange(t *testing.T) {
+	g, a, _ := settled(t, 4, nil)
+	g.nodes["c"].lazy = true
+	g.nodes["d"].lazy = true
+	a.write("x")
+	g.advance(3 * testTimeout)
+	a.change(removal("d"))
+}
+
+func TestLeaderOfTwoRemovesAVoterThatHasJustFailed(t *testing.T) {
+	g, a, _ := settled(t, 2, nil)
+	g.cut["b"] = true
+	a.change(removal("b"))
+	a.write("x")
+	require.Equal(t, []string{"x"}, a.applied)
+}
+
+// The comment of Node.Remove advises to add such a voter again, or to delete its directory.
+func TestAdviceForAVoterThatMissedItsRemoval(t *testing.T) {
+	for name, follow := range map[string]func(a, b *member){
+		"add it again": func(a, _ *member) { a.change(Change{Set: []Member{{ID: "b", Role: Learner}}}) },
+		"delete it": func(_, b *member) {
+			b.cfg.Join = true
+			b.wipe()
+			b.crash()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g, a, b := settled(t, 2, nil)
+			g.cut["b"] = true
+			a.change(removal("b"))
+			g.joiner("c")
+			a.change(Change{Set: []Member{{ID: "c"}}})
+			g.advance(5 * testTimeout)
+			g.cut["b"] = false
+			follow(a, b)
+			g.advance(testTimeout)
+
+			g.cut["c"] = true
+			a.cfg.Join = true
+			a.wipe()
+			a.crash()
+			g.advance(10 * testTimeout)
+			require.Zero(t, b.metrics.Elections)
+		})
+	}
+}
+
+func TestJointConfigurationHasOneAddressOfAMember(t *testing.T) {
+	next := cluster(1, "a", "b")
+	next.Members[1].Address = "new:1"
+	require.Equal(t, "new:1", cluster(1, "a", "b", "c").stepTo(next, "a").Outgoing[1].Address)
+}
+
+// The restart resets the commit index of b. The removed voters must not be needed again.
+func TestClusterThatShrankToTwoSurvivesAWipe(t *testing.T) {
+	g, a, b := settled(t, 3, nil)
+	a.write("x")
+	g.heartbeat("a")
+	b.snapshot()
+	a.change(removal("c"))
+	g.cut["c"] = true
+	b.crash()
+	a.wipe()
+	a.crash()
+	g.advance(20 * testTimeout)
+	require.Equal(t, []string{"x"}, a.applied)
+}
+
+func TestLostDiskWithALongerLogElectsItsPartner(t *testing.T) {
+	g, a, b := settled(t, 2, nil)
+	a.write("x")
+	g.cut["b"] = true
+	a.write("not acknowledged")
+	backup := slices.Clone(a.journal)
+	g.cut["b"] = false
+	a.crash()
+	g.greet()
+	a.journal = backup
+	a.crash()
+	g.advance(20 * testTimeout)
+	require.Equal(t, Leader, b.role)
+	require.Equal(t, []string{"x"}, a.applied)
+}
+
+func TestAbstentionsExtendACampaignOnce(t *testing.T) {
+	_, _, b := settled(t, 2, nil)
+	abstention := message{kind: kindVoteReply, term: 1, pre: true, refused: true, lost: emptyDisk}
+	b.tick(2 * testTimeout)
+	for range 10 {
+		b.hear("a", abstention)
+		b.tick(testTimeout / 2)
+	}
+	require.Greater(t, b.metrics.PreCampaigns, uint64(1))
+}
+
+func TestPausedCandidateAsksForNoBackedVote(t *testing.T) {
+	g, _, b := settled(t, 2, nil)
+	b.server.becomeCandidate(true)
+	b.ready()
+	g.cut["a"] = true
+	g.deliver()
+	g.now = g.now.Add(10 * testTimeout)
+	b.hear("a", message{kind: kindVoteReply, term: 2, refused: true, lost: emptyDisk})
+	require.Empty(t, g.take(kindVote, "a"))
+}
+
+func TestLateMarkOfAPreviousDiskIsCorrected(t *testing.T) {
+	g, a, _ := settled(t, 2, nil)
+	a.hear("b", message{kind: kindAppendReply, term: 1, configIndex: 1, round: 1, lost: 7})
+	a.write("x")
+	g.advance(testTimeout / 2)
+	require.Equal(t, []string{"x"}, a.applied)
+}
+
+func TestCompactedMatchIsVerifiedByItsIndex(t *testing.T) {
+	_, _, b := settled(t, 3, nil)
+	b.hear("a", message{kind: kindVerifyMatch, term: 1, matchIndex: 1})
+	require.Zero(t, b.metrics.DiskLosses)
+	b.hear("a", message{kind: kindVerifyMatch, term: 1, matchIndex: 2})
+	require.EqualValues(t, 1, b.metrics.DiskLosses)
+}
+
+func TestCrashCannotSeparateTheEndOfALossFromItsProof(t *testing.T) {
+	g, _, b := settled(t, 3, nil)
+	b.wipe()
+	b.crash()
+	proofs := g.intercept(ofKind(kindDiskRestored))
+	g.advance(testTimeout)
+	b.hung = true
+	require.NoError(t, b.Step(g.now, "a", (*proofs)[0].payload))
+	b.ready()
+	b.journal = append(b.journal, b.stuck[0].Save[0])
+	b.crash()
+	require.Zero(t, b.admission.diskLoss())
+	require.NotZero(t, b.admission.peers.Proved())
+}
+
+func TestWitnessGetsPastItsOwnRemoval(t *testing.T) {
+	for _, wiped := range []bool{true, false} {
+		t.Run(fmt.Sprintf("wiped=%t", wiped), func(t *testing.T) {
+			g, a, _ := settled(t, 2, func(c *Config) { c.MaxMessageBytes, c.MaxInflightMessages = 1, 1 })
+			w := g.joiner("w")
+			add := Change{Set: []Member{{ID: "w", Role: Witness}}}
+			a.change(add)
+			g.advance(testTimeout)
+			a.change(removal("w"))
+			g.advance(5 * testTimeout)
+			if wiped {
+				w.wipe()
+				w.crash()
+			}
+			a.write("x", "y")
+			a.change(add)
+			g.advance(5 * testTimeout)
+			g.cut["b"] = true
+			a.write("z")
+			require.Equal(t, []string{"x", "y", "z"}, a.applied)
+		})
+	}
+}
+
+func TestNodeThatCannotLeadForgetsASilentLeader(t *testing.T) {
+	for _, role := range []Role{Learner, Witness} {
+		t.Run(role.String(), func(t *testing.T) {
+			g, a, _ := settled(t, 2, nil)
+			c := g.joiner("c")
+			a.change(Change{Set: []Member{{ID: "c", Role: role}}})
+			for range 2 {
+				g.cut["c"] = false
+				g.advance(5 * testTimeout)
+				require.EqualValues(t, "a", c.Metrics().Leader)
+				g.cut["c"] = true
+				g.advance(2 * testTimeout)
+				require.Empty(t, c.Metrics().Leader)
+			}
+			require.Zero(t, c.metrics.PreCampaigns)
+		})
+	}
+}

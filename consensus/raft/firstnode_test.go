@@ -1,0 +1,86 @@
+package raft_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/replicatest"
+)
+
+// settlingCounter makes its leader propose a command before any user does, as the stores of this library do.
+type settlingCounter struct {
+	counter
+	settled bool
+}
+
+func (c *settlingCounter) Apply(e coterie.Entry) []byte {
+	c.settled = true
+	return c.counter.Apply(e)
+}
+
+func (c *settlingCounter) Settle() []byte {
+	if c.settled {
+		return nil
+	}
+	return []byte("0")
+}
+
+// The Config of the first node has no address of another member. Both sides must still log the conflict, and the remedy must work.
+func TestWipedFirstNodeOverTCP(t *testing.T) {
+	t.Parallel()
+	for _, ids := range [][]coterie.NodeID{{"a", "b"}, {"a", "b", "c"}} {
+		t.Run(fmt.Sprint(ids), func(t *testing.T) {
+			t.Parallel()
+			ctx := replicatest.Context(t)
+			var firstLog, othersLog testkit.Log
+			c := newNodes(t, ids...)
+			c.change = func(cfg *raft.Config) {
+				cfg.ElectionTimeout = 200 * time.Millisecond
+				cfg.StateMachine = &settlingCounter{}
+				cfg.Join = cfg.ID != "a"
+				cfg.Log = othersLog.Logger()
+			}
+			startEmpty := func(voters ...coterie.NodeID) *raft.Node {
+				cfg := c.config("a", voters...)
+				cfg.Dir = t.TempDir()
+				cfg.Join = len(voters) > 1
+				cfg.Log = firstLog.Logger()
+				return c.start(cfg)
+			}
+			startEmpty("a")
+			for _, id := range ids[1:] {
+				c.start(c.config(id, "a"))
+				c.admin(ctx, func(l *raft.Node) error { return l.AddVoter(ctx, id, c.Address[id]) })
+			}
+			c.add(ctx, 1)
+			for _, id := range ids {
+				c.stop(id)
+			}
+
+			a := startEmpty("a")
+			_, err := a.NewSession(ctx)
+			require.NoError(t, err)
+			for _, id := range ids[1:] {
+				c.start(c.config(id, "a"))
+			}
+			require.Eventually(t, func() bool { return strings.Contains(othersLog.String(), "two groups") }, time.Minute, time.Millisecond)
+			_, err = consensus.NewProposer(a).Propose(ctx, []byte("100"))
+			require.ErrorContains(t, err, "Config.Join")
+			require.Contains(t, firstLog.String(), "another cluster lists this node")
+
+			c.stop("a")
+			a = startEmpty(ids...)
+			sum, err := consensus.NewProposer(a).Propose(ctx, []byte("1"))
+			require.NoError(t, err)
+			require.Equal(t, "2", string(sum))
+		})
+	}
+}
