@@ -206,3 +206,19 @@ func TestNodeThatCannotLeadForgetsASilentLeader(t *testing.T) {
 		})
 	}
 }
+
+// Node c has data of release 1. It gets a snapshot with the identity, and restarts before it has joined under that identity.
+func TestSnapshotKeepsTheIdentityOnADiskOfRelease1(t *testing.T) {
+	g := newGroup(t, 3, nil)
+	g.released()
+	a, c := g.elect("a"), g.nodes["c"]
+	g.deaf = false
+	g.lose = func(x mail) bool { return x.to == "c" }
+	g.advance(10 * testTimeout)
+	a.snapshot()
+	g.lose = func(x mail) bool { return x.to == "c" && c.metrics.Installs > 0 }
+	g.advance(2 * testTimeout)
+	require.NotZero(t, c.conf.Identity)
+	c.crash()
+	require.Equal(t, a.conf.Identity, c.conf.Identity)
+}

@@ -111,7 +111,7 @@
 // # Upgrades
 //
 // A cluster of release 1 gets an identity when all its members run a newer version. Until then nodes write only what
-// release 1 reads, so that each of them can go back.
+// release 1 reads, so that each of them can go back. It tolerates a lost disk once all members have stored the identity.
 //
 // # Papers
 //

@@ -77,7 +77,8 @@ func (s *state) saveBase() {
 	}
 	// Release 1 could not read the folder. But an enrolled disk must store it, or a restart would forget the cluster and the
 	// mark of a loss. A wiped node could then elect a leader that lacks acknowledged entries.
-	if s.folder.enrolled() {
+	// The first format also lacks the identity of the members, without which the node could never join its cluster.
+	if s.folder.enrolled() || s.base.members.Identity != 0 {
 		m.modern = true
 		m.group = uint64(s.folder.Group)
 		m.folder = s.folder

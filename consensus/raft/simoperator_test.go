@@ -224,7 +224,10 @@ func (op *simOperator) loseDisk() {
 
 func (op *simOperator) mayLose(id coterie.NodeID) bool {
 	// A cluster of release 1 tolerates no lost disk.
-	withoutIdentity := func(n *simNode) bool { return n.core.log.last() > 0 && n.core.folder.Group == 0 }
+	withoutIdentity := func(n *simNode) bool {
+		stored := op.stored(n.id)
+		return stored.term > 0 && stored.folder.Group == 0
+	}
 	if op.inv.members().Identity == 0 || op.o.old && slices.ContainsFunc(op.order, withoutIdentity) {
 		return false
 	}
