@@ -175,9 +175,7 @@ func (t *Transport) greet(in *inbound) (before *inbound, err error) {
 		}
 		return nil, err
 	}
-	if secure, ok := in.conn.(*tls.Conn); ok {
-		err = transport.CheckPeer(secure.ConnectionState(), h.from)
-	}
+	err = t.checkName(in.conn, h.from)
 	if err == nil {
 		before, err = t.register(in, h)
 	}
@@ -190,6 +188,21 @@ func (t *Transport) greet(in *inbound) (before *inbound, err error) {
 		err = werr
 	}
 	return before, err
+}
+
+// checkName returns an error if a connection has TLS, and the client's certificate does not name the node.
+func (t *Transport) checkName(conn net.Conn, from coterie.NodeID) error {
+	secure, ok := conn.(*tls.Conn)
+	if !ok || t.cfg.InsecureSkipNameCheck {
+		return nil
+	}
+	err := transport.CheckPeer(secure.ConnectionState(), from)
+	if err != nil && t.cfg.TLS == nil {
+		// The remedy comes first, because the peer gets only the beginning of a long text.
+		return fmt.Errorf("the Listener of %s has its own TLS; if the nodes share a certificate, set tcp.Config.InsecureSkipNameCheck: %w",
+			t.cfg.ID, err)
+	}
+	return err
 }
 
 // explain names the mistake if only one side uses TLS, and tells it to the other side, which understands a plain frame.

@@ -30,6 +30,16 @@ type Config struct {
 	// certificate must still name them. By default they are refused.
 	AcceptUnknown bool
 
+	// InsecureSkipNameCheck is for a Listener and a Dial that bring their own TLS, with one certificate for all nodes.
+	// By default, if Listener returns a *tls.Conn, the client's certificate must name the node that the client claims to be.
+	// This field switches that check off. It must not be set together with TLS.
+	//
+	// Each client that Listener admits can then pose as any node: it can vote, send log entries, and displace that node's connection.
+	// So Listener must require and verify a client certificate that only the nodes have. Do not base access control on a sender's id.
+	// As over any Transport, rpc.VerifiedPeer is empty, so package access grants nothing to that id.
+	// Package embed trusts the ids of a given Transport, so its Guard does not stop a client that poses as a member.
+	InsecureSkipNameCheck bool
+
 	MaxPayload    int // bytes of one payload, sent or received; the lower limit of both nodes counts; default 8 MiB
 	QueueBytes    int // bytes waiting for one peer, and as many being written; then the oldest is dropped; default 16 MiB
 	MaxConns      int // peers connected to this node at a time; one more is refused; default 1024
@@ -95,6 +105,8 @@ func (c Config) validate() error {
 	if c.TLS != nil {
 		err := errors.Join(c.TLS.Check(c.ID), c.TLS.CheckUsage(x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth))
 		v.Refuse(err != nil, "%s: %w", name, err)
+		// Suppose that both were allowed. The holder of b's certificate could pose as a, although TLS promises proven ids.
+		v.Refuse(c.InsecureSkipNameCheck, "InsecureSkipNameCheck must not be set with %s; it is for the TLS of a Listener", name)
 	}
 	v.Refuse(c.MaxPayload < 0 || c.MaxPayload > frame.MaxLength, "MaxPayload is %d, not 1 to %d", c.MaxPayload, frame.MaxLength)
 	v.Refuse(c.QueueBytes < c.MaxPayload+frame.HeaderSize,

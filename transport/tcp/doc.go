@@ -12,7 +12,8 @@
 //
 // Fault model: with Config.TLS a node accepts only peers that prove their id, and sends only to the intended
 // node. An attacker on the network can then delay messages and cut connections, but cannot read, alter, repeat or forge
-// messages. Without TLS the checksums protect against accidents only.
+// messages. Without TLS the checksums protect against accidents only. If Config.Listener and Config.Dial bring their own TLS,
+// see Config.InsecureSkipNameCheck.
 //
 // Limits: MaxPayload bounds frames, MaxConns and MaxHandshakes bound connections, and HandshakeTimeout and IdleTimeout
 // bound time. A peer has one connection to a node, the newest. Refused connections and frames are counted ([Metrics])
