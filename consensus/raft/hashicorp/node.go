@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	hraft "github.com/hashicorp/raft"
 
@@ -13,9 +14,10 @@ import (
 
 // Node is a Raft node whose state machine is an FSM. The embedded node has the calls for leaders, members and reads.
 // Its methods are safe for concurrent use.
-type Node struct {
+type Node struct { //nolint:recvcheck // see deposed.go
 	*raft.Node
-	machine *machine
+	machine         *machine
+	electionTimeout time.Duration // as in raft.Config: 0 is the default
 }
 
 // Start is [raft.Start] with an FSM in place of Config.StateMachine. It refuses a Config.Dir that has files of hashicorp/raft.
@@ -36,14 +38,20 @@ func Start(cfg raft.Config, fsm hraft.FSM) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Node{Node: node, machine: m}, nil
+	return &Node{Node: node, machine: m, electionTimeout: cfg.ElectionTimeout}, nil
 }
 
 // Apply replicates a command. It returns the response of this node's FSM, and the Log.Index of the command. Call it on the leader.
 // The errors are the same as for Propose. An error that the FSM returns is a response, as in hashicorp/raft.
+//
+// Unlike Propose, Apply does not wait for a lost quorum to return. It fails with coterie.ErrUnknownOutcome when the node has neither led nor
+// had an entry to apply for one Config.ElectionTimeout. The command may still be committed, as after ErrLeadershipLost of hashicorp/raft.
 func (n *Node) Apply(ctx context.Context, command []byte) (response any, index uint64, err error) {
 	from := n.machine.upcoming.Load()
-	_, index, err = n.ProposeIndexed(ctx, command)
+	err = n.untilDeposed(ctx, func(ctx context.Context) error {
+		_, index, err = n.ProposeIndexed(ctx, command)
+		return err
+	})
 	if err != nil {
 		return nil, 0, err
 	}
