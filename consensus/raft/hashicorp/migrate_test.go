@@ -110,6 +110,10 @@ func TestServiceMovesOverAndBack(t *testing.T) {
 	require.NoError(t, first.Import(t.Context(), source))
 	require.ErrorIs(t, first.Import(t.Context(), source), consensus.ErrImported)
 	require.Equal(t, before, describe(t, source.Dir))
+	for id, n := range c.nodes {
+		require.NoError(t, errorOf(n.Read(t.Context(), nil)))
+		require.Equal(t, oldLeader.store.copy(), c.stores[id].copy())
+	}
 
 	acknowledged.writeDuring(t, first, func() { c.kill(first.Status().ID) })
 	second := c.leader()
