@@ -21,7 +21,7 @@ import (
 )
 
 var raftAdapter = adapter{
-	name: "consensus/raft", has: replicated | procedure, settings: storeSettings,
+	name: "consensus/raft", has: replicated | procedure | timeouts, settings: storeSettings,
 	restore: recoverRaft,
 	start:   onReplica(openRaft),
 }
@@ -78,7 +78,7 @@ func raftConfig(p *process, sm coterie.StateMachine) raft.Config {
 }
 
 var paxosAdapter = adapter{
-	name: "consensus/paxos", has: replicated | procedure, settings: append([]string{"Quorums", "Alpha"}, storeSettings...),
+	name: "consensus/paxos", has: replicated | procedure | timeouts, settings: append([]string{"Quorums", "Alpha"}, storeSettings...),
 	restore: recoverPaxos,
 	start:   onReplica(openPaxos),
 }

@@ -23,7 +23,7 @@ type options struct {
 	otherMachine bool   // run another kind of state machine
 	setting      string // one of adapter.settings, which gets its unusual value
 
-	// Only Raft and Paxos take these options, in tests outside the table.
+	// Only Raft and Paxos take these options.
 	electionTimeout time.Duration
 	leaseReads      bool
 }

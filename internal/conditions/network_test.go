@@ -91,21 +91,26 @@ func (n *network) plug(name id) *socket {
 	return s
 }
 
-// unplug closes the connections of a process.
+// unplug closes the connections of a process for good.
 func (s *socket) unplug() {
+	s.reset()
+	s.net.change(func() { delete(s.net.sockets, s.id) })
+	close(s.done)
+}
+
+// reset tells the peers that the connections of a process have closed. The process itself notices nothing.
+func (s *socket) reset() {
 	var peers []id
 	s.net.change(func() {
 		for peer := range s.net.sockets {
 			peers = append(peers, peer)
 		}
 	})
-	for _, peer := range peers {
+	for _, peer := range without(peers, s.id) {
 		for i := range s.lanes {
 			s.post(peer, packet{lane: i, event: transport.PeerClosed})
 		}
 	}
-	s.net.change(func() { delete(s.net.sockets, s.id) })
-	close(s.done)
 }
 
 func (s *socket) post(to id, p packet) {

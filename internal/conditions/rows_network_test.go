@@ -6,6 +6,8 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -86,14 +88,18 @@ const latencyFactor = 5
 
 var linkRow = row{
 	3, "A broken link", 0,
-	"One link is cut or works one way only, or a node hears nobody. The fault stays.",
-	"After 15 s no write fails at the other nodes, and the median takes at most 5 times as long as before.",
+	"One link is cut or works one way only, or a node hears nobody. " +
+		"Or the leader is cut off, and its peers notice first: by closed connections, or by a shorter `ElectionTimeout`. The fault stays.",
+	"After 15 s no write fails at the other nodes, and the median takes at most 5 times as long as before. " +
+		"A replaced leader serves no stale read, unless reads are eventual.",
 	always(
 		brokenLink("cut", func(g *group, a, b id) []id { g.drop(a, b); g.drop(b, a); return []id{a, b} }),
 		brokenLink("from the leader", func(g *group, a, b id) []id { g.drop(a, b); return []id{a, b} }),
 		brokenLink("to the leader", func(g *group, a, b id) []id { g.drop(b, a); return []id{a, b} }),
 		brokenLink("deaf leader", func(g *group, a, _ id) []id { g.deafen(a); return []id{a} }),
 		brokenLink("deaf follower", func(g *group, _, b id) []id { g.deafen(b); return []id{b} }),
+		scenario{"replaced leader", peers, func(g *group) { g.readAtReplacedLeader(g.begin()) }},
+		scenario{"longer timeout", timeouts, func(g *group) { g.readAtReplacedLeader(g.beginWithLongerTimeout()) }},
 		scenario{"large values", peers | values | eventual, func(g *group) {
 			g.resize(5)
 			ids := g.begin()
@@ -127,6 +133,52 @@ func brokenLink(name string, fault func(g *group, leader, follower id) (touched 
 			fail("the median write takes %v, and took %v before", now, usual)
 		}
 	}}
+}
+
+// readAtReplacedLeader reads at a leader that is cut off, as soon as the other nodes have acknowledged a write.
+//
+// After a silent cut, the leader steps down before its successor is elected, which hides a read without a quorum.
+// So the peers see its connections close, as after a reset by a firewall, and may fail over at once.
+func (g *group) readAtReplacedLeader(ids []id) {
+	previous, writer := ids[0], ids[1]
+	key := g.name + "-" + string(writer)
+	g.shows(previous, key) // a cache now has the old value
+	g.process(previous).socket.reset()
+	g.isolate(previous)
+
+	var written atomic.Bool
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	end := time.Now().Add(patience)
+	for pause := 50 * time.Millisecond; !written.Load(); pause += pause / 2 {
+		if time.Now().After(end) {
+			fail("no write at %s within %v after %s was cut off", writer, patience, previous)
+		}
+		clients.Go(func() { // a write that went to the previous leader hangs, so the next one must not wait for it
+			if g.put(writer, key, tiny) == nil {
+				written.Store(true)
+				g.shows(previous, key)
+			}
+		})
+		time.Sleep(pause)
+	}
+}
+
+// beginWithLongerTimeout is begin in the middle of a rolling change: only the leader still has a long election timeout.
+// It then outlasts the next election, also in a protocol that ignores closed connections.
+func (g *group) beginWithLongerTimeout() []id {
+	const long = 8 * time.Second // its heartbeats still come within the default timeout
+	g.electionTimeout = long
+	ids := g.begin()
+	g.electionTimeout = 0
+	for _, n := range ids[1:] {
+		g.restart(n)
+		time.Sleep(2 * long) // a restarted node honours its previous timeout once
+	}
+	if leader := g.roles()[0]; leader != ids[0] {
+		fail("restarts of followers have replaced the leader %s by %s", ids[0], leader)
+	}
+	return ids
 }
 
 // median writes at the nodes in turn. Each write must succeed at the first attempt.

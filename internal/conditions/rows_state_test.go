@@ -2,6 +2,7 @@ package conditions
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"regexp"
 	"runtime"
@@ -24,7 +25,7 @@ func (g *group) bulk() (count, size int) { return 320, cmp.Or(g.largest, 512<<10
 var stateRow = row{
 	9, "A large state", small | replaced,
 	"A node lacks more than one message holds, and more than the log keeps. Or it follows the manual's steps for a lost disk.",
-	"The node catches up under load within 30 s, and then the group survives the crash of another node.",
+	"The node catches up under load within 30 s, and then the group survives the crash of another node. No deleted key returns.",
 	always(
 		scenario{"late node", state, func(g *group) {
 			g.tuning |= small
@@ -40,6 +41,11 @@ var stateRow = row{
 			g.lateNode(24, 12<<10)
 		}},
 		scenario{"procedure", procedure, (*group).replaceDisk},
+		scenario{"deleted keys", state, func(g *group) {
+			late := g.missDeletes()
+			g.heal()
+			g.catchesUp(late)
+		}},
 	),
 }
 
@@ -55,6 +61,32 @@ func (g *group) lateNode(count, valueSize int) {
 	stop()
 	time.Sleep(settle)
 	g.survives(without(g.roles(), late)[0], patience)
+}
+
+// missDeletes cuts off a follower, and deletes keys that it holds. It returns the follower, which then lacks more than the log keeps.
+//
+// The follower keeps running: after a restart its state could be empty, which hides a snapshot that is merged into the state.
+// Deletes and large writes alternate, so each snapshot follows a recent delete.
+func (g *group) missDeletes() (late id) {
+	const count = 24
+	g.tuning |= small
+	ids := g.begin()
+	writer, late := ids[0], ids[1]
+	doomed, large := numbered("doomed"), numbered("large")
+	g.load(count, tiny, doomed)
+	g.catchesUp(late)
+	g.isolate(late)
+	for i := range count {
+		err := errors.Join(
+			retry(patience, func() error { return g.delete(writer, doomed(i)) }),
+			retry(patience, func() error { return g.put(writer, large(i), 16<<10) }),
+		)
+		if err != nil {
+			fail("a delete or a write fails without %s: %v", late, err)
+		}
+	}
+	time.Sleep(settle)
+	return late
 }
 
 // catchesUp demands that the node's own copy gets the acknowledged writes.
@@ -121,30 +153,42 @@ var badSnapshot = regexp.MustCompile(`(?i)snapshot`)
 var damageRow = row{
 	10, "A damaged snapshot", small,
 	"The snapshot that a late node needs is damaged or gone.",
-	"A line of the log names the snapshot, and the node catches up within 30 s.",
+	"A line of the log names the snapshot, and the node catches up within 30 s. No deleted key returns.",
 	always(
-		spoiled("damaged", func(files map[string][]byte) {
-			for name, b := range files {
-				b = slices.Clone(b)
-				b[len(b)/2] ^= 1
-				files[name] = b
-			}
-		}),
+		spoiled("damaged", flipBits),
 		spoiled("gone", func(files map[string][]byte) { clear(files) }),
+		scenario{"deleted keys", snapshots, func(g *group) {
+			late := g.missDeletes()
+			g.spoilSnapshots(flipBits)
+			g.heal()
+			g.catchesUp(late)
+		}},
 	),
 }
 
-// spoiled harms the snapshots of all running nodes, because any of them may become the sender.
+func flipBits(files map[string][]byte) {
+	for name, b := range files {
+		b = slices.Clone(b)
+		b[len(b)/2] ^= 1
+		files[name] = b
+	}
+}
+
+// spoilSnapshots harms the snapshots of all reachable nodes, because any of them may become the sender.
+func (g *group) spoilSnapshots(harm func(files map[string][]byte)) {
+	for _, n := range g.reachable() {
+		d := g.process(n).disk
+		d.change(func() { harm(d.snapshots) })
+	}
+}
+
 func spoiled(name string, harm func(files map[string][]byte)) scenario {
 	return scenario{name, snapshots, func(g *group) {
 		g.tuning |= small
 		ids := g.begin()
 		g.kill(ids[1])
 		g.fillState(ids[0])
-		for _, n := range g.up() {
-			d := g.process(n).disk
-			d.change(func() { harm(d.snapshots) })
-		}
+		g.spoilSnapshots(harm)
 		g.clearLog()
 		g.start(ids[1])
 		g.catchesUp(ids[1])

@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"os"
 	"path"
 	"runtime/debug"
 	"slices"
@@ -48,6 +49,7 @@ const (
 	direct                        // only the writer sends a write to the other nodes
 	further                       // calls beside write and read: node.calls
 	procedure                     // a procedure in the manual for a lost disk: adapter.replace
+	timeouts                      // an election timeout that may differ between nodes: options.electionTimeout
 )
 
 // adapter joins one package to the table.
@@ -232,14 +234,14 @@ func runRow(t *testing.T, r row, parallel bool) {
 	}
 }
 
-// sample leaves most scenarios to the long form.
+// sample leaves most scenarios to the long form. A run with a planted bug names its scenario, and must not skip it.
 func sample(t *testing.T, a *adapter, number int) {
 	t.Helper()
 	share := 3
 	if a == &pbftAdapter || a == &hotstuffAdapter || a == &tendermintAdapter {
 		share = 13 // their signatures cost more than all other packages
 	}
-	if !testsize.Race() && number%share != 0 {
+	if !testsize.Race() && number%share != 0 && os.Getenv("COTERIE_PLANTED") == "" {
 		testsize.Long(t)
 	}
 }
