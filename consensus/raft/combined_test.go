@@ -95,6 +95,24 @@ func TestClusterThatShrankToTwoSurvivesAWipe(t *testing.T) {
 	require.Equal(t, []string{"x"}, a.applied)
 }
 
+// The same holds for a single step of release 4, if the journal shows its commit. Otherwise the previous voters may have gone on.
+func TestSingleStepNeedsThePreviousVotersUntilItIsCommitted(t *testing.T) {
+	for _, committed := range []bool{true, false} {
+		g, a, b := settled(t, 3, nil)
+		g.cut["c"] = true
+		g.cut["b"] = !committed
+		a.removeInOneStep("c")
+		g.deliver()
+		a.write("x")
+		g.cut["b"] = false
+		a.crash()
+		b.wipe()
+		b.crash()
+		g.advance(20 * testTimeout)
+		require.Equal(t, committed, a.role == Leader)
+	}
+}
+
 func TestLostDiskWithALongerLogElectsItsPartner(t *testing.T) {
 	g, a, b := settled(t, 2, nil)
 	a.write("x")
@@ -212,6 +230,7 @@ func TestSnapshotKeepsTheIdentityOnADiskOfRelease1(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.released()
 	a, c := g.elect("a"), g.nodes["c"]
+	a.write("x")
 	g.deaf = false
 	g.lose = func(x mail) bool { return x.to == "c" }
 	g.advance(10 * testTimeout)

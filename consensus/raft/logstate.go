@@ -21,6 +21,8 @@ type logState struct {
 	committed uint64 // commitIndex
 	apply     applyQueue
 	cutTerms  termRuns // the terms of the entries after the base that have left the memory
+
+	replayedCommit uint64 // the highest commit index in the replayed records; committed restarts at the base
 }
 
 // base is the state before the log: the snapshot, its last entry and the configuration at that entry.
@@ -63,12 +65,12 @@ func (l *logState) termAt(index uint64) uint64 {
 func (l *logState) membersAt(index uint64) Membership { return l.conf.at(&l.base, index) }
 
 // committedMembers returns the newest committed configuration, whose members a change may still need. A leader changes the voters
-// only after the previous change is committed, so the log shows that commit even if a restart has reset the commit index.
+// only after the previous change is committed, so no older configuration matters.
 //
 // The members from before a recovery are of another cluster, and no step waits for them. Any other committed members could elect a
 // second leader, see meetsEveryMajority.
 func (l *logState) committedMembers() Membership {
-	if l.configCommitted() {
+	if l.conf.index <= max(l.committed, l.replayedCommit) {
 		return l.conf.Membership
 	}
 	if m := l.conf.previous(&l.base); m.Identity == l.conf.Identity {

@@ -153,6 +153,7 @@ func (l *logState) replayAppend(m *message) error {
 	l.conf.truncate(m.prevIndex)
 	copy(l.log.room(len(entries)), entries)
 	l.log.extend(len(entries))
+	l.replayedCommit = max(l.replayedCommit, min(m.commit, l.log.last()))
 	for i := range entries {
 		// Otherwise a restart would bring former members back, and their majority could elect a second leader.
 		if isConfiguration(&entries[i]) {
