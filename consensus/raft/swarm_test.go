@@ -142,16 +142,16 @@ func TestSwarmAtCriticalSeeds(t *testing.T) {
 		climate func(*simOptions)
 		seed    uint64
 	}{
-		{"vote-not-saved", splitVotes, 76},
-		{"commit-old-term", churn, 252},
-		{"count-unsaved", slowDisks, 44},
-		{"no-election-restriction", anyWeather, 14},
+		{"vote-not-saved", splitVotes, 504},
+		{"commit-old-term", churn, 258},
+		{"count-unsaved", slowDisks, 2},
+		{"no-election-restriction", anyWeather, 1},
 		{"keep-conflict", anyWeather, 32},
-		{"install-old-snapshot", anyWeather, 449},
+		{"install-old-snapshot", anyWeather, 13},
 		{"endless-lease", leasedHandovers, 1},
-		{"lease-outlives-transfer", leasedHandovers, 4},
-		{"read-by-old-round", handovers, 179},
-		{"read-before-commit", anyWeather, 244},
+		{"lease-outlives-transfer", leasedHandovers, 1},
+		{"read-by-old-round", handovers, 73},
+		{"read-before-commit", anyWeather, 86},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			o := drawOptions(test.seed, 3+2*int(test.seed%2))
