@@ -166,3 +166,12 @@ func TestProvenNodeNamesItsCluster(t *testing.T) {
 	requireRecovered(t, g)
 	require.EqualValues(t, 1, a.metrics.LostDisks)
 }
+
+func TestRestartCostsAFewHandshakesForEachPeer(t *testing.T) {
+	const nodes = 20
+	g, _, b := settled(t, nodes, nil)
+	before := g.sent
+	b.crash()
+	g.greet()
+	require.Less(t, g.sent-before, 8*nodes)
+}

@@ -75,7 +75,7 @@
 // Each protocol has its own proof that a node with a lost disk is up to date again. The Gate carries only the result:
 //
 //  1. The node reads the verdict in Report.Ours. It saves that it is lost, begins an incarnation, and calls Say.
-//  2. Its peers judge it as Recovering. Policy.Recovering selects the messages that the proof needs.
+//  2. Its peers check that it still runs, and judge it as Recovering. Policy.Recovering selects the messages that the proof needs.
 //  3. After the proof the node calls [Gate.Prove], and is Open again.
 //
 // A node that never does so stays Stale.

@@ -144,7 +144,7 @@ func (g *Gate) judgeMember(q *peer, before Folder) Disk {
 	case g.self.Group == 0 && q.said.Group != 0:
 		q.remember(before) // a wrong address may lead to that group; Say judges again when this node has one
 	case disk.Lost() && g.mayReplaceFolder(q, s.history.since):
-		if theirs.lost && !g.confirmRunning(s) {
+		if theirs.lost && !g.confirmRunning(q, s) {
 			q.withheld = true
 			s.deferVerdict(&g.self.Folder, &q.said, q.refused)
 			return disk
@@ -159,7 +159,7 @@ func (g *Gate) judgeMember(q *peer, before Folder) Disk {
 		s.probe.requestDate()
 		g.changed = true
 	}
-	g.dateFolder(s)
+	g.dateFolder(q, s)
 	// Without the saved count, an older copy could pass by its many starts after this node has restarted; see peer.compareFolder.
 	if q.known.Starts != before.Starts {
 		g.changed = true

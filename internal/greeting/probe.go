@@ -28,16 +28,23 @@ func (p *probe) note(q *peer, serial, position uint64) {
 func (p *probe) requestDate() { p.undated = true }
 
 // confirmRunning reports whether the newest start of a peer has passed its probe. It begins the probe if necessary.
-func (g *Gate) confirmRunning(s *sender) bool {
-	if g.self.serial == s.probe.serial {
-		g.announce()
+func (g *Gate) confirmRunning(q *peer, s *sender) bool {
+	if s.probe.running {
+		return true
 	}
-	return s.probe.running
+	// Only this peer is asked. Otherwise one restart would cost a handshake between each pair of members.
+	if g.self.serial == s.probe.serial || q.answered {
+		g.self.serial++
+		g.sum = checksum(&g.self)
+		g.quiet = false
+		q.askAgain(g.cfg.Retry)
+	}
+	return false
 }
 
 // dateFolder notes the position at which the known folder of a peer was met, once that is certain.
-func (g *Gate) dateFolder(s *sender) {
-	if s.probe.undated && s.probe.position > s.history.since && g.confirmRunning(s) {
+func (g *Gate) dateFolder(q *peer, s *sender) {
+	if s.probe.undated && s.probe.position > s.history.since && g.confirmRunning(q, s) {
 		s.history.advance(s.probe.position)
 		g.changed = true
 	}
