@@ -220,7 +220,7 @@ type settings struct {
 	shared []greeting.Setting // told to the other members, and compared
 	rules  replica.Upgrade    // the versions of the state machine's rules
 	gap    []byte             // the first command after a recovery; may be nil
-	setup  part.Setup         // empty unless a Node may bootstrap alone
+	setup  part.Setup         // empty unless a Node may have bootstrapped alone
 }
 
 func (cfg Config) settings() settings {
@@ -238,7 +238,8 @@ func (cfg Config) settings() settings {
 }
 
 func (cfg Config) setup() part.Setup {
-	if !cfg.driven || len(cfg.Voters) != 1 {
+	mayBeAlone := len(cfg.Voters) == 1 || cfg.Join // an operator may add Join, and forget to empty the directory
+	if !cfg.driven || !mayBeAlone {
 		return nil
 	}
 	return part.SetupOf(cfg.StateMachine)

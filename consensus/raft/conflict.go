@@ -30,6 +30,9 @@ func (c *Core) noteForeignCall(from coterie.NodeID, m *message) {
 	a.peers.Ask(from)
 }
 
+// rejection implements questions. With a second voter, this node would ignore the calls, and accept writes.
+func (a *admission) rejection() error { return a.conflict.Rejection() }
+
 // hasData reports whether the log may hold a user's commands or restored state.
 func (l *logState) hasData() bool {
 	if l.log.start > 0 || l.base.index > 0 {

@@ -39,6 +39,8 @@ func TestWipedFirstNodeRejectsRequestsWhileItsClusterCalls(t *testing.T) {
 			rejected := find[consensus.Rejected](a)
 			require.Len(t, rejected, 2)
 			require.ErrorContains(t, rejected[0].Err, "Config.Join")
+			a.Reconfigure(g.now, 2, Change{Set: []Member{{ID: "d"}}})
+			require.ErrorContains(t, a.await(2), "Config.Join")
 			require.Len(t, find[part.ConflictFound](a), 1)
 
 			g.cut["a"] = true // as if a wrong address were corrected
@@ -61,7 +63,7 @@ func TestLoneVoterWithDataOnlyReportsTheConflict(t *testing.T) {
 		g.advance(2 * testTimeout)
 		a.write("z")
 		require.Equal(t, []string{"y", "z"}, a.applied)
-		require.Contains(t, a.Metrics().Problem, "Both clusters accept writes")
+		require.Contains(t, a.Metrics().Problem, "This node has data")
 		require.Contains(t, g.nodes[g.nodes["b"].leader].Metrics().Problem, "two groups")
 	}
 }

@@ -40,7 +40,7 @@
 //   - Until every member has once run a version after release 2, a peer forgets the starts that it has met when it restarts.
 //     A node that restarts may then have to prove its new disk a second time.
 //   - An entry that a witness and one voter hold is lost with the disk of that voter.
-//   - Until the last founding member has been up to date once, it counts as a lost disk.
+//   - Until the last founding member has been up to date once, it counts as a lost disk. So does a new witness.
 //   - During a membership change the bound applies to the old and to the new voters. Two losses within one election count together.
 //   - A leader of release 4 or earlier adds or removes one voter in a single step. A voter that has missed that step counts as a
 //     lost disk, even if it was removed. The same holds if the leader of two voters removes the other one: see [Node.Remove].
@@ -64,7 +64,8 @@
 //
 // A lone voter has no peer to ask. If a cluster has grown from one node, give that node [Config].Join and the other Voters.
 // Otherwise it bootstraps a second cluster after a wipe, and serves requests until the first cluster calls it. While these calls last,
-// it rejects proposals and reads, unless it has data already. Both sides log the conflict, and [Metrics].Problem names it.
+// it rejects requests, unless it has commands or a snapshot. The node and its caller log the conflict, and [Metrics].Problem names it.
+// A quiet cluster calls only when it wakes, and learners never call.
 //
 // # Features
 //

@@ -48,14 +48,14 @@ func TestWipedFirstNodeOverTCP(t *testing.T) {
 				cfg.Join = cfg.ID != "a"
 				cfg.Log = othersLog.Logger()
 			}
-			startEmpty := func(voters ...coterie.NodeID) *raft.Node {
+			startFirst := func(dir string, voters ...coterie.NodeID) *raft.Node {
 				cfg := c.config("a", voters...)
-				cfg.Dir = t.TempDir()
+				cfg.Dir = dir
 				cfg.Join = len(voters) > 1
 				cfg.Log = firstLog.Logger()
 				return c.start(cfg)
 			}
-			startEmpty("a")
+			startFirst(t.TempDir(), "a")
 			for _, id := range ids[1:] {
 				c.start(c.config(id, "a"))
 				c.admin(ctx, func(l *raft.Node) error { return l.AddVoter(ctx, id, c.Address[id]) })
@@ -65,7 +65,8 @@ func TestWipedFirstNodeOverTCP(t *testing.T) {
 				c.stop(id)
 			}
 
-			a := startEmpty("a")
+			secondDir := t.TempDir()
+			a := startFirst(secondDir, "a")
 			_, err := a.NewSession(ctx)
 			require.NoError(t, err)
 			for _, id := range ids[1:] {
@@ -77,7 +78,12 @@ func TestWipedFirstNodeOverTCP(t *testing.T) {
 			require.Contains(t, firstLog.String(), "another cluster lists this node")
 
 			c.stop("a")
-			a = startEmpty(ids...)
+			a = startFirst(secondDir, ids...) // half of the remedy
+			require.Eventually(t, func() bool { return strings.Contains(a.Metrics().Problem, "lists this node") }, time.Minute, time.Millisecond)
+			require.Contains(t, a.Metrics().Problem, "rejects requests")
+
+			c.stop("a")
+			a = startFirst(t.TempDir(), ids...)
 			sum, err := consensus.NewProposer(a).Propose(ctx, []byte("1"))
 			require.NoError(t, err)
 			require.Equal(t, "2", string(sum))

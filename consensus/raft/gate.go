@@ -10,7 +10,7 @@ import (
 
 // joinRemedy is for those who have written more Voters into their config files to make a cluster grow.
 const joinRemedy = "make the one cluster grow by a node of the other: start that node with Config.Join and an empty folder, then call " +
-	"AddLearner and Promote"
+	"AddLearner and Promote, unless it is a member already"
 
 // gate judges the messages of the members by their greetings, and keeps the limits that all members share. No limit exceeds this
 // node's own.

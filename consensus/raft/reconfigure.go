@@ -49,6 +49,9 @@ func (s *server) reconfigure(id uint64, change Change, until instant) {
 	case l == nil:
 		s.finish(id, s.notLeader())
 		return
+	case s.outer.rejection() != nil:
+		s.finish(id, s.outer.rejection())
+		return
 	case l.change.undoneBy(change):
 		s.appendMembers(l.change.undo(id))
 		return

@@ -49,6 +49,7 @@ type questions interface {
 	diskLoss() uint64               // the mark on its answers; 0 if they count
 	syncsFirstEntry() bool          // must entry 1 be durable before it is sent?
 	leaseTimeout() time.Duration    // how long do the promises of all members last?
+	rejection() error               // why must a leader reject a membership change? nil if it need not
 	firstMembers() *Membership      // does a new leader begin with a configuration entry? nil if not
 }
 

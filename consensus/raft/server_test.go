@@ -24,6 +24,7 @@ func (noMistakes) abstains(*message) bool                  { return false }
 func (noMistakes) diskLoss() uint64                        { return 0 }
 func (noMistakes) syncsFirstEntry() bool                   { return false }
 func (noMistakes) leaseTimeout() time.Duration             { return testTimeout }
+func (noMistakes) rejection() error                        { return nil }
 func (noMistakes) firstMembers() *Membership               { return nil }
 func (noMistakes) campaigned(uint64, bool)                 {}
 func (noMistakes) votingForSelf()                          {}

@@ -59,13 +59,14 @@ func (c *Conflict) Hear(now Instant, call Call, hasData func() bool, out *coteri
 }
 
 func (call Call) explain(empty bool) error {
-	effect := "Both clusters accept writes, so save the data of this node first"
+	effect := "This node has data, and goes on. Save that data before you empty its directory"
 	if empty {
 		effect = "This node has no data, and rejects requests meanwhile"
 	}
 	return fmt.Errorf("node %q of cluster %v lists this node as a member, but this node is the only voter of cluster %v. %s. "+
-		"To rejoin, restart it with an empty directory, Config.Join, and the members in Config.Voters. "+
-		"Otherwise remove it from the other cluster, or correct its address there", call.From, call.Theirs, call.Ours, effect)
+		"If the other cluster is outdated, as after UnsafeRecover, stop its nodes. If it has a wrong address, correct that. "+
+		"If this node has lost its disk, restart it with an empty directory, Config.Join, and the members in Config.Voters",
+		call.From, call.Theirs, call.Ours, effect)
 }
 
 // Expire ends a conflict whose calls have stopped. It then returns the callers, whose addresses the node can forget.
@@ -78,7 +79,7 @@ func (c *Conflict) Expire(now Instant) (callers []coterie.NodeID) {
 	return callers
 }
 
-// Rejection returns the error for proposals and reads, or nil if the node serves them.
+// Rejection returns the error for proposals, reads and membership changes, or nil if the node serves them.
 func (c *Conflict) Rejection() error {
 	if !c.empty {
 		return nil
