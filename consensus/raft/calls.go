@@ -92,7 +92,8 @@ func (n *Node) Move(ctx context.Context, id coterie.NodeID, address string) erro
 //
 // The leader of two voters can remove or demote the other voter even if that voter has just failed. If that voter has missed the
 // change, add it again or delete its directory. It still takes itself for one of two voters. If the leader's disk were wiped later,
-// it could get the vote of the empty node, and lead without the later writes.
+// it could get the vote of the empty node, and lead without the later writes. The same can happen during an election that
+// began before the change.
 func (n *Node) Remove(ctx context.Context, id coterie.NodeID) error {
 	return n.Reconfigure(ctx, Change{Remove: []coterie.NodeID{id}})
 }

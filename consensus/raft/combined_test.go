@@ -241,3 +241,22 @@ func TestSnapshotKeepsTheIdentityOnADiskOfRelease1(t *testing.T) {
 	c.crash()
 	require.Equal(t, a.conf.Identity, c.conf.Identity)
 }
+
+// Node a restarts before its removal is committed, leads once more, and proves the wiped c.
+func TestProofOfALeavingLeaderBringsTheIdentity(t *testing.T) {
+	g, a, b := settled(t, 3, nil)
+	c := g.nodes["c"]
+	a.Reconfigure(g.now, 1, removal("a"))
+	a.ready()
+	for a.conf.Joint() {
+		g.deliverOnce()
+	}
+	g.mail = nil
+	a.crash()
+	b.crash()
+	c.wipe()
+	c.crash()
+	g.advance(20 * testTimeout)
+	require.Zero(t, c.admission.diskLoss())
+	require.Zero(t, c.metrics.DiskLosses)
+}

@@ -83,7 +83,7 @@ func (a *admission) endLoss(proofIndex uint64) {
 	a.voteFor(a.leader)
 	// The proof counts only with the identity, and the leader may need this node for the commit that mayJoin awaits.
 	// The log must name the same cluster, or it could bring the data of another cluster, and the replicas would diverge.
-	if g, _ := a.peers.Find(a.leader); a.ident.group() == 0 && g.Group != 0 && uint64(g.Group) == a.conf.Identity {
+	if group := a.peers.GroupOf(a.leader); a.ident.group() == 0 && group != 0 && uint64(group) == a.conf.Identity {
 		a.takeIdentity(a.conf.Identity)
 	}
 	// One record ends the loss and holds the proof. After a crash between two records, a peer would condemn the healthy disk.

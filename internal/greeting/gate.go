@@ -217,6 +217,14 @@ func (g *Gate) Verdict(id coterie.NodeID) Verdict {
 	return Unjudged
 }
 
+// GroupOf returns the group in the newest handshake of a node, or 0. The node need not be a member: a leader may be removing itself.
+func (g *Gate) GroupOf(id coterie.NodeID) ID {
+	if s := g.senders.find(id); s != nil {
+		return s.said.Group
+	}
+	return 0
+}
+
 // Ask makes the next Flush greet a node again, as a dropped message of that node does.
 func (g *Gate) Ask(id coterie.NodeID) { g.senders.ask(g.sender(id)) }
 
