@@ -137,6 +137,10 @@ func (g *Gate) judgeMember(q *peer, before Folder) Disk {
 	theirs := statusOf(&q.said)
 	q.beginVerdict()
 	disk := q.disk
+	// The position belongs to the known folder. Once that is forgotten, the late handshake of a previous disk must not inherit it.
+	if before.Disk == 0 {
+		s.history.reset(0)
+	}
 
 	// Choose the folder to remember.
 	switch {
