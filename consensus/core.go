@@ -110,6 +110,7 @@ type Installed struct {
 }
 
 // Leader is an event: the leader that this node knows of, or the term, has changed. ID is empty if none is known.
+// Two leaders may have the same Term; see [Driver.Leadership] for a fencing token.
 type Leader struct {
 	ID   coterie.NodeID
 	Term uint64

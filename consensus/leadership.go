@@ -18,7 +18,9 @@ import (
 //   - A reader that falls more than 64 changes behind gets a Leader without an ID in place of the older changes.
 //
 // A leader learns of its loss late if it is cut off, or if its disk hangs.
-// Guard work outside the log by [Driver.VerifyLeader], and fence it by the Term.
+// Guard work outside the log by [Driver.VerifyLeader], and by a fencing token. To get one, propose a command on this node
+// at the start of each leadership, and let the state machine return its [coterie.Entry].Index. Tokens then rise, and none has two holders.
+// The Term is not such a token in every protocol: two leaders of Paxos can report the same Term.
 func (d *driver) Leadership(ctx context.Context) iter.Seq[Leader] {
 	return func(yield func(Leader) bool) {
 		var seen uint64

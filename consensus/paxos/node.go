@@ -21,6 +21,8 @@ import (
 // round of the ballot that this node has promised. Close does not take the node out of the cluster. A Node has no other
 // goroutines than the Driver's and, unless Config.Transport is given, the TCP transport's. Every method is safe for
 // concurrent use.
+//
+// Two leaders can have the same round, so the Term is not a fencing token. [consensus.Driver.Leadership] describes a safe token.
 type Node struct {
 	*consensus.Driver[*Core]
 
