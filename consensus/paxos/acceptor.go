@@ -52,7 +52,6 @@ func (s *server) handlePoll(from coterie.NodeID, m *message) {
 	} else if !willing {
 		s.lead.requestBeat() // the leader's heartbeats do not seem to reach the sender
 	}
-	s.outer.polled(from, m)
 	through := s.chosen
 	if m.ballot == s.promised || !s.member() {
 		through = s.delivery.loaded // a leader probes this node, which is of no use until it has applied the log

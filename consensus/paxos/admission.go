@@ -18,11 +18,18 @@ type admission struct {
 	disk    *diskCheck
 	renewal renewal
 	named   bool // this leader has proposed an identity for the cluster
+
+	conflict part.Conflict
+	setup    part.Setup // empty unless a Driver runs the Core
 }
 
 func newAdmission(s *server, cfg *Config) admission {
-	id := &identity{state: s.state, settings: newMemberSettings(cfg), contacts: s.book.contacts}
-	return admission{identity: id, server: s, disk: newDiskCheck(id, func() { s.becomeFollower("") }), renewal: renewal{identity: id}}
+	id := &identity{state: s.state, settings: newMemberSettings(cfg), contacts: s.book.contacts, running: map[coterie.NodeID]greeting.ID{}}
+	a := admission{identity: id, server: s, disk: newDiskCheck(id, func() { s.becomeFollower("") }), renewal: renewal{identity: id}}
+	if cfg.driven {
+		a.setup = part.SetupOf(cfg.StateMachine)
+	}
+	return a
 }
 
 // replay restores a record in both layers.
@@ -58,11 +65,20 @@ func (a *admission) beginIncarnation() {
 
 // handleGreeting takes the greeting of another node.
 func (a *admission) handleGreeting(from coterie.NodeID, payload []byte) error {
+	// A nominee or a contact has no votes to lose, so it may change its disk.
+	if !slices.Contains(a.memberIDs(), from) {
+		a.peers.Recall(from, greeting.Folder{})
+	}
+	unknown := a.peers.Known(from).Disk == 0
 	r, err := a.peers.Step(from, payload, a.chosen, &a.out)
 	if err != nil || r.Peer == "" {
 		return err
 	}
 	a.disk.note(r)
+	a.disk.reviseFirstFolder(r, unknown)
+	if r.Answers {
+		a.running[from] = r.Greeting.Incarnation()
+	}
 	if part.Reportable(r, a.cfg.driven) {
 		a.out.Emit(r)
 	}
@@ -78,7 +94,7 @@ func (a *admission) handleGreeting(from coterie.NodeID, payload []byte) error {
 
 // belongs reports whether a message comes from this node's cluster. It counts the other messages.
 func (a *admission) belongs(from coterie.NodeID, m *message) bool {
-	if from == a.cfg.ID || a.takesCluster(m) {
+	if from == a.cfg.ID || a.takesCluster(from, m) {
 		return true
 	}
 	a.metrics.Foreign++
@@ -87,12 +103,15 @@ func (a *admission) belongs(from coterie.NodeID, m *message) bool {
 
 // takesCluster reports whether this node listens to the cluster that a message names.
 // A message of another cluster could mix two histories in this log, see part.OfCluster and founding.uninvited.
-func (a *admission) takesCluster(m *message) bool {
+func (a *admission) takesCluster(from coterie.NodeID, m *message) bool {
 	switch {
 	case a.group() != 0:
 		return part.OfCluster(a.group(), m.group, m.directs())
+	// A lone first voter votes from its start. If it is wiped, it must not take that vote into its previous cluster.
+	case a.isNew() && len(a.memberIDs()) == 1:
+		return m.group == 0
 	case a.isNew():
-		return !a.disk.founding.uninvited(m)
+		return !a.disk.founding.uninvited(m) || a.isClusterOfFounder(from, m.group)
 	}
 	return true // the node joins, or has data of release 1
 }
@@ -134,19 +153,17 @@ func (a *admission) admit(from coterie.NodeID, tag greeting.Tag, m *message) boo
 func (a *admission) nomineeVote(id coterie.NodeID, added bool) voteState {
 	_, greeted := a.peers.Find(id)
 	switch {
-	case added && !greeted && a.group() != 0:
+	case added && !greeted && (a.folder.Starts > 0 || a.named):
 		return votePending // only its greeting says whether it is unsure
-	case !a.says(id, unsure):
+	case !a.says(id, unsure) && !a.peers.Verdict(id).Lost():
 		return voteCounts
 	case added && a.provesDiskByPoll(id):
-		return votePending // one of the next questions makes it sure, see handleNomination
+		return votePending // one of the next questions makes it sure, see proveIfOutside
 	}
 	return voteIgnored
 }
 
 func (a *admission) renewing() bool { return a.renewal.proposed }
-
-func (a *admission) polled(from coterie.NodeID, poll *message) { a.disk.handleNomination(from, poll) }
 
 func (a *admission) elected() {
 	a.named = false
@@ -163,6 +180,10 @@ func (a *admission) acceptedInternal(slot uint64, value []byte) { a.retireDisks(
 
 func (a *admission) configurationChosen(slot uint64, conf *configuration, renews bool) {
 	a.noteAlpha(slot)
+	// The last poll may have come before the horizon. But a configuration within the horizon may have added a previous disk.
+	if conf.has(a.cfg.ID) && slot > a.disk.horizon.slot {
+		a.disk.proveIfOutside(slot)
+	}
 	// The promises and votes of a former disk must count no longer, see ballotSurvivesRenewal and retireDisks.
 	if renews {
 		a.noteRenewal(slot, conf)
@@ -177,14 +198,13 @@ func (a *admission) membersChanged() {
 	}
 	a.greetMembers()
 	a.saveFolder()
+	clear(a.running)
 	a.introduce()
 	a.disk.judge()
 }
 
 // baseSaved saves the folder again, because its former record precedes the base.
 func (a *admission) baseSaved() { a.saveFolder() }
-
-func (a *admission) installed(group greeting.ID) { a.setIdentity(group, uint64(a.cfg.Alpha)) }
 
 // proposeIdentity proposes an identity for a cluster that has none.
 func (a *admission) proposeIdentity() {

@@ -121,9 +121,23 @@ func (b *book) locateAll(now instant, out *coterie.Outbox, confs configurations)
 // handleAddress takes the address of the leader, unless this node's log is as new as the leader's log.
 func (s *server) handleAddress(from coterie.NodeID, m *message) {
 	if from == m.ballot.Node && !m.ballot.Less(s.promised) && m.chosen > s.chosen {
-		s.book.enter(s.now, &s.out, m.confs[0].members)
-		s.out.Emit(located(m.confs[0].members))
+		s.book.locateSender(s.now, &s.out, m)
 	}
+}
+
+// ownAddress returns the message with this node's address. There is none in the first configuration, whose addresses are in
+// the Config of each node.
+func (s *state) ownAddress(ballot Ballot) (m message, ok bool) {
+	conf := s.confs.newest()
+	self := Member{s.cfg.ID, conf.address(s.cfg.ID)}
+	m = message{kind: kindSnapshot, ballot: ballot, chosen: s.chosen, confs: []savedConf{{conf.from, []Member{self}}}}
+	return m, self.Address != "" && conf.from > 0
+}
+
+// locateSender takes a message of ownAddress.
+func (b *book) locateSender(now instant, out *coterie.Outbox, m *message) {
+	b.enter(now, out, m.confs[0].members)
+	out.Emit(located(m.confs[0].members))
 }
 
 // flushBook updates the transport's addresses at the end of a batch. No node departs during a change of the members.

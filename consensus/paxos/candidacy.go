@@ -1,6 +1,7 @@
 package paxos
 
 import (
+	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -53,6 +54,20 @@ func (c *candidacy) promiseOf(id coterie.NodeID) *promise {
 	}
 	c.promises = append(c.promises, promise{id: id, next: c.from})
 	return &c.promises[len(c.promises)-1]
+}
+
+// askAddedAgain discards the promises of the nodes that a chosen configuration adds, also those in flight.
+// No earlier Prepare has named the configuration's first slot, so continuedBy rejects their responses.
+//
+// Suppose that b promises ballot 9 to c, and is removed, wiped and added again. Its new disk helps to choose x in ballot 8.
+// If c still counted the promise, it could complete phase 1 without hearing of x.
+func (c *candidacy) askAddedAgain(next *configuration) {
+	members := c.memberIDs()
+	for _, m := range next.members {
+		if m.ID != c.cfg.ID && !slices.Contains(members, m.ID) {
+			*c.promiseOf(m.ID) = promise{id: m.ID, next: next.from}
+		}
+	}
 }
 
 // answeredBy reports whether a Promise answers the present question.

@@ -50,7 +50,7 @@ func NewCore(cfg Config) (*Core, error) {
 	c.server = newServer(c.state, &cfg)
 	c.admission = newAdmission(&c.server, &cfg)
 	c.recovery = newRecovery(&c.server, c.admission.disk, &cfg)
-	c.diagnosis = diagnosis{identity: c.admission.identity, disk: c.admission.disk, recovery: &c.recovery}
+	c.diagnosis = diagnosis{identity: c.admission.identity, disk: c.admission.disk, recovery: &c.recovery, conflict: &c.admission.conflict}
 	return c, nil
 }
 
@@ -89,6 +89,10 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	recovers := c.recovery.transfers(from, m)
 	// A message of another cluster could mix two histories in this log, see takesCluster.
 	if !recovers && !c.admission.belongs(from, m) {
+		if c.admission.isForeignCall(m) {
+			c.enter(now)
+			c.admission.noteForeignCall(from, m)
+		}
 		return nil
 	}
 	if err := c.check(from, m); err != nil {
@@ -106,6 +110,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	case m.kind == kindDiskRestored:
 		c.admission.handleDiskRestored(from, m)
 	default:
+		c.admission.disk.observe(from, m)
 		c.server.step(from, m, payload)
 	}
 	return nil
@@ -165,6 +170,7 @@ func (c *Core) Tick(now time.Time) {
 	defer c.checkInvariants()
 	c.server.tick()
 	c.admission.disk.tickFounding()
+	c.admission.conflict.Expire(c.now) // the book forgets the addresses of the callers by itself
 }
 
 // Propose queues a command if this node leads.
@@ -173,6 +179,8 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 	switch {
 	case c.admission.settings.tooLarge(command):
 		c.reject(id, c.admission.settings.errTooLarge(command))
+	case c.admission.conflict.Rejection() != nil:
+		c.reject(id, c.admission.conflict.Rejection())
 	case c.lead == nil:
 		c.reject(id, c.notLeader())
 	case c.delivery.overloaded(len(command), c.cfg.MaxPendingBytes):
@@ -189,6 +197,8 @@ func (c *Core) Read(now time.Time, id uint64) {
 	c.enter(now)
 	defer c.checkInvariants()
 	switch {
+	case c.admission.conflict.Rejection() != nil:
+		c.reject(id, c.admission.conflict.Rejection())
 	case c.lead != nil:
 		c.metrics.Reads++
 		c.lead.read(part.Read{ID: id})
@@ -208,7 +218,12 @@ func (c *Core) Read(now time.Time, id uint64) {
 // The quorums of the next configuration must also consist of members that have answered lately and applied the log.
 func (c *Core) Reconfigure(now time.Time, id uint64, members []Member) {
 	c.enter(now)
-	if err := c.server.reconfigure(id, members); err != nil {
+	// With a second member the conflict would end, and both clusters would acknowledge writes.
+	err := c.admission.conflict.Rejection()
+	if err == nil {
+		err = c.server.reconfigure(id, members)
+	}
+	if err != nil {
 		c.out.Emit(Done{ID: id, Err: err})
 	}
 }

@@ -12,21 +12,21 @@ import (
 // ballots, two values could be chosen in one slot, or an acknowledged one be lost. So it is silent in ballots, as if it were down,
 // and only learns. Its promises from before the loss then stay true.
 //
-// The other members recognise the disk by its greeting, and say so in theirs. A node whose disk is empty is unsure
-// until all other first voters have said that they never met another disk under its name. They also have to agree on
-// the first Voters. Thus no second cluster begins beside an existing cluster. If some of them do not answer for
-// foundingPatience, the others begin without them. A first voter whose cluster does not list the node holds it back only while
-// that voter answers.
+// The other members recognise the disk by its greeting, and say so in theirs. A node whose disk is empty is unsure.
+// A first voter stays so until all other first voters have said that they never met another disk under its name.
+// They also have to agree on the first Voters. Thus no second cluster begins beside an existing cluster.
+// If some of them do not answer for foundingPatience, the others begin without them. A first voter whose cluster does not list the
+// node holds it back only while that voter answers.
 //
 // A node that has lost its disk counts again after a renewal, see renew.go. Two calls of Reconfigure do the same: one without
 // it, and then one with it. The members
-// forget the disk of a node that is removed. A member that has missed both calls accepts the disk by its proof, see handleNomination.
+// forget the disk of a node that is removed. A member that has missed both calls accepts the disk by its proof, see proveIfOutside.
 
 // Unsure is an event: this node takes no part in ballots, because its disk is new, or may have been replaced. It needs a greeting
 // of these members, or, if it has lost data, a leader: see the package comment. The event comes again,
 // more and more rarely.
 type Unsure struct {
-	Lost    bool             // a member knew a newer state of the disk
+	Lost    bool             // a member knew a newer state of the disk, or the members have changed so that they cannot tell
 	Members []coterie.NodeID // the members that have not confirmed this node's disk
 }
 
@@ -36,35 +36,30 @@ type diskCheck struct {
 	*identity
 	stepDown func() // ends this node's ballot
 
-	founding  founding
-	met       map[coterie.NodeID]greeter
-	nominated nomination
-	waits     uint64 // the election time-outs in which this node was unsure
+	founding founding
+	met      map[coterie.NodeID]greeter
+	horizon  horizon
+	waits    uint64 // the election time-outs in which this node was unsure
 }
 
 func newDiskCheck(id *identity, stepDown func()) *diskCheck {
-	return &diskCheck{identity: id, stepDown: stepDown, founding: founding{due: never}, met: map[coterie.NodeID]greeter{}}
+	return &diskCheck{identity: id, stepDown: stepDown, founding: founding{due: never}, horizon: horizon{identity: id}, met: map[coterie.NodeID]greeter{}}
 }
 
 // greeter is this node's knowledge of a node that has greeted it.
 type greeter struct {
-	fits    bool          // its settings fit
-	verdict greeting.Disk // its verdict on this node's disk; UnknownDisk if it has given none
-	lists   bool          // it has greeted this new node of its own accord, as it greets the members of its cluster
-	first   bool          // this incarnation has met no earlier folder of it
-	asked   int           // the greetings of askOutsiders since its last greeting
+	fits      bool          // its settings fit
+	verdict   greeting.Disk // its verdict on this node's disk; UnknownDisk if it has given none
+	lists     bool          // it has greeted this new node of its own accord, as it greets the members of its cluster
+	first     bool          // this incarnation has met no earlier folder of it
+	tentative bool          // its first folder is known only from greetings that may be late
+	asked     int           // the greetings of askOutsiders since its last greeting
 }
 
 // confirms reports whether the node has never met another disk under this node's name.
 // Silence does not confirm: the silent node may be the only witness of a lost disk; see confirmedByAll.
 func (a greeter) confirms() bool {
 	return a.verdict == greeting.FirstDisk || a.verdict == greeting.SameDisk
-}
-
-// nomination is a poll that a node has received while it may be no member.
-type nomination struct {
-	ballot Ballot
-	chosen uint64 // the sender's last chosen slot when it first asked
 }
 
 // maxMet bounds how many nodes are remembered. Nodes that were reached by a wrong address are among them.
@@ -76,16 +71,43 @@ func (d *diskCheck) note(r greeting.Report) {
 		clear(d.met)
 	}
 	old := d.met[r.Peer]
-	met := greeter{fits: r.Err == nil || r.Foreign, verdict: old.verdict} // a foreign node's messages name its cluster
+	met := greeter{fits: r.Err == nil || r.Foreign, verdict: old.verdict, tentative: old.tentative} // a foreign node's messages name its cluster
 	// Only a first folder may be forgotten, see forgetUnsure.
 	met.first = r.Disk == greeting.FirstDisk || (old.first && r.Disk == greeting.SameDisk)
 	// A cluster that lists this node must keep it from beginning a second cluster, see outsider.
 	met.lists = old.lists || (d.isNew() && r.Asks)
 	// A greeting without a verdict must not erase a reported loss, see reportedLost.
-	if r.Ours != greeting.UnknownDisk {
+	if r.Ours != greeting.UnknownDisk && !d.doubtsLoss(r) {
 		met.verdict = r.Ours
 	}
 	d.met[r.Peer] = met
+}
+
+// reviseFirstFolder lets a voting disk replace the first known folder of a member, unless that folder has responded to this node.
+// unknown says that no folder was known before the report.
+//
+// Suppose that d is proved as a nominee, is wiped, and is proved again at the same slot. This node first hears a late greeting of
+// the previous disk. The equal proof would not replace that disk, and the healthy one would be marked as lost.
+func (d *diskCheck) reviseFirstFolder(r greeting.Report, unknown bool) {
+	met := d.met[r.Peer]
+	votes := d.group() != 0 && r.Greeting.Group == d.group() && !d.says(r.Peer, unsure)
+	retired := d.peers.Known(r.Peer).Starts == 0 // see retireDisks
+	if met.tentative && votes && !retired && d.peers.Disk(r.Peer) == greeting.OtherDisk {
+		d.peers.Recall(r.Peer, greeting.Folder{})
+		d.introduce() // judges the greeting again
+	}
+	responded := r.Answers && !d.peers.Disk(r.Peer).Lost()
+	met.tentative = (met.tentative || unknown) && !responded
+	d.met[r.Peer] = met
+}
+
+// doubtsLoss reports whether this voting node ignores a claim of its loss. A member judges again once both have the same identity.
+func (d *diskCheck) doubtsLoss(r greeting.Report) bool {
+	if !r.Ours.Lost() || d.folder.unsure || (d.group() != 0 && r.Greeting.Group == d.group()) {
+		return false
+	}
+	// A wrong address may lead to another cluster. And a member accepts no proof until it has the identity.
+	return r.Foreign || r.Disk == greeting.OtherDisk || d.peers.Proved() > 0
 }
 
 // forgetVerdicts lets the members judge the disk again.
@@ -100,14 +122,14 @@ func (d *diskCheck) forgetAll() { clear(d.met) }
 
 // tellUnsure emits Unsure at each election timeout whose number is a power of two.
 func (d *diskCheck) tellUnsure() {
-	if !d.folder.unsure {
+	if !d.folder.unsure || (d.cfg.Join && !d.member() && !d.knowsOfLoss()) { // a joining node waits only for Reconfigure
 		return
 	}
 	d.waits++
 	if bits.OnesCount64(d.waits) != 1 {
 		return
 	}
-	e := Unsure{Lost: d.knowsOfLoss()}
+	e := Unsure{Lost: d.knowsOfLoss() || (d.member() && d.confs.newest().from > 0)}
 	for _, m := range d.confs.newest().members {
 		if m.ID != d.cfg.ID && !d.met[m.ID].confirms() {
 			e.Members = append(e.Members, m.ID)
@@ -124,6 +146,9 @@ func (d *diskCheck) judge() {
 		d.stepDown()
 		d.markLost()
 	case d.folder.unsure && d.confirmedByAll():
+		if d.horizon.reached() {
+			d.peers.Prove(d.chosen) // a later member may know a previous disk
+		}
 		d.markSure()
 	}
 }
@@ -140,14 +165,35 @@ func (d *diskCheck) reportedLost() bool {
 // Suppose that a and b have chosen x before c ever ran, and b is wiped. Then c confirms the disk of b, as it has met no other.
 // If that were enough, b and c would choose another value.
 func (d *diskCheck) confirmedByAll() bool {
-	for _, m := range d.confs.newest().members {
-		if m.ID != d.cfg.ID && !d.givenUp(m.ID) && !d.confirmedBy(m.ID) {
+	if !d.inFirstConfiguration() {
+		return false
+	}
+	conf := d.confs.newest()
+	var confirming []coterie.NodeID
+	for _, m := range conf.members {
+		switch {
+		case m.ID == d.cfg.ID || d.confirmedBy(m.ID):
+			confirming = append(confirming, m.ID)
+		case !d.givenUp(m.ID):
 			return false
 		}
+	}
+	// Suppose that a wiped b is cut off until it gives up on all voters. It would then vote with a member that has never met it.
+	if !isQuorum(conf.quorums.Read(), confirming) {
+		return false
 	}
 	// The members cannot remember a disk without an identity. If it voted, they would not notice a later wipe.
 	// The wiped node could then hide a chosen value, see castsNoVote.
 	return d.folder.Starts > 0
+}
+
+// inFirstConfiguration reports whether this node is a first voter, and no other configuration was chosen before its start.
+//
+// Suppose that a hands over to b, c and d, and counts the vote of b for x. Then b is wiped. Only a has met its disk, so c and d
+// would confirm the empty one.
+func (d *diskCheck) inFirstConfiguration() bool {
+	conf := d.confs.newest()
+	return conf.from == 0 && conf.has(d.cfg.ID) && (d.isNew() || d.horizon.reached())
 }
 
 // confirmedBy reports whether a member accepts this node's disk. Before the cluster has an identity, the member must be new too.
@@ -166,42 +212,33 @@ func (d *diskCheck) knowsOfLoss() bool {
 	return d.metrics.DiskLosses > 0 || slices.ContainsFunc(d.confs.newest().members, func(m Member) bool { return d.met[m.ID].verdict.Lost() })
 }
 
-// handleNomination proves this node's disk if a poll comes from Reconfigure.
-func (d *diskCheck) handleNomination(from coterie.NodeID, poll *message) {
-	slot := d.nominate(poll, d.confs.newest())
-	if d.group() != 0 && d.removedAt(slot) && !d.pollMayPredateLoss(from) {
+// observe takes an admitted message, before the server does.
+func (d *diskCheck) observe(from coterie.NodeID, m *message) {
+	// Suppose that a wiped node saves a promise or a slot first, and restarts. It would pass for a node of release 1, and vote.
+	if d.folder.unsure && d.folder.Starts == 0 && d.pastRelease1(from, m) {
+		d.enroll()
+	}
+	d.joinRelease1()
+	switch {
+	case m.kind == kindReadReply:
+		d.horizon.handleReply(m)
+	case m.kind == kindPrepare && m.poll && !d.member(): // Reconfigure may be about to add this node
+		d.horizon.request(from)
+		d.proveIfOutside(max(d.horizon.slot+1, d.active()[0].from) - 1)
+	case m.kind == kindAccept && d.folder.unsure:
+		d.horizon.request(from)
+		d.judge()
+	}
+}
+
+// proveIfOutside lets the disk vote if this node is not a member, and no previous disk can have voted on an open slot.
+//
+// Suppose that b has accepted x in slot 7, is wiped, and has learned the slots through 6 as a member. If b voted again,
+// its promise would hide x. A node without the cluster's identity may not know the first members.
+func (d *diskCheck) proveIfOutside(slot uint64) {
+	if d.group() != 0 && d.horizon.reached() && !d.member() {
 		d.proveDisk(slot)
 	}
-}
-
-// nominate notes a poll, and returns the sender's last chosen slot at its first poll since the newest configuration.
-// With too early a slot, this node could vote before it has learned the values of its former disk; see removedAt.
-func (d *diskCheck) nominate(poll *message, newest *configuration) uint64 {
-	if n := d.nominated; n.ballot != poll.ballot || n.chosen+1 < newest.from {
-		d.nominated = nomination{poll.ballot, poll.first - 1}
-	}
-	return d.nominated.chosen
-}
-
-// removedAt reports whether this node has learned all slots through the given one, and is no member after it.
-// Only Reconfigure polls such a node. All slots on which a former disk can have voted are chosen then.
-//
-// Suppose that b has accepted x in slot 7, is wiped, and has learned the slots through 6 as a member. If any poll let b vote again,
-// its promise would hide x.
-func (d *diskCheck) removedAt(slot uint64) bool {
-	conf := d.confs.newest()
-	if len(conf.members) == 0 || d.member() {
-		return false
-	}
-	return d.chosen >= slot && conf.from <= slot+1
-}
-
-// pollMayPredateLoss reports whether the sender of a poll may have counted a former disk of this node.
-//
-// Suppose that a polls d and adds it, and d votes and is wiped. While d learns the log from before its addition, a late copy of the
-// poll arrives. It must not let d vote. The sign is that a knows the former disk.
-func (d *diskCheck) pollMayPredateLoss(from coterie.NodeID) bool {
-	return d.folder.unsure && !d.met[from].confirms()
 }
 
 // forgetUnsure keeps a node with a lost disk from remembering the first folder that it meets of another such node. Both may run

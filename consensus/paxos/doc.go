@@ -51,12 +51,21 @@
 // first voter that has met the other first voters. An empty node that has met none of them follows any cluster that lists its
 // name. Therefore check the addresses before the first start.
 //
-// A member that comes back with an empty disk, or with an older copy of its disk, is recognised by the members that met it
-// before. It only learns, as if it were down. It counts again when a quorum without it has chosen a new configuration, and it has
-// caught up. A Node that leads sees to that, once it has met every member with a release after 3. Otherwise let
-// [Node.Reconfigure] remove the member and add it again. An older copy is
-// not recognised while all members that met a later start of the node are down. A copy that was made during the node's last
-// run is never recognised.
+// A member that comes back with an empty disk only learns, as if it were down, with or without [Config].Join. So does a member on an
+// older copy of its disk, once a member that met it before has recognised the copy. It votes again when a quorum without it has chosen
+// a new configuration, and it has caught up. A Node that leads sees to that, once it has met every member with a release after 3.
+// Otherwise let [Node.Reconfigure] remove the member and add it again. The same holds for a first voter whose first start follows
+// a membership change.
+//
+// These are the bounds:
+//   - The members with healthy disks must be both quorums, in the previous and the next configuration until Reconfigure returns.
+//     So two members tolerate no lost disk: they stop, and need [Node.UnsafeRecover].
+//   - Only a member that has met a later start of the node recognises an older copy. The other nodes count its votes until it hears
+//     of its loss. A copy from the node's last run is never recognised, nor is a copy in which the node is the only member.
+//   - A wiped node that is a quorum of its [Config].Voters bootstraps a second cluster, unless it has Join.
+//
+// So give Join to the first node once its cluster has grown. A lone voter without data rejects requests while a cluster
+// that lists it calls. With data it continues. In both cases both clusters log the conflict, and [Metrics].Problem names it.
 //
 // [Metrics].Problem and the log say why a cluster has no leader. If the quorum is lost for good, call [Node.UnsafeRecover].
 //

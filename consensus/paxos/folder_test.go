@@ -75,20 +75,27 @@ func TestOlderCopyGetsAnotherDiskIdentity(t *testing.T) {
 func TestOnlyANominationThatTheNodeHasCaughtUpWithProvesItsDisk(t *testing.T) {
 	removed := savedConf{8, membersOf("b", "c")}
 	for name, c := range map[string]struct {
-		group  greeting.ID
-		conf   savedConf
-		asked  uint64
-		unsure bool
+		group   greeting.ID
+		conf    savedConf
+		horizon uint64
+		unsure  bool
 	}{
-		"nomination":                    {cluster, removed, 10, false},
-		"the node is a member":          {cluster, savedConf{8, membersOf("a", "b", "c")}, 10, true},
-		"the node is behind":            {cluster, removed, 11, true},
-		"the poll precedes the removal": {cluster, removed, 2, true},
-		"the node knows no cluster":     {0, removed, 10, true},
+		"nomination":                {cluster, removed, 10, false},
+		"the node is a member":      {cluster, savedConf{8, membersOf("a", "b", "c")}, 10, true},
+		"the node is behind":        {cluster, removed, 11, true},
+		"the node knows no cluster": {0, removed, 10, true},
 	} {
 		n := newLone(t, "a", "b", "c")
 		n.restartUnsure(c.group, 10, c.conf)
-		n.receive("b", message{kind: kindPrepare, poll: true, ballot: leaderB, first: c.asked + 1, chosen: c.asked})
+		poll := message{kind: kindPrepare, poll: true, ballot: leaderB, first: 11, chosen: 10}
+		reply := message{kind: kindReadReply, leading: true, epoch: 1, chosen: 10}
+		n.receive("b", reply)
+		n.receive("b", poll)
+		require.True(t, n.Metrics().Unsure, "both messages may have been for a previous disk")
+		reply.epoch = uint64(n.admission.folder.Incarnation())
+		reply.chosen = c.horizon
+		n.receive("b", reply)
+		n.receive("b", poll)
 		require.Equal(t, c.unsure, n.Metrics().Unsure, name)
 	}
 }
@@ -139,7 +146,7 @@ func TestFirstIdentityOfTheLogCounts(t *testing.T) {
 	clear(n.friends)
 	n.crash()
 	require.Equal(t, cluster.String(), n.Metrics().Cluster)
-	require.Equal(t, greeting.FirstDisk, n.friends["b"].Disk("a"))
+	require.True(t, n.admission.peers.Accepted("b"))
 }
 
 func TestNodeWithoutIdentitySavesNoFolder(t *testing.T) {

@@ -46,6 +46,16 @@ func (f *founding) uninvited(m *message) bool {
 	return m.group != 0 && m.group != f.invited && !m.invites()
 }
 
+// isClusterOfFounder reports whether a first voter that has confirmed this node now names the cluster, on its known disk.
+// That replaces an invitation, which never comes if the first leader hands over to this node at once.
+func (i *identity) isClusterOfFounder(id coterie.NodeID, group greeting.ID) bool {
+	if !i.booted() || i.abstains() {
+		return false
+	}
+	g, _ := i.peers.Find(id)
+	return g.Group == group && i.peers.Disk(id) == greeting.SameDisk
+}
+
 // givenUp reports whether the cluster begins without a first voter. Either it never answered, or it knew nothing of this node
 // and has fallen silent.
 //

@@ -66,6 +66,8 @@ type identity struct {
 	peers    *greeting.Gate // nil before boot
 	settings memberSettings
 	contacts []coterie.NodeID // the nodes in Config.Voters, sorted
+
+	running map[coterie.NodeID]greeting.ID // the incarnations that have responded since the newest configuration was chosen
 }
 
 func (i *identity) group() greeting.ID { return i.folder.Group }
@@ -105,12 +107,13 @@ func (i *identity) startGate() {
 	}
 }
 
-// mayBeWiped reports whether this node is an empty first voter with peers. It cannot tell a new cluster from a lost disk.
+// mayBeWiped reports whether this node is empty and is not the sole first voter. It cannot tell a first start from a lost disk.
 //
 // Suppose that b and c are wiped while a is down. If they voted at once, they would begin a second cluster without the data of a.
+// Or suppose that a and b choose x, and b returns empty with Config.Join. A member that has never met b would count its promise.
 func (i *identity) mayBeWiped() bool {
 	blank := i.promised.IsZero() && i.log.last() == 0
-	return blank && i.isNew() && len(i.memberIDs()) > 1
+	return blank && len(i.memberIDs()) != 1
 }
 
 // isNew reports whether this node knows of no chosen value, and is named by its config as a first voter.
@@ -279,6 +282,11 @@ func (i *identity) saveFolder() {
 	// A member may still run release 1, and the record would bar this node's downgrade.
 	if i.folder.Disk == 0 {
 		return
+	}
+	// Suppose that a crash keeps the end of a loss, but not its proof. The members would mark the healthy disk as lost again.
+	memory, changed := i.peers.Changed()
+	if changed {
+		i.folder.memory = memory
 	}
 	i.folder.timeout = i.timer.bindingTime(i.now) // a second restart must not forget a longer promise, see assumeLeaderAtStart
 	i.folder.quorums = i.confs.newest().print()

@@ -33,7 +33,7 @@ type questions interface {
 	answersInBursts(id coterie.NodeID) bool              // can one Learn ask this node for several answers?
 }
 
-// voteState says whether the votes of a node count.
+// voteState says whether the votes of a node count. A higher value is more cautious.
 type voteState uint8
 
 const (
@@ -45,7 +45,6 @@ const (
 // hooks tell the outer layer of steps of the protocol. The outer layer may call the server from a hook.
 type hooks interface {
 	timedOut(campaigns bool)                                           // the election timer has fired
-	polled(from coterie.NodeID, poll *message)                         // a poll has come, and its answer is decided
 	elected()                                                          // this node has completed phase 1
 	leaderTicked()                                                     // the leader's heartbeat is due
 	acceptedInternal(slot uint64, value []byte)                        // this node has accepted a value that is no command
@@ -55,7 +54,6 @@ type hooks interface {
 	peersChanged()                                                     // the members in force or the nominees may have changed
 	baseSaved()                                                        // the earlier records are about to be released
 	installing(group greeting.ID)                                      // a received snapshot has replaced the log, and is about to be saved
-	installed(group greeting.ID)                                       // that snapshot is saved, and its members are adopted
 }
 
 // outerParts implements outerLayer. The admission does most of that alone.
@@ -81,4 +79,7 @@ func (o *outerParts) timedOut(campaigns bool) {
 func (o *outerParts) installing(group greeting.ID) {
 	o.forgetFoldersOfRelease2()
 	o.recovery.joinCluster(group)
+	// The identity is saved first. Suppose that a crash kept only the snapshot, which hides the slot with the identity.
+	// This node would never learn the identity, and no leader would let it vote.
+	o.setIdentity(group, uint64(o.cfg.Alpha))
 }

@@ -77,12 +77,12 @@ func (l *leadership) tick() {
 func (l *leadership) requestBeat() { l.beat = true }
 
 // sendBeat sends every acceptor a heartbeat with the last chosen slot and the round.
+// It must not postpone tick. Frequent reads would otherwise keep the leader from resending a lost proposal.
 func (l *leadership) sendBeat() {
 	m := message{kind: kindAccept, ballot: l.ballot, first: l.next, chosen: l.chosen, round: l.round}
 	l.toPeers(l.net.encode(&m))
 	l.beat = false
 	l.announced = l.chosen
-	l.beatDue = l.now + l.cfg.HeartbeatInterval
 }
 
 // phase1DoneAll reports whether phase 1 is done for all configurations in force.

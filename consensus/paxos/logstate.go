@@ -1,6 +1,7 @@
 package paxos
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 
@@ -38,7 +39,7 @@ func (l *logState) configAt(slot uint64) *configuration { return l.confs.since(s
 func (l *logState) active() configurations { return l.confs.since(l.chosen + 1) }
 
 // member reports whether this node is in an active configuration.
-// A wiped member that passed for removed could vote again and hide a chosen value, see diskCheck.removedAt.
+// A wiped member that passed for removed could vote again and hide a chosen value, see diskCheck.proveIfOutside.
 func (l *logState) member() bool {
 	return slices.ContainsFunc(l.active(), func(conf *configuration) bool { return conf.has(l.cfg.ID) })
 }
@@ -172,7 +173,8 @@ func (l *logState) put(i uint64, v *value) {
 	}
 	origin := l.log.ballotRef(v.origin)
 	// If the former value stayed, this node would vote for y but hold x, and later apply x.
-	if s.state == empty || s.origin != origin {
+	// The origin does not suffice: an older copy of a disk can use a ballot again before it hears of its loss.
+	if s.state == empty || s.origin != origin || !bytes.Equal(e.Command, v.entry.Command) {
 		// After a definite error the client would repeat the command, which could be applied twice.
 		if e.ID != 0 {
 			// Another value was proposed in its place. A later ballot may still come back to it.

@@ -221,6 +221,7 @@ func TestPartDiskCheckNeedsAllToConfirmAndOneToObject(t *testing.T) {
 	steppedDown := false
 	d := newDiskCheck(testIdentity(t), func() { steppedDown = true })
 	d.setIdentity(cluster, 2)
+	d.horizon.known = true
 	abstainsAfter := func(peer coterie.NodeID, verdict greeting.Disk) bool {
 		d.note(greeting.Report{Peer: peer, Ours: verdict})
 		d.judge()

@@ -61,7 +61,7 @@ func TestLeaderSendsHeartbeatsOnlyWhenTheyAreNeeded(t *testing.T) {
 	n.after(beatTime / 2)
 	n.receive("c", message{kind: kindPrepare, poll: true, ballot: Ballot{b.Round + 1, "c"}, first: 1})
 	require.Len(t, n.sentTo("c", kindAccept), 1, "a node that polls has missed the heartbeats")
-	require.Equal(t, beatTime, n.sleep())
+	require.Equal(t, beatTime/2, n.sleep(), "the periodic work stays due")
 }
 
 func TestLeaderGoesOnBehindTheSlotsThatItLearns(t *testing.T) {

@@ -32,11 +32,12 @@ type nominee struct {
 	added  bool // the nominee is no member yet
 	needed bool // a quorum of the other nominees is not enough
 	ready  bool
-	open   bool    // a question is not answered yet
-	at     instant // when it was asked; before the first question, the earliest time for it
-	heard  instant // when it last answered
-	asked  uint64  // the leader's last chosen slot at the newest question
-	before uint64  // the same at the previous question; a nominee that knows this slot has caught up
+	vote   voteState // its state at its last answer, which a late greeting of a previous disk cannot change
+	open   bool      // a question is not answered yet
+	at     instant   // when it was asked; before the first question, the earliest time for it
+	heard  instant   // when it last answered
+	asked  uint64    // the leader's last chosen slot at the newest question
+	before uint64    // the same at the previous question; a nominee that knows this slot has caught up
 	knows  uint64
 }
 
@@ -104,6 +105,7 @@ func (p *probe) hear(from coterie.NodeID, m *message) bool {
 	}
 	n.open = false
 	n.heard = p.now
+	n.vote = p.outer.nomineeVote(n.id, n.added)
 	if m.chosen > n.knows && !n.ready {
 		p.until = p.now + patience*p.cfg.ElectionTimeout
 	}
@@ -129,7 +131,7 @@ func (p *probe) ready() bool {
 			}
 			continue
 		}
-		switch p.outer.nomineeVote(n.id, n.added) {
+		switch max(n.vote, p.outer.nomineeVote(n.id, n.added)) {
 		case voteCounts:
 			elects |= read.Set(n.id)
 			accepts |= write.Set(n.id)

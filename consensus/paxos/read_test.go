@@ -86,3 +86,15 @@ func TestFollowerAsksOnlyWhileAReadWaitsAndALeaderIsKnown(t *testing.T) {
 	n.after(beatTime)
 	require.Empty(t, n.sent)
 }
+
+func TestFrequentReadsDelayNoResend(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.leads("b")
+	n.submit("x")
+	for id := range uint64(10) {
+		n.Read(n.now, id+2)
+		n.after(beatTime / 2)
+		n.echo("b")
+	}
+	require.NotZero(t, n.Metrics().Resent)
+}

@@ -168,6 +168,9 @@ func (s *server) adoptChosen(slot uint64, value []byte) {
 		return
 	}
 	s.outer.configurationChosen(slot, conf, renews)
+	if s.candidacy != nil {
+		s.candidacy.askAddedAgain(conf)
+	}
 	s.addConfiguration(conf)
 	s.configured()
 }

@@ -18,6 +18,21 @@ func (i *identity) allKnowIdentities() bool { return i.peers.All(greeting.Versio
 // Suppose that a and b are upgraded, and choose an identity. Every message then names it, and c on release 1 can read none of them.
 func (i *identity) mayHaveRelease1() bool { return i.lead.inherited > 0 && !i.allKnowIdentities() }
 
+// pastRelease1 reports whether the sender of a message has saved an identity, so that this node may save one too.
+func (i *identity) pastRelease1(from coterie.NodeID, m *message) bool {
+	g, _ := i.peers.Find(from)
+	return m.group != 0 || (g.Disk != 0 && m.directs())
+}
+
+// joinRelease1 lets a joining node vote once it has slots from a cluster without any identity, as a restart would.
+// Such a cluster cannot recognise lost disks, and the node cannot save that it is unsure.
+func (i *identity) joinRelease1() {
+	if i.folder.unsure && i.folder.Starts == 0 && i.cfg.Join && i.chosen > 0 {
+		i.folder.unsure = false
+		i.introduce()
+	}
+}
+
 // answersInBursts reports false for a node of release 1, which ignores message.extraAnswers.
 func (i *identity) answersInBursts(id coterie.NodeID) bool {
 	g, _ := i.peers.Find(id)

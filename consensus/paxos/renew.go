@@ -59,14 +59,20 @@ func (r *renewal) proceed() {
 		}
 	case r.now-r.since < r.cfg.ElectionTimeout: // a late first voter needs only the greetings
 	case r.allKnowRenewals():
-		r.proposed = true
-		value := appendMembers(nil, r.confs.newest().members)
-		for _, id := range slices.Sorted(maps.Keys(r.unsure)) {
-			g, _ := r.peers.Find(id)
-			value = wire.AppendUint64(wire.AppendString(value, id), uint64(g.Disk))
-		}
-		r.lead.enqueueInternal(value)
+		r.propose(present)
 	}
+}
+
+// propose proposes the current members with the new disks of these incarnations.
+func (r *renewal) propose(incarnations map[coterie.NodeID]greeting.ID) {
+	r.unsure = incarnations
+	r.proposed = true
+	value := appendMembers(nil, r.confs.newest().members)
+	for _, id := range slices.Sorted(maps.Keys(incarnations)) {
+		g, _ := r.peers.Find(id)
+		value = wire.AppendUint64(wire.AppendString(value, id), uint64(g.Disk))
+	}
+	r.lead.enqueueInternal(value)
 }
 
 // noteChosen takes the configuration that this leader has proposed.
@@ -83,6 +89,12 @@ func (r *renewal) unsureMembers() (found map[coterie.NodeID]greeting.ID) {
 	for _, m := range r.confs.newest().members {
 		g, _ := r.peers.Find(m.ID)
 		if !r.says(m.ID, unsure) || g.Group == 0 || r.peers.Refusal(m.ID) != nil {
+			continue
+		}
+		// Suppose that b is wiped twice, and its third disk is renewed. This leader has only an old greeting of the second disk.
+		// A renewal for that disk would make all members reject the healthy one, see retireDisks.
+		renewed := r.from != 0 && r.unsure[m.ID] == g.Incarnation()
+		if !renewed && r.running[m.ID] != g.Incarnation() {
 			continue
 		}
 		if found == nil {

@@ -2,14 +2,11 @@ package paxos
 
 import (
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
-	"github.com/coterie-go/coterie/internal/testkit/testsize"
-	"github.com/coterie-go/coterie/transport/sim/simtest"
 )
 
 func renewalOfE() consensus.Entry {
@@ -59,34 +56,4 @@ func TestLostDiskCountsOnlyAfterItHasCaughtUp(t *testing.T) {
 	require.True(t, n.Metrics().Unsure, "the proof of an earlier loss")
 	n.receive("b", whole)
 	require.False(t, n.Metrics().Unsure)
-}
-
-// Leaders duel on links that delay messages. Whenever all disks count, the next one is wiped.
-func TestSwarmOfRenewals(t *testing.T) {
-	runs, wipes := 0, 0
-	simtest.Seeds(t, testsize.N(6, 1000), func(t *testing.T, seed uint64) {
-		o := drawOptions(seed, 3+2*int(seed%2))
-		duels(&o)
-		o.driven, o.Length, o.Rate, o.ReadRate = true, 15*time.Second, 15, 15
-		o.config = func(c *Config) { c.Alpha = 8 }
-		s := newSimCluster(o)
-		s.Every(50*time.Millisecond, func() {
-			victim := s.AnyID()
-			for id, n := range s.nodes {
-				known := id == victim || n.core.booted() && n.core.admission.peers.Known(victim).Disk == s.nodes[victim].core.admission.folder.Disk
-				if !s.Up(id) || n.core.admission.folder.unsure || n.core.admission.folder.Group == 0 || !known {
-					return
-				}
-			}
-			wipes++
-			s.Crash(victim)
-			s.Wipe(victim)
-			s.Restart(victim)
-		})
-		require.NoError(t, s.run())
-		runs++
-	})
-	if runs > 5 {
-		require.Greater(t, wipes, runs, "no disk was renewed")
-	}
 }

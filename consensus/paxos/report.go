@@ -38,6 +38,8 @@ func (r *reporter) report(event any) {
 		}
 		r.log.Warn("paxos: this node is not a member of the cluster; call Reconfigure with it to add it", "node", r.id,
 			"members", e.Members, "slot", e.From)
+	case part.ConflictFound:
+		r.log.Warn("paxos: another cluster lists this node", "node", r.id, "problem", e.Problem)
 	case leaderless:
 		r.log.Warn("paxos: no leader", "node", r.id, "problem", string(e))
 	case Unsure:
@@ -59,6 +61,7 @@ type diagnosis struct {
 	*identity
 	disk     *diskCheck
 	recovery *recovery
+	conflict *part.Conflict
 	roll     part.RollCall
 }
 
@@ -73,14 +76,19 @@ func (d *diagnosis) reportLeaderless() {
 	d.countPoll()
 	if d.cfg.driven && d.polls >= 4 && bits.OnesCount64(d.polls) == 1 {
 		d.out.Emit(leaderless(d.problem()))
+		if m, ok := d.ownAddress(d.nextBallot()); ok {
+			d.net.toMembers(&m) // a wiped first voter needs it to report a conflict
+		}
 	}
 }
 
-// problem explains why this node has no leader, or returns "".
+// problem explains why this node has no leader, or that two clusters claim one node. Otherwise it returns "".
 func (d *diagnosis) problem() string {
 	switch {
-	case !d.booted() || (d.leader != "" && d.polls < 4):
+	case !d.booted():
 		return ""
+	case d.leader != "" && d.polls < 4:
+		return d.conflict.Problem(d.peers, d.group())
 	case d.recovery.frozen():
 		source := cmp.Or(d.recovery.participation.from, d.cfg.ID)
 		return fmt.Sprintf("a recovery waits for the snapshot of %s: if that lasts, read the log of that node", source)

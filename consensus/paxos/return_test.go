@@ -121,3 +121,13 @@ func TestFounderWaitsForAnotherClusterWhileItAnswers(t *testing.T) {
 		require.NotNil(t, n.candidacy)
 	}
 }
+
+// The copy has used the ballot of its lost disk again, for another value.
+func TestOlderCopyLearnsTheValueOfItsLostDisk(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	b := n.leads("b")
+	n.submit("of the copy")
+	n.after(3 * electionTime)
+	n.receive("b", chosenOf(b, 1, "x"))
+	require.Equal(t, "x", string(emitted[consensus.Committed](n.events)[0].Entries[0].Command))
+}

@@ -26,6 +26,7 @@ type simOptions struct {
 	driven  bool // the cores spool their logs and renew disks, as in a Node
 	each    func(coterie.NodeID, *Config)
 	script  func(*simCluster) // more that goes wrong
+	wrap    func(*Core) swarmtest.Fitter
 }
 
 // simCluster is a world of Multi-Paxos nodes with clients, and what must hold of consensus at every event: agreement,
@@ -42,6 +43,8 @@ type simCluster struct {
 	nextOp  int
 	counter swarmtest.CounterLog
 	counted int // operations on it
+
+	recovered bool // UnsafeRecover gives the cluster a second identity
 }
 
 // maxCounted is how many operations the counter gets: to find an order of those whose outcome nobody knows takes long.
@@ -141,7 +144,13 @@ func newSimCluster(o simOptions) *simCluster {
 }
 
 func (s *simCluster) add(id coterie.NodeID) {
-	s.AddNode(id, func(seed uint64) (swarmtest.Fitter, sim.App) { return s.start(id, seed) })
+	s.AddNode(id, func(seed uint64) (swarmtest.Fitter, sim.App) {
+		core, app := s.start(id, seed)
+		if s.o.wrap != nil {
+			return s.o.wrap(core), app
+		}
+		return core, app
+	})
 }
 
 func (s *simCluster) start(id coterie.NodeID, seed uint64) (*Core, sim.App) {
@@ -212,7 +221,7 @@ func (s *simCluster) check() error {
 	var group greeting.ID
 	for _, id := range s.IDs {
 		n := s.nodes[id]
-		if g := n.core.admission.folder.Group; g != 0 && group != 0 && g != group {
+		if g := n.core.admission.folder.Group; g != 0 && group != 0 && g != group && !s.recovered {
 			s.Broken("%s is of cluster %v, another node of %v", id, g, group)
 		} else if g != 0 {
 			group = g
@@ -314,7 +323,7 @@ func (s *simCluster) change() {
 	for _, i := range s.Rand.Perm(len(s.IDs))[:1+s.Rand.IntN(len(s.IDs))] {
 		members = append(members, Member{ID: s.IDs[i]})
 	}
-	_ = swarmtest.Call(s.Cluster, n.id, func(now time.Time, core *Core) { core.Reconfigure(now, 1, members) })
+	_ = s.Do(n.id, func(now time.Time, _ coterie.Core) { n.core.Reconfigure(now, 1, members) })
 }
 
 // run is one simulation.
@@ -340,20 +349,32 @@ func (s *simCluster) disturb() {
 // caughtUp reports whether every member has all that is decided.
 func (s *simCluster) caughtUp() bool {
 	last := uint64(len(s.decided) - 1)
-	for _, n := range s.nodes {
-		if n.emitted < last && n.core.member() {
+	for _, id := range s.furthest().memberIDs() {
+		if s.nodes[id].emitted < last {
 			return false
 		}
 	}
 	return true
 }
 
+// furthest returns the Core that knows the most chosen slots.
+func (s *simCluster) furthest() *Core {
+	best := s.nodes[s.IDs[0]].core
+	for _, id := range s.IDs {
+		if c := s.nodes[id].core; c.chosen > best.chosen {
+			best = c
+		}
+	}
+	return best
+}
+
 func (s *simCluster) describe() string {
 	text := fmt.Sprint("decided ", len(s.decided)-1)
 	for _, id := range s.IDs {
 		c := s.nodes[id].core
-		text += fmt.Sprintf("\n%s: promised %v leader %q log %d..%d base %d chosen %d emitted %d behind %+v", id, c.promised, c.leader,
-			c.log.start, c.log.last(), c.base.slot, c.chosen, c.delivery.emitted, c.server.fetcher)
+		text += fmt.Sprintf("\n%s: promised %v leader %q log %d..%d base %d chosen %d emitted %d wants %d", id, c.promised, c.leader,
+			c.log.start, c.log.last(), c.base.slot, c.chosen, c.delivery.emitted, c.server.fetcher.through)
+		text += fmt.Sprintf("\n   cluster %v unsure %t verdicts %v", c.admission.group(), c.admission.abstains(), c.admission.disk.met)
 		if c.candidacy != nil {
 			text += fmt.Sprintf("\n   bid %v poll %t last %d promises %v", c.candidacy.ballot, c.candidacy.poll, c.candidacy.last, c.candidacy.promises)
 		}

@@ -193,7 +193,6 @@ func (s *server) install() {
 	s.supplier.snapshots.retire(s.now, &s.out, old, oldConfs)
 	s.book.setSource(s.fetcher.from)
 	s.configured()
-	s.outer.installed(r.group)
 	s.advance()
 	if s.fetcher.lacksSlots() {
 		s.fetcher.learn()

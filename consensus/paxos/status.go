@@ -19,7 +19,7 @@ type Metrics struct {
 	PendingBytes   int            `help:"Bytes of the commands that are not committed yet."`
 	UnappliedBytes int            `help:"Bytes of the commands that are committed, but not applied."`
 	SpoolBytes     int64          `help:"Bytes of log that this node keeps on its disk for a peer that catches up."`
-	Problem        string         `metric:"-"` // why this node has no leader, and the next step; empty while it has one
+	Problem        string         `metric:"-"` // why this node has no leader, or that two clusters claim one node; with the remedy
 	Members        []Member       `metric:"-"` // the members of the newest configuration
 	MembersFrom    uint64         `metric:"gauge" help:"The slot from which the newest members decide."`
 	Cluster        string         `metric:"-"` // the cluster's identity; "none" until it has one

@@ -7,194 +7,217 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
-	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/transport/sim"
 	"github.com/coterie-go/coterie/transport/sim/simtest"
 )
 
-// drawOptions draws one run: which faults, which quorums, how fast the links and disks, how much work.
-func drawOptions(seed uint64, nodes int) simOptions {
-	r := rand.New(rand.NewPCG(seed, 1234))
-	o := simOptions{
-		Options: swarmtest.Options{
-			Nodes: nodes, Seed: seed, Length: 6 * time.Second, Rate: 10 + 40*r.Float64(), ReadRate: 30 * r.Float64(), Drift: 200,
-		},
-		changes: r.IntN(3) == 0,
-	}
-	if testsize.Soak() {
-		o.Length = 20 * time.Second
-	}
-	o.DrawWeather(r)
-	lease, flexible := r.IntN(2) == 0, r.IntN(3) == 0
-	o.config = func(c *Config) {
-		c.LeaseReads = lease
-		if flexible {
-			c.Quorums = smallPhase2
-		}
-	}
-	return o
-}
-
-// smallPhase2 replicates to the fewest nodes that leave phase 1 a chance with one down.
-func smallPhase2(members []coterie.NodeID) (quorum.ReadWrite, error) {
-	return quorum.FlexiblePaxos(min(2, len(members)), members...)
-}
-
-// TestSwarm runs many clusters through many climates of faults, and none may break agreement, validity or integrity,
-// show a client a history that is not linearizable, or stay down once the faults are over.
+// TestSwarm mixes all faults, on the branches that Start runs. Each run checks these properties:
+//   - Agreement, validity and integrity hold after each event, and the clients' history is linearizable.
+//   - No healthy disk is marked as lost.
+//   - After the faults the cluster commits, and every member catches up and votes.
 func TestSwarm(t *testing.T) {
-	for _, nodes := range []int{3, 5, 7} {
-		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
-			simtest.Seeds(t, testsize.N(10, 1000), func(t *testing.T, seed uint64) {
-				o := drawOptions(seed, nodes)
-				o.DrawLimit()
-				o.driven = seed%3 != 0
-				if err := newSimCluster(o).run(); err != nil {
-					t.Fatal(err)
-				}
-			})
-		})
+	var runs, losses, changes, foreign int
+	simtest.Seeds(t, testsize.N(60, 10_000), func(t *testing.T, seed uint64) {
+		s := newSwarm(seed, nil)
+		require.NoError(t, s.run())
+		runs++
+		losses += s.losses
+		changes += len(s.history) - 1
+		foreign += int(s.furthest().metrics.Foreign)
+	})
+	t.Logf("%d runs had %d lost disks and %d new configurations", runs, losses, changes)
+	if runs >= 60 {
+		require.Greater(t, losses, runs)
+		require.Greater(t, changes, runs)
+		require.Positive(t, foreign)
 	}
 }
 
 // TestSwarmIsDeterministic: the same seed is the same run, byte for byte.
 func TestSwarmIsDeterministic(t *testing.T) {
-	swarmtest.RequireDeterministic(t, func(seed uint64, trace *sim.Trace) error {
-		o := drawOptions(seed, 3)
-		o.Trace, o.Length = trace, 3*time.Second
-		return newSimCluster(o).run()
+	swarmtest.RequireDeterministic(t, func(seed uint64, trace *sim.Trace) error { return newSwarm(seed, trace).run() })
+}
+
+// swarm is a cluster whose faults all follow from one seed. Every node runs throughout, whether or not it is a member.
+type swarm struct {
+	*simCluster
+	founders []coterie.NodeID
+	machines map[coterie.NodeID]*machine
+	lateness float64          // the share of messages that arrive many election timeouts late
+	apart    []coterie.NodeID // these two nodes do not meet until one of them loses its disk
+
+	history   configurations    // all chosen configurations
+	proposals map[string]uint64 // for each requested configuration, the last slot in which it may be chosen
+	losses    int
+}
+
+func newSwarm(seed uint64, trace *sim.Trace) *swarm {
+	r := rand.New(rand.NewPCG(seed, 87))
+	s := &swarm{machines: map[coterie.NodeID]*machine{}, proposals: map[string]uint64{}, lateness: pick(r, 0, 0.01, 0.1)}
+	o := drawSwarmOptions(seed, r)
+	o.Trace = trace
+	// An empty node follows any cluster that lists its name. So a run with a second cluster has no joins and no wipes.
+	foreigners := r.IntN(12) == 0
+	first := 1 + r.IntN(o.Nodes)
+	if foreigners {
+		first = o.Nodes
+	}
+	for i := range first {
+		s.founders = append(s.founders, coterie.NodeID(rune('a'+i)))
+	}
+	alpha := pick(r, 4, 8, 32)
+	spread := pick(r, 0, 20*time.Millisecond)
+	o.each = func(id coterie.NodeID, cfg *Config) {
+		cfg.Alpha = alpha
+		cfg.ElectionTimeout += time.Duration(id[0]-'a') * spread
+		s.machine(id).configure(cfg)
+	}
+	o.wrap = func(c *Core) swarmtest.Fitter { return &tapped{Core: c, s: s} }
+	s.simCluster = newSimCluster(o)
+	s.cfg.Alpha = alpha
+	s.history = slices.Clone(s.nodes["a"].core.confs)
+
+	if foreigners {
+		s.addForeigners()
+		s.Every(300*time.Millisecond, s.misaddress)
+	} else {
+		s.Every(pick(r, 100*time.Millisecond, 500*time.Millisecond), s.loseDisk)
+		s.Every(time.Second, s.copyDisk)
+	}
+	if r.IntN(5) > 0 {
+		s.Every(pick(r, 100*time.Millisecond, 700*time.Millisecond), s.change)
+	}
+	if first < o.Nodes && r.IntN(2) == 0 {
+		s.apart = []coterie.NodeID{pick(r, s.IDs[:first]...), pick(r, s.IDs[first:]...)}
+	}
+	return s
+}
+
+// drawSwarmOptions chooses the faults that need no operator. Some runs are calm, so that many changes and wipes complete.
+func drawSwarmOptions(seed uint64, r *rand.Rand) simOptions {
+	o := drawOptions(seed, pick(r, 3, 3, 3, 4, 4, 5, 5, 5, 7))
+	calm := func(o *simOptions) { o.NoFaults = true }
+	pick(r, calm, calm, calm, anyWeather, anyWeather, anyWeather, duels, leases, asking, slowDisks)(&o)
+	o.DrawLimit()
+	o.driven = true
+	o.changes = false
+	o.Rate = min(o.Rate, 40)
+	o.ReadRate = min(o.ReadRate, 20)
+	o.ExtraFaults = []sim.FaultKind{sim.FaultFull, sim.FaultFar}
+	return o
+}
+
+func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
+
+func (s *swarm) run() error {
+	if err := s.simCluster.run(); err != nil {
+		return err
+	}
+	allVote := func() bool {
+		return !slices.ContainsFunc(s.furthest().memberIDs(), func(id coterie.NodeID) bool {
+			return s.machines[id].unaware || s.nodes[id].core.admission.abstains()
+		})
+	}
+	// A handshake is repeated after at most 64 election timeouts.
+	if err := s.RunUntil(allVote, 200*s.cfg.ElectionTimeout); err != nil {
+		return fmt.Errorf("waiting for all members to vote: %w: %s", err, s.describe())
+	}
+	return nil
+}
+
+func (s *swarm) stormy() bool { return s.Elapsed() < s.o.Length }
+
+// upTo returns a random duration of at most so many election timeouts.
+func (s *swarm) upTo(timeouts int64) time.Duration {
+	return time.Duration(s.Rand.Int64N(timeouts * int64(s.cfg.ElectionTimeout)))
+}
+
+// split cuts some nodes off from the others for a while.
+func (s *swarm) split(ids ...coterie.NodeID) {
+	if s.stormy() {
+		s.Partition(ids)
+		s.After(s.upTo(6), s.Heal)
+	}
+}
+
+// misaddress lets a node reach the second cluster under the name of a member, once the first voters of each have met.
+func (s *swarm) misaddress() {
+	for _, id := range s.Nodes() {
+		if f := s.savedFolder(id); f.unsure || f.Starts == 0 {
+			return
+		}
+	}
+	fault := sim.Fault{Kind: sim.FaultForeign, Duration: s.upTo(5), Nodes: []coterie.NodeID{s.AnyID()}}
+	fault.To = []coterie.NodeID{swarmtest.ForeignPrefix + s.AnyID()}
+	if err := s.Apply(sim.Schedule{fault}); err != nil {
+		s.Broken("%v", err)
+	}
+}
+
+// tapped lets the swarm see the messages and the batches of a Core.
+type tapped struct {
+	*Core
+	s *swarm
+}
+
+// Step delays some messages, or repeats them much later. They may outlive the disks of both nodes.
+func (c *tapped) Step(now time.Time, from coterie.NodeID, payload []byte) error {
+	s, to := c.s, c.cfg.ID
+	switch {
+	case from == to:
+	case s.deceives(from, to, payload):
+		return nil
+	case !s.stormy():
+	case slices.Contains(s.apart, from) && slices.Contains(s.apart, to):
+		return nil
+	case s.Rand.Float64() < s.lateness:
+		s.After(s.upTo(20), func() { s.deliver(from, to, payload) })
+		if s.Rand.IntN(2) == 0 {
+			return nil
+		}
+	}
+	return c.Core.Step(now, from, payload)
+}
+
+func (s *swarm) deliver(from, to coterie.NodeID, payload []byte) {
+	// A node that is down misses the message.
+	_ = s.Do(to, func(now time.Time, core coterie.Core) {
+		if err := core.Step(now, from, payload); err != nil {
+			s.Broken("%s rejects a late message of %s: %v", to, from, err)
+		}
 	})
 }
 
-// TestHardWeathers runs the weathers that aim at single rules. Each seed exposes a bug of testdata/planted. The long form runs
-// a thousand seeds of each weather.
-func TestHardWeathers(t *testing.T) {
-	for _, w := range []struct {
-		name    string
-		weather func(*simOptions)
-		seeds   []uint64
-	}{
-		{"any", anyWeather, []uint64{3}},
-		{"slowDisks", slowDisks, []uint64{33}},
-		{"duels", duels, []uint64{1, 2, 6, 4}},
-		{"asking", asking, []uint64{516}},
-		{"leases", leases, []uint64{4, 364}},
-		{"changing", changing, []uint64{11}},
-	} {
-		t.Run(w.name, func(t *testing.T) {
-			for seed := uint64(1); seed <= 1000; seed++ {
-				if !testsize.Soak() && !slices.Contains(w.seeds, seed) {
-					continue
-				}
-				o := drawOptions(seed, 3+2*int(seed%2))
-				o.Length = 6 * time.Second
-				w.weather(&o)
-				if err := newSimCluster(o).run(); err != nil {
-					t.Fatalf("seed %d: %v", seed, err)
-				}
-			}
-		})
+// Ready aims partitions at the steps of a membership change, and crashes at the writes of a node that does not vote yet.
+func (c *tapped) Ready() coterie.Ready {
+	s, id := c.s, c.cfg.ID
+	ready := c.Core.Ready()
+	s.noteConfigurations(c.Core)
+	s.checkDisk(c.Core)
+	for _, event := range ready.Events {
+		if isStepOfChange(event) && s.Rand.IntN(25) == 0 {
+			s.After(s.upTo(1)/30, func() { s.split(slices.Compact([]coterie.NodeID{id, s.AnyID()})...) })
+		}
 	}
+	if s.stormy() && c.admission.abstains() && len(ready.Save) > 1 && s.Rand.IntN(15) == 0 {
+		s.After(50*time.Microsecond, func() { s.CrashFor(id, s.upTo(1)) })
+	}
+	return ready
 }
 
-func anyWeather(*simOptions) {}
-
-// duels makes nodes compete: leaders are cut off and crash in the middle of their proposals, and messages take as long
-// as time-outs differ.
-func duels(o *simOptions) {
-	o.NoFaults, o.changes, o.Rate, o.ReadRate = true, false, 80, 80
-	o.Link = &sim.Link{Latency: sim.Uniform(time.Millisecond, 40*time.Millisecond), Duplicate: 0.3, Loss: 0.1}
-	o.script = func(s *simCluster) {
-		s.Every(100*time.Millisecond, func() {
-			n := s.target()
-			switch s.Rand.IntN(3) {
-			case 0:
-				if s.Up(n.id) {
-					s.CrashFor(n.id, time.Duration(s.Rand.IntN(100))*time.Millisecond)
-				}
-			case 1:
-				s.Partition([]coterie.NodeID{n.id})
-				s.After(time.Duration(s.Rand.IntN(400))*time.Millisecond, s.Heal)
-			default:
-				other := s.AnyID()
-				s.Cut(n.id, other)
-				s.After(time.Duration(s.Rand.IntN(300))*time.Millisecond, s.Heal)
-			}
-		})
+func isStepOfChange(event any) bool {
+	switch e := event.(type) {
+	case Nominated:
+		return true
+	case ConfigChanged:
+		return e.From > 0
+	case Done:
+		return e.Err == nil
 	}
-}
-
-// leases lets leaders trust them, while they are cut off from all others but not from their clients.
-func leases(o *simOptions) {
-	duels(o)
-	o.Link = nil
-	config := o.config
-	o.config = func(c *Config) {
-		config(c)
-		c.LeaseReads = true
-	}
-}
-
-// asking lets leaders ask for each read. Acceptors may then promise a ballot at any time. As soon as there are two leaders, the
-// older one is cut off from all others but not from its clients.
-func asking(o *simOptions) {
-	duels(o)
-	o.script = func(s *simCluster) {
-		s.Every(200*time.Millisecond, func() {
-			s.Cut(s.target().id, s.AnyID())
-			s.After(300*time.Millisecond, s.Heal)
-		})
-		s.Every(5*time.Millisecond, func() {
-			if ids := s.leading(); len(ids) > 1 {
-				older := ids[0]
-				for _, id := range ids {
-					if s.nodes[id].core.promised.Less(s.nodes[older].core.promised) {
-						older = id
-					}
-				}
-				s.Partition([]coterie.NodeID{older})
-			}
-		})
-	}
-	config := o.config
-	o.config = func(c *Config) {
-		config(c)
-		c.LeaseReads = false
-	}
-}
-
-// changing changes members again and again, with few slots between a change and its effect.
-func changing(o *simOptions) {
-	duels(o)
-	o.changes = true
-	config, script := o.config, o.script
-	o.script = func(s *simCluster) {
-		script(s)
-		s.Every(30*time.Millisecond, s.change)
-	}
-	o.config = func(c *Config) {
-		config(c)
-		c.Alpha = 8
-	}
-}
-
-// slowDisks lets leaders crash while they save, and whoever has accepted their last proposals be cut off.
-func slowDisks(o *simOptions) {
-	o.Nodes, o.NoFaults, o.changes, o.Rate = 3, true, false, 100
-	o.Link, o.Disk = nil, &sim.Disk{Sync: sim.Exponential(time.Millisecond, 15*time.Millisecond)}
-	o.script = func(s *simCluster) {
-		s.Every(300*time.Millisecond, func() {
-			n := s.target()
-			if !s.Up(n.id) {
-				return
-			}
-			s.CrashFor(n.id, 5*time.Millisecond)
-			other := s.AnyID()
-			s.Partition([]coterie.NodeID{other})
-			s.After(time.Duration(300+s.Rand.IntN(400))*time.Millisecond, s.Heal)
-		})
-	}
+	return false
 }

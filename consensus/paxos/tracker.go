@@ -1,8 +1,6 @@
 package paxos
 
 import (
-	"slices"
-
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/part"
 )
@@ -173,10 +171,7 @@ func (t *tracker) tellAddress() {
 	if t.now < t.addressDue {
 		return
 	}
-	conf := t.confs.newest()
-	i := slices.IndexFunc(conf.members, func(m Member) bool { return m.ID == t.cfg.ID && m.Address != "" })
-	if i >= 0 && conf.from > 0 { // each node has the first addresses from its own Config
-		m := message{kind: kindSnapshot, ballot: t.ballot, chosen: t.chosen, confs: []savedConf{{conf.from, conf.members[i : i+1]}}}
+	if m, ok := t.ownAddress(t.ballot); ok {
 		for _, p := range t.peers {
 			if p != t.self && p.round <= t.addressRound {
 				t.net.send(p.id, &m)

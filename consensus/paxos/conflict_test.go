@@ -1,0 +1,121 @@
+package paxos_test
+
+import (
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/paxos"
+	"github.com/coterie-go/coterie/replication/wal"
+	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/transport/host"
+)
+
+// watched is a Node with its log.
+type watched struct {
+	*paxos.Node
+	port coterie.Transport
+
+	mu  sync.Mutex
+	log strings.Builder
+}
+
+func (w *watched) Write(line []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.log.Write(line)
+}
+
+func (w *watched) requireReport(t *testing.T, text string) {
+	t.Helper()
+	m, err := w.Metrics(t.Context())
+	require.NoError(t, err)
+	require.Contains(t, m.Problem, text)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	require.Contains(t, w.log.String(), text)
+}
+
+func (w *watched) stop() {
+	_ = w.Close()
+	_ = w.port.Close()
+}
+
+// wipeFirstNode grows a cluster from a, and restarts a with its usual Config on an empty disk.
+func wipeFirstNode(t *testing.T, added ...coterie.NodeID) (first *watched, others []*watched) {
+	network := transport.NewNetwork(transport.NetworkConfig{})
+	start := func(id coterie.NodeID) *watched {
+		snapshots, err := wal.OpenSnapshots(t.TempDir())
+		require.NoError(t, err)
+		w := &watched{port: network.Join(id)}
+		w.Node, err = paxos.Start(paxos.Config{
+			ID: id, Voters: map[coterie.NodeID]string{"a": ""}, Join: id != "a", Alpha: 8, Log: slog.New(slog.NewTextHandler(w, nil)),
+			Transport: w.port, Journal: &host.MemoryJournal{}, Snapshots: snapshots, StateMachine: &counter{},
+		})
+		require.NoError(t, err)
+		t.Cleanup(w.stop)
+		return w
+	}
+	first = start("a")
+	_, err := first.Propose(t.Context(), []byte("1"))
+	require.NoError(t, err, "a single node accepts a proposal right after Start")
+	for _, id := range added {
+		others = append(others, start(id))
+		require.NoError(t, first.AddVoter(t.Context(), id, ""))
+	}
+	synctest.Wait()
+	first.stop()
+	return start("a"), others
+}
+
+func TestWipedFirstNodeRejectsRequestsWhileItsClusterCalls(t *testing.T) {
+	for _, added := range [][]coterie.NodeID{{"b"}, {"b", "c"}} {
+		synctest.Test(t, func(t *testing.T) {
+			first, others := wipeFirstNode(t, added...)
+			time.Sleep(30 * time.Second)
+			_, err := first.Propose(t.Context(), []byte("1"))
+			require.ErrorContains(t, err, "Config.Join")
+			_, err = first.Read(t.Context(), nil)
+			require.ErrorContains(t, err, "Config.Join")
+			require.ErrorContains(t, first.AddVoter(t.Context(), "d", ""), "rejects requests")
+			first.requireReport(t, "rejects requests")
+			caller(others).requireReport(t, "two groups")
+
+			for _, n := range others {
+				n.stop() // as if a wrong address were corrected
+			}
+			time.Sleep(6 * time.Second)
+			_, err = first.Propose(t.Context(), []byte("1"))
+			require.NoError(t, err)
+		})
+	}
+}
+
+// caller returns the leader, or else the first node.
+func caller(nodes []*watched) *watched {
+	for _, n := range nodes {
+		if s := n.Status(); s.Leader == s.ID {
+			return n
+		}
+	}
+	return nodes[0]
+}
+
+func TestLoneVoterWithDataOnlyReportsTheConflict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		first, others := wipeFirstNode(t, "b", "c")
+		for range 2 {
+			_, err := first.Propose(t.Context(), []byte("1"))
+			require.NoError(t, err)
+			time.Sleep(10 * time.Second)
+		}
+		first.requireReport(t, "lists this node")
+		caller(others).requireReport(t, "two groups")
+	})
+}

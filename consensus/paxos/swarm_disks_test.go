@@ -1,0 +1,236 @@
+package paxos
+
+import (
+	"slices"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/wire"
+	"github.com/coterie-go/coterie/transport/sim"
+)
+
+// This file has the swarm's lost disks, and the documented bounds on them.
+
+// machine is the swarm's knowledge of one node, across its disks.
+type machine struct {
+	voters   []coterie.NodeID // Config.Voters; nil for a node with Config.Join
+	backup   *backup          // the newest copy of its disk; may be nil
+	restored *backup          // the copy that replaced its last lost disk; nil after a wipe
+	unaware  bool             // it has lost a disk, and has not saved yet that it must not vote
+	excused  *Core            // the last incarnation that was unaware
+	marks    uint64           // the Metrics.DiskLosses of that incarnation while it was unaware
+	deceiver []greeting.Tag   // the incarnations that have run unaware on a copy
+}
+
+type backup struct {
+	disk   sim.DiskCopy
+	folder greeting.Folder
+	slot   uint64 // the copy has all slots through this one
+}
+
+func (s *swarm) machine(id coterie.NodeID) *machine {
+	if s.machines[id] == nil {
+		s.machines[id] = &machine{}
+		if slices.Contains(s.founders, id) {
+			s.machines[id].voters = s.founders
+		}
+	}
+	return s.machines[id]
+}
+
+func (m *machine) configure(cfg *Config) {
+	cfg.Join = m.voters == nil
+	if !cfg.Join {
+		cfg.Voters = map[coterie.NodeID]string{}
+		for _, id := range m.voters {
+			cfg.Voters[id] = ""
+		}
+	}
+}
+
+// savedFolder returns the newest durable identity of a node.
+func (s *simCluster) savedFolder(id coterie.NodeID) folder {
+	for _, record := range slices.Backward(s.Records(id)) {
+		var m message
+		if kind(record[1]) == kindFolder && m.decode(record, Ballot{}) == nil {
+			return *m.folder
+		}
+	}
+	return folder{}
+}
+
+// checkDisk fails the run if a node takes its healthy disk for lost.
+func (s *swarm) checkDisk(c *Core) {
+	id := c.cfg.ID
+	m := s.machines[id]
+	if !m.unaware {
+		if c.metrics.DiskLosses > 0 && (c != m.excused || c.metrics.DiskLosses > m.marks) {
+			s.Broken("the healthy disk of %s is marked as lost: %s", id, s.describe())
+		}
+		return
+	}
+	m.excused = c
+	m.marks = c.metrics.DiskLosses
+	if tag := c.admission.folder.Tag(); m.restored != nil && !c.admission.abstains() && !slices.Contains(m.deceiver, tag) {
+		m.deceiver = append(m.deceiver, tag)
+	}
+	saved := s.savedFolder(id)
+	m.unaware = !saved.unsure && (m.restored != nil || saved.Starts == 0)
+}
+
+// copyDisk copies the disk of a node and restarts the node, because no peer recognises a copy from the last run.
+func (s *swarm) copyDisk() {
+	id := s.AnyID()
+	m := s.machines[id]
+	if f := s.savedFolder(id); s.Up(id) && !m.unaware && f.Group != 0 {
+		m.backup = &backup{disk: s.CopyDisk(id), folder: f.Folder, slot: s.nodes[id].core.base.slot}
+		s.CrashFor(id, 0)
+	}
+}
+
+// loseDisk wipes a node or restores an older copy. Often the node then reaches only the nodes that have never met it.
+func (s *swarm) loseDisk() {
+	id := s.AnyID()
+	strangers := slices.DeleteFunc(slices.Clone(s.IDs), func(other coterie.NodeID) bool {
+		return other == id || s.knownAt(other, id).Disk != 0
+	})
+	if !s.tolerates(id) {
+		return
+	}
+	if s.Rand.IntN(3) > 0 {
+		s.replaceDisk(id)
+		return
+	}
+	s.split(strangers...) // they miss the last writes of the disk
+	s.After(s.upTo(1), func() {
+		if s.stormy() && s.tolerates(id) {
+			s.replaceDisk(id)
+			s.split(append(strangers, id)...)
+		}
+	})
+}
+
+func (s *swarm) replaceDisk(id coterie.NodeID) {
+	s.losses++
+	if slices.Contains(s.apart, id) && s.history.newest().has(s.apart[0]) && s.history.newest().has(s.apart[1]) {
+		s.apart = nil
+	}
+	m := s.machines[id]
+	if !s.mayRestore(id) || s.Rand.IntN(3) == 0 {
+		s.wipe(id)
+		return
+	}
+	restored := m.backup
+	m.backup = nil
+	m.restored = restored
+	s.restartOn(id, restored.disk)
+	// The witnesses may have lost their own disks, or have removed the node. The manual then demands a wipe.
+	s.After(8*s.cfg.ElectionTimeout, func() {
+		if m.unaware && m.restored == restored {
+			s.wipe(id)
+		}
+	})
+}
+
+// wipe restarts a node on an empty disk: with Join, with the first voters, or with the current members.
+func (s *swarm) wipe(id coterie.NodeID) {
+	m := s.machines[id]
+	m.restored = nil
+	m.voters = pick(s.Rand, nil, nil, s.founders, s.furthest().memberIDs())
+	// A quorum of empty first voters cannot be told from a new cluster.
+	empty := slices.DeleteFunc(slices.Clone(m.voters), func(other coterie.NodeID) bool {
+		return other != id && (s.machines[other].voters == nil || s.savedFolder(other).Group != 0)
+	})
+	if !slices.Contains(m.voters, id) || isQuorum(s.quorumsOf(membersOf(m.voters...)).quorums.Read(), empty) {
+		m.voters = nil
+	}
+	s.restartOn(id, sim.DiskCopy{})
+}
+
+func (s *swarm) restartOn(id coterie.NodeID, disk sim.DiskCopy) {
+	s.Crash(id)
+	s.RestoreDisk(id, disk)
+	s.machines[id].unaware = true
+	s.Restart(id)
+}
+
+// mayRestore reports whether a peer can recognise the backup of a node. A sole member asks no peer.
+func (s *swarm) mayRestore(id coterie.NodeID) bool {
+	b := s.machines[id].backup
+	alone := func(conf *configuration) bool { return conf.worksWith([]coterie.NodeID{id}) }
+	if b == nil || slices.ContainsFunc(s.history.since(b.slot), alone) {
+		return false
+	}
+	return slices.ContainsFunc(s.IDs, func(other coterie.NodeID) bool { return b.precedes(s.knownAt(other, id)) })
+}
+
+func (b *backup) precedes(known greeting.Folder) bool {
+	return known.Disk != 0 && (known.Disk != b.folder.Disk || known.Starts > b.folder.Starts)
+}
+
+// knownAt returns the disk of a node as an observer knows it.
+func (s *swarm) knownAt(observer, id coterie.NodeID) greeting.Folder {
+	if c := s.nodes[observer].core; c.booted() {
+		return c.admission.peers.Known(id)
+	}
+	return greeting.Folder{}
+}
+
+// deceives reports whether a message comes from an older copy that its receiver cannot recognise. No protocol survives that.
+func (s *swarm) deceives(from, to coterie.NodeID, payload []byte) bool {
+	_, tag := greeting.Unwrap(payload)
+	m := s.machines[from]
+	if !slices.Contains(m.deceiver, tag) {
+		return false
+	}
+	known := s.knownAt(to, from)
+	return known.Disk == 0 || slices.Contains(m.deceiver, known.Tag()) || !m.unaware
+}
+
+// tolerates reports whether each configuration that may still decide has its quorums without the victim and the other lost disks.
+func (s *swarm) tolerates(victim coterie.NodeID) bool {
+	healthy := slices.DeleteFunc(slices.Clone(s.IDs), func(id coterie.NodeID) bool { return id == victim || !s.isHealthy(id) })
+	for value, last := range s.proposals {
+		r := wire.NewReader([]byte(value))
+		if last >= uint64(len(s.decided)) && !s.quorumsOf(readMembers(&r)).worksWith(healthy) {
+			return false
+		}
+	}
+	for _, conf := range slices.Backward(s.history) {
+		if !conf.worksWith(healthy) {
+			return false
+		}
+		knowing := slices.DeleteFunc(slices.Clone(s.IDs), func(id coterie.NodeID) bool { return s.nodes[id].emitted+1 < conf.from })
+		if isQuorum(conf.accepts, knowing) {
+			break // Reconfigure returns at this point, and the previous members may go
+		}
+	}
+	return true
+}
+
+// isHealthy reports whether a node votes, also after a crash.
+func (s *swarm) isHealthy(id coterie.NodeID) bool {
+	f := s.savedFolder(id)
+	return !s.machines[id].unaware && !f.unsure && f.Starts > 0
+}
+
+func (s *swarm) quorumsOf(members []Member) *configuration {
+	slices.SortFunc(members, compareMembers)
+	conf, err := newConfiguration(0, members, s.cfg.withDefaults().Quorums)
+	if err != nil {
+		panic(err)
+	}
+	return conf
+}
+
+func (s *swarm) noteConfigurations(c *Core) {
+	for _, conf := range c.confs {
+		if conf.from > s.history.newest().from {
+			s.history = append(s.history, conf)
+		}
+	}
+	if c.lead != nil && c.lead.change != nil {
+		value := string(c.lead.change.value)
+		s.proposals[value] = max(s.proposals[value], c.lead.next)
+	}
+}

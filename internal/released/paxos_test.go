@@ -1,0 +1,110 @@
+package released
+
+import (
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+)
+
+const paxosProgram = nodeProgram + "/paxos"
+
+// TestPaxosJoin adds a node of today to a Paxos cluster of each release, and the reverse.
+// Beside release 4 and later, it also wipes a member that has Config.Join.
+func TestPaxosJoin(t *testing.T) {
+	sources := checkouts(t)
+	t.Parallel()
+	newer := build(t, today, paxosProgram)
+	for i, source := range sources {
+		t.Run(filepath.Base(source), func(t *testing.T) {
+			program := filepath.Join(source, paxosProgram)
+			require.NoError(t, os.MkdirAll(program, 0o755))
+			writeFile(t, program, "main.go", readFile(t, filepath.Join(today, paxosProgram), "main.go"))
+			older := build(t, source, paxosProgram)
+			release := i + 1
+
+			c := growPaxos(t, older, newer)
+			if release >= 4 {
+				wipePaxosMember(c, older, newer)
+			}
+			if release >= 2 { // release 1 cannot read the identity of a newer cluster
+				growPaxos(t, newer, older)
+			}
+		})
+	}
+}
+
+// paxosCluster is a cluster of the Paxos program.
+type paxosCluster struct {
+	*cluster
+	count int // the result of the last acknowledged write
+}
+
+// growPaxos adds b to the cluster of a. The second write needs the vote of b.
+func growPaxos(t *testing.T, first, added string) *paxosCluster {
+	c := &paxosCluster{cluster: newCluster(t)}
+	c.start("a", first)
+	c.start("b", added)
+	c.write()
+	c.atLeader("members a b")
+	c.write()
+	return c
+}
+
+// wipePaxosMember wipes b, whose new disk is renewed by a leader of the release. Then b goes back to that release.
+func wipePaxosMember(c *paxosCluster, older, newer string) {
+	c.start("c", older)
+	c.atLeader("members a b c")
+	c.write()
+	for _, id := range three {
+		c.stop(id)
+	}
+	require.NoError(c.t, os.RemoveAll(filepath.Join(c.dir, "b")))
+	c.start("b", newer)
+	c.awaitMetric("b", "Unsure:true") // no peer has told it so
+
+	c.start("a", older)
+	c.start("c", older)
+	c.awaitMetric("b", "Unsure:false")
+	c.write()
+	c.stop("a")
+	c.write()
+	c.stop("b")
+	c.start("b", older)
+	c.write()
+}
+
+// write fails the test if an acknowledged write is missing.
+func (c *paxosCluster) write() {
+	count, err := strconv.Atoi(c.atLeader("write"))
+	require.NoError(c.t, err)
+	require.Greater(c.t, count, c.count)
+	c.count = count
+}
+
+// atLeader repeats a command until a node performs it.
+func (c *paxosCluster) atLeader(command string) string {
+	retry := time.Tick(10 * time.Millisecond)
+	for begun := time.Now(); ; <-retry {
+		for id := range c.running {
+			response := c.ask(id, command)
+			if !strings.HasPrefix(response, "error") {
+				return response
+			}
+			require.Less(c.t, time.Since(begun), time.Minute, "%q at node %s: %s", command, id, response)
+		}
+	}
+}
+
+func (c *paxosCluster) awaitMetric(id coterie.NodeID, text string) {
+	retry := time.Tick(10 * time.Millisecond)
+	for begun := time.Now(); !strings.Contains(c.ask(id, "metrics"), text); <-retry {
+		require.Less(c.t, time.Since(begun), time.Minute, "node %s does not report %s", id, text)
+	}
+}
