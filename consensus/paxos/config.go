@@ -26,7 +26,7 @@ type Config struct {
 	Voters map[coterie.NodeID]string
 	// Join is set on a node that is added to a running cluster by Reconfigure: it begins without a configuration and
 	// learns it. Voters then names members to be reached first. An empty node with Join only learns, and has Metrics.Unsure,
-	// until a leader adds it or confirms its new disk. So Join is also the setting for a member that has lost its disk.
+	// until a leader adds it or confirms its new disk. Join is also the setting for a member that has lost its disk.
 	Join bool
 	// Quorums makes the quorum system of a set of members, the same on every node. Its reads elect (phase 1), and its
 	// writes replicate (phase 2). Every read quorum meets every write quorum. The members are sorted. Default

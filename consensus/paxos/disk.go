@@ -52,7 +52,7 @@ type greeter struct {
 	verdict   greeting.Disk // its verdict on this node's disk; UnknownDisk if it has given none
 	lists     bool          // it has greeted this new node of its own accord, as it greets the members of its cluster
 	first     bool          // this incarnation has met no earlier folder of it
-	tentative bool          // its first folder is known only from greetings that may be late
+	tentative bool          // its first disk is known only from handshakes that may be late
 	asked     int           // the greetings of askOutsiders since its last greeting
 }
 
@@ -83,10 +83,10 @@ func (d *diskCheck) note(r greeting.Report) {
 	d.met[r.Peer] = met
 }
 
-// reviseFirstFolder lets a voting disk replace the first known folder of a member, unless that folder has responded to this node.
-// unknown says that no folder was known before the report.
+// reviseFirstFolder lets a voting disk replace the first known disk of a member, unless that disk has responded to this node.
+// The argument unknown says that no disk was known before the report.
 //
-// Suppose that d is proved as a nominee, is wiped, and is proved again at the same slot. This node first hears a late greeting of
+// Suppose that d is proved as a nominee, is wiped, and is proved again at the same slot. This node first hears a late handshake of
 // the previous disk. The equal proof would not replace that disk, and the healthy one would be marked as lost.
 func (d *diskCheck) reviseFirstFolder(r greeting.Report, unknown bool) {
 	met := d.met[r.Peer]
@@ -94,7 +94,7 @@ func (d *diskCheck) reviseFirstFolder(r greeting.Report, unknown bool) {
 	retired := d.peers.Known(r.Peer).Starts == 0 // see retireDisks
 	if met.tentative && votes && !retired && d.peers.Disk(r.Peer) == greeting.OtherDisk {
 		d.peers.Recall(r.Peer, greeting.Folder{})
-		d.introduce() // judges the greeting again
+		d.introduce() // judges the handshake again
 	}
 	responded := r.Answers && !d.peers.Disk(r.Peer).Lost()
 	met.tentative = (met.tentative || unknown) && !responded

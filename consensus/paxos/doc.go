@@ -64,7 +64,7 @@
 //     of its loss. A copy from the node's last run is never recognised, nor is a copy in which the node is the only member.
 //   - A wiped node that is a quorum of its [Config].Voters bootstraps a second cluster, unless it has Join.
 //
-// So give Join to the first node once its cluster has grown. A lone voter without data rejects requests while a cluster
+// Give Join to the first node once its cluster has grown. A lone voter without data rejects requests while a cluster
 // that lists it calls. With data it continues. In both cases both clusters log the conflict, and [Metrics].Problem names it.
 //
 // [Metrics].Problem and the log say why a cluster has no leader. If the quorum is lost for good, call [Node.UnsafeRecover].

@@ -32,7 +32,7 @@ type nominee struct {
 	added  bool // the nominee is no member yet
 	needed bool // a quorum of the other nominees is not enough
 	ready  bool
-	vote   voteState // its state at its last answer, which a late greeting of a previous disk cannot change
+	vote   voteState // its state at its last answer, which a late handshake of a previous disk cannot change
 	open   bool      // a question is not answered yet
 	at     instant   // when it was asked; before the first question, the earliest time for it
 	heard  instant   // when it last answered

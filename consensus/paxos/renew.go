@@ -91,7 +91,7 @@ func (r *renewal) unsureMembers() (found map[coterie.NodeID]greeting.ID) {
 		if !r.says(m.ID, unsure) || g.Group == 0 || r.peers.Refusal(m.ID) != nil {
 			continue
 		}
-		// Suppose that b is wiped twice, and its third disk is renewed. This leader has only an old greeting of the second disk.
+		// Suppose that b is wiped twice, and its third disk is renewed. This leader has only an old handshake of the second disk.
 		// A renewal for that disk would make all members reject the healthy one, see retireDisks.
 		renewed := r.from != 0 && r.unsure[m.ID] == g.Incarnation()
 		if !renewed && r.running[m.ID] != g.Incarnation() {
