@@ -54,3 +54,14 @@ func TestLeaseIsNotInherited(t *testing.T) {
 	n.after(500 * time.Millisecond)
 	require.True(t, answered(9), "by the lease of a and d")
 }
+
+// The leader b has handed the cluster over to this node, and may not know yet that it is done.
+func TestSoleMemberKeepsTheLeaseOfItsPredecessor(t *testing.T) {
+	n := newLone(t, "a", "b")
+	n.receive("b", heartbeatOf(leaderB, 100))
+	n.install(membersOf("a")...)
+	n.crash()
+	require.Zero(t, n.Metrics().Polls)
+	n.pass(2 * electionTime)
+	require.True(t, n.Metrics().Leads)
+}

@@ -55,7 +55,9 @@ func (s *server) restore() {
 func (s *server) beginFollowing() {
 	s.becomeFollower("")
 	// With other members, an early ballot could break a lease that rests on this node; see assumeLeaderAtStart.
-	if ids := s.memberIDs(); len(ids) == 1 && ids[0] == s.cfg.ID {
+	// A leader that has handed over to this node may have such a lease too.
+	followed := !s.promised.IsZero() && s.promised.Node != s.cfg.ID
+	if ids := s.memberIDs(); len(ids) == 1 && ids[0] == s.cfg.ID && !followed {
 		s.timer.fireAt(s.now) // no other node can lead
 	}
 }

@@ -83,6 +83,10 @@ func (q *quorumContact) leased() bool {
 	if q.peers.alone {
 		return true
 	}
+	// Suppose that a, of a and b, removes itself. As the only voter, b leads at once after a restart, despite its promise.
+	if self := q.peers.self; self == nil || !self.seat.votes() {
+		return false
+	}
 	return !q.leaseVoid && q.Leased(q.now, q.outer.leaseTimeout(), q.cfg.ClockDrift)
 }
 

@@ -178,3 +178,21 @@ func TestPausedLeaderConfirmsNothingNew(t *testing.T) {
 	a.ready()
 	require.Empty(t, find[consensus.ReadAt](a))
 }
+
+// Node b is the only voter by its log, so it leads at once after a restart.
+func TestLeaderThatRemovesItselfHasNoLease(t *testing.T) {
+	g, a, b := settled(t, 2, func(c *Config) { c.LeaseReads = true })
+	a.Reconfigure(g.now, 1, removal("a"))
+	a.ready()
+	for len(b.conf.System().Nodes()) > 1 {
+		g.deliverOnce()
+	}
+	g.cut["a"] = true
+	b.crash()
+	g.deliver()
+	b.write("x")
+	require.Equal(t, []string{"x"}, b.applied)
+	a.Read(g.now, 2)
+	a.ready()
+	require.Empty(t, find[consensus.ReadAt](a))
+}
