@@ -260,3 +260,20 @@ func TestProofOfALeavingLeaderBringsTheIdentity(t *testing.T) {
 	require.Zero(t, c.admission.diskLoss())
 	require.Zero(t, c.metrics.DiskLosses)
 }
+
+// The log of b shows c as a witness, so the new disk of c needs a snapshot. The restarted b can commit nothing without c.
+func TestWipedVoterOfTwoWasOnceAWitness(t *testing.T) {
+	g, a, b := settled(t, 2, nil)
+	c := g.joiner("c")
+	a.write("x")
+	a.change(Change{Set: []Member{{ID: "c", Role: Witness}}})
+	a.change(removal("c"))
+	g.advance(5 * testTimeout)
+	c.restartWiped()
+	a.change(Change{Set: []Member{{ID: "c"}}})
+	a.change(removal("a"))
+	b.crash()
+	c.restartWiped()
+	g.advance(20 * testTimeout)
+	require.Equal(t, []string{"x"}, c.applied)
+}

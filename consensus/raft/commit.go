@@ -21,6 +21,10 @@ func (s *server) handleAppendReply(from coterie.NodeID, m *message) {
 	if m.refused {
 		l.disks.checkRefusal(p, m)
 		l.replicator.handleRefusal(p, m)
+		// The peer needs a snapshot, and the next commit may need the peer. So a restarted leader takes the commits in its journal.
+		if p.floor > s.committed {
+			s.commitTo(min(s.replayedCommit, s.log.last()))
+		}
 		return
 	}
 	// Such a match would count as a copy of the next entries. They would commit without a majority, and the next leader could lack them.
