@@ -47,11 +47,11 @@ func TestHardWeathers(t *testing.T) {
 		seeds   []uint64
 	}{
 		{"any", anyWeather, []uint64{3}},
-		{"slowDisks", slowDisks, []uint64{12}},
+		{"slowDisks", slowDisks, []uint64{18}},
 		{"duels", duels, []uint64{1, 2, 3, 4, 6, 8}},
 		{"asking", asking, []uint64{516}},
 		{"leases", leases, []uint64{4, 364}},
-		{"changing", changing, []uint64{5}},
+		{"changing", changing, []uint64{17}},
 	} {
 		t.Run(w.name, func(t *testing.T) {
 			for seed := uint64(1); seed <= 1000; seed++ {

@@ -101,6 +101,11 @@ func TestSwarm(t *testing.T) {
 	}
 }
 
+// This run of TestSwarm loses a write with the planted bug single-step. See TestSwarmAtCriticalSeeds if it stops doing so.
+func TestSwarmWithAWipeAfterAChange(t *testing.T) {
+	require.NoError(t, newSimCluster(drawSwarm(1599)).run())
+}
+
 // countEvents adds the events that show which code a run has reached.
 func (s *simCluster) countEvents(seen map[string]uint64) {
 	if s.o.old && s.inv.members().Identity != 0 {
@@ -142,15 +147,15 @@ func TestSwarmAtCriticalSeeds(t *testing.T) {
 		climate func(*simOptions)
 		seed    uint64
 	}{
-		{"vote-not-saved", splitVotes, 504},
-		{"commit-old-term", churn, 258},
-		{"count-unsaved", slowDisks, 2},
-		{"no-election-restriction", anyWeather, 1},
+		{"vote-not-saved", splitVotes, 15},
+		{"commit-old-term", churn, 1169},
+		{"count-unsaved", slowDisks, 19},
+		{"no-election-restriction", anyWeather, 3},
 		{"keep-conflict", anyWeather, 32},
-		{"install-old-snapshot", anyWeather, 13},
+		{"install-old-snapshot", anyWeather, 165},
 		{"endless-lease", leasedHandovers, 1},
 		{"lease-outlives-transfer", leasedHandovers, 1},
-		{"read-by-old-round", handovers, 73},
+		{"read-by-old-round", handovers, 124},
 		{"read-before-commit", anyWeather, 86},
 	} {
 		t.Run(test.name, func(t *testing.T) {
