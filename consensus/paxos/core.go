@@ -103,10 +103,17 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.server.book.keep(c.now, &c.out, from)
 	c.admission.disk.founding.noteInvitation(m)
 	c.diagnosis.hear(from)
+	admitted := recovers || (!c.recovery.frozen() && c.admission.admit(from, tag, m))
+	if !admitted {
+		return nil // as if the message were lost
+	}
+	// The gate comes first. Until this node has an identity, only the gate recognises another cluster, whose slots differ.
+	if err := c.contradicts(m); err != nil {
+		return err
+	}
 	switch {
 	case recovers:
 		c.server.step(from, m, payload)
-	case c.recovery.frozen(), !c.admission.admit(from, tag, m): // dropped, as if it were lost
 	case m.kind == kindDiskRestored:
 		c.admission.handleDiskRestored(from, m)
 	default:
@@ -155,10 +162,7 @@ func (c *Core) check(from coterie.NodeID, m *message) error {
 	}
 	switch m.kind {
 	case kindPromise, kindAccept, kindChosen:
-		if err := m.readValues(); err != nil {
-			return err
-		}
-		return c.contradicts(m)
+		return m.readValues()
 	default:
 		return nil
 	}

@@ -47,9 +47,9 @@
 // Nodes crash and come back with the records that their [coterie.Journal] made durable. Links lose, repeat, delay and reorder
 // messages. Clocks drift. No node is Byzantine.
 //
-// A cluster has an identity, which its first leader draws. A node refuses other clusters if it knows this identity, or if it is a
-// first voter that has met the other first voters. An empty node that has met none of them follows any cluster that lists its
-// name. Therefore check the addresses before the first start.
+// A cluster has a random identity, which its first leader chooses. A node that knows this identity rejects other clusters.
+// Until then it rejects only a foreign node with the name of an initial voter that it has met. It follows any other leader
+// that lists its name. Therefore check the addresses before the first start.
 //
 // A member that comes back with an empty disk only learns, as if it were down, with or without [Config].Join. So does a member on an
 // older copy of its disk, once a member that met it before has recognised the copy. It votes again when a quorum without it has chosen
@@ -59,7 +59,7 @@
 //
 // These are the bounds:
 //   - The members with healthy disks must be both quorums, in the previous and the next configuration until Reconfigure returns.
-//     So two members tolerate no lost disk: they stop, and need [Node.UnsafeRecover].
+//     So two members tolerate no lost disk: they stop, and need [Node.UnsafeRecover]. If a quorum loses its disks, writes may be lost.
 //   - Only a member that has met a later start of the node recognises an older copy. The other nodes count its votes until it hears
 //     of its loss. A copy from the node's last run is never recognised, nor is a copy in which the node is the only member.
 //   - A wiped node that is a quorum of its [Config].Voters bootstraps a second cluster, unless it has Join.

@@ -42,6 +42,25 @@ func TestFounderFollowsNoForeignLeader(t *testing.T) {
 	require.Zero(t, n.promised)
 }
 
+// The cluster of a has chosen a slot, but no identity yet. Then the address of b leads to another cluster.
+func TestForeignSlotsBeforeTheIdentityAreIgnored(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.group = 0
+	n.settings = []greeting.Setting{greeting.Equal(voters, "a b c")}
+	n.restartEmpty()
+	own := chosenOf(leaderB, 1, "x")
+	require.NoError(t, n.Step(n.now, "b", own.encode(nil)))
+	n.ready()
+	foreign := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}})
+	foreign.Say(greeting.Folder{Group: cluster, Disk: 8, Starts: 1, Incarnations: []greeting.ID{8}})
+	n.friends["b"] = foreign
+	n.crash()
+	for _, first := range []uint64{2, 1} {
+		require.NoError(t, n.Step(n.now, "b", encoded(chosenOf(Ballot{9, "b"}, first, "y", "z"))), "from slot %d", first)
+		require.EqualValues(t, 1, n.log.last())
+	}
+}
+
 // TestLostDiskProcedureWhileAMemberIsDown: the node counts afterwards, also for the member that has missed both calls.
 func TestLostDiskProcedureWhileAMemberIsDown(t *testing.T) {
 	o := simOptions{}
