@@ -90,10 +90,10 @@ func (n *Node) Move(ctx context.Context, id coterie.NodeID, address string) erro
 // folder, or with Config.Join and an empty one. A former Witness may come back in any role on its old disk. That disk has no
 // data. It counts for no copy until a snapshot that is newer than all of its log has been taken and has arrived: see Snapshot.
 //
-// The leader of two voters can remove or demote the other voter even if that voter has just failed. If that voter has missed the
-// change, add it again or delete its directory. It still takes itself for one of two voters. If the leader's disk were wiped later,
-// it could get the vote of the empty node, and lead without the later writes. The same can happen during an election that
-// began before the change.
+// The leader of two voters can remove or demote the other voter even if that voter has just failed. The leader then logs a warning:
+// add that node again, or delete its directory. Until then its log shows two voters, so it counts as a lost disk.
+// If the leader is wiped too, that node can lead without the later writes, unless it has heard of its removal since its last start.
+// The same can happen during an election that began before the change.
 func (n *Node) Remove(ctx context.Context, id coterie.NodeID) error {
 	return n.Reconfigure(ctx, Change{Remove: []coterie.NodeID{id}})
 }

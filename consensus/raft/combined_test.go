@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // These tests combine a lost disk or an absent node with a membership change, a crash or a late message.
@@ -41,6 +42,44 @@ func TestLeaderOfTwoRemovesAVoterThatHasJustFailed(t *testing.T) {
 	a.change(removal("b"))
 	a.write("x")
 	require.Equal(t, []string{"x"}, a.applied)
+}
+
+func TestRemovedVoterOfTwoDoesNotLeadWithAWipedNode(t *testing.T) {
+	g, a, b := settled(t, 2, nil)
+	g.cut["b"] = true
+	a.change(removal("b"))
+	a.write("x")
+	g.advance(10 * testTimeout)
+	g.cut["b"] = false
+	g.advance(3 * testTimeout)
+	require.Equal(t, "a b", b.conf.String())
+
+	a.restartWiped()
+	g.advance(20 * testTimeout)
+	require.Zero(t, b.metrics.Elections, "b would lead without x")
+}
+
+func TestLeaderWarnsOfAVoterThatMissedASingleStep(t *testing.T) {
+	for name, c := range map[string]struct {
+		voters   int
+		change   Change
+		down     bool
+		warnings int
+	}{
+		"removed":   {2, removal("b"), true, 1},
+		"demoted":   {2, Change{Set: []Member{{ID: "b", Role: Learner}}}, true, 1},
+		"reachable": {2, removal("b"), false, 0},
+		"joint":     {3, removal("b"), true, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g, a, _ := settled(t, c.voters, nil)
+			a.Core.cfg.driven = true
+			g.cut["b"] = c.down
+			a.change(c.change)
+			g.advance(10 * testTimeout)
+			require.Len(t, find[replica.Warning](a), c.warnings)
+		})
+	}
 }
 
 // The comment of Node.Remove advises to add such a voter again, or to delete its directory.

@@ -149,7 +149,10 @@ func (s *server) handleVoteReply(from coterie.NodeID, m *message) {
 	}
 	// An abstention is not final. As a refusal it would end an election that the backed vote of its sender can still win.
 	if m.lost != 0 {
-		s.election.noteAbstention(from)
+		// Suppose that a, of a and b, has removed b in a single step, and is wiped. With a backed vote, b would lead without the later writes.
+		if !s.follow.expelled {
+			s.election.noteAbstention(from)
+		}
 		return
 	}
 	s.countVote(from, !m.refused)
