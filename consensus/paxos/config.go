@@ -59,6 +59,7 @@ type Config struct {
 
 	// ElectionTimeout is the silence of the leader after which a node begins a ballot of its own. Each node draws a time between
 	// one and two timeouts. The nodes may have different timeouts: leases last for the shortest one. Default 1 s.
+	// A response waits for an fsync, so slow disks need a longer timeout.
 	ElectionTimeout time.Duration
 	// HeartbeatInterval is the longest that a leader is silent. Default a tenth of ElectionTimeout.
 	HeartbeatInterval time.Duration

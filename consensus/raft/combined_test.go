@@ -76,9 +76,31 @@ func TestLeaderWarnsOfAVoterThatMissedASingleStep(t *testing.T) {
 			a.Core.cfg.driven = true
 			g.cut["b"] = c.down
 			a.change(c.change)
-			g.advance(10 * testTimeout)
 			require.Len(t, find[replica.Warning](a), c.warnings)
 		})
+	}
+}
+
+// An operator may stop the removed node as soon as the call returns.
+func TestSingleStepWaitsForTheRemovedVoter(t *testing.T) {
+	for _, closed := range []bool{false, true} {
+		g, a, b := settled(t, 2, nil)
+		a.Core.cfg.driven = true
+		g.cut["b"] = true
+		if closed {
+			a.Disconnected(g.now, "b")
+		}
+		a.Reconfigure(g.now, 1, removal("b"))
+		a.write("x")
+		require.Equal(t, []string{"x"}, a.applied, "writes do not wait")
+		if closed {
+			require.Equal(t, []Done{{ID: 1}}, find[Done](a))
+			continue
+		}
+		require.Empty(t, find[Done](a))
+		g.cut["b"] = false
+		require.NoError(t, a.await(1))
+		require.Equal(t, "a", b.conf.String())
 	}
 }
 

@@ -51,6 +51,9 @@ func (s *server) handleAppendReply(from coterie.NodeID, m *message) {
 	if l.change.wish != nil {
 		s.appendMembers(l.change.proceed())
 	}
+	if p == l.change.partner {
+		l.change.answerIfCommitted()
+	}
 	if l.handover.pending() {
 		l.handover.proceed()
 	}

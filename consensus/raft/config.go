@@ -59,6 +59,7 @@ type Config struct {
 
 	// ElectionTimeout is the silence after which a follower campaigns; each draws its own between one and two of it.
 	// Default 1 s, at least 1 ms. A lease lasts for the least value of all members.
+	// A response waits for an fsync, so slow disks need a longer timeout.
 	ElectionTimeout time.Duration
 	// HeartbeatInterval is the longest that a leader is silent. Default a tenth of ElectionTimeout.
 	HeartbeatInterval time.Duration

@@ -1,10 +1,12 @@
 package raft
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // memberChange leads one change of members through its steps: new voters catch up as learners, new addresses are tried, and then
@@ -29,6 +31,9 @@ type pendingChange struct {
 	until instant // if not 0, the change fails when a new voter is not fit by then
 
 	trialEnd instant // if not 0, the transport has the new addresses already; see tryAddresses
+
+	partner    *peer   // the voter that leaves in a single step, see stepTo
+	partnerDue instant // when the call stops waiting for the partner
 }
 
 // begin starts a change that leads to the configuration next.
@@ -68,7 +73,21 @@ func (c *memberChange) proceed() *Membership {
 		}
 	}
 	c.wish = nil
-	return new(c.conf.stepTo(next, c.cfg.ID))
+	step := c.conf.stepTo(next, c.cfg.ID)
+	if !step.Joint() && c.cfg.driven {
+		c.notePartner(next.Voters())
+	}
+	return &step
+}
+
+// notePartner finds the voter that is not among the next voters, if there is one.
+func (c *memberChange) notePartner(voters []coterie.NodeID) {
+	for _, p := range c.peers.all {
+		if p.seat.voter && !slices.Contains(voters, p.id) {
+			c.partner = p
+			c.partnerDue = c.now + c.cfg.ElectionTimeout/2
+		}
+	}
 }
 
 // awaitLearners waits until the new voters are fit. A voter without the log would hold up each commit that needs it (thesis §4.2.1).
@@ -112,11 +131,21 @@ func (c *memberChange) appended() {
 
 // answerIfCommitted reports success once the last step is committed. Before that, the next leader could drop the acknowledged change.
 func (c *memberChange) answerIfCommitted() {
-	if c.id != 0 && c.index != 0 && c.index <= c.committed {
-		c.finish(c.id, nil)
-		c.pendingChange = pendingChange{}
+	if c.id == 0 || c.index == 0 || c.index > c.committed {
+		return
 	}
+	// Suppose that a removes b, and the operator stops b before it has the entry. Then b could later lead with the vote of a wiped a.
+	if p := c.partner; p != nil && p.match < c.index {
+		if c.now < c.partnerDue && c.peers.responds(p) {
+			return
+		}
+		c.out.Emit(replica.Warning{Text: "raft: a node has not confirmed that it is no longer a voter", Peer: p.id, Err: errMissedStep})
+	}
+	c.finish(c.id, nil)
+	c.pendingChange = pendingChange{}
 }
+
+var errMissedStep = errors.New("add the peer again, or delete its directory; if this node loses its disk, the peer could lead with stale data")
 
 // undoneBy reports whether another change only removes learners that this change has added and waits for.
 // Such a change alters no majority, so it alone may bypass mayChangeMembers.

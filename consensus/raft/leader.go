@@ -189,14 +189,12 @@ func (l *leadership) watch(p *peer) {
 	switch {
 	case p.seat.leaving:
 		if l.now >= p.seat.leaveBy && l.configCommitted() {
-			l.peers.warnOfMissedStep(p)
 			l.dropPeer(p)
 		}
 	case p != l.peers.self:
 		lapsed := p.presence.lapse(l.now, l.mode.patience(2*l.cfg.ElectionTimeout))
 		if lapsed {
 			l.out.Emit(MemberLost{ID: p.id})
-			l.peers.warnOfMissedStep(p)
 		}
 	}
 }

@@ -145,11 +145,7 @@ type seat struct {
 	leaving  bool    // the peer was removed, and gets the log until it knows that
 	leaveBy  instant // while leaving: when the leader gives up
 	since    uint64  // the index of the configuration at which this membership began; older answers do not count
-
-	singleStep uint64 // the index of the entry that ended the peer's vote without a joint configuration; 0 if none did
 }
-
-func (s *seat) setSingleStep(index uint64) { s.singleStep = index }
 
 // predates reports whether an answer is from a former membership of the peer.
 //

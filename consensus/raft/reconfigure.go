@@ -1,14 +1,11 @@
 package raft
 
 import (
-	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
-	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // Reconfigure changes the members. The answer is a Done with the id, when the new configuration is committed. Only one
@@ -117,33 +114,10 @@ func (s *server) appendMembers(m *Membership) {
 		return
 	}
 	s.appendOwn(consensus.Entry{Term: s.term, Internal: true, Command: encodeMembership(*m)})
-	s.lead.peers.noteSingleStep(*m)
 	s.metrics.ConfigChanges++
 	s.noteConfiguration(s.log.last())
 	s.useNewestMembers()
 	s.lead.change.appended()
-}
-
-// noteSingleStep marks the voter that the last entry takes out of the voters without a joint configuration, see stepTo.
-func (t *tracker) noteSingleStep(next Membership) {
-	if t.conf.Joint() || next.Joint() {
-		return
-	}
-	for _, p := range t.all {
-		if p.seat.voter && !slices.Contains(next.Voters(), p.id) {
-			p.seat.setSingleStep(t.log.last())
-		}
-	}
-}
-
-var errMissedStep = errors.New("add the node again, or delete its directory; if this node loses its disk, that node could lead with stale data")
-
-// warnOfMissedStep tells the operator, once, that a peer still regards itself as one of two voters.
-func (t *tracker) warnOfMissedStep(p *peer) {
-	if p.match < p.seat.singleStep && t.cfg.driven {
-		p.seat.setSingleStep(0)
-		t.out.Emit(replica.Warning{Text: "raft: a node has not learned that it is no longer a voter", Peer: p.id, Err: errMissedStep})
-	}
 }
 
 // useNewestMembers uses the newest configuration in the log, committed or not (§6). See storeEntries for the reason.

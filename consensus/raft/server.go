@@ -220,6 +220,7 @@ func (s *server) tick() (heartbeat bool) {
 	}
 	heartbeat = l.tick()
 	if heartbeat {
+		l.change.answerIfCommitted()
 		s.appendMembers(l.change.proceed())
 		s.appendMembers(l.autoPromotion())
 	}
