@@ -261,3 +261,18 @@ func TestSlowLinkHidesNoMessage(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, deliveries, 1)
 }
+
+// A server acknowledges a publish before it tells the consumer. So a pull can find nothing although the stream has a message.
+// Here the message enters the stream while the empty response is in flight.
+func TestLaggingConsumerHidesNoMessage(t *testing.T) {
+	direct := single(t)
+	direct.queue(mq.Queue{})
+	r := direct.through(link{received: func(data []byte) {
+		if bytes.Contains(data, []byte("404 No Messages")) {
+			assert.NoError(t, mq.Publish(direct.ctx, direct, mq.Message{Topic: "t"}))
+		}
+	}}, 0)
+	deliveries, err := r.Take(r.ctx, mq.Take{Queue: "q"})
+	require.NoError(t, err)
+	require.Len(t, deliveries, 1)
+}

@@ -105,7 +105,8 @@ func (b *Broker) pullQueue(ctx context.Context, q queue, limit int, wait time.Du
 	if len(messages) > 0 || err != nil {
 		return messages, err
 	}
-	if wait < maxPull && replicated(q.consumer.Cluster) { // The consumer may run on a replica that lacks the newest messages.
+	// The consumer may lack the newest messages: a server acknowledges a publish before it tells the consumer, and a replica may lag.
+	if wait < maxPull {
 		info, err := b.streamInfo(ctx, q.consumer.Stream)
 		if err != nil {
 			return nil, err
