@@ -91,10 +91,10 @@ func (n *Node) Move(ctx context.Context, id coterie.NodeID, address string) erro
 // data. It counts for no copy until a snapshot that is newer than all of its log has been taken and has arrived: see Snapshot.
 //
 // The leader of two voters can remove or demote the other voter even if that voter has just failed. The call waits about half an
-// election timeout for its response. Without one, the call succeeds and logs a warning: add that node again, or delete its directory.
+// election timeout for its response. Without one, the call succeeds and warns in Config.Log: add that node again, or delete its directory.
 // Do so too if the call has an unknown outcome. Until then the node's log may show two voters, so it counts as a lost disk.
 // If the leader is wiped too, that node can lead without the later writes, unless it has heard of its removal since its last start.
-// The same can happen during an election that began before the change.
+// The same can happen during an election that began before the change. [Config].AlwaysJoint prevents both: the call fails instead.
 func (n *Node) Remove(ctx context.Context, id coterie.NodeID) error {
 	return n.Reconfigure(ctx, Change{Remove: []coterie.NodeID{id}})
 }

@@ -44,6 +44,21 @@ func TestLeaderOfTwoRemovesAVoterThatHasJustFailed(t *testing.T) {
 	require.Equal(t, []string{"x"}, a.applied)
 }
 
+func TestAlwaysJointRemovesOnlyARunningVoterOfTwo(t *testing.T) {
+	g, a, b := settled(t, 2, func(c *Config) { c.AlwaysJoint = true })
+	a.write("x")
+	g.cut["b"] = true
+	a.Reconfigure(g.now, 1, removal("b"))
+	require.Error(t, a.await(1))
+
+	g.cut["b"] = false
+	a.restartWiped()
+	g.advance(20 * testTimeout)
+	require.Equal(t, []string{"x"}, a.applied)
+	b.change(removal("a"))
+	require.Equal(t, "b", b.conf.String())
+}
+
 func TestRemovedVoterOfTwoDoesNotLeadWithAWipedNode(t *testing.T) {
 	g, a, b := settled(t, 2, nil)
 	g.cut["b"] = true
@@ -138,7 +153,7 @@ func TestAdviceForAVoterThatMissedItsRemoval(t *testing.T) {
 func TestJointConfigurationHasOneAddressOfAMember(t *testing.T) {
 	next := cluster(1, "a", "b")
 	next.Members[1].Address = "new:1"
-	require.Equal(t, "new:1", cluster(1, "a", "b", "c").stepTo(next, "a").Outgoing[1].Address)
+	require.Equal(t, "new:1", cluster(1, "a", "b", "c").stepTo(next, &settings{ID: "a"}).Outgoing[1].Address)
 }
 
 // The restart resets the commit index of b. The removed voters must not be needed again.

@@ -74,6 +74,9 @@ type Config struct {
 	// QuiesceAfter is how long a group must have nothing to do until its leader falls almost silent and its followers
 	// stop to expect it; 0 is never. A quiet group wakes at the next proposal, read, message or Liveness.
 	QuiesceAfter time.Duration
+	// AlwaysJoint makes the leader of two voters use joint consensus to remove or demote the other voter. The call then fails
+	// if that voter is down. By default it succeeds, and a later wipe can lose writes: see [Node.Remove]. Set it on every node.
+	AlwaysJoint bool
 
 	// MaxCommandBytes is the longest command; longer ones are ErrTooLarge. Default 1 MiB. The least value of all members
 	// counts. Start accepts at most 16 MiB if it opens the network itself.
@@ -198,6 +201,7 @@ type settings struct {
 	ClockDrift        float64
 	QuiesceAfter      time.Duration
 	LeaseReads        bool
+	AlwaysJoint       bool
 
 	MaxCommandBytes     int
 	MaxMessageBytes     int
@@ -227,7 +231,7 @@ type settings struct {
 func (cfg Config) settings() settings {
 	return settings{
 		ID: cfg.ID, ElectionTimeout: cfg.ElectionTimeout, HeartbeatInterval: cfg.HeartbeatInterval, ClockDrift: cfg.ClockDrift,
-		QuiesceAfter: cfg.QuiesceAfter, LeaseReads: cfg.LeaseReads,
+		QuiesceAfter: cfg.QuiesceAfter, LeaseReads: cfg.LeaseReads, AlwaysJoint: cfg.AlwaysJoint,
 		MaxCommandBytes: cfg.MaxCommandBytes, MaxMessageBytes: cfg.MaxMessageBytes, MaxInflightBytes: cfg.MaxInflightBytes,
 		MaxInflightMessages: cfg.MaxInflightMessages, MaxPendingBytes: cfg.MaxPendingBytes, MaxUnapplied: cfg.MaxUnapplied,
 		TrailingEntries: cfg.TrailingEntries, TrailingBytes: cfg.TrailingBytes, SnapshotChunkBytes: cfg.SnapshotChunkBytes, Trace: cfg.Trace,

@@ -97,7 +97,7 @@ func (t *tracker) feasible(next Membership, except ...coterie.NodeID) error {
 		return fmt.Errorf("%w: %v do not answer, are not up to date or are new witnesses, of the voters %v that the change would leave",
 			coterie.ErrNoQuorum, down, voters)
 	}
-	if !t.conf.stepTo(next, t.cfg.ID).Joint() {
+	if !t.conf.stepTo(next, &t.cfg).Joint() {
 		return nil
 	}
 	voters = t.conf.Voters()

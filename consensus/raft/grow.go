@@ -73,7 +73,7 @@ func (c *memberChange) proceed() *Membership {
 		}
 	}
 	c.wish = nil
-	step := c.conf.stepTo(next, c.cfg.ID)
+	step := c.conf.stepTo(next, &c.cfg)
 	if !step.Joint() && c.cfg.driven {
 		c.notePartner(next.Voters())
 	}

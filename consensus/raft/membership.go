@@ -246,11 +246,11 @@ func sortMembers(members []Member) {
 // Then a is wiped. By the old configuration, b is half of the voters. It would get the vote of a, and lead without entry 7.
 //
 // The leader of two voters removes the other one in a single step, because that must work after the other one has stopped.
-// A cluster of one tolerates no lost disk anyway. See Node.Remove for the limit that remains.
-func (m Membership) stepTo(next Membership, leader coterie.NodeID) Membership {
+// A cluster of one tolerates no lost disk anyway. See Node.Remove for the risk, which Config.AlwaysJoint removes.
+func (m Membership) stepTo(next Membership, leader *settings) Membership {
 	before := m.Voters()
 	after := next.Voters()
-	leaderRemains := len(before) == 2 && slices.Equal(after, []coterie.NodeID{leader})
+	leaderRemains := !leader.AlwaysJoint && len(before) == 2 && slices.Equal(after, []coterie.NodeID{leader.ID})
 	if slices.Equal(before, after) || leaderRemains {
 		return next
 	}

@@ -102,7 +102,7 @@ func (l *leadership) autoPromotion() *Membership {
 		next, err := Change{Set: []Member{m}}.apply(l.conf.Membership)
 		if err == nil && l.peers.feasible(next) == nil {
 			l.metrics.Promotions++
-			return new(l.conf.stepTo(next, l.cfg.ID))
+			return new(l.conf.stepTo(next, &l.cfg))
 		}
 	}
 	return nil
