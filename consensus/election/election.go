@@ -5,6 +5,20 @@
 // network is split, EACH SIDE ELECTS A LEADER OF ITS OWN, so that two lead at once. Where two leaders do harm, use
 // consensus/raft or a lock of package lock/leased, which elect by a majority.
 //
+// Three nodes of the subpackage bully elect the greatest ID. Error checks are omitted.
+//
+//	network := transport.NewNetwork(transport.NetworkConfig{})
+//	ids := []coterie.NodeID{"a", "b", "c"}
+//	for _, id := range ids {
+//		node, err := bully.Start(bully.Config{
+//			ID: id, Peers: ids, Transport: network.Join(id), Journal: &host.MemoryJournal{}, Timeout: 200 * time.Millisecond,
+//		})
+//		defer node.Close()
+//	}
+//
+// node.Leader() returns the ID of the leader and its epoch. The ID is empty while the node knows no leader. The in-memory
+// storage is from package transport/host.
+//
 // # Which one?
 //
 //	bully              any node asks all greater ones; at most n(n-1) messages; a leader within 1.5 Timeouts of a crash

@@ -5,6 +5,29 @@
 // decide for the others. Where machines only crash, use consensus/raft. It needs 2f+1 replicas instead of 3f+1, one
 // round trip instead of 1.5, and no signatures. It is several times as fast.
 //
+// Four replicas run in one process here, each with its own key. Error checks are omitted.
+//
+//	shared := pbft.Config{Voters: map[coterie.NodeID]string{}, Keys: map[coterie.NodeID]ed25519.PublicKey{}}
+//	private := map[coterie.NodeID]ed25519.PrivateKey{}
+//	for _, id := range []coterie.NodeID{"a", "b", "c", "d"} {
+//		public, key, err := ed25519.GenerateKey(nil)
+//		shared.Voters[id], shared.Keys[id], private[id] = "", public, key // an in-memory network needs no address
+//	}
+//	network := transport.NewNetwork(transport.NetworkConfig{})
+//	nodes := map[coterie.NodeID]*pbft.Node{}
+//	for id := range shared.Voters {
+//		cfg := shared
+//		cfg.ID, cfg.Key, cfg.StateMachine = id, private[id], &counter{}
+//		cfg.Transport, cfg.Dir = network.Join(id), filepath.Join(dir, string(id))
+//		node, err := pbft.Start(cfg) // Close it when you are done
+//		nodes[id] = node
+//	}
+//	result, err := nodes["b"].Propose(ctx, []byte("42"))
+//	sum, err := nodes["c"].Read(ctx, nil)
+//
+// The counter is your [coterie.StateMachine], with Apply(coterie.Entry) []byte, Query([]byte) ([]byte, error), Snapshot()
+// (func(io.Writer) error, error) and Restore(io.Reader) error. The command is in Entry.Command.
+//
 // [Start] runs a replica as a [Node]. A Node is one replica, which its caller trusts. [Dial] makes a coterie.Replica of
 // the whole group, and trusts no single replica: it waits for f+1 equal replies (§4.1).
 //

@@ -2,6 +2,19 @@
 // change notifications for an editor. It is a Fugue tree with runs of characters (Weidner and Kleppmann, "The Art of
 // the Fugue", 2023).
 //
+// Two replicas edit concurrently, and exchange their deltas. The discarded results are errors.
+//
+//	var a, b text.Text
+//	start, _ := a.Insert("a", 0, "Dear ,") // replica ID, position, text
+//	_ = b.Merge(start)
+//	x, _ := a.Insert("a", 5, "Ann")
+//	y, _ := b.Insert("b", 5, " & Bob")
+//	_ = a.Merge(y)
+//	_ = b.Merge(x)
+//	fmt.Println(a.String()) // Dear Ann & Bob,
+//
+// [Text.Delete] takes the replica ID, a position and a number of characters.
+//
 // A local edit returns a Delta, a few bytes for a keystroke. Merge accepts deltas in any order, and stores deltas whose
 // predecessors are missing. Since returns the difference to another replica's version; for the zero version it returns
 // the whole text. Use crdt.List for lists of other values than characters, and a register for strings that are always

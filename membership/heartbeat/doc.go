@@ -5,6 +5,20 @@
 // that grow, and for larger ones, use package swim. Here each member sends n-1 messages a period, or two in a ring, and
 // the size of a message grows with n squared bits.
 //
+// Start a node for each member. Error checks are omitted.
+//
+//	network := transport.NewNetwork(transport.NetworkConfig{})
+//	ids := []coterie.NodeID{"a", "b", "c"}
+//	for _, id := range ids {
+//		node, err := heartbeat.Start(heartbeat.Config{
+//			ID: id, Members: ids, Transport: network.Join(id), Interval: 20 * time.Millisecond, Timeout: 400 * time.Millisecond,
+//		})
+//		defer node.Close()
+//	}
+//
+// node.Report() returns a [Report]. Its field Silent lists the IDs of the unreachable members, and Majority is true on the
+// majority side of a partition. [Node.Events] and [Node.Watch] deliver changes.
+//
 // # Guarantees
 //
 // In a calm network:

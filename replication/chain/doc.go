@@ -6,6 +6,28 @@
 // consensus/raft. A Raft group may also be the master: Config.Master is any coterie.Replica of a [Master]. Without a
 // master, an operator calls Configure.
 //
+// This starts a chain of three nodes, writes at one, and reads at each. Error checks are omitted.
+//
+//	network := transport.NewNetwork(transport.NetworkConfig{})
+//	view := chain.View{Epoch: 1, Chain: []coterie.NodeID{"head", "middle", "tail"}}
+//	nodes := map[coterie.NodeID]*chain.Node{}
+//	for _, id := range view.Chain {
+//		n, err := chain.Start(chain.Config{
+//			ID: id, View: view, StateMachine: new(register), Transport: network.Join(id),
+//			Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots),
+//		})
+//		defer n.Close()
+//		nodes[id] = n
+//	}
+//	result, err := nodes["middle"].Propose(ctx, []byte("tea"))
+//	for _, id := range view.Chain {
+//		result, err := nodes[id].Read(ctx, nil)
+//	}
+//
+// The register is your [coterie.StateMachine], with Apply(coterie.Entry) []byte, Query([]byte) ([]byte, error), Snapshot()
+// (func(io.Writer) error, error) and Restore(io.Reader) error. The command is in Entry.Command. The in-memory storage is from
+// package transport/host.
+//
 // The example OnDisk of package replication starts a node on a disk and a network.
 //
 // # Guarantees

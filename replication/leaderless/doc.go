@@ -6,6 +6,25 @@
 // the one before it (counters, locks, unique names). For those use consensus/kv, or quorum/abd for plain linearizable
 // registers.
 //
+// This starts a node for each of three IDs, writes concurrently, and resolves the conflict. Error checks are omitted.
+//
+//	network := transport.NewNetwork(transport.NetworkConfig{})
+//	var nodes []*leaderless.Node
+//	for _, id := range ids {
+//		ring, err := hashring.New(hashring.Config[coterie.NodeID]{Partitions: 64}, ids...)
+//		n, err := leaderless.Start(leaderless.Config{
+//			ID: id, Ring: ring, Merge: merge, Transport: network.Join(id), Journal: new(host.MemoryJournal),
+//		})
+//		nodes = append(nodes, n) // Close it when you are done
+//	}
+//	a, b, c := nodes[0], nodes[1], nodes[2]
+//	fmt.Println(a.Put(ctx, "cart", []byte("milk"), nil), b.Put(ctx, "cart", []byte("eggs"), nil))
+//	both, _ := c.Get(ctx, "cart")                              // both.Siblings is a [][]byte with both values
+//	_ = c.Put(ctx, "cart", []byte("milk, eggs"), both.Context) // replaces the values that Get returned
+//
+// Merge is optional, and nil here. It combines siblings: func(key string, a, b []byte) []byte. The in-memory storage is from
+// package transport/host.
+//
 // The example OnDisk of package replication starts a node on a disk and a network. For session guarantees, such as
 // read your writes, give a [Client] to package replication/session.
 //

@@ -6,6 +6,30 @@
 // three. If there is no master take consensus/raft, which needs none. If reads must scale over all copies take
 // replication/chain.
 //
+// This starts a primary and a backup, writes, and fails over. Error checks are omitted.
+//
+//	func start(network *transport.Network, id coterie.NodeID, cfg primarybackup.Config) *primarybackup.Node {
+//		cfg.ID, cfg.Transport, cfg.StateMachine = id, network.Join(id), &ledger{}
+//		cfg.Journal, cfg.Snapshots = &host.MemoryJournal{}, &host.MemorySnapshots{}
+//		n, err := primarybackup.Start(cfg)
+//		return n
+//	}
+//
+//	network := transport.NewNetwork(transport.NetworkConfig{})
+//	cfg := primarybackup.Config{Initial: primarybackup.View{Primary: "a", Backups: []coterie.NodeID{"b"}}}
+//	a, b := start(network, "a", cfg), start(network, "b", cfg)
+//	defer a.Close()
+//	defer b.Close()
+//	result, err := a.Propose(ctx, []byte("one."))
+//
+//	second := primarybackup.View{Epoch: 2, Primary: "b", Backups: []coterie.NodeID{"a"}}
+//	fmt.Println(b.Install(ctx, second)) // <nil>
+//	result, err = b.Propose(ctx, []byte("two."))
+//
+// The ledger is your [coterie.StateMachine], with Apply(coterie.Entry) []byte, Query([]byte) ([]byte, error), Snapshot()
+// (func(io.Writer) error, error) and Restore(io.Reader) error. The command is in Entry.Command. Read(ctx, query) calls Query on
+// the primary. The in-memory storage is from package transport/host.
+//
 // Databases call this leader-follower or streaming replication. Tanenbaum and van Steen (Distributed Systems, §7.5)
 // call it a primary-based remote-write protocol.
 //

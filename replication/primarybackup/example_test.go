@@ -5,13 +5,11 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/replication/primarybackup"
-	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -36,22 +34,10 @@ func (l *ledger) Restore(r io.Reader) (err error) {
 	return err
 }
 
-func folder() *wal.Snapshots {
-	dir, err := os.MkdirTemp("", "example")
-	if err != nil {
-		panic(err)
-	}
-	s, err := wal.OpenSnapshots(dir)
-	if err != nil {
-		panic(err)
-	}
-	return s
-}
-
 // start runs a node in memory; a real one has a wal.Log, and a transport/tcp.
 func start(network *transport.Network, id coterie.NodeID, cfg primarybackup.Config) *primarybackup.Node {
 	cfg.ID, cfg.Transport, cfg.StateMachine = id, network.Join(id), &ledger{}
-	cfg.Journal, cfg.Snapshots = &host.MemoryJournal{}, folder()
+	cfg.Journal, cfg.Snapshots = &host.MemoryJournal{}, &host.MemorySnapshots{}
 	n, err := primarybackup.Start(cfg)
 	if err != nil {
 		panic(err)
@@ -90,7 +76,7 @@ func ExampleViews() {
 	network := transport.NewNetwork(transport.NetworkConfig{})
 	master, err := raft.Start(raft.Config{
 		ID: "m", Voters: map[coterie.NodeID]string{"m": ""}, StateMachine: &primarybackup.Views{}, Transport: network.Join("m"),
-		Journal: &host.MemoryJournal{}, Snapshots: folder(), ElectionTimeout: 20 * time.Millisecond,
+		Journal: &host.MemoryJournal{}, Snapshots: &host.MemorySnapshots{}, ElectionTimeout: 20 * time.Millisecond,
 	})
 	if err != nil {
 		panic(err)

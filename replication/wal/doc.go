@@ -1,5 +1,16 @@
 // Package wal is a write-ahead log on disk for the state that a node must remember across a crash.
 //
+// Open the log, replay its records, and then append. Close it when you are done. Some error checks are omitted.
+//
+//	l, err := wal.Open(wal.Config{Dir: dir, Owner: "node-1"})
+//	err = l.Replay(func(record []byte) error {
+//		fmt.Printf("remembered %q\n", record)
+//		return nil
+//	})
+//	if err := l.Append([]byte("term 1"), []byte("vote for node-2")); err != nil {
+//		log.Fatal(err) // the contents of the disk are unknown now, so do not retry
+//	}
+//
 // [Log] is a coterie.Journal in a folder of segment files. Its streams let many journals share one file and one sync.
 // [Snapshots] is a folder for state that is too big for a journal. [Inspect] reads a stopped log and changes nothing.
 //

@@ -5,6 +5,20 @@
 // [Endpoint] carries unary calls over a Transport: on a lossy network, in a simulation, or beside a protocol's own
 // messages.
 //
+// This serves one method, and calls it. Close the client and the server when you are done. Error checks are omitted.
+//
+//	server, err := rpc.NewServer(rpc.ServerConfig{})
+//	rpc.Handle(server, "greet", func(_ context.Context, name string) (string, error) {
+//		return "hello, " + name, nil
+//	})
+//	listener, err := net.Listen("tcp", "127.0.0.1:0")
+//	go func() { _ = server.Serve(listener) }()
+//
+//	client, err := rpc.NewClient(rpc.ClientConfig{Addr: listener.Addr().String()})
+//	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+//	defer cancel()
+//	response, err := rpc.Call[string, string](ctx, client, "greet", "world")
+//
 // A [Server] has methods, registered with [Handle], and serves them on listeners. A [Client] makes calls with [Call],
 // many at a time over one connection. There are also streams in one or both directions. Each stream has its own flow
 // control, so that a slow stream does not stall the others. A [Codec] encodes requests and answers, which are Go

@@ -57,8 +57,8 @@ func Example() {
 	defer func() { _ = client.Close() }()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	answer, err := rpc.Call[string, string](ctx, client, "greet", "world")
-	fmt.Println(answer, err)
+	response, err := rpc.Call[string, string](ctx, client, "greet", "world")
+	fmt.Println(response, err)
 	// Output: hello, world <nil>
 }
 

@@ -1,6 +1,34 @@
 // Package sim runs a whole cluster of Cores in one goroutine, on virtual time, with simulated faults, and repeats a run
 // exactly from the same seed.
 //
+// This runs two nodes with packet loss and crashes, and checks an invariant after each event. Some error checks are omitted.
+//
+//	world, err := sim.New(sim.Config{Seed: 1, Link: sim.Link{Loss: 0.1}, Disk: sim.Disk{Crash: 0.33}})
+//	done := 0
+//	for _, id := range []coterie.NodeID{"client", "server"} {
+//		err = errors.Join(err, world.Add(id, sim.Node{New: func(uint64) (coterie.Core, sim.App) {
+//			return &counter{}, sim.EventFunc(func(time.Time, any) { done++ })
+//		}}))
+//	}
+//	world.Invariant("what was done is on disk", func(w *sim.World) error {
+//		if onDisk := len(w.Records("server")); onDisk < done {
+//			return fmt.Errorf("%d done, %d on disk", done, onDisk)
+//		}
+//		return nil
+//	})
+//	for i := range 100 {
+//		world.After(time.Duration(i)*10*time.Millisecond, func() {
+//			_ = world.Do("client", func(_ time.Time, core coterie.Core) {
+//				core.(*counter).out.Send("server", []byte("add"))
+//			})
+//		})
+//	}
+//	fmt.Println(err, world.Run(time.Minute)) // <nil> <nil>
+//
+// The counter is your protocol: a [coterie.Core], with Replay(record []byte) error, Step(now time.Time, from coterie.NodeID,
+// payload []byte) error, Tick(now time.Time) and Ready() coterie.Ready. Its field out is a [coterie.Outbox], which collects the
+// calls of Save(record), Send(to, payload) and Emit(event). Ready returns out.Take().
+//
 // Use it to test a protocol, or an application built on a protocol: thousands of seeds, each with its own faults, and
 // an invariant checked after every event. Do not use it for these purposes:
 //

@@ -3,6 +3,27 @@
 // Use it between the nodes of a cluster, for messages from bytes to megabytes. The peers have known addresses, which
 // may change. For small messages that are worthless when late, package udp may do.
 //
+// Two nodes learn each other's address, and one sends a message. Most error checks are omitted.
+//
+//	ca, err := transport.NewThrowawayCA() // in production, use transport.LoadIdentity
+//	start := func(id coterie.NodeID) *tcp.Transport {
+//		identity, err := ca.Identity(id)
+//		node, err := tcp.Start(tcp.Config{ID: id, Listen: "127.0.0.1:0", TLS: identity})
+//		return node
+//	}
+//	alice, bob := start("alice"), start("bob")
+//	defer alice.Close()
+//	defer bob.Close()
+//	_ = alice.SetPeer("bob", bob.Addr().String())
+//	_ = bob.SetPeer("alice", alice.Addr().String())
+//
+//	heard := make(chan string, 1)
+//	bob.Receive(func(from coterie.NodeID, payload []byte) { heard <- fmt.Sprintf("%s says %s", from, payload) })
+//	if err := alice.Send("bob", []byte("hello")); err != nil {
+//		fmt.Println(err)
+//	}
+//	fmt.Println(<-heard)
+//
 // Guarantees: a Transport is best effort. Messages are lost in two cases:
 //
 //   - The connection breaks after they were written.

@@ -1,6 +1,20 @@
 // Package udp is a coterie.Transport over UDP with one socket, one goroutine and no connections, for any number of
 // peers.
 //
+// Node b sends a datagram to node a. Some error checks are omitted.
+//
+//	a, err := udp.Start(udp.Config{ID: "a", Listen: "127.0.0.1:0"})
+//	defer a.Close()
+//	b, err := udp.Start(udp.Config{ID: "b", Listen: "127.0.0.1:0", Peers: map[coterie.NodeID]string{"a": a.Addr().String()}})
+//	defer b.Close()
+//
+//	done := make(chan string)
+//	a.Receive(func(from coterie.NodeID, payload []byte) { done <- fmt.Sprintf("%s says %s", from, payload) })
+//	if err := b.Send("a", []byte("hello")); err != nil {
+//		log.Fatal(err)
+//	}
+//	fmt.Println(<-done)
+//
 // Use it where messages are small, many nodes talk to many others, and the protocol tolerates loss: above all
 // membership and failure detection. For the replication of a log use package tcp. For payloads of both kinds set
 // Config.Stream to a transport for the payloads that do not fit into a datagram:

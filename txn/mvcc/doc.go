@@ -4,6 +4,20 @@
 // Use it as the transactional state of one node: in memory, or durable through a Journal. Do not use it for data larger
 // than memory: all data is held in memory, even with a Journal.
 //
+// This writes a key, and scans a range. Error checks are omitted.
+//
+//	store, err := mvcc.Open(mvcc.Config{})
+//	defer store.Close()
+//	err = store.Update(ctx, func(tx *mvcc.Tx) error {
+//		return tx.Put("fruit/pear", []byte("5"))
+//	})
+//	err = store.View(ctx, func(tx *mvcc.Tx) error {
+//		for key, value := range tx.Scan("fruit/", "fruit0") { // tx.Get(key) returns a value and a bool
+//			fmt.Printf("%s %s\n", key, value)
+//		}
+//		return nil
+//	})
+//
 // [Store.Update] and [Store.View] run a function in a transaction and try again on conflict; [Store.Begin] returns the
 // transaction itself. [Store.Join] and the methods of txn.Participant make a store one of the resources of a
 // transaction across nodes (package txn/twophase).

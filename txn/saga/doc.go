@@ -4,6 +4,32 @@
 // Use it for work across services that hold no locks for each other: book a flight, a hotel and a car, or none. Do not
 // use it where others must not see the steps between. Package twophase is for that case.
 //
+// The last step of this saga fails, so Run undoes the first two and returns an error. Error checks are omitted.
+//
+//	book := func(what string, err error) saga.Step {
+//		return saga.Step{
+//			Name: what,
+//			Do: func(_ context.Context, c saga.Call) ([]byte, error) {
+//				if err != nil {
+//					return nil, saga.Rejected(err) // a permanent failure
+//				}
+//				return []byte(what + "-7"), nil
+//			},
+//			Undo: func(_ context.Context, c saga.Call) error {
+//				fmt.Println("give back", string(c.Results[what]))
+//				return nil
+//			},
+//		}
+//	}
+//	engine, err := saga.Start(saga.Config{
+//		Journal: &host.MemoryJournal{}, // from transport/host; a wal.Log survives a crash
+//		Definitions: []saga.Definition{{Name: "journey", Steps: []saga.Step{
+//			book("flight", nil), book("hotel", nil), book("car", errors.New("no car left")),
+//		}}},
+//	})
+//	defer engine.Close()
+//	err = engine.Run(context.Background(), "journey", "order-1", []byte("ada")) // definition, saga ID, Call.Input
+//
 // # Guarantees
 //
 //   - Once Begin or Run has recorded a saga, it ends fully done or fully compensated, through any number of crashes, as

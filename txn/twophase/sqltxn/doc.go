@@ -4,6 +4,18 @@
 // One process needs a [Coordinator] and a folder for its journal. If the databases belong to different services, give each
 // service's twophase.Node a [Participant]. If one side is a message, an outbox is simpler: see mq.SQLOutbox.
 //
+// Here orders is a *sql.DB of PostgreSQL, and stock is one of MySQL. Check the errors of Open and Run.
+//
+//	c, err := sqltxn.Open(ctx, sqltxn.Config{Dir: "/var/lib/shop/txn", Databases: map[string]*sql.DB{"orders": orders, "stock": stock}})
+//	defer c.Close()
+//	err = c.Run(ctx, []string{"orders", "stock"}, func(ctx context.Context, tx map[string]*sql.Tx) error {
+//		if _, err := tx["orders"].ExecContext(ctx, "INSERT INTO orders (item) VALUES ($1)", "lamp"); err != nil {
+//			return err
+//		}
+//		_, err := tx["stock"].ExecContext(ctx, "UPDATE stock SET pieces = pieces - 1 WHERE item = ?", "lamp")
+//		return err
+//	})
+//
 // # Guarantees
 //
 //   - A transaction has one outcome in all databases, through lost answers, ended contexts, and crashes of the process or a server.
