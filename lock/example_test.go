@@ -3,11 +3,15 @@ package lock_test
 import (
 	"context"
 	"fmt"
+	"log"
+	"os"
 
+	"github.com/coterie-go/coterie/consensus/embed"
 	"github.com/coterie-go/coterie/lock"
+	"github.com/coterie-go/coterie/lock/leased"
 )
 
-// A resource checks the token of whoever writes to it.
+// A resource checks the fencing token of each write.
 func ExampleFence() {
 	fence, err := lock.NewFence(lock.FenceConfig{}) // with a Journal, it remembers across restarts
 	if err != nil {
@@ -24,14 +28,14 @@ func ExampleFence() {
 	}
 	write(33, 110)
 	write(34, 120)
-	write(33, 0) // was paused, and does not know
+	write(33, 0) // this holder was paused, and does not know that it lost the lock
 	// Output:
 	// 110 <nil>
 	// 120 <nil>
 	// 120 lock: stale token: account, token 33 after 34
 }
 
-// inProcess is the least Locker: for one process, without leases that end.
+// inProcess is a minimal Locker for one process. Its leases never expire.
 type inProcess struct {
 	free  chan struct{}
 	token uint64 // guarded by free
@@ -85,4 +89,41 @@ func ExampleDo() {
 	// <nil>
 	// token 2
 	// <nil>
+}
+
+// A write runs under a lock, and the resource checks its fencing token.
+func Example() {
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "locks")
+	if err != nil {
+		log.Panic(err)
+	}
+	defer os.RemoveAll(dir)
+	node, err := embed.Start(embed.Config{Dir: dir}) // a single-node store, with its data in dir
+	if err != nil {
+		log.Panic(err)
+	}
+	defer node.Shutdown(ctx)
+	locks, err := leased.New(leased.Config{Replica: node.Replica()})
+	if err != nil {
+		log.Panic(err)
+	}
+	defer locks.Close()
+	fence, err := lock.NewFence(lock.FenceConfig{}) // in the process that owns the data
+	if err != nil {
+		log.Panic(err)
+	}
+
+	err = lock.Do(ctx, locks, "report", lock.Options{}, func(ctx context.Context, token uint64) error {
+		// Guard returns lock.ErrStale instead of writing if it has seen a larger token.
+		return fence.Guard("report", token, func() error {
+			fmt.Println("write with token", token)
+			return ctx.Err() // ctx is cancelled if the lease may be lost
+		})
+	})
+	if err != nil {
+		log.Panic(err)
+	}
+	// Output:
+	// write with token 1
 }

@@ -26,12 +26,12 @@ type FenceConfig struct {
 
 const defaultRetain = 7 * 24 * time.Hour
 
-// Fence guards a resource: it remembers the largest token that was used for each name and refuses smaller ones. A
-// holder that has lost its lock without knowing it can therefore do no harm. A Fence belongs into the one process that
-// writes the data, and every write must pass it.
+// Fence guards a resource: it remembers the largest token that was used for each name and rejects smaller ones. A holder
+// that has lost its lock without knowing it can therefore do no harm. A Fence belongs in the one process that writes the
+// data, and every write must go through it.
 //
 // All tokens of a name must come from one Locker, and from exclusive locks. Holders of a shared lock or of a semaphore
-// hold it together, so a Fence would refuse all but the newest. If they need fencing, give each slot a name of its own.
+// hold it together, so a Fence would reject all but the newest. If they need fencing, give each slot a name of its own.
 //
 // Tokens that are checked at the same time share a write to the journal. A check of the token that is already the
 // largest does not wait for the journal. Its methods are safe for concurrent use.
@@ -55,27 +55,27 @@ type fenced struct {
 	writing sync.Mutex // held by Guard while it writes
 	guards  int        // calls of Guard that have the name
 	seen    uint64     // the largest token that is durable
-	coming  uint64     // the largest token on its way to the journal
-	flight  *flight    // by which it comes; nil if there is none
+	coming  uint64     // the largest token that is being written to the journal
+	flight  *flight    // the write that carries that token; nil if there is none
 	record  uint64     // number of the newest record that has the name
 	used    time.Time  // when a token was last written down
 	place   *list.Element
 }
 
-// flight is a write to the journal.
+// flight is one batched write to the journal.
 type flight struct {
 	records [][]byte
-	tokens  []*fenced     // whose tokens it makes durable
+	tokens  []*fenced     // the names whose tokens the write makes durable
 	keep    uint64        // number of the oldest record that is needed after it; 0 if that is not known
 	last    uint64        // number of its last record
 	done    chan struct{} // closed when it is over, with err
 	err     error
 }
 
-// StaleError is an ErrStale with the tokens.
+// StaleError reports a rejected token. It matches [ErrStale].
 type StaleError struct {
 	Name  string
-	Token uint64 // the refused token
+	Token uint64 // the rejected token
 	Seen  uint64 // the larger token that was used before
 }
 
@@ -87,8 +87,8 @@ func (e *StaleError) Error() string {
 // Is reports whether target is ErrStale.
 func (e *StaleError) Is(target error) bool { return target == ErrStale }
 
-// NewFence makes a Fence with the tokens of its journal. The error is the journal's error, a *coterie.FormatError, or
-// an error for a record that is not a Fence's.
+// NewFence returns a Fence with the tokens that its journal holds. Errors: a negative Retain, the journal's error, a
+// [*coterie.FormatError], or an error for a record that no Fence wrote.
 func NewFence(cfg FenceConfig) (*Fence, error) {
 	if cfg.Retain < 0 {
 		return nil, fmt.Errorf("lock: FenceConfig.Retain %v is negative", cfg.Retain)
@@ -103,8 +103,9 @@ func NewFence(cfg FenceConfig) (*Fence, error) {
 	return f, nil
 }
 
-// Check admits a token if no larger one was used for the name, and from then on refuses all smaller ones. When Check
-// returns nil, this is durable. Errors: *StaleError, and the error of the journal, which is final.
+// Check accepts a token if no larger one was used for the name, and from then on rejects all smaller ones. It always
+// rejects the token 0. When Check returns nil, the token is durable. Errors: [*StaleError], or a journal error, after
+// which every later call fails too.
 //
 // A newer token may pass between the return of Check and the caller's write. Use Guard, unless the write carries its
 // token with it.
@@ -120,7 +121,7 @@ func (f *Fence) Check(name string, token uint64) error {
 	case f.failed != nil:
 		defer f.mu.Unlock()
 		return f.failed
-	case token < seen || token == 0: // no holder ever gets 0: a caller without a lock has it
+	case token < seen || token == 0: // no holder ever gets 0, so the caller has no lock
 		f.mu.Unlock()
 		return &StaleError{Name: name, Token: token, Seen: seen}
 	case token == seen && n.flight == nil && now.Sub(n.used) < f.retention()/2: // else it is written again, to be retained
@@ -139,8 +140,9 @@ func (f *Fence) Check(name string, token uint64) error {
 	return flight.err
 }
 
-// Guard checks a token and, if it passes, runs write before any other write of this name. No newer token can pass in
-// between. It returns the error of Check or of write. write must not call Guard of the same name.
+// Guard checks a token and, if the token is accepted, calls write. Calls for one name run one at a time, so no newer
+// holder can write in between. Guard returns the error from [Fence.Check] or from write. The function write must not call
+// Guard for the same name.
 func (f *Fence) Guard(name string, token uint64, write func() error) error {
 	if token == 0 { // a bad token must leave no entry behind
 		return f.Check(name, token)
@@ -185,7 +187,7 @@ func (f *Fence) name(name string) *fenced {
 	return n
 }
 
-// noted says that the newest record has a name. The caller holds mu.
+// noted records that the newest record contains the name. The caller holds mu.
 func (f *Fence) noted(n *fenced) {
 	n.record = f.newest
 	f.aged.MoveToBack(n.place)
@@ -247,7 +249,7 @@ func (f *Fence) save(n *fenced, token uint64, now time.Time) {
 	}
 }
 
-// summary is a record with a name and the names that have the oldest records, so that the journal can let these records go.
+// summary is a record with a name and the names that have the oldest records, so that the journal can drop these records.
 // The journal is then never much longer than twice the number of names. The caller holds mu.
 func (f *Fence) summary(n *fenced) []byte {
 	names := []*fenced{n}
@@ -307,7 +309,7 @@ func appendToken(b []byte, name string, token uint64) []byte {
 	return wire.AppendUvarint(wire.AppendString(b, name), token)
 }
 
-// replay restores a record. The journal may replay more records than requested, oldest first: the largest token counts.
+// replay restores a record. The journal may replay more records than requested, oldest first: the largest token wins.
 func (f *Fence) replay(record []byte) error {
 	r := wire.NewReader(record)
 	if _, err := r.Format(fenceFormat, "fence record"); err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/coterie-go/coterie/internal/deadline"
 )
 
-// Lease is one holding of a lock. The holder has the lock until Release, or until Lost is closed. All its methods are
-// safe for concurrent use.
+// Lease is an acquired lock. The holder has the lock until it calls [Lease.Release], or until the channel from
+// [Lease.Lost] is closed. All methods are safe for concurrent use.
 type Lease struct {
 	cfg  LeaseConfig
 	lost chan struct{}
@@ -22,8 +22,8 @@ type Lease struct {
 	timer    *time.Timer // nil if the lease does not end by time
 	watching []func()    // called once when it is lost
 
-	releasing chan struct{} // holds one while cfg.Release runs, and guards the fields below
-	released  bool          // cfg.Release has answered, with answer
+	releasing chan struct{} // a semaphore that is held while cfg.Release runs; guards the fields below
+	released  bool          // cfg.Release has returned its final result
 	answer    error
 }
 
@@ -35,7 +35,7 @@ const (
 	givenBack
 )
 
-// LeaseConfig is for authors of Lockers: it describes a new Lease.
+// LeaseConfig describes a new Lease. Only implementations of [Locker] need it.
 type LeaseConfig struct {
 	Name  string
 	Token uint64 // larger than the token of every earlier holder of the name
@@ -44,44 +44,44 @@ type LeaseConfig struct {
 	// Compute it from the moment at which the successful request (to acquire or to renew) was sent: add the TTL and
 	// subtract a bound on the difference of the clocks. Zero means never.
 	Expires time.Time
-	// Release gives the lock back to the service. A Lease calls it once, and again after an error other than ErrLost,
-	// but never twice at a time. It is also called for a lost Lease, to remove the remaining state. It returns ErrLost
-	// if the lock was already lost. Required.
+	// Release releases the lock at the service. A Lease calls it once, and again after an error other than ErrLost, but never
+	// concurrently. It is also called for a lost Lease, to remove the remaining state. It returns ErrLost if the lock was
+	// already lost. Required.
 	Release func(ctx context.Context) error
 }
 
-// NewLease makes a Lease that is held. It is for authors of Lockers. It panics if cfg.Release is nil.
+// NewLease returns a held Lease. It is for implementations of [Locker]. It panics if cfg.Release is nil.
 func NewLease(cfg LeaseConfig) *Lease {
 	if cfg.Release == nil {
-		panic("lock: NewLease without Release")
+		panic("lock: LeaseConfig.Release is required")
 	}
 	l := &Lease{cfg: cfg, lost: make(chan struct{}), releasing: make(chan struct{}, 1), expires: cfg.Expires}
 	if !cfg.Expires.IsZero() {
-		l.mu.Lock() // the timer may be quicker than its assignment
+		l.mu.Lock() // the timer may fire before it is assigned
 		defer l.mu.Unlock()
 		l.timer = time.AfterFunc(deadline.Wait(time.Now(), cfg.Expires), l.expire)
 	}
 	return l
 }
 
-// Name is the name that is locked.
+// Name returns the name of the lock.
 func (l *Lease) Name() string { return l.cfg.Name }
 
 // Token returns the fencing token, which is larger than every earlier holder's token for this name. Send it with every
 // write, so that a Fence at the resource can check it.
 func (l *Lease) Token() uint64 { return l.cfg.Token }
 
-// Lost is closed when the lock may be lost. Either it was not renewed in time by the holder's own clock, which needs no
-// answer of any server, or a server reported the loss. It is not closed by Release. After a pause, a process sees it
-// closed at the latest one second after it continues: see the package comment.
+// Lost returns a channel that is closed when the lock may be lost. Either a server reported the loss, or the lease
+// expired by the holder's own clock, which needs no response from a server. Release does not close the channel. A paused
+// process sees it closed within one second of resuming: see "Guarantees" in the package comment.
 func (l *Lease) Lost() <-chan struct{} { return l.lost }
 
-// Err is nil while the lock is held, ErrLost when it may be lost and ErrReleased after Release. It reads the clock
+// Err returns nil while the lock is held, ErrLost when it may be lost and ErrReleased after Release. It reads the clock
 // itself, and so is correct at the moment of the call even if a pause delayed Lost.
 func (l *Lease) Err() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.look()
+	l.checkExpiry()
 	switch l.state {
 	case lost:
 		return l.fault(ErrLost)
@@ -92,22 +92,22 @@ func (l *Lease) Err() error {
 	return nil
 }
 
-// Expires returns the time until which the lock is held without further renewal. Zero means for ever.
+// Expires returns the time until which the lock is held without further renewal. Zero means forever.
 func (l *Lease) Expires() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.expires
 }
 
-// Release gives the lock back. It returns ErrLost if the lock was lost before, even if only the servers know that. Once
-// Release has returned a final result, later calls return the same.
+// Release releases the lock. It returns [ErrLost] if the lock was already lost, even if only the servers know that. Once
+// Release has returned a final result, later calls return the same result.
 //
-// The lock is released even if ctx has ended or ends meanwhile. Then Release returns the error of ctx and continues in
-// the background, until the lease would have expired. After another error the lock may be held until it expires, and
-// Release may be called again. In any case the caller no longer holds the lock.
+// The lock is released even if ctx is done before or during the call. Release then returns the context's error and
+// continues in the background, until the lease would have expired. After any other error the lock may be held until it
+// expires, and Release may be called again. In any case the caller no longer holds the lock.
 func (l *Lease) Release(ctx context.Context) error {
 	l.mu.Lock()
-	l.look()
+	l.checkExpiry()
 	wasLost := l.state == lost
 	if l.state == held {
 		l.state = givenBack
@@ -131,8 +131,7 @@ func (l *Lease) Release(ctx context.Context) error {
 	return fmt.Errorf("lock: release %s: %w", l.cfg.Name, ctx.Err())
 }
 
-// releaseLater gives the lock back for a caller that does not wait. A lease that ends by time needs no release after its
-// end.
+// releaseLater releases the lock for a caller that does not wait. An expired lease needs no release.
 func (l *Lease) releaseLater(ctx context.Context, wasLost bool) {
 	if expires := l.Expires(); !expires.IsZero() {
 		var cancel context.CancelFunc
@@ -159,12 +158,12 @@ func (l *Lease) release(ctx context.Context, wasLost bool) (answered bool, err e
 	return true, l.answer
 }
 
-// Extend moves the end of a lease after a renewal. It is for authors of Lockers. It reports whether the lease is still
-// held. A lease that has ended stays lost, even if a late answer renews it.
+// Extend postpones the expiry after a renewal, and reports whether the lease is still held. An expired lease stays lost,
+// even if a late response renews it. Extend is for implementations of [Locker].
 func (l *Lease) Extend(expires time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.look()
+	l.checkExpiry()
 	if l.state != held {
 		return false
 	}
@@ -175,26 +174,26 @@ func (l *Lease) Extend(expires time.Time) bool {
 	return true
 }
 
-// Lose marks a lease as lost. It is for authors of Lockers.
+// Lose marks the lease as lost. It is for implementations of [Locker].
 func (l *Lease) Lose() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lose()
 }
 
-// expire is the timer's. A reset may have come in between. While the machine is suspended the timer stands still, so it
-// looks at the clocks every now and then.
+// expire is the timer's callback. The lease may have been extended meanwhile. The timer stands still while the machine is
+// suspended, so expire checks the clocks periodically.
 func (l *Lease) expire() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.look()
+	l.checkExpiry()
 	if l.state == held {
 		l.timer.Reset(deadline.Wait(time.Now(), l.expires))
 	}
 }
 
-// look loses the lease if its time is over. The caller holds mu.
-func (l *Lease) look() {
+// checkExpiry marks the lease as lost if it has expired. The caller holds mu.
+func (l *Lease) checkExpiry() {
 	if !l.expires.IsZero() && deadline.Passed(time.Now(), l.expires) {
 		l.lose()
 	}

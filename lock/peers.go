@@ -6,33 +6,34 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// PeerCore is an algorithm of mutual exclusion among peers, without a server. The Cores of packages ricart, maekawa,
-// tokenring, suzuki and centralized implement it. Each name is independent of the others. Request and Release are typed
-// calls; Entered and Forfeited are its events.
+// PeerCore is a mutual exclusion algorithm among peers, without a server. The Cores of packages ricart, maekawa,
+// tokenring, suzuki and centralized implement it. Each name is an independent lock. The application calls Request and
+// Release, and receives the events [Entered], [Refused] and [Forfeited].
 type PeerCore interface {
 	coterie.Core
-	// Request asks for a name, for this node. The answer is Entered, or Refused, once, unless Release comes first. There is one
-	// request or holding of a name at a time; a second one does nothing.
+	// Request asks for the named lock for this node. One Entered or Refused event follows, unless Release comes first.
+	// Request does nothing if the node already holds the lock or waits for it.
 	Request(now time.Time, name string)
-	// Release leaves a name that was entered, or withdraws an unanswered request. For any other name it does nothing.
+	// Release releases a held lock, or withdraws a pending request. For any other name it does nothing.
 	Release(now time.Time, name string)
 }
 
-// Entered is an event of a PeerCore: the node holds the name until it releases it. It is emitted at the end of a batch,
-// and only if the node still holds the name then. An entry that the same batch released is never reported.
+// Entered is a PeerCore event: the node holds the lock until it releases it. The event is emitted at the end of a batch,
+// and only if the node still holds the lock then. A lock that was acquired and released in the same batch is never
+// reported.
 type Entered struct {
 	Name  string
-	Token uint64 // larger than every earlier holder's token for the name; for exceptions after a lost token see the package
+	Token uint64 // larger than every earlier holder's token for the name; each package lists its exceptions after a lost token
 }
 
-// Refused is an event of a PeerCore: the node will not enter the name, and has dropped the request.
+// Refused is a PeerCore event: the node will not get the lock, and has dropped the request.
 type Refused struct {
 	Name string
 	Err  error
 }
 
-// Forfeited is an event of a PeerCore: the node has lost the name, or may have lost it, although it did not release it.
-// A node that restarts holds nothing, and gets no event for that.
+// Forfeited is a PeerCore event: the node has lost the lock, or may have lost it, without releasing it. A node that
+// restarts holds no locks, and gets no event for that.
 type Forfeited struct {
 	Name string
 }
