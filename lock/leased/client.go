@@ -17,21 +17,24 @@ import (
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
-// Config has the store and the duration of the leases.
+// Config configures a Client. Only Replica is required.
 type Config struct {
-	// Replica is a replica of a kv.Store, local or remote; see the package comment. A replica in this process should be
-	// kv.Watchable, so that waiters are notified at once. It is required. The Client does not close it. A Replica that
-	// is not a consensus.Replica has no sessions. Then an unknown outcome costs the Client all locks with the same TTL.
+	// Replica is a replica of a kv.Store, local or remote; see the package comment. It is required, and the Client does not
+	// close it. Wrap a local Raft or Paxos node in kv.Watchable, so that waiters are notified at once.
+	//
+	// A Replica that is not a consensus.Replica has no sessions. After a command with an unknown outcome, the Client then
+	// loses all its locks with the same TTL.
 	Replica coterie.Replica
-	TTL     time.Duration // the TTL of a lease whose Options name none; default 10 s
-	// Drift is a bound on the difference of clocks, see kv.LeaseConfig. Holders give up their locks this long before
-	// their TTL is over. Default a fifth of each TTL.
+	TTL     time.Duration // the lease duration if Options.TTL is zero; default 10 s
+	// Drift is the maximum tolerated difference between clocks; see kv.LeaseConfig. Holders give up their locks this long
+	// before the TTL expires. The default is a fifth of each TTL.
 	Drift  time.Duration
 	Prefix string // the prefix of the keys in the store; default "lock/"
 }
 
-// Client acquires locks and leads elections for one process. It owns a goroutine for each TTL in use, and goroutines
-// that finish cancelled calls. All have ended when Close returns. Its methods are safe for concurrent use.
+// Client acquires locks and takes part in elections for one process. It owns a goroutine for each TTL in use, and
+// goroutines that clean up after cancelled calls. All have exited when Close returns. Its methods are safe for concurrent
+// use.
 type Client struct {
 	cfg   Config
 	kv    *kv.Client
@@ -51,7 +54,7 @@ var _ lock.Locker = (*Client)(nil)
 // closeTimeout is how long Close tries to tell the store.
 const closeTimeout = 5 * time.Second
 
-// New makes a Client. It sends no request yet. The error names the wrong field of the Config.
+// New returns a Client. It sends no request yet. The error names each invalid Config field.
 func New(cfg Config) (*Client, error) {
 	if cfg.TTL == 0 {
 		cfg.TTL = 10 * time.Second
@@ -61,9 +64,9 @@ func New(cfg Config) (*Client, error) {
 	}
 	v := valid.New("leased: Config.")
 	v.Refuse(cfg.Replica == nil, "Replica is required")
-	v.Refuse(cfg.TTL < 0 || cfg.TTL > kv.MaxTTL, "TTL %v is not from 0 to %v", cfg.TTL, kv.MaxTTL)
-	v.Refuse(cfg.Drift < 0 || cfg.TTL > 0 && cfg.Drift >= cfg.TTL, "Drift %v is not from 0 to below the TTL, %v", cfg.Drift, cfg.TTL)
-	v.Refuse(len(cfg.Prefix) > kv.MaxKeyBytes/4, "Prefix of %d bytes", len(cfg.Prefix))
+	v.Refuse(cfg.TTL < 0 || cfg.TTL > kv.MaxTTL, "TTL %v must be between 0 and %v", cfg.TTL, kv.MaxTTL)
+	v.Refuse(cfg.Drift < 0 || cfg.TTL > 0 && cfg.Drift >= cfg.TTL, "Drift %v must be at least 0 and less than the TTL, %v", cfg.Drift, cfg.TTL)
+	v.Refuse(len(cfg.Prefix) > kv.MaxKeyBytes/4, "Prefix of %d bytes is over the limit of %d", len(cfg.Prefix), kv.MaxKeyBytes/4)
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
@@ -78,7 +81,7 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// Acquire waits for its turn and returns the lease. See lock.Locker. The error may also come from the replica.
+// Acquire waits for the lock and returns its lease. It returns the errors of [lock.Locker], or an error from the replica.
 func (c *Client) Acquire(ctx context.Context, name string, o lock.Options) (*lock.Lease, error) {
 	q, err := c.queue(name, o)
 	if err != nil {
@@ -87,7 +90,7 @@ func (c *Client) Acquire(ctx context.Context, name string, o lock.Options) (*loc
 	return c.acquire(ctx, q, nil)
 }
 
-// TryAcquire returns the lease if no conflicting lock is held or waited for, and lock.ErrBusy otherwise.
+// TryAcquire returns the lease if no conflicting lock is held or waited for, and [lock.ErrBusy] otherwise.
 func (c *Client) TryAcquire(ctx context.Context, name string, o lock.Options) (*lock.Lease, error) {
 	q, err := c.queue(name, o)
 	if err != nil {
@@ -110,13 +113,13 @@ func (c *Client) TryAcquire(ctx context.Context, name string, o lock.Options) (*
 	return nil, fmt.Errorf("leased: %s: %w", name, lock.ErrLost)
 }
 
-// Do acquires an exclusive lock, runs f and releases it: see lock.Do.
+// Do acquires an exclusive lock, runs f and releases the lock: see [lock.Do].
 func (c *Client) Do(ctx context.Context, name string, f func(ctx context.Context, token uint64) error) error {
 	return lock.Do(ctx, c, name, lock.Options{}, f)
 }
 
 // Close releases all locks, informs the store, and waits for the Client's goroutines. Closing twice is harmless. An
-// error means that the store was not informed: the locks then last until their TTL is over.
+// error means that the store was not informed: the locks then last until their TTL expires.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.closed = true
@@ -157,11 +160,11 @@ func (c *Client) queue(name string, o lock.Options) (*queue, error) {
 		return nil, err
 	}
 	if name == "" {
-		return nil, errors.New("leased: the name of a lock is empty")
+		return nil, errors.New("leased: lock name is empty")
 	}
 	folder := c.cfg.Prefix + url.PathEscape(name) + "/"
 	if len(folder) > kv.MaxKeyBytes-64 {
-		return nil, fmt.Errorf("leased: the name of a lock has %d bytes", len(name))
+		return nil, fmt.Errorf("leased: lock name of %d bytes is too long", len(name))
 	}
 	q := &queue{name: name, below: max(o.Limit, 1), ttl: cmp.Or(o.TTL, c.cfg.TTL)}
 	if o.Limit > 1 {
@@ -200,7 +203,7 @@ func (q *queue) tryTxn(lease uint64) kv.Txn {
 	return t
 }
 
-// turn is the question whether it is the ticket's turn.
+// turn returns the query that waits for the ticket's turn.
 func (q *queue) turn(t ticket) kv.Turn {
 	turn := kv.Turn{Key: t.key, Below: q.below, Revision: t.token}
 	for _, prefix := range q.ahead {
@@ -231,7 +234,7 @@ func (c *Client) acquire(ctx context.Context, q *queue, value []byte) (_ *lock.L
 		}
 		t, err := c.enter(ctx, s, q, q.enterTxn(s.lease.ID(), value))
 		if errors.Is(err, kv.ErrNoLease) {
-			c.abandon(s) // the store knows better
+			c.abandon(s) // the store has already dropped the lease
 			continue
 		}
 		if err != nil {
@@ -285,7 +288,7 @@ func (c *Client) enter(ctx context.Context, s *session, q *queue, txn kv.Txn) (t
 	if !c.start(func() {
 		res, err := c.kv.Txn(c.ctx, txn)
 		if err != nil && errors.Is(err, coterie.ErrUnknownOutcome) {
-			c.abandon(s) // it may yet be applied: not for a lease that has ended
+			c.abandon(s) // the command may still be applied, unless its lease has ended
 		}
 		answer <- outcome{res, err}
 	}) {
@@ -348,7 +351,7 @@ func (c *Client) hold(s *session, q *queue, t ticket) *lock.Lease {
 	return lease
 }
 
-// release removes the key of a ticket. Of a call that fails, the rest is done later.
+// release removes the key of a ticket. If the call fails, the removal continues in the background.
 func (c *Client) release(ctx context.Context, s *session, q *queue, t ticket) error {
 	res, err := c.kv.Txn(ctx, s.deleteTxn(t.key))
 	switch {

@@ -12,24 +12,25 @@ import (
 	"github.com/coterie-go/coterie/lock"
 )
 
-// Leadership is the result of an election that this process has won. It lasts until Resign, or until Lost of its Lease
-// is closed: then the process must no longer act as leader. Its Token fences the leader's writes.
+// Leadership is the result of an election that this process has won. It lasts until Resign, or until the channel from
+// [lock.Lease.Lost] is closed. The process must then stop acting as leader. [lock.Lease.Token] fences the leader's
+// writes.
 type Leadership struct {
 	*lock.Lease
 	Value []byte // the value given to Campaign
 }
 
-// Resign ends the leadership, and makes the next candidate leader. The error is the error of Lease.Release.
+// Resign ends the leadership, and makes the next candidate the leader. It returns the error from [lock.Lease.Release].
 func (l *Leadership) Resign(ctx context.Context) error { return l.Release(ctx) }
 
 // Leader describes the leader of an election, as reported by Observe.
 type Leader struct {
-	Value []byte // the value that it gave to Campaign
-	Token uint64 // its fencing token; 0 if there is no leader
+	Value []byte // the value that the leader passed to Campaign
+	Token uint64 // the leader's fencing token; 0 if there is no leader
 }
 
-// Campaign waits until this candidate leads, in the order of candidates. Other processes learn the value, for example
-// an address, by Observe. Elections and locks have separate names.
+// Campaign waits until this candidate is the leader. Candidates win in order of arrival. Other processes get the value,
+// for example an address, from [Client.Observe]. Elections and locks have separate namespaces.
 func (c *Client) Campaign(ctx context.Context, name string, value []byte) (*Leadership, error) {
 	q, err := c.electorate(name)
 	if err != nil {
@@ -52,9 +53,9 @@ func (c *Client) electorate(name string) (*queue, error) {
 	return q, nil
 }
 
-// Observe yields the present leader of an election and each later one, until ctx ends. The last element is then the
-// error of ctx. It may skip a leader that led only for a moment. Tokens increase, unless the store has lost its data:
-// Observe then continues with the leader in the new store.
+// Observe yields the current leader of an election and each later one, until ctx is done. It then yields the context's
+// error. It may skip a short-lived leader. Tokens increase, unless the store has lost its data: Observe then continues
+// with the leader in the new store.
 func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		q, err := c.electorate(name)

@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/embed"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/lock"
@@ -15,7 +18,7 @@ import (
 	"github.com/coterie-go/coterie/transport"
 )
 
-// open starts a store on a replica that is alone; others are three or five.
+// open starts a store on a single Raft node. A production cluster has three or five.
 func open() (client *leased.Client, stop func(), err error) {
 	dir, err := os.MkdirTemp("", "leased")
 	if err != nil {
@@ -41,7 +44,7 @@ func open() (client *leased.Client, stop func(), err error) {
 	}, err
 }
 
-// A function runs under a lock, and hands its token to what it writes to.
+// A function runs under a lock, and passes its fencing token to the resource.
 func ExampleClient_Do() {
 	client, stop, err := open()
 	if err != nil {
@@ -50,7 +53,7 @@ func ExampleClient_Do() {
 	}
 	defer stop()
 	ctx := context.Background()
-	fence, err := lock.NewFence(lock.FenceConfig{}) // where the account is
+	fence, err := lock.NewFence(lock.FenceConfig{}) // in the process that stores the account
 	if err != nil {
 		fmt.Println(err)
 		return
@@ -71,7 +74,7 @@ func ExampleClient_Do() {
 	// <nil>
 }
 
-// A lease is acquired, tried by another one, and released.
+// TryAcquire fails while another caller holds the lock.
 func ExampleClient_TryAcquire() {
 	client, stop, err := open()
 	if err != nil {
@@ -93,7 +96,7 @@ func ExampleClient_TryAcquire() {
 	// <nil>
 }
 
-// Of the candidates of an election one leads until it resigns, or is lost; everyone can see who.
+// One candidate is the leader until it resigns or loses its lease. Any client can observe the leader.
 func ExampleClient_Campaign() {
 	client, stop, err := open()
 	if err != nil {
@@ -115,4 +118,46 @@ func ExampleClient_Campaign() {
 	// Output:
 	// 10.0.0.1:80 leads, <nil>
 	// <nil>
+}
+
+// A lock is held for the duration of a function, or from Acquire to Release.
+func Example() {
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "locks")
+	if err != nil {
+		log.Panic(err)
+	}
+	defer os.RemoveAll(dir)
+	node, err := embed.Start(embed.Config{Dir: dir}) // a single-node store, with its data in dir
+	if err != nil {
+		log.Panic(err)
+	}
+	defer node.Shutdown(ctx)
+	locks, err := leased.New(leased.Config{Replica: node.Replica()})
+	if err != nil {
+		log.Panic(err)
+	}
+	defer locks.Close()
+
+	err = locks.Do(ctx, "report", func(ctx context.Context, token uint64) error {
+		fmt.Println("locked with fencing token", token)
+		return ctx.Err() // ctx is cancelled if the lease may be lost
+	})
+	if err != nil {
+		log.Panic(err)
+	}
+
+	// Or hold the lease yourself. The Client renews it in the background.
+	lease, err := locks.Acquire(ctx, "report", lock.Options{TTL: 30 * time.Second})
+	if err != nil {
+		log.Panic(err)
+	}
+	fmt.Println("locked with fencing token", lease.Token()) // stop working when <-lease.Lost() returns
+	err = lease.Release(ctx)
+	if err != nil {
+		log.Panic(err)
+	}
+	// Output:
+	// locked with fencing token 1
+	// locked with fencing token 3
 }

@@ -12,11 +12,13 @@ import (
 	"github.com/coterie-go/coterie/lock"
 )
 
-// Lead campaigns, and runs f while this process leads. If the leadership is lost, the context of f ends with the cause
-// lock.ErrLost. Lead then waits for f, ignores its result, and campaigns again. The token fences the writes of f.
+// Lead campaigns, and runs f while this process is the leader. If the leadership is lost, the context of f is cancelled
+// with the cause [lock.ErrLost]. Lead then waits for f, ignores its result, and campaigns again. The token fences the
+// writes of f.
 //
-// If f returns while this process leads, Lead resigns and returns the result of f. It also returns when ctx ends, and when the
-// Client or its replica is closed. It waits while the cluster has no leader, or is overloaded or full.
+// If f returns while this process is the leader, Lead resigns and returns the result of f. It also returns when ctx is
+// done, and when the Client or its replica is closed. It retries while the cluster has no leader, or is overloaded or
+// full.
 func (c *Client) Lead(ctx context.Context, name string, value []byte, f func(ctx context.Context, token uint64) error) error {
 	pauses := backoff.Policy{First: 10 * time.Millisecond, Longest: time.Second}
 	for failures := 0; ; failures++ {
@@ -30,7 +32,7 @@ func (c *Client) Lead(ctx context.Context, name string, value []byte, f func(ctx
 		if ended {
 			return result // a failed resignation costs the successor only the TTL
 		}
-		if err != nil && !passes(err) {
+		if err != nil && !retryable(err) {
 			return err
 		}
 		if err := pauses.Wait(ctx, failures); err != nil {
@@ -39,8 +41,8 @@ func (c *Client) Lead(ctx context.Context, name string, value []byte, f func(ctx
 	}
 }
 
-// passes reports whether a later campaign may succeed.
-func passes(err error) bool {
+// retryable reports whether a later campaign may succeed.
+func retryable(err error) bool {
 	for _, cause := range []error{
 		lock.ErrLost, kv.ErrNoLease, kv.ErrFull, coterie.ErrNotLeader, coterie.ErrOverloaded, coterie.ErrNoQuorum, coterie.ErrUnknownOutcome,
 	} {

@@ -15,7 +15,7 @@ type Metrics struct {
 	OldestAge time.Duration      `help:"Time for which the oldest waiting call has waited."`
 	Acquired  uint64             `help:"Locks that this client has acquired."`
 	Busy      uint64             `help:"Calls of TryAcquire that found the lock taken."`
-	Lost      uint64             `help:"Locks that ended with their lease, before their release."`
+	Lost      uint64             `help:"Locks whose lease ended before they were released."`
 	Wait      *metrics.Histogram `help:"Time until Acquire or Campaign returned a lock."`
 }
 
