@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie/transport"
 )
 
-// What members say of themselves is a type of the application.
+// Members publish their metadata as a type that the application defines.
 func ExampleAs() {
 	type server struct {
 		Zone   string
@@ -31,4 +31,33 @@ func ExampleAs() {
 		fmt.Println(m.ID, m.State, m.Meta.Zone, m.Meta.Weight)
 	}
 	// Output: a alive eu 3
+}
+
+// A node joins a group through a seed, and lists the members.
+func Example() {
+	ctx := context.Background()
+	network := transport.NewNetwork(transport.NetworkConfig{}) // between machines, use transport/udp
+	a, err := swim.Start(swim.Config{ID: "a", Transport: network.Join("a")})
+	if err != nil {
+		log.Panic(err)
+	}
+	defer a.Close()
+	b, err := swim.Start(swim.Config{ID: "b", Transport: network.Join("b")})
+	if err != nil {
+		log.Panic(err)
+	}
+	defer b.Close()
+
+	err = b.Join(ctx, "a")
+	if err != nil {
+		log.Panic(err)
+	}
+	for _, m := range b.Members() {
+		if m.State == membership.Alive { // the list also has members that failed or left
+			fmt.Println(m.ID, "is up")
+		}
+	}
+	// Output:
+	// a is up
+	// b is up
 }

@@ -8,11 +8,11 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// Feed hands events to its subscribers. Membership protocols build their Events and Watch on it. Users of such a
+// Feed delivers events to its subscribers. Membership protocols build their Events and Watch on it. Users of such a
 // protocol do not need it.
 //
-// A slow subscriber blocks nobody and costs at most one waiting change for each member. Waiting changes of one member
-// are joined into one. So a slow subscriber may miss changes in between, but never the last one.
+// A slow subscriber blocks nobody and costs at most one pending change per member, because the changes of one member are
+// coalesced. So a slow subscriber may miss intermediate changes, but never the last one.
 //
 // The zero value is ready to use. Its methods are safe for concurrent use.
 type Feed[T any] struct {
@@ -27,7 +27,7 @@ type watcher struct {
 	last map[coterie.NodeID]coterie.Liveness
 }
 
-func (w *watcher) tell(id coterie.NodeID, l coterie.Liveness) {
+func (w *watcher) notify(id coterie.NodeID, l coterie.Liveness) {
 	if old, ok := w.last[id]; ok && old == l {
 		return
 	}
@@ -45,8 +45,7 @@ type reader[T any] struct {
 	closed  bool
 }
 
-// Publish hands events to all subscribers, in order. It does not wait for readers, but it waits for the functions of
-// Watch.
+// Publish delivers events to all subscribers, in order. It waits for Watch callbacks, but not for readers of Events.
 func (f *Feed[T]) Publish(events ...Event[T]) {
 	f.deliver.Lock()
 	defer f.deliver.Unlock()
@@ -57,7 +56,7 @@ func (f *Feed[T]) Publish(events ...Event[T]) {
 				delete(w.last, e.Member.ID)
 				continue
 			}
-			w.tell(e.Member.ID, e.Member.State.Liveness())
+			w.notify(e.Member.ID, e.Member.State.Liveness())
 		}
 		for _, r := range f.readers {
 			r.put(e)
@@ -65,14 +64,14 @@ func (f *Feed[T]) Publish(events ...Event[T]) {
 	}
 }
 
-// Watch implements Watch of coterie.Detector. It calls present for the current members, which may be ahead of the
-// events by those that are about to be published.
-func (f *Feed[T]) Watch(present func() []Member[T], tell func(coterie.NodeID, coterie.Liveness)) (cancel func()) {
+// Watch implements the Watch method of [coterie.Detector]. It calls members for the current member list, which may
+// already reflect events that are about to be published.
+func (f *Feed[T]) Watch(members func() []Member[T], notify func(coterie.NodeID, coterie.Liveness)) (cancel func()) {
 	f.deliver.Lock()
 	defer f.deliver.Unlock()
-	w := &watcher{f: tell, last: make(map[coterie.NodeID]coterie.Liveness)}
-	for _, m := range present() {
-		w.tell(m.ID, m.State.Liveness())
+	w := &watcher{f: notify, last: make(map[coterie.NodeID]coterie.Liveness)}
+	for _, m := range members() {
+		w.notify(m.ID, m.State.Liveness())
 	}
 	if !f.closed {
 		f.watchers = append(f.watchers, w)
@@ -84,12 +83,12 @@ func (f *Feed[T]) Watch(present func() []Member[T], tell func(coterie.NodeID, co
 	}
 }
 
-// Events returns an iteration over all changes from now on, preceded by a join of each present member. It waits for the
-// next event until the feed is closed, and may be ended by break at any time. Each iteration over the returned sequence
-// subscribes again.
-func (f *Feed[T]) Events(present func() []Member[T]) iter.Seq[Event[T]] {
+// Events returns an iterator that yields the state of each current member, as a join if it is alive, and then all
+// changes. The iterator blocks for the next event until the feed is closed; break ends it at any time. Each iteration
+// starts a new subscription.
+func (f *Feed[T]) Events(members func() []Member[T]) iter.Seq[Event[T]] {
 	return func(yield func(Event[T]) bool) {
-		r := f.subscribe(present)
+		r := f.subscribe(members)
 		defer f.unsubscribe(r)
 		for {
 			for {
@@ -109,7 +108,7 @@ func (f *Feed[T]) Events(present func() []Member[T]) iter.Seq[Event[T]] {
 	}
 }
 
-func (f *Feed[T]) subscribe(present func() []Member[T]) *reader[T] {
+func (f *Feed[T]) subscribe(members func() []Member[T]) *reader[T] {
 	r := &reader[T]{
 		known:   make(map[coterie.NodeID]Member[T]),
 		changed: make(map[coterie.NodeID]Event[T]),
@@ -117,7 +116,7 @@ func (f *Feed[T]) subscribe(present func() []Member[T]) *reader[T] {
 	}
 	f.deliver.Lock()
 	defer f.deliver.Unlock()
-	for _, m := range present() {
+	for _, m := range members() {
 		r.put(&Event[T]{Kind: EventJoin, Member: m})
 	}
 	r.closed = f.closed
@@ -131,7 +130,7 @@ func (f *Feed[T]) unsubscribe(r *reader[T]) {
 	f.readers = slices.DeleteFunc(f.readers, func(other *reader[T]) bool { return other == r })
 }
 
-// Close ends every iteration after its waiting events have been read. Later events are dropped.
+// Close ends every iteration after its pending events have been read. Later events are dropped.
 func (f *Feed[T]) Close() {
 	f.deliver.Lock()
 	defer f.deliver.Unlock()

@@ -7,17 +7,17 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// State is a node's opinion of a member.
+// State is a member's state as one node sees it.
 type State uint8
 
-// The states of a member. Within one incarnation a member only goes down this list. To come back it must refute the
-// opinion itself, with a higher incarnation.
+// The states of a member. Within one incarnation a member only moves down this list. To be alive again, the member itself
+// must refute the state with a higher incarnation.
 const (
-	Alive       State = iota // heard of in time
-	Suspect                  // late; it has a while to refute that
-	Unreachable              // the suspicion ran out: failed or cut off; it is kept, and tried again at a low rate
-	Dead                     // given up, by time or by an operator: not tried again
-	Left                     // it said goodbye
+	Alive       State = iota // responding in time
+	Suspect                  // not responding; it has a limited time to refute the suspicion
+	Unreachable              // the suspicion timed out: crashed or partitioned; it is kept, and retried at a low rate
+	Dead                     // declared dead after a timeout or by an operator; not retried
+	Left                     // left the group gracefully
 )
 
 // String returns "alive", "suspect", "unreachable", "dead" or "left".
@@ -49,36 +49,36 @@ func (s State) Liveness() coterie.Liveness {
 	}
 }
 
-// Member is the known state of one member at one moment: a value, safe to keep and to read concurrently. T is the type
-// of its metadata, []byte where it has not been decoded; these bytes must not be changed.
+// Member is a snapshot of one member's state. It is safe to keep and to read concurrently. T is the metadata type, or
+// []byte for undecoded metadata. These bytes must not be modified.
 type Member[T any] struct {
 	ID          coterie.NodeID
-	Address     string // where its transport is reached, as it said itself; empty if it said nothing
+	Address     string // the transport address that the member advertises; empty if none
 	State       State
-	Incarnation uint64    // how often it has spoken up for itself: a higher one replaces everything lower
-	Life        uint32    // drawn at each start: a new value means that the process was restarted
+	Incarnation uint64    // the version of this state; only the member raises it, and a higher one wins
+	Life        uint32    // chosen at random at each start: a new value means that the process was restarted
 	Since       time.Time // when this node learned of State
 	Meta        T         // the metadata that the member publishes
-	Err         error     // nil if Meta is valid; else ErrPending, or the error of decoding it
+	Err         error     // nil if Meta is valid; otherwise ErrPending or a decoding error
 }
 
 // ErrPending is the Err of a member whose metadata is too large for gossip and is still being fetched. An event reports
 // when it has arrived.
 var ErrPending = fmt.Errorf("membership: metadata is being fetched")
 
-// Kind is the kind of a member's change.
+// Kind is the type of an Event.
 type Kind uint8
 
 // The kinds of Event.
 const (
-	EventJoin    Kind = iota + 1 // it is new, or is back: from Unreachable, Dead or Left to Alive
-	EventUpdate                  // its metadata or address changed, or it was restarted unnoticed
-	EventSuspect                 // it is late
+	EventJoin    Kind = iota + 1 // the member is new, or is Alive again after Unreachable, Dead or Left
+	EventUpdate                  // its metadata or address changed, or it restarted before a failure was detected
+	EventSuspect                 // it became Suspect
 	EventTrust                   // it refuted the suspicion
-	EventFail                    // it is Unreachable
-	EventDead                    // it was given up
-	EventLeave                   // it said goodbye
-	EventForget                  // it is no longer remembered; Member is its last state
+	EventFail                    // it became Unreachable
+	EventDead                    // it was declared Dead
+	EventLeave                   // it left gracefully
+	EventForget                  // it was removed from the member list; Member is its last state
 )
 
 // String returns "join", "update", "suspect", "trust", "fail", "dead", "leave" or "forget".
@@ -93,10 +93,10 @@ func (k Kind) String() string {
 // Event is one change of one member. It is a value, safe to keep.
 type Event[T any] struct {
 	Kind   Kind
-	Member Member[T] // as it is after the change
+	Member Member[T] // the member after the change
 }
 
-// String is like "suspect b@3".
+// String returns a text such as "suspect b@3", where 3 is the incarnation.
 func (e Event[T]) String() string {
 	return fmt.Sprintf("%v %s@%d", e.Kind, e.Member.ID, e.Member.Incarnation)
 }

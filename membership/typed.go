@@ -13,7 +13,7 @@ type Codec[T any] struct {
 	Decode func([]byte) (T, error)
 }
 
-// JSON is a Codec whose bytes a person can read.
+// JSON returns a Codec that encodes metadata with [encoding/json].
 func JSON[T any]() Codec[T] {
 	return Codec[T]{
 		Encode: func(v T) ([]byte, error) { return json.Marshal(v) },
@@ -26,9 +26,9 @@ func JSON[T any]() Codec[T] {
 
 // Group is the interface of a membership protocol's node; the Node of package swim implements it.
 type Group interface {
-	// Members returns the members as they are now, this node included, sorted by ID.
+	// Members returns the current members, including this node, sorted by ID.
 	Members() []Member[[]byte]
-	// Events returns an iteration over the changes, preceded by a join of each present member; see Feed.Events.
+	// Events returns an iterator over the current members and all later changes; see Feed.Events.
 	Events() iter.Seq[Event[[]byte]]
 	// Update replaces this node's metadata.
 	Update(ctx context.Context, meta []byte) error
@@ -40,10 +40,10 @@ type Typed[T any] struct {
 	codec Codec[T]
 }
 
-// As shows a group with metadata of type T.
+// As returns a view of a group whose metadata has the type T.
 func As[T any](group Group, codec Codec[T]) Typed[T] { return Typed[T]{group, codec} }
 
-// Members returns the members as they are now, sorted by ID. A member whose metadata cannot be decoded has an Err.
+// Members returns the current members, sorted by ID. A member whose metadata cannot be decoded has an Err.
 func (t Typed[T]) Members() []Member[T] {
 	raw := t.group.Members()
 	members := make([]Member[T], len(raw))
@@ -64,7 +64,7 @@ func (t Typed[T]) Events() iter.Seq[Event[T]] {
 	}
 }
 
-// Update replaces this node's metadata. Errors: the error of the encoding, and the errors of the group.
+// Update replaces this node's metadata. It returns an encoding error, or the error from the group.
 func (t Typed[T]) Update(ctx context.Context, meta T) error {
 	b, err := t.codec.Encode(meta)
 	if err != nil {
