@@ -1,18 +1,37 @@
-// Package phi computes, from the arrival times of heartbeats, how likely it is that their sender has failed.
+// Package phi is the phi accrual failure detector: it estimates from heartbeat arrival times whether their sender has
+// failed.
 //
-// Use it beside traffic of your own: a connection pool, a replication stream, workers that report. The package sends
-// nothing and reads no clock; time comes in as an argument. To find members and to spread their states use package
-// swim.
+// Use it with your own traffic: a connection pool, a replication stream, reports from workers. The package sends nothing
+// and reads no clock; the caller passes the time. To discover members and gossip their states, use
+// [github.com/coterie-go/coterie/membership/swim].
 //
-// # Which detector?
+//	detector, err := phi.New(phi.Config{Pause: time.Second}) // the acceptable heartbeat pause
+//	if err != nil {
+//		log.Panic(err)
+//	}
+//	now := time.Now()
+//	for range 100 {
+//		now = now.Add(time.Second)
+//		detector.Heartbeat(now) // in a service, pass time.Now() when a heartbeat arrives
+//	}
 //
-//   - [Accrual] is the phi-accrual detector. Phi is -log10 of the probability that a heartbeat comes even later than
-//     now, given the earlier arrival times. At phi 1 one suspicion in ten is wrong, at phi 8 one in 10^8, as far as the
-//     past predicts the future.
-//   - [Fixed] is the plain time-out.
-//   - [Chen] is a detector whose mistakes and detection time can be computed from the network's loss and delay.
+//	later := now.Add(3 * time.Second)
+//	fmt.Printf("phi %.1f\n", detector.Phi(later)) // phi 23.1
+//	if detector.Level(later) >= 1 {
+//		fmt.Println("suspected") // phi has reached Config.Threshold, by default 8
+//	}
 //
-// [Monitor] keeps one detector for each of many peers and is a coterie.Detector.
+// Phi is -log10 of the probability that the next heartbeat arrives even later, given the earlier arrival times. At phi 1
+// one suspicion in ten is wrong, and at phi 8 one in 10^8, if the network behaves as before.
+//
+// # Tasks
+//
+//   - Monitor one peer: [New] returns an [Accrual], which is not safe for concurrent use.
+//   - Set a timer instead of polling: [Accrual.Deadline] returns the time at which the peer will be suspected.
+//   - Monitor many peers, from many goroutines: [NewMonitor]. Call [Monitor.Heartbeat] for each heartbeat and
+//     [Monitor.Check] on a timer. [Monitor.Watch] reports the changes, as a [coterie.Detector].
+//   - Use a plain timeout: [NewFixed].
+//   - Compute the false positive rate and the detection time from the network's loss and delay: use the [Chen] detector.
 //
 // # Guarantees
 //
@@ -22,8 +41,8 @@
 //     Config.Pause lowers this probability.
 //   - Heartbeat and Phi allocate nothing and take about 50 ns.
 //
-// Fault model: crashes, pauses, loss and delay. The times of one peer must not run backwards; an earlier time is
-// replaced by the latest known one.
+// Fault model: crashes, pauses, loss and delay. The times of one peer must not run backwards; a heartbeat with an earlier
+// time than the last one is ignored.
 //
 // # Papers
 //

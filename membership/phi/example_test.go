@@ -2,6 +2,7 @@ package phi_test
 
 import (
 	"fmt"
+	"log"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -53,4 +54,26 @@ func ExampleMonitor() {
 	// b is alive
 	// a is suspect
 	// check again after 1.7s
+}
+
+// The detector suspects a peer whose heartbeats stop.
+func ExampleAccrual() {
+	detector, err := phi.New(phi.Config{Pause: time.Second}) // the acceptable heartbeat pause
+	if err != nil {
+		log.Panic(err)
+	}
+	now := time.Now()
+	for range 100 {
+		now = now.Add(time.Second)
+		detector.Heartbeat(now) // in a service, pass time.Now() when a heartbeat arrives
+	}
+
+	later := now.Add(3 * time.Second)
+	fmt.Printf("phi %.1f\n", detector.Phi(later)) // phi 23.1
+	if detector.Level(later) >= 1 {
+		fmt.Println("suspected") // phi has reached Config.Threshold, by default 8
+	}
+	// Output:
+	// phi 23.1
+	// suspected
 }

@@ -10,15 +10,14 @@ import (
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
-// MonitorConfig configures a Monitor. Its zero value has an Accrual with its defaults for each peer.
+// MonitorConfig configures a Monitor. The zero value gives each peer an [Accrual] with default settings.
 type MonitorConfig struct {
-	New  func() Estimator // makes the detector of a peer; default an Accrual by the zero Config
-	Dead float64          // level at which a suspected peer is taken for dead; default 2
+	New  func() Estimator // creates the detector for a peer; default an Accrual with the zero Config
+	Dead float64          // the level at which a suspected peer is considered dead; default 2
 }
 
-// Monitor keeps an Estimator for each of many peers, known by keys of type K. A Monitor[coterie.NodeID] is a
-// coterie.Detector. Its methods are safe for concurrent use; those but Watch and the first Heartbeat of a peer allocate
-// nothing.
+// Monitor keeps an Estimator for each of many peers, identified by keys of type K. A Monitor[coterie.NodeID] is a
+// [coterie.Detector]. Its methods are safe for concurrent use. Only Watch, Peers and a peer's first Heartbeat allocate.
 type Monitor[K cmp.Ordered] struct {
 	cfg MonitorConfig
 
@@ -38,12 +37,12 @@ type watched struct {
 
 var _ coterie.Detector = (*Monitor[coterie.NodeID])(nil)
 
-// NewMonitor makes a Monitor that knows no peer. The error names the field of MonitorConfig that is wrong.
+// NewMonitor returns a Monitor with no peers. The error names each invalid MonitorConfig field.
 func NewMonitor[K cmp.Ordered](cfg MonitorConfig) (*Monitor[K], error) {
 	cfg.Dead = cmp.Or(cfg.Dead, 2)
 	v := valid.New("phi: MonitorConfig.")
-	v.Require(cfg.Dead >= 1, "Dead is %v, not 1 or more", cfg.Dead) // refuses NaN too
-	v.Require(cfg.New == nil || cfg.New() != nil, "New makes no detector")
+	v.Require(cfg.Dead >= 1, "Dead is %v, must be at least 1", cfg.Dead) // refuses NaN too
+	v.Require(cfg.New == nil || cfg.New() != nil, "New returned nil")
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
@@ -59,7 +58,7 @@ func NewMonitor[K cmp.Ordered](cfg MonitorConfig) (*Monitor[K], error) {
 	return &Monitor[K]{cfg: cfg, peers: make(map[K]*watched)}, nil
 }
 
-// Heartbeat records a heartbeat of a peer. The peer is then known, and alive.
+// Heartbeat records a heartbeat from a peer, and marks the peer as alive. It adds an unknown peer.
 func (m *Monitor[K]) Heartbeat(peer K, at time.Time) {
 	m.mu.Lock()
 	p := m.peers[peer]
@@ -103,9 +102,9 @@ func (m *Monitor[K]) announce(peer K, l coterie.Liveness) {
 	}
 }
 
-// Check judges all peers at a given time, and reports to the watchers each peer that has become suspect or dead. It
-// returns when to check again. That is when the next peer will be suspected if it stays silent, or after a tenth of the
-// time-out of a suspected peer. It is zero if there is nothing to wait for.
+// Check evaluates all peers at a given time, and notifies the watchers of each peer that has become suspect or dead. It
+// returns when to check again: at the earliest deadline of a live peer, or within 100 ms while a peer is suspected. The
+// result is zero if no peer is alive or suspected.
 func (m *Monitor[K]) Check(at time.Time) (next time.Time) {
 	m.tell.Lock()
 	defer m.tell.Unlock()
@@ -140,7 +139,7 @@ func (m *Monitor[K]) judge(i int, at time.Time) (peer K, opinion coterie.Livenes
 		opinion = coterie.Suspect
 		again = at.Add(100 * time.Millisecond)
 	default:
-		if again = p.detector.Deadline(); !again.After(at) { // rounding: it is about to be
+		if again = p.detector.Deadline(); !again.After(at) { // a rounding error: the peer is about to be suspected
 			again = at.Add(time.Millisecond)
 		}
 	}
@@ -152,7 +151,7 @@ func (m *Monitor[K]) judge(i int, at time.Time) (peer K, opinion coterie.Livenes
 	return peer, opinion, changed, again, true
 }
 
-// Level is the suspicion level of a peer's silence; see [Estimator]. It is 0 for a peer that is unknown.
+// Level returns a peer's suspicion level; see [Estimator]. It returns 0 for an unknown peer.
 func (m *Monitor[K]) Level(peer K, at time.Time) float64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -162,7 +161,7 @@ func (m *Monitor[K]) Level(peer K, at time.Time) float64 {
 	return 0
 }
 
-// Phi is the phi of a peer whose detector is an Accrual; of another detector, or an unknown peer, it is 0.
+// Phi returns a peer's phi value. It returns 0 if the peer is unknown or its detector is not an [Accrual].
 func (m *Monitor[K]) Phi(peer K, at time.Time) float64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -174,7 +173,7 @@ func (m *Monitor[K]) Phi(peer K, at time.Time) float64 {
 	return 0
 }
 
-// Remove drops a peer; watchers are not told.
+// Remove stops monitoring a peer. Watchers are not notified.
 func (m *Monitor[K]) Remove(peer K) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -193,8 +192,8 @@ func (m *Monitor[K]) Peers() []K {
 	return slices.Clone(m.order)
 }
 
-// Watch calls f with the opinion of each known peer, then with every change. The changes come within a Check or a
-// Heartbeat: f must not block, and may not call Check, Heartbeat, Watch or cancel.
+// Watch calls f with the current state of each known peer, then with every change. Check and Heartbeat call f
+// synchronously, so f must not block, and must not call Check, Heartbeat, Watch or cancel.
 func (m *Monitor[K]) Watch(f func(K, coterie.Liveness)) (cancel func()) {
 	m.tell.Lock()
 	defer m.tell.Unlock()

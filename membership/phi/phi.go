@@ -11,8 +11,8 @@ import (
 	"github.com/coterie-go/coterie/membership"
 )
 
-// Estimator judges one peer by the times of its heartbeats. [Accrual], [Fixed] and [Chen] implement it. An Estimator is
-// not safe for concurrent use. A [Monitor] is.
+// Estimator is a failure detector for one peer, based on heartbeat arrival times. [Accrual], [Fixed] and [Chen] implement
+// it. An Estimator is not safe for concurrent use. A [Monitor] is.
 type Estimator = membership.Estimator
 
 // Detector is the old name of [Estimator].
@@ -25,8 +25,8 @@ type Model uint8
 
 // The models of Accrual.
 const (
-	Normal      Model = iota // Hayashibara's: for heartbeats at a steady beat
-	Exponential              // Cassandra's: heavier tail, for heartbeats that come by gossip; deviation is not looked at
+	Normal      Model = iota // as in Hayashibara's paper: for heartbeats at a regular interval
+	Exponential              // as in Cassandra: a heavier tail, for gossiped heartbeats; ignores the standard deviation
 )
 
 // String returns a name such as "normal".
@@ -34,12 +34,12 @@ func (m Model) String() string { return enum.Name(m, "normal", "exponential") }
 
 // Config configures an Accrual. The defaults are from Pekko's PhiAccrualFailureDetector.
 type Config struct {
-	Model     Model
+	Model     Model         // default Normal
 	Threshold float64       // phi at which a peer is suspected; default 8
-	Window    int           // intervals remembered; default 1000
-	MinStdDev time.Duration // the deviation is taken to be at least so much; default 100 ms
-	Pause     time.Duration // silence that is borne with beyond what is expected; default 3 s, negative is none
-	First     time.Duration // the interval expected before two heartbeats have come; default 1 s
+	Window    int           // the number of recent intervals in the sample; default 1000
+	MinStdDev time.Duration // the minimum standard deviation; default 100 ms
+	Pause     time.Duration // the acceptable heartbeat pause, on top of the expected interval; default 3 s, negative for none
+	First     time.Duration // the initial estimate of the heartbeat interval; default 1 s
 }
 
 func (c Config) withDefaults() Config {
@@ -54,14 +54,14 @@ func (c Config) withDefaults() Config {
 func (c Config) validate() error {
 	v := valid.New("phi: Config.")
 	v.Refuse(c.Model > Exponential, "Model is %d, not Normal or Exponential", c.Model)
-	v.Require(c.Threshold > 0 && c.Threshold <= 1000, "Threshold is %v, not above 0 and up to 1000", c.Threshold) // refuses NaN too
-	v.Refuse(c.Window < 2 || c.Window > 1<<20, "Window is %d, not 2 to %d", c.Window, 1<<20)
+	v.Require(c.Threshold > 0 && c.Threshold <= 1000, "Threshold is %v, must be above 0 and at most 1000", c.Threshold) // refuses NaN too
+	v.Refuse(c.Window < 2 || c.Window > 1<<20, "Window is %d, must be between 2 and %d", c.Window, 1<<20)
 	v.Refuse(c.MinStdDev < 0, "MinStdDev is negative")
 	v.Refuse(c.First < 0, "First is negative")
 	return v.Err()
 }
 
-// Accrual is the phi-accrual failure detector of one peer. Make it by New. It is not safe for concurrent use.
+// Accrual is the phi accrual failure detector for one peer. Create it with [New]. It is not safe for concurrent use.
 type Accrual struct {
 	cfg    Config
 	limit  float64 // the quantile, or multiple of the mean, at which phi is the threshold
@@ -79,12 +79,12 @@ type late struct {
 	count     int
 }
 
-// beat reports whether as many intervals are alike as make a new beat.
-func (l *late) beat() bool {
+// steady reports whether enough late intervals are similar to be the peer's new heartbeat interval.
+func (l *late) steady() bool {
 	return l.count >= len(l.intervals) && slices.Max(l.intervals[:]) <= 2*slices.Min(l.intervals[:])
 }
 
-// New makes an Accrual that has heard nothing yet. The error names the field of Config that is wrong.
+// New returns an Accrual that has seen no heartbeat yet. The error names each invalid Config field.
 func New(cfg Config) (*Accrual, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -94,14 +94,15 @@ func New(cfg Config) (*Accrual, error) {
 	if cfg.Model == Exponential {
 		a.limit = cfg.Threshold * math.Ln10
 	}
-	// Two made up intervals, as Pekko has them, until there are real ones.
+	// Seed the window with two synthetic intervals, as Pekko does.
 	a.window.add(cfg.First - cfg.First/4)
 	a.window.add(cfg.First + cfg.First/4)
 	return a, nil
 }
 
-// Heartbeat records a heartbeat that arrived. A silence beyond the deadline does not count as an interval: it would
-// teach the detector to be slow. Three such silences in a row of about the same length are the peer's new interval.
+// Heartbeat records the arrival of a heartbeat. An interval that exceeds the deadline is left out of the sample, because
+// it would slow down later detection. After three such intervals in a row of similar length, the detector adopts them as
+// the peer's new interval.
 func (a *Accrual) Heartbeat(at time.Time) {
 	switch {
 	case !a.begun:
@@ -113,7 +114,7 @@ func (a *Accrual) Heartbeat(at time.Time) {
 		a.late.count = 0
 	default:
 		a.late.intervals[a.late.count%len(a.late.intervals)] = at.Sub(a.last)
-		if a.late.count++; a.late.beat() {
+		if a.late.count++; a.late.steady() {
 			a.window.reset()
 			for _, d := range a.late.intervals {
 				a.window.add(d)
@@ -124,8 +125,8 @@ func (a *Accrual) Heartbeat(at time.Time) {
 	a.last = at
 }
 
-// Phi is -log10 of the probability that the next heartbeat comes after at: 0 before the first heartbeat, growing
-// without bound.
+// Phi returns -log10 of the probability that the next heartbeat arrives later than at. It is 0 before the first
+// heartbeat, and grows without bound while the peer is silent.
 func (a *Accrual) Phi(at time.Time) float64 {
 	if !a.begun {
 		return 0
@@ -133,7 +134,7 @@ func (a *Accrual) Phi(at time.Time) float64 {
 	return a.phi(at.Sub(a.last))
 }
 
-// Level is Phi divided by the threshold.
+// Level returns Phi divided by Config.Threshold. The peer is suspected at 1 or more.
 func (a *Accrual) Level(at time.Time) float64 { return a.Phi(at) / a.cfg.Threshold }
 
 func (a *Accrual) phi(silence time.Duration) float64 {
@@ -149,7 +150,7 @@ func (a *Accrual) deviation() float64 {
 	return max(math.Sqrt(a.window.variance()), float64(a.cfg.MinStdDev), 1)
 }
 
-// Deadline is the time at which the peer will be suspected if it stays silent. It is zero before the first heartbeat.
+// Deadline returns the time at which the peer will be suspected if it stays silent. It is zero before the first heartbeat.
 func (a *Accrual) Deadline() time.Time {
 	if !a.begun {
 		return time.Time{}
@@ -178,7 +179,7 @@ func tailPhi(z float64) float64 {
 	return max(0, -math.Log10(math.Erfc(z/math.Sqrt2)/2)) // not -0
 }
 
-// tailQuantile is the inverse of tailPhi, by bisection: it is asked for once.
+// tailQuantile is the inverse of tailPhi. Bisection is fast enough, because only New calls it.
 func tailQuantile(phi float64) float64 {
 	low, high := -40.0, 100.0
 	for range 60 {
@@ -194,7 +195,7 @@ func tailQuantile(phi float64) float64 {
 // window is a ring of intervals with their sum and the sum of their squares.
 type window struct {
 	intervals []time.Duration
-	size      int // that it may grow to
+	size      int // the maximum number of intervals
 	next      int
 	sum, sum2 float64
 }
@@ -215,7 +216,7 @@ func (w *window) add(d time.Duration) {
 	w.sum2 += f * f
 	if w.next++; w.next == w.size {
 		w.next = 0
-		w.recount() // once a round, lest rounding errors add up
+		w.recount() // once per round, so that rounding errors do not accumulate
 	}
 }
 

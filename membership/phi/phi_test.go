@@ -213,7 +213,7 @@ func TestConfigNamesTheField(t *testing.T) {
 		require.ErrorContains(t, err, field)
 	}
 	_, err := NewFixed(0)
-	require.ErrorContains(t, err, "time-out")
+	require.ErrorContains(t, err, "timeout")
 	_, err = NewMonitor[string](MonitorConfig{Dead: 0.5})
 	require.ErrorContains(t, err, "Dead")
 	_, err = NewMonitor[string](MonitorConfig{New: func() Estimator { return nil }})

@@ -8,7 +8,7 @@ import (
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
-// Fixed suspects a peer that has been silent for a fixed time. Make it by NewFixed. It is not safe for concurrent use.
+// Fixed suspects a peer after a fixed timeout. Create it with [NewFixed]. It is not safe for concurrent use.
 type Fixed struct {
 	timeout time.Duration
 	last    time.Time
@@ -17,22 +17,22 @@ type Fixed struct {
 
 var _ Estimator = (*Fixed)(nil)
 
-// NewFixed makes a detector with a time-out, which must be positive.
+// NewFixed returns a detector with the given timeout, which must be positive.
 func NewFixed(timeout time.Duration) (*Fixed, error) {
 	if timeout <= 0 {
-		return nil, fmt.Errorf("phi: a time-out of %v is not positive", timeout)
+		return nil, fmt.Errorf("phi: timeout %v must be positive", timeout)
 	}
 	return &Fixed{timeout: timeout}, nil
 }
 
-// Heartbeat records a heartbeat that arrived.
+// Heartbeat records the arrival of a heartbeat.
 func (f *Fixed) Heartbeat(at time.Time) {
 	if !f.begun || at.After(f.last) {
 		f.begun, f.last = true, at
 	}
 }
 
-// Level is the silence divided by the time-out.
+// Level returns the time since the last heartbeat, divided by the timeout.
 func (f *Fixed) Level(at time.Time) float64 {
 	if !f.begun {
 		return 0
@@ -40,7 +40,7 @@ func (f *Fixed) Level(at time.Time) float64 {
 	return max(0, float64(at.Sub(f.last))/float64(f.timeout))
 }
 
-// Deadline is the last heartbeat plus the time-out.
+// Deadline returns the time of the last heartbeat plus the timeout.
 func (f *Fixed) Deadline() time.Time {
 	if !f.begun {
 		return time.Time{}
@@ -50,14 +50,14 @@ func (f *Fixed) Deadline() time.Time {
 
 // ChenConfig configures a Chen detector.
 type ChenConfig struct {
-	Interval time.Duration // required: eta, between heartbeats as they are sent
-	Margin   time.Duration // alpha, beyond the time at which the next heartbeat is expected; default Interval
-	Window   int           // heartbeats that the expectation is made from; default 100
+	Interval time.Duration // required: the sender's heartbeat interval (eta)
+	Margin   time.Duration // the safety margin after the expected arrival time (alpha); default Interval
+	Window   int           // the number of recent heartbeats in the estimate; default 100
 }
 
-// Chen is the detector NFD-E of Chen, Toueg and Aguilera (section VI). It expects the next heartbeat at the mean of the
-// last ones, each moved on by the intervals since. It suspects the peer when Margin more has passed. A crash is
-// detected within Interval + Margin + the mean delay. It is not safe for concurrent use.
+// Chen is the NFD-E detector of Chen, Toueg and Aguilera (section VI). It estimates the next arrival time from the
+// sender's interval and the mean delay of recent heartbeats. It suspects the peer when a heartbeat is late by Margin. A
+// crash is detected within Interval + Margin + the mean delay. Chen is not safe for concurrent use.
 type Chen struct {
 	cfg    ChenConfig
 	base   time.Time // the time from which the offsets count
@@ -70,22 +70,22 @@ type Chen struct {
 
 var _ Estimator = (*Chen)(nil)
 
-// NewChen makes a detector that has heard nothing yet. The error names the field of ChenConfig that is wrong.
+// NewChen returns a detector that has seen no heartbeat yet. The error names each invalid ChenConfig field.
 func NewChen(cfg ChenConfig) (*Chen, error) {
 	cfg.Margin = cmp.Or(cfg.Margin, cfg.Interval)
 	cfg.Window = cmp.Or(cfg.Window, 100)
 	v := valid.New("phi: ChenConfig.")
 	v.Refuse(cfg.Interval <= 0, "Interval is required")
 	v.Refuse(cfg.Margin < 0, "Margin is negative")
-	v.Refuse(cfg.Window < 1 || cfg.Window > 1<<20, "Window is %d, not 1 to %d", cfg.Window, 1<<20)
+	v.Refuse(cfg.Window < 1 || cfg.Window > 1<<20, "Window is %d, must be between 1 and %d", cfg.Window, 1<<20)
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
 	return &Chen{cfg: cfg, window: newWindow(cfg.Window)}, nil
 }
 
-// Heartbeat records a heartbeat without a number. It derives the number from the time since the heartbeat before, in
-// intervals, rounded. If heartbeats have numbers, use Numbered.
+// Heartbeat records a heartbeat without a sequence number. It derives the number from the time since the previous
+// heartbeat, rounded to whole intervals. If heartbeats have sequence numbers, use [Chen.Numbered].
 func (c *Chen) Heartbeat(at time.Time) {
 	steps := uint64(1)
 	if c.begun && at.After(c.last) {
@@ -94,10 +94,9 @@ func (c *Chen) Heartbeat(at time.Time) {
 	c.Numbered(at, c.number+steps)
 }
 
-// Numbered records a heartbeat with its number, which the sender raises by one each Interval. A heartbeat that is not
-// newer than the newest one changes nothing before the Deadline. After the Deadline it shows that the sender was
-// restarted and numbers its heartbeats from the beginning. The detector also adapts to a sender that was paused for
-// long, from its third heartbeat on.
+// Numbered records a heartbeat with its sequence number, which the sender increments every Interval. Before the Deadline,
+// an old or duplicate number is ignored. After the Deadline, it means that the sender has restarted and reset its
+// numbers. After a long pause of the sender, the detector adapts at the third heartbeat.
 func (c *Chen) Numbered(at time.Time, number uint64) {
 	if c.begun && (at.Before(c.last) || number <= c.number && !at.After(c.Deadline())) {
 		return
@@ -129,7 +128,7 @@ func (c *Chen) follows(at time.Time, number uint64) bool {
 	return c.late < 3
 }
 
-// Deadline is the time at which the next heartbeat is expected, plus Margin.
+// Deadline returns the expected arrival time of the next heartbeat, plus Margin.
 func (c *Chen) Deadline() time.Time {
 	if !c.begun {
 		return time.Time{}
@@ -137,7 +136,7 @@ func (c *Chen) Deadline() time.Time {
 	return c.base.Add(time.Duration(c.window.mean()) + c.cfg.Interval + c.cfg.Margin)
 }
 
-// Level is the silence divided by the time between the last heartbeat and the Deadline.
+// Level returns the time since the last heartbeat, divided by the time between that heartbeat and the Deadline.
 func (c *Chen) Level(at time.Time) float64 {
 	if !c.begun {
 		return 0
