@@ -11,42 +11,42 @@ import (
 
 // Config configures a member. Only ID and, for Start, Transport are required.
 type Config struct {
-	ID        coterie.NodeID    // required: this member
-	Transport coterie.Transport // required by Start: package udp, or another; not closed by the Node
+	ID        coterie.NodeID    // required: this member's ID
+	Transport coterie.Transport // required by Start, usually from package udp; the Node does not close it
 	// Seed determines all random choices. It must be different for every member and every start, because the nonces of
-	// encrypted packets follow from it. Required by NewCore; Start draws it if it is 0.
+	// encrypted packets follow from it. Required by NewCore; if it is 0, Start chooses one at random.
 	Seed uint64
 
-	Address string // where others reach the Transport; default its Addr(), if it has that method
-	// Seeds are members to join by, whose addresses the Transport knows; default none: other members join this one.
-	// Where only an address is known, use transport.At(address).
+	Address string // the address to advertise; default the Transport's Addr(), if it has that method
+	// Seeds are the members to contact at startup. The Transport must know their addresses. If only an address is known, use
+	// transport.At(address). Without seeds, the default, this member waits for others to join it.
 	Seeds []coterie.NodeID
 	Meta  []byte   // metadata, at most MaxMeta bytes; default none
-	Keys  [][]byte // AES keys of 16, 24 or 32 bytes: the first encrypts, all decrypt; default none: in the clear
+	Keys  [][]byte // AES keys of 16, 24 or 32 bytes: the first encrypts, all decrypt; default no encryption
 
 	ProbeInterval time.Duration // P, the time between probes; default 500 ms
-	ProbeTimeout  time.Duration // how long a direct probe waits for its answer, less than P; default 0.4 P
+	ProbeTimeout  time.Duration // how long a direct probe waits for its ack, less than P; default 0.4 P
 	SuspicionMult int           // a suspicion lasts at least SuspicionMult * max(1, log10 n) * P; default 6
-	SyncInterval  time.Duration // between comparisons of the whole view with another member's; default 10 s
-	RetryInterval time.Duration // between attempts to reach unreachable members; default 10 s
-	ForgetAfter   time.Duration // Unreachable becomes Dead after so long, and Dead and Left are forgotten; default 24 h
-	MaxPacket     int           // bytes of a packet that the network carries whole, 512 to 65,000; default 1400, filled to 1100
+	SyncInterval  time.Duration // the time between comparisons of the full member list with another member; default 10 s
+	RetryInterval time.Duration // the time between attempts to reach unreachable members; default 10 s
+	ForgetAfter   time.Duration // the time until Unreachable becomes Dead, and until Dead and Left are removed; default 24 h
+	MaxPacket     int           // the largest unfragmented packet in bytes, 512 to 65,000; default 1400, filled to 1100
 
-	RoundTrips RoundTrips // gets the round trips of probes, as a coordinate.Tracker does; default none
+	RoundTrips RoundTrips // receives the round-trip times of probes, for example a coordinate.Tracker; default none
 
-	Log *slog.Logger // gets the malformed packets of other members; default silent
+	Log *slog.Logger // logs malformed packets from other members; default silent
 
 	fill  int  // bytes to which packets are filled: with names of 60 bytes they then fit into 1280 bytes
 	plain bool // runs SWIM without Lifeguard, for comparisons
 }
 
-// RoundTrips is a hook that measures the network by the probes. The Core calls it within Step, so its methods must not
-// block or call the Node. Members without the hook, and older versions, ignore the notes.
+// RoundTrips is a hook that measures network latency from the probes. The Core calls it within Step, so its methods must
+// not block or call the Node. Members without the hook ignore the notes.
 type RoundTrips interface {
 	// Note returns the bytes to add to an acknowledgement. A note over MaxNote bytes is left out.
 	Note() []byte
-	// Observe reports a probe that the peer itself answered by a datagram. The note is empty if the peer sent none. It is
-	// valid only during the call.
+	// Observe reports a probe that the peer acknowledged directly, by datagram. The note is empty if the peer sent none. It
+	// is valid only during the call.
 	Observe(peer coterie.NodeID, roundTrip time.Duration, note []byte)
 }
 
@@ -65,7 +65,7 @@ const (
 	fanout         = 3 // members that a round of gossip goes to
 	retransmitMult = 4 // lambda: each change is sent lambda * ceil(log10(n+1)) times
 	confirmations  = 3 // K of Lifeguard: independent suspicions that end the waiting early
-	suspicionMax   = 6 // beta of Lifeguard: an unconfirmed suspicion lasts so many times the least
+	suspicionMax   = 6 // beta of Lifeguard: an unconfirmed suspicion lasts this many times the minimum
 	maxHealth      = 8 // S of Lifeguard: the largest local health multiplier
 	seekers        = 8 // expected number of members that check a suspicion of others at once
 )
@@ -88,11 +88,11 @@ func (c Config) validate() error {
 	v := valid.New("swim: Config.")
 	v.Require(c.ID != "", "ID is required")
 	v.Require(len(c.ID) <= maxID, "ID is longer than %d bytes", maxID)
-	v.Require(c.Seed != 0, "Seed is required: another one for each member and each start")
+	v.Require(c.Seed != 0, "Seed is required, and must differ for each member and each start")
 	v.Require(len(c.Address) <= maxID, "Address is longer than %d bytes", maxID)
-	v.Require(len(c.Meta) <= MaxMeta, "Meta has %d bytes, at most %d", len(c.Meta), MaxMeta)
+	v.Require(len(c.Meta) <= MaxMeta, "Meta of %d bytes is over MaxMeta, %d", len(c.Meta), MaxMeta)
 	for _, seed := range c.Seeds {
-		v.Require(seed != "" && len(seed) <= maxID, "Seeds has an id of %d bytes, not 1 to %d", len(seed), maxID)
+		v.Require(seed != "" && len(seed) <= maxID, "Seeds has an id of %d bytes, must be 1 to %d", len(seed), maxID)
 	}
 	if _, err := newKeyring(c.Keys); err != nil {
 		v.Fail("Keys: %w", err)
@@ -105,10 +105,10 @@ func (c Config) validate() error {
 		{"ProbeInterval", c.ProbeInterval}, {"ProbeTimeout", c.ProbeTimeout}, {"SyncInterval", c.SyncInterval},
 		{"RetryInterval", c.RetryInterval}, {"ForgetAfter", c.ForgetAfter},
 	} {
-		v.Require(d.value >= least && d.value <= most, "%s is %v, not %v to %v", d.name, d.value, least, most)
+		v.Require(d.value >= least && d.value <= most, "%s is %v, must be between %v and %v", d.name, d.value, least, most)
 	}
 	v.Require(c.ProbeTimeout < c.ProbeInterval, "ProbeTimeout %v is not less than ProbeInterval %v", c.ProbeTimeout, c.ProbeInterval)
-	v.Require(c.SuspicionMult >= 1 && c.SuspicionMult <= 1000, "SuspicionMult is %d, not 1 to 1000", c.SuspicionMult)
-	v.Require(c.MaxPacket >= leastPacket && c.MaxPacket <= 65_000, "MaxPacket is %d, not 512 to 65,000", c.MaxPacket)
+	v.Require(c.SuspicionMult >= 1 && c.SuspicionMult <= 1000, "SuspicionMult is %d, must be between 1 and 1000", c.SuspicionMult)
+	v.Require(c.MaxPacket >= leastPacket && c.MaxPacket <= 65_000, "MaxPacket is %d, must be between 512 and 65,000", c.MaxPacket)
 	return v.Err()
 }

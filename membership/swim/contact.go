@@ -54,7 +54,7 @@ func (cs *contacts) index(seed coterie.NodeID) int {
 
 // Events for the Node, which knows the transport.
 type (
-	// moved asks the transport to reach a member at the address from which it speaks.
+	// moved asks the transport to use the address that a member now advertises.
 	moved struct {
 		id      coterie.NodeID
 		address string

@@ -15,7 +15,7 @@ import (
 
 // Core is one member's part of the protocol: pure, deterministic, without a goroutine or a clock. Invariants, held
 // between calls:
-//   - a member's (incarnation, life, state) never decreases, so that late messages change nothing
+//   - a member's (Incarnation, Life, State) never decreases, so that late messages change nothing
 //   - only a member itself raises its incarnation
 //   - this member is in its own table, alive, or left if it has left
 //   - every suspect has a suspicion with a deadline, and no other member has one
@@ -61,7 +61,7 @@ type Core struct {
 
 const never = math.MaxInt64
 
-// NewCore makes the pure machine. The error names every field of Config that is wrong.
+// NewCore returns a Core. The error names each invalid Config field.
 func NewCore(cfg Config) (*Core, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -95,9 +95,9 @@ func (c *Core) timers() [9]*int64 {
 	}
 }
 
-// Replay refuses every record: a Core saves none.
+// Replay rejects every record, because a Core saves none.
 func (c *Core) Replay([]byte) error {
-	return errors.New("swim: a member saves nothing, yet there is a record")
+	return errors.New("swim: unexpected journal record: a member keeps no persistent state")
 }
 
 // advance sets the time.
@@ -119,7 +119,7 @@ func (c *Core) advance(now time.Time) {
 	c.now = max(c.now, int64(now.Sub(c.epoch)))
 }
 
-// within draws a duration below d.
+// within returns a random duration of at most d.
 func (c *Core) within(d time.Duration) int64 { return c.rand.Int64N(int64(d)) + 1 }
 
 // Tick does the work that is due.
@@ -181,10 +181,10 @@ func (c *Core) Ready() coterie.Ready {
 	return c.out.Take()
 }
 
-// Step takes one packet. A malformed packet, or a packet that does not authenticate, is an error and changes nothing.
+// Step handles one packet. A malformed packet, or a packet that does not authenticate, is an error and changes nothing.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if from == "" || len(from) > maxID {
-		return fmt.Errorf("swim: packet of a node with an id of %d bytes", len(from))
+		return fmt.Errorf("swim: packet has an invalid sender id of %d bytes", len(from))
 	}
 	body, err := c.sealer.open(from, payload)
 	if err != nil {
@@ -414,7 +414,7 @@ func (c *Core) declare(m *member, s membership.State, by string) {
 	c.spread(m, []byte(by))
 }
 
-// forget gives up members that nobody has heard of for long, and drops members that it gave up long ago.
+// forget declares long-unreachable members dead, and removes members that have been dead or gone for long.
 func (c *Core) forget() {
 	c.forgetAt = c.now + int64(c.cfg.ForgetAfter/8)
 	before := c.now - int64(c.cfg.ForgetAfter)
@@ -441,25 +441,25 @@ func (c *Core) forget() {
 	}
 }
 
-// Metrics counts the work of a member, and shows its health.
+// Metrics holds a member's counters and its local health.
 type Metrics struct {
 	Probes        uint64 `help:"Probes that this member has begun."`
-	Failed        uint64 `help:"Probes that nobody answered in time."`
-	ByStream      uint64 `help:"Probes that only the stream answered. If it grows, datagrams do not get through."`
+	Failed        uint64 `help:"Probes that got no ack in time."`
+	ByStream      uint64 `help:"Probes that were acknowledged only over the stream. If it grows, datagrams do not get through."`
 	Suspicions    uint64 `help:"Suspicions that the probes of this member have begun."`
 	Failures      uint64 `help:"Members that were declared unreachable, here or elsewhere."`
 	Refutations   uint64 `help:"Times that this member has refuted a report about itself."`
 	PastLives     uint64 `help:"Times that this member was told of an earlier incarnation, or of another node with its id."`
-	Syncs         uint64 `help:"Whole views that were sent."`
+	Syncs         uint64 `help:"Full member lists that were sent."`
 	Sent          uint64 `help:"Packets that were sent."`
 	SentBytes     uint64 `help:"Bytes of the sent packets."`
 	Received      uint64 `help:"Packets that were received."`
 	ReceivedBytes uint64 `help:"Bytes of the received packets."`
 	Malformed     uint64 `help:"Packets that could not be decoded."`
-	Unauthentic   uint64 `help:"Packets that no key opens, or that came unencrypted although there are keys."`
+	Unauthentic   uint64 `help:"Packets that no key decrypts, or that arrived unencrypted although keys are set."`
 	Dropped       uint64 `help:"Broadcasts that were not passed on, because too many were in progress."`
 	Ignored       uint64 `help:"Members that were ignored because they were over the limit of 131,072."`
-	Health        int    `help:"The local health multiplier less one, from 0 (well) to 8. Time-outs are longer by so many times."`
+	Health        int    `help:"The local health multiplier minus one, from 0 (healthy) to 8. The multiplier scales the probe timeouts."`
 	Members       int    `help:"Members that are alive or suspect, this member included."`
 }
 

@@ -1,52 +1,85 @@
-// Package swim is group membership at a constant cost for each member. Every member learns which members are in the
-// group, which are alive, and the metadata of each.
+// Package swim is gossip-based group membership and failure detection, at a constant cost per member. Every member learns
+// which members are in the group, which are alive, and the metadata of each.
 //
-// Use it for groups of 8 to some thousands of members that come and go. It helps to find the servers of a service, to spread
-// load over live servers, and to fail over. For a fixed handful of members package heartbeat is simpler and reports more.
-// Views of different members may differ for a while. So do not use them to decide which node may write: use consensus
-// and fencing tokens.
+// Use it for service discovery, load balancing and failover in a changing group of 8 to several thousand members. For a
+// small fixed group, package heartbeat is simpler and reports more. Members may disagree for a while, so do not use swim
+// to decide which node may write: use consensus and fencing tokens.
+//
+// This code also imports [github.com/coterie-go/coterie/transport] and [github.com/coterie-go/coterie/transport/udp].
+// Error checks are omitted:
+//
+//	first, err := udp.Start(udp.Config{ID: "a", Listen: "127.0.0.1:0"})
+//	defer first.Close()
+//	a, err := swim.Start(swim.Config{ID: "a", Transport: first, Meta: []byte("rack 1")})
+//	defer a.Close()
+//
+//	second, err := udp.Start(udp.Config{ID: "b", Listen: "127.0.0.1:0"}) // usually in another process
+//	defer second.Close()
+//	b, err := swim.Start(swim.Config{ID: "b", Transport: second})
+//	defer b.Close()
+//
+//	err = b.Join(ctx, transport.At(first.Addr().String())) // the "host:port" of any member
+//	for _, m := range b.Members() {
+//		fmt.Printf("%s is %v %q\n", m.ID, m.State, m.Meta) // a is alive "rack 1"
+//	}
+//	err = b.Leave(ctx) // without Leave, the others report b as failed after Close
+//
+// If the transport listens on all interfaces, set Config.Address to the "host:port" to advertise.
+//
+// # Tasks
+//
+//   - Find the live members: [Node.Members] also lists members that failed or left, so compare State with
+//     [membership.Alive]. States and events are in [github.com/coterie-go/coterie/membership].
+//   - React to changes: range over [Node.Events], which yields one event at a time until Close. An event has a Member and
+//     a Kind, such as [membership.EventJoin], [membership.EventFail] or [membership.EventLeave]. [Node.Watch] takes a
+//     callback instead.
+//   - Join in the background: set Seeds in [Config] instead of calling [Node.Join].
+//   - Change this member's metadata: [Node.Update]. For typed metadata see [membership.As].
+//   - Send a small message to all members: [Node.Broadcast] and [Node.Receive].
+//   - Encrypt packets and rotate keys: Keys in [Config], and [Node.SetKeys].
+//   - Stop retrying a failed member: [Node.Remove].
+//   - Run the protocol in the simulator: [NewCore].
 //
 // # Guarantees
 //
 //   - Completeness: every connected member learns of every crash, within the time given below.
 //   - Late messages change nothing. While its process runs, a member goes from alive to suspect to unreachable,
-//     dead or left. It comes back only by its own message, with a higher incarnation. A restarted member outdoes the
+//     dead or left. It comes back only by its own message, with a higher incarnation. A restarted member overrides the
 //     records of its earlier process.
-//   - A member that returns under its name at another address is back within seconds, whether it had left or crashed. A
-//     seed that does not answer is tried at its first address too, so that its host name is looked up again.
-//   - After a partition, and after any loss of messages, views become equal without an operator.
-//   - Accuracy is eventual and cannot be more. While messages take longer than suspicions last, healthy members are
-//     declared unreachable. They come back as soon as they are heard.
-//   - Metadata of any size reaches a member from its owner or from other members, so a cut link does not keep it away.
-//   - A broadcast arrives at each member at most once, and with high probability. There is no order.
+//   - A member that restarts with the same ID at another address is back within seconds, whether it had left or crashed.
+//   - After a partition, and after any message loss, the member lists converge without an operator.
+//   - Accuracy is only eventual. While messages take longer than the suspicion timeout, healthy members are declared
+//     unreachable. They are alive again as soon as their messages arrive.
+//   - Metadata of any size reaches a member from its owner or from other members, so one broken link does not block it.
+//   - A broadcast arrives at each member at most once, and with high probability. Broadcasts are not ordered.
 //
 // # Fault model
 //
-// Members crash, pause, and restart without memory. Messages are lost, repeated, delayed and reordered, and links may
-// fail in one direction.
+// Members may crash, pause, and restart with empty state. Messages may be lost, duplicated, delayed and reordered, and
+// links may fail in one direction.
 //
-// Members are not Byzantine. With Config.Keys packets of strangers are dropped, but a member can send false records of
-// others. A recorded packet can be replayed, which is as harmless as a late packet. Keys hide contents, but neither
-// sizes nor the addresses of sender and receiver.
+// Byzantine members are not tolerated. With Config.Keys, unauthenticated packets are dropped, but a member can still send
+// false records about others. A recorded packet can be replayed, which is as harmless as a late packet. Encryption hides
+// contents, but not packet sizes or addresses.
 //
-// An ID belongs to one process at a time. Two processes with the same ID outdo each other forever, which
+// An ID belongs to one process at a time. Two processes with the same ID keep overriding each other, which
 // Metrics.PastLives shows.
 //
 // # Detection time
 //
-// P is ProbeInterval, n is the number of members, and least = SuspicionMult * max(1, log10 n) * P. The local health h
-// of the members that probe is 0 if they are well and 8 at worst. In a calm network a crashed member is
+// P is ProbeInterval, n is the number of members, and the minimum suspicion timeout is T = SuspicionMult * max(1, log10
+// n) * P. The local health h of a probing member ranges from 0 (healthy) to 8. In a healthy network a crashed member is
 //
 //   - first probed after P * e/(e-1) on average, and by each other member within (2n-1) P (twice that while many others
-//     are doubted);
+//     are suspected);
 //   - suspected one period (1+h) P later;
-//   - declared failed after least more if three others confirm the suspicion, and after 6 * least if none does;
-//   - known as failed to all members about log2(n) * P/5 later, because news goes to 3 members every P/5. Members that
-//     missed the news learn it within SyncInterval.
+//   - declared failed after another T if three others confirm the suspicion, and after 6 T if none does;
+//   - known as failed to all members about log2(n) * P/5 later, because updates go to 3 members every P/5. Members that
+//     missed the update learn it within SyncInterval.
 //
-// With the defaults and n = 32 the sum is 0.8 + 0.5 + 4.5 + 0.3 s = 6.1 s. The table has the times in the simulator
-// until all members know, with 6 crashes for each line. The last two columns count mistakes: how often a minute each
-// member was wrongly suspected, and wrongly declared failed.
+// With the defaults and n = 32 the sum is 0.8 + 0.5 + 4.5 + 0.3 s = 6.1 s. The table shows the simulated time until all
+// members know, with 6 crashes per row. The last two columns count false positives per member and minute: wrongly
+// suspected, and wrongly declared failed.
 //
 //	loss   median   worst   suspected   declared
 //	  0%    5.4 s    5.9 s     0            0
@@ -54,18 +87,18 @@
 //	 30%    6.6 s   12.6 s     6.5          0
 //	 50%   11.8 s   20.6 s     6.5          0
 //
-// A probe fails by mistake if the direct probe, the probes through all k = 3 helpers, and the probe by the stream are
-// all lost. At a loss of p each way, the probability is q * (1 - (1-p)^4)^k * q, where q = 1 - (1-p)^2. A mistake
-// becomes a failure if no refutation arrives in time, though each member tells several others each P/5.
+// A probe of a healthy member fails if the direct probe, all k = 3 indirect probes, and the fallback probe over a stream
+// are lost. At a loss rate of p each way, the probability is q * (1 - (1-p)^4)^k * q, where q = 1 - (1-p)^2. The member
+// is then declared failed only if no refutation arrives in time, although members gossip every P/5.
 //
 // # Load and limits
 //
-//   - A member sends one probe each P and answers one on average.
-//   - News of one change costs a member 4 * ceil(log10(n+1)) records of about 40 bytes.
-//   - A comparison of views is one small packet each SyncInterval. The view itself (40 n bytes) is sent only if the
-//     views differ.
-//   - A transport without a stream carries groups of any size. Views then travel in packets of at most MaxPacket, 64 of
-//     them at once. Metadata of much more than that takes long.
+//   - A member sends one probe every P, and acknowledges one on average.
+//   - Gossiping one change costs a member 4 * ceil(log10(n+1)) records of about 40 bytes.
+//   - Comparing member lists costs one small packet every SyncInterval. The full list (40 n bytes) is sent only if the
+//     lists differ.
+//   - A datagram-only transport supports groups of any size. Member lists are then sent in packets of at most MaxPacket,
+//     64 at a time. Metadata that is much larger than that spreads slowly.
 //
 // # Papers
 //
@@ -74,7 +107,7 @@
 //   - Dadgar, Phillips, Currey, Lifeguard: Local Health Awareness for More Accurate Failure Detection, 2018
 //     ("Lifeguard")
 //
-// The package goes beyond the papers in three points. Members compare their views by a hash at intervals. A member that
-// hears of a suspicion may probe the suspect out of turn. Partitions heal by themselves, because seeds and unreachable
-// members are tried again at a low rate.
+// The package extends the papers in three ways. Members periodically compare hashes of their member lists. A member that
+// learns of a suspicion may probe the suspect out of turn. Partitions heal automatically, because seeds and unreachable
+// members are retried at a low rate.
 package swim

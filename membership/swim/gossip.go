@@ -13,12 +13,12 @@ import (
 // gossipInterval is the time between rounds of gossip while there is news.
 func (c *Core) gossipInterval() time.Duration { return c.cfg.ProbeInterval / 5 }
 
-// transmits is how often each piece of news is sent: lambda * ceil(log10(n+1)).
+// transmits is how often each update is sent: lambda * ceil(log10(n+1)).
 func (c *Core) transmits() int {
 	return min(retransmitMult*int(math.Ceil(math.Log10(float64(c.up.count+1)))), maxTransmits-1)
 }
 
-// spread makes the present state of a member news, in place of older news about it.
+// spread queues a member's current state for gossip, replacing older updates about it.
 func (c *Core) spread(m *member, by []byte) {
 	c.news.addChange(m, by)
 	c.gossipSoon()
@@ -137,7 +137,7 @@ func (c *Core) sendWhole(to coterie.NodeID) {
 	c.out.Send(to, packet)
 }
 
-// Message is the event of a broadcast that arrived.
+// Message is a received broadcast. A Core emits it as an event.
 type Message struct {
 	From    coterie.NodeID
 	Payload []byte
@@ -156,7 +156,7 @@ func (c *Core) Broadcast(now time.Time, payload []byte) error {
 	c.advance(now)
 	body := appendUser(nil, string(c.cfg.ID), c.self.life, c.news.lastBroadcast+1, payload)
 	if most := c.cfg.MaxPacket*3/4 - c.sealer.overhead(); len(body) > most {
-		return fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(payload), most-(len(body)-len(payload)))
+		return fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, len(payload), most-(len(body)-len(payload)))
 	}
 	if !c.news.fits(body) {
 		return fmt.Errorf("swim: broadcast: %w", coterie.ErrOverloaded)

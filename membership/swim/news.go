@@ -2,7 +2,7 @@ package swim
 
 import "github.com/coterie-go/coterie/membership"
 
-// change is one piece of news that is being disseminated: about a member, or a broadcast of an application.
+// change is one update that is being disseminated: a member's state, or an application's broadcast.
 type change struct {
 	m       *member // nil for a broadcast
 	by      string  // the member that suspects m
@@ -70,8 +70,8 @@ func (q *queue) drop(ch *change) {
 // maxTransmits is more than retransmitMult * ceil(log10(maxMembers+1)).
 const maxTransmits = 64
 
-// take calls add with one piece of news after the other, while add finds space. The least sent news comes first, and
-// each piece at most once. News that was sent limit times is done.
+// take calls add with one update after another, while add finds space. The least sent update comes first, and each comes
+// at most once. An update that was sent limit times is done.
 func (q *queue) take(limit int, add func(*change) bool) {
 	var waiting [maxTransmits]int
 	for i := range q.levels {

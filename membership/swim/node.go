@@ -21,8 +21,8 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-// Node is a running [Core]. It owns the goroutine of its host, which has ended when Close returns. It is a
-// coterie.Detector and a membership.Group. Its methods are safe for concurrent use.
+// Node is a running [Core]. It owns one goroutine, which has exited when Close returns. It implements [coterie.Detector]
+// and [membership.Group]. Its methods are safe for concurrent use.
 type Node struct {
 	core      *guarded
 	host      *host.Host[*guarded]
@@ -115,8 +115,8 @@ func (r router) Send(to coterie.NodeID, payload []byte) error {
 	return r.Transport.Send(to, payload)
 }
 
-// Start runs a member. It asks the members in Config.Seeds for the others until one answers; a member without seeds
-// waits to be asked. The error names the field of Config that is wrong.
+// Start starts a member. The member contacts Config.Seeds in the background until one responds. Without seeds it waits
+// for others to join it. The error names each invalid Config field.
 func Start(cfg Config) (*Node, error) {
 	v := valid.New("swim: Config.")
 	if v.Require(cfg.Transport != nil, "Transport is required") {
@@ -124,13 +124,13 @@ func Start(cfg Config) (*Node, error) {
 		v.Require(id == cfg.ID, "ID is %q, but Config.Transport belongs to %q", cfg.ID, id)
 	}
 	if cfg.Seed == 0 {
-		cfg.Seed = drawSeed()
+		cfg.Seed = randomSeed()
 	}
 	if at, ok := cfg.Transport.(transport.Listener); ok && cfg.Address == "" {
 		host, _, err := net.SplitHostPort(at.Addr().String())
 		ip := net.ParseIP(host)
 		v.Refuse(err != nil || ip == nil || ip.IsUnspecified(),
-			"Address is required: Config.Transport listens at %v, where nobody can reach it", at.Addr())
+			"Address is required: Config.Transport listens at %v, which cannot be advertised to peers", at.Addr())
 		cfg.Address = at.Addr().String()
 	}
 	core, err := NewCore(cfg)
@@ -158,8 +158,8 @@ func Start(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// drawSeed draws a seed from the system, because nonces depend on it.
-func drawSeed() uint64 {
+// randomSeed returns a seed from crypto/rand, because nonces depend on it.
+func randomSeed() uint64 {
 	var b [8]byte
 	_, _ = crand.Read(b[:]) // never fails
 	return max(binary.BigEndian.Uint64(b[:]), 1)
@@ -262,7 +262,8 @@ func (n *Node) detour(id coterie.NodeID, said string) bool {
 	return book.SetPeer(id, home) == nil
 }
 
-// Members returns the members as they are now, this one included, sorted by ID; unreachable, dead and left ones too.
+// Members returns all known members, sorted by ID. It includes this member, and members that are unreachable, dead or
+// left.
 func (n *Node) Members() (members []membership.Member[[]byte]) {
 	n.core.do(func(c *Core) { members = c.Members() })
 	return members
@@ -274,17 +275,17 @@ func (n *Node) Member(id coterie.NodeID) (m membership.Member[[]byte], ok bool) 
 	return m, ok
 }
 
-// Events returns an iteration over the changes, preceded by a join of each member that is known. It waits for the next
-// one until the Node is closed; break ends it. A slow reader misses changes that were overtaken by later changes of the
-// same member, but never the last change.
+// Events returns an iterator that yields the state of each known member, as a join if it is alive, and then all changes.
+// The iterator blocks for the next event until the Node is closed; break ends it. A slow reader may miss intermediate
+// changes of a member, but never the last one.
 func (n *Node) Events() iter.Seq[membership.Event[[]byte]] { return n.feed.Events(n.Members) }
 
-// Watch implements coterie.Detector. It calls f on the node's goroutine.
+// Watch implements [coterie.Detector]. It calls f on the node's goroutine.
 func (n *Node) Watch(f func(coterie.NodeID, coterie.Liveness)) (cancel func()) {
 	return n.feed.Watch(n.Members, f)
 }
 
-// Receive sets the handler of broadcasts, nil for none. It must not block.
+// Receive sets the handler for broadcasts, or removes it if handle is nil. The handler must not block.
 func (n *Node) Receive(handle func(Message)) {
 	if handle == nil {
 		n.receive.Store(nil)
@@ -293,14 +294,15 @@ func (n *Node) Receive(handle func(Message)) {
 	n.receive.Store(&handle)
 }
 
-// Join asks more seeds for the others. It waits until one of these seeds lists this member as alive, with its present
-// incarnation and address. This holds also if the seed knew the member as left, suspect or dead, or at another address.
-// The other members learn of it by gossip.
+// Join joins a group through the given seeds. It waits until one of these seeds lists this member as alive, with its
+// current incarnation and address. This holds even if the seed knew the member as left, suspect or dead, or at another
+// address. The other members learn of the join by gossip.
 //
-// Without an argument the seeds of Config are asked again. If none of them is up, any member's answer counts. A seed may
-// be an address alone, transport.At("host:7946"). A member is not its own seed.
+// Without arguments, Join contacts Config.Seeds again. If none of them is up, a response from any member is enough. A
+// seed may be just an address: transport.At("host:7946"). A member is not its own seed. An unresponsive seed is also
+// retried at its original address, so that its host name is resolved again.
 //
-// Errors: the error of ctx, after which the seeds are still asked, and coterie.ErrClosed.
+// Errors: the context's error, after which the node keeps contacting the seeds, and [coterie.ErrClosed].
 func (n *Node) Join(ctx context.Context, seeds ...coterie.NodeID) error {
 	n.settle(seeds)
 	j := &join{seeds: slices.Clone(seeds), done: make(chan struct{})}
@@ -321,11 +323,11 @@ func (n *Node) Join(ctx context.Context, seeds ...coterie.NodeID) error {
 	if err != nil {
 		return err
 	}
-	asked := "the seeds of Config"
+	asked := "Config.Seeds"
 	if len(seeds) > 0 {
 		asked = fmt.Sprint(seeds)
 	}
-	what := "join: no answer from " + asked
+	what := "join: no response from " + asked
 	for round := 0; err == nil; round++ {
 		select {
 		case <-j.done:
@@ -341,8 +343,8 @@ func (n *Node) Join(ctx context.Context, seeds ...coterie.NodeID) error {
 	return err
 }
 
-// Leave announces to the other members that this one leaves, so that they do not take it for failed. It waits until
-// enough of them have heard it, about a second. Call Close afterwards. Errors: the error of ctx, and coterie.ErrClosed.
+// Leave announces that this member is leaving, so that the others do not report it as failed. It waits for the
+// announcement to spread, about a second. Call Close afterwards. Errors: the context's error, and [coterie.ErrClosed].
 func (n *Node) Leave(ctx context.Context) error {
 	n.mu.Lock()
 	goodbye := n.goodbye
@@ -382,23 +384,23 @@ func (n *Node) do(ctx context.Context, what string, f func(now time.Time, c *Cor
 	return result
 }
 
-// Update replaces this member's metadata. It returns when the metadata is on its way. There may be at most MaxMeta
-// bytes.
+// Update replaces this member's metadata, which may have at most [MaxMeta] bytes. It returns when the update is queued
+// for gossip.
 func (n *Node) Update(ctx context.Context, meta []byte) error {
 	return n.do(ctx, "update", func(now time.Time, c *Core) error { return c.Update(now, meta) })
 }
 
-// Broadcast spreads a payload to all members, best effort; see Core.Broadcast.
+// Broadcast spreads a payload to all members, best effort; see [Core.Broadcast].
 func (n *Node) Broadcast(ctx context.Context, payload []byte) error {
 	return n.do(ctx, "broadcast", func(now time.Time, c *Core) error { return c.Broadcast(now, payload) })
 }
 
-// Remove gives up a member that is unreachable; see Core.Remove.
+// Remove declares an unreachable member dead; see [Core.Remove].
 func (n *Node) Remove(ctx context.Context, id coterie.NodeID) error {
 	return n.do(ctx, "remove", func(now time.Time, c *Core) error { return c.Remove(now, id) })
 }
 
-// SetKeys replaces the keys; see Core.SetKeys.
+// SetKeys replaces the encryption keys; see [Core.SetKeys].
 func (n *Node) SetKeys(ctx context.Context, keys ...[]byte) error {
 	return n.do(ctx, "set keys", func(_ time.Time, c *Core) error { return c.SetKeys(keys...) })
 }
@@ -409,14 +411,14 @@ func (n *Node) Metrics() (m Metrics) {
 	return m
 }
 
-// Done is closed when the node has stopped.
+// Done returns a channel that is closed when the node has stopped.
 func (n *Node) Done() <-chan struct{} { return n.host.Done() }
 
 // Err returns why the node stopped by itself, nil if it did not.
 func (n *Node) Err() error { return n.host.Err() }
 
-// Close stops the node without a goodbye, and ends every iteration of Events. It leaves the transport open. Closing
-// twice is harmless.
+// Close stops the node and ends every iteration of Events. It does not notify the other members: call [Node.Leave] first.
+// It leaves the transport open. Closing twice is harmless.
 func (n *Node) Close() error {
 	err := n.host.Close()
 	n.feed.Close()

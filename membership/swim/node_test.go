@@ -193,7 +193,7 @@ func TestNodesInMemory(t *testing.T) {
 		defer cancelJoin()
 		err := nodes["b"].Join(ctx, "nobody")
 		require.ErrorIs(t, err, context.DeadlineExceeded)
-		require.EqualError(t, err, "swim: join: no answer from [nobody]: context deadline exceeded")
+		require.EqualError(t, err, "swim: join: no response from [nobody]: context deadline exceeded")
 	})
 }
 

@@ -19,7 +19,7 @@ type probe struct {
 	nacks     int
 }
 
-// scaled is a duration that grows while this member is not well (Lifeguard, LHA-Probe).
+// scaled is a duration that grows while this member is unhealthy (Lifeguard, LHA-Probe).
 func (c *Core) scaled(d time.Duration) int64 { return int64(d) * int64(1+c.health) }
 
 // adjustHealth changes the local health multiplier.
@@ -137,7 +137,7 @@ func (c *Core) answer(from coterie.NodeID, m *message) {
 		c.send(from)
 	}
 	if sender == nil {
-		c.sendDigest(from) // a stranger, perhaps from before this member was started
+		c.sendDigest(from) // an unknown sender, perhaps from before this member was started
 	}
 }
 

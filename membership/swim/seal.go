@@ -20,7 +20,7 @@ const (
 const nonceSize = 12
 
 var (
-	errUnsealed = errors.New("swim: packet in the clear, but this member has keys")
+	errUnsealed = errors.New("swim: packet is not encrypted, but this member has keys")
 	errNoKey    = errors.New("swim: packet does not authenticate with any key")
 )
 
@@ -68,7 +68,7 @@ func mix(x uint64) uint64 {
 	return x ^ x>>31
 }
 
-// sealer frames packets, and encrypts them if it has keys. With keys it opens no packet in the clear. It uses no nonce
+// sealer frames packets, and encrypts them if it has keys. With keys it rejects unencrypted packets. It uses no nonce
 // twice, also after a change of the keys.
 type sealer struct {
 	self   coterie.NodeID
@@ -111,7 +111,7 @@ func (s *sealer) open(from coterie.NodeID, packet []byte) ([]byte, error) {
 	case format == formatPlain:
 		return body, nil
 	case len(body) < nonceSize:
-		return nil, errors.New("swim: sealed packet ends early")
+		return nil, errors.New("swim: encrypted packet is truncated")
 	}
 	for _, to := range [...]coterie.NodeID{s.self, ""} { // the sender may know this member by its address only
 		s.bound = appendBound(s.bound[:0], from, to)

@@ -12,14 +12,14 @@ import (
 	"github.com/coterie-go/coterie/membership"
 )
 
-// Synced is the event that the view was compared with another member's view: this member now knows everything that the
-// other knows.
+// Synced is emitted after this member has compared its member list with another member. It now knows everything that the
+// other member knows.
 type Synced struct{ With coterie.NodeID }
 
-// Goodbye is the event that enough other members have heard of a Leave.
+// Goodbye is emitted after Leave, when the announcement has had enough gossip rounds to spread.
 type Goodbye struct{}
 
-// ErrUnknownMember is returned for an id that this member has never heard of, or has forgotten.
+// ErrUnknownMember is returned for an id that is not in the member list, or no longer in it.
 var ErrUnknownMember = errors.New("swim: unknown member")
 
 // joining is the progress of this member's entry into the group. While it is active, Core.retryAt is the time of the next
@@ -78,12 +78,12 @@ func (u *unreachable) ids() []coterie.NodeID {
 	return ids
 }
 
-// Join asks more seeds, and asks again now and then until an answer lists this member as alive. A [Synced] event
-// reports each answer. A member that has left comes back.
+// Join adds seeds and contacts them, retrying until a response lists this member as alive. A [Synced] event reports each
+// response. A member that has left rejoins.
 func (c *Core) Join(now time.Time, seeds ...coterie.NodeID) error {
 	for _, id := range seeds {
 		if id == "" || len(id) > maxID {
-			return fmt.Errorf("swim: join: seed with an id of %d bytes, not 1 to %d", len(id), maxID)
+			return fmt.Errorf("swim: join: seed with an id of %d bytes, must be 1 to %d", len(id), maxID)
 		}
 	}
 	c.advance(now)
@@ -166,7 +166,7 @@ func (c *Core) sendDigest(to coterie.NodeID) {
 	c.begin()
 	c.addMember(c.self)
 	if m := c.table.get(string(to)); m != nil && !m.up() {
-		c.addMember(m) // it shall speak up
+		c.addMember(m) // so that the member can refute its state
 	}
 	if boundTo(to) == "" {
 		c.appendCall(to)
@@ -193,7 +193,7 @@ func (c *Core) compare(from coterie.NodeID, hash uint64) {
 	c.send(from)
 }
 
-// stepSync takes a part of another member's view. It returns false if the packet is no such part.
+// stepSync takes a part of another member's view. It returns false if the packet is not such a part.
 func (c *Core) stepSync(from coterie.NodeID, msgs []message) bool {
 	if len(msgs) == 0 || msgs[0].kind != kindSync {
 		return false
@@ -233,8 +233,7 @@ func (c *Core) listedIn(part []message) bool {
 	return c.self.up() && (part[0].number == c.up.hash || slices.ContainsFunc(part, isSelf))
 }
 
-// Leave announces that this member leaves on purpose. A [Goodbye] event reports that enough other members have heard
-// it; then the host may be closed.
+// Leave announces that this member is leaving gracefully. After the [Goodbye] event the host may be closed.
 func (c *Core) Leave(now time.Time) {
 	c.advance(now)
 	if c.self.state == membership.Left {
@@ -253,10 +252,10 @@ func (c *Core) Leave(now time.Time) {
 	}
 }
 
-// Update replaces this member's metadata. It returns an error if there is more than MaxMeta of it.
+// Update replaces this member's metadata. It returns an error if meta is longer than [MaxMeta].
 func (c *Core) Update(now time.Time, meta []byte) error {
 	if len(meta) > MaxMeta {
-		return fmt.Errorf("swim: metadata of %d bytes, at most %d", len(meta), MaxMeta)
+		return fmt.Errorf("swim: metadata of %d bytes is over MaxMeta, %d", len(meta), MaxMeta)
 	}
 	c.advance(now)
 	m := c.self
@@ -278,9 +277,9 @@ func (c *Core) Update(now time.Time, meta []byte) error {
 	return nil
 }
 
-// Remove gives up an unreachable member, for all members: it is not tried again. If the member was only cut off, it
-// comes back by itself when it hears of its removal. Errors: [ErrUnknownMember], and an error for a member that is
-// alive or suspect.
+// Remove declares an unreachable member dead for the whole group, so that it is not retried. If the member was only
+// partitioned, it rejoins by itself when it learns of its removal. Errors: [ErrUnknownMember], and an error for a member
+// that is alive or suspect.
 func (c *Core) Remove(now time.Time, id coterie.NodeID) error {
 	c.advance(now)
 	m := c.table.get(string(id))
@@ -288,7 +287,7 @@ func (c *Core) Remove(now time.Time, id coterie.NodeID) error {
 	case m == nil:
 		return fmt.Errorf("%w: %q", ErrUnknownMember, id)
 	case m.up() || m == c.self:
-		return fmt.Errorf("swim: remove %s: it is %v", id, m.state)
+		return fmt.Errorf("swim: cannot remove %s: its state is %v", id, m.state)
 	case m.state == membership.Unreachable:
 		c.declare(m, membership.Dead, "")
 	}
@@ -296,7 +295,7 @@ func (c *Core) Remove(now time.Time, id coterie.NodeID) error {
 }
 
 // SetKeys replaces the keys: the first encrypts, all decrypt. To rotate, give every member (old, new), then every
-// member (new, old), then (new). It returns an error, and changes nothing, if a key is no AES key.
+// member (new, old), then (new). It returns an error, and changes nothing, if a key is not a valid AES key.
 func (c *Core) SetKeys(keys ...[]byte) error {
 	ring, err := newKeyring(keys)
 	if err != nil {

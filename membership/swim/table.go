@@ -17,7 +17,7 @@ type member struct {
 	since    int64  // the time of the last change of state
 	ext      *ext   // nil at rest
 	inc      uint32
-	life     uint32
+	life     uint32 // Member.Life: a random number that identifies one start of the process
 	metaSize uint32 // the full size of the metadata; if text has less, a fetch is due
 	idLen    uint8
 	addrLen  uint8
@@ -151,7 +151,7 @@ func (c *Core) emit(kind membership.Kind, m *member) {
 	c.out.Emit(membership.Event[[]byte]{Kind: kind, Member: c.value(m)})
 }
 
-// Members returns the known state of each member, this one included, sorted by ID: values that are safe to keep.
+// Members returns all known members, including this one, sorted by ID. The values are safe to keep.
 func (c *Core) Members() []membership.Member[[]byte] {
 	members := make([]membership.Member[[]byte], 0, c.table.count)
 	for m := range c.table.all {
