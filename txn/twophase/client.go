@@ -20,12 +20,12 @@ import (
 	"github.com/coterie-go/coterie/txn/internal/coordinator"
 )
 
-// AbortedError is the txn.ErrAborted of Run: the transaction had no effect on any node.
+// AbortedError is returned by Run for a transaction that had no effect on any node. It matches [txn.ErrAborted].
 type AbortedError struct {
 	ID     txn.ID
-	By     coterie.NodeID // the node that refused or did not answer; the coordinator itself if the work failed or ctx ended
+	By     coterie.NodeID // the node that voted No or did not respond; the coordinator if the work failed or ctx was done
 	Reason string         // the reason given by that node
-	Err    error          // the error of the work or of ctx; nil if a participant refused
+	Err    error          // the error from the work or from ctx; nil if a participant voted No
 }
 
 // Error names the transaction, the node and the reason.
@@ -43,10 +43,25 @@ func (e *AbortedError) Error() string {
 // Is reports whether target is txn.ErrAborted.
 func (e *AbortedError) Is(target error) bool { return target == txn.ErrAborted }
 
-// Unwrap returns the error of the work or of ctx.
+// Unwrap returns the error from the work or from ctx.
 func (e *AbortedError) Unwrap() error { return e.Err }
 
-// Coordinator is the part of a Node that runs transactions. Its methods are safe for concurrent use.
+// Coordinator is the part of a [Node] that runs transactions. Its methods are safe for concurrent use.
+//
+// # Unresponsive participants
+//
+// A call of Run takes one of the Config.MaxOpen slots of each of its participants. A participant is unresponsive once a
+// request for its incarnation or its vote has been pending for Config.PrepareTimeout. Until it responds, Run limits it to
+// a sixteenth of its slots, at least one, and returns [coterie.ErrOverloaded] beyond that. This keeps slots free at the
+// participants that share transactions with it. The protection has limits:
+//
+//   - Earlier calls keep their slots until they return: for about one more PrepareTimeout, plus the duration of their
+//     work.
+//   - The limit applies per coordinator and per unresponsive participant. Sixteen such shares can fill a healthy
+//     participant.
+//   - A coordinator lifts the limit after twice PrepareTimeout in which no call with the participant begins or ends.
+//   - Run cannot see which participant delays the work. Give the work a deadline.
+//   - [Core.Begin] enforces only MaxOpen.
 type Coordinator struct {
 	cfg     Config
 	host    *gated.Host[*Core]
@@ -71,17 +86,21 @@ type Coordinator struct {
 // Run returns nil when the decision to commit is durable. The participants commit then or, after a crash, later;
 // [Coordinator.RunVisible] waits for them. Otherwise the error is
 //
-//   - an *AbortedError (txn.ErrAborted) that wraps the error of work or ctx, or names the node that refused: nothing
-//     happened. It names at once a participant that neither the transport nor Config.Peers knows;
-//   - coterie.ErrUnknownOutcome if the node stopped during the decision: its next start knows the outcome;
-//   - coterie.ErrOverloaded, coterie.ErrClosed or the error of ctx if the transaction did not begin.
+//   - an [*AbortedError] ([txn.ErrAborted]) if the transaction had no effect. It wraps the error from work or ctx, or
+//     names the node that voted No. Run aborts at once if neither the transport nor Config.Peers knows a participant;
+//   - [coterie.ErrUnknownOutcome] if the node stopped during the decision: it knows the outcome after a restart;
+//   - [coterie.ErrOverloaded], [coterie.ErrClosed] or the context's error if the transaction did not begin.
 func (c *Coordinator) Run(ctx context.Context, participants []coterie.NodeID, work func(ctx context.Context, id txn.ID) error) error {
 	_, err := c.RunTimed(ctx, participants, work)
 	return err
 }
 
-// RunTimed is [Coordinator.Run], and also returns the commit time. A read at that time sees the transaction at every
-// participant. The time is zero if no participant proposed a time; see [txn.Timestamper].
+// RunTimed is like [Coordinator.Run], but also returns the commit time. A read at that time sees the transaction at every
+// participant. The time is zero if no participant proposed a time.
+//
+// A resource that is a [txn.Timestamper] proposes a time with its vote. The transaction commits everywhere at the
+// greatest proposal, even after crashes. The coordinator needs no clock. Pass the time to
+// [github.com/coterie-go/coterie/txn/mvcc.Store.ReadAt] for a snapshot across several stores.
 func (c *Coordinator) RunTimed(
 	ctx context.Context, participants []coterie.NodeID, work func(ctx context.Context, id txn.ID) error,
 ) (clock.Timestamp, error) {
@@ -89,10 +108,10 @@ func (c *Coordinator) RunTimed(
 	return d.Time, err
 }
 
-// RunVisible is [Coordinator.Run], and returns nil only when every participant has committed. A read that follows sees the
-// transaction. That takes a further round trip and sync, and up to 20 ms at an idle participant.
+// RunVisible is like [Coordinator.Run], but returns nil only when every participant has committed. A later read sees the
+// transaction. That takes one more round trip and sync, and up to 20 ms at an idle participant.
 //
-// If ctx ends or the node stops during that wait, the error is txn.ErrNotVisible: the transaction is committed.
+// If ctx is done or the node stops during that wait, the error is [txn.ErrNotVisible]: the transaction is committed.
 func (c *Coordinator) RunVisible(ctx context.Context, participants []coterie.NodeID, work func(ctx context.Context, id txn.ID) error) error {
 	d, err := c.run(ctx, participants, work)
 	if err != nil {
@@ -156,7 +175,7 @@ func (c *Coordinator) run(ctx context.Context, participants []coterie.NodeID, wo
 	return d, nil
 }
 
-const noAddress = "the transport has no address of this participant; check its name"
+const noAddress = "the transport has no address for this participant; check its name"
 
 // ballot is a transaction whose members must be asked for their votes.
 type ballot struct {
@@ -224,7 +243,7 @@ func (c *Coordinator) send(b *ballot) {
 // begin gives a transaction its ID and lets the core know. Run passes each step to the core by Post, in order, and does
 // not wait, because a round of the host may take as long as a sync.
 func (c *Coordinator) begin(members []member) (txn.ID, <-chan Decided, error) {
-	c.mu.Lock() // the core hears of the numbers in their order, on which its low rests
+	c.mu.Lock() // the core must get the numbers in order, because its low-water mark depends on that
 	defer c.mu.Unlock()
 	seq := c.next
 	id := makeID(c.cfg.ID, position{c.epoch, seq})
@@ -258,9 +277,8 @@ func (c *Coordinator) admit(ctx context.Context, participants []coterie.NodeID) 
 	return nil
 }
 
-// Settle waits for the transactions that this node coordinates and that were decided before the call. It returns when
-// all their participants have finished them. It polls the core, because it is for tests and an orderly shutdown, not
-// for the path of a request. Errors: ctx.Err(), coterie.ErrClosed.
+// Settle waits until all participants have finished the transactions that this node decided to commit before the call. It
+// polls, so use it in tests and for a graceful shutdown, not on the request path. Errors: ctx.Err(), [coterie.ErrClosed].
 func (c *Coordinator) Settle(ctx context.Context) error {
 	var open []txn.ID
 	err := c.host.Do(ctx, func(_ time.Time, core *Core) {

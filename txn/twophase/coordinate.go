@@ -17,12 +17,12 @@ type Phase byte
 // The phases. A participant that is Prepared is in doubt.
 const (
 	Working    Phase = iota + 1 // both: the application does its work
-	Voting                      // coordinator: votes are being gathered; participant: the resource is asked
+	Voting                      // coordinator: collecting votes; participant: the resource is preparing
 	Prepared                    // participant: voted yes, in doubt
-	Committing                  // coordinator: decided, not acknowledged by all; participant: the resource is told
-	Committed                   // participant: the resource has done it, the record and the acknowledgement wait
-	Aborting                    // participant: the resource is told
-	Refused                     // participant: will never vote yes, and the coordinator has not said that it knows
+	Committing                  // coordinator: decided, waiting for acknowledgements; participant: the resource is committing
+	Committed                   // participant: the resource has committed; the record and the acknowledgement are pending
+	Aborting                    // participant: the resource is aborting
+	Refused                     // participant: will never vote yes; the coordinator has not confirmed the abort yet
 )
 
 // String returns the phase's name in lower case.
@@ -51,7 +51,7 @@ type member struct {
 	work uint64 // its incarnation when the work began; noIncarnation if that does not matter
 }
 
-// membersOf are nodes that have said nothing.
+// membersOf returns the nodes as members that have not responded yet.
 func membersOf(nodes []coterie.NodeID) []member {
 	members := make([]member, len(nodes))
 	for i, n := range nodes {
@@ -108,7 +108,7 @@ func (c *Core) Begin(now time.Time, members []coterie.NodeID) (txn.ID, error) {
 		return "", fmt.Errorf("twophase: participants: %w", err)
 	}
 	if !c.started {
-		return "", fmt.Errorf("twophase: the start of the node is not durable yet: %w", coterie.ErrOverloaded)
+		return "", fmt.Errorf("twophase: node is still starting: %w", coterie.ErrOverloaded)
 	}
 	if err := c.load.Check(members, c.cfg.MaxOpen); err != nil {
 		return "", fmt.Errorf("twophase: %w", err)
@@ -120,7 +120,7 @@ func (c *Core) Begin(now time.Time, members []coterie.NodeID) (txn.ID, error) {
 // transactions before its oldest open one are over. It keeps the members.
 func (c *Core) open(seq uint64, members []member) *coord {
 	if seq != c.next {
-		panic(fmt.Sprintf("twophase: transaction %d begun, where %d is next", seq, c.next))
+		panic(fmt.Sprintf("twophase: transaction %d begun out of order, expected %d", seq, c.next))
 	}
 	t := &coord{id: makeID(c.cfg.ID, position{c.epoch, seq}), phase: Working, since: c.now, members: members}
 	c.next++
@@ -131,8 +131,8 @@ func (c *Core) open(seq uint64, members []member) *coord {
 	return t
 }
 
-// Prepare asks the members for their votes. The event Decided follows, at the latest after Config.PrepareTimeout. The
-// error is txn.ErrUnknown.
+// Prepare asks the members for their votes. A [Decided] event follows within Config.PrepareTimeout. Errors:
+// [txn.ErrUnknown] for an unknown ID, or an error if voting has already begun.
 func (c *Core) Prepare(now time.Time, id txn.ID) error {
 	c.now = now
 	t := c.coord.Get(id)
@@ -140,7 +140,7 @@ func (c *Core) Prepare(now time.Time, id txn.ID) error {
 		return fmt.Errorf("twophase: prepare %s: %w", id, txn.ErrUnknown)
 	}
 	if t.phase != Working {
-		return fmt.Errorf("twophase: prepare %s: it is %v", id, t.phase)
+		return fmt.Errorf("twophase: prepare %s: transaction is already %v", id, t.phase)
 	}
 	t.ask = newQuestion(id, position{c.epoch, c.oldest()}, t.members)
 	c.awaitVotes(t)
@@ -232,8 +232,8 @@ func (c *Core) remind(t *coord) {
 	c.decideAbort(t, t.waiting(saidNothing)[0], fmt.Sprintf("no vote within %v", c.cfg.PrepareTimeout))
 }
 
-// Abort aborts an undecided transaction. The event Decided follows. The error is txn.ErrUnknown, also for a decided
-// transaction.
+// Abort aborts an undecided transaction. A [Decided] event follows. It returns [txn.ErrUnknown] if the transaction is
+// unknown or already decided.
 func (c *Core) Abort(now time.Time, id txn.ID, reason string) error {
 	c.now = now
 	t := c.coord.Get(id)
@@ -264,19 +264,19 @@ func (c *Core) onVote(from coterie.NodeID, m *message) error {
 	case t.phase == Committing && (mem == nil || m.vote == txn.Yes):
 		return nil // repeated; a node that voted read-only is no longer a member
 	case mem == nil:
-		return fmt.Errorf("a vote of no member")
+		return fmt.Errorf("vote from a node that is not a participant")
 	case t.phase == Working:
-		return fmt.Errorf("a vote that was not asked for")
+		return fmt.Errorf("vote before Prepare")
 	case t.phase == Voting && (mem.said == saidOf(m.vote) || mem.said == saidReadOnly):
 		return nil // repeated; a read-only voter that has crashed since knows nothing of the transaction when asked again
 	case mem.said != saidNothing:
-		return fmt.Errorf("a second vote, the first was another: %w", txn.ErrContradiction)
+		return fmt.Errorf("vote conflicts with an earlier vote: %w", txn.ErrContradiction)
 	case m.vote == txn.No:
 		mem.said = saidNo
 		c.decideAbort(t, from, m.reason)
 		return nil
 	case mem.work == unknownIncarnation:
-		c.decideAbort(t, from, "it did not answer before the work began, so part of the work may be lost in a restart")
+		c.decideAbort(t, from, "participant did not respond before the work began, so part of the work may be lost in a restart")
 		return nil
 	}
 	mem.said, t.time = saidOf(m.vote), max(t.time, m.time)
@@ -380,10 +380,10 @@ func (c *Core) onAck(from coterie.NodeID, m *message) error {
 // journal is lost: it then knows nothing of its decisions, and must not answer for them.
 func (c *Core) checkMine(node coterie.NodeID, at position) error {
 	if node != c.cfg.ID {
-		return fmt.Errorf("%s coordinates it: %w", node, txn.ErrUnknown)
+		return fmt.Errorf("the coordinator is %s: %w", node, txn.ErrUnknown)
 	}
 	if !at.before(position{c.epoch, c.next}) {
-		return fmt.Errorf("it was not begun yet, is the journal of %s lost: %w", c.cfg.ID, txn.ErrUnknown)
+		return fmt.Errorf("transaction has not begun; %s may have lost its journal: %w", c.cfg.ID, txn.ErrUnknown)
 	}
 	return nil
 }

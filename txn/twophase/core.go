@@ -14,10 +14,10 @@ import (
 	"github.com/coterie-go/coterie/txn/internal/txnid"
 )
 
-// linger is how long a participant's note of a commit, and so its acknowledgement, waits for a forced write to ride on.
+// linger is how long a participant's commit record, and so its acknowledgement, waits to share a forced write.
 const linger = 20 * time.Millisecond
 
-// maxLazy is how many records may wait for one.
+// maxLazy is how many records may wait for a forced write.
 const maxLazy = 1024
 
 // checkpointAfter is the number of records before a checkpoint, in addition to four for each open transaction.
@@ -26,21 +26,21 @@ const checkpointAfter = 4096
 // maxRecent is how many outcomes a participant remembers to tell to others.
 const maxRecent = 4096
 
-// Events of a Core. The first three ask for a call of the resource, which the application makes outside the core and
-// answers by a call of the core.
+// Events of a Core. The first three ask the application to call the resource, outside the Core, and to report the result
+// to the Core.
 type (
-	// PrepareAsked asks for Participant.Prepare; the answer is Core.Voted.
+	// PrepareAsked asks for a call of Participant.Prepare. Report the vote with [Core.Voted].
 	PrepareAsked struct{ ID txn.ID }
-	// CommitAsked asks for Participant.Commit until it succeeds; the answer is Core.Settled.
+	// CommitAsked asks for calls of Participant.Commit until one succeeds. Then call [Core.Settled].
 	CommitAsked struct{ ID txn.ID }
-	// AbortAsked asks for Participant.Abort until it succeeds; the answer is Core.Settled.
+	// AbortAsked asks for calls of Participant.Abort until one succeeds. Then call [Core.Settled].
 	AbortAsked struct{ ID txn.ID }
 	// Decided reports the outcome of a transaction that this node coordinates. A commit is durable by then.
 	Decided struct {
 		ID        txn.ID
 		Committed bool
-		By        coterie.NodeID  // if aborted: the node that refused or did not answer; this node if it was asked to abort
-		Reason    string          // and why
+		By        coterie.NodeID  // if aborted: the node that voted No or did not respond; this node after Core.Abort
+		Reason    string          // if aborted: the reason
 		Time      clock.Timestamp // if committed: the commit time; zero if no participant proposed a time
 	}
 )
@@ -49,9 +49,14 @@ type (
 //
 //   - a transaction of the coordinator is committing only if a commit record precedes all its messages and events;
 //   - the coordinator drops a committed transaction only after every member that voted yes has acknowledged;
-//   - a prepared part leaves that state only by a decision of the coordinator, received from the coordinator or another
-//     part;
-//   - a part that answered "aborted" to another part without such a decision has logged that it will never vote yes.
+//   - a prepared participant leaves that state only on the coordinator's decision, received directly or from another
+//     participant;
+//   - a participant that replied "aborted" to another participant without such a decision has logged that it will never
+//     vote yes.
+//
+// While the coordinator is down, a participant that has not voted can abort the transaction for the others (cooperative
+// termination). It can do so only if it has never been restarted. A read-only vote is not recorded, so after a crash the
+// participant cannot know whether it cast one.
 //
 // A Core is not safe for concurrent use.
 type Core struct {
@@ -85,8 +90,7 @@ type Core struct {
 	records int       // since the last checkpoint
 }
 
-// NewCore returns the core of a node that has not replayed its journal. The error names the field of Config that is
-// wrong.
+// NewCore returns a Core that is ready to replay its journal. The error names each invalid Config field.
 func NewCore(cfg Config) (*Core, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -94,7 +98,7 @@ func NewCore(cfg Config) (*Core, error) {
 	return &Core{cfg: cfg.withDefaults(), lows: map[coterie.NodeID]position{}, left: map[coterie.NodeID]position{}}, nil
 }
 
-// Step takes one message. It returns an error and changes nothing if the message is malformed, its sender has no part
+// Step handles one message. It returns an error and changes nothing if the message is malformed, its sender has no part
 // in the transaction, or it contradicts the log (txn.ErrContradiction).
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.now = now
@@ -106,7 +110,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	switch m.kind {
 	case kindStarted:
 		if from != c.cfg.ID {
-			return fmt.Errorf("twophase: %s tells %s that it has started", from, c.cfg.ID)
+			return fmt.Errorf("twophase: unexpected Started message from %s to %s", from, c.cfg.ID)
 		}
 		c.started = c.started || m.epoch == c.epoch
 	case kindPrepare, kindPrepareIn:
@@ -129,8 +133,8 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	return nil
 }
 
-// Tick begins the node's work at the first call: it records a new epoch, so that no ID is used twice, and resumes the
-// transactions in the journal. Later calls repeat the messages that were not answered.
+// Tick runs the timers. The first call records a new epoch, so that no ID is used twice, and resumes the transactions in
+// the journal. Later calls resend the messages that got no response.
 func (c *Core) Tick(now time.Time) {
 	c.now = now
 	if c.next == 0 {
@@ -168,8 +172,8 @@ func (c *Core) sortedParts() []*part {
 	return slices.SortedFunc(c.part.Values(), func(a, b *part) int { return cmp.Compare(a.id, b.id) })
 }
 
-// Ready ends a batch. Records that need no sync of their own are written together with records that do, or when their
-// time has come.
+// Ready ends a batch. Records that need no sync of their own are written with the next forced write, or when they are
+// due.
 func (c *Core) Ready() coterie.Ready {
 	due := !c.lazyBy.IsZero() && !c.now.Before(c.lazyBy)
 	full := c.records > checkpointAfter+4*(c.coord.Len()+c.part.Len())

@@ -69,3 +69,53 @@ func Example() {
 	// orders: lamp
 	// stock: lamp
 }
+
+// A read after RunVisible sees the transaction at every participant.
+func ExampleCoordinator_RunVisible() {
+	ctx := context.Background()
+	shards := []coterie.NodeID{"orders", "stock"}
+	network := transport.NewNetwork(transport.NetworkConfig{})
+	stores, nodes := map[coterie.NodeID]*mvcc.Store{}, map[coterie.NodeID]*twophase.Node{}
+	for _, id := range shards {
+		store, err := mvcc.Open(mvcc.Config{})
+		if err != nil {
+			log.Panic(err)
+		}
+		defer store.Close()
+		node, err := twophase.Start(twophase.Config{
+			ID: id, Peers: twophase.NewPeers(shards...), Transport: network.Join(id),
+			Journal: new(host.MemoryJournal), Resource: store,
+		})
+		if err != nil {
+			log.Panic(err)
+		}
+		defer node.Close()
+		stores[id], nodes[id] = store, node
+	}
+	err := nodes["orders"].RunVisible(ctx, shards, func(_ context.Context, id txn.ID) error {
+		for _, shard := range shards {
+			tx, err := stores[shard].Join(id)
+			if err != nil {
+				return err
+			}
+			err = tx.Put("order/7", []byte("lamp"))
+			if err != nil {
+				return err
+			}
+		}
+		return nil // an error aborts the transaction in all stores
+	})
+	if err != nil {
+		log.Panic(err)
+	}
+	err = stores["stock"].View(ctx, func(tx *mvcc.Tx) error {
+		value, ok := tx.Get("order/7")
+		fmt.Println(string(value), ok) // lamp true
+		return nil
+	})
+	if err != nil {
+		log.Panic(err)
+	}
+	// Output:
+	// lamp true
+}

@@ -136,7 +136,7 @@ func TestIncarnationThatWasNotKnownInTime(t *testing.T) {
 		net.Cut("c", "p")
 		begun := time.Now()
 		err := c.node.Run(t.Context(), []coterie.NodeID{"p"}, work)
-		require.ErrorContains(t, err, "did not answer before the work began")
+		require.ErrorContains(t, err, "did not respond before the work began")
 		require.Less(t, time.Since(begun), time.Second)
 		require.NoError(t, c.node.Run(t.Context(), []coterie.NodeID{"p"}, work))
 		net.Cut("c", "p")

@@ -37,7 +37,7 @@ const (
 	kindStarted     kind = iota + 1 // a node to itself: its epoch is durable
 	kindPrepare                     // coordinator to participants
 	kindVote                        // and back
-	kindDecision                    // coordinator to participants, of its own accord
+	kindDecision                    // coordinator to participants, unsolicited
 	kindAck                         // participant: its commit is durable
 	kindInquire                     // a participant without news asks the coordinator or, with the peer flag, a participant
 	kindAnswer                      // to an inquiry, or to a vote that came too late; perhaps out of date
@@ -67,7 +67,7 @@ func (o outcome) String() string {
 	return [...]string{"pending", "committed", "aborted", "read-only"}[o]
 }
 
-// message is any message; which fields count depends on the kind.
+// message is any message; the kind determines which fields are used.
 type message struct {
 	kind    kind
 	id      txn.ID
@@ -237,17 +237,17 @@ func skipNodes(r *wire.Reader, nodes []coterie.NodeID) bool {
 }
 
 func checkNodes(nodes []coterie.NodeID) error {
-	const few = 16 // up to so many, looking is cheaper than a map
+	const few = 16 // up to this many, a linear search is cheaper than a map
 	var seen map[coterie.NodeID]bool
 	if len(nodes) > few {
 		seen = make(map[coterie.NodeID]bool, len(nodes))
 	}
 	for i, n := range nodes {
 		if n == "" {
-			return errors.New("a node without a name")
+			return errors.New("empty node ID")
 		}
 		if seen[n] || len(nodes) <= few && slices.Contains(nodes[:i], n) {
-			return fmt.Errorf("node %q twice", n)
+			return fmt.Errorf("node %q is listed twice", n)
 		}
 		if seen != nil {
 			seen[n] = true
@@ -289,7 +289,7 @@ func makeID(node coterie.NodeID, at position) txn.ID { return txnid.Make(node, a
 func parseID(id txn.ID) (coterie.NodeID, position, error) {
 	node, epoch, seq, ok := txnid.Parse(id)
 	if !ok {
-		return "", position{}, fmt.Errorf("twophase: %q is no transaction of this package: %w", id, txn.ErrUnknown)
+		return "", position{}, fmt.Errorf("twophase: %q is not a valid transaction ID: %w", id, txn.ErrUnknown)
 	}
 	return node, position{epoch, seq}, nil
 }

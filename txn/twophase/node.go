@@ -14,29 +14,30 @@ import (
 	"github.com/coterie-go/coterie/txn/internal/resource"
 )
 
-// Node is a running Core with its resource. It owns the goroutine of its host and one for each running call of the
-// resource. All have ended when Close returns. Its methods are safe for concurrent use.
+// Node is a running Core with its resource. It embeds a [Coordinator], so run transactions with [Coordinator.Run]. It
+// owns one goroutine for the Core and one for each running call of the resource. All have exited when Close returns. Its
+// methods are safe for concurrent use.
 type Node struct {
 	*Coordinator
 	resource *resource.Caller
 	prepares atomic.Uint64
 }
 
-// Start runs a node, and returns when the start is recorded in the journal. The error names the wrong field of Config,
+// Start starts a node, and returns when the start is recorded in the journal. The error names each invalid Config field,
 // or says why the journal cannot be used. The journal may belong to another node or protocol, or have a newer format
-// (*coterie.FormatError).
+// ([*coterie.FormatError]).
 func Start(cfg Config) (*Node, error) {
 	core, err := NewCore(cfg)
 	v := valid.New("twophase: Config.", err)
 	if v.Require(cfg.Transport != nil, "Transport is required") {
 		v.Require(cfg.Transport.LocalID() == cfg.ID, "ID is %q, but Config.Transport belongs to %q", cfg.ID, cfg.Transport.LocalID())
 	}
-	v.Require(cfg.Journal != nil, "Journal is required: a node that forgets its votes breaks them")
+	v.Require(cfg.Journal != nil, "Journal is required: votes and decisions must survive a restart")
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
 	if cfg.Peers == nil && cfg.Log != nil {
-		cfg.Log.Warn("twophase: Config.Peers is not set, so a node that returns without its journal goes unnoticed, and can split a decision",
+		cfg.Log.Warn("twophase: Config.Peers is not set, so a peer that loses its journal is not detected and can break atomicity",
 			"node", cfg.ID)
 	}
 	greeter := newGreeter(core.cfg)
@@ -75,13 +76,12 @@ func Start(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// Enlist tells the node that its resource has begun work under an ID. If the node does not learn the end of the
-// transaction, it then asks the coordinator. Call it where the work of remote coordinators arrives, after the resource
-// has begun the work. If Enlist fails, abort the work, because the transaction may have ended before the message with
-// the work arrived.
+// Enlist tells the node that its resource has begun work under an ID. If no decision arrives, the node then asks the
+// coordinator for the outcome. Call it in the handler that receives work from a remote coordinator, after the resource
+// has begun the work. If Enlist fails, abort the work, because the transaction may have ended before the request arrived.
 //
-// Errors: txn.ErrUnknown if the ID is not of this package or its transaction is over, coterie.ErrOverloaded,
-// coterie.ErrClosed, ctx.Err().
+// Errors: [txn.ErrUnknown] if the ID is invalid or its transaction has ended, [coterie.ErrOverloaded],
+// [coterie.ErrClosed], ctx.Err().
 func (n *Node) Enlist(ctx context.Context, id txn.ID) (err error) {
 	failed := n.host.Do(ctx, func(now time.Time, core *Core) { err = core.Enlist(now, id) })
 	return errors.Join(failed, err)
@@ -129,13 +129,13 @@ func (n *Node) report(now time.Time, core *Core) {
 	}
 }
 
-// Metrics counts the work of a Node since its start.
+// Metrics holds a Node's counters since its start.
 type Metrics struct {
 	Committed uint64 `help:"Transactions of Run that have committed."`
 	Aborted   uint64 `help:"Transactions of Run that were aborted."`
 	Unknown   uint64 `help:"Calls of Run that could not tell the outcome."`
 	Prepares  uint64 `help:"Votes that the resource was asked for."`
-	Retries   uint64 `help:"Calls of the resource's Commit, Abort and Prepared that failed and were repeated."`
+	Retries   uint64 `help:"Calls of the resource's Commit, Abort and Prepared that failed and were retried."`
 	Rejected  uint64 `help:"Messages that were malformed or contradicted the log."`
 	Syncs     uint64 `help:"Forced writes of the journal."`
 }
@@ -148,7 +148,8 @@ func (n *Node) Metrics() Metrics {
 	}
 }
 
-// Done is closed when the node has stopped, by Close or because its journal failed or was refused. Err returns the reason.
+// Done returns a channel that is closed when the node has stopped: after Close, or because its journal failed or was
+// rejected. [Node.Err] returns the reason.
 func (n *Node) Done() <-chan struct{} { return n.host.Done() }
 
 // Err returns the error that stopped the node. It is nil if the node did not stop by itself.

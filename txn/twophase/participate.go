@@ -17,7 +17,7 @@ type part struct {
 	coordinator coterie.NodeID
 	members     []coterie.NodeID
 	phase       Phase
-	logged      bool   // the journal speaks of it
+	logged      bool   // the journal has a record of the transaction
 	doomed      bool   // voting: the coordinator has aborted it, so the resource is told when it has answered
 	certain     bool   // aborting: the coordinator has decided so
 	settled     bool   // refused: the resource has aborted it
@@ -43,7 +43,7 @@ func (c *Core) dropPart(p *part) {
 
 // Enlist tells the node that its resource has begun work under an ID. Without Enlist, the node first learns of a
 // transaction when it is asked to prepare. With Enlist, it asks the coordinator for the outcome if no decision arrives,
-// so that the locks of the work are always released. Errors: txn.ErrUnknown if the ID is not of this package or its
+// so that the locks of the work are always released. Errors: txn.ErrUnknown if the ID is invalid or its
 // transaction has ended here, and then the caller must abort the work; coterie.ErrOverloaded.
 func (c *Core) Enlist(now time.Time, id txn.ID) error {
 	c.now = now
@@ -53,7 +53,7 @@ func (c *Core) Enlist(now time.Time, id txn.ID) error {
 	p := c.part.Get(id)
 	switch {
 	case c.recent.Get(id).known() || p != nil && (p.phase == Aborting || p.phase == Refused): // the resource may have been told before the work
-		return fmt.Errorf("twophase: enlist %s: it is over: %w", id, txn.ErrUnknown)
+		return fmt.Errorf("twophase: enlist %s: transaction has ended: %w", id, txn.ErrUnknown)
 	case p != nil:
 		return nil
 	case c.part.Len() >= c.cfg.MaxOpen:
@@ -96,7 +96,7 @@ func (c *Core) recoverShared(now time.Time, found, gone []txn.ID) {
 func (c *Core) onPrepare(from coterie.NodeID, m *message) error {
 	node, at := m.node, m.at
 	if from != node {
-		return fmt.Errorf("%s coordinates it", node)
+		return fmt.Errorf("the coordinator is %s", node)
 	}
 	low := c.lows[node]
 	if low.before(m.low) {
@@ -164,7 +164,7 @@ func (c *Core) vote(to coterie.NodeID, id txn.ID, v txn.Vote, reason string) {
 	c.send(to, &m)
 }
 
-// VotedAt is [Core.Voted] with the vote Yes and the time that a [txn.Timestamper] proposed.
+// VotedAt is like [Core.Voted] with the vote Yes, and adds the time that a [txn.Timestamper] proposed.
 func (c *Core) VotedAt(now time.Time, id txn.ID, proposed clock.Timestamp) error {
 	if p := c.part.Get(id); p != nil && p.phase == Voting {
 		p.time = proposed.Time
@@ -172,7 +172,7 @@ func (c *Core) VotedAt(now time.Time, id txn.ID, proposed clock.Timestamp) error
 	return c.Voted(now, id, txn.Yes, "")
 }
 
-// CommitTime returns the commit time of a transaction, for the answer to [CommitAsked]. The time is zero if no
+// CommitTime returns the commit time of a transaction, for the handler of [CommitAsked]. The time is zero if no
 // participant proposed a time, or if this node knows of no such commit.
 func (c *Core) CommitTime(id txn.ID) clock.Timestamp {
 	if p := c.part.Get(id); p != nil && (p.phase == Committing || p.phase == Committed) {
@@ -184,13 +184,13 @@ func (c *Core) CommitTime(id txn.ID) clock.Timestamp {
 	return clock.Timestamp{Time: c.recent.Get(id).time}
 }
 
-// Voted passes on the resource's answer to PrepareAsked. The error is txn.ErrUnknown for an ID without an unanswered
-// PrepareAsked.
+// Voted reports the resource's vote after [PrepareAsked]. It returns [txn.ErrUnknown] if no PrepareAsked is pending for
+// the ID.
 func (c *Core) Voted(now time.Time, id txn.ID, v txn.Vote, reason string) error {
 	c.now = now
 	p := c.part.Get(id)
 	if p == nil || p.phase != Voting && (p.phase != Refused || !p.doomed) {
-		return fmt.Errorf("twophase: a vote on %s that was not asked for: %w", id, txn.ErrUnknown)
+		return fmt.Errorf("twophase: vote on %s without a pending PrepareAsked: %w", id, txn.ErrUnknown)
 	}
 	if v > txn.ReadOnly {
 		v = txn.No
@@ -222,7 +222,7 @@ func (c *Core) Voted(now time.Time, id txn.ID, v txn.Vote, reason string) error 
 func (c *Core) onDecision(from coterie.NodeID, m *message) error {
 	node := m.node
 	if from != node {
-		return fmt.Errorf("%s coordinates it", node)
+		return fmt.Errorf("the coordinator is %s", node)
 	}
 	p := c.part.Get(m.id)
 	if p == nil {
@@ -234,12 +234,12 @@ func (c *Core) onDecision(from coterie.NodeID, m *message) error {
 			c.commitPart(p, m.time)
 		case Committing, Committed: // the acknowledgement is on its way
 		default:
-			return fmt.Errorf("the part is %v: %w", p.phase, txn.ErrContradiction)
+			return fmt.Errorf("the participant's phase is %v: %w", p.phase, txn.ErrContradiction)
 		}
 		return nil
 	}
 	if p.phase == Committing || p.phase == Committed {
-		return fmt.Errorf("the part is %v: %w", p.phase, txn.ErrContradiction)
+		return fmt.Errorf("the participant's phase is %v: %w", p.phase, txn.ErrContradiction)
 	}
 	c.abortPart(p)
 	return nil
@@ -252,7 +252,7 @@ func (c *Core) decisionOnUnknown(from coterie.NodeID, m *message) error {
 	switch {
 	case before.outcome == readOnly && m.outcome == aborted: // the vote has not arrived
 	case before.known() && before.outcome != m.outcome:
-		return fmt.Errorf("it was %v here: %w", before.outcome, txn.ErrContradiction)
+		return fmt.Errorf("the outcome on this node was %v: %w", before.outcome, txn.ErrContradiction)
 	case m.outcome == committed:
 		c.send(from, &message{kind: kindAck, id: m.id})
 	case !before.known() && c.part.Len() < 2*c.cfg.MaxOpen:
@@ -311,7 +311,7 @@ func (c *Core) Settled(now time.Time, id txn.ID) error {
 	case p != nil && p.phase == Refused:
 		p.settled = true
 	default:
-		return fmt.Errorf("twophase: settled %s, of which nothing was asked: %w", id, txn.ErrUnknown)
+		return fmt.Errorf("twophase: settled %s without a pending CommitAsked or AbortAsked: %w", id, txn.ErrUnknown)
 	}
 	return nil
 }

@@ -33,7 +33,7 @@ type openTxn struct {
 
 func (o openTxn) timed() bool { return o.time != 0 }
 
-// record is any record; which fields count depends on the kind.
+// record is any record; the kind determines which fields are used.
 type record struct {
 	kind recordKind
 	openTxn
@@ -136,7 +136,7 @@ func readTimes(r *wire.Reader, list []openTxn) {
 	}
 }
 
-// Replay restores one record. It refuses the journal of another node.
+// Replay restores one record. It rejects the journal of another node.
 func (c *Core) Replay(p []byte) error {
 	if greeting.IsRecord(p) {
 		return nil
@@ -150,7 +150,7 @@ func (c *Core) Replay(p []byte) error {
 	}
 	node, _, _ := parseID(rec.id)
 	if own := rec.kind == recordCommit || rec.kind == recordEnd; own && node != c.cfg.ID {
-		return fmt.Errorf("twophase: the journal holds %s as if %q had coordinated it", rec.id, c.cfg.ID)
+		return fmt.Errorf("twophase: the journal has a coordinator record for %s, which %q did not coordinate", rec.id, c.cfg.ID)
 	}
 	if c.epoch == 0 {
 		return nil // a journal may begin earlier than Keep asked for: the checkpoint follows
@@ -177,7 +177,7 @@ func (c *Core) replayCheckpoint(rec *record) error {
 		return fmt.Errorf("twophase: the journal belongs to %q, not to %q", rec.node, c.cfg.ID)
 	}
 	if rec.epoch < max(c.epoch, 1) {
-		return fmt.Errorf("twophase: the journal counts its starts down, from %d to %d", c.epoch, rec.epoch)
+		return fmt.Errorf("twophase: the journal's epoch goes backwards, from %d to %d", c.epoch, rec.epoch)
 	}
 	c.epoch, c.records = rec.epoch, 0
 	c.coord, c.part = txnid.Map[*coord]{}, txnid.Map[*part]{}

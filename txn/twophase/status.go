@@ -12,7 +12,7 @@ type Unfinished struct {
 	ID          txn.ID
 	Coordinator coterie.NodeID
 	Phase       Phase
-	Since       time.Time        // when the node heard of it, or voting began; zero if before its start
+	Since       time.Time        // when the node learned of the transaction, or voting began; zero if before the node's start
 	Waiting     []coterie.NodeID // at the coordinator: the nodes that have not voted, or not acknowledged
 }
 
@@ -25,8 +25,8 @@ type Open = Unfinished
 type Status struct {
 	ID           coterie.NodeID `metric:"-"`
 	Epoch        uint64         `metric:"gauge" help:"The number of this start of the node."`
-	Coordinating []Unfinished   `metric:"-"` // sorted by ID
-	Taking       []Unfinished   `metric:"-"` // those in which the resource takes part, sorted by ID
+	Coordinating []Unfinished   `metric:"-"` // the transactions that this node coordinates, sorted by ID
+	Taking       []Unfinished   `metric:"-"` // the transactions in which the resource takes part, sorted by ID
 	InDoubt      int            `help:"Transactions in which the resource has voted yes and waits for the decision."`
 }
 

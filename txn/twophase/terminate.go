@@ -111,7 +111,7 @@ func (c *Core) onAnswer(from coterie.NodeID, m *message) error {
 		return nil
 	}
 	if from != p.coordinator && !slices.Contains(p.members, from) {
-		return fmt.Errorf("an answer of no member")
+		return fmt.Errorf("response from a node that is not a participant")
 	}
 	switch {
 	case m.outcome == pending:
