@@ -9,11 +9,11 @@ import (
 
 const atAddress = "@"
 
-// At returns an id for the node that receives at an address, "host:port". The id does not depend on the node's own id.
-// It is for the first contact with a node that is known by address alone. Package udp can send to it.
+// At returns a placeholder id for the node that listens at an address, "host:port". Use it for the first contact with a
+// node whose real id is unknown. Package udp can send to such an id.
 func At(address string) coterie.NodeID { return coterie.NodeID(atAddress + address) }
 
-// AddressOf returns the address of an id that At has made, and false for any other id.
+// AddressOf returns the address in an id from [At], and false for any other id.
 func AddressOf(id coterie.NodeID) (address string, ok bool) {
 	address, ok = strings.CutPrefix(string(id), atAddress)
 	if !ok {

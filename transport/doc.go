@@ -1,48 +1,87 @@
-// Package transport carries payloads between nodes: an in-memory [Network], a [Mux] that shares one transport among
-// many protocols, and the [Identity] by which nodes know each other over TLS.
+// Package transport carries payloads between nodes. It has an in-memory [Network], a [Mux] that shares one transport
+// among many protocols, and an [Identity] for mutual TLS.
 //
-// Use a [Network] for nodes of one process: tests, examples, and services that keep several replicas in one binary. It loses
-// nothing on purpose and does not copy payloads. It therefore shows neither the effect of a lossy link on a protocol nor the
-// cost of encoding.
+// Use a Network for nodes in one process: tests, examples, and services that keep several replicas in one binary. Between
+// machines, use [github.com/coterie-go/coterie/transport/tcp]. Both provide the interface
+// [github.com/coterie-go/coterie.Transport], which the protocols take as Config.Transport.
 //
-//	network := transport.NewNetwork(transport.NetworkConfig{})
-//	alice, bob := network.Join("alice"), network.Join("bob") // each is a coterie.Transport
-//	bob.Receive(func(from coterie.NodeID, payload []byte) { fmt.Printf("%s says %s\n", from, payload) })
-//	err := alice.Send("bob", []byte("hello"))
+//	net := transport.NewNetwork(transport.NetworkConfig{})
+//	alice, bob := net.Join("alice"), net.Join("bob") // each is a coterie.Transport
+//	defer alice.Close()
+//	defer bob.Close()
 //
-// Between machines, begin with [github.com/coterie-go/coterie/transport/tcp.Start]. The child packages are:
+//	var arrived sync.WaitGroup
+//	arrived.Add(1)
+//	bob.Receive(func(from coterie.NodeID, payload []byte) { // runs on another goroutine; must not block
+//		fmt.Printf("%s says %s\n", from, payload)
+//		arrived.Done()
+//	})
+//	if err := alice.Send("bob", []byte("hello")); err != nil {
+//		fmt.Println(err)
+//	}
+//	arrived.Wait()
+//
+// # Tasks
+//
+//   - Partition two nodes in a test: [Network.Cut] and [Network.Heal], each with the two node ids.
+//   - Run several protocols over one transport: [NewMux] wraps the transport, and [Mux.Channel] returns a transport for
+//     each channel number.
+//   - Load TLS certificates: [LoadIdentity], or [NewThrowawayCA] in tests.
+//   - Rotate or revoke certificates without a restart: [WatchIdentity] or [Identity.Renew].
+//   - Contact a node whose address is known, but not its id: [At].
+//
+// # Guarantees
+//
+// Delivery is best effort. A transport may lose, delay, duplicate and reorder payloads, but it never alters one and never
+// blocks a sender. A payload that arrives before Receive has set a handler is lost. Neither side may modify a payload
+// after Send.
+//
+// A Network injects no random faults and does not copy payloads. It therefore shows neither the effect of a lossy link on
+// a protocol nor the cost of encoding.
+//
+// # Subpackages
 //
 //	package       purpose                                   choose it for
 //	tcp           Transport over TCP, with or without TLS   replication and messages of any size between known peers
-//	udp           Transport over UDP, one socket            small messages among many nodes that may be lost, such as membership
-//	rpc           calls with an answer, streams             services written in Go; unary calls also run over a Transport
+//	udp           Transport over UDP, one socket            small, loss-tolerant messages among many nodes, such as membership
+//	rpc           request-response calls, streams           services written in Go; unary calls also run over a Transport
 //	host          runs a coterie.Core in real time          every protocol in production, over any Transport
-//	sim           runs Cores in virtual time                tests with faults that follow from a seed
+//	sim           runs Cores in virtual time                tests with seeded fault injection
 //	sim/live      the faults of sim on running nodes        tests of whole programs; diagrams of real messages
 //	metrics       one endpoint for all Metrics snapshots    Prometheus, expvar, latency histograms, error budgets
 //	rpc/access    decides who may call a method             tokens, roles and rights of callers
 //	rpc/spans     records calls on both sides               the critical path of a slow call, the origin of an error
 //	load          calls a function at a given rate          latencies under load
-//	resilience    limiters, breakers, retries, shedding     calls to other services and the entrance of a server
+//	resilience    limiters, breakers, retries, shedding     calls to other services and admission control in a server
 //	overlay       flooding and routing among neighbours     study: super-peers, distance vector, link state
 //	transporttest tests of the coterie.Transport contract   a Transport of your own
 //
-// Guarantees: a transport is a [coterie.Transport], which is best effort. It may lose, delay, repeat and reorder payloads,
-// and it never blocks a sender.
-//
 // # Your own Transport
 //
-// The four methods of [coterie.Transport] are enough. The program examples/httptransport has them on a net/http server.
-// If payloads have a limit, Send must return [ErrTooLarge] beyond it. The Nodes of this library then send shorter batches, or
-// split a message of up to 128 MiB. For that they hold about 8 MiB and two such messages for each peer.
-// A split message advances by 16 payloads in a round trip, so a limit of a few KiB is slow between distant nodes.
+// Implement the four methods of [coterie.Transport], and make them safe for concurrent use. A [coterie.NodeID] is a
+// string type.
+//
+//   - LocalID() coterie.NodeID returns the id of the local node.
+//   - Send(to coterie.NodeID, payload []byte) error queues a payload without blocking, or drops it if the queue is full.
+//     It returns only permanent errors: [ErrUnknownPeer], [ErrTooLarge] or [coterie.ErrClosed].
+//   - Receive(handle func(from coterie.NodeID, payload []byte)) sets the handler, or removes it if handle is nil. Deliver
+//     the payloads of one peer one at a time.
+//   - Close() error stops the transport, and may be called twice. After Close or Receive(nil) returns, the old handler
+//     must not be running.
+//
+// Test it with [github.com/coterie-go/coterie/transport/transporttest.Run]. The program examples/httptransport implements
+// the methods on a net/http server.
+//
+// If payloads have a size limit, Send must return [ErrTooLarge] beyond it. The Nodes of this library then send smaller
+// batches, or split a message of up to 128 MiB. For that they buffer about 8 MiB and two such messages per peer. A split
+// message advances by 16 payloads per round trip, so a limit of a few KiB is slow between distant nodes.
 //
 // These interfaces are optional:
 //   - [PeerSetter]: the transport gets the addresses of members that join or move, or for which Send returns [ErrUnknownPeer].
-//   - [PeerBook]: removed members are forgotten, or get your own address back.
+//   - [PeerBook]: when a member is removed, its address is deleted, or reset to the address that you configured.
 //   - [PeerLocator]: the transport gets several addresses of a peer, and tries them in turn.
-//   - [Listener]: package swim needs no Config.Address. A channel of a Mux lacks it.
-//   - [PeerWatcher]: a closed connection starts an election before the time-out.
-//   - [PartsSender]: a Mux copies no payload.
-//   - [SideCarrier]: followers pass calls to their leader. A channel of a Mux has it over any transport.
+//   - [Listener]: package swim needs no Config.Address. A Mux channel does not implement it.
+//   - [PeerWatcher]: a closed connection starts an election before the timeout.
+//   - [PartsSender]: a Mux does not copy payloads.
+//   - [SideCarrier]: followers forward calls to their leader. A Mux channel implements it over any transport.
 package transport

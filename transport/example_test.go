@@ -48,7 +48,7 @@ func ExampleMux() {
 	// Output: alice elects bob
 }
 
-// A node's certificate says who it is.
+// A node's certificate proves its id.
 func ExampleIdentity() {
 	ca, err := transport.NewThrowawayCA() // for demonstrations; LoadIdentity reads real certificates
 	if err != nil {

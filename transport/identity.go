@@ -22,18 +22,18 @@ var ErrIdentity = errors.New("transport: certificate does not name the node")
 // uriScheme is the scheme of the URI in a certificate that names a node.
 const uriScheme = "coterie"
 
-// Identity is the proof by which a node and its peers know each other: certificates for mutual TLS 1.3. An older TLS is
-// refused.
+// Identity holds the certificates with which a node and its peers authenticate each other by mutual TLS 1.3. Older TLS
+// versions are rejected.
 //
 // A certificate names a node if one of its DNS names is equal to the node's id, byte for byte and without wildcards. It
 // also names the node if one of its URIs is coterie:<id>, percent-encoded where a URI requires it. The common name is
-// ignored (RFC 6125, section 6.4.4). The certificate must be good for both client and server authentication.
+// ignored (RFC 6125, section 6.4.4). The certificate must be valid for both client and server authentication.
 //
-// Renew replaces both while nodes use the Identity. The fields then keep the first certificate and the first roots, and
-// must not be changed. Do not copy an Identity that a node uses.
+// [Identity.Renew] replaces the certificate and the roots while nodes use the Identity. The fields keep their original
+// values, and must not be changed. Do not copy an Identity that is in use.
 type Identity struct {
 	Certificate tls.Certificate // this node's certificate, with its private key
-	Roots       *x509.CertPool  // authorities that issue the peers' certificates
+	Roots       *x509.CertPool  // the CAs that issue the peers' certificates
 
 	authorities authorities // the Roots with their revocation lists; empty unless ParseIdentity has made the Identity
 
@@ -43,15 +43,16 @@ type Identity struct {
 	connections map[*connection]struct{} // the connections of AfterRevoked
 }
 
-// LoadIdentity reads an Identity from three PEM files: the node's certificate, followed by intermediates if any; its
-// private key; the authorities of its peers.
+// LoadIdentity reads an Identity from three PEM files. They hold the node's certificate with any intermediates after it,
+// its private key, and the CA certificates for its peers.
 //
-// The last file may also have X.509 revocation lists. A root of that file must have signed each list that revokes a certificate.
-// For the list of an intermediate, add the intermediate to the roots. Several lists of one root all apply. A list without a
-// number has the number 0.
+// The roots file may also hold X.509 certificate revocation lists (CRLs). Each list that revokes a certificate must be
+// signed by a CA in that file. To use an intermediate's list, add the intermediate to the roots. All lists of one CA
+// apply. A list without a CRL number has the number 0.
 //
-// A file may have byte-order marks, indented lines, and text between its blocks. A block that is cut or damaged is an error.
-// An intact authority that crypto/x509 cannot use is not trusted. That is an error only if no other authority is left.
+// A file may have byte-order marks, indented lines, and text between its blocks. A truncated or damaged block is an
+// error. An intact CA certificate that crypto/x509 cannot use is not trusted. That is an error only if no other CA is
+// left.
 func LoadIdentity(certFile, keyFile, rootsFile string) (*Identity, error) {
 	files, err := readFiles(certFile, keyFile, rootsFile)
 	if err != nil {
@@ -71,13 +72,13 @@ func readFiles(names ...string) (files [][]byte, _ error) {
 	return files, nil
 }
 
-// ParseIdentity is LoadIdentity for the contents of the files.
+// ParseIdentity is like [LoadIdentity], but takes the contents of the files.
 func ParseIdentity(certPEM, keyPEM, rootsPEM []byte) (*Identity, error) {
 	files := [...][]byte{certPEM, keyPEM, rootsPEM}
 	for i, name := range [...]string{"certificate", "key", "roots"} {
 		var err error
 		if files[i], err = cleanPEM(files[i]); err != nil {
-			return nil, fmt.Errorf("transport: identity: the file of the %s: %w", name, err)
+			return nil, fmt.Errorf("transport: identity: %s file: %w", name, err)
 		}
 	}
 	cert, err := tls.X509KeyPair(files[0], files[1])
@@ -118,7 +119,7 @@ func (i *Identity) usable() (*x509.Certificate, error) {
 		return nil, err
 	}
 	if now := time.Now(); now.After(leaf.NotAfter) {
-		return nil, fmt.Errorf("transport: Identity.Certificate expired at %s, and it is %s; renew the certificate",
+		return nil, fmt.Errorf("transport: Identity.Certificate expired at %s, and the current time is %s; renew the certificate",
 			leaf.NotAfter.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 	}
 	return leaf, nil
@@ -150,13 +151,15 @@ func hasUsage(cert *x509.Certificate, usage x509.ExtKeyUsage) bool {
 }
 
 // Renew replaces the certificate, the roots and the revocation lists, for every later handshake of the nodes that use the Identity.
-// It ends the connections of revoked peers at once. Other connections stay until their certificate has expired. Load the renewed
-// files by LoadIdentity, and do not change newer afterwards. Renew is safe during handshakes. [WatchIdentity] calls it when files change.
+// It closes the connections of revoked peers at once. Other connections stay open until their certificate expires. Load
+// the renewed files with [LoadIdentity], and do not change newer afterwards. Renew is safe during handshakes.
+// [WatchIdentity] calls it when files change.
 //
-// Renew returns an error and changes nothing if newer is incomplete or its certificate has expired. The same holds if the
-// certificate does not name a node that uses the Identity, or lacks a usage that the present certificate has.
-// It also refuses a revocation list with a lower number than the present list, and the loss of a list whose root stays.
-// Only a list with a higher number may leave out a revoked certificate.
+// Renew returns an error and changes nothing in these cases:
+//   - The new Identity is incomplete, or its certificate has expired.
+//   - The certificate does not name a node that uses the Identity, or lacks a key usage that the current certificate has.
+//   - A revocation list has a lower number than the current list, or is missing although its CA is still trusted.
+//   - A revocation list omits a revoked certificate without having a higher number.
 func (i *Identity) Renew(newer *Identity) error {
 	if newer == nil {
 		return errors.New("transport: renew: the newer Identity is nil")
@@ -190,7 +193,7 @@ func (i *Identity) Renew(newer *Identity) error {
 	return nil
 }
 
-// Expires returns the end of the present certificate, or the zero time if there is no certificate.
+// Expires returns the expiry time of the current certificate, or the zero time if there is no certificate.
 func (i *Identity) Expires() time.Time {
 	leaf, err := i.latest().leaf()
 	if err != nil {
@@ -224,12 +227,12 @@ func (i *Identity) leaf() (*x509.Certificate, error) {
 	return leaf, nil
 }
 
-// ServerTLS returns a configuration that requires of every client a certificate of Identity.Roots. The configuration does
-// not know which node the client is: the client says its id, and CheckPeer confirms it. Its VerifyConnection refuses revoked
-// certificates, so a function that replaces it must call it.
+// ServerTLS returns a configuration that requires a client certificate issued by Identity.Roots. The configuration does
+// not know which node the client is: the client sends its id, and [CheckPeer] confirms it. Its VerifyConnection rejects
+// revoked certificates, so a function that replaces it must call it.
 //
-// The configuration holds the certificate and the roots of this moment. A server of your own follows Renew if it makes
-// one for each connection, by tls.Config.GetConfigForClient. See also [Identity.AfterRevoked].
+// The configuration holds the certificate and the roots at the time of the call. To pick up renewals in your own server,
+// call ServerTLS for each connection, from tls.Config.GetConfigForClient. See also [Identity.AfterRevoked].
 func (i *Identity) ServerTLS() *tls.Config {
 	latest := i.latest()
 	return &tls.Config{
@@ -242,8 +245,9 @@ func (i *Identity) ServerTLS() *tls.Config {
 	}
 }
 
-// ClientTLS returns a configuration for one connection to a node. It shows the certificate, and refuses a server whose
-// certificate is not of Identity.Roots, is revoked, or names another node. The network name that was dialled does not matter.
+// ClientTLS returns a configuration for one connection to a node. It sends this node's certificate. It rejects a server
+// whose certificate is not issued by Identity.Roots, is revoked, or names another node. The host name that was dialled
+// does not matter.
 func (i *Identity) ClientTLS(peer coterie.NodeID) *tls.Config {
 	latest := i.latest()
 	return &tls.Config{
@@ -263,7 +267,7 @@ func (i *Identity) ClientTLS(peer coterie.NodeID) *tls.Config {
 // verify returns an error unless a chain leads to the Roots.
 func (i *Identity) verify(usage x509.ExtKeyUsage, chain ...*x509.Certificate) error {
 	if len(chain) == 0 {
-		return fmt.Errorf("%w: none was shown", ErrIdentity)
+		return fmt.Errorf("%w: the peer sent no certificate", ErrIdentity)
 	}
 	intermediates := x509.NewCertPool()
 	for _, cert := range chain[1:] {
@@ -273,17 +277,16 @@ func (i *Identity) verify(usage x509.ExtKeyUsage, chain ...*x509.Certificate) er
 	return err
 }
 
-// CheckPeer returns an error unless the other side of a TLS connection, whose handshake is complete and has verified
-// its certificate, is the node.
+// CheckPeer returns an error unless the peer of a TLS connection is the given node. The handshake must be complete and
+// must have verified the peer's certificate.
 func CheckPeer(state tls.ConnectionState, id coterie.NodeID) error {
 	if len(state.PeerCertificates) == 0 {
-		return fmt.Errorf("%w: none was shown", ErrIdentity)
+		return fmt.Errorf("%w: the peer sent no certificate", ErrIdentity)
 	}
 	return CheckCertificate(state.PeerCertificates[0], id)
 }
 
-// CheckCertificate returns an error, which is ErrIdentity, unless the certificate names the node. It does not verify
-// the certificate.
+// CheckCertificate returns [ErrIdentity] unless the certificate names the node. It does not verify the certificate.
 func CheckCertificate(cert *x509.Certificate, id coterie.NodeID) error {
 	if id == "" {
 		return fmt.Errorf("%w: the id is empty", ErrIdentity)

@@ -8,22 +8,24 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// PeerLocator is an optional interface of a transport. By it a protocol adds addresses to those that the owner of the
-// transport has set, and withdraws them again. Package tcp implements it, and so does a channel of a Mux.
+// PeerLocator is an optional interface of a transport. It lets a protocol add and withdraw peer addresses, on top of the
+// addresses that the transport's owner has set. Package tcp implements it, and so does a Mux channel.
 type PeerLocator interface {
-	// LocatePeer replaces the addresses that earlier calls gave for a peer. If moved is set, the transport changes to
-	// the first address at once. Otherwise it keeps its present address while that address is given and answers. A call
-	// without addresses leaves only the owner's address, or removes the peer if the owner has set none. A single empty
-	// address says that the caller needs the peer, but knows no address: the peer keeps the addresses that it has. The
-	// caller must not change addresses afterwards.
+	// LocatePeer replaces the addresses that earlier calls gave for a peer. If moved is set, the transport switches to the
+	// first address at once. Otherwise it keeps its current address while that address is listed and reachable.
+	//
+	// A call without addresses leaves only the owner's address, or removes the peer if the owner has set none. A single empty
+	// address means that the caller needs the peer, but knows no address: the peer keeps its addresses. The caller must not
+	// modify addresses afterwards.
 	LocatePeer(id coterie.NodeID, addresses []string, moved bool) error
 }
 
 // Locator returns the PeerLocator of a transport, or nil if the transport uses no addresses.
 //
-// For a transport that is only a [PeerSetter], Locator returns an adapter. The adapter cannot tell whether an address answers, so
-// it falls back to no other address. It restores the owner's address if the transport is a [PeerBook]. Otherwise it removes no peer,
-// and sets a first address only with moved, because the owner may have set one. Use moved when Send returns [ErrUnknownPeer].
+// For a transport that is only a [PeerSetter], Locator returns an adapter. The adapter cannot tell whether an address is
+// reachable, so it never falls back to another address. It restores the owner's address if the transport is a [PeerBook].
+// Otherwise it never removes a peer, and sets a first address only if moved is true, because the owner may have set one.
+// Set moved when Send returns [ErrUnknownPeer].
 func Locator(t coterie.Transport) PeerLocator {
 	switch t := t.(type) {
 	case PeerLocator:
@@ -40,7 +42,7 @@ type PeerSetter interface {
 	SetPeer(id coterie.NodeID, address string) error
 }
 
-// PeerBook is a [PeerSetter] that also returns its addresses. With it a protocol keeps the addresses that the owner has set.
+// PeerBook is a [PeerSetter] that also returns its addresses. It lets a protocol preserve the addresses that the owner has set.
 type PeerBook interface {
 	PeerSetter
 	// Peer returns the address of a peer, or "".

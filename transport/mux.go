@@ -22,14 +22,14 @@ const (
 // SideCarrier is an optional interface of a transport that carries a second transport between the same nodes. A channel
 // of a Mux implements it. The nodes of package consensus forward calls to their leader on it.
 type SideCarrier interface {
-	// Side returns the second transport, the same one until that is closed. It closes with the first transport. It takes
-	// no channel number. A Mux of release 1 or 2 drops its payloads. A wrapper returns nil if the transport below it
-	// has no side.
+	// Side returns the second transport. Repeated calls return the same transport until it is closed. It is closed together
+	// with the first transport, and uses no channel number. A wrapper returns nil if the underlying transport has no side
+	// transport.
 	Side() coterie.Transport
 }
 
-// PartsSender is an optional interface of a transport that can send a payload given in two parts without joining them
-// first. A Mux uses it to put a channel's number ahead of a payload that it may not change. Package tcp implements it.
+// PartsSender is an optional interface of a transport that can send a payload in two parts without concatenating them. A
+// Mux uses it to prepend the channel number without copying the payload. Package tcp implements it.
 type PartsSender interface {
 	coterie.Transport
 	// SendParts sends head and payload as one payload, as Send would. The caller must not change them afterwards.
@@ -46,11 +46,11 @@ type Gatherer = PartsSender
 // are dropped and counted. A channel costs a few hundred bytes and no goroutine, so ten thousand Raft groups may share
 // a connection.
 //
-// A channel passes on the abilities of the transport below: it is a [PeerWatcher], a [PeerLocator] and a [PeerBook]. A peer keeps an
-// address while any open channel has that address. A channel is also a [SideCarrier].
+// A channel forwards the optional interfaces [PeerWatcher], [PeerLocator] and [PeerBook] to the underlying transport. A
+// peer keeps an address while any open channel has that address. A channel is also a [SideCarrier].
 //
-// A payload is 2 to 11 bytes longer on the transport below than on a channel. It is copied once for that, unless the
-// transport below is a PartsSender.
+// The Mux adds a header of 2 to 11 bytes to each payload. That costs one copy, unless the underlying transport is a
+// [PartsSender].
 //
 // Every method is safe for concurrent use.
 type Mux struct {
@@ -69,7 +69,7 @@ type Mux struct {
 
 const muxShards = 64
 
-// NewMux takes over a transport: it sets its handler, and Close closes it.
+// NewMux takes ownership of a transport: it sets the transport's handler, and [Mux.Close] closes the transport.
 func NewMux(below coterie.Transport) *Mux {
 	m := &Mux{below: below, book: &sharedBook{below: Locator(below), claims: map[coterie.NodeID][]claim{}}}
 	m.gather, _ = below.(PartsSender)
@@ -83,9 +83,9 @@ func NewMux(below coterie.Transport) *Mux {
 	return m
 }
 
-// Channel opens a channel, on which the node talks to those that opened the same number. Closing what it returns
-// leaves the Mux and its other channels alone, and the number may be opened again. It panics if the channel is open:
-// two protocols on one channel are a bug that no error would undo. On a closed Mux it returns a closed channel.
+// Channel opens a channel to the nodes that have opened the same number. Closing the channel does not affect the Mux or
+// its other channels, and the number may then be reused. Channel panics if the number is already open. On a closed Mux it
+// returns a closed channel.
 func (m *Mux) Channel(number uint64) coterie.Transport {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -96,7 +96,7 @@ func (m *Mux) Channel(number uint64) coterie.Transport {
 	}
 	shard := m.shard(number)
 	if (*shard.Load())[number] != nil {
-		panic(fmt.Sprintf("transport: Mux channel %d is open already", number))
+		panic(fmt.Sprintf("transport: Mux channel %d is already open", number))
 	}
 	next := maps.Clone(*shard.Load())
 	next[number] = c
@@ -104,10 +104,10 @@ func (m *Mux) Channel(number uint64) coterie.Transport {
 	return c
 }
 
-// LocalID is the node that the Mux and its channels send from.
+// LocalID returns the id of the local node.
 func (m *Mux) LocalID() coterie.NodeID { return m.below.LocalID() }
 
-// Close closes every channel and the transport below. Closing twice is harmless.
+// Close closes every channel and the underlying transport. Closing twice is harmless.
 func (m *Mux) Close() error {
 	m.mu.Lock()
 	m.closed = true
@@ -123,7 +123,7 @@ func (m *Mux) Close() error {
 	return err
 }
 
-// MuxMetrics counts the payloads that a Mux could not deliver since it was made.
+// MuxMetrics counts the payloads that a Mux could not deliver since it was created.
 type MuxMetrics struct {
 	Malformed uint64 `help:"Payloads without the header of a Mux."`
 	Unknown   uint64 `help:"Payloads for a channel that is not open here."`
@@ -135,7 +135,7 @@ func (m *Mux) Metrics() MuxMetrics {
 	return MuxMetrics{Malformed: m.malformed.Load(), Unknown: m.unknown.Load(), Unhandled: m.unhandled.Load()}
 }
 
-// shard spreads numbers by a multiplicative hash, for numbers may have a stride.
+// shard spreads numbers by a multiplicative hash, because numbers may have a stride.
 func (m *Mux) shard(number uint64) *atomic.Pointer[map[uint64]*channel] {
 	const golden = 0x9e3779b97f4a7c15
 	return &m.table[number*golden>>(64-bits.TrailingZeros(muxShards))]

@@ -11,13 +11,13 @@ import (
 	"github.com/coterie-go/coterie/internal/inlet"
 )
 
-// Errors of Send that the transports of this library share. They come wrapped: test with errors.Is. A closed
-// transport returns coterie.ErrClosed.
+// Errors that Send returns in all transports of this library. They are returned wrapped: test with [errors.Is]. A closed
+// transport returns [coterie.ErrClosed].
 var (
 	// ErrUnknownPeer is returned by Send to a node that the transport cannot reach. In memory the node has never
 	// joined; over a network it has no address.
 	ErrUnknownPeer = errors.New("transport: unknown peer")
-	// ErrTooLarge is returned by Send of a payload over the transport's limit.
+	// ErrTooLarge is returned by Send for a payload over the transport's limit.
 	ErrTooLarge = fmt.Errorf("transport: payload %w", coterie.ErrTooLarge)
 )
 
@@ -27,9 +27,9 @@ type NetworkConfig struct {
 	// each message. It is for handlers that only queue, such as the handler of package host. Such a handler must not
 	// take a lock that a sender may hold. Without Direct another goroutine delivers every message.
 	Direct bool
-	// MaxPayload is the most bytes in one payload; default 16 MiB.
+	// MaxPayload is the maximum payload size in bytes; default 16 MiB.
 	MaxPayload int
-	// QueueBytes bounds the queue from one node to another. Each message counts as its payload and 64 bytes more. When
+	// QueueBytes bounds the queue from one node to another. Each message counts as its payload plus 64 bytes. When
 	// the queue is full, the newest message is dropped. Default 64 MiB.
 	QueueBytes int
 }
@@ -47,10 +47,10 @@ func (c NetworkConfig) withDefaults() NetworkConfig {
 // messageOverhead is added to the size of each queued message, so that empty messages are bounded too.
 const messageOverhead = 64
 
-// Network joins nodes of one process, in memory. Messages from one node to another stay in order. A message is lost
+// Network connects nodes of one process, in memory. Messages from one node to another stay in order. A message is lost
 // only if the queue is full, the link is cut or the receiver has no handler.
 //
-// It is for tests, examples and nodes that share a process. For faults that follow from a seed use package sim.
+// It is for tests, examples and nodes that share a process. For seeded fault injection use package sim.
 //
 // Every method is safe for concurrent use.
 type Network struct {
@@ -61,7 +61,7 @@ type Network struct {
 	links map[coterie.NodeID]map[coterie.NodeID]*link // by receiver, then sender
 }
 
-// NewNetwork makes a network that no node has joined.
+// NewNetwork returns an empty network.
 func NewNetwork(cfg NetworkConfig) *Network {
 	return &Network{
 		cfg:   cfg.withDefaults(),
@@ -70,8 +70,8 @@ func NewNetwork(cfg NetworkConfig) *Network {
 	}
 }
 
-// Join adds a node and returns its transport. A node that has closed its transport may join again. It panics if the
-// id is empty or is a member now: two nodes of one name are a bug that no error would undo.
+// Join adds a node and returns its transport. A node that has closed its transport may join again. Join panics if the id
+// is empty or already in use.
 func (n *Network) Join(id coterie.NodeID) coterie.Transport {
 	if id == "" {
 		panic("transport: Network.Join without an id")
@@ -79,7 +79,7 @@ func (n *Network) Join(id coterie.NodeID) coterie.Transport {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.ports[id] != nil {
-		panic(fmt.Sprintf("transport: %q has joined the network already", id))
+		panic(fmt.Sprintf("transport: %q has already joined the network", id))
 	}
 	p := &port{net: n, id: id, opened: make(map[coterie.NodeID]*link)}
 	p.links.Store(&map[coterie.NodeID]*link{})
@@ -91,11 +91,11 @@ func (n *Network) Join(id coterie.NodeID) coterie.Transport {
 	return p
 }
 
-// Cut makes the network lose every message sent between a and b, in both directions, until Heal. Messages that were
+// Cut makes the network drop every message sent between a and b, in both directions, until Heal. Messages that were
 // queued before Cut still arrive. The nodes need not have joined.
 func (n *Network) Cut(a, b coterie.NodeID) { n.setCut(a, b, true) }
 
-// Heal ends a Cut.
+// Heal restores the link between a and b after [Network.Cut].
 func (n *Network) Heal(a, b coterie.NodeID) { n.setCut(a, b, false) }
 
 func (n *Network) setCut(a, b coterie.NodeID, cut bool) {
@@ -108,7 +108,7 @@ func (n *Network) setCut(a, b coterie.NodeID, cut bool) {
 	}
 }
 
-// NetworkMetrics counts the messages of a Network since it was made.
+// NetworkMetrics counts the messages of a Network since it was created.
 type NetworkMetrics struct {
 	Sent      uint64 `help:"Payloads that Send has accepted."`
 	Delivered uint64 `help:"Payloads that were handed to a handler."`
@@ -157,7 +157,7 @@ type port struct {
 	net    *Network
 	id     coterie.NodeID
 	inlet  inlet.Inlet
-	links  atomic.Pointer[map[coterie.NodeID]*link] // by receiver; a copy of opened, for Send takes no lock to find one
+	links  atomic.Pointer[map[coterie.NodeID]*link] // by receiver; a copy of opened, so that Send takes no lock to find one
 	drains sync.WaitGroup                           // goroutines that deliver to this port
 	closed atomic.Bool
 	once   sync.Once

@@ -19,7 +19,7 @@ func cleanPEM(file []byte) (clean []byte, err error) {
 	// PEM is ASCII, so UTF-16 differs only by its zero bytes. A joined file may have both encodings.
 	text := pemRepairs.Replace(strings.ReplaceAll(string(file), "\x00", ""))
 	if strings.Contains(text, "\x06\x03\x55\x1d\x14") { // the identifier of a list's number
-		return nil, errors.New("it has a revocation list in DER; convert the list by openssl crl -inform DER")
+		return nil, errors.New("it has a revocation list in DER; convert the list with openssl crl -inform DER")
 	}
 	var open []byte // the lines since the last BEGIN
 	number := 1
@@ -42,7 +42,7 @@ func cleanPEM(file []byte) (clean []byte, err error) {
 		}
 	}
 	if open != nil {
-		return nil, fmt.Errorf("PEM block %d is cut or damaged; copy it again", number)
+		return nil, fmt.Errorf("PEM block %d is truncated or damaged; copy it again", number)
 	}
 	return clean, nil
 }
@@ -83,11 +83,11 @@ func parseRoots(rest []byte) (_ *x509.CertPool, all authorities, _ error) {
 		all = append(all, &authority{cert: cert, serials: map[string]bool{}})
 	}
 	if len(all) == 0 {
-		return nil, nil, errors.Join(errors.New("no certificate among the roots"), skipped)
+		return nil, nil, errors.Join(errors.New("no certificate in the roots file"), skipped)
 	}
 	for i, der := range lists {
 		if err := all.addList(der); err != nil {
-			return nil, nil, fmt.Errorf("revocation list %d in the file of the roots: %w", i+1, errors.Join(err, skipped))
+			return nil, nil, fmt.Errorf("revocation list %d in the roots file: %w", i+1, errors.Join(err, skipped))
 		}
 	}
 	all.markRevoked()

@@ -53,11 +53,11 @@ func TestCutPEMBlockIsAnError(t *testing.T) {
 	for at := len("-----B"); at < len(second)-len("-----END CERTIFICATE-----\n"); at += 7 {
 		for _, file := range []string{first + second[:at], second[:at] + "\n" + first, first + second[at:], second[at:] + first} {
 			_, err := transport.ParseIdentity([]byte(cert), []byte(key), []byte(file))
-			require.ErrorContains(t, err, "the file of the roots: PEM block", file)
+			require.ErrorContains(t, err, "roots file: PEM block", file)
 		}
 	}
 	_, err := transport.ParseIdentity([]byte(cert+second[:100]), []byte(key), []byte(first))
-	require.ErrorContains(t, err, "the file of the certificate: PEM block 2 is cut")
+	require.ErrorContains(t, err, "certificate file: PEM block 2 is truncated")
 	lines := strings.SplitAfter(second, "\n")
 	for i := 1; i < len(lines)-2; i++ {
 		lacksLine := strings.Join(slices.Concat(lines[:i], lines[i+1:]), "")
@@ -107,7 +107,7 @@ func TestPEMBlockWithChangedMarkersIsAnError(t *testing.T) {
 		"string of JSON": strconv.Quote(second),
 	} {
 		_, err := transport.ParseIdentity([]byte(cert), []byte(key), []byte(first+changed))
-		require.ErrorContains(t, err, "PEM block 2 is cut or damaged", name)
+		require.ErrorContains(t, err, "PEM block 2 is truncated or damaged", name)
 	}
 	_, err := transport.ParseIdentity([]byte(cert), []byte(key), []byte(first+"# "+strings.ReplaceAll(second, "\n", "\n# ")))
 	require.NoError(t, err, "a block in a comment")

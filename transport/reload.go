@@ -19,14 +19,16 @@ import (
 type WatchConfig struct {
 	CertFile, KeyFile, RootsFile string // required; as for LoadIdentity
 
-	Interval time.Duration // the time between two looks at the files; default 1 s
-	Log      *slog.Logger  // renewals and refused files; default silent
+	Interval time.Duration // how often the files are polled; default 1 s
+	Log      *slog.Logger  // logs renewals and rejected files; default silent
 }
 
-// WatchIdentity calls Renew when the contents of the files change, until ctx ends. It returns the error of ctx or of the config.
+// WatchIdentity calls [Identity.Renew] when the contents of the files change, until ctx is done. It returns the context's
+// error, or an error for an invalid config.
 //
-// Files count when two looks in a row find the same contents. If they are damaged, do not match, or fail Renew, the old
-// identity stays in use and the log warns. The same holds if the roots would cease to have the authority of the node's own certificate.
+// Files are loaded when two consecutive polls find the same contents. If they are damaged, do not match, or fail Renew,
+// the old identity stays in use and a warning is logged. The same holds if the new roots drop the CA of the node's own
+// certificate.
 func WatchIdentity(ctx context.Context, identity *Identity, cfg WatchConfig) error {
 	v := valid.New("transport: WatchConfig.")
 	v.Refuse(cfg.CertFile == "" || cfg.KeyFile == "" || cfg.RootsFile == "", "CertFile, KeyFile and RootsFile are required")
@@ -50,7 +52,7 @@ func WatchIdentity(ctx context.Context, identity *Identity, cfg WatchConfig) err
 			}
 		}
 		if err != nil && warnings.Due("") {
-			log.Warn("transport: the node keeps its former certificate and roots; correct the files", "err", err)
+			log.Warn("transport: reload failed, so the node keeps its previous certificate and roots; fix the files", "err", err)
 		}
 	}
 	return ctx.Err()
@@ -63,7 +65,7 @@ func (i *Identity) reload(files [][]byte) error {
 	}
 	// A node whose peers have another authority has never passed this test.
 	if err := newer.verifyOwn(); err != nil && i.latest().verifyOwn() == nil {
-		return fmt.Errorf("transport: the roots refuse the node's own certificate: %w", err)
+		return fmt.Errorf("transport: the node's own certificate does not verify against the roots: %w", err)
 	}
 	return i.Renew(newer)
 }

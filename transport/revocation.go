@@ -14,7 +14,8 @@ import (
 	"time"
 )
 
-// ErrRevoked is the reason why a connection is refused or ends if a revocation list names the peer's certificate.
+// ErrRevoked is the error with which a connection is rejected or closed if the peer's certificate is on a revocation
+// list.
 var ErrRevoked = errors.New("transport: certificate is revoked")
 
 // authority is a root with the content of its revocation lists. It does not change after ParseIdentity.
@@ -34,7 +35,7 @@ func (a *authority) signed(issuer []byte, algorithm x509.SignatureAlgorithm, tex
 	return bytes.Equal(a.cert.RawSubject, issuer) && a.cert.CheckSignature(algorithm, text, signature) == nil
 }
 
-// addList gives a list to each root that has signed it. A root that was issued again stands twice.
+// addList gives a list to each root that has signed it. A root that was issued again appears twice.
 func (all authorities) addList(der []byte) error {
 	list, err := parseList(der)
 	if err != nil {
@@ -122,7 +123,7 @@ func (all authorities) checkSuccessor(next *Identity) error {
 		case at < 0 || next.authorities[at].number == nil:
 			return fmt.Errorf("the roots trust %q, but lack its revocation list; add list %v or a newer one", a.cert.Subject, a.number)
 		case next.authorities[at].number.Cmp(a.number) < 0:
-			return fmt.Errorf("revocation list %v of %q is older than the present list %v", next.authorities[at].number, a.cert.Subject, a.number)
+			return fmt.Errorf("revocation list %v of %q is older than the current list %v", next.authorities[at].number, a.cert.Subject, a.number)
 		case next.authorities[at].number.Cmp(a.number) == 0:
 			for serial := range a.serials {
 				if !next.authorities[at].serials[serial] {
@@ -134,7 +135,8 @@ func (all authorities) checkSuccessor(next *Identity) error {
 	return nil
 }
 
-// NextUpdate returns the earliest next update of the revocation lists, or the zero time. A list stays in force after it.
+// NextUpdate returns the earliest NextUpdate time of the revocation lists, or the zero time. A list still applies after
+// that time.
 func (i *Identity) NextUpdate() (earliest time.Time) {
 	for _, a := range i.latest().authorities {
 		if !a.nextUpdate.IsZero() && (earliest.IsZero() || a.nextUpdate.Before(earliest)) {

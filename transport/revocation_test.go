@@ -107,7 +107,7 @@ func TestAListThatCannotBeUsedIsAnError(t *testing.T) {
 		"delta list":            root.list(1, 2, pkix.Extension{Id: asn1.ObjectIdentifier{2, 5, 29, 27}, Value: []byte{2, 1, 0}}),
 		"it is damaged":         inPEM("X509 CRL", block.Bytes[1:]),
 		"in DER":                string(block.Bytes),
-		"cut or damaged":        strings.ReplaceAll(root.list(1, 2), "-----", "—"),
+		"truncated or damaged":  strings.ReplaceAll(root.list(1, 2), "-----", "—"),
 	} {
 		_, err := root.trusting(root, list)
 		require.ErrorContains(t, err, text)
@@ -122,7 +122,7 @@ func TestRenewRefusesAnOlderOrADroppedList(t *testing.T) {
 	renew := func(roots ...any) error { return identity.Renew(must(root.trusting(roots...))) }
 	require.NoError(t, renew(root, root.list(5, 9), root.list(3, 9), twin, twin.list(7, 9)))
 	require.NoError(t, renew(twin, twin.list(7, 9), root, root.list(5, 9)))
-	require.ErrorContains(t, renew(root, root.list(4, 9)), "older than the present list 5")
+	require.ErrorContains(t, renew(root, root.list(4, 9)), "older than the current list 5")
 	require.ErrorContains(t, renew(root, root.list(5, 8)), "lost the serial number 9")
 	require.ErrorContains(t, renew(root), "lack its revocation list")
 	require.ErrorContains(t, identity.Renew(&transport.Identity{Certificate: identity.Certificate, Roots: identity.Roots}), "lack its")

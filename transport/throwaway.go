@@ -17,9 +17,9 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// ThrowawayCA is a certificate authority for tests, demonstrations and clusters that live in one process. Its key
-// exists only in memory and is lost with the process. A production cluster needs a real
-// authority. It is safe for concurrent use.
+// ThrowawayCA is a certificate authority for tests, demonstrations and clusters that live in one process. Its key exists
+// only in memory and is lost with the process. A production cluster needs a real CA. A ThrowawayCA is safe for concurrent
+// use.
 type ThrowawayCA struct {
 	cert *x509.Certificate
 	key  ed25519.PrivateKey
@@ -29,11 +29,11 @@ type ThrowawayCA struct {
 	list    []byte // the newest revocation list in PEM; nil before the first Revoke
 }
 
-// throwawayValidity is how long the certificates of a ThrowawayCA are good, from an hour ago, because clocks differ. It is
-// longer than the time before the end in which nodes warn.
+// throwawayValidity is how long the certificates of a ThrowawayCA are valid. They are backdated by an hour for clock
+// skew. The validity is longer than the period in which nodes warn of an expiry.
 const throwawayValidity = 90 * 24 * time.Hour
 
-// NewThrowawayCA makes an authority with a new key.
+// NewThrowawayCA returns a CA with a new key.
 func NewThrowawayCA() (*ThrowawayCA, error) {
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: "coterie throwaway authority"},
@@ -56,7 +56,7 @@ func NewThrowawayCA() (*ThrowawayCA, error) {
 	return ca, nil
 }
 
-// Identity makes a node's key and certificate.
+// Identity issues a key and a certificate for a node.
 func (ca *ThrowawayCA) Identity(id coterie.NodeID) (*Identity, error) {
 	cert, key, roots, err := ca.PEM(id)
 	if err != nil {
@@ -65,7 +65,7 @@ func (ca *ThrowawayCA) Identity(id coterie.NodeID) (*Identity, error) {
 	return ParseIdentity(cert, key, roots)
 }
 
-// PEM makes a node's key and certificate in the form that ParseIdentity and LoadIdentity take, for a node in another
+// PEM issues a node's key and certificate in the form that ParseIdentity and LoadIdentity take, for a node in another
 // process.
 func (ca *ThrowawayCA) PEM(id coterie.NodeID) (certPEM, keyPEM, rootsPEM []byte, err error) {
 	public, key, err := ed25519.GenerateKey(rand.Reader)
@@ -88,15 +88,15 @@ func (ca *ThrowawayCA) PEM(id coterie.NodeID) (certPEM, keyPEM, rootsPEM []byte,
 		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: pkcs8}), ca.RootsPEM(), nil
 }
 
-// RootsPEM returns the file of the roots: the certificate of the authority, and its newest revocation list.
+// RootsPEM returns the contents of a roots file: the CA certificate and its newest revocation list.
 func (ca *ThrowawayCA) RootsPEM() []byte {
 	ca.mu.Lock()
 	defer ca.mu.Unlock()
 	return append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.cert.Raw}), ca.list...)
 }
 
-// Revoke puts the present certificate of an identity on a new revocation list, whose next update is in a week. All later
-// results of Identity, PEM and RootsPEM have that list. Give it to the other nodes by [Identity.Renew].
+// Revoke puts the current certificate of an identity on a new revocation list, whose next update is in a week. All later
+// results of Identity, PEM and RootsPEM have that list. Give it to the other nodes with [Identity.Renew].
 func (ca *ThrowawayCA) Revoke(identity *Identity) error {
 	leaf, err := identity.latest().leaf()
 	if err != nil {

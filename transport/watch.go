@@ -5,13 +5,13 @@ import (
 	"github.com/coterie-go/coterie/internal/enum"
 )
 
-// PeerEvent is news of a transport about a peer, apart from the peer's payloads.
+// PeerEvent is a change in a peer's connection that a transport reports.
 type PeerEvent uint8
 
 const (
-	// PeerClosed means that the connection from the peer has ended and that the peer has made no newer one. The system
-	// closes the connections of a process that dies, so this event comes within milliseconds of a crash. It does not
-	// prove a crash: a network can end a connection too.
+	// PeerClosed means that the connection from the peer has closed and that the peer has not reconnected. The operating
+	// system closes the connections of a process that dies, so this event comes within milliseconds of a crash. It does not
+	// prove a crash: the network can break a connection too.
 	PeerClosed PeerEvent = 1
 	// PeerDuplicated means that two running processes use the peer's name. The peer can be the local node: then another
 	// process uses its name.
