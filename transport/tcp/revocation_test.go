@@ -108,6 +108,6 @@ func TestProcedureShutOutANode(t *testing.T) {
 			run("Shut out a node", "c")
 			time.Sleep(2 * time.Second)
 		})
-		require.ErrorContains(t, a.Renew(first), "older than the present list 2")
+		require.ErrorContains(t, a.Renew(first), "older than the current list 2")
 	})
 }
