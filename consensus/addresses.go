@@ -13,13 +13,13 @@ import (
 	"github.com/coterie-go/coterie/transport/tcp"
 )
 
-// addresses finds the members of a cluster. The address that the cluster has committed counts. If that address does not
+// addresses finds the members of a cluster. The address that the cluster has committed wins. If that address does not
 // answer, or another cluster answers there, the node dials the address in its config file. Thus a node with an old
 // config file finds the others. Nodes that have all moved find each other too.
 type addresses struct {
 	dialer     net.Dialer
 	configured map[coterie.NodeID]string
-	greets     bool // the core greets its peers, so that meet is called
+	handshakes bool // the core sends handshakes, so meet is called
 
 	mu     sync.Mutex
 	places map[coterie.NodeID]*place
@@ -66,21 +66,21 @@ func (p *place) refuse() {
 	}
 }
 
-// mayBeForeign reports whether the member has answered several connections, and has never greeted.
+// mayBeForeign reports whether the member has responded on several connections, but never with a handshake.
 //
 // Suppose that the address leads to another cluster, in which a node has the name of this node. Each connection would cut off that node.
-func (p *place) mayBeForeign() bool { return !p.met && p.tries >= ungreetedTries*len(p.candidates) }
+func (p *place) mayBeForeign() bool { return !p.met && p.tries >= noHandshakeTries*len(p.candidates) }
 
 // beginDial returns the candidate that gets the head start, or an error if the node must pause.
-func (p *place) beginDial(greets bool) (first int, err error) {
+func (p *place) beginDial(handshakes bool) (first int, err error) {
 	if p.conn != nil && p.conn.unanswered() {
 		p.conn = nil
 		p.tries = max(p.tries-1, 0)
 	}
 	since := time.Since(p.made)
-	if greets && p.mayBeForeign() && since < ungreetedPause {
-		return 0, fmt.Errorf("the node at %q has never greeted: is it of another cluster? The next attempt is in %v",
-			p.candidates, (ungreetedPause - since).Round(time.Second))
+	if handshakes && p.mayBeForeign() && since < noHandshakePause {
+		return 0, fmt.Errorf("the node at %q has never sent a handshake and may belong to another cluster; retrying in %v",
+			p.candidates, (noHandshakePause - since).Round(time.Second))
 	}
 	if since < proven {
 		p.first = (p.first + 1) % len(p.candidates)
@@ -132,9 +132,9 @@ const (
 	headStart = 300 * time.Millisecond
 	// proven is how long a connection must last to show that the right node is at its end.
 	proven = 10 * time.Second
-	// ungreetedTries and ungreetedPause bound how often a node is dialled that answers connections but never greets.
-	ungreetedTries = 3
-	ungreetedPause = 30 * time.Second
+	// noHandshakeTries and noHandshakePause bound how often a node is dialled that responds but never sends a handshake.
+	noHandshakeTries = 3
+	noHandshakePause = 30 * time.Second
 )
 
 func newAddresses(configured map[coterie.NodeID]string) *addresses {
@@ -160,7 +160,7 @@ func (a *addresses) commit(id coterie.NodeID, address string) {
 	a.places[id] = &place{candidates: candidates, met: p != nil && p.met}
 }
 
-// meet notes that a member has greeted this node.
+// meet notes that a member has sent its handshake.
 func (a *addresses) meet(id coterie.NodeID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -197,7 +197,7 @@ func (a *addresses) dial(ctx context.Context, address string) (net.Conn, error) 
 		a.mu.Unlock()
 		return a.dialer.DialContext(ctx, "tcp", address)
 	}
-	first, err := p.beginDial(a.greets)
+	first, err := p.beginDial(a.handshakes)
 	a.mu.Unlock()
 	if err != nil {
 		return nil, err

@@ -79,15 +79,15 @@ func TestCommittedAddressComesFirst(t *testing.T) {
 	require.Nil(t, a.places["c"])
 }
 
-// TestStrangerIsDialledRarely: a node that takes connections but never greets is in another cluster, which each connection
+// TestStrangerIsDialledRarely: a node that takes connections but never handshakes is in another cluster, which each connection
 // disturbs. A member that has greeted is dialled as often as necessary.
 func TestStrangerIsDialledRarely(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	address, accepted := listener(t)
 	a := newAddresses(map[coterie.NodeID]string{"b": address})
-	a.greets = true
-	for range ungreetedTries {
+	a.handshakes = true
+	for range noHandshakeTries {
 		conn, err := a.dial(ctx, address)
 		require.NoError(t, err)
 		_ = conn.Close()
@@ -106,7 +106,7 @@ func TestStrangerIsDialledRarely(t *testing.T) {
 func TestConnectionWithoutAnAnswerProvesNothing(t *testing.T) {
 	address, accepted := listener(t)
 	a := newAddresses(map[coterie.NodeID]string{"b": address})
-	a.greets = true
+	a.handshakes = true
 	connect := func(answer string) {
 		conn, err := a.dial(t.Context(), address)
 		require.NoError(t, err)
@@ -118,10 +118,10 @@ func TestConnectionWithoutAnAnswerProvesNothing(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, answer, string(got))
 	}
-	for range 3 * ungreetedTries {
+	for range 3 * noHandshakeTries {
 		connect("")
 	}
-	for range ungreetedTries {
+	for range noHandshakeTries {
 		connect("welcome")
 	}
 	_, err := a.dial(t.Context(), address)

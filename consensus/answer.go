@@ -14,7 +14,7 @@ func (d *driver) answerApplied(outcomes []Outcome) {
 	mustReport := d.applied.publish(m.Index(), m.now, m.used)
 	d.indexWaits.advance(m.entryIndex()) // after publish, so that a woken caller finds its entry in Status
 	if mustReport {
-		_ = d.host.Post(d.tell) // if it has ended, nobody needs to know
+		_ = d.host.Post(d.tell) // a stopped host needs no report
 	}
 	if len(outcomes) == 0 {
 		return

@@ -26,8 +26,8 @@ func clockFrame(now, lead int64) []byte { return wire.AppendVarint(wire.AppendVa
 const maxRestoreBytes = 64 << 30
 
 // Freeze implements [backup.Source]. It calls Snapshot of the state machine at the point of a linearizable read.
-// The function that Snapshot returns may run beside the function of another snapshot. The View writes the whole state, once.
-// Sessions and members are not a part of the backup.
+// The function that Snapshot returns may run concurrently with another snapshot's write function. The View writes the whole
+// state, once. The backup contains neither sessions nor members.
 func (d *driver) Freeze(ctx context.Context) (backup.View, error) {
 	f, err := d.freeze(ctx)
 	if err != nil {
@@ -115,8 +115,8 @@ func (d *driver) CheckRestore(ctx context.Context, r io.Reader) error {
 	return nil
 }
 
-// Restore implements [backup.Target]. Call it on the leader of a new cluster. The backup travels through the log, and
-// the last entry replaces the state on all replicas. After a change of leader, call Restore again on the new leader.
+// Restore implements [backup.Target]. Call it on the leader of a new cluster. The backup is replicated through the log, and the
+// last entry replaces the state on all replicas. After a leader change, call Restore again on the new leader.
 //
 // From then on, each Entry.Index that the state machine sees is more than gap above the last index of the backup.
 // Status and Metrics keep counting from 1. The log's clock keeps the lead over the wall clock that it had at the backup.
@@ -124,10 +124,10 @@ func (d *driver) CheckRestore(ctx context.Context, r io.Reader) error {
 // Limits:
 //   - The cluster is empty if it has applied no command and loaded no snapshot, or if its [Restorable] says so.
 //     A snapshot from the middle of a restore does not count, unless it has only the first 512 KiB.
-//   - A [Kinded] state machine refuses the backup of another kind.
+//   - A [Kinded] state machine rejects the backup of another kind.
 //   - Each replica holds the backup in memory, at most 64 GiB. It releases the bytes as the state machine reads them.
 //   - If Restore of the state machine fails, the replicas stop, as for any bad snapshot.
-//   - Protocols that tolerate Byzantine nodes refuse a restore, because one node could replace the state.
+//   - Protocols that tolerate Byzantine nodes reject a restore, because one node could replace the state.
 func (d *driver) Restore(ctx context.Context, r io.Reader, gap uint64) error {
 	r, err := d.untag(r)
 	if err != nil {
@@ -165,7 +165,7 @@ func advanceBackup(r io.Reader, gap uint64, advance func([]byte, uint64) ([]byte
 		}
 		snapshot = append(snapshot, frame.Rest()...)
 	})
-	// The frames get new checksums below. Without this error, a damaged backup would pass for sound on all replicas.
+	// The frames get new checksums below. Without this error, a damaged backup would pass for intact on all replicas.
 	if err != nil {
 		return nil, err
 	}
@@ -216,7 +216,7 @@ func (m *Machine) uploadProvesEmpty() bool {
 	return checked && m.app.Restorable == nil && m.app.Base == 0
 }
 
-// checksSecondPiece is the upper half of the id of an upload. Earlier releases drew the whole id at random.
+// checksSecondPiece is the upper half of the id of an upload. Earlier releases chose the whole id at random.
 const checksSecondPiece = 0x63686b32
 
 // noteCommand follows each command of the application. It ends an upload if the state is no longer empty.

@@ -41,7 +41,7 @@ func TestMalformedBackupDoesNotReachTheStateMachine(t *testing.T) {
 }
 
 func TestByzantineProtocolsRefuseARestore(t *testing.T) {
-	require.ErrorContains(t, CheckCommand(restoreCommand(0, "piece")), "takes no restore")
+	require.ErrorContains(t, CheckCommand(restoreCommand(0, "piece")), "cannot be restored")
 }
 
 func TestSnapshotDuringARestoreDoesNotCopyTheUpload(t *testing.T) {

@@ -16,9 +16,9 @@ type calls struct {
 	last atomic.Uint64 // the id of the newest call
 }
 
-// Call runs a slow call of the protocol, such as a change of members. It runs f with the core, as Do does, and returns
-// the error of the core's Done for that id. If ctx or the node ends before the Done, the error is also
-// coterie.ErrUnknownOutcome. If f has not run, the error is the same as for Do.
+// Call runs an asynchronous operation of the protocol, such as a membership change. It runs f with the core, as [Driver.Do]
+// does, and returns the error of the [Done] event with that id. If ctx is done or the node stops before that event, the error
+// also wraps [coterie.ErrUnknownOutcome]. If f has not run, the error is the same as for Do.
 func (d *Driver[C]) Call(ctx context.Context, f func(now time.Time, core C, id uint64)) error {
 	id := d.calls.last.Add(1)
 	answer := d.calls.Add(id)

@@ -20,10 +20,10 @@ import (
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
-// ClientConfig says where the replicas are.
+// ClientConfig configures a [Client].
 type ClientConfig struct {
 	// Addrs is required and gives the address of each replica: "10.0.0.1:7000" for Serve, or the base URL for Handler,
-	// "https://10.0.0.1:8080". If the leader is missing here, a replica behind Serve passes the writes on, which costs one more
+	// "https://10.0.0.1:8080". If the leader is missing here, a replica behind Serve forwards the writes, which costs one more
 	// round trip.
 	Addrs map[coterie.NodeID]string
 
@@ -33,22 +33,23 @@ type ClientConfig struct {
 	TLS  *tls.Config  // for https; default the system's roots and no client certificate
 	HTTP *http.Client // replaces the client that is otherwise made from TLS
 
-	// Token returns the token for a try whose context has none from rpc.WithToken. Watches and leases outlive a token, so it should
-	// return a new token some time before the old one ends. Many goroutines call it at once. Default none.
-	// Its error ends the call with rpc.ErrUnauthenticated. If it returns coterie.ErrOverloaded, the Client tries again instead.
-	// The Client also tries again when the context of Token ends, after twice the TryTimeout.
-	// The packages lock/leased and kv/catalog need it, because they make calls with contexts of their own.
+	// Token returns the token for an attempt whose context has none from rpc.WithToken. Watches and leases outlive a token, so it
+	// should return a new token well before the old one expires. It must be safe for concurrent use. Default none.
+	//
+	// An error fails the call with rpc.ErrUnauthenticated. The Client retries instead if the error is coterie.ErrOverloaded, or if
+	// Token's context expires, after twice the TryTimeout. The packages lock/leased and kv/catalog need Token, because they make
+	// calls with their own contexts.
 	Token func(ctx context.Context) (string, error)
 
-	TryTimeout time.Duration // how long one replica is waited for before the next is asked; default 2 s
+	TryTimeout time.Duration // the timeout of one attempt, after which the next replica is tried; default 2 s
 }
 
-// Client is a Replica far away: all of them as one. It finds the leader, follows it, and tries again until ctx ends;
-// its Propose is exactly once. Its methods are safe for concurrent use.
+// Client is a client for a remote cluster, and implements [Replica]. It finds the leader, follows leader changes, and retries
+// until the context is done. Each command of Propose is applied exactly once. Its methods are safe for concurrent use.
 type Client struct {
 	cfg   ClientConfig
 	http  *http.Client
-	rpc   map[coterie.NodeID]*rpc.Client // the clients for the replicas whose address is no URL
+	rpc   map[coterie.NodeID]*rpc.Client // the clients for the replicas whose address is not a URL
 	nodes []coterie.NodeID               // sorted
 
 	once   *Proposer
@@ -62,8 +63,8 @@ type Client struct {
 // errUnreachable is a connection that was not made, or a replica that is closed: nothing was done.
 var errUnreachable = errors.New("unreachable")
 
-// Dial makes a Client. It returns when one of the replicas answers, be there a leader or not, or with an error when ctx
-// ends. The client's session is opened by its first Propose.
+// Dial connects to a cluster. It returns as soon as one replica responds, even if there is no leader, or with an error when ctx
+// is done. The first Propose opens the client's session.
 //
 // For the nodes of package embed and of the command coterie serve, use embed.Dial instead.
 func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
@@ -108,20 +109,20 @@ func (c *Client) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	return c.once.Propose(ctx, command)
 }
 
-// Read answers a query linearizably.
+// Read runs a linearizable query.
 func (c *Client) Read(ctx context.Context, query []byte) ([]byte, error) {
 	return c.Wait(ctx, query, 0)
 }
 
-// Wait is Read for a query that can wait for so long: see Watchable. It leaves a hung replica within
-// ClientConfig.TryTimeout, as a write does. For that, all reads that wait at one replica share a probe, which asks the
-// replica up to four times in each TryTimeout.
-func (c *Client) Wait(ctx context.Context, query []byte, patience time.Duration) (result []byte, err error) {
+// Wait is Read for a long-polling query that may block for up to maxWait; see [Watchable]. Like a write, it fails over from a
+// hung replica within ClientConfig.TryTimeout. All reads that wait at one replica share a health probe, which runs up to four
+// times in each TryTimeout.
+func (c *Client) Wait(ctx context.Context, query []byte, maxWait time.Duration) (result []byte, err error) {
 	left := 0 // replicas that seemed hung
 	err = retry(ctx, func() (err error) {
 		// If all replicas seemed hung, the link may be slow: the probe then waits behind a long answer to this read.
-		probed := patience > 0 && left < len(c.nodes)
-		result, err = c.call(ctx, ask{verb: verbRead, body: query, patience: patience, probed: probed})
+		probed := maxWait > 0 && left < len(c.nodes)
+		result, err = c.call(ctx, ask{verb: verbRead, body: query, patience: maxWait, probed: probed})
 		if errors.Is(err, errHung) {
 			left++
 		}
@@ -130,7 +131,7 @@ func (c *Client) Wait(ctx context.Context, query []byte, patience time.Duration)
 	return result, err
 }
 
-// Status returns the status of the replica that was asked last. It is zero if that replica does not answer.
+// Status returns the status of the most recently used replica, or the zero Status if that replica does not respond.
 func (c *Client) Status() (status coterie.Status) {
 	c.mu.Lock()
 	target := c.target
@@ -143,7 +144,7 @@ func (c *Client) Status() (status coterie.Status) {
 	return status
 }
 
-// OpenSession opens a session, in one try.
+// OpenSession opens a session. It does not retry.
 func (c *Client) OpenSession(ctx context.Context) (uint64, error) {
 	b, err := c.call(ctx, ask{verb: verbOpen, body: []byte(wantTTL)})
 	if err != nil {
@@ -152,18 +153,18 @@ func (c *Client) OpenSession(ctx context.Context) (uint64, error) {
 	return decodeSession(ctx, b)
 }
 
-// ProposeAs makes one try of a session's command.
+// ProposeAs proposes a session's command. It does not retry.
 func (c *Client) ProposeAs(ctx context.Context, tag Tag, command []byte) ([]byte, error) {
 	return c.call(ctx, ask{verb: verbPropose, tag: tag, body: command})
 }
 
-// EndSession makes the replicas forget a session, in one try.
+// EndSession deletes a session on the replicas. It does not retry.
 func (c *Client) EndSession(ctx context.Context, id uint64) error {
 	_, err := c.call(ctx, ask{verb: verbEnd, id: id})
 	return err
 }
 
-// Close ends the session, as far as that takes no longer than one try, and lets the connections go.
+// Close ends the session, waiting at most ClientConfig.TryTimeout, and closes the connections.
 func (c *Client) Close() error {
 	c.closed.Store(true)
 	if s := c.once.session.Swap(nil); s != nil {

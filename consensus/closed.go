@@ -21,7 +21,7 @@ func (d *driver) watchPeers(core Core) (stop func()) {
 	}
 	watcher.WatchPeers(func(peer coterie.NodeID, event transport.PeerEvent) {
 		if event == transport.PeerClosed {
-			_ = d.host.Post(func(now time.Time, core Core) { core.(disconnector).Disconnected(now, peer) }) // ended: nobody asks
+			_ = d.host.Post(func(now time.Time, core Core) { core.(disconnector).Disconnected(now, peer) }) // fails only after the host has stopped
 		}
 	})
 	return func() { watcher.WatchPeers(nil) }

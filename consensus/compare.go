@@ -15,7 +15,7 @@ type Diverged struct {
 	Peer  coterie.NodeID
 }
 
-// Matched is the event for a state that equals the state of Peer.
+// Matched is like [Diverged], but reports that the state of this node equals the state of Peer.
 type Matched Diverged
 
 // comparer is the Core of a Byzantine group. It compares the digests of snapshots, because no single replica may be believed.
@@ -23,13 +23,13 @@ type comparer interface {
 	CompareStates(now time.Time)
 }
 
-// CompareStates makes all replicas compare a digest of their state at one index of the log. It finds a state machine that is
-// not deterministic, and a replica with another build. Equal states must give snapshots of equal bytes. Each replica pays
-// for one Snapshot of the state machine, whose write function may run beside the function of another snapshot.
+// CompareStates makes all replicas compare a digest of their state at one log index. It detects a nondeterministic state
+// machine, or a replica with a different build. Equal states must produce identical snapshots. Each replica takes one Snapshot
+// of the state machine, whose write function may run concurrently with another snapshot's.
 //
 // The result comes later, in the logs and in Metrics.Diverged. A nil error only says that the comparison has begun.
 //   - If the nodes trust each other, call it on the leader. Each replica logs whether its state equals the leader's. A replica
-//     logs nothing if it runs release 1 or 2, or if a snapshot brings it past the index.
+//     logs nothing if a snapshot brings it past the index.
 //   - In a Byzantine group, call it on any replica. That replica fills the log up to the next snapshot, which costs up to
 //     Config.SnapshotBytes of the protocol. Each replica then names the replicas that differ from f+1 others.
 func (d *driver) CompareStates(ctx context.Context) error {
@@ -65,6 +65,6 @@ func (d *driver) matched(index uint64, peer coterie.NodeID) { d.show(Matched{ind
 // show gives Config.Event an event of the applying goroutine.
 func (d *driver) show(event any) {
 	if d.cfg.Event != nil {
-		_ = d.host.Post(func(now time.Time, _ Core) { d.cfg.Event(now, event) }) // ended: nobody asks
+		_ = d.host.Post(func(now time.Time, _ Core) { d.cfg.Event(now, event) }) // fails only after the host has stopped
 	}
 }

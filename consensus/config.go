@@ -15,42 +15,43 @@ type Config struct {
 	Transport    coterie.Transport    // required; names this node; not closed by the driver
 	Journal      coterie.Journal      // required; not closed by the driver
 	Snapshots    coterie.Snapshots    // required; snapshots that the journal does not name are removed; see Kinded and Setter
-	StateMachine coterie.StateMachine // required; a panic of it ends the process
+	StateMachine coterie.StateMachine // required; a panic in it crashes the process
 
-	// Forward is another transport between the same nodes, such as a second channel of a transport.Mux. Over it a node
-	// that does not lead passes the requests of a Session on to the leader. The driver does not close it. Default none:
-	// sessions then work only at the leader. StartNode makes a Forward if it opens the network, or if Transport is a
-	// channel of a transport.Mux. Give a Forward to all nodes or to none.
+	// Forward is a second transport between the same nodes, such as another channel of a transport.Mux. Followers use it to
+	// forward session requests to the leader. The driver does not close it. Default none: sessions then work only on the leader.
+	// StartNode provides it if StartNode opens the network, or if Transport is a channel of a transport.Mux. Set it on all nodes
+	// or on none.
 	Forward coterie.Transport
 
 	SnapshotBytes   int64 // bytes of log between two snapshots, see MachineConfig; default 64 MiB, negative is never
 	SnapshotEntries int   // entries between two snapshots; default 0, only bytes count
 
-	MaxPending      int // proposals and reads that wait for an answer; default 65,536; beyond it ErrOverloaded
-	MaxPendingBytes int // bytes of them; default 64 MiB
+	MaxPending      int // the limit on pending proposals and reads; default 65,536; further calls get ErrOverloaded
+	MaxPendingBytes int // the limit on their total size; default 64 MiB
 
-	// The bounds of the table of sessions count when this node's driver proposes to open one: they travel in the log.
-	// In a Byzantine group they count once all replicas run and a quorum has the same bounds.
+	// The session limits are replicated through the log. They take effect when this node proposes to open a session. In a
+	// Byzantine group they take effect once all replicas run and a quorum has the same limits.
 	SessionTTL      time.Duration // how long a session may be idle, by the log's clock; default 1 h
-	MaxSessions     int           // default 65,536; beyond it the one idle for longest is forgotten
-	MaxSessionBytes int           // results kept for all sessions; default 64 MiB
+	MaxSessions     int           // default 65,536; beyond it the least recently used session is evicted
+	MaxSessionBytes int           // the limit on the stored results of all sessions; default 64 MiB
 
-	// Clock tells the wall time by which a leader stamps entries; default time.Now. It may be wrong. The log's clock never
-	// goes back. If it is more than a second ahead of Clock, it goes on by the monotonic clock, a sixteenth slower, until
-	// Clock has caught up.
+	// Clock returns the wall time with which a leader stamps entries; default time.Now. It may be wrong. The log's clock never
+	// goes back. If it is more than a second ahead of Clock, it follows the monotonic clock, a sixteenth slower, until Clock has
+	// caught up. So after a fast clock is corrected, sessions and leases expire late by at most a fifteenth of their TTL plus one
+	// second.
 	//
-	// Clock may leap more than 25 hours ahead of the monotonic clock, or of the entries of a busy leader. The node then ignores
-	// the leap for 15 minutes. So a mistake that is corrected in time ends no deadline. A true leap then also ages the entries
-	// of those minutes. A node believes the time at which it starts.
+	// Clock may jump more than 25 hours ahead of the monotonic clock, or of a busy leader's entries. The node then ignores the
+	// jump for 15 minutes, so a mistake that is corrected in time expires nothing. A real jump then also ages the entries of those
+	// minutes. A node trusts the time at which it starts.
 	// In a test, advance Clock by at most a day at a time with a write after each step, or use testing/synctest.
 	Clock func() time.Time
-	// Check is the host's: it sees each message before the core does.
+	// Check is passed to host.Config.Check: it sees each message before the core does.
 	Check func(from coterie.NodeID, payload []byte) error
-	// Event sees each event of the core but Committed, ReadAt, Rejected, ReadChunk and WriteChunk, on the host's
-	// goroutine: it must not block, and may not call Do or Close. It also sees Diverged and Matched.
+	// Event receives each event of the core except Committed, ReadAt, Rejected, ReadChunk and WriteChunk. It also receives
+	// Diverged and Matched. It runs on the host's goroutine, so it must not block or call Do or Close.
 	Event        func(now time.Time, event any)
 	Log          *slog.Logger  // default silent
-	CloseTimeout time.Duration // how long Close bears with one hung sync; default 10 s
+	CloseTimeout time.Duration // how long Close waits for a hung sync; default 10 s
 
 	members *directory // set by StartNode, for a transport that uses addresses
 }

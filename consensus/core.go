@@ -6,62 +6,63 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// Core is a consensus protocol: a coterie.Core by which nodes agree on one log of commands. Calls ask, events answer.
+// Core is a consensus protocol: a [coterie.Core] by which nodes agree on one log of commands. Its methods are asynchronous:
+// their results arrive as events.
 //
 // These are its events. The second column lists the duties of a Core's owner. A [Driver] does all of it.
 //
 //	Committed    apply the entries, then call Applied
-//	ReadAt       answer a read, once the state machine has applied the index
+//	ReadAt       serve a read, once the state machine has applied the index
 //	Rejected     tell the proposer or the reader
 //	Installed    restore the state machine from a snapshot, then call Applied
 //	Leader       nothing; it says who leads
 //	Superseded   remove a file
-//	ReadChunk    read a piece of a snapshot, then call ChunkRead      (SnapshotFiles does it)
-//	WriteChunk   write a piece of a snapshot, then call ChunkWritten  (SnapshotFiles does it)
+//	ReadChunk    read a snapshot chunk, then call ChunkRead      (SnapshotFiles does it)
+//	WriteChunk   write a snapshot chunk, then call ChunkWritten  (SnapshotFiles does it)
 //	SnapshotDue  take a snapshot now, then call Compact; few protocols emit it
-//	Done         tell the caller of a call that the protocol has beside those of Core
+//	Done         complete a protocol-specific call, such as a membership change
 //	Appended     nothing; it says where the leader has put a proposal; not every protocol emits it
 //	Upgraded     nothing; it allows new kinds of entries; not every protocol emits it
 //
 // A protocol can have more events, which its package lists. The owner may ignore them.
 //
-// A Core emits an event when everything that the event rests on is durable, possibly some calls later. The data of an event
+// A Core emits an event when everything that the event depends on is durable, possibly some calls later. The data of an event
 // never changes.
 //
 // After its first Tick a Core emits Installed if its journal names a snapshot. Then it emits Committed from the next index
 // on (from 1 without a snapshot), in order and without gaps, each index once per incarnation.
 type Core interface {
 	coterie.Core
-	// Propose asks to append a command to the log. The id names the proposal: it is not 0, and not used twice in an
-	// incarnation. The answer comes exactly once: Committed holds an entry with the id, or Rejected.
+	// Propose requests that a command be appended to the log. The id must be nonzero and unique within an incarnation. Exactly one
+	// event follows: a Committed that holds an entry with the id, or a Rejected.
 	Propose(now time.Time, id uint64, command []byte)
-	// Read asks for a point in the log whose state is fit to answer a linearizable read that begins now. The rules for
-	// ids are the same as for Propose. The answer comes exactly once: ReadAt or Rejected.
+	// Read requests the log index at which a linearizable read that begins now can be served. The rules for ids are the same as
+	// for Propose. Exactly one event follows: ReadAt or Rejected.
 	Read(now time.Time, id uint64)
-	// Applied says that the state machine has applied all through index. A core emits at most Config.MaxUnapplied bytes
+	// Applied reports that the state machine has applied all entries through index. A core emits at most Config.MaxUnapplied bytes
 	// of commands (or one command) beyond it.
 	Applied(now time.Time, index uint64)
-	// Compact says that the snapshot holds the state through index, which has been applied, and that its file is
-	// durable. The core saves a record that names it and may then forget the log up to index. If it has one as new
-	// already, this one is Superseded.
+	// Compact reports that a durable snapshot holds the state through index, which has been applied. The core saves a record that
+	// names the snapshot, and may then truncate the log up to index. If its current snapshot is at least as new, it emits
+	// Superseded for the given one.
 	//
 	// There is one exception. After ChunkRead has reported an error for the core's newest snapshot, the driver writes a
 	// replacement, possibly with the same index. The core accepts it, saves a record with the new name, and then supersedes
-	// the old name. A core that refuses it gets further replacements for further errors, after growing pauses. The
-	// Nodes of this library for Byzantine groups get no replacement: their cores bring about the next SnapshotDue.
+	// the old name. A core that rejects it gets further replacements for further errors, after growing pauses. The
+	// Nodes of this library for Byzantine groups get no replacement: their cores trigger the next SnapshotDue.
 	Compact(now time.Time, index uint64, snapshot Snapshot)
-	// ChunkRead answers a ReadChunk. The data may be shorter than asked for only at the snapshot's end. A driver
+	// ChunkRead completes a ReadChunk. The data may be shorter than asked for only at the snapshot's end. A driver
 	// reports a file that is damaged or gone by an error, at the latest for the last chunk.
 	ChunkRead(now time.Time, id uint64, data []byte, err error)
-	// ChunkWritten answers a WriteChunk. After an error nothing of the snapshot is left, and the core must write it
+	// ChunkWritten completes a WriteChunk. After an error nothing of the snapshot is left, and the core must write it
 	// again from the beginning.
 	ChunkWritten(now time.Time, id uint64, err error)
 }
 
-// Resumer is a Core that can be told of committed entries. It matters for a [Durable] state machine, which is ahead of the Core
-// after a restart. Until the Core has emitted those entries again, the node can write no snapshot. So a majority stands still
-// if its other member needs that snapshot before it can confirm the entries. A Core that needs no such confirmation, as in
-// package paxos, can do without the method.
+// Resumer is a Core that can be told which entries are committed. A [Durable] state machine needs that, because it is ahead of
+// the Core after a restart. The node cannot write a snapshot until the Core has emitted those entries again. So the cluster
+// stalls if the majority includes a member that needs that snapshot to acknowledge the entries. A Core that needs no such
+// acknowledgement, as in package paxos, can omit the method.
 type Resumer interface {
 	// Resume says that an earlier incarnation has emitted the entries through index. If the log ends before index, Resume does nothing.
 	Resume(now time.Time, index uint64)
@@ -78,7 +79,7 @@ type Snapshot struct {
 type Entry struct {
 	ID       uint64 // the id given to Propose on this node; 0 if another node or incarnation proposed it
 	Term     uint64 // the term, ballot or view it was first proposed in
-	Internal bool   // the protocol's own (a leader's first entry, a configuration): no command for the state machine
+	Internal bool   // a protocol entry, such as a leader's no-op or a configuration; the state machine does not see it
 	Command  []byte
 }
 
@@ -88,14 +89,14 @@ type Committed struct {
 	Entries []Entry // never changed, so that it may share the core's log
 }
 
-// ReadAt is an event, the answer to Read: a state that has applied Index may answer the read.
+// ReadAt is an event, the result of Read: the read may be served once the state machine has applied Index.
 type ReadAt struct {
 	ID    uint64
 	Index uint64
 }
 
-// Rejected is an event, the other answer to Propose and Read. Err is a *coterie.NotLeaderError or
-// coterie.ErrOverloaded if nothing was or will be done, coterie.ErrUnknownOutcome if a proposal may yet be committed.
+// Rejected is an event: a Propose or Read has failed. Err is a [*coterie.NotLeaderError] or [coterie.ErrOverloaded] if the
+// request had no effect. It is [coterie.ErrUnknownOutcome] if the proposal may still be committed.
 type Rejected struct {
 	ID  uint64
 	Err error
@@ -117,7 +118,7 @@ type Leader struct {
 }
 
 // Appended is an event: this node leads, and has put a proposal into its log at an index, in a term. The entry is not
-// committed yet. A new leader can still replace it, and then the answer to the proposal is Rejected.
+// committed yet. A new leader can still replace it, and then the proposal ends with Rejected.
 type Appended struct {
 	ID    uint64 // the id that Propose got
 	Index uint64
@@ -131,8 +132,7 @@ type Upgraded struct {
 	Version uint64 // the oldest version among the members; from 1
 }
 
-// Done is an event, the answer to a call of the protocol's own, a change of members for one: that which was given this
-// id. See Driver.Call.
+// Done is an event: the protocol-specific call with this ID, such as a membership change, has completed. See [Driver.Call].
 type Done struct {
 	ID  uint64
 	Err error
@@ -141,7 +141,7 @@ type Done struct {
 // SnapshotDue is an event: the driver must now capture the state after the entries emitted so far, regardless of the
 // intervals in Config. A protocol whose nodes compare their snapshots, because they do not trust each other, emits it
 // at the same index on each. If a snapshot is being written, none is captured, and Compact is not called for this one.
-// The same holds if the newest snapshot has this index and is sound. After a failed snapshot the driver first ends its pause, and
+// The same holds if the newest snapshot has this index and is intact. After a failed snapshot the driver first backs off, and
 // then captures the state of that time.
 type SnapshotDue struct{}
 
@@ -153,7 +153,7 @@ type Superseded struct {
 
 // ReadChunk is an event: read Limit bytes at Offset of the named snapshot and call ChunkRead.
 type ReadChunk struct {
-	ID     uint64 // names the answer
+	ID     uint64 // the id to pass to ChunkRead
 	Name   string
 	Offset int64
 	Limit  int
@@ -163,7 +163,7 @@ type ReadChunk struct {
 // snapshot again. The chunk that reaches Snapshot.Size ends it. Then the driver compares the checksum and makes the
 // snapshot durable before it calls ChunkWritten.
 type WriteChunk struct {
-	ID       uint64 // names the answer
+	ID       uint64 // the id to pass to ChunkWritten
 	Snapshot Snapshot
 	Offset   int64
 	Data     []byte

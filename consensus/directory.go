@@ -67,7 +67,7 @@ func (d *directory) learn(now time.Time, members iter.Seq2[coterie.NodeID, strin
 func (d *directory) locate(id coterie.NodeID, address string, moved bool) {
 	d.first[id] = address
 	if err := d.book.LocatePeer(id, d.candidates(id), moved); err != nil {
-		d.log.Warn("the cluster has a wrong address of a member", "node", d.self, "peer", id, "err", err)
+		d.log.Warn("the transport rejected a member's address", "node", d.self, "peer", id, "err", err)
 	}
 }
 
@@ -92,7 +92,7 @@ func (d *directory) compare(now time.Time, logged map[coterie.NodeID]string) {
 	if !displaced {
 		return
 	}
-	d.log.Warn("the log has other addresses than the Config; this node may be a copy, so it dials only the members in its Config",
+	d.log.Warn("the addresses in the log and the Config differ; this node may be a copy, so it dials only the members in its Config",
 		"node", d.self, "logged", logged)
 	if d.displacement.mayHaveOldConfig() {
 		d.displacement.awaitAnswer(d.endDisplacement)
@@ -102,7 +102,7 @@ func (d *directory) compare(now time.Time, logged map[coterie.NodeID]string) {
 // mark saves the mark. The caller holds d.mu.
 func (d *directory) mark() {
 	if err := d.displacement.saveMark(d.self, d.configured); err != nil {
-		d.log.Warn("the folder cannot note the addresses of the Config; keep these addresses up to date", "node", d.self, "err", err)
+		d.log.Warn("cannot save the Config's addresses in the data directory; keep these addresses up to date", "node", d.self, "err", err)
 	}
 }
 
@@ -124,7 +124,7 @@ func (d *directory) endDisplacement() {
 	}
 	for id, logged := range p.withheld {
 		if id != d.self {
-			d.log.Info("no peer answers at its configured address, so this node dials the address in its log too", "node", d.self, "peer", id)
+			d.log.Info("no peer responds at its configured address, so this node dials the address in its log too", "node", d.self, "peer", id)
 			d.locate(id, logged, true)
 		}
 	}

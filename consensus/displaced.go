@@ -164,7 +164,7 @@ func (p *displacement) needsMark(self coterie.NodeID, peers map[coterie.NodeID]s
 	return p.listen == "" || p.displaced() || p.allDiffer(self, peers)
 }
 
-// dropRemoved frees the addresses of the nodes that are no members any more. The operator may add a new node there.
+// dropRemoved frees the addresses of the nodes that are no longer members. The operator may add a new node there.
 //
 // The address of a member must stay withheld, because its original may run there; see mayBeCopy.
 func (p *displacement) dropRemoved(members map[coterie.NodeID]string) {

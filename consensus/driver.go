@@ -17,9 +17,10 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-// Driver runs a Core as a coterie.Replica. It batches proposals and reads, and applies the decided entries on a
-// goroutine of its own. It keeps the sessions, by which a command is applied exactly once. It takes and sends
-// snapshots, and gives the log its clock. The Node of a protocol wraps a Driver and adds its own calls by Do.
+// Driver runs a [Core] as a [coterie.Replica]. It batches proposals and reads, and applies committed entries on its own
+// goroutine. It deduplicates the commands of sessions, takes and sends snapshots, and timestamps the entries. A protocol's Node
+// embeds a Driver, so the methods below are also methods of raft.Node and paxos.Node. A Node adds its own calls through
+// [Driver.Do].
 //
 // Concurrent proposals share a sync. While an earlier batch is in flight, the next one may wait for it: at most as long as
 // a sync takes, and never over 10 ms. A lone proposal and a read do not wait.
@@ -70,7 +71,7 @@ type driver struct {
 var errStopped = fmt.Errorf("consensus: %w", coterie.ErrClosed)
 
 // Start replays the journal into the core, restores the state machine from the snapshot it names, and runs both until
-// Close. The core is the driver's from now on. Start returns ErrCorruptSnapshot if the file of that snapshot is damaged.
+// Close. The driver takes ownership of the core. Start returns [ErrCorruptSnapshot] if that snapshot is damaged.
 func Start[C Core](core C, cfg Config) (*Driver[C], error) {
 	d := new(Driver[C])
 	if err := d.start(core, cfg); err != nil {
@@ -96,7 +97,7 @@ func (d *driver) start(core Core, cfg Config) error {
 	d.waiters.New = func() any { return &waiter{answer: make(chan Outcome, 1)} }
 	d.view.setLeader(Leader{})
 	d.run = applier{applied: d.answerApplied, post: func(f func(time.Time, Core)) {
-		_ = d.host.Post(f) // ended: nobody asks
+		_ = d.host.Post(f) // fails only after the host has stopped
 	}}
 	err := d.run.init(cfg, replica.Config{
 		Node: d.id, Incarnation: rand.Uint64(), Read: d.answerRead, Stopped: d.answerAll, Closed: errStopped, Diverged: d.diverged,
@@ -228,9 +229,9 @@ func (d *driver) answer(who *waiter, o Outcome) {
 	}
 }
 
-// Propose replicates a command and returns the result of the state machine. It is not tried again; a [Proposer] does that
-// without applying it twice. Beside the errors of coterie.Replica: if ctx ends first the error is ctx.Err(), and
-// ErrUnknownOutcome too unless the command has not left this node. The command may be changed after the return.
+// Propose replicates a command and returns the state machine's result. It does not retry; a [Proposer] retries without applying
+// the command twice. It returns the errors of [coterie.Replica], or ctx.Err() if ctx is done first. That error also wraps
+// [coterie.ErrUnknownOutcome], unless the command never left this node. The caller may reuse command after the call.
 func (d *driver) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	o, err := d.propose(ctx, &envelope{kind: kindPlain, body: command})
 	if err == nil || !callopt.Forwards(ctx) {
@@ -243,12 +244,12 @@ func (d *driver) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	return result, failure
 }
 
-// ProposeAs is Propose of one try of a session's command: of all tries with one Tag at most one is applied, and all
-// that are answered give its result. Use a [Proposer], which numbers and retries.
+// ProposeAs makes one attempt to propose a session's command. At most one attempt with a given Tag is applied, and every
+// successful attempt returns its result. Most programs use a [Proposer], which assigns tags and retries.
 func (d *driver) ProposeAs(ctx context.Context, tag Tag, command []byte) ([]byte, error) {
 	// With Low above Seq, the command would acknowledge itself. The session would drop results that its retries still need.
 	if tag.Low == 0 || tag.Low > tag.Seq {
-		return nil, fmt.Errorf("consensus: Tag.Low %d is not from 1 to Tag.Seq %d", tag.Low, tag.Seq)
+		return nil, fmt.Errorf("consensus: Tag.Low %d must be between 1 and Tag.Seq %d", tag.Low, tag.Seq)
 	}
 	o, err := d.propose(ctx, &envelope{kind: kindSession, tag: tag, body: command})
 	// A failed try may never commit. An answer without an error would acknowledge a write that no replica applies.
@@ -258,7 +259,7 @@ func (d *driver) ProposeAs(ctx context.Context, tag Tag, command []byte) ([]byte
 	return o.Result, nil
 }
 
-// OpenSession opens a session and returns its id. One whose answer is lost stays open until it expires.
+// OpenSession opens a session and returns its id. If the response is lost, the session stays open until it expires.
 func (d *driver) OpenSession(ctx context.Context) (id uint64, err error) {
 	o, err := d.propose(ctx, &envelope{kind: kindOpen, limits: d.cfg.limits()})
 	if err == nil {
@@ -272,7 +273,7 @@ func (d *driver) OpenSession(ctx context.Context) (id uint64, err error) {
 	return decodeSession(ctx, answer)
 }
 
-// EndSession makes the replicas forget a session.
+// EndSession deletes a session on the replicas.
 func (d *driver) EndSession(ctx context.Context, id uint64) error {
 	_, err := d.propose(ctx, &envelope{kind: kindEnd, tag: Tag{Session: id}})
 	if err != nil {
@@ -354,9 +355,8 @@ func (d *driver) postDrain() {
 	_ = d.host.Post(d.drain) // if it has ended, everyone who waits is told
 }
 
-// Do runs f with the core between two of its steps and waits for f to return: for a protocol's own calls. Its errors
-// are the host's: ctx.Err() or ErrClosed (wrapped) only if f has not run and never will. f must not block, and may not
-// call the Driver.
+// Do runs f with the core between two steps, and waits for f to return. It is meant for protocol-specific calls. It returns
+// ctx.Err() or a wrapped [coterie.ErrClosed] only if f has not run and never will. f must not block or call the Driver.
 func (d *Driver[C]) Do(ctx context.Context, f func(now time.Time, core C)) error {
 	return d.do(ctx, func(now time.Time, core Core) { f(now, core.(C)) })
 }
@@ -365,19 +365,19 @@ func (d *driver) do(ctx context.Context, f func(now time.Time, core Core)) error
 	return d.host.Do(ctx, f)
 }
 
-// Snapshot writes a snapshot of all that has been applied and gives it to the core, which may then compact its log. The
-// driver also does so by itself, at the intervals in Config. Snapshot does not wait for the pause after a failed snapshot.
+// Snapshot writes a snapshot of the applied state and gives it to the core, which may then compact its log. The driver also
+// does so automatically, at the intervals in [Config]. Snapshot ignores the backoff after a failed snapshot.
 // The error is ErrOverloaded while another snapshot is being written. A [Durable] state machine is synced, and not copied.
 func (d *driver) Snapshot(ctx context.Context) error { return d.run.Snapshot(ctx) }
 
-// Status returns this node's present view of the cluster.
+// Status returns this node's current view of the cluster.
 func (d *driver) Status() coterie.Status { return d.view.status(d.id, &d.applied) }
 
-// Done is closed when the driver has stopped, by Close or by itself.
+// Done returns a channel that is closed when the driver has stopped, after Close or a fatal error.
 func (d *driver) Done() <-chan struct{} { return d.run.Done() }
 
-// Err tells why the driver stopped by itself: the host's error, a corrupt snapshot, a log of a newer version. It is
-// nil while it runs and after a Close.
+// Err returns the fatal error that stopped the driver: a host error, a corrupt snapshot, or a log from a newer version. It
+// returns nil while the driver runs and after a clean Close.
 func (d *driver) Err() error { return d.run.Err() }
 
 // Close stops the driver and waits for its goroutines. A pending proposal gets ErrClosed, and also ErrUnknownOutcome if
@@ -414,7 +414,7 @@ func (d *driver) halt() error {
 	return d.run.Close()
 }
 
-// NewSession opens a session, by which proposals are tried again without being applied twice. It reaches the leader from any
-// node if there is a Config.Forward; without one it waits until this node leads.
+// NewSession opens a [Session], which retries proposals without applying them twice. With Config.Forward it reaches the leader
+// from any node. Otherwise it waits until this node is the leader.
 // An idle session expires, so most programs use [NewProposer] instead.
 func (d *driver) NewSession(ctx context.Context) (*Session, error) { return NewSession(ctx, d) }

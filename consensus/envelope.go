@@ -39,11 +39,11 @@ type envelope struct {
 	body   []byte // in a kindPlain, kindSession or kindRestore
 }
 
-// Tag names one command of a session, so that it is applied once however often it is proposed.
+// Tag identifies one command of a session, so that the replicas can deduplicate its retries.
 type Tag struct {
 	Session uint64 // the id from OpenSession
 	Seq     uint64 // numbers the session's commands, from 1; every retry of a command has the same number
-	Low     uint64 // no command below it will be proposed again, so that their results may be forgotten; 1 to Seq
+	Low     uint64 // no command below it will be proposed again, so their results may be discarded; 1 to Seq
 }
 
 // limits bound the table of sessions. They travel in the log, so that replicas whose configs differ agree.
@@ -107,21 +107,21 @@ func setStamp(b []byte, stamp int64) {
 // logTime is a stamp as a time.
 func logTime(stamp int64) time.Time { return time.Unix(0, stamp).UTC() }
 
-// CheckCommand returns an error if no driver of this version proposes such a command. The command is then malformed, or
-// from a newer version of this library (a *coterie.FormatError). A command of a newer version stops the replicas that
-// would apply it. A protocol that tolerates Byzantine nodes refuses such commands before it accepts them. A protocol
-// that trusts its nodes need not call CheckCommand. The commands of [Driver.Restore] are refused too.
+// CheckCommand returns an error if a command is malformed, or comes from a newer version of this library (a
+// [*coterie.FormatError]). A command from a newer version stops the replicas that would apply it. A Byzantine fault-tolerant
+// protocol must reject such commands before it votes. A protocol that trusts its nodes need not call CheckCommand. The commands
+// of [Driver.Restore] are rejected too.
 func CheckCommand(command []byte) error {
 	e, err := decode(command)
 	// One faulty replica could otherwise replace the state of all replicas, or raise their counters until they overflow.
 	if e.kind == kindRestore || e.kind == kindGap {
-		return errors.New("consensus: a protocol for Byzantine faults takes no restore from one node")
+		return errors.New("consensus: a Byzantine group cannot be restored from one node")
 	}
 	return err
 }
 
-// CommandBytes returns how many bytes of a command that a driver has proposed are the caller's own. The rest says whose command
-// it is, at most 64 bytes.
+// CommandBytes returns the size of the caller's payload in a command that a driver has proposed. The rest is the driver's
+// header, at most 64 bytes.
 func CommandBytes(command []byte) int {
 	e, err := decode(command)
 	if err != nil {

@@ -80,8 +80,37 @@ func Example() {
 	// exactly once <nil>
 }
 
-// Each replica has a server for clients beside it. Dial makes one replica of them all: it finds the leader, and applies each
-// command exactly once. Programs that run a replica themselves propose so too, for it need not be the one that leads.
+// A Proposer waits for a leader, retries, and applies each command exactly once.
+func ExampleProposer() {
+	dir, err := os.MkdirTemp("", "example")
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer os.RemoveAll(dir)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+
+	node, err := raft.Start(raft.Config{
+		ID: "a", Voters: map[coterie.NodeID]string{"a": "127.0.0.1:0"}, Dir: dir, StateMachine: new(journalOfBytes),
+	})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer node.Close()
+	proposer := consensus.NewProposer(node)
+	result, err := proposer.Propose(ctx, []byte("hello"))
+	fmt.Println(string(result), err)
+	value, err := node.Read(ctx, nil)
+	fmt.Println(string(value), err)
+	// Output:
+	// 5 bytes <nil>
+	// hello <nil>
+}
+
+// Each replica runs an RPC server for clients. Dial returns a client for the whole cluster, which finds the leader and applies
+// each command exactly once.
 func ExampleDial() {
 	network := transport.NewNetwork(transport.NetworkConfig{}) // three machines have a Dir, and addresses in Voters
 	voters := map[coterie.NodeID]string{"a": "", "b": "", "c": ""}

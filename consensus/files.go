@@ -15,8 +15,8 @@ import (
 	"github.com/coterie-go/coterie/internal/snap"
 )
 
-// SnapshotFiles does the work with files that a Core asks for by events. It is for a Core in a loop of your own; a
-// Driver does this work itself. It is for one goroutine. Close it.
+// SnapshotFiles performs the snapshot I/O that a Core requests through events. Use it when you run a Core in your own loop; a
+// [Driver] does this work itself. It is not safe for concurrent use. The caller must close it.
 type SnapshotFiles struct {
 	node   coterie.NodeID
 	store  coterie.Snapshots
@@ -24,14 +24,14 @@ type SnapshotFiles struct {
 	saves  atomic.Uint64
 }
 
-// NewSnapshotFiles returns the files of a node.
+// NewSnapshotFiles returns the SnapshotFiles for a node's snapshot store.
 func NewSnapshotFiles(node coterie.NodeID, store coterie.Snapshots) *SnapshotFiles {
 	return &SnapshotFiles{node: node, store: store, pieces: snap.NewPieceIO(folder(store))}
 }
 
-// Handle serves the events ReadChunk, WriteChunk and Superseded, and ignores every other event. If the Core waits for an
-// answer, call answer with the Core, between two of its steps. An error says that a superseded file could not be removed.
-// The file stays until RemoveOthers.
+// Handle serves the events ReadChunk, WriteChunk and Superseded, and ignores every other event. If it returns a function, call
+// that function with the Core between two steps. An error means that a superseded file could not be removed. The file then
+// stays until RemoveOthers.
 func (f *SnapshotFiles) Handle(event any) (answer func(now time.Time, core Core), err error) {
 	switch e := event.(type) {
 	case ReadChunk:
@@ -59,7 +59,7 @@ func (f *SnapshotFiles) Save(index uint64, write func(io.Writer) error) (Snapsho
 	return Snapshot(s), err
 }
 
-// Load gives the content of an installed snapshot to restore, after it has compared the checksum.
+// Load verifies the checksum of an installed snapshot, and passes its content to restore.
 func (f *SnapshotFiles) Load(in Installed, restore func(io.Reader) error) error {
 	return folder(f.store).Load(snap.File(in.Snapshot), restore)
 }
@@ -75,5 +75,5 @@ func (f *SnapshotFiles) RemoveOthers(named string) error {
 	return folder(f.store).RemoveOrphans(names, named)
 }
 
-// Close lets the open files go, and gives up the snapshot in transfer.
+// Close closes the open files, and discards a partly received snapshot.
 func (f *SnapshotFiles) Close() { f.pieces.Close() }

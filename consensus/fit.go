@@ -50,5 +50,5 @@ func (f *fit) checkLong(t coterie.Transport, commandBytes int) error {
 	if bytes <= fragment.MaxPayload || fragment.Fits(t, t.LocalID(), bytes) {
 		return nil
 	}
-	return fmt.Errorf("consensus: a command of %d bytes is %w for the transport, and for fragments", commandBytes, coterie.ErrTooLarge)
+	return fmt.Errorf("consensus: a command of %d bytes is %w for the transport, even in fragments", commandBytes, coterie.ErrTooLarge)
 }

@@ -45,7 +45,7 @@ const (
 var (
 	errNoForward = errors.New("this node cannot forward the call to the leader: " +
 		"set Driver.Forward on all nodes, or use a channel of a transport.Mux as the Transport")
-	errUnanswered = errors.New("the leader has answered no forwarded call: " +
+	errUnanswered = errors.New("the leader has not responded to any forwarded call: " +
 		"if it is reachable, upgrade it from release 1 or 2, or give all nodes the same Driver.Forward")
 )
 
@@ -189,6 +189,6 @@ func (d *driver) forwardToLeader(ctx context.Context, refused error, a ask) ([]b
 // warnOfForward logs once why calls do not reach the leader. A call without a deadline would return no error.
 func (d *driver) warnOfForward(leader coterie.NodeID, cause error) {
 	d.forwardWarning.Do(func() {
-		d.cfg.Log.Warn("consensus: calls of sessions wait until this node leads", "node", d.id, "leader", leader, "err", cause)
+		d.cfg.Log.Warn("consensus: cannot forward to the leader; session calls wait until this node leads", "node", d.id, "leader", leader, "err", cause)
 	})
 }

@@ -50,19 +50,19 @@ var faults = []struct {
 	{"forbidden", rpc.ErrForbidden, http.StatusForbidden},
 }
 
-// Handler serves a replica over HTTP: to curl, and to a Client whose address for the replica is a URL. Serve is faster. Every
-// caller may do everything that the replica can do. So put Handler behind TLS with client certificates, or behind a handler
-// that authenticates callers. The check of a kv.Guard finds the bearer token of a request by rpc.TokenOf.
+// Handler serves a replica over HTTP, for curl or for a [Client] whose addresses are URLs. [Serve] is faster. Every caller has
+// full access to the replica. So put Handler behind TLS with client certificates, or behind a handler that authenticates
+// callers. A kv.Guard gets the request's bearer token from rpc.TokenOf.
 //
-//	POST   /propose       the body is a command, the answer its result
-//	POST   /read          the body is a query, the answer its result
-//	POST   /session       the answer is a new session's id; the body "ttl" adds a space and its TTL, or 0s if that is unknown
+//	POST   /propose       the body is a command, the response its result
+//	POST   /read          the body is a query, the response its result
+//	POST   /session       the response is a new session's id; the body "ttl" adds a space and its TTL, or 0s if that is unknown
 //	DELETE /session/{id}  ends a session
 //	GET    /status        coterie.Status as JSON
 //
 // A command of a session has the headers Coterie-Session, Coterie-Seq and Coterie-Low, see Tag. An error has the header
 // Coterie-Error, which is unknown-outcome, session-expired, not-leader (then Coterie-Leader may name it), overloaded,
-// too-large, no-quorum, closed, unauthenticated, forbidden or other; the body says more. A body may have 16 MiB.
+// too-large, no-quorum, closed, unauthenticated, forbidden or other; the body has details. A request body is limited to 16 MiB.
 func Handler(replica Replica) http.Handler {
 	s := httpServer{replica}
 	mux := http.NewServeMux()
@@ -139,7 +139,7 @@ func readTag(h http.Header) (Tag, error) {
 	for name, field := range map[string]*uint64{headerSession: &tag.Session, headerSeq: &tag.Seq, headerLow: &tag.Low} {
 		v, err := strconv.ParseUint(h.Get(name), 10, 64)
 		if err != nil || v == 0 {
-			return Tag{}, fmt.Errorf("%s %q is not a number from 1", name, h.Get(name))
+			return Tag{}, fmt.Errorf("%s %q is not a positive integer", name, h.Get(name))
 		}
 		*field = v
 	}
@@ -232,7 +232,7 @@ func (c *Client) askHTTP(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 	// A redirect can end at a page for logging in, which is a success by its status.
 	// The caller would take that page for the acknowledgement of a write that no replica has seen.
 	if last := resp.Request; last != nil && (last.Method != method || !strings.HasSuffix(last.URL.Path, path)) {
-		return nil, fmt.Errorf("consensus: %s: redirected to %s, which is no replica; the request may lack credentials",
+		return nil, fmt.Errorf("consensus: %s: redirected to %s, which is not a replica; the request may lack credentials",
 			node, last.URL.Redacted())
 	}
 	// A gateway can answer 202 or 204 by itself. As a success, that would acknowledge a write that no replica has applied.

@@ -19,7 +19,7 @@ func (d *driver) ProposeIndexed(ctx context.Context, command []byte) (result []b
 
 // Barrier commits an entry that the state machine does not see, and returns its index, counted as Entry.Index. Call it on the leader.
 // Each command that Raft had accepted before has then been applied here, or never will be. In Paxos that holds for the commands
-// of the present leadership, and for all acknowledged commands. The errors are the same as for Propose.
+// of the current leadership, and for all acknowledged commands. The errors are the same as for Propose.
 func (d *driver) Barrier(ctx context.Context) (index uint64, err error) {
 	// The session 0 is never open, so its end changes nothing in any release.
 	o, err := d.propose(ctx, &envelope{kind: kindEnd})
@@ -42,7 +42,7 @@ func (d *driver) WaitApplied(ctx context.Context, index uint64) error {
 	case <-w.reached:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("consensus: this node has applied entry %d, and not yet %d: %w", d.AppliedIndex(), index, ctx.Err())
+		return fmt.Errorf("consensus: this node has applied entry %d, but not yet entry %d: %w", d.AppliedIndex(), index, ctx.Err())
 	case <-d.Done():
 		return d.run.Cause()
 	}

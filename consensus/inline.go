@@ -24,15 +24,15 @@ type World interface {
 type InlineConfig struct {
 	ID        coterie.NodeID // required
 	World     World          // required
-	WriteTime time.Duration  // how long a snapshot is being written while the log goes on; default 0
-	// Config is a Driver's. StateMachine and Clock, the World's, are required; Snapshots are the World's by default;
-	// Transport, Journal and Check are not used.
+	WriteTime time.Duration  // the simulated duration of a snapshot write, during which the log advances; default 0
+	// Config is the same as for a Driver. StateMachine is required, and so is Clock, which must be the World's clock. Snapshots
+	// defaults to the World's store. Transport, Journal and Check are ignored.
 	Config
 }
 
-// Inline is a Driver without goroutines: it does the same work, by the same code, within the calls of its user. It is
-// the application of a node of transport/sim (a sim.App, with a new one for each incarnation). A fault that stops a
-// Driver makes an Inline panic. It is not safe for concurrent use.
+// Inline is a [Driver] without goroutines, for simulations: it runs the same code synchronously. It implements sim.App of
+// package transport/sim; create one for each incarnation. A fault that stops a Driver makes an Inline panic. It is not safe for
+// concurrent use.
 type Inline struct {
 	cfg         InlineConfig
 	incarnation uint64
@@ -44,11 +44,11 @@ type Inline struct {
 	telling     bool      // a call that tells the core of the applied index is in progress
 }
 
-// NewInline makes the application of the node's present incarnation: call it in sim.Node's New. It panics if a required
+// NewInline returns the sim.App for a node's current incarnation: call it in sim.Node's New. It panics if a required
 // field of the config is missing.
 func NewInline(cfg InlineConfig) *Inline {
 	if cfg.ID == "" || cfg.World == nil || cfg.StateMachine == nil || cfg.Clock == nil {
-		panic("consensus: NewInline without ID, World, StateMachine or Clock")
+		panic("consensus: NewInline requires ID, World, StateMachine and Clock")
 	}
 	cfg.Config = cfg.withDefaults()
 	if cfg.Snapshots == nil {
@@ -89,7 +89,7 @@ func (n *Inline) after(d time.Duration, f func()) {
 	})
 }
 
-// Machine is the replicated state machine.
+// Machine returns the replicated state machine.
 func (n *Inline) Machine() *Machine { return n.run.machine }
 
 // Status returns the same fields as [Driver.Status].
@@ -112,7 +112,7 @@ func (n *Inline) OpenSession(done func(Outcome)) {
 	n.propose(&envelope{kind: kindOpen, limits: n.cfg.limits()}, done)
 }
 
-// EndSession makes the replicas forget a session.
+// EndSession deletes a session on the replicas.
 func (n *Inline) EndSession(id uint64, done func(Outcome)) {
 	n.propose(&envelope{kind: kindEnd, tag: Tag{Session: id}}, done)
 }
@@ -130,7 +130,7 @@ func (n *Inline) propose(e *envelope, done func(Outcome)) {
 	}
 }
 
-// Read answers a query linearizably by calling done.
+// Read runs a linearizable query and calls done with its outcome.
 func (n *Inline) Read(query []byte, done func(Outcome)) {
 	if err := n.requests.room(len(query)); err != nil {
 		done(Outcome{Err: err})
@@ -158,7 +158,7 @@ func (n *Inline) drain(now time.Time, core Core) {
 	n.done = batch[func(Outcome)]{proposals: b.proposals}
 }
 
-// Event takes an event of the core.
+// Event handles an event of the core.
 func (n *Inline) Event(now time.Time, event any) {
 	n.now = now
 	switch e := event.(type) {

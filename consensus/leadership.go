@@ -10,14 +10,14 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// Leadership yields the leader that this node knows, and then each change, until ctx ends or the node stops.
-// This node leads while the ID is its own. Each loop over the result begins with the state of its own time.
+// Leadership yields the current leader as this node knows it, and then each change, until ctx is done or the node stops. This
+// node is the leader while the ID is its own. Each loop over the result starts with the leader at that time.
 //
-// No reader misses a loss of the leadership:
-//   - A Leader without an ID stands between two terms of one leader, and is the last element when the node stops.
+// No reader misses a loss of leadership:
+//   - A Leader without an ID separates two terms of one leader, and is the last element when the node stops.
 //   - A reader that falls more than 64 changes behind gets a Leader without an ID in place of the older changes.
 //
-// A leader learns of its loss late if it is cut off, or if its disk hangs.
+// A leader may notice late that it was deposed, if it is partitioned or its disk hangs.
 // Guard work outside the log by [Driver.VerifyLeader], and by a fencing token. To get one, propose a command on this node
 // at the start of each leadership, and let the state machine return its [coterie.Entry].Index. Tokens then rise, and none has two holders.
 // The Term is not such a token in every protocol: two leaders of Paxos can report the same Term.
@@ -84,12 +84,12 @@ func (h *leaderHistory) after(seen uint64) []Leader {
 	return h.newest[len(h.newest)-int(unseen):]
 }
 
-// VerifyLeader returns nil if a quorum confirms that this node has led at a moment of the call. Its state machine then has all
+// VerifyLeader returns nil if a quorum confirms that this node was the leader during the call. Its state machine then has all
 // writes that were acknowledged before the call. It costs as much as a Read, and relies on the same leases.
 // The errors are the same as for Read, and a [*coterie.NotLeaderError]. In a Byzantine group it returns [errors.ErrUnsupported].
 func (d *driver) VerifyLeader(ctx context.Context) error {
 	if d.comparer != nil {
-		return fmt.Errorf("consensus: the reads of a Byzantine group confirm no leader: %w", errors.ErrUnsupported)
+		return fmt.Errorf("consensus: cannot verify the leader of a Byzantine group: %w", errors.ErrUnsupported)
 	}
 	leader, leadership := d.currentLeader()
 	if leader != d.id {
@@ -110,8 +110,8 @@ type contactReporter interface {
 	LastContact(now time.Time) time.Time
 }
 
-// LastContact returns the time at which this node last heard a leader, or the zero time if it has heard none since its start.
-// On a leader it is the time of the last contact with a quorum. In a quiet group of Raft these contacts are rare.
+// LastContact returns the time at which this node last heard from a leader, or the zero time if it has not since its start. On
+// a leader it is the time of the last contact with a quorum. In a quiet Raft group these contacts are rare.
 //
 // It does not bound the age of the state, because the node may lag; [Driver.ReadStale] does. The errors are the same as for Do, and
 // [errors.ErrUnsupported] for a Core without a method LastContact. Raft and Paxos have that method.

@@ -21,7 +21,7 @@ type MachineConfig struct {
 	// than its command. The value rises to the size of the last snapshot, so that snapshots cost no more writes than
 	// the log does. Default 64 MiB; negative is never.
 	SnapshotBytes int64
-	// SnapshotEntries, if positive, makes a snapshot due after so many entries too.
+	// SnapshotEntries, if positive, also triggers a snapshot after this many entries.
 	SnapshotEntries int
 }
 
@@ -30,8 +30,8 @@ const (
 	entryOverhead        = 64
 )
 
-// Machine is the state machine that is replicated: the application's with the table of sessions and the log's clock
-// around it. It is deterministic: no goroutine, clock or lock. The driver and the simulator run the same one.
+// Machine wraps the application's state machine with the session table and the log's clock. It is deterministic, and uses no
+// goroutine, wall clock or lock. [Driver] and [Inline] both run a Machine.
 //
 // A Machine is not safe for concurrent use. It runs a [Durable] state machine only within a Driver or an Inline.
 type Machine struct {
@@ -49,7 +49,7 @@ type Machine struct {
 // Outcome is the result of a proposal of this node.
 type Outcome struct {
 	ID     uint64 // the id given to Propose
-	Index  uint64 // where it stands in the log; of an opened session its id
+	Index  uint64 // the entry's log index; for OpenSession, the session id
 	Result []byte
 	Err    error
 }
@@ -69,18 +69,18 @@ func (m *Machine) countAsApplication() { m.addsBase = true }
 // entryIndex is Index as the application counts it.
 func (m *Machine) entryIndex() uint64 { return m.app.Base + m.app.Index }
 
-// Index is the index of the last entry applied.
+// Index returns the index of the last applied entry.
 func (m *Machine) Index() uint64 { return m.app.Index }
 
-// Now is the log's clock, which never goes back: the largest wall time that a leader stamped an entry with.
+// Now returns the log's clock: the latest timestamp of any applied entry. It never goes back.
 func (m *Machine) Now() time.Time { return logTime(m.now) }
 
-// Sessions is how many sessions are open.
+// Sessions returns the number of open sessions.
 func (m *Machine) Sessions() int { return m.sessions.order.Len() }
 
-// Apply applies decided entries and returns the outcomes of those that this node proposed, valid until the next call.
-// An error is final: the log has a gap, or a newer version of this library or of the state machine has written it. A state
-// machine says that by a panic with a *coterie.FormatError.
+// Apply applies committed entries and returns the outcomes of this node's proposals, valid until the next call. An error is
+// fatal: the log has a gap, or a newer version of this library or of the state machine wrote it. A state machine reports a
+// newer version by panicking with a [*coterie.FormatError].
 func (m *Machine) Apply(c Committed) (outcomes []Outcome, err error) {
 	m.outcomes = m.outcomes[:0]
 	err = m.app.Advance(c.Index, len(c.Entries), func(i int) (size int, final error) {
@@ -160,17 +160,17 @@ func (m *Machine) applyCommand(index uint64, command []byte) (o Outcome, final e
 	return o, final
 }
 
-// ReadAt takes the answer to a read.
+// ReadAt queues a read until its index is applied; see [Machine.Readable].
 func (m *Machine) ReadAt(r ReadAt) { m.app.Await(r.ID, r.Index) }
 
-// Readable calls f with the id of each read that the state is now fit to answer.
+// Readable calls f with the id of each queued read that can now be served.
 func (m *Machine) Readable(f func(id uint64)) { m.app.Readable(f) }
 
-// Query asks the application.
+// Query passes a query to the application's state machine.
 func (m *Machine) Query(query []byte) ([]byte, error) { return m.app.Query(query) }
 
-// TickAt is the time of the log's clock at which a leader should propose a tick, an empty entry that brings that clock to the
-// application's deadline. Zero is never. ticked is the time of the last tick.
+// TickAt returns the log time at which a leader should propose a tick, or the zero time if none is needed. A tick is an empty
+// entry that advances the log's clock to the application's deadline. ticked is the time of the last tick.
 func (m *Machine) TickAt(ticked time.Time) time.Time { return m.app.TickAt(ticked) }
 
 // SnapshotDue reports whether enough was applied since the last snapshot.
@@ -182,7 +182,7 @@ type Capture struct {
 	write func(io.Writer) error
 }
 
-// Capture freezes the state, so that it can be written while the Machine goes on.
+// Capture freezes the state, so that it can be written while the Machine applies further entries.
 // After an error of Capture or WriteTo, the log must not be compacted. A restart would find neither the entries nor their state.
 func (m *Machine) Capture() (*Capture, error) {
 	write, err := m.capture()
@@ -207,7 +207,7 @@ func (m *Machine) capture() (write func(io.Writer) error, err error) {
 	}, nil
 }
 
-// Written tells the size of a snapshot that was written.
+// Written records the size of the last snapshot, in bytes.
 func (m *Machine) Written(size int64) { m.app.Written(size) }
 
 // A snapshot is: format byte | length of the header (uvarint) | header | state of the application. The header is: index |
@@ -259,7 +259,7 @@ func (m *Machine) header() (header io.Reader, size int) {
 	return io.MultiReader(bytes.NewReader(b), upload, bytes.NewReader(end)), len(b) + size + len(end)
 }
 
-// WriteTo writes the snapshot. It may be called once, beside the Machine's other methods.
+// WriteTo writes the snapshot. It may be called once, concurrently with the Machine's other methods.
 func (c *Capture) WriteTo(w io.Writer) (int64, error) {
 	counter := &countingWriter{w: w}
 	err := c.write(counter)

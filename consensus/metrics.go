@@ -10,9 +10,9 @@ import (
 
 // DriverMetrics describes the calls of one node, whatever its protocol. The leader counts the calls that followers forward to it.
 type DriverMetrics struct {
-	Pending       int                `help:"Proposals and reads that wait for their answers."`
-	PendingBytes  int                `help:"Bytes of the proposals and reads that wait."`
-	OldestAge     time.Duration      `help:"Time for which the oldest waiting proposal has waited."`
+	Pending       int                `help:"Pending proposals and reads."`
+	PendingBytes  int                `help:"Bytes of the pending proposals and reads."`
+	OldestAge     time.Duration      `help:"Age of the oldest pending proposal."`
 	Failed        uint64             `help:"Proposals that were accepted and then ended with an error."`
 	CommitLatency *metrics.Histogram `help:"Time from a successful proposal until this node had applied it."`
 	Host          host.Metrics
@@ -38,7 +38,7 @@ func (m *meter) end(began time.Duration, err error) {
 	}
 }
 
-// DriverMetrics returns a snapshot. It does not wait for the Core, so it also answers while the disk hangs.
+// DriverMetrics returns the current metrics. It does not wait for the Core, so it also works while the disk hangs.
 func (d *driver) DriverMetrics() DriverMetrics {
 	m := DriverMetrics{Failed: d.meter.failed.Load(), CommitLatency: d.meter.latency.Snapshot(), Host: d.host.Metrics()}
 	m.SnapshotFailures, m.SnapshotProblem = d.run.SnapshotFailures()

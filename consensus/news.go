@@ -5,14 +5,14 @@ import (
 	"sync"
 )
 
-// Span is the keys from From on and below To. An empty To is no end.
+// Span is the key range from From, inclusive, to To, exclusive. An empty To means no upper bound.
 type Span struct {
 	From, To string
 }
 
-// News wakes the calls that wait for a change of keys. A store that is a [Waitable] has a News, and reports each change to it.
-// The cost of a report grows with the number of calls that it wakes, and with the logarithm of the number of all spans. The
-// zero value is ready to use. Its methods are safe for concurrent use.
+// News notifies the calls that wait for keys to change. A [Waitable] store has a News, and reports each change to it. A
+// report's cost is linear in the calls that it wakes, and logarithmic in the number of spans. The zero value is ready to use.
+// Its methods are safe for concurrent use.
 type News struct {
 	mu   sync.Mutex // guards root and the nodes below it
 	root *interest

@@ -19,48 +19,48 @@ import (
 	"github.com/coterie-go/coterie/transport/tcp"
 )
 
-// NodeConfig holds the settings that the nodes of all protocols share: a folder and an address, or the caller's own
+// NodeConfig holds the settings that the nodes of all protocols share: a directory and an address, or the caller's own
 // journal, snapshots and transport. The Config of a protocol has these fields too, and passes them on. Errors name the
 // fields of the protocol's Config: "raft: Config.Dir ...".
 type NodeConfig struct {
-	Protocol string         // required; the errors begin with it
+	Protocol string         // required; the prefix of error messages
 	ID       coterie.NodeID // required
 
 	// Driver is the Config for Start. If its Transport, Journal or Snapshots is nil, StartNode opens it, and it is
 	// closed with the driver.
 	Driver Config
-	// Dir is the folder of the files that StartNode opens: the journal in Dir/log, the snapshots in Dir/snapshots.
+	// Dir is the directory for the files that StartNode opens: the journal in Dir/log, the snapshots in Dir/snapshots.
 	Dir string
-	// Peers are the addresses of the first members, perhaps of this node among them. One may be empty.
+	// Peers holds the addresses of the initial members, and may include this node. An address may be empty.
 	Peers map[coterie.NodeID]string
-	// Listen is where to accept the others, if not at this node's address in Peers.
+	// Listen is the listen address for peers. Default this node's address in Peers.
 	Listen string
 	// Alone says that the cluster has no other member. Without an address the node then opens no port.
 	Alone bool
-	// TLS proves the identities of this node and of the others to each other. Without it everything travels in the clear.
+	// TLS enables mutual TLS between the nodes. Without it, traffic is neither authenticated nor encrypted.
 	TLS *transport.Identity
 	// MaxPayload is the longest message of the core, in bytes.
 	MaxPayload int
 	// AcceptUnknown accepts nodes that are not among Peers, if their certificates prove their names. A cluster whose
 	// members change needs it: a node that is still unknown here may already lead.
 	AcceptUnknown bool
-	// Forward gives the sessions of every node a way to the leader, unless Driver.Forward is one. The way is on the network
-	// that StartNode opens, or on the side of a transport.SideCarrier, such as a channel of a transport.Mux. All nodes must
-	// have the same. It is for protocols whose nodes trust each other.
+	// Forward lets every node forward session requests to the leader, if Driver.Forward is not set. It uses the network that
+	// StartNode opens, or the side channel of a transport.SideCarrier, such as a channel of a transport.Mux. It must be the same
+	// on all nodes, and is only for protocols whose nodes trust each other.
 	Forward bool
-	// Addresses yields the addresses that an event of the core names; nil of an event that names none. The transport
-	// gets these addresses and those in Peers, if it has a transport.Locator.
+	// Addresses yields the addresses in an event of the core, or returns nil if the event has none. The transport gets these
+	// addresses and those in Peers, if it has a transport.Locator.
 	Addresses func(event any) iter.Seq2[coterie.NodeID, string]
 	// Departed returns the node that an event of the core reports as removed, or "". The transport keeps only the address
 	// that its owner has set for the node, until Addresses yields the node again. Optional.
 	Departed func(event any) coterie.NodeID
-	// Greets is set if the core greets its peers, by package internal/greeting, and emits the reports.
+	// Greets is set if the core uses this library's internal handshake with its peers, and emits the handshake reports.
 	Greets bool
-	// Log receives reports of opened files and connections, and the driver's faults if Driver.Log is nil. Default silent.
+	// Log receives messages about files and connections, and the driver's messages if Driver.Log is nil. Default silent.
 	Log *slog.Logger
 }
 
-// Validate joins the faults of the config, each with the name of its field in the protocol's Config.
+// Validate returns all errors in the config, joined. Each error names its field in the protocol's Config.
 func (cfg NodeConfig) Validate() error {
 	v := valid.New(cfg.Protocol + ": Config.")
 	d := cfg.Driver
@@ -69,13 +69,13 @@ func (cfg NodeConfig) Validate() error {
 	v.Refuse(cfg.Dir == "" && (d.Journal == nil || d.Snapshots == nil), "Dir is empty, and Journal and Snapshots are not both given")
 	switch {
 	case d.Transport == nil && cfg.listen() == "" && !cfg.Alone:
-		v.Fail("Listen is empty, and no member's address is that of this node")
+		v.Fail("Listen is empty, and this node has no address among the members")
 	case d.Transport == nil:
 	// With another ID on the transport, the peers would count this node's votes and acknowledgements for the wrong member.
 	case d.Transport.LocalID() != cfg.ID:
 		v.Fail("Transport belongs to %q, not to %q", d.Transport.LocalID(), cfg.ID)
 	case cfg.TLS != nil:
-		v.Fail("TLS is of no use to the Transport that is given")
+		v.Fail("TLS has no effect when Transport is set")
 	}
 	return v.Err()
 }
@@ -85,7 +85,7 @@ func (cfg NodeConfig) listen() string { return cmp.Or(cfg.Listen, cfg.Peers[cfg.
 // StartNode starts the node of a protocol. It opens the parts that the config lacks: a log and snapshots on disk, and a
 // TCP transport. It gives the transport the addresses that the log has for the members. The driver's Close closes these parts.
 //
-// A Node that has no calls of its own is no more than this:
+// A Node without protocol-specific methods is just:
 //
 //	type Node struct{ *consensus.Driver[*Core] }
 func StartNode[C Core](core C, cfg NodeConfig) (*Driver[C], error) {
@@ -145,7 +145,7 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 	}
 	if d.Transport == nil {
 		places = newAddresses(peers)
-		places.greets = cfg.Greets
+		places.handshakes = cfg.Greets
 		t, err := tcp.Start(tcp.Config{
 			ID: cfg.ID, Listen: cfg.listen(), Peers: peers, TLS: cfg.TLS, AcceptUnknown: cfg.AcceptUnknown, Log: cfg.Log,
 			MaxPayload: cfg.MaxPayload, QueueBytes: max(16<<20, 2*cfg.MaxPayload), Dial: places.dial,

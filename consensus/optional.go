@@ -5,23 +5,23 @@ import "time"
 // A coterie.StateMachine can have some of the methods below, and the method Deadline that its comment describes. The
 // applying goroutine calls them, unless a comment says otherwise.
 
-// Checker is a StateMachine that refuses a command before the command reaches the log. There an error is final: a replica
-// that does not know a command can only stop. The error goes to the proposer. Any goroutine may call CheckCommand.
+// Checker is a StateMachine that can reject a command before it reaches the log. In the log an error is fatal: a replica that
+// does not know a command can only stop. The proposer gets the error of CheckCommand. Any goroutine may call that method.
 //
 // The result must not depend on the state: in a Byzantine group each replica checks a command before it votes.
 type Checker interface {
 	CheckCommand(command []byte) error
 }
 
-// Settler is a StateMachine whose settings must be equal on every replica, and therefore travel in the log. Settle returns
-// the command that gives all replicas the settings of this one, or nil if they are equal already. The leader proposes the
-// command, unless a member of the cluster runs a version of this library that has no Settler.
+// Settler is a StateMachine whose settings must be equal on every replica, and are therefore replicated through the log. Settle
+// returns the command that gives all replicas this replica's settings, or nil if they already match. The leader proposes the
+// command, provided that every member's library version supports Settler.
 type Settler interface {
 	Settle() (command []byte)
 }
 
 // SettleChecker is a Settler for Byzantine groups. CheckSettle returns an error for a command that would set other settings
-// than this replica has, and nil for every other command. No correct replica votes for a refused command, so one faulty
+// than this replica has, and nil for every other command. No correct replica votes for a rejected command, so one faulty
 // replica cannot change the settings. Any goroutine may call CheckSettle, and its result must not depend on the state.
 //
 // A replica proposes its settings while all replicas run this version of the library, and a quorum has the same settings. It
@@ -33,7 +33,7 @@ type SettleChecker interface {
 }
 
 // Upgrader is a StateMachine whose Apply changes between versions of a program. A command switches the new rules on, so earlier
-// entries replay by the earlier rules, and a node can go back until all nodes are upgraded.
+// entries replay by the earlier rules, and a node can be downgraded until all nodes are upgraded.
 //
 // Nodes announce Rules to each other. When all members have announced the same number, a node proposes the command of Upgrade.
 // The command may be applied more than once.
@@ -45,17 +45,17 @@ type Upgrader interface {
 }
 
 // Kinded is a StateMachine that names the kind of its data. A node stores the kind beside its snapshots, and in a backup.
-// It refuses the folder and the backup of another kind. A state machine without this method
-// is never refused, and data without a kind is adopted.
+// It rejects a directory or backup of another kind. A state machine without this method is never rejected, and data without a
+// kind is adopted.
 //
 // The stored kind is the file "kind-NAME" in [Config].Snapshots.
 type Kinded interface {
 	MachineKind() string // such as "kv"; at most 64 bytes; it never changes
 }
 
-// Setter is a StateMachine with settings that must be equal on every replica and cannot travel in the log, such as the
-// number of a function's version. Nodes compare the settings when they connect, and refuse a node that has another value.
-// In a Byzantine group a replica refuses all work while more than f replicas have another value.
+// Setter is a StateMachine with settings that must be equal on every replica but cannot be replicated, such as a function's
+// version. Nodes compare the settings in their handshake, and reject a peer with a different value. In a Byzantine group a
+// replica rejects all requests while more than f replicas have a different value.
 //
 // A node also stores the settings beside its snapshots, in the file "settings". It does not start with other values, because
 // its replay would give other results. To change a value:
@@ -65,31 +65,31 @@ type Kinded interface {
 //
 // kv.Config.ValidateVersion can also change without these steps.
 type Setter interface {
-	Settings() map[string]string // by the name of the field, "kv.Config.ValidateVersion"
+	Settings() map[string]string // keyed by field name, such as "kv.Config.ValidateVersion"
 }
 
-// Restorable is a StateMachine that takes part in [Driver.Restore]. A state machine needs it if it gives out numbers of
-// its own, or is a Settler. Both methods must be deterministic.
+// Restorable is a StateMachine that takes part in [Driver.Restore]. Implement it if the state machine issues numbers, such as
+// revisions or fencing tokens, or is a [Settler]. Both methods must be deterministic.
 type Restorable interface {
 	// Empty reports whether a backup may replace the state.
 	Empty() bool
-	// Restored follows the Restore of a backup, at a time of the log's clock. It raises each counter by gap.
-	// UnsafeRecover of Raft and Paxos also calls it, on the present state.
+	// Restored is called after a backup is restored, with the time of the log's clock. It must raise each counter by gap.
+	// UnsafeRecover of Raft and Paxos also calls it, on the current state.
 	Restored(now time.Time, gap uint64)
 }
 
 // Advancer is a small StateMachine that raises its counters in the backup itself, before [Driver.Restore] sends it.
 // Unlike a new method Restored, that changes no rule of the log. So replicas of an earlier version may take part.
 //
-// UnsafeRecover also passes the present state through AdvanceSnapshot and Restore. If the machine is [Durable], a crash in that
-// Restore loses the state of the node. Copy the database and the folder before a recovery, or implement [Restorable] instead.
+// UnsafeRecover also passes the current state through AdvanceSnapshot and Restore. If the machine is [Durable], a crash in that
+// Restore loses the state of the node. Copy the database and the directory before a recovery, or implement [Restorable] instead.
 type Advancer interface {
 	// AdvanceSnapshot returns a snapshot whose counters are raised by gap. It must not use the state of the receiver.
 	AdvanceSnapshot(snapshot []byte, gap uint64) ([]byte, error)
 }
 
 // Batcher is a StateMachine that writes several entries at once, or that can fail. A Driver and an Inline run it, as in
-// packages raft and paxos. The Byzantine protocols, epaxos and the packages below replication refuse it with [errors.ErrUnsupported].
+// packages raft and paxos. The Byzantine protocols, epaxos and the packages below replication reject it with [errors.ErrUnsupported].
 //
 // Apply collects the changes of a batch. Apply, Settle and the methods of [Restorable] must see the earlier changes in that batch.
 // If Apply fails, for example on a disk, it keeps the error for EndBatch. Replicas cut the log into different batches,
@@ -100,7 +100,7 @@ type Batcher interface {
 	// EndBatch ends the batch, which has the entries through an index and may be empty. Until it returns nil, no proposer gets a
 	// result, and Query, Snapshot and Restore are not called. A call also follows each Restore.
 	//
-	// An error stops this replica, and [Driver.Err] returns it. The others go on. So a bad command is a result of Apply, and no error.
+	// An error stops this replica, and [Driver.Err] returns it. The others continue. Report a bad command in Apply's result instead.
 	//
 	// The index counts as in coterie.Status, and never goes back. The receipt is nil unless the machine is [Durable].
 	EndBatch(index uint64, receipt []byte) error
@@ -110,7 +110,7 @@ type Batcher interface {
 // program examples/pebblekv has one, and package consensustest checks one.
 //
 // EndBatch must store the receipt under the key index, in one atomic write with the changes of the batch. It replaces a receipt
-// with the same index, and it need not sync. A crash may take back the newest batches, each of them whole. A receipt
+// with the same index, and it need not sync. A crash may roll back the newest batches, each of them whole. A receipt
 // holds the index and the results of its batch, in about 10 bytes for each entry besides the result.
 //
 // The node then does the rest:
@@ -119,15 +119,15 @@ type Batcher interface {
 //   - It calls Snapshot only for a peer that lacks the log, for a backup, and for [Driver.CompareStates].
 //   - It repeats a Restore that a crash has interrupted, before it asks for anything but Receipts, EndBatch and SyncBatches.
 //     So Restore need not be atomic. It must delete any state that is there, and must leave the receipts alone.
-//   - It refuses the database of another node, and a database that is older than its compacted log. Keep the database and
-//     the folder of the node together, and replace both or none.
+//   - It rejects the database of another node, and a database that is older than its compacted log. Keep the database and
+//     the node's directory together, and replace both or none.
 //
 // A snapshot holds no receipts. Therefore nodes with and without a database can form one cluster, if their snapshots have one format.
-// A node can start with an empty database on the folder of a machine in memory. For the way back, wipe the node.
+// A node can start with an empty database on the directory of an in-memory machine. To switch back, wipe the node.
 //
 // Limits:
 //   - A snapshot for a peer is a file on both nodes. So each disk needs room for a copy of the state, and for one more if two
-//     peers need snapshots at different times. The file is removed when the log has gone on, and on the sender 30 to 60 s after the transfer.
+//     peers need snapshots at different times. The file is removed when the log has advanced, and on the sender 30 to 60 s after the transfer.
 //     Raft keeps it for a peer that has stopped in the middle, until that peer returns or is removed.
 //   - The sender keeps the log behind that snapshot in files beside it: by default at most 1 GiB, or twice the snapshot.
 //     From half of that bound on, the leader slows its writers until the peer has caught up.
@@ -137,6 +137,6 @@ type Durable interface {
 	// Receipts returns the stored receipts, in the order of their indexes. The node calls it once, at its start.
 	Receipts() ([][]byte, error)
 	// SyncBatches makes all ended batches and the last Restore durable, and deletes the receipts with an index below release. It
-	// may run beside all other methods, and beside itself. An error stops the replica.
+	// may run concurrently with all other methods, and with itself. An error stops the replica.
 	SyncBatches(release uint64) error
 }

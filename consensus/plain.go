@@ -15,12 +15,12 @@ import (
 // This file moves a state into a cluster and out of it, as a plain snapshot of the state machine.
 
 // ErrImported is returned by [Driver.ImportState] when the cluster has already imported a snapshot with the same index. After an
-// unknown outcome, it shows that the first try has succeeded. It wraps [backup.ErrNotEmpty], which alone is always a failure.
+// unknown outcome, it shows that the first attempt has succeeded. It wraps [backup.ErrNotEmpty], which alone is always a failure.
 var ErrImported = fmt.Errorf("consensus: a snapshot with this index is imported already: %w", backup.ErrNotEmpty)
 
 // ImportState is [Driver.Restore] for a plain snapshot, as Restore of the state machine reads it. Each later Entry.Index is above index.
 // The rules and limits of Restore hold. A plain snapshot has no checksum and no kind, so check it first: if the state machine
-// refuses it, all replicas stop. Then empty their folders, and begin again.
+// rejects it, all replicas stop. Then empty their directories, and begin again.
 func (d *driver) ImportState(ctx context.Context, snapshot io.Reader, index uint64) error {
 	base, err := dump.Skip(index, 1)
 	if err != nil {
@@ -44,7 +44,7 @@ func (d *driver) ImportState(ctx context.Context, snapshot io.Reader, index uint
 // In a Byzantine group it returns [errors.ErrUnsupported].
 func (d *driver) ExportState(ctx context.Context, w io.Writer) (index uint64, err error) {
 	if d.comparer != nil {
-		return 0, fmt.Errorf("consensus: the snapshot of a Byzantine group is not plain, because it has the clients: %w", errors.ErrUnsupported)
+		return 0, fmt.Errorf("consensus: cannot export from a Byzantine group, whose snapshots include client state: %w", errors.ErrUnsupported)
 	}
 	f, err := d.freeze(ctx)
 	if err != nil {

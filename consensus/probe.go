@@ -11,7 +11,7 @@ import (
 )
 
 // errHung ends the waiting reads at a replica that has failed its probe.
-var errHung = fmt.Errorf("%w: no answer to a probe", errUnreachable)
+var errHung = fmt.Errorf("%w: no response to a health probe", errUnreachable)
 
 // probe checks one replica for all reads of a Client that wait there. Such a read cannot tell a hung replica from a
 // quiet one. The first read starts the probe, and the last read stops it.

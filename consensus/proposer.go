@@ -15,11 +15,11 @@ import (
 )
 
 // Proposer proposes commands and applies each exactly once. It waits for a leader, and retries across failovers. Keep one
-// Proposer for the life of the process. Its methods are safe for concurrent use.
+// Proposer for the lifetime of the process. Its methods are safe for concurrent use.
 //
 // It opens a [Session] at the first command; see there for the limits and for proposals at a follower. It opens a new session
 // after half of Config.SessionTTL without a successful command, which costs one more commit. The leader reports that TTL
-// with each new session. If it does not, as up to release 4, the Proposer assumes the default.
+// with each new session. If it does not, the Proposer assumes the default.
 type Proposer struct {
 	replica Replica
 	session atomic.Pointer[timedSession] // nil until one is open
@@ -82,7 +82,7 @@ func (p *Proposer) current(ctx context.Context) (*timedSession, error) {
 	return s, nil
 }
 
-// Close makes the replicas forget the open session. A later Propose opens another one.
+// Close ends the open session. A later Propose opens another one.
 func (p *Proposer) Close(ctx context.Context) error {
 	if s := p.session.Swap(nil); s != nil {
 		return s.Close(ctx)

@@ -8,8 +8,8 @@ import (
 	"github.com/coterie-go/coterie/internal/deadline"
 )
 
-// Read answers a query linearizably. All reads that wait for one round of the core share it. If ctx ends first the
-// error is ctx.Err(). The query may be changed after the return.
+// Read runs a linearizable query. Concurrent reads share one round of the protocol. If ctx is done first, the error is
+// ctx.Err(). The caller may reuse query after the call.
 func (d *driver) Read(ctx context.Context, query []byte) ([]byte, error) {
 	return d.read(ctx, query, nil)
 }
@@ -48,14 +48,14 @@ func (d *driver) awaitRead(ctx context.Context, w *waiter) ([]byte, error) {
 	}
 }
 
-// ReadStale answers a query from the state of this node. That state has each write that was acknowledged more than maxAge before
-// the call. The bound also holds on a follower that lags, and on a leader that is cut off.
+// ReadStale runs a query on this node's local state. That state has each write that was acknowledged more than maxAge before
+// the call. The bound also holds on a follower that lags, and on a leader that is partitioned.
 //
 // A linearizable read proves the age, and later calls share that proof. So the first call costs a Read, and can fail as Read does.
 // Further calls renew the proof in the background, four times in maxAge. Without a leader they succeed until the proof is too old.
 //
-// A maxAge of math.MaxInt64 sets no bound, so a new node or a witness answers from an empty state. After a restart, a [Durable]
-// state machine answers only when the log has reached its database again. That may need a leader.
+// A maxAge of math.MaxInt64 sets no bound, so a new node or a witness reads from an empty state. After a restart, a [Durable]
+// state machine serves reads only when the log has reached its database again. That may need a leader.
 func (d *driver) ReadStale(ctx context.Context, query []byte, maxAge time.Duration) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err

@@ -76,7 +76,7 @@ func newRequests[W any](maxCount, maxBytes int) *requests[W] {
 func (q *requests[W]) room(n int) error {
 	full := q.count >= q.maxCount || q.bytes+n > q.maxBytes
 	if full && q.count > 0 {
-		return fmt.Errorf("%w: %d proposals and reads of %d bytes wait", coterie.ErrOverloaded, q.count, q.bytes)
+		return fmt.Errorf("%w: %d proposals and reads are pending, with %d bytes", coterie.ErrOverloaded, q.count, q.bytes)
 	}
 	return nil
 }

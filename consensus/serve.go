@@ -31,13 +31,13 @@ const codeExpired = rpc.FirstAppCode
 // command, or raise rpc.ServerConfig.MaxMessage. A follower gets results up to the payload limit of its transport.
 var ErrResultTooLarge = fmt.Errorf("consensus: the command was applied, but its result is too large (%w)", coterie.ErrUnknownOutcome)
 
-// Serve gives a replica to clients that Dial makes. It registers the methods consensus/propose, read, open, end and status
-// with the server. Of these, propose, open and end write. They also have names with a suffix, which only the server's metrics
-// show: interceptors always see the plain name.
+// Serve exposes a replica to the clients of [Dial]. It registers the methods consensus/propose, read, open, end and status with
+// the server. Of these, propose, open and end are writes. They also have suffixed names, which appear only in the server's
+// metrics: interceptors always see the plain name.
 //
-// A server serves one replica, beside methods of others. A caller may do everything that the replica can do, so give the
-// server an Identity, and perhaps the replica a kv.Guard. Commands, queries and results may have as many bytes as
-// rpc.ServerConfig.MaxMessage allows, less a few; the default of ServerConfig.Codec must not be changed.
+// A server serves one replica, and may have other methods too. Every caller has full access to the replica, so give the server
+// an Identity, and consider a kv.Guard. Commands, queries and results are limited to a few bytes less than
+// rpc.ServerConfig.MaxMessage. ServerConfig.Codec must keep its default.
 //
 // It panics if the server serves a replica already.
 func Serve(server *rpc.Server, replica Replica) {
@@ -133,7 +133,7 @@ func decodeProposal(b []byte) (tag Tag, command []byte, err error) {
 // maxCalls is how many calls a Client has in flight at one replica. Most of so many are reads that wait.
 const maxCalls = 1 << 18
 
-// makeRPC makes a client of each replica whose address is no URL. They connect when they are asked.
+// makeRPC makes a client of each replica whose address is not a URL. They connect when they are asked.
 func (c *Client) makeRPC() error {
 	c.rpc = make(map[coterie.NodeID]*rpc.Client)
 	for id, addr := range c.cfg.Addrs {

@@ -12,29 +12,30 @@ import (
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
-// Replica is a coterie.Replica that knows sessions: a Driver, a protocol's Node, or a Client far away.
+// Replica is a [coterie.Replica] with sessions: a [Driver], a protocol's Node, or a [Client] for a remote cluster.
 type Replica interface {
 	coterie.Replica
 	// OpenSession opens a session and returns its id, see NewSession.
 	OpenSession(ctx context.Context) (id uint64, err error)
-	// ProposeAs makes one try of a session's command, see Session.
+	// ProposeAs makes one attempt to propose a session's command, see Session.
 	ProposeAs(ctx context.Context, tag Tag, command []byte) (result []byte, err error)
-	// EndSession makes the replicas forget a session.
+	// EndSession deletes a session on the replicas.
 	EndSession(ctx context.Context, id uint64) error
 }
 
-// Session is a client whose every command is applied exactly once, however often it is sent. It numbers its commands and
-// retries each command until it has the answer. The replicas deduplicate the commands: they remember each answer, in
-// their snapshots too, for as long as the Session may retry.
+// Session is a client session: each of its commands is applied exactly once, however often it is sent. It numbers its commands
+// and retries each until it gets a response. The replicas deduplicate the commands: they store each result, also in their
+// snapshots, for as long as the Session may retry.
 //
 // Most programs should use a [Proposer]. A Session expires when it has been idle for Config.SessionTTL, by default an hour.
 // Each later Propose then fails with [ErrSessionExpired]. A Proposer opens new sessions by itself.
 //
-// A Session stays with its Replica. A Session of a node works under every leader if the nodes can forward its commands
-// (Config.Forward). The Node of a protocol has Forward on its own network and on a channel of a transport.Mux. Without
-// Forward the Session waits until this node leads. The log then names the remedy once, and so does the error when the
-// context ends. A removed node learns of no further leader: its sessions fail once there is one. A process without a
-// node uses a Client (Dial), whose Propose is exactly once by itself.
+// A Session is bound to one Replica. On a node it works under any leader if the nodes can forward commands (Config.Forward). A
+// protocol's Node forwards by default on its own network and on a channel of a transport.Mux. Without forwarding, the Session
+// waits until this node is the leader. The node then logs the remedy once, and the error repeats it when the context is done.
+//
+// A removed node does not learn of new leaders, so its sessions fail after the next leader change. A process without a node
+// uses a [Client], which manages its own session.
 //
 // Its methods are safe for concurrent use; commands of concurrent calls are applied in any order. At most 1,024
 // commands are in flight, counted from the oldest of them; further calls wait.
@@ -49,7 +50,7 @@ type Session struct {
 	lowers chan struct{}   // closed when low rises
 }
 
-// NewSession opens a session with a replica. It waits for a leader: give ctx a deadline. After ctx has ended, the error
+// NewSession opens a session with a replica. It waits for a leader: give ctx a deadline. When ctx is done, the error
 // is the same as for [Session.Propose]. It names the leader if this node knows a leader but cannot reach it.
 func NewSession(ctx context.Context, r Replica) (*Session, error) {
 	s := &Session{replica: r, next: 1, low: 1, over: make(map[uint64]bool), lowers: make(chan struct{})}
@@ -63,13 +64,13 @@ func NewSession(ctx context.Context, r Replica) (*Session, error) {
 	return s, nil
 }
 
-// ID is the session's id, the same on every replica.
+// ID returns the session's id, the same on every replica.
 func (s *Session) ID() uint64 { return s.id }
 
-// Propose replicates a command and returns its result. Propose retries, with growing pauses, while there is no leader,
-// the replica is overloaded, or the outcome is unknown. It gives up when ctx ends. The error then wraps the last
-// attempt's error and ctx.Err(). It also wraps ErrUnknownOutcome if any attempt may have been applied, or may be
-// applied later. ErrSessionExpired says that the replicas have forgotten the session; ErrClosed that the replica is closed.
+// Propose replicates a command and returns its result. It retries with backoff while there is no leader, the replica is
+// overloaded, or the outcome is unknown. It gives up when ctx is done. The error then wraps the last attempt's error and
+// ctx.Err(). It also wraps [coterie.ErrUnknownOutcome] if any attempt may have been applied, or may be applied later. It
+// returns [ErrSessionExpired] if the replicas have dropped the session, and [coterie.ErrClosed] if the replica is closed.
 func (s *Session) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	result, err := s.propose(ctx, command)
 	if errors.Is(err, ErrSessionExpired) {
@@ -93,7 +94,7 @@ func (s *Session) propose(ctx context.Context, command []byte) ([]byte, error) {
 	return result, err
 }
 
-// Close makes the replicas forget the session. Propose must not be called any more.
+// Close ends the session. Propose must not be called afterwards.
 func (s *Session) Close(ctx context.Context) error {
 	return retry(ctx, func() error { return s.replica.EndSession(ctx, s.id) })
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// ErrSessionExpired is returned for a command of a session that the replicas have forgotten. The session was idle for
+// ErrSessionExpired is returned for a command of a session that the replicas have dropped. The session was idle for
 // longer than Config.SessionTTL, or the table was full and no other session was idle for longer. The command was not
 // applied now. Whether an earlier attempt was applied is unknown. Use a [Proposer], which opens new sessions by itself.
 var ErrSessionExpired = errors.New("consensus: session expired")

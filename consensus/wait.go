@@ -10,42 +10,42 @@ import (
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
-// Waitable is a StateMachine with queries that can wait for a change: a watch, or a place in a queue. See Watchable.
+// Waitable is a StateMachine with queries that can wait for a change: a watch, or a place in a queue. See [Watchable].
 type Waitable interface {
 	coterie.StateMachine
-	// Ask takes a query. If the query does not wait, the Question is nil. Any goroutine may call it.
+	// Ask parses a query. It returns a nil Question if the query does not wait. Any goroutine may call it.
 	Ask(query []byte) Question
 	// News reports every change of a key that a Question names.
 	News() *News
 }
 
-// Question is a query that can wait. One goroutine at a time calls its methods.
+// Question is a long-polling query. Its methods are not called concurrently.
 type Question interface {
-	// Patience is how long the query can wait.
+	// Patience returns the query's maximum wait.
 	Patience() time.Duration
-	// Look answers from the present state of this replica. If the answer is not worth the end of the wait, done is false,
-	// and a change of these keys can make another one.
+	// Look evaluates the query on this replica's current state. If the query should keep waiting, done is false, and Look is
+	// called again when one of the returned keys changes.
 	Look() (answer []byte, done bool, keys []Span)
-	// Query returns the rest of the query, under the condition that none of the keys has changed since the last Look. For a
-	// watch this is a watch from the next revision on. The replica answers it when the patience is at its end.
+	// Query returns the remaining query, assuming that none of the keys has changed since the last Look. For a watch, that is a
+	// watch from the next revision. The replica runs it when the maximum wait has elapsed.
 	Query() []byte
 }
 
-// Waiter is a Replica whose reads may wait longer than its other calls last.
+// Waiter is a Replica with long-polling reads, which may outlast the timeout of its other calls.
 type Waiter interface {
 	Replica
-	// Wait is Read for a query that can wait for so long.
-	Wait(ctx context.Context, query []byte, patience time.Duration) ([]byte, error)
+	// Wait is Read for a query that may block for up to maxWait.
+	Wait(ctx context.Context, query []byte, maxWait time.Duration) ([]byte, error)
 }
 
-// Watchable is a replica whose Read waits: a query of a Waitable is answered when there is news, by the store of this node,
-// and not by polling. Give it to clients on the node itself, and to Serve for clients far away. store must be the state
-// machine of the replica.
+// Watchable wraps a replica so that Read supports the long-polling queries of a [Waitable]. The local store wakes such a query
+// when one of its keys changes. Pass the result to local clients, and to [Serve] for remote clients. store must be the
+// replica's state machine.
 //
-// A waiting query costs about 10 KiB of memory. It costs no time until one of its keys changes, and it takes no place among
-// the running calls of an rpc.Server. When its patience is at its end, or when no leader is known for a second, the query
-// goes to the replica itself. A replica that is cut off from the others then returns an error, and its watchers go elsewhere.
-// They also go elsewhere at once when the rpc.Server shuts down.
+// A waiting query costs about 10 KiB of memory. It uses no CPU until one of its keys changes, and does not count against an
+// rpc.Server's concurrency limit. After its maximum wait, or after a second without a leader, the query becomes an ordinary
+// Read. A partitioned replica then returns an error, and its watchers fail over. They also fail over at once when the
+// rpc.Server shuts down.
 func Watchable(replica Replica, store Waitable) Waiter {
 	w := &watchable{Replica: replica, store: store}
 	w.leaderWatcher, _ = replica.(leaderWatcher)
@@ -83,7 +83,7 @@ func (d *driver) WaitLeader(ctx context.Context) (coterie.NodeID, error) {
 				return "", coterie.ErrClosed
 			}
 		case <-ctx.Done():
-			return "", fmt.Errorf("consensus: no leader is known; check that a majority of the members runs, or all of a new cluster: %w", ctx.Err())
+			return "", fmt.Errorf("consensus: no leader is known; check that a majority of the members is running, or all members of a new cluster: %w", ctx.Err())
 		}
 	}
 }
