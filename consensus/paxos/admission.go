@@ -58,8 +58,8 @@ func (a *admission) replay(m *message) error {
 
 func (a *admission) beginIncarnation() {
 	a.startGate()
-	if a.awaitsFounders() {
-		a.disk.founding.waitUntil(foundingPatience * a.cfg.ElectionTimeout)
+	if a.awaitsInitialVoters() {
+		a.disk.bootstrap.waitUntil(bootstrapTimeouts * a.cfg.ElectionTimeout)
 	}
 }
 
@@ -102,16 +102,16 @@ func (a *admission) belongs(from coterie.NodeID, m *message) bool {
 }
 
 // takesCluster reports whether this node listens to the cluster that a message names.
-// A message of another cluster could mix two histories in this log, see part.OfCluster and founding.uninvited.
+// A message of another cluster could mix two histories in this log, see part.OfCluster and bootstrap.uninvited.
 func (a *admission) takesCluster(from coterie.NodeID, m *message) bool {
 	switch {
 	case a.group() != 0:
 		return part.OfCluster(a.group(), m.group, m.directs())
-	// A lone first voter votes from its start. If it is wiped, it must not take that vote into its previous cluster.
+	// A lone initial voter votes from its start. If it is wiped, it must not take that vote into its previous cluster.
 	case a.isNew() && len(a.memberIDs()) == 1:
 		return m.group == 0
 	case a.isNew():
-		return !a.disk.founding.uninvited(m) || a.isClusterOfFounder(from, m.group)
+		return !a.disk.bootstrap.uninvited(m) || a.isClusterOfInitialVoter(from, m.group)
 	}
 	return true // the node joins, or has data of release 1
 }
@@ -129,7 +129,7 @@ func castsNoVote(_ *folder, _ coterie.NodeID, m *message) bool {
 	return m.kind == kindLearn || m.kind == kindRead
 }
 
-// bringsAddress reports whether this node takes the leader's address from a message, before the leader has greeted.
+// bringsAddress reports whether this node takes the leader's address from a message, before the leader's handshake.
 //
 // Suppose that d is added while c is down, and becomes the leader. Without the address, c could never ask d for its greeting.
 // Any other message must wait for the greeting, because it may be the promise of a wiped disk; see castsNoVote.
@@ -151,9 +151,9 @@ func (a *admission) admit(from coterie.NodeID, tag greeting.Tag, m *message) boo
 }
 
 func (a *admission) nomineeVote(id coterie.NodeID, added bool) voteState {
-	_, greeted := a.peers.Find(id)
+	_, met := a.peers.Find(id)
 	switch {
-	case added && !greeted && (a.folder.Starts > 0 || a.named):
+	case added && !met && (a.folder.Starts > 0 || a.named):
 		return votePending // only its greeting says whether it is unsure
 	case !a.says(id, unsure) && !a.peers.Verdict(id).Lost():
 		return voteCounts
@@ -190,13 +190,13 @@ func (a *admission) configurationChosen(slot uint64, conf *configuration, renews
 	}
 }
 
-func (a *admission) peersChanged() { a.greetMembers() }
+func (a *admission) peersChanged() { a.handshakeWithMembers() }
 
 func (a *admission) membersChanged() {
 	if !a.booted() {
 		return // beginIncarnation follows
 	}
-	a.greetMembers()
+	a.handshakeWithMembers()
 	a.saveFolder()
 	clear(a.running)
 	a.introduce()

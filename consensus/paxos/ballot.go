@@ -30,7 +30,7 @@ func (b Ballot) Less(other Ballot) bool { return b.Compare(other) < 0 }
 // IsZero reports whether b is the zero Ballot, in which no node proposes.
 func (b Ballot) IsZero() bool { return b == Ballot{} }
 
-// String is like "7.a".
+// String formats the ballot as round.node, such as "7.a".
 func (b Ballot) String() string { return fmt.Sprintf("%d.%s", b.Round, b.Node) }
 
 func appendBallot(b []byte, v Ballot) []byte {

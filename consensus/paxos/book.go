@@ -13,7 +13,7 @@ import (
 // departed is an event: the transport is to forget this node, until an event names the node again.
 type departed coterie.NodeID
 
-// book lists the nodes whose addresses the transport has got. A node departs when it is no member and has been silent for some
+// book lists the nodes whose addresses the transport has got. A node departs when it is not a member and has been silent for some
 // election time-outs. Its next message brings its address back: this log may be behind, and the node may be the leader by now.
 type book struct {
 	listings map[coterie.NodeID]*listing
@@ -95,7 +95,7 @@ func (b *book) depart(now instant, out *coterie.Outbox, members []coterie.NodeID
 		switch l := b.listings[id]; {
 		case slices.Contains(members, id):
 			l.needed = now
-		case !l.gone && now >= l.needed+patience*electionTimeout:
+		case !l.gone && now >= l.needed+probeTimeouts*electionTimeout:
 			l.gone = true
 			out.Emit(departed(id))
 		case l.gone && len(b.listings) > maxMet:
@@ -140,7 +140,7 @@ func (b *book) locateSender(now instant, out *coterie.Outbox, m *message) {
 	out.Emit(located(m.confs[0].members))
 }
 
-// flushBook updates the transport's addresses at the end of a batch. No node departs during a change of the members.
+// flushBook updates the transport's addresses at the end of a batch. No node departs during a membership change.
 func (s *server) flushBook() {
 	if s.book.source != "" && !s.fetcher.learning() {
 		s.book.caughtUp(s.now, &s.out, s.confs.newest().members)

@@ -23,7 +23,7 @@ func TestRemovedNodeDepartsOnceAndReturnsWithItsAddress(t *testing.T) {
 			departures = append(departures, now)
 		}
 	}
-	require.Equal(t, []instant{removed + patience*electionTime}, departures)
+	require.Equal(t, []instant{removed + probeTimeouts*electionTime}, departures)
 	b.keep(3*removed, out, "b")
 	require.Equal(t, []any{located{{"b", "b:1"}}}, out.Take().Events)
 }
@@ -33,7 +33,7 @@ func TestFullBookForgetsOnlyDepartedNodes(t *testing.T) {
 	for i := range maxMet + 1 {
 		b.enter(0, out, []Member{{ID: coterie.NodeID(fmt.Sprint(i))}})
 	}
-	for _, now := range []instant{0, patience * electionTime, (patience + 1) * electionTime} {
+	for _, now := range []instant{0, probeTimeouts * electionTime, (probeTimeouts + 1) * electionTime} {
 		b.depart(now, out, nil, electionTime)
 	}
 	require.Equal(t, maxMet+1, len(out.Take().Events), "every node departs")

@@ -14,94 +14,103 @@ import (
 	"github.com/coterie-go/coterie/transport"
 )
 
-// Config configures a Node or a Core. A Core needs ID, Voters and Seed, and uses the other fields of the protocol. A
-// Node needs ID, Voters, StateMachine and Dir.
+// Config configures a [Node] or a [Core]. A Node requires ID, Voters, StateMachine and Dir. A Core requires ID, Voters and
+// Seed, and ignores the fields for storage and networking.
 type Config struct {
-	// ID names this node for ever.
+	// ID is this node's name. It must never change.
 	ID coterie.NodeID
-	// Voters are the first members of a new cluster and their addresses. They must be the same on each of them: nodes
-	// that differ refuse each other, and log that. The cluster begins when all of them have greeted, or after 60
-	// election timeouts. Later the log holds the members, and Voters only gives addresses. To add a node, start it with
-	// Join and call Reconfigure. An address may be empty if the Transport knows it.
+	// Voters maps the initial members of a new cluster to their addresses. It must be the same on each of them: nodes that
+	// disagree reject each other, and log that. After bootstrap the log holds the members, and Voters only supplies addresses. An
+	// address may be empty if the Transport knows it. To add a node, start it with Join and call Node.AddVoter. Start describes
+	// how a cluster bootstraps.
 	Voters map[coterie.NodeID]string
-	// Join is set on a node that is added to a running cluster by Reconfigure: it begins without a configuration and
-	// learns it. Voters then names members to be reached first. An empty node with Join only learns, and has Metrics.Unsure,
-	// until a leader adds it or confirms its new disk. Join is also the setting for a member that has lost its disk.
+	// Join is set on a node that is added to a running cluster by AddVoter or Reconfigure. The node starts without a
+	// configuration, and learns it from the members in Voters. With an empty disk it does not vote, and reports Metrics.Unsure,
+	// until a leader adds it or confirms the disk. Also set Join on a member that has lost its disk.
+	//
+	// Set Join on the first node once its cluster has grown, or it bootstraps a second cluster after a wipe. Such a lone voter
+	// rejects requests while it has no data and a cluster that lists it contacts it. With data it keeps serving. In either case
+	// both clusters log the conflict, and Metrics.Problem names it.
 	Join bool
-	// Quorums makes the quorum system of a set of members, the same on every node. Its reads elect (phase 1), and its
-	// writes replicate (phase 2). Every read quorum meets every write quorum. The members are sorted. Default
-	// quorum.Majority for both. The system of the present members must not change: a node with another system is refused, or
-	// does not start. To change it, give another system for other members, and call Reconfigure with those.
+	// Quorums returns the quorum system for a sorted list of members. It must give the same result on every node. Read quorums
+	// elect a leader (phase 1), and write quorums commit (phase 2). Every read quorum must intersect every write quorum. Default
+	// quorum.Majority for both.
+	//
+	// The system for the current members must not change: a node with a different system is rejected, or fails to start. To change
+	// it, return the new system for a different member list, and call Reconfigure with that list.
 	Quorums func(members []coterie.NodeID) (quorum.ReadWrite, error)
 
-	// StateMachine is the application.
+	// StateMachine is the replicated application state.
 	StateMachine coterie.StateMachine
-	// Dir is the node's folder, for its log and its snapshots.
+	// Dir is the node's data directory, for its log and its snapshots.
 	Dir string
-	// TLS proves the identities of this node and of the others to each other. Without it everything travels in the clear.
+	// TLS enables mutual TLS between the nodes. Without it, traffic is neither authenticated nor encrypted.
 	TLS *transport.Identity
-	// Listen is where to accept the other nodes, if not at the node's own address in Voters.
+	// Listen is the listen address for peers. Default this node's address in Voters.
 	Listen string
-	// Transport is used instead of TCP at the addresses; the node does not close it. It gets the members' addresses
+	// Transport replaces the built-in TCP transport; the node does not close it. It gets the members' addresses
 	// if transport.Locator accepts it. Unless it is a channel of a transport.Mux, followers need Driver.Forward to serve sessions.
 	Transport coterie.Transport
 	// Journal and Snapshots are used instead of Dir; the node does not close them.
 	Journal   coterie.Journal
 	Snapshots coterie.Snapshots
-	// Driver says how the state machine is driven. Its Transport, Journal, Snapshots and StateMachine are set by Start.
+	// Driver configures snapshots, sessions and backpressure. Start sets its Transport, Journal, Snapshots and StateMachine.
 	Driver consensus.Config
-	// Log receives reports of faults; default silent.
+	// Log receives leader changes, membership changes and faults; default silent.
 	Log *slog.Logger
 
-	// Seed is where time-outs are drawn from; another one for each incarnation. NewCore wants one; Start draws one if
-	// it is 0.
+	// Seed seeds the random timeouts, and must differ for each incarnation. NewCore requires it. Start chooses a random seed if it
+	// is 0.
 	Seed uint64
 
-	// ElectionTimeout is the silence of the leader after which a node begins a ballot of its own. Each node draws a time between
-	// one and two timeouts. The nodes may have different timeouts: leases last for the shortest one. Default 1 s.
+	// ElectionTimeout is how long a node waits for the leader before it starts its own ballot. The actual wait is random, between
+	// one and two timeouts. Nodes may have different timeouts: leases last for the shortest one. Default 1 s.
 	// A response waits for an fsync, so slow disks need a longer timeout.
 	ElectionTimeout time.Duration
-	// HeartbeatInterval is the longest that a leader is silent. Default a tenth of ElectionTimeout.
+	// HeartbeatInterval is the longest time between a leader's messages. Default a tenth of ElectionTimeout.
 	HeartbeatInterval time.Duration
-	// LeaseReads lets a leader answer reads without a round of messages, as long as a phase 2 quorum has promised to take part in no
-	// other node's ballot. They are linearizable only if no node's clock runs faster or slower than real time by more
-	// than ClockDrift. While a member has not told its ElectionTimeout, because it is down or runs an old version, the leader
-	// asks for each read.
+	// LeaseReads lets a leader serve reads without a round trip, while a phase 2 quorum has promised to join no other ballot. Such
+	// reads are linearizable only if no node's clock drifts by more than ClockDrift. Until every member has reported its
+	// ElectionTimeout in a handshake, the leader confirms each read with a quorum.
 	LeaseReads bool
 	// ClockDrift is how much clocks may gain or lose, as a fraction. Default 0.05; at most 0.5.
 	ClockDrift float64
 
-	// Alpha is how many slots beyond the last chosen slot may be proposed. A new configuration therefore comes into
-	// force Alpha slots after the slot that holds it (Lamport 2001, §3). A cluster keeps its first Alpha: a node with
-	// another Alpha is refused, or does not start. Default 4096.
+	// Alpha is how many slots beyond the last chosen slot may be proposed. A new configuration therefore takes effect Alpha slots
+	// after the slot that holds it (Lamport 2001, §3). A cluster keeps its first Alpha: a node with a different value is rejected,
+	// or fails to start. Default 4096.
 	Alpha int
-	// MaxCommandBytes is the longest command. A longer one is ErrTooLarge. The least value of all members counts. Default 1 MiB.
+	// MaxCommandBytes limits the size of a command; a larger one fails with ErrTooLarge. The smallest value among the members
+	// applies. Default 1 MiB.
 	MaxCommandBytes int
-	// MaxMessageBytes is how many bytes of commands one message carries; it always carries one. Default 512 KiB.
-	// After the transport has refused a message, the batches get shorter by themselves.
+	// MaxMessageBytes limits the command bytes in one message, but a single command always fits. Default 512 KiB. Batches shrink
+	// automatically after the transport rejects a message as too large.
 	MaxMessageBytes int
-	// MaxPendingBytes is how many bytes of commands may wait to be chosen; more are ErrOverloaded. Default 64 MiB.
+	// MaxPendingBytes is how many bytes of commands may wait to be chosen; further ones get ErrOverloaded. Default 64 MiB.
 	MaxPendingBytes int
 	// MaxUnapplied is how many bytes of commands may be emitted beyond Applied. Default 16 MiB.
 	MaxUnapplied int
-	// TrailingEntries are kept in memory and in the journal before a snapshot, for nodes that are a little late.
-	// Default 4096; negative is none. Their commands have at most TrailingBytes, by default 16 MiB. While another node fetches the
-	// snapshot, a Core keeps four times as many bytes, so that the slots behind it are there. A Node keeps those slots on its disk.
+	// TrailingEntries is how many entries before a snapshot stay in memory and in the journal, for nodes that lag slightly.
+	// Default 4096; negative is none. TrailingBytes limits their commands, by default to 16 MiB. While a peer fetches the
+	// snapshot, a Core keeps four times as many bytes, so that the following slots stay available.
+	//
+	// A Node spools those slots to disk instead, and may throttle writes, as in package raft. Driver.SnapshotBytes takes the place
+	// of Raft's MaxLogBytes, or four times TrailingBytes if that is more.
 	TrailingEntries int
 	TrailingBytes   int
-	// SnapshotChunkBytes is the size of the pieces a snapshot travels in. Default 256 KiB.
+	// SnapshotChunkBytes is the chunk size for snapshot transfers. Default 256 KiB.
 	SnapshotChunkBytes int
 
 	driven bool // a Driver runs the Core; set by Start
 }
 
-// ErrTooLarge is returned for a command longer than Config.MaxCommandBytes. Nothing was done; make it shorter.
+// ErrTooLarge is returned for a command longer than Config.MaxCommandBytes. The command was not proposed.
 var ErrTooLarge = fmt.Errorf("paxos: command %w", coterie.ErrTooLarge)
 
-// ErrBusy is returned by Reconfigure while another configuration is on its way. Nothing was done; try later.
-var ErrBusy = errors.New("paxos: a reconfiguration is under way")
+// ErrBusy is returned by Reconfigure while another membership change is in progress. Nothing has changed; retry later.
+var ErrBusy = errors.New("paxos: a reconfiguration is under way") // remote clients match this text
 
-// ErrInvalidChange is returned by Reconfigure for members that cannot be: none, or without a quorum system.
+// ErrInvalidChange is returned by Reconfigure for a member list that is empty or has no valid quorum system.
 // Without Config.Transport, it is also returned for an address without a port.
 var ErrInvalidChange = errors.New("paxos: invalid members")
 
@@ -144,7 +153,7 @@ func majorities(members []coterie.NodeID) (quorum.ReadWrite, error) {
 func (cfg Config) validate() error {
 	v := valid.New("paxos: Config.")
 	v.Refuse(cfg.ID == "", "ID is empty")
-	// With the same seed at each start, a wiped disk could draw its former identity, and vote without its promises.
+	// With the same seed at each start, a wiped disk could generate its former identity, and vote without its promises.
 	v.Refuse(cfg.Seed == 0, "Seed is 0")
 	_, voter := cfg.Voters[cfg.ID]
 	switch {
@@ -161,7 +170,7 @@ func (cfg Config) validate() error {
 	v.Refuse(cfg.HeartbeatInterval <= 0 || cfg.ElectionTimeout < 2*cfg.HeartbeatInterval,
 		"ElectionTimeout %v is less than twice HeartbeatInterval %v", cfg.ElectionTimeout, cfg.HeartbeatInterval)
 	// A negative drift would make the lease outlast the promises, see part.Contact.Leased.
-	v.Refuse(cfg.ClockDrift < 0 || cfg.ClockDrift > 0.5, "ClockDrift %g is not within 0 and 0.5", cfg.ClockDrift)
+	v.Refuse(cfg.ClockDrift < 0 || cfg.ClockDrift > 0.5, "ClockDrift %g must be between 0 and 0.5", cfg.ClockDrift)
 	v.Refuse(cfg.Alpha > 1<<20, "Alpha %d is over 1,048,576", cfg.Alpha)
 	for _, f := range []struct {
 		name  string

@@ -54,7 +54,7 @@ func newConfiguration(from uint64, members []Member, quorums func([]coterie.Node
 	}
 	for _, id := range c.quorums.Nodes() {
 		if !slices.Contains(ids, id) {
-			return nil, fmt.Errorf("the quorums speak of %q, which is no member", id)
+			return nil, fmt.Errorf("node %q is in the quorum system, but is not a member", id)
 		}
 	}
 	c.accepts = c.quorums.Write()

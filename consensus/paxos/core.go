@@ -15,8 +15,8 @@ import (
 // always means the same disk and the same cluster. The outer layer makes that true: see admission.go and recover.go.
 // The inner layer knows the outer layer only through the interfaces of layers.go.
 
-// Core is one node of Multi-Paxos, proposer, acceptor and learner in one: a consensus.Core. Its invariants, held
-// between calls:
+// Core is the Multi-Paxos state machine of one node, which is proposer, acceptor and learner. It implements [consensus.Core].
+// It runs one Paxos instance for each log slot, with one phase 1 for all of them. These invariants hold between calls:
 //   - The slots are ordered: applied <= emitted <= chosen. Every slot through chosen has a chosen value (Lamport 2001, §3).
 //   - The promised ballot never goes back. No slot was accepted in a higher ballot (P1a).
 //   - The value of a chosen slot never changes (P2).
@@ -35,7 +35,7 @@ type Core struct {
 	in message // the message that Step handles
 }
 
-// NewCore returns the Core of one node, to be given its records by Replay and then its first Tick.
+// NewCore returns the Core of one node. Pass it the journal's records through Replay, and then call Tick.
 func NewCore(cfg Config) (*Core, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -73,7 +73,7 @@ func (c *Core) enter(now time.Time) {
 	}
 }
 
-// Step takes one message from another node, or from itself. A node counts its own votes by messages to itself.
+// Step handles one message from another node, or from itself. A node counts its own votes by messages to itself.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if greeting.Is(payload) {
 		return c.stepGreeting(now, from, payload)
@@ -101,7 +101,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.enter(now)
 	defer c.checkInvariants()
 	c.server.book.keep(c.now, &c.out, from)
-	c.admission.disk.founding.noteInvitation(m)
+	c.admission.disk.bootstrap.noteInvitation(m)
 	c.diagnosis.hear(from)
 	admitted := recovers || (!c.recovery.frozen() && c.admission.admit(from, tag, m))
 	if !admitted {
@@ -156,7 +156,7 @@ func (c *Core) check(from coterie.NodeID, m *message) error {
 		}
 	case kindSnapshot:
 		if len(m.confs) == 0 || from == c.cfg.ID {
-			return m.wrong("makes no sense")
+			return m.wrong("has invalid fields")
 		}
 	case kindPromise, kindAccepted, kindRefused, kindLearn, kindChosen, kindRead, kindReadReply, kindDiskRestored, kindSurvey, kindSurveyReply:
 	}
@@ -168,12 +168,12 @@ func (c *Core) check(from coterie.NodeID, m *message) error {
 	}
 }
 
-// Tick lets time pass: heartbeats, ballots and every time-out.
+// Tick advances time, which drives heartbeats, ballots and timeouts.
 func (c *Core) Tick(now time.Time) {
 	c.enter(now)
 	defer c.checkInvariants()
 	c.server.tick()
-	c.admission.disk.tickFounding()
+	c.admission.disk.tickBootstrap()
 	c.admission.conflict.Expire(c.now) // the book forgets the addresses of the callers by itself
 }
 
@@ -195,8 +195,8 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 	}
 }
 
-// Read asks for a slot fit for a linearizable read. A leader confirms by a round of messages that it leads, or knows it
-// by its lease; another node asks the leader.
+// Read requests the slot at which a linearizable read can be served. A leader confirms its leadership with a quorum, or relies
+// on its lease. A follower asks the leader.
 func (c *Core) Read(now time.Time, id uint64) {
 	c.enter(now)
 	defer c.checkInvariants()
@@ -214,12 +214,13 @@ func (c *Core) Read(now time.Time, id uint64) {
 	}
 }
 
-// Reconfigure replaces the members. The answer is a Done with the id. It comes when the new configuration decides and
-// needs the former members no more. The new configuration decides Alpha slots after the slot in which it is chosen. The
-// leader fills the slots between them with no-ops if need be. As each slot has one configuration, the old and the new
-// one need not meet. Before anything is proposed, the new members must answer and apply the log: otherwise the answer is
-// ErrNotCaughtUp. An empty address keeps the present address of a member.
-// The quorums of the next configuration must also consist of members that have answered lately and applied the log.
+// Reconfigure replaces the members. It emits a [Done] with the id once the new configuration is in effect and no longer needs
+// the previous members. The configuration takes effect Alpha slots after the slot in which it is chosen. The leader fills the
+// slots in between with no-ops if necessary. Each slot has one configuration, so the old and new members need not overlap.
+//
+// Before anything is proposed, the new members must respond and apply the log; otherwise the result is [ErrNotCaughtUp]. The
+// members that have responded recently and applied the log must also form the next configuration's quorums. An empty address
+// keeps a member's current address.
 func (c *Core) Reconfigure(now time.Time, id uint64, members []Member) {
 	c.enter(now)
 	// With a second member the conflict would end, and both clusters would acknowledge writes.
@@ -234,23 +235,23 @@ func (c *Core) Reconfigure(now time.Time, id uint64, members []Member) {
 
 // UnsafeRecover makes the given voters the whole cluster: for a cluster that has lost its quorum for good, or runs on copies of
 // different times. Values that only the lost nodes held are lost. If a quorum of the old cluster runs again, there are two clusters.
-// Call it on one of the voters, and only when the lost nodes can never come back. The answer is a Done with the id.
+// Call it on one of the voters, and only when the lost nodes can never come back. It emits a [Done] with the id.
 //
-// The node collects the values of all members that answer, and emits [consensus.SnapshotDue]. The cluster gets
-// a new identity, and the named voters fetch that snapshot. All other nodes of the old cluster are refused: start them with Config.Join and
-// empty folders, and add them again.
+// The node collects the values of all members that respond, and emits [consensus.SnapshotDue]. The cluster gets a new identity,
+// and the named voters fetch that snapshot. All other nodes of the old cluster are rejected: start them with Config.Join and
+// empty directories, and add them again.
 //
 // On a Node, the revisions and fencing tokens of a [consensus.Restorable] or [consensus.Advancer] continue after a gap of
 // 100,000,000, as after a restore. That does not cover another recovery that these voters have missed.
 //
-// These errors come within five election time-outs, and mean that nothing has changed:
-//   - coterie.ErrNoQuorum names the voters that do not answer. A node of release 3 or earlier never answers, and its values are lost.
+// These errors come within five election timeouts, and mean that nothing has changed:
+//   - coterie.ErrNoQuorum names the voters that do not respond.
 //   - ErrInvalidChange names a running member with a newer snapshot: call that member instead. It can also name voters without quorums.
 //   - ErrBusy says that the cluster has a leader or a quorum without the named voters, or that another recovery is in progress.
 //
 // The result is nil once the voters have a leader. If a voter fails in between, the error is coterie.ErrUnknownOutcome: repeat the
 // call on the same node. The call changes nothing while exactly these voters have a leader, unless there is only one voter.
-// The recovery goes on after the context of [Node.UnsafeRecover] has ended.
+// The recovery continues after the context of [Node.UnsafeRecover] is done.
 func (c *Core) UnsafeRecover(now time.Time, id uint64, voters []coterie.NodeID) {
 	c.enter(now)
 	defer c.checkInvariants()
@@ -259,15 +260,15 @@ func (c *Core) UnsafeRecover(now time.Time, id uint64, voters []coterie.NodeID) 
 	}
 }
 
-// Applied says how far the state machine is.
+// Applied reports that the state machine has applied all slots through index.
 func (c *Core) Applied(now time.Time, index uint64) {
 	c.enter(now)
 	c.delivery.apply(index)
 	c.server.fetcher.resume()
 }
 
-// Compact does log compaction: it puts a snapshot in the place of the slots through index. It keeps a tail before the
-// snapshot for nodes that are a little late. A snapshot that could not be read may be replaced at the same slot.
+// Compact replaces the slots through index with a snapshot. It keeps some trailing slots for nodes that lag slightly. An
+// unreadable snapshot may be replaced at the same slot.
 func (c *Core) Compact(now time.Time, index uint64, snapshot consensus.Snapshot) {
 	c.enter(now)
 	defer c.checkInvariants()
@@ -288,26 +289,26 @@ func (c *Core) Compact(now time.Time, index uint64, snapshot consensus.Snapshot)
 	c.server.supplier.snapshots.retire(c.now, &c.out, old, oldConfs)
 }
 
-// ChunkRead sends a piece that was asked for.
+// ChunkRead completes a [consensus.ReadChunk], and sends the chunk to the peer that requested it.
 func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	c.enter(now)
 	c.server.supplier.chunkRead(id, data, err)
 }
 
-// ChunkWritten goes on with the snapshot that is coming in, or installs it.
+// ChunkWritten completes a [consensus.WriteChunk]. After the last chunk it installs the snapshot.
 func (c *Core) ChunkWritten(now time.Time, id uint64, err error) {
 	c.enter(now)
 	defer c.checkInvariants()
 	c.server.chunkWritten(id, err)
 }
 
-// TooLarge says that the transport has refused a message of so many bytes. It reports whether the batches and the pieces of snapshots for
-// that node are shorter from now on. It is meant for host.Config.TooLarge.
+// TooLarge tells the Core that the transport has rejected a message of this size. It reports whether later batches and snapshot
+// chunks for that node will be smaller. It is meant for host.Config.TooLarge.
 func (c *Core) TooLarge(_ time.Time, to coterie.NodeID, bytes int) (shorter bool) {
 	return c.server.supplier.shorten(to, bytes)
 }
 
-// Replay restores one record. The first base replaces the history of the records before it.
+// Replay restores one journal record. Call it for each record, in order, before the first Tick.
 func (c *Core) Replay(record []byte) error {
 	var m message
 	err := m.decode(record, c.promised)
@@ -331,7 +332,7 @@ func (c *Core) Ready() coterie.Ready {
 	}
 	c.server.flush()
 	c.admission.flushGate()
-	if at := min(c.server.due(), c.admission.disk.founding.due, c.recovery.due()); at != never {
+	if at := min(c.server.due(), c.admission.disk.bootstrap.due, c.recovery.due()); at != never {
 		c.out.Wake(c.origin.Add(at))
 	}
 	return c.admission.peers.Seal(c.out.Take())

@@ -23,13 +23,13 @@ func TestErrorSaysWhyAMessageIsRefused(t *testing.T) {
 	}{
 		{"b", encoded(message{kind: kindPrepare, ballot: leaderB}), "Prepare of ballot 3.b has no slot"},
 		{"b", encoded(message{kind: kindPrepare, ballot: Ballot{0, "b"}, first: 1}), "no round"},
-		{"b", encoded(placeless), "makes no sense"},
-		{"a", encoded(pieceOf(0)), "makes no sense"},
+		{"b", encoded(placeless), "has invalid fields"},
+		{"a", encoded(pieceOf(0)), "has invalid fields"},
 		{"b", encoded(pieceOf(2)), "beyond the snapshot"},
 		{"b", encoded(message{}), "unknown kind(0)"},
 		{"b", encoded(message{kind: 200}), "unknown kind(200)"},
 		{"b", gated, "format"},
-		{"b", encoded(other), "contradicts what is chosen"},
+		{"b", encoded(other), "contradicts a chosen value"},
 	} {
 		require.ErrorContains(t, n.Step(n.now, c.from, c.payload), c.want)
 	}

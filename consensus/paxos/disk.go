@@ -13,18 +13,25 @@ import (
 // and only learns. Its promises from before the loss then stay true.
 //
 // The other members recognise the disk by its greeting, and say so in theirs. A node whose disk is empty is unsure.
-// A first voter stays so until all other first voters have said that they never met another disk under its name.
+// An initial voter stays so until all other initial voters have said that they never met another disk under its name.
 // They also have to agree on the first Voters. Thus no second cluster begins beside an existing cluster.
-// If some of them do not answer for foundingPatience, the others begin without them. A first voter whose cluster does not list the
+// If some of them do not answer for bootstrapTimeouts, the others begin without them. An initial voter whose cluster does not list the
 // node holds it back only while that voter answers.
 //
-// A node that has lost its disk counts again after a renewal, see renew.go. Two calls of Reconfigure do the same: one without
-// it, and then one with it. The members
-// forget the disk of a node that is removed. A member that has missed both calls accepts the disk by its proof, see proveIfOutside.
+// A node that has lost its disk votes again after a renewal, see renew.go. Two calls of Reconfigure do the same: one without
+// it, and then one with it. The members forget the disk of a node that is removed. A member that has missed both calls accepts
+// the disk by its proof, see proveIfOutside.
 
-// Unsure is an event: this node takes no part in ballots, because its disk is new, or may have been replaced. It needs a greeting
-// of these members, or, if it has lost data, a leader: see the package comment. The event comes again,
-// more and more rarely.
+// Unsure is an event: this node does not vote, because its disk is new or may have been replaced. It needs a handshake from
+// each of Members, or a leader if it has lost data. The event repeats with exponential backoff.
+//
+// A member with a lost disk votes again once a quorum without it has chosen a new configuration, and it has caught up. The
+// leading [Node] arranges that, once it has had a handshake with every member. Otherwise remove the member with
+// [Node.Reconfigure], and add it again. The same applies to an initial voter that first starts after a membership change.
+//
+// Only a member that has seen a later incarnation of a node detects an older copy of its disk. The other members count the
+// node's votes until it learns of its loss. A copy from the node's last run is never detected, nor is a copy in which the node
+// is the only member.
 type Unsure struct {
 	Lost    bool             // a member knew a newer state of the disk, or the members have changed so that they cannot tell
 	Members []coterie.NodeID // the members that have not confirmed this node's disk
@@ -36,21 +43,21 @@ type diskCheck struct {
 	*identity
 	stepDown func() // ends this node's ballot
 
-	founding founding
-	met      map[coterie.NodeID]greeter
-	horizon  horizon
-	waits    uint64 // the election time-outs in which this node was unsure
+	bootstrap bootstrap
+	met       map[coterie.NodeID]metPeer
+	horizon   horizon
+	waits     uint64 // the election time-outs in which this node was unsure
 }
 
 func newDiskCheck(id *identity, stepDown func()) *diskCheck {
-	return &diskCheck{identity: id, stepDown: stepDown, founding: founding{due: never}, horizon: horizon{identity: id}, met: map[coterie.NodeID]greeter{}}
+	return &diskCheck{identity: id, stepDown: stepDown, bootstrap: bootstrap{due: never}, horizon: horizon{identity: id}, met: map[coterie.NodeID]metPeer{}}
 }
 
-// greeter is this node's knowledge of a node that has greeted it.
-type greeter struct {
+// metPeer is this node's knowledge of a node that has sent it a handshake.
+type metPeer struct {
 	fits      bool          // its settings fit
 	verdict   greeting.Disk // its verdict on this node's disk; UnknownDisk if it has given none
-	lists     bool          // it has greeted this new node of its own accord, as it greets the members of its cluster
+	lists     bool          // it has sent this new node an unsolicited handshake, as it does to the members of its cluster
 	first     bool          // this incarnation has met no earlier folder of it
 	tentative bool          // its first disk is known only from handshakes that may be late
 	asked     int           // the greetings of askOutsiders since its last greeting
@@ -58,7 +65,7 @@ type greeter struct {
 
 // confirms reports whether the node has never met another disk under this node's name.
 // Silence does not confirm: the silent node may be the only witness of a lost disk; see confirmedByAll.
-func (a greeter) confirms() bool {
+func (a metPeer) confirms() bool {
 	return a.verdict == greeting.FirstDisk || a.verdict == greeting.SameDisk
 }
 
@@ -71,7 +78,7 @@ func (d *diskCheck) note(r greeting.Report) {
 		clear(d.met)
 	}
 	old := d.met[r.Peer]
-	met := greeter{fits: r.Err == nil || r.Foreign, verdict: old.verdict, tentative: old.tentative} // a foreign node's messages name its cluster
+	met := metPeer{fits: r.Err == nil || r.Foreign, verdict: old.verdict, tentative: old.tentative} // a foreign node's messages name its cluster
 	// Only a first folder may be forgotten, see forgetUnsure.
 	met.first = r.Disk == greeting.FirstDisk || (old.first && r.Disk == greeting.SameDisk)
 	// A cluster that lists this node must keep it from beginning a second cluster, see outsider.
@@ -187,7 +194,7 @@ func (d *diskCheck) confirmedByAll() bool {
 	return d.folder.Starts > 0
 }
 
-// inFirstConfiguration reports whether this node is a first voter, and no other configuration was chosen before its start.
+// inFirstConfiguration reports whether this node is an initial voter, and no other configuration was chosen before its start.
 //
 // Suppose that a hands over to b, c and d, and counts the vote of b for x. Then b is wiped. Only a has met its disk, so c and d
 // would confirm the empty one.
@@ -198,7 +205,7 @@ func (d *diskCheck) inFirstConfiguration() bool {
 
 // confirmedBy reports whether a member accepts this node's disk. Before the cluster has an identity, the member must be new too.
 //
-// Suppose that the empty b and c name a as a first voter, and a has data already. If the word of a counted, b and c could begin a
+// Suppose that the empty b and c name a as an initial voter, and a has data already. If the word of a counted, b and c could begin a
 // second cluster. A member whose settings do not fit may begin a cluster with other Voters.
 func (d *diskCheck) confirmedBy(id coterie.NodeID) bool {
 	if met := d.met[id]; !met.fits || !met.confirms() {

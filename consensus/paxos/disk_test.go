@@ -98,7 +98,7 @@ func TestNewClusterBeginsWithoutAnAbsentNode(t *testing.T) {
 	s := still(t, nil)
 	s.Crash("c")
 	timeout := s.cfg.ElectionTimeout
-	s.pass(t, (foundingPatience-5)*timeout)
+	s.pass(t, (bootstrapTimeouts-5)*timeout)
 	require.Empty(t, s.leading())
 	s.pass(t, 10*timeout)
 	require.Len(t, s.leading(), 1)

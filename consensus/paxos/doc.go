@@ -1,29 +1,49 @@
-// Package paxos has Multi-Paxos, a replicated log behind [coterie.Replica], and single-decree Paxos, which chooses one value.
+// Package paxos implements Multi-Paxos, a replicated log, and single-decree Paxos, which chooses one value.
 //
 // Use the log where quorums are not majorities. Otherwise use [github.com/coterie-go/coterie/consensus/raft], which has more
-// features (learners, witnesses, transfer of leadership). Byzantine nodes need
-// [github.com/coterie-go/coterie/consensus/pbft].
+// features (learners, witnesses, leadership transfer). Byzantine nodes need [github.com/coterie-go/coterie/consensus/pbft].
 //
-// [Start] runs a [Node] on disk and TCP. Every node of a new cluster gets the same Voters and Quorums, and an ID and a folder
-// of its own:
+// [Start] runs a [Node] on disk and TCP. This snippet omits the error checks:
 //
 //	node, err := paxos.Start(paxos.Config{
-//		ID: "a", Voters: voters, Dir: "/var/lib/app", StateMachine: app, // voters maps five ids to addresses
-//		Quorums: func(members []coterie.NodeID) (quorum.ReadWrite, error) {
-//			return quorum.FlexiblePaxos(2, members...) // two nodes commit, four elect
-//		},
+//		ID: "a", Voters: map[coterie.NodeID]string{"a": "127.0.0.1:0"}, Dir: dir, StateMachine: new(register),
 //	})
+//	defer node.Close()
 //	proposer := consensus.NewProposer(node) // keep it for all commands
-//	result, err := proposer.Propose(ctx, command)
+//	result, err := proposer.Propose(ctx, []byte("42"))
+//	value, err := node.Read(ctx, nil) // linearizable; the argument goes to Query
 //
-// [Config].Quorums may return any [quorum.ReadWrite]; the default is majorities. Its reads elect (phase 1), and its writes
-// replicate (phase 2). A small phase 2 quorum makes commits cheap, and requires a large phase 1 quorum for elections.
+// In a larger cluster, all nodes get the same Voters, with fixed ports, and each has its own ID and Dir. Start them all before the
+// first write. A [consensus.Proposer] works on any node: it waits for a leader, retries until ctx is done, and applies each command
+// exactly once. You implement the [coterie.StateMachine], and give each node an empty one:
+//   - Apply([coterie.Entry]) []byte executes the entry's Command, deterministically. The proposer gets the result.
+//   - Query([]byte) ([]byte, error) serves a Read.
+//   - Snapshot() (func(io.Writer) error, error) freezes the state. The returned function writes it, concurrently with Apply.
+//   - Restore(io.Reader) error replaces the state with a snapshot.
 //
-// [Synod] chooses one value, once. Its roles [Proposer], [Acceptor] and [Learner] are plain values, for a protocol of your own.
+// Quorums are majorities by default. For any other [quorum.ReadWrite], set the same [Config].Quorums on all nodes:
 //
-// [FastSynod] is Fast Paxos, for study: one round trip for any proposer, unless proposals collide.
+//	Quorums: func(members []coterie.NodeID) (quorum.ReadWrite, error) {
+//		return quorum.FlexiblePaxos(2, members...) // of five nodes, two commit and four elect
+//	},
 //
-// [Core] and [Node] are Multi-Paxos: one instance of Paxos for each slot of a log, and one phase 1 for all of them.
+// Read quorums elect (phase 1), and write quorums commit (phase 2). A small phase 2 quorum makes commits cheap, and requires a large
+// phase 1 quorum.
+//
+// # Tasks
+//
+// A Node embeds a [consensus.Driver], so you call the Driver's methods on the node, as in node.Close(). [Node] lists them all.
+//   - Stop a node: [consensus.Driver.Close]. Detect a fatal error: [consensus.Driver.Done] and [consensus.Driver.Err].
+//   - Find or follow the leader: [consensus.Driver.WaitLeader], [consensus.Driver.Status] and [consensus.Driver.Leadership].
+//   - Read locally: [consensus.Driver.ReadStale] and [consensus.Driver.WaitApplied].
+//   - Add a member: start it with [Config].Join, and call [Node.AddVoter] on the leader. Remove or replace members: [Node.Reconfigure].
+//   - Serve remote clients: [consensus.Serve] and [consensus.Dial].
+//   - Back up and restore: [consensus.Driver.Freeze] and [consensus.Driver.Restore].
+//   - Find out why there is no leader: the field Problem of [Node.Metrics], or the log.
+//   - Recover from a permanently lost quorum: [Node.UnsafeRecover].
+//   - Run Multi-Paxos in a simulation or in your own loop: [Core].
+//   - Choose a single value: [Synod]. Its roles [Proposer], [Acceptor] and [Learner] are plain values, for your own protocol.
+//   - Study Fast Paxos, with one round trip from any proposer unless proposals collide: [FastSynod].
 //
 // # Guarantees
 //
@@ -34,12 +54,12 @@
 //
 // A deposed leader ends its undecided proposals with [coterie.ErrUnknownOutcome]. They do not wait for the next leader.
 //
-// # What differs from raft
+// # Differences from Raft
 //
 //   - Slots are accepted and chosen in any order. A lost message therefore delays no later vote.
 //   - A new leader proposes again the values that a phase 1 quorum has accepted. Gaps get no-ops.
 //   - A node that lacks chosen values asks any other node for them.
-//   - A new configuration is a value of the log. It comes into force [Config].Alpha slots later, in one step from any members
+//   - A new configuration is a value of the log. It takes effect [Config].Alpha slots later, in one step from any members
 //     to any other members.
 //
 // # Fault model
@@ -47,37 +67,18 @@
 // Nodes crash and come back with the records that their [coterie.Journal] made durable. Links lose, repeat, delay and reorder
 // messages. Clocks drift. No node is Byzantine.
 //
-// A cluster has a random identity, which its first leader chooses. A node that knows this identity rejects other clusters.
-// Until then it rejects only a foreign node with the name of an initial voter that it has met. It follows any other leader
-// that lists its name. Therefore check the addresses before the first start.
-//
-// A member that comes back with an empty disk only learns, as if it were down, with or without [Config].Join. So does a member on an
-// older copy of its disk, once a member that met it before has recognised the copy. It votes again when a quorum without it has chosen
-// a new configuration, and it has caught up. A Node that leads sees to that, once it has met every member with a release after 3.
-// Otherwise let [Node.Reconfigure] remove the member and add it again. The same holds for a first voter whose first start follows
-// a membership change.
-//
-// These are the bounds:
-//   - The members with healthy disks must be both quorums, in the previous and the next configuration until Reconfigure returns.
-//     So two members tolerate no lost disk: they stop, and need [Node.UnsafeRecover]. If a quorum loses its disks, writes may be lost.
-//   - Only a member that has met a later start of the node recognises an older copy. The other nodes count its votes until it hears
-//     of its loss. A copy from the node's last run is never recognised, nor is a copy in which the node is the only member.
-//   - A wiped node that is a quorum of its [Config].Voters bootstraps a second cluster, unless it has Join.
-//
-// Give Join to the first node once its cluster has grown. A lone voter without data rejects requests while a cluster
-// that lists it calls. With data it continues. In both cases both clusters log the conflict, and [Metrics].Problem names it.
-//
-// [Metrics].Problem and the log say why a cluster has no leader. If the quorum is lost for good, call [Node.UnsafeRecover].
-//
-// A new cluster begins when all first voters have greeted each other. If some of them are absent, the others wait for 60 election
-// timeouts. An empty first voter takes the log of an existing cluster only if that cluster lists it, or is about to add it.
-// If another first voter belongs to a cluster that lists the empty voter, the empty voter begins no cluster. If that cluster
-// does not list it, it waits while the other voter answers, and at most ten election timeouts longer.
+// A member that restarts with an empty disk does not vote, with or without [Config].Join. Nor does a member on an older copy of its
+// disk, once a peer has detected the copy. It catches up, and the leader then restores its vote; see [Unsure].
 //
 // # Limits
 //
-// For a node that catches up, a Node spools the log to its disk and may slow its writers, as in package raft. In the place of
-// MaxLogBytes stands Driver.SnapshotBytes, or four times [Config].TrailingBytes if that is more.
+//   - The members with healthy disks must form both quorums, in the previous and the next configuration until Reconfigure returns.
+//     So two members tolerate no lost disk: they stop, and need [Node.UnsafeRecover]. If a quorum loses its disks, writes may be lost.
+//   - Some older copies of a disk cannot be detected; see [Unsure].
+//   - A wiped node that is a quorum of its [Config].Voters bootstraps a second cluster, unless it has Join.
+//     So set Join on the first node once its cluster has grown.
+//   - Check the addresses before the first start: a new node may follow another cluster that lists its name. See [Start].
+//   - While a peer catches up, a Node spools the log to disk and may throttle writes; see [Config].TrailingEntries.
 //
 // # Papers
 //

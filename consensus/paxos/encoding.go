@@ -250,10 +250,10 @@ func (m *message) readPiece(r *wire.Reader) {
 	sum := r.Uint64()
 	// A damaged piece, or a piece beyond the end, would corrupt the file that is to replace the log.
 	if r.Err() == nil && sum != xxhash.Sum64(m.body) {
-		r.Fail("piece of a snapshot does not have its checksum")
+		r.Fail("snapshot chunk has a wrong checksum")
 	}
 	if m.snap.Size < 0 || m.offset+uint64(len(m.body)) > uint64(m.snap.Size) {
-		r.Fail("piece ends beyond the snapshot")
+		r.Fail("chunk ends beyond the snapshot")
 	}
 }
 

@@ -21,7 +21,7 @@ func (r *register) Apply(e coterie.Entry) []byte       { r.value = e.Command; re
 func (r *register) Query([]byte) ([]byte, error)       { return r.value, nil }
 func (r *register) Restore(from io.Reader) (err error) { r.value, err = io.ReadAll(from); return err }
 func (r *register) Snapshot() (func(io.Writer) error, error) {
-	value := r.value // the function below runs beside Apply
+	value := r.value // the function below runs concurrently with Apply
 	return func(w io.Writer) error { _, err := w.Write(value); return err }, nil
 }
 
@@ -53,8 +53,8 @@ func ExampleStart() {
 	// 42 <nil>
 }
 
-// Five members of which any two are enough to replicate, so that a commit waits for one answer; four are needed to
-// elect (Howard, Malkhi and Spiegelman 2016).
+// Any two of these five members can commit, so the leader waits for one response. An election needs four
+// members (Howard, Malkhi and Spiegelman 2016).
 func ExampleConfig_flexible() {
 	cfg := paxos.Config{
 		ID: "a", Seed: 1, Voters: map[coterie.NodeID]string{"a": "", "b": "", "c": "", "d": "", "e": ""},
@@ -67,7 +67,7 @@ func ExampleConfig_flexible() {
 	// Output: <nil>
 }
 
-// The roles are plain values: two proposers compete for one value, and the second finds what the first has begun.
+// The roles are plain values: two proposers compete for one value, and the second adopts the first one's proposal.
 func ExampleProposer() {
 	majority, err := quorum.Symmetric(quorum.Majority("a", "b", "c"))
 	if err != nil {

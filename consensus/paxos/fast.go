@@ -15,18 +15,18 @@ import (
 type FastSynodConfig struct {
 	ID        coterie.NodeID   // required; a node that only proposes need not be an acceptor
 	Acceptors []coterie.NodeID // required; quorum.FastPaxos gives their quorums
-	Seed      uint64           // required, another one for each incarnation
-	Timeout   time.Duration    // the time-out of the fast round and of the first classic round; default 100 ms
+	Seed      uint64           // required; must differ for each incarnation
+	Timeout   time.Duration    // the timeout of the fast round and of the first classic round; default 100 ms
 }
 
 // FastSynod is for study: it is Fast Paxos (Lamport 2006). Use [Synod] to choose one value. Package epaxos, also for study,
 // replicates a state machine without a leader.
 //
 // Round 0 is fast: each acceptor votes for the first value that it gets from any proposer. About three quarters of the
-// acceptors choose a value in one round trip. After a collision or a time-out the proposer coordinates classic rounds. They
+// acceptors choose a value in one round trip. After a collision or a timeout the proposer coordinates classic rounds. They
 // need a majority and two more round trips.
 //
-// Its nodes choose one proposed value, under the fault model of a Synod, and emit [Chosen]. A node that misses the news learns
+// Its nodes choose one proposed value, under the fault model of a Synod, and emit [Chosen]. A node that misses the decision learns
 // the value by a proposal of its own. It is a coterie.Core, and is not safe for concurrent use.
 type FastSynod struct {
 	synod *Synod // runs the classic rounds
@@ -103,7 +103,7 @@ func (s *FastSynod) Propose(now time.Time, value []byte) error {
 	return nil
 }
 
-// Step takes one message.
+// Step handles one message.
 func (s *FastSynod) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if !isFast(payload) {
 		var m synodMessage
@@ -118,7 +118,7 @@ func (s *FastSynod) Step(now time.Time, from coterie.NodeID, payload []byte) err
 	case err != nil:
 	case payload[1] == fastPropose:
 		s.handlePropose(from, value)
-	// The vote of a node that is no acceptor could complete a fast quorum, whose value a coordinator would miss.
+	// The vote of a node that is not an acceptor could complete a fast quorum, whose value a coordinator would miss.
 	case s.want != nil && !s.synod.told && s.fast.Has(from):
 		s.handleVoted(now, from, value)
 	}
@@ -159,7 +159,7 @@ func (s *FastSynod) beginClassic(now time.Time) {
 
 // handlePromise replaces the Proposer's choice, which assumes one value in each round.
 func (s *FastSynod) handlePromise(from coterie.NodeID, m synodMessage) {
-	// A promise of an earlier ballot hides later votes, and a node that is no acceptor distorts the count. Either could make choose
+	// A promise of an earlier ballot hides later votes, and a node that is not an acceptor distorts the count. Either could make choose
 	// miss the chosen value.
 	if m.ballot != s.synod.proposer.Ballot() || !s.fast.Has(from) {
 		return
@@ -222,7 +222,7 @@ func (s *FastSynod) Ready() coterie.Ready {
 	return s.synod.Ready()
 }
 
-// Describe returns a line about a message or record, for traces.
+// Describe returns a one-line summary of a message or record, for traces.
 func (s *FastSynod) Describe(payload []byte) string {
 	if !isFast(payload) {
 		return s.synod.Describe(payload)

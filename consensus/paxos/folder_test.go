@@ -105,7 +105,7 @@ func TestFoundersThatHaveMetGreetNoMore(t *testing.T) {
 	n.group, n.settings = 0, []greeting.Setting{greeting.Equal(voters, "a b c")}
 	n.restartEmpty()
 	require.False(t, n.Metrics().Unsure)
-	require.False(t, n.greets(2*foundingPatience))
+	require.False(t, n.greets(2*bootstrapTimeouts))
 }
 
 func TestFounderGivesUpOnASilentOutsider(t *testing.T) {
@@ -130,7 +130,7 @@ func TestEmptyNodeOfARunningClusterNeverGivesUpOnAMember(t *testing.T) {
 	poll := message{kind: kindPrepare, poll: true, ballot: Ballot{1, "c"}, first: 1}
 	require.NoError(t, n.Step(n.now, "c", poll.encode(nil)), "a poll without an identity takes no invitation back")
 	n.install(membersOf("a", "b", "c")...)
-	n.pass(2 * foundingPatience * electionTime)
+	n.pass(2 * bootstrapTimeouts * electionTime)
 	require.True(t, n.Metrics().Unsure)
 }
 

@@ -26,7 +26,7 @@ func TestOlderCopyCountsAtNoPeerThatKnowsBetter(t *testing.T) {
 	require.NotNil(t, n.lead)
 }
 
-// TestFounderFollowsNoForeignLeader: a has met the other first voters. Then an address of another cluster leads to it.
+// TestFounderFollowsNoForeignLeader: a has met the other initial voters. Then an address of another cluster leads to it.
 func TestFounderFollowsNoForeignLeader(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.journal, n.group, n.friends = nil, 0, map[coterie.NodeID]*greeting.Peers{}

@@ -15,10 +15,10 @@ import (
 )
 
 // A cluster has an identity, so that two clusters never mix, even if an address or a config file is wrong. The first leader of
-// a new cluster draws it, and it is the first value of the log. For older clusters, see release1.go.
+// a new cluster chooses it at random, and it is the first value of the log. For older clusters, see release1.go.
 
 // growRemedy is for operators who have written more Voters into their config files to make a cluster grow.
-const growRemedy = "make the one cluster grow by a node of the other: start that node with Config.Join and an empty folder, then call " +
+const growRemedy = "to move a node into the other cluster, start it with Config.Join and an empty directory, then call " +
 	"Reconfigure"
 
 // Settings that only some nodes name.
@@ -84,11 +84,11 @@ func (i *identity) refusal(id coterie.NodeID) error { return i.peers.Refusal(id)
 // But c has heard of no value, and gets y chosen.
 func (i *identity) abstains() bool { return i.folder.unsure }
 
-// startGate begins an incarnation, and greets the members.
+// startGate begins an incarnation, and sends a handshake to the members.
 func (i *identity) startGate() {
 	i.timer.setFormerTimeout(i.folder.timeout)
 	i.peers = greeting.NewGate(greeting.Config{ID: i.cfg.ID, Retry: i.cfg.ElectionTimeout, Remedy: growRemedy})
-	i.greetMembers()
+	i.handshakeWithMembers()
 	// Without a saved incarnation, an older copy would pass for this disk, and its promise could hide a chosen value.
 	// But the first such record bars a downgrade to release 1.
 	if i.folder.Group != 0 || i.folder.Starts > 0 {
@@ -107,7 +107,7 @@ func (i *identity) startGate() {
 	}
 }
 
-// mayBeWiped reports whether this node is empty and is not the sole first voter. It cannot tell a first start from a lost disk.
+// mayBeWiped reports whether this node is empty and is not the sole initial voter. It cannot tell a first start from a lost disk.
 //
 // Suppose that b and c are wiped while a is down. If they voted at once, they would begin a second cluster without the data of a.
 // Or suppose that a and b choose x, and b returns empty with Config.Join. A member that has never met b would count its promise.
@@ -116,14 +116,14 @@ func (i *identity) mayBeWiped() bool {
 	return blank && len(i.memberIDs()) != 1
 }
 
-// isNew reports whether this node knows of no chosen value, and is named by its config as a first voter.
-// Such a node may be wiped, or have a wrong address; see mayBeWiped and founding.uninvited.
+// isNew reports whether this node knows of no chosen value, and is named by its config as an initial voter.
+// Such a node may be wiped, or have a wrong address; see mayBeWiped and bootstrap.uninvited.
 func (i *identity) isNew() bool {
 	return i.folder.Group == 0 && i.chosen == 0 && !i.cfg.Join && len(i.confs[0].members) > 0
 }
 
-// awaitsFounders reports whether this new node still needs the word of the other first voters.
-func (i *identity) awaitsFounders() bool { return i.folder.unsure && i.isNew() }
+// awaitsInitialVoters reports whether this new node still needs the confirmation of the other initial voters.
+func (i *identity) awaitsInitialVoters() bool { return i.folder.unsure && i.isNew() }
 
 // introduce sends this node's identity and settings to the members.
 func (i *identity) introduce() {
@@ -159,9 +159,9 @@ func (i *identity) incarnationOf(id coterie.NodeID) greeting.ID {
 	return 0
 }
 
-// greetMembers greets the members in force and those that Reconfigure asks. The folders of all others are forgotten, so that a
-// node that was removed may come back with another disk.
-func (i *identity) greetMembers() {
+// handshakeWithMembers sends a handshake to the members in force and to the nominees of Reconfigure. The folders of all others are
+// forgotten, so that a node that was removed may come back with another disk.
+func (i *identity) handshakeWithMembers() {
 	ids := i.memberIDs()
 	if i.lead != nil && i.lead.probing() {
 		for _, m := range i.lead.change.probe.conf.members {

@@ -12,7 +12,7 @@ import (
 	"github.com/coterie-go/coterie/internal/greeting"
 )
 
-// scripted returns a running cluster of the first voters a, b and c. The node d waits to be added.
+// scripted returns a running cluster of the initial voters a, b and c. The node d waits to be added.
 func scripted(t *testing.T) *swarm {
 	t.Helper()
 	s := &swarm{machines: map[coterie.NodeID]*machine{}, founders: []coterie.NodeID{"a", "b", "c"}}
@@ -167,7 +167,7 @@ func TestEmptyFirstVoterDoesNotVoteAfterWaitingAlone(t *testing.T) {
 	n := newLone(t, "a", "b")
 	n.silent = "b"
 	n.restartEmpty()
-	n.pass(2 * foundingPatience * electionTime)
+	n.pass(2 * bootstrapTimeouts * electionTime)
 	require.True(t, n.Metrics().Unsure)
 }
 

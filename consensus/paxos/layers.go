@@ -29,7 +29,7 @@ type questions interface {
 	renewing() bool                                      // is a configuration of the outer layer waiting to be chosen?
 	nomineeVote(id coterie.NodeID, added bool) voteState // would this node's votes count in the next configuration?
 	refusal(id coterie.NodeID) error                     // why are the messages of this node refused?
-	incarnationOf(id coterie.NodeID) greeting.ID         // which run of this node has greeted last?
+	incarnationOf(id coterie.NodeID) greeting.ID         // which run of this node sent the last handshake?
 	answersInBursts(id coterie.NodeID) bool              // can one Learn ask this node for several answers?
 }
 
@@ -47,7 +47,7 @@ type hooks interface {
 	timedOut(campaigns bool)                                           // the election timer has fired
 	elected()                                                          // this node has completed phase 1
 	leaderTicked()                                                     // the leader's heartbeat is due
-	acceptedInternal(slot uint64, value []byte)                        // this node has accepted a value that is no command
+	acceptedInternal(slot uint64, value []byte)                        // this node has accepted a value that is not a command
 	identityChosen(value *wire.Reader)                                 // a value without members is chosen
 	configurationChosen(slot uint64, conf *configuration, renews bool) // the configuration is about to be adopted
 	membersChanged()                                                   // the newest configuration has changed

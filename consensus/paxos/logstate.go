@@ -156,7 +156,7 @@ func (l *logState) contradicts(m *message) error {
 		s, _ := l.log.get(m.first + uint64(i))
 		// A value that is only accepted may differ: acceptors hold values that were never chosen, and deposed leaders propose them.
 		if v := &m.metas[i]; s != nil && v.state == chosen && l.chosenOtherwise(s, v.origin) {
-			return m.wrong("contradicts what is chosen")
+			return m.wrong("contradicts a chosen value")
 		}
 	}
 	return nil

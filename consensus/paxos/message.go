@@ -122,7 +122,7 @@ func (m *message) directs() bool {
 
 // invites reports whether the sender takes the receiver for a member, or for a nominee.
 //
-// An answer invites no node. A wrong address would otherwise give a new node the log of another cluster, see founding.uninvited.
+// An answer invites no node. A wrong address would otherwise give a new node the log of another cluster, see bootstrap.uninvited.
 func (m *message) invites() bool { return m.kind == kindPrepare || m.kind == kindAccept }
 
 // wrong is the error of a message or record that no correct node sends or saves.
@@ -130,7 +130,7 @@ func (m *message) wrong(what string) error {
 	return fmt.Errorf("paxos: %v of ballot %v %s", m.kind, m.ballot, what)
 }
 
-// Describe returns a line about a message or record, for traces.
+// Describe returns a one-line summary of a message or record, for traces.
 func (c *Core) Describe(payload []byte) string { return describe(payload) }
 
 func describe(payload []byte) string {

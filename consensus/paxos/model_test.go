@@ -35,7 +35,7 @@ func TestModelAddedMemberIsWiped(t *testing.T) {
 func TestModelQuorumConfirmsAWipedDisk(t *testing.T) {
 	s := newScene(t, "a", "b", "c")
 	s.lose = betweenBAndC
-	s.run(foundingPatience+10, "a", "b", "c")
+	s.run(bootstrapTimeouts+10, "a", "b", "c")
 	s.wipeCWhileXIsOpen()
 	s.requireXSurvivesWithoutA()
 }

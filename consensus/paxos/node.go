@@ -16,13 +16,25 @@ import (
 	"github.com/coterie-go/coterie/consensus/internal/part"
 )
 
-// Node is a running member of a cluster, and a coterie.Replica of its state machine. The Driver in it has the calls
-// that the Nodes of all protocols share: sessions, Snapshot, Status, Done, Err and Close. The Term in Status is the
-// round of the ballot that this node has promised. Close does not take the node out of the cluster. A Node has no other
-// goroutines than the Driver's and, unless Config.Transport is given, the TCP transport's. Every method is safe for
-// concurrent use.
+// Node is a running cluster member, and implements [coterie.Replica]. It embeds a [consensus.Driver], whose page documents
+// these further methods of a Node:
+//   - Shutdown: [consensus.Driver.Close], [consensus.Driver.CloseWith], [consensus.Driver.Done], [consensus.Driver.Err].
+//   - Leadership: [consensus.Driver.WaitLeader], [consensus.Driver.Leadership], [consensus.Driver.VerifyLeader],
+//     [consensus.Driver.Barrier], [consensus.Driver.LastContact].
+//   - Local reads: [consensus.Driver.ReadStale], [consensus.Driver.ProposeIndexed], [consensus.Driver.WaitApplied],
+//     [consensus.Driver.AppliedIndex].
+//   - Snapshots and backups: [consensus.Driver.Snapshot], [consensus.Driver.Freeze], [consensus.Driver.CheckRestore],
+//     [consensus.Driver.Restore], [consensus.Driver.ExportState], [consensus.Driver.ImportState].
+//   - Monitoring: [consensus.Driver.Status], [consensus.Driver.DriverMetrics], [consensus.Driver.CompareStates].
+//   - Sessions, which a [consensus.Proposer] manages for you: [consensus.Driver.NewSession], [consensus.Driver.OpenSession],
+//     [consensus.Driver.ProposeAs], [consensus.Driver.EndSession].
+//   - Access to the Core: [consensus.Driver.Do], [consensus.Driver.Call].
 //
-// Two leaders can have the same round, so the Term is not a fencing token. [consensus.Driver.Leadership] describes a safe token.
+// Close does not remove the node from the cluster. A Node's only goroutines belong to the Driver and, unless Config.Transport
+// is set, to the TCP transport. Every method is safe for concurrent use.
+//
+// The Term in Status is the round of the ballot that this node has promised. Two leaders can have the same round, so the Term
+// is not a fencing token. [consensus.Driver.Leadership] describes a safe token.
 type Node struct {
 	*consensus.Driver[*Core]
 
@@ -34,12 +46,19 @@ type Node struct {
 
 var _ consensus.Replica = (*Node)(nil)
 
-// Start starts a node, or restarts one from its journal. It returns as soon as the node runs, which is before there is
-// a leader. Close it.
+// Start starts a node, or restarts one from its journal. It does not wait for a leader. The caller must close the node. Start
+// rejects a journal that belongs to one of the node's peers.
 //
-// Start refuses the journal of one of the node's peers.
+// A new cluster bootstraps when all initial voters have exchanged handshakes. If some are absent, the others wait for 60
+// election timeouts. An empty initial voter accepts the log of an existing cluster only if that cluster lists it, or is about
+// to add it. It does not bootstrap if another initial voter belongs to a cluster that lists it. If that cluster does not list
+// it, it waits while the other voter responds, and at most ten election timeouts longer.
+//
+// The first leader gives the cluster a random identity. A node that knows this identity rejects other clusters. Until then it
+// rejects only a foreign node with the name of an initial voter that it has met. It follows any other leader that lists its
+// name. Therefore check the addresses before the first start.
 func Start(cfg Config) (*Node, error) {
-	// Each start needs another seed, or a wiped disk could draw its former identity; see Config.validate.
+	// Each start needs another seed, or a wiped disk could generate its former identity; see Config.validate.
 	if cfg.Seed == 0 {
 		cfg.Seed = rand.Uint64() | 1
 	}
@@ -109,30 +128,30 @@ func departedIn(event any) coterie.NodeID {
 	return coterie.NodeID(id)
 }
 
-// Propose replicates a command and returns the result of the state machine, as coterie.Replica says. Only a leader
-// takes one; elsewhere the error is a *coterie.NotLeaderError. A [consensus.Proposer] reaches the leader from any node, and has each
-// command applied exactly once.
+// Propose replicates a command and returns the state machine's result; see [coterie.Replica]. On a follower it returns a
+// [*coterie.NotLeaderError]. A [consensus.Proposer] reaches the leader from any node, and applies each command exactly once.
 func (n *Node) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	return n.Driver.Propose(ctx, command)
 }
 
-// Read answers a query linearizably, on any node. A node that does not lead asks the leader how far its state must be.
+// Read runs a linearizable query, on any node. A follower asks the leader for the read index, and waits until it has applied
+// that slot.
 func (n *Node) Read(ctx context.Context, query []byte) ([]byte, error) {
 	return n.Driver.Read(ctx, query)
 }
 
-// Reconfigure replaces the members of the cluster by the given members, with their addresses. Call it on the leader. A
-// new member must already run, with Config.Join. Reconfigure returns when the new members decide. Nodes that are no
-// members any more may then be stopped. Errors: ErrInvalidChange, ErrBusy, ErrNotCaughtUp, ErrNotLeader, and
-// ErrUnknownOutcome if the leader lost its place or ctx ended meanwhile.
+// Reconfigure replaces the cluster's members and their addresses. Call it on the leader. A new member must already be running,
+// with Config.Join. Reconfigure returns when the new configuration is in effect. Removed nodes may then be stopped. It can fail
+// with [ErrInvalidChange], [ErrBusy], [ErrNotCaughtUp] or [coterie.ErrNotLeader]. It returns [coterie.ErrUnknownOutcome] if the
+// leader is deposed or ctx is done during the change.
 //
-// An empty address keeps the present address of a member. Any other address must be "host:port", unless Config.Transport is given.
-// A member whose address changes counts only if it answers at the new address. If the leader moves, every member that moves
-// with it must answer. If too few answer, writes can pause for four election time-outs, and the error is ErrNotCaughtUp.
+// An empty address keeps the current address of a member. Any other address must be "host:port", unless Config.Transport is given.
+// A member whose address changes counts only if it responds at the new address. If the leader moves, every member that moves
+// with it must respond. If too few respond, writes can pause for four election timeouts, and the error is ErrNotCaughtUp.
 // A wrong address is still committed in these cases:
 //   - The member is the leader, or had no address, or the quorums do not need it.
-//   - The leader's Config has this address for the member. Use that if a new connection takes over one election time-out.
-//   - The transport falls back to another address at which the member answers.
+//   - The leader's Config has this address for the member. Use that if a new connection takes over one election timeout.
+//   - The transport falls back to another address at which the member responds.
 func (n *Node) Reconfigure(ctx context.Context, members ...Member) error {
 	if err := n.checkAddresses(members...); err != nil {
 		return err
@@ -140,8 +159,8 @@ func (n *Node) Reconfigure(ctx context.Context, members ...Member) error {
 	return n.Call(ctx, func(now time.Time, core *Core, id uint64) { core.Reconfigure(now, id, members) })
 }
 
-// AddVoter is Reconfigure with the present members and one more. A repeated call changes nothing, and another address moves the member.
-// The call waits for other changes of the members, so several nodes can join at once. ErrBusy comes only with the error of ctx.
+// AddVoter adds one member, as [Node.Reconfigure] does. It is idempotent, and a different address moves the member. It waits
+// for other membership changes, so several nodes can join at once. It returns ErrBusy only together with the error of ctx.
 // A node that is slow to apply the log can cause ErrNotCaughtUp: repeat the call then.
 func (n *Node) AddVoter(ctx context.Context, id coterie.NodeID, address string) error {
 	member := Member{ID: id, Address: address}
@@ -172,7 +191,8 @@ func (n *Node) UnsafeRecover(ctx context.Context, voters ...coterie.NodeID) erro
 	})
 }
 
-// Metrics returns the counters of this node's Core. It waits for the present step of the Core; the error is ctx's or ErrClosed.
+// Metrics returns this node's state and counters. It waits for the Core's current step, and fails with ctx.Err() or
+// [coterie.ErrClosed].
 func (n *Node) Metrics(ctx context.Context) (Metrics, error) {
 	var m Metrics
 	err := n.Do(ctx, func(_ time.Time, core *Core) { m = core.Metrics() })

@@ -83,7 +83,7 @@ func TestSilentNomineeDoesNotCount(t *testing.T) {
 	}
 	require.EqualValues(t, 1, n.log.last(), "nothing was proposed")
 	at := slices.IndexFunc(n.events, func(e any) bool { _, ok := e.(Done); return ok })
-	require.ErrorContains(t, n.events[at].(Done).Err, `no answer from ["x"]`)
+	require.ErrorContains(t, n.events[at].(Done).Err, `no response from ["x"]`)
 }
 
 // install gives a lone core the snapshot of slot 100, and returns the name of its file.
@@ -188,7 +188,7 @@ func TestEmptyNodesFoundNoSecondCluster(t *testing.T) {
 	}
 	s.Restart("b")
 	s.Restart("c")
-	require.NoError(t, s.World.Run(3*foundingPatience*s.cfg.ElectionTimeout))
+	require.NoError(t, s.World.Run(3*bootstrapTimeouts*s.cfg.ElectionTimeout))
 	require.Empty(t, s.leading())
 	for _, id := range s.IDs {
 		require.Equal(t, group, s.nodes[id].core.admission.folder.Group)
@@ -201,7 +201,7 @@ func TestFounderTakesNothingFromAForeignCluster(t *testing.T) {
 	n.journal, n.group, n.silent = nil, cluster+1, "c"
 	n.friends = map[coterie.NodeID]*greeting.Peers{}
 	n.boot()
-	n.after(2 * foundingPatience * time.Second)
+	n.after(2 * bootstrapTimeouts * time.Second)
 	n.after(3 * time.Second)
 	offer := message{
 		kind: kindSnapshot, group: cluster + 1, through: 100, confs: []savedConf{{0, []Member{{ID: "b"}}}},

@@ -273,7 +273,7 @@ func TestPartAdmissionTakesNoLogWithoutAnInvitation(t *testing.T) {
 	a := admission{identity: id, disk: newDiskCheck(id, nil)}
 	values := &message{kind: kindChosen, group: cluster}
 	require.False(t, a.belongs("b", values))
-	a.disk.founding.noteInvitation(&message{kind: kindPrepare, group: cluster})
+	a.disk.bootstrap.noteInvitation(&message{kind: kindPrepare, group: cluster})
 	require.True(t, a.belongs("b", values))
 }
 

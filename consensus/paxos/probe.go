@@ -10,9 +10,9 @@ import (
 	"github.com/coterie-go/coterie/quorum"
 )
 
-// ErrNotCaughtUp is returned by Reconfigure when a new member does not answer, or has not applied the chosen
-// slots. The members stay as they were. Check that the new member runs with Config.Join, and its address. It is also returned
-// when no quorum answers at the new addresses.
+// ErrNotCaughtUp is returned by Reconfigure when a new member does not respond, or has not applied the chosen slots. The
+// membership is unchanged. Check the new member's address, and that it runs with Config.Join. It is also returned when no
+// quorum responds at the new addresses.
 var ErrNotCaughtUp = errors.New("paxos: a new member has not caught up")
 
 // probe finds out, before a configuration is proposed, whether its members run and have applied the chosen slots. A wrong name
@@ -29,7 +29,7 @@ type probe struct {
 // answers that and says how far it is. A nominee is ready while it has caught up and has answered lately.
 type nominee struct {
 	id     coterie.NodeID
-	added  bool // the nominee is no member yet
+	added  bool // the nominee is not a member yet
 	needed bool // a quorum of the other nominees is not enough
 	ready  bool
 	vote   voteState // its state at its last answer, which a late handshake of a previous disk cannot change
@@ -41,12 +41,12 @@ type nominee struct {
 	knows  uint64
 }
 
-// patience is how many election time-outs a new member may make no progress.
-const patience = 4
+// probeTimeouts is how many election time-outs a new member may make no progress.
+const probeTimeouts = 4
 
 // newProbe returns the probe of a configuration. configured holds the addresses in Config.Voters.
 func newProbe(st *state, conf *configuration, configured map[coterie.NodeID]string) *probe {
-	p := &probe{state: st, conf: conf, until: st.now + patience*st.cfg.ElectionTimeout}
+	p := &probe{state: st, conf: conf, until: st.now + probeTimeouts*st.cfg.ElectionTimeout}
 	present := p.active()[0]
 	moves := func(m Member) bool { return part.Untried(present.address(m.ID), m.Address, configured[m.ID]) }
 	// The leader cannot try its own address. If the leader moves, every member that moves with it must therefore answer.
@@ -107,7 +107,7 @@ func (p *probe) hear(from coterie.NodeID, m *message) bool {
 	n.heard = p.now
 	n.vote = p.outer.nomineeVote(n.id, n.added)
 	if m.chosen > n.knows && !n.ready {
-		p.until = p.now + patience*p.cfg.ElectionTimeout
+		p.until = p.now + probeTimeouts*p.cfg.ElectionTimeout
 	}
 	stillReady := n.ready && m.chosen >= n.knows // after a restart it may be loading again
 	n.ready = stillReady || m.chosen >= n.before
@@ -169,5 +169,5 @@ func (p *probe) errNotReady(since instant) error {
 			late = append(late, n.id)
 		}
 	}
-	return fmt.Errorf("%w: no answer from %q, too slow %q; the members stay as they were", ErrNotCaughtUp, silent, late)
+	return fmt.Errorf("%w: no response from %q, still catching up: %q; the membership is unchanged", ErrNotCaughtUp, silent, late)
 }

@@ -54,11 +54,11 @@ func TestReconfigureWaitsWhileANewMemberMakesProgress(t *testing.T) {
 
 func TestProgressOfAReadyMemberDoesNotProlongReconfigure(t *testing.T) {
 	n := probing(t)
-	for range patience * electionTime / beatTime {
+	for range probeTimeouts * electionTime / beatTime {
 		n.commit()
 		n.answerProbes(map[coterie.NodeID]uint64{"b": n.chosen, "c": n.chosen})
 	}
-	require.ErrorContains(t, emitted[Done](n.events)[0].Err, `no answer from ["d"]`)
+	require.ErrorContains(t, emitted[Done](n.events)[0].Err, `no response from ["d"]`)
 }
 
 func TestNewMemberMustKeepUpWithTheLeader(t *testing.T) {

@@ -18,13 +18,13 @@ type ConfigChanged struct {
 	Members []Member
 }
 
-// Nominated is an event: Reconfigure is about to ask these nodes whether they run, some of which may be new. A transport needs
-// their addresses. If the members stay as they were, the event comes again with these members.
+// Nominated is an event: Reconfigure is about to probe these nodes, some of which may be new. The transport needs their
+// addresses. If the change is abandoned, the event is emitted again with the current members.
 type Nominated struct {
 	Members []Member
 }
 
-// Done is an event, the answer to Reconfigure.
+// Done is an event, the result of [Core.Reconfigure] or [Core.UnsafeRecover].
 type Done = consensus.Done
 
 // change is a reconfiguration that a call waits for.
@@ -76,7 +76,7 @@ func (s *server) reconfigure(id uint64, members []Member) error {
 	case s.lead == nil:
 		return s.notLeader()
 	case len(members) == 0:
-		return fmt.Errorf("%w: there are none", ErrInvalidChange)
+		return fmt.Errorf("%w: the list is empty", ErrInvalidChange)
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrInvalidChange, err)
 	case s.outer.renewing() || !s.lead.membersStable():
@@ -87,7 +87,7 @@ func (s *server) reconfigure(id uint64, members []Member) error {
 	return nil
 }
 
-// membersStable reports whether no change of the members is in progress, so that the leader may propose a value that lists them.
+// membersStable reports whether no membership change is in progress, so that the leader may propose a value that lists them.
 //
 // Suppose that a former leader has proposed to add d, and phase 1 has found that value. If this leader proposed the members that it
 // knows in a later slot, it would remove d again.
@@ -223,7 +223,7 @@ func (l *leadership) finishChange() {
 	l.unsettled = l.change != nil
 }
 
-// settle ends a reconfiguration. A leader that is no member any more leads until then.
+// settle ends a reconfiguration. A leader that is no longer a member leads until then.
 func (s *server) settle() {
 	if !s.lead.unsettled || !s.lead.handedOver() {
 		return

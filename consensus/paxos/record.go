@@ -108,7 +108,7 @@ func (s *state) replayRecord(m *message) error {
 	case kindFolder: // the outer layer has read it
 	default:
 		// A record that was skipped could hold a promise or a vote, which this node would then break.
-		return m.wrong("is no record")
+		return m.wrong("is not a record")
 	}
 	s.records.countReplayed()
 	switch {

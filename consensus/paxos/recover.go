@@ -76,7 +76,7 @@ func (r *recovery) survivingMembers(voters []coterie.NodeID) (*configuration, er
 		return nil, fmt.Errorf("%w: the node itself, %s, is not among the voters", ErrInvalidChange, r.cfg.ID)
 	// If no other member answered, the recovered cluster would begin without any of the acknowledged writes.
 	case r.log.last() == 0:
-		return nil, fmt.Errorf("%w: %s has an empty folder; recover on a node with data", ErrInvalidChange, r.cfg.ID)
+		return nil, fmt.Errorf("%w: %s has an empty directory; recover on a node with data", ErrInvalidChange, r.cfg.ID)
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", ErrInvalidChange, err)
 	}

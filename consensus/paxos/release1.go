@@ -5,11 +5,11 @@ import (
 	"github.com/coterie-go/coterie/internal/greeting"
 )
 
-// Release 1 has neither greetings nor identities. Its cluster gets an identity as soon as all members have greeted. Until then the
+// Release 1 has neither greetings nor identities. Its cluster gets an identity as soon as all members have sent a handshake. Until then the
 // nodes write only records that release 1 reads. Release 1 skips the value with the identity, which begins like a configuration
 // without members.
 
-// allKnowIdentities reports whether every member has greeted, and so runs a later release.
+// allKnowIdentities reports whether every member has sent a handshake, and so runs a later release.
 // Until then, a record with an identity would bar the downgrade to release 1; see also mayHaveRelease1.
 func (i *identity) allKnowIdentities() bool { return i.peers.All(greeting.Version) }
 

@@ -6,7 +6,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// A node of release 2 greets, but has no gate. It never names the proof that lets a new disk count.
+// A node of release 2 sends handshakes, but has no gate. It never names the proof that lets a new disk count.
 
 // provesDiskByPoll reports whether an unsure nominee will prove its disk by a poll of Reconfigure.
 func (i *identity) provesDiskByPoll(id coterie.NodeID) bool {

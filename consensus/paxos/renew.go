@@ -57,7 +57,7 @@ func (r *renewal) proceed() {
 		for _, id := range slices.Sorted(maps.Keys(present)) {
 			r.net.send(id, &message{kind: kindDiskRestored, ballot: r.candidacy.ballot, chosen: r.from - 1, incarnation: present[id]})
 		}
-	case r.now-r.since < r.cfg.ElectionTimeout: // a late first voter needs only the greetings
+	case r.now-r.since < r.cfg.ElectionTimeout: // a late initial voter needs only the greetings
 	case r.allKnowRenewals():
 		r.propose(present)
 	}

@@ -36,7 +36,7 @@ func (r *reporter) report(event any) {
 			r.log.Info("paxos: members", "node", r.id, "members", e.Members, "slot", e.From)
 			return
 		}
-		r.log.Warn("paxos: this node is not a member of the cluster; call Reconfigure with it to add it", "node", r.id,
+		r.log.Warn("paxos: this node is not a member of the cluster; add it with AddVoter or Reconfigure", "node", r.id,
 			"members", e.Members, "slot", e.From)
 	case part.ConflictFound:
 		r.log.Warn("paxos: another cluster lists this node", "node", r.id, "problem", e.Problem)
@@ -44,12 +44,12 @@ func (r *reporter) report(event any) {
 		r.log.Warn("paxos: no leader", "node", r.id, "problem", string(e))
 	case Unsure:
 		if e.Lost {
-			r.log.Warn("paxos: this node has lost its disk or runs on an older copy, so it only learns until a leader lets it count; "+
+			r.log.Warn("paxos: this node has lost its disk or runs on an older copy, and does not vote until a leader confirms the disk; "+
 				"if a member is down or runs an earlier release, call Reconfigure without this node, and then with it", "node", r.id, "members", e.Members)
 			return
 		}
-		r.log.Warn("paxos: this node is new, and waits for the other first voters to confirm that no cluster exists; check "+
-			"whether they run, and their addresses", "node", r.id, "members", e.Members)
+		r.log.Warn("paxos: not bootstrapping yet: waiting for the other initial voters to confirm that no cluster exists; check "+
+			"that they are running, and their addresses", "node", r.id, "members", e.Members)
 	}
 }
 
@@ -77,7 +77,7 @@ func (d *diagnosis) reportLeaderless() {
 	if d.cfg.driven && d.polls >= 4 && bits.OnesCount64(d.polls) == 1 {
 		d.out.Emit(leaderless(d.problem()))
 		if m, ok := d.ownAddress(d.nextBallot()); ok {
-			d.net.toMembers(&m) // a wiped first voter needs it to report a conflict
+			d.net.toMembers(&m) // a wiped initial voter needs it to report a conflict
 		}
 	}
 }
@@ -91,11 +91,11 @@ func (d *diagnosis) problem() string {
 		return d.conflict.Problem(d.peers, d.group())
 	case d.recovery.frozen():
 		source := cmp.Or(d.recovery.participation.from, d.cfg.ID)
-		return fmt.Sprintf("a recovery waits for the snapshot of %s: if that lasts, read the log of that node", source)
+		return fmt.Sprintf("recovery is waiting for a snapshot from %s: if this persists, check that node's log", source)
 	case !d.member():
-		return "this node is no member: call Reconfigure with it"
-	case d.awaitsFounders() && !d.disk.knowsOfLoss():
-		return "this node is new, and waits for the other first voters: start them, or check their addresses"
+		return "this node is not a member: add it with AddVoter or Reconfigure"
+	case d.awaitsInitialVoters() && !d.disk.knowsOfLoss():
+		return "this node is new, and is waiting for the other initial voters: start them, or check their addresses"
 	}
 	lost := func(id coterie.NodeID) bool { return d.says(id, unsure) || (id == d.cfg.ID && d.folder.unsure) }
 	voters := d.active()[0].accepts

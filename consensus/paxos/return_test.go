@@ -113,7 +113,7 @@ func TestFounderWaitsForAnotherClusterWhileItAnswers(t *testing.T) {
 		require.True(t, n.admission.folder.unsure)
 		n.silent = "c"
 		if listed {
-			pass(2 * foundingPatience)
+			pass(2 * bootstrapTimeouts)
 			require.True(t, n.admission.folder.unsure, "the cluster of c may have counted on a's former disk")
 			continue
 		}

@@ -12,15 +12,14 @@ type Proposal struct {
 	Value  []byte // must not be changed
 }
 
-// Acceptor is the role that remembers: it promises and accepts (Lamport 2001, §2.2). Its state must be durable before
-// an answer leaves, and Restore takes it back after a crash. The zero Acceptor is ready to use. It is not safe for
-// concurrent use.
+// Acceptor is the role that promises ballots and accepts proposals (Lamport 2001, §2.2). Persist its State before you send a
+// response, and call Restore after a crash. The zero Acceptor is ready to use. It is not safe for concurrent use.
 type Acceptor struct {
 	promised Ballot
 	accepted Proposal
 }
 
-// Restore sets the state that a former incarnation had.
+// Restore loads the state that a previous incarnation has saved.
 func (a *Acceptor) Restore(promised Ballot, accepted Proposal) {
 	a.promised = promised
 	a.accepted = accepted
@@ -30,8 +29,8 @@ func (a *Acceptor) Restore(promised Ballot, accepted Proposal) {
 // ballot of that proposal is zero if none was accepted.
 func (a *Acceptor) State() (promised Ballot, accepted Proposal) { return a.promised, a.accepted }
 
-// Prepare answers phase 1a: if no higher ballot was promised, the acceptor promises to accept nothing lower than b, and
-// returns the highest proposal that it has accepted. Asked again in the same ballot, it says the same again.
+// Prepare handles phase 1a. Unless it has promised a higher ballot, the acceptor promises to accept nothing lower than b. It
+// then returns the highest proposal that it has accepted. Prepare is idempotent.
 func (a *Acceptor) Prepare(b Ballot) (accepted Proposal, ok bool) {
 	// Suppose that a late Prepare of ballot 1 lowers a promise of ballot 2. Each ballot could then choose its own value.
 	if b.Less(a.promised) || b.IsZero() {
@@ -41,7 +40,7 @@ func (a *Acceptor) Prepare(b Ballot) (accepted Proposal, ok bool) {
 	return a.accepted, true
 }
 
-// Accept answers phase 2a: the proposal is accepted unless a higher ballot was promised (P1a).
+// Accept handles phase 2a: the proposal is accepted unless a higher ballot was promised (P1a).
 func (a *Acceptor) Accept(p Proposal) bool {
 	// Suppose that this acceptor has reported no value to ballot 2, which proposes y. With a vote for x in ballot 1,
 	// both could be chosen.
@@ -68,18 +67,18 @@ type Proposer struct {
 	proposal Proposal // the proposal of phase 2; its ballot is zero in phase 1
 }
 
-// NewProposer returns a Proposer of that name.
+// NewProposer returns a Proposer whose ballots carry id.
 func NewProposer(id coterie.NodeID, quorums quorum.ReadWrite) *Proposer {
 	return &Proposer{id: id, quorums: quorums}
 }
 
 // After makes the proposer use only ballots of higher rounds than b. Call it with the last ballot from before a
-// restart, and with the ballot of a refusal.
+// restart, and with the ballot of a rejection.
 // A ballot that is used twice could get two values, whose votes would add up.
 func (p *Proposer) After(b Ballot) { p.round = max(p.round, b.Round) }
 
 // Begin starts phase 1 of a new ballot. Send the ballot to the acceptors as Prepare. The proposer tries to get value
-// chosen. With a nil value it only finds out an existing value.
+// chosen. With a nil value it only discovers an existing value.
 func (p *Proposer) Begin(value []byte) Ballot {
 	p.round++
 	b := Ballot{p.round, p.id}
@@ -90,13 +89,13 @@ func (p *Proposer) Begin(value []byte) Ballot {
 	return b
 }
 
-// Ballot returns the present ballot.
+// Ballot returns the current ballot.
 func (p *Proposer) Ballot() Ballot { return Ballot{p.round, p.id} }
 
 // Promise counts an acceptor's promise. When a quorum has promised, it returns the proposal of phase 2a, once. Its
 // Value is "the value of the highest-numbered proposal among the responses", or the proposer's own value if there is
 // none. The Value is nil if both are missing: then nothing has been chosen, nor can be in a lower ballot. Promises are
-// counted by acceptor and ballot, however often and late they come.
+// counted by acceptor and ballot, so duplicate and late promises are harmless.
 func (p *Proposer) Promise(from coterie.NodeID, b Ballot, accepted Proposal) (proposal Proposal, ready bool) {
 	// A promise of an earlier ballot would hide the values accepted since. A promise after the quorum could give the
 	// ballot a second value.
@@ -119,10 +118,10 @@ func (p *Proposer) Promise(from coterie.NodeID, b Ballot, accepted Proposal) (pr
 	return p.proposal, true
 }
 
-// Proposal returns the proposal of the present ballot; its Ballot is zero during phase 1.
+// Proposal returns the proposal of the current ballot; its Ballot is zero during phase 1.
 func (p *Proposer) Proposal() Proposal { return p.proposal }
 
-// Learner is the role that finds out the chosen value (Lamport 2001, §2.3): a value that a quorum has accepted in one
+// Learner is the role that discovers the chosen value (Lamport 2001, §2.3): a value that a quorum has accepted in one
 // ballot. It is not safe for concurrent use.
 type Learner struct {
 	quorums quorum.ReadWrite
@@ -141,7 +140,7 @@ func NewLearner(quorums quorum.ReadWrite) *Learner {
 // value again.
 const maxBallots = 16
 
-// Accepted counts that an acceptor has accepted a proposal, and reports whether that shows a value to be chosen.
+// Accepted records an acceptor's vote for a proposal, and reports whether that shows a value to be chosen.
 func (l *Learner) Accepted(from coterie.NodeID, p Proposal) (chosen bool) {
 	// The zero ballot says that the acceptor has accepted nothing. A quorum of such reports would choose a value that nobody proposed.
 	if l.chosen || p.Ballot.IsZero() {

@@ -145,7 +145,7 @@ func (s *server) becomeFollower(leader coterie.NodeID) {
 		l.stepDown()
 		s.supplier.spool.tend()
 	}
-	s.timer.draw(s.now, &s.rand)
+	s.timer.randomize(s.now, &s.rand)
 }
 
 // resign ends a leadership that lacks a quorum.

@@ -51,7 +51,7 @@ func (s *memberSettings) measure(peers *greeting.Gate, members []coterie.NodeID)
 			return // another node has answered under its name
 		}
 	}
-	// A member that has not greeted may have a shorter time-out. It could elect another leader while the lease lasts.
+	// A member that has sent no handshake may have a shorter time-out. It could elect another leader while the lease lasts.
 	// Reads from that lease would be stale.
 	if peers.All(greeting.Version) {
 		s.leaseTime = time.Duration(peers.Least("ElectionTimeout"))
@@ -73,7 +73,7 @@ func (s *memberSettings) errTooLarge(command []byte) error {
 // slot 9, while the other nodes let the new members decide. The slot could get two values.
 func (cfg Config) checkAlpha(stored uint64) error {
 	if stored != 0 && stored != uint64(cfg.Alpha) {
-		return fmt.Errorf("paxos: Config.Alpha is %d, but %d in this cluster: give it the former value", cfg.Alpha, stored)
+		return fmt.Errorf("paxos: Config.Alpha is %d, but %d in this cluster: restore the previous value", cfg.Alpha, stored)
 	}
 	return nil
 }
@@ -115,8 +115,8 @@ func (cfg Config) checkQuorums(stored quorumPrint) error {
 		return fmt.Errorf("paxos: Config.Quorums for the members %v: %w", stored.members, err)
 	}
 	if conf.print().sum != stored.sum {
-		return fmt.Errorf("paxos: Config.Quorums gives other quorums for the members %v than before, which could lose chosen values: "+
-			"give it the former value for these members", stored.members)
+		return fmt.Errorf("paxos: Config.Quorums has changed for the members %v, which could lose chosen values: "+
+			"restore the previous quorums for these members", stored.members)
 	}
 	return nil
 }

@@ -45,8 +45,8 @@ type straggler struct {
 	waits    uint64 // the answers that it gets when the disk has read a segment
 }
 
-// stragglerPatience is for how many election time-outs a straggler may be silent, for example during a restart.
-const stragglerPatience = 30
+// stragglerTimeouts is for how many election time-outs a straggler may be silent, for example during a restart.
+const stragglerTimeouts = 30
 
 func (s *spooledLog) logStart() uint64 { return s.Start(s.log.start) }
 
@@ -79,7 +79,7 @@ func (s *spooledLog) noteStraggler(id coterie.NodeID, after uint64, offset int64
 func (s *spooledLog) need() (after uint64, deserving coterie.NodeID) {
 	after = math.MaxUint64
 	for id, p := range s.stragglers {
-		if s.now-p.asked > stragglerPatience*s.cfg.ElectionTimeout || p.after < s.logStart() || s.hasCaughtUp(id) {
+		if s.now-p.asked > stragglerTimeouts*s.cfg.ElectionTimeout || p.after < s.logStart() || s.hasCaughtUp(id) {
 			delete(s.stragglers, id)
 			continue
 		}

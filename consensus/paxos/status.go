@@ -23,7 +23,7 @@ type Metrics struct {
 	Members        []Member       `metric:"-"` // the members of the newest configuration
 	MembersFrom    uint64         `metric:"gauge" help:"The slot from which the newest members decide."`
 	Cluster        string         `metric:"-"` // the cluster's identity; "none" until it has one
-	Unsure         bool           `help:"It is 1 while the node only learns, because its disk may have been wiped or replaced by an older copy."`
+	Unsure         bool           `help:"It is 1 while the node does not vote, because its disk may have been wiped or replaced by an older copy."`
 	Diverged       uint64         `help:"Calls of CompareStates at a leader whose state differed from the state of this node."`
 
 	Counters
@@ -31,25 +31,25 @@ type Metrics struct {
 
 // Counters count the work of a node since it started. They never decrease.
 type Counters struct {
-	Proposals     uint64 `help:"Commands that this node has taken as the leader."`
-	Committed     uint64 `help:"Entries that this node has passed on as committed."`
-	Rejected      uint64 `help:"Proposals and reads that were refused."`
-	Reads         uint64 `help:"Rounds of reads that this node was asked for."`
-	LeaseReads    uint64 `help:"Rounds of reads that the lease has answered."`
+	Proposals     uint64 `help:"Commands that this node has accepted as the leader."`
+	Committed     uint64 `help:"Entries that this node has emitted as committed."`
+	Rejected      uint64 `help:"Proposals and reads that were rejected."`
+	Reads         uint64 `help:"Read batches requested on this node."`
+	LeaseReads    uint64 `help:"Read batches served from the lease."`
 	Polls         uint64 `help:"Times that this node has asked whether the members would promise."`
 	Ballots       uint64 `help:"Ballots that this node has begun."`
 	Elections     uint64 `help:"Ballots of this node that completed phase 1."`
-	Resigned      uint64 `help:"Times that this node gave up the lead because it lacked a quorum."`
+	Resigned      uint64 `help:"Times that this node stepped down because it lacked a quorum."`
 	Ignored       uint64 `help:"Prepare messages that came while a leader was alive."`
 	Resent        uint64 `help:"Accept messages that were sent again."`
 	Learns        uint64 `help:"Requests for chosen slots."`
 	Learned       uint64 `help:"Slots that this node has learned by its requests."`
-	ChunksSent    uint64 `help:"Pieces of snapshots that were sent."`
-	ChunkErrors   uint64 `help:"Pieces of snapshots that could not be read or written."`
+	ChunksSent    uint64 `help:"Snapshot chunks that were sent."`
+	ChunkErrors   uint64 `help:"Snapshot chunks that could not be read or written."`
 	Installs      uint64 `help:"Snapshots that were received and installed."`
 	Compactions   uint64 `help:"Times that the log was compacted."`
-	ConfigChanges uint64 `help:"Changes of the members."`
-	Foreign       uint64 `help:"Messages that were refused because their senders are of another cluster, or have settings that do not fit."`
+	ConfigChanges uint64 `help:"Membership changes."`
+	Foreign       uint64 `help:"Messages that were rejected because the sender belongs to another cluster, or has incompatible settings."`
 	DiskLosses    uint64 `help:"Times that a member knew a newer state of this node's disk."`
 }
 

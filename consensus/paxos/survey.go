@@ -139,7 +139,7 @@ func (v *survey) conclude() (lost bool, err error) {
 	if v.now < v.pace.After(recoveryGrace) {
 		return false, nil
 	}
-	var silent, busy, sound []coterie.NodeID
+	var silent, busy, healthy []coterie.NodeID
 	reporting := false
 	// Each of these cases holds the recovery back. The next switch gives the reasons.
 	for _, s := range v.survivors {
@@ -151,13 +151,13 @@ func (v *survey) conclude() (lost bool, err error) {
 		case !answers && s.named:
 			silent = append(silent, s.ID)
 		case s.CanVote() && !s.named:
-			sound = append(sound, s.ID)
+			healthy = append(healthy, s.ID)
 		}
 	}
 	switch conf := v.active()[0]; {
 	// A silent voter may hold acknowledged writes, which the snapshot would replace.
 	case silent != nil:
-		err = fmt.Errorf("paxos: recovery: %v do not answer; start or upgrade them, or leave them out: %w", silent, coterie.ErrNoQuorum)
+		err = fmt.Errorf("paxos: recovery: %v do not respond; start or upgrade them, or leave them out: %w", silent, coterie.ErrNoQuorum)
 	case v.led() && slices.Equal(conf.members, v.next.members): // an earlier call may have left a voter behind
 		v.stage = spreading
 		return false, nil
@@ -169,8 +169,8 @@ func (v *survey) conclude() (lost bool, err error) {
 	// The rest of a report may hold acknowledged writes, which the recovery would drop.
 	case reporting:
 		return false, nil
-	case conf.worksWith(sound):
-		err = fmt.Errorf("%w: the quorum is not lost: %v have answered, and the call does not name them", ErrBusy, sound)
+	case conf.worksWith(healthy):
+		err = fmt.Errorf("%w: the quorum is not lost: %v have responded, and the call does not name them", ErrBusy, healthy)
 	default:
 		return true, nil
 	}
@@ -206,7 +206,7 @@ func (v *survey) awaitVoters() (done bool, err error) {
 		}
 		v.pace.BeginStep(v.now) // the wait for a leader begins when all voters have the snapshot
 		if s.Busy || s.Silent(v.now, part.RecoveryPatience*v.cfg.ElectionTimeout) {
-			return true, fmt.Errorf("paxos: recovery: %s does not take part any more; repeat the call, or leave it out: %w", s.ID, coterie.ErrUnknownOutcome)
+			return true, fmt.Errorf("paxos: recovery: %s has dropped out; repeat the call, or leave it out: %w", s.ID, coterie.ErrUnknownOutcome)
 		}
 		return false, nil
 	}

@@ -132,12 +132,12 @@ func (s *swarm) replaceDisk(id coterie.NodeID) {
 	})
 }
 
-// wipe restarts a node on an empty disk: with Join, with the first voters, or with the current members.
+// wipe restarts a node on an empty disk: with Join, with the initial voters, or with the current members.
 func (s *swarm) wipe(id coterie.NodeID) {
 	m := s.machines[id]
 	m.restored = nil
 	m.voters = pick(s.Rand, nil, nil, s.founders, s.furthest().memberIDs())
-	// A quorum of empty first voters cannot be told from a new cluster.
+	// A quorum of empty initial voters cannot be told from a new cluster.
 	empty := slices.DeleteFunc(slices.Clone(m.voters), func(other coterie.NodeID) bool {
 		return other != id && (s.machines[other].voters == nil || s.savedFolder(other).Group != 0)
 	})

@@ -145,7 +145,7 @@ func (s *swarm) split(ids ...coterie.NodeID) {
 	}
 }
 
-// misaddress lets a node reach the second cluster under the name of a member, once the first voters of each have met.
+// misaddress lets a node reach the second cluster under the name of a member, once the initial voters of each have met.
 func (s *swarm) misaddress() {
 	for _, id := range s.Nodes() {
 		if f := s.savedFolder(id); f.unsure || f.Starts == 0 {

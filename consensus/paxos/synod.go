@@ -17,14 +17,14 @@ import (
 type SynodConfig struct {
 	ID       coterie.NodeID   // required
 	Quorums  quorum.ReadWrite // required; its nodes are the acceptors; reads are phase 1, writes phase 2
-	Learners []coterie.NodeID // are told the value once, as the acceptors are, when this node learns it; a learner that misses it may Read
-	Seed     uint64           // required, another one for each incarnation; pauses between ballots are drawn from it
+	Learners []coterie.NodeID // like the acceptors, they are sent the value once when this node learns it; a learner that misses it may Read
+	Seed     uint64           // required; must differ for each incarnation; seeds the backoff between ballots
 	// Timeout is how long the first ballot may take. It doubles with each failed ballot. The pause before the next
-	// ballot doubles too, and is drawn each time. Default 100 ms.
+	// ballot doubles too, with random jitter. Default 100 ms.
 	Timeout time.Duration
 }
 
-// Synod is single-decree Paxos (Lamport 1998, §2; 2001, §2): its nodes choose one value, once and for ever. Every node
+// Synod is single-decree Paxos (Lamport 1998, §2; 2001, §2): its nodes choose one value, which never changes. Every node
 // may propose, and every node learns the value. The nodes of the quorums are acceptors and need a durable journal. It
 // is a coterie.Core.
 //
@@ -54,7 +54,7 @@ type Chosen struct {
 	Value []byte
 }
 
-// Unchosen is an event of a Synod, the answer to Read: no value has been chosen before the Read began to be answered.
+// Unchosen is an event of a Synod, a result of Read: no value was chosen before the Read began.
 type Unchosen struct{}
 
 // faults checks the fields that a FastSynodConfig has too.
@@ -144,7 +144,7 @@ func (m *synodMessage) decode(payload []byte) error {
 	return r.Done()
 }
 
-// Replay takes back the acceptor's state, or a ballot that was begun.
+// Replay restores the acceptor's state, or a ballot that was begun.
 func (s *Synod) Replay(record []byte) error {
 	var m synodMessage
 	// A skipped record may hold a promise or a vote. Without it, the acceptor could help to choose a second value.
@@ -162,12 +162,12 @@ func (s *Synod) Replay(record []byte) error {
 	case synodChosen:
 		s.learner.Learn(m.value)
 	case synodPrepare, synodPromise, synodAccept, synodAccepted, synodRefused:
-		return fmt.Errorf("%w: %d is no record", wire.ErrMalformed, m.kind)
+		return fmt.Errorf("%w: kind %d is not a record", wire.ErrMalformed, m.kind)
 	}
 	return nil
 }
 
-// Propose asks for a value to be chosen. Chosen reports the chosen value, which may be another value. The value is not empty.
+// Propose asks for a value to be chosen. Chosen reports the chosen value, which may be another value. It rejects an empty value.
 func (s *Synod) Propose(now time.Time, value []byte) error {
 	// An empty value decodes as none. A Read would report Unchosen although it is chosen, see phase2.
 	if len(value) == 0 {
@@ -179,7 +179,7 @@ func (s *Synod) Propose(now time.Time, value []byte) error {
 	return nil
 }
 
-// Read asks whether a value is chosen, linearizably: the answer is Chosen or Unchosen. A value that some acceptor has
+// Read asks whether a value is chosen, linearizably: the result is Chosen or Unchosen. A value that some acceptor has
 // accepted is brought to a quorum before it is reported. Otherwise one Read could see it and a later one not (CASSANDRA-12126).
 func (s *Synod) Read(now time.Time) {
 	s.late = s.busy
@@ -231,7 +231,7 @@ func (s *Synod) sendAcceptors(m synodMessage) {
 	}
 }
 
-// Step takes one message.
+// Step handles one message.
 func (s *Synod) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	var m synodMessage
 	if err := m.decode(payload); err != nil {
@@ -241,7 +241,7 @@ func (s *Synod) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	case synodPrepare:
 		// Two proposers in one ballot could give it two values, and their votes would add up.
 		if m.ballot.Node != from {
-			return fmt.Errorf("paxos: %s prepares ballot %v of another", from, m.ballot)
+			return fmt.Errorf("paxos: %s prepares ballot %v, which belongs to another node", from, m.ballot)
 		}
 		s.handlePrepare(from, m)
 	case synodPromise:
@@ -251,7 +251,7 @@ func (s *Synod) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	case synodAccept:
 		// The ballot could get a second value, as above.
 		if m.ballot.Node != from {
-			return fmt.Errorf("paxos: %s proposes in ballot %v of another", from, m.ballot)
+			return fmt.Errorf("paxos: %s proposes in ballot %v, which belongs to another node", from, m.ballot)
 		}
 		s.handleAccept(from, m)
 	case synodAccepted:
@@ -384,7 +384,7 @@ func (s *Synod) Ready() coterie.Ready {
 	return s.out.Take()
 }
 
-// Describe returns a line about a message or record, for traces.
+// Describe returns a one-line summary of a message or record, for traces.
 func (s *Synod) Describe(payload []byte) string {
 	var m synodMessage
 	if err := m.decode(payload); err != nil {

@@ -11,7 +11,7 @@ type electionTimer struct {
 	least     time.Duration // Config.ElectionTimeout
 	former    time.Duration // Config.ElectionTimeout of the former incarnation
 	excused   bool          // see excuse
-	timeout   time.Duration // drawn between least and twice as much
+	timeout   time.Duration // random, between least and twice as much
 	due       instant       // when to begin a ballot; never while this node leads
 	heard     instant       // when the last message of the leader came
 	contact   instant       // the last contact with a leader, or as a leader with a quorum; only for LastContact; 0 is none
@@ -24,9 +24,9 @@ func newElectionTimer(least time.Duration) electionTimer {
 	return electionTimer{least: least, due: never, heard: long}
 }
 
-// draw draws a new time-out, and restarts the timer.
+// randomize chooses a new random timeout, and restarts the timer.
 // The node calls it whenever its leader may have changed.
-func (t *electionTimer) draw(now instant, source *rand.PCG) {
+func (t *electionTimer) randomize(now instant, source *rand.PCG) {
 	t.since = now
 	t.timeout = t.least + time.Duration(source.Uint64()%uint64(t.least))
 	t.restart(now)
@@ -35,8 +35,8 @@ func (t *electionTimer) draw(now instant, source *rand.PCG) {
 // restart doubles the time-out from the fourth fruitless ballot on. A promise with a long value may travel in fragments, and take
 // longer than a time-out. It would always arrive for a ballot that is over.
 func (t *electionTimer) restart(now instant) {
-	const patience, doublings = 3, 5
-	t.due = now + t.timeout<<min(max(t.fruitless-patience, 0), doublings)
+	const freeBallots, doublings = 3, 5
+	t.due = now + t.timeout<<min(max(t.fruitless-freeBallots, 0), doublings)
 }
 
 func (t *electionTimer) stop() {

@@ -19,7 +19,7 @@ type tracker struct {
 	*state
 	ballot  Ballot // the ballot that this node leads
 	peers   []*peer
-	self    *peer // nil if the leader is no member
+	self    *peer // nil if the leader is not a member
 	alone   bool  // the leader is a quorum
 	round   uint64
 	contact part.Contact // the leader's contact with a phase 2 quorum
@@ -159,7 +159,7 @@ func (t *tracker) leased() bool {
 	return lease > 0 && t.contact.Leased(t.now, lease, t.cfg.ClockDrift)
 }
 
-// endLease gives up the lease after a change of the members.
+// endLease gives up the lease after a membership change.
 //
 // Suppose that a has its lease from b, and that d and e join in the place of b and c. They owe a nothing, and may elect d at once.
 func (t *tracker) endLease() { t.contact.At = long }

@@ -301,9 +301,9 @@ inline learn(n) {
 #define membersStable(n) \
 	(current(n) && inForce(n) == newest(n) && (node[n].next == node[n].chosen + 1 || ownContent(n, node[n].next - 1).members == 0))
 
-inline reconfigure(n, wish) {
-	printf("%d asks for the members %d\n", n, wish);
-	ownContent(n, node[n].next).members = wish;
+inline reconfigure(n, wanted) {
+	printf("%d asks for the members %d\n", n, wanted);
+	ownContent(n, node[n].next).members = wanted;
 	fill(n)
 }
 
@@ -454,16 +454,16 @@ proctype Server(byte n) {
 }
 
 proctype Operator(byte n) {
-	byte wish;
+	byte wanted;
 	do
 	:: atomic {
 		changes < CHANGES && proposable(n) && membersStable(n) ->
-		select (wish : 1 .. only(NODES) - 1);
+		select (wanted : 1 .. only(NODES) - 1);
 		if
-		:: d_step { wish != newest(n) && size(wish) >= SMALLEST -> changes++; reconfigure(n, wish) }
+		:: d_step { wanted != newest(n) && size(wanted) >= SMALLEST -> changes++; reconfigure(n, wanted) }
 		:: else
 		fi;
-		wish = 0
+		wanted = 0
 	}
 	od
 }
