@@ -37,9 +37,13 @@ func (w *watched) requireReport(t *testing.T, text string) {
 	m, err := w.Metrics(t.Context())
 	require.NoError(t, err)
 	require.Contains(t, m.Problem, text)
+	require.Contains(t, w.logged(), text)
+}
+
+func (w *watched) logged() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	require.Contains(t, w.log.String(), text)
+	return w.log.String()
 }
 
 func (w *watched) stop() {
@@ -47,31 +51,33 @@ func (w *watched) stop() {
 	_ = w.port.Close()
 }
 
+// startWatched starts an empty node. The node a bootstraps a cluster, and any other node joins it.
+func startWatched(t *testing.T, network *transport.Network, id coterie.NodeID) *watched {
+	snapshots, err := wal.OpenSnapshots(t.TempDir())
+	require.NoError(t, err)
+	w := &watched{port: network.Join(id)}
+	w.Node, err = paxos.Start(paxos.Config{
+		ID: id, Voters: map[coterie.NodeID]string{"a": ""}, Join: id != "a", Alpha: 8, Log: slog.New(slog.NewTextHandler(w, nil)),
+		Transport: w.port, Journal: &host.MemoryJournal{}, Snapshots: snapshots, StateMachine: &counter{},
+	})
+	require.NoError(t, err)
+	t.Cleanup(w.stop)
+	return w
+}
+
 // wipeFirstNode grows a cluster from a, and restarts a with its usual Config on an empty disk.
 func wipeFirstNode(t *testing.T, added ...coterie.NodeID) (first *watched, others []*watched) {
 	network := transport.NewNetwork(transport.NetworkConfig{})
-	start := func(id coterie.NodeID) *watched {
-		snapshots, err := wal.OpenSnapshots(t.TempDir())
-		require.NoError(t, err)
-		w := &watched{port: network.Join(id)}
-		w.Node, err = paxos.Start(paxos.Config{
-			ID: id, Voters: map[coterie.NodeID]string{"a": ""}, Join: id != "a", Alpha: 8, Log: slog.New(slog.NewTextHandler(w, nil)),
-			Transport: w.port, Journal: &host.MemoryJournal{}, Snapshots: snapshots, StateMachine: &counter{},
-		})
-		require.NoError(t, err)
-		t.Cleanup(w.stop)
-		return w
-	}
-	first = start("a")
+	first = startWatched(t, network, "a")
 	_, err := first.Propose(t.Context(), []byte("1"))
 	require.NoError(t, err, "a single node accepts a proposal right after Start")
 	for _, id := range added {
-		others = append(others, start(id))
+		others = append(others, startWatched(t, network, id))
 		require.NoError(t, first.AddVoter(t.Context(), id, ""))
 	}
 	synctest.Wait()
 	first.stop()
-	return start("a"), others
+	return startWatched(t, network, "a"), others
 }
 
 func TestWipedFirstNodeRejectsRequestsWhileItsClusterCalls(t *testing.T) {
@@ -118,4 +124,27 @@ func TestLoneVoterWithDataOnlyReportsTheConflict(t *testing.T) {
 		first.requireReport(t, "lists this node")
 		caller(others).requireReport(t, "two groups")
 	})
+}
+
+func TestJoinLogsNoWarningButRemovalDoes(t *testing.T) {
+	for _, delay := range []time.Duration{0, 30 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			network := transport.NewNetwork(transport.NetworkConfig{})
+			leader := startWatched(t, network, "a")
+			nodes := []*watched{leader}
+			for _, id := range []coterie.NodeID{"b", "c", "d"} {
+				nodes = append(nodes, startWatched(t, network, id))
+				time.Sleep(delay)
+				require.NoError(t, leader.AddVoter(t.Context(), id, ""))
+			}
+			time.Sleep(10 * time.Second)
+			for _, n := range nodes {
+				require.NotContains(t, n.logged(), "level=WARN")
+			}
+
+			require.NoError(t, leader.Reconfigure(t.Context(), paxos.Member{ID: "a"}, paxos.Member{ID: "b"}, paxos.Member{ID: "c"}))
+			synctest.Wait()
+			require.Contains(t, nodes[3].logged(), `level=WARN msg="paxos: this node is not a member`)
+		})
+	}
 }

@@ -65,7 +65,7 @@ func Start(cfg Config) (*Node, error) {
 	cfg.driven = true
 	core, err := NewCore(cfg)
 	runs := cfg.node()
-	news := reporter{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: cfg.ID}
+	news := reporter{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: cfg.ID, joining: cfg.Join}
 	n := &Node{turns: part.NewTurns(), clock: new(cfg.Driver.Clock), ownsNetwork: cfg.Transport == nil}
 	outer := runs.Driver.Event
 	runs.Driver.Event = func(now time.Time, event any) {

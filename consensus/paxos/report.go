@@ -15,8 +15,9 @@ import (
 
 // reporter logs the events of a node that an operator needs.
 type reporter struct {
-	log *slog.Logger
-	id  coterie.NodeID
+	log     *slog.Logger
+	id      coterie.NodeID
+	joining bool // the node has Config.Join, and no configuration has listed it since its start
 }
 
 func (r *reporter) report(event any) {
@@ -32,12 +33,7 @@ func (r *reporter) report(event any) {
 	case consensus.Upgraded:
 		r.log.Info("paxos: the cluster has an identity", "node", r.id, "version", e.Version)
 	case ConfigChanged:
-		if slices.ContainsFunc(e.Members, func(m Member) bool { return m.ID == r.id }) {
-			r.log.Info("paxos: members", "node", r.id, "members", e.Members, "slot", e.From)
-			return
-		}
-		r.log.Warn("paxos: this node is not a member of the cluster; add it with AddVoter or Reconfigure", "node", r.id,
-			"members", e.Members, "slot", e.From)
+		r.reportMembers(e)
 	case part.ConflictFound:
 		r.log.Warn("paxos: another cluster lists this node", "node", r.id, "problem", e.Problem)
 	case leaderless:
@@ -50,6 +46,20 @@ func (r *reporter) report(event any) {
 		}
 		r.log.Warn("paxos: not bootstrapping yet: waiting for the other initial voters to confirm that no cluster exists; check "+
 			"that they are running, and their addresses", "node", r.id, "members", e.Members)
+	}
+}
+
+// reportMembers warns a node that is not a member, unless it is joining. Every join replays the configurations that precede it.
+func (r *reporter) reportMembers(e ConfigChanged) {
+	attrs := []any{"node", r.id, "members", e.Members, "slot", e.From}
+	switch {
+	case slices.ContainsFunc(e.Members, func(m Member) bool { return m.ID == r.id }):
+		r.joining = false
+		r.log.Info("paxos: members", attrs...)
+	case r.joining:
+		r.log.Info("paxos: joining; waiting to be added with AddVoter or Reconfigure", attrs...)
+	default:
+		r.log.Warn("paxos: this node is not a member of the cluster; add it with AddVoter or Reconfigure", attrs...)
 	}
 }
 
