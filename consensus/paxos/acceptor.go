@@ -5,8 +5,8 @@ import "github.com/coterie-go/coterie"
 // acceptor decides on promises and votes. It votes only in the promised ballot, and only for values that the same batch or an
 // earlier batch saves.
 type acceptor struct {
-	*state
-	ack ack
+	state *state
+	ack   ack
 }
 
 // ack is the one answer to the leader for all Accepts of a batch.
@@ -21,7 +21,7 @@ type ack struct {
 //
 // Suppose that b promises ballot 2 to c and reports no value. Then c is free to propose y. If b still accepted x from a in
 // ballot 1, both values could be chosen.
-func (a *acceptor) promisedHigher(b Ballot) bool { return b.Less(a.promised) }
+func (a *acceptor) promisedHigher(b Ballot) bool { return b.Less(a.state.promised) }
 
 // owesLease reports whether this node must ignore the ballot of a candidate, because it leads or has heard its leader lately.
 // See Chandra, Griesemer and Redstone, Paxos Made Live, 2007, §5.2. The rule also keeps a returning node from deposing the leader.
@@ -29,34 +29,34 @@ func (a *acceptor) promisedHigher(b Ballot) bool { return b.Less(a.promised) }
 // Suppose that b answers a heartbeat of a, and then promises c. Then c commits a write, while a answers reads from its lease
 // without that write.
 func (a *acceptor) owesLease(candidate coterie.NodeID) bool {
-	if candidate == a.leader {
+	if candidate == a.state.leader {
 		return false
 	}
-	return a.lead != nil || a.timer.leaderIsRecent(a.now)
+	return a.state.lead != nil || a.state.timer.leaderIsRecent(a.state.now)
 }
 
 // wouldPromise is the answer to a poll.
 func (a *acceptor) wouldPromise(from coterie.NodeID, poll *message) bool {
-	if !a.promised.Less(poll.ballot) || a.owesLease(from) || a.outer.abstains() {
+	if !a.state.promised.Less(poll.ballot) || a.owesLease(from) || a.state.outer.abstains() {
 		return false
 	}
 	// A node should catch up first if it lacks many slots, or slots that are gone from this log.
-	return a.log.start <= poll.chosen && a.chosen <= poll.chosen+uint64(a.cfg.Alpha)
+	return a.state.log.start <= poll.chosen && a.state.chosen <= poll.chosen+uint64(a.state.cfg.Alpha)
 }
 
 // handlePoll says whether this node would promise. It promises nothing.
 func (s *server) handlePoll(from coterie.NodeID, m *message) {
 	willing := s.acceptor.wouldPromise(from, m)
-	if s.lead == nil {
+	if s.state.lead == nil {
 		s.fetcher.noteChosen(from, m.chosen)
 	} else if !willing {
-		s.lead.requestBeat() // the leader's heartbeats do not seem to reach the sender
+		s.state.lead.requestBeat() // the leader's heartbeats do not seem to reach the sender
 	}
-	through := s.chosen
-	if m.ballot == s.promised || !s.member() {
-		through = s.delivery.loaded // a leader probes this node, which is of no use until it has applied the log
+	through := s.state.chosen
+	if m.ballot == s.state.promised || !s.state.member() {
+		through = s.state.delivery.loaded // a leader probes this node, which is of no use until it has applied the log
 	}
-	s.net.send(from, &message{kind: kindPromise, poll: true, willing: willing, ballot: m.ballot, first: m.first, chosen: through})
+	s.state.net.send(from, &message{kind: kindPromise, poll: true, willing: willing, ballot: m.ballot, first: m.first, chosen: through})
 }
 
 // handlePrepare is phase 1b: the acceptor promises unless it has promised a higher ballot, and reports the values that it
@@ -67,39 +67,39 @@ func (s *server) handlePrepare(from coterie.NodeID, m *message) {
 		return
 	}
 	switch {
-	case s.outer.abstains():
+	case s.state.outer.abstains():
 		return // this node may have promised a higher ballot, and forgotten it; see identity.abstains
 	case s.acceptor.promisedHigher(m.ballot):
-		s.net.refuse(from)
+		s.state.net.refuse(from)
 		return
 	// After a report without a promise, this node could still vote in a lower ballot, see promisedHigher.
-	case s.promised.Less(m.ballot):
+	case s.state.promised.Less(m.ballot):
 		if s.acceptor.owesLease(from) {
-			s.metrics.Ignored++
+			s.state.metrics.Ignored++
 			return
 		}
-		s.promise(m.ballot)
+		s.state.promise(m.ballot)
 		s.becomeFollower("")
 	}
-	s.timer.hearPrepare(s.now, m.first)
-	s.net.report(from, message{kind: kindPromise, willing: true}, m.first)
+	s.state.timer.hearPrepare(s.state.now, m.first)
+	s.state.net.report(from, message{kind: kindPromise, willing: true}, m.first)
 }
 
 // handleAccept is phase 2b: the acceptor accepts unless it has promised a higher ballot.
 func (s *server) handleAccept(from coterie.NodeID, m *message, payload []byte) {
 	if s.acceptor.promisedHigher(m.ballot) {
-		s.net.refuse(from)
+		s.state.net.refuse(from)
 		return
 	}
 	// A vote is a promise too. Suppose that b helps to choose y in ballot 2, whose Prepare it has missed. Without the promise, a
 	// late Accept of ballot 1 would replace y.
-	if s.promised.Less(m.ballot) {
-		s.promise(m.ballot)
+	if s.state.promised.Less(m.ballot) {
+		s.state.promise(m.ballot)
 		s.becomeFollower(from)
 	}
 	s.heardLeader(from)
 	// The vote of a lost disk could get a second value chosen, see identity.abstains.
-	if !s.outer.abstains() {
+	if !s.state.outer.abstains() {
 		s.acceptor.accept(m, payload)
 	}
 	s.learnFromLeader(from, m.ballot, m.chosen)
@@ -117,18 +117,18 @@ func (a *acceptor) accept(m *message, payload []byte) {
 // behind, or whose state machine lags, holds no more than the others.
 // The replay relies on the bound too. It would drop the saved votes before a more distant run, see replayRun.
 func (a *acceptor) hasRoomFor(last uint64) bool {
-	return last <= a.chosen+2*uint64(a.cfg.Alpha) && !a.applyLags()
+	return last <= a.state.chosen+2*uint64(a.state.cfg.Alpha) && !a.state.applyLags()
 }
 
 // acceptRun stores a run of slots, and votes for it.
 func (a *acceptor) acceptRun(m *message, payload []byte) {
 	// appendRun would put any other run into the wrong slots, or drop the origins that tell its values apart.
 	// This node could then apply other values than the chosen ones.
-	if m.first == a.log.last()+1 && len(m.metas) == 0 {
-		a.appendRun(m)
+	if m.first == a.state.log.last()+1 && len(m.metas) == 0 {
+		a.state.appendRun(m)
 		a.saveRun(m, payload)
 	} else {
-		news, ok := a.acceptOver(m)
+		news, ok := a.state.acceptOver(m)
 		// The vote would stand for a value that this node does not hold, see chosenOtherwise.
 		if !ok {
 			return
@@ -146,21 +146,23 @@ func (a *acceptor) saveRun(m *message, payload []byte) {
 	for i := range m.entries {
 		// The value may be a renewal, whose acceptors must refuse the former disks; see retireDisks.
 		if e := &m.entries[i]; e.Internal {
-			a.outer.acceptedInternal(m.first+uint64(i), e.Command)
+			a.state.outer.acceptedInternal(m.first+uint64(i), e.Command)
 		}
 	}
-	a.save(payload, m.last())
+	a.state.save(payload, m.last())
 	// The record of a lower ballot would not restore the promise after a restart, see state.promise.
-	if m.ballot == a.promised {
-		a.records.promiseSaved() // this record holds the promise too
+	if m.ballot == a.state.promised {
+		a.state.records.promiseSaved() // this record holds the promise too
 	}
 }
 
 // flushAck answers the leader at the end of a batch, when all that was accepted is being saved.
 func (a *acceptor) flushAck() {
 	a.ack.close()
-	if a.ack.ballot == a.promised {
-		a.net.send(a.ack.ballot.Node, &message{kind: kindAccepted, ballot: a.ack.ballot, round: a.ack.round, chosen: a.chosen, spans: a.ack.spans})
+	if a.ack.ballot == a.state.promised {
+		a.state.net.send(a.ack.ballot.Node, &message{
+			kind: kindAccepted, ballot: a.ack.ballot, round: a.ack.round, chosen: a.state.chosen, spans: a.ack.spans,
+		})
 	}
 }
 

@@ -44,13 +44,13 @@ func (n *lone) addresses() map[coterie.NodeID]string {
 func (n *lone) run(b Ballot, steps int) {
 	for range steps {
 		book := n.addresses()
-		n.after(n.Core.cfg.HeartbeatInterval / 2)
+		n.after(n.Core.state.cfg.HeartbeatInterval / 2)
 		sent := n.sent
 		for i, m := range n.answers() {
 			switch to := sent[i].To; {
 			case book[to] == "typo:1" || to != "b" && to != "c":
 			case m.kind == kindPrepare && m.poll:
-				n.receive(to, message{kind: kindPromise, poll: true, ballot: b, first: m.first, chosen: n.chosen})
+				n.receive(to, message{kind: kindPromise, poll: true, ballot: b, first: m.first, chosen: n.state.chosen})
 			case m.kind == kindAccept:
 				n.receive(to, message{kind: kindAccepted, ballot: b, round: m.round})
 			}
@@ -67,14 +67,14 @@ func TestMovedMembersMustAnswerAtTheNewAddress(t *testing.T) {
 		n.run(b, 2)
 		n.Reconfigure(n.now, 1, members)
 		n.run(b, 100)
-		require.Zero(t, n.log.last(), "nothing was proposed")
+		require.Zero(t, n.state.log.last(), "nothing was proposed")
 		done := n.events[slices.IndexFunc(n.events, func(e any) bool { _, ok := e.(Done); return ok })].(Done)
 		require.ErrorIs(t, done.Err, ErrNotCaughtUp)
 		require.ErrorContains(t, done.Err, "new addresses")
 
 		n.Reconfigure(n.now, 2, []Member{{"a", "a:1"}, {"b", "alias:1"}, {"c", "typo:1"}})
 		n.run(b, 6)
-		require.EqualValues(t, 1, n.log.last())
+		require.EqualValues(t, 1, n.state.log.last())
 	}
 }
 
@@ -104,9 +104,9 @@ func TestRemovedAndRefusedNodesAreForgotten(t *testing.T) {
 	n.Reconfigure(n.now, 1, []Member{{ID: "a"}, {ID: "b"}})
 	n.run(b, 6)
 	for range 2 { // the configuration, then the slots until it decides
-		n.receive("b", message{kind: kindAccepted, ballot: b, spans: []span{{1, n.log.last()}}})
+		n.receive("b", message{kind: kindAccepted, ballot: b, spans: []span{{1, n.state.log.last()}}})
 	}
-	n.receive("b", message{kind: kindAccepted, ballot: b, chosen: n.chosen})
+	n.receive("b", message{kind: kindAccepted, ballot: b, chosen: n.state.chosen})
 	n.Reconfigure(n.now, 2, []Member{{ID: "a"}, {ID: "b"}, {"x", "x:1"}})
 	n.run(b, 2)
 	require.Len(t, n.addresses(), 4)
@@ -118,6 +118,6 @@ func TestRemovedAndRefusedNodesAreForgotten(t *testing.T) {
 	require.Equal(t, "x:1", n.addresses()["x"], "a node that is added again without an address")
 
 	// This node has missed that c was added again.
-	n.receive("c", message{kind: kindAccept, ballot: Ballot{9, "c"}, first: n.chosen + 1000, chosen: n.chosen + 999})
+	n.receive("c", message{kind: kindAccept, ballot: Ballot{9, "c"}, first: n.state.chosen + 1000, chosen: n.state.chosen + 999})
 	require.Equal(t, "c:1", n.addresses()["c"])
 }

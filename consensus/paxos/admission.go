@@ -38,7 +38,7 @@ func (a *admission) replay(m *message) error {
 	if err := m.readRecordValues(); err != nil {
 		return err
 	}
-	if err := a.cfg.checkAlpha(m.alpha); err != nil {
+	if err := a.state.cfg.checkAlpha(m.alpha); err != nil {
 		return err
 	}
 	if m.kind == kindFolder {
@@ -46,7 +46,7 @@ func (a *admission) replay(m *message) error {
 			return err
 		}
 	}
-	if err := a.replayRecord(m); err != nil {
+	if err := a.state.replayRecord(m); err != nil {
 		return err
 	}
 	// A recovered log must not return under the former identity, see replayRename.
@@ -59,18 +59,18 @@ func (a *admission) replay(m *message) error {
 func (a *admission) beginIncarnation() {
 	a.startGate()
 	if a.awaitsInitialVoters() {
-		a.disk.bootstrap.waitUntil(bootstrapTimeouts * a.cfg.ElectionTimeout)
+		a.disk.bootstrap.waitUntil(bootstrapTimeouts * a.state.cfg.ElectionTimeout)
 	}
 }
 
 // handleGreeting takes the greeting of another node.
 func (a *admission) handleGreeting(from coterie.NodeID, payload []byte) error {
 	// A nominee or a contact has no votes to lose, so it may change its disk.
-	if !slices.Contains(a.memberIDs(), from) {
+	if !slices.Contains(a.state.memberIDs(), from) {
 		a.peers.Recall(from, greeting.Folder{})
 	}
 	unknown := a.peers.Known(from).Disk == 0
-	r, err := a.peers.Step(from, payload, a.chosen, &a.out)
+	r, err := a.peers.Step(from, payload, a.state.chosen, &a.state.out)
 	if err != nil || r.Peer == "" {
 		return err
 	}
@@ -79,8 +79,8 @@ func (a *admission) handleGreeting(from coterie.NodeID, payload []byte) error {
 	if r.Answers {
 		a.running[from] = r.Greeting.Incarnation()
 	}
-	if part.Reportable(r, a.cfg.driven) {
-		a.out.Emit(r)
+	if part.Reportable(r, a.state.cfg.driven) {
+		a.state.out.Emit(r)
 	}
 	a.reviewGreetings()
 	// The record of the folder bars a downgrade to release 1, so it waits until no member runs that release.
@@ -94,10 +94,10 @@ func (a *admission) handleGreeting(from coterie.NodeID, payload []byte) error {
 
 // belongs reports whether a message comes from this node's cluster. It counts the other messages.
 func (a *admission) belongs(from coterie.NodeID, m *message) bool {
-	if from == a.cfg.ID || a.takesCluster(from, m) {
+	if from == a.state.cfg.ID || a.takesCluster(from, m) {
 		return true
 	}
-	a.metrics.Foreign++
+	a.state.metrics.Foreign++
 	return false
 }
 
@@ -108,7 +108,7 @@ func (a *admission) takesCluster(from coterie.NodeID, m *message) bool {
 	case a.group() != 0:
 		return part.OfCluster(a.group(), m.group, m.directs())
 	// A lone initial voter votes from its start. If it is wiped, it must not take that vote into its previous cluster.
-	case a.isNew() && len(a.memberIDs()) == 1:
+	case a.isNew() && len(a.state.memberIDs()) == 1:
 		return m.group == 0
 	case a.isNew():
 		return !a.disk.bootstrap.uninvited(m) || a.isClusterOfInitialVoter(from, m.group)
@@ -145,7 +145,7 @@ func (a *admission) admit(from coterie.NodeID, tag greeting.Tag, m *message) boo
 		m.willing = false // its promise would not count, so it must not decide a poll
 	}
 	if sender == greeting.Refused {
-		a.metrics.Foreign++
+		a.state.metrics.Foreign++
 	}
 	return ok
 }
@@ -181,7 +181,7 @@ func (a *admission) acceptedInternal(slot uint64, value []byte) { a.retireDisks(
 func (a *admission) configurationChosen(slot uint64, conf *configuration, renews bool) {
 	a.noteAlpha(slot)
 	// The last poll may have come before the horizon. But a configuration within the horizon may have added a previous disk.
-	if conf.has(a.cfg.ID) && slot > a.disk.horizon.slot {
+	if conf.has(a.state.cfg.ID) && slot > a.disk.horizon.slot {
 		a.disk.proveIfOutside(slot)
 	}
 	// The promises and votes of a former disk must count no longer, see ballotSurvivesRenewal and retireDisks.
@@ -193,7 +193,7 @@ func (a *admission) configurationChosen(slot uint64, conf *configuration, renews
 func (a *admission) peersChanged() { a.handshakeWithMembers() }
 
 func (a *admission) membersChanged() {
-	if !a.booted() {
+	if !a.state.booted() {
 		return // beginIncarnation follows
 	}
 	a.handshakeWithMembers()
@@ -214,19 +214,19 @@ func (a *admission) proposeIdentity() {
 		agreed := a.settings.rules.Due(a.peers.Peers)
 		// An earlier agreement would let a member with the former rules diverge, see replica.Upgrade.DueWithout.
 		if agreed {
-			a.out.Emit(replica.Agreed{})
+			a.state.out.Emit(replica.Agreed{})
 		}
-	case !a.named && a.lead.membersStable() && !a.mayHaveRelease1():
+	case !a.named && a.state.lead.membersStable() && !a.mayHaveRelease1():
 		a.named = true
-		a.lead.enqueueInternal(a.identityValue(greeting.Draw(&a.rand)))
+		a.state.lead.enqueueInternal(a.identityValue(greeting.Draw(&a.state.rand)))
 	}
 }
 
 // identityValue is 0, for no members | identity | Alpha | the configuration in force.
 func (a *admission) identityValue(group greeting.ID) []byte {
-	conf := a.active()[0]
+	conf := a.state.active()[0]
 	b := wire.AppendUint64(wire.AppendUvarint(nil, 0), uint64(group))
-	return appendMembers(wire.AppendUvarint(wire.AppendUvarint(b, uint64(a.cfg.Alpha)), conf.from), conf.members)
+	return appendMembers(wire.AppendUvarint(wire.AppendUvarint(b, uint64(a.state.cfg.Alpha)), conf.from), conf.members)
 }
 
 // identityChosen takes up the identity that was chosen for the cluster. The first one counts. The value also names the
@@ -241,12 +241,12 @@ func (a *admission) identityChosen(r *wire.Reader) {
 	}
 	same := func(a, b Member) bool { return a.ID == b.ID }
 	// With its own Voters, this node would count quorums that need not meet the cluster's quorums. A slot could get two values.
-	if !slices.EqualFunc(a.confs.newest().members, members, same) {
-		conf, err := newConfiguration(from, members, a.cfg.Quorums)
+	if !slices.EqualFunc(a.state.confs.newest().members, members, same) {
+		conf, err := newConfiguration(from, members, a.state.cfg.Quorums)
 		if err != nil {
 			return
 		}
-		a.replaceConfigurations(conf)
+		a.state.replaceConfigurations(conf)
 		a.server.configured()
 	}
 	a.setIdentity(id, alpha)

@@ -120,8 +120,8 @@ func (b *book) locateAll(now instant, out *coterie.Outbox, confs configurations)
 
 // handleAddress takes the address of the leader, unless this node's log is as new as the leader's log.
 func (s *server) handleAddress(from coterie.NodeID, m *message) {
-	if from == m.ballot.Node && !m.ballot.Less(s.promised) && m.chosen > s.chosen {
-		s.book.locateSender(s.now, &s.out, m)
+	if from == m.ballot.Node && !m.ballot.Less(s.state.promised) && m.chosen > s.state.chosen {
+		s.book.locateSender(s.state.now, &s.state.out, m)
 	}
 }
 
@@ -143,9 +143,9 @@ func (b *book) locateSender(now instant, out *coterie.Outbox, m *message) {
 // flushBook updates the transport's addresses at the end of a batch. No node departs during a membership change.
 func (s *server) flushBook() {
 	if s.book.source != "" && !s.fetcher.learning() {
-		s.book.caughtUp(s.now, &s.out, s.confs.newest().members)
+		s.book.caughtUp(s.state.now, &s.state.out, s.state.confs.newest().members)
 	}
-	if s.now >= s.book.due && (s.lead == nil || s.lead.change == nil) {
-		s.book.depart(s.now, &s.out, s.memberIDs(), s.cfg.ElectionTimeout)
+	if s.state.now >= s.book.due && (s.state.lead == nil || s.state.lead.change == nil) {
+		s.book.depart(s.state.now, &s.state.out, s.state.memberIDs(), s.state.cfg.ElectionTimeout)
 	}
 }

@@ -13,7 +13,7 @@ import (
 // slots from one on. While the node leads, it holds the results of phase 1.
 // An acceptor counts once, and only after all parts of its promise have come.
 type candidacy struct {
-	*state
+	state *state
 	reports
 	ballot   Ballot
 	poll     bool
@@ -62,9 +62,9 @@ func (c *candidacy) promiseOf(id coterie.NodeID) *promise {
 // Suppose that b promises ballot 9 to c, and is removed, wiped and added again. Its new disk helps to choose x in ballot 8.
 // If c still counted the promise, it could complete phase 1 without hearing of x.
 func (c *candidacy) askAddedAgain(next *configuration) {
-	members := c.memberIDs()
+	members := c.state.memberIDs()
 	for _, m := range next.members {
-		if m.ID != c.cfg.ID && !slices.Contains(members, m.ID) {
+		if m.ID != c.state.cfg.ID && !slices.Contains(members, m.ID) {
 			*c.promiseOf(m.ID) = promise{id: m.ID, next: next.from}
 		}
 	}
@@ -90,14 +90,14 @@ func (p *promise) continuedBy(m *message) bool { return !p.done && m.first == p.
 func (c *candidacy) takePart(p *promise, m *message) {
 	for i := range m.entries {
 		// Only a chosen or proposed slot needs no report. Any other slot would seem free, and could get a second chosen value.
-		if n := m.first + uint64(i); n > c.chosen && !c.hasProposed(n) {
+		if n := m.first + uint64(i); n > c.state.chosen && !c.state.hasProposed(n) {
 			c.keep(n, m.value(i))
 		}
 	}
 	// A long promise takes many round trips, and may take longer than a time-out.
-	c.retryAfter(max(c.cfg.HeartbeatInterval, 2*(c.now-c.asked)))
-	if c.lead == nil {
-		c.timer.restart(c.now)
+	c.retryAfter(max(c.state.cfg.HeartbeatInterval, 2*(c.state.now-c.asked)))
+	if c.state.lead == nil {
+		c.state.timer.restart(c.state.now)
 	}
 	// A further part may report a chosen value, whose slot would seem free if the promise counted now.
 	if m.next == 0 {
@@ -109,29 +109,29 @@ func (c *candidacy) takePart(p *promise, m *message) {
 }
 
 func (c *candidacy) ask(p *promise) {
-	c.net.send(p.id, &message{kind: kindPrepare, ballot: c.ballot, first: p.next, chosen: c.chosen})
+	c.state.net.send(p.id, &message{kind: kindPrepare, ballot: c.ballot, first: p.next, chosen: c.state.chosen})
 }
 
 func (c *candidacy) retryAfter(pause time.Duration) {
 	c.pause = pause
-	c.asked = c.now
-	c.retry = c.now + pause
+	c.asked = c.state.now
+	c.retry = c.state.now + pause
 }
 
 // repeatPrepare repeats Prepare to the acceptors that have not answered.
 func (c *candidacy) repeatPrepare() {
-	if c.now < c.retry {
+	if c.state.now < c.retry {
 		return
 	}
-	c.retryAfter(min(2*c.pause, c.cfg.ElectionTimeout/2))
-	for _, id := range c.memberIDs() {
+	c.retryAfter(min(2*c.pause, c.state.cfg.ElectionTimeout/2))
+	for _, id := range c.state.memberIDs() {
 		p := c.promiseOf(id)
-		if !p.done && id != c.cfg.ID {
+		if !p.done && id != c.state.cfg.ID {
 			// Slots that are chosen or proposed by now need no phase 1. Their values may even be gone there.
-			p.next = max(p.next, c.chosen+1)
+			p.next = max(p.next, c.state.chosen+1)
 			// The question must not skip an open slot, whose chosen value the promise would then hide.
-			if c.lead != nil {
-				p.next = max(p.next, c.lead.next)
+			if c.state.lead != nil {
+				p.next = max(p.next, c.state.lead.next)
 			}
 			c.ask(p)
 		}

@@ -26,13 +26,13 @@ func TestDistantNodeCatchesUpUnderLoad(t *testing.T) {
 		require.NoError(t, s.World.Run(d))
 	}
 	run(5 * time.Second)
-	late := s.IDs[slices.IndexFunc(s.IDs, func(id coterie.NodeID) bool { return s.nodes[id].core.lead == nil })]
+	late := s.IDs[slices.IndexFunc(s.IDs, func(id coterie.NodeID) bool { return s.nodes[id].core.state.lead == nil })]
 	s.Crash(late)
 	run(5 * time.Second)
 	s.Restart(late)
 	run(6 * time.Second)
 	require.Greater(t, len(s.decided), 4000)
-	require.InDelta(t, len(s.decided), s.nodes[late].core.chosen, 250)
+	require.InDelta(t, len(s.decided), s.nodes[late].core.state.chosen, 250)
 }
 
 // The pieces of a snapshot travel together, so that a long round trip does not count for each.
@@ -42,7 +42,7 @@ func TestPiecesOfASnapshotTravelTogether(t *testing.T) {
 	n.receive("b", message{kind: kindAccept, ballot: Ballot{3, "b"}, first: 101, chosen: 100})
 	trips := 0
 	var asked []message
-	for ; n.chosen == 0 && trips < size; trips++ {
+	for ; n.state.chosen == 0 && trips < size; trips++ {
 		n.after(100 * time.Millisecond)
 		next := n.answers()
 		for _, m := range asked {
@@ -62,7 +62,7 @@ func TestPiecesOfASnapshotTravelTogether(t *testing.T) {
 		}
 		asked = next
 	}
-	require.EqualValues(t, 100, n.chosen)
+	require.EqualValues(t, 100, n.state.chosen)
 	require.Less(t, trips, size/4)
 }
 
@@ -79,16 +79,16 @@ func TestLongPromiseIsWaitedFor(t *testing.T) {
 	for slot := uint64(1); slot < 12; slot++ {
 		n.after(600 * time.Millisecond)
 		n.receive("b", part(slot, slot+1))
-		require.Equal(t, b, n.promised, "after %d parts", slot)
+		require.Equal(t, b, n.state.promised, "after %d parts", slot)
 	}
 	n.receive("b", part(12, 0))
-	require.NotNil(t, n.lead)
+	require.NotNil(t, n.state.lead)
 
 	acceptor := newLone(t, "b", "a", "c")
 	for first := uint64(1); first < 12; first++ {
 		acceptor.after(600 * time.Millisecond)
 		require.Len(t, acceptor.receive("a", message{kind: kindPrepare, ballot: b, first: first}), 1, "part %d", first)
-		require.Nil(t, acceptor.candidacy)
+		require.Nil(t, acceptor.state.candidacy)
 	}
 }
 
@@ -102,10 +102,10 @@ func TestTrailingBytesAreBounded(t *testing.T) {
 		n.Propose(n.now, id+1, make([]byte, 30))
 		n.ready()
 	}
-	require.EqualValues(t, 50, n.chosen)
+	require.EqualValues(t, 50, n.state.chosen)
 	n.Applied(n.now, 50)
 	n.Compact(n.now, 50, consensus.Snapshot{Name: "s", Size: 1})
-	require.EqualValues(t, 47, n.log.start)
+	require.EqualValues(t, 47, n.state.log.start)
 }
 
 // A wrong name in Reconfigure must not end the cluster: nobody could take the change back.
@@ -117,13 +117,13 @@ func TestReconfigureNeedsNodesThatAnswer(t *testing.T) {
 	require.Contains(t, n.events, Nominated{Members: []Member{{ID: "a"}, {ID: "x", Address: "x:1"}, {ID: "y"}}})
 	n.events = nil
 	for range 60 {
-		n.after(n.Core.cfg.HeartbeatInterval)
-		n.receive("b", message{kind: kindAccepted, ballot: b, round: n.lead.round})
+		n.after(n.Core.state.cfg.HeartbeatInterval)
+		n.receive("b", message{kind: kindAccepted, ballot: b, round: n.state.lead.round})
 	}
 	at := slices.IndexFunc(n.events, func(e any) bool { _, ok := e.(Done); return ok })
 	require.GreaterOrEqual(t, at, 0)
 	require.ErrorIs(t, n.events[at].(Done).Err, ErrNotCaughtUp)
 	require.ErrorContains(t, n.events[at].(Done).Err, `"x" "y"`)
 	require.Contains(t, n.events, Nominated{Members: []Member{{ID: "a"}, {ID: "b"}, {ID: "c"}}}, "the transport hears it")
-	require.Zero(t, n.log.last(), "nothing was proposed")
+	require.Zero(t, n.state.log.last(), "nothing was proposed")
 }

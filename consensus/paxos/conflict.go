@@ -8,16 +8,16 @@ import (
 // isForeignCall reports whether a rejected message shows that another cluster lists this lone leader, see part.Conflict.
 func (a *admission) isForeignCall(m *message) bool {
 	calls := m.invites() || (m.onlyAddress() && len(m.confs) > 0)
-	return calls && m.group != 0 && a.lead != nil && len(a.memberIDs()) == 1
+	return calls && m.group != 0 && a.state.lead != nil && len(a.state.memberIDs()) == 1
 }
 
 // noteForeignCall begins or prolongs a conflict. The handshake in response lets the other cluster report it too.
 func (a *admission) noteForeignCall(from coterie.NodeID, m *message) {
 	if m.onlyAddress() && !a.peers.Has(from) { // a nominee with the caller's name keeps its address
-		a.server.book.locateSender(a.now, &a.out, m)
+		a.server.book.locateSender(a.state.now, &a.state.out, m)
 	}
-	call := part.Call{From: from, Ours: a.group(), Theirs: m.group, Timeout: a.cfg.ElectionTimeout}
-	respond := a.conflict.Hear(a.now, call, a.hasData, &a.out)
+	call := part.Call{From: from, Ours: a.group(), Theirs: m.group, Timeout: a.state.cfg.ElectionTimeout}
+	respond := a.conflict.Hear(a.state.now, call, a.hasData, &a.state.out)
 	if respond {
 		a.peers.Ask(from)
 	}
@@ -25,11 +25,11 @@ func (a *admission) noteForeignCall(from coterie.NodeID, m *message) {
 
 // hasData reports whether the log may hold a user's commands or restored state.
 func (a *admission) hasData() bool {
-	if a.base.slot > 0 {
+	if a.state.base.slot > 0 {
 		return true
 	}
-	for i := uint64(1); i <= a.log.last(); i++ {
-		if _, e := a.log.at(i); !e.Internal && a.setup.IsData(e.Command) {
+	for i := uint64(1); i <= a.state.log.last(); i++ {
+		if _, e := a.state.log.at(i); !e.Internal && a.setup.IsData(e.Command) {
 			return true
 		}
 	}

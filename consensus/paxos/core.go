@@ -26,7 +26,7 @@ import (
 //
 // A Core is not safe for concurrent use.
 type Core struct {
-	*state
+	state     *state
 	server    server
 	admission admission
 	recovery  recovery
@@ -57,18 +57,18 @@ func NewCore(cfg Config) (*Core, error) {
 // boot is the first Tick: the journal has been read.
 func (c *Core) boot(now time.Time) {
 	c.server.restore()
-	c.start(now)
+	c.state.start(now)
 	c.admission.beginIncarnation()
 	c.server.beginFollowing()
 }
 
 // enter begins every input. It advances the clock. A leader that may have lost its quorum resigns before it does anything else.
 func (c *Core) enter(now time.Time) {
-	if !c.booted() {
+	if !c.state.booted() {
 		c.boot(now)
 	}
-	c.advanceClock(now)
-	if c.lead != nil && c.lead.lostQuorum() {
+	c.state.advanceClock(now)
+	if c.state.lead != nil && c.state.lead.lostQuorum() {
 		c.server.resign()
 	}
 }
@@ -80,7 +80,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	}
 	payload, tag := greeting.Unwrap(payload)
 	m := &c.in
-	if err := m.decode(payload, c.promised); err != nil {
+	if err := m.decode(payload, c.state.promised); err != nil {
 		return err
 	}
 	if m.kind == kindSurvey || m.kind == kindSurveyReply {
@@ -100,7 +100,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	}
 	c.enter(now)
 	defer c.checkInvariants()
-	c.server.book.keep(c.now, &c.out, from)
+	c.server.book.keep(c.state.now, &c.state.out, from)
 	c.admission.disk.bootstrap.noteInvitation(m)
 	c.diagnosis.hear(from)
 	admitted := recovers || (!c.recovery.frozen() && c.admission.admit(from, tag, m))
@@ -108,7 +108,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		return nil // as if the message were lost
 	}
 	// The gate comes first. Until this node has an identity, only the gate recognises another cluster, whose slots differ.
-	if err := c.contradicts(m); err != nil {
+	if err := c.state.contradicts(m); err != nil {
 		return err
 	}
 	switch {
@@ -149,13 +149,13 @@ func (c *Core) check(from coterie.NodeID, m *message) error {
 		// Two proposers in one ballot could give a slot two values, and their votes would add up.
 		case m.ballot.Node != from:
 			return m.wrong("is from " + string(from))
-		case from == c.cfg.ID:
+		case from == c.state.cfg.ID:
 			return m.wrong("is from the node itself")
 		case m.first == 0 || m.ballot.Round == 0:
 			return m.wrong("has no slot or no round")
 		}
 	case kindSnapshot:
-		if len(m.confs) == 0 || from == c.cfg.ID {
+		if len(m.confs) == 0 || from == c.state.cfg.ID {
 			return m.wrong("has invalid fields")
 		}
 	case kindPromise, kindAccepted, kindRefused, kindLearn, kindChosen, kindRead, kindReadReply, kindDiskRestored, kindSurvey, kindSurveyReply:
@@ -174,7 +174,7 @@ func (c *Core) Tick(now time.Time) {
 	defer c.checkInvariants()
 	c.server.tick()
 	c.admission.disk.tickBootstrap()
-	c.admission.conflict.Expire(c.now) // the book forgets the addresses of the callers by itself
+	c.admission.conflict.Expire(c.state.now) // the book forgets the addresses of the callers by itself
 }
 
 // Propose queues a command if this node leads.
@@ -182,16 +182,16 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 	c.enter(now)
 	switch {
 	case c.admission.settings.tooLarge(command):
-		c.reject(id, c.admission.settings.errTooLarge(command))
+		c.state.reject(id, c.admission.settings.errTooLarge(command))
 	case c.admission.conflict.Rejection() != nil:
-		c.reject(id, c.admission.conflict.Rejection())
-	case c.lead == nil:
-		c.reject(id, c.notLeader())
-	case c.delivery.overloaded(len(command), c.cfg.MaxPendingBytes):
-		c.reject(id, coterie.ErrOverloaded)
+		c.state.reject(id, c.admission.conflict.Rejection())
+	case c.state.lead == nil:
+		c.state.reject(id, c.state.notLeader())
+	case c.state.delivery.overloaded(len(command), c.state.cfg.MaxPendingBytes):
+		c.state.reject(id, coterie.ErrOverloaded)
 	default:
-		c.metrics.Proposals++
-		c.lead.enqueue(id, command)
+		c.state.metrics.Proposals++
+		c.state.lead.enqueue(id, command)
 	}
 }
 
@@ -202,14 +202,14 @@ func (c *Core) Read(now time.Time, id uint64) {
 	defer c.checkInvariants()
 	switch {
 	case c.admission.conflict.Rejection() != nil:
-		c.reject(id, c.admission.conflict.Rejection())
-	case c.lead != nil:
-		c.metrics.Reads++
-		c.lead.read(part.Read{ID: id})
-	case c.leader == "":
-		c.reject(id, c.notLeader())
+		c.state.reject(id, c.admission.conflict.Rejection())
+	case c.state.lead != nil:
+		c.state.metrics.Reads++
+		c.state.lead.read(part.Read{ID: id})
+	case c.state.leader == "":
+		c.state.reject(id, c.state.notLeader())
 	default:
-		c.metrics.Reads++
+		c.state.metrics.Reads++
 		c.server.reads.add(id)
 	}
 }
@@ -229,7 +229,7 @@ func (c *Core) Reconfigure(now time.Time, id uint64, members []Member) {
 		err = c.server.reconfigure(id, members)
 	}
 	if err != nil {
-		c.out.Emit(Done{ID: id, Err: err})
+		c.state.out.Emit(Done{ID: id, Err: err})
 	}
 }
 
@@ -256,14 +256,14 @@ func (c *Core) UnsafeRecover(now time.Time, id uint64, voters []coterie.NodeID) 
 	c.enter(now)
 	defer c.checkInvariants()
 	if err := c.recovery.begin(id, voters); err != nil {
-		c.out.Emit(Done{ID: id, Err: err})
+		c.state.out.Emit(Done{ID: id, Err: err})
 	}
 }
 
 // Applied reports that the state machine has applied all slots through index.
 func (c *Core) Applied(now time.Time, index uint64) {
 	c.enter(now)
-	c.delivery.apply(index)
+	c.state.delivery.apply(index)
 	c.server.fetcher.resume()
 }
 
@@ -272,21 +272,21 @@ func (c *Core) Applied(now time.Time, index uint64) {
 func (c *Core) Compact(now time.Time, index uint64, snapshot consensus.Snapshot) {
 	c.enter(now)
 	defer c.checkInvariants()
-	if !c.mayRebase(index) {
-		c.out.Emit(replica.Refused{Name: snapshot.Name})
-		c.out.Emit(consensus.Superseded{Name: snapshot.Name})
+	if !c.state.mayRebase(index) {
+		c.state.out.Emit(replica.Refused{Name: snapshot.Name})
+		c.state.out.Emit(consensus.Superseded{Name: snapshot.Name})
 		return
 	}
-	old := c.base
-	oldConfs := c.savedConfs(old.slot)
+	old := c.state.base
+	oldConfs := c.state.savedConfs(old.slot)
 	c.server.useSnapshot(index, snapshot)
 	if c.recovery.awaitsSnapshot(index) {
 		c.recovery.beginCluster()
 	} else {
 		c.server.compact(old.slot)
 	}
-	c.metrics.Compactions++
-	c.server.supplier.snapshots.retire(c.now, &c.out, old, oldConfs)
+	c.state.metrics.Compactions++
+	c.server.supplier.snapshots.retire(c.state.now, &c.state.out, old, oldConfs)
 }
 
 // ChunkRead completes a [consensus.ReadChunk], and sends the chunk to the peer that requested it.
@@ -311,21 +311,21 @@ func (c *Core) TooLarge(_ time.Time, to coterie.NodeID, bytes int) (shorter bool
 // Replay restores one journal record. Call it for each record, in order, before the first Tick.
 func (c *Core) Replay(record []byte) error {
 	var m message
-	err := m.decode(record, c.promised)
+	err := m.decode(record, c.state.promised)
 	// A node that started without this record could help to choose a second value, see admission.replay.
 	if err == nil {
 		err = c.admission.replay(&m)
 	}
 	if err != nil {
-		return fmt.Errorf("record %d: %w", c.records.count+1, err)
+		return fmt.Errorf("record %d: %w", c.state.records.count+1, err)
 	}
 	return nil
 }
 
 // Ready ends a batch. It encodes the messages of the batch once for all acceptors.
 func (c *Core) Ready() coterie.Ready {
-	if !c.booted() {
-		return c.out.Take()
+	if !c.state.booted() {
+		return c.state.out.Take()
 	}
 	if c.recovery.call != nil {
 		c.recovery.proceed()
@@ -333,7 +333,7 @@ func (c *Core) Ready() coterie.Ready {
 	c.server.flush()
 	c.admission.flushGate()
 	if at := min(c.server.due(), c.admission.disk.bootstrap.due, c.recovery.due()); at != never {
-		c.out.Wake(c.origin.Add(at))
+		c.state.out.Wake(c.state.origin.Add(at))
 	}
-	return c.admission.peers.Seal(c.out.Take())
+	return c.admission.peers.Seal(c.state.out.Take())
 }

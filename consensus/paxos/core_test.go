@@ -47,17 +47,17 @@ func TestAppliedNeitherGoesBackNorBeyondTheCommittedSlots(t *testing.T) {
 func TestSmallMessagesShareTheirAllocations(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	m := heartbeatOf(leaderB, 1)
-	require.Zero(t, testing.AllocsPerRun(1000, func() { n.net.encode(&m) }))
+	require.Zero(t, testing.AllocsPerRun(1000, func() { n.state.net.encode(&m) }))
 }
 
 // The simulations rely on these panics.
 func TestBrokenInvariantPanics(t *testing.T) {
 	for name, damage := range map[string]func(*Core){
-		"leads a ballot below its promise": func(c *Core) { c.promised.Round++ },
-		"proposes beyond Alpha":            func(c *Core) { c.lead.next += uint64(c.cfg.Alpha) + 1 },
-		"proposes in a chosen slot":        func(c *Core) { c.lead.next = c.chosen },
-		"negative pending bytes":           func(c *Core) { c.delivery.pending = -1 },
-		"negative unapplied bytes":         func(c *Core) { c.delivery.unapplied.Bytes = -1 },
+		"leads a ballot below its promise": func(c *Core) { c.state.promised.Round++ },
+		"proposes beyond Alpha":            func(c *Core) { c.state.lead.next += uint64(c.state.cfg.Alpha) + 1 },
+		"proposes in a chosen slot":        func(c *Core) { c.state.lead.next = c.state.chosen },
+		"negative pending bytes":           func(c *Core) { c.state.delivery.pending = -1 },
+		"negative unapplied bytes":         func(c *Core) { c.state.delivery.unapplied.Bytes = -1 },
 	} {
 		n := newLone(t, "a", "b", "c")
 		n.wins("b")

@@ -129,32 +129,32 @@ func (d *diskCheck) forgetAll() { clear(d.met) }
 
 // tellUnsure emits Unsure at each election timeout whose number is a power of two.
 func (d *diskCheck) tellUnsure() {
-	if !d.folder.unsure || (d.cfg.Join && !d.member() && !d.knowsOfLoss()) { // a joining node waits only for Reconfigure
+	if !d.folder.unsure || (d.state.cfg.Join && !d.state.member() && !d.knowsOfLoss()) { // a joining node waits only for Reconfigure
 		return
 	}
 	d.waits++
 	if bits.OnesCount64(d.waits) != 1 {
 		return
 	}
-	e := Unsure{Lost: d.knowsOfLoss() || (d.member() && d.confs.newest().from > 0)}
-	for _, m := range d.confs.newest().members {
-		if m.ID != d.cfg.ID && !d.met[m.ID].confirms() {
+	e := Unsure{Lost: d.knowsOfLoss() || (d.state.member() && d.state.confs.newest().from > 0)}
+	for _, m := range d.state.confs.newest().members {
+		if m.ID != d.state.cfg.ID && !d.met[m.ID].confirms() {
 			e.Members = append(e.Members, m.ID)
 		}
 	}
-	d.out.Emit(e)
+	d.state.out.Emit(e)
 }
 
 // judge acts on the members' verdicts on this node's disk.
 func (d *diskCheck) judge() {
 	switch {
 	case !d.folder.unsure && d.reportedLost():
-		d.metrics.DiskLosses++
+		d.state.metrics.DiskLosses++
 		d.stepDown()
 		d.markLost()
 	case d.folder.unsure && d.confirmedByAll():
 		if d.horizon.reached() {
-			d.peers.Prove(d.chosen) // a later member may know a previous disk
+			d.peers.Prove(d.state.chosen) // a later member may know a previous disk
 		}
 		d.markSure()
 	}
@@ -164,7 +164,7 @@ func (d *diskCheck) judge() {
 //
 // Suppose that b restarts while c is down, chooses x with a, and is then restored from an older copy. Only a can tell that b lacks x.
 func (d *diskCheck) reportedLost() bool {
-	return slices.ContainsFunc(d.confs.newest().members, func(m Member) bool { return m.ID != d.cfg.ID && d.met[m.ID].verdict.Lost() })
+	return slices.ContainsFunc(d.state.confs.newest().members, func(m Member) bool { return m.ID != d.state.cfg.ID && d.met[m.ID].verdict.Lost() })
 }
 
 // confirmedByAll reports whether an unsure node may vote without a proof. A quorum of confirmations is not enough.
@@ -175,11 +175,11 @@ func (d *diskCheck) confirmedByAll() bool {
 	if !d.inFirstConfiguration() {
 		return false
 	}
-	conf := d.confs.newest()
+	conf := d.state.confs.newest()
 	var confirming []coterie.NodeID
 	for _, m := range conf.members {
 		switch {
-		case m.ID == d.cfg.ID || d.confirmedBy(m.ID):
+		case m.ID == d.state.cfg.ID || d.confirmedBy(m.ID):
 			confirming = append(confirming, m.ID)
 		case !d.givenUp(m.ID):
 			return false
@@ -199,8 +199,8 @@ func (d *diskCheck) confirmedByAll() bool {
 // Suppose that a hands over to b, c and d, and counts the vote of b for x. Then b is wiped. Only a has met its disk, so c and d
 // would confirm the empty one.
 func (d *diskCheck) inFirstConfiguration() bool {
-	conf := d.confs.newest()
-	return conf.from == 0 && conf.has(d.cfg.ID) && (d.isNew() || d.horizon.reached())
+	conf := d.state.confs.newest()
+	return conf.from == 0 && conf.has(d.state.cfg.ID) && (d.isNew() || d.horizon.reached())
 }
 
 // confirmedBy reports whether a member accepts this node's disk. Before the cluster has an identity, the member must be new too.
@@ -216,7 +216,8 @@ func (d *diskCheck) confirmedBy(id coterie.NodeID) bool {
 
 // knowsOfLoss reports whether a member has known another disk of this node.
 func (d *diskCheck) knowsOfLoss() bool {
-	return d.metrics.DiskLosses > 0 || slices.ContainsFunc(d.confs.newest().members, func(m Member) bool { return d.met[m.ID].verdict.Lost() })
+	return d.state.metrics.DiskLosses > 0 ||
+		slices.ContainsFunc(d.state.confs.newest().members, func(m Member) bool { return d.met[m.ID].verdict.Lost() })
 }
 
 // observe takes an admitted message, before the server does.
@@ -229,9 +230,9 @@ func (d *diskCheck) observe(from coterie.NodeID, m *message) {
 	switch {
 	case m.kind == kindReadReply:
 		d.horizon.handleReply(m)
-	case m.kind == kindPrepare && m.poll && !d.member(): // Reconfigure may be about to add this node
+	case m.kind == kindPrepare && m.poll && !d.state.member(): // Reconfigure may be about to add this node
 		d.horizon.request(from)
-		d.proveIfOutside(max(d.horizon.slot+1, d.active()[0].from) - 1)
+		d.proveIfOutside(max(d.horizon.slot+1, d.state.active()[0].from) - 1)
 	case m.kind == kindAccept && d.folder.unsure:
 		d.horizon.request(from)
 		d.judge()
@@ -243,7 +244,7 @@ func (d *diskCheck) observe(from coterie.NodeID, m *message) {
 // Suppose that b has accepted x in slot 7, is wiped, and has learned the slots through 6 as a member. If b voted again,
 // its promise would hide x. A node without the cluster's identity may not know the first members.
 func (d *diskCheck) proveIfOutside(slot uint64) {
-	if d.group() != 0 && d.horizon.reached() && !d.member() {
+	if d.group() != 0 && d.horizon.reached() && !d.state.member() {
 		d.proveDisk(slot)
 	}
 }

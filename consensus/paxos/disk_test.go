@@ -117,5 +117,5 @@ func TestUnsureNodeTellsForWhomItWaits(t *testing.T) {
 	require.True(t, n.admission.folder.unsure)
 	n.after(3 * time.Second)
 	require.Contains(t, n.events, Unsure{Members: []coterie.NodeID{"b", "c"}})
-	require.Nil(t, n.candidacy)
+	require.Nil(t, n.state.candidacy)
 }

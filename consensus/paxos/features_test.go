@@ -20,7 +20,7 @@ func (n *lone) leads(others ...coterie.NodeID) Ballot {
 	for _, id := range others {
 		n.receive(id, promiseOf(b, 1, Ballot{}, ""))
 	}
-	require.NotNil(n.t, n.lead)
+	require.NotNil(n.t, n.state.lead)
 	return b
 }
 
@@ -52,14 +52,14 @@ func TestPaperFlexibleQuorums(t *testing.T) {
 	b := n.candidate("b", "c", "d")
 	n.receive("b", promiseOf(b, 1, Ballot{}, ""))
 	n.receive("c", promiseOf(b, 1, Ballot{}, ""))
-	require.Nil(t, n.lead, "three of five are a majority, and not enough")
+	require.Nil(t, n.state.lead, "three of five are a majority, and not enough")
 	n.receive("d", promiseOf(b, 1, Ballot{}, ""))
-	require.NotNil(t, n.lead)
+	require.NotNil(t, n.state.lead)
 	n.Propose(n.now, 1, []byte("x"))
 	n.ready()
-	require.Zero(t, n.chosen)
+	require.Zero(t, n.state.chosen)
 	n.receive("e", message{kind: kindAccepted, ballot: b, spans: []span{{1, 1}}})
-	require.EqualValues(t, 1, n.chosen)
+	require.EqualValues(t, 1, n.state.chosen)
 }
 
 // Any system will do: a grid of two rows elects by a row and replicates to one node of each.
@@ -73,9 +73,9 @@ func TestQuorumsOfAGrid(t *testing.T) {
 	vote := message{kind: kindAccepted, ballot: b, spans: []span{{1, 1}}}
 	n.receive("b", vote)
 	n.receive("c", vote)
-	require.Zero(t, n.chosen, "a whole row is no quorum of phase 2")
+	require.Zero(t, n.state.chosen, "a whole row is no quorum of phase 2")
 	n.receive("f", vote)
-	require.EqualValues(t, 1, n.chosen)
+	require.EqualValues(t, 1, n.state.chosen)
 }
 
 // §3: "The set of servers executing instance i + alpha of the consensus algorithm is specified by the state after
@@ -93,20 +93,20 @@ func TestPaper3MembersChangeAlphaLater(t *testing.T) {
 	n.ready()
 	require.Contains(t, n.events, Done{ID: 6, Err: ErrBusy})
 	vote("b", 1, 1, 0)
-	require.EqualValues(t, 1, n.chosen)
-	require.EqualValues(t, 9, n.lead.next, "slots 2 to 8 of the old members are filled; 9 is of the new, who have not promised")
+	require.EqualValues(t, 1, n.state.chosen)
+	require.EqualValues(t, 9, n.state.lead.next, "slots 2 to 8 of the old members are filled; 9 is of the new, who have not promised")
 	vote("b", 2, 8, 8)
-	require.EqualValues(t, 8, n.chosen)
+	require.EqualValues(t, 8, n.state.chosen)
 	require.NotContains(t, n.events, Done{ID: 5}, "the new members do not know yet")
 	n.Propose(n.now, 9, []byte("x"))
 	n.ready()
-	require.EqualValues(t, 9, n.lead.next, "phase 1 is not done for the new members")
-	n.receive("d", message{kind: kindPromise, willing: true, ballot: b, first: n.candidacy.promiseOf("d").next})
-	require.EqualValues(t, 10, n.lead.next)
+	require.EqualValues(t, 9, n.state.lead.next, "phase 1 is not done for the new members")
+	n.receive("d", message{kind: kindPromise, willing: true, ballot: b, first: n.state.candidacy.promiseOf("d").next})
+	require.EqualValues(t, 10, n.state.lead.next)
 	vote("b", 9, 9, 8)
-	require.EqualValues(t, 8, n.chosen, "b is no member any more")
+	require.EqualValues(t, 8, n.state.chosen, "b is no member any more")
 	vote("d", 9, 9, 8)
-	require.EqualValues(t, 9, n.chosen)
+	require.EqualValues(t, 9, n.state.chosen)
 	require.Contains(t, n.events, Done{ID: 5})
 }
 
@@ -118,7 +118,7 @@ func TestLeaseEndsInTime(t *testing.T) {
 		n.cfg.LeaseReads = true
 		n.boot()
 		ballot := n.leads("b")
-		n.receive("b", message{kind: kindAccepted, ballot: ballot, round: n.lead.round})
+		n.receive("b", message{kind: kindAccepted, ballot: ballot, round: n.state.lead.round})
 		n.now = n.now.Add(after)
 		n.Read(n.now, 3)
 		n.ready()
@@ -138,12 +138,12 @@ func TestLeaseEndsInTime(t *testing.T) {
 func TestReadWaitsForARoundThatBeginsAfterIt(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	ballot := n.leads("b")
-	n.receive("b", message{kind: kindAccepted, ballot: ballot, round: n.lead.round})
+	n.receive("b", message{kind: kindAccepted, ballot: ballot, round: n.state.lead.round})
 	n.Read(n.now, 3)
 	n.ready()
-	answer := consensus.ReadAt{ID: 3, Index: n.chosen}
+	answer := consensus.ReadAt{ID: 3, Index: n.state.chosen}
 	require.NotContains(t, n.events, answer)
-	n.receive("b", message{kind: kindAccepted, ballot: ballot, round: n.lead.round})
+	n.receive("b", message{kind: kindAccepted, ballot: ballot, round: n.state.lead.round})
 	require.Contains(t, n.events, answer)
 }
 
@@ -165,7 +165,7 @@ func TestLaggardLearns(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	b := Ballot{3, "b"}
 	n.receive("b", message{kind: kindAccept, ballot: b, first: 11, chosen: 10})
-	require.Zero(t, n.chosen)
+	require.Zero(t, n.state.chosen)
 	n.after(50 * time.Millisecond)
 	asked := n.answers()
 	require.Len(t, asked, 1)
@@ -178,11 +178,11 @@ func TestLaggardLearns(t *testing.T) {
 		}
 		asked = n.receive("c", m)
 		n.receive("c", m) // it may come twice
-		require.Equal(t, first+4, n.chosen)
+		require.Equal(t, first+4, n.state.chosen)
 	}
 	require.Empty(t, asked)
 	n.crash()
-	require.EqualValues(t, 10, n.chosen, "what was learned is in the journal")
+	require.EqualValues(t, 10, n.state.chosen, "what was learned is in the journal")
 }
 
 // Limits are kept before anything is done.
@@ -220,6 +220,6 @@ func TestLeaderWithoutQuorumResigns(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.leads("b")
 	n.after(1100 * time.Millisecond)
-	require.Nil(t, n.lead)
+	require.Nil(t, n.state.lead)
 	require.EqualValues(t, 1, n.Metrics().Resigned)
 }

@@ -13,7 +13,7 @@ import (
 
 // fetcher asks for the chosen slots that this node lacks. It asks one node at a time, and receives at most one snapshot.
 type fetcher struct {
-	*state
+	state   *state
 	from    coterie.NodeID // the node that is asked
 	through uint64         // the last slot that another node has reported as chosen
 	due     instant        // when to ask
@@ -34,11 +34,11 @@ const maxBurst = 16
 // reset forgets which slots the other nodes have reported.
 func (f *fetcher) reset() { *f = fetcher{state: f.state, due: never, recv: f.recv} }
 
-func (f *fetcher) lacksSlots() bool { return f.through > f.chosen }
+func (f *fetcher) lacksSlots() bool { return f.through > f.state.chosen }
 
 // noteChosen takes the last chosen slot of another node.
 func (f *fetcher) noteChosen(from coterie.NodeID, through uint64) {
-	if through > f.chosen {
+	if through > f.state.chosen {
 		f.lag(from, through)
 	}
 }
@@ -47,26 +47,28 @@ func (f *fetcher) noteChosen(from coterie.NodeID, through uint64) {
 // leader for them, or else the first node that reported them, until that node falls silent.
 func (f *fetcher) lag(from coterie.NodeID, through uint64) {
 	if !f.learning() {
-		f.due = f.now + f.cfg.HeartbeatInterval/4
-		f.wait = f.cfg.HeartbeatInterval
+		f.due = f.state.now + f.state.cfg.HeartbeatInterval/4
+		f.wait = f.state.cfg.HeartbeatInterval
 	}
-	if from == f.leader || !f.hasSource() {
+	if from == f.state.leader || !f.hasSource() {
 		f.from = from
-		f.heard = f.now
+		f.heard = f.state.now
 	}
 	f.through = max(f.through, through)
 }
 
 // learning reports whether this node is asking for something that is missing.
-func (f *fetcher) learning() bool { return f.due != never && f.through > f.chosen }
+func (f *fetcher) learning() bool { return f.due != never && f.through > f.state.chosen }
 
 // hasSource reports whether this node is learning from a node that has not fallen silent.
-func (f *fetcher) hasSource() bool { return f.learning() && f.now < f.heard+f.cfg.ElectionTimeout }
+func (f *fetcher) hasSource() bool {
+	return f.learning() && f.state.now < f.heard+f.state.cfg.ElectionTimeout
+}
 
 // noteGap repeats the question soon, because an answer of the asked node is late or lost.
 func (f *fetcher) noteGap(from coterie.NodeID) {
 	if from == f.from {
-		f.due = min(f.due, f.now+f.cfg.HeartbeatInterval/4)
+		f.due = min(f.due, f.state.now+f.state.cfg.HeartbeatInterval/4)
 	}
 }
 
@@ -77,19 +79,19 @@ func (f *fetcher) stopIfCaughtUp() {
 }
 
 func (f *fetcher) tick() {
-	if f.now < f.due {
+	if f.state.now < f.due {
 		return
 	}
 	if f.left > 0 { // the answers are lost, or the link is slower than it seemed
 		f.burst /= 2
-		f.wait = min(2*f.wait, 2*f.cfg.ElectionTimeout)
+		f.wait = min(2*f.wait, 2*f.state.cfg.ElectionTimeout)
 	}
 	f.learn()
 }
 
 // resume asks the question that has waited for the state machine.
 func (f *fetcher) resume() {
-	if f.paused && !f.applyLags() {
+	if f.paused && !f.state.applyLags() {
 		f.paused = false
 		f.learn()
 	}
@@ -98,30 +100,30 @@ func (f *fetcher) resume() {
 // learn asks for the first slots that are missing, or for the rest of a snapshot.
 func (f *fetcher) learn() {
 	switch {
-	case f.through <= f.chosen:
+	case f.through <= f.state.chosen:
 		f.due = never
 		return
-	case f.recv.base.slot > f.chosen:
+	case f.recv.base.slot > f.state.chosen:
 		f.fetch()
 		return
-	case f.applyLags(): // a rare question keeps the log at the other node
+	case f.state.applyLags(): // a rare question keeps the log at the other node
 		f.burst = 1
 		f.left = 0
 		f.paused = true
-		f.due = f.asked + f.cfg.ElectionTimeout
-		if f.now < f.due {
+		f.due = f.asked + f.state.cfg.ElectionTimeout
+		if f.state.now < f.due {
 			return
 		}
 	}
 	f.burst = max(f.burst, 1)
-	if !f.outer.answersInBursts(f.from) {
+	if !f.state.outer.answersInBursts(f.from) {
 		f.burst = 1
 	}
 	f.left = f.burst
-	f.asked = f.now
-	f.due = f.now + f.wait
-	f.metrics.Learns++
-	f.net.send(f.from, &message{kind: kindLearn, ballot: f.promised, first: f.chosen + 1, extraAnswers: uint64(f.burst - 1)})
+	f.asked = f.state.now
+	f.due = f.state.now + f.wait
+	f.state.metrics.Learns++
+	f.state.net.send(f.from, &message{kind: kindLearn, ballot: f.state.promised, first: f.state.chosen + 1, extraAnswers: uint64(f.burst - 1)})
 }
 
 // paceQuestions asks the next question when all answers to the last one have come, which end with the slot that the other node knows
@@ -131,19 +133,19 @@ func (f *fetcher) paceQuestions(from coterie.NodeID, through uint64) {
 	if from == f.from && !f.recv.Writing() {
 		f.recv.end() // the other node has the values: no snapshot is needed
 	}
-	took := f.now - f.asked
+	took := f.state.now - f.asked
 	f.from = from
-	f.heard = f.now
-	f.wait = min(max(2*took, f.cfg.HeartbeatInterval), 2*f.cfg.ElectionTimeout)
-	f.due = f.now + f.wait
+	f.heard = f.state.now
+	f.wait = min(max(2*took, f.state.cfg.HeartbeatInterval), 2*f.state.cfg.ElectionTimeout)
+	f.due = f.state.now + f.wait
 	f.left--
-	if f.left > 0 && f.chosen < through {
+	if f.left > 0 && f.state.chosen < through {
 		return
 	}
 	switch {
-	case took < f.cfg.ElectionTimeout/4:
+	case took < f.state.cfg.ElectionTimeout/4:
 		f.burst = min(2*f.burst, maxBurst)
-	case took > f.cfg.ElectionTimeout/2:
+	case took > f.state.cfg.ElectionTimeout/2:
 		f.burst /= 2
 	}
 	f.learn()
@@ -156,16 +158,16 @@ func (f *fetcher) inquire(contacts []coterie.NodeID) {
 		return
 	}
 	ids := slices.Clone(contacts)
-	for _, conf := range f.confs {
+	for _, conf := range f.state.confs {
 		for _, m := range conf.members {
 			ids = append(ids, m.ID)
 		}
 	}
 	slices.Sort(ids)
-	m := message{kind: kindLearn, ballot: f.promised, first: f.chosen + 1}
+	m := message{kind: kindLearn, ballot: f.state.promised, first: f.state.chosen + 1}
 	for _, id := range slices.Compact(ids) {
-		if id != f.cfg.ID {
-			f.net.send(id, &m)
+		if id != f.state.cfg.ID {
+			f.state.net.send(id, &m)
 		}
 	}
 }

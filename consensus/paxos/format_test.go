@@ -161,7 +161,7 @@ func FuzzStep(f *testing.F) {
 		core.Tick(now)
 		if role%2 == 1 {
 			core.server.prepare()
-			promise := message{kind: kindPromise, willing: true, ballot: core.promised, first: 1}
+			promise := message{kind: kindPromise, willing: true, ballot: core.state.promised, first: 1}
 			_ = core.Step(now, "a", promise.encode(nil))
 			_ = core.Step(now, "b", promise.encode(nil))
 			core.Propose(now, 1, []byte("x"))
@@ -250,6 +250,6 @@ func TestSteadyLeaderAllocatesLittle(t *testing.T) {
 		round++
 		n.Applied(n.now, slot)
 	})
-	require.Equal(t, slot, n.chosen)
+	require.Equal(t, slot, n.state.chosen)
 	require.Less(t, allocs, 10.0, "for 64 proposals")
 }

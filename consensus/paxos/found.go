@@ -49,7 +49,7 @@ func (f *bootstrap) uninvited(m *message) bool {
 // isClusterOfInitialVoter reports whether an initial voter that has confirmed this node now names the cluster, on its known disk.
 // That replaces an invitation, which never comes if the first leader hands over to this node at once.
 func (i *identity) isClusterOfInitialVoter(id coterie.NodeID, group greeting.ID) bool {
-	if !i.booted() || i.abstains() {
+	if !i.state.booted() || i.abstains() {
 		return false
 	}
 	g, _ := i.peers.Find(id)
@@ -93,12 +93,12 @@ func (d *diskCheck) askOutsiders() {
 // Without the wait and the last question, wiped nodes could begin a second cluster beside a voter that runs; see givenUp.
 func (d *diskCheck) tickBootstrap() {
 	switch {
-	case d.now < d.bootstrap.due:
+	case d.state.now < d.bootstrap.due:
 	case !d.awaitsInitialVoters():
 		d.bootstrap.waitUntil(never)
 	case !d.bootstrap.askedAgain:
 		d.peers.Renew()
-		d.bootstrap.askAgain(d.now + 2*d.cfg.ElectionTimeout)
+		d.bootstrap.askAgain(d.state.now + 2*d.state.cfg.ElectionTimeout)
 	default:
 		d.bootstrap.giveUp()
 		if d.folder.Starts == 0 {

@@ -21,9 +21,9 @@ func TestOlderCopyCountsAtNoPeerThatKnowsBetter(t *testing.T) {
 	n.crash()
 	b := n.candidate("c")
 	n.receive("b", promiseOf(b, 1, Ballot{}, ""))
-	require.Nil(t, n.lead)
+	require.Nil(t, n.state.lead)
 	n.receive("c", promiseOf(b, 1, Ballot{}, ""))
-	require.NotNil(t, n.lead)
+	require.NotNil(t, n.state.lead)
 }
 
 // TestFounderFollowsNoForeignLeader: a has met the other initial voters. Then an address of another cluster leads to it.
@@ -39,7 +39,7 @@ func TestFounderFollowsNoForeignLeader(t *testing.T) {
 	n.crash()
 	heartbeat := message{kind: kindAccept, group: cluster, ballot: Ballot{5, "b"}, first: 1}
 	require.NoError(t, n.Step(n.now, "b", heartbeat.encode(nil)))
-	require.Zero(t, n.promised)
+	require.Zero(t, n.state.promised)
 }
 
 // The cluster of a has chosen a slot, but no identity yet. Then the address of b leads to another cluster.
@@ -57,7 +57,7 @@ func TestForeignSlotsBeforeTheIdentityAreIgnored(t *testing.T) {
 	n.crash()
 	for _, first := range []uint64{2, 1} {
 		require.NoError(t, n.Step(n.now, "b", encoded(chosenOf(Ballot{9, "b"}, first, "y", "z"))), "from slot %d", first)
-		require.EqualValues(t, 1, n.log.last())
+		require.EqualValues(t, 1, n.state.log.last())
 	}
 }
 
@@ -93,7 +93,7 @@ func TestLostDiskProcedureWhileAMemberIsDown(t *testing.T) {
 	acked := s.Acked
 	s.pass(t, 5*time.Second)
 	require.Greater(t, s.Acked, acked, s.describe())
-	require.Zero(t, s.nodes["d"].core.metrics.DiskLosses)
+	require.Zero(t, s.nodes["d"].core.state.metrics.DiskLosses)
 	require.NoError(t, s.Registers.Linearizable())
 }
 
@@ -173,7 +173,7 @@ func TestRestartsDoNotEndALoss(t *testing.T) {
 func TestReconfigureWaitsForTheGreetingOfANewMember(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.leads("b")
-	conf := n.confs[len(n.confs)-1]
+	conf := n.state.confs[len(n.state.confs)-1]
 	p := &probe{state: n.state, conf: conf, nominees: []nominee{{id: "a", ready: true}, {id: "b", ready: true}, {id: "c", ready: true, added: true}}}
 	require.True(t, p.ready())
 	n.admission.peers.Greet("a", "b")

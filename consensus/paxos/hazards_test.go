@@ -146,13 +146,13 @@ func (n *lone) after(d time.Duration) {
 func (n *lone) candidate(others ...coterie.NodeID) Ballot {
 	n.t.Helper()
 	n.after(3 * time.Second)
-	require.True(n.t, n.candidacy.poll)
-	poll := n.candidacy.ballot
+	require.True(n.t, n.state.candidacy.poll)
+	poll := n.state.candidacy.ballot
 	for _, id := range others {
 		n.receive(id, message{kind: kindPromise, poll: true, willing: true, ballot: poll, first: 1})
 	}
-	require.False(n.t, n.candidacy.poll)
-	return n.candidacy.ballot
+	require.False(n.t, n.state.candidacy.poll)
+	return n.state.candidacy.ballot
 }
 
 func acceptOf(ballot Ballot, slot uint64, command string) message {
@@ -191,9 +191,9 @@ func TestPromisesAreCountedByNodeAndBallot(t *testing.T) {
 		n.receive("c", promiseOf(first, 1, Ballot{}, ""))
 		n.receive("d", promiseOf(first, 1, Ballot{}, ""))
 	}
-	require.Nil(t, n.lead)
+	require.Nil(t, n.state.lead)
 	n.receive("d", promiseOf(second, 1, Ballot{}, ""))
-	require.NotNil(t, n.lead, "three of five")
+	require.NotNil(t, n.state.lead, "three of five")
 }
 
 // Votes too: repeated by one acceptor, or of another ballot, they choose nothing.
@@ -210,9 +210,9 @@ func TestVotesAreCountedByNodeAndBallot(t *testing.T) {
 		n.receive("c", message{kind: kindAccepted, ballot: Ballot{b.Round - 1, "a"}, spans: []span{{1, 1}}})
 		n.receive("stranger", vote)
 	}
-	require.Zero(t, n.chosen)
+	require.Zero(t, n.state.chosen)
 	n.receive("c", vote)
-	require.EqualValues(t, 1, n.chosen)
+	require.EqualValues(t, 1, n.state.chosen)
 }
 
 // P1a: "An acceptor can accept a proposal numbered n iff it has not responded to a prepare request having a number
@@ -282,14 +282,14 @@ func TestPaper3LeaderStaysWithinAlpha(t *testing.T) {
 		n.Propose(n.now, id+1, []byte("x"))
 	}
 	n.ready()
-	require.EqualValues(t, 11, n.lead.next)
+	require.EqualValues(t, 11, n.state.lead.next)
 	n.receive("b", message{kind: kindAccepted, ballot: b, spans: []span{{1, 4}}})
-	require.EqualValues(t, 4, n.chosen)
-	require.EqualValues(t, 15, n.lead.next)
+	require.EqualValues(t, 4, n.state.chosen)
+	require.EqualValues(t, 15, n.state.lead.next)
 	n.receive("b", message{kind: kindAccepted, ballot: b, spans: []span{{6, 10}}})
-	require.EqualValues(t, 4, n.chosen, "slot 5 is not chosen: a gap, and votes in any order")
+	require.EqualValues(t, 4, n.state.chosen, "slot 5 is not chosen: a gap, and votes in any order")
 	n.receive("b", message{kind: kindAccepted, ballot: b, spans: []span{{5, 5}}})
-	require.EqualValues(t, 10, n.chosen)
+	require.EqualValues(t, 10, n.state.chosen)
 }
 
 // An acceptor hears of slots in any order, and votes for each; what comes twice is not saved twice.
@@ -315,10 +315,10 @@ func TestSlotsAreAcceptedInAnyOrder(t *testing.T) {
 	m := acceptOf(b, 2, "y")
 	m.chosen = 3
 	n.receive("b", m)
-	require.EqualValues(t, 3, n.chosen)
+	require.EqualValues(t, 3, n.state.chosen)
 	n.crash()
-	require.EqualValues(t, 3, n.chosen, "the journal says what was chosen")
-	s, e := n.log.at(2)
+	require.EqualValues(t, 3, n.state.chosen, "the journal says what was chosen")
+	s, e := n.state.log.at(2)
 	require.Equal(t, chosen, s.state)
 	require.Equal(t, "y", string(e.Command))
 }
@@ -339,15 +339,15 @@ func TestBadMessagesChangeNothing(t *testing.T) {
 	}
 	for name, payload := range bad {
 		require.Error(t, n.Step(n.now, "b", payload), name)
-		require.Equal(t, Ballot{3, "b"}, n.promised, name)
-		require.EqualValues(t, 1, n.log.last(), name)
+		require.Equal(t, Ballot{3, "b"}, n.state.promised, name)
+		require.EqualValues(t, 1, n.state.log.last(), name)
 	}
 	for payload := acceptOf(Ballot{9, "b"}, 2, "command"); len(payload.body) > 0; payload.body = payload.body[:len(payload.body)-1] {
 		if b := encoded(payload); len(payload.body) < len(appendOwn(nil, &consensus.Entry{Command: []byte("command")})) {
 			require.Error(t, n.Step(n.now, "b", b))
 		}
 	}
-	require.Equal(t, Ballot{3, "b"}, n.promised)
+	require.Equal(t, Ballot{3, "b"}, n.state.promised)
 }
 
 // encoded returns a message of the cluster of a lone core.

@@ -16,15 +16,15 @@ type horizon struct {
 }
 
 // reached reports whether this node has learned all slots through the horizon.
-func (h *horizon) reached() bool { return h.known && h.chosen >= h.slot }
+func (h *horizon) reached() bool { return h.known && h.state.chosen >= h.slot }
 
 // request asks a presumed leader for the horizon, unless the horizon is known.
 func (h *horizon) request(leader coterie.NodeID) {
-	if h.known || h.now < h.due {
+	if h.known || h.state.now < h.due {
 		return
 	}
-	h.due = h.now + h.cfg.HeartbeatInterval/2
-	h.net.send(leader, &message{kind: kindRead, ballot: h.promised, epoch: uint64(h.folder.Incarnation())})
+	h.due = h.state.now + h.state.cfg.HeartbeatInterval/2
+	h.state.net.send(leader, &message{kind: kindRead, ballot: h.state.promised, epoch: uint64(h.folder.Incarnation())})
 }
 
 // handleReply takes the response to a read.

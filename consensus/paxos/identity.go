@@ -61,7 +61,7 @@ func readFolder(r *wire.Reader, settled bool) *folder {
 // identity says which cluster and which disk a node has, and tells the members. Only its methods change the folder.
 // Once the folder names a cluster, only a recovery gives it another one.
 type identity struct {
-	*state
+	state    *state
 	folder   folder
 	peers    *greeting.Gate // nil before boot
 	settings memberSettings
@@ -86,16 +86,16 @@ func (i *identity) abstains() bool { return i.folder.unsure }
 
 // startGate begins an incarnation, and sends a handshake to the members.
 func (i *identity) startGate() {
-	i.timer.setFormerTimeout(i.folder.timeout)
-	i.peers = greeting.NewGate(greeting.Config{ID: i.cfg.ID, Retry: i.cfg.ElectionTimeout, Remedy: growRemedy})
+	i.state.timer.setFormerTimeout(i.folder.timeout)
+	i.peers = greeting.NewGate(greeting.Config{ID: i.state.cfg.ID, Retry: i.state.cfg.ElectionTimeout, Remedy: growRemedy})
 	i.handshakeWithMembers()
 	// Without a saved incarnation, an older copy would pass for this disk, and its promise could hide a chosen value.
 	// But the first such record bars a downgrade to release 1.
 	if i.folder.Group != 0 || i.folder.Starts > 0 {
-		i.folder.Start(&i.rand)
+		i.folder.Start(&i.state.rand)
 		i.saveFolder()
 	} else {
-		i.folder.Folder = greeting.Passing(&i.rand)
+		i.folder.Folder = greeting.Passing(&i.state.rand)
 		i.folder.unsure = i.mayBeWiped()
 	}
 	i.introduce()
@@ -103,7 +103,7 @@ func (i *identity) startGate() {
 	i.reviewGreetings()
 	// After this event the driver may write data that release 1 cannot read, which bars a downgrade.
 	if i.folder.Group != 0 {
-		i.out.Emit(consensus.Upgraded{Version: greeting.Version})
+		i.state.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
 }
 
@@ -112,14 +112,14 @@ func (i *identity) startGate() {
 // Suppose that b and c are wiped while a is down. If they voted at once, they would begin a second cluster without the data of a.
 // Or suppose that a and b choose x, and b returns empty with Config.Join. A member that has never met b would count its promise.
 func (i *identity) mayBeWiped() bool {
-	blank := i.promised.IsZero() && i.log.last() == 0
-	return blank && len(i.memberIDs()) != 1
+	blank := i.state.promised.IsZero() && i.state.log.last() == 0
+	return blank && len(i.state.memberIDs()) != 1
 }
 
 // isNew reports whether this node knows of no chosen value, and is named by its config as an initial voter.
 // Such a node may be wiped, or have a wrong address; see mayBeWiped and bootstrap.uninvited.
 func (i *identity) isNew() bool {
-	return i.folder.Group == 0 && i.chosen == 0 && !i.cfg.Join && len(i.confs[0].members) > 0
+	return i.folder.Group == 0 && i.state.chosen == 0 && !i.state.cfg.Join && len(i.state.confs[0].members) > 0
 }
 
 // awaitsInitialVoters reports whether this new node still needs the confirmation of the other initial voters.
@@ -131,7 +131,7 @@ func (i *identity) introduce() {
 	// Nodes with different first Voters must refuse each other. Their quorums need not meet, so they could begin two clusters.
 	if i.isNew() {
 		var names []string
-		for _, m := range i.confs[0].members {
+		for _, m := range i.state.confs[0].members {
 			names = append(names, string(m.ID))
 		}
 		settings = append(settings, greeting.Equal(voters, strings.Join(names, " ")))
@@ -139,7 +139,7 @@ func (i *identity) introduce() {
 	if i.folder.unsure {
 		settings = append(settings, greeting.Least(unsure, 1))
 	}
-	for _, conf := range i.active() {
+	for _, conf := range i.state.active() {
 		settings = append(settings, conf.print().setting())
 	}
 	i.peers.Say(i.folder.Folder, false, settings...) // an unsure node stays stale for its peers until it is nominated again
@@ -162,16 +162,16 @@ func (i *identity) incarnationOf(id coterie.NodeID) greeting.ID {
 // handshakeWithMembers sends a handshake to the members in force and to the nominees of Reconfigure. The folders of all others are
 // forgotten, so that a node that was removed may come back with another disk.
 func (i *identity) handshakeWithMembers() {
-	ids := i.memberIDs()
-	if i.lead != nil && i.lead.probing() {
-		for _, m := range i.lead.change.probe.conf.members {
+	ids := i.state.memberIDs()
+	if i.state.lead != nil && i.state.lead.probing() {
+		for _, m := range i.state.lead.change.probe.conf.members {
 			ids = append(ids, m.ID)
 		}
 	}
 	if len(ids) == 0 {
 		ids = i.contacts
 	}
-	if i.booted() { // else boot does it
+	if i.state.booted() { // else boot does it
 		i.peers.Greet(ids...)
 		i.reviewGreetings()
 	}
@@ -179,10 +179,10 @@ func (i *identity) handshakeWithMembers() {
 
 // reviewGreetings takes the limits and the versions from the newest greetings.
 func (i *identity) reviewGreetings() {
-	i.settings.measure(i.peers, i.memberIDs())
+	i.settings.measure(i.peers, i.state.memberIDs())
 	i.settings.rules.Report(i.peers.Without, nil)
-	if i.cfg.driven {
-		i.out.Emit(replica.FindOutdated(i.peers.Peers, i.folder.Starts > 0))
+	if i.state.cfg.driven {
+		i.state.out.Emit(replica.FindOutdated(i.peers.Peers, i.folder.Starts > 0))
 	}
 }
 
@@ -190,16 +190,16 @@ func (i *identity) reviewGreetings() {
 func (i *identity) flushGate() {
 	// Without LeaseReads the cluster probably has no leases, and should not wait. But until the leader knows the shorter time-out,
 	// a campaign could make reads stale; see boundByLongerTimeout.
-	if i.folder.timeout > i.cfg.ElectionTimeout && !i.cfg.LeaseReads && i.peers.Informed(i.leader) {
-		i.timer.excuse()
+	if i.folder.timeout > i.state.cfg.ElectionTimeout && !i.state.cfg.LeaseReads && i.peers.Informed(i.state.leader) {
+		i.state.timer.excuse()
 	}
-	if i.folder.timeout > i.timer.bindingTime(i.now) {
+	if i.folder.timeout > i.state.timer.bindingTime(i.state.now) {
 		i.saveFolder() // the longer promise has ended
 	}
 	if i.peers.Idle() {
 		return
 	}
-	m, changed := i.peers.Flush(i.origin.Add(i.now), &i.out)
+	m, changed := i.peers.Flush(i.state.origin.Add(i.state.now), &i.state.out)
 	// Without the record, this node would accept a wiped member after its next restart.
 	// The promise of that member could hide a chosen value, see castsNoVote.
 	if changed {
@@ -217,21 +217,21 @@ func (i *identity) setIdentity(id greeting.ID, alpha uint64) {
 	}
 	i.folder.Group = id
 	i.folder.alpha = alpha
-	if i.booted() { // else boot does the rest
+	if i.state.booted() { // else boot does the rest
 		i.enroll()
-		i.out.Emit(consensus.Upgraded{Version: greeting.Version})
+		i.state.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
 }
 
 // rename gives the folder the identity of a recovered cluster. No better disk exists there, so this one counts.
 func (i *identity) rename(group greeting.ID) {
 	if i.folder.Group == 0 {
-		i.out.Emit(consensus.Upgraded{Version: greeting.Version})
+		i.state.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
 	i.folder.Group = group
-	i.folder.alpha = uint64(i.cfg.Alpha)
+	i.folder.alpha = uint64(i.state.cfg.Alpha)
 	i.folder.unsure = false
-	i.folder.Start(&i.rand)
+	i.folder.Start(&i.state.rand)
 	i.peers.Greet()
 }
 
@@ -252,7 +252,7 @@ func (i *identity) markLost() {
 	if i.folder.Starts > 0 {
 		// The promises of the former incarnation must not count when this one does, and no restart may end the loss.
 		i.folder.Disk = 0
-		i.folder.Start(&i.rand)
+		i.folder.Start(&i.state.rand)
 	}
 	i.enroll()
 }
@@ -270,7 +270,7 @@ func (i *identity) enroll() {
 	// The members cannot remember a disk without an identity, so they would not notice a later wipe.
 	// The wiped node could then hide a chosen value, see castsNoVote.
 	if i.folder.Starts == 0 {
-		i.folder.Start(&i.rand)
+		i.folder.Start(&i.state.rand)
 	}
 	i.saveFolder()
 	i.introduce()
@@ -288,18 +288,18 @@ func (i *identity) saveFolder() {
 	if changed {
 		i.folder.memory = memory
 	}
-	i.folder.timeout = i.timer.bindingTime(i.now) // a second restart must not forget a longer promise, see assumeLeaderAtStart
-	i.folder.quorums = i.confs.newest().print()
+	i.folder.timeout = i.state.timer.bindingTime(i.state.now) // a second restart must not forget a longer promise, see assumeLeaderAtStart
+	i.folder.quorums = i.state.confs.newest().print()
 	m := message{kind: kindFolder, folder: &i.folder}
-	i.records.save(&i.out, m.encode(nil))
+	i.state.records.save(&i.state.out, m.encode(nil))
 }
 
 // replayFolder restores a record of saveFolder.
 func (i *identity) replayFolder(f *folder) error {
-	if err := errors.Join(f.memory.Check(i.cfg.ID), i.cfg.checkAlpha(f.alpha), i.cfg.checkQuorums(f.quorums)); err != nil {
+	if err := errors.Join(f.memory.Check(i.state.cfg.ID), i.state.cfg.checkAlpha(f.alpha), i.state.cfg.checkQuorums(f.quorums)); err != nil {
 		return err
 	}
-	if i.base.known {
+	if i.state.base.known {
 		i.folder = *f
 	}
 	return nil

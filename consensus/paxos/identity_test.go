@@ -18,12 +18,12 @@ func TestForeignLeaderIsRefused(t *testing.T) {
 	accept.group = cluster + 1
 	require.NoError(t, n.Step(n.now, "b", accept.encode(nil)))
 	n.ready()
-	require.True(t, n.promised.IsZero())
-	require.Zero(t, n.log.last())
+	require.True(t, n.state.promised.IsZero())
+	require.Zero(t, n.state.log.last())
 	require.EqualValues(t, 1, n.Metrics().Foreign)
 	accept.group = 0 // of a cluster that has no identity yet
 	require.NoError(t, n.Step(n.now, "b", accept.encode(nil)))
-	require.Zero(t, n.log.last())
+	require.Zero(t, n.state.log.last())
 
 	n.group, n.friends = cluster+1, map[coterie.NodeID]*greeting.Peers{}
 	n.boot()
@@ -56,12 +56,12 @@ func TestOldClusterGetsAnIdentity(t *testing.T) {
 	n.legacy()
 	b := n.candidate("b")
 	n.receive("b", message{kind: kindPromise, willing: true, ballot: b, first: 2, chosen: 1})
-	require.NotNil(t, n.lead)
+	require.NotNil(t, n.state.lead)
 	for range 20 {
-		n.after(n.Core.cfg.HeartbeatInterval)
-		n.receive("b", message{kind: kindAccepted, ballot: b, chosen: 1, round: n.lead.round})
+		n.after(n.Core.state.cfg.HeartbeatInterval)
+		n.receive("b", message{kind: kindAccepted, ballot: b, chosen: 1, round: n.state.lead.round})
 	}
-	require.EqualValues(t, 1, n.log.last())
+	require.EqualValues(t, 1, n.state.log.last())
 	for _, r := range n.journal {
 		require.EqualValues(t, format, r[0])
 		require.NotEqual(t, byte(kindFolder), r[1])
@@ -69,10 +69,10 @@ func TestOldClusterGetsAnIdentity(t *testing.T) {
 
 	n.silent = ""
 	for i := 0; i < 150 && n.admission.folder.Group == 0; i++ { // it is greeted again, more and more rarely
-		n.after(n.Core.cfg.HeartbeatInterval)
-		vote := message{kind: kindAccepted, ballot: b, chosen: 1, round: n.lead.round}
-		if n.lead.next > 2 {
-			vote.spans = []span{{2, n.lead.next - 1}}
+		n.after(n.Core.state.cfg.HeartbeatInterval)
+		vote := message{kind: kindAccepted, ballot: b, chosen: 1, round: n.state.lead.round}
+		if n.state.lead.next > 2 {
+			vote.spans = []span{{2, n.state.lead.next - 1}}
 		}
 		n.receive("b", vote)
 	}
@@ -83,9 +83,9 @@ func TestOldClusterGetsAnIdentity(t *testing.T) {
 	n.crash()
 	require.Equal(t, group, n.admission.folder.Group)
 	require.Contains(t, n.events, consensus.Upgraded{Version: greeting.Version})
-	n.Core.cfg.TrailingEntries = -1
-	n.Applied(n.now, n.chosen)
-	n.Compact(n.now, n.chosen, consensus.Snapshot{Name: "s", Size: 1})
+	n.Core.state.cfg.TrailingEntries = -1
+	n.Applied(n.now, n.state.chosen)
+	n.Compact(n.now, n.state.chosen, consensus.Snapshot{Name: "s", Size: 1})
 	n.ready()
 	n.crash()
 	require.Equal(t, group, n.admission.folder.Group, "after the log was compacted")
@@ -94,7 +94,7 @@ func TestOldClusterGetsAnIdentity(t *testing.T) {
 // Alpha decides when a change of members comes into force, so that it must be the same on every node, and for ever.
 func TestAlphaIsOfTheCluster(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
-	n.admission.folder.alpha = uint64(n.Core.cfg.Alpha)
+	n.admission.folder.alpha = uint64(n.Core.state.cfg.Alpha)
 	n.admission.saveFolder()
 	n.ready()
 	cfg := n.cfg
@@ -120,7 +120,7 @@ func TestLeaseIsAsShortAsTheShortestTimeout(t *testing.T) {
 	n.settings, n.friends = []greeting.Setting{greeting.Least("ElectionTimeout", 300*time.Millisecond)}, map[coterie.NodeID]*greeting.Peers{}
 	n.boot()
 	b := n.leads("b")
-	n.receive("b", message{kind: kindAccepted, ballot: b, round: n.lead.round})
+	n.receive("b", message{kind: kindAccepted, ballot: b, round: n.state.lead.round})
 	n.Read(n.now, 3)
 	n.ready()
 	require.Contains(t, n.events, consensus.ReadAt{ID: 3})

@@ -9,23 +9,24 @@ func (c *Core) checkInvariants() {
 	if !checked {
 		return
 	}
-	d := &c.delivery
-	if d.applied > d.emitted || d.emitted > c.chosen || c.chosen > max(c.log.last(), c.base.slot) || c.base.slot > c.chosen ||
-		c.log.start > c.base.slot {
+	st := c.state
+	d := &st.delivery
+	if d.applied > d.emitted || d.emitted > st.chosen || st.chosen > max(st.log.last(), st.base.slot) || st.base.slot > st.chosen ||
+		st.log.start > st.base.slot {
 		panic(fmt.Sprintf("paxos: start %d, base %d, applied %d, emitted %d, chosen %d, last %d out of order",
-			c.log.start, c.base.slot, d.applied, d.emitted, c.chosen, c.log.last()))
+			st.log.start, st.base.slot, d.applied, d.emitted, st.chosen, st.log.last()))
 	}
-	if l := c.lead; l != nil {
-		if c.candidacy == nil || c.candidacy.ballot != c.promised {
-			panic(fmt.Sprintf("paxos: leads, but promised %v", c.promised))
+	if l := st.lead; l != nil {
+		if st.candidacy == nil || st.candidacy.ballot != st.promised {
+			panic(fmt.Sprintf("paxos: leads, but promised %v", st.promised))
 		}
-		if l.next > c.chosen+uint64(c.cfg.Alpha)+1 || l.next <= c.chosen {
-			panic(fmt.Sprintf("paxos: proposes %d with %d chosen", l.next, c.chosen))
+		if l.next > st.chosen+uint64(st.cfg.Alpha)+1 || l.next <= st.chosen {
+			panic(fmt.Sprintf("paxos: proposes %d with %d chosen", l.next, st.chosen))
 		}
 	}
-	if n := c.log.last(); n > c.log.start {
-		if s, _ := c.log.at(n); s.state == accepted && c.promised.Less(c.log.ballot(s.ballot)) {
-			panic(fmt.Sprintf("paxos: slot %d accepted in %v, promised %v", n, c.log.ballot(s.ballot), c.promised))
+	if n := st.log.last(); n > st.log.start {
+		if s, _ := st.log.at(n); s.state == accepted && st.promised.Less(st.log.ballot(s.ballot)) {
+			panic(fmt.Sprintf("paxos: slot %d accepted in %v, promised %v", n, st.log.ballot(s.ballot), st.promised))
 		}
 	}
 	if d.pending < 0 || d.unapplied.Bytes < 0 {

@@ -94,7 +94,7 @@ func TestRemovedNodeCondemnsNoHealthyDisk(t *testing.T) {
 	s.Heal()
 	s.Crash("d")
 	s.requireProgress(t)
-	require.Zero(t, s.nodes["a"].core.metrics.DiskLosses+s.nodes["b"].core.metrics.DiskLosses)
+	require.Zero(t, s.nodes["a"].core.state.metrics.DiskLosses+s.nodes["b"].core.state.metrics.DiskLosses)
 }
 
 func TestNodeThatOnlyLearnsForgetsASilentLeader(t *testing.T) {
@@ -127,7 +127,7 @@ func TestWipedNodeSurvivesACrashAtEachRecord(t *testing.T) {
 			clear(n.friends)
 			n.boot()
 			require.Equal(t, n.admission.peers.Proved() == 0, n.Metrics().Unsure, "%d records", kept)
-			if n.chosen > 0 {
+			if n.state.chosen > 0 {
 				require.Equal(t, cluster, n.admission.group(), "%d records", kept)
 			}
 		}
@@ -177,7 +177,7 @@ func TestPromiseDoesNotOutliveARemoval(t *testing.T) {
 		n := newLone(t, "a", "b", "c", "d", "e")
 		n.cfg.Alpha = 1
 		n.boot()
-		n.highestRound = leaderB.Round
+		n.state.highestRound = leaderB.Round
 		promise := promiseOf(n.candidate("d", "e"), 1, Ballot{}, "")
 		if !delayed {
 			n.receive("e", promise)
@@ -201,9 +201,9 @@ func TestLoneFirstVoterFollowsNoCluster(t *testing.T) {
 // Without the address, the wiped first node could not tell the candidate of the conflict.
 func TestLoneVoterGetsTheAddressOfAForeignCandidate(t *testing.T) {
 	a, b := newLone(t, "a"), newLone(t, "b", "a")
-	b.Core.cfg.driven = true
-	b.confs[0].from = 50
-	b.confs[0].members[1].Address = "b:1"
+	b.Core.state.cfg.driven = true
+	b.state.confs[0].from = 50
+	b.state.confs[0].members[1].Address = "b:1"
 	for range 4 {
 		b.after(2 * electionTime)
 	}

@@ -81,5 +81,5 @@ func (o *outerParts) installing(group greeting.ID) {
 	o.recovery.joinCluster(group)
 	// The identity is saved first. Suppose that a crash kept only the snapshot, which hides the slot with the identity.
 	// This node would never learn the identity, and no leader would let it vote.
-	o.setIdentity(group, uint64(o.cfg.Alpha))
+	o.setIdentity(group, uint64(o.state.cfg.Alpha))
 }

@@ -46,30 +46,30 @@ func newLeadership(st *state) *leadership {
 // enqueue proposes a command at the end of the batch, or as soon as a slot is free.
 func (l *leadership) enqueue(id uint64, command []byte) {
 	l.queue = append(l.queue, consensus.Entry{ID: id, Term: l.ballot.Round, Command: command})
-	l.delivery.addPending(len(command))
+	l.state.delivery.addPending(len(command))
 }
 
 // enqueueInternal proposes a value of the protocol's own.
 func (l *leadership) enqueueInternal(value []byte) {
 	l.queue = append(l.queue, consensus.Entry{Term: l.ballot.Round, Internal: true, Command: value})
-	l.delivery.addPending(len(value))
+	l.state.delivery.addPending(len(value))
 }
 
 // skipChosen passes the slots that this leader has learned from other nodes.
-func (l *leadership) skipChosen() { l.next = max(l.next, l.chosen+1) }
+func (l *leadership) skipChosen() { l.next = max(l.next, l.state.chosen+1) }
 
 // tick does the leader's periodic work, once in a heartbeat interval.
 func (l *leadership) tick() {
-	if l.now < l.beatDue {
+	if l.state.now < l.beatDue {
 		return
 	}
 	l.beat = true
-	l.beatDue = l.now + l.cfg.HeartbeatInterval
+	l.beatDue = l.state.now + l.state.cfg.HeartbeatInterval
 	if !l.phase1DoneAll() {
-		l.candidacy.repeatPrepare()
+		l.state.candidacy.repeatPrepare()
 	}
 	l.probeMembers()
-	l.outer.leaderTicked()
+	l.state.outer.leaderTicked()
 	l.resend()
 	l.tellAddress()
 }
@@ -79,17 +79,17 @@ func (l *leadership) requestBeat() { l.beat = true }
 // sendBeat sends every acceptor a heartbeat with the last chosen slot and the round.
 // It must not postpone tick. Frequent reads would otherwise keep the leader from resending a lost proposal.
 func (l *leadership) sendBeat() {
-	m := message{kind: kindAccept, ballot: l.ballot, first: l.next, chosen: l.chosen, round: l.round}
-	l.toPeers(l.net.encode(&m))
+	m := message{kind: kindAccept, ballot: l.ballot, first: l.next, chosen: l.state.chosen, round: l.round}
+	l.toPeers(l.state.net.encode(&m))
 	l.beat = false
-	l.announced = l.chosen
+	l.announced = l.state.chosen
 }
 
 // phase1DoneAll reports whether phase 1 is done for all configurations in force.
 // The members of a newer configuration may have chosen a write that a read would miss, see candidacy.phase1Done.
 func (l *leadership) phase1DoneAll() bool {
-	for _, conf := range l.active() {
-		if conf != l.prepared && !l.candidacy.phase1Done(conf) {
+	for _, conf := range l.state.active() {
+		if conf != l.prepared && !l.state.candidacy.phase1Done(conf) {
 			return false
 		}
 	}
@@ -102,7 +102,7 @@ func (l *leadership) phase1DoneAll() bool {
 // Suppose that a and b choose x, and a answers the client and fails. The new leader b has accepted x, but does not know that x is chosen.
 // A read at the last chosen slot of b would miss x.
 func (l *leadership) current() bool {
-	return l.chosen >= max(l.inherited, l.candidacy.last) && l.phase1DoneAll()
+	return l.state.chosen >= max(l.inherited, l.state.candidacy.last) && l.phase1DoneAll()
 }
 
 // deposedBy reports whether a slot has another chosen value than this leader has proposed there. Only a higher ballot can cause that.
@@ -115,7 +115,7 @@ func (l *leadership) deposedBy(m *message) bool {
 		if n >= l.next {
 			return false
 		}
-		if s, _ := l.log.get(n); s != nil && s.state == accepted && l.log.ballot(s.origin) != m.meta(i).origin {
+		if s, _ := l.state.log.get(n); s != nil && s.state == accepted && l.state.log.ballot(s.origin) != m.meta(i).origin {
 			return true
 		}
 	}
@@ -124,16 +124,16 @@ func (l *leadership) deposedBy(m *message) bool {
 
 // stepDown answers all calls that wait. The node is a follower already, so that the errors name the next leader.
 func (l *leadership) stepDown() {
-	l.abandonProposals()
+	l.state.abandonProposals()
 	for i := range l.queue {
-		l.delivery.addPending(-len(l.queue[i].Command))
+		l.state.delivery.addPending(-len(l.queue[i].Command))
 		if l.queue[i].ID != 0 {
-			l.reject(l.queue[i].ID, l.notLeader())
+			l.state.reject(l.queue[i].ID, l.state.notLeader())
 		}
 	}
 	for _, r := range l.reads {
 		if r.From == "" {
-			l.reject(r.ID, l.notLeader())
+			l.state.reject(r.ID, l.state.notLeader())
 		}
 		// Another node asks the next leader of its own accord.
 	}
@@ -141,9 +141,9 @@ func (l *leadership) stepDown() {
 		err := coterie.ErrUnknownOutcome
 		// The next leader may complete a proposed change. After ErrNotLeader the operator could discard nodes that are members by then.
 		if ch.probe != nil {
-			err = l.notLeader() // nothing was proposed
+			err = l.state.notLeader() // nothing was proposed
 			l.withdraw()
 		}
-		l.out.Emit(Done{ID: ch.id, Err: err})
+		l.state.out.Emit(Done{ID: ch.id, Err: err})
 	}
 }

@@ -42,8 +42,8 @@ func (n *notice) extend(log *slotLog, after, through uint64) {
 
 // learnFromLeader notes that all slots through the given slot are chosen, according to the leader of a ballot.
 func (s *server) learnFromLeader(from coterie.NodeID, ballot Ballot, through uint64) {
-	s.told.follow(ballot)
-	s.told.extend(&s.log, s.chosen, through)
+	s.state.told.follow(ballot)
+	s.state.told.extend(&s.state.log, s.state.chosen, through)
 	s.advance()
 	s.fetcher.noteChosen(from, through)
 }
@@ -51,25 +51,25 @@ func (s *server) learnFromLeader(from coterie.NodeID, ballot Ballot, through uin
 // handleChosen learns a run of chosen values, and asks for the next.
 func (s *server) handleChosen(from coterie.NodeID, m *message, payload []byte) {
 	last := m.last()
-	if last <= s.chosen || m.count == 0 {
+	if last <= s.state.chosen || m.count == 0 {
 		return // the run brings nothing new
 	}
 	// The replay would take the record of a distant run for a sign of compaction, and drop the slots before it; see replayRun.
-	if m.first > s.chosen+1 {
+	if m.first > s.state.chosen+1 {
 		s.fetcher.noteGap(from)
 		return
 	}
-	if s.lead != nil && s.lead.deposedBy(m) {
+	if s.state.lead != nil && s.state.lead.deposedBy(m) {
 		s.becomeFollower("")
 	}
 	for i := range m.entries {
-		if n := m.first + uint64(i); n > s.chosen {
+		if n := m.first + uint64(i); n > s.state.chosen {
 			v := m.value(i)
-			s.learnValue(n, &v)
+			s.state.learnValue(n, &v)
 		}
 	}
-	s.save(payload, last)
-	s.metrics.Learned += last - s.chosen
+	s.state.save(payload, last)
+	s.state.metrics.Learned += last - s.state.chosen
 	s.book.setSource(from)
 	s.advance()
 	s.fetcher.noteChosen(from, m.chosen)
@@ -80,33 +80,33 @@ func (s *server) handleChosen(from coterie.NodeID, m *message, payload []byte) {
 
 // advance finds out how far all slots are chosen.
 func (s *server) advance() {
-	before := s.chosen
+	before := s.state.chosen
 	for {
-		e := s.takeChosen()
+		e := s.state.takeChosen()
 		if e == nil {
 			break
 		}
 		// A node that skipped a configuration would count the wrong quorums, see countVotes. So would a node that took a command for one.
 		if e.Internal && len(e.Command) > 0 {
-			s.adoptChosen(s.chosen, e.Command)
+			s.adoptChosen(s.state.chosen, e.Command)
 		}
 	}
-	if s.chosen == before {
+	if s.state.chosen == before {
 		return
 	}
-	for _, conf := range s.confs {
-		if conf.from > before+1 && conf.from <= s.chosen+1 {
-			s.saveState() // the former members may be gone after a restart
-			if s.lead != nil {
-				s.lead.rebuildPeers() // an older configuration has ended
+	for _, conf := range s.state.confs {
+		if conf.from > before+1 && conf.from <= s.state.chosen+1 {
+			s.state.saveState() // the former members may be gone after a restart
+			if s.state.lead != nil {
+				s.state.lead.rebuildPeers() // an older configuration has ended
 			}
-			s.outer.peersChanged()
+			s.state.outer.peersChanged()
 			break
 		}
 	}
 	s.fetcher.stopIfCaughtUp()
-	if s.lead != nil {
-		s.lead.skipChosen()
+	if s.state.lead != nil {
+		s.state.lead.skipChosen()
 		s.settle()
 	}
 }

@@ -60,7 +60,7 @@ func TestSnapshotGoesOnFromAnotherNode(t *testing.T) {
 	require.Zero(t, written())
 	n.receive("c", piece(8, 2, 4, "efgh"))
 	require.EqualValues(t, 4, written())
-	require.EqualValues(t, 100, n.chosen)
+	require.EqualValues(t, 100, n.state.chosen)
 }
 
 // A snapshot that finds no room is not fetched without end at the network's speed.
@@ -83,10 +83,10 @@ func TestFullDiskIsTriedInTime(t *testing.T) {
 		}
 		require.Zero(t, learns())
 		n.receive("b", message{kind: kindAccept, ballot: ballot, first: 101, chosen: 100})
-		n.after(n.Core.cfg.ElectionTimeout / 2)
+		n.after(n.Core.state.cfg.ElectionTimeout / 2)
 		require.Zero(t, learns())
 		n.receive("b", message{kind: kindAccept, ballot: ballot, first: 101, chosen: 100})
-		n.after(n.Core.cfg.ElectionTimeout / 2)
+		n.after(n.Core.state.cfg.ElectionTimeout / 2)
 		require.Equal(t, 1, learns())
 	}
 }
@@ -99,7 +99,7 @@ func TestSnapshotShorterThanAskedFor(t *testing.T) {
 	n.ready()
 	n.receive("b", message{kind: kindAccepted, ballot: b, spans: []span{{1, 1}}})
 	n.Applied(n.now, 1)
-	n.Core.cfg.TrailingEntries = -1
+	n.Core.state.cfg.TrailingEntries = -1
 	n.Compact(n.now, 1, consensus.Snapshot{Name: "s", Size: 4, Checksum: 1})
 	n.ready()
 	n.events = nil
@@ -119,7 +119,7 @@ func TestDeposedLeaderDoesNotConfirmItsProposal(t *testing.T) {
 	known.chosen = 1 // c knows a slot to be chosen that the new leader lacks, and will be asked for it
 	leader.receive("c", known)
 	leader.receive("d", promiseOf(ballot, 1, Ballot{}, ""))
-	require.NotNil(t, leader.lead)
+	require.NotNil(t, leader.state.lead)
 
 	acceptor := newLone(t, "b", "a", "c", "d", "e")
 	deliver := func() {
@@ -135,7 +135,7 @@ func TestDeposedLeaderDoesNotConfirmItsProposal(t *testing.T) {
 	leader.Propose(leader.now, 7, []byte("x"))
 	leader.ready()
 	deliver()
-	_, e := acceptor.log.get(2)
+	_, e := acceptor.state.log.get(2)
 	require.Equal(t, "x", string(e.Command))
 
 	// c, d and e never heard of that, and choose y in a higher ballot.
@@ -143,15 +143,15 @@ func TestDeposedLeaderDoesNotConfirmItsProposal(t *testing.T) {
 	body := appendOlder(nil, &consensus.Entry{Command: []byte("w")}, first)
 	body = appendOwn(body, &consensus.Entry{Command: []byte("y")})
 	leader.receive("c", message{kind: kindChosen, ballot: higher, first: 1, chosen: 2, count: 2, body: body})
-	require.EqualValues(t, 2, leader.chosen)
+	require.EqualValues(t, 2, leader.state.chosen)
 	deliver()
-	leader.after(leader.Core.cfg.HeartbeatInterval)
+	leader.after(leader.Core.state.cfg.HeartbeatInterval)
 	deliver()
-	if acceptor.chosen >= 2 {
-		_, e := acceptor.log.at(2)
+	if acceptor.state.chosen >= 2 {
+		_, e := acceptor.state.log.at(2)
 		require.Equal(t, "y", string(e.Command), "two values are chosen in one slot")
 	}
-	require.Nil(t, leader.lead, "a higher ballot has been won")
+	require.Nil(t, leader.state.lead, "a higher ballot has been won")
 }
 
 // A node that joins is told of by no leader yet and asks everybody now and then. That must not begin the snapshot anew
@@ -166,7 +166,7 @@ func TestJoiningNodeFetchesOneSnapshotToItsEnd(t *testing.T) {
 	}
 	// tick lets a heartbeat's time pass and answers what the node asks: b has a snapshot of slot 100, c one of slot 90.
 	tick := func(n *lone, gone coterie.NodeID) {
-		n.after(n.Core.cfg.HeartbeatInterval)
+		n.after(n.Core.state.cfg.HeartbeatInterval)
 		for _, e := range slices.Clone(n.sent) {
 			var ask message
 			require.NoError(t, ask.decode(e.Payload, Ballot{}))
@@ -183,7 +183,7 @@ func TestJoiningNodeFetchesOneSnapshotToItsEnd(t *testing.T) {
 			})
 		}
 		for w, ok := n.lastWrite(); ok; w, ok = n.lastWrite() {
-			n.now = n.now.Add(n.Core.cfg.HeartbeatInterval)
+			n.now = n.now.Add(n.Core.state.cfg.HeartbeatInterval)
 			n.ChunkWritten(n.now, w.ID, nil)
 			n.events = append(n.events, n.Ready().Events...) // what it asks for is lost, and asked for again
 		}
@@ -192,7 +192,7 @@ func TestJoiningNodeFetchesOneSnapshotToItsEnd(t *testing.T) {
 	for range 1000 {
 		tick(n, "")
 	}
-	require.GreaterOrEqual(t, n.chosen, uint64(90), "the transfer has begun anew again and again")
+	require.GreaterOrEqual(t, n.state.chosen, uint64(90), "the transfer has begun anew again and again")
 
 	n = join()
 	for n.server.fetcher.recv.Written() < 20 {
@@ -202,7 +202,7 @@ func TestJoiningNodeFetchesOneSnapshotToItsEnd(t *testing.T) {
 	for range 1000 {
 		tick(n, gone)
 	}
-	require.GreaterOrEqual(t, n.chosen, uint64(90), "only %s was asked, which has gone", gone)
+	require.GreaterOrEqual(t, n.state.chosen, uint64(90), "only %s was asked, which has gone", gone)
 }
 
 // lastWrite takes out the newest piece of a snapshot that is to be written.

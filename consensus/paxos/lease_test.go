@@ -29,17 +29,17 @@ func TestLeaseIsNotInherited(t *testing.T) {
 	}
 	accepted := func(from coterie.NodeID, first, last, knows uint64) {
 		n.receive(from, message{
-			kind: kindAccepted, ballot: b, chosen: knows, round: n.lead.round, spans: []span{{first, last}},
+			kind: kindAccepted, ballot: b, chosen: knows, round: n.state.lead.round, spans: []span{{first, last}},
 		})
 	}
-	n.receive("b", message{kind: kindAccepted, ballot: b, round: n.lead.round})
+	n.receive("b", message{kind: kindAccepted, ballot: b, round: n.state.lead.round})
 	require.True(t, answered(6), "by the lease of a and b")
 	n.reconfigure(5, "a", "d", "e")
 	accepted("b", 1, 1, 0)
 	accepted("b", 2, 8, 8)
-	n.receive("d", message{kind: kindPromise, willing: true, ballot: b, first: n.candidacy.promiseOf("d").next})
-	require.EqualValues(t, 8, n.chosen)
-	require.True(t, n.lead.current(), "the leader knows all there is")
+	n.receive("d", message{kind: kindPromise, willing: true, ballot: b, first: n.state.candidacy.promiseOf("d").next})
+	require.EqualValues(t, 8, n.state.chosen)
+	require.True(t, n.state.lead.current(), "the leader knows all there is")
 
 	// What d has promised does not keep it from electing another.
 	d := newLone(t, "d", "a", "e")
@@ -48,7 +48,7 @@ func TestLeaseIsNotInherited(t *testing.T) {
 	require.Equal(t, kindPromise, other[0].kind)
 
 	require.False(t, answered(7), "neither d nor e has granted one")
-	n.after(n.Core.cfg.HeartbeatInterval)
+	n.after(n.Core.state.cfg.HeartbeatInterval)
 	accepted("d", 9, 9, 8)
 	require.True(t, answered(8))
 	n.after(500 * time.Millisecond)

@@ -60,7 +60,7 @@ func (n *lone) wins(others ...coterie.NodeID) Ballot {
 	n.t.Helper()
 	b := n.candidate(others...)
 	for _, id := range others {
-		n.receive(id, message{kind: kindPromise, willing: true, ballot: b, first: n.chosen + 1})
+		n.receive(id, message{kind: kindPromise, willing: true, ballot: b, first: n.state.chosen + 1})
 	}
 	require.True(n.t, n.Metrics().Leads)
 	return b
@@ -78,13 +78,13 @@ func (n *lone) submit(commands ...string) {
 // echo answers the newest round of the leader, with votes for slots.
 func (n *lone) echo(from coterie.NodeID, slots ...span) {
 	n.t.Helper()
-	n.receive(from, message{kind: kindAccepted, ballot: n.promised, round: n.lead.round, spans: slots})
+	n.receive(from, message{kind: kindAccepted, ballot: n.state.promised, round: n.state.lead.round, spans: slots})
 }
 
 // teach tells the node the next chosen value, which leaderB has proposed.
 func (n *lone) teach(e consensus.Entry) {
 	n.t.Helper()
-	slot := n.chosen + 1
+	slot := n.state.chosen + 1
 	n.receive("b", message{kind: kindChosen, ballot: leaderB, first: slot, chosen: slot, count: 1, body: appendOwn(nil, &e)})
 }
 

@@ -15,7 +15,7 @@ func (s *simCluster) addForeigners() {
 		cfg.ID = name
 		cfg.Seed = seed
 		return NewCore(cfg)
-	}, func(c *Core) bool { return c.lead != nil })
+	}, func(c *Core) bool { return c.state.lead != nil })
 }
 
 // still is a cluster without faults but those that the test makes.
@@ -40,7 +40,7 @@ func (s *simCluster) pass(t *testing.T, d time.Duration) {
 
 func (s *simCluster) leading() (ids []coterie.NodeID) {
 	for _, id := range s.IDs {
-		if s.Up(id) && s.nodes[id].core.lead != nil {
+		if s.Up(id) && s.nodes[id].core.state.lead != nil {
 			ids = append(ids, id)
 		}
 	}

@@ -63,7 +63,7 @@ func TestModelRenewalBeforeCatchUp(t *testing.T) {
 	s.wipeCWhileXIsOpen()
 	s.lose = func(p *packet) bool { return p.kind == kindChosen }
 	s.run(5, "a", "b", "c")
-	require.NotZero(t, s.nodes["a"].confs.newest().from, "the renewal is chosen")
+	require.NotZero(t, s.nodes["a"].state.confs.newest().from, "the renewal is chosen")
 	s.requireXSurvivesWithoutA()
 }
 
@@ -83,7 +83,7 @@ func (s *scene) wipeCWhileXIsOpen() {
 	s.write("x", "a", "b", "c")
 	s.startEmpty("c", true)
 	s.beat(5, "a", "b", "c")
-	require.Equal(s.t, s.nodes["a"].chosen, s.nodes["c"].chosen)
+	require.Equal(s.t, s.nodes["a"].state.chosen, s.nodes["c"].state.chosen)
 	require.Empty(s.t, s.nodes["a"].commands)
 
 	s.lose = func(p *packet) bool { return p.from == "a" }
@@ -212,13 +212,13 @@ func (s *scene) flush(n *actor) {
 			body, _ := greeting.Unwrap(e.Payload)
 			require.NoError(s.t, m.decode(body, Ballot{}))
 		}
-		s.packets = append(s.packets, packet{from: n.cfg.ID, to: e.To, payload: e.Payload, kind: m.kind, values: m.count})
+		s.packets = append(s.packets, packet{from: n.state.cfg.ID, to: e.To, payload: e.Payload, kind: m.kind, values: m.count})
 	}
 	for _, committed := range emitted[consensus.Committed](ready.Events) {
 		for i, e := range committed.Entries {
 			slot := committed.Index + uint64(i)
 			if earlier, ok := s.chosen[slot]; ok {
-				require.Equal(s.t, earlier, string(e.Command), "slot %d has a second value on %s", slot, n.cfg.ID)
+				require.Equal(s.t, earlier, string(e.Command), "slot %d has a second value on %s", slot, n.state.cfg.ID)
 			}
 			s.chosen[slot] = string(e.Command)
 			if !e.Internal {

@@ -56,11 +56,11 @@ func TestLeaderIsReplacedOnSlowLinksAndDisks(t *testing.T) {
 func TestMembersChangeOnSlowLinksAndDisks(t *testing.T) {
 	s := distant(t, 1, 400*time.Millisecond, 200*time.Millisecond)
 	leader := s.nodes[s.leading()[0]].core
-	other := s.IDs[slices.IndexFunc(s.IDs, func(id coterie.NodeID) bool { return id != leader.cfg.ID })]
-	for _, ids := range [][]coterie.NodeID{{leader.cfg.ID, other}, s.IDs} {
+	other := s.IDs[slices.IndexFunc(s.IDs, func(id coterie.NodeID) bool { return id != leader.state.cfg.ID })]
+	for _, ids := range [][]coterie.NodeID{{leader.state.cfg.ID, other}, s.IDs} {
 		s.reconfigure(ids...)
 		require.NoError(t, s.World.Run(15*time.Second))
-		require.Len(t, leader.memberIDs(), len(ids))
+		require.Len(t, leader.state.memberIDs(), len(ids))
 	}
 }
 
@@ -75,13 +75,13 @@ func TestSilentNomineeDoesNotCount(t *testing.T) {
 	answer := message{kind: kindPromise, poll: true, ballot: b, first: 2, chosen: 1}
 	n.receive("x", answer)
 	for i := range 80 {
-		n.after(n.Core.cfg.HeartbeatInterval)
-		n.receive("b", message{kind: kindAccepted, ballot: b, round: n.lead.round})
+		n.after(n.Core.state.cfg.HeartbeatInterval)
+		n.receive("b", message{kind: kindAccepted, ballot: b, round: n.state.lead.round})
 		if i > 20 {
 			n.receive("y", answer)
 		}
 	}
-	require.EqualValues(t, 1, n.log.last(), "nothing was proposed")
+	require.EqualValues(t, 1, n.state.log.last(), "nothing was proposed")
 	at := slices.IndexFunc(n.events, func(e any) bool { _, ok := e.(Done); return ok })
 	require.ErrorContains(t, n.events[at].(Done).Err, `no response from ["x"]`)
 }
@@ -130,8 +130,8 @@ func TestDamagedSnapshotIsReplaced(t *testing.T) {
 			// The snapshot holds the whole log, so that its replacement has the same slot.
 			s.nodes[id].Event(s.Now(), consensus.SnapshotDue{})
 			require.NoError(t, s.World.Run(time.Second))
-			store, base := s.Snapshots(id), s.nodes[id].core.base
-			require.Equal(t, s.nodes[id].core.chosen, base.slot)
+			store, base := s.Snapshots(id), s.nodes[id].core.state.base
+			require.Equal(t, s.nodes[id].core.state.chosen, base.slot)
 			r, err := store.Open(base.snapshot.Name)
 			require.NoError(t, err)
 			content, err := io.ReadAll(r)
@@ -149,7 +149,7 @@ func TestDamagedSnapshotIsReplaced(t *testing.T) {
 		leader := s.leading()[0]
 		names, err := s.Snapshots(leader).Names()
 		require.NoError(t, err)
-		require.Equal(t, []string{s.nodes[leader].core.base.snapshot.Name}, names)
+		require.Equal(t, []string{s.nodes[leader].core.state.base.snapshot.Name}, names)
 		s.Crash(leader)
 		s.Restart(leader)
 		require.NoError(t, s.World.Run(time.Second), "the journal names the new file")
@@ -159,7 +159,7 @@ func TestDamagedSnapshotIsReplaced(t *testing.T) {
 // A former snapshot stays while a node asks for it, but not if it cannot be read.
 func TestDamagedFormerSnapshotIsNotServed(t *testing.T) {
 	n := newLone(t, "a")
-	n.Core.cfg.TrailingEntries = -1
+	n.Core.state.cfg.TrailingEntries = -1
 	n.after(0)
 	compact := func(slot uint64, name string) {
 		n.Propose(n.now, slot, []byte("x"))
@@ -275,7 +275,7 @@ func TestRemovedNodeIsAddedAgain(t *testing.T) {
 		s.Restart("c")
 		s.reconfigure("a", "b", "c")
 		s.pass(t, 2*time.Second)
-		require.NotZero(t, s.nodes["c"].core.metrics.Installs)
+		require.NotZero(t, s.nodes["c"].core.state.metrics.Installs)
 		require.Equal(t, group, s.nodes["c"].core.admission.folder.Group)
 		s.Crash("a")
 		acked := s.Acked

@@ -83,7 +83,7 @@ func testLeader(t *testing.T) *leadership {
 func testIdentity(t *testing.T) *identity {
 	t.Helper()
 	id := &identity{state: testState(t)}
-	id.start(time.Time{})
+	id.state.start(time.Time{})
 	id.startGate()
 	return id
 }
@@ -107,13 +107,13 @@ func TestPartStateUsesABallotOnce(t *testing.T) {
 
 func TestPartAcceptorVotesOnlyInThePromisedBallot(t *testing.T) {
 	a := acceptor{state: testState(t)}
-	a.promise(leaderB)
+	a.state.promise(leaderB)
 	a.accept(decoded(t, acceptOf(leaderB, 1, "x")), []byte("record"))
 	a.accept(decoded(t, acceptOf(leaderB, 2, "y")), []byte("record"))
 	a.flushAck()
 	require.Equal(t, []span{{1, 2}}, takeSent(t, a.state)[0].spans)
 	a.accept(decoded(t, acceptOf(leaderB, 3, "z")), []byte("record"))
-	a.promise(Ballot{9, "c"})
+	a.state.promise(Ballot{9, "c"})
 	a.flushAck()
 	require.Empty(t, takeSent(t, a.state))
 }
@@ -134,10 +134,10 @@ func TestPartCandidacyCountsOnlyWholePromises(t *testing.T) {
 	c := newPhase1(testState(t))
 	c.takePart(c.promiseOf("a"), &message{first: 1})
 	c.takePart(c.promiseOf("b"), &message{first: 1, next: 5})
-	require.False(t, c.phase1Done(c.confs.newest()))
+	require.False(t, c.phase1Done(c.state.confs.newest()))
 	require.False(t, c.promiseOf("b").continuedBy(&message{first: 9}))
 	c.takePart(c.promiseOf("b"), &message{first: 5})
-	require.True(t, c.phase1Done(c.confs.newest()))
+	require.True(t, c.phase1Done(c.state.confs.newest()))
 	require.False(t, c.phase1Done(configurationOf(t, "a", "d", "e")))
 }
 
@@ -159,13 +159,13 @@ func TestPartLeadershipStaysWithinAlpha(t *testing.T) {
 		l.enqueue(id+1, []byte("x"))
 	}
 	l.propose()
-	require.EqualValues(t, 2, l.log.last())
+	require.EqualValues(t, 2, l.state.log.last())
 	l.countVotes("b", 1, 1)
-	require.Nil(t, l.takeChosen())
+	require.Nil(t, l.state.takeChosen())
 	l.countVotes("a", 1, 1)
-	require.NotNil(t, l.takeChosen())
+	require.NotNil(t, l.state.takeChosen())
 	l.propose()
-	require.EqualValues(t, 3, l.log.last())
+	require.EqualValues(t, 3, l.state.log.last())
 }
 
 func TestPartProbeNeedsEachAddedMember(t *testing.T) {
@@ -182,11 +182,11 @@ func TestPartFetcherKeepsItsSourceUntilItFallsSilent(t *testing.T) {
 	f.noteChosen("b", 5)
 	f.noteChosen("c", 9)
 	f.learn()
-	require.EqualValues(t, "b", f.out.Take().Send[0].To)
-	f.now += f.cfg.ElectionTimeout
+	require.EqualValues(t, "b", f.state.out.Take().Send[0].To)
+	f.state.now += f.state.cfg.ElectionTimeout
 	f.noteChosen("c", 9)
 	f.tick()
-	require.EqualValues(t, "c", f.out.Take().Send[0].To)
+	require.EqualValues(t, "c", f.state.out.Take().Send[0].To)
 }
 
 func TestPartSupplierSendsOnlyChosenValues(t *testing.T) {
@@ -201,13 +201,13 @@ func TestPartSupplierSendsOnlyChosenValues(t *testing.T) {
 
 func TestPartForwardedReadWaitsForItsOwnQuestion(t *testing.T) {
 	f := forwardedReads{state: testState(t), ask: part.NewQuestions(1)}
-	f.setFollower("b")
+	f.state.setFollower("b")
 	f.add(1)
 	f.flush()
 	question := takeSent(t, f.state)[0].question
 	f.add(2)
 	f.answer(question, 7)
-	require.Equal(t, []any{consensus.ReadAt{ID: 1, Index: 7}}, f.out.Take().Events)
+	require.Equal(t, []any{consensus.ReadAt{ID: 1, Index: 7}}, f.state.out.Take().Events)
 }
 
 func TestPartIdentityKeepsTheFirstCluster(t *testing.T) {
@@ -244,7 +244,7 @@ func TestPartRenewalCoversNoLaterIncarnation(t *testing.T) {
 
 func TestPartSurveyRefusesWhileTheOthersAreAQuorum(t *testing.T) {
 	v := newSurvey(testState(t), 1, configurationOf(t, "a"), nil)
-	v.now = v.pace.Deadline()
+	v.state.now = v.pace.Deadline()
 	reply := message{group: cluster, first: 1, canVote: true}
 	require.NoError(t, v.handleReply("b", &reply))
 	lost, err := v.conclude()
@@ -259,12 +259,12 @@ func TestPartServerReportsItsVoteAndRefusesTheFormerBallot(t *testing.T) {
 	st := testState(t)
 	s := newServer(st, &st.cfg)
 	s.step("b", decoded(t, acceptOf(leaderB, 1, "x")), []byte("record"))
-	s.now += s.cfg.ElectionTimeout // the lease of b ends
+	s.state.now += s.state.cfg.ElectionTimeout // the lease of b ends
 	s.step("c", &message{kind: kindPrepare, ballot: Ballot{9, "c"}, first: 1}, nil)
 	promise := decoded(t, takeSent(t, st)[0])
 	require.Equal(t, "x", string(promise.entries[0].Command))
 	s.step("b", decoded(t, acceptOf(leaderB, 2, "y")), []byte("record"))
-	require.EqualValues(t, 1, s.log.last())
+	require.EqualValues(t, 1, s.state.log.last())
 	require.Equal(t, kindRefused, takeSent(t, st)[0].kind)
 }
 
@@ -279,7 +279,7 @@ func TestPartAdmissionTakesNoLogWithoutAnInvitation(t *testing.T) {
 
 func TestPartRecoveryTakesPartInOneCallAndSaysSo(t *testing.T) {
 	id := testIdentity(t)
-	r := newRecovery(new(newServer(id.state, &id.cfg)), newDiskCheck(id, nil), &id.cfg)
+	r := newRecovery(new(newServer(id.state, &id.state.cfg)), newDiskCheck(id, nil), &id.state.cfg)
 	for _, from := range []coterie.NodeID{"b", "c", "b"} {
 		r.step(from, &message{kind: kindSurvey, enlists: true})
 		require.Equal(t, from == "c", takeSent(t, id.state)[0].busy)

@@ -11,32 +11,32 @@ import (
 func (s *server) campaign() {
 	s.becomeFollower("")
 	// The snapshot of the recovery would replace the values of this ballot, see recovery.frozen.
-	if s.outer.frozen() {
+	if s.state.outer.frozen() {
 		return
 	}
 	// A candidate counts its own promise, which may hide a chosen value after a lost disk; see identity.abstains and castsNoVote.
-	if !s.member() || s.outer.abstains() {
+	if !s.state.member() || s.state.outer.abstains() {
 		s.fetcher.inquire(s.book.contacts)
-		s.outer.timedOut(false)
+		s.state.outer.timedOut(false)
 		return
 	}
-	if len(s.memberIDs()) > 1 && s.timer.boundByLongerTimeout(s.now) {
-		if s.cfg.driven {
-			s.out.Emit(part.FormerPromise())
+	if len(s.state.memberIDs()) > 1 && s.state.timer.boundByLongerTimeout(s.state.now) {
+		if s.state.cfg.driven {
+			s.state.out.Emit(part.FormerPromise())
 		}
 		return
 	}
-	s.metrics.Polls++
-	s.outer.timedOut(true)
-	s.seeRound(s.promised)
-	s.setCandidate(newPoll(s.state))
-	s.net.toMembers(&message{kind: kindPrepare, poll: true, ballot: s.candidacy.ballot, first: s.chosen + 1, chosen: s.chosen})
+	s.state.metrics.Polls++
+	s.state.outer.timedOut(true)
+	s.state.seeRound(s.state.promised)
+	s.state.setCandidate(newPoll(s.state))
+	s.state.net.toMembers(&message{kind: kindPrepare, poll: true, ballot: s.state.candidacy.ballot, first: s.state.chosen + 1, chosen: s.state.chosen})
 	// The answer promises nothing, so that the node may count its own without a save.
-	s.handlePollAnswer(s.cfg.ID, true)
+	s.handlePollAnswer(s.state.cfg.ID, true)
 }
 
 func (s *server) handlePollAnswer(from coterie.NodeID, willing bool) {
-	outcome := s.candidacy.countWilling(from, willing)
+	outcome := s.state.candidacy.countWilling(from, willing)
 	if outcome == quorum.Won {
 		s.prepare()
 	}
@@ -47,23 +47,23 @@ func (s *server) handlePollAnswer(from coterie.NodeID, willing bool) {
 // of it, so that it is never used again.
 func (s *server) prepare() {
 	s.becomeFollower("")
-	s.promiseNextBallot()
-	s.setCandidate(newPhase1(s.state))
-	s.metrics.Ballots++
-	s.net.toMembers(&message{kind: kindPrepare, ballot: s.promised, first: s.candidacy.from, chosen: s.chosen})
+	s.state.promiseNextBallot()
+	s.state.setCandidate(newPhase1(s.state))
+	s.state.metrics.Ballots++
+	s.state.net.toMembers(&message{kind: kindPrepare, ballot: s.state.promised, first: s.state.candidacy.from, chosen: s.state.chosen})
 	// The node counts its own promise like any other, when it is durable. Its own accepted values are in its log.
-	s.net.send(s.cfg.ID, &message{kind: kindPromise, ballot: s.promised, willing: true, first: s.candidacy.from})
+	s.state.net.send(s.state.cfg.ID, &message{kind: kindPromise, ballot: s.state.promised, willing: true, first: s.state.candidacy.from})
 }
 
 // handlePromise counts a promise, or an answer to a poll.
 func (s *server) handlePromise(from coterie.NodeID, m *message) {
-	if from != s.cfg.ID {
+	if from != s.state.cfg.ID {
 		s.fetcher.noteChosen(from, m.chosen)
 	}
 	switch {
-	case s.lead != nil && m.poll && s.lead.ballot == m.ballot:
-		s.lead.handleNominee(from, m)
-	case s.candidacy == nil || !s.candidacy.answeredBy(m):
+	case s.state.lead != nil && m.poll && s.state.lead.ballot == m.ballot:
+		s.state.lead.handleNominee(from, m)
+	case s.state.candidacy == nil || !s.state.candidacy.answeredBy(m):
 	// The ballot is over.
 	// An answer to a poll reports no values. As a promise it would hide a chosen value.
 	case m.poll:
@@ -75,19 +75,19 @@ func (s *server) handlePromise(from coterie.NodeID, m *message) {
 
 // countPromise takes a part of a promise. Promises still come while this node leads, for the next configuration.
 func (s *server) countPromise(from coterie.NodeID, m *message) {
-	p := s.candidacy.promiseOf(from)
+	p := s.state.candidacy.promiseOf(from)
 	if !p.continuedBy(m) {
 		return
 	}
 	if m.omitsCompacted() {
 		// A leader that has passed these slots asks again, for the rest. Any other node must catch up first.
-		if !s.hasProposed(m.start) {
+		if !s.state.hasProposed(m.start) {
 			s.becomeFollower("")
 		}
 		return
 	}
-	s.candidacy.takePart(p, m)
-	if p.done && s.lead == nil && s.candidacy.phase1Done(s.configAt(s.chosen+1)) {
+	s.state.candidacy.takePart(p, m)
+	if p.done && s.state.lead == nil && s.state.candidacy.phase1Done(s.state.configAt(s.state.chosen+1)) {
 		s.becomeLeader()
 	}
 }
@@ -101,7 +101,7 @@ func (m *message) omitsCompacted() bool { return m.start >= m.first }
 // handleRefused ends this node's ballot if a higher one was promised.
 func (s *server) handleRefused(from coterie.NodeID, m *message) {
 	s.fetcher.noteChosen(from, m.chosen)
-	if s.candidacy != nil && !s.candidacy.poll && s.candidacy.ballot.Less(m.ballot) {
+	if s.state.candidacy != nil && !s.state.candidacy.poll && s.state.candidacy.ballot.Less(m.ballot) {
 		s.becomeFollower("")
 	}
 }

@@ -42,7 +42,7 @@ func TestPromiseCountsOnlyWithAllItsParts(t *testing.T) {
 	require.False(t, n.Metrics().Leads)
 	n.receive("b", tail)
 	require.True(t, n.Metrics().Leads)
-	require.Empty(t, n.candidacy.values, "the leader releases the reports that it has proposed")
+	require.Empty(t, n.state.candidacy.values, "the leader releases the reports that it has proposed")
 }
 
 func TestRepeatedPrepareSkipsTheChosenSlots(t *testing.T) {

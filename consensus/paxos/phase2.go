@@ -23,21 +23,21 @@ func (l *leadership) propose() {
 		// The leader's vote is a message to itself, which arrives after the sync. Suppose that a counted itself at once, got
 		// the vote of b, and lost power. Then a and c could complete phase 1 without hearing of the chosen value.
 		own := message{kind: kindAccepted, ballot: l.ballot, round: l.round, spans: []span{{first, l.next - 1}}}
-		l.net.send(l.cfg.ID, &own)
-		if n := len(l.sent); n > 0 && l.now-l.sent[n-1].at < l.cfg.HeartbeatInterval/8 {
+		l.state.net.send(l.state.cfg.ID, &own)
+		if n := len(l.sent); n > 0 && l.state.now-l.sent[n-1].at < l.state.cfg.HeartbeatInterval/8 {
 			l.sent[n-1].last = l.next - 1
 		} else {
-			l.sent = append(l.sent, sent{l.next - 1, l.now})
+			l.sent = append(l.sent, sent{l.next - 1, l.state.now})
 		}
-		l.announced = l.chosen
+		l.announced = l.state.chosen
 		l.beat = false
 	}
 	if l.beat {
 		l.sendBeat()
 	}
-	if l.announced < l.chosen {
+	if l.announced < l.state.chosen {
 		// The next proposals would tell the others of the chosen slots; if there are none, a heartbeat tells them soon.
-		l.beatDue = min(l.beatDue, l.now+l.cfg.HeartbeatInterval/8)
+		l.beatDue = min(l.beatDue, l.state.now+l.state.cfg.HeartbeatInterval/8)
 	}
 	if l.alone && l.contact.Confirmed < l.round {
 		l.confirm() // no answer of a peer will confirm the round
@@ -55,12 +55,12 @@ func (l *leadership) fill() {
 		case l.next > limit:
 			return
 		// A reported or accepted value may be chosen already. A new command in its slot would be a second chosen value.
-		case l.next <= max(l.candidacy.last, l.log.last()):
-			v := l.candidacy.valueFor(l.next, &l.log, l.ballot)
-			l.candidacy.release(l.next)
+		case l.next <= max(l.state.candidacy.last, l.state.log.last()):
+			v := l.state.candidacy.valueFor(l.next, &l.state.log, l.ballot)
+			l.state.candidacy.release(l.next)
 			v.state = accepted
 			v.ballot = l.ballot
-			l.put(l.next, &v)
+			l.state.put(l.next, &v)
 			l.next++
 		case len(l.queue) > 0:
 			// The limit holds for the last of these slots too, see proposable.
@@ -69,7 +69,7 @@ func (l *leadership) fill() {
 			l.unqueue(n)
 		case l.next <= l.fillTo():
 			v := noop(l.ballot)
-			l.put(l.next, &v)
+			l.state.put(l.next, &v)
 			l.next++
 		default:
 			return
@@ -82,15 +82,15 @@ func (l *leadership) fill() {
 // Suppose that Alpha is 3, and that the leader does not know yet that slot 5 holds new members. If it proposed in slot 8, the
 // old members could choose one value there, and the new members another.
 func (l *leadership) proposable() uint64 {
-	limit := l.chosen + uint64(l.cfg.Alpha)
-	conf := l.configAt(l.next)
+	limit := l.state.chosen + uint64(l.state.cfg.Alpha)
+	conf := l.state.configAt(l.next)
 	if conf != l.prepared {
-		if !l.candidacy.phase1Done(conf) {
+		if !l.state.candidacy.phase1Done(conf) {
 			return 0
 		}
 		l.prepared = conf
 	}
-	for _, other := range l.confs {
+	for _, other := range l.state.confs {
 		// The next configuration needs its own phase 1. Otherwise the leader could replace a value that its members have chosen.
 		if other.from > l.next {
 			return min(limit, other.from-1)
@@ -104,7 +104,7 @@ func (l *leadership) fillQueued(entries []consensus.Entry) {
 	if l.change != nil {
 		l.change.findSlot(l.next, entries)
 	}
-	l.log.extend(entries, l.log.ballotRef(l.ballot))
+	l.state.log.extend(entries, l.state.log.ballotRef(l.ballot))
 	l.next += uint64(len(entries))
 }
 
@@ -121,42 +121,42 @@ func (l *leadership) unqueue(n int) {
 // next slot.
 func (l *leadership) sendAccept(first, last uint64) uint64 {
 	payload, next := l.encodeAccept(first, last)
-	l.save(payload[greeting.EnvelopeBytes:], next-1)
+	l.state.save(payload[greeting.EnvelopeBytes:], next-1)
 	l.toPeers(payload)
 	return next
 }
 
 // encodeAccept encodes the values of a run of slots that this leader has proposed, as many as a message holds.
 func (l *leadership) encodeAccept(first, last uint64) (payload []byte, next uint64) {
-	return l.net.encodeRun(&l.log, kindAccept, l.ballot, first, last)
+	return l.state.net.encodeRun(&l.state.log, kindAccept, l.ballot, first, last)
 }
 
 // resend repeats the proposals that some acceptor has not accepted for long. Lost votes are needed as long as a slot is
 // not chosen. The other nodes ask for chosen slots themselves.
 func (l *leadership) resend() {
 	n := 0
-	for n < len(l.sent) && l.sent[n].last <= l.chosen {
+	for n < len(l.sent) && l.sent[n].last <= l.state.chosen {
 		n++
 	}
 	l.sent = append(l.sent[:0], l.sent[n:]...)
 	limit := uint64(0)
 	for _, s := range l.sent {
-		if s.at <= l.now-2*l.cfg.HeartbeatInterval {
+		if s.at <= l.state.now-2*l.state.cfg.HeartbeatInterval {
 			limit = s.last
 		}
 	}
-	for i := l.chosen + 1; i <= limit; {
-		s, _ := l.log.at(i)
+	for i := l.state.chosen + 1; i <= limit; {
+		s, _ := l.state.log.at(i)
 		if s.state == chosen {
 			i++
 			continue
 		}
-		payload, next := l.encodeAccept(i, l.log.runOf(i, limit))
-		conf := l.configAt(i)
+		payload, next := l.encodeAccept(i, l.state.log.runOf(i, limit))
+		conf := l.state.configAt(i)
 		for _, p := range l.peers {
 			if p != l.self && s.votes&conf.accepts.Set(p.id) == 0 {
-				l.metrics.Resent++
-				l.out.SendEarly(p.id, payload)
+				l.state.metrics.Resent++
+				l.state.out.SendEarly(p.id, payload)
 			}
 		}
 		i = next
@@ -167,28 +167,30 @@ func (l *leadership) resend() {
 //
 // Suppose that b accepts x from a in ballot 1, and its vote is delayed. In ballot 3, a proposes y in that slot.
 // The old vote would make y chosen, although only a holds it.
-func (s *server) votesForLeader(m *message) bool { return s.lead != nil && m.ballot == s.lead.ballot }
+func (s *server) votesForLeader(m *message) bool {
+	return s.state.lead != nil && m.ballot == s.state.lead.ballot
+}
 
 // handleAccepted takes the answer to phase 2a.
 func (s *server) handleAccepted(from coterie.NodeID, m *message) {
 	if !s.votesForLeader(m) {
 		return
 	}
-	l := s.lead
+	l := s.state.lead
 	newer := l.hear(from, m.round, m.chosen)
 	if newer {
 		l.confirm()
 	}
 	for _, slots := range m.spans {
 		// A slot from next on may hold the value of an earlier ballot, which no vote of this ballot must make chosen.
-		l.countVotes(from, max(slots.first, s.chosen+1), min(slots.last, l.next-1))
+		l.countVotes(from, max(slots.first, s.state.chosen+1), min(slots.last, l.next-1))
 	}
-	before := s.chosen
+	before := s.state.chosen
 	s.advance()
-	if s.lead == nil {
+	if s.state.lead == nil {
 		return // a chosen configuration has ended the leadership
 	}
-	if s.chosen > before {
+	if s.state.chosen > before {
 		l.answerReads()
 	}
 	if l.unsettled {
@@ -203,11 +205,11 @@ func (l *leadership) countVotes(from coterie.NodeID, first, last uint64) {
 	var conf *configuration
 	var bit quorum.Set
 	for i := first; i <= last; i++ {
-		if of := l.configAt(i); of != conf {
+		if of := l.state.configAt(i); of != conf {
 			conf = of
 			bit = of.accepts.Set(from)
 		}
-		s, _ := l.log.at(i)
+		s, _ := l.state.log.at(i)
 		s.addVote(bit)
 		if s.state != chosen && conf.chooses(s.votes) {
 			s.choose()

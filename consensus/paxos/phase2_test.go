@@ -42,7 +42,7 @@ func TestAcceptorsGetAgainOnlyTheSlotsThatLackTheirVotes(t *testing.T) {
 	n.echo("d", span{1, 3})
 	n.echo("e", span{1, 3})
 	n.after(beatTime)
-	require.Empty(t, n.lead.sent, "the leader keeps no list of chosen slots")
+	require.Empty(t, n.state.lead.sent, "the leader keeps no list of chosen slots")
 }
 
 func TestLeaderSendsHeartbeatsOnlyWhenTheyAreNeeded(t *testing.T) {

@@ -18,7 +18,7 @@ var ErrNotCaughtUp = errors.New("paxos: a new member has not caught up")
 // probe finds out, before a configuration is proposed, whether its members run and have applied the chosen slots. A wrong name
 // or address would otherwise end the cluster, because no quorum could take the change back.
 type probe struct {
-	*state
+	state    *state
 	conf     *configuration
 	nominees []nominee
 	until    instant // when to give up
@@ -47,16 +47,16 @@ const probeTimeouts = 4
 // newProbe returns the probe of a configuration. configured holds the addresses in Config.Voters.
 func newProbe(st *state, conf *configuration, configured map[coterie.NodeID]string) *probe {
 	p := &probe{state: st, conf: conf, until: st.now + probeTimeouts*st.cfg.ElectionTimeout}
-	present := p.active()[0]
+	present := p.state.active()[0]
 	moves := func(m Member) bool { return part.Untried(present.address(m.ID), m.Address, configured[m.ID]) }
 	// The leader cannot try its own address. If the leader moves, every member that moves with it must therefore answer.
-	leaderMoves := conf.has(p.cfg.ID) && moves(Member{p.cfg.ID, conf.address(p.cfg.ID)})
+	leaderMoves := conf.has(p.state.cfg.ID) && moves(Member{p.state.cfg.ID, conf.address(p.state.cfg.ID)})
 	for _, m := range conf.members {
-		n := nominee{id: m.ID, added: !present.has(m.ID), needed: !present.has(m.ID) || leaderMoves && moves(m), before: p.chosen}
-		n.ready = m.ID == p.cfg.ID
+		n := nominee{id: m.ID, added: !present.has(m.ID), needed: !present.has(m.ID) || leaderMoves && moves(m), before: p.state.chosen}
+		n.ready = m.ID == p.state.cfg.ID
 		if !n.ready && moves(m) {
 			// A question in this batch would leave before the transport hears of the address, over the old connection.
-			n.at = p.now + p.cfg.HeartbeatInterval
+			n.at = p.state.now + p.state.cfg.HeartbeatInterval
 			p.trial = true
 		}
 		p.nominees = append(p.nominees, n)
@@ -67,7 +67,7 @@ func newProbe(st *state, conf *configuration, configured map[coterie.NodeID]stri
 // expireAnswers ends the readiness of the nominees that have fallen silent.
 func (p *probe) expireAnswers() {
 	for i := range p.nominees {
-		if n := &p.nominees[i]; n.id != p.cfg.ID && p.now > n.heard+p.cfg.ElectionTimeout {
+		if n := &p.nominees[i]; n.id != p.state.cfg.ID && p.state.now > n.heard+p.state.cfg.ElectionTimeout {
 			n.ready = false
 		}
 	}
@@ -79,17 +79,17 @@ func (p *probe) ask(ballot Ballot) {
 		n := &p.nominees[i]
 		due := n.at
 		if n.open {
-			due += p.cfg.ElectionTimeout / 2
+			due += p.state.cfg.ElectionTimeout / 2
 		}
-		if n.id == p.cfg.ID || p.now < due {
+		if n.id == p.state.cfg.ID || p.state.now < due {
 			continue
 		}
 		if !n.open { // else the same question is repeated, so that a slow answer counts
-			n.asked = p.chosen
+			n.asked = p.state.chosen
 		}
 		n.open = true
-		n.at = p.now
-		p.net.send(n.id, &message{kind: kindPrepare, poll: true, ballot: ballot, first: n.asked + 1, chosen: p.chosen})
+		n.at = p.state.now
+		p.state.net.send(n.id, &message{kind: kindPrepare, poll: true, ballot: ballot, first: n.asked + 1, chosen: p.state.chosen})
 	}
 }
 
@@ -104,10 +104,10 @@ func (p *probe) hear(from coterie.NodeID, m *message) bool {
 		return false
 	}
 	n.open = false
-	n.heard = p.now
-	n.vote = p.outer.nomineeVote(n.id, n.added)
+	n.heard = p.state.now
+	n.vote = p.state.outer.nomineeVote(n.id, n.added)
 	if m.chosen > n.knows && !n.ready {
-		p.until = p.now + probeTimeouts*p.cfg.ElectionTimeout
+		p.until = p.state.now + probeTimeouts*p.state.cfg.ElectionTimeout
 	}
 	stillReady := n.ready && m.chosen >= n.knows // after a restart it may be loading again
 	n.ready = stillReady || m.chosen >= n.before
@@ -131,7 +131,7 @@ func (p *probe) ready() bool {
 			}
 			continue
 		}
-		switch max(n.vote, p.outer.nomineeVote(n.id, n.added)) {
+		switch max(n.vote, p.state.outer.nomineeVote(n.id, n.added)) {
 		case voteCounts:
 			elects |= read.Set(n.id)
 			accepts |= write.Set(n.id)
@@ -145,12 +145,12 @@ func (p *probe) ready() bool {
 
 // err says why the probe has failed.
 func (p *probe) err() error {
-	err := p.errNotReady(p.now - p.cfg.ElectionTimeout)
+	err := p.errNotReady(p.state.now - p.state.cfg.ElectionTimeout)
 	if p.trial {
 		err = fmt.Errorf("%w; check the new addresses, and start the nodes there first", err)
 	}
 	for _, m := range p.conf.members {
-		if refusal := p.outer.refusal(m.ID); refusal != nil {
+		if refusal := p.state.outer.refusal(m.ID); refusal != nil {
 			err = fmt.Errorf("%w; %w", err, refusal)
 		}
 	}

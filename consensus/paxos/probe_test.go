@@ -39,7 +39,7 @@ func (n *lone) commit() {
 	n.t.Helper()
 	sent := n.sent
 	n.submit("x")
-	n.echo("b", span{n.chosen + 1, n.chosen + 1})
+	n.echo("b", span{n.state.chosen + 1, n.state.chosen + 1})
 	n.sent = sent
 }
 
@@ -56,7 +56,7 @@ func TestProgressOfAReadyMemberDoesNotProlongReconfigure(t *testing.T) {
 	n := probing(t)
 	for range probeTimeouts * electionTime / beatTime {
 		n.commit()
-		n.answerProbes(map[coterie.NodeID]uint64{"b": n.chosen, "c": n.chosen})
+		n.answerProbes(map[coterie.NodeID]uint64{"b": n.state.chosen, "c": n.state.chosen})
 	}
 	require.ErrorContains(t, emitted[Done](n.events)[0].Err, `no response from ["d"]`)
 }

@@ -10,8 +10,8 @@ import (
 func (l *leadership) read(r part.Read) {
 	// Without the user's promise on clocks, a lease may outlast the next election, and the read would be stale. See
 	// also current and leased.
-	if l.cfg.LeaseReads && len(l.reads) == 0 && l.current() && l.leased() {
-		l.metrics.LeaseReads++
+	if l.state.cfg.LeaseReads && len(l.reads) == 0 && l.current() && l.leased() {
+		l.state.metrics.LeaseReads++
 		l.serveRead(r)
 		return
 	}
@@ -40,20 +40,22 @@ func (l *leadership) answerReads() {
 
 func (l *leadership) serveRead(r part.Read) {
 	if r.From == "" {
-		l.out.Emit(consensus.ReadAt{ID: r.ID, Index: l.chosen})
+		l.state.out.Emit(consensus.ReadAt{ID: r.ID, Index: l.state.chosen})
 		return
 	}
-	l.net.send(r.From, &message{kind: kindReadReply, ballot: l.ballot, leading: true, epoch: r.Epoch, question: r.Question, chosen: l.chosen})
+	l.state.net.send(r.From, &message{
+		kind: kindReadReply, ballot: l.ballot, leading: true, epoch: r.Epoch, question: r.Question, chosen: l.state.chosen,
+	})
 }
 
 // handleRead takes another node's question.
 func (s *server) handleRead(from coterie.NodeID, m *message) {
 	// A follower may not know yet of an acknowledged write, so its last chosen slot would give a stale read.
-	if s.lead == nil {
-		s.net.send(from, &message{kind: kindReadReply, ballot: s.promised, epoch: m.epoch, question: m.question})
+	if s.state.lead == nil {
+		s.state.net.send(from, &message{kind: kindReadReply, ballot: s.state.promised, epoch: m.epoch, question: m.question})
 		return
 	}
-	s.lead.read(part.Read{From: from, Epoch: m.epoch, Question: m.question})
+	s.state.lead.read(part.Read{From: from, Epoch: m.epoch, Question: m.question})
 }
 
 // handleReadReply answers every read that was asked for by this question or an earlier one.
@@ -63,7 +65,7 @@ func (s *server) handleReadReply(m *message) {
 	if !m.leading || !s.reads.ask.Known(m.epoch, m.question) {
 		return // the answer is outdated, or its sender does not lead; the node asks again
 	}
-	if s.lead == nil && m.ballot == s.promised {
+	if s.state.lead == nil && m.ballot == s.state.promised {
 		s.learnFromLeader(m.ballot.Node, m.ballot, m.chosen)
 	}
 	s.reads.answer(m.question, m.chosen)
@@ -71,14 +73,14 @@ func (s *server) handleReadReply(m *message) {
 
 // forwardedReads are the reads that wait for the leader's answer. An answer serves only reads from before its question.
 type forwardedReads struct {
-	*state
-	ask part.Questions
+	state *state
+	ask   part.Questions
 }
 
-func (f *forwardedReads) add(id uint64) { f.ask.Add(id, f.now+2*f.cfg.ElectionTimeout) }
+func (f *forwardedReads) add(id uint64) { f.ask.Add(id, f.state.now+2*f.state.cfg.ElectionTimeout) }
 
 func (f *forwardedReads) answer(question, slot uint64) {
-	f.ask.Answered(question, func(id uint64) { f.out.Emit(consensus.ReadAt{ID: id, Index: slot}) })
+	f.ask.Answered(question, func(id uint64) { f.state.out.Emit(consensus.ReadAt{ID: id, Index: slot}) })
 }
 
 // flush puts the reads of the batch to the leader.
@@ -90,21 +92,21 @@ func (f *forwardedReads) flush() {
 }
 
 func (f *forwardedReads) askLeader() {
-	question, ok := f.ask.Ask(f.now + f.cfg.HeartbeatInterval)
-	if ok && f.leader != "" && f.lead == nil {
-		f.net.send(f.leader, &message{kind: kindRead, ballot: f.promised, epoch: f.ask.Epoch, question: question})
+	question, ok := f.ask.Ask(f.state.now + f.state.cfg.HeartbeatInterval)
+	if ok && f.state.leader != "" && f.state.lead == nil {
+		f.state.net.send(f.state.leader, &message{kind: kindRead, ballot: f.state.promised, epoch: f.ask.Epoch, question: question})
 	}
 }
 
 // tick asks again, for messages are lost and leaders change, and gives up in the end.
 func (f *forwardedReads) tick() {
 	switch {
-	case f.now < f.ask.Due:
+	case f.state.now < f.ask.Due:
 		return
-	case f.lead != nil:
-		f.ask.Expired(never, func(id uint64) { f.lead.read(part.Read{ID: id}) })
+	case f.state.lead != nil:
+		f.ask.Expired(never, func(id uint64) { f.state.lead.read(part.Read{ID: id}) })
 	default:
-		f.ask.Expired(f.now, func(id uint64) { f.reject(id, f.notLeader()) })
+		f.ask.Expired(f.state.now, func(id uint64) { f.state.reject(id, f.state.notLeader()) })
 	}
 	f.askLeader()
 }

@@ -53,11 +53,11 @@ func (ch *change) endProbe() { ch.probe = nil }
 // addVoter begins a call of Node.AddVoter.
 func (c *Core) addVoter(now time.Time, id uint64, added Member) {
 	c.enter(now)
-	present := c.confs.newest()
+	present := c.state.confs.newest()
 	added.Address = cmp.Or(added.Address, present.address(added.ID))
 	// Unless the members are stable, a removal may be on its way. The caller would rely on a member that is gone.
-	if c.lead != nil && c.lead.membersStable() && slices.Contains(present.members, added) {
-		c.out.Emit(Done{ID: id})
+	if c.state.lead != nil && c.state.lead.membersStable() && slices.Contains(present.members, added) {
+		c.state.out.Emit(Done{ID: id})
 		return
 	}
 	others := slices.DeleteFunc(slices.Clone(present.members), func(m Member) bool { return m.ID == added.ID })
@@ -69,21 +69,21 @@ func (s *server) reconfigure(id uint64, members []Member) error {
 	members = slices.Clone(members)
 	slices.SortFunc(members, compareMembers)
 	for i, m := range members {
-		members[i].Address = cmp.Or(m.Address, s.confs.newest().address(m.ID))
+		members[i].Address = cmp.Or(m.Address, s.state.confs.newest().address(m.ID))
 	}
-	conf, err := newConfiguration(0, members, s.cfg.Quorums)
+	conf, err := newConfiguration(0, members, s.state.cfg.Quorums)
 	switch {
-	case s.lead == nil:
-		return s.notLeader()
+	case s.state.lead == nil:
+		return s.state.notLeader()
 	case len(members) == 0:
 		return fmt.Errorf("%w: the list is empty", ErrInvalidChange)
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrInvalidChange, err)
-	case s.outer.renewing() || !s.lead.membersStable():
+	case s.state.outer.renewing() || !s.state.lead.membersStable():
 		return ErrBusy
 	}
-	s.book.enter(s.now, &s.out, members)
-	s.lead.beginChange(id, newProbe(s.state, conf, s.book.configured))
+	s.book.enter(s.state.now, &s.state.out, members)
+	s.state.lead.beginChange(id, newProbe(s.state, conf, s.book.configured))
 	return nil
 }
 
@@ -92,16 +92,16 @@ func (s *server) reconfigure(id uint64, members []Member) error {
 // Suppose that a former leader has proposed to add d, and phase 1 has found that value. If this leader proposed the members that it
 // knows in a later slot, it would remove d again.
 func (l *leadership) membersStable() bool {
-	return l.change == nil && len(l.active()) == 1 && l.current()
+	return l.change == nil && len(l.state.active()) == 1 && l.current()
 }
 
 func (l *leadership) beginChange(id uint64, p *probe) {
 	if p.trial {
-		l.contact.Outlast(p.until, l.cfg.ElectionTimeout)
+		l.contact.Outlast(p.until, l.state.cfg.ElectionTimeout)
 	}
 	l.change = &change{id: id, value: appendMembers(nil, p.conf.members), probe: p}
-	l.out.Emit(Nominated{Members: p.conf.members})
-	l.outer.peersChanged()
+	l.state.out.Emit(Nominated{Members: p.conf.members})
+	l.state.outer.peersChanged()
 	l.probeMembers()
 }
 
@@ -118,11 +118,11 @@ func (l *leadership) probeMembers() {
 	case ch.probe.ready():
 		ch.endProbe()
 		l.enqueueInternal(ch.value)
-	case l.now >= ch.probe.until:
+	case l.state.now >= ch.probe.until:
 		err := ch.probe.err() // before withdraw, which forgets why a nominee was refused
 		l.change = nil
 		l.withdraw()
-		l.out.Emit(Done{ID: ch.id, Err: err})
+		l.state.out.Emit(Done{ID: ch.id, Err: err})
 	default:
 		ch.probe.ask(l.ballot)
 	}
@@ -141,8 +141,8 @@ func (l *leadership) handleNominee(from coterie.NodeID, m *message) {
 
 // withdraw tells the transport that the members stay as they were.
 func (l *leadership) withdraw() {
-	l.out.Emit(Nominated{Members: slices.Clone(l.confs.newest().members)})
-	l.outer.peersChanged()
+	l.state.out.Emit(Nominated{Members: slices.Clone(l.state.confs.newest().members)})
+	l.state.outer.peersChanged()
 }
 
 // adoptChosen takes up the configuration that was chosen in a slot: it decides from Alpha slots on (Lamport 2001, §3).
@@ -152,7 +152,7 @@ func (s *server) adoptChosen(slot uint64, value []byte) {
 	r := wire.NewReader(value)
 	members := readMembers(&r)
 	if len(members) == 0 && r.Len() > 0 {
-		s.outer.identityChosen(&r)
+		s.state.outer.identityChosen(&r)
 		return
 	}
 	renews := r.Len() > 0
@@ -162,31 +162,31 @@ func (s *server) adoptChosen(slot uint64, value []byte) {
 	if r.Done() != nil || len(members) == 0 {
 		return
 	}
-	s.outer.peersChanged() // this forgets a removed node, before the new configuration can add it again
-	conf, err := newConfiguration(slot+uint64(s.cfg.Alpha), members, s.cfg.Quorums)
+	s.state.outer.peersChanged() // this forgets a removed node, before the new configuration can add it again
+	conf, err := newConfiguration(slot+uint64(s.state.cfg.Alpha), members, s.state.cfg.Quorums)
 	if err != nil {
 		return
 	}
-	s.outer.configurationChosen(slot, conf, renews)
-	if s.candidacy != nil {
-		s.candidacy.askAddedAgain(conf)
+	s.state.outer.configurationChosen(slot, conf, renews)
+	if s.state.candidacy != nil {
+		s.state.candidacy.askAddedAgain(conf)
 	}
-	s.addConfiguration(conf)
+	s.state.addConfiguration(conf)
 	s.configured()
 }
 
 // configured tells of the newest configuration.
 func (s *server) configured() {
-	conf := s.confs.newest()
-	s.out.Emit(ConfigChanged{From: conf.from, Members: slices.Clone(conf.members)})
-	if s.booted() || !s.cfg.driven { // else locateAll follows
-		s.book.locate(s.now, &s.out, conf.members)
+	conf := s.state.confs.newest()
+	s.state.out.Emit(ConfigChanged{From: conf.from, Members: slices.Clone(conf.members)})
+	if s.state.booted() || !s.state.cfg.driven { // else locateAll follows
+		s.book.locate(s.state.now, &s.state.out, conf.members)
 	}
 	// The new members have granted no lease. A read from the former lease could miss their writes, see endLease.
-	if s.lead != nil {
-		s.lead.adoptMembers()
+	if s.state.lead != nil {
+		s.state.lead.adoptMembers()
 	}
-	s.outer.membersChanged()
+	s.state.outer.membersChanged()
 }
 
 func (l *leadership) adoptMembers() {
@@ -197,7 +197,7 @@ func (l *leadership) adoptMembers() {
 
 // fillTo returns the last slot that must be decided for a chosen configuration to come into force.
 func (l *leadership) fillTo() uint64 {
-	if last := l.confs.newest().from; last > l.chosen+1 {
+	if last := l.state.confs.newest().from; last > l.state.chosen+1 {
 		return last - 1
 	}
 	return 0
@@ -209,28 +209,28 @@ func (l *leadership) fillTo() uint64 {
 // Suppose that d, e and f replace a, b and c, and the operator stops the old members before any new member knows of the change.
 // The new members would wait for ever for the slots that only the old members can decide.
 func (l *leadership) handedOver() bool {
-	active := l.active()
+	active := l.state.active()
 	return len(active) == 1 && active[0].accepts.Committed(l.knows)+1 >= active[0].from
 }
 
 // finishChange answers the call of Reconfigure, if the configuration in force is its result.
 // After an earlier answer, the operator could discard the former members while only they hold the chosen values; see handedOver.
 func (l *leadership) finishChange() {
-	if ch := l.change; ch != nil && ch.slot != 0 && ch.slot < l.active()[0].from {
+	if ch := l.change; ch != nil && ch.slot != 0 && ch.slot < l.state.active()[0].from {
 		l.change = nil
-		l.out.Emit(Done{ID: ch.id})
+		l.state.out.Emit(Done{ID: ch.id})
 	}
 	l.unsettled = l.change != nil
 }
 
 // settle ends a reconfiguration. A leader that is no longer a member leads until then.
 func (s *server) settle() {
-	if !s.lead.unsettled || !s.lead.handedOver() {
+	if !s.state.lead.unsettled || !s.state.lead.handedOver() {
 		return
 	}
-	s.lead.finishChange()
-	if !s.member() {
-		s.lead.sendBeat() // the others must hear of the chosen slots before the leader leaves
+	s.state.lead.finishChange()
+	if !s.state.member() {
+		s.state.lead.sendBeat() // the others must hear of the chosen slots before the leader leaves
 		s.becomeFollower("")
 	}
 }

@@ -65,18 +65,18 @@ func (r *recovery) begin(id uint64, voters []coterie.NodeID) error {
 func (r *recovery) survivingMembers(voters []coterie.NodeID) (*configuration, error) {
 	var members []Member
 	for _, id := range slices.Compact(slices.Sorted(slices.Values(voters))) {
-		if !slices.Contains(r.memberIDs(), id) {
-			return nil, fmt.Errorf("%w: %s does not know %s as a member; leave it out, or recover on another node", ErrInvalidChange, r.cfg.ID, id)
+		if !slices.Contains(r.state.memberIDs(), id) {
+			return nil, fmt.Errorf("%w: %s does not know %s as a member; leave it out, or recover on another node", ErrInvalidChange, r.state.cfg.ID, id)
 		}
-		members = append(members, Member{id, cmp.Or(r.confs.newest().address(id), r.active()[0].address(id))})
+		members = append(members, Member{id, cmp.Or(r.state.confs.newest().address(id), r.state.active()[0].address(id))})
 	}
-	next, err := newConfiguration(0, members, r.cfg.Quorums)
+	next, err := newConfiguration(0, members, r.state.cfg.Quorums)
 	switch {
-	case !slices.Contains(voters, r.cfg.ID):
-		return nil, fmt.Errorf("%w: the node itself, %s, is not among the voters", ErrInvalidChange, r.cfg.ID)
+	case !slices.Contains(voters, r.state.cfg.ID):
+		return nil, fmt.Errorf("%w: the node itself, %s, is not among the voters", ErrInvalidChange, r.state.cfg.ID)
 	// If no other member answered, the recovered cluster would begin without any of the acknowledged writes.
-	case r.log.last() == 0:
-		return nil, fmt.Errorf("%w: %s has an empty directory; recover on a node with data", ErrInvalidChange, r.cfg.ID)
+	case r.state.log.last() == 0:
+		return nil, fmt.Errorf("%w: %s has an empty directory; recover on a node with data", ErrInvalidChange, r.state.cfg.ID)
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", ErrInvalidChange, err)
 	}
@@ -84,7 +84,7 @@ func (r *recovery) survivingMembers(voters []coterie.NodeID) (*configuration, er
 }
 
 func (r *recovery) end(err error) {
-	r.out.Emit(Done{ID: r.call.id, Err: err})
+	r.state.out.Emit(Done{ID: r.call.id, Err: err})
 	r.call = nil
 }
 
@@ -122,32 +122,32 @@ func (r *recovery) chooseFound() {
 	r.server.fetcher.recv.end()
 	// The identity comes first. Suppose that the node saved the values, crashed, and came back in the former cluster.
 	// That cluster could choose other values in these slots.
-	group := greeting.Draw(&r.rand)
+	group := greeting.Draw(&r.state.rand)
 	if r.folder.Group != 0 {
 		group = r.folder.Group&lineage | group&^lineage
 	}
 	r.leaveCluster(group)
 	r.enroll()
-	r.seeRound(r.promised)
-	r.promiseNextBallot()
+	r.state.seeRound(r.state.promised)
+	r.state.promiseNextBallot()
 	found := &r.call.found
-	first := r.chosen + 1
+	first := r.state.chosen + 1
 	// Any reported or accepted value may be an acknowledged write, which an earlier end would drop.
-	last := max(found.last, r.log.last()) + 1
+	last := max(found.last, r.state.log.last()) + 1
 	for i := first; i <= last; i++ {
-		v := found.valueFor(i, &r.log, r.promised)
+		v := found.valueFor(i, &r.state.log, r.state.promised)
 		// Without the gap, the cluster would repeat the fencing tokens of the lost nodes. In an earlier slot, the gap
 		// would replace a write.
 		if i == last && r.gap != nil {
 			v.entry.Internal = false
 			v.entry.Command = r.gap
 		}
-		r.learnValue(i, &v)
+		r.state.learnValue(i, &v)
 	}
 	for first <= last {
 		var record []byte
-		record, first = r.net.encodeRun(&r.log, kindChosen, r.promised, first, last)
-		r.save(record[greeting.EnvelopeBytes:], first-1)
+		record, first = r.state.net.encodeRun(&r.state.log, kindChosen, r.state.promised, first, last)
+		r.state.save(record[greeting.EnvelopeBytes:], first-1)
 	}
 	r.server.advance()
 	r.call.beginCapturing()
@@ -155,26 +155,28 @@ func (r *recovery) chooseFound() {
 
 // awaitsSnapshot reports whether a snapshot that ends with the slot holds all values of the recovery.
 // beginCluster drops the whole log. With an earlier snapshot, the values behind that snapshot would be lost.
-func (r *recovery) awaitsSnapshot(slot uint64) bool { return r.isAt(capturing) && slot == r.chosen }
+func (r *recovery) awaitsSnapshot(slot uint64) bool {
+	return r.isAt(capturing) && slot == r.state.chosen
+}
 
 func (r *recovery) isAt(s stage) bool { return r.call != nil && r.call.stage == s }
 
 // beginCluster makes the newest snapshot the beginning of the recovered cluster.
 func (r *recovery) beginCluster() {
 	r.call.beginSpreading()
-	r.replaceConfigurations(r.call.next)
-	r.log.compact(r.chosen)
+	r.state.replaceConfigurations(r.call.next)
+	r.state.log.compact(r.state.chosen)
 	r.server.supplier.spool.Clear()
-	r.saveBase()
+	r.state.saveBase()
 	r.server.configured()
-	r.timer.fireAt(r.now)
+	r.state.timer.fireAt(r.state.now)
 }
 
 // leaveCluster takes the identity of a recovered cluster, and forgets all that the former members have said.
 func (r *recovery) leaveCluster(group greeting.ID) {
 	r.rename(group)
 	r.participation = participation{}
-	r.told.reset()
+	r.state.told.reset()
 	r.server.fetcher.reset()
 	r.disk.forgetAll()
 }
@@ -212,7 +214,7 @@ func (p *participation) extend(until instant, m *message) {
 // Suppose that b has reported its values to the recovery of a. Then c returns, and chooses x with b.
 // The snapshot of a would replace x, although a client has its acknowledgement.
 func (r *recovery) frozen() bool {
-	return r.now < r.participation.until || r.isAt(capturing)
+	return r.state.now < r.participation.until || r.isAt(capturing)
 }
 
 // transfers reports whether a message belongs to the transfer of the snapshot from the new identity to the former one.
@@ -244,8 +246,8 @@ func (r *recovery) related(group greeting.ID) bool {
 // step takes a message of a recovery. These messages bypass the gate, because its verdicts may be the reason for the recovery.
 func (r *recovery) step(from coterie.NodeID, m *message) {
 	switch {
-	case from == r.cfg.ID || !r.related(m.group):
-		r.metrics.Foreign++
+	case from == r.state.cfg.ID || !r.related(m.group):
+		r.state.metrics.Foreign++
 	case m.kind == kindSurvey:
 		r.handleSurvey(from, m)
 	case r.call != nil:
@@ -256,7 +258,7 @@ func (r *recovery) step(from coterie.NodeID, m *message) {
 }
 
 func (r *recovery) handleSurvey(from coterie.NodeID, m *message) {
-	r.server.book.keep(r.now, &r.out, from)
+	r.server.book.keep(r.state.now, &r.state.out, from)
 	recovered := m.snapshotReady && m.group == r.group()
 	busy := !recovered && r.mustDecline(from, m)
 	// A named voter must choose nothing after its report, see frozen. For a busy voter, see mustDecline.
@@ -265,18 +267,18 @@ func (r *recovery) handleSurvey(from coterie.NodeID, m *message) {
 			r.server.becomeFollower("")
 			r.participation = participation{from: from}
 		}
-		r.participation.extend(r.now+recoveryGrace*r.cfg.ElectionTimeout, m)
+		r.participation.extend(r.state.now+recoveryGrace*r.state.cfg.ElectionTimeout, m)
 		if m.snapshotReady {
 			r.server.fetcher.lag(from, m.through)
 		}
 	}
-	r.net.report(from, message{kind: kindSurveyReply, busy: busy, canVote: !r.abstains() && r.member()}, m.first)
+	r.state.net.report(from, message{kind: kindSurveyReply, busy: busy, canVote: !r.abstains() && r.state.member()}, m.first)
 }
 
 // mustDecline reports whether this node stays out of the recovery of another node.
 func (r *recovery) mustDecline(from coterie.NodeID, m *message) bool {
 	switch {
-	case r.led():
+	case r.state.led():
 		// Suppose that a is only cut off from the leader.
 		// Its recovery would take this node out of a working cluster, and begin a second cluster beside it.
 		return true
@@ -286,5 +288,5 @@ func (r *recovery) mustDecline(from coterie.NodeID, m *message) bool {
 	}
 	// Suppose that this node has accepted values since its report. The snapshot lacks them, or would continue with them.
 	// Acknowledged writes could be lost, or two histories could mix.
-	return m.snapshotReady && r.log.last() >= m.through
+	return m.snapshotReady && r.state.log.last() >= m.through
 }

@@ -17,11 +17,11 @@ func TestCrashInARecoveryLeavesNoValueUnderTheFormerIdentity(t *testing.T) {
 	before := len(n.journal)
 	n.UnsafeRecover(n.now, 1, []coterie.NodeID{"a"})
 	n.pass(4 * time.Second)
-	require.EqualValues(t, 2, n.chosen)
+	require.EqualValues(t, 2, n.state.chosen)
 	require.Contains(t, n.Metrics().Problem, "a recovery waits for the snapshot of a")
 	for whole := n.journal; before <= len(whole); before++ {
 		n.journal = slices.Clone(whole[:before])
 		n.crash()
-		require.True(t, n.chosen == 0 || n.admission.folder.Group != cluster, "after %d records", before)
+		require.True(t, n.state.chosen == 0 || n.admission.folder.Group != cluster, "after %d records", before)
 	}
 }

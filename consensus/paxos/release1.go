@@ -16,7 +16,9 @@ func (i *identity) allKnowIdentities() bool { return i.peers.All(greeting.Versio
 // mayHaveRelease1 reports whether the leader must wait with the identity. Only a cluster that had a log before can be that old.
 //
 // Suppose that a and b are upgraded, and choose an identity. Every message then names it, and c on release 1 can read none of them.
-func (i *identity) mayHaveRelease1() bool { return i.lead.inherited > 0 && !i.allKnowIdentities() }
+func (i *identity) mayHaveRelease1() bool {
+	return i.state.lead.inherited > 0 && !i.allKnowIdentities()
+}
 
 // pastRelease1 reports whether the sender of a message has saved an identity, so that this node may save one too.
 func (i *identity) pastRelease1(from coterie.NodeID, m *message) bool {
@@ -27,7 +29,7 @@ func (i *identity) pastRelease1(from coterie.NodeID, m *message) bool {
 // joinRelease1 lets a joining node vote once it has slots from a cluster without any identity, as a restart would.
 // Such a cluster cannot recognise lost disks, and the node cannot save that it is unsure.
 func (i *identity) joinRelease1() {
-	if i.folder.unsure && i.folder.Starts == 0 && i.cfg.Join && i.chosen > 0 {
+	if i.folder.unsure && i.folder.Starts == 0 && i.state.cfg.Join && i.state.chosen > 0 {
 		i.folder.unsure = false
 		i.introduce()
 	}
@@ -47,10 +49,10 @@ func (i *identity) noteAlpha(slot uint64) {
 	if i.folder.alpha != 0 {
 		return
 	}
-	s, e := i.log.at(slot)
-	m := message{kind: kindChosen, ballot: i.promised, first: slot, alpha: uint64(i.cfg.Alpha), count: 1}
-	m.body = appendOlder(nil, e, i.log.ballot(s.origin))
-	i.save(m.encode(nil), slot)
+	s, e := i.state.log.at(slot)
+	m := message{kind: kindChosen, ballot: i.state.promised, first: slot, alpha: uint64(i.state.cfg.Alpha), count: 1}
+	m.body = appendOlder(nil, e, i.state.log.ballot(s.origin))
+	i.state.save(m.encode(nil), slot)
 }
 
 // holdsAlpha reports whether a run of slots may be the record of noteAlpha.

@@ -25,7 +25,7 @@ type renewal struct {
 }
 
 func (r *renewal) restart(members map[coterie.NodeID]greeting.ID) {
-	*r = renewal{identity: r.identity, unsure: members, since: r.now}
+	*r = renewal{identity: r.identity, unsure: members, since: r.state.now}
 }
 
 // covers reports whether this renewal can restore the disks of these incarnations.
@@ -42,7 +42,7 @@ func (r *renewal) covers(incarnations map[coterie.NodeID]greeting.ID) bool {
 
 // proceed takes the next step of a renewal, at each heartbeat.
 func (r *renewal) proceed() {
-	if !r.cfg.driven || r.proposed || !r.lead.membersStable() {
+	if !r.state.cfg.driven || r.proposed || !r.state.lead.membersStable() {
 		return
 	}
 	present := r.unsureMembers()
@@ -55,9 +55,9 @@ func (r *renewal) proceed() {
 	// Before the renewal is chosen, no slot bounds the votes of the former disk. The member could hide a chosen value, see restoresDisk.
 	case r.from != 0:
 		for _, id := range slices.Sorted(maps.Keys(present)) {
-			r.net.send(id, &message{kind: kindDiskRestored, ballot: r.candidacy.ballot, chosen: r.from - 1, incarnation: present[id]})
+			r.state.net.send(id, &message{kind: kindDiskRestored, ballot: r.state.candidacy.ballot, chosen: r.from - 1, incarnation: present[id]})
 		}
-	case r.now-r.since < r.cfg.ElectionTimeout: // a late initial voter needs only the greetings
+	case r.state.now-r.since < r.state.cfg.ElectionTimeout: // a late initial voter needs only the greetings
 	case r.allKnowRenewals():
 		r.propose(present)
 	}
@@ -67,12 +67,12 @@ func (r *renewal) proceed() {
 func (r *renewal) propose(incarnations map[coterie.NodeID]greeting.ID) {
 	r.unsure = incarnations
 	r.proposed = true
-	value := appendMembers(nil, r.confs.newest().members)
+	value := appendMembers(nil, r.state.confs.newest().members)
 	for _, id := range slices.Sorted(maps.Keys(incarnations)) {
 		g, _ := r.peers.Find(id)
 		value = wire.AppendUint64(wire.AppendString(value, id), uint64(g.Disk))
 	}
-	r.lead.enqueueInternal(value)
+	r.state.lead.enqueueInternal(value)
 }
 
 // noteChosen takes the configuration that this leader has proposed.
@@ -86,7 +86,7 @@ func (r *renewal) noteChosen(conf *configuration) {
 
 // unsureMembers returns the incarnation of each member of this cluster that only learns.
 func (r *renewal) unsureMembers() (found map[coterie.NodeID]greeting.ID) {
-	for _, m := range r.confs.newest().members {
+	for _, m := range r.state.confs.newest().members {
 		g, _ := r.peers.Find(m.ID)
 		if !r.says(m.ID, unsure) || g.Group == 0 || r.peers.Refusal(m.ID) != nil {
 			continue
@@ -111,7 +111,7 @@ func (r *renewal) unsureMembers() (found map[coterie.NodeID]greeting.ID) {
 // Suppose that the new disk of b helps to choose x, and b then returns on its former disk. Its promise would hide x.
 func (i *identity) retireDisks(slot uint64, value []byte) {
 	r := wire.NewReader(value)
-	if len(value) == 0 || !i.booted() || len(readMembers(&r)) == 0 {
+	if len(value) == 0 || !i.state.booted() || len(readMembers(&r)) == 0 {
 		return
 	}
 	for r.Err() == nil && r.Len() > 0 {
@@ -123,11 +123,11 @@ func (i *identity) retireDisks(slot uint64, value []byte) {
 
 // noteRenewal takes a renewal that was chosen in a slot, before it is adopted.
 func (a *admission) noteRenewal(slot uint64, conf *configuration) {
-	s, e := a.log.at(slot)
+	s, e := a.state.log.at(slot)
 	a.retireDisks(slot, e.Command)
 	switch {
-	case a.candidacy == nil:
-	case a.ballotSurvivesRenewal(a.log.ballot(s.origin)):
+	case a.state.candidacy == nil:
+	case a.ballotSurvivesRenewal(a.state.log.ballot(s.origin)):
 		a.renewal.noteChosen(conf)
 	default:
 		a.server.becomeFollower("")
@@ -140,12 +140,12 @@ func (a *admission) noteRenewal(slot uint64, conf *configuration) {
 // Suppose that b promises ballot 9 to c, and is wiped. The leader of ballot 8 renews the disk, and gets x chosen with the vote of b.
 // If c still counted the old promise, it could complete phase 1 without hearing of x.
 func (a *admission) ballotSurvivesRenewal(origin Ballot) bool {
-	return a.lead != nil && origin == a.lead.ballot
+	return a.state.lead != nil && origin == a.state.lead.ballot
 }
 
 // handleDiskRestored ends the loss of this node's disk.
 func (a *admission) handleDiskRestored(from coterie.NodeID, m *message) {
-	a.seeRound(m.ballot)
+	a.state.seeRound(m.ballot)
 	if a.abstains() && a.group() != 0 && a.restoresDisk(from, m) {
 		a.disk.proveDisk(m.chosen)
 	}
@@ -157,11 +157,11 @@ func (i *identity) restoresDisk(from coterie.NodeID, m *message) bool {
 	case m.incarnation != i.folder.Incarnations[0]:
 		// Suppose that b is restored, accepts x, and is wiped again. A late copy of the message would let b vote without x.
 		return false
-	case from != i.leader || m.ballot != i.promised:
+	case from != i.state.leader || m.ballot != i.state.promised:
 		// Suppose that the leader of ballot 8 rests on the promise of the former disk. Without that promise, b could vote in ballot 7.
 		// Both ballots could then choose their own values.
 		return false
 	}
 	// Suppose that the former disk has helped to choose x in slot 7. Until b has learned that slot, its promise would hide x.
-	return i.chosen >= m.chosen
+	return i.state.chosen >= m.chosen
 }

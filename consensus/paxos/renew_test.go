@@ -30,7 +30,7 @@ func TestAcceptorOfARenewalRefusesTheFormerDisk(t *testing.T) {
 func TestPromiseOfALostDiskDoesNotOutliveItsRenewal(t *testing.T) {
 	for _, delayed := range []bool{false, true} {
 		n := newLone(t, "a", "b", "c", "d", "e")
-		n.highestRound = leaderB.Round
+		n.state.highestRound = leaderB.Round
 		promise := promiseOf(n.candidate("d", "e"), 1, Ballot{}, "")
 		if !delayed {
 			n.receive("e", promise)

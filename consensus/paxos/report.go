@@ -77,17 +77,17 @@ type diagnosis struct {
 
 // hear notes a message of a node.
 func (d *diagnosis) hear(from coterie.NodeID) {
-	if d.leader == "" && d.confs.newest().has(from) {
-		d.roll.Hear(d.now, from)
+	if d.state.leader == "" && d.state.confs.newest().has(from) {
+		d.roll.Hear(d.state.now, from)
 	}
 }
 
 func (d *diagnosis) reportLeaderless() {
-	d.countPoll()
-	if d.cfg.driven && d.polls >= 4 && bits.OnesCount64(d.polls) == 1 {
-		d.out.Emit(leaderless(d.problem()))
-		if m, ok := d.ownAddress(d.nextBallot()); ok {
-			d.net.toMembers(&m) // a wiped initial voter needs it to report a conflict
+	d.state.countPoll()
+	if d.state.cfg.driven && d.state.polls >= 4 && bits.OnesCount64(d.state.polls) == 1 {
+		d.state.out.Emit(leaderless(d.problem()))
+		if m, ok := d.state.ownAddress(d.state.nextBallot()); ok {
+			d.state.net.toMembers(&m) // a wiped initial voter needs it to report a conflict
 		}
 	}
 }
@@ -95,26 +95,26 @@ func (d *diagnosis) reportLeaderless() {
 // problem explains why this node has no leader, or that two clusters claim one node. Otherwise it returns "".
 func (d *diagnosis) problem() string {
 	switch {
-	case !d.booted():
+	case !d.state.booted():
 		return ""
-	case d.leader != "" && d.polls < 4:
+	case d.state.leader != "" && d.state.polls < 4:
 		return d.conflict.Problem(d.peers, d.group())
 	case d.recovery.frozen():
-		source := cmp.Or(d.recovery.participation.from, d.cfg.ID)
+		source := cmp.Or(d.recovery.participation.from, d.state.cfg.ID)
 		return fmt.Sprintf("recovery is waiting for a snapshot from %s: if this persists, check that node's log", source)
-	case !d.member():
+	case !d.state.member():
 		return "this node is not a member: add it with AddVoter or Reconfigure"
 	case d.awaitsInitialVoters() && !d.disk.knowsOfLoss():
 		return "this node is new, and is waiting for the other initial voters: start them, or check their addresses"
 	}
-	lost := func(id coterie.NodeID) bool { return d.says(id, unsure) || (id == d.cfg.ID && d.folder.unsure) }
-	voters := d.active()[0].accepts
-	if isQuorum(voters, slices.DeleteFunc(d.memberIDs(), lost)) {
-		voters = d.active()[0].quorums.Read()
+	lost := func(id coterie.NodeID) bool { return d.says(id, unsure) || (id == d.state.cfg.ID && d.folder.unsure) }
+	voters := d.state.active()[0].accepts
+	if isQuorum(voters, slices.DeleteFunc(d.state.memberIDs(), lost)) {
+		voters = d.state.active()[0].quorums.Read()
 	}
-	return d.roll.Explain(d.now, part.Standstill{
-		Self: d.cfg.ID, Voters: voters, Peers: d.peers, Campaigns: d.polls > 1 && !d.folder.unsure,
-		Timeout: d.cfg.ElectionTimeout,
+	return d.roll.Explain(d.state.now, part.Standstill{
+		Self: d.state.cfg.ID, Voters: voters, Peers: d.peers, Campaigns: d.state.polls > 1 && !d.folder.unsure,
+		Timeout: d.state.cfg.ElectionTimeout,
 		Lost:    lost,
 	})
 }

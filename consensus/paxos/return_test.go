@@ -32,7 +32,7 @@ func TestDeposedLeaderAnswersItsProposals(t *testing.T) {
 	require.Contains(t, n.events, consensus.Committed{Index: 2, Entries: []consensus.Entry{
 		{Term: 9, Command: []byte("y")}, {Term: b.Round, Command: []byte("x")},
 	}})
-	require.EqualValues(t, 2, n.metrics.Rejected)
+	require.EqualValues(t, 2, n.state.metrics.Rejected)
 }
 
 // Only a heartbeat says that the last slot of a ballot is chosen. That slot must not hide the later slots.
@@ -44,7 +44,7 @@ func TestRestartKeepsTheSlotsOfFormerBallots(t *testing.T) {
 	n.receive("b", message{kind: kindAccept, ballot: first, first: 2, chosen: 1})
 	n.receive("b", message{kind: kindPrepare, ballot: second, first: 2, chosen: 1})
 	n.crash()
-	require.EqualValues(t, 1, n.chosen)
+	require.EqualValues(t, 1, n.state.chosen)
 }
 
 // The former members may be gone once the change is done, so the new members must not need them after a restart.
@@ -55,24 +55,24 @@ func TestRestartKeepsAChangeInForce(t *testing.T) {
 	b := n.leads("b")
 	n.reconfigure(5, "a")
 	for range 2 { // the change, and the no-ops behind it
-		n.receive("b", message{kind: kindAccepted, ballot: b, spans: []span{{1, n.log.last()}}})
+		n.receive("b", message{kind: kindAccepted, ballot: b, spans: []span{{1, n.state.log.last()}}})
 	}
 	require.Contains(t, n.events, Done{ID: 5})
 	n.crash()
-	require.Equal(t, []coterie.NodeID{"a"}, n.memberIDs())
+	require.Equal(t, []coterie.NodeID{"a"}, n.state.memberIDs())
 }
 
 // a was down while d was added, and hears from d before it has an address of d.
 func TestLeaderTellsASilentMemberItsAddress(t *testing.T) {
 	d := newLone(t, "d", "a", "b")
 	d.install(Member{"a", "a:1"}, Member{"b", "b:1"}, Member{"d", "d:1"})
-	d.confs[0].from = 50
+	d.state.confs[0].from = 50
 	b := d.candidate("b")
 	d.receive("b", message{kind: kindPromise, willing: true, ballot: b, first: 101, chosen: 100})
 	a := newLone(t, "a", "b", "c")
 	told := map[coterie.NodeID]int{}
 	for range 25 {
-		d.receive("b", message{kind: kindAccepted, ballot: b, round: d.lead.round})
+		d.receive("b", message{kind: kindAccepted, ballot: b, round: d.state.lead.round})
 		d.after(100 * time.Millisecond)
 		for i, m := range d.answers() {
 			if m.kind == kindSnapshot {
@@ -118,7 +118,7 @@ func TestFounderWaitsForAnotherClusterWhileItAnswers(t *testing.T) {
 			continue
 		}
 		pass(10)
-		require.NotNil(t, n.candidacy)
+		require.NotNil(t, n.state.candidacy)
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 
 // messenger encodes and sends the messages of a node. It never writes to the bytes of a message again.
 type messenger struct {
-	*state
+	state *state
 	fit   int    // bounds the encoded values of a message, for a transport that has refused one
 	arena []byte // the memory in which small messages are encoded
 }
@@ -15,21 +15,21 @@ type messenger struct {
 func (n *messenger) limitValues(bytes int) { n.fit = bytes }
 
 // send encodes a message that leaves when the batch is durable.
-func (n *messenger) send(to coterie.NodeID, m *message) { n.out.Send(to, n.encode(m)) }
+func (n *messenger) send(to coterie.NodeID, m *message) { n.state.out.Send(to, n.encode(m)) }
 
 // toMembers sends a message to all other members of the configurations in force.
 func (n *messenger) toMembers(m *message) {
 	payload := n.encode(m)
-	for _, id := range n.memberIDs() {
-		if id != n.cfg.ID {
-			n.out.Send(id, payload)
+	for _, id := range n.state.memberIDs() {
+		if id != n.state.cfg.ID {
+			n.state.out.Send(id, payload)
 		}
 	}
 }
 
 // refuse tells that a higher ballot was promised.
 func (n *messenger) refuse(to coterie.NodeID) {
-	n.send(to, &message{kind: kindRefused, ballot: n.promised, chosen: n.chosen})
+	n.send(to, &message{kind: kindRefused, ballot: n.state.promised, chosen: n.state.chosen})
 }
 
 // arenaSize is the piece of memory that small messages share.
@@ -37,12 +37,12 @@ const arenaSize = 4096
 
 // encode puts a small message, in its envelope, into the arena. Messages share the arena, but no byte of it is used twice.
 func (n *messenger) encode(m *message) []byte {
-	m.group = n.outer.group()
+	m.group = n.state.outer.group()
 	if cap(n.arena)-len(n.arena) < 128 {
 		n.arena = make([]byte, 0, arenaSize)
 	}
 	begin := len(n.arena)
-	b := m.encode(n.outer.envelope(n.arena))
+	b := m.encode(n.state.outer.envelope(n.arena))
 	// The next message would otherwise overwrite this one before it leaves.
 	// Its receiver could count a vote that this node never gave it.
 	if cap(b) == cap(n.arena) {
@@ -53,28 +53,28 @@ func (n *messenger) encode(m *message) []byte {
 
 // report completes an answer with the slots from one on, as many as a message holds, and sends it.
 func (n *messenger) report(to coterie.NodeID, m message, first uint64) {
-	m.group = n.outer.group()
-	m.ballot = n.promised
+	m.group = n.state.outer.group()
+	m.ballot = n.state.promised
 	m.first = first
-	m.chosen = n.chosen
-	m.start = n.log.start
+	m.chosen = n.state.chosen
+	m.start = n.state.log.start
 	// A report without the compacted slots must not count, which the receiver sees from start; see omitsCompacted.
-	if first > n.log.start {
+	if first > n.state.log.start {
 		bytes := 0
-		for i := first; i <= n.log.last(); i++ {
-			s, e := n.log.at(i)
-			full := bytes+len(e.Command) > n.cfg.MaxMessageBytes || len(m.body)+len(e.Command) > n.fit
+		for i := first; i <= n.state.log.last(); i++ {
+			s, e := n.state.log.at(i)
+			full := bytes+len(e.Command) > n.state.cfg.MaxMessageBytes || len(m.body)+len(e.Command) > n.fit
 			if (m.count > 0 && full) || m.count >= 1<<16 {
 				// Without next, the receiver would take the remaining slots for free, and could replace their chosen values.
 				m.next = i
 				break
 			}
 			bytes += len(e.Command)
-			m.body = n.log.appendReport(m.body, s, e)
+			m.body = n.state.log.appendReport(m.body, s, e)
 			m.count++
 		}
 	}
-	n.out.Send(to, m.encode(make([]byte, 0, len(m.body)+128)))
+	n.state.out.Send(to, m.encode(make([]byte, 0, len(m.body)+128)))
 }
 
 // valueBytes is about the size of a value without its command and its ballots.
@@ -86,7 +86,7 @@ func (n *messenger) encodeRun(log *slotLog, k kind, ballot Ballot, first, last u
 	of := log.ballotRef(ballot)
 	for next = first; next <= last; next++ {
 		s, e := log.at(next)
-		if next > first && (bytes+len(e.Command) > n.cfg.MaxMessageBytes || size+len(e.Command) > n.fit) {
+		if next > first && (bytes+len(e.Command) > n.state.cfg.MaxMessageBytes || size+len(e.Command) > n.fit) {
 			break
 		}
 		bytes += len(e.Command)
@@ -100,12 +100,12 @@ func (n *messenger) encodeRun(log *slotLog, k kind, ballot Ballot, first, last u
 
 // encodeSlots encodes the slots from first on and before next, which take about size bytes.
 func (n *messenger) encodeSlots(log *slotLog, k kind, ballot Ballot, first, next uint64, size int) []byte {
-	m := message{kind: k, ballot: ballot, first: first, chosen: n.chosen, count: int(next - first)}
-	if n.lead != nil {
-		m.round = n.lead.round
+	m := message{kind: k, ballot: ballot, first: first, chosen: n.state.chosen, count: int(next - first)}
+	if n.state.lead != nil {
+		m.round = n.state.lead.round
 	}
-	b := n.outer.envelope(make([]byte, 0, greeting.EnvelopeBytes+size+72+len(ballot.Node)))
-	b = m.appendRunHeader(header(b, k, n.outer.group(), ballot))
+	b := n.state.outer.envelope(make([]byte, 0, greeting.EnvelopeBytes+size+72+len(ballot.Node)))
+	b = m.appendRunHeader(header(b, k, n.state.outer.group(), ballot))
 	of := log.ballotRef(ballot)
 	for i := first; i < next; i++ {
 		s, e := log.at(i)

@@ -85,7 +85,7 @@ func (s *snapshotServer) expire(now instant, out *coterie.Outbox) {
 
 // supplier answers the fetchers of other nodes, from the log, the spool or a snapshot. It sends only chosen values.
 type supplier struct {
-	*state
+	state     *state
 	snapshots snapshotServer
 	spool     spooledLog
 }
@@ -96,7 +96,7 @@ func newSupplier(st *state, cfg *Config) supplier {
 
 // tick releases the snapshots and segments that no node asks for any more.
 func (s *supplier) tick() {
-	s.snapshots.expire(s.now, &s.out)
+	s.snapshots.expire(s.state.now, &s.state.out)
 	s.spool.tend()
 }
 
@@ -104,7 +104,7 @@ func (s *supplier) tick() {
 func (s *supplier) handleLearn(from coterie.NodeID, m *message) {
 	switch {
 	// The asker would apply the answer, although a later ballot may replace a value that is only accepted.
-	case m.first > s.chosen || from == s.cfg.ID:
+	case m.first > s.state.chosen || from == s.state.cfg.ID:
 	case m.first > s.spool.logStart():
 		s.spool.noteStraggler(from, m.first-1, 0, "")
 		s.spool.sendChosen(from, m.first, min(m.extraAnswers+1, maxBurst))
@@ -115,17 +115,17 @@ func (s *supplier) handleLearn(from coterie.NodeID, m *message) {
 
 // serve reads a piece of the snapshot that is on its way to the other node, or of the newest.
 func (s *supplier) serve(to coterie.NodeID, slot uint64, offset int64) {
-	of := s.snapshots.choose(s.now, s.base, slot)
+	of := s.snapshots.choose(s.state.now, s.state.base, slot)
 	if of.slot != slot || offset >= of.snapshot.Size {
 		offset = 0
 	}
 	s.spool.noteStraggler(to, of.slot, offset, of.snapshot.Name)
 	// The other node takes the length of the first piece for all pieces.
 	sender := &s.snapshots.sender
-	p, ok := sender.Serve(to, snap.File(of.snapshot), offset, sender.Bytes(to, s.cfg.SnapshotChunkBytes))
+	p, ok := sender.Serve(to, snap.File(of.snapshot), offset, sender.Bytes(to, s.state.cfg.SnapshotChunkBytes))
 	if ok {
-		s.metrics.ChunksSent++
-		s.out.Emit(consensus.ReadChunk{ID: p.ID, Name: p.File.Name, Offset: p.Offset, Limit: p.Length})
+		s.state.metrics.ChunksSent++
+		s.state.out.Emit(consensus.ReadChunk{ID: p.ID, Name: p.File.Name, Offset: p.Offset, Limit: p.Length})
 	}
 }
 
@@ -133,8 +133,8 @@ func (s *supplier) serve(to coterie.NodeID, slot uint64, offset int64) {
 func (s *supplier) shorten(to coterie.NodeID, bytes int) (shorter bool) {
 	sender := &s.snapshots.sender
 	shorter = sender.Refused(to, bytes)
-	s.net.limitValues(sender.Bytes(to, s.net.fit))
-	return shorter && bytes/2 < max(s.cfg.SnapshotChunkBytes, s.cfg.MaxMessageBytes)
+	s.state.net.limitValues(sender.Bytes(to, s.state.net.fit))
+	return shorter && bytes/2 < max(s.state.cfg.SnapshotChunkBytes, s.state.cfg.MaxMessageBytes)
 }
 
 // chunkRead sends a piece that was asked for.
@@ -148,22 +148,22 @@ func (s *supplier) chunkRead(id uint64, data []byte, err error) {
 	if !ok {
 		return
 	}
-	current := p.File.Name == s.base.snapshot.Name
+	current := p.File.Name == s.state.base.snapshot.Name
 	former := s.snapshots.find(p.File.Name)
 	switch {
 	case err != nil || len(data) == 0: // damaged or gone: the other node asks again, and gets the newest snapshot
 		if !replica.IsStub(p.File.Name) {
-			s.metrics.ChunkErrors++
+			s.state.metrics.ChunkErrors++
 		}
 		if current {
-			s.markBaseDamaged() // the driver writes a replacement
+			s.state.markBaseDamaged() // the driver writes a replacement
 		}
 		if former >= 0 {
-			s.snapshots.release(&s.out, former)
+			s.snapshots.release(&s.state.out, former)
 		}
 	// A piece must name the slot and the members of its own snapshot. With another slot, the receiver would skip or repeat writes.
 	case current:
-		s.sendPiece(p, s.base, s.savedConfs(s.base.slot), data)
+		s.sendPiece(p, s.state.base, s.state.savedConfs(s.state.base.slot), data)
 	case former >= 0:
 		s.sendPiece(p, s.snapshots.former[former].base, s.snapshots.former[former].confs, data)
 	}
@@ -171,24 +171,24 @@ func (s *supplier) chunkRead(id uint64, data []byte, err error) {
 
 func (s *supplier) sendPiece(p snap.Piece, of base, confs []savedConf, data []byte) {
 	m := message{
-		kind: kindSnapshot, group: s.outer.group(), ballot: s.promised, through: of.slot, confs: confs, snap: of.snapshot,
+		kind: kindSnapshot, group: s.state.outer.group(), ballot: s.state.promised, through: of.slot, confs: confs, snap: of.snapshot,
 		offset: uint64(p.Offset), body: data,
 	}
-	s.out.Send(p.To, m.encode(make([]byte, 0, len(data)+512)))
+	s.state.out.Send(p.To, m.encode(make([]byte, 0, len(data)+512)))
 }
 
 // tail returns the slot after which the log is kept, for a snapshot that ends with index. The new snapshot replaces a
 // snapshot that ends with the slot fetched. Another node may be about to ask for the slots after fetched.
 func (s *supplier) tail(index, fetched uint64) uint64 {
-	after := index - min(index, uint64(max(s.cfg.TrailingEntries, 0)))
-	bytes := s.cfg.TrailingBytes
-	if s.snapshots.servesBase(s.now) && !s.cfg.driven { // a Node has the spool
+	after := index - min(index, uint64(max(s.state.cfg.TrailingEntries, 0)))
+	bytes := s.state.cfg.TrailingBytes
+	if s.snapshots.servesBase(s.state.now) && !s.state.cfg.driven { // a Node has the spool
 		after = min(after, fetched)
 		bytes *= 4
 	}
 	start := index
-	for start > max(after, s.log.start) {
-		_, e := s.log.at(start)
+	for start > max(after, s.state.log.start) {
+		_, e := s.state.log.at(start)
 		bytes -= len(e.Command)
 		if bytes < 0 {
 			break

@@ -17,7 +17,7 @@ import (
 //	new members       server.adoptChosen, leadership.proposable    reconfigure.go, phase2.go
 //	reads and leases  leadership.read, acceptor.owesLease          read.go, acceptor.go
 type server struct {
-	*state
+	state    *state
 	acceptor acceptor
 	fetcher  fetcher
 	supplier supplier
@@ -37,17 +37,17 @@ func newServer(st *state, cfg *Config) server {
 
 // restore sets the volatile state after the replay.
 func (s *server) restore() {
-	s.supplier.spool.noteSnapshot(s.base.snapshot)
-	s.endReplay()
+	s.supplier.spool.noteSnapshot(s.state.base.snapshot)
+	s.state.endReplay()
 	// The state machine would otherwise apply the log without the writes in the snapshot.
-	if s.base.snapshot.Name != "" {
-		s.out.Emit(consensus.Installed{Index: s.base.slot, Snapshot: s.base.snapshot})
+	if s.state.base.snapshot.Name != "" {
+		s.state.out.Emit(consensus.Installed{Index: s.state.base.slot, Snapshot: s.state.base.snapshot})
 	}
-	s.reads = forwardedReads{state: s.state, ask: part.NewQuestions(s.rand.Uint64())}
+	s.reads = forwardedReads{state: s.state, ask: part.NewQuestions(s.state.rand.Uint64())}
 	s.configured()
 	s.advance()
-	if s.cfg.driven {
-		s.book.locateAll(s.now, &s.out, s.confs)
+	if s.state.cfg.driven {
+		s.book.locateAll(s.state.now, &s.state.out, s.state.confs)
 	}
 }
 
@@ -56,15 +56,15 @@ func (s *server) beginFollowing() {
 	s.becomeFollower("")
 	// With other members, an early ballot could break a lease that rests on this node; see assumeLeaderAtStart.
 	// A leader that has handed over to this node may have such a lease too.
-	followed := !s.promised.IsZero() && s.promised.Node != s.cfg.ID
-	if ids := s.memberIDs(); len(ids) == 1 && ids[0] == s.cfg.ID && !followed {
-		s.timer.fireAt(s.now) // no other node can lead
+	followed := !s.state.promised.IsZero() && s.state.promised.Node != s.state.cfg.ID
+	if ids := s.state.memberIDs(); len(ids) == 1 && ids[0] == s.state.cfg.ID && !followed {
+		s.state.timer.fireAt(s.state.now) // no other node can lead
 	}
 }
 
 // step hands a message that counts to its part of the protocol.
 func (s *server) step(from coterie.NodeID, m *message, payload []byte) {
-	s.seeRound(m.ballot)
+	s.state.seeRound(m.ballot)
 	switch m.kind {
 	case kindPrepare:
 		s.handlePrepare(from, m)
@@ -92,13 +92,13 @@ func (s *server) step(from coterie.NodeID, m *message, payload []byte) {
 
 func (s *server) tick() {
 	switch {
-	case s.lead != nil:
-		s.lead.tick()
+	case s.state.lead != nil:
+		s.state.lead.tick()
 	// A candidate promises its own ballot. An earlier campaign could break the lease that rests on this node, see owesLease.
-	case s.now >= s.timer.due:
+	case s.state.now >= s.state.timer.due:
 		s.campaign()
-	case s.candidacy != nil:
-		s.candidacy.repeatPrepare()
+	case s.state.candidacy != nil:
+		s.state.candidacy.repeatPrepare()
 	}
 	s.fetcher.tick()
 	s.supplier.tick()
@@ -107,30 +107,30 @@ func (s *server) tick() {
 
 // flush ends a batch.
 func (s *server) flush() {
-	if s.lead != nil {
-		s.lead.propose()
+	if s.state.lead != nil {
+		s.state.lead.propose()
 	}
 	if s.acceptor.ack.due {
 		s.acceptor.flushAck()
 	}
 	s.reads.flush()
 	// After a restart without this record, the node could accept a lower ballot, see state.promise.
-	if s.records.promiseUnsaved {
-		s.saveState()
+	if s.state.records.promiseUnsaved {
+		s.state.saveState()
 	}
-	s.metrics.Committed += s.delivery.emit(&s.out, &s.log, s.chosen, s.cfg.MaxUnapplied)
+	s.state.metrics.Committed += s.state.delivery.emit(&s.state.out, &s.state.log, s.state.chosen, s.state.cfg.MaxUnapplied)
 	s.flushBook()
-	s.delivery.emitLeader(&s.out, consensus.Leader{ID: s.leader, Term: s.promised.Round})
+	s.state.delivery.emitLeader(&s.state.out, consensus.Leader{ID: s.state.leader, Term: s.state.promised.Round})
 }
 
 // due returns when the next tick has work.
 func (s *server) due() instant {
-	at := s.timer.due
+	at := s.state.timer.due
 	switch {
-	case s.lead != nil:
-		at = min(s.lead.beatDue, s.lead.contact.Until)
-	case s.candidacy != nil:
-		at = min(at, s.candidacy.retry)
+	case s.state.lead != nil:
+		at = min(s.state.lead.beatDue, s.state.lead.contact.Until)
+	case s.state.candidacy != nil:
+		at = min(at, s.state.candidacy.retry)
 	}
 	return min(at, s.reads.ask.Due, s.fetcher.due, s.supplier.snapshots.due())
 }
@@ -138,19 +138,19 @@ func (s *server) due() instant {
 // becomeFollower gives up whatever ballot this node had. Proposals that were never sent are taken back. Proposals that
 // were sent and are not chosen yet have an unknown outcome.
 func (s *server) becomeFollower(leader coterie.NodeID) {
-	l := s.lead
-	s.setFollower(leader)
+	l := s.state.lead
+	s.state.setFollower(leader)
 	if l != nil {
-		s.timer.noteContact(l.contact.At)
+		s.state.timer.noteContact(l.contact.At)
 		l.stepDown()
 		s.supplier.spool.tend()
 	}
-	s.timer.randomize(s.now, &s.rand)
+	s.state.timer.randomize(s.state.now, &s.state.rand)
 }
 
 // resign ends a leadership that lacks a quorum.
 func (s *server) resign() {
-	s.metrics.Resigned++
+	s.state.metrics.Resigned++
 	s.becomeFollower("")
 }
 
@@ -158,22 +158,22 @@ func (s *server) resign() {
 func (s *server) heardLeader(from coterie.NodeID) {
 	// The answer grants a lease. If this node went on with its poll, or still exempted the former leader, it could break
 	// the lease; see owesLease.
-	if s.leader != from || s.candidacy != nil {
+	if s.state.leader != from || s.state.candidacy != nil {
 		s.becomeFollower(from)
 	}
-	s.timer.hearLeader(s.now)
-	if s.timer.leaderLasts() {
-		s.noteWorkingLeader()
+	s.state.timer.hearLeader(s.state.now)
+	if s.state.timer.leaderLasts() {
+		s.state.noteWorkingLeader()
 	}
 	s.supplier.spool.tend() // a follower has no Ticks
 }
 
 // becomeLeader begins phase 2.
 func (s *server) becomeLeader() {
-	s.setLeader(newLeadership(s.state))
-	s.timer.stop()
+	s.state.setLeader(newLeadership(s.state))
+	s.state.timer.stop()
 	s.fetcher.recv.end()
-	s.metrics.Elections++
-	s.lead.rebuildPeers()
-	s.outer.elected()
+	s.state.metrics.Elections++
+	s.state.lead.rebuildPeers()
+	s.state.outer.elected()
 }

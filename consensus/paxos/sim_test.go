@@ -226,12 +226,12 @@ func (s *simCluster) check() error {
 		} else if g != 0 {
 			group = g
 		}
-		if c := n.core; c.chosen > n.seen && s.Up(id) {
-			for i := max(n.seen, c.log.start) + 1; i <= c.chosen; i++ {
-				slot, e := c.log.at(i)
-				s.decide(n, i, decision{c.log.ballot(slot.origin), contentOf(e)})
+		if c := n.core; c.state.chosen > n.seen && s.Up(id) {
+			for i := max(n.seen, c.state.log.start) + 1; i <= c.state.chosen; i++ {
+				slot, e := c.state.log.at(i)
+				s.decide(n, i, decision{c.state.log.ballot(slot.origin), contentOf(e)})
 			}
-			n.seen = c.chosen
+			n.seen = c.state.chosen
 		}
 	}
 	return s.Failed()
@@ -240,7 +240,7 @@ func (s *simCluster) check() error {
 // target is the node that a client turns to: mostly one that believes to lead.
 func (s *simCluster) target() *simNode { return s.nodes[s.Target(s.leads)] }
 
-func (s *simCluster) leads(id coterie.NodeID) bool { return s.nodes[id].core.lead != nil }
+func (s *simCluster) leads(id coterie.NodeID) bool { return s.nodes[id].core.state.lead != nil }
 
 // write proposes a new value of a register, or adds one to the counter.
 func (s *simCluster) write() {
@@ -349,7 +349,7 @@ func (s *simCluster) disturb() {
 // caughtUp reports whether every member has all that is decided.
 func (s *simCluster) caughtUp() bool {
 	last := uint64(len(s.decided) - 1)
-	for _, id := range s.furthest().memberIDs() {
+	for _, id := range s.furthest().state.memberIDs() {
 		if s.nodes[id].emitted < last {
 			return false
 		}
@@ -361,7 +361,7 @@ func (s *simCluster) caughtUp() bool {
 func (s *simCluster) furthest() *Core {
 	best := s.nodes[s.IDs[0]].core
 	for _, id := range s.IDs {
-		if c := s.nodes[id].core; c.chosen > best.chosen {
+		if c := s.nodes[id].core; c.state.chosen > best.state.chosen {
 			best = c
 		}
 	}
@@ -372,16 +372,17 @@ func (s *simCluster) describe() string {
 	text := fmt.Sprint("decided ", len(s.decided)-1)
 	for _, id := range s.IDs {
 		c := s.nodes[id].core
-		text += fmt.Sprintf("\n%s: promised %v leader %q log %d..%d base %d chosen %d emitted %d wants %d", id, c.promised, c.leader,
-			c.log.start, c.log.last(), c.base.slot, c.chosen, c.delivery.emitted, c.server.fetcher.through)
+		text += fmt.Sprintf("\n%s: promised %v leader %q log %d..%d base %d chosen %d emitted %d wants %d", id, c.state.promised, c.state.leader,
+			c.state.log.start, c.state.log.last(), c.state.base.slot, c.state.chosen, c.state.delivery.emitted, c.server.fetcher.through)
 		text += fmt.Sprintf("\n   cluster %v unsure %t verdicts %v", c.admission.group(), c.admission.abstains(), c.admission.disk.met)
-		if c.candidacy != nil {
-			text += fmt.Sprintf("\n   bid %v poll %t last %d promises %v", c.candidacy.ballot, c.candidacy.poll, c.candidacy.last, c.candidacy.promises)
+		if c.state.candidacy != nil {
+			text += fmt.Sprintf("\n   bid %v poll %t last %d promises %v",
+				c.state.candidacy.ballot, c.state.candidacy.poll, c.state.candidacy.last, c.state.candidacy.promises)
 		}
-		if c.lead != nil {
-			text += fmt.Sprintf("\n   next %d inherited %d queue %d", c.lead.next, c.lead.inherited, len(c.lead.queue))
+		if c.state.lead != nil {
+			text += fmt.Sprintf("\n   next %d inherited %d queue %d", c.state.lead.next, c.state.lead.inherited, len(c.state.lead.queue))
 		}
-		for _, conf := range c.confs {
+		for _, conf := range c.state.confs {
 			text += fmt.Sprintf("\n   from %d %v", conf.from, conf.members)
 		}
 	}

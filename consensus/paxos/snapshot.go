@@ -67,14 +67,14 @@ func (f *fetcher) takePiece(from coterie.NodeID, m *message) {
 			}
 			return
 		}
-		r.begin(m, f.cfg.Seed)
+		r.begin(m, f.state.cfg.Seed)
 		// The Receiver waits at most eight times as long. If it waited longer, another node would be asked, which may have
 		// another snapshot.
-		r.Pull(f.now, len(m.body), f.cfg.ElectionTimeout/8)
+		r.Pull(f.state.now, len(m.body), f.state.cfg.ElectionTimeout/8)
 	}
-	f.heard = f.now
+	f.heard = f.state.now
 	f.left = 0
-	added := r.Add(f.now, int64(m.offset), m.body)
+	added := r.Add(f.state.now, int64(m.offset), m.body)
 	if added {
 		f.writePiece()
 	} else {
@@ -86,14 +86,14 @@ func (f *fetcher) takePiece(from coterie.NodeID, m *message) {
 func (f *fetcher) fetch() {
 	r := &f.recv
 	if r.Written() > 0 { // else the first piece is being written
-		for offset, _, ok := r.Ask(f.now); ok; offset, _, ok = r.Ask(f.now) {
-			f.metrics.Learns++
-			f.net.send(f.from, &message{
-				kind: kindLearn, ballot: f.promised, first: f.chosen + 1, through: r.base.slot, offset: uint64(offset),
+		for offset, _, ok := r.Ask(f.state.now); ok; offset, _, ok = r.Ask(f.state.now) {
+			f.state.metrics.Learns++
+			f.state.net.send(f.from, &message{
+				kind: kindLearn, ballot: f.state.promised, first: f.state.chosen + 1, through: r.base.slot, offset: uint64(offset),
 			})
 		}
 	}
-	f.due = f.now + f.cfg.ElectionTimeout
+	f.due = f.state.now + f.state.cfg.ElectionTimeout
 	if at, ok := r.Due(); ok {
 		f.due = at
 	}
@@ -104,7 +104,7 @@ func (f *fetcher) writePiece() {
 	r := &f.recv
 	offset, data, ok := r.Next()
 	if ok {
-		f.out.Emit(consensus.WriteChunk{ID: r.ID, Snapshot: r.base.snapshot, Offset: offset, Data: data})
+		f.state.out.Emit(consensus.WriteChunk{ID: r.ID, Snapshot: r.base.snapshot, Offset: offset, Data: data})
 	}
 }
 
@@ -115,13 +115,13 @@ func (f *fetcher) pieceWritten(id uint64, err error) (complete bool) {
 	if r.ID != id || !r.Writing() {
 		return false
 	}
-	f.heard = f.now // the sender is not to blame for the time that the write took
-	complete = r.Wrote(f.now, err)
+	f.heard = f.state.now // the sender is not to blame for the time that the write took
+	complete = r.Wrote(f.state.now, err)
 	// The file lacks a piece or is damaged, so it must not replace the log.
 	if err != nil {
-		f.metrics.ChunkErrors++
+		f.state.metrics.ChunkErrors++
 		r.end()
-		f.due = f.now + f.cfg.ElectionTimeout // without a pause, a full disk would be refilled at the network's speed
+		f.due = f.state.now + f.state.cfg.ElectionTimeout // without a pause, a full disk would be refilled at the network's speed
 		return false
 	}
 	if !complete {
@@ -136,7 +136,7 @@ func (f *fetcher) pieceWritten(id uint64, err error) (complete bool) {
 //
 // Suppose that the leader a has proposed x in slot 5, and the snapshot hides that y was chosen there.
 // The next heartbeat of a would say that slot 5 is chosen, and a follower with x would apply x.
-func (s *server) mayInstall(slot uint64) bool { return slot > s.chosen && s.lead == nil }
+func (s *server) mayInstall(slot uint64) bool { return slot > s.state.chosen && s.state.lead == nil }
 
 func (s *server) handleSnapshot(from coterie.NodeID, m *message) {
 	switch {
@@ -165,32 +165,32 @@ func (s *server) install() {
 	r := s.fetcher.recv
 	s.fetcher.recv.end()
 	if !s.mayInstall(r.base.slot) {
-		s.out.Emit(consensus.Superseded{Name: r.base.snapshot.Name})
+		s.state.out.Emit(consensus.Superseded{Name: r.base.snapshot.Name})
 		return
 	}
-	confs, err := s.restoreConfs(r.confs)
+	confs, err := s.state.restoreConfs(r.confs)
 	// Without the members of the snapshot, this node would count the wrong quorums; see countVotes.
 	if err != nil {
-		s.metrics.ChunkErrors++
-		s.out.Emit(consensus.Superseded{Name: r.base.snapshot.Name})
+		s.state.metrics.ChunkErrors++
+		s.state.out.Emit(consensus.Superseded{Name: r.base.snapshot.Name})
 		return
 	}
-	old := s.base
-	oldConfs := s.savedConfs(old.slot)
-	s.discardThrough(r.base.slot)
+	old := s.state.base
+	oldConfs := s.state.savedConfs(old.slot)
+	s.state.discardThrough(r.base.slot)
 	s.supplier.spool.Clear()
 	s.supplier.spool.noteSnapshot(r.base.snapshot)
 	// The ballot could count the promise of a lost disk, see ballotSurvivesRenewal.
-	if s.candidacy != nil {
+	if s.state.candidacy != nil {
 		s.becomeFollower("") // the snapshot may hide a renewal
 	}
-	s.setBase(r.base, confs)
-	s.resumeAtBase()
-	s.outer.installing(r.group)
-	s.saveBase()
-	s.metrics.Installs++
-	s.out.Emit(consensus.Installed{Index: r.base.slot, Snapshot: r.base.snapshot})
-	s.supplier.snapshots.retire(s.now, &s.out, old, oldConfs)
+	s.state.setBase(r.base, confs)
+	s.state.resumeAtBase()
+	s.state.outer.installing(r.group)
+	s.state.saveBase()
+	s.state.metrics.Installs++
+	s.state.out.Emit(consensus.Installed{Index: r.base.slot, Snapshot: r.base.snapshot})
+	s.supplier.snapshots.retire(s.state.now, &s.state.out, old, oldConfs)
 	s.book.setSource(s.fetcher.from)
 	s.configured()
 	s.advance()
@@ -201,7 +201,7 @@ func (s *server) install() {
 
 // useSnapshot makes a snapshot of this node the base. The caller compacts the log, and saves the base.
 func (s *server) useSnapshot(slot uint64, snapshot consensus.Snapshot) {
-	s.rebase(slot, snapshot)
+	s.state.rebase(slot, snapshot)
 	s.supplier.spool.noteSnapshot(snapshot)
 }
 
@@ -210,6 +210,6 @@ func (s *server) compact(former uint64) {
 	if s.fetcher.recv.base.known {
 		s.supplier.spool.forgetStragglers() // the driver writes one file at a time, and the incoming snapshot replaces this log
 	}
-	s.supplier.spool.cutLogThrough(s.supplier.tail(s.base.slot, former))
-	s.saveBase()
+	s.supplier.spool.cutLogThrough(s.supplier.tail(s.state.base.slot, former))
+	s.state.saveBase()
 }

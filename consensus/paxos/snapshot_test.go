@@ -112,8 +112,8 @@ func compacting(t *testing.T) *lone {
 func (n *lone) compactAs(name string, e consensus.Entry) {
 	n.t.Helper()
 	n.teach(e)
-	n.Applied(n.now, n.chosen)
-	n.Compact(n.now, n.chosen, consensus.Snapshot{Name: name, Size: 4, Checksum: 1})
+	n.Applied(n.now, n.state.chosen)
+	n.Compact(n.now, n.state.chosen, consensus.Snapshot{Name: name, Size: 4, Checksum: 1})
 }
 
 func TestReplacedSnapshotStaysOnlyWhileANodeFetchesIt(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 // spooledLog continues the log backwards, on the disk, for the nodes that learn from this node. A Core without a Node has none.
 // The spool ends where the log in memory starts.
 type spooledLog struct {
-	*state
+	state *state
 	part.Spool
 	machine    part.State
 	stragglers map[coterie.NodeID]*straggler
@@ -48,7 +48,7 @@ type straggler struct {
 // stragglerTimeouts is for how many election time-outs a straggler may be silent, for example during a restart.
 const stragglerTimeouts = 30
 
-func (s *spooledLog) logStart() uint64 { return s.Start(s.log.start) }
+func (s *spooledLog) logStart() uint64 { return s.Start(s.state.log.start) }
 
 func (s *spooledLog) noteSnapshot(snapshot consensus.Snapshot) { s.machine.Note(snapshot) }
 
@@ -57,7 +57,7 @@ func (s *spooledLog) forgetStragglers() { clear(s.stragglers) }
 // noteStraggler takes a question for slots, or for the named snapshot.
 // The wait for a whole snapshot counts as progress, because the straggler is not to blame for it.
 func (s *spooledLog) noteStraggler(id coterie.NodeID, after uint64, offset int64, snapshot string) {
-	if !s.cfg.driven {
+	if !s.state.cfg.driven {
 		return
 	}
 	p := s.stragglers[id]
@@ -66,11 +66,11 @@ func (s *spooledLog) noteStraggler(id coterie.NodeID, after uint64, offset int64
 		s.stragglers[id] = p
 	}
 	if after > p.after || offset > p.offset || replica.IsStub(snapshot) {
-		p.advanced = s.now
+		p.advanced = s.state.now
 	}
 	p.after = after
 	p.offset = offset
-	p.asked = s.now
+	p.asked = s.state.now
 	p.fetched = p.fetched || snapshot != ""
 }
 
@@ -79,14 +79,14 @@ func (s *spooledLog) noteStraggler(id coterie.NodeID, after uint64, offset int64
 func (s *spooledLog) need() (after uint64, deserving coterie.NodeID) {
 	after = math.MaxUint64
 	for id, p := range s.stragglers {
-		if s.now-p.asked > stragglerTimeouts*s.cfg.ElectionTimeout || p.after < s.logStart() || s.hasCaughtUp(id) {
+		if s.state.now-p.asked > stragglerTimeouts*s.state.cfg.ElectionTimeout || p.after < s.logStart() || s.hasCaughtUp(id) {
 			delete(s.stragglers, id)
 			continue
 		}
 		after = min(after, p.after)
 		last, outrun := s.outrun[id]
-		outrun = outrun && last == s.outer.incarnationOf(id)
-		if s.lead != nil && p.fetched && !outrun && s.now-p.advanced <= 3*s.cfg.ElectionTimeout {
+		outrun = outrun && last == s.state.outer.incarnationOf(id)
+		if s.state.lead != nil && p.fetched && !outrun && s.state.now-p.advanced <= 3*s.state.cfg.ElectionTimeout {
 			deserving = max(deserving, id)
 		}
 	}
@@ -96,22 +96,22 @@ func (s *spooledLog) need() (after uint64, deserving coterie.NodeID) {
 // hasCaughtUp reports whether a straggler has stopped asking, and follows the Accepts of this leader.
 func (s *spooledLog) hasCaughtUp(id coterie.NodeID) bool {
 	p := s.stragglers[id]
-	return s.lead != nil && s.now-p.asked > 2*s.cfg.ElectionTimeout && s.lead.knows(id) > max(p.after, s.log.start)
+	return s.state.lead != nil && s.state.now-p.asked > 2*s.state.cfg.ElectionTimeout && s.state.lead.knows(id) > max(p.after, s.state.log.start)
 }
 
 // cutLogThrough releases slots from the memory. The slots that a straggler needs go to the spool.
 func (s *spooledLog) cutLogThrough(through uint64) {
 	after, _ := s.need()
 	s.Release(after)
-	s.Add(max(after, s.log.start), through, func(prev uint64) ([]byte, uint64) {
+	s.Add(max(after, s.state.log.start), through, func(prev uint64) ([]byte, uint64) {
 		last := prev
 		for bytes := 0; last < through && bytes <= s.SegmentBytes(); last++ {
-			_, e := s.log.at(last + 1)
+			_, e := s.state.log.at(last + 1)
 			bytes += len(e.Command) + valueBytes
 		}
-		return s.net.encodeSlots(&s.log, kindChosen, s.promised, prev+1, last+1, s.SegmentBytes()), last
+		return s.state.net.encodeSlots(&s.state.log, kindChosen, s.state.promised, prev+1, last+1, s.SegmentBytes()), last
 	})
-	s.log.compact(through)
+	s.state.log.compact(through)
 	s.tend()
 }
 
@@ -129,7 +129,7 @@ func (s *spooledLog) tend() {
 	outrun := s.Regulate(s.machine, deserving)
 	if outrun {
 		for id := range s.stragglers {
-			s.outrun[id] = s.outer.incarnationOf(id)
+			s.outrun[id] = s.state.outer.incarnationOf(id)
 		}
 	}
 }
@@ -138,7 +138,7 @@ func (s *spooledLog) tend() {
 // The answers end at the last chosen slot. The receiver would apply a later value too, although another ballot may replace it.
 func (s *spooledLog) sendChosen(to coterie.NodeID, first, answers uint64) {
 	var log *slotLog
-	for ; answers > 0 && first <= s.chosen; answers-- {
+	for ; answers > 0 && first <= s.state.chosen; answers-- {
 		if log == nil || first > log.last() {
 			log = s.logWith(first)
 		}
@@ -149,8 +149,8 @@ func (s *spooledLog) sendChosen(to coterie.NodeID, first, answers uint64) {
 			return
 		}
 		var payload []byte
-		payload, first = s.net.encodeRun(log, kindChosen, s.promised, first, min(s.chosen, log.last()))
-		s.out.Send(to, payload)
+		payload, first = s.state.net.encodeRun(log, kindChosen, s.state.promised, first, min(s.state.chosen, log.last()))
+		s.state.out.Send(to, payload)
 	}
 }
 
@@ -168,8 +168,8 @@ func (s *spooledLog) resumeAnswers() {
 
 // logWith returns the log that has a chosen slot, or nil while the disk reads it.
 func (s *spooledLog) logWith(first uint64) *slotLog {
-	if first > s.log.start {
-		return &s.log
+	if first > s.state.log.start {
+		return &s.state.log
 	}
 	data, _ := greeting.Unwrap(s.Get(first))
 	if data == nil {
@@ -177,7 +177,7 @@ func (s *spooledLog) logWith(first uint64) *slotLog {
 	}
 	var m message
 	// The straggler would otherwise apply damaged values as chosen.
-	if err := cmp.Or(m.decode(data, s.promised), m.readValues()); err != nil {
+	if err := cmp.Or(m.decode(data, s.state.promised), m.readValues()); err != nil {
 		panic(fmt.Sprintf("paxos: a segment of the spool has its checksum, but: %v", err))
 	}
 	return logOfRun(&m)

@@ -55,11 +55,11 @@ type Counters struct {
 
 // Metrics returns a copy of the node's counters.
 func (c *Core) Metrics() Metrics {
-	conf := c.confs.newest()
+	conf := c.state.confs.newest()
 	return Metrics{
-		Ballot: c.promised, Leader: c.leader, Leads: c.lead != nil, LastSlot: c.log.last(), FirstSlot: c.log.start + 1,
-		Chosen: c.chosen, Applied: c.delivery.applied, PendingBytes: c.delivery.pending, UnappliedBytes: c.delivery.unapplied.Bytes,
-		Members: slices.Clone(conf.members), MembersFrom: conf.from, Counters: c.metrics,
+		Ballot: c.state.promised, Leader: c.state.leader, Leads: c.state.lead != nil, LastSlot: c.state.log.last(), FirstSlot: c.state.log.start + 1,
+		Chosen: c.state.chosen, Applied: c.state.delivery.applied, PendingBytes: c.state.delivery.pending, UnappliedBytes: c.state.delivery.unapplied.Bytes,
+		Members: slices.Clone(conf.members), MembersFrom: conf.from, Counters: c.state.metrics,
 		Cluster: c.admission.folder.Group.String(), Unsure: c.admission.folder.unsure,
 		SpoolBytes: c.server.supplier.spool.Bytes(), Problem: c.diagnosis.problem(),
 	}
@@ -68,12 +68,12 @@ func (c *Core) Metrics() Metrics {
 // LastContact implements [consensus.Driver.LastContact].
 func (c *Core) LastContact(now time.Time) time.Time {
 	c.enter(now)
-	at := c.server.timer.contact
-	if l := c.lead; l != nil {
+	at := c.server.state.timer.contact
+	if l := c.state.lead; l != nil {
 		at = max(at, l.contact.At)
 	}
 	if at == 0 {
 		return time.Time{}
 	}
-	return now.Add(at - c.now)
+	return now.Add(at - c.state.now)
 }

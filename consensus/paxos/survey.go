@@ -11,7 +11,7 @@ import (
 
 // survey is a call of UnsafeRecover in progress, with the answers of the other members. Its stage never goes back.
 type survey struct {
-	*state
+	state    *state
 	logStart func() uint64 // the last slot that this node can send only in a snapshot
 
 	id        uint64
@@ -42,27 +42,27 @@ func newSurvey(st *state, id uint64, next *configuration, logStart func() uint64
 
 // repeat asks the members and the application again, if that is due.
 func (v *survey) repeat() {
-	if v.now < v.pace.Due() {
+	if v.state.now < v.pace.Due() {
 		return
 	}
-	v.pace.Asked(v.now)
+	v.pace.Asked(v.state.now)
 	for _, s := range v.survivors {
 		v.ask(s)
 	}
-	if v.stage == capturing && v.delivery.emitted == v.chosen {
-		v.out.Emit(consensus.SnapshotDue{})
+	if v.stage == capturing && v.state.delivery.emitted == v.state.chosen {
+		v.state.out.Emit(consensus.SnapshotDue{})
 	}
 }
 
 func (v *survey) ask(s *survivor) {
-	m := message{kind: kindSurvey, ballot: v.promised, snapshotReady: v.stage == spreading, through: v.logStart()}
+	m := message{kind: kindSurvey, ballot: v.state.promised, snapshotReady: v.stage == spreading, through: v.logStart()}
 	collects := v.mayCollect()
 	m.enlists = s.named && (collects || v.stage != surveying)
 	// A voter that reported before it froze could choose further values, which the snapshot would replace; see recovery.frozen.
 	if collects && !s.complete {
 		m.first = s.next // 0 asks for no values
 	}
-	v.net.send(s.ID, &m)
+	v.state.net.send(s.ID, &m)
 }
 
 // mayCollect reports whether the survey may freeze the named voters, and ask for values.
@@ -70,10 +70,10 @@ func (v *survey) ask(s *survivor) {
 // Suppose that the call comes during an ordinary election. If the voters froze at once, the call itself would keep the cluster
 // from finding its leader.
 func (v *survey) mayCollect() bool {
-	if v.stage != surveying || v.now < v.pace.After(recoveryGrace) || v.led() {
+	if v.stage != surveying || v.state.now < v.pace.After(recoveryGrace) || v.state.led() {
 		return false
 	}
-	return !slices.ContainsFunc(v.survivors, func(s *survivor) bool { return s.Busy && !s.Silent(v.now, v.cfg.ElectionTimeout) })
+	return !slices.ContainsFunc(v.survivors, func(s *survivor) bool { return s.Busy && !s.Silent(v.state.now, v.state.cfg.ElectionTimeout) })
 }
 
 // led reports whether this node has a leader that can commit, other than a lone one. With flexible quorums a node may win each
@@ -93,13 +93,13 @@ func (v *survey) handleReply(from coterie.NodeID, m *message) error {
 		return nil
 	}
 	s := v.survivors[i]
-	s.Hear(v.now, part.SurveyAnswer{Group: m.group, Busy: m.busy, Lost: !m.canVote})
-	v.seeRound(m.ballot)
+	s.Hear(v.state.now, part.SurveyAnswer{Group: m.group, Busy: m.busy, Lost: !m.canVote})
+	v.state.seeRound(m.ballot)
 	// Suppose that b reports, and then chooses x under a leader. With the former report, the recovery would drop x.
 	if s.Busy {
 		// Its values may still change.
 		s.complete = false
-		s.next = v.chosen + 1
+		s.next = v.state.chosen + 1
 	}
 	// A part out of order could complete a report that lacks an acknowledged write, see promise.continuedBy.
 	if v.stage != surveying || s.Busy || s.complete || m.first != s.next {
@@ -107,7 +107,7 @@ func (v *survey) handleReply(from coterie.NodeID, m *message) error {
 	}
 	if v.cannotMerge(m) {
 		return fmt.Errorf("%w: %s has newer data than %s, which ends with slot %d; recover on %[2]s, or stop it to give up its values",
-			ErrInvalidChange, from, v.cfg.ID, v.chosen)
+			ErrInvalidChange, from, v.state.cfg.ID, v.state.chosen)
 	}
 	for i := range m.entries {
 		v.found.keep(m.first+uint64(i), m.value(i))
@@ -129,21 +129,21 @@ func (v *survey) cannotMerge(reply *message) bool {
 	if reply.omitsCompacted() {
 		return true
 	}
-	parted := reply.group != 0 && reply.group != v.outer.group()
-	return parted && (reply.count > 0 || reply.chosen >= v.chosen)
+	parted := reply.group != 0 && reply.group != v.state.outer.group()
+	return parted && (reply.count > 0 || reply.chosen >= v.state.chosen)
 }
 
 // conclude reports whether the quorum is lost, and all values are collected. An error ends the call.
 func (v *survey) conclude() (lost bool, err error) {
 	// The members need time to answer. A running quorum would otherwise pass for lost, see worksWith.
-	if v.now < v.pace.After(recoveryGrace) {
+	if v.state.now < v.pace.After(recoveryGrace) {
 		return false, nil
 	}
 	var silent, busy, healthy []coterie.NodeID
 	reporting := false
 	// Each of these cases holds the recovery back. The next switch gives the reasons.
 	for _, s := range v.survivors {
-		switch answers := !s.Silent(v.now, v.cfg.ElectionTimeout); {
+		switch answers := !s.Silent(v.state.now, v.state.cfg.ElectionTimeout); {
 		case answers && s.Busy:
 			busy = append(busy, s.ID)
 		case answers && !s.complete:
@@ -154,16 +154,16 @@ func (v *survey) conclude() (lost bool, err error) {
 			healthy = append(healthy, s.ID)
 		}
 	}
-	switch conf := v.active()[0]; {
+	switch conf := v.state.active()[0]; {
 	// A silent voter may hold acknowledged writes, which the snapshot would replace.
 	case silent != nil:
 		err = fmt.Errorf("paxos: recovery: %v do not respond; start or upgrade them, or leave them out: %w", silent, coterie.ErrNoQuorum)
-	case v.led() && slices.Equal(conf.members, v.next.members): // an earlier call may have left a voter behind
+	case v.state.led() && slices.Equal(conf.members, v.next.members): // an earlier call may have left a voter behind
 		v.stage = spreading
 		return false, nil
 	// In this case and the next, the leader or the other recovery would continue a second cluster.
-	case v.led():
-		err = fmt.Errorf("%w: the cluster has a leader, %s", ErrBusy, v.leader)
+	case v.state.led():
+		err = fmt.Errorf("%w: the cluster has a leader, %s", ErrBusy, v.state.leader)
 	case busy != nil:
 		err = fmt.Errorf("%w: %v have a leader, or take part in another recovery", ErrBusy, busy)
 	// The rest of a report may hold acknowledged writes, which the recovery would drop.
@@ -174,7 +174,7 @@ func (v *survey) conclude() (lost bool, err error) {
 	default:
 		return true, nil
 	}
-	if v.now < v.pace.Deadline() {
+	if v.state.now < v.pace.Deadline() {
 		return false, nil // the obstacle may pass
 	}
 	return false, err
@@ -194,24 +194,24 @@ func (v *survey) beginCapturing() {
 
 func (v *survey) beginSpreading() {
 	v.stage = spreading
-	v.pace.BeginStep(v.now)
-	v.next.from = v.chosen + 1
+	v.pace.BeginStep(v.state.now)
+	v.next.from = v.state.chosen + 1
 }
 
 // awaitVoters reports whether the call has ended, and its result.
 func (v *survey) awaitVoters() (done bool, err error) {
 	for _, s := range v.survivors {
-		if s.Group == v.outer.group() {
+		if s.Group == v.state.outer.group() {
 			continue
 		}
-		v.pace.BeginStep(v.now) // the wait for a leader begins when all voters have the snapshot
-		if s.Busy || s.Silent(v.now, part.RecoveryPatience*v.cfg.ElectionTimeout) {
+		v.pace.BeginStep(v.state.now) // the wait for a leader begins when all voters have the snapshot
+		if s.Busy || s.Silent(v.state.now, part.RecoveryPatience*v.state.cfg.ElectionTimeout) {
 			return true, fmt.Errorf("paxos: recovery: %s has dropped out; repeat the call, or leave it out: %w", s.ID, coterie.ErrUnknownOutcome)
 		}
 		return false, nil
 	}
-	if v.leader == "" && v.now > v.pace.Deadline() {
+	if v.state.leader == "" && v.state.now > v.pace.Deadline() {
 		return true, fmt.Errorf("paxos: recovery: the voters have not elected a leader yet; repeat the call: %w", coterie.ErrUnknownOutcome)
 	}
-	return v.leader != "", nil
+	return v.state.leader != "", nil
 }

@@ -61,16 +61,16 @@ func (s *simCluster) savedFolder(id coterie.NodeID) folder {
 
 // checkDisk fails the run if a node takes its healthy disk for lost.
 func (s *swarm) checkDisk(c *Core) {
-	id := c.cfg.ID
+	id := c.state.cfg.ID
 	m := s.machines[id]
 	if !m.unaware {
-		if c.metrics.DiskLosses > 0 && (c != m.excused || c.metrics.DiskLosses > m.marks) {
+		if c.state.metrics.DiskLosses > 0 && (c != m.excused || c.state.metrics.DiskLosses > m.marks) {
 			s.Broken("the healthy disk of %s is marked as lost: %s", id, s.describe())
 		}
 		return
 	}
 	m.excused = c
-	m.marks = c.metrics.DiskLosses
+	m.marks = c.state.metrics.DiskLosses
 	if tag := c.admission.folder.Tag(); m.restored != nil && !c.admission.abstains() && !slices.Contains(m.deceiver, tag) {
 		m.deceiver = append(m.deceiver, tag)
 	}
@@ -83,7 +83,7 @@ func (s *swarm) copyDisk() {
 	id := s.AnyID()
 	m := s.machines[id]
 	if f := s.savedFolder(id); s.Up(id) && !m.unaware && f.Group != 0 {
-		m.backup = &backup{disk: s.CopyDisk(id), folder: f.Folder, slot: s.nodes[id].core.base.slot}
+		m.backup = &backup{disk: s.CopyDisk(id), folder: f.Folder, slot: s.nodes[id].core.state.base.slot}
 		s.CrashFor(id, 0)
 	}
 }
@@ -136,7 +136,7 @@ func (s *swarm) replaceDisk(id coterie.NodeID) {
 func (s *swarm) wipe(id coterie.NodeID) {
 	m := s.machines[id]
 	m.restored = nil
-	m.voters = pick(s.Rand, nil, nil, s.founders, s.furthest().memberIDs())
+	m.voters = pick(s.Rand, nil, nil, s.founders, s.furthest().state.memberIDs())
 	// A quorum of empty initial voters cannot be told from a new cluster.
 	empty := slices.DeleteFunc(slices.Clone(m.voters), func(other coterie.NodeID) bool {
 		return other != id && (s.machines[other].voters == nil || s.savedFolder(other).Group != 0)
@@ -170,7 +170,7 @@ func (b *backup) precedes(known greeting.Folder) bool {
 
 // knownAt returns the disk of a node as an observer knows it.
 func (s *swarm) knownAt(observer, id coterie.NodeID) greeting.Folder {
-	if c := s.nodes[observer].core; c.booted() {
+	if c := s.nodes[observer].core; c.state.booted() {
 		return c.admission.peers.Known(id)
 	}
 	return greeting.Folder{}
@@ -224,13 +224,13 @@ func (s *swarm) quorumsOf(members []Member) *configuration {
 }
 
 func (s *swarm) noteConfigurations(c *Core) {
-	for _, conf := range c.confs {
+	for _, conf := range c.state.confs {
 		if conf.from > s.history.newest().from {
 			s.history = append(s.history, conf)
 		}
 	}
-	if c.lead != nil && c.lead.change != nil {
-		value := string(c.lead.change.value)
-		s.proposals[value] = max(s.proposals[value], c.lead.next)
+	if c.state.lead != nil && c.state.lead.change != nil {
+		value := string(c.state.lead.change.value)
+		s.proposals[value] = max(s.proposals[value], c.state.lead.next)
 	}
 }

@@ -28,7 +28,7 @@ func TestSwarm(t *testing.T) {
 		runs++
 		losses += s.losses
 		changes += len(s.history) - 1
-		foreign += int(s.furthest().metrics.Foreign)
+		foreign += int(s.furthest().state.metrics.Foreign)
 	})
 	t.Logf("%d runs had %d lost disks and %d new configurations", runs, losses, changes)
 	if runs >= 60 {
@@ -80,7 +80,7 @@ func newSwarm(seed uint64, trace *sim.Trace) *swarm {
 	o.wrap = func(c *Core) swarmtest.Fitter { return &tapped{Core: c, s: s} }
 	s.simCluster = newSimCluster(o)
 	s.cfg.Alpha = alpha
-	s.history = slices.Clone(s.nodes["a"].core.confs)
+	s.history = slices.Clone(s.nodes["a"].core.state.confs)
 
 	if foreigners {
 		s.addForeigners()
@@ -119,7 +119,7 @@ func (s *swarm) run() error {
 		return err
 	}
 	allVote := func() bool {
-		return !slices.ContainsFunc(s.furthest().memberIDs(), func(id coterie.NodeID) bool {
+		return !slices.ContainsFunc(s.furthest().state.memberIDs(), func(id coterie.NodeID) bool {
 			return s.machines[id].unaware || s.nodes[id].core.admission.abstains()
 		})
 	}
@@ -167,7 +167,7 @@ type tapped struct {
 
 // Step delays some messages, or repeats them much later. They may outlive the disks of both nodes.
 func (c *tapped) Step(now time.Time, from coterie.NodeID, payload []byte) error {
-	s, to := c.s, c.cfg.ID
+	s, to := c.s, c.state.cfg.ID
 	switch {
 	case from == to:
 	case s.deceives(from, to, payload):
@@ -195,7 +195,7 @@ func (s *swarm) deliver(from, to coterie.NodeID, payload []byte) {
 
 // Ready aims partitions at the steps of a membership change, and crashes at the writes of a node that does not vote yet.
 func (c *tapped) Ready() coterie.Ready {
-	s, id := c.s, c.cfg.ID
+	s, id := c.s, c.state.cfg.ID
 	ready := c.Core.Ready()
 	s.noteConfigurations(c.Core)
 	s.checkDisk(c.Core)

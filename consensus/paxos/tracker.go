@@ -16,7 +16,7 @@ type peer struct {
 //
 // A round is a number that every Accept carries and every answer echoes. No peer's round exceeds the leader's round.
 type tracker struct {
-	*state
+	state   *state
 	ballot  Ballot // the ballot that this node leads
 	peers   []*peer
 	self    *peer // nil if the leader is not a member
@@ -53,7 +53,7 @@ func (t *tracker) knows(id coterie.NodeID) uint64 {
 	case nil:
 		return 0
 	case t.self:
-		return t.chosen
+		return t.state.chosen
 	default:
 		return p.knows
 	}
@@ -64,7 +64,7 @@ func (t *tracker) rebuildPeers() {
 	old := t.peers
 	t.peers = nil
 	t.self = nil
-	for _, id := range t.memberIDs() {
+	for _, id := range t.state.memberIDs() {
 		p := &peer{id: id}
 		for _, o := range old {
 			if o.id == id {
@@ -72,15 +72,15 @@ func (t *tracker) rebuildPeers() {
 			}
 		}
 		t.peers = append(t.peers, p)
-		if id == t.cfg.ID {
+		if id == t.state.cfg.ID {
 			t.self = p
 			p.round = t.round
 		}
 	}
 	t.alone = true
-	for _, conf := range t.active() {
+	for _, conf := range t.state.active() {
 		// A lone leader needs no lease. If any configuration could elect without it, its reads could miss the writes of another leader.
-		t.alone = t.alone && conf.accepts.Len() > 0 && conf.accepts.IsQuorum(conf.accepts.Set(t.cfg.ID))
+		t.alone = t.alone && conf.accepts.Len() > 0 && conf.accepts.IsQuorum(conf.accepts.Set(t.state.cfg.ID))
 	}
 	t.extend()
 }
@@ -88,7 +88,7 @@ func (t *tracker) rebuildPeers() {
 func (t *tracker) toPeers(payload []byte) {
 	for _, p := range t.peers {
 		if p != t.self {
-			t.out.SendEarly(p.id, payload)
+			t.state.out.SendEarly(p.id, payload)
 		}
 	}
 }
@@ -98,7 +98,7 @@ func (t *tracker) newRound() {
 	if t.self != nil {
 		t.self.round = t.round
 	}
-	t.contact.Began(t.round, t.now, t.cfg.ElectionTimeout)
+	t.contact.Began(t.round, t.state.now, t.state.cfg.ElectionTimeout)
 }
 
 // hear takes the answer of a member, and reports whether it echoes a newer round.
@@ -120,14 +120,14 @@ func (t *tracker) hear(from coterie.NodeID, round, chosen uint64) bool {
 // promised a higher ballot to another node, because the two quorums would meet.
 func (t *tracker) confirmRound() (newer bool) {
 	round := t.round
-	for _, conf := range t.active() {
+	for _, conf := range t.state.active() {
 		// Each configuration must answer. The new members could elect a leader and commit a write while the former
 		// members confirm a read.
 		round = min(round, conf.accepts.Committed(t.roundOf))
 	}
 	newer = t.contact.Confirm(round)
 	if newer {
-		t.noteWorkingLeader()
+		t.state.noteWorkingLeader()
 		t.extend()
 	}
 	return newer
@@ -138,14 +138,14 @@ func (t *tracker) extend() {
 	if t.alone {
 		t.contact.Until = never
 	} else {
-		t.contact.Extend(t.now, t.cfg.ElectionTimeout)
+		t.contact.Extend(t.state.now, t.state.cfg.ElectionTimeout)
 	}
 }
 
 // lostQuorum reports whether the leader must resign.
 //
 // Suppose that the heartbeats of a arrive, but no answer does. Then a commits nothing, and its heartbeats keep all others from leading.
-func (t *tracker) lostQuorum() bool { return t.now >= t.contact.Until }
+func (t *tracker) lostQuorum() bool { return t.state.now >= t.contact.Until }
 
 // leased reports whether no other node can lead yet: a phase 2 quorum has promised so, each for its own election timeout.
 //
@@ -155,8 +155,8 @@ func (t *tracker) leased() bool {
 	if t.alone {
 		return true
 	}
-	lease := t.outer.leaseTime()
-	return lease > 0 && t.contact.Leased(t.now, lease, t.cfg.ClockDrift)
+	lease := t.state.outer.leaseTime()
+	return lease > 0 && t.contact.Leased(t.state.now, lease, t.state.cfg.ClockDrift)
 }
 
 // endLease gives up the lease after a membership change.
@@ -168,16 +168,16 @@ func (t *tracker) endLease() { t.contact.At = long }
 // may have missed the addition or the move of this node. It could then neither answer nor ask for the log. The message is a
 // piece of a snapshot without bytes, which releases 1 and 2 ignore.
 func (t *tracker) tellAddress() {
-	if t.now < t.addressDue {
+	if t.state.now < t.addressDue {
 		return
 	}
-	if m, ok := t.ownAddress(t.ballot); ok {
+	if m, ok := t.state.ownAddress(t.ballot); ok {
 		for _, p := range t.peers {
 			if p != t.self && p.round <= t.addressRound {
-				t.net.send(p.id, &m)
+				t.state.net.send(p.id, &m)
 			}
 		}
 	}
-	t.addressDue = t.now + t.cfg.ElectionTimeout
+	t.addressDue = t.state.now + t.state.cfg.ElectionTimeout
 	t.addressRound = t.round
 }

@@ -119,7 +119,7 @@ func asking(o *simOptions) {
 			if ids := s.leading(); len(ids) > 1 {
 				older := ids[0]
 				for _, id := range ids {
-					if s.nodes[id].core.promised.Less(s.nodes[older].core.promised) {
+					if s.nodes[id].core.state.promised.Less(s.nodes[older].core.state.promised) {
 						older = id
 					}
 				}
