@@ -64,3 +64,16 @@ func TestSnapshotDuringARestoreDoesNotCopyTheUpload(t *testing.T) {
 	require.NoError(t, again.Restore(pieces, bytes.NewReader(capture(t, m))))
 	require.True(t, bytes.Equal(headerOf(t, m), headerOf(t, again)))
 }
+
+func TestOnlyACheckedUploadProvesAnEmptyState(t *testing.T) {
+	const pieceBytes = 512 << 10
+	for id, proves := range map[uint64]bool{checksSecondPiece<<32 | 7: true, 7: false} {
+		m := NewMachine(MachineConfig{})
+		for i := range uint64(2) {
+			require.False(t, m.uploadProvesEmpty())
+			_, err := m.upload.Add(dump.Piece{ID: id, Offset: i * pieceBytes, Data: make([]byte, pieceBytes)}, maxRestoreBytes)
+			require.NoError(t, err)
+		}
+		require.Equal(t, proves, m.uploadProvesEmpty())
+	}
+}

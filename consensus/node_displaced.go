@@ -1,13 +1,21 @@
 package consensus
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"io/fs"
 	"maps"
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/wholefile"
 )
 
 // A node is displaced if each address in its Config differs from the address in its log. Either the whole cluster has moved, or
@@ -214,4 +222,104 @@ func listensAt(listen, address string) bool {
 		network, ok := a.(*net.IPNet)
 		return ok && slices.ContainsFunc(found, network.IP.Equal)
 	})
+}
+
+// placeMark tells the next start where a folder has last run; see displacement. The zero value is no mark.
+type placeMark struct {
+	Configured map[coterie.NodeID]string
+	Logged     map[coterie.NodeID]string
+	Former     map[string]bool // the addresses that the node must not dial; empty unless it was displaced
+}
+
+// describes reports whether the mark belongs to a log. A restore may have replaced the log, and left the mark.
+//
+// The mark of another log could permit the Config of a copy; see displacement.mayBeCopy for the failure.
+func (m *placeMark) describes(logged map[coterie.NodeID]string) bool {
+	for id, address := range m.Logged {
+		if logged[id] == address {
+			return true
+		}
+	}
+	return false
+}
+
+// permits reports whether the node has worked in its cluster under a Config. A copy would have another address of its own there.
+//
+// The mark of a displaced run permits nothing. Otherwise a copy would dial the originals after a restart; see displacement.mayBeCopy.
+func (m *placeMark) permits(self coterie.NodeID, configured map[coterie.NodeID]string) bool {
+	if len(m.Former) > 0 {
+		return false
+	}
+	sameNode := configured[self] != "" && configured[self] == m.Configured[self]
+	return sameNode || maps.Equal(configured, m.Configured)
+}
+
+// The file of a mark is: format | JSON.
+const (
+	markName   = "placed"
+	markFormat = 1
+)
+
+// markFile keeps the mark in the node's folder, or else among its snapshots.
+type markFile struct {
+	dir     string
+	files   coterie.Snapshots
+	content []byte // as it was last read or written
+}
+
+// openMark takes a damaged mark for a mark that permits nothing. Start reports a folder that cannot be read.
+// It must look where save writes. A copy that missed its mark could dial an original; see displacement.wasDisplaced.
+func openMark(dir string, files coterie.Snapshots) (f markFile, m placeMark) {
+	var content []byte
+	f.files = files
+	if _, err := os.Stat(dir); err == nil {
+		content, _ = os.ReadFile(filepath.Join(dir, markName))
+		f.dir = dir
+		f.content = content
+	} else if names, _ := files.Names(); slices.Contains(names, markName) {
+		// The start of the driver removes this file, so the next save must write it again.
+		if file, err := files.Open(markName); err == nil {
+			content, _ = io.ReadAll(file)
+			_ = file.Close() // read only: nothing is lost
+		}
+	}
+	if content == nil {
+		return f, placeMark{}
+	}
+	// A misread mark could lack Former, and a folder without a mark passes for release 3.
+	// In both cases a copy could dial its original; see displacement.mayBeCopy.
+	if len(content) == 0 || content[0] != markFormat || json.Unmarshal(content[1:], &m) != nil {
+		return f, placeMark{Configured: map[coterie.NodeID]string{}}
+	}
+	return f, m
+}
+
+// save writes a changed mark where openMark looks. With a stale mark, a copy could dial an original; see displacement.wasDisplaced.
+func (f *markFile) save(m placeMark) error {
+	text, _ := json.Marshal(m) // these types have no errors
+	content := append([]byte{markFormat}, text...)
+	if bytes.Equal(content, f.content) {
+		return nil
+	}
+	if err := f.write(content); err != nil {
+		return err
+	}
+	f.content = content
+	return nil
+}
+
+func (f *markFile) write(content []byte) error {
+	if f.dir != "" {
+		mode := fs.FileMode(0o600)
+		if log, err := os.Stat(filepath.Join(f.dir, "log")); err == nil { // a backup agent that reads the log must read the mark too
+			mode = log.Mode() & 0o644
+		}
+		return wholefile.Write(filepath.Join(f.dir, markName), content, mode, os.Rename)
+	}
+	file, err := f.files.Create(markName)
+	if err != nil {
+		return err
+	}
+	_, err = file.Write(content)
+	return errors.Join(err, file.Close())
 }

@@ -5,8 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
@@ -215,4 +218,111 @@ func askRPC(ctx context.Context, remote *rpc.Client, node coterie.NodeID, a ask)
 		err = withCauses(err, strings.Split(failure.Detail, "\n"))
 	}
 	return nil, fmt.Errorf("consensus: %s: %w", node, err)
+}
+
+// A Proposer must know the Config.SessionTTL of the node that has opened its session. Replica.OpenSession returns only an id,
+// and users wrap that method. So the TTL returns through the context. In a response, it follows the id.
+
+// wantTTL is the body of a verbOpen whose caller can read a TTL. Releases 1 to 4 ignore the body, and send only the id.
+const wantTTL = "ttl"
+
+type ttlKey struct{}
+
+// withTTLReport returns a context for OpenSession, and a function that returns the reported TTL, or 0 without a report.
+func withTTLReport(ctx context.Context) (_ context.Context, reported func() time.Duration) {
+	ttl := new(atomic.Int64) // a user's Replica may ask several nodes at once
+	return context.WithValue(ctx, ttlKey{}, ttl), func() time.Duration { return time.Duration(ttl.Load()) }
+}
+
+func reportTTL(ctx context.Context, ttl time.Duration) {
+	if report, ok := ctx.Value(ttlKey{}).(*atomic.Int64); ok {
+		report.Store(int64(ttl))
+	}
+}
+
+// serveOpen responds to a verbOpen with the id in decimal digits. On request the TTL follows, as in "17 1h0m0s".
+func serveOpen(ctx context.Context, replica Replica, request []byte) ([]byte, error) {
+	ctx, ttl := withTTLReport(ctx)
+	id, err := replica.OpenSession(ctx)
+	if string(request) == wantTTL {
+		return fmt.Appendf(nil, "%d %v", id, ttl()), err
+	}
+	return strconv.AppendUint(nil, id, 10), err
+}
+
+// decodeSession returns the id in a response of serveOpen, and reports the TTL.
+func decodeSession(ctx context.Context, response []byte) (uint64, error) {
+	digits, rest, hasTTL := strings.Cut(string(response), " ")
+	id, err := strconv.ParseUint(digits, 10, 64)
+	if err != nil {
+		return 0, fmt.Errorf("consensus: session id: %w", err)
+	}
+	if hasTTL {
+		ttl, err := time.ParseDuration(rest)
+		if err != nil {
+			return 0, fmt.Errorf("consensus: session TTL: %w", err)
+		}
+		reportTTL(ctx, ttl)
+	}
+	return id, nil
+}
+
+// remoteError is the error of a remote replica. The errors of this package and of coterie travel by codes. The errors of a
+// protocol or a state machine travel as their texts. So errors.Is(err, raft.ErrTooLarge) works at a client too.
+type remoteError struct {
+	error
+	causes []string
+}
+
+func (e *remoteError) Unwrap() error { return e.error }
+
+// Is reports whether the replica's error was the target.
+func (e *remoteError) Is(target error) bool { return slices.Contains(e.causes, target.Error()) }
+
+// withCauses returns the error of a replica that said these causes.
+func withCauses(err error, causes []string) error {
+	if len(causes) == 0 {
+		return err
+	}
+	return &remoteError{err, causes}
+}
+
+const (
+	maxCauses     = 8
+	maxCauseBytes = 100
+)
+
+// causesOf lists the texts of the errors that err wraps and that can be a package's own: "raft: command too large".
+func causesOf(err error) []string {
+	var causes []string
+	add := func(text string) {
+		pkg, rest, ok := strings.Cut(text, ": ")
+		switch {
+		case !ok || rest == "" || len(text) > maxCauseBytes || strings.ContainsAny(pkg, " /.\n") || strings.Contains(rest, "\n"):
+		case pkg == "coterie" || pkg == "consensus" || pkg == "rpc": // have codes, and another meaning at a client
+		case len(causes) < maxCauses && !slices.Contains(causes, text):
+			causes = append(causes, text)
+		}
+	}
+	var walk func(err error)
+	walk = func(err error) {
+		if remote, ok := err.(*remoteError); ok { //nolint:errorlint // walk looks at each error of the tree itself
+			for _, cause := range remote.causes {
+				add(cause)
+			}
+		}
+		switch inner := err.(type) { //nolint:errorlint // likewise
+		case interface{ Unwrap() []error }:
+			for _, each := range inner.Unwrap() {
+				walk(each)
+			}
+		case interface{ Unwrap() error }:
+			if next := errors.Unwrap(err); next != nil {
+				walk(next)
+			}
+		}
+		add(err.Error())
+	}
+	walk(err)
+	return causes
 }
