@@ -2,9 +2,11 @@ package paxos
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 )
 
@@ -97,4 +99,60 @@ func TestFrequentReadsDelayNoResend(t *testing.T) {
 		n.echo("b")
 	}
 	require.NotZero(t, n.Metrics().Resent)
+}
+
+// A lease that former members have granted says nothing of who leads the new ones: these have promised the leader a
+// ballot, but no silence, and may elect another at once.
+func TestLeaseIsNotInherited(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.cfg.Alpha, n.cfg.LeaseReads = 8, true
+	n.boot()
+	b := n.leads("b")
+	answered := func(id uint64) bool {
+		n.Read(n.now, id)
+		n.ready()
+		for _, e := range n.events {
+			if r, ok := e.(consensus.ReadAt); ok && r.ID == id {
+				return true
+			}
+		}
+		return false
+	}
+	accepted := func(from coterie.NodeID, first, last, knows uint64) {
+		n.receive(from, message{
+			kind: kindAccepted, ballot: b, chosen: knows, round: n.state.lead.round, spans: []span{{first, last}},
+		})
+	}
+	n.receive("b", message{kind: kindAccepted, ballot: b, round: n.state.lead.round})
+	require.True(t, answered(6), "by the lease of a and b")
+	n.reconfigure(5, "a", "d", "e")
+	accepted("b", 1, 1, 0)
+	accepted("b", 2, 8, 8)
+	n.receive("d", message{kind: kindPromise, willing: true, ballot: b, first: n.state.candidacy.promiseOf("d").next})
+	require.EqualValues(t, 8, n.state.chosen)
+	require.True(t, n.state.lead.current(), "the leader knows all there is")
+
+	// What d has promised does not keep it from electing another.
+	d := newLone(t, "d", "a", "e")
+	d.receive("a", message{kind: kindPrepare, ballot: b, first: 1})
+	other := d.receive("e", message{kind: kindPrepare, ballot: Ballot{b.Round + 1, "e"}, first: 1})
+	require.Equal(t, kindPromise, other[0].kind)
+
+	require.False(t, answered(7), "neither d nor e has granted one")
+	n.after(n.Core.state.cfg.HeartbeatInterval)
+	accepted("d", 9, 9, 8)
+	require.True(t, answered(8))
+	n.after(500 * time.Millisecond)
+	require.True(t, answered(9), "by the lease of a and d")
+}
+
+// The leader b has handed the cluster over to this node, and may not know yet that it is done.
+func TestSoleMemberKeepsTheLeaseOfItsPredecessor(t *testing.T) {
+	n := newLone(t, "a", "b")
+	n.receive("b", heartbeatOf(leaderB, 100))
+	n.install(membersOf("a")...)
+	n.crash()
+	require.Zero(t, n.Metrics().Polls)
+	n.pass(2 * electionTime)
+	require.True(t, n.Metrics().Leads)
 }
