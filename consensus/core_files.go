@@ -32,7 +32,7 @@ func NewSnapshotFiles(node coterie.NodeID, store coterie.Snapshots) *SnapshotFil
 // Handle serves the events ReadChunk, WriteChunk and Superseded, and ignores every other event. If it returns a function, call
 // that function with the Core between two steps. An error means that a superseded file could not be removed. The file then
 // stays until RemoveOthers.
-func (f *SnapshotFiles) Handle(event any) (answer func(now time.Time, core Core), err error) {
+func (f *SnapshotFiles) Handle(event any) (reply func(now time.Time, core Core), err error) {
 	switch e := event.(type) {
 	case ReadChunk:
 		data, err := f.pieces.Read(e.Name, e.Offset, e.Limit)

@@ -151,7 +151,7 @@ func ownEnvelope(command []byte) *envelope {
 	return &envelope{kind: kindPlain, body: command}
 }
 
-// This file holds the methods of a Driver that its applying goroutine calls.
+// The applying goroutine calls the Driver methods from here through answerAll.
 
 // answerApplied tells the core the last applied entry, and gives the proposers their outcomes.
 func (d *driver) answerApplied(outcomes []Outcome) {

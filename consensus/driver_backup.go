@@ -287,8 +287,6 @@ func (m *Machine) applyPiece(body []byte) (refusal, final error) {
 	return nil, nil
 }
 
-// This file moves a state into a cluster and out of it, as a plain snapshot of the state machine.
-
 // ErrImported is returned by [Driver.ImportState] when the cluster has already imported a snapshot with the same index. After an
 // unknown outcome, it shows that the first attempt has succeeded. It wraps [backup.ErrNotEmpty], which alone is always a failure.
 var ErrImported = fmt.Errorf("consensus: a snapshot with this index is imported already: %w", backup.ErrNotEmpty)

@@ -122,7 +122,7 @@ func (f *freshness) prove(at time.Time) {
 	}
 }
 
-// The calls of this file count entries as the state machine does, in Entry.Index. After a restore that is more than in Status.
+// The next four calls count entries as the state machine does, in Entry.Index. After a restore that is more than in Status.
 
 // ProposeIndexed is Propose that also returns the Entry.Index of the command. Give the index to [Driver.WaitApplied] on another node,
 // to read your own write there. With a [Proposer], let the state machine put the index into its result.

@@ -27,7 +27,7 @@ type Question interface {
 	Patience() time.Duration
 	// Look evaluates the query on this replica's current state. If the query should keep waiting, done is false, and Look is
 	// called again when one of the returned keys changes.
-	Look() (answer []byte, done bool, keys []Span)
+	Look() (result []byte, done bool, keys []Span)
 	// Query returns the remaining query, assuming that none of the keys has changed since the last Look. For a watch, that is a
 	// watch from the next revision. The replica runs it when the maximum wait has elapsed.
 	Query() []byte

@@ -18,7 +18,7 @@ import (
 // If some of them do not answer for bootstrapTimeouts, the others begin without them. An initial voter whose cluster does not list the
 // node holds it back only while that voter answers.
 //
-// A node that has lost its disk votes again after a renewal, see renew.go. Two calls of Reconfigure do the same: one without
+// A node that has lost its disk votes again after a renewal, see admission_renew.go. Two calls of Reconfigure do the same: one without
 // it, and then one with it. The members forget the disk of a node that is removed. A member that has missed both calls accepts
 // the disk by its proof, see proveIfOutside.
 

@@ -15,7 +15,7 @@ import (
 )
 
 // A cluster has an identity, so that two clusters never mix, even if an address or a config file is wrong. The first leader of
-// a new cluster chooses it at random, and it is the first value of the log. For older clusters, see release1.go.
+// a new cluster chooses it at random, and it is the first value of the log. For older clusters, see admission_compat.go.
 
 // growRemedy is for operators who have written more Voters into their config files to make a cluster grow.
 const growRemedy = "to move a node into the other cluster, start it with Config.Join and an empty directory, then call " +
@@ -32,7 +32,7 @@ type folder struct {
 	greeting.Folder               // its Group is the identity of the cluster
 	alpha           uint64        // Config.Alpha of the cluster; 0 until it has an identity
 	timeout         time.Duration // the longest election time-out for which a promise of the node may still last
-	unsure          bool          // the disk may have been wiped or replaced, see disk.go
+	unsure          bool          // the disk may have been wiped or replaced, see admission_disk.go
 
 	memory  greeting.Memory // the folders of the other members
 	quorums quorumPrint     // the quorums of the newest members; stored only once memory is settled

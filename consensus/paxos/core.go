@@ -12,8 +12,8 @@ import (
 )
 
 // A Core has two layers. The inner layer is the protocol of the papers: server.go says where each rule is. It assumes that a name
-// always means the same disk and the same cluster. The outer layer makes that true: see admission.go and recover.go.
-// The inner layer knows the outer layer only through the interfaces of layers.go.
+// always means the same disk and the same cluster. The outer layer makes that true: see admission.go and admission_recover.go.
+// The inner layer knows the outer layer only through the interfaces of core_layers.go.
 
 // Core is the Multi-Paxos state machine of one node, which is proposer, acceptor and learner. It implements [consensus.Core].
 // It runs one Paxos instance for each log slot, with one phase 1 for all of them. These invariants hold between calls:

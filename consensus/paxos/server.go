@@ -8,14 +8,14 @@ import (
 
 // server is Multi-Paxos as in Paxos Made Simple (Lamport 2001). It changes the node's role, and hands each message to its part.
 //
-//	phase 1a          server.prepare                               phase1.go
-//	phase 1b          server.handlePrepare                         acceptor.go
-//	the value (P2c)   reports.valueFor                             candidacy.go
-//	phase 2a          leadership.propose                           phase2.go
-//	phase 2b (P1a)    server.handleAccept                          acceptor.go
-//	chosen values     leadership.countVotes, notice.covers         phase2.go, learn.go
-//	new members       server.adoptChosen, leadership.proposable    reconfigure.go, phase2.go
-//	reads and leases  leadership.read, acceptor.owesLease          read.go, acceptor.go
+//	phase 1a          server.prepare                               server_phase1.go
+//	phase 1b          server.handlePrepare                         server_acceptor.go
+//	the value (P2c)   reports.valueFor                             server_phase1.go
+//	phase 2a          leadership.propose                           server_phase2.go
+//	phase 2b (P1a)    server.handleAccept                          server_acceptor.go
+//	chosen values     leadership.countVotes, notice.covers         server_phase2.go, server_learn.go
+//	new members       server.adoptChosen, leadership.proposable    server_reconfigure.go, server_phase2.go
+//	reads and leases  leadership.read, acceptor.owesLease          server_read.go, server_acceptor.go
 type server struct {
 	state    *state
 	acceptor acceptor

@@ -32,8 +32,8 @@ const (
 	kindState                        // record: the ballot promised, and the last chosen slot
 	kindBase                         // record: the state before the log; it needs no earlier record
 	kindFolder                       // record: the identity of the folder and of the cluster
-	kindDiskRestored                 // the disk of the receiver counts again, see renew.go
-	kindSurvey                       // the question of a recovery, see recover.go
+	kindDiskRestored                 // the disk of the receiver counts again, see admission_renew.go
+	kindSurvey                       // the question of a recovery, see admission_recover.go
 	kindSurveyReply                  // the answer to it
 )
 
