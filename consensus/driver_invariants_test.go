@@ -82,13 +82,13 @@ func TestWindowKnowsEachAppliedCommand(t *testing.T) {
 func TestPlaceIsDialledRarelyUntilItGreets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := place{candidates: []string{"host:1"}}
-		for range ungreetedTries {
+		for range noHandshakeTries {
 			_, err := p.beginDial(true)
 			require.NoError(t, err)
 			p.connected(nil, 0)
 		}
 		_, err := p.beginDial(true)
-		require.ErrorContains(t, err, "never greeted")
+		require.ErrorContains(t, err, "never sent a handshake")
 		p.meet()
 		_, err = p.beginDial(true)
 		require.NoError(t, err)

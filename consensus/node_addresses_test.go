@@ -95,7 +95,7 @@ func TestStrangerIsDialledRarely(t *testing.T) {
 		require.ErrorIs(t, err, io.EOF)
 	}
 	_, err := a.dial(ctx, address)
-	require.ErrorContains(t, err, "never greeted")
+	require.ErrorContains(t, err, "never sent a handshake")
 	a.meet("b")
 	conn, err := a.dial(ctx, address)
 	require.NoError(t, err)
@@ -125,7 +125,7 @@ func TestConnectionWithoutAnAnswerProvesNothing(t *testing.T) {
 		connect("welcome")
 	}
 	_, err := a.dial(t.Context(), address)
-	require.ErrorContains(t, err, "never greeted")
+	require.ErrorContains(t, err, "never sent a handshake")
 }
 
 func TestRemovedNodeIsAddedAgain(t *testing.T) {

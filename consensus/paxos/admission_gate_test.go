@@ -124,7 +124,7 @@ func TestOtherQuorumsAreRefused(t *testing.T) {
 	s.pass(t, 2*time.Second)
 	cfg := s.cfg
 	cfg.ID, cfg.Seed, cfg.Quorums = "a", 1, writesToAll
-	require.ErrorContains(t, replay(cfg, s.Records("a")), "Config.Quorums gives other quorums")
+	require.ErrorContains(t, replay(cfg, s.Records("a")), "Config.Quorums has changed")
 	cfg.Quorums = func(members []coterie.NodeID) (quorum.ReadWrite, error) { return quorum.FlexiblePaxos(2, members...) }
 	require.NoError(t, replay(cfg, s.Records("a")), "another way to write majorities")
 }

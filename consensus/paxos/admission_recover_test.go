@@ -18,7 +18,7 @@ func TestCrashInARecoveryLeavesNoValueUnderTheFormerIdentity(t *testing.T) {
 	n.UnsafeRecover(n.now, 1, []coterie.NodeID{"a"})
 	n.pass(4 * time.Second)
 	require.EqualValues(t, 2, n.state.chosen)
-	require.Contains(t, n.Metrics().Problem, "a recovery waits for the snapshot of a")
+	require.Contains(t, n.Metrics().Problem, "recovery is waiting for a snapshot from a")
 	for whole := n.journal; before <= len(whole); before++ {
 		n.journal = slices.Clone(whole[:before])
 		n.crash()

@@ -285,7 +285,7 @@ func TestPartRecoveryTakesPartInOneCallAndSaysSo(t *testing.T) {
 		require.Equal(t, from == "c", takeSent(t, id.state)[0].busy)
 	}
 	d := diagnosis{identity: id, recovery: &r}
-	require.Contains(t, d.problem(), "waits for the snapshot of b")
+	require.Contains(t, d.problem(), "waiting for a snapshot from b")
 }
 
 // The golden files lack these messages.

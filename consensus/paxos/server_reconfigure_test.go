@@ -147,7 +147,7 @@ func TestReconfigureWaitsWhileANewMemberMakesProgress(t *testing.T) {
 		require.Empty(t, emitted[Done](n.events), "after %d heartbeats", beat)
 		n.answerProbes(map[coterie.NodeID]uint64{"b": 10, "d": min(beat/10, 6)})
 	}
-	require.ErrorContains(t, emitted[Done](n.events)[0].Err, `too slow ["d"]`)
+	require.ErrorContains(t, emitted[Done](n.events)[0].Err, `still catching up: ["d"]`)
 }
 
 func TestProgressOfAReadyMemberDoesNotProlongReconfigure(t *testing.T) {
