@@ -53,7 +53,7 @@ type Config struct {
 	Log          *slog.Logger  // default silent
 	CloseTimeout time.Duration // how long Close waits for a hung sync; default 10 s
 
-	members *directory // set by StartNode, for a transport that uses addresses
+	members *addressBook // set by StartNode, for a transport that uses addresses
 }
 
 func (c Config) withDefaults() Config {

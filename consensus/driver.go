@@ -113,7 +113,7 @@ func (d *driver) start(core Core, cfg Config) error {
 	}
 	link := cfg.Transport
 	if cfg.members != nil {
-		link = directed{link, cfg.members}
+		link = addressedTransport{link, cfg.members}
 	}
 	d.host, err = replica.Host(d.run.Applier, core, host.Config{
 		Transport: fragment.New(link), Journal: timedJournal{cfg.Journal, &d.meter, &d.gather.lastSync},

@@ -163,15 +163,15 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 		}
 	}
 	if book != nil && cfg.Addresses != nil {
-		d.members = cfg.directory(book, peers, d.Snapshots)
+		d.members = cfg.addressBook(book, peers, d.Snapshots)
 		d.Event = cfg.follow(d.members, places)
 		own = append([]io.Closer{d.members}, own...)
 	}
 	return d, own, nil
 }
 
-func (cfg NodeConfig) directory(book transport.PeerLocator, peers map[coterie.NodeID]string, files coterie.Snapshots) *directory {
-	d := newDirectory(cfg.ID, book, peers, cfg.Log)
+func (cfg NodeConfig) addressBook(book transport.PeerLocator, peers map[coterie.NodeID]string, files coterie.Snapshots) *addressBook {
+	d := newAddressBook(cfg.ID, book, peers, cfg.Log)
 	listen := cfg.Listen
 	// The true listener tells a copy from its original. With a wrong address, a copy could dial the originals; see displacement.mayBeCopy.
 	if l, ok := cfg.Driver.Transport.(transport.Listener); ok && l.Addr() != nil {
@@ -185,7 +185,7 @@ func (cfg NodeConfig) directory(book transport.PeerLocator, peers map[coterie.No
 }
 
 // follow returns a Config.Event that tells the transport of addresses. places is nil on a transport of the caller.
-func (cfg NodeConfig) follow(members *directory, places *addresses) func(time.Time, any) {
+func (cfg NodeConfig) follow(members *addressBook, places *addresses) func(time.Time, any) {
 	return func(now time.Time, event any) {
 		// The newest addresses must come first. A copy that matched an older address would pass for its original; see displacement.mayBeCopy.
 		if logged, ok := event.(replica.Logged); ok {

@@ -150,7 +150,7 @@ func TestRemovedNodeIsAddedAgain(t *testing.T) {
 			book := map[string]transport.PeerLocator{
 				"own": ownBook{newAddresses(configured), link}, "given": link, "channel": transport.Locator(transport.NewMux(link).Channel(1)),
 			}[kind]
-			d := newDirectory("a", book, configured, slog.New(slog.DiscardHandler))
+			d := newAddressBook("a", book, configured, slog.New(slog.DiscardHandler))
 			d.learn(time.Now(), moved{"b": "b:1"}.addresses())
 			d.forget("b")
 			require.Equal(t, c.owners, link.Peer("b"), "%s, %s", kind, name)

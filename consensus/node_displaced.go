@@ -27,7 +27,7 @@ import (
 //
 // The Config may also be only old, and then all nodes would wait for each other. A mark in the folder tells the two cases apart.
 //
-// The mutex of the directory guards a displacement. The argument peers of its methods holds the configured addresses of the other nodes.
+// The mutex of the address book guards a displacement. The argument peers of its methods holds the configured addresses of the other nodes.
 type displacement struct {
 	own, listen string                    // the addresses of this node in its Config
 	configured  map[coterie.NodeID]string // with this node

@@ -50,7 +50,7 @@ func TestCopyDialsOnlyItsConfig(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			book := dialled{}
-			d := newDirectory("a", book, map[coterie.NodeID]string{"b": c.b}, slog.New(slog.DiscardHandler))
+			d := newAddressBook("a", book, map[coterie.NodeID]string{"b": c.b}, slog.New(slog.DiscardHandler))
 			d.displacement = displacement{own: c.own, listen: c.listen}
 			if !c.unmarked {
 				d.displacement.found = placeMark{Configured: logged, Logged: logged}
@@ -95,7 +95,7 @@ func TestMarkTellsACopyFromAnOldConfig(t *testing.T) {
 				defer link.Close()
 				for _, r := range c.runs {
 					cfg := NodeConfig{ID: "a", Dir: dir, Peers: r.config, Driver: Config{Transport: link}, Log: slog.New(slog.DiscardHandler)}
-					d := cfg.directory(book, moved{"b": r.config["b"]}, files)
+					d := cfg.addressBook(book, moved{"b": r.config["b"]}, files)
 					d.learn(time.Now(), r.logged.addresses())
 					d.markStart()
 					if r.answered {

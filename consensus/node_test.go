@@ -128,7 +128,7 @@ func TestStartNodeNamesTheField(t *testing.T) {
 		"Dir is empty":           func(c *NodeConfig) { c.Driver.Journal = nil },
 		"Listen is empty":        func(c *NodeConfig) { c.Driver.Transport = nil },
 		`Transport belongs to "`: func(c *NodeConfig) { c.ID = "b" },
-		"TLS has no effect":       func(c *NodeConfig) { c.TLS = new(transport.Identity) },
+		"TLS has no effect":      func(c *NodeConfig) { c.TLS = new(transport.Identity) },
 	} {
 		cfg := good()
 		spoil(&cfg)

@@ -1,0 +1,179 @@
+package consensus
+
+import (
+	"cmp"
+	"errors"
+	"iter"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/transport"
+)
+
+// addressBook gives a transport two addresses of each member: the newest one in the log, and the configured one.
+type addressBook struct {
+	self       coterie.NodeID
+	locator    transport.PeerLocator
+	configured map[coterie.NodeID]string
+	log        *slog.Logger
+
+	mu           sync.Mutex // guards the fields below
+	displacement displacement
+	first        map[coterie.NodeID]string // the first address that the transport has of each member; may be empty
+	started      bool                      // the first members have been learned
+}
+
+func newAddressBook(self coterie.NodeID, locator transport.PeerLocator, configured map[coterie.NodeID]string, log *slog.Logger) *addressBook {
+	b := &addressBook{self: self, locator: locator, configured: configured, log: log, first: map[coterie.NodeID]string{}}
+	for id, address := range configured {
+		b.locate(id, address, false)
+	}
+	return b
+}
+
+// learn takes the members that an event names. A member without an address keeps its address. If it was forgotten, it
+// gets the configured address again.
+func (b *addressBook) learn(now time.Time, members iter.Seq2[coterie.NodeID, string]) {
+	all := maps.Collect(members)
+	b.compare(now, all)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	reached := b.displacement.learn(now, b.self, all)
+	// If the timer began before a leader has reached it, a lone copy would dial the originals; see displacement.mayBeCopy.
+	if reached && b.displacement.mayAwaitAnswer() {
+		b.displacement.awaitAnswer(b.endDisplacement)
+	}
+	for id, logged := range members {
+		logged = b.displacement.filter(id, logged)
+		address := cmp.Or(logged, b.first[id], b.configured[id])
+		first, known := b.first[id]
+		unchanged := known && address == first
+		if id == b.self || unchanged {
+			continue
+		}
+		// At the start either the config file or the log may be the older one, so the transport tries both.
+		former := cmp.Or(b.first[id], b.configured[id])
+		logIsNewer := b.started || former == ""
+		b.locate(id, address, logIsNewer && address != former)
+	}
+	b.started = true
+	b.mark()
+}
+
+func (b *addressBook) locate(id coterie.NodeID, address string, moved bool) {
+	b.first[id] = address
+	if err := b.locator.LocatePeer(id, b.candidates(id), moved); err != nil {
+		b.log.Warn("the transport rejected a member's address", "node", b.self, "peer", id, "err", err)
+	}
+}
+
+// forget withdraws the addresses of a removed node.
+func (b *addressBook) forget(id coterie.NodeID) {
+	if id == "" {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if _, known := b.first[id]; known {
+		delete(b.first, id)
+		_ = b.locator.LocatePeer(id, nil, false) // the transport is closed, or has reported the error before
+	}
+}
+
+// compare takes the newest addresses of the replayed log. Later calls do nothing.
+func (b *addressBook) compare(now time.Time, logged map[coterie.NodeID]string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	displaced := b.displacement.begin(now, b.self, b.configured, logged)
+	if !displaced {
+		return
+	}
+	b.log.Warn("the addresses in the log and the Config differ; this node may be a copy, so it dials only the members in its Config",
+		"node", b.self, "logged", logged)
+	if b.displacement.mayHaveOldConfig() {
+		b.displacement.awaitAnswer(b.endDisplacement)
+	}
+}
+
+// mark saves the mark. The caller holds b.mu.
+func (b *addressBook) mark() {
+	if err := b.displacement.saveMark(b.self, b.configured); err != nil {
+		b.log.Warn("cannot save the Config's addresses in the data directory; keep these addresses up to date", "node", b.self, "err", err)
+	}
+}
+
+// markStart follows the start of the driver, because a refused folder must stay unchanged.
+func (b *addressBook) markStart() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.displacement.setRunning(true)
+	b.mark()
+}
+
+func (b *addressBook) endDisplacement() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	p := &b.displacement
+	// A peer has answered at its configured address, so this node may be a copy among copies; see displacement.mayBeCopy.
+	if p.lasts {
+		return
+	}
+	for id, logged := range p.withheld {
+		if id != b.self {
+			b.log.Info("no peer responds at its configured address, so this node dials the address in its log too", "node", b.self, "peer", id)
+			b.locate(id, logged, true)
+		}
+	}
+	p.end()
+	b.mark()
+}
+
+// answered notes that a peer has heard this node.
+func (b *addressBook) answered() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	changed := b.displacement.keep()
+	// If the mark lacked this answer, a restarted copy could dial an original; see displacement.wasDisplaced.
+	if changed {
+		b.mark()
+	}
+}
+
+// Close keeps the address book from changing the transport later.
+func (b *addressBook) Close() error {
+	b.mu.Lock()
+	b.displacement.setRunning(false)
+	b.mu.Unlock()
+	b.answered()
+	return nil
+}
+
+// addressedTransport gives a transport the address of a member that the transport does not know. With only a method SetPeer, nothing else
+// shows whether the owner has set an address.
+type addressedTransport struct {
+	coterie.Transport
+	members *addressBook
+}
+
+func (t addressedTransport) Send(to coterie.NodeID, payload []byte) error {
+	err := t.Transport.Send(to, payload)
+	if err != nil && errors.Is(err, transport.ErrUnknownPeer) && t.members.insist(to) {
+		return t.Transport.Send(to, payload)
+	}
+	return err
+}
+
+// insist reports whether the transport has taken the address of a member.
+func (b *addressBook) insist(id coterie.NodeID) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.first[id] != "" && b.locator.LocatePeer(id, b.candidates(id), true) == nil
+}
+
+func (b *addressBook) candidates(id coterie.NodeID) []string {
+	return slices.Compact([]string{b.first[id], cmp.Or(b.configured[id], b.first[id])})
+}
