@@ -22,8 +22,8 @@ import (
 //
 // Each change of the folder is saved and announced in the same batch.
 type admission struct {
-	*state
-	net *messenger
+	state *state
+	net   *messenger
 
 	ident     identity
 	bootstrap bootstrap
@@ -45,18 +45,18 @@ func (a *admission) assemble(st *state, net *messenger) {
 
 // start begins to greet, after the replay.
 func (a *admission) start() {
-	a.peers.open(&a.cfg)
+	a.peers.open(&a.state.cfg)
 	a.introduceSelf()
 	// Without an identity a member may run release 1, which could not read the driver's newer entries.
 	if a.ident.group() != 0 {
-		a.out.Emit(consensus.Upgraded{Version: greeting.Version})
+		a.state.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
 }
 
 // publishFolder saves a change of the folder, and tells the members.
 func (a *admission) publishFolder() {
-	a.saveBase()
-	a.findSelf(a.admitsAsLeader())
+	a.state.saveBase()
+	a.state.findSelf(a.admitsAsLeader())
 	a.introduceSelf()
 }
 
@@ -69,7 +69,7 @@ func (a *admission) enroll(founder bool) {
 // takeIdentity stores the identity of the cluster. From then on this node refuses other clusters.
 func (a *admission) takeIdentity(group uint64) {
 	if a.ident.group() == 0 {
-		a.out.Emit(consensus.Upgraded{Version: greeting.Version})
+		a.state.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
 	a.ident.join(group)
 	a.bootstrap.end()
@@ -82,7 +82,7 @@ func (a *admission) noteSender(from coterie.NodeID, m *message) (replaced bool) 
 		return false
 	}
 	// A node with a log keeps the format of its cluster, see identity.modern.
-	if a.log.last() == 0 {
+	if a.state.log.last() == 0 {
 		a.copyFormat(from, m)
 	}
 	return a.ident.noteCaller(from, m.group)
@@ -105,7 +105,7 @@ func (a *admission) admitsAsLeader() bool {
 	}
 	// A voter of a recovery takes the new identity before it gets the new configuration. If it led in between, the new cluster
 	// would have the old members. Their majority could commit beside the majority of the recovered voters.
-	return a.ident.group() == 0 || a.ident.group() == a.conf.Identity
+	return a.ident.group() == 0 || a.ident.group() == a.state.conf.Identity
 }
 
 // mayCampaign and mayBootstrap prevent a second cluster, see bootstrap.mayCampaign and bootstrap.blocker.
@@ -123,15 +123,15 @@ func (a *admission) leaseTimeout() time.Duration { return a.peers.leastTimeout }
 //
 // Suppose that each leader drew an identity. A member that runs release 1 could not read the entry, see firstIdentity.
 func (a *admission) firstMembers() *Membership {
-	if a.log.last() > 0 || !a.ident.modern() {
+	if a.state.log.last() > 0 || !a.ident.modern() {
 		return nil
 	}
 	return a.withNewIdentity()
 }
 
 func (a *admission) withNewIdentity() *Membership {
-	members := a.conf.clone()
-	members.Identity = uint64(greeting.Draw(&a.rand))
+	members := a.state.conf.clone()
+	members.Identity = uint64(greeting.Draw(&a.state.rand))
 	return &members
 }
 
@@ -144,26 +144,26 @@ func (a *admission) envelope(b []byte) []byte { return a.peers.Envelope(b) }
 func (a *admission) campaigned(attempts uint64, expelled bool) {
 	if attempts%5 == 0 && bits.OnesCount64(attempts/5) == 1 {
 		e := Leaderless{Attempts: attempts, Removed: expelled, Problem: a.problem(attempts)}
-		for _, id := range a.conf.System().Nodes() {
-			if _, heard := a.peers.Find(id); !heard && id != a.cfg.ID {
+		for _, id := range a.state.conf.System().Nodes() {
+			if _, heard := a.peers.Find(id); !heard && id != a.state.cfg.ID {
 				e.Unheard = append(e.Unheard, id)
 			}
 			a.introduceCluster(id) // a wiped voter may lack the address to report a conflict
 		}
-		a.out.Emit(e)
+		a.state.out.Emit(e)
 	}
 	a.bootstrap.reportBlocker()
 }
 
 // problem explains why a Node has no leader after so many campaigns.
 func (a *admission) problem(attempts uint64) string {
-	if !a.cfg.driven {
+	if !a.state.cfg.driven {
 		return ""
 	}
-	return a.roll.Explain(a.now, part.Standstill{
-		Self: a.cfg.ID, Voters: a.conf.System(), Peers: a.peers.Gate,
-		Lost:      func(id coterie.NodeID) bool { return id == a.cfg.ID && a.ident.folder.lost != 0 },
-		Campaigns: attempts > 1, Timeout: a.cfg.ElectionTimeout,
+	return a.roll.Explain(a.state.now, part.Standstill{
+		Self: a.state.cfg.ID, Voters: a.state.conf.System(), Peers: a.peers.Gate,
+		Lost:      func(id coterie.NodeID) bool { return id == a.state.cfg.ID && a.ident.folder.lost != 0 },
+		Campaigns: attempts > 1, Timeout: a.state.cfg.ElectionTimeout,
 	})
 }
 
@@ -196,8 +196,8 @@ func (a *admission) refusedPreVote(candidate coterie.NodeID, request *message) {
 
 // introduceCluster tells another member that this node's cluster lists it.
 func (a *admission) introduceCluster(to coterie.NodeID) {
-	if a.ident.group() != 0 && a.conf.Identity == a.ident.group() && a.conf.has(to) && to != a.cfg.ID {
-		a.net.send(to, &message{kind: kindIntroduce, members: a.conf.Membership})
+	if a.ident.group() != 0 && a.state.conf.Identity == a.ident.group() && a.state.conf.has(to) && to != a.state.cfg.ID {
+		a.net.send(to, &message{kind: kindIntroduce, members: a.state.conf.Membership})
 	}
 }
 
@@ -213,7 +213,7 @@ func (a *admission) followed(group uint64, configCommitted bool) {
 func (a *admission) membersChanged() {
 	var few [16]coterie.NodeID
 	ids := few[:0]
-	for _, members := range [][]Member{a.conf.Members, a.conf.Outgoing} {
+	for _, members := range [][]Member{a.state.conf.Members, a.state.conf.Outgoing} {
 		for i := range members {
 			ids = append(ids, members[i].ID)
 		}
@@ -224,8 +224,8 @@ func (a *admission) membersChanged() {
 
 // membersCommitted lets a leader take the identity that it has committed. See mayJoin for the failure of an earlier time.
 func (a *admission) membersCommitted() {
-	if a.role == Leader && a.ident.group() == 0 && a.conf.Identity != 0 {
-		a.takeIdentity(a.conf.Identity)
+	if a.state.role == Leader && a.ident.group() == 0 && a.state.conf.Identity != 0 {
+		a.takeIdentity(a.state.conf.Identity)
 	}
 }
 
@@ -242,8 +242,8 @@ func (c *Core) handleIntroduce(from coterie.NodeID, m *message) {
 		c.admission.takeIdentity(m.members.Identity)
 	}
 	c.server.news.introduceMembers(m.members)
-	if !m.members.Joint() && !m.members.has(c.cfg.ID) {
+	if !m.members.Joint() && !m.members.has(c.state.cfg.ID) {
 		c.server.follow.setExpelled(true)
-		c.abandonProposals()
+		c.state.abandonProposals()
 	}
 }

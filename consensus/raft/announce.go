@@ -23,7 +23,7 @@ type Introduced struct {
 
 // announcer remembers the events on leaders and members that the application has got, so that it gets each change once.
 type announcer struct {
-	*state
+	state *state
 	trace *tracer
 
 	lastLeader consensus.Leader // the last Leader event
@@ -35,45 +35,45 @@ type announcer struct {
 
 // announceLeader tells the application of another leader or term, and reports whether there is one.
 func (a *announcer) announceLeader() (changed bool) {
-	l := consensus.Leader{ID: a.leader, Term: a.term}
+	l := consensus.Leader{ID: a.state.leader, Term: a.state.term}
 	if l == a.lastLeader {
 		return false
 	}
 	a.lastLeader = l
-	a.out.Emit(l)
+	a.state.out.Emit(l)
 	return true
 }
 
 // announceMembers tells the application of another configuration. outdated says that the leader has a newer one.
 func (a *announcer) announceMembers(outdated bool) {
-	if a.members.Equal(a.conf.Membership) {
+	if a.members.Equal(a.state.conf.Membership) {
 		return
 	}
-	a.members = a.conf.Membership
+	a.members = a.state.conf.Membership
 	a.trace.event(TraceConfig)
-	a.out.Emit(ConfigChanged{Index: a.conf.index, Members: a.conf.clone(), Committed: a.configCommitted()})
+	a.state.out.Emit(ConfigChanged{Index: a.state.conf.index, Members: a.state.conf.clone(), Committed: a.state.configCommitted()})
 	if !outdated {
 		a.introduced = Membership{}
 	}
-	a.locate(a.addresses())
+	a.state.locate(a.addresses())
 }
 
 // owesCommit reports whether the configuration in use has not been announced as committed.
-func (a *announcer) owesCommit() bool { return a.settled < a.conf.index }
+func (a *announcer) owesCommit() bool { return a.settled < a.state.conf.index }
 
 func (a *announcer) announceCommit() {
-	a.settled = a.conf.index
-	a.out.Emit(ConfigChanged{Index: a.conf.index, Members: a.conf.clone(), Committed: true})
+	a.settled = a.state.conf.index
+	a.state.out.Emit(ConfigChanged{Index: a.state.conf.index, Members: a.state.conf.clone(), Committed: true})
 }
 
 // announceDepartures reports the nodes that the committed configuration has lost. A leader does that later, in dropPeer.
 func (a *announcer) announceDepartures() {
-	if a.role != Leader && len(a.conf.Members) > 0 {
+	if a.state.role != Leader && len(a.state.conf.Members) > 0 {
 		for i := range a.agreed.Members {
-			a.reportDeparture(a.agreed.Members[i].ID)
+			a.state.reportDeparture(a.agreed.Members[i].ID)
 		}
 	}
-	a.agreed = a.conf.Membership
+	a.agreed = a.state.conf.Membership
 }
 
 // reportDeparture tells the application that a former member needs nothing more.
@@ -87,7 +87,7 @@ func (l *logState) reportDeparture(id coterie.NodeID) {
 func (a *announcer) introduceMembers(members Membership) {
 	if !a.introduced.Equal(members) {
 		a.introduced = members
-		a.locate(members)
+		a.state.locate(members)
 	}
 }
 
@@ -95,13 +95,13 @@ func (a *announcer) introduceMembers(members Membership) {
 // be old. A node with an empty log takes nothing, because the sender may belong to another cluster.
 func (a *announcer) introduceSender(from coterie.NodeID, theirs Membership) {
 	sender, listed := theirs.Find(from)
-	known := a.conf.has(from) || a.introduced.has(from)
-	if !listed || known || a.log.last() == 0 {
+	known := a.state.conf.has(from) || a.introduced.has(from)
+	if !listed || known || a.state.log.last() == 0 {
 		return
 	}
 	members := append(slices.Clone(a.addresses().Members), sender)
 	sortMembers(members)
-	a.locate(Membership{Members: members, Identity: a.conf.Identity})
+	a.state.locate(Membership{Members: members, Identity: a.state.conf.Identity})
 }
 
 // addresses returns the members with the newest known addresses. A log that is catching up may have addresses that the members
@@ -110,5 +110,5 @@ func (a *announcer) addresses() Membership {
 	if len(a.introduced.Members) > 0 {
 		return a.introduced
 	}
-	return a.conf.Membership
+	return a.state.conf.Membership
 }

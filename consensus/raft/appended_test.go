@@ -46,6 +46,6 @@ func TestAppended(t *testing.T) {
 	require.Len(t, appended, 50)
 	for _, e := range appended[:45] {
 		require.Equal(t, committed[e.ID], e.Index)
-		require.Equal(t, c.term, e.Term)
+		require.Equal(t, c.state.term, e.Term)
 	}
 }

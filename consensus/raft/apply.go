@@ -79,7 +79,7 @@ func (q *applyQueue) advance(index uint64) bool {
 // Applied says how far the state machine is.
 func (c *Core) Applied(now time.Time, index uint64) {
 	c.enter(now)
-	advanced := c.apply.advance(index)
+	advanced := c.state.apply.advance(index)
 	if advanced {
 		c.server.trim()
 	}
@@ -88,26 +88,26 @@ func (c *Core) Applied(now time.Time, index uint64) {
 // emitCommitted is the first rule for all servers of figure 2. It passes the committed entries to the application in their order,
 // as far as the application keeps up.
 func (s *server) emitCommitted() {
-	after := s.apply.emitted
-	if after == s.committed {
+	after := s.state.apply.emitted
+	if after == s.state.committed {
 		return
 	}
-	if s.witness && !s.configCommitted() {
+	if s.state.witness && !s.state.configCommitted() {
 		return // The configuration that makes this node a witness may yet be taken back. Its state would then lack the skipped writes.
 	}
-	switch through, bytes := s.apply.next(&s.log, s.committed, s.cfg.MaxUnapplied); {
+	switch through, bytes := s.state.apply.next(&s.state.log, s.state.committed, s.state.cfg.MaxUnapplied); {
 	case through == after:
-	case s.witness: // see lacksCommands
-		s.apply.skip(through, bytes)
-		if s.committed-s.base.index >= witnessLog+uint64(max(s.cfg.TrailingEntries, 0)) {
-			s.compact(s.committed, consensus.Snapshot{})
+	case s.state.witness: // see lacksCommands
+		s.state.apply.skip(through, bytes)
+		if s.state.committed-s.state.base.index >= witnessLog+uint64(max(s.state.cfg.TrailingEntries, 0)) {
+			s.compact(s.state.committed, consensus.Snapshot{})
 		}
 	default:
-		s.apply.emit(through, bytes)
-		s.metrics.Committed += through - after
+		s.state.apply.emit(through, bytes)
+		s.state.metrics.Committed += through - after
 		index := after + 1
-		for run := range s.log.runs(after, through) {
-			s.out.Emit(consensus.Committed{Index: index, Entries: run})
+		for run := range s.state.log.runs(after, through) {
+			s.state.out.Emit(consensus.Committed{Index: index, Entries: run})
 			index += uint64(len(run))
 		}
 	}

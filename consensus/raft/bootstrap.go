@@ -19,7 +19,7 @@ const foundingPatience = 5
 // bootstrap decides whether a node with an empty log may create a cluster. It is empty once the node has a cluster. It stores
 // nothing: a restart asks again.
 type bootstrap struct {
-	*state
+	state *state
 	ident *identity
 
 	sightings []sighting // at most one for each node of Config.Voters
@@ -46,7 +46,7 @@ func (c *Core) Found(now time.Time) error {
 	c.enter(now)
 	defer c.checkInvariants()
 	// A node with a log has a cluster. With Config.Voters in the place of its members, the wrong voters could elect a second leader.
-	if c.cfg.founders == nil || c.log.last() > 0 || c.admission.ident.group() != 0 {
+	if c.state.cfg.founders == nil || c.state.log.last() > 0 || c.admission.ident.group() != 0 {
 		return nil
 	}
 	b := &c.admission.bootstrap
@@ -54,9 +54,9 @@ func (c *Core) Found(now time.Time) error {
 	if err := b.permit(); err != nil {
 		return err
 	}
-	c.setFirstMembers(*c.cfg.founders)
+	c.state.setFirstMembers(*c.state.cfg.founders)
 	c.server.useNewestMembers()
-	if paused && c.mayLead && c.role == Follower {
+	if paused && c.state.mayLead && c.state.role == Follower {
 		c.server.timer.expire()
 	}
 	return nil
@@ -64,38 +64,40 @@ func (c *Core) Found(now time.Time) error {
 
 // permit lets a node with Config.Join create a cluster, for one election time-out.
 func (b *bootstrap) permit() error {
-	if err := b.cfg.founders.sound(); err != nil {
+	if err := b.state.cfg.founders.sound(); err != nil {
 		return fmt.Errorf("raft: Config.Voters and Witnesses: %w", err)
 	}
 	// Suppose that a cluster has grown from this node, and this node is wiped. With the permission it would create a second cluster.
-	if b.now < b.outsider.until {
+	if b.state.now < b.outsider.until {
 		return fmt.Errorf("raft: node %s has a cluster that lists this node, so this node founds none", b.outsider.id)
 	}
-	b.until = b.now + b.cfg.ElectionTimeout
+	b.until = b.state.now + b.state.cfg.ElectionTimeout
 	return nil
 }
 
 // permitted reports whether the permission of Found lasts. See mayCampaign for why it must end.
-func (b *bootstrap) permitted() bool { return b.now < b.until }
+func (b *bootstrap) permitted() bool { return b.state.now < b.until }
 
 func (b *bootstrap) end() { *b = bootstrap{state: b.state, ident: b.ident} }
 
 // possible reports whether this node could still create a cluster. Such a node must look for an existing cluster, see blocker.
 func (b *bootstrap) possible() bool {
-	return b.log.last() == 0 && b.ident.group() == 0 && len(b.conf.Members) > 0
+	return b.state.log.last() == 0 && b.ident.group() == 0 && len(b.state.conf.Members) > 0
 }
 
 // mayCampaign reports false for a node with Config.Join that would create a cluster without permission.
 //
 // Suppose that a gets the permission and is cut off, and b and c create the cluster. Later c is wiped. With an endless
 // permission, a and c could create a second cluster.
-func (b *bootstrap) mayCampaign() bool { return !b.cfg.join || !b.possible() || b.permitted() }
+func (b *bootstrap) mayCampaign() bool { return !b.state.cfg.join || !b.possible() || b.permitted() }
 
 // syncsFirstEntry reports whether entry 1 begins a cluster that Found has permitted. It must then wait for the leader's sync.
 //
 // Suppose that the leader crashes, and entry 1 is only on a node that has not voted. That node cannot campaign, and its
 // entry forbids another call of Found.
-func (b *bootstrap) syncsFirstEntry() bool { return b.cfg.founders != nil && b.ident.group() == 0 }
+func (b *bootstrap) syncsFirstEntry() bool {
+	return b.state.cfg.founders != nil && b.ident.group() == 0
+}
 
 // blocker returns a node whose cluster keeps this node from creating one, "" if there is none.
 //
@@ -103,7 +105,7 @@ func (b *bootstrap) syncsFirstEntry() bool { return b.cfg.founders != nil && b.i
 // state in the place of the cluster.
 func (b *bootstrap) blocker() coterie.NodeID {
 	for _, s := range b.sightings {
-		if b.now < s.until && b.possible() {
+		if b.state.now < s.until && b.possible() {
 			return s.id
 		}
 	}
@@ -114,7 +116,7 @@ func (b *bootstrap) blocker() coterie.NodeID {
 func (b *bootstrap) reportBlocker() {
 	if id := b.blocker(); id != "" && !b.reported {
 		b.reported = true
-		b.out.Emit(ClusterExists{ID: id})
+		b.state.out.Emit(ClusterExists{ID: id})
 	}
 }
 
@@ -133,7 +135,7 @@ func (b *bootstrap) concerns(from coterie.NodeID, m *message) bool {
 // Suppose that a cluster has grown from the only voter a, and a is wiped. The caller of Found asks only a, and would create a
 // second cluster.
 func (b *bootstrap) fromOutsider(from coterie.NodeID, m *message) bool {
-	return b.cfg.founders != nil && m.group != 0 && m.kind.leads() && !b.cfg.founders.has(from)
+	return b.state.cfg.founders != nil && m.group != 0 && m.kind.leads() && !b.state.cfg.founders.has(from)
 }
 
 // observe looks for an existing cluster in a message, before the message can be refused as foreign.
@@ -144,7 +146,7 @@ func (b *bootstrap) observe(from coterie.NodeID, m *message) {
 	}
 	switch {
 	case !b.possible():
-	case m.introducesPeer() && m.members.has(b.cfg.ID):
+	case m.introducesPeer() && m.members.has(b.state.cfg.ID):
 		b.add(sighting{from, m.group, never})
 	case m.kind == kindVoteReply && m.refused:
 		if m.group != 0 || b.ident.showsRelease1Data(m) {
@@ -166,11 +168,11 @@ func (b *bootstrap) observeGreeting(from coterie.NodeID, group uint64) {
 }
 
 func (b *bootstrap) sighted(id coterie.NodeID, group uint64) sighting {
-	return sighting{id, group, b.now + foundingPatience*b.cfg.ElectionTimeout}
+	return sighting{id, group, b.state.now + foundingPatience*b.state.cfg.ElectionTimeout}
 }
 
 func (b *bootstrap) add(s sighting) {
-	if !b.conf.has(s.id) {
+	if !b.state.conf.has(s.id) {
 		return
 	}
 	i := slices.IndexFunc(b.sightings, func(known sighting) bool { return known.id == s.id })

@@ -47,7 +47,7 @@ func (n *Node) join(ctx context.Context, wish Member) error {
 	}
 	return n.callInTurn(ctx, func(now time.Time, core *Core, call uint64) {
 		member := wish
-		switch present, ok := core.conf.Find(wish.ID); {
+		switch present, ok := core.state.conf.Find(wish.ID); {
 		case ok && (wish.Role == Learner || present.Role == Voter):
 			member = present
 			member.Address = cmp.Or(wish.Address, present.Address)
@@ -130,7 +130,7 @@ func (n *Node) TransferLeadership(ctx context.Context, id coterie.NodeID) error 
 // one of them. See [Core.UnsafeRecover] for the risks and the errors.
 func (n *Node) UnsafeRecover(ctx context.Context, voters ...coterie.NodeID) error {
 	return n.Call(ctx, func(now time.Time, core *Core, id uint64) {
-		core.cfg.gap = replica.StampGap(core.cfg.gap, n.clock)
+		core.state.cfg.gap = replica.StampGap(core.state.cfg.gap, n.clock)
 		core.UnsafeRecover(now, id, voters)
 	})
 }

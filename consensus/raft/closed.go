@@ -23,7 +23,7 @@ func (c *Core) Disconnected(now time.Time, id coterie.NodeID) {
 		}
 		return
 	}
-	if id == c.leader && id != "" {
+	if id == c.state.leader && id != "" {
 		c.server.timer.lostLeader()
 	}
 }
@@ -32,13 +32,13 @@ func (c *Core) Disconnected(now time.Time, id coterie.NodeID) {
 // the same time, and on a slow link their requests cross. So a node that has granted a pre-vote waits for a full time-out,
 // unless it campaigns already and is the better candidate. It gives way only once, because the rival may be unable to win.
 func (s *server) meetRival(from coterie.NodeID, m *message, granted bool) {
-	winsTie := s.role != Follower && m.position() == s.lastPosition() && s.cfg.ID < from
+	winsTie := s.state.role != Follower && m.position() == s.state.lastPosition() && s.state.cfg.ID < from
 	switch {
 	case !s.timer.orphaned:
 	case granted && !winsTie:
 		s.timer.endRace()
-		s.becomeFollower(s.term, "")
-	case !granted && s.role == PreCandidate && !s.upToDate(m):
+		s.becomeFollower(s.state.term, "")
+	case !granted && s.state.role == PreCandidate && !s.upToDate(m):
 		// The rival may have refused this node's request, because it had not seen the connection close yet.
 		request := s.election.request()
 		s.net.send(from, &request)

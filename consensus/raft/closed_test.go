@@ -27,7 +27,7 @@ func TestClosedConnectionStartsAnElection(t *testing.T) {
 				g.nodes[id].ready()
 			}
 			began := g.now
-			for g.nodes["b"].role != Leader && g.nodes["c"].role != Leader {
+			for g.nodes["b"].state.role != Leader && g.nodes["c"].state.role != Leader {
 				g.advance(testTimeout / 100)
 			}
 			took := g.now.Sub(began)
@@ -35,7 +35,7 @@ func TestClosedConnectionStartsAnElection(t *testing.T) {
 				require.LessOrEqual(t, took, testTimeout/2)
 				continue
 			}
-			require.GreaterOrEqual(t, g.nodes["b"].now, heard+testTimeout, "the lease is a promise")
+			require.GreaterOrEqual(t, g.nodes["b"].state.now, heard+testTimeout, "the lease is a promise")
 			require.LessOrEqual(t, took, 3*testTimeout/2)
 		}
 	}
@@ -46,19 +46,19 @@ func TestClosedConnectionStartsAnElection(t *testing.T) {
 func TestFalseAlarmChangesNothing(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a, b := g.elect("a"), g.nodes["b"]
-	term := a.term
+	term := a.state.term
 	g.lose = func(m mail) bool { return m.from == "a" && m.to == "b" }
 	b.Disconnected(g.now, "a")
 	b.ready()
 	g.advance(testTimeout / 2)
-	require.NotZero(t, b.metrics.PreCampaigns)
+	require.NotZero(t, b.state.metrics.PreCampaigns)
 	g.lose = nil
 	g.heartbeat("a")
 	require.GreaterOrEqual(t, b.server.timer.timeout, testTimeout)
 	g.advance(10 * testTimeout)
-	require.Equal(t, Leader, a.role)
-	require.Equal(t, term, a.term)
-	require.EqualValues(t, "a", b.leader)
+	require.Equal(t, Leader, a.state.role)
+	require.Equal(t, term, a.state.term)
+	require.EqualValues(t, "a", b.state.leader)
 
 	a.Disconnected(g.now, "c")
 	require.EqualValues(t, "b", a.server.lead.peers.furthest(), "leadership goes to a node that is there")
@@ -73,7 +73,7 @@ func TestNodeAloneLeadsAtOnce(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	a := g.nodes["a"]
 	g.deliver()
-	require.Equal(t, Leader, a.role)
+	require.Equal(t, Leader, a.state.role)
 	a.propose(1, "x")
 	g.deliver()
 	require.Equal(t, []string{"x"}, a.applied)

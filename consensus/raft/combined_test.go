@@ -24,7 +24,7 @@ func TestPromotionNeedsAMajorityOfTheCurrentVoters(t *testing.T) {
 	a.Disconnected(g.now, "b")
 	a.Promote(g.now, 1, "c")
 	require.Error(t, a.await(1))
-	require.Equal(t, "a b c(learner)", a.conf.String())
+	require.Equal(t, "a b c(learner)", a.state.conf.String())
 }
 
 func TestSlowStateMachineOfALeavingVoterDelaysNoChange(t *testing.T) {
@@ -56,7 +56,7 @@ func TestAlwaysJointRemovesOnlyARunningVoterOfTwo(t *testing.T) {
 	g.advance(20 * testTimeout)
 	require.Equal(t, []string{"x"}, a.applied)
 	b.change(removal("a"))
-	require.Equal(t, "b", b.conf.String())
+	require.Equal(t, "b", b.state.conf.String())
 }
 
 func TestRemovedVoterOfTwoDoesNotLeadWithAWipedNode(t *testing.T) {
@@ -67,11 +67,11 @@ func TestRemovedVoterOfTwoDoesNotLeadWithAWipedNode(t *testing.T) {
 	g.advance(10 * testTimeout)
 	g.cut["b"] = false
 	g.advance(3 * testTimeout)
-	require.Equal(t, "a b", b.conf.String())
+	require.Equal(t, "a b", b.state.conf.String())
 
 	a.restartWiped()
 	g.advance(20 * testTimeout)
-	require.Zero(t, b.metrics.Elections, "b would lead without x")
+	require.Zero(t, b.state.metrics.Elections, "b would lead without x")
 }
 
 func TestLeaderWarnsOfAVoterThatMissedASingleStep(t *testing.T) {
@@ -88,7 +88,7 @@ func TestLeaderWarnsOfAVoterThatMissedASingleStep(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			g, a, _ := settled(t, c.voters, nil)
-			a.Core.cfg.driven = true
+			a.Core.state.cfg.driven = true
 			g.cut["b"] = c.down
 			a.change(c.change)
 			require.Len(t, find[replica.Warning](a), c.warnings)
@@ -100,7 +100,7 @@ func TestLeaderWarnsOfAVoterThatMissedASingleStep(t *testing.T) {
 func TestSingleStepWaitsForTheRemovedVoter(t *testing.T) {
 	for _, closed := range []bool{false, true} {
 		g, a, b := settled(t, 2, nil)
-		a.Core.cfg.driven = true
+		a.Core.state.cfg.driven = true
 		g.cut["b"] = true
 		if closed {
 			a.Disconnected(g.now, "b")
@@ -115,7 +115,7 @@ func TestSingleStepWaitsForTheRemovedVoter(t *testing.T) {
 		require.Empty(t, find[Done](a))
 		g.cut["b"] = false
 		require.NoError(t, a.await(1))
-		require.Equal(t, "a", b.conf.String())
+		require.Equal(t, "a", b.state.conf.String())
 	}
 }
 
@@ -145,7 +145,7 @@ func TestAdviceForAVoterThatMissedItsRemoval(t *testing.T) {
 			a.wipe()
 			a.crash()
 			g.advance(10 * testTimeout)
-			require.Zero(t, b.metrics.Elections)
+			require.Zero(t, b.state.metrics.Elections)
 		})
 	}
 }
@@ -185,7 +185,7 @@ func TestSingleStepNeedsThePreviousVotersUntilItIsCommitted(t *testing.T) {
 		b.wipe()
 		b.crash()
 		g.advance(20 * testTimeout)
-		require.Equal(t, committed, a.role == Leader)
+		require.Equal(t, committed, a.state.role == Leader)
 	}
 }
 
@@ -201,7 +201,7 @@ func TestLostDiskWithALongerLogElectsItsPartner(t *testing.T) {
 	a.journal = backup
 	a.crash()
 	g.advance(20 * testTimeout)
-	require.Equal(t, Leader, b.role)
+	require.Equal(t, Leader, b.state.role)
 	require.Equal(t, []string{"x"}, a.applied)
 }
 
@@ -213,7 +213,7 @@ func TestAbstentionsExtendACampaignOnce(t *testing.T) {
 		b.hear("a", abstention)
 		b.tick(testTimeout / 2)
 	}
-	require.Greater(t, b.metrics.PreCampaigns, uint64(1))
+	require.Greater(t, b.state.metrics.PreCampaigns, uint64(1))
 }
 
 func TestPausedCandidateAsksForNoBackedVote(t *testing.T) {
@@ -238,9 +238,9 @@ func TestLateMarkOfAPreviousDiskIsCorrected(t *testing.T) {
 func TestCompactedMatchIsVerifiedByItsIndex(t *testing.T) {
 	_, _, b := settled(t, 3, nil)
 	b.hear("a", message{kind: kindVerifyMatch, term: 1, matchIndex: 1})
-	require.Zero(t, b.metrics.DiskLosses)
+	require.Zero(t, b.state.metrics.DiskLosses)
 	b.hear("a", message{kind: kindVerifyMatch, term: 1, matchIndex: 2})
-	require.EqualValues(t, 1, b.metrics.DiskLosses)
+	require.EqualValues(t, 1, b.state.metrics.DiskLosses)
 }
 
 func TestCrashCannotSeparateTheEndOfALossFromItsProof(t *testing.T) {
@@ -296,7 +296,7 @@ func TestNodeThatCannotLeadForgetsASilentLeader(t *testing.T) {
 				g.advance(2 * testTimeout)
 				require.Empty(t, c.Metrics().Leader)
 			}
-			require.Zero(t, c.metrics.PreCampaigns)
+			require.Zero(t, c.state.metrics.PreCampaigns)
 		})
 	}
 }
@@ -311,11 +311,11 @@ func TestSnapshotKeepsTheIdentityOnADiskOfRelease1(t *testing.T) {
 	g.lose = func(x mail) bool { return x.to == "c" }
 	g.advance(10 * testTimeout)
 	a.snapshot()
-	g.lose = func(x mail) bool { return x.to == "c" && c.metrics.Installs > 0 }
+	g.lose = func(x mail) bool { return x.to == "c" && c.state.metrics.Installs > 0 }
 	g.advance(2 * testTimeout)
-	require.NotZero(t, c.conf.Identity)
+	require.NotZero(t, c.state.conf.Identity)
 	c.crash()
-	require.Equal(t, a.conf.Identity, c.conf.Identity)
+	require.Equal(t, a.state.conf.Identity, c.state.conf.Identity)
 }
 
 // Node a restarts before its removal is committed, leads once more, and proves the wiped c.
@@ -324,7 +324,7 @@ func TestProofOfALeavingLeaderBringsTheIdentity(t *testing.T) {
 	c := g.nodes["c"]
 	a.Reconfigure(g.now, 1, removal("a"))
 	a.ready()
-	for a.conf.Joint() {
+	for a.state.conf.Joint() {
 		g.deliverOnce()
 	}
 	g.mail = nil
@@ -334,7 +334,7 @@ func TestProofOfALeavingLeaderBringsTheIdentity(t *testing.T) {
 	c.crash()
 	g.advance(20 * testTimeout)
 	require.Zero(t, c.admission.diskLoss())
-	require.Zero(t, c.metrics.DiskLosses)
+	require.Zero(t, c.state.metrics.DiskLosses)
 }
 
 // The log of b shows c as a witness, so the new disk of c needs a snapshot. The restarted b can commit nothing without c.

@@ -22,19 +22,19 @@ func (s *server) handleAppendReply(from coterie.NodeID, m *message) {
 		l.disks.checkRefusal(p, m)
 		l.replicator.handleRefusal(p, m)
 		// The peer needs a snapshot, and the next commit may need the peer. So a restarted leader takes the commits in its journal.
-		if p.floor > s.committed {
-			s.commitTo(min(s.replayedCommit, s.log.last()))
+		if p.floor > s.state.committed {
+			s.commitTo(min(s.state.replayedCommit, s.state.log.last()))
 		}
 		return
 	}
 	// Such a match would count as a copy of the next entries. They would commit without a majority, and the next leader could lack them.
-	if m.matchIndex > s.log.last() {
+	if m.matchIndex > s.state.log.last() {
 		return // No correct peer says so: the answer is of this leader's term, and the leader's log only grows.
 	}
 	// "If successful: update nextIndex and matchIndex for follower (§5.3)."
 	// A late answer names fewer entries than the peer has, so matchIndex does not follow it.
 	if m.matchIndex > p.match {
-		p.advance(m.matchIndex, m.round, s.cfg.MaxInflightBytes)
+		p.advance(m.matchIndex, m.round, s.state.cfg.MaxInflightBytes)
 		if p.seat.votes() {
 			s.advanceCommit()
 		}
@@ -57,7 +57,7 @@ func (s *server) handleAppendReply(from coterie.NodeID, m *message) {
 	if l.handover.pending() {
 		l.handover.proceed()
 	}
-	if p.seat.leaving && min(p.match, p.committed, s.committed) >= s.conf.index { // it knows of its removal
+	if p.seat.leaving && min(p.match, p.committed, s.state.committed) >= s.state.conf.index { // it knows of its removal
 		l.dropPeer(p)
 	}
 }
@@ -67,7 +67,7 @@ func (s *server) handleAppendReply(from coterie.NodeID, m *message) {
 func (s *server) advanceCommit() {
 	peers := &s.lead.peers
 	index := peers.quorumOf(matchOf)
-	if index <= s.committed || !peers.ofOwnTerm(index) {
+	if index <= s.state.committed || !peers.ofOwnTerm(index) {
 		return
 	}
 	s.commitTo(index)
@@ -87,10 +87,10 @@ func (t *tracker) ofOwnTerm(index uint64) bool { return index >= t.begin }
 // The commit index never goes back. Suppose that b has applied entry 7, and a new leader still has the commit index 5. If b took
 // that index, it could install a late snapshot of entry 6, and its state would go back in time.
 func (s *server) commitTo(index uint64) {
-	if index <= s.committed {
+	if index <= s.state.committed {
 		return
 	}
-	s.setCommitted(index)
+	s.state.setCommitted(index)
 	s.trace.event(TraceCommit)
 	s.afterCommit()
 }
@@ -99,7 +99,7 @@ func (s *server) commitTo(index uint64) {
 func (c *Core) Resume(now time.Time, index uint64) {
 	c.enter(now)
 	defer c.checkInvariants()
-	if index <= c.log.last() { // see setCommitted
+	if index <= c.state.log.last() { // see setCommitted
 		c.server.commitTo(index)
 	}
 }

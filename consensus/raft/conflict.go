@@ -10,17 +10,17 @@ import (
 func (c *Core) noteForeignCall(from coterie.NodeID, m *message) {
 	listed := m.kind.leads()
 	if m.kind == kindIntroduce {
-		listed = m.members.has(c.cfg.ID)
+		listed = m.members.has(c.state.cfg.ID)
 	}
 	if l := c.server.lead; !listed || l == nil || !l.peers.alone {
 		return
 	}
 	a := &c.admission
-	call := part.Call{From: from, Ours: c.folder.Group, Theirs: greeting.ID(m.group), Timeout: c.cfg.ElectionTimeout}
+	call := part.Call{From: from, Ours: c.state.folder.Group, Theirs: greeting.ID(m.group), Timeout: c.state.cfg.ElectionTimeout}
 	if m.quiet {
-		call.Timeout = max(call.Timeout, quietFactor*c.cfg.HeartbeatInterval)
+		call.Timeout = max(call.Timeout, quietFactor*c.state.cfg.HeartbeatInterval)
 	}
-	respond := a.conflict.Hear(c.now, call, c.hasData, &c.out)
+	respond := a.conflict.Hear(c.state.now, call, c.state.hasData, &c.state.out)
 	if !respond {
 		return
 	}
@@ -48,7 +48,7 @@ func (l *logState) hasData() bool {
 
 // expireConflict ends a conflict whose calls have stopped, and lets the transport forget the callers.
 func (a *admission) expireConflict() {
-	for _, id := range a.conflict.Expire(a.now) {
-		a.reportDeparture(id)
+	for _, id := range a.conflict.Expire(a.state.now) {
+		a.state.reportDeparture(id)
 	}
 }

@@ -23,7 +23,7 @@ func wipedFirstNode(t *testing.T, others ...coterie.NodeID) (*group, *member) {
 	a.wipe()
 	a.crash()
 	g.advance(5 * testTimeout)
-	require.Equal(t, Leader, a.role)
+	require.Equal(t, Leader, a.state.role)
 	return g, a
 }
 
@@ -64,6 +64,6 @@ func TestLoneVoterWithDataOnlyReportsTheConflict(t *testing.T) {
 		a.write("z")
 		require.Equal(t, []string{"y", "z"}, a.applied)
 		require.Contains(t, a.Metrics().Problem, "This node has data")
-		require.Contains(t, g.nodes[g.nodes["b"].leader].Metrics().Problem, "two groups")
+		require.Contains(t, g.nodes[g.nodes["b"].state.leader].Metrics().Problem, "two groups")
 	}
 }

@@ -5,7 +5,7 @@ import "github.com/coterie-go/coterie/consensus/internal/part"
 // quorumContact knows until when a leader keeps its place (check-quorum, thesis §6.2), and whether it has a lease
 // (thesis §6.4.1). A lease counts from the start of a round that a quorum has answered, never from an answer.
 type quorumContact struct {
-	*state
+	state *state
 	outer questions
 	mode  *quietMode
 	peers *tracker
@@ -17,7 +17,7 @@ type quorumContact struct {
 
 func (q *quorumContact) beginRound() {
 	q.peers.beginRound()
-	q.Began(q.peers.round, q.now, q.cfg.ElectionTimeout)
+	q.Began(q.peers.round, q.state.now, q.state.cfg.ElectionTimeout)
 }
 
 // confirm finds the newest round that a quorum has answered, and reports whether it has advanced.
@@ -35,27 +35,27 @@ func (q *quorumContact) extend() {
 	case q.peers.alone:
 		q.Until = never
 	case q.mode.quiet:
-		q.Until = q.At + q.mode.patience(q.cfg.ElectionTimeout)
+		q.Until = q.At + q.mode.patience(q.state.cfg.ElectionTimeout)
 	default:
-		q.Extend(q.now, q.cfg.ElectionTimeout)
+		q.Extend(q.state.now, q.state.cfg.ElectionTimeout)
 	}
 }
 
 // wake gives a leader that was quiet one time-out to hear from a quorum.
 func (q *quorumContact) wake() {
-	q.Until = q.now + q.cfg.ElectionTimeout
+	q.Until = q.state.now + q.state.cfg.ElectionTimeout
 	q.extend()
 }
 
-func (q *quorumContact) expired() bool { return q.now >= q.Until }
+func (q *quorumContact) expired() bool { return q.state.now >= q.Until }
 
 // countLateAnswers keeps the leader's place for one time-out after the last answers of a quorum.
 // The answers may be to old rounds: on a slow link they have waited behind the log. Such an answer proves no lease.
 func (q *quorumContact) countLateAnswers() {
 	if self := q.peers.self; self != nil {
-		self.presence.hear(q.now)
+		self.presence.hear(q.state.now)
 	}
-	patience := q.mode.patience(q.cfg.ElectionTimeout)
+	patience := q.mode.patience(q.state.cfg.ElectionTimeout)
 	heard := q.peers.quorumOf(func(p *peer) uint64 {
 		if !q.disks.supportsLeader(p, patience) {
 			return 0
@@ -71,8 +71,8 @@ func (q *quorumContact) countLateAnswers() {
 func (s *server) checkQuorum() {
 	s.lead.contact.countLateAnswers()
 	if s.lead.contact.expired() {
-		s.metrics.Resigned++
-		s.becomeFollower(s.term, "")
+		s.state.metrics.Resigned++
+		s.becomeFollower(s.state.term, "")
 	}
 }
 
@@ -87,7 +87,7 @@ func (q *quorumContact) leased() bool {
 	if self := q.peers.self; self == nil || !self.seat.votes() {
 		return false
 	}
-	return !q.leaseVoid && q.Leased(q.now, q.outer.leaseTimeout(), q.cfg.ClockDrift)
+	return !q.leaseVoid && q.Leased(q.state.now, q.outer.leaseTimeout(), q.state.cfg.ClockDrift)
 }
 
 // voidLease ends the leases of this term for good.

@@ -21,7 +21,7 @@ import (
 //
 // A Core is not safe for concurrent use.
 type Core struct {
-	*state
+	state  *state
 	server server // the inner layer
 
 	// The outer layer.
@@ -49,39 +49,39 @@ func NewCore(cfg Config) (*Core, error) {
 // boot is the first Tick: the log is whole now.
 func (c *Core) boot(now time.Time) {
 	a := &c.admission
-	c.startClock(now)
-	fresh := c.endReplay()
+	c.state.startClock(now)
+	fresh := c.state.endReplay()
 	promised := a.ident.restart()
 	// The first members must be stored, or an edited Config.Voters could let other voters elect a second leader. Each start is stored
 	// too, or the peers could not recognise an older copy. See supersededBy.
 	if fresh || a.ident.folder.enrolled() {
-		c.saveBase()
+		c.state.saveBase()
 	}
 	c.server.restore(promised)
 	a.start()
 	// Without the snapshot, the state machine would apply the log to a state that lacks the compacted writes.
-	if c.base.snapshot.Name != "" {
-		c.loadBase()
+	if c.state.base.snapshot.Name != "" {
+		c.state.loadBase()
 	}
 	c.server.useNewestMembers()
 	a.peers.Restore(a.ident.folder.memory) // the gate knows the members only now
-	c.server.becomeFollower(c.term, "")
-	if c.mayLead && len(c.conf.System().Nodes()) == 1 {
+	c.server.becomeFollower(c.state.term, "")
+	if c.state.mayLead && len(c.state.conf.System().Nodes()) == 1 {
 		c.server.timer.expire() // there is nobody to wait for
 	}
-	if c.cfg.driven && a.ident.empty() && c.mayLead {
+	if c.state.cfg.driven && a.ident.empty() && c.state.mayLead {
 		// The election changes all greetings, so only the first candidate needs them now.
-		a.peers.Postpone(c.clock.time(c.server.timer.due))
+		a.peers.Postpone(c.state.clock.time(c.server.timer.due))
 	}
 }
 
 // enter begins every input. It advances the time. A leader that a quorum may have left then steps down before it does
 // anything else. A process that was paused, or whose disk hung, therefore does not act on outdated knowledge.
 func (c *Core) enter(now time.Time) {
-	if !c.clock.started {
+	if !c.state.clock.started {
 		c.boot(now)
 	}
-	c.advanceClock(now)
+	c.state.advanceClock(now)
 	if c.server.lead != nil && c.server.lead.contact.expired() {
 		c.server.checkQuorum()
 	}
@@ -122,7 +122,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 // A recovery that went on after an error could drop acknowledged entries, see covers.
 func (c *Core) screen(now time.Time, from coterie.NodeID, m *message) bool {
 	a := &c.admission
-	if c.log.last() == 0 && a.bootstrap.concerns(from, m) {
+	if c.state.log.last() == 0 && a.bootstrap.concerns(from, m) {
 		c.enter(now)
 		a.bootstrap.observe(from, m)
 	}
@@ -136,7 +136,7 @@ func (c *Core) screen(now time.Time, from coterie.NodeID, m *message) bool {
 		return false
 	}
 	if !a.ident.belongs(from, m) {
-		c.metrics.Foreign++
+		c.state.metrics.Foreign++
 		c.enter(now)
 		c.noteForeignCall(from, m)
 		return false
@@ -199,11 +199,11 @@ func (c *Core) Tick(now time.Time) {
 func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 	c.enter(now)
 	if limit := c.admission.peers.maxCommand; len(command) > limit && consensus.CommandBytes(command) > limit {
-		c.reject(id, fmt.Errorf("%w: %d bytes, Config.MaxCommandBytes is %d", ErrTooLarge, consensus.CommandBytes(command), limit))
+		c.state.reject(id, fmt.Errorf("%w: %d bytes, Config.MaxCommandBytes is %d", ErrTooLarge, consensus.CommandBytes(command), limit))
 		return
 	}
 	if err := c.admission.conflict.Rejection(); err != nil {
-		c.reject(id, err)
+		c.state.reject(id, err)
 		return
 	}
 	c.server.propose(id, command)
@@ -211,8 +211,8 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 
 // Ready ends a batch. It encodes the messages of the batch once for all peers.
 func (c *Core) Ready() coterie.Ready {
-	if !c.clock.started {
-		return c.out.Take()
+	if !c.state.clock.started {
+		return c.state.out.Take()
 	}
 	if c.recovery != nil {
 		c.proceedRecovery()
@@ -221,7 +221,7 @@ func (c *Core) Ready() coterie.Ready {
 	c.endLongerPromise()
 	c.admission.flushGate()
 	changed := c.server.news.announceLeader()
-	if changed && c.leader != "" {
+	if changed && c.state.leader != "" {
 		c.server.election.resetAttempts()
 	}
 	wake := min(c.server.due(), c.early.due())
@@ -229,9 +229,9 @@ func (c *Core) Ready() coterie.Ready {
 		wake = min(wake, c.recovery.due())
 	}
 	if wake != never {
-		c.out.Wake(c.clock.time(wake))
+		c.state.out.Wake(c.state.clock.time(wake))
 	}
-	ready := c.admission.peers.Seal(c.out.Take())
+	ready := c.admission.peers.Seal(c.state.out.Take())
 	c.server.trace.ready(ready.Send)
 	return ready
 }

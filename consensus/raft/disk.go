@@ -31,10 +31,10 @@ func (c *Core) markDiskLost() {
 		return
 	}
 	// Suppose that a has elected c, returns on an older copy, and campaigns in the same term. Its own vote would make a second leader.
-	if c.role != Follower {
-		c.server.becomeFollower(c.term, "")
+	if c.state.role != Follower {
+		c.server.becomeFollower(c.state.term, "")
 	}
-	c.metrics.DiskLosses++
+	c.state.metrics.DiskLosses++
 	a.ident.disown()
 	a.enroll(false)
 	c.server.timer.reset()
@@ -60,13 +60,13 @@ func (a *admission) abstains(request *message) bool {
 // Suppose that the folder of b is copied while b runs. Then b acknowledges entry 7, and restarts on the copy. Its greeting shows no
 // loss, so b could elect a leader without entry 7.
 func (a *admission) lacksAcknowledged(from coterie.NodeID, m *message) bool {
-	if from != a.leader || m.matchIndex <= a.log.start {
+	if from != a.state.leader || m.matchIndex <= a.state.log.start {
 		return false
 	}
 	if m.matchTerm == 0 { // the leader has compacted the entry
-		return m.matchIndex > a.log.last()
+		return m.matchIndex > a.state.log.last()
 	}
-	return !a.log.matches(m.matchIndex, m.matchTerm)
+	return !a.state.log.matches(m.matchIndex, m.matchTerm)
 }
 
 // provesDisk reports whether the leader's word is about the present loss, and whether condition 3 holds.
@@ -74,17 +74,17 @@ func (a *admission) lacksAcknowledged(from coterie.NodeID, m *message) bool {
 // Suppose that b is proven, acknowledges entry 9, and is wiped again. A late copy of the first proof would let b vote without entry 9.
 func (a *admission) provesDisk(from coterie.NodeID, m *message) bool {
 	presentLoss := m.lost != 0 && m.lost == a.diskLoss()
-	return from == a.leader && presentLoss && a.log.last() >= m.proofIndex
+	return from == a.state.leader && presentLoss && a.state.log.last() >= m.proofIndex
 }
 
 // endLoss lets this disk count again.
 func (a *admission) endLoss(proofIndex uint64) {
 	// The forgotten vote may have elected this leader. A second vote in the term could elect another one.
-	a.voteFor(a.leader)
+	a.state.voteFor(a.state.leader)
 	// The proof counts only with the identity, and the leader may need this node for the commit that mayJoin awaits.
 	// The log must name the same cluster, or it could bring the data of another cluster, and the replicas would diverge.
-	if group := a.peers.GroupOf(a.leader); a.ident.group() == 0 && group != 0 && uint64(group) == a.conf.Identity {
-		a.takeIdentity(a.conf.Identity)
+	if group := a.peers.GroupOf(a.state.leader); a.ident.group() == 0 && group != 0 && uint64(group) == a.state.conf.Identity {
+		a.takeIdentity(a.state.conf.Identity)
 	}
 	// One record ends the loss and holds the proof. After a crash between two records, a peer would condemn the healthy disk.
 	a.ident.endLoss()
@@ -92,7 +92,7 @@ func (a *admission) endLoss(proofIndex uint64) {
 	if memory, _ := a.peers.Changed(); memory.Settled {
 		a.ident.folder.remember(memory)
 	}
-	a.saveBase()
+	a.state.saveBase()
 }
 
 // meetsEveryMajority reports whether every majority that has a lost node also has one of the sound nodes for which has reports true.
@@ -135,11 +135,11 @@ func (e *election) noteAbstention(id coterie.NodeID) {
 // Suppose that c leads with the vote of a, and a is wiped. If a voted for b without the backing of c, the term would have two leaders.
 func (e *election) askAbstainers() {
 	backs := func(id coterie.NodeID) bool { return slices.Contains(e.backers, id) }
-	if len(e.abstainers) == 0 || !e.meetsEveryMajority(backs) {
+	if len(e.abstainers) == 0 || !e.state.meetsEveryMajority(backs) {
 		return
 	}
 	// Suppose that the candidate was paused. Meanwhile a backer may have been wiped and proven, and have forgotten its vote.
-	if e.now > e.timer.due {
+	if e.state.now > e.timer.due {
 		return
 	}
 	request := e.request()
@@ -151,7 +151,7 @@ func (e *election) askAbstainers() {
 	// The new request takes one more round trip. Without a bound, repeated abstentions would prevent the next campaign forever.
 	if !e.extended {
 		e.extended = true
-		e.timer.postpone(e.now + e.timer.timeout)
+		e.timer.postpone(e.state.now + e.timer.timeout)
 	}
 }
 
@@ -174,7 +174,7 @@ func (d *peerDisk) release() { d.released = true }
 // diskProver is the leader's share of the outer layer. It takes each lost disk through the three conditions above.
 // The matchIndex of a peer never outlasts the disk that has acknowledged it.
 type diskProver struct {
-	*state
+	state *state
 	net   *messenger
 	peers *tracker
 }
@@ -193,12 +193,12 @@ func (d *diskProver) acceptAnswer(p *peer, loss, round uint64) bool {
 		return false
 	case loss == 0: // the peer is proven, or is back on its own disk; the gate rejects any other disk
 		p.endLoss(d.peers.round)
-		d.out.Emit(DiskRestored{ID: p.id})
+		d.state.out.Emit(DiskRestored{ID: p.id})
 	default:
-		d.metrics.LostDisks++
-		d.appendOwn(consensus.Entry{Term: d.term, Internal: true}) // the entry E
-		p.beginLoss(peerDisk{lost: loss, proof: d.log.last(), round: d.peers.round})
-		d.out.Emit(DiskLost{ID: p.id})
+		d.state.metrics.LostDisks++
+		d.state.appendOwn(consensus.Entry{Term: d.state.term, Internal: true}) // the entry E
+		p.beginLoss(peerDisk{lost: loss, proof: d.state.log.last(), round: d.peers.round})
+		d.state.out.Emit(DiskLost{ID: p.id})
 	}
 	return true
 }
@@ -210,7 +210,7 @@ func (d *diskProver) restore(p *peer) {
 	caughtUp := p.match >= p.disk.proof // condition 3
 	if caughtUp && (p.disk.released || d.proven(p)) {
 		p.disk.release()
-		d.net.send(p.id, &message{kind: kindDiskRestored, term: d.term, lost: p.disk.lost, proofIndex: p.disk.proof})
+		d.net.send(p.id, &message{kind: kindDiskRestored, term: d.state.term, lost: p.disk.lost, proofIndex: p.disk.proof})
 	}
 }
 
@@ -223,7 +223,7 @@ func (d *diskProver) proven(p *peer) bool {
 		q := d.peers.find(id)
 		return q != nil && q.disk.counts() && q.match >= p.disk.proof
 	}
-	return d.committed >= p.disk.proof || d.meetsEveryMajority(hasProof)
+	return d.state.committed >= p.disk.proof || d.state.meetsEveryMajority(hasProof)
 }
 
 // supportsLeader reports whether the answers of a peer keep this leader in its place. A lost disk does so only while the leader can
@@ -231,9 +231,9 @@ func (d *diskProver) proven(p *peer) bool {
 func (d *diskProver) supportsLeader(p *peer, patience time.Duration) bool {
 	soundAndNear := func(id coterie.NodeID) bool {
 		q := d.peers.find(id)
-		return q != nil && q.disk.counts() && q.presence.silence(d.now) < patience
+		return q != nil && q.disk.counts() && q.presence.silence(d.state.now) < patience
 	}
-	return p.disk.counts() || p.disk.released || d.proven(p) || d.meetsEveryMajority(soundAndNear)
+	return p.disk.counts() || p.disk.released || d.proven(p) || d.state.meetsEveryMajority(soundAndNear)
 }
 
 // checkRefusal looks for a refusal that contradicts an earlier acknowledgement. The refusal may be late, so the peer must decide,
@@ -246,6 +246,6 @@ func (d *diskProver) checkRefusal(p *peer, m *message) {
 		p.resendLog()
 		return
 	}
-	term, _ := d.log.term(p.match)
-	d.net.send(p.id, &message{kind: kindVerifyMatch, term: d.term, matchIndex: p.match, matchTerm: term})
+	term, _ := d.state.log.term(p.match)
+	d.net.send(p.id, &message{kind: kindVerifyMatch, term: d.state.term, matchIndex: p.match, matchTerm: term})
 }

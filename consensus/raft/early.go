@@ -13,7 +13,7 @@ import (
 // On a link that keeps the order, a gap means a loss. So nothing is held until an append has come out of order. A Core without
 // a Node answers each append at once.
 type earlyAppends struct {
-	*state
+	state    *state
 	reorders bool
 	newest   appendOrder
 
@@ -49,7 +49,7 @@ func (e *earlyAppends) due() instant {
 
 // hold reports whether it has kept an append for later. The payload has its envelope.
 func (e *earlyAppends) hold(from coterie.NodeID, m *message, payload []byte) bool {
-	if !e.cfg.driven || e.stepping || from != e.leader || m.term != e.term {
+	if !e.state.cfg.driven || e.stepping || from != e.state.leader || m.term != e.state.term {
 		return false
 	}
 	if order := (appendOrder{m.term, m.round, m.prevIndex}); order.before(e.newest) {
@@ -57,12 +57,12 @@ func (e *earlyAppends) hold(from coterie.NodeID, m *message, payload []byte) boo
 	} else {
 		e.newest = order
 	}
-	full := len(e.held) >= e.cfg.MaxInflightMessages || e.bytes >= e.cfg.MaxInflightBytes
-	if !e.reorders || m.prevIndex <= e.log.last() || full {
+	full := len(e.held) >= e.state.cfg.MaxInflightMessages || e.bytes >= e.state.cfg.MaxInflightBytes
+	if !e.reorders || m.prevIndex <= e.state.log.last() || full {
 		return false
 	}
 	i, _ := slices.BinarySearchFunc(e.held, m.prevIndex, func(a earlyAppend, index uint64) int { return cmp.Compare(a.prevIndex, index) })
-	e.held = slices.Insert(e.held, i, earlyAppend{from, m.prevIndex, payload, e.now + e.cfg.HeartbeatInterval/4})
+	e.held = slices.Insert(e.held, i, earlyAppend{from, m.prevIndex, payload, e.state.now + e.state.cfg.HeartbeatInterval/4})
 	e.bytes += len(payload)
 	return true
 }
@@ -72,9 +72,9 @@ func (e *earlyAppends) release(step func(from coterie.NodeID, payload []byte)) {
 	if len(e.held) == 0 || e.stepping {
 		return
 	}
-	lost := e.now >= e.due()
+	lost := e.state.now >= e.due()
 	e.stepping = true
-	for len(e.held) > 0 && (lost || e.held[0].prevIndex <= e.log.last()) {
+	for len(e.held) > 0 && (lost || e.held[0].prevIndex <= e.state.log.last()) {
 		a := e.held[0]
 		e.held = slices.Delete(e.held, 0, 1)
 		e.bytes -= len(a.payload)
@@ -86,6 +86,6 @@ func (e *earlyAppends) release(step func(from coterie.NodeID, payload []byte)) {
 // stepEarly admits the held appends again, because the verdict on their sender may have changed.
 func (c *Core) stepEarly() {
 	c.early.release(func(from coterie.NodeID, payload []byte) {
-		_ = c.Step(c.clock.time(c.now), from, payload) // it was checked at its arrival
+		_ = c.Step(c.state.clock.time(c.state.now), from, payload) // it was checked at its arrival
 	})
 }

@@ -12,18 +12,18 @@ import (
 // becomeFollower enters a term, or stays in it, without leading. A new term forgets the vote.
 func (s *server) becomeFollower(term uint64, leader coterie.NodeID) {
 	// Suppose that b votes for a, and then times out in the same term. If b forgot its vote here, it could elect c too.
-	if term > s.term {
-		s.enterTerm(term)
+	if term > s.state.term {
+		s.state.enterTerm(term)
 		s.follow.forgetLeader()
 		s.timer.setLeaseless(false)
 	}
-	s.setRole(Follower, leader)
+	s.state.setRole(Follower, leader)
 	if l := s.lead; l != nil {
 		s.lead = nil
 		s.timer.noteContact(l.contact.At)
 		s.spool.detach()
 		// Entries without a record were never sent, so their proposals have certainly failed.
-		s.truncate(l.replicator.saved, s.notLeader())
+		s.state.truncate(l.replicator.saved, s.state.notLeader())
 		s.useNewestMembers()
 		l.resign()
 	}
@@ -35,73 +35,73 @@ func (s *server) becomeFollower(term uint64, leader coterie.NodeID) {
 // campaign asks the voters whether they would elect this node (pre-vote, thesis §9.6). So a node that is cut off does not
 // raise its term, which would depose the leader at its return.
 func (s *server) campaign() {
-	s.becomeFollower(s.term, "")
+	s.becomeFollower(s.state.term, "")
 	// As the leader, a witness would send entries without their commands. A lost disk could lead without an acknowledged entry.
-	if !s.mayLead {
+	if !s.state.mayLead {
 		return
 	}
-	hasPeers := len(s.conf.System().Nodes()) > 1
+	hasPeers := len(s.state.conf.System().Nodes()) > 1
 	if !s.outer.mayCampaign() {
 		return
 	}
 	if hasPeers && s.timer.boundByLongerTimeout() {
-		if s.cfg.driven {
-			s.out.Emit(part.FormerPromise())
+		if s.state.cfg.driven {
+			s.state.out.Emit(part.FormerPromise())
 		}
 		return
 	}
 	attempts := s.election.countAttempt()
-	if s.apply.loading && attempts == 1 && hasPeers {
+	if s.state.apply.loading && attempts == 1 && hasPeers {
 		return // As the leader it could answer nothing yet, so the others get one time-out more.
 	}
-	s.setRole(PreCandidate, "")
-	s.metrics.PreCampaigns++
+	s.state.setRole(PreCandidate, "")
+	s.state.metrics.PreCampaigns++
 	s.outer.campaigned(attempts, s.follow.expelled)
 	s.trace.catchUp()
 	s.election.poll(s.election.request())
 	// A pre-vote promises nothing, so the node counts its own without a save.
-	s.election.noteBacker(s.cfg.ID)
-	s.countVote(s.cfg.ID, true)
+	s.election.noteBacker(s.state.cfg.ID)
+	s.countVote(s.state.cfg.ID, true)
 }
 
 // becomeCandidate is the first rule for candidates of figure 2 (§5.2). forced is set if the leader asked for the election.
 func (s *server) becomeCandidate(forced bool) {
 	s.outer.votingForSelf()
 	// Begin the next term, and reset the election timer.
-	s.becomeFollower(s.term+1, "")
-	s.setRole(Candidate, "")
-	s.voteFor(s.cfg.ID)
-	s.metrics.Campaigns++
+	s.becomeFollower(s.state.term+1, "")
+	s.state.setRole(Candidate, "")
+	s.state.voteFor(s.state.cfg.ID)
+	s.state.metrics.Campaigns++
 	s.trace.catchUp()
 	request := s.election.request()
 	request.forced = forced
 	s.election.poll(request)
 	// The own vote counts only when it is durable, so it travels as a message. Otherwise the node could lead, crash, and
 	// elect another node in the same term.
-	s.net.send(s.cfg.ID, &message{kind: kindVoteReply, term: s.term})
+	s.net.send(s.state.cfg.ID, &message{kind: kindVoteReply, term: s.state.term})
 }
 
 // handleVote is the receiver of RequestVote (figure 2), and of a pre-vote. compareTerms has refused an earlier term.
 func (s *server) handleVote(from coterie.NodeID, m *message) {
-	reply := message{kind: kindVoteReply, term: s.term, pre: m.pre, refused: true}
+	reply := message{kind: kindVoteReply, term: s.state.term, pre: m.pre, refused: true}
 	switch {
 	case !s.upToDate(m):
 	case m.lastIndex == 0 && !s.outer.mayBootstrap(): // a second cluster, see bootstrap.blocker
 	case s.outer.abstains(m):
 		reply.lost = max(s.outer.diskLoss(), emptyDisk)
-		if m.pre && m.term > s.term {
+		if m.pre && m.term > s.state.term {
 			reply.term = m.term - 1 // the candidate's own, or it would take the answer for a late one
 		}
 	case m.pre:
-		if m.term > s.term && !s.timer.protectsLeader() {
+		if m.term > s.state.term && !s.timer.protectsLeader() {
 			reply.refused = false
 			reply.term = m.term
 		}
-	case s.votedForOther(from):
-	case s.vote == "" && s.timer.forbidsVote(m): // another message has brought the term, so compareTerms has not asked
+	case s.state.votedForOther(from):
+	case s.state.vote == "" && s.timer.forbidsVote(m): // another message has brought the term, so compareTerms has not asked
 	default:
 		reply.refused = false
-		s.voteFor(from)
+		s.state.voteFor(from)
 		s.outer.voted(m)
 		s.timer.reset()
 	}
@@ -123,9 +123,9 @@ func (s *server) handleVote(from coterie.NodeID, m *message) {
 // A lost disk defends only its committed entries, because the backers of a candidate defend all others. Suppose that a, of a and b,
 // returns on a copy with an entry that b never got. If a rejected b for that entry, neither could ever lead.
 func (s *server) upToDate(request *message) bool {
-	own := s.lastPosition()
+	own := s.state.lastPosition()
 	if s.outer.diskLoss() != 0 {
-		own = position{s.committed, s.termAt(s.committed)}
+		own = position{s.state.committed, s.state.termAt(s.state.committed)}
 	}
 	return request.position().atLeast(own)
 }
@@ -135,10 +135,10 @@ func (s *server) upToDate(request *message) bool {
 // The leader sends it the list of members.
 func (s *server) showLeader(to coterie.NodeID) {
 	switch {
-	case s.conf.elects(to):
+	case s.state.conf.elects(to):
 		s.noteWork()
 	case s.lead != nil:
-		s.net.send(to, &message{kind: kindIntroduce, term: s.term, members: s.conf.Membership})
+		s.net.send(to, &message{kind: kindIntroduce, term: s.state.term, members: s.state.conf.Membership})
 	}
 }
 
@@ -171,11 +171,11 @@ func (s *server) countVote(from coterie.NodeID, granted bool) {
 	outcome := s.election.count(from, granted)
 	switch {
 	case outcome == quorum.Lost:
-		s.setRole(Follower, s.leader)
+		s.state.setRole(Follower, s.state.leader)
 		s.trace.catchUp()
-	case outcome == quorum.Won && s.role == PreCandidate && s.outer.mayBootstrap(): // see bootstrap.blocker
+	case outcome == quorum.Won && s.state.role == PreCandidate && s.outer.mayBootstrap(): // see bootstrap.blocker
 		s.becomeCandidate(false)
-	case outcome == quorum.Won && s.role == Candidate:
+	case outcome == quorum.Won && s.state.role == Candidate:
 		s.becomeLeader()
 	}
 }
@@ -183,12 +183,12 @@ func (s *server) countVote(from coterie.NodeID, granted bool) {
 // becomeLeader begins to lead (§5.2). Its first entry serves as the first heartbeat of figure 2. The commit of that entry tells
 // the leader which earlier entries are committed (§8).
 func (s *server) becomeLeader() {
-	s.setRole(Leader, s.cfg.ID)
+	s.state.setRole(Leader, s.state.cfg.ID)
 	s.timer.stop()
 	s.timer.endRace()
 	s.follow.setExpelled(false)
 	s.recv.clear() // a leader has every committed entry already (§5.4.1)
-	s.metrics.Elections++
+	s.state.metrics.Elections++
 	s.lead = s.newLeadership()
 	s.useNewestMembers()
 	s.trace.catchUp()
@@ -196,12 +196,12 @@ func (s *server) becomeLeader() {
 		s.appendMembers(first)
 		return
 	}
-	s.appendOwn(consensus.Entry{Term: s.term, Internal: true})
+	s.state.appendOwn(consensus.Entry{Term: s.state.term, Internal: true})
 }
 
 // election counts the answers to this node's present campaign. Each pre-vote and each vote begins with an empty count.
 type election struct {
-	*state
+	state *state
 	net   *messenger
 	timer *electionTimer
 
@@ -221,8 +221,8 @@ func (e *election) resetAttempts() { e.attempts = 0 }
 
 // request returns the RequestVote of the present campaign.
 func (e *election) request() message {
-	m := message{kind: kindVote, term: e.term, lastIndex: e.log.last(), lastTerm: e.log.lastTerm()}
-	if e.role == PreCandidate {
+	m := message{kind: kindVote, term: e.state.term, lastIndex: e.state.log.last(), lastTerm: e.state.log.lastTerm()}
+	if e.state.role == PreCandidate {
 		m.term++
 		m.pre = true
 	}
@@ -234,22 +234,22 @@ func (e *election) request() message {
 // Suppose that a count kept the votes or the backers of an earlier count. These nodes may have elected another leader
 // of the present term.
 func (e *election) poll(request message) {
-	system := e.conf.System()
+	system := e.state.conf.System()
 	e.ballots = quorum.NewTally(system, request.term)
 	e.backers = e.backers[:0]
 	e.abstainers = e.abstainers[:0]
 	e.extended = false
 	for _, id := range system.Nodes() {
-		if id != e.cfg.ID {
+		if id != e.state.cfg.ID {
 			e.net.send(id, &request)
 		}
 	}
-	if e.configCommitted() {
+	if e.state.configCommitted() {
 		return
 	}
 	// The voters that only the committed configuration has elect no node, but askAbstainers needs them as backers.
-	for _, id := range e.committedMembers().Voters() {
-		if id != e.cfg.ID && !slices.Contains(system.Nodes(), id) {
+	for _, id := range e.state.committedMembers().Voters() {
+		if id != e.state.cfg.ID && !slices.Contains(system.Nodes(), id) {
 			e.net.send(id, &request)
 		}
 	}
@@ -261,14 +261,14 @@ func (e *election) poll(request message) {
 func (e *election) awaits(reply *message) bool {
 	switch {
 	case !reply.pre:
-		return e.role == Candidate && reply.term == e.term
-	case e.role != PreCandidate:
+		return e.state.role == Candidate && reply.term == e.state.term
+	case e.state.role != PreCandidate:
 		return false
 	case reply.lost != 0:
 		return true
 	}
 	// A refusal may answer an earlier request, and it promises nothing: the same node can grant the present request.
-	return !reply.refused && reply.term == e.term+1
+	return !reply.refused && reply.term == e.state.term+1
 }
 
 func (e *election) count(from coterie.NodeID, granted bool) quorum.Outcome {

@@ -155,14 +155,14 @@ func TestLongerPromiseBindsACandidateAndOutlivesTwoRestarts(t *testing.T) {
 		b.crash()
 		b.hear("a", message{kind: kindAppend, term: 1})
 		b.tick(5 * testTimeout)
-		require.Equal(t, Follower, b.role)
+		require.Equal(t, Follower, b.state.role)
 		require.True(t, b.server.timer.protectsLeader())
 	}
 	b.tick(5 * testTimeout)
-	require.Equal(t, PreCandidate, b.role)
+	require.Equal(t, PreCandidate, b.state.role)
 	b.crash()
 	b.tick(2 * testTimeout)
-	require.Equal(t, PreCandidate, b.role, "the promise has ended for good")
+	require.Equal(t, PreCandidate, b.state.role, "the promise has ended for good")
 }
 
 func TestClosedConnectionOfAnotherNodeHastensNoCampaign(t *testing.T) {

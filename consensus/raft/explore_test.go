@@ -41,18 +41,18 @@ type reticent struct {
 
 func (r reticent) Ready() coterie.Ready {
 	ready := r.Core.Ready()
-	r.rand.Seed(1, 1) // the exploration decides which timer fires first
+	r.state.rand.Seed(1, 1) // the exploration decides which timer fires first
 	ready.Send = slices.DeleteFunc(ready.Send, func(e coterie.Envelope) bool { return greeting.Is(e.Payload) })
 	due := min(r.server.timer.due, r.server.ask.Due)
 	switch {
 	case r.beats && r.server.lead != nil:
 		due = r.server.lead.beatDue
-	case r.beats && r.term > 0:
+	case r.beats && r.state.term > 0:
 		due = never
 	case r.server.lead != nil:
 		r.server.lead.beatDue, due = never, never
 	}
-	if ready.Wake = r.clock.time(due); due == never {
+	if ready.Wake = r.state.clock.time(due); due == never {
 		ready.Wake = time.Time{}
 	}
 	return ready
@@ -61,7 +61,7 @@ func (r reticent) Ready() coterie.Ready {
 func look(core coterie.Core, before seen, events []any) seen {
 	c, v := core.(reticent).Core, before
 	if c.server.lead != nil {
-		v.led[c.term] = true
+		v.led[c.state.term] = true
 	}
 	for _, event := range events {
 		committed, ok := event.(consensus.Committed)
@@ -71,7 +71,7 @@ func look(core coterie.Core, before seen, events []any) seen {
 		for i, e := range committed.Entries {
 			at, now := &v.log[committed.Index+uint64(i)], commitment{e.Term, string(e.Command)}
 			if at.term != 0 && *at != now {
-				v.broken = fmt.Sprintf("%s committed %v, then %v", c.cfg.ID, *at, now)
+				v.broken = fmt.Sprintf("%s committed %v, then %v", c.state.cfg.ID, *at, now)
 			}
 			*at = now
 		}
@@ -137,7 +137,7 @@ func voters() explore.Model[seen] {
 			if c.server.lead == nil {
 				return false
 			}
-			c.Propose(now, 1, []byte(c.cfg.ID))
+			c.Propose(now, 1, []byte(c.state.cfg.ID))
 			return true
 		}})
 	}
@@ -286,7 +286,7 @@ func TestEveryRunWithSlowDisksCommitsOnlyDurableEntries(t *testing.T) {
 	m.Begin = func(s *explore.Script) { s.Timer("a"); s.Deliver() }
 	m.View = func(core coterie.Core, before seen, events []any) seen {
 		v, c := look(core, before, events), core.(reticent)
-		v.committed, v.last = max(v.committed, c.committed), c.log.last()
+		v.committed, v.last = max(v.committed, c.state.committed), c.state.log.last()
 		return v
 	}
 	m.Always = func(nodes []seen) error {
@@ -307,7 +307,7 @@ func TestSymmetryHidesNoViewUpToNames(t *testing.T) {
 		m.Timers, m.Symmetric, m.Sometimes, m.MaxStates = 1, symmetric, nil, 0
 		m.View = func(core coterie.Core, before seen, events []any) seen {
 			v := look(core, before, events)
-			v.last = core.(reticent).log.last()
+			v.last = core.(reticent).state.log.last()
 			return v
 		}
 		m.Always = func(nodes []seen) error {

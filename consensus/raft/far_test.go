@@ -26,18 +26,18 @@ func TestFarFollowerCatchesUpUnderLoad(t *testing.T) {
 	w.write(8, 10_000, 20*time.Millisecond)
 	w.run(2 * time.Second)
 	leader := w.core(w.leader())
-	require.Greater(t, leader.log.start, uint64(100), "what the follower needs is gone")
+	require.Greater(t, leader.state.log.start, uint64(100), "what the follower needs is gone")
 	w.far(id, sim.Link{Latency: sim.Fixed(50 * time.Millisecond), Bandwidth: 20_000_000})
 	w.Restart(id)
 	w.run(4 * time.Second)
-	lag := leader.committed - w.core(id).apply.applied
-	t.Logf("%d of %d entries behind, after %d snapshots and %d compactions", lag, leader.committed, w.core(id).metrics.Installs, leader.metrics.Compactions)
+	lag := leader.state.committed - w.core(id).state.apply.applied
+	t.Logf("%d of %d entries behind, after %d snapshots and %d compactions", lag, leader.state.committed, w.core(id).state.metrics.Installs, leader.state.metrics.Compactions)
 	require.Less(t, lag, uint64(150))
-	require.EqualValues(t, 1, w.core(id).metrics.Installs)
-	require.Greater(t, leader.metrics.Compactions, uint64(15))
-	before := leader.log.start
+	require.EqualValues(t, 1, w.core(id).state.metrics.Installs)
+	require.Greater(t, leader.state.metrics.Compactions, uint64(15))
+	before := leader.state.log.start
 	w.run(time.Second)
-	require.Greater(t, leader.log.start, before, "what nobody needs any more goes")
+	require.Greater(t, leader.state.log.start, before, "what nobody needs any more goes")
 }
 
 // TestFarLearnerIsPromotedUnderLoad: a learner 20 ms away lacks the newest entries at every moment, because they are on
@@ -50,11 +50,11 @@ func TestFarLearnerIsPromotedUnderLoad(t *testing.T) {
 	w.add("d", true)
 	w.far("d", sim.Link{Latency: sim.Fixed(20 * time.Millisecond)})
 	set := func(m Member) {
-		require.NoError(t, w.Do(leader.cfg.ID, func(now time.Time, _ coterie.Core) { leader.Reconfigure(now, 0, Change{Set: []Member{m}}) }))
+		require.NoError(t, w.Do(leader.state.cfg.ID, func(now time.Time, _ coterie.Core) { leader.Reconfigure(now, 0, Change{Set: []Member{m}}) }))
 	}
 	set(Member{ID: "d", Role: Learner, AutoPromote: true})
 	w.run(time.Second)
-	d, _ := leader.conf.Find("d")
+	d, _ := leader.state.conf.Find("d")
 	require.Equal(t, Voter, d.Role)
 
 	set(Member{ID: "d", Priority: 1})
@@ -71,13 +71,13 @@ func TestLearnerThatFallsBehindIsNotPromoted(t *testing.T) {
 	w.run(time.Second)
 	w.add("d", true)
 	w.far("d", sim.Link{Latency: sim.Fixed(20 * time.Millisecond), Bandwidth: 1_000_000})
-	require.NoError(t, w.Do(leader.cfg.ID, func(now time.Time, _ coterie.Core) {
+	require.NoError(t, w.Do(leader.state.cfg.ID, func(now time.Time, _ coterie.Core) {
 		leader.Reconfigure(now, 0, Change{Set: []Member{{ID: "d", Role: Learner, AutoPromote: true}}})
 	}))
 	w.run(10 * time.Second)
-	d, _ := leader.conf.Find("d")
+	d, _ := leader.state.conf.Find("d")
 	require.Equal(t, Learner, d.Role)
-	require.NotZero(t, w.core("d").apply.applied, "it gets something")
+	require.NotZero(t, w.core("d").state.apply.applied, "it gets something")
 }
 
 // TestLeaderKeepsItsPlaceOverSlowLinks: the log in flight takes longer than an election timeout, so that each answer is to an
@@ -90,8 +90,8 @@ func TestLeaderKeepsItsPlaceOverSlowLinks(t *testing.T) {
 	w.write(100, 100_000, time.Millisecond)
 	w.run(30 * time.Second)
 	require.Equal(t, id, w.leader())
-	require.EqualValues(t, 1, leader.metrics.Elections)
-	require.Zero(t, leader.metrics.Resigned)
+	require.EqualValues(t, 1, leader.state.metrics.Elections)
+	require.Zero(t, leader.state.metrics.Resigned)
 	require.Greater(t, w.written, 200)
 
 	for _, other := range w.ids {

@@ -15,15 +15,15 @@ import (
 func TestRejoiningNodeDoesNotDisturb(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.elect("a")
-	term := a.term
+	term := a.state.term
 	g.cut["c"] = true
 	g.advance(100 * testTimeout)
-	require.Equal(t, term, g.nodes["c"].term)
+	require.Equal(t, term, g.nodes["c"].state.term)
 	g.cut["c"] = false
 	g.advance(3 * testTimeout)
-	require.Equal(t, Leader, a.role)
-	require.Equal(t, term, a.term)
-	require.EqualValues(t, "a", g.nodes["c"].leader)
+	require.Equal(t, Leader, a.state.role)
+	require.Equal(t, term, a.state.term)
+	require.EqualValues(t, "a", g.nodes["c"].state.leader)
 }
 
 // TestNodeOfHigherTermComesBack is the hole that a leader's silence towards a node of a higher term makes: the node
@@ -32,14 +32,14 @@ func TestNodeOfHigherTermComesBack(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.elect("a")
 	c := g.nodes["c"]
-	c.server.becomeFollower(c.term+5, "") // it was asked for a vote that went nowhere
+	c.server.becomeFollower(c.state.term+5, "") // it was asked for a vote that went nowhere
 	c.ready()
 	g.advance(10 * testTimeout)
 	led := 0
 	for _, id := range g.ids {
 		n := g.nodes[id]
-		require.Equal(t, g.nodes["a"].term, n.term)
-		if n.role == Leader {
+		require.Equal(t, g.nodes["a"].state.term, n.state.term)
+		if n.state.role == Leader {
 			led++
 		}
 	}
@@ -59,8 +59,8 @@ func TestStaleNodeDoesNotStopElection(t *testing.T) {
 	g.advance(3 * testTimeout)
 	g.cut["c"], g.cut["a"] = false, true
 	g.advance(6 * testTimeout)
-	require.Equal(t, Leader, g.nodes["b"].role)
-	require.EqualValues(t, "b", g.nodes["c"].leader)
+	require.Equal(t, Leader, g.nodes["b"].state.role)
+	require.EqualValues(t, "b", g.nodes["c"].state.leader)
 }
 
 // TestLeaderWithoutQuorumResigns: a leader that a quorum does not answer leads no more after an election timeout.
@@ -69,8 +69,8 @@ func TestLeaderWithoutQuorumResigns(t *testing.T) {
 	a := g.elect("a")
 	g.cut["a"] = true
 	g.advance(testTimeout + testTimeout/5)
-	require.NotEqual(t, Leader, a.role)
-	require.EqualValues(t, 1, a.metrics.Resigned)
+	require.NotEqual(t, Leader, a.state.role)
+	require.EqualValues(t, 1, a.state.metrics.Resigned)
 	a.propose(1, "x")
 	require.ErrorIs(t, find[consensus.Rejected](a)[0].Err, coterie.ErrNotLeader)
 }
@@ -90,14 +90,14 @@ func TestLeaderWithHungDiskLosesItsPlace(t *testing.T) {
 	g.advance(5 * testTimeout)
 	g.ids = ids
 	g.cut["a"] = false
-	require.True(t, g.nodes["b"].role == Leader || g.nodes["c"].role == Leader)
-	require.Equal(t, Leader, a.role, "it has not run since")
+	require.True(t, g.nodes["b"].state.role == Leader || g.nodes["c"].state.role == Leader)
+	require.Equal(t, Leader, a.state.role, "it has not run since")
 	a.Read(g.now, 70)
 	a.Propose(g.now, 71, []byte("y"))
 	a.ready()
 	require.Empty(t, find[consensus.ReadAt](a))
 	require.Len(t, find[consensus.Rejected](a), 2)
-	require.Equal(t, Follower, a.role)
+	require.Equal(t, Follower, a.state.role)
 	g.advance(3 * testTimeout)
 	require.Equal(t, []string{"x"}, a.applied)
 }
@@ -109,7 +109,7 @@ func TestRestartedNodeKeepsItsPromise(t *testing.T) {
 	g.elect("a")
 	b := g.nodes["b"]
 	b.crash()
-	ask := message{kind: kindVote, term: b.term + 1, pre: true, lastIndex: 99, lastTerm: 99}
+	ask := message{kind: kindVote, term: b.state.term + 1, pre: true, lastIndex: 99, lastTerm: 99}
 	require.NoError(t, b.Step(g.now, "c", ask.encode(nil)))
 	b.ready()
 	require.True(t, g.mail[0].decode().refused)
@@ -122,8 +122,8 @@ func TestFollowerProtectsItsLeader(t *testing.T) {
 	a := g.elect("a")
 	b := g.nodes["b"]
 	for _, ask := range []message{
-		{kind: kindVote, term: a.term + 1, pre: true, lastIndex: 99, lastTerm: a.term},
-		{kind: kindVote, term: a.term + 1, lastIndex: 99, lastTerm: a.term},
+		{kind: kindVote, term: a.state.term + 1, pre: true, lastIndex: 99, lastTerm: a.state.term},
+		{kind: kindVote, term: a.state.term + 1, lastIndex: 99, lastTerm: a.state.term},
 	} {
 		require.NoError(t, b.Step(g.now, "c", ask.encode(nil)))
 		b.ready()
@@ -131,12 +131,12 @@ func TestFollowerProtectsItsLeader(t *testing.T) {
 			require.True(t, m.decode().refused)
 		}
 		g.mail = nil
-		require.Equal(t, a.term, b.term)
-		require.EqualValues(t, "a", b.leader)
+		require.Equal(t, a.state.term, b.state.term)
+		require.EqualValues(t, "a", b.state.leader)
 	}
-	ask := message{kind: kindVote, term: a.term + 1, lastIndex: 99, lastTerm: a.term, forced: true}
+	ask := message{kind: kindVote, term: a.state.term + 1, lastIndex: 99, lastTerm: a.state.term, forced: true}
 	require.NoError(t, b.Step(g.now, "c", ask.encode(nil)))
-	require.EqualValues(t, "c", b.vote)
+	require.EqualValues(t, "c", b.state.vote)
 }
 
 // TestPromiseOutlivesTheTerm: who has heard from a leader keeps its promise to it also when it learns of a newer term, by an
@@ -155,12 +155,12 @@ func TestPromiseOutlivesTheTerm(t *testing.T) {
 		}
 		return g.mail[0].decode()
 	}
-	next := a.term + 1
+	next := a.state.term + 1
 	step("e", message{kind: kindVoteReply, term: next, pre: true, refused: true})
-	require.Equal(t, next, b.term)
+	require.Equal(t, next, b.state.term)
 	ask := message{kind: kindVote, term: next, lastIndex: 99, lastTerm: next}
 	require.True(t, step("d", ask).refused)
-	require.Empty(t, b.vote)
+	require.Empty(t, b.state.vote)
 	g.now = g.now.Add(testTimeout)
 	require.False(t, step("d", ask).refused, "the leader's lease is over")
 	require.False(t, step("d", ask).refused, "the same vote once more")
@@ -179,7 +179,7 @@ func TestTransferMovesLeadership(t *testing.T) {
 	a.propose(2, "y")
 	require.Equal(t, &coterie.NotLeaderError{Leader: "b"}, find[consensus.Rejected](a)[0].Err)
 	g.heartbeat("a")
-	require.Equal(t, Leader, g.nodes["b"].role)
+	require.Equal(t, Leader, g.nodes["b"].state.role)
 	require.Equal(t, []Done{{ID: 7}}, find[Done](a))
 	require.Equal(t, []string{"x"}, g.nodes["b"].applied)
 }
@@ -197,7 +197,7 @@ func TestTransferThatFailsIsGivenUp(t *testing.T) {
 	a.ready()
 	g.advance(testTimeout + testTimeout/10)
 	require.Equal(t, []Done{{ID: 8, Err: ErrBusy}, {ID: 7, Err: ErrTransferFailed}}, find[Done](a))
-	require.Equal(t, Leader, a.role)
+	require.Equal(t, Leader, a.state.role)
 	a.propose(2, "y")
 	g.deliver()
 	require.Equal(t, []string{"x", "y"}, a.applied)
@@ -229,7 +229,7 @@ func TestReplicationStaysWithinLimits(t *testing.T) {
 func TestLimitsRefuseInTime(t *testing.T) {
 	g := newGroup(t, 3, func(c *Config) { c.MaxCommandBytes, c.MaxPendingBytes = 10, 25 })
 	a := g.elect("a")
-	last := a.log.last()
+	last := a.state.log.last()
 	a.propose(1, "12345678901")
 	g.cut["a"] = true
 	for id := range uint64(3) {
@@ -242,7 +242,7 @@ func TestLimitsRefuseInTime(t *testing.T) {
 	b.propose(1, "12345678901")
 	require.ErrorIs(t, find[consensus.Rejected](b)[0].Err, ErrTooLarge, "no leader would take it")
 	require.ErrorIs(t, rejected[1].Err, coterie.ErrOverloaded)
-	require.Equal(t, last+2, a.log.last())
+	require.Equal(t, last+2, a.state.log.last())
 }
 
 // TestStepThatCommitsAllocatesNothing: an acknowledgement that commits an entry, and the append that carries one to a
@@ -253,13 +253,13 @@ func TestStepThatCommitsAllocatesNothing(t *testing.T) {
 	answers := make([][]byte, 0, 300)
 	for i := range 300 {
 		a.propose(uint64(i+1), "x")
-		require.NoError(t, a.Step(g.now, "a", (&message{kind: kindAppendReply, term: a.term, matchIndex: a.log.last(), configIndex: a.conf.index}).encode(nil)))
+		require.NoError(t, a.Step(g.now, "a", (&message{kind: kindAppendReply, term: a.state.term, matchIndex: a.state.log.last(), configIndex: a.state.conf.index}).encode(nil)))
 		answers = append(answers, (&message{
-			kind: kindAppendReply, term: a.term, matchIndex: a.log.last(), round: a.server.lead.peers.round, configIndex: a.conf.index,
+			kind: kindAppendReply, term: a.state.term, matchIndex: a.state.log.last(), round: a.server.lead.peers.round, configIndex: a.state.conf.index,
 			modern: true, group: a.admission.ident.group(),
 		}).encode(g.nodes["b"].admission.peers.Envelope(nil)))
 	}
-	before, n := a.committed, 0
+	before, n := a.state.committed, 0
 	allocs := testing.AllocsPerRun(200, func() {
 		if err := a.Core.Step(g.now, "b", answers[n]); err != nil {
 			t.Fatal(err)
@@ -267,7 +267,7 @@ func TestStepThatCommitsAllocatesNothing(t *testing.T) {
 		n++
 	})
 	require.Zero(t, allocs)
-	require.Equal(t, before+201, a.committed)
+	require.Equal(t, before+201, a.state.committed)
 }
 
 // TestTailIsBoundedInBytes: long commands make the tail before a snapshot shorter.
@@ -279,7 +279,7 @@ func TestTailIsBoundedInBytes(t *testing.T) {
 		g.deliver()
 	}
 	a.snapshot()
-	require.Equal(t, a.base.index-3, a.log.start)
+	require.Equal(t, a.state.base.index-3, a.state.log.start)
 }
 
 // TestUnappliedIsBounded: a slow state machine is not handed more than it may hold.
@@ -334,8 +334,8 @@ func TestQuietGroupSleepsAndWakes(t *testing.T) {
 	g.lose = func(mail) bool { sent++; return false }
 	g.advance(20 * testTimeout)
 	require.Less(t, sent, 40, "instead of 800")
-	require.Equal(t, Leader, a.role)
-	require.EqualValues(t, 1, a.term)
+	require.Equal(t, Leader, a.state.role)
+	require.EqualValues(t, 1, a.state.term)
 	g.lose = nil
 	a.propose(2, "y")
 	g.deliver()
@@ -353,7 +353,7 @@ func TestQuietGroupSleepsAndWakes(t *testing.T) {
 	b.Liveness(g.now, "a", coterie.Dead)
 	b.ready()
 	g.advance(6 * testTimeout)
-	require.True(t, b.role == Leader || g.nodes["c"].role == Leader)
+	require.True(t, b.state.role == Leader || g.nodes["c"].state.role == Leader)
 }
 
 // TestPriorityDecidesWhoLeads: leadership goes to a caught-up voter of a higher priority, by itself.
@@ -363,7 +363,7 @@ func TestPriorityDecidesWhoLeads(t *testing.T) {
 	a.Reconfigure(g.now, 1, Change{Set: []Member{{ID: "c", Priority: 2}}})
 	a.ready()
 	g.advance(2 * testTimeout)
-	require.Equal(t, Leader, g.nodes["c"].role)
+	require.Equal(t, Leader, g.nodes["c"].state.role)
 	require.GreaterOrEqual(t, g.nodes["a"].server.timer.timeout, testTimeout*3/2)
 }
 
@@ -390,7 +390,7 @@ func TestUnsafeRecoverWithoutMajority(t *testing.T) {
 	c.UnsafeRecover(g.now, 3, []coterie.NodeID{"c"})
 	c.ready()
 	g.advance(3 * testTimeout)
-	require.Equal(t, Leader, c.role)
+	require.Equal(t, Leader, c.state.role)
 	c.propose(5, "y")
 	g.deliver()
 	require.Equal(t, []string{"x", "y"}, c.applied)

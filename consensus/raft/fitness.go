@@ -11,25 +11,25 @@ import (
 // fit reports whether a peer has answered lately, has the log, and has applied it. This one test decides on promotion, on
 // handover, on preferred leaders, and on whether the cluster could work after a change of members.
 func (t *tracker) fit(p *peer) bool {
-	return t.caughtUp(p) && !p.presence.closed && t.now-p.applyPace.metAt <= 2*t.cfg.ElectionTimeout
+	return t.caughtUp(p) && !p.presence.closed && t.state.now-p.applyPace.metAt <= 2*t.state.cfg.ElectionTimeout
 }
 
 // caughtUp reports whether a peer has all entries that were committed one round trip ago. Under a steady load it never has
 // those that are committed now.
 func (t *tracker) caughtUp(p *peer) bool {
-	answers := p.mode == replicating && p.presence.silence(t.now) <= t.cfg.ElectionTimeout
-	hasLog := p.logPace.current || p.match >= t.committed
+	answers := p.mode == replicating && p.presence.silence(t.state.now) <= t.state.cfg.ElectionTimeout
+	hasLog := p.logPace.current || p.match >= t.state.committed
 	return answers && hasLog && p.disk.counts()
 }
 
 // measure takes from an answer how far the log and the state machine of a peer are.
 func (t *tracker) measure(p *peer, m *message) {
-	p.logPace.note(p.match, m.round, t.committed, t.round+1)
+	p.logPace.note(p.match, m.round, t.state.committed, t.round+1)
 	applied := m.matchIndex // a witness applies nothing, and a node of release 1 or 2 does not report it
 	if m.hasApplied {
 		applied = m.applied
 	}
-	p.applyPace.note(t.now, applied, t.apply.applied)
+	p.applyPace.note(t.state.now, applied, t.state.apply.applied)
 }
 
 // logPace compares the log of a peer with the leader's commit index of one round trip before.
@@ -97,10 +97,10 @@ func (t *tracker) feasible(next Membership, except ...coterie.NodeID) error {
 		return fmt.Errorf("%w: %v do not answer, are not up to date or are new witnesses, of the voters %v that the change would leave",
 			coterie.ErrNoQuorum, down, voters)
 	}
-	if !t.conf.stepTo(next, &t.cfg).Joint() {
+	if !t.state.conf.stepTo(next, &t.state.cfg).Joint() {
 		return nil
 	}
-	voters = t.conf.Voters()
+	voters = t.state.conf.Voters()
 	if down := t.unavailable(voters, except, t.responds); 2*len(down) >= len(voters) {
 		return fmt.Errorf("%w: %v do not respond, and the change needs a majority of the current voters %v", coterie.ErrNoQuorum, down, voters)
 	}
@@ -109,7 +109,7 @@ func (t *tracker) feasible(next Membership, except ...coterie.NodeID) error {
 
 // responds reports whether a peer has responded lately. Its log and its state machine may lag.
 func (t *tracker) responds(p *peer) bool {
-	return !p.presence.closed && p.presence.silence(t.now) <= t.cfg.ElectionTimeout
+	return !p.presence.closed && p.presence.silence(t.state.now) <= t.state.cfg.ElectionTimeout
 }
 
 // unavailable returns the other voters that fail a test, or are in except.
@@ -117,7 +117,7 @@ func (t *tracker) unavailable(voters, except []coterie.NodeID, test func(*peer) 
 	for _, id := range voters {
 		p := t.find(id)
 		up := p != nil && !p.seat.leaving && test(p) && p.presence.atNewAddress() && !slices.Contains(except, id)
-		if !up && id != t.cfg.ID {
+		if !up && id != t.state.cfg.ID {
 			down = append(down, id)
 		}
 	}

@@ -22,7 +22,7 @@ func TestHandoverSkipsASilentVoter(t *testing.T) {
 	g.advance(testTimeout)
 	a.Transfer(g.now, 3, "")
 	require.NoError(t, a.await(3))
-	require.Equal(t, Leader, g.nodes["c"].role)
+	require.Equal(t, Leader, g.nodes["c"].state.role)
 }
 
 // TestLoadingNodeDoesNotLead: the preferred node has the whole log, but has not loaded its snapshot.
@@ -31,16 +31,16 @@ func TestLoadingNodeDoesNotLead(t *testing.T) {
 	a, c := g.elect("a"), g.nodes["c"]
 	a.Reconfigure(g.now, 1, Change{Set: []Member{{ID: "c", Priority: 1}}})
 	g.commit("x")
-	require.Equal(t, Leader, c.role)
+	require.Equal(t, Leader, c.state.role)
 	c.snapshot()
 	c.lazy = true
 	c.crash()
 	g.advance(20 * testTimeout)
-	require.Zero(t, c.metrics.Elections)
+	require.Zero(t, c.state.metrics.Elections)
 	c.lazy = false
 	c.Applied(g.now, c.index)
 	g.advance(testTimeout)
-	require.Equal(t, Leader, c.role)
+	require.Equal(t, Leader, c.state.role)
 }
 
 func TestLearnerIsPromotedWhenItHasApplied(t *testing.T) {
@@ -110,7 +110,7 @@ func TestRepeatedMoveChangesNothingElse(t *testing.T) {
 			call++
 			a.Move(g.now, call, want.ID, want.Address)
 			require.NoError(t, a.await(call))
-			got, _ := a.conf.Find(want.ID)
+			got, _ := a.state.conf.Find(want.ID)
 			require.Equal(t, want, got)
 		}
 	}
@@ -121,7 +121,7 @@ func TestRepeatedMoveChangesNothingElse(t *testing.T) {
 	require.NoError(t, a.await(101))
 	require.NoError(t, set(Member{ID: "e", Address: "e:1", Role: Learner}))
 	require.NoError(t, set(Member{ID: "e", Address: "e:1"}))
-	require.Contains(t, a.conf.Voters(), coterie.NodeID("e"), "a learner that has never moved becomes a voter")
+	require.Contains(t, a.state.conf.Voters(), coterie.NodeID("e"), "a learner that has never moved becomes a voter")
 
 	a.snapshot()
 	a.crash()
@@ -136,7 +136,7 @@ func TestBareMemberResetsThePriorityUnlessItRepeatsAMove(t *testing.T) {
 		call++
 		a.Reconfigure(g.now, call, Change{Set: []Member{{ID: "c", Address: address, Priority: priority}}})
 		require.NoError(t, a.await(call))
-		got, _ := a.conf.Find("c")
+		got, _ := a.state.conf.Find("c")
 		return got.Priority
 	}
 	require.Equal(t, []int{-1, 0}, []int{set("old:1", -1), set("old:1", 0)})
@@ -162,6 +162,6 @@ func TestDamagedSnapshotIsReplacedAtItsIndex(t *testing.T) {
 	g.cut["c"] = false
 	g.advance(5 * testTimeout)
 	require.Equal(t, []string{"x"}, g.nodes["c"].applied)
-	require.EqualValues(t, 2, a.metrics.Compactions)
+	require.EqualValues(t, 2, a.state.metrics.Compactions)
 	require.Empty(t, find[consensus.Superseded](a))
 }

@@ -7,7 +7,7 @@ import "github.com/coterie-go/coterie"
 func (s *server) handleAppend(from coterie.NodeID, m *message, payload []byte) {
 	f := &s.follow
 	if m.count > manyEntries {
-		defer m.releaseEntries(&s.log)
+		defer m.releaseEntries(&s.state.log)
 	}
 	s.acceptLeader(from, m.quiet)
 	s.timer.setLeaseless(m.leaseless)
@@ -20,14 +20,14 @@ func (s *server) handleAppend(from coterie.NodeID, m *message, payload []byte) {
 		return
 	}
 	f.noteConfig(m.configIndex)
-	f.ack.begin(from, s.term, m.round, m.configIndex)
+	f.ack.begin(from, s.state.term, m.round, m.configIndex)
 	if f.matchesPrevious(m) {
 		last := s.storeEntries(m, payload)
 		// Step 5. The commit index stops at the last entry of the message. Behind it the log may have entries of a deposed
 		// leader, which would be applied in the place of the committed ones.
 		s.commitTo(min(m.commit, last))
 		// The answer stops there too, or at the commit index. The leader would count a deposed leader's entries as copies of its own.
-		f.ack.accept(max(last, s.committed))
+		f.ack.accept(max(last, s.state.committed))
 	} else {
 		// Step 2.
 		f.ack.refuse(position{m.prevIndex, m.prevTerm})
@@ -39,8 +39,8 @@ func (s *server) handleAppend(from coterie.NodeID, m *message, payload []byte) {
 // for the next election begins again.
 func (s *server) acceptLeader(from coterie.NodeID, quiet bool) {
 	// The answer may give the leader a lease. A pre-candidate that went on could be elected during that lease, and make reads stale.
-	if s.role != Follower || s.leader != from {
-		s.becomeFollower(s.term, from)
+	if s.state.role != Follower || s.state.leader != from {
+		s.becomeFollower(s.state.term, from)
 	}
 	s.timer.heardLeader(quiet)
 }
@@ -55,32 +55,32 @@ func (s *server) storeEntries(m *message, payload []byte) (last uint64) {
 	switch {
 	case first > last: // a late append must not shorten the log, see firstNew
 		return last
-	case first <= s.log.last():
+	case first <= s.state.log.last():
 		// Step 3: delete the conflicting entry, and all entries behind it.
-		s.metrics.Truncated += s.log.last() - first + 1
-		s.truncate(first-1, coterie.ErrUnknownOutcome)
+		s.state.metrics.Truncated += s.state.log.last() - first + 1
+		s.state.truncate(first-1, coterie.ErrUnknownOutcome)
 		s.useNewestMembers()
 	case s.follow.applyLags(len(m.body)):
 		return first - 1 // the leader sends the rest again
 	}
 	// Step 4: append the new entries.
-	s.appendReceived(m.entries[first-m.prevIndex-1:])
+	s.state.appendReceived(m.entries[first-m.prevIndex-1:])
 	for index := first; index <= last; index++ {
 		// A configuration applies before its commit. Suppose that this node stores two changes, and hears of neither commit. A
 		// majority of the oldest members could elect it, beside a leader of the newest members.
-		if isConfiguration(s.log.at(index)) {
-			s.noteConfiguration(index)
+		if isConfiguration(s.state.log.at(index)) {
+			s.state.noteConfiguration(index)
 			s.useNewestMembers()
 		}
 	}
-	s.saveEntries(payload, last)
+	s.state.saveEntries(payload, last)
 	return last
 }
 
 // follower is a node's volatile state towards its leader. Within a term leaderConfig only grows, unless the cluster changes.
 type follower struct {
-	*state
-	net *messenger
+	state *state
+	net   *messenger
 
 	leaderConfig uint64 // the index of the newest configuration that the leader of this term has named in a message
 	expelled     bool   // a leader has said that this node is no member, and no append has come since
@@ -98,29 +98,29 @@ func (f *follower) setExpelled(expelled bool) { f.expelled = expelled }
 func (f *follower) predatesConfig(m *message) bool { return m.configIndex < f.leaderConfig }
 
 // lacksConfig reports whether the leader has a newer configuration than this log.
-func (f *follower) lacksConfig() bool { return f.conf.index < f.leaderConfig }
+func (f *follower) lacksConfig() bool { return f.state.conf.index < f.leaderConfig }
 
 // removed reports whether this node knows that it is no member any more.
 func (f *follower) removed() bool {
 	if f.expelled {
 		return true
 	}
-	if f.role == Leader || f.conf.index == 0 || len(f.conf.Members) == 0 {
+	if f.state.role == Leader || f.state.conf.index == 0 || len(f.state.conf.Members) == 0 {
 		return false
 	}
-	final := f.configCommitted() && !f.conf.Joint() && !f.lacksConfig()
-	return final && !f.conf.has(f.cfg.ID)
+	final := f.state.configCommitted() && !f.state.conf.Joint() && !f.lacksConfig()
+	return final && !f.state.conf.has(f.state.cfg.ID)
 }
 
 // matchesPrevious is the consistency check of §5.3: the log must have the entry before the entries of the message.
 //
 // Suppose that b has entry 7 of a deposed leader. If b took entry 8 of the new leader, it would commit its own entry 7 with it.
 func (f *follower) matchesPrevious(m *message) bool {
-	if m.prevIndex > f.committed {
-		return f.log.matches(m.prevIndex, m.prevTerm)
+	if m.prevIndex > f.state.committed {
+		return f.state.log.matches(m.prevIndex, m.prevTerm)
 	}
 	// Committed entries agree with every leader's entries (Leader Completeness), also if a snapshot has replaced them.
-	f.requireSame(m.prevIndex, m.prevTerm)
+	f.state.requireSame(m.prevIndex, m.prevTerm)
 	return true
 }
 
@@ -132,9 +132,9 @@ func (f *follower) matchesPrevious(m *message) bool {
 func (f *follower) firstNew(m *message) uint64 {
 	for i := range m.entries {
 		index := m.prevIndex + 1 + uint64(i)
-		if index <= f.committed {
-			f.requireSame(index, m.entries[i].Term)
-		} else if !f.log.matches(index, m.entries[i].Term) {
+		if index <= f.state.committed {
+			f.state.requireSame(index, m.entries[i].Term)
+		} else if !f.state.log.matches(index, m.entries[i].Term) {
 			return index
 		}
 	}
@@ -144,14 +144,14 @@ func (f *follower) firstNew(m *message) uint64 {
 // applyLags reports whether the state machine is so far behind that a follower takes no more entries. Those that are not
 // committed do not count alone: a new leader may need more of them to commit anything.
 func (f *follower) applyLags(bytes int) bool {
-	return f.apply.emitted < f.committed && f.apply.pending+bytes > f.cfg.MaxPendingBytes
+	return f.state.apply.emitted < f.state.committed && f.state.apply.pending+bytes > f.state.cfg.MaxPendingBytes
 }
 
 // sendReply answers the leader at the end of a batch, so the answer leaves after the sync. loss is questions.diskLoss.
 func (f *follower) sendReply(loss uint64) {
 	a := &f.ack
 	a.end()
-	if a.term != f.term {
+	if a.term != f.state.term {
 		return // A later leader may have replaced the entries within this batch. The former leader would acknowledge writes that are lost.
 	}
 	m := &message{kind: kindAppendReply, term: a.term, round: a.round, configIndex: a.configIndex, lost: loss}
@@ -161,13 +161,13 @@ func (f *follower) sendReply(loss uint64) {
 		m.refusedIndex = a.missing.index
 		m.agreeIndex, m.agreeTerm = f.mayAgree(a.missing.index, a.missing.term)
 	// An outdated configuration does not show the role of this node. A witness that is added again must get past its own removal.
-	case f.withholdsAcks() && !f.lacksConfig():
+	case f.state.withholdsAcks() && !f.lacksConfig():
 		return
 	default:
 		m.matchIndex = a.match
-		m.hasApplied = !f.witness || f.withholdsAcks() // a disk without commands has applied nothing, so it is not promoted
-		if !f.witness && !f.apply.loading {
-			m.applied = f.apply.applied
+		m.hasApplied = !f.state.witness || f.state.withholdsAcks() // a disk without commands has applied nothing, so it is not promoted
+		if !f.state.witness && !f.state.apply.loading {
+			m.applied = f.state.apply.applied
 		}
 	}
 	f.net.send(a.to, m)
@@ -177,10 +177,10 @@ func (f *follower) sendReply(loss uint64) {
 // term, and that entry's term. The terms of a log never decrease, so that no entry of a newer term can. The leader skips its
 // own entries by the same rule. So each answer bypasses at least one term (§5.3).
 func (f *follower) mayAgree(index, leaderTerm uint64) (agree, term uint64) {
-	agree = min(index, f.log.last())
+	agree = min(index, f.state.log.last())
 	for {
-		term, _ = f.log.term(agree)
-		if term <= leaderTerm || agree <= max(f.committed, f.log.start) {
+		term, _ = f.state.log.term(agree)
+		if term <= leaderTerm || agree <= max(f.state.committed, f.state.log.start) {
 			return agree, term
 		}
 		agree--

@@ -26,7 +26,7 @@ func TestWipedMajorityFoundsNoSecondCluster(t *testing.T) {
 	g.advance(3 * testTimeout)
 	g.cut["a"] = true
 	g.advance(30 * testTimeout)
-	require.Zero(t, b.metrics.Campaigns+c.metrics.Campaigns)
+	require.Zero(t, b.state.metrics.Campaigns+c.state.metrics.Campaigns)
 	require.Equal(t, []ClusterExists{{ID: "a"}}, find[ClusterExists](b))
 	g.cut["a"] = false
 	a.wipe()
@@ -47,7 +47,7 @@ func TestFoundersWaitForAForeignVoter(t *testing.T) {
 	b, c := g.nodes["b"], g.nodes["c"]
 	g.advance(30 * testTimeout)
 	for _, m := range []*member{b, c} {
-		require.Zero(t, m.term)
+		require.Zero(t, m.state.term)
 		require.False(t, m.server.follow.removed())
 	}
 	g.cut["a"] = true
@@ -60,7 +60,7 @@ func TestSilentVoterDelaysNoFounder(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.cut["a"] = true
 	g.advance(2 * testTimeout)
-	require.NotEmpty(t, g.nodes["b"].leader)
+	require.NotEmpty(t, g.nodes["b"].state.leader)
 }
 
 func joining(cfg *Config) { cfg.Join = true }
@@ -75,8 +75,8 @@ func (g *group) requireNoCluster() {
 	g.t.Helper()
 	g.advance(30 * testTimeout)
 	for id, m := range g.nodes {
-		require.Zero(g.t, m.log.last(), id)
-		require.Empty(g.t, m.leader, id)
+		require.Zero(g.t, m.state.log.last(), id)
+		require.Empty(g.t, m.state.leader, id)
 	}
 }
 
@@ -87,14 +87,14 @@ func TestJoiningNodesWaitForFound(t *testing.T) {
 		a := g.nodes["a"]
 		a.found()
 		g.advance(testTimeout / 10)
-		require.Equal(t, Leader, a.role, "it campaigns at once")
+		require.Equal(t, Leader, a.state.role, "it campaigns at once")
 		g.commit("x")
 		g.advance(testTimeout)
 		for id, m := range g.nodes {
 			require.Equal(t, []string{"x"}, m.applied, id)
 			require.Equal(t, a.admission.ident.group(), m.admission.ident.group(), id)
-			require.Equal(t, g.ids, m.conf.Voters(), id)
-			require.Zero(t, m.metrics.DiskLosses+m.metrics.LostDisks, id)
+			require.Equal(t, g.ids, m.state.conf.Voters(), id)
+			require.Zero(t, m.state.metrics.DiskLosses+m.state.metrics.LostDisks, id)
 		}
 	}
 }
@@ -129,11 +129,11 @@ func TestFounderLosesItsFirstEntry(t *testing.T) {
 	}
 	a.found()
 	g.advance(testTimeout / 10)
-	require.Equal(t, Leader, a.role)
+	require.Equal(t, Leader, a.state.role)
 	a.crash()
 	g.lose = nil
-	require.Zero(t, a.log.last())
-	require.Zero(t, b.log.last())
+	require.Zero(t, a.state.log.last())
+	require.Zero(t, b.state.log.last())
 	g.advance(testTimeout)
 	a.found()
 	g.commit("x")
@@ -175,7 +175,7 @@ func TestFoundYieldsToAnExistingCluster(t *testing.T) {
 		g.advance(testTimeout / 2)
 		b.found()
 	}
-	require.Zero(t, b.metrics.Campaigns)
+	require.Zero(t, b.state.metrics.Campaigns)
 }
 
 // The cluster has grown since the Voters of the wiped node were written.

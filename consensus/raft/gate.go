@@ -32,8 +32,8 @@ func (g *gate) updateLimits() {
 
 // admit reports whether the gate lets a message in. See safeFromStaleDisk for the entry that would be lost otherwise.
 func (a *admission) admit(from coterie.NodeID, tag greeting.Tag, m *message) bool {
-	if a.cfg.driven && a.leader == "" && a.conf.has(from) {
-		a.roll.Hear(a.now, from)
+	if a.state.cfg.driven && a.state.leader == "" && a.state.conf.has(from) {
+		a.roll.Hear(a.state.now, from)
 	}
 	sender, ok := policy.Admit(a.peers.Gate, struct{}{}, from, tag, m)
 	// Only the mark shows that the peer knows of its loss. Before that it would still vote, and could elect a leader without its entries.
@@ -78,11 +78,11 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 	defer c.checkInvariants()
 	a := &c.admission
 	c.server.trace.greeting(TraceReceive, from)
-	r, err := a.peers.Step(from, payload, c.committed, &c.out)
+	r, err := a.peers.Step(from, payload, c.state.committed, &c.state.out)
 	if err != nil || r.Peer == "" {
 		return err
 	}
-	if r.Renamed && c.log.last() == 0 && a.diskLoss() != 0 {
+	if r.Renamed && c.state.log.last() == 0 && a.diskLoss() != 0 {
 		// This node has its identity from late messages, which a transport kept from before a recovery. It has no data to mix.
 		// A node with a log must keep its identity, or it could bring a second history into the recovered cluster.
 		a.takeIdentity(uint64(r.Greeting.Group))
@@ -92,7 +92,7 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 	if a.ident.supersededBy(&r) {
 		c.markDiskLost()
 	}
-	a.peers.Retract(c.log.last(), c.meetsEveryMajority)
+	a.peers.Retract(c.state.log.last(), c.state.meetsEveryMajority)
 	if c.server.lead == nil {
 		return nil
 	}
@@ -108,8 +108,8 @@ func (a *admission) noteGreeting(r *greeting.Report) {
 		a.peers.updateLimits()
 		a.reportVersions()
 	}
-	if part.Reportable(*r, a.cfg.driven) {
-		a.out.Emit(*r)
+	if part.Reportable(*r, a.state.cfg.driven) {
+		a.state.out.Emit(*r)
 	}
 	if r.Disk.Lost() && a.leavesLossToLeader(r) {
 		a.peers.Adopt(r.Peer)
@@ -135,7 +135,7 @@ func (id *identity) supersededBy(r *greeting.Report) bool {
 
 // introduceSelf tells the members who this node is.
 func (a *admission) introduceSelf() {
-	a.peers.Say(a.ident.folder.Folder, a.ident.folder.lost != 0, a.cfg.shared...)
+	a.peers.Say(a.ident.folder.Folder, a.ident.folder.lost != 0, a.state.cfg.shared...)
 }
 
 // endLongerPromise ends the promise of an earlier incarnation, when its time has passed.
@@ -146,28 +146,28 @@ func (a *admission) introduceSelf() {
 func (c *Core) endLongerPromise() {
 	a := &c.admission
 	promised := a.ident.folder.timeout
-	if promised <= c.cfg.ElectionTimeout {
+	if promised <= c.state.cfg.ElectionTimeout {
 		return
 	}
-	excused := !c.cfg.LeaseReads && a.peers.Informed(c.leader)
-	if excused || c.now >= promised {
+	excused := !c.state.cfg.LeaseReads && a.peers.Informed(c.state.leader)
+	if excused || c.state.now >= promised {
 		c.server.timer.endLongerPromise()
 		a.ident.endLongerPromise()
-		a.saveBase()
+		a.state.saveBase()
 	}
 }
 
 // flushGate sends the greetings that are due, and saves the folders that they have shown.
 func (a *admission) flushGate() {
-	a.peers.Commit(a.committed)
+	a.peers.Commit(a.state.committed)
 	if a.peers.Idle() {
 		return
 	}
-	memory, changed := a.peers.Flush(a.clock.time(a.now), &a.out)
+	memory, changed := a.peers.Flush(a.state.clock.time(a.state.now), &a.state.out)
 	// Release 2 could not read the folders, so they wait until no member can go back. If they were never saved, a restart would let the
 	// older copy of a peer elect a leader without an acknowledged entry.
 	if changed && memory.Settled {
 		a.ident.folder.remember(memory)
-		a.saveBase()
+		a.state.saveBase()
 	}
 }

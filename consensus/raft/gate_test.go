@@ -51,7 +51,7 @@ func TestStaleFolderElectsNoLeader(t *testing.T) {
 					g.deaf = true
 				}
 				g.advance(20 * testTimeout)
-				require.Zero(t, b.metrics.Elections+c.metrics.Elections)
+				require.Zero(t, b.state.metrics.Elections+c.state.metrics.Elections)
 				g.cut["a"], g.deaf = false, false
 				requireRecovered(t, g)
 			})
@@ -75,8 +75,8 @@ func TestCopyOfRelease1CatchesUp(t *testing.T) {
 	b.journal = copied
 	b.crash()
 	requireRecovered(t, g)
-	require.EqualValues(t, 1, b.metrics.DiskLosses)
-	require.EqualValues(t, 1, a.metrics.Elections)
+	require.EqualValues(t, 1, b.state.metrics.DiskLosses)
+	require.EqualValues(t, 1, a.state.metrics.Elections)
 }
 
 // TestProvenDiskVotesForAMemberThatWasAway: e has missed that b lost its disk and got it back, and needs the vote of b.
@@ -94,8 +94,8 @@ func TestProvenDiskVotesForAMemberThatWasAway(t *testing.T) {
 	g.nodes["e"].crash()
 	g.cut = map[coterie.NodeID]bool{"a": true, "c": true}
 	g.advance(20 * testTimeout)
-	require.NotContains(t, []coterie.NodeID{"", "a"}, b.leader)
-	require.Zero(t, b.metrics.DiskLosses)
+	require.NotContains(t, []coterie.NodeID{"", "a"}, b.state.leader)
+	require.Zero(t, b.state.metrics.DiskLosses)
 }
 
 // TestFoldersAreStoredWhenAllMembersHaveAGate: until then a node must be able to go back to release 2.
@@ -147,7 +147,7 @@ func TestEmptyNodeElectsTheOtherOfTwo(t *testing.T) {
 	b.crash()
 	g.cut["b"] = false
 	requireRecovered(t, g)
-	require.EqualValues(t, 1, a.metrics.LostDisks)
+	require.EqualValues(t, 1, a.state.metrics.LostDisks)
 }
 
 // TestProvenNodeNamesItsCluster: the other node of two has restarted, and commits nothing until the empty node counts. The proof of
@@ -164,7 +164,7 @@ func TestProvenNodeNamesItsCluster(t *testing.T) {
 	b.crash()
 	a.crash()
 	requireRecovered(t, g)
-	require.EqualValues(t, 1, a.metrics.LostDisks)
+	require.EqualValues(t, 1, a.state.metrics.LostDisks)
 }
 
 func TestRestartCostsAFewHandshakesForEachPeer(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 // memberChange leads one change of members through its steps: new voters catch up as learners, new addresses are tried, and then
 // the change enters the log. It appends nothing itself. A step returns the configuration to append, or nil.
 type memberChange struct {
-	*state
+	state   *state
 	peers   *tracker
 	contact *quorumContact
 
@@ -38,10 +38,10 @@ type pendingChange struct {
 
 // begin starts a change that leads to the configuration next.
 func (c *memberChange) begin(id uint64, wish Change, next Membership, until instant) *Membership {
-	c.pendingChange = pendingChange{id: id, wish: &wish, since: c.now, until: until}
-	withLearners := c.conf.clone()
+	c.pendingChange = pendingChange{id: id, wish: &wish, since: c.state.now, until: until}
+	withLearners := c.state.conf.clone()
 	for _, m := range next.Members {
-		if _, known := c.conf.Find(m.ID); !known && m.Role == Voter {
+		if _, known := c.state.conf.Find(m.ID); !known && m.Role == Voter {
 			m.Role = Learner
 			c.added = append(c.added, m.ID)
 			withLearners.Members = append(withLearners.Members, m)
@@ -56,10 +56,10 @@ func (c *memberChange) begin(id uint64, wish Change, next Membership, until inst
 
 // proceed returns the configuration that was wished for, once the cluster can work with it.
 func (c *memberChange) proceed() *Membership {
-	if c.wish == nil || !c.configCommitted() { // one change at a time, see mayChangeMembers
+	if c.wish == nil || !c.state.configCommitted() { // one change at a time, see mayChangeMembers
 		return nil
 	}
-	next, err := c.wish.apply(c.conf.Membership)
+	next, err := c.wish.apply(c.state.conf.Membership)
 	if err != nil {
 		return c.withdraw(err)
 	}
@@ -73,8 +73,8 @@ func (c *memberChange) proceed() *Membership {
 		}
 	}
 	c.wish = nil
-	step := c.conf.stepTo(next, &c.cfg)
-	if !step.Joint() && c.cfg.driven {
+	step := c.state.conf.stepTo(next, &c.state.cfg)
+	if !step.Joint() && c.state.cfg.driven {
 		c.notePartner(next.Voters())
 	}
 	return &step
@@ -85,7 +85,7 @@ func (c *memberChange) notePartner(voters []coterie.NodeID) {
 	for _, p := range c.peers.all {
 		if p.seat.voter && !slices.Contains(voters, p.id) {
 			c.partner = p
-			c.partnerDue = c.now + c.cfg.ElectionTimeout/2
+			c.partnerDue = c.state.now + c.state.cfg.ElectionTimeout/2
 		}
 	}
 }
@@ -93,15 +93,15 @@ func (c *memberChange) notePartner(voters []coterie.NodeID) {
 // awaitLearners waits until the new voters are fit. A voter without the log would hold up each commit that needs it (thesis §4.2.1).
 func (c *memberChange) awaitLearners(next Membership) (pending bool, err error) {
 	for _, m := range next.Members {
-		old, _ := c.conf.Find(m.ID)
+		old, _ := c.state.conf.Find(m.ID)
 		if m.Role != Voter || old.Role != Learner {
 			continue
 		}
 		switch p := c.peers.find(m.ID); {
 		case c.peers.fit(p):
-		case c.until != 0 && c.now >= c.until:
+		case c.until != 0 && c.state.now >= c.until:
 			return false, ErrNotCaughtUp
-		case c.now >= max(p.presence.heard, c.since)+4*c.cfg.ElectionTimeout:
+		case c.state.now >= max(p.presence.heard, c.since)+4*c.state.cfg.ElectionTimeout:
 			return false, fmt.Errorf("%w: %s does not answer at %q", ErrNotCaughtUp, m.ID, m.Address)
 		default:
 			return true, nil
@@ -116,7 +116,7 @@ func (c *memberChange) awaitMajority(next Membership) (pending bool, err error) 
 		return false, nil // tryAddresses asks again at the end of the trial
 	}
 	err = c.peers.feasible(next)
-	if err != nil && c.now < c.since+2*c.cfg.ElectionTimeout {
+	if err != nil && c.state.now < c.since+2*c.state.cfg.ElectionTimeout {
 		return true, nil // a new leader has not heard from everybody yet
 	}
 	return false, err
@@ -124,24 +124,24 @@ func (c *memberChange) awaitMajority(next Membership) (pending bool, err error) 
 
 // appended notes a new configuration entry, which may be the last step. Only that step answers the call, see answerIfCommitted.
 func (c *memberChange) appended() {
-	if !c.conf.Joint() && c.wish == nil {
-		c.index = c.conf.index
+	if !c.state.conf.Joint() && c.wish == nil {
+		c.index = c.state.conf.index
 	}
 }
 
 // answerIfCommitted reports success once the last step is committed. Before that, the next leader could drop the acknowledged change.
 func (c *memberChange) answerIfCommitted() {
-	if c.id == 0 || c.index == 0 || c.index > c.committed {
+	if c.id == 0 || c.index == 0 || c.index > c.state.committed {
 		return
 	}
 	// Suppose that a removes b, and the operator stops b before it has the entry. Then b could later lead with the vote of a wiped a.
 	if p := c.partner; p != nil && p.match < c.index {
-		if c.now < c.partnerDue && c.peers.responds(p) {
+		if c.state.now < c.partnerDue && c.peers.responds(p) {
 			return
 		}
-		c.out.Emit(replica.Warning{Text: "raft: a node has not confirmed that it is no longer a voter", Peer: p.id, Err: errMissedStep})
+		c.state.out.Emit(replica.Warning{Text: "raft: a node has not confirmed that it is no longer a voter", Peer: p.id, Err: errMissedStep})
 	}
-	c.finish(c.id, nil)
+	c.state.finish(c.id, nil)
 	c.pendingChange = pendingChange{}
 }
 
@@ -170,7 +170,7 @@ func (c *memberChange) withdraw(err error) *Membership {
 	if len(added) == 0 {
 		return nil
 	}
-	next := c.conf.clone()
+	next := c.state.conf.clone()
 	next.Members = slices.DeleteFunc(next.Members, func(m Member) bool { return slices.Contains(added, m.ID) })
 	return &next
 }
@@ -178,8 +178,8 @@ func (c *memberChange) withdraw(err error) *Membership {
 // fail answers the call with an error.
 func (c *memberChange) fail(err error) {
 	if c.trialEnd != 0 {
-		c.locate(c.conf.Membership) // the transport gets the addresses in the log again
+		c.state.locate(c.state.conf.Membership) // the transport gets the addresses in the log again
 	}
-	c.finish(c.id, err)
+	c.state.finish(c.id, err)
 	c.pendingChange = pendingChange{}
 }

@@ -25,7 +25,7 @@ func TestNewVoterMustAnswer(t *testing.T) {
 	a.Reconfigure(g.now, 1, Change{Set: []Member{{ID: "b", Address: "nowhere:1"}}})
 	a.ready()
 	g.deliver()
-	require.Equal(t, "a b(learner)", a.conf.String())
+	require.Equal(t, "a b(learner)", a.state.conf.String())
 	a.propose(5, "x")
 	g.deliver()
 	require.Equal(t, []string{"x"}, a.applied)
@@ -35,7 +35,7 @@ func TestNewVoterMustAnswer(t *testing.T) {
 	require.Len(t, done, 1)
 	require.ErrorIs(t, done[0].Err, ErrNotCaughtUp)
 	require.ErrorContains(t, done[0].Err, `b does not answer at "nowhere:1"`)
-	require.Equal(t, "a", a.conf.String())
+	require.Equal(t, "a", a.state.conf.String())
 }
 
 // TestChangeIsWithdrawn: an operator who sees the mistake need not wait.
@@ -56,7 +56,7 @@ func TestChangeIsWithdrawn(t *testing.T) {
 	require.EqualValues(t, 1, done[1].ID)
 	require.ErrorIs(t, done[1].Err, ErrInvalidChange)
 	require.Equal(t, Done{ID: 3}, done[2])
-	require.Equal(t, "a", a.conf.String())
+	require.Equal(t, "a", a.state.conf.String())
 }
 
 // TestNewVotersCatchUpFirst: two nodes join one, in one change, under a steady load. The load does not wait for them.
@@ -82,7 +82,7 @@ func TestNewVotersCatchUpFirst(t *testing.T) {
 		}
 	}
 	require.Equal(t, []Done{{ID: 1}}, find[Done](a))
-	require.Equal(t, "a b c", a.conf.String())
+	require.Equal(t, "a b c", a.state.conf.String())
 	g.advance(testTimeout)
 	require.Equal(t, a.applied, b.applied)
 	require.Equal(t, a.applied, c.applied)
@@ -105,7 +105,7 @@ func TestChangeNeedsAMajorityThatAnswers(t *testing.T) {
 	g.deliver()
 	g.heartbeat("a")
 	require.Equal(t, []string{"x"}, a.applied)
-	require.Equal(t, "a b c", a.conf.String())
+	require.Equal(t, "a b c", a.state.conf.String())
 	require.Equal(t, []MemberLost{{ID: "b"}}, find[MemberLost](a))
 	g.cut["b"] = false
 	g.advance(testTimeout)

@@ -122,7 +122,7 @@ func (m *member) crash() {
 }
 
 // elapsed is the node's own clock.
-func (m *member) elapsed() instant { return m.now }
+func (m *member) elapsed() instant { return m.state.now }
 
 func (m *member) wipe() {
 	m.journal, m.files = nil, map[string][]byte{}
@@ -205,7 +205,7 @@ func (m *member) event(event any) {
 		}
 		if m.full && e.Offset > 0 {
 			m.ChunkWritten(m.g.now, e.ID, errAny)
-			require.Less(m.g.t, m.metrics.ChunkErrors, uint64(100), "it tries again at once")
+			require.Less(m.g.t, m.state.metrics.ChunkErrors, uint64(100), "it tries again at once")
 			m.ready()
 			return
 		}
@@ -334,7 +334,7 @@ func (g *group) elect(id coterie.NodeID) *member {
 	n.Tick(g.now)
 	n.ready()
 	g.deliver()
-	require.Equal(g.t, Leader, n.role, "%s leads", id)
+	require.Equal(g.t, Leader, n.state.role, "%s leads", id)
 	g.heartbeat(id)
 	return n
 }
@@ -352,8 +352,8 @@ func (g *group) heartbeat(id coterie.NodeID) {
 // envelope of its sender, whose greeting comes first.
 func (m *member) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	var d message
-	if m.conf.Identity != 0 && len(payload) > 0 && payload[0] == format && d.decode(payload) == nil && d.kind != kindBase {
-		d.modern, d.group, d.members.Identity = true, m.conf.Identity, m.conf.Identity
+	if m.state.conf.Identity != 0 && len(payload) > 0 && payload[0] == format && d.decode(payload) == nil && d.kind != kindBase {
+		d.modern, d.group, d.members.Identity = true, m.state.conf.Identity, m.state.conf.Identity
 		payload = d.encode(nil)
 		if sender := m.g.nodes[from]; sender != nil {
 			m.g.greet()

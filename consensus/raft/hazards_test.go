@@ -180,17 +180,17 @@ func TestAnswerGoesToTheNewestLeader(t *testing.T) {
 func TestUnsentProposalIsNotDone(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.elect("a")
-	last := a.log.last()
+	last := a.state.log.last()
 	a.Propose(g.now, 5, []byte("x"))
-	m := message{kind: kindAppend, term: a.term + 1, prevIndex: last, prevTerm: a.term, count: 1}
+	m := message{kind: kindAppend, term: a.state.term + 1, prevIndex: last, prevTerm: a.state.term, count: 1}
 	m.body = appendEntry(nil, &consensus.Entry{Term: m.term, Internal: true}, m.term)
 	require.NoError(t, a.Step(g.now, "b", m.encode(nil)))
 	a.ready()
 	require.ErrorIs(t, find[consensus.Rejected](a)[0].Err, coterie.ErrNotLeader)
-	require.Equal(t, last+1, a.log.last())
-	require.Equal(t, a.term, a.log.lastTerm())
+	require.Equal(t, last+1, a.state.log.last())
+	require.Equal(t, a.state.term, a.state.log.lastTerm())
 	a.crash()
-	require.Equal(t, last+1, a.log.last())
+	require.Equal(t, last+1, a.state.log.last())
 }
 
 // TestAnswersCountNodesNotMessages repeats and delays every answer (xnnyygn/xraft#27).
@@ -198,20 +198,20 @@ func TestAnswersCountNodesNotMessages(t *testing.T) {
 	g := newGroup(t, 5, nil)
 	a := g.nodes["a"]
 	a.server.becomeCandidate(false)
-	vote := message{kind: kindVoteReply, term: a.term}
+	vote := message{kind: kindVoteReply, term: a.state.term}
 	for range 5 {
 		require.NoError(t, a.Step(g.now, "b", vote.encode(nil)))
 	}
-	old := message{kind: kindVoteReply, term: a.term - 1}
+	old := message{kind: kindVoteReply, term: a.state.term - 1}
 	for _, id := range []coterie.NodeID{"c", "d", "e"} {
 		require.NoError(t, a.Step(g.now, id, old.encode(nil)))
 	}
-	require.Equal(t, Candidate, a.role)
-	stranger := message{kind: kindVoteReply, term: a.term}
+	require.Equal(t, Candidate, a.state.role)
+	stranger := message{kind: kindVoteReply, term: a.state.term}
 	for _, id := range []coterie.NodeID{"x", "y", "z"} {
 		require.NoError(t, a.Step(g.now, id, stranger.encode(nil)))
 	}
-	require.Equal(t, Candidate, a.role)
+	require.Equal(t, Candidate, a.state.role)
 }
 
 // TestTruncationIsNeverAMix crashes a follower after each record while another leader replaces the end of its log: what
@@ -255,8 +255,8 @@ func TestOneRecordHoldsTermAndVote(t *testing.T) {
 	a.ready()
 	require.Len(t, a.journal, before+1)
 	a.boot()
-	require.EqualValues(t, 5, a.term)
-	require.EqualValues(t, "b", a.vote)
+	require.EqualValues(t, 5, a.state.term)
+	require.EqualValues(t, "b", a.state.vote)
 }
 
 // TestReplayOfAnyLaterStartEndsTheSame: a journal may begin at or before what Keep asked for.
@@ -294,13 +294,13 @@ func TestReplayOfAnyLaterStartEndsTheSame(t *testing.T) {
 			case 0:
 				term++
 			case 1:
-				if core.apply.applied > core.base.index {
-					index := rapid.Uint64Range(core.base.index+1, core.apply.applied).Draw(t, "compact")
+				if core.state.apply.applied > core.state.base.index {
+					index := rapid.Uint64Range(core.state.base.index+1, core.state.apply.applied).Draw(t, "compact")
 					core.Compact(now, index, consensus.Snapshot{Name: fmt.Sprint(index), Size: 1})
 				}
 			default:
-				prev := rapid.Uint64Range(core.committed, core.log.last()).Draw(t, "prev")
-				at, _ := core.log.term(prev)
+				prev := rapid.Uint64Range(core.state.committed, core.state.log.last()).Draw(t, "prev")
+				at, _ := core.state.log.term(prev)
 				m := message{kind: kindAppend, term: term, prevIndex: prev, prevTerm: at, count: rapid.IntRange(0, 3).Draw(t, "count")}
 				for range m.count {
 					m.body = appendEntry(m.body, &consensus.Entry{Term: term, Command: []byte("c")}, term)
@@ -323,10 +323,10 @@ func TestReplayOfAnyLaterStartEndsTheSame(t *testing.T) {
 			}
 		}
 		again.Tick(now)
-		if again.term != core.term || again.vote != core.vote || again.log.last() != core.log.last() ||
-			again.base.index != core.base.index || again.log.lastTerm() != core.log.lastTerm() {
+		if again.state.term != core.state.term || again.state.vote != core.state.vote || again.state.log.last() != core.state.log.last() ||
+			again.state.base.index != core.state.base.index || again.state.log.lastTerm() != core.state.log.lastTerm() {
 			t.Fatalf("replay from %d of %d (keep %d) ends with term %d, log %d, base %d; it was %d, %d, %d", from, len(all), keep,
-				again.term, again.log.last(), again.base.index, core.term, core.log.last(), core.base.index)
+				again.state.term, again.state.log.last(), again.state.base.index, core.state.term, core.state.log.last(), core.state.base.index)
 		}
 	})
 }

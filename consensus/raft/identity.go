@@ -16,7 +16,7 @@ import (
 
 // identity says which cluster and which disk a node has. Only folder is stored. A folder that names a cluster is enrolled.
 type identity struct {
-	*state
+	state   *state
 	folder  folder
 	legacy  bool           // the log is empty, and the leader runs release 1
 	caller  coterie.NodeID // the last leader or candidate of a cluster that addressed this node while it had no identity
@@ -72,33 +72,35 @@ func (id *identity) group() uint64 { return uint64(id.folder.Group) }
 
 // empty reports whether nothing has ever been on this disk, as far as this node can tell.
 // Such a disk may have been wiped, see abstains.
-func (id *identity) empty() bool { return !id.folder.enrolled() && id.log.last() == 0 && !id.legacy }
+func (id *identity) empty() bool {
+	return !id.folder.enrolled() && id.state.log.last() == 0 && !id.legacy
+}
 
 // restart begins an incarnation, and returns the election time-out of the previous incarnation.
 func (id *identity) restart() (previous time.Duration) {
 	f := &id.folder
 	previous = f.timeout
-	f.timeout = max(id.cfg.ElectionTimeout, previous) // a second restart must not forget a longer promise, see keepFormerPromise
+	f.timeout = max(id.state.cfg.ElectionTimeout, previous) // a second restart must not forget a longer promise, see keepFormerPromise
 	// The count of starts shows an older copy to the peers, see supersededBy. A disk without an identity must not get one here. A wiped
 	// disk would skip the mark of prepareForLog, and could elect a leader without an acknowledged entry.
 	if f.enrolled() {
-		f.Start(&id.rand)
+		f.Start(&id.state.rand)
 	} else {
-		f.Folder = greeting.Passing(&id.rand)
+		f.Folder = greeting.Passing(&id.state.rand)
 	}
 	if f.lost != 0 { // The folder may be a copy from during a loss that has ended. The leader would ignore that loss as late.
-		f.lost = uint64(greeting.Draw(&id.rand))
+		f.lost = uint64(greeting.Draw(&id.state.rand))
 	}
 	return previous
 }
 
-func (id *identity) endLongerPromise() { id.folder.timeout = id.cfg.ElectionTimeout }
+func (id *identity) endLongerPromise() { id.folder.timeout = id.state.cfg.ElectionTimeout }
 
 // enroll gives the disk its identity. Unless the node founds the cluster, the disk begins as lost. See prepareForLog for the danger.
 func (id *identity) enroll(founder bool) {
-	id.folder.Start(&id.rand)
+	id.folder.Start(&id.state.rand)
 	if !founder {
-		id.folder.lost = uint64(greeting.Draw(&id.rand))
+		id.folder.lost = uint64(greeting.Draw(&id.state.rand))
 	}
 }
 
@@ -108,7 +110,7 @@ func (id *identity) disown() { id.folder.Disk = 0 }
 func (id *identity) endLoss() { id.folder.lost = 0 }
 
 // markParting remembers the end of the log before a recovery.
-func (id *identity) markParting() { id.parting = &parting{id.group(), id.lastPosition()} }
+func (id *identity) markParting() { id.parting = &parting{id.group(), id.state.lastPosition()} }
 
 // join makes the node a part of a cluster, and remembers the former cluster.
 func (id *identity) join(group uint64) {
@@ -116,7 +118,7 @@ func (id *identity) join(group uint64) {
 	f.former = uint64(f.Group)
 	f.Group = greeting.ID(group)
 	if !f.enrolled() { // The disk is of release 1, and its data count.
-		f.Start(&id.rand)
+		f.Start(&id.state.rand)
 	}
 }
 
@@ -125,7 +127,7 @@ func (id *identity) join(group uint64) {
 // The next leader could have another identity, see mayJoin.
 func (id *identity) groupFor(k kind) uint64 {
 	if id.group() == 0 && k.leads() {
-		return id.conf.Identity
+		return id.state.conf.Identity
 	}
 	return id.group()
 }
@@ -133,7 +135,7 @@ func (id *identity) groupFor(k kind) uint64 {
 // belongs reports whether a message comes from this node's cluster. part.OfCluster and invited give the reasons.
 func (id *identity) belongs(from coterie.NodeID, m *message) bool {
 	switch {
-	case from == id.cfg.ID:
+	case from == id.state.cfg.ID:
 		return true
 	case id.group() == 0:
 		return id.invited(m)
@@ -150,12 +152,12 @@ func (id *identity) belongs(from coterie.NodeID, m *message) bool {
 func (id *identity) invited(m *message) bool {
 	switch {
 	case m.kind == kindIntroduce:
-		ownCluster := id.log.last() > 0 && m.group == id.conf.Identity
-		return ownCluster || m.members.has(id.cfg.ID)
+		ownCluster := id.state.log.last() > 0 && m.group == id.state.conf.Identity
+		return ownCluster || m.members.has(id.state.cfg.ID)
 	case m.kind.leads():
 		return true
 	}
-	return m.group == 0 || m.group == id.conf.Identity
+	return m.group == 0 || m.group == id.state.conf.Identity
 }
 
 // noteCaller notes a leader or candidate, and reports whether it has replaced another caller.
@@ -178,10 +180,10 @@ func (id *identity) mayJoin(group uint64, configCommitted bool) bool {
 	if id.folder.lost == 0 {
 		// The node had data before it met this leader. They may be the data of another cluster, until the log has the identity.
 		// If it joined with such data, the replicas would diverge.
-		return configCommitted && id.conf.Identity == group
+		return configCommitted && id.state.conf.Identity == group
 	}
 	// A new node must not wait once it has committed data. Another cluster that lists it could continue these data, and mix two histories.
-	hasData := id.committed > 0 && id.membersAt(id.committed).Identity != 0
+	hasData := id.state.committed > 0 && id.state.membersAt(id.state.committed).Identity != 0
 	return configCommitted || hasData
 }
 
@@ -190,7 +192,7 @@ func (id *identity) mayJoin(group uint64, configCommitted bool) bool {
 // Suppose that c was not surveyed, and has committed entries that the recovery lacks. With the new identity, c would bring a
 // second history into the cluster.
 func (id *identity) renamedBy(m *message) bool {
-	self, listed := m.members.Find(id.cfg.ID)
+	self, listed := m.members.Find(id.state.cfg.ID)
 	fromOwnCluster := id.group() != 0 && m.group == id.group()
 	newIdentity := m.members.Identity != 0 && m.members.Identity != id.group()
 	return fromOwnCluster && newIdentity && listed && self.Role == Voter

@@ -20,7 +20,7 @@ func TestNewClusterHasAnIdentity(t *testing.T) {
 	require.NotZero(t, a.admission.ident.group())
 	require.Equal(t, a.admission.ident.group(), b.admission.ident.group())
 	require.Equal(t, []consensus.Upgraded{{Version: greeting.Version}}, find[consensus.Upgraded](b))
-	members, err := decodeMembership(a.log.at(1).Command)
+	members, err := decodeMembership(a.state.log.at(1).Command)
 	require.NoError(t, err)
 	require.Equal(t, a.admission.ident.group(), members.Identity)
 	g.cut["c"] = false
@@ -36,7 +36,7 @@ func TestClustersDoNotMix(t *testing.T) {
 	one, two := newGroup(t, 3, nil), newGroup(t, 3, nil)
 	for i, g := range []*group{one, two} {
 		for _, id := range g.ids { // else the same seeds draw the same identity
-			g.nodes[id].rand.Seed(uint64(i), 1)
+			g.nodes[id].state.rand.Seed(uint64(i), 1)
 		}
 		a := g.elect("a")
 		for n := range 5 * (i + 1) {
@@ -64,8 +64,8 @@ func TestClustersDoNotMix(t *testing.T) {
 	}
 	b.ready()
 	require.Equal(t, before, b.applied)
-	require.Equal(t, one.nodes["a"].term, b.term)
-	require.Positive(t, b.metrics.Foreign)
+	require.Equal(t, one.nodes["a"].state.term, b.state.term)
+	require.Positive(t, b.state.metrics.Foreign)
 
 	var out coterie.Outbox
 	leader.admission.peers.Renew()
@@ -115,7 +115,7 @@ func TestOldClusterGetsAnIdentityWhenAllKnowIt(t *testing.T) {
 	lost := g.cut
 	g.cut = map[coterie.NodeID]bool{"c": true}
 	g.advance(5 * testTimeout)
-	require.Zero(t, a.conf.Identity, "c may be a node of release 1")
+	require.Zero(t, a.state.conf.Identity, "c may be a node of release 1")
 	g.cut = lost
 	g.advance(70 * testTimeout)
 	require.NotZero(t, a.admission.ident.group())
@@ -135,10 +135,10 @@ func TestContradictedCommitStopsTheNode(t *testing.T) {
 	a := g.elect("a")
 	a.propose(1, "x")
 	g.deliver()
-	a.server.becomeFollower(a.term+5, "b")
+	a.server.becomeFollower(a.state.term+5, "b")
 	for _, m := range []message{
-		{kind: kindAppend, term: a.term, prevIndex: 2, prevTerm: a.term},
-		{kind: kindAppend, term: a.term, count: 1, body: appendEntry(nil, &consensus.Entry{Term: a.term}, a.term)},
+		{kind: kindAppend, term: a.state.term, prevIndex: 2, prevTerm: a.state.term},
+		{kind: kindAppend, term: a.state.term, count: 1, body: appendEntry(nil, &consensus.Entry{Term: a.state.term}, a.state.term)},
 	} {
 		stopped := func() (stopped any) {
 			defer func() { stopped = recover() }()
@@ -172,9 +172,9 @@ func TestRecoveredClusterHasANewIdentity(t *testing.T) {
 	b, c := g.nodes["b"], g.nodes["c"]
 	require.NotEqual(t, former, a.admission.ident.group())
 	require.Equal(t, a.admission.ident.group(), b.admission.ident.group())
-	require.Equal(t, "a b", b.conf.String())
+	require.Equal(t, "a b", b.state.conf.String())
 	leader := a
-	if b.role == Leader {
+	if b.state.role == Leader {
 		leader = b
 	}
 	leader.propose(10, "new")
@@ -186,7 +186,7 @@ func TestRecoveredClusterHasANewIdentity(t *testing.T) {
 	g.advance(10 * testTimeout)
 	require.Equal(t, former, c.admission.ident.group())
 	require.Len(t, c.applied, 5)
-	require.Equal(t, "a b", a.conf.String())
+	require.Equal(t, "a b", a.state.conf.String())
 
 	delete(g.nodes, "d")
 	delete(g.nodes, "e")
@@ -213,7 +213,7 @@ func TestSettingsOfTheStateMachineAreCompared(t *testing.T) {
 	g.advance(20 * testTimeout)
 	a, b := g.nodes["a"], g.nodes["b"]
 	require.ErrorContains(t, a.admission.peers.Refusal("b"), "Bound is 0 on a, but 1 on b")
-	require.Zero(t, a.term+b.term, "neither votes for the other")
+	require.Zero(t, a.state.term+b.state.term, "neither votes for the other")
 	b.Propose(g.now, 1, make([]byte, 150))
 	b.ready()
 	require.ErrorIs(t, find[consensus.Rejected](b)[0].Err, ErrTooLarge, "a takes 100 bytes only")
@@ -276,9 +276,9 @@ func TestNewNodeTakesTheIdentityWithItsFirstData(t *testing.T) {
 		c.cfg.Join, g.cut["b"] = true, true
 		c.crash()
 		a.Reconfigure(g.now, 1, Change{Set: []Member{{ID: "d", Role: Learner}}})
-		g.lose = func(m mail) bool { return m.to == "c" && c.committed > 0 }
+		g.lose = func(m mail) bool { return m.to == "c" && c.state.committed > 0 }
 		g.advance(testTimeout / 2)
-		require.Less(t, a.committed, a.conf.index, "the newest configuration is not committed")
+		require.Less(t, a.state.committed, a.state.conf.index, "the newest configuration is not committed")
 		require.Equal(t, []string{"x"}, c.applied)
 		require.Equal(t, a.admission.ident.group(), c.admission.ident.group())
 	}

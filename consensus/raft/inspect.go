@@ -54,7 +54,7 @@ func InspectSealed(dir string, keys *sealed.Keys) (Inspection, error) {
 		defer func() { _ = log.Close() }() // read only: nothing is lost
 		in.ID = log.Owner
 		in.TornBytes = log.TornBytes
-		c.cfg.ID = log.Owner
+		c.state.cfg.ID = log.Owner
 		var journal coterie.Journal = stoppedJournal{log}
 		if keys != nil && log.Owner != "" {
 			var err error
@@ -66,11 +66,11 @@ func InspectSealed(dir string, keys *sealed.Keys) (Inspection, error) {
 	} else if !errors.Is(logErr, fs.ErrNotExist) {
 		return in, logErr
 	}
-	in.Members = c.conf.clone()
-	in.Term = c.term
-	in.LastIndex = c.log.last()
-	in.LastTerm = c.log.lastTerm()
-	in.SnapshotIndex = c.base.index
+	in.Members = c.state.conf.clone()
+	in.Term = c.state.term
+	in.LastIndex = c.state.log.last()
+	in.LastTerm = c.state.log.lastTerm()
+	in.SnapshotIndex = c.state.base.index
 	in.DiskLost = c.admission.diskLoss() != 0
 
 	names, listErr := files.Names()
@@ -78,12 +78,12 @@ func InspectSealed(dir string, keys *sealed.Keys) (Inspection, error) {
 		listErr = nil // Start makes the folder
 	}
 	names = slices.DeleteFunc(names, replica.IsLabel)
-	if c.journal.records == 0 && len(names) > 0 && (log == nil || logErr == nil) {
+	if c.state.journal.records == 0 && len(names) > 0 && (log == nil || logErr == nil) {
 		logErr = fmt.Errorf("%s: %w, but there are snapshots: %q", logDir, consensus.ErrLogMissing, names)
 	} else if log == nil || errors.Is(logErr, errNoRaft) && !sealed.Mismatch(logErr) {
 		return Inspection{}, fmt.Errorf("raft: %s is no folder of a Raft node; give the Config.Dir of the node: %w", dir, logErr)
 	}
-	snapshotErr := checkSnapshot(files, snapshotDir, c.base)
+	snapshotErr := checkSnapshot(files, snapshotDir, c.state.base)
 	if logErr != nil && errors.Is(snapshotErr, fs.ErrNotExist) {
 		snapshotErr = nil // a record behind the damage may have replaced the snapshot
 	}
@@ -127,14 +127,14 @@ func (c *Core) replayStopped(log coterie.Journal, dir string) (err error) {
 	}()
 	err = log.Replay(func(record []byte) error {
 		err := c.Replay(record)
-		if _, newer := errors.AsType[*coterie.FormatError](err); err != nil && !newer && c.journal.records == 0 {
+		if _, newer := errors.AsType[*coterie.FormatError](err); err != nil && !newer && c.state.journal.records == 0 {
 			return errNoRaft
 		} else if err != nil {
 			return fmt.Errorf("%s: %w", dir, err)
 		}
 		return nil
 	})
-	if err == nil && c.journal.records > 0 {
+	if err == nil && c.state.journal.records > 0 {
 		c.boot(time.Time{})
 	}
 	return err

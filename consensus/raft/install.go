@@ -13,13 +13,13 @@ import (
 func (s *server) handleSnapshot(from coterie.NodeID, m *message) {
 	s.acceptLeader(from, false)
 	s.follow.noteConfig(m.configIndex)
-	if m.snapIndex <= s.committed {
-		s.requireSame(m.snapIndex, m.snapTerm)
+	if m.snapIndex <= s.state.committed {
+		s.state.requireSame(m.snapIndex, m.snapTerm)
 	}
 	switch {
 	case !s.recv.wants(m.snapIndex):
 		s.follow.acknowledgeCommitted(m.configIndex)
-	case m.snap.Size == 0 && !m.members.isWitness(s.cfg.ID):
+	case m.snap.Size == 0 && !m.members.isWitness(s.state.cfg.ID):
 		// A late snapshot for a witness has no data. A node that holds data would lose its state by it.
 	default:
 		complete := s.recv.add(from, m, s.ask.Epoch)
@@ -32,8 +32,8 @@ func (s *server) handleSnapshot(from coterie.NodeID, m *message) {
 // acknowledgeCommitted answers a snapshot. Only the committed entries are known to agree with the leader's log.
 // Later entries may be a deposed leader's, and the leader would count them as copies of its own.
 func (f *follower) acknowledgeCommitted(configIndex uint64) {
-	f.ack.begin(f.leader, f.term, 0, configIndex)
-	f.ack.accept(f.committed)
+	f.ack.begin(f.state.leader, f.state.term, 0, configIndex)
+	f.ack.accept(f.state.committed)
 }
 
 // ChunkWritten goes on with the snapshot that is coming in, or installs it.
@@ -63,22 +63,22 @@ func (s *server) install() {
 	} else {
 		s.retire(in.image.snapshot.Name)
 	}
-	if in.from == s.leader {
+	if in.from == s.state.leader {
 		s.follow.acknowledgeCommitted(in.configIndex)
 	}
 }
 
 // replaceLog makes a received snapshot the base.
 func (s *server) replaceLog(b base) {
-	old := s.base.snapshot.Name
-	s.installBase(b)
+	old := s.state.base.snapshot.Name
+	s.state.installBase(b)
 	s.rebased()
 	s.useNewestMembers()
-	s.saveBase()
-	s.metrics.Installs++
+	s.state.saveBase()
+	s.state.metrics.Installs++
 	// Otherwise the state machine would go on behind the snapshot, without the writes in it.
-	if !s.witness {
-		s.loadBase()
+	if !s.state.witness {
+		s.state.loadBase()
 	}
 	s.trace.event(TraceSnapshot)
 	s.retire(old)
@@ -87,8 +87,8 @@ func (s *server) replaceLog(b base) {
 
 // snapshotReceiver collects the chunks of one snapshot at a time. It has at most one write in progress.
 type snapshotReceiver struct {
-	*state
-	net *messenger
+	state *state
+	net   *messenger
 
 	incoming
 	count    uint64 // the snapshots that have begun to come in; it makes the names of their files unique
@@ -112,12 +112,12 @@ func (r *snapshotReceiver) setReordering(reorders bool) { r.reorders = reorders 
 //
 // Suppose that b has applied entry 9, and a late snapshot ends at entry 5. If b installed it, its state would go back in time.
 func (r *snapshotReceiver) wants(index uint64) bool {
-	if r.withholdsAcks() {
+	if r.state.withholdsAcks() {
 		// The entries have no commands, so none may stay. To drop one without a replacement would take back an acknowledgement,
 		// and this node could elect a leader without that entry.
-		return index >= r.log.last()
+		return index >= r.state.log.last()
 	}
-	return index > r.committed
+	return index > r.state.committed
 }
 
 // continues reports whether a chunk belongs to the snapshot that is coming in.
@@ -145,10 +145,10 @@ func (r *snapshotReceiver) add(from coterie.NodeID, m *message, incarnation uint
 	if m.snap.Size == 0 {
 		return true
 	}
-	if r.now < r.pause {
+	if r.state.now < r.pause {
 		return false
 	}
-	taken := r.Add(r.now, int64(m.offset), m.chunk)
+	taken := r.Add(r.state.now, int64(m.offset), m.chunk)
 	if taken {
 		r.writeChunk()
 	} else {
@@ -165,14 +165,14 @@ func (r *snapshotReceiver) begin(m *message, incarnation uint64) {
 		file.Name = fmt.Sprintf("received-%016x-%016x-%x", m.snapIndex, incarnation, r.count)
 	}
 	r.image = base{m.snapIndex, m.snapTerm, m.members, file, true}
-	r.Receiver = snap.Receiver{ID: r.count, Size: file.Size, Most: r.cfg.MaxInflightBytes}
+	r.Receiver = snap.Receiver{ID: r.count, Size: file.Size, Most: r.state.cfg.MaxInflightBytes}
 }
 
 // writeChunk has the next chunk written, if none is being written. Several may have come meanwhile.
 func (r *snapshotReceiver) writeChunk() {
 	offset, data, ok := r.Next()
 	if ok {
-		r.out.Emit(consensus.WriteChunk{ID: r.ID, Snapshot: r.image.snapshot, Offset: offset, Data: data})
+		r.state.out.Emit(consensus.WriteChunk{ID: r.ID, Snapshot: r.image.snapshot, Offset: offset, Data: data})
 	}
 }
 
@@ -183,11 +183,11 @@ func (r *snapshotReceiver) chunkWritten(id uint64, err error) (complete bool) {
 	if r.ID != id || !r.Writing() {
 		return false
 	}
-	complete = r.Wrote(r.now, err)
+	complete = r.Wrote(r.state.now, err)
 	if err != nil {
 		// The snapshot begins again after a pause: a disk that is full is not filled without end at the network's speed.
-		r.metrics.ChunkErrors++
-		r.pause = r.now + r.cfg.ElectionTimeout/2
+		r.state.metrics.ChunkErrors++
+		r.pause = r.state.now + r.state.cfg.ElectionTimeout/2
 		return false
 	}
 	if !complete {
@@ -199,16 +199,16 @@ func (r *snapshotReceiver) chunkWritten(id uint64, err error) (complete bool) {
 
 // resume tells the leader after a pause where this node is.
 func (r *snapshotReceiver) resume() {
-	if r.pause != 0 && r.now >= r.pause {
+	if r.pause != 0 && r.state.now >= r.pause {
 		r.pause = 0
 		r.sendProgress()
 	}
 }
 
 func (r *snapshotReceiver) sendProgress() {
-	if r.from == r.leader {
+	if r.from == r.state.leader {
 		r.net.send(r.from, &message{
-			kind: kindSnapshotReply, term: r.term, snapIndex: r.image.index, offset: uint64(r.Written()), configIndex: r.configIndex,
+			kind: kindSnapshotReply, term: r.state.term, snapIndex: r.image.index, offset: uint64(r.Written()), configIndex: r.configIndex,
 		})
 	}
 }

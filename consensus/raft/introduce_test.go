@@ -64,7 +64,7 @@ func TestReplayedLogBringsBackNoOldAddress(t *testing.T) {
 		g.deliver()
 		g.advance(testTimeout)
 	}
-	moved, _ := a.conf.Find("a")
+	moved, _ := a.state.conf.Find("a")
 	require.Equal(t, "new:1", moved.Address)
 
 	c := g.nodes["c"]

@@ -8,26 +8,26 @@ func (c *Core) checkInvariants() {
 	if !checked {
 		return
 	}
-	if c.apply.applied > c.apply.emitted || c.apply.emitted > c.committed || c.committed > c.log.last() || c.base.index > c.committed ||
-		c.log.start > max(c.base.index, c.apply.applied) {
+	if c.state.apply.applied > c.state.apply.emitted || c.state.apply.emitted > c.state.committed || c.state.committed > c.state.log.last() || c.state.base.index > c.state.committed ||
+		c.state.log.start > max(c.state.base.index, c.state.apply.applied) {
 		panic(fmt.Sprintf("raft: start %d, base %d, applied %d, emitted %d, committed %d, last %d out of order",
-			c.log.start, c.base.index, c.apply.applied, c.apply.emitted, c.committed, c.log.last()))
+			c.state.log.start, c.state.base.index, c.state.apply.applied, c.state.apply.emitted, c.state.committed, c.state.log.last()))
 	}
-	if c.log.lastTerm() > c.term {
-		panic(fmt.Sprintf("raft: log ends in term %d, the node is in %d", c.log.lastTerm(), c.term))
+	if c.state.log.lastTerm() > c.state.term {
+		panic(fmt.Sprintf("raft: log ends in term %d, the node is in %d", c.state.log.lastTerm(), c.state.term))
 	}
-	if (c.server.lead != nil) != (c.role == Leader) {
-		panic(fmt.Sprintf("raft: %v with leadership %t", c.role, c.server.lead != nil))
+	if (c.server.lead != nil) != (c.state.role == Leader) {
+		panic(fmt.Sprintf("raft: %v with leadership %t", c.state.role, c.server.lead != nil))
 	}
 	if c.server.lead == nil {
 		return
 	}
-	if c.vote != c.cfg.ID {
-		panic(fmt.Sprintf("raft: leads term %d, but voted for %q", c.term, c.vote))
+	if c.state.vote != c.state.cfg.ID {
+		panic(fmt.Sprintf("raft: leads term %d, but voted for %q", c.state.term, c.state.vote))
 	}
 	for _, p := range c.server.lead.peers.all {
-		if p.match >= p.next || p.match > c.log.last() || p.next > c.log.last()+1 {
-			panic(fmt.Sprintf("raft: peer %s: match %d, next %d, last %d", p.id, p.match, p.next, c.log.last()))
+		if p.match >= p.next || p.match > c.state.log.last() || p.next > c.state.log.last()+1 {
+			panic(fmt.Sprintf("raft: peer %s: match %d, next %d, last %d", p.id, p.match, p.next, c.state.log.last()))
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 // leadership is the volatile state of a leader. It lasts for one term. It owns the heartbeat, and drives the leader's parts.
 type leadership struct {
-	*state
+	state    *state
 	mode     *quietMode
 	schedule *snapshotSchedule
 	spool    *spooledLog
@@ -34,17 +34,17 @@ func (s *server) newLeadership() *leadership {
 	mode := &s.timer.quietMode
 	l := new(leadership)
 	*l = leadership{
-		state: st, mode: mode, schedule: &s.schedule, spool: &s.spool, beatDue: s.now, workAt: s.now,
+		state: st, mode: mode, schedule: &s.schedule, spool: &s.spool, beatDue: s.state.now, workAt: s.state.now,
 
-		peers: tracker{state: st, begin: s.log.last() + 1, inherited: s.committed},
+		peers: tracker{state: st, begin: s.state.log.last() + 1, inherited: s.state.committed},
 		replicator: replicator{
 			state: st, net: &s.net, outer: s.outer, mode: mode, peers: &l.peers, spool: &s.spool, snapshots: &l.snapshots,
-			saved: s.log.last(),
+			saved: s.state.log.last(),
 		},
 		snapshots: snapshotSender{state: st, net: &s.net, peers: &l.peers, spool: &s.spool, schedule: &s.schedule, pieces: &s.pieces},
 		contact: quorumContact{
 			state: st, outer: s.outer, mode: mode, peers: &l.peers, disks: &l.disks,
-			Contact: part.NewContact(s.now, s.cfg.ElectionTimeout),
+			Contact: part.NewContact(s.state.now, s.state.cfg.ElectionTimeout),
 		},
 		reads:    leaderReads{state: st, net: &s.net, peers: &l.peers, contact: &l.contact},
 		handover: handover{state: st, net: &s.net, peers: &l.peers, contact: &l.contact},
@@ -60,7 +60,7 @@ func (l *leadership) resign() {
 	l.reads.refuseAll()
 	l.change.fail(coterie.ErrUnknownOutcome)
 	// Whether the target of a transfer leads is not known yet. But the call asked only that this node gives up its leadership.
-	l.finish(l.handover.id, nil)
+	l.state.finish(l.handover.id, nil)
 	l.snapshots.releaseAll()
 }
 
@@ -75,7 +75,7 @@ func (l *leadership) rebuildPeers() {
 // dropPeer ends the work for a former member.
 func (l *leadership) dropPeer(p *peer) {
 	l.peers.remove(p)
-	l.reportDeparture(p.id)
+	l.state.reportDeparture(p.id)
 	l.snapshots.abandon(p)
 }
 
@@ -93,9 +93,9 @@ func (l *leadership) acceptReply(from coterie.NodeID, m *message) *peer {
 	if p.transfer != nil && l.peers.absent(p) {
 		l.snapshots.resume(p)
 	}
-	found := p.presence.answer(l.now)
+	found := p.presence.answer(l.state.now)
 	if found {
-		l.out.Emit(MemberFound{ID: p.id})
+		l.state.out.Emit(MemberFound{ID: p.id})
 		l.noteWork()
 	}
 	// A round that has not begun would confirm later reads in advance, and they could be stale. See awaitNextRound.
@@ -132,7 +132,7 @@ func (l *leadership) replicate() {
 	}
 	if !l.mode.quiet && l.peers.awaitCommit() {
 		// The next entries would tell the peers of the commit. Without new entries, an earlier heartbeat does.
-		l.beatDue = min(l.beatDue, l.now+l.cfg.HeartbeatInterval/8)
+		l.beatDue = min(l.beatDue, l.state.now+l.state.cfg.HeartbeatInterval/8)
 	}
 	if l.peers.alone && l.contact.Confirmed < l.peers.round {
 		l.confirm() // no answer will come
@@ -142,9 +142,9 @@ func (l *leadership) replicate() {
 // nextBeat returns the time of the next heartbeat. It is a multiple of the interval, the same for all groups of a
 // process, so that their heartbeats to one peer go out together.
 func (l *leadership) nextBeat() instant {
-	interval := l.mode.patience(l.cfg.HeartbeatInterval)
-	at := l.now + interval
-	return at - instant(l.clock.time(at).UnixNano()%int64(interval))
+	interval := l.mode.patience(l.state.cfg.HeartbeatInterval)
+	at := l.state.now + interval
+	return at - instant(l.state.clock.time(at).UnixNano()%int64(interval))
 }
 
 // due returns when the leader has something to do.
@@ -160,7 +160,7 @@ func (l *leadership) due() instant {
 func (l *leadership) tick() (heartbeat bool) {
 	l.handover.tick()
 	l.snapshots.tick()
-	if l.now < l.beatDue {
+	if l.state.now < l.beatDue {
 		return false
 	}
 	// Figure 2: a leader repeats its heartbeat, so that no follower begins an election.
@@ -170,7 +170,7 @@ func (l *leadership) tick() (heartbeat bool) {
 	switch {
 	case !l.idle():
 		l.noteWork()
-	case l.cfg.QuiesceAfter > 0 && l.now-l.workAt >= l.cfg.QuiesceAfter:
+	case l.state.cfg.QuiesceAfter > 0 && l.state.now-l.workAt >= l.state.cfg.QuiesceAfter:
 		l.mode.setQuiet(true)
 		l.contact.extend()
 	}
@@ -188,31 +188,31 @@ func (l *leadership) tick() (heartbeat bool) {
 func (l *leadership) watch(p *peer) {
 	switch {
 	case p.seat.leaving:
-		if l.now >= p.seat.leaveBy && l.configCommitted() {
+		if l.state.now >= p.seat.leaveBy && l.state.configCommitted() {
 			l.dropPeer(p)
 		}
 	case p != l.peers.self:
-		lapsed := p.presence.lapse(l.now, l.mode.patience(2*l.cfg.ElectionTimeout))
+		lapsed := p.presence.lapse(l.state.now, l.mode.patience(2*l.state.cfg.ElectionTimeout))
 		if lapsed {
-			l.out.Emit(MemberLost{ID: p.id})
+			l.state.out.Emit(MemberLost{ID: p.id})
 		}
 	}
 }
 
 // idle reports whether the group has no pending work.
 func (l *leadership) idle() bool {
-	writes := l.replicator.hasNew() || l.committed != l.log.last()
+	writes := l.replicator.hasNew() || l.state.committed != l.state.log.last()
 	calls := len(l.reads.waiting) > 0 || l.handover.pending() || l.change.wish != nil
 	return !writes && !calls && l.peers.inStep()
 }
 
 // noteWork notes that there is something to do. A quiet leader speaks up at once, and must hear from a quorum in time again.
 func (l *leadership) noteWork() {
-	l.workAt = l.now
+	l.workAt = l.state.now
 	if l.mode.quiet {
 		l.mode.setQuiet(false)
 		l.beat = true
-		l.beatDue = l.now
+		l.beatDue = l.state.now
 		l.contact.wake()
 	}
 }

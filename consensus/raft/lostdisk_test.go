@@ -47,13 +47,13 @@ func TestWritesSurviveAWipedDisk(t *testing.T) {
 	b.crash()
 	g.cut["a"], g.cut["c"] = true, false
 	g.advance(20 * testTimeout)
-	require.NotEqual(t, Leader, b.role)
-	require.NotEqual(t, Leader, g.nodes["c"].role, "it has lost what was acknowledged")
+	require.NotEqual(t, Leader, b.state.role)
+	require.NotEqual(t, Leader, g.nodes["c"].state.role, "it has lost what was acknowledged")
 	g.cut["a"] = false
 	requireRecovered(t, g)
 	lost := uint64(0)
 	for _, n := range g.nodes {
-		lost += n.metrics.LostDisks
+		lost += n.state.metrics.LostDisks
 	}
 	require.Positive(t, lost, "Metrics report it")
 }
@@ -68,12 +68,12 @@ func TestWipedDiskDoesNotCount(t *testing.T) {
 	g.advance(3 * testTimeout / 4) // a is still the leader
 	b.crash()
 	require.NotZero(t, b.admission.ident.folder.lost)
-	before := a.committed
+	before := a.state.committed
 	a.propose(50, "waits")
 	g.deliver()
 	g.heartbeat("a")
-	require.Equal(t, before, a.committed)
-	require.Equal(t, a.log.last(), b.log.last(), "it has a copy")
+	require.Equal(t, before, a.state.committed)
+	require.Equal(t, a.state.log.last(), b.state.log.last(), "it has a copy")
 	require.Equal(t, []DiskLost{{"b"}, {"b"}}, find[DiskLost](a), "one for each start")
 	g.cut["c"] = false
 	g.advance(20 * testTimeout)
@@ -102,10 +102,10 @@ func TestOlderCopyIsRecognised(t *testing.T) {
 	b.crash()
 	g.greet()
 	require.NotZero(t, b.admission.ident.folder.lost)
-	require.EqualValues(t, 1, b.metrics.DiskLosses)
+	require.EqualValues(t, 1, b.state.metrics.DiskLosses)
 	g.cut["a"], g.cut["c"] = true, false
 	g.advance(20 * testTimeout)
-	require.NotEqual(t, Leader, g.nodes["c"].role)
+	require.NotEqual(t, Leader, g.nodes["c"].state.role)
 	g.cut["a"] = false
 	requireRecovered(t, g)
 }
@@ -126,7 +126,7 @@ func TestCopyOfARunningNodeIsRecognised(t *testing.T) {
 	b.crash()
 	g.heartbeat("a")
 	g.heartbeat("a")
-	require.EqualValues(t, 1, b.metrics.DiskLosses)
+	require.EqualValues(t, 1, b.state.metrics.DiskLosses)
 	requireRecovered(t, g)
 }
 
@@ -201,7 +201,7 @@ func TestLateAnswersOfALostDisk(t *testing.T) {
 	g.deliver()
 	g.advance(testTimeout)
 	require.Equal(t, "and more", b.applied[len(b.applied)-1], "b counts")
-	require.Equal(t, Leader, a.role)
+	require.Equal(t, Leader, a.state.role)
 }
 
 // TestNewClusterFormsWithoutOneNode, and the last one is taken when it comes, also in the place of another one then.
@@ -243,13 +243,13 @@ func TestPreVoteDoesNotBackTheVoteOfALostDisk(t *testing.T) {
 	g.cut["b"] = true
 	c := g.elect("c")
 	b.tick(0)
-	require.Equal(t, PreCandidate, b.role)
+	require.Equal(t, PreCandidate, b.state.role)
 	g.mail = nil
 	a.wipe()
 	a.crash()
 	g.cut = map[coterie.NodeID]bool{"c": true}
-	b.hear("c", message{kind: kindVoteReply, term: c.term, pre: true})
+	b.hear("c", message{kind: kindVoteReply, term: c.state.term, pre: true})
 	g.deliver()
-	require.Equal(t, c.term, b.term)
-	require.Equal(t, Candidate, b.role, "c leads this term")
+	require.Equal(t, c.state.term, b.state.term)
+	require.Equal(t, Candidate, b.state.role, "c leads this term")
 }

@@ -39,7 +39,7 @@ func TestQuorumAgreesWithSystem(t *testing.T) {
 			l.all = append(l.all, p)
 		}
 		want := m.System().Committed(func(id coterie.NodeID) uint64 { return value[id] })
-		l.conf.Membership = m
+		l.state.conf.Membership = m
 		if got := l.quorumOf(matchOf); got != want {
 			t.Fatalf("%v of %v: %d, by counting %d", value, m, got, want)
 		}
@@ -97,15 +97,15 @@ func TestLearnerIsPromotedWhenCaughtUp(t *testing.T) {
 	a.propose(20, "more")
 	g.deliver()
 	require.Len(t, a.applied, 11, "a learner does not count")
-	require.Equal(t, "a b(learner)", a.conf.String())
+	require.Equal(t, "a b(learner)", a.state.conf.String())
 	a.Promote(g.now, 4, "b")
 	a.ready()
 	require.Equal(t, []Done{{ID: 3}, {ID: 4, Err: ErrNotCaughtUp}}, find[Done](a))
 	g.cut["b"] = false
 	g.advance(testTimeout)
-	require.Equal(t, "a b", a.conf.String())
+	require.Equal(t, "a b", a.state.conf.String())
 	require.Equal(t, a.applied, g.nodes["b"].applied)
-	require.Equal(t, "a b", g.nodes["b"].conf.String())
+	require.Equal(t, "a b", g.nodes["b"].state.conf.String())
 }
 
 // TestWitnessVotesWithoutData: two nodes with data and a witness go on when one is gone; the witness holds no command,
@@ -130,19 +130,19 @@ func TestWitnessVotesWithoutData(t *testing.T) {
 	for _, r := range w.journal {
 		require.False(t, bytes.Contains(r, []byte("secret")))
 	}
-	require.Less(t, int(w.log.last()-w.log.start), 2*witnessLog)
+	require.Less(t, int(w.state.log.last()-w.state.log.start), 2*witnessLog)
 	require.Empty(t, find[consensus.Committed](w))
 	g.cut["a"] = true
 	g.advance(10 * testTimeout)
-	require.NotEqual(t, Leader, w.role)
-	require.NotEqual(t, PreCandidate, w.role)
-	require.NotEqual(t, Leader, g.nodes["b"].role, "the witness knows of entries that b lacks")
+	require.NotEqual(t, Leader, w.state.role)
+	require.NotEqual(t, PreCandidate, w.state.role)
+	require.NotEqual(t, Leader, g.nodes["b"].state.role, "the witness knows of entries that b lacks")
 	g.cut["b"], g.cut["a"] = false, false
 	g.advance(10 * testTimeout)
 	require.Equal(t, a.applied, g.nodes["b"].applied)
 	w.crash()
 	g.advance(3 * testTimeout)
-	require.Equal(t, a.committed, w.committed)
+	require.Equal(t, a.state.committed, w.state.committed)
 }
 
 // TestWitnessesAreFewerThanVoters: else the witnesses could deny every vote for want of entries nobody has any more.
@@ -158,15 +158,15 @@ func TestRemovalOfOneVoter(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.elect("a")
 	a.Reconfigure(g.now, 1, Change{Remove: []coterie.NodeID{"c"}})
-	require.Equal(t, "a b <- a b c", a.conf.String())
+	require.Equal(t, "a b <- a b c", a.state.conf.String())
 	a.Reconfigure(g.now, 2, Change{Remove: []coterie.NodeID{"b"}})
 	a.ready()
 	g.deliver()
 	g.heartbeat("a")
 	require.Equal(t, []Done{{ID: 2, Err: ErrBusy}, {ID: 1}}, find[Done](a))
-	require.Equal(t, "a b", g.nodes["c"].conf.String(), "the one that was removed is told")
+	require.Equal(t, "a b", g.nodes["c"].state.conf.String(), "the one that was removed is told")
 	g.advance(5 * testTimeout)
-	require.Equal(t, Leader, a.role, "and leaves the others alone")
+	require.Equal(t, Leader, a.state.role, "and leaves the others alone")
 }
 
 // TestChangeWaitsForEntryOfOwnTerm is the bug in the single-step change that its author found in 2015: four nodes, two
@@ -180,8 +180,8 @@ func TestChangeWaitsForEntryOfOwnTerm(t *testing.T) {
 	a.server.campaign()
 	a.ready()
 	g.deliver()
-	require.Equal(t, Leader, a.role)
-	require.LessOrEqual(t, a.conf.index, a.committed)
+	require.Equal(t, Leader, a.state.role)
+	require.LessOrEqual(t, a.state.conf.index, a.state.committed)
 	a.Reconfigure(g.now, 1, Change{Set: []Member{{ID: "e"}}})
 	a.ready()
 	require.Equal(t, []Done{{ID: 1, Err: ErrBusy}}, find[Done](a))
@@ -195,16 +195,16 @@ func TestConfigurationIsThatOfTheLog(t *testing.T) {
 	a.Reconfigure(g.now, 1, Change{Remove: []coterie.NodeID{"c"}})
 	a.ready()
 	g.deliver()
-	require.Equal(t, "a b <- a b c", a.conf.String())
+	require.Equal(t, "a b <- a b c", a.state.conf.String())
 	a.crash()
-	require.Equal(t, "a b <- a b c", a.conf.String(), "it was saved, and is used until it is replaced")
+	require.Equal(t, "a b <- a b c", a.state.conf.String(), "it was saved, and is used until it is replaced")
 	g.elect("b")
 	g.cut["a"] = false
 	g.heartbeat("b")
 	g.heartbeat("b")
-	require.Equal(t, "a b c", a.conf.String())
+	require.Equal(t, "a b c", a.state.conf.String())
 	a.crash()
-	require.Equal(t, "a b c", a.conf.String())
+	require.Equal(t, "a b c", a.state.conf.String())
 }
 
 // TestLeaderDiesAfterChangeOnlyItKnows: configurations count when they are appended, so that nothing waits for what
@@ -220,7 +220,7 @@ func TestLeaderDiesAfterChangeOnlyItKnows(t *testing.T) {
 	g.cut["a"] = false
 	a.crash()
 	g.advance(10 * testTimeout)
-	require.True(t, a.role == Leader || g.nodes["b"].role == Leader)
+	require.True(t, a.state.role == Leader || g.nodes["b"].state.role == Leader)
 }
 
 // TestReaddedMemberStartsAnew delays an answer across remove, wipe and re-add of a member within one term: it must not
@@ -265,7 +265,7 @@ func TestLeaderThatIsRemovedHandsOver(t *testing.T) {
 	a := g.elect("a")
 	a.Reconfigure(g.now, 1, Change{Remove: []coterie.NodeID{"a"}})
 	a.ready()
-	for a.conf.Joint() {
+	for a.state.conf.Joint() {
 		g.deliverOnce()
 	}
 	early := g.mail
@@ -274,11 +274,11 @@ func TestLeaderThatIsRemovedHandsOver(t *testing.T) {
 	g.mail = early // the proposal's messages are slower than the answers to the change
 	g.deliver()
 	require.Equal(t, []Done{{ID: 1}}, find[Done](a))
-	require.Equal(t, Follower, a.role)
+	require.Equal(t, Follower, a.state.role)
 	require.Equal(t, []consensus.Rejected{{ID: 5, Err: coterie.ErrUnknownOutcome}}, find[consensus.Rejected](a))
-	require.True(t, g.nodes["b"].role == Leader || g.nodes["c"].role == Leader, "nobody waited for a timeout")
+	require.True(t, g.nodes["b"].state.role == Leader || g.nodes["c"].state.role == Leader, "nobody waited for a timeout")
 	g.advance(5 * testTimeout)
-	require.Equal(t, Follower, a.role)
+	require.Equal(t, Follower, a.state.role)
 }
 
 // A node that was away when it was removed learns of it when it asks for votes: who waits there for a proposal is told that
@@ -298,6 +298,6 @@ func TestNodeRemovedWhileAway(t *testing.T) {
 	g.cut["a"] = false
 	g.advance(10 * testTimeout)
 	require.Equal(t, []consensus.Rejected{{ID: 7, Err: coterie.ErrUnknownOutcome}}, find[consensus.Rejected](a))
-	require.Equal(t, Leader, b.role)
+	require.Equal(t, Leader, b.state.role)
 	require.True(t, b.server.timer.quiet)
 }

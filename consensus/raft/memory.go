@@ -25,12 +25,12 @@ const (
 
 // trim cuts off applied entries when the log in memory is too long.
 func (s *server) trim() {
-	if !s.cfg.demands || s.log.size <= s.cfg.MaxLogBytes || s.witness {
+	if !s.state.cfg.demands || s.state.log.size <= s.state.cfg.MaxLogBytes || s.state.witness {
 		return
 	}
-	through := s.prepareCut(s.cfg.MaxLogBytes / 2)
+	through := s.state.prepareCut(s.state.cfg.MaxLogBytes / 2)
 	s.spool.cutLogThrough(through)
-	if s.log.grown/journalFactor > s.cfg.MaxLogBytes {
+	if s.state.log.grown/journalFactor > s.state.cfg.MaxLogBytes {
 		s.schedule.demand()
 	}
 }
@@ -51,9 +51,9 @@ func (l *logState) prepareCut(bytes int) (through uint64) {
 // rebased tells the parts of a new base.
 func (s *server) rebased() {
 	s.schedule.taken()
-	s.cutTerms.compact(s.base.index)
-	s.spool.machine.Note(s.base.snapshot)
-	s.log.countGrowthFrom(s.base.index)
+	s.state.cutTerms.compact(s.state.base.index)
+	s.spool.machine.Note(s.state.base.snapshot)
+	s.state.log.countGrowthFrom(s.state.base.index)
 }
 
 // termRun is a run of entries of one term, up to last.
@@ -85,7 +85,7 @@ func (r *termRuns) compact(through uint64) {
 
 // snapshotSchedule decides when to ask the application for a snapshot. It pauses after each request.
 type snapshotSchedule struct {
-	*state
+	state   *state
 	askAt   instant // the earliest time of the next request
 	damaged bool    // the newest snapshot could not be read, so that another one of its index may replace it
 	takenAt instant // when the newest snapshot was taken
@@ -95,7 +95,7 @@ type snapshotSchedule struct {
 }
 
 func (s *snapshotSchedule) taken() {
-	s.takenAt = s.now
+	s.takenAt = s.state.now
 	s.damaged = false
 }
 
@@ -109,39 +109,39 @@ func (s *snapshotSchedule) replaceDamaged() {
 // Suppose that the node begins a snapshot of entry 5, and then installs a received snapshot of entry 9. If the first snapshot became
 // the base, nothing would hold the entries 6 to 9.
 func (s *snapshotSchedule) needs(index uint64) bool {
-	if index == s.base.index {
+	if index == s.state.base.index {
 		return s.damaged
 	}
-	return index > s.base.index
+	return index > s.state.base.index
 }
 
 // demand asks the application for a snapshot, and again after a while: it may be writing another one.
 func (s *snapshotSchedule) demand() {
-	if s.now >= s.askAt {
-		s.askAt = s.now + s.cfg.ElectionTimeout
-		s.out.Emit(consensus.SnapshotDue{})
+	if s.state.now >= s.askAt {
+		s.askAt = s.state.now + s.state.cfg.ElectionTimeout
+		s.state.out.Emit(consensus.SnapshotDue{})
 	}
 }
 
 // heartbeat asks for a snapshot on a node that is idle or slow. A busy node soon takes one because of its size.
 func (s *snapshotSchedule) heartbeat() {
-	if last := s.log.last(); s.last != last {
+	if last := s.state.log.last(); s.last != last {
 		s.last = last
-		s.since = s.now
+		s.since = s.state.now
 	}
-	if !s.cfg.demands || s.witness || s.apply.applied <= s.base.index || s.log.grown <= s.cfg.MaxLogBytes/slowFraction {
+	if !s.state.cfg.demands || s.state.witness || s.state.apply.applied <= s.state.base.index || s.state.log.grown <= s.state.cfg.MaxLogBytes/slowFraction {
 		return
 	}
-	writing := time.Duration(s.base.snapshot.Size/slowRate) * time.Second
-	if s.now >= s.askAt && s.idleOrSlow(writing) {
+	writing := time.Duration(s.state.base.snapshot.Size/slowRate) * time.Second
+	if s.state.now >= s.askAt && s.idleOrSlow(writing) {
 		s.demand()
-		s.askAt = s.now + idleAfter + writing
+		s.askAt = s.state.now + idleAfter + writing
 	}
 }
 
 // idleOrSlow reports whether nothing has been written for a while, or no snapshot has been due for long.
 func (s *snapshotSchedule) idleOrSlow(extra time.Duration) bool {
-	idle := s.apply.applied == s.log.last() && s.now-s.since >= idleAfter+extra
-	slow := s.now-s.takenAt >= slowAfter+extra
+	idle := s.state.apply.applied == s.state.log.last() && s.state.now-s.since >= idleAfter+extra
+	slow := s.state.now-s.takenAt >= slowAfter+extra
 	return idle || slow
 }

@@ -22,11 +22,11 @@ func TestLogInMemoryIsBounded(t *testing.T) {
 	for i := range 200 {
 		a.propose(uint64(i+1), strings.Repeat("x", 1000))
 		g.deliver()
-		require.Less(t, a.log.size, 22_000)
-		require.Less(t, g.nodes["b"].log.size, 22_000)
+		require.Less(t, a.state.log.size, 22_000)
+		require.Less(t, g.nodes["b"].state.log.size, 22_000)
 	}
-	require.Zero(t, a.metrics.Compactions)
-	require.Greater(t, a.log.start, a.base.index)
+	require.Zero(t, a.state.metrics.Compactions)
+	require.Greater(t, a.state.log.start, a.state.base.index)
 	require.Len(t, a.applied, 200)
 
 	g.nodes["b"].crash()
@@ -36,14 +36,14 @@ func TestLogInMemoryIsBounded(t *testing.T) {
 	g.cut["c"] = false
 	g.advance(5 * testTimeout)
 	require.Equal(t, a.applied, g.nodes["c"].applied)
-	require.EqualValues(t, 1, a.metrics.Compactions)
-	require.EqualValues(t, 1, g.nodes["c"].metrics.Installs)
+	require.EqualValues(t, 1, a.state.metrics.Compactions)
+	require.EqualValues(t, 1, g.nodes["c"].state.metrics.Installs)
 
 	for i := range 400 {
 		a.propose(uint64(i+1000), strings.Repeat("x", 1000))
 		g.deliver()
 	}
-	require.Greater(t, a.metrics.Compactions, uint64(1), "a restart must not read a journal without end")
+	require.Greater(t, a.state.metrics.Compactions, uint64(1), "a restart must not read a journal without end")
 	require.Less(t, len(a.journal), 350)
 	a.crash()
 	g.elect("a")
@@ -64,12 +64,12 @@ func TestFollowerWithASlowStateMachineTakesNoMore(t *testing.T) {
 	}
 	g.advance(5 * testTimeout)
 	require.Len(t, a.applied, 100)
-	require.LessOrEqual(t, c.apply.pending, 10_000)
-	require.Greater(t, c.apply.pending, 7000)
+	require.LessOrEqual(t, c.state.apply.pending, 10_000)
+	require.Greater(t, c.state.apply.pending, 7000)
 	sent := g.sent
 	g.advance(testTimeout)
 	require.Less(t, g.sent-sent, 150, "a follower that takes nothing is not sent everything again and again")
-	require.Equal(t, Leader, a.role)
+	require.Equal(t, Leader, a.state.role)
 
 	c.lazy = false
 	c.crash() // it applies all from the beginning
@@ -85,12 +85,12 @@ func TestMalformedAppendTakesNoMemory(t *testing.T) {
 	m := message{kind: kindAppend, term: 1, count: n, body: make([]byte, 2*n)}
 	m.body[2*n-1] = 9 // the last command is longer than what is left
 	require.Error(t, b.Step(g.now, "a", m.encode(nil)))
-	require.Less(t, cap(b.log.tail.entries), 100)
+	require.Less(t, cap(b.state.log.tail.entries), 100)
 
 	m.body[2*n-1] = 0
 	m.prevIndex, m.prevTerm = 7, 1 // the log has no entry 7
 	require.NoError(t, b.Step(g.now, "a", m.encode(nil)))
-	require.Less(t, cap(b.log.tail.entries), 2000, "well formed, but not taken")
+	require.Less(t, cap(b.state.log.tail.entries), 2000, "well formed, but not taken")
 }
 
 // TestSmallEntryDoesNotKeepItsBuffer: a payload may be a part of a large buffer. A small entry is copied out of it.
@@ -102,21 +102,21 @@ func TestSmallEntryDoesNotKeepItsBuffer(t *testing.T) {
 	payload := m.encode(nil)
 	require.NoError(t, b.Step(g.now, "a", payload))
 	clear(payload) // the buffer is used again
-	require.Equal(t, "small", string(b.log.at(1).Command))
+	require.Equal(t, "small", string(b.state.log.at(1).Command))
 
 	long := consensus.Entry{Term: 1, Command: make([]byte, 1<<20)}
 	m = message{kind: kindAppend, term: 1, prevIndex: 1, prevTerm: 1, count: 1, body: appendEntry(nil, &long, 1)}
 	payload = m.encode(nil)
 	require.NoError(t, b.Step(g.now, "a", payload))
-	require.Same(t, &payload[len(payload)-1], &b.log.at(2).Command[1<<20-1], "a long one is not copied")
+	require.Same(t, &payload[len(payload)-1], &b.state.log.at(2).Command[1<<20-1], "a long one is not copied")
 }
 
 // keptBytes returns the size of the records that a node has not released. The simulated disk may hold more.
 func (w *town) keptBytes(id coterie.NodeID) (bytes int) {
 	c, records := w.core(id), w.Records(id)
 	kept := 1
-	if len(c.journal.marks) > 0 {
-		kept += int(c.journal.records - c.journal.marks[0].number)
+	if len(c.state.journal.marks) > 0 {
+		kept += int(c.state.journal.records - c.state.journal.marks[0].number)
 	}
 	for _, r := range records[max(0, len(records)-kept):] {
 		bytes += len(r)
@@ -136,12 +136,12 @@ func TestIdleNodeLetsGoOfItsJournal(t *testing.T) {
 	w.quit = true
 	w.run(5 * time.Second)
 	for _, id := range w.ids {
-		require.EqualValues(t, 1, w.core(id).metrics.Compactions, "%s", id)
+		require.EqualValues(t, 1, w.core(id).state.metrics.Compactions, "%s", id)
 		require.Less(t, w.keptBytes(id), limit/8, "%s", id)
 	}
 	w.run(time.Minute)
 	for _, id := range w.ids {
-		require.EqualValues(t, 1, w.core(id).metrics.Compactions, "%s has nothing new to write", id)
+		require.EqualValues(t, 1, w.core(id).state.metrics.Compactions, "%s has nothing new to write", id)
 	}
 }
 
@@ -154,7 +154,7 @@ func TestSlowNodeLetsGoOfItsJournal(t *testing.T) {
 	w.run(20 * time.Minute) // 2.4 MB
 	for _, id := range w.ids {
 		require.Less(t, w.keptBytes(id), limit/4, "%s", id)
-		n := w.core(id).metrics.Compactions
+		n := w.core(id).state.metrics.Compactions
 		require.True(t, n > 10 && n <= 20, "%s has taken %d snapshots", id, n)
 	}
 }
@@ -167,8 +167,8 @@ func TestMarksAreBounded(t *testing.T) {
 		a.propose(uint64(i+1), "x")
 		g.deliver()
 	}
-	require.LessOrEqual(t, len(a.Core.journal.marks), maxMarks)
-	a.Core.cfg.TrailingEntries = 100
+	require.LessOrEqual(t, len(a.Core.state.journal.marks), maxMarks)
+	a.Core.state.cfg.TrailingEntries = 100
 	a.snapshot()
 	require.Greater(t, len(a.journal), 100)
 	require.Less(t, len(a.journal), 110)

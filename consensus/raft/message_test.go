@@ -123,7 +123,7 @@ func FuzzStep(f *testing.F) {
 		core.Tick(now)
 		if role%2 == 1 {
 			core.server.becomeCandidate(false)
-			vote := message{kind: kindVoteReply, term: core.term}
+			vote := message{kind: kindVoteReply, term: core.state.term}
 			_ = core.Step(now, "a", vote.encode(nil))
 			_ = core.Step(now, "b", vote.encode(nil))
 			core.Ready()
@@ -173,7 +173,7 @@ func TestAppendFitsItsMemory(t *testing.T) {
 func TestMalformedChangesNothing(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.elect("a")
-	state := fmt.Sprint(a.term, a.vote, a.log.last(), a.committed, a.role)
+	state := fmt.Sprint(a.state.term, a.state.vote, a.state.log.last(), a.state.committed, a.state.role)
 	for _, m := range [][]byte{
 		nil,
 		{},
@@ -184,14 +184,14 @@ func TestMalformedChangesNothing(t *testing.T) {
 		(&message{kind: kindState, term: 9}).encode(nil),
 		(&message{kind: kindBase, term: 9}).encode(nil),
 		(&message{kind: kindAppend}).encode(nil),
-		(&message{kind: kindAppend, term: a.term}).encode(nil),
+		(&message{kind: kindAppend, term: a.state.term}).encode(nil),
 		(&message{kind: kindAppend, term: 9, count: 2, body: []byte{0, 0}}).encode(nil),
 		append((&message{kind: kindVote, term: 9}).encode(nil), 1),
 		(&message{kind: kindVote, term: maxIndex + 1}).encode(nil),
 		(&message{kind: kindAppend, term: 9, prevTerm: 10}).encode(nil),
 	} {
 		require.Error(t, a.Step(g.now, "b", m), "%x", m)
-		require.Equal(t, state, fmt.Sprint(a.term, a.vote, a.log.last(), a.committed, a.role), "%x", m)
+		require.Equal(t, state, fmt.Sprint(a.state.term, a.state.vote, a.state.log.last(), a.state.committed, a.state.role), "%x", m)
 	}
 	require.Error(t, a.Step(g.now, "a", (&message{kind: kindAppend, term: 9}).encode(nil)))
 	require.Error(t, a.Step(g.now, "a", (&message{kind: kindVote, term: 9}).encode(nil)))

@@ -22,7 +22,7 @@ func (g *group) requireNoLeaderWithout(command string) {
 	g.t.Helper()
 	g.advance(20 * testTimeout)
 	for id, node := range g.nodes {
-		if node.role == Leader {
+		if node.state.role == Leader {
 			require.Contains(g.t, node.applied, command, "%s leads", id)
 		}
 	}
@@ -54,14 +54,14 @@ func TestModelPromotionThenWipe(t *testing.T) {
 	a.Promote(g.now, 1, "c")
 	a.ready()
 	g.deliver()
-	require.Contains(t, a.conf.Voters(), joiner.ID)
+	require.Contains(t, a.state.conf.Voters(), joiner.ID)
 	a.write("x")
 	acknowledged := slices.Clone(a.applied)
 
 	a.restartWiped()
 	g.cut = map[coterie.NodeID]bool{"c": true}
 	g.advance(20 * testTimeout)
-	require.Equal(t, Leader, b.role)
+	require.Equal(t, Leader, b.state.role)
 	require.Equal(t, acknowledged, b.applied)
 	g.requireEverywhere(acknowledged...)
 }
@@ -100,8 +100,8 @@ func TestModelDeposedLeaderMeetsAWipedNode(t *testing.T) {
 	g.cut = map[coterie.NodeID]bool{"c": true}
 	a.write("y")
 	g.advance(testTimeout)
-	require.Equal(t, Leader, a.role)
-	require.Equal(t, a.log.last(), b.log.last())
+	require.Equal(t, Leader, a.state.role)
+	require.Equal(t, a.state.log.last(), b.state.log.last())
 	require.Empty(t, a.applied, "y has taken the place of x")
 	g.requireEverywhere("x")
 }
@@ -111,7 +111,7 @@ func TestModelWipeDuringCatchUp(t *testing.T) {
 	g, a, b := settled(t, 2, func(cfg *Config) { cfg.MaxMessageBytes = 1 })
 	a.write("first", "x")
 	require.Equal(t, []string{"first", "x"}, a.applied)
-	indexOfX := a.log.last()
+	indexOfX := a.state.log.last()
 
 	b.restartWiped()
 	g.lose = func(x mail) bool {

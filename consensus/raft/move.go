@@ -14,12 +14,12 @@ import (
 func (c *Core) Move(now time.Time, id uint64, member coterie.NodeID, address string) {
 	c.enter(now)
 	defer c.checkInvariants()
-	m, ok := c.conf.Find(member)
+	m, ok := c.state.conf.Find(member)
 	switch {
 	case c.server.lead != nil && !ok:
-		c.finish(id, fmt.Errorf("%w: %s is no member", ErrInvalidChange, member))
+		c.state.finish(id, fmt.Errorf("%w: %s is no member", ErrInvalidChange, member))
 	case address == "":
-		c.finish(id, fmt.Errorf("%w: the new address of %s is empty", ErrInvalidChange, member))
+		c.state.finish(id, fmt.Errorf("%w: the new address of %s is empty", ErrInvalidChange, member))
 	default:
 		m.Address = address
 		c.server.reconfigure(id, Change{Set: []Member{m}}, 0)
@@ -37,15 +37,15 @@ func (c *memberChange) tryAddresses(next Membership) (pending bool, err error) {
 		othersSuffice := !leaderMoves && c.peers.feasible(next, moved...) == nil
 		if len(moved) == 0 || othersSuffice {
 			for _, id := range moved {
-				c.peers.find(id).presence.move(c.now + c.cfg.ElectionTimeout)
+				c.peers.find(id).presence.move(c.state.now + c.state.cfg.ElectionTimeout)
 			}
 			return false, nil
 		}
-		c.trialEnd = c.now + 2*c.cfg.ElectionTimeout
-		c.contact.Outlast(c.trialEnd, c.cfg.ElectionTimeout)
-		c.locate(trial)
+		c.trialEnd = c.state.now + 2*c.state.cfg.ElectionTimeout
+		c.contact.Outlast(c.trialEnd, c.state.cfg.ElectionTimeout)
+		c.state.locate(trial)
 		return true, nil
-	case c.now < c.trialEnd:
+	case c.state.now < c.trialEnd:
 		return true, nil
 	}
 	unfit := func(id coterie.NodeID) bool { return !c.peers.fit(c.peers.find(id)) }
@@ -59,11 +59,11 @@ func (c *memberChange) tryAddresses(next Membership) (pending bool, err error) {
 
 // untried returns the present members with the next addresses of the peers, and the other voters that move.
 func (c *memberChange) untried(next Membership) (trial Membership, moved []coterie.NodeID, leaderMoves bool) {
-	trial = c.conf.clone()
+	trial = c.state.conf.clone()
 	for i, old := range trial.Members {
 		switch m, ok := next.Find(old.ID); {
-		case !ok || !part.Untried(old.Address, m.Address, c.cfg.listed[m.ID]):
-		case m.ID == c.cfg.ID:
+		case !ok || !part.Untried(old.Address, m.Address, c.state.cfg.listed[m.ID]):
+		case m.ID == c.state.cfg.ID:
 			leaderMoves = true
 		default:
 			trial.Members[i].Address = m.Address

@@ -40,7 +40,7 @@ func TestMoveThatLeavesNoMajorityIsRefused(t *testing.T) {
 	require.ErrorContains(t, err, "[c] answer at their new addresses")
 	require.Equal(t, "old:1", address("c"))
 	a.g.advance(2 * testTimeout)
-	require.Equal(t, Leader, a.role)
+	require.Equal(t, Leader, a.state.role)
 }
 
 func TestVoterThatMovesWithTheLeaderMustAnswer(t *testing.T) {
@@ -72,7 +72,7 @@ func TestStoppedLearnerMovesWithTheLeader(t *testing.T) {
 // TestChangeAfterAMoveKeepsTheGroupAwake: the voter that has moved counts only by a later answer.
 func TestChangeAfterAMoveKeepsTheGroupAwake(t *testing.T) {
 	a, _ := addressed(t, 3)
-	a.Core.cfg.QuiesceAfter = testTimeout / 4
+	a.Core.state.cfg.QuiesceAfter = testTimeout / 4
 	a.Move(a.g.now, 1, "b", "alias:1")
 	require.NoError(t, a.await(1))
 	a.Reconfigure(a.g.now, 2, Change{Remove: []coterie.NodeID{"c"}})
@@ -90,7 +90,7 @@ func TestMoveInAClusterOfTwo(t *testing.T) {
 	require.Equal(t, before, a.g.now, "an address in the Config needs no trial")
 
 	a.Move(a.g.now, 3, "b", "typo:1")
-	a.server.becomeFollower(a.term, "")
+	a.server.becomeFollower(a.state.term, "")
 	require.Error(t, a.await(3))
 	require.Equal(t, "listed:1", address("b"), "the trial ends with the leadership")
 }

@@ -14,9 +14,9 @@ func (a *admission) upgradeCluster(mayChangeMembers bool) *Membership {
 	// Without an identity a member may still go back to release 1, which could read neither the folders nor the new rules.
 	if a.ident.group() != 0 {
 		a.peers.Settle()
-		due := a.cfg.rules.DueWithout(a.peers.Peers, a.conf.isWitness)
+		due := a.state.cfg.rules.DueWithout(a.peers.Peers, a.state.conf.isWitness)
 		if due {
-			a.out.Emit(replica.Agreed{})
+			a.state.out.Emit(replica.Agreed{})
 		}
 	}
 	if !mayChangeMembers { // see leadership.mayChangeMembers
@@ -27,9 +27,9 @@ func (a *admission) upgradeCluster(mayChangeMembers bool) *Membership {
 
 // reportVersions tells the state machine and the driver of the members that run earlier releases.
 func (a *admission) reportVersions() {
-	a.cfg.rules.Report(a.peers.Without, a.conf.isWitness)
-	if a.cfg.driven {
-		a.out.Emit(replica.FindOutdated(a.peers.Peers, a.ident.modern()))
+	a.state.cfg.rules.Report(a.peers.Without, a.state.conf.isWitness)
+	if a.state.cfg.driven {
+		a.state.out.Emit(replica.FindOutdated(a.peers.Peers, a.ident.modern()))
 	}
 }
 

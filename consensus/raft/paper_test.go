@@ -19,16 +19,16 @@ func TestPaper51SmallerTermIsUpdated(t *testing.T) {
 	b := g.nodes["b"]
 	m := message{kind: kindAppend, term: 7}
 	require.NoError(t, b.Step(g.now, "c", m.encode(nil)))
-	require.EqualValues(t, 7, b.term)
+	require.EqualValues(t, 7, b.state.term)
 }
 
 // §5.1: "If a candidate or leader discovers that its term is out of date, it immediately reverts to follower state".
 func TestPaper51LeaderRevertsToFollower(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.elect("a")
-	m := message{kind: kindAppendReply, term: a.term + 1, refused: true}
+	m := message{kind: kindAppendReply, term: a.state.term + 1, refused: true}
 	require.NoError(t, a.Step(g.now, "b", m.encode(nil)))
-	require.Equal(t, Follower, a.role)
+	require.Equal(t, Follower, a.state.role)
 }
 
 // §5.1: "If a server receives a request with a stale term number, it rejects the request".
@@ -36,12 +36,12 @@ func TestPaper51StaleTermIsRefused(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.elect("a")
 	g.mail = nil
-	m := message{kind: kindAppend, term: a.term - 1 + 0, prevIndex: 0}
+	m := message{kind: kindAppend, term: a.state.term - 1 + 0, prevIndex: 0}
 	m.term = 1
-	if a.term == 1 {
+	if a.state.term == 1 {
 		g.elect("b")
 	}
-	term := a.term
+	term := a.state.term
 	require.Greater(t, term, uint64(1))
 	require.NoError(t, a.Step(g.now, "c", m.encode(nil)))
 	a.ready()
@@ -58,11 +58,11 @@ func TestPaper52FollowerCampaignsAfterSilence(t *testing.T) {
 	a := g.nodes["a"]
 	g.now = g.now.Add(testTimeout - time.Millisecond)
 	a.Tick(g.now)
-	require.Equal(t, Follower, a.role)
+	require.Equal(t, Follower, a.state.role)
 	g.now = g.now.Add(testTimeout + time.Millisecond)
 	a.Tick(g.now)
 	a.ready()
-	require.Equal(t, PreCandidate, a.role)
+	require.Equal(t, PreCandidate, a.state.role)
 	require.Equal(t, 2, g.count(kindVote, ""))
 }
 
@@ -79,7 +79,7 @@ func TestPaper52CandidateVotesForItselfWhenThatIsDurable(t *testing.T) {
 	a.unhang()
 	require.Equal(t, 2, g.count(kindVote, ""))
 	require.Equal(t, 1, g.count(kindVoteReply, "a"), "its own vote comes by mail")
-	require.EqualValues(t, 1, a.term)
+	require.EqualValues(t, 1, a.state.term)
 }
 
 // §5.2: "Each server will vote for at most one candidate in a given term, on a first-come-first-served basis".
@@ -107,13 +107,13 @@ func TestPaper52MajorityWins(t *testing.T) {
 		g := newGroup(t, tc.nodes, nil)
 		a := g.nodes["a"]
 		a.server.becomeCandidate(false)
-		own := message{kind: kindVoteReply, term: a.term}
+		own := message{kind: kindVoteReply, term: a.state.term}
 		require.NoError(t, a.Step(g.now, "a", own.encode(nil)))
 		for i := range tc.others {
 			require.NoError(t, a.Step(g.now, g.ids[i+1], own.encode(nil)))
 			require.NoError(t, a.Step(g.now, g.ids[i+1], own.encode(nil)), "twice is once")
 		}
-		require.Equal(t, tc.wins, a.role == Leader, "%+v", tc)
+		require.Equal(t, tc.wins, a.state.role == Leader, "%+v", tc)
 	}
 }
 
@@ -131,7 +131,7 @@ func TestPaper52LeaderSendsHeartbeats(t *testing.T) {
 		require.GreaterOrEqual(t, g.count(kindAppend, "b"), 1)
 		g.deliver()
 	}
-	require.Equal(t, Leader, a.role)
+	require.Equal(t, Leader, a.state.role)
 }
 
 // §5.2: "If the leader's term is at least as large as the candidate's current term, then the candidate recognizes the
@@ -140,10 +140,10 @@ func TestPaper52CandidateYieldsToLeader(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.nodes["a"]
 	a.server.becomeCandidate(false)
-	m := message{kind: kindAppend, term: a.term}
+	m := message{kind: kindAppend, term: a.state.term}
 	require.NoError(t, a.Step(g.now, "b", m.encode(nil)))
-	require.Equal(t, Follower, a.role)
-	require.EqualValues(t, "b", a.leader)
+	require.Equal(t, Follower, a.state.role)
+	require.EqualValues(t, "b", a.state.leader)
 }
 
 // §5.2: "Raft uses randomized election timeouts to ensure that split votes are rare".
@@ -166,16 +166,16 @@ func TestPaper52TimeoutsAreRandom(t *testing.T) {
 func TestPaper53LeaderCountsItselfWhenDurable(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.elect("a")
-	before := a.committed
+	before := a.state.committed
 	a.hung = true
 	a.propose(1, "x")
 	require.Equal(t, 1, g.count(kindAppend, "b"), "early")
 	g.lose = func(m mail) bool { return m.to == "c" }
 	g.deliver()
-	require.Equal(t, before, a.committed, "one durable copy of three")
+	require.Equal(t, before, a.state.committed, "one durable copy of three")
 	a.unhang()
 	g.deliver()
-	require.Equal(t, before+1, a.committed)
+	require.Equal(t, before+1, a.state.committed)
 }
 
 // §5.3: "If a follower's log is inconsistent with the leader's, the AppendEntries consistency check will fail in the
@@ -198,12 +198,12 @@ func TestPaper53LeaderMendsEveryLogOfFigure7(t *testing.T) {
 			g.nodes["b"].fill(terms)
 			g.nodes["c"].fill(nil)
 			for _, id := range g.ids {
-				g.nodes[id].term = 7
+				g.nodes[id].state.term = 7
 			}
 			a := g.elect("a")
 			g.heartbeat("a")
 			require.Equal(t, logTerms(a.Core), logTerms(g.nodes["b"].Core))
-			require.Equal(t, a.log.last(), a.committed)
+			require.Equal(t, a.state.log.last(), a.state.committed)
 		})
 	}
 }
@@ -212,18 +212,18 @@ func TestPaper53LeaderMendsEveryLogOfFigure7(t *testing.T) {
 func (m *member) fill(terms []uint64) {
 	for _, term := range terms {
 		e := consensus.Entry{Term: term, Command: []byte{'t', byte('0' + term)}}
-		rec := message{kind: kindAppend, term: term, prevIndex: m.log.last(), prevTerm: m.log.lastTerm(), count: 1}
+		rec := message{kind: kindAppend, term: term, prevIndex: m.state.log.last(), prevTerm: m.state.log.lastTerm(), count: 1}
 		rec.body = appendEntry(nil, &e, term)
-		m.log.append(e)
-		m.apply.pending += len(e.Command)
-		m.saveEntries(rec.encode(nil), m.log.last())
+		m.state.log.append(e)
+		m.state.apply.pending += len(e.Command)
+		m.state.saveEntries(rec.encode(nil), m.state.log.last())
 	}
 	m.ready()
 }
 
 func logTerms(c *Core) (terms []uint64) {
-	for i := c.log.start + 1; i <= c.log.last(); i++ {
-		terms = append(terms, c.log.at(i).Term)
+	for i := c.state.log.start + 1; i <= c.state.log.last(); i++ {
+		terms = append(terms, c.state.log.at(i).Term)
 	}
 	return terms
 }
@@ -256,7 +256,7 @@ func TestPaper542OldTermsAreNotCommittedByCounting(t *testing.T) {
 	g.nodes["b"].fill([]uint64{2})
 	g.nodes["e"].fill([]uint64{3})
 	for _, id := range g.ids {
-		g.nodes[id].term = 3
+		g.nodes[id].state.term = 3
 	}
 	// (c): a leads term 4 and replicates the entry of term 2 to c, but nothing of term 4.
 	g.cut["e"] = true
@@ -271,7 +271,7 @@ func TestPaper542OldTermsAreNotCommittedByCounting(t *testing.T) {
 	g.heartbeat("a")
 	g.heartbeat("a")
 	require.EqualValues(t, 2, a.server.lead.peers.find("c").match)
-	require.Zero(t, a.committed)
+	require.Zero(t, a.state.committed)
 }
 
 // §6: "the cluster first switches to a transitional configuration we call joint consensus; ... Agreement (for elections
@@ -285,7 +285,7 @@ func TestJointChangeNeedsBothMajorities(t *testing.T) {
 	a.Reconfigure(g.now, 0, Change{Set: []Member{{ID: "d", Role: Learner}, {ID: "e", Role: Learner}, {ID: "f", Role: Learner}}})
 	a.ready()
 	g.advance(testTimeout / 2)
-	before := a.committed
+	before := a.state.committed
 	g.cut["e"], g.cut["f"] = true, true
 	a.Reconfigure(g.now, 9, Change{
 		Set: []Member{{ID: "d"}, {ID: "e"}, {ID: "f"}}, Remove: []coterie.NodeID{"b", "c"},
@@ -293,20 +293,20 @@ func TestJointChangeNeedsBothMajorities(t *testing.T) {
 	a.ready()
 	g.deliver()
 	g.heartbeat("a")
-	require.True(t, a.conf.Joint())
-	require.Equal(t, before, a.committed, "a, b, c and d hold it, but of a, d, e, f only two do")
+	require.True(t, a.state.conf.Joint())
+	require.Equal(t, before, a.state.committed, "a, b, c and d hold it, but of a, d, e, f only two do")
 	g.cut["e"] = false
 	g.cut["b"], g.cut["c"] = true, true
 	g.heartbeat("a")
-	require.Greater(t, a.committed, before, "b and c had acknowledged it before they were cut off")
-	require.False(t, a.conf.Joint())
+	require.Greater(t, a.state.committed, before, "b and c had acknowledged it before they were cut off")
+	require.False(t, a.state.conf.Joint())
 	g.heartbeat("a")
 	require.Equal(t, []Done{{ID: 9}}, find[Done](a))
-	require.Equal(t, "a d e f", a.conf.String())
+	require.Equal(t, "a d e f", a.state.conf.String())
 	g.cut["f"] = false
 	g.heartbeat("a")
 	g.heartbeat("a")
-	require.Equal(t, a.committed, g.nodes["f"].committed)
+	require.Equal(t, a.state.committed, g.nodes["f"].state.committed)
 }
 
 // §7: "Each server takes snapshots independently, covering just the committed entries in its log".
@@ -315,13 +315,13 @@ func TestPaper7SnapshotCoversOnlyWhatIsApplied(t *testing.T) {
 	a := g.elect("a")
 	a.propose(1, "x")
 	g.deliver()
-	a.Compact(g.now, a.log.last()+1, consensus.Snapshot{Name: "bad"})
+	a.Compact(g.now, a.state.log.last()+1, consensus.Snapshot{Name: "bad"})
 	a.ready()
 	require.Equal(t, []consensus.Superseded{{Name: "bad"}}, find[consensus.Superseded](a))
 	require.Equal(t, []replica.Refused{{Name: "bad"}}, find[replica.Refused](a))
-	require.Zero(t, a.base.index)
+	require.Zero(t, a.state.base.index)
 	a.snapshot()
-	require.Equal(t, a.committed, a.base.index)
+	require.Equal(t, a.state.committed, a.state.base.index)
 }
 
 // §8: "a leader must have the latest information on which entries are committed ... Raft handles this by having each
@@ -329,8 +329,8 @@ func TestPaper7SnapshotCoversOnlyWhatIsApplied(t *testing.T) {
 func TestPaper8LeaderCommitsEmptyEntryFirst(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.elect("a")
-	require.EqualValues(t, 1, a.committed)
-	require.True(t, a.log.at(1).Internal)
+	require.EqualValues(t, 1, a.state.committed)
+	require.True(t, a.state.log.at(1).Internal)
 }
 
 // §8: "Raft handles this by having the leader exchange heartbeat messages with a majority of the cluster before
@@ -349,5 +349,5 @@ func TestReadWaitsForItsRound(t *testing.T) {
 	a.Read(g.now, 51)
 	a.ready()
 	g.deliver()
-	require.Equal(t, []consensus.ReadAt{{ID: 50, Index: a.committed}, {ID: 51, Index: a.committed}}, find[consensus.ReadAt](a))
+	require.Equal(t, []consensus.ReadAt{{ID: 50, Index: a.state.committed}, {ID: 51, Index: a.state.committed}}, find[consensus.ReadAt](a))
 }

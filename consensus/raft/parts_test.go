@@ -22,9 +22,9 @@ func netOf(s *state) *messenger {
 // leaderParts returns the parts of the leader a. It has entry 1 of term 1, and entry 2 of its own term, without a record.
 func leaderParts() (l *leadership, b, c *peer) {
 	s := serverOf(stateOf("a", 1))
-	s.enterTerm(2)
+	s.state.enterTerm(2)
 	s.becomeLeader()
-	s.out.Take()
+	s.state.out.Take()
 	return s.lead, s.lead.peers.find("b"), s.lead.peers.find("c")
 }
 
@@ -82,18 +82,18 @@ func TestPartTimerKeepsItsPromiseUnlessTheLeaderHasNoLease(t *testing.T) {
 		timer.lostLeader()
 		require.Equal(t, !leaseless, timer.forbidsVote(&message{}))
 		require.False(t, timer.forbidsVote(&message{forced: true}))
-		timer.now += testTimeout
+		timer.state.now += testTimeout
 		require.False(t, timer.protectsLeader())
 	}
 }
 
 func TestPartElectionTakesNoPreVoteForAVote(t *testing.T) {
 	e := election{state: stateOf("a", 1)}
-	e.setRole(PreCandidate, "")
+	e.state.setRole(PreCandidate, "")
 	preVote := &message{pre: true, term: 2}
 	require.True(t, e.awaits(preVote))
-	e.enterTerm(2)
-	e.setRole(Candidate, "")
+	e.state.enterTerm(2)
+	e.state.setRole(Candidate, "")
 	require.False(t, e.awaits(preVote))
 	require.True(t, e.awaits(&message{term: 2}))
 }
@@ -116,15 +116,15 @@ func TestPartFollowerAnswersABatchOnce(t *testing.T) {
 
 func TestPartEarlyAppendsWaitForTheGap(t *testing.T) {
 	e := earlyAppends{state: stateOf("b", 1)}
-	e.cfg.driven = true
-	e.setRole(Follower, "a")
+	e.state.cfg.driven = true
+	e.state.setRole(Follower, "a")
 	require.False(t, e.hold("a", &message{term: 1, prevIndex: 3}, nil), "on a link in order, a gap is a loss")
 	require.True(t, e.hold("a", &message{term: 1, prevIndex: 2}, []byte("held")))
 	var got []byte
 	take := func(_ coterie.NodeID, payload []byte) { got = payload }
 	e.release(take)
 	require.Nil(t, got)
-	e.appendOwn(consensus.Entry{Term: 1})
+	e.state.appendOwn(consensus.Entry{Term: 1})
 	e.release(take)
 	require.Equal(t, "held", string(got))
 }
@@ -136,9 +136,9 @@ func TestPartTrackerForgetsAMemberThatReturns(t *testing.T) {
 	peers.acknowledge(former, 1)
 	peers.acknowledge(peers.self, 1)
 	require.EqualValues(t, 1, peers.quorumOf(matchOf))
-	peers.conf.configuration = configuration{2, cluster(0, "a", "c")}
+	peers.state.conf.configuration = configuration{2, cluster(0, "a", "c")}
 	require.Empty(t, peers.rebuild(), "b must still learn of its removal")
-	peers.conf.configuration = configuration{3, cluster(0, "a", "b", "c")}
+	peers.state.conf.configuration = configuration{3, cluster(0, "a", "b", "c")}
 	require.Equal(t, []*peer{former}, peers.rebuild())
 	require.Zero(t, peers.quorumOf(matchOf))
 }
@@ -146,7 +146,7 @@ func TestPartTrackerForgetsAMemberThatReturns(t *testing.T) {
 func TestPartReplicatorAcknowledgesItsOwnCopyAfterTheSync(t *testing.T) {
 	l, _, _ := leaderParts()
 	l.replicator.broadcast(false)
-	ready := l.out.Take()
+	ready := l.state.out.Take()
 	require.Len(t, ready.Save, 1)
 	require.Len(t, ready.Send, 3)
 	for _, e := range ready.Send {
@@ -158,26 +158,26 @@ func TestPartContactCountsALeaseFromTheStartOfItsRound(t *testing.T) {
 	l, b, _ := leaderParts()
 	l.contact.beginRound()
 	require.False(t, l.contact.leased())
-	l.now += testTimeout / 2
+	l.state.now += testTimeout / 2
 	b.setRound(1)
 	require.True(t, l.contact.confirm())
 	require.True(t, l.contact.leased())
-	l.now += testTimeout / 2
+	l.state.now += testTimeout / 2
 	require.False(t, l.contact.leased())
 }
 
 func TestPartLeaderReadsWaitForALaterRound(t *testing.T) {
 	l, b, _ := leaderParts()
-	l.setCommitted(2)
+	l.state.setCommitted(2)
 	l.contact.beginRound()
 	l.reads.awaitNextRound(part.Read{ID: 7})
 	b.setRound(1)
 	l.confirm()
-	require.Empty(t, l.out.Take().Events)
+	require.Empty(t, l.state.out.Take().Events)
 	l.contact.beginRound()
 	b.setRound(2)
 	l.confirm()
-	require.Equal(t, []any{consensus.ReadAt{ID: 7, Index: 2}}, l.out.Take().Events)
+	require.Equal(t, []any{consensus.ReadAt{ID: 7, Index: 2}}, l.state.out.Take().Events)
 }
 
 func TestPartForwardedReadsIgnoreAFormerIncarnation(t *testing.T) {
@@ -197,10 +197,10 @@ func TestPartHandoverWaitsForTheWholeLog(t *testing.T) {
 	l, b, _ := leaderParts()
 	l.peers.acknowledge(b, 1)
 	l.handover.begin(7, "")
-	require.Empty(t, l.takeSent())
+	require.Empty(t, l.state.takeSent())
 	l.peers.acknowledge(b, 2)
 	l.handover.proceed()
-	require.Equal(t, []string{"b: TimeoutNow term=2"}, l.takeSent())
+	require.Equal(t, []string{"b: TimeoutNow term=2"}, l.state.takeSent())
 	require.True(t, l.contact.leaseVoid)
 }
 
@@ -219,11 +219,11 @@ func TestPartDiskProverNeedsBothOtherVoters(t *testing.T) {
 	require.True(t, l.disks.acceptAnswer(b, loss, 1))
 	require.False(t, l.disks.acceptAnswer(b, 0, 1), "an answer from before the loss")
 	for _, p := range []*peer{b, l.peers.self, c} {
-		require.Empty(t, l.takeSent())
+		require.Empty(t, l.state.takeSent())
 		l.peers.acknowledge(p, 3)
 		l.disks.restore(b)
 	}
-	require.Equal(t, []string{"b: Whole term=2 index=3"}, l.takeSent())
+	require.Equal(t, []string{"b: Whole term=2 index=3"}, l.state.takeSent())
 	l.peers.beginRound()
 	require.True(t, l.disks.acceptAnswer(b, 0, 2))
 	require.True(t, b.disk.counts())
@@ -237,14 +237,14 @@ func TestPartSnapshotSenderKeepsAFileForItsLastTransfer(t *testing.T) {
 	c.beginTransfer(old)
 	l.snapshots.retire("old")
 	l.snapshots.end(b)
-	require.Empty(t, l.out.Take().Events)
+	require.Empty(t, l.state.out.Take().Events)
 	l.snapshots.end(c)
-	require.Equal(t, []any{consensus.Superseded{Name: "old"}}, l.out.Take().Events)
+	require.Equal(t, []any{consensus.Superseded{Name: "old"}}, l.state.out.Take().Events)
 }
 
 func TestPartSnapshotReceiverMixesNoFiles(t *testing.T) {
 	r := snapshotReceiver{state: stateOf("b")}
-	m := firstChunk(1, r.conf.Membership)
+	m := firstChunk(1, r.state.conf.Membership)
 	r.add("a", &m, 1)
 	require.False(t, r.chunkWritten(r.ID, nil))
 	require.EqualValues(t, 1, r.Written())
@@ -259,14 +259,14 @@ func TestPartSchedulePausesAfterARequest(t *testing.T) {
 	s := snapshotSchedule{state: stateOf("a")}
 	for _, want := range []int{1, 0, 1} {
 		s.demand()
-		require.Len(t, s.out.Take().Events, want)
-		s.now += testTimeout / 2
+		require.Len(t, s.state.out.Take().Events, want)
+		s.state.now += testTimeout / 2
 	}
 }
 
 func TestPartSpoolKeepsTheLogOnlyForAPeerThatAnswers(t *testing.T) {
 	l, b, _ := leaderParts()
-	l.cfg.TrailingEntries = -1
+	l.state.cfg.TrailingEntries = -1
 	b.beginTransfer(base{index: 1})
 	require.EqualValues(t, 1, l.spool.tailStart(2, false))
 	b.presence.disconnect()
@@ -275,10 +275,10 @@ func TestPartSpoolKeepsTheLogOnlyForAPeerThatAnswers(t *testing.T) {
 
 func TestPartAnnouncerReportsALeaderOnce(t *testing.T) {
 	a := announcer{state: stateOf("b", 1)}
-	a.setRole(Follower, "a")
+	a.state.setRole(Follower, "a")
 	require.True(t, a.announceLeader())
 	require.False(t, a.announceLeader())
-	require.Equal(t, []any{consensus.Leader{ID: "a", Term: 1}}, a.out.Take().Events)
+	require.Equal(t, []any{consensus.Leader{ID: "a", Term: 1}}, a.state.out.Take().Events)
 }
 
 func TestPartIdentityFollowsOnlyItsCluster(t *testing.T) {
@@ -296,7 +296,7 @@ func TestPartBootstrapWaitsForEverOnlyIfItIsListed(t *testing.T) {
 	b.observeGreeting("b", 7)
 	b.observe("c", &message{kind: kindIntroduce, group: 8, members: cluster(8, "a", "c")})
 	require.EqualValues(t, "b", b.blocker())
-	b.now += time.Hour
+	b.state.now += time.Hour
 	require.EqualValues(t, "c", b.blocker())
 	b.observeGreeting("c", 0)
 	require.Empty(t, b.blocker())
@@ -309,7 +309,7 @@ func TestPartAdmissionLetsAnEmptyDiskVoteOnlyForAFounder(t *testing.T) {
 	require.True(t, a.abstains(&message{modern: true, lastIndex: 1}))
 	a.prepareForLog(&message{modern: true})
 	require.True(t, a.abstains(founder))
-	require.False(t, a.mayLead)
+	require.False(t, a.state.mayLead)
 }
 
 func TestPartRecoveryRefusesToDropANewerLog(t *testing.T) {

@@ -38,7 +38,7 @@ func (s *server) noteWork() {
 // expects to hear from it at once; a quiet leader wakes.
 func (c *Core) Liveness(now time.Time, id coterie.NodeID, l coterie.Liveness) {
 	c.enter(now)
-	leaderSuspected := id == c.leader && l != coterie.Alive
+	leaderSuspected := id == c.state.leader && l != coterie.Alive
 	if c.server.lead != nil || leaderSuspected {
 		c.server.noteWork()
 	}

@@ -14,7 +14,7 @@ func (c *Core) Read(now time.Time, id uint64) {
 	c.enter(now)
 	defer c.checkInvariants()
 	if err := c.admission.conflict.Rejection(); err != nil {
-		c.reject(id, err)
+		c.state.reject(id, err)
 		return
 	}
 	c.server.read(id)
@@ -22,20 +22,20 @@ func (c *Core) Read(now time.Time, id uint64) {
 
 func (s *server) read(id uint64) {
 	switch {
-	case s.witness: // it applies no commands, so its answer would miss acknowledged writes
-		s.reject(id, s.notLeader())
+	case s.state.witness: // it applies no commands, so its answer would miss acknowledged writes
+		s.state.reject(id, s.state.notLeader())
 	case s.follow.removed():
-		s.reject(id, ErrRemoved)
+		s.state.reject(id, ErrRemoved)
 	case s.lead != nil:
-		s.metrics.Reads++
+		s.state.metrics.Reads++
 		s.lead.read(part.Read{ID: id})
-	case s.leader == "":
+	case s.state.leader == "":
 		s.noteWork()
-		s.reject(id, s.notLeader())
+		s.state.reject(id, s.state.notLeader())
 	default:
-		s.metrics.Reads++
-		s.metrics.ReadsForwarded++
-		s.ask.Add(id, s.now+2*s.cfg.ElectionTimeout)
+		s.state.metrics.Reads++
+		s.state.metrics.ReadsForwarded++
+		s.ask.Add(id, s.state.now+2*s.state.cfg.ElectionTimeout)
 	}
 }
 
@@ -43,7 +43,7 @@ func (s *server) read(id uint64) {
 func (s *server) handleRead(from coterie.NodeID, m *message) {
 	switch {
 	case s.lead == nil: // the commit index of a follower may lack acknowledged writes
-		s.net.send(from, &message{kind: kindReadReply, term: s.term, asker: m.asker, question: m.question, refused: true})
+		s.net.send(from, &message{kind: kindReadReply, term: s.state.term, asker: m.asker, question: m.question, refused: true})
 	case m.question == 0:
 		s.lead.noteWork()
 	default:
@@ -58,23 +58,23 @@ func (s *server) handleReadReply(m *message) {
 	if m.refused || !s.ask.awaits(m) {
 		return // the question is repeated
 	}
-	if m.readIndex <= s.committed {
-		s.requireSame(m.readIndex, m.readTerm)
+	if m.readIndex <= s.state.committed {
+		s.state.requireSame(m.readIndex, m.readTerm)
 	}
 	// Suppose that the read index is 7, and this log has entry 7 of a deposed leader. Without the test of the term, the node would
 	// apply it, and its state would diverge.
-	if s.lead == nil && s.log.matches(m.readIndex, m.readTerm) {
+	if s.lead == nil && s.state.log.matches(m.readIndex, m.readTerm) {
 		// The entry at that index is the committed one, so that this node need not wait to be told.
 		s.commitTo(m.readIndex)
 	}
-	s.ask.Answered(m.question, func(id uint64) { s.out.Emit(consensus.ReadAt{ID: id, Index: m.readIndex}) })
+	s.ask.Answered(m.question, func(id uint64) { s.state.out.Emit(consensus.ReadAt{ID: id, Index: m.readIndex}) })
 }
 
 // read serves a read by the lease, or begins a round for it.
 func (l *leadership) read(r part.Read) {
 	l.noteWork()
 	if l.reads.mayUseLease() {
-		l.metrics.LeaseReads++
+		l.state.metrics.LeaseReads++
 		l.reads.serve(r)
 		return
 	}
@@ -84,7 +84,7 @@ func (l *leadership) read(r part.Read) {
 
 // leaderReads holds the reads that wait until a quorum has confirmed the leader, in the order of their rounds.
 type leaderReads struct {
-	*state
+	state   *state
 	net     *messenger
 	peers   *tracker
 	contact *quorumContact
@@ -94,7 +94,7 @@ type leaderReads struct {
 
 // mayUseLease reports whether a read needs no round. committedOwnEntry and leased each tell the stale read that they prevent.
 func (l *leaderReads) mayUseLease() bool {
-	return l.cfg.LeaseReads && l.peers.committedOwnEntry() && l.contact.leased() && len(l.waiting) == 0
+	return l.state.cfg.LeaseReads && l.peers.committedOwnEntry() && l.contact.leased() && len(l.waiting) == 0
 }
 
 // awaitNextRound lets a read wait for a round that begins after it.
@@ -115,12 +115,12 @@ func (l *leaderReads) serveConfirmed() {
 
 func (l *leaderReads) serve(r part.Read) {
 	if r.From == "" {
-		l.out.Emit(consensus.ReadAt{ID: r.ID, Index: l.committed})
+		l.state.out.Emit(consensus.ReadAt{ID: r.ID, Index: l.state.committed})
 		return
 	}
-	term, _ := l.log.term(l.committed)
+	term, _ := l.state.log.term(l.state.committed)
 	l.net.send(r.From, &message{
-		kind: kindReadReply, term: l.term, asker: r.Epoch, question: r.Question, readIndex: l.committed, readTerm: term,
+		kind: kindReadReply, term: l.state.term, asker: r.Epoch, question: r.Question, readIndex: l.state.committed, readTerm: term,
 	})
 }
 
@@ -128,21 +128,21 @@ func (l *leaderReads) serve(r part.Read) {
 func (l *leaderReads) refuseAll() {
 	for _, r := range l.waiting {
 		if r.From == "" {
-			l.reject(r.ID, l.notLeader())
+			l.state.reject(r.ID, l.state.notLeader())
 		}
 	}
 }
 
 // forwardedReads holds the reads for which a follower asks its leader. One question serves all reads that came before it.
 type forwardedReads struct {
-	*state
+	state *state
 	net   *messenger
 	timer *electionTimer
 
 	part.Questions
 }
 
-func (f *forwardedReads) restart() { f.Questions = part.NewQuestions(f.rand.Uint64()) }
+func (f *forwardedReads) restart() { f.Questions = part.NewQuestions(f.state.rand.Uint64()) }
 
 // awaits reports whether an answer is to a question that this incarnation has sent.
 //
@@ -158,10 +158,10 @@ func (f *forwardedReads) flush() {
 }
 
 func (f *forwardedReads) askLeader() {
-	question, ok := f.Ask(f.now + f.cfg.HeartbeatInterval)
-	if ok && f.leader != "" && f.role != Leader {
+	question, ok := f.Ask(f.state.now + f.state.cfg.HeartbeatInterval)
+	if ok && f.state.leader != "" && f.state.role != Leader {
 		f.wakeLeader()
-		f.net.send(f.leader, &message{kind: kindRead, term: f.term, asker: f.Epoch, question: question})
+		f.net.send(f.state.leader, &message{kind: kindRead, term: f.state.term, asker: f.Epoch, question: question})
 	}
 }
 
@@ -171,8 +171,8 @@ func (f *forwardedReads) wakeLeader() {
 		return
 	}
 	f.timer.wake()
-	if f.leader != "" {
-		f.net.send(f.leader, &message{kind: kindRead, term: f.term, asker: f.Epoch})
+	if f.state.leader != "" {
+		f.net.send(f.state.leader, &message{kind: kindRead, term: f.state.term, asker: f.Epoch})
 	}
 }
 
@@ -180,12 +180,12 @@ func (f *forwardedReads) wakeLeader() {
 // elected meanwhile.
 func (f *forwardedReads) tick(lead *leadership) {
 	switch {
-	case f.now < f.Due:
+	case f.state.now < f.Due:
 		return
 	case lead != nil:
 		f.Expired(never, func(id uint64) { lead.read(part.Read{ID: id}) })
 	default:
-		f.Expired(f.now, func(id uint64) { f.reject(id, f.notLeader()) })
+		f.Expired(f.state.now, func(id uint64) { f.state.reject(id, f.state.notLeader()) })
 	}
 	f.askLeader()
 }

@@ -20,7 +20,7 @@ func TestLeaseEndsInTime(t *testing.T) {
 	g.cut["a"] = true
 	lease := testTimeout * 8 / 12
 	began := a.server.lead.contact.At
-	for id := uint64(2); a.role == Leader; id++ {
+	for id := uint64(2); a.state.role == Leader; id++ {
 		before := len(find[consensus.ReadAt](a))
 		a.Read(g.now, id)
 		a.ready()
@@ -42,8 +42,8 @@ func TestLeaseIsVoidOnceTransferBegins(t *testing.T) {
 	a.ready()
 	g.lose = func(m mail) bool { return m.to == "a" }
 	g.deliver()
-	require.Equal(t, Leader, g.nodes["b"].role)
-	require.Equal(t, Leader, a.role, "it does not know")
+	require.Equal(t, Leader, g.nodes["b"].state.role)
+	require.Equal(t, Leader, a.state.role, "it does not know")
 	a.Read(g.now, 2)
 	a.ready()
 	require.Empty(t, find[consensus.ReadAt](a))
@@ -133,7 +133,7 @@ func TestReadBeforeOwnTermCommits(t *testing.T) {
 	b.Tick(g.now)
 	b.ready()
 	g.deliver()
-	require.Equal(t, Leader, b.role)
+	require.Equal(t, Leader, b.state.role)
 	b.Read(g.now, 9)
 	b.ready()
 	g.deliver()
@@ -166,7 +166,7 @@ func TestPausedLeaderConfirmsNothingNew(t *testing.T) {
 	g.advance(5 * testTimeout)
 	g.ids = ids
 	for _, id := range g.ids[1:] {
-		if n := g.nodes[id]; n.role == Leader {
+		if n := g.nodes[id]; n.state.role == Leader {
 			n.propose(9, "new")
 			g.deliver()
 		}
@@ -184,7 +184,7 @@ func TestLeaderThatRemovesItselfHasNoLease(t *testing.T) {
 	g, a, b := settled(t, 2, func(c *Config) { c.LeaseReads = true })
 	a.Reconfigure(g.now, 1, removal("a"))
 	a.ready()
-	for len(b.conf.System().Nodes()) > 1 {
+	for len(b.state.conf.System().Nodes()) > 1 {
 		g.deliverOnce()
 	}
 	g.cut["a"] = true

@@ -28,18 +28,18 @@ func (c *Core) Reconfigure(now time.Time, id uint64, change Change) {
 func (c *Core) Promote(now time.Time, id uint64, learner coterie.NodeID) {
 	c.enter(now)
 	defer c.checkInvariants()
-	m, ok := c.conf.Find(learner)
+	m, ok := c.state.conf.Find(learner)
 	if c.server.lead != nil {
 		if !ok || m.Role != Learner {
-			c.finish(id, fmt.Errorf("%w: %s is no learner", ErrInvalidChange, learner))
+			c.state.finish(id, fmt.Errorf("%w: %s is no learner", ErrInvalidChange, learner))
 			return
 		}
 		if !c.server.lead.peers.caughtUp(c.server.lead.peers.find(learner)) {
-			c.finish(id, ErrNotCaughtUp)
+			c.state.finish(id, ErrNotCaughtUp)
 			return
 		}
 	}
-	c.server.reconfigure(id, Change{Set: []Member{{ID: learner, Priority: m.Priority}}}, c.now+2*c.cfg.ElectionTimeout)
+	c.server.reconfigure(id, Change{Set: []Member{{ID: learner, Priority: m.Priority}}}, c.state.now+2*c.state.cfg.ElectionTimeout)
 }
 
 // reconfigure begins a change. If until is not 0, the new voters must be fit by then.
@@ -47,25 +47,25 @@ func (s *server) reconfigure(id uint64, change Change, until instant) {
 	l := s.lead
 	switch {
 	case l == nil:
-		s.finish(id, s.notLeader())
+		s.state.finish(id, s.state.notLeader())
 		return
 	case s.outer.rejection() != nil:
-		s.finish(id, s.outer.rejection())
+		s.state.finish(id, s.outer.rejection())
 		return
 	case l.change.undoneBy(change):
 		s.appendMembers(l.change.undo(id))
 		return
 	case !l.mayChangeMembers():
-		s.finish(id, ErrBusy)
+		s.state.finish(id, ErrBusy)
 		return
 	}
 	var next Membership
-	change, err := s.conf.arrivals.resolve(change, s.conf.Membership)
+	change, err := s.state.conf.arrivals.resolve(change, s.state.conf.Membership)
 	if err == nil {
-		next, err = change.apply(s.conf.Membership)
+		next, err = change.apply(s.state.conf.Membership)
 	}
-	if err != nil || next.Equal(s.conf.Membership) {
-		s.finish(id, err)
+	if err != nil || next.Equal(s.state.conf.Membership) {
+		s.state.finish(id, err)
 		return
 	}
 	l.noteWork()
@@ -75,7 +75,7 @@ func (s *server) reconfigure(id uint64, change Change, until instant) {
 // mayChangeMembers reports whether the leader may begin a change of members. Otherwise two majorities might not meet.
 func (l *leadership) mayChangeMembers() bool {
 	switch {
-	case !l.configCommitted(), l.conf.Joint():
+	case !l.state.configCommitted(), l.state.conf.Joint():
 		// Suppose that a, of a, b and c, adds d and then e before b and c know of it. Then a, d and e commit, while b and c
 		// elect another leader.
 		return false
@@ -93,16 +93,16 @@ func (l *leadership) autoPromotion() *Membership {
 		return nil
 	}
 	for _, p := range l.peers.all {
-		m, ok := l.conf.Find(p.id)
+		m, ok := l.state.conf.Find(p.id)
 		if !ok || m.Role != Learner || !m.AutoPromote || !l.peers.fit(p) {
 			continue
 		}
 		m.Role = Voter
 		m.AutoPromote = false
-		next, err := Change{Set: []Member{m}}.apply(l.conf.Membership)
+		next, err := Change{Set: []Member{m}}.apply(l.state.conf.Membership)
 		if err == nil && l.peers.feasible(next) == nil {
-			l.metrics.Promotions++
-			return new(l.conf.stepTo(next, &l.cfg))
+			l.state.metrics.Promotions++
+			return new(l.state.conf.stepTo(next, &l.state.cfg))
 		}
 	}
 	return nil
@@ -113,23 +113,23 @@ func (s *server) appendMembers(m *Membership) {
 	if m == nil {
 		return
 	}
-	s.appendOwn(consensus.Entry{Term: s.term, Internal: true, Command: encodeMembership(*m)})
-	s.metrics.ConfigChanges++
-	s.noteConfiguration(s.log.last())
+	s.state.appendOwn(consensus.Entry{Term: s.state.term, Internal: true, Command: encodeMembership(*m)})
+	s.state.metrics.ConfigChanges++
+	s.state.noteConfiguration(s.state.log.last())
 	s.useNewestMembers()
 	s.lead.change.appended()
 }
 
 // useNewestMembers uses the newest configuration in the log, committed or not (§6). See storeEntries for the reason.
 func (s *server) useNewestMembers() {
-	s.conf.useNewest(&s.base)
-	s.findSelf(s.outer.admitsAsLeader())
+	s.state.conf.useNewest(&s.state.base)
+	s.state.findSelf(s.outer.admitsAsLeader())
 	s.outer.membersChanged()
 	s.news.announceMembers(s.follow.lacksConfig())
 	// A leader that kept counting the former members could commit an entry that the next majority lacks, see quorumOf.
 	if s.lead != nil {
 		s.lead.rebuildPeers()
-	} else if s.mayLead && !s.timer.running() {
+	} else if s.state.mayLead && !s.timer.running() {
 		s.timer.reset()
 	}
 }
@@ -140,7 +140,7 @@ func (s *server) useNewestMembers() {
 // Suppose that a leader left the joint configuration before its commit. The new voters alone could commit.
 // The old voters know of no change, and could elect another leader.
 func (s *server) afterCommit() {
-	if !s.configCommitted() {
+	if !s.state.configCommitted() {
 		return
 	}
 	if s.news.owesCommit() {
@@ -149,26 +149,26 @@ func (s *server) afterCommit() {
 			s.news.announceDepartures()
 		}
 		s.outer.membersCommitted()
-		s.findSelf(s.outer.admitsAsLeader())
+		s.state.findSelf(s.outer.admitsAsLeader())
 		s.news.announceCommit()
 	}
 	l := s.lead
 	if l == nil {
 		return
 	}
-	if s.conf.Joint() {
+	if s.state.conf.Joint() {
 		if l.peers.committedOwnEntry() { // see mayChangeMembers
-			s.appendMembers(&Membership{Members: s.conf.Members, Identity: s.conf.Identity})
+			s.appendMembers(&Membership{Members: s.state.conf.Members, Identity: s.state.conf.Identity})
 		}
 		return
 	}
 	l.change.answerIfCommitted()
-	if !s.mayLead && l.peers.committedOwnEntry() {
+	if !s.state.mayLead && l.peers.committedOwnEntry() {
 		// The others need not wait for an election timeout: the furthest campaigns at once.
 		if next := l.peers.furthest(); next != "" {
-			s.net.send(next, &message{kind: kindTimeoutNow, term: s.term})
+			s.net.send(next, &message{kind: kindTimeoutNow, term: s.state.term})
 		}
-		s.becomeFollower(s.term, "")
-		s.abandonProposals()
+		s.becomeFollower(s.state.term, "")
+		s.state.abandonProposals()
 	}
 }

@@ -93,8 +93,8 @@ func (s *state) saveBase() {
 // Replay takes back one record. The first record may come from the middle of a history: its entries then begin a new
 // log.
 func (c *Core) Replay(record []byte) error {
-	if err := c.replay(record); err != nil {
-		return fmt.Errorf("record %d: %w", c.journal.records+1, err)
+	if err := c.state.replay(record); err != nil {
+		return fmt.Errorf("record %d: %w", c.state.journal.records+1, err)
 	}
 	return nil
 }

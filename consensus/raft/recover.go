@@ -23,7 +23,7 @@ const (
 
 // recovery is a call of UnsafeRecover in progress. Until it is decided, it has changed nothing on any node.
 type recovery struct {
-	*state
+	state     *state
 	net       *messenger
 	timer     *electionTimer
 	admission *admission
@@ -61,7 +61,7 @@ func (s *server) support() support {
 		return notLeading
 	case s.lead.peers.alone:
 		return leadsAlone
-	case s.now < s.lead.contact.At+s.cfg.ElectionTimeout:
+	case s.state.now < s.lead.contact.At+s.state.cfg.ElectionTimeout:
 		return confirmed
 	}
 	return unconfirmed
@@ -97,9 +97,9 @@ func (c *Core) UnsafeRecover(now time.Time, id uint64, voters []coterie.NodeID) 
 	r, err := newRecovery(&c.admission, &c.server.timer, id, voters)
 	switch {
 	case err != nil:
-		c.finish(id, err)
+		c.state.finish(id, err)
 	case c.recovery != nil, c.server.support() == confirmed && !r.repeats(confirmed): // two clusters, see obstacle
-		c.finish(id, ErrBusy)
+		c.state.finish(id, ErrBusy)
 	default:
 		c.recovery = r
 		c.server.noteWork()
@@ -110,7 +110,7 @@ func (c *Core) UnsafeRecover(now time.Time, id uint64, voters []coterie.NodeID) 
 func newRecovery(a *admission, timer *electionTimer, id uint64, voters []coterie.NodeID) (*recovery, error) {
 	r := &recovery{
 		state: a.state, net: a.net, timer: timer, admission: a, ident: &a.ident,
-		id: id, surveyTerm: a.term + recoveryTerms, pace: part.NewSurveyTimer(a.now, a.cfg.ElectionTimeout),
+		id: id, surveyTerm: a.state.term + recoveryTerms, pace: part.NewSurveyTimer(a.state.now, a.state.cfg.ElectionTimeout),
 	}
 	next, err := r.survivors(voters)
 	if err != nil {
@@ -118,7 +118,7 @@ func newRecovery(a *admission, timer *electionTimer, id uint64, voters []coterie
 	}
 	r.next = next
 	for _, v := range next.Voters() {
-		if v != r.cfg.ID { // the recovery could drop the acknowledged entries of a voter that it has not asked, see covers
+		if v != r.state.cfg.ID { // the recovery could drop the acknowledged entries of a voter that it has not asked, see covers
 			r.others = append(r.others, newSurvivor(v))
 		}
 	}
@@ -133,17 +133,17 @@ func newRecovery(a *admission, timer *electionTimer, id uint64, voters []coterie
 
 // knownMembers lists the members, each with its newest role first. A removal that is not committed may never be.
 func (r *recovery) knownMembers() []Member {
-	return slices.Concat(r.conf.Members, r.conf.Outgoing, r.committedMembers().Members)
+	return slices.Concat(r.state.conf.Members, r.state.conf.Outgoing, r.state.committedMembers().Members)
 }
 
 // lastRole returns this node as its newest configuration had it. Even a removed node can have the newest log that remains.
 func (r *recovery) lastRole() (self Member, ok bool) {
-	for _, conf := range slices.Backward(r.conf.logged) {
-		if self, ok = conf.Find(r.cfg.ID); ok {
+	for _, conf := range slices.Backward(r.state.conf.logged) {
+		if self, ok = conf.Find(r.state.cfg.ID); ok {
 			return self, true
 		}
 	}
-	return r.base.members.Find(r.cfg.ID)
+	return r.state.base.members.Find(r.state.cfg.ID)
 }
 
 // survivors returns the configuration of the named voters.
@@ -155,23 +155,23 @@ func (r *recovery) survivors(voters []coterie.NodeID) (next Membership, err erro
 	for _, v := range voters {
 		i := slices.IndexFunc(known, func(m Member) bool { return m.ID == v })
 		switch {
-		case i < 0 && v == r.cfg.ID:
+		case i < 0 && v == r.state.cfg.ID:
 			return next, fmt.Errorf("%w: %s is no member; stop it, and recover on another node", ErrInvalidChange, v)
 		case i < 0:
 			return next, fmt.Errorf("%w: %s does not know %s as a member; if %[3]s was added lately, recover on %[3]s; "+
-				"if it was removed, leave it out", ErrInvalidChange, r.cfg.ID, v)
+				"if it was removed, leave it out", ErrInvalidChange, r.state.cfg.ID, v)
 		}
 		m := known[i]
 		// As a voter, a witness would count for copies of commands that it never had. One lost disk could then lose these writes.
-		if m.Role == Witness || (v == r.cfg.ID && r.witness) {
+		if m.Role == Witness || (v == r.state.cfg.ID && r.state.witness) {
 			return next, errWitness(v)
 		}
 		m.Role = Voter
 		next.Members = append(next.Members, m)
 	}
 	sortMembers(next.Members)
-	if !next.has(r.cfg.ID) {
-		return next, fmt.Errorf("%w: the node itself, %s, is not among the voters", ErrInvalidChange, r.cfg.ID)
+	if !next.has(r.state.cfg.ID) {
+		return next, fmt.Errorf("%w: the node itself, %s, is not among the voters", ErrInvalidChange, r.state.cfg.ID)
 	}
 	if err := next.System().Err(); err != nil {
 		return next, fmt.Errorf("%w: %w", ErrInvalidChange, err)
@@ -199,7 +199,7 @@ func (c *Core) proceedRecovery() {
 		r.beginSecondStep()
 		obstacle = r.obstacle(c.server.support())
 	}
-	if obstacle == nil || c.now >= r.pace.Deadline() {
+	if obstacle == nil || c.state.now >= r.pace.Deadline() {
 		c.endRecovery(obstacle)
 		return
 	}
@@ -207,7 +207,7 @@ func (c *Core) proceedRecovery() {
 }
 
 func (c *Core) endRecovery(err error) {
-	c.finish(c.recovery.id, err)
+	c.state.finish(c.recovery.id, err)
 	c.recovery = nil
 }
 
@@ -216,17 +216,17 @@ func (c *Core) forceMembers() {
 	r := c.recovery
 	r.renameCluster()
 	// A term that no lost node has reached, so that none of its entries is taken for an entry of the new cluster.
-	c.server.becomeFollower(c.term+recoveryTerms, "")
+	c.server.becomeFollower(c.state.term+recoveryTerms, "")
 	entries := r.firstEntries()
-	record := message{kind: kindAppend, term: c.term, prevIndex: c.log.last(), prevTerm: c.log.lastTerm(), count: len(entries)}
+	record := message{kind: kindAppend, term: c.state.term, prevIndex: c.state.log.last(), prevTerm: c.state.log.lastTerm(), count: len(entries)}
 	c.server.net.stamp(&record)
 	for _, e := range entries {
-		record.body = appendEntry(record.body, &e, c.term)
-		c.appendOwn(e)
+		record.body = appendEntry(record.body, &e, c.state.term)
+		c.state.appendOwn(e)
 	}
-	c.noteConfiguration(c.log.last())
+	c.state.noteConfiguration(c.state.log.last())
 	c.server.useNewestMembers()
-	c.saveEntries(record.encode(nil), c.log.last())
+	c.state.saveEntries(record.encode(nil), c.state.log.last())
 	c.server.timer.dropPromise()
 	for _, s := range r.others {
 		r.sendIdentity(s)
@@ -239,8 +239,8 @@ func (r *recovery) due() instant { return min(r.pace.Due(), r.pace.Deadline()) }
 func (r *recovery) beginSecondStep() {
 	r.bystanders = nil
 	r.decided = true
-	r.pace.BeginStep(r.now)
-	r.pace.AskNow(r.now)
+	r.pace.BeginStep(r.state.now)
+	r.pace.AskNow(r.state.now)
 }
 
 // repeats reports whether an earlier call has made these voters a cluster, and the cluster has a leader. The call changes nothing then.
@@ -249,7 +249,7 @@ func (r *recovery) repeats(s support) bool {
 	sinceStart := r.ident.parting != nil
 	// A single voter that has restarted may run on a copy of its folder. With the old identity, the copy could mix with the original.
 	beforeStart := r.ident.folder.former != 0 && len(r.next.Members) > 1
-	return works && (sinceStart || beforeStart) && slices.Equal(r.conf.Voters(), r.next.Voters())
+	return works && (sinceStart || beforeStart) && slices.Equal(r.state.conf.Voters(), r.next.Voters())
 }
 
 // obstacle returns why the present step of a recovery cannot end yet.
@@ -261,7 +261,7 @@ func (r *recovery) obstacle(s support) error {
 	absent, busyToo := r.silentAndBusy(r.bystanders)
 	busy = append(busy, busyToo...)
 	// This node may have started just now, or its group was quiet. The grace ends before the deadline.
-	inGrace := r.now < r.pace.After(recoveryGrace)
+	inGrace := r.state.now < r.pace.After(recoveryGrace)
 	absentMatter := len(absent) > 0 && !r.namesMajority()
 	switch {
 	case r.decided && len(silent) > 0:
@@ -280,7 +280,7 @@ func (r *recovery) obstacle(s support) error {
 	case s == leadsAlone, s == unconfirmed: // the busy members follow this node
 		return nil
 	case r.timer.hasLeader():
-		return fmt.Errorf("%w: the cluster has a leader, %s; if it cannot commit, recover on that node", ErrBusy, r.leader)
+		return fmt.Errorf("%w: the cluster has a leader, %s; if it cannot commit, recover on that node", ErrBusy, r.state.leader)
 	case len(busy) > 0:
 		return fmt.Errorf("%w: %v have a leader, recover too, or run an earlier release and have newer entries", ErrBusy, busy)
 	}
@@ -291,8 +291,8 @@ func (r *recovery) obstacle(s support) error {
 // nor a committed entry that the survey of the named voters would miss.
 // Otherwise the recovery must wait for them, or it could make a second cluster or drop that entry.
 func (r *recovery) namesMajority() bool {
-	self := newSurvivor(r.cfg.ID)
-	self.Hear(r.now, part.SurveyAnswer{Lost: r.ident.folder.lost != 0 || r.ident.empty()})
+	self := newSurvivor(r.state.cfg.ID)
+	self.Hear(r.state.now, part.SurveyAnswer{Lost: r.ident.folder.lost != 0 || r.ident.empty()})
 	return r.isMajority(append(slices.Clone(r.others), self))
 }
 
@@ -309,7 +309,7 @@ func (r *recovery) checkDisks(repeated bool) error {
 			ErrInvalidChange, lost)
 	}
 	if id := r.admission.bootstrap.blocker(); id != "" && !repeated {
-		return fmt.Errorf("%w: %s has an empty folder, but %s belongs to a cluster; recover on %[3]s", ErrInvalidChange, r.cfg.ID, id)
+		return fmt.Errorf("%w: %s has an empty folder, but %s belongs to a cluster; recover on %[3]s", ErrInvalidChange, r.state.cfg.ID, id)
 	}
 	return nil
 }
@@ -318,13 +318,13 @@ func (r *recovery) checkDisks(repeated bool) error {
 // configuration may lead. Without the gap, the cluster could repeat a revision or a fencing token that the lost nodes have given out.
 func (r *recovery) firstEntries() (entries []consensus.Entry) {
 	switch {
-	case !r.cfg.driven || r.cfg.gap == nil:
+	case !r.state.cfg.driven || r.state.cfg.gap == nil:
 	case r.allKnowGap():
-		entries = append(entries, consensus.Entry{Term: r.term, Command: r.cfg.gap})
+		entries = append(entries, consensus.Entry{Term: r.state.term, Command: r.state.cfg.gap})
 	default:
-		r.out.Emit(replica.Warning{Text: "raft: a voter of the recovery runs an earlier release, so revisions and fencing tokens may repeat"})
+		r.state.out.Emit(replica.Warning{Text: "raft: a voter of the recovery runs an earlier release, so revisions and fencing tokens may repeat"})
 	}
-	return append(entries, consensus.Entry{Term: r.term, Internal: true, Command: encodeMembership(r.next)})
+	return append(entries, consensus.Entry{Term: r.state.term, Internal: true, Command: encodeMembership(r.next)})
 }
 
 // renameCluster draws a new identity, unless one of the voters does not know identities yet.
@@ -334,14 +334,14 @@ func (r *recovery) renameCluster() {
 	if slices.ContainsFunc(r.next.Members, r.admission.mayRunRelease1) {
 		return
 	}
-	r.next.Identity = uint64(greeting.Draw(&r.rand))
+	r.next.Identity = uint64(greeting.Draw(&r.state.rand))
 	r.ident.endLoss() // there is no better copy any more
 	r.admission.takeIdentity(r.next.Identity)
 }
 
 // sendIdentity gives the new identity to a voter of the former cluster. The caller must have compared the logs, see renamedBy.
 func (r *recovery) sendIdentity(s survivor) {
-	if r.inFormerCluster(s) && r.conf.Identity == r.ident.group() {
-		r.net.sendAs(uint64(s.Group), s.ID, &message{kind: kindIntroduce, term: r.term, members: r.conf.Membership})
+	if r.inFormerCluster(s) && r.state.conf.Identity == r.ident.group() {
+		r.net.sendAs(uint64(s.Group), s.ID, &message{kind: kindIntroduce, term: r.state.term, members: r.state.conf.Membership})
 	}
 }

@@ -39,7 +39,7 @@ func (g *group) commit(command string) {
 	g.t.Helper()
 	g.advance(3 * testTimeout)
 	for _, id := range g.ids {
-		if m := g.nodes[id]; m.role == Leader && !g.cut[id] {
+		if m := g.nodes[id]; m.state.role == Leader && !g.cut[id] {
 			m.propose(uint64(g.sent), command)
 			g.advance(testTimeout)
 			require.Contains(g.t, m.applied, command)
@@ -86,7 +86,7 @@ func TestRecoveredClusterGrows(t *testing.T) {
 		b.crash()
 		a.Reconfigure(g.now, 2, Change{Set: []Member{{ID: "b"}}})
 		g.lose = func(mail) bool {
-			require.True(t, b.committed == 0 || b.admission.ident.group() == a.admission.ident.group(), "another cluster could continue these data")
+			require.True(t, b.state.committed == 0 || b.admission.ident.group() == a.admission.ident.group(), "another cluster could continue these data")
 			return false
 		}
 		require.NoError(t, a.await(2))
@@ -98,12 +98,12 @@ func TestRecoveredClusterGrows(t *testing.T) {
 func TestRecoveryNamesASilentVoter(t *testing.T) {
 	g, a, _ := bereft(t)
 	g.advance(3 * testTimeout)
-	former, last := a.admission.ident.group(), a.log.last()
+	former, last := a.admission.ident.group(), a.state.log.last()
 	err := a.recover(1, "a", "b", "c")
 	require.ErrorIs(t, err, coterie.ErrNoQuorum)
 	require.ErrorContains(t, err, "[c] do not answer")
 	require.Equal(t, former, a.admission.ident.group())
-	require.Equal(t, last, a.log.last())
+	require.Equal(t, last, a.state.log.last())
 }
 
 // TestRecoveryRefusesADeposedLeader: a has the longest log, but b has a write that a lacks. After a restart b does not even know
@@ -119,7 +119,7 @@ func TestRecoveryRefusesADeposedLeader(t *testing.T) {
 	g.cut = map[coterie.NodeID]bool{"c": true, "d": true, "e": true}
 	b.crash()
 	g.advance(3 * testTimeout)
-	require.Greater(t, a.log.last(), b.log.last())
+	require.Greater(t, a.state.log.last(), b.state.log.last())
 	err := a.recover(1, "a", "b")
 	require.ErrorIs(t, err, ErrInvalidChange)
 	require.ErrorContains(t, err, "recover on b")
@@ -132,9 +132,9 @@ func TestRecoveryRefusesADeposedLeader(t *testing.T) {
 func TestRecoveryComparesCommittedEntries(t *testing.T) {
 	_, a, _ := bereft(t)
 	a.recovery = &recovery{state: a.state}
-	last := a.log.last()
-	require.NoError(t, a.recovery.covers(position{index: last, term: a.term}, "b", &message{kind: kindSurveyReply, lastIndex: last, lastTerm: a.term, commit: last, commitTerm: a.term}))
-	require.ErrorContains(t, a.recovery.covers(position{index: last, term: a.term}, "b", &message{kind: kindSurveyReply, lastIndex: last, lastTerm: a.term - 1, commit: last, commitTerm: a.term - 1}), "b has committed")
+	last := a.state.log.last()
+	require.NoError(t, a.recovery.covers(position{index: last, term: a.state.term}, "b", &message{kind: kindSurveyReply, lastIndex: last, lastTerm: a.state.term, commit: last, commitTerm: a.state.term}))
+	require.ErrorContains(t, a.recovery.covers(position{index: last, term: a.state.term}, "b", &message{kind: kindSurveyReply, lastIndex: last, lastTerm: a.state.term - 1, commit: last, commitTerm: a.state.term - 1}), "b has committed")
 }
 
 func TestRecoveryWithEmptyVoters(t *testing.T) {
@@ -260,7 +260,7 @@ func TestRecoveryAsksAMemberThatItWasRemoving(t *testing.T) {
 	g.cut["a"] = true
 	a.removeInOneStep("b")
 	g.advance(2 * testTimeout)
-	require.False(t, a.conf.has("b"))
+	require.False(t, a.state.conf.has("b"))
 	g.commit("y")
 	g.cut = map[coterie.NodeID]bool{"c": true, "d": true, "e": true}
 	g.advance(3 * testTimeout)
@@ -337,7 +337,7 @@ func TestRecoveryRefusesTheDiskOfAFormerWitness(t *testing.T) {
 	}
 	g.cut["b"] = true
 	g.advance(3 * testTimeout)
-	require.True(t, w.witness)
+	require.True(t, w.state.witness)
 	require.ErrorContains(t, a.recover(3, "a", "c"), "c is no member that holds data")
 }
 
@@ -394,7 +394,7 @@ func TestNodeRecoversThoughItsRemovalIsInItsLog(t *testing.T) {
 	g.cut["b"], g.cut["c"] = true, true
 	a.removeInOneStep("a")
 	g.advance(2 * testTimeout)
-	require.False(t, a.conf.has("a"))
+	require.False(t, a.state.conf.has("a"))
 	require.NoError(t, a.recover(2, "a"))
 	g.commit("y")
 }

@@ -17,10 +17,10 @@ import (
 // read its journal any more. But only formatModern names the cluster and marks a lost disk. Without it two histories could mix,
 // or a wiped disk could help a deposed leader to commit.
 func (id *identity) modern() bool {
-	if id.group() != 0 || id.conf.Identity != 0 || id.folder.lost != 0 {
+	if id.group() != 0 || id.state.conf.Identity != 0 || id.folder.lost != 0 {
 		return true
 	}
-	return id.log.last() == 0 && !id.legacy
+	return id.state.log.last() == 0 && !id.legacy
 }
 
 func (id *identity) setLegacy(legacy bool) { id.legacy = legacy }
@@ -28,7 +28,7 @@ func (id *identity) setLegacy(legacy bool) { id.legacy = legacy }
 // copyFormat lets a node with an empty log use the format of a leader or candidate.
 // Otherwise a new member of a cluster of release 1 could not go back, see modern.
 func (a *admission) copyFormat(from coterie.NodeID, m *message) {
-	if a.conf.Identity == 0 && from != a.cfg.ID {
+	if a.state.conf.Identity == 0 && from != a.state.cfg.ID {
 		a.ident.setLegacy(!m.modern)
 		a.reportVersions()
 	}
@@ -43,11 +43,11 @@ func (id *identity) showsRelease1Data(answer *message) bool { return !answer.mod
 // Suppose that b greets, and then goes back to release 1, which says nothing. It could not read that entry. So the leader asks
 // all members a second time.
 func (a *admission) firstIdentity() *Membership {
-	if a.conf.Identity != 0 || !a.peers.All(greeting.Version) {
+	if a.state.conf.Identity != 0 || !a.peers.All(greeting.Version) {
 		return nil
 	}
-	if a.renewedIn != a.term {
-		a.renewedIn = a.term
+	if a.renewedIn != a.state.term {
+		a.renewedIn = a.state.term
 		a.peers.Renew()
 		return nil
 	}
@@ -57,7 +57,7 @@ func (a *admission) firstIdentity() *Membership {
 // mayRunRelease1 reports whether a member may be unable to read an identity. See modern for the consequence.
 // A needless true would leave a recovery without a new identity, so a lost node that returns could bring a second history.
 func (a *admission) mayRunRelease1(m Member) bool {
-	if m.ID == a.cfg.ID || a.ident.group() != 0 || a.conf.Identity != 0 {
+	if m.ID == a.state.cfg.ID || a.ident.group() != 0 || a.state.conf.Identity != 0 {
 		return false
 	}
 	g, _ := a.peers.Find(m.ID)

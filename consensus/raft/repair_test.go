@@ -44,7 +44,7 @@ func TestRepairTakesOneRoundATerm(t *testing.T) {
 			g.heartbeat("a")
 			g.heartbeat("a")
 			require.Equal(t, logTerms(a.Core), logTerms(g.nodes["b"].Core))
-			require.LessOrEqual(t, a.metrics.Refusals, tc.most)
+			require.LessOrEqual(t, a.state.metrics.Refusals, tc.most)
 		})
 	}
 }
@@ -57,10 +57,10 @@ func TestLateRefusalOfAPreVoteIsForgotten(t *testing.T) {
 	g.now = g.now.Add(5 * testTimeout)
 	a.Tick(g.now)
 	a.ready()
-	require.Equal(t, PreCandidate, a.role)
-	refused := message{kind: kindVoteReply, term: a.term, pre: true, refused: true, modern: true}
-	granted := message{kind: kindVoteReply, term: a.term + 1, pre: true}
+	require.Equal(t, PreCandidate, a.state.role)
+	refused := message{kind: kindVoteReply, term: a.state.term, pre: true, refused: true, modern: true}
+	granted := message{kind: kindVoteReply, term: a.state.term + 1, pre: true}
 	require.NoError(t, a.Step(g.now, "c", refused.encode(nil)))
 	require.NoError(t, a.Step(g.now, "c", granted.encode(nil)))
-	require.Equal(t, Candidate, a.role)
+	require.Equal(t, Candidate, a.state.role)
 }

@@ -12,7 +12,7 @@ import (
 // replicator is the sender of AppendEntries. It encodes each run of entries once, for the journal and for all peers.
 // It sends no entry after saved, so the entries after saved exist nowhere else.
 type replicator struct {
-	*state
+	state     *state
 	net       *messenger
 	outer     questions
 	mode      *quietMode
@@ -33,7 +33,7 @@ type batch struct {
 }
 
 // hasNew reports whether the log has entries without a record. See saveNew for the loss of an entry that counts without one.
-func (r *replicator) hasNew() bool { return r.saved < r.log.last() }
+func (r *replicator) hasNew() bool { return r.saved < r.state.log.last() }
 
 // someLag reports whether some peer would be sent entries now.
 func (r *replicator) someLag() bool {
@@ -73,16 +73,16 @@ func (r *replicator) saveNew() {
 		return
 	}
 	for r.hasNew() {
-		b := r.encode(&r.log, r.saved, false, math.MaxInt)
-		r.saveEntries(b.payload[greeting.EnvelopeBytes:], b.last)
+		b := r.encode(&r.state.log, r.saved, false, math.MaxInt)
+		r.state.saveEntries(b.payload[greeting.EnvelopeBytes:], b.last)
 		r.adopt(&b)
 		r.saved = b.last
 	}
-	if r.cfg.driven {
-		r.out.Emit(replica.Copied{})
+	if r.state.cfg.driven {
+		r.state.out.Emit(replica.Copied{})
 	}
-	own := message{kind: kindAppendReply, term: r.term, matchIndex: r.saved, round: r.peers.round, configIndex: r.conf.index}
-	r.net.send(r.cfg.ID, &own)
+	own := message{kind: kindAppendReply, term: r.state.term, matchIndex: r.saved, round: r.peers.round, configIndex: r.state.conf.index}
+	r.net.send(r.state.cfg.ID, &own)
 }
 
 // adopt makes the new entries of an append take their commands from its bytes, as the entries of a follower do. The log then holds
@@ -92,12 +92,12 @@ func (r *replicator) saveNew() {
 func (r *replicator) adopt(b *batch) {
 	end := len(b.payload)
 	for index := b.last; index > b.prev; index-- {
-		e := r.log.at(index)
+		e := r.state.log.at(index)
 		n := len(e.Command)
 		if n > 0 {
 			e.Command = b.payload[end-n : end : end]
 		}
-		end -= entryLen(e, n, r.term)
+		end -= entryLen(e, n, r.state.term)
 	}
 }
 
@@ -110,13 +110,13 @@ func (r *replicator) maySend(p *peer) bool {
 	case p.mode == probing:
 		return !p.probeSent
 	}
-	return p.inflight.open(r.cfg.MaxInflightMessages, r.cfg.MaxInflightBytes)
+	return p.inflight.open(r.state.cfg.MaxInflightMessages, r.state.cfg.MaxInflightBytes)
 }
 
 // sendEntries is the leader's rule of figure 2 for a peer that lags: it gets the entries from nextIndex on. They promise nothing
 // about this node's disk, so they leave before they are durable here (thesis §10.2.1).
 func (r *replicator) sendEntries(p *peer) {
-	if p.next < r.conf.index && p.inflight.empty() {
+	if p.next < r.state.conf.index && p.inflight.empty() {
 		r.introduce(p) // the entries that come now may hold addresses that the members have left
 	}
 	for r.maySend(p) {
@@ -131,7 +131,7 @@ func (r *replicator) sendEntries(p *peer) {
 		b := r.encode(log, p.next-1, p.getsNoCommands(), r.snapshots.pieces.Bytes(p.id, math.MaxInt))
 		early := p.next > 1 || !r.outer.syncsFirstEntry()
 		r.net.sendAppend(p.id, b.payload, early)
-		p.sentEntries(&b, r.committed)
+		p.sentEntries(&b, r.state.committed)
 	}
 }
 
@@ -146,16 +146,16 @@ func (r *replicator) sendHeartbeat(p *peer) {
 	if p.match == 0 || p.presence.silent { // its disk can have been wiped since it answered, and its config file can be old
 		r.introduce(p)
 	}
-	p.sentHeartbeat(min(r.committed, prev))
+	p.sentHeartbeat(min(r.state.committed, prev))
 	r.net.sendAppend(p.id, r.encodeHeartbeat(prev), true)
 }
 
 // introduce sends the members and their addresses to a peer that has not answered in this term. The peer may have
 // joined with an empty log, or its log may not name this leader. It could not answer then.
 func (r *replicator) introduce(p *peer) {
-	if slices.ContainsFunc(r.conf.Members, func(m Member) bool { return m.Address != "" }) {
+	if slices.ContainsFunc(r.state.conf.Members, func(m Member) bool { return m.Address != "" }) {
 		// The appends leave early too, and must not overtake it.
-		r.net.sendEarly(p.id, &message{kind: kindIntroduce, term: r.term, members: r.conf.Membership})
+		r.net.sendEarly(p.id, &message{kind: kindIntroduce, term: r.state.term, members: r.state.conf.Membership})
 	}
 }
 
@@ -164,9 +164,9 @@ func (r *replicator) handleRefusal(p *peer, m *message) {
 	if !p.awaitsRefusal(m.refusedIndex) {
 		return
 	}
-	r.metrics.Refusals++
+	r.state.metrics.Refusals++
 	if m.agreeIndex == 0 && p.match == 0 && !p.seat.witness { // it would replay the whole log
-		p.setFloor(r.witnessedUntil(p.id, r.spool.start()))
+		p.setFloor(r.state.witnessedUntil(p.id, r.spool.start()))
 	}
 	// An entry cannot agree if its term is later than the term of the follower's entry at the hint.
 	agree := min(m.agreeIndex, m.refusedIndex-1)
@@ -175,7 +175,7 @@ func (r *replicator) handleRefusal(p *peer, m *message) {
 	}
 	p.probe(max(agree, p.match) + 1)
 	// A follower whose state machine is slow refuses again and again.
-	p.inflight.narrow(r.snapshots.pieces.Bytes(p.id, r.cfg.MaxMessageBytes))
+	p.inflight.narrow(r.snapshots.pieces.Bytes(p.id, r.state.cfg.MaxMessageBytes))
 }
 
 // updateFlow decides how the leader sends to a peer that has accepted an append, and measures how far the peer is behind.
@@ -195,8 +195,8 @@ func (r *replicator) updateFlow(p *peer, m *message) {
 // header returns an AppendEntries without its entries.
 func (r *replicator) header(prev uint64) message {
 	m := message{
-		kind: kindAppend, term: r.term, prevIndex: prev, commit: r.committed, round: r.peers.round, configIndex: r.conf.index,
-		quiet: r.mode.quiet, leaseless: !r.cfg.LeaseReads,
+		kind: kindAppend, term: r.state.term, prevIndex: prev, commit: r.state.committed, round: r.peers.round, configIndex: r.state.conf.index,
+		quiet: r.mode.quiet, leaseless: !r.state.cfg.LeaseReads,
 	}
 	if prev > 0 {
 		m.prevTerm = r.spool.termOf(prev)
@@ -242,12 +242,12 @@ func (r *replicator) encode(log *entryLog, prev uint64, stripped bool, fit int) 
 			n = 0
 			counted = strippedSize
 		}
-		if last > prev && (bytes+counted > r.cfg.MaxMessageBytes || size+n > fit) {
+		if last > prev && (bytes+counted > r.state.cfg.MaxMessageBytes || size+n > fit) {
 			break
 		}
 		last++
 		bytes += counted
-		size += entryLen(e, n, r.term)
+		size += entryLen(e, n, r.state.term)
 	}
 	m := r.header(prev)
 	m.count = int(last - prev)
@@ -257,10 +257,10 @@ func (r *replicator) encode(log *entryLog, prev uint64, stripped bool, fit int) 
 		for i := range entries {
 			// A witness needs the configurations. Without them it would not know that it lacks commands, see getsNoCommands.
 			if stripped && !entries[i].Internal {
-				payload = appendEntry(payload, &consensus.Entry{Term: entries[i].Term}, r.term)
+				payload = appendEntry(payload, &consensus.Entry{Term: entries[i].Term}, r.state.term)
 				continue
 			}
-			payload = appendEntry(payload, &entries[i], r.term)
+			payload = appendEntry(payload, &entries[i], r.state.term)
 		}
 	}
 	b := batch{prev, last, bytes, stripped, payload}

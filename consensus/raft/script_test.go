@@ -59,7 +59,7 @@ func (m *member) change(change Change) {
 // removeInOneStep appends a removal without a joint configuration, as a leader of release 4 does.
 func (m *member) removeInOneStep(id coterie.NodeID) {
 	m.g.t.Helper()
-	next, err := Change{Remove: []coterie.NodeID{id}}.apply(m.conf.Membership)
+	next, err := Change{Remove: []coterie.NodeID{id}}.apply(m.state.conf.Membership)
 	require.NoError(m.g.t, err)
 	m.server.appendMembers(&next)
 	m.ready()

@@ -12,7 +12,7 @@ import (
 
 // snapshotSender is the sender of InstallSnapshot (§7). It releases no snapshot while a peer is getting it.
 type snapshotSender struct {
-	*state
+	state    *state
 	net      *messenger
 	peers    *tracker
 	spool    *spooledLog
@@ -47,10 +47,10 @@ func (p *peer) snapshotOffset() int64 {
 
 // begin sends a peer the snapshot, because entries that it needs are gone.
 func (s *snapshotSender) begin(p *peer) {
-	b := s.base
+	b := s.state.base
 	if p.seat.witness { // any other member would lose its state, see witnessBase
 		var listed bool
-		b, listed = s.witnessBase(p.id)
+		b, listed = s.state.witnessBase(p.id)
 		if !listed {
 			return // it would not know itself; the next heartbeat tries again
 		}
@@ -61,7 +61,7 @@ func (s *snapshotSender) begin(p *peer) {
 	}
 	p.beginTransfer(b)
 	if !replica.IsStub(b.snapshot.Name) {
-		s.metrics.SnapshotsSent++
+		s.state.metrics.SnapshotsSent++
 	}
 	s.push(p)
 	if b.snapshot.Size == 0 {
@@ -72,7 +72,7 @@ func (s *snapshotSender) begin(p *peer) {
 // push sends the snapshot from its first piece on. The answer of a peer that has more moves the transfer forward.
 func (s *snapshotSender) push(p *peer) {
 	file := snap.File(p.transfer.base.snapshot)
-	push := s.pieces.Begin(s.now, p.id, file, s.cfg.SnapshotChunkBytes, s.cfg.MaxInflightBytes, s.cfg.ElectionTimeout/2)
+	push := s.pieces.Begin(s.state.now, p.id, file, s.state.cfg.SnapshotChunkBytes, s.state.cfg.MaxInflightBytes, s.state.cfg.ElectionTimeout/2)
 	p.transfer.restart(push)
 	s.readChunks(p)
 }
@@ -94,8 +94,8 @@ func (s *snapshotSender) readChunks(p *peer) {
 	if replica.IsStub(p.transfer.base.snapshot.Name) && s.peers.absent(p) {
 		return
 	}
-	for _, piece := range s.pieces.Next(s.now, &p.transfer.Push) {
-		s.out.Emit(consensus.ReadChunk{ID: piece.ID, Name: piece.File.Name, Offset: piece.Offset, Limit: piece.Length})
+	for _, piece := range s.pieces.Next(s.state.now, &p.transfer.Push) {
+		s.state.out.Emit(consensus.ReadChunk{ID: piece.ID, Name: piece.File.Name, Offset: piece.Offset, Limit: piece.Length})
 	}
 }
 
@@ -121,16 +121,16 @@ func (s *snapshotSender) chunkRead(piece snap.Piece, data []byte, err error) {
 	if err != nil || len(data) == 0 {
 		// The file is gone or broken. The next heartbeat probes the peer again, and then it gets the newest snapshot.
 		if !replica.IsStub(piece.File.Name) {
-			s.metrics.ChunkErrors++
+			s.state.metrics.ChunkErrors++
 		}
-		if piece.File.Name == s.base.snapshot.Name {
+		if piece.File.Name == s.state.base.snapshot.Name {
 			s.schedule.replaceDamaged()
 		}
 		s.end(p)
 		p.pause()
 		return
 	}
-	wanted := p.transfer.Sent(s.now, piece.Offset)
+	wanted := p.transfer.Sent(s.state.now, piece.Offset)
 	if wanted {
 		s.sendChunk(p, piece.Offset, data)
 	}
@@ -156,9 +156,9 @@ func (c *Core) TooLarge(now time.Time, to coterie.NodeID, bytes int) (shorter bo
 
 func (s *snapshotSender) sendChunk(p *peer, offset int64, data []byte) {
 	t := p.transfer
-	t.markSent(s.now)
+	t.markSent(s.state.now)
 	s.net.sendChunk(p.id, &message{
-		kind: kindSnapshot, term: s.term, snapIndex: t.base.index, snapTerm: t.base.term, configIndex: s.conf.index,
+		kind: kindSnapshot, term: s.state.term, snapIndex: t.base.index, snapTerm: t.base.term, configIndex: s.state.conf.index,
 		members: t.base.members, snap: t.base.snapshot, offset: uint64(offset), chunk: data,
 	})
 }
@@ -194,8 +194,8 @@ func (s *snapshotSender) refresh(p *peer) {
 	}
 	t := p.transfer
 	switch {
-	case t == nil || s.now-max(t.sentAt, t.Heard()) < s.cfg.ElectionTimeout/2:
-	case t.Offset() == 0 && t.base.index < s.base.index:
+	case t == nil || s.state.now-max(t.sentAt, t.Heard()) < s.state.cfg.ElectionTimeout/2:
+	case t.Offset() == 0 && t.base.index < s.state.base.index:
 		s.end(p)
 	case t.base.snapshot.Size == 0 || replica.IsStub(t.base.snapshot.Name):
 		s.sendChunk(p, 0, nil)
@@ -208,9 +208,9 @@ func (s *snapshotSender) handleReply(from coterie.NodeID, m *message) {
 	if p == nil || p.mode != installing || p.seat.predates(m) || m.snapIndex != p.transfer.base.index {
 		return
 	}
-	p.presence.hear(s.now)
+	p.presence.hear(s.state.now)
 	if m.offset <= uint64(p.transfer.base.snapshot.Size) {
-		p.transfer.Arrived(s.now, int64(m.offset))
+		p.transfer.Arrived(s.state.now, int64(m.offset))
 		s.readChunks(p)
 	}
 }
@@ -231,11 +231,11 @@ func (s *snapshotSender) abandon(p *peer) {
 
 // retire releases a superseded snapshot as soon as no peer is getting it.
 func (s *snapshotSender) retire(name string) {
-	if s.superseded(name) && slices.ContainsFunc(s.peers.all, func(p *peer) bool { return p.sends(name) }) {
+	if s.state.superseded(name) && slices.ContainsFunc(s.peers.all, func(p *peer) bool { return p.sends(name) }) {
 		s.retired = append(s.retired, name)
 		return
 	}
-	s.releaseSnapshot(name)
+	s.state.releaseSnapshot(name)
 }
 
 // release retires a snapshot for good if it was kept only for a transfer that is over.
@@ -249,6 +249,6 @@ func (s *snapshotSender) release(name string) {
 // releaseAll is for a leader that resigns.
 func (s *snapshotSender) releaseAll() {
 	for _, name := range s.retired {
-		s.releaseSnapshot(name)
+		s.state.releaseSnapshot(name)
 	}
 }

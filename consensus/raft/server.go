@@ -13,7 +13,7 @@ import (
 //
 // The methods of server are the rules of figure 2, and the steps that concern several parts. No part calls the server.
 type server struct {
-	*state
+	state *state
 	outer outerLayer
 	net   messenger
 	trace tracer
@@ -85,11 +85,11 @@ func (s *server) assemble(st *state, outer outerLayer, seed uint64, durable bool
 // restore sets the volatile state after the replay. promised is the election time-out of the previous incarnation.
 func (s *server) restore(promised time.Duration) {
 	// If the node went on, its state would lack the writes in the gap.
-	if s.log.start > s.base.index {
+	if s.state.log.start > s.state.base.index {
 		panic("raft: the journal lacks the entries between the snapshot and the log")
 	}
 	s.timer.keepFormerPromise(promised)
-	s.resumeAtBase()
+	s.state.resumeAtBase()
 	s.rebased()
 	s.ask.restart()
 	s.trace.event(TraceInit)
@@ -115,7 +115,7 @@ func (s *server) step(from coterie.NodeID, m *message, payload []byte) {
 	case kindTimeoutNow: // the end of a leadership transfer (thesis §3.10)
 		// The voters of a forced election ignore their promises. Unless the leader has asked for it, its lease could give stale reads.
 		// A witness or a lost disk would lead without acknowledged writes.
-		if from == s.leader && s.lead == nil && s.mayLead {
+		if from == s.state.leader && s.lead == nil && s.state.mayLead {
 			s.becomeCandidate(true)
 		}
 	case kindRead:
@@ -134,18 +134,18 @@ func (s *server) check(from coterie.NodeID, m *message) error {
 		return m.wrong("is a record, not a message")
 	case kindAppend, kindSnapshot:
 		switch entry := m.position(); {
-		case from == s.cfg.ID:
+		case from == s.state.cfg.ID:
 			return m.wrong("from the node itself")
 		case m.term == 0:
 			return m.wrong("of term 0")
 		case entry.index == 0 && entry.term != 0:
 			return m.wrong("names a term of entry 0")
-		case m.term == s.term && s.role == Leader:
+		case m.term == s.state.term && s.state.role == Leader:
 			// Two leaders of one term can have different entries with the same index and term. The replicas would diverge unnoticed.
 			return m.wrong("from a second leader of the term")
 		}
 	case kindVote, kindVerifyMatch, kindDiskRestored:
-		if from == s.cfg.ID {
+		if from == s.state.cfg.ID {
 			return m.wrong("from the node itself")
 		}
 	default:
@@ -158,8 +158,8 @@ func (s *server) check(from coterie.NodeID, m *message) error {
 			return err
 		}
 	}
-	m.body = s.kept.own(s.now, m.body)
-	m.entries = s.log.room(m.count)
+	m.body = s.kept.own(s.state.now, m.body)
+	m.entries = s.state.log.room(m.count)
 	return m.readEntries(m.entries)
 }
 
@@ -169,12 +169,12 @@ func (s *server) check(from coterie.NodeID, m *message) error {
 // Suppose that a led term 1, and b has committed entry 7 with c in term 2. If c took a late append of a, it would replace entry 7.
 func (s *server) compareTerms(from coterie.NodeID, m *message) bool {
 	switch {
-	case m.term == s.term, m.outsideTerms():
+	case m.term == s.state.term, m.outsideTerms():
 		return true
-	case m.term > s.term && m.kind == kindVote && s.timer.forbidsVote(m):
-		s.metrics.VotesIgnored++
+	case m.term > s.state.term && m.kind == kindVote && s.timer.forbidsVote(m):
+		s.state.metrics.VotesIgnored++
 		return false
-	case m.term > s.term:
+	case m.term > s.state.term:
 		leader := coterie.NodeID("")
 		if m.kind.carriesLog() {
 			leader = from
@@ -186,9 +186,9 @@ func (s *server) compareTerms(from coterie.NodeID, m *message) bool {
 	// term. Otherwise a node that campaigned while it was cut off could never rejoin.
 	switch {
 	case m.kind.carriesLog():
-		s.net.send(from, &message{kind: kindAppendReply, term: s.term, refused: true})
+		s.net.send(from, &message{kind: kindAppendReply, term: s.state.term, refused: true})
 	case m.kind == kindVote:
-		s.net.send(from, &message{kind: kindVoteReply, term: s.term, refused: true})
+		s.net.send(from, &message{kind: kindVoteReply, term: s.state.term, refused: true})
 	}
 	return m.kind == kindRead // the answer to a read does not depend on the term of the asker
 }
@@ -213,7 +213,7 @@ func (s *server) tick() (heartbeat bool) {
 	l := s.lead
 	if l == nil {
 		// Figure 2: a follower or a candidate begins an election when its time-out has passed.
-		if s.now >= s.timer.due {
+		if s.state.now >= s.timer.due {
 			s.campaign()
 		}
 		return false
@@ -231,19 +231,19 @@ func (s *server) tick() (heartbeat bool) {
 func (s *server) propose(id uint64, command []byte) {
 	switch {
 	case s.follow.removed():
-		s.reject(id, ErrRemoved)
+		s.state.reject(id, ErrRemoved)
 	case s.lead == nil: // a follower's own entry would pass for the leader's entry of that index and term, and the replicas would diverge
 		s.noteWork()
-		s.reject(id, s.notLeader())
+		s.state.reject(id, s.state.notLeader())
 	case s.lead.handover.target != "":
-		s.reject(id, &coterie.NotLeaderError{Leader: s.lead.handover.target})
-	case s.apply.full(len(command), s.cfg.MaxPendingBytes):
-		s.reject(id, coterie.ErrOverloaded)
+		s.state.reject(id, &coterie.NotLeaderError{Leader: s.lead.handover.target})
+	case s.state.apply.full(len(command), s.state.cfg.MaxPendingBytes):
+		s.state.reject(id, coterie.ErrOverloaded)
 	default:
-		s.metrics.Proposals++
-		s.appendOwn(consensus.Entry{ID: id, Term: s.term, Command: command})
-		if !s.cfg.driven {
-			s.out.Emit(consensus.Appended{ID: id, Index: s.log.last(), Term: s.term})
+		s.state.metrics.Proposals++
+		s.state.appendOwn(consensus.Entry{ID: id, Term: s.state.term, Command: command})
+		if !s.state.cfg.driven {
+			s.state.out.Emit(consensus.Appended{ID: id, Index: s.state.log.last(), Term: s.state.term})
 		}
 	}
 }
@@ -259,8 +259,8 @@ func (s *server) flush() {
 	s.ask.flush()
 	// Figure 2: the term and the vote are durable before an answer leaves. The host sends only after the sync.
 	// Suppose that b votes for a, and restarts without a record of it. Then b could elect c in the same term.
-	if s.unsaved {
-		s.saveState()
+	if s.state.unsaved {
+		s.state.saveState()
 	}
 	s.emitCommitted()
 }

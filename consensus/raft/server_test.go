@@ -56,7 +56,7 @@ func serverOf(st *state) *server {
 	s := new(server)
 	s.assemble(st, noMistakes{}, 1, false)
 	s.restore(0)
-	s.becomeFollower(s.term, "")
+	s.becomeFollower(s.state.term, "")
 	return s
 }
 
@@ -66,8 +66,8 @@ func exchange(t require.TestingT, servers ...*server) {
 		busy = false
 		for _, from := range servers {
 			from.flush()
-			for _, e := range from.out.Take().Send {
-				i := slices.IndexFunc(servers, func(s *server) bool { return s.cfg.ID == e.To })
+			for _, e := range from.state.out.Take().Send {
+				i := slices.IndexFunc(servers, func(s *server) bool { return s.state.cfg.ID == e.To })
 				if i < 0 {
 					continue
 				}
@@ -75,9 +75,9 @@ func exchange(t require.TestingT, servers ...*server) {
 				var m message
 				payload := e.Payload[greeting.EnvelopeBytes:]
 				require.NoError(t, m.decode(payload))
-				require.NoError(t, servers[i].check(from.cfg.ID, &m))
-				if servers[i].compareTerms(from.cfg.ID, &m) {
-					servers[i].step(from.cfg.ID, &m, payload)
+				require.NoError(t, servers[i].check(from.state.cfg.ID, &m))
+				if servers[i].compareTerms(from.state.cfg.ID, &m) {
+					servers[i].step(from.state.cfg.ID, &m, payload)
 				}
 			}
 		}
@@ -92,9 +92,9 @@ func TestServersAgreeWithoutTheOuterLayer(t *testing.T) {
 		settle := func(reach ...*server) {
 			exchange(t, reach...)
 			for _, s := range all {
-				for i := uint64(1); i <= s.committed; i++ {
-					decided[i] = cmp.Or(decided[i], s.termAt(i))
-					require.Equal(t, decided[i], s.termAt(i), "entry %d of %s", i, s.cfg.ID)
+				for i := uint64(1); i <= s.state.committed; i++ {
+					decided[i] = cmp.Or(decided[i], s.state.termAt(i))
+					require.Equal(t, decided[i], s.state.termAt(i), "entry %d of %s", i, s.state.cfg.ID)
 				}
 			}
 		}

@@ -376,7 +376,7 @@ func (n *simNode) writeChunk(e consensus.WriteChunk) error {
 // target is the node that a client turns to: mostly one that believes to lead.
 func (s *simCluster) target() *simNode { return s.nodes[s.Target(s.leads)] }
 
-func (s *simCluster) leads(id coterie.NodeID) bool { return s.nodes[id].core.role == Leader }
+func (s *simCluster) leads(id coterie.NodeID) bool { return s.nodes[id].core.state.role == Leader }
 
 func (s *simCluster) write() {
 	s.nextOp++
@@ -457,7 +457,7 @@ func (s *simCluster) bootstrapByFound() {
 	first := voters[s.Rand.IntN(len(voters))]
 	var repeat func()
 	repeat = func() {
-		if !slices.ContainsFunc(s.order, func(n *simNode) bool { return n.core.log.last() > 0 }) {
+		if !slices.ContainsFunc(s.order, func(n *simNode) bool { return n.core.state.log.last() > 0 }) {
 			s.nodes[first].do(func(now time.Time, c *Core) {
 				if err := c.Found(now); err != nil {
 					s.Broken("Found: %v", err)
@@ -520,11 +520,11 @@ func (s *simCluster) disturb() {
 // told from a wiped one.
 func (s *simCluster) formed() bool {
 	for _, foreigner := range s.Nodes()[len(s.IDs):] {
-		if !s.Up(foreigner) || s.Core(foreigner).(*Core).folder.Group == 0 {
+		if !s.Up(foreigner) || s.Core(foreigner).(*Core).state.folder.Group == 0 {
 			return false
 		}
 	}
-	waits := func(c *Core) bool { return c.folder.Group == 0 || c.folder.lost != 0 }
+	waits := func(c *Core) bool { return c.state.folder.Group == 0 || c.state.folder.lost != 0 }
 	first := s.order[:s.o.voters()]
 	return !slices.ContainsFunc(first, func(n *simNode) bool { return waits(n.core) }) &&
 		!slices.ContainsFunc(first, func(n *simNode) bool { return waits(s.stored(n.id)) })
@@ -533,17 +533,17 @@ func (s *simCluster) formed() bool {
 // caughtUp reports whether every member has all that is decided, and the leader counts its disk.
 func (s *simCluster) caughtUp() bool {
 	last := s.inv.decidedThrough()
-	i := slices.IndexFunc(s.order, func(n *simNode) bool { return n.core.role == Leader && n.core.committed == last })
+	i := slices.IndexFunc(s.order, func(n *simNode) bool { return n.core.state.role == Leader && n.core.state.committed == last })
 	if i < 0 {
 		return false
 	}
 	for _, m := range s.inv.members().Members {
 		n := s.nodes[m.ID]
-		if m.Role != Witness && n.core.withholdsAcks() {
+		if m.Role != Witness && n.core.state.withholdsAcks() {
 			continue // the disk of a witness waits for the next snapshot, see Node.Remove
 		}
 		p := s.order[i].core.server.lead.peers.find(m.ID)
-		if p == nil || matchOf(p) < last || n.core.folder.lost != 0 || m.Role != Witness && n.index < last {
+		if p == nil || matchOf(p) < last || n.core.state.folder.lost != 0 || m.Role != Witness && n.index < last {
 			return false
 		}
 	}
@@ -555,7 +555,7 @@ func (s *simCluster) describe() string {
 	for _, n := range s.order {
 		c := n.core
 		text += fmt.Sprintf("\n%s: %v lost %x term %d leader %q vote %q log %d..%d committed %d applied %d base %d members %v @%d",
-			n.id, c.role, c.admission.ident.folder.lost, c.term, c.leader, c.vote, c.log.start, c.log.last(), c.committed, n.index, c.base.index, c.conf.Membership, c.conf.index)
+			n.id, c.state.role, c.admission.ident.folder.lost, c.state.term, c.state.leader, c.state.vote, c.state.log.start, c.state.log.last(), c.state.committed, n.index, c.state.base.index, c.state.conf.Membership, c.state.conf.index)
 		for _, p := range c.Metrics().Peers {
 			text += fmt.Sprintf("\n   %+v", p)
 		}

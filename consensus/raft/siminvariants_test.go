@@ -48,13 +48,13 @@ type seenLog struct {
 
 // sameLog reports whether the log of c still ends with the same index and term.
 func (l *seenLog) sameLog(c *Core) bool {
-	last := c.log.last()
-	return uint64(len(l.terms))-1 == last && l.terms[last] == c.log.lastTerm()
+	last := c.state.log.last()
+	return uint64(len(l.terms))-1 == last && l.terms[last] == c.state.log.lastTerm()
 }
 
 // current reports whether the log, the commit index and the leadership of c are unchanged. Most events change none of them.
 func (l *seenLog) current(c *Core) bool {
-	return l.sameLog(c) && l.committed == c.committed && (c.role == Leader && l.leads == c.term || c.role != Leader && l.leads == 0)
+	return l.sameLog(c) && l.committed == c.state.committed && (c.state.role == Leader && l.leads == c.state.term || c.state.role != Leader && l.leads == 0)
 }
 
 func (v *invariants) init(s *simCluster) {
@@ -100,7 +100,7 @@ func (v *invariants) check() error {
 		return err
 	}
 	for _, n := range v.s.order {
-		if !n.core.clock.started || n.seen.current(n.core) || !v.s.Up(n.id) {
+		if !n.core.state.clock.started || n.seen.current(n.core) || !v.s.Up(n.id) {
 			continue
 		}
 		if err := v.node(n); err != nil {
@@ -112,15 +112,15 @@ func (v *invariants) check() error {
 
 func (v *invariants) node(n *simNode) error {
 	c, l := n.core, &n.seen
-	last := c.log.last()
-	if c.role == Leader {
-		if l.leads == c.term && uint64(len(l.terms))-1 > last {
+	last := c.state.log.last()
+	if c.state.role == Leader {
+		if l.leads == c.state.term && uint64(len(l.terms))-1 > last {
 			return fmt.Errorf("leader append-only: %s's log went from %d back to %d", n.id, len(l.terms)-1, last)
 		}
-		if other, ok := v.leaders[c.term]; !ok {
-			v.leaders[c.term] = n.id
+		if other, ok := v.leaders[c.state.term]; !ok {
+			v.leaders[c.state.term] = n.id
 		} else if other != n.id {
-			return fmt.Errorf("election safety: %s and %s lead term %d", other, n.id, c.term)
+			return fmt.Errorf("election safety: %s and %s lead term %d", other, n.id, c.state.term)
 		}
 	}
 	if !l.sameLog(c) {
@@ -128,16 +128,16 @@ func (v *invariants) node(n *simNode) error {
 			return err
 		}
 	}
-	if c.role == Leader && l.leads != c.term {
-		l.leads = c.term
+	if c.state.role == Leader && l.leads != c.state.term {
+		l.leads = c.state.term
 		if err := v.complete(n, l); err != nil {
 			return err
 		}
-	} else if c.role != Leader {
+	} else if c.state.role != Leader {
 		l.leads = 0
 	}
-	if c.committed != l.committed {
-		l.committed = c.committed
+	if c.state.committed != l.committed {
+		l.committed = c.state.committed
 		return v.commit(n, l)
 	}
 	return nil
@@ -147,27 +147,27 @@ func (v *invariants) node(n *simNode) error {
 // index and term, all before it is the same too.
 func (v *invariants) log(n *simNode, l *seenLog) error {
 	c := n.core
-	last := c.log.last()
+	last := c.state.log.last()
 	same := min(uint64(len(l.terms))-1, last)
-	for same > c.log.start {
-		if term, ok := c.log.term(same); ok && term == l.terms[same] {
+	for same > c.state.log.start {
+		if term, ok := c.state.log.term(same); ok && term == l.terms[same] {
 			break
 		}
 		same--
 	}
-	if same <= c.log.start {
-		same = c.log.start
+	if same <= c.state.log.start {
+		same = c.state.log.start
 		if same >= uint64(len(v.decided)) {
 			return fmt.Errorf("%s's log starts at %d, which is not committed", n.id, same)
 		}
 		for uint64(len(l.terms)) <= same {
 			l.terms, l.hashes = append(l.terms, 0), append(l.hashes, 0)
 		}
-		l.terms[same], l.hashes[same] = c.log.startTerm, v.decided[same].prefix
+		l.terms[same], l.hashes[same] = c.state.log.startTerm, v.decided[same].prefix
 	}
 	l.terms, l.hashes = l.terms[:same+1], l.hashes[:same+1]
 	for i := same + 1; i <= last; i++ {
-		e := c.log.at(i)
+		e := c.state.log.at(i)
 		h := prefixOf(l.hashes[i-1], e)
 		key := [2]uint64{i, e.Term}
 		if known, ok := v.prefix[key]; !ok {
@@ -176,10 +176,10 @@ func (v *invariants) log(n *simNode, l *seenLog) error {
 		} else if known != h {
 			return fmt.Errorf("log matching: %s's log through %d of term %d is another", n.id, i, e.Term)
 		}
-		if !c.witness && !v.sameCommand(key, e) {
+		if !c.state.witness && !v.sameCommand(key, e) {
 			return fmt.Errorf("log matching: %s has another command in entry %d of term %d", n.id, i, e.Term)
 		}
-		if e.Term < l.terms[i-1] && i-1 > c.log.start {
+		if e.Term < l.terms[i-1] && i-1 > c.state.log.start {
 			return fmt.Errorf("%s: terms decrease at %d", n.id, i)
 		}
 		l.terms, l.hashes = append(l.terms, e.Term), append(l.hashes, v.prefix[key])
@@ -208,10 +208,10 @@ func prefixOf(before uint64, e *consensus.Entry) uint64 {
 
 // complete checks leader completeness: what was committed in an earlier term is in the log of the leader.
 func (v *invariants) complete(n *simNode, l *seenLog) error {
-	i := sort.Search(len(v.decided), func(i int) bool { return v.decided[i].term >= n.core.term }) - 1
-	if i >= len(l.hashes) || i > int(n.core.log.start) && l.hashes[i] != v.decided[i].prefix {
+	i := sort.Search(len(v.decided), func(i int) bool { return v.decided[i].term >= n.core.state.term }) - 1
+	if i >= len(l.hashes) || i > int(n.core.state.log.start) && l.hashes[i] != v.decided[i].prefix {
 		return fmt.Errorf("leader completeness: %s leads term %d, its log ends at %d and lacks what was committed through %d",
-			n.id, n.core.term, n.core.log.last(), i)
+			n.id, n.core.state.term, n.core.state.log.last(), i)
 	}
 	return nil
 }
@@ -220,18 +220,18 @@ func (v *invariants) complete(n *simNode, l *seenLog) error {
 // prefix.
 func (v *invariants) commit(n *simNode, l *seenLog) error {
 	c := n.core
-	if c.witness && c.committed >= uint64(len(v.decided)) {
+	if c.state.witness && c.state.committed >= uint64(len(v.decided)) {
 		// A leader that crashed as it committed has told a witness first, which does not know the commands: the entries
 		// are taken up from a node that does.
 		l.committed = 0
 		return nil
 	}
-	for i := uint64(len(v.decided)); i <= c.committed; i++ {
-		if i <= c.log.start {
-			return fmt.Errorf("%s has a snapshot through %d, committed is %d", n.id, c.log.start, len(v.decided)-1)
+	for i := uint64(len(v.decided)); i <= c.state.committed; i++ {
+		if i <= c.state.log.start {
+			return fmt.Errorf("%s has a snapshot through %d, committed is %d", n.id, c.state.log.start, len(v.decided)-1)
 		}
-		e := c.log.at(i)
-		d := decision{prefix: l.hashes[i], chain: chainOf(v.decided[i-1].chain, *e), term: c.term, entry: position{i, e.Term}}
+		e := c.state.log.at(i)
+		d := decision{prefix: l.hashes[i], chain: chainOf(v.decided[i-1].chain, *e), term: c.state.term, entry: position{i, e.Term}}
 		d.members, d.config = v.decided[i-1].members, v.decided[i-1].config
 		if e.Internal && len(e.Command) > 0 {
 			m, err := decodeMembership(e.Command)
@@ -242,15 +242,15 @@ func (v *invariants) commit(n *simNode, l *seenLog) error {
 		}
 		v.decided = append(v.decided, d)
 	}
-	d := v.decided[c.committed]
-	if l.hashes[c.committed] != d.prefix {
-		return fmt.Errorf("state machine safety: %s has committed another log through %d", n.id, c.committed)
+	d := v.decided[c.state.committed]
+	if l.hashes[c.state.committed] != d.prefix {
+		return fmt.Errorf("state machine safety: %s has committed another log through %d", n.id, c.state.committed)
 	}
-	if d.config == 0 && c.cfg.join {
+	if d.config == 0 && c.state.cfg.join {
 		return nil // a log of release 1 does not name its initial members
 	}
-	if got := c.membersAt(c.committed); !got.Equal(d.members) {
-		return fmt.Errorf("%s: configuration at %d is %v, committed is %v", n.id, c.committed, got, d.members)
+	if got := c.state.membersAt(c.state.committed); !got.Equal(d.members) {
+		return fmt.Errorf("%s: configuration at %d is %v, committed is %v", n.id, c.state.committed, got, d.members)
 	}
 	return nil
 }

@@ -37,17 +37,17 @@ func (s *simCluster) stored(id coterie.NodeID) *Core {
 			panic(err)
 		}
 	}
-	core.endReplay()
+	core.state.endReplay()
 	return core
 }
 
 // checkHealthy fails if a node has given up a disk that the operator has not touched.
 func (op *simOperator) checkHealthy(*sim.World) error {
 	for _, n := range op.order {
-		if n.core.metrics.DiskLosses == n.diskLosses {
+		if n.core.state.metrics.DiskLosses == n.diskLosses {
 			continue
 		}
-		n.diskLosses = n.core.metrics.DiskLosses
+		n.diskLosses = n.core.state.metrics.DiskLosses
 		if _, lost := op.losses[n.id]; !lost {
 			return fmt.Errorf("the healthy disk of %s is marked as lost: %s", n.id, op.describe())
 		}
@@ -59,10 +59,10 @@ func (op *simOperator) checkHealthy(*sim.World) error {
 func (op *simOperator) endLosses() {
 	for id, loss := range op.losses {
 		live := op.nodes[id].core
-		if !op.Up(id) || !live.clock.started || live.admission.peers.Proved() <= loss.decided {
+		if !op.Up(id) || !live.state.clock.started || live.admission.peers.Proved() <= loss.decided {
 			continue
 		}
-		if f := op.stored(id).folder; f.lost == 0 && f.memory.Settled && f.Disk == live.folder.Disk {
+		if f := op.stored(id).state.folder; f.lost == 0 && f.memory.Settled && f.Disk == live.state.folder.Disk {
 			delete(op.losses, id)
 		}
 	}
@@ -72,7 +72,7 @@ func (op *simOperator) endLosses() {
 // because a new or wiped member could not recognise that copy.
 func (op *simOperator) hasUnnoticedCopy() bool {
 	for id, loss := range op.losses {
-		if loss.copy != 0 && op.stored(id).folder.Disk == loss.copy {
+		if loss.copy != 0 && op.stored(id).state.folder.Disk == loss.copy {
 			return true
 		}
 	}
@@ -88,7 +88,7 @@ func (op *simOperator) tolerates(m Membership, victim coterie.NodeID) bool {
 			_, destroyed := op.losses[member.ID]
 			switch {
 			case !member.votes() && !member.AutoPromote:
-			case member.Role == Witness || op.nodes[member.ID].core.witness:
+			case member.Role == Witness || op.nodes[member.ID].core.state.witness:
 				witnesses++
 			case destroyed || member.ID == victim:
 				lost++
@@ -107,11 +107,11 @@ func (op *simOperator) tolerates(m Membership, victim coterie.NodeID) bool {
 func (op *simOperator) configurations() []Membership {
 	all := append(op.inv.undecidedMembers(), op.inv.members())
 	for _, n := range op.order {
-		if !op.Up(n.id) && n.core.conf.index > op.inv.decidedThrough() { // it may have crashed before the invariants saw the entry
-			all = append(all, n.core.conf.Membership)
+		if !op.Up(n.id) && n.core.state.conf.index > op.inv.decidedThrough() { // it may have crashed before the invariants saw the entry
+			all = append(all, n.core.state.conf.Membership)
 		}
 		if l := n.core.server.lead; l != nil && l.change.wish != nil && op.Up(n.id) {
-			if next, err := l.change.wish.apply(n.core.conf.Membership); err == nil {
+			if next, err := l.change.wish.apply(n.core.state.conf.Membership); err == nil {
 				all = append(all, next)
 			}
 		}
@@ -122,8 +122,8 @@ func (op *simOperator) configurations() []Membership {
 // change asks a leader to add, remove, promote or demote one or two nodes. A removed node keeps running.
 func (op *simOperator) change() {
 	op.target().do(func(now time.Time, core *Core) {
-		change := op.drawChange(core.conf.Membership)
-		next, err := change.apply(core.conf.Membership)
+		change := op.drawChange(core.state.conf.Membership)
+		next, err := change.apply(core.state.conf.Membership)
 		op.endLosses()
 		if err == nil && len(next.Voters()) <= max(5, op.o.voters()) && op.tolerates(next, "") && !op.hasUnnoticedCopy() {
 			core.Reconfigure(now, 1, change)
@@ -205,7 +205,7 @@ func (op *simOperator) loseDisk() {
 	loss := simLoss{decided: op.inv.decidedThrough()}
 	if backup != nil {
 		op.RestoreDisk(id, backup.disk)
-		loss.copy = backup.core.folder.Disk
+		loss.copy = backup.core.state.folder.Disk
 		op.restores++
 	} else {
 		op.Wipe(id)
@@ -226,7 +226,7 @@ func (op *simOperator) mayLose(id coterie.NodeID) bool {
 	// A cluster of release 1 tolerates no lost disk.
 	withoutIdentity := func(n *simNode) bool {
 		stored := op.stored(n.id)
-		return stored.term > 0 && stored.folder.Group == 0
+		return stored.state.term > 0 && stored.state.folder.Group == 0
 	}
 	if op.inv.members().Identity == 0 || op.o.old && slices.ContainsFunc(op.order, withoutIdentity) {
 		return false
@@ -243,7 +243,7 @@ func (op *simOperator) hasUninformedPartner(id coterie.NodeID) bool {
 			continue
 		}
 		for _, partner := range before.Voters() {
-			if stored := op.stored(partner); partner != id && stored.folder.lost == 0 && stored.log.last() > 0 && stored.conf.index < d.config {
+			if stored := op.stored(partner); partner != id && stored.state.folder.lost == 0 && stored.state.log.last() > 0 && stored.state.conf.index < d.config {
 				return true
 			}
 		}
@@ -259,7 +259,7 @@ func (op *simOperator) wouldBootstrap(victim coterie.NodeID, join bool) bool {
 	for _, id := range first {
 		if id == victim {
 			empty++
-		} else if stored := op.stored(id); stored.log.last() == 0 {
+		} else if stored := op.stored(id); stored.state.log.last() == 0 {
 			empty++
 			allJoin = allJoin && op.joins[id]
 		}
@@ -275,20 +275,20 @@ func (op *simOperator) drawBackup(id coterie.NodeID) *simBackup {
 	}
 	backup := &backups[op.Rand.IntN(len(backups))]
 	old, current := backup.core, op.stored(id)
-	if old.folder.Group == 0 || len(old.conf.Voters()) < 2 || op.inv.members().Joint() {
+	if old.state.folder.Group == 0 || len(old.state.conf.Voters()) < 2 || op.inv.members().Joint() {
 		return nil // a lone voter asks no peer
 	}
-	if old.folder.Incarnation() == current.folder.Incarnation() {
-		if op.leaderKnowsMore(id, old.log.last()) {
+	if old.state.folder.Incarnation() == current.state.folder.Incarnation() {
+		if op.leaderKnowsMore(id, old.state.log.last()) {
 			return backup
 		}
 		return nil
 	}
 	for _, peer := range op.IDs {
 		stored := op.stored(peer)
-		meets := old.conf.has(peer) || op.inv.members().has(peer) || stored.conf.has(id)
-		known := stored.folder.memory.Known(id)
-		if peer != id && meets && known.Incarnation() != current.folder.Incarnation() {
+		meets := old.state.conf.has(peer) || op.inv.members().has(peer) || stored.state.conf.has(id)
+		known := stored.state.folder.memory.Known(id)
+		if peer != id && meets && known.Incarnation() != current.state.folder.Incarnation() {
 			return nil
 		}
 	}

@@ -67,14 +67,14 @@ func (s *simCluster) strike() (struck bool, err error) {
 	if err := s.commitsWithin(10 * swarmTimeout); err != nil {
 		return false, err
 	}
-	i := slices.IndexFunc(s.order, func(n *simNode) bool { return n.core.role == Leader })
+	i := slices.IndexFunc(s.order, func(n *simNode) bool { return n.core.state.role == Leader })
 	if i < 0 {
 		return false, nil // it is handing over
 	}
 	leader := s.order[i]
-	voters := leader.core.conf.Voters()
+	voters := leader.core.state.conf.Voters()
 	majority := len(voters)/2 + 1
-	voters = slices.DeleteFunc(voters, func(id coterie.NodeID) bool { return b.kill && id == leader.id || !s.nodes[id].core.mayLead })
+	voters = slices.DeleteFunc(voters, func(id coterie.NodeID) bool { return b.kill && id == leader.id || !s.nodes[id].core.state.mayLead })
 	if len(voters) < majority || s.o.witness { // a witness can hold the only remaining trace of an entry
 		return false, nil
 	}

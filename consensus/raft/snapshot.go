@@ -18,8 +18,8 @@ func (c *Core) Compact(now time.Time, index uint64, snapshot consensus.Snapshot)
 	defer c.checkInvariants()
 	// A log that release 1 began lacks the first configuration, so a node that joins may know none. A snapshot must name its members.
 	// A snapshot beyond applied would release entries whose writes it lacks. For an older snapshot, see needs.
-	if !c.server.schedule.needs(index) || index > c.apply.applied || len(c.membersAt(index).Members) == 0 {
-		c.out.Emit(replica.Refused{Name: snapshot.Name})
+	if !c.server.schedule.needs(index) || index > c.state.apply.applied || len(c.state.membersAt(index).Members) == 0 {
+		c.state.out.Emit(replica.Refused{Name: snapshot.Name})
 		c.server.retire(snapshot.Name)
 		return
 	}
@@ -28,17 +28,17 @@ func (c *Core) Compact(now time.Time, index uint64, snapshot consensus.Snapshot)
 
 // compact makes a snapshot the base, and keeps a tail of the log before it for followers that are a little late.
 func (s *server) compact(index uint64, snapshot consensus.Snapshot) {
-	old := s.base.snapshot.Name
-	s.rebase(index, snapshot)
+	old := s.state.base.snapshot.Name
+	s.state.rebase(index, snapshot)
 	s.spool.cutLogThrough(s.spool.tailStart(index, s.schedule.idleOrSlow(0)))
 	s.rebased()
 	if s.lead != nil {
 		// The newest entries get their records first, because Keep counts back from the record of the base.
 		s.lead.replicator.saveNew()
 	}
-	s.saveBase()
-	s.metrics.Compactions++
-	s.out.Emit(Compacted{Index: index})
+	s.state.saveBase()
+	s.state.metrics.Compactions++
+	s.state.out.Emit(Compacted{Index: index})
 	s.retire(old)
 	s.trace.event(TraceSnapshot)
 }
@@ -48,6 +48,6 @@ func (s *server) retire(name string) {
 	if s.lead != nil {
 		s.lead.snapshots.retire(name)
 	} else {
-		s.releaseSnapshot(name)
+		s.state.releaseSnapshot(name)
 	}
 }

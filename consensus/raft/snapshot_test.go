@@ -44,17 +44,17 @@ func TestSnapshotAgainstLogSuffix(t *testing.T) {
 			b.server.commitTo(tc.committed)
 			b.ready()
 			s := snap
-			s.members = b.conf.Membership
+			s.members = b.state.conf.Membership
 			for range 3 {
 				require.NoError(t, b.Step(g.now, "a", s.encode(nil)))
 				b.ready()
 			}
-			require.Equal(t, tc.last, b.log.last())
-			require.Equal(t, tc.base, b.base.index)
+			require.Equal(t, tc.last, b.state.log.last())
+			require.Equal(t, tc.base, b.state.base.index)
 			terms := logTerms(b.Core)
 			b.crash()
 			require.Equal(t, terms, logTerms(b.Core))
-			require.Equal(t, tc.base, b.base.index)
+			require.Equal(t, tc.base, b.state.base.index)
 			if tc.base == 4 {
 				require.Equal(t, []string{"snapshot"}, b.applied[:1])
 			} else {
@@ -74,7 +74,7 @@ func TestSnapshotKeepsItsConfiguration(t *testing.T) {
 	a.ready()
 	g.deliver()
 	a.snapshot()
-	conf := a.conf.Membership
+	conf := a.state.conf.Membership
 	a.Reconfigure(g.now, 2, Change{Remove: []coterie.NodeID{"c"}})
 	a.ready()
 	full := a.journal
@@ -82,11 +82,11 @@ func TestSnapshotKeepsItsConfiguration(t *testing.T) {
 		a.journal = full[:n]
 		a.boot()
 		if n < len(full) {
-			require.Equal(t, conf, a.conf.Membership)
+			require.Equal(t, conf, a.state.conf.Membership)
 		} else {
-			require.Equal(t, "a b <- a b c", a.conf.String())
+			require.Equal(t, "a b <- a b c", a.state.conf.String())
 		}
-		require.Equal(t, conf, a.base.members)
+		require.Equal(t, conf, a.state.base.members)
 	}
 }
 
@@ -103,19 +103,19 @@ func TestCompactionRemembersTheVote(t *testing.T) {
 	c.snapshot()
 	require.Len(t, c.journal, 1)
 	c.crash()
-	require.EqualValues(t, 9, c.term)
-	require.EqualValues(t, "b", c.vote)
+	require.EqualValues(t, 9, c.state.term)
+	require.EqualValues(t, "b", c.state.vote)
 }
 
 // TestVoterRefusesSnapshotWithoutData: what a witness can do with, a voter cannot.
 func TestVoterRefusesSnapshotWithoutData(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	b := g.nodes["b"]
-	m := message{kind: kindSnapshot, term: 3, snapIndex: 4, snapTerm: 2, members: b.conf.Membership}
+	m := message{kind: kindSnapshot, term: 3, snapIndex: 4, snapTerm: 2, members: b.state.conf.Membership}
 	require.NoError(t, b.Step(g.now, "a", m.encode(nil)))
 	b.ready()
-	require.Zero(t, b.base.index)
-	require.Zero(t, b.committed)
+	require.Zero(t, b.state.base.index)
+	require.Zero(t, b.state.committed)
 }
 
 // TestSnapshotReplacesConfigurationsOfAnotherHistory: a log that contradicts a snapshot goes with the configurations in
@@ -134,17 +134,17 @@ func TestSnapshotReplacesConfigurationsOfAnotherHistory(t *testing.T) {
 	}
 	require.NoError(t, b.Step(g.now, "a", m.encode(nil)))
 	b.ready()
-	require.Equal(t, other, b.conf.Membership)
+	require.Equal(t, other, b.state.conf.Membership)
 	data := []byte("s\n")
 	snap := message{
-		kind: kindSnapshot, term: 3, snapIndex: 4, snapTerm: 2, chunk: data, members: b.base.members,
+		kind: kindSnapshot, term: 3, snapIndex: 4, snapTerm: 2, chunk: data, members: b.state.base.members,
 		snap: consensus.Snapshot{Name: "s", Size: int64(len(data)), Checksum: xxhash.Sum64(data)},
 	}
 	require.NoError(t, b.Step(g.now, "a", snap.encode(nil)))
 	b.ready()
-	require.Equal(t, "a b c", b.conf.String())
+	require.Equal(t, "a b c", b.state.conf.String())
 	b.crash()
-	require.Equal(t, "a b c", b.conf.String())
+	require.Equal(t, "a b c", b.state.conf.String())
 }
 
 // TestSnapshotResumesAfterLoss loses chunks and answers: the transfer goes on where it was.
@@ -173,7 +173,7 @@ func TestSnapshotResumesAfterLoss(t *testing.T) {
 	require.Equal(t, a.applied, g.nodes["c"].applied)
 	require.Len(t, offsets, 20)
 	require.LessOrEqual(t, offsets[0], 2, "it is not begun anew")
-	require.EqualValues(t, 1, a.metrics.SnapshotsSent)
+	require.EqualValues(t, 1, a.state.metrics.SnapshotsSent)
 }
 
 // TestSnapshotReplacedWhileItTravels compacts again during a transfer: the file stays until the transfer is over, and
@@ -217,13 +217,13 @@ func TestCompactionKeepsATail(t *testing.T) {
 		g.deliver()
 	}
 	a.snapshot()
-	require.Equal(t, a.log.last()-10, a.log.start)
+	require.Equal(t, a.state.log.last()-10, a.state.log.start)
 	require.LessOrEqual(t, len(a.journal), 13)
 	g.cut["c"] = false
 	g.heartbeat("a")
 	g.heartbeat("a")
 	require.Equal(t, a.applied, g.nodes["c"].applied)
-	require.Zero(t, a.metrics.SnapshotsSent)
+	require.Zero(t, a.state.metrics.SnapshotsSent)
 	a.crash()
 	require.Len(t, a.applied, 105)
 }
@@ -238,13 +238,13 @@ func TestBrokenChunksAreTriedAgain(t *testing.T) {
 		g.deliver()
 	}
 	a.snapshot()
-	file := a.files[a.base.snapshot.Name]
-	delete(a.files, a.base.snapshot.Name)
+	file := a.files[a.state.base.snapshot.Name]
+	delete(a.files, a.state.base.snapshot.Name)
 	g.cut["c"] = false
 	g.advance(5 * testTimeout)
-	require.NotZero(t, a.metrics.ChunkErrors)
-	require.Equal(t, Leader, a.role)
-	a.files[a.base.snapshot.Name] = file
+	require.NotZero(t, a.state.metrics.ChunkErrors)
+	require.Equal(t, Leader, a.state.role)
+	a.files[a.state.base.snapshot.Name] = file
 	c := g.nodes["c"]
 	c.ChunkWritten(g.now, c.server.recv.ID, errAny)
 	g.advance(10 * testTimeout)
@@ -265,7 +265,7 @@ func TestFullDiskIsTriedInTime(t *testing.T) {
 	c.full = true
 	g.cut["c"] = false
 	g.advance(20 * testTimeout)
-	require.Greater(t, c.metrics.ChunkErrors, uint64(5))
+	require.Greater(t, c.state.metrics.ChunkErrors, uint64(5))
 	require.Empty(t, c.applied)
 	c.full = false
 	g.advance(2 * testTimeout)
@@ -310,6 +310,6 @@ func TestJoinerTakesNoSnapshotWithoutMembers(t *testing.T) {
 	d.files["early"] = nil
 	d.Compact(g.now, 2, consensus.Snapshot{Name: "early"})
 	d.ready()
-	require.Zero(t, d.base.index)
+	require.Zero(t, d.state.base.index)
 	require.NotContains(t, d.files, "early", "the file is given up")
 }

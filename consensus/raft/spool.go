@@ -14,7 +14,7 @@ import (
 // spooledLog decides which old entries a node keeps for its peers. It continues the log of a leader backwards, on the disk, without
 // a gap. That part is empty on other nodes, and in a Core without a Node.
 type spooledLog struct {
-	*state
+	state *state
 	part.Spool
 	terms   termRuns   // the terms of the entries from the start of the spool on
 	machine part.State // the size of the state machine
@@ -46,22 +46,22 @@ func (s *spooledLog) detach() {
 // restartPatience is for how many election time-outs a peer may be silent in the middle of catching up.
 const restartPatience = 30
 
-func (s *spooledLog) enabled() bool { return s.cfg.demands || s.cfg.driven }
+func (s *spooledLog) enabled() bool { return s.state.cfg.demands || s.state.cfg.driven }
 
 // start returns the index after which a leader can send entries.
-func (s *spooledLog) start() uint64 { return s.Start(s.log.start) }
+func (s *spooledLog) start() uint64 { return s.Start(s.state.log.start) }
 
 // startFor returns the index after which a peer can get the log as entries. For the floor, see witnessedUntil.
 func (s *spooledLog) startFor(p *peer) uint64 {
 	if p.seat.witness {
-		return max(s.log.start, p.floor)
+		return max(s.state.log.start, p.floor)
 	}
 	return max(s.start(), p.floor)
 }
 
 // termOf returns the term of an entry from start on.
 func (s *spooledLog) termOf(index uint64) uint64 {
-	if term, ok := s.log.term(index); ok {
+	if term, ok := s.state.log.term(index); ok {
 		return term
 	}
 	return s.terms.at(index)
@@ -84,16 +84,16 @@ func (s *spooledLog) needOf(p *peer, cut uint64) (after uint64, kept bool) {
 	answers := !s.peers.absent(p) && !p.presence.closed
 	switch {
 	case after < s.start(): // it needs a newer snapshot
-		return max(s.base.index, s.start()), p.catchUp.active && answers
+		return max(s.state.base.index, s.start()), p.catchUp.active && answers
 	case p.catchUp.active:
-		mayRestart := begun && s.enabled() && p.presence.silence(s.now) <= restartPatience*s.cfg.ElectionTimeout
+		mayRestart := begun && s.enabled() && p.presence.silence(s.state.now) <= restartPatience*s.state.cfg.ElectionTimeout
 		return after, answers || mayRestart
 	case after >= cut || !s.enabled():
 		return 0, false
-	case !s.Large(s.machine) || s.cfg.TrailingEntries < defaultTrailingEntries: // a snapshot is cheap, or the user prefers it
+	case !s.Large(s.machine) || s.state.cfg.TrailingEntries < defaultTrailingEntries: // a snapshot is cheap, or the user prefers it
 		return 0, false
 	}
-	return after, answers || s.Bytes()+int64(s.log.cost(max(after, s.log.start), cut)) <= int64(s.cfg.TrailingBytes)
+	return after, answers || s.Bytes()+int64(s.state.log.cost(max(after, s.state.log.start), cut)) <= int64(s.state.cfg.TrailingBytes)
 }
 
 // need is the least needOf of all peers, or the highest number if there is none. For deserving, see part.Spool.Regulate.
@@ -109,7 +109,7 @@ func (s *spooledLog) need(cut uint64) (after uint64, deserving coterie.NodeID) {
 		}
 		after = min(after, index)
 		if p.catchUp.active && !p.catchUp.outrun {
-			p.catchUp.noteProgress(stride{p.match, p.snapshotOffset(), s.now})
+			p.catchUp.noteProgress(stride{p.match, p.snapshotOffset(), s.state.now})
 			if s.advances(p) {
 				deserving = p.id
 			}
@@ -120,9 +120,9 @@ func (s *spooledLog) need(cut uint64) (after uint64, deserving coterie.NodeID) {
 
 // advances reports whether a peer is catching up. The times to write and to restore a snapshot count, because they show nothing.
 func (s *spooledLog) advances(p *peer) bool {
-	unwritten := s.base.index < s.start() || replica.IsStub(s.base.snapshot.Name)
+	unwritten := s.state.base.index < s.start() || replica.IsStub(s.state.base.snapshot.Name)
 	waits := p.match < s.start() && p.snapshotOffset() == 0 && unwritten
-	moves := s.now-p.catchUp.stride.at <= 2*s.cfg.ElectionTimeout
+	moves := s.state.now-p.catchUp.stride.at <= 2*s.state.cfg.ElectionTimeout
 	return !s.peers.absent(p) && (waits || p.catchUp.loading || moves)
 }
 
@@ -131,19 +131,19 @@ func (s *spooledLog) advances(p *peer) bool {
 // peer, until that peer has caught up. Without them the peer would need one snapshot after the other while the cluster writes.
 func (s *spooledLog) tailStart(index uint64, idle bool) uint64 {
 	wanted := index
-	tailBytes := s.cfg.TrailingBytes
+	tailBytes := s.state.cfg.TrailingBytes
 	if !s.enabled() {
 		wanted, _ = s.need(index)
 	}
-	if s.cfg.demands && idle && !s.anyPeerLacks(index) {
-		tailBytes = min(tailBytes, s.cfg.MaxLogBytes/slowFraction)
+	if s.state.cfg.demands && idle && !s.anyPeerLacks(index) {
+		tailBytes = min(tailBytes, s.state.cfg.MaxLogBytes/slowFraction)
 	}
 	start := index
 	bytes := 0
-	for start > s.log.start {
-		bytes += len(s.log.at(start).Command)
-		tail := index-start < uint64(max(s.cfg.TrailingEntries, 0)) && bytes <= tailBytes
-		if !tail && (start <= wanted || bytes > s.cfg.MaxLogBytes) {
+	for start > s.state.log.start {
+		bytes += len(s.state.log.at(start).Command)
+		tail := index-start < uint64(max(s.state.cfg.TrailingEntries, 0)) && bytes <= tailBytes
+		if !tail && (start <= wanted || bytes > s.state.cfg.MaxLogBytes) {
 			break
 		}
 		start--
@@ -158,15 +158,15 @@ func (s *spooledLog) anyPeerLacks(index uint64) bool {
 
 // cutLogThrough releases entries from the memory. The entries that a peer needs go to the spool.
 func (s *spooledLog) cutLogThrough(through uint64) {
-	if through <= s.log.start {
+	if through <= s.state.log.start {
 		return
 	}
 	after, _ := s.need(through)
 	if s.enabled() {
 		s.Release(after)
-		s.Add(max(after, s.log.start), through, func(prev uint64) ([]byte, uint64) { return s.encodeSegment(prev, through) })
+		s.Add(max(after, s.state.log.start), through, func(prev uint64) ([]byte, uint64) { return s.encodeSegment(prev, through) })
 	}
-	s.log.compact(through)
+	s.state.log.compact(through)
 	s.tend()
 }
 
@@ -177,13 +177,13 @@ func (s *spooledLog) encodeSegment(prev, through uint64) (data []byte, last uint
 	s.terms.add(prev, m.prevTerm)
 	for last = prev; last < through && bytes <= s.SegmentBytes(); {
 		last++
-		bytes += costOf(s.log.at(last))
-		s.terms.add(last, s.log.at(last).Term)
+		bytes += costOf(s.state.log.at(last))
+		s.terms.add(last, s.state.log.at(last).Term)
 	}
 	m.count = int(last - prev)
 	data = appendHeader(m.header(make([]byte, 0, bytes)), &m)
 	for i := prev; i < last; i++ {
-		data = appendEntry(data, s.log.at(i+1), s.term)
+		data = appendEntry(data, s.state.log.at(i+1), s.state.term)
 	}
 	return data, last
 }
@@ -193,7 +193,7 @@ func (s *spooledLog) tend() {
 	if !s.Active() {
 		return
 	}
-	after, deserving := s.need(s.log.start)
+	after, deserving := s.need(s.state.log.start)
 	if after == math.MaxUint64 {
 		s.Clear()
 		s.terms = nil
@@ -203,7 +203,7 @@ func (s *spooledLog) tend() {
 	exhausted := s.Regulate(s.machine, deserving)
 	if exhausted {
 		for _, p := range s.peers.all {
-			if p.match < s.log.start {
+			if p.match < s.state.log.start {
 				p.catchUp.markOutrun()
 			}
 		}
@@ -212,9 +212,9 @@ func (s *spooledLog) tend() {
 
 // logFor returns the log that has the next entry for a peer, or nil while the disk reads it.
 func (s *spooledLog) logFor(p *peer) *entryLog {
-	if p.next > s.log.start {
+	if p.next > s.state.log.start {
 		p.catchUp.setSegment(nil)
-		return &s.log
+		return &s.state.log
 	}
 	if segment := p.catchUp.segment; segment != nil && segment.start < p.next && p.next <= segment.last() {
 		return segment

@@ -67,15 +67,15 @@ type PeerMetrics struct {
 // Metrics returns a copy of the node's counters.
 func (c *Core) Metrics() Metrics {
 	m := Metrics{
-		Role: c.role, Term: c.term, Leader: c.leader, Members: c.conf.clone(), DiskLost: c.admission.diskLoss() != 0,
-		LastIndex: c.log.last(), FirstIndex: c.log.start + 1, CommitIndex: c.committed, AppliedIndex: c.apply.applied,
-		PendingBytes: c.apply.pending, UnappliedBytes: c.apply.unapplied.Bytes, SpoolBytes: c.server.spool.Bytes(),
-		Counters: c.metrics,
+		Role: c.state.role, Term: c.state.term, Leader: c.state.leader, Members: c.state.conf.clone(), DiskLost: c.admission.diskLoss() != 0,
+		LastIndex: c.state.log.last(), FirstIndex: c.state.log.start + 1, CommitIndex: c.state.committed, AppliedIndex: c.state.apply.applied,
+		PendingBytes: c.state.apply.pending, UnappliedBytes: c.state.apply.unapplied.Bytes, SpoolBytes: c.server.spool.Bytes(),
+		Counters: c.state.metrics,
 	}
 	if !c.server.timer.hasLeader() {
 		m.Problem = c.admission.problem(c.server.election.attempts)
 	} else {
-		m.Problem = c.admission.conflict.Problem(c.admission.peers.Gate, c.folder.Group)
+		m.Problem = c.admission.conflict.Problem(c.admission.peers.Gate, c.state.folder.Group)
 	}
 	if c.server.lead == nil {
 		return m
@@ -104,5 +104,5 @@ func (c *Core) LastContact(now time.Time) time.Time {
 	if at == 0 {
 		return time.Time{}
 	}
-	return now.Add(at - c.now)
+	return now.Add(at - c.state.now)
 }

@@ -45,7 +45,7 @@ func findSurvivor(all []survivor, id coterie.NodeID) *survivor {
 func (r *recovery) silentAndBusy(all []survivor) (silent, busy []coterie.NodeID) {
 	for _, s := range all {
 		switch {
-		case s.Silent(r.now, r.cfg.ElectionTimeout), r.decided && r.inFormerCluster(s):
+		case s.Silent(r.state.now, r.state.cfg.ElectionTimeout), r.decided && r.inFormerCluster(s):
 			silent = append(silent, s.ID)
 		case s.Busy:
 			busy = append(busy, s.ID)
@@ -58,7 +58,7 @@ func (r *recovery) silentAndBusy(all []survivor) (silent, busy []coterie.NodeID)
 //
 // Suppose that a recovers alone, while b and c run on sound disks. They would continue the former cluster beside the new one.
 func (r *recovery) isMajority(all []survivor) bool {
-	sound := quorum.NewTally(r.conf.System(), 0)
+	sound := quorum.NewTally(r.state.conf.System(), 0)
 	for _, s := range all {
 		sound.Add(s.ID, s.CanVote())
 	}
@@ -67,10 +67,10 @@ func (r *recovery) isMajority(all []survivor) bool {
 
 // surveyAll repeats the question four times in an election time-out.
 func (r *recovery) surveyAll() {
-	if r.now < r.pace.Due() {
+	if r.state.now < r.pace.Due() {
 		return
 	}
-	r.pace.Asked(r.now)
+	r.pace.Asked(r.state.now)
 	for _, s := range slices.Concat(r.others, r.bystanders) {
 		r.survey(s)
 	}
@@ -79,12 +79,12 @@ func (r *recovery) surveyAll() {
 // survey asks a member how far its log is, in the name of each cluster that the member may belong to. Each interrupted recovery
 // leaves one more of them in the log.
 func (r *recovery) survey(s survivor) {
-	if !s.Answered() && r.log.last() > 0 && r.ident.group() == r.conf.Identity {
+	if !s.Answered() && r.state.log.last() > 0 && r.ident.group() == r.state.conf.Identity {
 		// The member may have missed the addition of this node, and needs an address to answer.
-		r.net.send(s.ID, &message{kind: kindIntroduce, members: r.conf.Membership})
+		r.net.send(s.ID, &message{kind: kindIntroduce, members: r.state.conf.Membership})
 	}
-	groups := []uint64{r.ident.group(), r.ident.folder.former, uint64(s.Group), r.base.members.Identity}
-	for _, conf := range r.conf.logged {
+	groups := []uint64{r.ident.group(), r.ident.folder.former, uint64(s.Group), r.state.base.members.Identity}
+	for _, conf := range r.state.conf.logged {
 		groups = append(groups, conf.Identity)
 	}
 	for i, group := range groups {
@@ -104,22 +104,22 @@ func (r *recovery) survey(s survivor) {
 // Suppose that a repeats a recovery, and b has committed more entries in the former cluster meanwhile. By the high term of the
 // recovery, the log of a would look newer. The entries of b would be lost.
 func (r *recovery) lastOf(group uint64) (last position, ok bool) {
-	before := r.base.members.Identity
-	for _, conf := range r.conf.logged {
+	before := r.state.base.members.Identity
+	for _, conf := range r.state.conf.logged {
 		if before == group && conf.Identity != group && group != 0 {
 			index := conf.index - 1
-			if r.termAt(index) == r.termAt(conf.index) { // the gap belongs to the recovery
-				if index == r.base.index {
+			if r.state.termAt(index) == r.state.termAt(conf.index) { // the gap belongs to the recovery
+				if index == r.state.base.index {
 					break
 				}
 				index--
 			}
-			return position{index, r.termAt(index)}, true
+			return position{index, r.state.termAt(index)}, true
 		}
 		before = conf.Identity
 	}
 	if r.isPresent(group) {
-		return r.lastPosition(), true
+		return r.state.lastPosition(), true
 	}
 	if r.ident.parting != nil && r.ident.parting.group == group {
 		return r.ident.parting.last, true
@@ -129,7 +129,7 @@ func (r *recovery) lastOf(group uint64) (last position, ok bool) {
 
 // isPresent reports whether a message with this label can come from the present cluster of this node. See lastOf for the danger.
 func (r *recovery) isPresent(group uint64) bool {
-	return group == 0 || group == r.ident.group() || group == r.conf.Identity
+	return group == 0 || group == r.ident.group() || group == r.state.conf.Identity
 }
 
 // answerSurvey tells a recovering node how far this log is.
@@ -138,9 +138,9 @@ func (c *Core) answerSurvey(to coterie.NodeID) {
 	// Suppose that a and b each recover alone, at the same time. Unless they answer as busy, both go on, and there are two clusters.
 	surveysToo := c.recovery != nil && !c.recovery.decided
 	m := message{
-		kind: kindSurveyReply, modern: true, term: c.term, lastIndex: c.log.last(), lastTerm: c.log.lastTerm(),
-		commit: c.committed, commitTerm: c.termAt(c.committed),
-		busy: c.server.timer.hasLeader() || surveysToo, lost: c.admission.diskLoss(), witness: c.witness,
+		kind: kindSurveyReply, modern: true, term: c.state.term, lastIndex: c.state.log.last(), lastTerm: c.state.log.lastTerm(),
+		commit: c.state.committed, commitTerm: c.state.termAt(c.state.committed),
+		busy: c.server.timer.hasLeader() || surveysToo, lost: c.admission.diskLoss(), witness: c.state.witness,
 	}
 	// A wiped disk must not complete a majority, or the recovery would not wait for the remaining copy of an entry. See namesMajority.
 	if c.admission.ident.empty() {
@@ -179,7 +179,7 @@ func (r *recovery) handleAnswer(from coterie.NodeID, m *message) error {
 			return nil // it has another history, so it must not get the identity: see renamedBy
 		}
 	}
-	s.hear(r.now, m)
+	s.hear(r.state.now, m)
 	covered := s.exact || !s.Busy // the refusal of an earlier release may stand for newer entries
 	if r.decided && covered {     // see renamedBy
 		r.sendIdentity(*s)
@@ -197,11 +197,11 @@ func (r *recovery) covers(last position, member coterie.NodeID, m *message) erro
 	case m.witness && !r.decided: // it has no command to save
 	case !last.atLeast(m.position()):
 		return fmt.Errorf("%w: the log of %s ends with entry %d of term %d, the log of %s with entry %d of term %d; "+
-			"recover on %[2]s, or stop it to give up its entries", ErrInvalidChange, member, m.lastIndex, m.lastTerm, r.cfg.ID, last.index, last.term)
-	case m.commit > last.index, m.commit >= r.base.index && r.termAt(m.commit) != m.commitTerm:
+			"recover on %[2]s, or stop it to give up its entries", ErrInvalidChange, member, m.lastIndex, m.lastTerm, r.state.cfg.ID, last.index, last.term)
+	case m.commit > last.index, m.commit >= r.state.base.index && r.state.termAt(m.commit) != m.commitTerm:
 		// The member may have applied an entry that this log lacks. Their states would differ for ever, see requireSame.
 		return fmt.Errorf("%w: %s has committed entry %d of term %d, which %s lacks; stop %[5]s, and recover on %[2]s without it",
-			ErrInvalidChange, member, m.commit, m.commitTerm, r.cfg.ID)
+			ErrInvalidChange, member, m.commit, m.commitTerm, r.state.cfg.ID)
 	}
 	return nil
 }

@@ -114,7 +114,7 @@ func (s *simCluster) countEvents(seen map[string]uint64) {
 	seen["wipes"] += s.operator.wipes
 	seen["older copies"] += s.operator.restores
 	for _, n := range s.order {
-		m := n.core.metrics
+		m := n.core.state.metrics
 		seen["elections"] += m.Elections
 		seen["truncated entries"] += m.Truncated
 		seen["installed snapshots"] += m.Installs
@@ -236,7 +236,7 @@ func churn(o *simOptions) {
 	o.script = func(s *simCluster) {
 		s.Every(80*time.Millisecond, func() {
 			for _, n := range s.order {
-				if s.Up(n.id) && n.core.role == Leader {
+				if s.Up(n.id) && n.core.state.role == Leader {
 					s.CrashFor(n.id, time.Duration(s.Rand.IntN(500))*time.Millisecond)
 				}
 			}
@@ -254,7 +254,7 @@ func slowDisks(o *simOptions) {
 	o.script = func(s *simCluster) {
 		s.Every(300*time.Millisecond, func() {
 			for _, n := range s.order {
-				if s.Up(n.id) && n.core.role == Leader {
+				if s.Up(n.id) && n.core.state.role == Leader {
 					s.CrashFor(n.id, time.Duration(s.Rand.IntN(20))*time.Millisecond)
 				}
 			}

@@ -5,7 +5,7 @@ import "time"
 // electionTimer decides when a node campaigns, and when it may vote against its leader. due is never on a leader. On a node
 // that must not lead, it is the time to forget a silent leader.
 type electionTimer struct {
-	*state
+	state *state
 	quietMode
 	due        instant // the time of the next campaign
 	timeout    instant // this node's election time-out, drawn again at every change
@@ -19,24 +19,24 @@ type electionTimer struct {
 // reset draws a new election time-out (§5.2): between one and two of the configured one, and half of one more
 // for every voter that is preferred to this node.
 func (t *electionTimer) reset() {
-	least := t.cfg.ElectionTimeout
-	t.timeout = least + time.Duration(t.rand.Uint64()%uint64(least))
-	if me, ok := t.conf.Find(t.cfg.ID); ok {
-		for i := range t.conf.Members {
-			if m := &t.conf.Members[i]; m.Role == Voter && m.Priority > me.Priority {
+	least := t.state.cfg.ElectionTimeout
+	t.timeout = least + time.Duration(t.state.rand.Uint64()%uint64(least))
+	if me, ok := t.state.conf.Find(t.state.cfg.ID); ok {
+		for i := range t.state.conf.Members {
+			if m := &t.state.conf.Members[i]; m.Role == Voter && m.Priority > me.Priority {
 				t.timeout += least / 2
 			}
 		}
 	}
 	t.due = never
-	if t.mayLead || t.leader != "" {
-		t.due = t.now + t.timeout
+	if t.state.mayLead || t.state.leader != "" {
+		t.due = t.state.now + t.timeout
 	}
 }
 
 func (t *electionTimer) running() bool { return t.due != never }
 func (t *electionTimer) stop()         { t.due = never }
-func (t *electionTimer) expire()       { t.due = t.now }
+func (t *electionTimer) expire()       { t.due = t.state.now }
 
 // postpone sets the time of the next campaign, if the timer runs.
 func (t *electionTimer) postpone(due instant) {
@@ -47,11 +47,11 @@ func (t *electionTimer) postpone(due instant) {
 
 // heardLeader notes a message of the leader. The wait for the next message begins again; in a quiet group it is long.
 func (t *electionTimer) heardLeader(quiet bool) {
-	t.heard = t.now
-	t.noteContact(t.now)
+	t.heard = t.state.now
+	t.noteContact(t.state.now)
 	t.orphaned = false
 	t.setQuiet(quiet)
-	t.postpone(t.now + t.patience(t.timeout))
+	t.postpone(t.state.now + t.patience(t.timeout))
 }
 
 func (t *electionTimer) noteContact(at instant) { t.contact = max(t.contact, at) }
@@ -66,7 +66,7 @@ func (t *electionTimer) lostLeader() {
 	if t.leaseless {
 		t.dropPromise()
 	}
-	t.postpone(max(t.now, t.heard+t.cfg.ElectionTimeout) + t.timeout/orphanFactor)
+	t.postpone(max(t.state.now, t.heard+t.state.cfg.ElectionTimeout) + t.timeout/orphanFactor)
 }
 
 // endRace notes that this node no longer races the other orphans of its last leader, see meetRival.
@@ -75,7 +75,7 @@ func (t *electionTimer) endRace() { t.orphaned = false }
 // wake ends the quiet mode of a follower. The leader gets a whole time-out to answer.
 func (t *electionTimer) wake() {
 	t.setQuiet(false)
-	t.heard = t.now
+	t.heard = t.state.now
 	t.reset()
 }
 
@@ -85,7 +85,7 @@ func (t *electionTimer) wake() {
 // Suppose that b answers a heartbeat of a, which gives a its lease. If b now elected c, then c could commit a write, while a
 // still answers reads without it.
 func (t *electionTimer) protectsLeader() bool {
-	return t.role == Leader || t.boundByLongerTimeout() || t.now < t.heard+t.patience(t.cfg.ElectionTimeout)
+	return t.state.role == Leader || t.boundByLongerTimeout() || t.state.now < t.heard+t.patience(t.state.cfg.ElectionTimeout)
 }
 
 // forbidsVote reports whether the promise of protectsLeader applies to a request. A leader that hands over has voided its lease.
@@ -95,17 +95,17 @@ func (t *electionTimer) forbidsVote(request *message) bool {
 }
 
 // hasLeader reports whether this node leads, or has heard a leader lately. A recovery would then make a second cluster, see obstacle.
-func (t *electionTimer) hasLeader() bool { return t.leader != "" && t.protectsLeader() }
+func (t *electionTimer) hasLeader() bool { return t.state.leader != "" && t.protectsLeader() }
 
 // keepFormerPromise keeps the longest promise that the previous incarnation can have made. Its time-out may have been longer.
 //
 // Suppose that b gives a its lease, and restarts at once. If b had forgotten that, it could elect c while the lease lasts.
 func (t *electionTimer) keepFormerPromise(timeout time.Duration) {
-	if t.term == 0 {
+	if t.state.term == 0 {
 		return
 	}
-	t.heard = max(0, timeout-t.cfg.ElectionTimeout)
-	if timeout > t.cfg.ElectionTimeout { // the leader may have LeaseReads, even if this node has not
+	t.heard = max(0, timeout-t.state.cfg.ElectionTimeout)
+	if timeout > t.state.cfg.ElectionTimeout { // the leader may have LeaseReads, even if this node has not
 		t.boundUntil = timeout
 	}
 }
@@ -114,7 +114,7 @@ func (t *electionTimer) keepFormerPromise(timeout time.Duration) {
 //
 // Suppose that b gives a a lease of 10 s, and restarts with a time-out of 1 s. Its own vote and the vote of c would elect b, while
 // a still answers reads.
-func (t *electionTimer) boundByLongerTimeout() bool { return t.now < t.boundUntil }
+func (t *electionTimer) boundByLongerTimeout() bool { return t.state.now < t.boundUntil }
 
 func (t *electionTimer) endLongerPromise() { t.boundUntil = 0 }
 

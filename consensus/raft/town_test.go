@@ -84,7 +84,7 @@ func (w *town) inline(id coterie.NodeID) *consensus.Inline { return w.App(id).(*
 // leader returns the id of the leader, "" if there is none.
 func (w *town) leader() coterie.NodeID {
 	for _, id := range w.ids {
-		if w.Up(id) && w.core(id).role == Leader {
+		if w.Up(id) && w.core(id).state.role == Leader {
 			return id
 		}
 	}

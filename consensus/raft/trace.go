@@ -66,7 +66,7 @@ const kindGreeting kind = 0
 
 // tracer calls Config.Trace. It remembers the role and the term that the observer has seen, so that no change goes unreported.
 type tracer struct {
-	*state
+	state    *state
 	seenRole State
 	seenTerm uint64
 	received *message // is reported once its term has been adopted
@@ -77,11 +77,11 @@ type tracer struct {
 func (t *tracer) event(kind TraceKind) { t.message(kind, nil, "") }
 
 func (t *tracer) message(kind TraceKind, m *message, peer coterie.NodeID) {
-	if t.cfg.Trace == nil {
+	if t.state.cfg.Trace == nil {
 		return
 	}
 	if kind == TraceInit {
-		*t = tracer{state: t.state, seenRole: t.role, seenTerm: t.term}
+		*t = tracer{state: t.state, seenRole: t.state.role, seenTerm: t.state.term}
 	}
 	t.catchUp()
 	t.call(kind, m, peer)
@@ -89,7 +89,7 @@ func (t *tracer) message(kind TraceKind, m *message, peer coterie.NodeID) {
 
 // receiving notes a message for the next catchUp.
 func (t *tracer) receiving(m *message, from coterie.NodeID) {
-	if t.cfg.Trace != nil {
+	if t.state.cfg.Trace != nil {
 		t.received = m
 		t.from = from
 	}
@@ -98,30 +98,30 @@ func (t *tracer) receiving(m *message, from coterie.NodeID) {
 // catchUp reports the message that is being received, and another role or term. A node that leads or
 // campaigns ceases to do so before it receives a message of a newer term.
 func (t *tracer) catchUp() {
-	if t.cfg.Trace == nil {
+	if t.state.cfg.Trace == nil {
 		return
 	}
 	become := func() {
-		t.seenRole = t.role
-		t.seenTerm = t.term
-		t.call(TraceBecome, nil, t.leader)
+		t.seenRole = t.state.role
+		t.seenTerm = t.state.term
+		t.call(TraceBecome, nil, t.state.leader)
 	}
-	if t.role != t.seenRole {
+	if t.state.role != t.seenRole {
 		become()
 	}
 	if m := t.received; m != nil {
 		t.received = nil
 		t.call(TraceReceive, m, t.from)
 	}
-	if t.term != t.seenTerm {
+	if t.state.term != t.seenTerm {
 		become()
 	}
 }
 
 func (t *tracer) call(kind TraceKind, m *message, peer coterie.NodeID) {
 	e := TraceEvent{
-		Kind: kind, Node: t.cfg.ID, Term: t.term, Vote: t.vote, Role: t.role, Leader: t.leader,
-		LastIndex: t.log.last(), LastTerm: t.log.lastTerm(), CommitIndex: t.committed, Members: t.conf.Membership,
+		Kind: kind, Node: t.state.cfg.ID, Term: t.state.term, Vote: t.state.vote, Role: t.state.role, Leader: t.state.leader,
+		LastIndex: t.state.log.last(), LastTerm: t.state.log.lastTerm(), CommitIndex: t.state.committed, Members: t.state.conf.Membership,
 		Peer: peer,
 	}
 	if m != nil && m.kind == kindGreeting {
@@ -132,12 +132,12 @@ func (t *tracer) call(kind TraceKind, m *message, peer coterie.NodeID) {
 			Pre: m.pre, Reject: m.refused || m.busy,
 		}
 	}
-	t.cfg.Trace(e)
+	t.state.cfg.Trace(e)
 }
 
 // ready ends a batch. The greetings in it were made by another package.
 func (t *tracer) ready(sent []coterie.Envelope) {
-	if t.cfg.Trace == nil {
+	if t.state.cfg.Trace == nil {
 		return
 	}
 	for _, e := range sent {
@@ -150,14 +150,14 @@ func (t *tracer) ready(sent []coterie.Envelope) {
 
 // greeting tells of a message that is no part of Raft: nodes tell each other who they are.
 func (t *tracer) greeting(kind TraceKind, peer coterie.NodeID) {
-	if t.cfg.Trace != nil {
+	if t.state.cfg.Trace != nil {
 		t.message(kind, &message{kind: kindGreeting}, peer)
 	}
 }
 
 // sentAppend tells of an append that has been encoded already.
 func (t *tracer) sentAppend(payload []byte, to coterie.NodeID) {
-	if t.cfg.Trace == nil {
+	if t.state.cfg.Trace == nil {
 		return
 	}
 	var m message

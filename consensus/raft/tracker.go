@@ -9,7 +9,7 @@ import (
 // tracker is the leader's volatile state of figure 2: nextIndex and matchIndex of each member. It computes the quorums.
 // It has one peer for each member of the configuration, and for each former member that may not know of its removal.
 type tracker struct {
-	*state
+	state *state
 	all   []*peer
 	self  *peer // nil once the leader is no member
 	alone bool  // the leader is a quorum
@@ -47,25 +47,25 @@ func (t *tracker) beginRound() {
 //
 // Suppose that a commits entry 7 and crashes. Then b leads with entry 7, but with the commit index 6. A read at that index would
 // miss an acknowledged write.
-func (t *tracker) committedOwnEntry() bool { return t.committed >= t.begin }
+func (t *tracker) committedOwnEntry() bool { return t.state.committed >= t.begin }
 
 // rebuild makes the peers the members of the configuration. A new or returned member begins a new membership, see seat.predates.
 // rebuild returns the peers that it has dropped or replaced.
 func (t *tracker) rebuild() (ended []*peer) {
 	old := t.all
 	t.all = nil
-	for _, m := range t.conf.Members {
+	for _, m := range t.state.conf.Members {
 		t.keepOrAdd(old, m.ID).seat.add(m, false)
 	}
-	for _, m := range t.conf.Outgoing {
+	for _, m := range t.state.conf.Outgoing {
 		t.keepOrAdd(old, m.ID).seat.add(m, true)
 	}
-	t.self = t.find(t.cfg.ID)
+	t.self = t.find(t.state.cfg.ID)
 	if t.self != nil {
 		t.self.setRound(t.round)
 	}
-	if !t.configCommitted() { // the change may need the former members, if a new one loses its disk
-		for _, m := range t.committedMembers().Members {
+	if !t.state.configCommitted() { // the change may need the former members, if a new one loses its disk
+		for _, m := range t.state.committedMembers().Members {
 			if t.find(m.ID) == nil && !slices.ContainsFunc(old, func(p *peer) bool { return p.id == m.ID }) {
 				old = append(old, t.newPeer(m.ID))
 			}
@@ -73,16 +73,16 @@ func (t *tracker) rebuild() (ended []*peer) {
 	}
 	for _, p := range old {
 		switch present := t.find(p.id); {
-		case present == nil && p.id != t.cfg.ID: // it gets the log until it knows of its removal
-			p.seat.leave(t.now + 4*t.cfg.ElectionTimeout)
+		case present == nil && p.id != t.state.cfg.ID: // it gets the log until it knows of its removal
+			p.seat.leave(t.state.now + 4*t.state.cfg.ElectionTimeout)
 			t.all = append(t.all, p)
 		case present != p:
 			ended = append(ended, p)
 		}
 	}
-	voters := t.conf.System().Nodes()
+	voters := t.state.conf.System().Nodes()
 	// A leader that is alone needs no answer for its lease. If another node could be elected, its reads would be stale.
-	t.alone = len(voters) == 1 && voters[0] == t.cfg.ID
+	t.alone = len(voters) == 1 && voters[0] == t.state.cfg.ID
 	return ended
 }
 
@@ -107,11 +107,11 @@ func (t *tracker) keepOrAdd(old []*peer, id coterie.NodeID) *peer {
 // newPeer begins a membership, with the initial nextIndex and matchIndex of figure 2.
 func (t *tracker) newPeer(id coterie.NodeID) *peer {
 	return &peer{
-		id: id, seat: seat{since: t.conf.index}, next: t.log.last() + 1,
-		inflight:  window{limit: t.cfg.MaxInflightBytes},
-		presence:  presence{heard: t.now},
-		logPace:   logPace{goal: t.committed, goalRound: t.round + 1},
-		applyPace: applyPace{goal: t.apply.applied, goalAt: t.now, metAt: long},
+		id: id, seat: seat{since: t.state.conf.index}, next: t.state.log.last() + 1,
+		inflight:  window{limit: t.state.cfg.MaxInflightBytes},
+		presence:  presence{heard: t.state.now},
+		logPace:   logPace{goal: t.state.committed, goalRound: t.round + 1},
+		applyPace: applyPace{goal: t.state.apply.applied, goalAt: t.state.now, metAt: long},
 	}
 }
 
@@ -135,7 +135,7 @@ func (p *peer) counted(value uint64) uint64 {
 // Suppose that a, b and c change to c, d and e. If d and e alone could commit, a and b could elect a leader without that entry.
 func (t *tracker) quorumOf(value levels) uint64 {
 	level := majorityOf(t.all, value, false)
-	if t.conf.Joint() {
+	if t.state.conf.Joint() {
 		level = min(level, majorityOf(t.all, value, true))
 	}
 	return level
@@ -166,12 +166,14 @@ func majorityOf(peers []*peer, value levels, outgoing bool) uint64 {
 }
 
 // absent reports whether a peer has been silent for so long that the leader spends nothing on it.
-func (t *tracker) absent(p *peer) bool { return p.presence.silence(t.now) > 2*t.cfg.ElectionTimeout }
+func (t *tracker) absent(p *peer) bool {
+	return p.presence.silence(t.state.now) > 2*t.state.cfg.ElectionTimeout
+}
 
 // awaitCommit reports whether a peer has committed entries, and has not been told so.
 func (t *tracker) awaitCommit() bool {
 	for _, p := range t.all {
-		if p != t.self && p.committed < t.committed && p.match > p.committed {
+		if p != t.self && p.committed < t.state.committed && p.match > p.committed {
 			return true
 		}
 	}
@@ -181,7 +183,7 @@ func (t *tracker) awaitCommit() bool {
 // inStep reports whether all peers have the committed log, and know it. A silent peer is left out: its first answer wakes the group.
 func (t *tracker) inStep() bool {
 	for _, p := range t.all {
-		current := p.match == t.committed && p.committed == t.committed
+		current := p.match == t.state.committed && p.committed == t.state.committed
 		if p != t.self && !p.presence.silent && !current {
 			return false
 		}

@@ -16,13 +16,13 @@ func (c *Core) Transfer(now time.Time, id uint64, target coterie.NodeID) {
 	defer c.checkInvariants()
 	switch l := c.server.lead; {
 	case l == nil:
-		c.finish(id, c.notLeader())
+		c.state.finish(id, c.state.notLeader())
 	case l.handover.pending():
-		c.finish(id, ErrBusy)
+		c.state.finish(id, ErrBusy)
 	case !l.handover.possible(target):
-		c.finish(id, fmt.Errorf("%w: %q is no voter that could lead", ErrInvalidChange, target))
-	case target == c.cfg.ID:
-		c.finish(id, nil)
+		c.state.finish(id, fmt.Errorf("%w: %q is no voter that could lead", ErrInvalidChange, target))
+	case target == c.state.cfg.ID:
+		c.state.finish(id, nil)
 	default:
 		l.noteWork()
 		l.handover.begin(id, target)
@@ -34,7 +34,7 @@ func (c *Core) Transfer(now time.Time, id uint64, target coterie.NodeID) {
 //  2. Refuse proposals, until that voter has the whole log.
 //  3. Tell it to campaign.
 type handover struct {
-	*state
+	state   *state
 	net     *messenger
 	peers   *tracker
 	contact *quorumContact
@@ -64,8 +64,8 @@ func (h *handover) possible(wanted coterie.NodeID) bool {
 }
 
 func (h *handover) begin(id uint64, wanted coterie.NodeID) {
-	h.handoverAttempt = handoverAttempt{id: id, wanted: wanted, deadline: h.now + h.cfg.ElectionTimeout}
-	h.metrics.Transfers++
+	h.handoverAttempt = handoverAttempt{id: id, wanted: wanted, deadline: h.state.now + h.state.cfg.ElectionTimeout}
+	h.state.metrics.Transfers++
 	h.proceed()
 }
 
@@ -87,45 +87,45 @@ func (h *handover) proceed() {
 		if h.target == "" {
 			return
 		}
-		h.deadline = h.now + h.cfg.ElectionTimeout
+		h.deadline = h.state.now + h.state.cfg.ElectionTimeout
 	}
 	p := h.peers.find(h.target)
 	if p == nil {
 		h.fail()
 		return
 	}
-	if h.sent || p.match < h.log.last() {
+	if h.sent || p.match < h.state.log.last() {
 		return
 	}
 	h.sent = true
-	h.deadline = h.now + h.cfg.ElectionTimeout
+	h.deadline = h.state.now + h.state.cfg.ElectionTimeout
 	h.contact.voidLease()
-	h.net.send(p.id, &message{kind: kindTimeoutNow, term: h.term})
+	h.net.send(p.id, &message{kind: kindTimeoutNow, term: h.state.term})
 }
 
 func (h *handover) tick() {
-	if h.pending() && h.now >= h.deadline {
+	if h.pending() && h.state.now >= h.deadline {
 		h.fail()
 	}
 }
 
 // fail ends the attempt. The leader takes proposals again.
 func (h *handover) fail() {
-	h.finish(h.id, ErrTransferFailed)
+	h.state.finish(h.id, ErrTransferFailed)
 	h.handoverAttempt = handoverAttempt{}
 	// Each attempt stops all proposals for an election timeout.
-	h.stayUntil = h.now + 10*h.cfg.ElectionTimeout
+	h.stayUntil = h.state.now + 10*h.state.cfg.ElectionTimeout
 }
 
 // preferred returns a fit voter of a higher priority that should take over now, or "".
 func (h *handover) preferred() (best coterie.NodeID) {
-	me, ok := h.conf.Find(h.cfg.ID)
-	if !ok || h.pending() || !h.peers.committedOwnEntry() || h.conf.Joint() || h.now < h.stayUntil {
+	me, ok := h.state.conf.Find(h.state.cfg.ID)
+	if !ok || h.pending() || !h.peers.committedOwnEntry() || h.state.conf.Joint() || h.state.now < h.stayUntil {
 		return ""
 	}
 	priority := me.Priority
 	for _, p := range h.peers.all {
-		m, ok := h.conf.Find(p.id)
+		m, ok := h.state.conf.Find(p.id)
 		if ok && m.Priority > priority && p.eligible() && h.peers.fit(p) {
 			best = p.id
 			priority = m.Priority

@@ -84,19 +84,19 @@ func TestLostDiskEndsTheCampaign(t *testing.T) {
 			g.cut = map[coterie.NodeID]bool{"c": true}
 			g.greet()
 			a.tick(2 * testTimeout)
-			for i := 0; i < 5 && a.role != phase; i++ {
+			for i := 0; i < 5 && a.state.role != phase; i++ {
 				g.deliverOnce()
 			}
-			require.Equal(t, phase, a.role)
+			require.Equal(t, phase, a.state.role)
 
 			g.cut["c"] = false
 			g.hello = append(g.hello, late...)
 			g.greet()
-			require.EqualValues(t, 1, a.metrics.DiskLosses, "c has told a of its loss")
+			require.EqualValues(t, 1, a.state.metrics.DiskLosses, "c has told a of its loss")
 			g.cut["c"] = true
-			term := c.term
+			term := c.state.term
 			g.deliver()
-			require.Zero(t, a.metrics.Elections, "a has won term %d, which c has led", term)
+			require.Zero(t, a.state.metrics.Elections, "a has won term %d, which c has led", term)
 			g.advance(5 * testTimeout)
 			g.cut["c"] = false
 			require.NotPanics(t, func() { g.advance(20 * testTimeout) })

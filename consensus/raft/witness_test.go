@@ -38,15 +38,15 @@ func TestWitnessJoinsAfterCompaction(t *testing.T) {
 	g.heartbeat("a")
 	a.snapshot()
 	g.deliver()
-	require.NotZero(t, a.log.start)
+	require.NotZero(t, a.state.log.start)
 	g.add(Config{ID: "w", Join: true, ElectionTimeout: testTimeout, HeartbeatInterval: testTimeout / 10, TrailingEntries: -1})
 	a.Reconfigure(g.now, 7, Change{Set: []Member{{ID: "w", Role: Witness}}})
 	a.ready()
 	g.deliver()
 	g.advance(50 * testTimeout)
 	w := g.nodes["w"]
-	require.Equal(t, a.committed, w.committed)
-	require.True(t, w.witness)
+	require.Equal(t, a.state.committed, w.state.committed)
+	require.True(t, w.state.witness)
 }
 
 // A witness that is removed, by a configuration that is not even committed, still has no state to apply entries to.
@@ -94,7 +94,7 @@ func TestAnswerToAQuestionNotAskedIsIgnored(t *testing.T) {
 	g.elect("a")
 	b := g.nodes["b"]
 	b.Read(g.now, 5)
-	m := message{kind: kindReadReply, term: b.term, asker: b.server.ask.Epoch, question: 99, readIndex: 1, readTerm: 1}
+	m := message{kind: kindReadReply, term: b.state.term, asker: b.server.ask.Epoch, question: 99, readIndex: 1, readTerm: 1}
 	require.NoError(t, b.Step(g.now, "a", m.encode(nil)))
 	require.NotPanics(t, func() { b.ready() })
 	require.Empty(t, find[consensus.ReadAt](b))
@@ -152,7 +152,7 @@ func rejoined(t *testing.T, crash bool) *group {
 		if id == 0 {
 			a.Reconfigure(g.now, 1, change)
 		} else { // a leader of release 1 takes it as a voter at once
-			next, err := change.apply(a.conf.Membership)
+			next, err := change.apply(a.state.conf.Membership)
 			require.NoError(t, err)
 			a.server.appendMembers(&next)
 		}
@@ -177,16 +177,16 @@ func TestWitnessDiskCountsForNothingOnAVoter(t *testing.T) {
 		g.deliver()
 		g.advance(testTimeout)
 		require.Empty(t, find[consensus.Committed](w), "it would apply entries without commands")
-		require.False(t, w.mayLead)
+		require.False(t, w.state.mayLead)
 		g.cut["b"] = true
-		before := a.committed
+		before := a.state.committed
 		a.propose(301, "z")
 		g.deliver()
 		g.heartbeat("a")
-		require.Equal(t, before, a.committed, "its disk counts for a copy")
+		require.Equal(t, before, a.state.committed, "its disk counts for a copy")
 		g.cut["b"] = false
 		g.advance(testTimeout)
-		require.Greater(t, a.committed, before)
+		require.Greater(t, a.state.committed, before)
 
 		a.snapshot() // of all that w may hold
 		g.deliver()
@@ -196,12 +196,12 @@ func TestWitnessDiskCountsForNothingOnAVoter(t *testing.T) {
 		if crash {
 			w.crash()
 		}
-		require.True(t, w.mayLead)
+		require.True(t, w.state.mayLead)
 		g.cut["b"] = true
 		a.propose(302, "z")
 		g.deliver()
 		g.advance(testTimeout)
-		require.Equal(t, a.log.last(), a.committed, "now it is a copy")
+		require.Equal(t, a.state.log.last(), a.state.committed, "now it is a copy")
 		require.Equal(t, a.applied, w.applied)
 	}
 }
@@ -212,21 +212,21 @@ func TestWitnessDiskTakesNoSnapshotOfLess(t *testing.T) {
 	g := rejoined(t, false)
 	a, w := g.nodes["a"], g.nodes["w"]
 	offer := func(index uint64) int {
-		term, _ := a.log.term(index)
+		term, _ := a.state.log.term(index)
 		m := message{
-			kind: kindSnapshot, term: a.term, snapIndex: index, snapTerm: term, configIndex: a.conf.index, members: a.membersAt(index),
+			kind: kindSnapshot, term: a.state.term, snapIndex: index, snapTerm: term, configIndex: a.state.conf.index, members: a.state.membersAt(index),
 			snap: consensus.Snapshot{Name: "s", Size: 4, Checksum: xxhash.Sum64String("x\ny\n")}, chunk: []byte("x\ny\n"),
 		}
 		require.NoError(t, w.Step(g.now, "a", m.encode(nil)))
 		w.ready()
 		return len(find[consensus.Installed](w))
 	}
-	older, last := slices.Clone(w.journal), w.log.last()
+	older, last := slices.Clone(w.journal), w.state.log.last()
 	require.Zero(t, offer(last-1))
 	require.Equal(t, 1, offer(last))
 	w.journal = slices.Concat(older, w.journal) // a journal may keep more than it has to
 	w.crash()
-	require.Equal(t, last, w.log.start, "what is before it has no data, and this node may lead")
+	require.Equal(t, last, w.state.log.start, "what is before it has no data, and this node may lead")
 	require.Equal(t, []string{"x", "y"}, w.applied)
 }
 
@@ -247,7 +247,7 @@ func TestNewerSnapshotTakesThePlaceOfOneNotBegun(t *testing.T) {
 	}
 	p := a.server.lead.peers.find("c")
 	require.Equal(t, installing, p.mode)
-	require.Equal(t, a.base.index, p.transfer.base.index)
+	require.Equal(t, a.state.base.index, p.transfer.base.index)
 	require.Len(t, a.files, 1, "the old one is kept for nobody")
 }
 
@@ -267,7 +267,7 @@ func TestWitnessComesBackAsAWitness(t *testing.T) {
 	a.propose(101, "y")
 	g.deliver()
 	g.heartbeat("a")
-	require.Equal(t, a.log.last(), a.committed)
+	require.Equal(t, a.state.log.last(), a.state.committed)
 }
 
 // What a witness gets has no commands, but is bounded all the same: each entry counts for a few bytes in a message, and
@@ -300,7 +300,7 @@ func TestWitnessBatchesAreBounded(t *testing.T) {
 		return false
 	}
 	for range 10_000 {
-		if g.nodes["w"].log.last() == a.log.last() {
+		if g.nodes["w"].state.log.last() == a.state.log.last() {
 			break
 		}
 		if len(g.mail) == 0 {
@@ -311,7 +311,7 @@ func TestWitnessBatchesAreBounded(t *testing.T) {
 		underway = 0 // in this round
 		g.deliverOnce()
 	}
-	require.Equal(t, a.log.last(), g.nodes["w"].log.last())
+	require.Equal(t, a.state.log.last(), g.nodes["w"].state.log.last())
 	require.GreaterOrEqual(t, total, 2000)
 	require.LessOrEqual(t, most, 1024+256)
 	require.Greater(t, most, 256, "more than one message is under way")
@@ -342,11 +342,11 @@ func TestLateEntriesOfAFormerWitness(t *testing.T) {
 	g.heartbeat("a")
 	require.NotEmpty(t, late)
 	g.lose = func(m mail) bool {
-		return m.to == "a" && m.from == "w" && m.kind() == kindAppendReply && w.base.index > 0
+		return m.to == "a" && m.from == "w" && m.kind() == kindAppendReply && w.state.base.index > 0
 	}
 	a.Reconfigure(g.now, 2, Change{Set: []Member{{ID: "w", Role: Learner}}})
 	a.ready()
-	for w.base.index == 0 {
+	for w.state.base.index == 0 {
 		g.heartbeat("a")
 	}
 	for _, m := range late {
@@ -367,14 +367,14 @@ func TestEntriesOfAWitnessNeverReturnAsATail(t *testing.T) {
 	older := slices.Clone(w.journal)
 	a.snapshot()
 	g.advance(5 * testTimeout)
-	require.False(t, w.witness)
+	require.False(t, w.state.witness)
 	newer := slices.Clone(w.journal)
 	w.cfg.Witnesses, w.cfg.Join = nil, true
 	for released := range older {
 		w.journal = slices.Concat(older[released:], newer)
 		w.crash()
-		for i := w.log.start + 1; i <= w.log.last(); i++ {
-			e := w.log.at(i)
+		for i := w.state.log.start + 1; i <= w.state.log.last(); i++ {
+			e := w.state.log.at(i)
 			require.True(t, e.Internal || len(e.Command) > 0, "entry %d, with %d records released", i, released)
 		}
 	}
