@@ -196,11 +196,23 @@ func (d *diskProver) acceptAnswer(p *peer, loss, round uint64) bool {
 		d.state.out.Emit(DiskRestored{ID: p.id})
 	default:
 		d.state.metrics.LostDisks++
+		if d.state.cfg.logs && !d.isJoining(p) {
+			d.state.out.Emit(dataLost{peer: p.id})
+		}
 		d.state.appendOwn(consensus.Entry{Term: d.state.term, Internal: true}) // the entry E
 		p.beginLoss(peerDisk{lost: loss, proof: d.state.log.last(), round: d.peers.round})
 		d.state.out.Emit(DiskLost{ID: p.id})
 	}
 	return true
+}
+
+// isJoining reports whether an empty disk is expected of a peer: its membership began in this term, and it has acknowledged nothing.
+// Only a warning depends on the result. A later leader cannot tell a join from a wipe, so it warns.
+func (d *diskProver) isJoining(p *peer) bool {
+	addedInThisTerm := p.seat.since > d.peers.begin
+	firstLeader := d.peers.begin == 1
+	firstDisk := p.match == 0 && p.disk == peerDisk{}
+	return firstDisk && (addedInThisTerm || firstLeader)
 }
 
 // restore tells a peer that its disk counts again, once that is proven. It repeats that at each marked answer.

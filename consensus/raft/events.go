@@ -17,6 +17,11 @@ type DiskLost struct {
 	ID coterie.NodeID
 }
 
+// dataLost is the event that precedes DiskLost on a Node with Config.Log, unless the member is joining.
+type dataLost struct {
+	peer coterie.NodeID
+}
+
 // DiskRestored is an event of a leader: a member whose disk was lost is up to date and counts again.
 type DiskRestored struct {
 	ID coterie.NodeID
@@ -79,8 +84,10 @@ func (r *reporter) report(event any) {
 		r.log.Info("raft: member does not answer", "node", r.id, "peer", e.ID)
 	case MemberFound:
 		r.log.Info("raft: member answers again", "node", r.id, "peer", e.ID)
+	case dataLost:
+		r.log.Warn("raft: member has an empty or outdated disk; unless it is new, check its data directory", "node", r.id, "peer", e.peer)
 	case DiskLost:
-		r.log.Warn("raft: member has a new or an older disk; it does not count until it is up to date", "node", r.id, "peer", e.ID)
+		r.log.Info("raft: member is catching up, and does not count toward quorums yet", "node", r.id, "peer", e.ID)
 	case DiskRestored:
 		r.log.Info("raft: member is up to date and counts", "node", r.id, "peer", e.ID)
 	case ClusterExists:
