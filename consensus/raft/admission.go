@@ -119,9 +119,9 @@ func (a *admission) diskLoss() uint64      { return a.ident.folder.lost }
 // Suppose that the leader a has 5 s, and b and c have 1 s. They could elect another leader while a lease of 5 s lasts.
 func (a *admission) leaseTimeout() time.Duration { return a.peers.leastTimeout }
 
-// firstMembers draws the identity of a new cluster. Without it, a wrong address could mix the logs of two clusters.
+// firstMembers generates the identity of a new cluster. Without it, a wrong address could mix the logs of two clusters.
 //
-// Suppose that each leader drew an identity. A member that runs release 1 could not read the entry, see firstIdentity.
+// Suppose that each leader generated an identity. A member that runs release 1 could not read the entry, see firstIdentity.
 func (a *admission) firstMembers() *Membership {
 	if a.state.log.last() > 0 || !a.ident.modern() {
 		return nil
@@ -186,7 +186,7 @@ func (a *admission) voted(request *message) {
 
 // refusedPreVote tells a node that wants to create a cluster that this node's cluster lists it.
 //
-// Suppose that a and b are wiped, and c refuses them and then fails. Without this word their wait would end, and they would create a
+// Suppose that a and b are wiped, and c refuses them and then fails. Without this message their wait would end, and they would create a
 // second cluster.
 func (a *admission) refusedPreVote(candidate coterie.NodeID, request *message) {
 	if request.createsCluster() {

@@ -7,16 +7,16 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 )
 
-// ConfigChanged is an event: the configuration that this node uses has changed, as it does when its entry is appended
-// (§6), or that configuration has been committed.
+// ConfigChanged is the event for a membership change. It is emitted when a configuration takes effect, which is when its
+// entry is appended (§6), and when it is committed.
 type ConfigChanged struct {
 	Index     uint64 // the index of its entry; the snapshot's index if it came with a snapshot
 	Members   Membership
 	Committed bool
 }
 
-// Introduced is an event: the members and their newest known addresses. It comes after each ConfigChanged, and when the
-// leader sends members that this node's log does not have yet. Use Introduced only to reach the members.
+// Introduced is an event that lists the members with their latest known addresses. It follows each new configuration. It is
+// also emitted when the leader announces members that are not in this node's log yet. Use it only to connect to the members.
 type Introduced struct {
 	Members Membership
 }
@@ -91,7 +91,7 @@ func (a *announcer) introduceMembers(members Membership) {
 	}
 }
 
-// introduceSender takes the address of a member that is missing from this log. The sender is no leader, so its other addresses may
+// introduceSender takes the address of a member that is missing from this log. The sender is not the leader, so its other addresses may
 // be old. A node with an empty log takes nothing, because the sender may belong to another cluster.
 func (a *announcer) introduceSender(from coterie.NodeID, theirs Membership) {
 	sender, listed := theirs.Find(from)

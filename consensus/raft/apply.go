@@ -76,7 +76,7 @@ func (q *applyQueue) advance(index uint64) bool {
 	return true
 }
 
-// Applied says how far the state machine is.
+// Applied tells the Core the last index that the state machine has applied.
 func (c *Core) Applied(now time.Time, index uint64) {
 	c.enter(now)
 	advanced := c.state.apply.advance(index)

@@ -8,13 +8,13 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// A node with an empty folder cannot tell a new cluster from a wiped disk. It therefore asks the other Config.Voters, by its greeting
-// and by each pre-vote. While one of them belongs to a cluster, the node neither founds a cluster nor votes for a founder. A
-// voter that never answers delays nothing.
+// A node with an empty directory cannot tell a new cluster from a wiped disk. It therefore asks the other Config.Voters, in
+// its handshake and in each pre-vote. While one of them has a cluster, the node neither bootstraps nor votes for a node that
+// does. An unreachable voter delays nothing.
 
-// foundingPatience is how many election time-outs an answer holds a founder back, if the cluster does not list the founder. The
-// next pre-vote, which renews the answer, comes within two.
-const foundingPatience = 5
+// bootstrapWait is the number of election timeouts for which a response delays the bootstrap, if its cluster does not list
+// this node. The next pre-vote, which renews the response, comes within two.
+const bootstrapWait = 5
 
 // bootstrap decides whether a node with an empty log may create a cluster. It is empty once the node has a cluster. It stores
 // nothing: a restart asks again.
@@ -35,13 +35,13 @@ type sighting struct {
 	until instant // this node waits until then; never if the cluster lists this node
 }
 
-// Found lets a node with Config.Join begin a cluster of Config.Voters. The node campaigns at once. The permission lasts for one
-// election time-out, or until a restart, so repeat the call until there is a leader. A campaign that began in time may still win.
-// A node that has a log, or is missing from Voters, ignores the call.
+// Found bootstraps a cluster of Config.Voters from a node with Config.Join. The node starts an election at once. The call's
+// effect lasts for one election timeout, or until a restart, so repeat it until there is a leader. An election that started
+// in time may still succeed. A node that has a log, or is not in Voters, ignores the call.
 //
-// Call it on one node, and only while every voter is known to have an empty log: the others vote for the founder,
-// although they have Config.Join. The call fails for five election time-outs after a leader or candidate outside Voters has called
-// this node for its cluster, because that cluster may have grown from this node.
+// Call it on one node, and only if every voter's log is known to be empty. The others vote for that node despite Config.Join.
+// The call fails for five election timeouts after a leader or candidate outside Voters has contacted this node. That cluster
+// may have grown from this node.
 func (c *Core) Found(now time.Time) error {
 	c.enter(now)
 	defer c.checkInvariants()
@@ -64,12 +64,12 @@ func (c *Core) Found(now time.Time) error {
 
 // permit lets a node with Config.Join create a cluster, for one election time-out.
 func (b *bootstrap) permit() error {
-	if err := b.state.cfg.founders.sound(); err != nil {
+	if err := b.state.cfg.founders.validate(); err != nil {
 		return fmt.Errorf("raft: Config.Voters and Witnesses: %w", err)
 	}
 	// Suppose that a cluster has grown from this node, and this node is wiped. With the permission it would create a second cluster.
 	if b.state.now < b.outsider.until {
-		return fmt.Errorf("raft: node %s has a cluster that lists this node, so this node founds none", b.outsider.id)
+		return fmt.Errorf("raft: not bootstrapping: node %s has a cluster that lists this node", b.outsider.id)
 	}
 	b.until = b.state.now + b.state.cfg.ElectionTimeout
 	return nil
@@ -168,7 +168,7 @@ func (b *bootstrap) observeGreeting(from coterie.NodeID, group uint64) {
 }
 
 func (b *bootstrap) sighted(id coterie.NodeID, group uint64) sighting {
-	return sighting{id, group, b.state.now + foundingPatience*b.state.cfg.ElectionTimeout}
+	return sighting{id, group, b.state.now + bootstrapWait*b.state.cfg.ElectionTimeout}
 }
 
 func (b *bootstrap) add(s sighting) {

@@ -13,7 +13,8 @@ import (
 
 // This file holds the calls of a Node that change the members or the leader.
 
-// Found lets a node with Config.Join begin a cluster. It does not wait for the election. See [Core.Found] for the conditions.
+// Found bootstraps a cluster from a node with Config.Join. It does not wait for the election. See [Core.Found] for the
+// conditions.
 func (n *Node) Found(ctx context.Context) error {
 	var refusal error
 	err := n.Do(ctx, func(now time.Time, core *Core) { refusal = core.Found(now) })
@@ -23,34 +24,36 @@ func (n *Node) Found(ctx context.Context) error {
 	return refusal
 }
 
-// AddLearner adds a node that gets the log but does not count, on the leader. It must run, with Config.Join. Promote
-// it when it has caught up; or add it with AutoPromote, by Reconfigure.
+// AddLearner adds a non-voting member. Call it on the leader. The new node must be running with Config.Join. Call
+// [Node.Promote] when it has caught up, or use [Node.AddVoter] for both steps. [Node.Reconfigure] can add a learner with
+// AutoPromote.
 //
-// A member keeps its role and its settings, so a program may call AddLearner at each start. Another address moves it, as [Node.Move] does.
-// To take a vote away, call Reconfigure. AddLearner waits for other changes, as [Node.AddVoter] does.
+// An existing member keeps its role and settings, so a program may call AddLearner at each start. A different address moves
+// the member, as [Node.Move] does. To demote a voter, call Reconfigure. AddLearner waits for other membership changes to
+// finish.
 func (n *Node) AddLearner(ctx context.Context, id coterie.NodeID, address string) error {
 	return n.join(ctx, Member{ID: id, Address: address, Role: Learner})
 }
 
-// AddVoter adds a voter, or promotes a learner. Call it on the leader. The node must run, with Config.Join. It gets its vote when it
-// has caught up, and the call returns then. A repeated call changes nothing, and another address moves the member.
+// AddVoter adds a voter, or promotes a learner. Call it on the leader. The new node must be running with Config.Join. The
+// call returns when the node has caught up and become a voter. It is idempotent, and a different address moves the member.
 //
-// The call waits for other changes of the members, so several nodes can join at once. The errors are the same as for Reconfigure, but
-// ErrBusy comes only with the error of ctx. The error for a node that does not answer is ErrNotCaughtUp.
+// The call waits for other membership changes, so several nodes can join at once. It returns the errors of
+// [Node.Reconfigure], but [ErrBusy] only when ctx is done. It returns [ErrNotCaughtUp] if the node does not respond.
 func (n *Node) AddVoter(ctx context.Context, id coterie.NodeID, address string) error {
 	return n.join(ctx, Member{ID: id, Address: address, Role: Voter})
 }
 
-func (n *Node) join(ctx context.Context, wish Member) error {
-	if err := n.checkAddresses(Change{Set: []Member{wish}}); err != nil {
+func (n *Node) join(ctx context.Context, wanted Member) error {
+	if err := n.checkAddresses(Change{Set: []Member{wanted}}); err != nil {
 		return err
 	}
 	return n.callInTurn(ctx, func(now time.Time, core *Core, call uint64) {
-		member := wish
-		switch present, ok := core.state.conf.Find(wish.ID); {
-		case ok && (wish.Role == Learner || present.Role == Voter):
+		member := wanted
+		switch present, ok := core.state.conf.Find(wanted.ID); {
+		case ok && (wanted.Role == Learner || present.Role == Voter):
 			member = present
-			member.Address = cmp.Or(wish.Address, present.Address)
+			member.Address = cmp.Or(wanted.Address, present.Address)
 		case ok:
 			member.Priority = present.Priority
 		}
@@ -63,22 +66,22 @@ func (n *Node) callInTurn(ctx context.Context, f func(now time.Time, core *Core,
 	return n.turns.Run(ctx, ErrBusy, func() error { return n.Call(ctx, f) })
 }
 
-// Promote makes a learner a voter, on the leader. It is ErrNotCaughtUp as long as the learner has not applied the log: try
-// again. It waits for other changes, as [Node.AddVoter] does.
+// Promote makes a learner a voter. Call it on the leader. It returns [ErrNotCaughtUp] until the learner has applied the log;
+// retry then. It waits for other membership changes to finish.
 func (n *Node) Promote(ctx context.Context, id coterie.NodeID) error {
 	return n.callInTurn(ctx, func(now time.Time, core *Core, call uint64) { core.Promote(now, call, id) })
 }
 
-// Move gives a member another address, on the leader. Its role and its priority stay, and a repeated call changes nothing.
-// The errors are the same as for Reconfigure.
+// Move changes a member's address, and keeps its role and priority. Call it on the leader. It is idempotent, and returns the
+// errors of [Node.Reconfigure].
 //
-// If the cluster has no majority without the member, the member must already run at the new address. The same holds for a voter that
-// moves in one Reconfigure with the leader. The leader then tries the address for two election time-outs. If the member does not
-// answer, writes pause for that time, and the error is coterie.ErrNoQuorum. If the leader changes meanwhile, the error is
-// ErrUnknownOutcome: repeat the call. A wrong address is still committed in these cases:
+// If the cluster has no majority without the member, the member must already run at the new address. The same holds for a
+// voter that moves in one Reconfigure with the leader. The leader then tries the address for two election timeouts. If the
+// member does not respond, writes pause for that time, and the error is coterie.ErrNoQuorum. If the leader changes meanwhile,
+// the error is ErrUnknownOutcome: retry. A wrong address is still committed in these cases:
 //   - The member is the leader, or had no address, or the majority does not need it.
-//   - The leader's Config has this address for the member. Use that if a new connection takes over one election time-out.
-//   - The transport falls back to another address at which the member answers.
+//   - The leader's Config has this address for the member. Use that if a new connection takes longer than an election timeout.
+//   - The transport falls back to another address at which the member responds.
 func (n *Node) Move(ctx context.Context, id coterie.NodeID, address string) error {
 	if err := n.checkAddresses(Change{Set: []Member{{ID: id, Address: address}}}); err != nil {
 		return err
@@ -86,9 +89,9 @@ func (n *Node) Move(ctx context.Context, id coterie.NodeID, address string) erro
 	return n.Call(ctx, func(now time.Time, core *Core, call uint64) { core.Move(now, call, id, address) })
 }
 
-// Remove removes a member. Call it on the leader, which may be that member itself. The id may be added again, with its old
-// folder, or with Config.Join and an empty one. A former Witness may come back in any role on its old disk. That disk has no
-// data. It counts for no copy until a snapshot that is newer than all of its log has been taken and has arrived: see Snapshot.
+// Remove removes a member. Call it on the leader, which may remove itself. The id may be added again, with its old directory,
+// or with Config.Join and an empty directory. A removed witness may return in any role on its old disk, which has no data. It
+// does not count toward commits until it receives a snapshot newer than its whole log: see [consensus.Driver.Snapshot].
 //
 // The leader of two voters can remove or demote the other voter even if that voter has just failed. The call waits about half an
 // election timeout for its response. Without one, the call succeeds and warns in Config.Log: add that node again, or delete its directory.
@@ -99,9 +102,11 @@ func (n *Node) Remove(ctx context.Context, id coterie.NodeID) error {
 	return n.Reconfigure(ctx, Change{Remove: []coterie.NodeID{id}})
 }
 
-// Reconfigure changes the members, on the leader, in one step however many come and go (joint consensus, §6). It
-// returns when the new configuration is committed. Errors: ErrInvalidChange, ErrBusy, ErrNotLeader, and
-// ErrUnknownOutcome if the leader lost its place or ctx ended meanwhile.
+// Reconfigure adds, removes or updates any number of members in one change (joint consensus, §6). Call it on the leader. It
+// returns when the new configuration is committed.
+//
+// Its errors include [ErrInvalidChange], [ErrBusy] and [coterie.ErrNotLeader]. It returns [coterie.ErrUnknownOutcome] if the
+// leader is deposed or ctx is done first. [Core.Reconfigure] has the errors for members that are down.
 func (n *Node) Reconfigure(ctx context.Context, change Change) error {
 	if err := n.checkAddresses(change); err != nil {
 		return err
@@ -119,15 +124,16 @@ func (n *Node) checkAddresses(change Change) error {
 	return nil
 }
 
-// TransferLeadership makes another voter the leader. Call it on the leader. The voter must have answered lately and applied the
-// log. If id is empty, such a voter that is furthest in the log takes over. The call returns when this node no longer leads, or
-// with ErrTransferFailed. From the choice of the voter on, the cluster accepts no proposals. See [Core.Transfer] for the times.
+// TransferLeadership makes another voter the leader. Call it on the leader. The voter must have responded recently and
+// applied the log. An empty id selects the eligible voter with the longest log. The call returns when this node has stepped
+// down, or with [ErrTransferFailed]. Once the target is chosen, proposals are rejected until the transfer ends. See
+// [Core.Transfer] for the timeouts.
 func (n *Node) TransferLeadership(ctx context.Context, id coterie.NodeID) error {
 	return n.Call(ctx, func(now time.Time, core *Core, call uint64) { core.Transfer(now, call, id) })
 }
 
-// UnsafeRecover makes the given voters the whole cluster, after the majority has been lost for good. This node must be
-// one of them. See [Core.UnsafeRecover] for the risks and the errors.
+// UnsafeRecover forces a new cluster of the given voters, after a permanent loss of quorum. This node must be one of them.
+// See [Core.UnsafeRecover] for the risks and the errors.
 func (n *Node) UnsafeRecover(ctx context.Context, voters ...coterie.NodeID) error {
 	return n.Call(ctx, func(now time.Time, core *Core, id uint64) {
 		core.state.cfg.gap = replica.StampGap(core.state.cfg.gap, n.clock)

@@ -9,11 +9,12 @@ import (
 // orphanFactor is how much shorter the wait for the first campaign is once the leader's connection has closed.
 const orphanFactor = 10
 
-// Disconnected tells that the connection from another node has closed, which is how the system reports the end of a process
-// within milliseconds. A follower then campaigns soon, and helps others to be elected. Only this wait is shorter: the election
-// has the full time-out. If the leader answers reads by lease, the follower first waits until the lease has ended, because a
-// closed connection does not prove that the leader is dead. A node that still hears the leader refuses its vote, so that a false
-// alarm changes nothing.
+// Disconnected tells the Core that a peer's connection has closed, which reveals a process exit within milliseconds. If the
+// peer was the leader, a follower starts an election early, and may vote for others. The election itself keeps the full
+// timeout.
+//
+// With lease reads the follower first waits for the lease to expire, because the leader may still be alive. A false alarm is
+// harmless: nodes that still hear from the leader reject the vote request.
 func (c *Core) Disconnected(now time.Time, id coterie.NodeID) {
 	c.enter(now)
 	defer c.checkInvariants()

@@ -48,7 +48,7 @@ func (s *server) handleAppendReply(from coterie.NodeID, m *message) {
 	if !p.disk.counts() {
 		l.disks.restore(p)
 	}
-	if l.change.wish != nil {
+	if l.change.request != nil {
 		s.appendMembers(l.change.proceed())
 	}
 	if p == l.change.partner {

@@ -14,101 +14,104 @@ import (
 	"github.com/coterie-go/coterie/transport"
 )
 
-// Config configures a Node or a Core. A Core needs ID, Voters and Seed, and uses the other fields of the protocol. A
-// Node needs ID, Voters, StateMachine and Dir.
+// Config configures a [Node] or a [Core]. A Node requires ID, Voters, StateMachine and Dir. A Core requires ID, Voters and
+// Seed, and ignores the fields for storage and the network.
 type Config struct {
-	// ID names this node for ever.
+	// ID is the node's permanent name.
 	ID coterie.NodeID
-	// Voters are the first voters of a new cluster and their addresses, the same on all of them. After the first start
-	// the journal holds the members, and a new voter in this list has no effect. To add a voter, start the new node
-	// with Join, then call AddVoter. A node dials the address that the cluster has committed for a
-	// member, and then the address in this list. An address may be empty if the Transport knows it.
+	// Voters maps the initial voters of a new cluster to their addresses. Give each of them the same map. After the first start
+	// the journal holds the members, so adding a voter here has no effect: see Join. A node dials a member's committed address
+	// first, and falls back to this map. A Transport that has only SetPeer gets no fallback. An address may be empty if the
+	// Transport knows it.
 	Voters map[coterie.NodeID]string
-	// Witnesses are first members that vote but hold no data, and their addresses.
+	// Witnesses maps the initial witnesses to their addresses. A witness votes, but stores no data.
 	Witnesses map[coterie.NodeID]string
-	// Join is set on a node that is added to a running cluster. The node starts without a configuration. It waits until
-	// AddVoter, AddLearner or Reconfigure makes a leader bring it up to date. Voters then names the members to contact first.
+	// Join marks a node that joins a running cluster. The node starts without a configuration, and waits until the leader adds
+	// it with AddVoter, AddLearner or Reconfigure. Voters then lists the members to contact first.
 	Join bool
 
 	// StateMachine is the application. A witness has none.
 	StateMachine coterie.StateMachine
-	// Dir is the node's folder, for its log and its snapshots.
+	// Dir is the data directory, for the log and the snapshots. Each node needs its own.
 	Dir string
-	// TLS proves the identities of this node and of the others to each other. Without it everything travels in the
-	// clear.
+	// TLS enables mutual TLS between the nodes. Without it, traffic is neither encrypted nor authenticated.
 	TLS *transport.Identity
-	// Listen is where to accept the other nodes, if not at the node's own address in Voters or Witnesses.
+	// Listen is the address to listen on. Default: the node's own address in Voters or Witnesses.
 	Listen string
-	// Transport is used instead of TCP at the addresses; the node does not close it. It gets the members' addresses
-	// if transport.Locator accepts it. Share one among many groups by transport.Mux. On a channel of a Mux a node can do all that
-	// it can do on its own TCP. On another Transport, followers need Driver.Forward to serve sessions.
+	// Transport replaces the built-in TCP transport; the node does not close it. It gets the members' addresses if
+	// transport.Locator supports it. Many groups can share a transport through transport.Mux, whose channels support all
+	// features. On any other Transport, followers need Driver.Forward to serve sessions.
 	Transport coterie.Transport
-	// Journal and Snapshots are used instead of Dir; the node does not close them. Share one wal.Log among many groups
-	// by its streams.
+	// Journal and Snapshots replace Dir; the node does not close them. Many groups can share a wal.Log, with one stream each.
 	Journal   coterie.Journal
 	Snapshots coterie.Snapshots
-	// Driver says how the state machine is driven: when snapshots are taken, how many proposals may wait, how long
-	// sessions live. Its Transport, Journal, Snapshots and StateMachine are set by Start.
+	// Driver configures snapshot intervals, the limit on pending proposals, and session lifetimes. Start sets its Transport,
+	// Journal, Snapshots and StateMachine.
 	Driver consensus.Config
-	// Log receives reports of faults; default silent.
+	// Log receives faults, and leader and membership changes. Default: no logging.
 	Log *slog.Logger
 
-	// Seed is where election time-outs are drawn from; another one for each incarnation, else every restart would
-	// repeat them. NewCore wants one; Start draws one if it is 0.
+	// Seed seeds the random election timeouts. Use a different value at each start, or each restart repeats the same numbers.
+	// NewCore requires a Seed; Start chooses a random value if it is 0.
 	Seed uint64
 
-	// ElectionTimeout is the silence after which a follower campaigns; each draws its own between one and two of it.
-	// Default 1 s, at least 1 ms. A lease lasts for the least value of all members.
-	// A response waits for an fsync, so slow disks need a longer timeout.
+	// ElectionTimeout is how long a follower waits for the leader before it starts an election. The actual wait is random,
+	// between one and two times this value. Default 1 s, at least 1 ms. Leases use the smallest value among the members. A
+	// response waits for an fsync, so slow disks need a longer timeout.
 	ElectionTimeout time.Duration
-	// HeartbeatInterval is the longest that a leader is silent. Default a tenth of ElectionTimeout.
+	// HeartbeatInterval is the time between the leader's heartbeats. Default a tenth of ElectionTimeout.
 	HeartbeatInterval time.Duration
-	// LeaseReads lets a leader answer reads without a round of messages, as long as a majority has promised to elect no
-	// other node. They are linearizable only if no node's clock runs faster or slower than real time by more than
-	// ClockDrift. After a crash of the leader the followers wait until its lease has ended. Without LeaseReads they
-	// elect another leader as soon as the old leader's connections have closed.
+	// LeaseReads lets the leader serve reads without a round trip, while a majority has promised to elect no other node. These
+	// reads are linearizable only if no clock drifts by more than ClockDrift. After a leader crash, the followers wait until its
+	// lease expires. Without LeaseReads they start an election as soon as the leader's connections close.
 	LeaseReads bool
-	// ClockDrift is how much clocks may gain or lose, as a fraction; a lease is shorter for it. Default 0.05, which is
-	// far more than a sound machine's; at most 0.5.
+	// ClockDrift is the maximum clock drift, as a fraction of real time. Leases are shortened to allow for it. Default 0.05,
+	// which is far more than a healthy clock drifts; at most 0.5.
 	ClockDrift float64
-	// QuiesceAfter is how long a group must have nothing to do until its leader falls almost silent and its followers
-	// stop to expect it; 0 is never. A quiet group wakes at the next proposal, read, message or Liveness.
+	// QuiesceAfter is the idle time after which a group quiesces: heartbeats become rare, and followers wait longer for them.
+	// Default 0, which means never. The next proposal, read, message or call of Liveness wakes the group.
 	QuiesceAfter time.Duration
 	// AlwaysJoint makes the leader of two voters use joint consensus to remove or demote the other voter. The call then fails
 	// if that voter is down. By default it succeeds, and a later wipe can lose writes: see [Node.Remove]. Set it on every node.
 	AlwaysJoint bool
 
-	// MaxCommandBytes is the longest command; longer ones are ErrTooLarge. Default 1 MiB. The least value of all members
-	// counts. Start accepts at most 16 MiB if it opens the network itself.
+	// MaxCommandBytes is the maximum command size; larger commands fail with ErrTooLarge. Default 1 MiB. The smallest value
+	// among the members applies. Without a Transport, Start accepts at most 16 MiB.
 	MaxCommandBytes int
-	// MaxMessageBytes is how many bytes of commands one message carries; it always carries one. Default 512 KiB.
-	// After the transport has refused a message, the batches get shorter by themselves.
+	// MaxMessageBytes limits the command bytes in one message; a larger command is sent alone. Default 512 KiB. Batches shrink
+	// automatically if the transport rejects a message as too large.
 	MaxMessageBytes int
-	// MaxInflightBytes and MaxInflightMessages are how much is sent to a follower before it answers. Default 4 MiB
-	// and 256.
+	// MaxInflightBytes and MaxInflightMessages limit the unacknowledged data for each follower. Default 4 MiB and 256.
 	MaxInflightBytes    int
 	MaxInflightMessages int
-	// MaxPendingBytes is how many bytes of commands may wait for commitment; more are ErrOverloaded. Default 64 MiB.
+	// MaxPendingBytes limits the size of the uncommitted commands; further proposals fail with ErrOverloaded. Default 64 MiB.
 	MaxPendingBytes int
-	// MaxUnapplied is how many bytes of commands may be emitted beyond Applied. Default 16 MiB.
+	// MaxUnapplied limits the command bytes that are queued for the state machine. Default 16 MiB.
 	MaxUnapplied int
-	// TrailingEntries are kept in memory and in the journal before a snapshot, for followers that are a little late, as
-	// long as their commands are no more than TrailingBytes. Default 4096, negative is none; and 16 MiB.
-	// For an absent follower of a large state, a Node that leads keeps up to TrailingBytes more on its disk, in any number of
-	// entries. A TrailingEntries below the default switches that off.
+	// TrailingEntries and TrailingBytes limit the entries that compaction leaves in memory and in the journal, for followers
+	// that lag slightly. Default 4096 entries and 16 MiB of commands; a negative TrailingEntries keeps none. If the state is
+	// large, a leading Node keeps up to TrailingBytes more on disk for an absent follower, in any number of entries. A
+	// TrailingEntries below the default disables that.
 	TrailingEntries int
 	TrailingBytes   int
-	// MaxLogBytes is how much memory the applied part of the log takes, in bytes. Older entries stay in the journal alone. A
-	// follower that needs them gets a snapshot, for which the Core asks by consensus.SnapshotDue. For a follower that is catching
-	// up, the leader keeps them on its disk: see the package comment. Default 64 MiB. A Core without a Node keeps all entries until Compact.
+	// MaxLogBytes limits the memory for applied entries. Default 64 MiB. Older entries stay only in the journal. A follower that
+	// needs them gets a snapshot, which the Core requests with consensus.SnapshotDue. A Core without a Node keeps all entries
+	// until Compact.
+	//
+	// While a follower catches up, the leader spools older entries to disk, up to 4 times MaxLogBytes. A state is large if it is
+	// consensus.Durable, or exceeds MaxLogBytes. The limit is then 16 times MaxLogBytes, or twice the snapshot size.
+	//
+	// With a large state, the leader throttles writes above half of that limit, while a follower that needed a snapshot makes
+	// progress. By default writers keep at least 1 MiB/s. At the limit the leader logs a warning, and sends another snapshot.
+	// That follower causes no more throttling until it restarts or the leader changes.
 	MaxLogBytes int
-	// SnapshotChunkBytes is the size of the pieces a snapshot travels in. Default 256 KiB.
+	// SnapshotChunkBytes is the chunk size for snapshot transfers. Default 256 KiB.
 	SnapshotChunkBytes int
 
 	demands bool // the application answers consensus.SnapshotDue; set by Start
 	driven  bool // a Driver runs the Core, which has no use for consensus.Appended; set by Start
 
-	// Trace, if set, is called with every event of the protocol. It must not block, nor call the Core.
+	// Trace, if set, is called for every protocol event. It must not block or call the Core.
 	Trace func(TraceEvent)
 }
 
@@ -150,16 +153,16 @@ func (cfg Config) withDefaults() Config {
 func (cfg Config) validate() error {
 	v := valid.New("raft: Config.")
 	v.Refuse(cfg.ID == "", "ID is empty")
-	// With a forgotten Seed each incarnation would draw the same numbers. A late answer could give a
+	// With a forgotten Seed each incarnation would generate the same numbers. A late answer could give a
 	// stale read, see forwardedReads.awaits.
 	v.Refuse(cfg.Seed == 0, "Seed is 0")
 	_, voter := cfg.Voters[cfg.ID]
 	_, witness := cfg.Witnesses[cfg.ID]
 	switch {
 	case len(cfg.Voters) == 0 && !cfg.Join:
-		v.Fail("Voters is empty; a node that is added to a cluster sets Join")
+		v.Fail("Voters is empty; set Join to add this node to an existing cluster")
 	case !cfg.Join && !voter && !witness:
-		v.Fail("Voters does not name the node itself, %q; a node that is added to a cluster sets Join", cfg.ID)
+		v.Fail("Voters does not name the node itself, %q; set Join to add this node to an existing cluster", cfg.ID)
 	}
 	for id := range cfg.Voters {
 		if _, both := cfg.Witnesses[id]; both {
@@ -168,7 +171,7 @@ func (cfg Config) validate() error {
 		v.Refuse(id == "", "Voters names a node \"\"")
 	}
 	if !cfg.Join && len(cfg.Voters) > 0 {
-		if err := cfg.bootstrap().sound(); err != nil {
+		if err := cfg.bootstrap().validate(); err != nil {
 			v.Fail("Voters and Witnesses: %w", err)
 		}
 	}
@@ -179,7 +182,7 @@ func (cfg Config) validate() error {
 		v.Fail("ElectionTimeout %v is less than twice HeartbeatInterval %v", cfg.ElectionTimeout, cfg.HeartbeatInterval)
 	}
 	// With a negative drift a lease would outlast the promises, and give stale reads. See quorumContact.leased.
-	v.Refuse(cfg.ClockDrift < 0 || cfg.ClockDrift > 0.5, "ClockDrift %g is not within 0 and 0.5", cfg.ClockDrift)
+	v.Refuse(cfg.ClockDrift < 0 || cfg.ClockDrift > 0.5, "ClockDrift %g is not between 0 and 0.5", cfg.ClockDrift)
 	v.Refuse(cfg.QuiesceAfter < 0, "QuiesceAfter %v is negative", cfg.QuiesceAfter)
 	for name, n := range map[string]int{
 		"MaxCommandBytes": cfg.MaxCommandBytes, "MaxMessageBytes": cfg.MaxMessageBytes,

@@ -10,14 +10,16 @@ import (
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
-// Core is one node's Raft state: a consensus.Core. Its invariants, held between calls:
+// Core is one node's Raft protocol state, without I/O. It implements [consensus.Core]. Most programs use [Node] instead.
+//
+// These invariants hold between calls:
 //   - applied <= emitted <= committed <= last log index (§5.3)
 //   - terms of the log never decrease, and none exceeds the node's (§5.3)
-//   - at most one vote per term, saved before it is told (§5.2, Election Safety)
-//   - a leader's log grows only (§5.3, Leader Append-Only), and the leader counts itself by a message to itself, after
+//   - at most one vote per term, saved before it is sent (§5.2, Election Safety)
+//   - a leader's log only grows (§5.3, Leader Append-Only), and the leader counts itself by a message to itself, after
 //     the sync
 //   - the configuration is the last one in the log, committed or not (§6)
-//   - of a peer, match < next; match is 0 in every new term and every new membership of the peer
+//   - for each peer, match < next; match is 0 in every new term and every new membership of the peer
 //
 // A Core is not safe for concurrent use.
 type Core struct {
@@ -32,7 +34,7 @@ type Core struct {
 	early earlyAppends
 }
 
-// NewCore returns the Core of one node, to be given its records by Replay and then its first Tick.
+// NewCore returns the Core of one node. Pass its saved records to [Core.Replay], then call [Core.Tick].
 func NewCore(cfg Config) (*Core, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -87,7 +89,7 @@ func (c *Core) enter(now time.Time) {
 	}
 }
 
-// Step takes one message from another node, or from itself: replies of its own are how it counts itself.
+// Step handles one message from a peer or from this node. A node counts its own votes and entries through messages to itself.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if greeting.Is(payload) {
 		return c.handleGreeting(now, from, payload)
@@ -182,7 +184,7 @@ func (c *Core) deliver(from coterie.NodeID, m *message, payload []byte) {
 	}
 }
 
-// Tick lets time pass: heartbeats, elections and every time-out.
+// Tick advances the clock, which drives heartbeats, elections and all timeouts.
 func (c *Core) Tick(now time.Time) {
 	c.enter(now)
 	defer c.checkInvariants()
@@ -209,7 +211,7 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 	c.server.propose(id, command)
 }
 
-// Ready ends a batch. It encodes the messages of the batch once for all peers.
+// Ready ends a batch, and returns its records, messages and events. It encodes entries once for all peers.
 func (c *Core) Ready() coterie.Ready {
 	if !c.state.clock.started {
 		return c.state.out.Take()

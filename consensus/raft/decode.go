@@ -115,7 +115,7 @@ func (m *message) decodeAppend(r *wire.Reader) error {
 	// The test of the terms in readEntries would overflow, and accept a decreasing term. That could elect a leader that lacks a
 	// committed entry.
 	if m.prevTerm > m.term {
-		r.Fail("entry %d is of term %d, after the leader's %d", m.prevIndex, m.prevTerm, m.term)
+		r.Fail("entry %d has term %d, above the leader's term %d", m.prevIndex, m.prevTerm, m.term)
 	}
 	m.body = r.Rest()
 	return r.Err()
@@ -147,7 +147,7 @@ func (m *message) readEntries(into []consensus.Entry) error {
 		// With a decreasing term, the end of the log would look older than a committed entry. upToDate could then accept a
 		// candidate without that entry.
 		if older > m.term-before {
-			r.Fail("entry %d is of an older term than the one before", m.prevIndex+1+uint64(i))
+			r.Fail("entry %d has a lower term than the previous entry", m.prevIndex+1+uint64(i))
 			break
 		}
 		before = m.term - older
@@ -220,7 +220,7 @@ func (m *message) readChunk(r *wire.Reader) {
 	m.chunk = r.Bytes()
 	// A damaged or overlong chunk would corrupt the file that is to replace the log.
 	if sum := r.Uint64(); r.Err() == nil && sum != xxhash.Sum64(m.chunk) {
-		r.Fail("chunk does not have its checksum")
+		r.Fail("chunk checksum mismatch")
 	}
 	if m.offset+uint64(len(m.chunk)) > uint64(m.snap.Size) {
 		r.Fail("chunk ends beyond the snapshot")

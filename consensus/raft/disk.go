@@ -19,9 +19,9 @@ import (
 //  3. The node has E, and with it all that it had ever acknowledged.
 //
 // By the same argument such a node may vote for a candidate for which so many others have voted. That matters where the
-// others are no majority, as in a cluster of two.
+// others are not a majority, as in a cluster of two.
 //
-// A new node starts in this state too, for it cannot know whether it had a disk before. Only nodes that found a cluster
+// A new node starts in this state too, for it cannot know whether it had a disk before. Only nodes that bootstrap a cluster
 // together skip it: an empty node votes for a candidate whose log is empty.
 
 // markDiskLost marks this node's disk as lost, because a peer knows of a newer state of the disk. See supersededBy for the danger.
@@ -55,7 +55,7 @@ func (a *admission) abstains(request *message) bool {
 	return a.ident.empty() && !request.createsCluster()
 }
 
-// lacksAcknowledged reports whether the leader remembers an acknowledgement that this log does not bear out.
+// lacksAcknowledged reports whether the leader remembers an acknowledgement that this log contradicts.
 //
 // Suppose that the folder of b is copied while b runs. Then b acknowledges entry 7, and restarts on the copy. Its greeting shows no
 // loss, so b could elect a leader without entry 7.
@@ -69,7 +69,7 @@ func (a *admission) lacksAcknowledged(from coterie.NodeID, m *message) bool {
 	return !a.state.log.matches(m.matchIndex, m.matchTerm)
 }
 
-// provesDisk reports whether the leader's word is about the present loss, and whether condition 3 holds.
+// provesDisk reports whether the leader's message is about the present loss, and whether condition 3 holds.
 //
 // Suppose that b is proven, acknowledges entry 9, and is wiped again. A late copy of the first proof would let b vote without entry 9.
 func (a *admission) provesDisk(from coterie.NodeID, m *message) bool {
@@ -95,11 +95,11 @@ func (a *admission) endLoss(proofIndex uint64) {
 	a.state.saveBase()
 }
 
-// meetsEveryMajority reports whether every majority that has a lost node also has one of the sound nodes for which has reports true.
+// meetsEveryMajority reports whether every majority that has a lost node also has one of the intact nodes for which has reports true.
 // It looks at the newest and at the committed configuration, because other nodes may use either.
 //
 // Suppose that c, d and e of five voters have elected e, and c is wiped. The deposed leader a and its follower b know nothing of it.
-// If their word were enough for c, the three would commit beside e.
+// If their confirmation were enough for c, the three would commit beside e.
 func (l *logState) meetsEveryMajority(has func(coterie.NodeID) bool) bool {
 	for _, members := range [][]Member{l.conf.Members, l.conf.Outgoing, l.committedMembers().Members} {
 		voters := 0
@@ -155,7 +155,7 @@ func (e *election) askAbstainers() {
 	}
 }
 
-// peerDisk is a leader's knowledge of the disk of a peer. A number that the peer has drawn names each loss.
+// peerDisk is a leader's knowledge of the disk of a peer. A number that the peer has generated names each loss.
 type peerDisk struct {
 	lost     uint64 // the present loss; 0 while the disk counts
 	proof    uint64 // the index of the entry E for the present loss
@@ -241,11 +241,11 @@ func (d *diskProver) proven(p *peer) bool {
 // supportsLeader reports whether the answers of a peer keep this leader in its place. A lost disk does so only while the leader can
 // prove it, as in a cluster of two. Otherwise a leader that can commit nothing would keep its followers from electing another one.
 func (d *diskProver) supportsLeader(p *peer, patience time.Duration) bool {
-	soundAndNear := func(id coterie.NodeID) bool {
+	intactAndResponsive := func(id coterie.NodeID) bool {
 		q := d.peers.find(id)
 		return q != nil && q.disk.counts() && q.presence.silence(d.state.now) < patience
 	}
-	return p.disk.counts() || p.disk.released || d.proven(p) || d.state.meetsEveryMajority(soundAndNear)
+	return p.disk.counts() || p.disk.released || d.proven(p) || d.state.meetsEveryMajority(intactAndResponsive)
 }
 
 // checkRefusal looks for a refusal that contradicts an earlier acknowledgement. The refusal may be late, so the peer must decide,

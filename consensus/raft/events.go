@@ -11,8 +11,23 @@ import (
 
 // A Core emits the events of consensus.Core, Compacted, ConfigChanged, Introduced, and the events below. A Node logs them.
 
-// DiskLost is an event of a leader: a member has come with an empty disk, or with an older copy of its disk. It does not
-// count until it is up to date. A new member is reported too.
+// DiskLost is emitted by the leader when a member has an empty disk, or an older copy of its disk. It is also emitted for a
+// new member.
+//
+// The member does not vote or count toward commits until it has every entry that it ever acknowledged. Other voters must
+// confirm that: both in a cluster of three, and the other voter in a cluster of two. So 2f+1 voters tolerate f lost disks,
+// with these limits:
+//   - Only a peer that saw a later start of the node, or the leader that had its acknowledgements, detects an older copy. If
+//     all of them are down, the node votes at once. So no peer detects a copy that was taken of the running leader.
+//   - An entry that only a witness and one voter hold is lost with that voter's disk.
+//   - An initial member or a new witness counts as a lost disk until it has caught up once.
+//   - During a membership change the bound applies to both the old and the new voters. Two losses within one election count
+//     together.
+//   - If the leader of two voters removes the other, that node counts as a lost disk until it stores the change: see
+//     [Node.Remove].
+//
+// If a majority starts on empty directories, for example on unmounted volumes, it can return to its original disks. If a
+// minority does so, its original disks count as lost, so it needs a majority of other nodes.
 type DiskLost struct {
 	ID coterie.NodeID
 }
@@ -22,37 +37,36 @@ type dataLost struct {
 	peer coterie.NodeID
 }
 
-// DiskRestored is an event of a leader: a member whose disk was lost is up to date and counts again.
+// DiskRestored is emitted by the leader when a member has caught up after [DiskLost], and counts toward quorums again.
 type DiskRestored struct {
 	ID coterie.NodeID
 }
 
-// MemberLost is an event of a leader: a member has not answered for two election time-outs.
+// MemberLost is emitted by the leader when a member has not responded for two election timeouts.
 type MemberLost struct {
 	ID coterie.NodeID
 }
 
-// MemberFound is an event of a leader: a member that was reported by MemberLost answers again.
+// MemberFound is emitted by the leader when a member responds again after [MemberLost].
 type MemberFound struct {
 	ID coterie.NodeID
 }
 
-// Departed is an event: the node was removed from the cluster, and this node has nothing more to send to it.
+// Departed is emitted when a member has been removed, and this node has nothing more to send to it.
 type Departed struct {
 	ID coterie.NodeID
 }
 
-// Leaderless is an event: this node has tried to become the leader several times and failed. It comes again, more and more
-// rarely.
+// Leaderless is emitted after this node has failed several elections in a row. It repeats at growing intervals.
 type Leaderless struct {
 	Attempts uint64
-	Unheard  []coterie.NodeID // members that have never answered this node; nodes of release 1 are among them
-	Removed  bool             // a leader has answered that this node is no member
+	Unheard  []coterie.NodeID // members that have never sent this node a handshake
+	Removed  bool             // a leader has reported that this node is not a member
 	Problem  string           // the reason and the next step, as in Metrics
 }
 
-// ClusterExists is an event: this node has an empty folder, and founds no cluster, because another node of Config.Voters
-// belongs to one. It waits for the data of that cluster.
+// ClusterExists is emitted when a node with an empty directory does not bootstrap, because a peer in Config.Voters already
+// has a cluster. The node waits for that cluster's data.
 type ClusterExists struct {
 	ID coterie.NodeID // the other node
 }
@@ -81,18 +95,18 @@ func (r *reporter) report(event any) {
 	case consensus.Installed:
 		r.log.Info("raft: snapshot installed", "node", r.id, "index", e.Index, "bytes", e.Snapshot.Size)
 	case MemberLost:
-		r.log.Info("raft: member does not answer", "node", r.id, "peer", e.ID)
+		r.log.Info("raft: member is not responding", "node", r.id, "peer", e.ID)
 	case MemberFound:
-		r.log.Info("raft: member answers again", "node", r.id, "peer", e.ID)
+		r.log.Info("raft: member is responding again", "node", r.id, "peer", e.ID)
 	case dataLost:
 		r.log.Warn("raft: member has an empty or outdated disk; unless it is new, check its data directory", "node", r.id, "peer", e.peer)
 	case DiskLost:
 		r.log.Info("raft: member is catching up, and does not count toward quorums yet", "node", r.id, "peer", e.ID)
 	case DiskRestored:
-		r.log.Info("raft: member is up to date and counts", "node", r.id, "peer", e.ID)
+		r.log.Info("raft: member has caught up", "node", r.id, "peer", e.ID)
 	case ClusterExists:
-		r.log.Warn("raft: a voter belongs to a cluster, so this node founds none; add this node there, recover that cluster, "+
-			"or stop that voter and empty its folder", "node", r.id, "peer", e.ID)
+		r.log.Warn("raft: not bootstrapping: a peer already has a cluster; add this node there, recover that cluster, "+
+			"or stop the peer and empty its directory", "node", r.id, "peer", e.ID)
 	case part.ConflictFound:
 		r.log.Warn("raft: another cluster lists this node", "node", r.id, "problem", e.Problem)
 	case Leaderless:

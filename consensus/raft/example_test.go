@@ -19,7 +19,7 @@ func (r *register) Apply(e coterie.Entry) []byte       { r.value = e.Command; re
 func (r *register) Query([]byte) ([]byte, error)       { return r.value, nil }
 func (r *register) Restore(from io.Reader) (err error) { r.value, err = io.ReadAll(from); return err }
 func (r *register) Snapshot() (func(io.Writer) error, error) {
-	value := r.value // the function below runs beside Apply
+	value := r.value // the function below runs concurrently with Apply
 	return func(w io.Writer) error { _, err := w.Write(value); return err }, nil
 }
 
@@ -69,7 +69,7 @@ func ExampleCore() {
 				fmt.Printf("%d: %s\n", c.Index, c.Entries[0].Command)
 			}
 		}
-		for len(r.Send) > 0 { // all to itself; a copy, for the slices are the core's again at its next Ready
+		for len(r.Send) > 0 { // all messages go to this node; copy them, because the next Ready reuses the slice
 			sent := append([]coterie.Envelope(nil), r.Send...)
 			for _, m := range sent {
 				if err := core.Step(now, "a", m.Payload); err != nil {

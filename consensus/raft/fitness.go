@@ -8,8 +8,8 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// fit reports whether a peer has answered lately, has the log, and has applied it. This one test decides on promotion, on
-// handover, on preferred leaders, and on whether the cluster could work after a change of members.
+// fit reports whether a peer has answered recently, has the log, and has applied it. This one test decides on promotion, on
+// handover, on preferred leaders, and on whether the cluster could work after a membership change.
 func (t *tracker) fit(p *peer) bool {
 	return t.caughtUp(p) && !p.presence.closed && t.state.now-p.applyPace.metAt <= 2*t.state.cfg.ElectionTimeout
 }
@@ -94,7 +94,7 @@ func (p *peer) eligible() bool { return p.seat.voter && !p.seat.witness && p.dis
 func (t *tracker) feasible(next Membership, except ...coterie.NodeID) error {
 	voters := next.Voters()
 	if down := t.unavailable(voters, except, t.fit); 2*len(down) >= len(voters) {
-		return fmt.Errorf("%w: %v do not answer, are not up to date or are new witnesses, of the voters %v that the change would leave",
+		return fmt.Errorf("%w: %v do not respond, are lagging or are new witnesses, and the change needs a majority of %v",
 			coterie.ErrNoQuorum, down, voters)
 	}
 	if !t.state.conf.stepTo(next, &t.state.cfg).Joint() {
@@ -107,7 +107,7 @@ func (t *tracker) feasible(next Membership, except ...coterie.NodeID) error {
 	return nil
 }
 
-// responds reports whether a peer has responded lately. Its log and its state machine may lag.
+// responds reports whether a peer has responded recently. Its log and its state machine may lag.
 func (t *tracker) responds(p *peer) bool {
 	return !p.presence.closed && p.presence.silence(t.state.now) <= t.state.cfg.ElectionTimeout
 }

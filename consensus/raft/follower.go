@@ -83,7 +83,7 @@ type follower struct {
 	net   *messenger
 
 	leaderConfig uint64 // the index of the newest configuration that the leader of this term has named in a message
-	expelled     bool   // a leader has said that this node is no member, and no append has come since
+	expelled     bool   // a leader has said that this node is not a member, and no append has come since
 	ack          reply
 }
 
@@ -100,7 +100,7 @@ func (f *follower) predatesConfig(m *message) bool { return m.configIndex < f.le
 // lacksConfig reports whether the leader has a newer configuration than this log.
 func (f *follower) lacksConfig() bool { return f.state.conf.index < f.leaderConfig }
 
-// removed reports whether this node knows that it is no member any more.
+// removed reports whether this node knows that it is no longer a member.
 func (f *follower) removed() bool {
 	if f.expelled {
 		return true

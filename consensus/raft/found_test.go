@@ -192,7 +192,7 @@ func TestFoundYieldsToACandidateOutsideVoters(t *testing.T) {
 	g.advance(30 * testTimeout)
 	require.ErrorContains(t, a.Found(g.now), "node c has a cluster")
 	g.cut["c"] = true
-	g.advance(foundingPatience * testTimeout)
+	g.advance(bootstrapWait * testTimeout)
 	require.NoError(t, a.Found(g.now))
 }
 

@@ -63,7 +63,7 @@ func TestOnlyAWarningThatListsAFounderHoldsItBackForGood(t *testing.T) {
 			}
 			b.hear("a", m)
 		}
-		b.tick(2 * foundingPatience * testTimeout)
+		b.tick(2 * bootstrapWait * testTimeout)
 		require.Equal(t, tc.held, len(find[ClusterExists](b)) > 0, name)
 	}
 }

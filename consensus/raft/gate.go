@@ -8,9 +8,9 @@ import (
 	"github.com/coterie-go/coterie/internal/greeting"
 )
 
-// joinRemedy is for those who have written more Voters into their config files to make a cluster grow.
-const joinRemedy = "make the one cluster grow by a node of the other: start that node with Config.Join and an empty folder, then call " +
-	"AddLearner and Promote, unless it is a member already"
+// joinRemedy is for operators who have tried to grow a cluster by editing Config.Voters.
+const joinRemedy = "to move a node to the other cluster, start it with Config.Join and an empty directory, then call " +
+	"AddVoter, unless it is already a member"
 
 // gate judges the messages of the members by their greetings, and keeps the limits that all members share. No limit exceeds this
 // node's own.

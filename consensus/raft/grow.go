@@ -9,7 +9,7 @@ import (
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
-// memberChange leads one change of members through its steps: new voters catch up as learners, new addresses are tried, and then
+// memberChange leads one membership change through its steps: new voters catch up as learners, new addresses are tried, and then
 // the change enters the log. It appends nothing itself. A step returns the configuration to append, or nil.
 type memberChange struct {
 	state   *state
@@ -19,16 +19,16 @@ type memberChange struct {
 	pendingChange
 }
 
-// pendingChange is a change of members that a call waits for.
+// pendingChange is a membership change that a call waits for.
 type pendingChange struct {
 	id    uint64
 	index uint64 // the index of the configuration that ends the change; 0 until that is appended
 
 	// While new voters catch up as learners:
-	wish  *Change
-	added []coterie.NodeID // the learners that were no members before
-	since instant
-	until instant // if not 0, the change fails when a new voter is not fit by then
+	request *Change
+	added   []coterie.NodeID // the learners that were not members before
+	since   instant
+	until   instant // if not 0, the change fails when a new voter is not fit by then
 
 	trialEnd instant // if not 0, the transport has the new addresses already; see tryAddresses
 
@@ -37,8 +37,8 @@ type pendingChange struct {
 }
 
 // begin starts a change that leads to the configuration next.
-func (c *memberChange) begin(id uint64, wish Change, next Membership, until instant) *Membership {
-	c.pendingChange = pendingChange{id: id, wish: &wish, since: c.state.now, until: until}
+func (c *memberChange) begin(id uint64, request Change, next Membership, until instant) *Membership {
+	c.pendingChange = pendingChange{id: id, request: &request, since: c.state.now, until: until}
 	withLearners := c.state.conf.clone()
 	for _, m := range next.Members {
 		if _, known := c.state.conf.Find(m.ID); !known && m.Role == Voter {
@@ -54,12 +54,12 @@ func (c *memberChange) begin(id uint64, wish Change, next Membership, until inst
 	return &withLearners
 }
 
-// proceed returns the configuration that was wished for, once the cluster can work with it.
+// proceed returns the configuration that was requested, once the cluster can work with it.
 func (c *memberChange) proceed() *Membership {
-	if c.wish == nil || !c.state.configCommitted() { // one change at a time, see mayChangeMembers
+	if c.request == nil || !c.state.configCommitted() { // one change at a time, see mayChangeMembers
 		return nil
 	}
-	next, err := c.wish.apply(c.state.conf.Membership)
+	next, err := c.request.apply(c.state.conf.Membership)
 	if err != nil {
 		return c.withdraw(err)
 	}
@@ -72,7 +72,7 @@ func (c *memberChange) proceed() *Membership {
 			return nil
 		}
 	}
-	c.wish = nil
+	c.request = nil
 	step := c.state.conf.stepTo(next, &c.state.cfg)
 	if !step.Joint() && c.state.cfg.driven {
 		c.notePartner(next.Voters())
@@ -102,7 +102,7 @@ func (c *memberChange) awaitLearners(next Membership) (pending bool, err error) 
 		case c.until != 0 && c.state.now >= c.until:
 			return false, ErrNotCaughtUp
 		case c.state.now >= max(p.presence.heard, c.since)+4*c.state.cfg.ElectionTimeout:
-			return false, fmt.Errorf("%w: %s does not answer at %q", ErrNotCaughtUp, m.ID, m.Address)
+			return false, fmt.Errorf("%w: %s does not respond at %q", ErrNotCaughtUp, m.ID, m.Address)
 		default:
 			return true, nil
 		}
@@ -124,7 +124,7 @@ func (c *memberChange) awaitMajority(next Membership) (pending bool, err error) 
 
 // appended notes a new configuration entry, which may be the last step. Only that step answers the call, see answerIfCommitted.
 func (c *memberChange) appended() {
-	if !c.state.conf.Joint() && c.wish == nil {
+	if !c.state.conf.Joint() && c.request == nil {
 		c.index = c.state.conf.index
 	}
 }
@@ -150,7 +150,7 @@ var errMissedStep = errors.New("add the peer again, or delete its directory; if 
 // undoneBy reports whether another change only removes learners that this change has added and waits for.
 // Such a change alters no majority, so it alone may bypass mayChangeMembers.
 func (c *memberChange) undoneBy(other Change) bool {
-	if c.wish == nil || len(other.Set) > 0 || len(other.Remove) == 0 {
+	if c.request == nil || len(other.Set) > 0 || len(other.Remove) == 0 {
 		return false
 	}
 	return !slices.ContainsFunc(other.Remove, func(id coterie.NodeID) bool { return !slices.Contains(c.added, id) })

@@ -6,19 +6,19 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// HistoryError stops a node, see Node.Err: a leader contradicts an entry that is committed here. The two have histories of
-// their own, from two clusters, or from before and after an UnsafeRecover. Keep the folder of the node that has the right
-// history. Start the other node with Config.Join and an empty folder.
+// HistoryError means that the leader's log conflicts with an entry that this node has committed. It stops the node: see
+// [consensus.Driver.Err]. The logs come from different clusters, or from before and after an UnsafeRecover. Keep the
+// directory of the node with the right history. Restart the other node with Config.Join and an empty directory.
 type HistoryError struct {
 	Node, Leader coterie.NodeID
 	Index        uint64 // the index of the entry
-	Ours, Theirs uint64 // its terms
+	Ours, Theirs uint64 // the entry's term on this node, and on the leader
 }
 
 // Error names both nodes, the entry and the remedy.
 func (e *HistoryError) Error() string {
-	return fmt.Sprintf("raft: %s has committed entry %d of term %d, but its leader %s has it of term %d: they have different histories. "+
-		"Keep the folder of the node with the right history, and start the other node with Config.Join and an empty folder",
+	return fmt.Sprintf("raft: %s has committed entry %d of term %d, but its leader %s has term %d there: they have different histories. "+
+		"Keep the directory of the node with the right history, and start the other node with Config.Join and an empty directory",
 		e.Node, e.Index, e.Ours, e.Leader, e.Theirs)
 }
 

@@ -11,7 +11,7 @@ import (
 )
 
 // A cluster has an identity, so that two clusters never mix, even if an address or a config file is wrong. The first leader of
-// a new cluster draws it, and it stands in the configuration that is the cluster's first entry. Every message names it, and
+// a new cluster generates it, and it stands in the configuration that is the cluster's first entry. Every message names it, and
 // a follower takes it from its leader.
 
 // identity says which cluster and which disk a node has. Only folder is stored. A folder that names a cluster is enrolled.
@@ -96,7 +96,7 @@ func (id *identity) restart() (previous time.Duration) {
 
 func (id *identity) endLongerPromise() { id.folder.timeout = id.state.cfg.ElectionTimeout }
 
-// enroll gives the disk its identity. Unless the node founds the cluster, the disk begins as lost. See prepareForLog for the danger.
+// enroll gives the disk its identity. Unless the node bootstraps the cluster, the disk begins as lost. See prepareForLog for the danger.
 func (id *identity) enroll(founder bool) {
 	id.folder.Start(&id.state.rand)
 	if !founder {
@@ -104,7 +104,7 @@ func (id *identity) enroll(founder bool) {
 	}
 }
 
-// disown gives up the identity of the disk, so that enroll draws another one.
+// disown gives up the identity of the disk, so that enroll generates another one.
 func (id *identity) disown() { id.folder.Disk = 0 }
 
 func (id *identity) endLoss() { id.folder.lost = 0 }
@@ -174,7 +174,7 @@ func (id *identity) noteCaller(from coterie.NodeID, group uint64) (replaced bool
 // mayJoin reports whether a node without an identity takes the identity of its leader now. The log alone does not tell the
 // identity: a snapshot or an old entry can name the cluster from before a recovery.
 //
-// Suppose that b takes the identity that a has drawn, but a fails before the commit. The next leader draws another identity,
+// Suppose that b takes the identity that a has generated, but a fails before the commit. The next leader generates another identity,
 // and b would refuse it for ever.
 func (id *identity) mayJoin(group uint64, configCommitted bool) bool {
 	if id.folder.lost == 0 {

@@ -17,32 +17,33 @@ import (
 	"github.com/coterie-go/coterie/replication/wal"
 )
 
-// Inspection describes the folder of a stopped node. If the log is damaged, it describes the records before the damage.
+// Inspection describes a stopped node's data directory. If the log is corrupt, it describes the records before the damage.
 type Inspection struct {
 	ID            coterie.NodeID // the owner of the log
-	Members       Membership     // the newest configuration in the log, committed or not; release 1 stored no Identity
+	Members       Membership     // the newest configuration in the log, committed or not; its Identity may be 0
 	Term          uint64         // the newest term that the node has seen
 	LastIndex     uint64         // the index of the last entry, committed or not
 	LastTerm      uint64         // the term of the last entry
 	SnapshotIndex uint64         // the last index that the snapshot covers; 0 without a snapshot
 	DiskLost      bool           // the node began with an empty or older disk, and has not caught up
-	TornBytes     int64          // an unfinished write at the end of the log; a start cuts it, so it is no damage
-	Damage        []string       // the reasons why Start refuses the folder, each with its file; empty for a sound folder
+	TornBytes     int64          // an unfinished write at the end of the log; Start truncates it, so it is not damage
+	Damage        []string       // why Start would reject the directory, with each file's name; empty if it is intact
 }
 
-// Inspect reads the Config.Dir of a stopped node. It creates and changes no file, so the folder may be read-only. A node cannot
-// start on the folder during the call.
+// Inspect reads the Config.Dir of a stopped node. It writes nothing, so the directory may be read-only. A node cannot start
+// on the directory during the call.
 //
-// It reads the whole journal into memory, as Start does, and compares the snapshot with its size and checksum in constant memory.
-// It runs no state machine. Damage is no error. These are the errors:
-//   - fs.ErrNotExist: the folder is missing, or is no folder of a Raft node.
-//   - [wal.ErrLocked]: a node runs on the folder.
-//   - *coterie.FormatError: a newer version has written the folder.
+// It reads the whole journal into memory, as Start does, and verifies the snapshot's size and checksum in constant memory. It
+// runs no state machine. Corruption is reported in [Inspection].Damage, not as an error. The errors are:
+//   - fs.ErrNotExist: the directory is missing, or is not a Raft data directory.
+//   - [wal.ErrLocked]: a running node has locked the directory.
+//   - *coterie.FormatError: a newer version has written the directory.
 //   - fs.ErrPermission: the process may not read a file.
 func Inspect(dir string) (Inspection, error) { return InspectSealed(dir, nil) }
 
-// InspectSealed is [Inspect] for a folder that package sealed has encrypted, with the node's ID as the owner. Nil keys stand for a
-// plain folder. Wrong keys are no damage: they give an error for which [sealed.Mismatch] is true.
+// InspectSealed is [Inspect] for a directory that package sealed has encrypted, with the node's ID as the owner. Pass nil
+// keys for an unencrypted directory. Wrong keys are not reported as damage: they give an error for which [sealed.Mismatch] is
+// true.
 func InspectSealed(dir string, keys *sealed.Keys) (Inspection, error) {
 	logDir := filepath.Join(dir, "log")
 	snapshotDir := filepath.Join(dir, "snapshots")
@@ -81,7 +82,7 @@ func InspectSealed(dir string, keys *sealed.Keys) (Inspection, error) {
 	if c.state.journal.records == 0 && len(names) > 0 && (log == nil || logErr == nil) {
 		logErr = fmt.Errorf("%s: %w, but there are snapshots: %q", logDir, consensus.ErrLogMissing, names)
 	} else if log == nil || errors.Is(logErr, errNoRaft) && !sealed.Mismatch(logErr) {
-		return Inspection{}, fmt.Errorf("raft: %s is no folder of a Raft node; give the Config.Dir of the node: %w", dir, logErr)
+		return Inspection{}, fmt.Errorf("raft: %s is not a Raft data directory; pass the node's Config.Dir: %w", dir, logErr)
 	}
 	snapshotErr := checkSnapshot(files, snapshotDir, c.state.base)
 	if logErr != nil && errors.Is(snapshotErr, fs.ErrNotExist) {
@@ -116,7 +117,7 @@ func unseal(journal coterie.Journal, files coterie.Snapshots, cfg sealed.Config)
 	return journal, files, err
 }
 
-var errNoRaft = fmt.Errorf("its log is of another protocol%.0w", fs.ErrNotExist)
+var errNoRaft = fmt.Errorf("its log belongs to another protocol%.0w", fs.ErrNotExist)
 
 // replayStopped replays and boots the Core. It turns a panic into an error, as the host of a Node does.
 func (c *Core) replayStopped(log coterie.Journal, dir string) (err error) {
@@ -161,7 +162,7 @@ func checkSnapshot(files coterie.Snapshots, dir string, b base) error {
 // checkSettings decodes the stored settings of the state machine, if there are any.
 func checkSettings(files coterie.Snapshots, dir string) error {
 	if _, err := replica.LoadSettings(files); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s: the file of the settings: %w", dir, err)
+		return fmt.Errorf("%s: settings file: %w", dir, err)
 	}
 	return nil
 }

@@ -240,7 +240,7 @@ func TestInspectRefusesOtherFolders(t *testing.T) {
 	} {
 		in, err := Inspect(dir)
 		require.ErrorIs(t, err, fs.ErrNotExist, "%s: %+v", dir, in)
-		require.ErrorContains(t, err, "no folder of a Raft node")
+		require.ErrorContains(t, err, "not a Raft data directory")
 	}
 	require.Len(t, fingerprint(t, empty), 1)
 }

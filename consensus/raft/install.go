@@ -36,10 +36,10 @@ func (f *follower) acknowledgeCommitted(configIndex uint64) {
 	f.ack.accept(f.state.committed)
 }
 
-// ChunkWritten goes on with the snapshot that is coming in, or installs it.
-//
-// Suppose that the node installed an incomplete file, and released its log. A restart would find neither the entries nor their state.
+// ChunkWritten reports the result of writing a chunk of an incoming snapshot. After the last chunk, the Core installs the
+// snapshot.
 func (c *Core) ChunkWritten(now time.Time, id uint64, err error) {
+	// Suppose that the node installed an incomplete file, and released its log. A restart would find neither the entries nor their state.
 	c.enter(now)
 	defer c.checkInvariants()
 	if c.server.spool.Owns(id) {

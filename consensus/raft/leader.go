@@ -202,7 +202,7 @@ func (l *leadership) watch(p *peer) {
 // idle reports whether the group has no pending work.
 func (l *leadership) idle() bool {
 	writes := l.replicator.hasNew() || l.state.committed != l.state.log.last()
-	calls := len(l.reads.waiting) > 0 || l.handover.pending() || l.change.wish != nil
+	calls := len(l.reads.waiting) > 0 || l.handover.pending() || l.change.request != nil
 	return !writes && !calls && l.peers.inStep()
 }
 

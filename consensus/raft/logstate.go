@@ -143,12 +143,12 @@ func (l *logState) truncate(last uint64, err error) {
 // They could commit without a majority, and be lost with the leader.
 func (l *logState) setCommitted(index uint64) {
 	if index > l.log.last() {
-		panic(fmt.Sprintf("raft: told of commit %d, the log ends at %d", index, l.log.last()))
+		panic(fmt.Sprintf("raft: commit index %d is beyond the last index %d", index, l.log.last()))
 	}
 	l.committed = index
 }
 
-// abandonProposals rejects the uncommitted proposals of a node that is no member any more, because it will not learn
+// abandonProposals rejects the uncommitted proposals of a node that is no longer a member, because it will not learn
 // their outcome.
 func (l *logState) abandonProposals() {
 	for i := l.committed; i < l.log.last(); i++ {

@@ -11,14 +11,14 @@ import (
 	"github.com/coterie-go/coterie/quorum"
 )
 
-// Role is the task of a member in the cluster.
+// Role says whether a member votes, and whether it stores data.
 type Role uint8
 
 // The roles.
 const (
 	Voter   Role = iota // holds the data, votes, may lead
-	Learner             // holds the data, does not count; made a Voter when it has caught up
-	Witness             // votes and counts, holds no commands: it breaks ties cheaply and never leads
+	Learner             // holds the data, does not vote; can be promoted when it has caught up
+	Witness             // votes, but holds no commands and never leads: a cheap tiebreaker
 )
 
 // String returns "voter", "learner" or "witness".
@@ -37,10 +37,10 @@ func (r Role) String() string {
 // Member is one node of a cluster.
 type Member struct {
 	ID      coterie.NodeID
-	Address string // for the transport; may be empty if that knows
+	Address string // the network address; may be empty if the transport knows it
 	Role    Role
-	// Priority decides which member should lead. A member waits longer with its candidacy if more other members have a
-	// higher priority. A leader hands over to a caught-up voter of a higher priority.
+	// Priority marks preferred leaders. A member delays its candidacy for each voter with a higher priority. A leader transfers
+	// leadership to a caught-up voter with a higher priority.
 	Priority int
 	// AutoPromote makes a Learner a Voter once it has caught up with the leader.
 	AutoPromote bool
@@ -52,13 +52,12 @@ func (m *Member) votes() bool { return m.Role != Learner }
 // bare reports whether the member has an address and an ID, and nothing else.
 func (m *Member) bare() bool { return m.Address != "" && *m == Member{ID: m.ID, Address: m.Address} }
 
-// Membership is a configuration of a cluster (§6). While it is joint, every decision needs a majority of the voters
-// among Members and one of Outgoing.
+// Membership is a cluster configuration (§6). While it is joint, every decision needs a majority of the voters in Members and
+// a majority of Outgoing.
 type Membership struct {
 	Members  []Member // sorted by ID
-	Outgoing []Member // the former voters and witnesses while a change is in progress, sorted by ID; else empty
-	// Identity is the random identity of the cluster. It is 0 for a cluster of release 1 until all its members run a newer
-	// version.
+	Outgoing []Member // the previous voters and witnesses, sorted by ID; empty unless the configuration is joint
+	// Identity is the random cluster ID, or 0 if the cluster has none yet.
 	Identity uint64
 }
 
@@ -72,7 +71,7 @@ func (m Membership) isWitness(id coterie.NodeID) bool {
 	return slices.ContainsFunc(m.Members, is) || slices.ContainsFunc(m.Outgoing, is)
 }
 
-// Find returns the member of that ID among Members.
+// Find looks up a member in Members by its ID.
 func (m Membership) Find(id coterie.NodeID) (Member, bool) {
 	i, ok := slices.BinarySearchFunc(m.Members, id, func(m Member, id coterie.NodeID) int {
 		return strings.Compare(string(m.ID), string(id))
@@ -96,7 +95,7 @@ func (m Membership) elects(id coterie.NodeID) bool {
 	return ok && in.Role == Voter || was && out.Role == Voter
 }
 
-// Voters returns the ids of the members that count in quorums, sorted.
+// Voters returns the sorted IDs of the voting members, including witnesses.
 func (m Membership) Voters() []coterie.NodeID { return votersOf(m.Members) }
 
 func votersOf(members []Member) []coterie.NodeID {
@@ -109,7 +108,7 @@ func votersOf(members []Member) []coterie.NodeID {
 	return ids
 }
 
-// System returns the quorum system of the configuration: a majority of the voters, while joint one of both sets.
+// System returns the configuration's quorum system: a majority of the voters, or of both voter sets while it is joint.
 func (m Membership) System() quorum.System {
 	system := quorum.Majority(m.Voters()...)
 	// Suppose that a, b and c change to c, d and e. With one side alone, d and e could elect a leader, and a and b another.
@@ -124,7 +123,7 @@ func (m Membership) Equal(o Membership) bool {
 	return m.Identity == o.Identity && slices.Equal(m.Members, o.Members) && slices.Equal(m.Outgoing, o.Outgoing)
 }
 
-// String lists the members, "a b c(learner)", and "<- a b" behind them while joint.
+// String lists the members, as in "a b c(learner)". A joint configuration appends the outgoing voters, as in "<- a b".
 func (m Membership) String() string {
 	s := listMembers(m.Members)
 	if m.Joint() {
@@ -148,20 +147,20 @@ func (m Membership) clone() Membership {
 	return Membership{Members: slices.Clone(m.Members), Outgoing: slices.Clone(m.Outgoing), Identity: m.Identity}
 }
 
-// Change is a membership change request. If a voter comes or goes, the cluster passes through a joint configuration.
+// Change is a membership change request. Adding or removing a voter goes through a joint configuration.
 type Change struct {
-	// Set adds members, or changes their role, address or priority. An empty address keeps the present one.
+	// Set adds members, or changes their role, address or priority. An empty address keeps the current address.
 	//
-	// An entry with only the ID and a new address of a member changes only the address, also when it is repeated; [Node.Move] says
-	// that more plainly. If such an entry has the present address and repeats no move, a voter gets the priority 0, and a learner
-	// becomes a voter. An entry with only the ID always has that effect.
+	// An entry with only a member's ID and a new address changes only the address, even when retried; prefer [Node.Move] for
+	// that. With the current address, such an entry resets a voter's priority to 0 and promotes a learner, unless it retries a
+	// move. An entry with only the ID always has that effect.
 	//
 	// After a restart a snapshot may hide the move. A voter then gets the priority 0. For a learner the error is ErrInvalidChange.
 	Set    []Member
-	Remove []coterie.NodeID // to remove; it is an error if one of them is no member
+	Remove []coterie.NodeID // the members to remove; an unknown ID is an error
 }
 
-// ErrInvalidChange is returned for a change of members that makes no sense; nothing was done.
+// ErrInvalidChange is returned for an invalid membership change. The call had no effect.
 var ErrInvalidChange = errors.New("raft: invalid change of members")
 
 // apply returns the configuration that the change leads to from m, which is not joint.
@@ -170,7 +169,7 @@ func (change Change) apply(m Membership) (Membership, error) {
 	for _, id := range change.Remove {
 		i := slices.IndexFunc(next.Members, func(m Member) bool { return m.ID == id })
 		if i < 0 {
-			return m, fmt.Errorf("%w: %s is no member", ErrInvalidChange, id)
+			return m, fmt.Errorf("%w: %s is not a member", ErrInvalidChange, id)
 		}
 		next.Members = slices.Delete(next.Members, i, i+1)
 	}
@@ -181,7 +180,7 @@ func (change Change) apply(m Membership) (Membership, error) {
 		if slices.Contains(change.Remove, set.ID) {
 			// A member that is removed and added again begins a new membership, between two changes. Otherwise the
 			// acknowledgements of its old disk, perhaps without data, would commit writes that the next leader may lack.
-			return m, fmt.Errorf("%w: %s is set and removed", ErrInvalidChange, set.ID)
+			return m, fmt.Errorf("%w: %s is in both Set and Remove", ErrInvalidChange, set.ID)
 		}
 		i := slices.IndexFunc(next.Members, func(m Member) bool { return m.ID == set.ID })
 		if i < 0 {
@@ -205,16 +204,16 @@ func (change Change) apply(m Membership) (Membership, error) {
 		*old = set
 	}
 	sortMembers(next.Members)
-	if err := next.sound(); err != nil {
+	if err := next.validate(); err != nil {
 		return m, fmt.Errorf("%w: %w", ErrInvalidChange, err)
 	}
 	return next, nil
 }
 
-// sound returns an error unless the members can be a cluster. A witness may hold the index and term of an entry whose
+// validate returns an error unless the members can be a cluster. A witness may hold the index and term of an entry whose
 // command no other member holds any more; it then votes for none of them. Therefore the voters with data must be a
 // majority without the witnesses. Also, a majority of witnesses could commit a write whose command is on no disk, and so is lost.
-func (m Membership) sound() error {
+func (m Membership) validate() error {
 	voters := 0
 	witnesses := 0
 	for i := range m.Members {
@@ -230,7 +229,7 @@ func (m Membership) sound() error {
 	case voters == 0:
 		return errors.New("no voter")
 	case witnesses >= voters:
-		return fmt.Errorf("%d witnesses for %d voters: there must be fewer", witnesses, voters)
+		return fmt.Errorf("%d witnesses for %d voters: there must be fewer witnesses than voters", witnesses, voters)
 	}
 	return m.System().Err()
 }

@@ -112,7 +112,7 @@ type message struct {
 	witness    bool // the entries of the sender may lack their commands
 }
 
-// emptyDisk is the value of message.lost for a disk without an identity, which has drawn no name for its loss.
+// emptyDisk is the value of message.lost for a disk without an identity, which has generated no name for its loss.
 const emptyDisk = 1
 
 // position returns the entry that a message is about. See upToDate and covers for the entries that a wrong position could lose.
@@ -154,7 +154,7 @@ func (m *message) wrong(what string) error {
 	return fmt.Errorf("raft: %v of term %d %s", m.kind, m.term, what)
 }
 
-// Describe returns a line about a message or record, for traces.
+// Describe returns a one-line description of a message or record, for traces.
 func (c *Core) Describe(payload []byte) string { return describe(payload) }
 
 func describe(payload []byte) string {

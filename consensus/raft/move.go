@@ -10,14 +10,14 @@ import (
 	"github.com/coterie-go/coterie/consensus/internal/part"
 )
 
-// Move gives a member another address, and changes nothing else. The answer is a Done with the id.
+// Move changes only a member's address. The result is a [Done] event with the id.
 func (c *Core) Move(now time.Time, id uint64, member coterie.NodeID, address string) {
 	c.enter(now)
 	defer c.checkInvariants()
 	m, ok := c.state.conf.Find(member)
 	switch {
 	case c.server.lead != nil && !ok:
-		c.state.finish(id, fmt.Errorf("%w: %s is no member", ErrInvalidChange, member))
+		c.state.finish(id, fmt.Errorf("%w: %s is not a member", ErrInvalidChange, member))
 	case address == "":
 		c.state.finish(id, fmt.Errorf("%w: the new address of %s is empty", ErrInvalidChange, member))
 	default:
@@ -51,7 +51,7 @@ func (c *memberChange) tryAddresses(next Membership) (pending bool, err error) {
 	unfit := func(id coterie.NodeID) bool { return !c.peers.fit(c.peers.find(id)) }
 	leaderAtRisk := leaderMoves && slices.ContainsFunc(moved, unfit)
 	if leaderAtRisk || c.peers.feasible(next) != nil {
-		return false, fmt.Errorf("%w: too few of %v answer at their new addresses; check the addresses, and start the nodes there first",
+		return false, fmt.Errorf("%w: too few of %v respond at their new addresses; check the addresses, and start the nodes there first",
 			coterie.ErrNoQuorum, moved)
 	}
 	return false, nil

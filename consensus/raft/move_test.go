@@ -37,7 +37,7 @@ func TestMoveThatLeavesNoMajorityIsRefused(t *testing.T) {
 	a.Move(a.g.now, 2, "c", "typo:1")
 	err := a.await(2)
 	require.ErrorIs(t, err, coterie.ErrNoQuorum)
-	require.ErrorContains(t, err, "[c] answer at their new addresses")
+	require.ErrorContains(t, err, "[c] respond at their new addresses")
 	require.Equal(t, "old:1", address("c"))
 	a.g.advance(2 * testTimeout)
 	require.Equal(t, Leader, a.state.role)

@@ -19,10 +19,21 @@ import (
 	"github.com/coterie-go/coterie/consensus/internal/part"
 )
 
-// Node is a running member of a cluster, and a coterie.Replica of its state machine. The Driver in it has the calls
-// that the Nodes of all protocols share: sessions, Snapshot, Status, Done and Err. Close does not take the node out of
-// the cluster. A Node has no other goroutines than the Driver's and, unless Config.Transport is given, the TCP
-// transport's. Every method is safe for concurrent use.
+// Node is a running cluster member, and a [coterie.Replica] of its state machine. Every method is safe for concurrent use.
+// Its only goroutines are the Driver's and, without Config.Transport, the TCP transport's.
+//
+// These methods are promoted from the embedded [consensus.Driver], so call them on the Node, as in node.Leadership(ctx):
+//   - Leader: [consensus.Driver.WaitLeader], [consensus.Driver.Leadership], [consensus.Driver.VerifyLeader],
+//     [consensus.Driver.LastContact].
+//   - Reads and indexes: [consensus.Driver.ReadStale], [consensus.Driver.ProposeIndexed], [consensus.Driver.WaitApplied],
+//     [consensus.Driver.AppliedIndex], [consensus.Driver.Barrier].
+//   - Sessions: [consensus.Driver.NewSession], [consensus.Driver.OpenSession], [consensus.Driver.ProposeAs],
+//     [consensus.Driver.EndSession].
+//   - Snapshots and backups: [consensus.Driver.Snapshot], [consensus.Driver.Freeze], [consensus.Driver.CheckRestore],
+//     [consensus.Driver.Restore], [consensus.Driver.ExportState], [consensus.Driver.ImportState].
+//   - Monitoring: [consensus.Driver.Status], [consensus.Driver.DriverMetrics], [consensus.Driver.CompareStates].
+//   - Shutdown: [consensus.Driver.Done], [consensus.Driver.Err], [consensus.Driver.CloseWith].
+//   - Access to the [Core]: [consensus.Driver.Do], [consensus.Driver.Call].
 type Node struct {
 	*consensus.Driver[*Core]
 
@@ -40,10 +51,19 @@ type Node struct {
 
 var _ consensus.Replica = (*Node)(nil)
 
-// Start starts a node, or restarts one from its journal. It returns as soon as the node runs, which is before a leader
-// is elected. Close it.
+// Start starts a node, or restarts it from its journal. It does not wait for a leader; [consensus.Driver.WaitLeader] does.
+// The caller must close the node. Start rejects a journal that belongs to one of the node's peers.
 //
-// Start refuses the journal of one of the node's peers.
+// A node with an empty directory asks the other [Config].Voters before it bootstraps a cluster:
+//   - If a voter's cluster lists the node, the node waits for that cluster's data.
+//   - If that cluster does not list the node, the node waits while the voter responds, and at most ten election timeouts
+//     longer.
+//   - An unreachable voter delays nothing: a majority of empty voters bootstraps a cluster.
+//
+// A single voter has no peer to ask. If a cluster has grown from one node, give that node [Config].Join and the other Voters.
+// Otherwise it bootstraps a second cluster after a wipe, and serves requests until the first cluster contacts it. While that
+// contact lasts, it rejects requests, unless it has commands or a snapshot. Both sides log the conflict, and
+// [Metrics].Problem reports it. A quiesced cluster makes contact only when it wakes, and learners never do.
 func Start(cfg Config) (*Node, error) {
 	if cfg.Seed == 0 {
 		cfg.Seed = rand.Uint64() | 1
@@ -82,8 +102,8 @@ func Start(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// Close stops the node. A leader first hands its place to another voter, so that the others need not wait for an election
-// time-out. That takes as long as a few messages, and at most a quarter of Config.ElectionTimeout.
+// Close stops the node, but does not remove it from the cluster. A leader first transfers leadership, so that the others need
+// not wait for an election timeout. That takes a few messages, and at most a quarter of Config.ElectionTimeout.
 func (n *Node) Close() error {
 	n.leaving.Do(func() {
 		if s := n.Status(); s.Leader != s.ID {
@@ -164,20 +184,20 @@ func (nothing) Snapshot() (func(io.Writer) error, error) {
 }
 func (nothing) Restore(io.Reader) error { return nil }
 
-// Propose replicates a command and returns the result of the state machine, as coterie.Replica says. Only a leader
-// takes one; elsewhere the error is a *coterie.NotLeaderError. A [consensus.Proposer] reaches the leader from any node, and has each
-// command applied exactly once.
+// Propose replicates a command and returns the state machine's result; see [coterie.Replica]. Only the leader accepts
+// proposals; other nodes return a [*coterie.NotLeaderError]. A [consensus.Proposer] reaches the leader from any node, and
+// applies each command exactly once.
 func (n *Node) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	return n.Driver.Propose(ctx, command)
 }
 
-// Read answers a query linearizably, on any node: a follower asks the leader how far its state must be (thesis §6.4).
+// Read runs a linearizable query on any node. A follower first gets a read index from the leader (thesis §6.4).
 func (n *Node) Read(ctx context.Context, query []byte) ([]byte, error) {
 	return n.Driver.Read(ctx, query)
 }
 
-// Liveness gives the node a failure detector's verdict on another node: a quiet group then wakes. It is meant for
-// coterie.Detector's Watch.
+// Liveness passes a failure detector's report on a peer to the node, which can wake a quiesced group. Use it as the callback
+// of [coterie.Detector].Watch.
 func (n *Node) Liveness(ctx context.Context, id coterie.NodeID, l coterie.Liveness) error {
 	return n.Do(ctx, func(now time.Time, core *Core) { core.Liveness(now, id, l) })
 }
@@ -185,8 +205,8 @@ func (n *Node) Liveness(ctx context.Context, id coterie.NodeID, l coterie.Livene
 // metricsPatience is how long Metrics waits for a node that is held up.
 const metricsPatience = time.Second
 
-// Metrics returns the counters of this node's Core as of now. If the node has stopped, or its disk holds it up for
-// longer than a second, Metrics returns the last known counters.
+// Metrics returns the node's current metrics. If the node has stopped, or is blocked on its disk for over a second, it
+// returns the last known values.
 func (n *Node) Metrics() Metrics {
 	ctx, cancel := context.WithTimeout(context.Background(), metricsPatience)
 	defer cancel()
@@ -238,8 +258,8 @@ type watcher struct {
 
 const maxWatched = 256
 
-// Events yields the events of this node from now on, until ctx ends or the node is closed. A slow reader misses the
-// oldest events, and sees an EventsMissed in their place. To follow the leader, use [consensus.Driver.Leadership].
+// Events yields this node's future events, until ctx is done or the node is closed. A slow reader misses the oldest events,
+// and gets an [EventsMissed] instead. To watch leader changes, use [consensus.Driver.Leadership].
 func (n *Node) Events(ctx context.Context) iter.Seq[Event] {
 	w := &watcher{more: make(chan struct{}, 1)}
 	n.mu.Lock()

@@ -34,8 +34,8 @@ func (s *server) noteWork() {
 	}
 }
 
-// Liveness passes on the opinion of a failure detector about a node. A follower of a quiet group whose leader is suspected
-// expects to hear from it at once; a quiet leader wakes.
+// Liveness passes a failure detector's report on a peer to the Core. A quiesced follower whose leader is suspected expects a
+// heartbeat at once. A quiesced leader wakes.
 func (c *Core) Liveness(now time.Time, id coterie.NodeID, l coterie.Liveness) {
 	c.enter(now)
 	leaderSuspected := id == c.state.leader && l != coterie.Alive

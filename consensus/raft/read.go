@@ -8,8 +8,8 @@ import (
 	"github.com/coterie-go/coterie/consensus/internal/part"
 )
 
-// Read asks for a read index (§8, thesis §6.4). A leader confirms by a round of messages that it leads, or knows it by
-// its lease; a follower asks the leader.
+// Read requests a read index (§8, thesis §6.4). A leader confirms its leadership with a heartbeat round, or relies on its
+// lease. A follower asks the leader.
 func (c *Core) Read(now time.Time, id uint64) {
 	c.enter(now)
 	defer c.checkInvariants()

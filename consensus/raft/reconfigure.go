@@ -8,30 +8,32 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 )
 
-// Reconfigure changes the members. The answer is a Done with the id, when the new configuration is committed. Only one
-// change runs at a time, and none before the leader has committed an entry of its term. Otherwise two majorities that
-// do not meet could come about (raft-dev, "bug in single-server membership changes", 2015).
+// Reconfigure starts a membership change. The result is a [Done] event with the id, once the new configuration is committed.
+// Only one change runs at a time, and none before the leader has committed an entry of its term. Otherwise two disjoint
+// majorities could form (raft-dev, "bug in single-server membership changes", 2015).
 //
-// A node is fit if it has answered lately and has applied the log. New voters are learners until they are fit. If one of them
-// does not answer for four election time-outs, the change is withdrawn, with ErrNotCaughtUp. If no majority of the next voters is
-// fit within two election time-outs, the change is refused, with coterie.ErrNoQuorum. A change of the voters also needs responses
-// from a majority of the current voters. A new witness is not fit, because it gets the log only as a member. If a majority needs a
-// voter whose address changes, the leader tries the address first: see [Node.Move].
+// A node is ready if it has responded recently and has applied the log.
+//   - New voters are learners until they are ready. If one does not respond for four election timeouts, the change is rolled
+//     back with [ErrNotCaughtUp].
+//   - A majority of the next voters must be ready within two election timeouts, or the error is [coterie.ErrNoQuorum]. A new
+//     witness is not ready, because it gets the log only as a member.
+//   - Changing the voters also needs responses from a majority of the current voters.
+//   - If the majority needs a voter whose address changes, the leader tries the address first: see [Node.Move].
 func (c *Core) Reconfigure(now time.Time, id uint64, change Change) {
 	c.enter(now)
 	defer c.checkInvariants()
 	c.server.reconfigure(id, change, 0)
 }
 
-// Promote makes a learner that has caught up a voter. If the learner has the log, the call waits up to two election time-outs
-// for its state machine. The answer is a Done with the id.
+// Promote makes a caught-up learner a voter. If the learner has the log, the call waits up to two election timeouts for its
+// state machine. The result is a [Done] event with the id.
 func (c *Core) Promote(now time.Time, id uint64, learner coterie.NodeID) {
 	c.enter(now)
 	defer c.checkInvariants()
 	m, ok := c.state.conf.Find(learner)
 	if c.server.lead != nil {
 		if !ok || m.Role != Learner {
-			c.state.finish(id, fmt.Errorf("%w: %s is no learner", ErrInvalidChange, learner))
+			c.state.finish(id, fmt.Errorf("%w: %s is not a learner", ErrInvalidChange, learner))
 			return
 		}
 		if !c.server.lead.peers.caughtUp(c.server.lead.peers.find(learner)) {
@@ -72,7 +74,7 @@ func (s *server) reconfigure(id uint64, change Change, until instant) {
 	s.appendMembers(l.change.begin(id, change, next, until))
 }
 
-// mayChangeMembers reports whether the leader may begin a change of members. Otherwise two majorities might not meet.
+// mayChangeMembers reports whether the leader may begin a membership change. Otherwise two majorities might not meet.
 func (l *leadership) mayChangeMembers() bool {
 	switch {
 	case !l.state.configCommitted(), l.state.conf.Joint():
@@ -135,7 +137,7 @@ func (s *server) useNewestMembers() {
 }
 
 // afterCommit runs the steps that wait for a configuration to be committed. The present leader follows a joint
-// configuration with the new configuration alone (§6). A leader that is no voter any more steps down.
+// configuration with the new configuration alone (§6). A leader that is no longer a voter steps down.
 //
 // Suppose that a leader left the joint configuration before its commit. The new voters alone could commit.
 // The old voters know of no change, and could elect another leader.

@@ -48,7 +48,7 @@ func TestSilentLearnerHoldsNoChangeUp(t *testing.T) {
 	g.cut["c"] = true
 	a.change(Change{Remove: []coterie.NodeID{"c"}})
 	g.advance(5 * testTimeout)
-	require.Equal(t, []MemberLost{{ID: "d"}}, find[MemberLost](a), "c is no member")
+	require.Equal(t, []MemberLost{{ID: "d"}}, find[MemberLost](a), "c is not a member")
 }
 
 func TestVoterIsNotPromoted(t *testing.T) {

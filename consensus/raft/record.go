@@ -90,8 +90,7 @@ func (s *state) saveBase() {
 	s.out.Keep(s.journal.release(min(s.log.start, s.base.index), s.log.last()))
 }
 
-// Replay takes back one record. The first record may come from the middle of a history: its entries then begin a new
-// log.
+// Replay restores one journal record. After compaction, the first record may start in the middle of the log.
 func (c *Core) Replay(record []byte) error {
 	if err := c.state.replay(record); err != nil {
 		return fmt.Errorf("record %d: %w", c.state.journal.records+1, err)
@@ -122,7 +121,7 @@ func (s *state) replay(record []byte) error {
 		voterless := len(m.members.Members) > 0 && len(m.members.Voters()) == 0
 		// With a term behind its log, the node could vote again in a past term, and elect a second leader of that term.
 		if m.term < m.snapTerm || voterless {
-			return m.wrong("makes no sense")
+			return m.wrong("is inconsistent")
 		}
 		if err := s.folder.restore(m.folder, s.cfg.ID); err != nil {
 			return err
@@ -132,7 +131,7 @@ func (s *state) replay(record []byte) error {
 		s.journal.addState()
 	default:
 		// To skip it could drop a vote or an acknowledged entry.
-		return m.wrong("is no record")
+		return m.wrong("is not a record")
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
-// A recovery has two steps. First the node surveys the other members, which changes nothing; see survey.go. Then it draws a new
+// A recovery has two steps. First the node surveys the other members, which changes nothing; see survey.go. Then it generates a new
 // identity, appends the new members, and campaigns. It gives the identity to a named voter only in reply to an answer that shows a
 // log with nothing newer than its own. Thus no folder with another history gets the identity.
 
@@ -67,29 +67,29 @@ func (s *server) support() support {
 	return unconfirmed
 }
 
-// UnsafeRecover makes the given voters the whole cluster: for a cluster that has lost its majority for good. Entries that only
-// the lost nodes held are lost. If a majority of the old cluster runs again, there are two clusters. Call it on one of the voters,
-// and only when the lost nodes can never come back. The answer is a Done with the id.
+// UnsafeRecover forces a new cluster of the given voters, after a permanent loss of quorum. Entries that only the lost nodes
+// held are lost. If a majority of the old cluster runs again, the result is split brain. Call it on one of the voters, and
+// only when the lost nodes can never return. The result is a [Done] event with the id.
 //
-// The cluster gets a new identity. The voters named here take it by themselves, and keep their data. All other nodes of the old
-// cluster are refused: start them with Config.Join and empty folders, and add them again.
+// The cluster gets a new identity. The named voters adopt it automatically, and keep their data. All other nodes of the old
+// cluster are rejected: start them with Config.Join and empty directories, and add them again.
 //
-// On a Node, the revisions and fencing tokens of a [consensus.Restorable] or [consensus.Advancer] continue after a gap of
-// 100,000,000, as after a restore. There is no gap if a named voter runs release 3 or earlier. After a gap, add no such node.
-// The gap begins at the numbers of this node. So it does not cover another recovery that this node has missed.
+// On a Node, the revisions and fencing tokens of a [consensus.Restorable] or [consensus.Advancer] skip ahead by 100,000,000,
+// as after a restore. The gap starts from this node's values, so it does not cover an earlier recovery that this node missed.
+// For a cluster of mixed releases, see CHANGELOG.md.
 //
-// The node first asks the other members, for at most five election time-outs. It waits up to two of them for members that the
-// call does not name. These errors mean that nothing has changed:
-//   - coterie.ErrNoQuorum names the voters that do not answer.
-//   - ErrInvalidChange names a running member with newer entries, on which the call belongs, or voters without data.
+// The node first polls the other members, for at most five election timeouts. It waits up to two timeouts for members that
+// the call does not name. These errors mean that nothing has changed:
+//   - coterie.ErrNoQuorum names the voters that do not respond.
+//   - ErrInvalidChange names a running member with newer entries (recover there instead), or voters without data.
 //   - ErrBusy says that the cluster has a leader or a majority without the named voters, or that another recovery is in progress.
 //
-// The node cannot ask a member whose addition or move it has missed. So name every remaining node that holds data, learners too.
-// Give a context of [Node.UnsafeRecover] ten election time-outs: the recovery goes on after the context has ended.
+// The node cannot poll a member whose addition or move it missed. So name every remaining node that holds data, including
+// learners. Allow [Node.UnsafeRecover] ten election timeouts: the recovery continues after its context is done.
 //
-// The result is nil once the voters have a leader. If a voter fails in between, the error is coterie.ErrUnknownOutcome: repeat
-// the call on the same node. A repeated call loses no entry. It changes nothing while the same voters have a leader, with one
-// exception. A single voter that has restarted may run on a copy of its folder, so it draws another identity. It must then add its
+// The result is nil once the voters have a leader. If a voter fails before that, the error is coterie.ErrUnknownOutcome:
+// retry on the same node. A retry loses no entry. It changes nothing while the same voters have a leader, with one exception.
+// A restarted single voter may be running on a copy of its directory, so it generates a new identity. It must then add its
 // learners again.
 func (c *Core) UnsafeRecover(now time.Time, id uint64, voters []coterie.NodeID) {
 	c.enter(now)
@@ -156,9 +156,9 @@ func (r *recovery) survivors(voters []coterie.NodeID) (next Membership, err erro
 		i := slices.IndexFunc(known, func(m Member) bool { return m.ID == v })
 		switch {
 		case i < 0 && v == r.state.cfg.ID:
-			return next, fmt.Errorf("%w: %s is no member; stop it, and recover on another node", ErrInvalidChange, v)
+			return next, fmt.Errorf("%w: %s is not a member; stop it, and recover on another node", ErrInvalidChange, v)
 		case i < 0:
-			return next, fmt.Errorf("%w: %s does not know %s as a member; if %[3]s was added lately, recover on %[3]s; "+
+			return next, fmt.Errorf("%w: %s does not know %s as a member; if %[3]s was added recently, recover on %[3]s; "+
 				"if it was removed, leave it out", ErrInvalidChange, r.state.cfg.ID, v)
 		}
 		m := known[i]
@@ -180,7 +180,7 @@ func (r *recovery) survivors(voters []coterie.NodeID) (next Membership, err erro
 }
 
 func errWitness(id coterie.NodeID) error {
-	return fmt.Errorf("%w: %s is no member that holds data; leave it out", ErrInvalidChange, id)
+	return fmt.Errorf("%w: %s is not a member that holds data; leave it out", ErrInvalidChange, id)
 }
 
 // proceedRecovery takes the steps of a recovery that are due. Nothing changes before the survey has ended, see obstacle and covers.
@@ -265,29 +265,29 @@ func (r *recovery) obstacle(s support) error {
 	absentMatter := len(absent) > 0 && !r.namesMajority()
 	switch {
 	case r.decided && len(silent) > 0:
-		return fmt.Errorf("raft: recovery: %v do not answer any more; repeat the call: %w", silent, coterie.ErrUnknownOutcome)
+		return fmt.Errorf("raft: recovery: %v have stopped responding; repeat the call: %w", silent, coterie.ErrUnknownOutcome)
 	case r.decided && len(r.others) > 0 && !r.timer.hasLeader():
 		return fmt.Errorf("raft: recovery: the voters have not elected a leader yet; repeat the call: %w", coterie.ErrUnknownOutcome)
 	case len(silent) > 0:
-		return fmt.Errorf("raft: recovery: %v do not answer; start them, or leave them out; "+
-			"a node that has missed an earlier recovery needs Config.Join and an empty folder: %w", silent, coterie.ErrNoQuorum)
+		return fmt.Errorf("raft: recovery: %v do not respond; start them, or leave them out; "+
+			"a node that has missed an earlier recovery needs Config.Join and an empty directory: %w", silent, coterie.ErrNoQuorum)
 	case r.decided, r.repeats(s):
 		return nil
 	case r.isMajority(r.bystanders):
-		return fmt.Errorf("%w: the majority is not lost: members that the call does not name have answered, and are a majority", ErrBusy)
+		return fmt.Errorf("%w: the majority is not lost: the members that were left out have responded, and form a majority", ErrBusy)
 	case inGrace && (absentMatter || s == unconfirmed):
-		return fmt.Errorf("%w: the other members may still answer", ErrBusy)
+		return fmt.Errorf("%w: the other members may still respond", ErrBusy)
 	case s == leadsAlone, s == unconfirmed: // the busy members follow this node
 		return nil
 	case r.timer.hasLeader():
 		return fmt.Errorf("%w: the cluster has a leader, %s; if it cannot commit, recover on that node", ErrBusy, r.state.leader)
 	case len(busy) > 0:
-		return fmt.Errorf("%w: %v have a leader, recover too, or run an earlier release and have newer entries", ErrBusy, busy)
+		return fmt.Errorf("%w: %v have a leader, are also recovering, or run an earlier release and have newer entries", ErrBusy, busy)
 	}
 	return nil
 }
 
-// namesMajority reports whether the named voters with sound disks are a majority. The other members can then have neither a leader
+// namesMajority reports whether the named voters with intact disks are a majority. The other members can then have neither a leader
 // nor a committed entry that the survey of the named voters would miss.
 // Otherwise the recovery must wait for them, or it could make a second cluster or drop that entry.
 func (r *recovery) namesMajority() bool {
@@ -305,11 +305,11 @@ func (r *recovery) checkDisks(repeated bool) error {
 		}
 	}
 	if 2*len(lost) > len(r.next.Members) { // they would vote for no node, see disk.go
-		return fmt.Errorf("%w: %v have empty or older disks; leave them out; after the recovery empty their folders again, and add them",
+		return fmt.Errorf("%w: %v have empty or older disks; leave them out; after the recovery empty their directories again, and add them",
 			ErrInvalidChange, lost)
 	}
 	if id := r.admission.bootstrap.blocker(); id != "" && !repeated {
-		return fmt.Errorf("%w: %s has an empty folder, but %s belongs to a cluster; recover on %[3]s", ErrInvalidChange, r.state.cfg.ID, id)
+		return fmt.Errorf("%w: %s has an empty directory, but %s belongs to a cluster; recover on %[3]s", ErrInvalidChange, r.state.cfg.ID, id)
 	}
 	return nil
 }
@@ -327,7 +327,7 @@ func (r *recovery) firstEntries() (entries []consensus.Entry) {
 	return append(entries, consensus.Entry{Term: r.state.term, Internal: true, Command: encodeMembership(r.next)})
 }
 
-// renameCluster draws a new identity, unless one of the voters does not know identities yet.
+// renameCluster generates a new identity, unless one of the voters does not know identities yet.
 // That voter could not read the new configuration. Under the old identity, a lost node that returns could bring a second history.
 func (r *recovery) renameCluster() {
 	r.ident.markParting()

@@ -101,7 +101,7 @@ func TestRecoveryNamesASilentVoter(t *testing.T) {
 	former, last := a.admission.ident.group(), a.state.log.last()
 	err := a.recover(1, "a", "b", "c")
 	require.ErrorIs(t, err, coterie.ErrNoQuorum)
-	require.ErrorContains(t, err, "[c] do not answer")
+	require.ErrorContains(t, err, "[c] do not respond")
 	require.Equal(t, former, a.admission.ident.group())
 	require.Equal(t, last, a.state.log.last())
 }
@@ -338,7 +338,7 @@ func TestRecoveryRefusesTheDiskOfAFormerWitness(t *testing.T) {
 	g.cut["b"] = true
 	g.advance(3 * testTimeout)
 	require.True(t, w.state.witness)
-	require.ErrorContains(t, a.recover(3, "a", "c"), "c is no member that holds data")
+	require.ErrorContains(t, a.recover(3, "a", "c"), "c is not a member that holds data")
 }
 
 // TestWipedWitnessReturnsAsAVoter: the leader still has the log in which the node was a witness. The node gets a snapshot instead.

@@ -99,7 +99,7 @@ func (s *snapshotSender) readChunks(p *peer) {
 	}
 }
 
-// ChunkRead sends a chunk that was asked for.
+// ChunkRead reports the result of reading a requested snapshot chunk. The Core sends the chunk to the peer.
 func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	c.enter(now)
 	defer c.checkInvariants()
@@ -136,8 +136,8 @@ func (s *snapshotSender) chunkRead(piece snap.Piece, data []byte, err error) {
 	}
 }
 
-// TooLarge says that the transport has refused a message of so many bytes. It reports whether the batches and the pieces of snapshots
-// for that peer are shorter from now on. It is meant for host.Config.TooLarge.
+// TooLarge tells the Core that the transport rejected a message of the given size. It reports whether batches and snapshot
+// chunks for that peer will be smaller from now on. Use it for host.Config.TooLarge.
 func (c *Core) TooLarge(now time.Time, to coterie.NodeID, bytes int) (shorter bool) {
 	c.enter(now)
 	if c.server.lead == nil {

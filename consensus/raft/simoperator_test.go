@@ -110,8 +110,8 @@ func (op *simOperator) configurations() []Membership {
 		if !op.Up(n.id) && n.core.state.conf.index > op.inv.decidedThrough() { // it may have crashed before the invariants saw the entry
 			all = append(all, n.core.state.conf.Membership)
 		}
-		if l := n.core.server.lead; l != nil && l.change.wish != nil && op.Up(n.id) {
-			if next, err := l.change.wish.apply(n.core.state.conf.Membership); err == nil {
+		if l := n.core.server.lead; l != nil && l.change.request != nil && op.Up(n.id) {
+			if next, err := l.change.request.apply(n.core.state.conf.Membership); err == nil {
 				all = append(all, next)
 			}
 		}

@@ -7,12 +7,12 @@ import (
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
-// Compacted is an event: a snapshot of this node has taken the place of the log through Index.
+// Compacted is emitted when a local snapshot has replaced the log through Index.
 type Compacted struct {
 	Index uint64
 }
 
-// Compact puts a snapshot in the place of the log through index (log compaction, §7).
+// Compact replaces the log through index with a snapshot (log compaction, §7).
 func (c *Core) Compact(now time.Time, index uint64, snapshot consensus.Snapshot) {
 	c.enter(now)
 	defer c.checkInvariants()

@@ -229,7 +229,7 @@ func (s *spooledLog) logFor(p *peer) *entryLog {
 	segment.reset(m.prevIndex, m.prevTerm)
 	// The peer would store and apply half-decoded entries in the place of the committed ones.
 	if err = cmp.Or(err, m.readEntries(segment.room(m.count))); err != nil {
-		panic(fmt.Sprintf("raft: a segment of the spool has its checksum, but: %v", err))
+		panic(fmt.Sprintf("raft: cannot decode a spool segment with a valid checksum: %v", err))
 	}
 	segment.extend(m.count)
 	p.catchUp.setSegment(segment)

@@ -10,7 +10,7 @@ type State uint8
 // Deprecated: use [State].
 type StateRole = State
 
-// The states of a node. A PreCandidate asks whether it could win before it disturbs anybody (thesis §9.6).
+// The states of a node. A PreCandidate checks whether it could win an election before it increments its term (thesis §9.6).
 const (
 	Follower State = iota
 	PreCandidate

@@ -9,7 +9,7 @@ import (
 // Metrics describes the state of a node, and counts its work since it started.
 type Metrics struct {
 	Role           State          `help:"The role of this node: 0 is follower, 1 is pre-candidate, 2 is candidate, and 3 is leader."`
-	Term           uint64         `metric:"gauge" help:"The present term."`
+	Term           uint64         `metric:"gauge" help:"The current term."`
 	Leader         coterie.NodeID `metric:"-"`
 	LastIndex      uint64         `metric:"gauge" help:"The last index of the log."`
 	FirstIndex     uint64         `metric:"gauge" help:"The first index of the log in memory."`
@@ -17,7 +17,7 @@ type Metrics struct {
 	AppliedIndex   uint64         `metric:"gauge" help:"The last index that the state machine has applied."`
 	PendingBytes   int            `help:"Bytes of the commands that are not committed yet."`
 	UnappliedBytes int            `help:"Bytes of the commands that are committed, but not applied."`
-	DiskLost       bool           `help:"It is 1 while this node does not count for majorities, because it began with an empty or older disk."`
+	DiskLost       bool           `help:"It is 1 while this node does not count toward quorums, because it began with an empty or older disk."`
 	SpoolBytes     int64          `help:"Bytes of log that this node keeps on its disk for a peer that catches up."`
 	Problem        string         `metric:"-"` // why a Node has no leader, or that two clusters claim one node; with the remedy
 	Members        Membership     `metric:"-"`
@@ -31,30 +31,30 @@ type Metrics struct {
 type Counters struct {
 	Proposals      uint64 `help:"Commands that this node has appended as the leader."`
 	Committed      uint64 `help:"Entries that this node has passed on as committed."`
-	Rejected       uint64 `help:"Proposals and reads that were refused."`
-	Reads          uint64 `help:"Rounds of reads that this node was asked for."`
-	ReadsForwarded uint64 `help:"Rounds of reads that were put to the leader."`
-	LeaseReads     uint64 `help:"Rounds of reads that the lease has answered."`
-	PreCampaigns   uint64 `help:"Times that this node has asked whether it would get votes."`
-	Campaigns      uint64 `help:"Elections that this node has begun."`
+	Rejected       uint64 `help:"Proposals and reads that were rejected."`
+	Reads          uint64 `help:"Read batches that this node has received."`
+	ReadsForwarded uint64 `help:"Read batches that were forwarded to the leader."`
+	LeaseReads     uint64 `help:"Read batches that were served under the lease."`
+	PreCampaigns   uint64 `help:"Pre-vote rounds that this node has started."`
+	Campaigns      uint64 `help:"Elections that this node has started."`
 	Elections      uint64 `help:"Elections that this node has won."`
-	Resigned       uint64 `help:"Times that this node gave up the lead because it lacked a quorum."`
-	VotesIgnored   uint64 `help:"Requests for a vote that came while a leader was alive."`
-	Truncated      uint64 `help:"Entries that the entries of another leader have replaced."`
-	Refusals       uint64 `help:"Appends that a follower refused because its log differed."`
-	SnapshotsSent  uint64 `help:"Transfers of a snapshot that this node has begun."`
+	Resigned       uint64 `help:"Times that this node stepped down because it lacked a quorum."`
+	VotesIgnored   uint64 `help:"Vote requests that were ignored because a leader was alive."`
+	Truncated      uint64 `help:"Entries that another leader has overwritten."`
+	Refusals       uint64 `help:"Appends that a follower rejected because its log differed."`
+	SnapshotsSent  uint64 `help:"Snapshot transfers that this node has started."`
 	Installs       uint64 `help:"Snapshots that were received and installed."`
 	Compactions    uint64 `help:"Times that the log was compacted."`
-	ChunkErrors    uint64 `help:"Pieces of snapshots that could not be read or written."`
-	Transfers      uint64 `help:"Transfers of the leadership that this node has begun."`
-	ConfigChanges  uint64 `help:"Changes of the members that this node has appended as the leader."`
-	Promotions     uint64 `help:"Learners that this node has promoted by itself."`
-	Foreign        uint64 `help:"Messages of another cluster that were refused."`
+	ChunkErrors    uint64 `help:"Snapshot chunks that could not be read or written."`
+	Transfers      uint64 `help:"Leadership transfers that this node has started."`
+	ConfigChanges  uint64 `help:"Membership changes that this node has appended as the leader."`
+	Promotions     uint64 `help:"Learners that this node has promoted automatically."`
+	Foreign        uint64 `help:"Messages from another cluster that were rejected."`
 	DiskLosses     uint64 `help:"Times that this node's disk was found to be an older copy."`
-	LostDisks      uint64 `help:"Members that came with an empty or older disk while this node led."`
+	LostDisks      uint64 `help:"Members, including new members, that had an empty or older disk while this node was the leader."`
 }
 
-// PeerMetrics is a leader's knowledge of another member.
+// PeerMetrics is the leader's view of another member's replication progress.
 type PeerMetrics struct {
 	ID             coterie.NodeID `metric:"key"`
 	Mode           string         `metric:"-"` // "probe", "replicate" or "snapshot"

@@ -40,7 +40,7 @@ func findSurvivor(all []survivor, id coterie.NodeID) *survivor {
 	return nil
 }
 
-// silentAndBusy returns the members that have not answered lately, and the members that are busy.
+// silentAndBusy returns the members that have not answered recently, and the members that are busy.
 // A silent member may have newer entries, see covers. A busy member may continue the former cluster, see obstacle.
 func (r *recovery) silentAndBusy(all []survivor) (silent, busy []coterie.NodeID) {
 	for _, s := range all {
@@ -54,15 +54,15 @@ func (r *recovery) silentAndBusy(all []survivor) (silent, busy []coterie.NodeID)
 	return silent, busy
 }
 
-// isMajority reports whether a majority of the voters is among these members, has answered at any time, and has sound disks.
+// isMajority reports whether a majority of the voters is among these members, has answered at any time, and has intact disks.
 //
-// Suppose that a recovers alone, while b and c run on sound disks. They would continue the former cluster beside the new one.
+// Suppose that a recovers alone, while b and c run on intact disks. They would continue the former cluster beside the new one.
 func (r *recovery) isMajority(all []survivor) bool {
-	sound := quorum.NewTally(r.state.conf.System(), 0)
+	intact := quorum.NewTally(r.state.conf.System(), 0)
 	for _, s := range all {
-		sound.Add(s.ID, s.CanVote())
+		intact.Add(s.ID, s.CanVote())
 	}
-	return sound.Outcome() == quorum.Won
+	return intact.Outcome() == quorum.Won
 }
 
 // surveyAll repeats the question four times in an election time-out.
@@ -172,7 +172,7 @@ func (r *recovery) handleAnswer(from coterie.NodeID, m *message) error {
 		switch err := r.covers(last, from, m); {
 		case err == nil:
 		case !m.busy && r.decided: // ErrInvalidChange would promise that nothing has changed
-			return fmt.Errorf("raft: recovery: an answer came after the new identity (%s): %w", err.Error(), coterie.ErrUnknownOutcome)
+			return fmt.Errorf("raft: recovery: a response arrived after the cluster identity changed (%s): %w", err.Error(), coterie.ErrUnknownOutcome)
 		case !m.busy:
 			return err
 		case m.group != r.ident.group():

@@ -107,7 +107,7 @@ func TestDecidedRecoverySendsNoNeedlessMessage(t *testing.T) {
 	g, a, b := deciding(t, func(x mail) bool { return x.kind() == kindVote && !x.decode().pre })
 	require.Equal(t, a.admission.ident.group(), b.admission.ident.group())
 	a.tick(testTimeout / 4)
-	require.Zero(t, g.count(kindVote, "c"), "c is no member")
+	require.Zero(t, g.count(kindVote, "c"), "c is not a member")
 	require.Empty(t, g.take(kindIntroduce, "b"), "b has answered, so it has the address")
 	for _, group := range []uint64{b.admission.ident.group(), 0} {
 		a.hear("b", message{kind: kindSurveyReply, modern: true, group: group})

@@ -8,7 +8,7 @@ type electionTimer struct {
 	state *state
 	quietMode
 	due        instant // the time of the next campaign
-	timeout    instant // this node's election time-out, drawn again at every change
+	timeout    instant // this node's election time-out, randomized again at every change
 	heard      instant // the time of the leader's last message, which begins the promise
 	contact    instant // the last contact with a leader, or as a leader with a quorum; only for LastContact; 0 is none
 	boundUntil instant // the end of a promise under a longer time-out; 0 if there is none
@@ -16,8 +16,8 @@ type electionTimer struct {
 	orphaned   bool    // the connection from the last leader has closed; since then this node has heard no leader, nor given way
 }
 
-// reset draws a new election time-out (§5.2): between one and two of the configured one, and half of one more
-// for every voter that is preferred to this node.
+// reset chooses a random election timeout (§5.2), between one and two times the configured value. It adds half of that value
+// for each voter with a higher priority.
 func (t *electionTimer) reset() {
 	least := t.state.cfg.ElectionTimeout
 	t.timeout = least + time.Duration(t.state.rand.Uint64()%uint64(least))
@@ -94,7 +94,7 @@ func (t *electionTimer) forbidsVote(request *message) bool {
 	return !request.forced && t.protectsLeader()
 }
 
-// hasLeader reports whether this node leads, or has heard a leader lately. A recovery would then make a second cluster, see obstacle.
+// hasLeader reports whether this node leads, or has heard a leader recently. A recovery would then make a second cluster, see obstacle.
 func (t *electionTimer) hasLeader() bool { return t.state.leader != "" && t.protectsLeader() }
 
 // keepFormerPromise keeps the longest promise that the previous incarnation can have made. Its time-out may have been longer.

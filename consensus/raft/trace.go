@@ -17,7 +17,7 @@ const (
 	TraceReceive                   // Message has come from Peer, and the node has entered its term if that is newer
 	TraceCommit                    // its commit index has advanced
 	TraceConfig                    // it uses another configuration
-	TraceSnapshot                  // a snapshot has taken the place of a part of its log
+	TraceSnapshot                  // a snapshot has replaced part of its log
 	TraceReady                     // a batch has ended
 )
 
@@ -53,8 +53,8 @@ type TraceEvent struct {
 type TraceMessage struct {
 	Type    string // "AppendEntries", "AppendReply", "RequestVote", "VoteReply", "InstallSnapshot", ...; "Greeting" has no part in Raft
 	Term    uint64
-	Index   uint64 // the index of the entry before, the last entry, the match or the snapshot
-	LogTerm uint64 // the term of the entry there
+	Index   uint64 // the index of the previous entry, the last entry, the match or the snapshot
+	LogTerm uint64 // the term of the entry at Index
 	Commit  uint64
 	Entries []consensus.Entry
 	Pre     bool // the vote is a pre-vote
@@ -148,7 +148,7 @@ func (t *tracer) ready(sent []coterie.Envelope) {
 	t.event(TraceReady)
 }
 
-// greeting tells of a message that is no part of Raft: nodes tell each other who they are.
+// greeting tells of a message that is not part of Raft: nodes tell each other who they are.
 func (t *tracer) greeting(kind TraceKind, peer coterie.NodeID) {
 	if t.state.cfg.Trace != nil {
 		t.message(kind, &message{kind: kindGreeting}, peer)

@@ -11,7 +11,7 @@ import (
 type tracker struct {
 	state *state
 	all   []*peer
-	self  *peer // nil once the leader is no member
+	self  *peer // nil once the leader is not a member
 	alone bool  // the leader is a quorum
 
 	begin     uint64 // the index of the first entry of the term

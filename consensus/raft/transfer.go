@@ -8,9 +8,10 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// Transfer hands leadership to a voter, or to the fit voter that is furthest in the log if target is empty. A voter is fit if it
-// has answered lately and has applied the log. The leader waits up to one election time-out for that. Then it refuses proposals
-// until the target has the whole log, and tells the target to campaign at once. The answer is a Done with the id.
+// Transfer transfers leadership to target, or to the eligible voter with the longest log if target is empty. A voter is
+// eligible if it has responded recently and has applied the log. The leader waits up to one election timeout for that. Then
+// it rejects proposals, sends the target the rest of the log, and tells it to start an election. The result is a [Done] event
+// with the id.
 func (c *Core) Transfer(now time.Time, id uint64, target coterie.NodeID) {
 	c.enter(now)
 	defer c.checkInvariants()
@@ -20,7 +21,7 @@ func (c *Core) Transfer(now time.Time, id uint64, target coterie.NodeID) {
 	case l.handover.pending():
 		c.state.finish(id, ErrBusy)
 	case !l.handover.possible(target):
-		c.state.finish(id, fmt.Errorf("%w: %q is no voter that could lead", ErrInvalidChange, target))
+		c.state.finish(id, fmt.Errorf("%w: %q is not a voter that could lead", ErrInvalidChange, target))
 	case target == c.state.cfg.ID:
 		c.state.finish(id, nil)
 	default:

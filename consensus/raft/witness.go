@@ -18,7 +18,7 @@ func (l *logState) lacksCommands() bool {
 	return baseWithoutData || witnessAfterBase || l.conf.hadWitness(l.cfg.ID)
 }
 
-// withholdsAcks reports whether this node is no witness any more, but still has the disk of one. It votes and sends refusals.
+// withholdsAcks reports whether this node is no longer a witness, but still has the disk of one. It votes and sends refusals.
 //
 // Suppose that the witness w is removed, and is added as a voter on its old folder. If w acknowledged its log, the leader would
 // count copies of commands that w never had. The loss of one other disk could then lose acknowledged writes.
