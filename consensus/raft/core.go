@@ -1,11 +1,12 @@
 package raft
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
 )
@@ -197,20 +198,6 @@ func (c *Core) Tick(now time.Time) {
 	c.server.ask.tick(c.server.lead)
 }
 
-// Propose appends a command to the log if this node leads.
-func (c *Core) Propose(now time.Time, id uint64, command []byte) {
-	c.enter(now)
-	if limit := c.admission.peers.maxCommand; len(command) > limit && consensus.CommandBytes(command) > limit {
-		c.state.reject(id, fmt.Errorf("%w: %d bytes, Config.MaxCommandBytes is %d", ErrTooLarge, consensus.CommandBytes(command), limit))
-		return
-	}
-	if err := c.admission.conflict.Rejection(); err != nil {
-		c.state.reject(id, err)
-		return
-	}
-	c.server.propose(id, command)
-}
-
 // Ready ends a batch, and returns its records, messages and events. It encodes entries once for all peers.
 func (c *Core) Ready() coterie.Ready {
 	if !c.state.clock.started {
@@ -236,4 +223,118 @@ func (c *Core) Ready() coterie.Ready {
 	ready := c.admission.peers.Seal(c.state.out.Take())
 	c.server.trace.ready(ready.Send)
 	return ready
+}
+
+// checkInvariants panics if what Core's comment promises does not hold. It runs at the end of every input in tests and
+// under the race detector.
+func (c *Core) checkInvariants() {
+	if !checked {
+		return
+	}
+	st := c.state
+	if st.apply.applied > st.apply.emitted || st.apply.emitted > st.committed || st.committed > st.log.last() || st.base.index > st.committed ||
+		st.log.start > max(st.base.index, st.apply.applied) {
+		panic(fmt.Sprintf("raft: start %d, base %d, applied %d, emitted %d, committed %d, last %d out of order",
+			st.log.start, st.base.index, st.apply.applied, st.apply.emitted, st.committed, st.log.last()))
+	}
+	if st.log.lastTerm() > st.term {
+		panic(fmt.Sprintf("raft: log ends in term %d, the node is in %d", st.log.lastTerm(), st.term))
+	}
+	if (c.server.lead != nil) != (st.role == Leader) {
+		panic(fmt.Sprintf("raft: %v with leadership %t", st.role, c.server.lead != nil))
+	}
+	if c.server.lead == nil {
+		return
+	}
+	if st.vote != st.cfg.ID {
+		panic(fmt.Sprintf("raft: leads term %d, but voted for %q", st.term, st.vote))
+	}
+	for _, p := range c.server.lead.peers.all {
+		if p.match >= p.next || p.match > st.log.last() || p.next > st.log.last()+1 {
+			panic(fmt.Sprintf("raft: peer %s: match %d, next %d, last %d", p.id, p.match, p.next, st.log.last()))
+		}
+	}
+}
+
+// earlyAppends holds the appends that have overtaken their predecessors. To refuse one would make the leader send all entries in
+// flight again. For the protocol a held append is only a late message.
+//
+// On a link that keeps the order, a gap means a loss. So nothing is held until an append has come out of order. A Core without
+// a Node answers each append at once.
+type earlyAppends struct {
+	state    *state
+	reorders bool
+	newest   appendOrder
+
+	held     []earlyAppend // sorted by prevIndex
+	bytes    int           // the sum of the held payloads
+	stepping bool          // a held append is being handled
+}
+
+// appendOrder is the place of an append among the appends of its leader.
+type appendOrder struct{ term, round, prevIndex uint64 }
+
+func (a appendOrder) before(b appendOrder) bool {
+	if a.term != b.term {
+		return false
+	}
+	return cmp.Or(cmp.Compare(a.round, b.round), cmp.Compare(a.prevIndex, b.prevIndex)) < 0
+}
+
+type earlyAppend struct {
+	from      coterie.NodeID
+	prevIndex uint64
+	payload   []byte
+	due       instant // when the gap counts as a loss
+}
+
+func (e *earlyAppends) due() instant {
+	at := never
+	for i := range e.held {
+		at = min(at, e.held[i].due)
+	}
+	return at
+}
+
+// hold reports whether it has kept an append for later. The payload has its envelope.
+func (e *earlyAppends) hold(from coterie.NodeID, m *message, payload []byte) bool {
+	if !e.state.cfg.driven || e.stepping || from != e.state.leader || m.term != e.state.term {
+		return false
+	}
+	if order := (appendOrder{m.term, m.round, m.prevIndex}); order.before(e.newest) {
+		e.reorders = true
+	} else {
+		e.newest = order
+	}
+	full := len(e.held) >= e.state.cfg.MaxInflightMessages || e.bytes >= e.state.cfg.MaxInflightBytes
+	if !e.reorders || m.prevIndex <= e.state.log.last() || full {
+		return false
+	}
+	i, _ := slices.BinarySearchFunc(e.held, m.prevIndex, func(a earlyAppend, index uint64) int { return cmp.Compare(a.prevIndex, index) })
+	e.held = slices.Insert(e.held, i, earlyAppend{from, m.prevIndex, payload, e.state.now + e.state.cfg.HeartbeatInterval/4})
+	e.bytes += len(payload)
+	return true
+}
+
+// release passes on the held appends that fit the log now. After a loss it passes on all, so that they are refused.
+func (e *earlyAppends) release(step func(from coterie.NodeID, payload []byte)) {
+	if len(e.held) == 0 || e.stepping {
+		return
+	}
+	lost := e.state.now >= e.due()
+	e.stepping = true
+	for len(e.held) > 0 && (lost || e.held[0].prevIndex <= e.state.log.last()) {
+		a := e.held[0]
+		e.held = slices.Delete(e.held, 0, 1)
+		e.bytes -= len(a.payload)
+		step(a.from, a.payload)
+	}
+	e.stepping = false
+}
+
+// stepEarly admits the held appends again, because the verdict on their sender may have changed.
+func (c *Core) stepEarly() {
+	c.early.release(func(from coterie.NodeID, payload []byte) {
+		_ = c.Step(c.state.clock.time(c.state.now), from, payload) // it was checked at its arrival
+	})
 }

@@ -272,3 +272,31 @@ func (s *server) due() instant {
 	}
 	return min(s.timer.due, s.ask.Due)
 }
+
+// emitCommitted is the first rule for all servers of figure 2. It passes the committed entries to the application in their order,
+// as far as the application keeps up.
+func (s *server) emitCommitted() {
+	after := s.state.apply.emitted
+	if after == s.state.committed {
+		return
+	}
+	if s.state.witness && !s.state.configCommitted() {
+		return // The configuration that makes this node a witness may yet be taken back. Its state would then lack the skipped writes.
+	}
+	switch through, bytes := s.state.apply.next(&s.state.log, s.state.committed, s.state.cfg.MaxUnapplied); {
+	case through == after:
+	case s.state.witness: // see lacksCommands
+		s.state.apply.skip(through, bytes)
+		if s.state.committed-s.state.base.index >= witnessLog+uint64(max(s.state.cfg.TrailingEntries, 0)) {
+			s.compact(s.state.committed, consensus.Snapshot{})
+		}
+	default:
+		s.state.apply.emit(through, bytes)
+		s.state.metrics.Committed += through - after
+		index := after + 1
+		for run := range s.state.log.runs(after, through) {
+			s.state.out.Emit(consensus.Committed{Index: index, Entries: run})
+			index += uint64(len(run))
+		}
+	}
+}

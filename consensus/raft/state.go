@@ -1,6 +1,13 @@
 package raft
 
-import "github.com/coterie-go/coterie"
+import (
+	"math/rand/v2"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/internal/part"
+)
 
 // State is the state of a node in its term: follower, candidate or leader (§5.1).
 type State uint8
@@ -96,3 +103,120 @@ func (t *termState) restoreTerm(term uint64, vote coterie.NodeID) {
 func (t *termState) markSaved() { t.unsaved = false }
 
 func (t *termState) notLeader() error { return &coterie.NotLeaderError{Leader: t.leader} }
+
+// instant is a point of the node's monotonic clock, counted from its first Tick.
+type instant = part.Instant
+
+const (
+	never = part.Never
+	long  = part.Long
+)
+
+// env is the surroundings of all parts of a node: the settings, the time, the random numbers and the effects of the present batch.
+type env struct {
+	cfg     settings
+	rand    rand.PCG
+	out     coterie.Outbox
+	clock   nodeClock
+	now     instant // never decreases
+	metrics Counters
+}
+
+// nodeClock converts between the caller's time and instants.
+type nodeClock struct {
+	started bool      // the Core has had its first input
+	origin  time.Time // the time of the first input, which is instant 0
+}
+
+func (c *nodeClock) instant(t time.Time) instant { return t.Sub(c.origin) }
+func (c *nodeClock) time(at instant) time.Time   { return c.origin.Add(at) }
+
+func (e *env) startClock(origin time.Time) { e.clock = nodeClock{started: true, origin: origin} }
+
+// advanceClock never goes back. Otherwise a lease that has ended would hold again, and give stale reads. See quorumContact.leased.
+func (e *env) advanceClock(now time.Time) { e.now = max(e.now, e.clock.instant(now)) }
+
+// reject answers a proposal or a read with an error.
+func (e *env) reject(id uint64, err error) {
+	e.metrics.Rejected++
+	e.out.Emit(consensus.Rejected{ID: id, Err: err})
+}
+
+// finish answers a call of the operator. Id 0 stands for a procedure that the node has begun by itself.
+func (e *env) finish(id uint64, err error) {
+	if id != 0 {
+		e.out.Emit(Done{ID: id, Err: err})
+	}
+}
+
+// locate tells the application the addresses of the members.
+func (e *env) locate(m Membership) { e.out.Emit(Introduced{Members: m.clone()}) }
+
+// applyQueue follows the entries on their way from the log to the state machine, and counts their bytes for the limits of the
+// Config. applied is at most emitted, and emitted is at most the commit index.
+type applyQueue struct {
+	emitted   uint64       // the last entry that the application has got, by Committed or Installed
+	applied   uint64       // lastApplied of figure 2
+	loading   bool         // the state machine has not restored the snapshot of the last Installed yet
+	pending   int          // the bytes of the commands after emitted
+	unapplied part.Backlog // the bytes of the commands after applied, through emitted
+}
+
+// restart begins after the snapshot that ends at index.
+func (q *applyQueue) restart(log *entryLog, index uint64) {
+	q.emitted = index
+	q.applied = index
+	q.pending = 0
+	q.unapplied.Clear()
+	for i := index; i < log.last(); i++ {
+		q.pending += len(log.at(i + 1).Command)
+	}
+}
+
+func (q *applyQueue) add(bytes int)    { q.pending += bytes }
+func (q *applyQueue) remove(bytes int) { q.pending -= bytes }
+func (q *applyQueue) beginLoading()    { q.loading = true }
+
+// full reports whether a command would exceed the limit of the pending bytes. An empty queue takes any command.
+func (q *applyQueue) full(bytes, limit int) bool { return q.pending > 0 && q.pending+bytes > limit }
+
+// next returns the last committed entry that may be emitted within the limit of the unapplied bytes, and the bytes up to it.
+//
+// Suppose that a applied entry 7 before its commit. The next leader could replace the entry, and the states would differ.
+func (q *applyQueue) next(log *entryLog, committed uint64, limit int) (through uint64, bytes int) {
+	for through = q.emitted; through < committed; through++ {
+		n := len(log.at(through + 1).Command)
+		if q.unapplied.Full(bytes, n, limit) {
+			break
+		}
+		bytes += n
+	}
+	return through, bytes
+}
+
+// emit notes that the application gets the entries that next has returned.
+func (q *applyQueue) emit(through uint64, bytes int) {
+	q.emitted = through
+	q.pending -= bytes
+	q.unapplied.Add(through, bytes)
+}
+
+// skip counts the entries that next has returned as applied. A witness has no state machine.
+func (q *applyQueue) skip(through uint64, bytes int) {
+	q.emitted = through
+	q.applied = through
+	q.pending -= bytes
+	q.unapplied.Clear()
+}
+
+// advance takes the index of the state machine, and reports whether applied has grown.
+func (q *applyQueue) advance(index uint64) bool {
+	q.loading = q.loading && index < q.applied
+	// A late report may be from before a received snapshot. Beyond emitted, trim could cut entries whose writes the state lacks.
+	if index <= q.applied || index > q.emitted {
+		return false
+	}
+	q.applied = index
+	q.unapplied.Applied(index)
+	return true
+}
