@@ -412,7 +412,7 @@ func TestSurveyGivesItsAddress(t *testing.T) {
 	require.NoError(t, b.await(2))
 	g.cut = map[coterie.NodeID]bool{"b": true, "d": true, "e": true}
 	g.advance(3 * testTimeout)
-	require.ErrorContains(t, a.recover(3, "a", "c"), "if c was added lately, recover on c")
+	require.ErrorContains(t, a.recover(3, "a", "c"), "if c was added recently, recover on c")
 	g.lose = func(m mail) bool {
 		return m.to == "c" && !slices.ContainsFunc(find[Introduced](a), func(e Introduced) bool {
 			found, _ := e.Members.Find("c")
