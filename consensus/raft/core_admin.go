@@ -101,7 +101,7 @@ func (c *Core) Transfer(now time.Time, id uint64, target coterie.NodeID) {
 	case l.handover.pending():
 		c.state.finish(id, ErrBusy)
 	case !l.handover.possible(target):
-		c.state.finish(id, fmt.Errorf("%w: %q is not a voter that could lead", ErrInvalidChange, target))
+		c.state.finish(id, fmt.Errorf("%w: %q is no voter that could lead", ErrInvalidChange, target))
 	case target == c.state.cfg.ID:
 		c.state.finish(id, nil)
 	default:

@@ -236,7 +236,7 @@ func (c *memberChange) awaitLearners(next Membership) (pending bool, err error) 
 		case c.until != 0 && c.state.now >= c.until:
 			return false, ErrNotCaughtUp
 		case c.state.now >= max(p.presence.heard, c.since)+4*c.state.cfg.ElectionTimeout:
-			return false, fmt.Errorf("%w: %s does not respond at %q", ErrNotCaughtUp, m.ID, m.Address)
+			return false, fmt.Errorf("%w: %s does not answer at %q", ErrNotCaughtUp, m.ID, m.Address)
 		default:
 			return true, nil
 		}

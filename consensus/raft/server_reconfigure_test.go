@@ -106,7 +106,7 @@ func TestNewVoterMustAnswer(t *testing.T) {
 	done := find[Done](a)
 	require.Len(t, done, 1)
 	require.ErrorIs(t, done[0].Err, ErrNotCaughtUp)
-	require.ErrorContains(t, done[0].Err, `b does not respond at "nowhere:1"`)
+	require.ErrorContains(t, done[0].Err, `b does not answer at "nowhere:1"`)
 	require.Equal(t, "a", a.state.conf.String())
 }
 

@@ -279,7 +279,7 @@ func (p *peer) eligible() bool { return p.seat.voter && !p.seat.witness && p.dis
 func (t *tracker) feasible(next Membership, except ...coterie.NodeID) error {
 	voters := next.Voters()
 	if down := t.unavailable(voters, except, t.fit); 2*len(down) >= len(voters) {
-		return fmt.Errorf("%w: %v do not respond, are lagging or are new witnesses, and the change needs a majority of %v",
+		return fmt.Errorf("%w: %v do not answer, are not up to date or are new witnesses, of the voters %v that the change would leave",
 			coterie.ErrNoQuorum, down, voters)
 	}
 	if !t.state.conf.stepTo(next, &t.state.cfg).Joint() {
