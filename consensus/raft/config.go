@@ -20,9 +20,12 @@ type Config struct {
 	// ID is the node's permanent name.
 	ID coterie.NodeID
 	// Voters maps the initial voters of a new cluster to their addresses. Give each of them the same map. After the first start
-	// the journal holds the members, so adding a voter here has no effect: see Join. A node dials a member's committed address
-	// first, and falls back to this map. A Transport that has only SetPeer gets no fallback. An address may be empty if the
-	// Transport knows it.
+	// the journal holds the members, so adding a voter here has no effect: see Join. An address may be empty if the Transport
+	// knows it.
+	//
+	// With the built-in transport or a transport.PeerLocator, an outdated address is harmless: a node dials the committed
+	// address first, and falls back to this map. If the Transport has only SetPeer, a restarted node dials the address in this
+	// map. Update it before the next restart.
 	Voters map[coterie.NodeID]string
 	// Witnesses maps the initial witnesses to their addresses. A witness votes, but stores no data.
 	Witnesses map[coterie.NodeID]string
