@@ -75,8 +75,11 @@ func Start(cfg Config) (*Node, error) {
 	outer := runs.Driver.Event
 	news := reporter{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: cfg.ID}
 	runs.Driver.Event = func(now time.Time, event any) {
-		n.tellWatchers(event)
 		news.report(event)
+		if _, private := event.(dataLost); private {
+			return
+		}
+		n.tellWatchers(event)
 		if _, ok := event.(consensus.Diverged); ok {
 			n.diverged.Add(1)
 		}

@@ -114,9 +114,9 @@ func (c *nodes) join(id coterie.NodeID, members ...coterie.NodeID) {
 	c.start(cfg)
 }
 
-func (c *nodes) set(ctx context.Context, id coterie.NodeID) {
+func (c *nodes) addVoter(ctx context.Context, id coterie.NodeID) {
 	c.admin(ctx, func(n *raft.Node) error {
-		return n.Reconfigure(ctx, raft.Change{Set: []raft.Member{{ID: id, Address: c.Address[id]}}})
+		return n.AddVoter(ctx, id, c.Address[id])
 	})
 }
 
@@ -138,7 +138,7 @@ func (c *nodes) awaitApplied(ctx context.Context, id coterie.NodeID) {
 func TestProcedureGrowAndShrink(t *testing.T) {
 	procedure(t, three, func(ctx context.Context, t *testing.T, c *nodes) {
 		c.join("d", "a", "b", "c")
-		c.set(ctx, "d")
+		c.addVoter(ctx, "d")
 		c.awaitApplied(ctx, "d")
 		c.admin(ctx, func(n *raft.Node) error { return n.Remove(ctx, "d") })
 		c.stop("d")
@@ -157,7 +157,7 @@ func TestProcedureReplaceADeadNode(t *testing.T) {
 		require.Equal(t, "6", c.add(ctx, 1))
 		c.stop("c")
 		c.join("d", "a", "b") // a new name
-		c.set(ctx, "d")
+		c.addVoter(ctx, "d")
 		c.admin(ctx, func(n *raft.Node) error { return n.Remove(ctx, "c") })
 		c.stop("a")
 		require.Equal(t, "7", c.add(ctx, 1))
@@ -192,7 +192,7 @@ func TestProcedureRestoreFromACopiedDirectory(t *testing.T) {
 		require.NoError(t, a.UnsafeRecover(ctx, "a"))
 		for _, id := range []coterie.NodeID{"b", "c"} {
 			c.join(id, "a")
-			c.set(ctx, id)
+			c.addVoter(ctx, id)
 		}
 		require.Equal(t, "6", c.add(ctx, 1))
 		c.stop("a")
@@ -215,7 +215,7 @@ func TestProcedureRecoverFromALostMajority(t *testing.T) {
 			return err == nil
 		}, time.Minute, 10*time.Millisecond)
 		c.join("f", "a", "b")
-		c.set(ctx, "f")
+		c.addVoter(ctx, "f")
 		c.awaitApplied(ctx, "f")
 		require.Equal(t, "6", c.addOnce(ctx, 1))
 	})
