@@ -1,26 +1,63 @@
-// Package clock orders the events of a distributed system by logical, hybrid and interval clocks.
+// Package clock orders the events of a distributed system with logical, hybrid and interval clocks.
 //
-// Use it where the wall clocks of several machines cannot tell which event came first. The zero value of a [Vector] is ready
-// to use:
+// Use it where the wall clocks of several machines cannot tell which event came first. This code sends one message with
+// a [Vector] clock, a [Lamport] clock and a hybrid logical clock, [HLC]. Error checks are omitted.
 //
 //	var alice, bob clock.Vector
 //	alice.Tick("alice")
+//	message := alice.Clone() // send a copy with the message
 //	bob.Tick("bob")
-//	fmt.Println(bob.Compare(alice)) // concurrent
-//	bob.Merge(alice)                // bob receives a message with alice's vector,
-//	bob.Tick("bob")                 // and counts the receipt
-//	fmt.Println(alice.Compare(bob)) // before
+//	fmt.Println(bob.Compare(message))                 // concurrent
+//	bob.Merge(message)                                // on receipt, merge
+//	bob.Tick("bob")                                   // and then tick
+//	fmt.Println(message.Compare(bob) == clock.Before) // true
 //
-// # Which clock?
+//	var sender, receiver clock.Lamport
+//	received, err := receiver.Witness(sender.Tick()) // times are uint64
+//	fmt.Println(sender.Now(), received)              // 1 2
 //
-//   - To number the events of a log, take [Lamport].
-//   - To find conflicting writes, take [Vector] or, per key, [DVVSet].
-//   - To record exactly which events are known, take [DotSet].
-//   - To give last-writer-wins data or snapshots a readable time, take an [HLC] from [NewHLC].
-//   - To order transactions across nodes by real time, take [IntervalClock.CommitWait]. Package
+//	a, err := clock.NewHLC(clock.HLCConfig{Node: "a"})
+//	b, err := clock.NewHLC(clock.HLCConfig{Node: "b"})
+//	sent := a.Now()               // a clock.Timestamp; sent.Wall() is a time.Time
+//	got, err := b.Update(sent)    // ErrOffset if sent is too far ahead, by default over 2 s
+//	fmt.Println(sent.Before(got)) // true
+//
+// Node ids have the string type [coterie.NodeID], from package [github.com/coterie-go/coterie]. [Vector.Compare]
+// returns [Before], [Equal], [After] or [Concurrent].
+//
+// A receipt merges the received time and is an event itself. [Lamport.Witness] and [HLC.Update] do both steps. For a
+// Vector, call [Vector.Merge], then [Vector.Tick].
+//
+// # Tasks
+//
+//   - Number the events of a log: [Lamport].
+//   - Detect conflicting writes: [Vector] or, per key, [DVVSet].
+//   - Record exactly which events were seen: [DotSet].
+//   - Timestamp last-writer-wins data or snapshots close to wall time: [NewHLC].
+//   - Order transactions across nodes by real time: [IntervalClock.CommitWait]. Package
 //     [github.com/coterie-go/coterie/clock/clocksync] estimates the clock offsets that an [IntervalClock] needs.
+//   - Generate unique 64-bit ids that sort by time: [IDs], from an HLC and a worker number. For 128-bit ids, which need
+//     no worker number, use [github.com/google/uuid].
+//   - Store or send a clock: vectors, dot sets, timestamps and a *Lamport round-trip through encoding/json. For a
+//     database/sql column, wrap them in a [coterie.Stored]. An HLC has no encoding: see [HLCConfig].Persist.
 //
-// The clocks differ in size and in the questions that they answer:
+// # Copies and concurrency
+//
+// To copy a Vector, DotSet or DVVSet, call Clone. An assigned copy may share its state with the original. Concurrent
+// reads of these types are safe, but a write needs exclusive access.
+//
+// Lamport, HLC, IDs and IntervalClock are safe for concurrent use. Share them by pointer.
+//
+// # Guarantees
+//
+// The ordering guarantees hold when nodes crash and restart with their saved clock, and when messages are lost,
+// duplicated or reordered. They do not hold if two nodes share an id, or if a node loses its count and restarts from 0.
+// A Byzantine peer can make events look later than they are.
+//
+// Received times over [MaxTime], HLC timestamps in the far future and malformed encodings return an error and change
+// nothing. Operations do not allocate in the steady state.
+//
+// # Sizes, limits and papers
 //
 //	type           size             tells                           cannot tell                  source
 //	Lamport        8 B              an order that never puts a      that two events are          Lamport 1978
@@ -36,29 +73,4 @@
 //	IntervalClock  16 B             that a time is surely past, to  anything finer than its      Corbett et al. 2012
 //	                                nodes that never exchanged      error, without waiting       (Spanner, section 3)
 //	                                a message
-//
-// [IDs] makes unique ids of 64 bits that sort by time, from an HLC and a worker number. Ids of 128 bits need no worker
-// number: use [github.com/google/uuid] for them.
-//
-// # The textbook steps
-//
-// Count a local event or a send with Tick, and send the result with the message. A receipt merges the received time and
-// counts as an event itself. [Lamport.Witness] and [HLC.Update] do both. For a Vector, call [Vector.Merge], then
-// [Vector.Tick]. Without a tick at the receipt, a following send would have the same vector as the receipt.
-//
-// # Storing a clock
-//
-// Vectors, dot sets, timestamps and a Lamport come back whole from encoding/json. For a column of database/sql, wrap them in a
-// [coterie.Stored]. An HLC has settings and no encoding: see [HLCConfig].Persist.
-//
-// # Guarantees
-//
-// Every order is exact under these faults: nodes crash and restart with their saved clock, and messages are lost,
-// repeated or reordered. Node ids must be unique. Two nodes with one name void every order. So does a node that lost
-// its count and counts again from 0. A Byzantine peer can make events look later than they are. Values near the end of
-// 64 bits and HLC timestamps in the far future give an error and change nothing. Decoders return an error for malformed
-// bytes and change nothing.
-//
-// Steady operations do not allocate. Lamport, HLC, IDs and IntervalClock are safe for concurrent use. The other types are
-// values: only one goroutine at a time may change them.
 package clock

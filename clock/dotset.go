@@ -15,11 +15,10 @@ import (
 // it. A dot that closes a gap joins the contiguous part at once, so that a context without gaps is no larger than a
 // Vector.
 //
-// The zero value is the empty set, ready to use. Several goroutines may read a DotSet at once, but a change excludes
-// all other access. An assigned copy is the same set, as with a map: use Clone to copy. Only copies of the zero value are
-// independent.
+// The zero value is the empty set, ready to use. Call Clone to copy it. Concurrent reads are safe, but a write needs
+// exclusive access.
 //
-//nolint:recvcheck // what reads has a value receiver, to work on results and map elements, as with time.Time
+//nolint:recvcheck // read methods have a value receiver, to work on results and map elements, as with time.Time
 type DotSet struct {
 	nodes shared.Slice[dots] // by id, none empty
 }
@@ -35,7 +34,7 @@ type dots struct {
 // run is the events from..to, both included.
 type run struct{ from, to uint64 }
 
-// DotSetOf returns the set of all events that v knows.
+// DotSetOf returns the set of all events that v covers.
 func DotSetOf(v Vector) DotSet {
 	s := DotSet{nodes: shared.Make[dots](v.Len())}
 	for _, e := range v.entries.Get() {

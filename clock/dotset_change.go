@@ -13,7 +13,7 @@ func (s *DotSet) Next(id coterie.NodeID) Dot {
 	d := s.of(id)
 	seq := d.last() + 1
 	if seq == 0 {
-		panic("clock: DotSet.Next beyond the maximum of 64 bits")
+		panic("clock: DotSet.Next overflows uint64")
 	}
 	d.add(run{seq, seq})
 	return Dot{id, seq}
@@ -50,7 +50,7 @@ func (s *DotSet) Remove(d Dot) bool {
 	return true
 }
 
-// Merge adds all events of o to s. It leaves o as it is, shares no memory with it, and allocates only if s grows.
+// Merge adds all events of o to s. It leaves o unchanged, shares no memory with it, and allocates only if s grows.
 func (s *DotSet) Merge(o DotSet) {
 	a, b := s.nodes.Get(), o.nodes.Get()
 	if 16*len(b) < len(a) { // a delta of few nodes: search them, rather than walk over all
@@ -105,7 +105,7 @@ func (s *DotSet) mergeUnion(i int, b []dots) {
 	}
 }
 
-// Subtract deletes all events of o from s and leaves o as it is.
+// Subtract deletes all events of o from s and leaves o unchanged.
 func (s *DotSet) Subtract(o DotSet) {
 	a, b := s.nodes.Get(), o.nodes.Get()
 	emptied := false

@@ -16,7 +16,7 @@ import (
 //   - the id
 //   - the end of the contiguous part
 //   - the number of further runs
-//   - for each run, the gap before it less 1, and its length less 1
+//   - for each run, the gap before it minus 1, and its length minus 1
 //
 // It never fails. Equal sets have equal encodings.
 func (s DotSet) AppendBinary(b []byte) ([]byte, error) {
@@ -40,8 +40,8 @@ func (s DotSet) AppendBinary(b []byte) ([]byte, error) {
 // MarshalBinary returns the encoding of s; see AppendBinary.
 func (s DotSet) MarshalBinary() ([]byte, error) { return s.AppendBinary(nil) }
 
-// UnmarshalBinary sets s from its encoding. It returns an error for malformed bytes and leaves s as it was. Malformed
-// are ids out of order or repeated, a node without events, and numbers of MaxTime and more. A newer format gives a
+// UnmarshalBinary sets s from its encoding. It returns an error for malformed bytes and leaves s unchanged. It rejects
+// unsorted or duplicate ids, a node without events, and numbers of MaxTime or more. For a newer format it returns a
 // *coterie.FormatError.
 func (s *DotSet) UnmarshalBinary(b []byte) error {
 	r := wire.NewReader(b)
@@ -54,11 +54,11 @@ func (s *DotSet) UnmarshalBinary(b []byte) error {
 	for i := range count {
 		d := dots{id: coterie.NodeID(r.String()), upto: r.Uvarint()}
 		if r.Err() == nil && i > 0 && d.id <= last {
-			r.Fail("id %q after %q", d.id, last)
+			r.Fail("id %q is out of order after %q", d.id, last)
 		}
 		d.runs = readRuns(&r, d.upto)
 		if r.Err() == nil && d.last() == 0 {
-			r.Fail("no event of %q", d.id)
+			r.Fail("node %q has no events", d.id)
 		}
 		if r.Err() != nil {
 			break
@@ -76,7 +76,7 @@ func (s *DotSet) UnmarshalBinary(b []byte) error {
 // readRuns reads the runs beyond upto.
 func readRuns(r *wire.Reader, upto uint64) (runs []run) {
 	if upto >= MaxTime {
-		r.Fail("event %d", upto)
+		r.Fail("event number %d is too large", upto)
 	}
 	n := r.Count(2)
 	if n > 0 {
@@ -87,7 +87,7 @@ func readRuns(r *wire.Reader, upto uint64) (runs []run) {
 		gap, length := r.Uvarint(), r.Uvarint()
 		// Each summand is below 2^62, so the sums do not overflow.
 		if gap > math.MaxInt64/2 || length > math.MaxInt64/2 || end+gap+length+2 >= MaxTime {
-			r.Fail("run of %d after a gap of %d at %d", length, gap, end)
+			r.Fail("run of %d events after a gap of %d at %d is out of range", length, gap, end)
 		}
 		if r.Err() != nil {
 			return nil
@@ -108,7 +108,7 @@ func (s DotSet) MarshalJSON() ([]byte, error) {
 	return json.Marshal(m)
 }
 
-// UnmarshalJSON sets s from an object of node ids and runs, in any order. An error leaves s as it was.
+// UnmarshalJSON sets s from an object of node ids and runs, in any order. An error leaves s unchanged.
 func (s *DotSet) UnmarshalJSON(b []byte) error {
 	var m map[coterie.NodeID][][2]uint64
 	if err := json.Unmarshal(b, &m); err != nil {
@@ -121,7 +121,7 @@ func (s *DotSet) UnmarshalJSON(b []byte) error {
 		})
 		for _, r := range runs {
 			if r[0] == 0 || r[0] > r[1] || r[1] >= MaxTime {
-				return fmt.Errorf("clock: dot set: %w: run %d of %q", wire.ErrMalformed, r, id)
+				return fmt.Errorf("clock: dot set: %w: invalid run %d of node %q", wire.ErrMalformed, r, id)
 			}
 			read.AddRun(Dot{id, r[0]}, r[1])
 		}

@@ -27,9 +27,8 @@ import (
 // writes were replaced by a later write or deleted; "removed" is the number of these writes. Both numbers only grow,
 // so a merge takes the greater of each.
 //
-// The zero value is a key that was never written. Several goroutines may read a DVVSet at once, but a change excludes
-// all other access. An assigned copy is the same set, as with a map: use Clone to copy. The values of type T are copied by
-// assignment.
+// The zero value is a key that was never written. Call Clone to copy it. Concurrent reads are safe, but a write needs
+// exclusive access. The values of type T are copied by assignment.
 type DVVSet[T any] struct {
 	entries shared.Slice[siblings[T]] // by id, n never 0
 }
@@ -100,16 +99,16 @@ func (s *DVVSet[T]) Write(id coterie.NodeID, context Vector, value T) Dot {
 	return Dot{id, e.n}
 }
 
-// mostUnheard is the highest number of writes that the set accepts on the word of a client alone. It is half the limit
-// for decoded numbers, so a forged context leaves enough numbers for later writes.
-const mostUnheard = MaxTime / 2
+// maxUnverified is the highest write count that the set accepts from a client's context alone. It is half the limit for
+// decoded numbers, so a forged context leaves enough numbers for later writes.
+const maxUnverified = MaxTime / 2
 
 // Discard removes the values that context has seen. It is a delete by a client that had read context. It ignores an
-// entry of more than 2^62 writes, which no replica can have made, unless this set itself knows of so many.
+// entry of more than 2^62 writes, which no replica can have made, unless this set itself has recorded that many.
 func (s *DVVSet[T]) Discard(context Vector) {
 	for _, c := range context.entries.Get() {
 		i, found := s.find(c.id)
-		if c.n > mostUnheard && (!found || c.n > s.entries.Get()[i].n) {
+		if c.n > maxUnverified && (!found || c.n > s.entries.Get()[i].n) {
 			continue
 		}
 		if !found {
@@ -120,7 +119,7 @@ func (s *DVVSet[T]) Discard(context Vector) {
 }
 
 // Merge adds another replica's knowledge of the key. The result has the new values of both sides, without the values
-// that either side has seen replaced. It is a semilattice join. It leaves o as it is and shares no memory with it,
+// that either side has seen replaced. It is a semilattice join. It leaves o unchanged and shares no memory with it,
 // except memory inside the values.
 func (s *DVVSet[T]) Merge(o DVVSet[T]) {
 	for j := range o.entries.Get() {
@@ -245,8 +244,8 @@ func (s DVVSet[T]) AppendBinaryFunc(b []byte, encode func([]byte, T) ([]byte, er
 }
 
 // UnmarshalBinaryFunc sets s from its encoding and calls decode for each value. The bytes passed to decode are part of
-// b. If the bytes are malformed or decode fails, it returns an error and leaves s as it was. A newer format gives a
-// *coterie.FormatError.
+// b. If the bytes are malformed or decode fails, it returns an error and leaves s unchanged. For a newer format it
+// returns a *coterie.FormatError.
 func (s *DVVSet[T]) UnmarshalBinaryFunc(b []byte, decode func([]byte) (T, error)) error {
 	r := wire.NewReader(b)
 	if _, err := r.Format(format, "sibling set"); err != nil {
@@ -271,9 +270,9 @@ func (s *DVVSet[T]) UnmarshalBinaryFunc(b []byte, decode func([]byte) (T, error)
 		switch {
 		case r.Err() != nil:
 		case i > 0 && e.id <= last:
-			r.Fail("id %q after %q", e.id, last)
+			r.Fail("id %q is out of order after %q", e.id, last)
 		case e.n == 0 || e.n >= MaxTime || uint64(len(e.values)) > e.n:
-			r.Fail("%d values of %d writes through %q", len(e.values), e.n, e.id)
+			r.Fail("invalid entry with %d values and %d writes for replica %q", len(e.values), e.n, e.id)
 		}
 		if r.Err() != nil {
 			break

@@ -45,7 +45,7 @@ func (s *siblings[T]) marshalValues() ([]byte, error) {
 	return json.Marshal(values)
 }
 
-// UnmarshalJSON sets s from an object of replicas. An error leaves s as it was.
+// UnmarshalJSON sets s from an object of replicas. An error leaves s unchanged.
 func (s *DVVSet[T]) UnmarshalJSON(b []byte) error {
 	var m map[coterie.NodeID]dvvJSON
 	if err := json.Unmarshal(b, &m); err != nil {
@@ -58,7 +58,7 @@ func (s *DVVSet[T]) UnmarshalJSON(b []byte) error {
 			return fmt.Errorf("clock: sibling set: %w", err)
 		}
 		if e.n == 0 || e.n >= MaxTime || uint64(len(e.values)) > e.n {
-			return fmt.Errorf("clock: sibling set: %w: %d values of %d writes through %q", wire.ErrMalformed, len(e.values), e.n, id)
+			return fmt.Errorf("clock: sibling set: %w: invalid entry with %d values and %d writes for replica %q", wire.ErrMalformed, len(e.values), e.n, id)
 		}
 		read.entries.Append(e)
 	}

@@ -79,7 +79,7 @@ func ExampleIntervalClock_CommitWait() {
 		fmt.Println(err)
 		return
 	}
-	now := time.Now() // in earnest, from clocksync
+	now := time.Now() // in production, from clocksync
 	_ = c.Sync(now, clock.Interval{Earliest: now.Add(-time.Millisecond), Latest: now.Add(time.Millisecond)})
 
 	stamp := c.Now().Latest
@@ -88,4 +88,43 @@ func ExampleIntervalClock_CommitWait() {
 	// Output:
 	// false
 	// <nil> true
+}
+
+// One message, sent and received with each of the three usual clocks.
+func Example() {
+	var alice, bob clock.Vector
+	alice.Tick("alice")
+	message := alice.Clone() // send a copy with the message
+	bob.Tick("bob")
+	fmt.Println(bob.Compare(message))                 // concurrent
+	bob.Merge(message)                                // on receipt, merge
+	bob.Tick("bob")                                   // and then tick
+	fmt.Println(message.Compare(bob) == clock.Before) // true
+
+	var sender, receiver clock.Lamport
+	received, err := receiver.Witness(sender.Tick()) // times are uint64
+	if err != nil {
+		panic(err)
+	}
+	fmt.Println(sender.Now(), received) // 1 2
+
+	a, err := clock.NewHLC(clock.HLCConfig{Node: "a"})
+	if err != nil {
+		panic(err)
+	}
+	b, err := clock.NewHLC(clock.HLCConfig{Node: "b"})
+	if err != nil {
+		panic(err)
+	}
+	sent := a.Now()            // a clock.Timestamp; sent.Wall() is a time.Time
+	got, err := b.Update(sent) // ErrOffset if sent is too far ahead, by default over 2 s
+	if err != nil {
+		panic(err)
+	}
+	fmt.Println(sent.Before(got)) // true
+	// Output:
+	// concurrent
+	// true
+	// 1 2
+	// true
 }

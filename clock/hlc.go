@@ -21,24 +21,24 @@ const (
 	DefaultWindow    = time.Second
 )
 
-// ErrOffset is returned by Update for a timestamp that is more than MaxOffset ahead of the wall clock. The clock stays
-// as it was. Either the sender's clock or the local clock is wrong.
+// ErrOffset is returned by Update for a timestamp that is more than MaxOffset ahead of the wall clock. The clock is
+// unchanged. Either the sender's clock or the local clock is wrong.
 var ErrOffset = errors.New("clock: timestamp too far ahead of the wall clock")
 
 // ErrNotPersisted is returned by Update for a timestamp beyond the persisted upper bound, if Persist fails to move the
-// bound. It is wrapped together with Persist's error. The clock stays as it was.
+// bound. It is wrapped together with Persist's error. The clock is unchanged.
 var ErrNotPersisted = errors.New("clock: upper bound not persisted")
 
 // HLCConfig configures a hybrid logical clock; the zero value is a clock on time.Now that persists nothing.
 type HLCConfig struct {
-	Node      coterie.NodeID   // stamped on every Timestamp, so that all nodes' timestamps are totally ordered; may be empty
+	Node      coterie.NodeID   // added to every Timestamp to break ties between nodes; may be empty
 	Now       func() time.Time // the wall clock, safe for concurrent use; default time.Now
-	MaxOffset time.Duration    // Update refuses timestamps further ahead of Now; default 2 s
+	MaxOffset time.Duration    // Update rejects timestamps further ahead of Now; default 2 s
 
 	// Persist must make an upper bound durable. The clock issues timestamps above the previous bound only after Persist
-	// returns. Persist is called one call at a time: by NewHLC, and then within Now or Update whenever half of Window
-	// is used up. Other callers of the clock continue meanwhile. Default nil: if the wall clock has gone back, a
-	// restarted clock may issue timestamps below its earlier ones.
+	// returns. NewHLC calls it first; Now or Update calls it again whenever half of Window is used up. Calls never
+	// overlap. Other callers of the clock continue meanwhile. Default nil: if the wall clock has gone back, a restarted
+	// clock may issue timestamps below its earlier ones.
 	Persist func(upper Timestamp) error
 	Window  time.Duration // distance from the clock to each upper bound; default 1 s
 	Floor   Timestamp     // after a restart, the last upper bound persisted: every timestamp will be after it
@@ -61,7 +61,7 @@ func (c HLCConfig) validate() error {
 	v := valid.New("field ")
 	v.Refuse(c.MaxOffset < 0, "MaxOffset: %v is negative", c.MaxOffset)
 	// A window of a few steps of the wall clock would call Persist for nearly every timestamp.
-	v.Refuse(c.Window < time.Millisecond || c.Window > time.Hour, "Window: %v is not within 1ms and 1h", c.Window)
+	v.Refuse(c.Window < time.Millisecond || c.Window > time.Hour, "Window: %v is not between 1ms and 1h", c.Window)
 	v.Refuse(c.Floor.Time > MaxTime, "Floor: %d: %w", c.Floor.Time, ErrOverflow)
 	if err := v.Err(); err != nil {
 		return fmt.Errorf("clock: HLCConfig: %w", err)
@@ -70,8 +70,8 @@ func (c HLCConfig) validate() error {
 }
 
 // HLC is a hybrid logical clock (Kulkarni, Demirbas, Madappa, Avva and Leone, "Logical Physical Clocks and Consistent
-// Snapshots in Globally Distributed Databases", 2014). Its timestamps keep Lamport's condition: if one event happened
-// before another, its timestamp is smaller. They also stay close to wall time.
+// Snapshots in Globally Distributed Databases", 2014). Its timestamps satisfy Lamport's clock condition: if one event
+// happened before another, its timestamp is smaller. They also stay close to wall time.
 //
 // Packed as in §6.2 of the paper, a timestamp's 64 bits are nanoseconds since 1970 in which the lowest 16 bits count
 // events instead. With this format, the paper's cases for equal and for advancing wall time are the same. The next
@@ -85,7 +85,7 @@ func (c HLCConfig) validate() error {
 //   - the distance by which the wall clock has gone back
 //   - Window, after a restart
 //
-// After a restart the clock may be ahead by more than its peers' MaxOffset. Then the peers refuse its timestamps until
+// After a restart the clock may be ahead by more than its peers' MaxOffset. Then the peers reject its timestamps until
 // the wall clock has caught up. A server can wait until Ahead is small before it serves, or choose a Window below
 // MaxOffset.
 //
@@ -131,13 +131,13 @@ func NewHLC(cfg HLCConfig) (*HLC, error) {
 	return h, nil
 }
 
-// Now returns the timestamp of a local event or a send, greater than all before.
+// Now returns the timestamp of a local event or a send, greater than all earlier timestamps.
 //
 // Now returns no error, because the clock can continue for a while when Persist fails. In that state:
-//   - The clock stops following the wall clock. It counts on through the last quarter of the Window below the last
+//   - The clock stops following the wall clock. It keeps counting through the last quarter of the Window below the last
 //     bound. With the default Window that is enough for 250 million timestamps.
 //   - Err returns the error, and every call tries Persist again.
-//   - Update refuses timestamps in that quarter or beyond.
+//   - Update rejects timestamps in that quarter or beyond.
 //
 // When that quarter is used up, Now returns the zero Timestamp, for which IsZero is true. So it never issues a
 // timestamp that a restarted clock could issue again.
@@ -173,7 +173,7 @@ func (h *HLC) Now() Timestamp {
 
 // Update merges a received timestamp and returns the timestamp of the receipt. The result is greater than the received
 // timestamp and all earlier ones. It returns ErrOffset if the received timestamp is more than MaxOffset ahead of the
-// wall clock, and ErrNotPersisted if Persist fails. After an error the clock is as it was.
+// wall clock, and ErrNotPersisted if Persist fails. After an error the clock is unchanged.
 func (h *HLC) Update(remote Timestamp) (Timestamp, error) {
 	wall := h.wall()
 	if err := h.skew.check(remote.Time&^logicalMask, wall, h.cfg.MaxOffset); err != nil {
@@ -209,14 +209,14 @@ func (h *HLC) Ahead() time.Duration {
 	return time.Duration(last - wall)
 }
 
-// Err returns the error of the newest call of Persist, nil if it succeeded.
+// Err returns the error of the latest Persist call, nil if it succeeded.
 func (h *HLC) Err() error {
 	h.errMu.Lock()
 	defer h.errMu.Unlock()
 	return h.err
 }
 
-// Metrics returns the counts of the clock so far.
+// Metrics returns a snapshot of the clock's counters.
 func (h *HLC) Metrics() HLCMetrics { return h.skew.metrics() }
 
 // wall reads the wall clock as a packed timestamp. Times before 1970 read as 1970.

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// HLCMetrics counts the clock skew that a hybrid clock has observed.
+// HLCMetrics describes the clock skew that a hybrid clock has observed.
 type HLCMetrics struct {
 	Updates       uint64        `help:"Timestamps that were given to Update."`
-	Rejected      uint64        `help:"Timestamps that were refused because they were over MaxOffset ahead."`
+	Rejected      uint64        `help:"Timestamps that were rejected because they were over MaxOffset ahead."`
 	Ahead         uint64        `help:"Timestamps that were ahead of the wall clock, but accepted."`
-	MaxAhead      time.Duration `help:"The furthest that a timestamp was ahead, refused timestamps included."`
+	MaxAhead      time.Duration `help:"The furthest that a timestamp was ahead, rejected timestamps included."`
 	Behind        uint64        `help:"Calls of Now that found the wall clock a millisecond or more behind."`
 	MaxBehind     time.Duration `help:"The furthest that the wall clock was behind, by received skew, a step back, or the Window of a restart."`
 	PersistErrors uint64        `help:"Calls of Persist that failed."`

@@ -59,7 +59,7 @@ func (t WideTimestamp) AppendBinary(b []byte) ([]byte, error) {
 // MarshalBinary returns the encoding of t; see AppendBinary.
 func (t WideTimestamp) MarshalBinary() ([]byte, error) { return t.AppendBinary(nil) }
 
-// UnmarshalBinary sets t from its encoding. An error leaves t as it was; a newer format gives a *coterie.FormatError.
+// UnmarshalBinary sets t from its encoding. An error leaves t unchanged; a newer format gives a *coterie.FormatError.
 func (t *WideTimestamp) UnmarshalBinary(b []byte) error {
 	r := wire.NewReader(b)
 	if _, err := r.Format(format, "wide timestamp"); err != nil {
@@ -67,7 +67,7 @@ func (t *WideTimestamp) UnmarshalBinary(b []byte) error {
 	}
 	u := WideTimestamp{Wall: int64(r.Uint64()), Logical: r.Uint32(), Node: coterie.NodeID(r.Rest())}
 	if u.Wall < 0 {
-		r.Fail("wall time %d", u.Wall)
+		r.Fail("wall time %d is out of range", u.Wall)
 	}
 	if err := r.Done(); err != nil {
 		return fmt.Errorf("clock: wide timestamp: %w", err)
@@ -152,14 +152,14 @@ func (h *WideHLC) String() string {
 	return last.String()
 }
 
-// Err returns the error of the newest call of Persist, nil if it succeeded.
+// Err returns the error of the latest Persist call, nil if it succeeded.
 func (h *WideHLC) Err() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.err
 }
 
-// Metrics returns the counts of the clock so far.
+// Metrics returns a snapshot of the clock's counters.
 func (h *WideHLC) Metrics() HLCMetrics { return h.skew.metrics() }
 
 // issue makes the greater of least and the wall time the newest timestamp, if the bound allows it. Otherwise it issues
@@ -186,7 +186,7 @@ func (h *WideHLC) issue(least WideTimestamp, wall int64) WideTimestamp {
 // persist moves the upper bound to Window ahead of from.
 func (h *WideHLC) persist(from int64) error {
 	if from > math.MaxInt64-int64(h.cfg.Window) {
-		h.err = errors.New("clock: at the end of 64 bits")
+		h.err = errors.New("clock: upper bound overflows int64")
 		return h.err
 	}
 	upper := from + int64(h.cfg.Window)

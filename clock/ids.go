@@ -27,8 +27,8 @@ const MaxWorker = 1<<idWorkerBits - 1
 var ErrIDRange = errors.New("clock: time is outside the range of ids, 2025 to 2094")
 
 // ID is a positive number that sorts by the time of its creation. It has 41 bits of milliseconds since 2025-01-01 UTC,
-// 10 bits of worker and 12 bits of counter. In JSON it is a string, because JavaScript's numbers end at 2^53. Ids are
-// easy to guess: do not use them as secrets.
+// 10 bits of worker and 12 bits of counter. In JSON it is a string, because JavaScript numbers lose precision above
+// 2^53. Ids are easy to guess: do not use them as secrets.
 type ID int64
 
 // Time returns the millisecond of the id's creation.
@@ -60,11 +60,12 @@ type IDsConfig struct {
 	Clock *HLC
 	// Worker is a number from 0 to MaxWorker that no other IDs uses at the same time.
 	Worker int
-	// Lease returns an error when the worker number may belong to another process. The default is a number for ever.
+	// Lease returns an error when the worker number may belong to another process. Default nil: this process owns the
+	// number permanently.
 	Lease func() error
 }
 
-// IDs makes unique ids that strictly increase, also while the wall clock goes back. It makes at most 4096 ids in a
+// IDs generates unique ids that strictly increase, even if the wall clock goes back. It generates at most 4096 ids in a
 // millisecond. Package consensus/kv/catalog provides IDs with a leased worker number and a persisted clock. An IDs is
 // safe for concurrent use.
 type IDs struct {
@@ -74,7 +75,7 @@ type IDs struct {
 	last atomic.Int64
 }
 
-// NewIDs returns a source of ids. The error names the wrong field.
+// NewIDs returns an id generator. The error names the invalid field.
 func NewIDs(cfg IDsConfig) (*IDs, error) {
 	v := valid.New("clock: IDsConfig.")
 	v.Refuse(cfg.Clock == nil, "Clock is required")

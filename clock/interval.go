@@ -13,10 +13,10 @@ import (
 // DefaultDrift is the rate error that Spanner assumes of its machines: 200 microseconds a second.
 const DefaultDrift = 200e-6
 
-// ErrDisjoint is returned by Sync for an interval that has no time in common with the clock's present interval. One of
-// three is wrong: the new source, an older source, or the configured Drift. The clock stays as it was. Reset makes it
-// start again without any synchronization.
-var ErrDisjoint = errors.New("clock: intervals of time without a common point")
+// ErrDisjoint is returned by Sync for an interval that does not overlap the clock's current interval. Either the new
+// time source, an earlier source, or the configured Drift is wrong. The clock is unchanged. Call Reset to discard all
+// earlier synchronizations.
+var ErrDisjoint = errors.New("clock: time intervals do not overlap")
 
 // Interval is a span of time that contains the true time, both ends included.
 type Interval struct {
@@ -64,14 +64,14 @@ func (i Interval) String() string {
 
 // IntervalConfig configures an IntervalClock; the zero value is a clock on time.Now with the default drift.
 type IntervalConfig struct {
-	// Now is the local clock. Only differences of its readings count. Default time.Now. It must run continuously
+	// Now is the local clock. Only the differences between its readings matter. Default time.Now. It must run continuously
 	// between synchronizations and must never be set. The monotonic reading of time.Now meets this.
 	Now func() time.Time
 	// Drift is the largest rate error of the local clock, as a fraction below 0.1; default 200e-6.
 	Drift float64
 }
 
-// IntervalClock tells time as an interval that contains the true time: the shape of TrueTime (Corbett et al.,
+// IntervalClock tells time as an interval that contains the true time: the API of TrueTime (Corbett et al.,
 // "Spanner: Google's Globally-Distributed Database", 2012, §3), without its hardware. Each Sync states an interval of
 // true time for a reading of the local clock. From then on the interval widens by Drift.
 //
@@ -108,8 +108,8 @@ type known struct {
 
 // IntervalMetrics counts an IntervalClock's synchronizations.
 type IntervalMetrics struct {
-	Syncs    uint64 `help:"Measurements that the clock has taken over."`
-	Disjoint uint64 `help:"Measurements that were refused because they contradict the clock."`
+	Syncs    uint64 `help:"Measurements that the clock has accepted."`
+	Disjoint uint64 `help:"Measurements that were rejected because they contradict the clock."`
 }
 
 // NewIntervalClock returns a clock that is not synchronized yet. Errors name the field.
@@ -120,8 +120,8 @@ func NewIntervalClock(cfg IntervalConfig) (*IntervalClock, error) {
 	if cfg.Drift == 0 {
 		cfg.Drift = DefaultDrift
 	}
-	if !(cfg.Drift > 0 && cfg.Drift < 0.1) { // also refuses NaN
-		return nil, fmt.Errorf("clock: IntervalConfig: Drift %v is not within 0 and 0.1", cfg.Drift)
+	if !(cfg.Drift > 0 && cfg.Drift < 0.1) { // also rejects NaN
+		return nil, fmt.Errorf("clock: IntervalConfig: Drift %v is not between 0 and 0.1", cfg.Drift)
 	}
 	return &IntervalClock{now: cfg.Now, margin: cfg.Drift / (1 - cfg.Drift), changed: make(chan struct{})}, nil
 }
@@ -131,7 +131,7 @@ func unknown() Interval {
 	return Interval{Latest: time.Date(9999, time.December, 31, 23, 59, 59, 0, time.UTC)}
 }
 
-// Now returns an interval that contains the present true time.
+// Now returns an interval that contains the current true time.
 func (c *IntervalClock) Now() Interval {
 	k := c.known.Load()
 	if k == nil {
@@ -146,7 +146,7 @@ func (c *IntervalClock) After(t time.Time) bool { return c.Now().Earliest.After(
 // Before reports whether t has certainly not come yet.
 func (c *IntervalClock) Before(t time.Time) bool { return c.Now().Latest.Before(t) }
 
-// Time returns the middle of the present interval, or the local clock's time before the first Sync. It can be
+// Time returns the middle of the current interval, or the local clock's time before the first Sync. It can be
 // HLCConfig.Now, which makes an HLC as exact as the synchronization is.
 func (c *IntervalClock) Time() time.Time {
 	if k := c.known.Load(); k != nil {
@@ -156,9 +156,9 @@ func (c *IntervalClock) Time() time.Time {
 }
 
 // CommitWait waits until t has certainly passed. It orders transactions by real time (Spanner, §4.1.2, Commit Wait). A
-// transaction takes Now().Latest as its timestamp and calls CommitWait before it answers. Then every transaction that
-// begins later has a greater timestamp. The wait is about as long as the interval is wide. If the context ends first,
-// CommitWait returns its error. It uses timers of package time, so Config.Now must run at the same pace as they do.
+// transaction takes Now().Latest as its timestamp and calls CommitWait before it responds. Then every transaction that
+// begins later has a greater timestamp. The wait is about as long as the interval is wide. If the context is done first,
+// CommitWait returns its error. It uses timers of package time, so IntervalConfig.Now must run at the same pace as they do.
 func (c *IntervalClock) CommitWait(ctx context.Context, t time.Time) error {
 	for {
 		c.mu.Lock()
@@ -185,8 +185,8 @@ func (c *IntervalClock) CommitWait(ctx context.Context, t time.Time) error {
 
 // Sync tells the clock that the true time was within truth when the local clock read at. The clock keeps the
 // intersection of the two intervals, so a less exact source never makes it worse. An interval that ends before it
-// begins gives an error. An interval that is disjoint from the clock's present one gives ErrDisjoint. After an error
-// the clock is as it was.
+// begins gives an error. An interval that is disjoint from the clock's current one gives ErrDisjoint. After an error
+// the clock is unchanged.
 func (c *IntervalClock) Sync(at time.Time, truth Interval) error {
 	// Round(0) removes the monotonic readings. Otherwise readings of different clocks would be compared instead of the
 	// times.
@@ -220,7 +220,7 @@ func (c *IntervalClock) Reset() {
 	c.set(nil)
 }
 
-// Metrics returns the counts so far.
+// Metrics returns a snapshot of the clock's counters.
 func (c *IntervalClock) Metrics() IntervalMetrics {
 	c.mu.Lock()
 	defer c.mu.Unlock()

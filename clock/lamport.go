@@ -14,7 +14,7 @@ import (
 // there.
 const MaxTime = math.MaxInt64
 
-// ErrOverflow is returned for a received time above MaxTime. The clock stays as it was.
+// ErrOverflow is returned for a received time above MaxTime. The clock is unchanged.
 var ErrOverflow = errors.New("clock: time too close to the maximum")
 
 // Lamport is a logical clock (Lamport, "Time, Clocks, and the Ordering of Events in a Distributed System", 1978). If
@@ -67,7 +67,7 @@ func (witnessError) Unwrap() error { return ErrOverflow }
 // MarshalJSON returns the number that Now returns. Pass a pointer to json.Marshal, also for a struct that contains a Lamport.
 func (l *Lamport) MarshalJSON() ([]byte, error) { return strconv.AppendUint(nil, l.Now(), 10), nil }
 
-// UnmarshalJSON sets the clock to a number of at most MaxTime. After an error, and for null, the clock stays as it was.
+// UnmarshalJSON sets the clock to a number of at most MaxTime. After an error, and for null, the clock is unchanged.
 func (l *Lamport) UnmarshalJSON(text []byte) error {
 	if string(text) == "null" {
 		return nil
@@ -75,7 +75,7 @@ func (l *Lamport) UnmarshalJSON(text []byte) error {
 	t, err := strconv.ParseUint(string(text), 10, 64)
 	switch {
 	case err != nil: // encoding/json writes {} for a copy of a clock, and earlier releases for each clock
-		return fmt.Errorf("clock: %w: the JSON %.40q is no Lamport time; pass a pointer to json.Marshal", errors.ErrUnsupported, text)
+		return fmt.Errorf("clock: %w: the JSON %.40q is not a Lamport time; pass a pointer to json.Marshal", errors.ErrUnsupported, text)
 	case t > MaxTime:
 		return fmt.Errorf("clock: Lamport time %d: %w", t, ErrOverflow)
 	}

@@ -8,10 +8,10 @@ type Ordering int8
 
 // The four results of a comparison. The first three are -1, 0 and +1, like the results of cmp.Compare.
 const (
-	Before     Ordering = -1 // the first happened before the second: the second knows all that the first knew
-	Equal      Ordering = 0  // they know the same
+	Before     Ordering = -1 // the first happened before the second
+	Equal      Ordering = 0  // both have the same causal history
 	After      Ordering = 1  // the second happened before the first
-	Concurrent Ordering = 2  // neither knows all that the other knows
+	Concurrent Ordering = 2  // neither happened before the other
 )
 
 // String returns "before", "equal", "after" or "concurrent".

@@ -17,11 +17,11 @@ import (
 // Time is the count of a Lamport clock, or the packed time of an HLC: nanoseconds since 1970 whose lowest 16 bits are
 // a counter. Do not compare the two kinds with each other.
 type Timestamp struct {
-	Time uint64         `json:"time,string"` // a string in JSON, since JavaScript's numbers end at 2^53
+	Time uint64         `json:"time,string"` // a string in JSON, since JavaScript numbers lose precision above 2^53
 	Node coterie.NodeID `json:"node"`
 }
 
-// Compare returns -1, 0 or +1 as t is before, equal to or after u in the total order. It fits slices.SortFunc.
+// Compare returns -1, 0 or +1 as t is before, equal to or after u in the total order. It can be passed to slices.SortFunc.
 func (t Timestamp) Compare(u Timestamp) int {
 	if t.Time != u.Time {
 		return cmp.Compare(t.Time, u.Time)
@@ -61,7 +61,7 @@ func (t Timestamp) MarshalBinary() ([]byte, error) {
 }
 
 // UnmarshalBinary sets t from its encoding. It returns an error for malformed bytes or a Time above MaxTime, and
-// leaves t as it was. A newer format gives a *coterie.FormatError.
+// leaves t unchanged. For a newer format it returns a *coterie.FormatError.
 func (t *Timestamp) UnmarshalBinary(b []byte) error {
 	r := wire.NewReader(b)
 	if _, err := r.Format(format, "timestamp"); err != nil {

@@ -13,7 +13,7 @@ import (
 
 // Vector is a vector clock, or version vector: for each node, the number of its known events. Papers: Fidge, 1988;
 // Mattern, "Virtual Time and Global States of Distributed Systems", 1989; Parker et al., 1983. Event a happened
-// before event b exactly if the vector of a is Before the vector of b.
+// before event b if and only if the vector of a is Before the vector of b.
 //
 // The textbook steps correspond to these calls:
 //   - Before a local event or a send, call Tick(self), and send a Clone with the message.
@@ -21,12 +21,11 @@ import (
 //
 // A version vector that counts writes and not receipts omits the Tick on receipt.
 //
-// It is a slice of entries sorted by node id, without zeros. A node without an entry has 0 events, and a zero from
-// elsewhere counts as no entry. The zero value is the vector without events, ready to use. Several goroutines may
-// read a Vector at once, but a change excludes all other access. An assigned copy is the same vector, as with a map:
-// use Clone to copy. Only copies of the zero value are independent.
+// It is a slice of entries sorted by node id, without zeros. A node without an entry has 0 events, and a count of 0 in
+// the input is treated as no entry. The zero value is the vector without events, ready to use. Call Clone to copy it.
+// Concurrent reads are safe, but a write needs exclusive access.
 //
-//nolint:recvcheck // what reads has a value receiver, to work on results and map elements, as with time.Time
+//nolint:recvcheck // read methods have a value receiver, to work on results and map elements, as with time.Time
 type Vector struct {
 	entries shared.Slice[entry]
 }
@@ -118,7 +117,7 @@ func (v Vector) Contains(d Dot) bool { return d.Seq > 0 && d.Seq <= v.Get(d.Node
 // Clone returns a copy that shares no memory with v.
 func (v Vector) Clone() Vector { return Vector{entries: v.entries.Clone()} }
 
-// Merged returns the least vector that covers v and o, and leaves both as they are.
+// Merged returns the element-wise maximum of v and o, and leaves both unchanged.
 func (v Vector) Merged(o Vector) Vector {
 	m := Vector{entries: shared.Make[entry](v.Len() + extra(o.entries.Get(), v.entries.Get()))}
 	m.CopyFrom(v)
@@ -126,7 +125,7 @@ func (v Vector) Merged(o Vector) Vector {
 	return m
 }
 
-// Ticked returns v with one more event of a node, and leaves v as it is.
+// Ticked returns v with one more event of a node, and leaves v unchanged.
 func (v Vector) Ticked(id coterie.NodeID) Vector {
 	t := Vector{entries: shared.Make[entry](v.Len() + 1)}
 	t.CopyFrom(v)
@@ -150,8 +149,8 @@ func (v Vector) String() string {
 	return s.String()
 }
 
-// Tick counts one more event of a node and returns its number. It allocates only for a node without an entry. It
-// panics at the end of 64 bits. Only Set can bring a count there; decoded and merged vectors cannot.
+// Tick counts one more event of a node and returns its number. It allocates only for a node without an entry. It panics
+// if the count overflows uint64. Only Set can make a count that large; decoded and merged vectors cannot.
 func (v *Vector) Tick(id coterie.NodeID) uint64 {
 	i, found := v.find(id)
 	if !found {
@@ -159,7 +158,7 @@ func (v *Vector) Tick(id coterie.NodeID) uint64 {
 	}
 	e := &v.entries.Get()[i]
 	if e.n++; e.n == 0 {
-		panic("clock: Tick of a Vector entry at the maximum of 64 bits")
+		panic("clock: Vector.Tick overflows uint64")
 	}
 	return e.n
 }
@@ -177,7 +176,7 @@ func (v *Vector) Set(id coterie.NodeID, n uint64) {
 	}
 }
 
-// Merge adds the knowledge of o to v: v becomes the least vector that covers both. It leaves o as it is and shares no
+// Merge sets v to the element-wise maximum of v and o. It leaves o unchanged and shares no
 // memory with it. It allocates only if o has nodes that v lacks and the capacity of v is too small.
 func (v *Vector) Merge(o Vector) {
 	a, b := v.entries.Get(), o.entries.Get()

@@ -35,7 +35,7 @@ func (v Vector) MarshalBinary() ([]byte, error) { return v.AppendBinary(nil) }
 
 // UnmarshalBinary sets v from its encoding. It reuses the memory of v if that is large enough, and the ids of v if
 // they are the same. So a steady stream decodes without allocation. It returns an error for malformed bytes and leaves
-// v as it was. Malformed are ids out of order or repeated, and counts of MaxTime and more. A newer format gives a
+// v unchanged. It rejects unsorted or duplicate ids, and counts of MaxTime or more. For a newer format it returns a
 // *coterie.FormatError. It ignores a count of 0.
 func (v *Vector) UnmarshalBinary(b []byte) error {
 	// The first pass checks and the second one stores, because v may change only when nothing can fail any more.
@@ -73,9 +73,9 @@ func scanVector(b []byte, f func(left int, id []byte, n uint64)) error {
 		switch {
 		case r.Err() != nil:
 		case i > 0 && string(id) <= string(last):
-			r.Fail("id %q after %q", id, last)
+			r.Fail("id %q is out of order after %q", id, last)
 		case n >= MaxTime:
-			r.Fail("count %d of %q", n, id)
+			r.Fail("count %d of node %q is too large", n, id)
 		}
 		if r.Err() != nil {
 			break
@@ -119,7 +119,7 @@ func (v Vector) MarshalJSON() ([]byte, error) {
 	return json.Marshal(m)
 }
 
-// UnmarshalJSON sets v from an object of node ids and counts. An error leaves v as it was.
+// UnmarshalJSON sets v from an object of node ids and counts. An error leaves v unchanged.
 func (v *Vector) UnmarshalJSON(b []byte) error {
 	var m map[coterie.NodeID]uint64
 	if err := json.Unmarshal(b, &m); err != nil {

@@ -99,8 +99,8 @@ type VectorDecoder struct {
 	size int
 }
 
-// DecodeVector sets v from the next encoding of the stream. It reuses the memory of v if that is large enough. After
-// an error v and the decoder are as they were, but the rest of the stream cannot be decoded. A newer format gives a
+// DecodeVector sets v from the next encoding of the stream. It reuses the memory of v if that is large enough. After an
+// error v and the decoder are unchanged, but the rest of the stream cannot be decoded. For a newer format it returns a
 // *coterie.FormatError.
 func (d *VectorDecoder) DecodeVector(b []byte, v *Vector) error {
 	r := wire.NewReader(b)
@@ -115,7 +115,7 @@ func (d *VectorDecoder) DecodeVector(b []byte, v *Vector) error {
 	for range r.Count(1) {
 		id := r.Bytes()
 		if size += len(id) + 16; size > limit {
-			r.Fail("ids of more than %d bytes", limit)
+			r.Fail("ids exceed MaxIDBytes, %d", limit)
 			break
 		}
 		// Readers see no element beyond len(d.ids) until the new length is stored.
@@ -140,7 +140,7 @@ func (*VectorDecoder) decodeEntries(r wire.Reader, ids []coterie.NodeID, v *Vect
 	for i := range count {
 		number, n := r.Uvarint(), r.Uvarint()
 		if number >= uint64(len(ids)) || n == 0 || n >= MaxTime || i > 0 && ids[number] <= last {
-			r.Fail("entry %d of id %d", n, number)
+			r.Fail("invalid entry %d for id %d", n, number)
 			break
 		}
 		last = ids[number]
