@@ -12,8 +12,8 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// ErrRights is returned by a BoundedCounter when a replica has too few rights for an operation. The operation was not
-// done. Let another replica transfer rights, or refuse the sale.
+// ErrRights is returned by a BoundedCounter when a replica has too few rights for an operation. The counter is
+// unchanged. Have another replica transfer rights, or reject the request.
 var ErrRights = errors.New("crdt: not enough rights")
 
 // BoundedCounter counts up and down without coordination, and never goes below 0. Use it for tickets, stock or quotas.
@@ -24,12 +24,11 @@ var ErrRights = errors.New("crdt: not enough rights")
 //
 // Guarantee: all replicas together never count down more than was counted up. This holds during partitions and with
 // lost or late deltas. It requires that every replica has a unique id and never loses its own operations. If a replica
-// is lost for ever, its rights are lost too.
+// is lost forever, its rights are lost too.
 //
-// The zero value is 0, ready to use. An assigned copy is the same counter: use Clone to copy. Several
-// goroutines may read it at once, but a change excludes all other access.
+// The zero value is 0, ready to use. Call Clone to copy it. Concurrent reads are safe, but a write needs exclusive access.
 //
-//nolint:recvcheck // what reads has a value receiver, to work on results and map elements, as with clock.Vector
+//nolint:recvcheck // read methods have a value receiver, to work on results and map elements, as with clock.Vector
 type BoundedCounter struct {
 	_ [0]func() // == would compare addresses
 	s *bounded
@@ -61,8 +60,8 @@ type move struct {
 	n        uint64
 }
 
-// Inc counts up by n at replica id, which gives the replica n rights. It returns the delta. Only the replica itself may
-// use its id. The count stops at the end of 64 bits.
+// Inc increments the counter by n at replica id, which gives the replica n rights. It returns the delta. Only the
+// replica itself may use its id. The count saturates at the maximum uint64.
 func (c *BoundedCounter) Inc(id coterie.NodeID, n uint64) (delta BoundedCounter) {
 	if n == 0 {
 		return delta
@@ -70,8 +69,8 @@ func (c *BoundedCounter) Inc(id coterie.NodeID, n uint64) (delta BoundedCounter)
 	return c.add(id, id, n)
 }
 
-// Dec counts down by n at replica id, using the replica's rights, and returns the delta. If the replica has too few
-// rights, it returns ErrRights.
+// Dec decrements the counter by n at replica id, using the replica's rights, and returns the delta. If the replica has
+// too few rights, it returns ErrRights.
 func (c *BoundedCounter) Dec(id coterie.NodeID, n uint64) (delta BoundedCounter, err error) {
 	if have := c.Rights(id); have < n {
 		return delta, fmt.Errorf("%w: %s has %d of %d", ErrRights, id, have, n)
@@ -136,7 +135,7 @@ func (c BoundedCounter) Rights(id coterie.NodeID) uint64 {
 }
 
 // Value returns the total counted up minus the total counted down, according to the local state. It returns 0 if the
-// local state knows only the latter.
+// local state has seen more decrements than increments.
 func (c BoundedCounter) Value() uint64 {
 	var up uint64
 	for _, m := range c.read().moved {
@@ -150,7 +149,7 @@ func (c BoundedCounter) Value() uint64 {
 	return 0
 }
 
-// Merge merges another replica's state or delta into c. It leaves o as it is and shares no memory with it.
+// Merge merges another replica's state or delta into c. It leaves o unchanged and shares no memory with it.
 func (c *BoundedCounter) Merge(o BoundedCounter) {
 	if o.s == nil {
 		return
@@ -194,8 +193,8 @@ func (c BoundedCounter) AppendBinary(b []byte) ([]byte, error) {
 // MarshalBinary returns the encoding of c.
 func (c BoundedCounter) MarshalBinary() ([]byte, error) { return c.AppendBinary(nil) }
 
-// UnmarshalBinary sets c from an encoding. It returns an error for malformed bytes and leaves c as it was. A newer
-// format gives a *coterie.FormatError.
+// UnmarshalBinary sets c from an encoding. It returns an error for malformed bytes and leaves c unchanged. For a newer
+// format it returns a *coterie.FormatError.
 func (c *BoundedCounter) UnmarshalBinary(b []byte) error {
 	r := wire.NewReader(b)
 	if err := readHead(&r, kindBoundedCounter); err != nil {

@@ -16,14 +16,13 @@ import (
 // Counters and a Solution", 2016). As in that paper, there is one exception. An increment that is concurrent with a
 // reset also keeps the earlier increments of its replica, because it replaces their sum.
 //
-// The zero value is 0, ready to use. An assigned copy is the same counter: use Clone to copy. Several goroutines may
-// read it at once, but a change excludes all other access.
+// The zero value is 0, ready to use. Call Clone to copy it. Concurrent reads are safe, but a write needs exclusive access.
 //
-//nolint:recvcheck // what reads has a value receiver, to work on results and map elements, as with clock.Vector
+//nolint:recvcheck // read methods have a value receiver, to work on results and map elements, as with clock.Vector
 type CausalCounter struct{ s MVRegister[int64] }
 
-// Add counts n, which may be negative, at replica id and returns the delta. The delta contains the replica's only
-// dot, with the sum of all its increments. Only the replica itself may use its id. Sums stop at the ends of 64 bits.
+// Add adds n, which may be negative, at replica id and returns the delta. The delta contains the replica's only
+// dot, with the sum of all its increments. Only the replica itself may use its id. Sums saturate at the limits of int64.
 func (c *CausalCounter) Add(id coterie.NodeID, n int64) (delta CausalCounter) {
 	k, own := c.s.init(), make([]ref, 0, 1)
 	var sum int64
@@ -42,7 +41,7 @@ func (c *CausalCounter) Add(id coterie.NodeID, n int64) (delta CausalCounter) {
 // Reset sets the counter to 0 and returns the delta. Increments that this replica has not seen survive.
 func (c *CausalCounter) Reset() (delta CausalCounter) { return CausalCounter{c.s.Clear()} }
 
-// Value returns the total of the newest sum of each replica. It stops at the ends of 64 bits.
+// Value returns the total of the newest sum of each replica. It saturates at the limits of int64.
 func (c CausalCounter) Value() int64 {
 	if c.s.s == nil {
 		return 0
@@ -77,7 +76,7 @@ func (c *CausalCounter) Merge(o CausalCounter) { c.s.Merge(o.s) }
 // Clone returns a copy that shares no memory with c.
 func (c CausalCounter) Clone() CausalCounter { return CausalCounter{c.s.Clone()} }
 
-// Context returns the events that the counter has seen, as a copy.
+// Context returns a copy of the events that the counter has seen.
 func (c CausalCounter) Context() clock.DotSet { return c.s.Context() }
 
 // AppendBinary appends the encoding of c. It never fails. Equal states have equal encodings.
@@ -92,8 +91,8 @@ func (c CausalCounter) AppendBinary(b []byte) ([]byte, error) {
 // MarshalBinary returns the encoding of c.
 func (c CausalCounter) MarshalBinary() ([]byte, error) { return c.AppendBinary(nil) }
 
-// UnmarshalBinary sets c from an encoding. It returns an error for malformed bytes and leaves c as it was. A newer
-// format gives a *coterie.FormatError.
+// UnmarshalBinary sets c from an encoding. It returns an error for malformed bytes and leaves c unchanged. For a newer
+// format it returns a *coterie.FormatError.
 func (c *CausalCounter) UnmarshalBinary(b []byte) error {
 	k, err := readKernel(b, kindCausalCounter, receive[int64])
 	if err != nil {

@@ -132,7 +132,7 @@ func appendOther[E any](b []byte, e E) ([]byte, error) {
 	}
 }
 
-var errElement = errors.New("element out of its type's range")
+var errElement = errors.New("element is out of range for its type")
 
 // readElem is the reverse of appendElem. The element shares no memory with b.
 func readElem[E any](b []byte) (e E, err error) {
@@ -281,7 +281,7 @@ func readKernel[P any](b []byte, k kind, dec func([]byte) (P, form, error)) (s k
 		switch {
 		case r.Err() != nil:
 		case n == 0:
-			r.Fail("no dot of %q", id)
+			r.Fail("replica %q has no dots", id)
 		case len(s.live) > 0 && id <= s.live[len(s.live)-1].id:
 			r.Fail("id %q out of order", id)
 		}

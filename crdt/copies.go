@@ -7,7 +7,14 @@ import (
 	"github.com/coterie-go/coterie/clock"
 )
 
-// keyHash stands for the key of an ORMap inside one process. Unlike the key in an interface, it needs no allocation. 0 is no key.
+// The godoc teaches one rule for copies: call Clone. Existing programs may also rely on how assignment behaves:
+//   - An assigned copy sees each change entirely or not at all.
+//   - Copies of a zero value, and of an LWWRegister, are independent.
+//   - Copies of a GCounter are independent until two replicas have counted; for a PNCounter, in the same direction.
+//   - All other copies share their state, as with a Go map, until UnmarshalBinary separates a value from its copies.
+
+// keyHash stands for the key of an ORMap inside one process. Unlike the key in an interface, it needs no allocation. 0
+// means no key.
 type keyHash uint64
 
 var keySeed = maphash.MakeSeed()
@@ -67,7 +74,8 @@ func hasDrafts(dots clock.DotSet) bool {
 	return false
 }
 
-// adoptDrafts gives ordinary numbers to the drafts that the function of Update has brought into v. seen is the context of the map.
+// adoptDrafts gives ordinary numbers to the drafts that the Update callback has brought into v. seen is the context of
+// the map.
 func (l *loan) adoptDrafts(v store, seen *clock.DotSet) {
 	if !hasDrafts(l.changed) || hasDrafts(without(*seen, l.changed)) { // in the second case the map is a copy itself
 		return

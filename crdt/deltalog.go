@@ -29,7 +29,7 @@ type logPeer struct {
 	acked uint64
 }
 
-// Add adds a peer whose acknowledgements count. It has acknowledged nothing yet.
+// Add registers a peer that must acknowledge the deltas. It has acknowledged nothing yet.
 func (l *DeltaLog) Add(peer coterie.NodeID) {
 	if l.peer(peer) == nil {
 		l.peers = append(l.peers, logPeer{id: peer})
@@ -51,7 +51,7 @@ func (l *DeltaLog) peer(id coterie.NodeID) *logPeer {
 	return nil
 }
 
-// Append adds a delta and returns its number. Nobody may change the delta afterwards.
+// Append adds a delta and returns its number. The caller must not modify the delta afterwards.
 func (l *DeltaLog) Append(delta []byte) uint64 {
 	if l.first == 0 {
 		l.first = 1

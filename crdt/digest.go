@@ -91,7 +91,7 @@ func (k *kernel[P]) diff(digest []byte) (d kernel[P], err error) {
 			gap, hash := r.Uvarint(), r.Uint64()
 			index += gap
 			if r.Err() != nil || gap > clock.MaxTime || index > clock.MaxTime/digestRange {
-				r.Fail("range %d of %q", index, id)
+				r.Fail("invalid range %d of replica %q", index, id)
 				return d, decoded(kindORSet, r.Err())
 			}
 			k.overwritten(id, index, hash, &theirs, &d.seen)

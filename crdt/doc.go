@@ -1,34 +1,74 @@
-// Package crdt has counters, sets, flags, registers, maps, records and lists that many replicas can change at once,
-// without coordination.
+// Package crdt provides counters, sets, flags, registers, maps, records and lists that many replicas can change
+// concurrently, without coordination.
 //
-// Use a CRDT if replicas must accept writes during a partition. Replicas that have received each other's changes are equal.
-// Use [github.com/coterie-go/coterie/consensus] if conflicting operations must be refused, as for unique names, exact
-// balances or locks. [BoundedCounter] is the exception, because it splits a limit among replicas beforehand.
+// Use a CRDT if replicas must accept writes during a partition. Use [github.com/coterie-go/coterie/consensus] if
+// conflicting operations must be rejected, as for unique names, exact balances or locks.
 //
-// The zero value of an [ORSet] is an empty set:
+// Each change updates the local replica and returns a delta, a small value of the same type, for the others to merge:
 //
-//	var a, b crdt.ORSet[string]
-//	delta := a.Add("a", "milk") // at the replica with the id "a"
+//	var a, b crdt.ORSet[string] // two replicas; the zero value is ready to use
+//	delta := a.Add("a", "milk") // "a" is the id of the replica that makes the change
 //	b.Merge(delta)              // at every other replica
+//	a.Merge(b.Add("b", "tea"))
+//	a.Merge(b.Remove("milk"))
+//	fmt.Println(a.Contains("milk"), slices.Sorted(a.All())) // false [tea]
 //
-// Package [github.com/coterie-go/coterie/crdt/gossip] sends the deltas for you. Package
-// [github.com/coterie-go/coterie/crdt/text] has the type for collaborative editing, and
-// [github.com/coterie-go/coterie/crdt/ot] edits a text through a server. For rich text in browsers, use Yjs.
+//	var hits, otherHits crdt.GCounter
+//	hits.Inc("a", 2)
+//	otherHits.Inc("b", 3)
+//	hits.Merge(otherHits) // Merge also accepts a full state
 //
-// Every type is state-based with deltas (Almeida, Shoker and Baquero, "Delta State Replicated Data Types", 2018). A mutator
-// changes the replica's state and returns a delta, which is a small state of the same type. Merge takes states and deltas.
-// Merge is idempotent, commutative and associative: deltas may arrive late, twice, in any order or merged into groups. Any
-// later state replaces a lost delta.
+//	var stock crdt.PNCounter
+//	stock.Add("a", 10)
+//	stock.Add("a", -4)
+//	fmt.Println(hits.Value(), stock.Value()) // 5 6, a uint64 and an int64
+//
+// Replica ids have the string type [coterie.NodeID], from package [github.com/coterie-go/coterie]. The last-writer-wins
+// (LWW) types take a timestamp from package [github.com/coterie-go/coterie/clock] instead. Registers and maps return
+// deltas and merge in the same way. The error check is omitted:
+//
+//	hlc, err := clock.NewHLC(clock.HLCConfig{Node: "a"}) // one per replica
+//	var title crdt.LWWRegister[string]
+//	title.Set(hlc.Now(), "draft")
+//	value, at, found := title.Get() // after a Merge, pass at to hlc.Update
+//
+//	var settings crdt.LWWMap[string, string]
+//	settings.Put(hlc.Now(), "color", "red")
+//	fmt.Println(settings.Get("color")) // red true
+//	settings.Delete(hlc.Now(), "color")
+//
+//	var carts crdt.ORMap[string, crdt.ORSet[string]]
+//	carts.Update("ann", func(cart *crdt.ORSet[string]) crdt.ORSet[string] { return cart.Add("a", "milk") })
+//	fmt.Println(carts.Get("ann")) // ["milk"] true
+//	carts.Remove("ann")
+//
+// [ORMap.Update] ignores the callback's result: it builds the delta from the changes made through the pointer. To
+// replace a set there, call [ORSet.Clear] and add the new elements. Assigning the zero value and adding to it works
+// once and then panics. The values of an ORMap must be [Causal], so use [CausalCounter] and [MVRegister] instead of
+// PNCounter and LWWRegister.
+//
+// # Tasks
+//
+//   - Replicate a value over a network: [github.com/coterie-go/coterie/crdt/gossip] sends the deltas for you.
+//   - Send or save a state or delta yourself: MarshalBinary and UnmarshalBinary.
+//   - Put a CRDT in a JSON document or a database/sql column: [coterie.Stored].
+//   - Copy a value: always call Clone. An assigned copy may share its state with the original.
+//   - Merge a struct field by field: [Record] and [Edit].
+//   - Enforce a limit without consensus: [BoundedCounter] splits it among the replicas in advance.
+//   - Garbage-collect tombstones: [Stability] computes the causally stable events, called the frontier. Pass the
+//     frontier to the value's Stable method.
+//   - Edit text collaboratively: [github.com/coterie-go/coterie/crdt/text], or [github.com/coterie-go/coterie/crdt/ot]
+//     through a server. For rich text in browsers, use Yjs.
 //
 // # Which type?
 //
 //	type            concurrent operations                       memory beyond the value            source
 //	GCounter        all count                                   a count per replica                Shapiro et al. 2011
 //	PNCounter       all count                                   two counts per replica             Shapiro et al. 2011
-//	CausalCounter   all count; a reset takes what it has seen   a dot per replica                  Baquero et al. 2016
+//	CausalCounter   all count; a reset clears those it saw      a dot per replica                  Baquero et al. 2016
 //	BoundedCounter  all count, and never below 0                rights between pairs of replicas   Balegas et al. 2015
 //	GSet            all are added                               none                               Shapiro et al. 2011
-//	TwoPhaseSet     removed wins, for ever                      every removed element              Shapiro et al. 2011
+//	TwoPhaseSet     removed wins, forever                       every removed element              Shapiro et al. 2011
 //	LWWSet          the later one wins                          a time per element, removed ones   Shapiro et al. 2011
 //	                                                            until Stable
 //	ORSet           add wins over remove                        a dot per element                  Bieniusa et al. 2012
@@ -45,7 +85,53 @@
 //	List            all are inserted, runs stay together        a node per element                 Weidner, Kleppmann 2023
 //	text.Text       all are inserted, runs stay together        20 bytes and less per character    Weidner, Kleppmann 2023
 //
-// Types with dots also have the causal context, the set of seen events: one number per replica and one per gap.
+// A dot identifies one operation. Types with dots also store the causal context, the set of seen operations: one number
+// per replica and one per gap.
+//
+// # Guarantees
+//
+// Every type is state-based with deltas (Almeida, Shoker and Baquero, "Delta State Replicated Data Types", 2018). Merge
+// is idempotent, commutative and associative: deltas may arrive late, twice, in any order or merged into batches. Any
+// later state makes up for a lost delta. Replicas that have merged the same deltas have equal values and equal
+// encodings.
+//
+// After a merge the two sides share no memory, except memory inside the elements. A decoder returns an error for
+// malformed bytes and changes nothing. Concurrent reads are safe, except on a [List], but a write needs exclusive
+// access.
+//
+// Replica ids must be unique, and a replica that restarts without its state must use a new id. Otherwise two operations
+// get the same dot, and the replicas diverge permanently. Replicas are trusted: a Byzantine replica can remove or forge
+// any data.
+//
+// # Encoding
+//
+// Strings and []byte are encoded as their bytes, and integers as varints. Types with a BinaryAppender or
+// BinaryMarshaler use that, and all others are encoded as JSON. Elements must round-trip, so each [time.Time] is stored
+// in UTC, without its monotonic reading. A time behind a pointer, slice or map is the caller's memory: it keeps its
+// offset, and other replicas get the same instant.
+//
+// MarshalBinary returns an error for other elements that decoding would change. Examples are unexported fields, invalid
+// UTF-8, and fields beside an embedded time.Time. The error names the type and the field. A type that declares its own binary
+// encoding is trusted. A type that inherits it, as from a clock.Timestamp, must keep its exported fields.
+//
+// MarshalJSON is for display and export. Only a [GCounter] and a [PNCounter] round-trip through JSON. For all other
+// types UnmarshalJSON returns an error, even for a zero value, because a replica needs more than the value. Package
+// [github.com/coterie-go/coterie/transport/rpc] sends a CRDT in its binary encoding, but a struct as JSON.
+//
+// # Changing the fields of an element
+//
+// A struct may gain fields while old and new programs run side by side. A replica stores and forwards each element in
+// the bytes that it received. So an old program loses no field, and all replicas are equal after the deploy. The limits
+// are:
+//   - A write by an old program replaces the whole value, as each write does. Use a [Record] to write single fields.
+//   - An old program treats map keys and set elements that differ only in new fields as one. Its remove deletes them
+//     all, and its add to an ORSet or RWSet replaces them. An LWWMap or LWWSet shows their latest write, and Stable
+//     waits until all are deleted.
+//   - Inside a Record, only the struct of a register may change: see [ErrFieldType].
+//
+// Do not rename a field of a set element, unless a json tag keeps its old name. The renamed field reads as zero in all
+// existing elements, without an error. Elements that differed only in that field appear as one, and removing it deletes
+// them all on every replica. Inside a Record, decoding fails with ErrFieldType instead.
 //
 // # The operation-based form
 //
@@ -53,65 +139,7 @@
 // deltas through [github.com/coterie-go/coterie/replication/broadcast] with the order Causal, and merge each on delivery.
 // The broadcast does not store your state. To survive a crash:
 //   - Set Config.Confirm. Save the state of the delivered deltas, and then confirm them.
-//   - Do not save an own delta before its delivery, because a crash may lose its broadcast.
+//   - Do not save a local delta before its delivery, because a crash may lose its broadcast.
 //   - Use a new replica id after each start, because a delta from before the crash may still arrive.
 //   - After a Missed event, merge and save the state of a replica that has delivered those messages, such as their sender.
-//
-// # Identity
-//
-// A replica's id names the author of its operations. A replica that restarts without its state must use a new id. With
-// the old id it would give a new operation the name of an earlier one, and the replicas would differ for ever. The same
-// happens if two replicas have one id.
-//
-// # Adding a field to an element
-//
-// A struct may gain fields while old and new programs run side by side. A replica stores and forwards each element in the bytes
-// that it has received. So an old program loses no field, and all replicas are equal after the deploy. The limits are:
-//   - A write of an old program replaces the whole value, as each write does. Use a [Record] to write single fields.
-//   - Keys and elements of sets that differ only in new fields are one key for an old program. Its remove takes them all, and
-//     its add to an ORSet or RWSet replaces them. An LWWMap or LWWSet shows their latest write, and Stable waits until all are deleted.
-//   - Inside a Record, only the struct of a register may change: see [ErrFieldType].
-//
-// # Causal stability
-//
-// Some types keep data to handle concurrent events that may still arrive: a removed element of an [RWSet], a deleted
-// character of a text. One rule decides when a replica may drop such data:
-//
-//	An event e is stable at replica r if every replica has e, and r has all that any replica did before it had e.
-//
-//	m ──x1────x2────[e]──word──x3──▶   m has e, and gives its word: "my state comprises x1, x2 and e".
-//	     ╲     ╲           ╲    ╲      r has x1 and x2 too, so the word counts, and e is stable at r.
-//	r ────┴─────┴──e────────┴────┴─▶   x3 arrives later, from a replica that knew e.
-//
-// Every event that r has still to receive comes from a replica that knew e. So r needs no data to handle events
-// concurrent to e. An event stays stable when r merges more, and it is stable at each replica that merges the whole
-// state of r.
-//
-// [Stability] computes the stable events, which are called the frontier. Pass it to the Stable method of a value.
-//
-// # Guarantees
-//
-// Replicas that have merged the same deltas, in any order, have equal values and equal encodings. After a merge the two
-// sides share no memory, except memory inside the elements. A decoder returns an error for malformed bytes and then
-// changes nothing.
-//
-// Strings and []byte are encoded as their bytes, and integers as varints. Types with a BinaryAppender or BinaryMarshaler use
-// that, and all others are encoded as JSON. Decoding must give back an equal element. For this reason each [time.Time] is
-// stored in UTC, without its monotonic reading. A time behind a pointer, slice or map is memory of the caller: it keeps its
-// offset, and other replicas get the same instant.
-//
-// MarshalBinary returns an error for other elements that decoding would change. Examples are unexported fields, invalid
-// UTF-8, and fields beside an embedded time.Time. The error names the type and the field. A type that declares its own binary
-// encoding is trusted. A type that inherits it, as from a clock.Timestamp, must keep its exported fields.
-//
-// MarshalJSON shows a value to people and to other programs. Only a [GCounter] and a [PNCounter] come back from their JSON.
-// For all other types UnmarshalJSON returns an error, even for a zero value, because a replica needs more than the value. Wrap a
-// CRDT in a [coterie.Stored] to make it a field of a JSON document or a column of database/sql. Package
-// [github.com/coterie-go/coterie/transport/rpc] sends a CRDT in its binary encoding, but a struct as JSON.
-//
-// An assigned copy sees the whole of each change, or none of it; the comment of each type says which. Copies of a zero value are
-// independent, and UnmarshalBinary separates a value from its copies.
-//
-// Replicas are trusted: a Byzantine replica can remove or forge any data. Several goroutines may read a value at once,
-// but a change excludes all other access.
 package crdt

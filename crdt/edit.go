@@ -98,7 +98,7 @@ func (s *ormap[K, V]) gather(key K, v V, change func(*V) V) *edit {
 	}()
 	lent := v
 	if change(&lent); any(lent) != any(v) {
-		panic("crdt: the function of Update has replaced the value; change the value through its methods")
+		panic("crdt: the Update callback replaced the value; call its methods instead, such as Clear to empty it")
 	}
 	return e
 }

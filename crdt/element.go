@@ -95,7 +95,7 @@ func appendKey[E comparable](b []byte, e E) ([]byte, error) {
 	}
 	back, err := readElem[E](b[start:])
 	if err == nil && back != e {
-		err = fmt.Errorf("element of type %T: decoding would make another element of it", e)
+		err = fmt.Errorf("element of type %T: decoding would produce a different element", e)
 	}
 	return b, err
 }

@@ -66,7 +66,7 @@ func TestLossyElementsAreRefused(t *testing.T) {
 	var p GSet[*int]
 	p.Add(new(int))
 	_, err = p.MarshalBinary()
-	require.ErrorContains(t, err, "another element")
+	require.ErrorContains(t, err, "a different element")
 	var f LWWRegister[any]
 	f.Set(clock.Timestamp{Time: 1, Node: "a"}, map[string]any{"n": 5, "list": []any{1.5, "x", nil}})
 	_, err = f.MarshalBinary()

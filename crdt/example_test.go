@@ -9,13 +9,13 @@ import (
 	"github.com/coterie-go/coterie/crdt"
 )
 
-// Two replicas change one set; each sends the other what its change returned.
+// Two replicas change one set, and exchange the deltas.
 func Example() {
 	var a, b crdt.ORSet[string]
 	b.Merge(a.Add("a", "milk"))
 	a.Merge(b.Add("b", "bread"))
 
-	removal := a.Remove("milk") // while b, who does not know, adds it again
+	removal := a.Remove("milk") // b concurrently adds it again
 	again := b.Add("b", "milk")
 	a.Merge(again)
 	b.Merge(removal)
@@ -28,7 +28,7 @@ func ExampleGCounter() {
 	a.Inc("a", 2)
 	b.Inc("b", 3)
 	a.Merge(b)
-	a.Merge(b) // twice does no harm
+	a.Merge(b) // Merge is idempotent
 	fmt.Println(a.Value())
 	// Output: 5
 }
@@ -74,7 +74,7 @@ func ExampleMVRegister() {
 	a.Merge(y)
 	b.Merge(x)
 	fmt.Println(a.Values())
-	b.Merge(a.Set("a", "violet")) // who has seen both decides
+	b.Merge(a.Set("a", "violet")) // replaces both values
 	fmt.Println(b.Values())
 	// Output:
 	// [red blue]
@@ -133,4 +133,53 @@ func ExampleStability() {
 	// Output:
 	// 0
 	// 1
+}
+
+// Each change returns a delta. Merge accepts a delta or a full state.
+func Example_countersAndSet() {
+	var a, b crdt.ORSet[string] // two replicas; the zero value is ready to use
+	delta := a.Add("a", "milk") // "a" is the id of the replica that makes the change
+	b.Merge(delta)              // at every other replica
+	a.Merge(b.Add("b", "tea"))
+	a.Merge(b.Remove("milk"))
+	fmt.Println(a.Contains("milk"), slices.Sorted(a.All())) // false [tea]
+
+	var hits, otherHits crdt.GCounter
+	hits.Inc("a", 2)
+	otherHits.Inc("b", 3)
+	hits.Merge(otherHits) // Merge also accepts a full state
+
+	var stock crdt.PNCounter
+	stock.Add("a", 10)
+	stock.Add("a", -4)
+	fmt.Println(hits.Value(), stock.Value()) // 5 6, a uint64 and an int64
+	// Output:
+	// false [tea]
+	// 5 6
+}
+
+// The last-writer-wins types take a timestamp. The values of an ORMap are CRDTs.
+func Example_registerAndMaps() {
+	hlc, err := clock.NewHLC(clock.HLCConfig{Node: "a"}) // one per replica
+	if err != nil {
+		panic(err)
+	}
+	var title crdt.LWWRegister[string]
+	title.Set(hlc.Now(), "draft")
+	value, at, found := title.Get() // after a Merge, pass at to hlc.Update
+	fmt.Println(value, at.Node, found)
+
+	var settings crdt.LWWMap[string, string]
+	settings.Put(hlc.Now(), "color", "red")
+	fmt.Println(settings.Get("color")) // red true
+	settings.Delete(hlc.Now(), "color")
+
+	var carts crdt.ORMap[string, crdt.ORSet[string]]
+	carts.Update("ann", func(cart *crdt.ORSet[string]) crdt.ORSet[string] { return cart.Add("a", "milk") })
+	fmt.Println(carts.Get("ann")) // ["milk"] true
+	carts.Remove("ann")
+	// Output:
+	// draft a true
+	// red true
+	// ["milk"] true
 }

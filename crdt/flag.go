@@ -11,10 +11,10 @@ import (
 // EWFlag is a flag that is on after a concurrent Enable and Disable (enable wins; Almeida, Shoker and Baquero, 2018,
 // §7.3). It is an ORSet with one possible element.
 //
-// The zero value is off, ready to use. An assigned copy is the same flag: use Clone to copy. Several goroutines may
-// read it at once, but a change excludes all other access.
+// The zero value is off, ready to use. Call Clone to copy it. Concurrent reads are safe, but a write needs exclusive
+// access.
 //
-//nolint:recvcheck // what reads has a value receiver, to work on results and map elements, as with clock.Vector
+//nolint:recvcheck // read methods have a value receiver, to work on results and map elements, as with clock.Vector
 type EWFlag struct{ s ORSet[struct{}] }
 
 // Enable switches the flag on at replica id and returns the delta.
@@ -32,7 +32,7 @@ func (f *EWFlag) Merge(o EWFlag) { f.s.Merge(o.s) }
 // Clone returns a copy that shares no memory with f.
 func (f EWFlag) Clone() EWFlag { return EWFlag{f.s.Clone()} }
 
-// Context returns the events that the flag has seen, as a copy.
+// Context returns a copy of the events that the flag has seen.
 func (f EWFlag) Context() clock.DotSet { return f.s.Context() }
 
 // AppendBinary appends the encoding of f. It never fails. Equal states have equal encodings.
@@ -41,8 +41,8 @@ func (f EWFlag) AppendBinary(b []byte) ([]byte, error) { return f.s.appendKind(b
 // MarshalBinary returns the encoding of f.
 func (f EWFlag) MarshalBinary() ([]byte, error) { return f.AppendBinary(nil) }
 
-// UnmarshalBinary sets f from an encoding. It returns an error for malformed bytes and leaves f as it was. A newer
-// format gives a *coterie.FormatError.
+// UnmarshalBinary sets f from an encoding. It returns an error for malformed bytes and leaves f unchanged. For a newer
+// format it returns a *coterie.FormatError.
 func (f *EWFlag) UnmarshalBinary(b []byte) error { return f.s.unmarshalKind(b, kindEWFlag) }
 
 // MarshalJSON returns true or false.
@@ -54,10 +54,10 @@ func (f *EWFlag) UnmarshalJSON([]byte) error { return wire.RefuseJSON(f) }
 // DWFlag is a flag that is off after a concurrent Enable and Disable (disable wins). It is an RWSet with one possible
 // element.
 //
-// The zero value is off, ready to use. An assigned copy is the same flag: use Clone to copy. Several goroutines may
-// read it at once, but a change excludes all other access.
+// The zero value is off, ready to use. Call Clone to copy it. Concurrent reads are safe, but a write needs exclusive
+// access.
 //
-//nolint:recvcheck // what reads has a value receiver, to work on results and map elements, as with clock.Vector
+//nolint:recvcheck // read methods have a value receiver, to work on results and map elements, as with clock.Vector
 type DWFlag struct{ s RWSet[struct{}] }
 
 // Enable switches the flag on at replica id and returns the delta.
@@ -78,7 +78,7 @@ func (f DWFlag) Stable(frontier clock.Vector) int { return f.s.Stable(frontier) 
 // Clone returns a copy that shares no memory with f.
 func (f DWFlag) Clone() DWFlag { return DWFlag{f.s.Clone()} }
 
-// Context returns the events that the flag has seen, as a copy.
+// Context returns a copy of the events that the flag has seen.
 func (f DWFlag) Context() clock.DotSet { return f.s.Context() }
 
 // AppendBinary appends the encoding of f. It never fails. Equal states have equal encodings.
@@ -87,8 +87,8 @@ func (f DWFlag) AppendBinary(b []byte) ([]byte, error) { return f.s.appendKind(b
 // MarshalBinary returns the encoding of f.
 func (f DWFlag) MarshalBinary() ([]byte, error) { return f.AppendBinary(nil) }
 
-// UnmarshalBinary sets f from an encoding. It returns an error for malformed bytes and leaves f as it was. A newer
-// format gives a *coterie.FormatError.
+// UnmarshalBinary sets f from an encoding. It returns an error for malformed bytes and leaves f unchanged. For a newer
+// format it returns a *coterie.FormatError.
 func (f *DWFlag) UnmarshalBinary(b []byte) error { return f.s.unmarshalKind(b, kindDWFlag) }
 
 // MarshalJSON returns true or false.

@@ -17,14 +17,13 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// GCounter counts up. Each replica has its own count, and the value is the sum of all counts (Shapiro et al., "A
-// Comprehensive Study of Convergent and Commutative Replicated Data Types", 2011, Specification 6).
+// GCounter is a grow-only counter. Each replica has its own count, and the value is the sum of all counts (Shapiro et
+// al., "A Comprehensive Study of Convergent and Commutative Replicated Data Types", 2011, Specification 6).
 //
 // An increment does not allocate, because a counter with one replica stores the count in the value itself. So a delta needs
 // no other memory.
 //
-// The zero value is 0, ready to use. An assigned copy is the same counter if two replicas had counted, and
-// independent otherwise: use Clone to copy. Several goroutines may read it at once, but a change excludes all other access.
+// The zero value is 0, ready to use. Call Clone to copy it. Concurrent reads are safe, but a write needs exclusive access.
 //
 //nolint:recvcheck // readers have a value receiver, to work on results and map elements, as with clock.Vector
 type GCounter struct {
@@ -38,7 +37,7 @@ type count struct {
 }
 
 // Inc adds n to the count of replica id and returns the delta. Only the replica itself may use its id. A replica's
-// count stops at the end of 64 bits.
+// count saturates at the maximum uint64.
 func (c *GCounter) Inc(id coterie.NodeID, n uint64) (delta GCounter) {
 	if n == 0 {
 		return delta
@@ -92,7 +91,7 @@ func findCount(counts []count, id coterie.NodeID) (int, bool) {
 	return lo, false
 }
 
-// Value returns the sum of all counts. It stops at the end of 64 bits.
+// Value returns the sum of all counts. It saturates at the maximum uint64.
 func (c GCounter) Value() uint64 {
 	n := c.only.n
 	for _, e := range c.many.Get() {
@@ -126,7 +125,7 @@ func (c GCounter) All() iter.Seq2[coterie.NodeID, uint64] {
 	}
 }
 
-// Merge merges another replica's state or delta into c. It leaves o as it is and shares no memory with it. It allocates
+// Merge merges another replica's state or delta into c. It leaves o unchanged and shares no memory with it. It allocates
 // only for replicas that c lacks.
 func (c *GCounter) Merge(o GCounter) {
 	if o.only.n > 0 {
@@ -183,8 +182,8 @@ func (c GCounter) appendCounts(b []byte) []byte {
 // MarshalBinary returns the encoding of c.
 func (c GCounter) MarshalBinary() ([]byte, error) { return c.AppendBinary(nil) }
 
-// UnmarshalBinary sets c from an encoding. It returns an error for malformed bytes and leaves c as it was. A newer
-// format gives a *coterie.FormatError.
+// UnmarshalBinary sets c from an encoding. It returns an error for malformed bytes and leaves c unchanged. For a newer
+// format it returns a *coterie.FormatError.
 func (c *GCounter) UnmarshalBinary(b []byte) error {
 	r := wire.NewReader(b)
 	if err := readHead(&r, kindGCounter); err != nil {
@@ -224,8 +223,8 @@ func (c GCounter) MarshalJSON() ([]byte, error) {
 	return json.Marshal(maps.Collect(c.All()))
 }
 
-// UnmarshalJSON sets c from the output of MarshalJSON. After an error, and for null, c stays as it was. It refuses an id with the
-// character U+FFFD, which MarshalJSON writes for bytes that are not UTF-8.
+// UnmarshalJSON sets c from the output of MarshalJSON. After an error, and for null, c is unchanged. It rejects an id
+// with the character U+FFFD, which MarshalJSON writes for bytes that are not UTF-8.
 func (c *GCounter) UnmarshalJSON(b []byte) error {
 	var counts map[coterie.NodeID]uint64
 	if err := json.Unmarshal(b, &counts); err != nil || counts == nil {
@@ -242,12 +241,12 @@ func (c *GCounter) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// PNCounter counts up and down. It has a GCounter for each direction (Shapiro et al., 2011, Specification 7).
+// PNCounter is a counter that can be incremented and decremented. It has a GCounter for each direction (Shapiro et al.,
+// 2011, Specification 7).
 //
-// The zero value is 0, ready to use. An assigned copy is the same counter if two replicas had counted in one direction, and
-// independent otherwise: use Clone to copy. Several goroutines may read it at once, but a change excludes all other access.
+// The zero value is 0, ready to use. Call Clone to copy it. Concurrent reads are safe, but a write needs exclusive access.
 //
-//nolint:recvcheck // what reads has a value receiver, to work on results and map elements, as with clock.Vector
+//nolint:recvcheck // read methods have a value receiver, to work on results and map elements, as with clock.Vector
 type PNCounter struct{ up, down GCounter }
 
 // pair follows each change. It shares both halves or none, so that an assigned copy never sees half of a merge.
@@ -258,7 +257,7 @@ func (c *PNCounter) pair() {
 	}
 }
 
-// Add counts n, which may be negative, at replica id and returns the delta. Only the replica itself may use its id.
+// Add adds n, which may be negative, at replica id and returns the delta. Only the replica itself may use its id.
 func (c *PNCounter) Add(id coterie.NodeID, n int64) (delta PNCounter) {
 	if n < 0 {
 		return c.Dec(id, -uint64(n))
@@ -266,24 +265,24 @@ func (c *PNCounter) Add(id coterie.NodeID, n int64) (delta PNCounter) {
 	return c.Inc(id, uint64(n))
 }
 
-// Inc counts n up at replica id and returns the delta.
+// Inc increments the counter by n at replica id and returns the delta.
 func (c *PNCounter) Inc(id coterie.NodeID, n uint64) (delta PNCounter) {
 	delta.up = c.up.Inc(id, n)
 	c.pair()
 	return delta
 }
 
-// Dec counts n down at replica id and returns the delta.
+// Dec decrements the counter by n at replica id and returns the delta.
 func (c *PNCounter) Dec(id coterie.NodeID, n uint64) (delta PNCounter) {
 	delta.down = c.down.Inc(id, n)
 	c.pair()
 	return delta
 }
 
-// Value returns the total counted up minus the total counted down. It stops at the ends of 64 bits.
+// Value returns the total counted up minus the total counted down. It saturates at the limits of int64.
 func (c PNCounter) Value() int64 { return difference(c.up.Value(), c.down.Value()) }
 
-// difference returns up minus down, and stops at the ends of 64 bits.
+// difference returns up minus down, and saturates at the limits of int64.
 func difference(up, down uint64) int64 {
 	if up >= down {
 		return int64(min(up-down, math.MaxInt64))
@@ -316,8 +315,8 @@ func (c PNCounter) AppendBinary(b []byte) ([]byte, error) {
 // MarshalBinary returns the encoding of c.
 func (c PNCounter) MarshalBinary() ([]byte, error) { return c.AppendBinary(nil) }
 
-// UnmarshalBinary sets c from an encoding. It returns an error for malformed bytes and leaves c as it was. A newer
-// format gives a *coterie.FormatError.
+// UnmarshalBinary sets c from an encoding. It returns an error for malformed bytes and leaves c unchanged. For a newer
+// format it returns a *coterie.FormatError.
 func (c *PNCounter) UnmarshalBinary(b []byte) error {
 	r := wire.NewReader(b)
 	if err := readHead(&r, kindPNCounter); err != nil {

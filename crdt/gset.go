@@ -11,8 +11,8 @@ import (
 
 // GSet is a set that only grows (Shapiro et al., 2011, Specification 11).
 //
-// The zero value is an empty set, ready to use. An assigned copy is the same set: use Clone to copy.
-// Several goroutines may read it at once, but a change excludes all other access.
+// The zero value is an empty set, ready to use. Call Clone to copy it.
+// Concurrent reads are safe, but a write needs exclusive access.
 type GSet[E comparable] struct{ elems map[E]formSet }
 
 // formSet has the forms of one element. The nil set stands for ownForm alone.
@@ -80,7 +80,7 @@ func (s GSet[E]) Len() int { return len(s.elems) }
 // All yields the elements in no particular order. The set must not change during the iteration.
 func (s GSet[E]) All() iter.Seq[E] { return maps.Keys(s.elems) }
 
-// Merge merges another replica's state or delta into s. It leaves o as it is and shares no memory with it.
+// Merge merges another replica's state or delta into s. It leaves o unchanged and shares no memory with it.
 func (s *GSet[E]) Merge(o GSet[E]) {
 	for e, forms := range o.elems {
 		s.put(e, forms)
@@ -111,8 +111,8 @@ func (s GSet[E]) appendElems(b []byte) ([]byte, error) {
 // MarshalBinary returns the encoding of s.
 func (s GSet[E]) MarshalBinary() ([]byte, error) { return s.AppendBinary(nil) }
 
-// UnmarshalBinary sets s from an encoding. It returns an error for malformed bytes and leaves s as it was. A newer
-// format gives a *coterie.FormatError.
+// UnmarshalBinary sets s from an encoding. It returns an error for malformed bytes and leaves s unchanged. For a newer
+// format it returns a *coterie.FormatError.
 func (s *GSet[E]) UnmarshalBinary(b []byte) error {
 	r := wire.NewReader(b)
 	if err := readHead(&r, kindGSet); err != nil {
@@ -188,11 +188,11 @@ func readSorted(r *wire.Reader, take func(p []byte) error) {
 }
 
 // TwoPhaseSet is a set in which each element can be added and removed only once. A removed element never comes back
-// (Shapiro et al., 2011, Specification 12). It stores every element for ever, even removed ones, so use it for ids
+// (Shapiro et al., 2011, Specification 12). It stores every element forever, even removed ones, so use it for ids
 // that occur only once.
 //
-// The zero value is an empty set, ready to use. An assigned copy is the same set: use Clone to copy.
-// Several goroutines may read it at once, but a change excludes all other access.
+// The zero value is an empty set, ready to use. Call Clone to copy it.
+// Concurrent reads are safe, but a write needs exclusive access.
 type TwoPhaseSet[E comparable] struct{ added, removed GSet[E] }
 
 // pair follows each change. It gives both halves memory or none, so that an assigned copy never sees half of a merge.
@@ -211,7 +211,7 @@ func (s *TwoPhaseSet[E]) Add(e E) (delta TwoPhaseSet[E]) {
 	return delta
 }
 
-// Remove removes e for ever and returns the delta. The delta is empty if e is not in the set.
+// Remove removes e forever and returns the delta. The delta is empty if e is not in the set.
 func (s *TwoPhaseSet[E]) Remove(e E) (delta TwoPhaseSet[E]) {
 	if s.Contains(e) {
 		e = normal(e)
@@ -244,7 +244,7 @@ func (s TwoPhaseSet[E]) All() iter.Seq[E] {
 	}
 }
 
-// Merge merges another replica's state or delta into s. It leaves o as it is and shares no memory with it.
+// Merge merges another replica's state or delta into s. It leaves o unchanged and shares no memory with it.
 func (s *TwoPhaseSet[E]) Merge(o TwoPhaseSet[E]) {
 	s.added.Merge(o.added)
 	s.removed.Merge(o.removed)
@@ -269,8 +269,8 @@ func (s TwoPhaseSet[E]) AppendBinary(b []byte) ([]byte, error) {
 // MarshalBinary returns the encoding of s.
 func (s TwoPhaseSet[E]) MarshalBinary() ([]byte, error) { return s.AppendBinary(nil) }
 
-// UnmarshalBinary sets s from an encoding. It returns an error for malformed bytes and leaves s as it was. A newer
-// format gives a *coterie.FormatError.
+// UnmarshalBinary sets s from an encoding. It returns an error for malformed bytes and leaves s unchanged. For a newer
+// format it returns a *coterie.FormatError.
 func (s *TwoPhaseSet[E]) UnmarshalBinary(b []byte) error {
 	r := wire.NewReader(b)
 	if err := readHead(&r, kindTwoPhaseSet); err != nil {

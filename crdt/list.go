@@ -10,18 +10,17 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// List is a sequence of values into which many replicas insert, and from which they delete, at the same time. It uses
+// List is a sequence of values that supports concurrent inserts and deletes at many replicas. It uses
 // the Fugue tree (Weidner and Kleppmann, "The Art of the Fugue", 2023). Values inserted in a row stay together, even if
 // others insert at the same position at the same time. Each value is a left or right child of another value, and the
 // list is the tree in order.
 //
-// Use it for lists of some thousand items: to-dos, playlists, the cells of a page. A change takes O(n). After a merge
+// Use it for lists of a few thousand items: to-dos, playlists, the cells of a page. A change takes O(n). After a merge
 // that changes the order, the next read takes O(n log n). For characters use package text, which stores runs of
 // characters instead of single nodes. The node of a deleted value stays in memory.
 //
-// The zero value is an empty list, ready to use. An assigned copy is the same list, as with a Go map. Clone makes a
-// separate copy, except of memory inside the values. It is not safe for concurrent use. Even concurrent reads are not
-// safe, because a read may sort the list.
+// The zero value is an empty list, ready to use. Call Clone to copy it. It is not safe for concurrent use. Even
+// concurrent reads are not safe, because a read may sort the list.
 type List[T any] struct{ s *list[T] }
 
 type list[T any] struct {
@@ -121,7 +120,7 @@ func (s *list[T]) take(n *listNode[T]) {
 }
 
 // Merge merges another replica's state or delta into l. A value whose parent has not arrived yet stays invisible until
-// the parent arrives. It leaves o as it is and shares no memory with it, except memory inside the values.
+// the parent arrives. It leaves o unchanged and shares no memory with it, except memory inside the values.
 func (l *List[T]) Merge(o List[T]) {
 	if o.s == nil || o.s == l.s {
 		return
@@ -224,7 +223,7 @@ func (l List[T]) Clone() (c List[T]) {
 	return c
 }
 
-// Context returns the insertions in the list, as a copy.
+// Context returns a copy of the insertions in the list.
 func (l List[T]) Context() clock.DotSet {
 	if l.s == nil {
 		return clock.DotSet{}
@@ -259,8 +258,8 @@ func (l List[T]) AppendBinary(b []byte) ([]byte, error) {
 // MarshalBinary returns the encoding of l.
 func (l List[T]) MarshalBinary() ([]byte, error) { return l.AppendBinary(nil) }
 
-// UnmarshalBinary sets l from an encoding. It returns an error for malformed bytes and leaves l as it was. A newer
-// format gives a *coterie.FormatError.
+// UnmarshalBinary sets l from an encoding. It returns an error for malformed bytes and leaves l unchanged. For a newer
+// format it returns a *coterie.FormatError.
 func (l *List[T]) UnmarshalBinary(b []byte) error {
 	r := wire.NewReader(b)
 	if err := readHead(&r, kindList); err != nil {
@@ -294,7 +293,7 @@ func readListNode[T any](r *wire.Reader) *listNode[T] {
 		left:   r.Bool(), dead: r.Bool(),
 	}
 	if n.parent.IsZero() && (n.parent.Node != "" || n.left) {
-		r.Fail("a child of the root")
+		r.Fail("invalid child of the root")
 	}
 	if n.dead || r.Err() != nil {
 		return n

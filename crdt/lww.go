@@ -18,8 +18,8 @@ type stamped[T any] struct {
 	form  form
 }
 
-// told reports whether a clock can have issued the time. Decoders accept no other time.
-func told(at clock.Timestamp) bool { return at.Time > 0 && at.Time <= clock.MaxTime }
+// validTime reports whether a clock can have issued the time. Decoders accept no other time.
+func validTime(at clock.Timestamp) bool { return at.Time > 0 && at.Time <= clock.MaxTime }
 
 // after reports whether s wins over o. The later write wins. If the times are equal, a deletion wins. Two values with
 // the same time mean that a clock is broken, or that an earlier release has stripped unknown fields from a copy. Then the
@@ -73,10 +73,10 @@ func readStamped[T any](r *wire.Reader) (s stamped[T]) {
 	s.dead = r.Bool()
 	switch p := r.Rest(); {
 	case r.Err() != nil:
-	case !told(s.at):
-		r.Fail("time %d", s.at.Time)
+	case !validTime(s.at):
+		r.Fail("invalid time %d", s.at.Time)
 	case s.dead && len(p) > 0:
-		r.Fail("a value that was deleted")
+		r.Fail("a deleted entry has a value")
 	case !s.dead:
 		var err error
 		if s.value, s.form, err = receive[T](p); err != nil {
@@ -87,20 +87,20 @@ func readStamped[T any](r *wire.Reader) (s stamped[T]) {
 }
 
 // LWWRegister holds the value with the latest write (Shapiro et al., 2011, Specification 8; Johnson and Thomas, RFC
-// 677, 1975). If writes are concurrent, all but one are lost without notice. Use MVRegister if no write may be lost.
+// 677, 1975). If writes are concurrent, all but one are silently lost. Use MVRegister if no write may be lost.
 //
-// Take the times from a clock.HLC, and pass all merged times to its Update. Then a write is later than all writes that
-// its replica knew.
+// Take the timestamps from a [clock.HLC], and pass each merged timestamp to [clock.HLC.Update]. Then a write is later
+// than all writes that its replica knew.
 //
-// The zero value holds nothing, ready to use. An assigned copy is independent. Several goroutines may read it at once,
-// but a change excludes all other access.
+// The zero value holds nothing, ready to use. Call Clone to copy it. Concurrent reads are safe, but a write needs
+// exclusive access.
 type LWWRegister[T any] struct{ s stamped[T] }
 
-// Set writes a value at a time and returns the delta. The delta is empty if the present value is later. It ignores
-// times that no clock issues: 0, and times over clock.MaxTime.
+// Set writes a value with the given timestamp and returns the delta. The delta is empty if the current value is later.
+// It ignores times that no clock issues: 0, and times over clock.MaxTime.
 func (r *LWWRegister[T]) Set(at clock.Timestamp, value T) (delta LWWRegister[T]) {
 	written := stamped[T]{at: at, value: normal(value)}
-	if !told(at) || !written.after(&r.s) {
+	if !validTime(at) || !written.after(&r.s) {
 		return delta
 	}
 	r.s = written
@@ -135,8 +135,8 @@ func (r LWWRegister[T]) AppendBinary(b []byte) ([]byte, error) {
 // MarshalBinary returns the encoding of r.
 func (r LWWRegister[T]) MarshalBinary() ([]byte, error) { return r.AppendBinary(nil) }
 
-// UnmarshalBinary sets r from an encoding. It returns an error for malformed bytes and leaves r as it was. A newer
-// format gives a *coterie.FormatError.
+// UnmarshalBinary sets r from an encoding. It returns an error for malformed bytes and leaves r unchanged. For a newer
+// format it returns a *coterie.FormatError.
 func (r *LWWRegister[T]) UnmarshalBinary(b []byte) error {
 	in := wire.NewReader(b)
 	if err := readHead(&in, kindLWWRegister); err != nil {

@@ -10,13 +10,13 @@ import (
 )
 
 // LWWMap is a map in which the last write or delete of each key wins. If operations on a key are concurrent, all but
-// one are lost without notice. Use ORMap if no write may be lost.
+// one are silently lost. Use ORMap if no write may be lost.
 //
-// Take the times from a clock.HLC, and pass all merged times to its Update. A deleted key leaves its time as a
-// tombstone, so that older writes that arrive later have no effect. Stable collects the tombstones.
+// Take the timestamps from a [clock.HLC], and pass each merged timestamp to [clock.HLC.Update]. A deleted key leaves
+// its time as a tombstone, so that older writes that arrive later have no effect. Stable collects the tombstones.
 //
-// The zero value is an empty map, ready to use. An assigned copy is the same map: use Clone to copy.
-// Several goroutines may read it at once, but a change excludes all other access.
+// The zero value is an empty map, ready to use. Call Clone to copy it.
+// Concurrent reads are safe, but a write needs exclusive access.
 type LWWMap[K comparable, V any] struct {
 	_ [0]func() // == would compare addresses
 	s *lwwmap[K, V]
@@ -61,12 +61,13 @@ func (m LWWMap[K, V]) writes(yield func(variant[K], stamped[V]) bool) {
 	}
 }
 
-// Put writes the value of a key at a time and returns the delta. The delta is empty if the present entry is later.
+// Put writes the value of a key with the given timestamp and returns the delta. The delta is empty if the current entry
+// is later.
 func (m *LWWMap[K, V]) Put(at clock.Timestamp, key K, value V) (delta LWWMap[K, V]) {
 	return m.write(key, stamped[V]{at: at, value: normal(value)})
 }
 
-// Delete deletes a key at a time and returns the delta. The delta is empty if the present entry is later.
+// Delete deletes a key with the given timestamp and returns the delta. The delta is empty if the current entry is later.
 func (m *LWWMap[K, V]) Delete(at clock.Timestamp, key K) (delta LWWMap[K, V]) {
 	return m.write(key, stamped[V]{at: at, dead: true})
 }
@@ -75,7 +76,7 @@ func (m *LWWMap[K, V]) write(key K, s stamped[V]) (delta LWWMap[K, V]) {
 	key = normal(key)
 	// A time at or before a collected deletion comes from a clock that has not seen the merged times. Another replica
 	// may still have that deletion and would ignore the write.
-	if !told(s.at) || s.at.Compare(m.init().floor) <= 0 {
+	if !validTime(s.at) || s.at.Compare(m.init().floor) <= 0 {
 		return delta
 	}
 	if own := (variant[K]{key: key}); m.s.take(own, s) {
@@ -91,7 +92,7 @@ func (m *LWWMap[K, V]) write(key K, s stamped[V]) (delta LWWMap[K, V]) {
 	return delta
 }
 
-// take records a write, and reports whether it wins over the present write of its variant.
+// take records a write, and reports whether it wins over the current write of its variant.
 func (m *lwwmap[K, V]) take(v variant[K], s stamped[V]) bool {
 	if m.seen.Get(s.at.Node) < s.at.Time {
 		m.seen.Set(s.at.Node, s.at.Time)
@@ -122,7 +123,7 @@ func (m *lwwmap[K, V]) formsOf(key K) map[form]stamped[V] {
 	return m.variants[key]
 }
 
-// show sets the entry of a key if s wins over the present one.
+// show sets the entry of a key if s wins over the current one.
 func (m *lwwmap[K, V]) show(key K, s stamped[V]) bool {
 	old, found := m.entries[key]
 	if found && !s.after(&old) {
@@ -169,7 +170,7 @@ func (m LWWMap[K, V]) All() iter.Seq2[K, V] {
 	}
 }
 
-// Merge merges another replica's state or delta into m. It leaves o as it is and shares no memory with it, except
+// Merge merges another replica's state or delta into m. It leaves o unchanged and shares no memory with it, except
 // memory inside the values.
 func (m *LWWMap[K, V]) Merge(o LWWMap[K, V]) {
 	if o.s == nil || o.s == m.s {
@@ -264,8 +265,8 @@ func (m LWWMap[K, V]) appendKind(b []byte, kind kind) ([]byte, error) {
 // MarshalBinary returns the encoding of m.
 func (m LWWMap[K, V]) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
 
-// UnmarshalBinary sets m from an encoding. It returns an error for malformed bytes and leaves m as it was. A newer
-// format gives a *coterie.FormatError.
+// UnmarshalBinary sets m from an encoding. It returns an error for malformed bytes and leaves m unchanged. For a newer
+// format it returns a *coterie.FormatError.
 func (m *LWWMap[K, V]) UnmarshalBinary(b []byte) error { return m.unmarshalKind(b, kindLWWMap) }
 
 func (m *LWWMap[K, V]) unmarshalKind(b []byte, kind kind) error {
@@ -281,7 +282,7 @@ func (m *LWWMap[K, V]) unmarshalKind(b []byte, kind kind) error {
 		key, f, err := receive[K](raw)
 		s := readStamped[V](&in)
 		if last != nil && bytes.Equal(raw, last) {
-			in.Fail("a key twice")
+			in.Fail("duplicate key")
 		}
 		last = raw
 		if in.Err() == nil && err == nil {
@@ -317,16 +318,16 @@ func (m *LWWMap[K, V]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(m) }
 // LWWSet is a set in which the last add or remove of each element wins (Shapiro et al., 2011, §3.3.3). It is an LWWMap
 // without values.
 //
-// The zero value is an empty set, ready to use. An assigned copy is the same set: use Clone to copy.
-// Several goroutines may read it at once, but a change excludes all other access.
+// The zero value is an empty set, ready to use. Call Clone to copy it.
+// Concurrent reads are safe, but a write needs exclusive access.
 type LWWSet[E comparable] struct{ m LWWMap[E, struct{}] }
 
-// Add adds e at a time and returns the delta. The delta is empty if a later operation on e is known.
+// Add adds e with the given timestamp and returns the delta. The delta is empty if a later operation on e is known.
 func (s *LWWSet[E]) Add(at clock.Timestamp, e E) (delta LWWSet[E]) {
 	return LWWSet[E]{s.m.Put(at, e, struct{}{})}
 }
 
-// Remove removes e at a time and returns the delta. The delta is empty if a later operation on e is known.
+// Remove removes e with the given timestamp and returns the delta. The delta is empty if a later operation on e is known.
 func (s *LWWSet[E]) Remove(at clock.Timestamp, e E) (delta LWWSet[E]) {
 	return LWWSet[E]{s.m.Delete(at, e)}
 }
@@ -351,7 +352,7 @@ func (s LWWSet[E]) All() iter.Seq[E] {
 	}
 }
 
-// Merge merges another replica's state or delta into s. It leaves o as it is and shares no memory with it.
+// Merge merges another replica's state or delta into s. It leaves o unchanged and shares no memory with it.
 func (s *LWWSet[E]) Merge(o LWWSet[E]) { s.m.Merge(o.m) }
 
 // Stable collects the removes that frontier covers, and returns their number; see LWWMap.Stable.
@@ -370,8 +371,8 @@ func (s LWWSet[E]) AppendBinary(b []byte) ([]byte, error) { return s.m.appendKin
 // MarshalBinary returns the encoding of s.
 func (s LWWSet[E]) MarshalBinary() ([]byte, error) { return s.AppendBinary(nil) }
 
-// UnmarshalBinary sets s from an encoding. It returns an error for malformed bytes and leaves s as it was. A newer
-// format gives a *coterie.FormatError.
+// UnmarshalBinary sets s from an encoding. It returns an error for malformed bytes and leaves s unchanged. For a newer
+// format it returns a *coterie.FormatError.
 func (s *LWWSet[E]) UnmarshalBinary(b []byte) error { return s.m.unmarshalKind(b, kindLWWSet) }
 
 // MarshalJSON returns the elements as an array.

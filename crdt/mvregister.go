@@ -14,9 +14,8 @@ import (
 // seen (Shapiro et al., 2011, §3.2.2; Almeida, Shoker and Baquero, 2018, §7.3). Use it if the application resolves
 // conflicts itself.
 //
-// The zero value holds no value, ready to use. An assigned copy is the same register, as with a Go map. Clone makes a
-// separate copy, except of memory inside the values. Several goroutines may read it at once, but a change excludes all
-// other access.
+// The zero value holds no value, ready to use. Call Clone to copy it. Concurrent reads are safe, but a write needs
+// exclusive access.
 type MVRegister[T any] struct{ s *kernel[T] }
 
 func (s *MVRegister[T]) init() *kernel[T] {
@@ -91,7 +90,7 @@ func (s MVRegister[T]) Clone() (c MVRegister[T]) {
 	return c
 }
 
-// Context returns the events that the register has seen, as a copy.
+// Context returns a copy of the events that the register has seen.
 func (s MVRegister[T]) Context() clock.DotSet {
 	if s.s == nil {
 		return clock.DotSet{}
@@ -112,8 +111,8 @@ func (s MVRegister[T]) AppendBinary(b []byte) ([]byte, error) {
 // MarshalBinary returns the encoding of s.
 func (s MVRegister[T]) MarshalBinary() ([]byte, error) { return s.AppendBinary(nil) }
 
-// UnmarshalBinary sets s from an encoding. It returns an error for malformed bytes and leaves s as it was. A newer
-// format gives a *coterie.FormatError.
+// UnmarshalBinary sets s from an encoding. It returns an error for malformed bytes and leaves s unchanged. For a newer
+// format it returns a *coterie.FormatError.
 func (s *MVRegister[T]) UnmarshalBinary(b []byte) error {
 	k, err := readKernel(b, kindMVRegister, receive[T])
 	if err != nil {

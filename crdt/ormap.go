@@ -16,8 +16,8 @@ import (
 // its replica has seen. Concurrent operations under the key survive (reset-remove; Almeida, Shoker and Baquero, 2018,
 // §7.4.2). All values share the causal context of the map, so a removed key leaves no tombstone.
 //
-// The zero value is an empty map, ready to use. An assigned copy is the same map, as with a Go map: use Clone to copy.
-// Several goroutines may read it at once, but a change excludes all other access.
+// The zero value is an empty map, ready to use. Call Clone to copy it.
+// Concurrent reads are safe, but a write needs exclusive access.
 type ORMap[K comparable, V Causal[V]] struct{ s *ormap[K, V] }
 
 // ormap stores each live dot twice. The kernel has it with its key, to find the dots that a delta removes. The key's
@@ -36,18 +36,25 @@ func (m *ORMap[K, V]) init() *ormap[K, V] {
 	return m.s
 }
 
-// Update changes the value of a key by the function change, and returns the map's delta. If the key is missing, the value is
-// empty. The function may make any number of changes, and must not change the map itself:
+// Update calls change with the value of a key, and returns the map's delta. If the key is missing, the value is empty.
+// The callback may make any number of changes through its pointer, and must not change the map itself:
 //
-//	m.Update("k", func(v *crdt.ORSet[string]) crdt.ORSet[string] { v.Add(id, "x"); v.Add(id, "y"); return *v })
+//	delta := m.Update("k", func(v *crdt.ORSet[string]) crdt.ORSet[string] { v.Add(id, "x"); v.Add(id, "y"); return *v })
 //
-// The map gathers the delta itself, and ignores the result of the function. The function may assign a changed Clone of the
-// value, a changed copy from Get, or the zero value. To take over the value of another key, or an unrelated value, add its
-// elements: operations have numbers, and all replicas of a map must use one number for one operation under one key. Update panics
-// if this replica already uses a number of an assigned or merged value for something else.
+// Update ignores the callback's result. It records the changes to *v and builds the delta from them. Returning another
+// value does not store that value.
 //
-// A key exists while its value has data; an empty set and a disabled EWFlag have none. A record stays until Remove. A map of
-// records, and a map inside a record, follow the rules of [Record.Edit]. See [Edit].
+// To replace the contents, call [ORSet.Clear] and then add the new elements. Other types have [MVRegister.Clear],
+// [CausalCounter.Reset], Disable or Remove. Do not assign the zero value to *v and then add to it. That restarts the
+// replica's operation numbers at 1, so it works for the replica's first write to the map and panics later.
+//
+// The callback may assign a modified Clone of the value, a modified copy from Get, or a zero value that stays empty. To
+// copy the value of another key, or an unrelated value, add its elements. Each operation number identifies one
+// operation under one key. Update panics if an assigned or merged value has a number that this replica already uses for
+// another operation.
+//
+// A key exists while its value has data; an empty set and a disabled EWFlag have none. A record stays until Remove. A
+// map of records, and a map inside a record, follow the rules of [Record.Edit], which forbid assignment. See [Edit].
 func (m *ORMap[K, V]) Update(key K, change func(value *V) (delta V)) (delta ORMap[K, V]) {
 	key = normal(key)
 	s := m.init()
@@ -83,7 +90,7 @@ func (m *ORMap[K, V]) Remove(key K) (delta ORMap[K, V]) {
 	return delta
 }
 
-// Merge merges another replica's state or delta into m. It leaves o as it is and shares no memory with it, except
+// Merge merges another replica's state or delta into m. It leaves o unchanged and shares no memory with it, except
 // memory inside the values.
 func (m *ORMap[K, V]) Merge(o ORMap[K, V]) {
 	if o.s == nil || o.s == m.s {
@@ -114,9 +121,11 @@ func (s *ormap[K, V]) tidy(key K) {
 	}
 }
 
-// Get returns a copy of the value of a key. To change the map, use Update: changes of the copy do not affect it.
-// The copy can be encoded, but it does not know the removed elements. So replicas must merge whole maps.
-// Before you merge a changed copy with other values, make sure that the id of the change is new to them, or is in the copy already.
+// Get returns a copy of the value of a key. Changing the copy does not affect the map; use Update for that.
+//
+// The copy can be encoded, but it has no record of removed elements, so replicas must merge whole maps. If you change a
+// copy and merge it with other values, choose the replica id with care. It must be new to those values, or already
+// occur in the copy.
 func (m ORMap[K, V]) Get(key K) (value V, found bool) {
 	if m.s == nil {
 		return value, false
@@ -174,9 +183,8 @@ func (m ORMap[K, V]) All() iter.Seq2[K, V] {
 // Stable drops the data that its values keep to handle concurrent events that can no longer arrive, as RWSet.Stable
 // does. It returns the number of dropped items.
 //
-// A key that has only tombstones goes with them; for records see [Record].
-// If such an element is added again, a replica that still has its tombstone
-// shows the element only after it has merged a state or Diff.
+// A key that has only tombstones is removed with them; for records see [Record]. If a collected element is added again,
+// a replica that still has its tombstone shows it only after merging a state or Diff.
 func (m ORMap[K, V]) Stable(frontier clock.Vector) int {
 	if m.s == nil {
 		return 0
@@ -212,7 +220,7 @@ func (m ORMap[K, V]) Clone() (c ORMap[K, V]) {
 	return c
 }
 
-// Context returns the events that the map has seen, as a copy.
+// Context returns a copy of the events that the map has seen.
 func (m ORMap[K, V]) Context() clock.DotSet {
 	if m.s == nil {
 		return clock.DotSet{}
@@ -252,8 +260,8 @@ func (m ORMap[K, V]) appendEntry(b []byte, key K, d clock.Dot) ([]byte, error) {
 // MarshalBinary returns the encoding of m.
 func (m ORMap[K, V]) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil) }
 
-// UnmarshalBinary sets m from an encoding. It returns an error for malformed bytes and leaves m as it was. A newer
-// format gives a *coterie.FormatError.
+// UnmarshalBinary sets m from an encoding. It returns an error for malformed bytes and leaves m unchanged. For a newer
+// format it returns a *coterie.FormatError.
 func (m *ORMap[K, V]) UnmarshalBinary(b []byte) error {
 	if m.nesting().record != nil {
 		return readDocument(b, m)
@@ -274,7 +282,7 @@ func (m *ORMap[K, V]) UnmarshalBinary(b []byte) error {
 	return nil
 }
 
-// MarshalJSON returns an object of the keys and values, for people: it omits the data that a merge needs. Keys other
+// MarshalJSON returns an object of the keys and values, for display: it omits the data that a merge needs. Keys other
 // than strings are written as a string that contains their JSON.
 func (m ORMap[K, V]) MarshalJSON() ([]byte, error) {
 	if m.s == nil {

@@ -16,8 +16,8 @@ import (
 //
 // Adding, removing, and merging a delta take O(log n). A merge of two full states is one pass over both.
 //
-// The zero value is an empty set, ready to use. An assigned copy is the same set, as with a Go map: use Clone to
-// copy. Several goroutines may read it at once, but a change excludes all other access.
+// The zero value is an empty set, ready to use. Call Clone to copy it. Concurrent reads are safe, but a write needs
+// exclusive access.
 type ORSet[E comparable] struct{ s *orset[E] }
 
 type orset[E comparable] = keyed[E, member[E]]
@@ -94,7 +94,7 @@ func (s *ORSet[E]) Clear() (delta ORSet[E]) {
 	return delta
 }
 
-// Merge merges another replica's state or delta into s. It leaves o as it is and shares no memory with it.
+// Merge merges another replica's state or delta into s. It leaves o unchanged and shares no memory with it.
 func (s *ORSet[E]) Merge(o ORSet[E]) {
 	if o.s != nil && o.s != s.s {
 		set := s.init()
@@ -147,7 +147,7 @@ func (s ORSet[E]) Clone() (c ORSet[E]) {
 	return c
 }
 
-// Context returns the events that the set has seen, as a copy.
+// Context returns a copy of the events that the set has seen.
 func (s ORSet[E]) Context() clock.DotSet {
 	if s.s == nil {
 		return clock.DotSet{}
@@ -162,8 +162,8 @@ func (s ORSet[E]) AppendBinary(b []byte) ([]byte, error) { return s.appendKind(b
 // MarshalBinary returns the encoding of s.
 func (s ORSet[E]) MarshalBinary() ([]byte, error) { return s.AppendBinary(nil) }
 
-// UnmarshalBinary sets s from an encoding. It returns an error for malformed bytes and leaves s as it was. A newer
-// format gives a *coterie.FormatError.
+// UnmarshalBinary sets s from an encoding. It returns an error for malformed bytes and leaves s unchanged. For a newer
+// format it returns a *coterie.FormatError.
 func (s *ORSet[E]) UnmarshalBinary(b []byte) error { return s.unmarshalKind(b, kindORSet) }
 
 func (s ORSet[E]) appendKind(b []byte, kind kind) ([]byte, error) {
@@ -181,7 +181,7 @@ func (s *ORSet[E]) unmarshalKind(b []byte, kind kind) error {
 	return nil
 }
 
-// MarshalJSON returns the elements as an array, for people: it omits the data that a merge needs.
+// MarshalJSON returns the elements as an array, for display: it omits the data that a merge needs.
 func (s ORSet[E]) MarshalJSON() ([]byte, error) { return jsonArray(s.All()) }
 
 // UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.

@@ -15,7 +15,7 @@ const (
 // markPresent follows an Update that has changed a record in a map.
 //
 // A removal names no replica, so an edit that only removes cannot make a dot. It could derive one from a removed dot. But that
-// mark would undo a concurrent Remove, and leave a gap in the context for ever.
+// mark would undo a concurrent Remove, and leave a gap in the context forever.
 func (s *record) markPresent() {
 	if e := s.edit; s.marks == 0 && !e.newest.IsZero() {
 		s.addMark(e.next(e.newest.Node))

@@ -15,18 +15,18 @@ import (
 // The tag `crdt:"name"` gives a field its name in encodings; the default is its name in Go. If T is not valid, the first
 // use panics with the text of [CheckRecord].
 //
-// In an ORMap, replicas that create one key at once get one record with the edits of all. A removed record keeps the edits
-// that its remover had not seen; see [CausalCounter] for the extent of a counter's edit. The first edit that adds data creates
-// the key. The key then stays until Remove, also if all fields become empty. A record that has survived a concurrent Remove, or
-// that release 3 has created, stays only while it has data. Its next edit that adds data makes it stay again.
+// In an ORMap, replicas that create the same key concurrently get one record with all their edits. A removed record
+// keeps the edits that the removing replica had not seen; see [CausalCounter] for counters. The first edit that adds
+// data creates the key. The key then stays until Remove, even if all fields become empty. A record that has survived a
+// concurrent Remove stays only while it has data, until another edit adds data.
 //
 // Versions of a program may add, drop and reorder fields. A replica stores, forwards and removes the fields that its struct
-// lacks. A name must keep its type for ever, including the types of keys and elements: see [ErrFieldType]. Only the struct in an
-// [MVRegister] may gain fields. A map of records cannot read the encoding of a map of maps: copy such data with Edit, at one
-// replica.
+// lacks. A name must keep its type forever, including the types of keys and elements: see [ErrFieldType]. Only the
+// struct in an [MVRegister] may gain fields. A map of records cannot read the encoding of a map of maps: copy such data
+// with Edit, at one replica.
 //
-// The zero value has empty fields, ready to use. An assigned copy is the same record: use Clone to copy. Several goroutines
-// may read it at once, but a change excludes all other access.
+// The zero value has empty fields, ready to use. Call Clone to copy it. Concurrent reads are safe, but a write needs
+// exclusive access.
 type Record[T any] struct{ s *record }
 
 // record stores each live dot twice, as ormap does: in its field, and in the kernel with the index of that field. The
@@ -49,8 +49,8 @@ func Edit[T any](change func(fields *T)) func(*Record[T]) Record[T] {
 //
 // Only the outermost Edit or Update returns the delta. Ignore the results of all calls inside it: they may be empty.
 //
-// Edit panics if the function assigns to a field, or merges another value into a field. After any panic the earlier
-// changes stay, as if their delta was lost.
+// Edit panics if the function assigns to a field, or merges another value into a field. To empty a field, call a method
+// such as [ORSet.Clear]. After any panic the earlier changes stay, as if their delta was lost.
 func (r *Record[T]) Edit(change func(fields *T)) (delta Record[T]) {
 	r.s = r.state()
 	var fields T
@@ -87,7 +87,7 @@ func (s *record) gather(fields reflect.Value, change func()) *edit {
 	change()
 	for i, v := range lent {
 		if fields.Field(i).Interface() != v {
-			panic(fmt.Sprintf("crdt: the function of Edit has replaced field %q; change the field through its methods", s.schema.fields[i].name))
+			panic(fmt.Sprintf("crdt: the Edit callback replaced field %q; call its methods instead, such as Clear to empty it", s.schema.fields[i].name))
 		}
 	}
 	return e
@@ -150,7 +150,7 @@ func (s *record) discardIn(i int, d clock.Dot) {
 }
 
 // Stable collects the tombstones of the fields, as [RWSet.Stable] does, and returns their number. Tombstones in a field
-// that T lacks go with the next state or Diff of a replica that has collected them.
+// that T lacks are removed by the next state or Diff of a replica that has collected them.
 func (r Record[T]) Stable(frontier clock.Vector) int {
 	r.s = r.state()
 	return r.collect(stable{frontier, r.s.seen.Vector()}, func(clock.Dot) {})
@@ -176,7 +176,7 @@ func (s *record) copyFrom(o *record) {
 	}
 }
 
-// Context returns the events that the record has seen, as a copy.
+// Context returns a copy of the events that the record has seen.
 func (r Record[T]) Context() clock.DotSet { return r.state().seen.Clone() }
 
 // AppendDigest appends a digest of r, for another replica's Diff.
@@ -196,11 +196,11 @@ func (r Record[T]) AppendBinary(b []byte) ([]byte, error) {
 // MarshalBinary returns the encoding of r.
 func (r Record[T]) MarshalBinary() ([]byte, error) { return r.AppendBinary(nil) }
 
-// UnmarshalBinary sets r from an encoding. After an error r is as it was. Errors: [ErrFieldType], a *coterie.FormatError
+// UnmarshalBinary sets r from an encoding. After an error r is unchanged. Errors: [ErrFieldType], a *coterie.FormatError
 // for a newer format, and an error for malformed bytes.
 func (r *Record[T]) UnmarshalBinary(b []byte) error { return readDocument(b, r) }
 
-// MarshalJSON returns an object with the fields of T, for people: it omits the data that a merge needs. It also omits
+// MarshalJSON returns an object with the fields of T, for display: it omits the data that a merge needs. It also omits
 // nested records without data, because a type may contain itself.
 func (r Record[T]) MarshalJSON() ([]byte, error) { return r.state().marshalJSON() }
 

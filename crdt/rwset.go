@@ -16,8 +16,8 @@ import (
 // the tombstones. The set remembers a collected element a little longer. If the element is added again, this tells the
 // replicas that still have the tombstone that the add came later.
 //
-// The zero value is an empty set, ready to use. An assigned copy is the same set, as with a Go map: use Clone to copy.
-// Several goroutines may read it at once, but a change excludes all other access.
+// The zero value is an empty set, ready to use. Call Clone to copy it.
+// Concurrent reads are safe, but a write needs exclusive access.
 type RWSet[E comparable] struct{ s *rwset[E] }
 
 type rwset[E comparable] struct {
@@ -158,7 +158,7 @@ func (s RWSet[E]) superfluous(refs []ref, frontier clock.Vector) (drop []ref) {
 	return drop
 }
 
-// Merge merges another replica's state or delta into s. It leaves o as it is and shares no memory with it.
+// Merge merges another replica's state or delta into s. It leaves o unchanged and shares no memory with it.
 func (s *RWSet[E]) Merge(o RWSet[E]) {
 	if o.s != nil && o.s != s.s {
 		set := s.init()
@@ -213,7 +213,7 @@ func (s RWSet[E]) Clone() (c RWSet[E]) {
 	return c
 }
 
-// Context returns the events that the set has seen, as a copy.
+// Context returns a copy of the events that the set has seen.
 func (s RWSet[E]) Context() clock.DotSet {
 	if s.s == nil {
 		return clock.DotSet{}
@@ -228,8 +228,8 @@ func (s RWSet[E]) AppendBinary(b []byte) ([]byte, error) { return s.appendKind(b
 // MarshalBinary returns the encoding of s.
 func (s RWSet[E]) MarshalBinary() ([]byte, error) { return s.AppendBinary(nil) }
 
-// UnmarshalBinary sets s from an encoding. It returns an error for malformed bytes and leaves s as it was. A newer
-// format gives a *coterie.FormatError.
+// UnmarshalBinary sets s from an encoding. It returns an error for malformed bytes and leaves s unchanged. For a newer
+// format it returns a *coterie.FormatError.
 func (s *RWSet[E]) UnmarshalBinary(b []byte) error { return s.unmarshalKind(b, kindRWSet) }
 
 func (s RWSet[E]) appendKind(b []byte, kind kind) ([]byte, error) {
@@ -247,7 +247,7 @@ func (s *RWSet[E]) unmarshalKind(b []byte, kind kind) error {
 	return nil
 }
 
-// MarshalJSON returns the elements as an array, for people: it omits the data that a merge needs.
+// MarshalJSON returns the elements as an array, for display: it omits the data that a merge needs.
 func (s RWSet[E]) MarshalJSON() ([]byte, error) { return jsonArray(s.All()) }
 
 // UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.

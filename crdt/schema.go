@@ -20,14 +20,19 @@ import (
 )
 
 // ErrFieldType is returned, with the name of the field, when an encoding has a field of a [Record] with another type.
-// Replicas refuse each other's states while such a field has data. To recover, clear the field with the program that wrote
+// Replicas reject each other's states while such a field has data. To recover, clear the field with the program that wrote
 // it. Then give the field a new name in all programs, because journals still hold the old writes.
 //
-// The check cannot tell two element types apart if both have their own encoding methods. The struct of an
-// [MVRegister] may gain or lose fields, but not both at once. So the check judges each value of such a register. It refuses a
-// value that does not decode. It also refuses a value that has an unknown field and lacks a known one, unless that field has
-// omitempty. If such a field is renamed and nothing else changes, its values are refused too. With further changes the check
-// takes the new name for a new field: replicas keep its bytes, and the old field reads as empty.
+// The check cannot distinguish two element types that both have their own encoding methods.
+//
+// The struct in an [MVRegister] may gain or lose fields, but not both at once. The check therefore examines each value
+// of such a register, and rejects these:
+//   - a value that does not decode
+//   - a value that has an unknown field and lacks a known field, unless the missing field has omitempty
+//   - a value with a renamed omitempty field, if nothing else has changed
+//
+// If the struct has other changes too, a renamed omitempty field is treated as a new field. Replicas keep its bytes,
+// and the old field reads as empty.
 var ErrFieldType = errors.New("written with another type; give the changed field a new name")
 
 // CheckRecord returns an error if T, or a record inside T, is not valid for a [Record]. T must be a struct whose fields are
@@ -106,7 +111,7 @@ func readSchema(t reflect.Type, checked map[reflect.Type]bool) (*schema, error) 
 		var fault string
 		switch first, twice := s.byName[name]; {
 		case !causal || declared.Type.PkgPath() != reflect.TypeFor[schema]().PkgPath(): // pointers and wrappers have the methods too
-			fault = fmt.Sprintf("has type %v, which is no crdt.Causal", declared.Type)
+			fault = fmt.Sprintf("has type %v, which is not a crdt.Causal", declared.Type)
 		case !declared.IsExported():
 			fault = "is not exported"
 		case declared.Tag.Get("crdt") == "" && strings.Contains(string(declared.Tag), "crdt:"):

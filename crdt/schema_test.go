@@ -37,7 +37,7 @@ func TestInvalidStructPanicsAndNamesTheField(t *testing.T) {
 		A crdt.EWFlag `crdt:""`
 	}](t, "field A has the malformed tag")
 	refused[*Item](t, "is not a struct")
-	refused[priced[int]](t, "field Price has type int, which is no crdt.Causal")
+	refused[priced[int]](t, "field Price has type int, which is not a crdt.Causal")
 	refused[priced[any]](t, "field Price has type")
 	refused[priced[crdt.List[int]]](t, "field Price has type")
 	refused[priced[*crdt.EWFlag]](t, "field Price has type")
@@ -174,4 +174,29 @@ func TestMalformedDotsOfADocument(t *testing.T) {
 		require.ErrorIs(t, err, wire.ErrMalformed)
 		require.ErrorContains(t, err, want)
 	}
+}
+
+func TestRenamedFieldCollapsesTheElementsOfASet(t *testing.T) {
+	type before struct{ Name string }
+	type renamed struct{ Title string }
+	type tagged struct {
+		Title string `json:"Name"`
+	}
+	var old, delta crdt.ORSet[before]
+	old.Add("a", before{"milk"})
+	old.Add("a", before{"tea"})
+
+	var kept crdt.ORSet[tagged]
+	require.NoError(t, kept.UnmarshalBinary(bytesOf(t, old)))
+	require.ElementsMatch(t, []tagged{{"milk"}, {"tea"}}, slices.Collect(kept.All()))
+
+	var collapsed crdt.ORSet[renamed]
+	require.NoError(t, collapsed.UnmarshalBinary(bytesOf(t, old)))
+	require.Equal(t, []renamed{{}}, slices.Collect(collapsed.All()))
+	require.NoError(t, delta.UnmarshalBinary(bytesOf(t, collapsed.Remove(renamed{}))))
+	old.Merge(delta)
+	require.Zero(t, old.Len())
+
+	record := price(func(s *crdt.ORSet[before]) { s.Add("a", before{"milk"}) })
+	require.ErrorIs(t, price(func(*crdt.ORSet[renamed]) {}).UnmarshalBinary(bytesOf(t, record)), crdt.ErrFieldType)
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/coterie-go/coterie/clock"
 )
 
-// loan is one call of the function of Update, in a map outside a document.
+// loan is one call of the Update callback, in a map outside a document.
 //
 // The map lends its context to the value. So the value is a whole CRDT for the user's function, which may merge, clone and
 // replace it. The map watches the dots that change meanwhile. It cannot take the function's result as the delta: the whole
@@ -20,13 +20,14 @@ type loan struct {
 }
 
 // Peers know another operation by such a value's dot, so they would never take the new operation.
-const valueFromElsewhere = "crdt: the function of Update has assigned or merged a value from elsewhere; add its elements instead"
+const valueFromElsewhere = "crdt: the Update callback assigned or merged a value whose operation numbers are already in use; " +
+	"call Clear instead of assigning the zero value, and add elements instead of copying another value"
 
 func (k *kernel[P]) setLoan(l *loan) { k.loan = l }
 
 func (k *kernel[P]) clonedDuring(l *loan) bool { return k.origin == l }
 
-// checkMerge panics if the map has used a live dot of from for another operation. A dot belongs to one key for ever.
+// checkMerge panics if the map has used a live dot of from for another operation. A dot belongs to one key forever.
 func (l *loan) checkMerge(lent, from store, seen clock.DotSet) {
 	l.foreign = true
 	key := *from.core().copiedKey()

@@ -171,3 +171,34 @@ func TestTotalOfRecordsIsTheSumOfTheirValues(t *testing.T) {
 	}
 	require.EqualValues(t, 5, total)
 }
+
+func TestUpdateDoesNotStoreTheCallbacksResult(t *testing.T) {
+	m, peer := twoCarts(), twoCarts()
+	peer.Merge(m.Update("ann", func(*cart) cart { return new(cart).Add("b", "eggs") }))
+	require.Equal(t, bytesOf(t, twoCarts()), bytesOf(t, m))
+	require.Equal(t, bytesOf(t, twoCarts()), bytesOf(t, peer))
+}
+
+func TestPanicAfterAssigningTheZeroValueNamesClear(t *testing.T) {
+	panicOf := func(f func()) (value any) {
+		defer func() { value = recover() }()
+		f()
+		return nil
+	}
+	var m crdt.ORMap[string, cart]
+	replace := func(item string) {
+		m.Update("ann", func(c *cart) cart { *c = cart{}; return c.Add("a", item) })
+	}
+	replace("milk")
+	require.Contains(t, panicOf(func() { replace("tea") }), "Clear")
+
+	m.Update("ann", func(c *cart) cart { c.Clear(); return c.Add("a", "tea") })
+	require.JSONEq(t, `{"ann":["tea"]}`, m.String())
+	m.Update("ann", func(c *cart) cart { *c = cart{}; return *c })
+	require.Zero(t, m.Len(), "a zero value that stays empty is allowed")
+
+	require.Contains(t, panicOf(func() { price(func(c *cart) { *c = cart{} }) }), "Clear", "a field of a record")
+	require.Contains(t, panicOf(func() {
+		price(func(m *crdt.ORMap[string, cart]) { m.Update("ann", func(c *cart) cart { *c = cart{}; return *c }) })
+	}), "Clear", "a map in a record")
+}
