@@ -16,21 +16,33 @@ import (
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
-// ErrEvicted is returned by Update after the other nodes have evicted this node. The delta was not accepted. Begin
-// again under a new id, from the state in the Evicted event.
+// ErrEvicted is returned by Update after the other nodes have evicted this node. The delta was not accepted. Restart
+// the node under a new id, from the state in the Evicted event.
 var ErrEvicted = errors.New("gossip: evicted")
 
-// ErrOutdated is returned by Update, and by Node.Err, after other nodes have shown changes of this node that its
-// journal lacks. This means that the journal is an older copy, for example from a backup. New changes would get the
-// names of lost ones. Begin again under a new id, with an empty journal and state, and evict the old id.
-var ErrOutdated = errors.New("gossip: the journal is older than what the node has done")
+// ErrOutdated is returned by Update and Node.Err when peers have changes from this node that its journal lacks. The
+// journal is stale, for example restored from a backup, so new changes would reuse the numbers of lost changes. Restart
+// the node under a new id, with an empty journal and state, and evict the old id.
+//
+// Nodes remember each other's journals. They ignore a node with an empty or stale journal until all its peers have told
+// it how many of its changes they have. Then one of two things happens:
+//   - The journal has all changes that this node has made. The node catches up. It may change the state at once, and no
+//     change is lost, even if it depends on data that the peers have garbage-collected.
+//   - The journal lacks some of them. The node stops with ErrOutdated. Its changes since the start have reached no
+//     peer.
+//
+// Peers detect a stale journal only if they have seen a later start of the node. They miss a copy from the node's last
+// run, such as a volume snapshot. A Core without a Node does not have this check. In these cases the node compares only
+// the number of its changes. If it has made as many new changes as it lost, the states silently diverge.
+var ErrOutdated = errors.New("gossip: journal is stale: peers have changes from this node that it lacks")
 
-// Config configures a node. ID and State are required, Transport and Journal by Start, Seed by NewCore.
+// Config configures a node. ID and State are required. Start also requires Transport and Journal, and NewCore requires
+// Seed.
 type Config struct {
 	ID    coterie.NodeID
-	Peers []coterie.NodeID // the other nodes, all of them; Join adds more
+	Peers []coterie.NodeID // all other nodes; Join adds more
 	State Replicated       // the replicated value: State(&set) for a type of package crdt, or a *text.Text
-	Seed  uint64           // random seed and name of the incarnation: different in each; Start draws one for 0
+	Seed  uint64           // the random seed and incarnation id, different on each start; if 0, Start picks one at random
 	// Resend is the time to wait for an acknowledgement before sending again; default 200 ms. While a peer is silent,
 	// the time doubles, up to 32 times as long.
 	Resend time.Duration
@@ -79,18 +91,18 @@ func (cfg Config) withDefaults() (Config, error) {
 	return cfg, nil
 }
 
-// Merged is the event after a delta or state of another node was merged.
+// Merged is the event emitted after a delta or state from another node was merged.
 type Merged struct{ From coterie.NodeID }
 
-// Evicted is the event after the group has evicted this node. State is the full state of the node that reported the
+// Evicted is the event emitted after the group has evicted this node. State is the full state of the node that reported the
 // eviction.
 type Evicted struct {
 	By    coterie.NodeID
 	State []byte
 }
 
-// Outdated is the event before a node stops with ErrOutdated. The node By knows Known changes of this node, but this
-// node itself knows only Own.
+// Outdated is the event emitted before a node stops with ErrOutdated. Peer By has seen Known changes from this node,
+// but the node itself has only Own.
 type Outdated struct {
 	By         coterie.NodeID
 	Known, Own uint64
@@ -101,23 +113,23 @@ type Metrics struct {
 	Updates     uint64 `help:"Changes that were made at this node."`
 	DeltasSent  uint64 `help:"Deltas in sent messages, repeated deltas included."`
 	DeltasTaken uint64 `help:"Deltas of other nodes that were merged."`
-	Duplicates  uint64 `help:"Deltas that came again."`
+	Duplicates  uint64 `help:"Duplicate deltas that were received."`
 	Gaps        uint64 `help:"Messages that build on missing or collected changes."`
 	StatesSent  uint64 `help:"States or differences that were sent to peers too far behind for deltas."`
 	Digests     uint64 `help:"Digests that were sent."`
-	Diffs       uint64 `help:"Received digests of nodes that lacked something."`
-	DiffBytes   uint64 `help:"Bytes that were sent to nodes whose digest showed a lack."`
-	Refused     uint64 `help:"Messages of evicted nodes."`
-	Collected   uint64 `help:"Items that causal stability made unnecessary."`
+	Diffs       uint64 `help:"Received digests that showed missing changes at the sender."`
+	DiffBytes   uint64 `help:"Bytes that were sent to nodes whose digest showed missing changes."`
+	Refused     uint64 `help:"Rejected messages from evicted nodes."`
+	Collected   uint64 `help:"Causally stable items that were garbage-collected."`
 	Unacked     uint64 `metric:"gauge" help:"Deltas that some peer has not acknowledged. It is 0 when all peers have all changes of this node."`
 	Agreed      int    `help:"Peers whose latest digest equals the digest of this node. After convergence these are all peers."`
-	Disagreeing int    `help:"Peers with other members than this node, or with an older version. Nothing is collected meanwhile."`
+	Disagreeing int    `help:"Peers with a different member list or an older version. They pause garbage collection."`
 }
 
 // Core replicates one state. Invariant: a change is saved before it is sent to a peer.
 //
-// It is a coterie.Core, for transport/sim and for your own hosts. Start runs one for you. It is not safe for concurrent
-// use.
+// It is a coterie.Core, for transport/sim and for your own hosts. Start runs one for you. Once a member has run as a
+// Node, do not run it as a bare Core: its peers would not recognise it. It is not safe for concurrent use.
 type Core struct {
 	coterie.Outbox
 	cfg       Config
@@ -160,7 +172,7 @@ type peer struct {
 	wanted  time.Time // when this node last asked for its whole state
 }
 
-// NewCore returns a Core that has not started. The error names the wrong field of Config.
+// NewCore returns a Core that has not started. The error names the invalid Config field.
 func NewCore(cfg Config) (*Core, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -184,7 +196,7 @@ func NewCore(cfg Config) (*Core, error) {
 }
 
 // Update replicates a change that the application has just made to the state. The argument delta is its encoding;
-// nobody may change it afterwards.
+// the caller must not modify it afterwards.
 func (c *Core) Update(now time.Time, delta []byte) error {
 	if c.failed != nil {
 		return c.failed

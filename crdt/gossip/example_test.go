@@ -68,3 +68,31 @@ func ExampleNode_Update_text() {
 	// text: out of range: insertion at 99 of 5
 	// hello
 }
+
+// One node of a pair. Update succeeds although the peer is not running yet.
+func ExampleStart() {
+	ctx := context.Background()
+	network := transport.NewNetwork(transport.NetworkConfig{}) // in memory, shared by all nodes
+	var cart crdt.ORSet[string]
+	node, err := gossip.Start(gossip.Config{
+		ID:        "a",
+		Peers:     []coterie.NodeID{"b"}, // all other nodes; start "b" in the same way
+		State:     gossip.State(&cart),
+		Transport: network.Join("a"),
+		Journal:   new(host.MemoryJournal),
+	})
+	if err != nil {
+		panic(err)
+	}
+	defer node.Close()
+
+	err = node.Update(ctx, func() (encoding.BinaryMarshaler, error) { return cart.Add("a", "milk"), nil })
+	if err != nil {
+		panic(err)
+	}
+	err = node.View(ctx, func() { fmt.Println(cart.Contains("milk")) }) // true
+	if err != nil {
+		panic(err)
+	}
+	// Output: true
+}

@@ -26,7 +26,7 @@ const (
 // Replay restores a record.
 //
 // A truncated journal may begin with changes whose predecessors are gone. A later record with the whole state replaces
-// them. So an error in merging such a change counts only if no whole state follows. Then [Start] and [Core.Update]
+// them. So an error in merging such a change matters only if no whole state follows. Then [Start] and [Core.Update]
 // return it, and the node does nothing.
 func (c *Core) Replay(record []byte) error {
 	if len(record) == 0 {
@@ -80,7 +80,7 @@ func (c *Core) restore(record []byte) error {
 	}
 	r := wire.NewReader(record)
 	_, newer := r.Format(recordOutdated, "gossip record")
-	return cmp.Or(newer, fmt.Errorf("gossip: record of kind %d", record[0]))
+	return cmp.Or(newer, fmt.Errorf("gossip: unknown record kind %d", record[0]))
 }
 
 // reset restores the state from before the first record, if the type supports it.

@@ -11,7 +11,9 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// Evict removes a node for ever. The other nodes learn of it.
+// Evict removes a node permanently. The other nodes learn of the eviction. From then on they reject the node's messages
+// and send it the full state; see [Evicted]. To restart under a new id, the node unmarshals this state into its new
+// Config.State, or starts empty.
 func (c *Core) Evict(_ time.Time, id coterie.NodeID) {
 	if !c.stability.Evicted(id) {
 		c.evict(id)
@@ -32,8 +34,8 @@ func (c *Core) evict(id coterie.NodeID) {
 }
 
 // Join adds a node while the group runs. Call it on every node before the new node starts, and start the new node with
-// all others as its Peers. Until the nodes agree on the members, they collect nothing. It returns ErrEvicted for the id
-// of an evicted node.
+// all others as its Peers. Until the nodes agree on the members, garbage collection pauses. Join returns ErrEvicted for
+// the id of an evicted node.
 func (c *Core) Join(_ time.Time, id coterie.NodeID) error {
 	switch {
 	case c.stability.Evicted(id):

@@ -137,8 +137,8 @@ func (c *Core) sendDigest(to coterie.NodeID, kind byte) {
 	c.metrics.Digests++
 }
 
-// Step handles a message. It returns an error for a malformed message, for a sender that is no peer, and for a text
-// that cannot merge because both nodes have collected without the other.
+// Step handles a message. It returns an error for a malformed message, or if the sender is not a peer. It also fails if
+// two texts cannot merge because both nodes have garbage-collected independently.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.now = now
 	r := wire.NewReader(payload)
@@ -152,10 +152,10 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	p := c.peer(from)
 	switch {
 	case h.kind < kindDeltas || h.kind > kindWant:
-		return fmt.Errorf("gossip: message of kind %d from %s", h.kind, from)
+		return fmt.Errorf("gossip: unknown message kind %d from %s", h.kind, from)
 	case c.failed != nil:
 		return nil
-	case p == nil: // refusals too: a node that is no peer must not change the members
+	case p == nil: // refusals too: a node that is not a peer must not change the members
 		return fmt.Errorf("gossip: message from %s, which is no peer", from)
 	case h.kind == kindRefuse:
 		return c.refused(from, &r)
@@ -172,7 +172,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		return nil
 	}
 	c.hear(now, p, h)
-	comprised, err := c.handle(now, p, h, &r)
+	included, err := c.handle(now, p, h, &r)
 	if err != nil {
 		if err := c.recoverFrom(err, p, h, before); err != nil {
 			return fmt.Errorf("gossip: message from %s: %w", from, err)
@@ -182,9 +182,9 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	for _, id := range h.evicted {
 		c.Evict(now, id)
 	}
-	// The word of the peer counts if the peer has the same members. If the versions of a type do not show all changes,
-	// the word counts only after a comparison of the states.
-	if _, compared := c.cfg.State.(comparer); h.view == c.view && (comprised || !compared) {
+	// The peer's version report applies if the peer has the same members. If the versions of a type do not show all
+	// changes, the report applies only after a comparison of the states.
+	if _, compared := c.cfg.State.(comparer); h.view == c.view && (included || !compared) {
 		c.stability.AckStable(from, h.version, h.frontier)
 	}
 	return nil
@@ -198,9 +198,9 @@ func (c *Core) hear(now time.Time, p *peer, h head) {
 	p.heard, p.view = true, h.view
 }
 
-// handle handles a message of a peer. The result comprised is true if the local state now has everything in the
+// handle handles a message of a peer. The result included is true if the local state now has everything in the
 // sender's state.
-func (c *Core) handle(now time.Time, p *peer, h head, r *wire.Reader) (comprised bool, err error) {
+func (c *Core) handle(now time.Time, p *peer, h head, r *wire.Reader) (included bool, err error) {
 	switch h.kind {
 	case kindDeltas:
 		return false, c.takeDeltas(p, h, r)
@@ -320,8 +320,8 @@ func (c *Core) takeDigest(p *peer, digest []byte, answer bool) (same bool, err e
 }
 
 // makeUp sends a peer the difference to its digest. If the log has dropped deltas for the peer, the difference replaces
-// all of them. An empty difference is sent, too, because the peer counts this node's word only after a comparison. Only
-// nodes with the first version of this package cannot read an empty one.
+// all of them. An empty difference is sent, too, because the peer applies this node's version report only after a
+// comparison. Only nodes with the first version of this package cannot read an empty one.
 func (c *Core) makeUp(p *peer, digest []byte, same bool) error {
 	diff, err := c.cfg.State.AppendDiff(nil, digest)
 	if errors.Is(err, crdt.ErrBehind) { // the message is old, or the peer has missed a collection

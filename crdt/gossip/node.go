@@ -27,8 +27,8 @@ type Node struct {
 }
 
 // Start runs a node until Close. From then on the State belongs to the node: change it only through Update, and read it
-// only through View. If the Journal has records, they are merged into the State first. The error names the wrong field
-// of Config, or comes from the journal.
+// only through View. If the Journal has records, they are merged into the State first. The error names the invalid
+// Config field, or comes from the journal.
 func Start(cfg Config) (*Node, error) {
 	for cfg.Seed == 0 {
 		cfg.Seed = rand.Uint64()
@@ -37,9 +37,9 @@ func Start(cfg Config) (*Node, error) {
 	v := valid.New("gossip: Config.", err)
 	if v.Require(cfg.Transport != nil, "Transport is required") {
 		id := cfg.Transport.LocalID()
-		v.Require(id == cfg.ID, "Transport is of %q, Config.ID is %q", id, cfg.ID)
+		v.Require(id == cfg.ID, "Transport belongs to %q, but Config.ID is %q", id, cfg.ID)
 	}
-	v.Require(cfg.Journal != nil, "Journal is required: a node that forgets what it did must take a new ID")
+	v.Require(cfg.Journal != nil, "Journal is required: a node that loses its state must use a new ID")
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func Start(cfg Config) (*Node, error) {
 				close(e)
 				return
 			case Outdated:
-				log.Error("gossip: stopped: others know changes of this node that its journal lacks; begin again under a new id",
+				log.Error("gossip: stopped: peers have changes from this node that its journal lacks; restart under a new id",
 					"node", cfg.ID, "by", e.By, "known", e.Known, "own", e.Own)
 				n.outdated.Store(true)
 				n.closing.Go(func() {
@@ -68,7 +68,7 @@ func Start(cfg Config) (*Node, error) {
 					_ = n.host.Close() // its error is the journal's, which Close returns too
 				})
 			case Evicted:
-				log.Warn("gossip: evicted; begin again under a new id", "node", cfg.ID, "by", e.By)
+				log.Warn("gossip: evicted; restart under a new id", "node", cfg.ID, "by", e.By)
 			}
 			handle(event)
 		},
@@ -83,21 +83,22 @@ func Start(cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// Update runs the function change, which changes the State and returns the delta. Then it sends the delta to the peers:
+// Update calls change, which modifies the State and returns the delta. Then it sends the delta to the peers:
 //
 //	err := node.Update(ctx, func() (encoding.BinaryMarshaler, error) { return set.Add("a", "milk"), nil })
 //
-// It returns when the change is durable, and does not wait for other nodes to get it. Only just after Start it waits for the
-// peers to recognise the journal, for at most 1 s. If change makes several changes, it must return the merged
+// It returns when the change is durable, and does not wait for other nodes to get it. Right after Start, however, it
+// waits up to 1 s for the peers to recognise the journal. If change makes several changes, it must return the merged
 // deltas. A nil delta means no change. The function must not block, and must not call the Node.
 //
 // If change returns an error, or a delta with an element that cannot be encoded, Update undoes the change. To do so, it
 // loads the State again from the saved records. This is slow for a large State, so check first, then change. For a
 // text, text.Text.Rewind describes the effect on watchers and Histories.
 //
-// It returns the error of change or of the element, ErrEvicted or ErrOutdated. If ctx ends or the node is closed before
-// change runs, it returns the error of ctx or coterie.ErrClosed. If that happens later, or the journal fails, the error is
-// coterie.ErrUnknownOutcome too. It returns coterie.ErrNoQuorum while the node has met only peers of another group.
+// It returns the error of change or of the element, ErrEvicted or ErrOutdated. If ctx is done or the node is closed before
+// change runs, it returns the error of ctx or coterie.ErrClosed. If that happens later, or the journal fails, the error
+// also wraps coterie.ErrUnknownOutcome. It returns coterie.ErrNoQuorum while the node has reached only peers of another
+// group.
 func (n *Node) Update(ctx context.Context, change func() (delta encoding.BinaryMarshaler, err error)) error {
 	if err := n.host.Admit(ctx); err != nil {
 		return fmt.Errorf("gossip: %w", err)
@@ -152,7 +153,7 @@ func (n *Node) Join(ctx context.Context, id coterie.NodeID) error {
 	return errors.Join(err, failed)
 }
 
-// Evict removes a node for ever, as Core.Evict does.
+// Evict removes a node forever, as Core.Evict does.
 func (n *Node) Evict(ctx context.Context, id coterie.NodeID) error {
 	return n.host.Do(ctx, func(now time.Time, core *Core) { core.Evict(now, id) })
 }

@@ -88,7 +88,7 @@ func TestStartNamesWhatIsWrong(t *testing.T) {
 		"Config.ID":        func(c *gossip.Config) { c.ID = "" },
 		"Config.State":     func(c *gossip.Config) { c.State = nil },
 		"Config.Transport": func(c *gossip.Config) { c.Transport = nil },
-		"is of \"a\"":      func(c *gossip.Config) { c.ID = "b" },
+		"belongs to \"a\"": func(c *gossip.Config) { c.ID = "b" },
 		"Config.Journal":   func(c *gossip.Config) { c.Journal = nil },
 	} {
 		cfg := good

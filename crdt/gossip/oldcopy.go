@@ -12,9 +12,9 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// A node that runs on an old copy of its journal has forgotten its word. Its changes can depend on data that the
-// others have collected. Some nodes may still have this data and accept the changes, so the other nodes must accept
-// them too. They get the data back from the whole state of a node with the changes.
+// A node that runs on an old copy of its journal has forgotten the version that it reported. Its changes can depend on
+// data that the others have collected. Some nodes may still have this data and accept the changes, so the other nodes
+// must accept them too. They get the data back from the whole state of a node with the changes.
 
 // outdated stops the node, because a peer knows changes of this node that the node itself lacks. The record keeps it
 // stopped after a restart, when new changes could hide the loss.
@@ -59,7 +59,7 @@ func (c *Core) recoverFrom(err error, p *peer, h head, before clock.Vector) erro
 		return err
 	}
 	if !h.version.Covers(c.frontier) && !before.Covers(h.frontier) {
-		return fmt.Errorf("both nodes have collected without the other; evict one, and start it under a new id: %w", err)
+		return fmt.Errorf("both nodes have garbage-collected independently; evict one, and start it under a new id: %w", err)
 	}
 	c.metrics.Gaps++
 	// The state of a peer that lacks collected events is of no use yet. That peer catches up by anti-entropy.

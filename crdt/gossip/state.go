@@ -48,8 +48,8 @@ type value[T any] interface {
 	UnmarshalBinary(b []byte) error
 }
 
-// State makes a value of package crdt replicated. The caller may still read and change the value between the Core's
-// steps, and must pass each change's delta to Core.Update.
+// State adapts a pointer to a value of package crdt for Config.State. The caller may still read and change the value
+// between the Core's steps, and must pass each change's delta to Core.Update.
 func State[T any, P value[T]](s P) Replicated { return &state[T, P]{s} }
 
 type state[T any, P value[T]] struct{ s P }

@@ -16,7 +16,7 @@ import (
 // one such message at a time is sent to a node. A second one is dropped, and the protocol repeats it later.
 //
 // No transport tells its limit, and the limit can depend on the receiver. So the limit begins at maxMessage+maxHead, and
-// falls each time the transport refuses a message. The receiver takes parts of any size.
+// falls each time the transport rejects a message. The receiver takes parts of any size.
 //
 //	kindPart: number of the message, of the part, of all parts, the bytes
 //	kindGot:  number of the message, of the first part that is missing
@@ -143,7 +143,7 @@ func (c *Core) tickParts(now time.Time) {
 func (c *Core) takePart(from coterie.NodeID, r *wire.Reader) (whole []byte, err error) {
 	number, i, n := r.Uvarint(), r.Uvarint(), r.Uvarint()
 	if r.Err() == nil && (i >= n || n > 1<<20) {
-		r.Fail("part %d of %d", i, n)
+		r.Fail("invalid part %d of %d", i, n)
 	}
 	if err := r.Err(); err != nil {
 		return nil, err
