@@ -14,31 +14,31 @@ import (
 
 // CallConfig configures CallWith. The zero value asks all nodes at once.
 type CallConfig struct {
-	// Hedge first asks only as many nodes as a quorum needs, in the given order. It asks one more node each time this
-	// interval passes without a quorum. If a node fails, it asks the next one at once. This trades latency for fewer
-	// requests. Default 0, which asks all nodes at once.
+	// Hedge enables hedged requests. The call first asks only as many nodes as a quorum needs, in the given order. It
+	// asks one more node each time this interval passes without a quorum. If a node fails, it asks the next node at
+	// once. This trades latency for fewer requests. Default 0, which asks all nodes at once.
 	Hedge time.Duration
-	// Stragglers lets the requests in progress go on once a quorum has answered, also after the end of the call's context. The
-	// context of each request then has the values of the call's context, but shows no deadline: context.Cause says why it ended.
-	// Nodes that Hedge has not asked stay unasked. Default nil, which cancels these requests.
+	// Stragglers lets in-flight requests continue after a quorum has responded, even if the call's context is then
+	// canceled. Each request's context has the values of the call's context, but no deadline; context.Cause says why it
+	// was canceled. Nodes that Hedge has not asked yet are skipped. Default nil, which cancels the in-flight requests.
 	Stragglers *Stragglers
 }
 
-// Result is the answer of one node.
+// Result is the response of one node.
 type Result[T any] struct {
 	Value T
-	Err   error // the call of this node failed; Value is as fn returned it
+	Err   error // the node's error, if any; Value is still the value that fn returned
 }
 
-// Responses is a call to many nodes. The call is made once, when All, Wait or a function such as Newest asks for the
+// Responses is a lazy call to many nodes. The call runs once, when All, Wait or a function such as Newest reads the
 // responses. It is not safe for concurrent use.
 type Responses[T any] struct {
 	call *call[T]
 }
 
-// Call asks nodes concurrently until the nodes that answered without error form a quorum. The function fn asks one
+// Call asks nodes concurrently until the nodes that responded without error form a quorum. The function fn asks one
 // node, by a remote call or in any other way. The call ends when there is a quorum, when a quorum has become
-// impossible, or when ctx ends. Then it cancels the context of the calls in progress and waits for them, so that no
+// impossible, or when ctx is done. Then it cancels the context of the calls in progress and waits for them, so that no
 // goroutine outlives the call. Therefore fn must return soon after its ctx is done.
 //
 // If nodes is nil, it asks all nodes of the System, in their order. A node that is named twice is asked once. If a
@@ -47,7 +47,7 @@ type Responses[T any] struct {
 // A canceled call may or may not have taken effect on its node. For a write that should reach all nodes, use [CallWith]
 // and [Stragglers].
 //
-// Call itself asks no node: [Responses.Wait] and [Responses.All] do.
+// Call itself sends no request: [Responses.Wait] and [Responses.All] do.
 func Call[T any](ctx context.Context, sys System, nodes []coterie.NodeID, fn func(context.Context, coterie.NodeID) (T, error)) Responses[T] {
 	return CallWith(ctx, CallConfig{}, sys, nodes, fn)
 }
@@ -57,7 +57,7 @@ func CallWith[T any](ctx context.Context, cfg CallConfig, sys System, nodes []co
 	return Responses[T]{&call[T]{ctx: ctx, cfg: cfg, sys: sys.impl(), nodes: nodes, fn: fn}}
 }
 
-// All makes the call and yields the responses as they arrive, including failures, until a quorum has answered. The
+// All makes the call and yields the responses as they arrive, including failures, until a quorum has responded. The
 // last response completes the quorum, or shows that a quorum is impossible. Leaving the loop ends the call. Err then
 // returns the result of the call.
 func (r Responses[T]) All() iter.Seq2[coterie.NodeID, Result[T]] {
@@ -78,7 +78,7 @@ func (r Responses[T]) All() iter.Seq2[coterie.NodeID, Result[T]] {
 	}
 }
 
-// Wait makes the call and returns the values of the nodes that answered until there was a quorum. It returns the same
+// Wait makes the call and returns the values of the nodes that formed the quorum. It returns the same
 // error as Err.
 func (r Responses[T]) Wait() (map[coterie.NodeID]T, error) {
 	values := make(map[coterie.NodeID]T)
@@ -90,8 +90,9 @@ func (r Responses[T]) Wait() (map[coterie.NodeID]T, error) {
 	return values, r.Err()
 }
 
-// Err returns nil if a quorum answered, or if the loop over All was left early. Otherwise it returns a *NoQuorumError, which
-// wraps coterie.ErrNoQuorum, or an error for a wrong argument. Err does not make the call: before All or Wait it returns an error.
+// Err returns nil if a quorum responded, or if the loop over All was left early. Otherwise it returns a *NoQuorumError,
+// which wraps coterie.ErrNoQuorum, or an error for an invalid argument. Err does not make the call: before All or Wait
+// it returns an error.
 func (r Responses[T]) Err() error {
 	if r.call == nil {
 		return errNoCall
@@ -114,18 +115,18 @@ func (e NodeError) Error() string { return string(e.Node) + ": " + e.Err.Error()
 // Unwrap returns the failure.
 func (e NodeError) Unwrap() error { return e.Err }
 
-// NoQuorumError is returned when too few nodes answered. It wraps coterie.ErrNoQuorum and the errors of the nodes. If
-// the context ended the call, it also wraps the context's error.
+// NoQuorumError is returned when too few nodes responded. It wraps coterie.ErrNoQuorum and the errors of the nodes. If
+// the context canceled the call, it also wraps the context's error.
 type NoQuorumError struct {
-	Answered []coterie.NodeID // nodes that answered without error, sorted
+	Answered []coterie.NodeID // nodes that responded without error, sorted
 	Failed   []NodeError      // nodes that failed, in the order of their failures
-	Cause    error            // why the context ended; nil if it did not
+	Cause    error            // why the context is done; nil if it is not
 }
 
-// Error names the nodes that answered and the errors of the others.
+// Error names the nodes that responded and the errors of the others.
 func (e *NoQuorumError) Error() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%v: answered {%s}", coterie.ErrNoQuorum, list(e.Answered))
+	fmt.Fprintf(&b, "%v: responses from {%s}", coterie.ErrNoQuorum, list(e.Answered))
 	for _, f := range e.Failed {
 		fmt.Fprintf(&b, "; %v", f)
 	}
@@ -150,8 +151,8 @@ func (e *NoQuorumError) Unwrap() []error {
 var (
 	errNoCall    = errors.New("quorum: zero Responses")
 	errNotMade   = errors.New("quorum: no node was asked yet; call Wait or All before Err")
-	errCallTwice = errors.New("quorum: a call is made only once")
-	errExited    = errors.New("quorum: the function ended its goroutine")
+	errCallTwice = errors.New("quorum: Responses can be read only once")
+	errExited    = errors.New("quorum: the function called runtime.Goexit")
 )
 
 // call is one fan-out. The caller's goroutine owns all fields except fn.
@@ -166,8 +167,8 @@ type call[T any] struct {
 	err      error
 	asked    []coterie.NodeID // the nodes to ask, in order
 	begun    int              // how many of asked have been
-	under    Set              // nodes that were asked and have not answered
-	held     Set              // nodes that answered without error, or need not be asked
+	under    Set              // nodes that were asked and have not responded
+	held     Set              // nodes that responded without error, or need not be asked
 	failed   []NodeError
 	requests []*request  // with Stragglers: by the index in asked
 	enough   func() bool // with hedging: whether those asked so far may suffice; nil is the default
@@ -178,8 +179,8 @@ type arrival[T any] struct {
 	res  Result[T]
 }
 
-// run asks the nodes and passes their responses to each, until each returns false or all nodes have answered. Then it
-// waits for the calls in progress. When the context ends, it asks no more nodes, but the answers of the calls in
+// run asks the nodes and passes their responses to each, until each returns false or all nodes have responded. Then it
+// waits for the calls in progress. When the context is done, it asks no more nodes, but the responses of the calls in
 // progress still count.
 func (c *call[T]) run(each func(coterie.NodeID, Result[T]) bool) {
 	if c.err = c.prepare(); c.err != nil {
@@ -303,7 +304,7 @@ func (c *call[T]) prepare() error {
 		return c.sys.err
 	}
 	if c.fn == nil {
-		return errors.New("quorum: Call without a function")
+		return errors.New("quorum: Call with a nil function")
 	}
 	nodes := c.nodes
 	if nodes == nil {
@@ -314,7 +315,7 @@ func (c *call[T]) prepare() error {
 	for _, id := range nodes {
 		i := c.sys.index(id)
 		if i < 0 {
-			return fmt.Errorf("quorum: Call names node %q, of which the System does not speak", id)
+			return fmt.Errorf("quorum: node %q is not in the quorum system", id)
 		}
 		if !named.Has(i) {
 			named = named.With(i)
@@ -322,7 +323,7 @@ func (c *call[T]) prepare() error {
 		}
 	}
 	if !c.sys.root.opens(named) {
-		return fmt.Errorf("quorum: Call names nodes that are no quorum: %w", c.noQuorum())
+		return fmt.Errorf("quorum: the nodes passed to Call do not form a quorum: %w", c.noQuorum())
 	}
 	if c.ctx.Err() != nil {
 		return c.noQuorum()

@@ -186,7 +186,7 @@ func TestCallChecksItsArguments(t *testing.T) {
 		runtime.Goexit()
 		return 0, nil
 	}).Wait()
-	require.ErrorContains(t, err, "ended its goroutine")
+	require.ErrorContains(t, err, "called runtime.Goexit")
 }
 
 func TestCombinators(t *testing.T) {

@@ -25,7 +25,7 @@ func Newest[T any](r Responses[T], compare func(a, b T) int) (T, error) {
 }
 
 // MajorityValue makes the call and returns the value on which a quorum of nodes agree. If the values of the first
-// quorum differ, it waits for more answers. It returns a *NoQuorumError when no value can reach a quorum any more.
+// quorum differ, it waits for more responses. It returns a *NoQuorumError when no value can reach a quorum any more.
 func MajorityValue[T comparable](r Responses[T]) (T, error) {
 	c := r.call
 	var value T
@@ -69,10 +69,10 @@ func MajorityValue[T comparable](r Responses[T]) (T, error) {
 }
 
 // ReadRepair makes the call and returns the greatest value of the first quorum, as Newest does. Before it returns, a
-// quorum of writes must hold the value. If too few nodes are known to hold it, ReadRepair calls repair for the other
-// nodes. This guarantees that no later read returns an older value (Attiya, Bar-Noy and Dolev 1995). Without repair a
-// later read can do so (CASSANDRA-12126). The function compare must return 0 only for equal values, and repair must not
-// replace a newer value.
+// write quorum must hold the value. If too few nodes are known to hold it, ReadRepair calls repair for
+// the other nodes. This guarantees that no later read returns an older value (Attiya, Bar-Noy and Dolev 1995). Without
+// repair a later read can do so (CASSANDRA-12126). The function compare must return 0 only for equal values, and repair
+// must not replace a newer value.
 //
 // If repair fails on too many nodes, ReadRepair returns the value and a *NoQuorumError. The value was read, but later
 // reads may not find it.

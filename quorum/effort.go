@@ -16,10 +16,10 @@ type effort struct {
 	left int64
 }
 
-// patience is the effort of an analysis without a context: a few seconds.
-const patience = 1 << 33
+// defaultEffort is the effort of an analysis without a context: a few seconds.
+const defaultEffort = 1 << 33
 
-func limited() *effort { return &effort{left: patience} }
+func limited() *effort { return &effort{left: defaultEffort} }
 
 // spend returns an error if the effort is used up, or the context has ended.
 func (e *effort) spend(steps int) error {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -151,7 +152,7 @@ func ExampleNRW() {
 func ExampleTally() {
 	tally := quorum.NewTally(quorum.Majority("a", "b", "c"), 7)
 	fmt.Println(tally.Add("a", true))
-	fmt.Println(tally.Add("a", true)) // a repetition
+	fmt.Println(tally.Add("a", true)) // a duplicate
 	fmt.Println(tally.Add("c", true))
 	// Output:
 	// pending
@@ -164,4 +165,49 @@ func ExampleSystem_Committed() {
 	acked := map[coterie.NodeID]uint64{"a": 7, "b": 5, "c": 4}
 	fmt.Println(voters.Committed(func(id coterie.NodeID) uint64 { return acked[id] }))
 	// Output: 5
+}
+
+// A quorum write, then a quorum read with read repair. A map stands in for three servers.
+func ExampleReadRepair() {
+	ctx := context.Background()
+	var mu sync.Mutex // get and put run concurrently; in a real program they are RPCs
+	versions := map[coterie.NodeID]int{}
+	get := func(_ context.Context, id coterie.NodeID) (int, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		return versions[id], nil
+	}
+	put := func(_ context.Context, id coterie.NodeID, version int) error {
+		mu.Lock()
+		defer mu.Unlock()
+		versions[id] = max(versions[id], version) // never replace a newer value
+		return nil
+	}
+
+	rw, err := quorum.NRW([]coterie.NodeID{"a", "b", "c"}, 2, 2) // R = 2, W = 2; an error unless R + W > N
+	if err != nil {
+		panic(err)
+	}
+	write := func(ctx context.Context, id coterie.NodeID) (bool, error) { return true, put(ctx, id, 7) }
+	acks, err := quorum.Call(ctx, rw.Write(), nil, write).Wait() // nil asks all nodes; acks maps node to result
+	if err != nil {
+		panic(err)
+	}
+	newest, err := quorum.ReadRepair(ctx, quorum.Call(ctx, rw.Read(), nil, get), rw.Write(), cmp.Compare[int], put)
+	if err != nil {
+		panic(err)
+	}
+	fmt.Println(len(acks), newest) // 2 7
+	// Output: 2 7
+}
+
+// Systems nest.
+func ExampleMajority() {
+	majority := quorum.Majority("a", "b", "c")                    // any two of three
+	fmt.Println(majority.IsQuorum(majority.Set("a", "c")))        // true
+	joint := quorum.And(majority, quorum.Majority("c", "d", "e")) // two of each: Raft's joint consensus
+	fmt.Println(joint.IsQuorum(joint.Set("a", "c")))              // false
+	// Output:
+	// true
+	// false
 }

@@ -22,8 +22,8 @@ func (q System) MarshalJSON() ([]byte, error) {
 	return json.Marshal(systemJSON{q.String(), q.s.ids})
 }
 
-// UnmarshalJSON sets q from the result of MarshalJSON, in which "nodes" is optional. After an error, and for null and {}, q stays
-// as it was.
+// UnmarshalJSON sets q from the result of MarshalJSON, in which "nodes" is optional. After an error, and for null and
+// {}, q is unchanged.
 func (q *System) UnmarshalJSON(text []byte) error {
 	var fields systemJSON
 	if err := json.Unmarshal(text, &fields); err != nil {
@@ -65,7 +65,7 @@ func (rw ReadWrite) MarshalJSON() ([]byte, error) {
 }
 
 // UnmarshalJSON sets rw from the result of MarshalJSON, with the errors of [NewReadWrite]. After an error, and for null and {},
-// rw stays as it was.
+// rw is unchanged.
 func (rw *ReadWrite) UnmarshalJSON(text []byte) error {
 	var fields readWriteJSON
 	if err := json.Unmarshal(text, &fields); err != nil {

@@ -53,12 +53,12 @@ func (m Model) view(rw ReadWrite) (*view, error) {
 	total := 0.0
 	for _, s := range v.shares {
 		if !(s.ReadFraction >= 0 && s.ReadFraction <= 1) || !(s.Weight >= 0) || math.IsInf(s.Weight, 0) {
-			fault("a read fraction of %v with weight %v", s.ReadFraction, s.Weight)
+			fault("invalid read fraction %v or weight %v", s.ReadFraction, s.Weight)
 		}
 		total += s.Weight
 	}
 	if !(total > 0) || math.IsInf(total, 0) {
-		fault("Model.Mix has weights of %v in all: it must be a positive number", total)
+		fault("Model.Mix has a total weight of %v: it must be a positive number", total)
 	}
 	for i := range v.shares {
 		v.shares[i].Weight /= total
@@ -74,7 +74,7 @@ func (m Model) view(rw ReadWrite) (*view, error) {
 	return v, errors.Join(faults...)
 }
 
-// latency returns the seconds until a quorum of the set has answered, if all nodes of the set are asked.
+// latency returns the seconds until a quorum of the set has responded, if all nodes of the set are asked.
 func (v *view) latency(set Set, isQuorum func(Set) bool) float64 {
 	var order [MaxNodes]int
 	asked := order[:0]
@@ -113,7 +113,7 @@ type Report struct {
 	Load     float64                    // the busiest node's load, in seconds of work for each request; averaged over the mix
 	Capacity float64                    // requests per second until a node is saturated: 1/Load; averaged over the mix
 	Network  float64                    // nodes asked for each request, on average
-	Latency  time.Duration              // the average time until a quorum has answered
+	Latency  time.Duration              // the average time until a quorum has responded
 	Nodes    map[coterie.NodeID]float64 // the load of each node
 }
 

@@ -13,12 +13,12 @@ import (
 
 // Parse reads a System from the text format of String, for configuration files and flags:
 //
-//	a & b                 every one
+//	a & b                 all of them
 //	a | b                 one of them
 //	2 of (a, b, c)        any two
 //	3 of (2*a, b, c)      a counts twice
 //	(a & b) | (c & d)     nested
-//	"node 1" | "a|b"      names with syntax in them, quoted as in Go
+//	"node 1" | "a|b"      names with special characters, quoted as in Go
 //
 // The text omits nodes that take part in no decision, so the result does not contain them. The error states the
 // position in the text.
@@ -134,11 +134,11 @@ func (p *parser) input() (input, error) {
 	case p.next() == '*':
 		p.at++
 		if c := p.next(); c == '(' || n < 1 {
-			return input{}, p.fail("a weight is a positive number of a node")
+			return input{}, p.fail("a weight must be a positive number and apply to a node")
 		}
 		in, err := p.input()
 		if err == nil && (in.weight != 1 || in.system.Len() != 1) {
-			err = p.fail("a weight is a positive number of a node")
+			err = p.fail("a weight must be a positive number and apply to a node")
 		}
 		in.weight = n
 		return in, err
@@ -188,7 +188,7 @@ func (p *parser) gate(need int, inputs []input) (System, error) {
 	for _, in := range inputs {
 		ids = append(ids, in.system.s.ids...)
 		if total += in.weight; total < 0 {
-			return System{}, p.fail("weights are too large together")
+			return System{}, p.fail("the total weight is too large")
 		}
 	}
 	slices.Sort(ids)
@@ -199,7 +199,7 @@ func (p *parser) gate(need int, inputs []input) (System, error) {
 		need = total
 	}
 	if need < 1 || need > total {
-		return System{}, p.fail("%d of a total of %d", need, total)
+		return System{}, p.fail("threshold %d is out of range for a total weight of %d", need, total)
 	}
 	root := gate{need: need}
 	var weights [MaxNodes]int

@@ -75,7 +75,8 @@ func TestParseKeepsEveryName(t *testing.T) {
 func TestParseErrorsTellThePlace(t *testing.T) {
 	for text, want := range map[string]string{
 		"": "at byte 0: unexpected end", "a &": "at byte 3: unexpected end", "a b": `at byte 2: unexpected "b"`, "a & b | c": "use parentheses",
-		"(a": "')' is missing", "a)": `unexpected ")"`, "& a": `unexpected "&"`, "3 of (a, b)": "3 of a total of 2", "0 of (a)": "0 of a total of 1",
+		"(a": "')' is missing", "a)": `unexpected ")"`, "& a": `unexpected "&"`, "3 of (a, b)": "threshold 3 is out of range for a total weight of 2",
+		"0 of (a)":  "threshold 0 is out of range for a total weight of 1",
 		"2 of (a,)": `unexpected ")"`, "0*a": "weight", "2*(a & b)": "weight", "2*3*a": "weight", `"a`: "closing quote",
 		strconv.Itoa(math.MaxInt) + "*a & 2*b": "too large", quorum.Majority("a", "a").String(): "unexpected",
 	} {

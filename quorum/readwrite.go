@@ -11,7 +11,7 @@ import (
 
 // ReadWrite is a read-write quorum system (a bicoterie). It consists of two Systems over the same nodes, and every
 // read quorum intersects every write quorum. Consensus protocols use other names: phase 1 and phase 2, or election
-// and replication. Two write quorums need not intersect. It never changes and is safe for concurrent use; the zero
+// and replication. Two write quorums need not intersect. It is immutable and is safe for concurrent use; the zero
 // ReadWrite has no quorums.
 type ReadWrite struct {
 	read, write System
@@ -48,7 +48,7 @@ func NewReadWrite(read, write System) (ReadWrite, error) {
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
 	if len(ids) > MaxNodes {
-		return ReadWrite{}, fmt.Errorf("quorum: reads and writes speak of %d nodes; at most %d", len(ids), MaxNodes)
+		return ReadWrite{}, fmt.Errorf("quorum: reads and writes have %d nodes; at most %d", len(ids), MaxNodes)
 	}
 	rw := ReadWrite{
 		read:  newSystem(ids, read.s.over(ids)),
@@ -152,7 +152,7 @@ func disjoint(r, w *gate, all Set) (Set, Set, error) {
 		return shrink(a, r.opens), shrink(b, w.opens), nil
 	}
 	if steps < 0 {
-		return 0, 0, errors.New("quorum: cannot tell in reasonable time whether all reads meet all writes; use the Dual")
+		return 0, 0, errors.New("quorum: cannot tell in reasonable time whether all read and write quorums intersect; use the Dual")
 	}
 	return 0, 0, nil
 }

@@ -27,7 +27,7 @@ type SearchResult struct {
 	Strategy Strategy
 	Report   Report
 	Tried    int  // systems whose best strategy was computed
-	Complete bool // whether all were tried; else the context ended first
+	Complete bool // whether all systems were tried; false if the context was done first
 }
 
 // Found is the old name of [SearchResult].
@@ -37,7 +37,7 @@ type Found = SearchResult
 
 // Search tries read quorums from all expressions that name each node at most once, with the best write quorums for
 // them. It returns the best system under the model (Whittaker et al. 2021, §5). It begins with the simplest systems,
-// and of equal ones it returns the first. The number of systems grows fast, from hundreds for 5 nodes to tens of
+// and returns the first in a tie. The number of systems grows fast, from hundreds for 5 nodes to tens of
 // thousands for 7. So use a context with a deadline. At the deadline, Search returns the best system so far, or the
 // context's error if it has found none. It tries only one of several systems that differ only by nodes of equal
 // Profile. ErrNoStrategy means that no system meets the limits.

@@ -24,7 +24,7 @@ func Weighted(weights map[coterie.NodeID]int, need int) System {
 	for i, id := range ids {
 		ws[i] = weights[id]
 		if ws[i] < 0 || ws[i] > math.MaxInt-total {
-			return invalid("Weighted gives node %q the weight %d: negative, or too much together", id, ws[i])
+			return invalid("Weighted gives node %q the weight %d: it is negative, or the total is too large", id, ws[i])
 		}
 		total += ws[i]
 	}
@@ -53,7 +53,7 @@ func Grid(rows ...[]coterie.NodeID) (ReadWrite, error) {
 // quorum has about log n nodes. Any two quorums intersect.
 func Tree(nodes ...coterie.NodeID) System {
 	if len(nodes) == 0 {
-		return invalid("Tree of no nodes")
+		return invalid("Tree has no nodes")
 	}
 	if err := distinct("Tree", nodes); err != nil {
 		return broken(err)
@@ -103,7 +103,7 @@ func FastPaxos(nodes ...coterie.NodeID) (classic, fast System) {
 func Byzantine(nodes ...coterie.NodeID) System {
 	n := len(nodes)
 	if n < 4 {
-		return invalid("Byzantine of %d nodes; to survive one it takes 4", n)
+		return invalid("Byzantine of %d nodes; tolerating one fault needs 4", n)
 	}
 	f := (n - 1) / 3
 	return threshold("Byzantine", (n+f)/2+1, nodes)
@@ -115,7 +115,7 @@ func Byzantine(nodes ...coterie.NodeID) System {
 func Masking(nodes ...coterie.NodeID) System {
 	n := len(nodes)
 	if n < 5 {
-		return invalid("Masking of %d nodes; to survive one it takes 5", n)
+		return invalid("Masking of %d nodes; tolerating one fault needs 5", n)
 	}
 	f := (n - 1) / 4
 	return threshold("Masking", (n+2*f)/2+1, nodes)

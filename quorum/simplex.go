@@ -83,7 +83,7 @@ type tableau struct {
 }
 
 // priced returns a row of coefficients in terms of the non-basic variables. Its last element is minus the value at the
-// present vertex.
+// current vertex.
 func (t *tableau) priced(row []float64) []float64 {
 	r := append(make([]float64, 0, t.width+1), row...)[:t.width+1]
 	for i, j := range t.basis {

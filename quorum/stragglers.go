@@ -10,21 +10,23 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// Stragglers lets the slower nodes of a call finish after the quorum has answered. Use it for writes, through [CallConfig].
-// Without it the slowest replica misses many writes, and each canceled HTTP/1 request closes its connection.
+// Stragglers lets the slower nodes of a call finish after the quorum has responded. Use it for writes, through
+// [CallConfig]. Without it the slowest replica misses many writes, and each canceled HTTP/1 request closes its
+// connection.
 //
-// Share one Stragglers among all calls to a group of nodes. It does not retry, so repair the copies that it reports. The function
-// of a call outlives the call, so it must not use memory that the caller changes afterwards.
+// Share one Stragglers among all calls to a group of nodes. It does not retry, so repair the replicas that it reports.
+// The request function outlives the call, so it must not use memory that the caller changes afterwards.
 //
 // The zero value is ready to use. Set the fields before the first call. It is safe for concurrent use, and must not be copied.
 type Stragglers struct {
-	// Timeout is the time from the quorum until the remaining requests are canceled. Default 10 s.
+	// Timeout is how long the remaining requests may run after the quorum is reached. Default 10 s.
 	Timeout time.Duration
-	// MaxPerNode limits the requests to one node that go on after their quorum. Further requests to that node are canceled at
-	// their quorum. Default 1,024.
+	// MaxPerNode limits the background requests to one node. Further requests to that node are canceled as soon as
+	// their call reaches a quorum. Default 1,024.
 	MaxPerNode int
-	// Report gets the error of each node that fails in a call with a quorum, before or after that quorum. Several goroutines may
-	// call it at once, also the goroutine of the call. It must return soon, and must not call Close. Default nil: no reports.
+	// Report receives each node's error in a call that reaches a quorum, whether the node fails before or after that
+	// point. It may be called concurrently, including from the caller's goroutine. It must return quickly, and must not
+	// call Close. Default nil: no reports.
 	Report func(NodeError)
 
 	mu      sync.Mutex // guards running and closed

@@ -17,12 +17,12 @@ import (
 type Profile struct {
 	Reads   float64       // reads per second it can serve; default 1
 	Writes  float64       // writes per second it can serve; default 1
-	Latency time.Duration // until its answer is here
+	Latency time.Duration // the node's response time
 }
 
-// Share is a read fraction with the part of the time in which the workload has it.
+// Share is one phase of a varying workload: a read fraction and how often it applies.
 type Share struct {
-	ReadFraction float64 // reads among all requests, from 0 to 1
+	ReadFraction float64 // the fraction of requests that are reads, from 0 to 1
 	Weight       float64 // how often, in proportion to the other shares
 }
 
@@ -33,7 +33,7 @@ type Objective uint8
 const (
 	Load    Objective = iota // the least work for the busiest node, so the most throughput
 	Network                  // the fewest messages
-	Latency                  // the soonest quorum
+	Latency                  // the shortest time to a quorum
 )
 
 // String returns a name such as "load".
@@ -42,20 +42,20 @@ func (o Objective) String() string { return enum.Name(o, "load", "network", "lat
 // Model describes a workload, the nodes that serve it, and the objective. The zero Model is a workload of writes
 // only, on nodes that serve one request per second without delay, optimized for load.
 type Model struct {
-	ReadFraction float64                    // reads among all requests, from 0 to 1
-	Mix          []Share                    // instead of ReadFraction: how it varies over time
+	ReadFraction float64                    // the fraction of requests that are reads, from 0 to 1
+	Mix          []Share                    // replaces ReadFraction for a workload that varies over time
 	Nodes        map[coterie.NodeID]Profile // a node that is not named has the zero Profile
-	Failures     int                        // ask so many nodes that a quorum is left when this many of them fail
+	Failures     int                        // the number of node failures that each chosen set must tolerate
 	Optimize     Objective                  // what to minimize; default Load
 
-	MaxLoad    float64       // limit on the load; 0 is none
-	MaxNetwork float64       // limit on the nodes asked per request, on average; 0 is none
-	MaxLatency time.Duration // limit on the latency, on average; 0 is none
+	MaxLoad    float64       // limit on the load; 0 means no limit
+	MaxNetwork float64       // limit on the nodes asked per request, on average; 0 means no limit
+	MaxLatency time.Duration // limit on the latency, on average; 0 means no limit
 }
 
 // ErrNoStrategy is returned when no choice of quorums meets the limits of a Model. Relax the limits, or choose
 // another system.
-var ErrNoStrategy = errors.New("quorum: no strategy keeps the limits")
+var ErrNoStrategy = errors.New("quorum: no strategy satisfies the limits")
 
 // maxCells limits the tableau of the linear program to 64 MiB.
 const maxCells = 1 << 22
@@ -67,7 +67,7 @@ type Choice struct {
 }
 
 // Strategy chooses at random which nodes to ask. It is a probability distribution over read quorums and another over
-// write quorums (Naor and Wool 1998). It never changes and is safe for concurrent use.
+// write quorums (Naor and Wool 1998). It is immutable and is safe for concurrent use.
 type Strategy struct {
 	rw            ReadWrite
 	reads, writes []Choice
@@ -82,10 +82,10 @@ func (s Strategy) Writes() []Choice { return slices.Clone(s.writes) }
 // System returns the system that the strategy chooses from.
 func (s Strategy) System() ReadWrite { return s.rw }
 
-// PickRead draws the nodes to ask for a read. A zero Strategy returns 0.
+// PickRead randomly chooses the nodes to ask for a read. A zero Strategy returns 0.
 func (s Strategy) PickRead(r *rand.Rand) Set { return pick(s.reads, r.Float64()) }
 
-// PickWrite draws the nodes to ask for a write. A zero Strategy returns 0.
+// PickWrite randomly chooses the nodes to ask for a write. A zero Strategy returns 0.
 func (s Strategy) PickWrite(r *rand.Rand) Set { return pick(s.writes, r.Float64()) }
 
 func pick(choices []Choice, at float64) Set {
@@ -121,7 +121,7 @@ func normalize(what string, weights map[Set]float64, isQuorum func(Set) bool) ([
 	for _, set := range slices.Sorted(maps.Keys(weights)) {
 		w := weights[set]
 		if !isQuorum(set) {
-			return nil, fmt.Errorf("quorum: strategy for %s has a set that is no quorum: %b", what, set)
+			return nil, fmt.Errorf("quorum: strategy for %s has a set that is not a quorum: %b", what, set)
 		}
 		if !(w >= 0) || w > 1e300 {
 			return nil, fmt.Errorf("quorum: strategy for %s has weight %v", what, w)
@@ -310,5 +310,5 @@ func fill(row []float64, sets []Set, node int, coefficient float64) {
 	}
 }
 
-// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves s unchanged. Build s again before you use it.
+// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves s unchanged. Rebuild s before you use it.
 func (s *Strategy) UnmarshalJSON(text []byte) error { return wire.SkipJSON(s, text) }

@@ -140,12 +140,12 @@ func threshold(what string, k int, nodes []coterie.NodeID) System {
 	slices.Sort(ids)
 	for i := range ids {
 		if i > 0 && ids[i] == ids[i-1] {
-			return invalid("%s names node %q twice; give weights by Weighted", what, ids[i])
+			return invalid("%s names node %q twice; use Weighted for weights", what, ids[i])
 		}
 	}
 	switch {
 	case len(ids) == 0:
-		return invalid("%s of no nodes", what)
+		return invalid("%s has no nodes", what)
 	case len(ids) > MaxNodes:
 		return invalid("%s of %d nodes; at most %d", what, len(ids), MaxNodes)
 	case k < 1 || k > len(ids):
@@ -156,7 +156,7 @@ func threshold(what string, k int, nodes []coterie.NodeID) System {
 
 func choose(what string, k int, systems []System) System {
 	if len(systems) == 0 {
-		return invalid("%s of nothing", what)
+		return invalid("%s has no inputs", what)
 	}
 	if k < 1 || k > len(systems) {
 		return invalid("%s needs %d of %d", what, k, len(systems))
@@ -171,7 +171,7 @@ func choose(what string, k int, systems []System) System {
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
 	if len(ids) > MaxNodes {
-		return invalid("%s speaks of %d nodes; at most %d", what, len(ids), MaxNodes)
+		return invalid("%s has %d nodes; at most %d", what, len(ids), MaxNodes)
 	}
 	if len(systems) == 1 {
 		return systems[0]

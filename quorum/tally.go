@@ -11,9 +11,9 @@ type Outcome uint8
 
 // The outcomes of a vote. Won and Lost are final.
 const (
-	Pending Outcome = iota // more answers could decide either way
-	Won                    // a quorum said yes
-	Lost                   // a quorum of yes is no longer possible
+	Pending Outcome = iota // more votes could decide either way
+	Won                    // a quorum voted yes
+	Lost                   // a quorum of yes votes is no longer possible
 )
 
 // String returns "pending", "won" or "lost".
@@ -29,9 +29,9 @@ func (o Outcome) String() string {
 	return fmt.Sprintf("outcome(%d)", uint8(o))
 }
 
-// Tally counts the answers to one question to the nodes of a System, under one ballot (a term, a view, a
-// transaction). It counts nodes, not messages. Only the first answer of each node counts: repeated or changed
-// answers do not. It ignores nodes that are not part of the System. It reports Won and Lost as early as possible.
+// Tally counts the votes of a System's nodes in one ballot (a term, a view, a transaction). It counts nodes, not
+// messages: it keeps each node's first vote, and ignores duplicate or changed votes. It also ignores nodes that are not
+// part of the System. It reports Won and Lost as early as possible.
 //
 // A Tally is a small value. Reset begins the next ballot without allocation. The zero Tally is Lost, and so is a
 // Tally of a System with an error. It is not safe for concurrent use.
@@ -49,7 +49,7 @@ func NewTally(sys System, ballot uint64) Tally {
 	return t
 }
 
-// Reset discards all answers and begins another ballot in the same System.
+// Reset discards all votes and begins another ballot in the same System.
 func (t *Tally) Reset(ballot uint64) {
 	t.ballot, t.yes, t.no, t.outcome = ballot, 0, 0, Pending
 	if t.sys == nil || t.sys.err != nil {
@@ -57,8 +57,8 @@ func (t *Tally) Reset(ballot uint64) {
 	}
 }
 
-// Add counts the answer of a node to this ballot, and returns the outcome so far. The caller must have checked that
-// the answer belongs to this ballot; AddAt checks this itself.
+// Add counts the vote of a node in this ballot, and returns the outcome so far. The caller must have checked that
+// the vote belongs to this ballot; AddAt checks this itself.
 func (t *Tally) Add(id coterie.NodeID, ok bool) Outcome {
 	if t.sys == nil {
 		return Lost
@@ -81,8 +81,8 @@ func (t *Tally) Add(id coterie.NodeID, ok bool) Outcome {
 	return t.outcome
 }
 
-// AddAt counts the answer of a node if it belongs to this ballot, and returns the outcome so far. It ignores
-// answers to other ballots, late or early.
+// AddAt counts the vote of a node if it belongs to this ballot, and returns the outcome so far. It ignores
+// votes for other ballots, late or early.
 func (t *Tally) AddAt(ballot uint64, id coterie.NodeID, ok bool) Outcome {
 	if ballot != t.ballot {
 		return t.Outcome()
@@ -101,7 +101,7 @@ func (t *Tally) Outcome() Outcome {
 // Ballot returns the current ballot.
 func (t *Tally) Ballot() uint64 { return t.ballot }
 
-// Answered reports whether the node's answer has been counted. The result ok is that answer.
+// Answered reports whether the node's vote has been counted. The result ok is that vote.
 func (t *Tally) Answered(id coterie.NodeID) (ok, answered bool) {
 	if t.sys == nil {
 		return false, false
