@@ -14,13 +14,15 @@ import (
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
-// Anchor is AnchorHash (Mendelson et al., 2020). Its balance is as even as the hash, and any node may be removed. A
-// change costs a few writes for any number of nodes. Beyond its first capacity it grows like MementoHash (Coluzzi et
-// al., 2023), by jump consistent hashing over the added buckets. A node that joins takes keys from the others and moves
-// no key between them. When a node leaves, only its own keys move.
+// Anchor is AnchorHash (Mendelson et al., 2020). It balances keys as evenly as the hash function allows, and any node
+// may be removed. A change costs a few writes for any number of nodes. Beyond its initial capacity it grows like
+// MementoHash (Coluzzi et al., 2023), by jump consistent hashing over the added buckets. A node that joins takes keys
+// from the others and moves no key between them. When a node leaves, only its own keys move.
 //
 // The owner depends on the history of additions and removals. Processes agree only if they make the same changes in the
-// same order, or copy the state by AppendBinary. Every node has weight 1. It takes about 150 bytes per node.
+// same order, or copy the state by AppendBinary. Every node has weight 1. With 100 or more string nodes it takes about
+// 100 bytes per node, plus the names. A long iteration of Order, as for a large LocateN, caches about 75 more bytes per
+// node until the next change.
 //
 // It is safe for concurrent use. Locate and LocateHash take no lock: they retry if a writer interfered. The other
 // methods wait for writers. An assigned copy is the same Anchor.
@@ -52,12 +54,12 @@ type anchorTables[N comparable] struct {
 	nodes   []atomic.Pointer[N]
 }
 
-// NewAnchor returns an Anchor with the nodes in the given order. The error names the wrong field of Config, or is
+// NewAnchor returns an Anchor with the nodes in the given order. The error names the invalid Config field, or is
 // ErrDuplicate.
 func NewAnchor[N comparable](cfg Config[N], nodes ...N) (*Anchor[N], error) {
 	n, err := cfg.naming()
 	v := valid.New("hashring: Config.", err)
-	v.Refuse(cfg.Capacity < 0 || cfg.Capacity > 1<<30, "Capacity %d is not within 0 and 2^30", cfg.Capacity)
+	v.Refuse(cfg.Capacity < 0 || cfg.Capacity > 1<<30, "Capacity %d is not between 0 and 2^30", cfg.Capacity)
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
@@ -284,7 +286,7 @@ func (a *Anchor[N]) LocateN(key string, n int) []N {
 	return spread(a.Order(xxhash.Sum64String(key)), n, a.naming.spreads(a.Domains))
 }
 
-// Order yields the owner of a hash, then the owners of its further hashes, and finally the rest in rendezvous order.
+// Order yields the owner of a hash, then the owners of a few rehashes of it, and finally the rest in rendezvous order.
 func (a *Anchor[N]) Order(hash uint64) iter.Seq[N] {
 	a.mu.Lock()
 	defer a.mu.Unlock()

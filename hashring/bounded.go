@@ -102,8 +102,8 @@ func (b *Bounded[N]) next(hash uint64) (N, bool) {
 }
 
 // Done subtracts 1 from the load that Acquire added to a node. Call it once for each Acquire, even if the node has been
-// removed since. Done cannot tell the requests of two incarnations apart, and ends the older requests first. While old
-// requests hang, the load of the next incarnation may therefore be too high by their number. [Bounded.Hold] is exact.
+// removed since. If the node was removed and added again, Done releases requests from before the removal first. While
+// those requests hang, the node's load may therefore be too high by their number. [Bounded.Hold] is exact.
 func (b *Bounded[N]) Done(node N) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -143,14 +143,14 @@ func (b *Bounded[N]) limit(node N, total int) int {
 	return int(min(math.Ceil((1+b.epsilon)*float64(total)*own/b.weight), most))
 }
 
-// Load returns the present load of a node.
+// Load returns the current load of a node.
 func (b *Bounded[N]) Load(node N) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.load[node]
 }
 
-// Limit returns the highest load that a node may have at the present total load.
+// Limit returns the highest load that a node may have at the current total load.
 func (b *Bounded[N]) Limit(node N) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -196,7 +196,7 @@ func (b *Bounded[N]) SetWeight(node N, weight float64) error {
 	return b.Locator.SetWeight(node, weight)
 }
 
-// UnmarshalJSON accepts the object that encoding/json writes, and leaves b unchanged. Build b again before you use it.
+// UnmarshalJSON accepts the object that encoding/json writes, and leaves b unchanged. Rebuild b before you use it.
 func (b *Bounded[N]) UnmarshalJSON(text []byte) error {
 	var fields map[string]json.RawMessage
 	if json.Unmarshal(text, &fields) == nil && len(fields) == 1 && fields["Locator"] != nil {

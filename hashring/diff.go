@@ -15,13 +15,13 @@ type Range struct{ First, Last uint64 }
 type Move[N comparable] struct {
 	From, To   N
 	Share      float64 // the share of the hash space that moves
-	Ranges     []Range // the ranges of hashes that move, rising; nil if the plan is not exact
-	Partitions []int   // for two Tables of one size: the partitions that move, rising
+	Ranges     []Range // the ranges of hashes that move, ascending; nil if the plan is not exact
+	Partitions []int   // for two Tables of the same size: the partitions that move, ascending
 }
 
 // Plan lists the moves that turn one placement into another.
 type Plan[N comparable] struct {
-	Moves []Move[N] // in the order of the first hash that each holds
+	Moves []Move[N] // sorted by the lowest hash of each move
 	// Exact is true for Table, Ring and Maglev, because their owners change at known points of the hash space. It is
 	// false for a Ring with a node whose weight is too small for one point. For the other schemes, shares are measured
 	// on 2^20 hashes spread over the space. A share p has an error of about sqrt(p)/1000.
@@ -54,7 +54,7 @@ func Diff[N comparable](before, after Locator[N]) Plan[N] { return DiffN(before,
 // from any node of before.LocateN, and delete it at From after all new copies are complete.
 //
 // A key is in one Move for each copy that changes its node, so the Share of the plan is at most n. A new order of the same nodes
-// is no move. If a placement has fewer than n nodes, From or To may be the zero N.
+// is not a move. If a placement has fewer than n nodes, From or To may be the zero N.
 //
 // For n > 1 only Table and Ring give an exact plan. The other schemes are measured on 2^16 hashes, which can miss a small Move:
 // to move their data, compare LocateN of each key. The plan is empty if n < 1.

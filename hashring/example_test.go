@@ -70,3 +70,51 @@ func ExampleNewRing() {
 	fmt.Println(len(zones), "zones")
 	// Output: 3 zones
 }
+
+// All schemes have the same constructor arguments and the same methods.
+func ExampleLocator() {
+	cfg := hashring.Config[string]{} // the defaults, for nodes of type string
+	table, err := hashring.New(cfg, "paris", "lima", "tokyo")
+	if err != nil {
+		panic(err)
+	}
+	fmt.Println(table.Locate("user:1001"))     // tokyo, the owner
+	fmt.Println(table.LocateN("user:1001", 2)) // [tokyo paris], the replicas
+	err = table.Remove("tokyo")
+	if err != nil {
+		panic(err)
+	}
+	fmt.Println(table.Locate("user:1001")) // paris
+
+	ring, err := hashring.NewRing(hashring.Config[string]{VirtualNodes: 512}, "a", "b", "c")
+	if err != nil {
+		panic(err)
+	}
+	rendezvous, err := hashring.NewRendezvous(cfg, "a", "b", "c")
+	if err != nil {
+		panic(err)
+	}
+	maglev, err := hashring.NewMaglev(cfg, "a", "b", "c")
+	if err != nil {
+		panic(err)
+	}
+	jump, err := hashring.NewJump(cfg, "a", "b", "c") // can remove only the last node
+	if err != nil {
+		panic(err)
+	}
+	for _, scheme := range []hashring.Locator[string]{ring, rendezvous, maglev, jump} {
+		err = scheme.Add("d")
+		if err != nil {
+			panic(err)
+		}
+		fmt.Println(scheme.Len()) // 4
+	}
+	// Output:
+	// tokyo
+	// [tokyo paris]
+	// paris
+	// 4
+	// 4
+	// 4
+	// 4
+}

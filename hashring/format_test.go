@@ -69,5 +69,5 @@ func TestMalformedStates(t *testing.T) {
 	require.NoError(t, err)
 	data, err := a.AppendBinary(nil)
 	require.NoError(t, err)
-	require.ErrorContains(t, b.UnmarshalBinary(data), "state of size 64, this one's Config says 128")
+	require.ErrorContains(t, b.UnmarshalBinary(data), "state has size 64, but Config has 128")
 }

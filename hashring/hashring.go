@@ -23,14 +23,19 @@ type Locator[N comparable] interface {
 	LocateN(key string, n int) []N
 	// Order yields all nodes in a key's order of preference. It ignores failure domains.
 	Order(hash uint64) iter.Seq[N]
+	// Add adds all given nodes with weight 1, or none if it returns an error.
 	Add(nodes ...N) error
+	// Remove removes all given nodes, or none if it returns an error.
 	Remove(nodes ...N) error
+	// SetWeight sets a node's weight, which determines its share of the keys. Anchor and Jump accept only 1.
 	SetWeight(node N, weight float64) error
 	// Weight returns a node's weight, or 0 for an unknown node.
 	Weight(node N) float64
 	// Domains returns a node's failure domains, outermost first; nil without Config.Domains.
 	Domains(node N) []string
+	// Nodes yields all nodes.
 	Nodes() iter.Seq[N]
+	// Len returns the number of nodes.
 	Len() int
 }
 
@@ -46,11 +51,11 @@ type Config[N comparable] struct {
 	// is added. Default nil: LocateN ignores failure domains.
 	Domains func(N) []string
 
-	Partitions   int // the partitions of a Table, a power of two; default 262,144
-	Replicas     int // the nodes that a Table keeps for each partition (replication factor); default 3
-	VirtualNodes int // the points that a Ring gives a node of weight 1; default 256
+	Partitions   int // the number of partitions of a Table, a power of two; default 262,144
+	Replicas     int // the number of nodes that a Table stores per partition (replication factor); default 3
+	VirtualNodes int // the number of points on a Ring for a node of weight 1; default 256
 	TableSize    int // the size of a Maglev's table, a prime; default 65,537
-	Capacity     int // the nodes that an Anchor holds before it grows; default the number of its first nodes
+	Capacity     int // the number of nodes that an Anchor holds before it grows; default the initial number of nodes
 
 	hashName func(string) uint64 // tests force collisions by it
 }

@@ -27,10 +27,10 @@ func jump(hash uint64, b, of, n int) int {
 	}
 }
 
-// Jump is jump consistent hashing over the nodes in the order of their addition. Its balance is as even as the hash,
-// and it needs no memory except for the nodes. Only the node that was added last can be removed. Use it for numbered
-// shards, not for servers that can fail. Processes agree only if they add nodes in the same order, or copy the state
-// by AppendBinary. Every node has weight 1.
+// Jump is jump consistent hashing over the nodes in the order in which they were added. It balances keys as evenly as
+// the hash function allows, and it needs no memory except for the nodes. Only the node that was added last can be
+// removed. Use it for numbered shards, not for servers that can fail. Processes agree only if they add nodes in the
+// same order, or copy the state by AppendBinary. Every node has weight 1.
 //
 // It is safe for concurrent use; Locate and LocateHash take no lock.
 type Jump[N comparable] struct {
@@ -40,7 +40,7 @@ type Jump[N comparable] struct {
 	members atomic.Pointer[[]member[N]]
 }
 
-// NewJump returns a Jump with the nodes in the given order. The error names the wrong field of Config, or is
+// NewJump returns a Jump with the nodes in the given order. The error names the invalid Config field, or is
 // ErrDuplicate.
 func NewJump[N comparable](cfg Config[N], nodes ...N) (*Jump[N], error) {
 	n, err := cfg.naming()
@@ -69,7 +69,7 @@ func (j *Jump[N]) LocateN(key string, n int) []N {
 	return spread(j.Order(xxhash.Sum64String(key)), n, j.naming.spreads(j.Domains))
 }
 
-// Order yields the owner of a hash, then the owners of its further hashes, and finally the rest in rendezvous order.
+// Order yields the owner of a hash, then the owners of a few rehashes of it, and finally the rest in rendezvous order.
 func (j *Jump[N]) Order(hash uint64) iter.Seq[N] {
 	members := *j.members.Load()
 	var near []N
@@ -152,7 +152,7 @@ func onlyOne(name string, known bool, weight float64) error {
 	case !known:
 		return fmt.Errorf("weight of %q: %w", name, ErrUnknown)
 	case weight != 1:
-		return fmt.Errorf("weight of %q: this scheme has none but 1: %w", name, ErrWeight)
+		return fmt.Errorf("weight of %q: this scheme supports only weight 1: %w", name, ErrWeight)
 	}
 	return nil
 }

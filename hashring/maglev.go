@@ -12,8 +12,8 @@ import (
 
 // Maglev fills a table of prime size: the nodes take turns, each along its own permutation (Eisenbud et al., 2016,
 // section 3.4). Shares differ by at most one entry per turn, so it is the most even scheme. A lookup is one hash and
-// one load. The price is movement. When a node joins or leaves, a few keys also move between the other nodes: about 1%
-// with the default size and 100 nodes. Use it for caches and connection tables that tolerate this.
+// one load. The cost is extra key movement. When a node joins or leaves, a few keys also move between the other nodes:
+// about 1% with the default size and 100 nodes. Use it for caches and connection tables that tolerate this.
 //
 // A node's share is rounded down to whole entries. A node with less than 1/Config.TableSize of the total weight may
 // therefore get no key. Raise Config.TableSize for such nodes, or use a Table.
@@ -31,7 +31,7 @@ type entries struct {
 	prime uint64
 }
 
-// NewMaglev returns a Maglev with the given nodes. The error names the wrong field of Config, or is ErrDuplicate or
+// NewMaglev returns a Maglev with the given nodes. The error names the invalid Config field, or is ErrDuplicate or
 // ErrCapacity.
 func NewMaglev[N comparable](cfg Config[N], nodes ...N) (*Maglev[N], error) {
 	n, err := cfg.naming()

@@ -50,7 +50,7 @@ func readState[N comparable](data []byte, n naming[N], scheme byte, sizes []int)
 	}
 	for _, own := range sizes {
 		if size := r.Uvarint(); r.Err() == nil && size != uint64(own) {
-			return nil, fmt.Errorf("hashring: state of size %d, this one's Config says %d: keys would be placed otherwise", size, own)
+			return nil, fmt.Errorf("hashring: state has size %d, but Config has %d; keys would map to different nodes", size, own)
 		}
 	}
 	members := readMembers(&r, n)
@@ -76,7 +76,7 @@ func readHeader(data []byte, scheme byte) (wire.Reader, error) {
 // readMembers reads distinct members in the encoded order.
 func readMembers[N comparable](r *wire.Reader, n naming[N]) []member[N] {
 	if n.parse == nil {
-		r.Fail("Config.Parse is required to make nodes of names")
+		r.Fail("Config.Parse is required to convert names to nodes")
 		return nil
 	}
 	members := make([]member[N], 0, r.Count(10))
@@ -91,13 +91,13 @@ func readMembers[N comparable](r *wire.Reader, n naming[N]) []member[N] {
 		}
 		var err error
 		if m.node, err = n.parse(m.name); err != nil || n.name(m.node) != m.name {
-			r.Fail("%q is no node's name: %v", m.name, err)
+			r.Fail("%q is not a valid node name: %v", m.name, err)
 		}
 		if err := checkWeight(m.weight); err != nil {
 			r.Fail("%v", err)
 		}
 		if names[m.name] {
-			r.Fail("node %q twice", m.name)
+			r.Fail("duplicate node %q", m.name)
 		}
 		names[m.name] = true
 		m.hash = n.hash(m.name)
@@ -133,7 +133,7 @@ func (t *Table[N]) UnmarshalBinary(data []byte) error {
 	return t.restore(data, schemeTable, []int{t.Partitions(), t.replicas})
 }
 
-// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves t unchanged. Build t again before you use it.
+// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves t unchanged. Rebuild t before you use it.
 func (t *Table[N]) UnmarshalJSON(text []byte) error { return wire.SkipJSON(t, text) }
 
 // AppendBinary appends the state: the nodes with their weights and domains.
@@ -147,7 +147,7 @@ func (r *Ring[N]) UnmarshalBinary(data []byte) error {
 	return r.restore(data, schemeRing, []int{r.virtual})
 }
 
-// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves r unchanged. Build r again before you use it.
+// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves r unchanged. Rebuild r before you use it.
 func (r *Ring[N]) UnmarshalJSON(text []byte) error { return wire.SkipJSON(r, text) }
 
 // AppendBinary appends the state: the nodes with their weights and domains.
@@ -160,7 +160,7 @@ func (r *Rendezvous[N]) UnmarshalBinary(data []byte) error {
 	return r.restore(data, schemeRendezvous, nil)
 }
 
-// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves r unchanged. Build r again before you use it.
+// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves r unchanged. Rebuild r before you use it.
 func (r *Rendezvous[N]) UnmarshalJSON(text []byte) error { return wire.SkipJSON(r, text) }
 
 // AppendBinary appends the state: the nodes with their weights and domains.
@@ -174,7 +174,7 @@ func (m *Maglev[N]) UnmarshalBinary(data []byte) error {
 	return m.restore(data, schemeMaglev, []int{int(m.prime)})
 }
 
-// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves m unchanged. Build m again before you use it.
+// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves m unchanged. Rebuild m before you use it.
 func (m *Maglev[N]) UnmarshalJSON(text []byte) error { return wire.SkipJSON(m, text) }
 
 // AppendBinary appends the state: the nodes, in their order.
@@ -194,7 +194,7 @@ func (j *Jump[N]) UnmarshalBinary(data []byte) error {
 	return nil
 }
 
-// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves j unchanged. Build j again before you use it.
+// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves j unchanged. Rebuild j before you use it.
 func (j *Jump[N]) UnmarshalJSON(text []byte) error { return wire.SkipJSON(j, text) }
 
 // AppendBinary appends the state: the nodes in the order of their buckets, and the free buckets in the order of their
@@ -235,13 +235,13 @@ func (a *Anchor[N]) UnmarshalBinary(data []byte) error {
 	gone := make([]bool, size)
 	for _, bucket := range removed {
 		if int(bucket) >= size || gone[bucket] {
-			r.Fail("removed bucket %d of %d", bucket, size)
+			r.Fail("invalid removed bucket %d of %d", bucket, size)
 			break
 		}
 		gone[bucket] = true
 	}
 	if first < 1 || first > size {
-		r.Fail("first capacity %d of %d buckets", first, size)
+		r.Fail("invalid initial capacity %d for %d buckets", first, size)
 	}
 	for i := range members {
 		if members[i].weight != 1 {
@@ -259,7 +259,7 @@ func (a *Anchor[N]) UnmarshalBinary(data []byte) error {
 	return nil
 }
 
-// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves a unchanged. Build a again before you use it.
+// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves a unchanged. Rebuild a before you use it.
 func (a *Anchor[N]) UnmarshalJSON(text []byte) error { return wire.SkipJSON(a, text) }
 
 // rebuild fills all buckets and then removes the free ones in the order of their removal. An addition reuses the

@@ -15,7 +15,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Errors of Add, Remove and SetWeight. They come wrapped: test with errors.Is. After an error the nodes are
+// Errors of Add, Remove and SetWeight. They are wrapped, so use errors.Is. After an error the nodes are
 // unchanged.
 var (
 	// ErrDuplicate is returned by Add for a node that was already added, or whose name another node has.
@@ -46,7 +46,7 @@ type member[N comparable] struct {
 	domains []string // failure domains, outermost first
 }
 
-// before orders members by name hash, and by name if hashes collide. So the order of insertion never counts.
+// before orders members by name hash, and by name if hashes collide. So the order of insertion does not matter.
 func (m *member[N]) before(o *member[N]) int {
 	return cmp.Or(cmp.Compare(m.hash, o.hash), cmp.Compare(m.name, o.name))
 }
@@ -200,7 +200,7 @@ func (s *set[N, P]) SetWeight(node N, weight float64) error {
 
 func checkWeight(weight float64) error {
 	if math.IsNaN(weight) || weight < MinWeight || weight > MaxWeight {
-		return fmt.Errorf("weight %v is not within %v and %v: %w", weight, MinWeight, MaxWeight, ErrWeight)
+		return fmt.Errorf("weight %v is not between %v and %v: %w", weight, MinWeight, MaxWeight, ErrWeight)
 	}
 	return nil
 }
@@ -212,7 +212,7 @@ func (s *set[N, P]) find(members []member[N], node N) (int, bool) {
 	return i, ok && members[i].node == node
 }
 
-// Nodes yields the nodes of one version, in an order that depends only on their names.
+// Nodes yields a snapshot of the nodes, in an order that depends only on their names.
 func (s *set[N, P]) Nodes() iter.Seq[N] {
 	p := s.placed.Load()
 	return slices.Values(p.nodes[:len(p.members)])

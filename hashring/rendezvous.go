@@ -10,9 +10,9 @@ import (
 
 // Rendezvous computes a score from the hashes of the key and of each node, and the highest score wins (Thaler and
 // Ravishankar, 1998). The logarithm method gives shares in proportion to weights (Schindelhauer and Schomaker, 2005).
-// It stores only the nodes, and its balance is as even as the hash. Scores also give LocateN directly. A lookup
-// computes the score of every node. Use it for up to a few dozen nodes, or to order a few candidates that were chosen
-// otherwise.
+// It stores only the nodes, and balances keys as evenly as the hash function allows. Scores also give LocateN directly.
+// A lookup computes the score of every node. Use it for up to a few dozen nodes, or to order a few preselected
+// candidates.
 //
 // The owner depends only on the set of nodes and weights. It is safe for concurrent use.
 type Rendezvous[N comparable] struct {
@@ -25,7 +25,7 @@ type scores struct {
 	weights []float64 // nil if all are equal
 }
 
-// NewRendezvous returns a Rendezvous with the given nodes. The error names the wrong field of Config, or is
+// NewRendezvous returns a Rendezvous with the given nodes. The error names the invalid Config field, or is
 // ErrDuplicate.
 func NewRendezvous[N comparable](cfg Config[N], nodes ...N) (*Rendezvous[N], error) {
 	n, err := cfg.naming()
@@ -98,7 +98,7 @@ func (r *Rendezvous[N]) LocateN(key string, n int) []N {
 	return spread(r.Order(xxhash.Sum64String(key)), n, r.naming.spreads(r.Domains))
 }
 
-// Order yields all nodes by falling score.
+// Order yields all nodes by descending score.
 func (r *Rendezvous[N]) Order(hash uint64) iter.Seq[N] {
 	p := r.placed.Load()
 	return func(yield func(N) bool) {

@@ -14,13 +14,13 @@ import (
 
 // Ring is consistent hashing with virtual nodes (Karger et al., 1997). Each node has many points on a circle, and a key
 // belongs to the first point at or after its own position. An index over the top bits of the position makes a lookup a
-// hash, a load and a few comparisons. With V points per node, the fullest of 100 nodes is about 2.5/sqrt(V) above the
+// hash, a load and a few comparisons. With V points per node, the most loaded of 100 nodes is about 2.5/sqrt(V) above the
 // mean: 20% with the default 256.
 //
 // The owner depends only on the set of nodes and weights. A node that joins takes keys from the others and moves no key
 // between them. When a node leaves, only its own keys move, to the next nodes on the circle. A node whose weight is too
-// small for one whole point has a partial point. It takes a part of the point's keys and passes the others on. It takes
-// 8 bytes per point, and 1 to 2 bytes for the index. A change copies both. It is safe for concurrent use.
+// small for one whole point has a partial point. It takes a part of the point's keys and passes the others on. A Ring
+// takes 8 bytes per point, and 1 to 2 bytes for the index. A change copies both. It is safe for concurrent use.
 type Ring[N comparable] struct {
 	set[N, circle]
 	virtual int
@@ -58,7 +58,7 @@ func (r *Ring[N]) parts(members []member[N]) (light []part) {
 
 const rankBits = 24
 
-// NewRing returns a Ring with the given nodes. The error names the wrong field of Config, or is ErrDuplicate or
+// NewRing returns a Ring with the given nodes. The error names the invalid Config field, or is ErrDuplicate or
 // ErrCapacity.
 func NewRing[N comparable](cfg Config[N], nodes ...N) (*Ring[N], error) {
 	n, err := cfg.naming()
@@ -66,7 +66,7 @@ func NewRing[N comparable](cfg Config[N], nodes ...N) (*Ring[N], error) {
 	if err := errors.Join(err, r.size(cfg.VirtualNodes)); err != nil {
 		return nil, err
 	}
-	return r, r.init(n, nodes, r.draw)
+	return r, r.init(n, nodes, r.buildCircle)
 }
 
 func (r *Ring[N]) size(virtual int) error {
@@ -74,14 +74,14 @@ func (r *Ring[N]) size(virtual int) error {
 		virtual = 256
 	}
 	if virtual < 1 || virtual > 1<<20 {
-		return fmt.Errorf("hashring: Config.VirtualNodes %d is not within 1 and 2^20", virtual)
+		return fmt.Errorf("hashring: Config.VirtualNodes %d is not between 1 and 2^20", virtual)
 	}
 	r.virtual = virtual
 	return nil
 }
 
-// draw builds the circle. It reuses the points of the old circle if most nodes stay.
-func (r *Ring[N]) draw(old *placed[N, circle], members []member[N]) (*circle, error) {
+// buildCircle builds the circle. It reuses the points of the old circle if most nodes stay.
+func (r *Ring[N]) buildCircle(old *placed[N, circle], members []member[N]) (*circle, error) {
 	if len(members) >= 1<<rankBits {
 		return nil, fmt.Errorf("%d nodes: %w", len(members), ErrCapacity)
 	}

@@ -12,9 +12,9 @@ import (
 
 // Table splits the hash space into a fixed number of partitions and stores the owner of each in a table. A lookup is
 // one hash and one load for any number of nodes. The owner of a partition is found by weighted rendezvous hashing
-// (Thaler and Ravishankar, 1998), without comparing every node for every partition. Each node draws partitions in its
-// own endless random sequence, at a pace in proportion to its weight. The node that draws a partition first owns it.
-// The time of a node's first draw of a partition depends only on the node and the partition. This has these effects:
+// (Thaler and Ravishankar, 1998), without comparing every node for every partition. Each node picks partitions in its
+// own endless random sequence, at a rate proportional to its weight. The node that picks a partition first owns it.
+// The time of a node's first pick of a partition depends only on the node and the partition. This has these effects:
 //
 //   - The owner depends on the set of nodes and weights, never on their history.
 //   - A node that joins takes partitions from the others and moves none between them. When a node leaves, only its own
@@ -23,13 +23,13 @@ import (
 //     nodes after them come in plain rendezvous order.
 //
 // A node's share of the partitions is in proportion to its weight, with a relative error of about 1/sqrt(partitions per
-// node). With the default number, the fullest of 100 nodes is about 5% above the mean, and the fullest of 1,000 about
-// 20%. Set Config.Partitions to a power of two near 1,000 times the expected number of nodes, such as 8,192 for 8 nodes. Set it
-// once, because another number gives another placement.
+// node). With the default number, the most loaded of 100 nodes is about 5% above the mean, and the most loaded of 1,000
+// about 20%. Set Config.Partitions to a power of two near 1,000 times the expected number of nodes, such as 8,192 for 8
+// nodes. Set it once, because another number gives another placement.
 //
-// Building a table takes 0.5 to 1 us per partition. A change repeats the draws only for the partitions in which a
+// Building a table takes 0.5 to 1 us per partition. A change repeats the picks only for the partitions in which a
 // changed node is or becomes a replica. For one node of 100 or more, that takes about a tenth of the time. A change that
-// concerns over half of the partitions builds the table again. A table takes 11 to 14 bytes per partition, or 3 to 6 with
+// affects over half of the partitions builds the table again. A table takes 11 to 14 bytes per partition, or 3 to 6 with
 // Config.Replicas 1.
 //
 // A Table is safe for concurrent use.
@@ -39,7 +39,7 @@ type Table[N comparable] struct {
 	replicas int
 }
 
-// NewTable returns a Table with the given nodes. The error names the wrong field of Config, or is ErrDuplicate.
+// NewTable returns a Table with the given nodes. The error names the invalid Config field, or is ErrDuplicate.
 func NewTable[N comparable](cfg Config[N], nodes ...N) (*Table[N], error) {
 	n, err := cfg.naming()
 	t := &Table[N]{}
@@ -70,7 +70,7 @@ func (t *Table[N]) size(partitions, replicas int) error {
 	v := valid.New("hashring: Config.")
 	v.Refuse(partitions < 1 || partitions > 1<<28 || bits.OnesCount(uint(partitions)) != 1,
 		"Partitions %d is not a power of two up to 2^28", partitions)
-	v.Refuse(replicas < 1 || replicas > 16, "Replicas %d is not within 1 and 16", replicas)
+	v.Refuse(replicas < 1 || replicas > 16, "Replicas %d is not between 1 and 16", replicas)
 	if err := v.Err(); err != nil {
 		return err
 	}
@@ -159,8 +159,8 @@ func (t *Table[N]) fill(old *placed[N, slots], members []member[N]) (*slots, err
 	for i := range members {
 		streams[i] = stream{hash: members[i].hash, weight: members[i].weight}
 	}
-	d := newDraw(s, inherit(s, old, members))
-	d.run(streams)
-	d.store(s)
+	a := newAssignment(s, inherit(s, old, members))
+	a.run(streams)
+	a.store(s)
 	return s, nil
 }

@@ -7,11 +7,11 @@ import (
 	"slices"
 )
 
-// A change of the members concerns a partition in two cases:
+// A membership change affects a partition in two cases:
 //   - One of its replicas leaves.
-//   - A node that joins draws it no later than its last replica did.
+//   - A node that joins picks it no later than its last replica did.
 //
-// Such a partition is contested, and all nodes draw it again. Every other partition has the same first draws as before,
+// Such a partition is contested, and all nodes pick it again. Every other partition has the same first picks as before,
 // so it keeps its replicas. A node whose weight changes leaves and joins.
 
 // departed stands for the new rank of a node that has left.
@@ -69,8 +69,8 @@ func (s *slots) copyRanks(old *slots, ranks []uint32, contested bitset) {
 	}
 }
 
-// contest adds to contested the partitions that the joining nodes draw in time. It gives up and reports false when half
-// of all partitions are contested. Little work is left to save then, and heavy or many nodes would draw for very long.
+// contest adds to contested the partitions that the joining nodes pick in time. It gives up and reports false when half
+// of all partitions are contested. Little work is left to save then, and heavy or many nodes would pick for very long.
 func (s *slots) contest(joined []stream, contested bitset) bool {
 	horizon := slices.Max(s.cutoffs)
 	spare := s.partitions()/2 - contested.count()

@@ -12,12 +12,12 @@ type slots struct {
 	more   []uint32 // the other columns; the entries of one partition are adjacent
 	depth  int      // the number of columns in more
 
-	// cutoffs has, for each partition, the time at which its last replica drew it. A node that draws the partition
+	// cutoffs has, for each partition, the time at which its last replica picked it. A node that picks the partition
 	// later cannot become a replica.
 	cutoffs []coarseTime
 }
 
-// coarseTime is the time of a draw, rounded down by less than 1%. Rounding keeps the order of times, but may make two
+// coarseTime is the time of a pick, rounded down by less than 1%. Rounding keeps the order of times, but may make two
 // times equal.
 type coarseTime uint16
 
