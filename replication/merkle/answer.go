@@ -4,10 +4,10 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// Answer makes the reply to a request that an Exchange of a peer sent. It only looks at the tree and keeps nothing, so
-// that a request may come twice, late, or after a restart. A reply is at most 64 KiB, unless a single key is longer, or
-// very many keys were chosen to share a place. A malformed request is an error; a request of a newer version is a
-// *coterie.FormatError.
+// Answer returns the reply to a request from a peer's Exchange. It only reads the tree and keeps no state, so a request
+// may arrive twice, late, or after a restart. A reply is at most 64 KiB, unless a single key is longer, or very many
+// keys were crafted to collide in [Tree.Place]. It returns an error for a malformed request, and a *coterie.FormatError
+// for a newer format.
 func Answer(t *Tree, payload []byte) (reply []byte, err error) {
 	q, err := decodeRequest(payload)
 	if err != nil {

@@ -17,8 +17,8 @@ const (
 	longRun     = 24      // items that are too many to sort by insertion
 )
 
-// Build makes a tree of keys and versions. It is faster than a Set of each, and takes 32 bytes and little more for a
-// key, beside the bytes of the key. The error names the wrong field of Config, or a key that comes twice.
+// Build returns a tree of the given keys and versions. It is faster than calling Set for each key. It takes a little
+// over 32 bytes per key, plus the key itself. The error names the invalid Config field or a duplicate key.
 func Build(cfg Config, keys iter.Seq2[string, []byte]) (*Tree, error) {
 	t, err := New(cfg)
 	if err != nil {
@@ -156,7 +156,7 @@ func (b *builder) sort(from *bucket) error {
 	}
 	for i := 1; i < len(b.scratch); i++ {
 		if it, before := &b.scratch[i], &b.scratch[i-1]; it.place == before.place && it.key == before.key {
-			return fmt.Errorf("merkle: Build: key %q comes twice", it.key)
+			return fmt.Errorf("merkle: Build: duplicate key %q", it.key)
 		}
 	}
 	rest := b.scratch

@@ -12,8 +12,8 @@ import (
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
-// ErrNoReply ends an exchange whose peer was silent for SyncConfig.GiveUp: the peer is down, cut off, or does not take
-// part. Try again later.
+// ErrNoReply is returned when a peer has not replied for SyncConfig.GiveUp. The peer is down, unreachable, or not
+// running this protocol. Try again later.
 var ErrNoReply = errors.New("merkle: the peer does not reply")
 
 // ErrTooMany is returned by [Node.Sync] when the differences found take more than SyncConfig.MaxFound bytes. Either the
@@ -21,24 +21,24 @@ var ErrNoReply = errors.New("merkle: the peer does not reply")
 // again, or use a [Core], which reports differences as it finds them.
 var ErrTooMany = errors.New("merkle: more differences than SyncConfig.MaxFound")
 
-// SyncConfig describes a Core or Node. Tree is required, and for NewCore Seed, for Start Transport.
+// SyncConfig configures a Core or Node. Tree is required. NewCore also requires Seed, and Start requires Transport.
 type SyncConfig struct {
-	Tree *Tree // the core's from then on
+	Tree *Tree // the Core or Node takes ownership of the tree
 
-	Seed         uint64        // new in each incarnation; Start draws one if it is 0
-	Resend       time.Duration // silence before a request is sent again, twice that each further time; default 200 ms
-	GiveUp       time.Duration // silence before an exchange ends with ErrNoReply; default 10 s
-	MaxExchanges int           // that this side asks in at one time; default 64
-	MaxFound     int           // the bytes that a Node.Sync may gather; each difference counts 32 and its key; default 64 MiB
+	Seed         uint64        // the random seed, different on each start; if 0, Start picks one at random
+	Resend       time.Duration // the wait before a request is resent, doubled on each retry; default 200 ms
+	GiveUp       time.Duration // the time without a reply until an exchange fails with ErrNoReply; default 10 s
+	MaxExchanges int           // the limit on concurrent exchanges that this node initiates; default 64
+	MaxFound     int           // the byte limit on a Node.Sync result, at 32 plus the key per difference; default 64 MiB
 
-	Peers    []coterie.NodeID // whom to compare with unasked, one after the other in random order; default none
-	Interval time.Duration    // between such exchanges; default 30 s
+	Peers    []coterie.NodeID // the peers for periodic exchanges, visited in turn in random order; default none
+	Interval time.Duration    // the time between periodic exchanges; default 30 s
 
-	Transport coterie.Transport // Start: of this node; not closed by the Node
-	// Found receives, for Start, the differences that were found by exchanges other than those begun by Node.Sync. It
-	// runs on the node's goroutine: it must not block, nor call the Node. It may keep the slice.
+	Transport coterie.Transport // Start only: this node's transport; the Node does not close it
+	// Found receives the differences that a Node's periodic exchanges find. It runs on the node's goroutine, so it must
+	// not block or call the Node. It may keep the slice.
 	Found func(peer coterie.NodeID, differences []Difference)
-	Log   *slog.Logger // Start: malformed messages, and exchanges that fail; default silent
+	Log   *slog.Logger // Start only: logs malformed messages and failed exchanges; default silent
 }
 
 func (c SyncConfig) withDefaults() SyncConfig {
@@ -71,7 +71,7 @@ func (c SyncConfig) validate() error {
 		field string
 		value time.Duration
 	}{{"Resend", c.Resend}, {"GiveUp", c.GiveUp}, {"Interval", c.Interval}} {
-		v.Refuse(d.value < 0 || d.value > maxDuration, "%s %v is not within 0 and %v", d.field, d.value, maxDuration)
+		v.Refuse(d.value < 0 || d.value > maxDuration, "%s %v is not between 0 and %v", d.field, d.value, maxDuration)
 	}
 	v.Refuse(c.MaxExchanges < 0, "MaxExchanges %d is negative", c.MaxExchanges)
 	v.Refuse(c.MaxFound < 0, "MaxFound %d is negative", c.MaxFound)
@@ -79,20 +79,20 @@ func (c SyncConfig) validate() error {
 	return v.Err()
 }
 
-// Found is the event that an exchange found differing keys, at most 1024 in each event. Left is this node's side.
+// Found is the event emitted when an exchange finds differing keys, at most 1024 per event. Left is this node's side.
 type Found struct {
 	ID          uint64 // the exchange's id
 	Peer        coterie.NodeID
-	Differences []Difference // the receiver's to keep
-	Unasked     bool         // it was begun by SyncConfig.Interval, not by Sync
+	Differences []Difference // the receiver may keep the slice
+	Unasked     bool         // true for a periodic exchange, false if Sync started it
 }
 
-// Ended is the event that an exchange has ended; it comes after every Found.
+// Ended is the event emitted when an exchange ends. It follows all Found events of that exchange.
 type Ended struct {
 	ID    uint64 // the exchange's id
 	Peer  coterie.NodeID
 	Stats Stats
-	Err   error // nil if all was compared, or ErrNoReply, ErrIncompatible or ErrEndless
+	Err   error // nil if the comparison completed; otherwise ErrNoReply, ErrIncompatible or ErrEndless
 }
 
 const (
@@ -100,13 +100,13 @@ const (
 	maxReplies = 64 * maxMessage // bytes of replies to one peer in one batch
 )
 
-// Core is one node's part of anti-entropy. It answers the exchanges of every peer that the transport accepts. It also
+// Core is one node's part of anti-entropy. It responds to every peer that the transport accepts. It also
 // runs its own exchanges, as many at a time as SyncConfig allows. It saves nothing: a restart ends the node's own
-// exchanges, and the exchanges of its peers go on. It never changes its tree: the application decides how to repair a
+// exchanges, and the exchanges of its peers continue. It never changes its tree: the application decides how to repair a
 // difference. Invariants, held between calls:
-//   - at most MaxExchanges exchanges are in progress, each with one request sent and not answered
+//   - at most MaxExchanges exchanges are in progress, each with one outstanding request
 //   - each exchange ends with an Ended event, in finite time whatever the peer does, unless it is cancelled
-//   - replies wait for Ready with at most some 4 MiB for each peer, though a request is short and a reply long
+//   - at most about 4 MiB of replies per peer wait for Ready, although a short request can cause a long reply
 //
 // A Core is not safe for concurrent use.
 type Core struct {
@@ -131,7 +131,7 @@ type running struct {
 	giveUpAt time.Time
 }
 
-// NewCore makes a core. The error names the field of the SyncConfig that is wrong.
+// NewCore returns a Core. The error names the invalid SyncConfig field.
 func NewCore(cfg SyncConfig) (*Core, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -174,10 +174,12 @@ func (c *Core) Cancel(id uint64) {
 	c.under = slices.DeleteFunc(c.under, func(r *running) bool { return r.id == id })
 }
 
-// Replay refuses any record: a core saves none.
-func (c *Core) Replay([]byte) error { return errors.New("merkle: a record, and the core saves none") }
+// Replay always returns an error, because a Core saves no records.
+func (c *Core) Replay([]byte) error {
+	return errors.New("merkle: unexpected journal record; the core saves none")
+}
 
-// Step answers a peer's request or takes a reply.
+// Step handles a request or a reply from a peer.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if IsRequest(payload) {
 		if c.replied[from] >= maxReplies {
@@ -234,7 +236,7 @@ func (c *Core) end(i int, err error) {
 	c.out.Emit(Ended{r.id, r.peer, r.Stats(), err})
 }
 
-// Tick sends requests again, gives up on peers that are silent, and begins the exchanges that are due.
+// Tick resends requests, times out unresponsive peers, and starts the periodic exchanges that are due.
 func (c *Core) Tick(now time.Time) {
 	for i := 0; i < len(c.under); i++ {
 		r := c.under[i]

@@ -10,7 +10,7 @@ type Side uint8
 
 // The sides of a Difference.
 const (
-	Left  Side = iota + 1 // only in the first tree, or in the tree of the side that asks
+	Left  Side = iota + 1 // only in the first tree, or in the initiator's tree
 	Right                 // only in the second tree, or the peer's
 	Both                  // in both, with different versions
 )
@@ -34,8 +34,8 @@ type Difference struct {
 	Side Side
 }
 
-// Diff yields the keys in which two trees differ, in the order of places. It descends only where fingerprints differ:
-// d differences of trees of n keys take O(d log n). It panics if the trees do not have the same Config.
+// Diff yields the keys in which two trees differ, ordered by [Tree.Place]. It descends only where fingerprints differ:
+// d differences between trees of n keys take O(d log n). It panics if the trees do not have the same Config.
 func Diff(a, b *Tree) iter.Seq2[string, Side] {
 	if a.hasher != b.hasher {
 		panic("merkle: Diff of trees whose Config differs")

@@ -1,19 +1,57 @@
-// Package merkle finds the keys in which two replicas differ, at a cost in proportion to the difference and not to the
+// Package merkle finds the keys in which two replicas differ, at a cost proportional to the difference and not to the
 // number of keys.
 //
-// Use it beside a store whose replicas may miss writes, to repair them in the background. A log, a leader or a
-// consensus group does not need it, because it has its own way to catch up. The package reports which keys differ. The
-// store compares the values and moves them, and decides how deletions are kept (see [Tree.Delete]).
+// Use it for anti-entropy: background repair of a store whose replicas may miss writes. Replication through a log, a
+// leader or consensus has its own way to catch up, and does not need it.
+//
+// Keep a [Tree] next to each replica, and update it on each write. The in-memory network is from package
+// [github.com/coterie-go/coterie/transport]. Error checks are omitted.
+//
+//	ours, err := merkle.New(merkle.Config{}) // a *merkle.Tree
+//	theirs, err := merkle.New(merkle.Config{})
+//	ours.Set("x", []byte("v1")) // the key and its version, or the value itself
+//	theirs.Set("x", []byte("v2"))
+//	for key, side := range merkle.Diff(ours, theirs) { // in one process
+//		fmt.Println(key, side) // x both
+//	}
+//
+//	network := transport.NewNetwork(transport.NetworkConfig{}) // or between nodes
+//	a, err := merkle.Start(merkle.SyncConfig{Tree: ours, Transport: network.Join("a")})
+//	defer a.Close()
+//	b, err := merkle.Start(merkle.SyncConfig{Tree: theirs, Transport: network.Join("b")})
+//	defer b.Close()
+//	err = b.Update(ctx, func(tree *merkle.Tree) { tree.Delete("x") }) // the node now owns its tree
+//	differences, _, err := a.Sync(ctx, "b")                           // the second result is the Stats
+//	for _, d := range differences {
+//		fmt.Println(d.Key, d.Side) // x left
+//	}
+//
+// The package only reports keys. Your store compares and copies the values, and decides how to keep deletions (see
+// [Tree.Delete]). Only the initiator of an exchange learns the differences, which is enough to repair both sides:
+//   - [Left]: only the initiator, or the first tree of Diff, has the key. Send its value.
+//   - [Right]: only the peer has the key. Fetch its value.
+//   - [Both]: the versions differ. Send and fetch, and keep the newer value.
+//
+// Do not change a tree inside the loop over Diff: collect the keys first.
+//
+// # Tasks
+//
+//   - Load many keys at startup: [Build].
+//   - Track writes: [Tree.Set] and [Tree.Delete], inside [Node.Update] once a node runs.
+//   - Check whether two trees are equal: compare the results of [Tree.Root] with ==.
+//   - Compare periodically in the background: set [SyncConfig].Peers and Found on each node that must learn the
+//     differences.
+//   - Carry the messages in your own protocol: [Exchange] on the initiator, and [Answer] on the peer.
+//   - Run exchanges in a simulator or your own host: [Core].
 //
 // # Guarantees
 //
 // If neither tree changes meanwhile, an exchange that ends without an error reports exactly the keys that differ. It
-// reports each key once, on its right side. This holds whatever the links lose, repeat, delay and reorder, and
-// whichever node restarts.
+// reports each key once, with the correct side. This holds when messages are lost, duplicated, delayed or reordered,
+// and when either node restarts, with or without its tree. Clocks only affect retries and timeouts.
 //
-// Writes during an exchange may be missed until the next exchange, or reported on a side that is no longer right. A
-// difference is therefore a reason to compare the values and keep the newer one, by the store's rule. So no value is
-// lost.
+// Writes during an exchange may be missed until the next exchange, or reported with an outdated side. So treat a
+// difference as a reason to compare the values and keep the newer one, by the store's rule. Then no value is lost.
 //
 // Hash collisions are the exception:
 //
@@ -21,57 +59,22 @@
 //   - Two contents that differ in several keys have the same sum and moment, 122 bits, with a probability of 2^-122.
 //   - Several differences look like one other key with a probability below 10^-12, for a million keys.
 //
-// # Fault model
+// A Byzantine peer can only report false differences and hide real ones. Its messages are bounded and validated, and an
+// exchange with it terminates. Clients that choose keys or versions can force collisions. Against them, use [SHA256]
+// with [Config].Secret, and encrypt the link: see [Hash].
 //
-// Links lose, repeat, delay and reorder messages. Nodes crash and restart with or without their tree. The tree is not
-// saved: build it from the store, before or while the node takes part. Clocks matter only for the time after which
-// requests are sent again.
+// # Costs
 //
-// # Parts
-//
-//   - [Tree] holds fingerprints over keys and versions, and is updated with each write. Set and Delete take O(log n),
-//     and the tree is never rebuilt. [Build] makes a tree of many keys, at 32 to 50 bytes for each key.
-//   - [Diff] compares two trees in one process.
-//   - [Exchange], for the side that asks, and [Answer], for the other side, compare two trees over any link. A protocol
-//     may carry their messages beside its own.
-//   - [Core] runs exchanges by messages and timers, and [Node] runs a Core.
-//
-// # Who learns the differences
-//
-// Only the side that asks learns the differences. That is enough to repair both sides. The asking side sends its value
-// of a key that is [Left], and fetches the peer's value of a key that is [Right]. For a key that is [Both] it does
-// both. A report to the other side would take as many bytes again. If each node must find the differences by itself,
-// give all nodes SyncConfig.Peers.
-//
-// # Cost of an exchange
+// The tree is not persisted: build it from the store, before or while the node runs. It takes 32 to 50 bytes per key.
+// Set and Delete take O(log n), and the tree is never rebuilt. An exchange costs:
 //
 //   - Equal trees: one message with a fingerprint each way, 70 bytes.
 //   - One differing key: one or two rounds, 120 to 600 bytes.
-//   - Up to some 40 keys: two to four rounds by the sketch. The tree keeps its first 64 cells up to date.
-//   - More keys: by ranges, about 32 bytes for each differing key, in some ten rounds for a thousand keys. A key that
-//     the peer has to name takes 10 bytes more, and the key itself.
+//   - Up to about 40 keys: two to four rounds, using a set reconciliation sketch.
+//   - More keys: about 32 bytes per differing key, by comparing ranges, in about ten rounds for a thousand keys. A key
+//     that the peer has to send takes 10 more bytes, plus the key itself.
 //
-// The exchange takes the cheaper way, by an estimate of the number of differing keys that comes with the first reply.
-// It never lists all keys, unless hardly anything is equal.
-//
-// A differing key that is the only one of its range is found without a further message. The sum and the moment of the
-// difference are divided in the field of residues modulo 2^61-1, which gives the place of the key. So the parts of a
-// range serve as the cells of a sketch.
-//
-// # Security
-//
-// A Byzantine peer can report false differences and hide real ones, and no more. Its messages are bounded and checked,
-// and an exchange with it ends. Clients that choose keys or versions can do more:
-//
-//   - XXHash does not resist such a client.
-//   - SHA256 without a secret does not resist a patient client either. Among many digests, some set has the same sum as
-//     another set, and a fingerprint that fits a node is too narrow to prevent this. Wagner's algorithm finds such a
-//     set among digests of b bits in about 2^(2 sqrt b) steps. That is 2^22 for the 122 bits of this package, and still
-//     2^32 for 256 bits.
-//   - With Config.Secret, a client cannot calculate digests without the secret, and must find such sets by trial. This
-//     holds only while the client cannot see the digests in messages: encrypt the link.
-//   - Places are always hashes by XXHash. Keys that were chosen to share a place make the package slow, as they would a
-//     hash table, and have no other effect.
+// Sending the differences to the peer as well would double the bytes.
 //
 // # Papers
 //

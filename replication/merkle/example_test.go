@@ -60,7 +60,7 @@ func Example() {
 	// in under 1 kB: true
 }
 
-// An exchange without any node: what another package's Core does with the messages is its own affair.
+// An exchange without a Node. Your own protocol can carry the requests and replies.
 func ExampleExchange() {
 	a, _ := merkle.New(merkle.Config{})
 	b, _ := merkle.New(merkle.Config{})
@@ -87,7 +87,7 @@ func ExampleExchange() {
 	// 2 rounds
 }
 
-// The two ways to make digests: XXHash where nobody means harm, and SHA256 with a secret that all replicas share where
+// Use XXHash where all clients are trusted. Use SHA256 with a secret that all replicas share where
 // clients may choose keys and values to hide a difference.
 func ExampleBuild() {
 	store := map[string][]byte{"x": []byte("1"), "y": []byte("2")}
@@ -128,4 +128,48 @@ func ExampleDiff() {
 	// true
 	// key8 left
 	// key7 both
+}
+
+// Two trees are compared in one process, and then over a network.
+func ExampleNode_Sync() {
+	ctx := context.Background()
+	ours, err := merkle.New(merkle.Config{}) // a *merkle.Tree
+	if err != nil {
+		panic(err)
+	}
+	theirs, err := merkle.New(merkle.Config{})
+	if err != nil {
+		panic(err)
+	}
+	ours.Set("x", []byte("v1")) // the key and its version, or the value itself
+	theirs.Set("x", []byte("v2"))
+	for key, side := range merkle.Diff(ours, theirs) { // in one process
+		fmt.Println(key, side) // x both
+	}
+
+	network := transport.NewNetwork(transport.NetworkConfig{}) // or between nodes
+	a, err := merkle.Start(merkle.SyncConfig{Tree: ours, Transport: network.Join("a")})
+	if err != nil {
+		panic(err)
+	}
+	defer a.Close()
+	b, err := merkle.Start(merkle.SyncConfig{Tree: theirs, Transport: network.Join("b")})
+	if err != nil {
+		panic(err)
+	}
+	defer b.Close()
+	err = b.Update(ctx, func(tree *merkle.Tree) { tree.Delete("x") }) // the node now owns its tree
+	if err != nil {
+		panic(err)
+	}
+	differences, _, err := a.Sync(ctx, "b") // the second result is the Stats
+	if err != nil {
+		panic(err)
+	}
+	for _, d := range differences {
+		fmt.Println(d.Key, d.Side) // x left
+	}
+	// Output:
+	// x both
+	// x left
 }

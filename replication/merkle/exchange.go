@@ -10,11 +10,11 @@ import (
 
 // Errors that end an exchange; Exchange.Err returns them, and the calls that run one wrap them.
 var (
-	// ErrIncompatible says that the peer's tree has another Config: nothing can be compared.
+	// ErrIncompatible is returned when the peer's tree has a different Config, so the trees cannot be compared.
 	ErrIncompatible = errors.New("merkle: the peer's tree has another hash or secret")
-	// ErrEndless says that 65,536 replies, some 4 GB, were not enough: the peer is faulty, or the sides differ in tens
-	// of millions of keys. The differences found until then are valid. After their repair another exchange finds the
-	// rest.
+	// ErrEndless is returned when an exchange has not finished after 65,536 replies, about 4 GB. The peer is faulty, or
+	// the trees differ in tens of millions of keys. The differences found so far are valid. Repair them, and run
+	// another exchange to find the rest.
 	ErrEndless = errors.New("merkle: the exchange does not come to an end")
 )
 
@@ -24,16 +24,22 @@ const (
 	manyPlaces = 1 << 11 // waiting to be asked for: then before others
 )
 
-// Exchange finds the keys in which a tree differs from a peer's tree, for the side that asks. The peer replies by
-// [Answer] and does not learn the differences. It is a state machine without timers: send Request to the peer, give its
-// reply to Receive, take Differences, until Done. One request is in progress at a time; send it again if it or its
-// reply is lost.
+// Exchange is the initiator's side of a comparison with a peer's tree. The peer replies with [Answer] and does not
+// learn the differences. An Exchange is a state machine without timers. Until Done, send Request to the peer, pass the
+// reply to Receive, and read Differences. One request is in flight at a time; resend it if the request or its reply is
+// lost.
 //
-// The tree may change while the exchange goes on, here and at the peer. Keys that changed may then be missed, reported
+// The first reply gives an estimate of the number of differing keys. The exchange then uses the sketch or ranges,
+// whichever is cheaper; the tree keeps the first 64 cells of the sketch up to date. It lists all keys only if almost
+// all differ. If a range has just one differing key, no further message is needed to locate it. Dividing the difference
+// in [Fingerprint].Moment by the difference in Sum, modulo 2^61-1, gives the key's place. So the parts of a range serve
+// as the cells of a sketch.
+//
+// Both trees may change during the exchange. Keys that changed may then be missed, reported
 // on a side where they no longer are, or reported twice. The next exchange finds the remaining differences. A
 // difference is a reason to compare the two values, never a reason to overwrite or delete. So no value is lost.
 //
-// Messages of a peer are checked. A faulty peer can at most report false differences or hide real ones. The state is
+// The peer's messages are validated. A faulty peer can at most report false differences or hide real ones. The state is
 // bounded in proportion to the tree and to the content of one message, and every exchange ends.
 //
 // An Exchange is not safe for concurrent use. Receive and Differences use its tree.
@@ -80,10 +86,10 @@ type guess struct {
 
 // Stats counts the cost of an exchange so far. Bytes are payload bytes; a request that was sent again counts once.
 type Stats struct {
-	Rounds        int // replies taken
+	Rounds        int // replies accepted
 	BytesSent     int
 	BytesReceived int
-	Differences   int // told by Differences
+	Differences   int // keys yielded by Exchange.Differences
 }
 
 // NewExchange begins an exchange over a tree. The id distinguishes its messages from other exchanges between the same
@@ -99,17 +105,17 @@ func NewExchange(t *Tree, id uint64) *Exchange {
 // is done.
 func (x *Exchange) Request() []byte { return x.under }
 
-// Done reports whether the exchange has ended; there may be Differences to take.
+// Done reports whether the exchange has ended. Unread Differences may remain.
 func (x *Exchange) Done() bool { return x.under == nil }
 
-// Err returns why the exchange ended before all was compared: [ErrIncompatible] or [ErrEndless].
+// Err returns why the exchange ended early, [ErrIncompatible] or [ErrEndless], or nil.
 func (x *Exchange) Err() error { return x.err }
 
 // Stats returns the cost of the exchange so far.
 func (x *Exchange) Stats() Stats { return x.stats }
 
 // Differences yields, once each, the keys found to differ so far: Left is only in this tree, Right only at the peer.
-// The tree must not change inside the loop. If the loop is broken off, the remaining differences come another time.
+// The tree must not change inside the loop. If the loop exits early, the next call yields the remaining differences.
 func (x *Exchange) Differences() iter.Seq2[string, Side] {
 	return func(yield func(string, Side) bool) {
 		for len(x.found) > 0 {
@@ -158,23 +164,23 @@ func (x *Exchange) ask(q request) {
 	x.stats.BytesSent += len(x.under)
 }
 
-// Receive takes a reply. It reports whether this was the awaited reply: then there is another Request, or the exchange
-// is done. An earlier reply, or a reply to another exchange, is ignored. A malformed reply is an error and changes
-// nothing.
+// Receive handles a reply, and reports whether it matches the outstanding request. If so, there is a new Request, or
+// the exchange is done. It ignores stale replies and replies to other exchanges. For a malformed reply it returns an
+// error and changes nothing.
 func (x *Exchange) Receive(payload []byte) (taken bool, err error) {
 	h, r, err := readHeader(payload)
 	if err != nil {
 		return false, err
 	}
 	if h.kind&replyBit == 0 {
-		r.Fail("a request")
+		r.Fail("got a request, want a reply")
 		return false, r.Err()
 	}
 	if x.Done() || h.exchange != x.asked.exchange || h.number != x.asked.number {
 		return false, nil
 	}
 	if h.kind != x.asked.kind|replyBit {
-		r.Fail("reply of kind %d", h.kind)
+		r.Fail("unexpected reply kind %d", h.kind)
 		return false, r.Err()
 	}
 	switch x.asked.kind {

@@ -6,7 +6,7 @@ import "math/bits"
 // division finds a single differing key in the difference of two fingerprints.
 const prime = 1<<61 - 1
 
-// Fingerprint sums up the keys of a range: how many there are, the sum of their digests, and the sum of each digest
+// Fingerprint summarizes the keys of a range: how many there are, the sum of their digests, and the sum of each digest
 // times the place of its key. Both sums are modulo 2^61-1. Sums commute, so that equal contents have equal fingerprints
 // whatever the order of the operations was. The fingerprint of a range is the sum of the fingerprints of its parts.
 // Fingerprints are compared by ==.
@@ -32,7 +32,7 @@ func (f Fingerprint) minus(g Fingerprint) Fingerprint {
 // place returns the place of the one key in which two contents differ, given the difference of their fingerprints. The
 // key is missing on one side or has another digest there. In either case its place is the quotient of moment and sum.
 // If several keys differ, the quotient is a random number, so that the caller must check the result. ok is false if the
-// number is no place.
+// number is not a valid place.
 func (f Fingerprint) place() (place uint64, ok bool) {
 	if f.Sum == 0 || f.Count < -1 || f.Count > 1 {
 		return 0, false

@@ -9,7 +9,16 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Hash is the hash function of the digests.
+// Hash selects the hash function for digests. The choice matters if untrusted clients choose keys or versions:
+//   - XXHash does not resist such a client.
+//   - SHA256 without a secret does not resist a determined client either. Among many digests, two sets have the same
+//     sum, and a fingerprint that fits in a tree node is too short to prevent this. Wagner's algorithm finds such sets
+//     among digests of b bits in about 2^(2 sqrt b) steps. That is 2^22 for the 122 bits of this package, and still
+//     2^32 for 256 bits.
+//   - With Config.Secret, a client cannot compute digests, and must find such sets by trial. This holds only while the
+//     client cannot see the digests in messages, so encrypt the link.
+//   - [Tree.Place] always uses XXHash. Keys crafted to collide there slow the tree down, as they would a hash table,
+//     and have no other effect.
 type Hash uint8
 
 const (
@@ -32,7 +41,7 @@ func (h Hash) String() string {
 	return fmt.Sprintf("hash(%d)", uint8(h))
 }
 
-// Digest stands for one version of one key: 61 bits, never zero.
+// Digest identifies one version of one key: 61 bits, never zero.
 type Digest uint64
 
 // placeBits is how many bits a place has, and places how many places there are: places fit into the field of sums.

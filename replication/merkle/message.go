@@ -74,7 +74,7 @@ func readHeader(payload []byte) (header, wire.Reader, error) {
 	}
 	h := header{kind: r.Byte(), exchange: r.Uint64(), number: r.Uvarint()}
 	if k := h.kind &^ replyBit; r.Err() == nil && (k < kindProbe || k > kindList) {
-		r.Fail("kind %d", h.kind)
+		r.Fail("unexpected kind %d", h.kind)
 	}
 	return h, r, r.Err()
 }
@@ -94,7 +94,7 @@ func readFingerprint(r *wire.Reader) Fingerprint {
 	const maxCount = min(1<<48, math.MaxInt)
 	f := Fingerprint{Count: r.Int(maxCount), Sum: r.Uint64(), Moment: r.Uint64()}
 	if f.Sum >= prime || f.Moment >= prime {
-		r.Fail("no residue")
+		r.Fail("sum is not below 2^61-1")
 	}
 	return f
 }
@@ -183,26 +183,26 @@ func decodeRequest(payload []byte) (*request, error) {
 	case kindSketch:
 		q.from, q.to = int(r.Byte()), int(r.Byte())
 		if q.from >= q.to || q.to > sketchCells {
-			r.Fail("sketch from %d to %d", q.from, q.to)
+			r.Fail("invalid sketch range from %d to %d", q.from, q.to)
 		}
 	case kindSplit:
 		q.depth, q.width = int(r.Byte()), int(r.Byte())
 		if q.width < 1 || q.width > maxWidth || q.depth+q.width > placeBits {
-			r.Fail("width %d at depth %d", q.width, q.depth)
+			r.Fail("invalid width %d at depth %d", q.width, q.depth)
 			break
 		}
 		q.prefixes = readAscending(&r, 1<<q.depth)
 		if len(q.prefixes) > splitRoom(q.width) {
-			r.Fail("split of %d", len(q.prefixes))
+			r.Fail("invalid number of ranges to split: %d", len(q.prefixes))
 		}
 	case kindNames:
 		if q.places = readAscending(&r, places); len(q.places) > maxPlaces {
-			r.Fail("%d places", len(q.places))
+			r.Fail("invalid number of places: %d", len(q.places))
 		}
 	case kindList:
 		q.spans = readSpans(&r)
 	default:
-		r.Fail("kind %d", h.kind)
+		r.Fail("unexpected kind %d", h.kind)
 	}
 	return q, r.Done()
 }
@@ -210,7 +210,7 @@ func decodeRequest(payload []byte) (*request, error) {
 func readSpans(r *wire.Reader) []span {
 	n := r.Count(2)
 	if n > maxPlaces {
-		r.Fail("%d spans", n)
+		r.Fail("invalid number of spans: %d", n)
 		return nil
 	}
 	spans := make([]span, n)
@@ -224,7 +224,7 @@ func readSpans(r *wire.Reader) []span {
 		low := end + gap
 		size := r.Uvarint()
 		if size == 0 || size > places-low {
-			r.Fail("size of a span")
+			r.Fail("invalid span size")
 			return nil
 		}
 		spans[i] = span{low, low + size}

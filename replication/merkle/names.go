@@ -24,7 +24,7 @@ func (x *Exchange) askNames() {
 func (x *Exchange) receiveNames(r *wire.Reader) error {
 	done := r.Int(len(x.guessed))
 	if done == 0 {
-		r.Fail("no place answered")
+		r.Fail("reply covers no place")
 	}
 	theirs := make([][]string, done)
 	for i := range theirs {
@@ -47,7 +47,7 @@ func (x *Exchange) readNames(r *wire.Reader, place uint64) []string {
 	for i := range names {
 		names[i] = r.String()
 		if x.tree.hasher.place(names[i]) != place {
-			r.Fail("key %q is of another place", names[i])
+			r.Fail("key %q does not hash to the requested place", names[i])
 			return nil
 		}
 	}
@@ -96,14 +96,14 @@ func (x *Exchange) receiveList(r *wire.Reader) error {
 	if next == 0 {
 		next = places
 	} else if next <= spans[0].low || next >= places {
-		r.Fail("list goes on at %d", next)
+		r.Fail("invalid list continuation %d", next)
 	}
 	items := make([]item, 0, r.Count(1+8))
 	for range cap(items) {
 		it := item{key: r.String(), digest: Digest(r.Uint64())}
 		it.place = x.tree.hasher.place(it.key)
 		if n := len(items); it.place >= next || n > 0 && items[n-1].compare(it.place, it.key) >= 0 {
-			r.Fail("list in disorder")
+			r.Fail("list is not sorted")
 			break
 		}
 		items = append(items, it)
@@ -116,7 +116,7 @@ func (x *Exchange) receiveList(r *wire.Reader) error {
 		covered += len(within(items, s))
 	}
 	if covered < len(items) {
-		return fmt.Errorf("merkle: list of keys not asked for: %w", wire.ErrMalformed)
+		return fmt.Errorf("merkle: list has keys that were not requested: %w", wire.ErrMalformed)
 	}
 	for _, s := range spans {
 		if s.high > next {

@@ -33,8 +33,8 @@ type call struct {
 	done  chan struct{}
 }
 
-// Start runs a node until Close. The tree is the node's from then on: change it by Update. The error names the field of
-// the SyncConfig that is wrong.
+// Start runs a node until Close. The node takes ownership of the tree: change it only through Update. The error names
+// the invalid SyncConfig field.
 func Start(cfg SyncConfig) (*Node, error) {
 	if cfg.Seed == 0 {
 		cfg.Seed = rand.Uint64() | 1
@@ -98,15 +98,16 @@ func (n *Node) gather(e Found, c *call) {
 // differenceBytes is the memory of a Difference besides its key.
 const differenceBytes = 32
 
-// Update runs f with the tree, between two steps of the node: f must not block, nor call the Node. Writes are faster
-// many at a time. The error is ctx.Err() or coterie.ErrClosed, wrapped, only if f has not run and never will.
+// Update calls f with the tree, between two steps of the node. The function must not block or call the Node. Batching
+// writes in one Update is faster. Update returns a wrapped ctx.Err() or coterie.ErrClosed only if f has not run and
+// never will.
 func (n *Node) Update(ctx context.Context, f func(*Tree)) error {
 	return n.host.Do(ctx, func(_ time.Time, core *Core) { f(core.Tree()) })
 }
 
-// Sync compares the tree with a peer's and returns the keys that differ; Left is this node's side. It may return
-// differences together with an error: those found before it. Errors: ErrNoReply, ErrIncompatible, ErrEndless,
-// ErrTooMany, coterie.ErrOverloaded, coterie.ErrClosed, ctx.Err(); all may come wrapped.
+// Sync compares the tree with a peer's and returns the keys that differ; Left is this node's side. With an error, it
+// may also return the differences found so far. Errors: ErrNoReply, ErrIncompatible, ErrEndless, ErrTooMany,
+// coterie.ErrOverloaded, coterie.ErrClosed, ctx.Err(); all may be wrapped.
 func (n *Node) Sync(ctx context.Context, peer coterie.NodeID) ([]Difference, Stats, error) {
 	c := &call{done: make(chan struct{})}
 	var id uint64

@@ -147,7 +147,7 @@ func TestBuildOfMany(t *testing.T) {
 	_, err := Build(Config{}, func(yield func(string, []byte) bool) {
 		_ = yield("x", nil) && yield("y", nil) && yield("x", []byte("1"))
 	})
-	require.ErrorContains(t, err, `"x" comes twice`)
+	require.ErrorContains(t, err, `duplicate key "x"`)
 	_, err = Build(Config{Hash: 9}, bytesOf(nil))
 	require.ErrorContains(t, err, "Config.Hash")
 }

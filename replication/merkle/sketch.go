@@ -62,7 +62,7 @@ func nearOf(class uint64) uint64 { return 1 | chain(class, 0, nearCells) }
 
 func farOf(class uint64) uint64 { return chain(class+classes, nearCells-1, sketchCells) }
 
-// chain draws the cells after one and before another.
+// chain pseudo-randomly chooses the cells after one and before another.
 func chain(seed uint64, after, end int) (cells uint64) {
 	random, left := mix(seed), 8
 	for {

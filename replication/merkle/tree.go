@@ -7,11 +7,11 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// Config describes how a tree makes its digests. Replicas that are compared must have the same Config. The zero value
+// Config describes how a tree computes its digests. Replicas that are compared must have the same Config. The zero value
 // is right if no client is malicious.
 type Config struct {
 	Hash Hash // default XXHash
-	// Secret is known to the replicas alone; for SHA256. Without a secret, SHA256 protects no better than XXHash
+	// Secret is the key for SHA256. Only the replicas may know it. Without a secret, SHA256 protects no better than XXHash
 	// against a client that chooses many keys.
 	Secret []byte
 }
@@ -24,7 +24,7 @@ func (c Config) validate() error {
 }
 
 // Tree holds keys, each with the digest of its version, and the fingerprint of every subtree. It keeps the keys
-// (strings share their bytes with the caller's) and no versions: those are in the store that the tree is beside.
+// (strings share their bytes with the caller's) but not the versions, which stay in your store.
 //
 // Keys are ordered by their places, which are hashes. The tree is a trie over the places, with inner nodes of 16
 // children and pages of at most 64 keys. Its depth is logarithmic in its size. A page is longer only if keys were
@@ -64,7 +64,7 @@ func (t *Tree) read() *content {
 // all is every place.
 var all = span{0, places}
 
-// New makes an empty tree. The error names the field of Config that is wrong.
+// New returns an empty tree. The error names the invalid Config field.
 func New(cfg Config) (*Tree, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func New(cfg Config) (*Tree, error) {
 	return &Tree{hasher: newHasher(cfg), content: new(content)}, nil
 }
 
-// Set adds a key, or gives it another version, in O(log n). A version is any bytes that differ when the values do: a
+// Set adds a key, or updates its version, in O(log n). A version is any bytes that differ when the values do: a
 // version vector, a time, a hash, or the value itself. Two replicas that hold the same value must give the same bytes.
 func (t *Tree) Set(key string, version []byte) {
 	place, digest := t.hasher.both(key, version)
@@ -145,7 +145,7 @@ func (t *Tree) add(path []*branch, place uint64, change Fingerprint, check uint6
 	t.sketch().add(place, change, check)
 }
 
-// Get returns the digest that a key has; ok is false if the key is not there.
+// Get returns the digest of a key; ok is false if the key is missing.
 func (t *Tree) Get(key string) (digest Digest, ok bool) {
 	place := t.hasher.place(key)
 	var path [levels + 1]*branch
@@ -163,14 +163,14 @@ func (t *Tree) Digest(key string, version []byte) Digest {
 	return digest
 }
 
-// Len returns how many keys there are.
+// Len returns the number of keys.
 func (t *Tree) Len() int { return t.root().sum.Count }
 
-// Root returns the fingerprint of all keys. Two trees of one Config with equal roots have equal contents, but for a
-// chance of about 2^-60.
+// Root returns the fingerprint of all keys. Two trees with the same Config and equal roots have equal contents, except
+// with a probability of about 2^-60.
 func (t *Tree) Root() Fingerprint { return t.root().sum }
 
-// Place returns where a key stands in the order of the tree: in [0, 2^60), a hash of the key.
+// Place returns a key's position in the tree's order: a hash of the key, in [0, 2^60).
 func (t *Tree) Place(key string) uint64 { return t.hasher.place(key) }
 
 // Range returns the fingerprint of the keys whose place is at least low and below high, in O(log n).
@@ -199,5 +199,5 @@ func (t *Tree) at(place uint64) []item {
 	return within(b.items, span{place, place + 1})
 }
 
-// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves t unchanged. Build t again before you use it.
+// UnmarshalJSON accepts the empty object that encoding/json writes, and leaves t unchanged. Rebuild t before you use it.
 func (t *Tree) UnmarshalJSON(text []byte) error { return wire.SkipJSON(t, text) }
