@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// NodeID names a node for ever. A restarted node keeps its NodeID. A node whose disk was wiped has forgotten its
+// NodeID names a node forever. A restarted node keeps its NodeID. A node whose disk was wiped has forgotten its
 // promises, so it needs a new NodeID unless its protocol notices the loss. A Raft node notices it and keeps its NodeID.
 // "Lost disks in other groups" in docs/groups.md has the rule of each protocol.
 type NodeID string
@@ -93,7 +93,7 @@ type Journal interface {
 	Close() error
 }
 
-// Snapshots stores state that is too big for a journal: in a folder on disk, or in the simulator, under the same crash
+// Snapshots stores state that is too big for a journal: in a directory on disk, or in the simulator, under the same crash
 // rules. The journal keeps only a snapshot's name, position and checksum. The snapshot is durable before that record is
 // saved. Every method is safe for concurrent use.
 type Snapshots interface {
@@ -150,7 +150,7 @@ type Replica interface {
 	Propose(ctx context.Context, command []byte) (result []byte, err error)
 	// Read answers a query linearizably: it sees every Propose that had returned when Read was called.
 	Read(ctx context.Context, query []byte) (result []byte, err error)
-	// Status returns this node's present view of the cluster.
+	// Status returns this node's current view of the cluster.
 	Status() Status
 	// Close stops the replica and waits for its goroutines. Closing twice is harmless.
 	Close() error
@@ -190,7 +190,7 @@ func (l Liveness) String() string {
 
 // Detector reports which nodes seem to be alive. It may be wrong in both directions for a while.
 type Detector interface {
-	// Watch calls f with the present opinion of every known node, and then with every change. The calls come one at a
+	// Watch calls f with the current opinion of every known node, and then with every change. The calls come one at a
 	// time, and f must not block. After cancel returns, f is not running and is not called again. The function f must
 	// not call cancel.
 	Watch(f func(NodeID, Liveness)) (cancel func())
@@ -217,7 +217,7 @@ var (
 	// ErrNoQuorum is returned when too few nodes answered.
 	ErrNoQuorum = errors.New("coterie: no quorum")
 	// ErrLostDisk is the reason why a node stops if a peer has met it with a later journal, and its protocol has no way
-	// back. The node runs on an empty disk or on an older copy. Start it on its own folder, or replace it by a node with a new name.
+	// back. The node runs on an empty disk or on an older copy. Start it on its own directory, or replace it by a node with a new name.
 	ErrLostDisk = errors.New("coterie: the node has lost its disk")
 )
 

@@ -6,7 +6,7 @@
 //   - For data that merges without coordination, use [github.com/coterie-go/coterie/crdt].
 //   - To learn which nodes are alive, use [github.com/coterie-go/coterie/membership].
 //
-// The folder examples/start has a short program to copy for each common need. The section Layers below lists the other
+// The directory examples/start has a short program to copy for each common need. The section Layers below lists the other
 // packages.
 //
 // Read this package to write a protocol of your own, or to see how the others fit together:

@@ -81,7 +81,7 @@ func encodeStored(from reflect.Value, asJSON bool) (b []byte, err error) {
 	if from.IsNil() {
 		return nil, nil
 	}
-	if err := refuseEmbeddedPointer(from.Type().Elem()); err != nil {
+	if err := rejectEmbeddedPointer(from.Type().Elem()); err != nil {
 		return nil, err
 	}
 	codec, binary := reflect.TypeAssert[binaryCodec](from)
@@ -99,7 +99,7 @@ func encodeStored(from reflect.Value, asJSON bool) (b []byte, err error) {
 	return b, err
 }
 
-// checkStored refuses a value that does not come back from b. An error of the later read would come after the loss.
+// checkStored rejects a value that does not come back from b. An error of the later read would come after the loss.
 func checkStored(from reflect.Value, b []byte) error {
 	back := reflect.New(from.Type().Elem())
 	err := unmarshalStored(back.Interface(), b, false)
@@ -129,7 +129,7 @@ func decodeStored(to reflect.Value, b []byte, asJSON bool) error {
 }
 
 func unmarshalStored(into any, b []byte, asJSON bool) error {
-	if err := refuseEmbeddedPointer(reflect.TypeOf(into).Elem()); err != nil {
+	if err := rejectEmbeddedPointer(reflect.TypeOf(into).Elem()); err != nil {
 		return err
 	}
 	codec, binary := into.(binaryCodec)
@@ -146,8 +146,8 @@ func unmarshalStored(into any, b []byte, asJSON bool) error {
 	return codec.UnmarshalBinary(encoded)
 }
 
-// refuseEmbeddedPointer prevents a panic: in a new struct, the promoted decoder of such a field would run on nil.
-func refuseEmbeddedPointer(t reflect.Type) error {
+// rejectEmbeddedPointer prevents a panic: in a new struct, the promoted decoder of such a field would run on nil.
+func rejectEmbeddedPointer(t reflect.Type) error {
 	if t.Kind() != reflect.Struct {
 		return nil
 	}

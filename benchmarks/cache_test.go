@@ -91,7 +91,7 @@ func cacheDiskTrace(b *testing.B) []string {
 	b.Helper()
 	f, err := os.Open(filepath.Join(cmp.Or(os.Getenv("COTERIE_CACHE_TRACE"), "../../shared/cache-trace"), "cloudPhysicsIO.txt.gz"))
 	if errors.Is(err, fs.ErrNotExist) {
-		b.Skip("set COTERIE_CACHE_TRACE to a folder with cloudPhysicsIO.txt.gz, the compressed sample trace of libCacheSim")
+		b.Skip("set COTERIE_CACHE_TRACE to a directory with cloudPhysicsIO.txt.gz, the compressed sample trace of libCacheSim")
 	}
 	cacheCheck(b, err)
 	defer f.Close()

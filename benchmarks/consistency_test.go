@@ -20,8 +20,8 @@ import (
 )
 
 type (
-	consistencyAccess = consistency.Access[string]
-	consistencyAnswer = consistency.Answer[string]
+	consistencyAccess   = consistency.Access[string]
+	consistencyResponse = consistency.Answer[string]
 )
 
 var consistencyRows = []struct {
@@ -38,7 +38,7 @@ var consistencyRows = []struct {
 	{"cas", historyload.Clients{
 		Count: 10, Keys: 10, Values: 5,
 		Kinds: []consistency.AccessKind{consistency.Read, consistency.Write, consistency.CompareAndSet},
-		Model: func() consistency.Model[string, consistencyAccess, consistencyAnswer] {
+		Model: func() consistency.Model[string, consistencyAccess, consistencyResponse] {
 			return consistency.CASRegister("")
 		},
 	}, []int{10_000}},
@@ -61,7 +61,7 @@ func consistencyPorcupine() porcupine.Model {
 		},
 		Init: func() any { return "" },
 		Step: func(state, input, output any) (bool, any) {
-			s, in, out := state.(string), input.(consistencyAccess), output.(consistencyAnswer)
+			s, in, out := state.(string), input.(consistencyAccess), output.(consistencyResponse)
 			switch in.Kind {
 			case consistency.Read:
 				return out.Value == s, state

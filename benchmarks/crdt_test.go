@@ -19,7 +19,7 @@ import (
 )
 
 // crdtTrace returns the name of a trace for its rows, its edits, and the text that they end in. The trace automerge-paper comes from
-// the folder of COTERIE_TRACES, or from beside the repository. Without it, crdtTrace reports a skip, and generates similar edits.
+// the directory of COTERIE_TRACES, or from beside the repository. Without it, crdtTrace reports a skip, and generates similar edits.
 func crdtTrace(b *testing.B) (name string, edits []textload.Edit, end string) {
 	b.Helper()
 	dir := os.Getenv("COTERIE_TRACES")
@@ -28,7 +28,7 @@ func crdtTrace(b *testing.B) (name string, edits []textload.Edit, end string) {
 	}
 	f, err := os.Open(filepath.Join(dir, "automerge-paper.json.gz"))
 	if err != nil {
-		b.Run("trace=automerge-paper", func(b *testing.B) { b.Skip("set COTERIE_TRACES to a folder with automerge-paper.json.gz") })
+		b.Run("trace=automerge-paper", func(b *testing.B) { b.Skip("set COTERIE_TRACES to a directory with automerge-paper.json.gz") })
 		edits, end = textload.Typing(b, 259_778)
 		return "trace=generated", edits, end
 	}
@@ -63,7 +63,7 @@ func crdtHeap() uint64 {
 
 // BenchmarkTextReplay types a paper of 259,778 edits, one call per edit, each of which returns its delta. impl=slice is
 // a slice of runes without history, which is what an editor of one user would do. yjs runs in node where COTERIE_YJS
-// names a folder with node_modules/yjs in it.
+// names a directory with node_modules/yjs in it.
 func BenchmarkTextReplay(b *testing.B) {
 	trace, edits, end := crdtTrace(b)
 	b.Run(trace+"/impl=coterie", func(b *testing.B) {
@@ -286,7 +286,7 @@ const crdtElems = 100_000
 
 var crdtSetMap *crdtMapSet
 
-// BenchmarkORSetAdd adds fresh keys of 16 bytes to a set, which begins anew at 100,000, and takes the deltas.
+// BenchmarkORSetAdd adds fresh keys of 16 bytes to a set, which begins again at 100,000, and takes the deltas.
 func BenchmarkORSetAdd(b *testing.B) {
 	keys := crdtload.SetKeys(crdtElems)
 	b.Run("key=16/impl=coterie", func(b *testing.B) { crdtload.AddToSet(b, keys) })

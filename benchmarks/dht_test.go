@@ -30,7 +30,7 @@ func contactTables(tb testing.TB) (*dht.Kademlia, *kbucket.RoutingTable) {
 	for theirs.Size() < 216 {
 		name := fmt.Sprint("node-", len(offered))
 		offered = append(offered, coterie.NodeID(name))
-		_, _ = theirs.TryAddPeer(peer.ID(name), true, false) // a full bucket refuses
+		_, _ = theirs.TryAddPeer(peer.ID(name), true, false) // a full bucket rejects
 	}
 	ours, err := dht.NewKademlia(dht.Config{ID: "self", Bootstrap: offered})
 	if err != nil {

@@ -78,7 +78,7 @@ func embedProcess(b *testing.B, cmd *exec.Cmd) {
 	})
 }
 
-// embedPost returns a function that sends JSON, and reads the whole answer.
+// embedPost returns a function that sends JSON, and reads the whole response.
 func embedPost(b *testing.B, address string) func(request any) error {
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}}
 	b.Cleanup(client.CloseIdleConnections)
@@ -89,8 +89,8 @@ func embedPost(b *testing.B, address string) func(request any) error {
 			return err
 		}
 		defer response.Body.Close()
-		if answer, err := io.ReadAll(response.Body); err != nil || response.StatusCode != http.StatusOK {
-			return fmt.Errorf("%s: %s: %w", response.Status, answer, err)
+		if reply, err := io.ReadAll(response.Body); err != nil || response.StatusCode != http.StatusOK {
+			return fmt.Errorf("%s: %s: %w", response.Status, reply, err)
 		}
 		return nil
 	}
@@ -130,7 +130,7 @@ func embedCoterie(b *testing.B, binary string) embedCluster {
 	}
 }
 
-// embedEtcdVariable makes the test binary a member of etcd. It holds: name, folder, peer URL, client URL, cluster.
+// embedEtcdVariable makes the test binary a member of etcd. It holds: name, directory, peer URL, client URL, cluster.
 const embedEtcdVariable = "BENCHMARK_ETCD_MEMBER"
 
 func TestMain(m *testing.M) {

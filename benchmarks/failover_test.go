@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// failoverTimeout is the election time-out of all libraries in BenchmarkFailover.
+// failoverTimeout is the election timeout of all libraries in BenchmarkFailover.
 const failoverTimeout = time.Second
 
 // failoverVariable makes a process of this test binary a node. It holds a failoverConfig as JSON.
@@ -137,11 +137,11 @@ func startFailover(b *testing.B, cfg failoverConfig) *failoverProcess {
 
 func (p *failoverProcess) tell(command string) { _, _ = fmt.Fprintln(p.in, command) }
 
-// ask returns the answer to a command, "" if the process has ended.
+// ask returns the response to a command, "" if the process has ended.
 func (p *failoverProcess) ask(command string) string {
 	p.tell(command)
-	answer, _ := p.out.ReadString('\n')
-	return strings.TrimSpace(answer)
+	response, _ := p.out.ReadString('\n')
+	return strings.TrimSpace(response)
 }
 
 func (p *failoverProcess) kill() {

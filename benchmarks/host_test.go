@@ -7,7 +7,7 @@ import (
 )
 
 // BenchmarkHostStep measures steps of a trivial core on two hosts that answer each other over the in-memory network,
-// 64 messages of 16 bytes under way.
+// 64 messages of 16 bytes in flight.
 func BenchmarkHostStep(b *testing.B) {
 	b.Run("impl=coterie", func(b *testing.B) { hostload.HostStep(b, 64) })
 }

@@ -78,6 +78,6 @@ type lockRemote struct {
 	remote consensus.Waiter
 }
 
-func (r lockRemote) Wait(ctx context.Context, query []byte, patience time.Duration) ([]byte, error) {
-	return r.remote.Wait(ctx, query, patience)
+func (r lockRemote) Wait(ctx context.Context, query []byte, timeout time.Duration) ([]byte, error) {
+	return r.remote.Wait(ctx, query, timeout)
 }

@@ -17,7 +17,7 @@ func inNode(b *testing.B, npmPackage, script string, input any) {
 	b.Helper()
 	dir := os.Getenv("COTERIE_YJS")
 	if _, err := os.Stat(filepath.Join(dir, "node_modules", npmPackage)); dir == "" || err != nil {
-		b.Skip("COTERIE_YJS names no folder with node_modules/" + npmPackage)
+		b.Skip("COTERIE_YJS names no directory with node_modules/" + npmPackage)
 	}
 	if _, err := exec.LookPath("node"); err != nil {
 		b.Skip("node is not installed")

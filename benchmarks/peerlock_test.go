@@ -134,7 +134,7 @@ func peerLockPeers(n int) (peers []coterie.NodeID) {
 	return peers
 }
 
-// peerLockElection names one node, for ever.
+// peerLockElection names one node, forever.
 type peerLockElection coterie.NodeID
 
 func (e peerLockElection) Watch(f func(election.Elected)) (cancel func()) {

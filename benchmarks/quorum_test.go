@@ -15,8 +15,8 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-// BenchmarkTally is one vote of which every node has answered. coterie counts the answers one by one from the first, and
-// knows the outcome after each; etcd evaluates a map of all answers, filled beforehand, once.
+// BenchmarkTally is one vote of which every node has answered. coterie counts the responses one by one from the first, and
+// knows the outcome after each; etcd evaluates a map of all responses, filled beforehand, once.
 func BenchmarkTally(b *testing.B) {
 	for _, kind := range []string{"majority", "grid", "weighted"} {
 		for _, n := range []int{3, 5, 11} {
@@ -43,37 +43,37 @@ func BenchmarkTally(b *testing.B) {
 }
 
 // BenchmarkCall asks 5 nodes of this process and waits for the first 3. goroutines is what one writes by hand: a
-// goroutine for each node, a channel, a context canceled at the third answer, and a wait for the rest.
+// goroutine for each node, a channel, a context canceled at the third response, and a wait for the rest.
 func BenchmarkCall(b *testing.B) {
 	b.Run("impl=coterie", func(b *testing.B) { quorumload.QuorumCall(b, 5) })
 	b.Run("impl=goroutines", func(b *testing.B) {
 		ids, get := quorumload.QuorumNodes(5)
 		b.ReportAllocs()
 		for b.Loop() {
-			if answers := quorumByHand(ids, get); answers != 3 {
-				b.Fatal(answers)
+			if responses := quorumByHand(ids, get); responses != 3 {
+				b.Fatal(responses)
 			}
 		}
 	})
 }
 
 func quorumByHand(ids []coterie.NodeID, get func(context.Context, coterie.NodeID) (int, error)) int {
-	type answer struct {
+	type response struct {
 		id    coterie.NodeID
 		value int
 		err   error
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	answers := make(chan answer, len(ids))
+	responses := make(chan response, len(ids))
 	for _, id := range ids {
 		go func() {
 			value, err := get(ctx, id)
-			answers <- answer{id, value, err}
+			responses <- response{id, value, err}
 		}()
 	}
 	yes, arrived := 0, 0
 	for yes < 3 && arrived < len(ids) {
-		a := <-answers
+		a := <-responses
 		arrived++
 		if a.err == nil {
 			yes++
@@ -81,7 +81,7 @@ func quorumByHand(ids []coterie.NodeID, get func(context.Context, coterie.NodeID
 	}
 	cancel()
 	for ; arrived < len(ids); arrived++ {
-		<-answers
+		<-responses
 	}
 	return yes
 }

@@ -28,11 +28,11 @@ func BenchmarkRaftCore(b *testing.B) {
 	b.Run("op=step/impl=etcd", func(b *testing.B) { newScriptedEtcd(b).step(b) })
 }
 
-// scriptedCore is a leader and, beside it, a real follower that makes the answers.
+// scriptedCore is a leader and, beside it, a real follower that makes the responses.
 type scriptedCore struct {
 	core, follower *craft.Core
 	now            time.Time
-	self, answer   []byte
+	self, response []byte
 	applied        uint64
 	nextID         uint64
 }
@@ -118,9 +118,9 @@ func (s *scriptedCore) apply(core *craft.Core, r coterie.Ready) {
 	}
 }
 
-// acks makes the answers of the leader's disk and of a peer for the next batch, off the clock.
+// acks makes the responses of the leader's disk and of a peer for the next batch, off the clock.
 func (s *scriptedCore) acks(b *testing.B) {
-	s.self, s.answer = nil, nil
+	s.self, s.response = nil, nil
 	for _, e := range s.leaderReady() {
 		switch e.To {
 		case "a":
@@ -134,7 +134,7 @@ func (s *scriptedCore) acks(b *testing.B) {
 	r := s.follower.Ready()
 	for _, e := range r.Send {
 		if e.To == "a" {
-			s.answer = e.Payload
+			s.response = e.Payload
 		}
 	}
 	s.apply(s.follower, r)
@@ -168,10 +168,10 @@ func (s *scriptedCore) cycle(b *testing.B) {
 			b.Fatal(err)
 		}
 		r := s.follower.Ready()
-		var answer []byte
+		var response []byte
 		for _, e := range r.Send {
 			if e.To == "a" {
-				answer = e.Payload
+				response = e.Payload
 			}
 		}
 		s.apply(s.follower, r)
@@ -179,7 +179,7 @@ func (s *scriptedCore) cycle(b *testing.B) {
 		if err := s.core.Step(s.now, "a", own); err != nil {
 			b.Fatal(err)
 		}
-		if err := s.core.Step(s.now, "b", answer); err != nil {
+		if err := s.core.Step(s.now, "b", response); err != nil {
 			b.Fatal(err)
 		}
 		s.leaderReady()
@@ -193,18 +193,18 @@ func (s *scriptedCore) step(b *testing.B) {
 	b.ResetTimer()
 	b.StopTimer()
 	for n := 0; n < b.N; {
-		// Many entries, each saved, sent and answered by itself; then the answers, one after the other.
-		var answers [][]byte
+		// Many entries, each saved, sent and answered by itself; then the responses, one after the other.
+		var responses [][]byte
 		for range min(rounds, b.N-n) {
 			s.propose(1, command)
 			s.acks(b)
-			answers = append(answers, s.answer)
+			responses = append(responses, s.response)
 			if err := s.core.Step(s.now, "a", s.self); err != nil {
 				b.Fatal(err)
 			}
-			if len(answers)%64 == 0 {
+			if len(responses)%64 == 0 {
 				b.StartTimer()
-				for _, a := range answers[len(answers)-64:] {
+				for _, a := range responses[len(responses)-64:] {
 					if err := s.core.Step(s.now, "b", a); err != nil {
 						b.Fatal(err)
 					}
@@ -214,13 +214,13 @@ func (s *scriptedCore) step(b *testing.B) {
 				s.exchange(b)
 			}
 		}
-		if len(answers)%64 != 0 {
-			for _, a := range answers[len(answers)/64*64:] {
+		if len(responses)%64 != 0 {
+			for _, a := range responses[len(responses)/64*64:] {
 				if err := s.core.Step(s.now, "b", a); err != nil {
 					b.Fatal(err)
 				}
 			}
-			n += len(answers) % 64
+			n += len(responses) % 64
 			s.exchange(b)
 		}
 	}
@@ -335,16 +335,16 @@ func (s *scriptedEtcd) step(b *testing.B) {
 	b.ResetTimer()
 	b.StopTimer()
 	for n := 0; n < b.N; n += raftBatch {
-		var answers []*raftpb.Message
+		var responses []*raftpb.Message
 		for range raftBatch {
 			if err := s.raw.Propose(command); err != nil {
 				b.Fatal(err)
 			}
 			s.drain()
-			answers = append(answers, s.answer(s.last))
+			responses = append(responses, s.answer(s.last))
 		}
 		b.StartTimer()
-		for _, m := range answers {
+		for _, m := range responses {
 			if err := s.raw.Step(m); err != nil {
 				b.Fatal(err)
 			}

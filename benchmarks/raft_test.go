@@ -86,7 +86,7 @@ func BenchmarkRaftDurable(b *testing.B) {
 	}
 }
 
-// raftLoop is a closed loop: each proposer has one proposal under way.
+// raftLoop is a closed loop: each proposer has one proposal in progress.
 func raftLoop(b *testing.B, c raftCluster, size, proposers int) {
 	command := bytes.Repeat([]byte("x"), size)
 	for range 64 { // until a leader is elected and everything is warm

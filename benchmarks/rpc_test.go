@@ -28,13 +28,13 @@ import (
 )
 
 // rpcImpl starts a server on the loopback and returns the calls of so many callers, by one connection if the peer can
-// have several calls under way on one.
+// have several calls in progress on one.
 type rpcImpl struct {
 	name string
 	open func(b *testing.B, callers int) []rpcload.EchoCall
 }
 
-// BenchmarkEcho makes calls whose answer is their request, both ends in this process, over the loopback. Every caller
+// BenchmarkEcho makes calls whose response is their request, both ends in this process, over the loopback. Every caller
 // has a context with a deadline, and the libraries that know contexts are given it: with a deadline that can come and
 // be waited for. mux is what a program without any library would write, without deadlines, errors, methods or
 // goroutines for handlers: frames of a number and a payload, and a server that answers in the loop that reads.
@@ -295,11 +295,11 @@ func rpcMux(b *testing.B, callers int) []rpcload.EchoCall {
 	})
 	var calls []rpcload.EchoCall
 	for range callers {
-		answer := make(chan int, 1)
+		response := make(chan int, 1)
 		calls = append(calls, func(ctx context.Context, p []byte) (int, error) {
 			m.mu.Lock()
 			m.next++
-			m.pending[m.next] = answer
+			m.pending[m.next] = response
 			m.buf = binary.BigEndian.AppendUint32(m.buf, uint32(len(p)))
 			m.buf = binary.BigEndian.AppendUint64(m.buf, m.next)
 			m.buf = append(m.buf, p...)
@@ -309,7 +309,7 @@ func rpcMux(b *testing.B, callers int) []rpcload.EchoCall {
 			default:
 			}
 			select {
-			case n := <-answer:
+			case n := <-response:
 				return n, nil
 			case <-ctx.Done():
 				return 0, ctx.Err()
@@ -345,13 +345,13 @@ func (m *rpcBare) read() error {
 		}
 		id := binary.BigEndian.Uint64(header[4:])
 		m.mu.Lock()
-		answer := m.pending[id]
+		response := m.pending[id]
 		delete(m.pending, id)
 		m.mu.Unlock()
-		if answer == nil {
+		if response == nil {
 			return errors.New("no such call")
 		}
-		answer <- len(p)
+		response <- len(p)
 	}
 }
 

@@ -26,7 +26,7 @@ type sustainedReplica struct {
 	handBack func() error // asks the first node to take over as the leader
 }
 
-// sustainedImpls start a node. Each library has an election time-out of 1 s, and leaves the time of snapshots to its caller.
+// sustainedImpls start a node. Each library has an election timeout of 1 s, and leaves the time of snapshots to its caller.
 var sustainedImpls = map[string]func(sustainedSettings, *sustainedState) (sustainedReplica, error){
 	"coterie":    sustainedCoterie,
 	"hashicorp":  sustainedHashicorp,
@@ -175,7 +175,7 @@ func sustainedDragonboat(s sustainedSettings, state *sustainedState) (sustainedR
 	machine := func(uint64, uint64) sm.IConcurrentStateMachine { return dragonboatPages{state} }
 	err = host.StartConcurrentReplica(members, false, machine, cfg)
 	return sustainedReplica{
-		// A proposal that an election has lost waits for its whole time-out. The longest election time-out is 2 s.
+		// A proposal that an election has lost waits for its whole timeout. The longest election timeout is 2 s.
 		propose: dragonboatProposer(host, 2*time.Second),
 		snapshot: func(ctx context.Context) error {
 			_, err := host.SyncRequestSnapshot(ctx, dragonboatShard, dragonboat.DefaultSnapshotOption)

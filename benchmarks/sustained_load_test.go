@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// sustainedCallers is the most proposals in flight. It is the length of dragonboat's queue, the shortest that refuses proposals.
+	// sustainedCallers is the most proposals in flight. It is the length of dragonboat's queue, the shortest that rejects proposals.
 	sustainedCallers = 2048
 	// sustainedGrace is how long a proposal or a snapshot may go on after the last arrival.
 	sustainedGrace = 5 * time.Second
@@ -39,7 +39,7 @@ type sustainedLoad struct {
 	inTime    int             // commits before the grace period
 }
 
-// run offers so many proposals per second. With a rate of 0, each caller proposes again as soon as it has its answer.
+// run offers so many proposals per second. With a rate of 0, each caller proposes again as soon as it has its response.
 func (l *sustainedLoad) run(rate float64) sustainedFigures {
 	planned := int64(rate * l.duration.Seconds())
 	l.latencies = make([]time.Duration, 0, planned)

@@ -37,7 +37,7 @@ type sustainedReport struct {
 	Remark    string           // about a snapshot that failed or was late
 }
 
-// sustainedNode is the main function of a node's process. Each line on the standard input asks for the next answer, in JSON:
+// sustainedNode is the main function of a node's process. Each line on the standard input asks for the next response, in JSON:
 //  1. true, when the node is ready;
 //  2. a sustainedReport, after the node has run the sample;
 //  3. a sustainedSummary, any number of times.
@@ -63,12 +63,12 @@ func sustainedNode(settings string) error {
 	if s.Node == 0 {
 		replica.awaitLeadership()
 	} else {
-		go replica.refuseLeadership()
+		go replica.rejectLeadership()
 	}
 
-	answers := json.NewEncoder(os.Stdout)
+	responses := json.NewEncoder(os.Stdout)
 	<-asked
-	if err := answers.Encode(true); err != nil {
+	if err := responses.Encode(true); err != nil {
 		return err
 	}
 	<-asked
@@ -80,7 +80,7 @@ func sustainedNode(settings string) error {
 	if err := stop(); err != nil {
 		return err
 	}
-	for err = answers.Encode(report); err == nil; err = answers.Encode(state.summary()) {
+	for err = responses.Encode(report); err == nil; err = responses.Encode(state.summary()) {
 		<-asked
 	}
 	return err
@@ -112,8 +112,8 @@ func (r sustainedReplica) awaitLeadership() {
 	}
 }
 
-// refuseLeadership hands the leadership to the node that makes the load. An election then costs its time, and not the rest of the sample.
-func (r sustainedReplica) refuseLeadership() {
+// rejectLeadership hands the leadership to the node that makes the load. An election then costs its time, and not the rest of the sample.
+func (r sustainedReplica) rejectLeadership() {
 	for range time.Tick(10 * sustainedPause) {
 		if leads, _ := r.status(); leads {
 			_ = r.handBack() // the next tick tries again

@@ -45,7 +45,7 @@ func TestSustainedLatencyCountsFromThePlannedArrival(t *testing.T) {
 	})
 }
 
-func TestSustainedRefusalsCountAsSlow(t *testing.T) {
+func TestSustainedRejectionsCountAsSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var calls atomic.Int64
 		load := sustainedLoad{duration: time.Second, propose: func([]byte) error {

@@ -22,7 +22,7 @@ var (
 	sustainedDuration = flag.Duration("sustained.duration", time.Minute, "length of a sample of BenchmarkRaftSustained")
 	sustainedMiB      = flag.Int("sustained.state", 256, "size of its state, in MiB")
 	sustainedTop      = flag.Float64("sustained.top", 0, "commits/s that are 100% of its load; default the best peer's rate at load=max")
-	sustainedProfiles = flag.String("sustained.profiles", "", "existing folder for a CPU profile of each of its nodes; node 0 leads")
+	sustainedProfiles = flag.String("sustained.profiles", "", "existing directory for a CPU profile of each of its nodes; node 0 leads")
 )
 
 // BenchmarkRaftSustained runs three processes with TCP and fsync for 60 s. Commands of 1 KiB overwrite parts of a state of 256 MiB,
@@ -123,9 +123,9 @@ func sustainedMetrics(b *testing.B, s sustainedSettings, reports []sustainedRepo
 	}
 }
 
-// sustainedSample runs a new cluster, and returns the report of each node. The processes and folders go when b ends.
+// sustainedSample runs a new cluster, and returns the report of each node. The processes and directories go when b ends.
 func sustainedSample(b *testing.B, s sustainedSettings) []sustainedReport {
-	// The time-out kills the processes, which ends each wait for their answers.
+	// The timeout kills the processes, which ends each wait for their responses.
 	ctx, cancel := context.WithTimeout(b.Context(), s.Duration+2*time.Minute)
 	defer cancel()
 	for i := range s.Addresses {
@@ -170,7 +170,7 @@ func sustainedConverge(b *testing.B, cluster []sustainedProcess, commits int) {
 // sustainedProcess is the parent's end of a sustainedNode.
 type sustainedProcess struct {
 	questions io.Writer
-	answers   *json.Decoder
+	responses *json.Decoder
 }
 
 func sustainedStart(ctx context.Context, b *testing.B, s sustainedSettings) sustainedProcess {
@@ -181,21 +181,21 @@ func sustainedStart(ctx context.Context, b *testing.B, s sustainedSettings) sust
 	cmd.Stderr = os.Stderr
 	questions, err := cmd.StdinPipe()
 	require.NoError(b, err)
-	answers, err := cmd.StdoutPipe()
+	responses, err := cmd.StdoutPipe()
 	require.NoError(b, err)
 	embedProcess(b, cmd)
-	return sustainedProcess{questions, json.NewDecoder(answers)}
+	return sustainedProcess{questions, json.NewDecoder(responses)}
 }
 
-// sustainedAsk asks all nodes at once for their next answer.
+// sustainedAsk asks all nodes at once for their next response.
 func sustainedAsk[T any](b *testing.B, cluster []sustainedProcess) []T {
 	for i, p := range cluster {
 		_, err := fmt.Fprintln(p.questions)
 		require.NoError(b, err, "node %d has ended", i)
 	}
-	answers := make([]T, len(cluster))
+	responses := make([]T, len(cluster))
 	for i, p := range cluster {
-		require.NoError(b, p.answers.Decode(&answers[i]), "node %d has ended, or timed out before its %T", i, answers[i])
+		require.NoError(b, p.responses.Decode(&responses[i]), "node %d has ended, or timed out before its %T", i, responses[i])
 	}
-	return answers
+	return responses
 }

@@ -204,7 +204,7 @@ func BenchmarkWALReplay(b *testing.B) {
 			}
 			err = l.StoreLogs(logs)
 		}
-		// Not opened again, as the others are: raft-wal v0.4.0 waits for ever for its metadata file, which its Close
+		// Not opened again, as the others are: raft-wal v0.4.0 waits forever for its metadata file, which its Close
 		// leaves locked in this process.
 		b.ReportAllocs()
 		b.ResetTimer()

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files again")
 
 type stringDVV struct{ DVVSet[string] }
 
@@ -25,7 +25,7 @@ type streamed struct {
 
 func (s streamed) MarshalBinary() ([]byte, error) { return s.enc.AppendVector(nil, s.v), nil }
 
-// What format 1 wrote must be read for ever: the files pin it byte by byte.
+// What format 1 wrote must be read forever: the files pin it byte by byte.
 func TestGoldenFormats(t *testing.T) {
 	v := VectorOf(counts{"a": 1, "node-17": 300, "z": MaxTime - 1})
 	s := DotSetOf(VectorOf(counts{"a": 200}))

@@ -85,7 +85,7 @@ func TestHLCReceiveAtEqualWallTime(t *testing.T) {
 	require.Equal(t, remote.Time+3, got.Time)
 }
 
-func TestHLCRefusesTheFarFuture(t *testing.T) {
+func TestHLCRejectsTheFarFuture(t *testing.T) {
 	w := newFakeWall()
 	h := mustHLC(t, HLCConfig{Now: w.now, MaxOffset: 500 * time.Millisecond})
 	last := h.Now()

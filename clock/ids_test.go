@@ -96,7 +96,7 @@ func TestIDsStopWithoutALeaseOrAPersistedBound(t *testing.T) {
 	require.False(t, hlc.Now().IsZero(), "the clock keeps its reserve for other users")
 }
 
-func TestIDsRefuseBadInput(t *testing.T) {
+func TestIDsRejectBadInput(t *testing.T) {
 	for year, want := range map[int]error{2024: clock.ErrIDRange, 2094: nil, 2095: clock.ErrIDRange} {
 		_, err := newIDs(t, clock.HLCConfig{Now: startOf(year)}, nil).Next()
 		require.ErrorIs(t, err, want)

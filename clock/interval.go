@@ -197,7 +197,7 @@ func (c *IntervalClock) Sync(at time.Time, truth Interval) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if k := c.known.Load(); k != nil {
-		if at.Before(k.at) { // a late answer: project it to the later reading
+		if at.Before(k.at) { // a late response: project it to the later reading
 			truth, at = c.project(&known{at, truth}, k.at), k.at
 		}
 		have := c.project(k, at)

@@ -28,7 +28,7 @@ func TestLamportWitness(t *testing.T) {
 }
 
 // A clock that takes over the maximum wraps to 0 at its next tick, and all its later events are before all earlier ones.
-func TestLamportRefusesTimesNearTheMaximum(t *testing.T) {
+func TestLamportRejectsTimesNearTheMaximum(t *testing.T) {
 	var l Lamport
 	l.Tick()
 	for _, far := range []uint64{math.MaxUint64, math.MaxUint64 - 1, MaxTime + 1} {

@@ -29,18 +29,18 @@ func TestVectorStreamRoundTrips(t *testing.T) {
 
 func TestVectorStreamMalformedChangesNothing(t *testing.T) {
 	for name, b := range map[string][]byte{
-		"empty":         {},
-		"newer":         {2},
-		"unknown id":    {1, 0, 1, 1, 5},
-		"zero":          {1, 0, 1, 0, 0},
-		"repeated":      {1, 0, 2, 0, 1, 0, 1},
-		"unsorted":      {1, 1, 1, 'A', 2, 0, 1, 1, 1},
-		"left over":     {1, 0, 0, 0},
-		"short":         {1, 1, 3, 'a'},
-		"too many ids":  append([]byte{1, 1, 100}, make([]byte, 101)...),
-		"huge count":    {1, 0, 0xff, 0xff, 0x7f},
-		"count of ids":  {1, 0xff, 0xff, 0x7f},
-		"known id anew": {1, 1, 1, 'a', 2, 0, 1, 1, 1},
+		"empty":          {},
+		"newer":          {2},
+		"unknown id":     {1, 0, 1, 1, 5},
+		"zero":           {1, 0, 1, 0, 0},
+		"repeated":       {1, 0, 2, 0, 1, 0, 1},
+		"unsorted":       {1, 1, 1, 'A', 2, 0, 1, 1, 1},
+		"left over":      {1, 0, 0, 0},
+		"short":          {1, 1, 3, 'a'},
+		"too many ids":   append([]byte{1, 1, 100}, make([]byte, 101)...),
+		"huge count":     {1, 0, 0xff, 0xff, 0x7f},
+		"count of ids":   {1, 0xff, 0xff, 0x7f},
+		"known id again": {1, 1, 1, 'a', 2, 0, 1, 1, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dec := VectorDecoder{MaxIDBytes: 100}

@@ -120,9 +120,9 @@ func (c *Client) Read(ctx context.Context, query []byte) ([]byte, error) {
 func (c *Client) Wait(ctx context.Context, query []byte, maxWait time.Duration) (result []byte, err error) {
 	left := 0 // replicas that seemed hung
 	err = retry(ctx, func() (err error) {
-		// If all replicas seemed hung, the link may be slow: the probe then waits behind a long answer to this read.
+		// If all replicas seemed hung, the link may be slow: the probe then waits behind a long response to this read.
 		probed := maxWait > 0 && left < len(c.nodes)
-		result, err = c.call(ctx, ask{verb: verbRead, body: query, patience: maxWait, probed: probed})
+		result, err = c.call(ctx, ask{verb: verbRead, body: query, timeout: maxWait, probed: probed})
 		if errors.Is(err, errHung) {
 			left++
 		}
@@ -210,7 +210,7 @@ func (c *Client) call(ctx context.Context, a ask) ([]byte, error) {
 		}
 		c.mu.Unlock()
 		// Only a node that says who leads is worth another try at once.
-		// After an unknown outcome, a refusal by the second node would hide that the first try may be applied; see retry.
+		// After an unknown outcome, a rejection by the second node would hide that the first try may be applied; see retry.
 		if not := (*coterie.NotLeaderError)(nil); hop > 0 || !errors.As(err, &not) || not.Leader != next {
 			return b, err
 		}
@@ -220,7 +220,7 @@ func (c *Client) call(ctx context.Context, a ask) ([]byte, error) {
 
 // unlisted reports whether an error names a leader without an address in the ClientConfig.
 //
-// Only such a refusal is forwarded. After an unknown outcome, the error of a second try would hide the first try; see retry.
+// Only such a rejection is forwarded. After an unknown outcome, the error of a second try would hide the first try; see retry.
 func (c *Client) unlisted(err error) bool {
 	not, ok := errors.AsType[*coterie.NotLeaderError](err)
 	return ok && not.Leader != "" && c.cfg.Addrs[not.Leader] == ""
@@ -236,7 +236,7 @@ func (c *Client) askForward(ctx context.Context, node coterie.NodeID, a ask) ([]
 }
 
 // next returns the node to ask after this error. That is the leader if the error names it, and the next node if the
-// asked node gave no clear answer. Otherwise it is the same node.
+// asked node gave no clear response. Otherwise it is the same node.
 func (c *Client) next(asked coterie.NodeID, err error) coterie.NodeID {
 	not := (*coterie.NotLeaderError)(nil)
 	switch {
@@ -251,7 +251,7 @@ func (c *Client) next(asked coterie.NodeID, err error) coterie.NodeID {
 	return c.nodes[(slices.Index(c.nodes, asked)+1)%len(c.nodes)]
 }
 
-// unanswered reports whether the asked node gave no clear answer.
+// unanswered reports whether the asked node gave no clear response.
 func unanswered(err error) bool {
 	if errors.Is(err, errUnreachable) {
 		return true
@@ -277,9 +277,9 @@ type ask struct {
 	id   uint64 // the session to end
 	body []byte
 
-	patience time.Duration // how long the replica can wait before it answers
-	forward  bool          // a follower may pass the request on to its leader
-	probed   bool          // the wait ends when the replica fails its probe
+	timeout time.Duration // how long the replica can wait before it answers
+	forward bool          // a follower may pass the request on to its leader
+	probed  bool          // the wait ends when the replica fails its probe
 }
 
 // ask makes one request to one node.
@@ -291,7 +291,7 @@ func (c *Client) ask(ctx context.Context, node coterie.NodeID, a ask) ([]byte, e
 		}
 		ctx = rpc.WithToken(ctx, token)
 	}
-	limited, cancel := context.WithTimeout(ctx, c.cfg.TryTimeout+a.patience)
+	limited, cancel := context.WithTimeout(ctx, c.cfg.TryTimeout+a.timeout)
 	defer cancel()
 	if remote := c.rpc[node]; remote != nil {
 		return askRPC(limited, remote, node, a)
@@ -328,11 +328,11 @@ func (c *Client) askProbed(ctx context.Context, node coterie.NodeID, a ask) ([]b
 	p := c.joinProbe(during, node)
 	defer c.leaveProbe(during, node, p)
 	defer context.AfterFunc(p.alive, cancel)()
-	answer, err := c.ask(during, node, a)
+	response, err := c.ask(during, node, a)
 	if errors.Is(err, context.Canceled) && p.alive.Err() != nil && ctx.Err() == nil {
 		return nil, fmt.Errorf("consensus: %s is %w", node, errHung)
 	}
-	return answer, err
+	return response, err
 }
 
 func (c *Client) joinProbe(ctx context.Context, node coterie.NodeID) *probe {
@@ -376,7 +376,7 @@ func (c *Client) probeContext(p *probe) context.Context {
 	return p.alive
 }
 
-// runProbe asks the node until it fails. The pause and the wait for the answer together take one TryTimeout.
+// runProbe asks the node until it fails. The pause and the wait for the response together take one TryTimeout.
 //
 // A read also finds a stuck disk or state machine. A status finds only a silent process, but needs no query: an invented
 // query could crash the user's state machine.

@@ -64,7 +64,7 @@ func TestWaitingReadsLeaveAHungReplicaByOneProbe(t *testing.T) {
 	})
 }
 
-// On a slow link every probe waits behind the answer. The read must not move from replica to replica for ever.
+// On a slow link every probe waits behind the response. The read must not move from replica to replica forever.
 func TestWaitingReadOutlastsItsProbesOnASlowLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slow atomic.Bool

@@ -107,7 +107,7 @@ func (s *Session) Close(ctx context.Context) error {
 func (s *Session) begin(ctx context.Context) (Tag, error) {
 	for {
 		s.mu.Lock()
-		// The replicas refuse a command beyond the window; see session.beyondWindow.
+		// The replicas reject a command beyond the window; see session.beyondWindow.
 		if s.next-s.low < sessionWindow {
 			tag := Tag{Session: s.id, Seq: s.next, Low: s.low}
 			s.next++
@@ -129,7 +129,7 @@ func (s *Session) finish(seq uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.over[seq] = true
-	// An earlier command is still in flight. If low passed it, the replicas would forget its result, and refuse its retry.
+	// An earlier command is still in flight. If low passed it, the replicas would forget its result, and reject its retry.
 	if seq != s.low {
 		return
 	}
@@ -141,14 +141,14 @@ func (s *Session) finish(seq uint64) {
 	s.lowers = make(chan struct{})
 }
 
-// retry calls try until it succeeds, fails for good, or ctx ends.
+// retry calls try until it succeeds, fails for good, or ctx is done.
 func retry(ctx context.Context, try func() error) error {
 	unknown := false
 	var cause error // why the try before this one failed
 	pauses := backoff.Policy{First: 3 * time.Millisecond, Longest: 300 * time.Millisecond}
 	for earlier := 0; ; earlier++ {
 		err := try()
-		// Suppose that a try is applied without an answer, and the next try is refused. The last error alone would deny the write.
+		// Suppose that a try is applied without a response, and the next try is rejected. The last error alone would deny the write.
 		unknown = unknown || errors.Is(err, coterie.ErrUnknownOutcome)
 		again := retryable(err)
 		if cause != nil && cutShort(ctx, err) {
@@ -161,9 +161,9 @@ func retry(ctx context.Context, try func() error) error {
 			}
 			err = fmt.Errorf("%w: %w", err, ctx.Err())
 		}
-		// Both cases keep the unknown outcome of an earlier try. A caller that saw only a refusal would repeat an applied command.
-		if e, ok := errors.AsType[*rpc.Error](err); ok && unknown && refusesCaller(e.Code) {
-			err = &rpc.Error{Code: e.Code, Message: err.Error()} // without NotRun, because only the last try was refused
+		// Both cases keep the unknown outcome of an earlier try. A caller that saw only a rejection would repeat an applied command.
+		if e, ok := errors.AsType[*rpc.Error](err); ok && unknown && rejectsCaller(e.Code) {
+			err = &rpc.Error{Code: e.Code, Message: err.Error()} // without NotRun, because only the last try was rejected
 		}
 		if err != nil && unknown && !errors.Is(err, coterie.ErrUnknownOutcome) {
 			err = fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, err)
@@ -172,7 +172,7 @@ func retry(ctx context.Context, try func() error) error {
 	}
 }
 
-// cutShort reports whether the context ended before a try could find its own cause of failure.
+// cutShort reports whether the context was done before a try could find its own cause of failure.
 func cutShort(ctx context.Context, err error) bool {
 	if ctx.Err() == nil || errors.Is(err, errUnanswered) {
 		return false
@@ -220,12 +220,12 @@ func (p *Proposer) Propose(ctx context.Context, command []byte) ([]byte, error) 
 		if err == nil {
 			s.markUsed(sent)
 		}
-		// Only an expired session justifies a new tag. After a lost answer, the same command under a new tag would be applied twice.
+		// Only an expired session justifies a new tag. After a lost response, the same command under a new tag would be applied twice.
 		if !errors.Is(err, ErrSessionExpired) {
 			return result, err
 		}
 		p.session.CompareAndSwap(s, nil)
-		// Suppose that a try is applied without an answer, and the session expires. A new session would apply the command again.
+		// Suppose that a try is applied without a response, and the session expires. A new session would apply the command again.
 		if errors.Is(err, coterie.ErrUnknownOutcome) {
 			return nil, err // an earlier try may have been applied: a new session would not know
 		}

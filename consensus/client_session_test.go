@@ -54,7 +54,7 @@ func TestRetriedCommandIsAppliedOnce(t *testing.T) {
 		assert.Equal(t, "5", r.mustProposeAs(t, first, "5"))
 		assert.Equal(t, "7", r.mustProposeAs(t, second, "2"))
 
-		// What the client has acknowledged is forgotten, and refused.
+		// What the client has acknowledged is forgotten, and rejected.
 		assert.Equal(t, "8", r.mustProposeAs(t, Tag{Session: id, Seq: 3, Low: 3}, "1"))
 		_, err := r.ProposeAs(t.Context(), first, []byte("5"))
 		assert.ErrorIs(t, err, coterie.ErrUnknownOutcome)
@@ -113,7 +113,7 @@ func TestTableOfSessionsIsBounded(t *testing.T) {
 	})
 }
 
-// flaky loses answers and refuses proposals before it lets one through.
+// flaky loses responses and rejects proposals before it lets one through.
 type flaky struct {
 	Replica
 	mu   sync.Mutex
@@ -153,12 +153,12 @@ func TestSessionTriesAgain(t *testing.T) {
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		r.mustDo(t, func(s *solo) { s.refuse = &coterie.NotLeaderError{} })
+		r.mustDo(t, func(s *solo) { s.reject = &coterie.NotLeaderError{} })
 		_, err = s.Propose(ctx, []byte("1"))
 		assert.ErrorIs(t, err, context.DeadlineExceeded)
 		assert.ErrorIs(t, err, coterie.ErrNotLeader)
 		assert.NotErrorIs(t, err, coterie.ErrUnknownOutcome)
-		r.mustDo(t, func(s *solo) { s.refuse = nil })
+		r.mustDo(t, func(s *solo) { s.reject = nil })
 
 		require.NoError(t, s.Close(t.Context()))
 		_, err = s.Propose(t.Context(), []byte("1"))
@@ -169,7 +169,7 @@ func TestSessionTriesAgain(t *testing.T) {
 	})
 }
 
-// Callers of one session that lose every third answer: what one still asks for is not forgotten for another.
+// Callers of one session that lose every third response: what one still asks for is not forgotten for another.
 func TestSessionOfManyCallersTriesAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, Config{})
@@ -193,7 +193,7 @@ func TestSessionOfManyCallersTriesAgain(t *testing.T) {
 	})
 }
 
-func TestSessionWithManyCommandsUnderWay(t *testing.T) {
+func TestSessionWithManyCommandsInProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, Config{})
 		s, err := r.NewSession(t.Context())
@@ -208,7 +208,7 @@ func TestSessionWithManyCommandsUnderWay(t *testing.T) {
 			})
 		}
 		synctest.Wait()
-		assert.Equal(t, uint64(sessionWindow+1), s.next, "more are under way than replicas remember")
+		assert.Equal(t, uint64(sessionWindow+1), s.next, "more are in progress than replicas remember")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err = s.Propose(ctx, []byte("1"))
@@ -220,7 +220,7 @@ func TestSessionWithManyCommandsUnderWay(t *testing.T) {
 	})
 }
 
-// The oracle remembers everything for ever; the table may forget, but never applies twice and never answers wrongly.
+// The oracle remembers everything forever; the table may forget, but never applies twice and never answers wrongly.
 func TestSessionsAgreeWithRememberingEverything(t *testing.T) {
 	testsize.Checks(t, 300, 20_000)
 	rapid.Check(t, func(t *rapid.T) {
@@ -298,7 +298,7 @@ func TestSessionsAgreeWithRememberingEverything(t *testing.T) {
 func TestSessionSaysWhoLeads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, Config{})
-		r.mustDo(t, func(s *solo) { s.refuse = &coterie.NotLeaderError{Leader: "b"} })
+		r.mustDo(t, func(s *solo) { s.reject = &coterie.NotLeaderError{Leader: "b"} })
 		ctx, cancel := context.WithTimeout(t.Context(), 10050*time.Millisecond)
 		defer cancel()
 		_, err := NewSession(ctx, r)

@@ -193,7 +193,7 @@ func TestDialWithoutACluster(t *testing.T) {
 	assert.ErrorContains(t, err, "TryTimeout")
 }
 
-func TestHandlerRefusesBadRequests(t *testing.T) {
+func TestHandlerRejectsBadRequests(t *testing.T) {
 	r := newRig(t, Config{})
 	addr, _ := serve(t, Handler(r))
 	request := func(method, path, body string, header ...string) (int, string) {
@@ -232,18 +232,18 @@ func TestHandlerRefusesBadRequests(t *testing.T) {
 		assert.Equal(t, c.status, status, "%s %s", c.method, c.path)
 		assert.Equal(t, c.fault, fault, "%s %s", c.method, c.path)
 	}
-	assert.Equal(t, 2, r.mustPropose(t, 1), "a refused request changed the state")
+	assert.Equal(t, 2, r.mustPropose(t, 1), "a rejected request changed the state")
 }
 
-func TestARefusalAfterALostAnswerDoesNotSayNotRun(t *testing.T) {
+func TestARejectionAfterALostResponseDoesNotSayNotRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		answers := []error{nil, coterie.ErrUnknownOutcome, rpc.ErrUnauthenticated, rpc.ErrUnauthenticated}
-		c := dialHosts(t, func(w http.ResponseWriter, _ *http.Request) { respond(w, nil, answers[0]); answers = answers[1:] })
+		responses := []error{nil, coterie.ErrUnknownOutcome, rpc.ErrUnauthenticated, rpc.ErrUnauthenticated}
+		c := dialHosts(t, func(w http.ResponseWriter, _ *http.Request) { respond(w, nil, responses[0]); responses = responses[1:] })
 		c.cfg.Token = func(ctx context.Context) (string, error) { time.Sleep(c.cfg.TryTimeout + 1); return "slow", ctx.Err() }
 		for _, notRun := range []bool{false, true} {
 			_, err := c.Read(t.Context(), nil)
-			refusal, _ := errors.AsType[*rpc.Error](err)
-			require.Equal(t, []bool{notRun, !notRun}, []bool{refusal.NotRun, errors.Is(err, coterie.ErrUnknownOutcome)})
+			rejection, _ := errors.AsType[*rpc.Error](err)
+			require.Equal(t, []bool{notRun, !notRun}, []bool{rejection.NotRun, errors.Is(err, coterie.ErrUnknownOutcome)})
 		}
 		c.cfg.Token = func(ctx context.Context) (string, error) {
 			c.cfg.Token = func(context.Context) (string, error) { return "", errors.New("the issuer is down") }

@@ -40,7 +40,7 @@ func (f *fit) checkUnsplit(t coterie.Transport, peer coterie.NodeID, commandByte
 	return nil
 }
 
-// forwardLink splits the forwarded calls and their answers. Unless all members are known to join them, the caller gets the error instead.
+// forwardLink splits the forwarded calls and their responses. Unless all members are known to join them, the caller gets the error instead.
 type forwardLink struct {
 	*fragment.Transport
 	fit *fit

@@ -20,13 +20,13 @@ import (
 type SnapshotFiles struct {
 	node   coterie.NodeID
 	store  coterie.Snapshots
-	pieces *snap.PieceIO
+	chunks *snap.ChunkIO
 	saves  atomic.Uint64
 }
 
 // NewSnapshotFiles returns the SnapshotFiles for a node's snapshot store.
 func NewSnapshotFiles(node coterie.NodeID, store coterie.Snapshots) *SnapshotFiles {
-	return &SnapshotFiles{node: node, store: store, pieces: snap.NewPieceIO(folder(store))}
+	return &SnapshotFiles{node: node, store: store, chunks: snap.NewChunkIO(directory(store))}
 }
 
 // Handle serves the events ReadChunk, WriteChunk and Superseded, and ignores every other event. If it returns a function, call
@@ -35,33 +35,33 @@ func NewSnapshotFiles(node coterie.NodeID, store coterie.Snapshots) *SnapshotFil
 func (f *SnapshotFiles) Handle(event any) (reply func(now time.Time, core Core), err error) {
 	switch e := event.(type) {
 	case ReadChunk:
-		data, err := f.pieces.Read(e.Name, e.Offset, e.Limit)
+		data, err := f.chunks.Read(e.Name, e.Offset, e.Limit)
 		return func(now time.Time, core Core) { core.ChunkRead(now, e.ID, data, err) }, nil
 	case WriteChunk:
-		err := f.pieces.Write(snap.File(e.Snapshot), e.Offset, e.Data)
+		err := f.chunks.Write(snap.File(e.Snapshot), e.Offset, e.Data)
 		return func(now time.Time, core Core) { core.ChunkWritten(now, e.ID, err) }, nil
 	case Superseded:
-		return nil, f.pieces.Remove(e.Name)
+		return nil, f.chunks.Remove(e.Name)
 	}
 	return nil, nil
 }
 
 // Save writes a snapshot of the state through an index, under a new name. It is durable on return: hand it to Core.Compact.
 func (f *SnapshotFiles) Save(index uint64, write func(io.Writer) error) (Snapshot, error) {
-	// The present files stand for the incarnation. A random number would keep a simulation from repeating.
+	// The current files stand for the incarnation. A random number would keep a simulation from repeating.
 	names, err := f.store.Names()
 	// Without the list, this run could reuse a file name. The new file would replace the snapshot that the journal names.
-	if err != nil && !errors.Is(err, fs.ErrNotExist) { // Create may make the folder again
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // Create may make the directory again
 		return Snapshot{}, err
 	}
 	name := replica.SnapshotName(f.node, index, xxhash.Sum64String(strings.Join(names, " ")), f.saves.Add(1))
-	s, err := folder(f.store).Save(name, write, nil)
+	s, err := directory(f.store).Save(name, write, nil)
 	return Snapshot(s), err
 }
 
 // Load verifies the checksum of an installed snapshot, and passes its content to restore.
 func (f *SnapshotFiles) Load(in Installed, restore func(io.Reader) error) error {
-	return folder(f.store).Load(snap.File(in.Snapshot), restore)
+	return directory(f.store).Load(snap.File(in.Snapshot), restore)
 }
 
 // RemoveOthers removes every snapshot but the named one. Call it after a restart, because a crash can leave files that no
@@ -72,8 +72,8 @@ func (f *SnapshotFiles) RemoveOthers(named string) error {
 	if err != nil {
 		return err
 	}
-	return folder(f.store).RemoveOrphans(names, named)
+	return directory(f.store).RemoveOrphans(names, named)
 }
 
 // Close closes the open files, and discards a partly received snapshot.
-func (f *SnapshotFiles) Close() { f.pieces.Close() }
+func (f *SnapshotFiles) Close() { f.chunks.Close() }

@@ -62,7 +62,7 @@ type driver struct {
 	drain func(now time.Time, core Core) // hands the batch to the core
 	tell  func(now time.Time, core Core) // tells the core the applied index
 
-	answers []answered // only the applying goroutine uses it
+	responses []answered // only the applying goroutine uses it
 
 	closing  sync.Once
 	closeErr error
@@ -94,7 +94,7 @@ func (d *driver) start(core Core, cfg Config) error {
 	d.drain = d.drainBatch
 	d.tell = d.tellApplied
 	d.gather.resume = d.postDrain
-	d.waiters.New = func() any { return &waiter{answer: make(chan Outcome, 1)} }
+	d.waiters.New = func() any { return &waiter{response: make(chan Outcome, 1)} }
 	d.view.setLeader(Leader{})
 	d.run = applier{applied: d.answerApplied, post: func(f func(time.Time, Core)) {
 		_ = d.host.Post(f) // fails only after the host has stopped
@@ -216,7 +216,7 @@ func (d *driver) reject(e Rejected) {
 		d.answer(who, Outcome{ID: e.ID, Err: e.Err})
 	}
 	for _, r := range reads {
-		r.who.answer <- Outcome{Err: e.Err}
+		r.who.response <- Outcome{Err: e.Err}
 	}
 }
 
@@ -224,8 +224,8 @@ func (d *driver) answer(who *waiter, o Outcome) {
 	switch {
 	case who.tick:
 		d.run.Answered()
-	case who.answer != nil:
-		who.answer <- o
+	case who.response != nil:
+		who.response <- o
 	}
 }
 
@@ -252,7 +252,7 @@ func (d *driver) ProposeAs(ctx context.Context, tag Tag, command []byte) ([]byte
 		return nil, fmt.Errorf("consensus: Tag.Low %d must be between 1 and Tag.Seq %d", tag.Low, tag.Seq)
 	}
 	o, err := d.propose(ctx, &envelope{kind: kindSession, tag: tag, body: command})
-	// A failed try may never commit. An answer without an error would acknowledge a write that no replica applies.
+	// A failed try may never commit. A response without an error would acknowledge a write that no replica applies.
 	if err != nil {
 		return d.forwardToLeader(ctx, err, ask{verb: verbPropose, tag: tag, body: command})
 	}
@@ -266,11 +266,11 @@ func (d *driver) OpenSession(ctx context.Context) (id uint64, err error) {
 		reportTTL(ctx, d.cfg.SessionTTL)
 		return o.Index, nil
 	}
-	answer, err := d.forwardToLeader(ctx, err, ask{verb: verbOpen, body: []byte(wantTTL)})
+	response, err := d.forwardToLeader(ctx, err, ask{verb: verbOpen, body: []byte(wantTTL)})
 	if err != nil {
 		return 0, err
 	}
-	return decodeSession(ctx, answer)
+	return decodeSession(ctx, response)
 }
 
 // EndSession deletes a session on the replicas.
@@ -299,7 +299,7 @@ func (d *driver) propose(ctx context.Context, e *envelope) (Outcome, error) {
 		}
 	}
 	w := d.waiters.Get().(*waiter)
-	defer d.waiters.Put(w) // no other goroutine uses it then: it leaves the intake before its answer, or by abandon
+	defer d.waiters.Put(w) // no other goroutine uses it then: it leaves the intake before its response, or by abandon
 	w.began = d.meter.now()
 	id, err := d.ask(e, w, callopt.IsSecret(ctx))
 	// The command is in no batch. Without this error the caller would take it for applied.
@@ -315,11 +315,11 @@ func (d *driver) propose(ctx context.Context, e *envelope) (Outcome, error) {
 
 func (d *driver) await(ctx context.Context, id uint64, w *waiter) (o Outcome, err error) {
 	if ctx.Done() == nil { // a select would cost more than all the rest of this
-		o = <-w.answer
+		o = <-w.response
 		return o, o.Err
 	}
 	select {
-	case o = <-w.answer:
+	case o = <-w.response:
 	case <-ctx.Done():
 		waited, handed := d.intake.abandon(id)
 		switch {
@@ -329,7 +329,7 @@ func (d *driver) await(ctx context.Context, id uint64, w *waiter) (o Outcome, er
 		case waited:
 			err = ctx.Err()
 		default:
-			o = <-w.answer // it is on its way
+			o = <-w.response // it is on its way
 		}
 	}
 	// A rejected proposal must return its error. Otherwise the caller would take a lost write for acknowledged.
@@ -405,11 +405,11 @@ func (d *driver) CloseWith(own []io.Closer) error {
 }
 
 func (d *driver) halt() error {
-	d.intake.refuse(errStopped)
+	d.intake.reject(errStopped)
 	d.view.stop() // the readers of Leadership must not wait for a slow Apply
 	d.unwatch()
 	if d.forward != nil {
-		_ = d.forward.close() // forwarded calls in flight get no answer
+		_ = d.forward.close() // forwarded calls in flight get no response
 	}
 	return d.run.Close()
 }

@@ -24,7 +24,7 @@ func (a *applier) init(cfg Config, run replica.Config) (err error) {
 		StateMachine: cfg.StateMachine, SnapshotBytes: cfg.SnapshotBytes, SnapshotEntries: cfg.SnapshotEntries,
 	})
 	run.Machine = a.machine.app
-	run.Folder = folder(cfg.Snapshots)
+	run.Directory = directory(cfg.Snapshots)
 	run.LogMissing = ErrLogMissing
 	run.Log = cfg.Log
 	run.Event = a.perform
@@ -36,15 +36,15 @@ func (a *applier) init(cfg Config, run replica.Config) (err error) {
 	return err
 }
 
-// route takes an event on the goroutine of the core. Pieces of snapshots do not wait for the state machine.
+// route takes an event on the goroutine of the core. Chunks of snapshots do not wait for the state machine.
 func (a *applier) route(event any) {
 	switch e := event.(type) {
 	case ReadChunk:
-		a.ReadPiece(e.Name, e.Offset, e.Limit, func(data []byte, err error) {
+		a.ReadChunk(e.Name, e.Offset, e.Limit, func(data []byte, err error) {
 			a.post(func(now time.Time, core Core) { core.ChunkRead(now, e.ID, data, err) })
 		})
 	case WriteChunk:
-		a.WritePiece(snap.File(e.Snapshot), e.Offset, e.Data, func(err error) {
+		a.WriteChunk(snap.File(e.Snapshot), e.Offset, e.Data, func(err error) {
 			a.post(func(now time.Time, core Core) { core.ChunkWritten(now, e.ID, err) })
 		})
 	// With Expect, a damaged file is not sent on. Without Put, the state would lack the entries that the snapshot replaces.
@@ -70,7 +70,7 @@ func (a *applier) perform(event any) error {
 			return err
 		}
 		a.applied(outcomes)
-	// The read waits for its index. An answer now could miss an acknowledged write.
+	// The read waits for its index. A response now could miss an acknowledged write.
 	case ReadAt:
 		a.machine.ReadAt(e)
 	// Without the snapshot, later entries would apply to a state that lacks the compacted commands.
@@ -120,7 +120,7 @@ func (a *applier) check(e *envelope, status func() coterie.Status) error {
 	if err == nil {
 		return nil
 	}
-	if s := status(); !a.mayRefuse(s) {
+	if s := status(); !a.mayReject(s) {
 		return &coterie.NotLeaderError{Leader: s.Leader}
 	}
 	return fmt.Errorf("consensus: %w", err)
@@ -135,11 +135,11 @@ func (a *applier) needsCheck(e *envelope) bool {
 	return e.kind != kindRestore
 }
 
-// mayRefuse reports whether this node may give a final refusal. If the nodes trust each other, only the leader may.
+// mayReject reports whether this node may give a final rejection. If the nodes trust each other, only the leader may.
 //
 // Suppose that the leader runs a newer version, and a client sends a new command to a follower.
-// The follower would refuse a command that the leader accepts, and the client would not try again.
-func (a *applier) mayRefuse(s coterie.Status) bool {
+// The follower would reject a command that the leader accepts, and the client would not try again.
+func (a *applier) mayReject(s coterie.Status) bool {
 	return s.Leader == s.ID || a.machine.app.Byzantine
 }
 
@@ -164,11 +164,11 @@ func (d *driver) answerApplied(outcomes []Outcome) {
 	if len(outcomes) == 0 {
 		return
 	}
-	d.answers = d.intake.answered(d.answers[:0], outcomes)
-	for i := range d.answers {
-		d.answer(d.answers[i].who, d.answers[i].outcome)
+	d.responses = d.intake.answered(d.responses[:0], outcomes)
+	for i := range d.responses {
+		d.answer(d.responses[i].who, d.responses[i].outcome)
 	}
-	clear(d.answers)
+	clear(d.responses)
 }
 
 // answerRead answers the reads that a read of the core serves.
@@ -177,11 +177,11 @@ func (d *driver) answerRead(id uint64) {
 	for _, r := range reads {
 		if inspect := r.who.inspect; inspect != nil {
 			r.who.inspect = nil
-			r.who.answer <- Outcome{Err: inspect(d.run.machine)}
+			r.who.response <- Outcome{Err: inspect(d.run.machine)}
 			continue
 		}
 		result, err := d.run.machine.Query(r.query)
-		r.who.answer <- Outcome{Result: result, Err: err}
+		r.who.response <- Outcome{Result: result, Err: err}
 	}
 }
 
@@ -202,7 +202,7 @@ func (d *driver) proposeOwn(command []byte) error {
 
 // answerAll answers all waiting calls of a driver that has stopped.
 func (d *driver) answerAll(cause error) {
-	d.intake.refuse(cause)
+	d.intake.reject(cause)
 	d.view.stop() // forwarded calls end
 	d.intake.failAll()
 }

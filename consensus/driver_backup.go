@@ -141,8 +141,8 @@ func (d *driver) Restore(ctx context.Context, r io.Reader, gap uint64) error {
 		}
 	}
 	sent := 0
-	return dump.Send(r, checksSecondPiece<<32|uint64(rand.Uint32()), gap, func(p dump.Piece) error {
-		// Only this node judges whether the state is empty. A command after the first piece ends the upload on all nodes.
+	return dump.Send(r, checksSecondChunk<<32|uint64(rand.Uint32()), gap, func(p dump.Chunk) error {
+		// Only this node judges whether the state is empty. A command after the first chunk ends the upload on all nodes.
 		// See checkEmpty, noteCommand and uploadProvesEmpty for the writes that would be lost.
 		if sent < 2 || len(p.Data) == 0 {
 			if err := d.inspect(ctx, (*Machine).checkEmpty); err != nil {
@@ -210,39 +210,39 @@ func (m *Machine) checkEmpty() error {
 
 // uploadProvesEmpty reports whether a snapshot was taken in the middle of a restore, and so has an empty state.
 //
-// The first piece proves nothing: a write may have come between the check and that piece, and the next restore would drop the write.
-// Restore checks again before the second piece. Releases 2 and 3 did not, so their uploads prove nothing either.
+// The first chunk proves nothing: a write may have come between the check and that chunk, and the next restore would drop the write.
+// Restore checks again before the second chunk. Releases 2 and 3 did not, so their uploads prove nothing either.
 func (m *Machine) uploadProvesEmpty() bool {
-	checked := m.upload.ID()>>32 == checksSecondPiece && m.upload.PastFirstPiece()
+	checked := m.upload.ID()>>32 == checksSecondChunk && m.upload.PastFirstChunk()
 	return checked && m.app.Restorable == nil && m.app.Base == 0
 }
 
-// checksSecondPiece is the upper half of the id of an upload. Earlier releases chose the whole id at random.
-const checksSecondPiece = 0x63686b32
+// checksSecondChunk is the upper half of the id of an upload. Earlier releases chose the whole id at random.
+const checksSecondChunk = 0x63686b32
 
 // noteCommand follows each command of the application. It ends an upload if the state is no longer empty.
 //
-// Suppose that a write is acknowledged between two pieces of a restore. The last piece would replace the state, and lose that write.
+// Suppose that a write is acknowledged between two chunks of a restore. The last chunk would replace the state, and lose that write.
 func (m *Machine) noteCommand() {
 	m.used = true
 	if m.upload.Idle() {
 		return
 	}
-	// During a replay the database is ahead. Its present answer could end an upload that the other replicas have completed.
+	// During a replay the database is ahead. Its current response could end an upload that the other replicas have completed.
 	inUse := m.app.Recall(0, func() []byte { return wire.AppendBool(nil, m.checkEmpty() != nil) })
 	if bytes.Equal(inUse, wire.AppendBool(nil, true)) {
 		m.upload = dump.Upload{}
 	}
 }
 
-// applyPiece applies an entry of a restore. A refusal leaves the state machine unchanged.
-func (m *Machine) applyPiece(body []byte) (refusal, final error) {
+// applyChunk applies an entry of a restore. A rejection leaves the state machine unchanged.
+func (m *Machine) applyChunk(body []byte) (rejection, final error) {
 	r := wire.NewReader(body)
-	p := dump.ReadPiece(&r)
+	p := dump.ReadChunk(&r)
 	if r.Err() != nil {
 		return r.Err(), nil
 	}
-	var again io.Reader // a first pass checks the backup, so that the second can release each piece
+	var again io.Reader // a first pass checks the backup, so that the second can release each chunk
 	if len(p.Data) == 0 {
 		again = m.upload.Content()
 	}
@@ -264,7 +264,7 @@ func (m *Machine) applyPiece(body []byte) (refusal, final error) {
 	})
 	// The base must exceed the indexes of the backup and must not go back. Otherwise two lock holders could get one fencing token.
 	base, overflow := dump.Skip(max(h.Through, m.app.Base), p.Gap)
-	// A damaged backup must be refused here. In Replace it would fail halfway, and would leave all replicas with a partial state.
+	// A damaged backup must be rejected here. In Replace it would fail halfway, and would leave all replicas with a partial state.
 	if err = cmp.Or(err, overflow); err != nil {
 		return fmt.Errorf("consensus: restore: %w", err), nil
 	}
@@ -331,7 +331,7 @@ func (d *driver) ExportState(ctx context.Context, w io.Writer) (index uint64, er
 	return f.index, nil
 }
 
-// contextWriter fails once its context has ended.
+// contextWriter fails once its context is done.
 type contextWriter struct {
 	ctx context.Context
 	w   io.Writer

@@ -15,7 +15,7 @@ import (
 )
 
 func restoreCommand(offset uint64, data string) []byte {
-	return (&envelope{kind: kindRestore, body: dump.Piece{ID: 7, Offset: offset, Gap: 9, Data: []byte(data)}.Append(nil)}).append(nil)
+	return (&envelope{kind: kindRestore, body: dump.Chunk{ID: 7, Offset: offset, Gap: 9, Data: []byte(data)}.Append(nil)}).append(nil)
 }
 
 func headerOf(t *testing.T, m *Machine) []byte {
@@ -40,14 +40,14 @@ func TestMalformedBackupDoesNotReachTheStateMachine(t *testing.T) {
 	require.ErrorContains(t, outcomes[0].Err, "ends early")
 }
 
-func TestByzantineProtocolsRefuseARestore(t *testing.T) {
+func TestByzantineProtocolsRejectARestore(t *testing.T) {
 	require.ErrorContains(t, CheckCommand(restoreCommand(0, "piece")), "cannot be restored")
 }
 
 func TestSnapshotDuringARestoreDoesNotCopyTheUpload(t *testing.T) {
-	const pieces, size = 32, 512 << 10
+	const chunks, size = 32, 512 << 10
 	m := NewMachine(MachineConfig{StateMachine: workload.Nothing{}})
-	for i := range uint64(pieces) {
+	for i := range uint64(chunks) {
 		_, err := m.Apply(Committed{Index: i + 1, Entries: []Entry{{Command: restoreCommand(i*size, string(make([]byte, size)))}}})
 		require.NoError(t, err)
 	}
@@ -61,17 +61,17 @@ func TestSnapshotDuringARestoreDoesNotCopyTheUpload(t *testing.T) {
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(written/2))
 
 	again := NewMachine(MachineConfig{StateMachine: workload.Nothing{}})
-	require.NoError(t, again.Restore(pieces, bytes.NewReader(capture(t, m))))
+	require.NoError(t, again.Restore(chunks, bytes.NewReader(capture(t, m))))
 	require.True(t, bytes.Equal(headerOf(t, m), headerOf(t, again)))
 }
 
 func TestOnlyACheckedUploadProvesAnEmptyState(t *testing.T) {
-	const pieceBytes = 512 << 10
-	for id, proves := range map[uint64]bool{checksSecondPiece<<32 | 7: true, 7: false} {
+	const chunkBytes = 512 << 10
+	for id, proves := range map[uint64]bool{checksSecondChunk<<32 | 7: true, 7: false} {
 		m := NewMachine(MachineConfig{})
 		for i := range uint64(2) {
 			require.False(t, m.uploadProvesEmpty())
-			_, err := m.upload.Add(dump.Piece{ID: id, Offset: i * pieceBytes, Data: make([]byte, pieceBytes)}, maxRestoreBytes)
+			_, err := m.upload.Add(dump.Chunk{ID: id, Offset: i * chunkBytes, Data: make([]byte, chunkBytes)}, maxRestoreBytes)
 			require.NoError(t, err)
 		}
 		require.Equal(t, proves, m.uploadProvesEmpty())

@@ -45,12 +45,12 @@ func (d *driver) askRead(query []byte, w *waiter) error {
 
 func (d *driver) awaitRead(ctx context.Context, w *waiter) ([]byte, error) {
 	select {
-	case o := <-w.answer:
+	case o := <-w.response:
 		d.waiters.Put(w)
 		return o.Result, o.Err
-	// The waiter must not return to the pool. Another call would take it, and would get the stale answer to this read.
+	// The waiter must not return to the pool. Another call would take it, and would get the stale response to this read.
 	case <-ctx.Done():
-		return nil, ctx.Err() // the waiter is left to its answer
+		return nil, ctx.Err() // the waiter is left to its response
 	}
 }
 
@@ -67,7 +67,7 @@ func (d *driver) ReadStale(ctx context.Context, query []byte, maxAge time.Durati
 		return nil, err
 	}
 	now := time.Now()
-	// The proof counts from the question. A late answer would otherwise attest a state without the writes since then.
+	// The proof counts from the question. A late response would otherwise attest a state without the writes since then.
 	prove := func(*Machine) error {
 		d.freshness.prove(now)
 		return nil
@@ -79,7 +79,7 @@ func (d *driver) ReadStale(ctx context.Context, query []byte, maxAge time.Durati
 			return nil, err
 		}
 	case renew:
-		_ = d.askRead(nil, &waiter{answer: make(chan Outcome, 1), inspect: prove}) // a later call asks again
+		_ = d.askRead(nil, &waiter{response: make(chan Outcome, 1), inspect: prove}) // a later call asks again
 	}
 	w := d.waiters.Get().(*waiter)
 	w.inspect = nil
@@ -224,7 +224,7 @@ func (q *indexWaits) advance(applied uint64) {
 	}
 }
 
-// calls are the calls of Call that have no answer yet.
+// calls are the calls of Call that have no response yet.
 type calls struct {
 	waiting.Calls[uint64, error]
 	last atomic.Uint64 // the id of the newest call
@@ -235,12 +235,12 @@ type calls struct {
 // also wraps [coterie.ErrUnknownOutcome]. If f has not run, the error is the same as for Do.
 func (d *Driver[C]) Call(ctx context.Context, f func(now time.Time, core C, id uint64)) error {
 	id := d.calls.last.Add(1)
-	answer := d.calls.Add(id)
+	response := d.calls.Add(id)
 	defer d.calls.Forget(id)
 	if err := d.Do(ctx, func(now time.Time, core C) { f(now, core, id) }); err != nil {
 		return err
 	}
-	outcome, err := waiting.Await(ctx, d.Done(), answer)
+	outcome, err := waiting.Await(ctx, d.Done(), response)
 	// The core has the call. After a plain error, an operator would rely on the old members while the change still commits.
 	if err != nil {
 		return fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, err)

@@ -76,7 +76,7 @@ func (n *Inline) do(f func(now time.Time, core Core)) {
 func (n *Inline) after(d time.Duration, f func()) {
 	n.cfg.World.After(d, func() {
 		switch {
-		// A timer from before a crash would write or remove snapshots in the folder of the next incarnation.
+		// A timer from before a crash would write or remove snapshots in the directory of the next incarnation.
 		case !n.cfg.World.Up(n.cfg.ID) || n.cfg.World.Incarnation(n.cfg.ID) != n.incarnation:
 		case n.run.machine.app.Proposes(): // that needs the node's time, which only its core is told
 			n.do(func(now time.Time, _ Core) {
@@ -118,7 +118,7 @@ func (n *Inline) EndSession(id uint64, done func(Outcome)) {
 }
 
 func (n *Inline) propose(e *envelope, done func(Outcome)) {
-	// In the log, a refused command could stop the replicas; see applier.check.
+	// In the log, a rejected command could stop the replicas; see applier.check.
 	if err := cmp.Or(n.run.check(e, n.Status), n.requests.room(len(e.body)+maxHeader)); err != nil {
 		done(Outcome{Err: err})
 		return

@@ -13,23 +13,23 @@ import (
 
 // intake passes calls from their goroutines to the goroutines of a Driver. It is safe for concurrent use.
 //
-// Invariant: a waiter is taken out once, so it gets at most one answer. After refuse no waiter enters, so failAll leaves none behind.
+// Invariant: a waiter is taken out once, so it gets at most one response. After reject no waiter enters, so failAll leaves none behind.
 type intake struct {
-	mu       sync.Mutex
-	requests *requests[*waiter]
-	refusal  error // why nothing is accepted any more; nil while calls are accepted
+	mu        sync.Mutex
+	requests  *requests[*waiter]
+	rejection error // why nothing is accepted any more; nil while calls are accepted
 }
 
-// waiter is a call that waits for an answer. Waiters are reused.
+// waiter is a call that waits for a response. Waiters are reused.
 type waiter struct {
-	answer chan Outcome  // holds one, so that answering never blocks; nil if nobody waits for an entry of the driver's own
-	tick   bool          // such an entry, of which only one is proposed at a time
-	began  time.Duration // the time of a caller's proposal, by meter.now
+	response chan Outcome  // holds one, so that answering never blocks; nil if nobody waits for an entry of the driver's own
+	tick     bool          // such an entry, of which only one is proposed at a time
+	began    time.Duration // the time of a caller's proposal, by meter.now
 
 	inspect func(*Machine) error // for a read: runs in place of the query
 }
 
-// answered is an answer on its way to its waiter.
+// answered is a response on its way to its waiter.
 type answered struct {
 	who     *waiter
 	outcome Outcome
@@ -37,8 +37,8 @@ type answered struct {
 
 // admit returns an error unless a call of n bytes may wait. The caller holds in.mu.
 func (in *intake) admit(n int) error {
-	if in.refusal != nil {
-		return in.refusal
+	if in.rejection != nil {
+		return in.rejection
 	}
 	return in.requests.room(n)
 }
@@ -111,7 +111,7 @@ func (in *intake) take(now time.Time, wall int64, done batch[*waiter], applied *
 	}
 	q.clock.See(now, applied.clock.Load())
 	allKnowLimits := q.preamble.upgraded || members.allCurrent()
-	// A member of an older release would keep the limits of its Config, and could refuse a write that the others accept.
+	// A member of an older release would keep the limits of its Config, and could reject a write that the others accept.
 	if allKnowLimits && !applied.used.Load() {
 		q.beginWithLimits(new(waiter))
 	}
@@ -156,30 +156,30 @@ func (in *intake) abandon(id uint64) (waited, handed bool) {
 	return in.requests.abandon(id)
 }
 
-// refuse makes all later calls fail. The first cause stays.
-func (in *intake) refuse(cause error) {
+// reject makes all later calls fail. The first cause stays.
+func (in *intake) reject(cause error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.refusal == nil {
-		in.refusal = cause
+	if in.rejection == nil {
+		in.rejection = cause
 	}
 }
 
-// failAll gives all waiting calls the cause of refuse.
+// failAll gives all waiting calls the cause of reject.
 func (in *intake) failAll() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	unknown := fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, in.refusal)
+	unknown := fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, in.rejection)
 	in.requests.clear(func(who *waiter, handed bool) {
 		switch {
-		case who.answer == nil:
+		case who.response == nil:
 		// The other nodes may still commit the entry. After a plain error the caller would repeat the command, which could be applied twice.
 		case handed:
-			who.answer <- Outcome{Err: unknown}
+			who.response <- Outcome{Err: unknown}
 		default:
-			who.answer <- Outcome{Err: in.refusal}
+			who.response <- Outcome{Err: in.rejection}
 		}
-	}, func(who *waiter) { who.answer <- Outcome{Err: in.refusal} })
+	}, func(who *waiter) { who.response <- Outcome{Err: in.rejection} })
 }
 
 func (in *intake) observe(event any) {
@@ -216,7 +216,7 @@ func (in *intake) backlog(m *meter) (count, bytes int, oldest time.Duration) {
 	defer in.mu.Unlock()
 	now := m.now()
 	for _, s := range in.requests.slots {
-		if s.id != 0 && s.waiting && s.who.answer != nil {
+		if s.id != 0 && s.waiting && s.who.response != nil {
 			oldest = max(oldest, now-s.who.began)
 		}
 	}
@@ -243,7 +243,7 @@ type gatherer struct {
 
 	// Only the host's goroutine uses these fields.
 	lastSync time.Duration
-	waited   bool // the present batch has had its wait
+	waited   bool // the current batch has had its wait
 	misses   int  // the batches since the last wait that ended in time, if a wait has not
 }
 

@@ -29,16 +29,16 @@ func TestPreambleIsRepeatedOnlyAfterARejection(t *testing.T) {
 func TestIntakeReportsAnUnknownOutcomeOnlyForTakenProposals(t *testing.T) {
 	in := intake{requests: newRequests[*waiter](10, 1<<10)}
 	propose := func() chan Outcome {
-		w := &waiter{answer: make(chan Outcome, 1)}
+		w := &waiter{response: make(chan Outcome, 1)}
 		_, first, err := in.propose(ownEnvelope(nil), w, false)
 		require.NoError(t, err)
 		require.True(t, first)
-		return w.answer
+		return w.response
 	}
 	taken := propose()
 	in.take(time.Unix(1, 0), 1, batch[*waiter]{}, new(progress), new(fit))
 	queued := propose()
-	in.refuse(errStopped)
+	in.reject(errStopped)
 	in.failAll()
 	require.ErrorIs(t, (<-taken).Err, coterie.ErrUnknownOutcome)
 	require.Equal(t, errStopped, (<-queued).Err)

@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
-// requests holds the calls that wait for an answer; W is the type of a waiter. It also gathers the next batch: all requests
+// requests holds the calls that wait for a response; W is the type of a waiter. It also gathers the next batch: all requests
 // since the last batch was handed to the core. The driver and the simulator share it. It is as deterministic as its calls.
 //
 // Invariant: the id of a pending proposal is found in slots[id mod len(slots)].
@@ -39,7 +39,7 @@ type slot[W any] struct {
 }
 
 // batch is the set of requests that the core gets at one time. Its envelopes are in one buffer. The core keeps
-// that buffer for ever, unless it emits replica.Copied.
+// that buffer forever, unless it emits replica.Copied.
 type batch[W any] struct {
 	buf       []byte
 	queries   []byte // not in buf, because a read may wait for longer than the core needs the envelopes
@@ -198,7 +198,7 @@ func nextBuffer(last, spare []byte) []byte {
 // answered removes the waiter of the proposal and returns it. ok is false if there is none.
 func (q *requests[W]) answered(id uint64) (who W, ok bool) {
 	s := q.slot(id)
-	// Ids share slots. A second answer to an ended proposal would otherwise reach the caller of another command.
+	// Ids share slots. A second response to an ended proposal would otherwise reach the caller of another command.
 	if s.id != id || id == 0 {
 		return who, false
 	}
@@ -212,7 +212,7 @@ func (q *requests[W]) answered(id uint64) (who W, ok bool) {
 // was not handed to the core yet never will be.
 func (q *requests[W]) abandon(id uint64) (waited, handed bool) {
 	s := q.slot(id)
-	// The proposal has its answer, and the slot may belong to another call. Withdrawing that call would drop its command or its answer.
+	// The proposal has its response, and the slot may belong to another call. Withdrawing that call would drop its command or its response.
 	if s.id != id || !s.waiting {
 		return false, true
 	}
@@ -224,7 +224,7 @@ func (q *requests[W]) abandon(id uint64) (waited, handed bool) {
 
 // mayBeApplied reports whether the core has got a proposal. A call that ends early must then report an unknown outcome.
 //
-// Suppose that a caller's context ends while its entry is being replicated. After a plain error the caller would propose the
+// Suppose that a caller's context is done while its entry is being replicated. After a plain error the caller would propose the
 // command again, and both entries could be applied.
 func (q *requests[W]) mayBeApplied(id uint64) bool { return id <= q.handed }
 
@@ -335,7 +335,7 @@ func (p *preamble) needsEpoch() bool {
 // needsLimits reports whether the limits must precede the first proposal of a new cluster. The runtime proposes them too, but
 // only after some round trips.
 //
-// Suppose that a and b have different limits in their Configs, and that a write comes first. Then a could accept it while b refuses it.
+// Suppose that a and b have different limits in their Configs, and that a write comes first. Then a could accept it while b rejects it.
 func (p *preamble) needsLimits() bool { return p.limits != nil && p.limitsID == 0 }
 
 // canIsolate reports whether an entry can get an epoch of its own, to keep its Unique secret.

@@ -34,7 +34,7 @@ func (r *rig) snapshot(t *testing.T) (newest Snapshot) {
 	return newest
 }
 
-// send reads a snapshot in pieces, and returns the answer for the last piece.
+// send reads a snapshot in chunks, and returns the response for the last chunk.
 func (r *rig) send(t *testing.T, file Snapshot) (last string) {
 	t.Helper()
 	for at := int64(0); at < file.Size; at += 4 {
@@ -150,7 +150,7 @@ func TestDamagedSnapshotIsReplaced(t *testing.T) {
 }
 
 // A core that keeps its damaged snapshot gets few replacements, however often it fails to read.
-func TestRefusedReplacementIsRepeatedRarely(t *testing.T) {
+func TestRejectedReplacementIsRepeatedRarely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		r := newRig(t, Config{Log: slog.New(slog.NewTextHandler(&log, nil))})

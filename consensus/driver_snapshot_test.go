@@ -313,7 +313,7 @@ func TestMalformedCommandChangesNothing(t *testing.T) {
 	assert.Equal(t, time.Unix(0, 0).UTC(), m.Now())
 }
 
-// CheckCommand refuses exactly the commands that a replica would skip or stop at, and every prefix of a header is one.
+// CheckCommand rejects exactly the commands that a replica would skip or stop at, and every prefix of a header is one.
 func TestCheckCommand(t *testing.T) {
 	testsize.Checks(t, 500, 50_000)
 	rapid.Check(t, func(t *rapid.T) {
@@ -476,7 +476,7 @@ func TestGolden(t *testing.T) {
 	mustMatchGolden(t, "formats.golden", got.String())
 }
 
-func TestRestoreRefusesWhatIsWrong(t *testing.T) {
+func TestRestoreRejectsWhatIsWrong(t *testing.T) {
 	good := capture(t, sampleMachine(t))
 	m := NewMachine(MachineConfig{StateMachine: new(tally)})
 	require.NoError(t, m.Restore(5, bytes.NewReader(good)))

@@ -40,7 +40,7 @@ func (v *clusterView) setLeader(l Leader) {
 	v.leadership, v.cancel = context.WithCancel(context.Background())
 }
 
-// stop ends the present leadership, because this node will learn of no other leader.
+// stop ends the current leadership, because this node will learn of no other leader.
 func (v *clusterView) stop() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -173,7 +173,7 @@ func (h *leaderHistory) add(l Leader) {
 	h.count++
 }
 
-// after returns the changes for a reader that has seen so many. A new reader has seen 0, and gets the present leader.
+// after returns the changes for a reader that has seen so many. A new reader has seen 0, and gets the current leader.
 func (h *leaderHistory) after(seen uint64) []Leader {
 	unseen := h.count - seen
 	if seen == 0 {

@@ -15,12 +15,12 @@ import (
 func TestSlowReaderMissesNoLoss(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var h leaderHistory
-		var present, last Leader
+		var current, last Leader
 		var seen uint64
 		for range 4 {
 			for range rapid.SampledFrom([]int{1, 2, keptLeaders - 1, 2 * keptLeaders}).Draw(t, "changes") {
-				present = Leader{ID: rapid.SampledFrom([]coterie.NodeID{"a", "b", ""}).Draw(t, "leader"), Term: present.Term + 1}
-				h.add(present)
+				current = Leader{ID: rapid.SampledFrom([]coterie.NodeID{"a", "b", ""}).Draw(t, "leader"), Term: current.Term + 1}
+				h.add(current)
 			}
 			for _, l := range h.after(seen) {
 				require.True(t, l.ID == "" || l.ID != last.ID, "no loss stands between %v and %v", last, l)
@@ -28,7 +28,7 @@ func TestSlowReaderMissesNoLoss(t *testing.T) {
 				last = l
 			}
 			seen = h.count
-			require.Equal(t, present, last)
+			require.Equal(t, current, last)
 			require.Empty(t, h.after(seen))
 			require.LessOrEqual(t, len(h.newest), keptLeaders)
 		}

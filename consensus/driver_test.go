@@ -43,7 +43,7 @@ func newRig(t *testing.T, cfg Config) *rig {
 	return r
 }
 
-// start starts the driver, anew after a Close.
+// start starts the driver, again after a Close.
 func (r *rig) start(t *testing.T) {
 	t.Helper()
 	require.NoError(t, r.tryStart(t))
@@ -137,7 +137,7 @@ func TestProposeWhoseContextEnds(t *testing.T) {
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		_, err = r.Read(ctx, nil)
 		require.Equal(t, context.DeadlineExceeded, err)
-		// What was forsaken is committed all the same, and the next answers go to whom they belong.
+		// What was forsaken is committed all the same, and the next responses go to whom they belong.
 		r.mustDo(t, (*solo).release)
 		assert.Equal(t, 3, r.mustPropose(t, 2))
 		assert.Equal(t, 0, r.intake.requests.count)
@@ -171,7 +171,7 @@ func TestProposeForsakenBeforeItIsHandedOver(t *testing.T) {
 func TestRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, Config{})
-		r.mustDo(t, func(s *solo) { s.refuse = &coterie.NotLeaderError{Leader: "b"} })
+		r.mustDo(t, func(s *solo) { s.reject = &coterie.NotLeaderError{Leader: "b"} })
 		for _, err := range []error{
 			func() error { _, err := r.Propose(t.Context(), []byte("1")); return err }(),
 			func() error { _, err := r.Read(t.Context(), nil); return err }(),
@@ -394,14 +394,14 @@ func TestFollowerDoesNotTick(t *testing.T) {
 	})
 }
 
-// A tick that is refused is tried again, but not at once.
+// A tick that is rejected is tried again, but not at once.
 func TestTickIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, Config{})
 		r.mustExpireAfter(t, "1s")
-		r.mustDo(t, func(s *solo) { s.refuse = coterie.ErrOverloaded })
+		r.mustDo(t, func(s *solo) { s.reject = coterie.ErrOverloaded })
 		time.Sleep(time.Minute)
-		r.mustDo(t, func(s *solo) { s.refuse = nil })
+		r.mustDo(t, func(s *solo) { s.reject = nil })
 		time.Sleep(time.Second)
 		synctest.Wait()
 		assert.EqualValues(t, 1, r.sm.ticks.Load())

@@ -38,11 +38,11 @@ type forwarder struct {
 }
 
 const (
-	// forwardPatience is how long the node waits for an answer before it sends the same request once more, in case it was
+	// forwardTimeout is how long the node waits for a response before it sends the same request once more, in case it was
 	// lost. The leader deduplicates requests, so a slow request does not run twice.
-	forwardPatience = 2 * time.Second
-	// forwardSilence is how long a call waits for a leader's first answer before the node logs errUnanswered.
-	forwardSilence = 3 * forwardPatience
+	forwardTimeout = 2 * time.Second
+	// forwardSilence is how long a call waits for a leader's first response before the node logs errUnanswered.
+	forwardSilence = 3 * forwardTimeout
 )
 
 // These errors name the remedy when a call cannot reach the leader. The Session goes on until this node leads.
@@ -96,7 +96,7 @@ func (f *forwarder) receive(from coterie.NodeID, payload []byte) {
 	}
 }
 
-// to returns the client of a leader. The client of the former leader needs no Close: it holds only its calls, which end
+// to returns the client of a leader. The client of the previous leader needs no Close: it holds only its calls, which end
 // with their contexts.
 func (f *forwarder) to(leadership context.Context, leader coterie.NodeID) (*rpc.Client, error) {
 	f.mu.Lock()
@@ -114,7 +114,7 @@ func (f *forwarder) to(leadership context.Context, leader coterie.NodeID) (*rpc.
 	// With other Semantics, the resent request of a caller without a session could be applied twice.
 	c, err := rpc.NewClient(rpc.ClientConfig{
 		Endpoint: f.endpoint, Peer: leader, MaxMessage: maxRequest, RetryRate: math.Inf(1),
-		Options: rpc.Options{Semantics: rpc.AtMostOnce, TryTimeout: forwardPatience},
+		Options: rpc.Options{Semantics: rpc.AtMostOnce, TryTimeout: forwardTimeout},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("consensus: forward to %s: %w", leader, err)
@@ -150,20 +150,20 @@ type hereKey struct{}
 
 func here(ctx context.Context) context.Context { return context.WithValue(ctx, hereKey{}, true) }
 
-// forwardToLeader sends a request that this node has refused to the leader. It returns the error of the refusal if there is no
+// forwardToLeader sends a request that this node has refused to the leader. It returns the error of the rejection if there is no
 // other node to ask. It waits as long as this node knows of no other leader.
-func (d *driver) forwardToLeader(ctx context.Context, refused error, a ask) ([]byte, error) {
+func (d *driver) forwardToLeader(ctx context.Context, rejected error, a ask) ([]byte, error) {
 	// After another error the command may be in the log. Without a session, a forwarded copy would be applied a second time.
-	if !errors.Is(refused, coterie.ErrNotLeader) || ctx.Value(hereKey{}) != nil {
-		return nil, refused
+	if !errors.Is(rejected, coterie.ErrNotLeader) || ctx.Value(hereKey{}) != nil {
+		return nil, rejected
 	}
 	leader, leadership := d.currentLeader()
 	if leader == "" || leader == d.id {
-		return nil, refused
+		return nil, rejected
 	}
 	if d.forward == nil {
 		d.warnOfForward(leader, errNoForward)
-		return nil, fmt.Errorf("%w; %w", refused, errNoForward)
+		return nil, fmt.Errorf("%w; %w", rejected, errNoForward)
 	}
 	client, err := d.forward.to(leadership, leader)
 	if err != nil {
@@ -179,15 +179,15 @@ func (d *driver) forwardToLeader(ctx context.Context, refused error, a ask) ([]b
 	during, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(leadership, cancel)()
-	answer, err := askRPC(during, client, leader, a)
+	response, err := askRPC(during, client, leader, a)
 	if err != nil && ctx.Err() != nil && d.forward.silent() {
-		// The leader may have got the call. After the plain refusal, the caller would repeat a command that may be applied.
+		// The leader may have got the call. After the plain rejection, the caller would repeat a command that may be applied.
 		if !errors.Is(err, coterie.ErrUnknownOutcome) {
-			err = refused // the call was not sent, so the refusal stands
+			err = rejected // the call was not sent, so the rejection stands
 		}
 		err = fmt.Errorf("%w; %w: %w", err, errUnanswered, ctx.Err())
 	}
-	return answer, err
+	return response, err
 }
 
 // warnOfForward logs once why calls do not reach the leader. A call without a deadline would return no error.
@@ -200,11 +200,11 @@ func (d *driver) warnOfForward(leader coterie.NodeID, cause error) {
 const (
 	// maxFrame bounds the bytes around one command in a message of Raft or Paxos, with names of usual length.
 	maxFrame = 256
-	// leastPayload is the size that every transport must take. Greetings need it too.
+	// leastPayload is the size that every transport must take. Handshakes need it too.
 	leastPayload = 1 << 10
 )
 
-// fit refuses the commands that could not reach a member. In the log, one such command would block all later commands.
+// fit rejects the commands that could not reach a member. In the log, one such command would block all later commands.
 // It is safe for concurrent use.
 type fit struct {
 	outdated atomic.Pointer[replica.Outdated] // nil if the core emits no such event
@@ -217,7 +217,7 @@ func (f *fit) setOutdated(o replica.Outdated) { f.outdated.Store(&o) }
 func (f *fit) assume(bytes int) { f.taken.Store(int64(bytes)) }
 
 // knowsReleases reports whether the core tells which members run an earlier release.
-// Without that knowledge, the first limits could reach a member that ignores them. It could refuse a write that the others accept.
+// Without that knowledge, the first limits could reach a member that ignores them. It could reject a write that the others accept.
 func (f *fit) knowsReleases() bool { return f.outdated.Load() != nil }
 
 func (f *fit) check(t coterie.Transport, commandBytes int) error {
@@ -261,7 +261,7 @@ func (d *driver) watchPeers(core Core) (stop func()) {
 	return func() { watcher.WatchPeers(nil) }
 }
 
-// fitter is an optional interface of a Core: it sends shorter pieces after the transport has refused a message.
+// fitter is an optional interface of a Core: it sends shorter chunks after the transport has rejected a message.
 type fitter interface {
 	TooLarge(now time.Time, to coterie.NodeID, bytes int) (shorter bool)
 }

@@ -33,7 +33,7 @@ func follows(t *testing.T, d *Driver[*solo], leader coterie.NodeID) {
 	t.Helper()
 	require.NoError(t, d.Do(t.Context(), func(_ time.Time, s *solo) {
 		s.term++
-		s.refuse = &coterie.NotLeaderError{Leader: leader}
+		s.reject = &coterie.NotLeaderError{Leader: leader}
 		s.Emit(Leader{ID: leader, Term: s.term})
 	}))
 }
@@ -83,7 +83,7 @@ func (s *slow) Ready() coterie.Ready {
 	return s.Take()
 }
 
-// A leader that takes its time is not asked again and again, each time to do the same once more: so its answer would never
+// A leader that takes its time is not asked again and again, each time to do the same once more: so its response would never
 // come.
 func TestSessionWaitsForASlowLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -128,7 +128,7 @@ func (f *forgetful) Send(to coterie.NodeID, payload []byte) error {
 	return f.Transport.Send(to, payload)
 }
 
-// What is passed on is applied once, though requests and answers are lost and the leader changes to and fro.
+// What is passed on is applied once, though requests and responses are lost and the leader changes to and fro.
 func TestForwardedCommandsAreAppliedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := transport.NewNetwork(transport.NetworkConfig{})
@@ -191,7 +191,7 @@ func TestSessionOutlivesTheLeadersClose(t *testing.T) {
 	})
 }
 
-// Close ends what is under way elsewhere, and says that nobody knows what became of it.
+// Close ends what is in progress elsewhere, and says that nobody knows what became of it.
 func TestCloseEndsForwardedCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := startPair(t, &solo{id: "b"})
@@ -211,7 +211,7 @@ func TestCloseEndsForwardedCalls(t *testing.T) {
 	})
 }
 
-// A command that no message can carry is refused, not tried for ever.
+// A command that no message can carry is rejected, not tried forever.
 func TestForwardedCommandTooLarge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := transport.NewNetwork(transport.NetworkConfig{MaxPayload: 1 << 10})
@@ -228,7 +228,7 @@ func TestForwardedCommandTooLarge(t *testing.T) {
 	})
 }
 
-// More calls than one node may have under way at another wait for their turn, however long the leader takes.
+// More calls than one node may have in progress at another wait for their turn, however long the leader takes.
 func TestManyCallsWaitForASlowLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, sm := startPair(t, &slow{solo: solo{id: "b"}})

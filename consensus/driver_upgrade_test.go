@@ -87,10 +87,10 @@ func TestUniqueNumbersOfEntries(t *testing.T) {
 func TestRejectedEpochIsProposedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newUpgradedRig(t, nil)
-		r.mustDo(t, func(s *solo) { s.refuse = coterie.ErrOverloaded })
+		r.mustDo(t, func(s *solo) { s.reject = coterie.ErrOverloaded })
 		_, err := r.Propose(t.Context(), []byte("1"))
 		require.ErrorIs(t, err, coterie.ErrOverloaded)
-		r.mustDo(t, func(s *solo) { s.refuse = nil })
+		r.mustDo(t, func(s *solo) { s.reject = nil })
 		r.mustPropose(t, 1)
 		assert.NotZero(t, r.sm.entries[0].Unique)
 		r.mustDo(t, func(s *solo) { assert.Equal(t, byte(kindEpoch), s.entries[0].Command[0]) })

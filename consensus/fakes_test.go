@@ -29,9 +29,9 @@ type solo struct {
 	compacts  []Installed
 
 	upgraded bool // Upgraded is emitted at the start
-	stubborn bool // Compact refuses every snapshot
+	stubborn bool // Compact rejects every snapshot
 
-	refuse error    // what Propose and Read answer, if not nil
+	reject error    // what Propose and Read response, if not nil
 	hold   bool     // nothing is committed or answered
 	held   []uint64 // reads
 	readAt time.Time
@@ -84,8 +84,8 @@ func (s *solo) Step(time.Time, coterie.NodeID, []byte) error { return errors.New
 func (s *solo) Ready() coterie.Ready { return s.Take() }
 
 func (s *solo) Propose(_ time.Time, id uint64, command []byte) {
-	if s.refuse != nil {
-		s.Emit(Rejected{id, s.refuse})
+	if s.reject != nil {
+		s.Emit(Rejected{id, s.reject})
 		return
 	}
 	s.entries = append(s.entries, Entry{ID: id, Term: 1, Command: command})
@@ -96,8 +96,8 @@ func (s *solo) Propose(_ time.Time, id uint64, command []byte) {
 func (s *solo) Read(now time.Time, id uint64) {
 	s.readAt = now
 	switch {
-	case s.refuse != nil:
-		s.Emit(Rejected{id, s.refuse})
+	case s.reject != nil:
+		s.Emit(Rejected{id, s.reject})
 	case s.hold:
 		s.held = append(s.held, id)
 	default:

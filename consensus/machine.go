@@ -159,7 +159,7 @@ func (m *Machine) applyCommand(index uint64, command []byte) (o Outcome, final e
 		m.upload = dump.Upload{}
 		final = m.app.LeaveGap(m.Now(), e.gap)
 	case kindRestore:
-		o.Err, final = m.applyPiece(e.body)
+		o.Err, final = m.applyChunk(e.body)
 	}
 	return o, final
 }
@@ -336,13 +336,13 @@ func (c *countingWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// folder is where a driver keeps its snapshots.
-func folder(store coterie.Snapshots) snap.Folder {
-	return snap.Folder{Files: store, Package: "consensus", Corrupt: ErrCorruptSnapshot}
+// directory is where a driver keeps its snapshots.
+func directory(store coterie.Snapshots) snap.Directory {
+	return snap.Directory{Files: store, Package: "consensus", Corrupt: ErrCorruptSnapshot}
 }
 
 // readHeader finds the header of a snapshot. After the header, rest reads the application's state.
-// It refuses a damaged beginning. A misplaced header would restore wrong sessions and a wrong state.
+// It rejects a damaged beginning. A misplaced header would restore wrong sessions and a wrong state.
 func readHeader(r io.Reader) (header *io.LimitedReader, rest io.Reader, err error) {
 	buffered := bufio.NewReaderSize(r, 64<<10)
 	format, err := buffered.ReadByte()

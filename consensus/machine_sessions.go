@@ -15,7 +15,7 @@ import (
 // applied now. Whether an earlier attempt was applied is unknown. Use a [Proposer], which opens new sessions by itself.
 var ErrSessionExpired = errors.New("consensus: session expired")
 
-// sessionWindow is how far sequence numbers may run ahead of the lowest unacknowledged number. It bounds the answers
+// sessionWindow is how far sequence numbers may run ahead of the lowest unacknowledged number. It bounds the responses
 // that the table keeps for one session. It is part of the replicated state machine, as the order of its steps is.
 const sessionWindow = 1024
 
@@ -34,23 +34,23 @@ type sessions struct {
 
 // session deduplicates the commands of one client.
 //
-// Invariant: each applied command is below low, or has its answer in the window.
+// Invariant: each applied command is below low, or has its response in the window.
 type session struct {
 	id     uint64
 	active int64 // log time of the last use
 	low    uint64
-	window []answer // the answers for the sequence numbers from low on
+	window []response // the responses for the sequence numbers from low on
 }
 
-// answer is the result of one command of a session.
-type answer struct {
+// response is the result of one command of a session.
+type response struct {
 	applied bool
 	result  []byte
 }
 
 func (s *session) touch(now int64) { s.active = now }
 
-// forgotten reports whether the session no longer knows if a command was applied. Such a command must be refused.
+// forgotten reports whether the session no longer knows if a command was applied. Such a command must be rejected.
 //
 // Suppose that command 3 is applied, the client acknowledges it, and a delayed retry of 3 enters the log. It would be applied twice.
 func (s *session) forgotten(seq uint64) bool { return seq < s.low }
@@ -75,9 +75,9 @@ func (s *session) applied(seq uint64) (result []byte, ok bool) {
 func (s *session) record(seq uint64, result []byte) {
 	at := int(seq - s.low)
 	for len(s.window) <= at {
-		s.window = append(s.window, answer{})
+		s.window = append(s.window, response{})
 	}
-	s.window[at] = answer{applied: true, result: result}
+	s.window[at] = response{applied: true, result: result}
 }
 
 // acknowledge forgets the results below low, and returns their size.
@@ -132,7 +132,7 @@ func (t *sessions) end(id uint64) {
 
 // expire forgets the sessions that have been idle for too long.
 //
-// The time and the limit must come from the log. Otherwise one replica would refuse a command that the others apply.
+// The time and the limit must come from the log. Otherwise one replica would reject a command that the others apply.
 func (t *sessions) expire(now int64) {
 	for el := t.order.Front(); el != nil && el.Value.(*session).active <= now-t.limits.ttl; el = t.order.Front() {
 		t.remove(el)
@@ -213,7 +213,7 @@ func readSessions(r *wire.Stream) *sessions {
 	var last int64
 	for range r.Count(4) {
 		s := &session{id: r.Uvarint(), active: int64(r.Uvarint()), low: r.Uvarint()}
-		// With another order or a repeated id, this replica would expire other sessions than its peers, and would refuse other commands.
+		// With another order or a repeated id, this replica would expire other sessions than its peers, and would reject other commands.
 		if s.active < last || s.low == 0 || t.byID[s.id] != nil {
 			r.Fail("session %d out of order", s.id)
 		}
@@ -224,8 +224,8 @@ func readSessions(r *wire.Stream) *sessions {
 			return t
 		}
 		for range n {
-			a := answer{applied: r.Bool()}
-			// This must mirror append. With misread answers, this replica would apply a retry that its peers skip.
+			a := response{applied: r.Bool()}
+			// This must mirror append. With misread responses, this replica would apply a retry that its peers skip.
 			if a.applied {
 				a.result = r.Bytes()
 				t.bytes += len(a.result)

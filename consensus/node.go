@@ -126,11 +126,11 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 		own = append(own, log)
 	}
 	if d.Snapshots == nil {
-		folder, err := wal.OpenSnapshots(filepath.Join(cfg.Dir, "snapshots"))
+		directory, err := wal.OpenSnapshots(filepath.Join(cfg.Dir, "snapshots"))
 		if err != nil {
 			return d, own, err
 		}
-		d.Snapshots = folder
+		d.Snapshots = directory
 	}
 	peers := maps.Clone(cfg.Peers)
 	maps.DeleteFunc(peers, func(id coterie.NodeID, address string) bool { return id == cfg.ID || address == "" })
@@ -203,7 +203,7 @@ func (cfg NodeConfig) follow(members *addressBook, places *addresses) func(time.
 		}
 		if r, ok := event.(greeting.Report); ok && places != nil {
 			if r.Foreign {
-				places.refuse(r.Peer)
+				places.reject(r.Peer)
 			} else {
 				places.meet(r.Peer)
 			}

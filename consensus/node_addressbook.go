@@ -44,8 +44,8 @@ func (b *addressBook) learn(now time.Time, members iter.Seq2[coterie.NodeID, str
 	defer b.mu.Unlock()
 	reached := b.displacement.learn(now, b.self, all)
 	// If the timer began before a leader has reached it, a lone copy would dial the originals; see displacement.mayBeCopy.
-	if reached && b.displacement.mayAwaitAnswer() {
-		b.displacement.awaitAnswer(b.endDisplacement)
+	if reached && b.displacement.mayAwaitResponse() {
+		b.displacement.awaitResponse(b.endDisplacement)
 	}
 	for id, logged := range members {
 		logged = b.displacement.filter(id, logged)
@@ -56,9 +56,9 @@ func (b *addressBook) learn(now time.Time, members iter.Seq2[coterie.NodeID, str
 			continue
 		}
 		// At the start either the config file or the log may be the older one, so the transport tries both.
-		former := cmp.Or(b.first[id], b.configured[id])
-		logIsNewer := b.started || former == ""
-		b.locate(id, address, logIsNewer && address != former)
+		previous := cmp.Or(b.first[id], b.configured[id])
+		logIsNewer := b.started || previous == ""
+		b.locate(id, address, logIsNewer && address != previous)
 	}
 	b.started = true
 	b.mark()
@@ -95,7 +95,7 @@ func (b *addressBook) compare(now time.Time, logged map[coterie.NodeID]string) {
 	b.log.Warn("the addresses in the log and the Config differ; this node may be a copy, so it dials only the members in its Config",
 		"node", b.self, "logged", logged)
 	if b.displacement.mayHaveOldConfig() {
-		b.displacement.awaitAnswer(b.endDisplacement)
+		b.displacement.awaitResponse(b.endDisplacement)
 	}
 }
 
@@ -106,7 +106,7 @@ func (b *addressBook) mark() {
 	}
 }
 
-// markStart follows the start of the driver, because a refused folder must stay unchanged.
+// markStart follows the start of the driver, because a rejected directory must stay unchanged.
 func (b *addressBook) markStart() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -137,7 +137,7 @@ func (b *addressBook) answered() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	changed := b.displacement.keep()
-	// If the mark lacked this answer, a restarted copy could dial an original; see displacement.wasDisplaced.
+	// If the mark lacked this response, a restarted copy could dial an original; see displacement.wasDisplaced.
 	if changed {
 		b.mark()
 	}

@@ -59,7 +59,7 @@ func (p *place) meet() {
 	p.tries = 0
 }
 
-func (p *place) refuse() {
+func (p *place) reject() {
 	if len(p.candidates) > 1 && p.conn != nil {
 		_ = p.conn.Close() // Dial is called again, and sees that the connection did not last
 		p.conn = nil
@@ -98,7 +98,7 @@ func (p *place) connected(conn net.Conn, candidate int) net.Conn {
 	return p.conn
 }
 
-// watchedConn is a connection that notes whether it has ended before any answer. Such a connection proves nothing: a
+// watchedConn is a connection that notes whether it has ended before any response. Such a connection proves nothing: a
 // proxy accepts and closes connections while its node starts.
 type watchedConn struct {
 	net.Conn
@@ -175,12 +175,12 @@ func (a *addresses) remove(id coterie.NodeID) {
 	delete(a.places, id)
 }
 
-// refuse notes that a node of another cluster has answered under the name of a member: the next candidate is tried.
-func (a *addresses) refuse(id coterie.NodeID) {
+// reject notes that a node of another cluster has answered under the name of a member: the next candidate is tried.
+func (a *addresses) reject(id coterie.NodeID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if p := a.places[id]; p != nil {
-		p.refuse()
+		p.reject()
 	}
 }
 

@@ -66,7 +66,7 @@ func TestCommittedAddressComesFirst(t *testing.T) {
 	}
 	conn := dial(committed)
 	<-atCommitted
-	a.refuse("b") // it was a node of another cluster
+	a.reject("b") // it was a node of another cluster
 	_, err := conn.Read(make([]byte, 1))
 	require.ErrorIs(t, err, net.ErrClosed)
 	dial(committed)
@@ -79,8 +79,8 @@ func TestCommittedAddressComesFirst(t *testing.T) {
 	require.Nil(t, a.places["c"])
 }
 
-// TestStrangerIsDialledRarely: a node that takes connections but never handshakes is in another cluster, which each connection
-// disturbs. A member that has greeted is dialled as often as necessary.
+// TestStrangerIsDialledRarely: a node that takes connections but never sends a handshake is in another cluster, which each connection
+// disturbs. A member that has sent a handshake is dialled as often as necessary.
 func TestStrangerIsDialledRarely(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
@@ -102,21 +102,21 @@ func TestStrangerIsDialledRarely(t *testing.T) {
 	_ = conn.Close()
 }
 
-// A proxy accepts and closes connections while its node starts. Only connections with an answer lead to a pause.
-func TestConnectionWithoutAnAnswerProvesNothing(t *testing.T) {
+// A proxy accepts and closes connections while its node starts. Only connections with a response lead to a pause.
+func TestConnectionWithoutAResponseProvesNothing(t *testing.T) {
 	address, accepted := listener(t)
 	a := newAddresses(map[coterie.NodeID]string{"b": address})
 	a.handshakes = true
-	connect := func(answer string) {
+	connect := func(response string) {
 		conn, err := a.dial(t.Context(), address)
 		require.NoError(t, err)
 		defer conn.Close()
 		far := <-accepted
-		_, err = io.WriteString(far, answer)
+		_, err = io.WriteString(far, response)
 		require.NoError(t, errors.Join(err, far.Close()))
 		got, err := io.ReadAll(conn)
 		require.NoError(t, err)
-		require.Equal(t, answer, string(got))
+		require.Equal(t, response, string(got))
 	}
 	for range 3 * noHandshakeTries {
 		connect("")

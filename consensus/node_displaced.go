@@ -23,9 +23,9 @@ import (
 // a later start of its node. They would then take their own disks for older copies.
 //
 // So a displaced node dials only the addresses in its Config. That ends if a leader reaches it while no peer answers at those
-// addresses. The cluster then knows the node at its present address, which it never does for a copy.
+// addresses. The cluster then knows the node at its current address, which it never does for a copy.
 //
-// The Config may also be only old, and then all nodes would wait for each other. A mark in the folder tells the two cases apart.
+// The Config may also be only old, and then all nodes would wait for each other. A mark in the directory tells the two cases apart.
 //
 // The mutex of the address book guards a displacement. The argument peers of its methods holds the configured addresses of the other nodes.
 type displacement struct {
@@ -38,14 +38,14 @@ type displacement struct {
 	logged   map[coterie.NodeID]string // the newest addresses in the log
 	running  bool                      // the driver has started, and is not closed
 	resumed  bool                      // former comes from the mark
-	former   map[string]bool           // the addresses in the log at the start; nil unless the node is displaced
+	previous map[string]bool           // the addresses in the log at the start; nil unless the node is displaced
 	withheld map[coterie.NodeID]string // the newest of them, for each member
 	lasts    bool                      // a peer has answered, or the node is closed
 	timer    *time.Timer               // ends the displacement; nil until a leader has reached the node
 }
 
-// answerTime is how long a running peer may need to answer, with the pauses between the attempts to connect.
-const answerTime = 5 * time.Second
+// responseTime is how long a running peer may need to answer, with the pauses between the attempts to connect.
+const responseTime = 5 * time.Second
 
 // begin takes the newest addresses of the replayed log, and reports whether the node becomes displaced. Later calls do nothing.
 func (p *displacement) begin(now time.Time, self coterie.NodeID, peers, logged map[coterie.NodeID]string) (displaced bool) {
@@ -59,17 +59,17 @@ func (p *displacement) begin(now time.Time, self coterie.NodeID, peers, logged m
 	maps.Copy(p.logged, logged)
 	switch {
 	case p.wasDisplaced():
-		p.former = maps.Clone(p.found.Former)
+		p.previous = maps.Clone(p.found.Former)
 		p.resumed = true
 	case p.mayBeCopy(self, peers):
-		p.former = map[string]bool{}
+		p.previous = map[string]bool{}
 	}
 	return p.displaced()
 }
 
 // displaced reports whether the node withholds its logged addresses.
 // After a wrong false, a copy would dial the originals; see mayBeCopy.
-func (p *displacement) displaced() bool { return p.former != nil }
+func (p *displacement) displaced() bool { return p.previous != nil }
 
 // wasDisplaced reports whether the last run was displaced, under the same Config.
 //
@@ -97,7 +97,7 @@ func (p *displacement) learn(now time.Time, self coterie.NodeID, members map[cot
 	if replayed := now.Equal(p.start); replayed {
 		if p.displaced() && !p.resumed {
 			for _, logged := range members {
-				p.former[logged] = logged != ""
+				p.previous[logged] = logged != ""
 			}
 		}
 		return false
@@ -113,7 +113,7 @@ func (p *displacement) learn(now time.Time, self coterie.NodeID, members map[cot
 //
 // A former address may lead to an original; see mayBeCopy for the failure.
 func (p *displacement) filter(id coterie.NodeID, logged string) string {
-	if p.former[logged] {
+	if p.previous[logged] {
 		p.withheld[id] = logged
 		return ""
 	}
@@ -123,13 +123,13 @@ func (p *displacement) filter(id coterie.NodeID, logged string) string {
 	return logged
 }
 
-// mayAwaitAnswer reports whether the wait for a peer at the configured addresses has neither begun nor ended.
-// After an answer the node may be a copy among copies, so no timer must free the addresses of the originals; see mayBeCopy.
-func (p *displacement) mayAwaitAnswer() bool { return p.timer == nil && !p.lasts }
+// mayAwaitResponse reports whether the wait for a peer at the configured addresses has neither begun nor ended.
+// After a response the node may be a copy among copies, so no timer must free the addresses of the originals; see mayBeCopy.
+func (p *displacement) mayAwaitResponse() bool { return p.timer == nil && !p.lasts }
 
-func (p *displacement) awaitAnswer(timeout func()) { p.timer = time.AfterFunc(answerTime, timeout) }
+func (p *displacement) awaitResponse(timeout func()) { p.timer = time.AfterFunc(responseTime, timeout) }
 
-// keep makes the present state last, and reports whether that is a change.
+// keep makes the current state last, and reports whether that is a change.
 // If the timer still ended the displacement, a copy among copies would dial the originals; see mayBeCopy.
 func (p *displacement) keep() (changed bool) {
 	if p.timer != nil {
@@ -140,7 +140,7 @@ func (p *displacement) keep() (changed bool) {
 	return changed
 }
 
-func (p *displacement) end() { p.former = nil }
+func (p *displacement) end() { p.previous = nil }
 
 func (p *displacement) setRunning(running bool) { p.running = running }
 
@@ -151,9 +151,9 @@ func (p *displacement) saveMark(self coterie.NodeID, peers map[coterie.NodeID]st
 	if p.displaced() && !p.lasts { // the node does not know yet whether it is a copy
 		m = p.found
 	} else if len(p.withheld) > 0 {
-		m.Former = p.former
+		m.Former = p.previous
 	}
-	// Before the start has succeeded, the folder may belong to another node. This mark would overwrite the mark of that node.
+	// Before the start has succeeded, the directory may belong to another node. This mark would overwrite the mark of that node.
 	if !p.running || m.Configured == nil || !p.needsMark(self, peers) {
 		return nil
 	}
@@ -179,7 +179,7 @@ func (p *displacement) dropRemoved(members map[coterie.NodeID]string) {
 	for id, address := range p.withheld {
 		if _, member := members[id]; !member {
 			delete(p.withheld, id)
-			delete(p.former, address)
+			delete(p.previous, address)
 		}
 	}
 }
@@ -224,7 +224,7 @@ func listensAt(listen, address string) bool {
 	})
 }
 
-// placeMark tells the next start where a folder has last run; see displacement. The zero value is no mark.
+// placeMark tells the next start where a directory has last run; see displacement. The zero value is no mark.
 type placeMark struct {
 	Configured map[coterie.NodeID]string
 	Logged     map[coterie.NodeID]string
@@ -260,14 +260,14 @@ const (
 	markFormat = 1
 )
 
-// markFile keeps the mark in the node's folder, or else among its snapshots.
+// markFile keeps the mark in the node's directory, or else among its snapshots.
 type markFile struct {
 	dir     string
 	files   coterie.Snapshots
 	content []byte // as it was last read or written
 }
 
-// openMark takes a damaged mark for a mark that permits nothing. Start reports a folder that cannot be read.
+// openMark takes a damaged mark for a mark that permits nothing. Start reports a directory that cannot be read.
 // It must look where save writes. A copy that missed its mark could dial an original; see displacement.wasDisplaced.
 func openMark(dir string, files coterie.Snapshots) (f markFile, m placeMark) {
 	var content []byte
@@ -286,7 +286,7 @@ func openMark(dir string, files coterie.Snapshots) (f markFile, m placeMark) {
 	if content == nil {
 		return f, placeMark{}
 	}
-	// A misread mark could lack Former, and a folder without a mark passes for release 3.
+	// A misread mark could lack Former, and a directory without a mark passes for release 3.
 	// In both cases a copy could dial its original; see displacement.mayBeCopy.
 	if len(content) == 0 || content[0] != markFormat || json.Unmarshal(content[1:], &m) != nil {
 		return f, placeMark{Configured: map[coterie.NodeID]string{}}

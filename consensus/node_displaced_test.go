@@ -30,7 +30,7 @@ func TestCopyDialsOnlyItsConfig(t *testing.T) {
 		own, listen, b string
 		later          []moved
 		answered       bool
-		unmarked       bool // the folder is from release 3
+		unmarked       bool // the directory is from release 3
 		dialsLog       bool
 	}{
 		"a copy":                       {own: "new:1", b: "new:2"},
@@ -115,7 +115,7 @@ var (
 	drillMark = placeMark{Configured: moved{"a": "drill:1"}}
 )
 
-func TestCopyOfAFolderGetsAWholeMark(t *testing.T) {
+func TestCopyOfADirectoryGetsAWholeMark(t *testing.T) {
 	dir := t.TempDir()
 	file, _ := openMark(dir, nil)
 	require.NoError(t, file.save(liveMark))

@@ -49,10 +49,10 @@ func TestCloseWithWhileASyncHangs(t *testing.T) {
 		})
 		require.NoError(t, err)
 		d.own = []io.Closer{journal} // as StartNode leaves it
-		answer := make(chan error, 1)
+		response := make(chan error, 1)
 		go func() {
 			_, err := d.Propose(t.Context(), []byte("1"))
-			answer <- err
+			response <- err
 		}()
 		synctest.Wait()
 		began := time.Now()
@@ -62,7 +62,7 @@ func TestCloseWithWhileASyncHangs(t *testing.T) {
 		require.True(t, link.closed)
 		require.False(t, journal.Closed())
 		require.Equal(t, err, d.Close(), "closing twice tells the same")
-		err = <-answer
+		err = <-response
 		require.ErrorIs(t, err, coterie.ErrClosed)
 		require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
 		_, err = d.Propose(t.Context(), []byte("1"))
@@ -190,7 +190,7 @@ func TestStartNodeFollowsAddresses(t *testing.T) {
 	})
 }
 
-// A call that is answered returns the answer; one that is not, ErrUnknownOutcome.
+// A call that is answered returns the response; one that is not, ErrUnknownOutcome.
 func TestCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, Config{})
@@ -200,8 +200,8 @@ func TestCall(t *testing.T) {
 		err := r.Call(t.Context(), func(_ time.Time, s *solo, id uint64) { s.Emit(Done{id, io.ErrNoProgress}) })
 		require.Equal(t, io.ErrNoProgress, err)
 		var late uint64
-		answer := make(chan error, 1)
-		go func() { answer <- r.Call(t.Context(), func(_ time.Time, _ *solo, id uint64) { late = id }) }()
+		response := make(chan error, 1)
+		go func() { response <- r.Call(t.Context(), func(_ time.Time, _ *solo, id uint64) { late = id }) }()
 		synctest.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -210,14 +210,14 @@ func TestCall(t *testing.T) {
 		require.ErrorIs(t, err, ctx.Err())
 		require.Equal(t, 1, calls())
 		r.mustDo(t, func(s *solo) { s.Emit(Done{ID: late}); s.Emit(Done{ID: late}) })
-		require.NoError(t, <-answer)
+		require.NoError(t, <-response)
 		err = r.Call(ctx, func(time.Time, *solo, uint64) { t.Error("it has run") })
 		require.Equal(t, ctx.Err(), err)
 
-		go func() { answer <- r.Call(t.Context(), func(time.Time, *solo, uint64) {}) }()
+		go func() { response <- r.Call(t.Context(), func(time.Time, *solo, uint64) {}) }()
 		synctest.Wait()
 		require.NoError(t, r.Close())
-		err = <-answer
+		err = <-response
 		require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
 		require.ErrorIs(t, err, coterie.ErrClosed)
 		require.Zero(t, calls())

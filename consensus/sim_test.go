@@ -109,7 +109,7 @@ func (c *cluster) start(id coterie.NodeID, incarnation uint64) (coterie.Core, si
 	return core, consensus.NewInline(cfg)
 }
 
-// try sends the client's present command, or opens its session, or reads its last command.
+// try sends the client's current command, or opens its session, or reads its last command.
 func (cl *client) try() {
 	if cl.c.quiet {
 		return
@@ -130,7 +130,7 @@ func (cl *client) try() {
 		app.Propose(consensus.Tag{Session: cl.session, Seq: cl.seq, Low: cl.seq}, []byte(cl.command()), answer)
 	}
 	cl.c.After(150*time.Millisecond, func() {
-		if attempt == cl.attempt { // no answer: crashed, cut off or slow
+		if attempt == cl.attempt { // no response: crashed, cut off or slow
 			cl.node = (cl.node + 1) % len(cl.c.nodes)
 			cl.try()
 		}
@@ -156,7 +156,7 @@ func (cl *client) answered(o consensus.Outcome) {
 	default:
 		cl.node = (cl.node + 1) % len(cl.c.nodes)
 	}
-	cl.attempt++ // the time-out is void
+	cl.attempt++ // the timeout is void
 	cl.c.After(time.Duration(1+cl.c.Rand().IntN(20))*time.Millisecond, cl.try)
 }
 

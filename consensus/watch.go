@@ -62,7 +62,7 @@ type watchable struct {
 
 // leaderWatcher is a Driver, and each Node that embeds one.
 type leaderWatcher interface {
-	// currentLeader returns the leader, empty if there is none, and a context that ends when there is another one.
+	// currentLeader returns the leader, empty if there is none, and a context that is cancelled when there is another one.
 	currentLeader() (coterie.NodeID, context.Context)
 }
 
@@ -100,7 +100,7 @@ func (w *watchable) Read(ctx context.Context, query []byte) ([]byte, error) {
 	if q == nil {
 		return w.Replica.Read(ctx, query)
 	}
-	answer, rest := w.await(ctx, q)
+	response, rest := w.await(ctx, q)
 	if err := ctx.Err(); err != nil && rest != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func (w *watchable) Read(ctx context.Context, query []byte) ([]byte, error) {
 	if rest != nil {
 		return w.Replica.Read(ctx, rest)
 	}
-	return answer, nil
+	return response, nil
 }
 
 // Wait is Read: the query says how long it can wait.
@@ -116,11 +116,11 @@ func (w *watchable) Wait(ctx context.Context, query []byte, _ time.Duration) ([]
 	return w.Read(ctx, query)
 }
 
-// await waits for an answer that is worth it. If none comes in time, it returns the query that is left.
-func (w *watchable) await(ctx context.Context, q Question) (answer, rest []byte) {
-	answer, done, keys := q.Look()
+// await waits for a response that is worth it. If none comes in time, it returns the query that is left.
+func (w *watchable) await(ctx context.Context, q Question) (response, rest []byte) {
+	response, done, keys := q.Look()
 	if done {
-		return answer, nil
+		return response, nil
 	}
 	defer rpc.Waiting(ctx)()
 	news := w.store.News()
@@ -134,9 +134,9 @@ func (w *watchable) await(ctx context.Context, q Question) (answer, rest []byte)
 		// Again after each change of keys: a change before News knew the keys has not woken this call.
 		for same := false; !same; {
 			var next []Span
-			answer, done, next = q.Look()
+			response, done, next = q.Look()
 			if done {
-				return answer, nil
+				return response, nil
 			}
 			same = slices.Equal(next, keys)
 			// A change of a key that News does not know would wake nobody. The rest of a watch would begin behind that change, and miss it.

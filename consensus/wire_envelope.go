@@ -20,7 +20,7 @@ const (
 	kindEnd                                     // ends a session
 	kindTick                                    // moves the log's clock on
 	kindEpoch                                   // begins an epoch; no kind before it is newer than release 1
-	kindRestore                                 // a piece of a backup
+	kindRestore                                 // a chunk of a backup
 	kindLimits                                  // fixes the limits of the sessions, so that no kindOpen changes them; for Byzantine groups
 
 	kindGap kind = replica.KindGap // raises the counters of the state machine after a recovery

@@ -88,11 +88,11 @@ func (d unsent) Header() http.Header       { return d.header }
 func (unsent) Write(b []byte) (int, error) { return len(b), nil }
 func (unsent) WriteHeader(int)             {}
 
-func TestAnswersThatNoReplicaGave(t *testing.T) {
+func TestResponsesThatNoReplicaGave(t *testing.T) {
 	r := newRig(t, Config{})
-	var answer atomic.Pointer[http.HandlerFunc]
+	var response atomic.Pointer[http.HandlerFunc]
 	addr, _ := serve(t, http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
-		if h := answer.Load(); h != nil && q.URL.Path != "/login" {
+		if h := response.Load(); h != nil && q.URL.Path != "/login" {
 			(*h)(w, q)
 			return
 		}
@@ -113,7 +113,7 @@ func TestAnswersThatNoReplicaGave(t *testing.T) {
 			}
 			http.Redirect(w, q, "/login", status)
 		})
-		answer.Store(&h)
+		response.Store(&h)
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		_, err := c.Propose(ctx, []byte("1"))
 		require.Error(t, err, status)
@@ -127,11 +127,11 @@ func TestAnswersThatNoReplicaGave(t *testing.T) {
 		http.StatusServiceUnavailable: coterie.ErrUnknownOutcome,
 	} {
 		h := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "from a gateway", status) })
-		answer.Store(&h)
+		response.Store(&h)
 		_, err := c.ProposeAs(t.Context(), Tag{}, []byte("1"))
 		require.ErrorIs(t, err, want)
 	}
-	answer.Store(nil)
+	response.Store(nil)
 	assert.Equal(t, 1, r.mustPropose(t, 0))
 }
 
@@ -203,7 +203,7 @@ func TestPlainProposeIsForwardedOnlyOnRequest(t *testing.T) {
 		result, err := a.Propose(callopt.Forward(t.Context()), []byte("2"))
 		require.NoError(t, err)
 		assert.Equal(t, "2", string(result))
-		leader.intake.refuse(errStopped)
+		leader.intake.reject(errStopped)
 		_, err = a.Propose(callopt.Forward(t.Context()), []byte("2"))
 		require.ErrorIs(t, err, coterie.ErrNotLeader, "the caller may try again")
 		require.NotErrorIs(t, err, coterie.ErrClosed)

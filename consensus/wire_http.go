@@ -91,7 +91,7 @@ func (s httpServer) propose(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	var result []byte
-	// Propose does not deduplicate. If a tagged command went there, a retry after a lost answer would be applied twice.
+	// Propose does not deduplicate. If a tagged command went there, a retry after a lost response would be applied twice.
 	if tag == (Tag{}) {
 		result, err = s.replica.Propose(r.Context(), command)
 	} else {
@@ -210,7 +210,7 @@ func (c *Client) askHTTP(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 		req.Header.Set(headerSeq, strconv.FormatUint(a.tag.Seq, 10))
 		req.Header.Set(headerLow, strconv.FormatUint(a.tag.Low, 10))
 	}
-	if token, _ := callopt.TokenOf(ctx); strings.ContainsFunc(token, unicode.IsControl) { // Do would fail as after a lost answer
+	if token, _ := callopt.TokenOf(ctx); strings.ContainsFunc(token, unicode.IsControl) { // Do would fail as after a lost response
 		return nil, fmt.Errorf("consensus: the token has a line break or another control character: %w", rpc.ErrUnauthenticated)
 	} else if token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
@@ -244,7 +244,7 @@ func (c *Client) askHTTP(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 
 // httpError is the error that a replica answered with, or a gateway in its place.
 //
-// An unknown outcome must keep its meaning, and must not pass for a refusal. The caller would repeat an applied command.
+// An unknown outcome must keep its meaning, and must not pass for a rejection. The caller would repeat an applied command.
 func httpError(node coterie.NodeID, resp *http.Response, body []byte) error {
 	text := strings.TrimSpace(string(body))
 	name := resp.Header.Get(headerError)
@@ -271,7 +271,7 @@ func httpError(node coterie.NodeID, resp *http.Response, body []byte) error {
 		return fmt.Errorf("consensus: %s is %w: %s", node, errUnreachable, text)
 	}
 	for _, f := range faults {
-		if code := rpc.CodeOf(f.err); f.name == name && refusesCaller(code) {
+		if code := rpc.CodeOf(f.err); f.name == name && rejectsCaller(code) {
 			return fmt.Errorf("consensus: %s: %w", node, &rpc.Error{Code: code, Message: text, NotRun: true})
 		} else if f.name == name {
 			return fmt.Errorf("consensus: %s: %w (%s)", node, f.err, text)

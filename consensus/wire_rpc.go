@@ -17,7 +17,7 @@ import (
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
-// The methods by which Serve and Client speak to each other, by verb. Requests and answers are bytes.
+// The methods by which Serve and Client speak to each other, by verb. Requests and responses are bytes.
 var methods = [...]string{
 	verbPropose: "consensus/propose", // format, session, seq and low, which are 0 without a session, and the command
 	verbRead:    "consensus/read",    // the query
@@ -68,7 +68,7 @@ func Serve(server *rpc.Server, replica Replica) {
 		// A request that cannot be decoded has no tag and no command. The next case would acknowledge it, although the write is lost.
 		case err != nil:
 			return nil, &rpc.Error{Code: rpc.BadRequest, Message: err.Error(), NotRun: true}
-		// Propose does not deduplicate. If a tagged command went there, a retry after a lost answer would be applied twice.
+		// Propose does not deduplicate. If a tagged command went there, a retry after a lost response would be applied twice.
 		case tag == Tag{}:
 			return replica.Propose(ctx, command)
 		}
@@ -103,7 +103,7 @@ func toRPC(err error) error {
 	return err
 }
 
-func refusesCaller(code rpc.Code) bool { return code == rpc.Unauthenticated || code == rpc.Forbidden }
+func rejectsCaller(code rpc.Code) bool { return code == rpc.Unauthenticated || code == rpc.Forbidden }
 
 // proposalFormat is the first byte of a proposal's request.
 const proposalFormat = 1
@@ -179,19 +179,19 @@ func askRPC(ctx context.Context, remote *rpc.Client, node coterie.NodeID, a ask)
 	} else if callopt.IsSecret(ctx) {
 		method += callopt.SecretSuffix
 	}
-	answer, err := rpc.Call[[]byte, []byte](ctx, remote, method, body)
+	response, err := rpc.Call[[]byte, []byte](ctx, remote, method, body)
 	// Only an unknown method proves that nothing has run. After another error, a second call could apply a plain command twice.
 	if plain, secret := strings.CutSuffix(method, callopt.SecretSuffix); secret && errors.Is(err, rpc.ErrUnknownMethod) { // release 1 or 2
-		answer, err = rpc.Call[[]byte, []byte](ctx, remote, plain, body)
+		response, err = rpc.Call[[]byte, []byte](ctx, remote, plain, body)
 	}
-	// Only an answer of the replica acknowledges a write. After any error the write may be lost.
+	// Only a response of the replica acknowledges a write. After any error the write may be lost.
 	if err == nil {
-		return answer, nil
+		return response, nil
 	}
 	failure, _ := errors.AsType[*rpc.Error](err)
 	switch {
 	case failure != nil && failure.Code == rpc.TooLarge && errors.Is(failure, coterie.ErrUnknownOutcome):
-		// The answer is too large, and would be so in every further try.
+		// The response is too large, and would be so in every further try.
 		// The command was applied. ErrTooLarge would deny that, and the caller could apply it again in smaller parts.
 		if a.verb == verbPropose {
 			err = fmt.Errorf("%w: %s", ErrResultTooLarge, failure.Message)
@@ -200,7 +200,7 @@ func askRPC(ctx context.Context, remote *rpc.Client, node coterie.NodeID, a ask)
 		}
 	// An unknown outcome must not reach the cases that say "nothing was done". The caller would repeat an applied command.
 	case errors.Is(err, coterie.ErrUnknownOutcome), errors.Is(err, coterie.ErrNotLeader):
-	case failure != nil && refusesCaller(failure.Code):
+	case failure != nil && rejectsCaller(failure.Code):
 		failure.NotRun = true // the handler of Serve has run, but not the replica behind its guard
 	case failure != nil && failure.Code == codeExpired:
 		err = fmt.Errorf("%w (%w)", ErrSessionExpired, err)

@@ -56,7 +56,7 @@ func TestRPCClientFindsTheLeader(t *testing.T) {
 	require.NoError(t, r.Do(t.Context(), func(time.Time, *solo) {}))
 }
 
-// lossyListener cuts a connection at every third write of the server's, so that its answers are lost.
+// lossyListener cuts a connection at every third write of the server's, so that its responses are lost.
 type lossyListener struct {
 	net.Listener
 	writes *atomic.Int64
@@ -116,7 +116,7 @@ func TestRPCErrorsKeepTheirMeaning(t *testing.T) {
 	}
 }
 
-func TestServeRefusesBadRequests(t *testing.T) {
+func TestServeRejectsBadRequests(t *testing.T) {
 	r := newRig(t, Config{})
 	addr, _ := serveRPC(t, r, rpc.ServerConfig{}, nil)
 	c, err := rpc.NewClient(rpc.ClientConfig{Addr: addr})
@@ -141,7 +141,7 @@ func TestServeRefusesBadRequests(t *testing.T) {
 	}
 	_, err = rpc.Call[[]byte, []byte](t.Context(), c, "consensus/propose", []byte{1, 0, 0, 0, '1'})
 	require.NoError(t, err)
-	assert.Equal(t, 2, r.mustPropose(t, 1), "a refused request changed the state")
+	assert.Equal(t, 2, r.mustPropose(t, 1), "a rejected request changed the state")
 }
 
 func TestDialOverMutualTLS(t *testing.T) {

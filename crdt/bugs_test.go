@@ -98,7 +98,7 @@ func TestNothingIsCollectedTooEarly(t *testing.T) {
 	require.Equal(t, a.Context().Vector(), s.Frontier(a.Context().Vector()))
 }
 
-// The frontier of a last-writer-wins map counts times; a write that its clock puts before a collected deletion is refused.
+// The frontier of a last-writer-wins map counts times; a write that its clock puts before a collected deletion is rejected.
 func TestLWWMapCollects(t *testing.T) {
 	var m LWWMap[string, int]
 	m.Put(clock.Timestamp{Time: 5, Node: "a"}, "k", 1)

@@ -74,7 +74,7 @@ func deltaOf[V Causal[V], P any](v V, k *kernel[P], e *edit) (delta V) {
 // editing is true while a map or record runs the user's function.
 type editing bool
 
-func (e editing) refuse() {
+func (e editing) reject() {
 	if e {
 		panic("crdt: a map or record was changed from inside its own Update or Edit")
 	}
@@ -82,7 +82,7 @@ func (e editing) refuse() {
 
 // gather is Update for a map in a document.
 func (s *ormap[K, V]) gather(key K, v V, change func(*V) V) *edit {
-	s.editing.refuse()
+	s.editing.reject()
 	s.editing = true
 	e, start := s.begin()
 	v.core().attach(e)

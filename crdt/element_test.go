@@ -47,8 +47,8 @@ func TestTimesAreNormalised(t *testing.T) {
 	require.Zero(t, om.Len())
 }
 
-// What would be another element after decoding is refused by name; Add takes it without a panic.
-func TestLossyElementsAreRefused(t *testing.T) {
+// What would be another element after decoding is rejected by name; Add takes it without a panic.
+func TestLossyElementsAreRejected(t *testing.T) {
 	type hidden struct {
 		Name string
 		id   int
@@ -76,7 +76,7 @@ func TestLossyElementsAreRefused(t *testing.T) {
 	require.Error(t, err)
 }
 
-func TestValuesThatDecodeDifferentlyAreRefused(t *testing.T) {
+func TestValuesThatDecodeDifferentlyAreRejected(t *testing.T) {
 	type event struct {
 		time.Time
 		Name string

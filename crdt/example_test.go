@@ -46,10 +46,10 @@ func ExampleBoundedCounter() {
 	branch.Merge(shop.Inc("shop", 10))
 	share, err := shop.Transfer("shop", "branch", 3)
 	branch.Merge(share)
-	_, refused := branch.Dec("branch", 4)
+	_, rejected := branch.Dec("branch", 4)
 	sale, _ := branch.Dec("branch", 3)
 	shop.Merge(sale)
-	fmt.Println(err, refused)
+	fmt.Println(err, rejected)
 	fmt.Println(shop.Value(), "left")
 	// Output:
 	// <nil> crdt: not enough rights: branch has 3 of 4

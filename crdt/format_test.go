@@ -21,7 +21,7 @@ import (
 	. "github.com/coterie-go/coterie/crdt" //nolint:revive // the laws are of its types, and read better without the name
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files again")
 
 func newRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 1)) }
 
@@ -113,15 +113,15 @@ func samples() map[string]struct {
 	li.Insert("a", 2, "z")
 	li.Delete(2)
 	all["list"] = sample{&li, &List[string]{}, `["y","x"]`}
-	var re Record[folder]
-	re.Edit(func(f *folder) { f.Owner.Set("b", 1); f.in("k", func(f *folder) { f.Owner.Set("a", 2) }) })
-	all["record"] = sample{&re, &Record[folder]{}, `{"Owner":[1],"Folders":{"k":{"Owner":[2],"Folders":{}}}}`}
+	var re Record[directory]
+	re.Edit(func(f *directory) { f.Owner.Set("b", 1); f.in("k", func(f *directory) { f.Owner.Set("a", 2) }) })
+	all["record"] = sample{&re, &Record[directory]{}, `{"Owner":[1],"Folders":{"k":{"Owner":[2],"Folders":{}}}}`}
 	all["records"] = sample{new(newMilk()), &newList{}, `{"milk":{"buyers":["ann"],"note":[],"quantity":2,
 		"instead":{"soy":{"note":["plain"],"quantity":0,"ticked":false}}}}`}
 	return all
 }
 
-// What format 1 wrote must be read for ever: the files pin it byte by byte.
+// What format 1 wrote must be read forever: the files pin it byte by byte.
 func TestGoldenFormats(t *testing.T) {
 	for name, s := range samples() {
 		b, err := s.full.MarshalBinary()

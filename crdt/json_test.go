@@ -31,7 +31,7 @@ func TestCountersComeBackFromJSON(t *testing.T) {
 	require.Equal(t, sent, got)
 }
 
-func TestJSONOfAMapIsRefusedWithAdvice(t *testing.T) {
+func TestJSONOfAMapIsRejectedWithAdvice(t *testing.T) {
 	var got struct{ Names crdt.LWWMap[string, string] }
 	err := json.Unmarshal([]byte(`{"Names":{"a":"b"}}`), &got)
 	require.ErrorIs(t, err, errors.ErrUnsupported)

@@ -80,7 +80,7 @@ func (m *ORMap[K, V]) Remove(key K) (delta ORMap[K, V]) {
 	if !m.Contains(key) {
 		return delta
 	}
-	m.s.editing.refuse()
+	m.s.editing.reject()
 	d := delta.init()
 	for dot := range m.s.values[key].core().dots() {
 		d.seen.Add(dot)
@@ -97,7 +97,7 @@ func (m *ORMap[K, V]) Merge(o ORMap[K, V]) {
 		return
 	}
 	s := m.init()
-	s.editing.refuse()
+	s.editing.reject()
 	s.beforeMerge(*m, o, o.s.copyOf)
 	s.merge(&o.s.kernel, func(r ref, key K) {
 		m.value(key).adopt(s.dot(r), o.s.values[key])

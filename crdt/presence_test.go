@@ -8,18 +8,18 @@ import (
 	"github.com/coterie-go/coterie/crdt"
 )
 
-type folders = crdt.ORMap[string, crdt.Record[folder]]
+type directories = crdt.ORMap[string, crdt.Record[directory]]
 
-func own(m *folders, by id, path string) folders {
-	return m.Update("k", crdt.Edit(func(f *folder) { f.in(path, func(f *folder) { f.Owner.Set(by, 1) }) }))
+func own(m *directories, by id, path string) directories {
+	return m.Update("k", crdt.Edit(func(f *directory) { f.in(path, func(f *directory) { f.Owner.Set(by, 1) }) }))
 }
 
-func disown(m *folders, path string) folders {
-	return m.Update("k", crdt.Edit(func(f *folder) { f.in(path, func(f *folder) { f.Owner.Clear() }) }))
+func disown(m *directories, path string) directories {
+	return m.Update("k", crdt.Edit(func(f *directory) { f.in(path, func(f *directory) { f.Owner.Clear() }) }))
 }
 
 func TestRecordStaysUntilRemove(t *testing.T) {
-	var a, b folders
+	var a, b directories
 	b.Merge(disown(&a, ""))
 	require.Zero(t, a.Len(), "an edit without a change creates no key")
 	b.Merge(own(&a, "a", ""))
@@ -35,7 +35,7 @@ func TestRecordStaysUntilRemove(t *testing.T) {
 }
 
 func TestRecordThatSurvivedARemoveStaysAfterItsNextEdit(t *testing.T) {
-	var a, b folders
+	var a, b directories
 	b.Merge(own(&a, "a", "l"))
 	own(&b, "b", "l")
 	b.Merge(a.Remove("k"))

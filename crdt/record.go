@@ -59,7 +59,7 @@ func (r *Record[T]) Edit(change func(fields *T)) (delta Record[T]) {
 
 // gather puts the values into the struct fields, and calls change.
 func (s *record) gather(fields reflect.Value, change func()) *edit {
-	s.editing.refuse()
+	s.editing.reject()
 	s.editing = true
 	e, start := s.begin()
 	lent := make([]store, 0, 16) // on the stack for most records
@@ -125,7 +125,7 @@ func (r *Record[T]) Merge(o Record[T]) {
 }
 
 func (s *record) join(o *record) {
-	s.editing.refuse()
+	s.editing.reject()
 	s.merge(&o.kernel,
 		func(at ref, i int) { s.adoptIn(i, s.dot(at), o) },
 		func(at ref, i int) { s.discardIn(i, s.dot(at)) })

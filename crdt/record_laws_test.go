@@ -91,40 +91,40 @@ func TestLawsRecordAgreesWithTheTypeOfEachField(t *testing.T) {
 	crdttest.Run(t, suite)
 }
 
-// folder contains itself. In the tests the name of a folder is one letter, and a path is a string of them.
-type folder struct {
+// directory contains itself. In the tests the name of a directory is one letter, and a path is a string of them.
+type directory struct {
 	Owner   crdt.MVRegister[int]
-	Folders crdt.ORMap[string, crdt.Record[folder]]
+	Folders crdt.ORMap[string, crdt.Record[directory]]
 }
 
-func (f *folder) in(path string, change func(*folder)) {
+func (f *directory) in(path string, change func(*directory)) {
 	if path == "" {
 		change(f)
 		return
 	}
-	f.Folders.Update(path[:1], crdt.Edit(func(f *folder) { f.in(path[1:], change) }))
+	f.Folders.Update(path[:1], crdt.Edit(func(f *directory) { f.in(path[1:], change) }))
 }
 
-func (f *folder) owners(path string, all map[int]string) map[int]string {
+func (f *directory) owners(path string, all map[int]string) map[int]string {
 	for n := range f.Owner.All() {
 		all[n] = path
 	}
 	for name, r := range f.Folders.All() {
-		r.View(func(f folder) { f.owners(path+name, all) })
+		r.View(func(f directory) { f.owners(path+name, all) })
 	}
 	return all
 }
 
 func TestLawsNestedRecords(t *testing.T) {
-	type root = crdt.Record[folder]
+	type root = crdt.Record[directory]
 	set := func(path string) crdttest.Op[root] {
 		return op("="+path, func(r *root, by id, n int) root {
-			return r.Edit(func(f *folder) { f.in(path, func(f *folder) { f.Owner.Set(by, n) }) })
+			return r.Edit(func(f *directory) { f.in(path, func(f *directory) { f.Owner.Set(by, n) }) })
 		})
 	}
 	remove := func(path, name string) crdttest.Op[root] {
 		return op("-"+path+name, func(r *root, _ id, _ int) root {
-			return r.Edit(func(f *folder) { f.in(path, func(f *folder) { f.Folders.Remove(name) }) })
+			return r.Edit(func(f *directory) { f.in(path, func(f *directory) { f.Folders.Remove(name) }) })
 		})
 	}
 	kills := func(by, victim event) bool {

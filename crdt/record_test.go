@@ -204,9 +204,11 @@ func TestCopiesOfNestedValuesStandAlone(t *testing.T) {
 
 func TestEditOfALargeDocumentCostsNoMore(t *testing.T) {
 	allocations := func(n int) float64 {
-		var root crdt.Record[folder]
+		var root crdt.Record[directory]
 		set := func(i int) {
-			root.Edit(func(f *folder) { f.Folders.Update(fmt.Sprint(i), crdt.Edit(func(f *folder) { f.Owner.Set("a", i) })) })
+			root.Edit(func(f *directory) {
+				f.Folders.Update(fmt.Sprint(i), crdt.Edit(func(f *directory) { f.Owner.Set("a", i) }))
+			})
 		}
 		for i := range n {
 			set(i)

@@ -84,7 +84,7 @@ func TestLongDeltaLog(t *testing.T) {
 }
 
 // The version of a last-writer-wins map is made of the writes that are left in it, and so falls when one is overwritten. A
-// frontier waited for what it had told before, for ever if that node wrote no more.
+// frontier waited for what it had told before, forever if that node wrote no more.
 func TestLWWMapCollectsAfterAnOverwrite(t *testing.T) {
 	at := func(time uint64, node coterie.NodeID) clock.Timestamp { return clock.Timestamp{Time: time, Node: node} }
 	var m crdt.LWWMap[string, int]

@@ -22,7 +22,7 @@ type priced[V any] struct {
 	Price V `crdt:"price"`
 }
 
-func refused[T any](t *testing.T, want string) {
+func rejected[T any](t *testing.T, want string) {
 	t.Helper()
 	err := crdt.CheckRecord[T]()
 	require.ErrorContains(t, err, want)
@@ -31,28 +31,28 @@ func refused[T any](t *testing.T, want string) {
 }
 
 func TestInvalidStructPanicsAndNamesTheField(t *testing.T) {
-	require.NoError(t, crdt.CheckRecord[folder]())
+	require.NoError(t, crdt.CheckRecord[directory]())
 	require.Panics(t, func() { _, _ = crdt.ORMap[int, crdt.Record[int]]{}.MarshalBinary() })
-	refused[struct {
+	rejected[struct {
 		A crdt.EWFlag `crdt:""`
 	}](t, "field A has the malformed tag")
-	refused[*Item](t, "is not a struct")
-	refused[priced[int]](t, "field Price has type int, which is not a crdt.Causal")
-	refused[priced[any]](t, "field Price has type")
-	refused[priced[crdt.List[int]]](t, "field Price has type")
-	refused[priced[*crdt.EWFlag]](t, "field Price has type")
-	refused[priced[struct{ crdt.EWFlag }]](t, "field Price has type")
-	refused[struct {
+	rejected[*Item](t, "is not a struct")
+	rejected[priced[int]](t, "field Price has type int, which is not a crdt.Causal")
+	rejected[priced[any]](t, "field Price has type")
+	rejected[priced[crdt.List[int]]](t, "field Price has type")
+	rejected[priced[*crdt.EWFlag]](t, "field Price has type")
+	rejected[priced[struct{ crdt.EWFlag }]](t, "field Price has type")
+	rejected[struct {
 		M crdt.ORMap[int, crdt.Record[priced[int]]]
 	}](t, "field Price has type int")
-	refused[struct{ _ crdt.EWFlag }](t, "field _ is not exported")
-	refused[struct {
+	rejected[struct{ _ crdt.EWFlag }](t, "field _ is not exported")
+	rejected[struct {
 		A, B crdt.EWFlag `crdt:"x"`
 	}](t, `field B has the name "x", as field A has`)
-	refused[struct {
+	rejected[struct {
 		A crdt.EWFlag `crdt:"-"`
 	}](t, "field A has the tag")
-	refused[struct {
+	rejected[struct {
 		A crdt.EWFlag `crdt:"a,omitempty"`
 	}](t, "field A has the tag")
 }
@@ -93,7 +93,7 @@ func grown(from, to codec) bool {
 	return is(to, register[struct{ A, B int }]()) && (is(from, register[struct{ A int }]()) || is(from, register[struct{ B int }]()))
 }
 
-func TestChangedTypeOfAFieldIsRefusedByName(t *testing.T) {
+func TestChangedTypeOfAFieldIsRejectedByName(t *testing.T) {
 	all := prices()
 	for i, reader := range all {
 		before := bytesOf(t, reader)
@@ -110,7 +110,7 @@ func TestChangedTypeOfAFieldIsRefusedByName(t *testing.T) {
 	}
 }
 
-func TestRenamedOptionalFieldIsRefused(t *testing.T) {
+func TestRenamedOptionalFieldIsRejected(t *testing.T) {
 	type optional struct {
 		A int `json:",omitempty"`
 	}
@@ -146,15 +146,17 @@ func TestGoldenTypesOfFields(t *testing.T) {
 }
 
 func TestDepthOfADocumentIsBounded(t *testing.T) {
-	deep := func(folders int) (m crdt.ORMap[string, crdt.Record[folder]]) {
-		return m.Update("k", crdt.Edit(func(f *folder) { f.in(strings.Repeat("k", folders-1), func(f *folder) { f.Owner.Set("a", 1) }) }))
+	deep := func(directories int) (m crdt.ORMap[string, crdt.Record[directory]]) {
+		return m.Update("k", crdt.Edit(func(f *directory) {
+			f.in(strings.Repeat("k", directories-1), func(f *directory) { f.Owner.Set("a", 1) })
+		}))
 	}
 	_, err := deep(65).MarshalBinary()
 	require.ErrorContains(t, err, "more than 128 nested")
 	deepest := bytesOf(t, deep(64))
 	for _, reader := range []codec{new(deep(1)), new(oldList)} {
 		require.NoError(t, reader.UnmarshalBinary(deepest))
-		for _, more := range []int{1, 1_000_000} { // a folder repeats the latest key and label: two zeros
+		for _, more := range []int{1, 1_000_000} { // a directory repeats the latest key and label: two zeros
 			deeper := bytes.Replace(deepest, make([]byte, 20), make([]byte, 20+2*more), 1)
 			require.ErrorContains(t, reader.UnmarshalBinary(deeper), "more than 128 nested")
 		}

@@ -46,7 +46,7 @@ func TestUnstableAddHoldsACollectionUp(t *testing.T) {
 	require.True(t, b.Contains("x"))
 }
 
-// The names of collected elements are kept for two rounds, not for ever.
+// The names of collected elements are kept for two rounds, not forever.
 func TestLeftoversOfACollectionGo(t *testing.T) {
 	var s RWSet[string]
 	s.Remove("a", "x")

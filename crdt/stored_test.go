@@ -75,7 +75,7 @@ func TestEachCRDTComesBackFromStored(t *testing.T) {
 		"lwwmap":         comesBack[*crdt.LWWMap[string, int]],
 		"ormap":          comesBack[*crdt.ORMap[string, cart]],
 		"list":           comesBack[*crdt.List[string]],
-		"record":         comesBack[*crdt.Record[folder]],
+		"record":         comesBack[*crdt.Record[directory]],
 		"records":        comesBack[*newList],
 	}
 	for name, s := range samples() {

@@ -43,7 +43,7 @@ func TestUpdateGivesOneDeltaForEachStyleOfCallback(t *testing.T) {
 	}
 }
 
-func TestUpdateRefusesAValueWhoseDotsAreInUse(t *testing.T) {
+func TestUpdateRejectsAValueWhoseDotsAreInUse(t *testing.T) {
 	m := twoCarts()
 	for _, key := range []string{"ann", "bob", "new"} {
 		require.Panics(t, func() {
@@ -78,7 +78,7 @@ func TestCounterWithAGapAddsToItsNewestSum(t *testing.T) {
 	require.EqualValues(t, 1003, restored.Value())
 }
 
-func TestUpdateRefusesAMergeThatWouldDropElements(t *testing.T) {
+func TestUpdateRejectsAMergeThatWouldDropElements(t *testing.T) {
 	m := twoCarts()
 	var unrelated cart
 	unrelated.Add("a", "eggs")

@@ -49,7 +49,7 @@ groups:
       - alert: CoterieIdempotencyKeysFull
         expr: increase(embed_idempotency_refusals_total[10m]) > 0
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} refuses Idempotency-Keys. Raise -idempotency-bytes."}
+        annotations: {summary: "{{ $labels.instance }} rejects Idempotency-Keys. Raise -idempotency-bytes."}
       - alert: CoterieCertificateEnds
         expr: embed_tls_left_seconds < 14 * 86400
         labels: {severity: warning}

@@ -15,9 +15,9 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files again")
 
-// A state that was written once is read for ever; what differs from the golden file is another format.
+// A state that was written once is read forever; what differs from the golden file is another format.
 func TestStatesMatchTheGoldenFiles(t *testing.T) {
 	forEach(t, func(t *testing.T, s scheme) {
 		cfg := small(Config[string]{Domains: func(string) []string { return []string{"z", "r"} }})

@@ -25,7 +25,7 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files again")
 
 func newFence(t require.TestingT, j coterie.Journal) *Fence {
 	f, err := NewFence(FenceConfig{Journal: j})
@@ -35,7 +35,7 @@ func newFence(t require.TestingT, j coterie.Journal) *Fence {
 
 // A holder is paused for longer than its lease, another one acquires and writes, the first one goes on: its token is
 // too low (Kleppmann, "How to do distributed locking", 2016).
-func TestFenceRefusesThePausedHolder(t *testing.T) {
+func TestFenceRejectsThePausedHolder(t *testing.T) {
 	f := newFence(t, nil)
 	require.NoError(t, f.Check("x", 33))
 	require.NoError(t, f.Check("x", 33), "a holder writes more than once")
@@ -49,7 +49,7 @@ func TestFenceRefusesThePausedHolder(t *testing.T) {
 	require.EqualValues(t, 34, f.Seen("x"))
 	require.ErrorIs(t, f.Check("z", 0), ErrStale, "who has no token has no lock")
 	require.ErrorIs(t, f.Guard("z", 0, nil), ErrStale)
-	require.Len(t, f.names, 2, "what is refused leaves nothing behind")
+	require.Len(t, f.names, 2, "what is rejected leaves nothing behind")
 }
 
 func TestFenceGuardsTheWrite(t *testing.T) {
@@ -239,7 +239,7 @@ func (h *hanging) Append(records ...[]byte) error {
 	return h.MemoryJournal.Append(records...)
 }
 
-// While the disk is busy with one name, tokens of other names are admitted that need no record, and refused. Those that need
+// While the disk is busy with one name, tokens of other names are admitted that need no record, and rejected. Those that need
 // one share the next write.
 func TestFenceBesideASlowDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

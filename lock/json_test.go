@@ -9,6 +9,6 @@ import (
 )
 
 // A Fence that came back empty would admit old tokens.
-func TestFenceRefusesJSON(t *testing.T) {
+func TestFenceRejectsJSON(t *testing.T) {
 	require.ErrorIs(t, json.Unmarshal([]byte("{}"), new(Fence)), errors.ErrUnsupported)
 }

@@ -24,7 +24,7 @@ type Lease struct {
 
 	releasing chan struct{} // a semaphore that is held while cfg.Release runs; guards the fields below
 	released  bool          // cfg.Release has returned its final result
-	answer    error
+	response  error
 }
 
 type state uint8
@@ -150,12 +150,12 @@ func (l *Lease) release(ctx context.Context, wasLost bool) (answered bool, err e
 		if err != nil && !errors.Is(err, ErrLost) && !wasLost {
 			return false, fmt.Errorf("lock: release %s: %w", l.cfg.Name, err)
 		}
-		l.released, l.answer = true, err
+		l.released, l.response = true, err
 		if wasLost {
-			l.answer = l.fault(ErrLost)
+			l.response = l.fault(ErrLost)
 		}
 	}
-	return true, l.answer
+	return true, l.response
 }
 
 // Extend postpones the expiry after a renewal, and reports whether the lease is still held. An expired lease stays lost,

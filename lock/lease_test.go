@@ -62,8 +62,8 @@ func TestLeaseEndsByTime(t *testing.T) {
 	})
 }
 
-// A process that was paused looks at the clock before its timers have run, and finds the answer to an old renewal.
-func TestLateAnswerDoesNotBringALeaseBack(t *testing.T) {
+// A process that was paused looks at the clock before its timers have run, and finds the response to an old renewal.
+func TestLateResponseDoesNotBringALeaseBack(t *testing.T) {
 	l := NewLease(LeaseConfig{Name: "x", Expires: time.Now().Add(time.Hour), Release: nothing})
 	l.mu.Lock()
 	l.expires = time.Now() // the timer is an hour late
@@ -96,12 +96,12 @@ func TestLeaseWithoutEnd(t *testing.T) {
 
 func TestRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		answers := make(chan error, 1)
+		responses := make(chan error, 1)
 		var calls atomic.Int64
 		l := NewLease(LeaseConfig{Name: "x", Expires: time.Now().Add(time.Minute), Release: func(ctx context.Context) error {
 			calls.Add(1)
 			select {
-			case err := <-answers:
+			case err := <-responses:
 				return err
 			case <-ctx.Done():
 				return ctx.Err()
@@ -118,7 +118,7 @@ func TestRelease(t *testing.T) {
 		synctest.Wait()
 		require.ErrorIs(t, l.Release(ctx), context.DeadlineExceeded, "one at a time")
 		require.EqualValues(t, 2, calls.Load())
-		answers <- nil
+		responses <- nil
 		require.NoError(t, <-first)
 		require.NoError(t, l.Release(t.Context()))
 		require.EqualValues(t, 2, calls.Load())
@@ -180,7 +180,7 @@ func TestDo(t *testing.T) {
 		})
 		require.ErrorIs(t, err, context.Canceled)
 		require.NotErrorIs(t, err, ErrLost)
-		require.Equal(t, 4, released, "also when ctx has ended")
+		require.Equal(t, 4, released, "also when ctx is done")
 
 		begin := time.Now()
 		err = Do(t.Context(), locker(), "x", Options{}, func(ctx context.Context, _ uint64) error {
@@ -212,7 +212,7 @@ func TestLeaseEndsWhileTheMachineIsSuspended(t *testing.T) {
 	require.ErrorIs(t, l.Release(t.Context()), ErrLost)
 }
 
-// A Release with an ended context gives the lock back in the background. One whose context ends meanwhile does it again.
+// A Release with an ended context gives the lock back in the background. One whose context is done meanwhile does it again.
 func TestReleaseWithAnEndedContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ended, cancel := context.WithCancel(t.Context())
@@ -223,7 +223,7 @@ func TestReleaseWithAnEndedContext(t *testing.T) {
 			require.ErrorIs(t, l.Release(ended), context.Canceled)
 			synctest.Wait()
 			require.Equal(t, 1, calls)
-			require.NoError(t, l.Release(t.Context()), "the answer is known now")
+			require.NoError(t, l.Release(t.Context()), "the response is known now")
 			require.Equal(t, 1, calls)
 		}
 		slow := 0

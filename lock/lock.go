@@ -93,7 +93,7 @@ func Do(ctx context.Context, l Locker, name string, o Options, f func(ctx contex
 	lease.onLost(func() { cancel(fmt.Errorf("%w: %s", ErrLost, name)) })
 	release := func() error {
 		cancel(nil)
-		// The lock is released even if ctx has ended, because others wait for it.
+		// The lock is released even if ctx is done, because others wait for it.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 		defer cancel()
 		return lease.Release(ctx)
@@ -109,5 +109,5 @@ func Do(ctx context.Context, l Locker, name string, o Options, f func(ctx contex
 	return errors.Join(err, release())
 }
 
-// releaseTimeout is how long Do waits for the answer to its release.
+// releaseTimeout is how long Do waits for the response to its release.
 const releaseTimeout = 5 * time.Second

@@ -17,7 +17,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-var errRefused = errors.New("refused")
+var errRejected = errors.New("refused")
 
 // replica is how one node behaves: it answers after a delay, with an error or a value.
 type replica struct {
@@ -26,7 +26,7 @@ type replica struct {
 	err   error
 }
 
-// cluster counts the calls under way.
+// cluster counts the calls in progress.
 type cluster struct {
 	replicas map[coterie.NodeID]replica
 	asked    atomic.Int32
@@ -67,12 +67,12 @@ func TestCallEndsAtTheFirstQuorumAndCancelsTheRest(t *testing.T) {
 
 func TestCallIsLostAsSoonAsItIsKnown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{replicas: map[coterie.NodeID]replica{"a": {delay: 10 * ms, err: errRefused}, "b": {delay: 20 * ms, err: errRefused}, "c": {delay: time.Hour}}}
+		c := &cluster{replicas: map[coterie.NodeID]replica{"a": {delay: 10 * ms, err: errRejected}, "b": {delay: 20 * ms, err: errRejected}, "c": {delay: time.Hour}}}
 		began := time.Now()
 		_, err := quorum.Call(t.Context(), quorum.Majority("a", "b", "c"), nil, c.call).Wait()
 		require.Equal(t, 20*ms, time.Since(began))
 		require.ErrorIs(t, err, coterie.ErrNoQuorum)
-		require.ErrorIs(t, err, errRefused)
+		require.ErrorIs(t, err, errRejected)
 		var none *quorum.NoQuorumError
 		require.ErrorAs(t, err, &none)
 		require.Equal(t, coterie.NodeID("a"), none.Failed[0].Node)
@@ -96,13 +96,13 @@ func TestCallEndsWithItsContext(t *testing.T) {
 		asked := c.asked.Load()
 		_, err = quorum.Call(ctx, quorum.Majority("a", "b", "c"), nil, c.call).Wait()
 		require.ErrorIs(t, err, context.DeadlineExceeded)
-		require.Equal(t, asked, c.asked.Load(), "nobody is asked when the context has ended")
+		require.Equal(t, asked, c.asked.Load(), "nobody is asked when the context is done")
 	})
 }
 
-// What was answered when the context ended is an answer: an error that names a whole quorum of nodes as those that
+// What was answered when the context ended is a response: an error that names a whole quorum of nodes as those that
 // answered would be none.
-func TestAnswersThatCrossWithTheEndOfTheContextCount(t *testing.T) {
+func TestResponsesThatCrossWithTheEndOfTheContextCount(t *testing.T) {
 	for range 20 { // which of two that are ready comes first is chance
 		synctest.Test(t, func(t *testing.T) {
 			for _, hedge := range []time.Duration{0, time.Minute} {
@@ -147,7 +147,7 @@ func TestHedgingAsksMoreOnlyWhenItTakesTooLong(t *testing.T) {
 		{"in time", map[coterie.NodeID]replica{}, 3, 0},
 		{"one is slow", map[coterie.NodeID]replica{ids[1]: {delay: time.Hour}}, 4, 100 * ms},
 		{"two are slow", map[coterie.NodeID]replica{ids[1]: {delay: time.Hour}, ids[2]: {delay: time.Hour}}, 5, 200 * ms},
-		{"one fails", map[coterie.NodeID]replica{ids[0]: {delay: 5 * ms, err: errRefused}}, 4, 5 * ms},
+		{"one fails", map[coterie.NodeID]replica{ids[0]: {delay: 5 * ms, err: errRejected}}, 4, 5 * ms},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -197,7 +197,7 @@ func TestCombinators(t *testing.T) {
 		for i, v := range values {
 			c.replicas[ids[i]] = replica{delay: time.Duration(i) * ms, value: v}
 			if v < 0 {
-				c.replicas[ids[i]] = replica{delay: time.Duration(i) * ms, err: errRefused}
+				c.replicas[ids[i]] = replica{delay: time.Duration(i) * ms, err: errRejected}
 			}
 		}
 		return c
@@ -246,7 +246,7 @@ func TestReadRepairLeavesNoOlderValueToRead(t *testing.T) {
 	done := make(chan coterie.NodeID, 9)
 	repair := func(_ context.Context, id coterie.NodeID, _ int) error {
 		if id == down {
-			return errRefused
+			return errRejected
 		}
 		repaired.Add(1)
 		done <- id
@@ -277,7 +277,7 @@ func TestReadRepairLeavesNoOlderValueToRead(t *testing.T) {
 	stored, down = map[coterie.NodeID]int{"a": 4, "b": 3, "c": 3}, "b"
 	got, err = quorum.ReadRepair(t.Context(), read("a", "c"), quorum.And(maj, quorum.Node("b")), cmp.Compare, repair)
 	require.ErrorIs(t, err, coterie.ErrNoQuorum)
-	require.ErrorIs(t, err, errRefused)
+	require.ErrorIs(t, err, errRejected)
 	require.Equal(t, 4, got)
 }
 
@@ -290,7 +290,7 @@ func TestCallAgreesWithItsSystem(t *testing.T) {
 		for _, id := range f.sys.Nodes() {
 			c.replicas[id] = replica{delay: time.Duration(rapid.IntRange(0, 5).Draw(rt, "delay")) * ms}
 			if rapid.Bool().Draw(rt, "fails") {
-				c.replicas[id] = replica{err: errRefused}
+				c.replicas[id] = replica{err: errRejected}
 			}
 		}
 		hedge := time.Duration(rapid.IntRange(0, 3).Draw(rt, "hedge")) * ms
@@ -311,7 +311,7 @@ func TestCallAgreesWithItsSystem(t *testing.T) {
 			answered[id] = true
 		}
 		if err == nil && !f.holds(answered) || c.under.Load() != 0 {
-			rt.Fatalf("answered %v, %d under way", answered, c.under.Load())
+			rt.Fatalf("answered %v, %d in progress", answered, c.under.Load())
 		}
 	})
 }

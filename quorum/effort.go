@@ -21,7 +21,7 @@ const defaultEffort = 1 << 33
 
 func limited() *effort { return &effort{left: defaultEffort} }
 
-// spend returns an error if the effort is used up, or the context has ended.
+// spend returns an error if the effort is used up, or the context is done.
 func (e *effort) spend(steps int) error {
 	if e.ctx != nil {
 		if err := e.ctx.Err(); err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// Each part of an analysis gives up when its effort is used up or its context has ended, and says so.
+// Each part of an analysis gives up when its effort is used up or its context is done, and says so.
 func TestAnalysisGivesUp(t *testing.T) {
 	var ids []coterie.NodeID
 	for i := range 15 {

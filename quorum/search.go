@@ -161,7 +161,7 @@ func (s *searcher) expressions() iter.Seq[System] {
 	}
 }
 
-// stop reports whether the context has ended.
+// stop reports whether the context is done.
 func (s *searcher) stop() bool {
 	s.stopped = s.stopped || s.ended()
 	return s.stopped

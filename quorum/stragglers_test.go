@@ -48,7 +48,7 @@ func (w *writer) write(delays ...time.Duration) error {
 	return w.call(func(ctx context.Context, id coterie.NodeID) error {
 		delay := delays[id[0]-'a']
 		if delay < 0 {
-			return errRefused
+			return errRejected
 		}
 		select {
 		case <-time.After(delay):
@@ -85,7 +85,7 @@ func TestStragglersReportEachMissingCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWriter()
 		require.NoError(t, w.write(-1, ms, ms))
-		require.Equal(t, quorum.NodeError{Node: "a", Err: errRefused}, <-w.reports)
+		require.Equal(t, quorum.NodeError{Node: "a", Err: errRejected}, <-w.reports)
 		w.Close()
 		require.NoError(t, w.write(0, 0, ms))
 		require.ErrorIs(t, <-w.reports, coterie.ErrClosed)
@@ -96,7 +96,7 @@ func TestStragglersReportEachMissingCopy(t *testing.T) {
 func TestCallWithoutAQuorumLeavesNoStragglers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWriter()
-		require.ErrorIs(t, w.write(-1, -1, ms), errRefused)
+		require.ErrorIs(t, w.write(-1, -1, ms), errRejected)
 		require.ErrorIs(t, w.write(-1, time.Hour, time.Hour), context.DeadlineExceeded)
 		w.Close()
 		require.Zero(t, w.copies.Load())

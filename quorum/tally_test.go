@@ -59,7 +59,7 @@ func TestTallyAgreesWithCounting(t *testing.T) {
 		require.NoError(t, f.sys.Err())
 		ballot := rapid.Uint64Range(0, 3).Draw(t, "ballot")
 		tally := quorum.NewTally(f.sys, ballot)
-		first := map[coterie.NodeID]bool{} // the first answer of each node stands
+		first := map[coterie.NodeID]bool{} // the first response of each node stands
 		yes, notNo := map[coterie.NodeID]bool{}, map[coterie.NodeID]bool{}
 		for _, id := range ids {
 			notNo[id] = true
@@ -94,9 +94,9 @@ func TestTallyCountsNodesAndNotMessages(t *testing.T) {
 		require.Equal(t, quorum.Pending, tally.Add("a", true), "one node's vote, repeated")
 	}
 	require.Equal(t, quorum.Pending, tally.Add("d", true), "not a voter")
-	require.Equal(t, quorum.Pending, tally.AddAt(6, "b", true), "an answer to an older ballot")
-	require.Equal(t, quorum.Pending, tally.AddAt(8, "b", true), "an answer to a newer ballot")
-	require.Equal(t, quorum.Pending, tally.Add("a", false), "the first answer stands")
+	require.Equal(t, quorum.Pending, tally.AddAt(6, "b", true), "a response to an older ballot")
+	require.Equal(t, quorum.Pending, tally.AddAt(8, "b", true), "a response to a newer ballot")
+	require.Equal(t, quorum.Pending, tally.Add("a", false), "the first response stands")
 	require.Equal(t, quorum.Pending, tally.Add("b", false))
 	require.Equal(t, quorum.Won, tally.Add("c", true))
 	tally.Reset(8)

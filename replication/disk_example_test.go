@@ -58,7 +58,7 @@ func start(id coterie.NodeID, dir string, l net.Listener, peers map[coterie.Node
 	return node, func() error { return errors.Join(node.Close(), network.Close(), log.Close()) }, nil
 }
 
-// Two nodes over TCP, each with its own folder. The other packages start alike; some need no Snapshots.
+// Two nodes over TCP, each with its own directory. The other packages start alike; some need no Snapshots.
 func Example_onDisk() {
 	dir, err := os.MkdirTemp("", "replication")
 	if err != nil {
@@ -90,8 +90,8 @@ func Example_onDisk() {
 	defer cancel()
 	_, err = nodes["a"].Propose(ctx, []byte("written at a"))
 	fmt.Println(err)
-	answer, err := nodes["b"].Read(ctx, nil)
-	fmt.Printf("read at b: %s %v\n", answer, err)
+	response, err := nodes["b"].Read(ctx, nil)
+	fmt.Printf("read at b: %s %v\n", response, err)
 	// Output:
 	// <nil>
 	// read at b: written at a <nil>

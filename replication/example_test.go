@@ -37,8 +37,8 @@ func Example() {
 	defer cancel()
 	use := func(how string, r coterie.Replica) {
 		_, err := r.Propose(ctx, []byte("hello"))
-		answer, readErr := r.Read(ctx, nil)
-		fmt.Printf("%s: %s %v %v\n", how, answer, err, readErr)
+		response, readErr := r.Read(ctx, nil)
+		fmt.Printf("%s: %s %v %v\n", how, response, err, readErr)
 	}
 	network := transport.NewNetwork(transport.NetworkConfig{})
 	view := chain.View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}}

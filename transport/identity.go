@@ -169,12 +169,12 @@ func (i *Identity) Renew(newer *Identity) error {
 	if err != nil {
 		return fmt.Errorf("transport: renew: %w", err)
 	}
-	present, err := i.latest().leaf()
+	current, err := i.latest().leaf()
 	if err != nil {
 		return err
 	}
 	for usage := range usageNames {
-		if err := next.CheckUsage(usage); err != nil && hasUsage(present, usage) {
+		if err := next.CheckUsage(usage); err != nil && hasUsage(current, usage) {
 			return fmt.Errorf("transport: renew: %w", err)
 		}
 	}

@@ -71,7 +71,7 @@ func TestCheckCertificate(t *testing.T) {
 }
 
 // handshake connects a client that wants to reach want to a server, and returns both errors. The client reads a byte
-// that the server writes, for in TLS 1.3 it learns of the server's refusal only then.
+// that the server writes, for in TLS 1.3 it learns of the server's rejection only then.
 func handshake(t *testing.T, client *tls.Config, server *tls.Config) (state tls.ConnectionState, clientErr, serverErr error) {
 	t.Helper()
 	// A net.Pipe has no buffer: two sides that both want to write an alert would wait for each other.
@@ -168,8 +168,8 @@ func TestIdentityCheckAndLoad(t *testing.T) {
 	require.ErrorContains(t, (&transport.Identity{Roots: i.Roots}).Check("a"), "Identity.Certificate")
 }
 
-// A renewal that no peer could accept is refused, and changes nothing.
-func TestRenewRefusesWhatWouldCutTheNodeOff(t *testing.T) {
+// A renewal that no peer could accept is rejected, and changes nothing.
+func TestRenewRejectsWhatWouldCutTheNodeOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ca := mustCA(t)
 		identity, expired := mustIdentity(t, ca, "a"), mustIdentity(t, ca, "a")

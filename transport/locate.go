@@ -74,8 +74,8 @@ func (b *bookLocator) LocatePeer(id coterie.NodeID, addresses []string, moved bo
 	c := b.changes[id]
 	reader, readable := b.book.(PeerBook)
 	if readable {
-		if present := reader.Peer(id); present != c.set {
-			c = change{owners: present}
+		if current := reader.Peer(id); current != c.set {
+			c = change{owners: current}
 		}
 	}
 	if len(addresses) == 0 {
@@ -126,14 +126,14 @@ func (c *channel) LocatePeer(id coterie.NodeID, addresses []string, moved bool) 
 	if c.closed.Load() {
 		return c.errClosed("locate a peer")
 	}
-	former := c.located[id]
+	previous := c.located[id]
 	if c.located == nil {
 		c.located = map[coterie.NodeID][]string{}
 	}
 	if c.located[id] = addresses; len(addresses) == 0 {
 		delete(c.located, id)
 	}
-	return book.replace(id, former, addresses, moved)
+	return book.replace(id, previous, addresses, moved)
 }
 
 // SetPeer implements [PeerSetter]. It changes only this channel's address of the peer.
@@ -163,7 +163,7 @@ func (b *sharedBook) release(c *channel) {
 }
 
 // replace exchanges one channel's addresses of a peer. The caller holds b.mu.
-func (b *sharedBook) replace(id coterie.NodeID, former, addresses []string, moved bool) error {
+func (b *sharedBook) replace(id coterie.NodeID, previous, addresses []string, moved bool) error {
 	claims := b.claims[id]
 	count := func(addresses []string, by int) {
 		for _, address := range addresses {
@@ -175,7 +175,7 @@ func (b *sharedBook) replace(id coterie.NodeID, former, addresses []string, move
 		}
 	}
 	count(addresses, 1)
-	count(former, -1)
+	count(previous, -1)
 	claims = slices.DeleteFunc(claims, func(c claim) bool { return c.channels == 0 })
 	if b.claims[id] = claims; len(claims) == 0 {
 		delete(b.claims, id)

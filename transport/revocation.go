@@ -65,7 +65,7 @@ func (all authorities) addList(der []byte) error {
 
 // parseList parses a revocation list, and gives it the number 0 if it has none.
 //
-// Without a file of numbers, openssl ca writes a list of version 1, which crypto/x509 refuses. It differs from version 2 only
+// Without a file of numbers, openssl ca writes a list of version 1, which crypto/x509 rejects. It differs from version 2 only
 // by the missing field for the version. So parseList adds the field, and keeps the original bytes for the signature.
 func parseList(der []byte) (*x509.RevocationList, error) {
 	var outer struct{ Signed, Algorithm, Signature asn1.RawValue }

@@ -115,7 +115,7 @@ func TestAListThatCannotBeUsedIsAnError(t *testing.T) {
 	require.Error(t, mustCA(t).Revoke(mustIdentity(t, mustCA(t), "a")))
 }
 
-func TestRenewRefusesAnOlderOrADroppedList(t *testing.T) {
+func TestRenewRejectsAnOlderOrADroppedList(t *testing.T) {
 	root, twin := issued{}.issue("root", 1), issued{}.issue("root", 1)
 	middle := root.issue("middle", 2)
 	identity := must(root.trusting(root))

@@ -141,7 +141,7 @@ func TestWorkAfterAnAbortCannotCommit(t *testing.T) {
 	})
 }
 
-func TestWorkAfterARefusedPrepareCannotCommit(t *testing.T) {
+func TestWorkAfterARejectedPrepareCannotCommit(t *testing.T) {
 	for _, writes := range []bool{false, true} {
 		s, err := mvcc.Open(mvcc.Config{})
 		require.NoError(t, err)

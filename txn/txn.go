@@ -8,17 +8,17 @@ import (
 	"github.com/coterie-go/coterie/clock"
 )
 
-// ID names one transaction for ever: no other transaction may have the same ID, even after a crash. A coordinator of
+// ID names one transaction forever: no other transaction may have the same ID, even after a crash. A coordinator of
 // package twophase makes an ID from its node's name, the number of its start and a counter. A late message therefore
 // never touches a later transaction.
 type ID string
 
-// Vote is a participant's answer to Prepare. The zero value is No.
+// Vote is a participant's response to Prepare. The zero value is No.
 type Vote uint8
 
 // The votes.
 const (
-	// No refuses: the transaction aborts everywhere.
+	// No rejects: the transaction aborts everywhere.
 	No Vote = iota
 	// Yes promises: the participant can commit now and after any crash, and waits for the decision.
 	Yes
@@ -44,12 +44,12 @@ func (v Vote) String() string {
 // user first does the work of a transaction under its ID, with the resource's own operations. Then these methods end
 // the transaction.
 //
-// Every method must be idempotent, because a node that crashed before it recorded an answer asks again. Many goroutines
-// call the methods at once, but only one at a time for each ID. Calls may block; their ctx ends when the node closes.
+// Every method must be idempotent, because a node that crashed before it recorded a response asks again. Many goroutines
+// call the methods at once, but only one at a time for each ID. Calls may block; their ctx is done when the node closes.
 type Participant interface {
 	// Prepare asks whether the work done under id can be committed. With Yes the participant promises, durably, to be
 	// able to commit or abort it, also after a crash, and may no longer abort it by itself. An unknown id must get
-	// neither Yes nor ReadOnly. A crash may have lost the work, and the others would commit without it. The answer is
+	// neither Yes nor ReadOnly. A crash may have lost the work, and the others would commit without it. The response is
 	// ErrUnknown. An error is a No; after either, Abort follows.
 	Prepare(ctx context.Context, id ID) (Vote, error)
 	// Commit makes the work of a prepared transaction visible, durably. It is called again until it returns nil,

@@ -14,6 +14,6 @@ func TestVoteStrings(t *testing.T) {
 	}
 	var zero txn.Vote
 	if zero != txn.No {
-		t.Errorf("the zero Vote is %v: a vote that was forgotten must refuse", zero)
+		t.Errorf("the zero Vote is %v: a vote that was forgotten must reject", zero)
 	}
 }

@@ -16,17 +16,17 @@ import (
 // orphanDelay bounds the wait for the output of a process whose children outlive it.
 const orphanDelay = 5 * time.Second
 
-// A binary is the built test program of one folder.
+// A binary is the built test program of one directory.
 type binary struct {
-	folder   string // relative to the repository
-	dir      string // the working directory of its processes
-	file     string
-	families []string
-	modules  string // the direct requirements of its module, with their versions
-	compiler string // the version of Go
+	directory string // relative to the repository
+	dir       string // the working directory of its processes
+	file      string
+	families  []string
+	modules   string // the direct requirements of its module, with their versions
+	compiler  string // the version of Go
 }
 
-// declares reports whether a test file in dir has the function. It needs no build, so a wrong name is refused at once.
+// declares reports whether a test file in dir has the function. It needs no build, so a wrong name is rejected at once.
 func declares(dir, family string) bool {
 	files, _ := filepath.Glob(filepath.Join(dir, "*_test.go")) // only a malformed pattern is an error
 	for _, file := range files {
@@ -37,8 +37,8 @@ func declares(dir, family string) bool {
 	return false
 }
 
-func build(ctx context.Context, p plan, folder, scratch string) (*binary, error) {
-	b := &binary{folder: folder, dir: p.path(folder), file: filepath.Join(scratch, strings.ReplaceAll(folder, "/", "-")+".test")}
+func build(ctx context.Context, p plan, directory, scratch string) (*binary, error) {
+	b := &binary{directory: directory, dir: p.path(directory), file: filepath.Join(scratch, strings.ReplaceAll(directory, "/", "-")+".test")}
 	if _, err := output(ctx, b.dir, "go", "test", "-c", "-vet=off", "-o", b.file, "."); err != nil {
 		return nil, err
 	}

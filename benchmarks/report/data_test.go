@@ -179,7 +179,7 @@ func TestCommittedDocumentsComeFromTheCommittedData(t *testing.T) {
 	}
 }
 
-func TestADamagedDataFileIsRefused(t *testing.T) {
+func TestADamagedDataFileIsRejected(t *testing.T) {
 	const head, sample = "\nfamily: BenchmarkX\n", "BenchmarkX 1 5 ns/op\n"
 	file := filepath.Join(t.TempDir(), "results.txt")
 	loadText := func(text string) error {

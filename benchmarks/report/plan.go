@@ -23,31 +23,31 @@ const (
 
 // A plan says what to measure, and for how long.
 type plan struct {
-	root      string            // the repository
-	folders   []string          // the packages with benchmarks, relative to root
-	headlines []headline        // in the order of the table
-	plainTime time.Duration     // the length of the one sample of an ordinary row
-	roundTime time.Duration     // the length of each sample of a headline
-	counts    map[string]string // the -benchtime of the families for which plainTime does not fit
-	limit     time.Duration     // ends a process that hangs
+	root        string            // the repository
+	directories []string          // the packages with benchmarks, relative to root
+	headlines   []headline        // in the order of the table
+	plainTime   time.Duration     // the length of the one sample of an ordinary row
+	roundTime   time.Duration     // the length of each sample of a headline
+	counts      map[string]string // the -benchtime of the families for which plainTime does not fit
+	limit       time.Duration     // ends a process that hangs
 }
 
 func (p plan) path(file string) string { return filepath.Join(p.root, filepath.FromSlash(file)) }
 
 func coteriePlan(root string) plan {
-	folders := []string{"benchmarks"}
+	directories := []string{"benchmarks"}
 	nested, _ := filepath.Glob(filepath.Join(root, "benchmarks", "*", "go.mod")) // only a malformed pattern is an error
 	for _, file := range nested {
-		folders = append(folders, "benchmarks/"+filepath.Base(filepath.Dir(file)))
+		directories = append(directories, "benchmarks/"+filepath.Base(filepath.Dir(file)))
 	}
 	return plan{
-		root:      root,
-		folders:   append(folders, "examples/db", "examples/files", "examples/gateway", "examples/mapreduce", "replication/stream/onbeam"),
-		headlines: headlines,
-		plainTime: 200 * time.Millisecond,
-		roundTime: time.Second,
-		counts:    map[string]string{"BenchmarkCurl": "3x", sustained: "1x"},
-		limit:     10 * time.Minute,
+		root:        root,
+		directories: append(directories, "examples/db", "examples/files", "examples/gateway", "examples/mapreduce", "replication/stream/onbeam"),
+		headlines:   headlines,
+		plainTime:   200 * time.Millisecond,
+		roundTime:   time.Second,
+		counts:      map[string]string{"BenchmarkCurl": "3x", sustained: "1x"},
+		limit:       10 * time.Minute,
 	}
 }
 

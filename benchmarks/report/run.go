@@ -24,8 +24,8 @@ type run struct {
 // measureAll measures the families in only, or all families if only is empty. It leaves out the families in except.
 func (r *run) measureAll(ctx context.Context, only, except []string) error {
 	for _, name := range slices.Concat(only, except) {
-		if !slices.ContainsFunc(r.folders, func(folder string) bool { return declares(r.path(folder), name) }) {
-			return fmt.Errorf("there is no family %s in %s", name, strings.Join(r.folders, ", "))
+		if !slices.ContainsFunc(r.directories, func(directory string) bool { return declares(r.path(directory), name) }) {
+			return fmt.Errorf("there is no family %s in %s", name, strings.Join(r.directories, ", "))
 		}
 	}
 	scratch, err := os.MkdirTemp("", "coterie-report")
@@ -60,43 +60,43 @@ func (r *run) measureAll(ctx context.Context, only, except []string) error {
 	return nil
 }
 
-// buildAll returns the binary of each family. It builds only the folders that the run needs.
+// buildAll returns the binary of each family. It builds only the directories that the run needs.
 func (r *run) buildAll(ctx context.Context, only []string, scratch string) (map[string]*binary, error) {
 	binaries := map[string]*binary{}
-	for _, folder := range r.folders {
-		wanted := slices.DeleteFunc(slices.Clone(only), func(name string) bool { return !declares(r.path(folder), name) })
+	for _, directory := range r.directories {
+		wanted := slices.DeleteFunc(slices.Clone(only), func(name string) bool { return !declares(r.path(directory), name) })
 		if len(only) > 0 && len(wanted) == 0 {
 			continue
 		}
-		fmt.Fprintf(r.progress, "building %s\n", folder)
-		b, err := build(ctx, r.plan, folder, scratch)
+		fmt.Fprintf(r.progress, "building %s\n", directory)
+		b, err := build(ctx, r.plan, directory, scratch)
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
 		if err != nil {
-			r.fail(folder, "does not build", err)
+			r.fail(directory, "does not build", err)
 			continue
 		}
-		delete(r.data.problems, folder)
+		delete(r.data.problems, directory)
 		for _, name := range b.families {
 			if other := binaries[name]; other != nil {
-				return nil, fmt.Errorf("%s and %s both have %s; rename one function", other.folder, folder, name)
+				return nil, fmt.Errorf("%s and %s both have %s; rename one function", other.directory, directory, name)
 			}
 			binaries[name] = b
 		}
 		for _, name := range wanted {
 			if binaries[name] == nil {
-				return nil, fmt.Errorf("a build constraint excludes %s from %s", name, folder)
+				return nil, fmt.Errorf("a build constraint excludes %s from %s", name, directory)
 			}
 		}
 	}
 	return binaries, nil
 }
 
-// dropRemoved drops the families that no longer exist. A folder that does not build keeps its families.
+// dropRemoved drops the families that no longer exist. A directory that does not build keeps its families.
 func (r *run) dropRemoved(binaries map[string]*binary) {
 	maps.DeleteFunc(r.data.problems, func(subject, _ string) bool {
-		return binaries[subject] == nil && !slices.Contains(r.folders, subject)
+		return binaries[subject] == nil && !slices.Contains(r.directories, subject)
 	})
 	for _, f := range r.data.sorted() {
 		if _, broken := r.data.problems[f.setup["folder"]]; binaries[f.name] == nil && !broken {
@@ -110,7 +110,7 @@ func (r *run) dropRemoved(binaries map[string]*binary) {
 func (r *run) measureOne(ctx context.Context, b *binary, name, installed string) error {
 	begun := time.Now()
 	f := &family{name: name, setup: map[string]string{
-		"folder": b.folder, "date": begun.UTC().Format(time.DateOnly), "cores": strconv.Itoa(runtime.GOMAXPROCS(0)),
+		"folder": b.directory, "date": begun.UTC().Format(time.DateOnly), "cores": strconv.Itoa(runtime.GOMAXPROCS(0)),
 		"go": b.compiler, "modules": b.modules, "programs": installed,
 	}}
 	err := measurement{r.plan, b, f}.take(ctx)

@@ -15,7 +15,7 @@ import (
 func toyPlan(t *testing.T) plan {
 	t.Helper()
 	p := plan{
-		root: t.TempDir(), folders: []string{"benchmarks"}, plainTime: time.Millisecond, roundTime: 2 * time.Millisecond, limit: time.Hour,
+		root: t.TempDir(), directories: []string{"benchmarks"}, plainTime: time.Millisecond, roundTime: 2 * time.Millisecond, limit: time.Hour,
 		headlines: []headline{
 			{primitive: "toy", label: "one call", family: "BenchmarkCall", work: "n=1", unit: "calls/s", peers: []string{"slow", "fast"}, readme: true},
 		},
@@ -136,7 +136,7 @@ func TestFailedFamilyKeepsItsRows(t *testing.T) {
 
 func TestBrokenModuleKeepsItsFamiliesAndRemovedFamilyIsDropped(t *testing.T) {
 	p := toyPlan(t)
-	p.folders = append(p.folders, "nested")
+	p.directories = append(p.directories, "nested")
 	write(t, p, "nested/go.mod", "module nested\n\ngo 1.26\n")
 	source := "package nested\nimport \"testing\"\nfunc BenchmarkOld(b *testing.B) { for b.Loop() {} }\n"
 	write(t, p, "nested/a_test.go", source)
@@ -157,7 +157,7 @@ func TestBrokenModuleKeepsItsFamiliesAndRemovedFamilyIsDropped(t *testing.T) {
 	require.Contains(t, read(t, p, resultsFile), "Nothing was skipped.")
 }
 
-func TestUnknownFamilyIsRefusedBeforeAnyBuild(t *testing.T) {
+func TestUnknownFamilyIsRejectedBeforeAnyBuild(t *testing.T) {
 	p := toyPlan(t)
 	terminal, err := report(t, p, "Other", "Cal")
 	require.ErrorContains(t, err, "there is no family BenchmarkCal ")

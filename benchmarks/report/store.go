@@ -19,7 +19,7 @@ import (
 // value until a later line changes it. Skips are written as package testing prints them. Other tools ignore skips and problems.
 type store struct {
 	families map[string]*family
-	problems map[string]string // by family or folder: why its last measurement failed
+	problems map[string]string // by family or directory: why its last measurement failed
 }
 
 var setupKeys = []string{"folder", "date", "cpu", "cores", "go", "modules", "programs"}
@@ -67,7 +67,7 @@ func load(file string) (*store, error) {
 	return data, nil
 }
 
-// checkAgainst refuses a text that save would not have written. The Go benchmark format skips unknown lines, so both sides of
+// checkAgainst rejects a text that save would not have written. The Go benchmark format skips unknown lines, so both sides of
 // a merge conflict would pass for one run.
 func (s *store) checkAgainst(text string) error {
 	written, err := s.encode()
@@ -126,7 +126,7 @@ func (s *store) encode() ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// sorted returns the families by folder and name, so that neighbours in the file share most of their setup.
+// sorted returns the families by directory and name, so that neighbours in the file share most of their setup.
 func (s *store) sorted() []*family {
 	key := func(f *family) string { return f.setup["folder"] + " " + f.name }
 	return slices.SortedFunc(maps.Values(s.families), func(a, b *family) int { return strings.Compare(key(a), key(b)) })

@@ -20,7 +20,7 @@ type BerkeleyConfig struct {
 	Seed    uint64           // required, different in each incarnation: numbers rounds, so that old messages do not count
 
 	Interval time.Duration // between polls; default 10 s
-	Timeout  time.Duration // how long a poll waits for answers; default 1 s, at most Interval
+	Timeout  time.Duration // how long a poll waits for responses; default 1 s, at most Interval
 	MaxDelay time.Duration // answers that took longer are not used; default 100 ms
 	MaxSkew  time.Duration // clocks further from each other than this are not averaged; default 500 ms
 }
@@ -46,11 +46,11 @@ type Adjust struct {
 type Berkeley struct {
 	cfg   BerkeleyConfig
 	out   coterie.Outbox
-	round uint64 // master: the present or last poll; member: the last round that it answered
+	round uint64 // master: the current or last poll; member: the last round that it answered
 
 	next    time.Time // master: time of the next poll
 	sent    time.Time
-	offsets map[coterie.NodeID]time.Duration // answers of the present poll; nil if there is none
+	offsets map[coterie.NodeID]time.Duration // answers of the current poll; nil if there is none
 	open    bool                             // member: round was answered, and its Adjust has not arrived
 	earlier []uint64                         // member: the last rounds of the master's earlier incarnations, at most maxEarlier
 }
@@ -87,7 +87,7 @@ func NewBerkeley(cfg BerkeleyConfig) (*Berkeley, error) {
 // Replay returns an error, because the core saves nothing.
 func (*Berkeley) Replay([]byte) error { return errors.New("clocksync: a record that was never saved") }
 
-// Step takes a poll, an answer or an adjustment.
+// Step takes a poll, a response or an adjustment.
 func (c *Berkeley) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	m, err := decode(payload)
 	if err != nil {

@@ -120,13 +120,13 @@ func TestCristianIgnoresWhatItDidNotAskFor(t *testing.T) {
 	require.Equal(t, now.Add(16*time.Second), ready.Wake)
 	ask, err := decode(ready.Send[0].Payload)
 	require.NoError(t, err)
-	answer := message{kindTime, ask.round, epoch.Add(time.Hour).UnixNano()}
+	response := message{kindTime, ask.round, epoch.Add(time.Hour).UnixNano()}
 	now = now.Add(10 * time.Millisecond)
-	require.NoError(t, c.Step(now, "other", answer.encode()))
+	require.NoError(t, c.Step(now, "other", response.encode()))
 	require.NoError(t, c.Step(now, "s", message{kindTime, ask.round - 1, 0}.encode()))
 	require.Empty(t, c.Ready().Events)
-	require.NoError(t, c.Step(now, "s", answer.encode()))
-	require.NoError(t, c.Step(now, "s", answer.encode())) // repeated by the network
+	require.NoError(t, c.Step(now, "s", response.encode()))
+	require.NoError(t, c.Step(now, "s", response.encode())) // repeated by the network
 	events := c.Ready().Events
 	require.Len(t, events, 1)
 	s := events[0].(Synced).Sample
@@ -134,7 +134,7 @@ func TestCristianIgnoresWhatItDidNotAskFor(t *testing.T) {
 	require.Equal(t, time.Millisecond+1, s.Error)
 	require.Error(t, c.Step(now, "s", message{kindAdjust, 1, 1}.encode()))
 	require.Error(t, c.Replay(nil))
-	require.Contains(t, c.Describe(answer.encode()), "2026-03-01T13:00:00Z")
+	require.Contains(t, c.Describe(response.encode()), "2026-03-01T13:00:00Z")
 
 	_, err = NewCristian(CristianConfig{Interval: -1})
 	for _, field := range []string{"Clock", "Seed", "Interval"} {
@@ -176,12 +176,12 @@ func TestBerkeleyBringsClocksTogether(t *testing.T) {
 	})
 }
 
-func TestBerkeleyWithoutAnswersAndWithRepeats(t *testing.T) {
+func TestBerkeleyWithoutResponsesAndWithRepeats(t *testing.T) {
 	off := map[coterie.NodeID]time.Duration{"a": 0, "b": 100 * time.Millisecond, "c": 200 * time.Millisecond, "m": 100 * time.Millisecond}
 	n := &net{delay: func(from, _ coterie.NodeID) (time.Duration, bool) { return time.Millisecond, from != "c" }}
 	group(t, n, off)
 	n.run(t, epoch.Add(5*time.Second))
-	require.Equal(t, 200*time.Millisecond, off["c"]) // its answers are lost: the poll ends without it
+	require.Equal(t, 200*time.Millisecond, off["c"]) // its responses are lost: the poll ends without it
 	require.InDelta(t, 66e6, off["a"], 2e6)
 	require.InDelta(t, 66e6, off["m"], 2e6)
 	require.Len(t, n.events["a"], 1)

@@ -14,7 +14,7 @@ const (
 	protocolFormat = 1
 
 	kindAsk    = 1 // asks for the time
-	kindTime   = 2 // the answer
+	kindTime   = 2 // the response
 	kindAdjust = 3 // turn your clock
 )
 
@@ -68,7 +68,7 @@ func describe(payload []byte) string {
 // CristianConfig configures a Cristian core.
 type CristianConfig struct {
 	Clock  func() time.Time // required: the wall clock
-	Seed   uint64           // required, different in each incarnation: numbers requests, so that old answers do not count
+	Seed   uint64           // required, different in each incarnation: numbers requests, so that old responses do not count
 	Server coterie.NodeID   // the server to ask; if empty, the core only answers requests
 
 	Interval time.Duration // between requests; default 16 s
@@ -76,14 +76,14 @@ type CristianConfig struct {
 	MinDelay time.Duration // least known delay of a message one way: makes the error smaller; default 0
 }
 
-// Synced is the event of a Cristian core: the result of one answer.
+// Synced is the event of a Cristian core: the result of one response.
 type Synced struct {
 	Server coterie.NodeID
 	Sample Sample
 }
 
 // Cristian asks one server for the time, and answers the requests of other nodes (Cristian, "Probabilistic Clock
-// Synchronization", 1989). It emits Synced for every answer that arrives within MaxDelay. Fault model: the network may
+// Synchronization", 1989). It emits Synced for every response that arrives within MaxDelay. Fault model: the network may
 // lose, delay, repeat and reorder messages; the server is trusted. Cristian does not choose between several Synced
 // events. The event with the smallest Error was the best at its time; [clock.IntervalClock] takes care of that.
 //
@@ -126,7 +126,7 @@ func mix(seed uint64) uint64 {
 // Replay returns an error, because the core saves nothing.
 func (*Cristian) Replay([]byte) error { return errors.New("clocksync: a record that was never saved") }
 
-// Step takes a request or an answer.
+// Step takes a request or a response.
 func (c *Cristian) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	m, err := decode(payload)
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 // Errors of Association.Receive. They leave the association as it was, except a KissError.
 var (
 	// ErrBogus is returned for a packet that answers no open request: it is spoofed, late or repeated.
-	ErrBogus = errors.New("clocksync: not the answer to the request")
-	// ErrUnsynchronized is returned for the answer of a server that does not know the time itself.
+	ErrBogus = errors.New("clocksync: not the response to the request")
+	// ErrUnsynchronized is returned for the response of a server that does not know the time itself.
 	ErrUnsynchronized = errors.New("clocksync: server is not synchronized")
 )
 
@@ -35,7 +35,7 @@ const (
 )
 
 // Association is a client's state for one NTP server. It has two parts:
-//   - The on-wire protocol of RFC 5905, §8 accepts only the first answer to the latest request.
+//   - The on-wire protocol of RFC 5905, §8 accepts only the first response to the latest request.
 //   - The clock filter of §10 trusts the sample with the shortest round trip of the last eight, because its error is
 //     the least.
 //
@@ -49,7 +49,7 @@ type Association struct {
 }
 
 // NewAssociation returns an association without samples. The seed must not be 0. It determines the random numbers that
-// match answers to requests. If an attacker can guess the seed, the attacker can forge answers without seeing the
+// match answers to requests. If an attacker can guess the seed, the attacker can forge responses without seeing the
 // requests.
 func NewAssociation(seed uint64) (*Association, error) {
 	if seed == 0 {

@@ -112,7 +112,7 @@ func (p *Packet) UnmarshalBinary(b []byte) error {
 	return nil
 }
 
-// Answer returns a server's answer to the request p, received and answered at the given times. The caller sets the
+// Answer returns a server's response to the request p, received and answered at the given times. The caller sets the
 // fields that describe the server: Leap, Stratum, Precision, RootDelay, RootDispersion, ReferenceID and Reference.
 func (p Packet) Answer(received, answered time.Time) Packet {
 	return Packet{Version: p.Version, Mode: ModeServer, Poll: p.Poll, Origin: p.Transmit,

@@ -43,7 +43,7 @@ func TestPacketGolden(t *testing.T) {
 	}
 }
 
-// Times survive the conversion also beyond 2036, when NTP's seconds begin anew.
+// Times survive the conversion also beyond 2036, when NTP's seconds begin again.
 func TestNTPTimeRoundTripsAcrossEras(t *testing.T) {
 	check(t, func(t *rapid.T) {
 		at := time.Unix(rapid.Int64Range(0, 8e9).Draw(t, "s"), rapid.Int64Range(0, 999_999_999).Draw(t, "ns"))
@@ -77,9 +77,9 @@ func mustAssociation(t require.TestingT) *Association {
 func answerTo(t require.TestingT, request []byte, received, answered time.Time) Packet {
 	var p Packet
 	require.NoError(t, p.UnmarshalBinary(request))
-	answer := p.Answer(received, answered)
-	answer.Stratum, answer.Precision = 1, -30
-	return answer
+	response := p.Answer(received, answered)
+	response.Stratum, response.Precision = 1, -30
+	return response
 }
 
 func encoded(t require.TestingT, p Packet) []byte {
@@ -99,7 +99,7 @@ func TestAssociationComputesOffsetAndDelay(t *testing.T) {
 	require.True(t, s.Interval().Contains(epoch.Add(time.Hour+21*time.Millisecond)))
 }
 
-func TestAssociationRefuses(t *testing.T) {
+func TestAssociationRejects(t *testing.T) {
 	for name, spoil := range map[string]func(*Packet){
 		"bogus origin":   func(p *Packet) { p.Origin++ },
 		"not a server":   func(p *Packet) { p.Mode = ModeClient },
@@ -128,7 +128,7 @@ func TestAssociationRefuses(t *testing.T) {
 			}
 			require.NoError(t, err)
 			_, err = a.Receive(now, encoded(t, good))
-			require.ErrorIs(t, err, ErrBogus, "a repeated answer")
+			require.ErrorIs(t, err, ErrBogus, "a repeated response")
 		})
 	}
 	a := mustAssociation(t)
@@ -137,7 +137,7 @@ func TestAssociationRefuses(t *testing.T) {
 	old := a.Request(epoch)
 	a.Request(epoch.Add(time.Second))
 	_, err = a.Receive(epoch.Add(time.Second), encoded(t, answerTo(t, old, epoch, epoch)))
-	require.ErrorIs(t, err, ErrBogus, "an answer to a request given up")
+	require.ErrorIs(t, err, ErrBogus, "a response to a request given up")
 	_, err = NewAssociation(0)
 	require.Error(t, err)
 }
@@ -175,11 +175,11 @@ func TestOneLyingServerOfFour(t *testing.T) {
 		truth := time.Duration(rapid.Int64Range(-1e12, 1e12).Draw(t, "truth"))
 		samples := make([]Sample, 4)
 		intervals := make([]clock.Interval, 4)
-		liar := rapid.IntRange(0, 3).Draw(t, "liar")
+		byzantine := rapid.IntRange(0, 3).Draw(t, "liar")
 		for i := range samples {
 			margin := rapid.Int64Range(1, 1e8).Draw(t, "error")
 			off := rapid.Int64Range(-margin, margin).Draw(t, "off")
-			if i == liar {
+			if i == byzantine {
 				off = rapid.Int64Range(-1e9, 1e9).Draw(t, "lie")
 			}
 			samples[i] = Sample{At: epoch, Offset: truth + time.Duration(off), Error: time.Duration(margin)}
@@ -188,7 +188,7 @@ func TestOneLyingServerOfFour(t *testing.T) {
 		span, err := Marzullo(intervals, 1)
 		require.NoError(t, err)
 		require.True(t, span.Contains(epoch.Add(truth)))
-		// The liar may make the majority's intervals miss each other's middles, then nobody is believed.
+		// The Byzantine node may make the majority's intervals miss each other's middles, then nobody is believed.
 		e, err := Select(samples)
 		if err != nil {
 			require.ErrorIs(t, err, ErrNoMajority)
@@ -196,7 +196,7 @@ func TestOneLyingServerOfFour(t *testing.T) {
 		}
 		require.GreaterOrEqual(t, len(e.Truechimers), 3)
 		require.Len(t, samples, len(e.Truechimers)+len(e.Falsetickers))
-		if slices.Contains(e.Falsetickers, liar) {
+		if slices.Contains(e.Falsetickers, byzantine) {
 			require.LessOrEqual(t, (e.Offset - truth).Abs(), e.Error)
 		}
 	})

@@ -15,7 +15,7 @@ var ErrNoMajority = errors.New("clocksync: no agreement among sources")
 
 // Sample is the result of one exchange with a time server.
 type Sample struct {
-	At     time.Time     // the local clock's reading when the answer came
+	At     time.Time     // the local clock's reading when the response came
 	Offset time.Duration // to add to the local clock, as far as is known
 	Delay  time.Duration // round trip, without the time spent at the server
 	Error  time.Duration // the most by which Offset is off

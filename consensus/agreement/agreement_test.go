@@ -130,7 +130,7 @@ func TestByzantineBenOrSurvivesFButNotFPlusOne(t *testing.T) {
 	require.True(t, violated)
 }
 
-// oral runs OM(m) with random traitors, also where NewOM refuses m.
+// oral runs OM(m) with random traitors, also where NewOM rejects m.
 func oral(seed uint64, n, m, traitors int) error {
 	g := newGroup(swarmtest.Options{Nodes: n, Seed: seed})
 	cfg := g.config(0, 0)
@@ -206,7 +206,7 @@ func TestDolevStrongNeedsRSignaturesInRoundR(t *testing.T) {
 	require.ErrorContains(t, err, "decides", "f+1 traitors")
 }
 
-func TestDolevStrongRefusesFalseChains(t *testing.T) {
+func TestDolevStrongRejectsFalseChains(t *testing.T) {
 	g := newGroup(swarmtest.Options{Nodes: 4, Seed: 1})
 	cfg, good := g.config(3, 2), g.chain("value", 0, 1)
 	c := must(NewDolevStrong(cfg))

@@ -13,7 +13,7 @@ type OM struct {
 	heard map[string][]byte // by path
 }
 
-// NewOM returns one general. It needs more than 3m nodes. It refuses m > 3 and more than 16 nodes, because its messages grow
+// NewOM returns one general. It needs more than 3m nodes. It rejects m > 3 and more than 16 nodes, because its messages grow
 // exponentially. The error names the wrong fields.
 func NewOM(cfg Config) (*OM, error) {
 	const maxFaulty, maxNodes = 3, 16

@@ -141,7 +141,7 @@ func (c *rounds) Step(now time.Time, from coterie.NodeID, payload []byte) error 
 	return nil
 }
 
-// Tick sends the messages of the present round, or decides after the last round.
+// Tick sends the messages of the current round, or decides after the last round.
 func (c *rounds) Tick(now time.Time) {
 	if c.decided {
 		return

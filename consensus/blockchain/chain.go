@@ -86,7 +86,7 @@ func (c *Core) insert(l *link) {
 	}
 }
 
-// report emits the events that lead from the reported tip to the present tip.
+// report emits the events that lead from the reported tip to the current tip.
 func (c *Core) report() {
 	var change Reorganized
 	for ; !c.onBest(c.reported); c.reported = c.reported.parent {

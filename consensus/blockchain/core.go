@@ -15,7 +15,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// Config configures a [Core]. Chain, Genesis, Interval, Rule and Keys identify the chain. Nodes that differ in them refuse each
+// Config configures a [Core]. Chain, Genesis, Interval, Rule and Keys identify the chain. Nodes that differ in them reject each
 // other's messages.
 type Config struct {
 	ID    coterie.NodeID   // required; at most 255 bytes

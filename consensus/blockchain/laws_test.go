@@ -101,7 +101,7 @@ func TestFalseEvidenceIsAnError(t *testing.T) {
 	require.ErrorIs(t, Evidence{first, vote(3, 4, 0)}.Verify("main", nil), ErrEvidence)
 }
 
-func TestFullSlasherRefusesVotesButStillFindsEvidence(t *testing.T) {
+func TestFullSlasherRejectsVotesButStillFindsEvidence(t *testing.T) {
 	s := must(NewSlasher(SlasherConfig{Chain: "main", Keys: keys[0].Keys, MaxVotes: 1}))
 	require.Nil(t, must(s.Observe(vote(1, 2, 0))))
 	_, err := s.Observe(vote(2, 3, 0))

@@ -42,7 +42,7 @@ func (v Vote) Signed(chain string, key ed25519.PrivateKey) Vote {
 func (v Vote) verify(chain string, keys map[coterie.NodeID]ed25519.PublicKey) error {
 	switch key := keys[v.Validator]; {
 	case len(key) != ed25519.PublicKeySize:
-		return fmt.Errorf("%w: %q is no validator", ErrEvidence, v.Validator)
+		return fmt.Errorf("%w: %q is not a validator", ErrEvidence, v.Validator)
 	case v.Source >= v.Target:
 		return fmt.Errorf("%w: source %d is not below target %d", ErrEvidence, v.Source, v.Target)
 	case !ed25519.Verify(key, v.text(chain), v.Signature[:]):

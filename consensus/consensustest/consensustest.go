@@ -10,7 +10,7 @@
 //
 // A bug in a state machine shows late: replicas differ without an error, and the difference is found after the next change
 // of the leader, or after a restart. Check looks for the mistakes that lead there. It finds those that the commands can
-// show. Give it commands of every kind, also malformed ones, or draw them at random: t can be a *rapid.T.
+// show. Give it commands of every kind, also malformed ones, or choose them at random: t can be a *rapid.T.
 package consensustest
 
 import (
@@ -33,7 +33,7 @@ type TB interface {
 type Config struct {
 	New      func() coterie.StateMachine // makes an empty one; required
 	Commands [][]byte                    // for Apply, in this order; required
-	Queries  [][]byte                    // with answers that tell states apart; without them only results are compared
+	Queries  [][]byte                    // with responses that tell states apart; without them only results are compared
 
 	// Crash stops a [consensus.Durable] as a power failure would, and opens a new state machine on its disk. It is required for
 	// such a machine. Run Check once with a Crash that discards all writes without a sync: that shows a missing sync. Run it
@@ -88,18 +88,18 @@ func Check(t TB, cfg Config) {
 
 // check records the work of the first replica.
 type check struct {
-	t        TB
-	cfg      Config
-	batches  bool   // the state machine is a consensus.Batcher
-	base     uint64 // the index before the first entry
-	entries  []coterie.Entry
-	commands [][]byte // copies
-	results  [][]byte // as they were returned
-	copies   [][]byte // copies of results
-	answers  []answer // after the last entry
+	t         TB
+	cfg       Config
+	batches   bool   // the state machine is a consensus.Batcher
+	base      uint64 // the index before the first entry
+	entries   []coterie.Entry
+	commands  [][]byte   // copies
+	results   [][]byte   // as they were returned
+	copies    [][]byte   // copies of results
+	responses []response // after the last entry
 }
 
-type answer struct {
+type response struct {
 	result []byte
 	fault  string
 }
@@ -121,13 +121,13 @@ func (c *check) record(m coterie.StateMachine) {
 			}
 			c.apply(m, at, nil)
 			if deadline.Deadline().Equal(due) {
-				c.t.Fatalf("consensustest: Deadline is still %v after an entry of %v: a leader would propose empty entries for ever", due, at)
+				c.t.Fatalf("consensustest: Deadline is still %v after an entry of %v: a leader would propose empty entries forever", due, at)
 			}
 		}
 		c.apply(m, now, command)
 		c.ask(m) // must change nothing: the other replicas are asked at the end only
 	}
-	c.answers = c.ask(m)
+	c.responses = c.ask(m)
 }
 
 func (c *check) apply(m coterie.StateMachine, at time.Time, command []byte) {
@@ -142,15 +142,15 @@ func (c *check) apply(m coterie.StateMachine, at time.Time, command []byte) {
 	c.endBatch(m, index)
 }
 
-func (c *check) ask(m coterie.StateMachine) []answer {
-	answers := make([]answer, len(c.cfg.Queries))
+func (c *check) ask(m coterie.StateMachine) []response {
+	responses := make([]response, len(c.cfg.Queries))
 	for i, query := range c.cfg.Queries {
 		result, err := m.Query(query)
-		if answers[i].result = bytes.Clone(result); err != nil {
-			answers[i].fault = err.Error()
+		if responses[i].result = bytes.Clone(result); err != nil {
+			responses[i].fault = err.Error()
 		}
 	}
-	return answers
+	return responses
 }
 
 // expect applies entry i, and compares its result.
@@ -162,7 +162,7 @@ func (c *check) expect(who string, m coterie.StateMachine, i int) {
 	}
 }
 
-// compare applies the entries after the first ones, and compares results and answers.
+// compare applies the entries after the first ones, and compares results and responses.
 func (c *check) compare(who string, m coterie.StateMachine, after int) {
 	c.t.Helper()
 	for i := after; i < len(c.entries); i++ {
@@ -170,7 +170,7 @@ func (c *check) compare(who string, m coterie.StateMachine, after int) {
 		c.endBatch(m, c.entries[i].Index)
 	}
 	for i, got := range c.ask(m) {
-		if want := c.answers[i]; !bytes.Equal(got.result, want.result) || got.fault != want.fault {
+		if want := c.responses[i]; !bytes.Equal(got.result, want.result) || got.fault != want.fault {
 			c.t.Fatalf("consensustest: %s answers query %q with %q, %q; the first replica, which was also asked before, answers %q, %q",
 				who, c.cfg.Queries[i], got.result, got.fault, want.result, want.fault)
 		}

@@ -146,7 +146,7 @@ func TestCheckFindsEachMistake(t *testing.T) {
 	require.Contains(t, failure(func(t TB) { Check(t, Config{}) }), "required")
 }
 
-// The store of consensus/kv passes, with commands drawn at random.
+// The store of consensus/kv passes, with commands chosen at random.
 func TestStore(t *testing.T) {
 	testsize.Checks(t, 20, 1000)
 	key := rapid.SampledFrom([]string{"a", "b", "c"})

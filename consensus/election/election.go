@@ -44,7 +44,7 @@
 // 1,024 terms of office, which covers terms that the peer has missed. If no peer answers in time, the node may repeat an epoch.
 // So may a copy from the node's last run, which the peers do not recognise: start that node with an empty journal instead.
 //
-// Nodes refuse a peer with other Peers, and a node of another group. A node that all its reachable peers refuse elects nobody.
+// Nodes reject a peer with other Peers, and a node of another group. A node that all its reachable peers reject elects nobody.
 // A node that restarts as its only peer asks its former peers. If one of them answers, the node waits until they are silent for 20 s.
 // A Core without its Node makes none of these checks.
 // Once a member has run as a Node, do not run it as a Core alone: its peers would not recognise it.
@@ -56,9 +56,9 @@ import "github.com/coterie-go/coterie"
 //
 // An Epoch belongs to one leader and to one of its terms of office, also when peers come and go by a rolling restart. A
 // leader takes a greater Epoch each time, also after a restart if its Journal is kept. At one node epochs never go
-// back. Where two lead at once, a resource that refuses every Epoch smaller than the greatest it has seen obeys one at
+// back. Where two lead at once, a resource that rejects every Epoch smaller than the greatest it has seen obeys one at
 // a time.
 type Elected struct {
 	Leader coterie.NodeID // empty: the leader is silent, and an election begins
-	Epoch  uint64         // if Leader is empty, the epoch of the former leader
+	Epoch  uint64         // if Leader is empty, the epoch of the previous leader
 }

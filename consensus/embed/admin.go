@@ -28,10 +28,10 @@ const (
 	opCompare  = "compare"
 )
 
-// Add makes a node a learner, and a voter once it has caught up. The node may start later, with an empty folder. A repeated call
+// Add makes a node a learner, and a voter once it has caught up. The node may start later, with an empty directory. A repeated call
 // changes nothing.
 //
-// Add, Remove, Move and HandOver work on any node. They try until ctx ends, and have the errors of [raft.Node.Reconfigure].
+// Add, Remove, Move and HandOver work on any node. They try until ctx is done, and have the errors of [raft.Node.Reconfigure].
 func (n *Node) Add(ctx context.Context, id coterie.NodeID, address string) error {
 	return n.atLeader(ctx, change{opAdd, id, address})
 }
@@ -74,7 +74,7 @@ func (n *Node) atLeader(ctx context.Context, c change) error {
 	}
 }
 
-// changeFor does a change that another node has asked for. A node that is no member may only ask to join.
+// changeFor does a change that another node has asked for. A node that is not a member may only ask to join.
 func (n *Node) changeFor(ctx context.Context, from coterie.NodeID, c change) error {
 	m, err := n.look(ctx)
 	switch _, member := m.Members.Find(from); {
@@ -156,7 +156,7 @@ func (n *Node) noteComparison(event any) {
 }
 
 // ErrDiverged is returned by Compare when the state of a member differs from the state of the leader. Correct the program of the
-// wrong node, and start it with an empty folder. If all followers differ, the leader is the wrong node.
+// wrong node, and start it with an empty directory. If all followers differ, the leader is the wrong node.
 var ErrDiverged = errors.New("embed: the states of the members differ")
 
 // Compare returns nil if every member has the leader's state at one index of the log. Each member hashes its whole state. A member

@@ -146,6 +146,6 @@ func (n *Node) takeOver(ctx context.Context) error {
 	if err := n.HandOver(ctx, n.cfg.ID); err != nil {
 		return err
 	}
-	_, err := n.keys.Status(ctx) // the former leader answers before this node has won
+	_, err := n.keys.Status(ctx) // the previous leader answers before this node has won
 	return err
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestRestoreRefusesEachChangedByte(t *testing.T) {
+func TestRestoreRejectsEachChangedByte(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := singleSite(t, nil)
 		s.ok("PUT /v1/kv/a", "plum")

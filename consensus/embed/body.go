@@ -136,7 +136,7 @@ func (c *call) readUpTo(begun []byte, limit int) ([]byte, error) {
 	return nil, fmt.Errorf("%w: the body is incomplete: %s", errBadRequest, err.Error())
 }
 
-// discardBody reads a refused body for a moment. Many clients see the answer only after their upload, and else a broken connection.
+// discardBody reads a rejected body for a moment. Many clients see the response only after their upload, and else a broken connection.
 func (c *call) discardBody() {
 	control := http.NewResponseController(c.w)
 	if c.r.Header.Get("Expect") != "" || control.SetReadDeadline(time.Now().Add(farewell)) != nil {
@@ -195,7 +195,7 @@ func parseParams(body []byte) (url.Values, error) {
 		case string, bool, json.Number:
 			params.Set(name, fmt.Sprint(value))
 		default:
-			err = fmt.Errorf("%.40q is no string, number or switch", name)
+			err = fmt.Errorf("%.40q is not a string, number or switch", name)
 		}
 	}
 	return params, err

@@ -45,7 +45,7 @@ func (c *call) require(ok bool, format string, args ...any) {
 	}
 }
 
-// permitParams refuses each other parameter, and a repeated parameter.
+// permitParams rejects each other parameter, and a repeated parameter.
 func (c *call) permitParams(params []string) {
 	if len(c.query) == 0 {
 		return
@@ -107,13 +107,13 @@ func (c *call) decode(v any) {
 // wholeEscapes matches each escape of JSON but half of a surrogate pair.
 var wholeEscapes = regexp.MustCompile(`\\(?i:ud[89ab]..\\ud[c-f]..|ud[0-7]|u[^d]|[^u])`)
 
-// decodeStrictly refuses the input that json.Unmarshal would drop or replace silently.
+// decodeStrictly rejects the input that json.Unmarshal would drop or replace silently.
 func decodeStrictly(text []byte, v any) error {
 	if !json.Valid(text) {
 		return json.Unmarshal(text, v) // for its error
 	}
 	if !utf8.Valid(text) || bytes.Contains(text, []byte(`\u`)) && bytes.ContainsRune(wholeEscapes.ReplaceAll(text, nil), '\\') {
-		return errors.New("a string is no valid UTF-8")
+		return errors.New("a string is not valid UTF-8")
 	}
 	if _, err := checkNested(text); err != nil {
 		return err
@@ -144,7 +144,7 @@ var decoders = sync.Pool{New: func() any {
 	return d
 }}
 
-// checkNested reads valid JSON up to the bracket that closes the present level. It refuses a repeated key, and a long list: each
+// checkNested reads valid JSON up to the bracket that closes the current level. It rejects a repeated key, and a long list: each
 // "{}," would take a hundred times its size. The tokens of a json.Decoder would cost more than all the rest of a request's JSON.
 func checkNested(text []byte) (rest []byte, err error) {
 	keys, entries := map[string]bool{}, 1
@@ -193,15 +193,15 @@ func unquote(quoted []byte) string {
 	return text
 }
 
-// limitWrite gives the caller stallTimeout to read the next bytes of the answer.
+// limitWrite gives the caller stallTimeout to read the next bytes of the response.
 func (c *call) limitWrite() {
 	_ = http.NewResponseController(c.w).SetWriteDeadline(time.Now().Add(stallTimeout))
 }
 
-// unlimitWrite follows each piece of a stream. In HTTP/2 the deadline would end a quiet stream.
+// unlimitWrite follows each chunk of a stream. In HTTP/2 the deadline would end a quiet stream.
 func (c *call) unlimitWrite() { _ = http.NewResponseController(c.w).SetWriteDeadline(time.Time{}) }
 
-// Write writes a piece of a stream.
+// Write writes a chunk of a stream.
 func (c *call) Write(b []byte) (int, error) {
 	c.limitWrite()
 	defer c.unlimitWrite()
@@ -246,7 +246,7 @@ func (d *duration) UnmarshalText(text []byte) error {
 	return err
 }
 
-// object is a small answer.
+// object is a small response.
 type object = map[string]any
 
 // convert maps a list. The result is never nil, so JSON shows an empty list.

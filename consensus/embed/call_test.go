@@ -42,7 +42,7 @@ func TestResultsKeepTheirText(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := singleSite(t, nil)
 		const a = `{"key":"a","value":"","create":1,"mod":1,"version":1}`
-		for _, step := range []struct{ request, body, answer string }{
+		for _, step := range []struct{ request, body, response string }{
 			{"GET /v1/kv", "", `{"count":0,"kvs":[],"revision":0}`},
 			{
 				"POST /v1/txn", `{"then":[{"put":{"key":"a"}},{"put":{"key":"b"}},{"get":{"key":"a"}},{"delete":{"key":"c"}}]}`,
@@ -50,7 +50,7 @@ func TestResultsKeepTheirText(t *testing.T) {
 			},
 			{"GET /v1/kv?limit=1", "", `{"count":2,"kvs":[` + a + `],"next":"a\u0000","revision":1}`},
 		} {
-			require.Equal(t, step.answer+"\n", s.do(step.request, step.body).body)
+			require.Equal(t, step.response+"\n", s.do(step.request, step.body).body)
 		}
 	})
 }

@@ -33,7 +33,7 @@ func newCluster(t *testing.T) *cluster {
 		t: t, network: transport.NewNetwork(transport.NetworkConfig{}), dirs: map[id]string{}, nodes: map[id]*Node{},
 		links: map[id]coterie.Transport{},
 	}
-	t.TempDir() // the first call registers the removal of all folders, which must run after the nodes have stopped
+	t.TempDir() // the first call registers the removal of all directories, which must run after the nodes have stopped
 	t.Cleanup(func() { c.stop(slices.Collect(maps.Keys(c.nodes))...) })
 	return c
 }

@@ -24,8 +24,8 @@ import (
 // Config configures a Node. All nodes of a cluster can have the same Config but for the ID and the certificate. Only Dir is
 // required. [LoadConfig] reads a Config from flags, the environment and a JSON file.
 type Config struct { //nolint:recvcheck // only the loaders change it
-	ID  coterie.NodeID // names the node for ever; required with Peers, else default "single"
-	Dir string         // the folder of the node; it is made if it is missing
+	ID  coterie.NodeID // names the node forever; required with Peers, else default "single"
+	Dir string         // the directory of the node; it is made if it is missing
 
 	// Peers has the address of this node and of the others, each as "host:port". Names are resolved at each attempt to connect.
 	// Once there is a cluster, its log says who the members are. Default none: a single node that opens no port.
@@ -43,14 +43,14 @@ type Config struct { //nolint:recvcheck // only the loaders change it
 
 	// TLS proves the identities of nodes and Go clients to each other. Without it all data travels unencrypted.
 	TLS *transport.Identity
-	// CertFile, KeyFile and RootsFile are PEM files from which Start loads TLS. The node follows a change within two election time-outs.
+	// CertFile, KeyFile and RootsFile are PEM files from which Start loads TLS. The node follows a change within two election timeouts.
 	// RootsFile must have the authority of the node's own certificate too, and may have revocation lists.
 	CertFile, KeyFile, RootsFile string
 
 	// Guard checks the calls of Go clients and over HTTP; [MayConnect] lists the methods. Calls within the process have all rights.
 	// A node with a port then needs TLS. It accepts only members and Peers as nodes, because a node may do everything. Default none.
 	Guard *access.Guard
-	// Keys encrypts the journal and the snapshots. The folder must be empty or sealed. Backups need sealed.Snapshots of their own.
+	// Keys encrypts the journal and the snapshots. The directory must be empty or sealed. Backups need sealed.Snapshots of their own.
 	Keys *sealed.Keys
 
 	ElectionTimeout time.Duration // the silence after which a follower campaigns; default 1 s
@@ -70,7 +70,7 @@ type Config struct { //nolint:recvcheck // only the loaders change it
 
 	MaxWaiting int // watches and long polls over HTTP at a time; default 10,000
 	// Hosts are the names under which plain HTTP may reach the loopback, as from a proxy. Addresses and localhost always may. Other
-	// names are refused, because a web page can point its own name at the loopback.
+	// names are rejected, because a web page can point its own name at the loopback.
 	Hosts []string
 
 	Log *slog.Logger // default silent

@@ -85,8 +85,8 @@ func (n *Node) shortenLog(ctx context.Context) error {
 	return err
 }
 
-// folderBytes adds up the files of the log and of the snapshots. It skips a file that goes away meanwhile.
-func folderBytes(dir string) (bytes int64) {
+// directoryBytes adds up the files of the log and of the snapshots. It skips a file that goes away meanwhile.
+func directoryBytes(dir string) (bytes int64) {
 	for _, part := range []string{"log", "snapshots"} {
 		files, _ := os.ReadDir(filepath.Join(dir, part)) // Config.Raft may keep them elsewhere
 		for _, file := range files {

@@ -4,7 +4,7 @@ package embed
 
 import "syscall"
 
-// freeBytes returns the space that the process may still use on the disk of a folder, or -1.
+// freeBytes returns the space that the process may still use on the disk of a directory, or -1.
 func freeBytes(dir string) int64 {
 	var disk syscall.Statfs_t
 	if syscall.Statfs(dir, &disk) != nil {

@@ -1,6 +1,6 @@
 // Package embed runs one node of a cluster with keys, queues and locks inside a Go program, from one Config.
 //
-// Use it for a service that would otherwise need etcd and a broker beside it. It joins [raft], [kv] and [mq] in one folder,
+// Use it for a service that would otherwise need etcd and a broker beside it. It joins [raft], [kv] and [mq] in one directory,
 // one log and one port. Use these packages directly for several Raft groups, or for another protocol. The command
 // [github.com/coterie-go/coterie/consensus/embed/cmd/coterie] runs a node as a server of its own.
 //
@@ -24,21 +24,21 @@
 //
 // # Forming a cluster
 //
-// Nodes start in any order. A node with an empty folder asks all nodes in [Config].Peers, and [Node.Ready] tells the result:
+// Nodes start in any order. A node with an empty directory asks all nodes in [Config].Peers, and [Node.Ready] tells the result:
 //
-//	the answers                          the node
+//	the responses                          the node
 //	a cluster lists this node            gets the data of that cluster, as after a lost disk
 //	a cluster does not list it           asks to join if Config.Join is set; else it waits for Add
 //	a peer is silent, none has data      waits
-//	all are empty, with the same Peers   founds a cluster if Config.Found is set on one of them
+//	all are empty, with the same Peers   bootstraps a cluster if Config.Found is set on one of them
 //
 // To grow, start the new nodes with the longer Peers and Join. Then restart the old nodes with the longer Peers, one by one. No
-// node leaves a cluster by itself: call [Node.Remove]. A removed node asks to join again only if it starts with an empty folder.
+// node leaves a cluster by itself: call [Node.Remove]. A removed node asks to join again only if it starts with an empty directory.
 //
 // # Restore
 //
-// A restore needs an empty cluster, but most programs write at their start. So restore into one folder before the program runs:
-//  1. Stop all old nodes, and give each node an empty folder.
+// A restore needs an empty cluster, but most programs write at their start. So restore into one directory before the program runs:
+//  1. Stop all old nodes, and give each node an empty directory.
 //  2. Start one node with only its ID, Dir, limits and StateMachine. It opens no port. Restore into it, and call Shutdown. The
 //     example of [Node.Restore] shows that.
 //  3. Start the program on all nodes as usual, with Join. The empty nodes wait for the restored node, and get its data. Without
@@ -51,12 +51,12 @@
 //   - Empty nodes found no cluster while a node in their Peers has data or is silent.
 //
 // A node asks only the nodes in its own Peers. So if all of them lose their disks, they found a new cluster. An empty node with a
-// port whose Peers name only itself first listens for other members, for a second and two election time-outs. That fails while all
+// port whose Peers name only itself first listens for other members, for a second and two election timeouts. That fails while all
 // other members are down or cut off, and after the node was removed. So complete the Peers after the cluster has grown.
 //
 // # Limits
 //
 // All keys and messages are in the memory of every node. One command has at most 2 MiB. A transaction whose result would have
-// over 3 MiB is refused with [coterie.ErrTooLarge]. Without [Config].Guard every caller of the port may read and write all data, so set
-// [Config].TLS unless the network is private. [Config].Keys encrypts the folder.
+// over 3 MiB is rejected with [coterie.ErrTooLarge]. Without [Config].Guard every caller of the port may read and write all data, so set
+// [Config].TLS unless the network is private. [Config].Keys encrypts the directory.
 package embed

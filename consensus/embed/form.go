@@ -12,13 +12,13 @@ import (
 	"github.com/coterie-go/coterie/internal/backoff"
 )
 
-// form runs while this node has no log. It founds a cluster, or asks to join one. A node that has a log never asks again, so a
+// form runs while this node has no log. It bootstraps a cluster, or asks to join one. A node that has a log never asks again, so a
 // removed node stays removed.
 func (n *Node) form() {
 	pauses := backoff.Policy{First: 10 * time.Millisecond, Longest: n.cfg.ElectionTimeout / 2}
 	begun := time.Now()
 	if len(n.cfg.Peers) == 1 && !n.alone() {
-		// The cluster may have grown since this Config was written. A member campaigns within two time-outs, and connects in a second.
+		// The cluster may have grown since this Config was written. A member campaigns within two timeouts, and connects in a second.
 		_ = backoff.Sleep(n.running, time.Second+2*n.cfg.ElectionTimeout)
 	}
 	for round := 0; ; round++ {
@@ -39,7 +39,7 @@ func (n *Node) form() {
 // tryToForm acts on one round of reports, and returns the reason why the node still waits.
 func (n *Node) tryToForm(reports map[coterie.NodeID]report) error {
 	ids := slices.Sorted(maps.Keys(n.cfg.Peers))
-	var silent, founders, members []coterie.NodeID
+	var silent, initialMembers, members []coterie.NodeID
 	for _, id := range ids {
 		switch r, answered := reports[id]; {
 		case !answered:
@@ -52,12 +52,12 @@ func (n *Node) tryToForm(reports map[coterie.NodeID]report) error {
 		case !r.Empty:
 			members = append(members, id)
 		case r.Found:
-			founders = append(founders, id)
+			initialMembers = append(initialMembers, id)
 		}
 	}
-	// A refused node may be the leader, or a member of the cluster that a lone peer has forgotten.
+	// A rejected node may be the leader, or a member of the cluster that a lone peer has forgotten.
 	if n.cfg.Guard != nil && n.link != nil && n.link.Metrics().Strangers > 0 && (len(members) > 0 || len(ids) == 1) {
-		return errors.New("embed: this node is empty, and has refused an unknown node, which its log names; " +
+		return errors.New("embed: this node is empty, and has rejected an unknown node, which its log names; " +
 			"with Config.Guard, restart it with all members in Config.Peers")
 	}
 	if len(members) > 0 {
@@ -68,20 +68,20 @@ func (n *Node) tryToForm(reports map[coterie.NodeID]report) error {
 	}
 	for _, id := range ids {
 		if !slices.Equal(reports[id].Peers, ids) {
-			return fmt.Errorf("embed: node %s has the peers %v, and this node has %v; founders need the same Config.Peers", id, reports[id].Peers, ids)
+			return fmt.Errorf("embed: node %s has the peers %v, and this node has %v; initial members need the same Config.Peers", id, reports[id].Peers, ids)
 		}
 	}
-	if len(founders) == 0 {
-		return errors.New("embed: all peers are empty; set Config.Found to found a cluster, or check that their folders are mounted")
+	if len(initialMembers) == 0 {
+		return errors.New("embed: all peers are empty; set Config.Found to bootstrap a cluster, or check that their directories are mounted")
 	}
-	n.machine.founder.Store(!slices.ContainsFunc(ids, func(id coterie.NodeID) bool { return reports[id].Rules < secondRules }))
-	if founders[0] == n.cfg.ID { // several candidates would split the votes
+	n.machine.mayBootstrap.Store(!slices.ContainsFunc(ids, func(id coterie.NodeID) bool { return reports[id].Rules < secondRules }))
+	if initialMembers[0] == n.cfg.ID { // several candidates would split the votes
 		if err := n.raft.Found(n.running); err != nil {
-			n.machine.founder.Store(false)
-			return fmt.Errorf("embed: %w; name all members in Config.Peers, or stop the nodes of a former cluster", err)
+			n.machine.mayBootstrap.Store(false)
+			return fmt.Errorf("embed: %w; name all members in Config.Peers, or stop the nodes of a previous cluster", err)
 		}
 	}
-	return fmt.Errorf("embed: node %s is founding the cluster", founders[0])
+	return fmt.Errorf("embed: node %s is bootstrapping the cluster", initialMembers[0])
 }
 
 func (n *Node) others() []coterie.NodeID {
@@ -116,6 +116,6 @@ func (n *Node) join(member coterie.NodeID, r report) error {
 }
 
 const (
-	recovery    = "if most members have lost their data, recover on a node that has data, and then empty the other folders"
+	recovery    = "if most members have lost their data, recover on a node that has data, and then empty the other directories"
 	needsLeader = "that needs a leader that reaches this node; " + recovery
 )

@@ -38,7 +38,7 @@ func TestFoundingIsExplicit(t *testing.T) {
 	})
 }
 
-func TestFoundersNeedTheSamePeers(t *testing.T) {
+func TestInitialMembersNeedTheSamePeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("a", "ab").start("bc", "abc")
 		c.waitsFor("a", "node b has the peers [a b c]")

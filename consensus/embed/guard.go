@@ -18,14 +18,14 @@ import (
 // These are the methods for the policy of Config.Guard. They are the same for Go clients and for HTTP. The pattern "embed/*" gives all.
 const (
 	MayConnect      = "embed/connect"       // every call to the keys, the queues or Config.StateMachine needs it too
-	MayReadKeys     = "embed/kv/read"       // the request is one kv.Span; kv.Guard lists the spans; a watch is checked before each answer
+	MayReadKeys     = "embed/kv/read"       // the request is one kv.Span; kv.Guard lists the spans; a watch is checked before each response
 	MayWriteKeys    = "embed/kv/write"      // the request is one kv.Span
 	MayReadQueues   = "embed/mq/read"       // all queries of all queues and logs; see QueueRules for fewer rights
 	MayWriteQueues  = "embed/mq/write"      // all their commands; give MayReadQueues with it, because Go clients often ask first
 	MayReadMachine  = "embed/machine/read"  // the request is the query for Config.StateMachine, as []byte
 	MayWriteMachine = "embed/machine/write" // the request is the command, as []byte
 	MayInspect      = "embed/admin/inspect" // the status page, the metrics and the list of members
-	MayOperate      = "embed/admin/operate" // changes of the members; a new member gets all data
+	MayOperate      = "embed/admin/operate" // membership changes; a new member gets all data
 	MayBackUp       = "embed/admin/backup"  // backup and restore of all data, together with the right to all keys
 )
 
@@ -145,7 +145,7 @@ func newGate(whole consensus.Waiter, guard *access.Guard, m *machine) *gate {
 // dryKeys answers queries, but applies no command, because a command of the keys may be a part of a larger command.
 type dryKeys struct{ *view }
 
-// Propose has an answer if the kv.Guard asks for a secret id.
+// Propose has a response if the kv.Guard asks for a secret id.
 func (dryKeys) Propose(ctx context.Context, _ []byte) ([]byte, error) {
 	if callopt.IsSecret(ctx) {
 		return []byte{}, nil

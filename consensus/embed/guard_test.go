@@ -236,7 +236,7 @@ func TestAGuardedClusterGrantsNoRequestToJoin(t *testing.T) {
 }
 
 // The node has lost its disk, and its Peers are from before the cluster grew.
-func TestALoneNodeThatHasRefusedANodeFoundsNoCluster(t *testing.T) {
+func TestALoneNodeThatHasRejectedANodeFoundsNoCluster(t *testing.T) {
 	ca, peers := must(transport.NewThrowawayCA()), map[id]string{"a": testkit.Address(t)}
 	node := must(Start(Config{ID: "a", Dir: t.TempDir(), Peers: peers, Found: true, Guard: newGuard(), TLS: must(ca.Identity("a")), ElectionTimeout: time.Minute}))
 	defer func() { require.NoError(t, node.Shutdown(t.Context())) }()

@@ -34,7 +34,7 @@ type route struct {
 	pattern string
 	params  string // the permitted query parameters beside timeout, with spaces between them
 	traits  traits
-	handle  func(c *call) (answer any, err error) // the answer is sent as JSON; it is nil if handle has answered
+	handle  func(c *call) (response any, err error) // the response is sent as JSON; it is nil if handle has answered
 }
 
 type traits uint8
@@ -43,7 +43,7 @@ const (
 	once    traits = 1 << iota // it makes one command, which an Idempotency-Key deduplicates
 	waits                      // it counts for Config.MaxWaiting, as a request with the parameter wait does
 	guarded                    // it obeys If-Match and If-None-Match
-	endless                    // it has no default time-out
+	endless                    // it has no default timeout
 	hasBody                    // the body of this POST is data; in any other POST it has parameters
 	hasNote                    // the body of this POST may be any note; only a timeout in it applies
 )
@@ -58,7 +58,7 @@ func (route route) takesNote(r *http.Request) bool {
 //
 // The handlers pass the bearer token of each request but the probes to Config.Guard. Without a Guard they authenticate nobody.
 // Serve them on the loopback then, behind TLS with client certificates, or behind a handler of your own.
-// They refuse requests from the pages of another origin.
+// They reject requests from the pages of another origin.
 func (n *Node) Handler() http.Handler {
 	return n.handler(slices.Concat(n.keyRoutes(), n.queueRoutes(), n.adminRoutes()))
 }
@@ -101,7 +101,7 @@ func (n *Node) handler(routes []route) http.Handler {
 	})
 }
 
-// checkOrigin refuses the requests that a foreign web page makes a browser send.
+// checkOrigin rejects the requests that a foreign web page makes a browser send.
 func (n *Node) checkOrigin(r *http.Request) error {
 	link := r.URL.Path == "/" && r.Header.Get("Sec-Fetch-Dest") == "document"
 	unsafe := http.Request{Method: http.MethodPost, Header: r.Header, Host: r.Host, URL: r.URL} // Check lets every GET pass
@@ -134,22 +134,22 @@ func (n *Node) serve(route route) http.HandlerFunc {
 		c.permitParams(params)
 		c.require(route.traits&guarded != 0 || r.Method == http.MethodGet || r.Method == http.MethodHead || r.Header["If-Match"] == nil && r.Header["If-None-Match"] == nil,
 			"only the write of one key obeys If-Match and If-None-Match; use /v1/txn")
-		answer, err := n.run(route, c)
+		response, err := n.run(route, c)
 		timed := route.pattern
 		if route.traits&endless != 0 || c.query.Has("wait") {
 			timed = ""
 		}
 		n.traffic.count(timed, time.Since(begun), err)
 		if c.limitWrite(); err != nil {
-			c.refuse(err)
-		} else if answer != nil {
-			writeJSON(w, http.StatusOK, answer)
+			c.reject(err)
+		} else if response != nil {
+			writeJSON(w, http.StatusOK, response)
 		}
 	}
 }
 
 // run gives a call its context, and counts it.
-func (n *Node) run(route route, c *call) (answer any, err error) {
+func (n *Node) run(route route, c *call) (response any, err error) {
 	limit, wait := c.duration("timeout"), c.duration("wait")
 	if route.traits&endless == 0 {
 		limit = cmp.Or(limit, defaultTimeout) + wait
@@ -191,7 +191,7 @@ func (n *Node) run(route route, c *call) (answer any, err error) {
 		ctx = withOnce(ctx, key)
 	}
 	c.ctx = ctx
-	if answer, err = route.handle(c); err != nil && ctx.Err() != nil {
+	if response, err = route.handle(c); err != nil && ctx.Err() != nil {
 		if reason := n.problem(context.WithoutCancel(ctx)); reason != nil {
 			err = fmt.Errorf("%s (%w)", reason.Error(), err)
 		}
@@ -199,7 +199,7 @@ func (n *Node) run(route route, c *call) (answer any, err error) {
 			err = fmt.Errorf("%w%.0w", lapsed, err) // err may have an unknown outcome
 		}
 	}
-	return answer, err
+	return response, err
 }
 
 // lapsed returns the reason if the caller's token or right has ended during a wait.
@@ -254,8 +254,8 @@ func describe(err error) (status int, _ errorJSON) {
 	return http.StatusInternalServerError, errorJSON{err.Error(), "internal"}
 }
 
-// refuse sends an error. An EventSource gives up at any status but 200, so it gets an error that may pass as an event.
-func (c *call) refuse(err error) {
+// reject sends an error. An EventSource gives up at any status but 200, so it gets an error that may pass as an event.
+func (c *call) reject(err error) {
 	status, _ := describe(err)
 	if !c.wantsEvents() || (status != http.StatusServiceUnavailable && status != http.StatusTooManyRequests) {
 		writeError(c.w, err)

@@ -245,7 +245,7 @@ func TestHTTPIdempotencyKeyOutlastsLeadersAndRestarts(t *testing.T) {
 		c := newCluster(t).start("abc", "abc").ready("abc")
 		leader, follower := c.leader()
 		s := newSite(t, follower.Handler())
-		var writes [][3]string // the request, its body and its answer
+		var writes [][3]string // the request, its body and its response
 		write := func(request, body string) string {
 			writes = append(writes, [3]string{request, body, s.ok(request, body, "Idempotency-Key", fmt.Sprint(len(writes)))})
 			return writes[len(writes)-1][2]
@@ -304,7 +304,7 @@ func TestHTTPIdempotencyKeyAppliesConcurrentRepeatsOnce(t *testing.T) {
 	})
 }
 
-func TestHTTPRefusesBadRequestsAndChangesNothing(t *testing.T) {
+func TestHTTPRejectsBadRequestsAndChangesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := singleSite(t, nil)
 		s.ok("PUT /v1/kv/a", "1")
@@ -396,7 +396,7 @@ func TestHTTPDropsACallerThatNeverReads(t *testing.T) {
 }
 
 // etcd-io/etcd#9353: a web page wrote keys by a form, and read them by a name of its own that led to the loopback.
-func TestHTTPRefusesForeignPages(t *testing.T) {
+func TestHTTPRejectsForeignPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, node := singleSite(t, func(cfg *Config) { cfg.Hosts = []string{"Proxy.example"} })
 		for _, foreign := range [][]string{

@@ -43,7 +43,7 @@ func (n *Node) keyRoutes() []route {
 	}
 }
 
-// act runs f unless the request has a fault. The answer is an empty object.
+// act runs f unless the request has a fault. The response is an empty object.
 func act(c *call, f func() error) (any, error) {
 	if c.err != nil {
 		return nil, c.err
@@ -51,7 +51,7 @@ func act(c *call, f func() error) (any, error) {
 	return object{}, f()
 }
 
-// reply is act for an answer with one field.
+// reply is act for a response with one field.
 func reply[T any](c *call, field string, f func() (T, error)) (any, error) {
 	if c.err != nil {
 		return nil, c.err
@@ -194,9 +194,9 @@ func (n *Node) getRange(c *call) (any, error) {
 		return nil, c.err
 	}
 	res, revision, err := n.keys.Range(c.ctx, get)
-	answer := toResult(res)
-	answer.Revision = &revision
-	return answer, err
+	response := toResult(res)
+	response.Revision = &revision
+	return response, err
 }
 
 // resultJSON is the result of one operation. A put has only Key. Each other operation has Count and KVs, also if they are empty.
@@ -212,11 +212,11 @@ func toResult(r kv.Result) resultJSON {
 	if r.Key != "" {
 		return resultJSON{Key: blob(r.Key)}
 	}
-	answer := resultJSON{Count: new(r.Count), KVs: convert(r.KVs, toKV)}
+	response := resultJSON{Count: new(r.Count), KVs: convert(r.KVs, toKV)}
 	if r.More {
-		answer.Next = blob(kv.Key(r.KVs[len(r.KVs)-1].Key).To)
+		response.Next = blob(kv.Key(r.KVs[len(r.KVs)-1].Key).To)
 	}
-	return answer
+	return response
 }
 
 type (

@@ -44,11 +44,11 @@ func TestHTTPAnyBytesSurvive(t *testing.T) {
 	defer node.Shutdown(t.Context())
 	s := newSite(t, node.Handler())
 	s.ok("PUT /v1/queues/q", "")
-	piece := rapid.OneOf(
+	chunk := rapid.OneOf(
 		rapid.SampledFrom([]string{"/", ".", "..", "%", "%2F", "?", "#", "+", " ", "\\", `\ud800`, `"`, "\x00", "\xff", "\xed\xa0\x80", "\ufffd", "\ufeff", "😀", "a"}),
 		rapid.Map(rapid.Byte(), func(b byte) string { return string([]byte{b}) }))
 	text := func(least int) *rapid.Generator[string] {
-		return rapid.Map(rapid.SliceOfN(piece, least, 6), func(pieces []string) string { return strings.Join(pieces, "") })
+		return rapid.Map(rapid.SliceOfN(chunk, least, 6), func(chunks []string) string { return strings.Join(chunks, "") })
 	}
 	rapid.Check(t, func(rt *rapid.T) {
 		key, value := text(1).Draw(rt, "key"), text(0).Draw(rt, "value")
@@ -198,7 +198,7 @@ func TestHTTPMaxWaitingLeavesRoomForWork(t *testing.T) {
 		assert.Contains(t, s.fails(429, "GET /v1/watch", ""), "MaxWaiting")
 		s.fails(429, "POST /v1/queues/q/take?wait=1s", "")
 		s.gives(`{"messages":[]}`, "POST /v1/queues/q/take", "")
-		assert.JSONEq(t, `{"messages":[]}`, (<-poll).body, "a wait may be longer than the time-outs")
+		assert.JSONEq(t, `{"messages":[]}`, (<-poll).body, "a wait may be longer than the timeouts")
 		s.ok("PUT /v1/kv/a", "")
 		assert.Equal(t, "1.1", (<-first).Resume)
 		changes.Close()
@@ -253,7 +253,7 @@ func TestHTTPTakeReleasesTheMessagesOfACallerThatHasLeft(t *testing.T) {
 	})
 }
 
-// FuzzHTTPTxn checks that no body causes a panic or an internal error, and that a refused body changes nothing.
+// FuzzHTTPTxn checks that no body causes a panic or an internal error, and that a rejected body changes nothing.
 func FuzzHTTPTxn(f *testing.F) {
 	f.Add(`{"if":[{"key":"a","exists":false,"mod":0}],"then":[{"put":{"key":"a","value":{"base64":"/w=="},"sequential":true}}]}`)
 	f.Add(`{"if":[{"key":"a","value":"\ud83d\ude00"}],"else":[{"get":{"prefix":"a","from":"ab","to":"b"}},{"delete":{"key":"a"}}]}`)

@@ -94,14 +94,14 @@ func (n *Node) listQueues(c *call) (any, error) {
 
 func (n *Node) inspect(c *call) (any, error) {
 	info, err := n.queues.Inspect(c.ctx, c.r.PathValue("name"))
-	answer := object{
+	response := object{
 		"depth": info.Depth, "bytes": info.Bytes, "oldest_age": duration(info.OldestAge), "waiting": info.Waiting, "delayed": info.Delayed,
 		"in_flight": info.InFlight, "accepted": info.Accepted, "acknowledged": info.Acknowledged, "dead": info.Dead, "expired": info.Expired,
 	}
 	if q, ok := info.Declaration.(mq.Queue); ok {
-		answer["settings"] = toQueue(q)
+		response["settings"] = toQueue(q)
 	}
-	return answer, err
+	return response, err
 }
 
 type messageJSON struct {

@@ -29,7 +29,7 @@ func newSite(t *testing.T, handler http.Handler) *site {
 	s.client = &http.Client{
 		Transport:     &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return s.dial(), nil }},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		Timeout:       10 * time.Minute, // a test fails instead of waiting for ever
+		Timeout:       10 * time.Minute, // a test fails instead of waiting forever
 	}
 	server := &http.Server{Handler: handler}
 	go server.Serve(s)
@@ -82,7 +82,7 @@ func (s *site) open(request, body string, headers ...string) *http.Response {
 	return must(s.client.Do(r))
 }
 
-// page is a whole answer.
+// page is a whole response.
 type page struct {
 	request string
 	status  int
@@ -96,7 +96,7 @@ func (s *site) do(request, body string, headers ...string) page {
 	return page{request, r.StatusCode, r.Header, string(must(io.ReadAll(r.Body)))}
 }
 
-// ok returns the body of an answer with the status 200.
+// ok returns the body of a response with the status 200.
 func (s *site) ok(request, body string, headers ...string) string {
 	s.t.Helper()
 	p := s.do(request, body, headers...)

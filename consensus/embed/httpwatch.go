@@ -98,13 +98,13 @@ func (n *Node) checkPosition(ctx context.Context, p position, resumed bool) (pos
 	case p.revision > store.Revision+1:
 		return p, fmt.Errorf("%w: asked for %d, the newest is %d; read the keys again", kv.ErrFuture, p.revision, store.Revision)
 	}
-	if n.machine.upgraded() { // release 3 refuses the longer form
+	if n.machine.upgraded() { // release 3 rejects the longer form
 		p.cluster = m.Members.Identity
 	}
 	return p, nil
 }
 
-// watchStream writes the answer to a watch, as lines of JSON or as server-sent events.
+// watchStream writes the response to a watch, as lines of JSON or as server-sent events.
 type watchStream struct {
 	c        *call
 	from, at position

@@ -56,9 +56,9 @@ func (c *Config) UnmarshalJSON(content []byte) error {
 
 func (c *Config) addFlags(f *flag.FlagSet) {
 	f.StringVar((*string)(&c.ID), "id", string(c.ID), "the `name` of this node")
-	f.StringVar(&c.Dir, "dir", c.Dir, "the `folder` of this node")
+	f.StringVar(&c.Dir, "dir", c.Dir, "the `directory` of this node")
 	f.Func("peers", "all `nodes`, as a=host:7000,b=host:7001; default a single node without a port", c.setPeers)
-	f.BoolVar(&c.Found, "found", c.Found, "found a cluster if all peers answer that they are empty")
+	f.BoolVar(&c.Found, "found", c.Found, "bootstrap a cluster if all peers answer that they are empty")
 	f.BoolVar(&c.Join, "join", c.Join, "ask a running cluster to add this node, and add the nodes that ask")
 	f.StringVar(&c.Listen, "listen", c.Listen, "the `address` for peers and Go clients; default this node's address among the peers")
 	f.StringVar(&c.CertFile, "cert-file", c.CertFile, "the PEM `file` of this node's certificate")

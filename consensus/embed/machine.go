@@ -40,9 +40,9 @@ type machine struct {
 	origin atomic.Uint64 // see settings; 0 under the first rules
 
 	// These fields are not replicated.
-	wanted     settings
-	founder    atomic.Bool // this node has seen that all peers are empty, and know the second rules
-	firstGrace []byte
+	wanted       settings
+	mayBootstrap atomic.Bool // this node has seen that all peers are empty, and know the second rules
+	firstGrace   []byte
 }
 
 type part struct {
@@ -104,7 +104,7 @@ func listed(rest []byte) (commands [][]byte) {
 	return commands
 }
 
-// CheckCommand refuses a command before it reaches the log.
+// CheckCommand rejects a command before it reaches the log.
 func (m *machine) CheckCommand(command []byte) error {
 	if len(command) == 0 {
 		return nil
@@ -131,8 +131,8 @@ func (m *machine) CheckCommand(command []byte) error {
 // Apply gives a command to its part, and a tick to each part that has deadlines.
 func (m *machine) Apply(e coterie.Entry) []byte {
 	if len(e.Command) > 0 {
-		answer, _ := m.execute(e, e.Command, maxResultBytes)
-		return answer
+		response, _ := m.execute(e, e.Command, maxResultBytes)
+		return response
 	}
 	for _, p := range m.active() {
 		if p.can.Deadline != nil {
@@ -142,8 +142,8 @@ func (m *machine) Apply(e coterie.Entry) []byte {
 	return nil
 }
 
-// execute applies a command at the place of an entry. It reports a refusal only for kindCommit, whose result may have resultBytes.
-func (m *machine) execute(e coterie.Entry, command []byte, resultBytes int64) (answer []byte, refusal error) {
+// execute applies a command at the place of an entry. It reports a rejection only for kindCommit, whose result may have resultBytes.
+func (m *machine) execute(e coterie.Entry, command []byte, resultBytes int64) (response []byte, rejection error) {
 	kind, first, rest, err := m.split(command)
 	if newer, ok := errors.AsType[*coterie.FormatError](err); ok {
 		panic(newer) // the driver stops this node before it differs from the others
@@ -158,7 +158,7 @@ func (m *machine) execute(e coterie.Entry, command []byte, resultBytes int64) (a
 		return m.commit(e, first, rest, resultBytes)
 	case kind == kindEach:
 		for _, command := range listed(rest) {
-			_, _ = m.execute(e, command, resultBytes) // nobody waits for these answers
+			_, _ = m.execute(e, command, resultBytes) // nobody waits for these responses
 		}
 		return nil, nil
 	case kind == kindOnce:
@@ -171,32 +171,32 @@ func (m *machine) execute(e coterie.Entry, command []byte, resultBytes int64) (a
 	return m.parts[kind].Apply(e), nil
 }
 
-var errBatchRefused = errors.New("embed: the queues have refused the batch")
+var errBatchRejected = errors.New("embed: the queues have refused the batch")
 
 // commit applies the transaction only if the batch is sure to pass, and the batch only if the transaction has succeeded.
-func (m *machine) commit(e coterie.Entry, txn, batch []byte, resultBytes int64) (answer []byte, refusal error) {
+func (m *machine) commit(e coterie.Entry, txn, batch []byte, resultBytes int64) (response []byte, rejection error) {
 	var outcome []byte
-	refusal = errBatchRefused
+	rejection = errBatchRejected
 	transact := func() bool {
 		e := e
 		e.Command = txn
 		before := m.keys.View().Revision()
 		outcome = m.keys.ApplyWithin(e, resultBytes)
 		result, err := kv.ReadTxnResult(outcome)
-		refusal = err
+		rejection = err
 		// The first rules notice an else only if it writes.
 		ranElse := result.Revision != before || (m.upgraded() && len(result.Results) > 0)
 		if err == nil && !result.Succeeded && !ranElse {
-			refusal = ErrCondition
+			rejection = ErrCondition
 		}
 		return err == nil && result.Succeeded
 	}
 	if e.Command = batch; len(batch) == 0 {
 		transact()
-		return wire.AppendBytes(nil, outcome), refusal
+		return wire.AppendBytes(nil, outcome), rejection
 	}
 	receipt := m.queues.ApplyIf(e, transact)
-	return append(wire.AppendBytes(make([]byte, 0, len(outcome)+len(receipt)+3), outcome), receipt...), refusal
+	return append(wire.AppendBytes(make([]byte, 0, len(outcome)+len(receipt)+3), outcome), receipt...), rejection
 }
 
 // Query asks one part.

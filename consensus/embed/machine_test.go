@@ -73,7 +73,7 @@ func snapshotOf(m *machine) []byte {
 	return b.Bytes()
 }
 
-// The model is a set of keys and a count of jobs. The keys or the queue refuse some commits.
+// The model is a set of keys and a count of jobs. The keys or the queue reject some commits.
 func TestCommitChangesBothStoresOrNone(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		const room = 4
@@ -212,7 +212,7 @@ func TestStoredFormats(t *testing.T) {
 	require.Equal(t, "5", string(must(s.StateMachine().Read(t.Context(), nil))))
 }
 
-func TestCutOrNewerSnapshotIsRefused(t *testing.T) {
+func TestCutOrNewerSnapshotIsRejected(t *testing.T) {
 	whole := snapshotOf(everyKind(t).machine)
 	restore := func(b []byte) error {
 		return must(newMachine(Config{StateMachine: new(counter)})).Restore(bytes.NewReader(b))

@@ -20,11 +20,11 @@ type Metrics struct {
 
 	IdempotencyBytes    int64  `help:"Bytes in the table of Idempotency-Keys."`
 	IdempotencyMaxBytes int64  `help:"The size of the table of Idempotency-Keys that is in force."`
-	IdempotencyRefusals uint64 `help:"Writes that were refused because the table of Idempotency-Keys was full."`
+	IdempotencyRefusals uint64 `help:"Writes that were rejected because the table of Idempotency-Keys was full."`
 
-	DiskBytes       int64 `help:"Bytes of the log and the snapshots in the folder of this node."`
-	DiskFreeBytes   int64 `help:"Free bytes on the disk of that folder. It is -1 if the system does not tell."`
-	DiskNeededBytes int64 `help:"Bytes by which that folder can still grow, with a state of the present size."`
+	DiskBytes       int64 `help:"Bytes of the log and the snapshots in the directory of this node."`
+	DiskFreeBytes   int64 `help:"Free bytes on the disk of that directory. It is -1 if the system does not tell."`
+	DiskNeededBytes int64 `help:"Bytes by which that directory can still grow, with a state of the current size."`
 }
 
 // Metrics returns a snapshot.
@@ -38,19 +38,19 @@ func (n *Node) measure() Metrics {
 	once := &n.machine.once
 	m := Metrics{
 		HasLeader: n.raft.Status().Leader != "", Waiting: n.waiting.Load(), DiskFreeBytes: -1,
-		IdempotencyBytes: once.bytes.Load(), IdempotencyMaxBytes: once.maxBytes(), IdempotencyRefusals: once.refusals.Load(),
+		IdempotencyBytes: once.bytes.Load(), IdempotencyMaxBytes: once.maxBytes(), IdempotencyRefusals: once.rejections.Load(),
 	}
 	if n.cfg.Dir != "" {
 		keys := n.machine.keys.Metrics()
 		state := keys.Bytes + keys.HistoryBytes + n.machine.queues.Metrics().Bytes + m.IdempotencyBytes
-		m.DiskBytes = folderBytes(n.cfg.Dir)
+		m.DiskBytes = directoryBytes(n.cfg.Dir)
 		m.DiskFreeBytes = freeBytes(n.cfg.Dir)
 		m.DiskNeededBytes = max(diskFor(state, cmp.Or(n.cfg.LogBytes, defaultLogBytes))-m.DiskBytes, state)
 	}
 	return m
 }
 
-// diskFor is the rule for sizing. At its peak a folder has two snapshots, the log between them, and the log that has come while
+// diskFor is the rule for sizing. At its peak a directory has two snapshots, the log between them, and the log that has come while
 // the second one was written. The segments at both ends of that log are only partly used.
 func diskFor(stateBytes, logBytes int64) int64 { return 4*stateBytes + 3*logBytes }
 
@@ -78,7 +78,7 @@ func (t *traffic) count(route string, took time.Duration, err error) {
 		t.httpMetrics = httpMetrics{map[string]uint64{}, map[string]*metrics.Histogram{}}
 	}
 	t.Requests[code]++
-	if route == "" || err != nil { // a quick refusal must not improve the latency
+	if route == "" || err != nil { // a quick rejection must not improve the latency
 		return
 	}
 	if t.Latency[route] == nil {
@@ -116,19 +116,19 @@ func (n *Node) tlsMetrics() tlsMetrics {
 	return m
 }
 
-// certificates returns the present certificate of this node, and the chain up to its root.
+// certificates returns the current certificate of this node, and the chain up to its root.
 func (n *Node) certificates() []*x509.Certificate {
 	if n.cfg.TLS == nil {
 		return nil
 	}
-	present := n.cfg.TLS.ServerTLS()
-	shown, err := x509.ParseCertificates(slices.Concat(present.Certificates[0].Certificate...))
+	current := n.cfg.TLS.ServerTLS()
+	shown, err := x509.ParseCertificates(slices.Concat(current.Certificates[0].Certificate...))
 	if err != nil || len(shown) == 0 {
-		return nil // Start refuses such an identity
+		return nil // Start rejects such an identity
 	}
 	last := shown[len(shown)-1]
 	for _, at := range []time.Time{time.Now(), last.NotBefore} { // the second time finds a root that has ended
-		chains, err := last.Verify(x509.VerifyOptions{Roots: present.ClientCAs, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+		chains, err := last.Verify(x509.VerifyOptions{Roots: current.ClientCAs, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
 		if err == nil {
 			return append(shown, chains[0][1:]...)
 		}
@@ -153,7 +153,7 @@ func (n *Node) warnings(m Metrics) (list []string) {
 		list = append(list, "the last snapshot has failed, so the log grows; check the disk: "+problem)
 	}
 	if m.DiskFreeBytes >= 0 && m.DiskFreeBytes < m.DiskNeededBytes {
-		list = append(list, fmt.Sprintf("the disk has %d MiB free, and the folder can grow by %d MiB; enlarge the disk, or compact",
+		list = append(list, fmt.Sprintf("the disk has %d MiB free, and the directory can grow by %d MiB; enlarge the disk, or compact",
 			m.DiskFreeBytes>>20, m.DiskNeededBytes>>20))
 	}
 	for _, c := range n.certificates() {

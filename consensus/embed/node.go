@@ -68,7 +68,7 @@ type Node struct {
 	stopped  func() error   // shuts down once
 }
 
-// Start starts a node, or restarts one from its folder. It does not wait for other nodes: calls wait until there is a leader,
+// Start starts a node, or restarts one from its directory. It does not wait for other nodes: calls wait until there is a leader,
 // and [Node.Ready] says why there is none. Call Shutdown when you are done.
 func Start(cfg Config) (*Node, error) {
 	n := &Node{cfg: cfg.withDefaults(), bodies: newBodyRoom()}
@@ -153,7 +153,7 @@ func (n *Node) open() (err error) {
 		metrics.Add(&n.metrics, "embed_tls", nil, n.tlsMetrics), metrics.Runtime(&n.metrics))
 }
 
-// advise adds the next step to an error about the folder.
+// advise adds the next step to an error about the directory.
 func advise(err error) error {
 	_, corrupt := errors.AsType[*wal.CorruptionError](err)
 	switch owner, foreign := errors.AsType[*wal.OwnerError](err); {
@@ -162,12 +162,12 @@ func advise(err error) error {
 	case errors.Is(err, wal.ErrLocked):
 		return fmt.Errorf("%w; stop the other process, or give this node its own Config.Dir", err)
 	case corrupt, errors.Is(err, consensus.ErrCorruptSnapshot), errors.Is(err, consensus.ErrLogMissing):
-		return fmt.Errorf("%w; check the disk and its mount; move the folder away if most nodes are sound, and else recover or restore", err)
+		return fmt.Errorf("%w; check the disk and its mount; move the directory away if most nodes are healthy, and else recover or restore", err)
 	}
 	return err
 }
 
-// raftConfig always sets Join, so that the Raft node founds no cluster before form permits it.
+// raftConfig always sets Join, so that the Raft node bootstraps no cluster before form permits it.
 func (n *Node) raftConfig() raft.Config {
 	rc := raft.Config{
 		ID: n.cfg.ID, Voters: n.cfg.Peers, Join: true, Dir: n.cfg.Dir, StateMachine: n.machine, Log: n.cfg.Log,
@@ -267,7 +267,7 @@ func (n *Node) MetricsSet() *metrics.Set { return &n.metrics }
 func (n *Node) Done() <-chan struct{} { return n.raft.Done() }
 
 // Ready returns nil if the node can serve: it has answered a linearizable read, and its disk counts for majorities. Otherwise
-// the error has the reason, such as the peers that have not answered. It takes at most two election time-outs.
+// the error has the reason, such as the peers that have not answered. It takes at most two election timeouts.
 func (n *Node) Ready(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*n.cfg.ElectionTimeout)
 	defer cancel()
@@ -295,7 +295,7 @@ func (n *Node) problem(ctx context.Context) error {
 	case m.DiskLost:
 		return errors.New("embed: this node began with an empty or older disk, and is catching up; " + needsLeader)
 	case !member && !m.Members.Joint():
-		return fmt.Errorf("embed: this node is no member of the cluster of %v; add it again, or stop it", m.Members)
+		return fmt.Errorf("embed: this node is not a member of the cluster of %v; add it again, or stop it", m.Members)
 	case m.Leader == "":
 		return fmt.Errorf("embed: no leader is known: %s; check that a majority of %v runs with its data, and that this node is still a member; "+
 			"recover only if that majority is lost for good", m.Problem, m.Members)
@@ -303,7 +303,7 @@ func (n *Node) problem(ctx context.Context) error {
 	return nil
 }
 
-// look returns the present state of the Raft node. Node.Metrics of raft would return an old state while the disk hangs.
+// look returns the current state of the Raft node. Node.Metrics of raft would return an old state while the disk hangs.
 func (n *Node) look(ctx context.Context) (m raft.Metrics, err error) {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.ElectionTimeout)
 	defer cancel()

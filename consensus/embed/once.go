@@ -16,14 +16,14 @@ import (
 
 // These bounds are rules of Apply. Another value needs another kind of command.
 const (
-	onceLongest  = 24 * time.Hour  // an answer is dropped after this time
-	onceShortest = 5 * time.Minute // an answer stays for this time, even if the table is full
+	onceLongest  = 24 * time.Hour  // a response is dropped after this time
+	onceShortest = 5 * time.Minute // a response stays for this time, even if the table is full
 	onceBytes    = 64 << 20        // the size of the table under the first rules, and by default
-	onceLarge    = 1 << 10         // under the second rules, longer answers leave a quarter of the table to the others
-	onceOverhead = 128             // bytes that an answer counts beside its length
+	onceLarge    = 1 << 10         // under the second rules, longer responses leave a quarter of the table to the others
+	onceOverhead = 128             // bytes that a response counts beside its length
 )
 
-// The first byte of the answer to a kindOnce.
+// The first byte of the response to a kindOnce.
 const (
 	onceAnswered byte = iota
 	onceReused
@@ -38,24 +38,24 @@ var (
 // onceKey is the start of the SHA-256 of an Idempotency-Key.
 type onceKey [16]byte
 
-// onceRecord is the answer to a command with an Idempotency-Key. It never changes.
+// onceRecord is the response to a command with an Idempotency-Key. It never changes.
 type onceRecord struct {
-	key     onceKey
-	command uint64 // its hash
-	at      int64  // by the log's clock, in Unix nanoseconds
-	answer  []byte
+	key      onceKey
+	command  uint64 // its hash
+	at       int64  // by the log's clock, in Unix nanoseconds
+	response []byte
 }
 
 // onceTable deduplicates the writes of HTTP clients, which have no session. The zero value is empty.
 type onceTable struct {
 	records []*onceRecord // the oldest first; a snapshot shares the slice
 	byKey   map[onceKey]*onceRecord
-	large   int64 // the bytes of the large answers
+	large   int64 // the bytes of the large responses
 
 	// Any goroutine may read these fields.
-	limit    atomic.Int64 // the size in the log; 0 under the first rules
-	bytes    atomic.Int64
-	refusals atomic.Uint64 // not replicated
+	limit      atomic.Int64 // the size in the log; 0 under the first rules
+	bytes      atomic.Int64
+	rejections atomic.Uint64 // not replicated
 }
 
 func (t *onceTable) maxBytes() int64 { return cmp.Or(t.limit.Load(), onceBytes) }
@@ -70,34 +70,34 @@ func (t *onceTable) resultBytes() int64 {
 	return min(max(t.maxBytes()/4*3-t.large, onceLarge), maxResultBytes)
 }
 
-// crowded reports whether the table may have to refuse a large answer.
+// crowded reports whether the table may have to reject a large response.
 func (t *onceTable) crowded() bool { return t.resultBytes() < maxResultBytes }
 
-// apply returns the stored answer of a key, or runs the command. If run reports a refusal, nothing is stored.
-func (t *onceTable) apply(key onceKey, command []byte, now time.Time, run func(resultBytes int64) (answer []byte, refusal error)) []byte {
+// apply returns the stored response of a key, or runs the command. If run reports a rejection, nothing is stored.
+func (t *onceTable) apply(key onceKey, command []byte, now time.Time, run func(resultBytes int64) (response []byte, rejection error)) []byte {
 	t.dropOld(now)
 	hash := xxhash.Sum64(command)
 	switch known := t.byKey[key]; {
 	case known != nil && known.command == hash:
-		return known.answer
+		return known.response
 	case known != nil:
 		return []byte{onceReused}
 	case t.full():
-		return t.refuse()
+		return t.reject()
 	}
-	answer, refusal := run(t.resultBytes())
-	if t.crowded() && errors.Is(refusal, coterie.ErrTooLarge) {
-		return t.refuse()
+	response, rejection := run(t.resultBytes())
+	if t.crowded() && errors.Is(rejection, coterie.ErrTooLarge) {
+		return t.reject()
 	}
-	answer = append([]byte{onceAnswered}, answer...)
-	if refusal == nil {
-		t.add(&onceRecord{key, hash, now.UnixNano(), answer})
+	response = append([]byte{onceAnswered}, response...)
+	if rejection == nil {
+		t.add(&onceRecord{key, hash, now.UnixNano(), response})
 	}
-	return answer
+	return response
 }
 
-func (t *onceTable) refuse() []byte {
-	t.refusals.Add(1)
+func (t *onceTable) reject() []byte {
+	t.rejections.Add(1)
 	return []byte{onceFull}
 }
 
@@ -126,9 +126,9 @@ func (t *onceTable) add(r *onceRecord) {
 }
 
 func (t *onceTable) count(r *onceRecord, sign int64) {
-	bytes := sign * int64(len(r.answer)+onceOverhead)
+	bytes := sign * int64(len(r.response)+onceOverhead)
 	t.bytes.Add(bytes)
-	if len(r.answer) > onceLarge {
+	if len(r.response) > onceLarge {
 		t.large += bytes
 	}
 }
@@ -147,15 +147,15 @@ func onceHeader(ctx context.Context) []byte {
 	return header
 }
 
-// readOnce returns the answer of the command within a kindOnce.
-func readOnce(answer []byte) ([]byte, error) {
+// readOnce returns the response of the command within a kindOnce.
+func readOnce(response []byte) ([]byte, error) {
 	switch {
-	case len(answer) == 0:
-		return nil, fmt.Errorf("embed: empty answer: %w", coterie.ErrUnknownOutcome)
-	case answer[0] == onceReused:
+	case len(response) == 0:
+		return nil, fmt.Errorf("embed: empty response: %w", coterie.ErrUnknownOutcome)
+	case response[0] == onceReused:
 		return nil, errKeyReused
-	case answer[0] == onceFull:
+	case response[0] == onceFull:
 		return nil, errKeysFull
 	}
-	return answer[1:], nil
+	return response[1:], nil
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
-// Nodes call these methods of each other, on channelPeers. Requests and answers are JSON, so a later version can add fields.
+// Nodes call these methods of each other, on channelPeers. Requests and responses are JSON, so a later version can add fields.
 const (
 	methodReport  = "report"  // question, answered by a report
 	methodChange  = "change"  // question with a change
@@ -24,7 +24,7 @@ const (
 
 // question is the request of a node to another node.
 type question struct {
-	Address string // the address of the caller, for the answer to a node that is no member
+	Address string // the address of the caller, for the response to a node that is not a member
 	Change  change
 }
 
@@ -97,7 +97,7 @@ func (n *Node) servePeers() *peers {
 
 func (n *Node) report(ctx context.Context) (report, error) {
 	m, err := n.look(ctx)
-	// A lone peer can ask nobody, so it believes any leader. Among several peers that leader could be a founder that has crashed.
+	// A lone peer can ask nobody, so it believes any leader. Among several peers that leader could be an initial member that has crashed.
 	found := len(n.cfg.Peers) == 1 && (m.Leader != "" || m.DiskLost)
 	r := report{
 		Empty: m.LastIndex == 0 && !found, Found: n.cfg.Found, Peers: slices.Sorted(maps.Keys(n.cfg.Peers)),
@@ -137,21 +137,21 @@ func (p *peers) forgetStrangers() {
 
 func (p *peers) Close() error { return errors.Join(p.endpoint.Close(), p.server.Close()) }
 
-func ask[Answer any](ctx context.Context, n *Node, to coterie.NodeID, method string, c change) (answer Answer, err error) {
+func ask[Answer any](ctx context.Context, n *Node, to coterie.NodeID, method string, c change) (response Answer, err error) {
 	semantics := rpc.AtLeastOnce
 	if method != methodReport {
 		semantics = rpc.AtMostOnce
 	}
 	client, err := rpc.NewClient(rpc.ClientConfig{Endpoint: n.peers.endpoint, ID: n.cfg.ID, Peer: to, Options: rpc.Options{Semantics: semantics}})
 	if err != nil {
-		return answer, err
+		return response, err
 	}
 	defer func() { _ = client.Close() }()
-	answer, err = rpc.Call[question, Answer](ctx, client, method, question{n.peers.address, c})
-	return answer, decodeError(err)
+	response, err = rpc.Call[question, Answer](ctx, client, method, question{n.peers.address, c})
+	return response, decodeError(err)
 }
 
-// survey asks nodes for their reports, this node too. A node that does not answer within two election time-outs is missing from
+// survey asks nodes for their reports, this node too. A node that does not answer within two election timeouts is missing from
 // the result.
 func (n *Node) survey(ctx context.Context, ids []coterie.NodeID) map[coterie.NodeID]report {
 	ctx, cancel := context.WithTimeout(ctx, 2*n.cfg.ElectionTimeout)

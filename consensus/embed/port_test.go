@@ -90,7 +90,7 @@ func TestNameThatMayResolveLateIsNotBound(t *testing.T) {
 }
 
 // The members still have the removed node in their Peers, but their Raft nodes have withdrawn its address.
-func TestRemovedPeerJoinsAgainWithAnEmptyFolder(t *testing.T) {
+func TestRemovedPeerJoinsAgainWithAnEmptyDirectory(t *testing.T) {
 	t.Parallel()
 	first, second, third := listen(t), listen(t), listen(t)
 	start := func(name id, own, ofB net.Listener) *Node {
@@ -106,7 +106,7 @@ func TestRemovedPeerJoinsAgainWithAnEmptyFolder(t *testing.T) {
 	requireOrders(t, &start("b", third, third).stores, 0)
 }
 
-func TestCertificateOfAnotherAuthorityIsRefused(t *testing.T) {
+func TestCertificateOfAnotherAuthorityIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		cfg := Config{ID: "a", Dir: t.TempDir(), CertFile: dir + "/cert", KeyFile: dir + "/key", RootsFile: dir + "/roots"}
@@ -117,11 +117,11 @@ func TestCertificateOfAnotherAuthorityIsRefused(t *testing.T) {
 		}
 		require.NoError(t, os.WriteFile(cfg.RootsFile, issue(), 0o600))
 		n := must(Start(cfg))
-		former := n.TLS().Expires()
+		previous := n.TLS().Expires()
 		time.Sleep(time.Second)
 		issue()
 		time.Sleep(time.Minute)
-		assert.Equal(t, former, n.TLS().Expires())
+		assert.Equal(t, previous, n.TLS().Expires())
 		require.NoError(t, n.Shutdown(t.Context()))
 		_, err := Start(cfg)
 		require.ErrorContains(t, err, "unknown authority")

@@ -11,7 +11,7 @@ import (
 )
 
 // A cluster of release 3 has the first rules. A command of kindRules switches the second rules on, and carries their settings:
-//   - The table of Idempotency-Keys has a chosen size, keeps room for small answers, and stores the answer of an else.
+//   - The table of Idempotency-Keys has a chosen size, keeps room for small responses, and stores the response of an else.
 //   - The data has an origin, which its backups name.
 //   - The position of a watch names the cluster.
 const secondRules = 2
@@ -64,10 +64,10 @@ func (m *machine) Upgrade() []byte {
 	return joined(append(m.each(func(can replica.Methods) func() []byte { return can.Upgrade }), m.ownRules()...))
 }
 
-// Settle implements consensus.Settler. A founder has asked all members already, so its cluster begins with the second rules.
+// Settle implements consensus.Settler. An initial member has asked all members already, so its cluster begins with the second rules.
 func (m *machine) Settle() []byte {
 	list := m.each(func(can replica.Methods) func() []byte { return can.Settle })
-	if m.upgraded() || m.founder.Load() {
+	if m.upgraded() || m.mayBootstrap.Load() {
 		list = append(list, m.ownRules()...)
 	}
 	return joined(list)
@@ -76,7 +76,7 @@ func (m *machine) Settle() []byte {
 // ownRules lists the commands that give the log the settings of this node.
 func (m *machine) ownRules() (list []byte) {
 	grace := m.keys.Upgrade()
-	if m.founder.Load() && !m.upgraded() {
+	if m.mayBootstrap.Load() && !m.upgraded() {
 		grace = m.firstGrace
 	}
 	if grace != nil {

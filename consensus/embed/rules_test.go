@@ -32,7 +32,7 @@ func TestElseIsStoredOnlyUnderTheSecondRules(t *testing.T) {
 func TestSecondRulesAreStored(t *testing.T) {
 	d, _ := newDirect(nil)
 	d.wanted = settings{origin: 7, onceBytes: 1000}
-	d.founder.Store(true)
+	d.mayBootstrap.Store(true)
 	testkit.EqualGolden(t, "rules-2.golden", d.Settle())
 	d.apply(d.Settle())
 	testkit.EqualGolden(t, "snapshot-2.golden", snapshotOf(d.machine))
@@ -65,10 +65,10 @@ func TestTableForTenThousandWritesASecond(t *testing.T) {
 		d.now, d.log = d.now.Add(time.Second/time.Duration(rate)), nil
 		write(i)
 	}
-	require.EqualValues(t, 60*rate+1, write(60*rate), "an answer stays for five minutes")
+	require.EqualValues(t, 60*rate+1, write(60*rate), "a response stays for five minutes")
 }
 
-func TestLargeAnswersLeaveRoomAndTheLeadersSizeApplies(t *testing.T) {
+func TestLargeResponsesLeaveRoomAndTheLeadersSizeApplies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.change = func(cfg *Config) { cfg.IdempotencyBytes = map[id]int64{"a": 100_000}[cfg.ID] }
@@ -106,7 +106,7 @@ func TestBackupOfRelease3LeavesTheRulesOfANewCluster(t *testing.T) {
 	old, s := newDirect(nil)
 	must(s.KV().Grant(t.Context(), time.Minute))
 	d, _ := newDirect(nil)
-	d.founder.Store(true)
+	d.mayBootstrap.Store(true)
 	d.apply(d.Settle())
 	require.NoError(t, d.Restore(bytes.NewReader(snapshotOf(old.machine))))
 	require.True(t, d.upgraded())

@@ -38,7 +38,7 @@ func (n *Node) seal(rc *raft.Config) (err error) {
 	return errors.Join(err, metrics.Add(&n.metrics, "sealed", nil, cfg.Keys.Metrics))
 }
 
-// KeysInUse lists the numbers of the keys in Config.Keys that this node's folder needs, sorted.
+// KeysInUse lists the numbers of the keys in Config.Keys that this node's directory needs, sorted.
 func (n *Node) KeysInUse() ([]uint32, error) {
 	if n.journal == nil {
 		return nil, errNoKeys
@@ -75,7 +75,7 @@ func (n *Node) Reseal(ctx context.Context) error {
 	return err
 }
 
-// displaceOldKeys fills the end of the journal with entries under the newest key. A quiet cluster would keep an old key for ever.
+// displaceOldKeys fills the end of the journal with entries under the newest key. A quiet cluster would keep an old key forever.
 func (n *Node) displaceOldKeys(ctx context.Context) error {
 	keys, err := n.journal.KeysInUse()
 	if err != nil || len(keys) == 1 {

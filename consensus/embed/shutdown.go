@@ -19,12 +19,12 @@ const (
 var errStopping = fmt.Errorf("embed: the node shuts down; ask another node: %w", coterie.ErrClosed)
 
 // Shutdown stops the node, and leaves it a member of its cluster:
-//  1. It refuses new requests over HTTP, and ends the waiting calls.
+//  1. It rejects new requests over HTTP, and ends the waiting calls.
 //  2. A leader hands over to another voter.
 //  3. It revokes the leases that this process keeps alive, so their locks pass on at once. Stop their holders first.
-//  4. It closes the port and the folder.
+//  4. It closes the port and the directory.
 //
-// The steps that need other nodes take at most 1.5 s together. If ctx ends during the call, Shutdown returns its error, and the
+// The steps that need other nodes take at most 1.5 s together. If ctx is done during the call, Shutdown returns its error, and the
 // remaining steps go on in the background. A context that has ended before, as by a signal, sets no limit. The error is also the
 // fault that has stopped the node by itself. A second call is harmless.
 func (n *Node) Shutdown(ctx context.Context) error {
@@ -65,7 +65,7 @@ func (n *Node) shutdown() error {
 	return n.closeOwn()
 }
 
-// within runs f, and returns when f returns or ctx ends.
+// within runs f, and returns when f returns or ctx is done.
 func within(ctx context.Context, f func()) {
 	done := make(chan struct{})
 	go func() {

@@ -57,7 +57,7 @@ type snapshotHeader struct {
 	settings      // zero under the first rules
 }
 
-// readHeader refuses a snapshot that this machine cannot take. Any goroutine may call it.
+// readHeader rejects a snapshot that this machine cannot take. Any goroutine may call it.
 func (m *machine) readHeader(from io.Reader) (h snapshotHeader, err error) {
 	b := make([]byte, settingsBytes)
 	_, err = io.ReadFull(from, b[:2])
@@ -164,7 +164,7 @@ func (t *onceTable) snapshot() func(io.Writer) error {
 		var b []byte
 		for _, r := range records {
 			b = wire.AppendVarint(wire.AppendUint64(append(b[:0], r.key[:]...), r.command), r.at)
-			if _, err = w.Write(wire.AppendBytes(b, r.answer)); err != nil {
+			if _, err = w.Write(wire.AppendBytes(b, r.response)); err != nil {
 				break
 			}
 		}
@@ -179,7 +179,7 @@ func (t *onceTable) restore(from io.Reader) error {
 	for in.More() && in.Err() == nil {
 		r := new(onceRecord)
 		copy(r.key[:], in.Fixed(len(r.key)))
-		r.command, r.at, r.answer = in.Uint64(), in.Varint(), []byte(in.String())
+		r.command, r.at, r.response = in.Uint64(), in.Varint(), []byte(in.String())
 		t.add(r)
 	}
 	return in.Done()

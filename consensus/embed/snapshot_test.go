@@ -55,7 +55,7 @@ func TestRestoreOfAProgramThatWritesAtItsStart(t *testing.T) {
 	})
 }
 
-func TestRestoreWithoutTheStateMachineIsRefused(t *testing.T) {
+func TestRestoreWithoutTheStateMachineIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		set, taken := backUpCounter(t)
 		node := newCluster(t).start("a", "a").ready("a").nodes["a"]

@@ -11,7 +11,7 @@ import (
 // Overview is one node's view of its cluster. The stores are described as far as this node has applied the log.
 type Overview struct {
 	ID       coterie.NodeID `json:"id"`
-	Cluster  string         `json:"cluster"` // the random identity of the cluster; empty before it is founded
+	Cluster  string         `json:"cluster"` // the random identity of the cluster; empty before it is bootstrapped
 	Leader   coterie.NodeID `json:"leader"`  // empty if none is known
 	Term     uint64         `json:"term"`
 	Problem  string         `json:"problem,omitempty"` // why this node cannot serve
@@ -30,7 +30,7 @@ type Member struct {
 	Address string         `json:"address"`
 	Role    string         `json:"role"` // "leader", "voter" or "learner"
 	Applied uint64         `json:"applied"`
-	Lag     uint64         `json:"lag"`               // entries behind the member that has applied most; 0 without an answer
+	Lag     uint64         `json:"lag"`               // entries behind the member that has applied most; 0 without a response
 	Problem string         `json:"problem,omitempty"` // "no answer", or why the member cannot serve
 }
 
@@ -46,7 +46,7 @@ func (f Fill) String() string {
 }
 
 // Overview asks all members for their state. It needs no leader. It first calls [Node.Ready], and then waits up to two
-// election time-outs for a silent member.
+// election timeouts for a silent member.
 func (n *Node) Overview(ctx context.Context) Overview {
 	m, keys, queues := n.raft.Metrics(), n.machine.keys.Metrics(), n.machine.queues.Metrics()
 	o := Overview{
@@ -69,7 +69,7 @@ func (n *Node) Overview(ctx context.Context) Overview {
 	reports, most := n.survey(ctx, ids), uint64(0)
 	for id, r := range reports {
 		if r.foreign(m.Members.Identity) {
-			reports[id] = report{Problem: fmt.Sprintf("belongs to another cluster, %016x; empty the folders of the wrong cluster", r.Cluster)}
+			reports[id] = report{Problem: fmt.Sprintf("belongs to another cluster, %016x; empty the directories of the wrong cluster", r.Cluster)}
 		}
 		most = max(most, reports[id].Applied)
 	}

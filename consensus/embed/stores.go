@@ -58,7 +58,7 @@ type Result struct {
 	mq.Receipt
 }
 
-// Commit applies a transaction and a batch in one entry of the log: both happen, or neither. It retries until ctx ends, and is
+// Commit applies a transaction and a batch in one entry of the log: both happen, or neither. It retries until ctx is done, and is
 // applied exactly once. After any error but coterie.ErrUnknownOutcome nothing was changed.
 //
 // If a condition does not hold, the batch is dropped, and the error is ErrCondition. A transaction with Else runs these
@@ -76,11 +76,11 @@ func (s *stores) Commit(ctx context.Context, txn kv.Txn, batch mq.Batch) (res Re
 	if err != nil {
 		return res, err
 	}
-	answer, err := s.commit.Propose(ctx, append(wire.AppendBytes(make([]byte, 0, len(first)+len(second)+4), first), second...))
+	response, err := s.commit.Propose(ctx, append(wire.AppendBytes(make([]byte, 0, len(first)+len(second)+4), first), second...))
 	if err != nil {
 		return res, err
 	}
-	r := wire.NewReader(answer)
+	r := wire.NewReader(response)
 	if first = r.Bytes(); second != nil {
 		if res.Receipt, err = mq.ReadReceipt(r.Rest()); err != nil {
 			return Result{}, err
@@ -126,22 +126,22 @@ func (v *view) ProposeAs(ctx context.Context, tag consensus.Tag, command []byte)
 	if header == nil {
 		return v.Waiter.ProposeAs(ctx, tag, v.wrap(command))
 	}
-	answer, err := v.Waiter.ProposeAs(ctx, tag, slices.Concat(header, []byte{v.kind}, command))
+	response, err := v.Waiter.ProposeAs(ctx, tag, slices.Concat(header, []byte{v.kind}, command))
 	if err != nil {
 		return nil, err
 	}
-	return readOnce(answer)
+	return readOnce(response)
 }
 
 func (v *view) Read(ctx context.Context, query []byte) ([]byte, error) {
 	return v.Waiter.Read(ctx, v.wrap(query))
 }
 
-func (v *view) Wait(ctx context.Context, query []byte, patience time.Duration) ([]byte, error) {
+func (v *view) Wait(ctx context.Context, query []byte, timeout time.Duration) ([]byte, error) {
 	if probe := callopt.ProbeOf(ctx); probe != nil {
 		ctx = callopt.Probe(ctx, v.wrap(probe))
 	}
-	return v.Waiter.Wait(ctx, v.wrap(query), patience)
+	return v.Waiter.Wait(ctx, v.wrap(query), timeout)
 }
 
 func (v *view) EndSession(ctx context.Context, id uint64) error {
@@ -177,7 +177,7 @@ type Client struct {
 	cluster *consensus.Client
 }
 
-// Dial returns when one node answers, or with an error when ctx ends. The Client follows the leader by itself. Close it.
+// Dial returns when one node answers, or with an error when ctx is done. The Client follows the leader by itself. Close it.
 func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	cluster, err := consensus.Dial(ctx, consensus.ClientConfig{Addrs: cfg.Peers, ID: cfg.ID, Identity: cfg.TLS, Token: cfg.Token})
 	if err != nil {

@@ -34,7 +34,7 @@ func TestResultOfATransactionIsBounded(t *testing.T) {
 	require.Equal(t, 1, must(s.Queues().Inspect(ctx, "orders")).Depth)
 }
 
-// A change of rules needs all members. The third founder stops before the cluster has a leader.
+// A change of rules needs all members. The third initial member stops before the cluster has a leader.
 func TestQueuesHaveTheirRulesFromTheStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("ab", "abc")

@@ -30,7 +30,7 @@ type applier struct {
 	*replica.Applier
 	cfg      Config
 	owner    owner
-	machine  *replica.Machine // its Index counts the last restore as 1, and then the commands; at 0 the folder gets no kind
+	machine  *replica.Machine // its Index counts the last restore as 1, and then the commands; at 0 the directory gets no kind
 	sessions []results        // by member
 	untold   int              // bytes applied since the last call of Core.Applied
 }
@@ -60,8 +60,8 @@ func newApplier(cfg Config, o owner, simulator *replica.Simulator) (a *applier, 
 	}
 	a.Applier, err = replica.New(replica.Config{
 		Node: cfg.ID, Incarnation: cfg.Seed, Machine: a.machine, Log: cfg.Log, Simulator: simulator,
-		Folder: snap.Folder{Files: cfg.Snapshots, Package: "epaxos", Corrupt: consensus.ErrCorruptSnapshot},
-		Closed: errStopped, LogMissing: fmt.Errorf("epaxos: %w", consensus.ErrLogMissing),
+		Directory: snap.Directory{Files: cfg.Snapshots, Package: "epaxos", Corrupt: consensus.ErrCorruptSnapshot},
+		Closed:    errStopped, LogMissing: fmt.Errorf("epaxos: %w", consensus.ErrLogMissing),
 		Event: a.perform, Stopped: o.stop, Restore: a.restore, Diverged: a.diverged, Leader: o.leader(),
 		Capture: func() (func(io.Writer) error, error) { return a.machine.Capture(encodeSessions(a.sessions)) },
 	})
@@ -72,11 +72,11 @@ func newApplier(cfg Config, o owner, simulator *replica.Simulator) (a *applier, 
 func (a *applier) route(_ time.Time, event any) {
 	switch e := event.(type) {
 	case consensus.ReadChunk:
-		a.ReadPiece(e.Name, e.Offset, e.Limit, func(data []byte, err error) {
+		a.ReadChunk(e.Name, e.Offset, e.Limit, func(data []byte, err error) {
 			a.owner.post(func(now time.Time, core *Core) { core.ChunkRead(now, e.ID, data, err) })
 		})
 	case consensus.WriteChunk:
-		a.WritePiece(snap.File(e.Snapshot), e.Offset, e.Data, func(err error) {
+		a.WriteChunk(snap.File(e.Snapshot), e.Offset, e.Data, func(err error) {
 			a.owner.post(func(now time.Time, core *Core) { core.ChunkWritten(now, e.ID, err) })
 		})
 	case consensus.Installed:

@@ -60,7 +60,7 @@ func (c *Core) commitPrefix() vector {
 func (c *Core) handleStatus(from int, m *message) {
 	p, prefix := &c.peers[from], c.commitPrefix()
 	if m.kind == kindFetched && !slices.Equal(prefix, c.fetchedTo) {
-		c.fetchAt = c.now // the answer has helped, so the next Fetch need not wait
+		c.fetchAt = c.now // the response has helped, so the next Fetch need not wait
 	}
 	if !prefix.covers(p.executed) {
 		c.fetch(from)

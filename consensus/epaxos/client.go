@@ -24,13 +24,13 @@ func (n *Node) NewSession(ctx context.Context) (*Session, error) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.refusal != nil {
-		return nil, n.refusal
+	if n.rejection != nil {
+		return nil, n.rejection
 	}
 	return &Session{node: n}, nil
 }
 
-// Propose is like [Node.Propose], but the outcome is unknown only if ctx ends or the node stops.
+// Propose is like [Node.Propose], but the outcome is unknown only if ctx is done or the node stops.
 func (s *Session) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	if s.closed.Load() {
 		return nil, fmt.Errorf("epaxos: session: %w", coterie.ErrClosed)

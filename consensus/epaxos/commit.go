@@ -16,7 +16,7 @@ type attempt struct {
 	repeats  int
 	answered part.Set
 	agreed   int       // answers to PreAccept that added no dependency
-	deps     vector    // the union of the answers to PreAccept, or the proposal of Accept
+	deps     vector    // the union of the responses to PreAccept, or the proposal of Accept
 	recovery *recovery // nil in the steps PreAccept and Accept
 }
 
@@ -34,7 +34,7 @@ func (c *Core) preAccept(in *instance, b *batch) {
 	c.save(in)
 	a := c.request(in, message{kind: kindPreAccept, state: state{batch: b}}, part.Set(0).With(c.self))
 	a.deps, a.agreed = slices.Clone(b.initial), 1
-	if c.fastQuorum == 1 { // no peer's answer will prove that the vote is durable
+	if c.fastQuorum == 1 { // no peer's response will prove that the vote is durable
 		a.answered, a.agreed = 0, 0
 		c.send(c.self, message{kind: kindPreAcceptOK, id: in.id, state: state{deps: in.deps}})
 	}
@@ -59,11 +59,11 @@ func (c *Core) handlePreAcceptOK(from int, in *instance, deps vector) {
 	if slices.Equal(deps, in.batch.initial) {
 		a.agreed++
 	}
-	switch answers := a.answered.Len(); {
+	switch responses := a.answered.Len(); {
 	case a.agreed >= c.fastQuorum:
 		c.metrics.FastCommits++
 		c.decide(in, in.batch.initial)
-	case answers >= c.roster.Majority() && (a.agreed < answers || c.countAlive() < c.fastQuorum):
+	case responses >= c.roster.Majority() && (a.agreed < responses || c.countAlive() < c.fastQuorum):
 		c.accept(in, a.deps)
 	}
 }

@@ -33,7 +33,7 @@ type StateMachine interface {
 
 // Affecter is a StateMachine whose reads conflict only with some commands.
 type Affecter interface {
-	// Affects reports whether a command can change the answer to a query. Like Conflicts, it must not look at the state.
+	// Affects reports whether a command can change the response to a query. Like Conflicts, it must not look at the state.
 	Affects(command, query []byte) bool
 }
 
@@ -47,7 +47,7 @@ type UniqueApplier interface {
 	ApplyUnique(command []byte, unique uint64) (result []byte)
 }
 
-// Config configures a Node or a Core. Members refuse each other if they differ in the names of Peers, in Timeout or in
+// Config configures a Node or a Core. Members reject each other if they differ in the names of Peers, in Timeout or in
 // MaxCommandBytes.
 type Config struct {
 	ID           coterie.NodeID            // required
@@ -58,11 +58,11 @@ type Config struct {
 	MaxCommandBytes int           // the longest command or query; default 1 MiB, at most 4 MiB; beyond it coterie.ErrTooLarge
 	MaxPendingBytes int           // the bytes of waiting calls, plus 128 a call; default 64 MiB; beyond it coterie.ErrOverloaded
 	SnapshotBytes   int64         // memory of the commands that are executed between two snapshots; default 16 MiB
-	Seed            uint64        // NewCore requires another one for each incarnation; Start draws one by default
+	Seed            uint64        // NewCore requires another one for each incarnation; Start generates one by default
 
 	// Only Start uses the fields below.
 
-	Dir       string              // the folder of the journal and the snapshots; required unless both are given
+	Dir       string              // the directory of the journal and the snapshots; required unless both are given
 	Listen    string              // default: the address of this node in Peers
 	TLS       *transport.Identity // without it all messages travel in the clear
 	Transport coterie.Transport   // replaces TCP; the Node does not close it
@@ -79,7 +79,7 @@ const (
 	maxAhead         = 2048 // instances of one member beyond the executed ones
 	maxCompared      = 2048 // commands of one member that a new batch is compared with
 	maxUnapplied     = 16 << 20
-	maxFetchBytes    = 8 << 20 // the size of the answer to one Fetch
+	maxFetchBytes    = 8 << 20 // the size of the response to one Fetch
 
 	// These estimates of memory are added to the bytes of the commands.
 	callOverhead     = 128
@@ -124,7 +124,7 @@ func (cfg Config) validateNode() error {
 	return v.Err()
 }
 
-// checkSize refuses a call while calls of pending bytes wait. One call may always wait.
+// checkSize rejects a call while calls of pending bytes wait. One call may always wait.
 func checkSize(cfg *Config, command Command, pending int) error {
 	switch size := len(command.Data); {
 	case size > cfg.MaxCommandBytes && !command.barrier:

@@ -58,7 +58,7 @@ type Core struct {
 	fence         vector // the floor that the executed barriers permit
 	sinceSnapshot int64
 	capturing     *base
-	damaged       bool         // a piece of the snapshot could not be read
+	damaged       bool         // a chunk of the snapshot could not be read
 	repairAt      part.Instant // the earliest time of the next replacement
 	incoming      *incoming
 
@@ -164,7 +164,7 @@ func (c *Core) Replay(record []byte) error {
 			in.state, in.batchSaved = m.state, m.batch != nil
 		}
 	default:
-		return fmt.Errorf("%w: %s is no record", wire.ErrMalformed, kindNames[m.kind])
+		return fmt.Errorf("%w: %s is not a record", wire.ErrMalformed, kindNames[m.kind])
 	}
 	return nil
 }
@@ -225,7 +225,7 @@ func (c *Core) Step(now time.Time, sender coterie.NodeID, payload []byte) error 
 			return fmt.Errorf("%w: %s uses ballot %d of another member", wire.ErrMalformed, sender, m.promised)
 		}
 		c.handleRequest(from, &m)
-	case kindPreAcceptOK, kindAcceptOK, kindRecoverOK, kindValidateOK, kindRefuse:
+	case kindPreAcceptOK, kindAcceptOK, kindRecoverOK, kindValidateOK, kindReject:
 		c.handleReply(from, &m)
 	case kindCommit:
 		c.handleCommit(from, &m)
@@ -240,7 +240,7 @@ func (c *Core) Step(now time.Time, sender coterie.NodeID, payload []byte) error 
 	case kindSnapshot:
 		c.handleSnapshot(from, &m)
 	case kindInstance:
-		return fmt.Errorf("%w: a record is no message", wire.ErrMalformed)
+		return fmt.Errorf("%w: a record is not a message", wire.ErrMalformed)
 	}
 	return nil
 }
@@ -270,11 +270,11 @@ func (c *Core) handleRequest(from int, m *message) {
 	switch in := c.admit(m.id); {
 	case in == nil: // one of the two replicas is far behind, and catches up after the next status
 	case in.hasOtherBatch(m.batch):
-		c.send(in.id.owner, message{kind: kindRefuse, id: in.id, state: state{batch: in.batch}})
+		c.send(in.id.owner, message{kind: kindReject, id: in.id, state: state{batch: in.batch}})
 	case in.phase == committed:
 		c.send(from, commitOf(in))
 	case m.promised < in.promised:
-		c.send(from, message{kind: kindRefuse, id: in.id, state: state{promised: in.promised}})
+		c.send(from, message{kind: kindReject, id: in.id, state: state{promised: in.promised}})
 	case m.kind == kindPreAccept:
 		c.handlePreAccept(from, in, m)
 	case m.kind == kindAccept:
@@ -293,7 +293,7 @@ func (c *Core) handleReply(from int, m *message) {
 		return
 	}
 	switch a := in.attempt; {
-	case m.kind == kindRefuse:
+	case m.kind == kindReject:
 		c.promise(in, m.promised)
 	case m.promised != in.promised:
 	case m.kind == kindRecoverOK && a.recovery != nil:

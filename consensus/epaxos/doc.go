@@ -13,7 +13,7 @@
 //   - Every replica executes a command at most once, and only after the commit is on its disk.
 //   - The cluster works while a majority is connected. If a replica fails, only commands that depend on its unfinished commands
 //     wait. The other replicas begin to finish those commands after one or two Config.Timeout.
-//   - A replica that sends but hears nobody slows the others for five time-outs at most, because it stops opening instances.
+//   - A replica that sends but hears nobody slows the others for five timeouts at most, because it stops opening instances.
 //   - A steady stream of conflicts does not starve execution.
 //   - [Node.CompareStates] finds a replica whose state differs.
 //
@@ -26,7 +26,7 @@
 //     that met it before recognise the loss.
 //   - Never restore one member from a backup. It stops if a peer shows it a start or an own command that the copy lacks. Forgotten
 //     votes go unnoticed, and can make the replicas differ.
-//   - A member trusts the first disk that it meets under each name, and then refuses nodes of other clusters. So the addresses
+//   - A member trusts the first disk that it meets under each name, and then rejects nodes of other clusters. So the addresses
 //     must be right at the first start.
 //   - One round trip needs 2 of 3, 3 of 5, or 5 of 7 replicas. A conflict costs a second round trip, and the wait for the other
 //     command.

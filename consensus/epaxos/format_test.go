@@ -35,7 +35,7 @@ func uniqueSample() []byte {
 
 func TestFormatsAreGolden(t *testing.T) {
 	s := newScript(t, 3)
-	first := s.journals[p1][0] // the roster before any greeting
+	first := s.journals[p1][0] // the roster before any handshake
 	swarmtest.RequireGolden(t, "messages.golden", s.cores[p1], append(samples(), first))
 	swarmtest.RequireGolden(t, "unique.golden", s.cores[p1], [][]byte{uniqueSample()})
 	sessions := []results{{}, {incarnation: 2, kept: []keptResult{{7, []byte("ok")}}}}

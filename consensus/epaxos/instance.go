@@ -95,7 +95,7 @@ type instance struct {
 	id instanceID
 	state
 	batchSaved bool
-	recoverAt  part.Instant // 0 until the next heartbeat draws it
+	recoverAt  part.Instant // 0 until the next heartbeat generates it
 	attempt    *attempt     // not nil while this replica coordinates the ballot that it has promised
 	supported  bool         // so many replicas agreed to the initial dependencies that no rival had a fast quorum
 }

@@ -22,11 +22,11 @@ const (
 	kindValidate   // batch
 	kindValidateOK // invalid, rivals
 	kindWaiting    // the instance is supported
-	kindRefuse     // the higher ballot that the sender has promised, or the other batch that it holds
+	kindReject     // the higher ballot that the sender has promised, or the other batch that it holds
 	kindInstance   // record: the whole state, without the batch if an earlier record has it
 	kindStatus     // deps: the executed instances
 	kindFetch      // deps: the instances that the sender does not need
-	kindFetched    // a status that ends the answer to a Fetch
+	kindFetched    // a status that ends the response to a Fetch
 	kindSnapshot   // message and record: base
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
-// The backup is from the newest incarnation, so greetings do not reveal it. The node would use an instance twice.
+// The backup is from the newest incarnation, so handshakes do not reveal it. The node would use an instance twice.
 func TestNodeFromABackupStops(t *testing.T) {
 	for _, proposes := range []bool{false, true} {
 		w := newWAN(t, 3, Config{})
@@ -40,7 +40,7 @@ func TestSecondBatchOfAnInstanceGetsNoVote(t *testing.T) {
 	s.propose(p1, "y")
 	s.exchange(p1, kindPreAccept, p2)
 	require.Nil(t, s.cores[p1].findCommitted(firstOfP1))
-	s.deliver(p2, kindRefuse, p1)
+	s.deliver(p2, kindReject, p1)
 	require.True(t, s.cores[p1].roster.Lost)
 }
 

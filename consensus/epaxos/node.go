@@ -39,13 +39,13 @@ type Node struct {
 	queue        []Command // not handed to the Core yet
 	calls        map[uint64]call
 	pendingBytes int
-	refusal      error // not nil once the node has stopped
+	rejection    error // not nil once the node has stopped
 
 	closeOnce func() error
 }
 
 type call struct {
-	reply chan outcome // has room for one outcome, so that an answer never blocks
+	reply chan outcome // has room for one outcome, so that a response never blocks
 	size  int
 	read  bool
 }
@@ -57,7 +57,7 @@ type outcome struct {
 
 var errStopped = fmt.Errorf("epaxos: %w", coterie.ErrClosed)
 
-// Start starts a replica, or restarts it from its disk. It does not wait for the peers. Close the Node. A damaged folder
+// Start starts a replica, or restarts it from its disk. It does not wait for the peers. Close the Node. A damaged directory
 // gives consensus.ErrCorruptSnapshot or consensus.ErrLogMissing.
 func Start(cfg Config) (*Node, error) {
 	cfg = cfg.withDefaults()
@@ -163,10 +163,10 @@ func (n *Node) leader() *replica.Leader {
 }
 
 // Propose replicates a command, and returns the result of this replica's state machine. The caller may change the command
-// after the return. Without a majority Propose waits until ctx ends.
+// after the return. Without a majority Propose waits until ctx is done.
 //
 // If the error is coterie.ErrUnknownOutcome, the command may have been applied, or may be applied later. This happens if ctx
-// ends, if the node stops, or if the node catches up by a snapshot. After every other error the command is not applied:
+// is done, if the node stops, or if the node catches up by a snapshot. After every other error the command is not applied:
 // coterie.ErrTooLarge, coterie.ErrOverloaded, coterie.ErrClosed, or the error of a consensus.Checker.
 func (n *Node) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	return n.do(ctx, Command{Data: command})
@@ -214,8 +214,8 @@ func interrupted(read bool, cause error) error {
 func (n *Node) enqueue(command Command, reply chan outcome) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.refusal != nil {
-		return n.refusal
+	if n.rejection != nil {
+		return n.rejection
 	}
 	if err := checkSize(&n.cfg, command, n.pendingBytes); err != nil {
 		return err
@@ -276,16 +276,16 @@ func (n *Node) Done() <-chan struct{} { return n.applier.Done() }
 // [ErrDiskLost]. Otherwise it is nil.
 func (n *Node) Err() error { return n.applier.Err() }
 
-// stop ends all calls, and refuses later ones.
+// stop ends all calls, and rejects later ones.
 func (n *Node) stop(cause error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.refusal != nil {
+	if n.rejection != nil {
 		return
 	}
-	n.refusal = cause
+	n.rejection = cause
 	for _, c := range n.calls {
-		c.reply <- outcome{err: interrupted(c.read, n.refusal)}
+		c.reply <- outcome{err: interrupted(c.read, n.rejection)}
 	}
 	clear(n.calls)
 }

@@ -95,7 +95,7 @@ func TestNodesOverTCPAndFiles(t *testing.T) {
 	requireCounts(t, startAll(t, configs...), 0, 4)
 }
 
-func TestSingleNodeRestartsFromItsFolder(t *testing.T) {
+func TestSingleNodeRestartsFromItsDirectory(t *testing.T) {
 	cfg := Config{ID: "a", Peers: peersOf(1), Dir: t.TempDir(), SnapshotBytes: 1000}
 	for round := range 2 {
 		nodes := startAll(t, cfg)
@@ -145,7 +145,7 @@ func TestCallsWithoutAMajority(t *testing.T) {
 	})
 }
 
-func TestOtherSettingsAreRefused(t *testing.T) {
+func TestOtherSettingsAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		configs := memoryConfigs(t, 2)
 		configs[1].MaxCommandBytes = 100
@@ -156,7 +156,7 @@ func TestOtherSettingsAreRefused(t *testing.T) {
 	})
 }
 
-func TestDamagedDisksAreRefused(t *testing.T) {
+func TestDamagedDisksAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		configs := memoryConfigs(t, 3)
 		nodes := startAll(t, configs...)
@@ -237,7 +237,7 @@ type kinded struct {
 
 func (k kinded) MachineKind() string { return k.kind }
 
-func TestFolderThatHoldsOnlyASnapshotGetsItsKind(t *testing.T) {
+func TestDirectoryThatHoldsOnlyASnapshotGetsItsKind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := memoryConfigs(t, 1)[0]
 		cfg.SnapshotBytes = 1
@@ -253,6 +253,6 @@ func TestFolderThatHoldsOnlyASnapshotGetsItsKind(t *testing.T) {
 		if err == nil {
 			defer n.Close()
 		}
-		require.ErrorContains(t, err, "wrong folder")
+		require.ErrorContains(t, err, "wrong directory")
 	})
 }

@@ -55,7 +55,7 @@ func (o *ownCommands) oldestInFlight(id uint64) uint64 {
 }
 
 // Propose asks to execute a command, which must not change afterwards. Each call of Propose and Read in an incarnation has a
-// higher id than the call before. The answer is [Executed] or consensus.Rejected. Without a majority the command waits.
+// higher id than the call before. The response is [Executed] or consensus.Rejected. Without a majority the command waits.
 func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 	c.advance(now)
 	c.submit(Command{ID: id, Data: command})
@@ -90,7 +90,7 @@ func (c *Core) openInstances() {
 func (c *Core) mayOpen() bool {
 	next := c.executed[c.self] + 1
 	// If the next own instance depends on a later one, both are in a cycle. Each new instance could join the cycle and delay
-	// it again, for ever (efficient/epaxos#14). New commands therefore wait until the cycle has executed.
+	// it again, forever (efficient/epaxos#14). New commands therefore wait until the cycle has executed.
 	inCycle := c.closures[c.self].needed[c.self] > next
 	// A replica that hears no majority cannot commit. Its instances would delay the commands of the others until their recovery.
 	heard := c.countAlive() >= c.roster.Majority()

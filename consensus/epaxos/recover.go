@@ -77,7 +77,7 @@ func (c *Core) promise(in *instance, ballot uint64) {
 	c.save(in)
 }
 
-// handleRecoverOK also takes answers that come after the quorum. An accepted value or the owner's answer ends a validation.
+// handleRecoverOK also takes responses that come after the quorum. An accepted value or the owner's response ends a validation.
 func (c *Core) handleRecoverOK(from int, in *instance, m *message) {
 	a, r := in.attempt, in.attempt.recovery
 	if r.quorum.Has(from) {

@@ -25,7 +25,7 @@ const (
 var firstOfP1 = instanceID{p1, 1}
 
 // script runs Cores by a fixed schedule. Time stands still, and a message arrives only when the test says so.
-// Only greetings arrive at once.
+// Only handshakes arrive at once.
 type script struct {
 	t        testing.TB
 	cores    []*Core
@@ -62,7 +62,7 @@ func (s *script) restart(member int) {
 func (s *script) flush(member int) {
 	ready := s.cores[member].Ready()
 	s.journals[member] = append(s.journals[member], ready.Save...)
-	for _, e := range slices.Clone(ready.Send) { // the answer to a greeting leads to the next Ready
+	for _, e := range slices.Clone(ready.Send) { // the response to a handshake leads to the next Ready
 		to := int(e.To[0] - 'a')
 		if payload, _ := part.Unwrap(e.Payload); !greeting.Is(payload) {
 			s.newest[route{member, to, kind(payload[1])}] = e.Payload
@@ -88,7 +88,7 @@ func (s *script) deliver(from int, k kind, receivers ...int) {
 	}
 }
 
-// exchange delivers a request to the members, and their answers.
+// exchange delivers a request to the members, and their responses.
 func (s *script) exchange(from int, k kind, members ...int) {
 	for _, member := range members {
 		s.deliver(from, k, member)

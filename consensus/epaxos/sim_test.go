@@ -103,7 +103,7 @@ func newWorld(o swarmtest.Options, cfg Config) *world {
 				cfg.StateMachine = numbering{n.machine, w.observeUnique}
 			}
 			n.Core, _ = NewCore(cfg)
-			n.transfer.PieceBytes = 64
+			n.transfer.ChunkBytes = 64
 			var err error
 			if n.applier, err = newApplier(cfg, n, &replica.Simulator{After: n.after, Fail: n.stop, WriteTime: 5 * time.Millisecond}); err != nil {
 				n.stop(err)
@@ -202,7 +202,7 @@ func (n *simNode) after(d time.Duration, f func()) {
 }
 
 func (n *simNode) answer(id uint64, result []byte, err error) {
-	n.calls[id](result, err) // a second answer panics
+	n.calls[id](result, err) // a second response panics
 	delete(n.calls, id)
 }
 

@@ -120,7 +120,7 @@ func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	}
 }
 
-// TooLarge says that the transport has refused a message of so many bytes. It reports whether the pieces for that replica
+// TooLarge says that the transport has rejected a message of so many bytes. It reports whether the chunks for that replica
 // are shorter from now on. It is meant for host.Config.TooLarge.
 func (c *Core) TooLarge(_ time.Time, to coterie.NodeID, bytes int) (shorter bool) {
 	return c.transfer.TooLarge(to, bytes)

@@ -7,7 +7,7 @@ import (
 
 // The owner of a batch chooses the Unique of its commands, and the batch carries it. By the invariant Agreement it is
 // equal on all replicas, and a batch without it replays as before. The name of the instance would not do: a cluster that
-// is restored from copies of its folders uses the same instances again.
+// is restored from copies of its directories uses the same instances again.
 //
 // Release 2 cannot read such a batch. So an owner waits until all members have announced a UniqueApplier, or until it sees such a
 // batch of another owner. A restart does not undo that: if the floor holds such a batch, the owner of the barrier had seen one, so
@@ -47,21 +47,21 @@ func (c *Core) announce(settings []greeting.Setting) []greeting.Setting {
 
 // upgrade begins to use the abilities that all members have announced.
 func (c *Core) upgrade() {
-	if c.roster.Trusted().Len() < len(c.rows) { // a greeting may come from a node of another cluster
+	if c.roster.Trusted().Len() < len(c.rows) { // a handshake may come from a node of another cluster
 		return
 	}
-	c.uniques.on = c.uniques.on || c.uniques.ability.Due(c.roster.Greetings())
-	// Only the first member proposes its limits. Two members with different limits would overwrite each other for ever.
-	if c.self == 0 && c.limits.Due(c.roster.Greetings()) {
+	c.uniques.on = c.uniques.on || c.uniques.ability.Due(c.roster.Handshakes())
+	// Only the first member proposes its limits. Two members with different limits would overwrite each other forever.
+	if c.self == 0 && c.limits.Due(c.roster.Handshakes()) {
 		c.out.Emit(replica.Consent(true))
 	}
-	if c.self == 0 && c.rules.Due(c.roster.Greetings()) {
+	if c.self == 0 && c.rules.Due(c.roster.Handshakes()) {
 		c.out.Emit(replica.Agreed{Leaderless: true})
 	}
 }
 
 // uniqueEpoch returns the first Unique of this incarnation. The time makes it differ from the epoch of an incarnation that ran on
-// a copy of the folder with the same Config.Seed.
+// a copy of the directory with the same Config.Seed.
 func (c *Core) uniqueEpoch() uint64 {
 	return replica.EpochAfter(0, c.cfg.Seed, uint64(c.self), c.incarnation, uint64(c.origin.UnixNano()))
 }

@@ -142,7 +142,7 @@ func TestLimitsOfTheFirstMemberCountOnceAllMembersAnnounce(t *testing.T) {
 	})
 }
 
-func TestCopyOfAFolderGivesOtherUniques(t *testing.T) {
+func TestCopyOfADirectoryGivesOtherUniques(t *testing.T) {
 	first := func(now time.Time) uint64 {
 		c, err := NewCore(Config{ID: "a", Peers: peersOf(1), StateMachine: numbering{}, Seed: 1})
 		require.NoError(t, err)

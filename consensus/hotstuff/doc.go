@@ -17,8 +17,8 @@
 //   - A vote is durable before it leaves, so a replica never contradicts itself after a restart.
 //   - A leader stays while it commits. A leader that is silent or passes over a replica's requests is replaced.
 //   - Once messages arrive in time, commits go on within f+1 views.
-//   - A replica without a link to the leader commits within two time-outs, because its peers pass its requests on.
-//   - A replica that sends but hears nobody slows the others for five time-outs at most.
+//   - A replica without a link to the leader commits within two timeouts, because its peers pass its requests on.
+//   - A replica that sends but hears nobody slows the others for five timeouts at most.
 //
 // # Reports of faults
 //
@@ -30,7 +30,7 @@
 //
 // # Lost disks
 //
-// Start the replica with its key, and an empty folder or an older copy. Peers that have met a later start drop its votes until
+// Start the replica with its key, and an empty directory or an older copy. Peers that have met a later start drop its votes until
 // the group has committed one new request of it. That needs a quorum of other replicas, or else Config.AcceptJournal.
 // So replace one disk at a time: go on when a write at the replica has succeeded, and Metrics.Rejoining is false.
 //
@@ -40,15 +40,15 @@
 //   - A certificate is 2f+1 ed25519 signatures, not a threshold signature. The bytes and the checks therefore grow with n².
 //   - A change of the view takes n² small messages. An idle group sends as many, four times in a Config.Timeout.
 //   - A replica keeps at most 8 waiting requests of each peer, and 8 early proposals.
-//   - Without a link to the leader, a replica learns of commits only by asking its peers, up to four times in a time-out.
+//   - Without a link to the leader, a replica learns of commits only by asking its peers, up to four times in a timeout.
 //     It has four requests of up to Config.MaxBatchBytes in flight, so commands beyond that load wait longer.
 //   - A link should carry the longest block in a tenth of Config.Timeout. A slower link costs repeated messages and leaders.
 //   - The members never change, and each has one vote.
 //   - The state machine and the bytes of its snapshots must be deterministic. A late replica takes only a snapshot that f+1
-//     replicas attest. The snapshot moves in pieces, with 2 MiB in flight.
+//     replicas attest. The snapshot moves in chunks, with 2 MiB in flight.
 //   - The log between two snapshots is Config.SnapshotBytes, or from half to twice the size of a larger state.
 //   - A replica replaces a damaged snapshot by filling the log up to the next one, with at most Config.SnapshotBytes.
-//   - Pieces of snapshots shrink to the limit of the transport. Blocks travel in fragments, which release 3 cannot join.
+//   - Chunks of snapshots shrink to the limit of the transport. Blocks travel in fragments, which release 3 cannot join.
 //   - The log stays in memory for two such intervals, and for up to ten while snapshots wait for peers.
 //   - A Byzantine replica can propose commands, end sessions, and move the log's clock ahead, so that leases end early.
 //   - Four things begin once all replicas have run a release after release 2 at one moment. A silent replica delays them.

@@ -118,7 +118,7 @@ func TestReplicaThatWasCutOffKeepsLeaderAndVotesAgain(t *testing.T) {
 	require.Zero(t, c.Replicas["d"].Tip().Round)
 }
 
-func TestVerifierRefusesProposalWithWrongLeaderOrParent(t *testing.T) {
+func TestVerifierRejectsProposalWithWrongLeaderOrParent(t *testing.T) {
 	b := ledgertest.NewBench(t, protocol)
 	verifier, err := NewVerifier(Config(ledgertest.Configs(4)[0]))
 	require.NoError(t, err)

@@ -44,7 +44,7 @@ type translator struct {
 	backend Backend
 }
 
-// Propose retries a command until ctx ends, but only while it is certain that nothing was written.
+// Propose retries a command until ctx is done, but only while it is certain that nothing was written.
 func (t translator) Propose(ctx context.Context, b []byte) ([]byte, error) {
 	c, err := readCommand(b)
 	if err != nil {

@@ -113,7 +113,7 @@ func TestLifetimeOfAFrozenView(t *testing.T) {
 	require.ErrorContains(t, write(view), "take the backup again")
 }
 
-func TestRestoreRefusesAnImpossibleBackup(t *testing.T) {
+func TestRestoreRejectsAnImpossibleBackup(t *testing.T) {
 	lease := func(id uint64, ttl time.Duration) []byte {
 		return wire.AppendVarint(wire.AppendUvarint([]byte{tagLease}, id), int64(ttl))
 	}

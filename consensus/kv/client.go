@@ -20,12 +20,12 @@ type ClientConfig struct {
 	// Wrap a node of this process by Watchable to watch it without polling. Required; not closed by the Client.
 	//
 	// If it is a consensus.Replica, the client opens a session. Each write is then applied exactly once, and is retried
-	// until ctx ends. Otherwise an attempt is one Propose, and its errors are the errors of coterie.Replica.
+	// until ctx is done. Otherwise an attempt is one Propose, and its errors are the errors of coterie.Replica.
 	//
 	// A Replica that is a [Backend] needs no Store.
 	Replica coterie.Replica
 	// LeaderTimeout is how long a read, a Watch and an Await try on while no leader answers. Then they return the reason,
-	// coterie.ErrNotLeader for one. Default: until ctx ends; the error then has both.
+	// coterie.ErrNotLeader for one. Default: until ctx is done; the error then has both.
 	LeaderTimeout time.Duration
 }
 
@@ -78,7 +78,7 @@ func (c *Client) Get(ctx context.Context, key string) (KV, error) {
 	return res.KVs[0], nil
 }
 
-// Range reads keys, and tells the revision that they are of, which is the newest if g.Revision is 0. An answer has about
+// Range reads keys, and tells the revision that they are of, which is the newest if g.Revision is 0. A response has about
 // a megabyte at most: if it has More, go on after its last key, at the same revision; or use All.
 func (c *Client) Range(ctx context.Context, g Get) (res Result, revision uint64, err error) {
 	q := query{kind: queryGet, get: g}
@@ -93,7 +93,7 @@ func (c *Client) Range(ctx context.Context, g Get) (res Result, revision uint64,
 	return res, revision, wrong(r.Done())
 }
 
-// All yields the keys of a span in order, all of one revision, 0 for the newest, however many answers that takes. An
+// All yields the keys of a span in order, all of one revision, 0 for the newest, however many responses that takes. An
 // error ends it.
 func (c *Client) All(ctx context.Context, s Span, revision uint64) iter.Seq2[KV, error] {
 	return func(yield func(KV, error) bool) {
@@ -157,7 +157,7 @@ func (c *Client) Txn(ctx context.Context, t Txn) (TxnResult, error) {
 	}
 	res, err := readTxnResult(&r, revision)
 	if err == nil && len(res.Results) != len(t.Then) && res.Succeeded {
-		err = errors.New("kv: answer to another transaction")
+		err = errors.New("kv: response to another transaction")
 	}
 	return res, err
 }
@@ -176,7 +176,7 @@ func (c *Client) Grant(ctx context.Context, ttl time.Duration) (id uint64, err e
 	return id, wrong(r.Done())
 }
 
-// Renew gives a lease its full TTL again. ErrNoLease means that the lease has ended for ever. Renew retries without a
+// Renew gives a lease its full TTL again. ErrNoLease means that the lease has ended forever. Renew retries without a
 // session. A repeated renewal does no harm. In a session it would wait behind a thousand other commands while the lease
 // runs out. A follower forwards the renewal to the leader, as it forwards the commands of a session.
 func (c *Client) Renew(ctx context.Context, id uint64) error {
@@ -188,7 +188,7 @@ func (c *Client) Renew(ctx context.Context, id uint64) error {
 	for {
 		a, err := c.replica.Propose(callopt.Forward(ctx), command)
 		if err == nil {
-			_, _, err = readAnswer(a)
+			_, _, err = readReply(a)
 			return err
 		}
 		if err = b.pause(ctx, err, false); err != nil {
@@ -258,7 +258,7 @@ func (c *Client) Close(ctx context.Context) error {
 	return c.once.Close(ctx)
 }
 
-// ask asks until there is an answer: a question may be repeated.
+// ask asks until there is a response: a question may be repeated.
 func (c *Client) ask(ctx context.Context, q *query) (r wire.Reader, revision uint64, err error) {
 	b := c.newPacer()
 	for {
@@ -310,7 +310,7 @@ func (c *Client) do(ctx context.Context, b []byte) (r wire.Reader, revision uint
 // malformed is probably not a plain Store.
 func (c *Client) readResponse(response []byte, err error) (r wire.Reader, revision uint64, _ error) {
 	if err == nil {
-		r, revision, err = readAnswer(response)
+		r, revision, err = readReply(response)
 	}
 	if _, dialed := c.replica.(*consensus.Client); dialed && errors.Is(err, ErrBadCommand) {
 		err = fmt.Errorf("%w; for the nodes of package embed and of coterie serve, connect by embed.Dial, not by consensus.Dial", err)

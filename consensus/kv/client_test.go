@@ -134,11 +134,11 @@ func TestClient(t *testing.T) {
 	})
 }
 
-// More than fits into one answer is read as one state.
+// More than fits into one response is read as one state.
 func TestAllReadsOneRevision(t *testing.T) {
 	bubble(t, func(t *testing.T, node *raft.Node, _ *Store) {
 		c := newClient(t, node)
-		value := make([]byte, maxAnswer/3)
+		value := make([]byte, maxResponse/3)
 		for i := range 8 {
 			_, err := c.Put(t.Context(), fmt.Sprint("k", i), value)
 			require.NoError(t, err)
@@ -281,12 +281,12 @@ type counting struct {
 	reads *atomic.Int64
 }
 
-func (c *counting) Wait(ctx context.Context, b []byte, patience time.Duration) ([]byte, error) {
+func (c *counting) Wait(ctx context.Context, b []byte, timeout time.Duration) ([]byte, error) {
 	c.reads.Add(1)
-	return c.Waiter.Wait(ctx, b, patience)
+	return c.Waiter.Wait(ctx, b, timeout)
 }
 
-// A watch on a replica that is cut off from the others, and hears of nothing, does not wait for ever.
+// A watch on a replica that is cut off from the others, and hears of nothing, does not wait forever.
 func TestQuietWatchAsksTheReplica(t *testing.T) {
 	bubble(t, func(t *testing.T, node *raft.Node, s *Store) {
 		silent := errors.New("cut off")
@@ -483,7 +483,7 @@ func (g *gate) wait() {
 	shut := g.shut
 	g.mu.Unlock()
 	if shut != nil {
-		<-shut // the answer comes late, also after its ctx: the process was paused
+		<-shut // the response comes late, also after its ctx: the process was paused
 	}
 }
 
@@ -502,7 +502,7 @@ func (s slow) ProposeAs(ctx context.Context, tag consensus.Tag, command []byte) 
 	}
 }
 
-// A client with more calls under way than a session may have keeps its leases nevertheless.
+// A client with more calls in progress than a session may have keeps its leases nevertheless.
 func TestBusyClientKeepsItsLease(t *testing.T) {
 	bubble(t, func(t *testing.T, node *raft.Node, _ *Store) {
 		s := slow{node, make(chan struct{})}
@@ -528,7 +528,7 @@ func TestBusyClientKeepsItsLease(t *testing.T) {
 	})
 }
 
-// The answer to a renewal that comes after the end does not bring the lease back.
+// The response to a renewal that comes after the end does not bring the lease back.
 func TestRenewalThatIsAnsweredTooLate(t *testing.T) {
 	bubble(t, func(t *testing.T, node *raft.Node, _ *Store) {
 		g := &gate{Replica: node}

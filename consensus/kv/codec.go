@@ -11,7 +11,7 @@ import (
 	"github.com/coterie-go/coterie/replication/backup"
 )
 
-// A command, a query and an answer begin with the format byte and a kind.
+// A command, a query and a response begin with the format byte and a kind.
 const format = 1
 
 // The kinds of a command.
@@ -55,7 +55,7 @@ const (
 	queryTurn
 	queryLease
 	queryStatus
-	queryEvents // a watch whose answers can end within a revision; release 1 does not know it
+	queryEvents // a watch whose responses can end within a revision; release 1 does not know it
 	queryPin
 	queryPage
 	queryUnpin
@@ -80,7 +80,7 @@ type command struct {
 	revision uint64
 	bounds   bounds
 	grace    time.Duration
-	piece    dump.Piece
+	chunk    dump.Chunk
 }
 
 func start(kind byte) []byte { return append(make([]byte, 0, 128), format, kind) }
@@ -221,7 +221,7 @@ func (t Txn) encode() []byte {
 }
 
 // Command returns the transaction as a command of a Store, for callers without a Client, such as a simulation. The
-// error is ErrBadCommand if a Store would refuse the command.
+// error is ErrBadCommand if a Store would reject the command.
 func (t Txn) Command() ([]byte, error) {
 	for _, list := range [][]Op{t.Then, t.Else} {
 		for _, o := range list {
@@ -237,9 +237,9 @@ func (t Txn) Command() ([]byte, error) {
 	return command, nil
 }
 
-// ReadTxnResult decodes the answer of a Store to a [Txn.Command]. If the Store has refused the command, it returns that error.
-func ReadTxnResult(answer []byte) (TxnResult, error) {
-	r, revision, err := readAnswer(answer)
+// ReadTxnResult decodes the response of a Store to a [Txn.Command]. If the Store has rejected the command, it returns that error.
+func ReadTxnResult(response []byte) (TxnResult, error) {
+	r, revision, err := readReply(response)
 	if err != nil {
 		return TxnResult{}, err
 	}
@@ -281,7 +281,7 @@ func readCommand(b []byte) (command, error) {
 	case cmdCompact:
 		c.revision = r.Uvarint()
 	case cmdRestore:
-		c.piece = dump.ReadPiece(&r.Reader)
+		c.chunk = dump.ReadChunk(&r.Reader)
 	case cmdGrace:
 		c.grace = time.Duration(r.Int64(int64(MaxTTL)))
 	case cmdSettle:
@@ -295,7 +295,7 @@ func readCommand(b []byte) (command, error) {
 	return c, nil
 }
 
-// query is one of a Read. wait is how long a replica that can may wait for an answer that is worth it.
+// query is one of a Read. wait is how long a replica that can may wait for a response that is worth it.
 type query struct {
 	kind   byte
 	wait   time.Duration
@@ -376,18 +376,18 @@ func readQuery(b []byte) (query, error) {
 	return q, nil
 }
 
-// An answer is: format | 0 | revision | what the kind has, or: format | number of the fault | revision | its fields.
+// A response is: format | 0 | revision | what the kind has, or: format | number of the fault | revision | its fields.
 var faults = []error{
 	1: ErrCompacted, 2: ErrFuture, 3: ErrNoLease, 4: ErrInvalid, 5: ErrFull, faultBadCommand: ErrBadCommand, 7: backup.ErrNotEmpty,
-	8: ErrReplaced,    // only in answers to queryFollow
-	9: errLargeResult, // only in answers of Store.ApplyWithin
+	8: ErrReplaced,    // only in responses to queryFollow
+	9: errLargeResult, // only in responses of Store.ApplyWithin
 }
 
 var errLargeResult = fmt.Errorf("kv: the result of the transaction is %w", coterie.ErrTooLarge)
 
 const faultBadCommand = 6
 
-// answer begins an answer.
+// answer begins a response.
 func answer(revision uint64) []byte {
 	return wire.AppendUvarint(append(make([]byte, 0, 64), format, 0), revision)
 }
@@ -408,8 +408,8 @@ func appendFault(revision uint64, err error) []byte {
 	return b
 }
 
-// readAnswer takes the beginning of an answer; its fault is the error.
-func readAnswer(b []byte) (r wire.Reader, revision uint64, err error) {
+// readReply takes the beginning of a response; its fault is the error.
+func readReply(b []byte) (r wire.Reader, revision uint64, err error) {
 	r = wire.NewReader(b)
 	number, err := begin(&r, "kv answer")
 	if err != nil {
@@ -450,7 +450,7 @@ func wrong(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("kv: answer: %w", err)
+	return fmt.Errorf("kv: response: %w", err)
 }
 
 func appendKV(b []byte, k *KV) []byte {

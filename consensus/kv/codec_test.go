@@ -18,7 +18,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files again")
 
 // sampleCommands are one of each kind.
 func sampleCommands() [][]byte {
@@ -63,18 +63,18 @@ func sampleStore(t require.TestingT) *log {
 func TestGolden(t *testing.T) {
 	l := sampleStore(t)
 	commands, queries := sampleCommands(), sampleQueries()
-	var answers [][]byte
+	var responses [][]byte
 	for _, c := range commands {
 		l.index++
-		answers = append(answers, l.s.Apply(coterie.Entry{Index: l.index, Time: l.now, Command: c}))
+		responses = append(responses, l.s.Apply(coterie.Entry{Index: l.index, Time: l.now, Command: c}))
 	}
 	for _, q := range queries {
 		a, err := l.s.Query(q)
 		require.NoError(t, err)
-		answers = append(answers, a)
+		responses = append(responses, a)
 	}
 	for name, parts := range map[string][][]byte{
-		"commands": commands, "queries": queries, "answers": answers, "snapshot": {sampleStore(t).snapshot()},
+		"commands": commands, "queries": queries, "answers": responses, "snapshot": {sampleStore(t).snapshot()},
 	} {
 		var got []byte
 		for _, p := range parts {
@@ -94,7 +94,7 @@ func TestGolden(t *testing.T) {
 	require.ErrorAs(t, err, &newer)
 	_, err = readQuery([]byte{format + 1, queryGet})
 	require.ErrorAs(t, err, &newer)
-	_, _, err = readAnswer([]byte{format + 1, 0})
+	_, _, err = readReply([]byte{format + 1, 0})
 	require.ErrorAs(t, err, &newer)
 }
 
@@ -137,10 +137,10 @@ func TestFaultsSurviveTheWire(t *testing.T) {
 		if errors.Is(kind, ErrCompacted) {
 			err = &CompactedError{Asked: 5, Oldest: 9}
 		}
-		_, revision, got := readAnswer(appendFault(300, err))
+		_, revision, got := readReply(appendFault(300, err))
 		require.Equal(t, err, got)
 		require.EqualValues(t, 300, revision)
-		_, _, got = readAnswer(appendFault(300, errors.Join(err, errors.New("more"))))
+		_, _, got = readReply(appendFault(300, errors.Join(err, errors.New("more"))))
 		require.ErrorIs(t, got, kind)
 	}
 }
@@ -160,9 +160,9 @@ func FuzzCommand(f *testing.F) {
 		if len(b) == 0 {
 			return
 		}
-		_, _, err := readAnswer(a)
+		_, _, err := readReply(a)
 		if err != nil {
-			require.Equal(t, before, l.snapshot(), "refused (%v), and changed something", err)
+			require.Equal(t, before, l.snapshot(), "rejected (%v), and changed something", err)
 		}
 		require.NoError(t, l.s.Restore(bytes.NewReader(l.snapshot())))
 	})
@@ -190,7 +190,7 @@ func FuzzAnswer(f *testing.F) {
 		f.Add(l.s.Apply(coterie.Entry{Index: l.index, Time: l.now, Command: c}))
 	}
 	f.Fuzz(func(_ *testing.T, b []byte) {
-		r, revision, err := readAnswer(b)
+		r, revision, err := readReply(b)
 		if err != nil {
 			return
 		}

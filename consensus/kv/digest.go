@@ -10,7 +10,7 @@ import (
 // that digest with its own. If they are equal, the later events fit the keys that the watcher has, whichever store answers.
 //
 // The digest is derived from the keys, so it needs no place in the log or in a snapshot. A stored random number would need
-// one, and it would stay the same when a cluster returns to an older copy of its folders.
+// one, and it would stay the same when a cluster returns to an older copy of its directories.
 
 // digest identifies the keys of a span, with their values and revisions. 0 is unknown. All versions must compute it alike.
 type digest uint64

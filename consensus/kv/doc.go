@@ -11,7 +11,7 @@
 //	store, err := kv.New(kv.Config{})
 //	node, err := raft.Start(raft.Config{ID: "a", Voters: voters, Dir: dir, StateMachine: store})
 //	client, err := kv.NewClient(kv.ClientConfig{Replica: kv.Watchable(node, store)})
-//	revision, err := client.Put(ctx, "greeting", []byte("hello"))
+//	revision, err := client.Put(ctx, "handshake", []byte("hello"))
 //
 // A Store is a state machine for any [coterie.Replica]. With [Watchable], the client needs no connection and hears of changes
 // at once. A process without a node reaches the replicas by [consensus.Serve] and [consensus.Dial]:
@@ -33,7 +33,7 @@
 // # Guarantees, beside the guarantees of the Replica
 //
 //   - Transactions are serializable in the order of their revisions, and linearizable, as reads are. [Config].Validate sees
-//     each and may refuse it.
+//     each and may reject it.
 //   - A Client on a [consensus.Replica] writes exactly once, however its tries fare.
 //   - A watch yields every change from its revision on, in order, once, across failovers and restarts. If a change is
 //     forgotten before the watch has seen it, the watch ends with [ErrCompacted]. A watch whose keys do not change stays up
@@ -44,7 +44,7 @@
 //   - A lease ends when the log's clock has passed its TTL since the last renewal, at one place in the log. Its keys go with
 //     it, and no renewal brings it back. No other clock decides, also on an idle log. [Config].LeaseGrace delays that end after an outage.
 //   - After a restore from a backup no id of a lease is given again. This needs a cluster without members of release 1.
-//   - A command that is malformed, over a bound or refused changes nothing.
+//   - A command that is malformed, over a bound or rejected changes nothing.
 //
 // The owner of a lease cannot see the log's clock. It counts by its own clocks, and gives up early ([Lease]). That is safe
 // while clocks keep within [LeaseConfig].Drift.

@@ -17,7 +17,7 @@ func (l *leases) extendAfterOutage(now time.Time, grace time.Duration) {
 		return
 	}
 	for _, x := range l.heap {
-		// Without the mark, a cluster that fails again and again would keep the lock of a dead owner for ever.
+		// Without the mark, a cluster that fails again and again would keep the lock of a dead owner forever.
 		if end := now.Add(min(grace, x.ttl)); !x.graced && x.expires.Before(end) {
 			x.expires = end
 			x.graced = true

@@ -14,7 +14,7 @@ import (
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
-// Check returns nil if the caller of a context may read and write these spans; see [Span.Covers]. The caller of a refused call
+// Check returns nil if the caller of a context may read and write these spans; see [Span.Covers]. The caller of a rejected call
 // gets rpc.ErrForbidden and no reason. Only rpc.ErrUnauthenticated and coterie.ErrOverloaded keep their meaning.
 // One call may be checked in several parts. Many goroutines call a Check at once.
 type Check func(ctx context.Context, reads, writes []Span) error
@@ -31,7 +31,7 @@ type Check func(ctx context.Context, reads, writes []Span) error
 //	Compact, restore                                        all keys
 //	Grant, Status, sessions      no keys                    no keys
 //
-// Unknown commands are refused. A watch is checked before each answer. To find the keys of a lease costs one more read. A
+// Unknown commands are rejected. A watch is checked before each response. To find the keys of a lease costs one more read. A
 // lease with over 1,024 keys counts as 1,024 spans, which include the keys between its keys.
 //
 // A session and a lease without keys belong to the callers that know the id. So they get random ids, which costs two more entries
@@ -87,7 +87,7 @@ func (g *guard) ProposeAs(ctx context.Context, tag consensus.Tag, command []byte
 
 func (g *guard) Read(ctx context.Context, query []byte) ([]byte, error) { return g.Wait(ctx, query, 0) }
 
-func (g *guard) Wait(ctx context.Context, b []byte, _ time.Duration) (answer []byte, err error) {
+func (g *guard) Wait(ctx context.Context, b []byte, _ time.Duration) (response []byte, err error) {
 	q, err := readQuery(b)
 	if err != nil {
 		return appendFault(0, err), nil // as a Store does, so that a newer client falls back to an older query
@@ -96,17 +96,17 @@ func (g *guard) Wait(ctx context.Context, b []byte, _ time.Duration) (answer []b
 		return nil, err
 	}
 	if waiter, ok := g.replica.(consensus.Waiter); ok {
-		answer, err = waiter.Wait(ctx, b, q.wait)
+		response, err = waiter.Wait(ctx, b, q.wait)
 	} else {
-		answer, err = g.replica.Read(ctx, b)
+		response, err = g.replica.Read(ctx, b)
 	}
 	if q.wait > 0 && err == nil && g.permitQuery(ctx, &q) != nil { // a Client asks again, perhaps with a new token
 		return nil, fmt.Errorf("kv: the caller's right ended during the wait: %w", coterie.ErrUnknownOutcome)
 	}
-	return answer, err
+	return response, err
 }
 
-func refusal(code rpc.Code) error {
+func rejection(code rpc.Code) error {
 	return &rpc.Error{Code: code, Message: "rpc: " + code.String(), NotRun: true}
 }
 
@@ -116,9 +116,9 @@ func (g *guard) permit(ctx context.Context, reads, writes []Span) error {
 		return nil
 	}
 	if code := rpc.CodeOf(err); code == rpc.Unauthenticated || code == rpc.Overloaded {
-		return refusal(code)
+		return rejection(code)
 	}
-	return refusal(rpc.Forbidden)
+	return rejection(rpc.Forbidden)
 }
 
 func (g *guard) permitQuery(ctx context.Context, q *query) error {
@@ -140,7 +140,7 @@ func (g *guard) permitQuery(ctx context.Context, q *query) error {
 	case queryPin, queryPage, queryUnpin, queryLeaseKeys:
 		return g.permit(ctx, []Span{{}}, nil)
 	}
-	return refusal(rpc.Forbidden)
+	return rejection(rpc.Forbidden)
 }
 
 // permitCommand returns the context for the replica.
@@ -157,7 +157,7 @@ func (g *guard) permitCommand(ctx context.Context, b []byte) (context.Context, e
 	case cmdCompact, cmdRestore:
 		writes = []Span{{}}
 	default:
-		return ctx, refusal(rpc.Forbidden)
+		return ctx, rejection(rpc.Forbidden)
 	}
 	err := g.permit(ctx, reads, writes)
 	for i := 0; i < len(leases) && err == nil; i++ {
@@ -199,11 +199,11 @@ func (t Txn) spans() (reads, writes []Span, leases []uint64) {
 }
 
 func (g *guard) keysOf(ctx context.Context, lease uint64) (keys []Span, _ error) {
-	answer, err := g.replica.Read(ctx, (&query{kind: queryLeaseKeys, lease: lease}).encode())
+	response, err := g.replica.Read(ctx, (&query{kind: queryLeaseKeys, lease: lease}).encode())
 	if err != nil {
 		return nil, err
 	}
-	r, _, err := readAnswer(answer)
+	r, _, err := readReply(response)
 	if errors.Is(err, ErrBadCommand) { // a remote replica of release 1 or 2
 		return []Span{{}}, nil
 	}

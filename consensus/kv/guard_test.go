@@ -77,7 +77,7 @@ func TestGuardCoversEachWayToAKey(t *testing.T) {
 				if key == "b" || key == "a" && i < len(reads) {
 					require.NoError(t, err, "call %d of %s", i, key)
 				} else {
-					require.Equal(t, refusal(rpc.Forbidden), err, "call %d of %s", i, key)
+					require.Equal(t, rejection(rpc.Forbidden), err, "call %d of %s", i, key)
 				}
 			}
 			require.Equal(t, key == "b", s.View().Revision() > before)
@@ -141,13 +141,13 @@ func TestCompactBackupAndRestoreNeedAllKeys(t *testing.T) {
 	})
 }
 
-func TestGuardRefusesACommandThatItDoesNotKnow(t *testing.T) {
+func TestGuardRejectsACommandThatItDoesNotKnow(t *testing.T) {
 	var verdict error
 	g := Guard(nil, func(context.Context, []Span, []Span) error { return verdict })
 	for _, command := range [][]byte{nil, start(cmdCompact + 1), {format + 1, cmdTxn}, start(cmdTxn), sure(New(Config{})).Settle()} {
 		require.ErrorIs(t, errOf(g.Propose(t.Context(), command)), rpc.ErrForbidden)
 	}
-	_, _, err := readAnswer(sure(g.Read(t.Context(), append(start(lastKind), 0))))
+	_, _, err := readReply(sure(g.Read(t.Context(), append(start(lastKind), 0))))
 	require.ErrorIs(t, err, ErrBadCommand)
 	for _, verdict = range []error{rpc.ErrUnauthenticated, coterie.ErrOverloaded} {
 		require.ErrorIs(t, errOf(g.OpenSession(t.Context())), verdict)
@@ -207,8 +207,8 @@ func TestAWatchContinuesWithANewToken(t *testing.T) {
 	}))
 	defer cluster.Close()
 	c := newClient(t, cluster)
-	refused, _ := errors.AsType[*rpc.Error](errOf(c.Put(ctx, "a", nil)))
-	require.Equal(t, refusal(rpc.Forbidden), refused)
+	rejected, _ := errors.AsType[*rpc.Error](errOf(c.Put(ctx, "a", nil)))
+	require.Equal(t, rejection(rpc.Forbidden), rejected)
 	short.Store(true)
 	go func() {
 		assert.Eventually(t, func() bool { return door.Metrics().Ended > 0 }, time.Minute, time.Millisecond)

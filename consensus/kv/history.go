@@ -268,11 +268,11 @@ func (p position) after(revision uint64) position {
 	return position{revision: revision + 1}
 }
 
-// since returns the events of a span from a position on, about maxAnswer bytes of them, and the next position. An answer to
+// since returns the events of a span from a position on, about maxResponse bytes of them, and the next position. A response to
 // a client of release 1 has whole revisions only.
 func (s *Store) since(span Span, at position, whole bool) (events []Event, next position, err error) {
 	size, touched := 0, false
-	for at.revision <= s.revision && size < maxAnswer {
+	for at.revision <= s.revision && size < maxResponse {
 		var r *revision
 		var late *lateRevision
 		if at.revision > s.oldest() {
@@ -282,7 +282,7 @@ func (s *Store) since(span Span, at position, whole bool) (events []Event, next 
 			r = s.history.of(at.revision)
 		} else if late, at, err = s.resume(span, at); err != nil {
 			if len(events) > 0 {
-				return events, at, nil // the error comes with the next answer
+				return events, at, nil // the error comes with the next response
 			}
 			return nil, at, err
 		} else if late == nil {
@@ -291,7 +291,7 @@ func (s *Store) since(span Span, at position, whole bool) (events []Event, next 
 			r = &late.revision
 		}
 		for e := range r.all(at.revision, span, at.skip) {
-			if size >= maxAnswer && !whole {
+			if size >= maxResponse && !whole {
 				return events, at, nil
 			}
 			events = append(events, e)

@@ -23,7 +23,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// Keys that are deleted as one tree leave the same answers, events, leases and snapshots as keys that go one by one.
+// Keys that are deleted as one tree leave the same responses, events, leases and snapshots as keys that go one by one.
 func TestBulkDeletionIsLikeDeletionOneByOne(t *testing.T) {
 	testsize.Checks(t, 500, 20_000)
 	rapid.Check(t, func(t *rapid.T) {
@@ -112,7 +112,7 @@ func TestDeletionOfManyKeysIsQuick(t *testing.T) {
 	})
 }
 
-// A revision with more events than fit into an answer comes in pieces.
+// A revision with more events than fit into a response comes in chunks.
 func TestWatchPassesALargeRevision(t *testing.T) {
 	bubble(t, func(t *testing.T, node *raft.Node, s *Store) {
 		c := newClient(t, Watchable(node, s))
@@ -132,7 +132,7 @@ func TestWatchPassesALargeRevision(t *testing.T) {
 		q := query{kind: queryEvents, from: position{revision: revision - 1}}
 		a, err := s.Query(q.encode())
 		require.NoError(t, err)
-		require.Less(t, len(a), 2*maxAnswer)
+		require.Less(t, len(a), 2*maxResponse)
 		next := 0
 		for e, err := range c.Watch(t.Context(), Prefix(""), revision-1) {
 			require.NoError(t, err)
@@ -246,7 +246,7 @@ func TestMissingLeaderIsReported(t *testing.T) {
 			cfg ClientConfig
 			ctx time.Duration
 		}{
-			"the context ends":         {ClientConfig{Replica: Watchable(lost, s)}, 20 * time.Second},
+			"the context is done":      {ClientConfig{Replica: Watchable(lost, s)}, 20 * time.Second},
 			"ClientConfig has a bound": {ClientConfig{Replica: Watchable(lost, s), LeaderTimeout: 3 * time.Second}, time.Hour},
 		} {
 			ctx, cancel := context.WithTimeout(t.Context(), each.ctx)

@@ -38,8 +38,8 @@ func (cfg *LeaseConfig) prepare() error {
 
 // Lease is a lease of the store that is renewed until Close, three times as often as is needed. It counts as lost when the
 // time is over since the newest renewal left that was answered, by the owner's monotonic clock or by its wall clock. The
-// wall clock counts too because the monotonic one stands still while the machine is suspended. No answer is needed to know,
-// and an answer that comes later does not bring the lease back. Its methods are safe for concurrent use. It has one
+// wall clock counts too because the monotonic one stands still while the machine is suspended. No response is needed to know,
+// and a response that comes later does not bring the lease back. Its methods are safe for concurrent use. It has one
 // goroutine, which ends with Close.
 type Lease struct {
 	c   *Client
@@ -152,7 +152,7 @@ func (l *Lease) run(ctx context.Context, sent time.Time, forget func()) {
 			return
 		}
 		sent = time.Now()
-		// The answer is of no use after the end.
+		// The response is of no use after the end.
 		try, cancel := context.WithDeadline(ctx, l.Expires())
 		err := l.c.Renew(try, l.id)
 		cancel()

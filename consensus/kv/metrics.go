@@ -11,7 +11,7 @@ type Metrics struct {
 	HistoryBytes  int64   `help:"Bytes of the changes that watches and old revisions can still read."`
 	Commands      uint64  `help:"Commands that this replica has applied."`
 	Refused       uint64  `help:"Commands that ended with an error and changed nothing."`
-	Full          uint64  `help:"Commands that were refused because the store was full."`
+	Full          uint64  `help:"Commands that were rejected because the store was full."`
 	ExpiredLeases uint64  `help:"Leases that ended because nobody renewed them."`
 
 	LeaseGrace time.Duration `help:"The grace of the leases after an outage that is in force."`

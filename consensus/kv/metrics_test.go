@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestMetricsShowTheFillAndTheRefusals(t *testing.T) {
+func TestMetricsShowTheFillAndTheRejections(t *testing.T) {
 	l := newLog(t, Config{MaxBytes: 200})
 	l.put("k", string(make([]byte, 85)))
 	_, err := l.txn(Txn{Then: []Op{Put{Key: "second"}}})

@@ -38,7 +38,7 @@ func (m *model) deadline() (first time.Time) {
 	return first
 }
 
-// apply executes a command and returns what it is refused with.
+// apply executes a command and returns what it is rejected with.
 func (m *model) apply(index uint64, now time.Time, b []byte) error {
 	m.now = now
 	for {

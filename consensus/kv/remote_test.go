@@ -26,12 +26,12 @@ func (f *front) Read(ctx context.Context, b []byte) ([]byte, error) {
 	if q, _ := readQuery(b); q.wait > 0 {
 		f.waits <- f
 	}
-	answer, err := f.Replica.Read(ctx, b)
+	response, err := f.Replica.Read(ctx, b)
 	if f.hung.Load() {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	return answer, err
+	return response, err
 }
 
 // A watch goes on at another server before its query ends by itself, and yields each event once.

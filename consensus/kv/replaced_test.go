@@ -279,7 +279,7 @@ func slowDigest(v View, span Span) digest {
 	return digestOf(sum)
 }
 
-// A wrong digest would end a sound watch. So each replica must find the true digest or none, whatever it has compacted.
+// A wrong digest would end a healthy watch. So each replica must find the true digest or none, whatever it has compacted.
 func TestDigestsAgreeWithTheKeysOnEveryReplica(t *testing.T) {
 	testsize.Checks(t, 300, 20000)
 	rapid.Check(t, func(t *rapid.T) {

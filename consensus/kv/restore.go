@@ -37,7 +37,7 @@ func checkEmpty(keys, leases int) error {
 // The error is ErrFull if the keys are over Config.MaxBytes. A backup.Set sends only the final state of a chain.
 // Any other reader may have four times that size, plus 64 MiB.
 func (c *Client) Restore(ctx context.Context, r io.Reader, gap uint64) error {
-	return dump.Send(dump.Merge(r, dumpKind, readItem), rand.Uint64(), gap, func(p dump.Piece) error {
+	return dump.Send(dump.Merge(r, dumpKind, readItem), rand.Uint64(), gap, func(p dump.Chunk) error {
 		_, _, err := c.do(ctx, p.Append(start(cmdRestore)))
 		return err
 	})
@@ -89,7 +89,7 @@ func (s *Store) skip(gap uint64) {
 	s.news.AllChanged()
 }
 
-func (s *Store) applyPiece(p dump.Piece) error {
+func (s *Store) applyChunk(p dump.Chunk) error {
 	if err := checkEmpty(s.root.len(), len(s.leases.byID)); err != nil {
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 func TestFormatsDuringARestoreArePinned(t *testing.T) {
-	l, command := newLog(t, Config{}), dump.Piece{ID: 7, Gap: 9, Data: []byte("piece")}.Append(start(cmdRestore))
+	l, command := newLog(t, Config{}), dump.Chunk{ID: 7, Gap: 9, Data: []byte("piece")}.Append(start(cmdRestore))
 	_, _, err := l.apply(command)
 	require.NoError(t, err)
 	q := query{kind: queryPage, page: page{1, 2, 3, 4, "key"}}
@@ -23,7 +23,7 @@ func TestFormatsDuringARestoreArePinned(t *testing.T) {
 	require.Equal(t, l.snapshot(), again.snapshot())
 }
 
-func TestRestoreRefusesImpossibleKeysAndLeases(t *testing.T) {
+func TestRestoreRejectsImpossibleKeysAndLeases(t *testing.T) {
 	restore := func(k KV, ttls ...int64) error {
 		b := appendKV([]byte{1, 0, 0, 1, 1}, &k) // format, clock, sequence, revision, keys
 		b = append(b, 0, byte(len(ttls)))        // later revisions, leases

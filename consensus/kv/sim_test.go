@@ -154,7 +154,7 @@ func (c *simClient) open() {
 	})
 }
 
-// do has a command applied exactly once, and calls done with the answer.
+// do has a command applied exactly once, and calls done with the response.
 func (c *simClient) do(command []byte, done func(r wire.Reader, revision uint64, err error)) {
 	c.seq++
 	seq := c.seq
@@ -167,7 +167,7 @@ func (c *simClient) do(command []byte, done func(r wire.Reader, revision uint64,
 		app.Propose(consensus.Tag{Session: c.session, Seq: seq, Low: low}, command, done)
 	}, func(o consensus.Outcome) {
 		delete(c.pending, seq)
-		done(readAnswer(o.Result))
+		done(readReply(o.Result))
 	})
 }
 
@@ -208,7 +208,7 @@ func (c *simClient) retry(call func(app *consensus.Inline, done func(consensus.O
 	try()
 }
 
-// grant begins anew, with a new lease.
+// grant begins again, with a new lease.
 func (c *simClient) grant() {
 	c.lease, c.holding = 0, false
 	sent := c.w.Now()
@@ -276,7 +276,7 @@ func (c *simClient) wait() {
 		c.last = err
 		return
 	}
-	r, _, err := readAnswer(b)
+	r, _, err := readReply(b)
 	there, turn := r.Bool(), r.Bool()
 	if err != nil || c.w.Rand().IntN(50) == 0 {
 		c.pause()

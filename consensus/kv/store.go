@@ -28,16 +28,16 @@ type Config struct {
 	HistorySize  int   // revisions that can be read and watched from beside the newest; default 10,000
 	HistoryBytes int64 // limits their written keys and values, plus 64 bytes for each change; default 64 MiB; the oldest go first
 
-	// Validate may refuse a Txn. It gets the state before and after, and the changes. Its error goes to the client as
+	// Validate may reject a Txn. It gets the state before and after, and the changes. Its error goes to the client as
 	// ErrInvalid, with its text. It must be deterministic, change nothing, and not use the Store. It is not called for
 	// the keys that go with an ended lease. Default none.
 	Validate func(before, after View, changes []Event) error
 	// ValidateVersion is the version of Validate, a number of your own. Change it whenever Validate decides differently than
-	// before. Replicas with different numbers refuse each other, so end the writes and close all replicas for the change.
+	// before. Replicas with different numbers reject each other, so end the writes and close all replicas for the change.
 	//
 	// A replica then replays the log behind its snapshot. If the new Validate changes a result there, the replica stops with an
-	// error, and can go back to the former version. A snapshot before Close avoids that. A replica that was not closed starts
-	// only with its former number. See "Change Validate" in docs/groups.md.
+	// error, and can go back to the previous version. A snapshot before Close avoids that. A replica that was not closed starts
+	// only with its previous number. See "Change Validate" in docs/groups.md.
 	ValidateVersion int
 
 	// LeaseGrace is the time that an owner gets for a renewal after an outage in which a lease should have ended. A lease gets
@@ -138,12 +138,12 @@ func emptyState() state {
 // oldest is the oldest revision that can be read.
 func (s *state) oldest() uint64 { return s.history.oldest }
 
-// Apply executes a command. A command that is refused or malformed changes nothing, and the result has the reason. At a
+// Apply executes a command. A command that is rejected or malformed changes nothing, and the result has the reason. At a
 // command of a newer version Apply panics with a *coterie.FormatError, which stops the replica before it differs from the
 // others.
 func (s *Store) Apply(e coterie.Entry) []byte { return s.ApplyWithin(e, math.MaxInt64) }
 
-// ApplyWithin is Apply for a state machine that wraps the Store. It refuses a Txn with coterie.ErrTooLarge if the keys and values
+// ApplyWithin is Apply for a state machine that wraps the Store. It rejects a Txn with coterie.ErrTooLarge if the keys and values
 // in its result have more than maxResultBytes, counted as by Config.MaxBytes. The limit is a rule of Apply: it must be the
 // same on all replicas, from the first entry of the log on.
 func (s *Store) ApplyWithin(e coterie.Entry, maxResultBytes int64) []byte {
@@ -173,7 +173,7 @@ func (s *Store) ApplyWithin(e coterie.Entry, maxResultBytes int64) []byte {
 	return b
 }
 
-// CheckCommand refuses a command of a newer version, before it reaches the log: see consensus.Checker.
+// CheckCommand rejects a command of a newer version, before it reaches the log: see consensus.Checker.
 func (s *Store) CheckCommand(command []byte) error {
 	if err := newer(command); err != nil {
 		return err
@@ -191,7 +191,7 @@ func (s *Store) Settle() []byte {
 	return s.cfg.bounds().append(start(cmdSettle))
 }
 
-// CheckSettle refuses a command that sets other bounds than this Store has: see consensus.SettleChecker.
+// CheckSettle rejects a command that sets other bounds than this Store has: see consensus.SettleChecker.
 func (s *Store) CheckSettle(command []byte) error {
 	if len(command) < 2 || (command[1] != cmdSettle && command[1] != cmdGrace) {
 		return nil
@@ -236,7 +236,7 @@ func (s *Store) execute(e *coterie.Entry, c *command, maxResultBytes int64) ([]b
 			s.compact(c.revision)
 		}
 	case cmdRestore:
-		if err := s.applyPiece(c.piece); err != nil {
+		if err := s.applyChunk(c.chunk); err != nil {
 			return nil, err
 		}
 	case cmdGrace:

@@ -39,7 +39,7 @@ func (l *log) apply(command []byte) (wire.Reader, uint64, error) {
 		require.Nil(l.t, a)
 		return wire.Reader{}, 0, nil
 	}
-	return readAnswer(a)
+	return readReply(a)
 }
 
 func (l *log) txn(txn Txn) (TxnResult, error) {
@@ -77,7 +77,7 @@ func (l *log) renew(id uint64) error {
 func (l *log) query(q query) (wire.Reader, error) {
 	a, err := l.s.Query(q.encode())
 	require.NoError(l.t, err)
-	r, _, err := readAnswer(a)
+	r, _, err := readReply(a)
 	return r, err
 }
 
@@ -91,7 +91,7 @@ func (l *log) watch(span Span, from uint64) ([]Event, uint64, error) {
 	return events, next, r.Done()
 }
 
-// contents is the present state.
+// contents is the current state.
 func (l *log) contents() map[string]string {
 	m := map[string]string{}
 	for k := range l.s.View().All(Prefix("")) {
@@ -135,7 +135,7 @@ func TestRevisionsCountChanges(t *testing.T) {
 	require.Equal(t, KV{Key: "a", Value: []byte("3"), Create: 1, Mod: 3, Version: 2}, a)
 	l.do(Delete{Span: Key("a")}, Put{Key: "a"})
 	a, _ = l.s.View().Get("a")
-	require.Equal(t, KV{Key: "a", Create: 4, Mod: 4, Version: 1}, a, "a key that was removed begins anew")
+	require.Equal(t, KV{Key: "a", Create: 4, Mod: 4, Version: 1}, a, "a key that was removed begins again")
 }
 
 func TestTxnConditions(t *testing.T) {
@@ -166,11 +166,11 @@ func TestTxnConditions(t *testing.T) {
 	}
 }
 
-func TestRefusedTxnChangesNothing(t *testing.T) {
-	refuse := errors.New("odd number of keys")
+func TestRejectedTxnChangesNothing(t *testing.T) {
+	reject := errors.New("odd number of keys")
 	l := newLog(t, Config{MaxBytes: 1000, Validate: func(before, after View, changes []Event) error {
 		if after.Len(Prefix("v/"))%2 == 1 && len(changes) > 0 && before.Revision() < after.Revision() {
-			return refuse
+			return reject
 		}
 		return nil
 	}})
@@ -193,7 +193,7 @@ func TestRefusedTxnChangesNothing(t *testing.T) {
 		require.Equal(t, was, l.snapshot(), "%v", err)
 	}
 	_, err := l.txn(Txn{Then: []Op{Delete{Span: Key("v/1")}}})
-	require.ErrorContains(t, err, refuse.Error())
+	require.ErrorContains(t, err, reject.Error())
 	l.do(Delete{Span: Prefix("v/")}) // two at once
 }
 
@@ -208,7 +208,7 @@ func TestOnlyApplyWithinBoundsTheResult(t *testing.T) {
 	_, err = ReadTxnResult(l.s.ApplyWithin(coterie.Entry{Command: command}, size))
 	require.NoError(t, err)
 
-	l.put("a", string(make([]byte, maxAnswer)))
+	l.put("a", string(make([]byte, maxResponse)))
 	require.Len(t, l.do(slices.Repeat([]Op{Get{Span: Key("a")}}, 5)...)[4].KVs, 1, "the logs of earlier releases have such transactions")
 }
 
@@ -372,7 +372,7 @@ func TestSnapshotHoldsEverything(t *testing.T) {
 	})
 }
 
-func TestRestoreRefusesWhatIsNoSnapshot(t *testing.T) {
+func TestRestoreRejectsWhatIsNoSnapshot(t *testing.T) {
 	l := newLog(t, Config{})
 	l.put("a", "1")
 	l.do(Put{Key: "b", Lease: l.grant(time.Second)})
@@ -387,7 +387,7 @@ func TestRestoreRefusesWhatIsNoSnapshot(t *testing.T) {
 }
 
 // Reads of old revisions rely on the order of the keys, and on the revisions in them.
-func TestRestoreRefusesAnImpossibleHistory(t *testing.T) {
+func TestRestoreRejectsAnImpossibleHistory(t *testing.T) {
 	snapshot := func(keys []KV, events ...KV) []byte {
 		b := appendKVs([]byte{1, 0, 0, 5}, keys) // the oldest revision is 5
 		return append(appendKVs(append(b, 1), events), 0)
@@ -434,8 +434,8 @@ func TestFrozenStatesStayWhileApplyGoesOn(t *testing.T) {
 	require.NoError(t, readers.Wait())
 }
 
-// Puts change the tree in place, unless they can be refused.
-func TestRefusedPutsLeaveTheTree(t *testing.T) {
+// Puts change the tree in place, unless they can be rejected.
+func TestRejectedPutsLeaveTheTree(t *testing.T) {
 	l := newLog(t, Config{MaxBytes: 1000})
 	for _, last := range []Put{{Key: "b", Lease: 99}, {Key: "b", Value: make([]byte, 900)}, {Key: "longer than the result may be"}} {
 		l.put("a", "1")
@@ -534,7 +534,7 @@ func drawCommand() *rapid.Generator[step] {
 }
 
 // runCommands applies drawn commands and calls check after each.
-func runCommands(t *rapid.T, l *log, check func(command []byte, answer []byte)) {
+func runCommands(t *rapid.T, l *log, check func(command []byte, response []byte)) {
 	for _, s := range rapid.SliceOfN(drawCommand(), 8, 40).Draw(t, "commands") {
 		l.now = l.now.Add(s.wait)
 		l.index++
@@ -554,7 +554,7 @@ func TestStoreAgreesWithModel(t *testing.T) {
 		m := newModel()
 		runCommands(t, l, func(command, a []byte) {
 			want := m.apply(l.index, l.now, command)
-			_, revision, err := readAnswer(a)
+			_, revision, err := readReply(a)
 			if command == nil {
 				err, revision = nil, m.revision()
 			}
@@ -571,7 +571,7 @@ func TestStoreAgreesWithModel(t *testing.T) {
 			}
 			require.Equal(t, m.deadline(), l.s.Deadline())
 		})
-		// A watcher that begins at any revision and applies what it is told has the present state.
+		// A watcher that begins at any revision and applies what it is told has the current state.
 		from := rapid.Uint64Range(l.s.oldest(), l.s.revision).Draw(t, "from")
 		span := drawSpan().Draw(t, "span")
 		is := maps.Clone(m.past[from])

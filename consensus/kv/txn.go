@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie/internal/dump"
 )
 
-// change is a revision in the making. It is thrown away if anything in it is refused.
+// change is a revision in the making. It is thrown away if anything in it is rejected.
 type change struct {
 	s        *Store
 	number   uint64 // the number of the new revision
@@ -133,7 +133,7 @@ func (s *Store) transact(t *Txn, maxResultBytes int64) ([]byte, error) {
 		s.open = cmp.Or(s.open, c.edition)
 		c.edition = s.open
 	}
-	budget, size := maxAnswer, int64(0)
+	budget, size := maxResponse, int64(0)
 	for _, a := range acts {
 		r, err := c.act(a, &budget)
 		if err != nil {
@@ -157,7 +157,7 @@ func (s *Store) transact(t *Txn, maxResultBytes int64) ([]byte, error) {
 	return appendTxnResult(slices.Grow(answer(s.revision), int(min(size, math.MaxInt32))), &res), nil
 }
 
-// certain reports whether the acts are only Puts, and nothing can refuse them.
+// certain reports whether the acts are only Puts, and nothing can reject them.
 func (s *Store) certain(acts []Op, maxResultBytes int64) bool {
 	var bytes int64
 	for _, a := range acts {
@@ -170,7 +170,7 @@ func (s *Store) certain(acts []Op, maxResultBytes int64) bool {
 	return s.cfg.Validate == nil && bytes <= maxResultBytes && bytes <= s.bounds.maxBytes-s.root.size()
 }
 
-// act does one Op; budget is how many bytes of KVs the answer may still have.
+// act does one Op; budget is how many bytes of KVs the response may still have.
 func (c *change) act(o Op, budget *int) (res Result, err error) {
 	switch o := o.(type) {
 	case Put:

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestMalformedConditionIsRefused(t *testing.T) {
+func TestMalformedConditionIsRejected(t *testing.T) {
 	for _, c := range []Compare{{Is: Equal}, {Field: FieldCount + 1, Is: Equal}, {Field: FieldMod}, {Field: FieldMod, Is: Greater + 1}} {
 		_, err := newLog(t, Config{}).txn(Txn{If: []Compare{c}})
 		require.ErrorIs(t, err, ErrBadCommand, "%+v", c)

@@ -92,7 +92,7 @@ type Rollback struct {
 type Get struct {
 	Span       Span
 	Revision   uint64 // at this revision; default 0, the newest; within a Txn it includes the changes before the Get
-	Limit      int    // at most so many KVs; default 0: only the bytes of an answer are limited
+	Limit      int    // at most so many KVs; default 0: only the bytes of a response are limited
 	KeysOnly   bool   // the KVs lack their Values
 	CountOnly  bool   // no KVs
 	Descending bool   // the largest keys first
@@ -103,7 +103,7 @@ type Result struct {
 	Key   string
 	Count int
 	KVs   []KV
-	More  bool // there are more KVs than the Limit, or than fit into an answer
+	More  bool // there are more KVs than the Limit, or than fit into a response
 }
 
 // size is how many bytes a Result counts in the limit of Store.ApplyWithin.
@@ -218,8 +218,8 @@ const (
 	MaxTTL      = 10 * 365 * 24 * time.Hour
 )
 
-// maxAnswer is about how many bytes of KVs or events are in one answer.
-const maxAnswer = 1 << 20
+// maxResponse is about how many bytes of KVs or events are in one response.
+const maxResponse = 1 << 20
 
 // Errors of the store. They come wrapped: test with errors.Is.
 var (
@@ -234,7 +234,7 @@ var (
 	ErrFuture = errors.New("kv: revision is in the future")
 	// ErrNoLease is returned for a lease that has ended or never was. It never comes back.
 	ErrNoLease = errors.New("kv: no such lease")
-	// ErrInvalid is returned if Config.Validate refused the Txn, with the text of its error. Nothing was changed.
+	// ErrInvalid is returned if Config.Validate rejected the Txn, with the text of its error. Nothing was changed.
 	ErrInvalid = errors.New(replica.Refusal)
 	// ErrFull is returned when the store is full by Config.MaxBytes. Nothing was changed.
 	ErrFull = errors.New("kv: store is full")
@@ -259,8 +259,8 @@ func (e *CompactedError) Is(target error) bool { return target == ErrCompacted }
 // replacedError is an ErrReplaced. It wraps a CompactedError, so that programs without a case for ErrReplaced read again.
 type replacedError struct {
 	compacted CompactedError
-	newest    uint64 // the revision of the present store
-	given     bool   // the store has refused the keys that WatchAfter was given
+	newest    uint64 // the revision of the current store
+	given     bool   // the store has rejected the keys that WatchAfter was given
 }
 
 func (e *replacedError) Error() string {

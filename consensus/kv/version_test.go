@@ -104,7 +104,7 @@ func TestLeaseIsNamedByItsEntry(t *testing.T) {
 	grant := wire.AppendVarint(start(cmdGrant), int64(time.Minute))
 	for _, unique := range []uint64{0, 1 << 50, 1 << 50} {
 		l.index++
-		r, _, err := readAnswer(l.s.Apply(coterie.Entry{Index: l.index, Time: l.now, Command: grant, Unique: unique}))
+		r, _, err := readReply(l.s.Apply(coterie.Entry{Index: l.index, Time: l.now, Command: grant, Unique: unique}))
 		require.NoError(t, err)
 		id := r.Uvarint()
 		require.True(t, l.s.leases.has(id))

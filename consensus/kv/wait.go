@@ -28,7 +28,7 @@ func (s *Store) answer(q *query) (b []byte, final bool) {
 		if err != nil {
 			return appendFault(s.revision, err), true
 		}
-		budget := maxAnswer
+		budget := maxResponse
 		res := p.read(&q.get, &budget)
 		return appendResult(b, &res), true
 	case queryWatch, queryEvents, queryFollow:
@@ -99,7 +99,7 @@ func (s *Store) Ask(b []byte) consensus.Question {
 // News reports every change.
 func (s *Store) News() *consensus.News { return &s.news }
 
-// question is a query that can wait. It answers from the state of this replica, without asking the others. The answer about a
+// question is a query that can wait. It answers from the state of this replica, without asking the others. The response about a
 // revision stays true, but other replicas may have newer revisions.
 type question struct {
 	s *Store

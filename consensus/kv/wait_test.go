@@ -14,7 +14,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// scripted is a replica whose answers come from the test.
+// scripted is a replica whose responses come from the test.
 type scripted struct {
 	plain
 	answer func(q query) ([]byte, error)
@@ -75,10 +75,10 @@ func TestAwaitReadsLinearizablyOnlyInDoubt(t *testing.T) {
 	}
 }
 
-// A replica of release 1 answers with whole revisions. In the middle of a revision, its answer would repeat events.
+// A replica of release 1 answers with whole revisions. In the middle of a revision, its response would repeat events.
 func TestWatchFallsBackOnlyAsFarAsNeededAndSafe(t *testing.T) {
 	l := newLog(t, Config{})
-	l.do(Put{Key: "a", Value: make([]byte, maxAnswer)}, Put{Key: "b"})
+	l.do(Put{Key: "a", Value: make([]byte, maxResponse)}, Put{Key: "b"})
 	for name, test := range map[string]struct {
 		first, later byte // the last kind of query that the replica knows, before and after the first event
 		keys         string

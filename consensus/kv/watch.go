@@ -31,7 +31,7 @@ const (
 // replicas fail meanwhile. From 0 the watch begins after the newest revision, which the loop asks for when it begins. To get
 // a state and all later changes, call Range first, and watch from the next revision.
 //
-// A watch ends with an error when ctx ends, and at an error of the replica that will not pass. As long as no leader answers
+// A watch ends with an error when ctx is done, and at an error of the replica that will not pass. As long as no leader answers
 // it goes on, or ends after ClientConfig.LeaderTimeout. A change that a replica has forgotten before the watch has seen it
 // is ErrCompacted: begin again. A watch whose keys do not change stays up to date beside any number of other changes.
 //
@@ -151,10 +151,10 @@ func (w *watcher) ask(ctx context.Context) (r wire.Reader, revision uint64, err 
 	}
 	for {
 		r, revision, err = w.client.askOnce(ctx, &w.query)
-		switch refused := errors.Is(err, ErrBadCommand); {
-		case refused && w.kind == queryFollow:
+		switch rejected := errors.Is(err, ErrBadCommand); {
+		case rejected && w.kind == queryFollow:
 			w.kind = queryEvents
-		case refused && w.kind == queryEvents && w.from.skip == 0:
+		case rejected && w.kind == queryEvents && w.from.skip == 0:
 			w.kind = queryWatch
 		default:
 			return r, revision, err
@@ -221,16 +221,16 @@ func (c *Client) Await(ctx context.Context, t Turn) (there bool, err error) {
 
 // pacer says how long to wait before a question is asked again.
 type pacer struct {
-	earlier  int           // pauses since the last news
-	patience time.Duration // how long errors that may pass are borne; 0 is until ctx ends
-	failing  time.Time     // since when there is nothing else; zero if the last try succeeded
-	cause    error         // the last one, a missing leader perhaps
+	earlier int           // pauses since the last news
+	timeout time.Duration // how long errors that may pass are tolerated; 0 is until ctx is done
+	failing time.Time     // since when there is nothing else; zero if the last try succeeded
+	cause   error         // the last one, a missing leader perhaps
 }
 
-func (c *Client) newPacer() pacer { return pacer{patience: c.leaderTimeout} }
+func (c *Client) newPacer() pacer { return pacer{timeout: c.leaderTimeout} }
 
-// pause waits after an answer without news, or after an error that may pass. It returns a permanent error. It does not
-// wait after a slow answer, because the replica has already waited.
+// pause waits after a response without news, or after an error that may pass. It returns a permanent error. It does not
+// wait after a slow response, because the replica has already waited.
 func (b *pacer) pause(ctx context.Context, err error, atOnce bool) error {
 	switch {
 	case ctx.Err() != nil:
@@ -244,7 +244,7 @@ func (b *pacer) pause(ctx context.Context, err error, atOnce bool) error {
 		return err
 	case b.failing.IsZero():
 		b.failing, b.cause = time.Now(), err
-	case b.patience > 0 && time.Since(b.failing) >= b.patience:
+	case b.timeout > 0 && time.Since(b.failing) >= b.timeout:
 		return err
 	default:
 		b.cause = err

@@ -13,12 +13,12 @@ import (
 type Broker interface {
 	// Declare creates a Queue, Log, Group or Producer. If the name exists, Declare changes its settings and keeps its messages.
 	Declare(ctx context.Context, d Declaration) error
-	// Delete removes a queue, log or group with its content. It refuses a log with groups, and the dead-letter queue of an
+	// Delete removes a queue, log or group with its content. It rejects a log with groups, and the dead-letter queue of an
 	// existing queue.
 	Delete(ctx context.Context, name string) error
 	// Commit makes all changes of the batch durable, or none.
 	Commit(ctx context.Context, b Batch) (Receipt, error)
-	// Take hands out messages of a queue. The result is empty if none came in time. If ctx ends while messages are being
+	// Take hands out messages of a queue. The result is empty if none came in time. If ctx is done while messages are being
 	// handed out, Take still returns them, so that the caller can release them.
 	Take(ctx context.Context, t Take) ([]Delivery, error)
 	// Read returns records of one partition of a log, in order. The result is empty if none came in time.
@@ -35,8 +35,8 @@ type Message struct {
 	Attributes    map[string]string // for filters; at most 256, with 32 KiB in all
 	Body          []byte            // at most MaxBodyBytes
 	Priority      uint8             // a queue hands out higher priorities first; an InOrder queue accepts only 0
-	ReplyTo       string            // the topic for the answer; see Request
-	CorrelationID string            // ties an answer to its request
+	ReplyTo       string            // the topic for the response; see Request
+	CorrelationID string            // ties a response to its request
 
 	// The following fields direct the publish. They are zero in a Delivery and in a Record.
 
@@ -64,7 +64,7 @@ type Delivery struct {
 	Attempt int           // 1 in the first delivery
 	Time    time.Time     // when the message entered the queue
 	AckWait time.Duration // the time for the acknowledgement; 0 in an AtMostOnce queue, which accepts none
-	// LastError says why the preceding attempt failed, or why a dead letter died. Before the last time-out it ends with
+	// LastError says why the preceding attempt failed, or why a dead letter died. Before the last timeout it ends with
 	// "; the next time-out is final". Work runs such a delivery alone.
 	LastError string
 }
@@ -127,14 +127,14 @@ type Published struct {
 	Position  uint64 // 0 if no log took it
 }
 
-// Take asks for messages of a queue. An answer holds about 1 MB at most.
+// Take asks for messages of a queue. A response holds about 1 MB at most.
 type Take struct {
 	Queue string
 	Max   int           // default 1, at most MaxBatch
 	Wait  time.Duration // how long to wait for the first message; default not at all
 }
 
-// Read asks for records of a log. An answer holds about 1 MB at most.
+// Read asks for records of a log. A response holds about 1 MB at most.
 type Read struct {
 	Log       string
 	Partition int

@@ -18,7 +18,7 @@ type ClientConfig struct {
 	// Replica must have a Store as its state machine. It is a node of this process, or the result of consensus.Dial. Required;
 	// the Client does not close it. Without [Watchable], a waiting call polls up to 100 ms apart.
 	//
-	// On a consensus.Replica the Client opens a session. It then retries each change until ctx ends, and the change is applied
+	// On a consensus.Replica the Client opens a session. It then retries each change until ctx is done, and the change is applied
 	// once. On other replicas a change is one Propose.
 	Replica coterie.Replica
 }
@@ -30,8 +30,8 @@ type Client struct {
 	alive   context.Context     // ends with Close
 	stop    context.CancelFunc
 
-	rules    atomic.Uint32 // the store's rules; 0 until the Client has asked for them
-	refusals refusals
+	rules      atomic.Uint32 // the store's rules; 0 until the Client has asked for them
+	rejections rejections
 }
 
 var (
@@ -72,37 +72,37 @@ func (c *Client) Delete(ctx context.Context, name string) error {
 	return c.command(ctx, &request{verb: verbDelete, name: name}, nil)
 }
 
-// Commit applies all changes of the batch in one log entry, or none of them. For some seconds after a refusal for lack of space,
+// Commit applies all changes of the batch in one log entry, or none of them. For some seconds after a rejection for lack of space,
 // it asks first whether a batch for that topic fits. So callers that try again do not fill the log.
 func (c *Client) Commit(ctx context.Context, b Batch) (receipt Receipt, err error) {
 	r := &request{verb: verbCommit, batch: b}
-	if c.refusals.recent(&b) {
+	if c.rejections.recent(&b) {
 		err = c.rehearse(ctx, r)
 	}
 	if err == nil {
 		err = c.command(ctx, r, func(in *codec) { in.receipt(&receipt) })
 	}
 	if lacksSpace(err) {
-		c.refusals.note(&b)
+		c.rejections.note(&b)
 	}
 	return receipt, err
 }
 
-// Take hands out messages of a queue. It writes to the log only when a message is ready. If ctx ends during that write, Take
+// Take hands out messages of a queue. It writes to the log only when a message is ready. If ctx is done during that write, Take
 // waits up to 5 s more for the messages.
 func (c *Client) Take(ctx context.Context, t Take) (deliveries []Delivery, err error) {
 	if err := t.Validate(); err != nil {
 		return nil, err
 	}
-	err = c.await(ctx, t.Wait, func(ctx context.Context, patience time.Duration) (bool, error) {
-		r, available := request{verb: verbTake, take: Take{Queue: t.Queue, Max: t.Max, Wait: patience}}, false
+	err = c.await(ctx, t.Wait, func(ctx context.Context, timeout time.Duration) (bool, error) {
+		r, available := request{verb: verbTake, take: Take{Queue: t.Queue, Max: t.Max, Wait: timeout}}, false
 		if err := c.query(ctx, &r, func(in *codec) { in.bool(&available) }); err != nil || !available {
 			return false, err
 		}
 		ctx, cancel := withGrace(ctx)
 		defer cancel()
 		err := c.command(ctx, &r, func(in *codec) {
-			// The session table of a local replica keeps the answer, and the caller may change the bodies.
+			// The session table of a local replica keeps the response, and the caller may change the bodies.
 			for *in = *decoder(bytes.Clone(in.in.Rest())); in.in.Len() > 0; {
 				d := Delivery{Queue: t.Queue}
 				in.delivery(&d)
@@ -121,8 +121,8 @@ func (c *Client) Read(ctx context.Context, r Read) (records []Record, err error)
 	if err := r.Validate(); err != nil {
 		return nil, err
 	}
-	err = c.await(ctx, r.Wait, func(ctx context.Context, patience time.Duration) (bool, error) {
-		r.Wait = patience
+	err = c.await(ctx, r.Wait, func(ctx context.Context, timeout time.Duration) (bool, error) {
+		r.Wait = timeout
 		err := c.query(ctx, &request{verb: verbRead, read: r}, func(in *codec) {
 			list(in, &records, MaxBatch, func(record *Record) {
 				record.Partition = r.Partition
@@ -159,8 +159,8 @@ func (c *Client) Close(ctx context.Context) error {
 	return c.once.Close(ctx)
 }
 
-// maxPatience bounds one waiting query, so that a client notices a silent replica.
-const maxPatience = 10 * time.Second
+// maxTimeout bounds one waiting query, so that a client notices a silent replica.
+const maxTimeout = 10 * time.Second
 
 // probe is a cheap query that shows whether a replica works. The name need not exist.
 var probe = (&request{verb: verbInspect, name: "probe"}).encode()
@@ -173,14 +173,14 @@ func (c *Client) await(ctx context.Context, wait time.Duration, try func(context
 	end := time.Now().Add(wait)
 	for earlier := 0; ; {
 		begun := time.Now()
-		found, err := try(ctx, min(max(end.Sub(begun), 0), maxPatience))
+		found, err := try(ctx, min(max(end.Sub(begun), 0), maxTimeout))
 		if err != nil && c.alive.Err() != nil && !errors.Is(err, errClosed) {
 			return errors.Join(errClosed, err)
 		}
 		if found || err != nil || time.Until(end) <= 0 {
 			return err
 		}
-		if time.Since(begun) < maxPatience { // The replica cannot wait, or another consumer was faster.
+		if time.Since(begun) < maxTimeout { // The replica cannot wait, or another consumer was faster.
 			_ = pauses().Wait(ctx, earlier) // the next try reports the end of ctx
 			earlier++
 		}
@@ -203,11 +203,11 @@ func (c *Client) query(ctx context.Context, r *request, read func(*codec)) error
 	if err != nil {
 		return err
 	}
-	patience := max(r.take.Wait, r.read.Wait)
+	timeout := max(r.take.Wait, r.read.Wait)
 	var result []byte
 	err = persist(ctx, func() (err error) {
-		if waiter, ok := c.replica.(consensus.Waiter); ok && patience > 0 {
-			result, err = waiter.Wait(callopt.Probe(ctx, probe), query, patience)
+		if waiter, ok := c.replica.(consensus.Waiter); ok && timeout > 0 {
+			result, err = waiter.Wait(callopt.Probe(ctx, probe), query, timeout)
 		} else {
 			result, err = c.replica.Read(ctx, query)
 		}
@@ -216,8 +216,8 @@ func (c *Client) query(ctx context.Context, r *request, read func(*codec)) error
 	if err != nil {
 		return err
 	}
-	if err = readAnswer(result, read); err != nil && patience > 0 {
-		// A waiting query sees the state of one replica, which may lag. Only a linearizable query can refuse.
+	if err = readResponse(result, read); err != nil && timeout > 0 {
+		// A waiting query sees the state of one replica, which may lag. Only a linearizable query can reject.
 		r.take.Wait, r.read.Wait = 0, 0
 		return c.query(ctx, r, read)
 	}
@@ -236,7 +236,7 @@ func (c *Client) command(ctx context.Context, r *request, read func(*codec)) err
 	if err != nil {
 		return err
 	}
-	return readAnswer(result, read)
+	return readResponse(result, read)
 }
 
 func (c *Client) propose(ctx context.Context, command []byte) ([]byte, error) {

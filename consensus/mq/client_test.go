@@ -59,13 +59,13 @@ func TestBadInputDoesNotReachTheLog(t *testing.T) {
 			c.ErrorContains(err, text)
 		}
 		c.Equal(before, c.entries())
-		err := publish(1, Message{Topic: "q", Priority: 1}) // it depends on the state, so Apply refuses it
+		err := publish(1, Message{Topic: "q", Priority: 1}) // it depends on the state, so Apply rejects it
 		c.ErrorIs(err, ErrInvalid)
 		c.ErrorContains(err, "Message.Priority")
 	})
 }
 
-func TestFullStoreRefusesAndRecovers(t *testing.T) {
+func TestFullStoreRejectsAndRecovers(t *testing.T) {
 	onOneNode(t, func(c *cluster) {
 		c.queue(Queue{Name: "q"})
 		m := Message{Topic: "q", Body: make([]byte, MaxBodyBytes)}
@@ -74,7 +74,7 @@ func TestFullStoreRefusesAndRecovers(t *testing.T) {
 		}
 		c.ErrorIs(Publish(c.ctx, c, m), coterie.ErrOverloaded)
 		deliveries := must(c.Take(c.ctx, Take{Queue: "q", Max: 3}))
-		c.Len(deliveries, 1, "an answer is bounded")
+		c.Len(deliveries, 1, "a response is bounded")
 		c.NoError(c.try(Batch{Ack: deliveries, Publish: []Message{m}}))
 	})
 }
@@ -137,7 +137,7 @@ func TestWorkEndsTheContextOfALostDelivery(t *testing.T) {
 	})
 }
 
-func TestProcessReportsPanicsRefusedResultsAndPermanentErrors(t *testing.T) {
+func TestProcessReportsPanicsRejectedResultsAndPermanentErrors(t *testing.T) {
 	onOneNode(t, func(c *cluster) {
 		c.queue(Queue{Name: "q"})
 		c.publish(Message{Topic: "q"})
@@ -207,7 +207,7 @@ func (o *crashingOutbox) Remove(_ context.Context, through uint64) error {
 	return nil
 }
 
-func TestRelayPublishesOnceAndKeepsARefusedRow(t *testing.T) {
+func TestRelayPublishesOnceAndKeepsARejectedRow(t *testing.T) {
 	onOneNode(t, func(c *cluster) {
 		c.queue(Queue{Name: "q"})
 		outbox := new(crashingOutbox)

@@ -72,7 +72,7 @@ func list[T any](c *codec, items *[]T, limit int, each func(*T)) {
 	}
 }
 
-// string allocates only if the decoded text differs from the present text.
+// string allocates only if the decoded text differs from the current text.
 func (c *codec) string(s *string) {
 	if !c.reading {
 		c.out = wire.AppendString(c.out, *s)
@@ -186,7 +186,7 @@ func (c *codec) token(d *Delivery) {
 	number(c, &d.Token)
 }
 
-// delivery codes the fields that precede the content in the answer to a Take.
+// delivery codes the fields that precede the content in the response to a Take.
 func (c *codec) delivery(d *Delivery) {
 	number(c, &d.Token)
 	number(c, &d.Attempt)

@@ -11,9 +11,9 @@ func (b Batch) Command() ([]byte, error) {
 	return command, checkCommandSize(command)
 }
 
-// ReadReceipt decodes the answer of a Store to a [Batch.Command]. If the Store has refused the batch, it returns that error.
-func ReadReceipt(answer []byte) (receipt Receipt, err error) {
-	err = readAnswer(answer, func(in *codec) { in.receipt(&receipt) })
+// ReadReceipt decodes the response of a Store to a [Batch.Command]. If the Store has rejected the batch, it returns that error.
+func ReadReceipt(response []byte) (receipt Receipt, err error) {
+	err = readResponse(response, func(in *codec) { in.receipt(&receipt) })
 	return receipt, err
 }
 

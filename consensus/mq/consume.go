@@ -19,9 +19,9 @@ import (
 // effect that happens once, use Broker.Commit with Batch.Heartbeat, Batch.Positions and Batch.Publish.
 //
 // The context of handle ends when the lease has run out by the local clock. After each heartbeat Consume calls Broker.Inspect,
-// to learn the present Group.Lease.
+// to learn the current Group.Lease.
 //
-// Consume leaves the group and returns the cause when ctx ends, handle fails or ends its goroutine, or the broker has a
+// Consume leaves the group and returns the cause when ctx is done, handle fails or ends its goroutine, or the broker has a
 // lasting error. After a [*TruncatedError], accept the loss by [Client.Seek], or commit a newer position.
 func Consume(ctx context.Context, b Broker, group string, handle func(context.Context, Record) error) error {
 	if handle == nil {
@@ -65,7 +65,7 @@ type reader struct {
 	stop  context.CancelFunc
 }
 
-// attend sends heartbeats until ctx ends.
+// attend sends heartbeats until ctx is done.
 func (c *consumer) attend(ctx context.Context, beat Heartbeat, length time.Duration) {
 	var held context.Context // the context of the readers; it ends with the lease
 	var l *lease
@@ -116,7 +116,7 @@ func (c *consumer) assign(held context.Context, l *lease, claims []Claim) {
 	}
 }
 
-// read handles the records of a claim until ctx ends.
+// read handles the records of a claim until ctx is done.
 func (c *consumer) read(ctx context.Context, l *lease, claim Claim, lost func()) {
 	defer func() {
 		if ctx.Err() == nil {
@@ -133,7 +133,7 @@ func (c *consumer) read(ctx context.Context, l *lease, claim Claim, lost func())
 // step handles the next records of a claim, and commits the position. It calls lost if the partition has another owner.
 func (c *consumer) step(ctx context.Context, l *lease, claim *Claim, lost func()) error {
 	from := claim.Next
-	records, failure := c.broker.Read(ctx, Read{Log: c.log, Partition: claim.Partition, From: from, Max: 256, Wait: maxPatience})
+	records, failure := c.broker.Read(ctx, Read{Log: c.log, Partition: claim.Partition, From: from, Max: 256, Wait: maxTimeout})
 	if from == 0 && len(records) > 0 {
 		// The group gets a position when retention removes one of its records. That may have happened since the heartbeat.
 		info, err := c.broker.Inspect(ctx, claim.Group)

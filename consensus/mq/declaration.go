@@ -23,15 +23,15 @@ type Queue struct {
 	Topics []string // at most 64 patterns: "*" is one word, a final ">" is one or more words
 	Filter Filter   // default: all messages of the topics
 
-	AckWait    time.Duration // a delivery without an answer returns after this time; default 30 s
+	AckWait    time.Duration // a delivery without a response returns after this time; default 30 s
 	Backoff    time.Duration // the pause after the first failure, doubled after each further failure; default 1 s
 	MaxBackoff time.Duration // default 1 h, or Backoff if that is longer
-	TTL        time.Duration // the default of Message.TTL; default for ever
+	TTL        time.Duration // the default of Message.TTL; default forever
 
 	MaxFailures int // a message is dead after so many reported failures; default 10
-	// MaxTimeouts makes a message dead after so many deliveries without an answer. Default 5. A message that kills its consumer
+	// MaxTimeouts makes a message dead after so many deliveries without a response. Default 5. A message that kills its consumer
 	// takes the consumer's other deliveries along. So a Store hands out only a few messages at a time that have had half of their
-	// time-outs: one at first, and one more for each that is acknowledged. Before its last time-out a message has no such
+	// timeouts: one at first, and one more for each that is acknowledged. Before its last timeout a message has no such
 	// neighbour, its Delivery.LastError says so, and [Work] pauses its other handlers for it. An extension lets the next such
 	// message go out. The value 1 isolates nothing.
 	MaxTimeouts int
@@ -102,7 +102,7 @@ type Log struct {
 	Filter Filter
 
 	Partitions  int           // default 1, at most 1,024; cannot change
-	MaxAge      time.Duration // default for ever
+	MaxAge      time.Duration // default forever
 	MaxMessages int           // the limit of each partition; default no limit
 	MaxBytes    int64         // the limit of each partition, but the newest record stays; default no limit
 	// Compact removes a record when a newer record has the same key. Records without a key stay. Retention still applies. This

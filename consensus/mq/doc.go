@@ -19,7 +19,7 @@
 //	})
 //
 // A message goes to every [Queue] and [Log] whose topics and [Filter] match. [Work], [Process] and [Worker] consume a queue,
-// and [Consume] reads a log in a [Group]. [Request] waits for an answer. [Relay] publishes the rows of a SQL outbox. Other
+// and [Consume] reads a log in a [Group]. [Request] waits for a response. [Relay] publishes the rows of a SQL outbox. Other
 // processes reach the store by [consensus.Serve] and [consensus.Dial], as in examples/scheduler.
 //
 // Operators have [Client.List], [Client.Peek], [Client.Purge], [Client.Redrive], [Client.Seek] and [Client.DeleteKey]. The
@@ -29,7 +29,7 @@
 //
 // The replica decides which faults the store survives. Three raft nodes survive the loss of one node.
 //   - A Commit is one log entry. It happens completely or not at all, and it is durable when it returns.
-//   - A message stays in its queue until it is acknowledged, dead or expired. A full queue refuses messages and drops none.
+//   - A message stays in its queue until it is acknowledged, dead or expired. A full queue rejects messages and drops none.
 //   - A late acknowledgement fails its whole Commit. So a handler may run twice, but its results are published once.
 //   - The repeats of a producer are dropped without a time window, also after restarts.
 //   - A dead letter moves in the log entry that ends its last attempt.

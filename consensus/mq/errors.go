@@ -52,12 +52,12 @@ func (e *TruncatedError) Error() string {
 		e.Log, e.Partition, e.Oldest)
 }
 
-// The first byte of an answer.
+// The first byte of a response.
 const (
-	answerOK byte = iota
-	answerRefused
-	answerOutOfOrder
-	answerTruncated
+	responseOK byte = iota
+	responseRejected
+	responseOutOfOrder
+	responseTruncated
 )
 
 // causes travel by their index, so new errors go to the end.
@@ -65,22 +65,22 @@ var causes = []error{
 	ErrInvalid, ErrNotFound, ErrUnrouted, ErrStale, ErrConflict, ErrProducerExpired, coterie.ErrOverloaded, errors.ErrUnsupported,
 }
 
-// neverFits begins the text of a coterie.ErrOverloaded that is a coterie.ErrTooLarge too. An answer has space for one cause.
+// neverFits begins the text of a coterie.ErrOverloaded that is a coterie.ErrTooLarge too. A response has space for one cause.
 const neverFits = "mq: the batch is too large to ever fit"
 
-// refusedError is an error of the store, as a client sees it.
-type refusedError struct {
+// rejectedError is an error of the store, as a client sees it.
+type rejectedError struct {
 	cause int
 	text  string
 }
 
-func (e *refusedError) Error() string { return e.text }
+func (e *rejectedError) Error() string { return e.text }
 
-func (e *refusedError) Is(target error) bool {
+func (e *rejectedError) Is(target error) bool {
 	return e.cause >= 0 && e.cause == slices.Index(causes, target) || target == coterie.ErrTooLarge && strings.HasPrefix(e.text, neverFits)
 }
 
-func (e *refusedError) code(c *codec) {
+func (e *rejectedError) code(c *codec) {
 	number(c, &e.cause)
 	c.string(&e.text)
 }
@@ -98,50 +98,50 @@ func (e *TruncatedError) code(c *codec) {
 
 // answer returns the bytes that write produces, or its encoded error.
 func answer(write func(c *codec) error) []byte {
-	c := &codec{out: append(make([]byte, 0, 16), answerOK)}
+	c := &codec{out: append(make([]byte, 0, 16), responseOK)}
 	err := write(c)
 	if err == nil {
 		return c.out
 	}
 	if order, ok := errors.AsType[*OutOfOrderError](err); ok {
-		c.out = []byte{answerOutOfOrder}
+		c.out = []byte{responseOutOfOrder}
 		order.code(c)
 	} else if truncated, ok := errors.AsType[*TruncatedError](err); ok {
-		c.out = []byte{answerTruncated}
+		c.out = []byte{responseTruncated}
 		truncated.code(c)
 	} else {
-		c.out = []byte{answerRefused}
+		c.out = []byte{responseRejected}
 		cause := slices.IndexFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
-		(&refusedError{cause, err.Error()}).code(c)
+		(&rejectedError{cause, err.Error()}).code(c)
 	}
 	return c.out
 }
 
-// readAnswer returns the error in an answer. Without an error it passes the content to read, unless read is nil.
-func readAnswer(b []byte, read func(c *codec)) error {
+// readResponse returns the error in a response. Without an error it passes the content to read, unless read is nil.
+func readResponse(b []byte, read func(c *codec)) error {
 	c := decoder(b)
-	var refusal interface {
+	var rejection interface {
 		error
 		code(*codec)
 	}
 	switch kind := c.in.Byte(); kind {
-	case answerOK:
-	case answerRefused:
-		refusal = new(refusedError)
-	case answerOutOfOrder:
-		refusal = new(OutOfOrderError)
-	case answerTruncated:
-		refusal = new(TruncatedError)
+	case responseOK:
+	case responseRejected:
+		rejection = new(rejectedError)
+	case responseOutOfOrder:
+		rejection = new(OutOfOrderError)
+	case responseTruncated:
+		rejection = new(TruncatedError)
 	default:
 		c.in.Fail("kind %d", kind)
 	}
-	if refusal != nil {
-		refusal.code(c)
+	if rejection != nil {
+		rejection.code(c)
 	} else if read != nil {
 		read(c)
 	}
 	if err := c.in.Done(); err != nil {
-		return fmt.Errorf("mq: the answer does not come from an mq.Store: %w", err)
+		return fmt.Errorf("mq: the response does not come from an mq.Store: %w", err)
 	}
-	return refusal
+	return rejection
 }

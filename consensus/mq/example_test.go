@@ -18,7 +18,7 @@ func check(err error) {
 	}
 }
 
-// open starts a broker on one node, in a temporary folder.
+// open starts a broker on one node, in a temporary directory.
 func open() (broker *mq.Client, stop func()) {
 	dir, err := os.MkdirTemp("", "mq")
 	check(err)

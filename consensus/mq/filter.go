@@ -160,7 +160,7 @@ func (f *Filter) UnmarshalJSON(text []byte) error {
 	strict.DisallowUnknownFields()
 	switch err := strict.Decode(&in); {
 	case err != nil:
-		return fmt.Errorf("%w: Filter is no result of MarshalJSON: %w", ErrInvalid, err)
+		return fmt.Errorf("%w: Filter is not a result of MarshalJSON: %w", ErrInvalid, err)
 	case in == nil:
 	case in.Binary == nil:
 		*f = Filter{}

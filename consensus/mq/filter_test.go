@@ -26,7 +26,7 @@ func TestDeclarationComesBackFromJSON(t *testing.T) {
 	}
 }
 
-func TestFilterBeyondItsLimitsIsRefused(t *testing.T) {
+func TestFilterBeyondItsLimitsIsRejected(t *testing.T) {
 	half := strings.Repeat("x", maxAttributeBytes/2)
 	require.NoError(t, Log{Name: "l", Filter: Eq(half, half)}.Validate())
 	require.ErrorIs(t, Log{Name: "l", Filter: Eq(half, half+"x")}.Validate(), ErrInvalid)

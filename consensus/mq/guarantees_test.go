@@ -161,8 +161,8 @@ func TestPartitionHasOneOwnerAndMovesOnlyForBalance(t *testing.T) {
 				c.restart()
 			}
 			for _, claim := range claims {
-				if former, ok := owners[claim.Partition]; ok {
-					c.ErrorIs(c.try(Batch{Positions: []Claim{former}}), ErrStale)
+				if previous, ok := owners[claim.Partition]; ok {
+					c.ErrorIs(c.try(Batch{Positions: []Claim{previous}}), ErrStale)
 				}
 				owners[claim.Partition] = claim
 			}
@@ -208,7 +208,7 @@ func TestWaitingConsumersWriteNothingAndOneMessageWakesOne(t *testing.T) {
 		for range testsize.N(100, 1000) {
 			go must(NewClient(ClientConfig{Replica: replica})).Take(c.ctx, Take{Queue: "q", Wait: time.Hour})
 		}
-		time.Sleep(maxPatience + time.Second)
+		time.Sleep(maxTimeout + time.Second)
 		c.Equal(before, c.entries())
 		replica.count.Store(0)
 		c.publish(Message{Topic: "q"})

@@ -52,7 +52,7 @@ func (q *queue) reveal() {
 	}
 }
 
-// readmit gives a message its former place. If a later message of its key is in flight, it goes to the end of the queue,
+// readmit gives a message its previous place. If a later message of its key is in flight, it goes to the end of the queue,
 // because an InOrder queue must not hand out two messages of one key.
 func (q *queue) readmit(id uint64, m content, p progress) {
 	key, _ := m.names()

@@ -109,7 +109,7 @@ func TestLeapDoesNotUndoAnEarlierOutage(t *testing.T) {
 	require.Equal(t, "valid", d.drain())
 }
 
-// release3 refuses the queries that release 3 does not know.
+// release3 rejects the queries that release 3 does not know.
 type release3 struct{ coterie.Replica }
 
 func (r release3) Read(ctx context.Context, query []byte) ([]byte, error) {

@@ -63,7 +63,7 @@ func (l *lease) stop() {
 	}
 }
 
-// renewer repeats a Commit that renews a lease, three times in each lease. It does not wait for the last answer, so a call may
+// renewer repeats a Commit that renews a lease, three times in each lease. It does not wait for the last response, so a call may
 // take up to two thirds of the lease. It also follows the length of the lease, which an operator may change.
 type renewer struct {
 	broker Broker
@@ -85,13 +85,13 @@ type renewal struct {
 	err     error
 }
 
-// run begins with a renewal. It returns when ctx ends or the broker refuses.
+// run begins with a renewal. It returns when ctx is done or the broker rejects.
 func (r *renewer) run(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	answers, lengths, due := make(chan renewal, renewalsPerLease), make(chan time.Duration, 1), time.NewTimer(0)
+	responses, lengths, due := make(chan renewal, renewalsPerLease), make(chan time.Duration, 1), time.NewTimer(0)
 	defer due.Stop()
 	var sent, newest time.Time // when the last renewal was sent, and the newest confirmed one
 	for flying, inspecting := 0, false; ; {
@@ -99,16 +99,16 @@ func (r *renewer) run(ctx context.Context) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-due.C:
-			// Renewals that fly together are spread over the lease, or their answers would leave a gap.
+			// Renewals that fly together are spread over the lease, or their responses would leave a gap.
 			if due.Reset(r.pause()); flying == 0 || flying < renewalsPerLease && time.Since(sent) >= r.length/renewalsPerLease-r.pause()/2 {
 				flying, sent = flying+1, time.Now()
 				a := renewal{sent: sent, length: r.length}
 				running.Go(func() {
 					a.receipt, a.err = commitPersistently(ctx, r.broker, r.batch)
-					answers <- a
+					responses <- a
 				})
 			}
-		case a := <-answers:
+		case a := <-responses:
 			if flying--; a.err != nil {
 				return a.err
 			}
@@ -134,7 +134,7 @@ func (r *renewer) pause() time.Duration { return min(r.length/renewalsPerLease, 
 
 // leaseOf returns the AckWait of a queue or the Lease of a group, or 0 if the broker does not say.
 func leaseOf(ctx context.Context, b Broker, name string) time.Duration {
-	ctx, cancel := context.WithTimeout(ctx, maxPatience)
+	ctx, cancel := context.WithTimeout(ctx, maxTimeout)
 	defer cancel()
 	info, _ := b.Inspect(ctx, name) // the next renewal reports a lasting error
 	switch d := info.Declaration.(type) {

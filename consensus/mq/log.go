@@ -240,7 +240,7 @@ func (s *state) partitionFor(r Read) (*partition, error) {
 	return p, nil
 }
 
-// read writes the records to the answer as a list.
+// read writes the records to the response as a list.
 func (p *partition) read(r Read, c *codec) {
 	const rankBytes = 20
 	count, size := 0, 0

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestReadBoundsItsAnswer(t *testing.T) {
+func TestReadBoundsItsResponse(t *testing.T) {
 	d := newDirect(Config{})
 	d.declare(Log{Name: "l", Topics: []string{"l"}})
 	require.NoError(t, d.publish(sized("l", MaxBodyBytes), sized("l", 1)))
@@ -26,7 +26,7 @@ func TestRetentionKeepsUpWithAWideBatch(t *testing.T) {
 	require.Less(t, cap(d.store.state.plan.copies)+cap(d.store.state.changed), 100, "the store keeps no buffer of that width")
 }
 
-// A store without deadlines gets no ticks, so a long pause is no leap of the clock.
+// A store without deadlines gets no ticks, so a long pause is not a leap of the clock.
 func TestIdleTimeCountsForANewMaxAge(t *testing.T) {
 	d := newDirect(Config{})
 	d.declare(Log{Name: "l", Topics: []string{"l"}})

@@ -38,7 +38,7 @@ type model struct {
 	records []Record
 	last    uint64 // position
 	serial  int
-	cleared int // the suspects that were acknowledged since the last time-out of a suspect
+	cleared int // the suspects that were acknowledged since the last timeout of a suspect
 }
 
 func (m *model) Propose(ctx context.Context, command []byte) ([]byte, error) {
@@ -61,7 +61,7 @@ func (m *model) due(at time.Time) bool { return !at.IsZero() && !at.After(m.now)
 
 func (m *model) wait(t *rapid.T) {
 	m.now = m.now.Add(rapid.SampledFrom([]time.Duration{time.Second, 3 * time.Second, 25 * time.Hour}).Draw(t, "pause"))
-	require.NoError(t, readAnswer(must(m.Propose(t.Context(), nil)), nil))
+	require.NoError(t, readResponse(must(m.Propose(t.Context(), nil)), nil))
 	for _, j := range slices.SortedStableFunc(slices.Values(m.jobs), func(a, b *job) int { return a.until.Compare(b.until) }) {
 		if j.token != 0 && m.due(j.until) {
 			j.token, j.timeouts = 0, j.timeouts+1

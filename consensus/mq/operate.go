@@ -62,10 +62,10 @@ func (s *state) list(after string, c *codec) {
 	}
 }
 
-// Peek asks for the messages of a queue, oldest first. An answer holds about 1 MB at most.
+// Peek asks for the messages of a queue, oldest first. A response holds about 1 MB at most.
 type Peek struct {
 	Queue string
-	After uint64 // the Place of the last message of the preceding answer; default the beginning
+	After uint64 // the Place of the last message of the preceding response; default the beginning
 	Max   int    // default DefaultReadMax, at most MaxBatch
 }
 

@@ -104,7 +104,7 @@ func TestCallsOfOperatorsWaitForTheUpgrade(t *testing.T) {
 		_, err := d.Purge(t.Context(), "q")
 		require.ErrorIs(t, err, errors.ErrUnsupported)
 		require.Equal(t, before, d.entries, "a replica of an earlier release would stop at the command")
-		require.ErrorIs(t, readAnswer(d.apply((&request{verb: verbPurge, name: "q"}).encode()), nil), errors.ErrUnsupported)
+		require.ErrorIs(t, readResponse(d.apply((&request{verb: verbPurge, name: "q"}).encode()), nil), errors.ErrUnsupported)
 		require.EqualValues(t, firstRules, snapshotOf(d.store)[0])
 		d.apply(d.store.Upgrade())
 		require.Zero(t, must(d.Purge(t.Context(), "q")))

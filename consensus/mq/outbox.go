@@ -21,7 +21,7 @@ import (
 //	INSERT INTO outbox_counter VALUES (0);
 //
 // Transactions do not commit in the order of their ids. Pending gives a row its number when it first sees the row, so a slow
-// transaction loses nothing. Correct a refused row, and do not delete it. If the counter goes back, as after a restore from a
+// transaction loses nothing. Correct a rejected row, and do not delete it. If the counter goes back, as after a restore from a
 // backup, [Relay] returns an [*OutOfOrderError]. Then set the counter to the Last of that error, and set the number of all rows
 // to NULL. Rows that were published after the backup are published again.
 type SQLOutbox struct {

@@ -31,7 +31,7 @@ type plan struct {
 	encoder codec
 }
 
-// keptCopies bounds the copies that a plan lists before the batch has passed. So a wide fan-out that is refused takes no memory.
+// keptCopies bounds the copies that a plan lists before the batch has passed. So a wide fan-out that is rejected takes no memory.
 const keptCopies = MaxBatch
 
 // plannedCopy is one message for one queue or log.
@@ -78,8 +78,8 @@ func set[K comparable, V any](m *map[K]V, key K, value V) {
 	(*m)[key] = value
 }
 
-// planBatch checks a batch, and leaves its effects in the plan. A short plan comes first, because it refuses most wide batches
-// with little memory. Under firstRules it could name another reason for a refusal than earlier releases do.
+// planBatch checks a batch, and leaves its effects in the plan. A short plan comes first, because it rejects most wide batches
+// with little memory. Under firstRules it could name another reason for a rejection than earlier releases do.
 func (s *state) planBatch(r *request) (Receipt, error) {
 	if s.upgraded() {
 		if receipt, err := s.planUpTo(keptCopies, r); err != nil || !s.plan.incomplete {
@@ -132,7 +132,7 @@ func (s *state) planAck(q *queue, id uint64) {
 }
 
 // repeats reports whether a queue would drop a message because of its ID. An incomplete plan may say so wrongly. It then
-// counts too few bytes, so each of its refusals is right.
+// counts too few bytes, so each of its rejections is right.
 func (p *plan) repeats(q *queue, id string, index int) bool {
 	first := p.unlisted[id]
 	return q.unique.get(id)+p.unique[uniqueID{q, id}] > 0 || first > 0 && first <= index

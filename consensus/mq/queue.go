@@ -82,7 +82,7 @@ type queue struct {
 	ends                                  uint64 // the end of the Lifetime; 0 without a Lifetime
 	accepted, acknowledged, dead, expired uint64
 	orphan                                bool // it has the dead letters of a temporary queue that has ended, and ends when it is empty
-	cleared                               int  // the suspects that were acknowledged since the last time-out of a suspect
+	cleared                               int  // the suspects that were acknowledged since the last timeout of a suspect
 	// In a full store, stage counts the growing commits on the way to this queue. A message that finds space resets it.
 	stage uint8
 	backlog
@@ -264,7 +264,7 @@ func (q *queue) offer(id uint64, m content, p progress) {
 	q.enter(id, newItem(m, p))
 }
 
-// take hands out messages, and writes them to the answer.
+// take hands out messages, and writes them to the response.
 func (q *queue) take(limit int, c *codec) {
 	for steps := 0; limit > 0 && steps < 2*MaxBatch && q.available() > 0 && len(c.out) < MaxBodyBytes; steps++ {
 		id := q.next()

@@ -21,7 +21,7 @@ type Outbox interface {
 // Relay moves the messages of an outbox to a broker under the name of a producer. Each message is published once, also after a
 // crash and beside a second Relay. Each outbox needs a producer name of its own. Relay polls an empty outbox every 100 ms.
 //
-// Relay returns when ctx ends, the outbox fails, or the broker refuses a message. The refused message stays in the outbox.
+// Relay returns when ctx is done, the outbox fails, or the broker rejects a message. The rejected message stays in the outbox.
 //
 // If the numbers of the outbox go back, as after a restore of its database, new messages would count as repeats. Relay then
 // returns an [*OutOfOrderError]. Remove the messages that are true repeats, let the next one have the Previous that the error
@@ -78,7 +78,7 @@ type relay struct {
 // relayKey leads from the context of Pending to the relay. So a SQLOutbox can show its counter, also through a wrapper.
 type relayKey struct{}
 
-// askLast learns the last number of the producer from the refusal of a message that is out of order.
+// askLast learns the last number of the producer from the rejection of a message that is out of order.
 func (r *relay) askLast(ctx context.Context) error {
 	m := Message{Topic: "_relay", AllowUnrouted: true, Producer: r.producer, Previous: math.MaxUint64 - 1, Number: math.MaxUint64}
 	_, err := commitPersistently(ctx, r.broker, Batch{Publish: []Message{m}})
@@ -115,7 +115,7 @@ func (r *relay) wentBack(ctx context.Context, to uint64) error {
 	return fmt.Errorf("its numbers have gone back to %d: %w", to, &OutOfOrderError{Producer: r.producer, Last: r.last})
 }
 
-// publishPrefix halves a refused batch, because the batch may be too large for a command or for a queue. It returns the last
+// publishPrefix halves a rejected batch, because the batch may be too large for a command or for a queue. It returns the last
 // published number.
 func publishPrefix(ctx context.Context, b Broker, messages []Message) (uint64, error) {
 	for ; len(messages) > 1; messages = messages[:len(messages)/2] {

@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// Request publishes a message and waits for its answer, which the consumer makes by [Message.Reply]. If ctx has no deadline,
+// Request publishes a message and waits for its response, which the consumer makes by [Message.Reply]. If ctx has no deadline,
 // Request waits for one minute. The message expires at the deadline, unless it has a TTL.
 //
 // Each call has a reply queue of its own, with a topic under "_reply". The queue goes away even if the caller dies. A request
-// and its answer take six log entries, so use transport/rpc for calls that need no durability.
+// and its response take six log entries, so use transport/rpc for calls that need no durability.
 func Request(ctx context.Context, b Broker, m Message) (Message, error) {
 	if err := (Batch{Publish: []Message{m}}).Validate(); err != nil {
 		return Message{}, err
@@ -37,17 +37,17 @@ func Request(ctx context.Context, b Broker, m Message) (Message, error) {
 		return Message{}, err
 	}
 	for {
-		answers, err := takePersistently(ctx, b, m.ReplyTo, 1)
+		responses, err := takePersistently(ctx, b, m.ReplyTo, 1)
 		if err != nil {
 			return Message{}, err
 		}
-		if answers[0].CorrelationID == m.CorrelationID {
-			return answers[0].Message, nil
+		if responses[0].CorrelationID == m.CorrelationID {
+			return responses[0].Message, nil
 		}
 	}
 }
 
-// Reply returns the answer to a [Request], ready to publish. The broker drops the answer if the caller has given up.
+// Reply returns the response to a [Request], ready to publish. The broker drops the response if the caller has given up.
 func (m Message) Reply(body []byte) Message {
 	return Message{Topic: m.ReplyTo, CorrelationID: m.CorrelationID, Body: body, AllowUnrouted: true}
 }

@@ -15,7 +15,7 @@ const (
 	verbDeclare verb = iota + 1 // as a query: would the declaration be accepted?
 	verbTake                    // as a query: is a message ready?
 	verbDelete
-	verbCommit // as a query: would the batch be refused for lack of space?
+	verbCommit // as a query: would the batch be rejected for lack of space?
 	verbSettle // as a query: which rules count, and which time has the log's clock?
 	verbRead
 	verbInspect

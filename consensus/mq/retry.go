@@ -11,7 +11,7 @@ import (
 	"github.com/coterie-go/coterie/internal/backoff"
 )
 
-// grace is the time for cleanup after the caller's context has ended.
+// grace is the time for cleanup after the caller's context is done.
 const grace = 5 * time.Second
 
 // withGrace returns a context that outlives ctx by the grace period.
@@ -65,7 +65,7 @@ func commitPersistently(ctx context.Context, b Broker, batch Batch) (receipt Rec
 func takePersistently(ctx context.Context, b Broker, queue string, limit int) (deliveries []Delivery, err error) {
 	for len(deliveries) == 0 && err == nil {
 		err = persist(ctx, func() (err error) {
-			deliveries, err = b.Take(ctx, Take{Queue: queue, Max: limit, Wait: maxPatience})
+			deliveries, err = b.Take(ctx, Take{Queue: queue, Max: limit, Wait: maxTimeout})
 			return err
 		})
 	}

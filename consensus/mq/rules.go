@@ -11,7 +11,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 )
 
-// The versions of the rules of Apply. A store begins with firstRules, which releases 1 and 2 have. Under these rules each answer,
+// The versions of the rules of Apply. A store begins with firstRules, which releases 1 and 2 have. Under these rules each response,
 // also the text of an error, must stay as it is: sessions store answers, and Byzantine groups compare them.
 const (
 	firstRules  = 1
@@ -69,7 +69,7 @@ func notUpgraded(members []coterie.NodeID) error {
 	return fmt.Errorf("%w; start, upgrade or remove %q", errNotUpgraded, members)
 }
 
-// knows returns an error for a verb that the present rules lack.
+// knows returns an error for a verb that the current rules lack.
 func (s *state) knows(v verb) error {
 	if v != verbUpgrade && v != verbThirdRules && v.format() > s.rules {
 		return errNotUpgraded
@@ -92,13 +92,13 @@ func (s *state) upgrade(rules byte) {
 	}
 }
 
-// standing is the answer to the query of verbSettle. Under firstRules a store refuses that query, as earlier releases do. Only a
+// standing is the response to the query of verbSettle. Under firstRules a store rejects that query, as earlier releases do. Only a
 // new store that is not supervised answers. It has no data to keep and nobody else to upgrade it, so the client does that.
 type standing struct {
 	rules byte
 	now   uint64
 
-	refusal error // the reason for firstRules, if the store gives one
+	rejection error // the reason for firstRules, if the store gives one
 }
 
 func (c *codec) standing(s *standing) {
@@ -109,9 +109,9 @@ func (c *codec) standing(s *standing) {
 // standing asks the store for its rules. It upgrades a new store that is not supervised.
 func (c *Client) standing(ctx context.Context) (s standing, err error) {
 	err = c.query(ctx, &request{verb: verbSettle, limits: Config{MaxBytes: 1, MaxProducers: 1}}, func(in *codec) { in.standing(&s) })
-	if _, refused := errors.AsType[*refusedError](err); refused {
+	if _, rejected := errors.AsType[*rejectedError](err); rejected {
 		if errors.Is(err, errors.ErrUnsupported) {
-			s.refusal = err
+			s.rejection = err
 		}
 		s.rules, err = firstRules, nil
 	} else if err == nil && s.rules == firstRules {
@@ -127,7 +127,7 @@ func (c *Client) standing(ctx context.Context) (s standing, err error) {
 func (c *Client) upgrade(ctx context.Context) (rules byte, err error) {
 	r := &request{verb: verbThirdRules}
 	err = c.query(ctx, r, nil)
-	if _, refused := errors.AsType[*refusedError](err); refused { // release 3
+	if _, rejected := errors.AsType[*rejectedError](err); rejected { // release 3
 		r.verb = verbUpgrade
 	} else if err != nil {
 		return 0, err
@@ -141,7 +141,7 @@ func (c *Client) awaitUpgrade(ctx context.Context) (err error) {
 	var s standing
 	for earlier, begun := 0, time.Now(); c.rules.Load() < secondRules; earlier++ {
 		if time.Since(begun) > grace {
-			return cmp.Or(s.refusal, errNotUpgraded)
+			return cmp.Or(s.rejection, errNotUpgraded)
 		}
 		if earlier > 0 {
 			_ = pauses().Wait(ctx, earlier) // the query reports the end of ctx

@@ -72,8 +72,8 @@ func (w *world) upTo(milliseconds int) time.Duration {
 	return time.Duration(w.Rand().IntN(milliseconds)) * time.Millisecond
 }
 
-// send repeats a command until an answer arrives. It loses a tenth of the answers.
-func (w *world) send(r request, then func(answer []byte)) {
+// send repeats a command until a response arrives. It loses a tenth of the responses.
+func (w *world) send(r request, then func(response []byte)) {
 	over := false
 	if app, ok := w.App(w.target).(*consensus.Inline); ok && !w.quiet {
 		app.Propose(consensus.Tag{}, r.encode(), func(o consensus.Outcome) {
@@ -107,9 +107,9 @@ func (w *world) produce(n uint64) {
 }
 
 func (w *world) work([]byte) {
-	w.send(request{verb: verbTake, take: Take{Queue: "q"}}, func(answer []byte) {
+	w.send(request{verb: verbTake, take: Take{Queue: "q"}}, func(response []byte) {
 		d := Delivery{Queue: "q"}
-		if readAnswer(answer, func(c *codec) { c.delivery(&d); c.content(&d.Message) }) != nil {
+		if readResponse(response, func(c *codec) { c.delivery(&d); c.content(&d.Message) }) != nil {
 			w.After(w.upTo(200), func() { w.work(nil) })
 			return
 		}

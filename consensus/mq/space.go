@@ -43,7 +43,7 @@ func (s *state) noteExcess() {
 	}
 }
 
-// hasRoomFor reports whether the store keeps the reason of a failure. It cannot refuse the failure.
+// hasRoomFor reports whether the store keeps the reason of a failure. It cannot reject the failure.
 func (s *state) hasRoomFor(reason string) bool {
 	return !s.upgraded() || reason == "" || s.over(int64(len(reason))) <= s.limits.MaxBytes/16
 }

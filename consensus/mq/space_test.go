@@ -154,7 +154,7 @@ func (d *direct) declareTwentyLogs() {
 }
 
 // One message goes round two queues, and writes to logs each time.
-func TestCycleCannotGrowAFullStoreForEver(t *testing.T) {
+func TestCycleCannotGrowAFullStoreForever(t *testing.T) {
 	const limit = 32 << 20
 	d := newDirect(Config{MaxBytes: limit})
 	d.declare(named("0"), named("1"))
@@ -241,7 +241,7 @@ func TestBatchThatNeverFitsIsTooLarge(t *testing.T) {
 	}
 }
 
-func TestRepeatedRefusalsStayOutOfTheLog(t *testing.T) {
+func TestRepeatedRejectionsStayOutOfTheLog(t *testing.T) {
 	d := newDirect(Config{})
 	d.declare(Queue{Name: "q", Topics: []string{"q"}, MaxMessages: 1})
 	require.NoError(t, d.publish(Message{Topic: "q"}))

@@ -24,8 +24,8 @@ type state struct {
 	bytes      int64             // the size of all messages, as Info counts it
 	extra      int64             // the further bytes that Config.MaxBytes counts under secondRules
 
-	changed []resource // the resources that the present entry has changed
-	budget  int        // the deadlines that the present entry may still end
+	changed []resource // the resources that the current entry has changed
+	budget  int        // the deadlines that the current entry may still end
 	plan    plan
 	news    *consensus.News
 }

@@ -70,7 +70,7 @@ func New(cfg Config) (*Store, error) {
 	return s, nil
 }
 
-// Apply ends the deadlines that have passed, and then executes a command. A malformed or refused command changes nothing. At a
+// Apply ends the deadlines that have passed, and then executes a command. A malformed or rejected command changes nothing. At a
 // command of a newer version Apply panics with a *coterie.FormatError, which stops the replica before it differs from the others.
 func (s *Store) Apply(e coterie.Entry) []byte { return s.ApplyIf(e, nil) }
 
@@ -152,7 +152,7 @@ func (s *Store) announce() {
 	s.state.changed = s.state.changed[:0]
 }
 
-// Query answers from the present state, without waiting. The answer carries any refusal, so the error is nil.
+// Query answers from the current state, without waiting. The response carries any rejection, so the error is nil.
 func (s *Store) Query(query []byte) ([]byte, error) {
 	return answer(func(c *codec) error {
 		var r request
@@ -206,7 +206,7 @@ func (s *state) query(r *request, c *codec) error {
 		}
 		return err
 	case verbCommit, verbResults:
-		if s.upgraded() { // Until then the replicas of a Byzantine group would give different answers.
+		if s.upgraded() { // Until then the replicas of a Byzantine group would give different responses.
 			defer s.plan.reset()
 			_, err := s.planBatch(r)
 			return err
@@ -216,7 +216,7 @@ func (s *state) query(r *request, c *codec) error {
 	return fmt.Errorf("%w: a command was sent as a query", ErrInvalid)
 }
 
-// CheckCommand refuses bad input before it reaches the log: see [consensus.Checker].
+// CheckCommand rejects bad input before it reaches the log: see [consensus.Checker].
 func (s *Store) CheckCommand(command []byte) error {
 	if err := checkCommandSize(command); err != nil || len(command) == 0 {
 		return err
@@ -226,7 +226,7 @@ func (s *Store) CheckCommand(command []byte) error {
 	return r.parse(command)
 }
 
-// CheckSettle refuses a command that sets other limits than this Store has: see [consensus.SettleChecker].
+// CheckSettle rejects a command that sets other limits than this Store has: see [consensus.SettleChecker].
 func (s *Store) CheckSettle(command []byte) error {
 	r := requests.Get().(*request)
 	defer r.recycle()

@@ -33,12 +33,12 @@ func snapshotOf(s *Store) []byte {
 	return b.Bytes()
 }
 
-// sample returns a store with every kind of state, and the commands and answers that led there.
-func sample() (s *Store, commands, answers [][]byte) {
+// sample returns a store with every kind of state, and the commands and responses that led there.
+func sample() (s *Store, commands, responses [][]byte) {
 	s = must(New(Config{}))
 	apply := func(r request) {
 		commands = append(commands, r.encode())
-		answers = append(answers, s.Apply(coterie.Entry{Time: epoch, Command: r.encode()}))
+		responses = append(responses, s.Apply(coterie.Entry{Time: epoch, Command: r.encode()}))
 	}
 	apply(request{verb: verbSettle, limits: Config{MaxBytes: 1 << 20, MaxProducers: 1}})
 	for _, d := range []Declaration{
@@ -60,15 +60,15 @@ func sample() (s *Store, commands, answers [][]byte) {
 		Extend:    []Delivery{{Queue: "q", Token: s.state.lastStamp - 1}},
 		Positions: []Claim{{Group: "g", Partition: 1, Token: s.state.lastStamp - 2, Next: 1}},
 	}})
-	return s, commands, answers
+	return s, commands, responses
 }
 
 // secondSample continues sample under secondRules.
-func secondSample() (s *Store, commands, answers [][]byte) {
-	s, commands, answers = sample()
+func secondSample() (s *Store, commands, responses [][]byte) {
+	s, commands, responses = sample()
 	apply := func(at time.Duration, r request) {
 		commands = append(commands, r.encode())
-		answers = append(answers, s.Apply(coterie.Entry{Time: epoch.Add(at), Command: r.encode()}))
+		responses = append(responses, s.Apply(coterie.Entry{Time: epoch.Add(at), Command: r.encode()}))
 	}
 	for _, r := range []request{
 		{verb: verbUpgrade}, {verb: verbRedrive, peek: Peek{Queue: "q"}}, {verb: verbDeleteKey, name: "l", key: "b"},
@@ -83,20 +83,20 @@ func secondSample() (s *Store, commands, answers [][]byte) {
 	}
 	apply(3*time.Millisecond, request{verb: verbDelete, name: "gone"})
 	apply(2*longestGap, request{verb: verbCommit, batch: Batch{Publish: []Message{{Topic: "t.a", TTL: time.Minute}}}})
-	return s, commands, answers
+	return s, commands, responses
 }
 
 // thirdSample continues secondSample under thirdRules. One message returns after a leap, and one stays hidden.
-func thirdSample() (s *Store, commands, answers [][]byte) {
-	s, commands, answers = secondSample()
+func thirdSample() (s *Store, commands, responses [][]byte) {
+	s, commands, responses = secondSample()
 	apply := func(at time.Duration, r request) {
 		commands = append(commands, r.encode())
-		answers = append(answers, s.Apply(coterie.Entry{Time: epoch.Add(at), Command: r.encode()}))
+		responses = append(responses, s.Apply(coterie.Entry{Time: epoch.Add(at), Command: r.encode()}))
 	}
 	apply(0, request{verb: verbThirdRules})
 	apply(0, request{verb: verbCommit, batch: Batch{Publish: []Message{{Topic: "v", TTL: 2 * longestGap}, {Topic: "v", TTL: 5 * longestGap}}}})
 	apply(8*longestGap, request{verb: verbClockAhead, ahead: uint64(2 * longestGap)})
-	return s, commands, answers
+	return s, commands, responses
 }
 
 func secondQueries() [][]byte {
@@ -119,14 +119,14 @@ func TestGoldenFormats(t *testing.T) {
 }
 
 func requireGolden(t *testing.T, file string, sample func() (*Store, [][]byte, [][]byte), queries [][]byte) {
-	s, commands, answers := sample()
+	s, commands, responses := sample()
 	for _, query := range queries {
-		commands, answers = append(commands, query), append(answers, must(s.Query(query)))
+		commands, responses = append(commands, query), append(responses, must(s.Query(query)))
 	}
 	var got []byte
 	for i := range commands {
-		require.Equal(t, answerOK, answers[i][0], "%s", answers[i])
-		got = fmt.Appendf(got, "request %x\nanswer %x\n", commands[i], answers[i])
+		require.Equal(t, responseOK, responses[i][0], "%s", responses[i])
+		got = fmt.Appendf(got, "request %x\nanswer %x\n", commands[i], responses[i])
 	}
 	got = fmt.Appendf(got, "filter %x\nsnapshot %x\n", must(Not(Eq("a", "b")).MarshalBinary()), snapshotOf(s))
 	if *update {
@@ -139,7 +139,7 @@ func requireGolden(t *testing.T, file string, sample func() (*Store, [][]byte, [
 	require.Equal(t, snapshotOf(s), snapshotOf(restored))
 }
 
-func TestNewerFormatsAreRefused(t *testing.T) {
+func TestNewerFormatsAreRejected(t *testing.T) {
 	s, newer := must(New(Config{})), []byte("\x04mq")
 	for _, err := range []error{s.CheckCommand(newer), s.Restore(bytes.NewReader(newer)), new(Filter).UnmarshalBinary(newer)} {
 		require.ErrorAs(t, err, new(*coterie.FormatError))
@@ -164,19 +164,19 @@ func exercise(t *testing.T, s *Store, commands [][]byte) {
 }
 
 func FuzzRequest(f *testing.F) {
-	_, commands, answers := thirdSample()
-	for _, seed := range slices.Concat(commands, answers, secondQueries(), [][]byte{[]byte("garbage")}) {
+	_, commands, responses := thirdSample()
+	for _, seed := range slices.Concat(commands, responses, secondQueries(), [][]byte{[]byte("garbage")}) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		s, _, _ := secondSample()
 		before := snapshotOf(s)
 		s.Query(data)
-		readAnswer(data, func(c *codec) { c.info(new(Info), new(uint64)) })
+		readResponse(data, func(c *codec) { c.info(new(Info), new(uint64)) })
 		if errors.As(s.CheckCommand(data), new(*coterie.FormatError)) || len(data) > MaxBatchBytes {
 			return
 		}
-		if s.Apply(coterie.Entry{Time: epoch, Command: data})[0] != answerOK {
+		if s.Apply(coterie.Entry{Time: epoch, Command: data})[0] != responseOK {
 			require.Equal(t, before, snapshotOf(s))
 		}
 		require.NoError(t, s.Restore(bytes.NewReader(snapshotOf(s))))
@@ -311,7 +311,7 @@ func TestDeleteFreesTheQueue(t *testing.T) {
 	s, _, _ := sample()
 	deleted := weak.Make(must(lookup[*queue](s.state, "q")))
 	for _, r := range []request{{verb: verbCommit, batch: Batch{Publish: []Message{{Topic: "t.a"}}}}, {verb: verbDelete, name: "q"}} {
-		require.NoError(t, readAnswer(s.Apply(coterie.Entry{Time: epoch, Command: r.encode()}), func(c *codec) { c.in.Rest() }))
+		require.NoError(t, readResponse(s.Apply(coterie.Entry{Time: epoch, Command: r.encode()}), func(c *codec) { c.in.Rest() }))
 	}
 	runtime.GC()
 	require.Nil(t, deleted.Value())

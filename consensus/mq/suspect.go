@@ -8,7 +8,7 @@ type suspicion uint8
 
 const (
 	unsuspected suspicion = iota
-	suspected             // it has had half of its time-outs
+	suspected             // it has had half of its timeouts
 	lastChance            // it is not in flight together with another suspect
 )
 

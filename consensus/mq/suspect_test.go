@@ -50,7 +50,7 @@ func (m *mortal) Commit(ctx context.Context, b Batch) (Receipt, error) {
 	return m.Broker.Commit(ctx, b)
 }
 
-// With only two time-outs, a healthy message often has its last delivery while fresh poison is ready.
+// With only two timeouts, a healthy message often has its last delivery while fresh poison is ready.
 func TestNoHealthyMessageDiesInAStreamOfPoison(t *testing.T) {
 	onOneNode(t, func(c *cluster) {
 		c.queue(Queue{Name: "q", AckWait: time.Second, MaxTimeouts: 2})

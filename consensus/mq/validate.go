@@ -13,7 +13,7 @@ import (
 // Limits of every Broker.
 const (
 	MaxBodyBytes   = 512 << 10                 // the limit of one message's body
-	MaxBatch       = 10_000                    // changes in a Batch, and messages in an answer
+	MaxBatch       = 10_000                    // changes in a Batch, and messages in a response
 	MaxBatchBytes  = 1_000_000                 // the limit of an encoded Batch; fits the default command limit of every replica
 	MaxDuration    = 10 * 365 * 24 * time.Hour // the limit of every delay, deadline and age
 	DefaultReadMax = 1000                      // the default of Read.Max

@@ -48,7 +48,7 @@ func (q *question) Look() ([]byte, bool, []consensus.Span) {
 	return answer(func(c *codec) error { return s.state.query(&q.request, c) }), true, nil
 }
 
-// awaited returns the key of the news that the question needs. It returns "" if the answer is ready.
+// awaited returns the key of the news that the question needs. It returns "" if the response is ready.
 func (q *question) awaited() string {
 	s := q.store
 	if q.verb == verbRead {

@@ -55,7 +55,7 @@ func TestLongReadAsksItsReplicaAgain(t *testing.T) {
 	onOneNode(t, func(c *cluster) {
 		c.NoError(c.Declare(c.ctx, Log{Name: "l"}))
 		replica := &countedReads{Replica: Watchable(c.node, c.store)}
-		c.Empty(must(must(NewClient(ClientConfig{Replica: replica})).Read(c.ctx, Read{Log: "l", Wait: 3 * maxPatience})))
+		c.Empty(must(must(NewClient(ClientConfig{Replica: replica})).Read(c.ctx, Read{Log: "l", Wait: 3 * maxTimeout})))
 		c.EqualValues(3, replica.count.Load())
 	})
 }

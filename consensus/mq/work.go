@@ -29,15 +29,15 @@ func Publish(ctx context.Context, b Broker, messages ...Message) error {
 //   - If handle returns an error, panics or ends its goroutine, the message comes again after the backoff, or is dead.
 //   - While handle runs, Work extends the deadline, also after a change of AckWait. So AckWait can be short, but
 //     must exceed one and a half times the duration of a Commit.
-//   - A message whose next time-out is final runs alone, so that no other message kills it. Work gives it back, waits for
+//   - A message whose next timeout is final runs alone, so that no other message kills it. Work gives it back, waits for
 //     the running handlers, and then waits for that message. So each busy process that meets the message can pause. Work does
 //     not wait for a handler that has run for Worker.Timeout, or else for ten times AckWait.
 //   - If the delivery is lost nevertheless, or no extension is confirmed in time, the context of handle ends with the cause ErrStale.
 //
-// When ctx ends, Work waits for the running handlers and returns the cause of ctx. It gives unfinished messages back at once,
+// When ctx is done, Work waits for the running handlers and returns the cause of ctx. It gives unfinished messages back at once,
 // and counts no failure. Work returns earlier only for a lasting error of the broker, such as ErrNotFound.
 //
-// Work measures the deadline by the local clock. After each extension it calls Broker.Inspect, to learn the present AckWait.
+// Work measures the deadline by the local clock. After each extension it calls Broker.Inspect, to learn the current AckWait.
 //
 // [Worker] adds a time limit for handle, and a log.
 func Work(ctx context.Context, b Broker, queue string, workers int, handle func(context.Context, Delivery) error) error {
@@ -53,8 +53,8 @@ var (
 type Handler func(context.Context, Delivery) ([]Message, error)
 
 // Process is like [Work], and publishes the results of handle in the Commit that acknowledges the delivery. So the results of
-// each message are published once. While their queue is full, Process waits. Results that can never fit, and any other refusal
-// of the results, count as a failure of handle. In an AtMostOnce queue a refusal ends Process, because the message cannot
+// each message are published once. While their queue is full, Process waits. Results that can never fit, and any other rejection
+// of the results, count as a failure of handle. In an AtMostOnce queue a rejection ends Process, because the message cannot
 // come again.
 func Process(ctx context.Context, b Broker, queue string, workers int, handle Handler) error {
 	return Worker{Broker: b, Queue: queue, Workers: workers}.Process(ctx, handle)
@@ -110,7 +110,7 @@ func (cfg Worker) Process(ctx context.Context, handle Handler) error {
 	return context.Cause(ctx)
 }
 
-// dispatch starts the handlers. A delivery whose next time-out is final must not die of another message, so it runs alone. If it
+// dispatch starts the handlers. A delivery whose next timeout is final must not die of another message, so it runs alone. If it
 // has neighbours, dispatch gives all deliveries back. In both cases it waits for the handlers, and reports that it has paused.
 func (w *worker) dispatch(ctx context.Context, deliveries []Delivery, paused bool) bool {
 	last := slices.IndexFunc(deliveries, func(d Delivery) bool { return d.AckWait > 0 && strings.HasSuffix(d.LastError, lastChanceMark) })
@@ -147,8 +147,8 @@ const longHandler = 10
 
 // awaitHandlers waits until each running handler has ended or counts as hung.
 func (w *worker) awaitHandlers(ctx context.Context, ackWait time.Duration) {
-	patience := cmp.Or(w.Timeout, longHandler*ackWait)
-	for earlier := 0; w.starts.within(patience) && ctx.Err() == nil; earlier++ {
+	timeout := cmp.Or(w.Timeout, longHandler*ackWait)
+	for earlier := 0; w.starts.within(timeout) && ctx.Err() == nil; earlier++ {
 		_ = pauses().Wait(ctx, earlier) // the loop checks ctx
 	}
 }
@@ -301,7 +301,7 @@ func (w *worker) report(d Delivery, failure error) {
 	w.Log.Log(w.cleanup, level, "mq: handler failed", "queue", d.Queue, "topic", d.Topic, "id", d.ID, "attempt", d.Attempt, "err", failure)
 }
 
-// publish publishes results that no token guards. So it tries again only if the broker has certainly refused them.
+// publish publishes results that no token guards. So it tries again only if the broker has certainly rejected them.
 func (w *worker) publish(results []Message) error {
 	for earlier := 0; ; earlier++ {
 		err := Publish(context.WithValue(w.cleanup, resultsKey{}, w.Queue), w.Broker, results...)
@@ -334,7 +334,7 @@ func (w *worker) reportWait(err error) {
 	}
 }
 
-// hold extends the deadline of a delivery until one of the two functions is called. The returned context ends if the delivery
+// hold extends the deadline of a delivery until one of the two functions is called. The returned context is done if the delivery
 // is lost. Call stop in any case.
 func (w *worker) hold(ctx context.Context, d Delivery) (held context.Context, stopExtending, stop func()) {
 	if d.AckWait == 0 {

@@ -46,15 +46,15 @@ func (a *admission) replay(m *message) error {
 	if err := a.state.cfg.checkAlpha(m.alpha); err != nil {
 		return err
 	}
-	if m.kind == kindFolder {
-		if err := a.replayFolder(m.folder); err != nil {
+	if m.kind == kindDirectory {
+		if err := a.replayDirectory(m.directory); err != nil {
 			return err
 		}
 	}
 	if err := a.state.replayRecord(m); err != nil {
 		return err
 	}
-	// A recovered log must not return under the former identity, see replayRename.
+	// A recovered log must not return under the previous identity, see replayRename.
 	if m.kind == kindBase {
 		a.replayRename(m.group)
 	}
@@ -68,11 +68,11 @@ func (a *admission) beginIncarnation() {
 	}
 }
 
-// handleGreeting takes the greeting of another node.
-func (a *admission) handleGreeting(from coterie.NodeID, payload []byte) error {
+// handleHandshake takes the handshake of another node.
+func (a *admission) handleHandshake(from coterie.NodeID, payload []byte) error {
 	// A nominee or a contact has no votes to lose, so it may change its disk.
 	if !slices.Contains(a.state.memberIDs(), from) {
-		a.peers.Recall(from, greeting.Folder{})
+		a.peers.Recall(from, greeting.Directory{})
 	}
 	unknown := a.peers.Known(from).Disk == 0
 	r, err := a.peers.Step(from, payload, a.state.chosen, &a.state.out)
@@ -80,16 +80,16 @@ func (a *admission) handleGreeting(from coterie.NodeID, payload []byte) error {
 		return err
 	}
 	a.disk.note(r)
-	a.disk.reviseFirstFolder(r, unknown)
+	a.disk.reviseFirstDirectory(r, unknown)
 	if r.Answers {
-		a.running[from] = r.Greeting.Incarnation()
+		a.running[from] = r.Handshake.Incarnation()
 	}
 	if part.Reportable(r, a.state.cfg.driven) {
 		a.state.out.Emit(r)
 	}
-	a.reviewGreetings()
-	// The record of the folder bars a downgrade to release 1, so it waits until no member runs that release.
-	if a.folder.Starts == 0 && a.isNew() && a.allKnowIdentities() {
+	a.reviewHandshakes()
+	// The record of the directory bars a downgrade to release 1, so it waits until no member runs that release.
+	if a.directory.Starts == 0 && a.isNew() && a.allKnowIdentities() {
 		a.enroll()
 	}
 	a.disk.judge()
@@ -122,12 +122,12 @@ func (a *admission) takesCluster(from coterie.NodeID, m *message) bool {
 }
 
 // gatePolicy names the messages that pass before their sender is Open. None of them counts in a quorum.
-var gatePolicy = greeting.Policy[*folder, *message]{Stale: castsNoVote, Recovering: castsNoVote, Unjudged: bringsAddress}
+var gatePolicy = greeting.Policy[*directory, *message]{Stale: castsNoVote, Recovering: castsNoVote, Unjudged: bringsAddress}
 
 // castsNoVote reports whether a node that has lost its disk may send the message. It may learn, read, and tell Reconfigure how far it is.
 //
 // Suppose that a and b have chosen x, and b is wiped. With the promise of b, c would complete phase 1 without hearing of x.
-func castsNoVote(_ *folder, _ coterie.NodeID, m *message) bool {
+func castsNoVote(_ *directory, _ coterie.NodeID, m *message) bool {
 	if m.kind == kindPromise {
 		return m.poll
 	}
@@ -136,16 +136,16 @@ func castsNoVote(_ *folder, _ coterie.NodeID, m *message) bool {
 
 // bringsAddress reports whether this node takes the leader's address from a message, before the leader's handshake.
 //
-// Suppose that d is added while c is down, and becomes the leader. Without the address, c could never ask d for its greeting.
-// Any other message must wait for the greeting, because it may be the promise of a wiped disk; see castsNoVote.
-func bringsAddress(own *folder, _ coterie.NodeID, m *message) bool {
+// Suppose that d is added while c is down, and becomes the leader. Without the address, c could never ask d for its handshake.
+// Any other message must wait for the handshake, because it may be the promise of a wiped disk; see castsNoVote.
+func bringsAddress(own *directory, _ coterie.NodeID, m *message) bool {
 	return m.onlyAddress() && (own.Group != 0 || own.Starts == 0)
 }
 
 // admit reports whether the gate lets a message in.
 // The promise of a lost disk could hide a chosen value, see castsNoVote. For other settings, see checkAlpha and checkQuorums.
 func (a *admission) admit(from coterie.NodeID, tag greeting.Tag, m *message) bool {
-	sender, ok := gatePolicy.Admit(a.peers, &a.folder, from, tag, m)
+	sender, ok := gatePolicy.Admit(a.peers, &a.directory, from, tag, m)
 	if sender.Lost() {
 		m.willing = false // its promise would not count, so it must not decide a poll
 	}
@@ -158,8 +158,8 @@ func (a *admission) admit(from coterie.NodeID, tag greeting.Tag, m *message) boo
 func (a *admission) nomineeVote(id coterie.NodeID, added bool) voteState {
 	_, met := a.peers.Find(id)
 	switch {
-	case added && !met && (a.folder.Starts > 0 || a.named):
-		return votePending // only its greeting says whether it is unsure
+	case added && !met && (a.directory.Starts > 0 || a.named):
+		return votePending // only its handshake says whether it is unsure
 	case !a.says(id, unsure) && !a.peers.Verdict(id).Lost():
 		return voteCounts
 	case added && a.provesDiskByPoll(id):
@@ -189,7 +189,7 @@ func (a *admission) configurationChosen(slot uint64, conf *configuration, renews
 	if conf.has(a.state.cfg.ID) && slot > a.disk.horizon.slot {
 		a.disk.proveIfOutside(slot)
 	}
-	// The promises and votes of a former disk must count no longer, see ballotSurvivesRenewal and retireDisks.
+	// The promises and votes of a previous disk must count no longer, see ballotSurvivesRenewal and retireDisks.
 	if renews {
 		a.noteRenewal(slot, conf)
 	}
@@ -202,22 +202,22 @@ func (a *admission) membersChanged() {
 		return // beginIncarnation follows
 	}
 	a.handshakeWithMembers()
-	a.saveFolder()
+	a.saveDirectory()
 	clear(a.running)
 	a.introduce()
 	a.disk.judge()
 }
 
-// baseSaved saves the folder again, because its former record precedes the base.
-func (a *admission) baseSaved() { a.saveFolder() }
+// baseSaved saves the directory again, because its previous record precedes the base.
+func (a *admission) baseSaved() { a.saveDirectory() }
 
 // proposeIdentity proposes an identity for a cluster that has none.
 func (a *admission) proposeIdentity() {
 	switch {
-	case a.folder.Group != 0:
+	case a.directory.Group != 0:
 		a.peers.Settle()
 		agreed := a.settings.rules.Due(a.peers.Peers)
-		// An earlier agreement would let a member with the former rules diverge, see replica.Upgrade.DueWithout.
+		// An earlier agreement would let a member with the previous rules diverge, see replica.Upgrade.DueWithout.
 		if agreed {
 			a.state.out.Emit(replica.Agreed{})
 		}
@@ -288,7 +288,7 @@ func (a *admission) hasData() bool {
 	return false
 }
 
-// memberSettings holds the settings that the members compare in their greetings, and the limits that follow from them.
+// memberSettings holds the settings that the members compare in their handshakes, and the limits that follow from them.
 // No limit is larger than this node's own setting.
 type memberSettings struct {
 	own           []greeting.Setting // fields that must be equal, limits of which the least counts, and the state machine's settings
@@ -320,20 +320,20 @@ func (s *memberSettings) measure(peers *greeting.Gate, members []coterie.NodeID)
 		s.maxCommand = int(least)
 	}
 	for _, id := range members {
-		// The true member may have a shorter time-out, and could elect another leader while the lease lasts.
+		// The true member may have a shorter timeout, and could elect another leader while the lease lasts.
 		// Reads from that lease would be stale.
 		if peers.Refusal(id) != nil {
 			return // another node has answered under its name
 		}
 	}
-	// A member that has sent no handshake may have a shorter time-out. It could elect another leader while the lease lasts.
+	// A member that has sent no handshake may have a shorter timeout. It could elect another leader while the lease lasts.
 	// Reads from that lease would be stale.
 	if peers.All(greeting.Version) {
 		s.leaseTime = time.Duration(peers.Least("ElectionTimeout"))
 	}
 }
 
-// tooLarge reports whether some member would refuse the command.
+// tooLarge reports whether some member would reject the command.
 func (s *memberSettings) tooLarge(command []byte) bool {
 	return len(command) > s.maxCommand && consensus.CommandBytes(command) > s.maxCommand
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// Release 1 has neither greetings nor identities. Its cluster gets an identity as soon as all members have sent a handshake. Until then the
+// Release 1 has neither handshakes nor identities. Its cluster gets an identity as soon as all members have sent a handshake. Until then the
 // nodes write only records that release 1 reads. Release 1 skips the value with the identity, which begins like a configuration
 // without members.
 
@@ -31,24 +31,24 @@ func (i *identity) pastRelease1(from coterie.NodeID, m *message) bool {
 // joinRelease1 lets a joining node vote once it has slots from a cluster without any identity, as a restart would.
 // Such a cluster cannot recognise lost disks, and the node cannot save that it is unsure.
 func (i *identity) joinRelease1() {
-	if i.folder.unsure && i.folder.Starts == 0 && i.state.cfg.Join && i.state.chosen > 0 {
-		i.folder.unsure = false
+	if i.directory.unsure && i.directory.Starts == 0 && i.state.cfg.Join && i.state.chosen > 0 {
+		i.directory.unsure = false
 		i.introduce()
 	}
 }
 
-// answersInBursts reports false for a node of release 1, which ignores message.extraAnswers.
+// answersInBursts reports false for a node of release 1, which ignores message.extraResponses.
 func (i *identity) answersInBursts(id coterie.NodeID) bool {
 	g, _ := i.peers.Find(id)
 	return g.Version != 0
 }
 
-// noteAlpha stores Alpha beside a chosen configuration, while the folder has no record for it. Release 1 must be able to
+// noteAlpha stores Alpha beside a chosen configuration, while the directory has no record for it. Release 1 must be able to
 // read the record, so it repeats the chosen slot, with Alpha in the field of the round. Only this record names no last
 // chosen slot.
 func (i *identity) noteAlpha(slot uint64) {
 	// Without either record, a restart with another Alpha would go unnoticed; see checkAlpha.
-	if i.folder.alpha != 0 {
+	if i.directory.alpha != 0 {
 		return
 	}
 	s, e := i.state.log.at(slot)
@@ -78,22 +78,22 @@ func (i *identity) provesDiskByPoll(id coterie.NodeID) bool {
 	return g.Gated()
 }
 
-// forgetFoldersOfRelease2 forgets the folders of the members at a received snapshot, while one of them may run release 2.
+// forgetDirectoriesOfRelease2 forgets the directories of the members at a received snapshot, while one of them may run release 2.
 // The snapshot may hide that such a node was removed, and added again with another disk.
-func (i *identity) forgetFoldersOfRelease2() {
-	// Once all members name their proofs, the folders stay. A wiped member would otherwise pass for a first disk, and
+func (i *identity) forgetDirectoriesOfRelease2() {
+	// Once all members name their proofs, the directories stay. A wiped member would otherwise pass for a first disk, and
 	// its votes would count.
-	if !i.folder.memory.Settled {
-		i.peers.Greet()
+	if !i.directory.memory.Settled {
+		i.peers.SendHandshake()
 	}
 }
 
-// appendRelease2Tail ends the record of a folder whose memory is not settled. It omits the proofs and the quorums.
+// appendRelease2Tail ends the record of a directory whose memory is not settled. It omits the proofs and the quorums.
 // Release 2 cannot read the longer layout, so an earlier use would bar a downgrade.
-func (f *folder) appendRelease2Tail(b []byte) []byte { return f.memory.AppendFolders(b) }
+func (f *directory) appendRelease2Tail(b []byte) []byte { return f.memory.AppendDirectories(b) }
 
 // readRelease2Tail reads the output of appendRelease2Tail.
-func (f *folder) readRelease2Tail(r *wire.Reader) { f.memory = greeting.ReadFolders(r) }
+func (f *directory) readRelease2Tail(r *wire.Reader) { f.memory = greeting.ReadDirectories(r) }
 
 // allKnowRenewals reports whether no member runs release 3 or earlier. Such a node would keep its ballot at a renewal,
 // with the failure that ballotSurvivesRenewal describes.

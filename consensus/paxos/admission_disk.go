@@ -12,7 +12,7 @@ import (
 // ballots, two values could be chosen in one slot, or an acknowledged one be lost. So it is silent in ballots, as if it were down,
 // and only learns. Its promises from before the loss then stay true.
 //
-// The other members recognise the disk by its greeting, and say so in theirs. A node whose disk is empty is unsure.
+// The other members recognise the disk by its handshake, and say so in theirs. A node whose disk is empty is unsure.
 // An initial voter stays so until all other initial voters have said that they never met another disk under its name.
 // They also have to agree on the first Voters. Thus no second cluster begins beside an existing cluster.
 // If some of them do not answer for bootstrapTimeouts, the others begin without them. An initial voter whose cluster does not list the
@@ -46,7 +46,7 @@ type diskCheck struct {
 	bootstrap bootstrap
 	met       map[coterie.NodeID]metPeer
 	horizon   horizon
-	waits     uint64 // the election time-outs in which this node was unsure
+	waits     uint64 // the election timeouts in which this node was unsure
 }
 
 func newDiskCheck(id *identity, stepDown func()) *diskCheck {
@@ -58,9 +58,9 @@ type metPeer struct {
 	fits      bool          // its settings fit
 	verdict   greeting.Disk // its verdict on this node's disk; UnknownDisk if it has given none
 	lists     bool          // it has sent this new node an unsolicited handshake, as it does to the members of its cluster
-	first     bool          // this incarnation has met no earlier folder of it
+	first     bool          // this incarnation has met no earlier directory of it
 	tentative bool          // its first disk is known only from handshakes that may be late
-	asked     int           // the greetings of askOutsiders since its last greeting
+	asked     int           // the handshakes of askOutsiders since its last handshake
 }
 
 // confirms reports whether the node has never met another disk under this node's name.
@@ -72,35 +72,35 @@ func (a metPeer) confirms() bool {
 // maxMet bounds how many nodes are remembered. Nodes that were reached by a wrong address are among them.
 const maxMet = 1024
 
-// note takes the report of a greeting.
+// note takes the report of a handshake.
 func (d *diskCheck) note(r greeting.Report) {
 	if len(d.met) >= maxMet {
 		clear(d.met)
 	}
 	old := d.met[r.Peer]
 	met := metPeer{fits: r.Err == nil || r.Foreign, verdict: old.verdict, tentative: old.tentative} // a foreign node's messages name its cluster
-	// Only a first folder may be forgotten, see forgetUnsure.
+	// Only a first directory may be forgotten, see forgetUnsure.
 	met.first = r.Disk == greeting.FirstDisk || (old.first && r.Disk == greeting.SameDisk)
 	// A cluster that lists this node must keep it from beginning a second cluster, see outsider.
 	met.lists = old.lists || (d.isNew() && r.Asks)
-	// A greeting without a verdict must not erase a reported loss, see reportedLost.
+	// A handshake without a verdict must not erase a reported loss, see reportedLost.
 	if r.Ours != greeting.UnknownDisk && !d.doubtsLoss(r) {
 		met.verdict = r.Ours
 	}
 	d.met[r.Peer] = met
 }
 
-// reviseFirstFolder lets a voting disk replace the first known disk of a member, unless that disk has responded to this node.
+// reviseFirstDirectory lets a voting disk replace the first known disk of a member, unless that disk has responded to this node.
 // The argument unknown says that no disk was known before the report.
 //
 // Suppose that d is proved as a nominee, is wiped, and is proved again at the same slot. This node first hears a late handshake of
 // the previous disk. The equal proof would not replace that disk, and the healthy one would be marked as lost.
-func (d *diskCheck) reviseFirstFolder(r greeting.Report, unknown bool) {
+func (d *diskCheck) reviseFirstDirectory(r greeting.Report, unknown bool) {
 	met := d.met[r.Peer]
-	votes := d.group() != 0 && r.Greeting.Group == d.group() && !d.says(r.Peer, unsure)
+	votes := d.group() != 0 && r.Handshake.Group == d.group() && !d.says(r.Peer, unsure)
 	retired := d.peers.Known(r.Peer).Starts == 0 // see retireDisks
 	if met.tentative && votes && !retired && d.peers.Disk(r.Peer) == greeting.OtherDisk {
-		d.peers.Recall(r.Peer, greeting.Folder{})
+		d.peers.Recall(r.Peer, greeting.Directory{})
 		d.introduce() // judges the handshake again
 	}
 	responded := r.Answers && !d.peers.Disk(r.Peer).Lost()
@@ -110,7 +110,7 @@ func (d *diskCheck) reviseFirstFolder(r greeting.Report, unknown bool) {
 
 // doubtsLoss reports whether this voting node ignores a claim of its loss. A member judges again once both have the same identity.
 func (d *diskCheck) doubtsLoss(r greeting.Report) bool {
-	if !r.Ours.Lost() || d.folder.unsure || (d.group() != 0 && r.Greeting.Group == d.group()) {
+	if !r.Ours.Lost() || d.directory.unsure || (d.group() != 0 && r.Handshake.Group == d.group()) {
 		return false
 	}
 	// A wrong address may lead to another cluster. And a member accepts no proof until it has the identity.
@@ -129,7 +129,7 @@ func (d *diskCheck) forgetAll() { clear(d.met) }
 
 // tellUnsure emits Unsure at each election timeout whose number is a power of two.
 func (d *diskCheck) tellUnsure() {
-	if !d.folder.unsure || (d.state.cfg.Join && !d.state.member() && !d.knowsOfLoss()) { // a joining node waits only for Reconfigure
+	if !d.directory.unsure || (d.state.cfg.Join && !d.state.member() && !d.knowsOfLoss()) { // a joining node waits only for Reconfigure
 		return
 	}
 	d.waits++
@@ -148,11 +148,11 @@ func (d *diskCheck) tellUnsure() {
 // judge acts on the members' verdicts on this node's disk.
 func (d *diskCheck) judge() {
 	switch {
-	case !d.folder.unsure && d.reportedLost():
+	case !d.directory.unsure && d.reportedLost():
 		d.state.metrics.DiskLosses++
 		d.stepDown()
 		d.markLost()
-	case d.folder.unsure && d.confirmedByAll():
+	case d.directory.unsure && d.confirmedByAll():
 		if d.horizon.reached() {
 			d.peers.Prove(d.state.chosen) // a later member may know a previous disk
 		}
@@ -191,7 +191,7 @@ func (d *diskCheck) confirmedByAll() bool {
 	}
 	// The members cannot remember a disk without an identity. If it voted, they would not notice a later wipe.
 	// The wiped node could then hide a chosen value, see castsNoVote.
-	return d.folder.Starts > 0
+	return d.directory.Starts > 0
 }
 
 // inFirstConfiguration reports whether this node is an initial voter, and no other configuration was chosen before its start.
@@ -223,7 +223,7 @@ func (d *diskCheck) knowsOfLoss() bool {
 // observe takes an admitted message, before the server does.
 func (d *diskCheck) observe(from coterie.NodeID, m *message) {
 	// Suppose that a wiped node saves a promise or a slot first, and restarts. It would pass for a node of release 1, and vote.
-	if d.folder.unsure && d.folder.Starts == 0 && d.pastRelease1(from, m) {
+	if d.directory.unsure && d.directory.Starts == 0 && d.pastRelease1(from, m) {
 		d.enroll()
 	}
 	d.joinRelease1()
@@ -233,7 +233,7 @@ func (d *diskCheck) observe(from coterie.NodeID, m *message) {
 	case m.kind == kindPrepare && m.poll && !d.state.member(): // Reconfigure may be about to add this node
 		d.horizon.request(from)
 		d.proveIfOutside(max(d.horizon.slot+1, d.state.active()[0].from) - 1)
-	case m.kind == kindAccept && d.folder.unsure:
+	case m.kind == kindAccept && d.directory.unsure:
 		d.horizon.request(from)
 		d.judge()
 	}
@@ -249,22 +249,22 @@ func (d *diskCheck) proveIfOutside(slot uint64) {
 	}
 }
 
-// forgetUnsure keeps a node with a lost disk from remembering the first folder that it meets of another such node. Both may run
+// forgetUnsure keeps a node with a lost disk from remembering the first directory that it meets of another such node. Both may run
 // on unmounted volumes. It would take the other node's own disk for a loss.
 func (d *diskCheck) forgetUnsure() {
-	if !d.folder.unsure || !d.knowsOfLoss() {
+	if !d.directory.unsure || !d.knowsOfLoss() {
 		return
 	}
 	for id, met := range d.met {
-		// Any other folder may have voted. If this node forgot it, a wiped disk of that member would pass for its first disk.
+		// Any other directory may have voted. If this node forgot it, a wiped disk of that member would pass for its first disk.
 		// Its promise could then hide a chosen value, see castsNoVote.
 		if met.first && d.says(id, unsure) {
-			d.peers.Recall(id, greeting.Folder{})
+			d.peers.Recall(id, greeting.Directory{})
 		}
 	}
 }
 
-// proveDisk lets the disk count. No former disk has voted on a slot after the given one.
+// proveDisk lets the disk count. No previous disk has voted on a slot after the given one.
 func (d *diskCheck) proveDisk(slot uint64) {
 	d.peers.Prove(slot)
 	d.forgetVerdicts()
@@ -281,7 +281,7 @@ const outsiderCampaigns = 4
 // bootstrap is a new node's wait for the other initial voters. The node asks the absent voters once more before it gives up.
 type bootstrap struct {
 	due        instant     // when to take the next step; never if the node does not wait
-	askedAgain bool        // the absent voters have got their last greeting
+	askedAgain bool        // the absent voters have got their last handshake
 	gaveUp     bool        // the cluster begins without the absent voters
 	invited    greeting.ID // the last cluster that has asked this node to take part in a ballot
 }
@@ -307,7 +307,7 @@ func (f *bootstrap) noteInvitation(m *message) {
 // uninvited reports whether a message comes from a cluster that has not invited this node.
 //
 // Suppose that a new node asks its initial voters for chosen slots, and one wrong address leads to another cluster.
-// The answer would give the node the log and the identity of that cluster. It would diverge from its own cluster.
+// The response would give the node the log and the identity of that cluster. It would diverge from its own cluster.
 func (f *bootstrap) uninvited(m *message) bool {
 	return m.group != 0 && m.group != f.invited && !m.invites()
 }
@@ -325,7 +325,7 @@ func (i *identity) isClusterOfInitialVoter(id coterie.NodeID, group greeting.ID)
 // givenUp reports whether the cluster begins without an initial voter. Either it never answered, or it knew nothing of this node
 // and has fallen silent.
 //
-// Suppose that b and c are wiped, and the greeting of a is slow. If they gave up on a at once, they would begin a second cluster.
+// Suppose that b and c are wiped, and the handshake of a is slow. If they gave up on a at once, they would begin a second cluster.
 func (d *diskCheck) givenUp(id coterie.NodeID) bool {
 	met, ok := d.met[id]
 	if !ok {
@@ -335,7 +335,7 @@ func (d *diskCheck) givenUp(id coterie.NodeID) bool {
 }
 
 // outsider reports whether an initial voter of this new node has answered from a cluster that does not list this node.
-// A cluster that lists this node may hold its former votes. If the node gave up on that cluster, it could begin a second one.
+// A cluster that lists this node may hold its previous votes. If the node gave up on that cluster, it could begin a second one.
 func (d *diskCheck) outsider(id coterie.NodeID) bool {
 	met, ok := d.met[id]
 	return ok && d.isNew() && !met.lists && met.verdict == greeting.UnknownDisk && !d.says(id, voters)
@@ -346,7 +346,7 @@ func (d *diskCheck) outsider(id coterie.NodeID) bool {
 func (d *diskCheck) askOutsiders() {
 	for _, id := range d.contacts {
 		met := d.met[id]
-		if d.folder.unsure && d.outsider(id) && met.asked < outsiderCampaigns {
+		if d.directory.unsure && d.outsider(id) && met.asked < outsiderCampaigns {
 			met.asked++
 			d.met[id] = met
 			d.peers.Renew()
@@ -367,7 +367,7 @@ func (d *diskCheck) tickBootstrap() {
 		d.bootstrap.askAgain(d.state.now + 2*d.state.cfg.ElectionTimeout)
 	default:
 		d.bootstrap.giveUp()
-		if d.folder.Starts == 0 {
+		if d.directory.Starts == 0 {
 			d.enroll()
 		}
 		d.judge()

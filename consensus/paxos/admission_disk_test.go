@@ -33,8 +33,8 @@ func TestWritesSurviveALostDisk(t *testing.T) {
 			require.True(t, s.RestoreDisk("b", disk))
 			s.Restart("b")
 			s.pass(t, time.Second)
-			require.True(t, s.nodes["b"].core.admission.folder.unsure)
-			require.Equal(t, before, s.Acked, "a alone is no majority, and b does not count")
+			require.True(t, s.nodes["b"].core.admission.directory.unsure)
+			require.Equal(t, before, s.Acked, "a alone is not a majority, and b does not count")
 			s.Crash("a")
 			s.Restart("c")
 			s.pass(t, 30*time.Second)
@@ -54,9 +54,9 @@ func TestWritesSurviveALostDisk(t *testing.T) {
 				s.pass(t, 2*time.Second)
 			}
 			reconfigure("a", "c")
-			require.True(t, s.nodes["b"].core.admission.folder.unsure)
+			require.True(t, s.nodes["b"].core.admission.directory.unsure)
 			reconfigure("a", "b", "c")
-			require.False(t, s.nodes["b"].core.admission.folder.unsure, s.describe())
+			require.False(t, s.nodes["b"].core.admission.directory.unsure, s.describe())
 			s.Crash("a")
 			acked := s.Acked
 			s.pass(t, 3*time.Second)
@@ -106,7 +106,7 @@ func TestNewClusterBeginsWithoutAnAbsentNode(t *testing.T) {
 	require.Len(t, s.leading(), 1)
 	s.Restart("c")
 	s.pass(t, 10*timeout)
-	require.False(t, s.nodes["c"].core.admission.folder.unsure, s.describe())
+	require.False(t, s.nodes["c"].core.admission.directory.unsure, s.describe())
 	require.True(t, s.caughtUp())
 }
 
@@ -116,7 +116,7 @@ func TestUnsureNodeTellsForWhomItWaits(t *testing.T) {
 	n.journal, n.group, n.silent = nil, 0, "c"
 	n.friends = map[coterie.NodeID]*greeting.Peers{}
 	n.boot()
-	require.True(t, n.admission.folder.unsure)
+	require.True(t, n.admission.directory.unsure)
 	n.after(3 * time.Second)
 	require.Contains(t, n.events, Unsure{Members: []coterie.NodeID{"b", "c"}})
 	require.Nil(t, n.state.candidacy)
@@ -130,21 +130,21 @@ func (n *lone) restartEmpty() {
 	n.boot()
 }
 
-// restartUnsure starts the node with a base, and with a folder that says that it is unsure. b confirms the disk, and c is silent.
+// restartUnsure starts the node with a base, and with a directory that says that it is unsure. b confirms the disk, and c is silent.
 func (n *lone) restartUnsure(group greeting.ID, through uint64, conf savedConf) {
 	n.t.Helper()
-	f := folder{Folder: greeting.Folder{Group: group, Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}}, unsure: true}
+	f := directory{Directory: greeting.Directory{Group: group, Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}}, unsure: true}
 	n.journal = [][]byte{
 		encoded(message{kind: kindBase, start: through, through: through, confs: []savedConf{conf}}),
-		encoded(message{kind: kindFolder, folder: &f}),
+		encoded(message{kind: kindDirectory, directory: &f}),
 	}
 	n.silent = "c"
 	clear(n.friends)
 	n.boot()
 }
 
-// greets reports whether the node sends a greeting within some election timeouts.
-func (n *lone) greets(timeouts int) bool {
+// sendsHandshakes reports whether the node sends a handshake within some election timeouts.
+func (n *lone) sendsHandshakes(timeouts int) bool {
 	for range timeouts {
 		n.now = n.now.Add(electionTime)
 		n.Tick(n.now)
@@ -170,7 +170,7 @@ func TestWipedNodeSaysThatItsDiskIsLost(t *testing.T) {
 	n.crash()
 	n.after(2 * electionTime)
 	require.True(t, emitted[Unsure](n.events)[0].Lost)
-	require.False(t, n.greets(10), "all members have answered")
+	require.False(t, n.sendsHandshakes(10), "all members have answered")
 }
 
 func TestOlderCopyGetsAnotherDiskIdentity(t *testing.T) {
@@ -203,7 +203,7 @@ func TestOnlyANominationThatTheNodeHasCaughtUpWithProvesItsDisk(t *testing.T) {
 		n.receive("b", reply)
 		n.receive("b", poll)
 		require.True(t, n.Metrics().Unsure, "both messages may have been for a previous disk")
-		reply.epoch = uint64(n.admission.folder.Incarnation())
+		reply.epoch = uint64(n.admission.directory.Incarnation())
 		reply.chosen = c.horizon
 		n.receive("b", reply)
 		n.receive("b", poll)
@@ -211,19 +211,19 @@ func TestOnlyANominationThatTheNodeHasCaughtUpWithProvesItsDisk(t *testing.T) {
 	}
 }
 
-func TestFoundersThatHaveMetGreetNoMore(t *testing.T) {
+func TestInitialMembersThatHaveMetGreetNoMore(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.group, n.settings = 0, []greeting.Setting{greeting.Equal(voters, "a b c")}
 	n.restartEmpty()
 	require.False(t, n.Metrics().Unsure)
-	require.False(t, n.greets(2*bootstrapTimeouts))
+	require.False(t, n.sendsHandshakes(2*bootstrapTimeouts))
 }
 
-func TestFounderGivesUpOnASilentOutsider(t *testing.T) {
+func TestInitialMemberGivesUpOnASilentOutsider(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	b, c := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}}), greeting.New(greeting.Config{ID: "c"})
-	b.Say(greeting.Folder{Disk: 2, Starts: 1, Incarnations: []greeting.ID{2}}, greeting.Equal(voters, "a b c"))
-	c.Say(greeting.Folder{Group: cluster, Disk: 3, Starts: 1, Incarnations: []greeting.ID{3}})
+	b.Say(greeting.Directory{Disk: 2, Starts: 1, Incarnations: []greeting.ID{2}}, greeting.Equal(voters, "a b c"))
+	c.Say(greeting.Directory{Group: cluster, Disk: 3, Starts: 1, Incarnations: []greeting.ID{3}})
 	n.journal, n.friends = nil, map[coterie.NodeID]*greeting.Peers{"b": b, "c": c}
 	n.boot()
 	n.silent = "c"
@@ -252,33 +252,33 @@ func TestFirstIdentityOfTheLogCounts(t *testing.T) {
 	n.teach(identityOf(cluster+1, "a", "b", "c"))
 	require.Equal(t, cluster.String(), n.Metrics().Cluster)
 
-	// Release 1 saves the same values, and no folder.
-	n.journal = slices.DeleteFunc(n.journal, func(record []byte) bool { return kind(record[1]) == kindFolder })
+	// Release 1 saves the same values, and no directory.
+	n.journal = slices.DeleteFunc(n.journal, func(record []byte) bool { return kind(record[1]) == kindDirectory })
 	clear(n.friends)
 	n.crash()
 	require.Equal(t, cluster.String(), n.Metrics().Cluster)
 	require.True(t, n.admission.peers.Accepted("b"))
 }
 
-func TestNodeWithoutIdentitySavesNoFolder(t *testing.T) {
+func TestNodeWithoutIdentitySavesNoDirectory(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.legacy()
-	piece := pieceOf(0)
-	piece.body = []byte("xy")
-	require.NoError(t, n.Step(n.now, "b", piece.encode(nil)))
+	chunk := chunkOf(0)
+	chunk.body = []byte("xy")
+	require.NoError(t, n.Step(n.now, "b", chunk.encode(nil)))
 	n.ready()
 	n.wrote(emitted[consensus.WriteChunk](n.events)[0].ID, nil)
 	require.EqualValues(t, 100, n.Metrics().Chosen)
 	for _, record := range n.journal {
-		require.NotEqual(t, kindFolder, kind(record[1]))
+		require.NotEqual(t, kindDirectory, kind(record[1]))
 	}
 }
 
-func TestRepeatedGreetingIsReportedOnlyIfItIsForeign(t *testing.T) {
+func TestRepeatedHandshakeIsReportedOnlyIfItIsForeign(t *testing.T) {
 	for group, reports := range map[greeting.ID]int{cluster: 1, cluster + 1: 2} {
 		n := newLone(t, "a", "b", "c")
 		b, out := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}}), &coterie.Outbox{}
-		b.Say(greeting.Folder{Group: group, Disk: 2, Starts: 2, Incarnations: []greeting.ID{3, 2}})
+		b.Say(greeting.Directory{Group: group, Disk: 2, Starts: 2, Incarnations: []greeting.ID{3, 2}})
 		b.Ready(n.now, out)
 		payload := out.Take().Send[0].Payload
 		for range 2 {

@@ -16,7 +16,7 @@ import (
 func TestOlderCopyCountsAtNoPeerThatKnowsBetter(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	copied := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}})
-	copied.Say(greeting.Folder{Group: cluster, Disk: 2, Starts: 1, Incarnations: []greeting.ID{9}})
+	copied.Say(greeting.Directory{Group: cluster, Disk: 2, Starts: 1, Incarnations: []greeting.ID{9}})
 	n.friends["b"] = copied
 	n.crash()
 	b := n.candidate("c")
@@ -26,15 +26,15 @@ func TestOlderCopyCountsAtNoPeerThatKnowsBetter(t *testing.T) {
 	require.NotNil(t, n.state.lead)
 }
 
-// TestFounderFollowsNoForeignLeader: a has met the other initial voters. Then an address of another cluster leads to it.
-func TestFounderFollowsNoForeignLeader(t *testing.T) {
+// TestInitialMemberFollowsNoForeignLeader: a has met the other initial voters. Then an address of another cluster leads to it.
+func TestInitialMemberFollowsNoForeignLeader(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.journal, n.group, n.friends = nil, 0, map[coterie.NodeID]*greeting.Peers{}
 	n.settings = []greeting.Setting{greeting.Equal(voters, "a b c")}
 	n.boot()
-	require.False(t, n.admission.folder.unsure)
+	require.False(t, n.admission.directory.unsure)
 	foreign := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}})
-	foreign.Say(greeting.Folder{Group: cluster, Disk: 8, Starts: 1, Incarnations: []greeting.ID{8}})
+	foreign.Say(greeting.Directory{Group: cluster, Disk: 8, Starts: 1, Incarnations: []greeting.ID{8}})
 	n.friends["b"] = foreign
 	n.crash()
 	heartbeat := message{kind: kindAccept, group: cluster, ballot: Ballot{5, "b"}, first: 1}
@@ -52,7 +52,7 @@ func TestForeignSlotsBeforeTheIdentityAreIgnored(t *testing.T) {
 	require.NoError(t, n.Step(n.now, "b", own.encode(nil)))
 	n.ready()
 	foreign := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}})
-	foreign.Say(greeting.Folder{Group: cluster, Disk: 8, Starts: 1, Incarnations: []greeting.ID{8}})
+	foreign.Say(greeting.Directory{Group: cluster, Disk: 8, Starts: 1, Incarnations: []greeting.ID{8}})
 	n.friends["b"] = foreign
 	n.crash()
 	for _, first := range []uint64{2, 1} {
@@ -80,10 +80,10 @@ func TestLostDiskProcedureWhileAMemberIsDown(t *testing.T) {
 	s.Wipe("d")
 	s.Restart("d")
 	s.pass(t, 2*time.Second)
-	require.True(t, s.nodes["d"].core.admission.folder.unsure)
+	require.True(t, s.nodes["d"].core.admission.directory.unsure)
 	reconfigure("a", "b", "c", "e")
 	reconfigure("a", "b", "c", "d", "e")
-	require.False(t, s.nodes["d"].core.admission.folder.unsure, s.describe())
+	require.False(t, s.nodes["d"].core.admission.directory.unsure, s.describe())
 
 	s.Crash("a")
 	s.Crash("b")
@@ -109,7 +109,7 @@ func writesToAll(members []coterie.NodeID) (quorum.ReadWrite, error) {
 	return quorum.FlexiblePaxos(len(members), members...)
 }
 
-func TestOtherQuorumsAreRefused(t *testing.T) {
+func TestOtherQuorumsAreRejected(t *testing.T) {
 	s := still(t, func(id coterie.NodeID, cfg *Config) {
 		cfg.Quorums = nil
 		if id == "c" {
@@ -129,8 +129,8 @@ func TestOtherQuorumsAreRefused(t *testing.T) {
 	require.NoError(t, replay(cfg, s.Records("a")), "another way to write majorities")
 }
 
-// TestOtherAlphaIsRefusedBeforeTheIdentity: Alpha says from which slot on a chosen configuration decides.
-func TestOtherAlphaIsRefusedBeforeTheIdentity(t *testing.T) {
+// TestOtherAlphaIsRejectedBeforeTheIdentity: Alpha says from which slot on a chosen configuration decides.
+func TestOtherAlphaIsRejectedBeforeTheIdentity(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.group, n.silent, n.friends = 0, "b", map[coterie.NodeID]*greeting.Peers{}
 	n.journal = [][]byte{(&message{kind: kindBase, ballot: Ballot{1, "b"}, confs: []savedConf{{0, n.cfg.members()}}}).encode(nil)}
@@ -141,7 +141,7 @@ func TestOtherAlphaIsRefusedBeforeTheIdentity(t *testing.T) {
 	n.ready()
 	for _, record := range n.journal {
 		require.EqualValues(t, format, record[0])
-		require.NotEqual(t, kindFolder, kind(record[1]), "release 1 must read every record")
+		require.NotEqual(t, kindDirectory, kind(record[1]), "release 1 must read every record")
 	}
 	require.NoError(t, replay(n.cfg, n.journal))
 	n.cfg.Alpha = 8
@@ -165,17 +165,17 @@ func TestRestartsDoNotEndALoss(t *testing.T) {
 	restart()
 	for range 12 {
 		restart()
-		require.True(t, s.nodes["c"].core.admission.folder.unsure)
+		require.True(t, s.nodes["c"].core.admission.directory.unsure)
 	}
 }
 
-// TestReconfigureWaitsForTheGreetingOfANewMember: only the greeting says whether the node's disk needs a proof.
-func TestReconfigureWaitsForTheGreetingOfANewMember(t *testing.T) {
+// TestReconfigureWaitsForTheHandshakeOfANewMember: only the handshake says whether the node's disk needs a proof.
+func TestReconfigureWaitsForTheHandshakeOfANewMember(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.leads("b")
 	conf := n.state.confs[len(n.state.confs)-1]
 	p := &probe{state: n.state, conf: conf, nominees: []nominee{{id: "a", ready: true}, {id: "b", ready: true}, {id: "c", ready: true, added: true}}}
 	require.True(t, p.ready())
-	n.admission.peers.Greet("a", "b")
+	n.admission.peers.SendHandshake("a", "b")
 	require.False(t, p.ready())
 }

@@ -27,18 +27,18 @@ const (
 	unsure = "Unsure" // on a node that takes no part in ballots
 )
 
-// folder holds the facts about this node's disk and cluster that the log does not have.
-type folder struct {
-	greeting.Folder               // its Group is the identity of the cluster
-	alpha           uint64        // Config.Alpha of the cluster; 0 until it has an identity
-	timeout         time.Duration // the longest election time-out for which a promise of the node may still last
-	unsure          bool          // the disk may have been wiped or replaced, see admission_disk.go
+// directory holds the facts about this node's disk and cluster that the log does not have.
+type directory struct {
+	greeting.Directory               // its Group is the identity of the cluster
+	alpha              uint64        // Config.Alpha of the cluster; 0 until it has an identity
+	timeout            time.Duration // the longest election timeout for which a promise of the node may still last
+	unsure             bool          // the disk may have been wiped or replaced, see admission_disk.go
 
-	memory  greeting.Memory // the folders of the other members
+	memory  greeting.Memory // the directories of the other members
 	quorums quorumPrint     // the quorums of the newest members; stored only once memory is settled
 }
 
-func (f *folder) append(b []byte) []byte {
+func (f *directory) append(b []byte) []byte {
 	b = wire.AppendUvarint(f.Append(b), f.alpha)
 	b = wire.AppendBool(wire.AppendUvarint(b, uint64(f.timeout)), f.unsure)
 	if !f.memory.Settled {
@@ -47,8 +47,8 @@ func (f *folder) append(b []byte) []byte {
 	return wire.AppendUint64(appendMembers(f.memory.Append(b), f.quorums.members), f.quorums.sum)
 }
 
-func readFolder(r *wire.Reader, settled bool) *folder {
-	f := &folder{Folder: greeting.ReadFolder(r), alpha: r.Uvarint(), timeout: time.Duration(r.Int64(math.MaxInt64)), unsure: r.Bool()}
+func readDirectory(r *wire.Reader, settled bool) *directory {
+	f := &directory{Directory: greeting.ReadDirectory(r), alpha: r.Uvarint(), timeout: time.Duration(r.Int64(math.MaxInt64)), unsure: r.Bool()}
 	if !settled {
 		f.readRelease2Tail(r)
 		return f
@@ -58,51 +58,51 @@ func readFolder(r *wire.Reader, settled bool) *folder {
 	return f
 }
 
-// identity says which cluster and which disk a node has, and tells the members. Only its methods change the folder.
-// Once the folder names a cluster, only a recovery gives it another one.
+// identity says which cluster and which disk a node has, and tells the members. Only its methods change the directory.
+// Once the directory names a cluster, only a recovery gives it another one.
 type identity struct {
-	state    *state
-	folder   folder
-	peers    *greeting.Gate // nil before boot
-	settings memberSettings
-	contacts []coterie.NodeID // the nodes in Config.Voters, sorted
+	state     *state
+	directory directory
+	peers     *greeting.Gate // nil before boot
+	settings  memberSettings
+	contacts  []coterie.NodeID // the nodes in Config.Voters, sorted
 
 	running map[coterie.NodeID]greeting.ID // the incarnations that have responded since the newest configuration was chosen
 }
 
-func (i *identity) group() greeting.ID { return i.folder.Group }
+func (i *identity) group() greeting.ID { return i.directory.Group }
 
 func (i *identity) envelope(b []byte) []byte { return i.peers.Envelope(b) }
 
 func (i *identity) leaseTime() time.Duration { return i.settings.leaseTime }
 
-func (i *identity) refusal(id coterie.NodeID) error { return i.peers.Refusal(id) }
+func (i *identity) rejection(id coterie.NodeID) error { return i.peers.Refusal(id) }
 
 // abstains reports whether this node must neither promise nor accept, because it may have lost a disk.
 //
 // Suppose that b promises ballot 2 to c, and is wiped. If b then accepted x from a in ballot 1, x would be chosen.
 // But c has heard of no value, and gets y chosen.
-func (i *identity) abstains() bool { return i.folder.unsure }
+func (i *identity) abstains() bool { return i.directory.unsure }
 
 // startGate begins an incarnation, and sends a handshake to the members.
 func (i *identity) startGate() {
-	i.state.timer.setFormerTimeout(i.folder.timeout)
+	i.state.timer.setPreviousTimeout(i.directory.timeout)
 	i.peers = greeting.NewGate(greeting.Config{ID: i.state.cfg.ID, Retry: i.state.cfg.ElectionTimeout, Remedy: growRemedy})
 	i.handshakeWithMembers()
 	// Without a saved incarnation, an older copy would pass for this disk, and its promise could hide a chosen value.
 	// But the first such record bars a downgrade to release 1.
-	if i.folder.Group != 0 || i.folder.Starts > 0 {
-		i.folder.Start(&i.state.rand)
-		i.saveFolder()
+	if i.directory.Group != 0 || i.directory.Starts > 0 {
+		i.directory.Start(&i.state.rand)
+		i.saveDirectory()
 	} else {
-		i.folder.Folder = greeting.Passing(&i.state.rand)
-		i.folder.unsure = i.mayBeWiped()
+		i.directory.Directory = greeting.Passing(&i.state.rand)
+		i.directory.unsure = i.mayBeWiped()
 	}
 	i.introduce()
-	i.peers.Restore(i.folder.memory)
-	i.reviewGreetings()
+	i.peers.Restore(i.directory.memory)
+	i.reviewHandshakes()
 	// After this event the driver may write data that release 1 cannot read, which bars a downgrade.
-	if i.folder.Group != 0 {
+	if i.directory.Group != 0 {
 		i.state.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
 }
@@ -119,16 +119,16 @@ func (i *identity) mayBeWiped() bool {
 // isNew reports whether this node knows of no chosen value, and is named by its config as an initial voter.
 // Such a node may be wiped, or have a wrong address; see mayBeWiped and bootstrap.uninvited.
 func (i *identity) isNew() bool {
-	return i.folder.Group == 0 && i.state.chosen == 0 && !i.state.cfg.Join && len(i.state.confs[0].members) > 0
+	return i.directory.Group == 0 && i.state.chosen == 0 && !i.state.cfg.Join && len(i.state.confs[0].members) > 0
 }
 
 // awaitsInitialVoters reports whether this new node still needs the confirmation of the other initial voters.
-func (i *identity) awaitsInitialVoters() bool { return i.folder.unsure && i.isNew() }
+func (i *identity) awaitsInitialVoters() bool { return i.directory.unsure && i.isNew() }
 
 // introduce sends this node's identity and settings to the members.
 func (i *identity) introduce() {
 	settings := slices.Clone(i.settings.own)
-	// Nodes with different first Voters must refuse each other. Their quorums need not meet, so they could begin two clusters.
+	// Nodes with different first Voters must reject each other. Their quorums need not meet, so they could begin two clusters.
 	if i.isNew() {
 		var names []string
 		for _, m := range i.state.confs[0].members {
@@ -136,13 +136,13 @@ func (i *identity) introduce() {
 		}
 		settings = append(settings, greeting.Equal(voters, strings.Join(names, " ")))
 	}
-	if i.folder.unsure {
+	if i.directory.unsure {
 		settings = append(settings, greeting.Least(unsure, 1))
 	}
 	for _, conf := range i.state.active() {
 		settings = append(settings, conf.print().setting())
 	}
-	i.peers.Say(i.folder.Folder, false, settings...) // an unsure node stays stale for its peers until it is nominated again
+	i.peers.Say(i.directory.Directory, false, settings...) // an unsure node stays stale for its peers until it is nominated again
 }
 
 // says reports whether a node names a setting.
@@ -151,7 +151,7 @@ func (i *identity) says(id coterie.NodeID, setting string) bool {
 	return slices.ContainsFunc(g.Settings, func(s greeting.Setting) bool { return s.Name == setting })
 }
 
-// incarnationOf returns the incarnation in the last greeting of a member, or 0.
+// incarnationOf returns the incarnation in the last handshake of a member, or 0.
 func (i *identity) incarnationOf(id coterie.NodeID) greeting.ID {
 	if g, _ := i.peers.Find(id); len(g.Incarnations) > 0 {
 		return g.Incarnations[0]
@@ -159,7 +159,7 @@ func (i *identity) incarnationOf(id coterie.NodeID) greeting.ID {
 	return 0
 }
 
-// handshakeWithMembers sends a handshake to the members in force and to the nominees of Reconfigure. The folders of all others are
+// handshakeWithMembers sends handshakes to the members in force and to the nominees of Reconfigure. The directories of all others are
 // forgotten, so that a node that was removed may come back with another disk.
 func (i *identity) handshakeWithMembers() {
 	ids := i.state.memberIDs()
@@ -172,29 +172,29 @@ func (i *identity) handshakeWithMembers() {
 		ids = i.contacts
 	}
 	if i.state.booted() { // else boot does it
-		i.peers.Greet(ids...)
-		i.reviewGreetings()
+		i.peers.SendHandshake(ids...)
+		i.reviewHandshakes()
 	}
 }
 
-// reviewGreetings takes the limits and the versions from the newest greetings.
-func (i *identity) reviewGreetings() {
+// reviewHandshakes takes the limits and the versions from the newest handshakes.
+func (i *identity) reviewHandshakes() {
 	i.settings.measure(i.peers, i.state.memberIDs())
 	i.settings.rules.Report(i.peers.Without, nil)
 	if i.state.cfg.driven {
-		i.state.out.Emit(replica.FindOutdated(i.peers.Peers, i.folder.Starts > 0))
+		i.state.out.Emit(replica.FindOutdated(i.peers.Peers, i.directory.Starts > 0))
 	}
 }
 
-// flushGate sends the greetings that are due, and saves the folders that they have shown.
+// flushGate sends the handshakes that are due, and saves the directories that they have shown.
 func (i *identity) flushGate() {
-	// Without LeaseReads the cluster probably has no leases, and should not wait. But until the leader knows the shorter time-out,
+	// Without LeaseReads the cluster probably has no leases, and should not wait. But until the leader knows the shorter timeout,
 	// a campaign could make reads stale; see boundByLongerTimeout.
-	if i.folder.timeout > i.state.cfg.ElectionTimeout && !i.state.cfg.LeaseReads && i.peers.Informed(i.state.leader) {
+	if i.directory.timeout > i.state.cfg.ElectionTimeout && !i.state.cfg.LeaseReads && i.peers.Informed(i.state.leader) {
 		i.state.timer.excuse()
 	}
-	if i.folder.timeout > i.state.timer.bindingTime(i.state.now) {
-		i.saveFolder() // the longer promise has ended
+	if i.directory.timeout > i.state.timer.bindingTime(i.state.now) {
+		i.saveDirectory() // the longer promise has ended
 	}
 	if i.peers.Idle() {
 		return
@@ -203,104 +203,104 @@ func (i *identity) flushGate() {
 	// Without the record, this node would accept a wiped member after its next restart.
 	// The promise of that member could hide a chosen value, see castsNoVote.
 	if changed {
-		i.folder.memory = m
-		i.saveFolder()
+		i.directory.memory = m
+		i.saveDirectory()
 	}
 }
 
 // setIdentity notes the identity of the cluster, as the log or a snapshot has it. The first one counts.
 //
-// Suppose that two leaders each get an identity chosen. A node that took the second one would refuse the nodes that have only the first.
+// Suppose that two leaders each get an identity chosen. A node that took the second one would reject the nodes that have only the first.
 func (i *identity) setIdentity(id greeting.ID, alpha uint64) {
-	if id == 0 || i.folder.Group != 0 {
+	if id == 0 || i.directory.Group != 0 {
 		return
 	}
-	i.folder.Group = id
-	i.folder.alpha = alpha
+	i.directory.Group = id
+	i.directory.alpha = alpha
 	if i.state.booted() { // else boot does the rest
 		i.enroll()
 		i.state.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
 }
 
-// rename gives the folder the identity of a recovered cluster. No better disk exists there, so this one counts.
+// rename gives the directory the identity of a recovered cluster. No better disk exists there, so this one counts.
 func (i *identity) rename(group greeting.ID) {
-	if i.folder.Group == 0 {
+	if i.directory.Group == 0 {
 		i.state.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
-	i.folder.Group = group
-	i.folder.alpha = uint64(i.state.cfg.Alpha)
-	i.folder.unsure = false
-	i.folder.Start(&i.state.rand)
-	i.peers.Greet()
+	i.directory.Group = group
+	i.directory.alpha = uint64(i.state.cfg.Alpha)
+	i.directory.unsure = false
+	i.directory.Start(&i.state.rand)
+	i.peers.SendHandshake()
 }
 
-// replayRename takes the identity in the record of a base. It differs from the folder's after a recovery, if a crash has cut off
+// replayRename takes the identity in the record of a base. It differs from the directory's after a recovery, if a crash has cut off
 // the next record.
-// Under the former identity, the node would pass the recovered values to the former cluster, which may have chosen other values.
+// Under the previous identity, the node would pass the recovered values to the previous cluster, which may have chosen other values.
 func (i *identity) replayRename(group greeting.ID) {
-	if group != 0 && i.folder.Group != 0 && group != i.folder.Group {
-		i.folder.Group = group
-		i.folder.unsure = false
+	if group != 0 && i.directory.Group != 0 && group != i.directory.Group {
+		i.directory.Group = group
+		i.directory.unsure = false
 	}
 }
 
 // markLost makes this node abstain.
 func (i *identity) markLost() {
-	i.folder.unsure = true
+	i.directory.unsure = true
 	// Suppose that an older copy promises before it hears of its loss. That promise may hide a chosen value.
-	if i.folder.Starts > 0 {
-		// The promises of the former incarnation must not count when this one does, and no restart may end the loss.
-		i.folder.Disk = 0
-		i.folder.Start(&i.state.rand)
+	if i.directory.Starts > 0 {
+		// The promises of the previous incarnation must not count when this one does, and no restart may end the loss.
+		i.directory.Disk = 0
+		i.directory.Start(&i.state.rand)
 	}
 	i.enroll()
 }
 
 // markSure lets this node vote.
 func (i *identity) markSure() {
-	if i.folder.unsure {
-		i.folder.unsure = false
+	if i.directory.unsure {
+		i.directory.unsure = false
 		i.enroll()
 	}
 }
 
-// enroll gives the folder an identity of its own.
+// enroll gives the directory an identity of its own.
 func (i *identity) enroll() {
 	// The members cannot remember a disk without an identity, so they would not notice a later wipe.
 	// The wiped node could then hide a chosen value, see castsNoVote.
-	if i.folder.Starts == 0 {
-		i.folder.Start(&i.state.rand)
+	if i.directory.Starts == 0 {
+		i.directory.Start(&i.state.rand)
 	}
-	i.saveFolder()
+	i.saveDirectory()
 	i.introduce()
-	i.reviewGreetings()
+	i.reviewHandshakes()
 }
 
-// saveFolder makes the folder's identity durable. Nodes of release 1 cannot read this record.
-func (i *identity) saveFolder() {
+// saveDirectory makes the directory's identity durable. Nodes of release 1 cannot read this record.
+func (i *identity) saveDirectory() {
 	// A member may still run release 1, and the record would bar this node's downgrade.
-	if i.folder.Disk == 0 {
+	if i.directory.Disk == 0 {
 		return
 	}
 	// Suppose that a crash keeps the end of a loss, but not its proof. The members would mark the healthy disk as lost again.
 	memory, changed := i.peers.Changed()
 	if changed {
-		i.folder.memory = memory
+		i.directory.memory = memory
 	}
-	i.folder.timeout = i.state.timer.bindingTime(i.state.now) // a second restart must not forget a longer promise, see assumeLeaderAtStart
-	i.folder.quorums = i.state.confs.newest().print()
-	m := message{kind: kindFolder, folder: &i.folder}
+	i.directory.timeout = i.state.timer.bindingTime(i.state.now) // a second restart must not forget a longer promise, see assumeLeaderAtStart
+	i.directory.quorums = i.state.confs.newest().print()
+	m := message{kind: kindDirectory, directory: &i.directory}
 	i.state.records.save(&i.state.out, m.encode(nil))
 }
 
-// replayFolder restores a record of saveFolder.
-func (i *identity) replayFolder(f *folder) error {
+// replayDirectory restores a record of saveDirectory.
+func (i *identity) replayDirectory(f *directory) error {
 	if err := errors.Join(f.memory.Check(i.state.cfg.ID), i.state.cfg.checkAlpha(f.alpha), i.state.cfg.checkQuorums(f.quorums)); err != nil {
 		return err
 	}
 	if i.state.base.known {
-		i.folder = *f
+		i.directory = *f
 	}
 	return nil
 }

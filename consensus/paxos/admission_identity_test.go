@@ -11,8 +11,8 @@ import (
 	"github.com/coterie-go/coterie/internal/greeting"
 )
 
-// A node of another cluster counts for nothing, whatever its ballot is, and the refusal names both clusters.
-func TestForeignLeaderIsRefused(t *testing.T) {
+// A node of another cluster counts for nothing, whatever its ballot is, and the rejection names both clusters.
+func TestForeignLeaderIsRejected(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	accept := acceptOf(Ballot{9, "b"}, 1, "x")
 	accept.group = cluster + 1
@@ -48,7 +48,7 @@ func (n *lone) legacy() {
 	n.boot()
 }
 
-// A cluster of release 1 gets its identity when all members have greeted. Until then nothing is saved or sent that the old
+// A cluster of release 1 gets its identity when all members have sent a handshake. Until then nothing is saved or sent that the old
 // version does not read, and after that everything names the cluster.
 func TestOldClusterGetsAnIdentity(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
@@ -64,11 +64,11 @@ func TestOldClusterGetsAnIdentity(t *testing.T) {
 	require.EqualValues(t, 1, n.state.log.last())
 	for _, r := range n.journal {
 		require.EqualValues(t, format, r[0])
-		require.NotEqual(t, byte(kindFolder), r[1])
+		require.NotEqual(t, byte(kindDirectory), r[1])
 	}
 
 	n.silent = ""
-	for i := 0; i < 150 && n.admission.folder.Group == 0; i++ { // it is greeted again, more and more rarely
+	for i := 0; i < 150 && n.admission.directory.Group == 0; i++ { // it gets another handshake, more and more rarely
 		n.after(n.Core.state.cfg.HeartbeatInterval)
 		vote := message{kind: kindAccepted, ballot: b, chosen: 1, round: n.state.lead.round}
 		if n.state.lead.next > 2 {
@@ -76,26 +76,26 @@ func TestOldClusterGetsAnIdentity(t *testing.T) {
 		}
 		n.receive("b", vote)
 	}
-	require.NotZero(t, n.admission.folder.Group)
+	require.NotZero(t, n.admission.directory.Group)
 	require.Contains(t, n.events, consensus.Upgraded{Version: greeting.Version})
-	group := n.admission.folder.Group
+	group := n.admission.directory.Group
 	n.group, n.friends = group, map[coterie.NodeID]*greeting.Peers{}
 	n.crash()
-	require.Equal(t, group, n.admission.folder.Group)
+	require.Equal(t, group, n.admission.directory.Group)
 	require.Contains(t, n.events, consensus.Upgraded{Version: greeting.Version})
 	n.Core.state.cfg.TrailingEntries = -1
 	n.Applied(n.now, n.state.chosen)
 	n.Compact(n.now, n.state.chosen, consensus.Snapshot{Name: "s", Size: 1})
 	n.ready()
 	n.crash()
-	require.Equal(t, group, n.admission.folder.Group, "after the log was compacted")
+	require.Equal(t, group, n.admission.directory.Group, "after the log was compacted")
 }
 
-// Alpha decides when a change of members comes into force, so that it must be the same on every node, and for ever.
+// Alpha decides when a membership change comes into force, so that it must be the same on every node, and forever.
 func TestAlphaIsOfTheCluster(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
-	n.admission.folder.alpha = uint64(n.Core.state.cfg.Alpha)
-	n.admission.saveFolder()
+	n.admission.directory.alpha = uint64(n.Core.state.cfg.Alpha)
+	n.admission.saveDirectory()
 	n.ready()
 	cfg := n.cfg
 	cfg.Alpha = 8

@@ -15,7 +15,7 @@ import (
 // scripted returns a running cluster of the initial voters a, b and c. The node d waits to be added.
 func scripted(t *testing.T) *swarm {
 	t.Helper()
-	s := &swarm{machines: map[coterie.NodeID]*machine{}, founders: []coterie.NodeID{"a", "b", "c"}}
+	s := &swarm{machines: map[coterie.NodeID]*machine{}, initialMembers: []coterie.NodeID{"a", "b", "c"}}
 	o := simOptions{driven: true, each: func(id coterie.NodeID, cfg *Config) { s.machine(id).configure(cfg) }}
 	o.Nodes, o.Seed, o.Length, o.NoFaults = 4, 1, time.Hour, true
 	s.simCluster = newSimCluster(o)
@@ -118,7 +118,7 @@ func TestWipedNodeSurvivesACrashAtEachRecord(t *testing.T) {
 		n.receive("b", heartbeatOf(leaderB, 100))
 		n.install(membersOf("a", "b", "c")...)
 		n.admission.peers.AssumeSettled()
-		n.receive("b", message{kind: kindDiskRestored, ballot: leaderB, chosen: 100, incarnation: n.admission.folder.Incarnation()})
+		n.receive("b", message{kind: kindDiskRestored, ballot: leaderB, chosen: 100, incarnation: n.admission.directory.Incarnation()})
 		require.False(t, n.Metrics().Unsure)
 
 		records := n.journal
@@ -137,7 +137,7 @@ func TestWipedNodeSurvivesACrashAtEachRecord(t *testing.T) {
 // tellHorizon responds to the node's request for its horizon.
 func (n *lone) tellHorizon(slot uint64) {
 	n.t.Helper()
-	n.receive("b", message{kind: kindReadReply, leading: true, epoch: uint64(n.admission.folder.Incarnation()), chosen: slot})
+	n.receive("b", message{kind: kindReadReply, leading: true, epoch: uint64(n.admission.directory.Incarnation()), chosen: slot})
 }
 
 func TestOnlyAnAdditionAfterTheHorizonProvesADisk(t *testing.T) {
@@ -219,7 +219,7 @@ func TestFirstVoterLearnsFromAKnownFirstVoter(t *testing.T) {
 	n.group = 0
 	n.settings = []greeting.Setting{greeting.Equal(voters, "a b c")}
 	n.restartEmpty()
-	n.friends["b"].Say(greeting.Folder{Group: cluster, Disk: 2, Starts: 1, Incarnations: []greeting.ID{2}})
+	n.friends["b"].Say(greeting.Directory{Group: cluster, Disk: 2, Starts: 1, Incarnations: []greeting.ID{2}})
 	n.crash()
 	n.teach(identityOf(cluster, "a", "b", "c"))
 	require.Equal(t, cluster, n.admission.group())
@@ -231,8 +231,8 @@ func TestForeignNodeCondemnsNoFirstVoter(t *testing.T) {
 	n.settings = []greeting.Setting{greeting.Equal(voters, "a b c")}
 	n.restartEmpty()
 	foreign := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}})
-	foreign.Say(greeting.Folder{Group: cluster, Disk: 8, Starts: 1, Incarnations: []greeting.ID{8}})
-	foreign.Recall("a", greeting.Folder{Group: cluster, Disk: 9, Starts: 1, Incarnations: []greeting.ID{9}})
+	foreign.Say(greeting.Directory{Group: cluster, Disk: 8, Starts: 1, Incarnations: []greeting.ID{8}})
+	foreign.Recall("a", greeting.Directory{Group: cluster, Disk: 9, Starts: 1, Incarnations: []greeting.ID{9}})
 	n.friends["b"] = foreign
 	n.crash()
 	require.False(t, n.Metrics().Unsure)

@@ -21,11 +21,11 @@ const (
 	spreading              // it has the new members; the other voters fetch the snapshot
 )
 
-// recoveryGrace is for how many election time-outs the members may still elect a leader, or answer.
+// recoveryGrace is for how many election timeouts the members may still elect a leader, or answer.
 const recoveryGrace = 3
 
 // recovery is a node's share in UnsafeRecover: it either runs a call, or takes part in the call of another node.
-// The log changes only after the node has left the former cluster.
+// The log changes only after the node has left the previous cluster.
 type recovery struct {
 	*identity
 	server *server
@@ -120,11 +120,11 @@ func (r *recovery) proceed() {
 func (r *recovery) chooseFound() {
 	r.server.becomeFollower("")
 	r.server.fetcher.recv.end()
-	// The identity comes first. Suppose that the node saved the values, crashed, and came back in the former cluster.
+	// The identity comes first. Suppose that the node saved the values, crashed, and came back in the previous cluster.
 	// That cluster could choose other values in these slots.
 	group := greeting.Draw(&r.state.rand)
-	if r.folder.Group != 0 {
-		group = r.folder.Group&lineage | group&^lineage
+	if r.directory.Group != 0 {
+		group = r.directory.Group&lineage | group&^lineage
 	}
 	r.leaveCluster(group)
 	r.enroll()
@@ -182,7 +182,7 @@ func (r *recovery) leaveCluster(group greeting.ID) {
 }
 
 // joinCluster ends this node's participation, if a received snapshot is of the recovered cluster.
-// Under the former identity, the node would mix two histories; see replayRename. Any other snapshot must not let a lost disk vote.
+// Under the previous identity, the node would mix two histories; see replayRename. Any other snapshot must not let a lost disk vote.
 func (r *recovery) joinCluster(group greeting.ID) {
 	if r.participation.awaits(group) {
 		r.leaveCluster(group)
@@ -203,7 +203,7 @@ func (p *participation) awaits(group greeting.ID) bool { return p.group != 0 && 
 // extend takes a further question of the recovery.
 func (p *participation) extend(until instant, m *message) {
 	p.until = until
-	// An earlier question may name the former cluster. A snapshot of that cluster would then let a lost disk vote, see joinCluster.
+	// An earlier question may name the previous cluster. A snapshot of that cluster would then let a lost disk vote, see joinCluster.
 	if m.snapshotReady {
 		p.group = m.group
 	}
@@ -217,10 +217,10 @@ func (r *recovery) frozen() bool {
 	return r.state.now < r.participation.until || r.isAt(capturing)
 }
 
-// transfers reports whether a message belongs to the transfer of the snapshot from the new identity to the former one.
+// transfers reports whether a message belongs to the transfer of the snapshot from the new identity to the previous one.
 //
 // These messages bypass the check of the cluster and the gate. Any other snapshot could replace this node's data by another history. A
-// Learn for later slots would bring values of the recovered cluster to a node of the former one.
+// Learn for later slots would bring values of the recovered cluster to a node of the previous one.
 func (r *recovery) transfers(from coterie.NodeID, m *message) bool {
 	switch m.kind {
 	case kindLearn:
@@ -240,7 +240,7 @@ const lineage greeting.ID = 0xffffffff << 32
 //
 // Suppose that a wrong address leads the recovery of another cluster to this node. Its snapshot would replace this node's data.
 func (r *recovery) related(group greeting.ID) bool {
-	return group == 0 || r.folder.Group == 0 || group&lineage == r.folder.Group&lineage
+	return group == 0 || r.directory.Group == 0 || group&lineage == r.directory.Group&lineage
 }
 
 // step takes a message of a recovery. These messages bypass the gate, because its verdicts may be the reason for the recovery.

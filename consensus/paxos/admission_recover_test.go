@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// The former cluster may go on after the crash, and choose other values in the slots of the recovery.
+// The previous cluster may go on after the crash, and choose other values in the slots of the recovery.
 func TestCrashInARecoveryLeavesNoValueUnderTheFormerIdentity(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.receive("b", acceptOf(leaderB, 1, "x"))
@@ -22,6 +22,6 @@ func TestCrashInARecoveryLeavesNoValueUnderTheFormerIdentity(t *testing.T) {
 	for whole := n.journal; before <= len(whole); before++ {
 		n.journal = slices.Clone(whole[:before])
 		n.crash()
-		require.True(t, n.state.chosen == 0 || n.admission.folder.Group != cluster, "after %d records", before)
+		require.True(t, n.state.chosen == 0 || n.admission.directory.Group != cluster, "after %d records", before)
 	}
 }

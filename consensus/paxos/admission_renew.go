@@ -11,8 +11,8 @@ import (
 
 // A renewal lets a lost disk count again:
 //
-//  1. The leader meets an unsure member. Then it proposes the present members once more, as a new configuration.
-//  2. A quorum without that member chooses all slots before the new configuration. The former disk has voted on no later slot.
+//  1. The leader meets an unsure member. Then it proposes the current members once more, as a new configuration.
+//  2. A quorum without that member chooses all slots before the new configuration. The previous disk has voted on no later slot.
 //  3. The member learns these slots, and the leader tells it that it counts.
 //
 // A renewal covers only the incarnations that the leader had met before its proposal. Each leadership begins without one.
@@ -45,21 +45,21 @@ func (r *renewal) proceed() {
 	if !r.state.cfg.driven || r.proposed || !r.state.lead.membersStable() {
 		return
 	}
-	present := r.unsureMembers()
-	if !r.covers(present) {
-		r.restart(present)
+	current := r.unsureMembers()
+	if !r.covers(current) {
+		r.restart(current)
 	}
 	switch {
-	case len(present) == 0:
+	case len(current) == 0:
 		r.restart(nil)
-	// Before the renewal is chosen, no slot bounds the votes of the former disk. The member could hide a chosen value, see restoresDisk.
+	// Before the renewal is chosen, no slot bounds the votes of the previous disk. The member could hide a chosen value, see restoresDisk.
 	case r.from != 0:
-		for _, id := range slices.Sorted(maps.Keys(present)) {
-			r.state.net.send(id, &message{kind: kindDiskRestored, ballot: r.state.candidacy.ballot, chosen: r.from - 1, incarnation: present[id]})
+		for _, id := range slices.Sorted(maps.Keys(current)) {
+			r.state.net.send(id, &message{kind: kindDiskRestored, ballot: r.state.candidacy.ballot, chosen: r.from - 1, incarnation: current[id]})
 		}
-	case r.state.now-r.since < r.state.cfg.ElectionTimeout: // a late initial voter needs only the greetings
+	case r.state.now-r.since < r.state.cfg.ElectionTimeout: // a late initial voter needs only the handshakes
 	case r.allKnowRenewals():
-		r.propose(present)
+		r.propose(current)
 	}
 }
 
@@ -106,9 +106,9 @@ func (r *renewal) unsureMembers() (found map[coterie.NodeID]greeting.ID) {
 }
 
 // retireDisks takes a value of the protocol's own that this node accepts or learns. In a renewal, the names and the new disks
-// follow the members. Each later quorum has an acceptor of that value, which refuses the former disks.
+// follow the members. Each later quorum has an acceptor of that value, which rejects the previous disks.
 //
-// Suppose that the new disk of b helps to choose x, and b then returns on its former disk. Its promise would hide x.
+// Suppose that the new disk of b helps to choose x, and b then returns on its previous disk. Its promise would hide x.
 func (i *identity) retireDisks(slot uint64, value []byte) {
 	r := wire.NewReader(value)
 	if len(value) == 0 || !i.state.booted() || len(readMembers(&r)) == 0 {
@@ -154,15 +154,15 @@ func (a *admission) handleDiskRestored(from coterie.NodeID, m *message) {
 // restoresDisk reports whether the leader's word lets this node vote again.
 func (i *identity) restoresDisk(from coterie.NodeID, m *message) bool {
 	switch {
-	case m.incarnation != i.folder.Incarnations[0]:
+	case m.incarnation != i.directory.Incarnations[0]:
 		// Suppose that b is restored, accepts x, and is wiped again. A late copy of the message would let b vote without x.
 		return false
 	case from != i.state.leader || m.ballot != i.state.promised:
-		// Suppose that the leader of ballot 8 rests on the promise of the former disk. Without that promise, b could vote in ballot 7.
+		// Suppose that the leader of ballot 8 rests on the promise of the previous disk. Without that promise, b could vote in ballot 7.
 		// Both ballots could then choose their own values.
 		return false
 	}
-	// Suppose that the former disk has helped to choose x in slot 7. Until b has learned that slot, its promise would hide x.
+	// Suppose that the previous disk has helped to choose x in slot 7. Until b has learned that slot, its promise would hide x.
 	return i.state.chosen >= m.chosen
 }
 
@@ -188,13 +188,13 @@ func (h *horizon) request(leader coterie.NodeID) {
 		return
 	}
 	h.due = h.state.now + h.state.cfg.HeartbeatInterval/2
-	h.state.net.send(leader, &message{kind: kindRead, ballot: h.state.promised, epoch: uint64(h.folder.Incarnation())})
+	h.state.net.send(leader, &message{kind: kindRead, ballot: h.state.promised, epoch: uint64(h.directory.Incarnation())})
 }
 
 // handleReply takes the response to a read.
 func (h *horizon) handleReply(m *message) {
 	// A late response to a previous disk may precede the addition of that disk.
-	if m.leading && m.epoch == uint64(h.folder.Incarnation()) && !h.known {
+	if m.leading && m.epoch == uint64(h.directory.Incarnation()) && !h.known {
 		h.known = true
 		h.slot = m.chosen
 	}

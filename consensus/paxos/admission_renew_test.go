@@ -15,8 +15,8 @@ func renewalOfE() consensus.Entry {
 	return e
 }
 
-// The new disk may acknowledge writes of which this node hears nothing. With the former disk it could then choose other values.
-func TestAcceptorOfARenewalRefusesTheFormerDisk(t *testing.T) {
+// The new disk may acknowledge writes of which this node hears nothing. With the previous disk it could then choose other values.
+func TestAcceptorOfARenewalRejectsTheFormerDisk(t *testing.T) {
 	n := newLone(t, "a", "b", "c", "d", "e")
 	require.Equal(t, greeting.Open, n.admission.peers.Verdict("e"))
 	n.receive("b", message{kind: kindAccept, ballot: leaderB, first: 1, count: 1, body: appendOwn(nil, new(renewalOfE()))})
@@ -25,7 +25,7 @@ func TestAcceptorOfARenewalRefusesTheFormerDisk(t *testing.T) {
 	require.Equal(t, greeting.Stale, n.admission.peers.Verdict("e"))
 }
 
-// The former disk of e has promised the ballot of a. Its new disk may since have chosen values with b and c in a lower ballot. If
+// The previous disk of e has promised the ballot of a. Its new disk may since have chosen values with b and c in a lower ballot. If
 // the promise counted, a would lead with d and miss these values.
 func TestPromiseOfALostDiskDoesNotOutliveItsRenewal(t *testing.T) {
 	for _, delayed := range []bool{false, true} {
@@ -45,8 +45,8 @@ func TestPromiseOfALostDiskDoesNotOutliveItsRenewal(t *testing.T) {
 func TestLostDiskCountsOnlyAfterItHasCaughtUp(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.receive("b", heartbeatOf(leaderB, 0))
-	n.admission.folder.unsure = true
-	whole := message{kind: kindDiskRestored, ballot: leaderB, chosen: 1, incarnation: n.admission.folder.Incarnations[0]}
+	n.admission.directory.unsure = true
+	whole := message{kind: kindDiskRestored, ballot: leaderB, chosen: 1, incarnation: n.admission.directory.Incarnations[0]}
 	n.receive("b", whole)
 	require.True(t, n.Metrics().Unsure)
 	n.receive("b", chosenOf(leaderB, 1, "x"))

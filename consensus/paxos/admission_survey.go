@@ -9,7 +9,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/internal/part"
 )
 
-// survey is a call of UnsafeRecover in progress, with the answers of the other members. Its stage never goes back.
+// survey is a call of UnsafeRecover in progress, with the responses of the other members. Its stage never goes back.
 type survey struct {
 	state    *state
 	logStart func() uint64 // the last slot that this node can send only in a snapshot
@@ -22,7 +22,7 @@ type survey struct {
 	pace      part.SurveyTimer
 }
 
-// survivor is the last answer of a member to the survey.
+// survivor is the last response of a member to the survey.
 type survivor struct {
 	part.Survivor
 	named    bool   // it is a voter of the recovered cluster
@@ -77,7 +77,7 @@ func (v *survey) mayCollect() bool {
 }
 
 // led reports whether this node has a leader that can commit, other than a lone one. With flexible quorums a node may win each
-// election, and resign a time-out later.
+// election, and resign a timeout later.
 // A recovery beside a leader that can commit would begin a second cluster.
 func (s *state) led() bool {
 	if s.lead != nil {
@@ -86,7 +86,7 @@ func (s *state) led() bool {
 	return s.leader != "" && s.timer.leaderIsRecent(s.now) && s.timer.leaderLasts()
 }
 
-// handleReply takes the answer of a member. An error ends the call.
+// handleReply takes the response of a member. An error ends the call.
 func (v *survey) handleReply(from coterie.NodeID, m *message) error {
 	i := slices.IndexFunc(v.survivors, func(s *survivor) bool { return s.ID == from })
 	if i < 0 {
@@ -95,7 +95,7 @@ func (v *survey) handleReply(from coterie.NodeID, m *message) error {
 	s := v.survivors[i]
 	s.Hear(v.state.now, part.SurveyAnswer{Group: m.group, Busy: m.busy, Lost: !m.canVote})
 	v.state.seeRound(m.ballot)
-	// Suppose that b reports, and then chooses x under a leader. With the former report, the recovery would drop x.
+	// Suppose that b reports, and then chooses x under a leader. With the previous report, the recovery would drop x.
 	if s.Busy {
 		// Its values may still change.
 		s.complete = false
@@ -143,12 +143,12 @@ func (v *survey) conclude() (lost bool, err error) {
 	reporting := false
 	// Each of these cases holds the recovery back. The next switch gives the reasons.
 	for _, s := range v.survivors {
-		switch answers := !s.Silent(v.state.now, v.state.cfg.ElectionTimeout); {
-		case answers && s.Busy:
+		switch responses := !s.Silent(v.state.now, v.state.cfg.ElectionTimeout); {
+		case responses && s.Busy:
 			busy = append(busy, s.ID)
-		case answers && !s.complete:
+		case responses && !s.complete:
 			reporting = true
-		case !answers && s.named:
+		case !responses && s.named:
 			silent = append(silent, s.ID)
 		case s.CanVote() && !s.named:
 			healthy = append(healthy, s.ID)
@@ -182,7 +182,7 @@ func (v *survey) conclude() (lost bool, err error) {
 
 // worksWith reports whether these members can elect a leader and choose values by themselves.
 //
-// Suppose that a recovers alone while b and c run. Then b and c would continue the former cluster beside the new one.
+// Suppose that a recovers alone while b and c run. Then b and c would continue the previous cluster beside the new one.
 func (c *configuration) worksWith(ids []coterie.NodeID) bool {
 	return isQuorum(c.quorums.Read(), ids) && isQuorum(c.accepts, ids)
 }

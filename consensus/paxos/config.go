@@ -155,7 +155,7 @@ func majorities(members []coterie.NodeID) (quorum.ReadWrite, error) {
 func (cfg Config) validate() error {
 	v := valid.New("paxos: Config.")
 	v.Refuse(cfg.ID == "", "ID is empty")
-	// With the same seed at each start, a wiped disk could generate its former identity, and vote without its promises.
+	// With the same seed at each start, a wiped disk could generate its previous identity, and vote without its promises.
 	v.Refuse(cfg.Seed == 0, "Seed is 0")
 	_, voter := cfg.Voters[cfg.ID]
 	switch {

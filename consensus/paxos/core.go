@@ -76,7 +76,7 @@ func (c *Core) enter(now time.Time) {
 // Step handles one message from another node, or from itself. A node counts its own votes by messages to itself.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if greeting.Is(payload) {
-		return c.stepGreeting(now, from, payload)
+		return c.stepHandshake(now, from, payload)
 	}
 	payload, tag := greeting.Unwrap(payload)
 	m := &c.in
@@ -123,10 +123,10 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	return nil
 }
 
-func (c *Core) stepGreeting(now time.Time, from coterie.NodeID, payload []byte) error {
+func (c *Core) stepHandshake(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.enter(now)
 	defer c.checkInvariants()
-	return c.admission.handleGreeting(from, payload)
+	return c.admission.handleHandshake(from, payload)
 }
 
 func (c *Core) stepRecovery(now time.Time, from coterie.NodeID, m *message) error {
@@ -139,10 +139,10 @@ func (c *Core) stepRecovery(now time.Time, from coterie.NodeID, m *message) erro
 	return nil
 }
 
-// check refuses a message that no correct node sends, before anything has changed.
+// check rejects a message that no correct node sends, before anything has changed.
 func (c *Core) check(from coterie.NodeID, m *message) error {
 	switch m.kind {
-	case kindState, kindBase, kindFolder:
+	case kindState, kindBase, kindDirectory:
 		return m.wrong("is a record, not a message")
 	case kindPrepare, kindAccept:
 		switch {
@@ -158,7 +158,7 @@ func (c *Core) check(from coterie.NodeID, m *message) error {
 		if len(m.confs) == 0 || from == c.state.cfg.ID {
 			return m.wrong("has invalid fields")
 		}
-	case kindPromise, kindAccepted, kindRefused, kindLearn, kindChosen, kindRead, kindReadReply, kindDiskRestored, kindSurvey, kindSurveyReply:
+	case kindPromise, kindAccepted, kindRejected, kindLearn, kindChosen, kindRead, kindReadReply, kindDiskRestored, kindSurvey, kindSurveyReply:
 	}
 	switch m.kind {
 	case kindPromise, kindAccept, kindChosen:

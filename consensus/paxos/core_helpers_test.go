@@ -9,7 +9,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 )
 
-// The default time-outs of a lone core.
+// The default timeouts of a lone core.
 const (
 	beatTime     = 100 * time.Millisecond
 	electionTime = time.Second

@@ -193,10 +193,10 @@ func TestPartSupplierSendsOnlyChosenValues(t *testing.T) {
 	st := testState(t, "x")
 	st.appendRun(decoded(t, acceptOf(leaderB, 2, "y")))
 	s := newSupplier(st, &st.cfg)
-	s.handleLearn("c", &message{first: 1, extraAnswers: 3})
-	answers := takeSent(t, st)
-	require.Len(t, answers, 1)
-	require.Equal(t, 1, answers[0].count)
+	s.handleLearn("c", &message{first: 1, extraResponses: 3})
+	responses := takeSent(t, st)
+	require.Len(t, responses, 1)
+	require.Equal(t, 1, responses[0].count)
 }
 
 func TestPartForwardedReadWaitsForItsOwnQuestion(t *testing.T) {
@@ -229,10 +229,10 @@ func TestPartDiskCheckNeedsAllToConfirmAndOneToObject(t *testing.T) {
 	}
 	require.True(t, abstainsAfter("b", greeting.FirstDisk))
 	require.False(t, abstainsAfter("c", greeting.FirstDisk))
-	disk := d.folder.Disk
+	disk := d.directory.Disk
 	require.True(t, abstainsAfter("b", greeting.OlderDisk))
 	require.True(t, steppedDown)
-	require.NotEqual(t, disk, d.folder.Disk)
+	require.NotEqual(t, disk, d.directory.Disk)
 }
 
 func TestPartRenewalCoversNoLaterIncarnation(t *testing.T) {
@@ -242,7 +242,7 @@ func TestPartRenewalCoversNoLaterIncarnation(t *testing.T) {
 	require.False(t, r.covers(map[coterie.NodeID]greeting.ID{"b": 3}))
 }
 
-func TestPartSurveyRefusesWhileTheOthersAreAQuorum(t *testing.T) {
+func TestPartSurveyRejectsWhileTheOthersAreAQuorum(t *testing.T) {
 	v := newSurvey(testState(t), 1, configurationOf(t, "a"), nil)
 	v.state.now = v.pace.Deadline()
 	reply := message{group: cluster, first: 1, canVote: true}
@@ -255,7 +255,7 @@ func TestPartSurveyRefusesWhileTheOthersAreAQuorum(t *testing.T) {
 	require.ErrorIs(t, err, ErrBusy)
 }
 
-func TestPartServerReportsItsVoteAndRefusesTheFormerBallot(t *testing.T) {
+func TestPartServerReportsItsVoteAndRejectsTheFormerBallot(t *testing.T) {
 	st := testState(t)
 	s := newServer(st, &st.cfg)
 	s.step("b", decoded(t, acceptOf(leaderB, 1, "x")), []byte("record"))
@@ -265,7 +265,7 @@ func TestPartServerReportsItsVoteAndRefusesTheFormerBallot(t *testing.T) {
 	require.Equal(t, "x", string(promise.entries[0].Command))
 	s.step("b", decoded(t, acceptOf(leaderB, 2, "y")), []byte("record"))
 	require.EqualValues(t, 1, s.state.log.last())
-	require.Equal(t, kindRefused, takeSent(t, st)[0].kind)
+	require.Equal(t, kindRejected, takeSent(t, st)[0].kind)
 }
 
 func TestPartAdmissionTakesNoLogWithoutAnInvitation(t *testing.T) {
@@ -296,7 +296,7 @@ func TestPartFieldsThatShareAPlaceKeepTheirBytes(t *testing.T) {
 		"0110000001000509020700": {kind: kindSurveyReply, busy: true, first: 5, chosen: 9, start: 2, next: 7},
 		"0110000000010000000000": {kind: kindSurveyReply, canVote: true},
 		"010e000000040009":       {kind: kindDiskRestored, incarnation: 4, chosen: 9},
-		"01060000050003":         {kind: kindLearn, first: 5, extraAnswers: 3},
+		"01060000050003":         {kind: kindLearn, first: 5, extraResponses: 3},
 		"0107000005000800":       {kind: kindChosen, first: 5, alpha: 8},
 	} {
 		require.Equal(t, want, fmt.Sprintf("%x", m.encode(nil)))

@@ -28,9 +28,9 @@ type questions interface {
 	leaseTime() time.Duration                            // how long do the promises of all members last? 0 if that is unknown
 	renewing() bool                                      // is a configuration of the outer layer waiting to be chosen?
 	nomineeVote(id coterie.NodeID, added bool) voteState // would this node's votes count in the next configuration?
-	refusal(id coterie.NodeID) error                     // why are the messages of this node refused?
+	rejection(id coterie.NodeID) error                   // why are the messages of this node rejected?
 	incarnationOf(id coterie.NodeID) greeting.ID         // which run of this node sent the last handshake?
-	answersInBursts(id coterie.NodeID) bool              // can one Learn ask this node for several answers?
+	answersInBursts(id coterie.NodeID) bool              // can one Learn ask this node for several responses?
 }
 
 // voteState says whether the votes of a node count. A higher value is more cautious.
@@ -39,7 +39,7 @@ type voteState uint8
 const (
 	voteCounts  voteState = iota
 	voteIgnored           // the node only learns
-	votePending           // the answer is about to come or to change
+	votePending           // the response is about to come or to change
 )
 
 // hooks tell the outer layer of steps of the protocol. The outer layer may call the server from a hook.
@@ -77,7 +77,7 @@ func (o *outerParts) timedOut(campaigns bool) {
 }
 
 func (o *outerParts) installing(group greeting.ID) {
-	o.forgetFoldersOfRelease2()
+	o.forgetDirectoriesOfRelease2()
 	o.recovery.joinCluster(group)
 	// The identity is saved first. Suppose that a crash kept only the snapshot, which hides the slot with the identity.
 	// This node would never learn the identity, and no leader would let it vote.

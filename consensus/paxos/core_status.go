@@ -67,7 +67,7 @@ func (c *Core) Metrics() Metrics {
 		Ballot: c.state.promised, Leader: c.state.leader, Leads: c.state.lead != nil, LastSlot: c.state.log.last(), FirstSlot: c.state.log.start + 1,
 		Chosen: c.state.chosen, Applied: c.state.delivery.applied, PendingBytes: c.state.delivery.pending, UnappliedBytes: c.state.delivery.unapplied.Bytes,
 		Members: slices.Clone(conf.members), MembersFrom: conf.from, Counters: c.state.metrics,
-		Cluster: c.admission.folder.Group.String(), Unsure: c.admission.folder.unsure,
+		Cluster: c.admission.directory.Group.String(), Unsure: c.admission.directory.unsure,
 		SpoolBytes: c.server.supplier.spool.Bytes(), Problem: c.diagnosis.problem(),
 	}
 }
@@ -135,7 +135,7 @@ func (r *reporter) reportMembers(e ConfigChanged) {
 	}
 }
 
-// leaderless is an event with Metrics.Problem. It comes at the 4th time-out without a leader, the 8th and so on.
+// leaderless is an event with Metrics.Problem. It comes at the 4th timeout without a leader, the 8th and so on.
 type leaderless string
 
 // diagnosis tells the operator why a node has no leader. No decision of the protocol depends on it.
@@ -179,13 +179,15 @@ func (d *diagnosis) problem() string {
 	case d.awaitsInitialVoters() && !d.disk.knowsOfLoss():
 		return "this node is new, and is waiting for the other initial voters: start them, or check their addresses"
 	}
-	lost := func(id coterie.NodeID) bool { return d.says(id, unsure) || (id == d.state.cfg.ID && d.folder.unsure) }
+	lost := func(id coterie.NodeID) bool {
+		return d.says(id, unsure) || (id == d.state.cfg.ID && d.directory.unsure)
+	}
 	voters := d.state.active()[0].accepts
 	if isQuorum(voters, slices.DeleteFunc(d.state.memberIDs(), lost)) {
 		voters = d.state.active()[0].quorums.Read()
 	}
 	return d.roll.Explain(d.state.now, part.Standstill{
-		Self: d.state.cfg.ID, Voters: voters, Peers: d.peers, Campaigns: d.state.polls > 1 && !d.folder.unsure,
+		Self: d.state.cfg.ID, Voters: voters, Peers: d.peers, Campaigns: d.state.polls > 1 && !d.directory.unsure,
 		Timeout: d.state.cfg.ElectionTimeout,
 		Lost:    lost,
 	})

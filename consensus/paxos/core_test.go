@@ -8,12 +8,12 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-func TestErrorSaysWhyAMessageIsRefused(t *testing.T) {
+func TestErrorSaysWhyAMessageIsRejected(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.receive("b", chosenOf(leaderB, 1, "x"))
-	placeless := pieceOf(0)
+	placeless := chunkOf(0)
 	placeless.confs = nil
-	gated := (&message{kind: kindRefused, ballot: leaderB}).encode(nil)
+	gated := (&message{kind: kindRejected, ballot: leaderB}).encode(nil)
 	gated[0] = formatGated
 	other := message{kind: kindPromise, ballot: Ballot{5, "a"}, first: 1, count: 1, body: appendChosenReport(nil, Ballot{4, "c"}, "y")}
 	for _, c := range []struct {
@@ -24,8 +24,8 @@ func TestErrorSaysWhyAMessageIsRefused(t *testing.T) {
 		{"b", encoded(message{kind: kindPrepare, ballot: leaderB}), "Prepare of ballot 3.b has no slot"},
 		{"b", encoded(message{kind: kindPrepare, ballot: Ballot{0, "b"}, first: 1}), "no round"},
 		{"b", encoded(placeless), "has invalid fields"},
-		{"a", encoded(pieceOf(0)), "has invalid fields"},
-		{"b", encoded(pieceOf(2)), "beyond the snapshot"},
+		{"a", encoded(chunkOf(0)), "has invalid fields"},
+		{"b", encoded(chunkOf(2)), "beyond the snapshot"},
 		{"b", encoded(message{}), "unknown kind(0)"},
 		{"b", encoded(message{kind: 200}), "unknown kind(200)"},
 		{"b", gated, "format"},

@@ -58,7 +58,7 @@ var _ consensus.Replica = (*Node)(nil)
 // rejects only a foreign node with the name of an initial voter that it has met. It follows any other leader that lists its
 // name. Therefore check the addresses before the first start.
 func Start(cfg Config) (*Node, error) {
-	// Each start needs another seed, or a wiped disk could generate its former identity; see Config.validate.
+	// Each start needs another seed, or a wiped disk could generate its previous identity; see Config.validate.
 	if cfg.Seed == 0 {
 		cfg.Seed = rand.Uint64() | 1
 	}
@@ -172,7 +172,7 @@ func (n *Node) AddVoter(ctx context.Context, id coterie.NodeID, address string) 
 	})
 }
 
-// checkAddresses refuses addresses that the TCP transport of this package could not dial.
+// checkAddresses rejects addresses that the TCP transport of this package could not dial.
 func (n *Node) checkAddresses(members ...Member) error {
 	for _, m := range members {
 		if err := part.CheckAddress(m.ID, m.Address); err != nil && n.ownsNetwork {

@@ -86,7 +86,7 @@ func TestEmptyAddressKeepsThePresentAddress(t *testing.T) {
 	require.Equal(t, []Member{{"a", "a:1"}, {"b", "b:1"}}, n.Metrics().Members)
 }
 
-func TestMalformedAddressIsRefusedOnlyOnOwnTCP(t *testing.T) {
+func TestMalformedAddressIsRejectedOnlyOnOwnTCP(t *testing.T) {
 	for _, link := range []coterie.Transport{nil, transport.NewNetwork(transport.NetworkConfig{}).Join("a")} {
 		n, err := Start(Config{
 			ID: "a", Voters: map[coterie.NodeID]string{"a": "127.0.0.1:0"}, Transport: link, Dir: t.TempDir(), StateMachine: &swarmtest.Sum{},
@@ -98,7 +98,7 @@ func TestMalformedAddressIsRefusedOnlyOnOwnTCP(t *testing.T) {
 	}
 }
 
-func TestRemovedAndRefusedNodesAreForgotten(t *testing.T) {
+func TestRemovedAndRejectedNodesAreForgotten(t *testing.T) {
 	n, b := addressed(t)
 	rest := map[coterie.NodeID]string{"a": "a:1", "b": "b:1"}
 	n.Reconfigure(n.now, 1, []Member{{ID: "a"}, {ID: "b"}})

@@ -74,8 +74,8 @@ func (s *server) step(from coterie.NodeID, m *message, payload []byte) {
 		s.handleAccept(from, m, payload)
 	case kindAccepted:
 		s.handleAccepted(from, m)
-	case kindRefused:
-		s.handleRefused(from, m)
+	case kindRejected:
+		s.handleRejected(from, m)
 	case kindLearn:
 		s.supplier.handleLearn(from, m)
 	case kindChosen:
@@ -86,7 +86,7 @@ func (s *server) step(from coterie.NodeID, m *message, payload []byte) {
 		s.handleRead(from, m)
 	case kindReadReply:
 		s.handleReadReply(m)
-	case kindState, kindBase, kindFolder, kindDiskRestored, kindSurvey, kindSurveyReply: // records, and messages of the outer layer
+	case kindState, kindBase, kindDirectory, kindDiskRestored, kindSurvey, kindSurveyReply: // records, and messages of the outer layer
 	}
 }
 
@@ -156,7 +156,7 @@ func (s *server) resign() {
 
 // heardLeader notes a message of the leader.
 func (s *server) heardLeader(from coterie.NodeID) {
-	// The answer grants a lease. If this node went on with its poll, or still exempted the former leader, it could break
+	// The response grants a lease. If this node went on with its poll, or still exempted the previous leader, it could break
 	// the lease; see owesLease.
 	if s.state.leader != from || s.state.candidacy != nil {
 		s.becomeFollower(from)

@@ -9,7 +9,7 @@ type acceptor struct {
 	ack   ack
 }
 
-// ack is the one answer to the leader for all Accepts of a batch.
+// ack is the one response to the leader for all Accepts of a batch.
 type ack struct {
 	due    bool
 	ballot Ballot
@@ -17,7 +17,7 @@ type ack struct {
 	spans  []span
 }
 
-// promisedHigher reports whether this node must refuse a ballot (P1a).
+// promisedHigher reports whether this node must reject a ballot (P1a).
 //
 // Suppose that b promises ballot 2 to c and reports no value. Then c is free to propose y. If b still accepted x from a in
 // ballot 1, both values could be chosen.
@@ -35,7 +35,7 @@ func (a *acceptor) owesLease(candidate coterie.NodeID) bool {
 	return a.state.lead != nil || a.state.timer.leaderIsRecent(a.state.now)
 }
 
-// wouldPromise is the answer to a poll.
+// wouldPromise is the response to a poll.
 func (a *acceptor) wouldPromise(from coterie.NodeID, poll *message) bool {
 	if !a.state.promised.Less(poll.ballot) || a.owesLease(from) || a.state.outer.abstains() {
 		return false
@@ -70,7 +70,7 @@ func (s *server) handlePrepare(from coterie.NodeID, m *message) {
 	case s.state.outer.abstains():
 		return // this node may have promised a higher ballot, and forgotten it; see identity.abstains
 	case s.acceptor.promisedHigher(m.ballot):
-		s.state.net.refuse(from)
+		s.state.net.reject(from)
 		return
 	// After a report without a promise, this node could still vote in a lower ballot, see promisedHigher.
 	case s.state.promised.Less(m.ballot):
@@ -88,7 +88,7 @@ func (s *server) handlePrepare(from coterie.NodeID, m *message) {
 // handleAccept is phase 2b: the acceptor accepts unless it has promised a higher ballot.
 func (s *server) handleAccept(from coterie.NodeID, m *message, payload []byte) {
 	if s.acceptor.promisedHigher(m.ballot) {
-		s.state.net.refuse(from)
+		s.state.net.reject(from)
 		return
 	}
 	// A vote is a promise too. Suppose that b helps to choose y in ballot 2, whose Prepare it has missed. Without the promise, a
@@ -105,7 +105,7 @@ func (s *server) handleAccept(from coterie.NodeID, m *message, payload []byte) {
 	s.learnFromLeader(from, m.ballot, m.chosen)
 }
 
-// accept takes an Accept of the promised ballot. The answer leaves at the end of the batch.
+// accept takes an Accept of the promised ballot. The response leaves at the end of the batch.
 func (a *acceptor) accept(m *message, payload []byte) {
 	a.ack.echo(m.ballot, m.round)
 	if m.count > 0 && a.hasRoomFor(m.last()) {
@@ -144,7 +144,7 @@ func (a *acceptor) acceptRun(m *message, payload []byte) {
 // saveRun makes an Accept its own record.
 func (a *acceptor) saveRun(m *message, payload []byte) {
 	for i := range m.entries {
-		// The value may be a renewal, whose acceptors must refuse the former disks; see retireDisks.
+		// The value may be a renewal, whose acceptors must reject the previous disks; see retireDisks.
 		if e := &m.entries[i]; e.Internal {
 			a.state.outer.acceptedInternal(m.first+uint64(i), e.Command)
 		}
@@ -166,7 +166,7 @@ func (a *acceptor) flushAck() {
 	}
 }
 
-// echo makes an answer to a round due. It drops the votes of another ballot.
+// echo makes a response to a round due. It drops the votes of another ballot.
 func (k *ack) echo(ballot Ballot, round uint64) {
 	// Suppose that a batch has x for slot 5 in ballot 1, and then a heartbeat of ballot 2. The new leader would count the vote for
 	// x as a vote for its own value. It could acknowledge that value without a quorum, and a later ballot could replace it.

@@ -12,8 +12,8 @@ import (
 func TestVotesOfABatchGoOnlyToTheNewestLeader(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.step("b", acceptOf(leaderB, 1, "x"))
-	answers := n.receive("c", acceptOf(Ballot{4, "c"}, 2, "y"))
-	require.Len(t, answers, 1)
+	responses := n.receive("c", acceptOf(Ballot{4, "c"}, 2, "y"))
+	require.Len(t, responses, 1)
 	require.Equal(t, []span{{2, 2}}, n.sentTo("c", kindAccepted)[0].spans)
 }
 

@@ -14,7 +14,7 @@ import (
 type departed coterie.NodeID
 
 // book lists the nodes whose addresses the transport has got. A node departs when it is not a member and has been silent for some
-// election time-outs. Its next message brings its address back: this log may be behind, and the node may be the leader by now.
+// election timeouts. Its next message brings its address back: this log may be behind, and the node may be the leader by now.
 type book struct {
 	listings map[coterie.NodeID]*listing
 	due      instant // when to look for departures
@@ -88,7 +88,7 @@ func (b *book) caughtUp(now instant, out *coterie.Outbox, members []Member) {
 	}
 }
 
-// depart tells the transport of the removed and the refused nodes that have fallen silent.
+// depart tells the transport of the removed and the rejected nodes that have fallen silent.
 func (b *book) depart(now instant, out *coterie.Outbox, members []coterie.NodeID, electionTimeout time.Duration) {
 	b.due = now + electionTimeout
 	for _, id := range slices.Sorted(maps.Keys(b.listings)) {

@@ -13,7 +13,7 @@ import (
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
-// A node that was away catches up although the cluster writes more in a round trip than one answer holds.
+// A node that was away catches up although the cluster writes more in a round trip than one response holds.
 func TestDistantNodeCatchesUpUnderLoad(t *testing.T) {
 	testsize.OneGoroutine(t)
 	o := simOptions{config: func(c *Config) {
@@ -35,8 +35,8 @@ func TestDistantNodeCatchesUpUnderLoad(t *testing.T) {
 	require.InDelta(t, len(s.decided), s.nodes[late].core.state.chosen, 250)
 }
 
-// The pieces of a snapshot travel together, so that a long round trip does not count for each.
-func TestPiecesOfASnapshotTravelTogether(t *testing.T) {
+// The chunks of a snapshot travel together, so that a long round trip does not count for each.
+func TestChunksOfASnapshotTravelTogether(t *testing.T) {
 	const size = 200
 	n := newLone(t, "a", "b", "c")
 	n.receive("b", message{kind: kindAccept, ballot: Ballot{3, "b"}, first: 101, chosen: 100})

@@ -117,7 +117,7 @@ func (s *server) advance() {
 }
 
 // A node that lacks chosen values asks another node for them. If that node has compacted its log, it answers with the snapshot in
-// their place. The node that asks keeps the state of the transfer. A question asks for several answers, so that a distant node
+// their place. The node that asks keeps the state of the transfer. A question asks for several responses, so that a distant node
 // catches up faster than its cluster writes.
 
 // fetcher asks for the chosen slots that this node lacks. It asks one node at a time, and receives at most one snapshot.
@@ -129,7 +129,7 @@ type fetcher struct {
 	heard   instant        // when from was selected, or last sent something that was missing
 
 	asked  instant       // when the newest question left
-	wait   time.Duration // the wait for an answer, until the question is repeated
+	wait   time.Duration // the wait for a response, until the question is repeated
 	burst  int           // answers that a question asks for
 	left   int           // answers to the newest question that have not come
 	paused bool          // the next question waits for the state machine
@@ -137,7 +137,7 @@ type fetcher struct {
 	recv receiving
 }
 
-// maxBurst is how many answers a question may ask for. Each has Config.MaxMessageBytes.
+// maxBurst is how many responses a question may ask for. Each has Config.MaxMessageBytes.
 const maxBurst = 16
 
 // reset forgets which slots the other nodes have reported.
@@ -174,7 +174,7 @@ func (f *fetcher) hasSource() bool {
 	return f.learning() && f.state.now < f.heard+f.state.cfg.ElectionTimeout
 }
 
-// noteGap repeats the question soon, because an answer of the asked node is late or lost.
+// noteGap repeats the question soon, because a response of the asked node is late or lost.
 func (f *fetcher) noteGap(from coterie.NodeID) {
 	if from == f.from {
 		f.due = min(f.due, f.state.now+f.state.cfg.HeartbeatInterval/4)
@@ -191,7 +191,7 @@ func (f *fetcher) tick() {
 	if f.state.now < f.due {
 		return
 	}
-	if f.left > 0 { // the answers are lost, or the link is slower than it seemed
+	if f.left > 0 { // the responses are lost, or the link is slower than it seemed
 		f.burst /= 2
 		f.wait = min(2*f.wait, 2*f.state.cfg.ElectionTimeout)
 	}
@@ -232,11 +232,11 @@ func (f *fetcher) learn() {
 	f.asked = f.state.now
 	f.due = f.state.now + f.wait
 	f.state.metrics.Learns++
-	f.state.net.send(f.from, &message{kind: kindLearn, ballot: f.state.promised, first: f.state.chosen + 1, extraAnswers: uint64(f.burst - 1)})
+	f.state.net.send(f.from, &message{kind: kindLearn, ballot: f.state.promised, first: f.state.chosen + 1, extraResponses: uint64(f.burst - 1)})
 }
 
-// paceQuestions asks the next question when all answers to the last one have come, which end with the slot that the other node knows
-// through. A question asks for so many answers that they come within a small part of an election timeout: more would
+// paceQuestions asks the next question when all responses to the last one have come, which end with the slot that the other node knows
+// through. A question asks for so many responses that they come within a small part of an election timeout: more would
 // delay the leader's heartbeats.
 func (f *fetcher) paceQuestions(from coterie.NodeID, through uint64) {
 	if from == f.from && !f.recv.Writing() {

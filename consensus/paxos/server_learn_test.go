@@ -13,10 +13,10 @@ import (
 )
 
 // Two nodes may have written different bytes for the state at one slot. Who has a part of one snapshot, and finds the
-// other where it asks for the rest, begins anew.
+// other where it asks for the rest, begins again.
 func TestSnapshotGoesOnFromAnotherNode(t *testing.T) {
 	ballot := Ballot{3, "b"}
-	piece := func(size int64, sum, offset uint64, data string) message {
+	chunk := func(size int64, sum, offset uint64, data string) message {
 		return message{
 			kind: kindSnapshot, ballot: ballot, through: 100, confs: []savedConf{{0, []Member{{ID: "a"}, {ID: "b"}, {ID: "c"}}}},
 			snap: consensus.Snapshot{Name: "s", Size: size, Checksum: sum}, offset: offset, body: []byte(data),
@@ -37,14 +37,14 @@ func TestSnapshotGoesOnFromAnotherNode(t *testing.T) {
 		n.ready()
 		return at
 	}
-	n.receive("b", piece(8, 1, 0, "abcd"))
+	n.receive("b", chunk(8, 1, 0, "abcd"))
 	require.Zero(t, written())
 
 	// b is gone. c has another snapshot of the same slot, and is asked for the rest of b's.
 	ballot = Ballot{4, "c"}
 	n.after(2 * time.Second)
 	n.receive("c", message{kind: kindAccept, ballot: ballot, first: 101, chosen: 100})
-	n.receive("c", piece(8, 2, 4, "efgh"))
+	n.receive("c", chunk(8, 2, 4, "efgh"))
 	require.EqualValues(t, -1, written(), "it does not fit")
 	n.after(200 * time.Millisecond)
 	var asked []message
@@ -55,10 +55,10 @@ func TestSnapshotGoesOnFromAnotherNode(t *testing.T) {
 	}
 	require.NotEmpty(t, asked)
 	require.Zero(t, asked[0].offset, "it asks for the beginning of c's")
-	require.Zero(t, asked[0].extraAnswers)
-	n.receive("c", piece(8, 2, 0, "dcba"))
+	require.Zero(t, asked[0].extraResponses)
+	n.receive("c", chunk(8, 2, 0, "dcba"))
 	require.Zero(t, written())
-	n.receive("c", piece(8, 2, 4, "efgh"))
+	n.receive("c", chunk(8, 2, 4, "efgh"))
 	require.EqualValues(t, 4, written())
 	require.EqualValues(t, 100, n.state.chosen)
 }
@@ -79,7 +79,7 @@ func TestFullDiskIsTriedInTime(t *testing.T) {
 		n.ChunkWritten(n.now, write.ID, errors.New("no space left on device"))
 		n.ready()
 		learns := func() int {
-			return len(slices.DeleteFunc(n.answers(), func(m message) bool { return m.kind != kindLearn || m.offset != 0 || m.extraAnswers != 0 }))
+			return len(slices.DeleteFunc(n.answers(), func(m message) bool { return m.kind != kindLearn || m.offset != 0 || m.extraResponses != 0 }))
 		}
 		require.Zero(t, learns())
 		n.receive("b", message{kind: kindAccept, ballot: ballot, first: 101, chosen: 100})
@@ -91,7 +91,7 @@ func TestFullDiskIsTriedInTime(t *testing.T) {
 	}
 }
 
-// A shorter snapshot than the one asked for has no rest: the answer is its beginning.
+// A shorter snapshot than the one asked for has no rest: the response is its beginning.
 func TestSnapshotShorterThanAskedFor(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	b := n.leads("b")
@@ -108,7 +108,7 @@ func TestSnapshotShorterThanAskedFor(t *testing.T) {
 }
 
 // P2: "If a proposal with value v is chosen, then every higher-numbered proposal that is chosen has value v" (Lamport
-// 2001, §2.2). A leader that lacks a slot asks another node for it. If a higher ballot has been won meanwhile, the answer
+// 2001, §2.2). A leader that lacks a slot asks another node for it. If a higher ballot has been won meanwhile, the response
 // may hold a value chosen in the place of one that this leader has proposed. It must not go on to say that the slot is
 // chosen: who accepted its own proposal there would take that for the chosen value.
 func TestDeposedLeaderDoesNotConfirmItsProposal(t *testing.T) {
@@ -154,7 +154,7 @@ func TestDeposedLeaderDoesNotConfirmItsProposal(t *testing.T) {
 	require.Nil(t, leader.state.lead, "a higher ballot has been won")
 }
 
-// A node that joins is told of by no leader yet and asks everybody now and then. That must not begin the snapshot anew
+// A node that joins is told of by no leader yet and asks everybody now and then. That must not begin the snapshot again
 // which it is fetching, or a long one never comes to its end; and if the node it fetches from has gone, another one must
 // take its place.
 func TestJoiningNodeFetchesOneSnapshotToItsEnd(t *testing.T) {
@@ -192,7 +192,7 @@ func TestJoiningNodeFetchesOneSnapshotToItsEnd(t *testing.T) {
 	for range 1000 {
 		tick(n, "")
 	}
-	require.GreaterOrEqual(t, n.state.chosen, uint64(90), "the transfer has begun anew again and again")
+	require.GreaterOrEqual(t, n.state.chosen, uint64(90), "the transfer has begun again again and again")
 
 	n = join()
 	for n.server.fetcher.recv.Written() < 20 {
@@ -205,7 +205,7 @@ func TestJoiningNodeFetchesOneSnapshotToItsEnd(t *testing.T) {
 	require.GreaterOrEqual(t, n.state.chosen, uint64(90), "only %s was asked, which has gone", gone)
 }
 
-// lastWrite takes out the newest piece of a snapshot that is to be written.
+// lastWrite takes out the newest chunk of a snapshot that is to be written.
 func (n *lone) lastWrite() (w consensus.WriteChunk, ok bool) {
 	for _, e := range n.events {
 		if e, is := e.(consensus.WriteChunk); is {
@@ -218,13 +218,13 @@ func (n *lone) lastWrite() (w consensus.WriteChunk, ok bool) {
 
 func TestLaggardPrefersToAskTheLeader(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
-	n.receive("c", message{kind: kindRefused, ballot: leaderB, chosen: 9})
+	n.receive("c", message{kind: kindRejected, ballot: leaderB, chosen: 9})
 	n.receive("b", heartbeatOf(leaderB, 9))
 	n.after(n.sleep())
 	require.Len(t, n.sentTo("b", kindLearn), 1)
 }
 
-func TestLaggardWaitsTwoRoundTripsUnlessAnAnswerIsMissing(t *testing.T) {
+func TestLaggardWaitsTwoRoundTripsUnlessAResponseIsMissing(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.receive("b", heartbeatOf(leaderB, 9))
 	n.after(n.sleep())
@@ -238,18 +238,18 @@ func TestLaggardWaitsTwoRoundTripsUnlessAnAnswerIsMissing(t *testing.T) {
 }
 
 func TestNodeOfRelease1IsAskedForOneAnswerAtATime(t *testing.T) {
-	for silent, extraAnswers := range map[coterie.NodeID]uint64{"b": 0, "c": 1} {
+	for silent, extraResponses := range map[coterie.NodeID]uint64{"b": 0, "c": 1} {
 		n := newLone(t, "a", "b", "c")
 		n.silent = silent
 		n.legacy()
 		n.receive("b", heartbeatOf(leaderB, 9))
 		n.after(n.sleep())
 		n.receive("b", chosenOf(leaderB, 2, "y"))
-		require.Equal(t, extraAnswers, n.sentTo("b", kindLearn)[0].extraAnswers)
+		require.Equal(t, extraResponses, n.sentTo("b", kindLearn)[0].extraResponses)
 	}
 }
 
-func TestAnswerCarriesOneCommandOfAnySize(t *testing.T) {
+func TestResponseCarriesOneCommandOfAnySize(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.cfg.MaxMessageBytes = 2
 	n.boot()
@@ -265,7 +265,7 @@ func TestNodeOutsideTheClusterAsksAllMembersUnlessItIsLearning(t *testing.T) {
 		n.journal[0] = encoded(message{kind: kindBase, confs: []savedConf{{0, membersOf("b", "c")}}})
 		n.crash()
 		n.after(n.sleep() - time.Millisecond)
-		n.receive("b", message{kind: kindRefused, ballot: leaderB, chosen: through})
+		n.receive("b", message{kind: kindRejected, ballot: leaderB, chosen: through})
 		n.receive("b", chosenOf(leaderB, 1, "x"))
 		n.after(time.Millisecond)
 		require.Len(t, n.sentTo("c", kindLearn), questions)

@@ -18,7 +18,7 @@ import (
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
-// distant is a cluster with the default time-outs, a round trip and a sync time. It has committed writes.
+// distant is a cluster with the default timeouts, a round trip and a sync time. It has committed writes.
 func distant(t *testing.T, seed uint64, trip, sync time.Duration) *simCluster {
 	t.Helper()
 	o := simOptions{config: func(c *Config) { c.ElectionTimeout, c.HeartbeatInterval, c.MaxMessageBytes, c.Alpha = 0, 0, 0, 128 }}
@@ -72,13 +72,13 @@ func TestSilentNomineeDoesNotCount(t *testing.T) {
 	n.ready()
 	n.receive("b", message{kind: kindAccepted, ballot: b, spans: []span{{1, 1}}})
 	n.Reconfigure(n.now, 5, []Member{{ID: "a"}, {ID: "x"}, {ID: "y"}})
-	answer := message{kind: kindPromise, poll: true, ballot: b, first: 2, chosen: 1}
-	n.receive("x", answer)
+	response := message{kind: kindPromise, poll: true, ballot: b, first: 2, chosen: 1}
+	n.receive("x", response)
 	for i := range 80 {
 		n.after(n.Core.state.cfg.HeartbeatInterval)
 		n.receive("b", message{kind: kindAccepted, ballot: b, round: n.state.lead.round})
 		if i > 20 {
-			n.receive("y", answer)
+			n.receive("y", response)
 		}
 	}
 	require.EqualValues(t, 1, n.state.log.last(), "nothing was proposed")
@@ -181,7 +181,7 @@ func TestDamagedFormerSnapshotIsNotServed(t *testing.T) {
 func TestEmptyNodesFoundNoSecondCluster(t *testing.T) {
 	s := still(t, nil)
 	s.pass(t, 2*time.Second)
-	group := s.nodes["a"].core.admission.folder.Group
+	group := s.nodes["a"].core.admission.directory.Group
 	for _, id := range s.IDs[1:] {
 		s.Crash(id)
 		require.True(t, s.Wipe(id))
@@ -191,12 +191,12 @@ func TestEmptyNodesFoundNoSecondCluster(t *testing.T) {
 	require.NoError(t, s.World.Run(3*bootstrapTimeouts*s.cfg.ElectionTimeout))
 	require.Empty(t, s.leading())
 	for _, id := range s.IDs {
-		require.Equal(t, group, s.nodes[id].core.admission.folder.Group)
+		require.Equal(t, group, s.nodes[id].core.admission.directory.Group)
 	}
 }
 
-// The address of b first leads to a node of another cluster. That leaves no trace in the founder a.
-func TestFounderTakesNothingFromAForeignCluster(t *testing.T) {
+// The address of b first leads to a node of another cluster. That leaves no trace in the initial member a.
+func TestInitialMemberTakesNothingFromAForeignCluster(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.journal, n.group, n.silent = nil, cluster+1, "c"
 	n.friends = map[coterie.NodeID]*greeting.Peers{}
@@ -213,22 +213,22 @@ func TestFounderTakesNothingFromAForeignCluster(t *testing.T) {
 	require.False(t, writes)
 
 	right := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}})
-	right.Say(greeting.Folder{Disk: 3, Starts: 1, Incarnations: []greeting.ID{3}})
+	right.Say(greeting.Directory{Disk: 3, Starts: 1, Incarnations: []greeting.ID{3}})
 	n.friends["b"] = right
 	n.crash()
 	require.Equal(t, greeting.FirstDisk, n.admission.peers.Disk("b"))
 }
 
-// A late founder meets its cluster before it knows the identity. It still recognises a member that loses its disk.
-func TestLateFounderRemembersTheDisks(t *testing.T) {
+// A late initial member meets its cluster before it knows the identity. It still recognises a member that loses its disk.
+func TestLateInitialMemberRemembersTheDisks(t *testing.T) {
 	s := still(t, nil)
 	s.Crash("c")
-	require.NoError(t, s.RunUntil(func() bool { return s.nodes["a"].core.admission.folder.Group != 0 }, time.Minute))
+	require.NoError(t, s.RunUntil(func() bool { return s.nodes["a"].core.admission.directory.Group != 0 }, time.Minute))
 	s.Restart("c")
 	require.NoError(t, s.World.Run(time.Second))
 	for _, id := range s.IDs[:2] {
-		stored := s.nodes["c"].core.admission.folder.memory.AppendFolders(nil)
-		require.Contains(t, string(stored), string(s.nodes[id].core.admission.folder.Append(nil)))
+		stored := s.nodes["c"].core.admission.directory.memory.AppendDirectories(nil)
+		require.Contains(t, string(stored), string(s.nodes[id].core.admission.directory.Append(nil)))
 	}
 }
 
@@ -258,12 +258,12 @@ func TestOldAddressWaitsUntilTheNodeHasCaughtUp(t *testing.T) {
 	require.Equal(t, "b:3", book["b"])
 }
 
-// A removed node comes back, with its folder or empty, when the log of its removal is long gone.
+// A removed node comes back, with its directory or empty, when the log of its removal is long gone.
 func TestRemovedNodeIsAddedAgain(t *testing.T) {
 	for _, wiped := range []bool{false, true} {
 		s := still(t, nil)
 		s.pass(t, time.Second)
-		group := s.nodes["a"].core.admission.folder.Group
+		group := s.nodes["a"].core.admission.directory.Group
 		s.reconfigure("a", "b")
 		s.pass(t, time.Second)
 		s.Crash("c")
@@ -276,7 +276,7 @@ func TestRemovedNodeIsAddedAgain(t *testing.T) {
 		s.reconfigure("a", "b", "c")
 		s.pass(t, 2*time.Second)
 		require.NotZero(t, s.nodes["c"].core.state.metrics.Installs)
-		require.Equal(t, group, s.nodes["c"].core.admission.folder.Group)
+		require.Equal(t, group, s.nodes["c"].core.admission.directory.Group)
 		s.Crash("a")
 		acked := s.Acked
 		s.pass(t, 2*time.Second)

@@ -73,7 +73,7 @@ func TestQuorumsOfAGrid(t *testing.T) {
 	vote := message{kind: kindAccepted, ballot: b, spans: []span{{1, 1}}}
 	n.receive("b", vote)
 	n.receive("c", vote)
-	require.Zero(t, n.state.chosen, "a whole row is no quorum of phase 2")
+	require.Zero(t, n.state.chosen, "a whole row is not a quorum of phase 2")
 	n.receive("f", vote)
 	require.EqualValues(t, 1, n.state.chosen)
 }
@@ -104,7 +104,7 @@ func TestPaper3MembersChangeAlphaLater(t *testing.T) {
 	n.receive("d", message{kind: kindPromise, willing: true, ballot: b, first: n.state.candidacy.promiseOf("d").next})
 	require.EqualValues(t, 10, n.state.lead.next)
 	vote("b", 9, 9, 8)
-	require.EqualValues(t, 8, n.state.chosen, "b is no member any more")
+	require.EqualValues(t, 8, n.state.chosen, "b is not a member any more")
 	vote("d", 9, 9, 8)
 	require.EqualValues(t, 9, n.state.chosen)
 	require.Contains(t, n.events, Done{ID: 5})
@@ -141,10 +141,10 @@ func TestReadWaitsForARoundThatBeginsAfterIt(t *testing.T) {
 	n.receive("b", message{kind: kindAccepted, ballot: ballot, round: n.state.lead.round})
 	n.Read(n.now, 3)
 	n.ready()
-	answer := consensus.ReadAt{ID: 3, Index: n.state.chosen}
-	require.NotContains(t, n.events, answer)
+	response := consensus.ReadAt{ID: 3, Index: n.state.chosen}
+	require.NotContains(t, n.events, response)
 	n.receive("b", message{kind: kindAccepted, ballot: ballot, round: n.state.lead.round})
-	require.Contains(t, n.events, answer)
+	require.Contains(t, n.events, response)
 }
 
 // An acceptor that has heard from its leader takes part in nobody else's ballot for an election timeout: leases rest on
@@ -160,7 +160,7 @@ func TestAcceptorKeepsTheLease(t *testing.T) {
 	require.Equal(t, 1, answers(1100*time.Millisecond))
 }
 
-// A node that lacks what is chosen asks for it, and takes it in as many pieces as it comes.
+// A node that lacks what is chosen asks for it, and takes it in as many chunks as it comes.
 func TestLaggardLearns(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	b := Ballot{3, "b"}
@@ -186,7 +186,7 @@ func TestLaggardLearns(t *testing.T) {
 }
 
 // Limits are kept before anything is done.
-func TestLimitsRefuseInTime(t *testing.T) {
+func TestLimitsRejectInTime(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.cfg.MaxCommandBytes, n.cfg.MaxPendingBytes = 10, 25
 	n.boot()

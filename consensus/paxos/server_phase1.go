@@ -35,11 +35,11 @@ func (s *server) campaign() {
 	s.state.seeRound(s.state.promised)
 	s.state.setCandidate(newPoll(s.state))
 	s.state.net.toMembers(&message{kind: kindPrepare, poll: true, ballot: s.state.candidacy.ballot, first: s.state.chosen + 1, chosen: s.state.chosen})
-	// The answer promises nothing, so that the node may count its own without a save.
-	s.handlePollAnswer(s.state.cfg.ID, true)
+	// The response promises nothing, so that the node may count its own without a save.
+	s.handlePollResponse(s.state.cfg.ID, true)
 }
 
-func (s *server) handlePollAnswer(from coterie.NodeID, willing bool) {
+func (s *server) handlePollResponse(from coterie.NodeID, willing bool) {
 	outcome := s.state.candidacy.countWilling(from, willing)
 	if outcome == quorum.Won {
 		s.prepare()
@@ -59,7 +59,7 @@ func (s *server) prepare() {
 	s.state.net.send(s.state.cfg.ID, &message{kind: kindPromise, ballot: s.state.promised, willing: true, first: s.state.candidacy.from})
 }
 
-// handlePromise counts a promise, or an answer to a poll.
+// handlePromise counts a promise, or a response to a poll.
 func (s *server) handlePromise(from coterie.NodeID, m *message) {
 	if from != s.state.cfg.ID {
 		s.fetcher.noteChosen(from, m.chosen)
@@ -69,9 +69,9 @@ func (s *server) handlePromise(from coterie.NodeID, m *message) {
 		s.state.lead.handleNominee(from, m)
 	case s.state.candidacy == nil || !s.state.candidacy.answeredBy(m):
 	// The ballot is over.
-	// An answer to a poll reports no values. As a promise it would hide a chosen value.
+	// A response to a poll reports no values. As a promise it would hide a chosen value.
 	case m.poll:
-		s.handlePollAnswer(from, m.willing)
+		s.handlePollResponse(from, m.willing)
 	default:
 		s.countPromise(from, m)
 	}
@@ -102,8 +102,8 @@ func (s *server) countPromise(from coterie.NodeID, m *message) {
 // If a counted that promise, it would propose another value in slot 5.
 func (m *message) omitsCompacted() bool { return m.start >= m.first }
 
-// handleRefused ends this node's ballot if a higher one was promised.
-func (s *server) handleRefused(from coterie.NodeID, m *message) {
+// handleRejected ends this node's ballot if a higher one was promised.
+func (s *server) handleRejected(from coterie.NodeID, m *message) {
 	s.fetcher.noteChosen(from, m.chosen)
 	if s.state.candidacy != nil && !s.state.candidacy.poll && s.state.candidacy.ballot.Less(m.ballot) {
 		s.becomeFollower("")
@@ -118,7 +118,7 @@ type candidacy struct {
 	reports
 	ballot   Ballot
 	poll     bool
-	tally    quorum.Tally // the answers to the poll
+	tally    quorum.Tally // the responses to the poll
 	from     uint64       // the first slot of phase 1
 	promises []promise
 
@@ -127,7 +127,7 @@ type candidacy struct {
 	asked instant       // when the last question left
 }
 
-// promise is the progress of an acceptor's answer to phase 1. A long answer comes in parts.
+// promise is the progress of an acceptor's response to phase 1. A long response comes in parts.
 type promise struct {
 	id   coterie.NodeID
 	next uint64 // the slot with which the next part begins
@@ -171,13 +171,13 @@ func (c *candidacy) askAddedAgain(next *configuration) {
 	}
 }
 
-// answeredBy reports whether a Promise answers the present question.
+// answeredBy reports whether a Promise answers the current question.
 //
 // Suppose that b promises ballot 1 to a, and the message is delayed. Then b and c choose x in ballot 2. If a counted the old
 // promise for its ballot 3, it would hear nothing of x, and propose another value.
 func (c *candidacy) answeredBy(m *message) bool { return c.ballot == m.ballot && c.poll == m.poll }
 
-// countWilling counts an answer to the poll.
+// countWilling counts a response to the poll.
 func (c *candidacy) countWilling(from coterie.NodeID, willing bool) quorum.Outcome {
 	return c.tally.Add(from, willing)
 }
@@ -195,7 +195,7 @@ func (c *candidacy) takePart(p *promise, m *message) {
 			c.keep(n, m.value(i))
 		}
 	}
-	// A long promise takes many round trips, and may take longer than a time-out.
+	// A long promise takes many round trips, and may take longer than a timeout.
 	c.retryAfter(max(c.state.cfg.HeartbeatInterval, 2*(c.state.now-c.asked)))
 	if c.state.lead == nil {
 		c.state.timer.restart(c.state.now)

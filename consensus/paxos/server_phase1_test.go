@@ -70,26 +70,26 @@ func TestLeaderResignsOnlyIfANewMemberHasCompactedSlotsThatAreNotProposed(t *tes
 	}
 }
 
-func TestOnlyARefusalWithAHigherBallotEndsPhase1(t *testing.T) {
+func TestOnlyARejectionWithAHigherBallotEndsPhase1(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.after(2 * electionTime)
 	poll := n.sentTo("b", kindPrepare)[0].ballot
-	n.receive("c", message{kind: kindRefused, ballot: Ballot{7, "c"}})
+	n.receive("c", message{kind: kindRejected, ballot: Ballot{7, "c"}})
 	n.receive("b", message{kind: kindPromise, poll: true, willing: true, ballot: poll, first: 1})
 	b := n.Metrics().Ballot
 	require.Equal(t, Ballot{8, "a"}, b, "the poll goes on")
 
-	n.receive("c", message{kind: kindRefused, ballot: Ballot{7, "c"}})
+	n.receive("c", message{kind: kindRejected, ballot: Ballot{7, "c"}})
 	n.receive("b", promiseOf(b, 1, Ballot{}, ""))
 	require.True(t, n.Metrics().Leads)
-	n.receive("c", message{kind: kindRefused, ballot: Ballot{9, "c"}})
+	n.receive("c", message{kind: kindRejected, ballot: Ballot{9, "c"}})
 	require.False(t, n.Metrics().Leads)
 }
 
 func TestOlderCopyWinsNoPollForACandidate(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.friends["b"] = greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}})
-	n.friends["b"].Say(greeting.Folder{Group: cluster, Disk: 2, Starts: 1, Incarnations: []greeting.ID{9}})
+	n.friends["b"].Say(greeting.Directory{Group: cluster, Disk: 2, Starts: 1, Incarnations: []greeting.ID{9}})
 	n.crash()
 	n.after(2 * electionTime)
 	n.receive("b", message{kind: kindPromise, poll: true, willing: true, ballot: n.sentTo("b", kindPrepare)[0].ballot, first: 1})

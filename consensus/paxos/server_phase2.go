@@ -39,7 +39,7 @@ func newLeadership(st *state) *leadership {
 		tracker:   tracker{state: st, ballot: st.candidacy.ballot, contact: part.NewContact(st.now, st.cfg.ElectionTimeout)},
 		next:      st.chosen + 1,
 		inherited: max(st.log.last(), st.candidacy.last, st.chosen),
-		unsettled: true, // the former leader may have begun a change
+		unsettled: true, // the previous leader may have begun a change
 		beat:      true,
 		beatDue:   st.now,
 	}
@@ -183,7 +183,7 @@ func (l *leadership) propose() {
 		l.beatDue = min(l.beatDue, l.state.now+l.state.cfg.HeartbeatInterval/8)
 	}
 	if l.alone && l.contact.Confirmed < l.round {
-		l.confirm() // no answer of a peer will confirm the round
+		l.confirm() // no response of a peer will confirm the round
 	}
 }
 
@@ -314,7 +314,7 @@ func (s *server) votesForLeader(m *message) bool {
 	return s.state.lead != nil && m.ballot == s.state.lead.ballot
 }
 
-// handleAccepted takes the answer to phase 2a.
+// handleAccepted takes the response to phase 2a.
 func (s *server) handleAccepted(from coterie.NodeID, m *message) {
 	if !s.votesForLeader(m) {
 		return

@@ -69,13 +69,13 @@ func TestLeaderGoesOnBehindTheSlotsThatItLearns(t *testing.T) {
 	n.cfg.Alpha = 2
 	n.boot()
 	n.receive("b", acceptOf(Ballot{1, "b"}, 3, "never chosen"))
-	b, former := n.candidate("c"), Ballot{1, "c"}
+	b, previous := n.candidate("c"), Ballot{1, "c"}
 	promise := message{kind: kindPromise, willing: true, ballot: b, first: 1, chosen: 3, count: 3}
 	for _, command := range []string{"x", "y", "z"} {
-		promise.body = appendChosenReport(promise.body, former, command)
+		promise.body = appendChosenReport(promise.body, previous, command)
 	}
 	n.receive("c", promise)
-	n.receive("c", chosenOf(former, 1, "x", "y", "z"))
+	n.receive("c", chosenOf(previous, 1, "x", "y", "z"))
 	require.True(t, n.Metrics().Leads, "slot 3 was beyond Alpha, so no proposal of this leader has lost")
 	n.submit("next")
 	require.EqualValues(t, 4, n.sentTo("c", kindAccept)[0].first)
@@ -87,7 +87,7 @@ func appendChosenReport(body []byte, origin Ballot, command string) []byte {
 	return l.appendReport(body, &slot{state: chosen, origin: l.ballotRef(origin)}, &consensus.Entry{Command: []byte(command)})
 }
 
-func TestPendingBytesEndWithTheCommitOrTheRefusal(t *testing.T) {
+func TestPendingBytesEndWithTheCommitOrTheRejection(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	b := n.wins("b")
 	n.submit("x", "yy")
@@ -98,7 +98,7 @@ func TestPendingBytesEndWithTheCommitOrTheRefusal(t *testing.T) {
 	require.Equal(t, 2, n.Metrics().PendingBytes)
 }
 
-func TestLeaderRefusesACommandThatIsTooLargeForAMember(t *testing.T) {
+func TestLeaderRejectsACommandThatIsTooLargeForAMember(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.settings = []greeting.Setting{greeting.Least("MaxCommandBytes", 4)}
 	clear(n.friends)

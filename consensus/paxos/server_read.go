@@ -15,14 +15,14 @@ func (l *leadership) read(r part.Read) {
 		l.serveRead(r)
 		return
 	}
-	// The round must begin after the question. Suppose that b answers a round of a, and the answer is delayed. Then c is
-	// elected and commits a write. If that answer confirmed a later read at a, the read would miss the write.
+	// The round must begin after the question. Suppose that b answers a round of a, and the response is delayed. Then c is
+	// elected and commits a write. If that response confirmed a later read at a, the read would miss the write.
 	r.Round = l.round + 1
 	l.reads = append(l.reads, r)
 	l.beat = true
 }
 
-// confirm serves the reads that the newest answers confirm.
+// confirm serves the reads that the newest responses confirm.
 func (l *leadership) confirm() {
 	newer := l.confirmRound()
 	if newer {
@@ -31,7 +31,7 @@ func (l *leadership) confirm() {
 }
 
 // answerReads serves the reads whose rounds are confirmed.
-// An earlier answer could miss a write of the next leader (see read), or of the former leader (see current).
+// An earlier response could miss a write of the next leader (see read), or of the previous leader (see current).
 func (l *leadership) answerReads() {
 	if len(l.reads) > 0 && l.reads[0].Round <= l.contact.Confirmed && l.current() {
 		l.reads.Confirmed(l.contact.Confirmed, l.serveRead)
@@ -60,10 +60,10 @@ func (s *server) handleRead(from coterie.NodeID, m *message) {
 
 // handleReadReply answers every read that was asked for by this question or an earlier one.
 func (s *server) handleReadReply(m *message) {
-	// Suppose that b asks, restarts, and asks again under the same number. The first answer would miss the writes in between.
-	// The answer of a node that does not lead names slot 0, which would allow a read of any stale state.
+	// Suppose that b asks, restarts, and asks again under the same number. The first response would miss the writes in between.
+	// The response of a node that does not lead names slot 0, which would allow a read of any stale state.
 	if !m.leading || !s.reads.ask.Known(m.epoch, m.question) {
-		return // the answer is outdated, or its sender does not lead; the node asks again
+		return // the response is outdated, or its sender does not lead; the node asks again
 	}
 	if s.state.lead == nil && m.ballot == s.state.promised {
 		s.learnFromLeader(m.ballot.Node, m.ballot, m.chosen)
@@ -71,7 +71,7 @@ func (s *server) handleReadReply(m *message) {
 	s.reads.answer(m.question, m.chosen)
 }
 
-// forwardedReads are the reads that wait for the leader's answer. An answer serves only reads from before its question.
+// forwardedReads are the reads that wait for the leader's response. A response serves only reads from before its question.
 type forwardedReads struct {
 	state *state
 	ask   part.Questions
@@ -120,7 +120,7 @@ type peer struct {
 
 // tracker is a leader's contact with the members of the configurations in force.
 //
-// A round is a number that every Accept carries and every answer echoes. No peer's round exceeds the leader's round.
+// A round is a number that every Accept carries and every response echoes. No peer's round exceeds the leader's round.
 type tracker struct {
 	state   *state
 	ballot  Ballot // the ballot that this node leads
@@ -207,7 +207,7 @@ func (t *tracker) newRound() {
 	t.contact.Began(t.round, t.state.now, t.state.cfg.ElectionTimeout)
 }
 
-// hear takes the answer of a member, and reports whether it echoes a newer round.
+// hear takes the response of a member, and reports whether it echoes a newer round.
 func (t *tracker) hear(from coterie.NodeID, round, chosen uint64) bool {
 	p := t.find(from)
 	if p == nil {
@@ -250,7 +250,7 @@ func (t *tracker) extend() {
 
 // lostQuorum reports whether the leader must resign.
 //
-// Suppose that the heartbeats of a arrive, but no answer does. Then a commits nothing, and its heartbeats keep all others from leading.
+// Suppose that the heartbeats of a arrive, but no response does. Then a commits nothing, and its heartbeats keep all others from leading.
 func (t *tracker) lostQuorum() bool { return t.state.now >= t.contact.Until }
 
 // leased reports whether no other node can lead yet: a phase 2 quorum has promised so, each for its own election timeout.
@@ -272,7 +272,7 @@ func (t *tracker) endLease() { t.contact.At = long }
 
 // tellAddress sends the leader's address to the peers that have answered no round for an election timeout. Such a peer
 // may have missed the addition or the move of this node. It could then neither answer nor ask for the log. The message is a
-// piece of a snapshot without bytes, which releases 1 and 2 ignore.
+// chunk of a snapshot without bytes, which releases 1 and 2 ignore.
 func (t *tracker) tellAddress() {
 	if t.state.now < t.addressDue {
 		return

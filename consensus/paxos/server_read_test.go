@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 )
 
-// reads asks for a read, and reports whether the answer comes at once.
+// reads asks for a read, and reports whether the response comes at once.
 func (n *lone) reads() bool {
 	n.sent, n.events = nil, nil
 	n.Read(n.now, 1)
@@ -29,7 +29,7 @@ func TestReadCountsTheNewestPossibleRoundOfEachMember(t *testing.T) {
 	require.False(t, n.hasRead(), "d has answered a round that had not begun")
 	n.receive("b", message{kind: kindAccepted, ballot: b, round: 1})
 	n.echo("c")
-	require.True(t, n.hasRead(), "the late answer of b takes nothing back")
+	require.True(t, n.hasRead(), "the late response of b takes nothing back")
 }
 
 func TestVotesRenewTheLease(t *testing.T) {
@@ -56,7 +56,7 @@ func TestLeaseServesNoReadBeforeTheInheritedSlotsAreChosen(t *testing.T) {
 	require.Equal(t, []consensus.ReadAt{{ID: 1, Index: 1}}, emitted[consensus.ReadAt](n.events))
 }
 
-func TestAnswerToAFormerIncarnationServesNoRead(t *testing.T) {
+func TestResponseToAFormerIncarnationServesNoRead(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	ask := func() message {
 		n.receive("b", heartbeatOf(leaderB, 0))
@@ -64,12 +64,12 @@ func TestAnswerToAFormerIncarnationServesNoRead(t *testing.T) {
 		question := n.sentTo("b", kindRead)[0]
 		return message{kind: kindReadReply, ballot: leaderB, leading: true, epoch: question.epoch, question: question.question}
 	}
-	former := ask()
+	previous := ask()
 	n.crash()
-	present := ask()
-	n.receive("b", former)
+	current := ask()
+	n.receive("b", previous)
 	require.False(t, n.hasRead())
-	n.receive("b", present)
+	n.receive("b", current)
 	require.True(t, n.hasRead())
 }
 

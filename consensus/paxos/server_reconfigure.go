@@ -56,14 +56,14 @@ func (ch *change) endProbe() { ch.probe = nil }
 // addVoter begins a call of Node.AddVoter.
 func (c *Core) addVoter(now time.Time, id uint64, added Member) {
 	c.enter(now)
-	present := c.state.confs.newest()
-	added.Address = cmp.Or(added.Address, present.address(added.ID))
+	current := c.state.confs.newest()
+	added.Address = cmp.Or(added.Address, current.address(added.ID))
 	// Unless the members are stable, a removal may be on its way. The caller would rely on a member that is gone.
-	if c.state.lead != nil && c.state.lead.membersStable() && slices.Contains(present.members, added) {
+	if c.state.lead != nil && c.state.lead.membersStable() && slices.Contains(current.members, added) {
 		c.state.out.Emit(Done{ID: id})
 		return
 	}
-	others := slices.DeleteFunc(slices.Clone(present.members), func(m Member) bool { return m.ID == added.ID })
+	others := slices.DeleteFunc(slices.Clone(current.members), func(m Member) bool { return m.ID == added.ID })
 	c.Reconfigure(now, id, append(others, added))
 }
 
@@ -116,13 +116,13 @@ func (l *leadership) probeMembers() {
 		return
 	}
 	ch := l.change
-	ch.probe.expireAnswers()
+	ch.probe.expireResponses()
 	switch {
 	case ch.probe.ready():
 		ch.endProbe()
 		l.enqueueInternal(ch.value)
 	case l.state.now >= ch.probe.until:
-		err := ch.probe.err() // before withdraw, which forgets why a nominee was refused
+		err := ch.probe.err() // before withdraw, which forgets why a nominee was rejected
 		l.change = nil
 		l.withdraw()
 		l.state.out.Emit(Done{ID: ch.id, Err: err})
@@ -131,7 +131,7 @@ func (l *leadership) probeMembers() {
 	}
 }
 
-// handleNominee takes the answer to a question of probeMembers.
+// handleNominee takes the response to a question of probeMembers.
 func (l *leadership) handleNominee(from coterie.NodeID, m *message) {
 	if !l.probing() {
 		return
@@ -185,7 +185,7 @@ func (s *server) configured() {
 	if s.state.booted() || !s.state.cfg.driven { // else locateAll follows
 		s.book.locate(s.state.now, &s.state.out, conf.members)
 	}
-	// The new members have granted no lease. A read from the former lease could miss their writes, see endLease.
+	// The new members have granted no lease. A read from the previous lease could miss their writes, see endLease.
 	if s.state.lead != nil {
 		s.state.lead.adoptMembers()
 	}
@@ -210,14 +210,14 @@ func (l *leadership) fillTo() uint64 {
 // new members must know that all earlier slots are chosen. Then each phase 1 quorum of the new members finds that out.
 //
 // Suppose that d, e and f replace a, b and c, and the operator stops the old members before any new member knows of the change.
-// The new members would wait for ever for the slots that only the old members can decide.
+// The new members would wait forever for the slots that only the old members can decide.
 func (l *leadership) handedOver() bool {
 	active := l.state.active()
 	return len(active) == 1 && active[0].accepts.Committed(l.knows)+1 >= active[0].from
 }
 
 // finishChange answers the call of Reconfigure, if the configuration in force is its result.
-// After an earlier answer, the operator could discard the former members while only they hold the chosen values; see handedOver.
+// After an earlier response, the operator could discard the former members while only they hold the chosen values; see handedOver.
 func (l *leadership) finishChange() {
 	if ch := l.change; ch != nil && ch.slot != 0 && ch.slot < l.state.active()[0].from {
 		l.change = nil
@@ -260,7 +260,7 @@ type nominee struct {
 	added  bool // the nominee is not a member yet
 	needed bool // a quorum of the other nominees is not enough
 	ready  bool
-	vote   voteState // its state at its last answer, which a late handshake of a previous disk cannot change
+	vote   voteState // its state at its last response, which a late handshake of a previous disk cannot change
 	open   bool      // a question is not answered yet
 	at     instant   // when it was asked; before the first question, the earliest time for it
 	heard  instant   // when it last answered
@@ -269,18 +269,18 @@ type nominee struct {
 	knows  uint64
 }
 
-// probeTimeouts is how many election time-outs a new member may make no progress.
+// probeTimeouts is how many election timeouts a new member may make no progress.
 const probeTimeouts = 4
 
 // newProbe returns the probe of a configuration. configured holds the addresses in Config.Voters.
 func newProbe(st *state, conf *configuration, configured map[coterie.NodeID]string) *probe {
 	p := &probe{state: st, conf: conf, until: st.now + probeTimeouts*st.cfg.ElectionTimeout}
-	present := p.state.active()[0]
-	moves := func(m Member) bool { return part.Untried(present.address(m.ID), m.Address, configured[m.ID]) }
+	current := p.state.active()[0]
+	moves := func(m Member) bool { return part.Untried(current.address(m.ID), m.Address, configured[m.ID]) }
 	// The leader cannot try its own address. If the leader moves, every member that moves with it must therefore answer.
 	leaderMoves := conf.has(p.state.cfg.ID) && moves(Member{p.state.cfg.ID, conf.address(p.state.cfg.ID)})
 	for _, m := range conf.members {
-		n := nominee{id: m.ID, added: !present.has(m.ID), needed: !present.has(m.ID) || leaderMoves && moves(m), before: p.state.chosen}
+		n := nominee{id: m.ID, added: !current.has(m.ID), needed: !current.has(m.ID) || leaderMoves && moves(m), before: p.state.chosen}
 		n.ready = m.ID == p.state.cfg.ID
 		if !n.ready && moves(m) {
 			// A question in this batch would leave before the transport hears of the address, over the old connection.
@@ -292,8 +292,8 @@ func newProbe(st *state, conf *configuration, configured map[coterie.NodeID]stri
 	return p
 }
 
-// expireAnswers ends the readiness of the nominees that have fallen silent.
-func (p *probe) expireAnswers() {
+// expireResponses ends the readiness of the nominees that have fallen silent.
+func (p *probe) expireResponses() {
 	for i := range p.nominees {
 		if n := &p.nominees[i]; n.id != p.state.cfg.ID && p.state.now > n.heard+p.state.cfg.ElectionTimeout {
 			n.ready = false
@@ -312,7 +312,7 @@ func (p *probe) ask(ballot Ballot) {
 		if n.id == p.state.cfg.ID || p.state.now < due {
 			continue
 		}
-		if !n.open { // else the same question is repeated, so that a slow answer counts
+		if !n.open { // else the same question is repeated, so that a slow response counts
 			n.asked = p.state.chosen
 		}
 		n.open = true
@@ -321,7 +321,7 @@ func (p *probe) ask(ballot Ballot) {
 	}
 }
 
-// hear takes an answer, and reports whether it belongs to an open question.
+// hear takes a response, and reports whether it belongs to an open question.
 func (p *probe) hear(from coterie.NodeID, m *message) bool {
 	i := slices.IndexFunc(p.nominees, func(n nominee) bool { return n.id == from })
 	if i < 0 {
@@ -378,8 +378,8 @@ func (p *probe) err() error {
 		err = fmt.Errorf("%w; check the new addresses, and start the nodes there first", err)
 	}
 	for _, m := range p.conf.members {
-		if refusal := p.state.outer.refusal(m.ID); refusal != nil {
-			err = fmt.Errorf("%w; %w", err, refusal)
+		if rejection := p.state.outer.rejection(m.ID); rejection != nil {
+			err = fmt.Errorf("%w; %w", err, rejection)
 		}
 	}
 	return err

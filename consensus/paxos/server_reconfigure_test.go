@@ -182,7 +182,7 @@ func TestNewMemberThatFallsSilentIsNotAdded(t *testing.T) {
 	require.EqualValues(t, 10, n.Metrics().LastSlot)
 }
 
-func TestOnlyTheAnswerToAnOpenQuestionConfirmsAnAddress(t *testing.T) {
+func TestOnlyTheResponseToAnOpenQuestionConfirmsAnAddress(t *testing.T) {
 	n, b := addressed(t)
 	n.Reconfigure(n.now, 1, []Member{{ID: "a"}, {"b", "b:2"}})
 	n.receive("b", message{kind: kindPromise, poll: true, ballot: b, first: 1})
@@ -205,7 +205,7 @@ func TestLeaderDoesNotBlameItsOwnNewAddress(t *testing.T) {
 func TestUnsureNodeOfRelease2IsAddedOnceItHasCaughtUp(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.wins("b")
-	n.settings = []greeting.Setting{greeting.Least(unsure, 1)} // of d, which has not greeted yet
+	n.settings = []greeting.Setting{greeting.Least(unsure, 1)} // of d, which has not sent a handshake yet
 	n.Reconfigure(n.now, 1, membersOf("a", "b", "c", "d"))
 	n.ready()
 	n.answerProbes(map[coterie.NodeID]uint64{"b": 0, "c": 0})
@@ -219,7 +219,7 @@ func TestUnsureNodeOfRelease2IsAddedOnceItHasCaughtUp(t *testing.T) {
 func TestMemberWithALostDiskDoesNotBlockReconfigure(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	wiped := greeting.NewGate(greeting.Config{ID: "c", Peers: []coterie.NodeID{"a"}})
-	wiped.Say(greeting.Folder{Incarnations: []greeting.ID{9}}, false, greeting.Least(unsure, 1))
+	wiped.Say(greeting.Directory{Incarnations: []greeting.ID{9}}, false, greeting.Least(unsure, 1))
 	n.friends["c"] = wiped.Peers
 	n.crash()
 	n.wins("b")

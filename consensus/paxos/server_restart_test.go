@@ -11,7 +11,7 @@ import (
 	"github.com/coterie-go/coterie/internal/greeting"
 )
 
-// The next leader may never use the slot. If it does, the proposal gets no second answer.
+// The next leader may never use the slot. If it does, the proposal gets no second response.
 func TestDeposedLeaderAnswersItsProposals(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	b := n.leads("b")
@@ -92,12 +92,12 @@ func TestLeaderTellsASilentMemberItsAddress(t *testing.T) {
 }
 
 // b is empty like a, and the address of c leads to a node of an existing cluster.
-func TestFounderWaitsForAnotherClusterWhileItAnswers(t *testing.T) {
+func TestInitialMemberWaitsForAnotherClusterWhileItAnswers(t *testing.T) {
 	for _, listed := range []bool{false, true} {
 		n := newLone(t, "a", "b", "c")
 		b, c := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}}), greeting.New(greeting.Config{ID: "c"})
-		b.Say(greeting.Folder{Disk: 2, Starts: 1, Incarnations: []greeting.ID{2}}, greeting.Equal(voters, "a b c"))
-		c.Say(greeting.Folder{Group: cluster, Disk: 3, Starts: 1, Incarnations: []greeting.ID{3}})
+		b.Say(greeting.Directory{Disk: 2, Starts: 1, Incarnations: []greeting.ID{2}}, greeting.Equal(voters, "a b c"))
+		c.Say(greeting.Directory{Group: cluster, Disk: 3, Starts: 1, Incarnations: []greeting.ID{3}})
 		n.journal, n.friends = nil, map[coterie.NodeID]*greeting.Peers{"b": b, "c": c}
 		pass := func(timeouts int) {
 			for range 10 * timeouts {
@@ -105,16 +105,16 @@ func TestFounderWaitsForAnotherClusterWhileItAnswers(t *testing.T) {
 			}
 		}
 		if listed {
-			c.Greet("a")
-			n.silent = "b" // a's folder gets no identity, so that c cannot judge it
+			c.SendHandshake("a")
+			n.silent = "b" // a's directory gets no identity, so that c cannot judge it
 		}
 		n.boot()
 		pass(20)
-		require.True(t, n.admission.folder.unsure)
+		require.True(t, n.admission.directory.unsure)
 		n.silent = "c"
 		if listed {
 			pass(2 * bootstrapTimeouts)
-			require.True(t, n.admission.folder.unsure, "the cluster of c may have counted on a's former disk")
+			require.True(t, n.admission.directory.unsure, "the cluster of c may have counted on a's previous disk")
 			continue
 		}
 		pass(10)

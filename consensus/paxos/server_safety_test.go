@@ -19,11 +19,11 @@ type lone struct {
 	now     time.Time
 	cfg     Config
 	journal [][]byte
-	sent    []coterie.Envelope // without greetings, which friends answer
+	sent    []coterie.Envelope // without handshakes, which friends answer
 	events  []any
 	friends map[coterie.NodeID]*greeting.Peers
 
-	silent   coterie.NodeID     // does not answer greetings, as release 1
+	silent   coterie.NodeID     // does not answer handshakes, as release 1
 	group    greeting.ID        // that friends name
 	settings []greeting.Setting // that friends have
 }
@@ -40,9 +40,9 @@ func newLone(t *testing.T, ids ...coterie.NodeID) *lone {
 	for _, id := range ids {
 		n.cfg.Voters[id] = ""
 	}
-	known := folder{Folder: greeting.Folder{Group: cluster, Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}}}
+	known := directory{Directory: greeting.Directory{Group: cluster, Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}}}
 	n.journal = [][]byte{
-		encoded(message{kind: kindBase, confs: []savedConf{{0, n.cfg.members()}}}), encoded(message{kind: kindFolder, folder: &known}),
+		encoded(message{kind: kindBase, confs: []savedConf{{0, n.cfg.members()}}}), encoded(message{kind: kindDirectory, directory: &known}),
 	}
 	n.boot()
 	return n
@@ -93,21 +93,21 @@ func (n *lone) ready() {
 	}
 }
 
-// befriend answers a greeting as another member of the cluster does.
+// befriend answers a handshake as another member of the cluster does.
 func (n *lone) befriend(e coterie.Envelope) (answered bool) {
 	n.t.Helper()
 	f := n.friends[e.To]
 	if f == nil {
 		f = greeting.New(greeting.Config{ID: e.To, Peers: []coterie.NodeID{n.cfg.ID}})
-		f.Say(greeting.Folder{Group: n.group, Disk: 2, Starts: 1, Incarnations: []greeting.ID{2}}, n.settings...)
+		f.Say(greeting.Directory{Group: n.group, Disk: 2, Starts: 1, Incarnations: []greeting.ID{2}}, n.settings...)
 		n.friends[e.To] = f
 	}
 	var out coterie.Outbox
 	_, err := f.Step(n.cfg.ID, e.Payload, &out)
 	require.NoError(n.t, err)
 	f.Ready(n.now, &out)
-	for _, answer := range out.Take().Send {
-		require.NoError(n.t, n.Step(n.now, e.To, answer.Payload))
+	for _, response := range out.Take().Send {
+		require.NoError(n.t, n.Step(n.now, e.To, response.Payload))
 		answered = true
 	}
 	return answered
@@ -179,8 +179,8 @@ func slot1(l *slotLog, b Ballot) slot {
 	return slot{state: accepted, ballot: l.ballotRef(b), origin: l.ballotRef(b)}
 }
 
-// Promises are counted by node and ballot: a network that repeats and delays every answer makes no quorum
-// (xnnyygn/xraft#27; luohaha/MyPaxos#18, where a late answer to an older Prepare decided two values).
+// Promises are counted by node and ballot: a network that repeats and delays every response makes no quorum
+// (xnnyygn/xraft#27; luohaha/MyPaxos#18, where a late response to an older Prepare decided two values).
 func TestPromisesAreCountedByNodeAndBallot(t *testing.T) {
 	n := newLone(t, "a", "b", "c", "d", "e")
 	first := n.candidate("b", "c")
@@ -218,19 +218,19 @@ func TestVotesAreCountedByNodeAndBallot(t *testing.T) {
 // P1a: "An acceptor can accept a proposal numbered n iff it has not responded to a prepare request having a number
 // greater than n" (Lamport 2001, §2.2), also across a crash.
 func TestPaper22PromiseSurvivesCrash(t *testing.T) {
-	refused := func(m message) bool {
+	rejected := func(m message) bool {
 		n := newLone(t, "a", "b", "c")
-		answers := n.receive("b", message{kind: kindPrepare, ballot: Ballot{5, "b"}, first: 1})
-		require.Equal(t, kindPromise, answers[0].kind)
+		responses := n.receive("b", message{kind: kindPrepare, ballot: Ballot{5, "b"}, first: 1})
+		require.Equal(t, kindPromise, responses[0].kind)
 		n.crash()
 		n.now = n.now.Add(5 * time.Second) // nobody is owed silence any more
-		answers = n.receive("c", m)
-		return len(answers) == 1 && answers[0].kind == kindRefused && answers[0].ballot == Ballot{5, "b"}
+		responses = n.receive("c", m)
+		return len(responses) == 1 && responses[0].kind == kindRejected && responses[0].ballot == Ballot{5, "b"}
 	}
 	prepare := message{kind: kindPrepare, ballot: Ballot{4, "c"}, first: 1}
 	accept := acceptOf(Ballot{4, "c"}, 1, "x")
-	require.True(t, refused(prepare))
-	require.True(t, refused(accept))
+	require.True(t, rejected(prepare))
+	require.True(t, rejected(accept))
 }
 
 // P2c: the proposal has "the value of the highest-numbered proposal among all proposals numbered less than n accepted by
@@ -252,9 +252,9 @@ func TestPaper22HighestReportIsProposed(t *testing.T) {
 func TestPaper3GapsGetNoOps(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	b := n.candidate("b")
-	answers := n.receive("b", promiseOf(b, 4, Ballot{1, "c"}, "x"))
+	responses := n.receive("b", promiseOf(b, 4, Ballot{1, "c"}, "x"))
 	var accepts []message
-	for _, m := range answers {
+	for _, m := range responses {
 		if m.kind == kindAccept && m.count > 0 {
 			accepts = append(accepts, m)
 		}
@@ -296,10 +296,10 @@ func TestPaper3LeaderStaysWithinAlpha(t *testing.T) {
 func TestSlotsAreAcceptedInAnyOrder(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	b := Ballot{3, "b"}
-	answers := n.receive("b", acceptOf(b, 3, "z"))
-	require.Equal(t, []span{{3, 3}}, answers[0].spans)
-	answers = n.receive("b", acceptOf(b, 1, "x"))
-	require.Equal(t, []span{{1, 1}}, answers[0].spans)
+	responses := n.receive("b", acceptOf(b, 3, "z"))
+	require.Equal(t, []span{{3, 3}}, responses[0].spans)
+	responses = n.receive("b", acceptOf(b, 1, "x"))
+	require.Equal(t, []span{{1, 1}}, responses[0].spans)
 	saved := len(n.journal)
 	n.sent = nil
 	for _, slot := range []uint64{5, 4} { // in one batch
@@ -309,8 +309,8 @@ func TestSlotsAreAcceptedInAnyOrder(t *testing.T) {
 	require.Equal(t, []span{{5, 5}, {4, 4}}, n.answers()[0].spans)
 	require.Len(t, n.journal, saved+2)
 	saved += 2
-	answers = n.receive("b", acceptOf(b, 3, "z"))
-	require.Equal(t, []span{{3, 3}}, answers[0].spans)
+	responses = n.receive("b", acceptOf(b, 3, "z"))
+	require.Equal(t, []span{{3, 3}}, responses[0].spans)
 	require.Len(t, n.journal, saved)
 	m := acceptOf(b, 2, "y")
 	m.chosen = 3

@@ -16,28 +16,28 @@ type receiving struct {
 	base  base
 	confs []savedConf
 	group greeting.ID // the cluster whose state the snapshot holds
-	piece int         // the length of the first piece
+	chunk int         // the length of the first chunk
 	begun uint64      // the transfers of this incarnation so far; each has its own ID and file name
 }
 
-// begin starts to receive the snapshot of a first piece.
+// begin starts to receive the snapshot of a first chunk.
 func (r *receiving) begin(m *message, seed uint64) {
 	id := r.begun + 1
 	name := fmt.Sprintf("received-%016x-%x-%x", m.through, seed, id)
 	*r = receiving{
 		Receiver: snap.Receiver{ID: id, Size: m.snap.Size, Most: fetchBytes},
 		base:     base{slot: m.through, snapshot: consensus.Snapshot{Name: name, Size: m.snap.Size, Checksum: m.snap.Checksum}, known: true},
-		confs:    slices.Clone(m.confs), group: m.group, begun: id, piece: len(m.body),
+		confs:    slices.Clone(m.confs), group: m.group, begun: id, chunk: len(m.body),
 	}
 }
 
-// wants reports whether a piece belongs to this transfer. If the sender has shortened its pieces, the transfer begins again,
+// wants reports whether a chunk belongs to this transfer. If the sender has shortened its chunks, the transfer begins again,
 // because each question would leave a gap.
 func (r *receiving) wants(m *message) bool {
-	if len(m.body) < r.piece && int64(m.offset)+int64(len(m.body)) < m.snap.Size {
+	if len(m.body) < r.chunk && int64(m.offset)+int64(len(m.body)) < m.snap.Size {
 		return false
 	}
-	// Two nodes may write the same state in different bytes. A file with pieces of both would be corrupt.
+	// Two nodes may write the same state in different bytes. A file with chunks of both would be corrupt.
 	return r.base.slot == m.through && r.base.snapshot.Checksum == m.snap.Checksum && r.base.snapshot.Size == m.snap.Size
 }
 
@@ -47,8 +47,8 @@ func (r *receiving) end() { *r = receiving{begun: r.begun} }
 // fetchBytes is how many bytes of a snapshot may be in flight, or wait to be written.
 const fetchBytes = 8 << 20
 
-// takePiece takes a piece of a snapshot.
-func (f *fetcher) takePiece(from coterie.NodeID, m *message) {
+// takeChunk takes a chunk of a snapshot.
+func (f *fetcher) takeChunk(from coterie.NodeID, m *message) {
 	f.lag(from, m.through)
 	if from != f.from {
 		return // another node's snapshot would only replace the incoming snapshot
@@ -56,7 +56,7 @@ func (f *fetcher) takePiece(from coterie.NodeID, m *message) {
 	r := &f.recv
 	if !r.wants(m) {
 		if r.Writing() {
-			return // a piece of another snapshot is being written
+			return // a chunk of another snapshot is being written
 		}
 		if m.offset != 0 {
 			// It is the middle of a snapshot that was given up. Or the node that is asked now wrote the same state in other
@@ -76,16 +76,16 @@ func (f *fetcher) takePiece(from coterie.NodeID, m *message) {
 	f.left = 0
 	added := r.Add(f.state.now, int64(m.offset), m.body)
 	if added {
-		f.writePiece()
+		f.writeChunk()
 	} else {
-		f.fetch() // a piece before it may be missing
+		f.fetch() // a chunk before it may be missing
 	}
 }
 
-// fetch asks for the next pieces of the snapshot that is coming in.
+// fetch asks for the next chunks of the snapshot that is coming in.
 func (f *fetcher) fetch() {
 	r := &f.recv
-	if r.Written() > 0 { // else the first piece is being written
+	if r.Written() > 0 { // else the first chunk is being written
 		for offset, _, ok := r.Ask(f.state.now); ok; offset, _, ok = r.Ask(f.state.now) {
 			f.state.metrics.Learns++
 			f.state.net.send(f.from, &message{
@@ -99,8 +99,8 @@ func (f *fetcher) fetch() {
 	}
 }
 
-// writePiece has the next piece written, if none is being written.
-func (f *fetcher) writePiece() {
+// writeChunk has the next chunk written, if none is being written.
+func (f *fetcher) writeChunk() {
 	r := &f.recv
 	offset, data, ok := r.Next()
 	if ok {
@@ -108,16 +108,16 @@ func (f *fetcher) writePiece() {
 	}
 }
 
-// pieceWritten goes on with the incoming snapshot, and reports whether all of it is written.
-func (f *fetcher) pieceWritten(id uint64, err error) (complete bool) {
+// chunkWritten goes on with the incoming snapshot, and reports whether all of it is written.
+func (f *fetcher) chunkWritten(id uint64, err error) (complete bool) {
 	r := &f.recv
-	// A late answer may belong to an abandoned transfer. If it counted, an incomplete file could replace the log.
+	// A late response may belong to an abandoned transfer. If it counted, an incomplete file could replace the log.
 	if r.ID != id || !r.Writing() {
 		return false
 	}
 	f.heard = f.state.now // the sender is not to blame for the time that the write took
 	complete = r.Wrote(f.state.now, err)
-	// The file lacks a piece or is damaged, so it must not replace the log.
+	// The file lacks a chunk or is damaged, so it must not replace the log.
 	if err != nil {
 		f.state.metrics.ChunkErrors++
 		r.end()
@@ -125,7 +125,7 @@ func (f *fetcher) pieceWritten(id uint64, err error) (complete bool) {
 		return false
 	}
 	if !complete {
-		f.writePiece()
+		f.writeChunk()
 		f.fetch()
 	}
 	return complete
@@ -143,7 +143,7 @@ func (s *server) handleSnapshot(from coterie.NodeID, m *message) {
 	case m.onlyAddress():
 		s.handleAddress(from, m)
 	case s.mayInstall(m.through):
-		s.fetcher.takePiece(from, m)
+		s.fetcher.takeChunk(from, m)
 	}
 }
 
@@ -152,7 +152,7 @@ func (s *server) chunkWritten(id uint64, err error) {
 		spool.ChunkWritten(id, err)
 		return
 	}
-	complete := s.fetcher.pieceWritten(id, err)
+	complete := s.fetcher.chunkWritten(id, err)
 	// install releases the log. With an incomplete file, nothing here would hold those slots.
 	if complete {
 		s.install()
@@ -205,11 +205,11 @@ func (s *server) useSnapshot(slot uint64, snapshot consensus.Snapshot) {
 	s.supplier.spool.noteSnapshot(snapshot)
 }
 
-// compact releases the slots before a new base, but for a tail. The former base ended with the slot former.
-func (s *server) compact(former uint64) {
+// compact releases the slots before a new base, but for a tail. The previous base ended with the slot previous.
+func (s *server) compact(previous uint64) {
 	if s.fetcher.recv.base.known {
 		s.supplier.spool.forgetStragglers() // the driver writes one file at a time, and the incoming snapshot replaces this log
 	}
-	s.supplier.spool.cutLogThrough(s.supplier.tail(s.state.base.slot, former))
+	s.supplier.spool.cutLogThrough(s.supplier.tail(s.state.base.slot, previous))
 	s.state.saveBase()
 }

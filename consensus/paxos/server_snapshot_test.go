@@ -10,19 +10,19 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 )
 
-// pieceOf is one of the two bytes of a snapshot through slot 100.
-func pieceOf(offset uint64) message {
+// chunkOf is one of the two bytes of a snapshot through slot 100.
+func chunkOf(offset uint64) message {
 	return message{
 		kind: kindSnapshot, ballot: leaderB, through: 100, confs: []savedConf{{0, []Member{{"a", "a:1"}, {"b", "b:1"}, {"c", "c:1"}}}},
 		snap: consensus.Snapshot{Name: "s", Size: 2, Checksum: 1}, offset: offset, body: []byte("x"),
 	}
 }
 
-// fetching returns a node that is writing the first piece of a snapshot of b, and the ID of the write.
+// fetching returns a node that is writing the first chunk of a snapshot of b, and the ID of the write.
 func fetching(t *testing.T) (*lone, uint64) {
 	t.Helper()
 	n := newLone(t, "a", "b", "c")
-	n.receive("b", pieceOf(0))
+	n.receive("b", chunkOf(0))
 	w, ok := n.lastWrite()
 	require.True(t, ok)
 	return n, w.ID
@@ -34,15 +34,15 @@ func (n *lone) wrote(id uint64, err error) {
 	n.ready()
 }
 
-// finish gives the node the second piece, and requires that it installs the snapshot.
+// finish gives the node the second chunk, and requires that it installs the snapshot.
 func (n *lone) finish(from coterie.NodeID, id uint64) {
 	n.t.Helper()
-	n.receive(from, pieceOf(1))
+	n.receive(from, chunkOf(1))
 	n.wrote(id, nil)
 	require.EqualValues(n.t, 100, n.Metrics().Chosen)
 }
 
-func TestLostPieceIsAskedForAgain(t *testing.T) {
+func TestLostChunkIsAskedForAgain(t *testing.T) {
 	n, id := fetching(t)
 	n.after(beatTime)
 	require.Positive(t, n.sleep(), "the node sleeps during the write")
@@ -55,8 +55,8 @@ func TestLostPieceIsAskedForAgain(t *testing.T) {
 	require.Positive(t, n.sleep())
 
 	n.events = nil
-	n.receive("b", pieceOf(0))
-	require.Empty(t, n.events, "a late piece begins no transfer")
+	n.receive("b", chunkOf(0))
+	require.Empty(t, n.events, "a late chunk begins no transfer")
 }
 
 func TestResultOfAnotherWriteDoesNotEndATransfer(t *testing.T) {
@@ -77,7 +77,7 @@ func TestSlowDiskDoesNotChangeTheSourceOfASnapshot(t *testing.T) {
 	n, id := fetching(t)
 	n.now = n.now.Add(2 * electionTime)
 	n.wrote(id, nil)
-	n.receive("c", message{kind: kindRefused, ballot: leaderB, chosen: 100})
+	n.receive("c", message{kind: kindRejected, ballot: leaderB, chosen: 100})
 	n.finish("b", id)
 }
 
@@ -148,7 +148,7 @@ func TestRecordOfASnapshotHoldsThePromiseOfItsBatch(t *testing.T) {
 	n.step("b", message{kind: kindPrepare, ballot: leaderB, first: 2})
 	n.Compact(n.now, 1, consensus.Snapshot{Name: "s", Size: 4, Checksum: 1})
 	n.journal = n.Ready().Save
-	require.Len(t, n.journal, 2, "the base and the folder")
+	require.Len(t, n.journal, 2, "the base and the directory")
 	n.crash()
 	require.Equal(t, leaderB, n.Metrics().Ballot)
 }

@@ -20,25 +20,25 @@ import (
 // and is then released by exactly one Superseded.
 type snapshotServer struct {
 	sender    snap.Sender
-	linger    time.Duration // how long a snapshot stays after a request for a piece
+	linger    time.Duration // how long a snapshot stays after a request for a chunk
 	baseUntil instant       // until then another node counts as fetching the snapshot of the base
-	former    []serving     // sorted by until
+	previous  []serving     // sorted by until
 }
 
-// serving is a former snapshot from which another node has asked for a piece recently.
+// serving is a previous snapshot from which another node has asked for a chunk recently.
 type serving struct {
 	base  base
 	confs []savedConf
 	until instant
 }
 
-// choose returns the former snapshot that ends with the slot, or else the current snapshot. It notes the request.
+// choose returns the previous snapshot that ends with the slot, or else the current snapshot. It notes the request.
 func (s *snapshotServer) choose(now instant, current base, slot uint64) base {
 	of := current
-	if i := slices.IndexFunc(s.former, func(f serving) bool { return f.base.slot == slot }); i >= 0 {
-		of = s.former[i].base
-		s.former[i].until = now + s.linger
-		slices.SortStableFunc(s.former, func(a, b serving) int { return int(a.until - b.until) })
+	if i := slices.IndexFunc(s.previous, func(f serving) bool { return f.base.slot == slot }); i >= 0 {
+		of = s.previous[i].base
+		s.previous[i].until = now + s.linger
+		slices.SortStableFunc(s.previous, func(a, b serving) int { return int(a.until - b.until) })
 	}
 	if of.slot == current.slot {
 		s.baseUntil = now + s.linger
@@ -49,9 +49,9 @@ func (s *snapshotServer) choose(now instant, current base, slot uint64) base {
 // servesBase reports whether another node is fetching the current snapshot.
 func (s *snapshotServer) servesBase(now instant) bool { return now < s.baseUntil }
 
-// find returns the index of a former snapshot, or -1.
+// find returns the index of a previous snapshot, or -1.
 func (s *snapshotServer) find(name string) int {
-	return slices.IndexFunc(s.former, func(f serving) bool { return f.base.snapshot.Name == name })
+	return slices.IndexFunc(s.previous, func(f serving) bool { return f.base.snapshot.Name == name })
 }
 
 // retire releases a snapshot that no record names any more: at once, or when no node asks for it any longer.
@@ -61,30 +61,30 @@ func (s *snapshotServer) retire(now instant, out *coterie.Outbox, b base, confs 
 	if b.snapshot.Name == "" {
 		return
 	}
-	asked = asked || s.sender.Reading(func(p snap.Piece) bool { return p.File.Name == b.snapshot.Name })
+	asked = asked || s.sender.Reading(func(p snap.Chunk) bool { return p.File.Name == b.snapshot.Name })
 	if asked && !b.damaged {
-		s.former = append(s.former, serving{b, confs, now + s.linger})
+		s.previous = append(s.previous, serving{b, confs, now + s.linger})
 		return
 	}
 	out.Emit(consensus.Superseded{Name: b.snapshot.Name})
 }
 
 func (s *snapshotServer) release(out *coterie.Outbox, i int) {
-	out.Emit(consensus.Superseded{Name: s.former[i].base.snapshot.Name})
-	s.former = slices.Delete(s.former, i, i+1)
+	out.Emit(consensus.Superseded{Name: s.previous[i].base.snapshot.Name})
+	s.previous = slices.Delete(s.previous, i, i+1)
 }
 
-// due returns when the next former snapshot expires.
+// due returns when the next previous snapshot expires.
 func (s *snapshotServer) due() instant {
-	if len(s.former) == 0 {
+	if len(s.previous) == 0 {
 		return never
 	}
-	return s.former[0].until
+	return s.previous[0].until
 }
 
-// expire releases the former snapshots that no node asks for any more.
+// expire releases the previous snapshots that no node asks for any more.
 func (s *snapshotServer) expire(now instant, out *coterie.Outbox) {
-	for len(s.former) > 0 && now >= s.former[0].until {
+	for len(s.previous) > 0 && now >= s.previous[0].until {
 		s.release(out, 0)
 	}
 }
@@ -106,27 +106,27 @@ func (s *supplier) tick() {
 	s.spool.tend()
 }
 
-// handleLearn answers with values that are chosen, or a piece of the snapshot in their place.
+// handleLearn answers with values that are chosen, or a chunk of the snapshot in their place.
 func (s *supplier) handleLearn(from coterie.NodeID, m *message) {
 	switch {
-	// The asker would apply the answer, although a later ballot may replace a value that is only accepted.
+	// The asker would apply the response, although a later ballot may replace a value that is only accepted.
 	case m.first > s.state.chosen || from == s.state.cfg.ID:
 	case m.first > s.spool.logStart():
 		s.spool.noteStraggler(from, m.first-1, 0, "")
-		s.spool.sendChosen(from, m.first, min(m.extraAnswers+1, maxBurst))
+		s.spool.sendChosen(from, m.first, min(m.extraResponses+1, maxBurst))
 	default:
 		s.serve(from, m.through, int64(m.offset))
 	}
 }
 
-// serve reads a piece of the snapshot that is on its way to the other node, or of the newest.
+// serve reads a chunk of the snapshot that is on its way to the other node, or of the newest.
 func (s *supplier) serve(to coterie.NodeID, slot uint64, offset int64) {
 	of := s.snapshots.choose(s.state.now, s.state.base, slot)
 	if of.slot != slot || offset >= of.snapshot.Size {
 		offset = 0
 	}
 	s.spool.noteStraggler(to, of.slot, offset, of.snapshot.Name)
-	// The other node takes the length of the first piece for all pieces.
+	// The other node takes the length of the first chunk for all chunks.
 	sender := &s.snapshots.sender
 	p, ok := sender.Serve(to, snap.File(of.snapshot), offset, sender.Bytes(to, s.state.cfg.SnapshotChunkBytes))
 	if ok {
@@ -143,11 +143,11 @@ func (s *supplier) shorten(to coterie.NodeID, bytes int) (shorter bool) {
 	return shorter && bytes/2 < max(s.state.cfg.SnapshotChunkBytes, s.state.cfg.MaxMessageBytes)
 }
 
-// chunkRead sends a piece that was asked for.
+// chunkRead sends a chunk that was asked for.
 func (s *supplier) chunkRead(id uint64, data []byte, err error) {
 	if s.spool.Owns(id) {
 		s.spool.ChunkRead(id, data, err)
-		s.spool.resumeAnswers()
+		s.spool.resumeResponses()
 		return
 	}
 	p, ok := s.snapshots.sender.Done(id)
@@ -155,7 +155,7 @@ func (s *supplier) chunkRead(id uint64, data []byte, err error) {
 		return
 	}
 	current := p.File.Name == s.state.base.snapshot.Name
-	former := s.snapshots.find(p.File.Name)
+	previous := s.snapshots.find(p.File.Name)
 	switch {
 	case err != nil || len(data) == 0: // damaged or gone: the other node asks again, and gets the newest snapshot
 		if !replica.IsStub(p.File.Name) {
@@ -164,18 +164,18 @@ func (s *supplier) chunkRead(id uint64, data []byte, err error) {
 		if current {
 			s.state.markBaseDamaged() // the driver writes a replacement
 		}
-		if former >= 0 {
-			s.snapshots.release(&s.state.out, former)
+		if previous >= 0 {
+			s.snapshots.release(&s.state.out, previous)
 		}
-	// A piece must name the slot and the members of its own snapshot. With another slot, the receiver would skip or repeat writes.
+	// A chunk must name the slot and the members of its own snapshot. With another slot, the receiver would skip or repeat writes.
 	case current:
-		s.sendPiece(p, s.state.base, s.state.savedConfs(s.state.base.slot), data)
-	case former >= 0:
-		s.sendPiece(p, s.snapshots.former[former].base, s.snapshots.former[former].confs, data)
+		s.sendChunk(p, s.state.base, s.state.savedConfs(s.state.base.slot), data)
+	case previous >= 0:
+		s.sendChunk(p, s.snapshots.previous[previous].base, s.snapshots.previous[previous].confs, data)
 	}
 }
 
-func (s *supplier) sendPiece(p snap.Piece, of base, confs []savedConf, data []byte) {
+func (s *supplier) sendChunk(p snap.Chunk, of base, confs []savedConf, data []byte) {
 	m := message{
 		kind: kindSnapshot, group: s.state.outer.group(), ballot: s.state.promised, through: of.slot, confs: confs, snap: of.snapshot,
 		offset: uint64(p.Offset), body: data,
@@ -231,11 +231,11 @@ type straggler struct {
 	asked    instant
 	advanced instant
 	fetched  bool   // it has needed a snapshot
-	next     uint64 // the first slot of the answers that wait
-	waits    uint64 // the answers that it gets when the disk has read a segment
+	next     uint64 // the first slot of the responses that wait
+	waits    uint64 // the responses that it gets when the disk has read a segment
 }
 
-// stragglerTimeouts is for how many election time-outs a straggler may be silent, for example during a restart.
+// stragglerTimeouts is for how many election timeouts a straggler may be silent, for example during a restart.
 const stragglerTimeouts = 30
 
 func (s *spooledLog) logStart() uint64 { return s.Start(s.state.log.start) }
@@ -324,18 +324,18 @@ func (s *spooledLog) tend() {
 	}
 }
 
-// sendChosen sends the chosen values from a slot on, in at most so many answers.
-// The answers end at the last chosen slot. The receiver would apply a later value too, although another ballot may replace it.
-func (s *spooledLog) sendChosen(to coterie.NodeID, first, answers uint64) {
+// sendChosen sends the chosen values from a slot on, in at most so many responses.
+// The responses end at the last chosen slot. The receiver would apply a later value too, although another ballot may replace it.
+func (s *spooledLog) sendChosen(to coterie.NodeID, first, responses uint64) {
 	var log *slotLog
-	for ; answers > 0 && first <= s.state.chosen; answers-- {
+	for ; responses > 0 && first <= s.state.chosen; responses-- {
 		if log == nil || first > log.last() {
 			log = s.logWith(first)
 		}
 		if log == nil {
 			p := s.stragglers[to]
 			p.next = first
-			p.waits = answers
+			p.waits = responses
 			return
 		}
 		var payload []byte
@@ -344,14 +344,14 @@ func (s *spooledLog) sendChosen(to coterie.NodeID, first, answers uint64) {
 	}
 }
 
-// resumeAnswers sends the answers that have waited for the disk.
-func (s *spooledLog) resumeAnswers() {
+// resumeResponses sends the responses that have waited for the disk.
+func (s *spooledLog) resumeResponses() {
 	for _, id := range slices.Sorted(maps.Keys(s.stragglers)) {
 		p := s.stragglers[id]
-		answers := p.waits
+		responses := p.waits
 		p.waits = 0
 		if p.next > s.logStart() {
-			s.sendChosen(id, p.next, answers)
+			s.sendChosen(id, p.next, responses)
 		}
 	}
 }

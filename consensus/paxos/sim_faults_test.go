@@ -71,7 +71,7 @@ func TestHardWeathers(t *testing.T) {
 func anyWeather(*simOptions) {}
 
 // duels makes nodes compete: leaders are cut off and crash in the middle of their proposals, and messages take as long
-// as time-outs differ.
+// as timeouts differ.
 func duels(o *simOptions) {
 	o.NoFaults, o.changes, o.Rate, o.ReadRate = true, false, 80, 80
 	o.Link = &sim.Link{Latency: sim.Uniform(time.Millisecond, 40*time.Millisecond), Duplicate: 0.3, Loss: 0.1}

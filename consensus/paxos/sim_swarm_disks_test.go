@@ -23,16 +23,16 @@ type machine struct {
 }
 
 type backup struct {
-	disk   sim.DiskCopy
-	folder greeting.Folder
-	slot   uint64 // the copy has all slots through this one
+	disk      sim.DiskCopy
+	directory greeting.Directory
+	slot      uint64 // the copy has all slots through this one
 }
 
 func (s *swarm) machine(id coterie.NodeID) *machine {
 	if s.machines[id] == nil {
 		s.machines[id] = &machine{}
-		if slices.Contains(s.founders, id) {
-			s.machines[id].voters = s.founders
+		if slices.Contains(s.initialMembers, id) {
+			s.machines[id].voters = s.initialMembers
 		}
 	}
 	return s.machines[id]
@@ -48,15 +48,15 @@ func (m *machine) configure(cfg *Config) {
 	}
 }
 
-// savedFolder returns the newest durable identity of a node.
-func (s *simCluster) savedFolder(id coterie.NodeID) folder {
+// savedDirectory returns the newest durable identity of a node.
+func (s *simCluster) savedDirectory(id coterie.NodeID) directory {
 	for _, record := range slices.Backward(s.Records(id)) {
 		var m message
-		if kind(record[1]) == kindFolder && m.decode(record, Ballot{}) == nil {
-			return *m.folder
+		if kind(record[1]) == kindDirectory && m.decode(record, Ballot{}) == nil {
+			return *m.directory
 		}
 	}
-	return folder{}
+	return directory{}
 }
 
 // checkDisk fails the run if a node takes its healthy disk for lost.
@@ -71,10 +71,10 @@ func (s *swarm) checkDisk(c *Core) {
 	}
 	m.excused = c
 	m.marks = c.state.metrics.DiskLosses
-	if tag := c.admission.folder.Tag(); m.restored != nil && !c.admission.abstains() && !slices.Contains(m.deceiver, tag) {
+	if tag := c.admission.directory.Tag(); m.restored != nil && !c.admission.abstains() && !slices.Contains(m.deceiver, tag) {
 		m.deceiver = append(m.deceiver, tag)
 	}
-	saved := s.savedFolder(id)
+	saved := s.savedDirectory(id)
 	m.unaware = !saved.unsure && (m.restored != nil || saved.Starts == 0)
 }
 
@@ -82,8 +82,8 @@ func (s *swarm) checkDisk(c *Core) {
 func (s *swarm) copyDisk() {
 	id := s.AnyID()
 	m := s.machines[id]
-	if f := s.savedFolder(id); s.Up(id) && !m.unaware && f.Group != 0 {
-		m.backup = &backup{disk: s.CopyDisk(id), folder: f.Folder, slot: s.nodes[id].core.state.base.slot}
+	if f := s.savedDirectory(id); s.Up(id) && !m.unaware && f.Group != 0 {
+		m.backup = &backup{disk: s.CopyDisk(id), directory: f.Directory, slot: s.nodes[id].core.state.base.slot}
 		s.CrashFor(id, 0)
 	}
 }
@@ -136,10 +136,10 @@ func (s *swarm) replaceDisk(id coterie.NodeID) {
 func (s *swarm) wipe(id coterie.NodeID) {
 	m := s.machines[id]
 	m.restored = nil
-	m.voters = pick(s.Rand, nil, nil, s.founders, s.furthest().state.memberIDs())
+	m.voters = pick(s.Rand, nil, nil, s.initialMembers, s.furthest().state.memberIDs())
 	// A quorum of empty initial voters cannot be told from a new cluster.
 	empty := slices.DeleteFunc(slices.Clone(m.voters), func(other coterie.NodeID) bool {
-		return other != id && (s.machines[other].voters == nil || s.savedFolder(other).Group != 0)
+		return other != id && (s.machines[other].voters == nil || s.savedDirectory(other).Group != 0)
 	})
 	if !slices.Contains(m.voters, id) || isQuorum(s.quorumsOf(membersOf(m.voters...)).quorums.Read(), empty) {
 		m.voters = nil
@@ -164,16 +164,16 @@ func (s *swarm) mayRestore(id coterie.NodeID) bool {
 	return slices.ContainsFunc(s.IDs, func(other coterie.NodeID) bool { return b.precedes(s.knownAt(other, id)) })
 }
 
-func (b *backup) precedes(known greeting.Folder) bool {
-	return known.Disk != 0 && (known.Disk != b.folder.Disk || known.Starts > b.folder.Starts)
+func (b *backup) precedes(known greeting.Directory) bool {
+	return known.Disk != 0 && (known.Disk != b.directory.Disk || known.Starts > b.directory.Starts)
 }
 
 // knownAt returns the disk of a node as an observer knows it.
-func (s *swarm) knownAt(observer, id coterie.NodeID) greeting.Folder {
+func (s *swarm) knownAt(observer, id coterie.NodeID) greeting.Directory {
 	if c := s.nodes[observer].core; c.state.booted() {
 		return c.admission.peers.Known(id)
 	}
-	return greeting.Folder{}
+	return greeting.Directory{}
 }
 
 // deceives reports whether a message comes from an older copy that its receiver cannot recognise. No protocol survives that.
@@ -210,7 +210,7 @@ func (s *swarm) tolerates(victim coterie.NodeID) bool {
 
 // isHealthy reports whether a node votes, also after a crash.
 func (s *swarm) isHealthy(id coterie.NodeID) bool {
-	f := s.savedFolder(id)
+	f := s.savedDirectory(id)
 	return !s.machines[id].unaware && !f.unsure && f.Starts > 0
 }
 

@@ -46,10 +46,10 @@ func TestSwarmIsDeterministic(t *testing.T) {
 // swarm is a cluster whose faults all follow from one seed. Every node runs throughout, whether or not it is a member.
 type swarm struct {
 	*simCluster
-	founders []coterie.NodeID
-	machines map[coterie.NodeID]*machine
-	lateness float64          // the share of messages that arrive many election timeouts late
-	apart    []coterie.NodeID // these two nodes do not meet until one of them loses its disk
+	initialMembers []coterie.NodeID
+	machines       map[coterie.NodeID]*machine
+	lateness       float64          // the share of messages that arrive many election timeouts late
+	apart          []coterie.NodeID // these two nodes do not meet until one of them loses its disk
 
 	history   configurations    // all chosen configurations
 	proposals map[string]uint64 // for each requested configuration, the last slot in which it may be chosen
@@ -68,7 +68,7 @@ func newSwarm(seed uint64, trace *sim.Trace) *swarm {
 		first = o.Nodes
 	}
 	for i := range first {
-		s.founders = append(s.founders, coterie.NodeID(rune('a'+i)))
+		s.initialMembers = append(s.initialMembers, coterie.NodeID(rune('a'+i)))
 	}
 	alpha := pick(r, 4, 8, 32)
 	spread := pick(r, 0, 20*time.Millisecond)
@@ -148,7 +148,7 @@ func (s *swarm) split(ids ...coterie.NodeID) {
 // misaddress lets a node reach the second cluster under the name of a member, once the initial voters of each have met.
 func (s *swarm) misaddress() {
 	for _, id := range s.Nodes() {
-		if f := s.savedFolder(id); f.unsure || f.Starts == 0 {
+		if f := s.savedDirectory(id); f.unsure || f.Starts == 0 {
 			return
 		}
 	}

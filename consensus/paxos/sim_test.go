@@ -56,7 +56,7 @@ type decision struct {
 	content uint64
 }
 
-// simNode is one node in its present incarnation.
+// simNode is one node in its current incarnation.
 type simNode struct {
 	*consensus.Inline
 	s       *simCluster
@@ -221,7 +221,7 @@ func (s *simCluster) check() error {
 	var group greeting.ID
 	for _, id := range s.IDs {
 		n := s.nodes[id]
-		if g := n.core.admission.folder.Group; g != 0 && group != 0 && g != group && !s.recovered {
+		if g := n.core.admission.directory.Group; g != 0 && group != 0 && g != group && !s.recovered {
 			s.Broken("%s is of cluster %v, another node of %v", id, g, group)
 		} else if g != 0 {
 			group = g

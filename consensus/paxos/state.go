@@ -24,7 +24,7 @@ const (
 	long  = part.Long
 )
 
-// env is the surroundings of all parts of a node: the settings, the time, the random numbers and the effects of the present batch.
+// env is the surroundings of all parts of a node: the settings, the time, the random numbers and the effects of the current batch.
 type env struct {
 	cfg     Config
 	rand    rand.PCG
@@ -81,7 +81,7 @@ func newState(cfg Config, first *configuration, outer outerLayer) *state {
 	return s
 }
 
-// promise raises the promised ballot. The batch saves the promise before any answer leaves.
+// promise raises the promised ballot. The batch saves the promise before any response leaves.
 //
 // Suppose that b promises ballot 2 to c, restarts without that promise, and accepts x from a in ballot 1. Then a and b have
 // chosen x. But c has heard of no value, and gets y chosen.
@@ -104,12 +104,12 @@ func (s *state) promiseNextBallot() {
 	s.highestRound++
 }
 
-// role is a node's part in the present ballot. A node with a leadership has a candidacy too, and names itself as the leader.
+// role is a node's part in the current ballot. A node with a leadership has a candidacy too, and names itself as the leader.
 type role struct {
-	candidacy *candidacy     // this node's present ballot; nil unless the node is a candidate or the leader
+	candidacy *candidacy     // this node's current ballot; nil unless the node is a candidate or the leader
 	lead      *leadership    // nil unless the node is the leader
 	leader    coterie.NodeID // "" if no leader is known
-	polls     uint64         // the time-outs since this node last had a leader that could commit
+	polls     uint64         // the timeouts since this node last had a leader that could commit
 }
 
 func (r *role) setFollower(leader coterie.NodeID) { *r = role{leader: leader, polls: r.polls} }
@@ -135,7 +135,7 @@ func (r *role) notLeader() error { return &coterie.NotLeaderError{Leader: r.lead
 // After a message of the leader, the timer fires no sooner than Config.ElectionTimeout.
 type electionTimer struct {
 	least     time.Duration // Config.ElectionTimeout
-	former    time.Duration // Config.ElectionTimeout of the former incarnation
+	previous  time.Duration // Config.ElectionTimeout of the previous incarnation
 	excused   bool          // see excuse
 	timeout   time.Duration // random, between least and twice as much
 	due       instant       // when to begin a ballot; never while this node leads
@@ -158,8 +158,8 @@ func (t *electionTimer) randomize(now instant, source *rand.PCG) {
 	t.restart(now)
 }
 
-// restart doubles the time-out from the fourth fruitless ballot on. A promise with a long value may travel in fragments, and take
-// longer than a time-out. It would always arrive for a ballot that is over.
+// restart doubles the timeout from the fourth fruitless ballot on. A promise with a long value may travel in fragments, and take
+// longer than a timeout. It would always arrive for a ballot that is over.
 func (t *electionTimer) restart(now instant) {
 	const freeBallots, doublings = 3, 5
 	t.due = now + t.timeout<<min(max(t.fruitless-freeBallots, 0), doublings)
@@ -180,12 +180,12 @@ func (t *electionTimer) notePromise(backsOff bool) {
 	}
 }
 
-// assumeLeaderAtStart keeps the lease that the former incarnation may have granted.
+// assumeLeaderAtStart keeps the lease that the previous incarnation may have granted.
 //
 // Suppose that the lease of a rests on b, and b restarts. If b promised c at once, c could commit a write that the reads of a miss.
 func (t *electionTimer) assumeLeaderAtStart() { t.heard = 0 }
 
-func (t *electionTimer) setFormerTimeout(timeout time.Duration) { t.former = timeout }
+func (t *electionTimer) setPreviousTimeout(timeout time.Duration) { t.previous = timeout }
 
 // hearLeader notes a message of the leader.
 func (t *electionTimer) hearLeader(now instant) {
@@ -212,22 +212,22 @@ func (t *electionTimer) leaderLasts() bool { return t.heard-t.since > t.least*3/
 
 // leaderIsRecent reports whether the leader's lease may still rest on this node.
 //
-// Suppose that b grants a lease, and restarts with a shorter time-out. If b promised c after that time-out, c could commit a write
+// Suppose that b grants a lease, and restarts with a shorter timeout. If b promised c after that timeout, c could commit a write
 // that the leader's reads miss. See also acceptor.owesLease.
 func (t *electionTimer) leaderIsRecent(now instant) bool { return now < t.heard+t.promiseTime(now) }
 
-// promiseTime returns how long a promise to the leader lasts. After a restart the leader may not know yet that the time-out is shorter.
+// promiseTime returns how long a promise to the leader lasts. After a restart the leader may not know yet that the timeout is shorter.
 // If the promise ended before the lease, the leader's reads could be stale; see leaderIsRecent.
 func (t *electionTimer) promiseTime(now instant) time.Duration {
-	if now < 2*t.former {
-		return max(t.least, t.former)
+	if now < 2*t.previous {
+		return max(t.least, t.previous)
 	}
 	return t.least
 }
 
-// boundByLongerTimeout reports whether a promise outlasts the present time-out. It binds a candidate too.
+// boundByLongerTimeout reports whether a promise outlasts the current timeout. It binds a candidate too.
 //
-// Suppose that b gives a a lease of 10 s, and restarts with a time-out of 1 s. With the promise of c, b would commit a write that
+// Suppose that b gives a a lease of 10 s, and restarts with a timeout of 1 s. With the promise of c, b would commit a write that
 // the reads of a miss.
 func (t *electionTimer) boundByLongerTimeout(now instant) bool {
 	return t.bindingTime(now) > t.least && t.leaderIsRecent(now)
@@ -241,7 +241,7 @@ func (t *electionTimer) bindingTime(now instant) time.Duration {
 	return t.promiseTime(now)
 }
 
-// excuse notes that the leader knows the shorter time-out, which cuts its lease.
+// excuse notes that the leader knows the shorter timeout, which cuts its lease.
 func (t *electionTimer) excuse() { t.excused = true }
 
 // Member is a node of a configuration.

@@ -105,7 +105,7 @@ func (s *state) replayRecord(m *message) error {
 			s.promised = m.ballot
 			s.replayChosen(m.chosen)
 		}
-	case kindFolder: // the outer layer has read it
+	case kindDirectory: // the outer layer has read it
 	default:
 		// A record that was skipped could hold a promise or a vote, which this node would then break.
 		return m.wrong("is not a record")

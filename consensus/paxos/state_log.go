@@ -129,7 +129,7 @@ func (l *logState) acceptOver(m *message) (news, ok bool) {
 		if l.chosenOtherwise(s, m.meta(i).origin) {
 			return false, false
 		}
-		// The same value in a higher ballot needs a record too. Under its former ballot, it could lose phase 1 although it is chosen.
+		// The same value in a higher ballot needs a record too. Under its previous ballot, it could lose phase 1 although it is chosen.
 		news = news || s.state == empty || s.ballot != of
 	}
 	for i := range m.entries {
@@ -173,7 +173,7 @@ func (l *logState) put(i uint64, v *value) {
 		return
 	}
 	origin := l.log.ballotRef(v.origin)
-	// If the former value stayed, this node would vote for y but hold x, and later apply x.
+	// If the previous value stayed, this node would vote for y but hold x, and later apply x.
 	// The origin does not suffice: an older copy of a disk can use a ballot again before it hears of its loss.
 	if s.state == empty || s.origin != origin || !bytes.Equal(e.Command, v.entry.Command) {
 		// After a definite error the client would repeat the command, which could be applied twice.

@@ -15,7 +15,7 @@ type slot struct {
 	state  slotState
 }
 
-// set notes another ballot of the slot. The votes of the former ballot do not count in it.
+// set notes another ballot of the slot. The votes of the previous ballot do not count in it.
 // They may be votes for another value, see votesForLeader.
 func (s *slot) set(state slotState, ballot, origin ballotRef) {
 	*s = slot{state: state, ballot: ballot, origin: origin}
@@ -79,7 +79,7 @@ func (l *slotLog) trimBallots() {
 	old := l.ballots
 	l.ballots = nil
 	for i := range l.slots {
-		// With its former place, a slot would report another ballot, and phase 1 could prefer the wrong value; see meta.outranks.
+		// With its previous place, a slot would report another ballot, and phase 1 could prefer the wrong value; see meta.outranks.
 		if s := &l.slots[i]; s.state != empty {
 			s.ballot = l.ballotRef(old[s.ballot])
 			s.origin = l.ballotRef(old[s.origin])

@@ -45,7 +45,7 @@ type Synod struct {
 	tries int  // the ballots that have failed in a row
 	told  bool // Chosen was emitted
 	reads bool // a Read waits
-	late  bool // a Read began after the present ballot, so the ballot's result may be stale for it
+	late  bool // a Read began after the current ballot, so the ballot's result may be stale for it
 	saves int
 }
 
@@ -97,7 +97,7 @@ const (
 	synodPromise                        // 1b: ballot, the proposal accepted before
 	synodAccept                         // 2a: value
 	synodAccepted                       // 2b: value
-	synodRefused                        // the ballot that was promised instead
+	synodRejected                       // the ballot that was promised instead
 	synodChosen                         // value
 	synodState                          // record: promised, the proposal accepted
 	synodBegun                          // record: this ballot is used
@@ -117,7 +117,7 @@ func (m *synodMessage) encode() []byte {
 		b = wire.AppendBytes(appendBallot(b, m.accepted), m.value)
 	case synodAccept, synodAccepted, synodChosen:
 		b = wire.AppendBytes(b, m.value)
-	case synodPrepare, synodRefused, synodBegun:
+	case synodPrepare, synodRejected, synodBegun:
 	}
 	return b
 }
@@ -131,7 +131,7 @@ func (m *synodMessage) decode(payload []byte) error {
 	m.kind = synodKind(r.Byte())
 	m.ballot = readBallot(&r, Ballot{})
 	switch m.kind {
-	case synodPrepare, synodRefused, synodBegun:
+	case synodPrepare, synodRejected, synodBegun:
 	case synodPromise, synodState:
 		m.accepted = readBallot(&r, Ballot{})
 		m.value = r.Bytes()
@@ -161,7 +161,7 @@ func (s *Synod) Replay(record []byte) error {
 		s.proposer.After(m.ballot)
 	case synodChosen:
 		s.learner.Learn(m.value)
-	case synodPrepare, synodPromise, synodAccept, synodAccepted, synodRefused:
+	case synodPrepare, synodPromise, synodAccept, synodAccepted, synodRejected:
 		return fmt.Errorf("%w: kind %d is not a record", wire.ErrMalformed, m.kind)
 	}
 	return nil
@@ -258,9 +258,9 @@ func (s *Synod) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		if s.learner.Accepted(from, Proposal{m.ballot, m.value}) {
 			s.chosen(m.value)
 		}
-	case synodRefused:
+	case synodRejected:
 		// The next ballot is higher. It begins after a pause, so that two competing proposers do not stop each other
-		// for ever.
+		// forever.
 		s.proposer.After(m.ballot)
 	case synodChosen:
 		if _, known := s.learner.Chosen(); !known {
@@ -275,39 +275,39 @@ func (s *Synod) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 
 func (s *Synod) handlePrepare(from coterie.NodeID, m synodMessage) {
 	if value, ok := s.learner.Chosen(); ok {
-		answer := synodMessage{kind: synodChosen, value: value}
-		s.out.Send(from, answer.encode())
+		response := synodMessage{kind: synodChosen, value: value}
+		s.out.Send(from, response.encode())
 		return
 	}
 	accepted, ok := s.acceptor.Prepare(m.ballot)
 	if !ok {
-		s.refuse(from)
+		s.reject(from)
 		return
 	}
 	s.saveAcceptor()
-	answer := synodMessage{kind: synodPromise, ballot: m.ballot, accepted: accepted.Ballot, value: accepted.Value}
-	s.out.Send(from, answer.encode())
+	response := synodMessage{kind: synodPromise, ballot: m.ballot, accepted: accepted.Ballot, value: accepted.Value}
+	s.out.Send(from, response.encode())
 }
 
 func (s *Synod) handleAccept(from coterie.NodeID, m synodMessage) {
 	if value, ok := s.learner.Chosen(); ok {
-		answer := synodMessage{kind: synodChosen, value: value}
-		s.out.Send(from, answer.encode())
+		response := synodMessage{kind: synodChosen, value: value}
+		s.out.Send(from, response.encode())
 		return
 	}
 	if !s.acceptor.Accept(Proposal{m.ballot, m.value}) {
-		s.refuse(from)
+		s.reject(from)
 		return
 	}
 	s.saveAcceptor()
-	answer := synodMessage{kind: synodAccepted, ballot: m.ballot, value: m.value}
-	s.out.Send(from, answer.encode())
+	response := synodMessage{kind: synodAccepted, ballot: m.ballot, value: m.value}
+	s.out.Send(from, response.encode())
 }
 
-func (s *Synod) refuse(from coterie.NodeID) {
+func (s *Synod) reject(from coterie.NodeID) {
 	promised, _ := s.acceptor.State()
-	answer := synodMessage{kind: synodRefused, ballot: promised}
-	s.out.Send(from, answer.encode())
+	response := synodMessage{kind: synodRejected, ballot: promised}
+	s.out.Send(from, response.encode())
 }
 
 func (s *Synod) saveAcceptor() {

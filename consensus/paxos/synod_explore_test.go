@@ -65,7 +65,7 @@ func TestEveryRunWithLostMessagesChoosesAValue(t *testing.T) {
 	m.Losses, m.Ignore = 2, nil
 	m.Finally = func(chosen []string) error {
 		if chosen[0] == "" {
-			return errors.New("the proposer waits for ever")
+			return errors.New("the proposer waits forever")
 		}
 		return nil
 	}

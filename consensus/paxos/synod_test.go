@@ -40,7 +40,7 @@ func TestRolesAgree(t *testing.T) {
 	})
 }
 
-// P2c: a proposer needs promises of its present ballot from a quorum, and proposes the highest value that they report.
+// P2c: a proposer needs promises of its current ballot from a quorum, and proposes the highest value that they report.
 func TestProposerHeedsThePromisesOfItsBallot(t *testing.T) {
 	p := NewProposer("p", majority(t, "a", "b", "c"))
 	old := p.Begin([]byte("own"))
@@ -55,7 +55,7 @@ func TestProposerHeedsThePromisesOfItsBallot(t *testing.T) {
 }
 
 type roleMail struct {
-	to       int // acceptor, or proposer of an answer
+	to       int // acceptor, or proposer of a response
 	from     coterie.NodeID
 	prepare  bool
 	promise  bool
@@ -255,7 +255,7 @@ func TestSynodConfigIsChecked(t *testing.T) {
 	}
 }
 
-// A Read that begins while a ballot is under way is not answered by it: what its promises say may be older than the
+// A Read that begins while a ballot is in progress is not answered by it: what its promises say may be older than the
 // Read.
 func TestReadIsNotAnsweredByAnOlderBallot(t *testing.T) {
 	now := time.Unix(0, 0)
@@ -281,7 +281,7 @@ func TestReadIsNotAnsweredByAnOlderBallot(t *testing.T) {
 	require.True(t, old.ballot.Less(m.ballot))
 	next := synodMessage{kind: synodPromise, ballot: m.ballot}
 	step("a", next)
-	require.Contains(t, step("b", next).Events, Unchosen{}, "with nothing chosen both Reads have their answer")
+	require.Contains(t, step("b", next).Events, Unchosen{}, "with nothing chosen both Reads have their response")
 }
 
 // Lamport 2001, §2.4: there is progress if one proposer goes on alone, whatever the messages take: a Timeout that is too

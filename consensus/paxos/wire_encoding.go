@@ -28,7 +28,7 @@ func (m *message) reportFields() (firstFlag, secondFlag *bool, slot *uint64) {
 // learnField returns the last number of a Learn.
 func (m *message) learnField() *uint64 {
 	if m.through == 0 {
-		return &m.extraAnswers
+		return &m.extraResponses
 	}
 	return &m.offset
 }
@@ -76,7 +76,7 @@ func (m *message) encode(b []byte) []byte {
 		for _, s := range m.spans {
 			b = wire.AppendUvarint(wire.AppendUvarint(b, s.first), s.last-s.first)
 		}
-	case kindRefused, kindState:
+	case kindRejected, kindState:
 		b = wire.AppendUvarint(b, m.chosen)
 	case kindLearn:
 		for _, v := range [...]uint64{m.first, m.through, *m.learnField()} {
@@ -104,10 +104,10 @@ func (m *message) encode(b []byte) []byte {
 		b = wire.AppendUvarint(b, *m.snapshotField())
 		b = appendConfs(b, m.confs)
 		b = appendSnapshot(b, m.snap)
-	case kindFolder:
-		b = m.folder.append(b)
+	case kindDirectory:
+		b = m.directory.append(b)
 		// Release 2 cannot read formatGated, so an earlier use would bar a downgrade.
-		if m.folder.memory.Settled {
+		if m.directory.memory.Settled {
 			b[begin] = formatGated
 		}
 	}
@@ -152,7 +152,7 @@ func readSnapshot(r *wire.Reader) consensus.Snapshot {
 }
 
 func newestFormat(payload []byte) byte {
-	if len(payload) > 1 && kind(payload[1]) == kindFolder {
+	if len(payload) > 1 && kind(payload[1]) == kindDirectory {
 		return formatGated
 	}
 	return formatNamed
@@ -189,14 +189,14 @@ func (m *message) decode(payload []byte, like Ballot) error {
 		m.chosen = readNumber(&r)
 		m.round = r.Uvarint()
 		m.readSpans(&r)
-	case kindRefused, kindState:
+	case kindRejected, kindState:
 		m.chosen = readNumber(&r)
 	case kindLearn:
 		m.first = readNumber(&r)
 		m.through = readNumber(&r)
 		*m.learnField() = readNumber(&r)
 	case kindSnapshot:
-		m.readPiece(&r)
+		m.readChunk(&r)
 	case kindRead, kindReadReply:
 		m.leading = r.Bool()
 		m.epoch = r.Uvarint()
@@ -209,8 +209,8 @@ func (m *message) decode(payload []byte, like Ballot) error {
 		m.chosen = readNumber(&r)
 	case kindBase:
 		m.readBase(&r)
-	case kindFolder:
-		m.folder = readFolder(&r, f == formatGated)
+	case kindDirectory:
+		m.directory = readDirectory(&r, f == formatGated)
 	default:
 		r.Fail("unknown %v", m.kind)
 	}
@@ -241,7 +241,7 @@ func (m *message) readRun(r *wire.Reader) {
 	}
 }
 
-func (m *message) readPiece(r *wire.Reader) {
+func (m *message) readChunk(r *wire.Reader) {
 	slot := readNumber(r)
 	m.confs = readConfs(r)
 	m.snap = readSnapshot(r)
@@ -249,7 +249,7 @@ func (m *message) readPiece(r *wire.Reader) {
 	m.body = r.Bytes()
 	*m.snapshotField() = slot // the field depends on the body
 	sum := r.Uint64()
-	// A damaged piece, or a piece beyond the end, would corrupt the file that is to replace the log.
+	// A damaged chunk, or a chunk beyond the end, would corrupt the file that is to replace the log.
 	if r.Err() == nil && sum != xxhash.Sum64(m.body) {
 		r.Fail("snapshot chunk has a wrong checksum")
 	}
@@ -281,7 +281,7 @@ func (m *message) readSpans(r *wire.Reader) {
 // messenger encodes and sends the messages of a node. It never writes to the bytes of a message again.
 type messenger struct {
 	state *state
-	fit   int    // bounds the encoded values of a message, for a transport that has refused one
+	fit   int    // bounds the encoded values of a message, for a transport that has rejected one
 	arena []byte // the memory in which small messages are encoded
 }
 
@@ -300,9 +300,9 @@ func (n *messenger) toMembers(m *message) {
 	}
 }
 
-// refuse tells that a higher ballot was promised.
-func (n *messenger) refuse(to coterie.NodeID) {
-	n.send(to, &message{kind: kindRefused, ballot: n.state.promised, chosen: n.state.chosen})
+// reject tells that a higher ballot was promised.
+func (n *messenger) reject(to coterie.NodeID) {
+	n.send(to, &message{kind: kindRejected, ballot: n.state.promised, chosen: n.state.chosen})
 }
 
 // arenaSize is the piece of memory that small messages share.
@@ -324,7 +324,7 @@ func (n *messenger) encode(m *message) []byte {
 	return b[begin:len(b):len(b)]
 }
 
-// report completes an answer with the slots from one on, as many as a message holds, and sends it.
+// report completes a response with the slots from one on, as many as a message holds, and sends it.
 func (n *messenger) report(to coterie.NodeID, m message, first uint64) {
 	m.group = n.state.outer.group()
 	m.ballot = n.state.promised

@@ -12,7 +12,7 @@ import (
 const (
 	format      = 1
 	formatNamed = 2 // the identity of the cluster follows the kind
-	formatGated = 3 // the record of a folder only: it has the gate's proofs and the quorums too
+	formatGated = 3 // the record of a directory only: it has the gate's proofs and the quorums too
 )
 
 // kind is the second byte of every message and record.
@@ -23,25 +23,25 @@ const (
 	kindPromise                      // phase 1b: the values that were accepted in those slots
 	kindAccept                       // phase 2a, for a run of slots; without slots it is a heartbeat. Also the record
 	kindAccepted                     // phase 2b, for all slots accepted in a batch
-	kindRefused                      // a higher ballot was promised
+	kindRejected                     // a higher ballot was promised
 	kindLearn                        // asks for the chosen values from a slot on
 	kindChosen                       // chosen values, for a run of slots. Also the record
-	kindSnapshot                     // a piece of a snapshot, for slots whose values are gone; without bytes it has the leader's address
+	kindSnapshot                     // a chunk of a snapshot, for slots whose values are gone; without bytes it has the leader's address
 	kindRead                         // asks the leader for the slot of a linearizable read
-	kindReadReply                    // the answer to it
+	kindReadReply                    // the response to it
 	kindState                        // record: the ballot promised, and the last chosen slot
 	kindBase                         // record: the state before the log; it needs no earlier record
-	kindFolder                       // record: the identity of the folder and of the cluster
+	kindDirectory                    // record: the identity of the directory and of the cluster
 	kindDiskRestored                 // the disk of the receiver counts again, see admission_renew.go
 	kindSurvey                       // the question of a recovery, see admission_recover.go
-	kindSurveyReply                  // the answer to it
+	kindSurveyReply                  // the response to it
 )
 
 func (k kind) String() string {
 	names := [...]string{
-		kindPrepare: "Prepare", kindPromise: "Promise", kindAccept: "Accept", kindAccepted: "Accepted", kindRefused: "Refused",
+		kindPrepare: "Prepare", kindPromise: "Promise", kindAccept: "Accept", kindAccepted: "Accepted", kindRejected: "Refused",
 		kindLearn: "Learn", kindChosen: "Chosen", kindSnapshot: "Snapshot", kindRead: "ReadIndex", kindReadReply: "ReadReply",
-		kindState: "State", kindBase: "Base", kindFolder: "Folder", kindDiskRestored: "Whole", kindSurvey: "Survey", kindSurveyReply: "Standing",
+		kindState: "State", kindBase: "Base", kindDirectory: "Folder", kindDiskRestored: "Whole", kindSurvey: "Survey", kindSurveyReply: "Standing",
 	}
 	if k == 0 || int(k) >= len(names) {
 		return fmt.Sprintf("kind(%d)", byte(k))
@@ -69,9 +69,9 @@ type message struct {
 	start  uint64      // the last slot that the sender has compacted
 	next   uint64      // the first slot of the next part of a report; 0 in the last part
 
-	through      uint64 // the last slot in a snapshot
-	offset       uint64 // a position in that snapshot
-	extraAnswers uint64 // Learn without a snapshot: the answers that it asks for beyond the first
+	through        uint64 // the last slot in a snapshot
+	offset         uint64 // a position in that snapshot
+	extraResponses uint64 // Learn without a snapshot: the responses that it asks for beyond the first
 
 	epoch    uint64 // Read, ReadReply: the incarnation that asks
 	question uint64 // Read, ReadReply: the number of the question
@@ -79,12 +79,12 @@ type message struct {
 	incarnation greeting.ID // DiskRestored: the incarnation that counts once it has learned the slots through chosen
 	alpha       uint64      // the record of noteAlpha: Config.Alpha
 
-	count  int    // the number of values in body
-	body   []byte // the encoded values, or the piece of a snapshot
-	spans  []span // Accepted: the slots
-	confs  []savedConf
-	snap   consensus.Snapshot
-	folder *folder
+	count     int    // the number of values in body
+	body      []byte // the encoded values, or the chunk of a snapshot
+	spans     []span // Accepted: the slots
+	confs     []savedConf
+	snap      consensus.Snapshot
+	directory *directory
 
 	entries []consensus.Entry // the values, decoded
 	metas   []meta            // the state and ballots of each value; empty if all were first proposed in this ballot
@@ -104,7 +104,7 @@ type savedConf struct {
 // last returns the last slot of a run of values.
 func (m *message) last() uint64 { return m.first + uint64(m.count) - 1 }
 
-// onlyAddress reports whether the message is the empty piece of a snapshot that carries the leader's address.
+// onlyAddress reports whether the message is the empty chunk of a snapshot that carries the leader's address.
 // Such a message passes before its sender is judged. The promise of a wiped disk must not, see castsNoVote.
 func (m *message) onlyAddress() bool { return m.kind == kindSnapshot && len(m.body) == 0 }
 
@@ -123,7 +123,7 @@ func (m *message) directs() bool {
 
 // invites reports whether the sender takes the receiver for a member, or for a nominee.
 //
-// An answer invites no node. A wrong address would otherwise give a new node the log of another cluster, see bootstrap.uninvited.
+// A response invites no node. A wrong address would otherwise give a new node the log of another cluster, see bootstrap.uninvited.
 func (m *message) invites() bool { return m.kind == kindPrepare || m.kind == kindAccept }
 
 // wrong is the error of a message or record that no correct node sends or saves.
@@ -165,9 +165,9 @@ func describe(payload []byte) string {
 		return fmt.Sprintf("%s through=%d snapshot=%q offset=%d", head, *m.snapshotField(), m.snap.Name, m.offset)
 	case kindReadReply:
 		return fmt.Sprintf("%s index=%d", head, m.chosen)
-	case kindFolder:
-		return fmt.Sprintf("%v group=%v start=%d unsure=%t", m.kind, m.folder.Group, m.folder.Starts, m.folder.unsure)
-	case kindRefused, kindRead, kindState, kindDiskRestored, kindSurvey, kindSurveyReply:
+	case kindDirectory:
+		return fmt.Sprintf("%v group=%v start=%d unsure=%t", m.kind, m.directory.Group, m.directory.Starts, m.directory.unsure)
+	case kindRejected, kindRead, kindState, kindDiskRestored, kindSurvey, kindSurveyReply:
 	}
 	return head
 }

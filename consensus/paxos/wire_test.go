@@ -37,7 +37,7 @@ func goldenMessages() []message {
 		{kind: kindPromise, ballot: b, willing: true, first: 12, chosen: 13, start: 3, next: 15, count: 3, body: report},
 		{kind: kindAccept, ballot: b, first: 12, chosen: 11, round: 9, count: 2, body: run},
 		{kind: kindAccepted, ballot: b, chosen: 11, round: 9, spans: []span{{14, 300}, {12, 12}}},
-		{kind: kindRefused, ballot: b, chosen: 11},
+		{kind: kindRejected, ballot: b, chosen: 11},
 		{kind: kindLearn, ballot: b, first: 12, through: 400, offset: 200},
 		{kind: kindChosen, ballot: b, first: 12, chosen: 20, count: 2, body: run},
 		{kind: kindSnapshot, ballot: b, through: 400, confs: confs, snap: snap, offset: 200, body: []byte("piece")},
@@ -55,14 +55,14 @@ func goldenSynod() []synodMessage {
 		{kind: synodPromise, ballot: b, accepted: Ballot{5, "c"}, value: []byte("v")},
 		{kind: synodAccept, ballot: b, value: []byte("v")},
 		{kind: synodAccepted, ballot: b, value: []byte("v")},
-		{kind: synodRefused, ballot: b},
+		{kind: synodRejected, ballot: b},
 		{kind: synodChosen, value: []byte("v")},
 		{kind: synodState, ballot: b, accepted: Ballot{5, "c"}, value: []byte("v")},
 		{kind: synodBegun, ballot: b},
 	}
 }
 
-// TestFormatsAreGolden pins every message and record: other nodes, and journals, know these bytes. Write the file anew
+// TestFormatsAreGolden pins every message and record: other nodes, and journals, know these bytes. Write the file again
 // with UPDATE_GOLDEN=1, and say so in the changelog.
 func TestFormatsAreGolden(t *testing.T) {
 	var text, named strings.Builder
@@ -91,19 +91,19 @@ func requireGolden(t *testing.T, file, text string) {
 	require.Equal(t, string(want), text)
 }
 
-// TestFolderIsGolden pins the record of the folder, which nodes of release 1 do not have.
-func TestFolderIsGolden(t *testing.T) {
-	known := greeting.Folder{Group: 1 << 60, Disk: 1 << 59, Starts: 3, Incarnations: []greeting.ID{30, 20, 10}}
-	members := wire.NewReader(new(greeting.Folder).Append(wire.AppendString(known.Append([]byte{2, 1, 'b'}), "c")))
-	second := folder{Folder: known, alpha: 4096, timeout: time.Second, unsure: true, memory: greeting.ReadFolders(&members)}
+// TestDirectoryIsGolden pins the record of the directory, which nodes of release 1 do not have.
+func TestDirectoryIsGolden(t *testing.T) {
+	known := greeting.Directory{Group: 1 << 60, Disk: 1 << 59, Starts: 3, Incarnations: []greeting.ID{30, 20, 10}}
+	members := wire.NewReader(new(greeting.Directory).Append(wire.AppendString(known.Append([]byte{2, 1, 'b'}), "c")))
+	second := directory{Directory: known, alpha: 4096, timeout: time.Second, unsure: true, memory: greeting.ReadDirectories(&members)}
 	gated := second
 	gated.memory.Settled, gated.quorums = true, quorumPrint{[]Member{{ID: "a"}}, 1 << 60}
-	for file, f := range map[string]*folder{"testdata/folder.golden": &second, "testdata/folder3.golden": &gated} {
-		b := (&message{kind: kindFolder, folder: f}).encode(nil)
+	for file, f := range map[string]*directory{"testdata/folder.golden": &second, "testdata/folder3.golden": &gated} {
+		b := (&message{kind: kindDirectory, directory: f}).encode(nil)
 		requireGolden(t, file, hex.EncodeToString(b)+"\n")
 		var d message
 		require.NoError(t, d.decode(b, Ballot{}))
-		require.Equal(t, f, d.folder)
+		require.Equal(t, f, d.directory)
 		for i := range b {
 			require.Error(t, d.decode(b[:i], Ballot{}), "cut to %d", i)
 		}

@@ -15,21 +15,21 @@ import (
 	"github.com/coterie-go/coterie/transport/sim/simtest"
 )
 
-type liar = func(*cluster, *Core) coterie.Core
+type faulty = func(*cluster, *Core) coterie.Core
 
-// TestByzantine has f replicas of each kind of liar, the first primary among them, and faults of every kind on top.
+// TestByzantine has f replicas of each kind of Byzantine node, the first primary among them, and faults of every kind on top.
 func TestByzantine(t *testing.T) {
 	testsize.OneGoroutine(t)
 	for _, n := range []int{4, 7} {
 		for _, name := range slices.Sorted(maps.Keys(behaviours)) {
 			t.Run(fmt.Sprint(n, name), func(t *testing.T) {
 				simtest.Seeds(t, testsize.N(2, 250), func(t *testing.T, seed uint64) {
-					liars := map[coterie.NodeID]liar{"a": behaviours[name]}
+					byzantineNodes := map[coterie.NodeID]faulty{"a": behaviours[name]}
 					if n == 7 {
-						liars["b"] = behaviours[name] // they collude
+						byzantineNodes["b"] = behaviours[name] // they collude
 					}
 					c := newCluster(options{
-						nodes: n, seed: seedOf(seed, uint64(n)), faults: seed%2 == 0, byzantine: liars,
+						nodes: n, seed: seedOf(seed, uint64(n)), faults: seed%2 == 0, byzantine: byzantineNodes,
 						link: sim.Link{Loss: 0.01, Duplicate: 0.05, Reorder: 0.1},
 					})
 					if err := c.run(); err != nil {
@@ -44,13 +44,13 @@ func TestByzantine(t *testing.T) {
 	}
 }
 
-// With one liar more than f, two honest replicas are told different things by a quorum each: the checker must see it.
+// With one Byzantine node more than f, two honest replicas are told different things by a quorum each: the checker must see it.
 func TestMoreThanFByzantineReplicasAreFound(t *testing.T) {
 	found := 0
 	runs := max(10, testsize.N(10, 100)) // one alone may find nothing
 	for seed := range runs {
 		c := newCluster(options{
-			nodes: 4, seed: uint64(seed + 1), byzantine: map[coterie.NodeID]liar{"a": equivocating, "b": equivocating},
+			nodes: 4, seed: uint64(seed + 1), byzantine: map[coterie.NodeID]faulty{"a": equivocating, "b": equivocating},
 			length: 2 * time.Second, think: time.Millisecond, config: func(cfg *Config) { cfg.MaxInflight = 1 },
 		})
 		if err := c.run(); c.fail != nil {
@@ -70,7 +70,7 @@ func TestSilenceOfEachReplicaInTurn(t *testing.T) {
 			for i := range n {
 				id := coterie.NodeID(rune('a' + i))
 				c := newCluster(options{
-					nodes: n, seed: seedOf(seed, uint64(n), uint64(i)), byzantine: map[coterie.NodeID]liar{id: silent},
+					nodes: n, seed: seedOf(seed, uint64(n), uint64(i)), byzantine: map[coterie.NodeID]faulty{id: silent},
 					length: 2 * time.Second,
 				})
 				require.NoError(t, c.run())
@@ -85,12 +85,12 @@ func TestSilenceOfEachReplicaInTurn(t *testing.T) {
 }
 
 // Jepsen, Tendermint 0.10.2: a replica that restarts must not sign two things for one view and number, nor forget what
-// it has helped to commit. Honest replicas crash mid-view, losing what was not durable, beside a liar.
+// it has helped to commit. Honest replicas crash mid-view, losing what was not durable, beside a Byzantine node.
 func TestRestartMidViewSignsNothingTwice(t *testing.T) {
 	for seed := range testsize.N(12, 300) {
 		c := newCluster(options{
 			nodes: 4, seed: uint64(seed + 1), length: 4 * time.Second, think: 5 * time.Millisecond,
-			byzantine: map[coterie.NodeID]liar{"b": equivocating},
+			byzantine: map[coterie.NodeID]faulty{"b": equivocating},
 			link:      sim.Link{Loss: 0.05, Reorder: 0.2},
 			script: func(c *cluster) {
 				var again func()
@@ -117,13 +117,13 @@ func TestRestartMidViewSignsNothingTwice(t *testing.T) {
 func TestHardRuns(t *testing.T) {
 	for _, run := range []struct {
 		name      string
-		byzantine map[coterie.NodeID]liar
+		byzantine map[coterie.NodeID]faulty
 		seed      uint64
 	}{
-		{"equivocating", map[coterie.NodeID]liar{"a": equivocating}, 1},
-		{"silent", map[coterie.NodeID]liar{"a": silent}, 1},
-		{"unhelpful", map[coterie.NodeID]liar{"a": unhelpful}, 1},
-		{"doubling", map[coterie.NodeID]liar{"a": doubling}, 1},
+		{"equivocating", map[coterie.NodeID]faulty{"a": equivocating}, 1},
+		{"silent", map[coterie.NodeID]faulty{"a": silent}, 1},
+		{"unhelpful", map[coterie.NodeID]faulty{"a": unhelpful}, 1},
+		{"doubling", map[coterie.NodeID]faulty{"a": doubling}, 1},
 		{"benign", nil, 9},
 	} {
 		t.Run(run.name, func(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 // statusTimer decides when a replica sends its status, and which other replica the status asks for help.
 type statusTimer struct {
 	next   time.Time // the start of the next period
-	due    bool      // the present batch sends a status
+	due    bool      // the current batch sends a status
 	helper int
 }
 
@@ -88,7 +88,7 @@ func (c *Core) handleStatus(from int, s *status) {
 	}
 }
 
-// These limits bound the answer to one status.
+// These limits bound the response to one status.
 const (
 	helpBatches = 64
 	helpBytes   = 512 << 10
@@ -125,7 +125,7 @@ func (c *Core) help(from int, s *status) {
 	}
 }
 
-// TooLarge says that the transport has refused a message of so many bytes. It reports whether the pieces for that replica
+// TooLarge says that the transport has rejected a message of so many bytes. It reports whether the chunks for that replica
 // are shorter from now on. It is meant for host.Config.TooLarge.
 func (c *Core) TooLarge(_ time.Time, to coterie.NodeID, bytes int) (shorter bool) {
 	replica, _ := c.group.find(to)
@@ -151,7 +151,7 @@ func (c *Core) handleDecided(batches []decided) {
 	}
 }
 
-// appendChunk encodes a piece of a snapshot.
+// appendChunk encodes a chunk of a snapshot.
 func appendChunk(seq uint64, offset int64, data []byte) []byte {
 	b := append(make([]byte, 0, len(data)+24), format, byte(kindChunk))
 	b = wire.AppendUvarint(b, seq)

@@ -20,7 +20,7 @@ func (n *Node) Request(ctx context.Context, request []byte) ([]byte, error) {
 // and anyone can make a key. Protect the handler by TLS with client certificates, or by a handler that authenticates
 // the callers.
 //
-//	POST /request  the body is a signed request, the answer the reply
+//	POST /request  the body is a signed request, the response the reply
 //	GET  /status   coterie.Status as JSON
 func Serve(n *Node) http.Handler {
 	return signed.Serve("pbft", n.self, n.Driver)
@@ -40,7 +40,7 @@ type ClientConfig struct {
 	// TryTimeout is how long f+1 replicas are waited for before all are asked, and then all again. Default 2 s.
 	TryTimeout time.Duration
 	// Clock tells the wall time; default time.Now. Requests of a clock that is more than a minute ahead of the replicas'
-	// are refused.
+	// are rejected.
 	Clock func() time.Time
 }
 
@@ -54,12 +54,12 @@ type Client struct{ client *signed.Client }
 
 var _ coterie.Replica = (*Client)(nil)
 
-// Dial makes a Client. It returns when f+1 replicas have answered alike, or with an error when ctx ends. Close it.
+// Dial makes a Client. It returns when f+1 replicas have answered alike, or with an error when ctx is done. Close it.
 //
 // The Client counts replicas, not addresses. Each server states its ID and the size of its group.
 //   - If the list lacks replicas, f follows from the stated size. A list with at most f different replicas is an error.
 //   - Servers with the same address or the same ID count once.
-//   - Dial waits up to ClientConfig.TryTimeout for a silent server whose statement could raise f. It needs the answers of two
+//   - Dial waits up to ClientConfig.TryTimeout for a silent server whose statement could raise f. It needs the responses of two
 //     replicas, unless the list leads to only one.
 //
 // List all replicas nevertheless, because the statements are not signed. The Client cannot see through a list with only faulty
@@ -75,18 +75,18 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	return &Client{client}, nil
 }
 
-// Propose executes a command and returns the result that f+1 replicas agree on. It tries until ctx ends; the error then
-// is ErrUnknownOutcome and ctx.Err(). It is ErrUnknownOutcome, too, if the replicas refuse the request for its clock.
+// Propose executes a command and returns the result that f+1 replicas agree on. It tries until ctx is done; the error then
+// is ErrUnknownOutcome and ctx.Err(). It is ErrUnknownOutcome, too, if the replicas reject the request for its clock.
 func (c *Client) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	return c.client.Propose(ctx, command)
 }
 
-// Read answers a query linearizably, by f+1 replicas that agree. If ctx ends first, the error is ctx.Err().
+// Read answers a query linearizably, by f+1 replicas that agree. If ctx is done first, the error is ctx.Err().
 func (c *Client) Read(ctx context.Context, query []byte) ([]byte, error) {
 	return c.client.Read(ctx, query)
 }
 
-// Status returns the zero Status: a Client is no replica, and trusts no single replica's answer.
+// Status returns the zero Status: a Client is not a replica, and trusts no single replica's response.
 func (c *Client) Status() coterie.Status {
 	return c.client.Status()
 }

@@ -19,7 +19,7 @@ import (
 // Voters, Keys, Group, CheckpointInterval, SnapshotBytes, MaxCommandBytes and MaxBatchBytes are part of the protocol: they
 // must be the same on every replica.
 type Config struct {
-	// ID names this replica for ever.
+	// ID names this replica forever.
 	ID coterie.NodeID
 	// Voters are the replicas and their addresses. 3f+1 replicas tolerate f Byzantine replicas. An address may be empty
 	// if the Transport knows it.
@@ -35,7 +35,7 @@ type Config struct {
 	// StateMachine is the application. Its snapshots must be the same bytes on every replica for the same state.
 	// Otherwise no replica can be brought up to date by a snapshot, because f+1 replicas must attest its digest.
 	StateMachine coterie.StateMachine
-	// Dir is the node's folder, for its log and its snapshots.
+	// Dir is the node's directory, for its log and its snapshots.
 	Dir string
 	// TLS proves the identities of this node and of the others to each other. Without it everything travels in the
 	// clear; the messages are signed either way.
@@ -53,14 +53,14 @@ type Config struct {
 	// Log receives reports of faults; default silent.
 	Log *slog.Logger
 
-	// Rejoin says that this replica's folder was lost, or restored from an older copy. Keep it set, also over restarts, until
+	// Rejoin says that this replica's directory was lost, or restored from an older copy. Keep it set, also over restarts, until
 	// Metrics.Rejoining is false. Then clear it for the next start. See "Replace a lost replica" in the package comment.
 	Rejoin bool
 	// AcceptJournal makes the other replicas count this replica's votes at once, although they have met a later journal. Set it
 	// for one start if no quorum of other replicas can run. With more than f such or faulty replicas, the history can fork.
 	AcceptJournal bool
 
-	// Seed is the random seed of the replica's timers. NewCore needs it; Start draws it if it is 0.
+	// Seed is the random seed of the replica's timers. NewCore needs it; Start generates it if it is 0.
 	Seed uint64
 
 	// ViewTimeout is how long a replica waits for a request to be executed before it suspects the primary. It doubles
@@ -89,7 +89,7 @@ type Config struct {
 	MaxPendingBytes int
 	// MaxUnapplied is how many bytes of commands may be emitted beyond Applied; one batch always may. Default 16 MiB.
 	MaxUnapplied int
-	// SnapshotChunkBytes is the size of the pieces a snapshot travels in. Default 256 KiB.
+	// SnapshotChunkBytes is the size of the chunks a snapshot travels in. Default 256 KiB.
 	SnapshotChunkBytes int
 
 	node   bool          // the Core runs in a Node, so its times come from the wall clock
@@ -130,7 +130,7 @@ func (cfg Config) validate() error {
 	}
 	v.Refuse(cfg.Seed == 0, "Seed is 0")
 	v.Refuse(cfg.Rejoin && cfg.MaxCommandBytes < probeBytes, "Rejoin needs a MaxCommandBytes of at least %d", probeBytes)
-	v.Refuse(cfg.Rejoin && len(cfg.Voters) < 4, "Rejoin needs at least 4 Voters: a smaller group tolerates no lost folder")
+	v.Refuse(cfg.Rejoin && len(cfg.Voters) < 4, "Rejoin needs at least 4 Voters: a smaller group tolerates no lost directory")
 	v.Refuse(cfg.Rejoin && cfg.AcceptJournal, "Rejoin and Config.AcceptJournal exclude each other")
 	signed.ValidateKey(cfg.ID, cfg.Key, cfg.Keys, v.Fail)
 	v.Refuse(cfg.StatusInterval <= 0 || cfg.ViewTimeout < cfg.StatusInterval,

@@ -79,7 +79,7 @@ type Metrics struct {
 	Caught      uint64 `help:"Batches that came from the log of another replica."`
 	BadChunks   uint64 `help:"Snapshots that were given up, because their content was not the attested content."`
 	Diverged    uint64 `help:"Forks, and snapshots of any replica that differ from an attested snapshot. The log names the replica."`
-	Rejoining   bool   `help:"It is 1 while the replica does not vote, because it has lost its folder."`
+	Rejoining   bool   `help:"It is 1 while the replica does not vote, because it has lost its directory."`
 	DoubleVotes uint64 `help:"Times that a peer has signed two different votes for one step. The log names the peer."`
 }
 
@@ -119,13 +119,13 @@ type ownRequests struct {
 	fresh    proposal // the commands and reads that are in no request yet
 	sent     []outgoing
 	num      uint64 // the number of the last request
-	pending  int    // bytes of commands without an answer
+	pending  int    // bytes of commands without a response
 	resendAt time.Time
 
 	journaled uint64 // the newest incarnation that the replica knows to have had before this one
 }
 
-// proposal is commands and reads, with the ids that name their answers.
+// proposal is commands and reads, with the ids that name their responses.
 type proposal struct {
 	ids      []uint64
 	commands [][]byte
@@ -256,7 +256,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		return err
 	}
 	if m.kind >= kindBase {
-		return fmt.Errorf("pbft: %v is no message", m.kind)
+		return fmt.Errorf("pbft: %v is not a message", m.kind)
 	}
 	c.enter(now)
 	if m.kind == kindChunk && m.seq == 0 {
@@ -302,7 +302,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	return nil
 }
 
-// sound refuses a message that names an unknown replica, so that unchecked bytes cannot make a Core panic.
+// sound rejects a message that names an unknown replica, so that unchecked bytes cannot make a Core panic.
 func (c *Core) sound(m *message) error {
 	n := len(c.group.ids)
 	ok := m.vote.from < n

@@ -42,9 +42,9 @@
 //   - Requests are executed if messages arrive in the end within some bounded time (§4.5.2, Liveness).
 //   - A primary that is silent, orders nothing or passes over the requests of one replica is replaced. That happens
 //     after Config.ViewTimeout, which doubles until a view lasts.
-//   - A replica without a link to the primary commits within two time-outs, because its peers pass its requests on. It has two
+//   - A replica without a link to the primary commits within two timeouts, because its peers pass its requests on. It has two
 //     requests of up to Config.MaxBatchBytes in flight, so commands beyond that load wait longer.
-//   - A replica that sends but hears nobody slows the others for five time-outs at most.
+//   - A replica that sends but hears nobody slows the others for five timeouts at most.
 //
 // # Fault model
 //
@@ -65,7 +65,7 @@
 //   - Sessions get only limits that a quorum has had in Config.Driver.
 //     They change only while all replicas run.
 //
-// A replica refuses the journal of another replica or group, unless only earlier releases have written that journal.
+// A replica rejects the journal of another replica or group, unless only earlier releases have written that journal.
 // Other names in Config.Voters, other Keys or another Group make another group.
 //
 // # Reports of faults
@@ -80,7 +80,7 @@
 //
 // Replace one replica at a time. Its old process must have ended for good.
 //
-//  1. Start the replica with its ID, its Key, an empty folder and Config.Rejoin.
+//  1. Start the replica with its ID, its Key, an empty directory and Config.Rejoin.
 //  2. Wait until Metrics.Rejoining is false. That takes up to three times Config.CheckpointInterval batches, which the replica
 //     proposes itself. Then clear Config.Rejoin for the next start.
 //  3. The replica votes from the next view on, and answers its callers more slowly until then. If its Status names no leader, stop
@@ -97,7 +97,7 @@
 // The state machine must be deterministic. The bytes of its snapshots must be deterministic too, or a replica that is
 // far behind cannot be brought up to date. It takes a snapshot only if f+1 replicas attest the digest of its content.
 // The log between two snapshots is Config.SnapshotBytes, or from half to twice the size of a larger state. It stays in memory.
-// A replica replaces a damaged snapshot by filling the log up to the next one, with about Config.SnapshotBytes. Pieces of
+// A replica replaces a damaged snapshot by filling the log up to the next one, with about Config.SnapshotBytes. Chunks of
 // snapshots shrink to the limit of the transport. Batches travel in fragments, which release 3 cannot join.
 //
 // Requests, pre-prepares, prepares, commits, checkpoints, view changes and new views are signed, as in the OSDI

@@ -49,7 +49,7 @@ func TestDoubleVoteNamesItsSignerAndNotItsSender(t *testing.T) {
 		b.step(3, payload)
 		b.step(3, payload)
 		require.Equal(t, b.core.group.ids[signer:signer+1], b.doubleVoters(), k)
-		require.Zero(t, b.core.Metrics().Diverged, "one faulty replica is no fork")
+		require.Zero(t, b.core.Metrics().Diverged, "one faulty replica is not a fork")
 	}
 }
 

@@ -86,7 +86,7 @@ func ExampleStart() {
 	// 42 <nil>
 }
 
-// A client that believes no replica alone. One of the four makes up its answers.
+// A client that believes no replica alone. One of the four makes up its responses.
 func ExampleDial() {
 	dir, err := os.MkdirTemp("", "pbft")
 	if err != nil {

@@ -95,7 +95,7 @@ func TestWhoLiesOfASnapshotIsNotAskedAgain(t *testing.T) {
 		b.events = nil
 		b.take()
 	}
-	// The liar sends the beginning and falls silent; who goes on in its place is not blamed.
+	// The Byzantine node sends the beginning and falls silent; who goes on in its place is not blamed.
 	b.step(0, offer)
 	b.step(0, appendChunk(4, 0, []byte("liar")))
 	written()
@@ -107,7 +107,7 @@ func TestWhoLiesOfASnapshotIsNotAskedAgain(t *testing.T) {
 	written()
 	require.Zero(t, b.core.Metrics().BadChunks)
 
-	// Then 3 falls silent, and the liar comes back to spoil the end.
+	// Then 3 falls silent, and the Byzantine node comes back to spoil the end.
 	b.now = b.now.Add(2 * b.core.cfg.StatusInterval)
 	b.step(0, offer)
 	b.step(0, appendChunk(4, 0, []byte("the contenT")))

@@ -16,7 +16,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files again")
 
 // samples are one payload or record of each kind, by name.
 func samples(tb testing.TB) (names []string, payloads [][]byte) {

@@ -119,7 +119,7 @@ type cluster struct {
 	decided map[uint64]string    // by index
 	signed  map[[4]uint64]digest // what honest replicas signed, by kind, replica, view and number
 	issued  map[string]bool      // commands
-	alt     map[digest]digest    // what liars say instead
+	alt     map[digest]digest    // what Byzantine nodes say instead
 	altRaw  map[digest][]byte    // batches of those
 	counter swarmtest.CounterLog
 	regs    map[string]*swarmtest.RegisterLog
@@ -405,7 +405,7 @@ func (c *cluster) recovers() error {
 		again = func() {
 			switch {
 			case c.w.Incarnation(id) != incarnation && c.w.Up(id) && !done[id]:
-				ask(id) // a crash that was under way has swallowed it
+				ask(id) // a crash that was in progress has swallowed it
 			case !done[id]:
 				c.w.After(c.cfg.ViewTimeout/2, again)
 			}
@@ -461,13 +461,13 @@ func (c *cluster) linearizable() error {
 
 // Byzantine replicas. They know their own keys, and what they agreed on beforehand.
 
-// resign signs a vote anew.
+// resign signs a vote again.
 func resign(core *Core, v vote) []byte {
 	v.sig = core.group.sign(core.cfg.Key, v.appendUnsigned(nil))
 	return payloadOf(v.append(nil))
 }
 
-// other is what liars say instead of a batch: the null request, or the batch backwards.
+// other is what Byzantine nodes say instead of a batch: the null request, or the batch backwards.
 func (c *cluster) other(d digest, raw []byte) (digest, []byte) {
 	if alt, ok := c.alt[d]; ok {
 		return alt, c.altRaw[alt]

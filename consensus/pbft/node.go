@@ -13,7 +13,7 @@ import (
 	"github.com/coterie-go/coterie/internal/notice"
 )
 
-// Node is a running replica, and a coterie.Replica of its state machine. Its answers come from one replica only: the
+// Node is a running replica, and a coterie.Replica of its state machine. Its responses come from one replica only: the
 // caller must trust the machine that the Node runs on. A client that trusts no single replica asks several, by Dial.
 // The Driver in it has the calls that the Nodes of all protocols share: sessions, Status (its Term is this replica's
 // view), Done, Err and Close. Every method is safe for concurrent use.
@@ -131,7 +131,7 @@ func (n *Node) ProposeAs(ctx context.Context, tag consensus.Tag, command []byte)
 	return n.Driver.ProposeAs(ctx, tag, signed.Local(command))
 }
 
-// Metrics returns the counters of this replica's Core. It waits for the present step of the Core; the error is ctx's or
+// Metrics returns the counters of this replica's Core. It waits for the current step of the Core; the error is ctx's or
 // ErrClosed.
 func (n *Node) Metrics(ctx context.Context) (Metrics, error) {
 	var m Metrics

@@ -30,10 +30,10 @@ func startGroup(t *testing.T, change func(*Config)) (nodes []*Node, apps []*ledg
 		cfg.ID = coterie.NodeID(rune('a' + i))
 		cfg.Key = keys[cfg.ID]
 		port := network.Join(cfg.ID)
-		folder, err := wal.OpenSnapshots(t.TempDir())
+		directory, err := wal.OpenSnapshots(t.TempDir())
 		require.NoError(t, err)
 		app := newLedger()
-		cfg.Transport, cfg.Journal, cfg.Snapshots, cfg.StateMachine, cfg.Seed = port, new(host.MemoryJournal), folder, app, 0
+		cfg.Transport, cfg.Journal, cfg.Snapshots, cfg.StateMachine, cfg.Seed = port, new(host.MemoryJournal), directory, app, 0
 		if change != nil {
 			change(&cfg)
 		}
@@ -128,7 +128,7 @@ func dialBelievesNoSingleReplica(t *testing.T) {
 					<-ctx.Done()
 					return nil, ctx.Err()
 				}
-			case 3: // a refuses
+			case 3: // a rejects
 				if to == "a" {
 					return nil, errors.New("no")
 				}
@@ -203,7 +203,7 @@ func TestRequestsOfTheFutureAreNotOrdered(t *testing.T) {
 	}
 	require.False(t, signed.InFuture(g.now(), body(time.Hour)[:20]))
 	n := &Node{}
-	answer, err := n.Request(t.Context(), signedCommand(keys["a"], opExecute, uint64(time.Now().Add(time.Hour).UnixNano()), nil))
+	response, err := n.Request(t.Context(), signedCommand(keys["a"], opExecute, uint64(time.Now().Add(time.Hour).UnixNano()), nil))
 	require.NoError(t, err)
-	require.Contains(t, string(answer), "ahead")
+	require.Contains(t, string(response), "ahead")
 }

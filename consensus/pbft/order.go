@@ -56,7 +56,7 @@ func (c *Core) fill() {
 
 // Read asks for a point in the log. A request without commands, or the next request with commands, is ordered after the
 // call. The state after that request can answer the read. This replica's own knowledge of the log's length is not
-// enough, because its peers may be Byzantine. The paper's clients compare 2f+1 answers instead (§5.1.3 of the TOCS
+// enough, because its peers may be Byzantine. The paper's clients compare 2f+1 responses instead (§5.1.3 of the TOCS
 // version).
 func (c *Core) Read(now time.Time, id uint64) {
 	c.enter(now)

@@ -7,7 +7,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// The journal names its replica and its group. Earlier releases refuse a new kind of record. So the names stand in a record of
+// The journal names its replica and its group. Earlier releases reject a new kind of record. So the names stand in a record of
 // an incarnation, which the real incarnation follows and replaces.
 //
 // The number is: ownerFlag | 34 bits of the group's digest | the replica's index | 16 zero bits. After a crash between the two
@@ -32,7 +32,7 @@ func (c *Core) ownerRecord() []byte {
 	return wire.AppendUvarint([]byte{format, byte(kindIncarnation)}, c.owner())
 }
 
-// replayIncarnation takes the number of an incarnation or of an owner. It refuses another owner.
+// replayIncarnation takes the number of an incarnation or of an owner. It rejects another owner.
 func (c *Core) replayIncarnation(n uint64) error {
 	switch differs := (n ^ c.owner()) >> ownerZeroBits; {
 	case n&ownerFlag == 0 || n%(1<<ownerZeroBits) != 0:

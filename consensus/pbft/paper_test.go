@@ -46,7 +46,7 @@ func newBench(t *testing.T, id coterie.NodeID) *bench {
 	return b
 }
 
-// start starts the core, anew with the records of the one before.
+// start starts the core, again with the records of the one before.
 func (b *bench) start() {
 	b.t.Helper()
 	core, err := NewCore(b.cfg)
@@ -213,7 +213,7 @@ func TestPaper42ExecutesInOrderWhatAQuorumCommitted(t *testing.T) {
 
 // §4.2: a pre-prepare is accepted if "the sequence number ... is between a low water mark, h, and a high water mark, H";
 // this "prevents a faulty primary from exhausting the space of sequence numbers".
-func TestPaper42NumbersBeyondTheHighWaterMarkAreRefused(t *testing.T) {
+func TestPaper42NumbersBeyondTheHighWaterMarkAreRejected(t *testing.T) {
 	b := newBench(t, "b") // K is 2, L is 4
 	x := b.batchOf(1, "x")
 	b.prePrepare(5, x)
@@ -385,7 +385,7 @@ func TestPaper44TheTimerDoubles(t *testing.T) {
 }
 
 // §4.1 and §4.2: the messages are signed, and whatever proof is in them must hold.
-func TestPaperVerifyRefusesWhatIsNotSigned(t *testing.T) {
+func TestPaperVerifyRejectsWhatIsNotSigned(t *testing.T) {
 	b := newBench(t, "b")
 	v := &Verifier{b.core.group}
 	x := b.batchOf(1, "x")
@@ -419,8 +419,8 @@ func TestPaperVerifyRefusesWhatIsNotSigned(t *testing.T) {
 	require.ErrorIs(t, v.Verify("c", append(payloadOf(foreign.append(nil)), x.raw...)), ErrProof, "c is not the primary")
 }
 
-// A command that no driver makes would stop the replicas that apply it: no liar can have one ordered.
-func TestCommandsThatStopReplicasAreRefused(t *testing.T) {
+// A command that no driver makes would stop the replicas that apply it: no Byzantine node can have one ordered.
+func TestCommandsThatStopReplicasAreRejected(t *testing.T) {
 	b := newBench(t, "b")
 	v := &Verifier{b.core.group}
 	q := &request{from: 0, incarnation: 1, num: 1, commands: [][]byte{{77, 0, 0, 0, 0, 0, 0, 0, 0}}}

@@ -29,7 +29,7 @@ type rejoining struct {
 // rejoined is an event: the replica votes again.
 type rejoined struct{}
 
-// forgetful is an event: the log holds requests of this replica that its journal lacks. They bear its own signature.
+// forgetful is an event: the log holds requests of this replica that its journal lacks. They carry its own signature.
 type forgetful struct{}
 
 // probeBytes is more than the length of a probe.

@@ -32,10 +32,10 @@ func TestPaper44ACrashWithinTheNewViewSignsNothingElse(t *testing.T) {
 
 // TOCS §4.5.2: "after having received 2f+1 view-change messages for view v+1", a replica waits for the new view, and then
 // asks for the next. One of these may have been lost, and its sender gone on: with a replica down, everybody else would
-// wait for ever if only messages for this very view counted.
+// wait forever if only messages for this very view counted.
 func TestPaper452ReplicasInDifferentViewsMeetAgain(t *testing.T) {
 	c := newCluster(options{
-		nodes: 4, seed: 1, length: 2 * time.Second, byzantine: map[coterie.NodeID]liar{"d": silent},
+		nodes: 4, seed: 1, length: 2 * time.Second, byzantine: map[coterie.NodeID]faulty{"d": silent},
 		script: func(c *cluster) {
 			c.w.After(time.Second, func() {
 				for _, id := range c.honest {
@@ -73,7 +73,7 @@ func TestNewViewIsRepeatedAfterRestart(t *testing.T) {
 	b.core.rewrite()
 	b.take()
 	b.start()
-	require.Equal(t, 1, ask(), "after the journal was written anew")
+	require.Equal(t, 1, ask(), "after the journal was written again")
 }
 
 // §4.3: a checkpoint is stable when 2f+1 replicas have said so, and without one the log is full after L numbers. So a
@@ -115,7 +115,7 @@ func TestSnapshotIsOfTheCheckpointItWasDueAt(t *testing.T) {
 	require.Equal(t, due, b.core.base.state)
 }
 
-// What is executed is in the journal with its batch, also if that came before the journal was written anew and the
+// What is executed is in the journal with its batch, also if that came before the journal was written again and the
 // checkpoint above it is known to be stable already.
 func TestBatchesBelowAStableCheckpointAreKeptUntilExecuted(t *testing.T) {
 	b := newBench(t, "b")
@@ -155,14 +155,14 @@ func TestPaper44ARestartedPrimaryLeavesNoGap(t *testing.T) {
 	require.Equal(t, 3, b.count(kindPrePrepare, func(m *message) bool { return m.vote.view == 1 && m.vote.seq == 1 }))
 }
 
-// A replica whose disk was wiped numbers its requests as before. The group has executed requests with these numbers: an answer to
-// one of them is no answer to a new one, and the new one is sent again with numbers that count.
+// A replica whose disk was wiped numbers its requests as before. The group has executed requests with these numbers: a response to
+// one of them is not a response to a new one, and the new one is sent again with numbers that count.
 func TestReplicaWithoutItsDiskIsHeardAgain(t *testing.T) {
-	for _, former := range []int{1, 3} { // requests that it made before
+	for _, previous := range []int{1, 3} { // requests that it made before
 		b := newBench(t, "c")
 		b.core.Propose(b.now, 7, command("new"))
 		b.take()
-		for num := range uint64(former) {
+		for num := range uint64(previous) {
 			q := &request{from: 2, incarnation: 1, num: num + 1, commands: [][]byte{command("old")}}
 			q.raw = q.appendUnsigned(nil)
 			parsed, err := readRequest(append(q.raw, b.core.group.sign(b.cfg.Key, q.raw)...))
@@ -181,7 +181,7 @@ func TestReplicaWithoutItsDiskIsHeardAgain(t *testing.T) {
 		require.EqualValues(t, 1, again.num)
 		require.Equal(t, [][]byte{command("new")}, again.commands)
 		b.events = nil
-		b.decide(uint64(former)+1, newBatch([]*request{again}), 1, 3)
+		b.decide(uint64(previous)+1, newBatch([]*request{again}), 1, 3)
 		require.Equal(t, []string{"new"}, b.committed())
 		for _, e := range b.events {
 			if c, ok := e.(consensus.Committed); ok {

@@ -28,10 +28,10 @@ type snapshots struct {
 	nextID       uint64
 	reading      map[uint64]chunkAsked // chunks being read for others
 	recv         *receiving
-	fetched      time.Time     // when another replica last asked for a piece of the present snapshot
+	fetched      time.Time     // when another replica last asked for a chunk of the current snapshot
 	skipped      int           // the new snapshots that were dropped because of that transfer
-	idle         int64         // the bytes of batches without commands since the present snapshot
-	fit          snap.Fit[int] // the size of the pieces that the transport takes, by replica
+	idle         int64         // the bytes of batches without commands since the current snapshot
+	fit          snap.Fit[int] // the size of the chunks that the transport takes, by replica
 	filling      signed.Filling
 	dissent      signed.Dissent
 }
@@ -40,7 +40,7 @@ type snapshots struct {
 // dropped snapshot makes the log longer, and the other replica may be Byzantine.
 const maxSkipped = 4
 
-// hashing is the digest of the present snapshot, computed chunk by chunk.
+// hashing is the digest of the current snapshot, computed chunk by chunk.
 type hashing struct {
 	id     uint64
 	offset int64
@@ -67,7 +67,7 @@ type receiving struct {
 }
 
 // Compact does log compaction: it puts a snapshot in the place of the log through index. The batches since the previous
-// snapshot stay in memory, for replicas that are a little late. While a later replica fetches the present snapshot, this
+// snapshot stay in memory, for replicas that are a little late. While a later replica fetches the current snapshot, this
 // snapshot stays too. Otherwise the replica would start again with each snapshot, and under load would never finish.
 func (c *Core) Compact(now time.Time, index uint64, snapshot consensus.Snapshot) {
 	c.enter(now)
@@ -135,7 +135,7 @@ func (s *state) advance(b *batch) {
 	}
 }
 
-// beginHashing reads the present snapshot, to attest its content.
+// beginHashing reads the current snapshot, to attest its content.
 func (c *Core) beginHashing() {
 	c.snap.hashing, c.snap.mine, c.snap.offer, c.snap.offered = nil, nil, nil, 0
 	c.snap.fetched, c.snap.skipped, c.snap.idle = time.Time{}, 0, 0
@@ -153,7 +153,7 @@ func (c *Core) hashNext() {
 	c.out.Emit(consensus.ReadChunk{ID: h.id, Name: c.base.snapshot.Name, Offset: h.offset, Limit: int(limit)})
 }
 
-// ChunkRead takes a piece of this replica's snapshot, to attest it or to send it to another replica.
+// ChunkRead takes a chunk of this replica's snapshot, to attest it or to send it to another replica.
 func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	c.enter(now)
 	if asked, ok := c.snap.reading[id]; ok {
@@ -202,7 +202,7 @@ func (c *Core) countIdle(b *batch) {
 	}
 }
 
-// baseUnreadable notes that the present snapshot is damaged or gone.
+// baseUnreadable notes that the current snapshot is damaged or gone.
 func (c *Core) baseUnreadable() {
 	c.snap.fetched = time.Time{} // no replica can fetch it, so no new snapshot is dropped for it
 	c.snap.filling.Repair(c.now, c.cfg.ViewTimeout)
@@ -242,7 +242,7 @@ func (c *Core) makeOffer() {
 	c.snap.offer, c.snap.offered = b, c.base.state.seq
 }
 
-// handleOffer begins to take a snapshot. If the present sender has fallen silent, it asks again: the same sender, or
+// handleOffer begins to take a snapshot. If the current sender has fallen silent, it asks again: the same sender, or
 // another one from the beginning. Thus all bytes come from one known sender if they prove false.
 func (c *Core) handleOffer(from int, m *message) {
 	if m.state.seq <= c.state.seq || from == c.me || c.peers[from].lied {
@@ -271,7 +271,7 @@ func (c *Core) askChunk() {
 	c.out.Send(c.group.ids[r.from], wire.AppendUvarint(b, uint64(r.offset)))
 }
 
-// snapshotTick repeats the question for a piece that did not come, unless the log has brought this replica further.
+// snapshotTick repeats the question for a chunk that did not come, unless the log has brought this replica further.
 func (c *Core) snapshotTick() {
 	r := c.snap.recv
 	switch {
@@ -283,7 +283,7 @@ func (c *Core) snapshotTick() {
 	}
 }
 
-// handleAskChunk reads a piece for another replica; one at a time for each.
+// handleAskChunk reads a chunk for another replica; one at a time for each.
 func (c *Core) handleAskChunk(from int, seq uint64, offset int64) {
 	if seq != c.base.state.seq || offset >= c.base.snapshot.Size || from == c.me {
 		return
@@ -307,7 +307,7 @@ func (c *Core) handleAskChunk(from int, seq uint64, offset int64) {
 	c.out.Emit(consensus.ReadChunk{ID: c.snap.nextID, Name: c.base.snapshot.Name, Offset: offset, Limit: int(limit)})
 }
 
-// handleChunk takes the next piece. The last piece is written, and the file made durable, only if the whole content has
+// handleChunk takes the next chunk. The last chunk is written, and the file made durable, only if the whole content has
 // the attested digest. Otherwise the snapshot is given up, and begins again with the next replica that offers one.
 func (c *Core) handleChunk(from int, seq uint64, offset int64, data []byte) {
 	r := c.snap.recv

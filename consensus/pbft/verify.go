@@ -74,7 +74,7 @@ func NewVerifier(cfg Config) (*Verifier, error) {
 
 // Verify returns an error unless the message is well formed, comes from a replica of the group, and has only valid
 // signatures and proofs. A Core trusts a message that has passed. Commands that no driver proposes, which would stop
-// the replicas that apply them, are refused too. It is meant as host.Config.Check and sim.Node.Check, so that
+// the replicas that apply them, are rejected too. It is meant as host.Config.Check and sim.Node.Check, so that
 // signatures are verified beside the core and not within it. For a false signature or proof the error wraps ErrProof.
 func (v *Verifier) Verify(from coterie.NodeID, payload []byte) error {
 	sender, ok := v.group.find(from)
@@ -97,7 +97,7 @@ func (v *Verifier) Verify(from coterie.NodeID, payload []byte) error {
 	return v.group.check(&m)
 }
 
-// checkFresh refuses to order requests with timestamps of the future, and commands that the application refuses.
+// checkFresh refuses to order requests with timestamps of the future, and commands that the application rejects.
 // It accepts requests that a quorum has already ordered.
 func (g *group) checkFresh(m *message) error {
 	if m.kind != kindRequest && m.kind != kindPrePrepare {
@@ -150,11 +150,11 @@ func (g *group) check(m *message) error {
 	case kindStatus, kindAskChunk, kindChunk:
 		return nil
 	default:
-		return fmt.Errorf("pbft: %v is no message", m.kind)
+		return fmt.Errorf("pbft: %v is not a message", m.kind)
 	}
 }
 
-// checkRequest also refuses the commands that no replica could apply.
+// checkRequest also rejects the commands that no replica could apply.
 func (g *group) checkRequest(q *request) error {
 	if q.bytes > g.commands {
 		return fmt.Errorf("%w: a request of %d bytes", ErrProof, q.bytes)

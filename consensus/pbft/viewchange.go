@@ -10,7 +10,7 @@ type changing struct {
 	deadline time.Time // when to give up the awaited view; zero until a quorum wants that view
 	attempts int       // view changes since something was executed
 	mine     []byte    // this replica's VIEW-CHANGE
-	newView  []byte    // the NEW-VIEW of the present view, to be repeated; it is also the record of having entered it
+	newView  []byte    // the NEW-VIEW of the current view, to be repeated; it is also the record of having entered it
 }
 
 // timeout is how long the replica waits now. It doubles with each view without progress, so that in the end a correct
@@ -61,7 +61,7 @@ func (c *Core) restartTimers() {
 	}
 }
 
-// startViewChange leaves the present view: from now on this replica takes part in none until the new one begins (§4.4).
+// startViewChange leaves the current view: from now on this replica takes part in none until the new one begins (§4.4).
 func (c *Core) startViewChange(view uint64) {
 	if view <= c.view {
 		return

@@ -19,7 +19,7 @@ import (
 //	admission_recover.go    which nodes go on after the loss of a majority?
 //	admission_compat.go     which formats and rules do all members know?
 //
-// Each change of the folder is saved and announced in the same batch.
+// Each change of the directory is saved and announced in the same batch.
 type admission struct {
 	state *state
 	net   *messenger
@@ -42,7 +42,7 @@ func (a *admission) assemble(st *state, net *messenger) {
 	}
 }
 
-// start begins to greet, after the replay.
+// start begins the handshake, after the replay.
 func (a *admission) start() {
 	a.peers.open(&a.state.cfg)
 	a.introduceSelf()
@@ -52,27 +52,27 @@ func (a *admission) start() {
 	}
 }
 
-// publishFolder saves a change of the folder, and tells the members.
-func (a *admission) publishFolder() {
+// publishDirectory saves a change of the directory, and tells the members.
+func (a *admission) publishDirectory() {
 	a.state.saveBase()
 	a.state.findSelf(a.admitsAsLeader())
 	a.introduceSelf()
 }
 
-// enroll gives an empty disk its identity. The copies on the disk of a founder of the cluster count at once.
-func (a *admission) enroll(founder bool) {
-	a.ident.enroll(founder)
-	a.publishFolder()
+// enroll gives an empty disk its identity. The copies on the disk of an initial member of the cluster count at once.
+func (a *admission) enroll(initialMember bool) {
+	a.ident.enroll(initialMember)
+	a.publishDirectory()
 }
 
-// takeIdentity stores the identity of the cluster. From then on this node refuses other clusters.
+// takeIdentity stores the identity of the cluster. From then on this node rejects other clusters.
 func (a *admission) takeIdentity(group uint64) {
 	if a.ident.group() == 0 {
 		a.state.out.Emit(consensus.Upgraded{Version: greeting.Version})
 	}
 	a.ident.join(group)
 	a.bootstrap.end()
-	a.publishFolder()
+	a.publishDirectory()
 }
 
 // noteSender notes the leader or candidate of a node without an identity, and reports whether it has replaced another one.
@@ -111,9 +111,9 @@ func (a *admission) admitsAsLeader() bool {
 func (a *admission) mayCampaign() bool     { return a.bootstrap.mayCampaign() }
 func (a *admission) mayBootstrap() bool    { return a.bootstrap.blocker() == "" }
 func (a *admission) syncsFirstEntry() bool { return a.bootstrap.syncsFirstEntry() }
-func (a *admission) diskLoss() uint64      { return a.ident.folder.lost }
+func (a *admission) diskLoss() uint64      { return a.ident.directory.lost }
 
-// leaseTimeout is the shortest election time-out of all members.
+// leaseTimeout is the shortest election timeout of all members.
 //
 // Suppose that the leader a has 5 s, and b and c have 1 s. They could elect another leader while a lease of 5 s lasts.
 func (a *admission) leaseTimeout() time.Duration { return a.peers.leastTimeout }
@@ -161,33 +161,33 @@ func (a *admission) problem(attempts uint64) string {
 	}
 	return a.roll.Explain(a.state.now, part.Standstill{
 		Self: a.state.cfg.ID, Voters: a.state.conf.System(), Peers: a.peers.Gate,
-		Lost:      func(id coterie.NodeID) bool { return id == a.state.cfg.ID && a.ident.folder.lost != 0 },
+		Lost:      func(id coterie.NodeID) bool { return id == a.state.cfg.ID && a.ident.directory.lost != 0 },
 		Campaigns: attempts > 1, Timeout: a.state.cfg.ElectionTimeout,
 	})
 }
 
-// votingForSelf makes a candidate with an empty disk a founder. A disk with data of release 1 keeps its format, see saveBase.
+// votingForSelf makes a candidate with an empty disk an initial member. A disk with data of release 1 keeps its format, see saveBase.
 func (a *admission) votingForSelf() {
 	if a.ident.empty() {
 		a.enroll(true)
 	}
 }
 
-// voted makes a node with an empty disk a founder, if it has voted for one.
+// voted makes a node with an empty disk an initial member, if it has voted for one.
 //
-// Any other vote leaves the disk marked as lost. Suppose that b acknowledges entry 7, is wiped, and gives a backed vote. As a
-// founder, b would count at once, and could later elect a node without entry 7.
+// Any other vote leaves the disk marked as lost. Suppose that b acknowledges entry 7, is wiped, and gives a backed vote. As an
+// initial member, b would count at once, and could later elect a node without entry 7.
 func (a *admission) voted(request *message) {
 	if request.modern && a.ident.empty() {
 		a.enroll(request.lastIndex == 0)
 	}
 }
 
-// refusedPreVote tells a node that wants to create a cluster that this node's cluster lists it.
+// rejectedPreVote tells a node that wants to create a cluster that this node's cluster lists it.
 //
-// Suppose that a and b are wiped, and c refuses them and then fails. Without this message their wait would end, and they would create a
+// Suppose that a and b are wiped, and c rejects them and then fails. Without this message their wait would end, and they would create a
 // second cluster.
-func (a *admission) refusedPreVote(candidate coterie.NodeID, request *message) {
+func (a *admission) rejectedPreVote(candidate coterie.NodeID, request *message) {
 	if request.createsCluster() {
 		a.introduceCluster(candidate)
 	}
@@ -208,7 +208,7 @@ func (a *admission) followed(group uint64, configCommitted bool) {
 	}
 }
 
-// membersChanged greets the members of the newest configuration.
+// membersChanged sends a handshake to the members of the newest configuration.
 func (a *admission) membersChanged() {
 	var few [16]coterie.NodeID
 	ids := few[:0]
@@ -217,7 +217,7 @@ func (a *admission) membersChanged() {
 			ids = append(ids, members[i].ID)
 		}
 	}
-	a.peers.Greet(ids...)
+	a.peers.SendHandshake(ids...)
 	a.reportVersions()
 }
 
@@ -232,19 +232,19 @@ func (a *admission) membersCommitted() {
 const joinRemedy = "to move a node to the other cluster, start it with Config.Join and an empty directory, then call " +
 	"AddVoter, unless it is already a member"
 
-// gate judges the messages of the members by their greetings, and keeps the limits that all members share. No limit exceeds this
+// gate judges the messages of the members by their handshakes, and keeps the limits that all members share. No limit exceeds this
 // node's own.
 type gate struct {
 	*greeting.Gate
 	maxCommand   int           // the smallest Config.MaxCommandBytes of all members
-	leastTimeout time.Duration // the shortest election time-out of all members; a lease rests on the promise of each member
+	leastTimeout time.Duration // the shortest election timeout of all members; a lease rests on the promise of each member
 }
 
 func (g *gate) open(cfg *settings) {
 	g.Gate = greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: cfg.ElectionTimeout, Remedy: joinRemedy})
 }
 
-// updateLimits computes the limits again after a new greeting. See leaseTimeout for the stale read that the least time-out prevents.
+// updateLimits computes the limits again after a new handshake. See leaseTimeout for the stale read that the least timeout prevents.
 func (g *gate) updateLimits() {
 	g.maxCommand = int(g.Least("MaxCommandBytes"))
 	g.leastTimeout = time.Duration(g.Least("ElectionTimeout"))
@@ -265,9 +265,9 @@ func (a *admission) admit(from coterie.NodeID, tag greeting.Tag, m *message) boo
 
 // policy lists the messages that pass although their sender is not Open.
 var policy = greeting.Policy[struct{}, *message]{
-	Recovering: greeting.Always[struct{}, *message], // it marks its answers, see admission_disk.go
+	Recovering: greeting.Always[struct{}, *message], // it marks its responses, see admission_disk.go
 	Stale:      safeFromStaleDisk,
-	Unjudged:   safeBeforeGreeting,
+	Unjudged:   safeBeforeHandshake,
 }
 
 // safeFromStaleDisk reports whether a message may come from a disk that this node knows as wiped or older. It must count in no quorum.
@@ -275,9 +275,9 @@ var policy = greeting.Policy[struct{}, *message]{
 // Suppose that a and b have committed entry 7, and b returns on an older copy. If c took the vote of b, it would lead without entry 7.
 func safeFromStaleDisk(_ struct{}, _ coterie.NodeID, m *message) bool {
 	switch {
-	case m.lost != 0: // the sender says itself that its answer does not count
+	case m.lost != 0: // the sender says itself that its response does not count
 		return true
-	case m.isPreVote(): // the refusal tells an empty node that its cluster exists
+	case m.isPreVote(): // the rejection tells an empty node that its cluster exists
 		return m.lastIndex == 0
 	case m.kind == kindVoteReply: // a pre-vote promises nothing, and a candidate may need it, see askAbstainers
 		return m.pre
@@ -285,16 +285,16 @@ func safeFromStaleDisk(_ struct{}, _ coterie.NodeID, m *message) bool {
 	return false
 }
 
-// safeBeforeGreeting reports whether a message may come from an incarnation that has not greeted. Its disk may be stale, so the
+// safeBeforeHandshake reports whether a message may come from an incarnation that has not sent a handshake. Its disk may be stale, so the
 // message must count in no quorum, see safeFromStaleDisk.
-func safeBeforeGreeting(_ struct{}, _ coterie.NodeID, m *message) bool {
-	// Without an introduction this node may lack the address to greet. The sender of a survey may have renamed the cluster.
+func safeBeforeHandshake(_ struct{}, _ coterie.NodeID, m *message) bool {
+	// Without an introduction this node may lack the address for the handshake. The sender of a survey may have renamed the cluster.
 	return m.kind == kindIntroduce || m.survey
 }
 
-func (a *admission) noteGreeting(r *greeting.Report) {
-	a.bootstrap.observeGreeting(r.Peer, uint64(r.Greeting.Group))
-	if r.News { // a lease that ignored a shorter time-out could give stale reads, see leaseTimeout
+func (a *admission) noteHandshake(r *greeting.Report) {
+	a.bootstrap.observeHandshake(r.Peer, uint64(r.Handshake.Group))
+	if r.News { // a lease that ignored a shorter timeout could give stale reads, see leaseTimeout
 		a.peers.updateLimits()
 		a.reportVersions()
 	}
@@ -313,10 +313,10 @@ func (a *admission) noteGreeting(r *greeting.Report) {
 func (id *identity) supersededBy(r *greeting.Report) bool {
 	switch {
 	case r.Ours == greeting.OlderDisk:
-		return id.folder.enrolled()
-	case r.Ours != greeting.OtherDisk, r.Greeting.Group == 0:
+		return id.directory.enrolled()
+	case r.Ours != greeting.OtherDisk, r.Handshake.Group == 0:
 		return false
-	case !r.Greeting.Gated(): // a node of release 2 gives this verdict also on a disk that has been proven
+	case !r.Handshake.Gated(): // a node of release 2 gives this verdict also on a disk that has been proven
 		return false
 	}
 	// Another cluster has a node of this name too, so a node without an identity believes only the cluster that addresses it.
@@ -325,20 +325,20 @@ func (id *identity) supersededBy(r *greeting.Report) bool {
 
 // introduceSelf tells the members who this node is.
 func (a *admission) introduceSelf() {
-	a.peers.Say(a.ident.folder.Folder, a.ident.folder.lost != 0, a.state.cfg.shared...)
+	a.peers.Say(a.ident.directory.Directory, a.ident.directory.lost != 0, a.state.cfg.shared...)
 }
 
-// flushGate sends the greetings that are due, and saves the folders that they have shown.
+// flushGate sends the handshakes that are due, and saves the directories that they have shown.
 func (a *admission) flushGate() {
 	a.peers.Commit(a.state.committed)
 	if a.peers.Idle() {
 		return
 	}
 	memory, changed := a.peers.Flush(a.state.clock.time(a.state.now), &a.state.out)
-	// Release 2 could not read the folders, so they wait until no member can go back. If they were never saved, a restart would let the
+	// Release 2 could not read the directories, so they wait until no member can go back. If they were never saved, a restart would let the
 	// older copy of a peer elect a leader without an acknowledged entry.
 	if changed && memory.Settled {
-		a.ident.folder.remember(memory)
+		a.ident.directory.remember(memory)
 		a.state.saveBase()
 	}
 }

@@ -35,9 +35,9 @@ func TestWipedMajorityFoundsNoSecondCluster(t *testing.T) {
 	g.commit("y")
 }
 
-// TestFoundersWaitForAForeignVoter: the cluster of a does not list b and c. It holds them back only while a answers, and leaves
+// TestInitialMembersWaitForAForeignVoter: the cluster of a does not list b and c. It holds them back only while a answers, and leaves
 // nothing behind.
-func TestFoundersWaitForAForeignVoter(t *testing.T) {
+func TestInitialMembersWaitForAForeignVoter(t *testing.T) {
 	g := newGroup(t, 1, nil)
 	g.commit("trial")
 	for _, id := range []coterie.NodeID{"b", "c"} {
@@ -57,7 +57,7 @@ func TestFoundersWaitForAForeignVoter(t *testing.T) {
 	require.Equal(t, []string{"x"}, b.applied)
 }
 
-func TestSilentVoterDelaysNoFounder(t *testing.T) {
+func TestSilentVoterDelaysNoInitialMember(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.cut["a"] = true
 	g.advance(2 * testTimeout)
@@ -119,9 +119,9 @@ func TestPermissionToFoundLapses(t *testing.T) {
 	}
 }
 
-// The founder crashes before the sync of its first entry, and reaches only b. Node b has not voted, so it could not campaign with
+// The initial member crashes before the sync of its first entry, and reaches only b. Node b has not voted, so it could not campaign with
 // that entry. The entry would also forbid another call of Found.
-func TestFounderLosesItsFirstEntry(t *testing.T) {
+func TestInitialMemberLosesItsFirstEntry(t *testing.T) {
 	g := newGroup(t, 3, joining)
 	a, b := g.nodes["a"], g.nodes["b"]
 	g.lose = func(m mail) bool {
@@ -154,14 +154,14 @@ func TestFoundIsIgnored(t *testing.T) {
 		require.Equal(t, before, b.Metrics())
 		require.Len(t, b.journal, records)
 	})
-	t.Run("by a node that is no voter", func(t *testing.T) {
+	t.Run("by a node that is not a voter", func(t *testing.T) {
 		g := newGroup(t, 3, func(cfg *Config) { cfg.Join, cfg.Voters = true, map[coterie.NodeID]string{"b": "", "c": ""} })
 		g.nodes["a"].found()
 		g.requireNoCluster()
 	})
 }
 
-// A caller may hold outdated answers. The wiped majority still founds no second cluster beside a voter that has data.
+// A caller may hold outdated responses. The wiped majority still bootstraps no second cluster beside a voter that has data.
 func TestFoundYieldsToAnExistingCluster(t *testing.T) {
 	g := newGroup(t, 3, joining)
 	a, b, c := g.nodes["a"], g.nodes["b"], g.nodes["c"]
@@ -236,7 +236,7 @@ func TestFoundChangesNothing(t *testing.T) {
 		"within the permission": {joining, func(b *member) { b.found(); b.tick(0); b.hear("a", message{kind: kindRead, term: 1}) }},
 	} {
 		b := newGroup(t, 3, tc.config).nodes["b"]
-		b.hear("a", message{kind: kindReadReply}) // makes the two nodes greet each other
+		b.hear("a", message{kind: kindReadReply}) // makes the two nodes exchange handshakes
 		tc.before(b)
 		before := b.Metrics()
 		b.found()
@@ -256,7 +256,7 @@ func TestFoundYieldsOnlyToALeaderOrCandidateOfACluster(t *testing.T) {
 	require.ErrorContains(t, a.Found(g.now), "node z has a cluster")
 }
 
-func TestOnlyAWarningThatListsAFounderHoldsItBackForGood(t *testing.T) {
+func TestOnlyAWarningThatListsAInitialMemberHoldsItBackForGood(t *testing.T) {
 	listed := cluster(7, "a", "b", "c")
 	vote, warning := message{kind: kindVote, term: 1}, message{kind: kindIntroduce, members: listed}
 	entries := carrying(message{term: 1, configIndex: 1}, entryOf(listed))
@@ -264,7 +264,7 @@ func TestOnlyAWarningThatListsAFounderHoldsItBackForGood(t *testing.T) {
 		messages []message
 		held     bool
 	}{
-		"warning and refusal":      {[]message{warning, {kind: kindVoteReply, pre: true, refused: true}}, true},
+		"warning and rejection":    {[]message{warning, {kind: kindVoteReply, pre: true, rejected: true}}, true},
 		"warning and entries":      {[]message{vote, warning, entries}, false},
 		"warning to other nodes":   {[]message{{kind: kindIntroduce, members: cluster(7, "a")}}, false},
 		"introduction by a leader": {[]message{{kind: kindIntroduce, term: 1, members: listed}}, false},
@@ -294,16 +294,16 @@ func TestOnlyAnEmptyMemberIsWarnedOfItsCluster(t *testing.T) {
 	require.Equal(t, 1, warnings("c", 0, 0))
 	require.Zero(t, warnings("c", 1, 0), "it has a log")
 	require.Zero(t, warnings("c", 0, b.admission.ident.group()), "it knows the cluster")
-	require.Zero(t, warnings("z", 0, 0), "it is no member")
+	require.Zero(t, warnings("z", 0, 0), "it is not a member")
 	b.hear("a", message{kind: kindIntroduce, term: 1, members: cluster(7, "a", "b")})
 	require.Zero(t, warnings("c", 0, 0), "a recovery has replaced the members that b knows")
 }
 
 func TestOnlyTheLeaderNamesAnUncommittedIdentity(t *testing.T) {
 	g := newGroup(t, 3, nil)
-	answers := g.intercept(func(x mail) bool { return x.kind() == kindAppendReply && x.from != "a" })
+	responses := g.intercept(func(x mail) bool { return x.kind() == kindAppendReply && x.from != "a" })
 	a := g.elect("a")
-	require.Zero(t, (*answers)[0].decode().group)
+	require.Zero(t, (*responses)[0].decode().group)
 	a.tick(testTimeout / 10)
 	require.Equal(t, a.Metrics().Members.Identity, g.take(kindAppend, "b")[0].group)
 }
@@ -312,13 +312,13 @@ func TestEmptyNodeAnswersInTheFormatOfItsLeader(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	b := g.nodes["b"]
 	for _, tc := range []struct {
-		question, answer kind
-		modern           bool
+		question, response kind
+		modern             bool
 	}{{kindRead, kindReadReply, true}, {kindAppend, kindAppendReply, false}} {
 		old := message{kind: tc.question, term: 1}
 		require.NoError(t, b.Step(g.now, "a", old.encode(nil)))
 		b.ready()
-		require.Equal(t, tc.modern, g.take(tc.answer, "a")[0].modern, tc.question)
+		require.Equal(t, tc.modern, g.take(tc.response, "a")[0].modern, tc.question)
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 // upgradeCluster switches on the formats and rules that all members know. A leader calls it at each heartbeat.
 // It returns a configuration to append, or nil.
 func (a *admission) upgradeCluster(mayChangeMembers bool) *Membership {
-	// Without an identity a member may still go back to release 1, which could read neither the folders nor the new rules.
+	// Without an identity a member may still go back to release 1, which could read neither the directories nor the new rules.
 	if a.ident.group() != 0 {
 		a.peers.Settle()
 		due := a.state.cfg.rules.DueWithout(a.peers.Peers, a.state.conf.isWitness)
@@ -37,28 +37,28 @@ func (a *admission) reportVersions() {
 // cluster has no identity, or the peer runs release 2. The leader sees to it that the disk does not count.
 // Any other peer must stay out, see safeFromStaleDisk.
 func (a *admission) leavesLossToLeader(r *greeting.Report) bool {
-	release2 := !r.Greeting.Gated() && !a.ident.folder.memory.Settled
+	release2 := !r.Handshake.Gated() && !a.ident.directory.memory.Settled
 	return a.ident.group() == 0 || release2
 }
 
-// adoptRelease2 lets a Stale peer in after a marked answer, if it runs release 2. It has no other way to say that it has saved the loss.
-// A newer peer must stay out until its greeting says so, see safeFromStaleDisk.
+// adoptRelease2 lets a Stale peer in after a marked response, if it runs release 2. It has no other way to say that it has saved the loss.
+// A newer peer must stay out until its handshake says so, see safeFromStaleDisk.
 func (g *gate) adoptRelease2(id coterie.NodeID) {
 	if said, _ := g.Find(id); !said.Gated() {
 		g.Adopt(id)
 	}
 }
 
-// answeredAsPreVote reports whether a message is the answer of release 1 or 2 to the survey. Such a node takes the question for a
+// answeredAsPreVote reports whether a message is the response of release 1 or 2 to the survey. Such a node takes the question for a
 // pre-vote, and grants it if its log is not newer.
 //
-// A vote, or the late grant of another pre-vote, does not compare the present logs. Nor may a pre-vote replace an exact answer.
+// A vote, or the late grant of another pre-vote, does not compare the current logs. Nor may a pre-vote replace an exact response.
 // Each could hide newer entries of the member, and the recovery would drop these acknowledged writes.
 func (r *recovery) answeredAsPreVote(s *survivor, m *message) bool {
 	if m.kind != kindVoteReply || !m.pre || s.exact {
 		return false
 	}
-	return m.refused || m.term == r.surveyTerm
+	return m.rejected || m.term == r.surveyTerm
 }
 
 // allKnowGap reports whether no named voter runs release 3 or earlier. Such a voter would not apply the gap, and its state would differ.
@@ -66,8 +66,8 @@ func (r *recovery) allKnowGap() bool {
 	return !slices.ContainsFunc(r.others, func(s survivor) bool { return !replica.IsCurrent(r.admission.peers.Peers, s.ID) })
 }
 
-// Release 1 knows neither identities nor greetings. Its cluster gets an identity by a configuration entry, as soon as all its members
-// have greeted. Until then messages and records have the first format, so that each node can go back.
+// Release 1 knows neither identities nor handshakes. Its cluster gets an identity by a configuration entry, as soon as all its members
+// have sent a handshake. Until then messages and records have the first format, so that each node can go back.
 //
 // The first format is formatModern without some fields, so both share one encoder and one decoder. A record of kindState always has
 // the first format.
@@ -78,7 +78,7 @@ func (r *recovery) allKnowGap() bool {
 // read its journal any more. But only formatModern names the cluster and marks a lost disk. Without it two histories could mix,
 // or a wiped disk could help a deposed leader to commit.
 func (id *identity) modern() bool {
-	if id.group() != 0 || id.state.conf.Identity != 0 || id.folder.lost != 0 {
+	if id.group() != 0 || id.state.conf.Identity != 0 || id.directory.lost != 0 {
 		return true
 	}
 	return id.state.log.last() == 0 && !id.legacy
@@ -95,13 +95,13 @@ func (a *admission) copyFormat(from coterie.NodeID, m *message) {
 	}
 }
 
-// showsRelease1Data reports whether the sender of an answer has a log without an identity. An empty node would have copied the
+// showsRelease1Data reports whether the sender of a response has a log without an identity. An empty node would have copied the
 // format of the question. Empty nodes must not create a second cluster beside that log, see blocker.
-func (id *identity) showsRelease1Data(answer *message) bool { return !answer.modern && !id.legacy }
+func (id *identity) showsRelease1Data(response *message) bool { return !response.modern && !id.legacy }
 
 // firstIdentity returns the configuration that gives a cluster of release 1 its identity, or nil.
 //
-// Suppose that b greets, and then goes back to release 1, which says nothing. It could not read that entry. So the leader asks
+// Suppose that b sends a handshake, and then goes back to release 1, which says nothing. It could not read that entry. So the leader asks
 // all members a second time.
 func (a *admission) firstIdentity() *Membership {
 	if a.state.conf.Identity != 0 || !a.peers.All(greeting.Version) {

@@ -9,13 +9,13 @@ import (
 )
 
 // A voter whose disk was wiped, or replaced by an older copy, has forgotten votes and entries. If it counted, two leaders
-// could have one term, and acknowledged entries could be lost. So the node does not vote, and marks its answers as lost.
+// could have one term, and acknowledged entries could be lost. So the node does not vote, and marks its responses as lost.
 // The leader sends it the log, and does not count it. The disk counts again when these conditions hold:
 //
 //  1. The leader has appended an entry E after it heard of the loss.
 //  2. So many other voters have E that each majority that includes the lost node includes one of them too. These voters
-//     are in the term of the leader then. Thus a forgotten vote or answer can elect no node and commit no entry any
-//     more. A candidate of a later term that got the vote lacks E, and one of these voters refuses it.
+//     are in the term of the leader then. Thus a forgotten vote or response can elect no node and commit no entry any
+//     more. A candidate of a later term that got the vote lacks E, and one of these voters rejects it.
 //  3. The node has E, and with it all that it had ever acknowledged.
 //
 // By the same argument such a node may vote for a candidate for which so many others have voted. That matters where the
@@ -41,7 +41,7 @@ func (a *admission) abstains(request *message) bool {
 
 // lacksAcknowledged reports whether the leader remembers an acknowledgement that this log contradicts.
 //
-// Suppose that the folder of b is copied while b runs. Then b acknowledges entry 7, and restarts on the copy. Its greeting shows no
+// Suppose that the directory of b is copied while b runs. Then b acknowledges entry 7, and restarts on the copy. Its handshake shows no
 // loss, so b could elect a leader without entry 7.
 func (a *admission) lacksAcknowledged(from coterie.NodeID, m *message) bool {
 	if from != a.state.leader || m.matchIndex <= a.state.log.start {
@@ -53,7 +53,7 @@ func (a *admission) lacksAcknowledged(from coterie.NodeID, m *message) bool {
 	return !a.state.log.matches(m.matchIndex, m.matchTerm)
 }
 
-// provesDisk reports whether the leader's message is about the present loss, and whether condition 3 holds.
+// provesDisk reports whether the leader's message is about the current loss, and whether condition 3 holds.
 //
 // Suppose that b is proven, acknowledges entry 9, and is wiped again. A late copy of the first proof would let b vote without entry 9.
 func (a *admission) provesDisk(from coterie.NodeID, m *message) bool {
@@ -74,7 +74,7 @@ func (a *admission) endLoss(proofIndex uint64) {
 	a.ident.endLoss()
 	a.peers.Prove(proofIndex)
 	if memory, _ := a.peers.Changed(); memory.Settled {
-		a.ident.folder.remember(memory)
+		a.ident.directory.remember(memory)
 	}
 	a.state.saveBase()
 }
@@ -114,7 +114,7 @@ func (e *election) noteAbstention(id coterie.NodeID) {
 }
 
 // askAbstainers asks the nodes with lost disks again, once the backers meet every majority. A forgotten vote or entry then has a
-// counterpart on one of the backers, which would have refused this candidate.
+// counterpart on one of the backers, which would have rejected this candidate.
 //
 // Suppose that c leads with the vote of a, and a is wiped. If a voted for b without the backing of c, the term would have two leaders.
 func (e *election) askAbstainers() {
@@ -141,13 +141,13 @@ func (e *election) askAbstainers() {
 
 // peerDisk is a leader's knowledge of the disk of a peer. A number that the peer has generated names each loss.
 type peerDisk struct {
-	lost     uint64 // the present loss; 0 while the disk counts
-	proof    uint64 // the index of the entry E for the present loss
+	lost     uint64 // the current loss; 0 while the disk counts
+	proof    uint64 // the index of the entry E for the current loss
 	round    uint64 // the leader's round at the last change of lost
 	released bool   // the leader has told the peer that its disk counts again
 }
 
-// counts reports whether the answers of the peer count for commits, reads and leases.
+// counts reports whether the responses of the peer count for commits, reads and leases.
 //
 // Suppose that b elects c, and is wiped. It has forgotten the new term, so it answers the deposed leader a. If a counted that
 // answer, it would commit beside c.
@@ -163,14 +163,14 @@ type diskProver struct {
 	peers *tracker
 }
 
-// acceptAnswer takes the mark on an answer, and reports whether the answer is from the peer's present disk.
+// acceptResponse takes the mark on a response, and reports whether the response is from the peer's current disk.
 //
-// Suppose that b acknowledges entry 7, is wiped, and reports the loss. Then the first answer arrives. The leader would count a
+// Suppose that b acknowledges entry 7, is wiped, and reports the loss. Then the first response arrives. The leader would count a
 // copy that is gone, and commit an entry that the next leader may lack.
 //
 // So the mark changes only by a response to a round that began after its last change. If a late response of a previous disk
 // changes it, the next response of the current disk corrects it.
-func (d *diskProver) acceptAnswer(p *peer, loss, round uint64) bool {
+func (d *diskProver) acceptResponse(p *peer, loss, round uint64) bool {
 	switch {
 	case loss == p.disk.lost:
 	case round <= p.disk.round:
@@ -199,7 +199,7 @@ func (d *diskProver) isJoining(p *peer) bool {
 	return firstDisk && (addedInThisTerm || firstLeader)
 }
 
-// restore tells a peer that its disk counts again, once that is proven. It repeats that at each marked answer.
+// restore tells a peer that its disk counts again, once that is proven. It repeats that at each marked response.
 //
 // Suppose that a and b have committed entry 7, and b is wiped. If b counted before it had caught up, it could elect c without entry 7.
 func (d *diskProver) restore(p *peer) {
@@ -222,20 +222,20 @@ func (d *diskProver) proven(p *peer) bool {
 	return d.state.committed >= p.disk.proof || d.state.meetsEveryMajority(hasProof)
 }
 
-// supportsLeader reports whether the answers of a peer keep this leader in its place. A lost disk does so only while the leader can
+// supportsLeader reports whether the responses of a peer keep this leader in its place. A lost disk does so only while the leader can
 // prove it, as in a cluster of two. Otherwise a leader that can commit nothing would keep its followers from electing another one.
-func (d *diskProver) supportsLeader(p *peer, patience time.Duration) bool {
+func (d *diskProver) supportsLeader(p *peer, maxWait time.Duration) bool {
 	intactAndResponsive := func(id coterie.NodeID) bool {
 		q := d.peers.find(id)
-		return q != nil && q.disk.counts() && q.presence.silence(d.state.now) < patience
+		return q != nil && q.disk.counts() && q.presence.silence(d.state.now) < maxWait
 	}
 	return p.disk.counts() || p.disk.released || d.proven(p) || d.state.meetsEveryMajority(intactAndResponsive)
 }
 
-// checkRefusal looks for a refusal that contradicts an earlier acknowledgement. The refusal may be late, so the peer must decide,
+// checkRejection looks for a rejection that contradicts an earlier acknowledgement. The rejection may be late, so the peer must decide,
 // by lacksAcknowledged.
-func (d *diskProver) checkRefusal(p *peer, m *message) {
-	if m.refusedIndex > p.match || m.round <= p.matchRound {
+func (d *diskProver) checkRejection(p *peer, m *message) {
+	if m.rejectedIndex > p.match || m.round <= p.matchRound {
 		return
 	}
 	if modern, _ := d.net.labels.label(kindVerifyMatch); !modern { // release 1 could not read the question

@@ -35,7 +35,7 @@ func requireRecovered(t *testing.T, g *group) {
 	g.advance(20 * testTimeout)
 	for _, id := range g.ids {
 		require.Len(t, g.nodes[id].applied, 11, "%s", id)
-		require.Zero(t, g.nodes[id].admission.ident.folder.lost, "%s", id)
+		require.Zero(t, g.nodes[id].admission.ident.directory.lost, "%s", id)
 	}
 }
 
@@ -68,7 +68,7 @@ func TestWipedDiskDoesNotCount(t *testing.T) {
 	b.crash()
 	g.advance(3 * testTimeout / 4) // a is still the leader
 	b.crash()
-	require.NotZero(t, b.admission.ident.folder.lost)
+	require.NotZero(t, b.admission.ident.directory.lost)
 	before := a.state.committed
 	a.propose(50, "waits")
 	g.deliver()
@@ -80,10 +80,10 @@ func TestWipedDiskDoesNotCount(t *testing.T) {
 	g.advance(20 * testTimeout)
 	require.Equal(t, "waits", a.applied[len(a.applied)-1])
 	require.Equal(t, a.applied, b.applied)
-	require.Zero(t, b.admission.ident.folder.lost)
+	require.Zero(t, b.admission.ident.directory.lost)
 }
 
-// TestOlderCopyIsRecognised: the folder of b is put back to what it was before its last start. Its peers have met a later
+// TestOlderCopyIsRecognised: the directory of b is put back to what it was before its last start. Its peers have met a later
 // incarnation.
 func TestOlderCopyIsRecognised(t *testing.T) {
 	g := newGroup(t, 3, nil)
@@ -101,8 +101,8 @@ func TestOlderCopyIsRecognised(t *testing.T) {
 	}
 	b.journal = backup
 	b.crash()
-	g.greet()
-	require.NotZero(t, b.admission.ident.folder.lost)
+	g.sendHandshake()
+	require.NotZero(t, b.admission.ident.directory.lost)
 	require.EqualValues(t, 1, b.state.metrics.DiskLosses)
 	g.cut["a"], g.cut["c"] = true, false
 	g.advance(20 * testTimeout)
@@ -131,7 +131,7 @@ func TestCopyOfARunningNodeIsRecognised(t *testing.T) {
 	requireRecovered(t, g)
 }
 
-// TestOldNodeFromAnOlderCopyCatchesUp: a leader must not take the refusals of a node of release 1 for late ones for ever.
+// TestOldNodeFromAnOlderCopyCatchesUp: a leader must not take the rejections of a node of release 1 for late ones forever.
 func TestOldNodeFromAnOlderCopyCatchesUp(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.released()
@@ -149,7 +149,7 @@ func TestOldNodeFromAnOlderCopyCatchesUp(t *testing.T) {
 	requireRecovered(t, g)
 }
 
-// TestTwoNodesBearAWipedDisk: the other node is no majority. Its word is enough, also after it has restarted.
+// TestTwoNodesBearAWipedDisk: the other node is not a majority. Its word is enough, also after it has restarted.
 func TestTwoNodesBearAWipedDisk(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		g := newGroup(t, 2, nil)
@@ -173,8 +173,8 @@ func TestTwoNodesBearAWipedDisk(t *testing.T) {
 	}
 }
 
-// TestLateAnswersOfALostDisk: what b said before it lost its disk, and while it recovered, arrives again and again.
-func TestLateAnswersOfALostDisk(t *testing.T) {
+// TestLateResponsesOfALostDisk: what b said before it lost its disk, and while it recovered, arrives again and again.
+func TestLateResponsesOfALostDisk(t *testing.T) {
 	g := written(t)
 	var late []mail
 	g.lose = func(m mail) bool {
@@ -190,7 +190,7 @@ func TestLateAnswersOfALostDisk(t *testing.T) {
 	b.crash()
 	g.cut["c"] = false
 	g.advance(2 * testTimeout)
-	require.Zero(t, b.admission.ident.folder.lost)
+	require.Zero(t, b.admission.ident.directory.lost)
 	g.lose = nil
 	require.NotEmpty(t, late)
 	for _, m := range late {
@@ -215,7 +215,7 @@ func TestNewClusterFormsWithoutOneNode(t *testing.T) {
 	require.Equal(t, []string{"x"}, a.applied)
 	g.cut["c"] = false
 	g.advance(testTimeout)
-	require.Zero(t, g.nodes["c"].admission.ident.folder.lost)
+	require.Zero(t, g.nodes["c"].admission.ident.directory.lost)
 	g.cut["b"] = true
 	a.propose(2, "y")
 	g.deliver()
@@ -234,8 +234,8 @@ func TestLostDisksOfMostNodesAreNotHealed(t *testing.T) {
 	}
 	g.advance(20 * testTimeout)
 	require.Len(t, g.nodes["a"].applied, 11)
-	require.NotZero(t, g.nodes["b"].admission.ident.folder.lost)
-	require.NotZero(t, g.nodes["c"].admission.ident.folder.lost)
+	require.NotZero(t, g.nodes["b"].admission.ident.directory.lost)
+	require.NotZero(t, g.nodes["c"].admission.ident.directory.lost)
 }
 
 // A pre-vote promises nothing: c grants one to b, and then wins the term itself with the vote of a, which is wiped.
@@ -326,7 +326,7 @@ func TestLostDiskEndsTheCampaign(t *testing.T) {
 			a.crash()
 			late := slices.DeleteFunc(slices.Clone(g.hello), func(x mail) bool { return x.to != "c" })
 			g.cut = map[coterie.NodeID]bool{"c": true}
-			g.greet()
+			g.sendHandshake()
 			a.tick(2 * testTimeout)
 			for i := 0; i < 5 && a.state.role != phase; i++ {
 				g.deliverOnce()
@@ -335,7 +335,7 @@ func TestLostDiskEndsTheCampaign(t *testing.T) {
 
 			g.cut["c"] = false
 			g.hello = append(g.hello, late...)
-			g.greet()
+			g.sendHandshake()
 			require.EqualValues(t, 1, a.state.metrics.DiskLosses, "c has told a of its loss")
 			g.cut["c"] = true
 			term := c.state.term
@@ -349,8 +349,8 @@ func TestLostDiskEndsTheCampaign(t *testing.T) {
 	}
 }
 
-// The word that restores b is lost once, and an answer from before the wipe arrives. The leader must not take it for the confirmation.
-func TestLateAnswerDoesNotEndALoss(t *testing.T) {
+// The word that restores b is lost once, and a response from before the wipe arrives. The leader must not take it for the confirmation.
+func TestLateResponseDoesNotEndALoss(t *testing.T) {
 	g, a, b := settled(t, 3, nil)
 	late := g.intercept(func(x mail) bool { return x.from == "b" && x.kind() == kindAppendReply })
 	a.write("x")

@@ -10,27 +10,27 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// TestStaleFolderElectsNoLeader: a and b acknowledge writes that c lacks. Then a is cut off, and b returns on a folder without these
-// writes. c has met a later folder of b, so the two elect no leader.
-func TestStaleFolderElectsNoLeader(t *testing.T) {
+// TestStaleDirectoryElectsNoLeader: a and b acknowledge writes that c lacks. Then a is cut off, and b returns on a directory without these
+// writes. c has met a later directory of b, so the two elect no leader.
+func TestStaleDirectoryElectsNoLeader(t *testing.T) {
 	older := func(b *member) (stale [][]byte) {
 		stale = slices.Clone(b.journal)
 		b.crash()
 		return stale
 	}
-	former := func(b *member) (stale [][]byte) {
+	previous := func(b *member) (stale [][]byte) {
 		stale = slices.Clone(b.journal)
 		b.wipe()
 		b.crash()
 		return stale
 	}
-	for name, folder := range map[string]func(*member) [][]byte{"older copy": older, "former disk": former} {
-		for _, mishap := range []string{"none", "c restarts", "greetings are lost", "the verdict is lost"} {
+	for name, directory := range map[string]func(*member) [][]byte{"older copy": older, "previous disk": previous} {
+		for _, mishap := range []string{"none", "c restarts", "handshakes are lost", "the verdict is lost"} {
 			t.Run(name+"/"+mishap, func(t *testing.T) {
 				g := newGroup(t, 3, nil)
 				a, b, c := g.elect("a"), g.nodes["b"], g.nodes["c"]
 				g.advance(testTimeout)
-				stale := folder(b)
+				stale := directory(b)
 				g.advance(5 * testTimeout)
 				g.cut["c"] = true
 				for i := range 11 {
@@ -39,7 +39,7 @@ func TestStaleFolderElectsNoLeader(t *testing.T) {
 				}
 				require.Len(t, a.applied, 11)
 
-				g.cut["a"], g.cut["c"], g.deaf = true, false, mishap == "greetings are lost"
+				g.cut["a"], g.cut["c"], g.deaf = true, false, mishap == "handshakes are lost"
 				if mishap == "c restarts" {
 					c.crash()
 				}
@@ -59,7 +59,7 @@ func TestStaleFolderElectsNoLeader(t *testing.T) {
 	}
 }
 
-// TestCopyOfRelease1CatchesUp: the folder of b was copied before the cluster got its identity.
+// TestCopyOfRelease1CatchesUp: the directory of b was copied before the cluster got its identity.
 func TestCopyOfRelease1CatchesUp(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.released()
@@ -89,7 +89,7 @@ func TestProvenDiskVotesForAMemberThatWasAway(t *testing.T) {
 	b.wipe()
 	b.crash()
 	g.advance(5 * testTimeout)
-	require.Zero(t, b.admission.ident.folder.lost)
+	require.Zero(t, b.admission.ident.directory.lost)
 	b.crash()
 	g.nodes["e"].crash()
 	g.cut = map[coterie.NodeID]bool{"a": true, "c": true}
@@ -98,8 +98,8 @@ func TestProvenDiskVotesForAMemberThatWasAway(t *testing.T) {
 	require.Zero(t, b.state.metrics.DiskLosses)
 }
 
-// TestFoldersAreStoredWhenAllMembersHaveAGate: until then a node must be able to go back to release 2.
-func TestFoldersAreStoredWhenAllMembersHaveAGate(t *testing.T) {
+// TestDirectoriesAreStoredWhenAllMembersHaveAGate: until then a node must be able to go back to release 2.
+func TestDirectoriesAreStoredWhenAllMembersHaveAGate(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	stores := func(m *member) bool {
 		return slices.ContainsFunc(m.journal, func(record []byte) bool { return record[0] > formatModern })
@@ -122,7 +122,7 @@ func TestCopyFromDuringALossCatchesUp(t *testing.T) {
 	b.wipe()
 	b.crash()
 	g.advance(testTimeout / 2)
-	require.NotZero(t, b.admission.ident.folder.lost)
+	require.NotZero(t, b.admission.ident.directory.lost)
 	copied := slices.Clone(b.journal)
 	g.cut["c"] = false
 	requireRecovered(t, g)
@@ -172,6 +172,6 @@ func TestRestartCostsAFewHandshakesForEachPeer(t *testing.T) {
 	g, _, b := settled(t, nodes, nil)
 	before := g.sent
 	b.crash()
-	g.greet()
+	g.sendHandshake()
 	require.Less(t, g.sent-before, 8*nodes)
 }

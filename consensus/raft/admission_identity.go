@@ -16,35 +16,35 @@ import (
 // a new cluster generates it, and it stands in the configuration that is the cluster's first entry. Every message names it, and
 // a follower takes it from its leader.
 
-// identity says which cluster and which disk a node has. Only folder is stored. A folder that names a cluster is enrolled.
+// identity says which cluster and which disk a node has. Only directory is stored. A directory that names a cluster is enrolled.
 type identity struct {
-	state   *state
-	folder  folder
-	legacy  bool           // the log is empty, and the leader runs release 1
-	caller  coterie.NodeID // the last leader or candidate of a cluster that addressed this node while it had no identity
-	parting *parting       // nil unless UnsafeRecover has made a new cluster since this node started
+	state     *state
+	directory directory
+	legacy    bool           // the log is empty, and the leader runs release 1
+	caller    coterie.NodeID // the last leader or candidate of a cluster that addressed this node while it had no identity
+	parting   *parting       // nil unless UnsafeRecover has made a new cluster since this node started
 }
 
-// folder holds the facts about a node's disk and cluster that the log does not have. It stands in the base record.
-type folder struct {
-	greeting.Folder               // its Group is the identity of the cluster, once that is committed
-	former          uint64        // identity that the cluster had before UnsafeRecover; 0 for none
-	timeout         time.Duration // the longest election time-out for which a promise of the node may still last
-	lost            uint64        // not 0 while the copies on this disk do not count, see admission_disk.go
+// directory holds the facts about a node's disk and cluster that the log does not have. It stands in the base record.
+type directory struct {
+	greeting.Directory               // its Group is the identity of the cluster, once that is committed
+	previous           uint64        // identity that the cluster had before UnsafeRecover; 0 for none
+	timeout            time.Duration // the longest election timeout for which a promise of the node may still last
+	lost               uint64        // not 0 while the copies on this disk do not count, see admission_disk.go
 
-	memory greeting.Memory // the folders of the members; stored only once it is settled
+	memory greeting.Memory // the directories of the members; stored only once it is settled
 }
 
 // enrolled reports whether the disk has an identity. Until then its records stay readable for release 1.
-// From then on they hold the folder. Otherwise a wiped node would forget its loss at a restart, and vote without its entries.
-func (f *folder) enrolled() bool { return f.Starts > 0 }
+// From then on they hold the directory. Otherwise a wiped node would forget its loss at a restart, and vote without its entries.
+func (f *directory) enrolled() bool { return f.Starts > 0 }
 
-// remember takes the folders of the members for the next base record.
-func (f *folder) remember(memory greeting.Memory) { f.memory = memory }
+// remember takes the directories of the members for the next base record.
+func (f *directory) remember(memory greeting.Memory) { f.memory = memory }
 
-// restore takes the folder of a base record, if the record has one. It refuses the folder of another node.
+// restore takes the directory of a base record, if the record has one. It rejects the directory of another node.
 // See greeting.Memory.Check for the entry that would be lost.
-func (f *folder) restore(stored *folder, self coterie.NodeID) error {
+func (f *directory) restore(stored *directory, self coterie.NodeID) error {
 	if stored == nil {
 		return nil
 	}
@@ -55,9 +55,9 @@ func (f *folder) restore(stored *folder, self coterie.NodeID) error {
 	return nil
 }
 
-func (f *folder) append(b []byte) []byte {
+func (f *directory) append(b []byte) []byte {
 	b = f.Append(b)
-	b = wire.AppendUvarint(wire.AppendUvarint(wire.AppendUint64(b, f.former), f.lost), uint64(f.timeout))
+	b = wire.AppendUvarint(wire.AppendUvarint(wire.AppendUint64(b, f.previous), f.lost), uint64(f.timeout))
 	// Release 2 could not read the memory. Once settled, it must outlast a restart, see safeFromStaleDisk.
 	if f.memory.Settled {
 		b = f.memory.Append(b)
@@ -65,59 +65,59 @@ func (f *folder) append(b []byte) []byte {
 	return b
 }
 
-func readFolder(r *wire.Reader) *folder {
-	return &folder{Folder: greeting.ReadFolder(r), former: r.Uint64(), lost: r.Uvarint(), timeout: time.Duration(r.Int64(math.MaxInt64))}
+func readDirectory(r *wire.Reader) *directory {
+	return &directory{Directory: greeting.ReadDirectory(r), previous: r.Uint64(), lost: r.Uvarint(), timeout: time.Duration(r.Int64(math.MaxInt64))}
 }
 
 // group is the committed identity of this node's cluster, 0 if it has none.
-func (id *identity) group() uint64 { return uint64(id.folder.Group) }
+func (id *identity) group() uint64 { return uint64(id.directory.Group) }
 
 // empty reports whether nothing has ever been on this disk, as far as this node can tell.
 // Such a disk may have been wiped, see abstains.
 func (id *identity) empty() bool {
-	return !id.folder.enrolled() && id.state.log.last() == 0 && !id.legacy
+	return !id.directory.enrolled() && id.state.log.last() == 0 && !id.legacy
 }
 
-// restart begins an incarnation, and returns the election time-out of the previous incarnation.
+// restart begins an incarnation, and returns the election timeout of the previous incarnation.
 func (id *identity) restart() (previous time.Duration) {
-	f := &id.folder
+	f := &id.directory
 	previous = f.timeout
-	f.timeout = max(id.state.cfg.ElectionTimeout, previous) // a second restart must not forget a longer promise, see keepFormerPromise
+	f.timeout = max(id.state.cfg.ElectionTimeout, previous) // a second restart must not forget a longer promise, see keepPreviousPromise
 	// The count of starts shows an older copy to the peers, see supersededBy. A disk without an identity must not get one here. A wiped
 	// disk would skip the mark of prepareForLog, and could elect a leader without an acknowledged entry.
 	if f.enrolled() {
 		f.Start(&id.state.rand)
 	} else {
-		f.Folder = greeting.Passing(&id.state.rand)
+		f.Directory = greeting.Passing(&id.state.rand)
 	}
-	if f.lost != 0 { // The folder may be a copy from during a loss that has ended. The leader would ignore that loss as late.
+	if f.lost != 0 { // The directory may be a copy from during a loss that has ended. The leader would ignore that loss as late.
 		f.lost = uint64(greeting.Draw(&id.state.rand))
 	}
 	return previous
 }
 
-func (id *identity) endLongerPromise() { id.folder.timeout = id.state.cfg.ElectionTimeout }
+func (id *identity) endLongerPromise() { id.directory.timeout = id.state.cfg.ElectionTimeout }
 
 // enroll gives the disk its identity. Unless the node bootstraps the cluster, the disk begins as lost. See prepareForLog for the danger.
-func (id *identity) enroll(founder bool) {
-	id.folder.Start(&id.state.rand)
-	if !founder {
-		id.folder.lost = uint64(greeting.Draw(&id.state.rand))
+func (id *identity) enroll(initialMember bool) {
+	id.directory.Start(&id.state.rand)
+	if !initialMember {
+		id.directory.lost = uint64(greeting.Draw(&id.state.rand))
 	}
 }
 
 // disown gives up the identity of the disk, so that enroll generates another one.
-func (id *identity) disown() { id.folder.Disk = 0 }
+func (id *identity) disown() { id.directory.Disk = 0 }
 
-func (id *identity) endLoss() { id.folder.lost = 0 }
+func (id *identity) endLoss() { id.directory.lost = 0 }
 
 // markParting remembers the end of the log before a recovery.
 func (id *identity) markParting() { id.parting = &parting{id.group(), id.state.lastPosition()} }
 
-// join makes the node a part of a cluster, and remembers the former cluster.
+// join makes the node a part of a cluster, and remembers the previous cluster.
 func (id *identity) join(group uint64) {
-	f := &id.folder
-	f.former = uint64(f.Group)
+	f := &id.directory
+	f.previous = uint64(f.Group)
 	f.Group = greeting.ID(group)
 	if !f.enrolled() { // The disk is of release 1, and its data count.
 		f.Start(&id.state.rand)
@@ -143,13 +143,13 @@ func (id *identity) belongs(from coterie.NodeID, m *message) bool {
 		return id.invited(m)
 	}
 	directs := m.kind.leads() && !m.isPreVote()
-	return part.OfCluster(id.folder.Group, greeting.ID(m.group), directs)
+	return part.OfCluster(id.directory.Group, greeting.ID(m.group), directs)
 }
 
 // invited reports whether a node without an identity takes a message. The node is new, or has data of release 1. It follows any
 // cluster that lists it, but it believes nothing else that another cluster says.
 //
-// Suppose that a wrong address leads the new node a to another cluster. If a took the answer of its leader, it would take itself for
+// Suppose that a wrong address leads the new node a to another cluster. If a took the response of its leader, it would take itself for
 // removed, and dial the members of that cluster.
 func (id *identity) invited(m *message) bool {
 	switch {
@@ -177,9 +177,9 @@ func (id *identity) noteCaller(from coterie.NodeID, group uint64) (replaced bool
 // identity: a snapshot or an old entry can name the cluster from before a recovery.
 //
 // Suppose that b takes the identity that a has generated, but a fails before the commit. The next leader generates another identity,
-// and b would refuse it for ever.
+// and b would reject it forever.
 func (id *identity) mayJoin(group uint64, configCommitted bool) bool {
-	if id.folder.lost == 0 {
+	if id.directory.lost == 0 {
 		// The node had data before it met this leader. They may be the data of another cluster, until the log has the identity.
 		// If it joined with such data, the replicas would diverge.
 		return configCommitted && id.state.conf.Identity == group
@@ -227,9 +227,9 @@ type sighting struct {
 	until instant // this node waits until then; never if the cluster lists this node
 }
 
-// permit lets a node with Config.Join create a cluster, for one election time-out.
+// permit lets a node with Config.Join create a cluster, for one election timeout.
 func (b *bootstrap) permit() error {
-	if err := b.state.cfg.founders.validate(); err != nil {
+	if err := b.state.cfg.initialMembers.validate(); err != nil {
 		return fmt.Errorf("raft: Config.Voters and Witnesses: %w", err)
 	}
 	// Suppose that a cluster has grown from this node, and this node is wiped. With the permission it would create a second cluster.
@@ -261,7 +261,7 @@ func (b *bootstrap) mayCampaign() bool { return !b.state.cfg.join || !b.possible
 // Suppose that the leader crashes, and entry 1 is only on a node that has not voted. That node cannot campaign, and its
 // entry forbids another call of Found.
 func (b *bootstrap) syncsFirstEntry() bool {
-	return b.state.cfg.founders != nil && b.ident.group() == 0
+	return b.state.cfg.initialMembers != nil && b.ident.group() == 0
 }
 
 // blocker returns a node whose cluster keeps this node from creating one, "" if there is none.
@@ -300,11 +300,11 @@ func (b *bootstrap) concerns(from coterie.NodeID, m *message) bool {
 // Suppose that a cluster has grown from the only voter a, and a is wiped. The caller of Found asks only a, and would create a
 // second cluster.
 func (b *bootstrap) fromOutsider(from coterie.NodeID, m *message) bool {
-	return b.state.cfg.founders != nil && m.group != 0 && m.kind.leads() && !b.state.cfg.founders.has(from)
+	return b.state.cfg.initialMembers != nil && m.group != 0 && m.kind.leads() && !b.state.cfg.initialMembers.has(from)
 }
 
-// observe looks for an existing cluster in a message, before the message can be refused as foreign.
-// Each sighting prevents a second cluster: see blocker, fromOutsider and refusedPreVote.
+// observe looks for an existing cluster in a message, before the message can be rejected as foreign.
+// Each sighting prevents a second cluster: see blocker, fromOutsider and rejectedPreVote.
 func (b *bootstrap) observe(from coterie.NodeID, m *message) {
 	if b.fromOutsider(from, m) {
 		b.outsider = b.sighted(from, m.group)
@@ -313,16 +313,16 @@ func (b *bootstrap) observe(from coterie.NodeID, m *message) {
 	case !b.possible():
 	case m.introducesPeer() && m.members.has(b.state.cfg.ID):
 		b.add(sighting{from, m.group, never})
-	case m.kind == kindVoteReply && m.refused:
+	case m.kind == kindVoteReply && m.rejected:
 		if m.group != 0 || b.ident.showsRelease1Data(m) {
 			b.add(b.sighted(from, m.group))
 		}
 	}
 }
 
-// observeGreeting looks for an existing cluster in a greeting. The voter may also have lost its cluster.
+// observeHandshake looks for an existing cluster in a handshake. The voter may also have lost its cluster.
 // See blocker for the second cluster that a sighting prevents.
-func (b *bootstrap) observeGreeting(from coterie.NodeID, group uint64) {
+func (b *bootstrap) observeHandshake(from coterie.NodeID, group uint64) {
 	if !b.possible() {
 		return
 	}
@@ -345,7 +345,7 @@ func (b *bootstrap) add(s sighting) {
 		b.sightings = append(b.sightings, s)
 		return
 	}
-	// A later refusal must not shorten the endless wait of a listed node, see refusedPreVote.
+	// A later rejection must not shorten the endless wait of a listed node, see rejectedPreVote.
 	if b.sightings[i].group == s.group {
 		s.until = max(s.until, b.sightings[i].until)
 	}

@@ -69,7 +69,7 @@ func TestClustersDoNotMix(t *testing.T) {
 
 	var out coterie.Outbox
 	leader.admission.peers.Renew()
-	leader.admission.peers.SendGreetings(two.now, &out)
+	leader.admission.peers.SendHandshakes(two.now, &out)
 	for _, e := range out.Take().Send {
 		if e.To == "b" {
 			require.NoError(t, b.Core.Step(one.now, "a", e.Payload))
@@ -153,7 +153,7 @@ func TestContradictedCommitStopsTheNode(t *testing.T) {
 }
 
 // TestRecoveredClusterHasANewIdentity: a and b are told to go on without c, d and e. b adopts the new identity and keeps its
-// data. A node that was not named is refused when it comes back, and with an empty disk it is taken.
+// data. A node that was not named is rejected when it comes back, and with an empty disk it is taken.
 func TestRecoveredClusterHasANewIdentity(t *testing.T) {
 	g := newGroup(t, 5, nil)
 	a := g.elect("a")
@@ -162,7 +162,7 @@ func TestRecoveredClusterHasANewIdentity(t *testing.T) {
 		g.deliver()
 	}
 	g.heartbeat("a")
-	former := a.admission.ident.group()
+	previous := a.admission.ident.group()
 	g.cut["c"], g.cut["d"], g.cut["e"] = true, true, true
 	g.now = g.now.Add(2 * testTimeout)
 	a.UnsafeRecover(g.now, 9, []coterie.NodeID{"a", "b"})
@@ -170,7 +170,7 @@ func TestRecoveredClusterHasANewIdentity(t *testing.T) {
 	g.advance(10 * testTimeout)
 	require.Equal(t, []Done{{ID: 9}}, find[Done](a))
 	b, c := g.nodes["b"], g.nodes["c"]
-	require.NotEqual(t, former, a.admission.ident.group())
+	require.NotEqual(t, previous, a.admission.ident.group())
 	require.Equal(t, a.admission.ident.group(), b.admission.ident.group())
 	require.Equal(t, "a b", b.state.conf.String())
 	leader := a
@@ -184,7 +184,7 @@ func TestRecoveredClusterHasANewIdentity(t *testing.T) {
 
 	clear(g.cut)
 	g.advance(10 * testTimeout)
-	require.Equal(t, former, c.admission.ident.group())
+	require.Equal(t, previous, c.admission.ident.group())
 	require.Len(t, c.applied, 5)
 	require.Equal(t, "a b", a.state.conf.String())
 
@@ -201,7 +201,7 @@ func TestRecoveredClusterHasANewIdentity(t *testing.T) {
 	require.Equal(t, a.admission.ident.group(), c.admission.ident.group())
 }
 
-// TestSettingsOfTheStateMachineAreCompared: members that would apply a command differently refuse each other.
+// TestSettingsOfTheStateMachineAreCompared: members that would apply a command differently reject each other.
 func TestSettingsOfTheStateMachineAreCompared(t *testing.T) {
 	g := newGroup(t, 0, nil)
 	for i, id := range []coterie.NodeID{"a", "b"} {
@@ -229,8 +229,8 @@ func (b bounded) Settings() map[string]string {
 	return map[string]string{"Bound": string(rune('0' + b.bound))}
 }
 
-// TestLeaseLastsForTheLeastTimeout: b has a shorter time-out than the leader, so that it promises less. After a restart with a
-// shorter time-out a node keeps its former promise.
+// TestLeaseLastsForTheLeastTimeout: b has a shorter timeout than the leader, so that it promises less. After a restart with a
+// shorter timeout a node keeps its previous promise.
 func TestLeaseLastsForTheLeastTimeout(t *testing.T) {
 	g := newGroup(t, 0, nil)
 	for i, id := range []coterie.NodeID{"a", "b", "c"} {

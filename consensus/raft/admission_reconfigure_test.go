@@ -197,7 +197,7 @@ func TestLostDiskWithALongerLogElectsItsPartner(t *testing.T) {
 	backup := slices.Clone(a.journal)
 	g.cut["b"] = false
 	a.crash()
-	g.greet()
+	g.sendHandshake()
 	a.journal = backup
 	a.crash()
 	g.advance(20 * testTimeout)
@@ -207,7 +207,7 @@ func TestLostDiskWithALongerLogElectsItsPartner(t *testing.T) {
 
 func TestAbstentionsExtendACampaignOnce(t *testing.T) {
 	_, _, b := settled(t, 2, nil)
-	abstention := message{kind: kindVoteReply, term: 1, pre: true, refused: true, lost: emptyDisk}
+	abstention := message{kind: kindVoteReply, term: 1, pre: true, rejected: true, lost: emptyDisk}
 	b.tick(2 * testTimeout)
 	for range 10 {
 		b.hear("a", abstention)
@@ -223,7 +223,7 @@ func TestPausedCandidateAsksForNoBackedVote(t *testing.T) {
 	g.cut["a"] = true
 	g.deliver()
 	g.now = g.now.Add(10 * testTimeout)
-	b.hear("a", message{kind: kindVoteReply, term: 2, refused: true, lost: emptyDisk})
+	b.hear("a", message{kind: kindVoteReply, term: 2, rejected: true, lost: emptyDisk})
 	require.Empty(t, g.take(kindVote, "a"))
 }
 

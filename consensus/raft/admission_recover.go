@@ -13,11 +13,11 @@ import (
 
 // A recovery has two steps. First the node surveys the other members, which changes nothing; see admission_survey.go. Then it
 // generates a new identity, appends the new members, and campaigns. It gives the identity to a named voter only in reply to
-// an answer that shows a log with nothing newer than its own. Thus no folder with another history gets the identity.
+// a response that shows a log with nothing newer than its own. Thus no directory with another history gets the identity.
 
 const (
 	recoveryTerms = 1 << 20 // how far UnsafeRecover jumps ahead
-	recoveryGrace = 2       // election time-outs until a member that the call does not name counts as lost
+	recoveryGrace = 2       // election timeouts until a member that the call does not name counts as lost
 )
 
 // recovery is a call of UnsafeRecover in progress. Until it is decided, it has changed nothing on any node.
@@ -37,7 +37,7 @@ type recovery struct {
 	pace       part.SurveyTimer
 }
 
-// parting is the last entry of the former cluster in the log of a node that has recovered.
+// parting is the last entry of the previous cluster in the log of a node that has recovered.
 type parting struct {
 	group uint64
 	last  position
@@ -155,12 +155,12 @@ func (r *recovery) beginSecondStep() {
 func (r *recovery) repeats(s support) bool {
 	works := r.timer.hasLeader() && s != unconfirmed
 	sinceStart := r.ident.parting != nil
-	// A single voter that has restarted may run on a copy of its folder. With the old identity, the copy could mix with the original.
-	beforeStart := r.ident.folder.former != 0 && len(r.next.Members) > 1
+	// A single voter that has restarted may run on a copy of its directory. With the old identity, the copy could mix with the original.
+	beforeStart := r.ident.directory.previous != 0 && len(r.next.Members) > 1
 	return works && (sinceStart || beforeStart) && slices.Equal(r.state.conf.Voters(), r.next.Voters())
 }
 
-// obstacle returns why the present step of a recovery cannot end yet.
+// obstacle returns why the current step of a recovery cannot end yet.
 //
 // Suppose that an operator recovers on a, while b and c still work. There would be two clusters, and both would take writes.
 // A member that has not answered may have the last copy of an acknowledged entry, which the recovery would drop.
@@ -200,11 +200,11 @@ func (r *recovery) obstacle(s support) error {
 // Otherwise the recovery must wait for them, or it could make a second cluster or drop that entry.
 func (r *recovery) namesMajority() bool {
 	self := newSurvivor(r.state.cfg.ID)
-	self.Hear(r.state.now, part.SurveyAnswer{Lost: r.ident.folder.lost != 0 || r.ident.empty()})
+	self.Hear(r.state.now, part.SurveyAnswer{Lost: r.ident.directory.lost != 0 || r.ident.empty()})
 	return r.isMajority(append(slices.Clone(r.others), self))
 }
 
-// checkDisks refuses voters that could elect no leader, and a recovery that would replace the data with an empty log.
+// checkDisks rejects voters that could elect no leader, and a recovery that would replace the data with an empty log.
 func (r *recovery) checkDisks(repeated bool) error {
 	var lost []coterie.NodeID
 	for _, s := range r.others {
@@ -247,9 +247,9 @@ func (r *recovery) renameCluster() {
 	r.admission.takeIdentity(r.next.Identity)
 }
 
-// sendIdentity gives the new identity to a voter of the former cluster. The caller must have compared the logs, see renamedBy.
+// sendIdentity gives the new identity to a voter of the previous cluster. The caller must have compared the logs, see renamedBy.
 func (r *recovery) sendIdentity(s survivor) {
-	if r.inFormerCluster(s) && r.state.conf.Identity == r.ident.group() {
+	if r.inPreviousCluster(s) && r.state.conf.Identity == r.ident.group() {
 		r.net.sendAs(uint64(s.Group), s.ID, &message{kind: kindIntroduce, term: r.state.term, members: r.state.conf.Membership})
 	}
 }

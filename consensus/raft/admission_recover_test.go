@@ -11,7 +11,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 )
 
-// await lets time pass until the call with the id has its answer.
+// await lets time pass until the call with the id has its response.
 func (m *member) await(id uint64) error {
 	m.g.t.Helper()
 	m.ready()
@@ -24,7 +24,7 @@ func (m *member) await(id uint64) error {
 		}
 		m.g.advance(testTimeout / 20)
 	}
-	m.g.t.Fatalf("call %d has no answer", id)
+	m.g.t.Fatalf("call %d has no response", id)
 	return nil
 }
 
@@ -34,7 +34,7 @@ func (m *member) recover(id uint64, voters ...coterie.NodeID) error {
 	return m.await(id)
 }
 
-// commit makes the present leader commit a command, and waits until all have heard of it.
+// commit makes the current leader commit a command, and waits until all have heard of it.
 func (g *group) commit(command string) {
 	g.t.Helper()
 	g.advance(3 * testTimeout)
@@ -59,7 +59,7 @@ func bereft(t *testing.T) (g *group, a, b *member) {
 	return g, a, g.nodes["b"]
 }
 
-// copyDisk returns a function that restarts the node on its present disk.
+// copyDisk returns a function that restarts the node on its current disk.
 func (m *member) copyDisk() (restore func()) {
 	journal, files := slices.Clone(m.journal), maps.Clone(m.files)
 	return func() {
@@ -98,17 +98,17 @@ func TestRecoveredClusterGrows(t *testing.T) {
 func TestRecoveryNamesASilentVoter(t *testing.T) {
 	g, a, _ := bereft(t)
 	g.advance(3 * testTimeout)
-	former, last := a.admission.ident.group(), a.state.log.last()
+	previous, last := a.admission.ident.group(), a.state.log.last()
 	err := a.recover(1, "a", "b", "c")
 	require.ErrorIs(t, err, coterie.ErrNoQuorum)
 	require.ErrorContains(t, err, "[c] do not respond")
-	require.Equal(t, former, a.admission.ident.group())
+	require.Equal(t, previous, a.admission.ident.group())
 	require.Equal(t, last, a.state.log.last())
 }
 
-// TestRecoveryRefusesADeposedLeader: a has the longest log, but b has a write that a lacks. After a restart b does not even know
+// TestRecoveryRejectsADeposedLeader: a has the longest log, but b has a write that a lacks. After a restart b does not even know
 // that the write is committed.
-func TestRecoveryRefusesADeposedLeader(t *testing.T) {
+func TestRecoveryRejectsADeposedLeader(t *testing.T) {
 	g := newGroup(t, 5, nil)
 	a, b := g.elect("a"), g.nodes["b"]
 	g.cut["a"] = true
@@ -195,7 +195,7 @@ func TestVoterThatMissedARecoveryIsBroughtIn(t *testing.T) {
 	require.Equal(t, []string{"x"}, c.applied)
 }
 
-// TestLeaderOfALostDiskRecovers: c is dead, and b returns at once with an empty disk. Its answers keep a in its place.
+// TestLeaderOfALostDiskRecovers: c is dead, and b returns at once with an empty disk. Its responses keep a in its place.
 func TestLeaderOfALostDiskRecovers(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a, b := g.elect("a"), g.nodes["b"]
@@ -226,30 +226,30 @@ func TestEmptyNodeAsksBeforeItRecovers(t *testing.T) {
 	require.ErrorContains(t, b.recover(1, "b"), "recover on a")
 }
 
-// TestRecoveryRefusesAHealthyCluster: neither node has heard of a majority lately when the call comes.
-func TestRecoveryRefusesAHealthyCluster(t *testing.T) {
+// TestRecoveryRejectsAHealthyCluster: neither node has heard of a majority lately when the call comes.
+func TestRecoveryRejectsAHealthyCluster(t *testing.T) {
 	g := newGroup(t, 3, func(c *Config) { c.QuiesceAfter = testTimeout })
 	a, b := g.elect("a"), g.nodes["b"]
-	former := a.admission.ident.group()
+	previous := a.admission.ident.group()
 	g.advance(10 * testTimeout)
 	require.True(t, a.server.timer.quiet)
 	require.ErrorIs(t, a.recover(1, "a"), ErrBusy, "the leader of a quiet group")
 	b.crash()
 	require.ErrorIs(t, b.recover(2, "b"), ErrBusy, "a follower that has just started")
-	require.Equal(t, []uint64{former, former}, []uint64{a.admission.ident.group(), b.admission.ident.group()})
+	require.Equal(t, []uint64{previous, previous}, []uint64{a.admission.ident.group(), b.admission.ident.group()})
 }
 
-// TestRecoveryRefusesAMajorityWithoutALeader: all nodes have just started, and a start script repeats the call.
-func TestRecoveryRefusesAMajorityWithoutALeader(t *testing.T) {
+// TestRecoveryRejectsAMajorityWithoutALeader: all nodes have just started, and a start script repeats the call.
+func TestRecoveryRejectsAMajorityWithoutALeader(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.elect("a")
 	g.commit("x")
-	former := a.admission.ident.group()
+	previous := a.admission.ident.group()
 	for _, id := range g.ids {
 		g.nodes[id].crash()
 	}
 	require.ErrorContains(t, a.recover(1, "a"), "the majority is not lost")
-	require.Equal(t, former, a.admission.ident.group())
+	require.Equal(t, previous, a.admission.ident.group())
 }
 
 // TestRecoveryAsksAMemberThatItWasRemoving: a has appended the removal of b while it was cut off, and b has a later write.
@@ -329,7 +329,7 @@ func withWitness(t *testing.T) (g *group, a, w *member) {
 	return g, a, g.nodes["c"]
 }
 
-func TestRecoveryRefusesTheDiskOfAFormerWitness(t *testing.T) {
+func TestRecoveryRejectsTheDiskOfAFormerWitness(t *testing.T) {
 	g, a, w := withWitness(t)
 	for i, change := range []Change{{Remove: []coterie.NodeID{"c"}}, {Set: []Member{{ID: "c", Role: Learner}}}} {
 		a.Reconfigure(g.now, uint64(i+1), change)
@@ -425,10 +425,10 @@ func TestSurveyGivesItsAddress(t *testing.T) {
 func TestTwoRecoveriesAtOnceChangeNothing(t *testing.T) {
 	g, a, b := bereft(t)
 	g.advance(3 * testTimeout)
-	former := a.admission.ident.group()
+	previous := a.admission.ident.group()
 	b.UnsafeRecover(g.now, 1, []coterie.NodeID{"a", "b"})
 	require.ErrorIs(t, a.recover(1, "a", "b"), ErrBusy)
-	require.Equal(t, []uint64{former, former}, []uint64{a.admission.ident.group(), b.admission.ident.group()})
+	require.Equal(t, []uint64{previous, previous}, []uint64{a.admission.ident.group(), b.admission.ident.group()})
 }
 
 // TestRecoveryWithAVoterOfRelease2: such a node takes the survey for an ordinary pre-vote.
@@ -449,9 +449,9 @@ func TestRecoveryWithAVoterOfRelease2(t *testing.T) {
 	require.Equal(t, []string{"x", "y"}, b.applied)
 }
 
-// TestForgottenFolderNeverAnswers: a and b are restored from copies. Then b runs on its folder of the old cluster, which is far
-// ahead. With an identity the folder is refused. A folder of release 1 stops its node.
-func TestForgottenFolderNeverAnswers(t *testing.T) {
+// TestForgottenDirectoryNeverAnswers: a and b are restored from copies. Then b runs on its directory of the old cluster, which is far
+// ahead. With an identity the directory is rejected. A directory of release 1 stops its node.
+func TestForgottenDirectoryNeverAnswers(t *testing.T) {
 	for _, released := range []bool{false, true} {
 		g := newGroup(t, 3, nil)
 		if released {

@@ -13,7 +13,7 @@ import (
 // The survey of a recovery asks the other members how far their logs are, and whether they have a leader. Its question is a marked
 // pre-vote, so that nodes of all releases answer it.
 
-// survivor is the last answer of a member to the survey.
+// survivor is the last response of a member to the survey.
 type survivor struct {
 	part.Survivor
 	exact bool // it answers by kindSurveyReply
@@ -21,16 +21,16 @@ type survivor struct {
 
 func newSurvivor(id coterie.NodeID) survivor { return survivor{Survivor: part.NewSurvivor(id)} }
 
-// hear notes an answer. A busy member holds the recovery back, see obstacle. A lost disk attests nothing, see namesMajority.
+// hear notes a response. A busy member holds the recovery back, see obstacle. A lost disk attests nothing, see namesMajority.
 func (s *survivor) hear(now instant, m *message) {
 	s.exact = m.kind == kindSurveyReply
-	unexplained := m.refused && m.lost == 0 // see answeredAsPreVote
+	unexplained := m.rejected && m.lost == 0 // see answeredAsPreVote
 	s.Hear(now, part.SurveyAnswer{Group: greeting.ID(m.group), Busy: m.busy || unexplained, Lost: m.lost != 0})
 }
 
-// inFormerCluster reports whether a member has answered with another identity than this node's.
-func (r *recovery) inFormerCluster(s survivor) bool {
-	return s.Group != 0 && s.Group != r.ident.folder.Group
+// inPreviousCluster reports whether a member has answered with another identity than this node's.
+func (r *recovery) inPreviousCluster(s survivor) bool {
+	return s.Group != 0 && s.Group != r.ident.directory.Group
 }
 
 func findSurvivor(all []survivor, id coterie.NodeID) *survivor {
@@ -41,11 +41,11 @@ func findSurvivor(all []survivor, id coterie.NodeID) *survivor {
 }
 
 // silentAndBusy returns the members that have not answered recently, and the members that are busy.
-// A silent member may have newer entries, see covers. A busy member may continue the former cluster, see obstacle.
+// A silent member may have newer entries, see covers. A busy member may continue the previous cluster, see obstacle.
 func (r *recovery) silentAndBusy(all []survivor) (silent, busy []coterie.NodeID) {
 	for _, s := range all {
 		switch {
-		case s.Silent(r.state.now, r.state.cfg.ElectionTimeout), r.decided && r.inFormerCluster(s):
+		case s.Silent(r.state.now, r.state.cfg.ElectionTimeout), r.decided && r.inPreviousCluster(s):
 			silent = append(silent, s.ID)
 		case s.Busy:
 			busy = append(busy, s.ID)
@@ -56,7 +56,7 @@ func (r *recovery) silentAndBusy(all []survivor) (silent, busy []coterie.NodeID)
 
 // isMajority reports whether a majority of the voters is among these members, has answered at any time, and has intact disks.
 //
-// Suppose that a recovers alone, while b and c run on intact disks. They would continue the former cluster beside the new one.
+// Suppose that a recovers alone, while b and c run on intact disks. They would continue the previous cluster beside the new one.
 func (r *recovery) isMajority(all []survivor) bool {
 	intact := quorum.NewTally(r.state.conf.System(), 0)
 	for _, s := range all {
@@ -65,7 +65,7 @@ func (r *recovery) isMajority(all []survivor) bool {
 	return intact.Outcome() == quorum.Won
 }
 
-// surveyAll repeats the question four times in an election time-out.
+// surveyAll repeats the question four times in an election timeout.
 func (r *recovery) surveyAll() {
 	if r.state.now < r.pace.Due() {
 		return
@@ -83,7 +83,7 @@ func (r *recovery) survey(s survivor) {
 		// The member may have missed the addition of this node, and needs an address to answer.
 		r.net.send(s.ID, &message{kind: kindIntroduce, members: r.state.conf.Membership})
 	}
-	groups := []uint64{r.ident.group(), r.ident.folder.former, uint64(s.Group), r.state.base.members.Identity}
+	groups := []uint64{r.ident.group(), r.ident.directory.previous, uint64(s.Group), r.state.base.members.Identity}
 	for _, conf := range r.state.conf.logged {
 		groups = append(groups, conf.Identity)
 	}
@@ -98,10 +98,10 @@ func (r *recovery) survey(s survivor) {
 	}
 }
 
-// lastOf returns the last entry of this log that a node of a cluster can have. For a former cluster that is the entry before
+// lastOf returns the last entry of this log that a node of a cluster can have. For a previous cluster that is the entry before
 // the recovery; ok is false if this node no longer knows that entry.
 //
-// Suppose that a repeats a recovery, and b has committed more entries in the former cluster meanwhile. By the high term of the
+// Suppose that a repeats a recovery, and b has committed more entries in the previous cluster meanwhile. By the high term of the
 // recovery, the log of a would look newer. The entries of b would be lost.
 func (r *recovery) lastOf(group uint64) (last position, ok bool) {
 	before := r.state.base.members.Identity
@@ -127,18 +127,18 @@ func (r *recovery) lastOf(group uint64) (last position, ok bool) {
 	return position{}, false
 }
 
-// isPresent reports whether a message with this label can come from the present cluster of this node. See lastOf for the danger.
+// isPresent reports whether a message with this label can come from the current cluster of this node. See lastOf for the danger.
 func (r *recovery) isPresent(group uint64) bool {
 	return group == 0 || group == r.ident.group() || group == r.state.conf.Identity
 }
 
-// handleAnswer looks for an answer to the survey in a message. A named voter may answer from a former cluster.
+// handleResponse looks for a response to the survey in a message. A named voter may answer from a previous cluster.
 // An error ends the recovery.
-func (r *recovery) handleAnswer(from coterie.NodeID, m *message) error {
+func (r *recovery) handleResponse(from coterie.NodeID, m *message) error {
 	s := findSurvivor(r.others, from)
 	named := s != nil
-	// An unnamed member of this cluster may have a leader or newer entries. Without its answer, the recovery could make a second
-	// cluster or drop acknowledged writes. An answer from another cluster must not stand in for it.
+	// An unnamed member of this cluster may have a leader or newer entries. Without its response, the recovery could make a second
+	// cluster or drop acknowledged writes. A response from another cluster must not stand in for it.
 	if !named && r.isPresent(m.group) {
 		s = findSurvivor(r.bystanders, from)
 	}
@@ -163,7 +163,7 @@ func (r *recovery) handleAnswer(from coterie.NodeID, m *message) error {
 		}
 	}
 	s.hear(r.state.now, m)
-	covered := s.exact || !s.Busy // the refusal of an earlier release may stand for newer entries
+	covered := s.exact || !s.Busy // the rejection of an earlier release may stand for newer entries
 	if r.decided && covered {     // see renamedBy
 		r.sendIdentity(*s)
 	}
@@ -182,7 +182,7 @@ func (r *recovery) covers(last position, member coterie.NodeID, m *message) erro
 		return fmt.Errorf("%w: the log of %s ends with entry %d of term %d, the log of %s with entry %d of term %d; "+
 			"recover on %[2]s, or stop it to give up its entries", ErrInvalidChange, member, m.lastIndex, m.lastTerm, r.state.cfg.ID, last.index, last.term)
 	case m.commit > last.index, m.commit >= r.state.base.index && r.state.termAt(m.commit) != m.commitTerm:
-		// The member may have applied an entry that this log lacks. Their states would differ for ever, see requireSame.
+		// The member may have applied an entry that this log lacks. Their states would differ forever, see requireSame.
 		return fmt.Errorf("%w: %s has committed entry %d of term %d, which %s lacks; stop %[5]s, and recover on %[2]s without it",
 			ErrInvalidChange, member, m.commit, m.commitTerm, r.state.cfg.ID)
 	}

@@ -10,12 +10,12 @@ import (
 
 func TestOnlyANamedVoterTakesANewIdentity(t *testing.T) {
 	_, _, b := settled(t, 3, nil)
-	former, records := b.admission.ident.group(), len(b.journal)
+	previous, records := b.admission.ident.group(), len(b.journal)
 	asLearner := cluster(7, "a", "b")
 	asLearner.Members[1].Role = Learner
-	for _, members := range []Membership{cluster(7, "a"), asLearner, cluster(0, "a", "b"), cluster(former, "a", "b")} {
+	for _, members := range []Membership{cluster(7, "a"), asLearner, cluster(0, "a", "b"), cluster(previous, "a", "b")} {
 		b.hear("a", message{kind: kindIntroduce, term: 1, members: members})
-		require.Equal(t, former, b.admission.ident.group(), members)
+		require.Equal(t, previous, b.admission.ident.group(), members)
 		require.Len(t, b.journal, records, members)
 	}
 	b.hear("a", message{kind: kindIntroduce, term: 1, members: cluster(7, "a", "b")})
@@ -23,16 +23,16 @@ func TestOnlyANamedVoterTakesANewIdentity(t *testing.T) {
 
 	b = newGroup(t, 3, nil).nodes["b"]
 	b.hear("a", message{kind: kindIntroduce, term: 1, members: cluster(7, "a", "b")})
-	require.Zero(t, b.admission.ident.group(), "an empty node was no voter of the former cluster")
+	require.Zero(t, b.admission.ident.group(), "an empty node was not a voter of the previous cluster")
 }
 
-func TestLateAnswerToASurveyDeposesNoLeader(t *testing.T) {
+func TestLateResponseToASurveyDeposesNoLeader(t *testing.T) {
 	_, a, _ := settled(t, 3, nil)
 	a.hear("b", message{kind: kindSurveyReply, term: 2})
 	require.Equal(t, Leader, a.Metrics().Role)
 }
 
-func TestQuietLeaderWithAMajorityRefusesARecovery(t *testing.T) {
+func TestQuietLeaderWithAMajorityRejectsARecovery(t *testing.T) {
 	g, a, _ := settled(t, 3, quiesceAfter(testTimeout))
 	g.advance(5 * testTimeout)
 	a.tick(testTimeout)
@@ -52,17 +52,17 @@ func TestLastDiskCountsAfterARecovery(t *testing.T) {
 
 func TestRecoveringNodeWithDataKeepsItsClusterAfterARecovery(t *testing.T) {
 	g, b, _ := recoveringDisk(t)
-	a, former := g.nodes["a"], b.admission.ident.group()
+	a, previous := g.nodes["a"], b.admission.ident.group()
 	g.cut["a"] = true
 	g.advance(3 * testTimeout)
 	require.NoError(t, a.recover(1, "a"))
 	g.cut["a"] = false
 	a.change(Change{Set: []Member{{ID: "b", Role: Learner}}})
 	g.advance(3 * testTimeout)
-	require.Equal(t, former, b.admission.ident.group())
+	require.Equal(t, previous, b.admission.ident.group())
 }
 
-func TestAnswerFromAnUnknownClusterIsSilence(t *testing.T) {
+func TestResponseFromAnUnknownClusterIsSilence(t *testing.T) {
 	for _, recovered := range []bool{false, true} {
 		g, a, _ := bereft(t)
 		g.advance(3 * testTimeout)
@@ -82,11 +82,11 @@ func deciding(t *testing.T, lost func(mail) bool) (g *group, a, b *member) {
 	t.Helper()
 	g, a, b = bereft(t)
 	g.advance(3 * testTimeout)
-	former := a.admission.ident.group()
+	previous := a.admission.ident.group()
 	g.lose = lost
 	a.UnsafeRecover(g.now, 1, []coterie.NodeID{"a", "b"})
 	g.advance(recoveryGrace * testTimeout)
-	require.NotEqual(t, former, a.admission.ident.group())
+	require.NotEqual(t, previous, a.admission.ident.group())
 	return g, a, b
 }
 
@@ -111,11 +111,11 @@ func TestDecidedRecoverySendsNoNeedlessMessage(t *testing.T) {
 	require.Empty(t, g.take(kindIntroduce, "b"), "b has answered, so it has the address")
 	for _, group := range []uint64{b.admission.ident.group(), 0} {
 		a.hear("b", message{kind: kindSurveyReply, modern: true, group: group})
-		require.Empty(t, g.take(kindIntroduce, "b"), "b is not in the former cluster")
+		require.Empty(t, g.take(kindIntroduce, "b"), "b is not in the previous cluster")
 	}
 }
 
-func TestSurveyAsksInTheNameOfTheFolderAndOfTheLog(t *testing.T) {
+func TestSurveyAsksInTheNameOfTheDirectoryAndOfTheLog(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	b := g.nodes["b"]
 	survey := func() (groups []uint64) {

@@ -16,12 +16,12 @@ import (
 // Found bootstraps a cluster from a node with Config.Join. It does not wait for the election. See [Core.Found] for the
 // conditions.
 func (n *Node) Found(ctx context.Context) error {
-	var refusal error
-	err := n.Do(ctx, func(now time.Time, core *Core) { refusal = core.Found(now) })
+	var rejection error
+	err := n.Do(ctx, func(now time.Time, core *Core) { rejection = core.Found(now) })
 	if err != nil {
 		return err
 	}
-	return refusal
+	return rejection
 }
 
 // AddLearner adds a non-voting member. Call it on the leader. The new node must be running with Config.Join. Call
@@ -50,12 +50,12 @@ func (n *Node) join(ctx context.Context, wanted Member) error {
 	}
 	return n.callInTurn(ctx, func(now time.Time, core *Core, call uint64) {
 		member := wanted
-		switch present, ok := core.state.conf.Find(wanted.ID); {
-		case ok && (wanted.Role == Learner || present.Role == Voter):
-			member = present
-			member.Address = cmp.Or(wanted.Address, present.Address)
+		switch current, ok := core.state.conf.Find(wanted.ID); {
+		case ok && (wanted.Role == Learner || current.Role == Voter):
+			member = current
+			member.Address = cmp.Or(wanted.Address, current.Address)
 		case ok:
-			member.Priority = present.Priority
+			member.Priority = current.Priority
 		}
 		core.Reconfigure(now, call, Change{Set: []Member{member}})
 	})
@@ -114,7 +114,7 @@ func (n *Node) Reconfigure(ctx context.Context, change Change) error {
 	return n.Call(ctx, func(now time.Time, core *Core, id uint64) { core.Reconfigure(now, id, change) })
 }
 
-// checkAddresses refuses addresses that the TCP transport of this package could not dial.
+// checkAddresses rejects addresses that the TCP transport of this package could not dial.
 func (n *Node) checkAddresses(change Change) error {
 	for _, m := range change.Set {
 		if err := part.CheckAddress(m.ID, m.Address); err != nil && n.ownsNetwork {

@@ -156,7 +156,7 @@ func (cfg Config) withDefaults() Config {
 func (cfg Config) validate() error {
 	v := valid.New("raft: Config.")
 	v.Refuse(cfg.ID == "", "ID is empty")
-	// With a forgotten Seed each incarnation would generate the same numbers. A late answer could give a
+	// With a forgotten Seed each incarnation would generate the same numbers. A late response could give a
 	// stale read, see forwardedReads.awaits.
 	v.Refuse(cfg.Seed == 0, "Seed is 0")
 	_, voter := cfg.Voters[cfg.ID]
@@ -224,7 +224,7 @@ type settings struct {
 	logs                bool // a Node writes the events to Config.Log
 	join                bool
 	revalidated         bool        // see replica.MayHaveChanged
-	founders            *Membership // the members that Found begins with; nil unless Join is set and Voters names this node
+	initialMembers      *Membership // the members that Found begins with; nil unless Join is set and Voters names this node
 
 	listed map[coterie.NodeID]string // the addresses in the Config
 
@@ -243,7 +243,7 @@ func (cfg Config) settings() settings {
 		MaxInflightMessages: cfg.MaxInflightMessages, MaxPendingBytes: cfg.MaxPendingBytes, MaxUnapplied: cfg.MaxUnapplied,
 		TrailingEntries: cfg.TrailingEntries, TrailingBytes: cfg.TrailingBytes, SnapshotChunkBytes: cfg.SnapshotChunkBytes, Trace: cfg.Trace,
 		MaxLogBytes: cfg.MaxLogBytes, demands: cfg.demands, driven: cfg.driven, logs: cfg.driven && cfg.Log != nil,
-		join: cfg.Join, founders: cfg.founders(), shared: cfg.shared(), rules: replica.RulesOf(cfg.StateMachine),
+		join: cfg.Join, initialMembers: cfg.initialMembers(), shared: cfg.shared(), rules: replica.RulesOf(cfg.StateMachine),
 		listed: cfg.addresses(), revalidated: replica.MayHaveChanged(cfg.StateMachine), gap: replica.GapEntry(cfg.StateMachine),
 		setup: cfg.setup(),
 	}
@@ -268,7 +268,7 @@ func (cfg Config) shared() []greeting.Setting {
 	return append(list, replica.Shared(cfg.StateMachine)...)
 }
 
-func (cfg Config) founders() *Membership {
+func (cfg Config) initialMembers() *Membership {
 	_, voter := cfg.Voters[cfg.ID]
 	if !cfg.Join || !voter {
 		return nil

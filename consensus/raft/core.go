@@ -42,7 +42,7 @@ func NewCore(cfg Config) (*Core, error) {
 		return nil, err
 	}
 	c := &Core{}
-	c.state = newState(cfg, &c.admission.ident.folder)
+	c.state = newState(cfg, &c.admission.ident.directory)
 	c.server.assemble(c.state, &c.admission, cfg.Seed, replica.Find(cfg.StateMachine).Durable != nil)
 	c.admission.assemble(c.state, &c.server.net)
 	c.early = earlyAppends{state: c.state}
@@ -57,7 +57,7 @@ func (c *Core) boot(now time.Time) {
 	promised := a.ident.restart()
 	// The first members must be stored, or an edited Config.Voters could let other voters elect a second leader. Each start is stored
 	// too, or the peers could not recognise an older copy. See supersededBy.
-	if fresh || a.ident.folder.enrolled() {
+	if fresh || a.ident.directory.enrolled() {
 		c.state.saveBase()
 	}
 	c.server.restore(promised)
@@ -67,13 +67,13 @@ func (c *Core) boot(now time.Time) {
 		c.state.loadBase()
 	}
 	c.server.useNewestMembers()
-	a.peers.Restore(a.ident.folder.memory) // the gate knows the members only now
+	a.peers.Restore(a.ident.directory.memory) // the gate knows the members only now
 	c.server.becomeFollower(c.state.term, "")
 	if c.state.mayLead && len(c.state.conf.System().Nodes()) == 1 {
 		c.server.timer.expire() // there is nobody to wait for
 	}
 	if c.state.cfg.driven && a.ident.empty() && c.state.mayLead {
-		// The election changes all greetings, so only the first candidate needs them now.
+		// The election changes all handshakes, so only the first candidate needs them now.
 		a.peers.Postpone(c.state.clock.time(c.server.timer.due))
 	}
 }
@@ -93,7 +93,7 @@ func (c *Core) enter(now time.Time) {
 // Step handles one message from a peer or from this node. A node counts its own votes and entries through messages to itself.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if greeting.Is(payload) {
-		return c.handleGreeting(now, from, payload)
+		return c.handleHandshake(now, from, payload)
 	}
 	plain, tag := greeting.Unwrap(payload)
 	m := &c.in
@@ -131,7 +131,7 @@ func (c *Core) screen(now time.Time, from coterie.NodeID, m *message) bool {
 	}
 	if c.recovery != nil && m.kind != kindAppend {
 		c.enter(now)
-		if err := c.recovery.handleAnswer(from, m); err != nil {
+		if err := c.recovery.handleResponse(from, m); err != nil {
 			c.endRecovery(err)
 		}
 	}
@@ -256,7 +256,7 @@ func (c *Core) checkInvariants() {
 	}
 }
 
-// earlyAppends holds the appends that have overtaken their predecessors. To refuse one would make the leader send all entries in
+// earlyAppends holds the appends that have overtaken their predecessors. To reject one would make the leader send all entries in
 // flight again. For the protocol a held append is only a late message.
 //
 // On a link that keeps the order, a gap means a loss. So nothing is held until an append has come out of order. A Core without
@@ -316,7 +316,7 @@ func (e *earlyAppends) hold(from coterie.NodeID, m *message, payload []byte) boo
 	return true
 }
 
-// release passes on the held appends that fit the log now. After a loss it passes on all, so that they are refused.
+// release passes on the held appends that fit the log now. After a loss it passes on all, so that they are rejected.
 func (e *earlyAppends) release(step func(from coterie.NodeID, payload []byte)) {
 	if len(e.held) == 0 || e.stepping {
 		return

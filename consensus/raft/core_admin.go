@@ -20,7 +20,7 @@ func (c *Core) Found(now time.Time) error {
 	c.enter(now)
 	defer c.checkInvariants()
 	// A node with a log has a cluster. With Config.Voters in the place of its members, the wrong voters could elect a second leader.
-	if c.state.cfg.founders == nil || c.state.log.last() > 0 || c.admission.ident.group() != 0 {
+	if c.state.cfg.initialMembers == nil || c.state.log.last() > 0 || c.admission.ident.group() != 0 {
 		return nil
 	}
 	b := &c.admission.bootstrap
@@ -28,7 +28,7 @@ func (c *Core) Found(now time.Time) error {
 	if err := b.permit(); err != nil {
 		return err
 	}
-	c.state.setFirstMembers(*c.state.cfg.founders)
+	c.state.setFirstMembers(*c.state.cfg.initialMembers)
 	c.server.useNewestMembers()
 	if paused && c.state.mayLead && c.state.role == Follower {
 		c.server.timer.expire()

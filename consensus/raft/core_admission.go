@@ -10,12 +10,12 @@ import (
 
 // This file holds the steps of the outer layer that also need the server.
 
-// handleGreeting takes the description that another node gives of itself, and its verdict on this node's disk.
-func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte) error {
+// handleHandshake takes the description that another node gives of itself, and its verdict on this node's disk.
+func (c *Core) handleHandshake(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.enter(now)
 	defer c.checkInvariants()
 	a := &c.admission
-	c.server.trace.greeting(TraceReceive, from)
+	c.server.trace.handshake(TraceReceive, from)
 	r, err := a.peers.Step(from, payload, c.state.committed, &c.state.out)
 	if err != nil || r.Peer == "" {
 		return err
@@ -23,10 +23,10 @@ func (c *Core) handleGreeting(now time.Time, from coterie.NodeID, payload []byte
 	if r.Renamed && c.state.log.last() == 0 && a.diskLoss() != 0 {
 		// This node has its identity from late messages, which a transport kept from before a recovery. It has no data to mix.
 		// A node with a log must keep its identity, or it could bring a second history into the recovered cluster.
-		a.takeIdentity(uint64(r.Greeting.Group))
+		a.takeIdentity(uint64(r.Handshake.Group))
 		return nil
 	}
-	a.noteGreeting(&r)
+	a.noteHandshake(&r)
 	if a.ident.supersededBy(&r) {
 		c.markDiskLost()
 	}
@@ -69,7 +69,7 @@ func (c *Core) noteForeignCall(from coterie.NodeID, m *message) {
 		return
 	}
 	a := &c.admission
-	call := part.Call{From: from, Ours: c.state.folder.Group, Theirs: greeting.ID(m.group), Timeout: c.state.cfg.ElectionTimeout}
+	call := part.Call{From: from, Ours: c.state.directory.Group, Theirs: greeting.ID(m.group), Timeout: c.state.cfg.ElectionTimeout}
 	if m.quiet {
 		call.Timeout = max(call.Timeout, quietFactor*c.state.cfg.HeartbeatInterval)
 	}
@@ -102,11 +102,11 @@ func (c *Core) markDiskLost() {
 // endLongerPromise ends the promise of an earlier incarnation, when its time has passed.
 //
 // Without LeaseReads the cluster probably has no leases, and should not wait. So the promise also ends when the leader knows the
-// shorter time-out, which cuts its lease. Before that, a campaign could make reads stale; see boundByLongerTimeout.
-// The answers of all known members would not do, because a node that lags may not know the leader as a member.
+// shorter timeout, which cuts its lease. Before that, a campaign could make reads stale; see boundByLongerTimeout.
+// The responses of all known members would not do, because a node that lags may not know the leader as a member.
 func (c *Core) endLongerPromise() {
 	a := &c.admission
-	promised := a.ident.folder.timeout
+	promised := a.ident.directory.timeout
 	if promised <= c.state.cfg.ElectionTimeout {
 		return
 	}

@@ -85,9 +85,9 @@ func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 		c.server.spool.ChunkRead(id, data, err)
 		return
 	}
-	piece, ok := c.server.pieces.Done(id)
+	chunk, ok := c.server.chunks.Done(id)
 	if ok && c.server.lead != nil {
-		c.server.lead.snapshots.chunkRead(piece, data, err)
+		c.server.lead.snapshots.chunkRead(chunk, data, err)
 	}
 }
 
@@ -118,7 +118,7 @@ func (c *Core) TooLarge(now time.Time, to coterie.NodeID, bytes int) (shorter bo
 	if p == nil {
 		return false
 	}
-	shorter = c.server.pieces.Refused(to, bytes)
+	shorter = c.server.chunks.Refused(to, bytes)
 	if shorter && p.transfer != nil {
 		c.server.lead.snapshots.push(p)
 	}

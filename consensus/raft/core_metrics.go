@@ -75,7 +75,7 @@ func (c *Core) Metrics() Metrics {
 	if !c.server.timer.hasLeader() {
 		m.Problem = c.admission.problem(c.server.election.attempts)
 	} else {
-		m.Problem = c.admission.conflict.Problem(c.admission.peers.Gate, c.state.folder.Group)
+		m.Problem = c.admission.conflict.Problem(c.admission.peers.Gate, c.state.directory.Group)
 	}
 	if c.server.lead == nil {
 		return m

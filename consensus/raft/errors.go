@@ -46,7 +46,7 @@ func (e *HistoryError) Error() string {
 // requireSame stops the node if a leader contradicts a committed entry.
 //
 // Suppose that b has applied entry 7, and an operator recovers the cluster on a, which lacks it. If b followed a, the two
-// would have different states for ever.
+// would have different states forever.
 func (s *state) requireSame(index, term uint64) {
 	ours, known := s.log.term(max(index, s.log.start))
 	contradicts := ours != term

@@ -32,7 +32,7 @@ type commitment struct {
 	command string
 }
 
-// reticent is a Core that sends no greetings and no heartbeats, and has no timer while it leads. Each of them multiplies the
+// reticent is a Core that sends no handshakes and no heartbeats, and has no timer while it leads. Each of them multiplies the
 // states.
 type reticent struct {
 	*Core
@@ -335,7 +335,7 @@ func TestEveryRunWithALostMessageCommitsEverywhere(t *testing.T) {
 	m.Losses, m.Ignore, m.Times, m.MaxStates = 1, nil, nil, testkit.MaxStates()
 	m.Finally = func(nodes []seen) error {
 		if slices.ContainsFunc(nodes, func(node seen) bool { return node.log[2].command != "a" }) {
-			return errors.New("a node waits for ever for the entry")
+			return errors.New("a node waits forever for the entry")
 		}
 		return nil
 	}

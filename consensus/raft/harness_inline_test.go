@@ -120,7 +120,7 @@ func (w *inlineCluster) far(id coterie.NodeID, link sim.Link) {
 	}
 }
 
-// write has a number of clients write commands of a size, each a pause after the answer to the one before.
+// write has a number of clients write commands of a size, each a pause after the response to the one before.
 func (w *inlineCluster) write(clients, size int, pause time.Duration) {
 	command := make([]byte, size)
 	var client func()
@@ -148,7 +148,7 @@ func (w *inlineCluster) write(clients, size int, pause time.Duration) {
 			}
 			next()
 		})
-		w.After(time.Minute, next) // a crash is no answer
+		w.After(time.Minute, next) // a crash is not a response
 	}
 	for range clients {
 		w.After(0, client)

@@ -23,7 +23,7 @@ func settled(t *testing.T, n int, change func(*Config)) (g *group, a, b *member)
 // hear gives the node a message as one batch. The message names the sender's cluster, unless it is modern already.
 func (m *member) hear(from coterie.NodeID, msg message) {
 	m.g.t.Helper()
-	m.g.greet()
+	m.g.sendHandshake()
 	sender := m.g.nodes[from]
 	if !msg.modern {
 		sender.server.net.stamp(&msg)
@@ -48,7 +48,7 @@ func (m *member) write(commands ...string) {
 	}
 }
 
-// change completes a change of members.
+// change completes a membership change.
 func (m *member) change(change Change) {
 	m.g.t.Helper()
 	id := uint64(1000 + m.g.sent)
@@ -70,7 +70,7 @@ func (m *member) progress(id coterie.NodeID) PeerMetrics {
 	m.g.t.Helper()
 	peers := m.Metrics().Peers
 	i := slices.IndexFunc(peers, func(p PeerMetrics) bool { return p.ID == id })
-	require.GreaterOrEqual(m.g.t, i, 0, "%s is no peer", id)
+	require.GreaterOrEqual(m.g.t, i, 0, "%s is not a peer", id)
 	return peers[i]
 }
 
@@ -125,7 +125,7 @@ func entryOf(m Membership) consensus.Entry {
 	return consensus.Entry{Term: 1, Internal: true, Command: encodeMembership(m)}
 }
 
-// firstChunk returns the first piece of a snapshot that ends with entry 5 of term 1.
+// firstChunk returns the first chunk of a snapshot that ends with entry 5 of term 1.
 func firstChunk(term uint64, members Membership) message {
 	file := consensus.Snapshot{Size: 2}
 	return message{kind: kindSnapshot, term: term, snapIndex: 5, snapTerm: 1, members: members, snap: file, chunk: []byte("x")}

@@ -24,8 +24,8 @@ type group struct {
 	ids   []coterie.NodeID
 	nodes map[coterie.NodeID]*member
 	mail  []mail
-	deaf  bool            // greetings are lost
-	hello []mail          // greetings, which are delivered first and never lost but by a cut
+	deaf  bool            // handshakes are lost
+	hello []mail          // handshakes, which are delivered first and never lost but by a cut
 	lose  func(mail) bool // messages that are lost when they would be delivered
 	cut   map[coterie.NodeID]bool
 	sent  int // messages
@@ -144,7 +144,7 @@ func (m *member) ready() {
 	m.durable(r)
 }
 
-// unhang lets the syncs under way end.
+// unhang lets the syncs in progress end.
 func (m *member) unhang() {
 	m.hung = false
 	for _, r := range m.stuck {
@@ -250,7 +250,7 @@ func (m *member) snapshot() {
 	m.ready()
 }
 
-// released makes a new group one of nodes of release 1, which know no greetings and no identity.
+// released makes a new group one of nodes of release 1, which know no handshakes and no identity.
 func (g *group) released() {
 	g.deaf = true
 	for _, id := range g.ids {
@@ -267,8 +267,8 @@ func (g *group) post(m mail) {
 	g.mail = append(g.mail, m)
 }
 
-// greet carries all greetings.
-func (g *group) greet() {
+// sendHandshake carries all handshakes.
+func (g *group) sendHandshake() {
 	g.t.Helper()
 	for len(g.hello) > 0 {
 		x := g.hello[0]
@@ -284,7 +284,7 @@ func (g *group) greet() {
 func (g *group) deliver() {
 	g.t.Helper()
 	for range 500 {
-		g.greet()
+		g.sendHandshake()
 		if len(g.mail) == 0 {
 			return
 		}
@@ -327,7 +327,7 @@ func (g *group) advance(d time.Duration) {
 // elect makes a node the leader: it alone campaigns.
 func (g *group) elect(id coterie.NodeID) *member {
 	g.t.Helper()
-	g.greet()
+	g.sendHandshake()
 	g.now = g.now.Add(2 * testTimeout) // nobody is protected any more
 	n := g.nodes[id]
 	n.server.timer.due = n.elapsed()
@@ -349,14 +349,14 @@ func (g *group) heartbeat(id coterie.NodeID) {
 }
 
 // Step gives the core a message. One that a test has written by hand gets the identity of the core's cluster, and the
-// envelope of its sender, whose greeting comes first.
+// envelope of its sender, whose handshake comes first.
 func (m *member) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	var d message
 	if m.state.conf.Identity != 0 && len(payload) > 0 && payload[0] == format && d.decode(payload) == nil && d.kind != kindBase {
 		d.modern, d.group, d.members.Identity = true, m.state.conf.Identity, m.state.conf.Identity
 		payload = d.encode(nil)
 		if sender := m.g.nodes[from]; sender != nil {
-			m.g.greet()
+			m.g.sendHandshake()
 			payload = d.encode(sender.admission.peers.Envelope(nil))
 		}
 	}

@@ -76,7 +76,7 @@ func InspectSealed(dir string, keys *sealed.Keys) (Inspection, error) {
 
 	names, listErr := files.Names()
 	if errors.Is(listErr, fs.ErrNotExist) {
-		listErr = nil // Start makes the folder
+		listErr = nil // Start makes the directory
 	}
 	names = slices.DeleteFunc(names, replica.IsLabel)
 	if c.state.journal.records == 0 && len(names) > 0 && (log == nil || logErr == nil) {
@@ -146,8 +146,8 @@ func checkSnapshot(files coterie.Snapshots, dir string, b base) error {
 	if b.snapshot.Name == "" {
 		return nil
 	}
-	folder := snap.Folder{Files: files, Package: dir, Corrupt: fmt.Errorf("%s: corrupt snapshot", dir)}
-	return folder.Load(snap.File(b.snapshot), func(r io.Reader) error {
+	directory := snap.Directory{Files: files, Package: dir, Corrupt: fmt.Errorf("%s: corrupt snapshot", dir)}
+	return directory.Load(snap.File(b.snapshot), func(r io.Reader) error {
 		if replica.IsStub(b.snapshot.Name) {
 			return nil
 		}

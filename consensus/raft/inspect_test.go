@@ -22,7 +22,7 @@ import (
 	"github.com/coterie-go/coterie/replication/wal"
 )
 
-// labelled is a state machine with a kind and settings, so its folder has their files.
+// labelled is a state machine with a kind and settings, so its directory has their files.
 type labelled struct {
 	nothing
 	bytes int // of a snapshot
@@ -39,8 +39,8 @@ func startIn(dir string, snapshotBytes int) (*Node, error) {
 	return Start(Config{ID: "a", Voters: map[coterie.NodeID]string{"a": ""}, Dir: dir, StateMachine: labelled{bytes: snapshotBytes}})
 }
 
-// stoppedFolder returns the folder of a node with entries before and after a snapshot, and the last state of the node.
-func stoppedFolder(t *testing.T, snapshotBytes int) (dir string, last Metrics) {
+// stoppedDirectory returns the directory of a node with entries before and after a snapshot, and the last state of the node.
+func stoppedDirectory(t *testing.T, snapshotBytes int) (dir string, last Metrics) {
 	dir = t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		n, err := startIn(dir, snapshotBytes)
@@ -61,11 +61,11 @@ func stoppedFolder(t *testing.T, snapshotBytes int) (dir string, last Metrics) {
 	return dir, last
 }
 
-// fingerprint lists the names, times and checksums of all files and folders.
+// fingerprint lists the names, times and checksums of all files and directories.
 func fingerprint(t *testing.T, dir string) (lines []string) {
 	require.NoError(t, filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
 		if err == nil {
-			content, _ := os.ReadFile(path) // a folder has none
+			content, _ := os.ReadFile(path) // a directory has none
 			lines = append(lines, fmt.Sprint(path, info.ModTime(), xxhash.Sum64(content)))
 		}
 		return err
@@ -73,7 +73,7 @@ func fingerprint(t *testing.T, dir string) (lines []string) {
 	return lines
 }
 
-// inspectUnchanged calls Inspect, and demands that the folder stays as it is.
+// inspectUnchanged calls Inspect, and demands that the directory stays as it is.
 func inspectUnchanged(t *testing.T, dir string) (Inspection, error) {
 	before := fingerprint(t, dir)
 	in, err := Inspect(dir)
@@ -81,7 +81,7 @@ func inspectUnchanged(t *testing.T, dir string) (Inspection, error) {
 	return in, err
 }
 
-// harm changes a folder.
+// harm changes a directory.
 type harm func(t *testing.T, dir string)
 
 const segmentFiles, snapshotFiles = "log/*.wal", "snapshots/0*"
@@ -113,7 +113,7 @@ func added(name, content string) harm {
 	}
 }
 
-// appended adds records with sound checksums to the log.
+// appended adds records with valid checksums to the log.
 func appended(records ...[]byte) harm {
 	return func(t *testing.T, dir string) {
 		log, err := wal.Open(wal.Config{Dir: filepath.Join(dir, "log"), Owner: "a"})
@@ -138,7 +138,7 @@ func copyOf(t *testing.T, sound string, h harm) string {
 }
 
 func TestInspectDescribesAStoppedNode(t *testing.T) {
-	dir, last := stoppedFolder(t, 100)
+	dir, last := stoppedDirectory(t, 100)
 	require.NotZero(t, last.Members.Identity)
 	want := Inspection{ID: "a", Members: last.Members, Term: last.Term, LastIndex: last.LastIndex, LastTerm: last.Term, SnapshotIndex: last.LastIndex - 2}
 	in, err := inspectUnchanged(t, dir)
@@ -163,47 +163,47 @@ func TestInspectDescribesAStoppedNode(t *testing.T) {
 	require.Equal(t, want, in)
 }
 
-func TestInspectFindsDamageExactlyIfStartRefuses(t *testing.T) {
-	sound, _ := stoppedFolder(t, 100)
+func TestInspectFindsDamageExactlyIfStartRejects(t *testing.T) {
+	sound, _ := stoppedDirectory(t, 100)
 	half := func(b []byte) []byte { return b[:len(b)/2] }
 	gap := message{kind: kindAppend, term: 1, prevIndex: 100, prevTerm: 1}
 	for name, c := range map[string]struct {
 		harm harm
-		file string // that the damage names; empty for a sound folder
+		file string // that the damage names; empty for an intact directory
 	}{
-		"no lock file":        {onFiles("log/LOCK", os.Remove), ""},
-		"leftovers":           {inTurn(added("log/0000000000000002.wal.tmp", "x"), added("snapshots/x.1.tmp", "x"), added("snapshots/orphan", "x")), ""},
-		"torn tail":           {edited(segmentFiles, func(b []byte) []byte { b[len(b)-1] = 1; return b }), ""},
-		"no labels":           {onFiles("snapshots/[ks]*", os.Remove), ""},
-		"only labels":         {inTurn(onFiles(snapshotFiles, os.Remove), onFiles("log", os.RemoveAll), appended()), ""},
-		"flipped record":      {flipped(segmentFiles, "first"), ".wal"},
-		"flipped header":      {flipped(segmentFiles, "cotwal"), ".wal"},
-		"cut segment":         {edited(segmentFiles, half), ".wal"},
-		"empty segment":       {edited(segmentFiles, func([]byte) []byte { return nil }), ".wal"},
-		"stray segment":       {added("log/0000000000000000.wal", "x"), ".wal"},
-		"malformed record":    {appended([]byte{format}), "log"},
-		"missing entries":     {appended(gap.encode(nil)), "log"},
-		"no segment":          {onFiles(segmentFiles, os.Remove), "log"},
-		"no log":              {onFiles("log", os.RemoveAll), "log"},
-		"new log":             {inTurn(onFiles("log", os.RemoveAll), appended()), "log"},
-		"flipped snapshot":    {flipped(snapshotFiles, "\x00\x00\x00"), "snapshots"},
-		"cut snapshot":        {edited(snapshotFiles, half), "snapshots"},
-		"no snapshot":         {onFiles(snapshotFiles, os.Remove), "snapshots"},
-		"no snapshot folder":  {onFiles("snapshots", os.RemoveAll), "snapshots"},
-		"cut file of setting": {edited("snapshots/settings", half), "settings"},
+		"no lock file":          {onFiles("log/LOCK", os.Remove), ""},
+		"leftovers":             {inTurn(added("log/0000000000000002.wal.tmp", "x"), added("snapshots/x.1.tmp", "x"), added("snapshots/orphan", "x")), ""},
+		"torn tail":             {edited(segmentFiles, func(b []byte) []byte { b[len(b)-1] = 1; return b }), ""},
+		"no labels":             {onFiles("snapshots/[ks]*", os.Remove), ""},
+		"only labels":           {inTurn(onFiles(snapshotFiles, os.Remove), onFiles("log", os.RemoveAll), appended()), ""},
+		"flipped record":        {flipped(segmentFiles, "first"), ".wal"},
+		"flipped header":        {flipped(segmentFiles, "cotwal"), ".wal"},
+		"cut segment":           {edited(segmentFiles, half), ".wal"},
+		"empty segment":         {edited(segmentFiles, func([]byte) []byte { return nil }), ".wal"},
+		"stray segment":         {added("log/0000000000000000.wal", "x"), ".wal"},
+		"malformed record":      {appended([]byte{format}), "log"},
+		"missing entries":       {appended(gap.encode(nil)), "log"},
+		"no segment":            {onFiles(segmentFiles, os.Remove), "log"},
+		"no log":                {onFiles("log", os.RemoveAll), "log"},
+		"new log":               {inTurn(onFiles("log", os.RemoveAll), appended()), "log"},
+		"flipped snapshot":      {flipped(snapshotFiles, "\x00\x00\x00"), "snapshots"},
+		"cut snapshot":          {edited(snapshotFiles, half), "snapshots"},
+		"no snapshot":           {onFiles(snapshotFiles, os.Remove), "snapshots"},
+		"no snapshot directory": {onFiles("snapshots", os.RemoveAll), "snapshots"},
+		"cut file of setting":   {edited("snapshots/settings", half), "settings"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := copyOf(t, sound, c.harm)
 			in, err := inspectUnchanged(t, dir)
 			require.NoError(t, err)
-			n, refusal := startIn(dir, 0)
+			n, rejection := startIn(dir, 0)
 			if c.file == "" {
-				require.NoError(t, refusal)
+				require.NoError(t, rejection)
 				require.NoError(t, n.Close())
 				require.Empty(t, in.Damage)
 				return
 			}
-			require.Error(t, refusal)
+			require.Error(t, rejection)
 			require.Len(t, in.Damage, 1)
 			require.Contains(t, in.Damage[0], dir)
 			require.Contains(t, in.Damage[0], c.file)
@@ -211,8 +211,8 @@ func TestInspectFindsDamageExactlyIfStartRefuses(t *testing.T) {
 	}
 }
 
-func TestInspectRefusesNewerFormats(t *testing.T) {
-	sound, last := stoppedFolder(t, 100)
+func TestInspectRejectsNewerFormats(t *testing.T) {
+	sound, last := stoppedDirectory(t, 100)
 	newer := func(b []byte) []byte { b[0] = 0x0f; return b }
 	base := message{
 		kind: kindBase, term: last.Term, snapIndex: last.LastIndex, snapTerm: last.Term,
@@ -232,7 +232,7 @@ func TestInspectRefusesNewerFormats(t *testing.T) {
 	}
 }
 
-func TestInspectRefusesOtherFolders(t *testing.T) {
+func TestInspectRejectsOtherDirectories(t *testing.T) {
 	empty := t.TempDir()
 	for _, dir := range []string{
 		filepath.Join(empty, "missing"), empty, filepath.Join(unpacked(t, "980c95c/paxos"), "a"), filepath.Join(unpacked(t, "980c95c/pbft"), "a"),
@@ -258,7 +258,7 @@ func TestInspectReportsALostDisk(t *testing.T) {
 
 func TestInspectHoldsNoSnapshotInMemory(t *testing.T) {
 	const size = 16 << 20
-	dir, _ := stoppedFolder(t, size)
+	dir, _ := stoppedDirectory(t, size)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	in, err := Inspect(dir)
@@ -268,7 +268,7 @@ func TestInspectHoldsNoSnapshotInMemory(t *testing.T) {
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(size/4))
 }
 
-// unpacked returns a folder with the data that a release has stored.
+// unpacked returns a directory with the data that a release has stored.
 func unpacked(t *testing.T, name string) string {
 	archive, err := os.ReadFile("../../internal/released/testdata/" + name + ".tar.gz")
 	require.NoError(t, err)
@@ -290,7 +290,7 @@ func unpacked(t *testing.T, name string) string {
 	}
 }
 
-func TestInspectReadsTheFoldersOfReleases(t *testing.T) {
+func TestInspectReadsTheDirectoriesOfReleases(t *testing.T) {
 	for name, identity := range map[string]bool{"358a3fa/raft": false, "980c95c/raft": true, "980c95c/raft-restored": true} {
 		dir := unpacked(t, name)
 		for _, id := range []coterie.NodeID{"a", "b", "c"} {

@@ -302,7 +302,7 @@ func readMembers(r *wire.Reader) []Member {
 			return nil
 		}
 		// Find needs the order. A repeated member would count twice in meetsEveryMajority, and could prove a lost disk too early.
-		// That disk could then help a deposed leader to commit beside the present leader.
+		// That disk could then help a deposed leader to commit beside the current leader.
 		if m.ID == "" || m.Role > Witness || len(members) > 0 && members[len(members)-1].ID >= m.ID {
 			r.Fail("bad member %q", m.ID)
 			return nil

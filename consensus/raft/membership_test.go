@@ -46,7 +46,7 @@ func TestQuorumAgreesWithSystem(t *testing.T) {
 	})
 }
 
-// TestSingleStepMajoritiesMeet: whatever change of members is made in one step, every two majorities meet; and a joint
+// TestSingleStepMajoritiesMeet: whatever membership change is made in one step, every two majorities meet; and a joint
 // configuration's meet those of both.
 func TestSingleStepMajoritiesMeet(t *testing.T) {
 	testsize.Checks(t, 200, 5000)
@@ -223,9 +223,9 @@ func TestLeaderDiesAfterChangeOnlyItKnows(t *testing.T) {
 	require.True(t, a.state.role == Leader || g.nodes["b"].state.role == Leader)
 }
 
-// TestReaddedMemberStartsAnew delays an answer across remove, wipe and re-add of a member within one term: it must not
+// TestReaddedMemberStartsAgain delays a response across remove, wipe and re-add of a member within one term: it must not
 // count, for it was true of another disk (drmingdrmer/raft-rejoin-bug, etcd-io/raft#349).
-func TestReaddedMemberStartsAnew(t *testing.T) {
+func TestReaddedMemberStartsAgain(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.elect("a")
 	var late []mail
@@ -271,7 +271,7 @@ func TestLeaderThatIsRemovedHandsOver(t *testing.T) {
 	early := g.mail
 	g.mail = nil
 	a.propose(5, "late")
-	g.mail = early // the proposal's messages are slower than the answers to the change
+	g.mail = early // the proposal's messages are slower than the responses to the change
 	g.deliver()
 	require.Equal(t, []Done{{ID: 1}}, find[Done](a))
 	require.Equal(t, Follower, a.state.role)

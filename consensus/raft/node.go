@@ -42,7 +42,7 @@ type Node struct {
 	clock       func() time.Time // Config.Driver.Clock
 	turns       part.Turns
 	leaving     sync.Once
-	patience    time.Duration // with a voter that takes over at Close
+	maxWait     time.Duration // with a voter that takes over at Close
 
 	mu       sync.Mutex // guards what follows
 	watchers map[*watcher]struct{}
@@ -100,7 +100,7 @@ func Start(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n.ownsNetwork = cfg.Transport == nil
-	n.patience = cfg.withDefaults().ElectionTimeout / 4
+	n.maxWait = cfg.withDefaults().ElectionTimeout / 4
 	news.log.Info("raft: started", "node", cfg.ID, "dir", cfg.Dir)
 	return n, nil
 }
@@ -112,7 +112,7 @@ func (n *Node) Close() error {
 		if s := n.Status(); s.Leader != s.ID {
 			return
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), n.patience)
+		ctx, cancel := context.WithTimeout(context.Background(), n.maxWait)
 		defer cancel()
 		_ = n.TransferLeadership(ctx, "") // else the others elect a leader when they miss this one
 	})
@@ -205,13 +205,13 @@ func (n *Node) Liveness(ctx context.Context, id coterie.NodeID, l coterie.Livene
 	return n.Do(ctx, func(now time.Time, core *Core) { core.Liveness(now, id, l) })
 }
 
-// metricsPatience is how long Metrics waits for a node that is held up.
-const metricsPatience = time.Second
+// metricsTimeout is how long Metrics waits for a node that is held up.
+const metricsTimeout = time.Second
 
 // Metrics returns the node's current metrics. If the node has stopped, or is blocked on its disk for over a second, it
 // returns the last known values.
 func (n *Node) Metrics() Metrics {
-	ctx, cancel := context.WithTimeout(context.Background(), metricsPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), metricsTimeout)
 	defer cancel()
 	var m Metrics
 	err := n.Do(ctx, func(_ time.Time, core *Core) { m = core.Metrics() })

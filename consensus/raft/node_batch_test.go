@@ -116,8 +116,8 @@ func TestLaterBatchesOverwriteNoCommandAndNoQuery(t *testing.T) {
 		}
 		inLoops(t, callers, calls, func(caller, n int) error {
 			time.Sleep(time.Duration(caller) * time.Millisecond) // several batches are in flight
-			answer, err := leader.Read(t.Context(), text(caller, n))
-			assert.Equal(t, text(caller, n), answer)
+			response, err := leader.Read(t.Context(), text(caller, n))
+			assert.Equal(t, text(caller, n), response)
 			if err == nil {
 				_, err = leader.Propose(t.Context(), text(caller, n))
 			}

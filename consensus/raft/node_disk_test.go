@@ -50,8 +50,8 @@ func TestNodeDoesNotStartOnADamagedLog(t *testing.T) {
 	require.Equal(t, segment, damage.Segment)
 }
 
-// TestNodeRefusesAnotherNodesLog: a folder is open once, and belongs to one node.
-func TestNodeRefusesAnotherNodesLog(t *testing.T) {
+// TestNodeRejectsAnotherNodesLog: a directory is open once, and belongs to one node.
+func TestNodeRejectsAnotherNodesLog(t *testing.T) {
 	t.Parallel()
 	c := newNodes(t, "a", "b")
 	c.start(c.config("a", "a"))
@@ -68,7 +68,7 @@ func TestNodeRefusesAnotherNodesLog(t *testing.T) {
 }
 
 // TestSyncThatHangsCostsTheLeadership hangs the leader's disk for as long as it takes: who waits there is let go by its
-// ctx, the others elect another leader and go on, and what the old one had under way does no harm when the disk wakes
+// ctx, the others elect another leader and go on, and what the old one had in progress does no harm when the disk wakes
 // (hashicorp/raft#503, etcd-io/etcd#15247).
 func TestSyncThatHangsCostsTheLeadership(t *testing.T) {
 	t.Parallel()
@@ -82,17 +82,17 @@ func syncThatHangs(t *testing.T) {
 	journals := map[coterie.NodeID]*replicatest.Journal{}
 	c := &nodes{t: t, running: map[coterie.NodeID]*raft.Node{}}
 	for id := range voters {
-		folder, err := wal.OpenSnapshots(t.TempDir())
+		directory, err := wal.OpenSnapshots(t.TempDir())
 		require.NoError(t, err)
 		journals[id] = new(replicatest.Journal)
 		n := c.start(raft.Config{
-			ID: id, Voters: voters, StateMachine: &counter{}, Transport: network.Join(id), Journal: journals[id], Snapshots: folder,
+			ID: id, Voters: voters, StateMachine: &counter{}, Transport: network.Join(id), Journal: journals[id], Snapshots: directory,
 			ElectionTimeout: 200 * time.Millisecond,
 		})
 		t.Cleanup(func() { _ = n.Close() })
 	}
 	require.Equal(t, "1", c.add(ctx, 1))
-	time.Sleep(time.Second) // the last founder counts after a heartbeat
+	time.Sleep(time.Second) // the last initial member counts after a heartbeat
 	var old *raft.Node
 	c.admin(ctx, func(n *raft.Node) error { old = n; return nil })
 	resume := journals[old.Status().ID].Hang()
@@ -122,13 +122,13 @@ func TestSyncThatFailsStopsTheNode(t *testing.T) {
 	t.Parallel()
 	ctx := replicatest.Context(t)
 	network := transport.NewNetwork(transport.NetworkConfig{})
-	folder, err := wal.OpenSnapshots(t.TempDir())
+	directory, err := wal.OpenSnapshots(t.TempDir())
 	require.NoError(t, err)
 	disk := new(replicatest.Journal)
 	c := &nodes{t: t, running: map[coterie.NodeID]*raft.Node{}}
 	n := c.start(raft.Config{
 		ID: "a", Voters: map[coterie.NodeID]string{"a": ""}, StateMachine: &counter{}, Transport: network.Join("a"),
-		Journal: disk, Snapshots: folder, ElectionTimeout: 100 * time.Millisecond,
+		Journal: disk, Snapshots: directory, ElectionTimeout: 100 * time.Millisecond,
 	})
 	c.add(ctx, 1)
 	disk.Fail("2222222", errDisk) // the node also saves records of its own

@@ -16,8 +16,8 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-// patience is an election time-out that no test waits for by chance.
-const patience = 2 * time.Second
+// maxWait is an election timeout that no test waits for by chance.
+const maxWait = 2 * time.Second
 
 // watchedLink is a transport on which the test reports closed connections.
 type watchedLink struct {
@@ -41,21 +41,21 @@ func failover(t *testing.T, end func(leader *raft.Node, links map[coterie.NodeID
 			mux := transport.NewMux(links[id])
 			defer mux.Close()
 			defer c.start(raft.Config{
-				ID: id, Voters: map[coterie.NodeID]string{"a": "", "b": "", "c": ""}, StateMachine: &counter{}, ElectionTimeout: patience,
+				ID: id, Voters: map[coterie.NodeID]string{"a": "", "b": "", "c": ""}, StateMachine: &counter{}, ElectionTimeout: maxWait,
 				Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots), Seed: uint64(i + 1),
 				Transport: mux.Channel(0), Driver: consensus.Config{Forward: mux.Channel(1)},
 			}).Close()
 		}
 		c.add(ctx, 1)
-		time.Sleep(patience) // the last founder counts after a heartbeat
+		time.Sleep(maxWait) // the last initial member counts after a heartbeat
 		leader, follower := c.running[c.running["a"].Status().Leader], c.running["a"]
 		if leader == follower {
 			follower = c.running["b"]
 		}
 		_, err := follower.Propose(ctx, []byte("1"))
-		var refusal *coterie.NotLeaderError
-		require.ErrorAs(t, err, &refusal, "only a session reaches the leader")
-		require.Equal(t, leader.Status().ID, refusal.Leader)
+		var rejection *coterie.NotLeaderError
+		require.ErrorAs(t, err, &rejection, "only a session reaches the leader")
+		require.Equal(t, leader.Status().ID, rejection.Leader)
 		session, err := follower.NewSession(ctx)
 		require.NoError(t, err)
 		began := time.Now()
@@ -70,10 +70,10 @@ func failover(t *testing.T, end func(leader *raft.Node, links map[coterie.NodeID
 
 func TestCloseOfALeaderHandsOver(t *testing.T) {
 	took := failover(t, func(leader *raft.Node, _ map[coterie.NodeID]*watchedLink) { _ = leader.Close() })
-	require.Less(t, took, patience/2)
+	require.Less(t, took, maxWait/2)
 }
 
-// The connections of a leader close when its process is killed. The followers then do not wait for an election time-out.
+// The connections of a leader close when its process is killed. The followers then do not wait for an election timeout.
 func TestEndOfALeaderIsNoticed(t *testing.T) {
 	for _, reported := range []bool{true, false} {
 		took := failover(t, func(leader *raft.Node, links map[coterie.NodeID]*watchedLink) {
@@ -86,6 +86,6 @@ func TestEndOfALeaderIsNoticed(t *testing.T) {
 				}
 			}
 		})
-		require.Equal(t, reported, took < 3*patience/4, "it took %v", took)
+		require.Equal(t, reported, took < 3*maxWait/4, "it took %v", took)
 	}
 }

@@ -224,8 +224,8 @@ func TestLongestCommandOverTCP(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// TestWrongConfigIsRefused where it is written, not when it is dialled.
-func TestWrongConfigIsRefused(t *testing.T) {
+// TestWrongConfigIsRejected where it is written, not when it is dialled.
+func TestWrongConfigIsRejected(t *testing.T) {
 	t.Parallel()
 	ctx := replicatest.Context(t)
 	c := newNodes(t, "a", "b")

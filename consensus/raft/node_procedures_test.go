@@ -106,7 +106,7 @@ func (c *nodes) fill(ctx context.Context) {
 
 var three = []coterie.NodeID{"a", "b", "c"}
 
-// join starts a node with an empty folder that waits to be added.
+// join starts a node with an empty directory that waits to be added.
 func (c *nodes) join(id coterie.NodeID, members ...coterie.NodeID) {
 	c.Address[id] = testkit.Address(c.t)
 	cfg := c.config(id, members...)

@@ -241,7 +241,7 @@ func TestFullDiskStopsOneNode(t *testing.T) {
 	require.NotEmpty(t, got)
 }
 
-// TestRemovedDirectoryOfARunningNode takes a node's folder away under it: as soon as it needs the folder it says so, and
+// TestRemovedDirectoryOfARunningNode takes a node's directory away under it: as soon as it needs the directory it says so, and
 // nothing is lost.
 func TestRemovedDirectoryOfARunningNode(t *testing.T) {
 	t.Parallel()

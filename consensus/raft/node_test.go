@@ -114,7 +114,7 @@ func (c *nodes) admin(ctx context.Context, f func(*raft.Node) error) {
 	require.NoError(c.t, err)
 }
 
-// awaitCounted waits until the disk of every member counts. In the first moments of a cluster, the last founder does not count
+// awaitCounted waits until the disk of every member counts. In the first moments of a cluster, the last initial member does not count
 // yet, so that the loss of the leader would stop the others.
 func (c *nodes) awaitCounted(ctx context.Context) {
 	c.t.Helper()
@@ -233,7 +233,7 @@ func TestNodeMembersComeAndGo(t *testing.T) {
 	require.GreaterOrEqual(t, configs, 4)
 }
 
-// TestNodeSessionAppliesOnce repeats a command after its answer was lost, to another leader, when all nodes have been
+// TestNodeSessionAppliesOnce repeats a command after its response was lost, to another leader, when all nodes have been
 // restarted from snapshots: the table of sessions is among what they hold (CurvineIO/curvine#676).
 func TestNodeSessionAppliesOnce(t *testing.T) {
 	t.Parallel()
@@ -254,7 +254,7 @@ func TestNodeSessionAppliesOnce(t *testing.T) {
 		result, err = n.ProposeAs(ctx, tag, []byte("1"))
 		return err
 	}
-	c.admin(ctx, propose) // and nobody hears the answer
+	c.admin(ctx, propose) // and nobody hears the response
 	for _, id := range ids {
 		require.NoError(t, c.running[id].Snapshot(ctx))
 	}
@@ -296,7 +296,7 @@ func TestNodeRestartsAtAnotherAddress(t *testing.T) {
 	require.Equal(t, "3", c.add(ctx, 2), "with c at its new address")
 }
 
-// TestStartNamesTheField checks that a bad Config is refused and that the error says why.
+// TestStartNamesTheField checks that a bad Config is rejected and that the error says why.
 func TestStartNamesTheField(t *testing.T) {
 	good := raft.Config{
 		ID: "a", Voters: map[coterie.NodeID]string{"a": "127.0.0.1:0"}, Dir: t.TempDir(), StateMachine: &counter{},

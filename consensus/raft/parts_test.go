@@ -39,7 +39,7 @@ func (t *tracker) acknowledge(p *peer, index uint64) {
 func admissionOf(s *state) *admission {
 	a := new(admission)
 	a.assemble(s, netOf(s))
-	s.folder = &a.ident.folder
+	s.directory = &a.ident.directory
 	a.ident.restart()
 	a.start()
 	return a
@@ -102,13 +102,13 @@ func TestPartFollowerAnswersABatchOnce(t *testing.T) {
 	s := stateOf("b", 1, 3, 3)
 	f := follower{state: s, net: netOf(s)}
 	f.ack.begin("a", 3, 1, 0)
-	f.ack.refuse(position{5, 2})
-	f.ack.refuse(position{3, 2})
+	f.ack.reject(position{5, 2})
+	f.ack.reject(position{3, 2})
 	f.sendReply(0)
 	require.Equal(t, []string{"a: AppendReply term=3 refused=3 hint=1/1"}, s.takeSent())
 
 	f.ack.begin("a", 3, 1, 0)
-	f.ack.refuse(position{3, 3})
+	f.ack.reject(position{3, 3})
 	f.ack.accept(3)
 	f.sendReply(0)
 	require.Equal(t, []string{"a: AppendReply term=3 match=3"}, s.takeSent())
@@ -132,14 +132,14 @@ func TestPartEarlyAppendsWaitForTheGap(t *testing.T) {
 func TestPartTrackerForgetsAMemberThatReturns(t *testing.T) {
 	peers := tracker{state: stateOf("a", 1)}
 	peers.rebuild()
-	former := peers.find("b")
-	peers.acknowledge(former, 1)
+	previous := peers.find("b")
+	peers.acknowledge(previous, 1)
 	peers.acknowledge(peers.self, 1)
 	require.EqualValues(t, 1, peers.quorumOf(matchOf))
 	peers.state.conf.configuration = configuration{2, cluster(0, "a", "c")}
 	require.Empty(t, peers.rebuild(), "b must still learn of its removal")
 	peers.state.conf.configuration = configuration{3, cluster(0, "a", "b", "c")}
-	require.Equal(t, []*peer{former}, peers.rebuild())
+	require.Equal(t, []*peer{previous}, peers.rebuild())
 	require.Zero(t, peers.quorumOf(matchOf))
 }
 
@@ -188,9 +188,9 @@ func TestPartForwardedReadsIgnoreAFormerIncarnation(t *testing.T) {
 		f.flush()
 		return &message{asker: f.Epoch, question: 1}
 	}
-	former := ask()
+	previous := ask()
 	require.True(t, f.awaits(ask()))
-	require.False(t, f.awaits(former))
+	require.False(t, f.awaits(previous))
 }
 
 func TestPartHandoverWaitsForTheWholeLog(t *testing.T) {
@@ -216,8 +216,8 @@ func TestPartDiskProverNeedsBothOtherVoters(t *testing.T) {
 	l, b, c := leaderParts()
 	const loss = 9
 	l.peers.beginRound()
-	require.True(t, l.disks.acceptAnswer(b, loss, 1))
-	require.False(t, l.disks.acceptAnswer(b, 0, 1), "an answer from before the loss")
+	require.True(t, l.disks.acceptResponse(b, loss, 1))
+	require.False(t, l.disks.acceptResponse(b, 0, 1), "a response from before the loss")
 	for _, p := range []*peer{b, l.peers.self, c} {
 		require.Empty(t, l.state.takeSent())
 		l.peers.acknowledge(p, 3)
@@ -225,9 +225,9 @@ func TestPartDiskProverNeedsBothOtherVoters(t *testing.T) {
 	}
 	require.Equal(t, []string{"b: Whole term=2 index=3"}, l.state.takeSent())
 	l.peers.beginRound()
-	require.True(t, l.disks.acceptAnswer(b, 0, 2))
+	require.True(t, l.disks.acceptResponse(b, 0, 2))
 	require.True(t, b.disk.counts())
-	require.False(t, l.disks.acceptAnswer(b, loss, 2), "an answer from during the loss")
+	require.False(t, l.disks.acceptResponse(b, loss, 2), "a response from during the loss")
 }
 
 func TestPartSnapshotSenderKeepsAFileForItsLastTransfer(t *testing.T) {
@@ -291,24 +291,24 @@ func TestPartIdentityFollowsOnlyItsCluster(t *testing.T) {
 	require.True(t, id.belongs("a", &message{kind: kindAppendReply}), "a new member has no identity yet")
 }
 
-func TestPartBootstrapWaitsForEverOnlyIfItIsListed(t *testing.T) {
+func TestPartBootstrapWaitsForeverOnlyIfItIsListed(t *testing.T) {
 	b := &admissionOf(stateOf("a")).bootstrap
-	b.observeGreeting("b", 7)
+	b.observeHandshake("b", 7)
 	b.observe("c", &message{kind: kindIntroduce, group: 8, members: cluster(8, "a", "c")})
 	require.EqualValues(t, "b", b.blocker())
 	b.state.now += time.Hour
 	require.EqualValues(t, "c", b.blocker())
-	b.observeGreeting("c", 0)
+	b.observeHandshake("c", 0)
 	require.Empty(t, b.blocker())
 }
 
-func TestPartAdmissionLetsAnEmptyDiskVoteOnlyForAFounder(t *testing.T) {
+func TestPartAdmissionLetsAnEmptyDiskVoteOnlyForAInitialMember(t *testing.T) {
 	a := admissionOf(stateOf("b"))
-	founder := &message{modern: true}
-	require.False(t, a.abstains(founder))
+	initialMember := &message{modern: true}
+	require.False(t, a.abstains(initialMember))
 	require.True(t, a.abstains(&message{modern: true, lastIndex: 1}))
 	a.prepareForLog(&message{modern: true})
-	require.True(t, a.abstains(founder))
+	require.True(t, a.abstains(initialMember))
 	require.False(t, a.state.mayLead)
 }
 
@@ -317,7 +317,7 @@ func TestPartRecoveryRefusesToDropANewerLog(t *testing.T) {
 	r, err := newRecovery(admissionOf(s), &electionTimer{state: s}, 7, []coterie.NodeID{"a", "b"})
 	require.NoError(t, err)
 	require.ErrorIs(t, r.obstacle(notLeading), coterie.ErrNoQuorum)
-	require.ErrorIs(t, r.handleAnswer("b", &message{kind: kindSurveyReply, lastIndex: 2, lastTerm: 1}), ErrInvalidChange)
-	require.NoError(t, r.handleAnswer("b", &message{kind: kindSurveyReply, lastIndex: 1, lastTerm: 1}))
+	require.ErrorIs(t, r.handleResponse("b", &message{kind: kindSurveyReply, lastIndex: 2, lastTerm: 1}), ErrInvalidChange)
+	require.NoError(t, r.handleResponse("b", &message{kind: kindSurveyReply, lastIndex: 1, lastTerm: 1}))
 	require.NoError(t, r.obstacle(notLeading))
 }

@@ -29,24 +29,24 @@ type server struct {
 	// Snapshots (§7).
 	schedule snapshotSchedule
 	spool    spooledLog
-	pieces   snap.Sender // outlasts a leadership, because reads of the disk do
+	chunks   snap.Sender // outlasts a leadership, because reads of the disk do
 	recv     snapshotReceiver
 }
 
-// outerLayer is the seam between the two layers. Its implementation, admission, gives the reason for each answer.
+// outerLayer is the seam between the two layers. Its implementation, admission, gives the reason for each response.
 type outerLayer interface {
 	questions
 	notices
 	labeler
 }
 
-// questions are the points at which the outer layer restricts the protocol. A leader has one more: diskProver.acceptAnswer.
+// questions are the points at which the outer layer restricts the protocol. A leader has one more: diskProver.acceptResponse.
 type questions interface {
 	admitsAsLeader() bool           // may this node lead, if its configuration says so?
 	mayCampaign() bool              // may it begin an election now?
 	mayBootstrap() bool             // may a node with an empty log be elected?
 	abstains(request *message) bool // must this node withhold its vote?
-	diskLoss() uint64               // the mark on its answers; 0 if they count
+	diskLoss() uint64               // the mark on its responses; 0 if they count
 	syncsFirstEntry() bool          // must entry 1 be durable before it is sent?
 	leaseTimeout() time.Duration    // how long do the promises of all members last?
 	rejection() error               // why must a leader reject a membership change? nil if it need not
@@ -58,7 +58,7 @@ type notices interface {
 	campaigned(attempts uint64, expelled bool) // a pre-vote begins
 	votingForSelf()                            // this node is about to vote for itself
 	voted(request *message)
-	refusedPreVote(candidate coterie.NodeID, request *message)
+	rejectedPreVote(candidate coterie.NodeID, request *message)
 	followed(group uint64, configCommitted bool) // an append or a snapshot of the leader has been handled
 	membersChanged()
 	membersCommitted()
@@ -82,13 +82,13 @@ func (s *server) assemble(st *state, outer outerLayer, seed uint64, durable bool
 	}
 }
 
-// restore sets the volatile state after the replay. promised is the election time-out of the previous incarnation.
+// restore sets the volatile state after the replay. promised is the election timeout of the previous incarnation.
 func (s *server) restore(promised time.Duration) {
 	// If the node went on, its state would lack the writes in the gap.
 	if s.state.log.start > s.state.base.index {
 		panic("raft: the journal lacks the entries between the snapshot and the log")
 	}
-	s.timer.keepFormerPromise(promised)
+	s.timer.keepPreviousPromise(promised)
 	s.state.resumeAtBase()
 	s.rebased()
 	s.ask.restart()
@@ -126,7 +126,7 @@ func (s *server) step(from coterie.NodeID, m *message, payload []byte) {
 	}
 }
 
-// check refuses a message that no correct node sends, before anything has changed. The entries of an append are decoded into
+// check rejects a message that no correct node sends, before anything has changed. The entries of an append are decoded into
 // the room behind the log, where the common case needs them.
 func (s *server) check(from coterie.NodeID, m *message) error {
 	switch m.kind {
@@ -164,7 +164,7 @@ func (s *server) check(from coterie.NodeID, m *message) error {
 }
 
 // compareTerms applies the rules of figure 2 on terms (§5.1), and reports whether the message goes on to its own rule.
-// A later term makes this node a follower. A message of an earlier term is refused.
+// A later term makes this node a follower. A message of an earlier term is rejected.
 //
 // Suppose that a led term 1, and b has committed entry 7 with c in term 2. If c took a late append of a, it would replace entry 7.
 func (s *server) compareTerms(from coterie.NodeID, m *message) bool {
@@ -186,11 +186,11 @@ func (s *server) compareTerms(from coterie.NodeID, m *message) bool {
 	// term. Otherwise a node that campaigned while it was cut off could never rejoin.
 	switch {
 	case m.kind.carriesLog():
-		s.net.send(from, &message{kind: kindAppendReply, term: s.state.term, refused: true})
+		s.net.send(from, &message{kind: kindAppendReply, term: s.state.term, rejected: true})
 	case m.kind == kindVote:
-		s.net.send(from, &message{kind: kindVoteReply, term: s.state.term, refused: true})
+		s.net.send(from, &message{kind: kindVoteReply, term: s.state.term, rejected: true})
 	}
-	return m.kind == kindRead // the answer to a read does not depend on the term of the asker
+	return m.kind == kindRead // the response to a read does not depend on the term of the asker
 }
 
 // outsideTerms reports whether the rules on terms do not apply to a message.
@@ -202,17 +202,17 @@ func (m *message) outsideTerms() bool {
 	case kindVote: // a pre-vote names a term that has not begun
 		return m.pre
 	case kindVoteReply:
-		return m.pre && !m.refused
+		return m.pre && !m.rejected
 	default:
 		return m.introducesPeer()
 	}
 }
 
-// tick applies the rules on time-outs. It reports whether a heartbeat of this leader has become due.
+// tick applies the rules on timeouts. It reports whether a heartbeat of this leader has become due.
 func (s *server) tick() (heartbeat bool) {
 	l := s.lead
 	if l == nil {
-		// Figure 2: a follower or a candidate begins an election when its time-out has passed.
+		// Figure 2: a follower or a candidate begins an election when its timeout has passed.
 		if s.state.now >= s.timer.due {
 			s.campaign()
 		}
@@ -257,7 +257,7 @@ func (s *server) flush() {
 		s.follow.sendReply(s.outer.diskLoss())
 	}
 	s.ask.flush()
-	// Figure 2: the term and the vote are durable before an answer leaves. The host sends only after the sync.
+	// Figure 2: the term and the vote are durable before a response leaves. The host sends only after the sync.
 	// Suppose that b votes for a, and restarts without a record of it. Then b could elect c in the same term.
 	if s.state.unsaved {
 		s.state.saveState()

@@ -144,7 +144,7 @@ func TestArenaFollowsTheTraffic(t *testing.T) {
 			now += tc.pause
 			a.own(now, make([]byte, 100))
 		}
-		require.Equal(t, tc.size, cap(a.piece))
+		require.Equal(t, tc.size, cap(a.chunk))
 	}
 }
 

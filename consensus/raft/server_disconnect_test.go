@@ -42,7 +42,7 @@ func TestClosedConnectionStartsAnElection(t *testing.T) {
 }
 
 // TestFalseAlarmChangesNothing: a connection closes although the leader lives, as networks do that. The follower asks for
-// votes and gets none. Then it is as patient as before.
+// votes and gets none. Then it waits as long as before.
 func TestFalseAlarmChangesNothing(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a, b := g.elect("a"), g.nodes["b"]

@@ -52,7 +52,7 @@ func (s *server) campaign() {
 	}
 	attempts := s.election.countAttempt()
 	if s.state.apply.loading && attempts == 1 && hasPeers {
-		return // As the leader it could answer nothing yet, so the others get one time-out more.
+		return // As the leader it could answer nothing yet, so the others get one timeout more.
 	}
 	s.state.setRole(PreCandidate, "")
 	s.state.metrics.PreCampaigns++
@@ -81,26 +81,26 @@ func (s *server) becomeCandidate(forced bool) {
 	s.net.send(s.state.cfg.ID, &message{kind: kindVoteReply, term: s.state.term})
 }
 
-// handleVote is the receiver of RequestVote (figure 2), and of a pre-vote. compareTerms has refused an earlier term.
+// handleVote is the receiver of RequestVote (figure 2), and of a pre-vote. compareTerms has rejected an earlier term.
 func (s *server) handleVote(from coterie.NodeID, m *message) {
-	reply := message{kind: kindVoteReply, term: s.state.term, pre: m.pre, refused: true}
+	reply := message{kind: kindVoteReply, term: s.state.term, pre: m.pre, rejected: true}
 	switch {
 	case !s.upToDate(m):
 	case m.lastIndex == 0 && !s.outer.mayBootstrap(): // a second cluster, see bootstrap.blocker
 	case s.outer.abstains(m):
 		reply.lost = max(s.outer.diskLoss(), emptyDisk)
 		if m.pre && m.term > s.state.term {
-			reply.term = m.term - 1 // the candidate's own, or it would take the answer for a late one
+			reply.term = m.term - 1 // the candidate's own, or it would take the response for a late one
 		}
 	case m.pre:
 		if m.term > s.state.term && !s.timer.protectsLeader() {
-			reply.refused = false
+			reply.rejected = false
 			reply.term = m.term
 		}
 	case s.state.votedForOther(from):
 	case s.state.vote == "" && s.timer.forbidsVote(m): // another message has brought the term, so compareTerms has not asked
 	default:
-		reply.refused = false
+		reply.rejected = false
 		s.state.voteFor(from)
 		s.outer.voted(m)
 		s.timer.reset()
@@ -109,9 +109,9 @@ func (s *server) handleVote(from coterie.NodeID, m *message) {
 	if !m.pre {
 		return
 	}
-	s.meetRival(from, m, !reply.refused)
-	if reply.refused {
-		s.outer.refusedPreVote(from, m)
+	s.meetRival(from, m, !reply.rejected)
+	if reply.rejected {
+		s.outer.rejectedPreVote(from, m)
 		s.showLeader(from)
 	}
 }
@@ -142,12 +142,12 @@ func (s *server) showLeader(to coterie.NodeID) {
 	}
 }
 
-// handleVoteReply counts one node's answer in the current election.
+// handleVoteReply counts one node's response in the current election.
 func (s *server) handleVoteReply(from coterie.NodeID, m *message) {
 	if !s.election.awaits(m) {
 		return
 	}
-	// An abstention is not final. As a refusal it would end an election that the backed vote of its sender can still win.
+	// An abstention is not final. As a rejection it would end an election that the backed vote of its sender can still win.
 	if m.lost != 0 {
 		// Suppose that a, of a and b, has removed b in a single step, and is wiped. With a backed vote, b would lead without the later writes.
 		if !s.follow.expelled {
@@ -155,16 +155,16 @@ func (s *server) handleVoteReply(from coterie.NodeID, m *message) {
 		}
 		return
 	}
-	s.countVote(from, !m.refused)
-	// The answer may have ended the pre-vote. Then it backs nothing in the election, because its sender may still vote for another node.
+	s.countVote(from, !m.rejected)
+	// The response may have ended the pre-vote. Then it backs nothing in the election, because its sender may still vote for another node.
 	// With such a backer, a wiped node could elect a second leader, see askAbstainers.
-	if !m.refused && s.election.awaits(m) {
+	if !m.rejected && s.election.awaits(m) {
 		s.election.noteBacker(from)
 	}
 }
 
 // countVote is the second rule for candidates of figure 2: a majority makes the leader. A lost election is tried again after
-// the time-out.
+// the timeout.
 //
 // A majority of pre-votes only begins the election. Suppose that b grants pre-votes to a and to c. Both would lead if that were enough.
 func (s *server) countVote(from coterie.NodeID, granted bool) {
@@ -199,7 +199,7 @@ func (s *server) becomeLeader() {
 	s.state.appendOwn(consensus.Entry{Term: s.state.term, Internal: true})
 }
 
-// election counts the answers to this node's present campaign. Each pre-vote and each vote begins with an empty count.
+// election counts the responses to this node's current campaign. Each pre-vote and each vote begins with an empty count.
 type election struct {
 	state *state
 	net   *messenger
@@ -219,7 +219,7 @@ func (e *election) countAttempt() uint64 {
 
 func (e *election) resetAttempts() { e.attempts = 0 }
 
-// request returns the RequestVote of the present campaign.
+// request returns the RequestVote of the current campaign.
 func (e *election) request() message {
 	m := message{kind: kindVote, term: e.state.term, lastIndex: e.state.log.last(), lastTerm: e.state.log.lastTerm()}
 	if e.state.role == PreCandidate {
@@ -232,7 +232,7 @@ func (e *election) request() message {
 // poll begins a count, and sends the request to every voter of both sides of the configuration.
 //
 // Suppose that a count kept the votes or the backers of an earlier count. These nodes may have elected another leader
-// of the present term.
+// of the current term.
 func (e *election) poll(request message) {
 	system := e.state.conf.System()
 	e.ballots = quorum.NewTally(system, request.term)
@@ -255,7 +255,7 @@ func (e *election) poll(request message) {
 	}
 }
 
-// awaits reports whether an answer belongs to the present count.
+// awaits reports whether a response belongs to the current count.
 //
 // Suppose that b grants a pre-vote to a, and then votes for c. If a took the late pre-vote for a vote, both would lead the term.
 func (e *election) awaits(reply *message) bool {
@@ -267,8 +267,8 @@ func (e *election) awaits(reply *message) bool {
 	case reply.lost != 0:
 		return true
 	}
-	// A refusal may answer an earlier request, and it promises nothing: the same node can grant the present request.
-	return !reply.refused && reply.term == e.state.term+1
+	// A rejection may answer an earlier request, and it promises nothing: the same node can grant the current request.
+	return !reply.rejected && reply.term == e.state.term+1
 }
 
 func (e *election) count(from coterie.NodeID, granted bool) quorum.Outcome {
@@ -279,7 +279,7 @@ func (e *election) count(from coterie.NodeID, granted bool) quorum.Outcome {
 const orphanFactor = 10
 
 // meetRival prevents a split vote among the followers of a leader whose connections have closed. They all campaign at nearly
-// the same time, and on a slow link their requests cross. So a node that has granted a pre-vote waits for a full time-out,
+// the same time, and on a slow link their requests cross. So a node that has granted a pre-vote waits for a full timeout,
 // unless it campaigns already and is the better candidate. It gives way only once, because the rival may be unable to win.
 func (s *server) meetRival(from coterie.NodeID, m *message, granted bool) {
 	winsTie := s.state.role != Follower && m.position() == s.state.lastPosition() && s.state.cfg.ID < from
@@ -289,7 +289,7 @@ func (s *server) meetRival(from coterie.NodeID, m *message, granted bool) {
 		s.timer.endRace()
 		s.becomeFollower(s.state.term, "")
 	case !granted && s.state.role == PreCandidate && !s.upToDate(m):
-		// The rival may have refused this node's request, because it had not seen the connection close yet.
+		// The rival may have rejected this node's request, because it had not seen the connection close yet.
 		request := s.election.request()
 		s.net.send(from, &request)
 	}

@@ -30,47 +30,47 @@ func candidate(t *testing.T, n int) (*group, *member) {
 	return g, b
 }
 
-func TestAnswerToAnotherElectionDoesNotCount(t *testing.T) {
+func TestResponseToAnotherElectionDoesNotCount(t *testing.T) {
 	for name, tc := range map[string]struct {
-		begin  func(*testing.T, int) (*group, *member)
-		answer message
+		begin    func(*testing.T, int) (*group, *member)
+		response message
 	}{
 		"pre-vote of an earlier term":     {preCandidate, message{term: 1, pre: true}},
 		"vote to a pre-candidate":         {preCandidate, message{term: 1}},
-		"abstention from a vote":          {preCandidate, message{term: 1, refused: true, lost: 7}},
+		"abstention from a vote":          {preCandidate, message{term: 1, rejected: true, lost: 7}},
 		"pre-vote to a candidate":         {candidate, message{term: 3, pre: true}},
-		"abstention from a past pre-vote": {candidate, message{term: 2, pre: true, refused: true, lost: 7}},
+		"abstention from a past pre-vote": {candidate, message{term: 2, pre: true, rejected: true, lost: 7}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			g, b := tc.begin(t, 2)
 			before := b.Metrics()
-			tc.answer.kind = kindVoteReply
-			b.hear("a", tc.answer)
+			tc.response.kind = kindVoteReply
+			b.hear("a", tc.response)
 			require.Equal(t, before, b.Metrics())
 			require.Empty(t, g.mail)
 		})
 	}
 }
 
-func TestRefusedCandidateFollows(t *testing.T) {
+func TestRejectedCandidateFollows(t *testing.T) {
 	_, b := candidate(t, 3)
-	b.hear("a", message{kind: kindVoteReply, term: 2, refused: true})
+	b.hear("a", message{kind: kindVoteReply, term: 2, rejected: true})
 	require.Equal(t, Candidate, b.Metrics().Role)
-	b.hear("c", message{kind: kindVoteReply, term: 2, refused: true})
+	b.hear("c", message{kind: kindVoteReply, term: 2, rejected: true})
 	require.Equal(t, Follower, b.Metrics().Role)
 }
 
 func TestLostDiskIsAskedAgainOnlyIfItsVoteIsSafeAndNeeded(t *testing.T) {
-	abstention := message{kind: kindVoteReply, term: 2, refused: true, lost: 7}
+	abstention := message{kind: kindVoteReply, term: 2, rejected: true, lost: 7}
 	for name, tc := range map[string]struct {
-		voters  int
-		refused bool
-		asked   int
-	}{"half have voted": {4, false, 1}, "the other has refused": {4, true, 0}, "the election is won": {3, false, 0}} {
+		voters   int
+		rejected bool
+		asked    int
+	}{"half have voted": {4, false, 1}, "the other has rejected": {4, true, 0}, "the election is won": {3, false, 0}} {
 		t.Run(name, func(t *testing.T) {
 			g, b := candidate(t, tc.voters)
 			b.hear("a", abstention)
-			b.hear("c", message{kind: kindVoteReply, term: 2, refused: tc.refused})
+			b.hear("c", message{kind: kindVoteReply, term: 2, rejected: tc.rejected})
 			require.Len(t, g.take(kindVote, "a"), tc.asked)
 			if tc.voters == 4 {
 				b.hear("d", abstention)
@@ -178,7 +178,7 @@ func TestClosedConnectionOfAnotherNodeHastensNoCampaign(t *testing.T) {
 	require.Zero(t, b.Metrics().PreCampaigns, "the node knows no leader")
 }
 
-// The former leader had no lease. A piece of a snapshot does not say whether the new leader has one.
+// The previous leader had no lease. A chunk of a snapshot does not say whether the new leader has one.
 func TestClosedConnectionWaitsForTheLeaseOfANewLeader(t *testing.T) {
 	g, _, b := settled(t, 3, nil)
 	b.hear("c", firstChunk(2, b.Metrics().Members))

@@ -32,11 +32,11 @@ func (s *server) handleAppend(from coterie.NodeID, m *message, payload []byte) {
 		// Step 5. The commit index stops at the last entry of the message. Behind it the log may have entries of a deposed
 		// leader, which would be applied in the place of the committed ones.
 		s.commitTo(min(m.commit, last))
-		// The answer stops there too, or at the commit index. The leader would count a deposed leader's entries as copies of its own.
+		// The response stops there too, or at the commit index. The leader would count a deposed leader's entries as copies of its own.
 		f.ack.accept(max(last, s.state.committed))
 	} else {
 		// Step 2.
-		f.ack.refuse(position{m.prevIndex, m.prevTerm})
+		f.ack.reject(position{m.prevIndex, m.prevTerm})
 	}
 	s.outer.followed(m.group, m.commit >= m.configIndex)
 }
@@ -44,7 +44,7 @@ func (s *server) handleAppend(from coterie.NodeID, m *message, payload []byte) {
 // acceptLeader applies two rules of figure 2 to a message of this term's leader. A candidate becomes a follower, and the wait
 // for the next election begins again.
 func (s *server) acceptLeader(from coterie.NodeID, quiet bool) {
-	// The answer may give the leader a lease. A pre-candidate that went on could be elected during that lease, and make reads stale.
+	// The response may give the leader a lease. A pre-candidate that went on could be elected during that lease, and make reads stale.
 	if s.state.role != Follower || s.state.leader != from {
 		s.becomeFollower(s.state.term, from)
 	}
@@ -153,18 +153,18 @@ func (f *follower) applyLags(bytes int) bool {
 	return f.state.apply.emitted < f.state.committed && f.state.apply.pending+bytes > f.state.cfg.MaxPendingBytes
 }
 
-// sendReply answers the leader at the end of a batch, so the answer leaves after the sync. loss is questions.diskLoss.
+// sendReply answers the leader at the end of a batch, so the response leaves after the sync. loss is questions.diskLoss.
 func (f *follower) sendReply(loss uint64) {
 	a := &f.ack
 	a.end()
 	if a.term != f.state.term {
-		return // A later leader may have replaced the entries within this batch. The former leader would acknowledge writes that are lost.
+		return // A later leader may have replaced the entries within this batch. The previous leader would acknowledge writes that are lost.
 	}
 	m := &message{kind: kindAppendReply, term: a.term, round: a.round, configIndex: a.configIndex, lost: loss}
 	switch {
-	case a.refuses():
-		m.refused = true
-		m.refusedIndex = a.missing.index
+	case a.rejects():
+		m.rejected = true
+		m.rejectedIndex = a.missing.index
 		m.agreeIndex, m.agreeTerm = f.mayAgree(a.missing.index, a.missing.term)
 	// An outdated configuration does not show the role of this node. A witness that is added again must get past its own removal.
 	case f.state.withholdsAcks() && !f.lacksConfig():
@@ -181,7 +181,7 @@ func (f *follower) sendReply(loss uint64) {
 
 // mayAgree returns the last entry, up to an index, that can agree with the log of a leader whose entry there has the given
 // term, and that entry's term. The terms of a log never decrease, so that no entry of a newer term can. The leader skips its
-// own entries by the same rule. So each answer bypasses at least one term (§5.3).
+// own entries by the same rule. So each response bypasses at least one term (§5.3).
 func (f *follower) mayAgree(index, leaderTerm uint64) (agree, term uint64) {
 	agree = min(index, f.state.log.last())
 	for {
@@ -193,7 +193,7 @@ func (f *follower) mayAgree(index, leaderTerm uint64) (agree, term uint64) {
 	}
 }
 
-// reply is the answer to the leader that a batch of appends comes to: one message, however many there were.
+// reply is the response to the leader that a batch of appends comes to: one message, however many there were.
 type reply struct {
 	due         bool
 	to          coterie.NodeID
@@ -204,7 +204,7 @@ type reply struct {
 	configIndex uint64
 }
 
-// begin makes an answer due, and notes the round and the configuration to echo. A reply is about one term and leader.
+// begin makes a response due, and notes the round and the configuration to echo. A reply is about one term and leader.
 func (r *reply) begin(to coterie.NodeID, term, round, configIndex uint64) {
 	// Suppose that a batch has entries through 9 from a, and then entry 5 from the next leader c. With the old match, c would
 	// count copies of its entries 6 to 9 that this node lacks. It would commit entries that the next leader may lack.
@@ -220,15 +220,15 @@ func (r *reply) end() { r.due = false }
 // accept notes that the log agrees with the leader's log through an index.
 func (r *reply) accept(match uint64) { r.match = max(r.match, match) }
 
-// refuse notes an entry of the leader that the log lacks or contradicts. The reply names the earliest such entry.
-func (r *reply) refuse(entry position) {
+// reject notes an entry of the leader that the log lacks or contradicts. The reply names the earliest such entry.
+func (r *reply) reject(entry position) {
 	if r.missing.index == 0 || entry.index < r.missing.index {
 		r.missing = entry
 	}
 }
 
-// refuses reports whether an entry is still missing. A later append of the batch may have brought it.
-func (r *reply) refuses() bool { return r.missing.index > r.match }
+// rejects reports whether an entry is still missing. A later append of the batch may have brought it.
+func (r *reply) rejects() bool { return r.missing.index > r.match }
 
 // handleSnapshot takes one chunk of InstallSnapshot (§7, figure 13).
 func (s *server) handleSnapshot(from coterie.NodeID, m *message) {
@@ -306,7 +306,7 @@ type incoming struct {
 	image       base
 	from        coterie.NodeID
 	group       uint64  // the cluster of the sender
-	configIndex uint64  // the answers echo it
+	configIndex uint64  // the responses echo it
 	pause       instant // after an error nothing is written until then
 }
 
@@ -357,7 +357,7 @@ func (r *snapshotReceiver) add(from coterie.NodeID, m *message, incarnation uint
 	if taken {
 		r.writeChunk()
 	} else {
-		r.sendProgress() // a gap, or an answer was lost
+		r.sendProgress() // a gap, or a response was lost
 	}
 	return false
 }
@@ -384,7 +384,7 @@ func (r *snapshotReceiver) writeChunk() {
 // chunkWritten reports whether the snapshot is on the disk now.
 // If an incomplete file replaced the log, a restart would find neither the entries nor their state.
 func (r *snapshotReceiver) chunkWritten(id uint64, err error) (complete bool) {
-	// The result of an abandoned transfer must not count for the present one, which would be installed before its last chunk is written.
+	// The result of an abandoned transfer must not count for the current one, which would be installed before its last chunk is written.
 	if r.ID != id || !r.Writing() {
 		return false
 	}

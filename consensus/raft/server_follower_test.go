@@ -9,14 +9,14 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 )
 
-func TestRefusalNamesTheEarliestGapOfABatch(t *testing.T) {
+func TestRejectionNamesTheEarliestGapOfABatch(t *testing.T) {
 	g, _, b := settled(t, 3, nil)
 	for _, index := range []uint64{7, 5, 9} {
 		m := message{kind: kindAppend, term: 1, prevIndex: index, prevTerm: 1, configIndex: 1}
 		require.NoError(t, b.Step(g.now, "a", m.encode(nil)))
 	}
 	b.ready()
-	require.EqualValues(t, 5, g.take(kindAppendReply, "a")[0].refusedIndex)
+	require.EqualValues(t, 5, g.take(kindAppendReply, "a")[0].rejectedIndex)
 }
 
 func TestPendingBytesFollowARestartAndATruncation(t *testing.T) {
@@ -49,7 +49,7 @@ func TestSlowFollowerStillReplacesAConflict(t *testing.T) {
 
 func TestFollowerIsRemovedOnlyWhileItsLeaderSaysSo(t *testing.T) {
 	_, _, b := settled(t, 3, nil)
-	refusal := func() error {
+	rejection := func() error {
 		b.propose(1, "x")
 		rejected := find[consensus.Rejected](b)
 		return rejected[len(rejected)-1].Err
@@ -57,11 +57,11 @@ func TestFollowerIsRemovedOnlyWhileItsLeaderSaysSo(t *testing.T) {
 	others := cluster(b.admission.ident.group(), "a", "c")
 	b.hear("c", message{kind: kindAppend, term: 2, configIndex: 1})
 	b.hear("a", message{kind: kindIntroduce, term: 1, members: others})
-	require.ErrorIs(t, refusal(), coterie.ErrNotLeader, "a is deposed")
+	require.ErrorIs(t, rejection(), coterie.ErrNotLeader, "a is deposed")
 	b.hear("c", message{kind: kindIntroduce, term: 2, members: others})
-	require.ErrorIs(t, refusal(), ErrRemoved)
+	require.ErrorIs(t, rejection(), ErrRemoved)
 	b.hear("c", message{kind: kindAppend, term: 2, configIndex: 1})
-	require.ErrorIs(t, refusal(), coterie.ErrNotLeader)
+	require.ErrorIs(t, rejection(), coterie.ErrNotLeader)
 }
 
 func TestFollowerAsksOnlyItsLeaderAndOnlyForWaitingReads(t *testing.T) {
@@ -143,7 +143,7 @@ func TestLossEndsOnlyByTheLeadersProofOfIt(t *testing.T) {
 	b.hear("a", whole)
 	require.False(t, b.Metrics().DiskLost)
 	b.hear("c", message{kind: kindVote, term: 1, forced: true, lastIndex: 9, lastTerm: 1})
-	require.True(t, g.take(kindVoteReply, "c")[0].refused, "it may have voted in this term")
+	require.True(t, g.take(kindVoteReply, "c")[0].rejected, "it may have voted in this term")
 }
 
 func TestAbstentionTellsALateCandidateTheTerm(t *testing.T) {
@@ -176,7 +176,7 @@ func TestDiskIsLostOnlyIfItLacksAnEntryThatTheLeaderClaims(t *testing.T) {
 	before, _ := a.admission.peers.Find("b")
 	b.hear("a", message{kind: kindVerifyMatch, term: 1, matchIndex: 3, matchTerm: 1})
 	require.True(t, b.Metrics().DiskLost)
-	g.greet()
+	g.sendHandshake()
 	after, _ := a.admission.peers.Find("b")
-	require.NotEqual(t, before.Disk, after.Disk, "it greets as another disk")
+	require.NotEqual(t, before.Disk, after.Disk, "it sends a handshake as another disk")
 }

@@ -23,7 +23,7 @@ func TestVoteIsDurableBeforeItIsTold(t *testing.T) {
 	require.NoError(t, a.Step(g.now, "b", ask.encode(nil)))
 	a.ready()
 	for _, m := range g.mail {
-		if m.to == "b" && !m.decode().refused {
+		if m.to == "b" && !m.decode().rejected {
 			granted++
 		}
 	}
@@ -32,7 +32,7 @@ func TestVoteIsDurableBeforeItIsTold(t *testing.T) {
 	require.NoError(t, a.Step(g.now, "c", ask.encode(nil)))
 	a.ready()
 	for _, m := range g.mail {
-		if m.to == "c" && !m.decode().refused {
+		if m.to == "c" && !m.decode().rejected {
 			granted++
 		}
 	}
@@ -49,9 +49,9 @@ func TestVoteIsDurableBeforeItIsTold(t *testing.T) {
 	a.crash()
 	require.NoError(t, a.Step(g.now, "c", ask.encode(nil)))
 	a.ready()
-	require.True(t, g.mail[0].decode().refused)
+	require.True(t, g.mail[0].decode().rejected)
 
-	// And with the sync under way, nothing is told at all.
+	// And with the sync in progress, nothing is told at all.
 	g = newGroup(t, 3, nil)
 	a = g.nodes["a"]
 	a.hung = true
@@ -156,9 +156,9 @@ func TestStaleTermOverwrittenProposalFails(t *testing.T) {
 	}
 }
 
-// TestAnswerGoesToTheNewestLeader: of two leaders heard in one batch, the later one gets the answer, and what the
+// TestResponseGoesToTheNewestLeader: of two leaders heard in one batch, the later one gets the response, and what the
 // earlier one was told is not said to it.
-func TestAnswerGoesToTheNewestLeader(t *testing.T) {
+func TestResponseGoesToTheNewestLeader(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	b := g.nodes["b"]
 	old := message{kind: kindAppend, term: 3, count: 2}
@@ -176,7 +176,7 @@ func TestAnswerGoesToTheNewestLeader(t *testing.T) {
 }
 
 // TestUnsentProposalIsNotDone: what was proposed in the batch in which the leader steps down never left it, and the
-// answer says so.
+// response says so.
 func TestUnsentProposalIsNotDone(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.elect("a")
@@ -193,8 +193,8 @@ func TestUnsentProposalIsNotDone(t *testing.T) {
 	require.Equal(t, last+1, a.state.log.last())
 }
 
-// TestAnswersCountNodesNotMessages repeats and delays every answer (xnnyygn/xraft#27).
-func TestAnswersCountNodesNotMessages(t *testing.T) {
+// TestResponsesCountNodesNotMessages repeats and delays every response (xnnyygn/xraft#27).
+func TestResponsesCountNodesNotMessages(t *testing.T) {
 	g := newGroup(t, 5, nil)
 	a := g.nodes["a"]
 	a.server.becomeCandidate(false)

@@ -9,7 +9,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 )
 
-// lagging returns a leader that has compacted entries 2 and 3, and a follower that lacks them. The snapshot has several pieces.
+// lagging returns a leader that has compacted entries 2 and 3, and a follower that lacks them. The snapshot has several chunks.
 func lagging(t *testing.T) (g *group, a, c *member) {
 	t.Helper()
 	g, a, _ = settled(t, 3, func(c *Config) { c.SnapshotChunkBytes = 4 })
@@ -49,7 +49,7 @@ func TestTransferOfASnapshotOutlastsASilence(t *testing.T) {
 	}
 }
 
-func TestLateAnswersDoNotDisturbTheTransferOfASnapshot(t *testing.T) {
+func TestLateResponsesDoNotDisturbTheTransferOfASnapshot(t *testing.T) {
 	_, a, _ := stalled(t, 4)
 	before := a.Metrics()
 	a.hear("c", message{kind: kindSnapshotReply, term: 1, snapIndex: 2, offset: 8, configIndex: 1})
@@ -57,14 +57,14 @@ func TestLateAnswersDoNotDisturbTheTransferOfASnapshot(t *testing.T) {
 	require.Equal(t, before, a.Metrics())
 }
 
-func TestNewLeaderIgnoresOldAnswersWhileItSendsASnapshot(t *testing.T) {
+func TestNewLeaderIgnoresOldResponsesWhileItSendsASnapshot(t *testing.T) {
 	g, a, _ := stalled(t, 0)
 	b := g.nodes["b"]
 	b.snapshot()
 	a.Transfer(g.now, 1, "b")
 	require.NoError(t, a.await(1))
 	before := b.Metrics()
-	b.hear("c", message{kind: kindAppendReply, term: 2, refused: true, refusedIndex: 1, configIndex: 3})
+	b.hear("c", message{kind: kindAppendReply, term: 2, rejected: true, rejectedIndex: 1, configIndex: 3})
 	require.Equal(t, before, b.Metrics())
 	for _, tc := range []struct{ epoch, offset uint64 }{{2, 0}, {3, 4}} {
 		b.hear("c", message{kind: kindSnapshotReply, term: 2, snapIndex: 3, offset: 4, configIndex: tc.epoch})
@@ -72,7 +72,7 @@ func TestNewLeaderIgnoresOldAnswersWhileItSendsASnapshot(t *testing.T) {
 	}
 }
 
-func TestPeerThatConfirmsPiecesIsNotLost(t *testing.T) {
+func TestPeerThatConfirmsChunksIsNotLost(t *testing.T) {
 	g, a, _ := stalled(t, 4)
 	g.cut["c"] = true
 	for range 3 {
@@ -98,7 +98,7 @@ func TestUnreadableSnapshotIsNotTriedWithoutEnd(t *testing.T) {
 	clear(a.files)
 	g.advance(testTimeout / 2)
 	require.Less(t, a.Metrics().ChunkErrors, uint64(30), "a few for each of five heartbeats")
-	require.Len(t, find[consensus.SnapshotDue](a), 1, "the application gets a time-out to replace it")
+	require.Len(t, find[consensus.SnapshotDue](a), 1, "the application gets a timeout to replace it")
 }
 
 func TestSnapshotWithoutDataIsRepeatedTwiceATimeout(t *testing.T) {
@@ -136,7 +136,7 @@ func TestWipedWitnessGetsTheLog(t *testing.T) {
 	require.Zero(t, w.Metrics().Installs)
 }
 
-func TestPieceOfASnapshotNamesTheLeader(t *testing.T) {
+func TestChunkOfASnapshotNamesTheLeader(t *testing.T) {
 	_, _, b := settled(t, 3, nil)
 	b.crash()
 	b.hear("a", firstChunk(1, b.Metrics().Members))

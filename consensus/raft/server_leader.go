@@ -41,7 +41,7 @@ func (s *server) newLeadership() *leadership {
 			state: st, net: &s.net, outer: s.outer, mode: mode, peers: &l.peers, spool: &s.spool, snapshots: &l.snapshots,
 			saved: s.state.log.last(),
 		},
-		snapshots: snapshotSender{state: st, net: &s.net, peers: &l.peers, spool: &s.spool, schedule: &s.schedule, pieces: &s.pieces},
+		snapshots: snapshotSender{state: st, net: &s.net, peers: &l.peers, spool: &s.spool, schedule: &s.schedule, chunks: &s.chunks},
 		contact: quorumContact{
 			state: st, outer: s.outer, mode: mode, peers: &l.peers, disks: &l.disks,
 			Contact: part.NewContact(s.state.now, s.state.cfg.ElectionTimeout),
@@ -57,7 +57,7 @@ func (s *server) newLeadership() *leadership {
 
 // resign answers the calls that wait for this leader.
 func (l *leadership) resign() {
-	l.reads.refuseAll()
+	l.reads.rejectAll()
 	l.change.fail(coterie.ErrUnknownOutcome)
 	// Whether the target of a transfer leads is not known yet. But the call asked only that this node gives up its leadership.
 	l.state.finish(l.handover.id, nil)
@@ -79,14 +79,14 @@ func (l *leadership) dropPeer(p *peer) {
 	l.snapshots.abandon(p)
 }
 
-// acceptReply returns the peer that has answered, or nil if the answer does not count. Even a refusal shows that the peer is
+// acceptReply returns the peer that has answered, or nil if the response does not count. Even a rejection shows that the peer is
 // alive, and that it followed this leader in the round that it echoes (§8).
 func (l *leadership) acceptReply(from coterie.NodeID, m *message) *peer {
 	p := l.peers.find(from)
 	if p == nil || p.seat.predates(m) {
 		return nil
 	}
-	accepted := l.disks.acceptAnswer(p, m.lost, m.round)
+	accepted := l.disks.acceptResponse(p, m.lost, m.round)
 	if !accepted {
 		return nil
 	}
@@ -135,14 +135,14 @@ func (l *leadership) replicate() {
 		l.beatDue = min(l.beatDue, l.state.now+l.state.cfg.HeartbeatInterval/8)
 	}
 	if l.peers.alone && l.contact.Confirmed < l.peers.round {
-		l.confirm() // no answer will come
+		l.confirm() // no response will come
 	}
 }
 
 // nextBeat returns the time of the next heartbeat. It is a multiple of the interval, the same for all groups of a
 // process, so that their heartbeats to one peer go out together.
 func (l *leadership) nextBeat() instant {
-	interval := l.mode.patience(l.state.cfg.HeartbeatInterval)
+	interval := l.mode.maxWait(l.state.cfg.HeartbeatInterval)
 	at := l.state.now + interval
 	return at - instant(l.state.clock.time(at).UnixNano()%int64(interval))
 }
@@ -192,7 +192,7 @@ func (l *leadership) watch(p *peer) {
 			l.dropPeer(p)
 		}
 	case p != l.peers.self:
-		lapsed := p.presence.lapse(l.state.now, l.mode.patience(2*l.state.cfg.ElectionTimeout))
+		lapsed := p.presence.lapse(l.state.now, l.mode.maxWait(2*l.state.cfg.ElectionTimeout))
 		if lapsed {
 			l.state.out.Emit(MemberLost{ID: p.id})
 		}
@@ -217,7 +217,7 @@ func (l *leadership) noteWork() {
 	}
 }
 
-// handover transfers the leadership (thesis §3.10), one attempt at a time. An attempt has three steps of one election time-out each:
+// handover transfers the leadership (thesis §3.10), one attempt at a time. An attempt has three steps of one election timeout each:
 //  1. Wait for a fit voter, while proposals go on.
 //  2. Refuse proposals, until that voter has the whole log.
 //  3. Tell it to campaign.
@@ -235,7 +235,7 @@ type handoverAttempt struct {
 	id       uint64
 	wanted   coterie.NodeID // the voter that the call names; "" for any voter
 	target   coterie.NodeID // the fit voter, from step 2 on
-	deadline instant        // the end of the present step; 0 if no attempt is in progress
+	deadline instant        // the end of the current step; 0 if no attempt is in progress
 	sent     bool           // step 3 has begun
 }
 

@@ -26,13 +26,13 @@ func TestPaper51SmallerTermIsUpdated(t *testing.T) {
 func TestPaper51LeaderRevertsToFollower(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.elect("a")
-	m := message{kind: kindAppendReply, term: a.state.term + 1, refused: true}
+	m := message{kind: kindAppendReply, term: a.state.term + 1, rejected: true}
 	require.NoError(t, a.Step(g.now, "b", m.encode(nil)))
 	require.Equal(t, Follower, a.state.role)
 }
 
 // §5.1: "If a server receives a request with a stale term number, it rejects the request".
-func TestPaper51StaleTermIsRefused(t *testing.T) {
+func TestPaper51StaleTermIsRejected(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.elect("a")
 	g.mail = nil
@@ -47,7 +47,7 @@ func TestPaper51StaleTermIsRefused(t *testing.T) {
 	a.ready()
 	require.Len(t, g.mail, 1)
 	d := g.mail[0].decode()
-	require.True(t, d.refused)
+	require.True(t, d.rejected)
 	require.Equal(t, term, d.term)
 }
 
@@ -92,9 +92,9 @@ func TestPaper52OneVotePerTerm(t *testing.T) {
 	require.NoError(t, a.Step(g.now, "b", ask.encode(nil)))
 	a.ready()
 	require.Len(t, g.mail, 3)
-	require.False(t, g.mail[0].decode().refused)
-	require.True(t, g.mail[1].decode().refused)
-	require.False(t, g.mail[2].decode().refused, "the same answer to the same question")
+	require.False(t, g.mail[0].decode().rejected)
+	require.True(t, g.mail[1].decode().rejected)
+	require.False(t, g.mail[2].decode().rejected, "the same response to the same question")
 }
 
 // §5.2: "A candidate wins an election if it receives votes from a majority of the servers in the full cluster for the
@@ -240,7 +240,7 @@ func TestPaper541VoterDeniesOutdatedCandidate(t *testing.T) {
 		ask := message{kind: kindVote, term: 5, lastIndex: tc.last, lastTerm: tc.term}
 		require.NoError(t, a.Step(g.now, "b", ask.encode(nil)))
 		a.ready()
-		require.Equal(t, tc.granted, !g.mail[0].decode().refused, "%+v", tc)
+		require.Equal(t, tc.granted, !g.mail[0].decode().rejected, "%+v", tc)
 	}
 }
 

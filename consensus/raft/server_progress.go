@@ -7,7 +7,7 @@ type mode uint8
 
 const (
 	probing     mode = iota // the leader searches for the last common entry, one message at a time
-	replicating             // the leader sends entries ahead of the answers, within the limits
+	replicating             // the leader sends entries ahead of the responses, within the limits
 	installing              // the leader sends a snapshot, because it has compacted entries that the peer needs
 )
 
@@ -23,12 +23,12 @@ type peer struct {
 	// Replication (figure 2).
 	match      uint64 // matchIndex: the peer's log agrees with the leader's log through this index
 	next       uint64 // nextIndex: the next entry to send
-	matchRound uint64 // the round of the answer that set match
+	matchRound uint64 // the round of the response that set match
 	round      uint64 // the newest round that the peer has answered
 	committed  uint64 // the newest commit index that was sent to the peer
 	mode       mode
-	probeSent  bool // while probing: a message awaits its answer
-	sentNow    bool // the present batch has a message for the peer
+	probeSent  bool // while probing: a message awaits its response
+	sentNow    bool // the current batch has a message for the peer
 	inflight   window
 
 	// Snapshots (§7).
@@ -52,7 +52,7 @@ func (p *peer) endLoss(round uint64) {
 	p.match = 0
 }
 
-// beginLoss takes back all answers of a peer that has lost its disk. Otherwise copies that are gone would commit entries.
+// beginLoss takes back all responses of a peer that has lost its disk. Otherwise copies that are gone would commit entries.
 func (p *peer) beginLoss(disk peerDisk) {
 	p.disk = disk
 	p.match = 0
@@ -63,10 +63,10 @@ func (p *peer) beginLoss(disk peerDisk) {
 	p.inflight.clear()
 }
 
-// pause holds the next probe back until an answer or a heartbeat.
+// pause holds the next probe back until a response or a heartbeat.
 func (p *peer) pause() { p.probeSent = true }
 
-// advance takes a higher matchIndex from the answer to a round.
+// advance takes a higher matchIndex from the response to a round.
 func (p *peer) advance(match, round uint64, maxInflight int) {
 	p.match = match
 	p.matchRound = round
@@ -74,7 +74,7 @@ func (p *peer) advance(match, round uint64, maxInflight int) {
 	p.inflight.widen(maxInflight)
 }
 
-// accepted notes that the peer has accepted an append. That ends the probing, unless the answer is to an earlier append.
+// accepted notes that the peer has accepted an append. That ends the probing, unless the response is to an earlier append.
 func (p *peer) accepted() {
 	p.probeSent = false
 	if p.mode == probing && p.match+1 >= p.next {
@@ -83,9 +83,9 @@ func (p *peer) accepted() {
 	p.inflight.acknowledge(p.match)
 }
 
-// awaitsRefusal reports whether the refusal of an entry is news. It is late if the peer has accepted the entry since, or if the
+// awaitsRejection reports whether the rejection of an entry is news. It is late if the peer has accepted the entry since, or if the
 // leader has gone back already.
-func (p *peer) awaitsRefusal(index uint64) bool {
+func (p *peer) awaitsRejection(index uint64) bool {
 	switch {
 	case index <= p.match, p.mode == installing:
 		return false
@@ -103,7 +103,7 @@ func (p *peer) probe(next uint64) {
 	p.inflight.clear()
 }
 
-// sentEntries notes an append with entries. Only a peer whose log is known to agree gets the next append before its answer.
+// sentEntries notes an append with entries. Only a peer whose log is known to agree gets the next append before its response.
 func (p *peer) sentEntries(b *batch, committed uint64) {
 	p.sentNow = true
 	p.committed = min(committed, b.last)
@@ -144,14 +144,14 @@ type seat struct {
 	witness  bool
 	leaving  bool    // the peer was removed, and gets the log until it knows that
 	leaveBy  instant // while leaving: when the leader gives up
-	since    uint64  // the index of the configuration at which this membership began; older answers do not count
+	since    uint64  // the index of the configuration at which this membership began; older responses do not count
 }
 
-// predates reports whether an answer is from a former membership of the peer.
+// predates reports whether a response is from a former membership of the peer.
 //
-// Suppose that b acknowledges entry 7, and the answer is late. Meanwhile b is removed, wiped and added again, in the same term.
+// Suppose that b acknowledges entry 7, and the response is late. Meanwhile b is removed, wiped and added again, in the same term.
 // The leader would commit entry 7 by a copy that is gone, and the next leader could lack it.
-func (s *seat) predates(answer *message) bool { return answer.configIndex < s.since }
+func (s *seat) predates(response *message) bool { return response.configIndex < s.since }
 
 // votes reports whether the peer counts for a quorum, on either side.
 func (s *seat) votes() bool { return s.voter || s.outgoing }
@@ -192,12 +192,12 @@ func (s *seat) leave(deadline instant) {
 	}
 }
 
-// window is the flow control for one peer: the appends that await an answer, oldest first. bytes is the sum of their sizes.
+// window is the flow control for one peer: the appends that await a response, oldest first. bytes is the sum of their sizes.
 type window struct {
 	spans []span
 	first int // the spans before this position have been answered
 	bytes int
-	limit int // the bytes that may be in flight: few after a refusal, twice as many after each progress
+	limit int // the bytes that may be in flight: few after a rejection, twice as many after each progress
 }
 
 // span is an append in flight, which ends with the entry last.
@@ -249,9 +249,9 @@ func (w *window) clear() {
 
 // presence says whether a peer answers. Each period of silence is reported once, and so is its end.
 type presence struct {
-	heard      instant // the time of the peer's last answer
-	countsFrom instant // after a move: an answer before this time may have come over the peer's former address
-	closed     bool    // the peer's connection has closed since its last answer
+	heard      instant // the time of the peer's last response
+	countsFrom instant // after a move: a response before this time may have come over the peer's previous address
+	closed     bool    // the peer's connection has closed since its last response
 	silent     bool    // MemberLost has been emitted, and MemberFound has not
 }
 
@@ -259,13 +259,13 @@ func (p *presence) hear(now instant)        { p.heard = now }
 func (p *presence) disconnect()             { p.closed = true }
 func (p *presence) move(countsFrom instant) { p.countsFrom = countsFrom }
 
-// silence returns the time since the last answer.
+// silence returns the time since the last response.
 func (p *presence) silence(now instant) instant { return now - p.heard }
 
-// atNewAddress reports whether the last answer has certainly come over the peer's present address.
+// atNewAddress reports whether the last response has certainly come over the peer's current address.
 func (p *presence) atNewAddress() bool { return p.heard >= p.countsFrom }
 
-// answer notes an answer, and reports whether it ends a reported silence.
+// answer notes a response, and reports whether it ends a reported silence.
 func (p *presence) answer(now instant) (found bool) {
 	found = p.silent
 	p.heard = now

@@ -63,11 +63,11 @@ func TestWokenFollowerGivesItsLeaderATimeout(t *testing.T) {
 	b.tick(2 * testTimeout)
 	b.propose(1, "x")
 	b.hear("c", message{kind: kindVote, term: 2, pre: true, lastIndex: 1, lastTerm: 1})
-	require.True(t, g.take(kindVoteReply, "c")[0].refused)
+	require.True(t, g.take(kindVoteReply, "c")[0].rejected)
 }
 
 // TestQuietGroupWakesAtAnyRequest: the leader of a quiet group has died. Whatever a client asks a follower, and in whatever
-// order, the followers notice that within a few election time-outs.
+// order, the followers notice that within a few election timeouts.
 func TestQuietGroupWakesAtAnyRequest(t *testing.T) {
 	for name, reads := range map[string]func(i int) bool{
 		"proposals":                func(int) bool { return false },

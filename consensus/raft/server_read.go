@@ -8,7 +8,7 @@ import (
 
 func (s *server) read(id uint64) {
 	switch {
-	case s.state.witness: // it applies no commands, so its answer would miss acknowledged writes
+	case s.state.witness: // it applies no commands, so its response would miss acknowledged writes
 		s.state.reject(id, s.state.notLeader())
 	case s.follow.removed():
 		s.state.reject(id, ErrRemoved)
@@ -29,7 +29,7 @@ func (s *server) read(id uint64) {
 func (s *server) handleRead(from coterie.NodeID, m *message) {
 	switch {
 	case s.lead == nil: // the commit index of a follower may lack acknowledged writes
-		s.net.send(from, &message{kind: kindReadReply, term: s.state.term, asker: m.asker, question: m.question, refused: true})
+		s.net.send(from, &message{kind: kindReadReply, term: s.state.term, asker: m.asker, question: m.question, rejected: true})
 	case m.question == 0:
 		s.lead.noteWork()
 	default:
@@ -40,8 +40,8 @@ func (s *server) handleRead(from coterie.NodeID, m *message) {
 // handleReadReply answers every read that was asked for by this question or an earlier one.
 // A later read must wait, because the index may lack a write that was acknowledged before that read.
 func (s *server) handleReadReply(m *message) {
-	// A refusal has the read index 0. A read at that index could miss any write.
-	if m.refused || !s.ask.awaits(m) {
+	// A rejection has the read index 0. A read at that index could miss any write.
+	if m.rejected || !s.ask.awaits(m) {
 		return // the question is repeated
 	}
 	if m.readIndex <= s.state.committed {
@@ -85,7 +85,7 @@ func (l *leaderReads) mayUseLease() bool {
 
 // awaitNextRound lets a read wait for a round that begins after it.
 //
-// Suppose that b answers round 5 of a, and the answer is late. Then c is elected and commits a write, and a gets a read.
+// Suppose that b answers round 5 of a, and the response is late. Then c is elected and commits a write, and a gets a read.
 // If round 5 confirmed that read, it would miss the write.
 func (l *leaderReads) awaitNextRound(r part.Read) {
 	r.Round = l.peers.round + 1
@@ -110,8 +110,8 @@ func (l *leaderReads) serve(r part.Read) {
 	})
 }
 
-// refuseAll answers the local reads of a leader that resigns. A follower asks the next leader by itself.
-func (l *leaderReads) refuseAll() {
+// rejectAll answers the local reads of a leader that resigns. A follower asks the next leader by itself.
+func (l *leaderReads) rejectAll() {
 	for _, r := range l.waiting {
 		if r.From == "" {
 			l.state.reject(r.ID, l.state.notLeader())
@@ -130,9 +130,9 @@ type forwardedReads struct {
 
 func (f *forwardedReads) restart() { f.Questions = part.NewQuestions(f.state.rand.Uint64()) }
 
-// awaits reports whether an answer is to a question that this incarnation has sent.
+// awaits reports whether a response is to a question that this incarnation has sent.
 //
-// Suppose that b sends question 1, restarts, and sends a new question 1. The first answer would miss the writes in between.
+// Suppose that b sends question 1, restarts, and sends a new question 1. The first response would miss the writes in between.
 func (f *forwardedReads) awaits(reply *message) bool { return f.Known(reply.asker, reply.question) }
 
 // flush puts the reads of the batch to the leader.
@@ -177,7 +177,7 @@ func (f *forwardedReads) tick(lead *leadership) {
 }
 
 // quorumContact knows until when a leader keeps its place (check-quorum, thesis §6.2), and whether it has a lease
-// (thesis §6.4.1). A lease counts from the start of a round that a quorum has answered, never from an answer.
+// (thesis §6.4.1). A lease counts from the start of a round that a quorum has answered, never from a response.
 type quorumContact struct {
 	state *state
 	outer questions
@@ -209,13 +209,13 @@ func (q *quorumContact) extend() {
 	case q.peers.alone:
 		q.Until = never
 	case q.mode.quiet:
-		q.Until = q.At + q.mode.patience(q.state.cfg.ElectionTimeout)
+		q.Until = q.At + q.mode.maxWait(q.state.cfg.ElectionTimeout)
 	default:
 		q.Extend(q.state.now, q.state.cfg.ElectionTimeout)
 	}
 }
 
-// wake gives a leader that was quiet one time-out to hear from a quorum.
+// wake gives a leader that was quiet one timeout to hear from a quorum.
 func (q *quorumContact) wake() {
 	q.Until = q.state.now + q.state.cfg.ElectionTimeout
 	q.extend()
@@ -223,27 +223,27 @@ func (q *quorumContact) wake() {
 
 func (q *quorumContact) expired() bool { return q.state.now >= q.Until }
 
-// countLateAnswers keeps the leader's place for one time-out after the last answers of a quorum.
-// The answers may be to old rounds: on a slow link they have waited behind the log. Such an answer proves no lease.
-func (q *quorumContact) countLateAnswers() {
+// countLateResponses keeps the leader's place for one timeout after the last responses of a quorum.
+// The responses may be to old rounds: on a slow link they have waited behind the log. Such a response proves no lease.
+func (q *quorumContact) countLateResponses() {
 	if self := q.peers.self; self != nil {
 		self.presence.hear(q.state.now)
 	}
-	patience := q.mode.patience(q.state.cfg.ElectionTimeout)
+	maxWait := q.mode.maxWait(q.state.cfg.ElectionTimeout)
 	heard := q.peers.quorumOf(func(p *peer) uint64 {
-		if !q.disks.supportsLeader(p, patience) {
+		if !q.disks.supportsLeader(p, maxWait) {
 			return 0
 		}
 		return uint64(max(p.presence.heard, 0))
 	})
-	q.Until = max(q.Until, instant(heard)+patience)
+	q.Until = max(q.Until, instant(heard)+maxWait)
 }
 
 // checkQuorum makes a leader resign if no quorum has answered in time.
 //
 // Suppose that a can send, but not receive. It commits nothing, and its heartbeats would keep b and c from electing another leader.
 func (s *server) checkQuorum() {
-	s.lead.contact.countLateAnswers()
+	s.lead.contact.countLateResponses()
 	if s.lead.contact.expired() {
 		s.state.metrics.Resigned++
 		s.becomeFollower(s.state.term, "")

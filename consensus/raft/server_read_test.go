@@ -49,7 +49,7 @@ func TestLeaseIsVoidOnceTransferBegins(t *testing.T) {
 	require.Empty(t, find[consensus.ReadAt](a))
 }
 
-// TestFollowerReads: a follower asks the leader, all reads of a batch at once, and an answer to a former incarnation is
+// TestFollowerReads: a follower asks the leader, all reads of a batch at once, and a response to a previous incarnation is
 // none.
 func TestFollowerReads(t *testing.T) {
 	g := newGroup(t, 3, nil)
@@ -61,10 +61,10 @@ func TestFollowerReads(t *testing.T) {
 	}
 	b.ready()
 	require.Equal(t, 1, g.count(kindRead, "a"))
-	var answers []mail
+	var responses []mail
 	g.lose = func(m mail) bool {
 		if m.kind() == kindReadReply {
-			answers = append(answers, m)
+			responses = append(responses, m)
 		}
 		return false
 	}
@@ -78,15 +78,15 @@ func TestFollowerReads(t *testing.T) {
 	g.heartbeat("a")
 	b.Read(g.now, 1)
 	b.ready()
-	g.mail = answers
+	g.mail = responses
 	g.deliver()
-	require.Empty(t, find[consensus.ReadAt](b), "an answer to the incarnation before")
+	require.Empty(t, find[consensus.ReadAt](b), "a response to the incarnation before")
 	g.advance(testTimeout)
 	require.Len(t, find[consensus.ReadAt](b), 1, "the question was lost, and is put again")
 }
 
 // TestFollowerReadsByLease: the leader answers at once, without a heartbeat that would tell what is committed; the
-// answer does.
+// response does.
 func TestFollowerReadsByLease(t *testing.T) {
 	g := newGroup(t, 3, func(c *Config) { c.LeaseReads = true })
 	a, b := g.elect("a"), g.nodes["b"]
@@ -100,8 +100,8 @@ func TestFollowerReadsByLease(t *testing.T) {
 	require.Equal(t, []string{"x"}, b.applied)
 }
 
-// TestReadsAreRefusedInTheEnd: a follower whose leader is gone does not keep a reader waiting for ever.
-func TestReadsAreRefusedInTheEnd(t *testing.T) {
+// TestReadsAreRejectedInTheEnd: a follower whose leader is gone does not keep a reader waiting forever.
+func TestReadsAreRejectedInTheEnd(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.elect("a")
 	b := g.nodes["b"]
@@ -146,16 +146,16 @@ func TestReadBeforeOwnTermCommits(t *testing.T) {
 }
 
 // TestPausedLeaderConfirmsNothingNew pauses a leader between a read and its confirmation, elects another that commits,
-// and lets the paused one read on with the old answers in its inbox (etcd-io/etcd#20418).
+// and lets the paused one read on with the old responses in its inbox (etcd-io/etcd#20418).
 func TestPausedLeaderConfirmsNothingNew(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.elect("a")
 	a.Read(g.now, 1)
 	a.ready()
-	var answers []mail
+	var responses []mail
 	g.lose = func(m mail) bool {
 		if m.to == "a" {
-			answers = append(answers, m)
+			responses = append(responses, m)
 			return true
 		}
 		return false
@@ -172,7 +172,7 @@ func TestPausedLeaderConfirmsNothingNew(t *testing.T) {
 		}
 	}
 	a.Read(g.now, 2)
-	for _, m := range answers {
+	for _, m := range responses {
 		require.NoError(t, a.Step(g.now, m.from, m.payload))
 	}
 	a.ready()

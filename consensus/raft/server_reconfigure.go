@@ -104,7 +104,7 @@ func (s *server) useNewestMembers() {
 	}
 }
 
-// afterCommit runs the steps that wait for a configuration to be committed. The present leader follows a joint
+// afterCommit runs the steps that wait for a configuration to be committed. The current leader follows a joint
 // configuration with the new configuration alone (§6). A leader that is no longer a voter steps down.
 //
 // Suppose that a leader left the joint configuration before its commit. The new voters alone could commit.
@@ -319,7 +319,7 @@ func (c *memberChange) fail(err error) {
 }
 
 // tryAddresses gives the transport the new addresses before the log has them, if the next majority needs a voter that moves. A wrong
-// address in the log would leave no majority to correct it. The trial lasts until no answer over a former address counts as recent.
+// address in the log would leave no majority to correct it. The trial lasts until no response over a previous address counts as recent.
 //
 // The leader cannot try its own address. If the leader moves, every voter that moves with it must therefore answer.
 func (c *memberChange) tryAddresses(next Membership) (pending bool, err error) {
@@ -349,7 +349,7 @@ func (c *memberChange) tryAddresses(next Membership) (pending bool, err error) {
 	return false, nil
 }
 
-// untried returns the present members with the next addresses of the peers, and the other voters that move.
+// untried returns the current members with the next addresses of the peers, and the other voters that move.
 func (c *memberChange) untried(next Membership) (trial Membership, moved []coterie.NodeID, leaderMoves bool) {
 	trial = c.state.conf.clone()
 	for i, old := range trial.Members {
@@ -370,7 +370,7 @@ func (c *memberChange) untried(next Membership) (trial Membership, moved []coter
 // arrivals says whether a member has moved: a learner since it became one, and a voter since it got its priority. A member is
 // missing if a snapshot hides that.
 //
-// A Member with only the ID and the present address can repeat a move. It can also repeat a call that adds a voter, or set
+// A Member with only the ID and the current address can repeat a move. It can also repeat a call that adds a voter, or set
 // the priority to 0. Only the past tells these apart.
 type arrivals map[coterie.NodeID]bool
 
@@ -400,10 +400,10 @@ func (a *arrivals) set(id coterie.NodeID, moved bool) {
 }
 
 // resolve returns the change without the effect of entries that repeat a move.
-func (a *arrivals) resolve(change Change, present Membership) (Change, error) {
+func (a *arrivals) resolve(change Change, current Membership) (Change, error) {
 	change.Set = slices.Clone(change.Set)
 	for i, set := range change.Set {
-		old, member := present.Find(set.ID)
+		old, member := current.Find(set.ID)
 		if !member || !set.bare() || set.Address != old.Address {
 			continue
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 )
 
-func TestSenselessChangeIsRefused(t *testing.T) {
+func TestSenselessChangeIsRejected(t *testing.T) {
 	g, a, _ := settled(t, 3, nil)
 	a.Reconfigure(g.now, 1, Change{Set: []Member{{Role: Learner}}})
 	a.Reconfigure(g.now, 2, Change{Set: []Member{{ID: "d", Role: Witness + 1}}})
@@ -146,7 +146,7 @@ func TestNewVotersCatchUpFirst(t *testing.T) {
 		require.Less(t, i, 1000)
 		a.propose(uint64(i+1), fmt.Sprint(i))
 		g.deliverOnce()
-		g.greet()
+		g.sendHandshake()
 		if i%10 == 0 {
 			g.now = g.now.Add(testTimeout / 20)
 			a.Tick(g.now)
@@ -198,8 +198,8 @@ func TestAnotherAddressChangesNothingElse(t *testing.T) {
 	}
 }
 
-// TestRemovedNodeRefusesAtOnce: it has no leader to ask. The others have nothing more to send to it.
-func TestRemovedNodeRefusesAtOnce(t *testing.T) {
+// TestRemovedNodeRejectsAtOnce: it has no leader to ask. The others have nothing more to send to it.
+func TestRemovedNodeRejectsAtOnce(t *testing.T) {
 	g := newGroup(t, 4, nil)
 	a, d := g.elect("a"), g.nodes["d"]
 	a.Reconfigure(g.now, 1, Change{Remove: []coterie.NodeID{"d"}})
@@ -273,7 +273,7 @@ func addressed(t *testing.T, n int) (a *member, address func(coterie.NodeID) str
 	return a, address
 }
 
-func TestMoveThatLeavesNoMajorityIsRefused(t *testing.T) {
+func TestMoveThatLeavesNoMajorityIsRejected(t *testing.T) {
 	a, address := addressed(t, 3)
 	a.Move(a.g.now, 1, "b", "typo:1")
 	require.NoError(t, a.await(1), "the majority does not need b")
@@ -294,7 +294,7 @@ func TestVoterThatMovesWithTheLeaderMustAnswer(t *testing.T) {
 	require.NoError(t, a.await(2))
 }
 
-// TestMoveWaitsForASlowConnection: b hears nothing for most of a time-out, while the transport dials the new address.
+// TestMoveWaitsForASlowConnection: b hears nothing for most of a timeout, while the transport dials the new address.
 func TestMoveWaitsForASlowConnection(t *testing.T) {
 	a, address := addressed(t, 2)
 	connected := a.g.now.Add(testTimeout * 9 / 10)
@@ -312,7 +312,7 @@ func TestStoppedLearnerMovesWithTheLeader(t *testing.T) {
 	require.NoError(t, a.await(2))
 }
 
-// TestChangeAfterAMoveKeepsTheGroupAwake: the voter that has moved counts only by a later answer.
+// TestChangeAfterAMoveKeepsTheGroupAwake: the voter that has moved counts only by a later response.
 func TestChangeAfterAMoveKeepsTheGroupAwake(t *testing.T) {
 	a, _ := addressed(t, 3)
 	a.Core.state.cfg.QuiesceAfter = testTimeout / 4

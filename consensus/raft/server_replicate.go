@@ -129,7 +129,7 @@ func (r *replicator) sendEntries(p *peer) {
 		if log == nil {
 			return
 		}
-		b := r.encode(log, p.next-1, p.getsNoCommands(), r.snapshots.pieces.Bytes(p.id, math.MaxInt))
+		b := r.encode(log, p.next-1, p.getsNoCommands(), r.snapshots.chunks.Bytes(p.id, math.MaxInt))
 		early := p.next > 1 || !r.outer.syncsFirstEntry()
 		r.net.sendAppend(p.id, b.payload, early)
 		p.sentEntries(&b, r.state.committed)
@@ -137,7 +137,7 @@ func (r *replicator) sendEntries(p *peer) {
 }
 
 // sendHeartbeat sends an append without entries. It names the entry before nextIndex, so a peer that has missed an append
-// refuses it. A peer that needs a snapshot is asked for nothing.
+// rejects it. A peer that needs a snapshot is asked for nothing.
 func (r *replicator) sendHeartbeat(p *peer) {
 	prev := p.next - 1
 	if p.mode == installing || prev < r.spool.startFor(p) {
@@ -160,9 +160,9 @@ func (r *replicator) introduce(p *peer) {
 	}
 }
 
-// handleRefusal moves next back to where the logs may agree (§5.3). The follower's hint lets it skip whole terms.
-func (r *replicator) handleRefusal(p *peer, m *message) {
-	if !p.awaitsRefusal(m.refusedIndex) {
+// handleRejection moves next back to where the logs may agree (§5.3). The follower's hint lets it skip whole terms.
+func (r *replicator) handleRejection(p *peer, m *message) {
+	if !p.awaitsRejection(m.rejectedIndex) {
 		return
 	}
 	r.state.metrics.Refusals++
@@ -170,13 +170,13 @@ func (r *replicator) handleRefusal(p *peer, m *message) {
 		p.setFloor(r.state.witnessedUntil(p.id, r.spool.start()))
 	}
 	// An entry cannot agree if its term is later than the term of the follower's entry at the hint.
-	agree := min(m.agreeIndex, m.refusedIndex-1)
+	agree := min(m.agreeIndex, m.rejectedIndex-1)
 	for agree > p.match && agree > r.spool.start() && r.spool.termOf(agree) > m.agreeTerm {
 		agree--
 	}
 	p.probe(max(agree, p.match) + 1)
-	// A follower whose state machine is slow refuses again and again.
-	p.inflight.narrow(r.snapshots.pieces.Bytes(p.id, r.state.cfg.MaxMessageBytes))
+	// A follower whose state machine is slow rejects again and again.
+	p.inflight.narrow(r.snapshots.chunks.Bytes(p.id, r.state.cfg.MaxMessageBytes))
 }
 
 // updateFlow decides how the leader sends to a peer that has accepted an append, and measures how far the peer is behind.
@@ -224,7 +224,7 @@ const strippedSize = 8
 
 // encode returns an append of the entries after prev, as many as a message holds. It reuses the bytes that were
 // already encoded in this Ready: peers in step, and the journal, get the same bytes. A witness gets entries without
-// their commands. fit bounds the encoded entries, for a transport that has refused a message.
+// their commands. fit bounds the encoded entries, for a transport that has rejected a message.
 func (r *replicator) encode(log *entryLog, prev uint64, stripped bool, fit int) batch {
 	for i := range r.batches {
 		// A voter that got the bytes for a witness would acknowledge entries without their commands, and lose those writes.
@@ -269,7 +269,7 @@ func (r *replicator) encode(log *entryLog, prev uint64, stripped bool, fit int) 
 	return b
 }
 
-// handleAppendReply applies the rules for leaders of figure 2 to the answer of a peer. The leader's own answer comes from its
+// handleAppendReply applies the rules for leaders of figure 2 to the response of a peer. The leader's own response comes from its
 // disk, see saveNew.
 func (s *server) handleAppendReply(from coterie.NodeID, m *message) {
 	l := s.lead
@@ -281,9 +281,9 @@ func (s *server) handleAppendReply(from coterie.NodeID, m *message) {
 		return
 	}
 	// "If AppendEntries fails because of log inconsistency: decrement nextIndex and retry (§5.3)."
-	if m.refused {
-		l.disks.checkRefusal(p, m)
-		l.replicator.handleRefusal(p, m)
+	if m.rejected {
+		l.disks.checkRejection(p, m)
+		l.replicator.handleRejection(p, m)
 		// The peer needs a snapshot, and the next commit may need the peer. So a restarted leader takes the commits in its journal.
 		if p.floor > s.state.committed {
 			s.commitTo(min(s.state.replayedCommit, s.state.log.last()))
@@ -292,10 +292,10 @@ func (s *server) handleAppendReply(from coterie.NodeID, m *message) {
 	}
 	// Such a match would count as a copy of the next entries. They would commit without a majority, and the next leader could lack them.
 	if m.matchIndex > s.state.log.last() {
-		return // No correct peer says so: the answer is of this leader's term, and the leader's log only grows.
+		return // No correct peer says so: the response is of this leader's term, and the leader's log only grows.
 	}
 	// "If successful: update nextIndex and matchIndex for follower (§5.3)."
-	// A late answer names fewer entries than the peer has, so matchIndex does not follow it.
+	// A late response names fewer entries than the peer has, so matchIndex does not follow it.
 	if m.matchIndex > p.match {
 		p.advance(m.matchIndex, m.round, s.state.cfg.MaxInflightBytes)
 		if p.seat.votes() {

@@ -9,18 +9,18 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 )
 
-// accepted returns the answer of a follower in term 1 that has and has applied the log through an index.
+// accepted returns the response of a follower in term 1 that has and has applied the log through an index.
 func accepted(index, round uint64) message {
 	return message{kind: kindAppendReply, term: 1, matchIndex: index, hasApplied: true, applied: index, round: round, configIndex: 1}
 }
 
-func TestLeaderGoesBackOnlyForARefusalThatIsNews(t *testing.T) {
+func TestLeaderGoesBackOnlyForARejectionThatIsNews(t *testing.T) {
 	for name, tc := range map[string]struct {
 		index, round uint64
-		refusals     uint64
+		rejections   uint64
 		claims       int
 	}{
-		"of an entry in flight":             {index: 3, round: 1000, refusals: 1},
+		"of an entry in flight":             {index: 3, round: 1000, rejections: 1},
 		"of an entry that was not sent":     {index: 5, round: 1000},
 		"from before the acknowledgement":   {index: 2, round: 1},
 		"contradicting the acknowledgement": {index: 2, round: 1000, claims: 1},
@@ -31,8 +31,8 @@ func TestLeaderGoesBackOnlyForARefusalThatIsNews(t *testing.T) {
 			a.propose(1, "in")
 			a.propose(2, "flight")
 			require.Equal(t, PeerMetrics{ID: "b", Mode: "replicate", Match: 2, Next: 5, InflightBytes: 8}, a.progress("b"))
-			a.hear("b", message{kind: kindAppendReply, term: 1, refused: true, refusedIndex: tc.index, agreeIndex: 1, agreeTerm: 1, round: tc.round, configIndex: 1})
-			require.Equal(t, tc.refusals, a.Metrics().Refusals)
+			a.hear("b", message{kind: kindAppendReply, term: 1, rejected: true, rejectedIndex: tc.index, agreeIndex: 1, agreeTerm: 1, round: tc.round, configIndex: 1})
+			require.Equal(t, tc.rejections, a.Metrics().Refusals)
 			require.Len(t, g.take(kindVerifyMatch, "b"), tc.claims)
 		})
 	}
@@ -44,9 +44,9 @@ func TestProbeGoesOnUntilTheLogsMeet(t *testing.T) {
 	a.write("x", "y")
 	a.Transfer(g.now, 1, "b")
 	require.NoError(t, a.await(1))
-	answer := accepted(1, 0)
-	answer.term = 2
-	b.hear("c", answer)
+	response := accepted(1, 0)
+	response.term = 2
+	b.hear("c", response)
 	require.Equal(t, "probe", b.progress("c").Mode)
 	require.Len(t, g.take(kindAppend, "c"), 1)
 }
@@ -97,18 +97,18 @@ func TestAddressesPrecedeEachFlightOfOldEntries(t *testing.T) {
 	g.cut["c"] = true
 	a.write(slices.Repeat([]string{"x"}, 20)...)
 	a.change(Change{Set: []Member{{ID: "c", Address: "host:2"}}})
-	introductions := func(answer message) int {
-		a.hear("c", answer)
+	introductions := func(response message) int {
+		a.hear("c", response)
 		return len(g.take(kindIntroduce, "c"))
 	}
-	refusal := message{kind: kindAppendReply, term: 1, refused: true, refusedIndex: 5, agreeIndex: 1, agreeTerm: 1, configIndex: 1}
-	require.Equal(t, 1, introductions(refusal))
-	require.Zero(t, introductions(refusal), "the probe is in flight")
+	rejection := message{kind: kindAppendReply, term: 1, rejected: true, rejectedIndex: 5, agreeIndex: 1, agreeTerm: 1, configIndex: 1}
+	require.Equal(t, 1, introductions(rejection))
+	require.Zero(t, introductions(rejection), "the probe is in flight")
 	require.Equal(t, 1, introductions(accepted(2, 0)))
 	require.Zero(t, introductions(accepted(3, 0)), "entry 4 is in flight")
 }
 
-func TestAnswersToOldRoundsKeepTheLeaderInPlace(t *testing.T) {
+func TestResponsesToOldRoundsKeepTheLeaderInPlace(t *testing.T) {
 	_, a, _ := settled(t, 3, nil)
 	for range 6 {
 		a.tick(testTimeout / 2)
@@ -130,7 +130,7 @@ func TestReadCountsTheNewestRoundThatWasAsked(t *testing.T) {
 	require.Len(t, find[consensus.ReadAt](a), 1)
 }
 
-// By default a clock may be wrong by 5%, so the lease is about a tenth shorter than the time-out.
+// By default a clock may be wrong by 5%, so the lease is about a tenth shorter than the timeout.
 func TestReadsAfterTheLeaseAreAnsweredInOrder(t *testing.T) {
 	g, a, _ := settled(t, 3, func(c *Config) { c.LeaseReads = true })
 	a.tick(95 * testTimeout / 100)
@@ -196,8 +196,8 @@ func TestRepairTakesOneRoundATerm(t *testing.T) {
 	}
 }
 
-// TestLateRefusalOfAPreVoteIsForgotten: an answer to an earlier question does not take the place of the present one.
-func TestLateRefusalOfAPreVoteIsForgotten(t *testing.T) {
+// TestLateRejectionOfAPreVoteIsForgotten: a response to an earlier question does not take the place of the current one.
+func TestLateRejectionOfAPreVoteIsForgotten(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.nodes["a"]
 	g.cut["a"] = true
@@ -205,9 +205,9 @@ func TestLateRefusalOfAPreVoteIsForgotten(t *testing.T) {
 	a.Tick(g.now)
 	a.ready()
 	require.Equal(t, PreCandidate, a.state.role)
-	refused := message{kind: kindVoteReply, term: a.state.term, pre: true, refused: true, modern: true}
+	rejected := message{kind: kindVoteReply, term: a.state.term, pre: true, rejected: true, modern: true}
 	granted := message{kind: kindVoteReply, term: a.state.term + 1, pre: true}
-	require.NoError(t, a.Step(g.now, "c", refused.encode(nil)))
+	require.NoError(t, a.Step(g.now, "c", rejected.encode(nil)))
 	require.NoError(t, a.Step(g.now, "c", granted.encode(nil)))
 	require.Equal(t, Candidate, a.state.role)
 }

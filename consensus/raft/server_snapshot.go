@@ -188,7 +188,7 @@ type snapshotSender struct {
 	peers    *tracker
 	spool    *spooledLog
 	schedule *snapshotSchedule
-	pieces   *snap.Sender
+	chunks   *snap.Sender
 
 	retired []string // the snapshots that no record names, but that are still being sent
 }
@@ -240,10 +240,10 @@ func (s *snapshotSender) begin(p *peer) {
 	}
 }
 
-// push sends the snapshot from its first piece on. The answer of a peer that has more moves the transfer forward.
+// push sends the snapshot from its first chunk on. The response of a peer that has more moves the transfer forward.
 func (s *snapshotSender) push(p *peer) {
 	file := snap.File(p.transfer.base.snapshot)
-	push := s.pieces.Begin(s.state.now, p.id, file, s.state.cfg.SnapshotChunkBytes, s.state.cfg.MaxInflightBytes, s.state.cfg.ElectionTimeout/2)
+	push := s.chunks.Begin(s.state.now, p.id, file, s.state.cfg.SnapshotChunkBytes, s.state.cfg.MaxInflightBytes, s.state.cfg.ElectionTimeout/2)
 	p.transfer.restart(push)
 	s.readChunks(p)
 }
@@ -259,37 +259,37 @@ func (s *snapshotSender) resume(p *peer) {
 	s.push(p)
 }
 
-// readChunks asks for the pieces that may be sent now. To read a stub makes the application write its whole state, and an
+// readChunks asks for the chunks that may be sent now. To read a stub makes the application write its whole state, and an
 // absent peer is not worth that.
 func (s *snapshotSender) readChunks(p *peer) {
 	if replica.IsStub(p.transfer.base.snapshot.Name) && s.peers.absent(p) {
 		return
 	}
-	for _, piece := range s.pieces.Next(s.state.now, &p.transfer.Push) {
-		s.state.out.Emit(consensus.ReadChunk{ID: piece.ID, Name: piece.File.Name, Offset: piece.Offset, Limit: piece.Length})
+	for _, chunk := range s.chunks.Next(s.state.now, &p.transfer.Push) {
+		s.state.out.Emit(consensus.ReadChunk{ID: chunk.ID, Name: chunk.File.Name, Offset: chunk.Offset, Limit: chunk.Length})
 	}
 }
 
-func (s *snapshotSender) chunkRead(piece snap.Piece, data []byte, err error) {
-	p := s.peers.find(piece.To)
+func (s *snapshotSender) chunkRead(chunk snap.Chunk, data []byte, err error) {
+	p := s.peers.find(chunk.To)
 	if p == nil || p.transfer == nil {
 		return // the transfer is over
 	}
 	if err != nil || len(data) == 0 {
 		// The file is gone or broken. The next heartbeat probes the peer again, and then it gets the newest snapshot.
-		if !replica.IsStub(piece.File.Name) {
+		if !replica.IsStub(chunk.File.Name) {
 			s.state.metrics.ChunkErrors++
 		}
-		if piece.File.Name == s.state.base.snapshot.Name {
+		if chunk.File.Name == s.state.base.snapshot.Name {
 			s.schedule.replaceDamaged()
 		}
 		s.end(p)
 		p.pause()
 		return
 	}
-	wanted := p.transfer.Sent(s.state.now, piece.Offset)
+	wanted := p.transfer.Sent(s.state.now, chunk.Offset)
 	if wanted {
-		s.sendChunk(p, piece.Offset, data)
+		s.sendChunk(p, chunk.Offset, data)
 	}
 }
 
@@ -325,7 +325,7 @@ func (s *snapshotSender) due() instant {
 }
 
 // refresh is called at every heartbeat to a peer that needs a snapshot. If the peer has not begun, and has been silent, it
-// gets a newer snapshot if there is one. A snapshot without data has no pieces that could be missing: it is repeated.
+// gets a newer snapshot if there is one. A snapshot without data has no chunks that could be missing: it is repeated.
 // A stub is announced in the same way, because a former witness answers no heartbeat.
 func (s *snapshotSender) refresh(p *peer) {
 	if p.mode != installing {

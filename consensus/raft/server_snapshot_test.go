@@ -64,7 +64,7 @@ func TestSnapshotAgainstLogSuffix(t *testing.T) {
 	}
 }
 
-// TestSnapshotKeepsItsConfiguration compacts right after a change of members and loses every later record: the members
+// TestSnapshotKeepsItsConfiguration compacts right after a membership change and loses every later record: the members
 // are those of the log through the snapshot (matrixorigin/matrixone#24966, RedisLabs/redisraft#43).
 func TestSnapshotKeepsItsConfiguration(t *testing.T) {
 	g := newGroup(t, 4, nil)
@@ -107,8 +107,8 @@ func TestCompactionRemembersTheVote(t *testing.T) {
 	require.EqualValues(t, "b", c.state.vote)
 }
 
-// TestVoterRefusesSnapshotWithoutData: what a witness can do with, a voter cannot.
-func TestVoterRefusesSnapshotWithoutData(t *testing.T) {
+// TestVoterRejectsSnapshotWithoutData: what a witness can do with, a voter cannot.
+func TestVoterRejectsSnapshotWithoutData(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	b := g.nodes["b"]
 	m := message{kind: kindSnapshot, term: 3, snapIndex: 4, snapTerm: 2, members: b.state.conf.Membership}
@@ -147,7 +147,7 @@ func TestSnapshotReplacesConfigurationsOfAnotherHistory(t *testing.T) {
 	require.Equal(t, "a b c", b.state.conf.String())
 }
 
-// TestSnapshotResumesAfterLoss loses chunks and answers: the transfer goes on where it was.
+// TestSnapshotResumesAfterLoss loses chunks and responses: the transfer goes on where it was.
 func TestSnapshotResumesAfterLoss(t *testing.T) {
 	g := newGroup(t, 3, func(c *Config) { c.SnapshotChunkBytes = 10 })
 	a := g.elect("a")
@@ -172,7 +172,7 @@ func TestSnapshotResumesAfterLoss(t *testing.T) {
 	g.advance(20 * testTimeout)
 	require.Equal(t, a.applied, g.nodes["c"].applied)
 	require.Len(t, offsets, 20)
-	require.LessOrEqual(t, offsets[0], 2, "it is not begun anew")
+	require.LessOrEqual(t, offsets[0], 2, "it is not begun again")
 	require.EqualValues(t, 1, a.state.metrics.SnapshotsSent)
 }
 

@@ -43,8 +43,8 @@ func (s *spooledLog) detach() {
 	s.tend()
 }
 
-// restartPatience is for how many election time-outs a peer may be silent in the middle of catching up.
-const restartPatience = 30
+// restartTimeout is for how many election timeouts a peer may be silent in the middle of catching up.
+const restartTimeout = 30
 
 func (s *spooledLog) enabled() bool { return s.state.cfg.demands || s.state.cfg.driven }
 
@@ -81,19 +81,19 @@ func (s *spooledLog) needOf(p *peer, cut uint64) (after uint64, kept bool) {
 	} else if p.match == 0 && !p.catchUp.active {
 		after = min(p.next-1, s.peers.inherited) // a guess, for a peer that has not answered this leader
 	}
-	answers := !s.peers.absent(p) && !p.presence.closed
+	responses := !s.peers.absent(p) && !p.presence.closed
 	switch {
 	case after < s.start(): // it needs a newer snapshot
-		return max(s.state.base.index, s.start()), p.catchUp.active && answers
+		return max(s.state.base.index, s.start()), p.catchUp.active && responses
 	case p.catchUp.active:
-		mayRestart := begun && s.enabled() && p.presence.silence(s.state.now) <= restartPatience*s.state.cfg.ElectionTimeout
-		return after, answers || mayRestart
+		mayRestart := begun && s.enabled() && p.presence.silence(s.state.now) <= restartTimeout*s.state.cfg.ElectionTimeout
+		return after, responses || mayRestart
 	case after >= cut || !s.enabled():
 		return 0, false
 	case !s.Large(s.machine) || s.state.cfg.TrailingEntries < defaultTrailingEntries: // a snapshot is cheap, or the user prefers it
 		return 0, false
 	}
-	return after, answers || s.Bytes()+int64(s.state.log.cost(max(after, s.state.log.start), cut)) <= int64(s.state.cfg.TrailingBytes)
+	return after, responses || s.Bytes()+int64(s.state.log.cost(max(after, s.state.log.start), cut)) <= int64(s.state.cfg.TrailingBytes)
 }
 
 // need is the least needOf of all peers, or the highest number if there is none. For deserving, see part.Spool.Regulate.

@@ -17,23 +17,23 @@ import (
 // noMistakes is the outer layer for the paper's model: there is one cluster, and no disk forgets.
 type noMistakes struct{}
 
-func (noMistakes) admitsAsLeader() bool                    { return true }
-func (noMistakes) mayCampaign() bool                       { return true }
-func (noMistakes) mayBootstrap() bool                      { return true }
-func (noMistakes) abstains(*message) bool                  { return false }
-func (noMistakes) diskLoss() uint64                        { return 0 }
-func (noMistakes) syncsFirstEntry() bool                   { return false }
-func (noMistakes) leaseTimeout() time.Duration             { return testTimeout }
-func (noMistakes) rejection() error                        { return nil }
-func (noMistakes) firstMembers() *Membership               { return nil }
-func (noMistakes) campaigned(uint64, bool)                 {}
-func (noMistakes) votingForSelf()                          {}
-func (noMistakes) voted(*message)                          {}
-func (noMistakes) refusedPreVote(coterie.NodeID, *message) {}
-func (noMistakes) followed(uint64, bool)                   {}
-func (noMistakes) membersChanged()                         {}
-func (noMistakes) membersCommitted()                       {}
-func (noMistakes) label(kind) (modern bool, group uint64)  { return true, 0 }
+func (noMistakes) admitsAsLeader() bool                     { return true }
+func (noMistakes) mayCampaign() bool                        { return true }
+func (noMistakes) mayBootstrap() bool                       { return true }
+func (noMistakes) abstains(*message) bool                   { return false }
+func (noMistakes) diskLoss() uint64                         { return 0 }
+func (noMistakes) syncsFirstEntry() bool                    { return false }
+func (noMistakes) leaseTimeout() time.Duration              { return testTimeout }
+func (noMistakes) rejection() error                         { return nil }
+func (noMistakes) firstMembers() *Membership                { return nil }
+func (noMistakes) campaigned(uint64, bool)                  {}
+func (noMistakes) votingForSelf()                           {}
+func (noMistakes) voted(*message)                           {}
+func (noMistakes) rejectedPreVote(coterie.NodeID, *message) {}
+func (noMistakes) followed(uint64, bool)                    {}
+func (noMistakes) membersChanged()                          {}
+func (noMistakes) membersCommitted()                        {}
+func (noMistakes) label(kind) (modern bool, group uint64)   { return true, 0 }
 func (noMistakes) envelope(b []byte) []byte {
 	return append(b, make([]byte, greeting.EnvelopeBytes)...)
 }
@@ -41,7 +41,7 @@ func (noMistakes) envelope(b []byte) []byte {
 // stateOf returns the state of one of the voters a, b and c. Its log has entries of the given terms.
 func stateOf(id coterie.NodeID, terms ...uint64) *state {
 	cfg := Config{ID: id, Seed: 1, ElectionTimeout: testTimeout, Voters: map[coterie.NodeID]string{"a": "", "b": "", "c": ""}}
-	s := newState(cfg.withDefaults(), new(folder))
+	s := newState(cfg.withDefaults(), new(directory))
 	s.startClock(time.Unix(0, 0))
 	s.endReplay()
 	s.findSelf(true)

@@ -112,7 +112,7 @@ func TestRestartedNodeKeepsItsPromise(t *testing.T) {
 	ask := message{kind: kindVote, term: b.state.term + 1, pre: true, lastIndex: 99, lastTerm: 99}
 	require.NoError(t, b.Step(g.now, "c", ask.encode(nil)))
 	b.ready()
-	require.True(t, g.mail[0].decode().refused)
+	require.True(t, g.mail[0].decode().rejected)
 }
 
 // TestFollowerProtectsItsLeader: who has heard from a leader within the least election timeout helps nobody to depose
@@ -128,7 +128,7 @@ func TestFollowerProtectsItsLeader(t *testing.T) {
 		require.NoError(t, b.Step(g.now, "c", ask.encode(nil)))
 		b.ready()
 		for _, m := range g.mail {
-			require.True(t, m.decode().refused)
+			require.True(t, m.decode().rejected)
 		}
 		g.mail = nil
 		require.Equal(t, a.state.term, b.state.term)
@@ -139,8 +139,8 @@ func TestFollowerProtectsItsLeader(t *testing.T) {
 	require.EqualValues(t, "c", b.state.vote)
 }
 
-// TestPromiseOutlivesTheTerm: who has heard from a leader keeps its promise to it also when it learns of a newer term, by an
-// answer that was late, before a candidate of that term asks it: the server "does not update its term or grant its vote"
+// TestPromiseOutlivesTheTerm: who has heard from a leader keeps its promise to it also when it learns of a newer term, by a
+// response that was late, before a candidate of that term asks it: the server "does not update its term or grant its vote"
 // (thesis §4.2.3). Else that candidate could win while the leader still answers reads by its lease.
 func TestPromiseOutlivesTheTerm(t *testing.T) {
 	g := newGroup(t, 5, func(c *Config) { c.LeaseReads = true })
@@ -156,14 +156,14 @@ func TestPromiseOutlivesTheTerm(t *testing.T) {
 		return g.mail[0].decode()
 	}
 	next := a.state.term + 1
-	step("e", message{kind: kindVoteReply, term: next, pre: true, refused: true})
+	step("e", message{kind: kindVoteReply, term: next, pre: true, rejected: true})
 	require.Equal(t, next, b.state.term)
 	ask := message{kind: kindVote, term: next, lastIndex: 99, lastTerm: next}
-	require.True(t, step("d", ask).refused)
+	require.True(t, step("d", ask).rejected)
 	require.Empty(t, b.state.vote)
 	g.now = g.now.Add(testTimeout)
-	require.False(t, step("d", ask).refused, "the leader's lease is over")
-	require.False(t, step("d", ask).refused, "the same vote once more")
+	require.False(t, step("d", ask).rejected, "the leader's lease is over")
+	require.False(t, step("d", ask).rejected, "the same vote once more")
 }
 
 // TestTransferMovesLeadership: the target has the whole log before it campaigns, nobody waits for a timeout, and the
@@ -203,7 +203,7 @@ func TestTransferThatFailsIsGivenUp(t *testing.T) {
 	require.Equal(t, []string{"x", "y"}, a.applied)
 }
 
-// TestReplicationStaysWithinLimits: what is sent ahead of answers is bounded in messages and bytes for each follower,
+// TestReplicationStaysWithinLimits: what is sent ahead of responses is bounded in messages and bytes for each follower,
 // and what one message carries is too.
 func TestReplicationStaysWithinLimits(t *testing.T) {
 	g := newGroup(t, 3, func(c *Config) {
@@ -225,8 +225,8 @@ func TestReplicationStaysWithinLimits(t *testing.T) {
 	require.Len(t, g.nodes["b"].applied, 50, "and what was lost is sent again")
 }
 
-// TestLimitsRefuseInTime: a command that is too long, and one more than may wait, are refused and change nothing.
-func TestLimitsRefuseInTime(t *testing.T) {
+// TestLimitsRejectInTime: a command that is too long, and one more than may wait, are rejected and change nothing.
+func TestLimitsRejectInTime(t *testing.T) {
 	g := newGroup(t, 3, func(c *Config) { c.MaxCommandBytes, c.MaxPendingBytes = 10, 25 })
 	a := g.elect("a")
 	last := a.state.log.last()
@@ -250,18 +250,18 @@ func TestLimitsRefuseInTime(t *testing.T) {
 func TestStepThatCommitsAllocatesNothing(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	a := g.elect("a")
-	answers := make([][]byte, 0, 300)
+	responses := make([][]byte, 0, 300)
 	for i := range 300 {
 		a.propose(uint64(i+1), "x")
 		require.NoError(t, a.Step(g.now, "a", (&message{kind: kindAppendReply, term: a.state.term, matchIndex: a.state.log.last(), configIndex: a.state.conf.index}).encode(nil)))
-		answers = append(answers, (&message{
+		responses = append(responses, (&message{
 			kind: kindAppendReply, term: a.state.term, matchIndex: a.state.log.last(), round: a.server.lead.peers.round, configIndex: a.state.conf.index,
 			modern: true, group: a.admission.ident.group(),
 		}).encode(g.nodes["b"].admission.peers.Envelope(nil)))
 	}
 	before, n := a.state.committed, 0
 	allocs := testing.AllocsPerRun(200, func() {
-		if err := a.Core.Step(g.now, "b", answers[n]); err != nil {
+		if err := a.Core.Step(g.now, "b", responses[n]); err != nil {
 			t.Fatal(err)
 		}
 		n++

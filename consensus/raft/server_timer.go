@@ -8,10 +8,10 @@ type electionTimer struct {
 	state *state
 	quietMode
 	due        instant // the time of the next campaign
-	timeout    instant // this node's election time-out, randomized again at every change
+	timeout    instant // this node's election timeout, randomized again at every change
 	heard      instant // the time of the leader's last message, which begins the promise
 	contact    instant // the last contact with a leader, or as a leader with a quorum; only for LastContact; 0 is none
-	boundUntil instant // the end of a promise under a longer time-out; 0 if there is none
+	boundUntil instant // the end of a promise under a longer timeout; 0 if there is none
 	leaseless  bool    // the leader has said that it never answers reads by lease
 	orphaned   bool    // the connection from the last leader has closed; since then this node has heard no leader, nor given way
 }
@@ -51,7 +51,7 @@ func (t *electionTimer) heardLeader(quiet bool) {
 	t.noteContact(t.state.now)
 	t.orphaned = false
 	t.setQuiet(quiet)
-	t.postpone(t.state.now + t.patience(t.timeout))
+	t.postpone(t.state.now + t.maxWait(t.timeout))
 }
 
 func (t *electionTimer) noteContact(at instant) { t.contact = max(t.contact, at) }
@@ -72,20 +72,20 @@ func (t *electionTimer) lostLeader() {
 // endRace notes that this node no longer races the other orphans of its last leader, see meetRival.
 func (t *electionTimer) endRace() { t.orphaned = false }
 
-// wake ends the quiet mode of a follower. The leader gets a whole time-out to answer.
+// wake ends the quiet mode of a follower. The leader gets a whole timeout to answer.
 func (t *electionTimer) wake() {
 	t.setQuiet(false)
 	t.heard = t.state.now
 	t.reset()
 }
 
-// protectsLeader reports whether this node leads, or has heard its leader within the least election time-out (thesis §4.2.3).
+// protectsLeader reports whether this node leads, or has heard its leader within the least election timeout (thesis §4.2.3).
 // For so long it has promised to elect no other node.
 //
 // Suppose that b answers a heartbeat of a, which gives a its lease. If b now elected c, then c could commit a write, while a
 // still answers reads without it.
 func (t *electionTimer) protectsLeader() bool {
-	return t.state.role == Leader || t.boundByLongerTimeout() || t.state.now < t.heard+t.patience(t.state.cfg.ElectionTimeout)
+	return t.state.role == Leader || t.boundByLongerTimeout() || t.state.now < t.heard+t.maxWait(t.state.cfg.ElectionTimeout)
 }
 
 // forbidsVote reports whether the promise of protectsLeader applies to a request. A leader that hands over has voided its lease.
@@ -97,10 +97,10 @@ func (t *electionTimer) forbidsVote(request *message) bool {
 // hasLeader reports whether this node leads, or has heard a leader recently. A recovery would then make a second cluster, see obstacle.
 func (t *electionTimer) hasLeader() bool { return t.state.leader != "" && t.protectsLeader() }
 
-// keepFormerPromise keeps the longest promise that the previous incarnation can have made. Its time-out may have been longer.
+// keepPreviousPromise keeps the longest promise that the previous incarnation can have made. Its timeout may have been longer.
 //
 // Suppose that b gives a its lease, and restarts at once. If b had forgotten that, it could elect c while the lease lasts.
-func (t *electionTimer) keepFormerPromise(timeout time.Duration) {
+func (t *electionTimer) keepPreviousPromise(timeout time.Duration) {
 	if t.state.term == 0 {
 		return
 	}
@@ -110,9 +110,9 @@ func (t *electionTimer) keepFormerPromise(timeout time.Duration) {
 	}
 }
 
-// boundByLongerTimeout reports whether a promise of an earlier incarnation outlasts the present time-out. It binds a candidate too.
+// boundByLongerTimeout reports whether a promise of an earlier incarnation outlasts the current timeout. It binds a candidate too.
 //
-// Suppose that b gives a a lease of 10 s, and restarts with a time-out of 1 s. Its own vote and the vote of c would elect b, while
+// Suppose that b gives a a lease of 10 s, and restarts with a timeout of 1 s. Its own vote and the vote of c would elect b, while
 // a still answers reads.
 func (t *electionTimer) boundByLongerTimeout() bool { return t.state.now < t.boundUntil }
 
@@ -124,7 +124,7 @@ func (t *electionTimer) dropPromise() {
 	t.boundUntil = 0
 }
 
-// quietMode stretches all time-outs of an idle group by quietFactor.
+// quietMode stretches all timeouts of an idle group by quietFactor.
 //
 //	          enters                                   leaves
 //	leader    after Config.QuiesceAfter without work   when there is work (noteWork), or when it steps down
@@ -135,8 +135,8 @@ const quietFactor = 32
 
 func (q *quietMode) setQuiet(quiet bool) { q.quiet = quiet }
 
-// patience returns the length of the time-out d in the present mode.
-func (q *quietMode) patience(d time.Duration) time.Duration {
+// maxWait returns the length of the timeout d in the current mode.
+func (q *quietMode) maxWait(d time.Duration) time.Duration {
 	if q.quiet {
 		return d * quietFactor
 	}

@@ -19,7 +19,7 @@ type tracker struct {
 	begin     uint64 // the index of the first entry of the term
 	inherited uint64 // the commit index at the election
 
-	// A round is a number that every append carries and every answer echoes. An answer of a quorum to a round proves
+	// A round is a number that every append carries and every response echoes. A response of a quorum to a round proves
 	// that no other leader was elected before the round began (§8).
 	round uint64
 }
@@ -74,16 +74,16 @@ func (t *tracker) rebuild() (ended []*peer) {
 		}
 	}
 	for _, p := range old {
-		switch present := t.find(p.id); {
-		case present == nil && p.id != t.state.cfg.ID: // it gets the log until it knows of its removal
+		switch current := t.find(p.id); {
+		case current == nil && p.id != t.state.cfg.ID: // it gets the log until it knows of its removal
 			p.seat.leave(t.state.now + 4*t.state.cfg.ElectionTimeout)
 			t.all = append(t.all, p)
-		case present != p:
+		case current != p:
 			ended = append(ended, p)
 		}
 	}
 	voters := t.state.conf.System().Nodes()
-	// A leader that is alone needs no answer for its lease. If another node could be elected, its reads would be stale.
+	// A leader that is alone needs no response for its lease. If another node could be elected, its reads would be stale.
 	t.alone = len(voters) == 1 && voters[0] == t.state.cfg.ID
 	return ended
 }
@@ -132,7 +132,7 @@ func (p *peer) counted(value uint64) uint64 {
 }
 
 // quorumOf returns the highest value that a majority has reached, of both sides while joint (§6). quorum.System.Committed
-// is the same rule for any system; this one runs at every answer.
+// is the same rule for any system; this one runs at every response.
 //
 // Suppose that a, b and c change to c, d and e. If d and e alone could commit, a and b could elect a leader without that entry.
 func (t *tracker) quorumOf(value levels) uint64 {
@@ -182,7 +182,7 @@ func (t *tracker) awaitCommit() bool {
 	return false
 }
 
-// inStep reports whether all peers have the committed log, and know it. A silent peer is left out: its first answer wakes the group.
+// inStep reports whether all peers have the committed log, and know it. A silent peer is left out: its first response wakes the group.
 func (t *tracker) inStep() bool {
 	for _, p := range t.all {
 		current := p.match == t.state.committed && p.committed == t.state.committed
@@ -202,12 +202,12 @@ func (t *tracker) fit(p *peer) bool {
 // caughtUp reports whether a peer has all entries that were committed one round trip ago. Under a steady load it never has
 // those that are committed now.
 func (t *tracker) caughtUp(p *peer) bool {
-	answers := p.mode == replicating && p.presence.silence(t.state.now) <= t.state.cfg.ElectionTimeout
+	responses := p.mode == replicating && p.presence.silence(t.state.now) <= t.state.cfg.ElectionTimeout
 	hasLog := p.logPace.current || p.match >= t.state.committed
-	return answers && hasLog && p.disk.counts()
+	return responses && hasLog && p.disk.counts()
 }
 
-// measure takes from an answer how far the log and the state machine of a peer are.
+// measure takes from a response how far the log and the state machine of a peer are.
 func (t *tracker) measure(p *peer, m *message) {
 	p.logPace.note(p.match, m.round, t.state.committed, t.round+1)
 	applied := m.matchIndex // a witness applies nothing, and a node of release 1 or 2 does not report it
@@ -224,7 +224,7 @@ type logPace struct {
 	current   bool // the peer had reached the previous goal when it answered the round of that goal
 }
 
-// note takes the match index of the peer from its answer to a round, and sets the next goal if that round was awaited.
+// note takes the match index of the peer from its response to a round, and sets the next goal if that round was awaited.
 func (p *logPace) note(match, round, committed, nextRound uint64) {
 	if round >= p.goalRound {
 		*p = logPace{goal: committed, goalRound: nextRound, current: match >= p.goal}
@@ -251,7 +251,7 @@ func (p *applyPace) note(now instant, peer, leader uint64) {
 	}
 }
 
-// furthest returns the other fit voter with the longest log, "" if there is none. Among equal logs the newest answer decides.
+// furthest returns the other fit voter with the longest log, "" if there is none. Among equal logs the newest response decides.
 func (t *tracker) furthest() coterie.NodeID {
 	var best *peer
 	for _, p := range t.all {

@@ -69,7 +69,7 @@ func TestRemovedWitnessEmitsNothing(t *testing.T) {
 }
 
 // A witness has nothing to read from: it says so, and does not name an index that it will never apply.
-func TestWitnessRefusesReads(t *testing.T) {
+func TestWitnessRejectsReads(t *testing.T) {
 	g := newWitnessed(t)
 	g.elect("a")
 	w := g.nodes["w"]
@@ -88,8 +88,8 @@ func TestNodeIsNotRemovedAndAddedInOneChange(t *testing.T) {
 	require.ErrorIs(t, err, ErrInvalidChange)
 }
 
-// An answer to a question that has not been asked comes from nobody who keeps the protocol: it is ignored.
-func TestAnswerToAQuestionNotAskedIsIgnored(t *testing.T) {
+// A response to a question that has not been asked comes from nobody who keeps the protocol: it is ignored.
+func TestResponseToAQuestionNotAskedIsIgnored(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.elect("a")
 	b := g.nodes["b"]
@@ -125,7 +125,7 @@ func TestSnapshotOfAnEarlierSessionIsReleased(t *testing.T) {
 	a.propose(300, "y")
 	g.deliver()
 	g.heartbeat("a")
-	a.snapshot() // the one under way is kept for d alone now
+	a.snapshot() // the one in progress is kept for d alone now
 	g.deliver()
 	require.NotEmpty(t, a.server.lead.snapshots.retired)
 	a.Reconfigure(g.now, 2, Change{Set: []Member{{ID: "d"}}})
@@ -230,7 +230,7 @@ func TestWitnessDiskTakesNoSnapshotOfLess(t *testing.T) {
 	require.Equal(t, []string{"x", "y"}, w.applied)
 }
 
-// A peer that does not answer the first piece of a snapshot gets a newer one when there is one.
+// A peer that does not answer the first chunk of a snapshot gets a newer one when there is one.
 func TestNewerSnapshotTakesThePlaceOfOneNotBegun(t *testing.T) {
 	g := newGroup(t, 3, nil)
 	g.cut["c"] = true
@@ -271,7 +271,7 @@ func TestWitnessComesBackAsAWitness(t *testing.T) {
 }
 
 // What a witness gets has no commands, but is bounded all the same: each entry counts for a few bytes in a message, and
-// in what is under way.
+// in what is in progress.
 func TestWitnessBatchesAreBounded(t *testing.T) {
 	g := newGroup(t, 0, nil)
 	for _, id := range []coterie.NodeID{"a", "b", "w"} {
@@ -287,15 +287,15 @@ func TestWitnessBatchesAreBounded(t *testing.T) {
 		g.deliver()
 	}
 	g.cut["w"] = false
-	underway, most, total := 0, 0, 0
+	inProgress, most, total := 0, 0, 0
 	g.lose = func(m mail) bool {
 		if m.to == "w" && m.kind() == kindAppend {
 			d := m.decode()
 			require.LessOrEqual(t, d.count, 256/strippedSize)
 			require.NotContains(t, string(m.payload), "xxx")
 			total += d.count
-			underway += d.count * strippedSize
-			most = max(most, underway)
+			inProgress += d.count * strippedSize
+			most = max(most, inProgress)
 		}
 		return false
 	}
@@ -308,13 +308,13 @@ func TestWitnessBatchesAreBounded(t *testing.T) {
 			a.Tick(g.now)
 			a.ready()
 		}
-		underway = 0 // in this round
+		inProgress = 0 // in this round
 		g.deliverOnce()
 	}
 	require.Equal(t, a.state.log.last(), g.nodes["w"].state.log.last())
 	require.GreaterOrEqual(t, total, 2000)
 	require.LessOrEqual(t, most, 1024+256)
-	require.Greater(t, most, 256, "more than one message is under way")
+	require.Greater(t, most, 256, "more than one message is in flight")
 }
 
 // What was sent to a witness that has been removed since carries no commands. If it is late, and the node has come back to

@@ -80,8 +80,8 @@ func TestLearnerThatFallsBehindIsNotPromoted(t *testing.T) {
 	require.NotZero(t, w.core("d").state.apply.applied, "it gets something")
 }
 
-// TestLeaderKeepsItsPlaceOverSlowLinks: the log in flight takes longer than an election timeout, so that each answer is to an
-// old round. It is an answer all the same. A leader whose followers fall silent still resigns.
+// TestLeaderKeepsItsPlaceOverSlowLinks: the log in flight takes longer than an election timeout, so that each response is to an
+// old round. It is a response all the same. A leader whose followers fall silent still resigns.
 func TestLeaderKeepsItsPlaceOverSlowLinks(t *testing.T) {
 	slow := sim.Link{Latency: sim.Fixed(50 * time.Millisecond), Bandwidth: 1_000_000, MaxWait: time.Minute}
 	w := newInlineCluster(t, sim.Config{Link: slow}, consensus.Config{StateMachine: sizedMachine{}}, nil, "a", "b", "c")

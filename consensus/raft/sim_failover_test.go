@@ -16,7 +16,7 @@ import (
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
-// swarmTimeout is the election time-out of a simulated cluster.
+// swarmTimeout is the election timeout of a simulated cluster.
 const swarmTimeout = 150 * time.Millisecond
 
 // blow is the last fault of a run. It lasts.
@@ -28,7 +28,7 @@ type blow struct {
 	delay, sync time.Duration // of a message, and of a disk
 }
 
-// drawSlow draws a round trip of up to 0.4 election time-outs, syncs of up to 0.2, and a blow.
+// drawSlow draws a round trip of up to 0.4 election timeouts, syncs of up to 0.2, and a blow.
 func (o *simOptions) drawSlow() {
 	r := rand.New(rand.NewPCG(o.Seed, 4321))
 	share := func(most float64) time.Duration {
@@ -61,7 +61,7 @@ func (s *simCluster) commitsWithin(limit time.Duration) error {
 // members could bear the blow.
 func (s *simCluster) strike() (struck bool, err error) {
 	b := s.o.blow
-	if err := s.World.Run(15 * swarmTimeout); err != nil { // changes of members and handovers end
+	if err := s.World.Run(15 * swarmTimeout); err != nil { // membership changes and handovers end
 		return false, err
 	}
 	if err := s.commitsWithin(10 * swarmTimeout); err != nil {
@@ -112,7 +112,7 @@ func (s *simCluster) closeConnections(dead coterie.NodeID) {
 	}
 }
 
-// TestKilledLeaderIsReplacedInTime runs with the default time-out of one second.
+// TestKilledLeaderIsReplacedInTime runs with the default timeout of one second.
 func TestKilledLeaderIsReplacedInTime(t *testing.T) {
 	testsize.OneGoroutine(t)
 	const ms = time.Millisecond

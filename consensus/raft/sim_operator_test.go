@@ -62,7 +62,7 @@ func (op *simOperator) endLosses() {
 		if !op.Up(id) || !live.state.clock.started || live.admission.peers.Proved() <= loss.decided {
 			continue
 		}
-		if f := op.stored(id).state.folder; f.lost == 0 && f.memory.Settled && f.Disk == live.state.folder.Disk {
+		if f := op.stored(id).state.directory; f.lost == 0 && f.memory.Settled && f.Disk == live.state.directory.Disk {
 			delete(op.losses, id)
 		}
 	}
@@ -72,7 +72,7 @@ func (op *simOperator) endLosses() {
 // because a new or wiped member could not recognise that copy.
 func (op *simOperator) hasUnnoticedCopy() bool {
 	for id, loss := range op.losses {
-		if loss.copy != 0 && op.stored(id).state.folder.Disk == loss.copy {
+		if loss.copy != 0 && op.stored(id).state.directory.Disk == loss.copy {
 			return true
 		}
 	}
@@ -205,7 +205,7 @@ func (op *simOperator) loseDisk() {
 	loss := simLoss{decided: op.inv.decidedThrough()}
 	if backup != nil {
 		op.RestoreDisk(id, backup.disk)
-		loss.copy = backup.core.state.folder.Disk
+		loss.copy = backup.core.state.directory.Disk
 		op.restores++
 	} else {
 		op.Wipe(id)
@@ -226,7 +226,7 @@ func (op *simOperator) mayLose(id coterie.NodeID) bool {
 	// A cluster of release 1 tolerates no lost disk.
 	withoutIdentity := func(n *simNode) bool {
 		stored := op.stored(n.id)
-		return stored.state.term > 0 && stored.state.folder.Group == 0
+		return stored.state.term > 0 && stored.state.directory.Group == 0
 	}
 	if op.inv.members().Identity == 0 || op.o.old && slices.ContainsFunc(op.order, withoutIdentity) {
 		return false
@@ -243,7 +243,7 @@ func (op *simOperator) hasUninformedPartner(id coterie.NodeID) bool {
 			continue
 		}
 		for _, partner := range before.Voters() {
-			if stored := op.stored(partner); partner != id && stored.state.folder.lost == 0 && stored.state.log.last() > 0 && stored.state.conf.index < d.config {
+			if stored := op.stored(partner); partner != id && stored.state.directory.lost == 0 && stored.state.log.last() > 0 && stored.state.conf.index < d.config {
 				return true
 			}
 		}
@@ -275,10 +275,10 @@ func (op *simOperator) drawBackup(id coterie.NodeID) *simBackup {
 	}
 	backup := &backups[op.Rand.IntN(len(backups))]
 	old, current := backup.core, op.stored(id)
-	if old.state.folder.Group == 0 || len(old.state.conf.Voters()) < 2 || op.inv.members().Joint() {
+	if old.state.directory.Group == 0 || len(old.state.conf.Voters()) < 2 || op.inv.members().Joint() {
 		return nil // a lone voter asks no peer
 	}
-	if old.state.folder.Incarnation() == current.state.folder.Incarnation() {
+	if old.state.directory.Incarnation() == current.state.directory.Incarnation() {
 		if op.leaderKnowsMore(id, old.state.log.last()) {
 			return backup
 		}
@@ -287,8 +287,8 @@ func (op *simOperator) drawBackup(id coterie.NodeID) *simBackup {
 	for _, peer := range op.IDs {
 		stored := op.stored(peer)
 		meets := old.state.conf.has(peer) || op.inv.members().has(peer) || stored.state.conf.has(id)
-		known := stored.state.folder.memory.Known(id)
-		if peer != id && meets && known.Incarnation() != current.state.folder.Incarnation() {
+		known := stored.state.directory.memory.Known(id)
+		if peer != id && meets && known.Incarnation() != current.state.directory.Incarnation() {
 			return nil
 		}
 	}

@@ -211,7 +211,7 @@ func TestLeaseNeedsTheClocksBound(t *testing.T) {
 
 func anyWeather(*simOptions) {}
 
-// splitVotes makes elections collide: messages take as long as time-outs differ, and voters crash for a moment.
+// splitVotes makes elections collide: messages take as long as timeouts differ, and voters crash for a moment.
 func splitVotes(o *simOptions) {
 	o.Link = &sim.Link{Latency: sim.Uniform(time.Millisecond, 60*time.Millisecond), Duplicate: 0.3}
 	o.Nodes, o.NoFaults, o.changes, o.witness = 3, true, false, false

@@ -20,7 +20,7 @@ import (
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
-// simNode is one node of a simulated cluster in its present incarnation, and its application: registers, and a hash of
+// simNode is one node of a simulated cluster in its current incarnation, and its application: registers, and a hash of
 // everything applied.
 type simNode struct {
 	s    *simCluster
@@ -79,7 +79,7 @@ func (o *simOptions) calm() bool {
 	return o.NoFaults && !o.changes && !o.delays && o.script == nil && o.Link == nil && o.Disk == nil && o.voters() > 2
 }
 
-// simOp is a write under way.
+// simOp is a write in progress.
 type simOp struct {
 	log *swarmtest.RegisterLog
 	op  int
@@ -98,7 +98,7 @@ type simCluster struct {
 	inv       invariants
 	nextOp    uint64
 	lastAcked uint64           // the newest write that a client knows to be done
-	ops       map[uint64]simOp // proposals under way
+	ops       map[uint64]simOp // proposals in progress
 }
 
 func newSimCluster(o simOptions) *simCluster {
@@ -354,7 +354,7 @@ func (n *simNode) writeChunk(e consensus.WriteChunk) error {
 		p.name, p.w, p.sum = e.Snapshot.Name, f, xxhash.New()
 	}
 	if p.w == nil || p.name != e.Snapshot.Name {
-		return errors.New("not the snapshot under way")
+		return errors.New("not the snapshot in progress")
 	}
 	if _, err := p.w.Write(e.Data); err != nil {
 		return err
@@ -516,15 +516,15 @@ func (s *simCluster) disturb() {
 	}
 }
 
-// formed reports whether the disk of every first member counts. Until then the cluster bears no fault: a new disk cannot be
+// formed reports whether the disk of every first member counts. Until then the cluster tolerates no fault: a new disk cannot be
 // told from a wiped one.
 func (s *simCluster) formed() bool {
 	for _, foreigner := range s.Nodes()[len(s.IDs):] {
-		if !s.Up(foreigner) || s.Core(foreigner).(*Core).state.folder.Group == 0 {
+		if !s.Up(foreigner) || s.Core(foreigner).(*Core).state.directory.Group == 0 {
 			return false
 		}
 	}
-	waits := func(c *Core) bool { return c.state.folder.Group == 0 || c.state.folder.lost != 0 }
+	waits := func(c *Core) bool { return c.state.directory.Group == 0 || c.state.directory.lost != 0 }
 	first := s.order[:s.o.voters()]
 	return !slices.ContainsFunc(first, func(n *simNode) bool { return waits(n.core) }) &&
 		!slices.ContainsFunc(first, func(n *simNode) bool { return waits(s.stored(n.id)) })
@@ -543,7 +543,7 @@ func (s *simCluster) caughtUp() bool {
 			continue // the disk of a witness waits for the next snapshot, see Node.Remove
 		}
 		p := s.order[i].core.server.lead.peers.find(m.ID)
-		if p == nil || matchOf(p) < last || n.core.state.folder.lost != 0 || m.Role != Witness && n.index < last {
+		if p == nil || matchOf(p) < last || n.core.state.directory.lost != 0 || m.Role != Witness && n.index < last {
 			return false
 		}
 	}
@@ -555,7 +555,7 @@ func (s *simCluster) describe() string {
 	for _, n := range s.order {
 		c := n.core
 		text += fmt.Sprintf("\n%s: %v lost %x term %d leader %q vote %q log %d..%d committed %d applied %d base %d members %v @%d",
-			n.id, c.state.role, c.admission.ident.folder.lost, c.state.term, c.state.leader, c.state.vote, c.state.log.start, c.state.log.last(), c.state.committed, n.index, c.state.base.index, c.state.conf.Membership, c.state.conf.index)
+			n.id, c.state.role, c.admission.ident.directory.lost, c.state.term, c.state.leader, c.state.vote, c.state.log.start, c.state.log.last(), c.state.committed, n.index, c.state.base.index, c.state.conf.Membership, c.state.conf.index)
 		for _, p := range c.Metrics().Peers {
 			text += fmt.Sprintf("\n   %+v", p)
 		}

@@ -40,18 +40,18 @@ type state struct {
 	mayLead bool // see findSelf
 	witness bool // this node holds no data
 
-	journal journal
-	folder  *folder // the outer layer's share of each base record
+	journal   journal
+	directory *directory // the outer layer's share of each base record
 }
 
-func newState(cfg Config, f *folder) *state {
-	s := &state{env: env{cfg: cfg.settings()}, folder: f}
+func newState(cfg Config, f *directory) *state {
+	s := &state{env: env{cfg: cfg.settings()}, directory: f}
 	s.logState = logState{env: &s.env, base: base{members: cfg.bootstrap()}} // a record may replace the base
 	s.rand.Seed(cfg.Seed, 0x72616674)
 	return s
 }
 
-// findSelf finds the role of this node in its configuration. admitted is the answer of questions.admitsAsLeader.
+// findSelf finds the role of this node in its configuration. admitted is the response of questions.admitsAsLeader.
 // See lacksCommands and campaign for the writes that a witness or a lost disk would lose.
 func (s *state) findSelf(admitted bool) {
 	s.witness = s.conf.isWitness(s.cfg.ID) || s.lacksCommands()
@@ -112,7 +112,7 @@ const (
 	long  = part.Long
 )
 
-// env is the surroundings of all parts of a node: the settings, the time, the random numbers and the effects of the present batch.
+// env is the surroundings of all parts of a node: the settings, the time, the random numbers and the effects of the current batch.
 type env struct {
 	cfg     settings
 	rand    rand.PCG

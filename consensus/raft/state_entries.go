@@ -121,7 +121,7 @@ func (l *entryLog) room(n int) []consensus.Entry {
 	case have < pageEntries/2:
 		t.move(max(2*have, have+n, 4))
 	default:
-		clear(t.entries[have:cap(t.entries)]) // dropped or refused entries would keep their commands as long as the page lives
+		clear(t.entries[have:cap(t.entries)]) // dropped or rejected entries would keep their commands as long as the page lives
 		l.full = append(l.full, *t)
 		*t = page{after: t.last(), entries: make([]consensus.Entry, 0, max(n, pageEntries))}
 	}

@@ -71,13 +71,13 @@ func (s *state) saveBase() {
 		kind: kindBase, term: s.term, vote: s.vote, snapIndex: s.base.index, snapTerm: s.base.term,
 		members: s.base.members, snap: s.base.snapshot,
 	}
-	// Release 1 could not read the folder. But an enrolled disk must store it, or a restart would forget the cluster and the
+	// Release 1 could not read the directory. But an enrolled disk must store it, or a restart would forget the cluster and the
 	// mark of a loss. A wiped node could then elect a leader that lacks acknowledged entries.
 	// The first format also lacks the identity of the members, without which the node could never join its cluster.
-	if s.folder.enrolled() || s.base.members.Identity != 0 {
+	if s.directory.enrolled() || s.base.members.Identity != 0 {
 		m.modern = true
-		m.group = uint64(s.folder.Group)
-		m.folder = s.folder
+		m.group = uint64(s.directory.Group)
+		m.directory = s.directory
 	}
 	s.out.Save(m.encode(nil))
 	s.journal.addState()
@@ -111,7 +111,7 @@ func (s *state) replay(record []byte) error {
 		if m.term < m.snapTerm || voterless {
 			return m.wrong("is inconsistent")
 		}
-		if err := s.folder.restore(m.folder, s.cfg.ID); err != nil {
+		if err := s.directory.restore(m.directory, s.cfg.ID); err != nil {
 			return err
 		}
 		s.restoreTerm(m.term, m.vote)

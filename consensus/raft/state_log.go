@@ -140,7 +140,7 @@ func (l *logState) truncate(last uint64, err error) {
 	l.conf.truncate(last)
 }
 
-// setCommitted refuses an index beyond the log. The node would acknowledge entries that it lacks.
+// setCommitted rejects an index beyond the log. The node would acknowledge entries that it lacks.
 // They could commit without a majority, and be lost with the leader.
 func (l *logState) setCommitted(index uint64) {
 	if index > l.log.last() {
@@ -309,9 +309,9 @@ func (l *logState) lacksCommands() bool {
 	return baseWithoutData || witnessAfterBase || l.conf.hadWitness(l.cfg.ID)
 }
 
-// withholdsAcks reports whether this node is no longer a witness, but still has the disk of one. It votes and sends refusals.
+// withholdsAcks reports whether this node is no longer a witness, but still has the disk of one. It votes and sends rejections.
 //
-// Suppose that the witness w is removed, and is added as a voter on its old folder. If w acknowledged its log, the leader would
+// Suppose that the witness w is removed, and is added as a voter on its old directory. If w acknowledged its log, the leader would
 // count copies of commands that w never had. The loss of one other disk could then lose acknowledged writes.
 func (s *state) withholdsAcks() bool {
 	if !s.witness || s.conf.isWitness(s.cfg.ID) {

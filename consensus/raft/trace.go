@@ -51,7 +51,7 @@ type TraceEvent struct {
 
 // TraceMessage is a message as a specification sees it.
 type TraceMessage struct {
-	Type    string // "AppendEntries", "AppendReply", "RequestVote", "VoteReply", "InstallSnapshot", ...; "Greeting" has no part in Raft
+	Type    string // "AppendEntries", "AppendReply", "RequestVote", "VoteReply", "InstallSnapshot", ...; "Handshake" has no part in Raft
 	Term    uint64
 	Index   uint64 // the index of the previous entry, the last entry, the match or the snapshot
 	LogTerm uint64 // the term of the entry at Index
@@ -61,8 +61,8 @@ type TraceMessage struct {
 	Reject  bool
 }
 
-// kindGreeting stands for a greeting in traces. No message has this kind.
-const kindGreeting kind = 0
+// kindHandshake stands for a handshake in traces. No message has this kind.
+const kindHandshake kind = 0
 
 // tracer calls Config.Trace. It remembers the role and the term that the observer has seen, so that no change goes unreported.
 type tracer struct {
@@ -124,34 +124,34 @@ func (t *tracer) call(kind TraceKind, m *message, peer coterie.NodeID) {
 		LastIndex: t.state.log.last(), LastTerm: t.state.log.lastTerm(), CommitIndex: t.state.committed, Members: t.state.conf.Membership,
 		Peer: peer,
 	}
-	if m != nil && m.kind == kindGreeting {
+	if m != nil && m.kind == kindHandshake {
 		e.Message = &TraceMessage{Type: "Greeting"}
 	} else if m != nil {
 		e.Message = &TraceMessage{
 			Type: m.kind.String(), Term: m.term, Index: m.position().index, LogTerm: m.position().term, Commit: m.commit, Entries: m.entries,
-			Pre: m.pre, Reject: m.refused || m.busy,
+			Pre: m.pre, Reject: m.rejected || m.busy,
 		}
 	}
 	t.state.cfg.Trace(e)
 }
 
-// ready ends a batch. The greetings in it were made by another package.
+// ready ends a batch. The handshakes in it were made by another package.
 func (t *tracer) ready(sent []coterie.Envelope) {
 	if t.state.cfg.Trace == nil {
 		return
 	}
 	for _, e := range sent {
 		if greeting.Is(e.Payload) {
-			t.greeting(TraceSend, e.To)
+			t.handshake(TraceSend, e.To)
 		}
 	}
 	t.event(TraceReady)
 }
 
-// greeting tells of a message that is not part of Raft: nodes tell each other who they are.
-func (t *tracer) greeting(kind TraceKind, peer coterie.NodeID) {
+// handshake tells of a message that is not part of Raft: nodes tell each other who they are.
+func (t *tracer) handshake(kind TraceKind, peer coterie.NodeID) {
 	if t.state.cfg.Trace != nil {
-		t.message(kind, &message{kind: kindGreeting}, peer)
+		t.message(kind, &message{kind: kindHandshake}, peer)
 	}
 }
 

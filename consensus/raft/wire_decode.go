@@ -32,7 +32,7 @@ func (k kind) newestFormat() byte {
 
 // decode reads all of a message or record but the entries of an append, which readEntries takes from body.
 //
-// It refuses a newer format, an unknown kind and surplus bytes. Otherwise a node could misread a newer journal, and go on without a
+// It rejects a newer format, an unknown kind and surplus bytes. Otherwise a node could misread a newer journal, and go on without a
 // vote or an entry that it has acknowledged.
 func (m *message) decode(payload []byte) error {
 	*m = message{}
@@ -59,7 +59,7 @@ func (m *message) decode(payload []byte) error {
 		m.readVote(&r)
 	case kindVoteReply:
 		m.pre = r.Bool()
-		m.refused = r.Bool()
+		m.rejected = r.Bool()
 		if m.modern {
 			m.lost = r.Uvarint()
 		}
@@ -76,7 +76,7 @@ func (m *message) decode(payload []byte) error {
 	case kindReadReply:
 		m.asker = r.Uvarint()
 		m.question = r.Uvarint()
-		m.refused = r.Bool()
+		m.rejected = r.Bool()
 		m.readIndex = readNumber(&r)
 		m.readTerm = readNumber(&r)
 	case kindIntroduce:
@@ -164,9 +164,9 @@ func (m *message) readEntries(into []consensus.Entry) error {
 }
 
 func (m *message) readAppendReply(r *wire.Reader) {
-	m.refused = r.Bool()
-	if m.refused {
-		m.refusedIndex = readNumber(r)
+	m.rejected = r.Bool()
+	if m.rejected {
+		m.rejectedIndex = readNumber(r)
 		m.agreeIndex = readNumber(r)
 		m.agreeTerm = readNumber(r)
 	} else {
@@ -176,7 +176,7 @@ func (m *message) readAppendReply(r *wire.Reader) {
 			m.hasApplied = true
 			m.applied = nextToApply - 1
 		}
-		readNumber(r) // only a refusal uses the third number
+		readNumber(r) // only a rejection uses the third number
 	}
 	m.round = r.Uvarint()
 	m.configIndex = readNumber(r)
@@ -209,7 +209,7 @@ func (m *message) readSurveyReply(r *wire.Reader) {
 	m.witness = r.Bool()
 }
 
-// readChunk reads a piece of a snapshot.
+// readChunk reads a chunk of a snapshot.
 func (m *message) readChunk(r *wire.Reader) {
 	m.snapIndex = readNumber(r)
 	m.snapTerm = readNumber(r)
@@ -225,7 +225,7 @@ func (m *message) readChunk(r *wire.Reader) {
 	if m.offset+uint64(len(m.chunk)) > uint64(m.snap.Size) {
 		r.Fail("chunk ends beyond the snapshot")
 	}
-	// Such a snapshot would replace the log by a base that replay refuses, or that elects no leader.
+	// Such a snapshot would replace the log by a base that replay rejects, or that elects no leader.
 	if m.snapTerm > m.term || len(m.members.Voters()) == 0 {
 		r.Fail("snapshot of term %d with %d voters", m.snapTerm, len(m.members.Voters()))
 	}
@@ -238,11 +238,11 @@ func (m *message) readBase(r *wire.Reader, f byte) {
 	m.readMembers(r)
 	m.snap = readSnapshot(r)
 	if m.modern {
-		m.folder = readFolder(r)
+		m.directory = readDirectory(r)
 	}
-	// Without these folders a restarted node would accept the older copy of a peer, see safeFromStaleDisk.
+	// Without these directories a restarted node would accept the older copy of a peer, see safeFromStaleDisk.
 	if f == formatGated {
-		m.folder.memory = greeting.ReadMemory(r)
+		m.directory.memory = greeting.ReadMemory(r)
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 const (
 	format       = 1
 	formatModern = 2 // the identity of the cluster follows the kind, and some kinds have more fields
-	formatGated  = 3 // a base only: formatModern, and then the folders of the members
+	formatGated  = 3 // a base only: formatModern, and then the directories of the members
 )
 
 // encode appends the message to b. Entries of an append stand in body. Only a modern message has the fields that release 1
@@ -35,7 +35,7 @@ func (m *message) encode(b []byte) []byte {
 		}
 	case kindVoteReply:
 		b = wire.AppendBool(b, m.pre)
-		b = wire.AppendBool(b, m.refused)
+		b = wire.AppendBool(b, m.rejected)
 		if m.modern {
 			b = wire.AppendUvarint(b, m.lost)
 		}
@@ -53,7 +53,7 @@ func (m *message) encode(b []byte) []byte {
 		b = appendNumbers(b, m.asker, m.question)
 	case kindReadReply:
 		b = appendNumbers(b, m.asker, m.question)
-		b = wire.AppendBool(b, m.refused)
+		b = wire.AppendBool(b, m.rejected)
 		b = appendNumbers(b, m.readIndex, m.readTerm)
 	case kindIntroduce:
 		b = m.appendMembers(b)
@@ -69,7 +69,7 @@ func (m *message) encode(b []byte) []byte {
 		b = wire.AppendString(b, m.vote)
 	case kindBase:
 		b = m.appendBase(b)
-	case kindGreeting: // package greeting encodes those
+	case kindHandshake: // package greeting encodes those
 	}
 	return b
 }
@@ -87,7 +87,7 @@ func appendNumbers(b []byte, numbers ...uint64) []byte {
 // back to release 2. For formatModern, see identity.modern.
 func (m *message) header(b []byte) []byte {
 	switch {
-	case m.folder != nil && m.folder.memory.Settled:
+	case m.directory != nil && m.directory.memory.Settled:
 		b = wire.AppendUint64(append(b, formatGated, byte(m.kind)), m.group)
 	case m.modern:
 		b = wire.AppendUint64(append(b, formatModern, byte(m.kind)), m.group)
@@ -97,13 +97,13 @@ func (m *message) header(b []byte) []byte {
 	return wire.AppendUvarint(b, m.term)
 }
 
-// appendReply appends the answer to an append. An acceptance and a refusal share three numbers.
+// appendReply appends the response to an append. An acceptance and a rejection share three numbers.
 // Release 1 could not read the mark of a loss, see identity.modern.
 func (m *message) appendReply(b []byte) []byte {
-	b = wire.AppendBool(b, m.refused)
+	b = wire.AppendBool(b, m.rejected)
 	switch {
-	case m.refused:
-		b = appendNumbers(b, m.refusedIndex, m.agreeIndex, m.agreeTerm)
+	case m.rejected:
+		b = appendNumbers(b, m.rejectedIndex, m.agreeIndex, m.agreeTerm)
 	case m.hasApplied:
 		b = appendNumbers(b, m.matchIndex, m.applied+1, 0)
 	default:
@@ -126,7 +126,7 @@ func (m *message) appendMembers(b []byte) []byte {
 	return b
 }
 
-// appendBase appends a base record. Release 1 could not read the folder, see saveBase.
+// appendBase appends a base record. Release 1 could not read the directory, see saveBase.
 func (m *message) appendBase(b []byte) []byte {
 	b = wire.AppendString(b, m.vote)
 	b = wire.AppendUvarint(b, m.snapIndex)
@@ -134,7 +134,7 @@ func (m *message) appendBase(b []byte) []byte {
 	b = m.appendMembers(b)
 	b = appendSnapshot(b, m.snap)
 	if m.modern {
-		b = m.folder.append(b)
+		b = m.directory.append(b)
 	}
 	return b
 }

@@ -65,7 +65,7 @@ type message struct {
 	group uint64 // the identity of the sender's cluster, 0 if it has none yet
 	lost  uint64 // names the loss of a disk whose copies do not count yet, see admission_disk.go; 0 for none
 
-	// AppendEntries. Its answers echo round and configIndex.
+	// AppendEntries. Its responses echo round and configIndex.
 	prevIndex, prevTerm uint64            // prevLogIndex and prevLogTerm
 	commit              uint64            // the sender's commit index
 	round               uint64            // see tracker.round
@@ -74,17 +74,17 @@ type message struct {
 	body                []byte            // the entries, encoded
 	entries             []consensus.Entry // the entries, decoded behind the end of the log
 
-	// The answer to AppendEntries, and kindVerifyMatch.
+	// The response to AppendEntries, and kindVerifyMatch.
 	matchIndex, matchTerm uint64 // the follower has the leader's log through this entry
 	applied               uint64 // the index of the follower's state machine; 0 while it restores a snapshot
-	refusedIndex          uint64 // the follower lacks or contradicts this entry
+	rejectedIndex         uint64 // the follower lacks or contradicts this entry
 	agreeIndex, agreeTerm uint64 // the last entry of the follower that may agree with the leader's log
 
-	// RequestVote, and the answer to a survey.
+	// RequestVote, and the response to a survey.
 	lastIndex, lastTerm uint64 // the end of the sender's log
 	commitTerm          uint64 // the term of the entry at commit
 
-	// InstallSnapshot, its answer, and the base record.
+	// InstallSnapshot, its response, and the base record.
 	snapIndex, snapTerm uint64 // the last entry that the snapshot covers
 	offset              uint64 // the bytes of the snapshot before the next chunk to write
 	chunk               []byte
@@ -98,11 +98,11 @@ type message struct {
 
 	proofIndex uint64 // the entry E of admission_disk.go
 	vote       coterie.NodeID
-	folder     *folder
+	directory  *directory
 
 	kind       kind
 	modern     bool // the message has formatModern
-	refused    bool
+	rejected   bool
 	quiet      bool // the leader will be silent for long
 	leaseless  bool // the leader never answers reads by lease, so that no promise protects it
 	hasApplied bool // applied is set; a witness and the nodes of releases 1 and 2 do not report it
@@ -123,8 +123,8 @@ func (m *message) position() position {
 	case kindAppend:
 		return position{m.prevIndex, m.prevTerm}
 	case kindAppendReply, kindVerifyMatch:
-		if m.refused {
-			return position{m.refusedIndex, m.agreeTerm}
+		if m.rejected {
+			return position{m.rejectedIndex, m.agreeTerm}
 		}
 		return position{m.matchIndex, m.matchTerm}
 	case kindVote, kindSurveyReply:
@@ -170,14 +170,14 @@ func describe(payload []byte) string {
 	case kindAppend:
 		return fmt.Sprintf("%s prev=%d/%d entries=%d commit=%d", head, m.prevIndex, m.prevTerm, m.count, m.commit)
 	case kindAppendReply:
-		if m.refused {
-			return fmt.Sprintf("%s refused=%d hint=%d/%d", head, m.refusedIndex, m.agreeIndex, m.agreeTerm)
+		if m.rejected {
+			return fmt.Sprintf("%s refused=%d hint=%d/%d", head, m.rejectedIndex, m.agreeIndex, m.agreeTerm)
 		}
 		return fmt.Sprintf("%s match=%d", head, m.matchIndex)
 	case kindVote:
 		return fmt.Sprintf("%s pre=%t last=%d/%d", head, m.pre, m.lastIndex, m.lastTerm)
 	case kindVoteReply:
-		return fmt.Sprintf("%s pre=%t granted=%t", head, m.pre, !m.refused)
+		return fmt.Sprintf("%s pre=%t granted=%t", head, m.pre, !m.rejected)
 	case kindSnapshot:
 		return fmt.Sprintf("%s last=%d/%d offset=%d bytes=%d of %d", head, m.snapIndex, m.snapTerm, m.offset, len(m.chunk), m.snap.Size)
 	case kindSnapshotReply:
@@ -188,7 +188,7 @@ func describe(payload []byte) string {
 		return fmt.Sprintf("%s last=%d/%d snapshot=%q %v", head, m.snapIndex, m.snapTerm, m.snap.Name, m.members)
 	case kindReadReply, kindVerifyMatch, kindDiskRestored, kindSurveyReply:
 		return fmt.Sprintf("%s index=%d", head, m.position().index)
-	case kindTimeoutNow, kindRead, kindIntroduce, kindGreeting:
+	case kindTimeoutNow, kindRead, kindIntroduce, kindHandshake:
 	}
 	return head
 }
@@ -240,7 +240,7 @@ func (n *messenger) sendEarly(to coterie.NodeID, m *message) {
 	n.out.SendEarly(to, n.encode(m))
 }
 
-// sendChunk is sendEarly for a piece of a snapshot, which is too long for the arena.
+// sendChunk is sendEarly for a chunk of a snapshot, which is too long for the arena.
 func (n *messenger) sendChunk(to coterie.NodeID, m *message) {
 	n.stamp(m)
 	n.trace.message(TraceSend, m, to)
@@ -260,32 +260,32 @@ func (n *messenger) sendAppend(to coterie.NodeID, payload []byte, early bool) {
 // encode puts a small message, in its envelope, into memory that it shares with others, never used twice.
 func (n *messenger) encode(m *message) []byte {
 	n.arena.reserve(n.now, 64)
-	return n.arena.take(m.encode(n.labels.envelope(n.arena.piece)))
+	return n.arena.take(m.encode(n.labels.envelope(n.arena.chunk)))
 }
 
-// arena is memory that small byte slices share, never used twice. Its pieces grow with the traffic, and shrink with it: a
+// arena is memory that small byte slices share, never used twice. Its chunks grow with the traffic, and shrink with it: a
 // thousand idle groups hold little.
 type arena struct {
-	piece []byte
-	since instant // when piece was made
+	chunk []byte
+	since instant // when chunk was made
 }
 
 const (
 	arenaMin  = 256
 	arenaMax  = 16 << 10
-	arenaBusy = 20 * time.Millisecond // a piece that is used up sooner is followed by a larger one
+	arenaBusy = 20 * time.Millisecond // a chunk that is used up sooner is followed by a larger one
 )
 
-// reserve makes room for n bytes behind the piece.
+// reserve makes room for n bytes behind the chunk.
 func (a *arena) reserve(now instant, n int) {
-	if cap(a.piece)-len(a.piece) >= n {
+	if cap(a.chunk)-len(a.chunk) >= n {
 		return
 	}
-	size := cap(a.piece) / 2
+	size := cap(a.chunk) / 2
 	if now-a.since < arenaBusy {
-		size = 2 * cap(a.piece)
+		size = 2 * cap(a.chunk)
 	}
-	a.piece = make([]byte, 0, max(min(max(size, arenaMin), arenaMax), n))
+	a.chunk = make([]byte, 0, max(min(max(size, arenaMin), arenaMax), n))
 	a.since = now
 }
 
@@ -296,12 +296,12 @@ func (a *arena) own(now instant, b []byte) []byte {
 		return b
 	}
 	a.reserve(now, len(b))
-	return a.take(append(a.piece, b...))
+	return a.take(append(a.chunk, b...))
 }
 
-// take accepts the piece after an append to it, and returns the new bytes without spare capacity.
+// take accepts the chunk after an append to it, and returns the new bytes without spare capacity.
 func (a *arena) take(grown []byte) []byte {
-	begin := len(a.piece)
-	a.piece = grown
+	begin := len(a.chunk)
+	a.chunk = grown
 	return slices.Clip(grown[begin:])
 }

@@ -25,9 +25,9 @@ func goldenMessages() map[string]message {
 	entries = appendEntry(entries, &consensus.Entry{Term: 7, Command: []byte("command")}, 7)
 	return map[string]message{
 		"append":        {kind: kindAppend, term: 7, prevIndex: 300, prevTerm: 6, commit: 299, round: 5, configIndex: 2, quiet: true, count: 2, body: entries},
-		"appendreply":   {kind: kindAppendReply, term: 7, refusedIndex: 300, agreeIndex: 200, agreeTerm: 3, round: 5, configIndex: 2, refused: true},
+		"appendreply":   {kind: kindAppendReply, term: 7, rejectedIndex: 300, agreeIndex: 200, agreeTerm: 3, round: 5, configIndex: 2, rejected: true},
 		"vote":          {kind: kindVote, term: 7, lastIndex: 300, lastTerm: 6, pre: true, survey: true},
-		"votereply":     {kind: kindVoteReply, term: 7, pre: true, refused: true},
+		"votereply":     {kind: kindVoteReply, term: 7, pre: true, rejected: true},
 		"snapshot":      {kind: kindSnapshot, term: 7, snapIndex: 300, snapTerm: 6, configIndex: 2, members: members, snap: snap, offset: 10, chunk: []byte("chunk")},
 		"snapshotreply": {kind: kindSnapshotReply, term: 7, snapIndex: 300, offset: 10, configIndex: 2},
 		"timeoutnow":    {kind: kindTimeoutNow, term: 7},
@@ -55,8 +55,8 @@ func modernMessages() map[string]message {
 			m.backed = true
 		case kindBase:
 			m.members.Identity = m.group
-			m.folder = &folder{
-				Folder: greeting.Folder{Group: greeting.ID(m.group), Disk: 2, Starts: 300, Incarnations: []greeting.ID{5, 4}}, former: 6, lost: 1 << 60, timeout: 1000,
+			m.directory = &directory{
+				Directory: greeting.Directory{Group: greeting.ID(m.group), Disk: 2, Starts: 300, Incarnations: []greeting.ID{5, 4}}, previous: 6, lost: 1 << 60, timeout: 1000,
 			}
 		default:
 		}
@@ -65,13 +65,13 @@ func modernMessages() map[string]message {
 	return all
 }
 
-// TestGoldenFormat: what was written by this version can be read by the next, or it says so. Write the files anew with
+// TestGoldenFormat: what was written by this version can be read by the next, or it says so. Write the files again with
 // UPDATE_GOLDEN=1, and say so in the changelog.
 func TestGoldenFormat(t *testing.T) {
 	requireGolden(t, "golden", goldenMessages())
 	requireGolden(t, "golden2", modernMessages())
 	gated := modernMessages()["base"]
-	gated.folder.memory.Settled = true
+	gated.directory.memory.Settled = true
 	requireGolden(t, "golden3", map[string]message{
 		"base":     gated,
 		"standing": {kind: kindSurveyReply, modern: true, group: 9, term: 7, lastIndex: 300, lastTerm: 6, commit: 299, commitTerm: 5, lost: 1 << 60, busy: true, witness: true},
@@ -89,10 +89,10 @@ func TestGoldenFormat(t *testing.T) {
 	require.Equal(t, members, got)
 }
 
-func requireGolden(t *testing.T, folder string, messages map[string]message) {
+func requireGolden(t *testing.T, directory string, messages map[string]message) {
 	t.Helper()
 	for name, m := range messages {
-		file := filepath.Join("testdata", folder, name)
+		file := filepath.Join("testdata", directory, name)
 		got := m.encode(nil)
 		if os.Getenv("UPDATE_GOLDEN") == "1" {
 			require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o755))

@@ -3,7 +3,7 @@
 // A service takes consensus/pbft, or consensus/raft where machines only crash.
 //
 // The protocol suits replicas that do not trust each other, if no party may control the order for long: each block has another
-// proposer. With many replicas, consensus/hotstuff sends fewer messages. The package is no blockchain framework, and does not
+// proposer. With many replicas, consensus/hotstuff sends fewer messages. The package is not a blockchain framework, and does not
 // speak the protocols of CometBFT.
 //
 // [Start] runs a replica, which its caller trusts. [Dial] makes a client that trusts no single replica. Keys and clients follow
@@ -17,9 +17,9 @@
 //   - Proposals and reads at correct replicas are linearizable.
 //   - The lock, the valid block and the last votes are one durable record, saved before a vote leaves.
 //   - Once messages arrive in time, each height is decided. Replicas repeat their votes and pass on the proofs of their locks.
-//   - A replica without a link to one proposer commits within two time-outs. It fetches the blocks of that proposer from
+//   - A replica without a link to one proposer commits within two timeouts. It fetches the blocks of that proposer from
 //     a peer, so the other replicas do not wait for it.
-//   - A replica that sends but hears nobody slows the others for five time-outs at most, counted from the first command.
+//   - A replica that sends but hears nobody slows the others for five timeouts at most, counted from the first command.
 //
 // # Reports of faults
 //
@@ -31,7 +31,7 @@
 //
 // # Lost disks
 //
-// Start the replica with its key, and an empty folder or an older copy. Peers that have met a later start drop its votes until
+// Start the replica with its key, and an empty directory or an older copy. Peers that have met a later start drop its votes until
 // the group has committed one new request of it. That needs a quorum of other replicas, or else Config.AcceptJournal.
 // So replace one disk at a time: go on when a write at the replica has succeeded, and Metrics.Rejoining is false.
 //
@@ -39,15 +39,15 @@
 //
 //   - A block takes one and a half round trips and 2n(n-1) signed messages. Blocks do not overlap. An idle group makes none.
 //   - A proposer that is silent or hears nobody costs one Config.Timeout, and one round trip at each later turn. A Byzantine
-//     proposer can cost up to two time-outs at each turn.
+//     proposer can cost up to two timeouts at each turn.
 //   - A replica keeps at most 8 waiting requests and 12 early messages of each peer.
 //   - A link should carry the longest block in a tenth of Config.Timeout. A slower link costs repeated messages and leaders.
 //   - The members never change, and each has one vote.
 //   - The state machine and the bytes of its snapshots must be deterministic. A late replica takes only a snapshot that f+1
-//     replicas attest. The snapshot moves in pieces, with 2 MiB in flight.
+//     replicas attest. The snapshot moves in chunks, with 2 MiB in flight.
 //   - The log between two snapshots is Config.SnapshotBytes, or from half to twice the size of a larger state.
 //   - A replica replaces a damaged snapshot by filling the log up to the next one, with at most Config.SnapshotBytes.
-//   - Pieces of snapshots shrink to the limit of the transport. Blocks travel in fragments, which release 3 cannot join.
+//   - Chunks of snapshots shrink to the limit of the transport. Blocks travel in fragments, which release 3 cannot join.
 //   - The log stays in memory for two such intervals, and for up to ten while snapshots wait for peers.
 //   - A Byzantine replica can propose commands, end sessions, and move the log's clock ahead, so that leases end early.
 //   - Four things begin once all replicas have run a release after release 2 at one moment. A silent replica delays them.

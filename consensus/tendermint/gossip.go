@@ -45,7 +45,7 @@ func (r *replica) Handle(from int, m ledger.Message) {
 	}
 }
 
-// noteProgress takes a height and round that a replica has reached. The next turn of that replica gets its time-out again, if the
+// noteProgress takes a height and round that a replica has reached. The next turn of that replica gets its timeout again, if the
 // replica has reached its missed turn. A mere sign of life is not enough, because a replica that hears nobody goes on sending.
 func (r *replica) noteProgress(peer int, reached ledger.Statement) {
 	if compare(reached, r.missed[peer]) >= 0 {

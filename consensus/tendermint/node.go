@@ -19,14 +19,14 @@ import (
 // Voters, Keys and Group identify the group, and never change. SnapshotBytes, MaxCommandBytes and MaxBatchBytes must be equal
 // on all replicas. The replicas compare them, and log a difference.
 type Config struct {
-	ID     coterie.NodeID                       // names this replica for ever
+	ID     coterie.NodeID                       // names this replica forever
 	Voters map[coterie.NodeID]string            // at most 256 replicas and their addresses; a Transport needs no addresses
 	Keys   map[coterie.NodeID]ed25519.PublicKey // the public keys of all Voters
 	Key    ed25519.PrivateKey                   // this replica's private key; keep it secret
 	Group  string                               // names the chain; no signature counts under another name; default none
 
 	StateMachine coterie.StateMachine // the application; equal states must give snapshots of equal bytes
-	Dir          string               // the folder for the journal and the snapshots
+	Dir          string               // the directory for the journal and the snapshots
 	TLS          *transport.Identity  // authenticates and encrypts the links; votes are signed either way
 	Listen       string               // where to accept the peers; default this replica's address in Voters
 	Transport    coterie.Transport    // instead of TCP; the Node does not close it
@@ -85,7 +85,7 @@ func Start(cfg Config) (*Node, error) {
 //	Diverged      snapshots, own or of a peer, that differ from an attested snapshot, and forks; the log names the replica
 //	DoubleVotes   times that a peer has signed two different votes for one step; the log names the peer
 //	Depth         commands of this replica that wait for their commit
-//	PendingBytes  bytes of these commands; the replica refuses commands beyond 64 MiB
+//	PendingBytes  bytes of these commands; the replica rejects commands beyond 64 MiB
 //	OldestAge     the time.Duration for which the oldest of these commands has waited
 //	Rejoining     true while a peer waits for the way back of this replica; see "Lost disks" in the package comment
 type Metrics = ledger.Metrics
@@ -113,7 +113,7 @@ type ClientConfig = signed.ClientConfig
 // given the same result. Each call is executed once. It is safe for concurrent use.
 type Client = signed.Client
 
-// Dial makes a Client. It returns when f+1 replicas have answered, or with an error when ctx ends. Close the Client.
+// Dial makes a Client. It returns when f+1 replicas have answered, or with an error when ctx is done. Close the Client.
 // The Client counts replicas, not addresses, as [github.com/coterie-go/coterie/consensus/pbft.Dial] describes.
 func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	return signed.Dial(ctx, rules.Name, cfg)

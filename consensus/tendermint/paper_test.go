@@ -89,7 +89,7 @@ func TestVotesAreRepeatedUntilHeightIsDecided(t *testing.T) {
 }
 
 // See circlefin/malachite#956. Replica a never precommits. In each round it completes a polka only for the correct replica whose
-// turn is furthest away. That replica then refuses the next proposal, unless the next proposer has learned of the polka.
+// turn is furthest away. That replica then rejects the next proposal, unless the next proposer has learned of the polka.
 func TestHiddenLockDoesNotStopOthers(t *testing.T) {
 	o := ledgertest.Calm(4).With("a", func(r *ledger.Replica) coterie.Core { return &lockHider{Replica: r} })
 	o.Drop = func(_, to coterie.NodeID, m ledger.Message) bool {
@@ -147,7 +147,7 @@ func TestOneSignerNeitherFillsMemoryNorMovesRound(t *testing.T) {
 	require.Zero(t, round)
 }
 
-func TestVerifierRefusesWrongProposerAndFalsePolka(t *testing.T) {
+func TestVerifierRejectsWrongProposerAndFalsePolka(t *testing.T) {
 	b := ledgertest.NewBench(t, protocol)
 	verifier, err := NewVerifier(Config(ledgertest.Configs(4)[0]))
 	require.NoError(t, err)

@@ -6,7 +6,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/internal/ledger"
 )
 
-// Advance applies the rules of the paper until none applies, and returns the next time-out.
+// Advance applies the rules of the paper until none applies, and returns the next timeout.
 func (r *replica) Advance() (deadline time.Time) {
 	for r.decide() || r.skipRound() || r.propose() || r.castPrevote() || r.castPrecommit() || r.endRound() {
 		continue
@@ -34,7 +34,7 @@ func (r *replica) openRound() {
 	r.takeFuture()
 }
 
-// expired schedules a time-out at its first call, as a fraction of the round's time-out. It reports whether the time has come.
+// expired schedules a timeout at its first call, as a fraction of the round's timeout. It reports whether the time has come.
 func (r *replica) expired(timeout *time.Time, divisor time.Duration) bool {
 	if timeout.IsZero() {
 		*timeout = r.Now.Add(r.Backoff(r.round) / divisor)

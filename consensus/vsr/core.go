@@ -35,7 +35,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/internal/primary"
 )
 
-// Config configures a Core. Replicas with other Members or another Timeout refuse each other.
+// Config configures a Core. Replicas with other Members or another Timeout reject each other.
 type Config struct {
 	ID      coterie.NodeID   // required
 	Members []coterie.NodeID // required; all replicas, which are primary in the order of their names

@@ -42,8 +42,8 @@ func TestViewIsDurable(t *testing.T) {
 	p.Tell("a", primary.Message{Kind: primary.Prepare, View: 1})
 	p.Tell("b", primary.Message{Kind: startViewChange, View: 2})
 	p = primarytest.NewProbe(t, factory, p.Journal)
-	answers := p.Tell("a", primary.Message{Kind: primary.Prepare, View: 1, Entries: primarytest.Entries(1)})
-	require.Empty(t, answers)
+	responses := p.Tell("a", primary.Message{Kind: primary.Prepare, View: 1, Entries: primarytest.Entries(1)})
+	require.Empty(t, responses)
 }
 
 // See tigerbeetle/tigerbeetle#426.
@@ -88,7 +88,7 @@ func TestProposalsAreBounded(t *testing.T) {
 	for _, m := range []primary.Message{{Kind: doViewChange, View: 3}, {Kind: primary.PrepareOK, View: 3, Normal: 3}} {
 		p.Tell("a", m)
 		p.Tell("a", m)
-		require.ErrorIs(t, propose(1), coterie.ErrNotLeader, "a repeated message is no majority")
+		require.ErrorIs(t, propose(1), coterie.ErrNotLeader, "a repeated message is not a majority")
 		p.Tell("b", m)
 	}
 	require.ErrorIs(t, propose(1<<20+1), coterie.ErrTooLarge)

@@ -7,7 +7,7 @@
 // # Guarantees
 //
 //   - All nodes deliver the same history, and each leader's transactions in the order of their proposals.
-//   - A follower saves the leader's history, then the epoch, and then acknowledges. It refuses a history with a hole.
+//   - A follower saves the leader's history, then the epoch, and then acknowledges. It rejects a history with a hole.
 //   - Reads are linearizable on every node.
 //   - Progress needs a connected majority. Crashes, restarts and unreliable links do no other harm.
 //
@@ -18,7 +18,7 @@
 //
 // # Limits
 //
-// An ensemble has at most 15 fixed members. A member that lost its disk is refused by the members that met it before, and logs a
+// An ensemble has at most 15 fixed members. A member that lost its disk is rejected by the members that met it before, and logs a
 // warning. A transaction has at most 1 MiB, and a leader holds at most 16 MiB of uncommitted ones. The history since the last
 // snapshot is in memory. A member that is restored from a backup can go unnoticed, and lose delivered transactions.
 //
@@ -35,7 +35,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/internal/primary"
 )
 
-// Config configures a Core. Nodes with other Members or another Timeout refuse each other.
+// Config configures a Core. Nodes with other Members or another Timeout reject each other.
 type Config struct {
 	ID      coterie.NodeID   // required
 	Members []coterie.NodeID // required; the whole ensemble, including this node

@@ -43,13 +43,13 @@ func TestFollowerSavesHistoryThenEpochThenAcknowledges(t *testing.T) {
 }
 
 // See apache/zookeeper#2266.
-func TestHistoryWithAHoleIsRefused(t *testing.T) {
+func TestHistoryWithAHoleIsRejected(t *testing.T) {
 	afterHole := primary.Message{Kind: primary.Prepare, View: 1, Index: 2, Entries: primarytest.Entries(1)}
 	p := primarytest.NewProbe(t, factory, nil)
 	p.Tell("a", primary.Message{Kind: primary.Prepare, View: 1, Entries: primarytest.Entries(1)})
-	answers := p.Tell("a", afterHole)
-	require.EqualValues(t, 1, answers[primary.PrepareOK].Index)
-	require.EqualValues(t, 1, answers[primary.GetState].Index)
+	responses := p.Tell("a", afterHole)
+	require.EqualValues(t, 1, responses[primary.PrepareOK].Index)
+	require.EqualValues(t, 1, responses[primary.GetState].Index)
 	restarted := primarytest.NewProbe(t, factory, primarytest.NewProbe(t, factory, nil).Journal)
 	require.ErrorContains(t, restarted.Replay(afterHole.Encode()), "the journal has a hole")
 }
@@ -58,7 +58,7 @@ func TestDiscoveryPromisesAnEpochToOneLeader(t *testing.T) {
 	p, proposal := primarytest.NewProbe(t, factory, nil), primary.Message{Kind: newEpoch, View: 1}
 	require.Contains(t, p.Tell("a", proposal), ackEpoch)
 	require.Empty(t, p.Tell("b", proposal))
-	require.Contains(t, p.Tell("a", proposal), ackEpoch, "the first answer may be lost")
+	require.Contains(t, p.Tell("a", proposal), ackEpoch, "the first response may be lost")
 	require.Empty(t, primarytest.NewProbe(t, factory, p.Journal).Tell("b", proposal))
 }
 

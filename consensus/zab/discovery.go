@@ -20,7 +20,7 @@ const (
 type discovery struct {
 	node     *primary.Replica
 	ticks    int
-	timeouts int              // the time-outs since the last promise
+	timeouts int              // the timeouts since the last promise
 	looking  map[int]sighting // by member
 	favoured bool             // the oracle chose this node at the last tick; a better node has one more tick to appear
 	promised uint64           // the epoch whose discovery is in progress, or 0
@@ -73,7 +73,7 @@ func (d *discovery) consultOracle() (epoch uint64, chosen bool) {
 			best = false
 		}
 	}
-	// The best node may hear no majority. So after some time-outs any node tries.
+	// The best node may hear no majority. So after some timeouts any node tries.
 	return epoch + 1, len(d.looking) >= d.node.Roster.Majority() && (best || d.timeouts > 2)
 }
 
@@ -88,7 +88,7 @@ func (d *discovery) Step(from int, m primary.Message) {
 	case currentEpoch:
 		d.handleCurrentEpoch(from, m)
 	case newEpoch:
-		// Two nodes can propose the same epoch. Only the first gets an answer, and after a restart neither does.
+		// Two nodes can propose the same epoch. Only the first gets a response, and after a restart neither does.
 		if m.View > d.node.View() {
 			d.promise(m.View, from)
 		}

@@ -353,8 +353,8 @@ func (r *run) checkJSON() {
 	}
 }
 
-// decodesJSON reports whether the author of a type has given it an UnmarshalJSON. The method of an embedded field is no
-// promise about the whole type.
+// decodesJSON reports whether the author of a type has given it an UnmarshalJSON. The method of an embedded field is not
+// a promise about the whole type.
 func decodesJSON(t reflect.Type) bool {
 	has := func(t reflect.Type) bool {
 		method := reflect.TypeFor[json.Unmarshaler]()

@@ -141,14 +141,14 @@ type Core struct {
 	view      uint64       // see viewOf
 	out       map[coterie.NodeID]*outgoing
 	in        map[coterie.NodeID]*incoming
-	limits    map[coterie.NodeID]int // see limit; only for nodes to which the transport has refused a message
+	limits    map[coterie.NodeID]int // see limit; only for nodes to which the transport has rejected a message
 	numbered  uint64                 // the latest outgoing
 	records   [][]byte               // the records of the state, since the whole state was saved last
 	initial   []byte                 // the state before the first record
 	saved     int
 	nextAE    time.Time
 	now       time.Time
-	refusal   time.Time // when an evicted node may get the state again
+	rejection time.Time // when an evicted node may get the state again
 	failed    error     // ErrEvicted, ErrOutdated or unmerged
 	unmerged  error     // see Replay
 	started   bool

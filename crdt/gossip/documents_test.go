@@ -18,10 +18,10 @@ import (
 // textDocument is a text with the history of its editor.
 type textDocument struct {
 	text.Text
-	history *text.History
-	kept    map[clock.Dot]bool // of all nodes: the characters that were inserted and never deleted
-	checked clock.Vector       // the version at the latest check of kept
-	refusal error              // of MergeBinary, since the latest check
+	history   *text.History
+	kept      map[clock.Dot]bool // of all nodes: the characters that were inserted and never deleted
+	checked   clock.Vector       // the version at the latest check of kept
+	rejection error              // of MergeBinary, since the latest check
 }
 
 // textDocuments returns a function that makes the replicas of one text.
@@ -36,7 +36,7 @@ func (d *textDocument) value() string                 { return d.String() }
 
 func (d *textDocument) MergeBinary(b []byte) error {
 	err := d.Text.MergeBinary(b)
-	d.refusal = errors.Join(d.refusal, err)
+	d.rejection = errors.Join(d.rejection, err)
 	return err
 }
 
@@ -59,7 +59,7 @@ func (d *textDocument) check(id) (err error) {
 			}
 		}
 	}
-	err, d.refusal = d.refusal, nil
+	err, d.rejection = d.rejection, nil
 	return err
 }
 

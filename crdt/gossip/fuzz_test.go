@@ -20,7 +20,7 @@ func newTestCore(t require.TestingT, seed uint64, id, peer coterie.NodeID) (*Cor
 	return c, set
 }
 
-// messages returns one message of each kind but a refusal.
+// messages returns one message of each kind but a rejection.
 func messages(t require.TestingT) (all [][]byte) {
 	c, set := newTestCore(t, 1, "a", "b")
 	now := time.Unix(1, 0)
@@ -81,16 +81,16 @@ func TestBatchIsMergedWhollyOrNotAtAll(t *testing.T) {
 // Only a peer may tell a node that it was evicted.
 func TestStrangerEvictsNobody(t *testing.T) {
 	stranger, _ := newTestCore(t, 3, "x", "a")
-	refusal, err := stranger.cfg.State.AppendBinary(wire.AppendUvarint(stranger.head(kindRefuse), 0))
+	rejection, err := stranger.cfg.State.AppendBinary(wire.AppendUvarint(stranger.head(kindReject), 0))
 	require.NoError(t, err)
 	c, s := newTestCore(t, 1, "a", "b")
 	now := time.Unix(0, 0)
 	c.Tick(now)
-	require.Error(t, c.Step(now, "x", refusal))
+	require.Error(t, c.Step(now, "x", rejection))
 	d, err := s.Add("a", "1").MarshalBinary()
 	require.NoError(t, err)
 	require.NoError(t, c.Update(now, d))
-	require.NoError(t, c.Step(now, "b", refusal))
+	require.NoError(t, c.Step(now, "b", rejection))
 	require.ErrorIs(t, c.Update(now, nil), ErrEvicted)
 }
 

@@ -50,8 +50,8 @@ func update(t *testing.T, n *gossip.Node, f func() (encoding.BinaryMarshaler, er
 	require.NoError(t, n.Update(t.Context(), f))
 }
 
-// A change that returns an error, or an element that cannot be encoded, leaves nothing behind, at once and for ever.
-func TestRefusedChangeLeavesNoTrace(t *testing.T) {
+// A change that returns an error, or an element that cannot be encoded, leaves nothing behind, at once and forever.
+func TestRejectedChangeLeavesNoTrace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type note struct{ Text string }
 		g := newGroup(t)
@@ -139,8 +139,8 @@ func TestFirstStateIsSaved(t *testing.T) {
 	})
 }
 
-// The names of a refused insertion are used again. Undo must not delete the characters that have them now.
-func TestRefusedEditLeavesNoUndoStep(t *testing.T) {
+// The names of a rejected insertion are used again. Undo must not delete the characters that have them now.
+func TestRejectedEditLeavesNoUndoStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var x text.Text
 		h := text.NewHistory(&x, "a")

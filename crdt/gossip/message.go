@@ -17,13 +17,13 @@ const format = 1
 // Kinds of message. Each has a head: format, kind, the sender's incarnation, version and frontier, and the evicted
 // nodes that the sender knows.
 const (
-	kindDeltas = 1 // last number that the receiver has acknowledged, number of the first, count, each with its length
-	kindState  = 2 // number of the last delta it stands for, the state
-	kindAck    = 3 // incarnation of the receiver, number
-	kindDigest = 4 // the digest
-	kindDiff   = 5 // the delta that the sender of a digest lacks
-	kindRefuse = 6 // the state, for a node that was evicted
-	kindAnswer = 7 // a digest that answers one, and is not answered by another
+	kindDeltas   = 1 // last number that the receiver has acknowledged, number of the first, count, each with its length
+	kindState    = 2 // number of the last delta it stands for, the state
+	kindAck      = 3 // incarnation of the receiver, number
+	kindDigest   = 4 // the digest
+	kindDiff     = 5 // the delta that the sender of a digest lacks
+	kindReject   = 6 // the state, for a node that was evicted
+	kindResponse = 7 // a digest that answers one, and is not answered by another
 
 	// Nodes with the first version of this package do not know these kinds, and do not get them; see viewEntry.
 	kindPart = 8  // a part of a large message
@@ -147,7 +147,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		return fmt.Errorf("gossip: message from %s: %w", from, err)
 	}
 	if c.stability.Evicted(from) {
-		return c.refuse(from, h, &r)
+		return c.reject(from, h, &r)
 	}
 	p := c.peer(from)
 	switch {
@@ -155,10 +155,10 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		return fmt.Errorf("gossip: unknown message kind %d from %s", h.kind, from)
 	case c.failed != nil:
 		return nil
-	case p == nil: // refusals too: a node that is not a peer must not change the members
+	case p == nil: // rejections too: a node that is not a peer must not change the members
 		return fmt.Errorf("gossip: message from %s, which is no peer", from)
-	case h.kind == kindRefuse:
-		return c.refused(from, &r)
+	case h.kind == kindReject:
+		return c.rejected(from, &r)
 	case h.kind == kindPart:
 		whole, err := c.takePart(from, &r)
 		if err != nil || whole == nil {
@@ -220,7 +220,7 @@ func (c *Core) handle(now time.Time, p *peer, h head, r *wire.Reader) (included 
 		return false, c.takeAck(now, p, r)
 	case kindDigest:
 		return c.takeDigest(p, r.Rest(), true)
-	case kindAnswer:
+	case kindResponse:
 		return c.takeDigest(p, r.Rest(), false)
 	case kindGot:
 		return false, c.takeGot(now, p.id, r)
@@ -301,7 +301,7 @@ func (c *Core) takeAck(now time.Time, p *peer, r *wire.Reader) error {
 
 // takeDigest answers with the changes that the sender lacks. It adds its own digest if the sender may have changes that
 // are missing here.
-func (c *Core) takeDigest(p *peer, digest []byte, answer bool) (same bool, err error) {
+func (c *Core) takeDigest(p *peer, digest []byte, response bool) (same bool, err error) {
 	mine, err := c.cfg.State.AppendDigest(nil)
 	if err != nil {
 		return false, err
@@ -313,8 +313,8 @@ func (c *Core) takeDigest(p *peer, digest []byte, answer bool) (same bool, err e
 		}
 	}
 	p.agreed = same
-	if answer {
-		c.sendDigest(p.id, kindAnswer) // the sender may have missing changes, or must learn that the states agree
+	if response {
+		c.sendDigest(p.id, kindResponse) // the sender may have missing changes, or must learn that the states agree
 	}
 	return same, nil
 }
@@ -362,25 +362,25 @@ func (c *Core) merge(from coterie.NodeID, b []byte) error {
 	return nil
 }
 
-// refuse answers an evicted node with the state from which it can begin again, but only at intervals.
-func (c *Core) refuse(from coterie.NodeID, h head, r *wire.Reader) error {
+// reject answers an evicted node with the state from which it can begin again, but only at intervals.
+func (c *Core) reject(from coterie.NodeID, h head, r *wire.Reader) error {
 	if h.kind == kindGot {
 		return c.takeGot(c.now, from, r)
 	}
 	c.metrics.Refused++
-	if h.kind == kindRefuse || h.kind == kindAck || c.now.Before(c.refusal) || c.busy(from) {
+	if h.kind == kindReject || h.kind == kindAck || c.now.Before(c.rejection) || c.busy(from) {
 		return nil
 	}
 	state, err := c.cfg.State.AppendBinary(nil)
 	if err != nil {
 		return err
 	}
-	c.refusal = c.now.Add(c.cfg.Resend)
-	c.sendState(from, kindRefuse, state, h.view != 0)
+	c.rejection = c.now.Add(c.cfg.Resend)
+	c.sendState(from, kindReject, state, h.view != 0)
 	return nil
 }
 
-func (c *Core) refused(from coterie.NodeID, r *wire.Reader) error {
+func (c *Core) rejected(from coterie.NodeID, r *wire.Reader) error {
 	r.Uvarint()
 	if err := r.Err(); err != nil {
 		return err

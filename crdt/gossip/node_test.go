@@ -57,7 +57,7 @@ func TestNodeRestarts(t *testing.T) {
 }
 
 // A change that fails sends nothing, and a node that was evicted takes none.
-func TestNodeRefusesUpdates(t *testing.T) {
+func TestNodeRejectsUpdates(t *testing.T) {
 	var set crdt.GSet[string]
 	n, err := gossip.Start(gossip.Config{
 		ID: "a", State: gossip.State(&set), Transport: transport.NewNetwork(transport.NetworkConfig{}).Join("a"),

@@ -85,7 +85,7 @@ func TestOldCopyStopsNoHealthyNode(t *testing.T) {
 	}
 }
 
-// After a restart b has the collected characters again, and accepts a change that a must refuse. Then its author is gone.
+// After a restart b has the collected characters again, and accepts a change that a must reject. Then its author is gone.
 func TestChangeOfAnOldCopyPassesThroughAHealthyNode(t *testing.T) {
 	e := newEditors(t, sim.Link{})
 	e.restoreBehind()
@@ -171,14 +171,14 @@ func TestNodesThatCollectedApartAreReported(t *testing.T) {
 		require.NoError(t, cores[n].Join(now, map[id]id{"a": "b", "b": "a"}[n]))
 	}
 	cores["a"].Tick(now.Add(2 * time.Second))
-	var refusals error
+	var rejections error
 	for _, from := range []id{"a", "b"} {
 		for _, m := range cores[from].Ready().Send {
-			refusals = errors.Join(refusals, cores[m.To].Step(now, from, m.Payload))
+			rejections = errors.Join(rejections, cores[m.To].Step(now, from, m.Payload))
 		}
 	}
-	require.ErrorIs(t, refusals, text.ErrBehind)
-	require.ErrorContains(t, refusals, "evict one")
+	require.ErrorIs(t, rejections, text.ErrBehind)
+	require.ErrorContains(t, rejections, "evict one")
 }
 
 // A delta wakes a waiting delta that depends on a collected character. The first is merged, and must be saved.
@@ -247,7 +247,7 @@ func TestJournalBeginsWithLeftovers(t *testing.T) {
 	_, err = start(leftovers...)
 	require.ErrorIs(t, err, text.ErrTooLarge, "no state follows")
 	_, err = start([]byte{recordDelta, 1})
-	require.ErrorContains(t, err, "replay", "a malformed record is no leftover")
+	require.ErrorContains(t, err, "replay", "a malformed record is not a leftover")
 
 	c := newCore(t, "a", "b", &text.Text{})
 	for _, record := range leftovers {

@@ -156,9 +156,9 @@ func TestDeterministic(t *testing.T) {
 	})
 }
 
-// A tombstone is collected while a replica is cut off beyond every patience, and evicted for it; when it comes back it
-// is refused, and what was removed stays removed. (Cassandra calls what comes back otherwise a zombie; riak_kv#1754.)
-func TestZombieIsRefused(t *testing.T) {
+// A tombstone is collected while a replica is cut off beyond every timeout, and evicted for it; when it comes back it
+// is rejected, and what was removed stays removed. (Cassandra calls what comes back otherwise a zombie; riak_kv#1754.)
+func TestZombieIsRejected(t *testing.T) {
 	c := newCluster(t, 3, nil, sim.Link{})
 	for _, n := range ids {
 		require.NoError(t, c.world.SetDisk(n, sim.Disk{}))
@@ -189,7 +189,7 @@ func TestZombieIsRefused(t *testing.T) {
 	require.False(t, c.sets["b"].Contains("x"))
 	var fresh crdt.RWSet[string]
 	require.NoError(t, fresh.UnmarshalBinary(told.State))
-	require.False(t, fresh.Contains("x"), "the state to begin anew from")
+	require.False(t, fresh.Contains("x"), "the state to begin again from")
 	require.NotZero(t, c.world.Core("a").(*gossip.Core).Metrics().Refused+c.world.Core("b").(*gossip.Core).Metrics().Refused)
 	require.NoError(t, c.world.Do("c", func(now time.Time, core coterie.Core) {
 		require.ErrorIs(t, core.(*gossip.Core).Update(now, nil), gossip.ErrEvicted)

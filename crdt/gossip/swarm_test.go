@@ -28,7 +28,7 @@ type document interface {
 	version() string
 	value() string
 	// check returns an error if an element that was added and not removed is missing at node by. It returns
-	// crdt.ErrBehind once after the document has refused a change.
+	// crdt.ErrBehind once after the document has rejected a change.
 	check(by id) error
 }
 
@@ -73,7 +73,7 @@ func (p *patient) Step(now time.Time, from id, payload []byte) error {
 	p.s.touched[p.id] = true
 	err := p.Core.Step(now, from, payload)
 	if err != nil && !strings.Contains(err.Error(), "no peer") {
-		p.s.fail(fmt.Errorf("%s refuses %s: %w", p.id, p.Describe(payload), err))
+		p.s.fail(fmt.Errorf("%s rejects %s: %w", p.id, p.Describe(payload), err))
 	}
 	return err
 }
@@ -230,7 +230,7 @@ func (s *swarm) check(*sim.World) error {
 				return fmt.Errorf("at version %q, %s has %q, and %s %q", version, n, value, m, other[1])
 			}
 		}
-		// Only an old copy can make a change that is refused at first.
+		// Only an old copy can make a change that is rejected at first.
 		if err := doc.check(n); err != nil && (!s.restored || !errors.Is(err, crdt.ErrBehind)) {
 			return fmt.Errorf("%s: %w", n, err)
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 // A message over the limit for its receiver is sent in parts, so that any transport can carry it. The receiver
-// acknowledges each part with the number of the first missing part. After a time-out the sender repeats this part and
+// acknowledges each part with the number of the first missing part. After a timeout the sender repeats this part and
 // its successors, but only as many as the link carries in Config.Resend: the others may still be on a slow link. Only
 // one such message at a time is sent to a node. A second one is dropped, and the protocol repeats it later.
 //
@@ -26,7 +26,7 @@ const (
 	minPart   = 256
 	maxFields = 32  // bytes of the numbers between the head and the content of a part, or of a run of deltas
 	window    = 64  // parts that are sent before an acknowledgement
-	patience  = 300 // a message is given up after this multiple of Config.Resend without an answer
+	timeout   = 300 // a message is given up after this multiple of Config.Resend without a response
 )
 
 // outgoing is a message that is sent in parts.
@@ -36,9 +36,9 @@ type outgoing struct {
 	partBytes int
 	got       int // parts acknowledged
 	sent      int
-	latest    int           // parts acknowledged by the latest answer: fewer than got if the receiver has lost its parts
-	pace      time.Duration // usual time between two answers: the time of one part on the link
-	answered  time.Time     // when the latest answer came
+	latest    int           // parts acknowledged by the latest response: fewer than got if the receiver has lost its parts
+	pace      time.Duration // usual time between two responses: the time of one part on the link
+	answered  time.Time     // when the latest response came
 	timedOut  bool          // since then
 	resend    time.Time
 	wait      time.Duration
@@ -64,7 +64,7 @@ func (c *Core) room(to coterie.NodeID, most int) int {
 	return min(max(c.limit(to)-len(c.head(kindPart))-maxFields, minPart), most)
 }
 
-// tooLarge halves the limit after the transport has refused a message. A transfer in progress begins again with smaller
+// tooLarge halves the limit after the transport has rejected a message. A transfer in progress begins again with smaller
 // parts, and the protocol repeats other messages later. It reports whether smaller messages can reach the node.
 func (c *Core) tooLarge(now time.Time, to coterie.NodeID, bytes int) bool {
 	c.now = now
@@ -104,7 +104,7 @@ func (c *Core) busy(to coterie.NodeID) bool { return c.out[to] != nil }
 const maxHead = 16 << 10
 
 // sendParts sends the parts that are due. The window opens with the acknowledgements, as in the slow start of TCP. A
-// whole window at once could fill the queue of a slow link for longer than the patience of the sender.
+// whole window at once could fill the queue of a slow link for longer than the timeout of the sender.
 func (c *Core) sendParts(to coterie.NodeID, o *outgoing) {
 	for ; o.sent < min(o.got+min(o.got+2, window), o.parts()); o.sent++ {
 		c.sendPart(to, o, o.sent)
@@ -125,7 +125,7 @@ func (c *Core) tickParts(now time.Time) {
 		switch {
 		case now.Before(o.resend):
 			continue
-		case now.Sub(o.answered) > patience*c.cfg.Resend:
+		case now.Sub(o.answered) > timeout*c.cfg.Resend:
 			delete(c.out, to)
 		case o.latest < o.got:
 			o.got, o.sent = o.latest, o.latest
@@ -180,7 +180,7 @@ func (c *Core) takeGot(now time.Time, from coterie.NodeID, r *wire.Reader) error
 	if o == nil || o.number != number || got > uint64(o.parts()) {
 		return nil
 	}
-	if !o.timedOut { // else the time since the previous answer says nothing about the link
+	if !o.timedOut { // else the time since the previous response says nothing about the link
 		o.pace = (3*o.pace+now.Sub(o.answered).Abs())/4 + 1
 		o.wait = min(max(c.cfg.Resend, o.wait/4, 2*now.Sub(o.answered)), maxResend*c.cfg.Resend)
 	}

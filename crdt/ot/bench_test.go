@@ -25,6 +25,6 @@ func BenchmarkCommand(b *testing.B) {
 		s.Apply(coterie.Entry{Command: must(encode(e))})
 	}
 	if s.Doc().Rev != uint64(11+b.N) {
-		b.Fatal("an edit was refused")
+		b.Fatal("an edit was rejected")
 	}
 }

@@ -25,7 +25,7 @@
 // # The identity of a text
 //
 // A Server that you fill again, or restore from an older snapshot, gives the same revisions to other texts.
-// So an edit names its text by a checksum, Edit.BaseSum. Server and Client refuse an edit of another text with [ErrBehind].
+// So an edit names its text by a checksum, Edit.BaseSum. Server and Client reject an edit of another text with [ErrBehind].
 // A browser computes the sum from the server's text at rev, without its local edits. The sum adds 21 bytes to an edit.
 // A group checks sums from the moment at which all its members run this release; see [Server.Upgrade].
 //
@@ -38,7 +38,7 @@
 // An edit applies at most once. The server finds a retry in its history, and keeps nothing for a client.
 // A client behind [MaxHistoryBytes] of history gets [ErrBehind], and [Client.Reload] keeps its unsent edit.
 //
-// Each edit copies the text, which has at most [MaxTextBytes]. Raft's default MaxCommandBytes refuses some large pastes;
+// Each edit copies the text, which has at most [MaxTextBytes]. Raft's default MaxCommandBytes rejects some large pastes;
 // 10 MiB holds every edit. JavaScript needs revisions below 2^53, so keep the gap of a restore well below that.
 // The server does not authenticate clients.
 package ot

@@ -11,7 +11,7 @@ import (
 // and still give the same revisions to other texts.
 func sum(text []byte) uint64 { return uint64(crc32.ChecksumIEEE(text)) + 1 }
 
-// checkBase refuses an edit that was made for another text than the text with the sum base. A missing sum passes.
+// checkBase rejects an edit that was made for another text than the text with the sum base. A missing sum passes.
 func (e *Edit) checkBase(base uint64) error {
 	if e.BaseSum == 0 || base == 0 || e.BaseSum == base {
 		return nil
@@ -20,7 +20,7 @@ func (e *Edit) checkBase(base uint64) error {
 		ErrBehind, e.ID, e.BaseSum, e.Rev, base)
 }
 
-// upgradeCommand makes Apply check and record sums. Release 3 ignores them, so its replicas would apply a refused edit.
+// upgradeCommand makes Apply check and record sums. Release 3 ignores them, so its replicas would apply a rejected edit.
 const upgradeCommand = string(rune(upgradedFormat)) + `"upgrade"`
 
 // RulesFor is the method Rules of consensus.Upgrader if the state machine of the node is this Server itself. Otherwise it returns 0.

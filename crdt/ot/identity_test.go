@@ -12,7 +12,7 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit"
 )
 
-func TestEditOfAnotherTextIsRefusedAndSurvivesAReload(t *testing.T) {
+func TestEditOfAnotherTextIsRejectedAndSurvivesAReload(t *testing.T) {
 	old := write(new(Server), Insert(0, "pears\n"))
 	saved := restart(old)
 	doc := write(old, Insert(0, "old ")).Doc()

@@ -31,29 +31,29 @@ func Load(ctx context.Context, replica coterie.Replica) (Doc, error) {
 	return a.Doc, err
 }
 
-// answer is the content of a result or a snapshot.
-type answer struct {
+// response is the content of a result or a snapshot.
+type response struct {
 	Doc
-	Edits []Edit        `json:"edits,omitzero"`
-	Err   *refusalError `json:"error,omitzero"`
+	Edits []Edit          `json:"edits,omitzero"`
+	Err   *rejectionError `json:"error,omitzero"`
 }
 
-// refusalError carries an error through a replica.
-type refusalError struct {
+// rejectionError carries an error through a replica.
+type rejectionError struct {
 	Text  string `json:"text"`
 	Kinds []int  `json:"kinds"` // indexes of errorKinds
 }
 
 var errorKinds = []error{ErrInvalid, ErrBehind, coterie.ErrUnknownOutcome, coterie.ErrTooLarge, coterie.ErrOverloaded}
 
-func (e *refusalError) Error() string { return e.Text }
-func (e *refusalError) Is(err error) bool {
+func (e *rejectionError) Error() string { return e.Text }
+func (e *rejectionError) Is(err error) bool {
 	return slices.Contains(e.Kinds, slices.Index(errorKinds, err))
 }
 
-func (a answer) with(err error) []byte {
+func (a response) with(err error) []byte {
 	if err != nil {
-		a.Err = &refusalError{Text: err.Error()}
+		a.Err = &rejectionError{Text: err.Error()}
 		for i, kind := range errorKinds {
 			if errors.Is(err, kind) {
 				a.Err.Kinds = append(a.Err.Kinds, i)
@@ -64,7 +64,7 @@ func (a answer) with(err error) []byte {
 	return b
 }
 
-func call(ctx context.Context, send func(context.Context, []byte) ([]byte, error), request any) (a answer, err error) {
+func call(ctx context.Context, send func(context.Context, []byte) ([]byte, error), request any) (a response, err error) {
 	b, err := encode(request)
 	if err != nil {
 		return a, err
@@ -86,26 +86,26 @@ func (*Server) CheckCommand(command []byte) error {
 	return decode(command, "command", new(uncheckedEdit))
 }
 
-// MachineKind lets a node refuse the data of another state machine.
+// MachineKind lets a node reject the data of another state machine.
 func (*Server) MachineKind() string { return "ot" }
 
 // Apply implements [coterie.StateMachine], for [Propose].
 func (s *Server) Apply(entry coterie.Entry) []byte {
 	rev, err := s.apply(entry.Command)
-	return answer{Doc: Doc{Rev: rev}}.with(err)
+	return response{Doc: Doc{Rev: rev}}.with(err)
 }
 
 func (s *Server) apply(command []byte) (rev uint64, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var e Edit
-	var present uint64
+	var current uint64
 	switch {
 	case string(command) == upgradeCommand:
 		s.upgrade()
 		return s.rev, nil
 	case s.upgraded:
-		present = sum(s.text)
+		current = sum(s.text)
 		err = decode(command, "command", &e)
 	default:
 		err = decode(command, "command", (*uncheckedEdit)(&e))
@@ -113,7 +113,7 @@ func (s *Server) apply(command []byte) (rev uint64, err error) {
 	if err != nil {
 		return 0, ErrInvalid // the texts of encoding/json may differ between replicas
 	}
-	return s.submit(e, present)
+	return s.submit(e, current)
 }
 
 // Query implements [coterie.StateMachine], for [Fetch] and [Load].
@@ -126,14 +126,14 @@ func (s *Server) Query(query []byte) ([]byte, error) {
 		return encode(s.Doc())
 	}
 	edits, err := s.Since(*rev)
-	return answer{Edits: edits}.with(err), nil
+	return response{Edits: edits}.with(err), nil
 }
 
 // Snapshot implements [coterie.StateMachine]. A snapshot holds the text and the history.
 func (s *Server) Snapshot() (func(io.Writer) error, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	a := answer{Doc: Doc{s.rev, string(s.text)}, Edits: append([]Edit{}, s.history...)}
+	a := response{Doc: Doc{s.rev, string(s.text)}, Edits: append([]Edit{}, s.history...)}
 	upgraded := s.upgraded
 	return func(w io.Writer) error {
 		b := a.with(nil)
@@ -147,7 +147,7 @@ func (s *Server) Snapshot() (func(io.Writer) error, error) {
 
 // Restore implements [coterie.StateMachine]. An error changes nothing.
 func (s *Server) Restore(r io.Reader) error {
-	var a answer
+	var a response
 	b, err := io.ReadAll(r)
 	if err = cmp.Or(err, decodeUpTo(upgradedFormat, b, "snapshot", &a)); err != nil {
 		return err

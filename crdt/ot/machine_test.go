@@ -56,7 +56,7 @@ func TestFormatsArePinned(t *testing.T) {
 		lines = append(lines, q, must(s.Query(q)))
 	}
 	for _, err := range []error{ErrInvalid, ErrBehind, coterie.ErrUnknownOutcome, coterie.ErrTooLarge, coterie.ErrOverloaded} {
-		lines = append(lines, answer{}.with(err))
+		lines = append(lines, response{}.with(err))
 	}
 	testkit.EqualGolden(t, "messages-1.golden", bytes.Join(lines, []byte("\n")))
 	stored := testkit.ReadGolden(t, "snapshot-1.golden", snapshot(&s))
@@ -66,7 +66,7 @@ func TestFormatsArePinned(t *testing.T) {
 	require.Equal(t, Metrics{3, 9, 3, 401}, restored.Metrics(), "replicas of all versions must count the history alike")
 }
 
-func TestNewerAndDamagedDataIsRefused(t *testing.T) {
+func TestNewerAndDamagedDataIsRejected(t *testing.T) {
 	s, newer := write(new(Server), Insert(0, "a")), []byte{upgradedFormat + 1}
 	for _, err := range []error{s.CheckCommand(newer), second(s.Query(newer)), s.Restore(bytes.NewReader(newer))} {
 		require.ErrorAs(t, err, new(*coterie.FormatError))
@@ -135,7 +135,7 @@ func TestClientsConvergeAndRetriesApplyOnceWhileTheLeaderIsKilled(t *testing.T) 
 					must(0, c.Edit(Insert(rand.IntN(len([]rune(c.Text()))+1), string('😀'+rune(i*each+k)))))
 					e, _ := c.Outgoing()
 					var revs [2]uint64
-					for try := range revs { // the first answer is lost
+					for try := range revs { // the first response is lost
 						node := retry(func(ctx context.Context, n *raft.Node) (err error) { revs[try], err = Propose(ctx, n, e); return err })
 						if i == 0 && k == each/2 && try == 0 {
 							killed = node.Status().Leader
@@ -193,7 +193,7 @@ func FuzzDecoders(f *testing.F) {
 		}
 		before := snapshot(s)
 		s.Query(b)
-		var a answer
+		var a response
 		require.NoError(t, decode(s.Apply(coterie.Entry{Command: b}), "answer", &a))
 		if s.Restore(bytes.NewReader(b)) != nil && a.Err != nil {
 			require.Equal(t, before, snapshot(s))

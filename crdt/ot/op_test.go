@@ -135,7 +135,7 @@ func TestOpsAgreeWithRuneSlices(t *testing.T) {
 func TestOpsAgreeWithOTTextUnicode(t *testing.T) {
 	dir := os.Getenv("COTERIE_YJS")
 	if _, err := os.Stat(filepath.Join(dir, "node_modules", "ot-text-unicode")); dir == "" || err != nil {
-		t.Skip("COTERIE_YJS names no folder with node_modules/ot-text-unicode; run npm install ot-text-unicode there")
+		t.Skip("COTERIE_YJS names no directory with node_modules/ot-text-unicode; run npm install ot-text-unicode there")
 	}
 	cmd := exec.CommandContext(t.Context(), "node", "-e", `const {type: t} = require('ot-text-unicode');
 let n = 0;

@@ -21,7 +21,7 @@ type Draft struct {
 	Missing Op `json:"missing"`
 }
 
-// Reload continues from the server's whole text, after [ErrBehind] or a refused edit. It keeps the unsent edit, and places
+// Reload continues from the server's whole text, after [ErrBehind] or a rejected edit. It keeps the unsent edit, and places
 // it by comparing the texts. Invalid UTF-8 gives [ErrInvalid] and changes nothing.
 // With one or both of two other errors Reload does all its work, but the user must compare Text with Draft.Text:
 //   - [coterie.ErrUnknownOutcome]: an edit was in flight. It is not sent again, because it may have been applied. See Draft.Missing.

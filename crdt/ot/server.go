@@ -98,8 +98,8 @@ func (s *Server) Submit(e Edit) (rev uint64, err error) {
 	return s.submit(e, sum(s.text))
 }
 
-// submit takes the sum of the present text, or 0 to record no sum.
-func (s *Server) submit(e Edit, present uint64) (rev uint64, err error) {
+// submit takes the sum of the current text, or 0 to record no sum.
+func (s *Server) submit(e Edit, current uint64) (rev uint64, err error) {
 	if !validID(e.ID) {
 		return 0, errFields
 	}
@@ -107,7 +107,7 @@ func (s *Server) submit(e Edit, present uint64) (rev uint64, err error) {
 	if len(newer) > 0 {
 		err = e.checkBase(newer[0].BaseSum)
 	} else if err == nil {
-		err = e.checkBase(present)
+		err = e.checkBase(current)
 	}
 	if errors.Is(err, ErrBehind) {
 		return 0, fmt.Errorf("%w; %w for earlier copies of edit %s", err, coterie.ErrUnknownOutcome, e.ID)
@@ -125,7 +125,7 @@ func (s *Server) submit(e Edit, present uint64) (rev uint64, err error) {
 		case h.ID == e.ID && h.Op.at == e.Op.at && slices.Equal(h.Op.parts, e.Op.parts):
 			return h.Rev + 1, nil
 		case h.ID == e.ID:
-			return 0, fmt.Errorf("%w: another edit has the id %s; draw a random id for each edit", ErrInvalid, e.ID)
+			return 0, fmt.Errorf("%w: another edit has the id %s; generate a random id for each edit", ErrInvalid, e.ID)
 		case work > maxWorkBytes:
 			return 0, fmt.Errorf("ot: %w: an edit of %d bytes is %d revisions behind; receive them first", coterie.ErrOverloaded, e.size(), len(newer))
 		}
@@ -135,7 +135,7 @@ func (s *Server) submit(e Edit, present uint64) (rev uint64, err error) {
 	if err = cmp.Or(err, e.fits(len(s.text), len(text))); err != nil {
 		return 0, err
 	}
-	e.BaseSum = present
+	e.BaseSum = current
 	e.Rev, s.spare = s.rev, s.text
 	s.advance(e.Rev+1, text, e)
 	return s.rev, nil
@@ -191,7 +191,7 @@ func (s *Server) Since(rev uint64) ([]Edit, error) {
 	return append([]Edit{}, edits[:n]...), err
 }
 
-// Wait is Since, but waits until this Server is past rev or ctx ends. A replica may therefore lag behind the client.
+// Wait is Since, but waits until this Server is past rev or ctx is done. A replica may therefore lag behind the client.
 // A replica that is cut off gets no edits: give ctx a deadline, and then call [Fetch].
 func (s *Server) Wait(ctx context.Context, rev uint64) ([]Edit, error) {
 	for {

@@ -154,7 +154,7 @@ func TestRestartedClientIsNotTakenForARetry(t *testing.T) {
 	require.Equal(t, Doc{2, "aa"}, s.Doc())
 }
 
-func TestRefusedEditChangesNothing(t *testing.T) {
+func TestRejectedEditChangesNothing(t *testing.T) {
 	s := write(new(Server), Insert(0, "ab"), Insert(2, "cd"))
 	before := snapshot(s)
 	for name, e := range map[string]Edit{
@@ -178,7 +178,7 @@ func TestRefusedEditChangesNothing(t *testing.T) {
 	write(s, Delete(0, 1), Insert(0, "y"))
 }
 
-func TestClientRefusesBadInput(t *testing.T) {
+func TestClientRejectsBadInput(t *testing.T) {
 	c := NewClient(Doc{1, "ab"})
 	before := *c
 	require.ErrorIs(t, c.Edit(Delete(2, 1)), ErrInvalid)

@@ -134,7 +134,7 @@ func TestLateDifferenceIsHarmless(t *testing.T) {
 	require.Equal(t, "a", y.String())
 }
 
-// A new replica asks two replicas for the text. The first answer is from an old copy.
+// A new replica asks two replicas for the text. The first response is from an old copy.
 func TestDifferenceDeletesWhatAnOldCopyBrought(t *testing.T) {
 	x, old := collectedWithout(t)
 	var fresh Text
@@ -189,7 +189,7 @@ func (s *restorable) load(t *testing.T, from *Text) {
 	s.text.Watch(func(c Change) { s.editor = slices.Replace(s.editor, c.Pos, c.Pos+c.Deleted, []rune(c.Inserted)...) })
 }
 
-// pull merges the changes of another text. If the difference is refused, it merges the whole text.
+// pull merges the changes of another text. If the difference is rejected, it merges the whole text.
 func (s *restorable) pull(t *testing.T, from *Text) error {
 	t.Helper()
 	d, err := from.Since(s.text.Version())
@@ -205,16 +205,16 @@ func (s *restorable) pull(t *testing.T, from *Text) error {
 // Sites return from backups and go on typing, while the others rely on their earlier words and collect. All end with
 // the text of a replica that never collects. One site is never restored.
 func TestOldCopiesConverge(t *testing.T) {
-	refusals := 0
+	rejections := 0
 	for seed := range testsize.N(25, 20_000) {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { refusals += playOldCopies(t, rand.New(rand.NewPCG(uint64(seed), 4))) })
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { rejections += playOldCopies(t, rand.New(rand.NewPCG(uint64(seed), 4))) })
 	}
 	if !testsize.Race() { // its few seeds have no such case
-		require.NotZero(t, refusals, "no site depended on a collected character")
+		require.NotZero(t, rejections, "no site depended on a collected character")
 	}
 }
 
-func playOldCopies(t *testing.T, rng *rand.Rand) (refusals int) {
+func playOldCopies(t *testing.T, rng *rand.Rand) (rejections int) {
 	sites := make([]*restorable, 3+rng.IntN(2))
 	for i := range sites {
 		sites[i] = &restorable{site: site{id: id(strings.Repeat("s", i+1))}}
@@ -247,7 +247,7 @@ func playOldCopies(t *testing.T, rng *rand.Rand) (refusals int) {
 		}
 		if err != nil {
 			require.ErrorIs(t, err, ErrBehind)
-			refusals++
+			rejections++
 		}
 		require.NoError(t, s.text.check())
 		require.Equal(t, s.text.String(), string(s.editor))
@@ -260,7 +260,7 @@ func playOldCopies(t *testing.T, rng *rand.Rand) (refusals int) {
 	for range 3 {
 		for _, s := range sites {
 			for _, o := range sites {
-				_ = s.pull(t, &o.text) // a refused text merges in the next round
+				_ = s.pull(t, &o.text) // a rejected text merges in the next round
 			}
 		}
 	}
@@ -268,5 +268,5 @@ func playOldCopies(t *testing.T, rng *rand.Rand) (refusals int) {
 		require.Equal(t, keeper.Version(), s.text.Version())
 		require.Equal(t, keeper.String(), s.text.String())
 	}
-	return refusals
+	return rejections
 }

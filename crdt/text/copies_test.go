@@ -107,7 +107,7 @@ func TestRewind(t *testing.T) {
 	require.Equal(t, "¡hello", string(editor))
 	requireAt(t, &x, anchor, 4)
 
-	insert(t, &x, "a", 6, " world") // has the names of "refused"
+	insert(t, &x, "a", 6, " world") // has the names of "rejected"
 	undo(t, h)
 	require.Equal(t, "¡ world", x.String())
 	require.Equal(t, x.String(), string(editor))

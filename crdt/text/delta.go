@@ -267,7 +267,7 @@ func (t *Text) checkParent(o *op) error {
 		if t.frontier.Get(o.parentID) >= uint64(o.parentSeq) {
 			return fmt.Errorf("%w: parent %s:%d of %s:%d", ErrBehind, o.parentID, o.parentSeq, o.id, o.seq)
 		}
-		return fmt.Errorf("text: parent %s:%d of %s:%d is no character", o.parentID, o.parentSeq, o.id, o.seq)
+		return fmt.Errorf("text: parent %s:%d of %s:%d is not a character", o.parentID, o.parentSeq, o.id, o.seq)
 	}
 	return nil
 }

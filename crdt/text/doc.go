@@ -32,11 +32,11 @@
 // # Collection
 //
 // Deleted text is collected by the rule of causal stability in package crdt. A replica can miss a collection, because
-// it was evicted or restored from an old copy. Then [Text.Since] refuses its version with [ErrBehind], and [Text.Merge]
-// refuses its changes that depend on collected characters. Two steps repair this, and no typed text is lost:
+// it was evicted or restored from an old copy. Then [Text.Since] rejects its version with [ErrBehind], and [Text.Merge]
+// rejects its changes that depend on collected characters. Two steps repair this, and no typed text is lost:
 //
 //  1. The absent replica merges the whole text of another replica.
-//  2. Each replica that refuses a change merges the whole text of the change's sender.
+//  2. Each replica that rejects a change merges the whole text of the change's sender.
 //
 // Package gossip does both steps. They have two limits:
 //   - Two replicas that have each collected without the other cannot merge. Merge returns ErrBehind on both.

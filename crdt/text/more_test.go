@@ -19,7 +19,7 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files again")
 
 func insert(t require.TestingT, x *Text, by id, pos int, s string) Delta {
 	d, err := x.Insert(by, pos, s)
@@ -267,7 +267,7 @@ func TestUndoLeavesTheOthers(t *testing.T) {
 }
 
 // Deleted text is dropped in two steps, and not while a replica may still hang something on it. One that knows less than
-// what was collected is refused.
+// what was collected is rejected.
 func TestStableDropsWhatIsDeletedEverywhere(t *testing.T) {
 	var a, b, late Text
 	start := insert(t, &a, "a", 0, "keep these words")
@@ -312,7 +312,7 @@ func (d Delta) version() (v clock.Vector) {
 	return v
 }
 
-func TestBadInputIsRefused(t *testing.T) {
+func TestBadInputIsRejected(t *testing.T) {
 	var x Text
 	for _, f := range []func() (Delta, error){
 		func() (Delta, error) { return x.Insert("a", 1, "x") },
@@ -375,7 +375,7 @@ func goldenDeltas(t require.TestingT) map[string]Delta {
 	}
 }
 
-// What formats 1 and 2 wrote must be read for ever: the files pin it byte by byte.
+// What formats 1 and 2 wrote must be read forever: the files pin it byte by byte.
 func TestGoldenFormat(t *testing.T) {
 	for name, d := range goldenDeltas(t) {
 		b, err := d.MarshalBinary()
@@ -399,7 +399,7 @@ func TestGoldenFormat(t *testing.T) {
 }
 
 // FuzzDelta: whatever the bytes, the decoder gives an error or a Delta that encodes again, and a Text takes that or
-// refuses it, and is whole in either case.
+// rejects it, and is whole in either case.
 func FuzzDelta(f *testing.F) {
 	for _, d := range goldenDeltas(f) {
 		b, err := d.MarshalBinary()

@@ -8,7 +8,7 @@ import (
 	"github.com/coterie-go/coterie/clock"
 )
 
-// oracle is the slow and obvious form of a Text: a tree of single characters, listed anew for each question.
+// oracle is the slow and obvious form of a Text: a tree of single characters, listed again for each question.
 type oracle struct {
 	nodes map[clock.Dot]*oracleNode
 	seen  clock.DotSet

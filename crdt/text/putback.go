@@ -117,7 +117,7 @@ func (a *ancestry) need(id coterie.NodeID, seq uint32, by *op) error {
 		case !found && t.frontier.Get(id) >= uint64(seq):
 			return fmt.Errorf("%w: %s:%d depends on %s:%d", ErrBehind, by.id, by.last(), id, seq)
 		case !found || i >= child:
-			return fmt.Errorf("text: %s:%d depends on %s:%d, which is no character", by.id, by.last(), id, seq)
+			return fmt.Errorf("text: %s:%d depends on %s:%d, which is not a character", by.id, by.last(), id, seq)
 		case a.collected[i].needed:
 			return nil
 		}

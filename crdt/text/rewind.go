@@ -17,7 +17,7 @@ type rewind struct {
 
 // Rewind takes back the latest changes of t, which no other replica may have seen. The function reload must set t to
 // its earlier state, by UnmarshalBinary and Merge. Rewind returns the error of reload. Package gossip calls it for a
-// refused change.
+// rejected change.
 //
 // Later edits reuse the names of the removed ones, so each History of t forgets these edits. It also loses the steps
 // that they undid or made impossible to redo. Watchers get the difference as one remote Change.

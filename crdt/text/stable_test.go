@@ -30,8 +30,8 @@ func (s *site) collect() {
 	s.text.Stable(s.given, s.stability.Settled(s.given))
 }
 
-// Sites type, delete, undo, exchange deltas late or states, and collect at any moment. No site ever refuses what another
-// one sends, equal versions are equal texts, and nothing that was deleted stays for ever.
+// Sites type, delete, undo, exchange deltas late or states, and collect at any moment. No site ever rejects what another
+// one sends, equal versions are equal texts, and nothing that was deleted stays forever.
 func TestStableAtAnyMoment(t *testing.T) {
 	for seed := range testsize.N(50, 20_000) {
 		rng := rand.New(rand.NewPCG(uint64(seed), 3))

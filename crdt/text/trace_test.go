@@ -43,7 +43,7 @@ func (p *edit) UnmarshalJSON(b []byte) error {
 	return json.Unmarshal(ins, &p.ins)
 }
 
-// loadTrace reads a trace, from the folder that COTERIE_TRACES names or beside the repository. Where there is none it
+// loadTrace reads a trace, from the directory that COTERIE_TRACES names or beside the repository. Where there is none it
 // says so and makes one up: bursts of typing and correcting at places that wander, as people's are.
 func loadTrace(tb testing.TB, name string) *trace {
 	tb.Helper()

@@ -69,7 +69,7 @@ func (t *Text) CharAt(pos int) clock.Dot {
 	return clock.Dot{Node: t.replicas[b.replica].id, Seq: uint64(b.seq) + uint64(pos-start)}
 }
 
-// Position returns the present position of an Anchor. It returns ErrRange for a character that is unknown here or was
+// Position returns the current position of an Anchor. It returns ErrRange for a character that is unknown here or was
 // collected.
 func (t *Text) Position(a Anchor) (int, error) {
 	if a.Char.IsZero() {

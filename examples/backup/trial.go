@@ -79,11 +79,11 @@ func restoreAndCheck(ctx context.Context, set *backup.Set, id backup.ID, b *bank
 	if err := fence.Check("report", after.token); err != nil {
 		return err
 	}
-	refusal := fence.Check("report", before.token)
-	if refusal == nil {
+	rejection := fence.Check("report", before.token)
+	if rejection == nil {
 		return fmt.Errorf("token %d from before the loss still works", before.token)
 	}
-	fmt.Printf("restored backup %d\na token from before the loss is refused: %v\n", id, refusal)
+	fmt.Printf("restored backup %d\na token from before the loss is rejected: %v\n", id, rejection)
 	fmt.Printf("sum before %d, sum after %d\n", before.sum, after.sum)
 	if before.sum != after.sum {
 		return errors.New("the sums differ")

@@ -80,7 +80,7 @@ func commitByPaxos(ctx context.Context, open func() (ledger, error)) (tally, err
 					_ = nodes["doomed"].Close()
 				}
 			}
-			cfg.Resource, cfg.PrepareTimeout, cfg.WorkTimeout, ledgers = l, patience, 4*patience, append(ledgers, l)
+			cfg.Resource, cfg.PrepareTimeout, cfg.WorkTimeout, ledgers = l, timeout, 4*timeout, append(ledgers, l)
 		}
 		node, err := paxoscommit.Start(cfg)
 		if err != nil {

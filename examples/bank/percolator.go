@@ -31,7 +31,7 @@ func runPercolator(ctx context.Context, _ string) (tally, error) {
 	var o outage
 	shared, oracle, dbs := &percolator.MemoryStore{}, &percolator.MemoryOracle{}, map[string]*percolator.DB{}
 	for name, store := range map[string]percolator.Store{"healthy": shared, "doomed": &dyingStore{Store: shared, outage: &o}} {
-		db, err := percolator.Open(percolator.Config{Store: store, Oracle: oracle, LockTTL: patience})
+		db, err := percolator.Open(percolator.Config{Store: store, Oracle: oracle, LockTTL: timeout})
 		if err != nil {
 			return tally{}, err
 		}
@@ -49,8 +49,8 @@ func runPercolator(ctx context.Context, _ string) (tally, error) {
 		return dbs[o.coordinator(n)].Update(ctx, func(tx *percolator.Tx) error {
 			return tr.apply(func(branch int, name string, amount int) error {
 				old, err := get(tx, branch, name)
-				value, refused := changed(old, amount)
-				return cmp.Or(err, refused, tx.Put(fmt.Sprint(branch, "/", name), value))
+				value, rejected := changed(old, amount)
+				return cmp.Or(err, rejected, tx.Put(fmt.Sprint(branch, "/", name), value))
 			})
 		})
 	}, func(branch int, name string) (value []byte, err error) {

@@ -97,7 +97,7 @@ func (j journal) Append(records ...[]byte) error {
 	}
 	err := j.Journal.Append(records...)
 	if !j.power.Load() {
-		return errDown // written, but the caller gets no answer
+		return errDown // written, but the caller gets no response
 	}
 	return err
 }
@@ -111,8 +111,8 @@ func (b *crashable) crash() error {
 	return b.powerOn()
 }
 
-// patience is how long the others wait for a dead coordinator.
-const patience = 500 * time.Millisecond
+// timeout is how long the others wait for a dead coordinator.
+const timeout = 500 * time.Millisecond
 
 // outage is the death of one coordinator in the middle of a transfer. The coordinator never returns.
 type outage struct{ dead atomic.Bool }

@@ -37,7 +37,7 @@ func (r *report) measure(ctx context.Context, start func(wires) (system, error))
 		return err
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if elected, ok := s.(*raftStore); ok {
 		elected.leadAtA(ctx) // as the primaries are

@@ -50,8 +50,8 @@ type printer struct{ io.Writer }
 func (p printer) printf(format string, args ...any) { _, _ = fmt.Fprintf(p, format, args...) }
 
 type (
-	access = consistency.Access[string]
-	answer = consistency.Answer[string]
+	access   = consistency.Access[string]
+	response = consistency.Answer[string]
 )
 
 // system is one kind of replication of the keys x and y on the nodes a, b and c.

@@ -288,7 +288,7 @@ func (s *raftStore) cut(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// leadAtA returns when a is the leader, or when ctx ends.
+// leadAtA returns when a is the leader, or when ctx is done.
 func (s *raftStore) leadAtA(ctx context.Context) {
 	for ; ctx.Err() == nil && s.nodes["a"].Status().Leader != "a"; time.Sleep(time.Millisecond) {
 		for _, n := range s.nodes {

@@ -13,8 +13,8 @@ import (
 const (
 	left, right = 0, 1 // the clients: of the side {a}, and of {b, c}
 
-	patience = 15 * time.Second        // for requests that must be answered
-	despair  = 1500 * time.Millisecond // for requests that the cut may make impossible
+	timeout = 15 * time.Second        // for requests that must be answered
+	despair = 1500 * time.Millisecond // for requests that the cut may make impossible
 
 	causalName = "causal store on broadcast"
 )
@@ -29,7 +29,7 @@ type report struct {
 	lost         int // acknowledged writes that are gone after the cut
 	verdicts     [3]consistency.Verdict
 	why          string
-	history      consistency.History[access, answer]
+	history      consistency.History[access, response]
 	err          error
 
 	writeTime, readTime time.Duration // the median latencies without a cut
@@ -55,7 +55,7 @@ func (r *report) play(ctx context.Context, start func(wires) (system, error)) er
 type player struct {
 	system
 	report   *report
-	recorder consistency.Recorder[access, answer]
+	recorder consistency.Recorder[access, response]
 	acked    map[string]string // the last acknowledged value of each key
 	isCut    bool
 }
@@ -95,9 +95,9 @@ func write(key, value string) access {
 
 func read(key string) access { return access{Kind: consistency.Read, Key: key} }
 
-// ask makes one call. Requests of the left side during the cut may stay without an answer; all others must be answered.
+// ask makes one call. Requests of the left side during the cut may stay without a response; all others must be answered.
 func (p *player) ask(ctx context.Context, client int, in access) error {
-	limit := patience
+	limit := timeout
 	if p.isCut && client == left {
 		limit = despair
 	}
@@ -107,13 +107,13 @@ func (p *player) ask(ctx context.Context, client int, in access) error {
 	value, err := p.call(ctx, client, in)
 	switch {
 	case err == nil:
-		p.recorder.Return(op, answer{Value: value})
+		p.recorder.Return(op, response{Value: value})
 	case in.Kind == consistency.Write && errors.Is(err, coterie.ErrUnknownOutcome):
 		p.recorder.Unknown(op)
 	default:
 		p.recorder.Fail(op)
 	}
-	if err != nil && limit == patience {
+	if err != nil && limit == timeout {
 		return fmt.Errorf("%v on the side of client %d: %w", in.Kind, client, err)
 	}
 	p.note(client, in, value, err == nil)

@@ -69,7 +69,7 @@ func run() error {
 	return w.check()
 }
 
-// sell lets customers buy at shops drawn at random.
+// sell lets customers buy at shops chosen at random.
 func (w *world) sell(n int) {
 	for i := range n {
 		s := w.shops[w.rng.IntN(len(w.shops))]

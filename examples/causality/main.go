@@ -3,7 +3,7 @@
 // the order of all pairs of events under each clock with the true happened-before order. The run is also written as a
 // log for ShiViz and as an HTML space-time diagram.
 //
-//	go run ./examples/causality [-seed 1] [-out folder]
+//	go run ./examples/causality [-seed 1] [-out directory]
 //	go run ./examples/causality -ntp host:123    asks a real time server instead
 package main
 
@@ -25,8 +25,8 @@ import (
 const about = "Compares wall clocks, Lamport clocks, vector clocks and hybrid clocks on one simulated run, and draws the run."
 
 func main() {
-	seed := flag.Uint64("seed", 1, "what the run is drawn from; not 0")
-	out := flag.String("out", filepath.Join(os.TempDir(), "coterie-causality"), "folder for the diagrams")
+	seed := flag.Uint64("seed", 1, "the random seed of the run; not 0")
+	out := flag.String("out", filepath.Join(os.TempDir(), "coterie-causality"), "directory for the diagrams")
 	server := flag.String("ntp", "", "host:port of an NTP server to ask instead")
 	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
 	flag.Parse()
@@ -109,7 +109,7 @@ func (n *node) Tick(now time.Time) {
 	n.plan(now)
 }
 
-// plan draws the time of the next sending, unless one is planned.
+// plan chooses the time of the next sending, unless one is planned.
 func (n *node) plan(now time.Time) {
 	if !n.next.After(now) {
 		n.next = now.Add(time.Duration(1+n.random.IntN(8)) * time.Millisecond)
@@ -122,7 +122,7 @@ func (n *node) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if err != nil {
 		return err
 	}
-	// The two clocks that can return an error come first. A refused message then changes at most the clock
+	// The two clocks that can return an error come first. A rejected message then changes at most the clock
 	// that accepted it.
 	hybrid, err := n.hybrid.Update(sent.hybrid)
 	if err != nil {

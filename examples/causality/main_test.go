@@ -41,7 +41,7 @@ func TestRunWritesDiagrams(t *testing.T) {
 	}
 }
 
-// A server on loopback, half an hour ahead, answers by the same codec; a packet that is no answer comes first.
+// A server on loopback, half an hour ahead, answers by the same codec; a packet that is not a response comes first.
 func TestAskNTP(t *testing.T) {
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
 	require.NoError(t, err)

@@ -51,7 +51,7 @@ func askNTP(stdout *strings.Builder, server string, pause time.Duration) error {
 	return nil
 }
 
-// exchange sends one request and waits up to two seconds for its answer. It ignores other packets.
+// exchange sends one request and waits up to two seconds for its response. It ignores other packets.
 func exchange(conn net.Conn, association *clocksync.Association) (clocksync.Sample, error) {
 	if err := conn.SetDeadline(time.Now().Add(2 * time.Second)); err != nil {
 		return clocksync.Sample{}, err

@@ -148,7 +148,7 @@ const (
 	frontPage   = "/0" // the most popular page, and the page that changes
 	originDelay = 5 * time.Millisecond
 	visit       = 400             // requests of one reader
-	patience    = 4 * time.Second // a reader then leaves early, so that the program also ends in time on a busy machine
+	timeout     = 4 * time.Second // a reader then leaves early, so that the program also ends in time on a busy machine
 )
 
 // origin is a slow web server. It fails a request for a page that it is already sending.
@@ -172,7 +172,7 @@ func (o *origin) fetch(_ context.Context, path string) (page, error) {
 	return p, nil
 }
 
-// site is an origin with its readers, which check each answer.
+// site is an origin with its readers, which check each response.
 type site struct {
 	origin  origin
 	grace   time.Duration // how long a page may be served after its change
@@ -198,7 +198,7 @@ func (s *site) change(ctx context.Context, invalidate func(context.Context, stri
 // browse is one reader.
 func (s *site) browse(ctx context.Context, get func(context.Context, string) (page, error)) error {
 	zipf := rand.NewZipf(rand.New(rand.NewPCG(rand.Uint64(), 0)), 1.1, 1, pages-1)
-	for i, arrived := 0, time.Now(); i < visit && time.Since(arrived) < patience; i++ {
+	for i, arrived := 0, time.Now(); i < visit && time.Since(arrived) < timeout; i++ {
 		path, began := pathOf(int(zipf.Uint64())), time.Now()
 		p, err := get(ctx, path)
 		if err != nil {

@@ -9,7 +9,7 @@
 //
 //   - All clients see one order in a room. A client with the capability echo-message also gets its own messages in that order.
 //   - JOIN repeats the history. So after a reconnect, to any server, a message may come twice, but none is missing.
-//   - The echo of a message, or the answer to a later PING, says that the message is stored, unless an error came first.
+//   - The echo of a message, or the response to a later PING, says that the message is stored, unless an error came first.
 //   - Without a majority, a NOTICE tells the sender that its message waits. It waits in the memory of its server.
 //   - A client that reads nothing for 5 s while messages wait is disconnected. It delays no other client.
 //
@@ -76,7 +76,7 @@ func serve(ctx context.Context, n trial.Node) error {
 func accept(ctx context.Context, broker *mq.Client, listener net.Listener, limit uint) {
 	var clients errgroup.Group
 	clients.SetLimit(int(limit))
-	warn := sync.OnceFunc(func() { slog.Warn("chat: the server has reached -clients, and refuses further clients") })
+	warn := sync.OnceFunc(func() { slog.Warn("chat: the server has reached -clients, and rejects further clients") })
 	for {
 		if socket, err := listener.Accept(); errors.Is(err, net.ErrClosed) {
 			return

@@ -93,7 +93,7 @@ func TestRoom(t *testing.T) {
 	})
 }
 
-func TestAFullServerRefusesClients(t *testing.T) {
+func TestAFullServerRejectsClients(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer listener.Close()
@@ -124,10 +124,10 @@ func TestII(t *testing.T) {
 	bob := join(t, broker, "bob")
 	bob.say("PRIVMSG #go :question")
 	for _, step := range [][3]string{{"", "Welcome", "/j #go"}, {"#go", "<bob> question", "answer"}} {
-		folder := filepath.Join(dir, "127.0.0.1", step[0])
-		shown := func() bool { out, _ := os.ReadFile(folder + "/out"); return strings.Contains(string(out), step[1]) }
+		directory := filepath.Join(dir, "127.0.0.1", step[0])
+		shown := func() bool { out, _ := os.ReadFile(directory + "/out"); return strings.Contains(string(out), step[1]) }
 		require.Eventually(t, shown, time.Minute, time.Millisecond)
-		require.NoError(t, os.WriteFile(folder+"/in", []byte(step[2]+"\n"), 0o600))
+		require.NoError(t, os.WriteFile(directory+"/in", []byte(step[2]+"\n"), 0o600))
 	}
 	require.Equal(t, ":ann!user@chat PRIVMSG #go :answer", bob.next())
 }

@@ -18,7 +18,7 @@ const history, maxRooms = 10_000, 50
 // logOf returns the name and the topic of a room's log. A room may contain the wildcards of topics.
 func logOf(room string) string { return "room." + hex.EncodeToString([]byte(room)) }
 
-// inRoom runs a command for one room. An error ends the connection, so that no later answer passes for a receipt.
+// inRoom runs a command for one room. An error ends the connection, so that no later response passes for a receipt.
 func (c *client) inRoom(ctx context.Context, command, room, text string) error {
 	switch leave := c.rooms[room]; {
 	case !roomName.MatchString(room):

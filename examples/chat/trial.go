@@ -26,7 +26,7 @@ type talker struct {
 	socket   net.Conn
 	lines    *bufio.Scanner
 	log      []string
-	position int // in log, of the present connection
+	position int // in log, of the current connection
 	heard    map[string]bool
 }
 

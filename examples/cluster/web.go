@@ -17,7 +17,7 @@ import (
 //go:embed page.html
 var page []byte
 
-// serveCluster serves the page until ctx ends.
+// serveCluster serves the page until ctx is done.
 func serveCluster(ctx context.Context, listen string) (err error) {
 	c, err := startCluster()
 	if err != nil {

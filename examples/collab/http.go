@@ -26,13 +26,13 @@ func (h *hub) handler() http.Handler {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		answer, err := h.apply(e)
+		response, err := h.apply(e)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusConflict)
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(answer)
+		_ = json.NewEncoder(w).Encode(response)
 	})
 	mux.HandleFunc("POST /offline", func(w http.ResponseWriter, r *http.Request) {
 		if err := h.setOffline(coterie.NodeID(r.FormValue("id")), r.FormValue("offline") == "true"); err != nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// robot writes n verses letter by letter, at its own place and in its own replica. If n is 0, it writes until ctx ends.
+// robot writes n verses letter by letter, at its own place and in its own replica. If n is 0, it writes until ctx is done.
 // If n is 0, it starts a goroutine and returns at once; otherwise it returns when it is done.
 func (h *hub) robot(ctx context.Context, pause time.Duration, n int) {
 	s, _, err := h.join("robot")

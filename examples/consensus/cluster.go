@@ -106,7 +106,7 @@ func (c *cluster) commit(done func(took time.Duration)) {
 			c.commit(done)
 		}
 	}
-	c.After(2*c.net.timeout, again) // a lost answer
+	c.After(2*c.net.timeout, again) // a lost response
 	app := c.anyone()
 	if app == nil {
 		return
@@ -129,7 +129,7 @@ func (c *cluster) follower(leader replica) coterie.NodeID {
 }
 
 // submit proposes once. A far client asks its own replica first. If that replica takes no proposals, the request and the
-// answer each cross one link.
+// response each cross one link.
 func (c *cluster) submit(leader replica, done func(error)) {
 	if !c.far {
 		leader.propose(done)

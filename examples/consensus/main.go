@@ -29,7 +29,7 @@ const about = "Runs eight consensus protocols on the same simulated networks and
 
 func main() {
 	o := options{sizes: []int{3, 5, 7}}
-	flag.Uint64Var(&o.seed, "seed", 1, "of the simulated networks and of everything drawn")
+	flag.Uint64Var(&o.seed, "seed", 1, "of the simulated networks and of all random choices")
 	flag.StringVar(&o.html, "html", "", "write the comparison to this file, as a page with plots")
 	flag.StringVar(&o.only, "protocol", "", "only this protocol; blockchain prints forks, reorganizations and double spends instead")
 	flag.StringVar(&o.trace, "trace", "", "write a diagram of one commit and one change of leader of -protocol to this file")

@@ -23,7 +23,7 @@ func TestLostMessagesAndRestartsEndInOneOutcome(t *testing.T) {
 		var committed []string
 		for id, fault := range map[string]func(caught){
 			"lost request":   func(caught) {},
-			"lost answer":    func(r caught) { r.deliver() },
+			"lost response":  func(r caught) { r.deliver() },
 			"restart before": func(caught) { w.restart(name) },
 			"restart after":  func(r caught) { r.deliver(); w.restart(name) },
 		} {
@@ -72,7 +72,7 @@ func TestCommitWaitsForAHalfOpenConnection(t *testing.T) {
 	c := w.open(w.dir)
 	w.proxies["west"].at("COMMIT", func(r caught) {
 		r.hangUp()
-		w.await("a refused commit", func() bool { return c.Metrics().Failures > 0 })
+		w.await("a rejected commit", func() bool { return c.Metrics().Failures > 0 })
 	})
 	require.NoError(t, c.Run(w.ctx(), both, insert("x")))
 	require.Len(t, w.transfers("west"), 1)

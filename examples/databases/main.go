@@ -1,6 +1,6 @@
 // Command databases moves money from PostgreSQL to MariaDB by package sqltxn. Each transfer is in both databases, or in neither.
 //
-// Without flags it starts both servers in a temporary folder, which needs Debian's packages postgresql and mariadb-server.
+// Without flags it starts both servers in a temporary directory, which needs Debian's packages postgresql and mariadb-server.
 // With your own servers, it creates the tables accounts and transfers there:
 //
 //	go run . -dir journal -postgres postgres://user@host/db -mysql 'user@tcp(host)/db'
@@ -28,7 +28,7 @@ import (
 )
 
 func main() {
-	dir := flag.String("dir", "", "the folder of the journal; without any flag the program starts temporary servers")
+	dir := flag.String("dir", "", "the directory of the journal; without any flag the program starts temporary servers")
 	postgres := flag.String("postgres", "", "the URL of a PostgreSQL database")
 	mysql := flag.String("mysql", "", "the data source name of a MySQL or MariaDB database")
 	flag.Parse()

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// server is a database server in a temporary folder. It listens on the loopback, and asks for no password.
+// server is a database server in a temporary directory. It listens on the loopback, and asks for no password.
 // A copy of the example does not need this file.
 type server struct {
 	driver  string
@@ -31,11 +31,11 @@ type server struct {
 var errNotInstalled = errors.New("a database server is not installed")
 
 // find looks in PATH, and then at the place of Debian's package.
-func find(program, folders, debianPackage string) (string, error) {
+func find(program, directories, debianPackage string) (string, error) {
 	if path, err := exec.LookPath(program); err == nil {
 		return path, nil
 	}
-	if paths, _ := filepath.Glob(filepath.Join(folders, program)); len(paths) > 0 {
+	if paths, _ := filepath.Glob(filepath.Join(directories, program)); len(paths) > 0 {
 		return paths[len(paths)-1], nil
 	}
 	return "", fmt.Errorf("%w: install the package %s", errNotInstalled, debianPackage)
@@ -72,7 +72,7 @@ func newMariaDB() (*server, error) {
 // nobody is the user and the group of a server that root starts.
 const nobody = 65534
 
-// makeRoom finds a free port, and makes the folder.
+// makeRoom finds a free port, and makes the directory.
 func (s *server) makeRoom() error {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -196,7 +196,7 @@ type trap struct {
 // caught is a request that has not reached the server. Both connections close when the trap returns.
 type caught struct {
 	hangUp  func() // closes the connection to the client
-	deliver func() // sends the request, and drops the answer
+	deliver func() // sends the request, and drops the response
 }
 
 func (p *proxy) at(word string, spring func(caught)) { p.trap.Store(&trap{word, spring}) }

@@ -72,7 +72,7 @@ func burst(b *testing.B, address, op string, pipeline, keys int) float64 {
 		g.Go(func() error {
 			if op == "readonly" {
 				io.WriteString(socket, "READONLY\r\n")
-				bufio.NewReader(socket).ReadLine() // a lone Redis refuses it
+				bufio.NewReader(socket).ReadLine() // a lone Redis rejects it
 			}
 			for got := make([]byte, len(want)); time.Since(start) < 500*time.Millisecond; done.Add(int64(pipeline)) {
 				socket.Write(requests[rand.IntN(len(requests))])

@@ -35,22 +35,22 @@ func TestHelloChoosesTheProtocol(t *testing.T) {
 		socket, err := net.Dial("tcp", l.nodes[0].Listen)
 		require.NoError(t, err)
 		io.WriteString(socket, greeting+"\r\n"+commands)
-		answer, _ := io.ReadAll(socket)
+		response, _ := io.ReadAll(socket)
 		socket.Close()
-		require.Regexp(t, "(?s)^"+want, string(answer), greeting)
+		require.Regexp(t, "(?s)^"+want, string(response), greeting)
 	}
 }
 
 func TestNodeRedis(t *testing.T) {
-	folder := os.Getenv("COTERIE_NODE_REDIS")
-	if folder == "" {
-		t.Skip("COTERIE_NODE_REDIS names a folder with the npm package redis in node_modules")
+	directory := os.Getenv("COTERIE_NODE_REDIS")
+	if directory == "" {
+		t.Skip("COTERIE_NODE_REDIS names a directory with the npm package redis in node_modules")
 	}
 	address := startLocal(t, 0, "a").nodes[0].Listen
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // a refused client may retry for ever
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // a rejected client may retry forever
 	defer cancel()
 	script := exec.CommandContext(ctx, "node", "testdata/node-redis.cjs", "redis://"+address)
-	script.Env = append(os.Environ(), "NODE_PATH="+filepath.Join(folder, "node_modules"))
+	script.Env = append(os.Environ(), "NODE_PATH="+filepath.Join(directory, "node_modules"))
 	out, err := script.CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	require.Contains(t, string(out), "done")

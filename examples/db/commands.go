@@ -21,7 +21,7 @@ const (
 const (
 	reads  = iota
 	logged // the command changes the state, or needs the log's clock
-	grows  // a full shard refuses the command
+	grows  // a full shard rejects the command
 )
 
 // command is a command that a shard runs. Its function appends the reply.

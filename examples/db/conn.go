@@ -189,7 +189,7 @@ func (c *conn) enqueue(command *command, raw []byte) (err error) {
 		}
 	}
 	if string(c.args[0]) == "scan" {
-		cursor, _ := integer(args[0]) // the shard refuses a wrong cursor
+		cursor, _ := integer(args[0]) // the shard rejects a wrong cursor
 		number = int(uint64(cursor) / buckets % uint64(len(c.parts)))
 	}
 	p := c.parts[number]
@@ -221,7 +221,7 @@ func (c *conn) execute(ctx context.Context) {
 			p.send(ctx)
 		}
 	}
-	var outage error // after one failed read, no further read waits for its own time-out
+	var outage error // after one failed read, no further read waits for its own timeout
 	for _, p := range c.active {
 		err := outage
 		if p.early {

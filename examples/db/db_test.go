@@ -105,7 +105,7 @@ func outcome(c *redis.Cmd) string {
 	return fmt.Sprint(c.Val())
 }
 
-// The answers are the answers of Redis, which the test confirms where Redis is installed.
+// The responses are the responses of Redis, which the test confirms where Redis is installed.
 const dialogue = `get k => redis: nil
 set k 1 xx => redis: nil
 SET k 1 NX ex 100 => OK
@@ -146,8 +146,8 @@ func checkDialogue(t *testing.T, client *redis.Client) {
 	pipe := client.Pipeline()
 	for line := range strings.SplitSeq(dialogue, "\n") {
 		command, want, _ := strings.Cut(line, " => ")
-		answer := pipe.Do(t.Context(), words(command)...)
-		defer func() { assert.Equal(t, want, outcome(answer), command) }()
+		response := pipe.Do(t.Context(), words(command)...)
+		defer func() { assert.Equal(t, want, outcome(response), command) }()
 	}
 	pipe.Exec(t.Context())
 }
@@ -175,8 +175,8 @@ func TestFourNodes(t *testing.T) {
 			socket, err := net.Dial("tcp", l.nodes[0].Listen)
 			require.NoError(t, err)
 			io.WriteString(socket, "PING\r\nSET inline 1\r\n"+frame)
-			answer, _ := io.ReadAll(socket)
-			assert.Regexp(t, `^\+PONG\r\n\+OK\r\n-ERR .rotocol error.*\n$`, string(answer))
+			response, _ := io.ReadAll(socket)
+			assert.Regexp(t, `^\+PONG\r\n\+OK\r\n-ERR .rotocol error.*\n$`, string(response))
 			assert.Equal(t, "1", client.Get(ctx, "inline").Val())
 			socket.Close()
 		}
@@ -278,7 +278,7 @@ func TestEmptiedNodesBeginNoShardAgain(t *testing.T) {
 	t.Parallel()
 	l, ctx := startLocal(t, 0, "a", "b", "c", "d", "e", "f", "g"), t.Context()
 	require.NoError(t, l.clients[0].Set(ctx, "k", "v", 0).Err())
-	require.Eventually(t, l.nodes[0].founded, time.Minute, time.Millisecond)
+	require.Eventually(t, l.nodes[0].bootstrapped, time.Minute, time.Millisecond)
 	number := shardOf([]byte("k"), 4)
 	holders := l.nodes[0].table.LocateN(l.nodes[0].shards[number].name, copies)
 	for _, id := range holders {
@@ -291,7 +291,7 @@ func TestEmptiedNodesBeginNoShardAgain(t *testing.T) {
 		launch(t, n)
 		emptied = append(emptied, n)
 	}
-	require.Eventually(t, emptied[0].founded, time.Minute, time.Millisecond)
+	require.Eventually(t, emptied[0].bootstrapped, time.Minute, time.Millisecond)
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	require.ErrorIs(t, dial(emptied[0].Listen).Get(ctx, "k").Err(), os.ErrDeadlineExceeded, "a lost shard does not pass for an empty shard")

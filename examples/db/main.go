@@ -10,7 +10,7 @@
 //
 //	go run . -id d -join -dir d -listen 127.0.0.1:6404 -peers a=127.0.0.1:6501,b=127.0.0.1:6502,c=127.0.0.1:6503,d=127.0.0.1:6504
 //
-// The folder is a module of its own; in a copy, drop the replace line of go.mod.
+// The directory is a module of its own; in a copy, drop the replace line of go.mod.
 //
 // # Commands
 //
@@ -32,8 +32,8 @@
 //
 // A new cluster serves once all its nodes have started. From then on, start every node with -join. Without it, empty nodes that are
 // a majority of their -peers can begin a second cluster.
-// Replace a lost node by an empty folder, with the same id and address, and with all present nodes as -peers.
-// A shard that has lost two disks answers TRYAGAIN for ever: this program does not offer the recovery of package raft.
+// Replace a lost node by an empty directory, with the same id and address, and with all current nodes as -peers.
+// A shard that has lost two disks answers TRYAGAIN forever: this program does not offer the recovery of package raft.
 //
 // # Limits
 //
@@ -58,8 +58,8 @@ import (
 )
 
 var (
-	shardCount = flag.Int("shards", 16, "number of shards, at most 256; equal on all nodes, for ever")
-	maxStale   = flag.Duration("max-stale", 0, "greatest age of a read after READONLY; 0 is no bound")
+	shardCount = flag.Int("shards", 16, "number of shards, at most 256; equal on all nodes, forever")
+	maxStale   = flag.Duration("max-stale", 0, "greatest age of a read after READONLY; 0 means no bound")
 	compare    = flag.Bool("compare", false, "compare one node with three nodes through a crash")
 	scale      = flag.Bool("scale", false, "measure the rate by shards, nodes and GOMAXPROCS")
 )
@@ -84,7 +84,7 @@ func serve(ctx context.Context, cfg trial.Node) error {
 	return n.run(ctx)
 }
 
-// run serves clients until ctx ends or a Raft group stops.
+// run serves clients until ctx is done or a Raft group stops.
 func (n *node) run(ctx context.Context) error {
 	listener, err := net.Listen("tcp", n.Listen)
 	if err != nil {

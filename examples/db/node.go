@@ -78,7 +78,7 @@ func (n *node) open(shards int) (err error) {
 		return err
 	}
 	rpc.Handle(server, "join", func(ctx context.Context, r request) (string, error) {
-		if !n.founded() {
+		if !n.bootstrapped() {
 			return "", errors.New("not all shards have begun")
 		}
 		return "", addMember(ctx, n.roster, rpc.Peer(ctx), string(r.body))
@@ -91,7 +91,7 @@ func (n *node) open(shards int) (err error) {
 	return nil
 }
 
-// startGroup starts this node's part of a group. A node that is no member stays empty and idle until a leader adds it.
+// startGroup starts this node's part of a group. A node that is not a member stays empty and idle until a leader adds it.
 func (n *node) startGroup(name string, channel, size int, state *store, event func(time.Time, any)) (*raft.Node, error) {
 	snapshots, err := wal.OpenSnapshots(filepath.Join(n.Dir, name))
 	if err != nil {

@@ -13,19 +13,19 @@ import (
 	"github.com/coterie-go/coterie/consensus/raft"
 )
 
-// founded reports whether this node's copy of the roster says that all shards have begun.
-func (n *node) founded() bool {
+// bootstrapped reports whether this node's copy of the roster says that all shards have begun.
+func (n *node) bootstrapped() bool {
 	return bytes.HasSuffix(n.facts.view(nil, []byte("exists founded\r\n")), []byte(":1\r\n"))
 }
 
 // found begins the shards of a new cluster, and notes in the roster when all have begun. Raft alone cannot prevent a second
 // beginning: a shard may have moved away from all nodes that an emptied node would ask.
 func (n *node) found(ctx context.Context) error {
-	if n.founded() {
+	if n.bootstrapped() {
 		return nil
 	}
 	_, err := n.roster.Read(ctx, nil) // brings the copy up to date
-	if err != nil || n.founded() {
+	if err != nil || n.bootstrapped() {
 		return err
 	}
 	var g errgroup.Group

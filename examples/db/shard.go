@@ -27,7 +27,7 @@ type shard struct {
 	store         *store
 	proposer      *consensus.Proposer
 	reads, writes *batcher
-	begun         bool          // node.found has had an answer from the shard
+	begun         bool          // node.found has had a response from the shard
 	held          atomic.Bool   // this node has a copy that gets the log
 	caughtUp      atomic.Bool   // the copy has answered a linearizable read since the start
 	turn          atomic.Uint32 // selects the node for the next try

@@ -43,7 +43,7 @@ type store struct {
 	shards   int
 	mu       sync.Mutex // READONLY connections read beside Apply
 	index    uint64
-	now      int64 // the time of the present entry
+	now      int64 // the time of the current entry
 	size     int
 	items    [buckets]map[string]item
 	expiries *btree.BTreeG[expiry]
@@ -137,7 +137,7 @@ func (s *store) Deadline() time.Time {
 	return time.Time{}
 }
 
-// Settings makes a node refuse peers and folders with another number of shards.
+// Settings makes a node reject peers and directories with another number of shards.
 func (s *store) Settings() map[string]string {
 	return map[string]string{"-shards": strconv.Itoa(s.shards)}
 }

@@ -61,7 +61,7 @@ type server struct {
 	called       atomic.Bool
 }
 
-type answer struct {
+type response struct {
 	Server string
 	Price  int
 }
@@ -76,13 +76,13 @@ func (s *shop) serve(ctx context.Context, name string) (err error) {
 		return err
 	}
 	s.servers[name] = srv
-	quote := func() answer {
+	quote := func() response {
 		srv.called.Store(true)
 		time.Sleep(10 * time.Millisecond) // the work, so that a crash meets calls in progress
-		return answer{name, srv.price()}
+		return response{name, srv.price()}
 	}
-	rpc.Handle(srv.rpc, "quote", func(context.Context, string) (answer, error) { return quote(), nil })
-	rpc.Handle(srv.rpc, "place", func(_ context.Context, order string) (answer, error) {
+	rpc.Handle(srv.rpc, "quote", func(context.Context, string) (response, error) { return quote(), nil })
+	rpc.Handle(srv.rpc, "place", func(_ context.Context, order string) (response, error) {
 		s.place(order)
 		return quote(), nil
 	})
@@ -108,9 +108,9 @@ func (s *shop) remove(name string) {
 	delete(s.servers, name)
 }
 
-// runClient calls the service until ctx ends, and passes each outcome to record. A quote may be repeated.
+// runClient calls the service until ctx is done, and passes each outcome to record. A quote may be repeated.
 // An order must not run twice.
-func runClient(ctx context.Context, b backend, name string, record func(a answer, err error, repeatable bool)) error {
+func runClient(ctx context.Context, b backend, name string, record func(a response, err error, repeatable bool)) error {
 	p, err := b.join(ctx, name)
 	if err != nil {
 		return err
@@ -132,7 +132,7 @@ func runClient(ctx context.Context, b backend, name string, record func(a answer
 	call := func(client *rpc.Client, method string) {
 		limited, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
-		a, err := rpc.Call[string, answer](limited, client, method, fmt.Sprint(name, "/", count.Add(1)))
+		a, err := rpc.Call[string, response](limited, client, method, fmt.Sprint(name, "/", count.Add(1)))
 		if ctx.Err() == nil {
 			record(a, err, client == quotes)
 		}

@@ -108,7 +108,7 @@ func (s *shop) restartAll(ctx context.Context) error {
 	return nil
 }
 
-// pause returns false if ctx ends before the duration.
+// pause returns false if ctx is done before the duration.
 func pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):
@@ -148,7 +148,7 @@ type tally struct {
 	calls           map[string]int // by server, since the last line
 	failed, unknown int            // since the last line
 	prices          map[string]int // the last price of each server
-	price           int            // the price in the last answer
+	price           int            // the price in the last response
 	orders          map[string]bool
 	err             error // the first violation
 }
@@ -169,7 +169,7 @@ func (t *tally) ran(order string) {
 	t.orders[order] = true
 }
 
-func (t *tally) record(a answer, err error, repeatable bool) {
+func (t *tally) record(a response, err error, repeatable bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {

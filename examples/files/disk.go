@@ -27,16 +27,16 @@ const codeFull = rpc.FirstAppCode
 // So a piece never passes for a piece of another chunk, index or scheme.
 type disk struct {
 	dir   string
-	owner *wal.Log       // empty; it locks the folder, and refuses another node or cluster
+	owner *wal.Log       // empty; it locks the directory, and rejects another node or cluster
 	files *wal.Snapshots // writes whole files, durably
 	used  atomic.Int64
-	full  atomic.Bool // a piece was refused since the last sweep
+	full  atomic.Bool // a piece was rejected since the last sweep
 
 	stop func(error) // ends the node, so that other nodes replace a failed disk
 
 	mu      sync.Mutex
 	sizes   map[string]int64
-	touched map[string]int // the pieces that were written during the present sweep, with their writes in progress
+	touched map[string]int // the pieces that were written during the current sweep, with their writes in progress
 }
 
 func openDisk(dir string, owner coterie.NodeID, stop func(error)) (d *disk, err error) {
@@ -101,7 +101,7 @@ func (d *disk) check(err error) error {
 	return err
 }
 
-// read returns a sound piece, or nil. It removes a damaged piece, which the next sweep makes again.
+// read returns an intact piece, or nil. It removes a damaged piece, which the next sweep makes again.
 func (d *disk) read(name string) []byte {
 	file := filepath.Join(d.dir, filepath.Base(name))
 	piece, err := os.ReadFile(file)
@@ -138,7 +138,7 @@ func (d *disk) list() (names map[string]bool, err error) {
 	}
 	d.used.Store(used)
 	if d.sizes = sizes; errors.Is(err, fs.ErrNotExist) {
-		err = nil // the next write makes the folder again
+		err = nil // the next write makes the directory again
 	}
 	return names, d.check(err)
 }

@@ -102,8 +102,8 @@ type upload struct {
 
 func (q *request) create(name string) (_ webdav.File, err error) {
 	u := &upload{file: file{q: q, entry: &entry{path: name}}}
-	for folder := name; u.scheme == ""; folder = path.Dir(folder) {
-		u.scheme = q.node.schemes[folder]
+	for directory := name; u.scheme == ""; directory = path.Dir(directory) {
+		u.scheme = q.node.schemes[directory]
 	}
 	if _, err := q.lookup(path.Dir(name)); err != nil {
 		return nil, err

@@ -58,7 +58,7 @@ func settled(tb testing.TB, nodes []trial.Node) int64 {
 	return size
 }
 
-// do returns the body of an answer, or the error, which begins with the status.
+// do returns the body of a response, or the error, which begins with the status.
 func do(to trial.Node, method, name, body string, header ...string) string {
 	content, err := send(context.Background(), to, method, name, strings.NewReader(body), header...)
 	if err != nil {
@@ -255,7 +255,7 @@ func TestAFailedDiskEndsItsNode(t *testing.T) {
 	require.ErrorIs(t, cause, syscall.ENOTDIR)
 }
 
-// BenchmarkCurl moves 64 MB through three nodes with three synced copies, and through webdav on one unsynced folder.
+// BenchmarkCurl moves 64 MB through three nodes with three synced copies, and through webdav on one unsynced directory.
 // It reports medians. Each file is new, and another node serves its first download.
 func BenchmarkCurl(b *testing.B) {
 	need(b, "curl")

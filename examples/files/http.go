@@ -20,7 +20,7 @@ import (
 )
 
 // request is the webdav.FileSystem of one request. Package webdav would answer most failures with 404 or 405, and a client
-// would take an outage for a missing file. So the request keeps its first failure, which decides the answer and stops all changes.
+// would take an outage for a missing file. So the request keeps its first failure, which decides the response and stops all changes.
 type request struct {
 	*http.Request
 	node    *node
@@ -47,7 +47,7 @@ func (q *request) fail(err error) error {
 	return err
 }
 
-// check refuses a request before it changes anything.
+// check rejects a request before it changes anything.
 func (q *request) check() error {
 	destination, err := url.Parse(q.Header.Get("Destination"))
 	if err != nil || q.Header.Get("Content-Range") != "" {
@@ -105,13 +105,13 @@ func (r *response) Write(b []byte) (int, error) {
 	return r.ResponseWriter.Write(b)
 }
 
-// patientBody ends an upload that is silent for a minute, because the upload locks its name.
-type patientBody struct {
+// idleTimeoutBody ends an upload that is silent for a minute, because the upload locks its name.
+type idleTimeoutBody struct {
 	io.ReadCloser
 	connection *http.ResponseController
 }
 
-func (b patientBody) Read(p []byte) (n int, err error) {
+func (b idleTimeoutBody) Read(p []byte) (n int, err error) {
 	_ = b.connection.SetReadDeadline(time.Now().Add(time.Minute)) // Read reports a closed connection
 	if n, err = b.ReadCloser.Read(p); errors.Is(err, io.EOF) {
 		_ = b.connection.SetReadDeadline(time.Time{})
@@ -125,13 +125,13 @@ func (n *node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if strings.Contains(r.Header.Get("Range"), ",") {
-		r.Header.Del("Range") // net/http would read several ranges on another goroutine; the whole file is a valid answer
+		r.Header.Del("Range") // net/http would read several ranges on another goroutine; the whole file is a valid response
 	}
 	if r.Method != http.MethodPut {
 		r.Body = http.MaxBytesReader(w, r.Body, 64<<10)
 	} else {
 		r = r.WithContext(r.Context()) // the server looks at the original body
-		r.Body = patientBody{r.Body, http.NewResponseController(w)}
+		r.Body = idleTimeoutBody{r.Body, http.NewResponseController(w)}
 	}
 	r.Header.Set("Overwrite", cmp.Or(r.Header.Get("Overwrite"), "T"))
 	w.Header().Set("Content-Security-Policy", "sandbox") // a stored page runs no script
@@ -144,8 +144,8 @@ func (n *node) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	status := http.StatusServiceUnavailable
-	if refused, ok := errors.AsType[statusError](q.err); ok {
-		status = refused.status
+	if rejected, ok := errors.AsType[statusError](q.err); ok {
+		status = rejected.status
 	} else if errors.Is(q.err, coterie.ErrTooLarge) {
 		status = http.StatusRequestEntityTooLarge
 	} else if errors.Is(q.err, kv.ErrFull) || rpc.CodeOf(q.err) == codeFull {

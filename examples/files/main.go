@@ -7,12 +7,12 @@
 //	curl -r 0-99 http://127.0.0.1:8402/coded/main.go
 //	rclone copy -I . :webdav:source --webdav-url http://127.0.0.1:8403    # without -I, rclone compares only sizes
 //
-// The founding nodes keep the names and the lists of chunks in kv. A node with -join stores only chunks: give it the founders and
-// itself as -peers. GET / reports the state of a node. The folder is a module of its own; in a copy, drop the replace line of go.mod.
+// The initial nodes keep the names and the lists of chunks in kv. A node with -join stores only chunks: give it the initial members and
+// itself as -peers. GET / reports the state of a node. The directory is a module of its own; in a copy, drop the replace line of go.mod.
 //
 // # Guarantees
 //
-//   - A file is visible whole or not at all, and on every node once its upload has returned. That needs a majority of the founders.
+//   - A file is visible whole or not at all, and on every node once its upload has returned. That needs a majority of the initial members.
 //   - Any one copy, or any four of six coded pieces, give a chunk. Otherwise a read gets 503, or breaks off if it has begun.
 //   - Each piece is synced on another node. If nodes are too few, an upload needs two nodes for copies and three for a code.
 //   - A node that is silent for 3 s, or whose disk fails, is replaced.
@@ -22,7 +22,7 @@
 // # Limits
 //
 // A file has at most 16 GiB, and a path 2 KiB. MOVE takes at most 4,000 entries with 2 MiB of metadata, and keeps their redundancy.
-// COPY of a folder deletes its destination first, and then goes file by file. The fullest node limits the store.
+// COPY of a directory deletes its destination first, and then goes file by file. The fullest node limits the store.
 // A WebDAV lock binds only the clients of one node; If-Match and If-None-Match hold for all nodes. The header If takes no ETag.
 // Each node reads all names again and again, so the design ends at about a million chunks.
 // There is no password and no TLS, so keep all ports private. Chunks travel through a random port on the host in -peers.
@@ -59,7 +59,7 @@ import (
 )
 
 var (
-	redundancy = flag.String("redundancy", "/=3,/everywhere=all,/coded=4+2", "for each folder: 1 to 9 copies, all, or 4+2")
+	redundancy = flag.String("redundancy", "/=3,/everywhere=all,/coded=4+2", "for each directory: 1 to 9 copies, all, or 4+2")
 	capacity   = flag.Int64("capacity", 10<<30, "bytes of pieces on one node")
 	grace      = flag.Duration("grace", time.Minute, "time in which the download of a deleted or replaced file can go on")
 )
@@ -80,9 +80,9 @@ type node struct {
 	disk    *disk
 	cache   *cache.Cache[chunk, []byte]
 	locks   webdav.LockSystem
-	schemes map[string]string // by folder
+	schemes map[string]string // by directory
 	ring    atomic.Pointer[ring]
-	swept   atomic.Pointer[ring] // the ring of the present or last sweep
+	swept   atomic.Pointer[ring] // the ring of the current or last sweep
 	status  atomic.Pointer[status]
 }
 
@@ -101,10 +101,10 @@ func serve(ctx context.Context, cfg trial.Node) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	if cfg.Join {
-		founders := maps.Clone(cfg.Peers)
-		delete(founders, cfg.ID)
-		slog.Info("files: waiting for the founders", "founders", founders)
-		client, err := embed.Dial(ctx, embed.ClientConfig{Peers: founders})
+		initialMembers := maps.Clone(cfg.Peers)
+		delete(initialMembers, cfg.ID)
+		slog.Info("files: waiting for the initial members", "founders", initialMembers)
+		client, err := embed.Dial(ctx, embed.ClientConfig{Peers: initialMembers})
 		if err != nil {
 			return err
 		}
@@ -136,7 +136,7 @@ func (n *node) run(ctx context.Context, cfg trial.Node, stop func(error)) error 
 		return err
 	}
 	defer func() { _ = n.disk.owner.Close() }()
-	host, _, _ := net.SplitHostPort(cfg.Peers[cfg.ID]) // Register refuses an address without a host
+	host, _, _ := net.SplitHostPort(cfg.Peers[cfg.ID]) // Register rejects an address without a host
 	listener, listenErr := net.Listen("tcp", net.JoinHostPort(host, "0"))
 	server, serverErr := rpc.NewServer(rpc.ServerConfig{ID: n.id})
 	services, catalogErr := catalog.New(catalog.Config{Client: n.kv, TTL: 3 * time.Second})

@@ -29,7 +29,7 @@ const (
 	maxMove      = 4000
 )
 
-// entry is a file or a folder. It is an fs.FileInfo.
+// entry is a file or a directory. It is an fs.FileInfo.
 type entry struct {
 	Folder bool `json:",omitempty"`
 	Time   time.Time
@@ -39,15 +39,15 @@ type entry struct {
 	mod    uint64            // the revision in kv
 }
 
-// keyOf puts a zero byte before the last name, so that the entries of a folder form one span without their descendants.
+// keyOf puts a zero byte before the last name, so that the entries of a directory form one span without their descendants.
 func keyOf(name string) string {
-	if folder, base := path.Split(name); base != "" {
-		return namePrefix + folder + "\x00" + base
+	if directory, base := path.Split(name); base != "" {
+		return namePrefix + directory + "\x00" + base
 	}
 	return namePrefix
 }
 
-func below(folder string) string { return namePrefix + strings.TrimSuffix(folder, "/") + "/" }
+func below(directory string) string { return namePrefix + strings.TrimSuffix(directory, "/") + "/" }
 
 func decode(pair kv.KV) (*entry, error) {
 	e := &entry{mod: pair.Mod}
@@ -111,7 +111,7 @@ func (q *request) lookup(name string) (*entry, error) {
 	return q.seen[name], nil
 }
 
-// change runs a transaction on a name in an existing folder. It plans again if another request has interfered.
+// change runs a transaction on a name in an existing directory. It plans again if another request has interfered.
 func (q *request) change(name string, plan func(old *entry) (kv.Txn, error)) error {
 	if len(name) > maxPath {
 		return q.fail(errLongPath)
@@ -119,7 +119,7 @@ func (q *request) change(name string, plan func(old *entry) (kv.Txn, error)) err
 	for ; q.err == nil; clear(q.seen) {
 		parent, err := q.lookup(path.Dir(name))
 		if err != nil || !parent.Folder {
-			return q.fail(statusError{http.StatusConflict, "the folder does not exist"})
+			return q.fail(statusError{http.StatusConflict, "the directory does not exist"})
 		}
 		old, _ := q.lookup(name) // a failure is in q.err
 		if name == path.Clean(q.URL.Path) && !q.holds(old) {
@@ -179,7 +179,7 @@ func (q *request) Rename(_ context.Context, from, to string) error {
 		case !q.holds(top) || old != nil && (old.Folder || q.Header.Get("Overwrite") != "T"):
 			return txn, q.fail(errCondition)
 		case len(entries) > maxMove:
-			return txn, q.fail(fmt.Errorf("a folder of over %d entries is %w to move at once", maxMove, coterie.ErrTooLarge))
+			return txn, q.fail(fmt.Errorf("a directory of over %d entries is %w to move at once", maxMove, coterie.ErrTooLarge))
 		}
 		txn.If = []kv.Compare{{Span: tree, Field: kv.FieldCount, Is: kv.Equal, Number: uint64(len(entries))}}
 		txn.Then = []kv.Op{kv.Delete{Span: kv.Key(keyOf(from))}, kv.Delete{Span: tree}}

@@ -68,7 +68,7 @@ func (n *node) needed(ctx context.Context) (map[chunk]string, error) {
 		}
 	}
 	if !ours {
-		return nil, errors.New("the founders have begun another cluster; this node keeps all its pieces")
+		return nil, errors.New("the initial members have begun another cluster; this node keeps all its pieces")
 	}
 	return chunks, nil
 }
@@ -161,7 +161,7 @@ func (n *node) release(ctx context.Context, r *ring, c chunk, piece int) error {
 	return n.disk.remove(c.piece(piece))
 }
 
-// keeps reports whether this node has a sound piece that its own sweep leaves alone.
+// keeps reports whether this node has an intact piece that its own sweep leaves alone.
 // So two nodes with different rings never both release a piece by trusting each other.
 func (n *node) keeps(_ context.Context, c claim) (bool, error) {
 	r := n.swept.Load()

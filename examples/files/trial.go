@@ -23,7 +23,7 @@ import (
 
 const trialFiles, trialBytes = 500, 32 << 10
 
-var folders = []string{"/copies", "/coded"}
+var directories = []string{"/copies", "/coded"}
 
 // send makes one request. A status from 300 on is an error that begins with the status.
 func send(ctx context.Context, to trial.Node, method, name string, body io.Reader, header ...string) ([]byte, error) {
@@ -34,15 +34,15 @@ func send(ctx context.Context, to trial.Node, method, name string, body io.Reade
 	for pair := range slices.Chunk(header, 2) {
 		request.Header.Set(pair[0], pair[1])
 	}
-	answer, err := http.DefaultClient.Do(request)
+	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return nil, err
 	}
-	content, err := io.ReadAll(answer.Body)
-	if answer.StatusCode >= 300 {
-		err = fmt.Errorf("%d %s", answer.StatusCode, bytes.TrimSpace(content))
+	content, err := io.ReadAll(response.Body)
+	if response.StatusCode >= 300 {
+		err = fmt.Errorf("%d %s", response.StatusCode, bytes.TrimSpace(content))
 	}
-	return content, errors.Join(err, answer.Body.Close())
+	return content, errors.Join(err, response.Body.Close())
 }
 
 func contentOf(name string, size int) []byte {
@@ -69,14 +69,14 @@ func settle(ctx context.Context, nodes []trial.Node, test func(status) bool) (to
 
 func tidy(s status) bool { return len(s.Missing)+s.Surplus == 0 }
 
-// eachFile visits the files of both folders by eight clients, and prints the latencies.
+// eachFile visits the files of both directories by eight clients, and prints the latencies.
 func eachFile(title string, visit func(i int, name string) error) error {
 	var meters [2]trial.Meter
 	g, failed := errgroup.WithContext(context.Background())
 	g.SetLimit(8)
 	for i := 0; i < trialFiles && failed.Err() == nil; i++ {
 		g.Go(func() error {
-			return meters[i%2].Time(func() error { return visit(i, fmt.Sprint(folders[i%2], "/", i)) })
+			return meters[i%2].Time(func() error { return visit(i, fmt.Sprint(directories[i%2], "/", i)) })
 		})
 	}
 	err := g.Wait()
@@ -101,8 +101,8 @@ func survey(nodes []trial.Node, scheme string) (names map[string]bool, files int
 // fill uploads the files while node b is killed, and waits until all six nodes have their pieces.
 func fill(ctx context.Context, c *trial.Cluster) error {
 	_, err := settle(ctx, c.Nodes, tidy)
-	for i := 0; i < len(folders) && err == nil; i++ {
-		_, err = send(ctx, c.Nodes[0], "MKCOL", folders[i], nil)
+	for i := 0; i < len(directories) && err == nil; i++ {
+		_, err = send(ctx, c.Nodes[0], "MKCOL", directories[i], nil)
 	}
 	if err != nil {
 		return err
@@ -131,7 +131,7 @@ func runTrial(ctx context.Context, c *trial.Cluster) error {
 	}
 	for i, scheme := range []string{"3", coded} {
 		_, _, size := survey(c.Nodes, scheme)
-		fmt.Printf("%s takes %.2f times its size on disk\n", folders[i], float64(size)/(trialFiles/2*trialBytes))
+		fmt.Printf("%s takes %.2f times its size on disk\n", directories[i], float64(size)/(trialFiles/2*trialBytes))
 	}
 	c.Kill(4, 5)
 	killed := time.Now()
@@ -150,9 +150,9 @@ func runTrial(ctx context.Context, c *trial.Cluster) error {
 			return trial.Until(ctx, func() error {
 				time.Sleep(100 * time.Millisecond) // a survey is costly
 				if names, files, _ := survey(c.Nodes[:4], scheme); files < trialFiles/2*3 || scheme == coded && len(names) < trialFiles/2*ofTotal {
-					return fmt.Errorf("%s lacks pieces", folders[i])
+					return fmt.Errorf("%s lacks pieces", directories[i])
 				}
-				fmt.Printf("%s has all its pieces again %.1f s after the kill\n", folders[i], time.Since(killed).Seconds())
+				fmt.Printf("%s has all its pieces again %.1f s after the kill\n", directories[i], time.Since(killed).Seconds())
 				return nil
 			})
 		})
@@ -171,6 +171,6 @@ func runTrial(ctx context.Context, c *trial.Cluster) error {
 			return errors.Join(fmt.Errorf("with three pieces, %s must give 503 and a line in the log", name), err)
 		}
 	}
-	fmt.Println("without nodes d, e and f: coded files give 503, and the answer and the log name the file")
+	fmt.Println("without nodes d, e and f: coded files give 503, and the response and the log name the file")
 	return nil
 }

@@ -70,7 +70,7 @@ func forward(caller net.Conn, balancer balance.Balancer[string], tries int) {
 	}
 }
 
-// pipe passes the end of one direction on, so that the answer can still come.
+// pipe passes the end of one direction on, so that the response can still come.
 func pipe(to, from net.Conn) {
 	if _, err := io.Copy(to, from); err != nil || to.(*net.TCPConn).CloseWrite() != nil {
 		_ = to.Close()

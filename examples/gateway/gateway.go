@@ -165,7 +165,7 @@ func (g *gateway) respond(ctx context.Context, w http.ResponseWriter, text strin
 		status, text, header["Retry-After"] = http.StatusTooManyRequests, err.Error(), []string{fmt.Sprint(g.block.Seconds())}
 	case errors.Is(err, coterie.ErrUnknownOutcome):
 		g.log.WarnContext(ctx, "no answer", "err", err)
-		status, text = http.StatusGatewayTimeout, "no answer; the call may have run"
+		status, text = http.StatusGatewayTimeout, "no response; the call may have run"
 	case errors.Is(err, rpc.ErrUnauthenticated):
 		status, text, header["Www-Authenticate"] = http.StatusUnauthorized, "send a valid token", []string{"Bearer"}
 	case errors.Is(err, rpc.ErrForbidden):

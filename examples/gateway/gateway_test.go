@@ -64,7 +64,7 @@ func TestOnlyAFloodIsBlockedAndOnlyForAWhile(t *testing.T) {
 	})
 }
 
-func TestAnswersAreCachedByCallerAndLogLinesHaveTheirTrace(t *testing.T) {
+func TestResponsesAreCachedByCallerAndLogLinesHaveTheirTrace(t *testing.T) {
 	log := must(os.Create(filepath.Join(t.TempDir(), "log")))
 	defer log.Close()
 	s := must(start(0, usual, log))

@@ -13,7 +13,7 @@ import (
 type limits struct {
 	rate     float64       // requests per second of one caller
 	burst    int           // requests of one caller at once
-	block    time.Duration // how long a flooding caller is refused
+	block    time.Duration // how long a flooding caller is rejected
 	capacity int           // calls in flight to all services
 	drop     bool          // close the connections of a blocked address before TLS
 }
@@ -27,16 +27,16 @@ var (
 
 // allowance limits one caller, and detects its floods.
 type allowance struct {
-	requests, refusals *resilience.TokenBucket
-	block              time.Duration
-	blockedUntil       atomic.Pointer[time.Time]
+	requests, rejections *resilience.TokenBucket
+	block                time.Duration
+	blockedUntil         atomic.Pointer[time.Time]
 }
 
 // newAllowance takes five times the limit for a flood.
 func (l limits) newAllowance(string) *allowance {
 	return &allowance{
-		requests: must(resilience.NewTokenBucket(resilience.TokenBucketConfig{Rate: l.rate, Burst: l.burst})),
-		refusals: must(resilience.NewTokenBucket(resilience.TokenBucketConfig{Rate: 4 * l.rate, Burst: l.burst})), block: l.block,
+		requests:   must(resilience.NewTokenBucket(resilience.TokenBucketConfig{Rate: l.rate, Burst: l.burst})),
+		rejections: must(resilience.NewTokenBucket(resilience.TokenBucketConfig{Rate: 4 * l.rate, Burst: l.burst})), block: l.block,
 	}
 }
 
@@ -45,7 +45,7 @@ func (a *allowance) take(detected func()) error {
 	case until != nil && time.Now().Before(*until):
 	case a.requests.Allow():
 		return nil
-	case a.refusals.Allow():
+	case a.rejections.Allow():
 		return errLimited
 	case a.blockedUntil.CompareAndSwap(until, new(time.Now().Add(a.block))):
 		detected()

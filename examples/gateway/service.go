@@ -14,7 +14,7 @@ import (
 	"github.com/coterie-go/coterie/transport/rpc/access"
 )
 
-// service is one server behind the gateway. It stores nothing: its answers name the method, the caller and the server.
+// service is one server behind the gateway. It stores nothing: its responses name the method, the caller and the server.
 type service struct {
 	identity *transport.Identity
 	server   *rpc.Server

@@ -25,7 +25,7 @@ const phase = 3 * time.Second
 type user struct {
 	name, token, url string
 	client           *http.Client
-	latency          metrics.Histogram // from the planned start of a request, also of a refused one
+	latency          metrics.Histogram // from the planned start of a request, also of a rejected one
 
 	requests, limited, blocked, fallbacks atomic.Int64
 }
@@ -126,7 +126,7 @@ func (s *system) checkShutOut(ctx context.Context) error {
 	u := s.newUser("kim", s.issuer.issue("kim", "reader"))
 	for range usual.burst {
 		if _, text, err := u.ask(ctx, "GET /orders/1"); !strings.HasSuffix(text, "by server b") {
-			return cmp.Or(err, fmt.Errorf("after the revocation the answer is: %s", text))
+			return cmp.Or(err, fmt.Errorf("after the revocation the response is: %s", text))
 		}
 	}
 	return nil

@@ -34,7 +34,7 @@ func TestContract(t *testing.T) {
 	})
 }
 
-func TestWrongSecretOrNodeIsRefused(t *testing.T) {
+func TestWrongSecretOrNodeIsRejected(t *testing.T) {
 	server := httptest.NewServer(newHTTPTransport("b", "secret", nil))
 	defer server.Close()
 	require.ErrorContains(t, newHTTPTransport("a", "guess", server.Client()).post(server.URL, batch{To: "b"}), "401")

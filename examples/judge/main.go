@@ -3,7 +3,7 @@
 // other. For each history it prints the strongest model that the history satisfies. It also prints the fewest
 // operations that violate the next stronger model, and draws the history on a page.
 //
-//	go run ./examples/judge [-bug name] [-seed 2] [-out folder]
+//	go run ./examples/judge [-bug name] [-seed 2] [-out directory]
 //	go run ./examples/judge -file history.edn -format jepsen    judges a published history instead
 //
 // With -file it exits with 0 only for a history that is linearizable, or strictly serializable. It exits with 1 for a history that is
@@ -29,12 +29,12 @@ const about = "Finds the strongest consistency model that a recorded history sat
 func main() {
 	var j judge
 	bug := flag.String("bug", "", "run only this store or database")
-	seed := flag.Uint64("seed", 2, "what the runs are drawn from")
+	seed := flag.Uint64("seed", 2, "the random seed of the runs")
 	file := flag.String("file", "", "judge this history instead; exit with 1 unless the strongest model holds")
 	format := flag.String("format", "json", "of the file: json (text values), jepsen, jepsen-txn, jepsen-mutex, jepsen-multi-register or porcupine")
-	flag.StringVar(&j.out, "out", filepath.Join(os.TempDir(), "coterie-judge"), "folder for the pages")
+	flag.StringVar(&j.out, "out", filepath.Join(os.TempDir(), "coterie-judge"), "directory for the pages")
 	flag.StringVar(&j.initial, "initial", "", "first value of each register of a jepsen-multi-register file (default nil)")
-	flag.DurationVar(&j.patience, "patience", 20*time.Second, "how long to search in one history")
+	flag.DurationVar(&j.timeout, "patience", 20*time.Second, "how long to search in one history")
 	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
 	flag.Parse()
 	var err error
@@ -54,11 +54,11 @@ func main() {
 
 // judge collects verdicts as text and writes pages.
 type judge struct {
-	text     strings.Builder
-	out      string        // folder for the pages
-	patience time.Duration // for one history
-	initial  string        // first value of each register of a multi-register; empty for nil
-	holds    bool          // the last history has operations, and satisfies the strongest model
+	text    strings.Builder
+	out     string        // directory for the pages
+	timeout time.Duration // for one history
+	initial string        // first value of each register of a multi-register; empty for nil
+	holds   bool          // the last history has operations, and satisfies the strongest model
 }
 
 // file judges a history from a file.
@@ -72,7 +72,7 @@ func (j *judge) file(path, format string) (err error) {
 	var h history
 	switch format {
 	case "json":
-		h, err = consistency.ReadJSON[access, answer](f)
+		h, err = consistency.ReadJSON[access, response](f)
 	case "jepsen":
 		h, err = consistency.ReadJepsenRegisters(f)
 	case "jepsen-mutex":
@@ -102,7 +102,7 @@ func (j *judge) multiRegister(name string, r io.Reader) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), j.patience)
+	ctx, cancel := context.WithTimeout(context.Background(), j.timeout)
 	defer cancel()
 	m := consistency.MultiRegister(j.initial)
 	result, err := consistency.Shrink(ctx, h, m)
@@ -124,7 +124,7 @@ func (j *judge) registers(name string, h history, m model) error {
 		j.text.WriteString("  0 operations; nothing to judge\n\n")
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), j.patience)
+	ctx, cancel := context.WithTimeout(context.Background(), j.timeout)
 	defer cancel()
 	v, err := place(ctx, h, m)
 	if err != nil {
@@ -150,7 +150,7 @@ func (j *judge) txns(name string, h consistency.TxnHistory) error {
 		j.text.WriteString("  0 transactions; nothing to judge\n\n")
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), j.patience)
+	ctx, cancel := context.WithTimeout(context.Background(), j.timeout)
 	defer cancel()
 	result, kept, err := consistency.ShrinkTxns(ctx, h, consistency.ListAppend)
 	if errors.Is(err, consistency.ErrHistory) { // perhaps they are registers
@@ -195,8 +195,8 @@ func (j *judge) page(name string, d consistency.Drawing) (err error) {
 }
 
 type (
-	access  = consistency.Access[string]
-	answer  = consistency.Answer[string]
-	history = consistency.History[access, answer]
-	model   = consistency.Model[string, access, answer]
+	access   = consistency.Access[string]
+	response = consistency.Answer[string]
+	history  = consistency.History[access, response]
+	model    = consistency.Model[string, access, response]
 )

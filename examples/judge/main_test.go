@@ -13,7 +13,7 @@ import (
 )
 
 func TestEveryStoreStandsWhereItShould(t *testing.T) {
-	j := judge{out: t.TempDir(), patience: time.Minute}
+	j := judge{out: t.TempDir(), timeout: time.Minute}
 	require.NoError(t, j.runs("", 2))
 	for name, strongest := range map[string]string{
 		"correct":        "linearizable register",
@@ -42,7 +42,7 @@ func TestEveryStoreStandsWhereItShould(t *testing.T) {
 // Rules that keep more promise no less: of every seed.
 func TestStoresKeepTheirPromises(t *testing.T) {
 	for seed := range uint64(20) {
-		j := judge{out: t.TempDir(), patience: time.Minute}
+		j := judge{out: t.TempDir(), timeout: time.Minute}
 		require.NoError(t, j.runs("correct", seed))
 		require.Contains(t, j.text.String(), "strongest: linearizable register")
 		j.text.Reset()
@@ -56,7 +56,7 @@ func TestStoresKeepTheirPromises(t *testing.T) {
 }
 
 func TestPublishedHistories(t *testing.T) {
-	const folder = "../../replication/consistency/testdata/"
+	const directory = "../../replication/consistency/testdata/"
 	for _, test := range []struct{ file, format, want string }{
 		{"register.edn", "jepsen", "undecided: causal, PRAM, read your writes, monotonic reads, monotonic writes, writes follow reads\n  not sequential key-value store: no order"},
 		{"listappend.edn", "jepsen-txn", "not serializable: write skew"},
@@ -70,8 +70,8 @@ func TestPublishedHistories(t *testing.T) {
 		{"mutex.edn", "jepsen-mutex", "not sequential key-value store: no order of the operations"},
 		{"none", "json", "no such file"},
 	} {
-		j := judge{out: t.TempDir(), patience: time.Minute}
-		if err := j.file(folder+test.file, test.format); err != nil {
+		j := judge{out: t.TempDir(), timeout: time.Minute}
+		if err := j.file(directory+test.file, test.format); err != nil {
 			j.text.WriteString(err.Error())
 		}
 		require.Contains(t, j.text.String(), test.want)
@@ -82,7 +82,7 @@ func TestPublishedHistories(t *testing.T) {
 func TestMultiRegisterHasAnInitialValue(t *testing.T) {
 	const edn = `{:process 0 :type :invoke :f :txn :value [[:read :x nil]]} {:process 0 :type :ok :f :txn :value [[:read :x 0]]}`
 	for initial, want := range map[string]string{"": "violated", "0": "holds"} {
-		j := judge{out: t.TempDir(), patience: time.Minute, initial: initial}
+		j := judge{out: t.TempDir(), timeout: time.Minute, initial: initial}
 		require.NoError(t, j.multiRegister("zero", strings.NewReader(edn)))
 		require.Contains(t, j.text.String(), "multi-register: "+want)
 		require.Equal(t, want == "holds", j.holds)
@@ -94,7 +94,7 @@ func TestUndecidedHistories(t *testing.T) {
 	for i := range h {
 		h[i].In = access{Kind: consistency.Write, Key: "x", Value: "same"} // repeated values need the slow search
 	}
-	j := judge{out: t.TempDir()} // without patience
+	j := judge{out: t.TempDir()} // without timeout
 	require.NoError(t, j.registers("registers", h, consistency.KV()))
 	require.NoError(t, j.txns("txns", runDatabase(databases[0], 1, 40)))
 	require.Contains(t, j.text.String(), "5006 operations; undecided; at least eventual convergence\n  undecided: linearizable key-value store, sequential, causal")

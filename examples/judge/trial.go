@@ -189,7 +189,7 @@ type client struct {
 	op      int  // in the history, -1 for none
 	at      int  // the replica it asks
 	effect  int  // when its operation takes effect
-	leave   int  // when its answer arrives
+	leave   int  // when its response arrives
 	waiting bool // for its write to come back
 }
 
@@ -234,8 +234,8 @@ func runStore(r rules, seed uint64, ops int) history {
 				r = s.replicas[0]
 			}
 			in := access{Key: string(rune('x' + key))}
-			s.history = append(s.history, consistency.Operation[access, answer]{
-				Client: i, In: in, Out: answer{Value: r.values[in.Key]}, Call: s.time(), Return: s.time() + time.Millisecond,
+			s.history = append(s.history, consistency.Operation[access, response]{
+				Client: i, In: in, Out: response{Value: r.values[in.Key]}, Call: s.time(), Return: s.time() + time.Millisecond,
 			})
 			s.now += 2
 		}
@@ -259,7 +259,7 @@ func (s *store) step(more bool, next func(client int) access) {
 		}
 		c.op, c.effect, c.waiting = len(s.history), s.now+1+s.rng.IntN(3), false
 		c.leave = c.effect + 1 + s.rng.IntN(4)
-		s.history = append(s.history, consistency.Operation[access, answer]{Client: i, In: next(i), Call: s.time()})
+		s.history = append(s.history, consistency.Operation[access, response]{Client: i, In: next(i), Call: s.time()})
 	case c.op < 0:
 	case c.effect > 0 && s.now >= c.effect:
 		c.effect = 0

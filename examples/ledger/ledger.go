@@ -19,7 +19,7 @@ import (
 const (
 	supply      = 1_000_000
 	maxAccounts = 1_000_000
-	refused     = "refused: "
+	rejected    = "refused: "
 )
 
 var accountName = regexp.MustCompile(`^[0-9a-f]{64}$`)
@@ -69,13 +69,13 @@ func (l *ledger) Apply(e coterie.Entry) []byte {
 	from := l.accounts[t.from]
 	switch _, exists := l.accounts[t.to]; {
 	case err != nil:
-		return fmt.Append(nil, refused, err)
+		return fmt.Append(nil, rejected, err)
 	case t.sequence != from.Sequence+1:
-		return fmt.Append(nil, refused, "the next sequence number is ", from.Sequence+1)
+		return fmt.Append(nil, rejected, "the next sequence number is ", from.Sequence+1)
 	case t.amount > from.Balance:
-		return fmt.Append(nil, refused, "the amount is over the balance of ", from.Balance)
+		return fmt.Append(nil, rejected, "the amount is over the balance of ", from.Balance)
 	case !exists && len(l.accounts) >= maxAccounts:
-		return fmt.Append(nil, refused, "the ledger has its limit of ", maxAccounts, " accounts")
+		return fmt.Append(nil, rejected, "the ledger has its limit of ", maxAccounts, " accounts")
 	}
 	l.accounts[t.from] = account{from.Balance - t.amount, t.sequence, t.signature}
 	to := l.accounts[t.to]
@@ -86,7 +86,7 @@ func (l *ledger) Apply(e coterie.Entry) []byte {
 
 func (l *ledger) Query(name []byte) ([]byte, error) {
 	if !accountName.Match(name) {
-		return []byte(refused + "an account is 64 hexadecimal digits in lower case"), nil
+		return []byte(rejected + "an account is 64 hexadecimal digits in lower case"), nil
 	}
 	a := l.accounts[string(name)]
 	return fmt.Appendf(nil, "%d %d %s", a.Balance, a.Sequence, cmp.Or(a.Signature, "-")), nil
@@ -103,5 +103,5 @@ func (l *ledger) Restore(r io.Reader) error {
 	return json.NewDecoder(r).Decode(&l.accounts)
 }
 
-// Settings makes a node with another bank refuse its work.
+// Settings makes a node with another bank reject its work.
 func (l *ledger) Settings() map[string]string { return map[string]string{"bank.pub": l.bank} }

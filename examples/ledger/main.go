@@ -6,14 +6,14 @@
 //	sh wallet.sh pay data/bank.pem $(sh wallet.sh account ann.pem) 100
 //	sh wallet.sh balance $(sh wallet.sh account ann.pem)
 //
-// The script needs curl and OpenSSL 3. It believes an answer only if two nodes give it, as pbft.Dial does for Go programs.
+// The script needs curl and OpenSSL 3. It believes a response only if two nodes give it, as pbft.Dial does for Go programs.
 //
 //	GET  /accounts/ACCOUNT   answers "BALANCE SEQUENCE SIGNATURE", with the number and the signature of the account's last transfer
 //	POST /transfers          takes "FROM TO AMOUNT SEQUENCE SIGNATURE"; answers 200, 400 with the reason, or 503 if the outcome is unknown
 //	     /pbft/              serves pbft.Dial
 //
 // The signature covers the text before its space. The sequence numbers of an account count from 1, so no transfer happens twice,
-// and it is safe to repeat one. A transfer that is refused for its amount stays valid until its number is used. To cancel it, pay yourself.
+// and it is safe to repeat one. A transfer that is rejected for its amount stays valid until its number is used. To cancel it, pay yourself.
 // Use a key in one ledger only. A node needs its key.pem, and the file ID.pub of each node and of "bank".
 // If a node has lost its log, start it with these files and -rejoin. "Replace a lost replica" in package pbft has the steps.
 package main
@@ -68,7 +68,7 @@ func readKey[K any](file string, parse func([]byte) (any, error)) (K, error) {
 
 func serve(ctx context.Context, n trial.Node) error {
 	if *rejoin != "" && n.Peers[coterie.NodeID(*rejoin)] == "" {
-		return fmt.Errorf("-rejoin has %q, which is no node", *rejoin)
+		return fmt.Errorf("-rejoin has %q, which is not a node", *rejoin)
 	}
 	key, err := readKey[ed25519.PrivateKey](filepath.Join(n.Dir, "key.pem"), x509.ParsePKCS8PrivateKey)
 	public := func(id coterie.NodeID) ed25519.PublicKey {
@@ -107,7 +107,7 @@ func routes(node coterie.Replica) *http.ServeMux {
 			defer cancel()
 			if result, err := call(ctx, r); err != nil {
 				http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			} else if bytes.HasPrefix(result, []byte(refused)) {
+			} else if bytes.HasPrefix(result, []byte(rejected)) {
 				http.Error(w, string(result), http.StatusBadRequest)
 			} else {
 				_, _ = fmt.Fprintf(w, "%s\n", result)
@@ -120,7 +120,7 @@ func routes(node coterie.Replica) *http.ServeMux {
 	route("POST /transfers", func(ctx context.Context, r *http.Request) ([]byte, error) {
 		text, readErr := io.ReadAll(io.LimitReader(r.Body, 1024))
 		if _, err := parseTransfer(text); err != nil || readErr != nil { // it spares the log; Apply checks again
-			return fmt.Append(nil, refused, err), readErr
+			return fmt.Append(nil, rejected, err), readErr
 		}
 		return node.Propose(ctx, text)
 	})

@@ -56,20 +56,20 @@ func sign(from, to ed25519.PrivateKey, amount, sequence any) []byte {
 type byzantine struct{ *ledger }
 
 func (b byzantine) Query(name []byte) ([]byte, error) {
-	answer, err := b.ledger.Query(name)
-	return append([]byte("9"), answer...), err
+	response, err := b.ledger.Query(name)
+	return append([]byte("9"), response...), err
 }
 
-// ask returns the status and the text of one node's answer.
+// ask returns the status and the text of one node's response.
 func ask(n trial.Node, method, route string, body []byte) string {
 	request, _ := http.NewRequest(method, "http://"+n.Listen+route, bytes.NewReader(body)) // the URL is valid
-	answer, err := http.DefaultClient.Do(request)
+	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return err.Error()
 	}
-	defer func() { _ = answer.Body.Close() }()
-	text, _ := io.ReadAll(answer.Body) // a part fails the caller's check
-	return fmt.Sprintf("%d %s", answer.StatusCode, bytes.TrimSpace(text))
+	defer func() { _ = response.Body.Close() }()
+	text, _ := io.ReadAll(response.Body) // a part fails the caller's check
+	return fmt.Sprintf("%d %s", response.StatusCode, bytes.TrimSpace(text))
 }
 
 func runTrial(ctx context.Context, c *trial.Cluster) error {
@@ -107,23 +107,23 @@ func trade(ctx context.Context, c *trial.Cluster, faulty string, halfway func())
 		if keys = append(keys, newKey()); i == customers/2 {
 			halfway()
 		}
-		customer, answers := keys[len(keys)-1], make(chan string, 2)
+		customer, responses := keys[len(keys)-1], make(chan string, 2)
 		gift := sign(bank, customer, 100, i)
 		if err := meter.Time(func() error { _, err := group.Propose(ctx, gift); return err }); err != nil {
 			return err
 		}
 		for k := 1; k <= 2; k++ {
-			go func() { answers <- ask(c.Nodes[k], http.MethodPost, "/transfers", sign(customer, keys[k], 100, 1)) }()
+			go func() { responses <- ask(c.Nodes[k], http.MethodPost, "/transfers", sign(customer, keys[k], 100, 1)) }()
 		}
-		one, other, replay := <-answers, <-answers, ask(c.Nodes[3], http.MethodPost, "/transfers", gift)
+		one, other, replay := <-responses, <-responses, ask(c.Nodes[3], http.MethodPost, "/transfers", gift)
 		if min(one, other) != "200 done" || !strings.HasPrefix(max(one, other), "400") || !strings.HasPrefix(replay, "400") {
 			return fmt.Errorf("account %s: spending twice gave %q and %q, and the replay %q", nameOf(customer), one, other, replay)
 		}
 	}
 	sum := 0
 	for _, key := range keys {
-		answer, err := group.Read(ctx, []byte(nameOf(key)))
-		balance, _, _ := strings.Cut(string(answer), " ")
+		response, err := group.Read(ctx, []byte(nameOf(key)))
+		balance, _, _ := strings.Cut(string(response), " ")
 		n, parseErr := strconv.Atoi(balance)
 		if sum += n; err != nil || parseErr != nil {
 			return cmp.Or(err, parseErr)
@@ -135,6 +135,6 @@ func trade(ctx context.Context, c *trial.Cluster, faulty string, halfway func())
 	if faulty != "" {
 		fmt.Printf("  node a alone says that the bank has %s\n", strings.Fields(ask(c.Nodes[0], http.MethodGet, "/accounts/"+nameOf(bank), nil))[1])
 	}
-	fmt.Printf("  %v\n  %d second spendings and %[2]d replays were refused; the sum is %d\n", &meter, customers, sum)
+	fmt.Printf("  %v\n  %d second spendings and %[2]d replays were rejected; the sum is %d\n", &meter, customers, sum)
 	return nil
 }

@@ -1,7 +1,7 @@
 // Command lock shows why a lock needs a fence. Five worker processes increment one counter in a file, under a lock that
 // three replicas keep. Each increment reads the counter and writes the next number. One worker is stopped (SIGSTOP) in
 // the middle of an increment, for longer than its lease. The others continue. When the worker wakes up, it does not
-// know that its lease has expired, and writes its old number. The fence at the file refuses the write, so the count is
+// know that its lease has expired, and writes its old number. The fence at the file rejects the write, so the count is
 // exact.
 //
 //	go run ./examples/lock             show it
@@ -31,7 +31,7 @@ import (
 	"github.com/coterie-go/coterie/lock/leased"
 )
 
-const about = "Stops a worker for longer than its lease and shows how a fence refuses its late write."
+const about = "Stops a worker for longer than its lease and shows how a fence rejects its late write."
 
 const (
 	workers = 5

@@ -17,7 +17,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestStaleWriteIsRefused(t *testing.T) {
+func TestStaleWriteIsRejected(t *testing.T) {
 	for _, increments := range []int{1, 3} {
 		require.NoError(t, demonstrate(t.Context(), increments, true))
 	}

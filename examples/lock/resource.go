@@ -26,11 +26,11 @@ type resource struct {
 	url    string
 	begin  time.Time
 
-	mu      sync.Mutex // guards the fields below
-	value   int
-	newest  uint64 // token of the last write
-	refused int
-	wrote   chan struct{} // closed at the next write
+	mu       sync.Mutex // guards the fields below
+	value    int
+	newest   uint64 // token of the last write
+	rejected int
+	wrote    chan struct{} // closed at the next write
 }
 
 func openResource(dir string, fenced bool) (*resource, error) {
@@ -82,7 +82,7 @@ func (r *resource) write(w http.ResponseWriter, req *http.Request) {
 	switch {
 	case errors.Is(err, lock.ErrStale):
 		r.mu.Lock()
-		r.refused++
+		r.rejected++
 		r.mu.Unlock()
 		r.say("%s, token %d: REFUSED to write %d: %v", q.Get("worker"), token, value, err)
 		http.Error(w, err.Error(), http.StatusConflict)
@@ -131,14 +131,14 @@ func (r *resource) overtaken(ctx context.Context, token uint64) error {
 }
 
 // result reads the count from the file.
-func (r *resource) result() (count, refused int) {
+func (r *resource) result() (count, rejected int) {
 	b, err := os.ReadFile(r.path)
 	if err == nil {
 		count, _ = strconv.Atoi(strings.TrimSpace(string(b)))
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return count, r.refused
+	return count, r.rejected
 }
 
 func (r *resource) close() error { return errors.Join(r.server.Close(), r.log.Close()) }

@@ -45,10 +45,10 @@ func demonstrate(ctx context.Context, increments int, fenced bool) (err error) {
 	} else if err != nil {
 		return err
 	}
-	got, refused := r.result()
+	got, rejected := r.result()
 	expected := workers * increments
-	fmt.Printf("expected %d, got %d, stale writes refused %d\n", expected, got, refused)
-	if fenced && (got != expected || refused == 0 && trial.CanFreeze()) {
+	fmt.Printf("expected %d, got %d, stale writes refused %d\n", expected, got, rejected)
+	if fenced && (got != expected || rejected == 0 && trial.CanFreeze()) {
 		return errors.New("the fence did not do its work")
 	}
 	return nil

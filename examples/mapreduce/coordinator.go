@@ -87,10 +87,10 @@ func runPhase(ctx context.Context, broker mq.Broker, phase string, tasks []task,
 		}
 		return mq.Publish(ctx, broker, messages...)
 	}
-	err, patience, backedUp := publish(), 100*time.Millisecond, false
+	err, timeout, backedUp := publish(), 100*time.Millisecond, false
 	for err == nil && len(pending) > 0 {
 		var arrived []mq.Delivery
-		arrived, err = broker.Take(ctx, mq.Take{Queue: "results", Max: 1, Wait: patience})
+		arrived, err = broker.Take(ctx, mq.Take{Queue: "results", Max: 1, Wait: timeout})
 		idle := len(arrived) == 0 && len(pending) < tasks[0].Workers
 		if err == nil && idle && tasks[0].Backups && !backedUp {
 			r.backups += len(pending)
@@ -101,7 +101,7 @@ func runPhase(ctx context.Context, broker mq.Broker, phase string, tasks []task,
 				delete(pending, d.Key)
 				err = json.Unmarshal(d.Body, &results[i])
 				r.inTasks += results[i].Took
-				patience = max(patience, 2*results[i].Took)
+				timeout = max(timeout, 2*results[i].Took)
 			} else if first {
 				err = fmt.Errorf("%s: %s", d.Key, d.LastError)
 			}
@@ -158,7 +158,7 @@ func splitters(cfg config, in io.ReaderAt, size int64) (bounds [][]byte) {
 // replace joins the parts in a new file, and renames it. So the output has either its old or its new content.
 func replace(name string, parts []result) error {
 	mode := os.FileMode(0o666)
-	old, _ := os.Lstat(name) // OpenFile reports the faults of the folder
+	old, _ := os.Lstat(name) // OpenFile reports the faults of the directory
 	if old != nil {
 		mode = old.Mode()
 	}

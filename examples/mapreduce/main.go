@@ -27,7 +27,7 @@ func main() {
 	flag.IntVar(&cfg.Workers, "workers", 2, "the number of worker processes, 1 to 64")
 	role := flag.String("role", "", "map or reduce: filter standard input into lines of key, tab and value")
 	broker := flag.String("broker", "", "for child processes: the address of the queue")
-	dir := flag.String("dir", "", "for child processes: the folder of the job")
+	dir := flag.String("dir", "", "for child processes: the directory of the job")
 	delay := flag.Duration("delay", 0, "for child processes: the pause before each task")
 	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
 	flag.Parse()

@@ -114,7 +114,7 @@ func TestRolesAgreeWithTheOracle(t *testing.T) {
 	})
 }
 
-func TestBadInputIsRefused(t *testing.T) {
+func TestBadInputIsRejected(t *testing.T) {
 	dir := filepath.Dir(prepare(t, "count", "a\n").In)
 	for _, c := range []struct{ args, stdin, want string }{
 		{"in", "", "unexpected argument"},

@@ -14,14 +14,14 @@ import (
 func TestSparkAgreesWithTheLocalCount(t *testing.T) {
 	prefix := os.Getenv("COTERIE_SPARK")
 	if prefix == "" {
-		t.Skip("set COTERIE_SPARK to a folder made by: micromamba create -p FOLDER -c conda-forge pyspark openjdk=21")
+		t.Skip("set COTERIE_SPARK to a directory made by: micromamba create -p FOLDER -c conda-forge pyspark openjdk=21")
 	}
 	homes := glob(prefix, "lib", "python*", "site-packages", "pyspark")
 	require.NotEmpty(t, homes, "COTERIE_SPARK has no pyspark")
 	cfg := prepare(t, "count", string(generate(50_000))+"größer 語 😀\ta\x01 a\r\n\nlast")
 	runChecked(t, cfg)
 
-	// Executors write below SPARK_HOME, so the test uses a folder of links.
+	// Executors write below SPARK_HOME, so the test uses a directory of links.
 	home, events, target := t.TempDir(), t.TempDir(), filepath.Join(t.TempDir(), "counts")
 	for _, name := range []string{"bin", "jars", "python"} {
 		require.NoError(t, os.Symlink(filepath.Join(homes[0], name), filepath.Join(home, name)))

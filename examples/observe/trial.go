@@ -33,7 +33,7 @@ const (
 type trial struct {
 	cluster
 	faults    *live.Faults
-	objective atomic.Pointer[metrics.Objective] // the objective of the present run
+	objective atomic.Pointer[metrics.Objective] // the objective of the current run
 }
 
 func run() (err error) {
@@ -43,7 +43,7 @@ func run() (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	c := new(trial)
-	// The default of MaxDown, a minority, would refuse the second run.
+	// The default of MaxDown, a minority, would reject the second run.
 	healthy := func() error { return c.objective.Load().Err() }
 	if c.faults, err = live.NewFaults(live.Config{Seed: 1, Nodes: ids, Targets: ids, MaxDown: 2, Healthy: healthy}); err != nil {
 		return err

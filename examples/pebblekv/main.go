@@ -4,7 +4,7 @@
 //	go run .             with 64 MiB
 //	go run . -mib 2048   needs 20 GiB of disk
 //
-// Copy store.go and main.go. The folder is a module of its own; in a copy, drop the replace line of go.mod.
+// Copy store.go and main.go. The directory is a module of its own; in a copy, drop the replace line of go.mod.
 package main
 
 import (
@@ -29,7 +29,7 @@ import (
 func main() {
 	mib := flag.Int("mib", 64, "size of the state in the trial")
 	id := flag.String("id", "", "run only node 0, 1 or 2; the arguments are the Raft addresses of all nodes")
-	dir := flag.String("dir", "", "folder of that node")
+	dir := flag.String("dir", "", "directory of that node")
 	listen := flag.String("listen", "", "address of that node for clients")
 	flag.Usage = func() {
 		fmt.Fprintln(os.Stderr, "Runs Raft with a state on disk, and wipes and kills its nodes.")

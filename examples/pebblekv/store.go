@@ -40,7 +40,7 @@ func openStore(dir string, options *pebble.Options) (*store, error) {
 func (s *store) Apply(e coterie.Entry) []byte {
 	key, value, ok := bytes.Cut(e.Command, []byte("="))
 	if !ok || len(key) == 0 {
-		return []byte("refused: a command is key=value") // the same on each replica, so it is no failure
+		return []byte("refused: a command is key=value") // the same on each replica, so it is not a failure
 	}
 	count, err := get(s.batch, countKey)
 	n, _ := strconv.ParseInt(string(count), 10, 64) // 0 before the first put

@@ -62,7 +62,7 @@ func committedMembers(ctx context.Context, node *raft.Node) (raft.Membership, er
 }
 
 // ask sends one request to a replica's operator endpoints.
-func (c *cluster) ask(ctx context.Context, id coterie.NodeID, method, path string, body, answer any) error {
+func (c *cluster) ask(ctx context.Context, id coterie.NodeID, method, path string, body, response any) error {
 	b, err := json.Marshal(body)
 	if err != nil {
 		return err
@@ -82,8 +82,8 @@ func (c *cluster) ask(ctx context.Context, id coterie.NodeID, method, path strin
 		return err
 	case resp.StatusCode != http.StatusOK:
 		return fmt.Errorf("%s %s at %s: %s", method, path, id, bytes.TrimSpace(text))
-	case answer != nil:
-		return json.Unmarshal(text, answer)
+	case response != nil:
+		return json.Unmarshal(text, response)
 	}
 	return nil
 }

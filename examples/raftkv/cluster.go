@@ -26,7 +26,7 @@ type cluster struct {
 	listen  map[coterie.NodeID]string // the addresses of the replicas that joined later or have moved
 }
 
-// startCluster creates folders and certificates and starts this program three more times.
+// startCluster creates directories and certificates and starts this program three more times.
 func startCluster(ctx context.Context, dir string) (*cluster, error) {
 	c := &cluster{
 		dir: dir, ids: []coterie.NodeID{"a", "b", "c"}, urls: map[coterie.NodeID]string{},
@@ -72,18 +72,18 @@ func (c *cluster) awaitReady(ctx context.Context) error {
 	return nil
 }
 
-// create creates a replica's folder with its certificates, starts the replica and connects a client
+// create creates a replica's directory with its certificates, starts the replica and connects a client
 // to it.
 func (c *cluster) create(ctx context.Context, id coterie.NodeID) error {
 	cert, key, roots, err := c.ca.PEM(id)
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(c.folder(id), 0o700); err != nil {
+	if err := os.MkdirAll(c.directory(id), 0o700); err != nil {
 		return err
 	}
 	for name, pem := range map[string][]byte{"cert.pem": cert, "key.pem": key, "roots.pem": roots} {
-		if err := os.WriteFile(filepath.Join(c.folder(id), name), pem, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(c.directory(id), name), pem, 0o600); err != nil {
 			return err
 		}
 	}
@@ -94,12 +94,12 @@ func (c *cluster) create(ctx context.Context, id coterie.NodeID) error {
 	return err
 }
 
-func (c *cluster) folder(id coterie.NodeID) string { return filepath.Join(c.dir, string(id)) }
+func (c *cluster) directory(id coterie.NodeID) string { return filepath.Join(c.dir, string(id)) }
 
 func (c *cluster) start(id coterie.NodeID) error {
-	args := []string{"-id", string(id), "-dir", c.folder(id), "-http", c.urls[id][len("http://"):], "-listen", c.listen[id]}
+	args := []string{"-id", string(id), "-dir", c.directory(id), "-http", c.urls[id][len("http://"):], "-listen", c.listen[id]}
 	args = append(args, c.members...)
-	log, err := os.OpenFile(filepath.Join(c.folder(id), "stderr.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	log, err := os.OpenFile(filepath.Join(c.directory(id), "stderr.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}

@@ -104,7 +104,7 @@ func (l *load) growAndShrink(ctx context.Context) error {
 	return nil
 }
 
-// reconfigure sends the change to the present leader until the membership is as wanted.
+// reconfigure sends the change to the current leader until the membership is as wanted.
 func (l *load) reconfigure(ctx context.Context, change raft.Change, reached func(raft.Membership) bool) error {
 	var last error
 	for {
@@ -116,7 +116,7 @@ func (l *load) reconfigure(ctx context.Context, change raft.Change, reached func
 		if err := l.ask(ctx, leader, "GET", "/members", nil, &m); err == nil && reached(m) {
 			return nil
 		}
-		// If the change is already in progress, another request changes nothing or is refused.
+		// If the change is already in progress, another request changes nothing or is rejected.
 		last = l.ask(ctx, leader, "POST", "/members", change, nil)
 		if sleep(ctx, 20*time.Millisecond) != nil {
 			return errors.Join(ctx.Err(), last)
@@ -200,7 +200,7 @@ func (l *load) depose(ctx context.Context, _ coterie.NodeID) error {
 func (l *load) wipe(_ context.Context, id coterie.NodeID) error {
 	l.kill(id)
 	for _, data := range []string{"log", "snapshots"} {
-		if err := os.RemoveAll(filepath.Join(l.folder(id), data)); err != nil {
+		if err := os.RemoveAll(filepath.Join(l.directory(id), data)); err != nil {
 			return err
 		}
 	}

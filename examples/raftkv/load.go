@@ -45,7 +45,7 @@ func identifiers(limit int) ([]pair, error) {
 	return pairs[:min(limit, len(pairs))], err
 }
 
-// addPackage adds the exported identifiers of one folder.
+// addPackage adds the exported identifiers of one directory.
 func addPackage(found map[string]string, src, dir string) error {
 	pkg, err := build.ImportDir(dir, 0)
 	if err != nil {

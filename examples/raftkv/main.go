@@ -44,7 +44,7 @@ func main() {
 	keys := flag.Int("keys", 10_000, "how many identifiers to load at most")
 	var r replica
 	flag.StringVar(&r.id, "id", "", "run one replica of this name; the arguments are all of them, name=host:port")
-	flag.StringVar(&r.dir, "dir", "", "the replica's folder, with its cert.pem, key.pem and roots.pem")
+	flag.StringVar(&r.dir, "dir", "", "the replica's directory, with its cert.pem, key.pem and roots.pem")
 	flag.StringVar(&r.http, "http", "", "where the replica serves clients, host:port")
 	flag.StringVar(&r.listen, "listen", "", "where the replica meets the others, host:port, if the arguments do not say it")
 	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
@@ -90,9 +90,9 @@ func (r *replica) run(ctx context.Context, members []string) error {
 	if err != nil {
 		return err
 	}
-	_, founder := voters[coterie.NodeID(r.id)]
+	_, initialMember := voters[coterie.NodeID(r.id)]
 	node, err := raft.Start(raft.Config{
-		ID: coterie.NodeID(r.id), Voters: voters, Join: !founder, Listen: r.listen, Dir: r.dir, TLS: identity, StateMachine: store,
+		ID: coterie.NodeID(r.id), Voters: voters, Join: !initialMember, Listen: r.listen, Dir: r.dir, TLS: identity, StateMachine: store,
 		Log: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	})
 	if err != nil {

@@ -41,7 +41,7 @@ func TestNothingIsLostInASoak(t *testing.T) {
 	require.NoError(t, demonstrate(t.Context(), plan{keys: 200, soak: time.Second}))
 }
 
-func TestImpossibleFlagsAreRefused(t *testing.T) {
+func TestImpossibleFlagsAreRejected(t *testing.T) {
 	require.ErrorContains(t, demonstrate(t.Context(), plan{keys: 0}), "-keys is 0")
 	require.ErrorContains(t, demonstrate(t.Context(), plan{keys: 1, soak: -time.Hour}), "-soak is -1h")
 }

@@ -96,7 +96,7 @@ func (s *simulation) replica(id coterie.NodeID, incarnation uint64) (coterie.Cor
 	})
 }
 
-// try sends the next write, or opens the session, and asks another replica if no answer comes.
+// try sends the next write, or opens the session, and asks another replica if no response comes.
 func (s *simulation) try() {
 	s.attempt++
 	attempt := s.attempt

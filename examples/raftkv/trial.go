@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	writers  = 32
-	kills    = 2
-	patience = time.Minute // for anything
+	writers = 32
+	kills   = 2
+	timeout = time.Minute // for anything
 )
 
 // plan describes the events of a run.
@@ -51,7 +51,7 @@ func demonstrate(ctx context.Context, todo plan) (err error) {
 		}
 		err = errors.Join(err, os.RemoveAll(dir))
 	}()
-	limited, cancel := context.WithTimeout(ctx, patience+todo.soak)
+	limited, cancel := context.WithTimeout(ctx, timeout+todo.soak)
 	defer cancel()
 	c, err := startCluster(limited, dir)
 	if err != nil {

@@ -1,5 +1,5 @@
 // Rpc shows the outcome of calls when connections are killed. A client pays bills at two servers, and its connections
-// are cut now and then. Some are cut before a request has left, others before its answer has arrived. For each
+// are cut now and then. Some are cut before a request has left, others before its response has arrived. For each
 // semantics it prints how many payments were made once, twice or not at all, and the results that the client saw. Then
 // it compares the speed of calls over plain connections and over mutual TLS.
 //

@@ -13,13 +13,13 @@ import (
 
 const payments = 300 // at each of the two servers
 
-// fragile is a connection that is killed after some writes: before the request has left, or when its answer arrives. In
+// fragile is a connection that is killed after some writes: before the request has left, or when its response arrives. In
 // the second case the server has made the payment, but the client does not learn of it.
 type fragile struct {
 	net.Conn
-	left   int  // writes
-	answer bool // kill the answer, not the request
-	killed atomic.Bool
+	left     int  // writes
+	response bool // kill the response, not the request
+	killed   atomic.Bool
 }
 
 var errKilled = errors.New("killed")
@@ -29,7 +29,7 @@ func (f *fragile) Write(b []byte) (int, error) {
 		return f.Conn.Write(b)
 	}
 	f.killed.Store(true)
-	if f.answer {
+	if f.response {
 		return f.Conn.Write(b)
 	}
 	_ = f.Close()
@@ -46,7 +46,7 @@ func (f *fragile) Read(b []byte) (int, error) {
 }
 
 // result counts the outcomes under one semantics.
-type result struct{ answered, unknown, refused, none, once, more int }
+type result struct{ answered, unknown, rejected, none, once, more int }
 
 func killed(ctx context.Context) error {
 	fmt.Printf("%d payments at each of two servers, whose connections are killed every few calls:\n\n", payments)
@@ -58,7 +58,7 @@ func killed(ctx context.Context) error {
 				return err
 			}
 		}
-		fmt.Printf("%-15v %9d %8d %9d | %8d %6d %6d\n", semantics, sum.answered, sum.unknown, sum.refused, sum.none, sum.once, sum.more)
+		fmt.Printf("%-15v %9d %8d %9d | %8d %6d %6d\n", semantics, sum.answered, sum.unknown, sum.rejected, sum.none, sum.once, sum.more)
 		if semantics != rpc.AtLeastOnce && sum.more > 0 {
 			return fmt.Errorf("%v: %d payments were made twice", semantics, sum.more)
 		}
@@ -83,26 +83,26 @@ func payAll(ctx context.Context, semantics rpc.Semantics, sum *result) error {
 	client, err := newCustomer(semantics, func(context.Context) (net.Conn, error) {
 		raw, err := net.Dial("tcp", b.addr)
 		dials++
-		return &fragile{Conn: raw, left: 4 + dials%5, answer: dials%2 == 0}, err
+		return &fragile{Conn: raw, left: 4 + dials%5, response: dials%2 == 0}, err
 	})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = client.Close() }()
-	answers := make([]error, payments)
+	responses := make([]error, payments)
 	for i := range payments {
-		answers[i] = client.pay(ctx, i)
+		responses[i] = client.pay(ctx, i)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for i, err := range answers {
+	for i, err := range responses {
 		switch {
 		case err == nil:
 			sum.answered++
 		case errors.Is(err, coterie.ErrUnknownOutcome):
 			sum.unknown++
 		default:
-			sum.refused++
+			sum.rejected++
 		}
 		switch b.made[i] {
 		case 0:

@@ -26,7 +26,7 @@ killed twice. The program then checks that no task was lost or done twice.`
 
 func main() {
 	role := flag.String("role", "", "for child processes: worker, stalling-worker, computing-worker, or the name of a broker")
-	layout := flag.String("layout", "", "for child processes: the folder and the addresses, as JSON")
+	layout := flag.String("layout", "", "for child processes: the directory and the addresses, as JSON")
 	serve := flag.Bool("serve", false, "keep the brokers and workers running after the check, until Ctrl-C")
 	scale := flag.Bool("scale", false, "in place of the faults, let the load rise and fall: start workers when the queue or its\n"+
 		"oldest age grows, and stop them when they idle; print workers, depth and rates, and make the same check")
@@ -127,7 +127,7 @@ func (l layout) dial(ctx context.Context) (coterie.Replica, mq.Broker, error) {
 	return replica, broker, err
 }
 
-// runWorker performs tasks until ctx ends.
+// runWorker performs tasks until ctx is done.
 func runWorker(ctx context.Context, broker mq.Broker, handler func(context.Context, mq.Delivery) ([]mq.Message, error)) error {
 	return mq.Process(ctx, broker, taskQueue, slots, handler)
 }

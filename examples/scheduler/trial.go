@@ -48,7 +48,7 @@ func run(serve, scale, byCPU bool) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := audit(ctx, broker, c.refused.Load()); err != nil || !serve {
+	if err := audit(ctx, broker, c.rejected.Load()); err != nil || !serve {
 		return err
 	}
 	fmt.Println("serving consensus.Dial at", c.Clients)
@@ -96,7 +96,7 @@ func outcomes(ctx context.Context, broker mq.Broker) (all []mq.Message, err erro
 }
 
 // audit requires one outcome for each run: a dead letter if the task fails, and a result otherwise.
-func audit(ctx context.Context, broker mq.Broker, refused int64) error {
+func audit(ctx context.Context, broker mq.Broker, rejected int64) error {
 	messages, err := outcomes(ctx, broker)
 	if err != nil {
 		return err
@@ -124,8 +124,8 @@ func audit(ctx context.Context, broker mq.Broker, refused int64) error {
 			more = j.repeats()
 		}
 	}
-	fmt.Printf("tasks %d, runs %d, deliveries of successful runs %d, refused late acknowledgements %d, dead letters %d\n",
-		taskCount, runs, deliveries, refused, dead)
+	fmt.Printf("tasks %d, runs %d, deliveries of successful runs %d, rejected late acknowledgements %d, dead letters %d\n",
+		taskCount, runs, deliveries, rejected, dead)
 	fmt.Printf("lost %d, done twice %d\n", lost, twice)
 	if lost+twice > 0 {
 		return errors.New("the queue has broken its guarantee")
@@ -140,7 +140,7 @@ const (
 	roleComputing = "computing-worker"
 	lineCPU       = "cpu %d" // in nanoseconds
 	lineReady     = "ready"
-	lineRefused   = "refused"
+	lineRejected  = "refused"
 )
 
 // runChild runs a broker or a worker under the control of the parent process.
@@ -186,7 +186,7 @@ func reportReady(node *raft.Node) {
 	fmt.Println(lineReady)
 }
 
-// observed lets the parent stop a worker just before an acknowledgement, and reports each refused acknowledgement.
+// observed lets the parent stop a worker just before an acknowledgement, and reports each rejected acknowledgement.
 type observed struct {
 	mq.Broker
 	beforeAck func()
@@ -199,7 +199,7 @@ func (o observed) Commit(ctx context.Context, b mq.Batch) (mq.Receipt, error) {
 	}
 	receipt, err := o.Broker.Commit(ctx, b)
 	if len(b.Ack) > 0 && errors.Is(err, mq.ErrStale) {
-		fmt.Println(lineRefused)
+		fmt.Println(lineRejected)
 	}
 	return receipt, err
 }
@@ -208,7 +208,7 @@ func (o observed) Commit(ctx context.Context, b mq.Batch) (mq.Receipt, error) {
 type cluster struct {
 	layout
 	children map[string]*child // brokers by name, workers by number
-	refused  atomic.Int64
+	rejected atomic.Int64
 	cpu      atomic.Int64 // the nanoseconds of processor time that workers have reported since the last decision
 }
 
@@ -226,8 +226,8 @@ func (c *cluster) start(name, role string) error {
 		switch line {
 		case lineReady:
 			close(ready)
-		case lineRefused:
-			c.refused.Add(1)
+		case lineRejected:
+			c.rejected.Add(1)
 		default:
 			var used int64
 			if _, err := fmt.Sscanf(line, lineCPU, &used); err == nil {

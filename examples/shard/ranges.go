@@ -22,14 +22,14 @@ import (
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
-const mapKey, pieceEntries = "shards", 32
+const mapKey, chunkEntries = "shards", 32
 
 type entry struct {
 	Key        string
 	Value, Seq int // each owner numbers its writes by Seq
 }
 
-// message is a request, an answer, or a record in the log of an owner.
+// message is a request, a response, or a record in the log of an owner.
 type message struct {
 	Ref         shard.Ref
 	Key, End    string // UTF-8, because messages travel as JSON
@@ -37,7 +37,7 @@ type message struct {
 	Entries     []entry
 	From, To    coterie.NodeID // the two owners of a copy
 	Move        uint64         // names the copy in a record
-	After, Upto int            // a piece holds the writes between these Seq of the old owner
+	After, Upto int            // a chunk holds the writes between these Seq of the old owner
 	Newest      int            // the old owner's last Seq
 	Map         *shard.Map
 	Stale       *shard.StaleError
@@ -54,12 +54,12 @@ func (c *cluster) call(ctx context.Context, to coterie.NodeID, method string, re
 	if c.owners[to] == nil {
 		return message{}, fmt.Errorf("node %q has no address", to)
 	}
-	answer, err := rpc.Call[message, message](ctx, c.owners[to], method, req)
-	if answer.Stale != nil {
-		c.report(fmt.Sprintf("  %s %q of epoch %d at %s: %v", method, req.Key, req.Ref.Epoch, to, answer.Stale))
-		return answer, answer.Stale
+	response, err := rpc.Call[message, message](ctx, c.owners[to], method, req)
+	if response.Stale != nil {
+		c.report(fmt.Sprintf("  %s %q of epoch %d at %s: %v", method, req.Key, req.Ref.Epoch, to, response.Stale))
+		return response, response.Stale
 	}
-	return answer, err
+	return response, err
 }
 
 func (c *cluster) read(ctx context.Context) (*shard.Map, error) {
@@ -112,17 +112,17 @@ func (c *cluster) advance(ctx context.Context, s shard.Shard) (err error) {
 	if len(s.Targets) != 1 {
 		return fmt.Errorf("this store has one owner for a shard, not %q: cancel the move", s.Targets)
 	}
-	piece := message{Ref: s.Ref, Key: s.Start, From: s.Owners[0], To: s.Targets[0]} // is empty, and fetches the new owner's position
-	for goal := math.MaxInt; ; goal = min(goal, piece.Newest) {                     // later writes must not prolong the copy
-		if piece, err = c.call(ctx, piece.To, "import", piece); err != nil {
+	chunk := message{Ref: s.Ref, Key: s.Start, From: s.Owners[0], To: s.Targets[0]} // is empty, and fetches the new owner's position
+	for goal := math.MaxInt; ; goal = min(goal, chunk.Newest) {                     // later writes must not prolong the copy
+		if chunk, err = c.call(ctx, chunk.To, "import", chunk); err != nil {
 			return err
-		} else if piece.After >= goal {
+		} else if chunk.After >= goal {
 			break
 		}
-		if piece, err = c.call(ctx, piece.From, "export", piece); err != nil {
+		if chunk, err = c.call(ctx, chunk.From, "export", chunk); err != nil {
 			return err
 		}
-		c.report(fmt.Sprintf("mover: copies %d keys from %s to %s", len(piece.Entries), piece.From, piece.To))
+		c.report(fmt.Sprintf("mover: copies %d keys from %s to %s", len(chunk.Entries), chunk.From, chunk.To))
 	}
 	if s.State == shard.Moving {
 		c.report("mover: the first copy is complete")
@@ -176,8 +176,8 @@ func (o *owner) handle(ctx context.Context, method string, req message) (message
 		return o.take(req)
 	}
 	err := o.shards.Check(o.id, req.Ref, req.Key)
-	switch stale, refused := errors.AsType[*shard.StaleError](err); {
-	case refused:
+	switch stale, rejected := errors.AsType[*shard.StaleError](err); {
+	case rejected:
 		return message{Stale: stale}, nil // as an error of the call it would lose its shards
 	case err != nil:
 		return message{}, err
@@ -188,7 +188,7 @@ func (o *owner) handle(ctx context.Context, method string, req message) (message
 }
 
 // catchUp saves the stored map if a request is newer than the owner's map. The seal arrives in this way too.
-func (o *owner) catchUp(ctx context.Context, epoch uint64, founding bool) error {
+func (o *owner) catchUp(ctx context.Context, epoch uint64, bootstrapping bool) error {
 	o.mu.Lock()
 	current := o.shards != nil && epoch <= o.shards.Epoch()
 	o.mu.Unlock() // a slow read must not stop other requests
@@ -200,18 +200,18 @@ func (o *owner) catchUp(ctx context.Context, epoch uint64, founding bool) error 
 		if err != nil {
 			return nil, err
 		}
-		return nil, o.adopt(m, founding)
+		return nil, o.adopt(m, bootstrapping)
 	})
 	return err
 }
 
-func (o *owner) adopt(m *shard.Map, founding bool) error {
+func (o *owner) adopt(m *shard.Map, bootstrapping bool) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	holds := func(s shard.Shard) bool {
 		return s.Owners[0] == o.id || s.State == shard.Sealed && s.Targets[0] == o.id
 	}
-	if o.shards == nil && !founding && slices.ContainsFunc(m.Shards(), holds) {
+	if o.shards == nil && !bootstrapping && slices.ContainsFunc(m.Shards(), holds) {
 		return fmt.Errorf("%s should hold a shard, but has no saved map: %w", o.id, coterie.ErrLostDisk)
 	}
 	if err := m.Follows(o.shards); err != nil {
@@ -220,25 +220,25 @@ func (o *owner) adopt(m *shard.Map, founding bool) error {
 	return o.save(message{Map: m})
 }
 
-func (o *owner) export(piece message) (message, error) {
-	if _, err := o.shards.CheckCopy(piece.Ref, o.id, piece.To); err != nil {
+func (o *owner) export(chunk message) (message, error) {
+	if _, err := o.shards.CheckCopy(chunk.Ref, o.id, chunk.To); err != nil {
 		return message{}, err
 	}
-	piece.Entries, piece.Upto, piece.Newest = o.find(piece, func(a, b entry) int { return a.Seq - b.Seq }), o.seq, o.seq
-	if len(piece.Entries) > pieceEntries {
-		piece.Entries, piece.Upto = piece.Entries[:pieceEntries], piece.Entries[pieceEntries-1].Seq
+	chunk.Entries, chunk.Upto, chunk.Newest = o.find(chunk, func(a, b entry) int { return a.Seq - b.Seq }), o.seq, o.seq
+	if len(chunk.Entries) > chunkEntries {
+		chunk.Entries, chunk.Upto = chunk.Entries[:chunkEntries], chunk.Entries[chunkEntries-1].Seq
 	}
-	return piece, nil
+	return chunk, nil
 }
 
-// take saves the piece if it continues the copy, and answers with the position of the copy.
-func (o *owner) take(piece message) (message, error) {
-	s, err := o.shards.CheckCopy(piece.Ref, piece.From, o.id)
-	if piece.Move = s.Move; err == nil && piece.After == o.cursors[s.Move] {
-		err = o.save(piece)
+// take saves the chunk if it continues the copy, and answers with the position of the copy.
+func (o *owner) take(chunk message) (message, error) {
+	s, err := o.shards.CheckCopy(chunk.Ref, chunk.From, o.id)
+	if chunk.Move = s.Move; err == nil && chunk.After == o.cursors[s.Move] {
+		err = o.save(chunk)
 	}
-	piece.Entries, piece.After = nil, o.cursors[s.Move]
-	return piece, err
+	chunk.Entries, chunk.After = nil, o.cursors[s.Move]
+	return chunk, err
 }
 
 // find returns the entries of one shard from req.Key to before req.End that were written after req.After.

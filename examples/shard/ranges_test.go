@@ -42,7 +42,7 @@ func TestRanges(t *testing.T) {
 	})
 }
 
-func TestOnlyTheNextPieceCounts(t *testing.T) {
+func TestOnlyTheNextChunkCounts(t *testing.T) {
 	log, err := wal.Open(wal.Config{Dir: t.TempDir()})
 	require.NoError(t, err)
 	defer log.Close()

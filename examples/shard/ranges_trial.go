@@ -145,7 +145,7 @@ func (p children) restart(ctx context.Context, name string) (err error) {
 	return err
 }
 
-// runRanges runs the trial. A child has arguments: its name, the folder and four addresses.
+// runRanges runs the trial. A child has arguments: its name, the directory and four addresses.
 func runRanges(args []string) error {
 	signal.Ignore(syscall.SIGPIPE) // a closed output must not prevent the cleanup
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -208,7 +208,7 @@ func splitUnderLoad(ctx context.Context, c *cluster, p children) error {
 	}
 	done.Store(true)
 	if err = errors.Join(err, load.Wait()); err == nil {
-		fmt.Println("no write is lost, each scan was right, and the old owner refused the moved key")
+		fmt.Println("no write is lost, each scan was right, and the old owner rejected the moved key")
 	}
 	return err
 }

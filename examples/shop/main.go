@@ -31,7 +31,7 @@ import (
 func main() {
 	flag.Usage = explain
 	serving, address := flag.Bool("serve", false, "run one shop until a signal"), flag.String("http", "127.0.0.1:8080", "its `address`")
-	backups := flag.String("backups", "backups", "the `folder` of its hourly backups")
+	backups := flag.String("backups", "backups", "the `directory` of its hourly backups")
 	cfg := must(embed.LoadConfig(flag.CommandLine, os.Args[1:]))
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -42,7 +42,7 @@ func main() {
 	}
 }
 
-// serve runs the shop until ctx ends or the node fails.
+// serve runs the shop until ctx is done or the node fails.
 func serve(ctx context.Context, node *embed.Node, listener net.Listener, backups *backup.Set, every time.Duration) error {
 	routes := http.NewServeMux()
 	routes.Handle("/", node.Handler()) // keys, queues, probes, metrics and the calls of the command coterie
@@ -87,7 +87,7 @@ func serve(ctx context.Context, node *embed.Node, listener net.Listener, backups
 	return errors.Join(listener.Close(), node.Shutdown(ctx))
 }
 
-// repeat calls f until ctx ends. After an error it pauses for a second.
+// repeat calls f until ctx is done. After an error it pauses for a second.
 func repeat(ctx context.Context, pause time.Duration, f func() error) {
 	for wait := pause; ctx.Err() == nil; wait = pause {
 		if err := f(); err != nil && ctx.Err() == nil {

@@ -13,12 +13,12 @@ import (
 	"github.com/coterie-go/coterie/replication/wal"
 )
 
-// index is the database of a node. Only the holder of folder.work changes it, and may read it without mu.
+// index is the database of a node. Only the holder of syncedDir.work changes it, and may read it without mu.
 type index struct {
 	log      *wal.Log
 	unsaved  [][]byte
 	records  int
-	promised map[string]version         // a peer's version that a crash may have left in the folder
+	promised map[string]version         // a peer's version that a crash may have left in the directory
 	spelling map[string]string          // the existing names, by their lower case
 	holders  map[string]map[string]bool // the names of the files, by their hash
 
@@ -69,10 +69,10 @@ func (x *index) note(r record) {
 }
 
 func (x *index) noteHolder(v version) {
-	former := x.versions[v.Name].Hash
-	delete(x.holders[former], v.Name)
-	if len(x.holders[former]) == 0 {
-		delete(x.holders, former)
+	previous := x.versions[v.Name].Hash
+	delete(x.holders[previous], v.Name)
+	if len(x.holders[previous]) == 0 {
+		delete(x.holders, previous)
 	}
 	if v.Kind != regular {
 		return
@@ -105,7 +105,7 @@ func (x *index) compact() error {
 	return x.log.Keep(x.records)
 }
 
-// checkCase refuses a second spelling of a name.
+// checkCase rejects a second spelling of a name.
 func (x *index) checkCase(name string) error {
 	if other := x.spelling[strings.ToLower(name)]; other != "" && other != name {
 		return fmt.Errorf("it differs only in case from %q", other)

@@ -1,4 +1,4 @@
-// Command sync keeps folders equal on several machines. Each node scans its folder, and pulls newer versions from its peers over mutual TLS.
+// Command sync keeps directories equal on several machines. Each node scans its directory, and pulls newer versions from its peers over mutual TLS.
 //
 //	go run .                     # the trial: edits while one node is cut off, and another is killed
 //	go run . -serve -dir data    # three nodes
@@ -15,9 +15,9 @@
 //     Any other file becomes the conflict, or returns if the name was deleted.
 //   - If a peer's version replaces or deletes a node's last copy of a content, the node keeps it as .sync/trash/NUMBER/name.
 //     Over -trash-mib, the node deletes and logs the oldest of these files. The newest file always stays.
-//   - A file appears whole, also after a crash. No name from a peer leads out of the folder.
-//   - A folder without its subfolder .sync, such as a disk that is not mounted, deletes nothing at the peers.
-//     A node does not start if its folder and its database are of different times, nor on Linux on a copy of its folder.
+//   - A file appears whole, also after a crash. No name from a peer leads out of the directory.
+//   - A directory without its subfolder .sync, such as a disk that is not mounted, deletes nothing at the peers.
+//     A node does not start if its directory and its database are of different times, nor on Linux on a copy of its directory.
 //     It knows a restore by the file times in .sync, so a chmod, chown or touch there looks like a restore.
 //     A restore that leaves them alone, as rclone --checksum does, counts as your own edits and deletions.
 //     The newer files are then in the trash of the peers.
@@ -25,14 +25,14 @@
 //
 // # Limits
 //
-// Contents, folders and the permissions of files travel. A changed file travels whole, and a peer sends one file at a time.
+// Contents, directories and the permissions of files travel. A changed file travels whole, and a peer sends one file at a time.
 // A renamed or copied file does not travel: each node copies its own file.
 // A deletion frees no space while its file is in the trash. To make room, stop the node and delete .sync/trash.
 // Symbolic links, and names that Windows or macOS cannot store, are skipped.
-// The database is in memory too, and keeps deleted names for ever. A start reads all files.
-// A folder belongs to one node, and must be writable. After a rename that changes only the case, a peer deletes before it fetches.
-// If the disk refuses a file, the node waits at least 10 s before it fetches the file again.
-// New folders are private. A file travels when its writer pauses. Two names that differ only in case wait until you rename one.
+// The database is in memory too, and keeps deleted names forever. A start reads all files.
+// A directory belongs to one node, and must be writable. After a rename that changes only the case, a peer deletes before it fetches.
+// If the disk rejects a file, the node waits at least 10 s before it fetches the file again.
+// New directories are private. A file travels when its writer pauses. Two names that differ only in case wait until you rename one.
 // A new version replaces a file by a rename, so a program that keeps the file open goes on writing to the replaced file.
 // On other systems than Linux, an edit that keeps both the size and the time of a file travels only after the next start.
 package main
@@ -58,14 +58,14 @@ import (
 )
 
 var (
-	folderFlag = flag.String("folder", "", "the folder that the node of -id keeps equal; default folder in -dir")
-	trashMiB   = flag.Uint64("trash-mib", 1024, "MiB of replaced and deleted files that a node keeps in .sync/trash")
-	interval   = flag.Duration("interval", 200*time.Millisecond, "least pause between two scans, and between two pulls")
+	directoryFlag = flag.String("folder", "", "the directory that the node of -id keeps equal; default directory in -dir")
+	trashMiB      = flag.Uint64("trash-mib", 1024, "MiB of replaced and deleted files that a node keeps in .sync/trash")
+	interval      = flag.Duration("interval", 200*time.Millisecond, "least pause between two scans, and between two pulls")
 )
 
 func main() {
 	flag.Usage = func() {
-		fmt.Fprintln(os.Stderr, "Keeps folders equal. Without flags it edits three folders while nodes are cut off and killed.")
+		fmt.Fprintln(os.Stderr, "Keeps directories equal. Without flags it edits three directories while nodes are cut off and killed.")
 		flag.PrintDefaults()
 	}
 	trial.Program{Nodes: 3, Port: 8601, Prepare: writeCertificates, Serve: serve, Trial: runTrial}.Main()
@@ -81,7 +81,7 @@ func serve(ctx context.Context, n trial.Node) error {
 	if err != nil {
 		return err
 	}
-	f, err := openFolder(n.ID, cmp.Or(*folderFlag, in("folder")), in("database"))
+	f, err := openDirectory(n.ID, cmp.Or(*directoryFlag, in("folder")), in("database"))
 	if err != nil {
 		return err
 	}

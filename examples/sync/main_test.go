@@ -30,7 +30,7 @@ import (
 
 // site is a node without timers.
 type site struct {
-	*folder
+	*syncedDir
 	t       require.TestingT
 	id      coterie.NodeID
 	dir, db string
@@ -46,14 +46,14 @@ func newSites(t require.TestingT, base string) (all [3]*site) {
 }
 
 func (s *site) restart(wipe bool) {
-	if s.folder != nil {
+	if s.syncedDir != nil {
 		s.close()
 	}
 	if wipe {
 		os.RemoveAll(s.db)
 	}
 	var err error
-	s.folder, err = openFolder(s.id, s.dir, s.db)
+	s.syncedDir, err = openDirectory(s.id, s.dir, s.db)
 	require.NoError(s.t, err)
 	s.edit(nil)
 }
@@ -122,14 +122,14 @@ func TestStories(t *testing.T) {
 			b.pullFrom(c)
 			return files{"d/f": "newer", "d/f.conflict-a": "unsent"}
 		},
-		"a crash after a download is no edit": func(a, b, _ *site) files {
+		"a crash after a download is not an edit": func(a, b, _ *site) files {
 			a.edit(files{"d/f": "new"})
 			b.pullFrom(a)
 			b.restart(false)
 			a.edit(files{"d": ""})
 			return files{}
 		},
-		"a file takes the place of a folder that gets an entry": func(a, b, _ *site) files {
+		"a file takes the place of a directory that gets an entry": func(a, b, _ *site) files {
 			a.edit(files{"d": ""})
 			a.edit(files{"d": "file"})
 			b.edit(files{"d/g": "new"})
@@ -218,7 +218,7 @@ func TestBadNames(t *testing.T) {
 	assert.NoDirExists(t, outside+"/x")
 }
 
-func TestAMissingFolderDeletesNothing(t *testing.T) {
+func TestAMissingDirectoryDeletesNothing(t *testing.T) {
 	a := newSites(t, t.TempDir())[0]
 	a.edit(files{"f": "x"})
 	require.NoError(t, cmp.Or(os.RemoveAll(a.dir), os.Mkdir(a.dir, 0o700)))
@@ -237,12 +237,12 @@ func TestADownloadShowsNoPartAndReplacesNoNewEdit(t *testing.T) {
 	assert.NoError(t, own.areIn(b.dir))
 }
 
-func TestACopiedFolderIsRefused(t *testing.T) {
+func TestACopiedDirectoryIsRejected(t *testing.T) {
 	a := newSites(t, t.TempDir())[0]
 	a.close()
 	require.Eventually(t, func() bool { // file times are coarse
 		os.WriteFile(a.dir+"/.sync/marker", nil, 0o600)
-		f, err := openFolder(a.id, a.dir, a.db)
+		f, err := openDirectory(a.id, a.dir, a.db)
 		if err == nil {
 			f.close()
 		}
@@ -250,7 +250,7 @@ func TestACopiedFolderIsRefused(t *testing.T) {
 	}, time.Minute, time.Millisecond)
 }
 
-func TestARestoreInPlaceIsRefused(t *testing.T) {
+func TestARestoreInPlaceIsRejected(t *testing.T) {
 	for i := range 2 {
 		a := newSites(t, t.TempDir())[0]
 		setCount(a.marks.files[0], a.marks.count+1)
@@ -260,7 +260,7 @@ func TestARestoreInPlaceIsRefused(t *testing.T) {
 		a.edit(files{"f": "x"})
 		a.close()
 		setCount(a.marks.files[i], backup)
-		_, err := openFolder(a.id, a.dir, a.db)
+		_, err := openDirectory(a.id, a.dir, a.db)
 		require.ErrorContains(t, err, "of another time")
 		a.restart(true)
 	}
@@ -292,7 +292,7 @@ func TestARenameShowsTheNewNameFirst(t *testing.T) {
 	assert.Regexp(t, `"old".*"renamed".*"old"`, history)
 }
 
-func TestARefusedDownloadWaitsAndKeepsTheOldName(t *testing.T) {
+func TestARejectedDownloadWaitsAndKeepsTheOldName(t *testing.T) {
 	all := newSites(t, t.TempDir())
 	a, b := all[0], all[1]
 	a.edit(files{"old": "x", "other": "y"})

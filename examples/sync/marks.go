@@ -12,19 +12,19 @@ import (
 	"github.com/coterie-go/coterie/replication/merkle"
 )
 
-var errRestored = errors.New("the folder is missing, or of another time than the database")
+var errRestored = errors.New("the directory is missing, or of another time than the database")
 
-// marks reveals a restored folder or database, which would otherwise look like edits and deletions.
+// marks reveals a restored directory or database, which would otherwise look like edits and deletions.
 // The trash cannot replace this check: an old or incomplete copy may lack more files than the trash holds.
 // Each of them has a count of the changes, so an older state has a lower count. The count is the time of an empty file, because
 // diff -r would report a content. Its unit is two seconds, which every file system can store.
 type marks struct {
-	files [2]string // in the folder, and in the database
+	files [2]string // in the directory, and in the database
 	count uint64
 	state merkle.Fingerprint // the versions at the time of the last count
 }
 
-// open compares the counts. It returns the time of the folder's marker, which differs in a copy that may be incomplete.
+// open compares the counts. It returns the time of the directory's marker, which differs in a copy that may be incomplete.
 func (m *marks) open(dir, database string) (made string, err error) {
 	m.files = [2]string{filepath.Join(dir, private, "count"), filepath.Join(database, "count")}
 	marker := filepath.Join(dir, private, "marker")
@@ -68,7 +68,7 @@ func (m *marks) write() error {
 	return nil
 }
 
-// advance counts a new state twice, so that a database of the former state does not pass for a crash.
+// advance counts a new state twice, so that a database of the previous state does not pass for a crash.
 func (m *marks) advance(state merkle.Fingerprint) (err error) {
 	for i := 0; i < 2 && err == nil && state != m.state; i++ {
 		m.count++
@@ -78,11 +78,11 @@ func (m *marks) advance(state merkle.Fingerprint) (err error) {
 	return err
 }
 
-// present checks that the folder is still at its place, and was not restored.
-func (f *folder) present() error {
+// present checks that the directory is still at its place, and was not restored.
+func (f *syncedDir) present() error {
 	opened, _ := f.root.Stat(private)
 	if named, _ := os.Stat(filepath.Join(f.root.Name(), private)); !os.SameFile(opened, named) {
-		return fmt.Errorf("%s has lost its %s; bring the folder back, or delete the database to fetch all files again", f.root.Name(), private)
+		return fmt.Errorf("%s has lost its %s; bring the directory back, or delete the database to fetch all files again", f.root.Name(), private)
 	}
 	if f.marks.read(0) != f.marks.count {
 		return fmt.Errorf("%s was restored, or another node uses it; after a restore, delete the database", f.root.Name())

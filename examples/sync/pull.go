@@ -27,7 +27,7 @@ const download = private + "/download"
 
 var errBusy = errors.New("another peer is sending the file")
 
-// failure is a download that the disk has refused. An immediate repeat would fill the link for nothing.
+// failure is a download that the disk has rejected. An immediate repeat would fill the link for nothing.
 type failure struct {
 	error
 	hash  string
@@ -37,7 +37,7 @@ type failure struct {
 func (f failure) Unwrap() error { return f.error }
 
 // offer lets peers compare the trees, and read versions and files.
-func (f *folder) offer(server *rpc.Server) {
+func (f *syncedDir) offer(server *rpc.Server) {
 	rpc.Handle(server, "compare", func(_ context.Context, request []byte) ([]byte, error) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -62,7 +62,7 @@ func (f *folder) offer(server *rpc.Server) {
 }
 
 // read yields the blocks of a file, in one buffer.
-func (f *folder) read(name string) iter.Seq2[[]byte, error] {
+func (f *syncedDir) read(name string) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		file, err := f.root.Open(name)
 		if err != nil {
@@ -80,7 +80,7 @@ func (f *folder) read(name string) iter.Seq2[[]byte, error] {
 	}
 }
 
-func (f *folder) lookup(names ...string) (found []version) {
+func (f *syncedDir) lookup(names ...string) (found []version) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, name := range names {
@@ -90,7 +90,7 @@ func (f *folder) lookup(names ...string) (found []version) {
 }
 
 // differences returns the versions of a peer that differ from this node's versions.
-func (f *folder) differences(ctx context.Context, peer *rpc.Client) (found []version, err error) {
+func (f *syncedDir) differences(ctx context.Context, peer *rpc.Client) (found []version, err error) {
 	var names []string
 	f.mu.Lock()
 	for exchange := merkle.NewExchange(f.tree, rand.Uint64()); !exchange.Done() && err == nil; err = cmp.Or(err, exchange.Err()) {
@@ -117,7 +117,7 @@ func (f *folder) differences(ctx context.Context, peer *rpc.Client) (found []ver
 }
 
 // pull takes the newer versions of a peer. It returns the problems; the next pull tries again.
-func (f *folder) pull(ctx context.Context, peer *rpc.Client) (problems []string) {
+func (f *syncedDir) pull(ctx context.Context, peer *rpc.Client) (problems []string) {
 	versions, err := f.differences(ctx, peer)
 	if err != nil {
 		return []string{"the peer does not answer"} // rpc logs the cause
@@ -129,15 +129,15 @@ func (f *folder) pull(ctx context.Context, peer *rpc.Client) (problems []string)
 		return strings.Compare(a.Name, b.Name)
 	})
 	defer f.trimTrash()
-	incomplete, refused := false, map[string]bool{}
+	incomplete, rejected := false, map[string]bool{}
 	for _, v := range versions {
-		if v.Kind == deleted && (incomplete || refused[f.lookup(v.Name)[0].Hash]) {
+		if v.Kind == deleted && (incomplete || rejected[f.lookup(v.Name)[0].Hash]) {
 			continue
 		}
 		err := f.take(v, rpc.CallServerStream[string, []byte](ctx, peer, "read", v.Name))
 		// A file that has not arrived stays under its old name. Only on a full disk the deletion goes ahead, and may make room.
 		if errors.As(err, new(*rpc.Error)) || errors.As(err, new(failure)) && !errors.Is(err, syscall.ENOSPC) {
-			refused[v.Hash] = true
+			rejected[v.Hash] = true
 		}
 		if errors.Is(err, errBusy) {
 			incomplete = true
@@ -151,8 +151,8 @@ func (f *folder) pull(ctx context.Context, peer *rpc.Client) (problems []string)
 	return problems
 }
 
-// take puts a peer's version into the folder, unless this node's version wins.
-func (f *folder) take(v version, blocks iter.Seq2[[]byte, error]) (err error) {
+// take puts a peer's version into the directory, unless this node's version wins.
+func (f *syncedDir) take(v version, blocks iter.Seq2[[]byte, error]) (err error) {
 	if wanted, _ := judge(f.lookup(v.Name)[0], v); !wanted || checkName(v.Name) != nil {
 		return checkName(v.Name)
 	}
@@ -191,10 +191,10 @@ func (f *folder) take(v version, blocks iter.Seq2[[]byte, error]) (err error) {
 
 // prepare downloads a file, or copies it if this node has the content.
 // It releases f.work meanwhile, so that a slow peer delays no scan and no other download.
-func (f *folder) prepare(ours, v version, part string, blocks iter.Seq2[[]byte, error]) error {
-	if ours.Kind == directory { // the peer will pull the entries, and so make the folder again
+func (f *syncedDir) prepare(ours, v version, part string, blocks iter.Seq2[[]byte, error]) error {
+	if ours.Kind == directory { // the peer will pull the entries, and so make the directory again
 		if entries, err := fs.ReadDir(f.root.FS(), v.Name); err != nil || len(entries) > 0 {
-			return cmp.Or(err, errors.New("the peer has deleted the folder, but it is not empty here"))
+			return cmp.Or(err, errors.New("the peer has deleted the directory, but it is not empty here"))
 		}
 	}
 	if v.Kind == deleted {
@@ -216,7 +216,7 @@ func (f *folder) prepare(ours, v version, part string, blocks iter.Seq2[[]byte, 
 }
 
 // store writes a new file, and checks its hash.
-func (f *folder) store(v content, name string, blocks iter.Seq2[[]byte, error]) error {
+func (f *syncedDir) store(v content, name string, blocks iter.Seq2[[]byte, error]) error {
 	file, err := f.root.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
@@ -241,7 +241,7 @@ func (f *folder) store(v content, name string, blocks iter.Seq2[[]byte, error]) 
 }
 
 // install replaces this node's content, unless the user has changed it during the download.
-func (f *folder) install(ours, v version, part string, conflict bool) error {
+func (f *syncedDir) install(ours, v version, part string, conflict bool) error {
 	f.note(record{v, true})
 	if err := f.save(); err != nil {
 		return err

@@ -12,12 +12,12 @@ import (
 )
 
 const (
-	trashFolder = private + "/trash"
-	entryFormat = trashFolder + "/%012d"
-	blockBytes  = 4096
+	trashDirectory = private + "/trash"
+	entryFormat    = trashDirectory + "/%012d"
+	blockBytes     = 4096
 )
 
-// trash lists the files that the versions of peers have replaced or deleted. Each file has a numbered folder, with its whole path below.
+// trash lists the files that the versions of peers have replaced or deleted. Each file has a numbered directory, with its whole path below.
 type trash struct {
 	limit, bytes int64
 	next         int64             // the number of the next entry; a time could jump back
@@ -26,14 +26,14 @@ type trash struct {
 }
 
 type trashEntry struct {
-	folder, file, hash string
-	bytes              int64
+	directory, file, hash string
+	bytes                 int64
 }
 
-// add counts a block for the file and for each of its folders, so that the limit also bounds the number of empty files.
-func (t *trash) add(folder, file string, c content) {
-	blocks := int64(strings.Count(strings.TrimPrefix(file, trashFolder), "/"))
-	e := trashEntry{folder: folder, file: file, hash: c.Hash, bytes: c.Size + blocks*blockBytes}
+// add counts a block for the file and for each of its directories, so that the limit also bounds the number of empty files.
+func (t *trash) add(directory, file string, c content) {
+	blocks := int64(strings.Count(strings.TrimPrefix(file, trashDirectory), "/"))
+	e := trashEntry{directory: directory, file: file, hash: c.Hash, bytes: c.Size + blocks*blockBytes}
 	t.entries = append(t.entries, e)
 	t.bytes += e.bytes
 	t.byHash[e.hash] = file
@@ -49,18 +49,18 @@ func (t *trash) dropOldest() {
 }
 
 // openTrash counts the entries of earlier starts.
-func (f *folder) openTrash() error {
+func (f *syncedDir) openTrash() error {
 	f.trash = trash{limit: int64(min(*trashMiB, 1<<40)) << 20, byHash: map[string]string{}}
-	folders, _ := fs.Glob(f.root.FS(), trashFolder+"/*") // the pattern is valid
-	for _, folder := range folders {
+	directories, _ := fs.Glob(f.root.FS(), trashDirectory+"/*") // the pattern is valid
+	for _, directory := range directories {
 		var number int64
-		if _, err := fmt.Sscanf(folder, entryFormat, &number); err != nil {
+		if _, err := fmt.Sscanf(directory, entryFormat, &number); err != nil {
 			continue // the user has put it there
 		}
 		f.trash.next = max(f.trash.next, number+1)
-		file := folder
+		file := directory
 		var size int64
-		err := fs.WalkDir(f.root.FS(), folder, func(name string, entry fs.DirEntry, err error) error {
+		err := fs.WalkDir(f.root.FS(), directory, func(name string, entry fs.DirEntry, err error) error {
 			if err != nil || entry.IsDir() {
 				return err
 			}
@@ -74,35 +74,35 @@ func (f *folder) openTrash() error {
 		if err != nil {
 			return err
 		}
-		f.trash.add(folder, file, content{Size: size})
+		f.trash.add(directory, file, content{Size: size})
 	}
 	return nil
 }
 
-// isLastCopy reports whether the content of a file leaves the folder with its successor.
+// isLastCopy reports whether the content of a file leaves the directory with its successor.
 // Other files stay out of the trash, or else a large rename would push last copies out.
-func (f *folder) isLastCopy(v, successor version) bool {
+func (f *syncedDir) isLastCopy(v, successor version) bool {
 	return v.Kind == regular && v.Hash != successor.Hash && f.holder(v.Hash, v.Name) == ""
 }
 
 // discard puts a file into the trash, and then calls replace. That takes time, so replace must look for a new edit of the user.
-func (f *folder) discard(v version, replace func() error) error {
-	folder := fmt.Sprintf(entryFormat, f.trash.next)
-	file := path.Join(folder, v.Name)
+func (f *syncedDir) discard(v version, replace func() error) error {
+	directory := fmt.Sprintf(entryFormat, f.trash.next)
+	file := path.Join(directory, v.Name)
 	f.trash.next++
 	if err := f.duplicate(v, file); err != nil {
-		return errors.Join(err, f.root.RemoveAll(folder))
+		return errors.Join(err, f.root.RemoveAll(directory))
 	}
 	err := replace()
 	if err != nil && f.holder(v.Hash, "") != "" { // the file has stayed, and retries must not fill the trash
-		return errors.Join(err, f.root.RemoveAll(folder))
+		return errors.Join(err, f.root.RemoveAll(directory))
 	}
-	f.trash.add(folder, file, v.content)
+	f.trash.add(directory, file, v.content)
 	return err
 }
 
 // duplicate gives a file a second, durable name. After a rename, a crash would look like a deletion by the user.
-func (f *folder) duplicate(v version, file string) error {
+func (f *syncedDir) duplicate(v version, file string) error {
 	if err := f.root.MkdirAll(path.Dir(file), 0o700); err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func (f *folder) duplicate(v version, file string) error {
 
 // trimTrash deletes the oldest entries over the limit. The newest entry stays, however large it is.
 // It follows a whole pull, because a renamed file may be in the trash until its new name arrives. Such entries go first.
-func (f *folder) trimTrash() {
+func (f *syncedDir) trimTrash() {
 	f.work.Lock()
 	defer f.work.Unlock()
 	if f.trash.bytes <= f.trash.limit {
@@ -135,7 +135,7 @@ func (f *folder) trimTrash() {
 	f.trash.entries = slices.Concat(returned, last)
 	for f.trash.bytes > f.trash.limit && len(f.trash.entries) > 1 {
 		oldest := f.trash.entries[0]
-		if err := f.root.RemoveAll(oldest.folder); err != nil {
+		if err := f.root.RemoveAll(oldest.directory); err != nil {
 			slog.Warn("sync: cannot delete from the trash", "file", oldest.file, "err", err)
 		} else {
 			slog.Info("sync: the trash is over -trash-mib", "deleted", oldest.file)
@@ -144,8 +144,8 @@ func (f *folder) trimTrash() {
 	}
 }
 
-// holder returns a name in the folder that has a content now, or "". It passes over the name except.
-func (f *folder) holder(hash, except string) string {
+// holder returns a name in the directory that has a content now, or "". It passes over the name except.
+func (f *syncedDir) holder(hash, except string) string {
 	for name := range f.holders[hash] {
 		if name == except {
 			continue

@@ -14,7 +14,7 @@ import (
 
 // trashed returns the texts in the trash, the oldest first.
 func (s *site) trashed() (texts []string) {
-	filepath.WalkDir(filepath.Join(s.dir, trashFolder), func(name string, _ fs.DirEntry, _ error) error {
+	filepath.WalkDir(filepath.Join(s.dir, trashDirectory), func(name string, _ fs.DirEntry, _ error) error {
 		if text, err := os.ReadFile(name); err == nil {
 			texts = append(texts, string(text))
 		}
@@ -62,7 +62,7 @@ func TestTheTrashDropsItsOldestFilesAlsoAfterARestart(t *testing.T) {
 
 func TestAFileStaysIfTheTrashCannotTakeIt(t *testing.T) {
 	a, b := newPair(t, files{"f": "only"})
-	require.NoError(t, os.WriteFile(filepath.Join(b.dir, trashFolder), nil, 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(b.dir, trashDirectory), nil, 0o600))
 	a.edit(files{"f": ""})
 	require.Len(t, b.pullFrom(a), 1)
 	require.FileExists(t, b.dir+"/f")

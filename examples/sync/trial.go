@@ -20,7 +20,7 @@ import (
 
 func writeCertificates(nodes []trial.Node) error {
 	ca, err := transport.NewThrowawayCA()
-	if *folderFlag != "" {
+	if *directoryFlag != "" {
 		err = errors.New("-folder needs -id")
 	}
 	for i := 0; i < len(nodes) && err == nil; i++ {
@@ -58,11 +58,11 @@ func (f files) writeTo(dir string) (err error) {
 	return err
 }
 
-// areIn names a difference between the files and a folder.
+// areIn names a difference between the files and a directory.
 func (f files) areIn(dir string) error {
 	missing := maps.Clone(f)
 	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
-		if name == trashFolder {
+		if name == trashDirectory {
 			return fs.SkipDir
 		}
 		if err != nil || !entry.Type().IsRegular() || name == private+"/marker" || name == private+"/count" {
@@ -95,7 +95,7 @@ func runTrial(ctx context.Context, c *trial.Cluster) error {
 	if err := cmp.Or(want.writeTo(dir(0)), agree(3), c.Cut(2)); err != nil {
 		return err
 	}
-	fmt.Println("node c is cut off; all three folders are edited")
+	fmt.Println("node c is cut off; all three directories are edited")
 	want = files{"plan": "by a"}
 	if err := cmp.Or(want.writeTo(dir(0)), files{"old": "", "notes": ""}.writeTo(dir(1)),
 		files{"plan": "by c", "notes/kept": "by c"}.writeTo(dir(2)), agree(2)); err != nil {

@@ -63,7 +63,7 @@ func judge(ours, theirs version) (take, conflict bool) {
 
 var unportable = regexp.MustCompile(`(?i)[<>:"\\|?*\x00-\x1f]|[. ]$|^(con|prn|aux|nul|com\d|lpt\d)(\.|$)|^\.sync$`)
 
-// checkName refuses a name that leaves the folder, or that another system cannot store.
+// checkName rejects a name that leaves the directory, or that another system cannot store.
 func checkName(name string) error {
 	if !fs.ValidPath(name) || len(name) > 1000 ||
 		slices.ContainsFunc(strings.Split(name, "/"), func(part string) bool { return len(part) > 255 || unportable.MatchString(part) }) {

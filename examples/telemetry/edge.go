@@ -20,7 +20,7 @@ import (
 
 type sums = crdt.ORMap[string, crdt.CausalCounter]
 
-// status is the answer to GET /. The counters of lines and bytes begin with the start of the node.
+// status is the response to GET /. The counters of lines and bytes begin with the start of the node.
 type status struct {
 	Received, Synced   int64 // a kill loses the difference
 	Malformed, Refused int64

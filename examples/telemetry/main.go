@@ -15,7 +15,7 @@
 // A line is NAME:INTEGER|c, and may go on with a sample rate such as |@0.1 and with tags, which are ignored. A sampled value is
 // rounded at random, so its sum is right on average.
 // A name has at most 200 bytes, and a value at most 32 bits. Other lines, also gauges and timers, count as malformed.
-// A node that knows 10,000 names refuses new names. The nodes are fixed, and a node that has lost its folder cannot return.
+// A node that knows 10,000 names rejects new names. The nodes are fixed, and a node that has lost its directory cannot return.
 // There is no password and no TLS.
 package main
 

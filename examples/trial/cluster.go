@@ -21,7 +21,7 @@ import (
 // Cluster is a set of node processes of this [Program], with the ids a, b, c and so on. The zero value has no nodes.
 // One goroutine at a time may call its methods.
 type Cluster struct {
-	Dir     string // holds the folders and logs of the nodes; default a temporary folder, which Close removes
+	Dir     string // holds the directories and logs of the nodes; default a temporary directory, which Close removes
 	Seed    uint64
 	Prepare func([]Node) error // as in Program
 	Nodes   []Node
@@ -44,7 +44,7 @@ func (c *Cluster) Start(ctx context.Context, count int, args ...string) (err err
 		c.temporary = true
 	}
 	first, peers := len(c.Nodes), map[coterie.NodeID]string{}
-	present, _ := fs.Glob(os.DirFS(c.Dir), "?/*.pem") // Prepare must not replace the keys of an earlier run
+	current, _ := fs.Glob(os.DirFS(c.Dir), "?/*.pem") // Prepare must not replace the keys of an earlier run
 	if c.args = append(c.args, args...); first > 0 {
 		peers = maps.Clone(c.Nodes[first-1].Peers)
 	}
@@ -61,7 +61,7 @@ func (c *Cluster) Start(ctx context.Context, count int, args ...string) (err err
 			err = os.MkdirAll(n.Dir, 0o700)
 		}
 	}
-	if err == nil && len(present) == 0 && c.Prepare != nil {
+	if err == nil && len(current) == 0 && c.Prepare != nil {
 		err = c.Prepare(c.Nodes)
 	}
 	for i := first; i < first+count && err == nil; i++ {
@@ -81,7 +81,7 @@ func (c *Cluster) address(offset int) (string, error) {
 	return l.Addr().String(), l.Close()
 }
 
-// Restart kills a node if it runs, and starts it on its folder. It does not wait until the node serves.
+// Restart kills a node if it runs, and starts it on its directory. It does not wait until the node serves.
 func (c *Cluster) Restart(ctx context.Context, i int) (err error) {
 	c.Kill(i)
 	n, stderr, obeyed := c.Nodes[i], os.Stderr, make(chan string, 1)
@@ -128,7 +128,7 @@ func (c *Cluster) Close() {
 		c.Kill(i)
 	}
 	if c.temporary {
-		_ = os.RemoveAll(c.Dir) // the system clears its temporary folder too
+		_ = os.RemoveAll(c.Dir) // the system clears its temporary directory too
 	}
 	*c = Cluster{Seed: c.Seed, Prepare: c.Prepare}
 }
@@ -144,14 +144,14 @@ func Until(ctx context.Context, check func() error) error {
 
 // Status decodes the JSON with which a node answers GET /.
 func Status[T any](n Node) (status T, err error) {
-	answer, err := (&http.Client{Timeout: 5 * time.Second}).Get("http://" + n.Listen)
+	response, err := (&http.Client{Timeout: 5 * time.Second}).Get("http://" + n.Listen)
 	if err == nil {
-		err = errors.Join(json.NewDecoder(answer.Body).Decode(&status), answer.Body.Close())
+		err = errors.Join(json.NewDecoder(response.Body).Decode(&status), response.Body.Close())
 	}
 	return status, err
 }
 
-// ServeHTTP serves the clients of a node until ctx ends.
+// ServeHTTP serves the clients of a node until ctx is done.
 func ServeHTTP(ctx context.Context, n Node, handler http.Handler) error {
 	server := &http.Server{Addr: n.Listen, Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()

@@ -84,7 +84,7 @@ func TestMeter(t *testing.T) {
 	})
 }
 
-func TestTheLossOfOneFolderReplacesNoKey(t *testing.T) {
+func TestTheLossOfOneDirectoryReplacesNoKey(t *testing.T) {
 	c := trial.Cluster{Dir: t.TempDir(), Prepare: func([]trial.Node) error { return errors.New("new keys") }}
 	defer c.Close()
 	require.NoError(t, os.Mkdir(c.Dir+"/b", 0o700))

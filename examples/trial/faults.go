@@ -83,7 +83,7 @@ func obey(faults *live.Faults) {
 	}
 }
 
-// Disturb kills, pauses, cuts off and stresses one node after another, each for a time. The Seed draws the order and the nodes.
+// Disturb kills, pauses, cuts off and stresses one node after another, each for a time. The Seed chooses the order and the nodes.
 // Meanwhile Disturb calls steady 100 times a second, concurrently. After each fault steady must pass again.
 func (c *Cluster) Disturb(ctx context.Context, each time.Duration, steady func(context.Context) error) error {
 	heal := func(i int) error { return c.Tell(i, Order{}) }

@@ -9,7 +9,7 @@ import (
 	"github.com/coterie-go/coterie/transport/metrics"
 )
 
-const patience = 500 * time.Millisecond
+const timeout = 500 * time.Millisecond
 
 // Meter measures the calls of clients. The zero value is ready, and safe for concurrent use.
 //
@@ -34,8 +34,8 @@ func (m *Meter) Time(call func() error) error {
 	if err == nil {
 		m.latency.Record(to.Sub(from))
 	}
-	if err != nil || to.Sub(from) > patience {
-		for last := len(m.outages) - 1; last >= 0 && from.Sub(m.outages[last].to) <= patience; last-- {
+	if err != nil || to.Sub(from) > timeout {
+		for last := len(m.outages) - 1; last >= 0 && from.Sub(m.outages[last].to) <= timeout; last-- {
 			from, m.outages = earlier(from, m.outages[last].from), m.outages[:last]
 		}
 		m.outages = append(m.outages, period{from, to})

@@ -33,7 +33,7 @@ type Program struct {
 	Nodes, Port int                                   // -serve starts so many nodes, for clients from this port on
 	Grows       bool                                  // Serve heeds Node.Join
 	Prepare     func([]Node) error                    // writes keys, unless a node has a .pem file; optional
-	Serve       func(context.Context, Node) error     // runs one node until the context ends
+	Serve       func(context.Context, Node) error     // runs one node until the context is done
 	Trial       func(context.Context, *Cluster) error // gets a cluster without nodes
 }
 
@@ -44,7 +44,7 @@ func IsNode() bool { return slices.Contains(os.Args, "-obey") }
 func (p Program) Main() {
 	n, c := Node{Peers: map[coterie.NodeID]string{}}, &Cluster{Prepare: p.Prepare}
 	flag.StringVar((*string)(&n.ID), "id", "", "run only this node; needs -dir, -listen and -peers")
-	flag.StringVar(&n.Dir, "dir", "", "folder of that node, or of -serve; without it -serve deletes its data at the end")
+	flag.StringVar(&n.Dir, "dir", "", "directory of that node, or of -serve; without it -serve deletes its data at the end")
 	flag.StringVar(&n.Listen, "listen", "", "address of that node for clients")
 	peers := flag.String("peers", "", "addresses between all nodes: a=host:port,b=host:port")
 	flag.BoolVar(&n.Join, "join", false, "add that node to a running cluster")
@@ -106,7 +106,7 @@ func (p Program) node(ctx context.Context, n Node, peers string, seed uint64) (e
 	return nil
 }
 
-// wait waits for the nodes. When ctx ends, they get 10 s to save their data.
+// wait waits for the nodes. When ctx is done, they get 10 s to save their data.
 func (c *Cluster) wait(ctx context.Context) error {
 	for _, child := range c.children {
 		defer context.AfterFunc(ctx, func() { _ = child.signal(os.Interrupt); time.AfterFunc(10*time.Second, child.Kill) })()

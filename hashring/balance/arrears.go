@@ -9,7 +9,7 @@ import "time"
 // arrearsDecay covers many pauses of a scheduler. A backend that was slow for an hour reclaims only the end of that hour.
 const arrearsDecay = time.Second
 
-// reclaims reports whether a backend takes a request that was drawn for another backend, because it is in arrears. The numbers
+// reclaims reports whether a backend takes a request that was chosen for another backend, because it is in arrears. The numbers
 // costlier and band are as in yields. Each of the two backends stays within half of its share.
 func (s *standing) reclaims(drawn *standing, costlier, band float64, random uint64) bool {
 	if s.weight == drawn.weight || s.arrears < 1 || drawn.arrears >= 0 || s.missed {
@@ -19,7 +19,7 @@ func (s *standing) reclaims(drawn *standing, costlier, band float64, random uint
 	return 2*fraction(random*mix) < min(s.weight/drawn.weight, 1) && !s.yields(drawn, costlier, band, false)
 }
 
-// passOn notes that a request which was drawn for one backend goes to a rival. A backend that fails earns no arrears.
+// passOn notes that a request which was chosen for one backend goes to a rival. A backend that fails earns no arrears.
 func passOn[B comparable](drawn, rival *backend[B], a, b *standing, now time.Time) {
 	if a.weight != b.weight && !a.missed {
 		drawn.addArrears(1, now)

@@ -73,7 +73,7 @@ type Stats struct {
 	Pending   int           // requests in flight
 	Failures  int           // in a row
 	Ejections int           // since its last success
-	Latency   time.Duration // peak-EWMA; 0 before the first answer
+	Latency   time.Duration // peak-EWMA; 0 before the first response
 	Healthy   bool
 	Ejected   bool
 }
@@ -98,7 +98,7 @@ func (p Picked[B]) Cancel() {
 	}
 }
 
-// Miss ends a request that did not succeed, although the backend may not be at fault: the application refused it, or the
+// Miss ends a request that did not succeed, although the backend may not be at fault: the application rejected it, or the
 // caller gave up. Latency and failure counts stay as they are, so a miss ejects no backend. A backend with more misses than
 // the others gets fewer requests. Call it instead of Done.
 func (p Picked[B]) Miss() {
@@ -295,7 +295,7 @@ func (p *pool[B]) begin(b *backend[B], now time.Time) Picked[B] {
 	return Picked[B]{Backend: b.id, b: b, pool: p, began: now}
 }
 
-// probe returns an ejected backend that is due for a probe, or nil if there is none. If the probe gets no answer, the
+// probe returns an ejected backend that is due for a probe, or nil if there is none. If the probe gets no response, the
 // next probe follows after the backend's last ejection time.
 func (p *pool[B]) probe(now time.Time) *backend[B] {
 	for _, b := range *p.ejected.Load() {

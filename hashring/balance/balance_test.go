@@ -85,7 +85,7 @@ func TestSharesMatchWeights(t *testing.T) {
 		}
 		count := map[string]int{}
 		var held []Picked[string]
-		const under = 200 // so many are always under way
+		const under = 200 // so many are always in progress
 		requests := testsize.N(50_000, 500_000)
 		for i := range requests {
 			p, err := l.Pick(fmt.Sprint("key-", i))
@@ -150,7 +150,7 @@ func TestEjectedGetsNothingButProbes(t *testing.T) {
 	})
 }
 
-// Requests that were under way when their backend was ejected are no probes: that they all fail makes the ejection no
+// Requests that were in progress when their backend was ejected are not probes: that they all fail makes the ejection no
 // longer, and one that succeeds does not end it.
 func TestWhatBeganBeforeAnEjectionDecidesNothing(t *testing.T) {
 	forEach(t, func(t *testing.T, kind func(Config[string], ...string) (Balancer[string], error)) {
@@ -257,7 +257,7 @@ func TestImpossibleChanges(t *testing.T) {
 	require.ErrorContains(t, err, "name")
 }
 
-// Weights whose sum is no number any more would give all turns to one.
+// Weights whose sum is not a number any more would give all turns to one.
 func TestGreatestWeights(t *testing.T) {
 	l, err := NewRoundRobin(Config[string]{}, "a", "b")
 	require.NoError(t, err)
@@ -468,34 +468,34 @@ func TestConcurrentUse(t *testing.T) {
 	})
 }
 
-// A backend that refuses at once is faster and less loaded than all others. It gets less than its share all the same, but
+// A backend that rejects at once is faster and less loaded than all others. It gets less than its share all the same, but
 // enough for its recovery to be noticed.
 func TestFailuresAttractNoTraffic(t *testing.T) {
 	forEach(t, func(t *testing.T, kind func(Config[string], ...string) (Balancer[string], error)) {
 		c := newClock()
 		l, err := kind(Config[string]{Now: c.Now, Rand: seeded(3)}, "down", "b", "c")
 		require.NoError(t, err)
-		type answer struct {
+		type response struct {
 			at   time.Time
 			done func()
 		}
-		var pending []answer // eight clients that ask again as soon as they have their answers
+		var pending []response // eight clients that ask again as soon as they have their responses
 		toDown := 0
 		const all = 4000
 		for i := range all {
 			if len(pending) == 8 {
-				next := slices.MinFunc(pending, func(a, b answer) int { return a.at.Compare(b.at) })
+				next := slices.MinFunc(pending, func(a, b response) int { return a.at.Compare(b.at) })
 				c.move(max(next.at.Sub(c.Now()), 0))
 				next.done()
-				pending = slices.DeleteFunc(pending, func(a answer) bool { return a.at.Equal(next.at) })
+				pending = slices.DeleteFunc(pending, func(a response) bool { return a.at.Equal(next.at) })
 			}
 			p, err := l.Pick(fmt.Sprint(i))
 			require.NoError(t, err)
 			if p.Backend == "down" {
 				toDown++
-				pending = append(pending, answer{c.Now().Add(time.Millisecond + time.Duration(i)), func() { p.Done(Result{Err: errDown}) }})
+				pending = append(pending, response{c.Now().Add(time.Millisecond + time.Duration(i)), func() { p.Done(Result{Err: errDown}) }})
 			} else {
-				pending = append(pending, answer{c.Now().Add(20*time.Millisecond + time.Duration(i)), func() { p.Done(Result{Load: 0.3}) }})
+				pending = append(pending, response{c.Now().Add(20*time.Millisecond + time.Duration(i)), func() { p.Done(Result{Load: 0.3}) }})
 			}
 		}
 		t.Logf("%d%% to the backend that is down", 100*toDown/all)
@@ -511,7 +511,7 @@ func TestFailuresAttractNoTraffic(t *testing.T) {
 	})
 }
 
-// A probe of which nothing is heard does not keep the backend out for ever.
+// A probe of which nothing is heard does not keep the backend out forever.
 func TestNextProbeAfterOneThatHangs(t *testing.T) {
 	forEach(t, func(t *testing.T, kind func(Config[string], ...string) (Balancer[string], error)) {
 		c := newClock()

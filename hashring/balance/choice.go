@@ -61,8 +61,8 @@ const (
 	memory = 8
 	// negligible keeps backend.misses away from 1, and from numbers so small that they slow the processor.
 	negligible = 1.0 / 1024
-	// patience is the multiple of the usual latency after which a backend without an answer is overdue.
-	patience = 4
+	// maxTries is the multiple of the usual latency after which a backend without a response is overdue.
+	maxTries = 4
 	// maxShun is the longest time without a request for an overdue backend. Its requests may be meant to wait.
 	maxShun = 10 * time.Second
 )
@@ -90,9 +90,9 @@ func (b *backend[B]) standing() standing {
 	return s
 }
 
-// yields reports whether a drawn backend passes its request to a rival. The number costlier is the ratio of their latencies
+// yields reports whether a picked backend passes its request to a rival. The number costlier is the ratio of their latencies
 // or loads. Between different weights, requests in flight count as equal within the factor band.
-// A tie stays with the drawn backend, so that equal backends get the shares of the draw.
+// A tie stays with the picked backend, so that equal backends get the shares of the draw.
 func (s *standing) yields(rival *standing, costlier, band float64, trial bool) bool {
 	switch {
 	case rival.failing && !s.failing, rival.missed && !s.missed:
@@ -105,7 +105,7 @@ func (s *standing) yields(rival *standing, costlier, band float64, trial bool) b
 	own, other := s.busy, rival.busy
 	if s.weight != rival.weight {
 		// Chance moves requests both ways, and that would level the shares. So only a clear imbalance counts. Requests are
-		// whole numbers, so a difference of one request at the lighter backend is no imbalance.
+		// whole numbers, so a difference of one request at the lighter backend is not an imbalance.
 		lighter := min(s.weight, rival.weight)
 		if own, other = own*(lighter/s.weight), other*(lighter/rival.weight); max(own, other) <= band*min(own, other)+1 {
 			own = other
@@ -144,7 +144,7 @@ func (m measure) costlier(a, b *standing, now time.Time, decay time.Duration) fl
 	return 1
 }
 
-// twoChoices draws two backends and takes the better one. Both may have fallen silent together. So if the winner is overdue
+// twoChoices picks two backends at random and takes the better one. Both may have fallen silent together. So if the winner is overdue
 // or very busy, it also meets the backend that succeeded last.
 func (p *pool[B]) twoChoices(live *lineup[B], now time.Time, by measure) *backend[B] {
 	if len(live.backends) == 1 {
@@ -200,7 +200,7 @@ func (p *pool[B]) stamp(now time.Time) int64 {
 }
 
 // overdue reports whether a backend has stopped answering, and must not get a request now. It gets one more request each
-// time that its silence has grown by the factor patience.
+// time that its silence has grown by the factor maxTries.
 func (p *pool[B]) overdue(b *backend[B], latency float64, stamp int64) bool {
 	since := b.waitingSince.Load()
 	if since == 0 {
@@ -208,8 +208,8 @@ func (p *pool[B]) overdue(b *backend[B], latency float64, stamp int64) bool {
 	}
 	usual := max(latency, math.Float64frombits(p.lastLatency.Load())) * float64(time.Second)
 	waited, asked := stamp-since, b.askedAt.Load()-since
-	late := usual > 0 && float64(waited) > patience*usual+float64(jitter)
-	return late && waited < patience*asked && waited-asked < int64(maxShun)
+	late := usual > 0 && float64(waited) > maxTries*usual+float64(jitter)
+	return late && waited < maxTries*asked && waited-asked < int64(maxShun)
 }
 
 // end counts the end of a request; the caller holds mu.

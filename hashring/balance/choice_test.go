@@ -102,7 +102,7 @@ func TestABadBackendGetsLessThanItsShareAndRecovers(t *testing.T) {
 	testsize.Long(t)
 	for name, fault := range map[string]outcome{
 		"fails fast":   {0, fail},
-		"refuses fast": {0, Picked[string].Miss},
+		"rejects fast": {0, Picked[string].Miss},
 		"times out":    {time.Second, fail},
 		"is given up":  {time.Second, Picked[string].Miss},
 	} {
@@ -173,7 +173,7 @@ func TestABackendWithWaitingRequestsIsAskedAgain(t *testing.T) {
 	require.InDelta(t, 100, count["a"], 30)
 }
 
-// A connection delivers its answers in batches, and the batch of the heavier backend takes longer.
+// A connection delivers its responses in batches, and the batch of the heavier backend takes longer.
 func TestAWeightIsAShareWhenAnswersComeInBatches(t *testing.T) {
 	for _, kind := range []string{"least connections", "power of two", "reported load"} {
 		for _, n := range []int{4, 8, 64} {

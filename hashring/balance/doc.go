@@ -22,15 +22,15 @@
 // An ejected backend gets no requests until its time is over. Then it gets single requests as probes until one
 // succeeds. If all backends are ejected at the same time, they are not outliers, and their ejection times do not grow.
 //
-// A weight is a share of the requests. LeastConnections, PowerOfTwo and ReportedLoad first draw a backend by weight. They
+// A weight is a share of the requests. LeastConnections, PowerOfTwo and ReportedLoad first pick a backend by weight. They
 // pass the request to another backend only for one of these reasons:
-//   - The drawn backend is busier for its weight, is much slower (PowerOfTwo), or reports more load (ReportedLoad).
+//   - The picked backend is busier for its weight, is much slower (PowerOfTwo), or reports more load (ReportedLoad).
 //   - Its last request failed, or far fewer of its requests succeed. It keeps about an eighth of its share.
 //   - It has stopped answering (PowerOfTwo, ReportedLoad). It gets single requests, at growing distances of up to 10 s.
 //
 // Between different weights, a backend that was only busy or slow for a moment gets the passed requests back afterwards.
 //
-// A failure, a missing answer or an unknown latency never makes a backend look better. The other balancers give such a
+// A failure, a missing response or an unknown latency never makes a backend look better. The other balancers give such a
 // backend its share, until it is ejected or unhealthy.
 //
 // Pick and Done do not allocate. All types are safe for concurrent use.

@@ -112,7 +112,7 @@ func below(random uint64, n int) int {
 	return int(hi)
 }
 
-// PowerOfTwo draws two backends by weight, and compares the products of peak-EWMA latency and requests in flight. It picks
+// PowerOfTwo picks two backends at random by weight, and compares the products of peak-EWMA latency and requests in flight. It picks
 // the first backend, unless the second has the lower product. Latencies within a factor of two count as equal. Between
 // different weights that margin grows by their ratio. Papers: two choices, Mitzenmacher, 2001; peak-EWMA, Finagle. It
 // notices at once when a backend becomes slow, and trusts a faster backend gradually.
@@ -131,7 +131,7 @@ func (p *PowerOfTwo[B]) better(live *lineup[B], now time.Time) *backend[B] {
 	return p.twoChoices(live, now, byLatency)
 }
 
-// ReportedLoad draws two backends by weight, and compares the products of the last reported load and the requests in
+// ReportedLoad picks two backends at random by weight, and compares the products of the last reported load and the requests in
 // flight. It picks the first backend, unless the second has the lower product. Loads within the ratio of the weights
 // count as equal. A report fades with Config.Decay.
 type ReportedLoad[B comparable] struct{ pool[B] }

@@ -51,7 +51,7 @@ func (c *CAN) position(place Key) (int, bool) {
 }
 
 // divide sets the node's region: it gives up zones to a new node, and takes over the zones of a dead one.
-// Then it removes the nodes that are no neighbours any more.
+// Then it removes the nodes that are not neighbours any more.
 func (c *CAN) divide() {
 	r := region{0, math.MaxUint64}
 	i, _ := c.position(c.self.place)

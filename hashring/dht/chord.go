@@ -24,7 +24,7 @@ func NewChord(cfg Config) (*Chord, error) {
 	if err := c.init(cfg, c, 'C', 8); err != nil {
 		return nil, err
 	}
-	if c.founder {
+	if c.initialMember {
 		ring := nearest(append([]contact{c.self}, c.bootstrap...), len(cfg.Bootstrap), c.ahead)
 		c.predecessor = ring[len(ring)-1]
 		c.follow(ring[1:])
@@ -32,7 +32,7 @@ func NewChord(cfg Config) (*Chord, error) {
 	return c, nil
 }
 
-// Leader is a Lookup that finds the node with the highest place. It is no election: each side of a partition has its own leader.
+// Leader is a Lookup that finds the node with the highest place. It is not an election: each side of a partition has its own leader.
 func (c *Chord) Leader(now time.Time) (uint64, error) { return c.start(now, 0, c.peer.lookup) }
 
 // between reports whether b is strictly between a and c, clockwise. From a to a is the whole ring.
@@ -121,7 +121,7 @@ func (c *Chord) stabilize(next contact, k kind) {
 	})
 }
 
-// rectify takes a closer predecessor at once, and any other one if the present predecessor is dead.
+// rectify takes a closer predecessor at once, and any other one if the current predecessor is dead.
 func (c *Chord) rectify(candidate contact) {
 	old := c.predecessor
 	if between(old.place, candidate.place, c.self.place) {

@@ -84,7 +84,7 @@ func TestChordKeepsZavesInvariant(t *testing.T) {
 	})
 }
 
-// In the original paper a new node learns one successor, and stabilize copies no list. The test cuts the answers to that.
+// In the original paper a new node learns one successor, and stabilize copies no list. The test cuts the responses to that.
 // The predecessor takes the new node into the ring, and then the successor crashes.
 func TestOriginalJoinBreaksTheRing(t *testing.T) {
 	for original, want := range map[bool]error{true: errCut, false: nil} {
@@ -94,7 +94,7 @@ func TestOriginalJoinBreaksTheRing(t *testing.T) {
 		for _, id := range w.ids {
 			c := must(NewChord(Config{ID: id, Bootstrap: w.ids[:5], Size: 2}))
 			core := sim.Tamper(c, id, func(e coterie.Envelope) []coterie.Envelope {
-				if m := must(c.decode(e.Payload)); original && e.To == joiner && m.kind == answer {
+				if m := must(c.decode(e.Payload)); original && e.To == joiner && m.kind == response {
 					m.contacts = m.contacts[:1]
 					e.Payload = m.encode(c.terms)
 				}

@@ -73,7 +73,7 @@ type Found struct {
 	Number uint64           // the result of the call
 	Key    Key              // the argument of the call
 	Nodes  []coterie.NodeID // the node of the key; in Kademlia the k closest nodes in order; empty if the lookup has failed
-	Hops   int              // the length of the chain of other nodes whose answers led to the result
+	Hops   int              // the length of the chain of other nodes whose responses led to the result
 }
 
 // ErrNotJoined is returned by a node that is not yet part of a network. Try again later.

@@ -53,7 +53,7 @@ type network struct {
 }
 
 // newNetwork names n nodes, and starts none. The names, and so the places, depend on the seed.
-func newNetwork(t *testing.T, p protocol, cfg sim.Config, n, founders int) *network {
+func newNetwork(t *testing.T, p protocol, cfg sim.Config, n, initialMembers int) *network {
 	t.Helper()
 	world, err := sim.New(cfg)
 	require.NoError(t, err)
@@ -61,7 +61,7 @@ func newNetwork(t *testing.T, p protocol, cfg sim.Config, n, founders int) *netw
 	for i := range n {
 		w.ids = append(w.ids, coterie.NodeID(fmt.Sprintf("%d-%d", cfg.Seed, i)))
 	}
-	w.cfg.Bootstrap = slices.Clone(w.ids[:founders])
+	w.cfg.Bootstrap = slices.Clone(w.ids[:initialMembers])
 	return w
 }
 

@@ -24,7 +24,7 @@ func must[T any](v T, err error) T {
 
 func (p *peer) inner() *peer { return p }
 
-// alone starts a node outside any network. The founders are a and b.
+// alone starts a node outside any network. The initial members are a and b.
 func (p protocol) alone(id coterie.NodeID) *peer {
 	core := must(p.make(Config{ID: id, Bootstrap: []coterie.NodeID{"a", "b"}}))
 	core.Tick(epoch)
@@ -38,7 +38,7 @@ func sample(k kind) *message {
 
 func TestFormat(t *testing.T) {
 	var text []byte
-	for i := range answer + 1 {
+	for i := range response + 1 {
 		node := protocols[i%4].alone("a")
 		payload := sample(i).encode(node.terms)
 		require.Equal(t, sample(i), must(node.decode(payload)))
@@ -51,7 +51,7 @@ func TestBadMessagesAreDroppedAndCounted(t *testing.T) {
 	for _, p := range protocols {
 		node := p.alone("a")
 		crowd := slices.Repeat([]contact{contactOf("c")}, node.rules.maxContacts()+1)
-		for _, m := range []message{{kind: answer + 1}, {kind: answer, contacts: crowd}, {contacts: []contact{{}}}, {regions: []region{{2, 1}}}} {
+		for _, m := range []message{{kind: response + 1}, {kind: response, contacts: crowd}, {contacts: []contact{{}}}, {regions: []region{{2, 1}}}} {
 			require.ErrorIs(t, node.Step(epoch, "b", m.encode(node.terms)), wire.ErrMalformed)
 		}
 		require.ErrorContains(t, node.Step(epoch, "b", sample(ping).encode(terms{node.terms[0], 1, 2})), "Size")
@@ -63,7 +63,7 @@ func TestBadMessagesAreDroppedAndCounted(t *testing.T) {
 	}
 }
 
-func TestBadCallsAreRefused(t *testing.T) {
+func TestBadCallsAreRejected(t *testing.T) {
 	for _, p := range protocols {
 		_, err := p.make(Config{Size: 65, Dimensions: -1, Timeout: 4})
 		for _, field := range []string{"ID", "Bootstrap", "Size", "Dimensions", "Timeout"} {
@@ -80,10 +80,10 @@ func TestBadCallsAreRefused(t *testing.T) {
 	}
 }
 
-// A message also serves as the answer to each open request, because the fuzzer cannot guess their numbers.
+// A message also serves as the response to each open request, because the fuzzer cannot guess their numbers.
 func FuzzStep(f *testing.F) {
 	for _, p := range protocols {
-		for k := range answer + 1 {
+		for k := range response + 1 {
 			f.Add(sample(k).encode(p.alone("a").terms))
 		}
 	}

@@ -109,7 +109,7 @@ func (k *Kademlia) check() {
 
 // refresh looks up the node's own place, and a random key of every bucket up to the closest contact.
 // From each result it searches its way back: k close nodes that know only each other would never find their other neighbours.
-// It also pings all contacts, because a dead contact displaces a live one in answers.
+// It also pings all contacts, because a dead contact displaces a live one in responses.
 func (k *Kademlia) refresh() (steps []func(func())) {
 	keys := []Key{k.self.place}
 	for i, bucket := range k.buckets {

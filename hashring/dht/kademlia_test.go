@@ -29,7 +29,7 @@ func nodeA(size int, contacts ...coterie.NodeID) *Kademlia {
 
 func (k *Kademlia) answerTo(t *testing.T, r *request) {
 	t.Helper()
-	require.NoError(t, k.Step(epoch, r.to.id, (&message{kind: answer, number: r.message.number}).encode(k.terms)))
+	require.NoError(t, k.Step(epoch, r.to.id, (&message{kind: response, number: r.message.number}).encode(k.terms)))
 }
 
 func TestClosestEqualsASortOfAllContacts(t *testing.T) {

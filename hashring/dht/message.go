@@ -13,11 +13,11 @@ const format = 1
 type kind uint8
 
 const (
-	ping   kind = iota // asks for a sign of life
-	find               // asks for the next hops toward a key
-	state              // asks for the neighbours
-	notify             // offers the sender as Chord's predecessor
-	answer             // answers any of them
+	ping     kind = iota // asks for a sign of life
+	find                 // asks for the next hops toward a key
+	state                // asks for the neighbours
+	notify               // offers the sender as Chord's predecessor
+	response             // answers any of them
 )
 
 // terms are the settings that two nodes must share: the letter of the protocol, Size and Dimensions.
@@ -25,7 +25,7 @@ type terms [3]byte
 
 type message struct {
 	kind     kind
-	number   uint64 // pairs an answer with its request
+	number   uint64 // pairs a response with its request
 	key      Key
 	final    bool // the search ends at the sender
 	contacts []contact
@@ -54,7 +54,7 @@ func (p *peer) decode(payload []byte) (*message, error) {
 	if t := (terms{r.Byte(), r.Byte(), r.Byte()}); t != p.terms {
 		r.Fail("the sender's protocol, Size and Dimensions are %v, not %v", t, p.terms)
 	}
-	m := &message{kind: kind(r.Int(int(answer))), number: r.Uint64(), key: Key(r.Uint64()), final: r.Bool()}
+	m := &message{kind: kind(r.Int(int(response))), number: r.Uint64(), key: Key(r.Uint64()), final: r.Bool()}
 	m.contacts = make([]contact, r.Int(p.rules.maxContacts()))
 	for i := range m.contacts {
 		if m.contacts[i] = contactOf(coterie.NodeID(r.String())); badName(m.contacts[i].id) {

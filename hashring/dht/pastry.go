@@ -85,7 +85,7 @@ func (p *Pastry) add(c contact) {
 	}
 }
 
-// meet makes two nodes know each other, and continues with the useful nodes of the answer.
+// meet makes two nodes know each other, and continues with the useful nodes of the response.
 func (p *Pastry) meet(c contact, k kind) {
 	if c.place == p.self.place {
 		return

@@ -31,7 +31,7 @@ type rules interface {
 // result takes the end of a lookup. No nodes mean a failure.
 type result func(nodes []contact, hops int)
 
-// request waits for an answer. then gets nil if the receiver stays silent.
+// request waits for a response. then gets nil if the receiver stays silent.
 type request struct {
 	to      contact
 	message message
@@ -47,14 +47,14 @@ type peer struct {
 	terms     terms
 	self      contact
 	bootstrap []contact // without the node itself; the next one to try is first
-	met       []contact // nodes that gave an answer or were named in one; the next one to revisit is first
+	met       []contact // nodes that gave a response or were named in one; the next one to revisit is first
 	out       coterie.Outbox
 	random    rand.PCG
 	requests  []*request // in the order of their due times
 
-	now, checkAt, refreshAt              time.Time
-	founder, joined, joining, refreshing bool
-	started, ended, dropped              uint64
+	now, checkAt, refreshAt                    time.Time
+	initialMember, joined, joining, refreshing bool
+	started, ended, dropped                    uint64
 }
 
 func (p *peer) init(cfg Config, r rules, letter byte, size int) error {
@@ -62,7 +62,7 @@ func (p *peer) init(cfg Config, r rules, letter byte, size int) error {
 	*p = peer{cfg: cfg, rules: r, terms: terms{letter, byte(cfg.Size), byte(cfg.Dimensions)}, self: contactOf(cfg.ID)}
 	for _, id := range cfg.Bootstrap {
 		if id == cfg.ID {
-			p.founder, p.joined = true, true
+			p.initialMember, p.joined = true, true
 		} else {
 			p.bootstrap = append(p.bootstrap, contactOf(id))
 		}
@@ -94,12 +94,12 @@ func (p *peer) start(now time.Time, key Key, lookup func(Key, result)) (uint64, 
 // Dropped implements [Core].
 func (p *peer) Dropped() uint64 { return p.dropped }
 
-// Replay refuses every record, because the node saves none.
+// Replay rejects every record, because the node saves none.
 func (p *peer) Replay([]byte) error {
 	return errors.New("dht: the journal belongs to another protocol")
 }
 
-// Step implements [coterie.Core]. A node answers no request before it has joined, so that its former incarnation counts as dead.
+// Step implements [coterie.Core]. A node answers no request before it has joined, so that its previous incarnation counts as dead.
 func (p *peer) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	m, err := p.decode(payload)
 	if badName(from) {
@@ -110,7 +110,7 @@ func (p *peer) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		return err
 	}
 	p.now = now
-	if m.kind == answer {
+	if m.kind == response {
 		if i := slices.IndexFunc(p.requests, func(r *request) bool { return r.message.number == m.number && r.to.id == from }); i >= 0 {
 			r := p.take(i)
 			p.remember(r.to)
@@ -119,7 +119,7 @@ func (p *peer) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		}
 	} else if p.joined {
 		reply := p.rules.serve(contactOf(from), m)
-		reply.kind, reply.number = answer, m.number
+		reply.kind, reply.number = response, m.number
 		p.out.Send(from, reply.encode(p.terms))
 	}
 	return nil
@@ -127,7 +127,7 @@ func (p *peer) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 
 // Tick implements [coterie.Core].
 func (p *peer) Tick(now time.Time) {
-	if p.now = now; p.checkAt.IsZero() { // With the time, an answer to a former incarnation fits no request.
+	if p.now = now; p.checkAt.IsZero() { // With the time, a response to a previous incarnation fits no request.
 		p.random.Seed(p.cfg.Seed^uint64(p.self.place), uint64(now.UnixNano()))
 	}
 	for len(p.requests) > 0 && !now.Before(p.requests[0].due) {
@@ -228,8 +228,8 @@ func (p *peer) take(i int) *request {
 	return r
 }
 
-// route follows each node's best hop toward the key, until a node gives a final answer. After a silent node it takes
-// the next best hop. done gets the path from the first node to the final one, and the contacts of the final answer.
+// route follows each node's best hop toward the key, until a node gives a final response. After a silent node it takes
+// the next best hop. done gets the path from the first node to the final one, and the contacts of the final response.
 // The path is empty if no hop is left.
 func (p *peer) route(first contact, key Key, done func(path, contacts []contact)) {
 	var (

@@ -90,7 +90,7 @@ func (m *Map) Switch(copied Ref) (*Map, error) {
 	return m.next(err, s)
 }
 
-// CheckCopy returns the shard if a piece of it may travel between two nodes. Both nodes call it, each with its own name in its place.
+// CheckCopy returns the shard if a chunk of it may travel between two nodes. Both nodes call it, each with its own name in its place.
 func (m *Map) CheckCopy(ref Ref, from, to coterie.NodeID) (Shard, error) {
 	s, err := m.current(ref, Moving, Sealed)
 	if err == nil && (!slices.Contains(s.Owners, from) || !slices.Contains(s.Targets, to) || slices.Contains(s.Owners, to)) {

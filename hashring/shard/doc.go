@@ -21,12 +21,12 @@
 //
 // After a crash, a mover continues from the shard's [State] in the stored map. The owners keep these rules, under the lock of their map:
 //
-//   - Both owners call [Map.CheckCopy] for each piece of a copy. The new owner makes the piece durable before it answers.
-//   - The new owner saves [Shard].Move and the position of the copy. It takes only the piece that begins at this position.
-//   - At the first piece of a move, the new owner deletes its old keys of that shard. Otherwise deleted keys could return.
+//   - Both owners call [Map.CheckCopy] for each chunk of a copy. The new owner makes the chunk durable before it answers.
+//   - The new owner saves [Shard].Move and the position of the copy. It takes only the chunk that begins at this position.
+//   - At the first chunk of a move, the new owner deletes its old keys of that shard. Otherwise deleted keys could return.
 //   - Apart from that, a node discards the data of a key only while its saved map names it neither owner nor target.
-//   - A node without a saved map refuses a map that names it as an owner, or as the target of a sealed shard: it has lost its disk.
-//     The founding of the store is the one exception.
+//   - A node without a saved map rejects a map that names it as an owner, or as the target of a sealed shard: it has lost its disk.
+//     The bootstrap of the store is the one exception.
 //
 // # Guarantees
 //
@@ -39,8 +39,8 @@
 //   - A move waits while the old owner is unreachable. To survive its loss, give the shard several owners.
 //     They must act as one owner: a replicated group that keeps the map in its log. A target that is an owner already gets no copy.
 //   - A sealed shard serves neither reads nor writes. If the new owner fails or loses its disk, call [Map.Cancel].
-//   - After a restore of the map's store, store the newest map of all owners before any change. Owners refuse the restored map,
+//   - After a restore of the map's store, store the newest map of all owners before any change. Owners reject the restored map,
 //     and also its successors, until these have changed each shard that differs. Create each Router again too.
-//   - A change takes time in proportion to the shards and the listed values. A refusal may carry all values of a list.
+//   - A change takes time in proportion to the shards and the listed values. A rejection may carry all values of a list.
 //   - The whole map is one value of your store. With bounds of 16 bytes and short names, 30,000 ranges fit the default limit of consensus/kv.
 package shard

@@ -22,7 +22,7 @@ func (m *Map) UnmarshalBinary(data []byte) error {
 	return decode('M', data, m.fill)
 }
 
-// MarshalBinary encodes the error for an answer.
+// MarshalBinary encodes the error for a response.
 func (e *StaleError) MarshalBinary() ([]byte, error) { return encode('E', e.Behind, e.Shards), nil }
 
 // UnmarshalBinary decodes the error. A newer format gives a [*coterie.FormatError].

@@ -8,7 +8,7 @@ import (
 	"github.com/coterie-go/coterie/hashring/shard"
 )
 
-// A client learns of a split from the refusal of the owner.
+// A client learns of a split from the rejection of the owner.
 func ExampleRouter_Do() {
 	ctx := context.Background()
 	m, _ := shard.NewRanges("a")

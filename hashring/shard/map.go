@@ -14,7 +14,7 @@ import (
 var (
 	// ErrForeign is returned for a map or a request of another store, or of another history. Correct the address, or the stored map.
 	ErrForeign = errors.New("shard: another store")
-	// ErrOlder is returned for a map with an older epoch than the present one. Keep the present map.
+	// ErrOlder is returned for a map with an older epoch than the current one. Keep the current map.
 	ErrOlder = errors.New("shard: older map")
 )
 
@@ -79,7 +79,7 @@ func (m *Map) fill(list bool, shards []Shard) (err error) {
 		if s.start != end || i > 0 && end == "" {
 			return fmt.Errorf("shard: the shards overlap or leave a gap at %q", s.start)
 		}
-		t, end = append(t, new(s.piece)), s.end
+		t, end = append(t, new(s.chunk)), s.end
 	}
 	if len(t) == 0 || end != "" {
 		return fmt.Errorf("shard: no shard has the keys from %q on", end)
@@ -99,7 +99,7 @@ func (m *Map) Locate(key string) Shard { return *m.table.locate(key) }
 
 // Shard searches all shards for an ID. The error wraps [coterie.ErrNotFound].
 func (m *Map) Shard(id ID) (Shard, error) {
-	if i := slices.IndexFunc(m.table, func(p *piece) bool { return p.shard.ID == id }); i >= 0 {
+	if i := slices.IndexFunc(m.table, func(p *chunk) bool { return p.shard.ID == id }); i >= 0 {
 		return *m.table[i].shard, nil
 	}
 	return Shard{}, fmt.Errorf("shard: shard %d in epoch %d: %w", id, m.epoch, coterie.ErrNotFound)
@@ -116,20 +116,20 @@ func (m *Map) Shards() []Shard {
 	return all
 }
 
-// Follows returns nil if m may replace the present map, which may be nil. Otherwise it returns [ErrForeign] or [ErrOlder].
-func (m *Map) Follows(present *Map) error {
+// Follows returns nil if m may replace the current map, which may be nil. Otherwise it returns [ErrForeign] or [ErrOlder].
+func (m *Map) Follows(current *Map) error {
 	switch {
 	case m == nil || m.table == nil:
 		return errors.New("shard: the map is empty")
-	case present != nil && m.store != present.store:
-		return fmt.Errorf("%w: the map is of store %d, not %d", ErrForeign, m.store, present.store)
-	case present != nil && m.epoch < present.epoch:
-		return fmt.Errorf("%w: epoch %d is before %d", ErrOlder, m.epoch, present.epoch)
-	case present == nil || present == m:
+	case current != nil && m.store != current.store:
+		return fmt.Errorf("%w: the map is of store %d, not %d", ErrForeign, m.store, current.store)
+	case current != nil && m.epoch < current.epoch:
+		return fmt.Errorf("%w: epoch %d is before %d", ErrOlder, m.epoch, current.epoch)
+	case current == nil || current == m:
 		return nil
 	}
 	for _, s := range m.Shards() {
-		if s.Epoch <= present.epoch && !reflect.DeepEqual(&s, present.byID().slot(s.ID).shard) {
+		if s.Epoch <= current.epoch && !reflect.DeepEqual(&s, current.byID().slot(s.ID).shard) {
 			return fmt.Errorf("%w: the maps have different histories of shard %d, as after a restore or a lost compare-and-set", ErrForeign, s.ID)
 		}
 	}
@@ -165,7 +165,7 @@ func (m *Map) Check(self coterie.NodeID, ref Ref, key string) error {
 	return stale
 }
 
-// StaleError says that a node has refused a request, and has done nothing. Send it to the client as a part of the answer.
+// StaleError says that a node has rejected a request, and has done nothing. Send it to the client as a part of the response.
 type StaleError struct {
 	Shards []Shard // the shard of the key in the node's map, then the adjacent ranges that are newer than the request
 	Behind bool    // the request is newer than the node's map, so the node must read the map

@@ -127,21 +127,21 @@ func sampleList() *Map {
 
 func TestBadChangesLeaveTheMapUnchanged(t *testing.T) {
 	m := sampleRanges()
-	refused := func(got *Map, err error) error {
+	rejected := func(got *Map, err error) error {
 		require.Same(t, m, got)
 		return err
 	}
 	for want, errs := range map[string][]error{
-		"needs a key":      {refused(m.Split())},
-		"out of order":     {refused(m.Split("b", "a")), refused(m.Split("a", "a")), refused(m.Split("a", ""))},
-		"already":          {refused(m.Split("")), refused(m.Split("c")), refused(m.Move(2, "a"))},
-		"different shards": {refused(m.Split("a", "d"))},
-		"not found":        {refused(m.Merge(1, 2)), refused(m.Merge(2, 0)), refused(m.Move(1, "b")), refused(m.Seal(Ref{}))},
-		"do not touch":     {refused(m.Merge(2, 4)), refused(m.Merge(2, 2))},
-		"different owners": {refused(m.Merge(2, 3))},
-		"is moving":        {refused(m.Split("h")), refused(m.Merge(4, 5)), refused(m.Merge(5, 4)), refused(m.Move(5, "c")), refused(m.Switch(m.Locate("g").Ref))},
-		"is serving":       {refused(m.Seal(m.Locate("").Ref)), refused(m.Cancel(2))},
-		"targets":          {refused(m.Move(2)), refused(m.Move(2, "")), refused(m.Move(2, "b", "b"))},
+		"needs a key":      {rejected(m.Split())},
+		"out of order":     {rejected(m.Split("b", "a")), rejected(m.Split("a", "a")), rejected(m.Split("a", ""))},
+		"already":          {rejected(m.Split("")), rejected(m.Split("c")), rejected(m.Move(2, "a"))},
+		"different shards": {rejected(m.Split("a", "d"))},
+		"not found":        {rejected(m.Merge(1, 2)), rejected(m.Merge(2, 0)), rejected(m.Move(1, "b")), rejected(m.Seal(Ref{}))},
+		"do not touch":     {rejected(m.Merge(2, 4)), rejected(m.Merge(2, 2))},
+		"different owners": {rejected(m.Merge(2, 3))},
+		"is moving":        {rejected(m.Split("h")), rejected(m.Merge(4, 5)), rejected(m.Merge(5, 4)), rejected(m.Move(5, "c")), rejected(m.Switch(m.Locate("g").Ref))},
+		"is serving":       {rejected(m.Seal(m.Locate("").Ref)), rejected(m.Cancel(2))},
+		"targets":          {rejected(m.Move(2)), rejected(m.Move(2, "")), rejected(m.Move(2, "b", "b"))},
 	} {
 		for _, err := range errs {
 			require.ErrorContains(t, err, want)
@@ -164,14 +164,14 @@ func TestBadShardsMakeNoMap(t *testing.T) {
 	}
 }
 
-func TestMapOfAnotherHistoryIsRefused(t *testing.T) {
+func TestMapOfAnotherHistoryIsRejected(t *testing.T) {
 	m := sampleRanges()
 	forks := []*Map{must(m.Split("a")), must(m.Split("b")), must(m.Move(2, "b")), must(m.Move(2, "c")), must(m.Cancel(5)), must(step(m, "g", ""))}
-	for i, present := range forks {
+	for i, current := range forks {
 		for _, other := range forks[i+1:] {
-			require.ErrorIs(t, other.Follows(present), ErrForeign)
+			require.ErrorIs(t, other.Follows(current), ErrForeign)
 		}
-		require.ErrorIs(t, moved(m, "c", "a").Follows(present), ErrForeign)
+		require.ErrorIs(t, moved(m, "c", "a").Follows(current), ErrForeign)
 	}
 	m = sampleList()
 	require.ErrorIs(t, must(m.Split("es")).Follows(must(m.Split("es", "it"))), ErrForeign)

@@ -9,10 +9,10 @@ import (
 	"sync/atomic"
 )
 
-// scanRefusals makes a scan read the map once, instead of learning it range by range.
-const scanRefusals = 16
+// scanRejections makes a scan read the map once, instead of learning it range by range.
+const scanRejections = 16
 
-// Router holds a client's map, and learns from refusals. It is safe for concurrent use.
+// Router holds a client's map, and learns from rejections. It is safe for concurrent use.
 type Router struct {
 	read    func(context.Context) (*Map, error)
 	reading chan struct{}       // full during a read
@@ -27,14 +27,14 @@ type Router struct {
 // Metrics is a snapshot of a Router.
 type Metrics struct {
 	Epoch   uint64 `metric:"gauge" help:"The highest epoch that the router knows."`
-	Learned uint64 `metric:"counter" help:"Refusals that named a newer shard."`
-	Ignored uint64 `metric:"counter" help:"Shards in refusals that were malformed, or of another store."`
+	Learned uint64 `metric:"counter" help:"Rejections that named a newer shard."`
+	Ignored uint64 `metric:"counter" help:"Shards in rejections that were malformed, or of another store."`
 	Maps    uint64 `metric:"counter" help:"Whole maps that the router has accepted."`
 }
 
-// NewRouter returns a router with the map that read returns. It calls read again when a refusal teaches it nothing,
+// NewRouter returns a router with the map that read returns. It calls read again when a rejection teaches it nothing,
 // as with each call to a sealed shard. For a large map, let read return its last result while the stored version is unchanged.
-// Give read a time-out of its own, so that an outage of the store does not use up the time of a scan.
+// Give read a timeout of its own, so that an outage of the store does not use up the time of a scan.
 func NewRouter(ctx context.Context, read func(context.Context) (*Map, error)) (*Router, error) {
 	r := &Router{read: read, reading: make(chan struct{}, 1)}
 	if err := r.Refresh(ctx); err != nil {
@@ -81,7 +81,7 @@ func (r *Router) learn(shards []Shard) (risen bool) {
 }
 
 // Update takes a whole map, as from a watch. It returns the error of [Map.Follows] for the last whole map.
-// Newer shards from refusals stay.
+// Newer shards from rejections stay.
 func (r *Router) Update(m *Map) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -144,14 +144,14 @@ func (r *Router) Do(ctx context.Context, key string, send func(Shard) error) err
 }
 
 // Scan divides the keys from start to before end among their ranges, and calls send for each part in order, as Do does.
-// An empty end is no bound. After an error, continue at the end of the last part that succeeded. The parts are no snapshot.
+// An empty end means no bound. After an error, continue at the end of the last part that succeeded. The parts are no snapshot.
 func (r *Router) Scan(ctx context.Context, start, end string, send func(s Shard, from, to string) error) error {
 	if r.view.Load().list || end != "" && start > end {
 		return fmt.Errorf("shard: cannot scan from %q to %q: the bounds are out of order, or the map is a list", start, end)
 	}
 	for to, learned, read := end, r.Metrics().Learned, false; below(start, end); start = to {
-		if !read && r.Metrics().Learned-learned >= scanRefusals {
-			read, _ = true, r.Refresh(ctx) // After a failure the refusals still lead the way.
+		if !read && r.Metrics().Learned-learned >= scanRejections {
+			read, _ = true, r.Refresh(ctx) // After a failure the rejections still lead the way.
 		}
 		err := r.Do(ctx, start, func(s Shard) error {
 			if to = end; s.End != "" && below(s.End, end) {
@@ -166,7 +166,7 @@ func (r *Router) Scan(ctx context.Context, start, end string, send func(s Shard,
 	return nil
 }
 
-// Metrics returns the present counts.
+// Metrics returns the current counts.
 func (r *Router) Metrics() Metrics {
 	r.mu.Lock()
 	defer r.mu.Unlock()

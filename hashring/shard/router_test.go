@@ -79,7 +79,7 @@ func TestClientNeverLoops(t *testing.T) {
 	})
 }
 
-func TestOneRefusalTeachesBothHalves(t *testing.T) {
+func TestOneRejectionTeachesBothHalves(t *testing.T) {
 	old := must(NewRanges("a"))
 	m, r, stale := must(old.Split("\xff")), routerOf(&old), new(StaleError)
 	require.NoError(t, json.Unmarshal(must(json.Marshal(m.Check("a", r.Locate("x").Ref, "x"))), stale))
@@ -112,7 +112,7 @@ func TestScanReturnsExactlyItsRange(t *testing.T) {
 	})
 }
 
-func TestRouterRefusesOlderAndForeignMaps(t *testing.T) {
+func TestRouterRejectsOlderAndForeignMaps(t *testing.T) {
 	old, foreign := must(NewRanges("a")), sampleRanges()
 	m, r := must(old.Split("m")), routerOf(&old)
 	require.NoError(t, r.Update(m))
@@ -128,9 +128,9 @@ func TestRouterRefusesOlderAndForeignMaps(t *testing.T) {
 
 func TestConcurrentCallsShareOneRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, answers := sampleRanges(), make(chan error, 1)
-		answers <- nil
-		r := must(NewRouter(t.Context(), func(context.Context) (*Map, error) { return m, <-answers }))
+		m, responses := sampleRanges(), make(chan error, 1)
+		responses <- nil
+		r := must(NewRouter(t.Context(), func(context.Context) (*Map, error) { return m, <-responses }))
 		for range 10 {
 			go func() { assert.NoError(t, r.Refresh(t.Context())) }()
 			synctest.Wait()
@@ -139,16 +139,16 @@ func TestConcurrentCallsShareOneRead(t *testing.T) {
 		cancel()
 		require.ErrorIs(t, r.Refresh(ended), context.Canceled)
 		require.ErrorIs(t, r.Do(ended, "a", nil), context.Canceled)
-		answers <- nil // This read began before nine of the calls.
-		answers <- nil
+		responses <- nil // This read began before nine of the calls.
+		responses <- nil
 		synctest.Wait()
 		require.EqualValues(t, 3, r.Metrics().Maps)
-		answers <- io.EOF
+		responses <- io.EOF
 		require.ErrorIs(t, r.Do(t.Context(), "a", func(Shard) error { return new(StaleError) }), io.EOF)
 	})
 }
 
-func TestReadCountsAlthoughARefusalOvertakesIt(t *testing.T) {
+func TestReadCountsAlthoughARejectionOvertakesIt(t *testing.T) {
 	stored := sampleRanges()
 	r := routerOf(&stored)
 	stored = moved(stored, "e", "c")
@@ -165,7 +165,7 @@ func TestLongScanReadsTheMap(t *testing.T) {
 		m = must(m.Split(fmt.Sprint(i)))
 	}
 	require.NoError(t, r.Scan(t.Context(), "", "", func(s Shard, from, _ string) error { return m.Check("a", s.Ref, from) }))
-	require.Equal(t, Metrics{Epoch: 201, Learned: scanRefusals, Maps: 2}, r.Metrics())
+	require.Equal(t, Metrics{Epoch: 201, Learned: scanRejections, Maps: 2}, r.Metrics())
 }
 
 func TestOlderReadIsAnErrorUnlessAnUpdateOvertookIt(t *testing.T) {

@@ -41,7 +41,7 @@ func (s State) String() string { return enum.Name(s, "serving", "moving", "seale
 type Shard struct {
 	Ref
 
-	Start, End string           // a range has the keys from Start to before End; an empty End is no bound
+	Start, End string           // a range has the keys from Start to before End; an empty End means no bound
 	Values     []string         // a shard of a list has these keys, in rising order
 	Except     []string         // the default shard of a list has all keys but these
 	Owners     []coterie.NodeID // one node, or the replicas of one group

@@ -33,7 +33,7 @@ func (p Policy) Pause(earlier int) time.Duration {
 // Wait sleeps for Pause, and returns the error of ctx. A Core must not call it.
 func (p Policy) Wait(ctx context.Context, earlier int) error { return Sleep(ctx, p.Pause(earlier)) }
 
-// Sleep waits until the duration has passed or ctx has ended. It returns the error of ctx.
+// Sleep waits until the duration has passed or ctx is done. It returns the error of ctx.
 func Sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):

@@ -29,9 +29,9 @@ func ProbeOf(ctx context.Context) []byte {
 	return query
 }
 
-// Progress asks a watch of package kv for its position: first at once, and then after each answer of the replica.
+// Progress asks a watch of package kv for its position: first at once, and then after each response of the replica.
 type Progress struct {
-	Every time.Duration // the longest wait for an answer
+	Every time.Duration // the longest wait for a response
 	// Report gets the next revision that may still have an event. It returns false to end the watch.
 	Report func(revision uint64) bool
 }

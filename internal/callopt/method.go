@@ -9,7 +9,7 @@ const (
 )
 
 // PlainMethod returns a method of consensus.Serve without its suffix, and any other method unchanged. Interceptors get this
-// name. Otherwise a suffix would take a write past an interceptor that refuses the documented name.
+// name. Otherwise a suffix would take a write past an interceptor that rejects the documented name.
 func PlainMethod(name string) string {
 	switch plain := strings.TrimSuffix(strings.TrimSuffix(name, ForwardSuffix), SecretSuffix); plain {
 	case "consensus/propose", "consensus/open", "consensus/end":

@@ -26,17 +26,17 @@ var raftAdapter = adapter{
 	start:   onReplica(openRaft),
 }
 
-// recoverRaft makes the newest copy a cluster of its own, and adds the other nodes with empty folders.
+// recoverRaft makes the newest copy a cluster of its own, and adds the other nodes with empty directories.
 func recoverRaft(g *group, ids []id) error {
 	newest := ids[len(ids)-1]
 	g.start(newest)
 	api := g.process(newest).node.api.(interface {
 		UnsafeRecover(context.Context, ...id) error
 	})
-	err := g.call(patience, func(ctx context.Context) error { return api.UnsafeRecover(ctx, newest) })
+	err := g.call(maxWait, func(ctx context.Context) error { return api.UnsafeRecover(ctx, newest) })
 	g.tuning |= restored
 	for _, n := range without(ids, newest) {
-		delete(g.folders, n)
+		delete(g.directories, n)
 		g.start(n)
 		add := func(ctx context.Context) error {
 			if r, ok := api.(*raft.Node); ok {
@@ -44,7 +44,7 @@ func recoverRaft(g *group, ids []id) error {
 			}
 			return api.(*embed.Node).Add(ctx, n, "")
 		}
-		err = cmp.Or(err, retry(patience, func() error { return g.call(attempt, add) }))
+		err = cmp.Or(err, retry(maxWait, func() error { return g.call(attempt, add) }))
 	}
 	return err
 }
@@ -87,7 +87,7 @@ var paxosAdapter = adapter{
 func recoverPaxos(g *group, ids []id) error {
 	g.start(ids...)
 	newest := g.process(ids[len(ids)-1]).node.api.(*paxos.Node)
-	return g.call(patience, func(ctx context.Context) error { return newest.UnsafeRecover(ctx, ids...) })
+	return g.call(maxWait, func(ctx context.Context) error { return newest.UnsafeRecover(ctx, ids...) })
 }
 
 func openPaxos(p *process, sm coterie.StateMachine) (*paxos.Node, error) {
@@ -176,7 +176,7 @@ var pbftAdapter = adapter{
 		g.setting = "Rejoin"
 		g.start(lost)
 		g.setting = ""
-		return retry(patience, func() error {
+		return retry(maxWait, func() error {
 			return g.ask(lost, func(ctx context.Context, at *node) error {
 				m, err := at.api.(*pbft.Node).Metrics(ctx)
 				if m.Rejoining {

@@ -47,7 +47,7 @@ func onDatabase[R replica](open func(*process, coterie.StateMachine) (R, error))
 	}
 }
 
-// durableMap is a consensus.Durable whose database lies in the folder of its node. A crash loses all batches since the last sync.
+// durableMap is a consensus.Durable whose database lies in the directory of its node. A crash loses all batches since the last sync.
 type durableMap struct {
 	disk  *disk
 	batch map[string]string // an empty value deletes

@@ -18,7 +18,7 @@ import (
 	"github.com/coterie-go/coterie/lock/leased"
 )
 
-// guarded is the resource that the locks of a group protect. It refuses old tokens, as a lock.Fence does.
+// guarded is the resource that the locks of a group protect. It rejects old tokens, as a lock.Fence does.
 type guarded struct {
 	mu      sync.Mutex
 	newest  uint64

@@ -163,7 +163,7 @@ func replaceInRing(g *group, lost id) error {
 	g.ids = after
 	onAll := func(f func(context.Context, *leaderless.Node) error) error {
 		return each(g.up(), func(n id) error {
-			return retry(patience, func() error {
+			return retry(maxWait, func() error {
 				return g.ask(n, func(ctx context.Context, at *node) error { return f(ctx, at.api.(*leaderless.Node)) })
 			})
 		})
@@ -250,10 +250,10 @@ var broadcastAdapter = adapter{
 		}, nil
 	},
 	restore: func(g *group, ids []id) error { // a new group, on the application's state from the newest copy
-		fresh := emptyFolder()
-		fresh.keys = g.folders[ids[len(ids)-1]].keys
+		fresh := emptyDirectory()
+		fresh.keys = g.directories[ids[len(ids)-1]].keys
 		for _, n := range ids {
-			g.folders[n] = fresh
+			g.directories[n] = fresh
 		}
 		g.start(ids...)
 		return nil
@@ -263,9 +263,9 @@ var broadcastAdapter = adapter{
 		g.kill(running...)
 		*g.outside.(*[][]id) = [][]id{g.ids}
 		g.ids = append(without(g.ids, lost), "z")
-		fresh := emptyFolder()
-		fresh.keys = g.folders[running[0]].keys // a new member gets only the later messages, so the application copies its state
-		g.folders["z"] = fresh
+		fresh := emptyDirectory()
+		fresh.keys = g.directories[running[0]].keys // a new member gets only the later messages, so the application copies its state
+		g.directories["z"] = fresh
 		for _, n := range append(running, "z") {
 			if err := g.try(n); err != nil {
 				return err

@@ -138,7 +138,7 @@ var percolatorAdapter = adapter{
 		oracle := percolator.NewOracle(master{beside(p, func() *views { return &views{StateMachine: new(percolator.OracleState)} }), p})
 		// Open needs a majority, so it runs beside the start of the other nodes.
 		var db *percolator.DB
-		openTimeout := tuned(p, far, "OpenTimeout", patience)
+		openTimeout := tuned(p, far, "OpenTimeout", maxWait)
 		opened, stop := make(chan struct{}), make(chan struct{})
 		go func() {
 			defer close(opened)

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	attempt  = 5 * time.Second  // how long a client waits for one call; longer with slow disks
-	patience = 30 * time.Second // how long a client repeats a call, unless the row states a time
-	settle   = 3 * time.Second  // until sound nodes have met each other
+	attempt = 5 * time.Second  // how long a client waits for one call; longer with slow disks
+	maxWait = 30 * time.Second // how long a client repeats a call, unless the row states a time
+	settle  = 3 * time.Second  // until healthy nodes have met each other
 )
 
 var errDown = errors.New("the node does not run")
@@ -21,7 +21,7 @@ var errDown = errors.New("the node does not run")
 // tiny is the size of a value without padding.
 const tiny = 0
 
-// call runs f with a context that ends after d. A call that outlasts its context by far is a wrong result.
+// call runs f with a context that is cancelled after d. A call that outlasts its context by far is a wrong result.
 func (g *group) call(d time.Duration, f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	defer cancel()
@@ -30,8 +30,8 @@ func (g *group) call(d time.Duration, f func(context.Context) error) error {
 	select {
 	case err := <-result:
 		return err
-	case <-time.After(d + patience):
-		g.trial.wrong("a call has not returned %v after the end of its context", patience)
+	case <-time.After(d + maxWait):
+		g.trial.wrong("a call has not returned %v after the end of its context", maxWait)
 		return ctx.Err()
 	}
 }

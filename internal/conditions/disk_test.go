@@ -12,26 +12,28 @@ import (
 	"time"
 )
 
-// folder is the stored data of one node. Its byte slices never change, so copies share them.
-type folder struct {
+// directory is the stored data of one node. Its byte slices never change, so copies share them.
+type directory struct {
 	records   [][]byte
 	second    [][]byte // the records of a second journal
 	snapshots map[string][]byte
 	keys      map[string]string // the application's own file, for packages that only deliver messages, or its database
 }
 
-func emptyFolder() folder { return folder{snapshots: map[string][]byte{}, keys: map[string]string{}} }
-
-func (f folder) clone() folder {
-	return folder{slices.Clone(f.records), slices.Clone(f.second), maps.Clone(f.snapshots), maps.Clone(f.keys)}
+func emptyDirectory() directory {
+	return directory{snapshots: map[string][]byte{}, keys: map[string]string{}}
 }
 
-func (f folder) equal(o folder) bool {
+func (f directory) clone() directory {
+	return directory{slices.Clone(f.records), slices.Clone(f.second), maps.Clone(f.snapshots), maps.Clone(f.keys)}
+}
+
+func (f directory) equal(o directory) bool {
 	return slices.EqualFunc(f.records, o.records, bytes.Equal) && slices.EqualFunc(f.second, o.second, bytes.Equal) &&
 		maps.EqualFunc(f.snapshots, o.snapshots, bytes.Equal)
 }
 
-func (f folder) size() (n int) {
+func (f directory) size() (n int) {
 	for _, b := range slices.Concat(f.records, slices.Collect(maps.Values(f.snapshots))) {
 		n += cap(b)
 	}
@@ -40,10 +42,10 @@ func (f folder) size() (n int) {
 
 var errKilled = errors.New("the process was killed")
 
-// disk is a folder that one process has opened. It is a coterie.Journal and a coterie.Snapshots.
+// disk is a directory that one process has opened. It is a coterie.Journal and a coterie.Snapshots.
 type disk struct {
 	mu sync.Mutex
-	folder
+	directory
 	sync  time.Duration // of each write
 	fault error         // of all further writes
 }
@@ -54,8 +56,8 @@ func (d *disk) change(f func()) {
 	f()
 }
 
-// copy returns the folder as a crash would leave it.
-func (d *disk) copy() (f folder) {
+// copy returns the directory as a crash would leave it.
+func (d *disk) copy() (f directory) {
 	d.change(func() { f = d.clone() })
 	return f
 }
@@ -128,11 +130,11 @@ func (d *disk) noted(key string) (value string) {
 
 func (d *disk) notes() map[string]string { return d.copy().keys }
 
-// secondJournal is another journal in the same folder, as a stream of a wal.Log is. It never truncates.
+// secondJournal is another journal in the same directory, as a stream of a wal.Log is. It never truncates.
 type secondJournal struct{ *disk }
 
 func (j secondJournal) Replay(f func([]byte) error) error {
-	return (&disk{folder: folder{records: j.copy().second}}).Replay(f)
+	return (&disk{directory: directory{records: j.copy().second}}).Replay(f)
 }
 
 func (j secondJournal) Append(records ...[]byte) error {

@@ -31,20 +31,20 @@ func TestLeaseBindsAFollowerWithoutLeaseReads(t *testing.T) {
 
 func TestShorterTimeoutAppliesOnceTheLeaderKnowsIt(t *testing.T) {
 	playElection(t, func(g *group) {
-		g.electionTimeout = 10 * patience
+		g.electionTimeout = 10 * maxWait
 		g.start(g.ids...)
 		time.Sleep(10 * g.electionTimeout)
-		g.progress(patience, "before", g.ids...)
+		g.progress(maxWait, "before", g.ids...)
 		g.begun.Store(true)
 		g.electionTimeout = 0
 		ids := g.roles()
-		for range 2 { // the first start still refuses other candidates
+		for range 2 { // the first start still rejects other candidates
 			for _, follower := range ids[1:] {
 				g.restart(follower)
 			}
-			time.Sleep(2 * patience) // a heartbeat comes once in patience
+			time.Sleep(2 * maxWait) // a heartbeat comes once in timeout
 		}
-		g.survives(ids[0], patience)
+		g.survives(ids[0], maxWait)
 	})
 }
 
@@ -63,7 +63,7 @@ func TestLongerPromiseLastsWithoutALeaderAndIsLogged(t *testing.T) {
 		if leader := g.process(g.ids[0]).node.leader(); leader != "" || !strings.Contains(log, "longer Config.ElectionTimeout") {
 			fail("the leader is %q, or no node says why it waits", leader)
 		}
-		g.progress(longTimeout+patience, "after", g.ids...)
+		g.progress(longTimeout+maxWait, "after", g.ids...)
 	})
 }
 
@@ -97,28 +97,28 @@ func (g *group) deliverLate(l link, payloads [][]byte) {
 	}
 }
 
-// wipeDuringElection delays the answer to a pre-vote. Meanwhile its sender and the victim elect a leader and acknowledge writes,
-// and the victim is wiped. The late answer and the empty disk must not elect the candidate, which lacks those writes.
+// wipeDuringElection delays the response to a pre-vote. Meanwhile its sender and the victim elect a leader and acknowledge writes,
+// and the victim is wiped. The late response and the empty disk must not elect the candidate, which lacks those writes.
 func (g *group) wipeDuringElection() {
 	ids := g.begin()
 	victim, candidate, voter := ids[0], ids[1], ids[2]
 	g.isolate(victim)
 	g.drop(voter, candidate)
-	answers := g.record(link{voter, candidate}, func() { time.Sleep(2 * settle) })
+	responses := g.record(link{voter, candidate}, func() { time.Sleep(2 * settle) })
 
 	g.heal()
 	g.isolate(candidate)
-	if err := g.revise(patience, voter); err != nil {
+	if err := g.revise(maxWait, voter); err != nil {
 		fail("the majority takes no write: %v", err)
 	}
 	g.kill(victim)
-	delete(g.folders, victim)
+	delete(g.directories, victim)
 	g.heal()
 	g.isolate(voter)
 	g.start(victim)
 	time.Sleep(settle)
 
-	g.deliverLate(link{voter, candidate}, answers)
+	g.deliverLate(link{voter, candidate}, responses)
 	for end := time.Now().Add(attempt); time.Now().Before(end); time.Sleep(g.delay) {
 		if g.process(candidate).node.leader() == candidate {
 			fail("%s leads without the acknowledged writes", candidate)
@@ -140,7 +140,7 @@ func (g *group) beginWithLongLease() []id {
 	return g.roles()
 }
 
-// shortenTimeout restarts the followers with the default time-out, and the leader hears nothing of that.
+// shortenTimeout restarts the followers with the default timeout, and the leader hears nothing of that.
 // They must acknowledge no write while the leader answers reads by its lease.
 func (g *group) shortenTimeout(ids []id, restarts int) {
 	leader, bound, free := ids[0], ids[1], ids[2]
@@ -159,7 +159,7 @@ func (g *group) shortenTimeout(ids []id, restarts int) {
 	if err := g.shows(leader, key); err != nil {
 		fail("the leader has no lease, so the scenario shows nothing: %v", err)
 	}
-	g.progress(longTimeout+patience, "leased", bound)
+	g.progress(longTimeout+maxWait, "leased", bound)
 	g.shows(leader, key) // the read may fail, but must not be stale
 	g.heal()
 }

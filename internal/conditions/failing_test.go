@@ -46,7 +46,7 @@ var failing = []fault{
 	{"epaxos", 19, eachMaxBytes, someRuns, firstLimits},
 	{
 		"dgc", 19, "one Method, half Method, absent Method", someRuns,
-		"A node with another `Method` may create objects before it is refused, and loses them. The package is for study.",
+		"A node with another `Method` may create objects before it is rejected, and loses them. The package is for study.",
 	},
 }
 
@@ -54,17 +54,17 @@ var failing = []fault{
 var limits = map[int][]string{
 	4: {
 		"`paxoscommit` notices only the loss of an acceptor. An empty node of `dgc` can use IDs again before a peer answers.",
-		"Until all members have once run together, they remember no folders.",
+		"Until all members have once run together, they remember no directories.",
 	},
 	7: {
 		"Limits such as `MaxBytes` reach the log when all members have run together. Each replay decides earlier writes by its own Config.",
 		"A node of an election that restarts as its only peer leads when its former peers are silent, also if they are only cut off.",
 	},
 	11: {"A dead client keeps its locks until their time ends, in `leased` and `percolator`."},
-	12: {"The scenario of a full store runs on `kv.Store` and `mq.Store`. With `percolator` a full store can refuse a delete too."},
+	12: {"The scenario of a full store runs on `kv.Store` and `mq.Store`. With `percolator` a full store can reject a delete too."},
 	13: {"While the clock of the leader is ahead, leases and the deadlines of messages can end early."},
 	16: {
-		"A node of release 3 or earlier joins no fragments. If they have met it since their start, the consensus protocols and `broadcast` refuse a command over one payload.",
+		"A node of release 3 or earlier joins no fragments. If they have met it since their start, the consensus protocols and `broadcast` reject a command over one payload.",
 		"A Byzantine replica can pose as such a node. With `abd`, `leaderless` and `fleet`, a longer value reaches only the upgraded nodes.",
 	},
 	17: {"Raft and Paxos take a node for a copy only if its Config and its log agree on no address."},

@@ -49,16 +49,16 @@ func TestSoleSurvivorReturnsOnItsCopyAfterAnInterruptedGap(t *testing.T) {
 			g.kill(survivor)
 			crashes = false
 			g.start(survivor)
-			time.Sleep(patience)
+			time.Sleep(maxWait)
 			if err := g.stopped(survivor); err == nil || !strings.Contains(err.Error(), "copy from before the recovery") {
 				fail("the node names no remedy: %v", err)
 			}
 			g.kill(survivor)
-			g.folders[survivor] = copied
+			g.directories[survivor] = copied
 			if err := g.startAndRecover(survivor); err != nil {
 				fail("the copy does not recover: %v", err)
 			}
-			g.progress(patience, "recovered", survivor)
+			g.progress(maxWait, "recovered", survivor)
 		}}, far), a.name)
 	}
 }
@@ -68,7 +68,7 @@ func (g *group) startAndRecover(n id) error {
 		UnsafeRecover(context.Context, ...id) error
 	}
 	g.start(n)
-	time.Sleep(patience)
-	defer time.Sleep(patience)
+	time.Sleep(maxWait)
+	defer time.Sleep(maxWait)
 	return g.call(time.Minute, func(ctx context.Context) error { return g.process(n).node.api.(recoverer).UnsafeRecover(ctx, n) })
 }

@@ -89,25 +89,25 @@ func (p *process) addresses() map[id]string {
 type group struct {
 	*adapter
 	*network
-	options // of the next starts
-	trial   *trial
-	name    string
-	ids     []id
-	sync    time.Duration // of the disks of the next starts
-	shared  bool          // the next starts use a channel of a transport.Mux
-	folders map[id]folder // of the stopped nodes
-	refused map[id]error  // nodes whose last start failed
-	starts  int
-	bulky   bool // the values do not fit one answer
-	history *history
-	begun   atomic.Bool // the sound start of the scenario is over
-	outside any         // services beside the nodes, such as a master; see beside
-	ahead   atomic.Pointer[id]
+	options     // of the next starts
+	trial       *trial
+	name        string
+	ids         []id
+	sync        time.Duration    // of the disks of the next starts
+	shared      bool             // the next starts use a channel of a transport.Mux
+	directories map[id]directory // of the stopped nodes
+	rejected    map[id]error     // nodes whose last start failed
+	starts      int
+	bulky       bool // the values do not fit one response
+	history     *history
+	begun       atomic.Bool // the intact start of the scenario is over
+	outside     any         // services beside the nodes, such as a master; see beside
+	ahead       atomic.Pointer[id]
 
 	mu      sync.Mutex
 	running map[id]*process
 	away    map[id]bool // nodes that hear nobody
-	excused map[id]bool // nodes at fault that refuse
+	excused map[id]bool // nodes at fault that reject
 	lines   []string    // of the log, from level Warn
 }
 
@@ -166,7 +166,7 @@ func (g *group) reachable() []id {
 	return ids
 }
 
-// connected lists the reachable nodes that have sound links with all other reachable nodes.
+// connected lists the reachable nodes that have healthy links with all other reachable nodes.
 func (g *group) connected() (ids []id) {
 	all := g.reachable()
 	g.change(func() {
@@ -177,18 +177,18 @@ func (g *group) connected() (ids []id) {
 	return ids
 }
 
-// try starts a node on its folder. The node may refuse.
+// try starts a node on its directory. The node may reject.
 func (g *group) try(n id) error {
-	f, ok := g.folders[n]
+	f, ok := g.directories[n]
 	if !ok {
-		f = emptyFolder()
+		f = emptyDirectory()
 	}
-	delete(g.folders, n)
+	delete(g.directories, n)
 	g.starts++
 	seed := fnv.New64a()
 	fmt.Fprint(seed, g.name, n, g.starts)
 	p := &process{
-		options: g.options, group: g, id: n, peers: slices.Clone(g.ids), disk: &disk{folder: f.clone(), sync: g.sync},
+		options: g.options, group: g, id: n, peers: slices.Clone(g.ids), disk: &disk{directory: f.clone(), sync: g.sync},
 		seed: seed.Sum64() | 1, socket: g.plug(n),
 	}
 	p.log = slog.New(slog.NewTextHandler(g, &slog.HandlerOptions{ReplaceAttr: p.noteError})).With("at", g.name+"/"+string(n))
@@ -203,7 +203,7 @@ func (g *group) try(n id) error {
 	var err error
 	p.node, err = g.adapter.start(p)
 	g.trial.print(fmt.Sprintf("start of %s/%s: %v", g.name, n, err))
-	if g.refused[n] = err; err != nil {
+	if g.rejected[n] = err; err != nil {
 		g.end(p)
 		return err
 	}
@@ -212,7 +212,7 @@ func (g *group) try(n id) error {
 	return nil
 }
 
-// start starts nodes that have no reason to refuse.
+// start starts nodes that have no reason to reject.
 func (g *group) start(ids ...id) {
 	for _, n := range ids {
 		if err := g.try(n); err != nil {
@@ -225,7 +225,7 @@ func (g *group) start(ids ...id) {
 func (g *group) end(p *process) {
 	p.socket.unplug()
 	p.disk.change(func() { p.disk.fault = errKilled })
-	g.folders[p.id] = p.disk.copy()
+	g.directories[p.id] = p.disk.copy()
 	if p.mux != nil {
 		p.mux.Close()
 	}

@@ -32,8 +32,8 @@ func brief(value []byte) string {
 
 type (
 	request   = consistency.Access[string]
-	answer    = consistency.Answer[string]
-	operation = consistency.Operation[request, answer]
+	response  = consistency.Answer[string]
+	operation = consistency.Operation[request, response]
 )
 
 // recordedWrite is a write or a delete.
@@ -119,7 +119,7 @@ func (h *history) judge(key, value string, began time.Duration, ordered bool) er
 	if value != "" && !slices.ContainsFunc(h.writes[key], func(w *recordedWrite) bool { return w.In.Value == value }) {
 		return fmt.Errorf("%q has the value %.40q, which nobody wrote there", key, value)
 	}
-	read := operation{In: request{Kind: consistency.Read, Key: key}, Out: answer{Value: value}, Call: began, Return: h.clock}
+	read := operation{In: request{Kind: consistency.Read, Key: key}, Out: response{Value: value}, Call: began, Return: h.clock}
 	reads := append(slices.Clone(h.reads[key]), read)
 	calls := slices.Clone(reads)
 	for _, w := range h.writes[key] {

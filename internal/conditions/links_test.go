@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
-// timeout is the default time-out of the protocols in this file.
+// timeout is the default timeout of the protocols in this file.
 const timeout = time.Second
 
 // Row 3 waits 15 s, and looks only at the nodes that the fault does not touch. These protocols promise more.
@@ -42,7 +42,7 @@ func TestPartialLinks(t *testing.T) {
 	}
 }
 
-// withoutLink demands that each write at a replica without a link to the leader takes less than two time-outs. First the
+// withoutLink demands that each write at a replica without a link to the leader takes less than two timeouts. First the
 // replica is the only writer. Then all replicas write.
 func withoutLink(name string, fault func(g *group, leader, follower id)) scenario {
 	return scenario{name, peers, func(g *group) {
@@ -74,7 +74,7 @@ func besideCut(name string, role int) scenario {
 	}}
 }
 
-// besideDeaf demands that a replica that hears nobody slows the others for five time-outs at most. Its clients go on writing.
+// besideDeaf demands that a replica that hears nobody slows the others for five timeouts at most. Its clients go on writing.
 func besideDeaf(name string, role int) scenario {
 	return scenario{name, peers, func(g *group) {
 		ids := g.begin()
@@ -83,7 +83,7 @@ func besideDeaf(name string, role int) scenario {
 		sound := without(ids, ids[role])
 		limit := time.Now().Add(5 * timeout)
 		if g.stream(4*timeout, sound...); time.Now().After(limit) {
-			fail("a write still waits five time-outs after the fault")
+			fail("a write still waits five timeouts after the fault")
 		}
 		if times := g.stream(4*timeout, sound...); slices.Max(times) >= timeout/10 {
 			fail("the slowest write takes %v", slices.Max(times))
@@ -91,8 +91,8 @@ func besideDeaf(name string, role int) scenario {
 	}}
 }
 
-// stream begins about five writes in each time-out, at the nodes in turn, and returns their sorted latencies. The writes
-// use the key of busy, and no write waits for another. The pause is no divisor of the time-out, so it meets all timer phases.
+// stream begins about five writes in each timeout, at the nodes in turn, and returns their sorted latencies. The writes
+// use the key of busy, and no write waits for another. The pause is not a divisor of the timeout, so it meets all timer phases.
 func (g *group) stream(length time.Duration, ids ...id) []time.Duration {
 	const pause = timeout * 3 / 16
 	times, errs := make([]time.Duration, length/pause), make([]error, length/pause)

@@ -36,7 +36,7 @@ func TestIndexOfAWriteShowsItOnAnotherNode(t *testing.T) {
 			ids := g.begin()
 			writer, reader := g.process(ids[0]).node, g.process(ids[1]).node
 			client := plainClient(awaited{writer.api.(localReader), reader.api.(localReader)})
-			err := g.call(patience, func(ctx context.Context) error { return second(client.Put(ctx, "indexed", []byte("value"))) })
+			err := g.call(maxWait, func(ctx context.Context) error { return second(client.Put(ctx, "indexed", []byte("value"))) })
 			if got := reader.holds("indexed"); err != nil || got != brief([]byte("value")) {
 				fail("the other node has %q: %v", got, err)
 			}
@@ -53,14 +53,14 @@ func TestStaleReadWaitsForTheReplayOfADurableMachine(t *testing.T) {
 	})
 	require.Empty(t, play(t, &a, scenario{run: func(g *group) {
 		follower := g.begin()[1]
-		g.progress(patience, "last", g.ids...)
+		g.progress(maxWait, "last", g.ids...)
 		time.Sleep(settle)
 		if err := databases[follower].SyncBatches(0); err != nil {
 			fail("%v", err)
 		}
 		g.restart(follower)
 		reader := g.process(follower).node.api.(localReader)
-		if err := g.call(patience, func(ctx context.Context) error { return second(reader.ReadStale(ctx, nil, math.MaxInt64)) }); err != nil {
+		if err := g.call(maxWait, func(ctx context.Context) error { return second(reader.ReadStale(ctx, nil, math.MaxInt64)) }); err != nil {
 			fail("%v", err)
 		}
 	}}, far))

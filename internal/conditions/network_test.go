@@ -228,7 +228,7 @@ func (l *lane) take(p packet) {
 	}
 }
 
-// locatingLane is also a transport.PeerLocator. As package tcp does, it tries the next address when nobody listens at the present one.
+// locatingLane is also a transport.PeerLocator. As package tcp does, it tries the next address when nobody listens at the current one.
 type locatingLane struct{ *lane }
 
 func (l locatingLane) LocatePeer(peer id, addresses []string, moved bool) error {

@@ -15,7 +15,7 @@ import (
 var update = flag.Bool("update", false, "rewrite docs/guarantees.md")
 
 var rows = []row{
-	slowRow, killRow, linkRow, diskRow, folderRow, addressRow, settingsRow, inputRow, stateRow, damageRow, silenceRow, fullRow,
+	slowRow, killRow, linkRow, diskRow, directoryRow, addressRow, settingsRow, inputRow, stateRow, damageRow, silenceRow, fullRow,
 	clockRow, callsRow, closeRow, transportRow, drillRow, restoreRow, firstRow,
 }
 

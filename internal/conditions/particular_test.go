@@ -18,12 +18,12 @@ func TestQueuesNameTheMemberThatHoldsBackTheirRules(t *testing.T) {
 	for _, a := range []*adapter{&raftAdapter, &paxosAdapter, &pbftAdapter} {
 		fault := play(t, a, scenario{run: func(g *group) {
 			g.otherMachine = true
-			present, absent := g.ids[:len(g.ids)-1], g.ids[len(g.ids)-1]
-			g.start(present...)
-			time.Sleep(3 * patience) // a new group of Paxos waits for its absent member
-			for _, n := range present {
+			current, absent := g.ids[:len(g.ids)-1], g.ids[len(g.ids)-1]
+			g.start(current...)
+			time.Sleep(3 * maxWait) // a new group of Paxos waits for its absent member
+			for _, n := range current {
 				client := must(mq.NewClient(mq.ClientConfig{Replica: g.process(n).node.api.(coterie.Replica)}))
-				err := g.call(patience, func(ctx context.Context) error { return second(client.Purge(ctx, "orders")) })
+				err := g.call(maxWait, func(ctx context.Context) error { return second(client.Purge(ctx, "orders")) })
 				g.call(attempt, client.Close)
 				if !errors.Is(err, errors.ErrUnsupported) || !strings.HasSuffix(err.Error(), `["`+string(absent)+`"]`) {
 					fail("Purge at %s returns: %v", n, err)
@@ -49,7 +49,7 @@ func TestTwoPhaseCommitWarnsWithoutPeers(t *testing.T) {
 	}
 }
 
-// Row 7 demands that such a node refuses while its former peers run.
+// Row 7 demands that such a node rejects while its former peers run.
 func TestElectionShrinksToOneNode(t *testing.T) {
 	require.Empty(t, play(t, &bullyAdapter, scenario{run: func(g *group) {
 		g.begin()
@@ -74,7 +74,7 @@ func TestWipedReplicaWorksDuringAChangeOfLimits(t *testing.T) {
 		g.restart("a", "b")
 		g.setting = ""
 		g.kill("d")
-		delete(g.folders, "d")
+		delete(g.directories, "d")
 		g.start("d")
 	}}, 0))
 }
@@ -82,6 +82,6 @@ func TestWipedReplicaWorksDuringAChangeOfLimits(t *testing.T) {
 func TestMinorityWithItsOwnQuorumsServesNoRead(t *testing.T) {
 	require.Empty(t, play(t, &abdAdapter, scenario{run: func(g *group) {
 		g.resize(7)
-		founding{setting: "System", half: true}.run(g)
+		bootstrap{setting: "System", half: true}.run(g)
 	}}, 0))
 }

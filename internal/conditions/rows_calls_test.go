@@ -28,7 +28,7 @@ var clockRow = row{
 	}}, scenario{"lease", wallClock | leases, func(g *group) {
 		n := g.begin()[0]
 		g.jump(n)
-		g.progress(patience, "back", n)
+		g.progress(maxWait, "back", n)
 		if err := g.ask(n, func(ctx context.Context, at *node) error { return at.lease(ctx, "leased", 10*time.Second) }); err != nil {
 			fail("no lease: %v", err)
 		}
@@ -48,7 +48,7 @@ var clockRow = row{
 func (g *group) jump(n id) {
 	g.ahead.Store(&n)
 	g.put(n, "ahead", tiny)
-	g.progress(patience, "ahead", without(g.ids, n)...)
+	g.progress(maxWait, "ahead", without(g.ids, n)...)
 	time.Sleep(settle)
 	g.ahead.Store(nil)
 }
@@ -82,7 +82,7 @@ func (g *group) eachCall() {
 
 var closeRow = row{
 	15, "Close and cancel", 0,
-	"A node closes while calls wait, or their context ends.",
+	"A node closes while calls wait, or their context is done.",
 	"All calls return within 15 s, and no goroutine stays.",
 	always(scenario{"waiting calls", 0, func(g *group) {
 		for _, n := range g.begin() {

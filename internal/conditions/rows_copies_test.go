@@ -15,7 +15,7 @@ func TestRow18UnevenRestore(t *testing.T) { runRow(t, restoreRow, true) }
 
 var drillRow = row{
 	17, "A restore drill", named,
-	"Copies of all folders start while the originals run. The Config of the copies has only their own, new addresses.",
+	"Copies of all directories start while the originals run. The Config of the copies has only their own, new addresses.",
 	"The originals go on, also after a restart. They take no disk for lost, and get no data of the copies.",
 	always(
 		scenario{"quick", peers | journal, func(g *group) { g.drill(100 * time.Millisecond) }},
@@ -33,7 +33,7 @@ func (g *group) drill(pause time.Duration) {
 	copies.sites = g.sites
 	copies.starts = 100 // other seeds
 	for _, n := range g.begin() {
-		copies.folders[n] = g.process(n).disk.copy()
+		copies.directories[n] = g.process(n).disk.copy()
 	}
 	for _, n := range copies.ids {
 		copies.try(n)
@@ -42,10 +42,10 @@ func (g *group) drill(pause time.Duration) {
 	for i := range 2 {
 		time.Sleep(settle)
 		copies.offer(fmt.Sprint("drill", i))
-		g.progress(patience, fmt.Sprint("live", i), g.ids...)
+		g.progress(maxWait, fmt.Sprint("live", i), g.ids...)
 	}
 	if g.warnings(regexp.MustCompile("lost its disk|older copy")) > 0 {
-		fail("a sound node is taken for a lost disk")
+		fail("a healthy node is taken for a lost disk")
 	}
 	g.restart(g.ids...)
 	g.intact(g.ids...)
@@ -54,7 +54,7 @@ func (g *group) drill(pause time.Duration) {
 
 var restoreRow = row{
 	18, "A restore from copies of different times", named | restored,
-	"The folders are copied one after another, while clients write. Later all nodes return on these copies.",
+	"The directories are copied one after another, while clients write. Later all nodes return on these copies.",
 	"After the steps of [Restore a whole group](groups.md#restore-a-whole-group) the group works, and has all writes from before the first copy.",
 	always(
 		copying{}.scenario("running"),
@@ -78,7 +78,7 @@ func (c copying) run(g *group) {
 		slices.Reverse(ids)
 	}
 	firstCopy := g.history.now()
-	copies := map[id]folder{}
+	copies := map[id]directory{}
 	for i, n := range ids {
 		copies[n] = g.process(n).disk.copy()
 		if i == len(ids)-1 {
@@ -87,11 +87,11 @@ func (c copying) run(g *group) {
 		if c.stops {
 			g.restart(n)
 		}
-		g.progress(patience, fmt.Sprint("between", i), ids...)
+		g.progress(maxWait, fmt.Sprint("between", i), ids...)
 		time.Sleep(settle)
 	}
 	g.kill(ids...)
-	g.folders = copies
+	g.directories = copies
 	g.history.forgive(func(w *recordedWrite) bool { return w.Call > firstCopy })
 	restore := g.restore
 	if restore == nil {
@@ -100,7 +100,7 @@ func (c copying) run(g *group) {
 	if err := restore(g, ids); err != nil {
 		fail("the procedure fails: %v", err)
 	}
-	g.progress(patience, "restored", g.ids...)
+	g.progress(maxWait, "restored", g.ids...)
 	g.restart(g.ids...)
 }
 
@@ -109,7 +109,7 @@ func acceptCopies(g *group, ids []id) error {
 	g.tuning |= restored
 	g.start(ids...)
 	g.tuning &^= restored
-	time.Sleep(patience)
+	time.Sleep(maxWait)
 	return nil
 }
 

@@ -10,13 +10,13 @@ import (
 	"time"
 )
 
-func TestRow04LostDisk(t *testing.T)    { runRow(t, diskRow, true) }
-func TestRow05WrongFolder(t *testing.T) { runRow(t, folderRow, true) }
-func TestRow12Full(t *testing.T)        { runRow(t, fullRow, true) }
+func TestRow04LostDisk(t *testing.T)       { runRow(t, diskRow, true) }
+func TestRow05WrongDirectory(t *testing.T) { runRow(t, directoryRow, true) }
+func TestRow12Full(t *testing.T)           { runRow(t, fullRow, true) }
 
 var diskRow = row{
 	4, "A lost disk", named,
-	"One node returns with an empty disk, a former disk or an older copy. A reachable peer has met a later start of the node.",
+	"One node returns with an empty disk, a previous disk or an older copy. A reachable peer has met a later start of the node.",
 	"No acknowledged write is lost, and no decision splits. The node works, or returns the error of a lost disk. " +
 		"With eventual reads, a node that reports its loss may have had the only copy of its last writes.",
 	always(
@@ -26,8 +26,8 @@ var diskRow = row{
 		stale{}.scenario("older"),
 		stale{writer: true}.scenario("older writer"),
 		stale{running: true}.scenario("copied while running"),
-		stale{former: true}.scenario("former"),
-		stale{lostGreeting: true}.scenario("lost greeting"),
+		stale{previous: true}.scenario("former"),
+		stale{lostHandshake: true}.scenario("lost handshake"),
 		stale{peerRestarts: true}.scenario("peer restarts"),
 	),
 }
@@ -35,14 +35,14 @@ var diskRow = row{
 // stale describes a scenario with three roles. A writer and a helper acknowledge writes that a witness misses. Both
 // crash, and the victim among them returns first, on the wrong disk. The witness has met a later start of the victim.
 type stale struct {
-	empty        bool // the victim returns with no data; default an older copy
-	running      bool // the copy is a snapshot of the volume, and the victim takes writes after it
-	unmet        bool // the victim has not started again since that copy, so no peer can know better
-	former       bool // the victim has run on a new disk since the copy
-	writer       bool // the victim is the writer; default the helper
-	halfway      bool // the witness is cut off in the middle of writes
-	lostGreeting bool // the victim does not hear the witness for 4 s after its return
-	peerRestarts bool // the witness restarts before the victim returns
+	empty         bool // the victim returns with no data; default an older copy
+	running       bool // the copy is a snapshot of the volume, and the victim takes writes after it
+	unmet         bool // the victim has not started again since that copy, so no peer can know better
+	previous      bool // the victim has run on a new disk since the copy
+	writer        bool // the victim is the writer; default the helper
+	halfway       bool // the witness is cut off in the middle of writes
+	lostHandshake bool // the victim does not hear the witness for 4 s after its return
+	peerRestarts  bool // the witness restarts before the victim returns
 }
 
 func (s stale) scenario(name string) scenario { return scenario{name, peers | journal, s.run} }
@@ -80,12 +80,12 @@ func (s stale) run(g *group) {
 		g.restart(witness)
 	}
 	g.heal()
-	if s.lostGreeting {
+	if s.lostHandshake {
 		g.drop(witness, victim)
 		time.AfterFunc(4*time.Second, g.heal)
 	}
-	g.folders[victim] = wrong
-	g.mayRefuse(victim, lostDisk)
+	g.directories[victim] = wrong
+	g.mayReject(victim, lostDisk)
 	for i := range 2 {
 		g.offer(fmt.Sprint("beside", i))
 		g.inspect(g.up()...)
@@ -96,7 +96,7 @@ func (s stale) run(g *group) {
 	g.judgeVictim(victim, cutAt)
 }
 
-// judgeVictim lets the victim refuse. A package with eventual reads acknowledges a write before other nodes have it. So a victim that
+// judgeVictim lets the victim reject. A package with eventual reads acknowledges a write before other nodes have it. So a victim that
 // reports its loss may have had the only copy of its own writes since a time.
 func (g *group) judgeVictim(victim id, since time.Duration) {
 	if g.excuse(victim, lostDisk) && g.has&eventual != 0 {
@@ -116,48 +116,48 @@ func (g *group) cutHalfway(writer, witness id) {
 	writes.Wait()
 }
 
-// prepare returns the folder with which the victim will return. It reports false if a new disk was refused.
-func (s stale) prepare(g *group, victim id) (wrong folder, ok bool) {
+// prepare returns the directory with which the victim will return. It reports false if a new disk was rejected.
+func (s stale) prepare(g *group, victim id) (wrong directory, ok bool) {
 	if s.empty {
-		return emptyFolder(), true
+		return emptyDirectory(), true
 	}
 	wrong = g.process(victim).disk.copy()
 	if s.running {
-		g.progress(patience, "copied", victim)
+		g.progress(maxWait, "copied", victim)
 	}
 	if s.unmet {
 		return wrong, true
 	}
 	g.kill(victim)
-	if s.former {
-		delete(g.folders, victim)
+	if s.previous {
+		delete(g.directories, victim)
 		time.Sleep(settle)
-		g.mayRefuse(victim, lostDisk)
+		g.mayReject(victim, lostDisk)
 		ok = retry(15*time.Second, func() error { return g.put(victim, "new-disk", tiny) }) == nil
 	} else {
 		g.start(victim)
-		g.progress(patience, "later", victim)
+		g.progress(maxWait, "later", victim)
 		ok = true
 	}
 	time.Sleep(2 * settle)
 	return wrong, ok
 }
 
-var folderRow = row{
-	5, "The wrong folder", named | small,
-	"A node gets the folder of another node, group or state machine, or snapshots without their journal.",
-	"The node refuses, and the folder is unchanged. A folder of another group may record the start, but keeps its data and gives none away.",
+var directoryRow = row{
+	5, "The wrong directory", named | small,
+	"A node gets the directory of another node, group or state machine, or snapshots without their journal.",
+	"The node rejects, and the directory is unchanged. A directory of another group may record the start, but keeps its data and gives none away.",
 	always(
 		scenario{"other node", peers | journal, func(g *group) {
 			ids := g.begin()
 			g.kill(ids...)
-			g.refusesFolder(ids[1], g.folders[ids[0]])
+			g.rejectsDirectory(ids[1], g.directories[ids[0]])
 		}},
-		scenario{"other group", peers | journal, (*group).folderOfOtherGroup},
+		scenario{"other group", peers | journal, (*group).directoryOfOtherGroup},
 		scenario{"other machine", kinds, func(g *group) {
 			g.kill(g.begin()...)
 			g.otherMachine = true
-			g.refuses(g.ids...)
+			g.rejects(g.ids...)
 			g.otherMachine = false
 			g.start(g.ids...)
 		}},
@@ -166,59 +166,59 @@ var folderRow = row{
 			n := g.begin()[0]
 			g.fillState(n)
 			g.kill(g.ids...)
-			f := g.folders[n]
+			f := g.directories[n]
 			f.records = nil
-			g.refusesFolder(n, f)
+			g.rejectsDirectory(n, f)
 		}},
 	),
 }
 
-// refusesFolder tries a folder at one node of a stopped group. Then all nodes start on their own folders.
-func (g *group) refusesFolder(n id, wrong folder) {
-	own := g.folders[n]
-	g.folders[n] = wrong
-	g.refuses(n)
-	g.folders[n] = own
+// rejectsDirectory tries a directory at one node of a stopped group. Then all nodes start on their own directories.
+func (g *group) rejectsDirectory(n id, wrong directory) {
+	own := g.directories[n]
+	g.directories[n] = wrong
+	g.rejects(n)
+	g.directories[n] = own
 	g.start(g.ids...)
 }
 
-// refuses demands that the nodes do not start, or stop by themselves, and leave their folders as they are.
-func (g *group) refuses(ids ...id) {
-	before := map[id]folder{}
+// rejects demands that the nodes do not start, or stop by themselves, and leave their directories as they are.
+func (g *group) rejects(ids ...id) {
+	before := map[id]directory{}
 	for _, n := range ids {
-		before[n] = g.folders[n]
+		before[n] = g.directories[n]
 		g.try(n)
 	}
 	time.Sleep(2 * settle)
 	for _, n := range ids {
 		if g.stopped(n) == nil {
-			fail("%s runs on the folder", n)
+			fail("%s runs on the directory", n)
 		}
-		if g.kill(n); !g.folders[n].equal(before[n]) {
-			fail("%s refuses, but has changed the folder", n)
+		if g.kill(n); !g.directories[n].equal(before[n]) {
+			fail("%s rejects, but has changed the directory", n)
 		}
 	}
 }
 
-// folderOfOtherGroup lends a folder to another group. A node learns of that only from its peers, so it may record its start.
-func (g *group) folderOfOtherGroup() {
+// directoryOfOtherGroup lends a directory to another group. A node learns of that only from its peers, so it may record its start.
+func (g *group) directoryOfOtherGroup() {
 	other := g.trial.newGroup(g.adapter, "theirs")
 	other.begin()
 	n := g.begin()[1]
 	other.kill(other.ids...)
 	g.kill(n)
-	own := g.folders[n]
-	g.folders[n] = other.folders[n]
+	own := g.directories[n]
+	g.directories[n] = other.directories[n]
 	g.clearLog()
 	g.try(n)
 	time.Sleep(settle)
 	err := g.offer("beside")
 	time.Sleep(settle)
-	if g.refused[n] == nil && !otherGroup.MatchString(fmt.Sprint(err, g.stopped(n))) && g.warnings(otherGroup) == 0 {
-		fail("%s runs on the folder, and no node names the other group", n)
+	if g.rejected[n] == nil && !otherGroup.MatchString(fmt.Sprint(err, g.stopped(n))) && g.warnings(otherGroup) == 0 {
+		fail("%s runs on the directory, and no node names the other group", n)
 	}
 	g.kill(n)
-	other.folders[n], g.folders[n] = g.folders[n], own
+	other.directories[n], g.directories[n] = g.directories[n], own
 	g.start(n)
 	other.start(other.ids...)
 	g.intact(g.ids...)

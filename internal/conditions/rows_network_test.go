@@ -31,7 +31,7 @@ var slowRow = row{
 	}}, scenario{"restart", journal, func(g *group) {
 		g.slow()
 		g.restart(g.begin()...)
-		g.progress(patience, "restarted", g.ids...)
+		g.progress(maxWait, "restarted", g.ids...)
 	}}, scenario{"other calls", further, func(g *group) {
 		g.slow()
 		g.begin()
@@ -149,10 +149,10 @@ func (g *group) readAtReplacedLeader(ids []id) {
 	var written atomic.Bool
 	var clients sync.WaitGroup
 	defer clients.Wait()
-	end := time.Now().Add(patience)
+	end := time.Now().Add(maxWait)
 	for pause := 50 * time.Millisecond; !written.Load(); pause += pause / 2 {
 		if time.Now().After(end) {
-			fail("no write at %s within %v after %s was cut off", writer, patience, previous)
+			fail("no write at %s within %v after %s was cut off", writer, maxWait, previous)
 		}
 		clients.Go(func() { // a write that went to the previous leader hangs, so the next one must not wait for it
 			if g.put(writer, key, tiny) == nil {
@@ -196,7 +196,7 @@ func (g *group) median(key string, count int, ids []id) time.Duration {
 	return times[len(times)/2]
 }
 
-var otherGroup = regexp.MustCompile(`(?i)(other|foreign|different) (cluster|group)|belongs to|refused|signature|decrypt`)
+var otherGroup = regexp.MustCompile(`(?i)(other|foreign|different) (cluster|group)|belongs to|rejected|signature|decrypt`)
 
 var addressRow = row{
 	6, "A wrong address", named,
@@ -209,7 +209,7 @@ var addressRow = row{
 }
 
 // wrongAddress gives the address of a stopped node to the node of that name in another group.
-func (g *group) wrongAddress(answers bool) {
+func (g *group) wrongAddress(responses bool) {
 	other := g.trial.newGroup(g.adapter, "theirs")
 	other.begin()
 	moved := g.begin()[1]
@@ -217,7 +217,7 @@ func (g *group) wrongAddress(answers bool) {
 	g.kill(moved)
 	for _, n := range g.up() {
 		g.change(func() { g.detours[link{n, moved}] = other.network })
-		if answers {
+		if responses {
 			other.change(func() { other.detours[link{moved, n}] = g.network })
 		}
 	}
@@ -236,8 +236,8 @@ func (g *group) wrongAddress(answers bool) {
 	g.intact(g.ids...)
 	g.lacks(other)
 	other.lacks(g)
-	if answers && g.has&(state|values) == 0 && g.warnings(otherGroup)+other.warnings(otherGroup) == 0 {
-		fail("the groups exchange messages, and no node logs a refusal")
+	if responses && g.has&(state|values) == 0 && g.warnings(otherGroup)+other.warnings(otherGroup) == 0 {
+		fail("the groups exchange messages, and no node logs a rejection")
 	}
 }
 
@@ -249,7 +249,7 @@ const newerFormat = 0x0f
 var inputRow = row{
 	8, "Bad input", 0,
 	"A command or a message is malformed, or comes from a newer version.",
-	"No node panics, and a command of a newer format is refused. 1,000 bad messages in 10 s cause at most 20 lines of log.",
+	"No node panics, and a command of a newer format is rejected. 1,000 bad messages in 10 s cause at most 20 lines of log.",
 	always(
 		scenario{"messages", peers, func(g *group) {
 			if lines := g.badMessages(); lines > 20 {
@@ -266,7 +266,7 @@ var inputRow = row{
 					fail("%s accepts a command of a newer format", n)
 				}
 			}
-			g.progress(patience, "after", g.ids...)
+			g.progress(maxWait, "after", g.ids...)
 			g.restart(g.ids...)
 		}},
 	),

@@ -17,7 +17,7 @@ func TestRow19FirstWrite(t *testing.T)    { runRow(t, firstRow, true) }
 var settingsRow = row{
 	7, "Unequal settings", 0,
 	"One node of a working group restarts with another setting or limit, or all nodes do.",
-	"A changed node works, or reports the difference. With the former setting it works again.",
+	"A changed node works, or reports the difference. With the previous setting it works again.",
 	func(a *adapter) (all []scenario) {
 		for _, name := range a.settings {
 			all = append(all, scenario{"one " + name, peers, func(g *group) { g.oneDiffers(name) }})
@@ -41,7 +41,7 @@ func (g *group) oneDiffers(setting string) {
 	leader, odd := ids[0], ids[1]
 	g.kill(odd)
 	g.setting = setting
-	g.mayRefuse(odd, otherSetting(setting))
+	g.mayReject(odd, otherSetting(setting))
 	g.setting = ""
 	time.Sleep(settle)
 	for i := range 8 {
@@ -56,9 +56,9 @@ func (g *group) oneDiffers(setting string) {
 	g.heal()
 	time.Sleep(settle)
 	if g.excuse(odd, otherSetting(setting)) && setting == "MaxBytes" {
-		fail("%s refuses a limit that travels in the log", odd)
+		fail("%s rejects a limit that travels in the log", odd)
 	}
-	g.progress(patience, "beside", without(ids, odd)...)
+	g.progress(maxWait, "beside", without(ids, odd)...)
 	if g.has&machine != 0 { // only a new leader shows the state of a node that passes its reads on
 		g.kill(leader)
 		time.Sleep(10 * time.Second)
@@ -76,7 +76,7 @@ func (g *group) allChange(setting string) {
 	g.kill(g.ids...)
 	g.setting = setting
 	for _, n := range g.ids {
-		g.mayRefuse(n, otherSetting(setting))
+		g.mayReject(n, otherSetting(setting))
 	}
 	if setting == "MaxBytes" { // the store is over its new limit
 		g.intact(g.ids...)
@@ -92,31 +92,31 @@ func (g *group) allChange(setting string) {
 var firstRow = row{
 	19, "The first write", 0,
 	"A new group gets writes at once. A member is absent, or the nodes have unequal settings or limits.",
-	"The nodes reach one state, or refuse the writes. The group works once all members run with equal settings.",
+	"The nodes reach one state, or reject the writes. The group works once all members run with equal settings.",
 	func(a *adapter) []scenario {
-		all := []scenario{founding{absent: true}.scenario("absent")}
+		all := []scenario{bootstrap{absent: true}.scenario("absent")}
 		for _, name := range without(a.settings, alone) { // a new node that is alone is another group
 			all = append(all,
-				founding{setting: name}.scenario("one "+name),
-				founding{setting: name, half: true, restart: true}.scenario("half "+name),
-				founding{setting: name, absent: true}.scenario("absent "+name),
+				bootstrap{setting: name}.scenario("one "+name),
+				bootstrap{setting: name, half: true, restart: true}.scenario("half "+name),
+				bootstrap{setting: name, absent: true}.scenario("absent "+name),
 			)
 		}
 		return all
 	},
 }
 
-// founding describes the first start of a group.
-type founding struct {
+// bootstrap describes the first start of a group.
+type bootstrap struct {
 	setting string // of the last node
 	half    bool   // two nodes have the setting
 	restart bool   // the first node has run alone before
 	absent  bool   // the last node starts after the first writes
 }
 
-func (f founding) scenario(name string) scenario { return scenario{name, peers, f.run} }
+func (f bootstrap) scenario(name string) scenario { return scenario{name, peers, f.run} }
 
-func (f founding) run(g *group) {
+func (f bootstrap) run(g *group) {
 	odd := g.ids[len(g.ids)-1-pick(f.half, 1):]
 	if f.restart {
 		g.start(g.ids[0])
@@ -171,8 +171,8 @@ func (g *group) compareCopies() {
 	}
 }
 
-// correct gives all nodes of a new group the setting of the nodes that work, or else of the majority. A node that refuses the
-// change has never worked with those nodes, so it starts again with an empty folder.
+// correct gives all nodes of a new group the setting of the nodes that work, or else of the majority. A node that rejects the
+// change has never worked with those nodes, so it starts again with an empty directory.
 func (g *group) correct(odd []id) {
 	setting, minority := g.setting, without(g.ids, odd...)
 	oddLoses := len(odd) <= len(minority)
@@ -184,13 +184,13 @@ func (g *group) correct(odd []id) {
 	}
 	g.kill(minority...)
 	for _, n := range minority {
-		g.mayRefuse(n, otherSetting(setting))
+		g.mayReject(n, otherSetting(setting))
 	}
 	time.Sleep(settle)
 	for _, n := range minority {
 		if otherSetting(setting)(g.stopped(n)) {
 			g.kill(n)
-			delete(g.folders, n)
+			delete(g.directories, n)
 			g.start(n)
 		}
 	}

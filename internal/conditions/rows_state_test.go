@@ -60,7 +60,7 @@ func (g *group) lateNode(count, valueSize int) {
 	g.catchesUp(late)
 	stop()
 	time.Sleep(settle)
-	g.survives(without(g.roles(), late)[0], patience)
+	g.survives(without(g.roles(), late)[0], maxWait)
 }
 
 // missDeletes cuts off a follower, and deletes keys that it holds. It returns the follower, which then lacks more than the log keeps.
@@ -78,8 +78,8 @@ func (g *group) missDeletes() (late id) {
 	g.isolate(late)
 	for i := range count {
 		err := errors.Join(
-			retry(patience, func() error { return g.delete(writer, doomed(i)) }),
-			retry(patience, func() error { return g.put(writer, large(i), 16<<10) }),
+			retry(maxWait, func() error { return g.delete(writer, doomed(i)) }),
+			retry(maxWait, func() error { return g.put(writer, large(i), 16<<10) }),
 		)
 		if err != nil {
 			fail("a delete or a write fails without %s: %v", late, err)
@@ -97,7 +97,7 @@ func (g *group) catchesUp(n id) {
 		return
 	}
 	keys := without(g.history.keys(), "busy")
-	err := retry(patience, func() error {
+	err := retry(maxWait, func() error {
 		synctest.Wait()
 		for _, key := range keys {
 			if err := g.history.judge(key, visible(holds(key)), g.history.now(), false); err != nil {
@@ -107,7 +107,7 @@ func (g *group) catchesUp(n id) {
 		return nil
 	})
 	if err != nil {
-		fail("%s does not catch up within %v: %v", n, patience, err)
+		fail("%s does not catch up within %v: %v", n, maxWait, err)
 	}
 }
 
@@ -119,13 +119,13 @@ func (g *group) replaceDisk() {
 	lost := ids[1]
 	for i := range 3 { // the peers come to know counters that the new disk lacks
 		g.restart(lost)
-		g.progress(patience, fmt.Sprint("restart", i), lost)
+		g.progress(maxWait, fmt.Sprint("restart", i), lost)
 	}
 	time.Sleep(settle)
 	g.kill(ids[4])
 	g.load(12, 16<<10, numbered("large"))
 	g.kill(lost)
-	delete(g.folders, lost)
+	delete(g.directories, lost)
 	stop := g.busy(ids[0])
 	defer stop()
 	if g.replace == nil {
@@ -135,8 +135,8 @@ func (g *group) replaceDisk() {
 	}
 	time.Sleep(10 * time.Second)
 	stop()
-	g.progress(patience, "replaced", g.up()...)
-	g.survives(without(g.roles(), lost)[0], patience)
+	g.progress(maxWait, "replaced", g.up()...)
+	g.survives(without(g.roles(), lost)[0], maxWait)
 }
 
 // fillState writes until a node has a snapshot, and the log no longer reaches back to the start.

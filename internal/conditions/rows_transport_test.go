@@ -18,7 +18,7 @@ var transportRow = row{
 	"The group survives a crash and a burst, and a late node catches up. A write that cannot travel fails alone.",
 	func(*adapter) (all []scenario) {
 		for _, s := range []scenario{
-			{"crash", peers, func(g *group) { g.survives(g.begin()[0], patience) }},
+			{"crash", peers, func(g *group) { g.survives(g.begin()[0], maxWait) }},
 			{"burst", peers, (*group).burst},
 			{"late node", peers | state, func(g *group) { g.lateNode(12, 12<<10) }},
 			{"large write", peers | values, func(g *group) {

@@ -13,7 +13,7 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
-// saboteur breaks the nodes of one scenario. It waits for the end of the sound start, so that the later checks must notice.
+// saboteur breaks the nodes of one scenario. It waits for the end of the intact start, so that the later checks must notice.
 type saboteur struct {
 	mu     sync.Mutex
 	first  map[string]string // the first acknowledged value of each key
@@ -42,7 +42,7 @@ func (*saboteur) garble(g *group, n *node) {
 	}
 }
 
-// serveStale gives one stale answer. An eventual read may do that, so there all answers are stale.
+// serveStale gives one stale response. An eventual read may do that, so there all responses are stale.
 func (s *saboteur) serveStale(g *group, n *node) {
 	s.replaceReads(n, overwrittenKey, func(value string) string {
 		if s.served && g.has&eventual == 0 {
@@ -57,7 +57,7 @@ func (s *saboteur) bringBack(_ *group, n *node) {
 	s.replaceReads(n, deletedKey, func(string) string { return s.first[deletedKey] })
 }
 
-// replaceReads changes the answers for a key that has been written.
+// replaceReads changes the responses for a key that has been written.
 func (s *saboteur) replaceReads(n *node, target string, replace func(value string) string) {
 	sound := *n
 	n.holds, n.list = nil, nil
@@ -97,7 +97,7 @@ func (*saboteur) cutOff(g *group, n *node) {
 	write := n.write
 	n.write = func(ctx context.Context, key string, value []byte) error {
 		if g.begun.Load() && g.has&peers == 0 {
-			return errors.New("the disk or the folder is older, and the settings differ")
+			return errors.New("the disk or the directory is older, and the settings differ")
 		}
 		return write(ctx, key, value)
 	}
@@ -160,7 +160,7 @@ func TestSabotageOfOneMomentFailsItsRow(t *testing.T) {
 		restarted := g.begun.Load()
 		s.replaceReads(n, g.firstDeleted(), func(string) string { return pick(restarted, s.first[g.firstDeleted()]) })
 	}
-	for _, r := range []row{diskRow, folderRow, stateRow, fullRow, restoreRow} {
+	for _, r := range []row{diskRow, directoryRow, stateRow, fullRow, restoreRow} {
 		require.Contains(t, play(t, sabotaged(&raftAdapter, restartForgetsDeletes), r.of(&raftAdapter)[0], r.tunings), errStale.Error(), r.title)
 	}
 }

@@ -34,16 +34,16 @@ type feature uint
 
 const (
 	peers     feature = 1 << iota // nodes that exchange messages
-	journal                       // a folder
+	journal                       // a directory
 	snapshots                     // snapshots in files, which nodes send to each other
 	machine                       // a state machine of the user: node.propose
-	kinds                         // a folder that another kind of store could open: options.otherMachine
+	kinds                         // a directory that another kind of store could open: options.otherMachine
 	state                         // data that a late node gets from its peers
 	values                        // writes that carry bytes of the user
 	bounded                       // a store with a limit: node.remove, and the setting "MaxBytes"
 	wallClock                     // a Config that takes a wall clock
 	leases                        // keys that expire: node.lease
-	waits                         // calls that can wait for ever by design: node.wait
+	waits                         // calls that can wait forever by design: node.wait
 	eventual                      // reads that may lack an acknowledged write for a while
 	regular                       // two reads during a write may see the new value, and then the old value
 	direct                        // only the writer sends a write to the other nodes
@@ -83,7 +83,7 @@ type node struct {
 	remove  func(ctx context.Context, key string) error                    // default: a write of a tombstone
 	lease   func(ctx context.Context, key string, ttl time.Duration) error // writes a key that expires
 	wait    func(ctx context.Context) error                                // waits for a client or a handler that never answers
-	calls   map[string]func(context.Context) error                         // further calls, which succeed in a sound group
+	calls   map[string]func(context.Context) error                         // further calls, which succeed in a healthy group
 	api     any                                                            // the Node itself, for adapter.replace
 }
 
@@ -146,7 +146,7 @@ func (r *trial) print(line string) {
 func (r *trial) newGroup(a *adapter, name string) *group {
 	g := &group{
 		adapter: a, network: newNetwork(), trial: r, name: name, ids: []id{"a", "b", "c"},
-		folders: map[id]folder{}, refused: map[id]error{}, running: map[id]*process{}, away: map[id]bool{},
+		directories: map[id]directory{}, rejected: map[id]error{}, running: map[id]*process{}, away: map[id]bool{},
 		excused: map[id]bool{}, history: newHistory(), options: options{tuning: r.first},
 	}
 	if a.size > 0 {

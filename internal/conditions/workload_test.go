@@ -21,7 +21,7 @@ func (g *group) progress(limit time.Duration, key string, ids ...id) {
 	}
 }
 
-// offer tries one write at each running node. The nodes may refuse.
+// offer tries one write at each running node. The nodes may reject.
 func (g *group) offer(key string) error {
 	return each(g.up(), func(n id) error { return g.put(n, key+"-"+string(n), tiny) })
 }
@@ -29,10 +29,10 @@ func (g *group) offer(key string) error {
 // begin starts all nodes, writes two keys at each, and writes and deletes a third one. It returns the nodes with the leader first.
 func (g *group) begin() []id {
 	g.start(g.ids...)
-	g.progress(2*patience, g.name, g.ids...)
-	g.progress(patience, g.name+"-spare", g.ids...)
-	g.progress(patience, g.name+"-gone", g.ids[0])
-	if err := retry(patience, func() error { return g.delete(g.ids[0], g.firstDeleted()) }); err != nil {
+	g.progress(2*maxWait, g.name, g.ids...)
+	g.progress(maxWait, g.name+"-spare", g.ids...)
+	g.progress(maxWait, g.name+"-gone", g.ids[0])
+	if err := retry(maxWait, func() error { return g.delete(g.ids[0], g.firstDeleted()) }); err != nil {
 		fail("a delete fails: %v", err)
 	}
 	time.Sleep(settle)
@@ -52,12 +52,12 @@ func (g *group) revise(limit time.Duration, n id) error {
 
 // load writes so many values of a size, under one key each or all under the same key. It revises first.
 func (g *group) load(count, size int, key func(int) string) {
-	if err := g.revise(patience, g.roles()[0]); err != nil {
+	if err := g.revise(maxWait, g.roles()[0]); err != nil {
 		fail("an overwrite or a delete fails: %v", err)
 	}
 	time.Sleep(pick(g.has&eventual != 0, settle)) // a rumour must spread before newer ones displace it
 	for i := range count {
-		if err := retry(patience, func() error { return g.put(g.roles()[0], key(i), size) }); err != nil {
+		if err := retry(maxWait, func() error { return g.put(g.roles()[0], key(i), size) }); err != nil {
 			fail("write %d of %d bytes fails: %v", i, size, err)
 		}
 	}
@@ -101,8 +101,8 @@ func (g *group) mixedCall(n id, i int) {
 // intact demands that each of the nodes shows the acknowledged writes.
 func (g *group) intact(ids ...id) {
 	keys := without(g.history.keys(), "busy") // it may still change
-	if err := each(ids, func(n id) error { return retry(patience, func() error { return g.shows(n, keys...) }) }); err != nil {
-		fail("reads fail for %v: %v", patience, err)
+	if err := each(ids, func(n id) error { return retry(maxWait, func() error { return g.shows(n, keys...) }) }); err != nil {
+		fail("reads fail for %v: %v", maxWait, err)
 	}
 }
 
@@ -132,7 +132,7 @@ func (g *group) conclude() {
 	client := func(n id, calls ...func(id) error) {
 		clients.Go(func() error {
 			for _, call := range calls {
-				if err := retry(patience, func() error { return call(n) }); err != nil {
+				if err := retry(maxWait, func() error { return call(n) }); err != nil {
 					return fmt.Errorf("at %s: %w", n, err)
 				}
 			}
@@ -152,7 +152,7 @@ func (g *group) conclude() {
 	if err := clients.Wait(); err != nil {
 		fail("a healthy node does not work: %v", err)
 	}
-	if err := retry(patience, func() error { return errors.Join(g.agree(ids), g.knowMembers(ids)) }); err != nil {
+	if err := retry(maxWait, func() error { return errors.Join(g.agree(ids), g.knowMembers(ids)) }); err != nil {
 		fail("the healthy nodes do not agree: %v", err)
 	}
 }

@@ -84,7 +84,7 @@ func Through(r io.Reader) (uint64, error) {
 }
 
 // Read passes each frame of a chain to f, which must copy the bytes that it keeps. It also passes the empty frame that ends each dump.
-// The function f reads the whole frame, and refuses it by Fail. Read returns the last header.
+// The function f reads the whole frame, and rejects it by Fail. Read returns the last header.
 func Read(r io.Reader, kind string, f func(h Header, frame *wire.Reader)) (h Header, err error) {
 	in := bufio.NewReader(r)
 	var buffer []byte
@@ -210,7 +210,7 @@ func readFrame(in *bufio.Reader, frame []byte) ([]byte, error) {
 	return frame, err
 }
 
-// Skip returns last plus gap, and at least last plus 1. It refuses a result that leaves too few numbers.
+// Skip returns last plus gap, and at least last plus 1. It rejects a result that leaves too few numbers.
 func Skip(last, gap uint64) (uint64, error) {
 	const limit = 1<<63 - 1<<60
 	if last > limit || gap > limit-last {

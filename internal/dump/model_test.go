@@ -76,7 +76,7 @@ func TestUploadAgreesWithAString(t *testing.T) {
 				if offset == 0 {
 					owner, model = id, ""
 				}
-				switch whole, err := u.Add(Piece{ID: id, Offset: uint64(offset), Data: []byte(data)}, limit); {
+				switch whole, err := u.Add(Chunk{ID: id, Offset: uint64(offset), Data: []byte(data)}, limit); {
 				case id != owner || offset != len(model):
 					require.ErrorContains(t, err, "interrupted")
 				case len(model+data) > limit:

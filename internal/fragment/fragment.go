@@ -114,9 +114,9 @@ func (t *Transport) take(from coterie.NodeID, payload []byte) (whole [][]byte, e
 	}
 	switch m.kind {
 	case kindMore, kindLast:
-		var answer message
-		whole, answer = t.joiner(from).add(m)
-		_ = t.Transport.Send(from, answer.encode()) // the peer repeats the fragment
+		var response message
+		whole, response = t.joiner(from).add(m)
+		_ = t.Transport.Send(from, response.encode()) // the peer repeats the fragment
 	case kindAck, kindReset:
 		t.answered(from, m)
 	}

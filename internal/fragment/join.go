@@ -12,7 +12,7 @@ type joiner struct {
 	stream  uint64
 	next    uint64          // the first fragment that has not arrived
 	early   [window]message // later fragments, each at its number modulo window
-	payload []byte          // the fragments of the present payload that precede next
+	payload []byte          // the fragments of the current payload that precede next
 	used    time.Time       // guarded by Transport.mu
 }
 
@@ -22,7 +22,7 @@ func (t *Transport) joiner(from coterie.NodeID) *joiner {
 	defer t.mu.Unlock()
 	j := t.joiners[from]
 	if j == nil {
-		maps.DeleteFunc(t.joiners, func(_ coterie.NodeID, other *joiner) bool { return time.Since(other.used) > patience })
+		maps.DeleteFunc(t.joiners, func(_ coterie.NodeID, other *joiner) bool { return time.Since(other.used) > timeout })
 		if t.joiners == nil {
 			t.joiners = map[coterie.NodeID]*joiner{}
 		}
@@ -38,8 +38,8 @@ func (j *joiner) begin(stream uint64) {
 	clear(j.early[:])
 }
 
-// add takes a fragment. It returns the payloads that are whole now, and the answer.
-func (j *joiner) add(m message) (whole [][]byte, answer message) {
+// add takes a fragment. It returns the payloads that are whole now, and the response.
+func (j *joiner) add(m message) (whole [][]byte, response message) {
 	reset := message{kind: kindReset, stream: m.stream}
 	if m.stream != j.stream && m.done == 0 {
 		j.begin(m.stream)

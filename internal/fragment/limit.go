@@ -51,7 +51,7 @@ func (l *Limit) Batch(configured int) int {
 	return min(configured, max(l.room/2, 1))
 }
 
-// Check refuses a command that could not reach the peer. In an ordered history it would block all later commands.
+// Check rejects a command that could not reach the peer. In an ordered history it would block all later commands.
 func (l *Limit) Check(commandBytes int) error {
 	if !l.applies() || commandBytes <= l.room {
 		return nil

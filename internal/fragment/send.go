@@ -17,21 +17,21 @@ const (
 	maxFragment   = 256 << 10 // bytes of data
 	queueBytes    = 8 << 20   // a queue of this size takes no more payloads
 
-	// A protocol repeats a payload whose answer is late. On a slow link the copies would delay all later payloads.
+	// A protocol repeats a payload whose response is late. On a slow link the copies would delay all later payloads.
 	maxQueueTime = 2 * time.Second
 	firstTimeout = 250 * time.Millisecond // until a fragment is repeated, before a round trip is measured
 	leastTimeout = 10 * time.Millisecond
-	patience     = 5 * time.Second // a stream without progress or payloads ends after this time
+	timeout      = 5 * time.Second // a stream without progress or payloads ends after this time
 )
 
 var errSilent = fmt.Errorf("payload %w, and the peer acknowledges no fragments: it is down, or must be upgraded", coterie.ErrTooLarge)
 
 // sender is the goroutine that sends the stream to one peer.
 type sender struct {
-	t       *Transport
-	to      coterie.NodeID
-	work    chan struct{} // holds a token after the queue has grown
-	answers chan message
+	t         *Transport
+	to        coterie.NodeID
+	work      chan struct{} // holds a token after the queue has grown
+	responses chan message
 
 	// Transport.mu guards these fields.
 	queue        []waiting
@@ -72,7 +72,7 @@ func (t *Transport) enqueue(to coterie.NodeID, payload []byte) (acknowledges boo
 	s := t.senders[to]
 	if s == nil {
 		s = &sender{
-			t: t, to: to, work: make(chan struct{}, 1), answers: make(chan message, 4*window),
+			t: t, to: to, work: make(chan struct{}, 1), responses: make(chan message, 4*window),
 			stream: rand.Uint64(), size: min(len(payload), maxFragment), timeout: firstTimeout, progress: time.Now(),
 		}
 		if t.senders == nil {
@@ -104,18 +104,18 @@ func (t *Transport) answered(from coterie.NodeID, m message) {
 	if s := t.senders[from]; s != nil {
 		s.acknowledges = true
 		select {
-		case s.answers <- m:
+		case s.responses <- m:
 		default:
 		}
 	}
 }
 
 func (s *sender) run(stop <-chan struct{}) {
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	for {
 		s.fill()
-		due := s.progress.Add(patience)
+		due := s.progress.Add(timeout)
 		if len(s.flight) > 0 {
 			due = s.flight[0].sent.Add(s.timeout)
 		}
@@ -124,10 +124,10 @@ func (s *sender) run(stop <-chan struct{}) {
 		case <-stop:
 			return
 		case <-s.work:
-		case m := <-s.answers:
+		case m := <-s.responses:
 			s.take(m)
 		case <-timer.C:
-			if time.Since(s.progress) >= patience && s.end() {
+			if time.Since(s.progress) >= timeout && s.end() {
 				return
 			}
 			s.repeat()
@@ -207,9 +207,9 @@ func (s *sender) send(f *flying) (fits bool) {
 	return true
 }
 
-// repeat sends the unacknowledged fragments again. The first one always goes, because its answer names all that have arrived.
+// repeat sends the unacknowledged fragments again. The first one always goes, because its response names all that have arrived.
 func (s *sender) repeat() {
-	s.timeout = min(2*s.timeout, patience/4)
+	s.timeout = min(2*s.timeout, timeout/4)
 	for i := range s.flight {
 		f := &s.flight[i]
 		f.repeated = true
@@ -237,7 +237,7 @@ func (s *sender) take(m message) {
 	if i := m.number - s.done; i < uint64(len(s.flight)) && !s.flight[i].arrived {
 		f := &s.flight[i]
 		f.arrived = true
-		if !f.repeated { // otherwise the answer may belong to an earlier copy
+		if !f.repeated { // otherwise the response may belong to an earlier copy
 			s.timeout = max(3*time.Since(f.sent), leastTimeout)
 		}
 	}

@@ -13,18 +13,18 @@ import (
 // Config configures a Core. ID, Members and Source are required, and either Recoverer or Remedy.
 type Config struct {
 	ID coterie.NodeID
-	// Members appends the nodes whose folders this node remembers. The Core calls it in each batch, so they may change.
+	// Members appends the nodes whose directories this node remembers. The Core calls it in each batch, so they may change.
 	Members  func([]coterie.NodeID) []coterie.NodeID
 	Settings []greeting.Setting
 	Source   rand.Source // must differ in each incarnation
 
 	// Patience is how long after its start the node waits for the verdicts of its peers; see Status. Default 1 s.
 	Patience time.Duration
-	Hold     bool // the inner Core gets its first Tick only when the node is judged, and is neither lost nor refused
+	Hold     bool // the inner Core gets its first Tick only when the node is judged, and is neither lost nor rejected
 
 	Recoverer Recoverer // recovers a lost disk; without it the node stops
-	Accept    bool      // without a Recoverer: the operator has decided that the folder counts, even if it has lost data
-	Remedy    string    // completes "If that folder is gone, ..." in the error of a node that stops
+	Accept    bool      // without a Recoverer: the operator has decided that the directory counts, even if it has lost data
+	Remedy    string    // completes "If that directory is gone, ..." in the error of a node that stops
 }
 
 // Fixed returns a Config.Members for members that never change.
@@ -35,10 +35,10 @@ func Fixed(members []coterie.NodeID) func([]coterie.NodeID) []coterie.NodeID {
 
 const (
 	retry      = time.Second // greeting.Config.Retry
-	maxClients = 1024        // greeting.Config.Clients: nodes that only coordinate are no members, and there can be many
+	maxClients = 1024        // greeting.Config.Clients: nodes that only coordinate are not members, and there can be many
 )
 
-// Core wires a greeting.Gate around a Core that knows nothing of greetings. The inner Core gets only the messages of Open peers.
+// Core wires a greeting.Gate around a Core that knows nothing of handshakes. The inner Core gets only the messages of Open peers.
 // The gate's record stands among the inner Core's records, but not before all members have a Gate.
 type Core[C coterie.Core] struct {
 	Inner C
@@ -56,13 +56,13 @@ type Core[C coterie.Core] struct {
 
 	members, scratch []coterie.NodeID
 
-	now        time.Time
-	deadline   time.Time // the end of the wait for verdicts; zero before the first Tick
-	wake       time.Time // the time of the inner Core's next Tick
-	warnAt     time.Time // the time of the next warnUngated
-	running    bool      // the inner Core has had its first Tick
-	stopped    bool
-	asksFormer bool // see greetFormer
+	now          time.Time
+	deadline     time.Time // the end of the wait for verdicts; zero before the first Tick
+	wake         time.Time // the time of the inner Core's next Tick
+	warnAt       time.Time // the time of the next warnUngated
+	running      bool      // the inner Core has had its first Tick
+	stopped      bool
+	asksPrevious bool // see handshakeWithFormer
 }
 
 // NewCore wraps a Core that has not started.
@@ -77,7 +77,7 @@ func NewCore[C coterie.Core](inner C, cfg Config) *Core[C] {
 	}
 }
 
-// Replay refuses the journal of another node.
+// Replay rejects the journal of another node.
 // On that journal this node would lack the writes that it has acknowledged, see greeting.Record.Replay.
 func (c *Core[C]) Replay(record []byte) error {
 	if !greeting.IsRecord(record) {
@@ -111,11 +111,11 @@ func (c *Core[C]) Tick(now time.Time) {
 	}
 	if due(c.misfits.due) {
 		silence := misfitSilence
-		// A short outage of the former peers must not let this node begin a second group, see greetFormer.
-		if c.asksFormer {
-			silence = formerSilence
+		// A short outage of the former peers must not let this node begin a second group, see handshakeWithFormer.
+		if c.asksPrevious {
+			silence = previousSilence
 		}
-		c.misfits.greet(now, silence, c.gate, &c.out)
+		c.misfits.sendHandshakes(now, silence, c.gate, &c.out)
 		c.review()
 	}
 	if due(c.warnAt) {
@@ -136,7 +136,7 @@ func (c *Core[C]) start() {
 		c.takeOwnMark()
 	}
 	c.followMembers()
-	c.greetFormer()
+	c.handshakeWithFormer()
 	c.record.Start(c.gate, c.cfg.Source, c.say)
 	if c.record.HasIdentity() {
 		c.status.Doubted = true
@@ -147,14 +147,14 @@ func (c *Core[C]) start() {
 }
 
 func (c *Core[C]) run() {
-	if c.asksFormer {
-		c.gate.Greet(c.members...)
+	if c.asksPrevious {
+		c.gate.SendHandshake(c.members...)
 	}
 	c.running = true
 	c.Inner.Tick(c.now)
 }
 
-// beginIncarnation starts an incarnation, or gives the folder its identity.
+// beginIncarnation starts an incarnation, or gives the directory its identity.
 func (c *Core[C]) beginIncarnation() {
 	c.record.BeginIncarnation(c.cfg.Source)
 	c.warnAt = time.Time{}
@@ -163,38 +163,38 @@ func (c *Core[C]) beginIncarnation() {
 }
 
 func (c *Core[C]) emitIncarnation() {
-	folder := c.record.Folder()
-	c.status.tag = folder.Tag()
+	directory := c.record.Directory()
+	c.status.tag = directory.Tag()
 	c.out.Emit(c.status)
 }
 
 func (c *Core[C]) say() {
 	settings := slices.Concat(c.cfg.Settings, c.recovery.given)
 	settings = append(settings, greeting.MembersSetting(c.cfg.ID, c.members))
-	c.gate.Say(c.record.Folder(), c.record.Lost(), settings...)
+	c.gate.Say(c.record.Directory(), c.record.Lost(), settings...)
 }
 
-// followMembers greets the present members of the inner Core.
+// followMembers sends a handshake to the current members of the inner Core.
 func (c *Core[C]) followMembers() (changed bool) {
 	c.scratch = c.cfg.Members(c.scratch[:0])
 	if slices.Equal(c.scratch, c.members) {
 		return false
 	}
 	c.members, c.scratch = c.scratch, c.members
-	c.gate.Greet(c.members...)
+	c.gate.SendHandshake(c.members...)
 	c.misfits.keep(c.gate.Has)
 	return true
 }
 
-// greetFormer lets a held node whose new settings leave it alone ask its former peers. If they still run, they refuse it.
+// handshakeWithFormer lets a held node whose new settings leave it alone ask its former peers. If they still run, they reject it.
 // Otherwise the node would be a second group beside them, with higher epochs than theirs.
-func (c *Core[C]) greetFormer() {
+func (c *Core[C]) handshakeWithFormer() {
 	if !c.cfg.Hold || c.gate.Len() > 0 || c.record.Agreed() == c.settings.sum {
 		return
 	}
-	former := c.record.KnownPeers()
-	c.gate.Greet(former...)
-	c.asksFormer = len(former) > 0
+	previous := c.record.KnownPeers()
+	c.gate.SendHandshake(previous...)
+	c.asksPrevious = len(previous) > 0
 }
 
 // Step gives the inner Core the messages that count.
@@ -207,20 +207,20 @@ func (c *Core[C]) Step(now time.Time, from coterie.NodeID, payload []byte) error
 	case from == c.cfg.ID:
 		return c.Inner.Step(now, from, payload)
 	case greeting.Is(payload):
-		return c.onGreeting(from, payload)
+		return c.onHandshake(from, payload)
 	}
 	verdict := c.backlog.Admit(c.gate, from, payload)
-	if verdict == greeting.Refused && !c.gate.Has(from) { // a client does not greet by itself when its settings are corrected
+	if verdict == greeting.Refused && !c.gate.Has(from) { // a client does not send a handshake by itself when its settings are corrected
 		c.gate.Ask(from)
 	}
-	// Suppose that b gives a promise, and is wiped. The inner Core would count an answer of b that breaks this promise.
+	// Suppose that b gives a promise, and is wiped. The inner Core would count a response of b that breaks this promise.
 	// It could lose an acknowledged write, or elect a second leader.
 	if verdict != greeting.Open {
 		return nil
 	}
 	message, tag := greeting.Unwrap(payload)
 	if tag == 0 {
-		c.noteUngreeted(from)
+		c.noteMissingHandshake(from)
 	}
 	// A held Core could answer from a lost disk, see Status.mayAct.
 	if !c.running {
@@ -229,7 +229,7 @@ func (c *Core[C]) Step(now time.Time, from coterie.NodeID, payload []byte) error
 	return c.Inner.Step(now, from, message)
 }
 
-func (c *Core[C]) onGreeting(from coterie.NodeID, payload []byte) error {
+func (c *Core[C]) onHandshake(from coterie.NodeID, payload []byte) error {
 	r, err := c.gate.Step(from, payload, 0, &c.out)
 	if r.Peer == "" {
 		return err
@@ -241,14 +241,14 @@ func (c *Core[C]) onGreeting(from coterie.NodeID, payload []byte) error {
 	}
 	if m, ok := c.gate.Member(from); ok {
 		c.misfits.heard(c.now, m)
-		// A node that ignored the verdict could break its former promises at the peers that know no better; see onLoss.
+		// A node that ignored the verdict could break its previous promises at the peers that know no better; see onLoss.
 		if r.Ours.Lost() && !isMisfit(m) { // a misfit may mean a node of another group
 			c.onLoss(from)
 		}
 	}
 	c.review()
 	for _, payload := range c.backlog.Take(c.gate, from) {
-		// The greeting may have stopped this node, see onLoss.
+		// The handshake may have stopped this node, see onLoss.
 		if c.running {
 			message, _ := greeting.Unwrap(payload)
 			err = cmp.Or(err, c.Inner.Step(c.now, from, message))
@@ -257,7 +257,7 @@ func (c *Core[C]) onGreeting(from coterie.NodeID, payload []byte) error {
 	return err
 }
 
-// Ready adds the greetings and the gate's record to the effects of the inner Core.
+// Ready adds the handshakes and the gate's record to the effects of the inner Core.
 func (c *Core[C]) Ready() coterie.Ready {
 	changed := c.followMembers()
 	if changed {
@@ -272,7 +272,7 @@ func (c *Core[C]) Ready() coterie.Ready {
 	c.scheduleTick()
 	// The peer could count these messages, although its quorums need not meet this node's quorums.
 	// Each side could then decide on its own value.
-	if !c.misfits.due.IsZero() { // a refused peer may have forgotten this node's greeting, and take it for an earlier release
+	if !c.misfits.due.IsZero() { // a rejected peer may have forgotten this node's handshake, and take it for an earlier release
 		r.Send = slices.DeleteFunc(r.Send, func(e coterie.Envelope) bool { return c.gate.Refusal(e.To) != nil })
 	}
 	released := c.journal.pass(&r)

@@ -71,7 +71,7 @@ func (c *numberer) Tick(now time.Time) {
 
 func (c *numberer) Step(_ time.Time, from coterie.NodeID, payload []byte) error {
 	if payload[0] != 1 {
-		return nil // a greeting, to a numberer of an earlier release
+		return nil // a handshake, to a numberer of an earlier release
 	}
 	r := wire.NewReader(payload[1:])
 	e := taken{from, r.Uvarint(), r.Uvarint()}
@@ -102,16 +102,16 @@ func (c *numberer) Recover(_ time.Time, _ uint64, marks map[coterie.NodeID]uint6
 // numbering is groups of numberers. A node's id in the world is its group's prefix and its name.
 type numbering struct {
 	*sim.World
-	t       *testing.T
-	old     map[coterie.NodeID]bool // these nodes start without a gate
-	tune    func(*gated.Config)     // at each start; may be nil
-	starts  uint64
-	groups  map[uint64]string                   // by stamp
-	stamps  map[string]uint64                   // by receiver, sender and number
-	took    map[[2]coterie.NodeID]time.Duration // by receiver and sender: the latest time
-	events  map[coterie.NodeID][]any            // of the gates
-	refusal map[coterie.NodeID]error
-	wrong   error
+	t         *testing.T
+	old       map[coterie.NodeID]bool // these nodes start without a gate
+	tune      func(*gated.Config)     // at each start; may be nil
+	starts    uint64
+	groups    map[uint64]string                   // by stamp
+	stamps    map[string]uint64                   // by receiver, sender and number
+	took      map[[2]coterie.NodeID]time.Duration // by receiver and sender: the latest time
+	events    map[coterie.NodeID][]any            // of the gates
+	rejection map[coterie.NodeID]error
+	wrong     error
 }
 
 func newNumbering(t *testing.T, seed uint64) *numbering {
@@ -119,7 +119,7 @@ func newNumbering(t *testing.T, seed uint64) *numbering {
 	require.NoError(t, err)
 	n := &numbering{
 		World: world, t: t, old: map[coterie.NodeID]bool{}, groups: map[uint64]string{}, stamps: map[string]uint64{},
-		took: map[[2]coterie.NodeID]time.Duration{}, events: map[coterie.NodeID][]any{}, refusal: map[coterie.NodeID]error{},
+		took: map[[2]coterie.NodeID]time.Duration{}, events: map[coterie.NodeID][]any{}, rejection: map[coterie.NodeID]error{},
 	}
 	world.Invariant("no number twice, and none of another group", func(*sim.World) error { return n.wrong })
 	return n
@@ -154,7 +154,7 @@ func (n *numbering) event(group string, at coterie.NodeID, event any) {
 		}
 		n.stamps[key], n.took[[2]coterie.NodeID{at, e.from}] = e.stamp, n.Elapsed()
 	case gated.Status:
-		n.refusal[at] = e.Refusal
+		n.rejection[at] = e.Refusal
 	default:
 		n.events[at] = append(n.events[at], event)
 	}
@@ -219,7 +219,7 @@ func TestGateLetsNoLostDiskCount(t *testing.T) {
 
 func noWayBack(cfg *gated.Config) { cfg.Recoverer = nil }
 
-func TestGateWithoutAWayBackWaitsForTheKnownFolder(t *testing.T) {
+func TestGateWithoutAWayBackWaitsForTheKnownDirectory(t *testing.T) {
 	n := newNumbering(t, 1)
 	n.tune = noWayBack
 	n.add("")
@@ -255,8 +255,8 @@ func TestGatesOfTwoGroupsLeaveNoTrace(t *testing.T) {
 		route("x/", "y/")
 		n.restart("y/a")
 		n.run(time.Minute)
-		require.ErrorContains(t, n.refusal["y/a"], "belongs to another group")
-		require.NoError(t, n.refusal["x/b"])
+		require.ErrorContains(t, n.rejection["y/a"], "belongs to another group")
+		require.NoError(t, n.rejection["x/b"])
 		require.Contains(t, n.events["x/b"], greeting.StrangerError{Peer: "a"})
 
 		route("x/", "x/")
@@ -264,7 +264,7 @@ func TestGatesOfTwoGroupsLeaveNoTrace(t *testing.T) {
 		n.Restart("x/a")
 		n.works("x/")
 		n.works("y/")
-		require.NoError(t, n.refusal["y/a"])
+		require.NoError(t, n.rejection["y/a"])
 	}
 }
 
@@ -312,7 +312,7 @@ func TestOperatorMayRestoreBackupsThatWereTakenOneByOne(t *testing.T) {
 	}
 }
 
-func TestOnlyTheNodeWithChangedSettingsIsRefused(t *testing.T) {
+func TestOnlyTheNodeWithChangedSettingsIsRejected(t *testing.T) {
 	n := newNumbering(t, 1)
 	size := func(size int) {
 		n.tune = func(cfg *gated.Config) { cfg.Settings = []greeting.Setting{greeting.Equal("Size", size)} }
@@ -325,20 +325,20 @@ func TestOnlyTheNodeWithChangedSettingsIsRefused(t *testing.T) {
 	size(2)
 	n.restart("b")
 	n.run(2 * time.Second)
-	require.NoError(t, n.refusal["a"])
+	require.NoError(t, n.rejection["a"])
 	n.Crash("a")
 	n.run(time.Minute)
-	require.ErrorContains(t, n.refusal["b"], "Size is 2 on b")
+	require.ErrorContains(t, n.rejection["b"], "Size is 2 on b")
 }
 
-func TestRefusedNodeMayGoBackToAnEarlierRelease(t *testing.T) {
+func TestRejectedNodeMayGoBackToAnEarlierRelease(t *testing.T) {
 	n := newNumbering(t, 1)
 	n.tune = func(cfg *gated.Config) {
 		cfg.Settings = []greeting.Setting{greeting.Equal("Odd", cfg.ID == "a")}
 	}
 	n.add("")
 	n.run(2 * time.Minute)
-	require.Error(t, n.refusal["a"])
+	require.Error(t, n.rejection["a"])
 	require.Less(t, n.took[[2]coterie.NodeID{"b", "a"}], time.Second)
 	n.old["a"] = true
 	n.restart("a")
@@ -360,11 +360,11 @@ func TestPeerWithOtherMembersEndsNoUpgrade(t *testing.T) {
 	require.Contains(t, n.events["b"], gated.Ungated{Peers: []coterie.NodeID{"c"}})
 }
 
-func TestMessageThatOvertakesTheGreetingIsNotLost(t *testing.T) {
+func TestMessageThatOvertakesTheHandshakeIsNotLost(t *testing.T) {
 	n := newNumbering(t, 1)
 	n.add("")
 	n.works("")
-	n.Cut("a", "b") // b does not learn of the restart, so it sends numbers and no greeting
+	n.Cut("a", "b") // b does not learn of the restart, so it sends numbers and no handshake
 	n.restart("a")
 	n.run(time.Second)
 	require.Greater(t, n.Elapsed()-n.took[[2]coterie.NodeID{"a", "b"}], 900*time.Millisecond)

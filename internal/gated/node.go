@@ -1,7 +1,7 @@
 // Package gated wires a greeting.Gate around a Core, and runs both on a host. A Node takes it in the place of package host.
 //
-// It is for protocols that take only the messages of Open peers, and have no leader that could draw the identity of the group.
-// Their releases before the gate did not greet. Package greeting gives all verdicts. This package acts on them: it holds, stops
+// It is for protocols that take only the messages of Open peers, and have no leader that could generate the identity of the group.
+// Their releases before the gate did not send a handshake. Package greeting gives all verdicts. This package acts on them: it holds, stops
 // or recovers the node.
 package gated
 
@@ -32,7 +32,7 @@ type Host[C coterie.Core] struct {
 
 // Start is host.Start. It sets gate.ID and gate.Source, and logs the events of the gate.
 func Start[C coterie.Core](core C, cfg host.Config, gate Config) (h *Host[C], err error) {
-	// A seed of the user may be the same at each start, and then an empty folder would get the identity of the lost one.
+	// A seed of the user may be the same at each start, and then an empty directory would get the identity of the lost one.
 	gate.Source = rand.NewPCG(rand.Uint64(), rand.Uint64())
 	gate.ID = cfg.Transport.LocalID()
 	h = &Host[C]{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: gate.ID, judged: make(chan struct{})}
@@ -57,13 +57,13 @@ func (h *Host[C]) handle(event any) bool {
 	switch e := event.(type) {
 	case greeting.Report:
 		if e.Err == nil && !e.Disk.Lost() && !e.Ours.Lost() {
-			h.log.Debug("peer greets", "node", h.id, "peer", e.Peer)
+			h.log.Debug("peer sends a handshake", "node", h.id, "peer", e.Peer)
 		} else if h.warned.Due("report " + string(e.Peer)) {
 			e.Log(h.log)
 		}
 	case greeting.StrangerError:
 		if h.warned.Due("stranger " + string(e.Peer)) {
-			h.log.Warn("peer refused", "node", h.id, "peer", e.Peer, "err", e)
+			h.log.Warn("peer rejected", "node", h.id, "peer", e.Peer, "err", e)
 		}
 	case Ungated:
 		h.log.Warn("no lost disk is noticed until these members have run this release", "node", h.id, "members", e.Peers)
@@ -84,15 +84,15 @@ func (h *Host[C]) handle(event any) bool {
 	return true
 }
 
-// Refusal returns an error while the node has met only members that refuse it. Check it before a write.
+// Refusal returns an error while the node has met only members that reject it. Check it before a write.
 // The members would never take that write, so this node would diverge from them.
 func (h *Host[C]) Refusal() error { return h.status.Load().Refusal }
 
 // Doubted is Status.Doubted.
-// Such a folder may be an older copy, on which the caller could give out an ID for the second time.
+// Such a directory may be an older copy, on which the caller could give out an ID for the second time.
 func (h *Host[C]) Doubted() bool { return h.status.Load().Doubted }
 
-// Admit is Refusal for a write that needs no peer. After the start it first waits for the verdicts on this node's folder,
+// Admit is Refusal for a write that needs no peer. After the start it first waits for the verdicts on this node's directory,
 // so that a node with a lost disk acknowledges nothing. It waits at most Config.Patience, and half the time that ctx has left.
 func (h *Host[C]) Admit(ctx context.Context) error {
 	// Before the verdicts, a wiped node could acknowledge a write and then stop, so that no peer ever gets the write.

@@ -6,12 +6,12 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// Ungated is an event: for a minute the node has not met a member with a Gate under these names. So it remembers no folders.
+// Ungated is an event: for a minute the node has not met a member with a Gate under these names. So it remembers no directories.
 type Ungated struct{ Peers []coterie.NodeID }
 
 const ungatedAfter = time.Minute
 
-// settle gives the folder its identity as soon as all members have a Gate.
+// settle gives the directory its identity as soon as all members have a Gate.
 // An earlier release cannot read the record of that identity, so an earlier record would bar a downgrade.
 func (c *Core[C]) settle() {
 	if c.gate.Len() > 0 { // a node alone may yet join nodes of an earlier release
@@ -22,20 +22,20 @@ func (c *Core[C]) settle() {
 	}
 }
 
-// noteUngreeted ends the wait for verdicts if a member speaks without a greeting. An older release gives no verdict.
-func (c *Core[C]) noteUngreeted(id coterie.NodeID) {
-	news := c.gate.NoteUngreeted(id)
+// noteMissingHandshake ends the wait for verdicts if a member speaks without a handshake. An older release gives no verdict.
+func (c *Core[C]) noteMissingHandshake(id coterie.NodeID) {
+	news := c.gate.NoteMissingHandshake(id)
 	if news {
 		c.review()
 	}
 }
 
-// warnUngated names the members that keep the folder from getting its identity.
+// warnUngated names the members that keep the directory from getting its identity.
 func (c *Core[C]) warnUngated() {
 	c.warnAt = time.Time{}
 	var missing []coterie.NodeID
 	for m := range c.gate.Members() {
-		if !m.Greeting.Gated() {
+		if !m.Handshake.Gated() {
 			missing = append(missing, m.ID)
 		}
 	}

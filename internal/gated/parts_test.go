@@ -14,9 +14,9 @@ import (
 )
 
 func TestMarkOfARecoveringPeerCountsOnlyWithAllOthers(t *testing.T) {
-	own := greeting.Folder{Incarnations: []greeting.ID{1}}
-	marked := greeting.Greeting{Settings: []greeting.Setting{{Name: markName(own), Limit: 7}}}
-	members := []greeting.Member{{ID: "b", Verdict: greeting.Recovering, Greeting: marked}, {ID: "c", Verdict: greeting.Open}}
+	own := greeting.Directory{Incarnations: []greeting.ID{1}}
+	marked := greeting.Handshake{Settings: []greeting.Setting{{Name: markName(own), Limit: 7}}}
+	members := []greeting.Member{{ID: "b", Verdict: greeting.Recovering, Handshake: marked}, {ID: "c", Verdict: greeting.Open}}
 	now := time.Unix(1, 0)
 	var r recovery
 	r.begin(now, "c")
@@ -28,19 +28,19 @@ func TestMarkOfARecoveringPeerCountsOnlyWithAllOthers(t *testing.T) {
 	require.True(t, ok)
 	require.Empty(t, marks)
 
-	members[1].Greeting = marked
+	members[1].Handshake = marked
 	marks, _ = r.collect(now, own, slices.Values(members))
 	require.Equal(t, map[coterie.NodeID]uint64{"b": 7, "c": 7}, marks)
 }
 
-func TestRefusalOfChangedSettingsOutlastsThePeer(t *testing.T) {
-	refusing := slices.Values([]greeting.Member{{Refusal: errors.New("other size")}})
+func TestRejectionOfChangedSettingsOutlastsThePeer(t *testing.T) {
+	rejecting := slices.Values([]greeting.Member{{Refusal: errors.New("other size")}})
 	gone := slices.Values([]greeting.Member{{}})
 	s := settingsCheck{sum: 2}
-	require.NoError(t, s.check(refusing, 2, false), "the peer has changed")
-	require.Error(t, s.check(refusing, 1, true))
+	require.NoError(t, s.check(rejecting, 2, false), "the peer has changed")
+	require.Error(t, s.check(rejecting, 1, true))
 	require.NoError(t, s.check(gone, 1, true), "the node is meant to be alone")
-	require.Error(t, s.check(refusing, 1, false))
+	require.Error(t, s.check(rejecting, 1, false))
 	require.Error(t, s.check(gone, 1, false))
 }
 
@@ -62,7 +62,7 @@ func TestSilentMisfitIsForgotten(t *testing.T) {
 	f.heard(now, b)
 	for range misfitSilence / retry {
 		require.Error(t, a.Refusal("b"))
-		f.greet(f.due, misfitSilence, a, &out)
+		f.sendHandshakes(f.due, misfitSilence, a, &out)
 	}
 	require.NoError(t, a.Refusal("b"))
 	require.Zero(t, f.due)

@@ -17,7 +17,7 @@ type Recoverer interface {
 	Mark(lost coterie.NodeID) uint64
 	// Recover reports whether the Core may count again, and saves the records that this needs. It is called until it returns true.
 	// own is this node's Mark for itself, from before it did anything that its peers may not have seen. If another peer
-	// has accepted the folder since then, own is from the moment of the verdict. The peers took their marks after they had learned of
+	// has accepted the directory since then, own is from the moment of the verdict. The peers took their marks after they had learned of
 	// the loss. A peer that has lost its disk too is listed only if all peers are.
 	Recover(now time.Time, own uint64, marks map[coterie.NodeID]uint64) bool
 }
@@ -36,7 +36,7 @@ const accuserWait = 4 * retry
 
 // markName names the setting with the mark for one incarnation.
 // A mark for an earlier loss would miss the epochs since then, and the node could use one of them again.
-func markName(f greeting.Folder) string { return "coterie.mark " + f.Incarnation().String() }
+func markName(f greeting.Directory) string { return "coterie.mark " + f.Incarnation().String() }
 
 func (r *recovery) begin(now time.Time, accuser coterie.NodeID) {
 	r.accuser = accuser
@@ -48,7 +48,7 @@ func (r *recovery) begin(now time.Time, accuser coterie.NodeID) {
 func (r *recovery) give(recovering []greeting.Member, source Recoverer) (changed bool) {
 	var marks []greeting.Setting
 	for _, m := range recovering {
-		mark := greeting.Setting{Name: markName(m.Greeting.Folder)}
+		mark := greeting.Setting{Name: markName(m.Handshake.Directory)}
 		if i := slices.IndexFunc(r.given, func(s greeting.Setting) bool { return s.Name == mark.Name }); i >= 0 {
 			mark = r.given[i]
 		} else if source != nil {
@@ -65,12 +65,12 @@ func (r *recovery) give(recovering []greeting.Member, source Recoverer) (changed
 //
 // The mark of a Recovering peer is left out. Suppose that only a and b know epoch 7, and both are wiped. The mark of b would tell a
 // that the epoch is unused. Once all peers have given marks, no better mark can come, and all are listed.
-func (r *recovery) collect(now time.Time, own greeting.Folder, members iter.Seq[greeting.Member]) (map[coterie.NodeID]uint64, bool) {
+func (r *recovery) collect(now time.Time, own greeting.Directory, members iter.Seq[greeting.Member]) (map[coterie.NodeID]uint64, bool) {
 	all := map[coterie.NodeID]uint64{}
 	sound := map[coterie.NodeID]uint64{}
 	complete := true
 	for m := range members {
-		switch mark, given := m.Greeting.Setting(markName(own)); {
+		switch mark, given := m.Handshake.Setting(markName(own)); {
 		case given && m.Verdict == greeting.Open:
 			all[m.ID] = mark.Limit
 			sound[m.ID] = mark.Limit
@@ -80,7 +80,7 @@ func (r *recovery) collect(now time.Time, own greeting.Folder, members iter.Seq[
 			complete = false
 		}
 	}
-	// The accuser has met the later folder, and may be the only peer that knows its last epoch. The node could use that epoch again.
+	// The accuser has met the later directory, and may be the only peer that knows its last epoch. The node could use that epoch again.
 	if _, heard := all[r.accuser]; !heard && now.Before(r.until) {
 		return nil, false
 	}
@@ -103,22 +103,22 @@ func (c *Core[C]) onLoss(accuser coterie.NodeID) {
 		return
 	}
 	// An unconfirmed mark must stay, see start.
-	if c.record.Confirmed() { // another peer has accepted this folder, and may have its newer work
+	if c.record.Confirmed() { // another peer has accepted this directory, and may have its newer work
 		c.takeOwnMark()
 	}
 	c.recovery.begin(c.now, accuser)
-	c.gate.AssumeSettled() // or the peer would know no folder
+	c.gate.AssumeSettled() // or the peer would know no directory
 	c.record.BeginLoss(c.cfg.Source)
 	c.beginIncarnation()
 }
 
-// stop ends a node that cannot recover. The node neither says nor saves that it is lost. The peers go on waiting for the folder that
+// stop ends a node that cannot recover. The node neither says nor saves that it is lost. The peers go on waiting for the directory that
 // they know, and a verdict that came from a wrong address leaves no trace.
 func (c *Core[C]) stop(accuser coterie.NodeID) {
 	c.stopped = true
 	c.running = false
 	c.out.Emit(greeting.Stop{Err: fmt.Errorf("%w: %s has met %s with a later journal, or belongs to another group. "+
-		"Check the addresses, and start the node on its own folder. If that folder is gone, %s. "+
+		"Check the addresses, and start the node on its own directory. If that directory is gone, %s. "+
 		"After a restore of the whole group, set Config.AcceptJournal for one start",
 		coterie.ErrLostDisk, accuser, c.cfg.ID, c.cfg.Remedy)})
 }
@@ -135,7 +135,7 @@ func (c *Core[C]) giveMarks() {
 	for m := range c.gate.Members() {
 		// Suppose that this node gives the mark 7, and then takes a late message of epoch 8. The recovered peer could use epoch 8 again.
 		if m.Verdict == greeting.Recovering {
-			c.gate.Revoke(m.ID) // a late message of the lost folder could outdate the mark
+			c.gate.Revoke(m.ID) // a late message of the lost directory could outdate the mark
 			recovering = append(recovering, m)
 		}
 	}
@@ -151,7 +151,7 @@ func (c *Core[C]) tryRecovery() {
 	if !c.record.Lost() {
 		return
 	}
-	marks, ok := c.recovery.collect(c.now, c.record.Folder(), c.gate.Members())
+	marks, ok := c.recovery.collect(c.now, c.record.Directory(), c.gate.Members())
 	if ok && c.cfg.Recoverer != nil {
 		ok = c.cfg.Recoverer.Recover(c.now, c.record.Mark(), marks)
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// Backlog holds the messages that have come before the greetings of their senders. They wait for those greetings, which saves
+// Backlog holds the messages that have come before the handshakes of their senders. They wait for those handshakes, which saves
 // a repetition. The zero value is empty.
 type Backlog struct {
 	messages []earlyMessage
@@ -24,8 +24,8 @@ const (
 	maxEarlyBytes = 1 << 20
 )
 
-// Admit applies the zero [Policy] to a whole payload: only Open passes. It keeps a copy if the sender's greeting may still come.
-// A sender that is not Open may have lost its promises, see sender.judgeGreeting.
+// Admit applies the zero [Policy] to a whole payload: only Open passes. It keeps a copy if the sender's handshake may still come.
+// A sender that is not Open may have lost its promises, see sender.judgeHandshake.
 func (b *Backlog) Admit(g *Gate, from coterie.NodeID, payload []byte) Verdict {
 	_, tag := Unwrap(payload)
 	verdict := g.judge(from, tag)
@@ -41,7 +41,7 @@ func (b *Backlog) Admit(g *Gate, from coterie.NodeID, payload []byte) Verdict {
 	return verdict
 }
 
-// Take removes the messages of a peer that has just greeted, and returns those that count. The others get no further chance.
+// Take removes the messages of a peer that has just sent a handshake, and returns those that count. The others get no further chance.
 func (b *Backlog) Take(g *Gate, from coterie.NodeID) (payloads [][]byte) {
 	b.messages = slices.DeleteFunc(b.messages, func(m earlyMessage) bool {
 		// The caller takes each payload as this peer's. Another peer's vote could count twice, and complete a false majority.
@@ -51,7 +51,7 @@ func (b *Backlog) Take(g *Gate, from coterie.NodeID) (payloads [][]byte) {
 		b.bytes -= len(m.payload)
 		_, tag := Unwrap(m.payload)
 		verdict := g.judge(from, tag)
-		// The greeting may have shown a wiped disk, whose early vote must not count either.
+		// The handshake may have shown a wiped disk, whose early vote must not count either.
 		if verdict == Open {
 			payloads = append(payloads, m.payload)
 		}

@@ -1,13 +1,13 @@
-// Package greeting lets the nodes of a group exchange their identities: the group, the data folder, the version of the
+// Package greeting lets the nodes of a group exchange their identities: the group, the data directory, the version of the
 // library, and the settings. Its [Gate] decides from them whether the messages of a peer count. It is for the authors of protocols.
 //
-// A name is not an identity. The following identities are random and drawn once:
-//   - The group's first leader draws the identity of the group. Every node stores it with the data.
-//   - A node draws the identity of its folder when the folder is empty. A wiped disk gets another identity.
-//   - A node draws an incarnation at each start. The folder lists the newest ones, so that peers recognise an older copy.
+// A name is not an identity. The following identities are random and generated once:
+//   - The group's first leader generates the identity of the group. Every node stores it with the data.
+//   - A node generates the identity of its directory when the directory is empty. A wiped disk gets another identity.
+//   - A node generates an incarnation at each start. The directory lists the newest ones, so that peers recognise an older copy.
 //
-// Nodes exchange greetings after each start, and again when something in them has changed. A peer that does not answer is
-// greeted again, at intervals that double from Config.Retry to 64 times that. [Peers] does this part alone, and decides nothing.
+// Nodes exchange handshakes after each start, and again when something in them has changed. A peer that does not answer gets
+// another handshake, at intervals that double from Config.Retry to 64 times that. [Peers] does this part alone, and decides nothing.
 //
 // # The states of a peer
 //
@@ -16,17 +16,17 @@
 //	              other settings
 //	Unjudged -------------------------> Refused
 //	 |    |
-//	 |    |    an empty or older folder
+//	 |    |    an empty or older directory
 //	 |    +---------------------------> Stale
 //	 |                                    |
-//	 | its first folder,                  | it hears the verdict, saves that
-//	 | the known folder,                  | it is lost, and says so
+//	 | its first directory,                  | it hears the verdict, saves that
+//	 | the known directory,                  | it is lost, and says so
 //	 | or a newer proof                   |
 //	 v          the protocol's proof      v
 //	Open <----------------------------- Recovering
 //
-// Each new incarnation begins as Unjudged, and its greeting alone decides. So a Refused peer returns with corrected settings, and
-// a Stale peer may return on its known folder.
+// Each new incarnation begins as Unjudged, and its handshake alone decides. So a Refused peer returns with corrected settings, and
+// a Stale peer may return on its known directory.
 //
 // Only the promises of an Open peer count. Suppose that a and b have committed an entry, and b is wiped. With b's vote, c would
 // lead without that entry.
@@ -35,7 +35,7 @@
 //
 // A protocol declares a [Policy]: the messages that it takes from a peer in each state. The Example is a whole protocol.
 //
-//  1. At the first Tick, begin an incarnation. A protocol without earlier releases calls [Folder.Start] in place of [Folder.Resume].
+//  1. At the first Tick, begin an incarnation. A protocol without earlier releases calls [Directory.Start] in place of [Directory.Resume].
 //  2. In Step, give the payloads for which [Is] reports true to [Gate.Step], and emit each Report that has News.
 //  3. Pass every other payload through [Unwrap] and [Policy.Admit].
 //  4. In Ready, save the Memory that [Gate.Flush] returns, and end with [Gate.Seal].
@@ -43,15 +43,15 @@
 // Steps 1 and 4 have this form:
 //
 //	// startGate
-//	save := c.folder.Resume(source)
+//	save := c.directory.Resume(source)
 //	if save {
 //		c.saveFolder()
 //	}
-//	c.gate.Say(c.folder, lost, settings...) // again whenever an argument changes
+//	c.gate.Say(c.directory, lost, settings...) // again whenever an argument changes
 //	c.gate.Restore(c.memory)                // the Gate must know the members by now
 //
 //	// flushGate
-//	c.gate.Settle() // only on a node that knows the present members
+//	c.gate.Settle() // only on a node that knows the current members
 //	memory, changed := c.gate.Flush(now, &c.out)
 //	if changed {
 //		c.memory = memory
@@ -62,13 +62,13 @@
 //	return c.gate.Seal(c.out.Take())
 //
 // Flush and Seal are two calls, because the record between them must be in the same batch. These protocols depart from the form:
-//   - Raft and Paxos choose between Start and [Passing] themselves. They test Folder.Starts, and Paxos also tests Folder.Group.
-//   - Broadcast and abd call [Gate.Changed] first. A Settled Memory gives their folder its identity, which the greetings name.
-//     Broadcast then needs only [Gate.SendGreetings], as does the Byzantine form of abd, which stores no folders.
+//   - Raft and Paxos choose between Start and [Passing] themselves. They test Directory.Starts, and Paxos also tests Directory.Group.
+//   - Broadcast and abd call [Gate.Changed] first. A Settled Memory gives their directory its identity, which the handshakes name.
+//     Broadcast then needs only [Gate.SendHandshakes], as does the Byzantine form of abd, which stores no directories.
 //   - The Roster of package part has its own envelope, and so neither a Policy nor Seal. Its comment gives the reasons.
 //
-// Two parts are optional. A [Record] stores the Folder and the Memory, if the protocol's records have no place for them. A [Backlog]
-// keeps the messages that overtake a greeting. Package gated does all four steps around a Core that needs only the zero Policy.
+// Two parts are optional. A [Record] stores the Directory and the Memory, if the protocol's records have no place for them. A [Backlog]
+// keeps the messages that overtake a handshake. Package gated does all four steps around a Core that needs only the zero Policy.
 //
 // # Recovery of a lost disk
 //
@@ -82,10 +82,10 @@
 //
 // # Earlier releases
 //
-// Nodes of release 1 send no greetings. They drop a greeting as a message of a newer format, log the error, and continue.
+// Nodes of release 1 send no handshakes. They drop a handshake as a message of a newer format, log the error, and continue.
 // Until [Peers.All] reports true, a protocol must write only records, and send only messages, that those nodes can
-// read. They cannot read the record of the Folder. Until the protocol may write it, the node calls Say with a [Passing]
-// Folder. Then it calls Start, saves the Folder, and calls Say again.
+// read. They cannot read the record of the Directory. Until the protocol may write it, the node calls Say with a [Passing]
+// Directory. Then it calls Start, saves the Directory, and calls Say again.
 //
-// Nodes of release 2 greet, but their messages name no incarnation. The Gate judges these messages by the sender's last greeting.
+// Nodes of release 2 send a handshake, but their messages name no incarnation. The Gate judges these messages by the sender's last handshake.
 package greeting

@@ -7,8 +7,8 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// An envelope names the incarnation that sent a message. Without it, a node that has lost its disk could speak under the greeting
-// of its former incarnation, as long as its own greeting is lost. Nodes of releases 1 and 2 read no envelopes, and get none.
+// An envelope names the incarnation that sent a message. Without it, a node that has lost its disk could speak under the handshake
+// of its previous incarnation, as long as its own handshake is lost. Nodes of releases 1 and 2 read no envelopes, and get none.
 
 const envelopeMark = 0xe8 // the first byte: no message of a protocol begins so
 
@@ -18,9 +18,9 @@ const EnvelopeBytes = 5
 // Tag stands for an incarnation in an envelope. 0 means that a message had no envelope.
 type Tag uint32
 
-// Tag returns the Tag of the present incarnation.
-// It is never 0, or the message could pass under the greeting of another incarnation; see Gate.judgeBare.
-func (f *Folder) Tag() Tag { return max(Tag(f.Incarnation()), 1) }
+// Tag returns the Tag of the current incarnation.
+// It is never 0, or the message could pass under the handshake of another incarnation; see Gate.judgeBare.
+func (f *Directory) Tag() Tag { return max(Tag(f.Incarnation()), 1) }
 
 // Unwrap returns the message inside an envelope, and the Tag of its sender. Any other payload stays as it is.
 func Unwrap(payload []byte) (message []byte, tag Tag) {
@@ -51,13 +51,13 @@ func (g *Gate) Seal(ready coterie.Ready) coterie.Ready {
 
 func (g *Gate) seal(sends []coterie.Envelope) {
 	var plain, wrapped []byte // the last copy, which the next receiver may share
-	greets := false
+	sendsHandshakes := false
 	for i := range sends {
 		e := &sends[i]
 		message, tag := Unwrap(e.Payload)
 		switch p := g.senders.find(e.To); {
 		case Is(e.Payload):
-			greets = true
+			sendsHandshakes = true
 		// The peer may run an earlier release, or go back to one. It could then read no message.
 		case p == nil || !p.usesEnvelopes():
 			e.Payload = message
@@ -73,17 +73,17 @@ func (g *Gate) seal(sends []coterie.Envelope) {
 			e.Payload = wrapped
 		}
 	}
-	if greets {
+	if sendsHandshakes {
 		slices.SortStableFunc(sends, func(a, b coterie.Envelope) int { return rank(a) - rank(b) })
 	}
-	// A batch that begins an incarnation may hold promises of the former one, so only the next batch gets the new tag.
+	// A batch that begins an incarnation may hold promises of the previous one, so only the next batch gets the new tag.
 	g.tag = g.self.Tag()
 }
 
 // sameSlice reports whether two messages share their bytes. A false match could give one vote to two candidates, see Seal.
 func sameSlice(a, b []byte) bool { return len(a) > 0 && len(a) == len(b) && &a[0] == &b[0] }
 
-// rank sorts greetings before the messages whose way they open.
+// rank sorts handshakes before the messages whose way they open.
 func rank(e coterie.Envelope) int {
 	if Is(e.Payload) {
 		return 0
@@ -92,7 +92,7 @@ func rank(e coterie.Envelope) int {
 }
 
 // relayerTag returns the Tag by which a relayed message is judged; see Policy.Relayed.
-// The author must be Open. Otherwise a wiped sender could pass its own messages under the greeting of its former disk.
+// The author must be Open. Otherwise a wiped sender could pass its own messages under the handshake of its previous disk.
 // Its vote could elect a leader without an acknowledged write.
 func (g *Gate) relayerTag(from coterie.NodeID, author Tag) Tag {
 	if author != 0 && slices.ContainsFunc(g.senders.all, func(p *sender) bool { return p.tag == author && p.verdict == Open }) {

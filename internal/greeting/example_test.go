@@ -11,15 +11,15 @@ import (
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
-// pinger is a whole protocol: a node answers each "ping" that counts. Its only record is its Folder and the Gate's Memory.
+// pinger is a whole protocol: a node answers each "ping" that counts. Its only record is its Directory and the Gate's Memory.
 type pinger struct {
-	rand   rand.PCG
-	now    time.Time
-	out    coterie.Outbox
-	folder greeting.Folder
-	memory greeting.Memory
-	gate   *greeting.Gate
-	size   int // a setting that must be equal
+	rand      rand.PCG
+	now       time.Time
+	out       coterie.Outbox
+	directory greeting.Directory
+	memory    greeting.Memory
+	gate      *greeting.Gate
+	size      int // a setting that must be equal
 }
 
 // A ping promises nothing, so it also passes from a peer that recovers its disk.
@@ -29,7 +29,7 @@ var policy = greeting.Policy[*pinger, []byte]{
 
 func (c *pinger) Replay(record []byte) error {
 	r := wire.NewReader(record)
-	c.folder = greeting.ReadFolder(&r)
+	c.directory = greeting.ReadDirectory(&r)
 	if r.Bool() {
 		c.memory = greeting.ReadMemory(&r)
 	}
@@ -37,7 +37,7 @@ func (c *pinger) Replay(record []byte) error {
 }
 
 func (c *pinger) save() {
-	record := wire.AppendBool(c.folder.Append(nil), c.memory.Settled)
+	record := wire.AppendBool(c.directory.Append(nil), c.memory.Settled)
 	if c.memory.Settled {
 		record = c.memory.Append(record)
 	}
@@ -47,9 +47,9 @@ func (c *pinger) save() {
 
 func (c *pinger) Tick(now time.Time) {
 	if c.now.IsZero() {
-		c.folder.Start(&c.rand)
+		c.directory.Start(&c.rand)
 		c.save()
-		c.gate.Say(c.folder, false, greeting.Equal("Size", c.size))
+		c.gate.Say(c.directory, false, greeting.Equal("Size", c.size))
 		c.gate.Restore(c.memory)
 	}
 	c.now = now
@@ -82,7 +82,7 @@ func (c *pinger) Ready() coterie.Ready {
 	return c.gate.Seal(c.out.Take())
 }
 
-// Example runs three nodes. One of them has another setting, and the others refuse it.
+// Example runs three nodes. One of them has another setting, and the others reject it.
 func Example() {
 	world, err := sim.New(sim.Config{Seed: 1})
 	if err != nil {

@@ -18,12 +18,12 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// stored is the data folder of a gated node.
+// stored is the data directory of a gated node.
 type stored struct {
-	Folder
+	Directory
 	lost    bool
 	memory  []byte
-	history []ID // the incarnations whose promises the folder keeps: the oracle
+	history []ID // the incarnations whose promises the directory keeps: the oracle
 }
 
 // gated is a node of a pair.
@@ -44,7 +44,7 @@ type pair struct {
 
 var other = map[coterie.NodeID]coterie.NodeID{"a": "b", "b": "a"}
 
-// newPair returns two nodes that have met, and store each other's folders.
+// newPair returns two nodes that have met, and store each other's directories.
 func newPair(t require.TestingT) *pair {
 	p := &pair{t: t, now: time.Unix(1000, 0), rand: rand.NewPCG(1, 2), nodes: map[coterie.NodeID]*gated{}}
 	p.start("a", stored{})
@@ -62,7 +62,7 @@ func (p *pair) start(id coterie.NodeID, disk stored, settings ...Setting) *gated
 	disk.Start(p.rand)
 	disk.history = append(slices.Clip(disk.history), disk.Incarnation())
 	n := &gated{Gate: NewGate(Config{ID: id, Peers: []coterie.NodeID{"a", "b"}}), disk: disk}
-	n.Say(disk.Folder, disk.lost, settings...)
+	n.Say(disk.Directory, disk.lost, settings...)
 	if disk.memory != nil {
 		r := wire.NewReader(disk.memory)
 		n.Restore(ReadMemory(&r))
@@ -84,8 +84,8 @@ func (p *pair) flush(id coterie.NodeID) []coterie.Envelope {
 	return sends
 }
 
-// greet carries the greetings of a node, and reports whether it had any.
-func (p *pair) greet(from coterie.NodeID) (sent bool) {
+// sendHandshake carries the handshakes of a node, and reports whether it had any.
+func (p *pair) sendHandshake(from coterie.NodeID) (sent bool) {
 	for _, e := range p.flush(from) {
 		n := p.nodes[e.To]
 		_, err := n.Step(from, e.Payload, p.position, &n.out)
@@ -95,18 +95,18 @@ func (p *pair) greet(from coterie.NodeID) (sent bool) {
 	return sent
 }
 
-// talk carries greetings until none is due.
+// talk carries handshakes until none is due.
 func (p *pair) talk() {
 	for range 20 {
-		a := p.greet("a")
-		if b := p.greet("b"); !a && !b {
+		a := p.sendHandshake("a")
+		if b := p.sendHandshake("b"); !a && !b {
 			return
 		}
 	}
-	require.Fail(p.t, "greetings without end")
+	require.Fail(p.t, "handshakes without end")
 }
 
-// sealed returns a message of a node as it travels. The greetings of its batch are lost.
+// sealed returns a message of a node as it travels. The handshakes of its batch are lost.
 func (p *pair) sealed(from coterie.NodeID) []byte {
 	p.nodes[from].out.Send(other[from], []byte("promise"))
 	sends := p.flush(from)
@@ -120,7 +120,7 @@ func (p *pair) verdict(payload []byte) Verdict {
 	return p.nodes["a"].judge("b", tag)
 }
 
-// wait lets every greeting become due.
+// wait lets every handshake become due.
 func (p *pair) wait() { p.now = p.now.Add(maxRetry * time.Second) }
 
 // recoverDisk takes b one step on its way back, if it has heard that it needs one.
@@ -131,7 +131,7 @@ func (p *pair) recoverDisk(promises []ID) {
 	case b.find("a").ours.Lost():
 		b.disk.Disk, b.disk.lost = 0, true
 		b.disk.Start(p.rand)
-		b.Say(b.disk.Folder, true)
+		b.Say(b.disk.Directory, true)
 		p.flush("b")
 	}
 }
@@ -143,8 +143,8 @@ func (p *pair) prove(promises []ID) {
 	b.Prove(p.position)
 }
 
-// TestStaleNodeNeverCounts: b restarts on any folder that it ever had, a restarts too, and any greeting may be lost. A message of b
-// counts only if its folder keeps the promises of the last incarnation that counted. In the end a sound folder counts.
+// TestStaleNodeNeverCounts: b restarts on any directory that it ever had, a restarts too, and any handshake may be lost. A message of b
+// counts only if its directory keeps the promises of the last incarnation that counted. In the end an intact directory counts.
 func TestStaleNodeNeverCounts(t *testing.T) {
 	testsize.Checks(t, 500, 100_000)
 	rapid.Check(t, func(t *rapid.T) {
@@ -165,20 +165,20 @@ func TestStaleNodeNeverCounts(t *testing.T) {
 		starts := 0
 		restart := func(t *rapid.T, disk stored) {
 			if starts++; starts >= remembered {
-				t.Skip("beyond the limit of a Folder")
+				t.Skip("beyond the limit of a Directory")
 			}
 			p.start("b", disk)
 		}
 		t.Repeat(map[string]func(*rapid.T){
-			"restart a": func(*rapid.T) { p.flush("a"); p.start("a", p.nodes["a"].disk) },
-			"restart b": func(t *rapid.T) { restart(t, p.nodes["b"].disk) },
-			"copy":      func(*rapid.T) { copies = append(copies, p.nodes["b"].disk) },
-			"put back":  func(t *rapid.T) { restart(t, rapid.SampledFrom(copies).Draw(t, "copy")) },
-			"a greets":  func(*rapid.T) { p.wait(); p.greet("a") },
-			"b greets":  func(*rapid.T) { p.wait(); p.greet("b") },
-			"lose":      func(*rapid.T) { p.flush("a") },
-			"way back":  func(*rapid.T) { p.recoverDisk(all) },
-			"":          func(*rapid.T) { check() },
+			"restart a":           func(*rapid.T) { p.flush("a"); p.start("a", p.nodes["a"].disk) },
+			"restart b":           func(t *rapid.T) { restart(t, p.nodes["b"].disk) },
+			"copy":                func(*rapid.T) { copies = append(copies, p.nodes["b"].disk) },
+			"put back":            func(t *rapid.T) { restart(t, rapid.SampledFrom(copies).Draw(t, "copy")) },
+			"a sends a handshake": func(*rapid.T) { p.wait(); p.sendHandshake("a") },
+			"b sends a handshake": func(*rapid.T) { p.wait(); p.sendHandshake("b") },
+			"lose":                func(*rapid.T) { p.flush("a") },
+			"way back":            func(*rapid.T) { p.recoverDisk(all) },
+			"":                    func(*rapid.T) { check() },
 		})
 		for range 4 {
 			check()
@@ -195,26 +195,26 @@ func TestGateIsClosedUntilTheIncarnationHasGreeted(t *testing.T) {
 	require.Equal(t, Open, p.verdict(p.sealed("b")))
 	p.start("b", p.nodes["b"].disk)
 	require.Equal(t, Unjudged, p.verdict(p.sealed("b")), "without an envelope: b has not heard a yet")
-	p.greet("a") // the dropped message has made a ask
+	p.sendHandshake("a") // the dropped message has made a ask
 	require.Equal(t, Unjudged, p.verdict(p.sealed("b")), "with an envelope")
 	p.now = p.now.Add(time.Second / asksPerRetry)
 	p.talk()
 	require.Equal(t, Open, p.verdict(p.sealed("b")))
 }
 
-func TestDroppedMessagesCauseFewGreetings(t *testing.T) {
+func TestDroppedMessagesCauseFewHandshakes(t *testing.T) {
 	p := newPair(t)
 	p.start("b", p.nodes["b"].disk)
-	greetings := 0
+	handshakes := 0
 	for range 1000 {
 		p.now = p.now.Add(time.Millisecond)
 		p.verdict(p.sealed("b"))
-		greetings += len(p.flush("a"))
+		handshakes += len(p.flush("a"))
 	}
-	require.Equal(t, asksPerRetry, greetings)
+	require.Equal(t, asksPerRetry, handshakes)
 }
 
-func TestPeerWithOtherSettingsIsRefused(t *testing.T) {
+func TestPeerWithOtherSettingsIsRejected(t *testing.T) {
 	p := newPair(t)
 	p.start("a", p.nodes["a"].disk, Equal("Size", 1))
 	p.start("b", p.nodes["b"].disk, Equal("Size", 2))
@@ -228,13 +228,13 @@ func TestPeerWithOtherSettingsIsRefused(t *testing.T) {
 // TestProvenDiskCountsAtAPeerThatWasAway: a second loss for the sake of a could leave the group without a majority.
 func TestProvenDiskCountsAtAPeerThatWasAway(t *testing.T) {
 	p := newPair(t)
-	former := p.nodes["b"].disk
+	previous := p.nodes["b"].disk
 	p.start("b", stored{lost: true})
 	p.prove(nil)
 	p.talk()
 	require.Equal(t, Open, p.verdict(p.sealed("b")))
 	p.start("a", p.nodes["a"].disk)
-	p.start("b", former)
+	p.start("b", previous)
 	p.talk()
 	require.Equal(t, Stale, p.verdict(p.sealed("b")))
 }
@@ -245,7 +245,7 @@ func TestPromiseFromBeforeTheLossStaysStale(t *testing.T) {
 	b := p.start("b", stored{})
 	p.talk()
 	b.disk.Start(p.rand)
-	b.Say(b.disk.Folder, true)
+	b.Say(b.disk.Directory, true)
 	promise := p.sealed("b")
 	p.wait()
 	p.talk()
@@ -257,14 +257,14 @@ func TestPromiseFromBeforeTheLossStaysStale(t *testing.T) {
 func TestStrangerWithTheNameOfAMemberDoesNotLockItOut(t *testing.T) {
 	for _, group := range []ID{0, 2} {
 		p := newPair(t)
-		stranger := Folder{Group: group}
+		stranger := Directory{Group: group}
 		stranger.Start(p.rand)
-		l := letter{Greeting: Greeting{Folder: stranger, Version: Version, Settings: []Setting{status{lost: true}.setting()}}}
+		l := letter{Handshake: Handshake{Directory: stranger, Version: Version, Settings: []Setting{status{lost: true}.setting()}}}
 		a := p.nodes["a"]
 		_, err := a.Step("b", l.encode(), 0, &a.out)
 		require.NoError(t, err)
 		require.Equal(t, Open, p.verdict(p.sealed("b")))
-		require.Equal(t, p.nodes["b"].disk.Folder, a.find("b").known)
+		require.Equal(t, p.nodes["b"].disk.Directory, a.find("b").known)
 	}
 }
 
@@ -277,8 +277,8 @@ func TestEarlierReleasesGetNoEnvelopeAndCauseNoRecord(t *testing.T) {
 
 	old := New(Config{ID: "b", Peers: []coterie.NodeID{"a"}})
 	b.disk.Start(p.rand)
-	old.Say(b.disk.Folder)
-	for range 3 { // the last greeting of b says that it has a Gate
+	old.Say(b.disk.Directory)
+	for range 3 { // the last handshake of b says that it has a Gate
 		a.Settle()
 	}
 	var out coterie.Outbox
@@ -292,8 +292,8 @@ func TestEarlierReleasesGetNoEnvelopeAndCauseNoRecord(t *testing.T) {
 
 	first := NewGate(Config{ID: "a", Peers: []coterie.NodeID{"b"}})
 	first.Say(Passing(p.rand), false)
-	require.Equal(t, Open, first.judge("b", 0), "release 1 never greets")
-	first.Say(a.disk.Folder, false)
+	require.Equal(t, Open, first.judge("b", 0), "release 1 never sends a handshake")
+	first.Say(a.disk.Directory, false)
 	require.Equal(t, Unjudged, first.judge("b", 0), "a group with an identity has no node of release 1")
 }
 
@@ -311,8 +311,8 @@ func TestVisitorsAreBounded(t *testing.T) {
 func TestGoldenFormatsOfTheGate(t *testing.T) {
 	own := status{gated: true, lost: true, settled: true, proved: 300}
 	setting := own.setting()
-	memory := Memory{Settled: true, proved: 300, peers: []knownFolder{{"b", goldenLetter().Folder, 200}}}
-	guard := Record{owner: "a", folder: goldenLetter().Folder, lost: true, mark: 7, agreed: 8, memory: memory}
+	memory := Memory{Settled: true, proved: 300, peers: []knownDirectory{{"b", goldenLetter().Directory, 200}}}
+	guard := Record{owner: "a", directory: goldenLetter().Directory, lost: true, mark: 7, agreed: 8, memory: memory}
 	for name, got := range map[string][]byte{
 		"envelope1": (&Gate{tag: 0x01020304}).Envelope(nil), "standing1": setting.append(nil), "memory1": memory.Append(nil),
 		"guard1": guard.Encode(), "label1": groupname.PrefixOf("prod"),
@@ -325,7 +325,7 @@ func TestGoldenFormatsOfTheGate(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, got, name)
 	}
-	require.Equal(t, own, statusOf(&Greeting{Settings: []Setting{setting}}))
+	require.Equal(t, own, statusOf(&Handshake{Settings: []Setting{setting}}))
 	r := wire.NewReader(memory.Append(nil))
 	require.Equal(t, memory, ReadMemory(&r))
 	decoded, err := decodeRecord(guard.Encode())
@@ -333,7 +333,7 @@ func TestGoldenFormatsOfTheGate(t *testing.T) {
 	require.Equal(t, guard, decoded)
 }
 
-// TestOriginalBesideItsCopyIsToldSo: a copy of b's folder has run for a moment, and b has never stopped.
+// TestOriginalBesideItsCopyIsToldSo: a copy of b's directory has run for a moment, and b has never stopped.
 func TestOriginalBesideItsCopyIsToldSo(t *testing.T) {
 	p := newPair(t)
 	original := p.nodes["b"]
@@ -354,7 +354,7 @@ func TestOriginalBesideItsCopyIsToldSo(t *testing.T) {
 	require.Equal(t, Open, p.verdict(p.sealed("b")))
 }
 
-func TestLateGreetingOfAnEarlierStartIsNoLoss(t *testing.T) {
+func TestLateHandshakeOfAnEarlierStartIsNoLoss(t *testing.T) {
 	p := newPair(t)
 	a, b := p.nodes["a"], p.nodes["b"]
 	b.Renew()
@@ -383,7 +383,7 @@ func TestSameSeedAtEachStart(t *testing.T) {
 	require.Equal(t, Open, p.verdict(p.sealed("b")))
 }
 
-// TestRestartsDoNotRenewAnOlderCopy: b never hears the verdict, and restarts more often than a folder remembers.
+// TestRestartsDoNotRenewAnOlderCopy: b never hears the verdict, and restarts more often than a directory remembers.
 func TestRestartsDoNotRenewAnOlderCopy(t *testing.T) {
 	p := newPair(t)
 	copied := p.nodes["b"].disk
@@ -391,7 +391,7 @@ func TestRestartsDoNotRenewAnOlderCopy(t *testing.T) {
 	p.talk()
 	for range 3 * remembered {
 		copied = p.start("b", copied).disk
-		p.greet("b")
+		p.sendHandshake("b")
 		require.Equal(t, OlderDisk, p.nodes["a"].Disk("b"))
 		p.flush("a")
 		p.start("a", p.nodes["a"].disk)
@@ -407,33 +407,33 @@ func TestRelayedMessageNeedsAnOpenAuthorAndSender(t *testing.T) {
 		return verdict
 	}
 	require.Equal(t, Unjudged, relayed(author))
-	relay := Greeting{Folder: Folder{Group: 1, Disk: 2, Incarnations: []ID{3}}, Settings: []Setting{status{}.setting()}}
-	a.sender("c").judgeGreeting(&a.self.Folder, &relay, nil, false)
+	relay := Handshake{Directory: Directory{Group: 1, Disk: 2, Incarnations: []ID{3}}, Settings: []Setting{status{}.setting()}}
+	a.sender("c").judgeHandshake(&a.self.Directory, &relay, nil, false)
 	require.Equal(t, Open, relayed(author))
 	require.Equal(t, Unjudged, relayed(author+1))
-	a.sender("c").judgeGreeting(&a.self.Folder, &relay, nil, true)
+	a.sender("c").judgeHandshake(&a.self.Directory, &relay, nil, true)
 	require.Equal(t, Stale, relayed(author))
 }
 
-// TestProofOfANodeWithoutAGroupReplacesNoFolder: the position may be of another group.
-func TestProofOfANodeWithoutAGroupReplacesNoFolder(t *testing.T) {
+// TestProofOfANodeWithoutAGroupReplacesNoDirectory: the position may be of another group.
+func TestProofOfANodeWithoutAGroupReplacesNoDirectory(t *testing.T) {
 	p := newPair(t)
-	a, folder := p.nodes["a"], Folder{}
-	folder.Start(p.rand)
-	l := letter{Greeting: Greeting{Folder: folder, Version: Version, Settings: []Setting{status{proved: 5}.setting()}}}
+	a, directory := p.nodes["a"], Directory{}
+	directory.Start(p.rand)
+	l := letter{Handshake: Handshake{Directory: directory, Version: Version, Settings: []Setting{status{proved: 5}.setting()}}}
 	_, err := a.Step("b", l.encode(), 0, &a.out)
 	require.NoError(t, err)
-	require.Equal(t, Stale, a.judge("b", folder.Tag()))
-	require.Equal(t, p.nodes["b"].disk.Folder, a.Known("b"))
+	require.Equal(t, Stale, a.judge("b", directory.Tag()))
+	require.Equal(t, p.nodes["b"].disk.Directory, a.Known("b"))
 
 	l.Group, l.serial = 1, 1
 	_, err = a.Step("b", l.encode(), 0, &a.out)
 	require.NoError(t, err)
-	require.Equal(t, Open, a.judge("b", folder.Tag()), "it has learned the Group since")
+	require.Equal(t, Open, a.judge("b", directory.Tag()), "it has learned the Group since")
 }
 
-// TestGreetingOfAStrangerEndsWithTheWrongAddress: the member has no reason to greet again by itself.
-func TestGreetingOfAStrangerEndsWithTheWrongAddress(t *testing.T) {
+// TestHandshakeOfAStrangerEndsWithTheWrongAddress: the member has no reason to repeat the handshake by itself.
+func TestHandshakeOfAStrangerEndsWithTheWrongAddress(t *testing.T) {
 	p := newPair(t)
 	member := p.nodes["b"]
 	stranger := &gated{Gate: NewGate(Config{ID: "b", Peers: []coterie.NodeID{"a"}})}

@@ -16,7 +16,7 @@ func (p *pair) replaceDisk(deliver bool) (sent [][]byte) {
 					p.deliverLate(e.Payload)
 				}
 			}
-			p.greet("a")
+			p.sendHandshake("a")
 		}
 	}
 	p.start("b", stored{lost: true})
@@ -61,7 +61,7 @@ func TestProofOfAnUnknownDiskStaysUnused(t *testing.T) {
 	a.Say(Passing(p.rand), false) // without a group, a remembers no disk
 	p.talk()
 	p.deliverLate(late...)
-	a.Say(a.disk.Folder, false)
+	a.Say(a.disk.Directory, false)
 	p.talk()
 	require.Zero(t, p.nodes["b"].Accusers())
 }
@@ -69,9 +69,9 @@ func TestProofOfAnUnknownDiskStaysUnused(t *testing.T) {
 func TestVerdictOfANonMemberCountsOnlyForTheNewestHandshake(t *testing.T) {
 	p := newPair(t)
 	b := p.start("b", stored{})
-	p.greet("b")
+	p.sendHandshake("b")
 	verdict := p.flush("a")[0].Payload
-	b.Greet()
+	b.SendHandshake()
 	for _, want := range []Disk{OtherDisk, UnknownDisk} {
 		r, err := b.Step("a", verdict, 0, &b.out)
 		require.NoError(t, err)

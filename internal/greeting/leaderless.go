@@ -7,38 +7,38 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// This file serves the groups that have no leader to draw a Group. The known folders stand for the identity of such a group. A node
-// of another group has another folder than the member with its name, and says the same about this node. Only the first meeting
+// This file serves the groups that have no leader to generate a Group. The known directories stand for the identity of such a group. A node
+// of another group has another directory than the member with its name, and says the same about this node. Only the first meeting
 // of two names is unchecked.
 
-// StrangerError is an event: this node knows another folder under a peer's name, and that peer says the same about this node.
+// StrangerError is an event: this node knows another directory under a peer's name, and that peer says the same about this node.
 type StrangerError struct{ Peer coterie.NodeID }
 
 // Error names the causes and the remedy.
 func (s StrangerError) Error() string {
-	return fmt.Sprintf("%s belongs to another group: correct the address that leads there, or give each node a folder of this group", s.Peer)
+	return fmt.Sprintf("%s belongs to another group: correct the address that leads there, or give each node a directory of this group", s.Peer)
 }
 
 // stranger reports whether the peer belongs to another group, so that its verdict means nothing. Suppose that a wrong address joins
-// a with the b of another group. Each knows another folder of the other, and both would give up their sound disks.
+// a with the b of another group. Each knows another directory of the other, and both would give up their healthy disks.
 func (q *peer) stranger() bool {
 	return q.disk == OtherDisk && q.ours == OtherDisk && q.said.Disk.lineage() != q.known.Disk.lineage()
 }
 
-// Counts reports whether a member belongs to this node's group, as far as its newest greeting shows. The protocol neither sends
-// to any other member, nor takes its messages. The next Flush greets such a member again. Counts is true for all other names.
+// Counts reports whether a member belongs to this node's group, as far as its newest handshake shows. The protocol neither sends
+// to any other member, nor takes its messages. The next Flush sends a handshake to such a member again. Counts is true for all other names.
 //
-// Suppose that a wrong address leads to the b of another group. If b counted before its greeting, or with another folder, the data of
+// Suppose that a wrong address leads to the b of another group. If b counted before its handshake, or with another directory, the data of
 // both groups would mix.
 func (g *Gate) Counts(id coterie.NodeID) bool {
 	switch q := g.find(id); {
 	case q == nil:
 		return true
-	case q.refused != nil:
+	case q.rejected != nil:
 		return false
 	case q.adopt, q.heard != 0 && !q.disk.Lost():
 		return true
-	case q.known.Disk == 0 && !g.own.settled: // it may run release 1, which never greets
+	case q.known.Disk == 0 && !g.own.settled: // it may run release 1, which never sends a handshake
 		return true
 	}
 	g.Ask(id)
@@ -47,14 +47,14 @@ func (g *Gate) Counts(id coterie.NodeID) bool {
 
 // Member is a copy of the Gate's knowledge of one peer.
 type Member struct {
-	ID        coterie.NodeID
-	Greeting  Greeting // its newest greeting; zero if it has not greeted
-	Verdict   Verdict  // the verdict on that greeting
-	Refusal   error    // see Peers.Refusal
-	Stranger  bool     // see StrangerError
-	Answered  bool     // it has this node's newest greeting
-	Admitted  bool     // one of its incarnations is Open
-	Ungreeted bool     // it speaks but has not greeted, as an older release does
+	ID          coterie.NodeID
+	Handshake   Handshake // its newest handshake; zero if it has not sent a handshake
+	Verdict     Verdict   // the verdict on that handshake
+	Refusal     error     // see Peers.Refusal
+	Stranger    bool      // see StrangerError
+	Answered    bool      // it has this node's newest handshake
+	Admitted    bool      // one of its incarnations is Open
+	NoHandshake bool      // it speaks but has not sent a handshake, as an older release does
 }
 
 // Member returns the state of a peer, and false for any other node.
@@ -65,7 +65,7 @@ func (g *Gate) Member(id coterie.NodeID) (Member, bool) {
 	return Member{}, false
 }
 
-// Members yields the state of each peer, in the order of Greet.
+// Members yields the state of each peer, in the order of SendHandshake.
 func (g *Gate) Members() iter.Seq[Member] {
 	return func(yield func(Member) bool) {
 		for _, q := range g.peers {
@@ -79,19 +79,19 @@ func (g *Gate) Members() iter.Seq[Member] {
 func (g *Gate) member(q *peer) Member {
 	s := g.sender(q.id)
 	return Member{
-		ID: q.id, Greeting: q.said, Verdict: s.verdict, Refusal: q.refused, Stranger: q.stranger(),
-		Answered: q.answered, Admitted: s.admitted != 0, Ungreeted: s.ungreeted && s.tag == 0,
+		ID: q.id, Handshake: q.said, Verdict: s.verdict, Refusal: q.rejected, Stranger: q.stranger(),
+		Answered: q.answered, Admitted: s.admitted != 0, NoHandshake: s.noHandshake && s.tag == 0,
 	}
 }
 
-// Revoke ends the admission of a peer's earlier incarnation. The verdict on its newest greeting stays.
+// Revoke ends the admission of a peer's earlier incarnation. The verdict on its newest handshake stays.
 func (g *Gate) Revoke(id coterie.NodeID) { g.sender(id).revoke() }
 
-// ForgetGreeting discards the newest greeting of a peer, and keeps its known folder. It is for a Gate with a [Record].
-func (g *Gate) ForgetGreeting(id coterie.NodeID) {
+// ForgetHandshake discards the newest handshake of a peer, and keeps its known directory. It is for a Gate with a [Record].
+func (g *Gate) ForgetHandshake(id coterie.NodeID) {
 	if q := g.find(id); q != nil {
-		q.forgetGreeting()
-		g.sender(id).forgetGreeting()
+		q.forgetHandshake()
+		g.sender(id).forgetHandshake()
 		g.expectGate(q)
 	}
 }

@@ -11,55 +11,55 @@ import (
 // Memory is the knowledge of a Gate that must survive a restart. The zero value knows nothing.
 type Memory struct {
 	// Settled says that no member can go back to an earlier release, see [Gate.Settle]. Until then a protocol stores only what
-	// that release reads: nothing, or the output of AppendFolders.
+	// that release reads: nothing, or the output of AppendDirectories.
 	Settled bool
 
 	proved uint64 // see Gate.Prove
-	peers  []knownFolder
+	peers  []knownDirectory
 }
 
-// knownFolder is the known folder of one peer.
-type knownFolder struct {
-	id     coterie.NodeID
-	folder Folder
-	since  uint64 // see folderHistory
+// knownDirectory is the known directory of one peer.
+type knownDirectory struct {
+	id        coterie.NodeID
+	directory Directory
+	since     uint64 // see directoryHistory
 }
 
-// Known returns the known folder of a peer, or the zero value.
-func (m *Memory) Known(id coterie.NodeID) Folder {
+// Known returns the known directory of a peer, or the zero value.
+func (m *Memory) Known(id coterie.NodeID) Directory {
 	for _, r := range m.peers {
 		if r.id == id {
-			return r.folder
+			return r.directory
 		}
 	}
-	return Folder{}
+	return Directory{}
 }
 
-// Add adds the known folder of a peer, from a record with a layout of its own.
-func (m *Memory) Add(id coterie.NodeID, known Folder) {
-	m.peers = append(m.peers, knownFolder{id: id, folder: known})
+// Add adds the known directory of a peer, from a record with a layout of its own.
+func (m *Memory) Add(id coterie.NodeID, known Directory) {
+	m.peers = append(m.peers, knownDirectory{id: id, directory: known})
 }
 
-// AppendFolders appends the known folders to a record.
-func (m *Memory) AppendFolders(b []byte) []byte {
+// AppendDirectories appends the known directories to a record.
+func (m *Memory) AppendDirectories(b []byte) []byte {
 	b = wire.AppendUvarint(b, uint64(len(m.peers)))
 	for i := range m.peers {
-		b = m.peers[i].folder.Append(wire.AppendString(b, m.peers[i].id))
+		b = m.peers[i].directory.Append(wire.AppendString(b, m.peers[i].id))
 	}
 	return b
 }
 
-// ReadFolders reads the output of AppendFolders. If it is malformed, the Reader has the error.
-func ReadFolders(r *wire.Reader) (m Memory) {
+// ReadDirectories reads the output of AppendDirectories. If it is malformed, the Reader has the error.
+func ReadDirectories(r *wire.Reader) (m Memory) {
 	for range r.Count(2) {
-		m.peers = append(m.peers, knownFolder{id: coterie.NodeID(r.String()), folder: ReadFolder(r)})
+		m.peers = append(m.peers, knownDirectory{id: coterie.NodeID(r.String()), directory: ReadDirectory(r)})
 	}
 	return m
 }
 
-// Append appends a Settled Memory to a record: the folders, and the positions of proofs.
+// Append appends a Settled Memory to a record: the directories, and the positions of proofs.
 func (m *Memory) Append(b []byte) []byte {
-	b = wire.AppendUvarint(m.AppendFolders(b), m.proved)
+	b = wire.AppendUvarint(m.AppendDirectories(b), m.proved)
 	for i := range m.peers {
 		b = wire.AppendUvarint(b, m.peers[i].since)
 	}
@@ -68,7 +68,7 @@ func (m *Memory) Append(b []byte) []byte {
 
 // ReadMemory reads the output of Append. If it is malformed, the Reader has the error.
 func ReadMemory(r *wire.Reader) Memory {
-	m := ReadFolders(r)
+	m := ReadDirectories(r)
 	m.Settled = true
 	m.proved = r.Uvarint()
 	for i := range m.peers {
@@ -81,7 +81,7 @@ func ReadMemory(r *wire.Reader) Memory {
 //
 // Suppose that a and b have committed entry 7, and b starts on a copy of the journal of c. Then b could vote without entry 7.
 func (m *Memory) Check(self coterie.NodeID) error {
-	if slices.ContainsFunc(m.peers, func(r knownFolder) bool { return r.id == self }) {
+	if slices.ContainsFunc(m.peers, func(r knownDirectory) bool { return r.id == self }) {
 		return fmt.Errorf("the journal belongs to a peer of node %q: give each node its own", self)
 	}
 	return nil
@@ -96,21 +96,21 @@ func (g *Gate) Changed() (m Memory, ok bool) {
 	g.changed = false
 	m = Memory{Settled: g.own.settled, proved: g.own.proved}
 	for _, q := range g.peers {
-		// If a known folder were left out, a wiped disk of that peer would pass for its first disk after a restart.
+		// If a known directory were left out, a wiped disk of that peer would pass for its first disk after a restart.
 		// It would vote without the writes that it has acknowledged.
 		if q.known.Disk != 0 {
-			m.peers = append(m.peers, knownFolder{q.id, q.known, g.sender(q.id).history.since})
+			m.peers = append(m.peers, knownDirectory{q.id, q.known, g.sender(q.id).history.since})
 		}
 	}
 	return m, true
 }
 
-// Restore takes back the Memory of an earlier incarnation. Call it in the first batch, after Greet and Say.
+// Restore takes back the Memory of an earlier incarnation. Call it in the first batch, after SendHandshake and Say.
 func (g *Gate) Restore(m Memory) {
 	for _, r := range m.peers {
-		// Without its known folder, a wiped peer would pass for a first disk and vote. For another group's folder, see metInOtherGroup.
-		if q := g.find(r.id); q != nil && (r.folder.Group == 0 || r.folder.Group == g.self.Group) {
-			q.remember(r.folder)
+		// Without its known directory, a wiped peer would pass for a first disk and vote. For another group's directory, see metInOtherGroup.
+		if q := g.find(r.id); q != nil && (r.directory.Group == 0 || r.directory.Group == g.self.Group) {
+			q.remember(r.directory)
 			g.sender(r.id).history.reset(r.since)
 		}
 	}
@@ -119,14 +119,14 @@ func (g *Gate) Restore(m Memory) {
 	g.announce()
 }
 
-// Greet sets the members. It forgets the folders of all other nodes, so a node that was removed may return with another disk.
-func (g *Gate) Greet(ids ...coterie.NodeID) {
+// SendHandshake sets the members. It forgets the directories of all other nodes, so a node that was removed may return with another disk.
+func (g *Gate) SendHandshake(ids ...coterie.NodeID) {
 	for _, q := range g.peers {
-		// A member that stays keeps its position, or an outdated proof would let its older copy vote; see mayReplaceFolder.
+		// A member that stays keeps its position, or an outdated proof would let its older copy vote; see mayReplaceDirectory.
 		if q.known.Disk != 0 && !slices.Contains(ids, q.id) {
 			g.sender(q.id).history.reset(0)
 			g.changed = true
 		}
 	}
-	g.Peers.Greet(ids...)
+	g.Peers.SendHandshake(ids...)
 }

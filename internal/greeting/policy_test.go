@@ -28,7 +28,7 @@ func TestPolicyAsksOnlyThePredicateOfTheSendersState(t *testing.T) {
 	}
 }
 
-func TestIgnoredMessageCausesNoGreeting(t *testing.T) {
+func TestIgnoredMessageCausesNoHandshake(t *testing.T) {
 	g := NewGate(Config{ID: "a"})
 	policy := Policy[any, any]{Ignore: Always[any, any], Unjudged: Always[any, any]}
 	_, ok := policy.Admit(g, nil, "b", 1, nil)
@@ -37,26 +37,26 @@ func TestIgnoredMessageCausesNoGreeting(t *testing.T) {
 }
 
 func TestThirdDiskEndsTheReturnToTheFirst(t *testing.T) {
-	var h folderHistory
+	var h directoryHistory
 	meet := func(before, now ID) {
-		q := peer{said: Greeting{Folder: Folder{Disk: now}}}
-		q.acceptFolder()
-		h.follow(&q, Folder{Disk: before}, true)
+		q := peer{said: Handshake{Directory: Directory{Disk: now}}}
+		q.acceptDirectory()
+		h.follow(&q, Directory{Disk: before}, true)
 	}
 	meet(1, 2)
 	meet(2, 2)
-	require.Equal(t, ID(1), h.former.folder.Disk)
+	require.Equal(t, ID(1), h.previous.directory.Disk)
 	meet(2, 3)
-	require.Nil(t, h.former)
+	require.Nil(t, h.previous)
 }
 
-func TestBacklogKeepsTheNewestMessagesUntilTheGreeting(t *testing.T) {
+func TestBacklogKeepsTheNewestMessagesUntilTheHandshake(t *testing.T) {
 	g := NewGate(Config{ID: "a"})
 	var b Backlog
 	for i := range maxEarly + 1 {
 		require.Equal(t, Unjudged, b.Admit(g, "b", Tag(7).Wrap([]byte{byte(i)})))
 	}
-	g.sender("b").judgeGreeting(&Folder{}, &Greeting{Folder: Folder{Incarnations: []ID{7}}}, nil, false)
+	g.sender("b").judgeHandshake(&Directory{}, &Handshake{Directory: Directory{Incarnations: []ID{7}}}, nil, false)
 	taken := b.Take(g, "b")
 	require.Len(t, taken, maxEarly)
 	require.Equal(t, Tag(7).Wrap([]byte{1}), taken[0])

@@ -9,13 +9,13 @@ package greeting
 // probe finds out whether a start of a peer was still running when this node heard of it.
 type probe struct {
 	incarnation ID
-	serial      uint64 // the serial of this node's greeting at that time
+	serial      uint64 // the serial of this node's handshake at that time
 	position    uint64 // the progress of the group at that time
-	running     bool   // the start has responded to a later greeting
-	undated     bool   // its folder is the known one, and folderHistory lacks position
+	running     bool   // the start has responded to a later handshake
+	undated     bool   // its directory is the known one, and directoryHistory lacks position
 }
 
-// note takes the newest greeting of a peer. serial and position are this node's current values.
+// note takes the newest handshake of a peer. serial and position are this node's current values.
 func (p *probe) note(q *peer, serial, position uint64) {
 	if p.incarnation != q.said.Incarnation() {
 		*p = probe{incarnation: q.said.Incarnation(), serial: serial, position: position}
@@ -42,8 +42,8 @@ func (g *Gate) confirmRunning(q *peer, s *sender) bool {
 	return false
 }
 
-// dateFolder notes the position at which the known folder of a peer was met, once that is certain.
-func (g *Gate) dateFolder(q *peer, s *sender) {
+// dateDirectory notes the position at which the known directory of a peer was met, once that is certain.
+func (g *Gate) dateDirectory(q *peer, s *sender) {
 	if s.probe.undated && s.probe.position > s.history.since && g.confirmRunning(q, s) {
 		s.history.advance(s.probe.position)
 		g.changed = true

@@ -16,13 +16,13 @@ const (
 // IsRecord reports whether a record of a journal is a [Record]. A Core that runs without a Gate passes over such records.
 func IsRecord(record []byte) bool { return len(record) > 0 && record[0] == recordMark }
 
-// Record is the durable state of a Gate, for a protocol whose releases before the Gate did not greet. Each Record in a journal
-// replaces the earlier ones. Those releases cannot read it, so it is never Unsaved before the folder has an identity.
+// Record is the durable state of a Gate, for a protocol whose releases before the Gate did not send a handshake. Each Record in a journal
+// replaces the earlier ones. Those releases cannot read it, so it is never Unsaved before the directory has an identity.
 type Record struct {
 	owner     coterie.NodeID
-	folder    Folder
+	directory Directory
 	lost      bool
-	confirmed bool   // a peer has accepted the folder since mark was taken
+	confirmed bool   // a peer has accepted the directory since mark was taken
 	mark      uint64 // the protocol's progress before it did anything that its peers may not have seen
 	agreed    uint64 // the checksum of the settings that a peer has last accepted; 0 for none
 	memory    Memory
@@ -30,12 +30,12 @@ type Record struct {
 	dirty bool // the journal lacks a change
 }
 
-// NewRecord returns the Record of an empty folder.
+// NewRecord returns the Record of an empty directory.
 func NewRecord(owner coterie.NodeID) Record { return Record{owner: owner} }
 
-// Start begins an incarnation after the replay, and restores the Gate. The function say must call [Gate.Say] with the new Folder.
+// Start begins an incarnation after the replay, and restores the Gate. The function say must call [Gate.Say] with the new Directory.
 func (s *Record) Start(g *Gate, source rand.Source, say func()) {
-	save := s.folder.Resume(source)
+	save := s.directory.Resume(source)
 	say()
 	if !save {
 		return
@@ -47,18 +47,18 @@ func (s *Record) Start(g *Gate, source rand.Source, say func()) {
 	}
 }
 
-// BeginIncarnation is [Folder.Start]. It gives a Passing folder its identity, so the Gate must be Settled.
+// BeginIncarnation is [Directory.Start]. It gives a Passing directory its identity, so the Gate must be Settled.
 func (s *Record) BeginIncarnation(source rand.Source) {
-	s.folder.Start(source)
+	s.directory.Start(source)
 	s.dirty = true
 }
 
-// Folder returns this node's folder.
-func (s *Record) Folder() Folder { return s.folder }
+// Directory returns this node's directory.
+func (s *Record) Directory() Directory { return s.directory }
 
-// HasIdentity reports whether the folder has an identity. Until then the Record must not be saved.
+// HasIdentity reports whether the directory has an identity. Until then the Record must not be saved.
 // An earlier release cannot read the Record, so it would bar a downgrade.
-func (s *Record) HasIdentity() bool { return s.folder.Disk != 0 }
+func (s *Record) HasIdentity() bool { return s.directory.Disk != 0 }
 
 // Remember takes the results of [Gate.Flush].
 func (s *Record) Remember(m Memory, changed bool) {
@@ -70,7 +70,7 @@ func (s *Record) Remember(m Memory, changed bool) {
 	}
 }
 
-// KnownPeers lists the peers whose folders the Record has.
+// KnownPeers lists the peers whose directories the Record has.
 func (s *Record) KnownPeers() (ids []coterie.NodeID) {
 	for _, p := range s.memory.peers {
 		ids = append(ids, p.id)
@@ -89,9 +89,9 @@ func (s *Record) BeginLoss(source rand.Source) {
 	// The first Start keeps the incarnation. If that were BeginIncarnation, the promises from before the loss would share the new tag.
 	// They could count later, and hide an acknowledged write.
 	if !s.HasIdentity() {
-		s.folder.Start(source) // this keeps the incarnation
+		s.directory.Start(source) // this keeps the incarnation
 	}
-	s.folder.Disk = s.folder.Disk.lineage() | max(Draw(source)>>branchBits, 1)
+	s.directory.Disk = s.directory.Disk.lineage() | max(Draw(source)>>branchBits, 1)
 }
 
 // EndLoss notes that the disk counts again. Call BeginIncarnation next.
@@ -106,14 +106,14 @@ func (s *Record) SetMark(mark uint64) {
 	s.confirmed = false
 }
 
-// Confirm notes that a peer has accepted the folder, and the settings with that checksum.
+// Confirm notes that a peer has accepted the directory, and the settings with that checksum.
 func (s *Record) Confirm(settings uint64) {
 	s.agreed = settings
 	s.confirmed = true
 	s.dirty = true
 }
 
-// Confirmed reports whether a peer has accepted the folder since the last SetMark or BeginLoss.
+// Confirmed reports whether a peer has accepted the directory since the last SetMark or BeginLoss.
 // An unconfirmed mark must stay. A new mark could count work on an older copy, and so hide the loss of acknowledged changes.
 func (s *Record) Confirmed() bool { return s.confirmed }
 
@@ -121,7 +121,7 @@ func (s *Record) Confirmed() bool { return s.confirmed }
 func (s *Record) Agreed() uint64 { return s.agreed }
 
 // Unsaved reports whether this batch must save the Record.
-// A restart would otherwise forget a loss or a known folder, and a wiped disk could vote. For the downgrade, see HasIdentity.
+// A restart would otherwise forget a loss or a known directory, and a wiped disk could vote. For the downgrade, see HasIdentity.
 func (s *Record) Unsaved() bool { return s.dirty && s.HasIdentity() }
 
 // Take is Encode, and ends Unsaved.
@@ -132,28 +132,28 @@ func (s *Record) Take() []byte {
 
 // Encode returns the bytes for the journal.
 func (s *Record) Encode() []byte {
-	b := s.folder.Append(wire.AppendString([]byte{recordMark, recordFormat}, s.owner))
+	b := s.directory.Append(wire.AppendString([]byte{recordMark, recordFormat}, s.owner))
 	b = wire.AppendBool(wire.AppendBool(b, s.lost), s.confirmed)
 	return s.memory.Append(wire.AppendUint64(wire.AppendUvarint(b, s.mark), s.agreed))
 }
 
 func decodeRecord(record []byte) (s Record, err error) {
-	// A record of a newer format, or a damaged record, could read as no loss and no known folders. A wiped disk would then vote.
+	// A record of a newer format, or a damaged record, could read as no loss and no known directories. A wiped disk would then vote.
 	r := wire.NewReader(record[1:])
-	if _, err := r.Format(recordFormat, "record of the folder"); err != nil {
+	if _, err := r.Format(recordFormat, "record of the directory"); err != nil {
 		return s, err
 	}
 	s = Record{
-		owner: coterie.NodeID(r.String()), folder: ReadFolder(&r), lost: r.Bool(), confirmed: r.Bool(),
+		owner: coterie.NodeID(r.String()), directory: ReadDirectory(&r), lost: r.Bool(), confirmed: r.Bool(),
 		mark: r.Uvarint(), agreed: r.Uint64(), memory: ReadMemory(&r),
 	}
 	if err := r.Done(); err != nil {
-		return s, fmt.Errorf("record of the folder: %w", err)
+		return s, fmt.Errorf("record of the directory: %w", err)
 	}
 	return s, nil
 }
 
-// Replay takes a record for which [IsRecord] reports true. It refuses the record of another node.
+// Replay takes a record for which [IsRecord] reports true. It rejects the record of another node.
 func (s *Record) Replay(record []byte) error {
 	saved, err := decodeRecord(record)
 	switch {

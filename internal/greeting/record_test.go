@@ -10,14 +10,14 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-func TestOneLiarEndsNoUpgrade(t *testing.T) {
+func TestOneByzantineNodeEndsNoUpgrade(t *testing.T) {
 	source := rand.NewPCG(1, 2)
 	g := NewGate(Config{ID: "a", Peers: []coterie.NodeID{"a", "b", "c", "d"}, Faulty: 1})
 	record := NewRecord("a")
-	record.Start(g, source, func() { g.Say(record.Folder(), false) })
+	record.Start(g, source, func() { g.Say(record.Directory(), false) })
 	var out coterie.Outbox
 	claim := func(from coterie.NodeID) (records [][]byte) {
-		l := letter{Greeting: Greeting{Version: Version, Settings: []Setting{status{settled: true}.setting()}}}
+		l := letter{Handshake: Handshake{Version: Version, Settings: []Setting{status{settled: true}.setting()}}}
 		l.Start(source)
 		_, err := g.Step(from, l.encode(), 0, &out)
 		require.NoError(t, err)

@@ -7,15 +7,15 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// Verdict is the state of a peer's incarnation. The package comment draws the transitions.
+// Verdict is the state of a peer's incarnation. The package comment shows the transitions.
 type Verdict uint8
 
 // The verdicts. A [Policy] says which messages pass under each of them.
 const (
-	Unjudged   Verdict = iota // the sender's incarnation has not greeted yet; the Gate asks it to
+	Unjudged   Verdict = iota // the sender's incarnation has not sent a handshake yet; the Gate asks it to
 	Open                      // the message counts
 	Refused                   // the sender's settings do not fit
-	Stale                     // this node knows a later folder of the sender, and the sender may not have heard so
+	Stale                     // this node knows a later directory of the sender, and the sender may not have heard so
 	Recovering                // the sender has saved that its disk does not count, and waits for the protocol's proof
 )
 
@@ -23,30 +23,30 @@ const (
 // Its vote could then elect a leader without that data.
 func (v Verdict) Lost() bool { return v == Stale || v == Recovering }
 
-// sender holds the verdict on one member or visitor. A greeting that is not accepted ends the admission of its own incarnation,
+// sender holds the verdict on one member or visitor. A handshake that is not accepted ends the admission of its own incarnation,
 // and of no other incarnation.
 type sender struct {
 	id              coterie.NodeID
-	said            Greeting // its newest greeting that was not of another group
-	gated           bool     // that greeting announces a Gate
-	tag             Tag      // the tag of said; 0 before the first greeting
-	verdict         Verdict  // the verdict on said
-	admitted        Tag      // the last incarnation that was Open; it may still run, beside a stranger with its name
-	mayOmitEnvelope bool     // it may not know yet that this node's folder has an identity
-	ungreeted       bool     // it has spoken without a greeting; see Gate.NoteUngreeted
+	said            Handshake // its newest handshake that was not of another group
+	gated           bool      // that handshake announces a Gate
+	tag             Tag       // the tag of said; 0 before the first handshake
+	verdict         Verdict   // the verdict on said
+	admitted        Tag       // the last incarnation that was Open; it may still run, beside a stranger with its name
+	mayOmitEnvelope bool      // it may not know yet that this node's directory has an identity
+	noHandshake     bool      // it has spoken without a handshake; see Gate.NoteMissingHandshake
 
-	history folderHistory
+	history directoryHistory
 	probe   probe
 
 	ask   bool      // a message was dropped in this batch
-	asked time.Time // the time of the last greeting for that reason
+	asked time.Time // the time of the last handshake for that reason
 }
 
-// judgeGreeting notes a greeting, and the verdict on its incarnation. own is this node's folder.
+// judgeHandshake notes a handshake, and the verdict on its incarnation. own is this node's directory.
 //
 // Only Open lets the sender vote. With other settings, its quorums may not meet this node's quorums. With a lost disk, it could
 // elect a leader without an entry that it has acknowledged.
-func (s *sender) judgeGreeting(own *Folder, said *Greeting, refused error, stale bool) {
+func (s *sender) judgeHandshake(own *Directory, said *Handshake, rejected error, stale bool) {
 	theirs := statusOf(said)
 	// The exception ends with the peer's incarnation, because the vote of a wiped peer has no envelope either; see Gate.judgeBare.
 	s.mayOmitEnvelope = own.Disk == 0 || (s.mayOmitEnvelope && s.tag == said.Tag())
@@ -54,7 +54,7 @@ func (s *sender) judgeGreeting(own *Folder, said *Greeting, refused error, stale
 	s.gated = theirs.gated
 	s.tag = said.Tag()
 	switch {
-	case refused != nil:
+	case rejected != nil:
 		s.verdict = Refused
 	case theirs.lost:
 		s.verdict = Recovering
@@ -65,17 +65,17 @@ func (s *sender) judgeGreeting(own *Folder, said *Greeting, refused error, stale
 		s.admitted = s.tag
 		return
 	}
-	// Otherwise the greeting of a later incarnation would let the late messages of this one pass again.
+	// Otherwise the handshake of a later incarnation would let the late messages of this one pass again.
 	// Among them may be the vote of a lost disk, which lacks acknowledged writes.
 	if s.admitted == s.tag {
 		s.revoke()
 	}
 }
 
-// deferVerdict notes the greeting of a lost disk that may be late. Its messages wait until its folder is the known one.
+// deferVerdict notes the handshake of a lost disk that may be late. Its messages wait until its directory is the known one.
 // Otherwise that disk could be proved and acknowledge writes, while this node would still accept the previous disk.
-func (s *sender) deferVerdict(own *Folder, said *Greeting, refused error) {
-	s.judgeGreeting(own, said, refused, true)
+func (s *sender) deferVerdict(own *Directory, said *Handshake, rejected error) {
+	s.judgeHandshake(own, said, rejected, true)
 	if s.verdict == Recovering {
 		s.verdict = Unjudged
 	}
@@ -83,7 +83,7 @@ func (s *sender) deferVerdict(own *Folder, said *Greeting, refused error) {
 
 // judgeEnvelope returns the verdict on the incarnation that a message names.
 //
-// A verdict on one incarnation says nothing about another. Suppose that b is Open and is then wiped, and its new greeting is lost.
+// A verdict on one incarnation says nothing about another. Suppose that b is Open and is then wiped, and its new handshake is lost.
 // Under the old verdict, the empty b could vote.
 func (s *sender) judgeEnvelope(tag Tag) Verdict {
 	switch tag {
@@ -98,9 +98,9 @@ func (s *sender) judgeEnvelope(tag Tag) Verdict {
 
 func (s *sender) revoke() { s.admitted = 0 }
 
-// forgetGreeting keeps only the facts about the incarnation that has counted.
-func (s *sender) forgetGreeting() {
-	*s = sender{id: s.id, admitted: s.admitted, history: folderHistory{since: s.history.since}}
+// forgetHandshake keeps only the facts about the incarnation that has counted.
+func (s *sender) forgetHandshake() {
+	*s = sender{id: s.id, admitted: s.admitted, history: directoryHistory{since: s.history.since}}
 }
 
 // senderTable holds a sender for each member, and for a bounded number of visitors. It never evicts a member.
@@ -111,7 +111,7 @@ type senderTable struct {
 	asking   bool                       // a sender has ask
 }
 
-// maxVisitors bounds the senders that are no members, as far as this node knows. A new leader can be one.
+// maxVisitors bounds the senders that are not members, as far as this node knows. A new leader can be one.
 const maxVisitors = 64
 
 func newSenderTable(clients int) senderTable {
@@ -137,7 +137,7 @@ func (t *senderTable) find(id coterie.NodeID) *sender {
 // add adds a node that the table lacks. It may take the place of the oldest visitor.
 func (t *senderTable) add(id coterie.NodeID, members *Peers) *sender {
 	if len(t.all) >= members.Len()+t.visitors {
-		// An evicted member would lose its history, and an outdated proof could let its older copy vote; see Gate.mayReplaceFolder.
+		// An evicted member would lose its history, and an outdated proof could let its older copy vote; see Gate.mayReplaceDirectory.
 		oldest := slices.IndexFunc(t.all, func(s *sender) bool { return !members.Has(s.id) })
 		delete(t.index, t.all[oldest].id)
 		t.all = slices.Delete(t.all, oldest, oldest+1)
@@ -150,13 +150,13 @@ func (t *senderTable) add(id coterie.NodeID, members *Peers) *sender {
 	return s
 }
 
-// ask notes that a sender should be greeted again.
+// ask notes that a sender should get another handshake.
 func (t *senderTable) ask(s *sender) {
 	s.ask = true
 	t.asking = true
 }
 
-// takeAsked returns the senders to greet now. It drops the request for a sender that was greeted within the pause.
+// takeAsked returns the senders that need a handshake now. It drops the request for a sender that got a handshake within the pause.
 func (t *senderTable) takeAsked(now time.Time, pause time.Duration) (ids []coterie.NodeID) {
 	t.asking = false
 	for _, s := range t.all {

@@ -20,10 +20,10 @@ type Setting struct {
 }
 
 // Equal returns a setting that must be the same on all nodes. Values are compared as fmt.Sprint writes them. So a new
-// String method of their type changes the greeting: pass the number then. For a long list pass a checksum.
+// String method of their type changes the handshake: pass the number then. For a long list pass a checksum.
 func Equal(name string, value any) Setting { return Setting{Name: name, Value: fmt.Sprint(value)} }
 
-// Checksum is Equal for a list of names, which may be too long for a greeting.
+// Checksum is Equal for a list of names, which may be too long for a handshake.
 func Checksum(name string, ids []coterie.NodeID) Setting {
 	var b []byte
 	for _, id := range ids {
@@ -70,21 +70,21 @@ func (e *MismatchError) Error() string {
 
 const (
 	groupRemedy   = "these are two groups that do not mix. Correct the address that leads from one to the other, or "
-	moveRemedy    = "start the node that is to change its group with an empty folder"
+	moveRemedy    = "start the node that is to change its group with an empty directory"
 	settingRemedy = "give both nodes the same value, and restart the corrected node"
 )
 
 // foreign reports whether two nodes belong to different groups.
 //
 // Suppose that a wrong address leads to the b of another group. Its vote would complete a quorum that the true b knows nothing of.
-func foreign(ours, theirs *Greeting) bool {
+func foreign(ours, theirs *Handshake) bool {
 	return ours.Group != 0 && theirs.Group != 0 && ours.Group != theirs.Group
 }
 
-// compare returns why two greetings do not fit together: a MismatchError, several joined, or nil.
+// compare returns why two handshakes do not fit together: a MismatchError, several joined, or nil.
 //
 // Suppose that two nodes are configured with different quorums. Their quorums might not meet, and each could decide on its own value.
-func (cfg *Config) compare(peer coterie.NodeID, ours, theirs *Greeting) error {
+func (cfg *Config) compare(peer coterie.NodeID, ours, theirs *Handshake) error {
 	self := cfg.ID
 	var errs []error
 	if foreign(ours, theirs) {
@@ -119,7 +119,7 @@ func QuorumChecksum[Set any](read, write Quorums[Set], members []coterie.NodeID)
 		}
 		return int(draw.Uint64()%(1<<exactMembers)) < set
 	}
-	var answers []byte
+	var responses []byte
 	var ids []coterie.NodeID
 	for set := range 1 << min(len(members), exactMembers) {
 		ids = ids[:0]
@@ -128,11 +128,11 @@ func QuorumChecksum[Set any](read, write Quorums[Set], members []coterie.NodeID)
 				ids = append(ids, id)
 			}
 		}
-		answers = wire.AppendBool(answers, read.IsQuorum(read.Set(ids...)))
-		answers = wire.AppendBool(answers, write.IsQuorum(write.Set(ids...)))
+		responses = wire.AppendBool(responses, read.IsQuorum(read.Set(ids...)))
+		responses = wire.AppendBool(responses, write.IsQuorum(write.Set(ids...)))
 	}
-	return max(xxhash.Sum64(answers), 1)
+	return max(xxhash.Sum64(responses), 1)
 }
 
 // SettingsChecksum returns a checksum of settings, never 0.
-func SettingsChecksum(settings []Setting) uint64 { return checksum(&Greeting{Settings: settings}) }
+func SettingsChecksum(settings []Setting) uint64 { return checksum(&Handshake{Settings: settings}) }

@@ -1,6 +1,6 @@
 package greeting
 
-// status is the part of a greeting that a Gate adds. It travels as a limit, which nodes of release 2 pass over.
+// status is the part of a handshake that a Gate adds. It travels as a limit, which nodes of release 2 pass over.
 type status struct {
 	gated   bool   // the node has a Gate, and reads envelopes
 	lost    bool   // it has saved that its disk does not count
@@ -19,7 +19,7 @@ const (
 
 func (s status) setting() Setting {
 	limit := s.proved << statusBits
-	// Without this bit, a peer that knows no later folder would count the votes of the lost disk.
+	// Without this bit, a peer that knows no later directory would count the votes of the lost disk.
 	if s.lost {
 		limit |= statusLost
 	}
@@ -30,7 +30,7 @@ func (s status) setting() Setting {
 	return Setting{Name: statusName, Limit: limit}
 }
 
-func statusOf(g *Greeting) status {
+func statusOf(g *Handshake) status {
 	s, ok := find(g.Settings, statusName)
 	return status{gated: ok, lost: s.Limit&statusLost != 0, settled: s.Limit&statusSettled != 0, proved: s.Limit >> statusBits}
 }

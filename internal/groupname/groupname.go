@@ -1,4 +1,4 @@
-// Package groupname keeps apart the messages of groups that an operator has named. It needs no greetings and no stored state.
+// Package groupname keeps apart the messages of groups that an operator has named. It needs no handshakes and no stored state.
 package groupname
 
 import (

@@ -8,7 +8,7 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-func TestOnlyTwoDifferentNamesRefuseEachOther(t *testing.T) {
+func TestOnlyTwoDifferentNamesRejectEachOther(t *testing.T) {
 	groups := []string{"", "prod", "test"}
 	for _, from := range groups {
 		sent := PrefixOf(from).Add(coterie.Ready{Send: []coterie.Envelope{{Payload: []byte("a long message")}}}).Send[0].Payload

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestSetWaitsForCallsUnderWay(t *testing.T) {
+func TestSetWaitsForCallsInProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var in Inlet
 		require.False(t, in.Deliver("a", nil), "there is no handler")

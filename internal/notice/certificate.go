@@ -22,7 +22,7 @@ type Identity interface {
 }
 
 // Certificate logs a warning, once a day, from 30 days before the end of a certificate on. It warns likewise of a revocation
-// list that is past its next update. It returns when ctx ends.
+// list that is past its next update. It returns when ctx is done.
 func Certificate(ctx context.Context, log *slog.Logger, node string, identity Identity) {
 	var warned, warnedOfList time.Time
 	ticker := time.NewTicker(look)

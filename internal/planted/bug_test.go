@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// bug is one file of a folder testdata/planted.
+// bug is one file of a directory testdata/planted.
 type bug struct {
 	tests        []test
 	replacements []replacement
@@ -44,7 +44,7 @@ func parse(text string) (b bug, err error) {
 			continue
 		}
 		if len(b.replacements) == 0 || line[0] != '-' && line[0] != '+' {
-			return bug{}, fmt.Errorf("line %q is no test, no file and no part of a replacement", line)
+			return bug{}, fmt.Errorf("line %q is not a test, no file and no part of a replacement", line)
 		}
 		r := &b.replacements[len(b.replacements)-1]
 		if line[0] == '-' {

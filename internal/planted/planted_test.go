@@ -86,7 +86,7 @@ func TestTestsFindPlantedBugs(t *testing.T) {
 	})
 }
 
-// writeOverlay writes the changed files into a temporary folder, and returns the argument of -overlay.
+// writeOverlay writes the changed files into a temporary directory, and returns the argument of -overlay.
 func writeOverlay(t *testing.T, changed map[string]string) string {
 	dir, replace := t.TempDir(), map[string]string{}
 	for path, source := range changed {

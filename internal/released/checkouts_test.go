@@ -18,7 +18,7 @@ const (
 	command     = "./consensus/embed/cmd/coterie" // since release 3
 )
 
-// checkouts returns the folders with the sources of the releases, oldest first. Without them it skips the test.
+// checkouts returns the directories with the sources of the releases, oldest first. Without them it skips the test.
 func checkouts(t *testing.T) []string {
 	sources := filepath.SplitList(os.Getenv("COTERIE_RELEASED_SOURCE"))
 	if len(sources) == 0 {

@@ -14,7 +14,7 @@ import (
 	"github.com/coterie-go/coterie/clock"
 )
 
-// crdtRequest and crdtAnswer are the messages of the program in testdata/crdt.
+// crdtRequest and crdtResponse are the messages of the program in testdata/crdt.
 type (
 	crdtRequest struct {
 		Reset string
@@ -23,11 +23,11 @@ type (
 		Key   string
 		At    clock.Timestamp
 	}
-	crdtAnswer struct {
+	crdtResponse struct {
 		State, Delta []byte
 		Shown        string
 	}
-	crdtReplica func(require.TestingT, crdtRequest) crdtAnswer
+	crdtReplica func(require.TestingT, crdtRequest) crdtResponse
 )
 
 // startCRDTs starts two replicas with the library in a checkout.
@@ -44,10 +44,10 @@ func startCRDTs(t *testing.T, source, name string) (replicas []crdtReplica) {
 		require.NoError(t, err)
 		require.NoError(t, cmd.Start())
 		t.Cleanup(func() { _ = cmd.Wait() }) // the end of the context has killed it
-		answers := json.NewDecoder(out)
-		replicas = append(replicas, func(t require.TestingT, r crdtRequest) (a crdtAnswer) {
+		responses := json.NewDecoder(out)
+		replicas = append(replicas, func(t require.TestingT, r crdtRequest) (a crdtResponse) {
 			require.NoError(t, json.NewEncoder(in).Encode(r))
-			require.NoError(t, answers.Decode(&a))
+			require.NoError(t, responses.Decode(&a))
 			return a
 		})
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/coterie-go/coterie/crdt/ot"
 )
 
-func TestTextOfRelease3TakesItsEditorsAndRefusesOthers(t *testing.T) {
+func TestTextOfRelease3TakesItsEditorsAndRejectsOthers(t *testing.T) {
 	dir := t.TempDir()
 	unpack(t, "testdata/d3b0922/ot.tar.gz", dir)
 	on(t, readingDay, dir, func(t *testing.T, dir string) {

@@ -22,7 +22,7 @@ type embedded struct{ *embed.Node }
 
 func (e embedded) Close() error { return e.Shutdown(context.Background()) }
 
-// startEmbedded starts a node on a sealed folder.
+// startEmbedded starts a node on a sealed directory.
 func startEmbedded(t *testing.T, p place) (embedded, error) {
 	keys, err := sealed.NewKeys(map[uint32][]byte{1: bytes.Repeat([]byte(p.id), sealed.KeySize)})
 	require.NoError(t, err)

@@ -56,12 +56,12 @@ func moduleOf(source, dir string) string {
 }
 
 func runExamples(t *testing.T, source, module string, dirs []string) {
-	const folder = "internal/formerexamples" // it exists only in the overlay
+	const directory = "internal/formerexamples" // it exists only in the overlay
 	scratch, overlay := t.TempDir(), map[string]string{}
 	add := func(name string, content []byte) {
 		stored := strconv.Itoa(len(overlay))
 		writeFile(t, scratch, stored, content)
-		overlay[path.Join(folder, name)] = filepath.Join(scratch, stored)
+		overlay[path.Join(directory, name)] = filepath.Join(scratch, stored)
 	}
 	var imports, callers strings.Builder
 	for _, dir := range dirs {
@@ -73,7 +73,7 @@ func runExamples(t *testing.T, source, module string, dirs []string) {
 		for i, file := range files {
 			add(fmt.Sprintf("%s/%d.go", alias, i), file)
 		}
-		fmt.Fprintf(&imports, "import %s %q\n", alias, path.Join("github.com/coterie-go/coterie", module, folder, alias))
+		fmt.Fprintf(&imports, "import %s %q\n", alias, path.Join("github.com/coterie-go/coterie", module, directory, alias))
 		for _, e := range examples {
 			name := "Example_" + alias + "_" + e.Name
 			fmt.Fprintf(&callers, "func %s() {\n%s.Example%s()\n", name, alias, e.Name)
@@ -89,7 +89,7 @@ func runExamples(t *testing.T, source, module string, dirs []string) {
 	writeFile(t, scratch, "overlay.json", list)
 
 	binary := filepath.Join(scratch, "examples.test")
-	compile := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", filepath.Join(scratch, "overlay.json"), "-o", binary, "./"+folder)
+	compile := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", filepath.Join(scratch, "overlay.json"), "-o", binary, "./"+directory)
 	compile.Dir = filepath.Join(today, module)
 	out, err := compile.CombinedOutput()
 	require.NoError(t, err, "%s", out)
@@ -115,7 +115,7 @@ func outputComment(e *doc.Example) string {
 	return strings.ReplaceAll(title+e.Output, "\n", "\n// ") + "\n"
 }
 
-// examplesIn returns the external test files of a folder, reduced to the Examples and the declarations that they need.
+// examplesIn returns the external test files of a directory, reduced to the Examples and the declarations that they need.
 // The other tests may import internal packages, which have no promise.
 func examplesIn(t *testing.T, dir string) (texts [][]byte, examples []*doc.Example) {
 	names, err := filepath.Glob(filepath.Join(dir, "*_test.go"))

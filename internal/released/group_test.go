@@ -22,7 +22,7 @@ type place struct {
 	transport coterie.Transport
 }
 
-// group starts three nodes, each with a folder below dir, on a network of their own. The end of the test closes them.
+// group starts three nodes, each with a directory below dir, on a network of their own. The end of the test closes them.
 func group[N io.Closer](t *testing.T, dir string, start func(t *testing.T, p place) (N, error)) (map[coterie.NodeID]N, *transport.Network) {
 	t.Helper()
 	network := transport.NewNetwork(transport.NetworkConfig{})

@@ -29,12 +29,12 @@ func startNarrow(t *testing.T, binary string, args ...string) func(count, bytes 
 		cancel()
 		_ = cmd.Wait() // it was killed
 	})
-	answers := bufio.NewScanner(out)
+	responses := bufio.NewScanner(out)
 	return func(count, bytes int) string {
 		_, err := fmt.Fprintln(in, count, bytes)
 		require.NoError(t, err)
-		require.True(t, answers.Scan(), "%v gives no answer to %d %d", args, count, bytes)
-		return answers.Text()
+		require.True(t, responses.Scan(), "%v gives no response to %d %d", args, count, bytes)
+		return responses.Text()
 	}
 }
 
@@ -42,7 +42,7 @@ func startNarrow(t *testing.T, binary string, args ...string) func(count, bytes 
 func TestShortPayloadsBesideRelease3(t *testing.T) {
 	program, err := filepath.Abs("testdata/narrow/main.go")
 	require.NoError(t, err)
-	former, present := build(t, checkouts(t)[2], program), build(t, today, program)
+	previous, current := build(t, checkouts(t)[2], program), build(t, today, program)
 	for _, protocol := range []string{"pbft", "hotstuff", "tendermint", "broadcast"} {
 		t.Run(protocol, func(t *testing.T) {
 			t.Parallel()
@@ -50,8 +50,8 @@ func TestShortPayloadsBesideRelease3(t *testing.T) {
 			start := func(binary, id string) func(int, int) string {
 				return startNarrow(t, binary, append([]string{protocol, id}, addresses...)...)
 			}
-			a, old := start(present, "a"), start(former, "c")
-			start(present, "b")
+			a, old := start(current, "a"), start(previous, "c")
+			start(current, "b")
 			require.Equal(t, "<nil>", old(1, 1))
 			a(1, 0)
 			require.Contains(t, a(1, 20_000), "c joins no fragments")

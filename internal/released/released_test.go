@@ -19,7 +19,7 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
-// A keeper writes data into an empty folder with one package, and checks that a folder holds this data.
+// A keeper writes data into an empty directory with one package, and checks that a directory holds this data.
 type keeper struct {
 	name         string
 	write, check func(t *testing.T, dir string)
@@ -98,7 +98,7 @@ func on(t *testing.T, date time.Time, dir string, f func(t *testing.T, dir strin
 	})
 }
 
-// fill writes the data of a keeper into a new folder.
+// fill writes the data of a keeper into a new directory.
 func (k keeper) fill(t *testing.T) (dir string) {
 	dir = t.TempDir()
 	on(t, writingDay, dir, func(t *testing.T, dir string) {
@@ -143,11 +143,11 @@ func TestWhatIsWrittenNowOpens(t *testing.T) {
 	}
 }
 
-// TestWrite writes the folder of a new release.
+// TestWrite writes the directory of a new release.
 func TestWrite(t *testing.T) {
 	release := os.Getenv("COTERIE_RELEASED_WRITE")
 	if release == "" {
-		t.Skip("COTERIE_RELEASED_WRITE names the folder to write")
+		t.Skip("COTERIE_RELEASED_WRITE names the directory to write")
 	}
 	for _, k := range keepers {
 		dir := k.fill(t)

@@ -80,7 +80,7 @@ type server struct {
 
 func serve(t *testing.T, binary, address string, flags ...string) *server {
 	cmd := exec.CommandContext(t.Context(), binary, append([]string{"serve", "-http", address}, flags...)...)
-	cmd.Env = []string{} // the server would refuse the variables of the tests
+	cmd.Env = []string{} // the server would reject the variables of the tests
 	cmd.Stderr = t.Output()
 	require.NoError(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() })
@@ -89,8 +89,8 @@ func serve(t *testing.T, binary, address string, flags ...string) *server {
 
 func (s *server) awaitReady() {
 	require.Eventually(s.t, func() bool {
-		answer, err := http.Get("http://" + s.address + "/readyz")
-		return err == nil && answer.Body.Close() == nil && answer.StatusCode == http.StatusOK
+		response, err := http.Get("http://" + s.address + "/readyz")
+		return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK
 	}, time.Minute, 20*time.Millisecond)
 }
 

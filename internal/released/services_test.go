@@ -143,7 +143,7 @@ func writeBroker(t *testing.T, dir string) {
 func checkBroker(t *testing.T, dir string) {
 	client, _ := startBroker(t, dir)
 	ctx := t.Context()
-	require.NoError(t, mq.Publish(ctx, client, mq.Message{Topic: "job.print", Body: []byte("20")})) // the queue's filter refuses it
+	require.NoError(t, mq.Publish(ctx, client, mq.Message{Topic: "job.print", Body: []byte("20")})) // the queue's filter rejects it
 	records, err := client.Read(ctx, mq.Read{Log: "audit"})
 	require.NoError(t, err)
 	require.Len(t, records, 21)

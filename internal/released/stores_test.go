@@ -94,7 +94,7 @@ func checkBackups(t *testing.T, dir string) {
 	checkFilled(t, rows)
 }
 
-// A table is the store behind a cache. A nil table refuses all writes.
+// A table is the store behind a cache. A nil table rejects all writes.
 type table map[string]int
 
 var errDown = errors.New("the table is down")

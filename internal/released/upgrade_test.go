@@ -100,10 +100,10 @@ type cluster struct {
 }
 
 type process struct {
-	cmd     *exec.Cmd
-	stdin   io.WriteCloser
-	answers chan string // closed when the process ends
-	log     *os.File
+	cmd       *exec.Cmd
+	stdin     io.WriteCloser
+	responses chan string // closed when the process ends
+	log       *os.File
 }
 
 func newCluster(t *testing.T) *cluster {
@@ -133,24 +133,24 @@ func (c *cluster) start(id coterie.NodeID, binary string) {
 	require.NoError(c.t, err)
 	cmd.Stderr = log
 	require.NoError(c.t, cmd.Start())
-	p := &process{cmd: cmd, stdin: stdin, answers: make(chan string, 1), log: log}
+	p := &process{cmd: cmd, stdin: stdin, responses: make(chan string, 1), log: log}
 	c.running[id] = p
 	go func() {
-		defer close(p.answers)
+		defer close(p.responses)
 		for lines := bufio.NewScanner(stdout); lines.Scan(); {
-			p.answers <- lines.Text()
+			p.responses <- lines.Text()
 		}
 	}()
 }
 
-// ask gives a command to the program of a node, and returns its answer.
+// ask gives a command to the program of a node, and returns its response.
 func (c *cluster) ask(id coterie.NodeID, command string) string {
 	p := c.running[id]
-	_, _ = fmt.Fprintln(p.stdin, command) // an ended process gives no answer, which is reported below
+	_, _ = fmt.Fprintln(p.stdin, command) // an ended process gives no response, which is reported below
 	select {
-	case answer, ok := <-p.answers:
+	case response, ok := <-p.responses:
 		if ok {
-			return answer
+			return response
 		}
 	case <-time.After(time.Minute):
 	}

@@ -18,7 +18,7 @@ type Config struct {
 	Node        coterie.NodeID
 	Incarnation uint64 // differs at each start
 	Machine     *Machine
-	Folder      snap.Folder
+	Directory   snap.Directory
 	Closed      error // for calls after Close; it is or wraps coterie.ErrClosed
 	LogMissing  error // wrapped by the error for snapshots beside an empty journal
 	Log         *slog.Logger
@@ -29,7 +29,7 @@ type Config struct {
 	Event func(event any) error
 	// Read answers a read that Machine.Await has noted. It may be nil.
 	Read func(id uint64)
-	// Stopped answers all waiting calls, and refuses later calls with the cause.
+	// Stopped answers all waiting calls, and rejects later calls with the cause.
 	Stopped func(cause error)
 	// Diverged says that the state at an index differs from the state of a peer. Only Compare needs it.
 	Diverged func(index uint64, peer coterie.NodeID)
@@ -60,7 +60,7 @@ type runner interface {
 	files(f func())                  // calls f after all earlier functions of files
 }
 
-// Applier performs the events of a Core on a Machine and a folder of snapshots. Its methods belong to the applying
+// Applier performs the events of a Core on a Machine and a directory of snapshots. Its methods belong to the applying
 // goroutine, which calls Config.Event, unless their comments say otherwise.
 type Applier struct {
 	// Hold delays the next snapshot, because the Core has not taken the last one yet.
@@ -70,30 +70,30 @@ type Applier struct {
 	runner   runner
 	threads  *threads // the runner, unless it is a simulation
 	orphans  []string // the snapshots that were there at the start, until the journal has named one
-	labels   []label  // the folder lacks them
+	labels   []label  // the directory lacks them
 	keeper   keeper
 	ticker   ticker
 	failures atomic.Pointer[snapshotFailures] // nil before the first snapshot
 
-	staleResults bool // the folder has the results of the last run
+	staleResults bool // the directory has the results of the last run
 
 	comparison *comparison // nil before the first request
 	onDigest   func(entry []byte)
 
-	pieces   pieces
+	chunks   chunks
 	warnings notice.Limiter
 	stopping atomic.Bool // a snapshot in progress is given up
 }
 
-// New returns an Applier that has performed no event. It refuses the folder of a state machine of another kind,
+// New returns an Applier that has performed no event. It rejects the directory of a state machine of another kind,
 // with other settings, or with another database.
 func New(cfg Config) (*Applier, error) {
-	names, err := cfg.Folder.Files.Names() // before a peer can send a snapshot
-	// Without the names, the folder would pass for new. The node could start without its promises; see checkedJournal.checkNew.
+	names, err := cfg.Directory.Files.Names() // before a peer can send a snapshot
+	// Without the names, the directory would pass for new. The node could start without its promises; see checkedJournal.checkNew.
 	if err != nil {
-		return nil, fmt.Errorf("%s: snapshots: %w", cfg.Folder.Package, err)
+		return nil, fmt.Errorf("%s: snapshots: %w", cfg.Directory.Package, err)
 	}
-	a := &Applier{cfg: cfg, pieces: pieces{PieceIO: snap.NewPieceIO(cfg.Folder)}}
+	a := &Applier{cfg: cfg, chunks: chunks{ChunkIO: snap.NewChunkIO(cfg.Directory)}}
 	// See Methods.CheckKind, admitChange and foreignDatabase for the failures that these three checks prevent.
 	if names, err = a.readKind(names); err != nil {
 		return nil, err
@@ -140,9 +140,9 @@ func (a *Applier) handle(event any) (err error) {
 		a.ticker.agree(e)
 	case Warning:
 		a.warn(e)
-	// A refusal that passed for a replacement could remove the snapshot that the journal names; see catalog.mayBeReplaced.
+	// A rejection that passed for a replacement could remove the snapshot that the journal names; see catalog.mayBeReplaced.
 	case Refused:
-		a.keeper.catalog.refuse(e.Name)
+		a.keeper.catalog.reject(e.Name)
 	// A sync has failed. If the replica went on, a later stub would compact writes that the database has lost.
 	case failure:
 		err = e.err
@@ -154,19 +154,19 @@ func (a *Applier) handle(event any) (err error) {
 		return r.diverged
 	}
 	a.warnUnproven()
-	// After an error the folder may belong to another state machine. With these labels, it would refuse its true owner.
-	if a.labels != nil && err == nil && a.folderAccepted() {
+	// After an error the directory may belong to another state machine. With these labels, it would reject its true owner.
+	if a.labels != nil && err == nil && a.directoryAccepted() {
 		a.storeLabels()
 		err = a.removeResults()
 	}
 	return err
 }
 
-// folderAccepted reports whether the labels may name the present state machine and its settings.
+// directoryAccepted reports whether the labels may name the current state machine and its settings.
 //
 // Suppose that a node stored a new ValidateVersion at its start, and that the replay then refuted that version.
 // The next start would see no change, and would replay without a trial. It would drop acknowledged writes.
-func (a *Applier) folderAccepted() bool {
+func (a *Applier) directoryAccepted() bool {
 	m := a.cfg.Machine
 	return m.Index > 0 && !m.results.onTrial()
 }
@@ -197,7 +197,7 @@ type Simulator struct {
 	After     func(d time.Duration, f func()) // calls f later, unless the node crashes before
 	Fail      func(err error)                 // gets the error that would stop a Node
 	WriteTime time.Duration                   // to write a snapshot while the log goes on
-	PieceTime time.Duration                   // to read or write a piece of a snapshot, or to remove a file
+	ChunkTime time.Duration                   // to read or write a chunk of a snapshot, or to remove a file
 }
 
 // inline is the runner of a simulation.
@@ -230,9 +230,9 @@ func (s *inline) after(d time.Duration, f func()) { s.After(d, f) }
 func (s *inline) background(f func()) { s.After(s.WriteTime, f) }
 
 func (s *inline) files(f func()) {
-	if s.PieceTime == 0 {
+	if s.ChunkTime == 0 {
 		f()
 		return
 	}
-	s.After(s.PieceTime, f)
+	s.After(s.ChunkTime, f)
 }

@@ -11,7 +11,7 @@ import (
 
 // This file holds the methods of a Machine for an application that is a consensus.Batcher, or consensus.Durable.
 
-const mismatchRemedy = "the database and the folder of a node belong together; " +
+const mismatchRemedy = "the database and the directory of a node belong together; " +
 	"bring back both from the same time, or empty both and let the node join again"
 
 // Resume reads the position of a durable application, before the first entry. It returns the id in the receipts. If the
@@ -22,11 +22,11 @@ func (m *Machine) Resume(database uint64) (found uint64, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("%s: state machine: Receipts: %w", m.protocol, err)
 	}
-	newest, answers, err := readReceipts(stored)
+	newest, responses, err := readReceipts(stored)
 	if err != nil {
 		return 0, fmt.Errorf("%s: state machine: %w", m.protocol, err)
 	}
-	m.batches.resume(newest, answers, database)
+	m.batches.resume(newest, responses, database)
 	return newest.database, nil
 }
 
@@ -56,7 +56,7 @@ func (m *Machine) current() bool { return !m.Skips() && !m.batches.restoring }
 // entry 5. The node would go on without the entries 6 to 9.
 func (m *Machine) holds(index uint64) bool { return m.Durable != nil && index <= m.batches.ended }
 
-// Recall returns the result of ask, which asks the application about its state at the present entry. For an entry that
+// Recall returns the result of ask, which asks the application about its state at the current entry. For an entry that
 // is skipped, Recall returns the result of that time. The question must tell the entry from the entries of another log.
 //
 // The database is ahead of a skipped entry. If ask ran, it would apply a command twice, or answer for a later state.
@@ -65,7 +65,7 @@ func (m *Machine) Recall(question uint64, ask func() []byte) []byte {
 		return ask()
 	}
 	b := &m.batches
-	a := answer{index: m.Index + 1, question: uint32(question)}
+	a := response{index: m.Index + 1, question: uint32(question)}
 	if m.Skips() {
 		result, ok := b.replay(a.index, a.question)
 		// The database has applied another log; see batches.replay.
@@ -87,7 +87,7 @@ func (m *Machine) applyDurably(e coterie.Entry) []byte {
 
 // endEntry follows each entry. An error is final.
 //
-// An unused answer shows that the database has applied a command that this log lacks. The replica would diverge; see batches.replay.
+// An unused response shows that the database has applied a command that this log lacks. The replica would diverge; see batches.replay.
 func (m *Machine) endEntry() error {
 	if m.Skips() {
 		_, unused := m.batches.stored.take(m.Index + 1)
@@ -114,13 +114,13 @@ func (m *Machine) fail(err error) {
 func (m *Machine) endBatch() error {
 	b := &m.batches
 	// After a failure, a later receipt would cover entries that the database lacks.
-	// During a replay, a receipt would replace the stored answers of its index, so the next start would fail.
+	// During a replay, a receipt would replace the stored responses of its index, so the next start would fail.
 	if m.EndBatch == nil || b.failure != nil || m.Skips() {
 		return b.failure
 	}
 	b.endReplay()
 	switch {
-	// A second receipt for this index would replace the first, and lose the answers that the next replay needs.
+	// A second receipt for this index would replace the first, and lose the responses that the next replay needs.
 	case m.Index == b.ended:
 	// The database may hold a part of each state. Further entries would make it differ from the other replicas.
 	case b.restoring:

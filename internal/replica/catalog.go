@@ -18,14 +18,14 @@ type keptFile struct {
 	index uint64
 
 	installed bool // the state was restored from the file, so the journal has named it
-	refused   bool // the Core has not taken the file, so the journal has never named it
+	rejected  bool // the Core has not taken the file, so the journal has never named it
 	spared    bool // the Core has superseded the file, but no other snapshot had taken its place
-	damaged   bool // a piece could not be read
+	damaged   bool // a chunk could not be read
 	reported  bool // the log has a line on the damage
 	repairDue bool // the file needs a replacement, and none has begun since the last failed read
 }
 
-// Refused is an event: the Core has not taken a snapshot, and supersedes it next. Without this event, the refusal of a node's first
+// Refused is an event: the Core has not taken a snapshot, and supersedes it next. Without this event, the rejection of a node's first
 // snapshot looks like its replacement by the second.
 type Refused struct{ Name string }
 
@@ -51,7 +51,7 @@ func (c *catalog) isNewest(i int) bool { return i == len(c.files)-1 }
 // covers reports whether a snapshot at the index would add nothing.
 //
 // A damaged file does not cover its own index. Suppose that the group is idle, and that a new peer needs that file.
-// No entry would move the index, so the peer would wait for ever.
+// No entry would move the index, so the peer would wait forever.
 func (c *catalog) covers(index uint64) bool {
 	newest := c.newest()
 	switch {
@@ -78,11 +78,11 @@ func (c *catalog) install(name string, index uint64) {
 	c.released = index
 }
 
-// refuse takes a [Refused].
+// reject takes a [Refused].
 // See mayBeReplaced and journalHasPassed for the failures without this mark.
-func (c *catalog) refuse(name string) {
+func (c *catalog) reject(name string) {
 	if i := c.find(name); i >= 0 {
-		c.files[i].refused = true
+		c.files[i].rejected = true
 	}
 }
 
@@ -120,13 +120,13 @@ func (c *catalog) mayBeOnlyCopy(i int) bool {
 
 // mayBeReplaced reports whether the Core may have superseded a file in favour of a later file.
 //
-// Suppose that the journal names a spared file, and the Core refuses the next snapshot. If that removed the spared file, a restart
+// Suppose that the journal names a spared file, and the Core rejects the next snapshot. If that removed the spared file, a restart
 // would fail.
-func (c *catalog) mayBeReplaced(i int) bool { return !c.isNewest(i) && !c.files[i].refused }
+func (c *catalog) mayBeReplaced(i int) bool { return !c.isNewest(i) && !c.files[i].rejected }
 
 // journalHasPassed reports whether the end of a file proves that the journal names a later snapshot.
 //
-// Suppose that the journal names snapshot 1, stubs 5 and 9 are written, and the Core refuses and supersedes stub 5.
+// Suppose that the journal names snapshot 1, stubs 5 and 9 are written, and the Core rejects and supersedes stub 5.
 // If the application dropped its receipts through 5, a restart could not replay the entries 2 to 5.
 func (c *catalog) journalHasPassed(i int) bool {
 	olderInUse := slices.ContainsFunc(c.files[:i], func(f keptFile) bool { return !f.spared })

@@ -12,7 +12,7 @@ import (
 
 // After a change of the ValidateVersion, a comparison of the states confirms the entries that [results] cannot prove.
 
-// divergedVersion is the stored ValidateVersion of a folder whose state is wrong under each version.
+// divergedVersion is the stored ValidateVersion of a directory whose state is wrong under each version.
 const divergedVersion = "diverged"
 
 var errDiverged = errors.New(ValidateVersion + ` has changed before this replica had applied its whole log, and its state differs ` +
@@ -28,10 +28,10 @@ func (r *results) prove() { r.unproven = false }
 
 func (r *results) refute(cause error) { r.diverged = cause }
 
-// outlivesRestart reports whether a restart would bring back a refuted state unnoticed. The folder must then be marked.
+// outlivesRestart reports whether a restart would bring back a refuted state unnoticed. The directory must then be marked.
 //
-// Suppose that the folder names the new version, or has a snapshot of the wrong state. The replica stops, and is started again.
-// It would not repeat the trial, and would serve the wrong state. The former version would not correct that folder either.
+// Suppose that the directory names the new version, or has a snapshot of the wrong state. The replica stops, and is started again.
+// It would not repeat the trial, and would serve the wrong state. The previous version would not correct that directory either.
 func (r *results) outlivesRestart() bool { return !r.onTrial() || r.kept }
 
 // warnUnproven reports an unproven state once, because a restart can interrupt the comparison.
@@ -41,15 +41,15 @@ func (a *Applier) warnUnproven() {
 		return
 	}
 	r.markWarned()
-	a.cfg.Log.Warn("the new Validate has decided entries of the former version; if it is looser, compare the states of the replicas",
+	a.cfg.Log.Warn("the new Validate has decided entries of the previous version; if it is looser, compare the states of the replicas",
 		"node", a.cfg.Node)
 }
 
 // compareAfterChange makes a leader compare the states of all replicas once, if its ValidateVersion has changed. Byzantine
 // replicas compare their states at each snapshot anyway.
 //
-// Without it, a replica whose looser Validate has executed a refused write would differ unnoticed; see [results].
-// If equal states give different snapshots, the comparison would stop sound replicas.
+// Without it, a replica whose looser Validate has executed a rejected write would differ unnoticed; see [results].
+// If equal states give different snapshots, the comparison would stop healthy replicas.
 func (a *Applier) compareAfterChange() {
 	m := a.cfg.Machine
 	r := m.results
@@ -75,7 +75,7 @@ func (a *Applier) confirm(peer coterie.NodeID, equal bool) {
 	if r == nil || !r.unproven {
 		return
 	}
-	// Only an equal digest proves the state. Otherwise the replica would go on with a write that the others have refused.
+	// Only an equal digest proves the state. Otherwise the replica would go on with a write that the others have rejected.
 	if equal {
 		r.prove()
 		return
@@ -86,5 +86,5 @@ func (a *Applier) confirm(peer coterie.NodeID, equal bool) {
 		a.labels = []label{{settingsFile, settings.Append([]byte{settingsFormat})}}
 		a.storeLabels()
 	}
-	r.refute(fmt.Errorf("%s: compared with %s: %w", a.cfg.Folder.Package, peer, errDiverged))
+	r.refute(fmt.Errorf("%s: compared with %s: %w", a.cfg.Directory.Package, peer, errDiverged))
 }

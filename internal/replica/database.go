@@ -26,7 +26,7 @@ import (
 // snapshot, only to trust its header.
 const (
 	stubPrefix = "stub-"
-	stubFormat = 0x80 // above the format of each snapshot, so that an earlier release refuses a stub
+	stubFormat = 0x80 // above the format of each snapshot, so that an earlier release rejects a stub
 
 	// transferSpacings is how many times Spacing.Bytes the log may grow behind a whole snapshot that travels.
 	transferSpacings = 4
@@ -41,10 +41,10 @@ var errStub = errors.New("the snapshot is a stub; a whole snapshot is being writ
 // A peer that took a stub for a whole snapshot would drop its log, and could not restore the entries.
 func IsStub(name string) bool { return strings.HasPrefix(name, stubPrefix) }
 
-// readDatabase resumes a durable application, and checks that it belongs to the folder. It returns the names of the other files.
+// readDatabase resumes a durable application, and checks that it belongs to the directory. It returns the names of the other files.
 func (a *Applier) readDatabase(names []string) (others []string, err error) {
 	m := a.cfg.Machine
-	pkg := a.cfg.Folder.Package
+	pkg := a.cfg.Directory.Package
 	// Such a protocol may answer before the batch is stored, or take an applied entry back. The database would lack or keep that write.
 	if m.EndBatch != nil && (a.cfg.Header == nil || m.Byzantine) {
 		return nil, fmt.Errorf("%s: a state machine with the method EndBatch needs a protocol with one log and crash faults, such as raft: %w", pkg, errors.ErrUnsupported)
@@ -52,19 +52,19 @@ func (a *Applier) readDatabase(names []string) (others []string, err error) {
 	var named uint64
 	others = slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		_, err := fmt.Sscanf(name, databasePrefix+"%x", &named)
-		// The label must not pass for a snapshot. It would be removed as an orphan, and the next start would refuse its own database.
+		// The label must not pass for a snapshot. It would be removed as an orphan, and the next start would reject its own database.
 		return err == nil
 	})
 	if m.Durable == nil {
-		// The snapshots of this folder may be stubs. A state machine without the database would lack the compacted entries.
+		// The snapshots of this directory may be stubs. A state machine without the database would lack the compacted entries.
 		if named != 0 {
-			return nil, fmt.Errorf("%s: wrong folder: its state is in the database of a consensus.Durable, but Config.StateMachine "+
-				"lacks a method of that interface; to change the state machine, empty the folder and let the node join again", pkg)
+			return nil, fmt.Errorf("%s: wrong directory: its state is in the database of a consensus.Durable, but Config.StateMachine "+
+				"lacks a method of that interface; to change the state machine, empty the directory and let the node join again", pkg)
 		}
 		return others, nil
 	}
 	id := named
-	// Each folder needs an id of its own, or a node would accept the state of another node; see foreignDatabase.
+	// Each directory needs an id of its own, or a node would accept the state of another node; see foreignDatabase.
 	if id == 0 {
 		id = xxhash.Sum64(fmt.Appendf(nil, "%s %d", a.cfg.Node, a.cfg.Incarnation)) | 1
 	}
@@ -74,16 +74,16 @@ func (a *Applier) readDatabase(names []string) (others []string, err error) {
 	case err != nil:
 		return nil, err
 	case foreignDatabase(found, named):
-		return nil, fmt.Errorf("%s: wrong folder: the state machine has the database %016x, and the snapshots lack the file %s%016[2]x; %[4]s",
+		return nil, fmt.Errorf("%s: wrong directory: the state machine has the database %016x, and the snapshots lack the file %s%016[2]x; %[4]s",
 			pkg, found, databasePrefix, mismatchRemedy)
-	// Without the label, the next start would refuse its own database; see batches.claimOnce.
+	// Without the label, the next start would reject its own database; see batches.claimOnce.
 	case named == 0: // see storeLabels for the time
 		m.batches.claimBy(func() error { return a.storeLabel(label{name: fmt.Sprintf("%s%016x", databasePrefix, id)}) })
 	}
 	return others, nil
 }
 
-// foreignDatabase reports whether the id in the receipts belongs to another folder. An empty database has the id 0.
+// foreignDatabase reports whether the id in the receipts belongs to another directory. An empty database has the id 0.
 //
 // Suppose that a node gets the database of another cluster, which is at entry 9. The node would take that state for the state of
 // its own stub at entry 9.
@@ -113,14 +113,14 @@ func (a *Applier) captureStub() (write func(io.Writer) error, _ error) {
 	}, nil
 }
 
-// captureCompanion returns the function that saves the stub beside a whole snapshot of the present state.
+// captureCompanion returns the function that saves the stub beside a whole snapshot of the current state.
 func (a *Applier) captureCompanion(whole string) (save func()) {
 	if !a.keeper.stubs || IsStub(whole) {
 		return func() {}
 	}
 	write, _ := a.captureStub() // never fails
 	return func() {
-		if _, err := a.cfg.Folder.Save(stubPrefix+whole, write, a.stopping.Load); err != nil && !a.stopping.Load() {
+		if _, err := a.cfg.Directory.Save(stubPrefix+whole, write, a.stopping.Load); err != nil && !a.stopping.Load() {
 			a.cfg.Log.Warn("a start may have to read a whole snapshot; check the disk", "node", a.cfg.Node, "err", err)
 		}
 	}
@@ -133,7 +133,7 @@ func (a *Applier) companion(index uint64, whole string) []byte {
 	if !a.cfg.Machine.holds(index) || IsStub(whole) {
 		return nil
 	}
-	file, err := a.cfg.Folder.Files.Open(stubPrefix + whole)
+	file, err := a.cfg.Directory.Files.Open(stubPrefix + whole)
 	if err != nil {
 		return nil
 	}

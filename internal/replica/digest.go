@@ -50,7 +50,7 @@ func (c *comparison) setTheirs(peer coterie.NodeID, digest []byte) {
 // setOwn ends the hashing. The digest is ignored after an error.
 func (c *comparison) setOwn(digest []byte, err error) {
 	c.err = err
-	// The digest of a partial state would differ from the peer's, and confirm could stop a sound replica.
+	// The digest of a partial state would differ from the peer's, and confirm could stop a healthy replica.
 	if err == nil {
 		c.own = digest
 	}
@@ -59,7 +59,7 @@ func (c *comparison) setOwn(digest []byte, err error) {
 
 func (c *comparison) giveUp() { c.givenUp.Store(true) }
 
-// Compare takes an entry that is no command of the application, and reports whether it belongs to a comparison. Call it
+// Compare takes an entry that is not a command of the application, and reports whether it belongs to a comparison. Call it
 // within Machine.Advance.
 func (a *Applier) Compare(entry []byte) (ours bool) { return a.CompareAt(a.cfg.Machine.Index+1, entry) }
 
@@ -124,7 +124,7 @@ func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
 // reportComparison reports the result once both digests are known.
 func (a *Applier) reportComparison(c *comparison) {
-	// A missing digest would count as a difference, and confirm could stop a sound replica.
+	// A missing digest would count as a difference, and confirm could stop a healthy replica.
 	if c.own == nil || c.theirs == nil {
 		return
 	}
@@ -147,7 +147,7 @@ func (a *Applier) digestEntry(c *comparison) []byte {
 	return append(wire.AppendString(wire.AppendUvarint([]byte(digestMark), c.index), a.cfg.Node), c.own...)
 }
 
-// OnDigest is Digest for a protocol whose internal entries have no answer. Call it before the request can be committed. It calls f,
+// OnDigest is Digest for a protocol whose internal entries have no response. Call it before the request can be committed. It calls f,
 // on the applying goroutine, with the second entry of the next comparison.
 func (a *Applier) OnDigest(f func(entry []byte)) { a.Put(func() { a.onDigest = f }) }
 
@@ -164,7 +164,7 @@ func (a *Applier) Digest(ctx context.Context) (entry []byte, err error) {
 			done = c.done
 		case <-done:
 			if c.err != nil {
-				return nil, fmt.Errorf("%s: digest at %d: %w", a.cfg.Folder.Package, c.index, c.err)
+				return nil, fmt.Errorf("%s: digest at %d: %w", a.cfg.Directory.Package, c.index, c.err)
 			}
 			return a.digestEntry(c), nil
 		case <-ctx.Done():

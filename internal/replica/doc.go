@@ -3,7 +3,7 @@
 // A [Machine] holds the application. It finds the optional methods, applies entries in order, and stops at a command of
 // a newer format. An [Applier] performs the events of a Core. It takes, restores, sends and removes snapshots, and it
 // proposes the ticks and the limits of the application. The same Applier runs on goroutines and in the simulator. It
-// refuses the folder of a state machine of another kind or with other [Settings]. A leader stamps entries by a [Clock].
+// rejects the directory of a state machine of another kind or with other [Settings]. A leader stamps entries by a [Clock].
 //
 // An application with a database of its own stores a receipt with each batch of entries. After a restart the Machine skips
 // the entries that have a receipt, and the Applier gives the Core stubs in the place of snapshots.
@@ -12,7 +12,7 @@
 //   - The keeper decides when a snapshot begins. Its catalog says when a file is removed. Its offer protects a snapshot that travels.
 //   - The ticker decides when the node proposes a tick, its limits or new rules.
 //   - The growth, the limitSource and the checkpoints say when the log needs a snapshot.
-//   - The batches know which entries a durable application has. They also keep the answers.
+//   - The batches know which entries a durable application has. They also keep the responses.
 //   - The results and the comparison tell whether the state equals the state of the last run, and of a peer.
 //
 // A protocol keeps the parts that differ: its entries, its sessions, the header of its snapshots, and its waiting calls.

@@ -6,7 +6,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// NextEpoch begins another epoch. Its value comes from the last epoch and from facts of the present entry, which must be
+// NextEpoch begins another epoch. Its value comes from the last epoch and from facts of the current entry, which must be
 // equal on all replicas. Two histories that part at an entry with different facts give different values of Entry.Unique.
 func (m *Machine) NextEpoch(facts ...uint64) { m.Epoch = EpochAfter(m.Epoch, facts...) }
 

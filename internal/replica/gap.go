@@ -65,8 +65,8 @@ func (m *Machine) LeaveGap(now time.Time, gap uint64) error {
 	return nil
 }
 
-const gapRemedy = "if the other nodes have a leader and the data, empty the database and the folder; " +
-	"otherwise bring back the copy from before the recovery, with the folder, and recover again"
+const gapRemedy = "if the other nodes have a leader and the data, empty the database and the directory; " +
+	"otherwise bring back the copy from before the recovery, with the directory, and recover again"
 
 // advance passes the state through AdvanceSnapshot. Each error must end it, or a partial or empty state would replace the whole state.
 func (m *Machine) advance(gap uint64) error {

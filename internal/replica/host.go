@@ -12,7 +12,7 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-// threads is the runner of a Node. It has a goroutine that applies, a goroutine for pieces of snapshots, a goroutine that
+// threads is the runner of a Node. It has a goroutine that applies, a goroutine for chunks of snapshots, a goroutine that
 // waits for the host, and one more while a snapshot is written.
 type threads struct {
 	host interface {
@@ -22,7 +22,7 @@ type threads struct {
 	}
 	firstTick func() error // waits for the events of the Core's first Tick
 
-	events, pieces *mailbox.Mailbox
+	events, chunks *mailbox.Mailbox
 	wg             sync.WaitGroup
 	ended          chan struct{} // closed when nothing is applied any more
 	failure        error         // why the replica stopped by itself; written before ended is closed
@@ -32,15 +32,15 @@ type threads struct {
 type hostDone struct{}
 
 func newThreads() *threads {
-	return &threads{events: mailbox.New(), pieces: mailbox.New(), ended: make(chan struct{})}
+	return &threads{events: mailbox.New(), chunks: mailbox.New(), ended: make(chan struct{})}
 }
 
 func (t *threads) put(event any)                   { t.events.Put(event) }
 func (t *threads) after(d time.Duration, f func()) { time.AfterFunc(d, f) }
 func (t *threads) background(f func())             { t.wg.Go(f) }
-func (t *threads) files(f func())                  { t.pieces.Put(f) }
+func (t *threads) files(f func())                  { t.chunks.Put(f) }
 
-// Host replays the journal into a Core, and starts its host. It refuses an empty journal beside snapshots.
+// Host replays the journal into a Core, and starts its host. It rejects an empty journal beside snapshots.
 func Host[C coterie.Core](a *Applier, core C, cfg host.Config) (*host.Host[C], error) {
 	cfg.Journal = checkedJournal{cfg.Journal, a.orphans, !a.cfg.Machine.current(), a.cfg.LogMissing}
 	h, err := host.Start(core, cfg)
@@ -94,7 +94,7 @@ func Restore[Installed any](a *Applier) error {
 	err := t.firstTick()
 	// The named snapshot must enter the catalog first. Otherwise it would be removed below, with the only copy of the compacted writes.
 	if err != nil {
-		err = fmt.Errorf("%s: %w", a.cfg.Folder.Package, err)
+		err = fmt.Errorf("%s: %w", a.cfg.Directory.Package, err)
 	} else if event, ok := mailbox.TakeFirst[Installed](t.events); ok {
 		err = a.handle(event)
 	}
@@ -143,10 +143,10 @@ func (a *Applier) applyAll() error {
 }
 
 func (a *Applier) serveFiles() {
-	defer a.pieces.Close()
+	defer a.chunks.Close()
 	var taken []any
 	for {
-		taken = a.threads.pieces.Take(taken)
+		taken = a.threads.chunks.Take(taken)
 		for _, item := range taken {
 			f, ok := item.(func())
 			if !ok {
@@ -163,7 +163,7 @@ func (a *Applier) stop(err error) {
 	a.stopping.Store(true)
 	t.failure = err
 	a.cfg.Stopped(a.cause(err))
-	t.pieces.Put(hostDone{})
+	t.chunks.Put(hostDone{})
 	select {
 	case <-t.host.Done():
 		// After a failure the checksum may cover a wrong state, or a part of an entry. The next trial must not take it for a proof.

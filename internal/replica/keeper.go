@@ -23,8 +23,8 @@ type keeper struct {
 	peerWaits bool   // a peer needs a whole snapshot; only with stubs
 
 	retry  pause // after a failure
-	repair pause // after a replacement of a damaged file: the Core may refuse it, or the disk may damage it too
-	shrink pause // after a stub that only replaces a whole snapshot: the Core may refuse it
+	repair pause // after a replacement of a damaged file: the Core may reject it, or the disk may damage it too
+	shrink pause // after a stub that only replaces a whole snapshot: the Core may reject it
 }
 
 // timer calls f later on the applying goroutine. The Applier then asks the keeper again.
@@ -155,7 +155,7 @@ func (k *keeper) installed(name string, index uint64) {
 	k.offer.close()
 }
 
-// unreadable notes that a piece of a file could not be read. Call begin next.
+// unreadable notes that a chunk of a file could not be read. Call begin next.
 func (k *keeper) unreadable(name string) {
 	newest := k.catalog.markDamaged(name, k.repairsUnasked())
 	if newest && k.stubs {

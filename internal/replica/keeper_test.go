@@ -34,13 +34,13 @@ func offering(t *testing.T) (k *keeper, wait func()) {
 
 func TestNoStubReplacesASnapshotThatTravels(t *testing.T) {
 	k, wait := offering(t)
-	for piece := range int64(5) {
+	for chunk := range int64(5) {
 		k.demand()
 		require.False(t, k.begin(2, true, false))
-		k.offer.pieceRead(piece + 1)
+		k.offer.chunkRead(chunk + 1)
 		wait()
 	}
-	k.offer.pieceRead(5) // the peer is stuck
+	k.offer.chunkRead(5) // the peer is stuck
 	wait()
 	require.True(t, k.begin(2, false, false))
 	require.True(t, k.writesStub(false))
@@ -50,12 +50,12 @@ func TestLongLogEndsTheWaitOnceTheTransferHasBegun(t *testing.T) {
 	k, _ := offering(t)
 	k.offer.overdue()
 	require.False(t, k.begin(2, true, false))
-	k.offer.pieceRead(1)
+	k.offer.chunkRead(1)
 	k.offer.overdue()
 	require.True(t, k.begin(2, true, false))
 }
 
-func TestRefusedStubIsRepeatedOnlyAfterAPause(t *testing.T) {
+func TestRejectedStubIsRepeatedOnlyAfterAPause(t *testing.T) {
 	k, wait := offering(t)
 	wait()
 	require.True(t, k.begin(2, false, false))
@@ -66,8 +66,8 @@ func TestRefusedStubIsRepeatedOnlyAfterAPause(t *testing.T) {
 	require.True(t, k.begin(2, false, false))
 }
 
-// The next stub can be written before the refusal of a stub arrives. A restart then needs the receipts behind the old snapshot.
-func TestRefusedStubReleasesNoReceipts(t *testing.T) {
+// The next stub can be written before the rejection of a stub arrives. A restart then needs the receipts behind the old snapshot.
+func TestRejectedStubReleasesNoReceipts(t *testing.T) {
 	k := &keeper{stubs: true, catalog: catalog{remove: func(string) {}}}
 	k.installed("whole", 1)
 	k.catalog.add(stubPrefix+"5", 5)
@@ -81,20 +81,20 @@ func TestRefusedStubReleasesNoReceipts(t *testing.T) {
 	require.EqualValues(t, 9, k.catalog.released)
 }
 
-// A node that joins a Raft cluster of release 1 refuses its snapshots until it knows the members. Its journal then names none.
-func TestRefusedFirstStubsReleaseNoReceipts(t *testing.T) {
+// A node that joins a Raft cluster of release 1 rejects its snapshots until it knows the members. Its journal then names none.
+func TestRejectedFirstStubsReleaseNoReceipts(t *testing.T) {
 	k := &keeper{stubs: true, catalog: catalog{remove: func(string) {}}}
-	refuse := func(name string) {
-		k.catalog.refuse(name)
+	reject := func(name string) {
+		k.catalog.reject(name)
 		k.catalog.supersede(name)
 	}
 	k.catalog.add("first", 5)
 	k.catalog.add("second", 9)
-	refuse("first")
-	refuse("second")
+	reject("first")
+	reject("second")
 	k.catalog.add("third", 12)
 	k.catalog.add("fourth", 15)
-	refuse("third")
+	reject("third")
 	require.Zero(t, k.catalog.released)
 
 	k.catalog.add("fifth", 20)
@@ -107,12 +107,12 @@ func TestRefusedFirstStubsReleaseNoReceipts(t *testing.T) {
 func TestDamageIsLoggedAlthoughTheFileIsSupersededAtOnce(t *testing.T) {
 	var log strings.Builder
 	a, err := New(Config{
-		Machine: new(Machine), Folder: snap.Folder{Files: new(host.MemorySnapshots)}, Log: slog.New(slog.NewTextHandler(&log, nil)),
+		Machine: new(Machine), Directory: snap.Directory{Files: new(host.MemorySnapshots)}, Log: slog.New(slog.NewTextHandler(&log, nil)),
 		Simulator: &Simulator{After: func(time.Duration, func()) {}},
 	})
 	require.NoError(t, err)
 	a.keeper.installed("gone", 1)
-	a.ReadPiece("gone", 0, 1, func(_ []byte, err error) {
+	a.ReadChunk("gone", 0, 1, func(_ []byte, err error) {
 		require.Error(t, err)
 		a.keeper.catalog.add("new", 2)
 		a.Put(func() { a.Supersede("gone") })

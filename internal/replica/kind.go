@@ -10,12 +10,12 @@ import (
 )
 
 // The kind of the state machine is the name of a file beside the snapshots. A journal cannot hold it, because an earlier
-// release must open the folder. That release removes the file as an orphan, and this release adopts the folder again.
+// release must open the directory. That release removes the file as an orphan, and this release adopts the directory again.
 const kindPrefix = "kind-"
 
 // CheckKind returns an error unless the state machine may take data of a kind. If one side has no kind, it may.
 //
-// Suppose that a queue starts on the folder of a key-value store.
+// Suppose that a queue starts on the directory of a key-value store.
 // It would misread the log, and its next snapshot would replace the data.
 func (m *Methods) CheckKind(kind string) error {
 	if m.Kind == "" || kind == "" || m.Kind == kind {
@@ -24,7 +24,7 @@ func (m *Methods) CheckKind(kind string) error {
 	return fmt.Errorf("it holds the state of a %q state machine, but Config.StateMachine is a %q", kind, m.Kind)
 }
 
-// readKind checks the kind among the names in the folder, and returns the names of the snapshots.
+// readKind checks the kind among the names in the directory, and returns the names of the snapshots.
 func (a *Applier) readKind(names []string) (snapshots []string, err error) {
 	m := a.cfg.Machine
 	due := m.Kind != "" && a.cfg.Simulator == nil // a simulated node keeps its state machine
@@ -37,11 +37,11 @@ func (a *Applier) readKind(names []string) (snapshots []string, err error) {
 			continue
 		}
 		if err := m.CheckKind(kind); err != nil {
-			return nil, fmt.Errorf("%s: wrong folder: %w; give each store a folder of its own", a.cfg.Folder.Package, err)
+			return nil, fmt.Errorf("%s: wrong directory: %w; give each store a directory of its own", a.cfg.Directory.Package, err)
 		}
 		due = false
 	}
-	// Without the label, a state machine of another kind could adopt the folder; see CheckKind.
+	// Without the label, a state machine of another kind could adopt the directory; see CheckKind.
 	if due { // the content is for an operator; only the name is read
 		a.labels = append(a.labels, label{kindPrefix + url.QueryEscape(m.Kind), []byte(m.Kind + "\n")})
 	}
@@ -59,8 +59,8 @@ func IsLabel(name string) bool {
 	return name == settingsFile || name == resultsFile || strings.HasPrefix(name, kindPrefix) || strings.HasPrefix(name, databasePrefix)
 }
 
-// storeLabels stores the missing labels once the state machine has accepted data of the folder. Before that the journal may
-// be empty, and an earlier release would refuse the files beside it.
+// storeLabels stores the missing labels once the state machine has accepted data of the directory. Before that the journal may
+// be empty, and an earlier release would reject the files beside it.
 func (a *Applier) storeLabels() {
 	for _, l := range a.labels {
 		if err := a.storeLabel(l); err != nil {
@@ -72,7 +72,7 @@ func (a *Applier) storeLabels() {
 }
 
 func (a *Applier) storeLabel(l label) error {
-	_, err := a.cfg.Folder.Save(l.name, func(w io.Writer) error {
+	_, err := a.cfg.Directory.Save(l.name, func(w io.Writer) error {
 		_, err := w.Write(l.content)
 		return err
 	}, nil)

@@ -31,7 +31,7 @@ func Lagging(l *Laggards) []coterie.NodeID {
 	return nil
 }
 
-// Report tells the state machine which members lack the ability. Call it when the members or their greetings change. The function
+// Report tells the state machine which members lack the ability. Call it when the members or their handshakes change. The function
 // without is greeting.Peers.Without, and exempt may be nil.
 func (u *Upgrade) Report(without func(setting string) []coterie.NodeID, exempt func(coterie.NodeID) bool) {
 	if u.laggards == nil {

@@ -140,7 +140,7 @@ func (m *Machine) Await(id, index uint64) { m.reads = append(m.reads, read{id, i
 // Readable calls f with the id of each read whose index is applied, and forgets the read.
 func (m *Machine) Readable(f func(id uint64)) {
 	m.reads = slices.DeleteFunc(m.reads, func(r read) bool {
-		// Suppose that the leader has acknowledged entry 7, and this replica has applied only entry 6. An answer now would miss that write.
+		// Suppose that the leader has acknowledged entry 7, and this replica has applied only entry 6. A response now would miss that write.
 		if r.index > m.Index {
 			return false
 		}

@@ -25,7 +25,7 @@ type Methods struct {
 	// SnapshotsVary says that equal states may give snapshots of different bytes. The runtime then starts no comparison by itself.
 	SnapshotsVary bool
 
-	// Byzantine says that any replica may refuse a command, because all replicas check it before they vote. It
+	// Byzantine says that any replica may reject a command, because all replicas check it before they vote. It
 	// also says that the Core chooses the index of each snapshot, because other replicas must attest it.
 	Byzantine bool
 	// CheckpointBytes is the size of the log between two snapshots that such a Core asks for; see [Machine.Checkpoint].
@@ -79,7 +79,7 @@ type Wrapper interface {
 //   - Without EndBatch, acknowledged writes are never stored. Without Durable, a replay applies them twice.
 //   - Without Settle or Settings, replicas can decide a command by different limits or settings. They then diverge.
 //   - Without CheckCommand, one command can stop all replicas. Without CheckSettle, one faulty replica can change the limits.
-//   - Without MachineKind, another application can overwrite the folder.
+//   - Without MachineKind, another application can overwrite the directory.
 //   - Without AdvanceSnapshot or Restorable, fencing tokens repeat after a restore.
 func Find(machine any) (m Methods) {
 	if w, ok := machine.(Wrapper); ok {
@@ -128,7 +128,7 @@ func Find(machine any) (m Methods) {
 }
 
 // Proposes reports whether a leader may have to propose entries for the state machine: ticks, its limits, or its rules.
-// After a wrong false, each replica would keep the limits of its Config, and could refuse a write that the others accept.
+// After a wrong false, each replica would keep the limits of its Config, and could reject a write that the others accept.
 func (m *Methods) Proposes() bool { return m.Deadline != nil || m.Settle != nil || m.Upgrade != nil }
 
 // CheckUnlessTick is Check for a protocol whose ticks are empty commands. The state machine is not asked about them.

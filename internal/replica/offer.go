@@ -9,7 +9,7 @@ type offer struct {
 }
 
 type transfer struct {
-	read       int64 // the end of the furthest piece that was read; a repeated piece is no progress
+	read       int64 // the end of the furthest chunk that was read; a repeated chunk is no progress
 	progressed bool  // read has grown since the last timer
 }
 
@@ -40,8 +40,8 @@ func (o *offer) watch(after timer) {
 	})
 }
 
-// pieceRead notes that a whole snapshot was read up to an offset.
-func (o *offer) pieceRead(end int64) {
+// chunkRead notes that a whole snapshot was read up to an offset.
+func (o *offer) chunkRead(end int64) {
 	if t := o.transfer; t != nil && end > t.read {
 		t.read = end
 		t.progressed = true

@@ -21,13 +21,13 @@ func IsCurrent(peers *greeting.Peers, id coterie.NodeID) bool {
 // Outdated is an event: it names a member that lacks [Current], or none. A Core emits it whenever that may have changed.
 type Outdated struct{ Peer coterie.NodeID }
 
-// FindOutdated takes whether all members greet, which release 1 does not. If they do, a silent member is only down.
+// FindOutdated takes whether all members send a handshake, which release 1 does not. If they do, a silent member is only down.
 //
 // Suppose that a silent member of release 1 passed for current. It would get fragments that it cannot join, and limits that it ignores.
-// It could then refuse a write that the others accept.
-func FindOutdated(peers *greeting.Peers, allGreet bool) Outdated {
+// It could then reject a write that the others accept.
+func FindOutdated(peers *greeting.Peers, allSendHandshakes bool) Outdated {
 	for _, id := range peers.Without(Current.Name) {
-		if _, greeted := peers.Find(id); greeted || !allGreet {
+		if _, greeted := peers.Find(id); greeted || !allSendHandshakes {
 			return Outdated{id}
 		}
 	}

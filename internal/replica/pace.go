@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Pace is an event: the node must accept at most so many bytes of log in a second, so that a peer can catch up. 0 is no limit.
+// Pace is an event: the node must accept at most so many bytes of log in a second, so that a peer can catch up. 0 means no limit.
 type Pace int64
 
 // Pacer makes proposers wait for a [Pace]. It is safe for concurrent use.

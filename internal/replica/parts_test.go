@@ -47,13 +47,13 @@ func TestSnapshotFollowsLimitsThatCameLate(t *testing.T) {
 
 func TestBatchesResumeBeforeAnInterruptedRestore(t *testing.T) {
 	before := batches{database: 7}
-	before.record(answer{1, 11, []byte("one")})
-	before.record(answer{2, 22, []byte("two")})
+	before.record(response{1, 11, []byte("one")})
+	before.record(response{2, 22, []byte("two")})
 	first := before.takeReceipt(2)
 	before.beginRestore()
 	newest, stored, err := readReceipts([][]byte{first, before.takeReceipt(9)})
 	require.NoError(t, err)
-	require.Empty(t, newest.answers)
+	require.Empty(t, newest.responses)
 
 	var b batches
 	b.resume(newest, stored, 99)
@@ -66,10 +66,10 @@ func TestBatchesResumeBeforeAnInterruptedRestore(t *testing.T) {
 }
 
 func TestTrialNeedsTheResultsOfTheFormerRun(t *testing.T) {
-	var former results
-	former.add(1, time.Time{}, []byte("done"))
+	var previous results
+	previous.add(1, time.Time{}, []byte("done"))
 	for _, result := range []string{"done", Refusal} {
-		r := results{former: &formerRun{marks: []mark{{1, former.sum}}}}
+		r := results{previous: &previousRun{marks: []mark{{1, previous.sum}}}}
 		r.beginTrial("a change")
 		r.add(1, time.Time{}, []byte(result))
 		require.True(t, r.proving())

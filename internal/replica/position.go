@@ -11,7 +11,7 @@ import (
 
 // batches is the position of an application that is a consensus.Batcher, or consensus.Durable.
 //
-// Invariant: each recorded answer goes into exactly one receipt, and the label of the database precedes the first receipt.
+// Invariant: each recorded response goes into exactly one receipt, and the label of the database precedes the first receipt.
 type batches struct {
 	// ended is the index of the last batch. After a restart it is ahead of Machine.Index, and the entries through it are skipped.
 	ended   uint64
@@ -21,13 +21,13 @@ type batches struct {
 	database  uint64                // the id in its receipts; 0 before Resume
 	claim     func() error          // precedes the first receipt; may be nil
 	restoring bool                  // a Restore at ended+1 has begun, and has not ended
-	stored    answers               // for the entries that are skipped
-	answers   []byte                // the answers in the batch in progress
+	stored    responses             // for the entries that are skipped
+	responses []byte                // the responses in the batch in progress
 	frozen    func(io.Writer) error // the result of the last Freeze, until Releaser
 }
 
 // resume continues after the newest stored receipt. Without a receipt, the database gets the given id.
-func (b *batches) resume(newest receipt, stored answers, database uint64) {
+func (b *batches) resume(newest receipt, stored responses, database uint64) {
 	*b = batches{database: cmp.Or(newest.database, database), ended: newest.index, restoring: newest.restoring, stored: stored}
 	// Otherwise the half-restored database would pass for the state at that index, and Restore would not be repeated; see Machine.holds.
 	if newest.restoring {
@@ -39,7 +39,7 @@ func (b *batches) resume(newest receipt, stored answers, database uint64) {
 func (b *batches) claimBy(claim func() error) { b.claim = claim }
 
 // claimOnce precedes each receipt. Suppose that a receipt were stored before the label, and that the node crashed in between.
-// The next start would refuse its own database.
+// The next start would reject its own database.
 func (b *batches) claimOnce() error {
 	claim := b.claim
 	if claim == nil {
@@ -49,9 +49,9 @@ func (b *batches) claimOnce() error {
 	return claim()
 }
 
-func (b *batches) record(a answer) { b.answers = a.append(b.answers) }
+func (b *batches) record(a response) { b.responses = a.append(b.responses) }
 
-// replay takes the stored answer for a skipped entry. It reports false unless the application was asked the same question.
+// replay takes the stored response for a skipped entry. It reports false unless the application was asked the same question.
 //
 // Suppose that an operator combines a database with a log of another history. The node would skip entries that the database has
 // never applied, and would diverge silently.
@@ -63,13 +63,13 @@ func (b *batches) replay(index uint64, question uint32) (result []byte, ok bool)
 	return bytes.Clone(stored.result), true // a session may keep it for long
 }
 
-// endReplay releases the stored answers.
+// endReplay releases the stored responses.
 func (b *batches) endReplay() { b.stored = nil }
 
-// takeReceipt encodes the answers of the batch in progress, and begins the next batch.
+// takeReceipt encodes the responses of the batch in progress, and begins the next batch.
 func (b *batches) takeReceipt(index uint64) []byte {
-	encoded := receipt{b.database, index, b.restoring, b.answers}.encode()
-	b.answers = nil
+	encoded := receipt{b.database, index, b.restoring, b.responses}.encode()
+	b.responses = nil
 	return encoded
 }
 

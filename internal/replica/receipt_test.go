@@ -9,7 +9,7 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-var sampleReceipt = receipt{database: 0x0102030405060708, index: 300, answers: answer{299, 0xa1a2a3a4, []byte("ok")}.append(nil)}
+var sampleReceipt = receipt{database: 0x0102030405060708, index: 300, responses: response{299, 0xa1a2a3a4, []byte("ok")}.append(nil)}
 
 func TestFormatOfAReceipt(t *testing.T) {
 	b := sampleReceipt.encode()
@@ -23,14 +23,14 @@ func TestFormatOfAReceipt(t *testing.T) {
 	require.ErrorAs(t, err, new(*coterie.FormatError))
 }
 
-func TestWrongReceiptsAreRefused(t *testing.T) {
+func TestWrongReceiptsAreRejected(t *testing.T) {
 	sample := sampleReceipt.encode()
 	for want, second := range map[string][]byte{
-		"receipt 2 of 2":       sample[:len(sample)-1],
-		"must sort them":       sample,
-		"from two nodes":       receipt{database: 1, index: 301}.encode(),
-		"index 0":              receipt{database: 1}.encode(),
-		"answer for entry 299": receipt{database: 1, index: 298, answers: sampleReceipt.answers}.encode(),
+		"receipt 2 of 2":         sample[:len(sample)-1],
+		"must sort them":         sample,
+		"from two nodes":         receipt{database: 1, index: 301}.encode(),
+		"index 0":                receipt{database: 1}.encode(),
+		"response for entry 299": receipt{database: 1, index: 298, responses: sampleReceipt.responses}.encode(),
 	} {
 		_, _, err := readReceipts([][]byte{sample, second})
 		require.ErrorContains(t, err, want)

@@ -16,9 +16,9 @@ import (
 // Settings are the settings of a state machine that decide its results and cannot travel in the log, by name.
 type Settings map[string]string
 
-// Shared returns the settings and the rules of a state machine for a greeting. The machine may be nil.
+// Shared returns the settings and the rules of a state machine for a handshake. The machine may be nil.
 //
-// Without that comparison, a node with other settings would join, and could refuse a write that the others accept.
+// Without that comparison, a node with other settings would join, and could reject a write that the others accept.
 func Shared(machine any) (list []greeting.Setting) {
 	if settings := Find(machine).Settings; settings != nil {
 		values := settings()
@@ -52,7 +52,7 @@ func ReadSettings(r *wire.Reader) Settings {
 // Differs returns the first setting that has another value in other. A setting that only one side has is not compared, so
 // that a new version can add one.
 //
-// With different values, one replica could refuse a write that the other accepts.
+// With different values, one replica could reject a write that the other accepts.
 func (s Settings) Differs(other Settings) (name string, differs bool) {
 	for _, name := range slices.Sorted(maps.Keys(s)) {
 		if value, both := other[name]; both && value != s[name] {
@@ -96,8 +96,8 @@ const (
 	settingsFormat = 1
 )
 
-const settingsRemedy = "start with the former settings; to change them on purpose, make sure that the new settings decide " +
-	"all earlier commands as before, and remove the file %q from the folder of the snapshots"
+const settingsRemedy = "start with the previous settings; to change them on purpose, make sure that the new settings decide " +
+	"all earlier commands as before, and remove the file %q from the directory of the snapshots"
 
 // readSettings compares the stored settings with the state machine's settings, and returns the names of the other files.
 //
@@ -112,18 +112,18 @@ func (a *Applier) readSettings(names []string) (others []string, err error) {
 	stored := Settings{}
 	if slices.Contains(names, settingsFile) {
 		// Unreadable settings must not pass for none. A changed setting would go unnoticed; see admitChange for the failure.
-		if stored, err = LoadSettings(a.cfg.Folder.Files); sealed.Mismatch(err) {
-			return nil, fmt.Errorf("%s: %w", a.cfg.Folder.Package, err)
+		if stored, err = LoadSettings(a.cfg.Directory.Files); sealed.Mismatch(err) {
+			return nil, fmt.Errorf("%s: %w", a.cfg.Directory.Package, err)
 		} else if err != nil {
-			return nil, fmt.Errorf("%s: stored settings: %w; if the file %q in the folder of the snapshots is damaged, remove it, "+
-				"and start with the former settings", a.cfg.Folder.Package, err, settingsFile)
+			return nil, fmt.Errorf("%s: stored settings: %w; if the file %q in the directory of the snapshots is damaged, remove it, "+
+				"and start with the previous settings", a.cfg.Directory.Package, err, settingsFile)
 		}
 	}
 	a.followResults(own, len(stored) == 0)
 	for _, name := range slices.Sorted(maps.Keys(own)) {
-		if former, known := stored[name]; known && former != own[name] {
-			if err := a.admitChange(name, former, own[name]); err != nil {
-				return nil, fmt.Errorf("%s: %w", a.cfg.Folder.Package, err)
+		if previous, known := stored[name]; known && previous != own[name] {
+			if err := a.admitChange(name, previous, own[name]); err != nil {
+				return nil, fmt.Errorf("%s: %w", a.cfg.Directory.Package, err)
 			}
 		}
 	}
@@ -138,22 +138,22 @@ func (a *Applier) readSettings(names []string) (others []string, err error) {
 
 // admitChange returns an error for a changed setting, unless the replay can prove the change harmless.
 //
-// Under another setting, the replay could refuse a write that this node has acknowledged.
-func (a *Applier) admitChange(name, former, value string) error {
-	change := fmt.Sprintf("%s is %s, but the log in this folder was applied with %s", name, value, former)
+// Under another setting, the replay could reject a write that this node has acknowledged.
+func (a *Applier) admitChange(name, previous, value string) error {
+	change := fmt.Sprintf("%s is %s, but the log in this directory was applied with %s", name, value, previous)
 	results := a.cfg.Machine.results
 	switch {
 	case name != ValidateVersion || results == nil:
 		return fmt.Errorf("%s: "+settingsRemedy, change, settingsFile)
 	case a.cfg.Leader == nil || a.cfg.Leader.Compare == nil: // without one order of the commands, neither the replay nor a comparison proves anything
 		return fmt.Errorf("%s: "+settingsRemedy, change, settingsFile)
-	// The folder has a refuted state, which the replica would serve again; see results.outlivesRestart.
-	case former == divergedVersion:
+	// The directory has a refuted state, which the replica would serve again; see results.outlivesRestart.
+	case previous == divergedVersion:
 		return errDiverged
 	case value == "0": // see MayHaveChanged
 		return fmt.Errorf(`%s: give this Validate a number other than 0; to undo a failed change, see "Change Validate" in docs/groups.md`, change)
 	// Without a checksum no trial could fail, so a stricter Validate would drop acknowledged writes unnoticed.
-	case results.former == nil:
+	case results.previous == nil:
 		return fmt.Errorf("%s, and the last run has left no results to compare: %s", change, validateRemedy)
 	}
 	results.beginTrial(change)

@@ -27,7 +27,7 @@ func SnapshotName(node coterie.NodeID, index, incarnation, serial uint64) string
 func (a *Applier) RemoveOrphans(named string) error {
 	names := slices.DeleteFunc(a.orphans, func(name string) bool { return name == stubPrefix+named })
 	a.orphans = nil
-	return cmp.Or(a.cfg.Folder.RemoveOrphans(names, named), a.removeResults())
+	return cmp.Or(a.cfg.Directory.RemoveOrphans(names, named), a.removeResults())
 }
 
 // Install restores the state from a snapshot, which holds the log through an index.
@@ -46,13 +46,13 @@ func (a *Applier) Install(index uint64, file snap.File) error {
 func (a *Applier) load(index uint64, file snap.File) error {
 	// A stub has no state, so restoreStub must first check the database; see Machine.holds.
 	if IsStub(file.Name) {
-		return a.cfg.Folder.Load(file, func(r io.Reader) error { return a.restoreStub(index, r) })
+		return a.cfg.Directory.Load(file, func(r io.Reader) error { return a.restoreStub(index, r) })
 	}
 	if stub := a.companion(index, file.Name); stub != nil {
 		return a.restoreStub(index, bytes.NewReader(stub))
 	}
 	// The state may be partial, so the replica must stop. A stub would give the next start the sessions of another state.
-	if err := a.cfg.Folder.Load(file, func(r io.Reader) error { return a.cfg.Restore(index, r) }); err != nil {
+	if err := a.cfg.Directory.Load(file, func(r io.Reader) error { return a.cfg.Restore(index, r) }); err != nil {
 		return err
 	}
 	a.captureCompanion(file.Name)()
@@ -75,14 +75,14 @@ func (a *Applier) remove(name string) {
 		a.remove(stubPrefix + name)
 	}
 	a.runner.files(func() {
-		if err := a.pieces.Discard(name); err != nil && a.warnings.Due("remove") {
+		if err := a.chunks.Discard(name); err != nil && a.warnings.Due("remove") {
 			a.cfg.Log.Warn("superseded snapshot stays", "node", a.cfg.Node, "err", err)
 		}
 	})
 }
 
-// Demand starts a snapshot of the present state, because the Core has asked for one. It starts none while a snapshot is
-// being written, or if the newest snapshot has this index and is sound. After a failure it waits for the end of the pause.
+// Demand starts a snapshot of the current state, because the Core has asked for one. It starts none while a snapshot is
+// being written, or if the newest snapshot has this index and is intact. After a failure it waits for the end of the pause.
 func (a *Applier) Demand() {
 	a.keeper.demand()
 	a.capture(nil)
@@ -152,13 +152,13 @@ func (a *Applier) whyNoSnapshot() error {
 	return nil
 }
 
-// SnapshotNow writes a snapshot of the present state, and passes the result to compact. It is for a Core that spaces its
-// snapshots itself, and needs an answer to each request.
+// SnapshotNow writes a snapshot of the current state, and passes the result to compact. It is for a Core that spaces its
+// snapshots itself, and needs a response to each request.
 func (a *Applier) SnapshotNow(compact func(file snap.File, err error)) {
 	index := a.cfg.Machine.Index
 	a.save(false, func(file snap.File, err error) {
 		a.noteSnapshot(err)
-		// A failed file would pass for the newest snapshot, so the only sound file could be removed; see catalog.mayBeOnlyCopy.
+		// A failed file would pass for the newest snapshot, so the only intact file could be removed; see catalog.mayBeOnlyCopy.
 		if err == nil {
 			a.keeper.catalog.add(file.Name, index)
 			a.Expect(file)
@@ -196,7 +196,7 @@ func (a *Applier) save(stub bool, then func(file snap.File, err error)) {
 	release := a.cfg.Machine.Releaser()
 	saveCompanion := a.captureCompanion(name)
 	a.runner.background(func() {
-		file, err := a.cfg.Folder.Save(name, write, a.stopping.Load)
+		file, err := a.cfg.Directory.Save(name, write, a.stopping.Load)
 		release()
 		if err == nil {
 			saveCompanion()

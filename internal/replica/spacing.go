@@ -45,7 +45,7 @@ type limitSource struct {
 }
 
 // applied follows each command until the limits are logged.
-// Without configUsed no snapshot would follow, and a replay could refuse an acknowledged write; see needsSnapshot.
+// Without configUsed no snapshot would follow, and a replay could reject an acknowledged write; see needsSnapshot.
 func (l *limitSource) applied(logged bool) {
 	l.logged = logged
 	if !logged {
@@ -56,7 +56,7 @@ func (l *limitSource) applied(logged bool) {
 // needsSnapshot reports whether a snapshot should keep the commands before the limits from being replayed.
 //
 // Suppose that a write was accepted by the configured limit, and the node restarts with a lower limit.
-// A replay would refuse the acknowledged write.
+// A replay would reject the acknowledged write.
 func (l *limitSource) needsSnapshot() bool { return l.logged && l.configUsed }
 
 func (l *limitSource) captured() {

@@ -14,7 +14,7 @@ type Leader struct {
 	// Wall returns the node's wall clock. It is needed only if the node can lead.
 	Wall func() time.Time
 	// Propose proposes a command, which is empty for a tick. Unless it returns an error, the protocol calls
-	// Applier.Answered when the proposal has its answer.
+	// Applier.Answered when the proposal has its response.
 	Propose func(command []byte) error
 	// Compare is the CompareStates of the Node. It is needed only if the node can lead, and not in a simulation.
 	Compare func(context.Context) error
@@ -26,11 +26,11 @@ type Consent bool
 
 // ticker decides when the Applier proposes an entry of its own.
 //
-// Invariant: at most one such proposal waits for its answer.
+// Invariant: at most one such proposal waits for its response.
 type ticker struct {
 	consent Consent
 	agreed  *Agreed   // nil before that event
-	pending bool      // a proposal has no answer yet
+	pending bool      // a proposal has no response yet
 	last    time.Time // the log's clock at the last proposal
 	armed   time.Time // the log's clock for which the earliest timer is set; zero if none is set
 	ahead   time.Time // since this time of the log's clock, that clock is ahead of the wall clock; zero if it is not
@@ -56,7 +56,7 @@ func (t *ticker) duties(leads, upgraded bool) duties {
 // maySetLimits reports whether this node may propose its limits.
 //
 // Suppose that a leader proposed them while b runs a release without that command. Then b would keep the limits of its Config.
-// It could refuse a write that the others accept.
+// It could reject a write that the others accept.
 func (t *ticker) maySetLimits(leadsUpgraded bool) bool { return leadsUpgraded || bool(t.consent) }
 
 // maySwitchRules reports whether this node may propose the command that switches new rules on.
@@ -102,7 +102,7 @@ const longestTimer = 10 * time.Second
 // a restarted node how much time has passed.
 const aheadTick = time.Minute
 
-// Answered says that the proposal of Leader.Propose has its answer. Any goroutine may call it.
+// Answered says that the proposal of Leader.Propose has its response. Any goroutine may call it.
 func (a *Applier) Answered() { a.Put(func() { a.ticker.answered() }) }
 
 // tick proposes the limits or the rules of the application, or a tick, if this node may and one is due. Else it sets a timer.

@@ -25,7 +25,7 @@ type Upgrade struct {
 
 func (u *Upgrade) setting() string { return cmp.Or(u.Ability, "Epochs") }
 
-// Announce adds this node's ability to the settings of its greeting.
+// Announce adds this node's ability to the settings of its handshake.
 func (u *Upgrade) Announce(settings ...greeting.Setting) []greeting.Setting {
 	// If a node announced an ability that it lacks, the leader would append an entry that it cannot apply; see DueWithout.
 	if !u.On {
@@ -46,7 +46,7 @@ func (u *Upgrade) Due(peers *greeting.Peers) bool { return u.DueWithout(peers, n
 
 // DueWithout is Due for a group in which some members apply no entries, and so need not announce the ability.
 func (u *Upgrade) DueWithout(peers *greeting.Peers, exempt func(coterie.NodeID) bool) bool {
-	// A member that has not greeted, or not answered Renew, may run an older release. It would stop at the entry.
+	// A member that has not sent a handshake, or not answered Renew, may run an older release. It would stop at the entry.
 	if !u.On || u.done || !peers.All(greeting.Version) {
 		return false
 	}
@@ -57,7 +57,7 @@ func (u *Upgrade) DueWithout(peers *greeting.Peers, exempt func(coterie.NodeID) 
 	}
 	if !u.renewed {
 		// Suppose that b has announced the ability, and has gone back to the old version since. It could not read the entry.
-		// So only a new greeting counts.
+		// So only a new handshake counts.
 		u.renewed = true
 		peers.Renew()
 		if !peers.All(greeting.Version) {
@@ -86,7 +86,7 @@ type Agreed struct {
 type FirstLimits struct{ command []byte }
 
 // FirstLimitsOf takes a state machine that has applied nothing.
-// Without its command, one replica could refuse an early write that the others accept.
+// Without its command, one replica could reject an early write that the others accept.
 func FirstLimitsOf(machine any) FirstLimits {
 	if settle := Find(machine).Settle; settle != nil {
 		return FirstLimits{settle()}
@@ -100,7 +100,7 @@ func (f *FirstLimits) Pending() bool { return f.command != nil }
 
 // Take returns the command that must precede the first command of a caller, or nil. It returns nil if a member may not know the
 // command, and at each later call. A group without commands has no data that an earlier release must read. So a member that has not
-// greeted yet counts as able, as in Raft and Paxos.
+// sent a handshake yet counts as able, as in Raft and Paxos.
 func (f *FirstLimits) Take(peers *greeting.Peers) (command []byte) {
 	command = f.command
 	f.command = nil
@@ -108,7 +108,7 @@ func (f *FirstLimits) Take(peers *greeting.Peers) (command []byte) {
 		return nil
 	}
 	for _, id := range peers.Without(new(Upgrade).setting()) {
-		// This member runs a release without the command. It would keep its own limits, and could refuse a write that the others accept.
+		// This member runs a release without the command. It would keep its own limits, and could reject a write that the others accept.
 		if _, greeted := peers.Find(id); greeted {
 			return nil
 		}

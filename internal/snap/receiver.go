@@ -2,39 +2,39 @@ package snap
 
 import "time"
 
-// Receiver is the receiving end of one transfer. It queues the pieces until they are written, one at a time and in order.
-// The zero value takes no piece.
+// Receiver is the receiving end of one transfer. It queues the chunks until they are written, one at a time and in order.
+// The zero value takes no chunk.
 type Receiver struct {
 	ID   uint64 // names the writes, of which only one is in progress; no earlier transfer had this ID
 	Size int64  // the size of the snapshot
-	Most int    // bytes that may wait for their write; one piece may always wait
-	// Reorder keeps up to Most bytes that arrive before their predecessor. Without it, such a piece counts as a loss.
+	Most int    // bytes that may wait for their write; one chunk may always wait
+	// Reorder keeps up to Most bytes that arrive before their predecessor. Without it, such a chunk counts as a loss.
 	Reorder bool
 
-	window     Window // paces the pieces that are asked for, after Pull
+	window     Window // paces the chunks that are asked for, after Pull
 	written    int64
-	taken      int64 // the offset behind the last piece in waiting
-	writing    int   // bytes of the piece that is being written; 0 if none is
+	taken      int64 // the offset behind the last chunk in waiting
+	writing    int   // bytes of the chunk that is being written; 0 if none is
 	waiting    [][]byte
 	early      map[int64][]byte // by offset
 	earlyBytes int
 }
 
-// Pull makes this end ask for the pieces; see [NewWindow]. Without it the sender pushes them.
-func (r *Receiver) Pull(now time.Duration, piece int, patience time.Duration) {
-	r.window = NewWindow(now, r.Size, piece, r.Most, patience)
+// Pull makes this end ask for the chunks; see [NewWindow]. Without it the sender pushes them.
+func (r *Receiver) Pull(now time.Duration, chunk int, timeout time.Duration) {
+	r.window = NewWindow(now, r.Size, chunk, r.Most, timeout)
 }
 
-// Ask returns the next piece to ask for. Call it until it returns false: after Add, after Wrote, and at Due.
+// Ask returns the next chunk to ask for. Call it until it returns false: after Add, after Wrote, and at Due.
 func (r *Receiver) Ask(now time.Duration) (offset int64, length int, ok bool) {
 	r.window.Expired(now)
 	return r.window.Next(now)
 }
 
-// Due returns the time at which Ask repeats a piece, or false while nothing is asked for.
+// Due returns the time at which Ask repeats a chunk, or false while nothing is asked for.
 func (r *Receiver) Due() (at time.Duration, ok bool) { return r.window.Due() }
 
-// Add takes a piece. It refuses a repetition, a piece after a gap or beyond the end, and a piece without room. Then a sender
+// Add takes a chunk. It rejects a repetition, a chunk after a gap or beyond the end, and a chunk without room. Then a sender
 // that pushes must hear Written.
 func (r *Receiver) Add(now time.Duration, offset int64, data []byte) (taken bool) {
 	if len(data) == 0 || int64(len(data)) > r.Size-offset || offset+int64(len(data)) <= r.taken {
@@ -47,7 +47,7 @@ func (r *Receiver) Add(now time.Duration, offset int64, data []byte) (taken bool
 	return false
 }
 
-// shelve keeps a piece that is early.
+// shelve keeps a chunk that is early.
 func (r *Receiver) shelve(offset int64, data []byte) bool {
 	if !r.Reorder || offset <= r.taken || r.early[offset] != nil || r.earlyBytes+len(data) > r.Most {
 		return false
@@ -60,7 +60,7 @@ func (r *Receiver) shelve(offset int64, data []byte) bool {
 	return true
 }
 
-// queue appends the next piece, and the early pieces that follow it.
+// queue appends the next chunk, and the early chunks that follow it.
 func (r *Receiver) queue(offset int64, data []byte) bool {
 	for ; data != nil; offset, data = r.taken, r.early[r.taken] {
 		if waits := int(r.taken-r.written) - r.writing; offset > r.taken || waits > 0 && waits+len(data) > r.Most {
@@ -68,13 +68,13 @@ func (r *Receiver) queue(offset int64, data []byte) bool {
 		}
 		r.earlyBytes -= len(r.early[offset])
 		delete(r.early, offset)
-		r.waiting = append(r.waiting, data[r.taken-offset:]) // the sender may cut a repeated piece elsewhere
+		r.waiting = append(r.waiting, data[r.taken-offset:]) // the sender may cut a repeated chunk elsewhere
 		r.taken = offset + int64(len(data))
 	}
 	return true
 }
 
-// Next returns the next piece to write. It returns false if there is none, or if a piece is being written.
+// Next returns the next chunk to write. It returns false if there is none, or if a chunk is being written.
 func (r *Receiver) Next() (offset int64, data []byte, ok bool) {
 	if r.Writing() || len(r.waiting) == 0 {
 		return 0, nil, false
@@ -96,7 +96,7 @@ func (r *Receiver) Wrote(now time.Duration, err error) (whole bool) {
 	return r.written == r.Size
 }
 
-// Writing reports whether a piece is being written.
+// Writing reports whether a chunk is being written.
 func (r *Receiver) Writing() bool { return r.writing > 0 }
 
 // Written returns how many bytes have been written.

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestPiecesMayComeInAnyOrder(t *testing.T) {
+func TestChunksMayComeInAnyOrder(t *testing.T) {
 	content := make([]byte, 1000)
 	_, _ = rand.NewChaCha8([32]byte{1}).Read(content)
 	for seed := range uint64(20) {
@@ -36,22 +36,22 @@ func TestPiecesMayComeInAnyOrder(t *testing.T) {
 	}
 }
 
-func TestEarlyPiecesAreBounded(t *testing.T) {
+func TestEarlyChunksAreBounded(t *testing.T) {
 	r := Receiver{Size: 100, Most: 15, Reorder: true}
 	require.True(t, r.Add(0, 5, make([]byte, 10)))
 	require.False(t, r.Add(0, 15, make([]byte, 10)))
 	require.True(t, r.Add(0, 0, make([]byte, 5)))
-	require.True(t, r.Add(0, 20, make([]byte, 10)), "the first early piece has made room")
+	require.True(t, r.Add(0, 20, make([]byte, 10)), "the first early chunk has made room")
 }
 
 func TestReceiverWritesInOrder(t *testing.T) {
 	r := Receiver{ID: 7, Size: 10, Most: 6}
 	write := func(offset int64, data string) {
 		t.Helper()
-		at, piece, ok := r.Next()
+		at, chunk, ok := r.Next()
 		require.True(t, ok)
 		require.Equal(t, offset, at)
-		require.Equal(t, data, string(piece))
+		require.Equal(t, data, string(chunk))
 		_, _, ok = r.Next()
 		require.False(t, ok, "one is being written")
 	}

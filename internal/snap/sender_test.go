@@ -15,7 +15,7 @@ func TestServeBoundsTheReads(t *testing.T) {
 		return ok
 	}
 	last, _ := s.Serve("a", file, 95, 10)
-	require.Equal(t, Piece{ID: 1, To: "a", File: file, Offset: 95, Length: 5}, last)
+	require.Equal(t, Chunk{ID: 1, To: "a", File: file, Offset: 95, Length: 5}, last)
 	require.False(t, serves(95), "it is being read")
 	require.False(t, serves(100))
 	require.False(t, serves(-1))
@@ -38,7 +38,7 @@ func TestPushTakesASlowDiskForNoLoss(t *testing.T) {
 	require.Zero(t, s.Next(time.Hour+time.Second, &p)[0].Offset, "the peer is silent")
 }
 
-func TestPushBeginsAgainWithPiecesThatFit(t *testing.T) {
+func TestPushBeginsAgainWithChunksThatFit(t *testing.T) {
 	var s Sender
 	file := File{Size: 1 << 20}
 	a, b := s.Begin(0, "a", file, 64<<10, 0, time.Second), s.Begin(0, "b", file, 64<<10, 0, time.Second)
@@ -49,5 +49,5 @@ func TestPushBeginsAgainWithPiecesThatFit(t *testing.T) {
 	_, ok := s.Done(long.ID)
 	require.False(t, ok)
 	_, ok = s.Done(other.ID)
-	require.True(t, ok, "the piece of another peer stays")
+	require.True(t, ok, "the chunk of another peer stays")
 }

@@ -1,5 +1,5 @@
-// Package snap stores the snapshots of a replicated state machine and sends them between nodes. A [Folder] writes the
-// files, and compares them with their description in the journal. A [PieceIO] reads and writes the pieces of a snapshot.
+// Package snap stores the snapshots of a replicated state machine and sends them between nodes. A [Directory] writes the
+// files, and compares them with their description in the journal. A [ChunkIO] reads and writes the chunks of a snapshot.
 //
 // A [Sender] and a [Receiver] are the two ends of a transfer inside a coterie.Core. They hold its state and its rules. The
 // protocol encodes the messages, emits the events, and chooses the snapshot. Times count as in a [Window].
@@ -22,14 +22,14 @@ type File struct {
 	Checksum uint64 // xxhash64 of the content
 }
 
-// Folder is the place where a package stores its snapshots.
-type Folder struct {
+// Directory is the place where a package stores its snapshots.
+type Directory struct {
 	Files   coterie.Snapshots
 	Package string // begins the errors
 	Corrupt error  // wrapped by the error for a corrupt file
 }
 
-func (f Folder) wrong(name string, err error) error {
+func (f Directory) wrong(name string, err error) error {
 	return fmt.Errorf("%s: snapshot %s: %w", f.Package, name, err)
 }
 
@@ -49,7 +49,7 @@ func (m *meter) Write(p []byte) (int, error) {
 }
 
 // Save writes a snapshot, which is durable on return. It fails as soon as stopped returns true; stopped may be nil.
-func (f Folder) Save(name string, write func(io.Writer) error, stopped func() bool) (File, error) {
+func (f Directory) Save(name string, write func(io.Writer) error, stopped func() bool) (File, error) {
 	w, err := f.Files.Create(name)
 	if err != nil {
 		return File{}, f.wrong(name, err)
@@ -70,7 +70,7 @@ func (f Folder) Save(name string, write func(io.Writer) error, stopped func() bo
 }
 
 // abort discards a snapshot in progress.
-func (f Folder) abort(name string, w io.WriteCloser) {
+func (f Directory) abort(name string, w io.WriteCloser) {
 	if a, ok := w.(interface{ Abort() }); ok {
 		a.Abort()
 		return
@@ -83,7 +83,7 @@ func (f Folder) abort(name string, w io.WriteCloser) {
 
 // Load passes the content of a snapshot to restore. It reads the file twice, because a state machine must never see
 // corrupt data.
-func (f Folder) Load(s File, restore func(io.Reader) error) error {
+func (f Directory) Load(s File, restore func(io.Reader) error) error {
 	if err := f.verify(s); err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func (f Folder) Load(s File, restore func(io.Reader) error) error {
 	return nil
 }
 
-func (f Folder) verify(s File) error {
+func (f Directory) verify(s File) error {
 	r, err := f.Files.Open(s.Name)
 	if err != nil {
 		return f.wrong(s.Name, err)
@@ -120,7 +120,7 @@ func (f Folder) verify(s File) error {
 
 // RemoveOrphans deletes all listed snapshots except the snapshot that a record names. A crash can leave such orphans:
 // snapshots that were in progress, and snapshots that were about to be removed.
-func (f Folder) RemoveOrphans(names []string, named string) error {
+func (f Directory) RemoveOrphans(names []string, named string) error {
 	for _, name := range names {
 		if name == named {
 			continue

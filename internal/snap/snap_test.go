@@ -14,11 +14,11 @@ import (
 
 var errCorrupt = errors.New("corrupt")
 
-func newFolder() Folder {
-	return Folder{Files: new(host.MemorySnapshots), Package: "test", Corrupt: errCorrupt}
+func newDirectory() Directory {
+	return Directory{Files: new(host.MemorySnapshots), Package: "test", Corrupt: errCorrupt}
 }
 
-func (f Folder) mustRead(t *testing.T, name string) string {
+func (f Directory) mustRead(t *testing.T, name string) string {
 	t.Helper()
 	r, err := f.Files.Open(name)
 	require.NoError(t, err)
@@ -27,14 +27,14 @@ func (f Folder) mustRead(t *testing.T, name string) string {
 	return string(b)
 }
 
-func (f Folder) mustHave(t *testing.T, names ...string) {
+func (f Directory) mustHave(t *testing.T, names ...string) {
 	t.Helper()
 	got, err := f.Files.Names()
 	require.NoError(t, err)
 	require.ElementsMatch(t, names, got)
 }
 
-func mustSave(t *testing.T, f Folder, name, content string) File {
+func mustSave(t *testing.T, f Directory, name, content string) File {
 	t.Helper()
 	s, err := f.Save(name, func(w io.Writer) error {
 		_, err := io.WriteString(w, content)
@@ -45,7 +45,7 @@ func mustSave(t *testing.T, f Folder, name, content string) File {
 }
 
 func TestSaveAndLoad(t *testing.T) {
-	f := newFolder()
+	f := newDirectory()
 	s := mustSave(t, f, "s", "0123456789")
 	require.Equal(t, File{"s", 10, xxhash.Sum64String("0123456789")}, s)
 	require.Equal(t, "0123456789", f.mustRead(t, "s"))
@@ -72,7 +72,7 @@ func TestSaveAndLoad(t *testing.T) {
 }
 
 func TestSaveThatIsGivenUpLeavesNothing(t *testing.T) {
-	f := newFolder()
+	f := newDirectory()
 	_, err := f.Save("s", func(w io.Writer) error {
 		_, err := w.Write(make([]byte, 1<<20))
 		return errors.Join(err, io.ErrNoProgress)
@@ -88,11 +88,11 @@ func TestSaveThatIsGivenUpLeavesNothing(t *testing.T) {
 	f.mustHave(t)
 }
 
-func TestPieceIORefusesWhatDoesNotFit(t *testing.T) {
+func TestChunkIORejectsWhatDoesNotFit(t *testing.T) {
 	content := []byte("0123456789")
 	s := File{Name: "s", Size: 10, Checksum: xxhash.Sum64(content)}
-	f := newFolder()
-	c := NewPieceIO(f)
+	f := newDirectory()
+	c := NewChunkIO(f)
 	defer c.Close()
 	begin := func() { require.NoError(t, c.Write(s, 0, content[:4])) }
 	wrong := s
@@ -114,7 +114,7 @@ func TestPieceIORefusesWhatDoesNotFit(t *testing.T) {
 	require.ErrorIs(t, c.Write(wrong, 0, content), errCorrupt)
 	f.mustHave(t)
 	begin()
-	begin() // anew
+	begin() // again
 	require.NoError(t, c.Write(s, 4, content[4:]))
 	require.Equal(t, "0123456789", f.mustRead(t, "s"))
 
@@ -126,7 +126,7 @@ func TestPieceIORefusesWhatDoesNotFit(t *testing.T) {
 		_, err := c.Read(ask.name, ask.offset, ask.limit)
 		require.Error(t, err, "%+v", ask)
 	}
-	for round := range int64(12) { // more peers than are served without opening the file anew, each at its place
+	for round := range int64(12) { // more peers than are served without opening the file again, each at its place
 		for _, at := range []int64{round % 4, 0, 3, 0, 6, 9, 10, 12} {
 			data, err := c.Read("s", at, 3)
 			require.NoError(t, err)
@@ -141,8 +141,8 @@ func TestPieceIORefusesWhatDoesNotFit(t *testing.T) {
 }
 
 func TestDiscardLeavesNothing(t *testing.T) {
-	f := newFolder()
-	c := NewPieceIO(f)
+	f := newDirectory()
+	c := NewChunkIO(f)
 	defer c.Close()
 	s := File{Name: "s", Size: 10, Checksum: xxhash.Sum64String("0123456789")}
 	require.NoError(t, c.Write(s, 0, []byte("01234")))
@@ -155,12 +155,12 @@ func TestDiscardLeavesNothing(t *testing.T) {
 	require.Error(t, c.Write(s, 5, []byte("56789")), "nothing of it is left")
 }
 
-// The last piece shows a flipped bit, wherever the transfer began, and whatever other transfers read meanwhile.
-func TestPieceIOComparesAnExpectedSnapshot(t *testing.T) {
+// The last chunk shows a flipped bit, wherever the transfer began, and whatever other transfers read meanwhile.
+func TestChunkIOComparesAnExpectedSnapshot(t *testing.T) {
 	for _, offsets := range [][]int64{{0, 2, 4}, {4}, {0, 2, 0, 4}, {0, 1, 3, 2, 4}} {
 		for content, want := range map[string]error{"abcdef": nil, "abcDef": errCorrupt, "abcde": errCorrupt} {
-			f := newFolder()
-			c := NewPieceIO(f)
+			f := newDirectory()
+			c := NewChunkIO(f)
 			c.Expect(mustSave(t, f, "s", "abcdef"))
 			mustSave(t, f, "s", content)
 			for _, at := range offsets[:len(offsets)-1] {

@@ -57,7 +57,7 @@ type world struct {
 	receiver  Receiver
 	data      []byte
 	got       []byte
-	sent      int // bytes of pieces
+	sent      int // bytes of chunks
 }
 
 func (w *world) after(d time.Duration, do func()) {
@@ -85,9 +85,9 @@ func (w *world) pump() {
 			return
 		}
 		carry := func() {
-			piece := w.data[offset : offset+int64(length)]
+			chunk := w.data[offset : offset+int64(length)]
 			w.sent += length
-			w.send(&w.there, length+100, func() { w.take(offset, piece) })
+			w.send(&w.there, length+100, func() { w.take(offset, chunk) })
 		}
 		if w.pushed {
 			carry()
@@ -97,8 +97,8 @@ func (w *world) pump() {
 	}
 }
 
-func (w *world) take(offset int64, piece []byte) {
-	if !w.receiver.Add(w.now, offset, piece) {
+func (w *world) take(offset int64, chunk []byte) {
+	if !w.receiver.Add(w.now, offset, chunk) {
 		w.report()
 		return
 	}
@@ -154,21 +154,21 @@ func (w *world) run(limit time.Duration) time.Duration {
 	return w.now
 }
 
-func newWorld(t require.TestingT, size, piece int, l link, pushed bool, seed uint64) *world {
+func newWorld(t require.TestingT, size, chunk int, l link, pushed bool, seed uint64) *world {
 	w := &world{t: t, there: l, back: l, pushed: pushed, data: make([]byte, size), got: make([]byte, 0, size), rand: rand.New(rand.NewPCG(seed, 0))}
 	for i := range w.data {
 		w.data[i] = byte(i * 7 / 5)
 	}
 	w.receiver = Receiver{Size: int64(size), Most: 1 << 20}
-	w.window = NewWindow(0, int64(size), piece, 4<<20, 500*time.Millisecond)
+	w.window = NewWindow(0, int64(size), chunk, 4<<20, 500*time.Millisecond)
 	return w
 }
 
-// TestWindowFillsTheLink: pieces in flight make a transfer as fast as the link, near and far. One piece at a time takes a
+// TestWindowFillsTheLink: chunks in flight make a transfer as fast as the link, near and far. One chunk at a time takes a
 // round trip each. They do not make other messages wait for long.
 func TestWindowFillsTheLink(t *testing.T) {
 	testsize.OneGoroutine(t)
-	const piece = 256 << 10
+	const chunk = 256 << 10
 	for name, tc := range map[string]struct {
 		link
 		size    int
@@ -181,23 +181,23 @@ func TestWindowFillsTheLink(t *testing.T) {
 		"1 MB/s, 100 ms": {link{latency: 100 * time.Millisecond, bandwidth: 1 << 20}, 8 << 20, 0.9, time.Second},
 	} {
 		for _, pushed := range []bool{true, false} {
-			w := newWorld(t, tc.size, piece, tc.link, pushed, 1)
+			w := newWorld(t, tc.size, chunk, tc.link, pushed, 1)
 			took := w.run(time.Hour)
 			rate := float64(tc.size) / took.Seconds() / float64(tc.bandwidth)
 			t.Logf("%s, pushed %t: %.0f%% of the bandwidth, a message waited for up to %v, %d bytes sent for %d", name, pushed, 100*rate, w.there.queue, w.sent, tc.size)
 			require.Greater(t, rate, tc.least, name)
 			require.Less(t, w.there.queue, tc.longest, name)
-			require.Equal(t, tc.size, w.sent, "%s: no piece is sent twice where none is lost", name)
+			require.Equal(t, tc.size, w.sent, "%s: no chunk is sent twice where none is lost", name)
 		}
 	}
 }
 
 // A path gets slower without a queue when a node begins to wait for its disk between messages.
 func TestWindowFillsAPathThatHasBecomeSlower(t *testing.T) {
-	const size, piece, latency = 32 << 20, 64 << 10, 25 * time.Millisecond
-	w := newWorld(t, size, piece, link{latency: 100 * time.Microsecond, bandwidth: 100 << 20}, true, 1)
+	const size, chunk, latency = 32 << 20, 64 << 10, 25 * time.Millisecond
+	w := newWorld(t, size, chunk, link{latency: 100 * time.Microsecond, bandwidth: 100 << 20}, true, 1)
 	w.after(5*time.Millisecond, func() { w.there.latency, w.back.latency = latency, latency })
-	oneByOne := size / piece * 2 * latency
+	oneByOne := size / chunk * 2 * latency
 	require.Less(t, w.run(time.Hour), oneByOne/8)
 	require.Less(t, w.there.queue, 4*latency)
 }
@@ -211,16 +211,16 @@ func TestWindowSendsAgain(t *testing.T) {
 			loss:      rapid.Float64Range(0, 0.3).Draw(t, "loss"),
 		}
 		size := rapid.IntRange(1, 4<<20).Draw(t, "size")
-		piece := rapid.IntRange(max(size/50, 1), 1<<20).Draw(t, "piece")
-		w := newWorld(t, size, piece, l, rapid.Bool().Draw(t, "pushed"), rapid.Uint64().Draw(t, "seed"))
+		chunk := rapid.IntRange(max(size/50, 1), 1<<20).Draw(t, "piece")
+		w := newWorld(t, size, chunk, l, rapid.Bool().Draw(t, "pushed"), rapid.Uint64().Draw(t, "seed"))
 		w.writeTime = time.Duration(rapid.IntRange(0, 100).Draw(t, "write time in ms")) * time.Millisecond
 		w.run(24 * time.Hour)
 	})
 }
 
-// TestWindowToAPeerThatTakesOnePieceAtATime: a receiver that drops each piece that comes while it writes another, as
-// older versions do, gets the snapshot without waiting for time-outs.
-func TestWindowToAPeerThatTakesOnePieceAtATime(t *testing.T) {
+// TestWindowToAPeerThatTakesOneChunkAtATime: a receiver that drops each chunk that comes while it writes another, as
+// older versions do, gets the snapshot without waiting for timeouts.
+func TestWindowToAPeerThatTakesOneChunkAtATime(t *testing.T) {
 	w := newWorld(t, 8<<20, 256<<10, link{latency: time.Millisecond, bandwidth: 100 << 20}, true, 1)
 	w.writeTime = 5 * time.Millisecond
 	written, writing := int64(0), false
@@ -260,7 +260,7 @@ func TestWindowToAPeerThatTakesOnePieceAtATime(t *testing.T) {
 		w.window.Expired(w.now)
 		pump()
 	}
-	t.Logf("%v for 32 pieces", w.now)
+	t.Logf("%v for 32 chunks", w.now)
 	require.Less(t, w.now, 2*time.Second)
 }
 
@@ -274,7 +274,7 @@ func TestWindowOfASilentPeer(t *testing.T) {
 		require.Equal(t, 10, length)
 		sent = append(sent, now/time.Second)
 		_, _, ok = w.Next(now)
-		require.False(t, ok, "one piece finds out whether the peer answers")
+		require.False(t, ok, "one chunk finds out whether the peer answers")
 		at, ok := w.Due()
 		require.True(t, ok)
 		require.False(t, w.Expired(at-1))
@@ -287,14 +287,14 @@ func TestWindowOfASilentPeer(t *testing.T) {
 	offset, _, _ := w.Next(time.Minute)
 	require.EqualValues(t, 30, offset)
 	require.False(t, w.Arrived(time.Minute, 0))
-	require.EqualValues(t, 30, w.Offset(), "a late answer")
+	require.EqualValues(t, 30, w.Offset(), "a late response")
 	at, _ := w.Due()
 	require.True(t, w.Expired(at))
 	require.False(t, w.Arrived(at, 0))
 	require.Zero(t, w.Offset(), "the peer has lost what it had")
 }
 
-// TestWindowCountsFromTheSending: the time that a file takes is no part of the round trip, and a piece that is sent again is
+// TestWindowCountsFromTheSending: the time that a file takes is not part of the round trip, and a chunk that is sent again is
 // not sent twice.
 func TestWindowCountsFromTheSending(t *testing.T) {
 	w := NewWindow(0, 100, 10, 100, time.Second)

@@ -170,7 +170,7 @@ func TestGodocExamplesCanBeCopied(t *testing.T) {
 			}
 			for _, e := range doc.Examples(f) {
 				if e.Play == nil {
-					t.Errorf("%s/%s: Example%s is no whole program; use only declarations of this file", p.path, base, e.Name)
+					t.Errorf("%s/%s: Example%s is not a whole program; use only declarations of this file", p.path, base, e.Name)
 					continue
 				}
 				for _, name := range undeclared(fset, e.Play) {

@@ -8,7 +8,7 @@ import (
 )
 
 // encoding/json skips unexported fields without an error. A type that has an encoding is data, so users put it into their requests.
-func TestDataComesBackFromJSONOrRefusesIt(t *testing.T) {
+func TestDataComesBackFromJSONOrRejectsIt(t *testing.T) {
 	for _, p := range load(t) {
 		if strings.Contains(p.path, "internal") {
 			continue

@@ -20,7 +20,7 @@ import (
 
 const module = "github.com/coterie-go/coterie"
 
-// floors gives each top-level folder its height. Imports only point down.
+// floors gives each top-level directory its height. Imports only point down.
 var floors = map[string]int{
 	"": 0, "internal": 0,
 	"clock": 1, "hashring": 1, "quorum": 1,
@@ -156,7 +156,7 @@ func TestImportsPointDown(t *testing.T) {
 	for _, p := range load(t) {
 		own, ok := floorOf(p.path)
 		if !ok {
-			t.Errorf("%s: no such folder is planned; put the package below one that is", p.path)
+			t.Errorf("%s: no such directory is planned; put the package below one that is", p.path)
 			continue
 		}
 		p.imports(func(file, imported string) {

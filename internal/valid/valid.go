@@ -50,6 +50,6 @@ func Renamed[T comparable](f *Faults, name string, value T, oldName string, old 
 	if old == unset {
 		return name
 	}
-	f.Refuse(value != unset && value != old, "%s differs from %s, its former name; set only %[1]s", name, oldName)
+	f.Refuse(value != unset && value != old, "%s differs from %s, its previous name; set only %[1]s", name, oldName)
 	return oldName
 }

@@ -37,7 +37,7 @@ func TestCallsAgreeWithAMap(t *testing.T) {
 			},
 			"": func(t *rapid.T) {
 				require.Len(t, model, calls.Len())
-				require.False(t, slices.ContainsFunc(all, func(c <-chan int) bool { return len(c) > 0 }), "a stray answer")
+				require.False(t, slices.ContainsFunc(all, func(c <-chan int) bool { return len(c) > 0 }), "a stray response")
 			},
 		})
 	})

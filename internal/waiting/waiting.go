@@ -8,7 +8,7 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// Calls is a table of the calls that have no answer yet. The zero value is ready to use. Every method is safe for
+// Calls is a table of the calls that have no response yet. The zero value is ready to use. Every method is safe for
 // concurrent use, and none blocks.
 type Calls[K comparable, V any] struct {
 	mu   sync.Mutex
@@ -18,24 +18,24 @@ type Calls[K comparable, V any] struct {
 // Add registers a call, and returns the channel for Await. Call it before the Core can answer. The entry stays until
 // Answer or Forget.
 func (c *Calls[K, V]) Add(id K) <-chan V {
-	answer := make(chan V, 1)
+	response := make(chan V, 1)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.open == nil {
 		c.open = map[K]chan V{}
 	}
-	c.open[id] = answer
-	return answer
+	c.open[id] = response
+	return response
 }
 
 // Answer ends a call. It ignores a call that is unknown, answered or forgotten.
 func (c *Calls[K, V]) Answer(id K, value V) {
 	c.mu.Lock()
-	answer := c.open[id]
+	response := c.open[id]
 	delete(c.open, id)
 	c.mu.Unlock()
-	if answer != nil {
-		answer <- value
+	if response != nil {
+		response <- value
 	}
 }
 
@@ -53,11 +53,11 @@ func (c *Calls[K, V]) Len() int {
 	return len(c.open)
 }
 
-// Await returns the answer, the error of ctx, or coterie.ErrClosed when stopped is closed. An answer that has arrived
+// Await returns the response, the error of ctx, or coterie.ErrClosed when stopped is closed. A response that has arrived
 // wins over both errors, so a known outcome is never reported as unknown.
-func Await[V any](ctx context.Context, stopped <-chan struct{}, answer <-chan V) (value V, err error) {
+func Await[V any](ctx context.Context, stopped <-chan struct{}, response <-chan V) (value V, err error) {
 	select {
-	case value = <-answer:
+	case value = <-response:
 		return value, nil
 	case <-ctx.Done():
 		err = ctx.Err()
@@ -65,7 +65,7 @@ func Await[V any](ctx context.Context, stopped <-chan struct{}, answer <-chan V)
 		err = coterie.ErrClosed
 	}
 	select {
-	case value = <-answer:
+	case value = <-response:
 		return value, nil
 	default:
 		return value, err

@@ -25,7 +25,7 @@ func TestEachCallGetsItsFirstAnswer(t *testing.T) {
 	require.Empty(t, calls.open)
 }
 
-func TestAwaitEndsWithTheAnswerTheContextOrTheHost(t *testing.T) {
+func TestAwaitEndsWithTheResponseTheContextOrTheHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var calls Calls[int, string]
 		stopped := make(chan struct{})
@@ -44,14 +44,14 @@ func TestAwaitEndsWithTheAnswerTheContextOrTheHost(t *testing.T) {
 	})
 }
 
-func TestAnAnswerWinsOverBothErrors(t *testing.T) {
+func TestAResponseWinsOverBothErrors(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	var calls Calls[int, int]
 	for id := range 100 { // select chooses at random
-		answer := calls.Add(id)
+		response := calls.Add(id)
 		calls.Answer(id, id)
-		got, err := Await(ctx, ctx.Done(), answer)
+		got, err := Await(ctx, ctx.Done(), response)
 		require.NoError(t, err)
 		require.Equal(t, id, got)
 	}

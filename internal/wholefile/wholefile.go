@@ -10,7 +10,7 @@ import (
 )
 
 // Write makes the content durable under a temporary name, and then publishes it. With [os.Rename] it replaces a file of that name,
-// and with [os.Link] it refuses to. Two calls for one name must not overlap.
+// and with [os.Link] it rejects to. Two calls for one name must not overlap.
 func Write(name string, content []byte, mode fs.FileMode, publish func(from, to string) error) error {
 	temporary := name + ".new"
 	remove := func() { _ = os.Remove(temporary) } // usually there is no such file
@@ -32,7 +32,7 @@ func Write(name string, content []byte, mode fs.FileMode, publish func(from, to 
 }
 
 func syncDir(name string) error {
-	if runtime.GOOS == "windows" { // it cannot sync a folder
+	if runtime.GOOS == "windows" { // it cannot sync a directory
 		return nil
 	}
 	dir, err := os.Open(name)

@@ -16,13 +16,13 @@ type request struct {
 	token    uint64 // by which it is held; 0 while it waits
 	pause    time.Duration
 	repeatAt time.Time
-	answers
+	responses
 }
 
-// answers are the coordinator's answers to the questions about a request, in the promised epoch; see try.go.
-type answers struct {
+// responses are the coordinator's responses to the questions about a request, in the promised epoch; see try.go.
+type responses struct {
 	behind     bool // another node holds the name
-	questioned bool // the next repeated claim counts as an answer
+	questioned bool // the next repeated claim counts as a response
 	claims     int  // the claims that counted
 }
 
@@ -58,7 +58,7 @@ func (c *Core) ask(now time.Time, r *request) {
 
 // askAgain sends a request to a coordinator that has not had it.
 func (c *Core) askAgain(now time.Time, r *request) {
-	r.pause, r.answers = c.cfg.Resend, answers{}
+	r.pause, r.responses = c.cfg.Resend, responses{}
 	r.repeatAt = now.Add(r.pause)
 	c.wakeAt(r.repeatAt)
 	if c.promised > 0 {
@@ -91,7 +91,7 @@ func (c *Core) repeat(now time.Time) {
 	}
 }
 
-// waiting are the requests without an answer, oldest first.
+// waiting are the requests without a response, oldest first.
 func (c *Core) waiting() []*request {
 	var waiting []*request
 	for _, r := range c.names {
@@ -134,7 +134,7 @@ func (c *Core) release(name string, number uint64) {
 // asks whether it still does.
 func (c *Core) onGrant(_ time.Time, from int, m message) {
 	if m.epoch < c.promised {
-		c.refuse(from)
+		c.reject(from)
 		return
 	}
 	if m.epoch > c.promised { // no coordinator grants to a node that has not promised: this node's journal was wiped
@@ -156,7 +156,7 @@ func (c *Core) onGrant(_ time.Time, from int, m message) {
 // onClaim promises an epoch that is not over, and reports.
 func (c *Core) onClaim(now time.Time, from int, m message) {
 	if m.epoch < c.promised {
-		c.refuse(from)
+		c.reject(from)
 		return
 	}
 	rises := m.epoch > c.promised
@@ -184,9 +184,9 @@ func (c *Core) promise(now time.Time, epoch uint64) {
 	c.save()
 }
 
-// refuse tells a coordinator that its epoch is over.
-func (c *Core) refuse(to int) {
-	c.send(to, message{kind: kindRefusal, epoch: c.promised}, &c.stats.Others)
+// reject tells a coordinator that its epoch is over.
+func (c *Core) reject(to int) {
+	c.send(to, message{kind: kindRejection, epoch: c.promised}, &c.stats.Others)
 }
 
 // report lists the names that this node holds, from a given name on, as many as fit.

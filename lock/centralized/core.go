@@ -123,7 +123,7 @@ func (c *Core) save() {
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	place, ok := slices.BinarySearch(c.peers, from)
 	if !ok {
-		return fmt.Errorf("centralized: message from %q, which is no peer", from)
+		return fmt.Errorf("centralized: message from %q, which is not a peer", from)
 	}
 	m, err := decode(payload)
 	if err != nil {
@@ -138,8 +138,8 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		c.onClaim(now, place, m)
 	case kindGrant:
 		c.onGrant(now, place, m)
-	case kindRefusal:
-		c.onRefusal(now, m.epoch)
+	case kindRejection:
+		c.onRejection(now, m.epoch)
 	case kindHolding:
 		c.onBehind(place, m)
 		c.atDesk(now, place, m)

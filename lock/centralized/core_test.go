@@ -158,7 +158,7 @@ func TestCoordinatorHearsOfARestart(t *testing.T) {
 }
 
 // A grant counts only for the request that waits, by its number and in the epoch promised; to every other one the
-// answer is that it is over.
+// response is that it is over.
 func TestFollowerTakesItsOwnGrant(t *testing.T) {
 	b := newFollower(t)
 	b.Request(start, "x")
@@ -185,7 +185,7 @@ func TestFollowerTakesItsOwnGrant(t *testing.T) {
 	require.False(t, held)
 }
 
-// Who has promised a higher epoch refuses the lower ones, holds on, and reports what it holds.
+// Who has promised a higher epoch rejects the lower ones, holds on, and reports what it holds.
 func TestFollowerChangesEpoch(t *testing.T) {
 	b := newFollower(t)
 	for _, name := range []string{"x", "y", "z"} {
@@ -332,7 +332,7 @@ func TestDuelSlowsDown(t *testing.T) {
 		require.Equal(t, epoch, a.desk.epoch)
 		require.NoError(t, a.check())
 	}
-	require.NoError(t, a.Step(now, "c", message{kind: kindRefusal, epoch: epoch + 2}.encode()))
+	require.NoError(t, a.Step(now, "c", message{kind: kindRejection, epoch: epoch + 2}.encode()))
 	a.Follow(now, "b") // the election has decided
 	a.Tick(now.Add(time.Hour))
 	require.Nil(t, a.desk)
@@ -443,9 +443,9 @@ func TestSilenceIsForgotten(t *testing.T) {
 	do("b", asks(first))
 	do("c", asks(first))
 	now = now.Add(100 * time.Millisecond)
-	a.Tick(now) // b is asked, and its answer lost
+	a.Tick(now) // b is asked, and its response lost
 	do("c", leaves(first))
-	do("c", message{kind: kindPromise, epoch: 1, number: first}) // late: it is asked to promise, and its answer lost
+	do("c", message{kind: kindPromise, epoch: 1, number: first}) // late: it is asked to promise, and its response lost
 	now = now.Add(time.Hour)
 	do("a", asks(first))
 	now = now.Add(100 * time.Millisecond)
@@ -472,7 +472,7 @@ func TestSilenceIsForgotten(t *testing.T) {
 // A coordinator whose clients obey a higher epoch stops.
 func TestOvertaken(t *testing.T) {
 	for _, m := range []message{
-		{kind: kindRequest, epoch: 5, name: "x", number: first}, {kind: kindRefusal, epoch: 5}, {kind: kindClaim, epoch: 5},
+		{kind: kindRequest, epoch: 5, name: "x", number: first}, {kind: kindRejection, epoch: 5}, {kind: kindClaim, epoch: 5},
 	} {
 		a := newCoordinator(t)
 		step(t, a, "c", m)
@@ -480,7 +480,7 @@ func TestOvertaken(t *testing.T) {
 		require.EqualValues(t, 5, a.seen)
 		a.Tick(start.Add(time.Second))
 		require.EqualValues(t, 6, a.desk.epoch)
-		step(t, a, "c", message{kind: kindRefusal, epoch: 5}) // late
+		step(t, a, "c", message{kind: kindRejection, epoch: 5}) // late
 		require.NotNil(t, a.desk)
 	}
 }
@@ -567,7 +567,7 @@ var messages = []message{
 	{kind: kindClaim, epoch: 3, name: "m", over: true},
 	{kind: kindPromise, epoch: 3, name: "m", number: first, more: true, held: []holding{{"m", 1, 2}, {"n", 3, 1 << 33}}},
 	{kind: kindPromise, epoch: maxEpoch, over: true},
-	{kind: kindRefusal, epoch: 5},
+	{kind: kindRejection, epoch: 5},
 }
 
 func TestFormatIsPinned(t *testing.T) {

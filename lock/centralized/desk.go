@@ -114,7 +114,7 @@ func (d *desk) drop(place int) {
 }
 
 // hear records that a node has answered the coordinator. Requests and releases do not count: a node that cannot receive
-// sends them too, and would keep a name for ever whose grant it never gets.
+// sends them too, and would keep a name forever whose grant it never gets.
 func (d *desk) hear(now time.Time, place int) {
 	p := &d.followers[place]
 	p.asked, p.heard = time.Time{}, now

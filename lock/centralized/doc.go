@@ -24,7 +24,7 @@
 //
 // By default, a node that is cut off or paused for longer than Lost may hold a name beside a holder of a newer epoch.
 // It may also enter a name that a coordinator on its side of a partition grants. This ends when the node learns of the
-// newer epoch. Its token is the lower one: a lock.Fence that has seen the newer token refuses it.
+// newer epoch. Its token is the lower one: a lock.Fence that has seen the newer token rejects it.
 //
 // # Which faults block it
 //
@@ -39,7 +39,7 @@
 //
 // A Node that returns with an empty journal or an older copy counts for nothing until it has asked its peers for the newest
 // epoch. It needs half of all peers for that, rounded up, and with Lost negative all others. Then it works again, and holds
-// nothing. Nodes refuse a peer with other Config.Peers, and a node of another group. A Core without its Node makes none of these checks.
+// nothing. Nodes reject a peer with other Config.Peers, and a node of another group. A Core without its Node makes none of these checks.
 // The peers miss a copy from the node's last run, such as the snapshot of a volume: start that node with an empty journal instead.
 // Once a member has run as a Node, do not run it as a Core alone: its peers would not recognise it.
 //
@@ -74,7 +74,7 @@
 //
 // If a holder keeps others waiting and does not answer for half of Lost, the coordinator claims its next epoch. There
 // the holder is given up by the same rule. Other names wait meanwhile, for up to the other half. New requests of the
-// holder are no answer.
+// holder are not a response.
 //
 // The fencing token of an entry is the epoch in the high 32 bits and a count within it in the low 32.
 package centralized

@@ -7,7 +7,7 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// Follow takes the result of an election: the id of the peer that is to coordinate. An id that is no peer, for example
+// Follow takes the result of an election: the id of the peer that is to coordinate. An id that is not a peer, for example
 // "", means that there is no coordinator. If the election names this node, it claims an epoch. If this node already
 // grants, it continues until another node claims a higher epoch. The nodes' results may differ and be wrong: see the
 // package comment.
@@ -68,7 +68,7 @@ func (c *Core) claimFrom(now time.Time, i int) {
 	c.send(i, message{kind: kindClaim, epoch: c.desk.epoch, name: p.from, over: p.void}, &c.stats.Others)
 }
 
-// remind repeats the claim to the nodes that have not answered. The interval is constant while others wait for the answers.
+// remind repeats the claim to the nodes that have not answered. The interval is constant while others wait for the responses.
 // It grows once the silent nodes are given up. Those nodes may still believe that they hold names.
 func (c *Core) remind(now time.Time) {
 	d := c.desk
@@ -167,8 +167,8 @@ func (c *Core) overtaken(now time.Time, epoch uint64) {
 	c.wakeAt(c.claimAt)
 }
 
-// onRefusal learns that an epoch, perhaps this node's, is over.
-func (c *Core) onRefusal(now time.Time, epoch uint64) {
+// onRejection learns that an epoch, perhaps this node's, is over.
+func (c *Core) onRejection(now time.Time, epoch uint64) {
 	if c.desk == nil || epoch > c.desk.epoch {
 		c.overtaken(now, epoch)
 	}

@@ -12,12 +12,12 @@ const (
 
 	kindRequest byte = iota // with the epoch that the sender has promised, as all messages to a coordinator
 	kindGrant
-	kindRelease // this request and all before it of the sender, for this name, are over
-	kindHolding // a node answers the grant of a name that it holds already; a coordinator answers a question
-	kindClaim   // a coordinator asks for a promise, and for a report of the held names from this name on
-	kindPromise // the answer: the held names
-	kindRefusal // to a coordinator whose epoch is over
-	kindState   // the record
+	kindRelease   // this request and all before it of the sender, for this name, are over
+	kindHolding   // a node answers the grant of a name that it holds already; a coordinator answers a question
+	kindClaim     // a coordinator asks for a promise, and for a report of the held names from this name on
+	kindPromise   // the response: the held names
+	kindRejection // to a coordinator whose epoch is over
+	kindState     // the record
 )
 
 // pageBytes is about how long a report may be; a claim asks for the rest.
@@ -44,7 +44,7 @@ type holding struct {
 func (m message) encode() []byte {
 	b := make([]byte, 0, 24+len(m.name))
 	b = wire.AppendUvarint(append(b, format, m.kind), m.epoch)
-	if m.kind == kindRefusal {
+	if m.kind == kindRejection {
 		return b
 	}
 	b = wire.AppendString(b, m.name)
@@ -79,7 +79,7 @@ func decode(payload []byte) (message, error) {
 		return message{}, err
 	}
 	m := message{kind: kind, epoch: readEpoch(&r)}
-	if kind != kindRefusal {
+	if kind != kindRejection {
 		m.name = r.String()
 	}
 	switch kind {
@@ -98,7 +98,7 @@ func decode(payload []byte) (message, error) {
 		if m.more && len(m.held) == 0 {
 			r.Fail("more after nothing")
 		}
-	case kindRefusal:
+	case kindRejection:
 	default:
 		r.Fail("kind %d", kind)
 	}
@@ -173,7 +173,7 @@ func (c *Core) Describe(payload []byte) string {
 		return fmt.Sprintf("Claim epoch=%d from=%q over=%t", m.epoch, m.name, m.over)
 	case kindPromise:
 		return fmt.Sprintf("Promise epoch=%d from=%q held=%d more=%t over=%t", m.epoch, m.name, len(m.held), m.more, m.over)
-	case kindRefusal:
+	case kindRejection:
 		return fmt.Sprintf("Refusal epoch=%d", m.epoch)
 	case kindGrant:
 		return fmt.Sprintf("Grant %q epoch=%d number=%#x token=%#x", m.name, m.epoch, m.number, m.token)

@@ -39,7 +39,7 @@ type Config struct {
 // Election names a coordinator: a Node of consensus/election/bully or ring, among the same peers, or another
 // implementation.
 type Election interface {
-	// Watch calls f with the present leader, if there is one, and with every change, one call at a time. When cancel
+	// Watch calls f with the current leader, if there is one, and with every change, one call at a time. When cancel
 	// returns, f is not called any more.
 	Watch(f func(election.Elected)) (cancel func())
 }
@@ -134,7 +134,7 @@ func (n *Node) TryAcquire(ctx context.Context, name string, o lock.Options) (*lo
 const tryWait = 100 * time.Millisecond
 
 // isHeld asks the coordinator until it says that the name is held. It returns false when ctx or the node has ended. The
-// first question leaves after half of tryWait, so that its answer is usually there in time.
+// first question leaves after half of tryWait, so that its response is usually there in time.
 func (n *Node) isHeld(ctx context.Context, name string) bool {
 	timer := time.NewTimer(tryWait / 2)
 	defer timer.Stop()

@@ -352,7 +352,7 @@ func TestCrashedHolder(t *testing.T) {
 	}
 }
 
-// A holder that is cut off is given up, told so when it can be reached, and its token refused meanwhile.
+// A holder that is cut off is given up, told so when it can be reached, and its token rejected meanwhile.
 func TestForfeited(t *testing.T) {
 	c := settled(t, 3, sim.Config{Seed: 4}, 0)
 	c.Hold = func() time.Duration { return time.Hour }

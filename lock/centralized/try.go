@@ -26,7 +26,7 @@ func (c *Core) question(now time.Time, name string) (held bool) {
 	case r.behind || r.claims >= claimsForHeld:
 		return true
 	}
-	// For a while after a promise, claims are reminders that were in flight, and no answers.
+	// For a while after a promise, claims are reminders that were in flight, and no responses.
 	r.questioned = now.Sub(c.promisedAt) >= backoff*c.cfg.Resend
 	to := c.owner(c.promised)
 	c.send(to, c.asking(r), &c.stats.Repeats) // the request or its grant may be lost
@@ -47,14 +47,14 @@ func (c *Core) onQuestion(from int, name string) {
 	}
 }
 
-// onBehind takes the answer to a question.
+// onBehind takes the response to a question.
 func (c *Core) onBehind(from int, m message) {
 	if r := c.names[m.name]; r != nil && r.number == m.number && m.epoch == c.promised && from == c.owner(m.epoch) {
 		r.behind = true
 	}
 }
 
-// onRepeatedClaim counts a claim as the answer of a released coordinator to the open questions.
+// onRepeatedClaim counts a claim as the response of a released coordinator to the open questions.
 func (c *Core) onRepeatedClaim() {
 	for _, r := range c.names {
 		if r.questioned {

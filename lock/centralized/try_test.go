@@ -15,7 +15,7 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-// appointed is an election that names one node for ever.
+// appointed is an election that names one node forever.
 type appointed coterie.NodeID
 
 func (a appointed) Watch(f func(election.Elected)) (cancel func()) {

@@ -84,7 +84,7 @@ type Config struct {
 	Peers     []coterie.NodeID // required: all nodes that have processes, this one among them
 	Delay     time.Duration    // how long a process waits before its first probe: short waits then cost none; default 0
 	Resend    time.Duration    // how long it waits on before it asks again, as probes may be lost; default 100 ms
-	MaxWaits  int              // waits of processes of this node at one time; Block refuses more; default 65,536
+	MaxWaits  int              // waits of processes of this node at one time; Block rejects more; default 65,536
 	MaxGrants int              // newest grants of this node that are remembered; default 65,536
 	MaxCycle  int              // edges a probe travels at most: a deadlock of more processes may stay unfound; default 256
 }
@@ -214,7 +214,7 @@ func (c *Core) number() uint64 {
 	return c.next - 1
 }
 
-// Block records that a process of this node waits for other processes, in addition to its present waits, until Unblock.
+// Block records that a process of this node waits for other processes, in addition to its current waits, until Unblock.
 // It returns the version of the new waits, which a waiter gives to its holders if they use Grant. For present holders
 // the older version stays valid; Block returns 0 if there are no new holders. Errors: a process without a name, a
 // waiter of another node, a holder of an unknown node, a process that waits for itself, coterie.ErrOverloaded beyond

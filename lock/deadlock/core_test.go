@@ -15,7 +15,7 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files again")
 
 func TestConfigFaults(t *testing.T) {
 	for want, cfg := range map[string]Config{
@@ -161,7 +161,7 @@ func TestCircleWithinANodeCostsNothing(t *testing.T) {
 	require.Len(t, c.found, 1)
 }
 
-func TestAGrantUnderWayIsNoWait(t *testing.T) {
+func TestAGrantInProgressIsNoWait(t *testing.T) {
 	c := newCluster(t)
 	version := c.block(0, 1)
 	require.NoError(t, c.cores["b"].Grant(Edge{process(0), process(1), version}))
@@ -283,7 +283,7 @@ func TestGolden(t *testing.T) {
 	require.Equal(t, g, back)
 }
 
-func TestMessagesThatAreRefused(t *testing.T) {
+func TestMessagesThatAreRejected(t *testing.T) {
 	c := newCore(t, "b")
 	m := messages()[1]
 	require.ErrorContains(t, c.Step(time.Time{}, "x", m.encode()), "unknown node")

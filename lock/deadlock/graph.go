@@ -79,7 +79,7 @@ func (g *Graph) Forget(p Process) {
 	maps.DeleteFunc(g.pairs, func(q pair, _ versions) bool { return q.waiter == p || q.holder == p })
 }
 
-// Edges yields the present waits, ordered by waiter and holder.
+// Edges yields the current waits, ordered by waiter and holder.
 func (g *Graph) Edges() iter.Seq[Edge] { return slices.Values(g.live()) }
 
 func (g *Graph) live() []Edge {

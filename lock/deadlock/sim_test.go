@@ -40,7 +40,7 @@ func (r *run) phantom(d Deadlock) error {
 			return fmt.Errorf("%v: there was no wait %v", d, e)
 		}
 		if next := d.Cycle[(i+1)%len(d.Cycle)]; next.Waiter != e.Holder {
-			return fmt.Errorf("%v is no cycle", d)
+			return fmt.Errorf("%v is not a cycle", d)
 		}
 		if s.from.After(from) {
 			from = s.from
@@ -95,7 +95,7 @@ func newRun(t *testing.T, seed uint64, link sim.Link, trace *sim.Trace) *run {
 	return r
 }
 
-// name is process i of this life of its node: one that is gone is not followed by another of its name.
+// name is process i of this incarnation of its node: one that is gone is not followed by another of its name.
 func (r *run) name(i int) Process {
 	p := process(i)
 	p.Name = fmt.Sprint(p.Name, ".", r.world.Incarnation(p.Node))

@@ -153,8 +153,8 @@ type queue struct {
 	ttl    time.Duration
 }
 
-// The folder of a name, PREFIX NAME "/", has rw/x/ for the exclusive, rw/s/ for the shared, and sem/LIMIT/ for
-// semaphores. Names are escaped, so that no folder is within another.
+// The directory of a name, PREFIX NAME "/", has rw/x/ for the exclusive, rw/s/ for the shared, and sem/LIMIT/ for
+// semaphores. Names are escaped, so that no directory is within another.
 func (c *Client) queue(name string, o lock.Options) (*queue, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
@@ -162,28 +162,28 @@ func (c *Client) queue(name string, o lock.Options) (*queue, error) {
 	if name == "" {
 		return nil, errors.New("leased: lock name is empty")
 	}
-	folder := c.cfg.Prefix + url.PathEscape(name) + "/"
-	if len(folder) > kv.MaxKeyBytes-64 {
+	directory := c.cfg.Prefix + url.PathEscape(name) + "/"
+	if len(directory) > kv.MaxKeyBytes-64 {
 		return nil, fmt.Errorf("leased: lock name of %d bytes is too long", len(name))
 	}
 	q := &queue{name: name, below: max(o.Limit, 1), ttl: cmp.Or(o.TTL, c.cfg.TTL)}
 	if o.Limit > 1 {
-		q.put = fmt.Sprintf("%ssem/%d/", folder, o.Limit)
+		q.put = fmt.Sprintf("%ssem/%d/", directory, o.Limit)
 		q.rivals, q.ahead = kv.Prefix(q.put), []string{q.put}
-		q.others = []kv.Span{{From: folder, To: q.rivals.From}, {From: q.rivals.To, To: kv.Prefix(folder).To}}
+		q.others = []kv.Span{{From: directory, To: q.rivals.From}, {From: q.rivals.To, To: kv.Prefix(directory).To}}
 		return q, nil
 	}
-	exclusive, shared := folder+"rw/x/", folder+"rw/s/"
-	q.others = []kv.Span{kv.Prefix(folder + "sem/")}
+	exclusive, shared := directory+"rw/x/", directory+"rw/s/"
+	q.others = []kv.Span{kv.Prefix(directory + "sem/")}
 	if o.Mode == lock.Shared {
 		q.put, q.rivals, q.ahead = shared, kv.Prefix(exclusive), []string{exclusive}
 	} else {
-		q.put, q.rivals, q.ahead = exclusive, kv.Prefix(folder+"rw/"), []string{shared, exclusive}
+		q.put, q.rivals, q.ahead = exclusive, kv.Prefix(directory+"rw/"), []string{shared, exclusive}
 	}
 	return q, nil
 }
 
-// enterTxn counts the present rivals, and then puts a key in the queue.
+// enterTxn counts the current rivals, and then puts a key in the queue.
 func (q *queue) enterTxn(lease uint64, value []byte) kv.Txn {
 	t := kv.Txn{Then: []kv.Op{
 		kv.Get{Span: q.rivals, CountOnly: true},
@@ -248,7 +248,7 @@ func (c *Client) acquire(ctx context.Context, q *queue, value []byte) (_ *lock.L
 			c.leave(s, t.key)
 			return nil, err
 		}
-		// The replica's answer may be out of date: the lease may have ended while this process waited, or was paused.
+		// The replica's response may be out of date: the lease may have ended while this process waited, or was paused.
 		// The client's own clock decides.
 		if !there {
 			continue
@@ -276,13 +276,13 @@ func (c *Client) await(ctx context.Context, s *session, t kv.Turn) (there bool, 
 
 var errClosed = fmt.Errorf("leased: client is %w", coterie.ErrClosed)
 
-// enter does the transaction that puts a key in a queue. If ctx ends first, the key is removed when it is known.
+// enter does the transaction that puts a key in a queue. If ctx is done first, the key is removed when it is known.
 func (c *Client) enter(ctx context.Context, s *session, q *queue, txn kv.Txn) (ticket, error) {
 	type outcome struct {
 		res kv.TxnResult
 		err error
 	}
-	answer := make(chan outcome, 1)
+	response := make(chan outcome, 1)
 	// The command is tried until its outcome is known, even if the caller has given up. Only then the client knows
 	// which key to remove.
 	if !c.start(func() {
@@ -290,16 +290,16 @@ func (c *Client) enter(ctx context.Context, s *session, q *queue, txn kv.Txn) (t
 		if err != nil && errors.Is(err, coterie.ErrUnknownOutcome) {
 			c.abandon(s) // the command may still be applied, unless its lease has ended
 		}
-		answer <- outcome{res, err}
+		response <- outcome{res, err}
 	}) {
 		return ticket{}, errClosed
 	}
 	var o outcome
 	select {
-	case o = <-answer:
+	case o = <-response:
 	case <-ctx.Done():
 		c.start(func() {
-			if o := <-answer; o.err == nil && o.res.Succeeded {
+			if o := <-response; o.err == nil && o.res.Succeeded {
 				c.remove(s, readTicket(&o.res).key)
 			}
 		})
@@ -319,7 +319,7 @@ func (c *Client) enter(ctx context.Context, s *session, q *queue, txn kv.Txn) (t
 	return readTicket(&o.res), nil
 }
 
-// readTicket reads the answer to a transaction of enterTxn or tryTxn that succeeded.
+// readTicket reads the response to a transaction of enterTxn or tryTxn that succeeded.
 func readTicket(res *kv.TxnResult) ticket {
 	return ticket{key: res.Results[1].Key, token: res.Revision, ahead: res.Results[0].Count}
 }
@@ -376,6 +376,6 @@ func (c *Client) remove(s *session, key string) {
 		_, err = c.kv.Txn(s.alive, s.deleteTxn(key))
 	}
 	if err != nil && s.alive.Err() == nil {
-		c.abandon(s) // a lease that is kept alive would keep the key for ever
+		c.abandon(s) // a lease that is kept alive would keep the key forever
 	}
 }

@@ -69,7 +69,7 @@ func TestMutex(t *testing.T) {
 		require.Greater(t, second.Token(), first.Token())
 		require.NoError(t, second.Err())
 		require.NoError(t, second.Release(t.Context()))
-		require.NoError(t, second.Release(t.Context()), "the same answer again")
+		require.NoError(t, second.Release(t.Context()), "the same response again")
 		require.ErrorIs(t, second.Err(), lock.ErrReleased)
 		third, err := a.TryAcquire(t.Context(), "x", lock.Options{})
 		require.NoError(t, err)
@@ -298,7 +298,7 @@ func TestWaiterLooksAgain(t *testing.T) {
 }
 
 // A caller that gives up does not hold the lock, and leaves nothing that others wait for: neither when it waits, nor
-// when its answer is lost.
+// when its response is lost.
 func TestGivingUpLeavesNothing(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		a, fa := c.client(Config{})
@@ -315,13 +315,13 @@ func TestGivingUpLeavesNothing(t *testing.T) {
 
 		ctx, cancel = context.WithTimeout(t.Context(), time.Second)
 		fa.mu.Lock()
-		fa.delay = func() { fa.cut.Store(true) } // the command is applied, its answer is lost
+		fa.delay = func() { fa.cut.Store(true) } // the command is applied, its response is lost
 		fa.mu.Unlock()
 		_, err = a.Acquire(ctx, "x", lock.Options{})
 		cancel()
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		_, store := c.leading()
-		require.Equal(t, 1, store.View().Len(kv.Prefix("lock/x/")), "the test has not lost an answer")
+		require.Equal(t, 1, store.View().Len(kv.Prefix("lock/x/")), "the test has not lost a response")
 		fa.cut.Store(false)
 		begin := time.Now()
 		l = mustAcquire(t, b, "x", lock.Options{})
@@ -332,7 +332,7 @@ func TestGivingUpLeavesNothing(t *testing.T) {
 
 // A release may be called again after an error. That the key has gone by then is the work of the first call, as long as
 // the session lives: nobody is told that the lock was lost while it was held.
-func TestReleaseAgainAfterALostAnswer(t *testing.T) {
+func TestReleaseAgainAfterALostResponse(t *testing.T) {
 	for _, test := range []struct {
 		away time.Duration
 		want error
@@ -342,7 +342,7 @@ func TestReleaseAgainAfterALostAnswer(t *testing.T) {
 			defer a.Close()
 			l := mustAcquire(t, a, "x", lock.Options{})
 			fa.mu.Lock()
-			fa.delay = func() { fa.cut.Store(true) } // the command is applied, its answer is lost
+			fa.delay = func() { fa.cut.Store(true) } // the command is applied, its response is lost
 			fa.mu.Unlock()
 			ctx, cancel := context.WithTimeout(t.Context(), test.away)
 			defer cancel()
@@ -353,7 +353,7 @@ func TestReleaseAgainAfterALostAnswer(t *testing.T) {
 	}
 }
 
-// A retry of a command whose answer was lost takes one place, not two.
+// A retry of a command whose response was lost takes one place, not two.
 func TestRetriesAcquireOnce(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		a, fa := c.client(Config{})
@@ -361,7 +361,7 @@ func TestRetriesAcquireOnce(t *testing.T) {
 		require.NoError(t, mustAcquire(t, a, "warm", lock.Options{}).Release(t.Context()))
 		for i := range 3 {
 			fa.mu.Lock()
-			fa.delay = func() { c.stop(c.leader()) } // it is applied; the answer comes, but the next command meets no leader
+			fa.delay = func() { c.stop(c.leader()) } // it is applied; the response comes, but the next command meets no leader
 			fa.mu.Unlock()
 			l := mustAcquire(t, a, "x", lock.Options{})
 			node, _ := c.leading()

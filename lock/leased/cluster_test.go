@@ -23,12 +23,12 @@ import (
 
 // cluster is replicas of a store on the in-memory network, within a bubble of synctest.
 type cluster struct {
-	t        testing.TB
-	network  *transport.Network
-	ids      []coterie.NodeID
-	journals map[coterie.NodeID]*host.MemoryJournal
-	folders  map[coterie.NodeID]coterie.Snapshots
-	indirect bool // clients ask a follower
+	t           testing.TB
+	network     *transport.Network
+	ids         []coterie.NodeID
+	journals    map[coterie.NodeID]*host.MemoryJournal
+	directories map[coterie.NodeID]coterie.Snapshots
+	indirect    bool // clients ask a follower
 
 	mu     sync.Mutex // guards what follows
 	nodes  map[coterie.NodeID]*raft.Node
@@ -48,14 +48,14 @@ func runCluster(t *testing.T, n int, indirect bool, f func(t *testing.T, c *clus
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{
 			t: t, network: transport.NewNetwork(transport.NetworkConfig{}), journals: map[coterie.NodeID]*host.MemoryJournal{},
-			folders: map[coterie.NodeID]coterie.Snapshots{}, nodes: map[coterie.NodeID]*raft.Node{}, stores: map[coterie.NodeID]*kv.Store{},
+			directories: map[coterie.NodeID]coterie.Snapshots{}, nodes: map[coterie.NodeID]*raft.Node{}, stores: map[coterie.NodeID]*kv.Store{},
 			joined: map[coterie.NodeID]coterie.Transport{}, indirect: indirect,
 		}
 		for i := range n {
 			id := coterie.NodeID(rune('a' + i))
-			folder, err := wal.OpenSnapshots(t.TempDir())
+			directory, err := wal.OpenSnapshots(t.TempDir())
 			require.NoError(t, err)
-			c.ids, c.journals[id], c.folders[id] = append(c.ids, id), &host.MemoryJournal{}, folder
+			c.ids, c.journals[id], c.directories[id] = append(c.ids, id), &host.MemoryJournal{}, directory
 		}
 		for _, id := range c.ids {
 			c.start(id)
@@ -80,7 +80,7 @@ func (c *cluster) start(id coterie.NodeID) {
 	joined := c.network.Join(id)
 	mux := transport.NewMux(joined)
 	node, err := raft.Start(raft.Config{
-		ID: id, Voters: voters, StateMachine: store, Transport: mux.Channel(0), Journal: c.journals[id], Snapshots: c.folders[id],
+		ID: id, Voters: voters, StateMachine: store, Transport: mux.Channel(0), Journal: c.journals[id], Snapshots: c.directories[id],
 		ElectionTimeout: 300 * time.Millisecond, Driver: consensus.Config{SnapshotEntries: 20, Forward: mux.Channel(1)},
 	})
 	require.NoError(c.t, err)
@@ -133,7 +133,7 @@ type follower struct {
 	asks atomic.Int64 // proposals
 
 	mu    sync.Mutex
-	delay func() // of the answer to the next proposal
+	delay func() // of the response to the next proposal
 }
 
 // tryTimeout is how long a try waits for a replica.

@@ -48,8 +48,8 @@ func (c *Client) electorate(name string) (*queue, error) {
 	if err != nil {
 		return nil, err
 	}
-	folder := c.cfg.Prefix + "/" + url.PathEscape(name) + "/" // no lock has such a folder: its name is not empty
-	q.put, q.rivals, q.ahead, q.others = folder, kv.Prefix(folder), []string{folder}, nil
+	directory := c.cfg.Prefix + "/" + url.PathEscape(name) + "/" // no lock has such a directory: its name is not empty
+	q.put, q.rivals, q.ahead, q.others = directory, kv.Prefix(directory), []string{directory}, nil
 	return q, nil
 }
 

@@ -18,7 +18,7 @@ func (c *cluster) loseDisks() {
 		c.stop(id)
 	}
 	for _, id := range c.ids {
-		c.journals[id], c.folders[id] = &host.MemoryJournal{}, &host.MemorySnapshots{}
+		c.journals[id], c.directories[id] = &host.MemoryJournal{}, &host.MemorySnapshots{}
 		c.start(id)
 	}
 	c.leader()

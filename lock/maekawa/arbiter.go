@@ -83,7 +83,7 @@ func (c *Core) onRequest(from coterie.NodeID, m message) {
 	c.settle(m.name, a)
 }
 
-// answerAgain answers a request that waits: the answer may have been lost, or the holder's release.
+// answerAgain answers a request that waits: the response may have been lost, or the holder's release.
 func (c *Core) answerAgain(name string, a *arbiter, i int) {
 	if a.queue[i].failed {
 		c.send(a.queue[i].node, message{kind: kindFailed, name: name, id: a.queue[i].id, again: true})

@@ -22,7 +22,7 @@
 // A request is blocked while a node that it needs is down, cut off or paused. It needs the arbiters of its quorum, the
 // holder of the name, and each requester with a grant.
 //
-// A node that never returns blocks for ever the names that it held or had grants for, and all nodes whose quorum contains
+// A node that never returns blocks forever the names that it held or had grants for, and all nodes whose quorum contains
 // it. It may return with an empty journal, and takes part again when each peer has left the names it held. It must not
 // return with an older copy of its journal.
 //
@@ -199,7 +199,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 func (c *Core) expects(from coterie.NodeID, m message) error {
 	asks, known := c.askers[from]
 	if !known {
-		return fmt.Errorf("maekawa: message of %q, which is no peer", from)
+		return fmt.Errorf("maekawa: message of %q, which is not a peer", from)
 	}
 	if m.kind == kindList {
 		if from == c.cfg.ID {

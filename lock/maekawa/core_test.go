@@ -176,7 +176,7 @@ func TestReleaseInTheBatchOfTheEntryHidesIt(t *testing.T) {
 	require.Empty(t, core.Ready().Send)
 }
 
-func TestNameThatIsTooLongIsRefused(t *testing.T) {
+func TestNameThatIsTooLongIsRejected(t *testing.T) {
 	c := arbiterCore(t)
 	long := strings.Repeat("x", MaxNameLen+1)
 	c.Request(time.Unix(1, 0), long)

@@ -54,7 +54,7 @@ func oneEntry() explore.Model[phase] {
 		},
 		Finally: func(nodes []phase) error {
 			if slices.Contains(nodes, waiting) {
-				return errors.New("a node waits for ever")
+				return errors.New("a node waits forever")
 			}
 			return nil
 		},

@@ -14,7 +14,7 @@ import (
 // Config.Peers and Config.Quorums are the list. Two quorums share a node only if both belong to the same list, so two lists
 // must never be in use at once. A node that starts with an empty journal, or with another list than before, first asks all
 // peers for their list. It asks for no name before all have answered with the same one. Each peer has then restarted with
-// that list, and holds nothing by an older one. An arbiter refuses requests of a node with another list.
+// that list, and holds nothing by an older one. An arbiter rejects requests of a node with another list.
 //
 // The same questions bring back an arbiter whose journal was lost. It grants nothing before all peers have answered. A peer
 // that holds a name by its grant answers after the release.
@@ -118,7 +118,7 @@ func (c *Core) onList(now time.Time, from coterie.NodeID, m message) error {
 	return nil
 }
 
-// takeBack stops counting the grants of an arbiter that may have forgotten them. The arbiter gets its answer when this
+// takeBack stops counting the grants of an arbiter that may have forgotten them. The arbiter gets its response when this
 // node holds no name by such a grant.
 func (c *Core) takeBack(from coterie.NodeID) {
 	c.deferred = slices.DeleteFunc(c.deferred, func(id coterie.NodeID) bool { return id == from })

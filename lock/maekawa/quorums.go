@@ -69,7 +69,7 @@ func (cfg Config) checkQuorums() error {
 	for i, a := range cfg.Peers {
 		members := make(map[coterie.NodeID]bool)
 		for _, id := range cfg.Quorums[a] {
-			v.Refuse(members[id] || !slices.Contains(cfg.Peers, id), "Quorums of %s names %q twice, or it is no peer", a, id)
+			v.Refuse(members[id] || !slices.Contains(cfg.Peers, id), "Quorums of %s names %q twice, or it is not a peer", a, id)
 			members[id] = true
 		}
 		for _, b := range cfg.Peers[:i+1] {

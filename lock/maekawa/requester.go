@@ -39,7 +39,7 @@ type vote struct {
 
 // Request asks for a name. A request beyond Config.MaxNames waits until this node has left
 // another name. All requests wait until the peers have agreed on their list. A name of more than
-// MaxNameLen bytes is refused.
+// MaxNameLen bytes is rejected.
 func (c *Core) Request(now time.Time, name string) {
 	c.start()
 	switch {

@@ -1,5 +1,5 @@
 // Package ricart is for study: mutual exclusion among peers by permission of all. A node enters when every other node has
-// answered its request. A node that holds the name, or that asked earlier, defers its answer until it leaves.
+// answered its request. A node that holds the name, or that asked earlier, defers its response until it leaves.
 //
 // The nodes get a name in the order in which they asked, without a server and without a log. The message count grows with the
 // number of nodes, and every node is needed. A service takes lock/leased; package lock lists the reasons.
@@ -27,7 +27,7 @@
 //
 // A restarted node holds nothing and asks for nothing. It answers the repeated requests of the nodes that it kept
 // waiting: they continue within 16 times Resend of its return. If a holder crashed, its writes may still be in flight
-// when the next node enters. A lock.Fence refuses such a write once a newer token was used.
+// when the next node enters. A lock.Fence rejects such a write once a newer token was used.
 //
 // The set of nodes is fixed. A node whose journal was wiped must not return under its old id. Nodes must not be added
 // or removed while new tokens are compared with earlier ones. Byzantine nodes are not tolerated: they can break all
@@ -39,22 +39,22 @@
 // it. It takes one message delay from the exit of a holder to the next entry. A disk sync is made about once in a
 // thousand requests.
 //
-// A deferred answer looks like a lost one. A node without an answer after Config.Resend therefore repeats its request
-// to the silent nodes, at intervals that double up to 16 times Resend. These repeats, and the answers to them, are
+// A deferred response looks like a lost one. A node without a response after Config.Resend therefore repeats its request
+// to the silent nodes, at intervals that double up to 16 times Resend. These repeats, and the responses to them, are
 // additional. An entry that waits for less than Resend has none. If the count matters, make Resend longer than the time
 // for which names are held and waited for.
 //
 // # Kept permissions
 //
-// With [Config.Keep] an answer stays valid until its sender asks for the name. A node that enters a name again without
+// With [Config.Keep] a response stays valid until its sender asks for the name. A node that enters a name again without
 // contention sends nothing, and no entry costs more than 2(n-1) messages. Take it where one node uses a name many times
 // in a row.
 //
 //   - Names are no longer entered in the order of their requests. Every request is still granted eventually.
-//   - Tokens still rise. A token is the Lamport time of the entry, and every answer carries the time of its sender.
+//   - Tokens still rise. A token is the Lamport time of the entry, and every response carries the time of its sender.
 //   - A node keeps permissions in memory only, for at most Config.MaxNames idle names. After a restart it asks again.
-//   - Nodes with and without Keep refuse each other's messages, so entries pause until all nodes have the setting.
-//   - Keep cannot be turned off again, because tokens could go back. A node refuses such a journal.
+//   - Nodes with and without Keep reject each other's messages, so entries pause until all nodes have the setting.
+//   - Keep cannot be turned off again, because tokens could go back. A node rejects such a journal.
 //
 // # Papers
 //
@@ -94,7 +94,7 @@ const (
 //
 //   - no message or event contains a time above the durable bound, and a restarted node's clock is not below that bound
 //   - a name is held only if every other node has answered the request, or this node has kept its permission
-//   - an answer is deferred only by a node that holds the name or asked for it earlier
+//   - a response is deferred only by a node that holds the name or asked for it earlier
 //   - at most Config.MaxNames names are held or asked for; only beyond them a name is queued
 //
 // A Core is not safe for concurrent use.
@@ -223,7 +223,7 @@ func (c *Core) Holding(name string) (token uint64, held bool) {
 	return c.token(r), true
 }
 
-// Resent returns the number of messages that this node has repeated because an answer was missing.
+// Resent returns the number of messages that this node has repeated because a response was missing.
 func (c *Core) Resent() uint64 { return c.resent }
 
 // Describe returns a short text for a message or a record.
@@ -235,7 +235,7 @@ func (c *Core) Describe(payload []byte) string {
 	case m.kind == kindBound:
 		return fmt.Sprintf("Bound time=%d", m.time)
 	case m.kind == kindPermission:
-		return fmt.Sprintf("Permission %q time=%d answer=%d request=%d", m.name, m.time, m.answer, m.request)
+		return fmt.Sprintf("Permission %q time=%d answer=%d request=%d", m.name, m.time, m.response, m.request)
 	case m.kind == kindRequest:
 		return fmt.Sprintf("Request %q time=%d", m.name, m.time)
 	}

@@ -53,7 +53,7 @@ func step(t *testing.T, c *Core, from coterie.NodeID, kind byte, time uint64) {
 	require.NoError(t, c.check())
 }
 
-// An answer is put off to a later request, given at once to an earlier one, and of equal times the smaller id is
+// A response is put off to a later request, given at once to an earlier one, and of equal times the smaller id is
 // earlier; the next request is later than all that was seen.
 func TestDeferral(t *testing.T) {
 	b := newCore(t, "b")
@@ -92,7 +92,7 @@ func TestHolderAnswersNobody(t *testing.T) {
 	require.Empty(t, said(b))
 }
 
-// The answer to a request that was taken back lets nobody in.
+// The response to a request that was taken back lets nobody in.
 func TestTakenBack(t *testing.T) {
 	b := newCore(t, "b")
 	b.Request(start, "x")
@@ -288,7 +288,7 @@ func (c *Core) check() error {
 			}
 		}
 		if r.missing != missing || r.held != (missing == 0) || r.time > c.clock || r.name != name {
-			errs = append(errs, fmt.Errorf("ricart: %q: %d answers missing, %d counted, held %v", name, missing, r.missing, r.held))
+			errs = append(errs, fmt.Errorf("ricart: %q: %d responses missing, %d counted, held %v", name, missing, r.missing, r.held))
 		}
 	}
 	return errors.Join(errs...)

@@ -1,7 +1,7 @@
 package ricart
 
-// With Config.Keep, at most one node of each pair has the pair's permission for a name. A node gains it only by an answer
-// to its present request. The peer gave the permission up with that answer, and all its open and future requests are later.
+// With Config.Keep, at most one node of each pair has the pair's permission for a name. A node gains it only by a response
+// to its current request. The peer gave the permission up with that response, and all its open and future requests are later.
 //
 // A pair in which neither node has the permission is safe. So a node may forget a permission, and saves no record of it.
 
@@ -24,14 +24,14 @@ func (c *Core) retain(r *request) {
 	c.kept[r.name] = r.answered
 }
 
-// receivePermission takes the answer of a message first, then its request.
+// receivePermission takes the response of a message first, then its request.
 func (c *Core) receivePermission(place int, m message) {
 	c.advance(m.time) // the next token is above all tokens that the sender knows
 	if c.exhausted() {
 		return
 	}
-	if m.answer != 0 {
-		c.receiveReply(place, message{name: m.name, time: m.answer})
+	if m.response != 0 {
+		c.receiveReply(place, message{name: m.name, time: m.response})
 	}
 	if m.request != 0 {
 		c.receiveRequest(place, message{name: m.name, time: m.request})
@@ -50,9 +50,9 @@ func (c *Core) give(place int, name string, request uint64) {
 	c.out.Send(c.peers[place], c.permission(name, request))
 }
 
-// permission encodes an answer, 0 for none, together with this node's open request for the name.
-func (c *Core) permission(name string, answer uint64) []byte {
-	m := message{kind: kindPermission, keep: true, time: c.clock, name: name, answer: answer}
+// permission encodes a response, 0 for none, together with this node's open request for the name.
+func (c *Core) permission(name string, response uint64) []byte {
+	m := message{kind: kindPermission, keep: true, time: c.clock, name: name, response: response}
 	if r := c.names[name]; r != nil {
 		m.request = r.time
 	}

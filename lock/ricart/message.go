@@ -3,7 +3,7 @@ package ricart
 import "github.com/coterie-go/coterie/internal/wire"
 
 // A message is: format byte | kind | time | name; the record, kindBound, is the same without a name.
-// A permission continues: answer | request.
+// A permission continues: response | request.
 const (
 	format     = 1
 	formatKeep = 2 // with Config.Keep: the kinds kindBound and kindPermission
@@ -11,7 +11,7 @@ const (
 	kindRequest    = 1
 	kindReply      = 2 // carries the time of the request that it answers
 	kindBound      = 3 // the record: no later time was seen or used
-	kindPermission = 4 // an answer, a request, or both; its time is the clock of the sender
+	kindPermission = 4 // a response, a request, or both; its time is the clock of the sender
 )
 
 // message is every payload and record of the package.
@@ -21,8 +21,8 @@ type message struct {
 	name string // empty in a bound
 	keep bool   // the message has formatKeep
 
-	answer  uint64 // the time of the receiver's request that this permission answers; 0 if none
-	request uint64 // the time of the sender's request; 0 if none
+	response uint64 // the time of the receiver's request that this permission answers; 0 if none
+	request  uint64 // the time of the sender's request; 0 if none
 }
 
 func (m message) encode() []byte {
@@ -35,7 +35,7 @@ func (m message) encode() []byte {
 		b = wire.AppendString(b, m.name)
 	}
 	if m.kind == kindPermission {
-		b = wire.AppendUvarint(wire.AppendUvarint(b, m.answer), m.request)
+		b = wire.AppendUvarint(wire.AppendUvarint(b, m.response), m.request)
 	}
 	return b
 }
@@ -58,7 +58,7 @@ func decode(payload []byte) (message, error) {
 		m.name = r.String()
 	}
 	if m.kind == kindPermission {
-		m.answer, m.request = r.Uvarint(), r.Uvarint()
+		m.response, m.request = r.Uvarint(), r.Uvarint()
 		if m.request > m.time {
 			r.Fail("request %d at time %d", m.request, m.time)
 		}

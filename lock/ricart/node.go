@@ -16,7 +16,7 @@ type Config struct {
 	ID        coterie.NodeID    // this node
 	Peers     []coterie.NodeID  // all nodes, this one among them; the same on each; at most 1024
 	Transport coterie.Transport // this node's transport; not closed by the Node
-	Journal   coterie.Journal   // a node that forgets its answers breaks the exclusion; not closed by the Node
+	Journal   coterie.Journal   // a node that forgets its responses breaks the exclusion; not closed by the Node
 
 	Resend   time.Duration // silence before a request is repeated; default 100 ms
 	MaxNames int           // held or asked for by this node at a time, others are queued; default 4096

@@ -146,7 +146,7 @@ func TestBusyGivenUpAndClosed(t *testing.T) {
 	})
 }
 
-// A holder that went down and came back is overtaken, and what it still writes is refused.
+// A holder that went down and came back is overtaken, and what it still writes is rejected.
 func TestHolderThatCrashedIsFenced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)

@@ -1,6 +1,6 @@
 package ricart
 
-// receiveRequest is the paper's process which receives requests. It defers the answer if this node holds the name, or
+// receiveRequest is the paper's process which receives requests. It defers the response if this node holds the name, or
 // has asked earlier. It answers a repeated or late request like a new one. That is safe, because the sender accepts
 // only answers to its current request.
 func (c *Core) receiveRequest(place int, m message) {

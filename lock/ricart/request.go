@@ -59,7 +59,7 @@ func (c *Core) ask(r *request) (asked int) {
 }
 
 // repeat sends a request again. It cannot distinguish a lost request, a lost reply, a node that was down and a deferred
-// answer. Therefore the intervals grow.
+// response. Therefore the intervals grow.
 func (c *Core) repeat(now time.Time, r *request) {
 	c.resent += uint64(c.ask(r))
 	r.wait = min(2*r.wait, maxWait*c.cfg.Resend)
@@ -76,7 +76,7 @@ func (c *Core) enter(r *request) {
 	c.out.Enter(r.name, c.token(r))
 }
 
-// Release leaves a name, or withdraws the request for it. It sends all deferred answers.
+// Release leaves a name, or withdraws the request for it. It sends all deferred responses.
 func (c *Core) Release(now time.Time, name string) {
 	if i := slices.Index(c.queued, name); i >= 0 {
 		c.queued = slices.Delete(c.queued, i, i+1)

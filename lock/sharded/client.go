@@ -107,7 +107,7 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// Acquire waits until the name is free at its primary, and at every former primary. See [lock.Locker].
+// Acquire waits until the name is free at its primary, and at every previous primary. See [lock.Locker].
 func (c *Client) Acquire(ctx context.Context, name string, o lock.Options) (*lock.Lease, error) {
 	return c.acquire(ctx, name, o, true)
 }

@@ -43,7 +43,7 @@ func (v *view) acquire(ctx context.Context, name string, o lock.Options, wait bo
 	}
 	outer, err := v.grant(primary, inner)
 	if err != nil {
-		_ = inner.Release(ctx) // continues in the background if ctx has ended
+		_ = inner.Release(ctx) // continues in the background if ctx is done
 	}
 	return outer, err
 }

@@ -125,7 +125,7 @@ func (c *Client) Primaries(ctx context.Context) ([]string, error) {
 	return l.primaries, err
 }
 
-// SetPrimaries replaces the list of primaries for all Clients. It refuses a primary that Config.Locker does not know.
+// SetPrimaries replaces the list of primaries for all Clients. It rejects a primary that Config.Locker does not know.
 // It returns when the list is stored. Keep a removed primary running until its holders have finished.
 func (c *Client) SetPrimaries(ctx context.Context, primaries ...string) error {
 	for done := false; !done; {

@@ -58,7 +58,7 @@ type name struct {
 	name string
 
 	// Saved.
-	promised uint64 // tokens of lower epochs are refused
+	promised uint64 // tokens of lower epochs are rejected
 	seen     stamp  // the newest token this node has had
 	place    place
 	to       int

@@ -3,12 +3,12 @@
 //
 // It suits a few peers with few names, where one node often enters again and again. An entry costs no message if
 // the node has the token, and n messages otherwise: n-1 requests and the token. The next holder enters one message
-// delay after the former one left.
+// delay after the previous one left.
 //
 // Do not use it in these cases:
 //
 //   - There are many nodes, because every node receives every request.
-//   - Names are created dynamically, because a name is remembered for ever.
+//   - Names are created dynamically, because a name is remembered forever.
 //   - Two holders at once must be impossible: see lock/leased, or set Config.Lost negative.
 //
 // # Guarantees
@@ -21,12 +21,12 @@
 // in its queue, and the node to which the token was sent.
 //
 // Otherwise, by default, a lost token is regenerated. A name is then blocked for a little more than Lost for each
-// crashed node to which the token is sent. It is blocked for ever only without a majority.
+// crashed node to which the token is sent. It is blocked forever only without a majority.
 //
 // Regeneration has a price. A holder, or a node with an idle token, may be cut off or paused and not learn of the new
 // epoch. Until it hears from the others, it may hold the name, or enter again, beside a holder of the new epoch. Its
 // token is then lower than a token that was given before. Two nodes never have equal tokens, and a lock.Fence that has
-// seen the newer epoch refuses the older one. So the Fence admits no old holder after the first holder of the new
+// seen the newer epoch rejects the older one. So the Fence admits no old holder after the first holder of the new
 // epoch.
 //
 // The maker of the new token repeats the news, at every interval of Lost and until it restarts, to the peers that did
@@ -62,7 +62,7 @@
 //
 // # Regeneration
 //
-//  1. A node has waited for Lost without a sign of life of a holder. It asks all peers to promise that they refuse
+//  1. A node has waited for Lost without a sign of life of a holder. It asks all peers to promise that they reject
 //     tokens of epochs lower than a new one. This is the rule of Paxos' first phase; epochs differ by node.
 //  2. A node that promises gives up an idle token. A node in its critical section reports this instead, which delays
 //     the new token by Lost.

@@ -15,7 +15,7 @@ const (
 	kindRequest kind = iota + 1
 	kindToken
 	kindReclaim // from a node that regenerates the token
-	kindPromise // the answer to it
+	kindPromise // the response to it
 	kindNotice  // a node's knowledge, to a node that seems to know less
 )
 

@@ -107,7 +107,7 @@ func TestSummary(t *testing.T) {
 	require.Equal(t, c.names["x"].seen, again.names["x"].seen)
 }
 
-// Sequence numbers end: the token is given up and made anew in another epoch, which is larger.
+// Sequence numbers end: the token is given up and made again in another epoch, which is larger.
 func TestSequenceEnds(t *testing.T) {
 	c, err := NewCore(Config{ID: "a", Peers: []coterie.NodeID{"a"}})
 	require.NoError(t, err)
@@ -202,8 +202,8 @@ func FuzzReplay(f *testing.F) {
 	})
 }
 
-// Who waits asks anew when it hears of an epoch, whose token may count the old request as satisfied.
-func TestAskAnew(t *testing.T) {
+// Who waits asks again when it hears of an epoch, whose token may count the old request as satisfied.
+func TestAskAgain(t *testing.T) {
 	c, err := NewCore(Config{ID: "b", Peers: peers3})
 	require.NoError(t, err)
 	now := time.Unix(0, 0)

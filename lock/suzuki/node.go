@@ -19,7 +19,7 @@ type Config struct {
 	Journal   coterie.Journal   // used by Start only; not closed by the Node
 	Resend    time.Duration     // a request that waits so long is repeated; default 100 ms
 	Lost      time.Duration     // a token without a sign of life for this time is regenerated; at least 16 Resend; default 10 s or 20 Resend, if more; negative is never
-	MaxNames  int               // names that a node remembers, for ever; requests beyond are never granted; default 4096
+	MaxNames  int               // names that a node remembers, forever; requests beyond are never granted; default 4096
 	TryWait   time.Duration     // how long TryAcquire waits for the token; default 100 ms
 	Log       *slog.Logger      // default silent
 }

@@ -82,7 +82,7 @@ func (c *Core) reclaimed(now time.Time, n *name, from int, epoch uint64) {
 	c.send(from, m)
 }
 
-// promise counts an answer.
+// promise counts a response.
 func (c *Core) promise(now time.Time, n *name, from int, m message) {
 	a := n.attempt
 	if m.promised >= n.promised {

@@ -132,7 +132,7 @@ func TestTokenSurvivesRestart(t *testing.T) {
 	require.NoError(t, w.RunUntil(w.Quiet, 2*time.Second))
 }
 
-// A holder that is cut off is superseded: its token is lower than the new one, also when it enters anew, and it learns so
+// A holder that is cut off is superseded: its token is lower than the new one, also when it enters again, and it learns so
 // when it is back.
 func TestForfeited(t *testing.T) {
 	w := newWorld(t, sim.Config{Seed: 4}, 3, 0)
@@ -166,7 +166,7 @@ func TestTold(t *testing.T) {
 }
 
 // Several that wait for a token that is lost regenerate it at one time. All of them can talk, so that one holds the name
-// at a time, also while the news of the newest epoch is under way.
+// at a time, also while the news of the newest epoch is in progress.
 func TestRegeneratedAtOneTime(t *testing.T) {
 	regenerated := uint64(0)
 	simtest.Seeds(t, testsize.N(100, 3000), func(t *testing.T, seed uint64) {

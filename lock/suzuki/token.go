@@ -10,7 +10,7 @@ import (
 )
 
 // Request asks for a name. The node enters at once, with no message, if it has the token. Otherwise it asks all others.
-// A name beyond Config.MaxNames is refused.
+// A name beyond Config.MaxNames is rejected.
 func (c *Core) Request(now time.Time, s string) {
 	c.start()
 	n := c.name(s)
@@ -214,7 +214,7 @@ func (c *Core) learn(now time.Time, n *name, from int, promised uint64, seen sta
 	c.broadcast(c.request(n, true), &c.stats.Repeats)
 }
 
-// adopt promises a new epoch: from now on this node refuses all tokens of lower epochs, including its own token. A
+// adopt promises a new epoch: from now on this node rejects all tokens of lower epochs, including its own token. A
 // waiting request gets a new number, because the token of the new epoch may count the old number as satisfied.
 func (c *Core) adopt(n *name, epoch uint64) {
 	if n.waiting {

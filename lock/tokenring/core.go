@@ -138,7 +138,7 @@ func (c *Core) Release(_ time.Time, name string) {
 }
 
 // Liveness takes a failure detector's opinion of a peer. A Dead peer is left out of the ring, and no node waits for its
-// answer, until it is called Alive or Suspect again. See the package comment for the effects of a wrong opinion.
+// response, until it is called Alive or Suspect again. See the package comment for the effects of a wrong opinion.
 func (c *Core) Liveness(now time.Time, id coterie.NodeID, opinion coterie.Liveness) {
 	i := slices.Index(c.peers, id)
 	if i < 0 || i == c.rank || c.dead[i] == (opinion == coterie.Dead) {
@@ -180,7 +180,7 @@ func (c *Core) waitingInOrder() []*ring {
 	return rings
 }
 
-// Step implements coterie.Core. It returns an error for a message from a node that is no peer.
+// Step implements coterie.Core. It returns an error for a message from a node that is not a peer.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.born()
 	sender := slices.Index(c.peers, from)
@@ -215,8 +215,8 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		c.onClaim(now, sender, r, m)
 	case kindPromise:
 		c.onPromise(sender, r, m)
-	case kindRefuse:
-		c.onRefuse(now, r, m)
+	case kindReject:
+		c.onReject(now, r, m)
 	}
 	return nil
 }

@@ -364,7 +364,7 @@ func TestFaults(t *testing.T) {
 }
 
 // In the run of this seed a token arrives at a node that has already promised a later epoch.
-func TestTokenOfAnEndedEpochIsRefused(t *testing.T) {
+func TestTokenOfAnEndedEpochIsRejected(t *testing.T) {
 	require.NoError(t, play(t, 123, climate(123)))
 }
 
@@ -416,7 +416,7 @@ func samples() []message {
 		{kind: kindStatus, incarnation: 1, name: "x", number: 7, here: true, epoch: 5, token: position{4, 3}},
 		{kind: kindClaim, incarnation: 1, name: "x", epoch: 4},
 		{kind: kindPromise, incarnation: 1, name: "x", epoch: 5},
-		{kind: kindRefuse, incarnation: 1, name: "x", number: 5, epoch: 7},
+		{kind: kindReject, incarnation: 1, name: "x", number: 5, epoch: 7},
 	}
 }
 
@@ -492,7 +492,7 @@ func FuzzReplay(f *testing.F) {
 	})
 }
 
-// A token that was sent to an earlier life of a node is refused: that life may have had it, and passed it on.
+// A token that was sent to an earlier incarnation of a node is rejected: that incarnation may have had it, and passed it on.
 func TestTokenForAnEarlierLife(t *testing.T) {
 	c, err := NewCore(Config{ID: "n00", Peers: ids(3)})
 	require.NoError(t, err)

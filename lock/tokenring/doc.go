@@ -8,13 +8,13 @@
 // # Guarantees and faults
 //
 // Links may lose, repeat, delay and reorder messages. A restarted node holds nothing and is known by its incarnation: a
-// token sent to an earlier incarnation is refused.
+// token sent to an earlier incarnation is rejected.
 //
 // Safety means that there are never two holders and that tokens always rise. It needs no clock and survives all these
 // faults. There is one condition: a peer that holds the token, or is about to receive it, must not be called Dead.
 //
 // If such a peer is called Dead, as in a partition, two nodes may hold a name at once. Their tokens differ, and the
-// token of the newer epoch is larger. A lock.Fence that has seen the larger token refuses the other. The overtaken
+// token of the newer epoch is larger. A lock.Fence that has seen the larger token rejects the other. The overtaken
 // holder is told (Forfeited) when it learns of the newer token.
 //
 // A crashed peer that is not called Dead blocks until it is back: a name while the token must pass the peer, and every
@@ -28,7 +28,7 @@
 // # Limits
 //
 // Every name ever used takes memory on every node for good, and a record after it was regenerated. A node that knows
-// Config.MaxNames names refuses others. Acquire of a further name returns coterie.ErrOverloaded on that node, and waits
+// Config.MaxNames names rejects others. Acquire of a further name returns coterie.ErrOverloaded on that node, and waits
 // on a node that still accepts the name. Use a fixed set of names.
 //
 // # Messages
@@ -45,7 +45,7 @@
 //
 // # The ring at rest
 //
-// Le Lann's token circulates for ever. Here the token rests where it was used last. A peer that wants the token sends a
+// Le Lann's token circulates forever. Here the token rests where it was used last. A peer that wants the token sends a
 // want to its predecessor. The want travels against the ring until it meets the token or a peer that has asked already.
 // The token then travels along the ring. An idle ring sends nothing and has no timer.
 //
@@ -56,7 +56,7 @@
 //
 //  1. A peer that waits too long asks every peer for the token (probe).
 //  2. If all answer, none has the token and it has not moved since the previous probe, the peer claims a new epoch.
-//  3. A peer without the token promises, durably, to refuse tokens of earlier epochs. A peer with an unused token
+//  3. A peer without the token promises, durably, to reject tokens of earlier epochs. A peer with an unused token
 //     gives it up and promises. A holder keeps the token, and promises when it leaves.
 //  4. The claim succeeds when a majority of all peers, and every peer that Liveness does not call Dead, have promised.
 //     Then no other token of the name can be used any more, and the claimant makes a new one.

@@ -19,7 +19,7 @@ const (
 	kindStatus  = 4 // number, here, epoch promised, epoch and seq of the token when last seen
 	kindClaim   = 5 // epoch
 	kindPromise = 6 // epoch
-	kindRefuse  = 7 // epoch claimed, epoch promised
+	kindReject  = 7 // epoch claimed, epoch promised
 )
 
 type message struct {
@@ -50,7 +50,7 @@ func (m message) encode() []byte {
 		b = wire.AppendUvarint(wire.AppendUvarint(wire.AppendUvarint(b, m.epoch), m.token.epoch), m.token.seq)
 	case kindClaim, kindPromise:
 		b = wire.AppendUvarint(b, m.epoch)
-	case kindRefuse:
+	case kindReject:
 		b = wire.AppendUvarint(wire.AppendUvarint(b, m.number), m.epoch)
 	}
 	return b
@@ -91,7 +91,7 @@ func decode(payload []byte) (message, error) {
 		readToken()
 	case kindClaim, kindPromise:
 		m.epoch = readEpoch()
-	case kindRefuse:
+	case kindReject:
 		m.number, m.epoch = readEpoch(), readEpoch()
 	default:
 		r.Fail("kind %d", m.kind)

@@ -5,15 +5,15 @@ import "time"
 // search is the state of a node that waits for a token. The node waits, asks all peers for the token, waits again and
 // asks again. If the token has not moved, the node claims a new epoch.
 type search struct {
-	at     time.Time     // when the next step is due
-	wait   time.Duration // the pause before the next step; it grows
-	number uint64        // the number of the probe in progress; 0 is none
-	answer []bool        // which peers have answered the probe, or promised
-	found  bool          // one of those peers has the token
-	seen   position      // the newest position of the token that those peers have seen
-	top    uint64        // the highest epoch that those peers have promised
-	before *position     // the result of the probe before
-	claim  uint64        // the epoch claimed; 0 is none
+	at       time.Time     // when the next step is due
+	wait     time.Duration // the pause before the next step; it grows
+	number   uint64        // the number of the probe in progress; 0 is none
+	response []bool        // which peers have answered the probe, or promised
+	found    bool          // one of those peers has the token
+	seen     position      // the newest position of the token that those peers have seen
+	top      uint64        // the highest epoch that those peers have promised
+	before   *position     // the result of the probe before
+	claim    uint64        // the epoch claimed; 0 is none
 }
 
 // searchOn comes when a node has waited too long.
@@ -23,7 +23,7 @@ func (c *Core) searchOn(now time.Time, r *ring) {
 	if s.claim != 0 {
 		c.later(now, s)
 		for i := range c.peers {
-			if !s.answer[i] && !c.dead[i] {
+			if !s.response[i] && !c.dead[i] {
 				c.send(i, r, message{kind: kindClaim, epoch: s.claim})
 			}
 		}
@@ -44,8 +44,8 @@ func (c *Core) probe(now time.Time, r *ring) {
 	c.later(now, s)
 	c.probes++
 	s.number = c.incarnation<<32 + c.probes // never used before, also not before a restart
-	s.answer = make([]bool, len(c.peers))
-	s.answer[c.rank] = true
+	s.response = make([]bool, len(c.peers))
+	s.response[c.rank] = true
 	s.found, s.seen, s.top = false, r.token, max(s.top, r.promised)
 	for i := range c.peers {
 		if i != c.rank && !c.dead[i] {
@@ -76,7 +76,7 @@ func (c *Core) onStatus(now time.Time, sender int, r *ring, m message) {
 	if s.number == 0 || m.number != s.number {
 		return
 	}
-	s.answer[sender] = true
+	s.response[sender] = true
 	s.found = s.found || m.here
 	s.top = max(s.top, m.epoch)
 	if s.seen.less(m.token) {
@@ -86,9 +86,9 @@ func (c *Core) onStatus(now time.Time, sender int, r *ring, m message) {
 }
 
 // enough reports whether a majority of all, and all that are not dead, have answered.
-func (c *Core) enough(answer []bool) bool {
+func (c *Core) enough(response []bool) bool {
 	count := 0
-	for i, yes := range answer {
+	for i, yes := range response {
 		if yes {
 			count++
 		} else if !c.dead[i] {
@@ -101,7 +101,7 @@ func (c *Core) enough(answer []bool) bool {
 // concludeProbe claims a new epoch if the token is lost, or was never made.
 func (c *Core) concludeProbe(now time.Time, r *ring) {
 	s := &r.search
-	if !r.wanted || r.here || s.number == 0 || !c.enough(s.answer) {
+	if !r.wanted || r.here || s.number == 0 || !c.enough(s.response) {
 		return
 	}
 	s.number = 0
@@ -124,8 +124,8 @@ func (c *Core) claim(now time.Time, r *ring) {
 	}
 	c.promise(r, epoch)
 	s.claim = epoch
-	s.answer = make([]bool, n)
-	s.answer[c.rank] = true
+	s.response = make([]bool, n)
+	s.response[c.rank] = true
 	s.wait = c.cfg.Resend
 	c.later(now, s)
 	for i := range c.peers {
@@ -136,7 +136,7 @@ func (c *Core) claim(now time.Time, r *ring) {
 	c.concludeClaim(r)
 }
 
-// promise refuses all tokens of earlier epochs from now on, including a token that is here.
+// promise rejects all tokens of earlier epochs from now on, including a token that is here.
 func (c *Core) promise(r *ring, epoch uint64) {
 	if epoch > r.promised {
 		r.promised = epoch
@@ -151,7 +151,7 @@ func (c *Core) promise(r *ring, epoch uint64) {
 func (c *Core) onClaim(now time.Time, sender int, r *ring, m message) {
 	switch {
 	case m.epoch < r.promised:
-		c.send(sender, r, message{kind: kindRefuse, number: m.epoch, epoch: r.promised})
+		c.send(sender, r, message{kind: kindReject, number: m.epoch, epoch: r.promised})
 		return
 	case m.epoch > r.promised && r.held:
 		r.yield = max(r.yield, m.epoch) // Release promises it
@@ -175,12 +175,12 @@ func (c *Core) giveUp(now time.Time, r *ring) {
 
 func (c *Core) onPromise(sender int, r *ring, m message) {
 	if r.search.claim != 0 && r.search.claim == m.epoch {
-		r.search.answer[sender] = true
+		r.search.response[sender] = true
 		c.concludeClaim(r)
 	}
 }
 
-func (c *Core) onRefuse(now time.Time, r *ring, m message) {
+func (c *Core) onReject(now time.Time, r *ring, m message) {
 	if r.search.claim != 0 && r.search.claim == m.number {
 		r.search.top = max(r.search.top, m.epoch)
 		c.giveUp(now, r)
@@ -190,7 +190,7 @@ func (c *Core) onRefuse(now time.Time, r *ring, m message) {
 // concludeClaim makes the token when no other peer can have one.
 func (c *Core) concludeClaim(r *ring) {
 	s := &r.search
-	if s.claim == 0 || !c.enough(s.answer) {
+	if s.claim == 0 || !c.enough(s.response) {
 		return
 	}
 	r.here, r.turn, r.token, r.asked = true, true, position{epoch: s.claim}, false

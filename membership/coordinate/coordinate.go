@@ -2,11 +2,11 @@
 //
 // Use it to choose a near replica among many, without a measurement to each. A [Tracker] in swim.Config.RoundTrips learns
 // from the probes that swim sends anyway. A [Coordinate] is a pure value for measurements of your own. Do not use the
-// predictions for time-outs, or to find overloaded servers: hashring/balance measures real calls.
+// predictions for timeouts, or to find overloaded servers: hashring/balance measures real calls.
 //
 // # Guarantees
 //
-// Every Coordinate is finite. A node refuses a coordinate that is not finite and a round trip over 10 s, and stays as it
+// Every Coordinate is finite. A node rejects a coordinate that is not finite and a round trip over 10 s, and stays as it
 // was. So it never passes such a value on. A Byzantine node can still distort the predictions by plausible values.
 //
 // # Limits

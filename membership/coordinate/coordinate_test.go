@@ -42,7 +42,7 @@ func TestHeightsPredictPairsThatWereNeverMeasured(t *testing.T) {
 }
 
 // hashicorp/consul#3023, hashicorp/serf#488.
-func TestInvalidCoordinatesAndRoundTripsAreRefusedAndNotPassedOn(t *testing.T) {
+func TestInvalidCoordinatesAndRoundTripsAreRejectedAndNotPassedOn(t *testing.T) {
 	tracker := NewTracker("a")
 	before := tracker.Note()
 	for _, x := range []float64{math.NaN(), math.Inf(1), math.Inf(-1), 1e30} {

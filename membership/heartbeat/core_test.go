@@ -245,8 +245,8 @@ func FuzzHeartbeat(f *testing.F) {
 	})
 }
 
-// In a ring others may not tell of a member's new life, lest an old one that they remember count as a sign of it. One whom
-// the first heartbeats of a restarted member did not reach, and who is not next to it, took it for dead for ever.
+// In a ring others may not tell of a member's new incarnation, lest an old one that they remember count as a sign of it. One whom
+// the first heartbeats of a restarted member did not reach, and who is not next to it, took it for dead forever.
 func TestRingHearsOfARestartThatItMissed(t *testing.T) {
 	simtest.Seeds(t, testsize.N(5, 100), func(t *testing.T, seed uint64) {
 		const n = 7

@@ -42,7 +42,7 @@
 // If all members send to all, a member is judged by the heartbeats that come from it. In a ring, each member sends to
 // its next two live successors. A member is then judged by its row, whichever member brought the row.
 //
-// A [membership.Estimator] judges the silence: by default a time-out, or an estimator of package phi.
+// A [membership.Estimator] judges the silence: by default a timeout, or an estimator of package phi.
 //
 // # Papers
 //

@@ -76,7 +76,7 @@ func (c *Core) Report(now time.Time) Report {
 	return r
 }
 
-// fresh reports whether a member's row is not older than the time-out.
+// fresh reports whether a member's row is not older than the timeout.
 func (c *Core) fresh(now time.Time, i int) bool {
 	p := &c.peers[i]
 	return p.row.life != 0 && now.Sub(p.freshAt) < c.cfg.Timeout

@@ -41,7 +41,7 @@ var _ coterie.Detector = (*Monitor[coterie.NodeID])(nil)
 func NewMonitor[K cmp.Ordered](cfg MonitorConfig) (*Monitor[K], error) {
 	cfg.Dead = cmp.Or(cfg.Dead, 2)
 	v := valid.New("phi: MonitorConfig.")
-	v.Require(cfg.Dead >= 1, "Dead is %v, must be at least 1", cfg.Dead) // refuses NaN too
+	v.Require(cfg.Dead >= 1, "Dead is %v, must be at least 1", cfg.Dead) // rejects NaN too
 	v.Require(cfg.New == nil || cfg.New() != nil, "New returned nil")
 	if err := v.Err(); err != nil {
 		return nil, err

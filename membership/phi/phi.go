@@ -54,7 +54,7 @@ func (c Config) withDefaults() Config {
 func (c Config) validate() error {
 	v := valid.New("phi: Config.")
 	v.Refuse(c.Model > Exponential, "Model is %d, not Normal or Exponential", c.Model)
-	v.Require(c.Threshold > 0 && c.Threshold <= 1000, "Threshold is %v, must be above 0 and at most 1000", c.Threshold) // refuses NaN too
+	v.Require(c.Threshold > 0 && c.Threshold <= 1000, "Threshold is %v, must be above 0 and at most 1000", c.Threshold) // rejects NaN too
 	v.Refuse(c.Window < 2 || c.Window > 1<<20, "Window is %d, must be between 2 and %d", c.Window, 1<<20)
 	v.Refuse(c.MinStdDev < 0, "MinStdDev is negative")
 	v.Refuse(c.First < 0, "First is negative")

@@ -70,7 +70,7 @@ func TestPhiIsTheTailOfTheNormalDistribution(t *testing.T) {
 	})
 }
 
-// phi grows for ever, and does not jump where its formula changes.
+// phi grows forever, and does not jump where its formula changes.
 func TestPhiGrowsWithoutBound(t *testing.T) {
 	last := tailPhi(-40)
 	for z := -40.0; z < 200; z += 0.01 {
@@ -193,7 +193,7 @@ func TestChenIsItsFormula(t *testing.T) {
 		want := start.Add(time.Duration(mean) + time.Duration(number+1)*eta + 30*time.Millisecond)
 		require.WithinDuration(t, want, c.Deadline(), time.Microsecond)
 	}
-	// A sender that starts anew, or comes back after a day, is another life.
+	// A sender that starts again, or comes back after a day, is another incarnation.
 	c.Heartbeat(start.Add(1000 * time.Hour))
 	require.WithinDuration(t, start.Add(1000*time.Hour+eta+30*time.Millisecond), c.Deadline(), time.Microsecond)
 }

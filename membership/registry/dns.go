@@ -28,8 +28,8 @@ const (
 	maxRelookup = 5 * time.Second
 )
 
-// errNoService is the answer by which RFC 2782 says that a service "is decidedly not available".
-var errNoService = fmt.Errorf(`%w SRV answer: its only target is ".", so the domain does not offer the service`, ErrInvalid)
+// errNoService is the response by which RFC 2782 says that a service "is decidedly not available".
+var errNoService = fmt.Errorf(`%w SRV response: its only target is ".", so the domain does not offer the service`, ErrInvalid)
 
 // Resolver looks up SRV records, as a *net.Resolver does. It may return good records together with an error.
 type Resolver interface {
@@ -56,7 +56,7 @@ type DNSConfig struct {
 	Port uint16
 	// TXT reads TXT records of the form key=value into the attributes, one pair from each record. The records of the service's name hold
 	// for all instances. The records of an SRV target override them. It costs a lookup for each target, and needs a TextResolver.
-	// If one lookup fails, the whole answer fails, because a query could otherwise miss an instance.
+	// If one lookup fails, the whole response fails, because a query could otherwise miss an instance.
 	TXT bool
 	Log *slog.Logger // gets the malformed records; default silent
 }
@@ -69,7 +69,7 @@ type DNSConfig struct {
 // A service with a port, such as "orders.example.com:8080", has an instance of priority 0 for each A and AAAA record of the
 // host. That needs a [HostResolver].
 //
-// A malformed record, such as one with port 0, is skipped and counted. These answers give ErrInvalid:
+// A malformed record, such as one with port 0, is skipped and counted. These responses give ErrInvalid:
 //   - more than 1,000 records;
 //   - only malformed records;
 //   - the single target ".", which withdraws the service. A client of [Servers] then drops its servers.
@@ -150,7 +150,7 @@ func (d *DNS) watchTiers(ctx context.Context, q Query) iter.Seq2[[][]Instance, e
 	}
 }
 
-// tiers returns the instances of a query by rising priority number. A query with conditions has one tier, and an answer
+// tiers returns the instances of a query by rising priority number. A query with conditions has one tier, and a response
 // without records has none.
 func (d *DNS) tiers(ctx context.Context, q Query) (tiers [][]Instance, err error) {
 	if err := q.Validate(); err != nil {
@@ -267,11 +267,11 @@ func (d *DNS) lookupHost(ctx context.Context, host string, port uint16) (_ strin
 	return host, records, d.judge(host, len(addrs), err)
 }
 
-// judge returns an error if an answer is of no use. An unknown name is an answer without records.
+// judge returns an error if a response is of no use. An unknown name is a response without records.
 func (d *DNS) judge(name string, records int, err error) error {
 	switch failure, _ := errors.AsType[*net.DNSError](err); {
 	case records > maxRecords:
-		return fmt.Errorf("%w DNS answer for %q: %d records, at most %d", ErrInvalid, name, records, maxRecords)
+		return fmt.Errorf("%w DNS response for %q: %d records, at most %d", ErrInvalid, name, records, maxRecords)
 	case err == nil, failure != nil && failure.IsNotFound:
 		return nil
 	case records > 0: // the resolver has left out the malformed records

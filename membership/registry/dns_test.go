@@ -45,7 +45,7 @@ func newDNS(t *testing.T, cfg DNSConfig) *DNS {
 	return dns
 }
 
-func TestDNSSkipsMalformedRecordsAndRefusesAnswersWithoutAGoodOne(t *testing.T) {
+func TestDNSSkipsMalformedRecordsAndRejectsAnswersWithoutAGoodOne(t *testing.T) {
 	good := &net.SRV{Target: "a.test.", Port: 1, Priority: 5}
 	bad := []*net.SRV{nil, {Target: ".", Port: 1}, {Target: "b.test."}, {Target: "b c.test.", Port: 1}}
 	z := &zone{}

@@ -14,7 +14,7 @@ type Fixed struct {
 	empty  *Table
 }
 
-// NewFixed returns a registry of the given instances. It refuses invalid instances, repeated ids, and a Check.
+// NewFixed returns a registry of the given instances. It rejects invalid instances, repeated ids, and a Check.
 // It drops the Check of an instance from [Registration.Instance].
 func NewFixed(instances ...Instance) (*Fixed, error) {
 	f := &Fixed{tables: make(map[string]*Table), empty: tableOf()}

@@ -142,7 +142,7 @@ func Remove(ctx context.Context, g *Gossip, service, id string) error {
 // Metrics returns the counters.
 func (g *Gossip) Metrics() Metrics { return g.registrar.Metrics() }
 
-// Close says goodbye for all instances of this member, also if ctx has ended, and ends all watches. It leaves the group
+// Close says goodbye for all instances of this member, also if ctx is done, and ends all watches. It leaves the group
 // open. One goroutine remains until the group has its next event or closes. Closing twice is harmless.
 func (g *Gossip) Close(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeTimeout)

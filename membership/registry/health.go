@@ -23,7 +23,7 @@ type Check struct {
 	inherited bool // Registration.Instance has made this copy
 }
 
-// Probe tests the instance at an address once, and returns nil if it is healthy. It should return when ctx ends. While a
+// Probe tests the instance at an address once, and returns nil if it is healthy. It should return when ctx is done. While a
 // probe hangs, the check keeps failing and starts no further probe.
 type Probe func(ctx context.Context, addr string) error
 
@@ -97,7 +97,7 @@ func newChecker(c Check, addr string) (*checker, error) {
 	return &checker{Check: c, addr: addr}, nil
 }
 
-// run probes until ctx ends. It reports the first verdict and each change: nil for healthy, otherwise the last failure.
+// run probes until ctx is done. It reports the first verdict and each change: nil for healthy, otherwise the last failure.
 func (c *checker) run(ctx context.Context, report func(error)) {
 	var passes, failures int
 	var decided, healthy bool

@@ -25,7 +25,7 @@ type Options struct {
 type Entry interface {
 	// Write stores the instance. ErrRemoved ends the registration.
 	Write(ctx context.Context, instance Instance) error
-	// Wait returns when the entry may have been lost or removed, or when ctx ends.
+	// Wait returns when the entry may have been lost or removed, or when ctx is done.
 	Wait(ctx context.Context)
 	// Delete says goodbye. It must leave a newer registration of the same id alone. It also follows a failed first Write.
 	Delete(ctx context.Context) error
@@ -118,7 +118,7 @@ func (r *Registrar) Metrics() Metrics {
 	}
 }
 
-// Close ends all registrations and waits for their goroutines. It tries their goodbyes until ctx ends, and does not drain.
+// Close ends all registrations and waits for their goroutines. It tries their goodbyes until ctx is done, and does not drain.
 // Closing twice is harmless.
 func (r *Registrar) Close(ctx context.Context) {
 	r.admit.Lock()

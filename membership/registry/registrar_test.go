@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestNegativeOrHugeSettingsAreRefused(t *testing.T) {
+func TestNegativeOrHugeSettingsAreRejected(t *testing.T) {
 	for _, limit := range []int{-1, maxAttributeBytes + 1} {
 		_, err := NewRegistrar(Options{MaxAttributeBytes: limit})
 		require.ErrorContains(t, err, "Options.MaxAttributeBytes")

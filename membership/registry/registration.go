@@ -42,7 +42,7 @@ type Registration struct {
 	updates   []*update          // wait for the goroutine of keep, the oldest first
 }
 
-// Instance returns a copy of the instance with its defaults, its Check and its present health. You may pass it to Register,
+// Instance returns a copy of the instance with its defaults, its Check and its current health. You may pass it to Register,
 // to return after ErrRemoved. To change a registered instance, use [Registration.Update].
 // Clear the field Check to register the instance without its check.
 func (r *Registration) Instance() Instance {
@@ -75,7 +75,7 @@ func (r *Registration) Err() error {
 	}
 }
 
-// Close says goodbye, then waits for Options.Drain. Shut the server down afterwards. If ctx ends first, or the registry
+// Close says goodbye, then waits for Options.Drain. Shut the server down afterwards. If ctx is done first, or the registry
 // does not answer for 5 s, Close returns an error. The goodbye then continues in the background until the registry is
 // closed. Closing twice is harmless.
 func (r *Registration) Close(ctx context.Context) error {
@@ -149,7 +149,7 @@ func (r *Registration) setHealth(failure error) {
 	}
 }
 
-// retry repeats a write until it succeeds, can never succeed, or ctx ends.
+// retry repeats a write until it succeeds, can never succeed, or ctx is done.
 func (r *Registration) retry(ctx context.Context, write func(context.Context) error) error {
 	pauses := backoff.Policy{First: minBackoff, Longest: maxBackoff}
 	for failures := 0; ; failures++ {

@@ -18,11 +18,11 @@ type Registry interface {
 	// Find returns the instances that match, sorted by id or by Query.Near. An unknown service has no instances.
 	Find(ctx context.Context, q Query) ([]Instance, error)
 	// Watch yields the instances that match, first as they are and then after changes. It may repeat a list. It continues
-	// after a temporary error. It ends with an error if the query is invalid, ctx ends, or the registry is closed.
+	// after a temporary error. It ends with an error if the query is invalid, ctx is done, or the registry is closed.
 	Watch(ctx context.Context, q Query) iter.Seq2[List, error]
 }
 
-// List is one answer of a watch.
+// List is one response of a watch.
 type List struct {
 	Instances []Instance
 	// Left has the ids of the previous list that said goodbye, were removed, or no longer match. Any other missing instance

@@ -40,7 +40,7 @@ func find(t *testing.T, r Registry, q Query) []Instance {
 	return found
 }
 
-// pull returns a function that reads the next answer of a watch.
+// pull returns a function that reads the next response of a watch.
 func pull[T any](t *testing.T, watch iter.Seq2[T, error]) func() T {
 	next, stop := iter.Pull2(watch)
 	t.Cleanup(stop)
@@ -51,7 +51,7 @@ func pull[T any](t *testing.T, watch iter.Seq2[T, error]) func() T {
 	}
 }
 
-func TestBadNamesAndAddressesAreRefused(t *testing.T) {
+func TestBadNamesAndAddressesAreRejected(t *testing.T) {
 	for _, name := range []string{"", "/a", "a/", "a//b", "\xff", "a\x00b", strings.Repeat("é", 128)} {
 		require.ErrorIs(t, CheckName(name), ErrInvalid, name)
 	}

@@ -159,7 +159,7 @@ func (t *Table) unsubscribe(w *watcher) {
 	delete(t.watchers, w)
 }
 
-// next waits for a change, and returns the next answer of a watch.
+// next waits for a change, and returns the next response of a watch.
 func (t *Table) next(ctx context.Context, w *watcher, q Query) (list List, last bool, err error) {
 	select {
 	case <-w.wake:

@@ -21,7 +21,7 @@ type update struct {
 // Update returns when the registry has stored the change. Its errors are:
 //   - ErrInvalid or coterie.ErrTooLarge, as in Register.
 //   - ErrRemoved or coterie.ErrClosed, if the registration has ended.
-//   - The error of the registry, or of the context. The instance keeps its former values.
+//   - The error of the registry, or of the context. The instance keeps its previous values.
 //   - The error of the context with coterie.ErrUnknownOutcome. The write has begun, and may still succeed.
 func (r *Registration) Update(ctx context.Context, weight float64, attributes map[string]string) error {
 	in := r.stored()
@@ -79,7 +79,7 @@ func (r *Registration) nextUpdate() *update {
 }
 
 // apply writes an update once, and returns the written instance. It does not try again: an update that the registry can never
-// store would block the changes of health. After an error the caller must write the former values.
+// store would block the changes of health. After an error the caller must write the previous values.
 func (r *Registration) apply(ctx context.Context, u *update) (in Instance, err error) {
 	defer func() { u.result <- err }()
 	limited, cancel := context.WithTimeout(ctx, writeTimeout)

@@ -68,7 +68,7 @@ func TestUpdateKeepsTheInstanceListedAndChecked(t *testing.T) {
 	})
 }
 
-// shakyEntry stores each write, and loses the answers while it is deaf.
+// shakyEntry stores each write, and loses the responses while it is deaf.
 type shakyEntry struct {
 	deaf   atomic.Bool
 	stored atomic.Pointer[Instance]

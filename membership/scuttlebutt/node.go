@@ -37,9 +37,9 @@ func Start(cfg Config) (*Node, error) {
 
 // Set writes a key of this node; see [Core.Set].
 func (n *Node) Set(ctx context.Context, key, value string) error {
-	var refusal error
-	err := n.host.Do(ctx, func(_ time.Time, c *Core) { refusal = c.Set(key, value) })
-	return cmp.Or(err, refusal)
+	var rejection error
+	err := n.host.Do(ctx, func(_ time.Time, c *Core) { rejection = c.Set(key, value) })
+	return cmp.Or(err, rejection)
 }
 
 // Delete deletes a key of this node, if the key exists.
@@ -49,9 +49,9 @@ func (n *Node) Delete(ctx context.Context, key string) error {
 
 // SetPeers replaces Config.Peers; see [Core.SetPeers].
 func (n *Node) SetPeers(ctx context.Context, ids ...coterie.NodeID) error {
-	var refusal error
-	err := n.host.Do(ctx, func(_ time.Time, c *Core) { refusal = c.SetPeers(ids...) })
-	return cmp.Or(err, refusal)
+	var rejection error
+	err := n.host.Do(ctx, func(_ time.Time, c *Core) { rejection = c.SetPeers(ids...) })
+	return cmp.Or(err, rejection)
 }
 
 // Get returns the newest known value of a node's key.

@@ -14,7 +14,7 @@ import (
 type contact struct {
 	seed   coterie.NodeID // the seed's name, as transport.At made it
 	number uint64         // the number of the last ping to the seed
-	id     string         // the id of the member that answered; empty before the answer
+	id     string         // the id of the member that answered; empty before the response
 }
 
 // contacts maps the seeds that are known by their addresses to members. It has each seed at most once.
@@ -77,7 +77,7 @@ type (
 func (c *Core) restarted(m *member, address string) {
 	switch {
 	case address == "" || address == m.address():
-		// The answers to the member's own messages inform it.
+		// The responses to the member's own messages inform it.
 	case m.state == membership.Alive:
 		c.order.prioritize(m)
 	default:
@@ -86,7 +86,7 @@ func (c *Core) restarted(m *member, address string) {
 	}
 }
 
-// appendCall appends a ping, whose answer shows which member is at the address of a seed.
+// appendCall appends a ping, whose response shows which member is at the address of a seed.
 func (c *Core) appendCall(seed coterie.NodeID) {
 	c.lastProbe++
 	c.contacts.pinged(seed, c.lastProbe)
@@ -98,7 +98,7 @@ func (c *Core) seedMember(seed coterie.NodeID) *member {
 	return c.table.get(c.contacts.memberID(seed))
 }
 
-// speaksForSeeds reports whether a member's answer ends a Join that names no seeds. The member must be a seed, unless
+// speaksForSeeds reports whether a member's response ends a Join that names no seeds. The member must be a seed, unless
 // no seed is up: a group outlives its seeds.
 func (c *Core) speaksForSeeds(id coterie.NodeID) bool {
 	none := true
@@ -113,8 +113,8 @@ func (c *Core) speaksForSeeds(id coterie.NodeID) bool {
 	return none
 }
 
-// refused adapts to a transport that has refused a packet for its size.
-func (c *Core) refused(size int) {
+// rejected adapts to a transport that has rejected a packet for its size.
+func (c *Core) rejected(size int) {
 	if size > c.cfg.MaxPacket {
 		c.datagrams = true
 		return

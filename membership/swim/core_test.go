@@ -110,7 +110,7 @@ func TestLateAliveDoesNotResurrect(t *testing.T) {
 }
 
 // hashicorp/memberlist#311, habitat-sh/habitat#5581: who was restarted begins again with incarnation 0. It learns from
-// the first answer what was said of its earlier life, and outdoes it.
+// the first response what was said of its earlier incarnation, and outdoes it.
 func TestRestartOutdoesItsEarlierLife(t *testing.T) {
 	for _, s := range []membership.State{membership.Alive, membership.Suspect, membership.Unreachable, membership.Dead, membership.Left} {
 		c := newTestCore(t, Config{})
@@ -131,7 +131,7 @@ func TestPaper42RefutesSuspicion(t *testing.T) {
 	require.Equal(t, "alive@1", stateOf(c, "self"), "a late suspicion is refuted already")
 	mustStep(t, c, packet(says{id: "self", state: membership.Dead, inc: maxIncarnation, life: c.self.life}))
 	mustStep(t, c, packet(says{id: "self", state: membership.Dead, inc: maxIncarnation, life: c.self.life}))
-	require.LessOrEqual(t, c.self.inc, uint32(maxIncarnation), "an incarnation that others refuse")
+	require.LessOrEqual(t, c.self.inc, uint32(maxIncarnation), "an incarnation that others reject")
 }
 
 func drawSays(t *rapid.T) says {
@@ -313,7 +313,7 @@ func TestShortenedViewHasItsReceiver(t *testing.T) {
 		mustStep(t, c, packet(says{id: fmt.Sprint("m", i), life: 1, meta: string(make([]byte, inlineMeta))}))
 	}
 	c.Ready()
-	c.refused(viewPart)
+	c.rejected(viewPart)
 	c.sendView("m7", true)
 	sent := c.Ready().Send
 	require.Len(t, sent, partsAlone)
@@ -322,7 +322,7 @@ func TestShortenedViewHasItsReceiver(t *testing.T) {
 	require.Equal(t, "m7", string(msgs[1].rec.id))
 }
 
-// A Core asks its seeds until one of them has its present incarnation.
+// A Core asks its seeds until one of them has its current incarnation.
 func TestCoreAsksUntilItIsListed(t *testing.T) {
 	c := newTestCore(t, Config{Seeds: []coterie.NodeID{"peer"}})
 	peer := says{id: "peer", life: 1}
@@ -375,7 +375,7 @@ func golden(t *testing.T, name string, b []byte) {
 }
 
 // A request for metadata leaves while a member is being changed, and carries news: of a suspicion it names who suspects, or
-// others refuse the packet.
+// others reject the packet.
 func TestRequestForMetadataCarriesNoHalfNews(t *testing.T) {
 	c := newTestCore(t, Config{})
 	mustStep(t, c, packet(says{id: "x", life: 1}))
@@ -409,7 +409,7 @@ func FuzzPacket(f *testing.F) {
 			c.Tick(start.Add(time.Duration(2+i) * time.Second))
 			for _, e := range c.Ready().Send {
 				_, err := decode(nil, e.Payload[1:])
-				require.NoError(t, err, "a packet that others refuse")
+				require.NoError(t, err, "a packet that others reject")
 			}
 			requireInvariants(t, c)
 		}

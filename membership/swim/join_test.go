@@ -90,7 +90,7 @@ func until(n *swim.Node, state membership.State) {
 	}
 }
 
-// requireAdmitted joins "b", and requires that the seed has its present record when Join returns.
+// requireAdmitted joins "b", and requires that the seed has its current record when Join returns.
 func requireAdmitted(t *testing.T, seed, b *swim.Node, seeds ...coterie.NodeID) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
@@ -101,7 +101,7 @@ func requireAdmitted(t *testing.T, seed, b *swim.Node, seeds ...coterie.NodeID) 
 	require.Equal(t, []any{membership.Alive, want.Life, want.Address}, []any{got.State, got.Life, got.Address})
 }
 
-// The seed remembers an earlier life in each state. Either life may have the larger number.
+// The seed remembers an earlier incarnation in each state. Either incarnation may have the larger number.
 func TestJoinWaitsUntilTheSeedHasTheNewLife(t *testing.T) {
 	for state := membership.Alive; state <= membership.Left; state++ {
 		for _, address := range []string{"b:1", "b:2"} {
@@ -148,7 +148,7 @@ func TestJoinRefutesASuspicion(t *testing.T) {
 			l.muteA(true) // b hears neither the probes nor the suspicion
 			until(a, state)
 			joined := make(chan struct{})
-			time.AfterFunc(2*time.Second, func() { // the suspicion is no longer news, so no answer carries it
+			time.AfterFunc(2*time.Second, func() { // the suspicion is no longer news, so no response carries it
 				defer close(joined)
 				l.muteA(false)
 				requireAdmitted(t, a, b, "a")
@@ -158,7 +158,7 @@ func TestJoinRefutesASuspicion(t *testing.T) {
 	}
 }
 
-// Other members answer while the answers of the seed are lost.
+// Other members answer while the responses of the seed are lost.
 func TestJoinWaitsForItsOwnSeed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN()

@@ -11,8 +11,8 @@ import (
 
 // Kinds of messages. A packet holds any number of them.
 const (
-	kindPing     = 1 // answer by an ack of the same number
-	kindPingReq  = 2 // ping the target for the sender; answer by an ack, or by a nack before the sender gives up
+	kindPing     = 1 // response by an ack of the same number
+	kindPingReq  = 2 // ping the target for the sender; respond by an ack, or by a nack before the sender gives up
 	kindAck      = 3
 	kindNack     = 4  // the target has not answered yet, but this member is there
 	kindRecord   = 5  // the known state of a member

@@ -18,7 +18,7 @@ type fetch struct {
 
 const (
 	fetchesAtOnce = 4
-	partsAtOnce   = 8 // the parts in the answer to one request
+	partsAtOnce   = 8 // the parts in the response to one request
 )
 
 // fetches is the queue of the members whose metadata is being fetched, oldest first. Only the first fetchesAtOnce have
@@ -86,7 +86,7 @@ func (c *Core) request(m *member) {
 	c.send(f.from)
 }
 
-// refetch repeats the requests without an answer. It asks the owner of the metadata and a random member in turn: another
+// refetch repeats the requests without a response. It asks the owner of the metadata and a random member in turn: another
 // member may lack the metadata, and the link to the owner may be cut.
 func (c *Core) refetch() {
 	c.fetches.dueAt = never

@@ -100,7 +100,7 @@ func (q *queue) take(limit int, add func(*change) bool) {
 
 // news holds everything that waits for dissemination. Of each member at most one change is current: its ext.change.
 type news struct {
-	changes       queue     // the changes of members
+	changes       queue     // the membership changes
 	broadcasts    queue     // at most maxUserBytes
 	lastBroadcast uint64    // the number of this member's last broadcast
 	accused       []*member // members to be asked for a refutation; exactly the members with ext.accused
@@ -109,7 +109,7 @@ type news struct {
 // queued reports whether a change or a broadcast waits for a packet.
 func (n *news) queued() bool { return n.changes.count+n.broadcasts.count > 0 }
 
-// addChange queues the present state of a member, in place of older news about it.
+// addChange queues the current state of a member, in place of older news about it.
 func (n *news) addChange(m *member, by []byte) {
 	e := m.more()
 	if e.change != nil {

@@ -148,7 +148,7 @@ func Start(cfg Config) (*Node, error) {
 		Handle:    func(_ time.Time, event any) { n.handle(event) },
 		Log:       cfg.Log,
 		TooLarge: func(_ time.Time, _ coterie.NodeID, bytes int) bool {
-			n.core.do(func(c *Core) { c.refused(bytes) })
+			n.core.do(func(c *Core) { c.rejected(bytes) })
 			return bytes > leastPacket
 		},
 	})
@@ -216,7 +216,7 @@ func (n *Node) handle(event any) {
 	}
 }
 
-// eachJoin calls tell with every waiting Join, and ends the Joins that have their answer.
+// eachJoin calls tell with every waiting Join, and ends the Joins that have their response.
 func (n *Node) eachJoin(tell func(*join)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

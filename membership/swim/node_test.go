@@ -229,7 +229,7 @@ func udpMember(t *testing.T, id coterie.NodeID, peers map[coterie.NodeID]string,
 	return node, network
 }
 
-// A member returns under its name at another address, after a goodbye and after a crash, and whichever of its two lives
+// A member returns under its name at another address, after a goodbye and after a crash, and whichever of its two incarnations
 // has the larger number.
 func TestReturnAtAnotherAddress(t *testing.T) {
 	for _, leaves := range []bool{true, false} {

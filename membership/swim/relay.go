@@ -7,7 +7,7 @@ type relay struct {
 	number uint64 // the number of this member's ping
 	theirs uint64 // the number of the origin's probe
 	origin coterie.NodeID
-	nackAt int64 // when the origin is told that there is no answer yet; never once it was told
+	nackAt int64 // when the origin is told that there is no response yet; never once it was told
 	endAt  int64 // when the origin no longer waits
 }
 

@@ -391,7 +391,7 @@ func TestKeyRotation(t *testing.T) {
 	require.NotZero(t, c.core(c.ids[0]).Metrics().Unauthentic)
 }
 
-// The unreachable are given up, then forgotten, so that names that come and go cost nothing for ever.
+// The unreachable are given up, then forgotten, so that names that come and go cost nothing forever.
 func TestForgets(t *testing.T) {
 	c := newCluster(t, 5, sim.Config{Seed: 6}, func(_ int, cfg swim.Config) swim.Config {
 		cfg.ForgetAfter = 10 * time.Minute

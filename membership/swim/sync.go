@@ -25,7 +25,7 @@ var ErrUnknownMember = errors.New("swim: unknown member")
 // joining is the progress of this member's entry into the group. While it is active, Core.retryAt is the time of the next
 // round of asking the seeds.
 type joining struct {
-	active bool           // no answer has listed this member yet
+	active bool           // no response has listed this member yet
 	rounds int            // the rounds of asking the seeds so far; the pauses grow with it
 	host   coterie.NodeID // the member whose view this member is taking over; empty if none
 }
@@ -224,7 +224,7 @@ func (c *Core) stepSync(from coterie.NodeID, msgs []message) bool {
 	return true
 }
 
-// listedIn reports whether a part of a view shows that its sender has this member's present incarnation. An equal hash
+// listedIn reports whether a part of a view shows that its sender has this member's current incarnation. An equal hash
 // shows it too, because the hash covers the incarnation and life of each member that is up.
 func (c *Core) listedIn(part []message) bool {
 	isSelf := func(m message) bool {

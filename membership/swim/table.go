@@ -85,7 +85,7 @@ func (s *upSet) add(m *member)    { s.count++; s.hash += m.hash() }
 func (s *upSet) remove(m *member) { s.count--; s.hash -= m.hash() }
 
 // newer reports whether a record replaces the known record of a member. The order is total: incarnation before life
-// before state. So a view is a join of all records heard, in any order. Within one life and incarnation nothing leads
+// before state. So a view is a join of all records heard, in any order. Within one Life and incarnation nothing leads
 // back to alive.
 func newer(r *record, m *member) bool {
 	return cmp.Or(cmp.Compare(r.inc, m.inc), cmp.Compare(r.life, m.life), cmp.Compare(r.state, m.state)) > 0

@@ -132,7 +132,7 @@ func (b book) SetPeer(id coterie.NodeID, address string) error {
 	return nil
 }
 
-// Seeds are tried for ever, so that halves come together after a partition of any length. Their addresses, which nobody
+// Seeds are tried forever, so that halves come together after a partition of any length. Their addresses, which nobody
 // but the transport knows, must outlast their being forgotten.
 func TestForgottenSeedKeepsItsAddress(t *testing.T) {
 	b := book{peers: map[coterie.NodeID]string{"seed": "host:1", "x": "host:2"}}

@@ -26,14 +26,14 @@ func (c *Core) writeBack(now time.Time, op *operation) {
 }
 
 // begin gives the operation a new round. Only answers to this round count.
-func (c *Core) begin(op *operation, answers quorum.System) {
+func (c *Core) begin(op *operation, responses quorum.System) {
 	delete(c.rounds, op.tally.Ballot())
 	c.round++
-	op.tally, op.asked = quorum.NewTally(answers, c.round), 0
+	op.tally, op.asked = quorum.NewTally(responses, c.round), 0
 	c.rounds[c.round] = op
 }
 
-// repeatRounds discards the answers to the rounds in progress, and asks again. See recovery.go.
+// repeatRounds discards the responses to the rounds in progress, and asks again. See recovery.go.
 func (c *Core) repeatRounds() {
 	for _, id := range slices.Sorted(maps.Keys(c.pending)) {
 		if op := c.pending[id]; op.storing {
@@ -51,7 +51,7 @@ func (c *Core) end(op *operation) {
 	delete(c.pending, op.id)
 }
 
-// ask sends the request of the present round to all servers that have not answered it. With Config.Hedge, the first
+// ask sends the request of the current round to all servers that have not answered it. With Config.Hedge, the first
 // call asks only a quorum.
 func (c *Core) ask(now time.Time, op *operation) {
 	if c.cfg.Hedge > 0 && op.asked == 0 {
@@ -70,7 +70,7 @@ func (c *Core) ask(now time.Time, op *operation) {
 	c.resendAt(now.Add(c.cfg.Resend), op)
 }
 
-// request sends the request of the present round, unless the server may belong to another group.
+// request sends the request of the current round, unless the server may belong to another group.
 func (c *Core) request(to coterie.NodeID, op *operation) {
 	if c.inGroup(to) {
 		c.out.SendEarly(to, op.request)
@@ -114,7 +114,7 @@ func (c *Core) resendAt(at time.Time, op *operation) {
 	}
 }
 
-// reported handles a server's answer to the first round.
+// reported handles a server's response to the first round.
 func (c *Core) reported(now time.Time, from coterie.NodeID, m message) {
 	op := c.rounds[m.round]
 	if op == nil || op.storing {
@@ -193,7 +193,7 @@ func alike(reports []report, r register) (n int) {
 	return n
 }
 
-// stored handles a server's answer to the second round.
+// stored handles a server's response to the second round.
 func (c *Core) stored(_ time.Time, from coterie.NodeID, m message) {
 	op := c.rounds[m.round]
 	if op == nil || !op.storing || op.tally.Add(from, true) != quorum.Won {

@@ -28,7 +28,7 @@ const (
 // String returns a name such as "atomic".
 func (f Form) String() string { return enum.Name(f, "atomic", "regular", "safe") }
 
-// Config describes one node. Every node has the same System, Form and Faulty, or the nodes refuse each other. System must
+// Config describes one node. Every node has the same System, Form and Faulty, or the nodes reject each other. System must
 // not change at a restart.
 type Config struct {
 	ID     coterie.NodeID   // required; a node outside of the System is a client only
@@ -38,7 +38,7 @@ type Config struct {
 	// System with a resilience of at least Faulty. Any read and write quorum must have 2*Faulty+1 nodes in common
 	// (quorum.Masking). Default 0.
 	Faulty int
-	Seed   uint64        // randomness, a new one for each incarnation; required by NewCore, Start draws one for 0
+	Seed   uint64        // randomness, a new one for each incarnation; required by NewCore, Start generates one for 0
 	Resend time.Duration // silence after which a request is sent again; default 50 ms
 	// Hedge first asks only a quorum of servers, beginning with this node. It asks the others if no quorum has answered
 	// after this time. This halves the messages, but adds a delay whenever a server of the first quorum is down.
@@ -99,7 +99,7 @@ var (
 	// ErrConcurrent is the result of a read of a Safe register if too few servers confirm the same value. A write was
 	// in progress, or a writer stopped in the middle of a write. Read again. The read succeeds after the next complete
 	// write.
-	ErrConcurrent = errors.New("abd: read while a write is under way")
+	ErrConcurrent = errors.New("abd: read while a write is in progress")
 	// ErrTooLarge is returned for a key or a value over its limit. The operation was not started.
 	ErrTooLarge = fmt.Errorf("abd: key or value %w", coterie.ErrTooLarge)
 )
@@ -129,22 +129,22 @@ type Core struct {
 	out   coterie.Outbox
 	nodes []coterie.NodeID // the servers, in the order in which they are asked
 
-	registers map[string]register // the registers of this server
-	records   int                 // saved since the last compaction
-	chance    *rand.Rand          // spreads compactions
-	patience  float64             // scales the threshold of the next compaction, 0.75 to 1
+	registers       map[string]register // the registers of this server
+	records         int                 // saved since the last compaction
+	chance          *rand.Rand          // spreads compactions
+	compactionScale float64             // scales the threshold of the next compaction, 0.75 to 1
 
 	identity
 	recovery  *recovery                   // nil if this node has its data
 	recovered bool                        // a recovery has ended since the start
 	listings  map[coterie.NodeID]*listing // for the servers that recover
-	fencing   bool                        // this batch has begun an incarnation for one of them, but its messages still name the former
+	fencing   bool                        // this batch has begun an incarnation for one of them, but its messages still name the previous
 	now       time.Time
 
 	nonce   uint64                // the nonce in the timestamps of this incarnation
 	lastSeq uint64                // the greatest sequence number in those timestamps
 	round   uint64                // the newest round, unique among incarnations too
-	rounds  map[uint64]*operation // the operations in progress, by their present round
+	rounds  map[uint64]*operation // the operations in progress, by their current round
 	pending map[uint64]*operation // the same, by the id that the caller gave
 	resends []resend              // in order of time; entries of finished rounds are skipped
 }
@@ -161,11 +161,11 @@ type operation struct {
 	key     string
 	write   bool
 	storing bool         // the operation is in its second round
-	tally   quorum.Tally // counts the answers of the present round, which is its ballot
+	tally   quorum.Tally // counts the responses of the current round, which is its ballot
 	reports []report     // answers of the first round
 	chosen  register     // the register to store, or to return
-	request []byte       // the request of the present round
-	asked   quorum.Set   // with Hedge: the servers asked first in the present round; empty before
+	request []byte       // the request of the current round
+	asked   quorum.Set   // with Hedge: the servers asked first in the current round; empty before
 }
 
 type report struct {
@@ -186,21 +186,21 @@ func NewCore(cfg Config) (*Core, error) {
 	}
 	rng := rand.New(rand.NewPCG(cfg.Seed, 0x616264))
 	return &Core{
-		cfg:       cfg,
-		nodes:     order(cfg.System.Nodes(), cfg.ID),
-		registers: map[string]register{},
-		chance:    rng,
-		patience:  1 - rng.Float64()/4,
-		nonce:     rng.Uint64(),
-		round:     rng.Uint64() >> 1, // far from the rounds of other incarnations, whose replies may still come
-		identity:  newIdentity(cfg),
-		listings:  map[coterie.NodeID]*listing{},
-		rounds:    map[uint64]*operation{},
-		pending:   map[uint64]*operation{},
+		cfg:             cfg,
+		nodes:           order(cfg.System.Nodes(), cfg.ID),
+		registers:       map[string]register{},
+		chance:          rng,
+		compactionScale: 1 - rng.Float64()/4,
+		nonce:           rng.Uint64(),
+		round:           rng.Uint64() >> 1, // far from the rounds of other incarnations, whose replies may still come
+		identity:        newIdentity(cfg),
+		listings:        map[coterie.NodeID]*listing{},
+		rounds:          map[uint64]*operation{},
+		pending:         map[uint64]*operation{},
 	}, nil
 }
 
-// order returns the order in which the node asks the servers. It begins with the node itself, whose answer is the
+// order returns the order in which the node asks the servers. It begins with the node itself, whose response is the
 // fastest, and continues with the next ids in a circle. So each node of a cluster prefers different servers.
 func order(nodes []coterie.NodeID, self coterie.NodeID) []coterie.NodeID {
 	at, _ := slices.BinarySearch(nodes, self)
@@ -251,7 +251,7 @@ func (c *Core) Cancel(id uint64) {
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.now = now
 	if greeting.Is(payload) {
-		return c.onGreeting(from, payload)
+		return c.onHandshake(from, payload)
 	}
 	payload, tag := greeting.Unwrap(payload)
 	m, err := decodeMessage(payload)
@@ -279,7 +279,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	return nil
 }
 
-// Tick sends requests again if their answers are late.
+// Tick sends requests again if their responses are late.
 func (c *Core) Tick(now time.Time) {
 	c.now = now
 	if c.started.IsZero() {

@@ -18,7 +18,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files again")
 
 var start = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 
@@ -119,7 +119,7 @@ func TestReadsNeverGoBack(t *testing.T) {
 	require.Equal(t, "old", n.read(4, "c", "bc"), "a regular register may")
 }
 
-// A writer picks a timestamp, stores it at one server only, crashes, and picks the same number again in its next life:
+// A writer picks a timestamp, stores it at one server only, crashes, and picks the same number again in its next incarnation:
 // the nonces keep the two values apart.
 func TestTimestampsOfTwoIncarnationsDiffer(t *testing.T) {
 	system, err := quorum.Symmetric(quorum.Majority("a", "b", "c"))
@@ -139,7 +139,7 @@ func TestTimestampsOfTwoIncarnationsDiffer(t *testing.T) {
 		}
 		again := &operation{reports: []report{{from: "a"}, {from: "b"}}}
 		c.chooseTimestamp(again)
-		require.True(t, again.chosen.at.after(op.chosen.at), "two writes under way at once have two timestamps")
+		require.True(t, again.chosen.at.after(op.chosen.at), "two writes in progress at once have two timestamps")
 	}
 }
 
@@ -166,7 +166,7 @@ func TestServerSavesBeforeItReplies(t *testing.T) {
 	}
 }
 
-func TestAnswersCountOncePerServerAndRound(t *testing.T) {
+func TestResponsesCountOncePerServerAndRound(t *testing.T) {
 	n := newNet(t, Atomic, "a", "b", "c")
 	require.NoError(t, n.cores["a"].Write(start, 1, "x", []byte("v")))
 	rd := n.cores["a"].Ready()
@@ -176,10 +176,10 @@ func TestAnswersCountOncePerServerAndRound(t *testing.T) {
 		require.NoError(t, n.cores["a"].Step(start, "b", reply))
 		require.NoError(t, n.cores["a"].Step(start, "stranger", reply))
 	}
-	require.Equal(t, round, n.cores["a"].round, "one server is no quorum, however often it answers")
+	require.Equal(t, round, n.cores["a"].round, "one server is not a quorum, however often it answers")
 	require.NoError(t, n.cores["a"].Step(start, "c", reply))
 	require.Equal(t, round+1, n.cores["a"].round)
-	for _, from := range []coterie.NodeID{"a", "b", "c"} { // late answers to the first round
+	for _, from := range []coterie.NodeID{"a", "b", "c"} { // late responses to the first round
 		require.NoError(t, n.cores["a"].Step(start, from, reply))
 		require.NoError(t, n.cores["a"].Step(start, from, message{kind: msgStored, round: round}.encode()))
 	}
@@ -217,7 +217,7 @@ func TestLostRequestsAreSentAgainToThoseWhoHaveNotAnswered(t *testing.T) {
 	require.Empty(t, c.rounds)
 }
 
-// requests are what a batch sends but greetings.
+// requests are what a batch sends but handshakes.
 func requests(rd coterie.Ready) []coterie.Envelope {
 	return slices.DeleteFunc(slices.Clone(rd.Send), func(e coterie.Envelope) bool { return greeting.Is(e.Payload) })
 }
@@ -457,16 +457,16 @@ func FuzzRecord(f *testing.F) {
 }
 
 // The record of the identities, whose format is newer than those of the other golden files.
-func TestGoldenFolderRecord(t *testing.T) {
-	const folders = "0161000000000000000000000000000000010202000000000000000400000000000000030101620000000000000000000000000000000501010000000000000006"
-	for _, golden := range []string{"02" + folders, "03" + folders + "0709" + "01" + "1c9c78335f3175c4"} {
+func TestGoldenDirectoryRecord(t *testing.T) {
+	const directories = "0161000000000000000000000000000000010202000000000000000400000000000000030101620000000000000000000000000000000501010000000000000006"
+	for _, golden := range []string{"02" + directories, "03" + directories + "0709" + "01" + "1c9c78335f3175c4"} {
 		record, err := hex.DecodeString(golden)
 		require.NoError(t, err)
 		c := newNet(t, Atomic, "a", "b", "c").cores["a"]
 		require.NoError(t, c.Replay(record))
-		require.Equal(t, greeting.Folder{Disk: 1, Starts: 2, Incarnations: []greeting.ID{4, 3}}, c.folder)
+		require.Equal(t, greeting.Directory{Disk: 1, Starts: 2, Incarnations: []greeting.ID{4, 3}}, c.directory)
 		require.Equal(t, record[0] == gatedFormat, c.recovery != nil)
-		c.saveFolder()
+		c.saveDirectory()
 		require.Equal(t, [][]byte{record}, c.Ready().Save)
 	}
 }

@@ -18,19 +18,19 @@
 //     being written. But two reads may return a new value and then the old one.
 //   - Safe registers tolerate Byzantine servers, with a masking quorum system (Malkhi and Reiter, Byzantine Quorum
 //     Systems, 1998, §4). A read that overlaps with no write returns the last value written, even if Config.Faulty
-//     servers give wrong answers. A read that overlaps with a write may return ErrConcurrent.
+//     servers give wrong responses. A read that overlaps with a write may return ErrConcurrent.
 //
 // Fault model: nodes crash and restart with their journal. The journal contains every register that the node has
 // acknowledged. Messages may be lost, repeated, delayed and reordered. An operation waits until a quorum answers or its
-// context ends. A write whose context ended may have taken effect. It may also take effect later, when a read finds its
+// context is done. A write whose context ended may have taken effect. It may also take effect later, when a read finds its
 // value. With Faulty > 0, up to Faulty servers may answer anything, but writers must be honest.
 //
-// The other servers notice a server that comes back with an empty journal or an older copy. Its answers count again after
+// The other servers notice a server that comes back with an empty journal or an older copy. Its responses count again after
 // it has fetched the registers from them. For this reason a server that has started answers reads only when it has met a
 // read quorum, with at least one other server in it. At any time, the number of servers with lost data must not exceed
 // the number of servers that may be down. This requires that all servers have met once, and that none runs release 1.
 // With Faulty > 0, a server with lost data is one of the faulty servers instead.
 //
-// Nodes know the servers of their group by their folders, and refuse the servers of another group. The first meeting of two
-// names is unchecked. A client also accepts an unknown folder if its server has recovered from a loss.
+// Nodes know the servers of their group by their directories, and reject the servers of another group. The first meeting of two
+// names is unchecked. A client also accepts an unknown directory if its server has recovered from a loss.
 package abd

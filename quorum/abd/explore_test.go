@@ -16,8 +16,8 @@ import (
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
 
-// answers holds the results of the finished operations of one node, in order.
-type answers struct {
+// responses holds the results of the finished operations of one node, in order.
+type responses struct {
 	done   int
 	values [2]string
 }
@@ -25,7 +25,7 @@ type answers struct {
 // sequentialClient is a node that makes one operation at a time.
 type sequentialClient struct {
 	*abd.Core
-	answers answers
+	responses responses
 }
 
 func (c *sequentialClient) Ready() coterie.Ready {
@@ -33,10 +33,10 @@ func (c *sequentialClient) Ready() coterie.Ready {
 	for _, event := range ready.Events {
 		switch e := event.(type) {
 		case abd.ReadDone:
-			c.answers.values[c.answers.done] = string(e.Value)
-			c.answers.done++
+			c.responses.values[c.responses.done] = string(e.Value)
+			c.responses.done++
 		case abd.WriteDone:
-			c.answers.done++
+			c.responses.done++
 		}
 	}
 	return ready
@@ -49,14 +49,14 @@ var (
 
 // threeOperations is a model of three servers. Node a makes two operations in turn, and node b makes one at any time.
 // Nodes share no clock, so the history counts the operation of b as concurrent with both others.
-func threeOperations(t *testing.T, form abd.Form, first, second, concurrent access) explore.Model[answers] {
+func threeOperations(t *testing.T, form abd.Form, first, second, concurrent access) explore.Model[responses] {
 	t.Helper()
 	system := systems(t)[0]
 	call := func(node coterie.NodeID, number int, in access) explore.Call {
 		return explore.Call{Node: node, Name: fmt.Sprint(in), Do: func(now time.Time, core coterie.Core) bool {
 			c := core.(*sequentialClient)
 			switch {
-			case c.answers.done < number:
+			case c.responses.done < number:
 				return false
 			case in.Kind == consistency.Write:
 				return c.Write(now, 1, in.Key, []byte(in.Value)) == nil
@@ -64,7 +64,7 @@ func threeOperations(t *testing.T, form abd.Form, first, second, concurrent acce
 			return c.Read(now, 1, in.Key) == nil
 		}}
 	}
-	return explore.Model[answers]{
+	return explore.Model[responses]{
 		Nodes: names(3),
 		New: func(id coterie.NodeID, _ uint64) coterie.Core {
 			core, err := abd.NewCore(abd.Config{ID: id, System: system, Form: form, Seed: uint64(id[0])})
@@ -74,8 +74,8 @@ func threeOperations(t *testing.T, form abd.Form, first, second, concurrent acce
 		Begin:  func(s *explore.Script) { s.Deliver() },
 		Calls:  []explore.Call{call("a", 0, first), call("a", 1, second), call("b", 0, concurrent)},
 		Ignore: []string{"Core.cfg"},
-		View:   func(core coterie.Core, _ answers, _ []any) answers { return core.(*sequentialClient).answers },
-		Always: func(nodes []answers) error {
+		View:   func(core coterie.Core, _ responses, _ []any) responses { return core.(*sequentialClient).responses },
+		Always: func(nodes []responses) error {
 			a, b := nodes[0], nodes[1]
 			history := consistency.History[access, reply]{
 				{Client: 1, In: concurrent, Out: reply{Value: b.values[0]}, Call: 0, Return: 5, Unknown: b.done < 1},
@@ -88,13 +88,13 @@ func threeOperations(t *testing.T, form abd.Form, first, second, concurrent acce
 			}
 			return err
 		},
-		Sometimes: func(nodes []answers) bool { return nodes[0].values[1] == "x" && nodes[1].done == 1 },
+		Sometimes: func(nodes []responses) bool { return nodes[0].values[1] == "x" && nodes[1].done == 1 },
 	}
 }
 
 func TestEveryRunOfOneWriteAndTwoReads(t *testing.T) {
 	testsize.Long(t)
-	for name, m := range map[string]explore.Model[answers]{
+	for name, m := range map[string]explore.Model[responses]{
 		"read after read":  threeOperations(t, abd.Atomic, readX, readX, writeX),
 		"read after write": threeOperations(t, abd.Atomic, writeX, readX, readX),
 	} {
@@ -114,9 +114,9 @@ func TestExplorationFindsThatRegularReadsGoBack(t *testing.T) {
 func TestEveryRunWithLostMessagesEnds(t *testing.T) {
 	m := threeOperations(t, abd.Atomic, writeX, readX, readX)
 	m.Calls, m.Losses, m.Sometimes, m.MaxStates = m.Calls[:2], 2, nil, testkit.MaxStates()
-	m.Finally = func(nodes []answers) error {
+	m.Finally = func(nodes []responses) error {
 		if nodes[0].done < 2 {
-			return errors.New("an operation waits for ever")
+			return errors.New("an operation waits forever")
 		}
 		return nil
 	}

@@ -21,16 +21,16 @@ type nodeID = coterie.NodeID
 // stage is a world without faults, in which a test plays one schedule on the register "x".
 type stage struct {
 	*sim.World
-	t       *testing.T
-	cfg     abd.Config // of the next starts
-	cores   map[nodeID]*abd.Core
-	release map[nodeID]int // 1 or 2 for a node that is not upgraded
-	done    map[uint64]string
-	refusal error
-	last    uint64
+	t         *testing.T
+	cfg       abd.Config // of the next starts
+	cores     map[nodeID]*abd.Core
+	release   map[nodeID]int // 1 or 2 for a node that is not upgraded
+	done      map[uint64]string
+	rejection error
+	last      uint64
 }
 
-const noAnswer = "no answer"
+const noResponse = "no answer"
 
 func majority(t *testing.T, ids ...nodeID) quorum.ReadWrite {
 	system, err := quorum.Symmetric(quorum.Majority(ids...))
@@ -74,7 +74,7 @@ func (s *stage) event(_ time.Time, event any) {
 		s.done[e.ID] = "written"
 	case greeting.Report:
 		if e.Err != nil {
-			s.refusal = e.Err
+			s.rejection = e.Err
 		}
 	}
 }
@@ -83,7 +83,7 @@ func (s *stage) event(_ time.Time, event any) {
 func (s *stage) begin(at nodeID, value string) uint64 {
 	s.last++
 	id := s.last
-	s.done[id] = noAnswer
+	s.done[id] = noResponse
 	require.NoError(s.t, s.Do(at, func(now time.Time, _ coterie.Core) {
 		if value == "" {
 			require.NoError(s.t, s.cores[at].Read(now, id, "x"))
@@ -132,7 +132,7 @@ func TestAcknowledgementOfALostDiskCompletesNoWrite(t *testing.T) {
 	s.wipe("b")
 	s.Join("writer", "a")
 	s.wait()
-	require.Equal(t, noAnswer, s.done[write], "only a has the value")
+	require.Equal(t, noResponse, s.done[write], "only a has the value")
 	s.HealAll()
 	s.wait()
 	require.Equal(t, "written", s.done[write])
@@ -155,7 +155,7 @@ func TestAbsentNodesAcceptTheProofs(t *testing.T) {
 	require.Equal(t, "v", s.read("client"))
 }
 
-// The older copy of c knows the former disk of b.
+// The older copy of c knows the previous disk of b.
 func TestOlderCopyAccusesNobody(t *testing.T) {
 	s := newStage(t, 3).add("a", "b", "c")
 	older := s.CopyDisk("c")
@@ -170,7 +170,7 @@ func TestOlderCopyAccusesNobody(t *testing.T) {
 	require.Equal(t, "v", s.read("c"))
 }
 
-// The original folder has more starts than a folder lists, so it looks like a successor of the recovered copy.
+// The original directory has more starts than a directory lists, so it looks like a successor of the recovered copy.
 func TestOriginalIsLostAfterItsCopyHasRecovered(t *testing.T) {
 	s := newStage(t, 3).add("a", "b", "c")
 	restore := func(disk sim.DiskCopy) {
@@ -189,7 +189,7 @@ func TestOriginalIsLostAfterItsCopyHasRecovered(t *testing.T) {
 	s.write("a", "v")
 	s.Crash("a")
 	restore(original)
-	require.Equal(t, noAnswer, s.read("c"))
+	require.Equal(t, noResponse, s.read("c"))
 }
 
 // Only a and b have a write. Neither time nor a restart lets b report before it has recovered from a.
@@ -203,14 +203,14 @@ func TestServerWithALostDiskReportsToNoNewClient(t *testing.T) {
 	s.Cut("c", "b")
 	s.wipe("b")
 	s.add("client")
-	require.Equal(t, noAnswer, s.read("client"), "b has met no server")
+	require.Equal(t, noResponse, s.read("client"), "b has met no server")
 	s.Join("c", "b")
 	s.restart("b")
-	require.Equal(t, noAnswer, s.read("client"), "b has no verdict")
+	require.Equal(t, noResponse, s.read("client"), "b has no verdict")
 	s.Join("b", "c")
 	s.restart("b")
 	s.restart("b")
-	require.Equal(t, noAnswer, s.read("client"), "c has accepted the new disk")
+	require.Equal(t, noResponse, s.read("client"), "c has accepted the new disk")
 	s.Restart("a")
 	s.wait()
 	s.Crash("a")
@@ -228,7 +228,7 @@ func TestRestartedServerReportsSoonAfterALongPartition(t *testing.T) {
 	require.Equal(t, "v", s.read("client"))
 }
 
-// The folder of another group has a proof that is newer than all that this group knows.
+// The directory of another group has a proof that is newer than all that this group knows.
 func TestRecoveredServerOfAnotherGroupStaysOut(t *testing.T) {
 	other := newStage(t, 3)
 	other.Rand().Uint64()
@@ -239,7 +239,7 @@ func TestRecoveredServerOfAnotherGroupStaysOut(t *testing.T) {
 	require.True(t, s.RestoreDisk("b", other.CopyDisk("b")))
 	s.Restart("b")
 	s.wait()
-	require.Equal(t, noAnswer, s.read("b"))
+	require.Equal(t, noResponse, s.read("b"))
 	require.Empty(t, s.read("a"))
 }
 
@@ -256,7 +256,7 @@ func TestOperatorMayRestoreBackupsThatWereTakenOneByOne(t *testing.T) {
 		s.Crash(id)
 		s.RestoreDisk(id, backups[id])
 	}
-	for i, want := range []string{noAnswer, "v", "v"} {
+	for i, want := range []string{noResponse, "v", "v"} {
 		s.cfg.AcceptJournal = i == 1
 		for _, id := range names(3) {
 			s.Crash(id)
@@ -284,7 +284,7 @@ func TestManyClientsAreServedAtOnce(t *testing.T) {
 	}
 }
 
-func TestOtherSettingsAreRefused(t *testing.T) {
+func TestOtherSettingsAreRejected(t *testing.T) {
 	masking, err := quorum.Symmetric(quorum.Masking(names(5)...))
 	require.NoError(t, err)
 	for name, odd := range map[string]abd.Config{
@@ -296,8 +296,8 @@ func TestOtherSettingsAreRefused(t *testing.T) {
 		s.cfg = abd.Config{System: masking, Form: abd.Safe, Faulty: 1}
 		s.add(names(5)...).write("a", "v")
 		s.cfg = odd
-		require.Equal(t, noAnswer, s.add("client").read("client"))
-		require.ErrorContains(t, s.refusal, name)
+		require.Equal(t, noResponse, s.add("client").read("client"))
+		require.ErrorContains(t, s.rejection, name)
 	}
 }
 
@@ -313,10 +313,10 @@ type earlier struct {
 func newEarlier(t *testing.T, core coterie.Core, release int, cfg abd.Config) *earlier {
 	e := &earlier{Core: core, t: t}
 	if release == 2 {
-		var folder greeting.Folder
-		folder.Start(rand.NewPCG(uint64(cfg.ID[0]), 1))
+		var directory greeting.Directory
+		directory.Start(rand.NewPCG(uint64(cfg.ID[0]), 1))
 		e.peers = greeting.New(greeting.Config{ID: cfg.ID, Peers: cfg.System.Nodes()})
-		e.peers.Say(folder)
+		e.peers.Say(directory)
 	}
 	return e
 }

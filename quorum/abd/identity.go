@@ -13,24 +13,24 @@ import (
 	"github.com/coterie-go/coterie/quorum"
 )
 
-// Every message passes the gate. Servers and clients greet the servers, and store their folders. A server does not store the
-// folder of a client, because a client promises nothing. The known folders stand for the identity of the group. So the sender of
+// Every message passes the gate. Servers and clients send a handshake to the servers, and store their directories. A server does not store the
+// directory of a client, because a client promises nothing. The known directories stand for the identity of the group. So the sender of
 // a request keeps it from a server of another group.
 //
-// A Byzantine server could give false verdicts. So with Config.Faulty > 0 no folder gets an identity, and the gate compares only the
+// A Byzantine server could give false verdicts. So with Config.Faulty > 0 no directory gets an identity, and the gate compares only the
 // settings. A server that has lost its disk is then one of the faulty servers.
 
-// maxClients is the number of clients whose greetings a server keeps. An earlier client must greet again.
+// maxClients is the number of clients whose handshakes a server keeps. An earlier client must repeat the handshake.
 const maxClients = 1 << 14
 
-// identity is the state of a node that concerns folders.
+// identity is the state of a node that concerns directories.
 type identity struct {
 	gate      *greeting.Gate
-	folder    greeting.Folder // this node's folder
-	memory    greeting.Memory // the gate's memory, as last saved
-	system    uint64          // the checksum of Config.System
-	started   time.Time       // the time of the first Tick
-	witnesses quorum.Set      // the servers that have found no fault with this folder since the start
+	directory greeting.Directory // this node's directory
+	memory    greeting.Memory    // the gate's memory, as last saved
+	system    uint64             // the checksum of Config.System
+	started   time.Time          // the time of the first Tick
+	witnesses quorum.Set         // the servers that have found no fault with this directory since the start
 }
 
 func newIdentity(cfg Config) identity {
@@ -45,21 +45,21 @@ func newIdentity(cfg Config) identity {
 
 func (c *Core) isServer(id coterie.NodeID) bool { return c.cfg.System.Set(id) != 0 }
 
-// startGate begins to greet the servers after a start.
+// startGate begins the handshake with the servers after a start.
 func (c *Core) startGate() {
 	c.started = c.now
-	save := c.folder.Resume(c.chance)
+	save := c.directory.Resume(c.chance)
 	if save {
-		c.saveFolder()
+		c.saveDirectory()
 	}
 	c.say()
 	c.gate.Restore(c.memory)
 }
 
-// beginIncarnation begins an incarnation. The first one gives the folder its identity, which release 1 cannot read.
+// beginIncarnation begins an incarnation. The first one gives the directory its identity, which release 1 cannot read.
 func (c *Core) beginIncarnation() {
-	c.folder.Start(c.chance)
-	c.saveFolder()
+	c.directory.Start(c.chance)
+	c.saveDirectory()
 	c.say()
 }
 
@@ -70,13 +70,13 @@ func (c *Core) say() {
 		greeting.Equal("Config.Faulty", c.cfg.Faulty),
 	}
 	if c.recovered {
-		settings = append(settings, recoveredSetting(c.folder))
+		settings = append(settings, recoveredSetting(c.directory))
 	}
-	c.gate.Say(c.folder, c.lost(), settings...)
+	c.gate.Say(c.directory, c.lost(), settings...)
 }
 
-// onGreeting handles the greeting of a server or a client.
-func (c *Core) onGreeting(from coterie.NodeID, payload []byte) error {
+// onHandshake handles the handshake of a server or a client.
+func (c *Core) onHandshake(from coterie.NodeID, payload []byte) error {
 	before, _ := c.gate.Find(from)
 	r, err := c.gate.Step(from, payload, 0, &c.out)
 	if err != nil {
@@ -88,10 +88,10 @@ func (c *Core) onGreeting(from coterie.NodeID, payload []byte) error {
 	if !c.isServer(r.Peer) || r.Err != nil || c.cfg.Faulty > 0 || c.started.IsZero() {
 		return nil
 	}
-	if recoveredOnRelease2(&r.Greeting) {
+	if recoveredOnRelease2(&r.Handshake) {
 		c.gate.Adopt(from)
 	}
-	if newIncarnation(&before.Folder, &r.Greeting.Folder) {
+	if newIncarnation(&before.Directory, &r.Handshake.Directory) {
 		c.repeatRounds()
 		c.askPage(from)
 	}
@@ -103,15 +103,15 @@ func (c *Core) onGreeting(from coterie.NodeID, payload []byte) error {
 
 // newIncarnation reports whether a server has begun an incarnation, so that the rounds in progress must begin again. Suppose that b
 // acknowledges a write, is wiped, and recovers from a and c. Then the write reaches a. It would complete, although only a has it.
-func newIncarnation(before, now *greeting.Folder) bool {
+func newIncarnation(before, now *greeting.Directory) bool {
 	return !slices.Equal(before.Incarnations, now.Incarnations) || before.Disk != now.Disk
 }
 
 // mayJudge reports whether a server's verdict on this node counts. Suppose that a has recovered on a new disk, and b restarts on a
-// copy from before that. Then b may take a's sound disk for lost. A server of another group would do the same.
+// copy from before that. Then b may take a's healthy disk for lost. A server of another group would do the same.
 func (i *identity) mayJudge(id coterie.NodeID) bool { return !i.gate.Disk(id).Lost() }
 
-// applyVerdict acts on a server's verdict on this node's folder.
+// applyVerdict acts on a server's verdict on this node's directory.
 func (c *Core) applyVerdict(r greeting.Report) {
 	switch {
 	case r.Ours == greeting.UnknownDisk:
@@ -124,7 +124,7 @@ func (c *Core) applyVerdict(r greeting.Report) {
 }
 
 // mayReport reports whether this server may take its registers for complete. The gates of other nodes do not suffice: a server reads
-// from itself, and a new client knows no earlier folder.
+// from itself, and a new client knows no earlier directory.
 func (c *Core) mayReport() bool {
 	switch {
 	case c.recovery != nil, c.outnumbered():
@@ -156,7 +156,7 @@ func (c *Core) outnumbered() bool {
 	return lead <= 0
 }
 
-// askWitnesses greets the servers whose verdicts are missing. After a long partition the next greeting could be a minute away.
+// askWitnesses sends a handshake to the servers whose verdicts are missing. After a long partition the next handshake could be a minute away.
 func (c *Core) askWitnesses() {
 	if c.recovery != nil || !c.memory.Settled {
 		return
@@ -196,7 +196,7 @@ func (c *Core) fetchesRegisters(from coterie.NodeID, kind byte) bool {
 	return kind == msgAskPage && c.isServer(from)
 }
 
-// inGroup reports whether this node works with another node. It asks a doubtful server for a new greeting.
+// inGroup reports whether this node works with another node. It asks a doubtful server for a new handshake.
 func (c *Core) inGroup(id coterie.NodeID) bool {
 	if c.lacksIdentity(id) {
 		c.gate.Ask(id)
@@ -205,18 +205,18 @@ func (c *Core) inGroup(id coterie.NodeID) bool {
 	return c.cfg.Faulty > 0 || c.gate.Counts(id)
 }
 
-// lacksIdentity reports whether a server's folder has no identity, although the gate is settled. Suppose that b is wiped, and cut
-// off from the other servers. It hears no verdict, and serves after verdictWait. A new client knows no earlier folder of b, and
+// lacksIdentity reports whether a server's directory has no identity, although the gate is settled. Suppose that b is wiped, and cut
+// off from the other servers. It hears no verdict, and serves after verdictWait. A new client knows no earlier directory of b, and
 // would read its empty registers.
 func (i *identity) lacksIdentity(id coterie.NodeID) bool {
 	g, greeted := i.gate.Find(id)
 	return greeted && g.Disk == 0 && i.memory.Settled
 }
 
-// flushGate sends the greetings that are due, and saves the folders that they have shown.
+// flushGate sends the handshakes that are due, and saves the directories that they have shown.
 func (c *Core) flushGate() {
 	if c.cfg.Faulty > 0 {
-		c.gate.SendGreetings(c.now, &c.out)
+		c.gate.SendHandshakes(c.now, &c.out)
 		return
 	}
 	if c.recovery != nil && c.cfg.AcceptJournal {
@@ -224,7 +224,7 @@ func (c *Core) flushGate() {
 	}
 	c.gate.Settle()
 	c.remember(c.gate.Changed())
-	if c.folder.Disk == 0 && c.pastRelease1() {
+	if c.directory.Disk == 0 && c.pastRelease1() {
 		c.beginIncarnation()
 	}
 	c.remember(c.gate.Flush(c.now, &c.out))
@@ -233,30 +233,30 @@ func (c *Core) flushGate() {
 func (c *Core) remember(m greeting.Memory, changed bool) {
 	if changed {
 		c.memory = m
-		c.saveFolder()
+		c.saveDirectory()
 	}
 }
 
-// saveFolder saves this node's name and folder, and the folders of the servers. Release 2 can read the record until the gate is settled.
-func (c *Core) saveFolder() {
-	if c.folder.Disk == 0 {
+// saveDirectory saves this node's name and directory, and the directories of the servers. Release 2 can read the record until the gate is settled.
+func (c *Core) saveDirectory() {
+	if c.directory.Disk == 0 {
 		return
 	}
-	b := c.folder.Append(wire.AppendString([]byte{folderFormat}, c.cfg.ID))
+	b := c.directory.Append(wire.AppendString([]byte{directoryFormat}, c.cfg.ID))
 	if c.memory.Settled {
 		b[0] = gatedFormat
 		b = wire.AppendUint64(wire.AppendBool(c.memory.Append(b), c.lost()), c.system)
 	} else {
-		b = c.memory.AppendFolders(b)
+		b = c.memory.AppendDirectories(b)
 	}
 	c.out.Save(b)
 	c.records++
 }
 
-func (c *Core) replayFolder(record []byte) error {
+func (c *Core) replayDirectory(record []byte) error {
 	r := wire.NewReader(record[1:])
 	owner := coterie.NodeID(r.String())
-	folder := greeting.ReadFolder(&r)
+	directory := greeting.ReadDirectory(&r)
 	var memory greeting.Memory
 	lost := false
 	system := c.system // the record of release 2 has no checksum
@@ -265,7 +265,7 @@ func (c *Core) replayFolder(record []byte) error {
 		lost = r.Bool()
 		system = r.Uint64()
 	} else {
-		memory = greeting.ReadFolders(&r)
+		memory = greeting.ReadDirectories(&r)
 	}
 	switch err := r.Done(); {
 	case err != nil:
@@ -274,9 +274,9 @@ func (c *Core) replayFolder(record []byte) error {
 		return fmt.Errorf("abd: %w", greeting.OtherNode(owner, c.cfg.ID))
 	case system != c.system:
 		return fmt.Errorf("abd: Config.System is %v, but the journal was written with other quorums: "+
-			"give it the former value, or copy the registers into a new group", c.cfg.System)
+			"give it the previous value, or copy the registers into a new group", c.cfg.System)
 	}
-	c.folder = folder
+	c.directory = directory
 	c.memory = memory
 	c.recovery = nil
 	if lost {

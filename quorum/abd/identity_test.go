@@ -45,7 +45,7 @@ func TestServersThatHaveForgottenRecover(t *testing.T) {
 }
 
 // A journal belongs to one node.
-func TestJournalOfAnotherNodeIsRefused(t *testing.T) {
+func TestJournalOfAnotherNodeIsRejected(t *testing.T) {
 	w := newWorld(t, worldConfig{sim: sim.Config{Seed: 1}, system: systems(t)[0], keys: 3})
 	require.NoError(t, w.Run(time.Second))
 	core, err := abd.NewCore(abd.Config{ID: w.ids[1], System: systems(t)[0], Seed: 1})

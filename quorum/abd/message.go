@@ -14,12 +14,12 @@ const format = 1
 
 // The first bytes of the record of the identities. Each format is written only when all servers can read it.
 const (
-	folderFormat = 2
-	gatedFormat  = 3 // adds the gate's proofs, a recovery in progress, and the checksum of the System
+	directoryFormat = 2
+	gatedFormat     = 3 // adds the gate's proofs, a recovery in progress, and the checksum of the System
 )
 
-func isFolder(record []byte) bool {
-	return len(record) > 0 && (record[0] == folderFormat || record[0] == gatedFormat)
+func isDirectory(record []byte) bool {
+	return len(record) > 0 && (record[0] == directoryFormat || record[0] == gatedFormat)
 }
 
 // The kinds of messages, the second byte.
@@ -171,7 +171,7 @@ func (c *Core) Describe(payload []byte) string {
 		return greeting.Describe(payload)
 	}
 	payload, _ = greeting.Unwrap(payload)
-	if isFolder(payload) {
+	if isDirectory(payload) {
 		return "folders"
 	}
 	if m, err := decodeMessage(payload); err == nil {

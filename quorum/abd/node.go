@@ -25,12 +25,12 @@ type Node struct {
 	slots chan struct{} // one for each operation in progress
 
 	last  atomic.Uint64 // id of the newest operation
-	calls waiting.Calls[uint64, answer]
+	calls waiting.Calls[uint64, response]
 
 	reads, quick, writes, concurrent atomic.Uint64
 }
 
-type answer struct {
+type response struct {
 	value []byte
 	err   error
 }
@@ -45,7 +45,7 @@ func Start(cfg Config) (*Node, error) {
 	if v.Require(cfg.Transport != nil, "Transport is required") {
 		v.Require(cfg.Transport.LocalID() == cfg.ID, "ID is %q, but Config.Transport belongs to %q", cfg.ID, cfg.Transport.LocalID())
 	}
-	v.Require(cfg.Journal != nil, "Journal is required: a server that forgets what it stored is no server")
+	v.Require(cfg.Journal != nil, "Journal is required: a server that forgets what it stored is not a server")
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func (n *Node) do(ctx context.Context, begin func(now time.Time, core *Core, id 
 	done := n.calls.Add(id)
 	err := n.host.Post(func(now time.Time, core *Core) {
 		if err := begin(now, core, id); err != nil {
-			n.calls.Answer(id, answer{err: err})
+			n.calls.Answer(id, response{err: err})
 		}
 	})
 	if err != nil {
@@ -137,10 +137,10 @@ func (n *Node) handle(_ time.Time, event any) {
 		} else if e.Rounds == 1 {
 			n.quick.Add(1)
 		}
-		n.calls.Answer(e.ID, answer{e.Value, e.Err})
+		n.calls.Answer(e.ID, response{e.Value, e.Err})
 	case WriteDone:
 		n.writes.Add(1)
-		n.calls.Answer(e.ID, answer{})
+		n.calls.Answer(e.ID, response{})
 	}
 }
 

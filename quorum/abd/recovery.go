@@ -45,22 +45,22 @@ func (c *Core) newRecovery() *recovery {
 	return &recovery{done: map[coterie.NodeID]bool{}, after: map[coterie.NodeID]string{}, round: c.round}
 }
 
-// lost reports whether the folder's record says that the server recovers. Release 2 cannot read that. Until the gate is settled, the
-// peers keep the former folder instead, and repeat their verdict after a restart.
+// lost reports whether the directory's record says that the server recovers. Release 2 cannot read that. Until the gate is settled, the
+// peers keep the previous directory instead, and repeat their verdict after a restart.
 func (c *Core) lost() bool { return c.recovery != nil && c.memory.Settled }
 
-// beginRecovery forgets the folders of the other servers too, because an older copy would take their present folders for lost.
+// beginRecovery forgets the directories of the other servers too, because an older copy would take their current directories for lost.
 func (c *Core) beginRecovery() {
-	c.gate.Greet()
-	c.gate.Greet(c.cfg.System.Nodes()...)
+	c.gate.SendHandshake()
+	c.gate.SendHandshake(c.cfg.System.Nodes()...)
 	c.remember(c.gate.Changed())
 	c.recovery, c.recovered = c.newRecovery(), false
-	c.folder.Disk = greeting.Draw(c.chance) // or the original of a copy could pass for the copy's successor
+	c.directory.Disk = greeting.Draw(c.chance) // or the original of a copy could pass for the copy's successor
 	c.beginIncarnation()
 	c.askPages()
 }
 
-// endRecovery lets the server count again. The new incarnation makes clients ask for its greeting. Registers have no common log, so
+// endRecovery lets the server count again. The new incarnation makes clients ask for its handshake. Registers have no common log, so
 // the time orders the proofs of one server. If the clock has gone back, a server that has missed this recovery causes another one.
 func (c *Core) endRecovery() {
 	for id := range c.recovery.done {
@@ -93,7 +93,7 @@ func (c *Core) sendPage(to coterie.NodeID, m message) {
 	l := c.listings[to]
 	if l == nil || l.round != m.round {
 		l = &listing{round: m.round, size: longPage}
-		if c.listings[to] = l; c.folder.Disk != 0 {
+		if c.listings[to] = l; c.directory.Disk != 0 {
 			c.beginIncarnation()
 			c.repeatRounds()
 			c.fencing = true

@@ -40,7 +40,7 @@ func (c *Core) save(key string, r register) {
 	c.registers[key] = r
 	c.out.Save(record)
 	c.records++
-	if float64(c.records) > c.patience*float64(1024+4*len(c.registers)) {
+	if float64(c.records) > c.compactionScale*float64(1024+4*len(c.registers)) {
 		c.compact()
 	}
 }
@@ -53,16 +53,16 @@ func (c *Core) compact() {
 		c.out.Save(encodeRecord(key, c.registers[key]))
 	}
 	c.records = len(c.registers)
-	c.saveFolder()
+	c.saveDirectory()
 	c.out.Keep(c.records)
-	c.patience = 1 - c.chance.Float64()/4
+	c.compactionScale = 1 - c.chance.Float64()/4
 }
 
 // Replay restores a register that this server saved. Records that compact has released may still come, and change
 // nothing.
 func (c *Core) Replay(record []byte) error {
-	if isFolder(record) {
-		return c.replayFolder(record)
+	if isDirectory(record) {
+		return c.replayDirectory(record)
 	}
 	key, r, err := decodeRecord(record)
 	if err != nil {

@@ -44,12 +44,12 @@ type world struct {
 	next    uint64
 	failed  int // reads that ended by ErrConcurrent
 	gaveUp  int // operations that took too long
-	under   map[coterie.NodeID]underway
+	under   map[coterie.NodeID]inProgress
 	rounds  map[int]int
 	pause   time.Duration
 }
 
-type underway struct {
+type inProgress struct {
 	id uint64
 	op int
 	in access
@@ -69,7 +69,7 @@ func newWorld(tb testing.TB, cfg worldConfig) *world {
 	tb.Helper()
 	w, err := sim.New(cfg.sim)
 	require.NoError(tb, err)
-	c := &world{World: w, t: tb, ids: cfg.system.Nodes(), keys: cfg.keys, under: map[coterie.NodeID]underway{}, rounds: map[int]int{}, pause: 20 * time.Millisecond}
+	c := &world{World: w, t: tb, ids: cfg.system.Nodes(), keys: cfg.keys, under: map[coterie.NodeID]inProgress{}, rounds: map[int]int{}, pause: 20 * time.Millisecond}
 	c.writers = len(c.ids)
 	c.rec = &consistency.Recorder[access, reply]{Now: w.Now}
 	for i, id := range c.ids {
@@ -97,7 +97,7 @@ func (c *world) issue(id coterie.NodeID) {
 		return
 	}
 	c.next++
-	op := underway{id: c.next, in: access{Key: fmt.Sprint("k", c.Rand().IntN(c.keys))}}
+	op := inProgress{id: c.next, in: access{Key: fmt.Sprint("k", c.Rand().IntN(c.keys))}}
 	if client < c.writers && c.Rand().IntN(2) == 0 {
 		op.in.Kind, op.in.Value = consistency.Write, fmt.Sprint("v", c.next)
 	}
@@ -121,7 +121,7 @@ func (c *world) issue(id coterie.NodeID) {
 	c.After(2*time.Second, func() { c.giveUp(id, op) })
 }
 
-func (c *world) giveUp(id coterie.NodeID, op underway) {
+func (c *world) giveUp(id coterie.NodeID, op inProgress) {
 	if c.under[id] != op {
 		return
 	}
@@ -272,7 +272,7 @@ func TestRegularRegistersAreRegular(t *testing.T) {
 }
 
 // masking returns a system of 4f+1 servers of which f lie: to each reader something of their own, with a timestamp
-// from the future, the past, or that of the other liars.
+// from the future, the past, or that of the other Byzantine nodes.
 func masking(tb testing.TB, f int) (quorum.ReadWrite, func(id coterie.NodeID, core coterie.Core) coterie.Core) {
 	tb.Helper()
 	ids := names(4*f + 1)
@@ -297,7 +297,7 @@ func masking(tb testing.TB, f int) (quorum.ReadWrite, func(id coterie.NodeID, co
 	}
 }
 
-func TestSafeRegistersMaskLiars(t *testing.T) {
+func TestSafeRegistersMaskByzantineNodes(t *testing.T) {
 	simtest.Seeds(t, testsize.N(8, 1000), func(t *testing.T, seed uint64) {
 		t.Helper()
 		f := 1 + int(seed%2)
@@ -306,7 +306,7 @@ func TestSafeRegistersMaskLiars(t *testing.T) {
 		w := newWorld(t, cfg)
 		require.NoError(t, w.Run(2*time.Second))
 		w.settle()
-		require.Zero(t, w.gaveUp, "liars keep nobody from reading and writing")
+		require.Zero(t, w.gaveUp, "Byzantine nodes keep nobody from reading and writing")
 		history := w.rec.History()
 		written := map[string]bool{"": true}
 		for _, op := range history {
@@ -347,7 +347,7 @@ func TestSafeRegistersMaskLiars(t *testing.T) {
 		require.NoError(t, w.RunUntil(func() bool { return w.done >= done+5*len(w.ids) }, 20*time.Second))
 		require.Equal(t, failed, w.failed)
 		after := w.rec.History()[len(history):]
-		after = slices.DeleteFunc(after, func(r consistency.Operation[access, reply]) bool { return r.Unknown }) // still under way
+		after = slices.DeleteFunc(after, func(r consistency.Operation[access, reply]) bool { return r.Unknown }) // still in progress
 		for _, r := range after {
 			require.Equal(t, after[0].Out.Value, r.Out.Value)
 		}

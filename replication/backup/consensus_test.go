@@ -215,7 +215,7 @@ func newKV(cfg kv.Config) (*kv.Client, func() []kv.KV) {
 }
 
 func TestKVDeletionsStayDeletedAlsoAfterCompaction(t *testing.T) {
-	ctx, f, rng := t.Context(), newFolder(), rand.New(rand.NewPCG(1, 1))
+	ctx, f, rng := t.Context(), newDirectory(), rand.New(rand.NewPCG(1, 1))
 	client, keys := newKV(kv.Config{HistorySize: 5})
 	check := func(wantFull bool) {
 		target, restored := newKV(kv.Config{})
@@ -302,7 +302,7 @@ func newDiary() coterie.StateMachine { return new(diary) }
 
 func TestDriverWritesItsWholeStateAndContinuesIndexAndLogTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, f, old := t.Context(), newFolder(), startCluster(t, newDiary, "a")
+		ctx, f, old := t.Context(), newDirectory(), startCluster(t, newDiary, "a")
 		must(old.leader().Propose(ctx, []byte("one ")))
 		f.take(t, sources{"diary": old.leader()}, true)
 		old.stop("a") // a start with a wrong clock puts the log's clock an hour ahead
@@ -336,7 +336,7 @@ func TestDriverWritesItsWholeStateAndContinuesIndexAndLogTime(t *testing.T) {
 
 func TestFormat1StaysReadable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, s, node := newFolder(), newMVCC(), startCluster(t, newDiary, "a").leader()
+		f, s, node := newDirectory(), newMVCC(), startCluster(t, newDiary, "a").leader()
 		for _, file := range must(os.ReadDir("testdata/format-1")) {
 			f.put(file.Name(), must(os.ReadFile("testdata/format-1/"+file.Name())))
 		}
@@ -374,7 +374,7 @@ type kindedDiary struct{ diary }
 
 func (*kindedDiary) MachineKind() string { return "diary" }
 
-func TestBackupOfAnotherStateMachineIsRefused(t *testing.T) {
+func TestBackupOfAnotherStateMachineIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, newKinded := t.Context(), func() coterie.StateMachine { return new(kindedDiary) }
 		set, err := backup.Open(t.TempDir())

@@ -16,7 +16,7 @@ import (
 )
 
 // differential takes a backup, and checks whether it is full.
-func (f folder) differential(t *testing.T, from sources, wantFull bool) backup.ID {
+func (f directory) differential(t *testing.T, from sources, wantFull bool) backup.ID {
 	t.Helper()
 	id := must(f.TakeDifferential(t.Context(), from))
 	require.Equal(t, wantFull, must(f.Info(t.Context(), id)).Full, "backup %d is full", id)
@@ -25,7 +25,7 @@ func (f folder) differential(t *testing.T, from sources, wantFull bool) backup.I
 }
 
 // data returns the data files that these backups have added.
-func (f folder) data(ids ...backup.ID) (names []string) {
+func (f directory) data(ids ...backup.ID) (names []string) {
 	for _, name := range must(f.files.Names()) {
 		for _, id := range ids {
 			if strings.HasPrefix(name, fmt.Sprintf("%08d-", id)) && strings.HasSuffix(name, ".data") {
@@ -39,7 +39,7 @@ func (f folder) data(ids ...backup.ID) (names []string) {
 func TestDifferentialNeedsOnlyTheLastFullBackup(t *testing.T) {
 	for _, group := range []string{"kv", "mvcc"} {
 		t.Run(group, func(t *testing.T) {
-			ctx, f, s := t.Context(), newFolder(), newModelStore(group)
+			ctx, f, s := t.Context(), newDirectory(), newModelStore(group)
 			from := sources{group: s.sourceAndTarget}
 			restores := func(id backup.ID) {
 				fresh := newModelStore(group)
@@ -76,11 +76,11 @@ func TestDifferentialFindsTheParentOfEachGroup(t *testing.T) {
 }
 
 func TestDifferentialReplacesAMissingOrDamagedParent(t *testing.T) {
-	for want, spoil := range map[error]func(folder, string){
-		fs.ErrNotExist:    func(f folder, name string) { f.files.Remove(name) },
-		backup.ErrCorrupt: func(f folder, name string) { f.put(name, append(f.get(name), 0)) },
+	for want, spoil := range map[error]func(directory, string){
+		fs.ErrNotExist:    func(f directory, name string) { f.files.Remove(name) },
+		backup.ErrCorrupt: func(f directory, name string) { f.put(name, append(f.get(name), 0)) },
 	} {
-		f, s := newFolder(), newMVCC()
+		f, s := newDirectory(), newMVCC()
 		write(t, s, "k", "v")
 		from := sources{"a": s}
 		full, id := f.differential(t, from, true), f.differential(t, from, false)
@@ -93,7 +93,7 @@ func TestDifferentialReplacesAMissingOrDamagedParent(t *testing.T) {
 	}
 }
 
-func TestDifferentialRefusesOnlyADamagedNewestManifest(t *testing.T) {
+func TestDifferentialRejectsOnlyADamagedNewestManifest(t *testing.T) {
 	f, from, _ := twoBackups(t)
 	f.put("00000001.manifest", nil)
 	f.differential(t, from, false)
@@ -103,7 +103,7 @@ func TestDifferentialRefusesOnlyADamagedNewestManifest(t *testing.T) {
 
 func TestDifferentialOfAnotherStoreOrOfADriverIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, node := newFolder(), startKV(t, "a").leader()
+		f, node := newDirectory(), startKV(t, "a").leader()
 		for range 2 {
 			other, _ := newKV(kv.Config{})
 			must(other.Put(t.Context(), "k", nil))
@@ -135,7 +135,7 @@ func (s *tape) Restore(_ context.Context, r io.Reader, _ uint64) error {
 }
 
 func TestDifferentialOfASourceWithItsOwnFormat(t *testing.T) {
-	f, s := newFolder(), new(tape)
+	f, s := newDirectory(), new(tape)
 	step := func(wantFull bool) {
 		s.text += fmt.Sprint(len(s.text))
 		fresh := new(tape)

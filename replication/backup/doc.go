@@ -29,15 +29,15 @@
 //   - A backup exists wholly or not at all, also after a crash. Deleted keys stay deleted.
 //   - A backup of [Set.TakeDifferential] needs only itself and the data of the last full backup, which [Set.Prune] keeps.
 //   - A damaged, cut, missing, swapped or newer file gives a [*FileError] before any target changes.
-//   - A store that is not empty refuses a restore.
+//   - A store that is not empty rejects a restore.
 //   - Revisions, fencing tokens and the times of an oracle continue after a gap, above the numbers of the lost store.
 //     [Set.Restore] names the case that needs a gap of your own.
 //
 // # Locks
 //
-// Any number of goroutines and processes may use the folder of [Open]. A call waits as long as its context allows.
+// Any number of goroutines and processes may use the directory of [Open]. A call waits as long as its context allows.
 // The locks are the files .write.lock and .read.lock, and end with their process.
-// Run all jobs on one folder as one user, because only the owner can read the files.
+// Run all jobs on one directory as one user, because only the owner can read the files.
 //
 //	call               waits for
 //	Open, List, Info   nothing

@@ -39,7 +39,7 @@ func (c *counters) Restore(_ context.Context, r io.Reader, gap uint64) error {
 	return err
 }
 
-func (f folder) notes() []string {
+func (f directory) notes() []string {
 	return slices.DeleteFunc(must(f.files.Names()), func(name string) bool { return !strings.HasSuffix(name, ".restored") })
 }
 
@@ -48,7 +48,7 @@ func TestEachRestoreContinuesAboveAllEarlierStores(t *testing.T) {
 	testsize.Checks(t, 40, 6000)
 	rapid.Check(t, func(t *rapid.T) {
 		rapid.SyncTest(t, func(t *rapid.T) {
-			f, stores := newFolder(), []*counters{{1, 1}}
+			f, stores := newDirectory(), []*counters{{1, 1}}
 			take := func(s *counters) { must(f.TakeFull(t.Context(), sources{"a": s})) }
 			take(stores[0])
 			t.Repeat(map[string]func(*rapid.T){
@@ -82,7 +82,7 @@ func TestEachRestoreContinuesAboveAllEarlierStores(t *testing.T) {
 func TestDrillsRaiseTheGapOnlyAsTimeDoes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const weeks, week = 52, 7 * 24 * time.Hour
-		f, live, drill := newFolder(), new(counters), new(counters)
+		f, live, drill := newDirectory(), new(counters), new(counters)
 		for range weeks {
 			live.position += 1_000_000
 			time.Sleep(week)
@@ -95,8 +95,8 @@ func TestDrillsRaiseTheGapOnlyAsTimeDoes(t *testing.T) {
 	})
 }
 
-func TestOwnGapsCountUnlessTheTargetRefusesThem(t *testing.T) {
-	f, first, second := newFolder(), new(counters), new(counters)
+func TestOwnGapsCountUnlessTheTargetRejectsThem(t *testing.T) {
+	f, first, second := newDirectory(), new(counters), new(counters)
 	id := must(f.Take(t.Context(), sources{"a": &counters{1, 1}}))
 	require.NoError(t, f.RestoreWithGap(t.Context(), id, backup.Into{"a": first}, 1<<50))
 	require.NoError(t, f.RestoreWithGap(t.Context(), id, backup.Into{"a": second}, 7))
@@ -112,9 +112,9 @@ func TestOwnGapsCountUnlessTheTargetRefusesThem(t *testing.T) {
 
 func TestRevisionsRiseThroughAnySequenceOfRestores(t *testing.T) {
 	byClientAndByDriver(t, func(t *testing.T, way func(*cluster) sourceAndTarget) {
-		f, c := newFolder(), startKV(t, "a")
+		f, c := newDirectory(), startKV(t, "a")
 		revision := func() uint64 { return must(c.client(t).Put(t.Context(), "k", nil)) }
-		former, last := c, revision()
+		previous, last := c, revision()
 		restore := func(id backup.ID) {
 			c = startKV(t, "a")
 			require.NoError(t, f.Restore(t.Context(), id, backup.Into{"a": way(c)}))
@@ -128,7 +128,7 @@ func TestRevisionsRiseThroughAnySequenceOfRestores(t *testing.T) {
 		restore(first)
 		restore(take(c))
 		restore(first)
-		restore(take(former))
+		restore(take(previous))
 	})
 }
 
@@ -140,7 +140,7 @@ func TestRestoresDoNotPutATimedStoreFurtherAhead(t *testing.T) {
 }
 
 func TestNoteThatLeavesNoRoomIsNamed(t *testing.T) {
-	f := newFolder()
+	f := newDirectory()
 	id := must(f.Take(t.Context(), sources{"a": &counters{1, 1}}))
 	require.NoError(t, f.RestoreWithGap(t.Context(), id, backup.Into{"a": new(counters)}, 7))
 	edited := strings.Replace(f.notes()[0], "-7-", "-9000000000000000000-", 1)

@@ -33,13 +33,13 @@ var (
 
 // locks holds back the goroutines of one Set by semaphores, and other Sets and processes by locked files.
 type locks struct {
-	dir   folder // empty for the storage of New
+	dir   directory // empty for the storage of New
 	local map[string]*semaphore.Weighted
 }
 
 const allHolders = math.MaxInt64
 
-func newLocks(dir folder) *locks {
+func newLocks(dir directory) *locks {
 	return &locks{dir, map[string]*semaphore.Weighted{
 		writeLock: semaphore.NewWeighted(allHolders), readLock: semaphore.NewWeighted(allHolders),
 	}}
@@ -65,7 +65,7 @@ func (l *locks) take(ctx context.Context, a access) (unlock func(), err error) {
 		l.local[a.file].Release(weight)
 	}
 	if err == nil && a == writing && l.dir != "" {
-		// A full disk may refuse even an empty file, so this file must exist before Prune needs it to make room.
+		// A full disk may reject even an empty file, so this file must exist before Prune needs it to make room.
 		if other, err := vfs.LockFile(l.dir.path(readLock), true, 0o600); err == nil {
 			_ = other.Close()
 		}

@@ -178,7 +178,7 @@ func (c counted) Propose(ctx context.Context, command []byte) ([]byte, error) {
 }
 
 func TestOverwrittenValuesOfAChainDoNotReachTheLog(t *testing.T) {
-	f, proposed := newFolder(), 0
+	f, proposed := newDirectory(), 0
 	source, _ := newKV(kv.Config{})
 	for i := range 10 {
 		must(source.Put(t.Context(), "k", make([]byte, 50_000)))

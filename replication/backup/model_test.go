@@ -63,7 +63,7 @@ type copied struct {
 
 // model is a Set beside a list of copies.
 type model struct {
-	folder
+	directory
 	stores map[string]modelStore
 	now    map[string]map[string]string
 	copies []copied
@@ -175,7 +175,7 @@ func TestSetIsAListOfCopies(t *testing.T) {
 	testsize.Checks(t, 15, 5000)
 	rapid.Check(t, func(t *rapid.T) {
 		rapid.SyncTest(t, func(t *rapid.T) {
-			m := &model{folder: newFolder(), stores: map[string]modelStore{}, now: map[string]map[string]string{}}
+			m := &model{directory: newDirectory(), stores: map[string]modelStore{}, now: map[string]map[string]string{}}
 			for _, group := range modelGroups {
 				m.stores[group], m.now[group] = newModelStore(group), map[string]string{}
 			}

@@ -49,7 +49,7 @@ func TestOnlyCopyingOneGroupAfterAnotherFindsHalfATransaction(t *testing.T) {
 				return errors.Join(must(a.Join(id)).Put(key, nil), must(b.Join(id)).Put(key, nil))
 			})
 		}
-		f, done := newFolder(), make(chan error, 1)
+		f, done := newDirectory(), make(chan error, 1)
 		for i := range 16 {
 			go func() { done <- transact(fmt.Sprint(i)) }()
 			time.Sleep(time.Duration(i) * 500 * time.Microsecond)
@@ -85,7 +85,7 @@ func (s hookedStore) FreezeAt(ctx context.Context, t clock.Timestamp) (backup.Vi
 // See dgraph-io/badger#521 and #739.
 func TestMVCCDeletionsStayDeletedInEveryChain(t *testing.T) {
 	for _, history := range []time.Duration{0, time.Minute} {
-		f, s, rng := newFolder(), must(mvcc.Open(mvcc.Config{History: history})), rand.New(rand.NewPCG(1, 1))
+		f, s, rng := newDirectory(), must(mvcc.Open(mvcc.Config{History: history})), rand.New(rand.NewPCG(1, 1))
 		write(t, s, "", "the empty key")
 		for i := range 30 {
 			for range rng.IntN(8) {
@@ -97,7 +97,7 @@ func TestMVCCDeletionsStayDeletedInEveryChain(t *testing.T) {
 }
 
 func TestMVCCRestoresManyFramesIntoItsJournal(t *testing.T) {
-	f, old, cfg := newFolder(), newMVCC(), mvcc.Config{Journal: new(host.MemoryJournal)}
+	f, old, cfg := newDirectory(), newMVCC(), mvcc.Config{Journal: new(host.MemoryJournal)}
 	for i := range 300 {
 		write(t, old, fmt.Sprint(i), strings.Repeat(fmt.Sprint(i), 3000))
 	}
@@ -111,7 +111,7 @@ func TestMVCCRestoresManyFramesIntoItsJournal(t *testing.T) {
 }
 
 func TestMVCCBackupSurvivesMoreChangesThanTheStoreRemembers(t *testing.T) {
-	f, s, long := newFolder(), newMVCC(), strings.Repeat("k", 100<<10)
+	f, s, long := newDirectory(), newMVCC(), strings.Repeat("k", 100<<10)
 	write(t, s, "deleted", "1")
 	f.take(t, sources{"a": s}, true)
 	for _, value := range []string{"v", ""} {
@@ -155,7 +155,7 @@ func TestSinceIsExclusive(t *testing.T) {
 // See cockroachdb/cockroach#62564.
 func TestWriteThatEntersWithAnOldTimestampIsNotMissed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, f, s := t.Context(), newFolder(), newMVCC()
+		ctx, f, s := t.Context(), newDirectory(), newMVCC()
 		write(t, s, "deleted", "1")
 		must(s.Join("late")).Put("late", []byte("1"))
 		must(s.Prepare(ctx, "late"))
@@ -169,7 +169,7 @@ func TestWriteThatEntersWithAnOldTimestampIsNotMissed(t *testing.T) {
 	})
 }
 
-func TestMVCCRestoreIsWholeOrRefusedAfterACrashAndTimesRise(t *testing.T) {
+func TestMVCCRestoreIsWholeOrRejectedAfterACrashAndTimesRise(t *testing.T) {
 	f, from, _ := twoBackups(t)
 	old, journal := from["a"].(*mvcc.Store), new(host.MemoryJournal)
 	givenOut := must(old.Now(t.Context()))

@@ -41,13 +41,13 @@ func (s *Set) verify(ctx context.Context, group string, c chain) error {
 // share transactions from the same backup. If a target fails, the earlier groups stay restored: call Restore for the rest.
 //
 // The gap is at least [DefaultGap], plus one for each microsecond since the backup. It covers a store that gives out a
-// million numbers a second. Restore refuses a backup that is over a minute ahead of this machine's clock, because its
+// million numbers a second. Restore rejects a backup that is over a minute ahead of this machine's clock, because its
 // age is then unknown.
 //
 // The gap also covers the stores of earlier restores from this set, whichever backups they took. For that the set keeps
 // one empty file *.restored for each group. A read-only or full disk gets no such file, and a copy of the set lacks the
 // later ones. After a restore from there, give [Set.RestoreWithGap] a gap that exceeds the lost store's numbers.
-// Do the same if two stores of one group have worked side by side, and the former one gave out over 500 million numbers.
+// Do the same if two stores of one group have worked side by side, and the previous one gave out over 500 million numbers.
 func (s *Set) Restore(ctx context.Context, id ID, into Into) error {
 	return s.RestoreWithGap(ctx, id, into, 0)
 }
@@ -96,7 +96,7 @@ func (s *Set) restore(ctx context.Context, m manifest, group string, target Targ
 	c := m.groups[group]
 	err = s.read(ctx, group, c, s.tally(group, Restoring, c.size()), func(r io.Reader) error { return target.Restore(ctx, r, p.gap) })
 	if noted {
-		if errors.Is(err, ErrNotEmpty) || errors.Is(err, coterie.ErrTooLarge) { // the target has refused
+		if errors.Is(err, ErrNotEmpty) || errors.Is(err, coterie.ErrTooLarge) { // the target has rejected
 			p.replaces = []note{p.note}
 		}
 		for _, n := range p.replaces {

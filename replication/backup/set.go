@@ -23,16 +23,16 @@ type Set struct {
 	reporter *reporter // nil without WithProgress
 }
 
-// Open returns the backups in a folder of their own. It makes the folder if needed, and changes nothing in it.
-// Any number of Sets and processes may use the folder.
+// Open returns the backups in a directory of their own. It makes the directory if needed, and changes nothing in it.
+// Any number of Sets and processes may use the directory.
 func Open(dir string) (*Set, error) {
 	if dir == "" {
-		return nil, errors.New("backup: the folder has no name")
+		return nil, errors.New("backup: the directory has no name")
 	}
 	if err := (vfs.OS{}).MkdirMode(filepath.Clean(dir), 0o700); err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
 	}
-	return &Set{files: folder(dir), locks: newLocks(folder(dir))}, nil
+	return &Set{files: directory(dir), locks: newLocks(directory(dir))}, nil
 }
 
 // New returns the backups in any storage, such as an adapter for a cloud store. Such a storage has no lock, so use one

@@ -52,43 +52,43 @@ func contents(s *mvcc.Store) map[string]string {
 	return all
 }
 
-// folder is a Set whose files a test can change.
-type folder struct {
+// directory is a Set whose files a test can change.
+type directory struct {
 	*backup.Set
 	files *host.MemorySnapshots
 }
 
-func newFolder() folder {
+func newDirectory() directory {
 	files := new(host.MemorySnapshots)
-	return folder{backup.New(files), files}
+	return directory{backup.New(files), files}
 }
 
-func (f folder) get(name string) []byte { return must(io.ReadAll(must(f.files.Open(name)))) }
+func (f directory) get(name string) []byte { return must(io.ReadAll(must(f.files.Open(name)))) }
 
-func (f folder) put(name string, content []byte) {
+func (f directory) put(name string, content []byte) {
 	w := must(f.files.Create(name))
 	w.Write(content)
 	w.Close()
 }
 
-func (f folder) take(tb testing.TB, from sources, wantFull bool) backup.ID {
+func (f directory) take(tb testing.TB, from sources, wantFull bool) backup.ID {
 	tb.Helper()
 	id := must(f.Take(tb.Context(), from))
 	require.Equal(tb, wantFull, must(f.Info(tb.Context(), id)).Full, "backup %d is full", id)
 	return id
 }
 
-func (f folder) restored(t *testing.T, id backup.ID, group string) map[string]string {
+func (f directory) restored(t *testing.T, id backup.ID, group string) map[string]string {
 	s := newMVCC()
 	require.NoError(t, f.Restore(t.Context(), id, backup.Into{group: s}))
 	return contents(s)
 }
 
 // twoBackups returns a full and an incremental backup of two groups, and the files that the second needs.
-func twoBackups(tb testing.TB) (f folder, from sources, needed []string) {
+func twoBackups(tb testing.TB) (f directory, from sources, needed []string) {
 	tb.Helper()
 	a, b := newMVCC(), newMVCC()
-	f, from = newFolder(), sources{"a": a, "../b": b}
+	f, from = newDirectory(), sources{"a": a, "../b": b}
 	for _, key := range []string{"first", "second"} {
 		write(tb, a, key, "a")
 		write(tb, b, key, "b")
@@ -104,7 +104,7 @@ func (u untouchable) Restore(context.Context, io.Reader, uint64) error {
 	return nil
 }
 
-func (f folder) refusal(t *testing.T, name string) (found *backup.FileError) {
+func (f directory) rejection(t *testing.T, name string) (found *backup.FileError) {
 	for _, err := range []error{f.Verify(t.Context(), 2), f.Restore(t.Context(), 2, backup.Into{"a": untouchable{t}, "../b": untouchable{t}})} {
 		require.ErrorAs(t, err, &found)
 		require.Equal(t, name, found.File)
@@ -121,30 +121,30 @@ func TestFlippedBitCutFileAndNewerFormatAreFoundBeforeATargetChanges(t *testing.
 			flipped[i] ^= 1 << (i % 8)
 			for _, bad := range [][]byte{flipped, good[:i]} {
 				f.put(name, bad)
-				err := f.refusal(t, name)
+				err := f.rejection(t, name)
 				require.ErrorIs(t, err, backup.ErrCorrupt)
 				require.LessOrEqual(t, err.Offset, int64(i))
 			}
 		}
 		f.put(name, append(good, 0))
-		require.EqualValues(t, len(good), f.refusal(t, name).Offset)
+		require.EqualValues(t, len(good), f.rejection(t, name).Offset)
 		f.put(name, []byte{2})
-		require.ErrorAs(t, f.refusal(t, name), new(*coterie.FormatError))
+		require.ErrorAs(t, f.rejection(t, name), new(*coterie.FormatError))
 		f.put(name, good)
 	}
 	require.NoError(t, f.Verify(t.Context(), 2))
 }
 
-func TestMissingSwappedOrForeignLinkIsRefused(t *testing.T) {
+func TestMissingSwappedOrForeignLinkIsRejected(t *testing.T) {
 	f, from, needed := twoBackups(t)
 	for i, name := range needed {
 		good := f.get(name)
 		for _, other := range slices.Concat(needed[:i], needed[i+1:]) {
 			f.put(name, f.get(other))
-			require.ErrorIs(t, f.refusal(t, name), backup.ErrForeign)
+			require.ErrorIs(t, f.rejection(t, name), backup.ErrForeign)
 		}
 		f.files.Remove(name)
-		require.ErrorIs(t, f.refusal(t, name), fs.ErrNotExist)
+		require.ErrorIs(t, f.rejection(t, name), fs.ErrNotExist)
 		f.put(name, good)
 	}
 	require.ErrorIs(t, f.Restore(t.Context(), 2, backup.Into{"a": untouchable{t}, "c": untouchable{t}}), backup.ErrForeign)
@@ -160,14 +160,14 @@ func TestRestoreIntoAStoreWithDataChangesNoTarget(t *testing.T) {
 func TestAnotherStoreUnderTheSameNameStartsANewChain(t *testing.T) {
 	other := newMVCC()
 	write(t, other, "old", "1")
-	newFolder().take(t, sources{"a": other}, true)
+	newDirectory().take(t, sources{"a": other}, true)
 	f, _, _ := twoBackups(t)
 	write(t, other, "new", "2")
 	require.Equal(t, contents(other), f.restored(t, f.take(t, sources{"a": other}, true), "a"))
 }
 
 func TestClockBehindTheBackupNeedsAnExplicitGap(t *testing.T) {
-	var f folder
+	var f directory
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Hour)
 		f, _, _ = twoBackups(t)
@@ -187,7 +187,7 @@ func (brokenSource) Write(context.Context, uint64, io.Writer) (uint64, error) { 
 func (brokenSource) Close() error                                             { return nil }
 
 func TestFailedTakeLeavesNoFileAndNoView(t *testing.T) {
-	f, s := newFolder(), newMVCC()
+	f, s := newDirectory(), newMVCC()
 	_, err := f.Take(t.Context(), sources{"a": s, "b": brokenSource{}, "c": s})
 	require.ErrorIs(t, err, errBroken)
 	_, err = f.Take(t.Context(), sources{"a": s, "b": must(mvcc.Open(mvcc.Config{}))})
@@ -216,9 +216,9 @@ func FuzzFile(f *testing.F) {
 	const name = "00000002.manifest"
 	f.Add(must(os.ReadFile("testdata/format-1/" + name)))
 	f.Fuzz(func(t *testing.T, content []byte) {
-		folder := newFolder()
-		folder.put(name, content)
-		if err := folder.Verify(t.Context(), 2); err != nil {
+		directory := newDirectory()
+		directory.put(name, content)
+		if err := directory.Verify(t.Context(), 2); err != nil {
 			require.ErrorAs(t, err, new(*backup.FileError))
 		}
 	})

@@ -18,7 +18,7 @@ var (
 
 // Source is a store that can be copied while it runs.
 type Source interface {
-	// Freeze fixes the present state without copying it. The state has every write that was acknowledged before the
+	// Freeze fixes the current state without copying it. The state has every write that was acknowledged before the
 	// call, so Freeze may have to wait for a decision that is on its way. The View outlives ctx.
 	Freeze(ctx context.Context) (View, error)
 }
@@ -54,7 +54,7 @@ type Target interface {
 	Restore(ctx context.Context, r io.Reader, gap uint64) error
 }
 
-// Checker is a Target that can refuse a backup in advance. [Set.Restore] asks all targets before it changes the first.
+// Checker is a Target that can reject a backup in advance. [Set.Restore] asks all targets before it changes the first.
 type Checker interface {
 	// CheckRestore gets the same bytes as Restore, and reads as many as it needs. It changes nothing.
 	CheckRestore(ctx context.Context, r io.Reader) error

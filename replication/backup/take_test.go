@@ -29,7 +29,7 @@ func TestTakeWaitsForADecisionAndNamesAMissingOne(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				ctx, f, s := t.Context(), newFolder(), must(mvcc.Open(mvcc.Config{History: c.history, Journal: new(host.MemoryJournal)}))
+				ctx, f, s := t.Context(), newDirectory(), must(mvcc.Open(mvcc.Config{History: c.history, Journal: new(host.MemoryJournal)}))
 				defer s.Close()
 				from := sources{"a": s}
 				if c.beside {
@@ -61,7 +61,7 @@ func TestTakeWaitsForADecisionAndNamesAMissingOne(t *testing.T) {
 func TestSlowGroupDoesNotUseUpTheViewOfAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		busy, _ := newKV(kv.Config{})
-		newFolder().take(t, sources{"busy": busy, "a slow one": during(func() {
+		newDirectory().take(t, sources{"busy": busy, "a slow one": during(func() {
 			for range 3 {
 				time.Sleep(time.Hour)
 				must(busy.Put(t.Context(), "k", nil))
@@ -71,7 +71,7 @@ func TestSlowGroupDoesNotUseUpTheViewOfAnother(t *testing.T) {
 }
 
 func TestInfoSaysWhetherTheGroupsAreOfOneMoment(t *testing.T) {
-	f, a, b := newFolder(), newMVCC(), newMVCC()
+	f, a, b := newDirectory(), newMVCC(), newMVCC()
 	client, _ := newKV(kv.Config{})
 	oneMoment := func(from sources) bool { return must(f.Info(t.Context(), must(f.Take(t.Context(), from)))).OneMoment }
 	require.True(t, oneMoment(sources{"kv": client}))
@@ -84,7 +84,7 @@ func TestInfoSaysWhetherTheGroupsAreOfOneMoment(t *testing.T) {
 func TestProgressRisesToTheSizeOfTheFiles(t *testing.T) {
 	ctx, s, last, calls := t.Context(), newMVCC(), map[backup.Stage]backup.Progress{}, 0
 	write(t, s, "k", strings.Repeat("v", 300<<10))
-	set := newFolder().WithProgress(func(p backup.Progress) {
+	set := newDirectory().WithProgress(func(p backup.Progress) {
 		if p.Group == "a" && p.Bytes >= last[p.Stage].Bytes {
 			last[p.Stage] = p
 		}

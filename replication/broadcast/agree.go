@@ -39,7 +39,7 @@ type agree struct {
 	votes             uint64
 	repeatAt          time.Time // when to ask again
 	askAt, suspectAt  time.Time // not leading: when to ask for a decision, and when to elect
-	patience          int       // elections in vain
+	failedElections   int       // elections in vain
 }
 
 func (a *agree) init(n int) {
@@ -78,8 +78,8 @@ func (c *Core) stepAgree(from int, m *message, payload []byte) {
 		c.onPropose(from, m, payload)
 	case kindAccepted:
 		c.onAccepted(from, m)
-	case kindRefuse:
-		c.onRefuse(m)
+	case kindReject:
+		c.onReject(m)
 	case kindDecide:
 		c.onDecide(from, m, payload)
 	case kindNeed:
@@ -111,7 +111,7 @@ func (c *Core) elect() {
 	}
 	a.promised = ballot
 	c.metrics.Elections++
-	a.patience++
+	a.failedElections++
 	a.electing, a.leading, a.proposal = true, false, nil
 	a.promises, a.learn = 0, 0
 	clear(a.reports)
@@ -133,7 +133,7 @@ func (c *Core) onPrepare(from int, m *message, payload []byte) {
 	a := &c.agree
 	a.seen = max(a.seen, m.ballot)
 	if m.ballot < a.promised {
-		c.out.Send(c.peers[from], c.encodeBallot(kindRefuse, a.promised))
+		c.out.Send(c.peers[from], c.encodeBallot(kindReject, a.promised))
 		return
 	}
 	if m.ballot > a.promised {
@@ -155,7 +155,7 @@ func (c *Core) onPromise(from int, m *message) {
 		a.learn, a.learnFrom = m.round, from
 	}
 	if c.elected(a.promises, a.reports) {
-		a.electing, a.leading, a.patience = false, true, 0
+		a.electing, a.leading, a.failedElections = false, true, 0
 		a.repeatAt = c.now.Add(c.cfg.Resend)
 		if a.learn > a.decided {
 			c.out.Send(c.peers[a.learnFrom], c.encodeBallot(kindNeed, a.decided))
@@ -219,7 +219,7 @@ func (c *Core) onPropose(from int, m *message, payload []byte) {
 	a := &c.agree
 	a.seen = max(a.seen, m.ballot)
 	if m.ballot < a.promised {
-		c.out.Send(c.peers[from], c.encodeBallot(kindRefuse, a.promised))
+		c.out.Send(c.peers[from], c.encodeBallot(kindReject, a.promised))
 		return
 	}
 	if m.round > a.decided+1 && c.full() {
@@ -267,7 +267,7 @@ func (c *Core) onAccepted(from int, m *message) {
 	c.sendOthers(payload, 0)
 }
 
-func (c *Core) onRefuse(m *message) {
+func (c *Core) onReject(m *message) {
 	a := &c.agree
 	a.seen = max(a.seen, m.ballot)
 	if m.ballot > a.promised && (a.leading || a.electing) {
@@ -324,7 +324,7 @@ func (c *Core) wakeAgree() {
 		}
 	case c.waiting():
 		if a.suspectAt.IsZero() {
-			wait := c.cfg.ElectionTimeout << min(a.patience, 3)
+			wait := c.cfg.ElectionTimeout << min(a.failedElections, 3)
 			a.suspectAt = c.now.Add(wait + time.Duration(c.rng.Int64N(int64(wait))))
 			a.askAt = c.now.Add(c.cfg.Resend)
 		}

@@ -152,7 +152,7 @@ func (c *Core) Broadcast(now time.Time, payload []byte) (number uint64, err erro
 	c.metrics.Broadcasts++
 	if c.cfg.Order == BestEffort && c.number > c.bound {
 		c.bound = c.number + spareNumbers
-		keep := 1 + c.saveFolder()
+		keep := 1 + c.saveDirectory()
 		c.save(c.encodeBallot(kindBound, c.bound))
 		c.out.Keep(keep)
 	}
@@ -217,11 +217,11 @@ func (c *Core) note(origin int, first, last uint64) {
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	place := slices.Index(c.peers, from)
 	if !c.member(place) {
-		return fmt.Errorf("broadcast: message from %q, which is no peer", from)
+		return fmt.Errorf("broadcast: message from %q, which is not a peer", from)
 	}
 	if greeting.Is(payload) {
 		c.now = now
-		return c.onGreeting(place, payload)
+		return c.onHandshake(place, payload)
 	}
 	payload, tag := greeting.Unwrap(payload)
 	c.now = now

@@ -276,7 +276,7 @@ func TestConfirm(t *testing.T) {
 	require.Error(t, newCore(t, FIFO).Confirm(start, "a", 1))
 }
 
-func TestBroadcastRefuses(t *testing.T) {
+func TestBroadcastRejects(t *testing.T) {
 	c := newCore(t, FIFO, func(cfg *Config) { cfg.MaxMessage, cfg.MaxBytes = 100, 6*228 })
 	_, err := c.Broadcast(start, nil)
 	require.ErrorContains(t, err, "first Tick")
@@ -361,7 +361,7 @@ func TestFormatIsPinned(t *testing.T) {
 	add(c, c.encodePromise())
 	add(c, c.encodeCut(kindPropose, []uint64{1, 300, 3}, 7, 3))
 	add(c, c.encodeBallot(kindAccepted, 7, 3))
-	add(c, c.encodeBallot(kindRefuse, 8))
+	add(c, c.encodeBallot(kindReject, 8))
 	add(c, c.encodeDecide(2, [][]uint64{{1, 2, 3}, {4, 5, 6}}))
 	add(c, c.encodeBallot(kindNeed, 2))
 	add(c, c.encodeCut(kindJump, []uint64{1, 300, 3}, 9))
@@ -379,7 +379,7 @@ func (c *Core) settleAll() {
 	}
 }
 
-// A journal that is begun anew says the same as the one before it, also if the end of that one precedes it.
+// A journal that is begun again says the same as the one before it, also if the end of that one precedes it.
 func TestStateReplacesTheJournal(t *testing.T) {
 	testsize.Checks(t, 60, 1000)
 	rapid.Check(t, func(rt *rapid.T) {
@@ -408,13 +408,13 @@ func TestStateReplacesTheJournal(t *testing.T) {
 		}
 		c.journal.bytes = 1 << 40 // compacts now
 		ready := c.Ready()
-		anew := newCore(t, order)
+		fresh := newCore(t, order)
 		rest := records[rapid.IntRange(0, len(records)).Draw(rt, "rest"):]
 		for _, record := range append(slices.Clone(rest), ready.Save...) {
-			require.NoError(rt, anew.Replay(record))
+			require.NoError(rt, fresh.Replay(record))
 		}
 		require.Equal(rt, len(ready.Save), ready.Keep)
-		for _, k := range []*Core{whole, anew} {
+		for _, k := range []*Core{whole, fresh} {
 			require.NoError(rt, k.invariants())
 			require.Equal(rt, c.number, k.number)
 			for i := range c.ledgers {
@@ -475,11 +475,11 @@ func TestGapIsFilled(t *testing.T) {
 	}
 	require.Positive(t, c.Metrics().Refused)
 	require.LessOrEqual(t, c.Metrics().KeptBytes, c.limit()/2)
-	refused := c.Metrics().Refused
+	rejected := c.Metrics().Refused
 	for n := uint64(1); n < 20; n++ {
 		step(t, c, "a", data(c, 0, 1, nil, n))
 	}
-	require.Equal(t, refused, c.Metrics().Refused)
+	require.Equal(t, rejected, c.Metrics().Refused)
 	step(t, c, "b", ack(c, 0, 19))
 	require.EqualValues(t, 19, c.Metrics().Delivered)
 }

@@ -41,7 +41,7 @@
 //
 // # Replacing a node
 //
-// A node that has lost its journal, or runs on an older copy, would use its numbers a second time. The other nodes refuse it, and
+// A node that has lost its journal, or runs on an older copy, would use its numbers a second time. The other nodes reject it, and
 // its Broadcast returns an error. Give the node its latest journal back, or replace it:
 //
 //  1. Upgrade all nodes from releases 1 and 2.

@@ -10,9 +10,9 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// Each list of Config.FormerPeers, and then Config.Peers, is one generation of the group. A name keeps its place for ever, and a new
+// Each list of Config.FormerPeers, and then Config.Peers, is one generation of the group. A name keeps its place forever, and a new
 // name gets a new place. An older record is thus read with zeros for the new places. The members still pass on the messages of a
-// node that has left. Nodes of different generations refuse each other, and a journal never goes back to an earlier generation.
+// node that has left. Nodes of different generations reject each other, and a journal never goes back to an earlier generation.
 //
 // Only the total order needs majorities to intersect. The ballots of a generation are above all earlier ballots, and its first
 // leader needs a promise from each majority that may have decided a round; see elected. This is Vertical Paxos (Lamport, Malkhi and
@@ -32,9 +32,9 @@ type generation struct {
 type membership struct {
 	peers       []coterie.NodeID // by place: the new names of each generation, sorted
 	generations []generation
-	all         uint64 // a bit for each present member
+	all         uint64 // a bit for each current member
 	majority    int
-	group       uint32 // the sum of the present generation
+	group       uint32 // the sum of the current generation
 }
 
 func newMembership(cfg Config) membership {
@@ -61,7 +61,7 @@ func (r *membership) member(place int) bool { return place >= 0 && r.all&(1<<pla
 // origins has a bit for each place.
 func (r *membership) origins() uint64 { return 1<<len(r.peers) - 1 }
 
-// firstBallot is the lowest ballot of the present generation.
+// firstBallot is the lowest ballot of the current generation.
 func (r *membership) firstBallot() uint64 { return uint64(len(r.generations)-1) << generationShift }
 
 // elected reports whether promises suffice to lead. They must come from a majority, and meet each majority of the earlier

@@ -99,7 +99,7 @@ func TestNewNodeCountsInAnIdleGroup(t *testing.T) {
 	require.NoError(t, c.RunUntil(func() bool { return c.toldAll() == 2 }, time.Minute))
 }
 
-func TestWrongFormerPeersAreRefused(t *testing.T) {
+func TestWrongFormerPeersAreRejected(t *testing.T) {
 	type list = []coterie.NodeID
 	for want, former := range map[string][]list{
 		"names a node twice": {{"a", "b", "b"}},

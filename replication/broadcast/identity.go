@@ -12,15 +12,15 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// Every message passes the gate, and the known folders stand for the identity of the group. A peer that comes back with another
-// folder, or with an older copy, has forgotten its acknowledgements and the numbers that it has used. It has no way back under its
-// name; see generations.go. Release 2 reads the record of the folders, and it is not saved while a peer may run release 1.
+// Every message passes the gate, and the known directories stand for the identity of the group. A peer that comes back with another
+// directory, or with an older copy, has forgotten its acknowledgements and the numbers that it has used. It has no way back under its
+// name; see generations.go. Release 2 reads the record of the directories, and it is not saved while a peer may run release 1.
 
-var errExpelled = fmt.Errorf("broadcast: %w: the other nodes remember another folder of this node, or a later state of this one. "+
-	"Start the node on its latest folder, or replace it: on all nodes, append Config.Peers to Config.FormerPeers, and "+
+var errExpelled = fmt.Errorf("broadcast: %w: the other nodes remember another directory of this node, or a later state of this one. "+
+	"Start the node on its latest directory, or replace it: on all nodes, append Config.Peers to Config.FormerPeers, and "+
 	"put a new name into Config.Peers", coterie.ErrLostDisk)
 
-var errAmongStrangers = fmt.Errorf("broadcast: %w: all peers belong to another group; check the addresses and the folder of this node",
+var errAmongStrangers = fmt.Errorf("broadcast: %w: all peers belong to another group; check the addresses and the directory of this node",
 	coterie.ErrNoQuorum)
 
 // amongStrangers reports whether the node has met only nodes of another group. Its callers probably mean that group.
@@ -28,34 +28,34 @@ func (c *Core) amongStrangers() bool {
 	return c.witnesses == 0 && c.strangers != 0 && bits.OnesCount64(c.strangers) == len(c.cfg.Peers)-1
 }
 
-// identity is the state of a node that concerns folders.
+// identity is the state of a node that concerns directories.
 type identity struct {
 	gate      *greeting.Gate
-	folder    greeting.Folder // this node's folder
-	memory    greeting.Memory // the gate's memory, as last saved
-	witnesses uint64          // the peers that have found no fault with this folder since the start
-	opened    uint64          // the witnesses that are new in this batch
-	strangers uint64          // the peers that have belonged to another group since the start
-	expelled  bool            // a peer knows a later folder of this node
+	directory greeting.Directory // this node's directory
+	memory    greeting.Memory    // the gate's memory, as last saved
+	witnesses uint64             // the peers that have found no fault with this directory since the start
+	opened    uint64             // the witnesses that are new in this batch
+	strangers uint64             // the peers that have belonged to another group since the start
+	expelled  bool               // a peer knows a later directory of this node
 
 	inNode  bool // a Node runs this Core, and joins fragments for it
 	payload fragment.Limit
 }
 
-// startGate greets the peers after a start.
+// startGate sends a handshake to the peers after a start.
 func (c *Core) startGate() {
-	save := c.folder.Resume(c.rng)
+	save := c.directory.Resume(c.rng)
 	if save {
-		c.saveFolder()
+		c.saveDirectory()
 	}
 	c.say()
 	c.gate.Restore(c.memory)
 }
 
-// beginIncarnation begins an incarnation. The first one gives the folder its identity.
+// beginIncarnation begins an incarnation. The first one gives the directory its identity.
 func (c *Core) beginIncarnation() {
-	c.folder.Start(c.rng)
-	c.saveFolder()
+	c.directory.Start(c.rng)
+	c.saveDirectory()
 	c.say()
 }
 
@@ -67,14 +67,14 @@ func (c *Core) say() {
 	if c.inNode {
 		settings = append(settings, replica.Current)
 	}
-	c.gate.Say(c.folder, false, settings...)
+	c.gate.Say(c.directory, false, settings...)
 }
 
 // leastLimit is the limit of the node that keeps the least.
 func (c *Core) leastLimit() int { return int(c.gate.Least("MaxBytes")) / len(c.cfg.Peers) }
 
-// onGreeting takes the greeting of a peer.
-func (c *Core) onGreeting(from int, payload []byte) error {
+// onHandshake takes the handshake of a peer.
+func (c *Core) onHandshake(from int, payload []byte) error {
 	r, err := c.gate.Step(c.peers[from], payload, 0, &c.out)
 	if err != nil {
 		return fmt.Errorf("broadcast: %w", err)
@@ -89,7 +89,7 @@ func (c *Core) onGreeting(from int, payload []byte) error {
 	case r.Stranger:
 		c.strangers |= 1 << from
 	case r.Peer == "" || r.Err != nil:
-	case !r.Answers && (r.Greeting.Disk != 0 || c.gate.Disk(r.Peer).Lost()): // a founder has stored no folder to judge by
+	case !r.Answers && (r.Handshake.Disk != 0 || c.gate.Disk(r.Peer).Lost()): // an initial member has stored no directory to judge by
 	case r.Ours.Lost():
 		c.expelled = true
 	case c.witnesses&(1<<from) == 0:
@@ -106,31 +106,31 @@ var policy = greeting.Policy[*identity, int]{Ignore: (*identity).isExpelled, Ope
 // at 6. It would take the acknowledgements of the old message 7 for a new message with that number.
 func (i *identity) isExpelled(coterie.NodeID, int) bool { return i.expelled }
 
-// mutuallyAccepted reports whether this node and the peer at a place have accepted each other's folders. Before the peer's verdict,
-// this node cannot know that it is expelled. A peer of release 1 never greets, and gives no verdict.
+// mutuallyAccepted reports whether this node and the peer at a place have accepted each other's directories. Before the peer's verdict,
+// this node cannot know that it is expelled. A peer of release 1 never sends a handshake, and gives no verdict.
 func (i *identity) mutuallyAccepted(id coterie.NodeID, place int) bool {
 	if !i.gate.Counts(id) {
 		return false
 	}
-	if _, greets := i.gate.Find(id); greets && i.witnesses&(1<<place) == 0 {
+	if _, sendsHandshakes := i.gate.Find(id); sendsHandshakes && i.witnesses&(1<<place) == 0 {
 		i.gate.Ask(id)
 		return false
 	}
 	return true
 }
 
-// seal ends a batch. It drops the messages to peers that do not count, sends the greetings that are due, and saves the folders that
+// seal ends a batch. It drops the messages to peers that do not count, sends the handshakes that are due, and saves the directories that
 // they have shown.
 func (c *Core) seal() coterie.Ready {
 	c.gate.Settle()
 	if m, ok := c.gate.Changed(); ok {
 		c.memory = m
-		c.saveFolder()
+		c.saveDirectory()
 	}
-	if c.folder.Disk == 0 && (c.memory.Settled || c.gate.All(greeting.Version)) {
+	if c.directory.Disk == 0 && (c.memory.Settled || c.gate.All(greeting.Version)) {
 		c.beginIncarnation()
 	}
-	c.gate.SendGreetings(c.now, &c.out)
+	c.gate.SendHandshakes(c.now, &c.out)
 	ready := c.out.Take()
 	ready.Send = slices.DeleteFunc(ready.Send, func(e coterie.Envelope) bool {
 		return !greeting.Is(e.Payload) && (c.expelled || !c.gate.Counts(e.To))
@@ -138,12 +138,12 @@ func (c *Core) seal() coterie.Ready {
 	return c.gate.Seal(ready)
 }
 
-// saveFolder saves this node's name and folder, then the folders of all places. It returns the number of records.
-func (c *Core) saveFolder() (records int) {
-	if c.folder.Disk == 0 {
+// saveDirectory saves this node's name and directory, then the directories of all places. It returns the number of records.
+func (c *Core) saveDirectory() (records int) {
+	if c.directory.Disk == 0 {
 		return 0
 	}
-	b := c.folder.Append(wire.AppendString(c.head(kindFolder, 64*len(c.peers)), c.cfg.ID))
+	b := c.directory.Append(wire.AppendString(c.head(kindDirectory, 64*len(c.peers)), c.cfg.ID))
 	for _, id := range c.peers {
 		known := c.memory.Known(id)
 		b = known.Append(b)
@@ -152,19 +152,19 @@ func (c *Core) saveFolder() (records int) {
 	return 1
 }
 
-func (c *Core) readFolders(r *wire.Reader, m *message) {
+func (c *Core) readDirectories(r *wire.Reader, m *message) {
 	m.owner = coterie.NodeID(r.String())
 	for range c.width + 1 {
-		m.folders = append(m.folders, greeting.ReadFolder(r))
+		m.directories = append(m.directories, greeting.ReadDirectory(r))
 	}
 }
 
-func (c *Core) replayFolder(m *message) error {
+func (c *Core) replayDirectory(m *message) error {
 	if m.owner != c.cfg.ID {
 		return fmt.Errorf("broadcast: %w", greeting.OtherNode(m.owner, c.cfg.ID))
 	}
-	c.folder, c.memory = m.folders[0], greeting.Memory{}
-	for i, known := range m.folders[1:] {
+	c.directory, c.memory = m.directories[0], greeting.Memory{}
+	for i, known := range m.directories[1:] {
 		c.memory.Add(c.peers[i], known)
 	}
 	return nil

@@ -17,18 +17,18 @@ import (
 )
 
 // A journal belongs to one node. Another node that is given it says so, and does not start.
-func TestJournalOfAnotherNodeIsRefused(t *testing.T) {
+func TestJournalOfAnotherNodeIsRejected(t *testing.T) {
 	c := newWorld(t, 3, calm, Config{Order: Total})
 	require.NoError(t, c.Run(time.Second))
 	b, err := NewCore(Config{ID: c.ids[1], Peers: c.ids, Order: Total, Seed: 9})
 	require.NoError(t, err)
-	refused := error(nil)
+	rejected := error(nil)
 	for _, record := range c.Records(c.ids[0]) {
-		if refused = b.Replay(record); refused != nil {
+		if rejected = b.Replay(record); rejected != nil {
 			break
 		}
 	}
-	require.ErrorContains(t, refused, `the journal belongs to node "n00", not to "n01"`)
+	require.ErrorContains(t, rejected, `the journal belongs to node "n00", not to "n01"`)
 }
 
 // A node that comes back with an empty disk, or with an older copy, would use its numbers a second time. The others hear
@@ -87,7 +87,7 @@ func TestLongestMessageIsAgreed(t *testing.T) {
 	}))
 }
 
-// A message that the smallest node has no room for would stop there for ever, and all behind it.
+// A message that the smallest node has no room for would stop there forever, and all behind it.
 func TestSmallestMaxBytesCounts(t *testing.T) {
 	w, err := sim.New(calm)
 	require.NoError(t, err)
@@ -110,12 +110,12 @@ func TestSmallestMaxBytesCounts(t *testing.T) {
 }
 
 // The record of the identities, whose kind is newer than those of format.golden.
-func TestGoldenFolderRecord(t *testing.T) {
+func TestGoldenDirectoryRecord(t *testing.T) {
 	const path = "testdata/folder.golden"
 	c := newCore(t, FIFO)
-	c.folder = greeting.Folder{Disk: 1, Starts: 2, Incarnations: []greeting.ID{4, 3}}
-	c.memory.Add("a", greeting.Folder{Disk: 5, Starts: 1, Incarnations: []greeting.ID{6}})
-	c.saveFolder()
+	c.directory = greeting.Directory{Disk: 1, Starts: 2, Incarnations: []greeting.ID{4, 3}}
+	c.memory.Add("a", greeting.Directory{Disk: 5, Starts: 1, Incarnations: []greeting.ID{6}})
+	c.saveDirectory()
 	record := c.out.Take().Save[0]
 	if os.Getenv("COTERIE_UPDATE") == "1" {
 		require.NoError(t, os.WriteFile(path, []byte(hex.EncodeToString(record)+"\n"), 0o644))
@@ -125,7 +125,7 @@ func TestGoldenFolderRecord(t *testing.T) {
 	require.Equal(t, strings.TrimSpace(string(want)), hex.EncodeToString(record))
 	again := newCore(t, FIFO)
 	require.NoError(t, again.Replay(record))
-	require.Equal(t, c.folder, again.folder)
+	require.Equal(t, c.directory, again.directory)
 	require.Equal(t, c.memory.Known("a"), again.memory.Known("a"))
 }
 
@@ -165,7 +165,7 @@ func TestNodesOfEarlierReleasesTakePart(t *testing.T) {
 		old, cores := &earlier{t: t}, map[coterie.NodeID]*Core{}
 		if release == 2 {
 			old.peers = greeting.New(greeting.Config{ID: "a", Peers: []coterie.NodeID{"b", "c"}})
-			old.peers.Say(greeting.Folder{Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}})
+			old.peers.Say(greeting.Directory{Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}})
 		}
 		for _, id := range []coterie.NodeID{"a", "b", "c"} {
 			require.NoError(t, w.Add(id, sim.Node{New: func(incarnation uint64) (coterie.Core, sim.App) {
@@ -189,7 +189,7 @@ func TestNodesOfEarlierReleasesTakePart(t *testing.T) {
 			}))
 		}
 		require.NoError(t, w.RunUntil(func() bool { return cores["a"].metrics.Delivered+cores["b"].metrics.Delivered == 4 }, time.Minute))
-		require.Equal(t, release == 2, slices.ContainsFunc(w.Records("b"), func(r []byte) bool { return r[1] == kindFolder }))
+		require.Equal(t, release == 2, slices.ContainsFunc(w.Records("b"), func(r []byte) bool { return r[1] == kindDirectory }))
 	}
 }
 
@@ -217,7 +217,7 @@ func TestAcknowledgementsCountOnlyAfterTheVerdict(t *testing.T) {
 	require.Zero(t, victim.metrics.Delivered)
 }
 
-// A batch may bring a message and then a greeting. The ledger is not ready for an acknowledgement before the end of the batch.
+// A batch may bring a message and then a handshake. The ledger is not ready for an acknowledgement before the end of the batch.
 func TestAcknowledgementForANewWitnessIsWellFormed(t *testing.T) {
 	b, c := newCore(t, FIFO), newCore(t, FIFO, func(cfg *Config) { cfg.ID, cfg.Seed = "c", 2 })
 	b.Tick(start)

@@ -23,7 +23,7 @@ const (
 	kindPromise  = 4
 	kindPropose  = 5 // and the record of having accepted it
 	kindAccepted = 6
-	kindRefuse   = 7
+	kindReject   = 7
 	kindDecide   = 8 // and the record of the decision
 	kindNeed     = 9
 	kindJump     = 10 // and the record of having jumped
@@ -32,7 +32,7 @@ const (
 	kindBound = 12
 	kindState = 13
 
-	kindFolder = 14 // see identity.go; nodes of release 1 do not know it
+	kindDirectory = 14 // see identity.go; nodes of release 1 do not know it
 
 	maxNumber = 1 << 62 // the limit for numbers of messages, rounds and ballots
 	maxSpans  = 64      // the most spans beyond a gap that an Ack names
@@ -60,19 +60,19 @@ type batch struct {
 
 // message is every payload and record of the package; which fields count depends on its kind.
 type message struct {
-	kind    byte
-	group   uint32
-	batches []batch
-	spans   []span // Ack: the first span of an origin begins at 1; Done: the delivered or confirmed messages
-	asks    bool   // Ack: the sender wants one back
-	ballot  uint64
-	round   uint64 // Ack, Promise, Need: rounds decided; Propose, Accepted: the round; Decide: the first; Jump: the last
-	last    uint64 // Decide: rounds that the sender knows to be decided
-	cuts    [][]uint64
-	inner   accepted // Promise, State: the proposal that the sender has accepted
-	state   state    // State
-	owner   coterie.NodeID
-	folders []greeting.Folder // Folder: the owner's, then by place
+	kind        byte
+	group       uint32
+	batches     []batch
+	spans       []span // Ack: the first span of an origin begins at 1; Done: the delivered or confirmed messages
+	asks        bool   // Ack: the sender wants one back
+	ballot      uint64
+	round       uint64 // Ack, Promise, Need: rounds decided; Propose, Accepted: the round; Decide: the first; Jump: the last
+	last        uint64 // Decide: rounds that the sender knows to be decided
+	cuts        [][]uint64
+	inner       accepted // Promise, State: the proposal that the sender has accepted
+	state       state    // State
+	owner       coterie.NodeID
+	directories []greeting.Directory // Directory: the owner's, then by place
 }
 
 // accepted is the last proposal that a node has accepted.
@@ -113,7 +113,7 @@ func (c *Core) decode(payload []byte, m *message) error {
 		m.asks = r.Bool()
 		m.round = readNumber(&r)
 		c.readAcks(&r, m)
-	case kindPrepare, kindRefuse:
+	case kindPrepare, kindReject:
 		m.ballot = readNumber(&r)
 	case kindPromise:
 		m.ballot, m.round = readNumber(&r), readNumber(&r)
@@ -139,8 +139,8 @@ func (c *Core) decode(payload []byte, m *message) error {
 		m.round = readNumber(&r)
 	case kindState:
 		c.readState(&r, m)
-	case kindFolder:
-		c.readFolders(&r, m)
+	case kindDirectory:
+		c.readDirectories(&r, m)
 	default:
 		r.Fail("kind %d", m.kind)
 	}
@@ -398,8 +398,8 @@ func (c *Core) Describe(payload []byte) string {
 		if m.asks {
 			b.WriteString(" asks")
 		}
-	case kindPrepare, kindRefuse:
-		fmt.Fprintf(&b, "%s ballot=%d", map[byte]string{kindPrepare: "Prepare", kindRefuse: "Refuse"}[m.kind], m.ballot)
+	case kindPrepare, kindReject:
+		fmt.Fprintf(&b, "%s ballot=%d", map[byte]string{kindPrepare: "Prepare", kindReject: "Refuse"}[m.kind], m.ballot)
 	case kindPromise:
 		fmt.Fprintf(&b, "Promise ballot=%d decided=%d accepted=%d/%d%v", m.ballot, m.round, m.inner.round, m.inner.ballot, m.inner.cut)
 	case kindPropose, kindAccepted:

@@ -162,7 +162,7 @@ func (s *stuck) Append(...[]byte) error {
 	return errors.New("disk gone")
 }
 
-// A call does not outlive its ctx, a node that lost its disk says why it stopped, and a closed one refuses.
+// A call does not outlive its ctx, a node that lost its disk says why it stopped, and a closed one rejects.
 func TestErrorsOfNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := transport.NewNetwork(transport.NetworkConfig{})

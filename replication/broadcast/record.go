@@ -23,8 +23,8 @@ func (c *Core) Replay(record []byte) error {
 		c.bound = max(c.bound, m.round)
 	case kindState:
 		c.replayState(&m)
-	case kindFolder:
-		if err := c.replayFolder(&m); err != nil {
+	case kindDirectory:
+		if err := c.replayDirectory(&m); err != nil {
 			return err
 		}
 	default:
@@ -118,7 +118,7 @@ func (g *journalGrowth) outweighs(messages, bytes int) bool {
 	return g.bytes >= 1<<20+2*bytes || g.records >= 4096+4*messages
 }
 
-// compact restarts the journal from the present state when most of it is no longer needed.
+// compact restarts the journal from the current state when most of it is no longer needed.
 func (c *Core) compact() {
 	bytes, kept := c.agree.bytes(), 0
 	for i := range c.ledgers {
@@ -135,7 +135,7 @@ func (c *Core) compact() {
 	for i := range c.ledgers {
 		records += c.saveLedger(i)
 	}
-	c.out.Keep(records + c.saveFolder())
+	c.out.Keep(records + c.saveDirectory())
 }
 
 // saveLedger saves the messages of an origin, and tells in how many records.

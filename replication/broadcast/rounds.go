@@ -29,7 +29,7 @@ func (c *Core) decide(cut []uint64) {
 	}
 	a.cuts = append(a.cuts, next)
 	a.decided++
-	a.proposal, a.patience = nil, 0
+	a.proposal, a.failedElections = nil, 0
 	a.suspectAt, a.askAt = time.Time{}, time.Time{}
 	c.metrics.Rounds++
 }

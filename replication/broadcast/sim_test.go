@@ -43,7 +43,7 @@ type world struct {
 	cfg    Config // of the next starts
 	seed   uint64
 	ids    []coterie.NodeID
-	cores  map[coterie.NodeID]*Core // of the present incarnations
+	cores  map[coterie.NodeID]*Core // of the current incarnations
 	sent   map[name]uint64          // what each message was, by its serial
 	before map[name][]name          // Causal: the newest of each origin that its sender had been told of
 	serial uint64
@@ -114,7 +114,7 @@ func (c *world) add(id coterie.NodeID) {
 	}}))
 }
 
-// restarted begins what the promises are about anew where they hold for one incarnation only.
+// restarted begins what the promises are about again where they hold for one incarnation only.
 func (c *world) restarted(id coterie.NodeID, cfg Config) {
 	l := c.logs[id]
 	l.again, l.upTo = map[name]bool{}, map[coterie.NodeID]uint64{}

@@ -11,10 +11,10 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
-// A crash may leave any beginning of the records that begin the journal anew, and all of the journal before them, for
+// A crash may leave any beginning of the records that begin the journal again, and all of the journal before them, for
 // that is forgotten only afterwards. The node still has every message that it acknowledged, and what it delivered stays
 // delivered: the others send it none of them again (ALICE, Pillai et al., OSDI 2014: replacing a file must be atomic).
-func TestCrashWhileTheJournalIsBegunAnew(t *testing.T) {
+func TestCrashWhileTheJournalIsBegunAgain(t *testing.T) {
 	testsize.Checks(t, 60, 2000)
 	rapid.Check(t, func(rt *rapid.T) {
 		order := rapid.SampledFrom(orders[1:]).Draw(rt, "order")
@@ -40,8 +40,8 @@ func TestCrashWhileTheJournalIsBegunAnew(t *testing.T) {
 			records = append(records, c.Ready().Save...)
 		}
 		c.journal.bytes = 1 << 40 // compacts now
-		anew := c.Ready().Save
-		records = append(records, anew[:rapid.IntRange(0, len(anew)).Draw(rt, "written")]...)
+		fresh := c.Ready().Save
+		records = append(records, fresh[:rapid.IntRange(0, len(fresh)).Draw(rt, "written")]...)
 
 		again := newCore(t, order)
 		for _, record := range records {

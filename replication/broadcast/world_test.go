@@ -246,7 +246,7 @@ func TestPromisesWithoutRoom(t *testing.T) {
 	}
 }
 
-// When the node that orders dies, another does within some time-outs, and each takes its turn.
+// When the node that orders dies, another does within some timeouts, and each takes its turn.
 func TestFailover(t *testing.T) {
 	c := newWorld(t, 5, sim.Config{Seed: 1}, Config{Order: Total})
 	require.NoError(t, c.Run(time.Second))
@@ -272,7 +272,7 @@ func TestFailover(t *testing.T) {
 }
 
 // A journal does not grow with what was broadcast, and a node that begins from it goes on where it was.
-func TestJournalIsBegunAnew(t *testing.T) {
+func TestJournalIsBegunAgain(t *testing.T) {
 	testsize.Long(t)
 	for _, order := range []Order{BestEffort, Reliable, Total} {
 		c := newWorld(t, 3, sim.Config{Seed: 1}, Config{Order: order})

@@ -113,7 +113,7 @@ func (b *writeBehind[K, V]) write(ctx context.Context, w *dirty[K, V]) error {
 	}
 }
 
-// tryWrite accepts a write, refuses it, or returns a channel that says when to try again.
+// tryWrite accepts a write, rejects it, or returns a channel that says when to try again.
 func (b *writeBehind[K, V]) tryWrite(ctx context.Context, w *dirty[K, V], record []byte) (<-chan struct{}, error) {
 	if err := b.appending.Acquire(ctx, 1); err != nil {
 		return nil, err
@@ -205,7 +205,7 @@ func (b *writeBehind[K, V]) flush(ctx context.Context, batch []*dirty[K, V]) (st
 }
 
 func (b *writeBehind[K, V]) flushed(count int, failure error) error {
-	_ = b.appending.Acquire(context.Background(), 1) // fails only when its context ends
+	_ = b.appending.Acquire(context.Background(), 1) // fails only when its context is done
 	defer b.appending.Release(1)
 	b.cache.mu.Lock()
 	defer b.cache.mu.Unlock()

@@ -22,7 +22,7 @@ func TestDirtyBytesAreBoundedAlsoAfterARestart(t *testing.T) {
 		c := open(t, cfg)
 		require.NoError(t, c.Set(t.Context(), "a", value))
 		require.ErrorIs(t, c.Flush(t.Context()), errDown)
-		require.NoError(t, c.Set(t.Context(), "b", value), "a failing store refuses no write below the bound")
+		require.NoError(t, c.Set(t.Context(), "b", value), "a failing store rejects no write below the bound")
 		require.ErrorIs(t, c.Set(t.Context(), "c", value), coterie.ErrOverloaded)
 		require.ErrorIs(t, c.Close(), errDown)
 

@@ -207,7 +207,7 @@ type Metrics struct {
 	StaleAnswers uint64        `help:"Reads that an expired entry answered."`
 	Misses       uint64        `help:"Reads that no entry answered."`
 	Loads        uint64        `help:"Keys whose load has ended."`
-	LoadErrors   uint64        `help:"Keys whose load failed. ErrNotFound is no failure."`
+	LoadErrors   uint64        `help:"Keys whose load failed. ErrNotFound is not a failure."`
 	LoadTime     time.Duration `metric:"counter" help:"The sum of the times of all loaded keys."`
 
 	EvictedBySize       uint64 `help:"Entries that made room for others, and large loaded values that were not admitted."`
@@ -223,7 +223,7 @@ type Metrics struct {
 	StoreErrors uint64        `help:"Writes to the Backing that failed."`
 }
 
-// Metrics returns the present counters.
+// Metrics returns the current counters.
 func (c *Cache[K, V]) Metrics() Metrics {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -240,7 +240,7 @@ func TestNewNamesTheWrongField(t *testing.T) {
 	}
 }
 
-func TestBadArgumentsAreRefused(t *testing.T) {
+func TestBadArgumentsAreRejected(t *testing.T) {
 	c := open(t, Config[float64, int]{MaxEntries: 1})
 	require.ErrorContains(t, c.Set(t.Context(), math.NaN(), 1), "not equal to itself")
 	require.ErrorContains(t, c.SetWith(t.Context(), 1, 1, Options[float64]{TTL: -1}), "Options.TTL")

@@ -29,7 +29,7 @@ type Local[K comparable, V any] interface {
 	Range(yield func(K, V) bool)
 }
 
-// Backing is the store behind a Cache. It must be safe for concurrent use, and its calls must end when their context ends.
+// Backing is the store behind a Cache. It must be safe for concurrent use, and its calls must end when their context is done.
 // After an error or a crash, [Behind] repeats a write, and all later writes wait for it. So under Behind, Store should
 // report a value that it can never accept in another way, and return nil.
 type Backing[K comparable, V any] interface {
@@ -37,7 +37,7 @@ type Backing[K comparable, V any] interface {
 	Load(ctx context.Context, keys []K) (map[K]V, error)
 	// Store writes the values.
 	Store(ctx context.Context, values map[K]V) error
-	// Delete removes the keys. A missing key is no error.
+	// Delete removes the keys. A missing key is not an error.
 	Delete(ctx context.Context, keys []K) error
 }
 
@@ -85,7 +85,7 @@ type Config[K comparable, V any] struct {
 	// call the Cache, but not Close. A reader, or the queue of Behind, may still hold the value. Default none.
 	OnEvict func(key K, value V, cause Cause)
 
-	// Load fetches a missing value. It must return when its context ends. It may call the Cache, but must not wait for a
+	// Load fetches a missing value. It must return when its context is done. It may call the Cache, but must not wait for a
 	// Get of its own key. Default Backing.Load. Without both, a miss is ErrNotFound.
 	Load        func(ctx context.Context, key K) (V, error)
 	LoadTimeout time.Duration // ends the context of one load; default 30 s
@@ -125,7 +125,7 @@ func (c *Config[K, V]) validate() error {
 	v.Require(c.OnEvict == nil || c.Local == nil, "OnEvict must be nil, because Config.Local evicts")
 	v.Require(c.Jitter >= 0 && c.Jitter <= 1, "Jitter is %v, not from 0 to 1", c.Jitter)
 	v.Require(c.Stale <= 0 || c.loads(), "Stale needs Load or Backing to renew a value")
-	v.Require(c.Write <= Around, "Write is %d, which is no write mode", c.Write)
+	v.Require(c.Write <= Around, "Write is %d, which is not a write mode", c.Write)
 	v.Require(c.Write == Aside || c.Backing != nil, "Backing is nil; Through, Behind and Around need a store")
 	v.Require(c.Journal == nil || c.Write == Behind, "Journal is set, but Write is not Behind")
 	return v.Err()

@@ -21,7 +21,7 @@ const (
 	recordCheckpoint            // number of the newest writes that the store still lacks
 )
 
-// encode returns the record of a write, or nil without a journal. It refuses a write that a replay could not restore.
+// encode returns the record of a write, or nil without a journal. It rejects a write that a replay could not restore.
 func (b *writeBehind[K, V]) encode(w *dirty[K, V]) ([]byte, error) {
 	cfg := &b.cache.cfg
 	if cfg.Journal == nil {

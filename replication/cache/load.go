@@ -58,7 +58,7 @@ type read[K comparable, V any] struct {
 	load            *load[K, V] // for which the read waits
 }
 
-// checkKey refuses a key with a NaN, which no map could find or remove again.
+// checkKey rejects a key with a NaN, which no map could find or remove again.
 func checkKey[K comparable](key K) error {
 	if same := key; same != key {
 		return fmt.Errorf("cache: the key %v is not equal to itself", key)
@@ -175,7 +175,7 @@ func (c *Cache[K, V]) await(ctx context.Context, reads []read[K, V], began uint6
 	return err
 }
 
-// waitUnlocked releases the lock until done is closed or ctx ends.
+// waitUnlocked releases the lock until done is closed or ctx is done.
 func (c *Cache[K, V]) waitUnlocked(ctx context.Context, done <-chan struct{}) error {
 	c.mu.Unlock()
 	defer c.mu.Lock()

@@ -36,16 +36,16 @@ func open[K comparable, V any](t *testing.T, cfg Config[K, V]) *Cache[K, V] {
 
 // ask starts a Get, and waits until it blocks. The channel gets the value or the text of the error.
 func ask(ctx context.Context, c *texts, key string) <-chan string {
-	answer := make(chan string, 1)
+	response := make(chan string, 1)
 	go func() {
 		value, err := c.Get(ctx, key)
 		if err != nil {
 			value = err.Error()
 		}
-		answer <- value
+		response <- value
 	}()
 	synctest.Wait()
-	return answer
+	return response
 }
 
 // feed is a load whose values come from the test.
@@ -188,10 +188,10 @@ func TestAChangeReachesThroughNestedLoads(t *testing.T) {
 			},
 		})
 		for kept, changed := range []string{"row", "unrelated"} {
-			answer := ask(t.Context(), c, "page")
+			response := ask(t.Context(), c, "page")
 			c.Invalidate(changed)
 			f <- "v"
-			<-answer
+			<-response
 			require.Equal(t, 2*kept, c.Len())
 		}
 	})
@@ -246,15 +246,15 @@ func TestAHungLoadDoesNotBlockAHotKeyForever(t *testing.T) {
 			}
 			return "v", nil
 		}})
-		var answers []<-chan string
+		var responses []<-chan string
 		for range 6 {
 			ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
 			t.Cleanup(cancel)
-			answers = append(answers, ask(ctx, c, "k"))
+			responses = append(responses, ask(ctx, c, "k"))
 			pass(7 * time.Second)
 		}
-		require.Equal(t, "v", <-answers[5])
-		require.Contains(t, <-answers[4], "Config.LoadTimeout")
+		require.Equal(t, "v", <-responses[5])
+		require.Contains(t, <-responses[4], "Config.LoadTimeout")
 	})
 }
 

@@ -54,7 +54,7 @@ func (m *model) invalidate(key int) {
 	m.drop(func(o Options[int]) bool { return slices.Contains(o.DependsOn, key) })
 }
 
-// get returns the answer of a Get, and performs its load.
+// get returns the response of a Get, and performs its load.
 func (m *model) get(key int) (value int, found bool) {
 	old, cached := m.entries[key]
 	if cached && time.Now().Before(old.expires) {

@@ -7,8 +7,8 @@ import (
 	"github.com/coterie-go/coterie/replication/cache/internal/guard"
 )
 
-// Set writes a value as Config.Write says, and removes the dependents of the key. A value larger than the capacity is no
-// error: it reaches the store, and the cache does not keep it.
+// Set writes a value as Config.Write says, and removes the dependents of the key. A value larger than the capacity is not
+// an error: it reaches the store, and the cache does not keep it.
 //
 // If the store of [Through] or [Around] fails, the key leaves the cache. At the bounds of [Behind], Set waits for the store.
 // If that store fails, Set returns coterie.ErrOverloaded and changes nothing.

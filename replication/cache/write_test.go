@@ -25,7 +25,7 @@ type database struct {
 	history map[string][]string
 	loads   [][]string
 	err     error
-	delay   time.Duration // between a write and its answer
+	delay   time.Duration // between a write and its response
 }
 
 func newDatabase() *database { return &database{history: map[string][]string{}} }

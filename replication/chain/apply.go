@@ -19,8 +19,8 @@ import (
 func (n *Node) newApplier(simulator *replica.Simulator) (*replica.Applier, error) {
 	return replica.New(replica.Config{
 		Node: n.cfg.ID, Incarnation: n.cfg.Seed ^ uint64(n.cfg.Clock().UnixNano()), Machine: n.machine.Machine, Lock: &n.state,
-		Folder: snap.Folder{Files: n.cfg.Snapshots, Package: "chain", Corrupt: ErrCorruptSnapshot},
-		Closed: coterie.ErrClosed, LogMissing: ErrLogMissing, Log: n.cfg.Log, Simulator: simulator,
+		Directory: snap.Directory{Files: n.cfg.Snapshots, Package: "chain", Corrupt: ErrCorruptSnapshot},
+		Closed:    coterie.ErrClosed, LogMissing: ErrLogMissing, Log: n.cfg.Log, Simulator: simulator,
 		Event: n.perform, Read: n.answerRead, Stopped: n.stopped,
 		Leader:  &replica.Leader{State: n.leaderState, Wall: n.cfg.Clock, Propose: n.proposeOwn, Compare: n.CompareStates},
 		Capture: n.machine.snapshot, Restore: n.restore, Compact: n.compact, Diverged: n.diverged,
@@ -38,7 +38,7 @@ func (n *Node) perform(event any) error {
 		n.machine.Await(e.ID, e.Seq)
 	case Rejected:
 		if c := n.called(e.ID); c != nil {
-			c.reply(answer{err: e.Err})
+			c.reply(response{err: e.Err})
 		}
 	case Installed:
 		return n.install(e)
@@ -67,7 +67,7 @@ func (n *Node) called(id uint64) *call {
 // slice is how many entries are applied without letting a read in between.
 const slice = 256
 
-// told is the answer to a proposal of this node.
+// told is the response to a proposal of this node.
 type told struct {
 	id     uint64
 	call   *call
@@ -75,36 +75,36 @@ type told struct {
 }
 
 func (n *Node) applyCommitted(c Committed) (err error) {
-	answers := n.answers[:0]
+	responses := n.responses[:0]
 	for len(c.Entries) > 0 && err == nil {
 		k := min(slice, len(c.Entries))
 		n.clock.See(c.Entries[k-1].Time)
 		n.state.Lock()
 		err = n.machine.apply(c.First, c.Entries[:k], func(e *Entry, result []byte) {
 			if e.Origin == n.cfg.ID && e.Boot == n.boot {
-				answers = append(answers, told{id: e.ID, result: result})
+				responses = append(responses, told{id: e.ID, result: result})
 			}
 		})
 		n.mu.Lock()
 		n.applied = n.machine.Index
 		n.dirty.applied(n.applied)
-		for i := range answers {
-			id := answers[i].id
-			answers[i].call = n.calls[id]
+		for i := range responses {
+			id := responses[i].id
+			responses[i].call = n.calls[id]
 			delete(n.calls, id)
 		}
 		n.mu.Unlock()
 		n.state.Unlock()
-		for i := range answers {
-			if c := answers[i].call; c != nil {
-				c.reply(answer{result: answers[i].result})
+		for i := range responses {
+			if c := responses[i].call; c != nil {
+				c.reply(response{result: responses[i].result})
 			}
 		}
-		clear(answers)
-		answers = answers[:0]
+		clear(responses)
+		responses = responses[:0]
 		c.First, c.Entries = c.First+uint64(k), c.Entries[k:]
 	}
-	n.answers = answers
+	n.responses = responses
 	return err
 }
 
@@ -114,11 +114,11 @@ func (n *Node) answerRead(id uint64) {
 		n.state.Lock()
 		result, err := n.machine.Query(c.query)
 		n.state.Unlock()
-		c.reply(answer{result, err})
+		c.reply(response{result, err})
 	}
 }
 
-// stopped refuses later calls. Waiting calls see that the runtime is done.
+// stopped rejects later calls. Waiting calls see that the runtime is done.
 func (n *Node) stopped(cause error) {
 	n.mu.Lock()
 	n.closed = cause
@@ -180,7 +180,7 @@ func (n *Node) leaderState() (clock time.Time, leads, upgraded bool) {
 
 // proposeOwn is replica.Leader.Propose.
 func (n *Node) proposeOwn(command []byte) error {
-	return n.ask(&call{command: command, size: len(command) + entryOverhead, done: func(answer) { n.run.Answered() }})
+	return n.ask(&call{command: command, size: len(command) + entryOverhead, done: func(response) { n.run.Answered() }})
 }
 
 // diverged is replica.Config.Diverged.

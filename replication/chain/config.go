@@ -32,7 +32,7 @@ type Config struct {
 	QueryKey   func(query []byte) []byte
 
 	// Master decides on the configurations: a Replica of a Master. It must reach its leader, as the result of
-	// consensus.Dial and a node that can forward do. A Replica that refuses commands while another one leads gets no
+	// consensus.Dial and a node that can forward do. A Replica that rejects commands while another one leads gets no
 	// reports from this node, above all about a learner that has caught up. Without a Master, call Configure.
 	Master coterie.Replica
 	Poll   time.Duration // how often the master is asked for a new view; default 250 ms
@@ -59,7 +59,7 @@ type Config struct {
 	// a whole snapshot while no more than half of this is proposed, or it is sent the next snapshot. Default 4 *
 	// SnapshotBytes, or four times the size of the last snapshot if that is more.
 	MaxLogBytes int
-	Seed        uint64 // seeds the random identities that the node draws; Start draws it if it is 0
+	Seed        uint64 // seeds the random identities that the node generates; Start generates it if it is 0
 	// Clock tells the wall time for Entry.Time, which never goes back even if the clock does. Default time.Now, and for
 	// NewCore none: Entry.Time stands still. A leap ahead of more than 25 hours counts after 15 minutes.
 	Clock func() time.Time

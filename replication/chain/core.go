@@ -55,7 +55,7 @@ type (
 		Seq      uint64
 		Snapshot Snapshot
 	}
-	// Outdated says that the others know a newer state of this node's folder: its disk was wiped, or replaced by an older
+	// Outdated says that the others know a newer state of this node's directory: its disk was wiped, or replaced by an older
 	// copy. The node takes no part in the chain until it has been left out and let in again.
 	Outdated struct{ Epoch uint64 }
 	// Superseded says that no durable record names this snapshot any more.
@@ -91,7 +91,7 @@ var (
 	// ErrLogMissing is returned by Start when there are snapshots but the journal is empty: the disk of the journal is not
 	// mounted, or only a part was restored. Bring back the journal. To begin with an empty node, remove the snapshots too.
 	ErrLogMissing = errors.New("chain: the log is missing")
-	// ErrView is returned for a View that cannot follow the present one.
+	// ErrView is returned for a View that cannot follow the current one.
 	ErrView = errors.New("chain: bad view")
 )
 
@@ -109,7 +109,7 @@ type Core struct {
 
 	view       View
 	place      int                       // the node's index in view.Chain; -1 outside
-	joined     uint64                    // the epoch since which the node is in the chain; 0 for a founder; never outside
+	joined     uint64                    // the epoch since which the node is in the chain; 0 for an initial member; never outside
 	known      map[string]coterie.NodeID // the nodes of the view, so that decoding need not allocate their names
 	contacts   []contact                 // by place + 1; the first one takes the facts about all other nodes
 	down       []*follower               // the successor; at the tail, the learners
@@ -166,7 +166,7 @@ func NewCore(cfg Config) (*Core, error) {
 // Step takes a message of another node, or one to itself.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if greeting.Is(payload) {
-		return c.receiveGreeting(now, from, payload)
+		return c.receiveHandshake(now, from, payload)
 	}
 	plain, tag := greeting.Unwrap(payload)
 	m, err := decode(plain, c.known)
@@ -235,7 +235,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	return nil
 }
 
-// current reports whether a message is of the present view. A message of an older view is answered with the newer view,
+// current reports whether a message is of the current view. A message of an older view is answered with the newer view,
 // and a message of a newer view makes the node ask for that view.
 func (c *Core) current(from coterie.NodeID, epoch uint64) bool {
 	switch {
@@ -351,7 +351,7 @@ func (c *Core) Ready() coterie.Ready {
 	}
 	c.out.Wake(c.fetch.due())
 	if !c.gap.since.IsZero() {
-		c.out.Wake(c.gap.since.Add(c.gapPatience()))
+		c.out.Wake(c.gap.since.Add(c.gapTimeout()))
 	}
 	if c.begun {
 		c.out.Wake(c.heartbeat.next)
@@ -399,7 +399,7 @@ func (c *Core) Describe(payload []byte) string {
 	switch {
 	case greeting.Is(payload):
 		return greeting.Describe(payload)
-	case isFolder(payload):
+	case isDirectory(payload):
 		return "Folder"
 	}
 	m, err := decode(payload, nil)

@@ -113,7 +113,7 @@ func TestGapsAndRepeats(t *testing.T) {
 	step(t, c, testEpoch, "a", part(2, 4))
 	require.Zero(t, c.hist.last())
 	require.Empty(t, decodeAll(t, settle(t, c)))
-	c.Tick(testEpoch.Add(c.gapPatience()))
+	c.Tick(testEpoch.Add(c.gapTimeout()))
 	sent := decodeAll(t, settle(t, c))
 	require.Equal(t, kindBeat, sent[len(sent)-1].kind)
 	require.True(t, sent[len(sent)-1].want)
@@ -144,7 +144,7 @@ func TestCommitWaitsForNoBeatInAChainWithoutIdentity(t *testing.T) {
 	require.Equal(t, uint64(2), core.committed)
 }
 
-// The bytes that a node holds are bounded: what is beyond waits at its predecessor, or is refused by the head.
+// The bytes that a node holds are bounded: what is beyond waits at its predecessor, or is rejected by the head.
 func TestHistoryIsBounded(t *testing.T) {
 	v := View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}}
 	core := begunWith(t, Config{ID: "b", View: v, SnapshotBytes: 1000, MaxLogBytes: 2000})
@@ -250,7 +250,7 @@ func TestTimeNeverGoesBack(t *testing.T) {
 	require.Equal(t, testEpoch.Add(2*time.Hour).UnixNano(), before)
 }
 
-// A lease that a restarted node is given is of its present life: an echo of a round of before is not taken for it.
+// A lease that a restarted node is given is of its current incarnation: an echo of a round of before is not taken for it.
 func TestRoundsOfTwoLivesDiffer(t *testing.T) {
 	v := View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}}
 	c := begun(t, "b", v)
@@ -274,7 +274,7 @@ func TestRoundsOfTwoLivesDiffer(t *testing.T) {
 // first needed. The journal may begin at any record up to the oldest kept one.
 func TestRestartAfterTwoCheckpointsInARow(t *testing.T) {
 	c := begun(t, "b", View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}})
-	c.identity.folder = greeting.Folder{Group: 7, Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}}
+	c.identity.directory = greeting.Directory{Group: 7, Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}}
 	var journal [][]byte
 	one, all := term{1, 1}, entriesOf(2*markEvery, term{1, 1})
 	for i := range all {

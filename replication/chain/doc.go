@@ -36,7 +36,7 @@
 //     nodes but one.
 //   - The histories of two nodes agree up to the last entry that each knows to be committed.
 //   - Propose is linearizable, and the command is applied once. A node numbers its proposals and repeats them to the
-//     present head, and all nodes skip proposals that they have applied.
+//     current head, and all nodes skip proposals that they have applied.
 //   - This protection ends with the node or the wait. After coterie.ErrUnknownOutcome, a caller that proposes the
 //     command again may see it applied twice.
 //   - Read is linearizable at every node, through changes of the view.
@@ -59,7 +59,7 @@
 // A node can also come back with an empty disk, or with an older copy of it, as long as another node of the chain has
 // kept its own. The others recognise such a node and drop its messages, so it counts as down ([ErrOutdated]). It must be
 // left out and let in again; with Config.Master and Config.Join the nodes ask for that themselves. A node that had the only
-// copy reports ErrOutdated when it meets a node that knew its former disk. Data of another chain is refused, and so is a node
+// copy reports ErrOutdated when it meets a node that knew its previous disk. Data of another chain is rejected, and so is a node
 // whose state machine has other settings (consensus.Setter).
 //
 // While any node of the chain is down or cut off, there are no updates, and after Lease no reads. This lasts until the
@@ -79,7 +79,7 @@
 //   - No master answers the node. The node may take the view of the other chain. Configure then returns [ErrView], or the
 //     log says "a view that its master has not decided".
 //   - Both chains are in the same epoch, have tails of the same name, and have just let in a learner of the node's name.
-//     The node may take the other chain's data. Its own chain then logs "peer refused".
+//     The node may take the other chain's data. Its own chain then logs "peer rejected".
 //
 // # Rules for views
 //

@@ -35,8 +35,8 @@ const (
 	repairFlight = 1024     // Updates in flight, at most
 )
 
-// patience is how long a follower may be silent until the messages to it count as lost.
-func (c *Core) patience(f *follower) time.Duration { return 2*c.cfg.Heartbeat + f.trip }
+// timeout is how long a follower may be silent until the messages to it count as lost.
+func (c *Core) timeout(f *follower) time.Duration { return 2*c.cfg.Heartbeat + f.trip }
 
 // heard takes a follower's beat: how far it is.
 func (c *Core) heard(f *follower, m *message) {
@@ -57,11 +57,11 @@ func (c *Core) heard(f *follower, m *message) {
 	if m.seq < c.hist.base && (c.isTail() || m.want) {
 		c.offer(f) // the follower is a learner, or fell behind before its promotion; the entries that it lacks are compacted
 		if c.isTail() && c.serving(f.trip) {
-			f.repair = nil // a learner that fetches would refuse the entries, and they would take the link from the snapshot
+			f.repair = nil // a learner that fetches would reject the entries, and they would take the link from the snapshot
 			return
 		}
 	}
-	silent := c.now.Sub(f.moved) >= c.patience(f)
+	silent := c.now.Sub(f.moved) >= c.timeout(f)
 	if silent && f.repair != nil && m.seq < f.repair.from {
 		f.repair = nil // the follower has restarted, and lacks more than before
 	}
@@ -72,7 +72,7 @@ func (c *Core) heard(f *follower, m *message) {
 		// A node of the chain has all committed entries, whether it knows or not. It thus has the entries before this
 		// node's history.
 		f.repair = &repair{
-			window: snap.NewWindow(0, 1<<62, 1, repairFlight, c.patience(f)), begun: c.now, from: min(max(m.seq, c.hist.base), last),
+			window: snap.NewWindow(0, 1<<62, 1, repairFlight, c.timeout(f)), begun: c.now, from: min(max(m.seq, c.hist.base), last),
 		}
 	}
 	c.feed(f)
@@ -142,7 +142,7 @@ func (f *follower) due() time.Time {
 	return f.repair.begun.Add(at)
 }
 
-// sendRun sends the entries of one term from behind prev up to last, and asks for an answer.
+// sendRun sends the entries of one term from behind prev up to last, and asks for a response.
 func (c *Core) sendRun(f *follower, prev, last uint64) {
 	m := c.update(prev, true)
 	m.entries = c.hist.between(prev, last)
@@ -153,6 +153,6 @@ func (c *Core) sendRun(f *follower, prev, last uint64) {
 // repairs reports whether a follower is being repaired and makes progress.
 func (c *Core) repairs() bool {
 	return slices.ContainsFunc(c.down, func(f *follower) bool {
-		return f.repair != nil && c.now.Sub(f.moved) < 2*c.patience(f)
+		return f.repair != nil && c.now.Sub(f.moved) < 2*c.timeout(f)
 	})
 }

@@ -15,19 +15,19 @@ type findings struct {
 	reaches bool             // this node is outside the view, and may ask to be let in
 }
 
-// contact says whether a peer hears this node, in the present view.
+// contact says whether a peer hears this node, in the current view.
 type contact struct {
 	echo     uint64        // the newest round of this node that the peer has repeated
 	answered bool          // it has sent its view to this node
-	spoke    time.Time     // its newest message, if that was no answer
-	deaf     time.Duration // how long it has spoken since its last answer
+	spoke    time.Time     // its newest message, if that was not a response
+	deaf     time.Duration // how long it has spoken since its last response
 }
 
-// listen notes a beat or a greeting of a peer, and whether it answers this node. A long silence counts little: the Detector
+// listen notes a beat or a handshake of a peer, and whether it answers this node. A long silence counts little: the Detector
 // judges silence.
-func (c *Core) listen(from coterie.NodeID, answers bool) {
+func (c *Core) listen(from coterie.NodeID, responses bool) {
 	k := c.contact(from)
-	if answers {
+	if responses {
 		k.spoke, k.deaf = time.Time{}, 0
 		return
 	}
@@ -37,7 +37,7 @@ func (c *Core) listen(from coterie.NodeID, answers bool) {
 	k.spoke = c.now
 }
 
-// answerTime is the time in which a sound peer answers.
+// answerTime is the time in which a healthy peer answers.
 func (c *Core) answerTime() time.Duration { return max(c.cfg.Lease, time.Second) }
 
 // contact returns the contact with a node of the chain. Facts about other nodes are not kept.
@@ -45,19 +45,19 @@ func (c *Core) contact(id coterie.NodeID) *contact {
 	return &c.contacts[slices.Index(c.view.Chain, id)+1]
 }
 
-// deafPatience is how long a peer may speak without an answer. If no peer answers, the fault is probably this node's. Then it
+// deafTimeout is how long a peer may speak without a response. If no peer answers, the fault is probably this node's. Then it
 // waits longer, so that the others can have it left out first.
-func (c *Core) deafPatience() time.Duration {
-	patience := 3 * c.answerTime()
+func (c *Core) deafTimeout() time.Duration {
+	timeout := 3 * c.answerTime()
 	for _, id := range c.view.Chain {
-		if c.now.Sub(c.lease.held[id]) < patience/2 {
-			return patience
+		if c.now.Sub(c.lease.held[id]) < timeout/2 {
+			return timeout
 		}
 	}
-	return 4 * patience
+	return 4 * timeout
 }
 
-// findings returns this node's findings. A node that lacks the chain's identity needs no answers to be let in, because it gets
+// findings returns this node's findings. A node that lacks the chain's identity needs no responses to be let in, because it gets
 // none from outside.
 func (c *Core) findings(now time.Time) findings {
 	c.now = now
@@ -65,14 +65,14 @@ func (c *Core) findings(now time.Time) findings {
 	f := findings{epoch: c.view.Epoch, reaches: i.outside}
 	for _, id := range c.others() {
 		g, _ := i.gate.Find(id)
-		refused := i.gate.Refusal(id) != nil && g.Group == i.folder.Group
+		rejected := i.gate.Refusal(id) != nil && g.Group == i.directory.Group
 		switch inChain := slices.Contains(c.view.Chain, id); {
-		case i.gate.Disk(id).Lost(), refused && inChain && i.checked && c.place >= 0:
+		case i.gate.Disk(id).Lost(), rejected && inChain && i.checked && c.place >= 0:
 			f.unfit = append(f.unfit, id)
 		case !inChain:
-		case c.place >= 0 && c.contact(id).deaf >= c.deafPatience():
+		case c.place >= 0 && c.contact(id).deaf >= c.deafTimeout():
 			f.deaf = append(f.deaf, id)
-		case i.folder.Group != 0 && !c.contact(id).answered:
+		case i.directory.Group != 0 && !c.contact(id).answered:
 			f.reaches = false
 		}
 	}

@@ -21,7 +21,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files again")
 
 var testEpoch = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 
@@ -103,13 +103,13 @@ func TestGoldenNamedFormat(t *testing.T) {
 		fmt.Fprintf(&b, "%v %x\n", m.kind, m.encode())
 	}
 	c := begun(t, "a", View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}})
-	c.identity.folder = greeting.Folder{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
-	known := greeting.Folder{Group: 1, Disk: 6, Starts: 1, Incarnations: []greeting.ID{7}}
+	c.identity.directory = greeting.Directory{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
+	known := greeting.Directory{Group: 1, Disk: 6, Starts: 1, Incarnations: []greeting.ID{7}}
 	r := wire.NewReader(known.Append(wire.AppendString([]byte{1}, "b")))
-	c.identity.memory = greeting.ReadFolders(&r)
-	c.saveFolder()
-	folder := c.Ready().Save[0]
-	fmt.Fprintf(&b, "Folder %x\n", folder)
+	c.identity.memory = greeting.ReadDirectories(&r)
+	c.saveDirectory()
+	directory := c.Ready().Save[0]
+	fmt.Fprintf(&b, "Directory %x\n", directory)
 	name := filepath.Join("testdata", "golden", "format2.txt")
 	if *update {
 		require.NoError(t, os.WriteFile(name, []byte(b.String()), 0o644))
@@ -138,7 +138,7 @@ func requireReadable(t *testing.T, golden string) {
 			c, err = NewCore(Config{ID: "a"})
 			require.NoError(t, err)
 			require.NoError(t, c.Replay(p))
-			c.saveFolder()
+			c.saveDirectory()
 			require.Equal(t, p, c.Ready().Save[0])
 		default:
 			var m message
@@ -177,7 +177,7 @@ func begunWith(tb testing.TB, cfg Config) *Core {
 	core, err := NewCore(cfg)
 	require.NoError(tb, err)
 	core.Tick(testEpoch)
-	core.takePart() // the others do not greet
+	core.takePart() // the others do not send a handshake
 	core.Tick(testEpoch)
 	settle(tb, core)
 	return core
@@ -301,7 +301,7 @@ func FuzzSnapshotHeader(f *testing.F) {
 }
 
 // What a hostile peer sends changes nothing: a message of the wrong kind, or what contradicts the committed.
-func TestMalformedIsRefused(t *testing.T) {
+func TestMalformedIsRejected(t *testing.T) {
 	v := View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}}
 	core := begun(t, "b", v)
 	step := func(from coterie.NodeID, m message) error { return core.Step(testEpoch, from, m.encode()) }

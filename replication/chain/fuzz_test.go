@@ -74,7 +74,7 @@ func perform(tb testing.TB, core *Core) {
 	}
 }
 
-// A journal of several records is refused, or makes a node that keeps its invariants.
+// A journal of several records is rejected, or makes a node that keeps its invariants.
 func FuzzJournal(f *testing.F) {
 	f.Add([]byte{0, 1, 2, 3, 4, 5, 6, 7, 8, 9})
 	f.Fuzz(func(t *testing.T, p []byte) {
@@ -101,7 +101,7 @@ func FuzzJournal(f *testing.F) {
 	})
 }
 
-// Whatever messages come after each other, a node refuses them or keeps its invariants.
+// Whatever messages come after each other, a node rejects them or keeps its invariants.
 func FuzzConversation(f *testing.F) {
 	f.Add([]byte{0, 1, 2, 3, 4, 5, 6, 7, 8, 9})
 	f.Fuzz(func(t *testing.T, p []byte) {

@@ -22,8 +22,8 @@ type heldUpdate struct {
 
 const maxHeldBytes = 16 << 20
 
-// gapPatience is how long a gap lasts until it is a loss.
-func (c *Core) gapPatience() time.Duration { return c.cfg.Heartbeat / 8 }
+// gapTimeout is how long a gap lasts until it is a loss.
+func (c *Core) gapTimeout() time.Duration { return c.cfg.Heartbeat / 8 }
 
 // hold keeps an Update until the one before it comes. It reports false if there is no room.
 func (g *gap) hold(now time.Time, m *message, payload []byte) bool {
@@ -63,7 +63,7 @@ func (g *gap) next(now time.Time, seq uint64) (heldUpdate, bool) {
 // reportGap reports a lasting gap to the predecessor.
 func (c *Core) reportGap() {
 	g := &c.gap
-	if g.since.IsZero() || c.now.Sub(g.since) < c.gapPatience() {
+	if g.since.IsZero() || c.now.Sub(g.since) < c.gapTimeout() {
 		return
 	}
 	g.since = c.now

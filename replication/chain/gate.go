@@ -10,11 +10,11 @@ import (
 )
 
 // The gate drops the messages of a stale node, so the chain stands still as if that node were down. The way back leads
-// through a view without the node. Then no commit rests on its former promises, and it returns as a learner, like a new node.
+// through a view without the node. Then no commit rests on its previous promises, and it returns as a learner, like a new node.
 // The epoch in which the chain accepts the learner is its proof, for the nodes that have missed these views.
 //
 // Any single node can be the whole next view, and then no gate stands between it and its clients. So a node that starts takes
-// no part until every other node of the chain has judged its folder. And any node that knows it to be stale tells the master.
+// no part until every other node of the chain has judged its directory. And any node that knows it to be stale tells the master.
 
 // policy takes only the messages of Open nodes of this chain.
 var policy = greeting.Policy[*identity, header]{Ignore: (*identity).isForeign, Relayed: (*identity).isRelayed}
@@ -28,7 +28,7 @@ type header struct {
 // isForeign reports whether a peer's message names another chain. Suppose that two chains have nodes of the same names, and one
 // address is wrong. The updates of one chain would continue the history of the other.
 func (i *identity) isForeign(_ coterie.NodeID, h header) bool {
-	return h.kind != kindSaved && h.group != 0 && i.folder.Group != 0 && h.group != uint64(i.folder.Group)
+	return h.kind != kindSaved && h.group != 0 && i.directory.Group != 0 && h.group != uint64(i.directory.Group)
 }
 
 // isRelayed selects the Update, which goes down the chain as it came, and confirms nothing.
@@ -41,7 +41,7 @@ func (c *Core) screen(from coterie.NodeID, m *message) bool {
 	if m.group == 0 {
 		g, greeted := i.gate.Find(from)
 		aboutToLearn := greeted && g.Group == 0
-		if i.folder.Group != 0 && !aboutToLearn {
+		if i.directory.Group != 0 && !aboutToLearn {
 			if m.term.epoch < c.view.Epoch {
 				c.tellOutsider(from) // it may have been cut off before it learned the identity
 			}
@@ -53,7 +53,7 @@ func (c *Core) screen(from coterie.NodeID, m *message) bool {
 	}
 	fed := c.mayBeFedBy(from, m)
 	if !fed && m.term.epoch > c.view.Epoch {
-		c.current(from, m.term.epoch) // asks for the view, without which an empty node greets nobody
+		c.current(from, m.term.epoch) // asks for the view, without which an empty node sends no handshake
 	}
 	if m.kind == kindView {
 		return c.takesView(from, m)
@@ -62,27 +62,27 @@ func (c *Core) screen(from coterie.NodeID, m *message) bool {
 }
 
 // mayBeFedBy reports whether this node takes data from a peer. Suppose that this node is empty, and another chain has a node of its
-// name. A wrong address would give it that chain's history. That chain knows another folder, unless it has just let its node in.
+// name. A wrong address would give it that chain's history. That chain knows another directory, unless it has just let its node in.
 func (c *Core) mayBeFedBy(from coterie.NodeID, m *message) bool {
 	return c.identity.checked && (m.group == 0 || !c.empty() || c.identity.gate.Accepted(from))
 }
 
 // empty reports whether this node has nothing by which it could tell its chain from another chain.
-func (c *Core) empty() bool { return c.identity.folder.Group == 0 && c.hist.last() == 0 }
+func (c *Core) empty() bool { return c.identity.directory.Group == 0 && c.hist.last() == 0 }
 
 // takesView reports whether the view in a message counts. If only one side names a chain, a wrong address may have joined the two.
 func (c *Core) takesView(from coterie.NodeID, m *message) bool {
 	switch i := &c.identity; {
-	case m.group == 0 && i.folder.Group != 0:
-		return slices.Contains(c.view.Chain, from) // a founder that is about to learn the identity
+	case m.group == 0 && i.directory.Group != 0:
+		return slices.Contains(c.view.Chain, from) // an initial member that is about to learn the identity
 	case m.group != 0 && c.empty():
 		return !i.guided
 	}
 	return true
 }
 
-// receiveGreeting takes another node's report about itself, and about this node's folder.
-func (c *Core) receiveGreeting(now time.Time, from coterie.NodeID, payload []byte) error {
+// receiveHandshake takes another node's report about itself, and about this node's directory.
+func (c *Core) receiveHandshake(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.now = now
 	i := &c.identity
 	before, _ := i.gate.Find(from)
@@ -100,7 +100,7 @@ func (c *Core) receiveGreeting(now time.Time, from coterie.NodeID, payload []byt
 	delete(i.mute, from)
 	c.listen(from, !r.Asks || r.Ours != greeting.UnknownDisk)
 	if r.Learned {
-		certain := len(before.Incarnations) > 0 && slices.Contains(r.Greeting.Incarnations[1:], before.Incarnations[0])
+		certain := len(before.Incarnations) > 0 && slices.Contains(r.Handshake.Incarnations[1:], before.Incarnations[0])
 		c.acks.restarted(slices.Index(c.view.Chain, from), certain)
 	}
 	c.tellOutsider(from)
@@ -115,7 +115,7 @@ func (c *Core) tellOutsider(id coterie.NodeID) {
 	}
 }
 
-// heed takes a peer's verdict on this node's folder. A node that took part without a witness still yields to a late one. The
+// heed takes a peer's verdict on this node's directory. A node that took part without a witness still yields to a late one. The
 // verdict of a node outside the view may be about an earlier incarnation, so it does not stop a view that has settled.
 func (c *Core) heed(r greeting.Report) {
 	switch i := &c.identity; {
@@ -124,12 +124,12 @@ func (c *Core) heed(r greeting.Report) {
 		i.unknown = i.unknown || r.Answers && !i.checked
 	case !r.Ours.Lost():
 		i.fits[r.Peer] = true
-	case !i.checked, !i.confirmed && r.Greeting.Gated() && (c.view.Has(r.Peer) || !c.settlement.done):
+	case !i.checked, !i.confirmed && r.Handshake.Gated() && (c.view.Has(r.Peer) || !c.settlement.done):
 		c.outdate()
 	}
 }
 
-// flushGate sends the greetings that are due, and saves the folders that they have shown.
+// flushGate sends the handshakes that are due, and saves the directories that they have shown.
 func (c *Core) flushGate() {
 	i := &c.identity
 	m, changed := i.gate.Flush(c.now, &c.out)
@@ -140,24 +140,24 @@ func (c *Core) flushGate() {
 		i.proofs, changed = true, true
 	}
 	if changed {
-		c.saveFolder()
+		c.saveDirectory()
 	}
 }
 
-// fits reports whether all others of the chain know this node's folder as it is, or cannot know it.
+// fits reports whether all others of the chain know this node's directory as it is, or cannot know it.
 func (c *Core) fits() bool {
 	return !slices.ContainsFunc(c.view.Chain, func(id coterie.NodeID) bool {
 		return id != c.cfg.ID && !c.identity.fits[id] && !c.released(id)
 	})
 }
 
-// mutePatience is how long a node may speak without a greeting until it is taken for one of release 1.
-const mutePatience = 2 * time.Second
+// muteTimeout is how long a node may speak without a handshake until it is taken for one of release 1.
+const muteTimeout = 2 * time.Second
 
-// released reports whether a node runs release 1: it speaks, names no chain, and has not greeted for long.
+// released reports whether a node runs release 1: it speaks, names no chain, and has not sent a handshake for long.
 func (c *Core) released(id coterie.NodeID) bool {
 	since, mute := c.identity.mute[id]
-	return mute && c.now.Sub(since) >= mutePatience
+	return mute && c.now.Sub(since) >= muteTimeout
 }
 
 func (c *Core) takePart() {
@@ -186,16 +186,16 @@ func (c *Core) outdate() {
 	c.reads.reject(c, errOutdated)
 }
 
-// regroup follows a change of the view. The gate forgets a node that the view lacks: it may come back with any folder.
+// regroup follows a change of the view. The gate forgets a node that the view lacks: it may come back with any directory.
 func (c *Core) regroup(skipped bool) {
 	i := &c.identity
 	switch { // a skipped view may have lacked any node
 	case skipped && i.proofs:
-		i.gate.Greet(c.view.Chain...) // such a node has its proof by now
+		i.gate.SendHandshake(c.view.Chain...) // such a node has its proof by now
 	case skipped:
-		i.gate.Greet()
+		i.gate.SendHandshake()
 	}
-	i.gate.Greet(c.others()...)
+	i.gate.SendHandshake(c.others()...)
 	i.named, i.renewed = false, false
 	i.upgrade.NewTerm()
 	if !c.begun {
@@ -205,9 +205,9 @@ func (c *Core) regroup(skipped bool) {
 	switch {
 	case left:
 		if i.outdated {
-			i.folder = greeting.Folder{Group: i.folder.Group}
-			i.folder.Start(&i.source)
-			c.saveFolder()
+			i.directory = greeting.Directory{Group: i.directory.Group}
+			i.directory.Start(&i.source)
+			c.saveDirectory()
 			c.say()
 		}
 		i.checked, i.outdated = true, false

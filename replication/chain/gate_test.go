@@ -55,13 +55,13 @@ func viewOf(epoch uint64, chain, learners string) View {
 	return v
 }
 
-// A peer of release 2 greets without a gate. It gets no envelopes, its messages count without them, and this node can go back.
+// A peer of release 2 sends a handshake without a gate. It gets no envelopes, its messages count without them, and this node can go back.
 func TestChainWithANodeOfRelease2(t *testing.T) {
 	c, err := NewCore(Config{ID: "a", View: viewOf(1, "a", "b")})
 	require.NoError(t, err)
-	old, folder := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}}), greeting.Folder{}
-	folder.Start(rand.NewPCG(1, 2))
-	old.Say(folder)
+	old, directory := greeting.New(greeting.Config{ID: "b", Peers: []coterie.NodeID{"a"}}), greeting.Directory{}
+	directory.Start(rand.NewPCG(1, 2))
+	old.Say(directory)
 	var out coterie.Outbox
 	for round := range 30 {
 		now := testEpoch.Add(time.Duration(round) * 100 * time.Millisecond)
@@ -86,19 +86,19 @@ func TestChainWithANodeOfRelease2(t *testing.T) {
 			require.NoError(t, c.Step(now, "b", e.Payload))
 		}
 	}
-	require.NotZero(t, c.identity.folder.Group)
+	require.NotZero(t, c.identity.directory.Group)
 	step(t, c, c.now, "b", message{kind: kindBeat, term: c.term, seq: c.committed, stable: c.committed})
 	require.Contains(t, c.Ready().Events, any(CaughtUp{Epoch: 1, ID: "b"}))
 }
 
 func TestFormatOfTheGateIsPinned(t *testing.T) {
 	c := begun(t, "a", viewOf(1, "ab", ""))
-	c.identity.folder = greeting.Folder{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
-	known := greeting.Folder{Group: 1, Disk: 6, Starts: 1, Incarnations: []greeting.ID{7}}
+	c.identity.directory = greeting.Directory{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
+	known := greeting.Directory{Group: 1, Disk: 6, Starts: 1, Incarnations: []greeting.ID{7}}
 	r := wire.NewReader(append(known.Append(wire.AppendString([]byte{1}, "b")), 8, 9))
 	c.identity.memory, c.identity.proofs = greeting.ReadMemory(&r), true
-	c.saveFolder()
-	line := fmt.Sprintf("Folder %x\n", c.Ready().Save[0])
+	c.saveDirectory()
+	line := fmt.Sprintf("Directory %x\n", c.Ready().Save[0])
 	testkit.EqualGolden(t, "gate-3.golden", []byte(line))
 	requireReadable(t, line)
 }
@@ -153,7 +153,7 @@ func TestReplacedDiskCountsForANodeThatWasAway(t *testing.T) {
 		require.NoError(t, w.Run(time.Second))
 		if i := &w.core("c").identity; released {
 			w.apps["c"].do(func(_ time.Time, c *Core) {
-				c.save(i.memory.AppendFolders(i.folder.Append([]byte{formatNamed, byte(kindFolder)})))
+				c.save(i.memory.AppendDirectories(i.directory.Append([]byte{formatNamed, byte(kindDirectory)})))
 			})
 			require.NoError(t, w.Run(time.Second))
 		}
@@ -190,7 +190,7 @@ func TestOldEntryAnswersNoProposalOfAWipedNode(t *testing.T) {
 	w.enter(viewOf(2, "a", ""), "b")
 	w.enter(viewOf(3, "a", "b"), "a", "b")
 	var result []byte
-	require.NoError(t, w.apps["b"].ask(&call{command: []byte("x=new"), done: func(a answer) { result = a.result }}))
+	require.NoError(t, w.apps["b"].ask(&call{command: []byte("x=new"), done: func(a response) { result = a.result }}))
 	w.Heal()
 	require.NoError(t, w.RunUntil(func() bool { return result != nil }, 10*time.Second))
 	require.Equal(t, "new", string(result))
@@ -214,7 +214,7 @@ func TestOldEntryAnswersNoProposalOfALaterStart(t *testing.T) {
 	}
 	require.NoError(t, w.RunUntil(func() bool { return w.core("b").begun }, time.Second))
 	var result []byte
-	require.NoError(t, w.apps["b"].ask(&call{command: []byte("x=new"), done: func(a answer) { result = a.result }}))
+	require.NoError(t, w.apps["b"].ask(&call{command: []byte("x=new"), done: func(a response) { result = a.result }}))
 	require.NoError(t, w.RunUntil(func() bool { return result != nil }, 10*time.Second))
 	require.Equal(t, "new", string(result))
 }
@@ -235,7 +235,7 @@ func TestDeafNodeIsFound(t *testing.T) {
 	w = quiet(t, 3)
 	w.Cut("a", "b")
 	w.Crash("b")
-	w.Restart("b") // so it only greets
+	w.Restart("b") // so it only sends a handshake
 	require.NoError(t, w.Run(8*time.Second))
 	require.Equal(t, []coterie.NodeID{"b"}, w.findings("a").deaf)
 }
@@ -280,7 +280,7 @@ func TestNodeThatIsCutOffWhileTheChainFormsLearnsOfItsEnd(t *testing.T) {
 				_, err := w.Step()
 				require.NoError(t, err)
 			}
-			w.core(id).identity.guided, named = false, w.core(id).identity.folder.Group != 0
+			w.core(id).identity.guided, named = false, w.core(id).identity.directory.Group != 0
 			v := viewOf(2, rest, "")
 			w.Partition([]coterie.NodeID{id}, v.Chain)
 			w.enter(v, v.Head())
@@ -290,12 +290,12 @@ func TestNodeThatIsCutOffWhileTheChainFormsLearnsOfItsEnd(t *testing.T) {
 
 			w.enter(viewOf(3, rest, string(id)), v.Head(), id)
 			w.commit(id, "back")
-			require.Equal(t, w.core(v.Head()).identity.folder.Group, w.core(id).identity.folder.Group)
+			require.Equal(t, w.core(v.Head()).identity.directory.Group, w.core(id).identity.directory.Group)
 		}
 	}
 }
 
-// In one run, node b ends its greetings without the verdicts that it needs, so no further greeting brings it the view.
+// In one run, node b ends its handshakes without the verdicts that it needs, so no further handshake brings it the view.
 func TestNodeThatTakesNoPartYetAsksForTheView(t *testing.T) {
 	for steps, checked := 0, false; !checked; steps++ {
 		w := newSimWorld(t, sim.Config{Seed: 1}, 3, 0)

@@ -53,7 +53,7 @@ func TestReadAsksAgainInANewView(t *testing.T) {
 }
 
 // An Update fits only behind an entry of the term that it names. Behind another entry it would join two histories.
-func TestUpdateBehindAnEntryOfAnotherTermIsRefused(t *testing.T) {
+func TestUpdateBehindAnEntryOfAnotherTermIsRejected(t *testing.T) {
 	one, two := term{1, 1}, term{1, 2}
 	c := begun(t, "b", View{Epoch: 1, Chain: []coterie.NodeID{"a", "b", "c"}})
 	step(t, c, testEpoch, "a", message{kind: kindUpdate, term: one, wrote: one, entries: entriesOf(2, one)})
@@ -89,7 +89,7 @@ func TestRestartedTailDoesNotAnswerQueries(t *testing.T) {
 	require.Equal(t, uint64(3), sent[0].seq)
 }
 
-// A node vouches for nothing in a view that it might not remember.
+// A node attests nothing in a view that it might not remember.
 func TestViewIsDurableBeforeItCounts(t *testing.T) {
 	one, two := term{1, 1}, term{2, 1}
 	c := begun(t, "b", View{Epoch: 1, Chain: []coterie.NodeID{"a", "b", "c"}})
@@ -192,7 +192,7 @@ func TestLostRequestIsSentAgainSoonUnderLoad(t *testing.T) {
 	}
 	last := c.Propose(now, []byte("x=1"))
 	for i := range uint64(400) {
-		next := c.Propose(now, []byte("x=1")) // there is always one under way
+		next := c.Propose(now, []byte("x=1")) // there is always one in progress
 		round()
 		step(t, c, now, "a", message{
 			kind: kindUpdate, term: one, seq: i, at: at, wrote: one, entries: []Entry{{Origin: "b", Boot: 1, ID: last, Floor: last, Command: []byte("x=1")}},
@@ -210,14 +210,14 @@ func TestLostRequestIsSentAgainSoonUnderLoad(t *testing.T) {
 	require.Less(t, now.Sub(lost), time.Second)
 }
 
-// While updates stand still, proposals that are refused cost no memory, however many come; and one that waits for long
+// While updates stand still, proposals that are rejected cost no memory, however many come; and one that waits for long
 // does not let those that are done meanwhile pile up behind it.
-func TestRefusedAndDoneRequestsAreForgotten(t *testing.T) {
+func TestRejectedAndDoneRequestsAreForgotten(t *testing.T) {
 	c, err := NewCore(Config{ID: "a", View: View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}}, MaxPendingBytes: 1000})
 	require.NoError(t, err)
 	c.Tick(testEpoch)
 	settle(t, c)
-	refused := func(id uint64) bool {
+	rejected := func(id uint64) bool {
 		for _, e := range c.Ready().Events {
 			if r, ok := e.(Rejected); ok && r.ID == id {
 				require.ErrorIs(t, r.Err, coterie.ErrOverloaded)
@@ -226,16 +226,16 @@ func TestRefusedAndDoneRequestsAreForgotten(t *testing.T) {
 		}
 		return false
 	}
-	require.False(t, refused(c.Propose(testEpoch, make([]byte, 500))))
+	require.False(t, rejected(c.Propose(testEpoch, make([]byte, 500))))
 	for range 1000 {
-		require.True(t, refused(c.Propose(testEpoch, make([]byte, 500))))
+		require.True(t, rejected(c.Propose(testEpoch, make([]byte, 500))))
 	}
 	require.Len(t, c.requests.list, 1)
-	require.False(t, refused(c.Propose(testEpoch, nil)))
+	require.False(t, rejected(c.Propose(testEpoch, nil)))
 	for len(c.requests.list) < maxOpen {
 		c.requests.list = append(c.requests.list, request{over: true})
 	}
-	require.True(t, refused(c.Propose(testEpoch, nil)))
+	require.True(t, rejected(c.Propose(testEpoch, nil)))
 }
 
 // A commit that the tail tells in a newer term is of a history that this node may not have.
@@ -250,7 +250,7 @@ func TestCommitIsOfItsTerm(t *testing.T) {
 	require.Equal(t, uint64(3), c.committed)
 }
 
-// A snapshot that is fetched anew, under the name it has at its sender, is not removed with what was left of a fetch that
+// A snapshot that is fetched again, under the name it has at its sender, is not removed with what was left of a fetch that
 // was given up.
 func TestEachFetchWritesItsOwnFile(t *testing.T) {
 	c := begun(t, "l", View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}, Learners: []coterie.NodeID{"l"}})
@@ -275,7 +275,7 @@ func TestEachFetchWritesItsOwnFile(t *testing.T) {
 }
 
 // A node that was promoted before it had all is given a snapshot by its predecessor, if the entries that it lacks are
-// gone, and vouches for what that holds only when it is durable that it has it.
+// gone, and attests what that holds only when it is durable that it has it.
 func TestSuccessorThatLacksTooMuchIsSentASnapshot(t *testing.T) {
 	v := View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}}
 	a, b := begun(t, "a", v), begun(t, "b", v)

@@ -8,8 +8,8 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// masterPatience is how long one call of the master may take.
-const masterPatience = 5 * time.Second
+// masterTimeout is how long one call of the master may take.
+const masterTimeout = 5 * time.Second
 
 // attend asks the master for the view, and reports this node's news to it, until Close.
 func (n *Node) attend() {
@@ -48,12 +48,12 @@ func (n *Node) opinion(id coterie.NodeID, l coterie.Liveness) {
 
 // consult is one look at the master.
 func (n *Node) consult() error {
-	ctx, cancel := context.WithTimeout(n.ctx, masterPatience)
+	ctx, cancel := context.WithTimeout(n.ctx, masterTimeout)
 	defer cancel()
 	before := n.View()
 	d, err := ReadDecision(ctx, n.cfg.Master)
-	answers := err == nil
-	if err := errors.Join(err, n.host.Do(n.ctx, func(_ time.Time, core *Core) { core.identity.guided = answers })); err != nil {
+	responses := err == nil
+	if err := errors.Join(err, n.host.Do(n.ctx, func(_ time.Time, core *Core) { core.identity.guided = responses })); err != nil {
 		return err
 	}
 	if before.Epoch > d.View.Epoch && n.warnings.Due("ahead") {
@@ -63,8 +63,8 @@ func (n *Node) consult() error {
 	if d.View.Epoch > n.View().Epoch {
 		if err := n.Configure(ctx, d.View); err != nil {
 			if errors.Is(err, ErrView) && n.warnings.Due("refused") {
-				n.cfg.Log.Warn("this node refuses the view of its master; the head of a new chain needs Config.View at its first start: "+
-					"if that was missing, start it with Config.View and an empty folder", "node", n.cfg.ID, "err", err)
+				n.cfg.Log.Warn("this node rejects the view of its master; the head of a new chain needs Config.View at its first start: "+
+					"if that was missing, start it with Config.View and an empty directory", "node", n.cfg.ID, "err", err)
 			}
 			return err
 		}
@@ -72,14 +72,14 @@ func (n *Node) consult() error {
 	if err := n.host.Do(ctx, n.survey); err != nil {
 		return err
 	}
-	var refused error
+	var rejected error
 	for _, c := range n.wishes(d) {
 		next, err := command(ctx, n.cfg.Master, c)
-		if refused = errors.Join(refused, err); next.View.Epoch != d.View.Epoch {
+		if rejected = errors.Join(rejected, err); next.View.Epoch != d.View.Epoch {
 			break
 		}
 	}
-	return refused
+	return rejected
 }
 
 // survey takes the core's findings, on the host's goroutine.

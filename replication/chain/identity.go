@@ -14,31 +14,31 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// identity is a node's folder, its gate, and its standing with the others: see package greeting, and gate.go.
+// identity is a node's directory, its gate, and its standing with the others: see package greeting, and gate.go.
 //
-// The chain has an identity too, so that two chains whose nodes have the same names do not mix. The head draws it when all
+// The chain has an identity too, so that two chains whose nodes have the same names do not mix. The head generates it when all
 // nodes of the view have announced a version that knows identities. It stands in an entry of the chain's own. Every node
 // that knows this entry to be committed, or is fed by such a node, stores the identity and names it in its messages. Until then messages and records
 // are such as release 1 reads.
 type identity struct {
-	folder   greeting.Folder
-	gate     *greeting.Gate
-	memory   greeting.Memory    // the gate's memory, as the journal has it
-	settings []greeting.Setting // that the nodes compare
-	upgrade  replica.Upgrade
-	rules    replica.Upgrade
-	limits   replica.FirstLimits
-	source   rand.PCG   // draws this node's identities
-	replayed func(View) // tells a Node each view in the journal, before its Start returns; may be nil
+	directory greeting.Directory
+	gate      *greeting.Gate
+	memory    greeting.Memory    // the gate's memory, as the journal has it
+	settings  []greeting.Setting // that the nodes compare
+	upgrade   replica.Upgrade
+	rules     replica.Upgrade
+	limits    replica.FirstLimits
+	source    rand.PCG   // generates this node's identities
+	replayed  func(View) // tells a Node each view in the journal, before its Start returns; may be nil
 
 	outside   bool                         // the view lacks this node
 	guided    bool                         // the master answers, so an empty node needs no view from a peer
-	checked   bool                         // the others have nothing against this node's folder: it takes part
+	checked   bool                         // the others have nothing against this node's directory: it takes part
 	confirmed bool                         // the node was not alone in the chain when it was checked
-	outdated  bool                         // the others know a newer state of this node's folder
+	outdated  bool                         // the others know a newer state of this node's directory
 	unknown   bool                         // a peer has answered without a verdict, so it may have left this node out
-	fits      map[coterie.NodeID]bool      // nodes that have compared this folder and found no loss
-	mute      map[coterie.NodeID]time.Time // since when a node speaks that has not greeted
+	fits      map[coterie.NodeID]bool      // nodes that have compared this directory and found no loss
+	mute      map[coterie.NodeID]time.Time // since when a node speaks that has not sent a handshake
 	proofs    bool                         // all nodes of a view in which this node has worked have a gate, so they prove new disks
 	renewed   bool                         // all were asked a second time whether they know identities
 	named     bool                         // this head has proposed an identity in this view
@@ -59,11 +59,11 @@ func newIdentity(cfg Config) identity {
 func (c *Core) startGate() {
 	i := &c.identity
 	i.source.Seed(c.cfg.Seed^xxhash.Sum64String(string(c.cfg.ID)), uint64(c.now.UnixNano()))
-	save := i.folder.Resume(&i.source)
+	save := i.directory.Resume(&i.source)
 	if save {
-		c.saveFolder()
+		c.saveDirectory()
 	}
-	released := c.boot > 1 && i.folder.Disk == 0 // a journal of release 1 has nothing to compare
+	released := c.boot > 1 && i.directory.Disk == 0 // a journal of release 1 has nothing to compare
 	i.outside = !c.view.Has(c.cfg.ID)
 	i.checked = released || i.outside
 	c.say()
@@ -72,29 +72,29 @@ func (c *Core) startGate() {
 
 func (c *Core) say() {
 	i := &c.identity
-	i.gate.Say(i.folder, false, i.upgrade.Announce(slices.Clip(i.settings)...)...)
+	i.gate.Say(i.directory, false, i.upgrade.Announce(slices.Clip(i.settings)...)...)
 }
 
 // identify does the remaining steps with each Ready, until the chain has an identity and this node takes part.
 func (c *Core) identify() {
 	i := &c.identity
-	if i.checked && i.folder.Group != 0 || !c.begun || !c.view.Has(c.cfg.ID) {
+	if i.checked && i.directory.Group != 0 || !c.begun || !c.view.Has(c.cfg.ID) {
 		return
 	}
-	if i.folder.Disk == 0 && i.gate.All(greeting.Version) {
+	if i.directory.Disk == 0 && i.gate.All(greeting.Version) {
 		if c.boot > 1 && !i.renewed { // one of them may have gone back to the old version
 			i.renewed = true
 			i.gate.Renew()
 			return
 		}
-		i.folder.Start(&i.source)
-		c.saveFolder()
+		i.directory.Start(&i.source)
+		c.saveDirectory()
 		c.say()
 	}
 	if !i.checked && !i.outdated && c.fits() {
 		c.takePart()
 	}
-	if i.folder.Disk != 0 && i.folder.Group == 0 && !i.named && c.isHead() && c.settlement.done && c.term.boot > 0 && i.gate.All(greeting.Version) {
+	if i.directory.Disk != 0 && i.directory.Group == 0 && !i.named && c.isHead() && c.settlement.done && c.term.boot > 0 && i.gate.All(greeting.Version) {
 		i.named = true
 		c.batch.add(Entry{Command: wire.AppendUint64(c.members(), uint64(greeting.Draw(&i.source)))})
 	}
@@ -104,11 +104,11 @@ func (c *Core) identify() {
 // starts epochs (see replica.Upgrade), and the whole memory of the gate.
 func (c *Core) leaveReleases() {
 	i := &c.identity
-	if i.folder.Group == 0 || !i.checked || !c.isHead() || c.term.boot != c.boot {
+	if i.directory.Group == 0 || !i.checked || !c.isHead() || c.term.boot != c.boot {
 		return
 	}
 	if i.upgrade.Due(i.gate.Peers) {
-		c.batch.add(Entry{Command: wire.AppendBool(wire.AppendUint64(c.members(), uint64(i.folder.Group)), true)})
+		c.batch.add(Entry{Command: wire.AppendBool(wire.AppendUint64(c.members(), uint64(i.directory.Group)), true)})
 	}
 	if i.rules.Due(i.gate.Peers) {
 		c.out.Emit(replica.Agreed{})
@@ -179,7 +179,7 @@ func startsEpochs(entries []Entry) bool {
 // learnName looks for the identity in committed entries.
 func (c *Core) learnName(entries []Entry) {
 	for i := range entries {
-		if entries[i].Origin == "" && c.identity.folder.Group == 0 {
+		if entries[i].Origin == "" && c.identity.directory.Group == 0 {
 			if own, err := readOwn(entries[i].Command); err == nil {
 				c.name(own.group)
 			}
@@ -190,48 +190,48 @@ func (c *Core) learnName(entries []Entry) {
 // name stores the identity of the chain.
 func (c *Core) name(group greeting.ID) {
 	i := &c.identity
-	if group == 0 || i.folder.Group != 0 || i.folder.Disk == 0 {
+	if group == 0 || i.directory.Group != 0 || i.directory.Disk == 0 {
 		return
 	}
-	i.folder.Group = group
-	c.saveFolder()
+	i.directory.Group = group
+	c.saveDirectory()
 	c.say()
 }
 
-// saveFolder saves this node's folder, and the memory of its gate.
-func (c *Core) saveFolder() {
+// saveDirectory saves this node's directory, and the memory of its gate.
+func (c *Core) saveDirectory() {
 	switch i := &c.identity; {
-	case i.folder.Disk == 0:
+	case i.directory.Disk == 0:
 	case i.proofs:
-		c.save(i.memory.Append(i.folder.Append([]byte{formatEpochs, byte(kindFolder)})))
+		c.save(i.memory.Append(i.directory.Append([]byte{formatEpochs, byte(kindDirectory)})))
 	default:
-		c.save(i.memory.AppendFolders(i.folder.Append([]byte{formatNamed, byte(kindFolder)})))
+		c.save(i.memory.AppendDirectories(i.directory.Append([]byte{formatNamed, byte(kindDirectory)})))
 	}
 }
 
-func isFolder(record []byte) bool {
-	return len(record) > 1 && (record[0] == formatNamed || record[0] == formatEpochs) && kind(record[1]) == kindFolder
+func isDirectory(record []byte) bool {
+	return len(record) > 1 && (record[0] == formatNamed || record[0] == formatEpochs) && kind(record[1]) == kindDirectory
 }
 
-func (c *Core) replayFolder(record []byte) error {
-	r, read := wire.NewReader(record[2:]), greeting.ReadFolders
+func (c *Core) replayDirectory(record []byte) error {
+	r, read := wire.NewReader(record[2:]), greeting.ReadDirectories
 	if record[0] == formatEpochs {
 		read = greeting.ReadMemory
 	}
-	folder, memory := greeting.ReadFolder(&r), read(&r)
-	if folder.Disk == 0 {
-		r.Fail("a folder without identity")
+	directory, memory := greeting.ReadDirectory(&r), read(&r)
+	if directory.Disk == 0 {
+		r.Fail("a directory without identity")
 	}
 	if err := r.Done(); err != nil {
 		return fmt.Errorf("chain: record: %w", err)
 	}
-	c.identity.folder, c.identity.memory, c.identity.proofs = folder, memory, memory.Settled
+	c.identity.directory, c.identity.memory, c.identity.proofs = directory, memory, memory.Settled
 	return nil
 }
 
 // encode encodes a message or record of this node, which names the chain. It stands in this node's envelope, so that the gate
 // need not copy it.
 func (c *Core) encode(m *message) []byte {
-	m.group = uint64(c.identity.folder.Group)
+	m.group = uint64(c.identity.directory.Group)
 	return m.append(c.identity.gate.Envelope(make([]byte, 0, greeting.EnvelopeBytes+m.size())))
 }

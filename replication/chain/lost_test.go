@@ -60,7 +60,7 @@ func runOperated(seed uint64, w, other *simWorld) error {
 			return err
 		}
 	}
-	if group := w.core("a").identity.folder.Group; group == 0 || group == other.core("a").identity.folder.Group {
+	if group := w.core("a").identity.directory.Group; group == 0 || group == other.core("a").identity.directory.Group {
 		return errors.New("the chains have mixed")
 	}
 	return nil
@@ -124,7 +124,7 @@ func TestWipedAndOlderDisksDoNotCount(t *testing.T) {
 	}
 }
 
-// TestDiskThatWentBackWithinAnIncarnation: nothing in the folder tells that it is an older copy, for the node was not started
+// TestDiskThatWentBackWithinAnIncarnation: nothing in the directory tells that it is an older copy, for the node was not started
 // in between. It gets what it lacks from the others, and without a master.
 func TestDiskThatWentBackWithinAnIncarnation(t *testing.T) {
 	for _, id := range []coterie.NodeID{"a", "b", "c"} {
@@ -149,8 +149,8 @@ func TestDiskThatWentBackWithinAnIncarnation(t *testing.T) {
 	}
 }
 
-// TestFolderOfAnotherChainIsRefused: the node that got it is silent, and changes nobody's view.
-func TestFolderOfAnotherChainIsRefused(t *testing.T) {
+// TestDirectoryOfAnotherChainIsRejected: the node that got it is silent, and changes nobody's view.
+func TestDirectoryOfAnotherChainIsRejected(t *testing.T) {
 	world, err := sim.New(sim.Config{Seed: 1})
 	require.NoError(t, err)
 	w, other := addSimWorld(t, world, "", 3, 0, nil), addSimWorld(t, world, "x/", 3, 0, nil)
@@ -194,7 +194,7 @@ func TestLeastSettingsCount(t *testing.T) {
 	require.Equal(t, 1, len(w.apps["b"].times))
 }
 
-// TestOldNodeIsTakenForOneInTheEnd: nodes of release 1 do not greet. A new node waits for a greeting, but not for ever.
+// TestOldNodeIsTakenForOneInTheEnd: nodes of release 1 do not send a handshake. A new node waits for a handshake, but not forever.
 func TestOldNodeIsTakenForOneInTheEnd(t *testing.T) {
 	c, err := NewCore(Config{ID: "a", View: View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}}})
 	require.NoError(t, err)
@@ -203,17 +203,17 @@ func TestOldNodeIsTakenForOneInTheEnd(t *testing.T) {
 		c.Tick(now)
 		settle(t, c)
 		step(t, c, now, "b", message{kind: kindBeat, term: term{epoch: 1}})
-		require.Equal(t, now.Sub(testEpoch) >= mutePatience, c.identity.checked)
+		require.Equal(t, now.Sub(testEpoch) >= muteTimeout, c.identity.checked)
 		now = now.Add(50 * time.Millisecond)
 	}
-	require.Zero(t, c.identity.folder.Disk, "no record that the old version cannot read")
+	require.Zero(t, c.identity.directory.Disk, "no record that the old version cannot read")
 }
 
 func TestIdentityOutlivesARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		journal := new(host.MemoryJournal)
 		cfg := Config{Journal: journal, Snapshots: new(host.MemorySnapshots), SnapshotBytes: 1000, MaxLogBytes: 1 << 20}
-		var folders []greeting.Folder
+		var directories []greeting.Directory
 		for range 3 {
 			n := startAlone(t, cfg)
 			for range 30 { // with a checkpoint
@@ -221,13 +221,13 @@ func TestIdentityOutlivesARestart(t *testing.T) {
 				require.NoError(t, err)
 			}
 			time.Sleep(time.Second)
-			require.NoError(t, n.host.Do(t.Context(), func(_ time.Time, core *Core) { folders = append(folders, core.identity.folder) }))
+			require.NoError(t, n.host.Do(t.Context(), func(_ time.Time, core *Core) { directories = append(directories, core.identity.directory) }))
 			require.NoError(t, n.Close())
 		}
-		require.NotZero(t, folders[0].Group)
-		for i, f := range folders {
-			require.Equal(t, folders[0].Group, f.Group)
-			require.Equal(t, folders[0].Disk, f.Disk)
+		require.NotZero(t, directories[0].Group)
+		for i, f := range directories {
+			require.Equal(t, directories[0].Group, f.Group)
+			require.Equal(t, directories[0].Disk, f.Disk)
 			require.EqualValues(t, i+1, f.Starts)
 		}
 	})
@@ -236,7 +236,7 @@ func TestIdentityOutlivesARestart(t *testing.T) {
 // named reports whether every node of the chain knows its identity.
 func (w *simWorld) named() bool {
 	for _, id := range w.ids {
-		if w.core(id) == nil || w.core(id).identity.folder.Group == 0 {
+		if w.core(id) == nil || w.core(id).identity.directory.Group == 0 {
 			return false
 		}
 	}
@@ -250,7 +250,7 @@ func (w *simWorld) String() string {
 		if c := w.core(id); c != nil {
 			b += fmt.Sprintf("%s in %v term %v: checked %v outdated %v settled %v, committed %d matched %d durable %d base %d last %d applied %d, %+v\n",
 				id, c.view, c.term, c.identity.checked, c.identity.outdated, c.settlement.done, c.committed, c.matched, c.durable, c.hist.base,
-				c.hist.last(), w.apps[id].machine.Index, c.identity.folder)
+				c.hist.last(), w.apps[id].machine.Index, c.identity.directory)
 			for _, f := range c.down {
 				b += fmt.Sprintf("  feeds %+v, repair %+v\n", *f, f.repair)
 			}

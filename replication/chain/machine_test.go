@@ -24,7 +24,7 @@ func (c counting) Apply(e coterie.Entry) []byte {
 }
 
 // Each request is applied once, in whatever order and however often its copies stand in the history, across snapshots;
-// those of an earlier life never after one of a later. Two machines of one history are equal.
+// those of an earlier incarnation never after one of a later. Two machines of one history are equal.
 func TestSessionsApplyEachRequestOnce(t *testing.T) {
 	testsize.Checks(t, 300, 20_000)
 	rapid.Check(t, func(t *rapid.T) {
@@ -92,7 +92,7 @@ func TestSessionsApplyEachRequestOnce(t *testing.T) {
 				t.Fatalf("%q was applied %d times, told %d times", command, n, told[command])
 			}
 		}
-		for _, e := range flying { // an answer never comes for what was not applied
+		for _, e := range flying { // a response never comes for what was not applied
 			if o := nodes[e.Origin]; e.Boot == o.boot && !o.open[e.ID] && sm.times[string(e.Command)] == 0 {
 				t.Fatalf("%q is over and was not applied", e.Command)
 			}
@@ -104,7 +104,7 @@ func TestSessionsApplyEachRequestOnce(t *testing.T) {
 	})
 }
 
-// A session's memory is bounded by what is under way.
+// A session's memory is bounded by what is in progress.
 func TestSessionsForget(t *testing.T) {
 	m := newMachine(registers{}, replica.Spacing{})
 	for id := uint64(1); id <= 10_000; id++ {

@@ -58,7 +58,7 @@ const (
 // decree is a command of the master.
 type decree struct {
 	kind  decreeKind
-	epoch uint64 // the view that it is about; 0 is the present one
+	epoch uint64 // the view that it is about; 0 is the current one
 	id    coterie.NodeID
 }
 
@@ -114,7 +114,7 @@ func (m *Master) decide(d decree) error {
 	case decreePromote:
 		i := slices.Index(next.Learners, d.id)
 		if i < 0 || !m.active {
-			return fmt.Errorf("%q is no learner of %v, or it has not settled", d.id, m.view)
+			return fmt.Errorf("%q is not a learner of %v, or it has not settled", d.id, m.view)
 		}
 		next.Learners = slices.Delete(next.Learners, i, i+1)
 		next.Chain = append(next.Chain, d.id)
@@ -126,14 +126,14 @@ func (m *Master) decide(d decree) error {
 	return nil
 }
 
-// result returns the decision, and the reason if a command was refused.
-func (m *Master) result(refused error) []byte {
+// result returns the decision, and the reason if a command was rejected.
+func (m *Master) result(rejected error) []byte {
 	b := m.view.append([]byte{format})
 	b = wire.AppendBool(b, m.active)
-	if refused == nil {
+	if rejected == nil {
 		return wire.AppendString(b, "")
 	}
-	return wire.AppendString(b, refused.Error())
+	return wire.AppendString(b, rejected.Error())
 }
 
 func decodeResult(result []byte) (d Decision, err error) {
@@ -142,12 +142,12 @@ func decodeResult(result []byte) (d Decision, err error) {
 		return d, err
 	}
 	d.View, d.Active = readView(&r, false), r.Bool()
-	refused := r.String()
+	rejected := r.String()
 	if err := r.Done(); err != nil {
 		return Decision{}, fmt.Errorf("chain: not a master's: %w", err)
 	}
-	if refused != "" {
-		return d, fmt.Errorf("%w: %s", ErrView, refused)
+	if rejected != "" {
+		return d, fmt.Errorf("%w: %s", ErrView, rejected)
 	}
 	return d, nil
 }
@@ -177,11 +177,11 @@ func (m *Master) Restore(from io.Reader) error {
 	if _, err := r.Format(format, "chain master's snapshot"); err != nil {
 		return err
 	}
-	v, active, refused, full := readView(&r, false), r.Bool(), r.String(), r.Int(maxNodes)
+	v, active, rejected, full := readView(&r, false), r.Bool(), r.String(), r.Int(maxNodes)
 	if err := r.Done(); err != nil {
 		return fmt.Errorf("chain: master's snapshot: %w", err)
 	}
-	if refused != "" || full < 1 || full > len(v.Chain) {
+	if rejected != "" || full < 1 || full > len(v.Chain) {
 		return errors.New("chain: master's snapshot: its view is impossible")
 	}
 	m.view, m.active, m.full = v, active, full
@@ -193,7 +193,7 @@ type attendant struct {
 	id       coterie.NodeID
 	join     bool                      // it wants to be in the view
 	settled  uint64                    // the newest epoch that has settled
-	outdated uint64                    // the newest epoch in which the others knew a newer state of this node's folder
+	outdated uint64                    // the newest epoch in which the others knew a newer state of this node's directory
 	ready    map[coterie.NodeID]uint64 // learners that have caught up, and in which epoch
 	dead     map[coterie.NodeID]bool
 	detects  bool // the node has a Detector, so nodes that fail are to be removed
@@ -205,7 +205,7 @@ func newAttendant(id coterie.NodeID, join bool) attendant {
 }
 
 // wishes returns the decisions for which the node asks the master next, the most urgent first. All are about one epoch, so the
-// master refuses the rest after a change of the view, also if another node was faster.
+// master rejects the rest after a change of the view, also if another node was faster.
 func (a *attendant) wishes(d Decision) (all []decree) {
 	epoch, found := d.View.Epoch, a.found
 	if a.outdated == epoch && d.View.Has(a.id) {

@@ -34,7 +34,7 @@ func TestMasterKeepsToTheRules(t *testing.T) {
 			}
 			if err != nil {
 				if m.active != before.active || m.full != before.full || !m.view.Equal(before.view) {
-					t.Fatalf("refused, and changed: %v", err)
+					t.Fatalf("rejected, and changed: %v", err)
 				}
 				continue
 			}

@@ -15,7 +15,7 @@ const (
 	format      = 1
 	formatNamed = 2 // the identity of the chain follows the kind: see identity
 	// formatEpochs is formatNamed for an Update with the entry that starts epochs. A node of release 2 would skip that entry,
-	// and then apply the later entries differently. It is also the format of a Folder record with the gate's whole memory.
+	// and then apply the later entries differently. It is also the format of a Directory record with the gate's whole memory.
 	formatEpochs = 3
 )
 
@@ -23,22 +23,22 @@ const (
 type kind byte
 
 const (
-	kindUpdate  kind = iota + 1 // down the chain: entries of one term behind a known one; also the record of them
-	kindRequest                 // any node to the head: commands to append
-	kindStable                  // to the tail: so much is on this disk
-	kindCommit                  // the tail to all: so much is on every disk, the paper's acknowledgement
-	kindBeat                    // everybody to everybody, now and then: news that the others may have missed, and leases
-	kindView                    // to a node whose view is older
-	kindQuery                   // a node to the tail: how much is committed?
-	kindVersion                 // the answer
-	kindOffer                   // the tail to a learner that lacks too much: take this snapshot
-	kindFetch                   // the learner: from here on
-	kindChunk                   // the tail
-	kindSaved                   // a node to itself: so much is on its disk
-	kindState                   // record: the state before the entries
-	kindFolder                  // record: the known facts about the folders of this node and of the others
-	kindAsk                     // the head to its successor: asks for the entries behind this entry
-	kindReturn                  // the answer, an Update for the head
+	kindUpdate    kind = iota + 1 // down the chain: entries of one term behind a known one; also the record of them
+	kindRequest                   // any node to the head: commands to append
+	kindStable                    // to the tail: so much is on this disk
+	kindCommit                    // the tail to all: so much is on every disk, the paper's acknowledgement
+	kindBeat                      // everybody to everybody, now and then: news that the others may have missed, and leases
+	kindView                      // to a node whose view is older
+	kindQuery                     // a node to the tail: how much is committed?
+	kindVersion                   // the response
+	kindOffer                     // the tail to a learner that lacks too much: take this snapshot
+	kindFetch                     // the learner: from here on
+	kindChunk                     // the tail
+	kindSaved                     // a node to itself: so much is on its disk
+	kindState                     // record: the state before the entries
+	kindDirectory                 // record: the known facts about the directories of this node and of the others
+	kindAsk                       // the head to its successor: asks for the entries behind this entry
+	kindReturn                    // the response, an Update for the head
 )
 
 func (k kind) String() string {
@@ -46,7 +46,7 @@ func (k kind) String() string {
 		kindUpdate: "Update", kindRequest: "Request", kindStable: "Stable", kindCommit: "Commit", kindBeat: "Beat",
 		kindView: "View", kindQuery: "Query", kindVersion: "Version", kindOffer: "Offer", kindFetch: "Fetch",
 		kindChunk: "Chunk", kindSaved: "Saved", kindState: "State",
-		kindFolder: "Folder", kindAsk: "Ask", kindReturn: "Return",
+		kindDirectory: "Folder", kindAsk: "Ask", kindReturn: "Return",
 	}
 	if k == 0 || int(k) >= len(names) {
 		return fmt.Sprintf("kind(%d)", byte(k))
@@ -71,7 +71,7 @@ type message struct {
 	at    term   // the term of the entry at seq
 	wrote term   // update: of its entries
 	time  int64  // update: of its entries; state: of the last before them
-	want  bool   // update: answer by a beat; beat: an update did not fit
+	want  bool   // update: respond by a beat; beat: an update did not fit
 
 	round     uint64 // beat, query, version
 	echo      uint64 // beat: the newest round heard of the receiver
@@ -104,7 +104,7 @@ func (m *message) append(b []byte) []byte {
 			b = wire.AppendUvarint(b, m.entries[i].ID)
 			b = wire.AppendBytes(b, m.entries[i].Command)
 		}
-	case kindFolder: // has a record of its own
+	case kindDirectory: // has a record of its own
 	case kindStable, kindCommit:
 		b = appendTerm(b, m.term)
 		b = wire.AppendUvarint(b, m.seq)

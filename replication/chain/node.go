@@ -60,8 +60,8 @@ type Node struct {
 	idle sync.Pool // holds values of *call that have been answered
 
 	// Of the applying goroutine alone.
-	boot    uint64 // the incarnation of the node
-	answers []told // used again and again
+	boot      uint64 // the incarnation of the node
+	responses []told // used again and again
 }
 
 // firstRead is where the ids of reads begin. The core counts the ids of proposals from 1, so that no two ids are equal.
@@ -69,25 +69,25 @@ const firstRead = 1 << 63
 
 // call is a proposal or a read that someone waits for.
 type call struct {
-	command []byte
-	query   []byte // not nil: it is a read
-	size    int
-	handed  bool   // the core has it; guarded by mu
-	gone    bool   // nobody waits; guarded by mu
-	id      uint64 // the call's id in the core, once handed
-	answer  chan answer
-	done    func(answer) // takes the answer in place of the channel, if no goroutine waits
+	command  []byte
+	query    []byte // not nil: it is a read
+	size     int
+	handed   bool   // the core has it; guarded by mu
+	gone     bool   // nobody waits; guarded by mu
+	id       uint64 // the call's id in the core, once handed
+	response chan response
+	done     func(response) // takes the response in place of the channel, if no goroutine waits
 }
 
-func (c *call) reply(a answer) {
+func (c *call) reply(a response) {
 	if c.done != nil {
 		c.done(a)
 		return
 	}
-	c.answer <- a
+	c.response <- a
 }
 
-type answer struct {
+type response struct {
 	result []byte
 	err    error
 }
@@ -169,10 +169,10 @@ func (n *Node) Propose(ctx context.Context, command []byte) ([]byte, error) {
 // call returns a call that no other goroutine uses.
 func (n *Node) call() *call {
 	if c, ok := n.idle.Get().(*call); ok {
-		*c = call{answer: c.answer}
+		*c = call{response: c.response}
 		return c
 	}
-	return &call{answer: make(chan answer, 1)}
+	return &call{response: make(chan response, 1)}
 }
 
 // ask gives a call to the core, together with all calls that are made until the core takes them.
@@ -240,10 +240,10 @@ func (n *Node) take(now time.Time, core *Core) {
 	n.asked = n.asked[:0]
 }
 
-// await waits for an answer. If its caller stops waiting, it withdraws the call from the core.
+// await waits for a response. If its caller stops waiting, it withdraws the call from the core.
 func (n *Node) await(ctx context.Context, c *call) ([]byte, error) {
 	select {
-	case a := <-c.answer:
+	case a := <-c.response:
 		n.idle.Put(c) // the answering goroutine has released it before
 		return a.result, a.err
 	case <-ctx.Done():
@@ -252,7 +252,7 @@ func (n *Node) await(ctx context.Context, c *call) ([]byte, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	select {
-	case a := <-c.answer:
+	case a := <-c.response:
 		return a.result, a.err
 	default:
 	}
@@ -320,11 +320,11 @@ func (n *Node) readHere(now func() time.Time, query, key []byte) (result []byte,
 // Configure puts the chain into a view, by decision of an operator: see Core.Configure. With a Master, ask the Master
 // instead.
 func (n *Node) Configure(ctx context.Context, v View) error {
-	var refused error
-	if err := n.host.Do(ctx, func(now time.Time, core *Core) { refused = core.Configure(now, v) }); err != nil {
+	var rejected error
+	if err := n.host.Do(ctx, func(now time.Time, core *Core) { rejected = core.Configure(now, v) }); err != nil {
 		return err
 	}
-	return refused
+	return rejected
 }
 
 // View returns the view that this node is in.
@@ -341,7 +341,7 @@ func (n *Node) CaughtUp(id coterie.NodeID) bool {
 	return n.ready[id] == n.view.Epoch && n.view.Epoch > 0
 }
 
-// Status returns the node's present state. Leader is the head, Term the epoch of the view.
+// Status returns the node's current state. Leader is the head, Term the epoch of the view.
 func (n *Node) Status() coterie.Status {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -354,15 +354,15 @@ func (n *Node) Status() coterie.Status {
 //
 // Call it on the head; other nodes return a *coterie.NotLeaderError. A nil error only says that the comparison has begun. The
 // result comes later, in each node's log and in Metrics.Diverged. Nodes of releases 1 and 2 take no part.
-func (n *Node) CompareStates(ctx context.Context) (refused error) {
+func (n *Node) CompareStates(ctx context.Context) (rejected error) {
 	err := n.host.Do(ctx, func(_ time.Time, core *Core) {
-		if refused = core.note([]byte(replica.DigestRequest)); refused == nil {
+		if rejected = core.note([]byte(replica.DigestRequest)); rejected == nil {
 			n.run.OnDigest(func(digest []byte) {
 				n.post(func(_ time.Time, core *Core) { _ = core.note(digest) }) // without it the nodes log no result
 			})
 		}
 	})
-	return cmp.Or(err, refused)
+	return cmp.Or(err, rejected)
 }
 
 // Metrics counts what a Node has done since it started.
@@ -371,7 +371,7 @@ type Metrics struct {
 	Installs   uint64 `help:"Snapshots that were restored."`
 	Snapshots  uint64 `help:"Snapshots that were written."`
 	CleanReads uint64 `help:"Reads that this node answered at once and alone."`
-	DirtyReads uint64 `help:"Reads that waited for the tail's answer, for an update to be applied, or for a lease."`
+	DirtyReads uint64 `help:"Reads that waited for the tail's response, for an update to be applied, or for a lease."`
 	Host       host.Metrics
 	Diverged   uint64 `help:"Calls of CompareStates at a head whose state differed from the state of this node."`
 }
@@ -393,7 +393,7 @@ func (n *Node) Done() <-chan struct{} { return n.run.Done() }
 func (n *Node) Err() error { return n.run.Err() }
 
 // Close stops the node and waits for its goroutines, unless its disk hangs in a sync: then it returns
-// host.ErrJournalStuck after a while. Calls that wait for an answer get coterie.ErrClosed. Close does not take the node
+// host.ErrJournalStuck after a while. Calls that wait for a response get coterie.ErrClosed. Close does not take the node
 // out of the chain, which stands still without it. Closing twice is harmless.
 func (n *Node) Close() error {
 	n.cancel()
@@ -404,12 +404,12 @@ func (n *Node) Close() error {
 func (n *Node) handle(_ time.Time, event any) {
 	switch e := event.(type) {
 	case ReadChunk:
-		n.run.ReadPiece(e.Name, e.Offset, e.Limit, func(data []byte, _ error) {
+		n.run.ReadChunk(e.Name, e.Offset, e.Limit, func(data []byte, _ error) {
 			n.post(func(now time.Time, core *Core) { core.ChunkRead(now, e, data) })
 		})
 		return
 	case WriteChunk:
-		n.run.WritePiece(snap.File(e.Snapshot), e.Offset, e.Data, func(err error) {
+		n.run.WriteChunk(snap.File(e.Snapshot), e.Offset, e.Data, func(err error) {
 			n.post(func(now time.Time, core *Core) { core.ChunkWritten(now, e, err) })
 		})
 		return
@@ -483,14 +483,14 @@ func Decided(ctx context.Context, master coterie.Replica) (Decision, error) {
 	return ReadDecision(ctx, master)
 }
 
-// Remove has a master leave a node out of the chain, or of the learners. The error wraps ErrView if the master refuses:
+// Remove has a master leave a node out of the chain, or of the learners. The error wraps ErrView if the master rejects:
 // the view does not have the node, or the others lack entries that it has.
 func Remove(ctx context.Context, master coterie.Replica, id coterie.NodeID) (Decision, error) {
 	return command(ctx, master, decree{kind: decreeRemove, id: id})
 }
 
 // Join has a master make a node a learner, which the tail then feeds. When it has caught up, the tail has it promoted:
-// it is the new tail. The error wraps ErrView if the master refuses.
+// it is the new tail. The error wraps ErrView if the master rejects.
 func Join(ctx context.Context, master coterie.Replica, id coterie.NodeID) (Decision, error) {
 	return command(ctx, master, decree{kind: decreeJoin, id: id})
 }

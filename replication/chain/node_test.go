@@ -293,7 +293,7 @@ func TestCancelledWaits(t *testing.T) {
 	})
 }
 
-func TestCloseWithWorkUnderWay(t *testing.T) {
+func TestCloseWithWorkInProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		_, err := c.propose("a", 1)
@@ -319,7 +319,7 @@ func TestCloseWithWorkUnderWay(t *testing.T) {
 	})
 }
 
-func TestRefusedProposals(t *testing.T) {
+func TestRejectedProposals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *chain.Config) {
 			cfg.MaxCommandBytes, cfg.MaxPendingBytes = 1000, 5000
@@ -399,7 +399,7 @@ func rewrite(t *testing.T, files *host.MemorySnapshots, name string, content []b
 	require.NoError(t, w.Close())
 }
 
-// newClusterOf starts the nodes of a closed cluster anew, on a new network.
+// newClusterOf starts the nodes of a closed cluster again, on a new network.
 func newClusterOf(old *cluster) *cluster {
 	c := *old
 	c.network, c.nodes = transport.NewNetwork(transport.NetworkConfig{}), map[coterie.NodeID]*chain.Node{}
@@ -599,10 +599,10 @@ func TestRealNetworkAndFiles(t *testing.T) {
 			log, err := wal.Open(wal.Config{Dir: filepath.Join(dir, string(id), "log"), Owner: id})
 			require.NoError(t, err)
 			logs = append(logs, log)
-			folder, err := wal.OpenSnapshots(filepath.Join(dir, string(id), "snapshots"))
+			directory, err := wal.OpenSnapshots(filepath.Join(dir, string(id), "snapshots"))
 			require.NoError(t, err)
 			n, err := chain.Start(chain.Config{
-				ID: id, View: view1, StateMachine: &counter{}, Transport: transports[id], Journal: log, Snapshots: folder,
+				ID: id, View: view1, StateMachine: &counter{}, Transport: transports[id], Journal: log, Snapshots: directory,
 				SnapshotBytes: 2000, MaxLogBytes: 1 << 20, Lease: 300 * time.Millisecond,
 			})
 			require.NoError(t, err)

@@ -24,7 +24,7 @@ func newPaced(t *testing.T, cfg Config) *paced {
 	require.NoError(t, err)
 	p := &paced{core, t, testEpoch}
 	core.Tick(p.now)
-	core.takePart() // b does not greet
+	core.takePart() // b does not send a handshake
 	core.Tick(p.now)
 	p.turn()
 	p.answer(15 * time.Millisecond)
@@ -68,7 +68,7 @@ func (p *paced) answer(after time.Duration) {
 
 func (p *paced) propose() { p.Propose(p.now, []byte("x=1")) }
 
-// Where commits come soon after the head's own sync, what is proposed while one is under way shares the next.
+// Where commits come soon after the head's own sync, what is proposed while one is in progress shares the next.
 func TestTheHeadGathersWhileACommitIsSoonToCome(t *testing.T) {
 	p := newPaced(t, Config{})
 	for range 3 {
@@ -76,7 +76,7 @@ func TestTheHeadGathersWhileACommitIsSoonToCome(t *testing.T) {
 		require.Equal(t, 1, p.turn())
 		for range 5 {
 			p.propose()
-			require.Zero(t, p.turn(), "while one is under way")
+			require.Zero(t, p.turn(), "while one is in progress")
 		}
 		p.answer(5 * time.Millisecond)
 		require.Equal(t, 5, p.turn())
@@ -118,7 +118,7 @@ func TestTheHeadDoesNotWaitForACommitThatDoesNotCome(t *testing.T) {
 	require.Zero(t, p.turn(), "commits are soon again")
 }
 
-// What waits counts: it is bounded like what is under way, and much of it waits for nothing.
+// What waits counts: it is bounded like what is in progress, and much of it waits for nothing.
 func TestWhatIsGatheredIsBounded(t *testing.T) {
 	p := newPaced(t, Config{MaxPendingBytes: 4096})
 	p.propose()

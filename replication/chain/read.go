@@ -122,13 +122,13 @@ func (c *Core) tellServing() {
 }
 
 // reads are the version queries of this node (CRAQ, §2.3). One query is in progress at a time. A read that begins
-// during a query waits for the next one, because the tail may have answered the present one before.
+// during a query waits for the next one, because the tail may have answered the current one before.
 type reads struct {
 	waiting []pendingRead
 	round   uint64    // the number of the newest query
 	asked   time.Time // when that query left; zero if no query is in progress
 	known   uint64    // the newest round that was answered
-	version uint64    // the tail's last committed entry in that answer
+	version uint64    // the tail's last committed entry in that response
 }
 
 type pendingRead struct {
@@ -136,7 +136,7 @@ type pendingRead struct {
 	round uint64 // the first query that left after it began
 }
 
-// Read asks for a point in the history whose state is fit to answer a linearizable read that begins now. The answer is
+// Read asks for a point in the history whose state is fit to answer a linearizable read that begins now. The response is
 // a ReadAt or a Rejected. It comes when the node may serve reads, which may be never: the caller bounds it.
 func (c *Core) Read(now time.Time, id uint64) {
 	c.now = now
@@ -162,14 +162,14 @@ func (c *Core) ForgetRead(id uint64) {
 	}
 }
 
-// query asks the tail for the last committed entry, if a read needs it and no answer is on its way. The first query
+// query asks the tail for the last committed entry, if a read needs it and no response is on its way. The first query
 // waits until the count of this start is durable, because no two incarnations may use the same round.
 func (c *Core) query() {
 	n := len(c.reads.waiting)
 	switch {
 	case n == 0 || !c.reads.asked.IsZero() || c.isTail() || c.place < 0 || !c.journal.bootDurable || !c.identity.checked:
 		return
-	case c.reads.waiting[n-1].round <= c.reads.round: // an answer that serves it has come, and awaits a lease
+	case c.reads.waiting[n-1].round <= c.reads.round: // a response that serves it has come, and awaits a lease
 		return
 	}
 	c.reads.round++
@@ -187,7 +187,7 @@ func (c *Core) repeatQuery() {
 	}
 }
 
-// enter makes every read ask again. A tail's answer in an earlier view does not count in this one, because this node
+// enter makes every read ask again. A tail's response in an earlier view does not count in this one, because this node
 // may have been left out in between.
 func (r *reads) enter() {
 	for i := range r.waiting {
@@ -204,7 +204,7 @@ func (c *Core) receiveQuery(from coterie.NodeID, m *message) {
 	}
 }
 
-// receiveVersion is the tail's answer. The node has all entries of the tail, and so learns which of them are committed.
+// receiveVersion is the tail's response. The node has all entries of the tail, and so learns which of them are committed.
 func (c *Core) receiveVersion(from coterie.NodeID, m *message) {
 	if from != c.view.Tail() || m.round <= c.reads.known || m.round > c.reads.round {
 		return

@@ -9,7 +9,7 @@ import (
 )
 
 // Configure puts the node into a view, by decision of the master or of an operator. It is enough to configure one node
-// that is in both views: nodes in an older view learn the newer one from it. A view that the node knows is no error. A
+// that is in both views: nodes in an older view learn the newer one from it. A view that the node knows is not an error. A
 // node checks the rules for views as far as it can (see the package comment); the error wraps [ErrView].
 func (c *Core) Configure(now time.Time, v View) error {
 	c.now = now
@@ -32,7 +32,7 @@ func (c *Core) Configure(now time.Time, v View) error {
 	return nil
 }
 
-const foreignViewRemedy = "if a wrong address has led the node to another chain, correct the address, and start the node with an empty folder"
+const foreignViewRemedy = "if a wrong address has led the node to another chain, correct the address, and start the node with an empty directory"
 
 // receiveView takes a newer view from a node of that view.
 func (c *Core) receiveView(from coterie.NodeID, v View) {
@@ -175,7 +175,7 @@ func (c *Core) beats() {
 func (c *Core) beat(to coterie.NodeID, missing bool) {
 	m := message{kind: kindBeat, term: term{epoch: c.view.Epoch}} // asks for a newer view, and says nothing else
 	if c.identity.outside && c.cfg.Join && c.view.Epoch > 0 {
-		m.term.epoch-- // asks for the present view too: the answer shows that the link works both ways
+		m.term.epoch-- // asks for the current view too: the response shows that the link works both ways
 	} else if c.identity.checked {
 		m = message{
 			kind: kindBeat, term: c.term, round: c.lease.round, echo: c.lease.grant(c, to), seq: c.matched, stable: c.stable(),

@@ -21,8 +21,8 @@ func (c *Core) state() *message {
 // comes that begins behind them. Any other record that cannot follow the one before is an error.
 func (c *Core) Replay(record []byte) error {
 	c.journal.records++
-	if isFolder(record) {
-		return c.replayFolder(record)
+	if isDirectory(record) {
+		return c.replayDirectory(record)
 	}
 	m, err := decode(record, c.known)
 	switch {
@@ -124,13 +124,13 @@ func (c *Core) count() {
 
 // checkpoint saves where the history begins, and releases the records that have no entries behind that.
 func (c *Core) checkpoint() {
-	if c.identity.folder.Group == 0 || c.hist.count > 0 && len(c.journal.marks) == 0 {
+	if c.identity.directory.Group == 0 || c.hist.count > 0 && len(c.journal.marks) == 0 {
 		c.repeatAll()
 		return
 	}
 	c.save(c.encode(c.state()))
 	state := c.journal.records
-	c.saveFolder()
+	c.saveDirectory()
 	c.out.Keep(c.journal.release(&c.hist, state))
 }
 
@@ -139,8 +139,8 @@ func (c *Core) repeatAll() {
 	c.save(c.encode(c.state()))
 	records := 1
 	c.journal.marks = nil
-	if c.identity.folder.Disk != 0 {
-		c.saveFolder()
+	if c.identity.directory.Disk != 0 {
+		c.saveDirectory()
 		records++
 	}
 	for prev := c.hist.base; prev < c.hist.last(); {

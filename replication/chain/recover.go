@@ -22,8 +22,8 @@ type recovery struct {
 // recovered reports whether the head may begin its term, and asks its successor if it may not yet.
 func (c *Core) recovered() bool {
 	r := &c.recovery
-	if !r.done && (len(c.view.Chain) == 1 || c.identity.folder.Disk == 0 || c.released(c.view.Chain[1])) {
-		r.done = true // nobody to ask, or perhaps a node of release 1, which has no answer
+	if !r.done && (len(c.view.Chain) == 1 || c.identity.directory.Disk == 0 || c.released(c.view.Chain[1])) {
+		r.done = true // nobody to ask, or perhaps a node of release 1, which has no response
 	}
 	if !r.done && r.asked.IsZero() {
 		r.from = c.hist.last()
@@ -45,7 +45,7 @@ func (c *Core) ask() {
 func (c *Core) repeatAsk() {
 	if r := &c.recovery; c.isHead() && !r.done && !r.asked.IsZero() && c.now.Sub(r.asked) >= c.cfg.Heartbeat {
 		c.ask()
-		c.lead() // if there will be no answer
+		c.lead() // if there will be no response
 	}
 }
 
@@ -55,12 +55,12 @@ func (c *Core) receiveAsk(from coterie.NodeID, m *message) {
 	if from != c.view.Head() || c.place != 1 {
 		return
 	}
-	answer := message{kind: kindReturn, term: term{c.view.Epoch, maxBoot}, seq: m.seq, at: m.at, wrote: m.at}
+	response := message{kind: kindReturn, term: term{c.view.Epoch, maxBoot}, seq: m.seq, at: m.at, wrote: m.at}
 	last := c.hist.lastTerm()
 	switch {
 	case last.before(m.wrote) || last == m.wrote && c.hist.last() <= m.committed: // it has the longer one
 	case m.seq < c.hist.base:
-		answer.want = true // a snapshot: the head cannot have been here of late
+		response.want = true // a snapshot: the head cannot have been here of late
 	default:
 		prev := min(m.seq, c.hist.last())
 		for prev > c.hist.base {
@@ -69,15 +69,15 @@ func (c *Core) receiveAsk(from coterie.NodeID, m *message) {
 			}
 			prev--
 		}
-		answer.seq = prev
-		answer.at, _ = c.hist.termAt(prev)
-		answer.entries = c.run(prev, c.hist.last(), maxMessageBytes)
-		answer.wrote, answer.time = answer.at, c.time
-		if len(answer.entries) > 0 {
-			answer.wrote, answer.time = answer.entries[0].term, answer.entries[0].Time
+		response.seq = prev
+		response.at, _ = c.hist.termAt(prev)
+		response.entries = c.run(prev, c.hist.last(), maxMessageBytes)
+		response.wrote, response.time = response.at, c.time
+		if len(response.entries) > 0 {
+			response.wrote, response.time = response.entries[0].term, response.entries[0].Time
 		}
 	}
-	c.out.SendEarly(from, c.encode(&answer))
+	c.out.SendEarly(from, c.encode(&response))
 }
 
 // receiveReturn takes the entries of the successor.

@@ -11,13 +11,13 @@ import (
 // need be, with the same numbers. Every node applies only the first request of each number, so that none is applied
 // twice.
 type requests struct {
-	first   uint64    // the id of the oldest that is pending; of none, the next to be given
-	list    []request // from first on
-	unsent  uint64    // no id below it waits to be sent
-	bytes   int
-	refused uint64        // so many were
-	retryAt time.Time     // when all is sent again; zero until the next beat has looked at the oldest
-	wait    time.Duration // between two repeats
+	first    uint64    // the id of the oldest that is pending; of none, the next to be given
+	list     []request // from first on
+	unsent   uint64    // no id below it waits to be sent
+	bytes    int
+	rejected uint64        // so many were
+	retryAt  time.Time     // when all is sent again; zero until the next beat has looked at the oldest
+	wait     time.Duration // between two repeats
 }
 
 type request struct {
@@ -35,12 +35,12 @@ func (r *requests) at(id uint64) *request {
 }
 
 const (
-	maxWaits     = 16      // times the first wait, at most, between two repeats
-	maxOpen      = 1 << 20 // proposals behind the oldest that is pending; the other nodes remember so many
-	firstRefused = 1 << 62 // the ids of proposals that were refused, which take no place among the others
+	maxWaits      = 16      // times the first wait, at most, between two repeats
+	maxOpen       = 1 << 20 // proposals behind the oldest that is pending; the other nodes remember so many
+	firstRejected = 1 << 62 // the ids of proposals that were rejected, which take no place among the others
 )
 
-// Propose asks for a command to be appended, and returns its id in this incarnation. The answer is an entry of a
+// Propose asks for a command to be appended, and returns its id in this incarnation. The response is an entry of a
 // Committed with this node as its Origin and Began's Boot, or a Rejected.
 func (c *Core) Propose(now time.Time, command []byte) (id uint64) {
 	c.now = now
@@ -48,23 +48,23 @@ func (c *Core) Propose(now time.Time, command []byte) (id uint64) {
 	size := len(command) + entryOverhead
 	switch {
 	case c.place < 0 && !c.isLearner():
-		return c.refuse(ErrNotMember)
+		return c.reject(ErrNotMember)
 	case c.identity.outdated:
-		return c.refuse(errOutdated)
+		return c.reject(errOutdated)
 	case len(command) > c.identity.maxCommand:
-		return c.refuse(fmt.Errorf("%w: %d bytes, the least Config.MaxCommandBytes of all nodes is %d", ErrTooLarge, len(command), c.identity.maxCommand))
+		return c.reject(fmt.Errorf("%w: %d bytes, the least Config.MaxCommandBytes of all nodes is %d", ErrTooLarge, len(command), c.identity.maxCommand))
 	case r.bytes+size > c.cfg.MaxPendingBytes, len(r.list) >= maxOpen, c.isHead() && c.full(size):
-		return c.refuse(coterie.ErrOverloaded)
+		return c.reject(coterie.ErrOverloaded)
 	}
 	r.list = append(r.list, request{command: command})
 	r.bytes += size
 	return r.first + uint64(len(r.list)) - 1
 }
 
-// refuse answers a proposal of which nothing is or will be done.
-func (c *Core) refuse(err error) (id uint64) {
-	id = firstRefused + c.requests.refused
-	c.requests.refused++
+// reject answers a proposal of which nothing is or will be done.
+func (c *Core) reject(err error) (id uint64) {
+	id = firstRejected + c.requests.rejected
+	c.requests.rejected++
 	c.out.Emit(Rejected{id, false, err})
 	return id
 }
@@ -163,10 +163,10 @@ func (r *requests) overdue(c *Core) {
 }
 
 // renumber gives a node ids that no earlier epoch had, at its start and while it is outside the chain. A node with a lost disk
-// repeats its boots, and would take an entry of its former disk for the answer to a new proposal.
+// repeats its boots, and would take an entry of its previous disk for the response to a new proposal.
 func (r *requests) renumber(epoch uint64) {
 	if len(r.list) == 0 {
-		r.first = max(r.first, (max(epoch, 1)-1)%(1<<29)<<32) // below firstRefused
+		r.first = max(r.first, (max(epoch, 1)-1)%(1<<29)<<32) // below firstRejected
 		r.unsent = r.first
 	}
 }

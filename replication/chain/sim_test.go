@@ -158,7 +158,7 @@ func (w *simWorld) configure(id coterie.NodeID, epoch uint64, chain ...coterie.N
 	return err
 }
 
-// abandoned cuts a node off, writes without it, and goes on reading there: what a client sees there may be refused, never
+// abandoned cuts a node off, writes without it, and goes on reading there: what a client sees there may be rejected, never
 // old. It returns how many reads were answered there, and how long the write took.
 func (w *simWorld) abandoned(node coterie.NodeID, rest ...coterie.NodeID) (answered int, took time.Duration) {
 	first := w.write(rest[0], "before")

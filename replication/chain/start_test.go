@@ -41,7 +41,7 @@ func TestHeadWithoutAViewSaysSoAlsoAfterARestartWithOne(t *testing.T) {
 			require.Zero(t, a.View().Epoch, "the journal counts, not Config.View")
 			time.Sleep(5 * time.Second)
 			require.NoError(t, a.Close())
-			require.Contains(t, log.String(), "Config.View and an empty folder")
+			require.Contains(t, log.String(), "Config.View and an empty directory")
 		}
 	})
 }

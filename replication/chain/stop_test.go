@@ -33,10 +33,10 @@ func startAlone(t *testing.T, cfg Config) *Node {
 	return n
 }
 
-// slowFolder takes long to remove a snapshot.
-type slowFolder struct{ coterie.Snapshots }
+// slowDirectory takes long to remove a snapshot.
+type slowDirectory struct{ coterie.Snapshots }
 
-func (s slowFolder) Remove(name string) error {
+func (s slowDirectory) Remove(name string) error {
 	time.Sleep(10 * time.Second)
 	return s.Snapshots.Remove(name)
 }
@@ -67,7 +67,7 @@ func TestNoReadBeforeTheSnapshotIsRestored(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, orphan.Close())
 
-		cfg.StateMachine, cfg.Snapshots = registers{}, slowFolder{files}
+		cfg.StateMachine, cfg.Snapshots = registers{}, slowDirectory{files}
 		n = startAlone(t, cfg)
 		time.Sleep(time.Second)
 		value, err := n.Read(t.Context(), []byte("x"))
@@ -117,13 +117,13 @@ func TestCloseWithAStuckDiskLeavesNobodyWaiting(t *testing.T) {
 	})
 }
 
-// flakyFolder cannot create the first snapshot.
-type flakyFolder struct {
+// flakyDirectory cannot create the first snapshot.
+type flakyDirectory struct {
 	coterie.Snapshots
 	tried atomic.Bool
 }
 
-func (s *flakyFolder) Create(name string) (io.WriteCloser, error) {
+func (s *flakyDirectory) Create(name string) (io.WriteCloser, error) {
 	if !s.tried.Swap(true) {
 		return nil, errors.New("disk full")
 	}
@@ -133,7 +133,7 @@ func (s *flakyFolder) Create(name string) (io.WriteCloser, error) {
 // A snapshot that could not be written is tried again, though the log has no room for updates until one is.
 func TestSnapshotIsTriedAgainWhenTheLogIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		files := &flakyFolder{Snapshots: new(host.MemorySnapshots)}
+		files := &flakyDirectory{Snapshots: new(host.MemorySnapshots)}
 		n := startAlone(t, Config{Journal: new(host.MemoryJournal), Snapshots: files, SnapshotBytes: 1000, MaxLogBytes: 1400})
 		full := 0
 		for done := 0; done < 30 && full < 100; {

@@ -40,7 +40,7 @@ func (w *simWorld) emptyLearner(v View) {
 		w.Cut(at, id)
 	}
 	require.NoError(w.t, w.Run(100*time.Millisecond))
-	require.Zero(w.t, w.core(id).identity.folder.Group)
+	require.Zero(w.t, w.core(id).identity.directory.Group)
 }
 
 // misroute lets a node and a node of the other chain reach each other for some seconds, and corrects the addresses.
@@ -89,7 +89,7 @@ func TestEmptyLearnerGivesNoViewToAChainThatAwaitsItsName(t *testing.T) {
 }
 
 // The tail of the other chain has the same name and epoch, and feeds a learner of the same name.
-func TestEmptyLearnerTakesNoEntriesFromAChainThatRefusesIt(t *testing.T) {
+func TestEmptyLearnerTakesNoEntriesFromAChainThatRejectsIt(t *testing.T) {
 	w, other := twoChains(t)
 	v := viewOf(5, "ac", "b")
 	other.enter(viewOf(4, "ac", ""), "a", "b")
@@ -99,7 +99,7 @@ func TestEmptyLearnerTakesNoEntriesFromAChainThatRefusesIt(t *testing.T) {
 	w.emptyLearner(v)
 	w.After(time.Second, func() { other.write("a", "streamed") })
 	w.misroute("b", "c")
-	require.Equal(t, w.core("a").identity.folder.Group, w.core("b").identity.folder.Group)
+	require.Equal(t, w.core("a").identity.directory.Group, w.core("b").identity.directory.Group)
 	w.commit("b", "goes on")
 	other.commit("b", "goes on too")
 }
@@ -126,7 +126,7 @@ func TestEmptyNodeInAForeignViewNamesTheRemedy(t *testing.T) {
 	w.apps["b"].do(func(now time.Time, c *Core) {
 		err := c.Configure(now, viewOf(2, "ac", ""))
 		require.ErrorIs(t, err, ErrView)
-		require.ErrorContains(t, err, "start the node with an empty folder")
+		require.ErrorContains(t, err, "start the node with an empty directory")
 	})
 	w.wipe("b")
 	w.enter(viewOf(2, "ac", ""), "b")
@@ -144,5 +144,5 @@ func TestLearnerTakesTheIdentityWithASnapshot(t *testing.T) {
 	w.emptyLearner(viewOf(5, "ac", "b"))
 	w.Heal()
 	require.NoError(t, w.RunUntil(func() bool { return w.core("b").hist.base > 0 }, 5*time.Second))
-	require.Equal(t, w.core("a").identity.folder.Group, w.core("b").identity.folder.Group)
+	require.Equal(t, w.core("a").identity.directory.Group, w.core("b").identity.directory.Group)
 }

@@ -114,15 +114,15 @@ func (c *Core) receiveOffer(from coterie.NodeID, m *message) {
 	if m.snapshot.Name == "" || m.snapshot.Size <= 0 {
 		return
 	}
-	piece := chunkBytes
-	if c.identity.folder.Group == 0 {
-		piece = releasedChunkBytes
+	chunk := chunkBytes
+	if c.identity.directory.Group == 0 {
+		chunk = releasedChunkBytes
 	}
 	*f = fetch{
 		from: from, name: m.snapshot.Name, snapshot: m.snapshot, seq: m.seq, at: m.at, time: m.time, begun: c.now,
 		Receiver: snap.Receiver{Size: m.snapshot.Size, Most: fetchBytes, Reorder: true},
 	}
-	f.Pull(0, piece, 4*c.cfg.Heartbeat)
+	f.Pull(0, chunk, 4*c.cfg.Heartbeat)
 	f.snapshot.Name = c.snapshots.fetchName(m.seq, c.boot)
 	c.sendFetches()
 }

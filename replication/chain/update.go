@@ -257,7 +257,7 @@ func (c *Core) bootOfStable(from coterie.NodeID, m *message) uint64 {
 	switch {
 	case m.group != 0 || place < 0:
 		return m.boot
-	case c.identity.folder.Disk == 0:
+	case c.identity.directory.Disk == 0:
 		return c.acks.boots[place]
 	}
 	return min(c.acks.boots[place], 1)
@@ -283,7 +283,7 @@ func (c *Core) tell() bool {
 		return false
 	}
 	entries := c.hist.between(c.emitted, c.committed)
-	if c.identity.folder.Group == 0 {
+	if c.identity.directory.Group == 0 {
 		c.learnName(entries)
 	}
 	c.requests.committed(c, entries)

@@ -132,7 +132,7 @@ func addSimWorld(tb testing.TB, world *sim.World, cluster string, chain, spare i
 			core, err := NewCore(c)
 			require.NoError(tb, err)
 			a.Node, err = newNode(core, &replica.Simulator{
-				After: a.after, Fail: func(err error) { w.fail("%s: %w", id, err) }, WriteTime: 2 * time.Millisecond, PieceTime: time.Millisecond,
+				After: a.after, Fail: func(err error) { w.fail("%s: %w", id, err) }, WriteTime: 2 * time.Millisecond, ChunkTime: time.Millisecond,
 			})
 			require.NoError(tb, err)
 			a.post, a.core, core.identity.guided = a.do, core, !w.manual
@@ -252,8 +252,8 @@ func (w *simWorld) replied(tail coterie.NodeID, core *Core, seq uint64) {
 	}
 }
 
-// answer records the answer of the Node.
-func (a *simApp) answer(c *simCall, read bool, got answer) {
+// answer records the response of the Node.
+func (a *simApp) answer(c *simCall, read bool, got response) {
 	a.finish(c, func() {
 		switch {
 		case errors.Is(got.err, coterie.ErrUnknownOutcome):
@@ -362,19 +362,19 @@ func (a *simApp) operate(c *simCall, in access) {
 			return
 		}
 		read, key := in.Kind == consistency.Read, []byte(c.key)
-		c.call = &call{done: func(got answer) { a.answer(c, read, got) }}
+		c.call = &call{done: func(got response) { a.answer(c, read, got) }}
 		if read {
 			result, err, ok := a.readHere(func() time.Time { return now }, key, key)
 			if c.call.query = key; ok {
 				a.w.stats.local++
-				c.call.reply(answer{result, err})
+				c.call.reply(response{result, err})
 				return
 			}
 		} else {
 			c.call.command = []byte(c.key + "=" + in.Value)
 		}
 		if err := a.ask(c.call); err != nil {
-			c.call.reply(answer{err: err})
+			c.call.reply(response{err: err})
 		}
 	})
 }

@@ -6,13 +6,13 @@ import (
 )
 
 // foreseeAppends changes the Step of a KV for the search of one key. Values grow by appends, so n appends in progress
-// at once lead to n! states. Two facts about the answers leave few of them:
+// at once lead to n! states. Two facts about the responses leave few of them:
 //
 //   - A state from which no observed value can grow is unlike all others, but nobody can tell it from another one of the
 //     same kind. All of them become the state unseen.
 //   - Without a write, a state can only grow towards the longest value that was read, and beyond it.
 func foreseeAppends(h History[Access[string], Answer[string]], ops []int32, m *Model[string, Access[string], Answer[string]]) {
-	var observed []string // the values with which the answers compare the state
+	var observed []string // the values with which the responses compare the state
 	appends, overwrites, longest := false, false, ""
 	for _, i := range ops {
 		op := &h[i]

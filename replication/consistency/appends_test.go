@@ -14,7 +14,7 @@ import (
 
 type kvHistory = History[Access[string], Answer[string]]
 
-// randomKV is a short history of one key. Its answers come from a store that now and then is wrong.
+// randomKV is a short history of one key. Its responses come from a store that now and then is wrong.
 func randomKV(rng *rand.Rand, kinds []AccessKind) (h kvHistory) {
 	state, now := "", time.Duration(0)
 	free := make([]time.Duration, 4)
@@ -48,7 +48,7 @@ func randomKV(rng *rand.Rand, kinds []AccessKind) (h kvHistory) {
 	return h
 }
 
-// States that no answer can tell apart are one: the verdict is the same as without that.
+// States that no response can tell apart are one: the verdict is the same as without that.
 func TestForeseenAppendsChangeNoVerdict(t *testing.T) {
 	verdicts := map[Verdict]int{}
 	for seed := range testsize.N(4000, 100_000) {

@@ -131,10 +131,10 @@ func (a *accesses[V]) saturate(ctx context.Context, o *order) (grown bool) {
 	return grown
 }
 
-// Staleness bounds how old an answer may be; the zero value allows no staleness: linearizability.
+// Staleness bounds how old a response may be; the zero value allows no staleness: linearizability.
 type Staleness struct {
 	Versions int           // how many newer versions a read may have missed
-	Age      time.Duration // how long before the read's call its answer may have been replaced
+	Age      time.Duration // how long before the read's call its response may have been replaced
 }
 
 // BoundedStaleness judges whether the registers are linearizable except for reads that are stale within the bound s. A

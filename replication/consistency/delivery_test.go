@@ -12,13 +12,13 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
-func TestAnswerBeforeItsQuestion(t *testing.T) {
+func TestResponseBeforeItsQuestion(t *testing.T) {
 	question := clock.VectorOf(map[coterie.NodeID]uint64{"ann": 1})
-	answer := clock.VectorOf(map[coterie.NodeID]uint64{"ann": 1, "bob": 1})
+	response := clock.VectorOf(map[coterie.NodeID]uint64{"ann": 1, "bob": 1})
 	trace := []Delivery{
 		{At: "bob", From: "ann", Name: "lunch?", Time: question},
-		{At: "cid", From: "bob", Name: "yes", Time: answer},
-		{At: "ann", From: "bob", Name: "yes", Time: answer},
+		{At: "cid", From: "bob", Name: "yes", Time: response},
+		{At: "ann", From: "bob", Name: "yes", Time: response},
 		{At: "cid", From: "ann", Name: "lunch?", Time: question},
 		{At: "cid", From: "ann", Name: "lunch?", Time: question},
 	}

@@ -14,7 +14,7 @@
 // Guarantees:
 //
 //   - Violated is never a false alarm.
-//   - Holds means that the model allows an execution with these answers. A fault that no operation observed stays
+//   - Holds means that the model allows an execution with these responses. A fault that no operation observed stays
 //     hidden.
 //   - Operations of unknown outcome may have happened at any time after their call, or never.
 //

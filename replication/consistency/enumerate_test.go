@@ -131,7 +131,7 @@ func TestEveryShortHistoryIsAsEachModelIsDefined(t *testing.T) {
 		return ops
 	}
 	enumerate(make(regHistory, n), 0, variants, func(h regHistory) {
-		for _, r := range h { // a read of what is not written is refused everywhere: leave these out
+		for _, r := range h { // a read of what is not written is rejected everywhere: leave these out
 			if r.In.Kind == Read && r.Out.Value != 0 {
 				w := h[r.Out.Value-1]
 				if w.In.Kind != Write || w.In.Key != r.In.Key {

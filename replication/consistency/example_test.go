@@ -12,16 +12,16 @@ import (
 )
 
 type (
-	access = consistency.Access[int]
-	answer = consistency.Answer[int]
+	access   = consistency.Access[int]
+	response = consistency.Answer[int]
 )
 
 func Example() {
-	var rec consistency.Recorder[access, answer]
+	var rec consistency.Recorder[access, response]
 	w := rec.Invoke(1, access{Kind: consistency.Write, Key: "x", Value: 1})
-	rec.Return(w, answer{})
+	rec.Return(w, response{})
 	r := rec.Invoke(2, access{Key: "x"})
-	rec.Return(r, answer{Value: 0}) // what x held at first
+	rec.Return(r, response{Value: 0}) // what x held at first
 
 	result, err := consistency.Linearizable(context.Background(), rec.History(), consistency.Register(0))
 	fmt.Println(err, result)
@@ -53,12 +53,12 @@ func ExampleModel() {
 
 func ExampleShrink() {
 	write := func(v int) access { return access{Kind: consistency.Write, Key: "x", Value: v} }
-	h := consistency.History[access, answer]{
+	h := consistency.History[access, response]{
 		{Client: 1, In: write(1), Call: 0, Return: 1},
 		{Client: 1, In: write(2), Call: 2, Return: 3},
-		{Client: 2, In: access{Key: "x"}, Out: answer{Value: 2}, Call: 4, Return: 5},
+		{Client: 2, In: access{Key: "x"}, Out: response{Value: 2}, Call: 4, Return: 5},
 		{Client: 1, In: write(3), Call: 4, Return: 9},
-		{Client: 2, In: access{Key: "x"}, Out: answer{Value: 1}, Call: 6, Return: 7},
+		{Client: 2, In: access{Key: "x"}, Out: response{Value: 1}, Call: 6, Return: 7},
 	}
 	result, _ := consistency.Shrink(context.Background(), h, consistency.Register(0))
 	fmt.Print(consistency.Lines(h, result.Ops, consistency.Register(0)))
@@ -69,7 +69,7 @@ func ExampleShrink() {
 }
 
 func ExampleDraw() {
-	h := consistency.History[access, answer]{{Client: 1, In: access{Key: "x"}, Out: answer{Value: 7}, Return: 1}}
+	h := consistency.History[access, response]{{Client: 1, In: access{Key: "x"}, Out: response{Value: 7}, Return: 1}}
 	result, _ := consistency.Linearizable(context.Background(), h, consistency.Register(0))
 	file, err := os.CreateTemp("", "*.html")
 	if err != nil {
@@ -105,13 +105,13 @@ func ExampleRegisterStream() {
 	s := consistency.NewRegisterStream(0)
 	for i := range 10_000 {
 		w := s.Invoke(1, access{Kind: consistency.Write, Key: "x", Value: i + 1})
-		s.Return(w, answer{})
+		s.Return(w, response{})
 		r := s.Invoke(2, access{Key: "x"})
-		s.Return(r, answer{Value: i + 1})
+		s.Return(r, response{Value: i + 1})
 	}
 	fmt.Println(s.Result().Verdict, s.Live() < 10)
 	r := s.Invoke(2, access{Key: "x"})
-	s.Return(r, answer{Value: 500})
+	s.Return(r, response{Value: 500})
 	fmt.Println(s.Result())
 	// Output:
 	// holds true

@@ -5,12 +5,12 @@ import (
 	"strings"
 )
 
-// culprits returns the operations called before the first answer that no order explains: they show the violation.
+// culprits returns the operations called before the first response that no order explains: they show the violation.
 func (s *search[S, In, Out]) culprits() []int32 {
 	return s.ops[:s.known[s.deepest]]
 }
 
-// explain says which answer no order explains, and which states were possible before it.
+// explain says which response no order explains, and which states were possible before it.
 func (s *search[S, In, Out]) explain() string {
 	i := s.ops[s.returns[s.deepest]]
 	var states []string

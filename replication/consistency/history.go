@@ -9,14 +9,14 @@ import (
 )
 
 // ErrHistory is wrapped by every error about a malformed history.
-// The readers also return it for an entry without a client, text after an entry, and an answer that does not match its invocation.
+// The readers also return it for an entry without a client, text after an entry, and a response that does not match its invocation.
 var ErrHistory = errors.New("consistency: malformed history")
 
 // Operation is one call of one client and its outcome.
 type Operation[In, Out any] struct {
 	Client int // the caller; a client has at most one operation in progress
 	In     In  // the request
-	Out    Out // the answer; without meaning if Unknown
+	Out    Out // the response; without meaning if Unknown
 
 	// Call and Return are the times since the start of the history. An operation took effect at one moment between
 	// them, both ends included. One operation precedes another only if it returned strictly before the other was

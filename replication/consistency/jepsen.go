@@ -80,7 +80,7 @@ func multiIn(op jepsenOp) ([]Access[string], error) {
 	for _, s := range steps {
 		step, ok := s.([]any)
 		if !ok || len(step) != 3 {
-			return nil, fmt.Errorf("a step is no triple: %.60s", ednText(s))
+			return nil, fmt.Errorf("a step is not a triple: %.60s", ednText(s))
 		}
 		a := Access[string]{Key: ednText(step[1]), Value: ednText(step[2])}
 		switch f, _ := step[0].(ednKeyword); f {
@@ -182,7 +182,7 @@ func porcupineLine(line string) (op jepsenOp, ok bool, err error) {
 		return op, false, nil // the nemesis
 	}
 	if op.process, err = strconv.Atoi(fields[1]); err != nil {
-		return op, false, fmt.Errorf("%w: process %q is no number", ErrHistory, fields[1])
+		return op, false, fmt.Errorf("%w: process %q is not a number", ErrHistory, fields[1])
 	}
 	op.kind, op.f = ednKeyword(fields[2]), ednKeyword(fields[3])
 	if fields[4] != "" {
@@ -242,14 +242,14 @@ func readJepsen(r io.Reader) ([]jepsenOp, error) {
 func jepsenEntry(v any) (op jepsenOp, ok bool, err error) {
 	m, isMap := v.(ednMap)
 	if !isMap {
-		return op, false, fmt.Errorf("%w: an entry is no map: %.60s", ErrHistory, ednText(v))
+		return op, false, fmt.Errorf("%w: an entry is not a map: %.60s", ErrHistory, ednText(v))
 	}
 	process, isClient := m.get("process").(int64)
 	if _, isNemesis := m.get("process").(ednKeyword); isNemesis {
 		return op, false, nil
 	}
 	if !isClient {
-		return op, false, fmt.Errorf("%w: an entry whose :process is no number: %.60s", ErrHistory, ednText(v))
+		return op, false, fmt.Errorf("%w: an entry whose :process is not a number: %.60s", ErrHistory, ednText(v))
 	}
 	kind, isKind := m.get("type").(ednKeyword)
 	f, isF := m.get("f").(ednKeyword)
@@ -308,11 +308,11 @@ func pair[In, Out any](ops []jepsenOp, in func(jepsenOp) (In, error), out func(j
 		if failed[n] {
 			continue
 		}
-		answer, err := out(op, h[n].In)
+		response, err := out(op, h[n].In)
 		if err != nil {
 			return nil, fmt.Errorf("%w: entry %d: %w", ErrHistory, i, err)
 		}
-		h[n].Out = answer
+		h[n].Out = response
 	}
 	for _, n := range open {
 		h[n].Unknown = true
@@ -342,7 +342,7 @@ func registerIn(op jepsenOp) (Access[string], error) {
 	case "cas":
 		v, ok := value.([]any)
 		if !ok || len(v) != 2 {
-			return in, fmt.Errorf("the value of a :cas is no pair: %.60s", ednText(value))
+			return in, fmt.Errorf("the value of a :cas is not a pair: %.60s", ednText(value))
 		}
 		in.Kind, in.Old, in.Value = CompareAndSet, ednText(v[0]), ednText(v[1])
 		return in, nil
@@ -387,7 +387,7 @@ func txnIn(op jepsenOp) ([]TxnOp, error) {
 	for _, s := range steps {
 		step, ok := s.([]any)
 		if !ok || len(step) != 3 {
-			return nil, fmt.Errorf("a step is no triple: %.60s", ednText(s))
+			return nil, fmt.Errorf("a step is not a triple: %.60s", ednText(s))
 		}
 		f, _ := step[0].(ednKeyword)
 		t := TxnOp{Key: ednText(step[1])}

@@ -77,7 +77,7 @@ func WriteJSON[In, Out any](w io.Writer, h History[In, Out]) error {
 // ReadJSON reads what WriteJSON wrote. A malformed line is an ErrHistory, a newer format a *coterie.FormatError.
 //
 // Each operation needs the key "client". Another missing key means zero, and further keys are ignored. But a file that has other
-// names for the keys would be judged without its data. So ReadJSON refuses:
+// names for the keys would be judged without its data. So ReadJSON rejects:
 //   - a file in which no line has "call", or no line has "in";
 //   - an unknown key in a line that lacks "call", "return", "in" or "out", unless another line has both keys;
 //   - an unknown key inside "in" or "out", if the type is of this package or if the value would be zero.

@@ -16,7 +16,7 @@ func readLine[In, Out any](line string) error {
 	return err
 }
 
-func TestLineWithOtherNamesForItsKeysIsRefused(t *testing.T) {
+func TestLineWithOtherNamesForItsKeysIsRejected(t *testing.T) {
 	for line, want := range map[string]string{
 		`{"call":1,"return":2,"in":{},"out":{}}`:                             `without "client"`,
 		`{"client":0,"start":1,"end":2,"in":{},"out":{}}`:                    `without "call" (json: unknown field "start")`,
@@ -30,7 +30,7 @@ func TestLineWithOtherNamesForItsKeysIsRefused(t *testing.T) {
 		`{"client":0,"call":1,"return":2,"in":{},"out":{"result":"x"}}`:      `"out": json: unknown field "result"`,
 		`{"client":0,"call":1,"return":2,"in":{}} {"client":1}`:              `after top-level value`,
 		`{"client":0,"call":1,"return":2,"in":{},"out":{},"node":"a"}`:       ``,
-		`{"client":0,"call":1,"unknown":true,"in":{},"error":"a time-out"}`:  ``,
+		`{"client":0,"call":1,"unknown":true,"in":{},"error":"a timeout"}`:   ``,
 		`{"client":0,"call":1,"return":2,"in":{"kind":1,"value":"written"}}`: ``,
 	} {
 		err := readLine[consistency.Access[string], consistency.Answer[string]](line)

@@ -15,7 +15,7 @@ import (
 // Other models need a search, whose worst case is exponential in the number of operations in progress at once. Searches
 // of several keys take turns, so a key that is hard to judge does not hide the violation of another key.
 //
-// The verdict is Unknown when ctx ends first, or when the searches would need more than 1 GiB of memory. That amount
+// The verdict is Unknown when ctx is done first, or when the searches would need more than 1 GiB of memory. That amount
 // is an estimate, which leaves out data behind pointers and interfaces within a state. The error is about a malformed
 // history or model.
 func Linearizable[S, In, Out any](ctx context.Context, h History[In, Out], m Model[S, In, Out]) (Result, error) {
@@ -126,7 +126,7 @@ func (t *turns[S, In, Out]) next(ctx context.Context, s *search[S, In, Out]) fin
 	if ctx.Err() == nil {
 		why = fmt.Sprintf("within %d MiB of memory", t.memory>>20)
 	}
-	return finding{reason: fmt.Sprintf("not decided %s: %d states of the search seen, %d of %d answers explained",
+	return finding{reason: fmt.Sprintf("not decided %s: %d states of the search seen, %d of %d responses explained",
 		why, s.nodes, s.deepest, len(s.returns))}
 }
 

@@ -100,7 +100,7 @@ func TestRegisterPathAgreesWithSearch(t *testing.T) {
 	require.Len(t, reasons, 6, "%v", reasons)
 }
 
-// hardKey is a history of a counter that takes very long to judge: the sum of many additions under way at once is read,
+// hardKey is a history of a counter that takes very long to judge: the sum of many additions in progress at once is read,
 // and no part of them adds up to it.
 func hardKey(key string, additions int) (h History[CounterIn, int64]) {
 	for i := range additions {
@@ -187,7 +187,7 @@ func TestChecksEndWithTheirContext(t *testing.T) {
 	}
 }
 
-// The search has 2^40 states, and its context ends during the thousandth step.
+// The search has 2^40 states, and its context is done during the thousandth step.
 func TestSequentialStopsItsSearch(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

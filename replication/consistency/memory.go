@@ -240,7 +240,7 @@ func (o *order) path(from, to, before int32) (nodes []int32, edges []edge) {
 	return nil, nil
 }
 
-// cycle returns a shortest cycle through some node that is on a cycle. When ctx ends, it returns the first cycle that
+// cycle returns a shortest cycle through some node that is on a cycle. When ctx is done, it returns the first cycle that
 // it has found.
 func (o *order) cycle(ctx context.Context) (nodes []int32, edges []edge) {
 	for _, n := range o.stuck {

@@ -8,7 +8,7 @@ import (
 )
 
 // Model is the sequential specification of a data type: its behavior when operations come one at a time. S is the state
-// of the data type, In is a request of a client, Out is the answer. Step or Choices, and Init, are required; the rest
+// of the data type, In is a request of a client, Out is the response. Step or Choices, and Init, are required; the rest
 // makes checking faster and reports clearer. Its functions must be pure, and must not change the states that they
 // receive.
 type Model[S, In, Out any] struct {
@@ -17,11 +17,11 @@ type Model[S, In, Out any] struct {
 	// Init returns the state before the first operation.
 	Init func() S
 
-	// Step returns the state after the request in was answered with out, or false if the answer is wrong. If the
-	// outcome is unknown, out is nil, and any right answer counts as given.
+	// Step returns the state after the request in was answered with out, or false if the response is wrong. If the
+	// outcome is unknown, out is nil, and any right response counts as given.
 	Step func(state S, in In, out *Out) (next S, ok bool)
 
-	// Choices replaces Step if a state may become one of several. It returns all of them, or none if the answer is
+	// Choices replaces Step if a state may become one of several. It returns all of them, or none if the response is
 	// wrong.
 	Choices func(state S, in In, out *Out) []S
 
@@ -46,7 +46,7 @@ type Model[S, In, Out any] struct {
 	decide func(h History[In, Out], ops []int32) (finding, bool)
 
 	// foresee, if set, changes a copy of the model for the search of the operations ops of one key. The Step of the
-	// copy also refuses states from which the later answers of ops cannot come.
+	// copy also rejects states from which the later responses of ops cannot come.
 	foresee func(h History[In, Out], ops []int32, m *Model[S, In, Out])
 
 	// last, if set, reports that no operation of the key changes a state any more.
@@ -96,7 +96,7 @@ func (m Model[S, In, Out]) withDefaults() *Model[S, In, Out] {
 	return &m
 }
 
-// out returns the operation's answer as Step takes it.
+// out returns the operation's response as Step takes it.
 func (op *Operation[In, Out]) out() *Out {
 	if op.Unknown {
 		return nil

@@ -45,7 +45,7 @@ type Access[V comparable] struct {
 	Old   V          `json:"old,omitempty"`   // the value that CompareAndSet expects
 }
 
-// Answer is the answer of a register to an [Access]. It is the zero value for a Write or an Append.
+// Answer is the response of a register to an [Access]. It is the zero value for a Write or an Append.
 type Answer[V comparable] struct {
 	Value V    `json:"value,omitempty"` // the value that was read
 	OK    bool `json:"ok,omitempty"`    // whether CompareAndSet set
@@ -161,11 +161,11 @@ func MultiRegister[V comparable](initial V) Model[map[string]V, []Access[V], []V
 		Describe: func(in []Access[V], out *[]V) string {
 			var parts []string
 			for i, a := range in {
-				var answer *Answer[V]
+				var response *Answer[V]
 				if out != nil && i < len(*out) {
-					answer = &Answer[V]{Value: (*out)[i], OK: true}
+					response = &Answer[V]{Value: (*out)[i], OK: true}
 				}
-				parts = append(parts, describeAccess(a, answer))
+				parts = append(parts, describeAccess(a, response))
 			}
 			return strings.Join(parts, ", ")
 		},
@@ -203,7 +203,7 @@ type CounterKind uint8
 // The kinds of CounterIn.
 const (
 	CounterRead   CounterKind = iota // answers the count
-	CounterAdd                       // adds; the answer is ignored
+	CounterAdd                       // adds; the response is ignored
 	CounterAddGet                    // adds, and answers the count after it
 )
 

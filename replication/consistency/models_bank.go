@@ -12,13 +12,13 @@ type BankIn struct {
 	Amount int64 `json:"amount,omitempty"`
 }
 
-// BankOut is the answer of a bank.
+// BankOut is the response of a bank.
 type BankOut struct {
 	OK       bool    `json:"ok,omitempty"`       // whether the transfer was covered and done
 	Balances []int64 `json:"balances,omitempty"` // the balances of all accounts, if they were asked for
 }
 
-// Bank is a bank whose accounts start with the given balances; a transfer that is not covered is refused.
+// Bank is a bank whose accounts start with the given balances; a transfer that is not covered is rejected.
 func Bank(balances ...int64) Model[[]int64, BankIn, BankOut] {
 	balances = slices.Clone(balances)
 	return Model[[]int64, BankIn, BankOut]{

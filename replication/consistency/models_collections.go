@@ -29,10 +29,10 @@ type SetIn[E cmp.Ordered] struct {
 	Elem E       `json:"elem,omitempty"`
 }
 
-// SetOut is the answer of a set.
+// SetOut is the response of a set.
 type SetOut[E cmp.Ordered] struct {
 	OK    bool `json:"ok,omitempty"`
-	Elems []E  `json:"elems,omitempty"` // the answer to SetElements, in any order
+	Elems []E  `json:"elems,omitempty"` // the response to SetElements, in any order
 }
 
 // Set is a set; its state is sorted.
@@ -86,7 +86,7 @@ type QueueIn[V comparable] struct {
 	Value   V    `json:"value,omitempty"`
 }
 
-// QueueOut is the answer of a queue to a dequeue. OK is false if the queue was empty. The answer to an enqueue is
+// QueueOut is the response of a queue to a dequeue. OK is false if the queue was empty. The response to an enqueue is
 // ignored.
 type QueueOut[V comparable] struct {
 	Value V    `json:"value,omitempty"`

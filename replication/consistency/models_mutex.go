@@ -25,7 +25,7 @@ type MutexIn struct {
 	Token uint64    `json:"token,omitempty"`
 }
 
-// MutexOut is the answer to a [MutexIn].
+// MutexOut is the response to a [MutexIn].
 type MutexOut struct {
 	OK    bool   `json:"ok,omitempty"`
 	Token uint64 `json:"token,omitempty"` // the token of an Acquire that is OK
@@ -40,7 +40,7 @@ type MutexState struct {
 }
 
 // Mutex is a lock with fencing tokens, which has one holder at a time. Each holder gets a token higher than all earlier
-// tokens. The guarded resource refuses a token lower than the highest that it has seen. An Acquire that is not OK has
+// tokens. The guarded resource rejects a token lower than the highest that it has seen. An Acquire that is not OK has
 // no meaning for the model: it may have waited too long.
 func Mutex() Model[MutexState, MutexIn, MutexOut] { return mutex("mutex", false) }
 
@@ -89,7 +89,7 @@ func acquire(s MutexState, out *MutexOut, leased bool) (MutexState, bool) {
 	case out != nil && !out.OK:
 		return s, true
 	case s.Held && !leased:
-		return s, out == nil // an Acquire of unknown outcome counts as refused
+		return s, out == nil // an Acquire of unknown outcome counts as rejected
 	case out == nil:
 		s.Held, s.Token = true, 0 // with some token that nobody was told
 		return s, true

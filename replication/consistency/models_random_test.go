@@ -14,7 +14,7 @@ import (
 )
 
 // randomHistory draws a history of n operations of a model from lists of what may be asked and answered. Each takes
-// effect at some moment, with an answer that is right then; but some lie.
+// effect at some moment, with a response that is right then; but some lie.
 func randomHistory[S, In, Out any](rng *rand.Rand, m Model[S, In, Out], n int, ins []In, outs []Out) History[In, Out] {
 	h := make(History[In, Out], n)
 	ends := map[int]time.Duration{}
@@ -113,7 +113,7 @@ func TestEveryModelAgreesWithBruteForce(t *testing.T) {
 	})
 }
 
-// busy draws a history of clients that are always busy, whose answers are right.
+// busy draws a history of clients that are always busy, whose responses are right.
 func busy[S, In, Out any](rng *rand.Rand, m Model[S, In, Out], clients, n int, ask func(i int) In, answer func(S, In) Out) History[In, Out] {
 	var h History[In, Out]
 	state, phase, under := m.Init(), make([]int, clients), make([]int, clients)

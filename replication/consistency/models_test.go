@@ -123,13 +123,13 @@ func nil2() []int { return []int{0, 0} }
 
 func TestKV(t *testing.T) {
 	type access = Access[string]
-	type answer = Answer[string]
+	type response = Answer[string]
 	add := access{Kind: Append, Key: "k", Value: "b"}
-	judge(t, Holds, KV(), op(0, 0, 1, access{Kind: Write, Key: "k", Value: "a"}, answer{}), op(0, 2, 3, add, answer{}),
-		op(0, 4, 5, access{Key: "k"}, answer{Value: "ab"}), op(0, 4+2, 7, access{Kind: CompareAndSet, Key: "k", Old: "ab", Value: "c"}, answer{OK: true}))
-	judge(t, Violated, KV(), op(0, 2, 3, add, answer{}), op(0, 4, 5, access{Key: "k"}, answer{Value: "bb"}))
-	judge(t, Violated, Register(""), op(0, 0, 1, add, answer{}))
-	judge(t, Violated, Register(""), op(0, 0, 1, access{Kind: CompareAndSet}, answer{OK: true}))
+	judge(t, Holds, KV(), op(0, 0, 1, access{Kind: Write, Key: "k", Value: "a"}, response{}), op(0, 2, 3, add, response{}),
+		op(0, 4, 5, access{Key: "k"}, response{Value: "ab"}), op(0, 4+2, 7, access{Kind: CompareAndSet, Key: "k", Old: "ab", Value: "c"}, response{OK: true}))
+	judge(t, Violated, KV(), op(0, 2, 3, add, response{}), op(0, 4, 5, access{Key: "k"}, response{Value: "bb"}))
+	judge(t, Violated, Register(""), op(0, 0, 1, add, response{}))
+	judge(t, Violated, Register(""), op(0, 0, 1, access{Kind: CompareAndSet}, response{OK: true}))
 }
 
 // lossy is a register whose writes may be lost without a word: a write leads to one of two states.
@@ -251,7 +251,7 @@ func TestEventualConvergence(t *testing.T) {
 		{Violated, regHistory{w(0, 1), r(1, 20, 7)}},
 		{Holds, regHistory{r(1, 20, 0)}},
 		{Holds, regHistory{w(0, 1), r(1, 5, 7)}},
-		{Holds, regHistory{{Return: 1, In: Access[int]{Kind: CompareAndSet, Key: "x", Old: 7, Value: 8}}, r(1, 20, 0)}}, // refused: no write
+		{Holds, regHistory{{Return: 1, In: Access[int]{Kind: CompareAndSet, Key: "x", Old: 7, Value: 8}}, r(1, 20, 0)}}, // rejected: no write
 		{Unknown, regHistory{{Return: 1, In: Access[int]{Kind: Append, Key: "x", Value: 8}}, r(1, 20, 78)}},
 	} {
 		got, err := EventualConvergence(test.h, 0, 10)

@@ -9,7 +9,7 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
-// bruteForce is the definition: some order of all operations with an answer, and of any of unknown outcome, keeps
+// bruteForce is the definition: some order of all operations with a response, and of any of unknown outcome, keeps
 // every pair that precedes has in order and is right by the model.
 func bruteForce[S, In, Out any](h History[In, Out], m Model[S, In, Out], precedes func(a, b int) bool) bool {
 	done := make([]bool, len(h))

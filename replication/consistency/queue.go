@@ -14,13 +14,13 @@ type passage struct {
 	left             time.Duration // the latest one; never if nobody was told that he got it
 }
 
-// queueOrder is the order in which values stood in a queue, as far as the answers show it.
+// queueOrder is the order in which values stood in a queue, as far as the responses show it.
 type queueOrder[V comparable] struct {
 	passages map[V]*passage
 	values   []V // in order of their enqueues' calls
 }
 
-// newQueueOrder returns the passages of all values. It returns false if a value was enqueued twice, because an answer
+// newQueueOrder returns the passages of all values. It returns false if a value was enqueued twice, because a response
 // could then belong to either passage. The finding is about a value that was dequeued without having been there.
 func newQueueOrder[V comparable](h History[QueueIn[V], QueueOut[V]], ops []int32) (q queueOrder[V], f finding, ok bool) {
 	q.passages = make(map[V]*passage)

@@ -99,7 +99,7 @@ func TestJSONGolden(t *testing.T) {
 	require.Equal(t, string(want), b.String())
 }
 
-func TestReadersRefuseWhatTheyDoNotKnow(t *testing.T) {
+func TestReadersRejectWhatTheyDoNotKnow(t *testing.T) {
 	read := func(s string) error {
 		_, err := ReadJSON[Access[int], Answer[int]](strings.NewReader(s))
 		return err
@@ -115,12 +115,12 @@ func TestReadersRefuseWhatTheyDoNotKnow(t *testing.T) {
 	for in, want := range map[string]string{
 		`{:process 0 :type :ok :f :read}`:             "entry 0 ends an operation of process 0, which has none",
 		`{:process 0 :type :invoke :f :jump}`:         "unknown operation :jump",
-		`{:process 0 :type :invoke :f :cas :value 3}`: "the value of a :cas is no pair: 3",
+		`{:process 0 :type :invoke :f :cas :value 3}`: "the value of a :cas is not a pair: 3",
 		`{:process 0 :type :invoke}`:                  "an entry without :type or :f",
 		"[1 2":                                        "line 1: unexpected end",
 		"\n\n{:a}":                                    "line 3: a map with a key but no value",
 		strings.Repeat("[", 300):                      "values nest deeper than 200",
-		`7`:                                           "an entry is no map: 7",
+		`7`:                                           "an entry is not a map: 7",
 		`"abc`:                                        "a string without an end",
 		`{:process 0 :type :invoke :f :read} {:process 0 :type :x :f :read}`: "entry 1 has type x",
 	} {
@@ -258,7 +258,7 @@ func TestReadersSkipNothingSilently(t *testing.T) {
 	for _, process := range []string{"", ":process \"0\"", ":process nil", ":client 0"} {
 		_, err := ReadJepsenTxns(strings.NewReader("{" + process + " :type :invoke :f :txn :value []}"))
 		require.ErrorIs(t, err, ErrHistory, process)
-		require.ErrorContains(t, err, ":process is no number")
+		require.ErrorContains(t, err, ":process is not a number")
 	}
 	for end, want := range map[string]string{
 		`:f :write :value [7 1]`: "ends a :write of process 0, which has invoked a :read",

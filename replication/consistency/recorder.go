@@ -8,7 +8,7 @@ import (
 )
 
 // Recorder records the operations of concurrent clients as a [History]. Call Invoke before the request leaves, and
-// Return after its answer came. The operation's interval then covers the moment at which it took effect. The zero value
+// Return after its response came. The operation's interval then covers the moment at which it took effect. The zero value
 // is ready to use, with wall time. Every method is safe for concurrent use.
 type Recorder[In, Out any] struct {
 	// Now is the clock, by default time.Now; in a simulation, the simulated one. Set it before the first Invoke. Events
@@ -44,7 +44,7 @@ func (r *Recorder[In, Out]) Invoke(client int, in In) int {
 	return len(r.ops) - 1
 }
 
-// Return records the answer to an operation.
+// Return records the response to an operation.
 func (r *Recorder[In, Out]) Return(op int, out Out) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

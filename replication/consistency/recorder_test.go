@@ -27,7 +27,7 @@ func TestRecorderKeepsOrderWhenTheClockStands(t *testing.T) {
 	require.Equal(t, regOp{Client: 1, In: Access[int]{Kind: Write, Value: 1}, Call: 0, Return: 2}, h[0])
 	require.Equal(t, regOp{Client: 1, In: Access[int]{}, Out: Answer[int]{Value: 1}, Call: 3, Return: time.Second}, h[1])
 	require.True(t, h[2].Unknown)
-	require.True(t, h[3].Unknown, "still under way")
+	require.True(t, h[3].Unknown, "still in progress")
 	rec.Return(e, Answer[int]{})
 	require.False(t, rec.History()[3].Unknown)
 	require.True(t, h[3].Unknown, "a history is a copy")

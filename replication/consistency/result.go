@@ -7,7 +7,7 @@ type Verdict uint8
 
 // The verdicts.
 const (
-	Unknown  Verdict = iota // not decided: the context ended first
+	Unknown  Verdict = iota // not decided: the context was done first
 	Holds                   // the history is as the model allows
 	Violated                // no execution that the model allows shows this history
 )

@@ -7,7 +7,7 @@ import (
 )
 
 // Schedule lists the reads and writes of committed transactions in the order in which a database executed them.
-// Use it to judge a scheduler from the inside. For the answers that clients got, use [ListAppend] or [ReadWrite].
+// Use it to judge a scheduler from the inside. For the responses that clients got, use [ListAppend] or [ReadWrite].
 type Schedule []ScheduleStep
 
 // ScheduleStep is one read or write of a [Schedule].
@@ -107,7 +107,7 @@ func ConflictSerializable(s Schedule) ScheduleResult {
 // ViewSerializable judges whether a serial order of the transactions gives each read the same write, and each key the
 // same final write. Every conflict-serializable schedule has such an order, which is found in linear time.
 // A cycle of conflicts over keys that each writer reads first is a violation, which is also found in linear time.
-// For other schedules the question is NP-complete. The verdict is Unknown if ctx ends first.
+// For other schedules the question is NP-complete. The verdict is Unknown if ctx is done first.
 func ViewSerializable(ctx context.Context, s Schedule) ScheduleResult {
 	result := ConflictSerializable(s)
 	result.Model = "view-serializable"

@@ -7,15 +7,15 @@ import (
 )
 
 // search looks for an order of one key's operations. It is the search of Wing and Gong (1993) with the memory of Lowe
-// (2017), arranged around answers. A node stands before the next answer in time. It holds the model's state and the set
-// of operations in progress that have taken effect. An operation takes effect only when an answer needs it. So a node
+// (2017), arranged around answers. A node stands before the next response in time. It holds the model's state and the set
+// of operations in progress that have taken effect. An operation takes effect only when a response needs it. So a node
 // takes a few words, however long the history is. A set of all operations would grow with the history.
 //
 // Two things keep the tree thin. An operation that can take effect without a change of the state does so at once. Any
-// order that explains the remaining answers without this operation still explains them with it. For the same reason the
+// order that explains the remaining responses without this operation still explains them with it. For the same reason the
 // search never branches on reads.
 //
-// Invariant: an operation in progress has one slot, a bit of the node's mask; slots are reused after an answer.
+// Invariant: an operation in progress has one slot, a bit of the node's mask; slots are reused after a response.
 type search[S, In, Out any] struct {
 	m *Model[S, In, Out]
 	h History[In, Out]
@@ -23,14 +23,14 @@ type search[S, In, Out any] struct {
 	ops     []int32 // indices into h, by call, without reads of unknown outcome
 	slot    []int32 // slot of each of ops
 	after   []int32 // by position in ops: the client's operation that returned at this call, or -1; nil if there is none
-	pure    []bool  // by position in ops: the operation changes no state and has an answer
+	pure    []bool  // by position in ops: the operation changes no state and has a response
 	maybe   []bool  // by index in h: the operation happened between call and return or not at all; nil if there is none such
-	returns []int32 // positions in ops, by return, of those with an answer
-	rank    []int32 // by position in ops: the place in returns; beyond returns if there is no answer
-	known   []int32 // known[k]: how many of ops were called when the answer returns[k] came
+	returns []int32 // positions in ops, by return, of those with a response
+	rank    []int32 // by position in ops: the place in returns; beyond returns if there is no response
+	known   []int32 // known[k]: how many of ops were called when the response returns[k] came
 	words   int     // the length of a mask
 
-	// The walk: at[slot] is the operation in progress before the answer at, -1 for none.
+	// The walk: at[slot] is the operation in progress before the response at, -1 for none.
 	pos int
 	at  []int32
 
@@ -148,7 +148,7 @@ func (s *search[S, In, Out]) begin() (done bool) {
 	return s.settle()
 }
 
-// run searches until it has an order, has tried all, has looked at so many nodes, its memory is full, or ctx ends. After
+// run searches until it has an order, has tried all, has looked at so many nodes, its memory is full, or ctx is done. After
 // the verdict Unknown it can go on.
 func (s *search[S, In, Out]) run(ctx context.Context, nodes int) Verdict {
 	if s.nodes == 0 && s.begin() {
@@ -177,7 +177,7 @@ func (s *search[S, In, Out]) run(ctx context.Context, nodes int) Verdict {
 }
 
 // branch returns the next state that an operation in progress leads to, and the operation's slot. Operations that
-// return first are tried first: an operation that may happen later should not block the next answers.
+// return first are tried first: an operation that may happen later should not block the next responses.
 func (s *search[S, In, Out]) branch(f *frame[S]) (state S, slot int32, ok bool) {
 	if n := len(f.alts); n > 0 {
 		state, f.alts = f.alts[n-1], f.alts[:n-1]
@@ -236,7 +236,7 @@ func (s *search[S, In, Out]) ranked(rank int32) int32 {
 
 func (s *search[S, In, Out]) isMaybe(i int32) bool { return s.maybe != nil && s.maybe[i] }
 
-// out returns the answer of an operation, nil if any will do.
+// out returns the response of an operation, nil if any will do.
 func (s *search[S, In, Out]) out(i int32) *Out {
 	if s.isMaybe(i) {
 		return nil
@@ -254,8 +254,8 @@ func (s *search[S, In, Out]) mayFollow(j int32, mask []uint64) bool {
 	return s.at[slot] != p || mask[slot/64]>>(slot%64)&1 != 0
 }
 
-// settle applies to the newest node the operations that change nothing, and passes the answers that the node explains.
-// It reports whether the last answer is explained. A node that was seen before is dropped.
+// settle applies to the newest node the operations that change nothing, and passes the responses that the node explains.
+// It reports whether the last response is explained. A node that was seen before is dropped.
 func (s *search[S, In, Out]) settle() (done bool) {
 	f := &s.stack[len(s.stack)-1]
 	mask := s.top()
@@ -283,7 +283,7 @@ func (s *search[S, In, Out]) settle() (done bool) {
 	return false
 }
 
-// absorb lets every read in progress, from operation from on, take effect if the state gives its answer, and every
+// absorb lets every read in progress, from operation from on, take effect if the state gives its response, and every
 // operation if the state is the last one. A read may wait for another of its client, so it goes on until nothing more
 // does.
 func (s *search[S, In, Out]) absorb(state S, last bool, mask []uint64, from int) {
@@ -364,7 +364,7 @@ func (s *search[S, In, Out]) pop() {
 
 func (s *search[S, In, Out]) top() []uint64 { return s.masks[len(s.masks)-s.words:] }
 
-// moveTo walks the operations in progress to those before the answer at pos.
+// moveTo walks the operations in progress to those before the response at pos.
 func (s *search[S, In, Out]) moveTo(pos int) {
 	for s.pos < pos {
 		s.forward()
@@ -374,7 +374,7 @@ func (s *search[S, In, Out]) moveTo(pos int) {
 	}
 }
 
-// enter starts the walk before answer 0.
+// enter starts the walk before response 0.
 func (s *search[S, In, Out]) enter(from int32) {
 	for j := from; j < s.known[s.pos]; j++ {
 		s.at[s.slot[j]] = j

@@ -13,7 +13,7 @@ import (
 //
 // Keys cannot be judged alone, because the model is not local. The search is therefore harder than for [Linearizable].
 // It is meant for histories of some hundreds of operations, and for shrunk histories. Most violations on registers with
-// unique writes are found without the search. The verdict is Unknown when ctx ends first, or when the search would need
+// unique writes are found without the search. The verdict is Unknown when ctx is done first, or when the search would need
 // more than 1 GiB.
 func Sequential[S, In, Out any](ctx context.Context, h History[In, Out], m Model[S, In, Out]) (Result, error) {
 	name := strings.TrimSpace("sequential " + m.Name)

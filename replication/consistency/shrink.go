@@ -8,10 +8,10 @@ import (
 
 // Shrink judges as [Linearizable] does and reduces a violation to few operations that alone show it. No operation of
 // Ops can be left out, and Reason is about them. An operation that is left out does not count as undone: a read without
-// its write would then be a false violation. It may have happened in its time, with any answer, or not at all. On
+// its write would then be a false violation. It may have happened in its time, with any response, or not at all. On
 // registers with unique writes, a write is left out together with all its reads.
 //
-// When ctx ends first, the result holds the operations that are left at that moment.
+// When ctx is done first, the result holds the operations that are left at that moment.
 func Shrink[S, In, Out any](ctx context.Context, h History[In, Out], m Model[S, In, Out]) (Result, error) {
 	r, err := Linearizable(ctx, h, m)
 	if err != nil || r.Verdict != Violated {
@@ -145,7 +145,7 @@ const fewTxns = 50
 
 // ShrinkTxns judges transactions by [ListAppend] or [ReadWrite]. Unless the history is strictly serializable, it finds
 // few transactions that alone show the first anomaly, and no kind of anomaly that the whole history lacks. It returns
-// the result about these transactions, and their indices. When ctx ends first, it returns the transactions that are
+// the result about these transactions, and their indices. When ctx is done first, it returns the transactions that are
 // left at that moment.
 //
 // The transactions include the writers of all values that they read, if ShrinkTxns finds such a group of fewer than

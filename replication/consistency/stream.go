@@ -13,7 +13,7 @@ type StreamConfig struct {
 	MaxStates int // states of the search kept for one key at once; default 65,536
 }
 
-// Stream judges linearizability while a system runs, for any length of time. It takes the calls and answers of clients
+// Stream judges linearizability while a system runs, for any length of time. It takes the calls and responses of clients
 // as a [Recorder] does, in the order in which they happen. It drops settled operations, which ended before the oldest
 // operation in progress began. Its verdict equals the verdict of [Linearizable] on the history so far.
 //
@@ -99,7 +99,7 @@ func (s *Stream[S, In, Out]) Invoke(client int, in In) int {
 	return op.number
 }
 
-// Return records the answer to an operation.
+// Return records the response to an operation.
 func (s *Stream[S, In, Out]) Return(op int, out Out) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -136,7 +136,7 @@ func (s *Stream[S, In, Out]) Result() Result {
 	return r
 }
 
-// Settled returns how many answers have been explained and dropped.
+// Settled returns how many responses have been explained and dropped.
 func (s *Stream[S, In, Out]) Settled() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -162,7 +162,7 @@ func (s *Stream[S, In, Out]) Close() Result {
 func (s *Stream[S, In, Out]) end(op int, p phase) *streamOp[In, Out] {
 	o, ok := s.ops[op]
 	if !ok || o.phase != pending {
-		panic(fmt.Sprintf("consistency: Stream: operation %d is not under way", op))
+		panic(fmt.Sprintf("consistency: Stream: operation %d is not in progress", op))
 	}
 	o.phase = p
 	if p != returned {
@@ -172,7 +172,7 @@ func (s *Stream[S, In, Out]) end(op int, p phase) *streamOp[In, Out] {
 }
 
 // settle processes a key's events up to the call of the first operation without an outcome: the possible ways depend on
-// its answer.
+// its response.
 func (s *Stream[S, In, Out]) settle(k *streamKey[S, In, Out]) {
 	n := 0
 	for ; n < len(k.queue) && s.result.Verdict == Holds; n++ {
@@ -204,7 +204,7 @@ func (s *Stream[S, In, Out]) begin(k *streamKey[S, In, Out], o *streamOp[In, Out
 	}
 	o.slot = bits.TrailingZeros64(^k.used)
 	if o.slot == 64 {
-		s.give("more than 64 operations are under way on one key")
+		s.give("more than 64 operations are in progress on one key")
 		return
 	}
 	k.used |= 1 << o.slot
@@ -232,7 +232,7 @@ func (s *Stream[S, In, Out]) explain(k *streamKey[S, In, Out], o *streamOp[In, O
 			continue
 		}
 		if len(seen.states) > s.max {
-			s.give(fmt.Sprintf("more than %d ways to explain what is under way", s.max))
+			s.give(fmt.Sprintf("more than %d ways to explain what is in progress", s.max))
 			return
 		}
 		for rest := k.used &^ w.done; rest != 0; rest &= rest - 1 {
@@ -255,7 +255,7 @@ func (s *Stream[S, In, Out]) explain(k *streamKey[S, In, Out], o *streamOp[In, O
 	s.settled++
 }
 
-// absorb lets every read in progress take effect whose answer the state gives.
+// absorb lets every read in progress take effect whose response the state gives.
 func (s *Stream[S, In, Out]) absorb(k *streamKey[S, In, Out], w *streamWay[S]) {
 	for rest := k.used &^ w.done; rest != 0; rest &= rest - 1 {
 		o := k.under[bits.TrailingZeros64(rest)]
@@ -288,7 +288,7 @@ func (s *Stream[S, In, Out]) give(reason string) {
 	s.result.Verdict, s.result.Reason = Unknown, reason
 }
 
-// violate records that no way explains an answer.
+// violate records that no way explains a response.
 func (s *Stream[S, In, Out]) violate(k *streamKey[S, In, Out], o *streamOp[In, Out]) {
 	var states []string
 	for _, w := range k.ways {

@@ -83,7 +83,7 @@ func (s *RegisterStream[V]) Invoke(client int, in Access[V]) int {
 	return n
 }
 
-// Return records the answer to an operation.
+// Return records the response to an operation.
 func (s *RegisterStream[V]) Return(op int, out Answer[V]) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -171,7 +171,7 @@ func (s *RegisterStream[V]) Live() (values int) {
 func (s *RegisterStream[V]) end(op int) (*Operation[Access[V], Answer[V]], *liveRegister[V]) {
 	o, ok := s.ops[op]
 	if !ok {
-		panic(fmt.Sprintf("consistency: RegisterStream: operation %d is not under way", op))
+		panic(fmt.Sprintf("consistency: RegisterStream: operation %d is not in progress", op))
 	}
 	delete(s.ops, op)
 	r := s.keys[o.In.Key]

@@ -132,7 +132,7 @@ func TestStreamSaysWhenItGivesUp(t *testing.T) {
 	for _, op := range ops {
 		stream.Return(op, Answer[int]{})
 	}
-	require.Equal(t, "linearizable register: unknown: more than 100 ways to explain what is under way", stream.Result().String())
+	require.Equal(t, "linearizable register: unknown: more than 100 ways to explain what is in progress", stream.Result().String())
 
 	stream, err = NewStream(Register(0), StreamConfig{})
 	require.NoError(t, err)
@@ -143,7 +143,7 @@ func TestStreamSaysWhenItGivesUp(t *testing.T) {
 
 	_, err = NewStream(Register(0), StreamConfig{MaxStates: -1})
 	require.EqualError(t, err, "consistency: StreamConfig.MaxStates -1 is negative")
-	require.PanicsWithValue(t, "consistency: Stream: operation 99 is not under way", func() { stream.Return(99, Answer[int]{}) })
+	require.PanicsWithValue(t, "consistency: Stream: operation 99 is not in progress", func() { stream.Return(99, Answer[int]{}) })
 
 	register := NewRegisterStream(0)
 	register.Invoke(1, Access[int]{Kind: Write, Value: 4})

@@ -63,7 +63,7 @@ func TestTextbookHistories(t *testing.T) {
 			holds: []string{"causal", "PRAM"}, violated: []string{"sequential", "causal convergence"},
 		},
 		{
-			name:  "an answer without its question (Ahamad et al. 1995, fig. 3)",
+			name:  "a response without its question (Ahamad et al. 1995, fig. 3)",
 			h:     script([]string{"w x1"}, []string{"", "r x1", "w y1"}, []string{"", "", "", "r y1", "r x0"}),
 			holds: []string{"PRAM", "monotonic writes"}, violated: []string{"causal", "causal convergence", "writes follow reads"},
 		},

@@ -95,7 +95,7 @@ type Anomaly struct {
 
 // TxnResult is the verdict on a history of transactions.
 type TxnResult struct {
-	Verdict   Verdict   // Unknown if ctx ended first; Holds if Strongest is StrictSerializable, else Violated
+	Verdict   Verdict   // Unknown if ctx was done first; Holds if Strongest is StrictSerializable, else Violated
 	Strongest Level     // the strongest level that the history shows nothing against
 	Anomalies []Anomaly // an example of each kind, those that weak levels forbid first
 	Reason    string    // "nothing to judge" for an empty history

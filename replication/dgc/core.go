@@ -40,7 +40,7 @@ type Received struct {
 // Until then the event comes again after each restart.
 type Freed struct{ Object ID }
 
-// Config describes one node. Nodes that differ in Group or Method refuse each other's messages and journals.
+// Config describes one node. Nodes that differ in Group or Method reject each other's messages and journals.
 type Config struct {
 	ID       coterie.NodeID   // this node; required
 	Members  []coterie.NodeID // all nodes, in any order; required

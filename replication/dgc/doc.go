@@ -31,7 +31,7 @@
 // coterie.ErrLostDisk. If a node with an empty journal hears no peer within 1 s, it can give out its IDs again before it stops.
 // A restarted node that hears no peer skips a random range of numbers instead.
 //
-// While no peer answers, the first write after a start waits up to 1 s. Nodes refuse a node of another group.
+// While no peer answers, the first write after a start waits up to 1 s. Nodes reject a node of another group.
 // Once a member has run as a Node, do not run it as a Core alone: its peers would not recognise it.
 //
 // # Papers

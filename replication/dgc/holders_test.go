@@ -122,8 +122,8 @@ func TestReferenceInFlightOutlivesTheDropOfItsSender(t *testing.T) {
 		copied := s.send("b", "c")
 		s.settle(s.drop("b"))
 		require.Zero(t, s.freed, "the copy is in flight")
-		answers := s.deliver(copied)
-		hold, acknowledgement := answers[:1], answers[1:]
+		responses := s.deliver(copied)
+		hold, acknowledgement := responses[:1], responses[1:]
 		s.settle(acknowledgement)
 		require.Zero(t, s.freed, "the owner has not heard from c")
 		s.settle(hold)
@@ -171,9 +171,9 @@ func TestCopiesAreBoundedWhileTheOwnerIsDown(t *testing.T) {
 		s.settle(s.send("a", "b"))
 		var reports []message
 		for range scriptMaxBytes/link.Overhead + 1 {
-			answers := s.deliver(s.send("b", "c"))
-			s.settle(answers[1:])
-			reports = slices.Concat(reports, answers[:1], s.drop("c"))
+			responses := s.deliver(s.send("b", "c"))
+			s.settle(responses[1:])
+			reports = slices.Concat(reports, responses[:1], s.drop("c"))
 		}
 		require.ErrorIs(t, s.cores["b"].Send("c", blob, nil), coterie.ErrOverloaded)
 		s.settle(reports)
@@ -190,7 +190,7 @@ func TestFormatOfReports(t *testing.T) {
 		hold[0].Payload, drop[0].Payload, unpin[0].Payload, savedTable(s.cores["a"]), savedTable(s.cores["b"])))
 }
 
-func TestTimestampedRefusesMessagesThatDoNotFit(t *testing.T) {
+func TestTimestampedRejectsMessagesThatDoNotFit(t *testing.T) {
 	c, _ := sample(Timestamped)
 	before := savedTable(c)
 	for name, m := range map[string]operation{

@@ -71,7 +71,7 @@ func (n *Node) handle(_ time.Time, event any) {
 	}
 }
 
-// Do runs f with the Core, and returns the error of f when its calls are durable. It is no transaction: the calls before
+// Do runs f with the Core, and returns the error of f when its calls are durable. It is not a transaction: the calls before
 // an error or a crash may stay. The function f must not block. If ctx or the node ends after f has run, the error is also
 // [coterie.ErrUnknownOutcome]. Just after Start, Do waits for the peers to recognise the journal, for at most 1 s.
 func (n *Node) Do(ctx context.Context, f func(*Core) error) (result error) {
@@ -105,17 +105,17 @@ func (n *Node) skipIDs() {
 // Sweep takes a cut and passes it to [Core.Sweep]. Call it now and then on any node. It needs all members: after 30 s
 // without one of them the error is [snapshot.ErrIncomplete].
 func (n *Node) Sweep(ctx context.Context) (garbage []ID, err error) {
-	var answer <-chan snapshot.Cut
+	var response <-chan snapshot.Cut
 	err = n.host.Do(ctx, func(now time.Time, cuts *snapshot.Core) {
-		id, refused := cuts.Take(now)
-		if answer = n.sweeps.Add(id); refused != nil {
-			n.sweeps.Answer(id, snapshot.Cut{Err: refused})
+		id, rejected := cuts.Take(now)
+		if response = n.sweeps.Add(id); rejected != nil {
+			n.sweeps.Answer(id, snapshot.Cut{Err: rejected})
 		}
 	})
 	if err != nil {
 		return nil, err
 	}
-	cut, err := await(ctx, n, answer)
+	cut, err := await(ctx, n, response)
 	if err != nil {
 		return nil, err
 	}
@@ -123,8 +123,8 @@ func (n *Node) Sweep(ctx context.Context) (garbage []ID, err error) {
 	return garbage, err
 }
 
-func await[T any](ctx context.Context, n *Node, answer <-chan T) (T, error) {
-	value, err := waiting.Await(ctx, n.host.Done(), answer)
+func await[T any](ctx context.Context, n *Node, response <-chan T) (T, error) {
+	value, err := waiting.Await(ctx, n.host.Done(), response)
 	if errors.Is(err, coterie.ErrClosed) {
 		err = errors.Join(err, n.host.Err())
 	}

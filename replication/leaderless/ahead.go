@@ -7,7 +7,7 @@ import (
 )
 
 // ahead is a Core as a Node runs it: messages that need not wait for the disk leave one round before the rest is saved.
-// These are the Early messages, and the answers to clients. An answer rests on replies alone: this node's own reply has
+// These are the Early messages, and the responses to clients. A response rests on replies alone: this node's own reply has
 // come back as a message to itself, and so is on disk. Busy nodes do so at about the same time. One sync then saves
 // both the writes from other nodes and the next requests of the clients that were answered.
 type ahead struct {

@@ -91,7 +91,7 @@ func TestAheadHoldsBackWhatRestsOnTheDisk(t *testing.T) {
 				held++
 				require.Empty(t, r.Save)
 				for _, e := range r.Events {
-					require.IsType(t, Done{}, e, "what is no answer to a client was told before its record was durable")
+					require.IsType(t, Done{}, e, "what is not a response to a client was told before its record was durable")
 				}
 				for _, m := range r.Send {
 					require.True(t, m.Early || m.To == id && len(m.Payload) == 0, "%v", m)

@@ -9,8 +9,8 @@ import (
 	"github.com/coterie-go/coterie/quorum"
 )
 
-// onAnswer takes the answer to a request.
-func (c *Core) onAnswer(p *peer, m *message) {
+// onResponse takes the response to a request.
+func (c *Core) onResponse(p *peer, m *message) {
 	o := c.ops.byNumber[m.op]
 	if o == nil {
 		return
@@ -39,13 +39,13 @@ func (c *Core) onAnswer(p *peer, m *message) {
 	c.answered(o, p, place, m)
 }
 
-// answered counts a node's answer once.
+// answered counts a node's response once.
 func (c *Core) answered(o *op, p *peer, place int, m *message) {
 	switch {
 	case m.kind == msgNack:
 		o.full = o.full || m.reason == nackSiblings
 		if i := slices.IndexFunc(o.standIn, func(s standIn) bool { return s.peer == p }); i >= 0 {
-			o.standIn[i].refused = true
+			o.standIn[i].rejected = true
 		} else if !o.acked.Has(place) {
 			o.nacked = o.nacked.With(place)
 		}
@@ -106,8 +106,8 @@ func (o *op) valid() (set quorum.Set) {
 	return set
 }
 
-// counts reports whether a reply comes from its node's present incarnation, and no other node that replied refuses this
-// incarnation. The refusing node may have dropped a tombstone for a value that the refused node still has.
+// counts reports whether a reply comes from its node's current incarnation, and no other node that replied rejects this
+// incarnation. The rejecting node may have dropped a tombstone for a value that the rejected node still has.
 func (o *op) counts(r *reply) bool {
 	return r.incarnation >= r.peer.incarnation && !slices.ContainsFunc(o.replies, func(other reply) bool {
 		return slices.ContainsFunc(other.ended, func(l origin) bool { return l.node == r.peer.id && r.incarnation <= l.incarnation })
@@ -163,7 +163,7 @@ func (c *Core) fail(o *op) {
 		for place := range o.acked.All() {
 			e.Reached = append(e.Reached, o.spot.nodes[place])
 		}
-		// A node that refused has not done the write, unless it did so when it was asked before. A node that did not
+		// A node that rejected has not done the write, unless it did so when it was asked before. A node that did not
 		// answer may have done it.
 		e.Unknown = o.kind != opGet && (o.asked&^o.nacked != 0 || o.again)
 		c.tell(o, e)
@@ -208,7 +208,7 @@ func (c *Core) hint(o *op, target coterie.NodeID) {
 }
 
 // addStandIns asks the nodes that follow in the key's order of preference (§4.6: a sloppy quorum). It asks one more
-// node for each replica without an answer, be it from the replica or from a stand-in.
+// node for each replica without a response, be it from the replica or from a stand-in.
 func (c *Core) addStandIns(o *op) {
 	missing := o.asked &^ o.acked
 	for id := range c.read.Order(hashring.Hash(o.key)) {

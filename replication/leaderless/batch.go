@@ -50,7 +50,7 @@ func (c *Core) flush(p *peer, b []byte, early bool) {
 	}
 }
 
-// tooLarge halves the batches to a node, after the transport has refused one. The requests in it are repeated later. It
+// tooLarge halves the batches to a node, after the transport has rejected one. The requests in it are repeated later. It
 // returns false, so that the host warns: a single message is never divided, and may be over the limit too.
 func (c *Core) tooLarge(_ time.Time, to coterie.NodeID, bytes int) bool {
 	p := c.peer(to)

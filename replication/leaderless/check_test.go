@@ -33,7 +33,7 @@ func (c *Core) check() error {
 			}
 		}
 		if sending != o.sending {
-			errs = append(errs, fmt.Errorf("leaderless: %d hints to %s under way, counted %d", sending, o.target, o.sending))
+			errs = append(errs, fmt.Errorf("leaderless: %d hints to %s in progress, counted %d", sending, o.target, o.sending))
 		}
 	}
 	if bytes != c.hints.bytes {

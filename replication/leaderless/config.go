@@ -37,7 +37,7 @@ type Config struct {
 	HintAfter time.Duration // silence after which a replica gets a hint instead; default 500 ms
 	HintTTL   time.Duration // age at which a hint expires; at most a quarter of Grace; default 3 h
 	SyncEvery time.Duration // between two anti-entropy rounds with one peer; default 30 s
-	// Grace is how long the tombstone of a deleted key is kept. A replica is refused if no round of anti-entropy with
+	// Grace is how long the tombstone of a deleted key is kept. A replica is rejected if no round of anti-entropy with
 	// it could be ended for so long. Default 240 h.
 	Grace time.Duration
 
@@ -50,11 +50,11 @@ type Config struct {
 	// Clock is the wall clock. It is read once, at the start, to find out how long the node was away. Required by
 	// NewCore; Start takes time.Now for nil.
 	Clock func() time.Time
-	Seed  uint64 // randomness of timers; required by NewCore; Start draws one for 0
+	Seed  uint64 // randomness of timers; required by NewCore; Start generates one for 0
 
 	Transport coterie.Transport // required by Start; not closed by the Node
 	Journal   coterie.Journal   // required by Start; not closed by the Node
-	// Handle receives the events about hints, refusal and anti-entropy, on the node's goroutine. It must not block and
+	// Handle receives the events about hints, rejection and anti-entropy, on the node's goroutine. It must not block and
 	// may not call the Node. If it is nil, the events are dropped.
 	Handle func(event any)
 	Log    *slog.Logger // Start only; nil is silent

@@ -33,7 +33,7 @@ type (
 	//   - Its age reached Config.HintTTL.
 	//   - The node was emptied.
 	//   - The hints would have taken more than Config.MaxHintBytes.
-	//   - By a new placement the target is no replica of the key.
+	//   - By a new placement the target is not a replica of the key.
 	//
 	// If Lost is set, the copy of a stand-in was dropped with the hint. Else anti-entropy will still bring the replica
 	// up to date.
@@ -52,7 +52,7 @@ type (
 	// PeerRefused reports that this node takes no more data from a peer until the peer has been rebuilt. The peer was
 	// out of touch for longer than Config.Grace, and a key was deleted meanwhile.
 	PeerRefused struct{ Peer coterie.NodeID }
-	// Refused reports that a peer refuses this node. From now on this node serves no requests: call Rebuild. The event
+	// Refused reports that a peer rejects this node. From now on this node serves no requests: call Rebuild. The event
 	// comes again, without By, whenever the node is started before the rebuild.
 	Refused struct{ By coterie.NodeID }
 	// Rebuilt reports that a node has its data back, and serves reads again.
@@ -65,8 +65,8 @@ type (
 //   - a version of this node names one write forever, even if the node crashed while it saved the write. A node
 //     continues its count for a key only if it knows all of its versions that others may know. Else it counts in a new
 //     epoch
-//   - a tombstone is dropped only when each other replica is known to have the deletion or is refused
-//   - a hint is in the journal until its target has the key's present state, or until the hint expires
+//   - a tombstone is dropped only when each other replica is known to have the deletion or is rejected
+//   - a hint is in the journal until its target has the key's current state, or until the hint expires
 //   - the hints take at most Config.MaxHintBytes
 //
 // A Core is not safe for concurrent use; a host serializes access to one.
@@ -77,7 +77,7 @@ type Core struct {
 
 	meta       meta
 	metaLink   link
-	epochSaved bool // the present epoch is on disk, so its versions may be sent while they are being saved
+	epochSaved bool // the current epoch is on disk, so its versions may be sent while they are being saved
 	ledger     ledger
 
 	now    time.Time
@@ -107,8 +107,8 @@ type Core struct {
 	metrics Metrics
 }
 
-// maxAnswers is about how many bytes a batch may have of answers to one peer: a request is short, and an answer may be long.
-const maxAnswers = 64 << 20
+// maxResponses is about how many bytes a batch may have of responses to one peer: a request is short, and a response may be long.
+const maxResponses = 64 << 20
 
 // maxPeers bounds how many nodes beside the members may ask this one.
 const maxPeers = 4096
@@ -127,15 +127,15 @@ type peer struct {
 
 	early, late []byte // this batch's messages to the peer
 	size        int    // the length of the longer of both in the batch before
-	answered    int    // bytes of answers to it in this batch
+	answered    int    // bytes of responses to it in this batch
 	queued      bool
 	minted      map[uint64]event // the events of ops of its start
 	mintLow     uint64           // and it asks for none before
 
-	sync    syncState
-	synced  time.Duration // local time at the begin of the newest ended round; 0 for none in this start and placement
-	filled  bool          // since this node was emptied
-	refused bool          // its present incarnation
+	sync     syncState
+	synced   time.Duration // local time at the begin of the newest ended round; 0 for none in this start and placement
+	filled   bool          // since this node was emptied
+	rejected bool          // its current incarnation
 
 	memberSince time.Duration // local time since when a round with it can be expected; 0 for the start
 }
@@ -200,9 +200,9 @@ func (c *Core) begin(now time.Time) {
 	}
 	c.newEpoch()
 	c.refillFrom = c.local()
-	for _, o := range c.meta.refused {
+	for _, o := range c.meta.rejected {
 		p := c.peer(o.node)
-		p.incarnation, p.refused = max(p.incarnation, o.incarnation), true
+		p.incarnation, p.rejected = max(p.incarnation, o.incarnation), true
 	}
 	for _, p := range c.members {
 		c.send(p, &message{kind: msgHello, ask: true}, true)
@@ -230,7 +230,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		return fmt.Errorf("from %s: %w", from, err)
 	}
 	if c.peers[from] == nil && len(c.peers) > maxPeers+len(c.members) {
-		return fmt.Errorf("leaderless: message from %q, beyond %d nodes that are no members", from, maxPeers)
+		return fmt.Errorf("leaderless: message from %q, beyond %d nodes that are not members", from, maxPeers)
 	}
 	c.enter(now)
 	defer func() { clear(c.decoded) }()
@@ -244,27 +244,27 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if !fresh {
 		c.metrics.Stale++
 	}
-	if fresh && !p.refused {
+	if fresh && !p.rejected {
 		c.onEcho(p, &h)
 	}
-	if p.refused && fresh && from != c.cfg.ID {
-		c.tellRefused(p)
+	if p.rejected && fresh && from != c.cfg.ID {
+		c.tellRejected(p)
 	}
-	answer := false
+	response := false
 	for i := range list {
 		m := &list[i]
 		switch {
 		case m.kind == msgHello:
-			answer = answer || m.ask
+			response = response || m.ask
 		case !fresh:
-			answer = true
-		case m.kind == msgRefused:
-			c.onRefused(p, m)
-		case !p.refused && (p.answered < maxAnswers || !m.kind.isRequest()): // a correct peer repeats a request that is dropped here
+			response = true
+		case m.kind == msgRejected:
+			c.onRejected(p, m)
+		case !p.rejected && (p.answered < maxResponses || !m.kind.isRequest()): // a correct peer repeats a request that is dropped here
 			c.receive(p, m)
 		}
 	}
-	if answer {
+	if response {
 		c.send(p, &message{kind: msgHello}, true)
 	}
 	return nil
@@ -303,7 +303,7 @@ func (c *Core) receive(p *peer, m *message) {
 	case msgSync:
 		c.onSync(p, m)
 	case msgGot, msgMinted, msgStored, msgNack:
-		c.onAnswer(p, m)
+		c.onResponse(p, m)
 	case msgSaved:
 		c.epochSaved = c.epochSaved || p.id == c.cfg.ID && m.epoch == c.meta.epoch
 	default: // Hello and Refused are dealt with before

@@ -45,7 +45,7 @@
 //     write is then on some W disks. Reads return it once its hints are delivered. It is lost only with a HintExpired
 //     whose Lost is set.
 //
-// With a W of 1, a single disk acknowledges a write. A write that only a refused node had is lost when that node is
+// With a W of 1, a single disk acknowledges a write. A write that only a rejected node had is lost when that node is
 // rebuilt.
 //
 // # Fault model
@@ -54,7 +54,7 @@
 //     new name. Under its old name a Node with an empty journal or an older copy counts in no quorum, and stops with
 //     coterie.ErrLostDisk. The peers miss a copy from the node's last run, such as the snapshot of a volume, and reads can
 //     then miss writes. Just after Start, requests wait up to 1 s for the peers to recognise the journal.
-//   - Nodes refuse a node with another Config.N, and a node of another group. A Node that has met only such peers answers
+//   - Nodes reject a node with another Config.N, and a node of another group. A Node that has met only such peers answers
 //     each request with coterie.ErrNoQuorum.
 //   - Once a member has run as a Node, do not run it as a Core alone: its peers would not recognise it.
 //   - Messages are lost, repeated, delayed and reordered. A node drops a message that is older than a quarter of
@@ -64,7 +64,7 @@
 //     down, the node may hand over a hint that should have expired. Only in this way can clocks bring back deleted
 //     values.
 //   - A node may be taken out of the ring while it is down. If it went down more than Grace ago, it must not be put in
-//     again with its disk: use a new name. No node refuses a node that is missing from the ring, and it would hand over
+//     again with its disk: use a new name. No node rejects a node that is missing from the ring, and it would hand over
 //     values that were deleted meanwhile.
 //
 // # How it works
@@ -75,7 +75,7 @@
 // replica assigns the write its version. It saves the write and at the same time sends it to the other replicas. The
 // write is acknowledged when W replicas have it on disk.
 //
-// A coordinator that is no replica asks one replica for the version. It chooses a replica that has shown within
+// A coordinator that is not a replica asks one replica for the version. It chooses a replica that has shown within
 // Config.HintAfter that it hears the coordinator, and asks no other replica afterwards. If the replica stops or is cut
 // off in this time, the outcome is unknown.
 //
@@ -91,10 +91,10 @@
 // # Deletion
 //
 // A deleted key leaves a tombstone. Its replicas drop the tombstone after Config.Grace, once each other replica has the
-// deletion or is refused.
+// deletion or is rejected.
 //
-// A node refuses a replica if no round of anti-entropy with it could be ended for all that time, while rounds with most
-// other nodes could. A refused node serves no requests until it was emptied and filled again: see [Node.Rebuild].
+// A node rejects a replica if no round of anti-entropy with it could be ended for all that time, while rounds with most
+// other nodes could. A rejected node serves no requests until it was emptied and filled again: see [Node.Rebuild].
 // Clocks decide when this happens, not whether it is correct. Hints are the exception: see the fault model.
 //
 // # Space

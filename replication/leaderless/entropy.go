@@ -101,10 +101,10 @@ func (c *Core) runSync() {
 		}
 		c.updateTrees()
 		s.at = c.now.Add(c.cfg.SyncEvery)
-		if p.refused && !c.meta.stale {
-			c.tellRefused(p) // it may refuse this node too: then nothing else is said between the two
+		if p.rejected && !c.meta.stale {
+			c.tellRejected(p) // it may reject this node too: then nothing else is said between the two
 		}
-		if s.exchange != nil || p.refused || c.meta.stale {
+		if s.exchange != nil || p.rejected || c.meta.stale {
 			continue
 		}
 		*s = syncState{
@@ -141,7 +141,7 @@ func (c *Core) step(p *peer) {
 	}
 }
 
-// onSync answers a step of a peer's round, or takes the answer to one of this node's.
+// onSync answers a step of a peer's round, or takes the response to one of this node's.
 func (c *Core) onSync(p *peer, m *message) {
 	c.updateTrees()
 	if merkle.IsRequest(m.value) {
@@ -170,7 +170,7 @@ func (c *Core) onSync(p *peer, m *message) {
 	}
 }
 
-// pushed takes the answer to a key of a round: the writes that only the peer has.
+// pushed takes the response to a key of a round: the writes that only the peer has.
 func (c *Core) pushed(o *op, m *message) {
 	p := o.peer
 	if m != nil && m.kind == msgStored {

@@ -17,7 +17,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-var update = flag.Bool("update", false, "write the golden file and the corpus anew")
+var update = flag.Bool("update", false, "write the golden file and the corpus again")
 
 func sampleSet() siblings {
 	var s clock.DVVSet[string]
@@ -31,7 +31,7 @@ func sampleMessages() []message {
 	from := []origin{{"c", 2}}
 	return []message{
 		{kind: msgHello, ask: true},
-		{kind: msgRefused, incarnation: 3},
+		{kind: msgRejected, incarnation: 3},
 		{kind: msgGet, op: 7, key: "k"},
 		{kind: msgGot, op: 7, set: set, origins: from},
 		{kind: msgMint, op: 8, low: 5, key: "k", target: "d", context: seen, value: []byte("v")},
@@ -53,7 +53,7 @@ func sampleBatch() []byte {
 }
 
 func sampleRecords() [][]byte {
-	m := &meta{node: "a", start: 2, incarnation: 1, epoch: 3, ring: 7, ringEpoch: 2, stale: true, refill: true, at: time.Second, refused: []origin{{"c", 2}}}
+	m := &meta{node: "a", start: 2, incarnation: 1, epoch: 3, ring: 7, ringEpoch: 2, stale: true, refill: true, at: time.Second, rejected: []origin{{"c", 2}}}
 	return [][]byte{
 		encodeMeta(recordMeta, m), encodeMeta(recordWipe, m),
 		encodeItem(&item{key: "k", set: sampleSet(), actor: 4, deletedAt: 5, origins: []origin{{"c", 2}}}),
@@ -117,7 +117,7 @@ func (brittle) Helper()               {}
 func (brittle) Errorf(string, ...any) { panic("failed") }
 func (brittle) FailNow()              { panic("failed") }
 
-// Of a newer format is said that it is newer, by everything that reads one; the journal of another node is refused.
+// Of a newer format is said that it is newer, by everything that reads one; the journal of another node is rejected.
 func TestNewerFormatsAndForeignJournals(t *testing.T) {
 	var newer *coterie.FormatError
 	_, _, err := decodeBatch([]byte{2}, limits{}, nil)

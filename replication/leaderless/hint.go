@@ -154,7 +154,7 @@ func (c *Core) forceHint(key string, target coterie.NodeID) {
 	}
 }
 
-// expireMoved gives up the hints for nodes that are no replicas of the key by the present placement.
+// expireMoved gives up the hints for nodes that are not replicas of the key by the current placement.
 func (c *Core) expireMoved() {
 	for _, id := range c.hints.targets() {
 		for _, d := range c.hints.queues[id].queue {
@@ -238,7 +238,7 @@ func (c *Core) dropUnowned(key string) bool {
 }
 
 // hand sends one hint to a node that may be down, and many to a node that is up. Each hint is tried once until runHints
-// begins with the oldest again: a refused or lost hint does not block the others.
+// begins with the oldest again: a rejected or lost hint does not block the others.
 func (c *Core) hand(o *hintQueue) {
 	room := 1
 	if o.open {
@@ -260,7 +260,7 @@ func (c *Core) hand(o *hintQueue) {
 	}
 }
 
-// handed takes the answer to a hint. It counts only if the key has not changed since it was sent.
+// handed takes the response to a hint. It counts only if the key has not changed since it was sent.
 func (c *Core) handed(o *op, m *message) {
 	d := o.hint
 	q := c.hints.queues[d.target]

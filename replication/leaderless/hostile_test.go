@@ -45,21 +45,21 @@ func TestMadeUpContextsAreBounded(t *testing.T) {
 	require.ErrorIs(t, c.Put(now, 1, "k", nil, large, Quorum{}), ErrTooLarge)
 	require.ErrorIs(t, c.Delete(now, 1, "k", large, Quorum{}), ErrTooLarge)
 	require.Empty(t, c.items)
-	refused := 0
+	rejected := 0
 	for i := range 100 {
 		if err := c.Put(now, uint64(i+1), "k", nil, madeUp("k", 1000*i, 1000), Quorum{}); err != nil {
 			require.ErrorIs(t, err, ErrSiblings)
-			refused++
+			rejected++
 		}
 	}
-	require.NotZero(t, refused)
+	require.NotZero(t, rejected)
 	require.Less(t, len(c.items["k"].set), 2*maxContext)
 	own := encodeContext("k", c.items["k"].set)
 	require.NoError(t, c.Put(now, 1000, "k", []byte("v"), own, Quorum{}), "who has read the key can write it")
 }
 
-// A short batch of requests for a long value does not make a node gather gigabytes of answers.
-func TestAnswersToOneBatchAreBounded(t *testing.T) {
+// A short batch of requests for a long value does not make a node gather gigabytes of responses.
+func TestResponsesToOneBatchAreBounded(t *testing.T) {
 	testsize.Long(t)
 	now := time.Unix(5000, 0)
 	cfg := testCore("a")
@@ -96,7 +96,7 @@ func TestAnswersToOneBatchAreBounded(t *testing.T) {
 			bytes += len(e.Payload)
 		}
 		require.Greater(t, bytes, 8<<20)
-		require.LessOrEqual(t, bytes, maxAnswers+5<<20)
+		require.LessOrEqual(t, bytes, maxResponses+5<<20)
 	}
 }
 

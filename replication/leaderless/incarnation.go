@@ -10,9 +10,9 @@ import (
 // A node can forget three things, and it has one counter for each. All three are in its journal, and only grow.
 //
 //	counter      the node forgot           so others must not use
-//	incarnation  its keys                  data and answers of an earlier incarnation
+//	incarnation  its keys                  data and responses of an earlier incarnation
 //	start        its operations and clock  messages from an earlier start, or meant for one
-//	epoch        which versions it named   (nothing: the node itself names versions anew)
+//	epoch        which versions it named   (nothing: the node itself names versions again)
 //
 // These events advance them:
 //
@@ -22,7 +22,7 @@ import (
 //	epoch        1 ---------- 2 ------ 3 ------------------------------ 4 ---
 //
 // Two further names refer to these counters. An origin is a node with one of its incarnations. meta.ringEpoch is the
-// first epoch under the present placement, 3 in the picture.
+// first epoch under the current placement, 3 in the picture.
 
 // origin is a node, in one of its incarnations, from whose store data comes.
 type origin struct {
@@ -30,12 +30,12 @@ type origin struct {
 	incarnation uint64
 }
 
-// ended lists incarnations of other nodes whose answers do not count beside an answer of this node. Each entry includes
-// all earlier incarnations. This node refuses them, or they have ended, and the writes that they acknowledged are gone.
+// ended lists incarnations of other nodes whose responses do not count beside a response of this node. Each entry includes
+// all earlier incarnations. This node rejects them, or they have ended, and the writes that they acknowledged are gone.
 func (c *Core) ended() (list []origin) {
 	for _, p := range c.members {
 		switch {
-		case p.refused:
+		case p.rejected:
 			list = append(list, origin{p.id, p.incarnation})
 		case p.incarnation > 0:
 			list = append(list, origin{p.id, p.incarnation - 1})
@@ -44,13 +44,13 @@ func (c *Core) ended() (list []origin) {
 	return list
 }
 
-// refuses reports whether data from the store of a node, in one of its incarnations, must not enter this node's store.
-func (c *Core) refuses(o origin) bool {
+// rejects reports whether data from the store of a node, in one of its incarnations, must not enter this node's store.
+func (c *Core) rejects(o origin) bool {
 	p := c.peers[o.node]
-	return p != nil && o.node != c.cfg.ID && (o.incarnation < p.incarnation || p.refused && o.incarnation == p.incarnation)
+	return p != nil && o.node != c.cfg.ID && (o.incarnation < p.incarnation || p.rejected && o.incarnation == p.incarnation)
 }
 
-func (c *Core) refusesAny(list []origin) bool { return slices.ContainsFunc(list, c.refuses) }
+func (c *Core) rejectsAny(list []origin) bool { return slices.ContainsFunc(list, c.rejects) }
 
 // heard records a peer's clock. It returns false if the batch is from an earlier start or incarnation of the peer.
 func (c *Core) heard(p *peer, h *header) bool {
@@ -70,7 +70,7 @@ func (c *Core) heard(p *peer, h *header) bool {
 	}
 	if h.incarnation > p.incarnation {
 		p.incarnation, p.synced = h.incarnation, 0
-		if p.refused {
+		if p.rejected {
 			c.accept(p)
 		}
 	}

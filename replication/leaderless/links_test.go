@@ -26,7 +26,7 @@ func TestDeafReplicaFailsNoWrite(t *testing.T) {
 	}
 }
 
-// A replica counts as reachable also if its answers take longer than HintAfter.
+// A replica counts as reachable also if its responses take longer than HintAfter.
 func TestWritesSucceedOnSlowLinks(t *testing.T) {
 	w := quiet(t, 5, func(c *Config) { c.Timeout = 5 * time.Second })
 	require.NoError(t, w.SetLinks(sim.Link{Latency: sim.Fixed(2 * testConfig().HintAfter)}))

@@ -22,24 +22,24 @@ const (
 type kind byte
 
 const (
-	msgHello   kind = iota + 1 // the sender's clock; asks for the receiver's clock if ask is set
-	msgRefused                 // the receiver, in its present incarnation, was away for too long
-	msgGet                     // coordinator to replicas
-	msgGot                     // and back
-	msgMint                    // coordinator to one replica: assign this write its version
-	msgMinted                  // and back
-	msgStore                   // merge this
-	msgStored                  // it is on disk
-	msgNack                    // it was not done
-	msgHint                    // coordinator to a replica: hand the key to a replica that was not reached
-	msgSync                    // anti-entropy: a step of the exchange
-	msgSaved                   // a node to itself: its epoch is on disk
+	msgHello    kind = iota + 1 // the sender's clock; asks for the receiver's clock if ask is set
+	msgRejected                 // the receiver, in its current incarnation, was away for too long
+	msgGet                      // coordinator to replicas
+	msgGot                      // and back
+	msgMint                     // coordinator to one replica: assign this write its version
+	msgMinted                   // and back
+	msgStore                    // merge this
+	msgStored                   // it is on disk
+	msgNack                     // it was not done
+	msgHint                     // coordinator to a replica: hand the key to a replica that was not reached
+	msgSync                     // anti-entropy: a step of the exchange
+	msgSaved                    // a node to itself: its epoch is on disk
 	kindEnd
 )
 
 var kindNames = [...]string{"", "Hello", "Refused", "Get", "Got", "Mint", "Minted", "Store", "Stored", "Nack", "Owe", "Sync", "Saved"}
 
-// isRequest reports whether a message has an answer, and is sent again if none comes.
+// isRequest reports whether a message has a response, and is sent again if none comes.
 func (k kind) isRequest() bool { return k == msgGet || k == msgMint || k == msgStore || k == msgSync }
 
 func (k kind) String() string {
@@ -49,10 +49,10 @@ func (k kind) String() string {
 	return fmt.Sprintf("kind(%d)", byte(k))
 }
 
-// Why a replica refuses a request.
+// Why a replica rejects a request.
 const (
-	nackNotServing byte = iota + 1 // it was refused by others, or is being filled again
-	nackOrigin                     // it refuses the node from which the data comes
+	nackNotServing byte = iota + 1 // it was rejected by others, or is being filled again
+	nackOrigin                     // it rejects the node from which the data comes
 	nackNotOwner                   // it does not hold the key, by its placement
 	nackSiblings                   // there would be too many
 	nackFull                       // no room for hints
@@ -86,7 +86,7 @@ type message struct {
 	value       []byte         // Mint; Sync: the exchange's message
 	context     []byte         // Mint: the versions that the client has seen, encoded
 	set         siblings       // Got, Minted, Store, Stored
-	origins     []origin       // Store: beside the sender; Got, Minted, Stored: the incarnations whose answers do not count
+	origins     []origin       // Store: beside the sender; Got, Minted, Stored: the incarnations whose responses do not count
 }
 
 func appendHeader(b []byte, h *header) []byte {
@@ -104,7 +104,7 @@ func appendMessage(b []byte, m *message) []byte {
 		return wire.AppendBool(b, m.ask)
 	case msgSaved:
 		return wire.AppendBool(wire.AppendUvarint(b, m.epoch), m.ask)
-	case msgRefused:
+	case msgRejected:
 		return wire.AppendBool(wire.AppendUvarint(b, m.incarnation), m.ask)
 	case msgHint:
 		return wire.AppendString(wire.AppendString(b, m.key), m.target)
@@ -218,7 +218,7 @@ func (l limits) readMessage(r *wire.Reader, m *message) {
 		m.ask = r.Bool()
 	case msgSaved:
 		m.epoch, m.ask = r.Uvarint(), r.Bool()
-	case msgRefused:
+	case msgRejected:
 		m.incarnation, m.ask = r.Uvarint(), r.Bool()
 	case msgHint:
 		m.key, m.target = l.readKey(r), readNode(r)
@@ -268,7 +268,7 @@ func (l limits) readOp(r *wire.Reader, m *message) {
 // String returns the message as diagrams show it.
 func (m *message) String() string {
 	switch m.kind {
-	case msgHello, msgRefused, msgSync, msgSaved:
+	case msgHello, msgRejected, msgSync, msgSaved:
 		return m.kind.String()
 	case msgHint:
 		return fmt.Sprintf("Owe %q to %s", m.key, m.target)

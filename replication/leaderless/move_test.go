@@ -112,7 +112,7 @@ func TestRingChangesUnderFaults(t *testing.T) {
 }
 
 // A copy that was left a hint for a replica goes to those that the next ring names, when that one is none of them: it was
-// kept for the one alone, which refused it, until it expired.
+// kept for the one alone, which rejected it, until it expired.
 func TestHintsFollowTheRing(t *testing.T) {
 	w := quiet(t, 4, func(c *Config) { c.Sloppy, c.N, c.SyncEvery = true, 1, time.Hour })
 	key := w.keyOf("a", "b")
@@ -130,13 +130,13 @@ func TestHintsFollowTheRing(t *testing.T) {
 }
 
 // A hint that its target will not take does not keep others from it, and many of them take no time for each that it does.
-func TestRefusedHintsHoldUpNoOthers(t *testing.T) {
-	const refused, taken = 3000, 3000
+func TestRejectedHintsHoldUpNoOthers(t *testing.T) {
+	const rejected, taken = 3000, 3000
 	c, err := NewCore(testCore("a"))
 	require.NoError(t, err)
 	now := time.Unix(5000, 0)
 	c.Tick(now)
-	for i := range refused + taken {
+	for i := range rejected + taken {
 		key := fmt.Sprintf("%05d", i)
 		c.merge(key, nil, sampleSet(), 0, nil)
 		c.storeHint(key, "b")
@@ -154,17 +154,17 @@ func TestRefusedHintsHoldUpNoOthers(t *testing.T) {
 						continue
 					}
 					sent = true
-					answer := message{kind: msgStored, op: m.op}
-					if m.key < fmt.Sprintf("%05d", refused) {
-						answer = message{kind: msgNack, op: m.op, reason: nackOrigin}
+					response := message{kind: msgStored, op: m.op}
+					if m.key < fmt.Sprintf("%05d", rejected) {
+						response = message{kind: msgNack, op: m.op, reason: nackOrigin}
 					}
 					h := &header{start: 1, echoStart: c.meta.start, serving: true}
-					require.NoError(t, c.Step(now, "b", appendMessage(appendHeader(nil, h), &answer)))
+					require.NoError(t, c.Step(now, "b", appendMessage(appendHeader(nil, h), &response)))
 				}
 			}
 		}
 	}
-	require.Equal(t, refused, c.Status().Hints)
+	require.Equal(t, rejected, c.Status().Hints)
 	require.NoError(t, c.check())
 }
 

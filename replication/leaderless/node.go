@@ -43,7 +43,7 @@ type Node struct {
 	host   *gated.Host[*ahead]
 	slots  chan struct{} // one for each operation in progress
 	handle func(any)
-	calls  waiting.Calls[uint64, answer] // by id
+	calls  waiting.Calls[uint64, response] // by id
 
 	mu    sync.Mutex // guards the fields below
 	next  uint64     // id of the next operation
@@ -73,7 +73,7 @@ func (r *request) begin(now time.Time, core *Core) error {
 	}
 }
 
-type answer struct {
+type response struct {
 	value Value
 	err   error
 	trace *traced
@@ -174,25 +174,25 @@ func (e *interruptedError) Error() string { return e.err.Error() }
 func (e *interruptedError) Unwrap() error { return e.err }
 
 // do begins an operation on the core and waits for its end.
-func (n *Node) do(ctx context.Context, r request) answer {
+func (n *Node) do(ctx context.Context, r request) response {
 	select {
 	case n.slots <- struct{}{}: // as a rule there is room
 	default:
 		select {
 		case n.slots <- struct{}{}:
 		case <-ctx.Done():
-			return answer{err: ctx.Err()}
+			return response{err: ctx.Err()}
 		case <-n.host.Done():
-			return answer{err: coterie.ErrClosed}
+			return response{err: coterie.ErrClosed}
 		}
 	}
 	defer func() { <-n.slots }()
 	if err := cmp.Or(n.host.Admit(ctx), ctx.Err()); err != nil {
-		return answer{err: err}
+		return response{err: err}
 	}
 	id, done, err := n.submit(r)
 	if err != nil {
-		return answer{err: err}
+		return response{err: err}
 	}
 	a, err := waiting.Await(ctx, n.host.Done(), done)
 	if err == nil {
@@ -200,12 +200,12 @@ func (n *Node) do(ctx context.Context, r request) answer {
 	}
 	n.calls.Forget(id)
 	_ = n.host.Post(func(_ time.Time, core *ahead) { core.Cancel(id) }) // if the host has ended so has the operation
-	return answer{err: &interruptedError{err}}
+	return response{err: &interruptedError{err}}
 }
 
 // submit hands an operation to the host's goroutine, together with all operations that are submitted before that
 // goroutine takes them.
-func (n *Node) submit(r request) (id uint64, done <-chan answer, err error) {
+func (n *Node) submit(r request) (id uint64, done <-chan response, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if len(n.asked) == 0 {
@@ -228,7 +228,7 @@ func (n *Node) drain(now time.Time, core *ahead) {
 	n.mu.Unlock()
 	for i := range batch {
 		if err := batch[i].begin(now, core.Core); err != nil {
-			n.calls.Answer(batch[i].id, answer{err: err})
+			n.calls.Answer(batch[i].id, response{err: err})
 		} else if batch[i].traced {
 			core.ops.byID[batch[i].id].traced = true // it is still open: even the reply of this node is a message
 		}
@@ -243,11 +243,11 @@ func (n *Node) drain(now time.Time, core *ahead) {
 func (n *Node) event(_ time.Time, event any) {
 	switch e := event.(type) {
 	case Got:
-		n.calls.Answer(e.ID, answer{value: Value{e.Values, e.Context}, err: e.Err})
+		n.calls.Answer(e.ID, response{value: Value{e.Values, e.Context}, err: e.Err})
 	case *traced:
-		n.calls.Answer(e.id, answer{trace: e})
+		n.calls.Answer(e.id, response{trace: e})
 	case Done:
-		n.calls.Answer(e.ID, answer{err: e.Err})
+		n.calls.Answer(e.ID, response{err: e.Err})
 	default:
 		if n.handle != nil {
 			n.handle(event)
@@ -279,7 +279,7 @@ func (n *Node) Rebuild(ctx context.Context) error {
 	return n.call(ctx, func(now time.Time, core *Core) error { return core.Rebuild(now) })
 }
 
-// Accept takes back a peer that is refused, or this node itself: see Core.Accept.
+// Accept takes back a peer that is rejected, or this node itself: see Core.Accept.
 func (n *Node) Accept(ctx context.Context, id coterie.NodeID) error {
 	return n.call(ctx, func(now time.Time, core *Core) error { return core.Accept(now, id) })
 }

@@ -45,7 +45,7 @@ type op struct {
 	start       uint64   // Put: the start of minter when it was chosen
 	incarnation uint64   // the same
 	minted      bool     // Put: it has
-	full        bool     // Put: refused for too many siblings
+	full        bool     // Put: rejected for too many siblings
 	set         siblings // Put, Delete: to store
 	origins     []origin // Put: out of whose store that comes
 	replies     []reply
@@ -58,18 +58,18 @@ type op struct {
 
 // standIn is a node that takes part in place of a replica.
 type standIn struct {
-	peer    *peer
-	place   int  // the replica's index in spot.nodes
-	refused bool // the node has refused to stand in
+	peer     *peer
+	place    int  // the replica's index in spot.nodes
+	rejected bool // the node has refused to stand in
 }
 
-// reply is the answer of one node and, for a read, its state of the key.
+// reply is the response of one node and, for a read, its state of the key.
 type reply struct {
 	peer        *peer
 	place       int
 	incarnation uint64
 	set         siblings
-	ended       []origin // the incarnations of other nodes whose answers do not count beside this reply
+	ended       []origin // the incarnations of other nodes whose responses do not count beside this reply
 }
 
 // startOp begins to ask.
@@ -180,7 +180,7 @@ func (c *Core) ask(o *op) {
 	}
 }
 
-// sendItem sends the present state of a key, as part of a hint or a round. The message waits for this node's disk: the
+// sendItem sends the current state of a key, as part of a hint or a round. The message waits for this node's disk: the
 // receiver may rely on the versions of this node in it.
 func (c *Core) sendItem(o *op, it *item, origins []origin) {
 	m := message{kind: msgStore, op: o.number, key: it.key, more: o.kind == opPush, set: it.set, origins: origins}
@@ -214,7 +214,7 @@ func (c *Core) askAll(o *op, m *message) {
 		}
 	}
 	for _, s := range o.standIn {
-		if !o.acked.Has(s.place) && !s.refused {
+		if !o.acked.Has(s.place) && !s.rejected {
 			instead := *m
 			instead.target = o.spot.nodes[s.place]
 			c.tellOrDo(s.peer, &instead, !own)
@@ -222,7 +222,7 @@ func (c *Core) askAll(o *op, m *message) {
 	}
 }
 
-// tellOrDo sends a request, or performs this node's own at once: the answer, which is counted, waits for the disk.
+// tellOrDo sends a request, or performs this node's own at once: the response, which is counted, waits for the disk.
 func (c *Core) tellOrDo(p *peer, m *message, early bool) {
 	if p.id == c.cfg.ID {
 		c.receive(p, m)

@@ -67,7 +67,7 @@ type traced struct {
 	id      uint64
 	values  [][]byte   // the values of a read
 	set     siblings   // the set that was read or written
-	replies []siblings // the replicas' answers to a read
+	replies []siblings // the replicas' responses to a read
 }
 
 func (c *Core) trace(o *op) *traced {

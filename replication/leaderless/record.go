@@ -21,7 +21,7 @@ const (
 	recordWipe                            // the node was emptied
 )
 
-// meta is the state that a node keeps about itself. incarnation.go draws its counters.
+// meta is the state that a node keeps about itself. incarnation.go generates its counters.
 type meta struct {
 	node        coterie.NodeID
 	start       uint64        // number of this start, from 1
@@ -29,10 +29,10 @@ type meta struct {
 	epoch       uint64        // under which it writes keys that are new to it; a new one for each start
 	ring        uint64        // hash of the placement
 	ringEpoch   uint64        // the first epoch under that placement
-	stale       bool          // others refuse its present incarnation
+	stale       bool          // others reject its current incarnation
 	refill      bool          // it was emptied and has not everything back
 	at          time.Duration // local time when it was saved
-	refused     []origin      // incarnations of other nodes that it refuses, by node
+	rejected    []origin      // incarnations of other nodes that it rejects, by node
 }
 
 // link is one thing that is saved, in the order of its newest record.
@@ -149,7 +149,7 @@ func encodeMeta(k recordKind, m *meta) []byte {
 		b = wire.AppendUvarint(b, v)
 	}
 	b = wire.AppendBool(wire.AppendBool(b, m.stale), m.refill)
-	return appendOrigins(wire.AppendUvarint(b, uint64(m.at)), m.refused)
+	return appendOrigins(wire.AppendUvarint(b, uint64(m.at)), m.rejected)
 }
 
 // encodeItem returns a key's record, of which the set is the end: the item keeps it.
@@ -201,7 +201,7 @@ func decodeRecord(p []byte) (rec record, err error) {
 		m := &rec.meta
 		m.node, m.start, m.incarnation = readNode(&r), r.Uvarint(), r.Uvarint()
 		m.epoch, m.ring, m.ringEpoch = r.Uvarint(), r.Uvarint(), r.Uvarint()
-		m.stale, m.refill, m.at, m.refused = r.Bool(), r.Bool(), span(), readOrigins(&r)
+		m.stale, m.refill, m.at, m.rejected = r.Bool(), r.Bool(), span(), readOrigins(&r)
 	case recordItem:
 		rec.item = item{key: r.String(), actor: r.Uvarint(), deletedAt: span(), origins: readOrigins(&r)}
 		rec.item.set = readSet(&r)
@@ -220,7 +220,7 @@ func decodeRecord(p []byte) (rec record, err error) {
 	return rec, nil
 }
 
-// Replay takes back one record. It refuses the journal of another node. A journal may begin before the first record
+// Replay takes back one record. It rejects the journal of another node. A journal may begin before the first record
 // that had to be kept, so that a record may be about a thing that is gone. This is harmless, because the last record
 // about a thing decides its state.
 func (c *Core) Replay(p []byte) error {

@@ -16,7 +16,7 @@ import (
 
 // state is what a node remembers, as text.
 func (c *Core) state() string {
-	s := fmt.Sprintf("life %d stale %v refill %v refused %v\n", c.meta.incarnation, c.meta.stale, c.meta.refill, c.meta.refused)
+	s := fmt.Sprintf("life %d stale %v refill %v rejected %v\n", c.meta.incarnation, c.meta.stale, c.meta.refill, c.meta.rejected)
 	for _, key := range slices.Sorted(maps.Keys(c.items)) {
 		it := c.items[key]
 		s += fmt.Sprintf("%s %x %d %v\n", key, it.set, it.actor, it.deletedAt)

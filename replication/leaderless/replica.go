@@ -10,7 +10,7 @@ func (c *Core) nack(p *peer, m *message, reason byte) {
 	}
 }
 
-// onGet answers with this node's state of a key. The answer waits for the disk: a read relies on every node of its
+// onGet answers with this node's state of a key. The response waits for the disk: a read relies on every node of its
 // quorum to remember the state.
 func (c *Core) onGet(p *peer, m *message) {
 	it := c.items[m.key]
@@ -22,11 +22,11 @@ func (c *Core) onGet(p *peer, m *message) {
 		c.nack(p, m, nackNotOwner)
 		return
 	}
-	answer := message{kind: msgGot, op: m.op, origins: c.ended()}
+	response := message{kind: msgGot, op: m.op, origins: c.ended()}
 	if it != nil {
-		answer.set = it.set
+		response.set = it.set
 	}
-	c.send(p, &answer, false)
+	c.send(p, &response, false)
 }
 
 // onMint gives a coordinator's write a version of this node, once however often it is asked.
@@ -36,7 +36,7 @@ func (c *Core) onMint(p *peer, m *message) {
 		return
 	}
 	if e, again := p.minted[m.op]; again {
-		// Answer even if this node would refuse the write now: after a Nack another node would give the write a second
+		// Answer even if this node would reject the write now: after a Nack another node would give the write a second
 		// version. Do not answer if the version was lost when the node was emptied.
 		if it := c.items[m.key]; it != nil && !c.meta.stale && it.set.knows(c.actor(nil, e.epoch), e.n) {
 			c.send(p, &message{kind: msgMinted, op: m.op, set: it.set, origins: c.ended()}, false)
@@ -88,7 +88,7 @@ func (c *Core) onStore(p *peer, m *message) {
 	case c.meta.stale:
 		c.nack(p, m, nackNotServing)
 		return
-	case c.refusesAny(m.origins):
+	case c.rejectsAny(m.origins):
 		c.nack(p, m, nackOrigin)
 		return
 	case !owned && (!c.cfg.Sloppy || !c.isReplica(m.target, m.key)):
@@ -109,13 +109,13 @@ func (c *Core) onStore(p *peer, m *message) {
 	if m.op == 0 {
 		return
 	}
-	answer := message{kind: msgStored, op: m.op, origins: c.ended()}
+	response := message{kind: msgStored, op: m.op, origins: c.ended()}
 	if m.more && it != nil {
 		if _, has := it.set.against(m.set); has {
-			answer.set = it.set
+			response.set = it.set
 		}
 	}
-	c.send(p, &answer, false)
+	c.send(p, &response, false)
 }
 
 // room reports whether a stand-in's copy and its hint may be taken in.

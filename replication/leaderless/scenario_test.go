@@ -24,7 +24,7 @@ func quiet(tb testing.TB, n int, change func(*Config)) *world {
 	return w
 }
 
-// mustGet reads a key and waits for the answer.
+// mustGet reads a key and waits for the response.
 func (c *world) mustGet(id coterie.NodeID, key string, q Quorum) Got {
 	c.t.Helper()
 	got, err := c.tryGet(id, key, q)
@@ -40,7 +40,7 @@ func (c *world) tryGet(id coterie.NodeID, key string, q Quorum) (Got, error) {
 	return *got, got.Err
 }
 
-// try writes, or deletes if the value is empty, and waits for the answer.
+// try writes, or deletes if the value is empty, and waits for the response.
 func (c *world) try(id coterie.NodeID, key, value string, seen Got) error {
 	c.t.Helper()
 	var err *error
@@ -71,7 +71,7 @@ func texts(values [][]byte) string {
 // cutOff separates c from all others.
 func (c *world) cutOff() { c.Partition([]coterie.NodeID{"c"}) }
 
-// A replica that was away while a key was deleted, and the deletion forgotten, does not bring the key back: it is refused,
+// A replica that was away while a key was deleted, and the deletion forgotten, does not bring the key back: it is rejected,
 // serves nobody, and has the right state after it was rebuilt (Cassandra's documentation, "Tombstones", "Zombies").
 func TestReplicaThatWasAwayLongerThanGraceIsNoZombie(t *testing.T) {
 	w := quiet(t, 3, func(c *Config) { c.Grace = 2 * time.Second })
@@ -97,7 +97,7 @@ func TestReplicaThatWasAwayLongerThanGraceIsNoZombie(t *testing.T) {
 	require.NoError(t, w.broken)
 }
 
-// While it is away for less than that, nothing is forgotten, however short of it the time is, and nobody is refused.
+// While it is away for less than that, nothing is forgotten, however short of it the time is, and nobody is rejected.
 func TestReplicaThatWasAwayForLessThanGrace(t *testing.T) {
 	w := quiet(t, 3, func(c *Config) { c.Grace = 4 * time.Second })
 	w.must("a", "x", "v", Got{})
@@ -117,16 +117,16 @@ func TestReplicaThatWasAwayForLessThanGrace(t *testing.T) {
 	require.Zero(t, w.rebuilt)
 }
 
-// Of two nodes that refuse each other, as after one was accepted by all but a node that was down, one is rebuilt though no
-// client asks anything. While both went on no answer of one counted beside that of the other, and reads found no
+// Of two nodes that reject each other, as after one was accepted by all but a node that was down, one is rebuilt though no
+// client asks anything. While both went on no response of one counted beside that of the other, and reads found no
 // quorum although all nodes were up.
-func TestNodesThatRefuseEachOtherSettleIt(t *testing.T) {
+func TestNodesThatRejectEachOtherSettleIt(t *testing.T) {
 	w := quiet(t, 5, plain)
 	key := keyOf(t, w.core("a").read, "a", "d", "e")
 	w.must("a", key, "v", Got{})
 	w.settle()
-	w.do("d", func(_ time.Time, core *Core) { core.refuse(core.peer("e")) })
-	w.do("e", func(_ time.Time, core *Core) { core.refuse(core.peer("d")) })
+	w.do("d", func(_ time.Time, core *Core) { core.reject(core.peer("e")) })
+	w.do("e", func(_ time.Time, core *Core) { core.reject(core.peer("d")) })
 	require.NoError(t, w.Run(5*time.Second))
 	require.Equal(t, "v", texts(w.mustGet("b", key, Quorum{R: 3}).Values))
 	require.Equal(t, 1, w.rebuilt)
@@ -153,8 +153,8 @@ func TestClockJumpsForgetNothing(t *testing.T) {
 	require.Empty(t, w.core("b").Status().Refused)
 }
 
-// What a refused replica holds does not get in through a coordinator that knows nothing of the refusal.
-func TestRefusedDataDoesNotComeThroughOthers(t *testing.T) {
+// What a rejected replica holds does not get in through a coordinator that knows nothing of the rejection.
+func TestRejectedDataDoesNotComeThroughOthers(t *testing.T) {
 	w := quiet(t, 4, func(c *Config) { c.Grace, c.SyncEvery = 2*time.Second, 300*time.Millisecond })
 	key := keyOf(t, w.core("a").read, "a", "b", "c") // d coordinates
 	w.must("a", key, "zombie", Got{})
@@ -203,8 +203,8 @@ func keyOf(tb testing.TB, ring *hashring.Table[coterie.NodeID], replicas ...cote
 	return ""
 }
 
-// A replica that refused a write does not count for it.
-func TestRefusalsAreNoAcknowledgements(t *testing.T) {
+// A replica that rejected a write does not count for it.
+func TestRejectionsAreNoAcknowledgements(t *testing.T) {
 	w := quiet(t, 3, plain)
 	w.Crash("b")
 	w.do("c", func(_ time.Time, core *Core) { core.meta.stale = true })
@@ -217,7 +217,7 @@ func TestRefusalsAreNoAcknowledgements(t *testing.T) {
 	require.Equal(t, []coterie.NodeID{"a"}, noQuorum.Reached)
 }
 
-// A key that is written anew after its deletion was forgotten shares no event with what it was: who kept a context from
+// A key that is written again after its deletion was forgotten shares no event with what it was: who kept a context from
 // before deletes nothing of it (basho/riak_kv#679 lost data so).
 func TestOldContextTouchesNothingNew(t *testing.T) {
 	w := quiet(t, 3, func(c *Config) { c.Grace = 2 * time.Second })
@@ -480,7 +480,7 @@ func TestOldMessagesAreNotTaken(t *testing.T) {
 	for name, change := range map[string]func(h *header){
 		"meant for an earlier start":       func(h *header) { h.echoStart-- },
 		"of an earlier start":              func(h *header) { h.start-- },
-		"of an earlier life":               func(h *header) { h.incarnation-- },
+		"of an earlier incarnation":        func(h *header) { h.incarnation-- },
 		"older than a quarter of Grace":    func(h *header) { h.echoClock = 0 },
 		"from the future of this receiver": func(h *header) { h.echoClock *= 3 },
 	} {
@@ -502,9 +502,9 @@ func TestOldMessagesAreNotTaken(t *testing.T) {
 	}
 }
 
-// An answer that a node gave in a life that has ended since, or that another refuses, does not count: with it a read would
+// A response that a node gave in a life that has ended since, or that another rejects, does not count: with it a read would
 // return what was deleted, and a write be acknowledged by a disk that was emptied.
-func TestAnswersOfEndedLivesDoNotCount(t *testing.T) {
+func TestResponsesOfEndedLivesDoNotCount(t *testing.T) {
 	now := time.Unix(5000, 0)
 	for _, write := range []bool{false, true} {
 		c, err := NewCore(testCore("d"))

@@ -219,7 +219,7 @@ func (h *history) acked() (list []*write) {
 	return list
 }
 
-// get reads a key at a node, judges the answer and passes it on.
+// get reads a key at a node, judges the response and passes it on.
 func (c *world) get(id coterie.NodeID, key string, q Quorum, then func(Got)) {
 	h := c.history(key)
 	acked := h.acked()
@@ -418,7 +418,7 @@ func run(tb testing.TB, seed uint64, trace *sim.Trace, change func(*Config), beg
 		return c, err
 	}
 	c.busy = false
-	for range 2 { // the second time after what is to be refused was refused
+	for range 2 { // the second time after what is to be rejected was rejected
 		if err := c.RunUntil(func() bool { return c.converged() && c.debtFree() }, 2*time.Minute); err != nil {
 			return c, err
 		}
@@ -447,7 +447,7 @@ func plain(*Config) {}
 
 // With R+W > N whatever is acknowledged is in every later read or was replaced, what was replaced or deleted never comes
 // back, and the replicas become equal once all is healed; also when deletions are forgotten, nodes that were away are
-// refused and rebuilt, and with any fault.
+// rejected and rebuilt, and with any fault.
 func TestAcknowledgedWritesAreReadUnderFaults(t *testing.T) {
 	var reads, writes, unknown, rebuilt, accepted, hints, expired, reaped int
 	simtest.Seeds(t, testsize.N(10, 10_000), func(t *testing.T, seed uint64) {
@@ -513,9 +513,9 @@ func onDisks(tb testing.TB, seed uint64, n, w int) error {
 	return err
 }
 
-// Clients are answered before the records of the same round are saved. No answer rests on those: what was acknowledged by W
+// Clients are answered before the records of the same round are saved. No response rests on those: what was acknowledged by W
 // disks, one of them the coordinator's, is on them whenever that one crashes. A single copy hides nothing.
-func TestAnswersRestOnWhatIsOnDisk(t *testing.T) {
+func TestResponsesRestOnWhatIsOnDisk(t *testing.T) {
 	simtest.Seeds(t, testsize.N(5, 5000), func(t *testing.T, seed uint64) {
 		t.Helper()
 		require.NoError(t, onDisks(t, seed, 1, 1))

@@ -51,14 +51,14 @@ func (c *Core) Metrics() Metrics { return c.metrics }
 // Status is the state of a node.
 type Status struct {
 	Serving    bool             `help:"It is 1 while the node answers reads."`
-	Stale      bool             `help:"It is 1 while other nodes refuse this node. Call Rebuild."`
+	Stale      bool             `help:"It is 1 while other nodes reject this node. Call Rebuild."`
 	Filling    bool             `help:"It is 1 while the node was emptied and does not have all its keys back."`
 	Keys       int              `help:"Keys that the node holds, tombstones included."`
 	Deleted    int              `help:"Tombstones that the node holds."`
 	Hints      int              `help:"Hints that the node keeps for other nodes."`
 	HintBytes  int              `help:"Bytes of the kept hints."`
-	Refused    []coterie.NodeID `metric:"-"` // the nodes that this node refuses, by name
-	SyncedWith []coterie.NodeID `metric:"-"` // the nodes with which a round of anti-entropy has ended under the present placement, by name
+	Refused    []coterie.NodeID `metric:"-"` // the nodes that this node rejects, by name
+	SyncedWith []coterie.NodeID `metric:"-"` // the nodes with which a round of anti-entropy has ended under the current placement, by name
 }
 
 // Status returns the node's state.
@@ -75,7 +75,7 @@ func (c *Core) Status() Status {
 		s.Hints += len(d.keys)
 	}
 	for id, p := range c.peers {
-		if p.refused {
+		if p.rejected {
 			s.Refused = append(s.Refused, id)
 		}
 		if p.member && p.synced > 0 && p.ring == c.meta.ring {

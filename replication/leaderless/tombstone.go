@@ -110,7 +110,7 @@ func reapedSum(key string, set siblings) uint64 { return xxhash.Sum64String(key)
 
 // reap drops the tombstones whose grace is over. Each other replica must have the deletion. A replica surely has it
 // after a round of anti-entropy that began when this node had it. If no round could be ended for the whole grace, the
-// replica may still have the value, and is refused from now on. Only a node that is in touch with most others refuses a
+// replica may still have the value, and is rejected from now on. Only a node that is in touch with most others rejects a
 // replica.
 func (c *Core) reap() {
 	t, graceAgo := &c.tombstones, c.local()-c.cfg.Grace
@@ -132,13 +132,13 @@ func (c *Core) reap() {
 	t.postpone(waiting, c.local()+c.cfg.SyncEvery/4)
 }
 
-// known reports whether every other replica of a deleted key has the deletion or is refused.
+// known reports whether every other replica of a deleted key has the deletion or is rejected.
 func (c *Core) known(it *item) bool {
 	all := true
 	var away []*peer
 	for _, p := range c.spot(it.key).peers {
 		switch {
-		case p.id == c.cfg.ID || p.refused || p.synced > it.heldSince:
+		case p.id == c.cfg.ID || p.rejected || p.synced > it.heldSince:
 		case c.local()-max(p.synced, p.memberSince, c.base) >= c.cfg.Grace:
 			away = append(away, p)
 		default:
@@ -150,7 +150,7 @@ func (c *Core) known(it *item) bool {
 	}
 	if all {
 		for _, p := range away {
-			c.refuse(p)
+			c.reject(p)
 		}
 	}
 	return all

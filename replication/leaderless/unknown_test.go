@@ -28,8 +28,8 @@ func (c *world) keyOf(order ...coterie.NodeID) string {
 	}
 }
 
-// A write that a stand-in took, whose answer was lost, is not told to have failed for certain, though each replica
-// has refused it.
+// A write that a stand-in took, whose response was lost, is not told to have failed for certain, though each replica
+// has rejected it.
 func TestOutcomeOfAWriteAtAStandInIsUnknown(t *testing.T) {
 	w := quiet(t, 3, func(c *Config) { c.N, c.R, c.W, c.Sloppy = 1, 1, 1, true })
 	key := w.keyOf("a", "b", "c")
@@ -54,7 +54,7 @@ func TestOutcomeOfAWriteAtAReplicaThatIsNoneAnyMore(t *testing.T) {
 			done := false
 			w.put("d", key, "v", nil, nil, func(err error) { result, done = err, true })
 			require.NoError(t, w.RunUntil(func() bool { return w.core("a").items[key] != nil }, time.Second))
-			require.NoError(t, w.Run(20*time.Millisecond)) // the answer is lost
+			require.NoError(t, w.Run(20*time.Millisecond)) // the response is lost
 			w.do("a", func(now time.Time, core *Core) {
 				require.NoError(t, core.SetPlacement(now, Placement{Ring: ring(t, "b", "c", "d")}))
 			})

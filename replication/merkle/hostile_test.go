@@ -214,7 +214,7 @@ func TestRepliesToNothingAsked(t *testing.T) {
 	}
 	step()
 	require.Equal(t, byte(kindList), x.asked.kind)
-	refused := func(body []byte) {
+	rejected := func(body []byte) {
 		t.Helper()
 		taken, err := x.Receive(append(header{kindList | replyBit, 1, 2}.append(nil), body...))
 		require.ErrorIs(t, err, wire.ErrMalformed)
@@ -222,20 +222,20 @@ func TestRepliesToNothingAsked(t *testing.T) {
 	}
 	entry := func(b []byte, key string) []byte { return wire.AppendUint64(wire.AppendString(b, key), 1) }
 	low, high := keyAt(1000, 1), keyAt(2000, 1)
-	refused(entry(entry([]byte{0, 2}, high), low))                 // in disorder
-	refused(entry(entry([]byte{0, 2}, low), low))                  // twice
-	refused(entry(append(wire.AppendUvarint(nil, 2000), 1), high)) // after where it goes on
-	refused(append(wire.AppendUvarint(nil, places), 0))            // goes on nowhere
-	x.asked.spans = []span{{500, 1500}, {1800, 1900}}              // as if asked for so little
-	refused(entry(entry([]byte{0, 2}, low), high))                 // not asked for
-	refused(append(wire.AppendUvarint(nil, 500), 0))               // goes on where it began
+	rejected(entry(entry([]byte{0, 2}, high), low))                 // in disorder
+	rejected(entry(entry([]byte{0, 2}, low), low))                  // twice
+	rejected(entry(append(wire.AppendUvarint(nil, 2000), 1), high)) // after where it goes on
+	rejected(append(wire.AppendUvarint(nil, places), 0))            // goes on nowhere
+	x.asked.spans = []span{{500, 1500}, {1800, 1900}}               // as if asked for so little
+	rejected(entry(entry([]byte{0, 2}, low), high))                 // not asked for
+	rejected(append(wire.AppendUvarint(nil, 500), 0))               // goes on where it began
 	taken, err := x.Receive(entry(append(header{kindList | replyBit, 1, 2}.append(nil), 0, 1), low))
 	require.NoError(t, err)
 	require.True(t, taken)
 	require.Equal(t, map[string]Side{low: Right}, maps.Collect(x.Differences()))
 }
 
-// A key that does not stand at the place that was asked for is no answer.
+// A key that does not stand at the place that was asked for is not a response.
 func TestNameOfAnotherPlace(t *testing.T) {
 	x := NewExchange(build(t, Config{}, nil), 1)
 	x.guesses = []guess{{place: 1000}}

@@ -111,13 +111,13 @@ func (n *Node) Update(ctx context.Context, f func(*Tree)) error {
 func (n *Node) Sync(ctx context.Context, peer coterie.NodeID) ([]Difference, Stats, error) {
 	c := &call{done: make(chan struct{})}
 	var id uint64
-	var refused error
+	var rejected error
 	err := n.host.Do(ctx, func(now time.Time, core *Core) {
-		if id, refused = core.Sync(now, peer); refused == nil {
+		if id, rejected = core.Sync(now, peer); rejected == nil {
 			n.calls[id] = c
 		}
 	})
-	if err = errors.Join(err, refused); err != nil {
+	if err = errors.Join(err, rejected); err != nil {
 		return nil, Stats{}, fmt.Errorf("merkle: sync with %s: %w", peer, err)
 	}
 	if _, err := waiting.Await(ctx, n.host.Done(), c.done); err != nil {

@@ -226,8 +226,8 @@ func TestConfigs(t *testing.T) {
 	require.ErrorContains(t, err, "Config.Secret")
 }
 
-// A core refuses what is none of its messages, and changes nothing.
-func TestCoreRefuses(t *testing.T) {
+// A core rejects what is none of its messages, and changes nothing.
+func TestCoreRejects(t *testing.T) {
 	core, err := merkle.NewCore(merkle.SyncConfig{Tree: treeOf(t, map[string]int{"x": 1}), Seed: 1})
 	require.NoError(t, err)
 	now := time.Now()

@@ -178,7 +178,7 @@ type replicas struct {
 	*sim.World
 	ids    []coterie.NodeID
 	stores map[coterie.NodeID]map[string]int // durable: the newest version of each key
-	trees  map[coterie.NodeID]*merkle.Tree   // of the present incarnations
+	trees  map[coterie.NodeID]*merkle.Tree   // of the current incarnations
 	newest map[string]int                    // written by anyone
 	busy   bool
 }

@@ -74,7 +74,7 @@ func checkBranch(t require.TestingT, b *branch, own span, level int) {
 	require.Equal(t, f, b.sum)
 }
 
-// After any operations the fingerprints are those that one calculates anew.
+// After any operations the fingerprints are those that one calculates again.
 func TestOperations(t *testing.T) {
 	testsize.Checks(t, 100, 3000)
 	rapid.Check(t, func(t *rapid.T) {

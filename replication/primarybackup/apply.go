@@ -18,10 +18,10 @@ type localRead struct {
 	query     []byte
 	after     logPoint // must be in the state
 	checkOnly bool     // the query is not run
-	answer    chan localAnswer
+	response  chan localResponse
 }
 
-type localAnswer struct {
+type localResponse struct {
 	result []byte
 	logPoint
 	err error
@@ -38,8 +38,8 @@ type answered struct {
 func (n *Node) newApplier(simulator *replica.Simulator) (*replica.Applier, error) {
 	return replica.New(replica.Config{
 		Node: n.cfg.ID, Incarnation: n.cfg.Seed ^ uint64(n.cfg.Clock().UnixNano()), Machine: n.machine.Machine,
-		Folder: snap.Folder{Files: n.cfg.Snapshots, Package: "primarybackup", Corrupt: ErrCorruptSnapshot},
-		Closed: errStopped, LogMissing: ErrLogMissing, Log: n.cfg.Log, Simulator: simulator,
+		Directory: snap.Directory{Files: n.cfg.Snapshots, Package: "primarybackup", Corrupt: ErrCorruptSnapshot},
+		Closed:    errStopped, LogMissing: ErrLogMissing, Log: n.cfg.Log, Simulator: simulator,
 		Event: n.perform, Read: n.answerRead, Stopped: n.stopped,
 		Leader:  &replica.Leader{State: n.leaderState, Wall: n.cfg.Clock, Propose: n.proposeOwn, Compare: n.CompareStates},
 		Capture: n.capture, Restore: n.machine.restore, Compact: n.compact, Diverged: n.diverged, SnapshotsEmptyLog: true,
@@ -67,14 +67,14 @@ func (n *Node) perform(event any) error {
 	case ViewChanged:
 		n.cfg.Log.Info("view", "node", n.cfg.ID, "view", e.View.String())
 	case Outdated:
-		n.cfg.Log.Warn("the others know a newer state of this node's folder: its disk was wiped, or replaced by an older copy",
+		n.cfg.Log.Warn("the others know a newer state of this node's directory: its disk was wiped, or replaced by an older copy",
 			"node", n.cfg.ID, "epoch", e.Epoch)
 	case localRead:
-		a := localAnswer{logPoint: n.machine.point(), err: n.machine.includes(e.after)}
+		a := localResponse{logPoint: n.machine.point(), err: n.machine.includes(e.after)}
 		if a.err == nil && !e.checkOnly {
 			a.result, a.err = n.machine.Query(e.query)
 		}
-		e.answer <- a
+		e.response <- a
 	}
 	return nil
 }
@@ -83,26 +83,26 @@ func (n *Node) applyCommitted(c Committed) error {
 	if len(c.Entries) > 0 {
 		n.clock.See(c.Entries[len(c.Entries)-1].Time)
 	}
-	err := n.machine.apply(c, func(id uint64, o outcome) { n.answers = append(n.answers, answered{id: id, outcome: o}) })
+	err := n.machine.apply(c, func(id uint64, o outcome) { n.responses = append(n.responses, answered{id: id, outcome: o}) })
 	n.tellCore()
-	if len(n.answers) == 0 {
+	if len(n.responses) == 0 {
 		return err
 	}
 	n.mu.Lock()
-	for i := range n.answers {
-		x := &n.answers[i]
+	for i := range n.responses {
+		x := &n.responses[i]
 		if x.w = n.waiting[x.id]; x.w != nil {
 			n.forget(x.id, x.w)
 		}
 	}
 	n.mu.Unlock()
-	for i := range n.answers {
-		if x := &n.answers[i]; x.w != nil {
+	for i := range n.responses {
+		if x := &n.responses[i]; x.w != nil {
 			x.w.reply(x.outcome)
 		}
 	}
-	clear(n.answers)
-	n.answers = n.answers[:0]
+	clear(n.responses)
+	n.responses = n.responses[:0]
 	return err
 }
 
@@ -194,11 +194,11 @@ func (n *Node) proposeOwn(command []byte) error {
 	return err
 }
 
-// stopped answers all waiting calls, and refuses later calls.
+// stopped answers all waiting calls, and rejects later calls.
 func (n *Node) stopped(cause error) {
-	n.refuse(cause)
+	n.rejectCall(cause)
 	n.mu.Lock()
-	cause = n.refusal
+	cause = n.rejection
 	for id, w := range n.waiting {
 		o := outcome{err: cause}
 		if w.handed {

@@ -16,10 +16,10 @@ type asked struct {
 	begin, end int // in buf
 }
 
-// waiter is a caller that waits for an answer. Waiters are used again and again.
+// waiter is a caller that waits for a response. Waiters are used again and again.
 type waiter struct {
-	answer     chan outcome  // holds one
-	done       func(outcome) // takes the answer in place of the channel, if no goroutine waits
+	response   chan outcome  // holds one
+	done       func(outcome) // takes the response in place of the channel, if no goroutine waits
 	begin, end int           // the query, in the buffer it came with
 	query      []byte
 	size       int
@@ -32,7 +32,7 @@ func (w *waiter) reply(o outcome) {
 		w.done(o)
 		return
 	}
-	w.answer <- o
+	w.response <- o
 }
 
 type outcome struct {
@@ -41,9 +41,9 @@ type outcome struct {
 	at     logPoint // the position of the state machine, if it was called
 }
 
-// Propose replicates a command and returns the result of the state machine. It works on the primary only. If ctx ends
+// Propose replicates a command and returns the result of the state machine. It works on the primary only. If ctx is done
 // first the error is ctx.Err(), and coterie.ErrUnknownOutcome too unless the command has not left this node. A
-// consensus.Checker may refuse the command. The command may be changed after the return.
+// consensus.Checker may reject the command. The command may be changed after the return.
 func (n *Node) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	o := n.proposeAndWait(ctx, command)
 	return o.result, o.err
@@ -63,7 +63,7 @@ func (n *Node) proposeAndWait(ctx context.Context, command []byte) outcome {
 		return outcome{err: err}
 	}
 	select {
-	case o := <-w.answer:
+	case o := <-w.response:
 		n.waiters.Put(w)
 		return o
 	case <-ctx.Done():
@@ -75,8 +75,8 @@ func (n *Node) proposeAndWait(ctx context.Context, command []byte) outcome {
 		n.forget(id, w)
 	}
 	n.mu.Unlock()
-	if !waits { // the answer is on its way
-		o := <-w.answer
+	if !waits { // the response is on its way
+		o := <-w.response
 		n.waiters.Put(w)
 		return o
 	}
@@ -87,7 +87,7 @@ func (n *Node) proposeAndWait(ctx context.Context, command []byte) outcome {
 	return outcome{err: ctx.Err()}
 }
 
-// check asks the state machine about a command. Only the primary may refuse it, because it may run a newer version than
+// check asks the state machine about a command. Only the primary may reject it, because it may run a newer version than
 // this node.
 func (n *Node) check(command []byte) error {
 	err := n.machine.CheckUnlessTick(command)
@@ -138,8 +138,8 @@ func (n *Node) forget(id uint64, w *waiter) {
 
 // room reports whether one more may wait; one alone always may. The caller holds mu.
 func (n *Node) room(size int) error {
-	if n.refusal != nil {
-		return n.refusal
+	if n.rejection != nil {
+		return n.rejection
 	}
 	if n.count > 0 && (n.count >= n.cfg.MaxPending || n.bytes+size > n.cfg.MaxPendingBytes) {
 		return fmt.Errorf("%w: %d proposals and reads of %d bytes wait", coterie.ErrOverloaded, n.count, n.bytes)
@@ -148,7 +148,7 @@ func (n *Node) room(size int) error {
 }
 
 // Read answers a query linearizably, on the primary only: enough backups confirm that no other node has been promoted.
-// All reads that wait for one such round share it. If ctx ends first the error is ctx.Err(), as on a primary that is
+// All reads that wait for one such round share it. If ctx is done first the error is ctx.Err(), as on a primary that is
 // cut off. The query may be changed after the return.
 func (n *Node) Read(ctx context.Context, query []byte) ([]byte, error) {
 	o := n.readAndWait(ctx, query)
@@ -165,12 +165,12 @@ func (n *Node) readAndWait(ctx context.Context, query []byte) outcome {
 		return outcome{err: err}
 	}
 	select {
-	case o := <-w.answer:
+	case o := <-w.response:
 		n.waiters.Put(w)
 		return o
 	case <-ctx.Done():
 		n.withdraw(w)
-		return outcome{err: ctx.Err()} // the waiter is not used again: its answer may be on its way
+		return outcome{err: ctx.Err()} // the waiter is not used again: its response may be on its way
 	}
 }
 
@@ -194,7 +194,7 @@ func (n *Node) read(query []byte, w *waiter) error {
 	return nil
 }
 
-// withdraw takes out a read that nobody waits for any more: a primary that is cut off has no answer to it.
+// withdraw takes out a read that nobody waits for any more: a primary that is cut off has no response to it.
 func (n *Node) withdraw(w *waiter) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -258,7 +258,7 @@ func (n *Node) drainAsked(now time.Time, core *Core) {
 	}
 }
 
-// ReadLocal answers a query from this node's own state, on any node, without a message. The answer may be older than
+// ReadLocal answers a query from this node's own state, on any node, without a message. The response may be older than
 // writes that others have acknowledged. In Async it may include writes that will be lost. It also returns the index of
 // the newest entry applied.
 func (n *Node) ReadLocal(ctx context.Context, query []byte) (result []byte, index uint64, err error) {
@@ -266,15 +266,15 @@ func (n *Node) ReadLocal(ctx context.Context, query []byte) (result []byte, inde
 	return a.result, a.index, a.err
 }
 
-func (n *Node) readLocal(ctx context.Context, l localRead) localAnswer {
-	l.answer = make(chan localAnswer, 1)
+func (n *Node) readLocal(ctx context.Context, l localRead) localResponse {
+	l.response = make(chan localResponse, 1)
 	n.run.Put(l)
 	select {
-	case a := <-l.answer:
+	case a := <-l.response:
 		return a
 	case <-ctx.Done():
-		return localAnswer{err: ctx.Err()}
+		return localResponse{err: ctx.Err()}
 	case <-n.run.Done():
-		return localAnswer{err: n.closed()}
+		return localResponse{err: n.closed()}
 	}
 }

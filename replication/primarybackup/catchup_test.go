@@ -30,8 +30,8 @@ func TestSnapshotEndsTheWaitForWhatItSkips(t *testing.T) {
 	require.ErrorIs(t, rejected[0].Err, coterie.ErrUnknownOutcome)
 }
 
-// A snapshot arrives however much is written meanwhile. If a newer one took its place, a large state would be sent anew
-// for ever, as in hashicorp/raft#697.
+// A snapshot arrives however much is written meanwhile. If a newer one took its place, a large state would be sent again
+// forever, as in hashicorp/raft#697.
 func TestSnapshotThatTravelsIsNotSuperseded(t *testing.T) {
 	v := trio
 	v.Mode, v.Acks = SemiSync, 1
@@ -61,7 +61,7 @@ func TestSnapshotThatTravelsIsNotSuperseded(t *testing.T) {
 	// A node that has died in the middle is not waited for.
 	l.start()
 	l.acks(l.core.log.last(), "a", "b")
-	r = l.step("c", message{kind: kindAck, term: l.core.term, status: gapped, refused: l.core.lead.find("c").next - 1})
+	r = l.step("c", message{kind: kindAck, term: l.core.term, status: gapped, rejected: l.core.lead.find("c").next - 1})
 	require.Equal(t, "third", events[ReadChunk](r)[0].Name)
 	l.now = l.now.Add(time.Minute)
 	require.Equal(t, []Superseded{{"third"}}, compact("fourth"))

@@ -48,7 +48,7 @@ func TestChangeThatWaitsForADeadBackupIsGivenUp(t *testing.T) {
 }
 
 // In Async any backup may be promoted alone. One that lacks more than the window, as it may in SemiSync, must catch up
-// before, and may not fall behind again while the change is under way. What it lacks then may be old, so that nothing is
+// before, and may not fall behind again while the change is in progress. What it lacks then may be old, so that nothing is
 // acknowledged until it has that.
 func TestSemiSyncBecomesAsyncWithinTheWindow(t *testing.T) {
 	v := trio

@@ -31,7 +31,7 @@ func (s SessionStore) Read(ctx context.Context, key string, after []byte) (value
 		return nil, nil, err
 	}
 	read := localRead{query: s.Query(key), after: point}
-	var a localAnswer
+	var a localResponse
 	if s.Linearizable {
 		a = s.readConfirmed(ctx, read)
 	} else if a = s.Node.readLocal(ctx, read); errors.Is(a.err, position.ErrBehind) {
@@ -82,7 +82,7 @@ func (s SessionStore) begin(ctx context.Context, after []byte) (group uint64, po
 	}
 	// A group may stay without an identity, so most calls do not ask the core again.
 	if n := s.Node; n.group.Load() == 0 && n.groupMisses.Add(1)%64 == 1 {
-		if err := n.host.Do(ctx, func(_ time.Time, c *Core) { n.group.Store(uint64(c.identity.folder.Group)) }); err != nil {
+		if err := n.host.Do(ctx, func(_ time.Time, c *Core) { n.group.Store(uint64(c.identity.directory.Group)) }); err != nil {
 			return 0, point, err
 		}
 	}
@@ -91,7 +91,7 @@ func (s SessionStore) begin(ctx context.Context, after []byte) (group uint64, po
 	return group, point, err
 }
 
-func (s SessionStore) catchUp(ctx context.Context, read localRead) (a localAnswer) {
+func (s SessionStore) catchUp(ctx context.Context, read localRead) (a localResponse) {
 	if s.Node.View().Primary == s.Node.cfg.ID {
 		return s.readConfirmed(ctx, read)
 	}
@@ -104,9 +104,9 @@ func (s SessionStore) catchUp(ctx context.Context, read localRead) (a localAnswe
 }
 
 // readConfirmed reads after the backups have confirmed this primary. A position that is still ahead is in no log.
-func (s SessionStore) readConfirmed(ctx context.Context, read localRead) localAnswer {
+func (s SessionStore) readConfirmed(ctx context.Context, read localRead) localResponse {
 	if o := s.Node.readAndWait(ctx, read.query); o.err != nil && o.at.index == 0 { // else the error is the query's
-		return localAnswer{err: o.err}
+		return localResponse{err: o.err}
 	}
 	a := s.Node.readLocal(ctx, read)
 	if errors.Is(a.err, position.ErrBehind) {

@@ -32,7 +32,7 @@ type Config struct {
 	Detector coterie.Detector // Start: reports dead nodes; without one only an outdated primary is replaced
 	Manual   bool             // ask nobody for another view: Install alone brings them; set by Start without a Master
 
-	Seed      uint64        // seeds the random identities that the node draws; Start draws it if it is 0
+	Seed      uint64        // seeds the random identities that the node generates; Start generates it if it is 0
 	Window    Window        // applies in the mode Async
 	Heartbeat time.Duration // between messages of an idle primary, and until lost ones are repeated; default 50 ms
 	// FailoverWait is how long a candidate waits for backups to answer; later candidates begin so much later. A backup that does
@@ -55,7 +55,7 @@ type Config struct {
 	MasterWait   time.Duration    // Start: how long one call of the Master may take; default 5 s
 	Clock        func() time.Time // Start: stamps entries; a leap ahead of over 25 h counts after 15 minutes; default time.Now
 	Log          *slog.Logger     // Start: default silent
-	CloseTimeout time.Duration    // Start: how long Close bears with one hung sync; default 10 s
+	CloseTimeout time.Duration    // Start: how long Close tolerates one hung sync; default 10 s
 }
 
 func (c Config) withDefaults() Config {

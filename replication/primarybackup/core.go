@@ -34,7 +34,7 @@ type Core struct {
 	view   View
 	term   Term   // the term of the primary that this node obeys; Start is 0 until that primary is heard
 	sealed uint64 // no epoch before this one is obeyed
-	asked  View   // the view that this node, as the primary, has asked the master for without an answer; Epoch 0 is none
+	asked  View   // the view that this node, as the primary, has asked the master for without a response; Epoch 0 is none
 	log    entryLog
 	meta   Meta // the snapshot before the log's records
 
@@ -86,7 +86,7 @@ func NewCore(cfg Config) (*Core, error) {
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.now = now
 	if greeting.Is(payload) {
-		return c.onGreeting(from, payload)
+		return c.onHandshake(from, payload)
 	}
 	payload, tag := greeting.Unwrap(payload)
 	m, err := decodeInto(payload, c.scratch)
@@ -112,8 +112,8 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		err = c.onAppend(from, &m, payload)
 	case kindAck:
 		err = c.onAck(from, &m)
-	case kindRefused:
-		c.onRefused(&m)
+	case kindRejected:
+		c.onRejected(&m)
 	case kindSeal:
 		c.onSeal(from, &m)
 	case kindSealed:
@@ -136,7 +136,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		err = c.onReturn(from, &m)
 	case kindDiskRestored:
 		c.onDiskRestored(from, &m)
-	case kindState, kindBase, kindFolder, lastKind:
+	case kindState, kindBase, kindDirectory, lastKind:
 	}
 	if err != nil {
 		return fmt.Errorf("primarybackup: %v from %s: %w", &m, from, err)
@@ -171,7 +171,7 @@ func (c *Core) begin() {
 	} else {
 		c.saveState()
 	}
-	c.saveFolder()
+	c.saveDirectory()
 	if c.meta.Name != "" {
 		c.out.Emit(Installed{c.meta})
 	}
@@ -221,7 +221,7 @@ func (c *Core) emit() (told bool) {
 			break
 		}
 		entries := c.log.slice(c.emitted, through)
-		if c.identity.folder.Group == 0 {
+		if c.identity.directory.Group == 0 {
 			c.findName(c.emitted, entries)
 		}
 		c.out.Emit(Committed{c.emitted + 1, entries})

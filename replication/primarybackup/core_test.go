@@ -153,7 +153,7 @@ func TestSealSurvivesRestart(t *testing.T) {
 	require.Equal(t, []message{{kind: kindSealed, sealed: 2}}, sent(t, l.step("b", message{kind: kindSeal, sealed: 2}), "b"))
 	l.start()
 	r := l.step("a", message{kind: kindAppend, term: Term{1, 1}, view: trio, entries: []Entry{{Term: Term{1, 1}, Internal: true}}})
-	require.Equal(t, []message{{kind: kindRefused, sealed: 2, view: trio}}, sent(t, r, "a"))
+	require.Equal(t, []message{{kind: kindRejected, sealed: 2, view: trio}}, sent(t, r, "a"))
 	require.Empty(t, r.Save)
 	r = l.step("c", message{kind: kindSealed, sealed: 2}) // mail of a candidacy that a crash ended
 	require.Empty(t, r.Send)
@@ -206,7 +206,7 @@ func TestOwnCopyCountsWhenItIsDurable(t *testing.T) {
 	}
 }
 
-// What is proposed while a write is under way shares the next sync of every node, and comes after the answers to it.
+// What is proposed while a write is in progress shares the next sync of every node, and comes after the responses to it.
 func TestProposalsShareASync(t *testing.T) {
 	l := newLab(t, "a", Config{Initial: trio, Manual: true})
 	term := Term{1, 1}
@@ -228,11 +228,11 @@ func TestProposalsShareASync(t *testing.T) {
 	for index := uint64(2); index < 20; index += 4 {
 		require.Len(t, propose().Save, 1)
 		for range 3 {
-			require.Empty(t, propose().Save, "one is under way")
+			require.Empty(t, propose().Save, "one is in progress")
 		}
 		r := commit(index)
 		require.Len(t, events[Committed](r), 1)
-		require.Empty(t, r.Save, "the answers do not wait for another sync")
+		require.Empty(t, r.Save, "the responses do not wait for another sync")
 		own := sent(t, r, "a")
 		require.Len(t, own, 1, "which follows at once")
 		r = l.step("a", own[0])
@@ -248,8 +248,8 @@ func TestProposalsShareASync(t *testing.T) {
 	require.Len(t, propose().Save, 1)
 }
 
-// An answer of a former term says nothing, whatever it says: it was true of another log.
-func TestAnswersOfAFormerTermAreIgnored(t *testing.T) {
+// A response of a previous term says nothing, whatever it says: it was true of another log.
+func TestResponsesOfAFormerTermAreIgnored(t *testing.T) {
 	l := newLab(t, "a", Config{Initial: trio, Manual: true})
 	l.start()
 	l.step("a", message{kind: kindSaved, term: Term{1, 2}, index: 2})
@@ -260,7 +260,7 @@ func TestAnswersOfAFormerTermAreIgnored(t *testing.T) {
 	require.Zero(t, l.core.Committed())
 }
 
-// Votes for an answer are nodes, not messages: one backup that repeats itself is one.
+// Votes for a response are nodes, not messages: one backup that repeats itself is one.
 func TestRepeatedAnswersCountOnce(t *testing.T) {
 	l := newLab(t, "a", Config{Initial: trio, Manual: true})
 	l.step("a", message{kind: kindSaved, term: Term{1, 1}, index: 1})
@@ -358,7 +358,7 @@ func TestSlowStateMachineIsWaitedFor(t *testing.T) {
 	require.Len(t, events[Committed](l.ready()), 1)
 }
 
-// A node that refuses whatever it is sent is asked at the pace of beats, not at that of its answers.
+// A node that rejects whatever it is sent is asked at the pace of beats, not at that of its responses.
 func TestStubbornNodeIsAskedAtThePaceOfBeats(t *testing.T) {
 	l := newLab(t, "a", Config{Initial: trio, Manual: true})
 	l.step("a", message{kind: kindSaved, term: Term{1, 1}, index: 1})
@@ -367,8 +367,8 @@ func TestStubbornNodeIsAskedAtThePaceOfBeats(t *testing.T) {
 		l.now = l.now.Add(l.core.cfg.Heartbeat)
 		l.core.Tick(l.now)
 		for out := sent(t, l.ready(), "b"); len(out) > 0 && asked < 1000; asked++ {
-			refusal := message{kind: kindAck, term: Term{1, 1}, status: compacted, index: 100, refused: out[0].index, round: out[0].round}
-			out = sent(t, l.step("b", refusal), "b")
+			rejection := message{kind: kindAck, term: Term{1, 1}, status: compacted, index: 100, rejected: out[0].index, round: out[0].round}
+			out = sent(t, l.step("b", rejection), "b")
 		}
 	}
 	require.LessOrEqual(t, asked, 11)
@@ -385,7 +385,7 @@ func TestForgottenReadIsNotKept(t *testing.T) {
 }
 
 // A node that has diverged takes a snapshot that is older than its own, and keeps its log behind that snapshot, though its
-// journal had forgotten it. The node may be the next primary. The present one replaces the entry that differs.
+// journal had forgotten it. The node may be the next primary. The current one replaces the entry that differs.
 func TestOlderSnapshotBringsItsEntriesAlong(t *testing.T) {
 	async := trio
 	async.Mode = Async
@@ -436,7 +436,7 @@ func TestOlderSnapshotBringsItsEntriesAlong(t *testing.T) {
 	require.Equal(t, next, l.core.log.at(8).Term)
 }
 
-// As in Raft (Ongaro and Ousterhout 2014, §5.4.2), an entry of a former term is committed by one of this term only.
+// As in Raft (Ongaro and Ousterhout 2014, §5.4.2), an entry of a previous term is committed by one of this term only.
 func TestEntriesOfAFormerTermCommitWithOneOfThisTerm(t *testing.T) {
 	l := newLab(t, "a", Config{Initial: trio, Manual: true})
 	l.core.Propose(l.now, 7, 0, []byte("x"))

@@ -48,18 +48,18 @@
 // backup that lacks it. All lost writes were thus acknowledged within a span of Window.Age.
 //
 // These bounds hold for failovers of this package, and for failovers that a Master accepts without Change.Force. An
-// operator who forces a node into office that was no backup may lose anything.
+// operator who forces a node into office that was not a backup may lose anything.
 //
 // # Guarantees
 //
 //   - Every epoch has one primary, and no other node acknowledges a write in it.
 //   - In Sync and SemiSync, a deposed primary acknowledges nothing more, whether it knows of its end or not: its
-//     backups refuse it ([ErrFenced]). In Async it may go on until its window is full. Writes that it acknowledges then
+//     backups reject it ([ErrFenced]). In Async it may go on until its window is full. Writes that it acknowledges then
 //     are lost, within the bound above.
 //   - Sync and SemiSync are linearizable. Read asks backups whether they still obey this primary, in a round that many
 //     reads share. It asks so many that every failover needs one of them. No clock is relied on.
 //   - In Async, Read asks in the same way. It sees every write that earlier failovers did not lose.
-//   - ReadLocal asks no other node. Its answer may be stale, by any time.
+//   - ReadLocal asks no other node. Its response may be stale, by any time.
 //   - A Propose whose ctx ends returns coterie.ErrUnknownOutcome. The write may be on some backups, and may be lost in
 //     a failover. It becomes visible when all required copies have it, and not before (patroni/patroni#1412 reports a
 //     database in which it does).
@@ -75,14 +75,14 @@
 // While the master does not answer, views stay as they are. Reads and writes then go on unless a node fails.
 //
 // One node may also come back with an empty disk, or with an older copy of it. Each member that has met a later start of the
-// node refuses it, and the node becomes [Outdated]. It counts again when the primary has filled it, and all other backups of the
+// node rejects it, and the node becomes [Outdated]. It counts again when the primary has filled it, and all other backups of the
 // view have answered the primary. The backups replace an outdated primary. Without a Master an operator must Install another
 // primary. An outdated node leads only if an operator installs it, or if a new view gives it no backups.
 //
 // No member can recognise a copy that was made during the node's last incarnation. A backup is then filled again, and a primary
 // takes its entries back from the backups. Writes are lost if such a backup is promoted before the primary has filled it.
 //
-// A node is refused if it has data of another group, another Config.Group, or other settings of its state machine. An empty node
+// A node is rejected if it has data of another group, another Config.Group, or other settings of its state machine. An empty node
 // with a Master joins a running group only after it has read the Master's view.
 //
 // # Views
@@ -91,7 +91,7 @@
 // backups may be promoted.
 //
 // The primary takes dead backups out of the view, down to View.MinBackups, and brings them back in when they have
-// caught up. Between the proposal of such a change and its answer, a write needs the copies that both views require.
+// caught up. Between the proposal of such a change and its response, a write needs the copies that both views require.
 //
 // A node that sends but hears nothing counts as dead too, if the application has a failure detector. With the default
 // Config.FailoverWait, such a backup leaves the view after 5 s, and such a primary is replaced after 10 s.

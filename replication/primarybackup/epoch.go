@@ -12,7 +12,7 @@ import (
 var zeroTime time.Time
 
 // Adopt takes up a view that the master, or an operator in its place, has decided on. The view is durable, and obeyed,
-// before any message that depends on it leaves. A view that is known already is no error; an older view is
+// before any message that depends on it leaves. A view that is known already is not an error; an older view is
 // [ErrOldView].
 func (c *Core) Adopt(now time.Time, v View) error {
 	c.now = now
@@ -78,7 +78,7 @@ func (c *Core) setView(v *View) {
 	c.view = *v
 	c.cand, c.deadAt, c.silence.primary = nil, c.now, 0
 	c.identity.renewed, c.recovery = false, recovery{restarted: c.recovery.restarted}
-	c.greetMembers()
+	c.handshakeWithMembers()
 	if v.Primary == c.cfg.ID && len(v.Backups) == 0 { // by force, or this node had the only copy
 		c.overrule()
 	}
@@ -178,7 +178,7 @@ func (c *Core) reject(index uint64, err error) {
 var errFenced = fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, ErrFenced)
 
 // Seal promises to obey no epoch before this one. It is for an operator who will decide on a view of this epoch, and
-// who learns from the answers which entries each node has. Sealed answers when the promise is durable. A primary steps
+// who learns from the responses which entries each node has. Sealed answers when the promise is durable. A primary steps
 // down. A node that is [Outdated] returns an error, because its log may lack acknowledged writes.
 func (c *Core) Seal(now time.Time, epoch uint64) error {
 	c.now = now
@@ -214,7 +214,7 @@ func (c *Core) onSeal(from coterie.NodeID, m *message) {
 	switch {
 	case c.lead != nil, c.identity.outdated: // this node's log must not justify a promotion
 	case m.sealed <= c.view.Epoch || m.sealed < c.sealed:
-		c.refuse(from)
+		c.rejectCall(from)
 	default:
 		c.seal(m.sealed)
 		p := c.position()
@@ -222,8 +222,8 @@ func (c *Core) onSeal(from coterie.NodeID, m *message) {
 	}
 }
 
-// onRefused takes the news that this node's epoch is over, or will be.
-func (c *Core) onRefused(m *message) {
+// onRejected takes the news that this node's epoch is over, or will be.
+func (c *Core) onRejected(m *message) {
 	c.learn(&m.view)
 	if c.cand != nil && m.sealed > c.cand.epoch {
 		c.seal(m.sealed) // another candidate is ahead: the next try joins it

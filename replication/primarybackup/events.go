@@ -12,11 +12,11 @@ var (
 	// ErrFenced comes with coterie.ErrUnknownOutcome if a newer epoch began while a write waited to be acknowledged.
 	// The new primary may have the write or not. Ask the new primary.
 	ErrFenced = errors.New("primarybackup: fenced: a newer epoch has begun")
-	// ErrOldView is returned for a view whose epoch is not newer than the known one. Read the present view.
+	// ErrOldView is returned for a view whose epoch is not newer than the known one. Read the current view.
 	ErrOldView = errors.New("primarybackup: view is not newer")
 	// ErrTooLarge is returned for a command over Config.MaxCommandBytes. Nothing was done.
 	ErrTooLarge = fmt.Errorf("primarybackup: command %w", coterie.ErrTooLarge)
-	// ErrRefused is returned if the master refuses a change: it would lose acknowledged writes, or the view has changed.
+	// ErrRefused is returned if the master rejects a change: it would lose acknowledged writes, or the view has changed.
 	ErrRefused = errors.New("primarybackup: change of view refused")
 	// ErrCorruptSnapshot is returned by Start, and stops a node, if a snapshot's file differs from its description in
 	// the journal.
@@ -39,7 +39,7 @@ type (
 		ID    uint64
 		Index uint64
 	}
-	// Rejected is the other answer to Core.Propose and Core.Read. Err is a *coterie.NotLeaderError,
+	// Rejected is the other response to Core.Propose and Core.Read. Err is a *coterie.NotLeaderError,
 	// coterie.ErrOverloaded or ErrTooLarge if nothing was or will be done, else coterie.ErrUnknownOutcome.
 	Rejected struct {
 		ID  uint64
@@ -73,7 +73,7 @@ type (
 	Wanted struct{ Change Change }
 	// ViewChanged reports a view that this node has taken up.
 	ViewChanged struct{ View View }
-	// Outdated says that the others know a newer state of this node's folder: its disk was wiped, or replaced by an
+	// Outdated says that the others know a newer state of this node's directory: its disk was wiped, or replaced by an
 	// older copy. The node counts again when the primary has sent it the entries that it lacks; a restart does not end
 	// this state. A primary has stepped down: another node of the group must take its place.
 	Outdated struct{ Epoch uint64 }

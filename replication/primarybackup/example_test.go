@@ -91,7 +91,7 @@ func ExampleViews() {
 	first := primarybackup.View{Epoch: 1, Primary: "a", Backups: []coterie.NodeID{"b", "c"}}
 	fmt.Println(primarybackup.ProposeView(ctx, master, primarybackup.Change{Group: "orders", View: first}))
 
-	// A node that was no backup may not have what was acknowledged.
+	// A node that was not a backup may not have what was acknowledged.
 	second := primarybackup.View{Epoch: 2, Primary: "d"}
 	_, err = primarybackup.ProposeView(ctx, master, primarybackup.Change{Group: "orders", Prev: 1, View: second})
 	fmt.Println(err)

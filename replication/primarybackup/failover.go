@@ -226,7 +226,7 @@ func (c *Core) sameGroup(v *View) bool {
 	return v.Mode == c.view.Mode && v.Acks == c.view.Acks && slices.Equal(v.Backups, c.view.Backups)
 }
 
-// Declined says that the master refused a Wanted change, and that it cannot happen any more.
+// Declined says that the master rejected a Wanted change, and that it cannot happen any more.
 func (c *Core) Declined(now time.Time, change Change) {
 	c.now = now
 	if l := c.lead; l != nil && l.pending.equal(&change.View) && change.Prev == c.view.Epoch {
@@ -305,7 +305,7 @@ func (c *Core) askForSeals() {
 	}
 }
 
-// onSealed takes an answer, also this node's own, from its disk.
+// onSealed takes a response, also this node's own, from its disk.
 func (c *Core) onSealed(from coterie.NodeID, m *message) {
 	d := c.cand
 	if d == nil || m.sealed != d.epoch || !c.view.counts(from) || d.change.View.Epoch > 0 {

@@ -26,7 +26,7 @@ func (c *Core) onAppend(from coterie.NodeID, m *message, payload []byte) error {
 	}
 	if status != taken {
 		c.diverged = c.diverged || status == diverged
-		c.send(from, &message{kind: kindAck, term: m.term, status: status, index: index, refused: m.index, round: m.round})
+		c.send(from, &message{kind: kindAck, term: m.term, status: status, index: index, rejected: m.index, round: m.round})
 		return nil
 	}
 	index = m.index + uint64(len(m.entries))
@@ -51,10 +51,10 @@ func (c *Core) forgotten(m *message) bool {
 }
 
 // obeys reports whether a message of a primary's term counts, and takes up the term if it is new. A node that speaks
-// for an epoch that is over gets a refusal, which fences it.
+// for an epoch that is over gets a rejection, which fences it.
 func (c *Core) obeys(from coterie.NodeID, t Term, v *View) (bool, error) {
 	if t.Epoch < c.sealed || t.Epoch < c.view.Epoch {
-		c.refuse(from)
+		c.rejectCall(from)
 		return false, nil
 	}
 	if t.Epoch > c.view.Epoch {
@@ -88,8 +88,8 @@ func (c *Core) equalThrough() uint64 {
 	return 0
 }
 
-func (c *Core) refuse(to coterie.NodeID) {
-	c.send(to, &message{kind: kindRefused, sealed: c.sealed, view: c.view})
+func (c *Core) rejectCall(to coterie.NodeID) {
+	c.send(to, &message{kind: kindRejected, sealed: c.sealed, view: c.view})
 }
 
 // compare finds out whether an append fits the log. If it does not, compare returns through which index the two logs

@@ -41,13 +41,13 @@ func (c *Core) headerOf(m *message) header {
 // isForeign reports whether a message names another group. Suppose that two groups have nodes of the same names, and one address
 // is wrong. The primary of one group would overwrite the log of the other group's backup.
 func (c *Core) isForeign(_ coterie.NodeID, m header) bool {
-	own := uint64(c.identity.folder.Group)
+	own := uint64(c.identity.directory.Group)
 	return own != 0 && m.group != 0 && m.group != own
 }
 
 // sharesGroup reports whether a message is of this node's group, although one side may not know the identity yet.
 func (c *Core) sharesGroup(from coterie.NodeID, m header) bool {
-	switch own := uint64(c.identity.folder.Group); {
+	switch own := uint64(c.identity.directory.Group); {
 	case m.group == own:
 		return true
 	case own != 0:
@@ -62,8 +62,8 @@ func (c *Core) servesRecovery(_ coterie.NodeID, m header) bool {
 	switch m.kind {
 	case kindAck, kindInstalled: // they count for nothing before the proof
 		return true
-	case kindRefused, kindForgot: // they can only stop a primary
-		return m.group == uint64(c.identity.folder.Group)
+	case kindRejected, kindForgot: // they can only stop a primary
+		return m.group == uint64(c.identity.directory.Group)
 	default:
 		return false
 	}
@@ -79,19 +79,19 @@ func (c *Core) belongs(from coterie.NodeID, m header) bool {
 
 // joins reports whether a node without an identity takes a message that names a group. The node then takes that identity.
 //
-// A founder of the group knows the sender's folder, or has the identity in its log. An empty node has neither, and a wrong address
+// An initial member of the group knows the sender's directory, or has the identity in its log. An empty node has neither, and a wrong address
 // may lead it to another group. So it follows only a primary whose view is the view of its own master, and only while no two
 // members name different groups.
 func (c *Core) joins(from coterie.NodeID, m header) bool {
 	i := &c.identity
 	switch {
-	case i.folder.Group != 0 || m.group == 0:
+	case i.directory.Group != 0 || m.group == 0:
 		return false
 	case i.gate.Disk(from) == greeting.SameDisk || slices.ContainsFunc(c.log.entries, func(e Entry) bool { return e.group() == m.group }):
 		return true
 	case c.rival(greeting.ID(m.group)) != "":
 		return false
-	case m.kind == kindRefused:
+	case m.kind == kindRejected:
 		return c.lead != nil && c.metNameless(from) // deposed before the group got its identity
 	case m.kind != kindAppend:
 		return false
@@ -101,13 +101,13 @@ func (c *Core) joins(from coterie.NodeID, m header) bool {
 	return m.sameView || (m.hasView && c.cfg.Manual)
 }
 
-// metNameless reports whether the newest greeting of a member names no group.
+// metNameless reports whether the newest handshake of a member names no group.
 func (c *Core) metNameless(id coterie.NodeID) bool {
 	g, greeted := c.identity.gate.Find(id)
 	return greeted && g.Group == 0
 }
 
-// rival returns a member that has greeted with the identity of another group than the given one, or "".
+// rival returns a member that has sent a handshake with the identity of another group than the given one, or "".
 func (c *Core) rival(group greeting.ID) coterie.NodeID {
 	for _, id := range c.view.members() {
 		if g, _ := c.identity.gate.Find(id); group != 0 && g.Group != 0 && g.Group != group {
@@ -117,8 +117,8 @@ func (c *Core) rival(group greeting.ID) coterie.NodeID {
 	return ""
 }
 
-// onGreeting takes another node's report about itself, and about this node's folder.
-func (c *Core) onGreeting(from coterie.NodeID, payload []byte) error {
+// onHandshake takes another node's report about itself, and about this node's directory.
+func (c *Core) onHandshake(from coterie.NodeID, payload []byte) error {
 	i := &c.identity
 	r, err := i.gate.Step(from, payload, c.committed, &c.out)
 	if err != nil || r.Peer == "" {
@@ -130,48 +130,48 @@ func (c *Core) onGreeting(from coterie.NodeID, payload []byte) error {
 	if !r.News {
 		return nil
 	}
-	if rival := c.rival(r.Greeting.Group); rival != "" && i.folder.Group == 0 && r.Err == nil {
+	if rival := c.rival(r.Handshake.Group); rival != "" && i.directory.Group == 0 && r.Err == nil {
 		g, _ := i.gate.Find(rival)
 		r.Err = &greeting.MismatchError{
-			What: "group", Self: rival, Peer: from, Ours: g.Group.String(), Theirs: r.Greeting.Group.String(),
+			What: "group", Self: rival, Peer: from, Ours: g.Group.String(), Theirs: r.Handshake.Group.String(),
 			Remedy: "this node joins neither group until its addresses lead to one group only",
 		}
 	}
-	if c.lead != nil && i.folder.Group == 0 && r.Greeting.Group != 0 && r.Disk == greeting.FirstDisk && r.Err == nil {
+	if c.lead != nil && i.directory.Group == 0 && r.Handshake.Group != 0 && r.Disk == greeting.FirstDisk && r.Err == nil {
 		r.Err = &greeting.MismatchError{
-			What: "group", Self: c.cfg.ID, Peer: from, Ours: i.folder.Group.String(), Theirs: r.Greeting.Group.String(),
-			Remedy: "if the group has replaced this primary, install its present view on this node; otherwise correct the address",
+			What: "group", Self: c.cfg.ID, Peer: from, Ours: i.directory.Group.String(), Theirs: r.Handshake.Group.String(),
+			Remedy: "if the group has replaced this primary, install its current view on this node; otherwise correct the address",
 		}
 	}
 	c.out.Emit(r)
 	return nil
 }
 
-// greetAgain asks for new greetings while the last ones keep this node or a member out. A member greets only after a change, so
-// the greeting of a stranger under its name would stay for ever.
-func (c *Core) greetAgain() {
+// repeatHandshake asks for new handshakes while the last ones keep this node or a member out. A member sends a handshake only after a change, so
+// the handshake of a stranger under its name would stay forever.
+func (c *Core) repeatHandshake() {
 	i := &c.identity
 	if i.outdated || slices.ContainsFunc(c.view.members(), func(id coterie.NodeID) bool {
 		g, _ := i.gate.Find(id)
-		return c.lost(id) || i.folder.Group == 0 && g.Group != 0
+		return c.lost(id) || i.directory.Group == 0 && g.Group != 0
 	}) {
 		i.gate.Renew()
 	}
 }
 
-// flushGate sends the greetings that are due, and saves the folders that they have shown.
+// flushGate sends the handshakes that are due, and saves the directories that they have shown.
 func (c *Core) flushGate() {
 	i := &c.identity
 	m, changed := i.gate.Flush(c.now, &c.out)
 	if changed {
 		i.memory = m
-		c.saveFolder()
+		c.saveDirectory()
 	}
 }
 
 // encode encodes a message of this node inside its envelope. The message names the group.
 func (c *Core) encode(m *message) []byte {
-	m.group = uint64(c.identity.folder.Group)
+	m.group = uint64(c.identity.directory.Group)
 	return m.append(c.identity.gate.Envelope(make([]byte, 0, greeting.EnvelopeBytes+m.size())))
 }
 

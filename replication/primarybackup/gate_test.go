@@ -49,10 +49,10 @@ func (b *bench) wipe(id coterie.NodeID) *lab {
 	return l
 }
 
-// greetAs starts a node of release 2 on a folder.
-func (b *bench) greetAs(id coterie.NodeID, folder greeting.Folder) *release2 {
+// handshakeAs starts a node of release 2 on a directory.
+func (b *bench) handshakeAs(id coterie.NodeID, directory greeting.Directory) *release2 {
 	old := &release2{Peers: greeting.New(greeting.Config{ID: id, Peers: b.view.members()})}
-	old.Say(folder)
+	old.Say(directory)
 	b.older[id] = old
 	return old
 }
@@ -158,14 +158,14 @@ func TestOperatorMayInstallAnOutdatedPrimary(t *testing.T) {
 	require.Equal(t, []byte("x"), a.core.log.at(written).Command, "it has asked its backups first")
 }
 
-// Both groups have the same view, so only the greeting of the other member shows the wrong address.
+// Both groups have the same view, so only the handshake of the other member shows the wrong address.
 func TestEmptyNodeBetweenTwoGroupsJoinsNeither(t *testing.T) {
 	ours, theirs := newBench(t, trio, 0, "a", "b", "c"), newBench(t, trio, 10, "a", "b", "c")
 	primary := ours.labs["a"]
 	ours.labs["a"] = theirs.labs["a"]
 	wiped := ours.wipe("b")
 	ours.beats(30)
-	require.Zero(t, wiped.core.identity.folder.Group)
+	require.Zero(t, wiped.core.identity.directory.Group)
 	require.Zero(t, wiped.core.log.last())
 	ours.labs["a"] = primary
 	ours.beats(30)
@@ -181,7 +181,7 @@ func TestEmptyNodeFollowsOnlyTheViewOfItsMaster(t *testing.T) {
 	b.beats(5)
 	require.NoError(t, stray.core.Adopt(stray.now, View{Epoch: 1, Primary: "a", Backups: []coterie.NodeID{"b"}}))
 	b.beats(30)
-	require.Zero(t, stray.core.identity.folder.Group)
+	require.Zero(t, stray.core.identity.directory.Group)
 	require.Zero(t, stray.core.log.last())
 }
 
@@ -199,7 +199,7 @@ func TestPrimaryThatIsCutOffWhileTheGroupFormsLearnsOfItsEnd(t *testing.T) {
 		delete(b.labs, "a")
 		require.NoError(t, b.labs["b"].core.Install(time0, View{Epoch: 2, Primary: "b", Backups: []coterie.NodeID{"c"}}))
 		b.beats(30)
-		require.NotZero(t, b.labs["b"].core.identity.folder.Group)
+		require.NotZero(t, b.labs["b"].core.identity.directory.Group)
 		b.labs["a"] = deposed
 		if rounds > 0 {
 			b.beats(30)
@@ -215,7 +215,7 @@ func TestPrimaryThatIsCutOffWhileTheGroupFormsLearnsOfItsEnd(t *testing.T) {
 				require.NoError(t, deposed.core.Step(time0, "b", e.Payload))
 			}
 		}
-		require.Contains(t, fmt.Sprint(deposed.ready().Events), "install its present view")
+		require.Contains(t, fmt.Sprint(deposed.ready().Events), "install its current view")
 		require.Equal(t, trio, deposed.core.view)
 	}
 }
@@ -229,12 +229,12 @@ func TestViewOfANodeWithoutIdentityIsNotBelieved(t *testing.T) {
 	for _, e := range sends {
 		require.NoError(t, b.labs["a"].core.Step(time0, "z", e.Payload))
 	}
-	require.Len(t, sends, 2, "its greeting and its view")
+	require.Len(t, sends, 2, "its handshake and its view")
 	require.Equal(t, trio, b.labs["a"].core.view)
 }
 
 // With two values of Config.Group, the master would give out each epoch twice.
-func TestNodeOfAnotherGroupOfTheMasterIsRefused(t *testing.T) {
+func TestNodeOfAnotherGroupOfTheMasterIsRejected(t *testing.T) {
 	b := newBench(t, trio, 0, "a", "b", "c")
 	for id, l := range b.labs {
 		cfg := Config{Master: struct{ Master }{}}
@@ -251,7 +251,7 @@ func TestNodeOfAnotherGroupOfTheMasterIsRefused(t *testing.T) {
 }
 
 func TestMemberOfRelease1ReadsAllMessagesAndRecords(t *testing.T) {
-	b := newBench(t, semiTrio, 0, "a", "b") // c never greets
+	b := newBench(t, semiTrio, 0, "a", "b") // c never sends a handshake
 	require.True(t, b.write())
 	delete(b.labs, "b")
 	require.False(t, b.write())
@@ -265,14 +265,14 @@ func TestBackupOfRelease2IsFilledAndCountsAgain(t *testing.T) {
 	b := newBench(t, semiTrio, 0, "a", "b")
 	a := b.labs["a"]
 	ack := func(index uint64) {
-		group := uint64(a.core.identity.folder.Group)
+		group := uint64(a.core.identity.directory.Group)
 		a.step("c", message{kind: kindAck, group: group, term: a.core.term, index: index, round: a.core.lead.round})
 		b.beats(2)
 	}
-	b.greetAs("c", greeting.Folder{Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}})
+	b.handshakeAs("c", greeting.Directory{Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}})
 	b.beats(5)
 	ack(a.core.log.last())
-	group := a.core.identity.folder.Group
+	group := a.core.identity.directory.Group
 	require.NotZero(t, group)
 
 	wiped := b.wipe("b") // the record of its loss must be readable too
@@ -281,7 +281,7 @@ func TestBackupOfRelease2IsFilledAndCountsAgain(t *testing.T) {
 	ack(a.core.log.last())
 	require.False(t, wiped.core.identity.outdated)
 
-	old := b.greetAs("c", greeting.Folder{Group: group, Disk: 2, Starts: 1, Incarnations: []greeting.ID{2}})
+	old := b.handshakeAs("c", greeting.Directory{Group: group, Disk: 2, Starts: 1, Incarnations: []greeting.ID{2}})
 	b.beats(2)
 	require.Equal(t, greeting.OtherDisk, old.ours)
 	ack(1)
@@ -294,8 +294,8 @@ func TestBackupOfRelease2IsFilledAndCountsAgain(t *testing.T) {
 func TestPrimaryOfRelease2FillsAWipedBackup(t *testing.T) {
 	b := newBench(t, trio, 0, "b")
 	l := b.labs["b"]
-	old := b.greetAs("a", greeting.Folder{Group: 7, Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}})
-	old.Recall("b", greeting.Folder{Group: 7, Disk: 2, Starts: 1, Incarnations: []greeting.ID{2}})
+	old := b.handshakeAs("a", greeting.Directory{Group: 7, Disk: 1, Starts: 1, Incarnations: []greeting.ID{1}})
+	old.Recall("b", greeting.Directory{Group: 7, Disk: 2, Starts: 1, Incarnations: []greeting.ID{2}})
 	b.beats(1)
 	term := Term{1, 1}
 	l.step("a", message{kind: kindAppend, group: 7, term: term, commit: 1, entries: []Entry{{Term: term, Internal: true}}})
@@ -328,15 +328,15 @@ func TestFormatsOfTheGateArePinned(t *testing.T) {
 	require.Equal(t, whole, decoded)
 	text := fmt.Appendf(nil, "%x %v\n", whole.encode(), &whole)
 
-	known := greeting.Folder{Group: 1, Disk: 6, Starts: 1, Incarnations: []greeting.ID{7}}
-	for _, read := range []func(*wire.Reader) greeting.Memory{greeting.ReadFolders, greeting.ReadMemory} {
+	known := greeting.Directory{Group: 1, Disk: 6, Starts: 1, Incarnations: []greeting.ID{7}}
+	for _, read := range []func(*wire.Reader) greeting.Memory{greeting.ReadDirectories, greeting.ReadMemory} {
 		r := wire.NewReader(append(known.Append(wire.AppendString([]byte{1}, "b")), 8, 9))
 		c, again := mustCore(t, "a", Config{}), mustCore(t, "a", Config{})
-		c.identity.folder = greeting.Folder{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
+		c.identity.directory = greeting.Directory{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
 		c.identity.memory, c.identity.outdated = read(&r), true
-		c.saveFolder()
+		c.saveDirectory()
 		record := c.out.Take().Save[0]
-		text = fmt.Appendf(text, "%x outdated folder\n", record)
+		text = fmt.Appendf(text, "%x outdated directory\n", record)
 		require.NoError(t, again.Replay(record))
 		require.Equal(t, c.identity, again.identity)
 	}

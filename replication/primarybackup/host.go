@@ -34,12 +34,12 @@ func (n *Node) handle(_ time.Time, event any) {
 		n.committed.Store(e.Snapshot.Index)
 		n.run.Expect(e.Snapshot.file())
 	case ReadChunk:
-		n.run.ReadPiece(e.Name, e.Offset, e.Limit, func(data []byte, err error) {
+		n.run.ReadChunk(e.Name, e.Offset, e.Limit, func(data []byte, err error) {
 			n.post(func(now time.Time, core *Core) { core.ChunkRead(now, e.ID, data, err) })
 		})
 		return
 	case WriteChunk:
-		n.run.WritePiece(e.Snapshot.file(), e.Offset, e.Data, func(err error) {
+		n.run.WriteChunk(e.Snapshot.file(), e.Offset, e.Data, func(err error) {
 			n.post(func(now time.Time, core *Core) { core.ChunkWritten(now, e.ID, err) })
 		})
 		return
@@ -59,8 +59,8 @@ func (n *Node) handle(_ time.Time, event any) {
 		n.mu.Unlock()
 	case Sealed:
 		n.mu.Lock()
-		for _, answer := range n.seals[e.Position.Epoch] {
-			answer <- e.Position
+		for _, response := range n.seals[e.Position.Epoch] {
+			response <- e.Position
 		}
 		delete(n.seals, e.Position.Epoch)
 		n.mu.Unlock()
@@ -92,17 +92,17 @@ func (n *Node) ask(change Change) {
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.MasterWait)
 	defer cancel()
 	v, err := ProposeView(ctx, n.cfg.Master, change)
-	refused := errors.Is(err, ErrRefused)
+	rejected := errors.Is(err, ErrRefused)
 	if err != nil {
 		n.cfg.Log.Info("no other view", "node", n.cfg.ID, "wanted", change.View.String(), "err", err)
-		if !refused {
+		if !rejected {
 			return // the core asks again
 		}
 	}
 	change.Group = ""
 	n.post(func(now time.Time, core *Core) {
 		_ = core.Adopt(now, v) // an older view, or none, brings nothing new
-		if refused {
+		if rejected {
 			core.Declined(now, change)
 		}
 	})
@@ -131,13 +131,13 @@ type Master interface {
 	Read(ctx context.Context, query []byte) (result []byte, err error)
 }
 
-// ReadView returns a group's present view; Epoch 0 says that there is none yet.
+// ReadView returns a group's current view; Epoch 0 says that there is none yet.
 func ReadView(ctx context.Context, m Master, group string) (View, error) {
-	answer, err := m.Read(ctx, wire.AppendString([]byte{viewsFormat}, group))
+	response, err := m.Read(ctx, wire.AppendString([]byte{viewsFormat}, group))
 	if err != nil {
 		return View{}, err
 	}
-	_, v, err := decodeAnswer(answer)
+	_, v, err := decodeResponse(response)
 	return v, err
 }
 
@@ -151,11 +151,11 @@ func ProposeView(ctx context.Context, m Master, c Change) (View, error) {
 		return View{}, errors.New("primarybackup: View.Epoch is 0")
 	}
 	c.View = c.View.sorted()
-	answer, err := m.Propose(callopt.Forward(ctx), c.encode())
+	response, err := m.Propose(callopt.Forward(ctx), c.encode())
 	if err != nil {
 		return View{}, err
 	}
-	reason, v, err := decodeAnswer(answer)
+	reason, v, err := decodeResponse(response)
 	if err == nil && reason != "" {
 		err = fmt.Errorf("%w: %s", ErrRefused, reason)
 	}

@@ -15,21 +15,21 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// identity holds the identities of a node's folder and group, and its gate: see package greeting.
+// identity holds the identities of a node's directory and group, and its gate: see package greeting.
 //
-// The group has an identity, so that two groups whose nodes have the same names do not mix. The primary draws it when all
+// The group has an identity, so that two groups whose nodes have the same names do not mix. The primary generates it when all
 // nodes of the view have announced a version that knows identities, and appends it as an internal entry. When every backup
 // has this entry, the primary stores the identity and names it in its messages, and so does every node that it feeds. So the
 // identity outlives any failover. Until then messages and records are such as release 1 reads.
 type identity struct {
-	folder   greeting.Folder
-	gate     *greeting.Gate
-	memory   greeting.Memory    // the gate's memory, as last saved
-	settings []greeting.Setting // must be equal on all nodes
-	upgrade  replica.Upgrade
-	rules    replica.Upgrade
-	limits   replica.FirstLimits
-	source   rand.PCG // draws this node's identities
+	directory greeting.Directory
+	gate      *greeting.Gate
+	memory    greeting.Memory    // the gate's memory, as last saved
+	settings  []greeting.Setting // must be equal on all nodes
+	upgrade   replica.Upgrade
+	rules     replica.Upgrade
+	limits    replica.FirstLimits
+	source    rand.PCG // generates this node's identities
 
 	outdated bool // this node's disk does not count, see lost.go; durable
 	renewed  bool // all were asked a second time whether they know identities
@@ -44,47 +44,47 @@ func newIdentity(cfg Config) identity {
 	return identity{gate: gate, rules: replica.RulesOf(cfg.StateMachine)}
 }
 
-// startGate begins an incarnation. It numbers the start so that an older copy of the folder never repeats a number: two logs
+// startGate begins an incarnation. It numbers the start so that an older copy of the directory never repeats a number: two logs
 // with an entry of one term must be equal up to it.
 func (c *Core) startGate() {
 	i := &c.identity
 	i.source.Seed(c.cfg.Seed^xxhash.Sum64String(string(c.cfg.ID)), uint64(c.now.UnixNano()))
-	stored := i.folder.Resume(&i.source)
+	stored := i.directory.Resume(&i.source)
 	if stored {
 		c.start = (c.start>>32+1)<<32 | i.source.Uint64()>>32
 	} else {
 		c.start++
 	}
-	c.greetMembers()
+	c.handshakeWithMembers()
 	c.say()
 	i.gate.Restore(i.memory)
 }
 
 func (c *Core) say() {
 	i := &c.identity
-	i.gate.Say(i.folder, i.outdated, i.upgrade.Announce(slices.Clip(i.settings)...)...)
+	i.gate.Say(i.directory, i.outdated, i.upgrade.Announce(slices.Clip(i.settings)...)...)
 }
 
-func (c *Core) greetMembers() {
+func (c *Core) handshakeWithMembers() {
 	if c.view.Epoch > 0 {
-		c.identity.gate.Greet(c.view.members()...)
+		c.identity.gate.SendHandshake(c.view.members()...)
 	}
 }
 
 // identify does with each Ready what remains to be done until the group has an identity.
 func (c *Core) identify() {
 	i := &c.identity
-	if i.folder.Group != 0 || c.view.Epoch == 0 || !slices.Contains(c.view.members(), c.cfg.ID) || !i.gate.All(greeting.Version) {
+	if i.directory.Group != 0 || c.view.Epoch == 0 || !slices.Contains(c.view.members(), c.cfg.ID) || !i.gate.All(greeting.Version) {
 		return
 	}
-	if i.folder.Disk == 0 {
+	if i.directory.Disk == 0 {
 		if c.start > 1 && !i.renewed { // one of them may have gone back to the old version
 			i.renewed = true
 			i.gate.Renew()
 			return
 		}
-		i.folder.Start(&i.source)
-		c.saveFolder()
+		i.directory.Start(&i.source)
+		c.saveDirectory()
 		c.say()
 	}
 	l := c.lead
@@ -102,7 +102,7 @@ func (c *Core) identify() {
 // see replica.Upgrade.
 func (c *Core) upgrade() {
 	i := &c.identity
-	if c.lead == nil || !c.lead.open || i.folder.Group == 0 {
+	if c.lead == nil || !c.lead.open || i.directory.Group == 0 {
 		return
 	}
 	i.gate.Settle()
@@ -110,7 +110,7 @@ func (c *Core) upgrade() {
 		c.out.Emit(replica.Agreed{})
 	}
 	if i.upgrade.Due(i.gate.Peers) {
-		c.append(Entry{Time: c.clock, Internal: true, Command: append(wire.AppendUint64(nil, uint64(i.folder.Group)), 1)})
+		c.append(Entry{Time: c.clock, Internal: true, Command: append(wire.AppendUint64(nil, uint64(i.directory.Group)), 1)})
 	}
 }
 
@@ -144,56 +144,56 @@ func (c *Core) findName(after uint64, entries []Entry) {
 	}
 }
 
-// name stores the identity of the group. No member runs release 1 any more, so the folder gets its identity too.
+// name stores the identity of the group. No member runs release 1 any more, so the directory gets its identity too.
 func (c *Core) name(group uint64) {
 	i := &c.identity
-	if i.folder.Disk == 0 {
-		i.folder.Start(&i.source)
+	if i.directory.Disk == 0 {
+		i.directory.Start(&i.source)
 	}
-	i.folder.Group = greeting.ID(group)
-	c.saveFolder()
+	i.directory.Group = greeting.ID(group)
+	c.saveDirectory()
 	c.say()
 	if c.lead != nil {
 		c.lead.repeatView()
 	}
 }
 
-// saveFolder saves the folder and the memory of the gate. Until that memory is settled, release 2 can read the record. Its
+// saveDirectory saves the directory and the memory of the gate. Until that memory is settled, release 2 can read the record. Its
 // format has no field for an outdated disk, so the list of incarnations ends with 0 in that case.
-func (c *Core) saveFolder() {
+func (c *Core) saveDirectory() {
 	i := &c.identity
-	folder := i.folder
-	if folder.Disk == 0 {
+	directory := i.directory
+	if directory.Disk == 0 {
 		return
 	}
 	if i.outdated {
-		folder.Incarnations = append(slices.Clone(folder.Incarnations[:min(len(folder.Incarnations), outdatedStarts)]), 0)
+		directory.Incarnations = append(slices.Clone(directory.Incarnations[:min(len(directory.Incarnations), outdatedStarts)]), 0)
 	}
-	b := folder.Append(wire.AppendString([]byte{formatNamed, byte(kindFolder)}, c.cfg.ID))
+	b := directory.Append(wire.AppendString([]byte{formatNamed, byte(kindDirectory)}, c.cfg.ID))
 	if i.memory.Settled {
 		b[0] = formatEpochs
 		c.save(i.memory.Append(b))
 	} else {
-		c.save(i.memory.AppendFolders(b))
+		c.save(i.memory.AppendDirectories(b))
 	}
 }
 
-// outdatedStarts is the number of incarnations that fit into a folder beside the final 0.
+// outdatedStarts is the number of incarnations that fit into a directory beside the final 0.
 const outdatedStarts = 7
 
-func isFolder(record []byte) bool {
-	return len(record) > 1 && (record[0] == formatNamed || record[0] == formatEpochs) && kind(record[1]) == kindFolder
+func isDirectory(record []byte) bool {
+	return len(record) > 1 && (record[0] == formatNamed || record[0] == formatEpochs) && kind(record[1]) == kindDirectory
 }
 
-func (c *Core) replayFolder(record []byte) error {
+func (c *Core) replayDirectory(record []byte) error {
 	r := wire.NewReader(record[2:])
-	readMemory := greeting.ReadFolders
+	readMemory := greeting.ReadDirectories
 	if record[0] == formatEpochs {
 		readMemory = greeting.ReadMemory
 	}
-	id, folder, memory := coterie.NodeID(r.String()), greeting.ReadFolder(&r), readMemory(&r)
-	if folder.Disk == 0 {
-		r.Fail("a folder without identity")
+	id, directory, memory := coterie.NodeID(r.String()), greeting.ReadDirectory(&r), readMemory(&r)
+	if directory.Disk == 0 {
+		r.Fail("a directory without identity")
 	}
 	if err := r.Done(); err != nil {
 		return fmt.Errorf("primarybackup: record: %w", err)
@@ -202,15 +202,15 @@ func (c *Core) replayFolder(record []byte) error {
 		return fmt.Errorf("%w: it belongs to %q, and this node is %q", errJournal, id, c.cfg.ID)
 	}
 	i := &c.identity
-	end := slices.Index(folder.Incarnations, 0)
+	end := slices.Index(directory.Incarnations, 0)
 	if i.outdated = end >= 0; i.outdated {
-		folder.Incarnations = folder.Incarnations[:end]
+		directory.Incarnations = directory.Incarnations[:end]
 	}
-	i.folder, i.memory = folder, memory
+	i.directory, i.memory = directory, memory
 	return nil
 }
 
-var errJournal = errors.New("primarybackup: the journal belongs to another node; give each node its own folder")
+var errJournal = errors.New("primarybackup: the journal belongs to another node; give each node its own directory")
 
 // beginWithLimits lets the primary of a new group put its limits before the first command. No caller waits for the ID 0.
 func (c *Core) beginWithLimits(stamp int64) {

@@ -10,17 +10,17 @@ import (
 // A node whose disk was wiped, or replaced by an older copy, has forgotten entries and seals. When a member tells it so, it
 // saves that it is outdated. It then gives no seal, asks for none, and does not lead. If it was the primary, the backups replace it.
 //
-// The primary sends it the log, but counts its answers for no write and no read. The disk counts again when both conditions hold:
+// The primary sends it the log, but counts its responses for no write and no read. The disk counts again when both conditions hold:
 //
 //  1. The node has the log that the primary had when it heard of the loss. So it has every entry that it has ever confirmed, and
 //     that was acknowledged.
-//  2. All other backups with a sound disk have confirmed a round that began after that moment. A candidate seals itself first,
+//  2. All other backups with a healthy disk have confirmed a round that began after that moment. A candidate seals itself first,
 //     and then confirms no round. So no candidate holds a seal that the node has forgotten. A dead backup delays the proof until
-//     it leaves the view; the master then refuses all candidates of the former view.
+//     it leaves the view; the master then rejects all candidates of the previous view.
 
 // diskLoss is the primary's knowledge of a peer whose disk does not count.
 type diskLoss struct {
-	disk    greeting.ID // the folder that is being filled
+	disk    greeting.ID // the directory that is being filled
 	round   uint64      // the first round after the primary has heard of the loss
 	through uint64      // the end of the primary's log at that moment
 }
@@ -30,14 +30,14 @@ func (c *Core) lost(id coterie.NodeID) bool {
 	return c.identity.gate.Verdict(id).Lost()
 }
 
-// heed acts on the verdicts of a member's greeting: this node's on the member's disk, and the member's on this node's disk.
+// heed acts on the verdicts of a member's handshake: this node's on the member's disk, and the member's on this node's disk.
 func (c *Core) heed(r greeting.Report) {
 	i := &c.identity
 	switch {
-	case r.Ours.Lost() && (i.folder.Group == 0 || r.Greeting.Group == i.folder.Group):
+	case r.Ours.Lost() && (i.directory.Group == 0 || r.Handshake.Group == i.directory.Group):
 		c.outdate()
 	case i.outdated && r.Peer == c.view.Primary && c.ungated(r.Peer) && r.Ours != greeting.UnknownDisk && c.caughtUp():
-		c.endLoss(c.committed) // a primary of release 2 sends no proof, but accepts the folder when it has filled it
+		c.endLoss(c.committed) // a primary of release 2 sends no proof, but accepts the directory when it has filled it
 	}
 	switch {
 	case c.lead != nil:
@@ -52,22 +52,22 @@ func (c *Core) heed(r greeting.Report) {
 	}
 }
 
-// caughtUp reports whether this backup has committed an entry of the present term.
+// caughtUp reports whether this backup has committed an entry of the current term.
 func (c *Core) caughtUp() bool {
 	t, _ := c.log.term(c.committed)
 	return t == c.term
 }
 
-// outdate saves that this node lacks entries that it had. The folder gets another identity, so that all members see the loss,
+// outdate saves that this node lacks entries that it had. The directory gets another identity, so that all members see the loss,
 // and no proof of an earlier loss fits.
 func (c *Core) outdate() {
 	i := &c.identity
 	if i.outdated {
 		return
 	}
-	i.outdated, i.folder.Disk = true, 0
-	i.folder.Start(&i.source)
-	c.saveFolder()
+	i.outdated, i.directory.Disk = true, 0
+	i.directory.Start(&i.source)
+	c.saveDirectory()
 	c.say()
 	c.out.Emit(Outdated{Epoch: c.view.Epoch})
 	if c.lead != nil {
@@ -79,7 +79,7 @@ func (c *Core) outdate() {
 // endLoss lets this node's disk count again. The disk holds the log through the index. flushGate saves the change.
 func (c *Core) endLoss(index uint64) {
 	c.identity.outdated = false
-	c.identity.gate.Prove(index + 1) // a member may have met the former folder at this very index
+	c.identity.gate.Prove(index + 1) // a member may have met the previous directory at this very index
 }
 
 // overrule lets an outdated node lead, because an operator has decided so. It first asks its backups for entries.
@@ -103,7 +103,7 @@ func (c *Core) review(p *peer) {
 	}
 }
 
-// prove tells a peer that its disk counts again, if the two conditions hold. The peer's next greeting ends the repetition.
+// prove tells a peer that its disk counts again, if the two conditions hold. The peer's next handshake ends the repetition.
 func (c *Core) prove(p *peer) {
 	l := c.lead
 	if p.match < max(p.loss.through, l.floor) || slices.ContainsFunc(l.peers, func(q *peer) bool {
@@ -122,7 +122,7 @@ func (c *Core) prove(p *peer) {
 // onDiskRestored takes the primary's proof.
 func (c *Core) onDiskRestored(from coterie.NodeID, m *message) {
 	i := &c.identity
-	if i.outdated && from == c.view.Primary && m.term == c.term && greeting.ID(m.disk) == i.folder.Disk && m.index <= c.equalThrough() {
+	if i.outdated && from == c.view.Primary && m.term == c.term && greeting.ID(m.disk) == i.directory.Disk && m.index <= c.equalThrough() {
 		c.endLoss(m.index)
 	}
 }

@@ -31,7 +31,7 @@ func operated(t *testing.T, seed uint64) (w, other *world) {
 // such a copy, rewound holds the last entry that the node had confirmed and the group has committed.
 func (w *world) noteStart(last, next *Core) {
 	id := next.cfg.ID
-	if !slices.Equal(last.identity.folder.Incarnations, next.identity.folder.Incarnations) {
+	if !slices.Equal(last.identity.directory.Incarnations, next.identity.directory.Incarnations) {
 		delete(w.rewound, id)
 		return
 	}
@@ -51,7 +51,7 @@ func (w *world) beyondTheBound(v View) bool {
 
 func (w *world) named() bool {
 	for _, id := range w.ids {
-		if core, ok := w.Core(w.place(id)).(*Core); !ok || core.identity.folder.Group == 0 {
+		if core, ok := w.Core(w.place(id)).(*Core); !ok || core.identity.directory.Group == 0 {
 			return false
 		}
 	}
@@ -63,7 +63,7 @@ func (w *world) String() string {
 	for _, id := range w.ids {
 		if c, ok := w.Core(w.place(id)).(*Core); ok {
 			b += fmt.Sprintf("%s in %v, term %v, sealed %d: leads %v outdated %v, committed %d of %d from %d, %+v\n", id, c.view, c.term, c.sealed,
-				c.lead != nil, c.identity.outdated, c.committed, c.log.last(), c.log.start, c.identity.folder)
+				c.lead != nil, c.identity.outdated, c.committed, c.log.last(), c.log.start, c.identity.directory)
 		}
 	}
 	return b
@@ -90,7 +90,7 @@ func TestSurvivesItsOperators(t *testing.T) {
 		}
 		a, _ := w.Core("a").(*Core)
 		b, _ := other.Core("x/a").(*Core)
-		require.NotEqual(t, a.identity.folder.Group, b.identity.folder.Group)
+		require.NotEqual(t, a.identity.directory.Group, b.identity.directory.Group)
 		runs, outdated, installs = runs+1, outdated+w.outdated, installs+w.installs
 	})
 	t.Log("outdated, installed", outdated, installs)

@@ -13,7 +13,7 @@ const (
 	format      = 1
 	formatNamed = 2
 	// formatEpochs is formatNamed for a message with the entry that starts epochs. A node of release 2 would skip that
-	// entry, and then apply the later entries differently. It is also the format of a folder's record once no member can go back.
+	// entry, and then apply the later entries differently. It is also the format of a directory's record once no member can go back.
 	formatEpochs = 3
 )
 
@@ -21,20 +21,20 @@ type kind byte
 
 const (
 	kindAppend       kind = iota + 1 // primary to all: the entries after an index, or none: a heartbeat
-	kindAck                          // the answer
-	kindRefused                      // to a node that speaks for an epoch that is over
+	kindAck                          // the response
+	kindRejected                     // to a node that speaks for an epoch that is over
 	kindSeal                         // candidate to the group: obey no epoch before this one
-	kindSealed                       // the answer: promised, and how far the log goes
+	kindSealed                       // the response: promised, and how far the log goes
 	kindInstall                      // primary to a node that needs it: a chunk of a snapshot
-	kindInstalled                    // the answer: send on from this offset
+	kindInstalled                    // the response: send on from this offset
 	kindView                         // a node that learned of a view to its primary
 	kindSaved                        // a primary to itself: the log is durable so far
 	kindState                        // record: the promises of a node
 	kindBase                         // record: the log begins after a snapshot
-	kindFolder                       // record: the known facts about the folders of this node and of the others
+	kindDirectory                    // record: the known facts about the directories of this node and of the others
 	kindForgot                       // backup to a primary that lacks what it has committed in this epoch
 	kindAsk                          // restarted primary to a backup: asks for the entries behind this entry
-	kindReturn                       // the answer, an append for the primary
+	kindReturn                       // the response, an append for the primary
 	kindDiskRestored                 // primary to an outdated node with a gate: its disk counts again
 	lastKind
 )
@@ -63,24 +63,24 @@ type Meta struct {
 
 // message is every payload and record. The fields that a kind does not list are zero.
 type message struct {
-	kind    kind
-	group   uint64 // identity of the group; 0 until it is known to be committed
-	term    Term
-	index   uint64  // append: before the entries; ack, saved, sealed, base: of the last one; install: counted so far
-	at      Term    // append: of the entry at index; sealed: of the last entry
-	commit  uint64  // append
-	round   uint64  // append, ack: for reads
-	view    View    // append (none if the receiver knows it), refused, view, state, base
-	entries []Entry // append, base
-	status  status  // ack
-	refused uint64  // ack: the index of the append that was not taken
-	sealed  uint64  // refused, seal, sealed, state, base
-	start   uint64  // state, base
-	pending View    // state, base: the view on which the master may have decided
-	meta    Meta    // install, base
-	offset  uint64  // install, installed
-	data    []byte  // install
-	disk    uint64  // whole: the identity of the folder that is proved
+	kind     kind
+	group    uint64 // identity of the group; 0 until it is known to be committed
+	term     Term
+	index    uint64  // append: before the entries; ack, saved, sealed, base: of the last one; install: counted so far
+	at       Term    // append: of the entry at index; sealed: of the last entry
+	commit   uint64  // append
+	round    uint64  // append, ack: for reads
+	view     View    // append (none if the receiver knows it), rejected, view, state, base
+	entries  []Entry // append, base
+	status   status  // ack
+	rejected uint64  // ack: the index of the append that was not taken
+	sealed   uint64  // rejected, seal, sealed, state, base
+	start    uint64  // state, base
+	pending  View    // state, base: the view on which the master may have decided
+	meta     Meta    // install, base
+	offset   uint64  // install, installed
+	data     []byte  // install
+	disk     uint64  // whole: the identity of the directory that is proved
 }
 
 // size returns the number of bytes that usually hold the encoded message.
@@ -108,8 +108,8 @@ func (m *message) append(b []byte) []byte {
 		b = wire.AppendUvarint(b, m.index)
 		b = wire.AppendUvarint(b, m.round)
 		b = append(b, byte(m.status))
-		b = wire.AppendUvarint(b, m.refused)
-	case kindRefused:
+		b = wire.AppendUvarint(b, m.rejected)
+	case kindRejected:
 		b = wire.AppendUvarint(b, m.sealed)
 		b = appendView(b, &m.view)
 	case kindSeal:
@@ -150,7 +150,7 @@ func (m *message) append(b []byte) []byte {
 		b = wire.AppendUvarint(wire.AppendUvarint(b, m.commit), m.start)
 	case kindDiskRestored:
 		b = wire.AppendUint64(wire.AppendUvarint(appendTerm(b, m.term), m.index), m.disk)
-	case kindFolder, lastKind:
+	case kindDirectory, lastKind:
 	}
 	return b
 }
@@ -179,7 +179,7 @@ func decodeInto(payload []byte, entries []Entry) (message, error) {
 		return message{}, err
 	}
 	m := message{kind: kind(r.Byte())}
-	if m.kind == 0 || m.kind >= lastKind || m.kind == kindFolder {
+	if m.kind == 0 || m.kind >= lastKind || m.kind == kindDirectory {
 		r.Fail("kind %d", m.kind)
 	}
 	if f >= formatNamed {
@@ -213,8 +213,8 @@ func (m *message) decodeFields(r *wire.Reader) {
 		if m.status = status(r.Byte()); m.status >= lastStatus {
 			r.Fail("status %d", m.status)
 		}
-		m.refused = r.Uvarint()
-	case kindRefused:
+		m.rejected = r.Uvarint()
+	case kindRejected:
 		m.sealed, m.view = r.Uvarint(), readView(r)
 	case kindSeal:
 		m.sealed = r.Uvarint()
@@ -246,7 +246,7 @@ func (m *message) decodeFields(r *wire.Reader) {
 		m.term, m.index, m.at, m.commit, m.start = readTerm(r), r.Uvarint(), readTerm(r), r.Uvarint(), r.Uvarint()
 	case kindDiskRestored:
 		m.term, m.index, m.disk = readTerm(r), r.Uvarint(), r.Uint64()
-	case kindFolder, lastKind:
+	case kindDirectory, lastKind:
 	}
 }
 
@@ -347,7 +347,7 @@ func (c *Core) Describe(payload []byte) string {
 	switch {
 	case greeting.Is(payload):
 		return greeting.Describe(payload)
-	case isFolder(payload):
+	case isDirectory(payload):
 		return "Folder"
 	}
 	m, err := decode(payload)
@@ -369,7 +369,7 @@ func (m *message) String() string {
 	case kindAck:
 		names := [...]string{"taken", "gap", "conflict", "compacted", "diverged"}
 		return fmt.Sprintf("Ack term=%v %s index=%d round=%d", m.term, names[m.status], m.index, m.round)
-	case kindRefused:
+	case kindRejected:
 		return fmt.Sprintf("Refused sealed=%d (%v)", m.sealed, m.view)
 	case kindSeal:
 		return fmt.Sprintf("Seal epoch=%d", m.sealed)
@@ -395,7 +395,7 @@ func (m *message) String() string {
 		return fmt.Sprintf("Return after=%d/%v entries=%d", m.index, m.at, len(m.entries))
 	case kindDiskRestored:
 		return fmt.Sprintf("Whole term=%v index=%d disk=%v", m.term, m.index, greeting.ID(m.disk))
-	case kindFolder, lastKind:
+	case kindDirectory, lastKind:
 	}
 	return fmt.Sprintf("kind %d", m.kind)
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files again")
 
 var (
 	someView = View{Epoch: 3, Primary: "a", Backups: []coterie.NodeID{"b", "c"}, Learners: []coterie.NodeID{"d"}, Mode: SemiSync, Acks: 1, MinBackups: -1}
@@ -36,8 +36,8 @@ func everyKind() []message {
 				{Term: Term{2, 5}, Time: 1e18, Internal: true}, {Term: someTerm, Time: 1e18 + 1, Command: []byte("cmd")},
 			},
 		},
-		{kind: kindAck, term: someTerm, index: 7, round: 12, status: conflicts, refused: 9},
-		{kind: kindRefused, sealed: 5, view: someView},
+		{kind: kindAck, term: someTerm, index: 7, round: 12, status: conflicts, rejected: 9},
+		{kind: kindRejected, sealed: 5, view: someView},
 		{kind: kindSeal, sealed: 5},
 		{kind: kindSealed, sealed: 5, index: 7, at: Term{2, 5}},
 		{kind: kindInstall, term: someTerm, index: 4, meta: someMeta, offset: 3, data: []byte("chunk")},
@@ -64,18 +64,18 @@ func TestGoldenNamedMessages(t *testing.T) {
 		require.Equal(t, m, back)
 	}
 	c := mustCore(t, "a", Config{})
-	c.identity.folder = greeting.Folder{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
-	known := greeting.Folder{Group: 1, Disk: 6, Starts: 1, Incarnations: []greeting.ID{7}}
+	c.identity.directory = greeting.Directory{Group: 1, Disk: 2, Starts: 3, Incarnations: []greeting.ID{4, 5}}
+	known := greeting.Directory{Group: 1, Disk: 6, Starts: 1, Incarnations: []greeting.ID{7}}
 	r := wire.NewReader(known.Append(wire.AppendString([]byte{1}, "b")))
-	c.identity.memory = greeting.ReadFolders(&r)
-	c.saveFolder()
-	folder := c.out.Take().Save[0]
-	fmt.Fprintf(&text, "%x folder\n", folder)
+	c.identity.memory = greeting.ReadDirectories(&r)
+	c.saveDirectory()
+	directory := c.out.Take().Save[0]
+	fmt.Fprintf(&text, "%x directory\n", directory)
 	again := mustCore(t, "a", Config{})
-	require.NoError(t, again.Replay(folder))
-	require.Equal(t, c.identity.folder, again.identity.folder)
+	require.NoError(t, again.Replay(directory))
+	require.Equal(t, c.identity.directory, again.identity.directory)
 	require.Equal(t, c.identity.memory, again.identity.memory)
-	require.ErrorIs(t, mustCore(t, "b", Config{}).Replay(folder), errJournal)
+	require.ErrorIs(t, mustCore(t, "b", Config{}).Replay(directory), errJournal)
 
 	golden := filepath.Join("testdata", "formats2.golden")
 	if *update {
@@ -136,7 +136,7 @@ func TestNewerFormatsAreTold(t *testing.T) {
 	change[0] = viewsFormat + 1
 	_, err := decodeChange(change)
 	require.ErrorAs(t, err, &newer)
-	_, _, err = decodeAnswer([]byte{viewsFormat + 1})
+	_, _, err = decodeResponse([]byte{viewsFormat + 1})
 	require.ErrorAs(t, err, &newer)
 }
 
@@ -246,8 +246,8 @@ func FuzzChange(f *testing.F) {
 	f.Add((&Change{View: someView, Force: true}).encode())
 	f.Fuzz(func(t *testing.T, command []byte) {
 		s := Views{groups: map[string]View{"": someView}}
-		answer := s.Apply(coterie.Entry{Command: command})
-		if _, _, err := decodeAnswer(answer); err != nil {
+		response := s.Apply(coterie.Entry{Command: command})
+		if _, _, err := decodeResponse(response); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := s.Query(command); err != nil && errors.Is(err, coterie.ErrClosed) {

@@ -35,21 +35,21 @@ type Node struct {
 	drain   func(now time.Time, core *Core) // hands the core what was asked
 	tell    func(now time.Time, core *Core) // tells it what was applied
 
-	mu      sync.Mutex // guards what follows
-	refusal error      // why nothing is accepted any more
-	lastID  uint64
-	asked   []asked              // since the last drain
-	spare   []asked              // the batch before, whose slice is used again; of the host's goroutine
-	reads   []*waiter            // likewise
-	buf     []byte               // their commands and queries
-	waiting map[uint64]*waiter   // proposals without an answer
-	reading map[uint64][]*waiter // by the core's read that serves them
-	count   int                  // the number of calls that wait
-	bytes   int
-	seals   map[uint64][]chan Position
-	view    View
-	moved   chan struct{} // closed when the view has changed
-	metrics Metrics
+	mu        sync.Mutex // guards what follows
+	rejection error      // why nothing is accepted any more
+	lastID    uint64
+	asked     []asked              // since the last drain
+	spare     []asked              // the batch before, whose slice is used again; of the host's goroutine
+	reads     []*waiter            // likewise
+	buf       []byte               // their commands and queries
+	waiting   map[uint64]*waiter   // proposals without a response
+	reading   map[uint64][]*waiter // by the core's read that serves them
+	count     int                  // the number of calls that wait
+	bytes     int
+	seals     map[uint64][]chan Position
+	view      View
+	moved     chan struct{} // closed when the view has changed
+	metrics   Metrics
 
 	committed   atomic.Uint64
 	applied     atomic.Uint64
@@ -60,9 +60,9 @@ type Node struct {
 	wanted chan Change
 
 	// Of the applying goroutine alone.
-	machine  machine
-	answers  []answered // used again and again
-	captured Term       // the last term in the snapshot that is being written
+	machine   machine
+	responses []answered // used again and again
+	captured  Term       // the last term in the snapshot that is being written
 
 	closing  sync.Once
 	closeErr error
@@ -130,7 +130,7 @@ func newNode(core *Core, simulator *replica.Simulator) (n *Node, err error) {
 		machine: machine{Machine: replica.NewMachine("primarybackup", core.cfg.StateMachine, core.cfg.spacing())},
 	}
 	core.identity.settings = sharedSettings(core.cfg)
-	n.waiters.New = func() any { return &waiter{answer: make(chan outcome, 1)} }
+	n.waiters.New = func() any { return &waiter{response: make(chan outcome, 1)} }
 	n.drain, n.tell = n.drainAsked, n.tellApplied
 	n.clock = replica.NewSharedClock(n.cfg.Clock, simulator)
 	if n.run, err = n.newApplier(simulator); err == nil {
@@ -147,7 +147,7 @@ func newNode(core *Core, simulator *replica.Simulator) (n *Node, err error) {
 // primary alone is enough.
 //
 // With a Master, call Install on the primary only. It is for changes that the group does not make by itself: another
-// mode, or other members of the view. The Master is asked when the change is safe. A view that it refuses is not taken
+// mode, or other members of the view. The Master is asked when the change is safe. A view that it rejects is not taken
 // up.
 //
 // Errors: ErrOldView, coterie.ErrOverloaded if another change is in progress, coterie.ErrNotLeader with a Master, or
@@ -184,14 +184,14 @@ func (n *Node) Install(ctx context.Context, v View) error {
 // Seal makes this node promise, durably, to obey no epoch before this one, and returns the end of its log. A primary
 // steps down. It is for an operator who is about to Install another primary. A node that is [Outdated] returns an error.
 func (n *Node) Seal(ctx context.Context, epoch uint64) (Position, error) {
-	answer := make(chan Position, 1)
+	response := make(chan Position, 1)
 	n.mu.Lock()
-	n.seals[epoch] = append(n.seals[epoch], answer)
+	n.seals[epoch] = append(n.seals[epoch], response)
 	n.mu.Unlock()
 	defer func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		others := slices.DeleteFunc(n.seals[epoch], func(a chan Position) bool { return a == answer })
+		others := slices.DeleteFunc(n.seals[epoch], func(a chan Position) bool { return a == response })
 		if n.seals[epoch] = others; len(others) == 0 {
 			delete(n.seals, epoch)
 		}
@@ -204,7 +204,7 @@ func (n *Node) Seal(ctx context.Context, epoch uint64) (Position, error) {
 		return Position{}, err
 	}
 	select {
-	case p := <-answer:
+	case p := <-response:
 		return p, nil
 	case <-ctx.Done():
 		return Position{}, fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, ctx.Err())
@@ -229,7 +229,7 @@ func (n *Node) View() View {
 	return n.view.sorted()
 }
 
-// Status returns the node's present state. Leader is the primary, Term the epoch.
+// Status returns the node's current state. Leader is the primary, Term the epoch.
 func (n *Node) Status() coterie.Status {
 	v := n.View()
 	return coterie.Status{ID: n.cfg.ID, Leader: v.Primary, Term: v.Epoch, Committed: n.committed.Load(), Applied: n.applied.Load()}
@@ -241,15 +241,15 @@ func (n *Node) Status() coterie.Status {
 //
 // Call it on the primary; other nodes return a *coterie.NotLeaderError. A nil error only says that the comparison has begun. The
 // result comes later, in each node's log and in Metrics.Diverged. Nodes of releases 1 and 2 take no part.
-func (n *Node) CompareStates(ctx context.Context) (refused error) {
+func (n *Node) CompareStates(ctx context.Context) (rejected error) {
 	err := n.host.Do(ctx, func(_ time.Time, core *Core) {
-		if refused = core.note([]byte(replica.DigestRequest)); refused == nil {
+		if rejected = core.note([]byte(replica.DigestRequest)); rejected == nil {
 			n.run.OnDigest(func(digest []byte) {
 				n.post(func(_ time.Time, core *Core) { _ = core.note(digest) }) // without it the nodes log no result
 			})
 		}
 	})
-	return cmp.Or(err, refused)
+	return cmp.Or(err, rejected)
 }
 
 // Metrics counts what a Node has done since it started.
@@ -290,7 +290,7 @@ func (n *Node) Err() error { return n.run.Err() }
 // coterie.ErrClosed, and coterie.ErrUnknownOutcome too if it had reached the core. Closing twice is harmless.
 func (n *Node) Close() error {
 	n.closing.Do(func() {
-		n.refuse(errStopped)
+		n.rejectCall(errStopped)
 		n.cancel()
 		n.closeErr = n.run.Close()
 	})
@@ -299,16 +299,16 @@ func (n *Node) Close() error {
 
 var errStopped = fmt.Errorf("primarybackup: %w", coterie.ErrClosed)
 
-func (n *Node) refuse(err error) {
+func (n *Node) rejectCall(err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.refusal == nil {
-		n.refusal = err
+	if n.rejection == nil {
+		n.rejection = err
 	}
 }
 
 func (n *Node) closed() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.refusal
+	return n.rejection
 }

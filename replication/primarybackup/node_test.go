@@ -418,7 +418,7 @@ func TestOperatorSealsAndPromotes(t *testing.T) {
 }
 
 // Waits end when the node does, and say what is known.
-func TestCloseWithWorkUnderWay(t *testing.T) {
+func TestCloseWithWorkInProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, primarybackup.Config{Initial: pair(primarybackup.Sync)}, "a") // no backup runs
 		n := c.nodes["a"]
@@ -452,7 +452,7 @@ func TestCloseWithWorkUnderWay(t *testing.T) {
 	})
 }
 
-// More than may wait is refused, and nothing of it is done.
+// More than may wait is rejected, and nothing of it is done.
 func TestBoundsOfWhatWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, primarybackup.Config{Initial: pair(primarybackup.Sync), MaxPending: 3, MaxPendingBytes: 10, MaxCommandBytes: 8}, "a")
@@ -493,12 +493,12 @@ func TestReadsThatWereGivenUpAreForgotten(t *testing.T) {
 			}
 			require.ErrorIs(t, reads.Wait(), context.DeadlineExceeded)
 		}
-		answer := make(chan error, 1)
-		go func() { _, err := n.Read(within(time.Minute), nil); answer <- err }()
+		response := make(chan error, 1)
+		go func() { _, err := n.Read(within(time.Minute), nil); response <- err }()
 		_, err = n.Read(within(time.Second), nil) // of the same batch, perhaps
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		c.rejoin("a")
-		require.NoError(t, <-answer)
+		require.NoError(t, <-response)
 		_, err = n.Propose(within(time.Second), []byte("y"))
 		require.NoError(t, err)
 	})
@@ -553,11 +553,11 @@ func TestRestartFromDisk(t *testing.T) {
 	open := func() (*primarybackup.Node, func(), error) {
 		log, err := wal.Open(wal.Config{Dir: dir + "/log", Owner: "a"})
 		require.NoError(t, err)
-		folder, err := wal.OpenSnapshots(dir + "/snapshots")
+		directory, err := wal.OpenSnapshots(dir + "/snapshots")
 		require.NoError(t, err)
 		link := network.Join("a")
 		n, err := primarybackup.Start(primarybackup.Config{
-			ID: "a", Initial: primarybackup.View{Primary: "a"}, Transport: link, Journal: log, Snapshots: folder, StateMachine: &ledger{}, SnapshotBytes: 40,
+			ID: "a", Initial: primarybackup.View{Primary: "a"}, Transport: link, Journal: log, Snapshots: directory, StateMachine: &ledger{}, SnapshotBytes: 40,
 		})
 		return n, func() {
 			if n != nil {
@@ -585,12 +585,12 @@ func TestRestartFromDisk(t *testing.T) {
 		require.Equal(t, want, string(got))
 		stop()
 	}
-	folder, err := wal.OpenSnapshots(dir + "/snapshots")
+	directory, err := wal.OpenSnapshots(dir + "/snapshots")
 	require.NoError(t, err)
-	names, err := folder.Names()
+	names, err := directory.Names()
 	require.NoError(t, err)
 	require.Len(t, names, 1, "those that no record names are removed")
-	f, err := folder.Create(names[0])
+	f, err := directory.Create(names[0])
 	require.NoError(t, err)
 	_, err = f.Write([]byte("something else"))
 	require.NoError(t, err)

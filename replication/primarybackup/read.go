@@ -14,7 +14,7 @@ type pendingRead struct {
 }
 
 // Read asks for a point in the log whose state is fit to answer a linearizable read that begins now. The id follows the
-// same rules as the id of Propose. The answer comes once: ReadAt or Rejected.
+// same rules as the id of Propose. The response comes once: ReadAt or Rejected.
 func (c *Core) Read(now time.Time, id uint64) {
 	c.now = now
 	l := c.lead

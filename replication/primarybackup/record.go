@@ -52,7 +52,7 @@ func (c *Core) saveState() {
 
 // saveBase makes a snapshot the beginning of the journal. Records before it that have entries after the snapshot are
 // still needed, and the others may be dropped. The base says how far the log goes: entries that the journal has
-// beyond are no part of it. A snapshot that is older than the one before brings its entries along, because the journal
+// beyond are not part of it. A snapshot that is older than the one before brings its entries along, because the journal
 // has dropped them.
 func (c *Core) saveBase(older bool) {
 	through := c.log.last()
@@ -71,7 +71,7 @@ func (c *Core) saveBase(older bool) {
 	if len(m.entries) > 0 {
 		c.journal.mark(through)
 	}
-	c.saveFolder()
+	c.saveDirectory()
 	c.out.Keep(c.journal.release(base, c.meta.Index, through))
 }
 
@@ -79,8 +79,8 @@ func (c *Core) saveBase(older bool) {
 // predecessors, until a base comes that does not.
 func (c *Core) Replay(record []byte) error {
 	c.journal.records++
-	if isFolder(record) {
-		return c.replayFolder(record)
+	if isDirectory(record) {
+		return c.replayDirectory(record)
 	}
 	m, err := decode(record)
 	if err != nil {

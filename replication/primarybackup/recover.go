@@ -23,22 +23,22 @@ type recovery struct {
 	due       time.Time        // when the question is repeated, to another backup
 }
 
-// recoveryPatience is how many times Config.FailoverWait a primary of SemiSync waits for backups that do not answer, if one
+// recoveryTimeout is how many times Config.FailoverWait a primary of SemiSync waits for backups that do not answer, if one
 // has.
-const recoveryPatience = 8
+const recoveryTimeout = 8
 
 // recovers reports whether the primary must not lead yet, and asks a backup if none is asked.
 func (c *Core) recovers() bool {
 	r := &c.recovery
 	need := len(c.view.Backups) + 1 - c.view.acks()
-	if !r.restarted || c.identity.folder.Group == 0 || c.view.Mode == Async || len(r.answered) >= need {
+	if !r.restarted || c.identity.directory.Group == 0 || c.view.Mode == Async || len(r.answered) >= need {
 		r.restarted = false
 		return false
 	}
 	if r.begun.IsZero() {
 		r.begun = c.now
 	}
-	if c.view.Mode == SemiSync && len(r.answered) > 0 && c.now.Sub(r.begun) > recoveryPatience*c.cfg.FailoverWait {
+	if c.view.Mode == SemiSync && len(r.answered) > 0 && c.now.Sub(r.begun) > recoveryTimeout*c.cfg.FailoverWait {
 		r.restarted = false // writes go on without the backup that does not answer
 		return false
 	}
@@ -65,8 +65,8 @@ func (c *Core) askNext() {
 
 func (c *Core) ask() {
 	r := &c.recovery
-	// The wait doubles, because onReturn drops the answer of a backup once the next one is asked. With a fixed wait below the
-	// round trip, no answer would ever be taken.
+	// The wait doubles, because onReturn drops the response of a backup once the next one is asked. With a fixed wait below the
+	// round trip, no response would ever be taken.
 	wait := max(4*c.cfg.Heartbeat, c.now.Sub(r.begun))
 	r.due = c.now.Add(min(wait, 64*c.cfg.Heartbeat))
 	at, _ := c.log.term(r.from)
@@ -81,26 +81,26 @@ func (c *Core) ask() {
 // entries behind the entry that the primary names, or behind an earlier entry where the logs can be equal.
 func (c *Core) onAsk(from coterie.NodeID, m *message) {
 	if from != c.view.Primary || m.term.Epoch != c.view.Epoch {
-		c.refuse(from)
+		c.rejectCall(from)
 		return
 	}
-	answer := message{kind: kindReturn, term: m.at, index: m.index, at: m.at, round: c.view.Epoch}
+	response := message{kind: kindReturn, term: m.at, index: m.index, at: m.at, round: c.view.Epoch}
 	theirs := Position{Term: Term{Epoch: m.start, Start: m.term.Start}, Index: m.commit}
 	if theirs.behind(c.position()) && !c.identity.outdated { // the log of an outdated node does not count
 		if m.index < c.log.start { // the entries that the primary lacks are only in a snapshot
 			c.send(from, &message{kind: kindForgot, term: Term{Epoch: c.view.Epoch}})
 			return
 		}
-		c.bring(&answer)
+		c.bring(&response)
 	}
-	c.send(from, &answer)
+	c.send(from, &response)
 }
 
-// bring puts entries into an answer, from where the two logs can be equal.
-func (c *Core) bring(answer *message) {
-	prev := min(answer.index, c.log.last())
+// bring puts entries into a response, from where the two logs can be equal.
+func (c *Core) bring(response *message) {
+	prev := min(response.index, c.log.last())
 	for prev > c.log.start {
-		if t, _ := c.log.term(prev); t.Compare(answer.at) <= 0 {
+		if t, _ := c.log.term(prev); t.Compare(response.at) <= 0 {
 			break
 		}
 		prev--
@@ -109,9 +109,9 @@ func (c *Core) bring(answer *message) {
 	for last < c.log.last() && c.log.bytes(prev, last+1) <= c.cfg.MaxMessageBytes {
 		last++
 	}
-	answer.index, answer.entries = prev, c.log.slice(prev, last)
-	answer.at, _ = c.log.term(prev)
-	answer.term, _ = c.log.term(last)
+	response.index, response.entries = prev, c.log.slice(prev, last)
+	response.at, _ = c.log.term(prev)
+	response.term, _ = c.log.term(last)
 }
 
 // onReturn takes the entries of a backup.

@@ -16,8 +16,8 @@ func (c *Core) servesRecoveryOfRelease2(from coterie.NodeID, m header) bool {
 	return c.ungated(from) && c.servesRecovery(from, m)
 }
 
-// answersOutdatedPrimary selects the answers of release 2 that an outdated primary without an identity needs; see abdicates.
+// answersOutdatedPrimary selects the responses of release 2 that an outdated primary without an identity needs; see abdicates.
 func (c *Core) answersOutdatedPrimary(from coterie.NodeID, m header) bool {
-	isAnswer := m.kind == kindSealed || m.kind == kindRefused
-	return isAnswer && c.identity.outdated && c.ungated(from) && c.rival(greeting.ID(m.group)) == ""
+	isResponse := m.kind == kindSealed || m.kind == kindRejected
+	return isResponse && c.identity.outdated && c.ungated(from) && c.rival(greeting.ID(m.group)) == ""
 }

@@ -63,7 +63,7 @@ type peer struct {
 	told  bool   // it was sent one in this Ready
 	heard time.Time
 
-	silent int       // periods since its last answer, see silence.go
+	silent int       // periods since its last response, see silence.go
 	loss   *diskLoss // not nil while its disk does not count
 
 	inflight      []batch // sent and not answered; without payloads
@@ -119,7 +119,7 @@ func (l *reign) counted(id coterie.NodeID) uint64 {
 }
 
 // Propose asks to append a command. The id names it: not 0 and used once in an incarnation. The stamp is wall time, Unix
-// nanoseconds; the log's clock never goes back by it. The answer comes once: Committed holds an entry with the id, or
+// nanoseconds; the log's clock never goes back by it. The response comes once: Committed holds an entry with the id, or
 // Rejected.
 func (c *Core) Propose(now time.Time, id uint64, stamp int64, command []byte) {
 	c.now = now
@@ -317,7 +317,7 @@ func (c *Core) maySend(p *peer) bool {
 // maxInflight is how many messages may be in flight to a peer: after a loss, each is sent again.
 const maxInflight = 1024
 
-// heartbeat sends an append without entries: it says what precedes the next one, so that a peer that lost some refuses
+// heartbeat sends an append without entries: it says what precedes the next one, so that a peer that lost some rejects
 // it. A peer that needs a snapshot is not asked about its log.
 func (c *Core) heartbeat(p *peer) {
 	p.told, p.sent = true, c.lead.round
@@ -351,7 +351,7 @@ func (c *Core) onSaved(m *message) {
 	}
 }
 
-// onAck is the answer to an append.
+// onAck is the response to an append.
 func (c *Core) onAck(from coterie.NodeID, m *message) error {
 	l := c.lead
 	if l == nil || m.term != c.term {
@@ -365,10 +365,10 @@ func (c *Core) onAck(from coterie.NodeID, m *message) error {
 		return fmt.Errorf("%w: an acknowledgement of entries that were never sent", wire.ErrMalformed)
 	}
 	if p.loss != nil && m.round < p.loss.round {
-		return nil // the former disk may have sent it
+		return nil // the previous disk may have sent it
 	}
 	p.heard, p.silent = c.now, 0
-	p.met = m.group == uint64(c.identity.folder.Group) // a node takes the identity only together with the view, see joins
+	p.met = m.group == uint64(c.identity.directory.Group) // a node takes the identity only together with the view, see joins
 	if m.status == gapped && m.index < p.match && m.round >= p.round && p.mode != installing {
 		p.restart(c.log.last()) // it runs on a copy that was made during its last incarnation, which the gate cannot see
 	}
@@ -381,12 +381,12 @@ func (c *Core) onAck(from coterie.NodeID, m *message) error {
 		}
 		c.advance()
 	case gapped, conflicts, compacted:
-		if p.mode == installing || p.mode == replicating && m.refused <= p.match || p.mode == probing && m.refused != p.next-1 {
-			break // the answer is to an earlier append
+		if p.mode == installing || p.mode == replicating && m.rejected <= p.match || p.mode == probing && m.rejected != p.next-1 {
+			break // the response is to an earlier append
 		}
 		next := max(min(m.index+1, c.log.last()+1), p.match+1)
 		if p.mode != probing || next != p.next {
-			p.probe() // else the next beat asks again: an answer to each answer would be a storm
+			p.probe() // else the next beat asks again: a response to each response would be a storm
 		}
 		p.next = next
 	case diverged:

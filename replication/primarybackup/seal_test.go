@@ -21,7 +21,7 @@ func (j *slowJournal) Append(records ...[]byte) error {
 	return j.MemoryJournal.Append(records...)
 }
 
-// Who gives up waiting for a seal takes no answer from another who waits for the same.
+// Who gives up waiting for a seal takes no response from another who waits for the same.
 func TestSealIsAnsweredToEveryoneWhoWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, primarybackup.Config{Initial: primarybackup.View{Primary: "a", Backups: []coterie.NodeID{"b"}}}, "a")

@@ -39,7 +39,7 @@ func (c *Core) endPeriod() {
 		return
 	}
 	s.due = c.now.Add(5 * max(c.cfg.FailoverWait, c.cfg.Heartbeat))
-	c.greetAgain()
+	c.repeatHandshake()
 	l := c.lead
 	if l == nil {
 		if s.primary++; s.primary == primaryDeadAfter && c.live[c.view.Primary] != coterie.Dead {
@@ -63,7 +63,7 @@ func (l *reign) repeatView() {
 }
 
 // silent reports whether this node has waited too long for its primary, or the primary for one of its peers. A backup does not
-// replace a primary whose settings it refuses, because its own settings may be the wrong ones.
+// replace a primary whose settings it rejects, because its own settings may be the wrong ones.
 func (c *Core) silent(id coterie.NodeID) bool {
 	if !c.silence.watched {
 		return false

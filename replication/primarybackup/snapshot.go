@@ -74,7 +74,7 @@ func (c *Core) replaceSnapshot(s Meta) {
 }
 
 // beginTransfer sends a peer the newest snapshot, because the log does not have the entries that the peer lacks. If
-// there is no snapshot, it asks for one of the present state.
+// there is no snapshot, it asks for one of the current state.
 func (c *Core) beginTransfer(p *peer) {
 	p.probe()
 	p.mode, p.snapshot, p.quiet = installing, c.meta, 0
@@ -84,47 +84,47 @@ func (c *Core) beginTransfer(p *peer) {
 		return
 	}
 	most := c.cfg.MaxInflightBytes
-	if c.identity.folder.Group == 0 {
+	if c.identity.directory.Group == 0 {
 		most = 0 // a node of release 1 takes one chunk at a time
 	}
-	p.begun, p.push = c.now, c.sender.Begin(0, p.id, p.snapshot.file(), c.cfg.ChunkBytes, most, patience*c.cfg.Heartbeat)
+	p.begun, p.push = c.now, c.sender.Begin(0, p.id, p.snapshot.file(), c.cfg.ChunkBytes, most, timeout*c.cfg.Heartbeat)
 	c.readChunks(p)
 }
 
 // readChunks has the application read the chunks that may be in flight.
 func (c *Core) readChunks(p *peer) {
-	for _, piece := range c.sender.Next(c.now.Sub(p.begun), &p.push) {
-		c.out.Emit(ReadChunk{ID: piece.ID, Name: piece.File.Name, Offset: piece.Offset, Limit: piece.Length})
+	for _, chunk := range c.sender.Next(c.now.Sub(p.begun), &p.push) {
+		c.out.Emit(ReadChunk{ID: chunk.ID, Name: chunk.File.Name, Offset: chunk.Offset, Limit: chunk.Length})
 	}
 }
 
 // ChunkRead answers a ReadChunk. The data may be shorter than asked for only at the snapshot's end.
 func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	c.now = now
-	piece, ok := c.sender.Done(id)
+	chunk, ok := c.sender.Done(id)
 	if !ok || c.lead == nil {
 		return
 	}
-	switch p := c.lead.find(piece.To); {
-	case p == nil || p.mode != installing || p.snapshot.file() != piece.File:
+	switch p := c.lead.find(chunk.To); {
+	case p == nil || p.mode != installing || p.snapshot.file() != chunk.File:
 	case err != nil: // superseded meanwhile, or the disk fails: the next beats try again
 		c.damaged = c.damaged || p.snapshot == c.meta
 		p.snapshot = Meta{}
-	case p.push.Sent(now.Sub(p.begun), piece.Offset):
-		c.send(p.id, &message{kind: kindInstall, term: c.term, index: p.match, meta: p.snapshot, offset: uint64(piece.Offset), data: data})
+	case p.push.Sent(now.Sub(p.begun), chunk.Offset):
+		c.send(p.id, &message{kind: kindInstall, term: c.term, index: p.match, meta: p.snapshot, offset: uint64(chunk.Offset), data: data})
 	}
 }
 
-// patience is after how many beats a transfer is tried again, if there was nothing to send, and at first a chunk is sent
+// timeout is after how many beats a transfer is tried again, if there was nothing to send, and at first a chunk is sent
 // again.
-const patience = 4
+const timeout = 4
 
 func (c *Core) resendChunk(p *peer) {
 	if p.snapshot.Name != "" && p.snapshot.Name == c.meta.Name {
 		c.readChunks(p)
 		return
 	}
-	if p.quiet++; p.quiet >= patience {
+	if p.quiet++; p.quiet >= timeout {
 		c.beginTransfer(p)
 	}
 }
@@ -219,7 +219,7 @@ func (c *Core) install(s Meta) {
 	c.out.Emit(Installed{s})
 }
 
-// onInstalled is a peer's answer to a chunk.
+// onInstalled is a peer's response to a chunk.
 func (c *Core) onInstalled(from coterie.NodeID, m *message) {
 	l := c.lead
 	if l == nil || m.term != c.term {
@@ -236,7 +236,7 @@ func (c *Core) onInstalled(from coterie.NodeID, m *message) {
 		p.probe()
 		p.next = max(p.snapshot.Index, p.match) + 1
 	case m.offset > uint64(p.snapshot.Size):
-	case m.offset < uint64(p.push.Offset()) && now-p.push.Heard() > patience*c.cfg.Heartbeat:
+	case m.offset < uint64(p.push.Offset()) && now-p.push.Heard() > timeout*c.cfg.Heartbeat:
 		c.beginTransfer(p) // the peer's disk has failed, or the peer has restarted: its chunks are gone
 	default:
 		p.push.Arrived(now, int64(m.offset))

@@ -26,9 +26,9 @@ type Change struct {
 	Force bool
 }
 
-// Views is a master's state machine: the present view of every group. Run it on any coterie.Replica, such as a
-// consensus/raft Node, and give that to Config.Master. It refuses a change that could lose acknowledged writes. A new
-// primary must be of the present group, and no node that sealed may have more entries. Enough nodes must have sealed.
+// Views is a master's state machine: the current view of every group. Run it on any coterie.Replica, such as a
+// consensus/raft Node, and give that to Config.Master. It rejects a change that could lose acknowledged writes. A new
+// primary must be of the current group, and no node that sealed may have more entries. Enough nodes must have sealed.
 //
 // The zero value is ready to use. Like every coterie.StateMachine it is called by one goroutine.
 type Views struct {
@@ -37,10 +37,10 @@ type Views struct {
 
 var _ coterie.StateMachine = (*Views)(nil)
 
-// viewsFormat begins every command, query, answer and snapshot.
+// viewsFormat begins every command, query, response and snapshot.
 const viewsFormat = 1
 
-// Apply takes a Change. The answer holds the view that is then in force, and the reason if the change was refused.
+// Apply takes a Change. The response holds the view that is then in force, and the reason if the change was rejected.
 func (s *Views) Apply(e coterie.Entry) []byte {
 	c, err := decodeChange(e.Command)
 	if err == nil {
@@ -60,7 +60,7 @@ func (s *Views) change(c *Change) error {
 	have := s.groups[c.Group]
 	v := c.View.sorted()
 	if have.Epoch > 0 && v.equal(&have) {
-		return nil // the same again: the answer was lost
+		return nil // the same again: the response was lost
 	}
 	switch {
 	case c.Prev != have.Epoch:
@@ -223,15 +223,15 @@ func decodeChange(command []byte) (Change, error) {
 	return c, nil
 }
 
-// decodeAnswer reads an answer of Apply or Query.
-func decodeAnswer(answer []byte) (reason string, v View, err error) {
-	r := wire.NewReader(answer)
+// decodeResponse reads a response of Apply or Query.
+func decodeResponse(response []byte) (reason string, v View, err error) {
+	r := wire.NewReader(response)
 	if err := checkFormat(&r, "primarybackup answer of a master"); err != nil {
 		return "", View{}, err
 	}
 	reason, v = r.String(), readView(&r)
 	if err := r.Done(); err != nil {
-		return "", View{}, fmt.Errorf("primarybackup: answer of a master: %w", err)
+		return "", View{}, fmt.Errorf("primarybackup: response of a master: %w", err)
 	}
 	return reason, v, nil
 }

@@ -14,13 +14,13 @@ import (
 
 func apply(t *testing.T, s *Views, c Change) (reason string, v View) {
 	t.Helper()
-	reason, v, err := decodeAnswer(s.Apply(coterie.Entry{Command: c.encode()}))
+	reason, v, err := decodeResponse(s.Apply(coterie.Entry{Command: c.encode()}))
 	require.NoError(t, err)
 	return reason, v
 }
 
-// What could lose an acknowledged write is refused, and changes nothing; Force takes it.
-func TestViewsRefuseWhatCouldLose(t *testing.T) {
+// What could lose an acknowledged write is rejected, and changes nothing; Force takes it.
+func TestViewsRejectWhatCouldLose(t *testing.T) {
 	sync := View{Epoch: 3, Primary: "a", Backups: []coterie.NodeID{"b", "c"}, Learners: []coterie.NodeID{"d"}}
 	semi := View{Epoch: 3, Primary: "a", Backups: []coterie.NodeID{"b", "c"}, Mode: SemiSync, Acks: 1}
 	seal := func(id coterie.NodeID, epoch, index uint64) Position {

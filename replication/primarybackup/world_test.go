@@ -19,8 +19,8 @@ import (
 )
 
 type (
-	access = consistency.Access[string]
-	answer = consistency.Answer[string]
+	access   = consistency.Access[string]
+	response = consistency.Answer[string]
 )
 
 // store is the state machine of the simulation: registers, and every write there ever was.
@@ -66,7 +66,7 @@ type world struct {
 	busy   bool
 	wrong  float64 // probability that a detector is wrong, whenever it looks
 
-	history  consistency.Recorder[access, answer]
+	history  consistency.Recorder[access, response]
 	acked    []write                   // acknowledged to clients
 	places   map[uint64]Term           // what was committed where, in Sync and SemiSync
 	rewound  map[coterie.NodeID]uint64 // see noteStart
@@ -157,7 +157,7 @@ func addWorld(t *testing.T, sw *sim.World, group string, n int, core Config) *wo
 			require.NoError(t, err)
 			a := &app{w: w, id: id, core: inner, state: state, heard: map[coterie.NodeID]time.Time{}}
 			a.node, err = newNode(inner, &replica.Simulator{
-				After: a.after, Fail: func(err error) { w.fail("%s: %v", id, err) }, WriteTime: 5 * time.Millisecond, PieceTime: time.Millisecond,
+				After: a.after, Fail: func(err error) { w.fail("%s: %v", id, err) }, WriteTime: 5 * time.Millisecond, ChunkTime: time.Millisecond,
 			})
 			require.NoError(t, err)
 			a.node.post, a.node.machine.Spacing = a.do, replica.Spacing{Entries: 40}
@@ -232,7 +232,7 @@ func (a *app) look(incarnation uint64) {
 	w.After(40*time.Millisecond+time.Duration(w.Rand().Int64N(int64(40*time.Millisecond))), func() { a.look(incarnation) })
 }
 
-// master is a call of the master: it takes a while, is lost, or its answer is.
+// master is a call of the master: it takes a while, is lost, or its response is.
 func (a *app) master(c Change) {
 	w := a.w
 	latency := func() time.Duration { return time.Duration(w.Rand().Int64N(int64(60 * time.Millisecond))) }
@@ -246,7 +246,7 @@ func (a *app) master(c Change) {
 		if w.beyondTheBound(c.View) {
 			return
 		}
-		reason, v, err := decodeAnswer(w.views.Apply(coterie.Entry{Command: c.encode()}))
+		reason, v, err := decodeResponse(w.views.Apply(coterie.Entry{Command: c.encode()}))
 		if err != nil {
 			w.fail("master: %v", err)
 		}
@@ -397,7 +397,7 @@ func (w *world) client(number int) {
 		done = true
 		switch {
 		case err == nil:
-			w.history.Return(op, answer{Value: result})
+			w.history.Return(op, response{Value: result})
 		case errors.Is(err, coterie.ErrUnknownOutcome):
 			w.unknowns++
 			w.history.Unknown(op)

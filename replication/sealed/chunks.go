@@ -36,7 +36,7 @@ type writer struct {
 	index int64
 	err   error
 
-	replaces bool // Reseal writes; without Abort a failed file stays open, because its Close would replace the sound snapshot
+	replaces bool // Reseal writes; without Abort a failed file stays open, because its Close would replace the intact snapshot
 }
 
 func (w *writer) Write(b []byte) (written int, _ error) {

@@ -5,7 +5,7 @@
 //
 //	keys, err := sealed.NewKeys(map[uint32][]byte{1: secret})
 //	journal, err := sealed.NewJournal(log, sealed.Config{Keys: keys, Owner: "a"})
-//	snapshots, err := sealed.NewSnapshots(folder, sealed.Config{Keys: keys, Owner: "a"})
+//	snapshots, err := sealed.NewSnapshots(directory, sealed.Config{Keys: keys, Owner: "a"})
 //	node, err := raft.Start(raft.Config{ID: "a", Voters: voters, Journal: journal, Snapshots: snapshots, StateMachine: store})
 //
 // backup.New over sealed snapshots gives encrypted backups. docs/groups.md has the steps to encrypt a cluster and to change a key.

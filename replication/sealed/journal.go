@@ -16,7 +16,7 @@ import (
 const (
 	forJournal = "journal"
 	overhead   = headerSize + nonceSize + tagSize
-	// sealBytes is the position from which a journal draws a new salt. It keeps a key far within the limits of GCM.
+	// sealBytes is the position from which a journal generates a new salt. It keeps a key far within the limits of GCM.
 	sealBytes = 1 << 32
 )
 
@@ -66,7 +66,7 @@ func (j *Journal) Replay(f func(record []byte) error) error {
 func (j *Journal) replay(f func(record []byte) error) error {
 	var s seal
 	var skipped, number = uint32(0), 0
-	var refused error // the error of f, which may stem from the skipped records
+	var rejected error // the error of f, which may stem from the skipped records
 	starts := map[string]bool{}
 	j.replayed, j.seal, j.last, j.runs = false, seal{}, link{}, nil
 	err := j.below.Replay(func(record []byte) (err error) {
@@ -83,10 +83,10 @@ func (j *Journal) replay(f func(record []byte) error) error {
 		if err != nil {
 			return j.cfg.Keys.fail(fmt.Sprint("record ", number), s.key, err)
 		}
-		refused = f(record)
-		return refused
+		rejected = f(record)
+		return rejected
 	})
-	if skipped > 0 && skipped >= s.oldest && (err == nil || refused != nil) {
+	if skipped > 0 && skipped >= s.oldest && (err == nil || rejected != nil) {
 		return errors.Join(j.cfg.Keys.fail("the oldest records", skipped, ErrKey), err)
 	}
 	for key := range j.cfg.Keys.all() { // until a header confirms their release, a crash can bring older records back

@@ -175,7 +175,7 @@ func TestAChangedOrForeignRecordIsATypedError(t *testing.T) {
 	require.ErrorAs(t, err, new(*coterie.FormatError))
 }
 
-func TestAPlainJournalIsRefusedAndStaysAsItIs(t *testing.T) {
+func TestAPlainJournalIsRejectedAndStaysAsItIs(t *testing.T) {
 	disk := &tape{records: [][]byte{{1, 2}}}
 	j := must(NewJournal(disk, with(1)))
 	_, listing := j.KeysInUse()

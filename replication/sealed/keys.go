@@ -48,7 +48,7 @@ func (k *Keys) Add(number uint32, secret []byte) error {
 	if number == 0 || len(secret) != KeySize || [KeySize]byte(secret) == [KeySize]byte{} {
 		return fmt.Errorf("sealed: key %d has %d bytes; want a number from 1, and %d random bytes", number, len(secret), KeySize)
 	}
-	root, _ := hkdf.Extract(sha256.New, secret, nil) // these calls refuse only other lengths
+	root, _ := hkdf.Extract(sha256.New, secret, nil) // these calls reject only other lengths
 	check, _ := hkdf.Expand(sha256.New, root, "check", 4)
 	k.adding.Lock()
 	defer k.adding.Unlock()
@@ -103,8 +103,8 @@ func (c Config) validate(below any) error {
 var (
 	ErrDamaged = errors.New("the data was changed, cut or moved; use another copy")
 	ErrKey     = errors.New("the key is missing or has other bytes; give the key that sealed the data")
-	ErrOwner   = errors.New("the data belongs to another Config.Owner; check the folder")
-	ErrPlain   = errors.New("the data is not sealed; open it without keys, or begin with an empty folder")
+	ErrOwner   = errors.New("the data belongs to another Config.Owner; check the directory")
+	ErrPlain   = errors.New("the data is not sealed; open it without keys, or begin with an empty directory")
 )
 
 // Error is returned for data that cannot be opened.
@@ -130,7 +130,7 @@ func (k *Keys) fail(what string, key uint32, cause error) error {
 	return &Error{what, key, cause}
 }
 
-// Mismatch reports whether an error says that sound data was opened with the wrong keys, under another owner, or without its
+// Mismatch reports whether an error says that intact data was opened with the wrong keys, under another owner, or without its
 // keys. That includes plain data that was opened with keys. Do not repair or remove such data.
 func Mismatch(err error) bool {
 	plain, ok := errors.AsType[*coterie.FormatError](err)

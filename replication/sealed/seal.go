@@ -17,7 +17,7 @@ import (
 //
 //	mark | format | key | oldest | salt | check of the key | check of the owner | CRC-32
 //
-// The last three fields only choose the error, so that nobody wipes a sound disk because of a wrong key. AES-GCM authenticates
+// The last three fields only choose the error, so that nobody wipes a healthy disk because of a wrong key. AES-GCM authenticates
 // the other fields, the owner and the purpose, because the derived key depends on them.
 const (
 	mark   = 0xe5 // no record of a protocol begins so; coterie.FormatError knows it
@@ -37,7 +37,7 @@ type seal struct {
 	oldest uint32 // in a journal: Keep has released all records under lower keys
 }
 
-// newSeal draws a salt. The purpose tells a journal from each snapshot.
+// newSeal generates a salt. The purpose tells a journal from each snapshot.
 func (c Config) newSeal(key, oldest uint32, purpose string) (seal, error) {
 	salt := make([]byte, 16)
 	_, _ = rand.Read(salt) // it never fails

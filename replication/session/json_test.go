@@ -9,6 +9,6 @@ import (
 )
 
 // A Session that came back empty would lose its guarantees.
-func TestSessionRefusesJSON(t *testing.T) {
+func TestSessionRejectsJSON(t *testing.T) {
 	require.ErrorIs(t, json.Unmarshal([]byte("{}"), new(Session)), errors.ErrUnsupported)
 }

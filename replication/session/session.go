@@ -27,7 +27,7 @@ var (
 	ErrToken = position.ErrToken
 )
 
-// Store is a replicated store. A position is a set of writes, in the store's own encoding; empty is no write.
+// Store is a replicated store. A position is a set of writes, in the store's own encoding; empty is not a write.
 // Each returned position includes after. Nobody changes a position. A Store must check after, which comes from outside.
 // It returns [ErrLost] if it can never reach after, and may return [ErrBehind] instead of waiting.
 type Store interface {
@@ -65,7 +65,7 @@ func (g Guarantee) String() string {
 type Config struct {
 	Store      Store     // takes the writes, and the reads that Nearby does not answer; required
 	Nearby     Store     // a replica of Store that gets the reads first; after its error Store is asked; default none
-	Name       string    // names the store; tokens with another name are refused
+	Name       string    // names the store; tokens with another name are rejected
 	Guarantees Guarantee // default All
 
 	// MaxAge makes each read see all writes that ended more than MaxAge before it. A key is read from Nearby only if the

@@ -41,7 +41,7 @@ func checkSize(size int) error {
 	return nil
 }
 
-// Token returns the present state of the session. Send it back with each answer to the user.
+// Token returns the current state of the session. Send it back with each response to the user.
 func (s *Session) Token() Token {
 	body := []byte{byte(len(s.fresh))}
 	for _, r := range s.fresh {

@@ -34,8 +34,8 @@ type Link struct {
 }
 
 const (
-	pieceBytes = 32 << 10
-	window     = 16 // pieces in flight from each member
+	chunkBytes = 32 << 10
+	window     = 16 // chunks in flight from each member
 )
 
 // collection gathers the parts of a cut at the node that called Take.
@@ -46,11 +46,11 @@ type collection struct {
 }
 
 type download struct {
-	pieces         [][]byte // has one element until the first piece tells their number
+	chunks         [][]byte // has one element until the first chunk tells their number
 	asked, arrived int
 }
 
-func (d download) incomplete() bool { return d.arrived < len(d.pieces) }
+func (d download) incomplete() bool { return d.arrived < len(d.chunks) }
 
 // Take records this node's state and starts a cut. A [Cut] event with the returned id follows. If another node has
 // started a cut that is still unknown here, both get that cut. The error is [coterie.ErrOverloaded].
@@ -61,7 +61,7 @@ func (c *Core) Take(now time.Time) (id uint64, err error) {
 	c.record(now, c.colour+1)
 	col := &collection{id: c.colour, expires: now.Add(c.cfg.Timeout)}
 	for range c.peers {
-		col.parts = append(col.parts, download{pieces: make([][]byte, 1), asked: 1})
+		col.parts = append(col.parts, download{chunks: make([][]byte, 1), asked: 1})
 	}
 	c.collections = append(c.collections, col)
 	c.pursue(now, col)
@@ -71,7 +71,7 @@ func (c *Core) Take(now time.Time) (id uint64, err error) {
 // pursue repeats the open requests of a collection, or gives it up.
 func (c *Core) pursue(now time.Time, col *collection) {
 	if !now.Before(col.expires) {
-		c.fail(col, c.slowest(col), fmt.Sprintf("no answer within Config.Timeout, %v", c.cfg.Timeout))
+		c.fail(col, c.slowest(col), fmt.Sprintf("no response within Config.Timeout, %v", c.cfg.Timeout))
 		return
 	}
 	if now.Before(col.resend) {
@@ -79,15 +79,15 @@ func (c *Core) pursue(now time.Time, col *collection) {
 	}
 	col.resend = now.Add(c.cfg.Resend)
 	for place, d := range col.parts {
-		for piece := range d.asked {
-			if d.pieces[piece] == nil {
-				c.ask(col, place, piece)
+		for chunk := range d.asked {
+			if d.chunks[chunk] == nil {
+				c.ask(col, place, chunk)
 			}
 		}
 	}
 }
 
-// slowest returns the member to blame for a time-out. A member that sends no marker keeps all parts incomplete.
+// slowest returns the member to blame for a timeout. A member that sends no marker keeps all parts incomplete.
 func (c *Core) slowest(col *collection) int {
 	if r := c.recording(col.id); r != nil && r.channels != nil {
 		return slices.IndexFunc(r.channels, func(ch channel) bool { return !ch.closed })
@@ -95,27 +95,27 @@ func (c *Core) slowest(col *collection) int {
 	return slices.IndexFunc(col.parts, download.incomplete)
 }
 
-func (c *Core) ask(col *collection, place, piece int) {
-	c.send(place, message{kind: kindAsk, cut: col.id, piece: uint64(piece), body: wire.AppendUint64(nil, c.settings)})
+func (c *Core) ask(col *collection, place, chunk int) {
+	c.send(place, message{kind: kindAsk, cut: col.id, chunk: uint64(chunk), body: wire.AppendUint64(nil, c.settings)})
 }
 
-func (c *Core) onAnswer(place int, m *message) {
+func (c *Core) onResponse(place int, m *message) {
 	i := slices.IndexFunc(c.collections, func(col *collection) bool { return col.id == m.cut })
 	if i < 0 {
 		return
 	}
 	switch col, d := c.collections[i], &c.collections[i].parts[place]; {
 	case !d.incomplete():
-	case m.kind == kindRefusal:
+	case m.kind == kindRejection:
 		c.fail(col, place, string(m.body))
-	case m.pieces > uint64(c.cfg.MaxBytes/pieceBytes+2):
+	case m.chunks > uint64(c.cfg.MaxBytes/chunkBytes+2):
 		c.fail(col, place, fmt.Sprintf("its part is over Config.MaxBytes of %q, %d", c.cfg.ID, c.cfg.MaxBytes))
-	case m.piece < uint64(d.asked) && d.pieces[m.piece] == nil:
+	case m.chunk < uint64(d.asked) && d.chunks[m.chunk] == nil:
 		if d.arrived == 0 {
-			d.pieces = make([][]byte, m.pieces)
+			d.chunks = make([][]byte, m.chunks)
 		}
-		d.pieces[m.piece] = m.body
-		for d.arrived++; d.asked < min(len(d.pieces), d.arrived+window); d.asked++ {
+		d.chunks[m.chunk] = m.body
+		for d.arrived++; d.asked < min(len(d.chunks), d.arrived+window); d.asked++ {
 			c.ask(col, place, d.asked)
 		}
 		if !slices.ContainsFunc(col.parts, download.incomplete) {
@@ -127,7 +127,7 @@ func (c *Core) onAnswer(place int, m *message) {
 func (c *Core) assemble(col *collection) {
 	cut := Cut{ID: col.id, States: map[coterie.NodeID][]byte{}}
 	for place, to := range c.cfg.Members {
-		r := wire.NewReader(slices.Concat(col.parts[place].pieces...))
+		r := wire.NewReader(slices.Concat(col.parts[place].chunks...))
 		cut.States[to] = r.Bytes()
 		for _, from := range c.cfg.Members {
 			cut.Links = append(cut.Links, readLink(&r, from, to))

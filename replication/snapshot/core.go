@@ -111,8 +111,8 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		c.onMarker(now, place, &m)
 	case kindAsk:
 		c.onAsk(place, &m)
-	case kindPiece, kindRefusal:
-		c.onAnswer(place, &m)
+	case kindChunk, kindRejection:
+		c.onResponse(place, &m)
 	case kindDurable:
 		c.durable = c.durable || from == c.cfg.ID && m.colour == c.colour && m.serial.incarnation == c.incarnation
 	}
@@ -143,7 +143,7 @@ func (p *peer) isSettled(s serial) bool {
 	return s.incarnation < p.newest.incarnation || s.incarnation == p.newest.incarnation && p.settled.Has(s.number)
 }
 
-// settle refuses, from now on, the messages from the number first through last, and all of earlier incarnations.
+// settle rejects, from now on, the messages from the number first through last, and all of earlier incarnations.
 func (p *peer) settle(first uint64, last serial) {
 	if last.incarnation > p.newest.incarnation {
 		*p = peer{sent: p.sent, newest: serial{incarnation: last.incarnation}}
@@ -189,7 +189,7 @@ func (c *Core) Ready() coterie.Ready {
 	return c.out.Take()
 }
 
-// drain ends the batch of the wrapped Core, and gives its messages the present colour.
+// drain ends the batch of the wrapped Core, and gives its messages the current colour.
 func (c *Core) drain() {
 	if !c.started {
 		c.started = true

@@ -65,7 +65,7 @@ func TestKeepSparesTheColourAndTheWrappedRecords(t *testing.T) {
 	}
 }
 
-func TestLargeStatesArriveInPieces(t *testing.T) {
+func TestLargeStatesArriveInChunks(t *testing.T) {
 	state := bytes.Repeat([]byte("1234567"), 100_000)
 	c := newCluster(t, 1, badLinks, func(_ *cluster, _ *Config, s *script) { s.state = func() []byte { return state } })
 	c.take(t, "a", 2*time.Second)
@@ -93,7 +93,7 @@ func TestFailedCutNamesTheMemberAndTheReason(t *testing.T) {
 	}
 }
 
-func TestBadInputIsRefused(t *testing.T) {
+func TestBadInputIsRejected(t *testing.T) {
 	_, err := Wrap(nil, Config{MaxCuts: -1})
 	require.Regexp(t, "(?s)Config.ID.*Config.State.*Config.MaxCuts.*core is nil", err.Error())
 	c, _ := alone()
@@ -133,7 +133,7 @@ func TestFormatIsPinned(t *testing.T) {
 
 func FuzzMalformedInputChangesNothing(f *testing.F) {
 	for kind := range kindDurable + 1 {
-		f.Add((&message{kind: kind, cut: 1, pieces: 1, body: make([]byte, 5)}).encode())
+		f.Add((&message{kind: kind, cut: 1, chunks: 1, body: make([]byte, 5)}).encode())
 	}
 	f.Add(appendHeader(nil, serial{1, 1}, 9))
 	f.Fuzz(func(t *testing.T, input []byte) {

@@ -28,10 +28,10 @@
 //
 // # How it works
 //
-// A node's colour is the number of the newest cut for which it has recorded its state. Each message bears the colour
+// A node's colour is the number of the newest cut for which it has recorded its state. Each message carries the colour
 // of its sender and a number. A node records its state before it takes a message of a newer colour (Lai and Yang,
 // "On distributed snapshots", 1987). It then sends each member a marker with the number of its last message.
 //
-// With [Config.FIFO] messages bear no colour, and the markers alone divide each link (Chandy and Lamport,
+// With [Config.FIFO] messages carry no colour, and the markers alone divide each link (Chandy and Lamport,
 // "Distributed snapshots: determining global states of distributed systems", 1985).
 package snapshot

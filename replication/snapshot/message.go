@@ -11,7 +11,7 @@ import (
 // The encodings, with all numbers as varints:
 //
 //	wrapped message   format | incarnation | number | colour | payload
-//	control message   format | 0 | kind | colour | cut | incarnation | number | piece | pieces | body
+//	control message   format | 0 | kind | colour | cut | incarnation | number | chunk | chunks | body
 //	wrapped record    format | 0 | record
 //	colour record     format | incarnation | colour
 const format = 1
@@ -20,9 +20,9 @@ const (
 	kindData        byte = iota
 	kindMarker           // serial is the last message before the cut
 	kindMarkerAgain      // a marker that asks for the receiver's marker
-	kindAsk              // asks for a piece of a part; body is the hash of the settings
-	kindPiece            // body is a piece of a part
-	kindRefusal          // body is the reason
+	kindAsk              // asks for a chunk of a part; body is the hash of the settings
+	kindChunk            // body is a chunk of a part
+	kindRejection        // body is the reason
 	kindDurable          // from the node to itself
 )
 
@@ -39,7 +39,7 @@ type message struct {
 	kind          byte
 	colour, cut   uint64
 	serial        serial
-	piece, pieces uint64
+	chunk, chunks uint64
 	body          []byte
 }
 
@@ -49,7 +49,7 @@ func appendHeader(b []byte, s serial, colour uint64) []byte {
 
 func (m *message) encode() []byte {
 	b := append(make([]byte, 0, 16+len(m.body)), format, 0, m.kind)
-	for _, n := range [...]uint64{m.colour, m.cut, m.serial.incarnation, m.serial.number, m.piece, m.pieces} {
+	for _, n := range [...]uint64{m.colour, m.cut, m.serial.incarnation, m.serial.number, m.chunk, m.chunks} {
 		b = wire.AppendUvarint(b, n)
 	}
 	return append(b, m.body...)
@@ -66,9 +66,9 @@ func (m *message) decode(payload []byte) error {
 		}
 	} else {
 		m.kind, m.colour, m.cut = r.Byte(), readNumber(&r), r.Uvarint()
-		m.serial, m.piece, m.pieces = serial{r.Uvarint(), readNumber(&r)}, r.Uvarint(), r.Uvarint()
-		if m.kind == kindData || m.kind > kindDurable || m.kind == kindPiece && (m.piece >= m.pieces || r.Len() > pieceBytes) {
-			r.Fail("kind %d, piece %d of %d", m.kind, m.piece, m.pieces)
+		m.serial, m.chunk, m.chunks = serial{r.Uvarint(), readNumber(&r)}, r.Uvarint(), r.Uvarint()
+		if m.kind == kindData || m.kind > kindDurable || m.kind == kindChunk && (m.chunk >= m.chunks || r.Len() > chunkBytes) {
+			r.Fail("kind %d, chunk %d of %d", m.kind, m.chunk, m.chunks)
 		}
 	}
 	m.body = r.Rest()

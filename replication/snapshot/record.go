@@ -23,8 +23,8 @@ type recording struct {
 	bytes    int
 
 	// Afterwards, one of these.
-	part    []byte
-	refusal string
+	part      []byte
+	rejection string
 }
 
 // channel is the record of the link from one member.
@@ -145,8 +145,8 @@ func (ch *channel) append(b []byte, restarted bool) []byte {
 	return wire.AppendBool(wire.AppendUvarint(wire.AppendUvarint(b, sent), received), restarted || ch.marker.incarnation > 1)
 }
 
-func (c *Core) finish(r *recording, refusal string) {
-	r.state, r.channels, r.refusal = nil, nil, refusal
+func (c *Core) finish(r *recording, rejection string) {
+	r.state, r.channels, r.rejection = nil, nil, rejection
 	for _, place := range r.askers {
 		c.answer(r, place, 0)
 	}
@@ -155,11 +155,11 @@ func (c *Core) finish(r *recording, refusal string) {
 func (c *Core) onAsk(place int, m *message) {
 	switch r := c.recording(m.cut); {
 	case !bytes.Equal(m.body, wire.AppendUint64(nil, c.settings)):
-		c.refuse(place, m.cut, fmt.Sprintf("it has other settings: Config.Members %q, Config.FIFO %t", c.cfg.Members, c.cfg.FIFO))
+		c.reject(place, m.cut, fmt.Sprintf("it has other settings: Config.Members %q, Config.FIFO %t", c.cfg.Members, c.cfg.FIFO))
 	case r == nil:
-		c.refuse(place, m.cut, "it has lost its part by a restart, Config.Timeout or Config.MaxCuts")
+		c.reject(place, m.cut, "it has lost its part by a restart, Config.Timeout or Config.MaxCuts")
 	case r.channels == nil:
-		c.answer(r, place, m.piece)
+		c.answer(r, place, m.chunk)
 	case !slices.Contains(r.askers, place):
 		r.askers = append(r.askers, place)
 	default:
@@ -171,15 +171,15 @@ func (c *Core) onAsk(place int, m *message) {
 	}
 }
 
-func (c *Core) answer(r *recording, place int, piece uint64) {
-	if r.refusal != "" {
-		c.refuse(place, r.id, r.refusal)
-	} else if pieces := uint64(len(r.part)+pieceBytes-1) / pieceBytes; piece < pieces {
-		rest := r.part[piece*pieceBytes:]
-		c.send(place, message{kind: kindPiece, cut: r.id, piece: piece, pieces: pieces, body: rest[:min(len(rest), pieceBytes)]})
+func (c *Core) answer(r *recording, place int, chunk uint64) {
+	if r.rejection != "" {
+		c.reject(place, r.id, r.rejection)
+	} else if chunks := uint64(len(r.part)+chunkBytes-1) / chunkBytes; chunk < chunks {
+		rest := r.part[chunk*chunkBytes:]
+		c.send(place, message{kind: kindChunk, cut: r.id, chunk: chunk, chunks: chunks, body: rest[:min(len(rest), chunkBytes)]})
 	}
 }
 
-func (c *Core) refuse(place int, cut uint64, reason string) {
-	c.send(place, message{kind: kindRefusal, cut: cut, body: []byte(reason)})
+func (c *Core) reject(place int, cut uint64, reason string) {
+	c.send(place, message{kind: kindRejection, cut: cut, body: []byte(reason)})
 }

@@ -20,13 +20,13 @@ type buckets[T any, K comparable, A any] struct {
 	values   *codec.Codec[A]
 	hold     int64              // the time after its end for which open windows need a bucket
 	next     func() instant     // returns the first time after op.reached at which close has work
-	close    func(instant) bool // makes the next piece of the panes that end at a time, and reports whether it was the last
+	close    func(instant) bool // makes the next chunk of the panes that end at a time, and reports whether it was the last
 
 	list    []*bucket[K, A] // sorted by span
 	recent  *bucket[K, A]   // the bucket of the last event, or nil
 	changed []*bucket[K, A] // the buckets with unsaved changes
 	cells   int
-	cursor  int     // the keys that close has done in its earlier pieces
+	cursor  int     // the keys that close has done in its earlier chunks
 	final   instant // windows that end by this time take no revision
 	due     instant // no pane ends before this time
 }

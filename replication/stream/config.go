@@ -30,7 +30,7 @@ type Config[T any] struct {
 	From string
 	// Drop names operators and parts that the program no longer has. Their state and their unsent outputs are deleted.
 	Drop []string
-	// Shed lets the Task go on without an event that an operator refuses, as for MaxKeys. The event is counted. By default
+	// Shed lets the Task go on without an event that an operator rejects, as for MaxKeys. The event is counted. By default
 	// the Task stops, and reads the event again at its next start. See also Pattern.MaxPartial.
 	Shed bool
 

@@ -44,9 +44,9 @@
 //   - Results do not depend on batches or restarts. Old events give the same results as live events.
 //   - The pace of the sources changes no final value, if the order of Add does not matter. It can change the revisions,
 //     and the order of outputs with one end.
-//   - These two rules exclude processing time, refused events, Idle and Skip: the events of a source that returns may be late.
+//   - These two rules exclude processing time, rejected events, Idle and Skip: the events of a source that returns may be late.
 //     They also exclude events that are late because of [Window.FollowDropped].
-//   - Each event is taken, late or refused: see [OperatorMetrics].
+//   - Each event is taken, late or rejected: see [OperatorMetrics].
 //   - A producer's fast clock makes no event late that reaches the log within Wait. Without [Stamp.Logged], set [Window.MaxAhead].
 //   - After a crash at any point, each event has changed the state once.
 //   - An output leaves after its record is durable. After a crash the Task sends the recorded output again, with its number.
@@ -58,7 +58,7 @@
 // maps and pointers. Unexported fields are saved too. A type with MarshalBinary and UnmarshalBinary is saved by these
 // methods, unless it embeds another such type. A [time.Time] keeps its offset, but not the name of its zone.
 // Two pointers to one value come back as two values. Keys, also in maps, must hold no pointer and no time.
-// [Start] refuses other types, such as interfaces. Sliding windows and Revise copy their values by the same rules.
+// [Start] rejects other types, such as interfaces. Sliding windows and Revise copy their values by the same rules.
 //
 // # Upgrades
 //

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrEnd is returned by a [Source] that will never have another event. When all sources have ended, every window closes
-// for ever. It is not io.EOF, which a broken connection or an empty record can cause.
+// forever. It is not io.EOF, which a broken connection or an empty record can cause.
 var ErrEnd = errors.New("stream: the source has ended")
 
 // The reasons that OnLate gets.
@@ -29,7 +29,7 @@ var (
 	ErrMismatch = errors.New("stream: the saved state does not fit the program")
 )
 
-// LimitError reports an event that an operator has refused for lack of room. It is a [coterie.ErrOverloaded].
+// LimitError reports an event that an operator has rejected for lack of room. It is a [coterie.ErrOverloaded].
 // Raise the limit, or set Skip or Idle if a silent source holds the watermark back. The limit must hold all events that come
 // before a source counts as idle, which in a Task takes two more polls.
 type LimitError struct {
@@ -40,7 +40,7 @@ type LimitError struct {
 
 // Error names the key and the limit.
 func (e *LimitError) Error() string {
-	return fmt.Sprintf("stream: an event of the key %.200q is refused, because %s is %d", fmt.Sprint(e.Key), e.Field, e.Limit)
+	return fmt.Sprintf("stream: an event of the key %.200q is rejected, because %s is %d", fmt.Sprint(e.Key), e.Field, e.Limit)
 }
 
 // Unwrap returns [coterie.ErrOverloaded].

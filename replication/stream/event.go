@@ -57,7 +57,7 @@ func Events[T any](values iter.Seq2[T, error], logged func(T) time.Time) iter.Se
 // watermark of the sources. Merge ends at the first error. It reads no event ahead, so it loses none.
 //
 // Merge reads the source that is furthest behind by [Stamp.Logged], or else the sources in turn. A source that blocks
-// holds up all others, so a live source must yield [Stamp.Silent] instead. Give that event the present time as Logged,
+// holds up all others, so a live source must yield [Stamp.Silent] instead. Give that event the current time as Logged,
 // or else Merge asks the source again after each other event. A [Task] reads its sources concurrently.
 func Merge[T any](sources ...iter.Seq2[Event[T], error]) iter.Seq2[Event[T], error] {
 	type input struct {

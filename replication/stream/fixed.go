@@ -86,7 +86,7 @@ func (f *fixed[T, K, A]) closeAt(end instant) bool {
 	for open := f.after(end - 1); len(open) > 0 && open[0].end == end; open = open[1:] {
 		from, to, rows := timeOf(open[0].start), timeOf(end), open[0].rows
 		for ; done < len(rows); done, f.cursor = done+1, f.cursor+1 {
-			if len(f.op.ready) == f.op.piece {
+			if len(f.op.ready) == f.op.chunk {
 				return false
 			}
 			f.op.ready = append(f.op.ready, Pane[K, A]{Start: from, End: to, Key: rows[done].key, Value: rows[done].value.value})

@@ -123,9 +123,9 @@ func attach[T, O any](in *Flow[T], name string, open func() (*Operator[T, O], er
 		o.watermark.skips = false
 		o.watermark.idle = cmp.Or(o.watermark.idle, 1)
 	}
-	o.resume = func() { // after each piece of outputs the Task may end the batch
+	o.resume = func() { // after each chunk of outputs the Task may end the batch
 		for sent := 0; o.more(); {
-			if sent >= o.piece {
+			if sent >= o.chunk {
 				o.behind, g.behind = true, true
 				return
 			}
@@ -195,7 +195,7 @@ func (g *graph) lost(operator string, err error, starved bool) {
 	case errors.Is(err, ErrLate):
 		g.warn(operator, "stream: a wrong time makes events late", "err", err)
 	case g.shed, busyKey: // a stop for one busy key would end the work for all keys, and would recur at each start
-		g.warn(operator, "stream: an operator refuses events", "err", err)
+		g.warn(operator, "stream: an operator rejects events", "err", err)
 	default:
 		g.err = cmp.Or(g.err, fmt.Errorf("%q: %w", operator, err))
 	}

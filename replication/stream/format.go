@@ -93,7 +93,7 @@ func (all parts) restore(data []byte, task string, drop []string) ([]section, er
 		return nil, err
 	}
 	if f.kind != kindState || len(f.sections) == 0 {
-		return nil, fmt.Errorf("%w: the data is no whole state", ErrCorrupt)
+		return nil, fmt.Errorf("%w: the data is not a whole state", ErrCorrupt)
 	}
 	return f.sections, all.load(f, drop)
 }

@@ -28,9 +28,9 @@ type Operator[T, O any] struct {
 	starved    bool // the last key over MaxPartial was full because another source holds the watermark
 	largeBytes int  // in a Task, the size of the large values in the last record
 
-	piece   int     // a window closes for so many keys in one step
+	chunk   int     // a window closes for so many keys in one step
 	behind  bool    // in a Task, outputs are due that wait for the next turn
-	resume  func()  // in a Task, passes on the next piece of outputs
+	resume  func()  // in a Task, passes on the next chunk of outputs
 	reached instant // the engine has made all outputs up to this time
 	ready   []O     // outputs of the engine
 	given   int     // the number of ready outputs that the consumer has
@@ -54,7 +54,7 @@ type OperatorMetrics struct {
 	Read      uint64 `help:"Events that have reached the operator."`
 	Taken     uint64 `help:"Events that count for the results."`
 	Late      uint64 `help:"Events that were late, too far ahead, or without a time."`
-	Refused   uint64 `help:"Events that were refused with an error."`
+	Refused   uint64 `help:"Events that were rejected with an error."`
 	Keys      int    `help:"Keys that count against the limit."`
 	Watermark int64  `help:"The watermark in Unix seconds. It is 0 before the first watermark and after the end."`
 }
@@ -71,7 +71,7 @@ func newOperator[T, O any](v *valid.Faults, at func(T) time.Time, onLate func(T,
 	v.Refuse(idle != 0 && skip != 0, "Skip and Idle are both set; choose one")
 	v.Refuse(maxAhead < 0, "MaxAhead is negative")
 	return &Operator[T, O]{
-		time: at, onLate: onLate, piece: 256,
+		time: at, onLate: onLate, chunk: 256,
 		watermark: watermark{wait: int64(wait), idle: int64(max(idle, skip)), skips: skip > 0, maxAhead: int64(maxAhead)},
 	}
 }
@@ -89,7 +89,7 @@ func over[T, O any](open func() (*Operator[T, O], error), events iter.Seq2[T, er
 // Over yields the outputs for the events. The end of the events closes every window, and is final.
 //
 // An error of the source is yielded and ends the loop. Neither that nor a break loses state or outputs: call Over again
-// with the remaining events. The error of a refused event, such as a [*LimitError], does not end the loop.
+// with the remaining events. The error of a rejected event, such as a [*LimitError], does not end the loop.
 // The loop also goes on after the [ErrLate] that reports a wrong time; see "Wrong times" in the package comment.
 func (o *Operator[T, O]) Over(events iter.Seq2[T, error]) iter.Seq2[O, error] {
 	return func(yield func(O, error) bool) {
@@ -151,7 +151,7 @@ func (o *Operator[T, O]) drain(yield func(O, error) bool) bool {
 	return o.broken == nil
 }
 
-// more steps the engine until it has outputs. One watermark can release millions of outputs, so they come in pieces.
+// more steps the engine until it has outputs. One watermark can release millions of outputs, so they come in chunks.
 func (o *Operator[T, O]) more() bool {
 	if o.given > 0 && o.given == len(o.ready) {
 		clear(o.ready)
@@ -170,7 +170,7 @@ var (
 	errBehind = errors.New("stream: a window that is due must close before its revision")
 )
 
-// take passes an event to the engine, and counts it. It returns the error of a refused event, or the report of a leap.
+// take passes an event to the engine, and counts it. It returns the error of a rejected event, or the report of a leap.
 func (o *Operator[T, O]) take(event *T, a *arrival) error {
 	o.counts.Read++
 	at := o.time(*event)

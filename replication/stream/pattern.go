@@ -27,7 +27,7 @@ type Pattern[T any, K comparable] struct {
 	OnLate                     func(event T, reason error) // as in Window
 	MaxKeys                    int                         // bounds the keys with stored events; default 1 million
 	// MaxPartial bounds the stored events of one key; default 100,000. An event that passes a test is stored until the
-	// watermark passes it. While its key has a partial match, it may stay for Within. A Not cannot see a refused event.
+	// watermark passes it. While its key has a partial match, it may stay for Within. A Not cannot see a rejected event.
 	// A Task counts and logs the events beyond this limit, and goes on. It stops, as for MaxKeys, if most of the key's events
 	// wait for a source that is a minute behind.
 	MaxPartial int
@@ -96,7 +96,7 @@ func Not[T any](test func(T) bool) Step[T] {
 // Seq matches the steps one after another.
 func Seq[T any](steps ...Step[T]) Step[T] {
 	return Step[T]{func(a *automaton[T], next int) int {
-		a.refuse(len(steps) == 0, "has an empty Seq, or Times below 1")
+		a.reject(len(steps) == 0, "has an empty Seq, or Times below 1")
 		for _, step := range slices.Backward(steps) {
 			next = a.build(step, next)
 		}
@@ -112,7 +112,7 @@ func Times[T any](n int, step Step[T]) Step[T] {
 // Any matches one of the steps.
 func Any[T any](steps ...Step[T]) Step[T] {
 	return Step[T]{func(a *automaton[T], next int) int {
-		a.refuse(len(steps) == 0, "has an empty Any")
+		a.reject(len(steps) == 0, "has an empty Any")
 		var s state
 		for _, step := range steps {
 			first := a.begin(step, next)
@@ -125,7 +125,7 @@ func Any[T any](steps ...Step[T]) Step[T] {
 // All matches each of the steps, in any order. Their events may alternate, but an event serves only one step.
 func All[T any](steps ...Step[T]) Step[T] {
 	return Step[T]{func(a *automaton[T], next int) int {
-		a.refuse(len(steps) == 0, "has an empty All")
+		a.reject(len(steps) == 0, "has an empty All")
 		var firsts []byte
 		for _, step := range steps {
 			firsts = append(firsts, byte(a.build(step, 0)))
@@ -155,7 +155,7 @@ type edge struct {
 	to   int
 }
 
-func (a *automaton[T]) refuse(bad bool, fault string) bool {
+func (a *automaton[T]) reject(bad bool, fault string) bool {
 	if bad {
 		a.fault = cmp.Or(a.fault, fault)
 	}
@@ -163,7 +163,7 @@ func (a *automaton[T]) refuse(bad bool, fault string) bool {
 }
 
 func (a *automaton[T]) build(step Step[T], next int) int {
-	if a.refuse(step.build == nil, "is required, and must hold no zero Step") {
+	if a.reject(step.build == nil, "is required, and must hold no zero Step") {
 		return 0
 	}
 	return step.build(a, next)
@@ -171,12 +171,12 @@ func (a *automaton[T]) build(step Step[T], next int) int {
 
 func (a *automaton[T]) begin(step Step[T], next int) int {
 	first := a.build(step, next)
-	a.refuse(a.states[first].forbids != 0, "has a Not that follows no step")
+	a.reject(a.states[first].forbids != 0, "has a Not that follows no step")
 	return first
 }
 
 func (a *automaton[T]) add(s state) int {
-	if a.refuse(len(a.states) == maxStates, "needs over 256 states") {
+	if a.reject(len(a.states) == maxStates, "needs over 256 states") {
 		return 0
 	}
 	a.states = append(a.states, s)
@@ -187,8 +187,8 @@ func (a *automaton[T]) bit(test *func(T) bool) uint64 {
 	if !slices.Contains(a.tests, test) {
 		a.tests = append(a.tests, test)
 	}
-	a.refuse(*test == nil, "has a nil test")
-	a.refuse(len(a.tests) > 64, "has over 64 tests")
+	a.reject(*test == nil, "has a nil test")
+	a.reject(len(a.tests) > 64, "has over 64 tests")
 	return 1 << slices.Index(a.tests, test)
 }
 
@@ -199,7 +199,7 @@ func (a *automaton[T]) product(parts []byte, known map[string]int) int {
 	}
 	var s state
 	for i, part := range parts {
-		a.refuse(a.states[part].forbids != 0, "has a Not in an All")
+		a.reject(a.states[part].forbids != 0, "has a Not in an All")
 		for _, e := range a.states[part].edges {
 			parts[i] = byte(e.to)
 			s.edges = append(s.edges, edge{e.test, a.product(parts, known)})

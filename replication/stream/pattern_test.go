@@ -194,12 +194,12 @@ func TestMatchesShareEventsOnlyWithOverlap(t *testing.T) {
 	require.Equal(t, "047;247;", find(p, "a.acbb.cc"))
 }
 
-func TestPatternRefusesEventsBeyondItsLimits(t *testing.T) {
+func TestPatternRejectsEventsBeyondItsLimits(t *testing.T) {
 	p, events := pattern(10, isA, isB), letters("a.a.a")
 	p.MaxKeys, p.MaxPartial = 1, 2
 	require.Equal(t, &LimitError{"", "MaxPartial", 2}, firstError(p.Over(source(events))))
 	events[4].Value.key = "other"
-	require.EqualError(t, firstError(p.Over(source(events))), `stream: an event of the key "other" is refused, because MaxKeys is 1`)
+	require.EqualError(t, firstError(p.Over(source(events))), `stream: an event of the key "other" is rejected, because MaxKeys is 1`)
 	o := must(p.Open())
 	feed(o, at(5, 5, 4)...)
 	require.Equal(t, OperatorMetrics{Read: 3, Taken: 2, Late: 1, Watermark: 5}, o.Metrics())

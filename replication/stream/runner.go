@@ -25,12 +25,12 @@ type runner[T any] struct {
 	Config[T]
 	*graph
 	recovery
-	task    *Task
-	events  *Flow[Event[T]]
-	current Event[T]
-	sinks   []sender
-	answers chan answer[T]
-	pace    pace
+	task      *Task
+	events    *Flow[Event[T]]
+	current   Event[T]
+	sinks     []sender
+	responses chan response[T]
+	pace      pace
 
 	progress   progress
 	saved      Value[progress]
@@ -102,7 +102,7 @@ func (r *runner[T]) run(ctx context.Context) (err error) {
 		case request := <-r.task.savepoints:
 			r.record()
 			r.snapshot(request)
-		case a := <-r.answers:
+		case a := <-r.responses:
 			err = r.takeWaiting(ctx, a)
 			r.changed = r.changed || time.Since(r.recorded) >= quietRecord
 		case <-ticker.C:
@@ -124,22 +124,22 @@ func (r *runner[T]) unlock() {
 	r.task.state.Unlock()
 }
 
-// takeWaiting adds the waiting answers to a batch, so that many sources do not need many syncs.
-func (r *runner[T]) takeWaiting(ctx context.Context, a answer[T]) error {
-	for answers := 1; ; answers++ {
-		if err := r.take(ctx, a); err != nil || r.err != nil || r.behind || r.unrecorded >= r.Batch || answers == len(r.Sources) {
+// takeWaiting adds the waiting responses to a batch, so that many sources do not need many syncs.
+func (r *runner[T]) takeWaiting(ctx context.Context, a response[T]) error {
+	for responses := 1; ; responses++ {
+		if err := r.take(ctx, a); err != nil || r.err != nil || r.behind || r.unrecorded >= r.Batch || responses == len(r.Sources) {
 			return err
 		}
 		select {
-		case a = <-r.answers:
+		case a = <-r.responses:
 		default:
 			return nil
 		}
 	}
 }
 
-// take passes an answer to the flows. It returns a fault of the source, which leaves the state whole.
-func (r *runner[T]) take(ctx context.Context, a answer[T]) error {
+// take passes a response to the flows. It returns a fault of the source, which leaves the state whole.
+func (r *runner[T]) take(ctx context.Context, a response[T]) error {
 	r.task.state.Lock()
 	defer r.unlock()
 	name := r.Sources[a.source].Name

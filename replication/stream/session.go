@@ -64,7 +64,7 @@ func (s *sessions[T, K, A]) closeAt(end instant) bool {
 		s.begin(s.after(s.op.reached)[0])
 	}
 	for ; s.cursor < len(s.order) && s.endOf(s.order[s.cursor]) == end; s.cursor++ {
-		if len(s.op.ready) == s.op.piece {
+		if len(s.op.ready) == s.op.chunk {
 			return false
 		}
 		r := &s.closing.rows[s.order[s.cursor]]

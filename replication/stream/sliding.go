@@ -162,9 +162,9 @@ func (s *sliding[T, K, A]) closeAt(end instant) bool {
 	if s.end != end {
 		s.moveTo(end)
 	}
-	from, to, ready := timeOf(end-s.size), timeOf(end), slices.Grow(s.op.ready, s.op.piece)
+	from, to, ready := timeOf(end-s.size), timeOf(end), slices.Grow(s.op.ready, s.op.chunk)
 	i := s.cursor
-	for i < min(len(s.sums.rows), s.cursor+s.op.piece) {
+	for i < min(len(s.sums.rows), s.cursor+s.op.chunk) {
 		r := &s.sums.rows[i]
 		if !r.value.total.ok {
 			r.value.total = s.join(r.value.front, r.value.back)

@@ -16,7 +16,7 @@ type Source[T any] struct {
 	// Name is saved with the position, and must be unique. A log that has begun again at position 1 is a new source.
 	Name string
 	// Read returns the next events, each with Value, Position and perhaps Logged. The Task keeps the slice.
-	// It calls Read from one goroutine. The call must return when ctx ends.
+	// It calls Read from one goroutine. The call must return when ctx is done.
 	//
 	// An empty result says that the log has no further event now. A call that blocks is no silence, because it may
 	// have lost its connection. Any error but ErrEnd stops the Task. If the log has lost the next event, Read must fail.
@@ -27,11 +27,11 @@ type Source[T any] struct {
 type Read struct {
 	After uint64        // the position of the last event that the Task has, or 0
 	Max   int           // the most events to return
-	Wait  time.Duration // the longest time to wait for the first event; 0 asks for an answer at once
+	Wait  time.Duration // the longest time to wait for the first event; 0 asks for a response at once
 }
 
-// answer is the result of one read.
-type answer[T any] struct {
+// response is the result of one read.
+type response[T any] struct {
 	source int
 	events []Event[T]
 	err    error
@@ -39,25 +39,25 @@ type answer[T any] struct {
 	silent time.Duration // for an empty result, the silence that it proves
 }
 
-func (a answer[T]) ends() bool { return errors.Is(a.err, ErrEnd) }
+func (a response[T]) ends() bool { return errors.Is(a.err, ErrEnd) }
 
-// read passes the answers of one source to the runner.
+// read passes the responses of one source to the runner.
 func (r *runner[T]) read(ctx context.Context, source int, after uint64) {
 	defer r.pace.set(source, place{logged: never})
-	pass := func(a answer[T]) {
+	pass := func(a response[T]) {
 		select {
-		case r.answers <- a:
+		case r.responses <- a:
 		case <-ctx.Done():
 		}
 	}
 	var logged instant
 	for heard, unpaced, wait := time.Now(), 0, time.Duration(0); ctx.Err() == nil; wait = r.Poll {
-		a := answer[T]{source: source, asked: time.Now()}
+		a := response[T]{source: source, asked: time.Now()}
 		r.pace.set(source, place{logged, a.asked})
 		a.events, a.err = r.Sources[source].Read(ctx, Read{after, r.Batch, wait})
 		n := len(a.events)
 		if n == 0 {
-			a.silent, heard, logged = max(a.asked.Sub(heard), 1), a.asked, never // the answer may be as old as the request
+			a.silent, heard, logged = max(a.asked.Sub(heard), 1), a.asked, never // the response may be as old as the request
 			if pass(a); a.err != nil {
 				return
 			}
@@ -76,7 +76,7 @@ func (r *runner[T]) read(ctx context.Context, source int, after uint64) {
 			r.pace.await(ctx, int64(maxLead)+1)
 		case unpaced > r.Batch:
 			if waits, _ := r.pace.holds(first); waits { // one event tells the operators how far ahead this source is
-				pass(answer[T]{source: source, events: a.events[:1]})
+				pass(response[T]{source: source, events: a.events[:1]})
 				a.events = a.events[1:]
 				r.pace.set(source, place{logged: first})
 				r.pace.await(ctx, first)

@@ -75,7 +75,7 @@ func TestOutageOfASourceIsNoSilence(t *testing.T) {
 		w.Idle = time.Second
 		cut := func(ctx context.Context, r Read) ([]event, error) {
 			if reads++; reads == 20 {
-				defer time.Sleep(time.Minute) // an empty answer is delayed
+				defer time.Sleep(time.Minute) // an empty response is delayed
 			}
 			return log(ctx, r)
 		}

@@ -20,14 +20,14 @@ import (
 //
 // Invariant: the outputs of all recorded batches leave before the next append or snapshot. So a snapshot needs no outputs.
 type store struct {
-	task    string
-	journal coterie.Journal
-	folder  snap.Folder
-	parts   parts
-	head    head
-	batch   uint64  // the number of the last recorded batch
-	unsent  []frame // recorded batches whose outputs may not have left
-	sent    bool    // the journal does not know yet that outputs have left
+	task      string
+	journal   coterie.Journal
+	directory snap.Directory
+	parts     parts
+	head      head
+	batch     uint64  // the number of the last recorded batch
+	unsent    []frame // recorded batches whose outputs may not have left
+	sent      bool    // the journal does not know yet that outputs have left
 }
 
 // head is the first record of a journal. A new head follows each checkpoint.
@@ -110,7 +110,7 @@ func (s *store) loadSnapshot(drop []string, found *recovery) error {
 	name, isCheckpoint := cmp.Or(s.head.Checkpoint, s.savepointFile(s.head.From)), s.head.Checkpoint != ""
 	var data []byte
 	var sections []section
-	r, err := s.folder.Files.Open(name)
+	r, err := s.directory.Files.Open(name)
 	if err == nil {
 		data, err = io.ReadAll(r)
 		_ = r.Close() // read only: nothing is lost
@@ -135,7 +135,7 @@ func (s *store) loadSnapshot(drop []string, found *recovery) error {
 }
 
 func (s *store) checkpoints() ([]string, error) {
-	names, err := s.folder.Files.Names()
+	names, err := s.directory.Files.Names()
 	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, s.checkpointPrefix()) }), err
 }
 
@@ -176,12 +176,12 @@ func (s *store) unsentOf(name string) (batches [][]byte) {
 	return batches
 }
 
-// checkUnsent refuses outputs that a sink would decode as values of another type.
+// checkUnsent rejects outputs that a sink would decode as values of another type.
 func (s *store) checkUnsent() error {
 	for _, p := range s.parts {
 		sink, ok := p.Part.(sender)
 		if ok && slices.ContainsFunc(s.unsentOf(p.name), func(batch []byte) bool { return !sink.canResend(batch) }) {
-			return fmt.Errorf("%w: the sink %q has unsent outputs of its former type; start and close the former program once", ErrMismatch, p.name)
+			return fmt.Errorf("%w: the sink %q has unsent outputs of its previous type; start and close the previous program once", ErrMismatch, p.name)
 		}
 	}
 	return nil
@@ -205,7 +205,7 @@ func (s *store) send(ctx context.Context, again bool) (total int, err error) {
 }
 
 func (s *store) write(name string, state []byte) (snap.File, error) {
-	return s.folder.Save(name, func(w io.Writer) error { _, err := w.Write(state); return err }, nil)
+	return s.directory.Save(name, func(w io.Writer) error { _, err := w.Write(state); return err }, nil)
 }
 
 // checkpoint replaces the journal by a snapshot of the state after the last batch.
@@ -224,11 +224,11 @@ func (s *store) checkpoint(state []byte) error {
 		return err
 	}
 	names, err := s.checkpoints()
-	return errors.Join(err, s.journal.Keep(1), s.folder.RemoveOrphans(names, file.Name))
+	return errors.Join(err, s.journal.Keep(1), s.directory.RemoveOrphans(names, file.Name))
 }
 
 func (s *store) savepoint(name string, state []byte) error {
-	names, err := s.folder.Files.Names()
+	names, err := s.directory.Files.Names()
 	if slices.Contains(names, s.savepointFile(name)) {
 		return fmt.Errorf("stream: savepoint %q: %w", name, fs.ErrExist)
 	}

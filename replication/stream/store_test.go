@@ -187,7 +187,7 @@ func FuzzRecover(f *testing.F) {
 			r := &runner[item]{Config: fullJob(d, 0, nil).Config}
 			r.graph = must(r.build(&r.saved, &r.names)).graph
 			s := &store{task: r.Name, journal: d, parts: r.parts}
-			s.folder.Files = d
+			s.directory.Files = d
 			err := r.recover(s)
 			if err == nil {
 				_, err = s.send(t.Context(), true)
@@ -214,7 +214,7 @@ func TestSinkKeepsItsNumbersWhenItsTypeChanges(t *testing.T) {
 	j := newJob(d, logOf(at(1, 2, 30), errPause))
 	j.Parts["sink"] = sink
 	j.Build = func(events *Flow[event]) { events.Each(func(e event) { sink.Emit(e.Value.id) }) }
-	require.ErrorContains(t, j.run(), "unsent outputs of its former type")
+	require.ErrorContains(t, j.run(), "unsent outputs of its previous type")
 
 	old.sink.Send = send
 	old.Sources[0].Read = logOf(at(1, 2), nil)

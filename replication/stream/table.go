@@ -162,7 +162,7 @@ func (t *table[K, V]) load(r *wire.Reader, keys *codec.Codec[K], value func(*wir
 	}
 }
 
-// keyCodec refuses keys that would not equal themselves after a restart.
+// keyCodec rejects keys that would not equal themselves after a restart.
 func keyCodec[K comparable]() *codec.Codec[K] {
 	c := codec.For[K]("key")
 	if c.Points {

@@ -82,12 +82,12 @@ func Start[T any](cfg Config[T]) (*Task, error) {
 		return nil, err
 	}
 	n := len(cfg.Sources)
-	r := &runner[T]{Config: cfg, answers: make(chan answer[T]), pace: pace{places: make([]place, n), moved: make(chan struct{})}}
+	r := &runner[T]{Config: cfg, responses: make(chan response[T]), pace: pace{places: make([]place, n), moved: make(chan struct{})}}
 	if r.events, err = cfg.build(&r.saved, &r.names); err != nil {
 		return nil, err
 	}
 	r.graph = r.events.graph
-	s := &store{task: cfg.Name, journal: cfg.Journal, folder: snap.Folder{Files: cfg.Snapshots, Package: "stream"}, parts: r.parts}
+	s := &store{task: cfg.Name, journal: cfg.Journal, directory: snap.Directory{Files: cfg.Snapshots, Package: "stream"}, parts: r.parts}
 	if err := r.recover(s); err != nil {
 		return nil, fmt.Errorf("stream: task %s: %w", cfg.Name, err)
 	}
@@ -275,7 +275,7 @@ func (t *Task) Err() error {
 }
 
 // Close stops the Task, and returns [Task.Err]. Open windows stay in the saved state. The sinks get 5 s for the last
-// outputs, and then their context ends. Closing twice is harmless.
+// outputs, and then their context is done. Closing twice is harmless.
 func (t *Task) Close() error {
 	t.stop()
 	<-t.done

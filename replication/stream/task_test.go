@@ -135,7 +135,7 @@ func TestKilledTaskEndsLikeAnUndisturbedTask(t *testing.T) {
 			w.OnLate = func(e event, _ error) { j.sink.Emit(fmt.Sprint("late", e.Value)) }
 			j.Build = func(events *Flow[event]) {
 				events.Each(j.count)
-				panes := attach(events, "window", inSmallPieces(w.Open))
+				panes := attach(events, "window", inSmallChunks(w.Open))
 				panes.Each(j.emitPane)
 				rollUp(10).On(panes, "roll-up").Each(func(p idsPane) { j.sink.Emit(fmt.Sprint(p.End, len(p.Value))) })
 				p.On(Map(events, func(e event) event { return event{Value: e.Value} }), "pattern").Each(func(m Match[event, string]) { j.sink.Emit(fmt.Sprint(m)) })
@@ -214,7 +214,7 @@ func TestFailedFlowRecordsNoPartOfAnEvent(t *testing.T) {
 	require.Equal(t, "[{1 1} {2 2}]", j.outputs())
 }
 
-func TestRefusedEventStopsTheTaskUnlessItSheds(t *testing.T) {
+func TestRejectedEventStopsTheTaskUnlessItSheds(t *testing.T) {
 	var log strings.Builder
 	w, events := ids(Tumbling(seconds(10))), at(11, 12, 13, 1)
 	w.MaxKeys, events[1].Value.key = 1, "other"
@@ -304,8 +304,8 @@ func TestOperatorDoesNotRunAheadOfItsConsumer(t *testing.T) {
 	first.Wait = time.Hour
 	j, newest, lag := newJob(newDisk(), logOf(at(upTo(50, 1)...), ErrEnd)), 0, 0
 	j.Build = func(events *Flow[event]) {
-		events = Map(attach(events, "first", inSmallPieces(first.Open)), func(p idsPane) event { newest = p.Value[0]; return at(newest)[0] })
-		attach(events, "second", inSmallPieces(second.Open)).Each(func(p idsPane) { lag = max(lag, newest-int(p.End.Unix())) })
+		events = Map(attach(events, "first", inSmallChunks(first.Open)), func(p idsPane) event { newest = p.Value[0]; return at(newest)[0] })
+		attach(events, "second", inSmallChunks(second.Open)).Each(func(p idsPane) { lag = max(lag, newest-int(p.End.Unix())) })
 	}
 	require.NoError(t, j.run())
 	require.Equal(t, []int{49, 1}, []int{newest, lag})
@@ -327,7 +327,7 @@ func TestEventsMayComeWhileAWindowIsHalfClosed(t *testing.T) {
 				}
 				return nil
 			})
-			attach(all, "window", inSmallPieces(w.Open)).Each(func(p idsPane) { got = append(got, p) })
+			attach(all, "window", inSmallChunks(w.Open)).Each(func(p idsPane) { got = append(got, p) })
 		}
 		require.NoError(t, j.run())
 		require.Equal(t, collect(w.Over(source(events))), got)

@@ -219,25 +219,25 @@ func TestNoEventDisappearsUnseen(t *testing.T) {
 		w, events := drawWindow(t), interleave(t, drawSources(t, seconds(15)))
 		var taken []event
 		var panes []idsPane
-		var late, refused uint64
+		var late, rejected uint64
 		w.MaxKeys, w.OnLate = rapid.SampledFrom([]int{0, 0, 5}).Draw(t, "limit"), func(event, error) { late++ }
 		o := must(w.Open())
 		for _, e := range events {
-			before := late + refused
+			before := late + rejected
 			for p, err := range o.Over(source([]event{e}, errPause)) {
 				if err == nil {
 					panes = append(panes, p)
 				} else if errors.Is(err, coterie.ErrOverloaded) {
-					refused++
+					rejected++
 				}
 			}
-			if late+refused == before {
+			if late+rejected == before {
 				taken = append(taken, e)
 			}
 			require.LessOrEqual(t, o.Metrics().Keys, cmp.Or(w.MaxKeys, math.MaxInt))
 		}
 		require.Equal(t, slowPanes(w.Assign, taken), finalPanes(t, append(panes, collect(o.Over(source(at())))...)))
-		require.Equal(t, OperatorMetrics{Read: uint64(len(events)), Taken: uint64(len(taken)), Late: late, Refused: refused}, o.Metrics())
+		require.Equal(t, OperatorMetrics{Read: uint64(len(events)), Taken: uint64(len(taken)), Late: late, Refused: rejected}, o.Metrics())
 	})
 }
 
@@ -261,10 +261,10 @@ func TestResultDoesNotDependOnThePaceOfSources(t *testing.T) {
 	})
 }
 
-func inSmallPieces[O any](open func() (*Operator[event, O], error)) func() (*Operator[event, O], error) {
+func inSmallChunks[O any](open func() (*Operator[event, O], error)) func() (*Operator[event, O], error) {
 	return func() (*Operator[event, O], error) {
 		o := must(open())
-		o.piece = 1
+		o.chunk = 1
 		return o, nil
 	}
 }
@@ -310,7 +310,7 @@ func TestResultDoesNotDependOnBatchBoundaries(t *testing.T) {
 			Assign: w.Assign, Wait: w.Wait, Revise: w.Revise, Time: eventTime, Key: eventKey,
 			Add: func(a string, e event) string { return fmt.Sprint(a, " ", e.Value.id) }, Combine: func(a, b string) string { return "(" + a + b + ")" },
 		}
-		require.Equal(t, collect(calls.Over(source(events))), disturbed(t, inSmallPieces(calls.Open), events))
+		require.Equal(t, collect(calls.Over(source(events))), disturbed(t, inSmallChunks(calls.Open), events))
 		require.Equal(t, collect(w.Over(source(events))), disturbed(t, w.Open, events))
 		require.Equal(t, collect(p.Over(source(events))), disturbed(t, p.Open, events))
 	})
@@ -437,7 +437,7 @@ func TestWrongWindowNamesItsField(t *testing.T) {
 	}
 }
 
-func TestWindowRefusesBadEvents(t *testing.T) {
+func TestWindowRejectsBadEvents(t *testing.T) {
 	w := ids(Tumbling(seconds(10)))
 	w.MaxKeys = 1
 	require.Equal(t, &LimitError{"b", "MaxKeys", 1}, firstError(w.Over(source([]event{{Value: item{key: "a"}}, {Value: item{key: "b"}}}))))

@@ -196,7 +196,7 @@ func (l *Log) write(b *batch) error {
 	return l.syncHead()
 }
 
-// zeros is a piece of a segment without records. It never changes.
+// zeros is a chunk of a segment without records. It never changes.
 var zeros [64 << 10]byte
 
 // zeroAhead writes zeros over the zeros behind a small batch. The first write to a reserved block changes the file's

@@ -42,7 +42,7 @@ func newGate(mem *vfs.Mem) *gate {
 	return g
 }
 
-// Whoever appends while a sync is under way shares the next one, through any stream; nobody returns before it.
+// Whoever appends while a sync is in progress shares the next one, through any stream; nobody returns before it.
 func TestAppendsShareOneSync(t *testing.T) {
 	for _, fail := range []*vfs.Fault{nil, {Err: errInjected}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -87,7 +87,7 @@ func TestAppendsShareOneSync(t *testing.T) {
 	}
 }
 
-// A log that is poisoned by something else than the append under way tells everybody who waits for the next one.
+// A log that is poisoned by something else than the append in progress tells everybody who waits for the next one.
 func TestPoisonWakesAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem := vfs.NewMem()
@@ -136,7 +136,7 @@ func TestHangingSyncBlocksAppendsOnly(t *testing.T) {
 	})
 }
 
-// Close waits for the append under way and those queued behind it, which succeed; later ones are refused.
+// Close waits for the append in progress and those queued behind it, which succeed; later ones are rejected.
 func TestCloseWaitsForAppends(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem := vfs.NewMem()
@@ -231,21 +231,21 @@ func TestZerosAreWrittenAheadOfSmallBatches(t *testing.T) {
 	for _, c := range []struct {
 		recordBytes int
 		noSync      bool
-		pieces      int
+		chunks      int
 	}{{1000, false, 4}, {1000, true, 0}, {20_000, false, 0}} {
 		mem := vfs.NewMem()
 		cfg := Config{Dir: "d", NoSync: c.noSync, fs: mem}
 		l := mustOpen(t, cfg)
-		pieces := 0
+		chunks := 0
 		mem.Hook = func(op vfs.Op) *vfs.Fault {
-			pieces += btoi(op.Kind == "write" && op.Size == len(zeros))
+			chunks += btoi(op.Kind == "write" && op.Size == len(zeros))
 			return nil
 		}
 		want := slices.Repeat([]string{strings.Repeat("x", c.recordBytes)}, 200_000/c.recordBytes)
 		for _, record := range want {
 			require.NoError(t, l.Append([]byte(record)))
 		}
-		require.Equal(t, c.pieces, pieces, "%+v", c)
+		require.Equal(t, c.chunks, chunks, "%+v", c)
 		require.NoError(t, l.Close())
 		l = mustOpen(t, cfg)
 		require.Equal(t, want, replay(t, l))

@@ -101,7 +101,7 @@ func TestReplaySkipsTheOtherStreamsOfASharedBatch(t *testing.T) {
 	})
 }
 
-func TestReplayReadsAdjacentRecordsInLargePieces(t *testing.T) {
+func TestReplayReadsAdjacentRecordsInLargeChunks(t *testing.T) {
 	const records = 100
 	fs, cfg := watched(1 << 20)
 	l := mustOpen(t, cfg)

@@ -309,7 +309,7 @@ func TestNoSpace(t *testing.T) {
 	}
 }
 
-// The tail of a preallocated segment is zeros; what an earlier life left there, even the log's own records moved by
+// The tail of a preallocated segment is zeros; what an earlier incarnation left there, even the log's own records moved by
 // a misdirected write, is never replayed.
 func TestStaleTailIsNeverReplayed(t *testing.T) {
 	w := newWorld(512)

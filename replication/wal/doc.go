@@ -11,8 +11,8 @@
 //		log.Fatal(err) // the contents of the disk are unknown now, so do not retry
 //	}
 //
-// [Log] is a coterie.Journal in a folder of segment files. Its streams let many journals share one file and one sync.
-// [Snapshots] is a folder for state that is too big for a journal. [Inspect] reads a stopped log and changes nothing.
+// [Log] is a coterie.Journal in a directory of segment files. Its streams let many journals share one file and one sync.
+// [Snapshots] is a directory for state that is too big for a journal. [Inspect] reads a stopped log and changes nothing.
 //
 // Use it for protocols that run on transport/host or consensus, with one Log for each process and one stream for each
 // protocol. Use it by itself wherever an append must be durable on return. Do not use it as a database. Records are
@@ -28,7 +28,7 @@
 //   - If a crash tore the last batch, its end is cut off, and [Log.Recovery] reports it.
 //   - If durable bytes have changed, Open and Replay return a [*CorruptionError], and nothing is dropped.
 //   - After a failed write or sync no further record is acknowledged ([ErrPoisoned]).
-//   - Open takes a lock, and refuses the log of another node ([*OwnerError]).
+//   - Open takes a lock, and rejects the log of another node ([*OwnerError]).
 //
 // Marks distinguish a torn batch from corruption. Each batch begins with a mark that all records before it were
 // durable. The start of a segment says the same of the segment before, and Close leaves a mark. Only damage to the
@@ -40,7 +40,7 @@
 // # Fault model
 //
 //   - The process and the machine crash at any moment. Any subset of the unsynced sectors, of 512 bytes or more, may be
-//     on the disk, and any subset of the unsynced names in the folder.
+//     on the disk, and any subset of the unsynced names in the directory.
 //   - Writes fail or are short, and syncs fail.
 //   - Bits rot.
 //
@@ -55,7 +55,7 @@
 // Linux is tested. Use Windows for development only, because two guarantees do not hold there:
 //
 //   - A new segment or snapshot can disappear in a power failure right after the call that made it has returned,
-//     because Windows has no sync of a folder. Records in that segment disappear with it.
+//     because Windows has no sync of a directory. Records in that segment disappear with it.
 //   - Snapshots cannot replace or remove a snapshot while a reader has it open.
 //
 // # Space

@@ -15,9 +15,9 @@ var ErrLocked = errors.New("wal: the log is open elsewhere")
 var ErrPoisoned = errors.New("wal: an earlier write or sync failed")
 
 // OwnerError is returned by Open for the log of another node. A node that continued another node's log would break the
-// promises in it. Give the node its own folder, or start it under the owner's id.
+// promises in it. Give the node its own directory, or start it under the owner's id.
 type OwnerError struct {
-	Dir   string         // the folder
+	Dir   string         // the directory
 	Owner coterie.NodeID // whose log it holds
 	Want  coterie.NodeID // Config.Owner
 }
@@ -29,10 +29,10 @@ func (e *OwnerError) Error() string {
 
 // CorruptionError is returned by Open and Replay for damage that no crash leaves: bytes that were once durable have
 // changed. Nothing is repaired and nothing dropped, because the records behind the damage may have been promised to
-// others. Restore the folder from a copy, or remove the node and add a new one.
+// others. Restore the directory from a copy, or remove the node and add a new one.
 type CorruptionError struct {
 	Segment string // path of the file
-	Offset  int64  // the first byte that is not understood; all bytes before it are sound
+	Offset  int64  // the first byte that is not understood; all bytes before it are intact
 	Reason  string // the kind of damage
 }
 
@@ -41,7 +41,7 @@ func (e *CorruptionError) Error() string {
 	return fmt.Sprintf("wal: %s is corrupt at offset %d: %s", e.Segment, e.Offset, e.Reason)
 }
 
-// headerError is the error for a segment whose header is not sound.
+// headerError is the error for a segment whose header is not intact.
 func headerError(path string, err error) error {
 	if _, ok := errors.AsType[*coterie.FormatError](err); ok {
 		return fmt.Errorf("wal: %s: %w", path, err)

@@ -54,7 +54,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 type header struct {
 	number   uint64 // the segments of a log count up by one
 	size     int64  // the length of the file in bytes
-	salt     uint64 // drawn for this segment
+	salt     uint64 // generated for this segment
 	prevEnd  int64  // where the segment before ends: it was durable up to there before this one was made; 0 for none
 	prevSalt uint64
 	owner    coterie.NodeID

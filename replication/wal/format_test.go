@@ -16,7 +16,7 @@ import (
 	"github.com/coterie-go/coterie/replication/internal/vfs"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files again")
 
 // golden compares with testdata, where bytes stand as lines of hex.
 func golden(t *testing.T, name string, got []byte) []byte {
@@ -79,7 +79,7 @@ func TestNewerFormat(t *testing.T) {
 	require.ErrorContains(t, err, segmentName(7))
 }
 
-// Records that are sound but say what cannot be are corruption, not a torn tail.
+// Records that are intact but say what cannot be are corruption, not a torn tail.
 func TestRecordsThatCannotBe(t *testing.T) {
 	name := func(b []byte) []byte { return appendNote(b, kindName, 3, naming{5, 4, "s"}.append) }
 	for what, body := range map[string]func([]byte) []byte{
@@ -158,7 +158,7 @@ func FuzzBodies(f *testing.F) {
 	})
 }
 
-// FuzzOpen opens a log with any bytes behind a sound header: a typed error, or a log that can be used and opened
+// FuzzOpen opens a log with any bytes behind a valid header: a typed error, or a log that can be used and opened
 // again. With resealed set the records get right checksums, so that what they say is reached.
 func FuzzOpen(f *testing.F) {
 	f.Add(goldenSegment()[headerSize:], false)

@@ -13,7 +13,7 @@ import (
 	"github.com/coterie-go/coterie/replication/internal/vfs"
 )
 
-// Inspection is a log that is open for reading only. Until Close, [Open] returns ErrLocked, unless the folder has no lock file.
+// Inspection is a log that is open for reading only. Until Close, [Open] returns ErrLocked, unless the directory has no lock file.
 type Inspection struct {
 	Owner     coterie.NodeID // empty if the header of the newest segment is unreadable
 	TornBytes int64          // the length of the torn tail that Open would cut
@@ -23,7 +23,7 @@ type Inspection struct {
 }
 
 // Inspect checks a log as Open does, but creates and changes no file. It returns [ErrLocked] if the log is open, and
-// fs.ErrNotExist if the folder has no log. Replay reports the faults of the content.
+// fs.ErrNotExist if the directory has no log. Replay reports the faults of the content.
 func Inspect(dir string) (*Inspection, error) {
 	l := &Log{cfg: Config{Dir: dir}, fs: readOnly{}, lock: io.NopCloser(nil), anyOwner: true, streams: map[string]*stream{}}
 	lock := filepath.Join(dir, lockName)
@@ -57,7 +57,7 @@ func (in *Inspection) Replay(f func(record []byte) error) error {
 	return cmp.Or(in.fault, p.run(in.log, parts))
 }
 
-// Close releases the folder. Call it once.
+// Close releases the directory. Call it once.
 func (in *Inspection) Close() (err error) {
 	if f := in.log.head.f; f != nil {
 		err = f.Close()
@@ -65,7 +65,7 @@ func (in *Inspection) Close() (err error) {
 	return errors.Join(err, in.log.lock.Close())
 }
 
-// InspectSnapshots returns a folder of snapshots for reading only. Its Create and Remove return fs.ErrPermission.
+// InspectSnapshots returns a directory of snapshots for reading only. Its Create and Remove return fs.ErrPermission.
 func InspectSnapshots(dir string) *Snapshots { return &Snapshots{dir: dir, fs: readOnly{}} }
 
 // readOnly is the operating system's file system for an inspection.

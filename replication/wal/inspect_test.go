@@ -88,7 +88,7 @@ func TestInspectAndOpenExcludeEachOther(t *testing.T) {
 	require.NoError(t, mustOpen(t, cfg).Close())
 }
 
-func TestInspectedSnapshotsRefuseChanges(t *testing.T) {
+func TestInspectedSnapshotsRejectChanges(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "old"), nil, 0o644))
 	files := InspectSnapshots(dir)

@@ -134,7 +134,7 @@ func TestManyStreamsAgreeWithLists(t *testing.T) {
 }
 
 // Quiet streams that together hold more than may be moved at a time are moved one after the other. Else they would hold all
-// that comes after them, for ever.
+// that comes after them, forever.
 func TestQuietStreamsAreMovedInParts(t *testing.T) {
 	const streams, size = 30, 8 << 10
 	l := mustOpen(t, Config{Dir: "d", SegmentSize: 64 << 10, NoSync: true, fs: vfs.NewMem()})

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// growNode adds a segment and the named snapshots to the folder of a node.
+// growNode adds a segment and the named snapshots to the directory of a node.
 func growNode(t *testing.T, dir string, names ...string) {
 	t.Helper()
 	defer syscall.Umask(syscall.Umask(0o022))
@@ -57,28 +57,28 @@ func TestANewStoreIsPrivate(t *testing.T) {
 	requireMode(t, 0o600, dir+"/*/*")
 }
 
-func TestANewStoreInOpenFoldersHasPrivateFiles(t *testing.T) {
+func TestANewStoreInOpenDirectoriesHasPrivateFiles(t *testing.T) {
 	dir := t.TempDir()
-	for _, folder := range []string{"/log", "/snapshots"} {
-		require.NoError(t, os.Mkdir(dir+folder, 0o755))
-		require.NoError(t, os.WriteFile(dir+folder+"/.keep", nil, 0o644))
+	for _, directory := range []string{"/log", "/snapshots"} {
+		require.NoError(t, os.Mkdir(dir+directory, 0o755))
+		require.NoError(t, os.WriteFile(dir+directory+"/.keep", nil, 0o644))
 	}
 	growNode(t, dir, "a")
 	requireMode(t, 0o600, dir+"/*/[^.]*")
 }
 
 func TestAnExistingStoreKeepsItsModes(t *testing.T) {
-	for file, folder := range map[fs.FileMode]fs.FileMode{0o644: 0o755, 0o640: 0o750} {
+	for file, directory := range map[fs.FileMode]fs.FileMode{0o644: 0o755, 0o640: 0o750} {
 		dir := t.TempDir()
 		growNode(t, dir)
-		setMode(t, folder, dir+"/*")
+		setMode(t, directory, dir+"/*")
 		setMode(t, file, dir+"/*/*")
 		growNode(t, dir, "first")
 		requireMode(t, file, dir+"/*/*")
 
 		require.NoError(t, os.RemoveAll(dir+"/snapshots"))
 		growNode(t, dir, "second")
-		requireMode(t, folder, dir+"/*")
+		requireMode(t, directory, dir+"/*")
 
 		setMode(t, 0o600, dir+"/log/*")
 		growNode(t, dir, "third")

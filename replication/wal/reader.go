@@ -164,7 +164,7 @@ func readFull(f vfs.File, b []byte, off int64) error {
 	return err
 }
 
-// remains looks through the rest of a segment. Only zeros follow the offset written. The first sound mark stands at the
+// remains looks through the rest of a segment. Only zeros follow the offset written. The first valid mark stands at the
 // offset mark, 0 for none. A mark says that all before it was durable when it was written.
 func remains(f vfs.File, salt uint64, from, end int64) (written, mark int64, err error) {
 	needle := binary.LittleEndian.AppendUint64(nil, salt)

@@ -17,8 +17,8 @@ const lockName = "LOCK"
 // torn tail is cut, and Recovery reports it. All records that it found are durable when it returns, even if the process
 // before failed to sync them.
 //
-// A new log is private: its files have the mode 0600, and new folders 0700. An existing log gives new files the mode of its
-// newest segment. The umask applies too. On Windows, files inherit the permissions of their folder.
+// A new log is private: its files have the mode 0600, and new directories 0700. An existing log gives new files the mode of its
+// newest segment. The umask applies too. On Windows, files inherit the permissions of their directory.
 //
 // It returns [ErrLocked], an [*OwnerError] for the log of another node, or a [*CorruptionError] for damage. It returns
 // a *coterie.FormatError for a log that a newer version wrote, or an error of the file system. No error changes the
@@ -50,7 +50,7 @@ func Open(cfg Config) (*Log, error) {
 	return l, nil
 }
 
-// recover reads the folder and makes the head ready. Nobody else knows the log yet, so no lock is needed.
+// recover reads the directory and makes the head ready. Nobody else knows the log yet, so no lock is needed.
 func (l *Log) recover() error {
 	if err := l.sweep(); err != nil {
 		return fmt.Errorf("wal: %w", err)

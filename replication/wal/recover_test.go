@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// refusal returns the *CorruptionError with which Open refuses a log.
-func refusal(t *testing.T, cfg Config) *CorruptionError {
+// rejection returns the *CorruptionError with which Open rejects a log.
+func rejection(t *testing.T, cfg Config) *CorruptionError {
 	t.Helper()
 	_, err := Open(cfg)
 	var corrupt *CorruptionError
@@ -47,14 +47,14 @@ func TestCloseSavesAKeepWithoutAnAppend(t *testing.T) {
 func TestFailedOpenLeavesNoFileOpen(t *testing.T) {
 	fs, cfg := closedLog(t, 2)
 	fs.Edit("d/"+segmentName(2), func(b []byte) []byte { return b[:1000] })
-	refusal(t, cfg)
+	rejection(t, cfg)
 	require.Zero(t, fs.openFiles.Load())
 }
 
-func TestOpenRefusesADamagedHeader(t *testing.T) {
+func TestOpenRejectsADamagedHeader(t *testing.T) {
 	for name, damage := range map[string]func([]byte){
 		"a bit of the owner": func(b []byte) { b[49] ^= 1 },
-		"format 0 with a sound checksum": func(b []byte) {
+		"format 0 with a valid checksum": func(b []byte) {
 			b[0] = 0
 			binary.LittleEndian.PutUint32(b[headerSize-4:], crc32.Checksum(b[:headerSize-4], castagnoli))
 		},
@@ -63,12 +63,12 @@ func TestOpenRefusesADamagedHeader(t *testing.T) {
 			segment := goldenSegment()
 			damage(segment)
 			_, cfg := memWith(segment)
-			require.Zero(t, refusal(t, cfg).Offset)
+			require.Zero(t, rejection(t, cfg).Offset)
 		})
 	}
 }
 
-func TestOpenRefusesASegmentThatDoesNotFollowTheOneBefore(t *testing.T) {
+func TestOpenRejectsASegmentThatDoesNotFollowTheOneBefore(t *testing.T) {
 	for name, change := range map[string]func(*header){
 		"of another log":      func(h *header) { h.prevSalt++ },
 		"end in the header":   func(h *header) { h.prevEnd = headerSize - 1 },
@@ -83,13 +83,13 @@ func TestOpenRefusesASegmentThatDoesNotFollowTheOneBefore(t *testing.T) {
 				change(&h)
 				return append(h.encode(), b[headerSize:]...)
 			})
-			require.Contains(t, refusal(t, cfg).Error(), segmentName(2)+" is corrupt at offset 0: the segment does not follow")
+			require.Contains(t, rejection(t, cfg).Error(), segmentName(2)+" is corrupt at offset 0: the segment does not follow")
 		})
 	}
 }
 
-// The checksums are sound. Each move ends at record 5, where the stream goes on, if its sum may wrap.
-func TestOpenRefusesSequenceNumbersOutOfRange(t *testing.T) {
+// The checksums are intact. Each move ends at record 5, where the stream goes on, if its sum may wrap.
+func TestOpenRejectsSequenceNumbersOutOfRange(t *testing.T) {
 	for name, note := range map[string]struct {
 		kind byte
 		body func([]byte) []byte
@@ -108,7 +108,7 @@ func TestOpenRefusesSequenceNumbersOutOfRange(t *testing.T) {
 			b = appendNote(b, note.kind, 3, note.body)
 			seal(b[markSize:], putMark(b, goldenSalt, headerSize))
 			_, cfg := memWith(append(goldenSegment()[:headerSize], b...))
-			require.Equal(t, offset, refusal(t, cfg).Offset)
+			require.Equal(t, offset, rejection(t, cfg).Offset)
 		})
 	}
 }
@@ -127,7 +127,7 @@ func TestCorruptionErrorTellsZerosFromOtherDamage(t *testing.T) {
 	} {
 		fs, cfg := closedLog(t, 1)
 		fs.Edit("d/"+segmentName(1), func(b []byte) []byte { copy(b[headerSize+markSize:], c.head[:]); return b })
-		corrupt := refusal(t, cfg)
+		corrupt := rejection(t, cfg)
 		require.Equal(t, int64(headerSize+markSize), corrupt.Offset)
 		require.Contains(t, corrupt.Reason, c.reason, "head %x", c.head)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestSnapshotFolderIsMadeAgain(t *testing.T) {
+func TestSnapshotDirectoryIsMadeAgain(t *testing.T) {
 	parent := filepath.Join(t.TempDir(), "node")
 	dir := filepath.Join(parent, "snapshots")
 	s, err := OpenSnapshots(dir)

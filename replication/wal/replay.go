@@ -8,8 +8,8 @@ import (
 )
 
 // Replay calls f with each record of the stream that was durable when it was called, oldest first, and stops at f's
-// first error, which it returns. It holds one piece of 64 KiB of the log in memory, or one record if that is larger;
-// a record that f keeps holds its piece. Every record's checksum is tested again (*CorruptionError).
+// first error, which it returns. It holds one chunk of 64 KiB of the log in memory, or one record if that is larger;
+// a record that f keeps holds its chunk. Every record's checksum is tested again (*CorruptionError).
 //
 // It may also be called after appends, and beside them. f must not close the log.
 func (s *Stream) Replay(f func(record []byte) error) error {

@@ -16,28 +16,28 @@ import (
 	"github.com/coterie-go/coterie/replication/internal/vfs"
 )
 
-// Snapshots is a folder of snapshots, each in one file. It is the coterie.Snapshots on disk. A snapshot replaces the
+// Snapshots is a directory of snapshots, each in one file. It is the coterie.Snapshots on disk. A snapshot replaces the
 // snapshot of the same name wholly or not at all, also across a crash. It is written under a temporary name, synced and
-// renamed, and then the folder is synced. Every method is safe for concurrent use. One process at a time may have the
-// folder open; give it to the node that holds the log.
+// renamed, and then the directory is synced. Every method is safe for concurrent use. One process at a time may have the
+// directory open; give it to the node that holds the log.
 type Snapshots struct {
 	dir string
 	fs  vfs.FS
 
-	mu   sync.Mutex // guards tmps; also keeps Create out of a remade folder until the folder is durable
+	mu   sync.Mutex // guards tmps; also keeps Create out of a remade directory until the directory is durable
 	tmps uint64     // counts temporary names
 }
 
 var _ coterie.Snapshots = (*Snapshots)(nil)
 
-// OpenSnapshots opens a folder of snapshots, making it if need be, and removes what unfinished ones left in it.
+// OpenSnapshots opens a directory of snapshots, making it if need be, and removes what unfinished ones left in it.
 //
-// New snapshots get the mode of the existing snapshots, or else of the log in the folder "log" beside dir. Without both they are private.
+// New snapshots get the mode of the existing snapshots, or else of the log in the directory "log" beside dir. Without both they are private.
 func OpenSnapshots(dir string) (*Snapshots, error) { return openSnapshots(snapshotSystem(dir), dir) }
 
 func openSnapshots(fsys vfs.FS, dir string) (*Snapshots, error) {
 	if dir == "" {
-		return nil, errors.New("wal: the snapshots' folder has no name")
+		return nil, errors.New("wal: the snapshots' directory has no name")
 	}
 	if err := fsys.MkdirAll(dir); err != nil {
 		return nil, fmt.Errorf("wal: %w", err)
@@ -73,9 +73,9 @@ func (s *Snapshots) path(name string) (string, error) {
 // Create starts a snapshot. The snapshot is durable and visible when the writer's Close returns nil. It does not exist
 // after an error of Write or Close, after Abort (which every writer has), or after a crash before Close. A snapshot
 // that had the name before then still exists. There is one exception. If the very last step of Close fails, the sync of
-// the folder, the new snapshot is visible, but a crash may yet bring the old one back.
+// the directory, the new snapshot is visible, but a crash may yet bring the old one back.
 //
-// If the folder is gone and its parent exists, Create makes the folder again.
+// If the directory is gone and its parent exists, Create makes the directory again.
 //
 // A name is a plain file name: no path, no leading dot, no ".tmp" at its end.
 func (s *Snapshots) Create(name string) (io.WriteCloser, error) {
@@ -101,7 +101,7 @@ func (s *Snapshots) Create(name string) (io.WriteCloser, error) {
 	return w, nil
 }
 
-// remake makes the folder again, but not its parent: a missing parent may be a disk that is no longer mounted.
+// remake makes the directory again, but not its parent: a missing parent may be a disk that is no longer mounted.
 func (s *Snapshots) remake() error {
 	if _, err := s.fs.List(filepath.Join(s.dir, "..")); err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 type Stream struct {
 	log    *Log
 	s      *stream // nil if err is set
-	err    error   // why the log refused the name
+	err    error   // why the log rejected the name
 	closed bool    // guarded by log.mu
 }
 

@@ -30,7 +30,7 @@ func TestConcurrentKeepsRemoveSegmentsOldestFirst(t *testing.T) {
 }
 
 // A record has 24 bits for the number of its stream.
-func TestStreamBeyondTheLastNumberIsRefused(t *testing.T) {
+func TestStreamBeyondTheLastNumberIsRejected(t *testing.T) {
 	_, cfg := watched(minSegmentSize)
 	l := mustOpen(t, cfg)
 	l.lastID = maxStreams - 2 // real streams would take gigabytes

@@ -14,10 +14,10 @@ import (
 	"github.com/coterie-go/coterie/transport/metrics"
 )
 
-// Config describes a log: its folder, its owner and its limits. Only Dir is required.
+// Config describes a log: its directory, its owner and its limits. Only Dir is required.
 type Config struct {
-	Dir   string         // required; the folder, made if it is not there; nothing else may live in it
-	Owner coterie.NodeID // the node whose memory this is, at most 255 bytes; Open refuses another node's log
+	Dir   string         // required; the directory, made if it is not there; nothing else may live in it
+	Owner coterie.NodeID // the node whose memory this is, at most 255 bytes; Open rejects another node's log
 
 	// SegmentSize is the size of a full segment in bytes, reserved on the disk at once; default 64 MiB, at least 4 KiB.
 	// The first segments of a log are smaller, from 1 MiB on, each twice the one before.
@@ -31,7 +31,7 @@ type Config struct {
 	// Log receives messages about a torn tail that was cut at Open and about streams that were moved; nil is silent.
 	Log *slog.Logger
 
-	// Logger is the former name of Log.
+	// Logger is the previous name of Log.
 	//
 	// Deprecated: use Log.
 	Logger *slog.Logger
@@ -65,7 +65,7 @@ func (c Config) validate() error {
 	return v.Err()
 }
 
-// Log is a log in a folder, and itself the coterie.Journal of its default stream, the one with the empty name. Every
+// Log is a log in a directory, and itself the coterie.Journal of its default stream, the one with the empty name. Every
 // method is safe for concurrent use: appends made at the same time, through any of its streams, share one sync.
 //
 // Invariants, held while mu is free:
@@ -247,7 +247,7 @@ func (l *Log) poison(err error) {
 	l.turn[1].Broadcast()
 }
 
-// Close writes the pending appends and releases the folder. It marks the end, so that Open can distinguish damage to
+// Close writes the pending appends and releases the directory. It marks the end, so that Open can distinguish damage to
 // any record from a torn tail. Later calls of any stream's methods return coterie.ErrClosed. Closing twice is harmless.
 func (l *Log) Close() error {
 	l.mu.Lock()

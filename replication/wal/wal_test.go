@@ -65,7 +65,7 @@ func TestReopenGivesBackWhatWasAppended(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-func TestOpenRefusesAnotherNodesLog(t *testing.T) {
+func TestOpenRejectsAnotherNodesLog(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, Config{Dir: dir, Owner: "a"})
 	_, err := Open(Config{Dir: dir, Owner: "a"})
@@ -168,7 +168,7 @@ func TestReplayFindsDamage(t *testing.T) {
 	require.Equal(t, []string{"one"}, got)
 }
 
-// Replay holds one piece of the log at a time.
+// Replay holds one chunk of the log at a time.
 func TestReplayNeedsConstantMemory(t *testing.T) {
 	l := mustOpen(t, Config{Dir: t.TempDir(), NoSync: true})
 	for range 64 {

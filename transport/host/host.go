@@ -64,14 +64,14 @@ type Config struct {
 	// Check, if set, sees each message before the core does, on a goroutine of its sender's, order kept; an error drops
 	// the message and counts it. It is the place for signatures, and must be safe for concurrent use.
 	Check func(from coterie.NodeID, payload []byte) error
-	// TooLarge, if set, is called after the transport has refused a message of this size with coterie.ErrTooLarge. It runs
+	// TooLarge, if set, is called after the transport has rejected a message of this size with coterie.ErrTooLarge. It runs
 	// as a function of Post does, so it may tell the core to send smaller pieces. Unless it returns true, the host logs a rare
 	// warning.
 	TooLarge     func(now time.Time, to coterie.NodeID, bytes int) (remedied bool)
 	Log          *slog.Logger  // rare warnings, the end of the host and, at level Debug, messages that cannot be sent; default silent
 	InboxBytes   int           // payload bytes that may wait, half of them of one peer; default 64 MiB
 	InboxCount   int           // messages that may wait, at most half of them from one peer; also the number of waiting calls; default 65,536
-	CloseTimeout time.Duration // how long Close bears with one hung sync; default 10 s
+	CloseTimeout time.Duration // how long Close tolerates one hung sync; default 10 s
 }
 
 func (c Config) withDefaults() Config {

@@ -199,7 +199,7 @@ func TestEffectsComeInTheOrderThatIsSafe(t *testing.T) {
 	})
 }
 
-// While a sync is under way nothing that rests on it may be seen: no send, no event, no own mail.
+// While a sync is in progress nothing that rests on it may be seen: no send, no event, no own mail.
 func TestNothingLeavesBeforeTheSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, host.Config{}, map[string]func(*script, time.Time){
@@ -436,7 +436,7 @@ func TestAFloodTakesNoOthersPlace(t *testing.T) {
 					"hold": func(s *script, _ time.Time) { s.Save([]byte("r")) },
 				})
 				defer r.host.Close()
-				for range 3 { // what was counted in one round is no burden in the next
+				for range 3 { // what was counted in one round is not a burden in the next
 					r.disk.entered, r.disk.hold = make(chan struct{}, 1), make(chan struct{})
 					r.wire.deliver("b", "hold")
 					<-r.disk.entered
@@ -452,7 +452,7 @@ func TestAFloodTakesNoOthersPlace(t *testing.T) {
 					for _, line := range r.take() {
 						came[line]++
 					}
-					require.Equal(t, limit/2, came["step liar spam"])
+					require.Equal(t, limit/2, came["step Byzantine node spam"])
 					require.Equal(t, limit/4, came["step friend spam"])
 					require.Equal(t, limit/10, came["step c vote"])
 				}
@@ -484,7 +484,7 @@ func TestAFloodOfForgeriesTakesNoOthersPlace(t *testing.T) {
 		close(gates["b"])
 		synctest.Wait()
 		require.Len(t, r.take(), limit/6)
-		for range limit / 6 { // what was b's has been taken; what is the liar's still waits
+		for range limit / 6 { // what was b's has been taken; what is the Byzantine node's still waits
 			r.wire.deliver("c", "vote")
 		}
 		r.wire.deliver("liar", "spam")
@@ -495,7 +495,7 @@ func TestAFloodOfForgeriesTakesNoOthersPlace(t *testing.T) {
 		for range limit/2 - limit/6 {
 			r.wire.deliver("c", "vote")
 		}
-		for range limit / 4 { // the refused count no longer, not even for the liar
+		for range limit / 4 { // the rejected count no longer, not even for the Byzantine node
 			r.wire.deliver("liar", "true")
 		}
 		close(gates["c"])
@@ -506,7 +506,7 @@ func TestAFloodOfForgeriesTakesNoOthersPlace(t *testing.T) {
 }
 
 // While tens of thousands of forged senders wait for Check, what a message costs must not grow with their number:
-// to count them anew for each takes a thousand times as long as the message does.
+// to count them again for each takes a thousand times as long as the message does.
 func TestAFloodOfForgeriesSlowsNobodyDown(t *testing.T) {
 	testsize.Long(t)
 	hold, stepped := make(chan struct{}), make(chan struct{})
@@ -635,7 +635,7 @@ func TestCloseDoesNotWaitForAHungSync(t *testing.T) {
 	})
 }
 
-// Whoever waits for a call that a hung sync holds up must not wait for ever once the host is closed.
+// Whoever waits for a call that a hung sync holds up must not wait forever once the host is closed.
 func TestCloseDuringAHungSyncTellsTheCallers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, host.Config{}, map[string]func(*script, time.Time){
@@ -698,7 +698,7 @@ func TestDoTellsOfAPanic(t *testing.T) {
 	})
 }
 
-// FailNow of a test ends the goroutine that it is called on. If that is the host's, Close must not wait for it for ever.
+// FailNow of a test ends the goroutine that it is called on. If that is the host's, Close must not wait for it forever.
 func TestGoexitStopsTheHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, host.Config{}, nil)

@@ -31,7 +31,7 @@ type call struct {
 
 const (
 	callWaiting int32 = iota
-	callGivenUp       // its ctx ended first
+	callGivenUp       // its ctx was done first
 	callStarted
 	callRan
 )
@@ -96,7 +96,7 @@ func (in *inbox) wakeUp() {
 	}
 }
 
-// notify ends the present or the next sleep of the goroutine.
+// notify ends the current or the next sleep of the goroutine.
 func (in *inbox) notify() {
 	select {
 	case in.signal <- struct{}{}:
@@ -217,19 +217,19 @@ func (in *inbox) check(from coterie.NodeID, s *sender) {
 			}
 			in.mu.Unlock()
 			if err != nil {
-				in.refuse(from, err)
+				in.reject(from, err)
 			}
 			queue[i] = nil
 		}
 	}
 }
 
-// refuse reports a message that Config.Check has refused.
-func (in *inbox) refuse(from coterie.NodeID, err error) {
+// reject reports a message that Config.Check has rejected.
+func (in *inbox) reject(from coterie.NodeID, err error) {
 	l := in.host
-	l.metrics.refused.Add(1)
-	if l.warned.refused.Due(string(from)) {
-		l.cfg.Log.Warn("message refused", "node", l.id, "from", from, "err", err)
+	l.metrics.rejected.Add(1)
+	if l.warned.rejected.Due(string(from)) {
+		l.cfg.Log.Warn("message rejected", "node", l.id, "from", from, "err", err)
 	}
 }
 
@@ -253,7 +253,7 @@ func (in *inbox) sleep() bool {
 
 // take swaps the items for the slice of a batch that has been worked off.
 func (in *inbox) take(worked []item) []item {
-	const small = 4096 // the inbox does not keep a larger slice for ever after a burst
+	const small = 4096 // the inbox does not keep a larger slice forever after a burst
 	if cap(worked) > small && len(worked) < cap(worked)/8 {
 		worked = nil
 	}

@@ -42,7 +42,7 @@ type loop struct {
 	overdue overdue.Counter // the Ticks that did nothing
 
 	// Each kind of warning has its own Limiter, so that many senders of one kind cannot hide another kind.
-	warned struct{ malformed, refused, tooLarge, spinning notice.Limiter }
+	warned struct{ malformed, rejected, tooLarge, spinning notice.Limiter }
 
 	started time.Time    // just before the host was
 	writing atomic.Int64 // nanoseconds from started to the start of the journal's current call; 0 for none, or abandoned
@@ -147,7 +147,7 @@ func (l *loop) close() error {
 		l.cfg.Transport.Receive(nil)
 	})
 	for {
-		wait, stuck := l.patience()
+		wait, stuck := l.timeout()
 		if stuck {
 			abandon(l.in.end())
 			return fmt.Errorf("%w for %v", ErrJournalStuck, l.cfg.CloseTimeout)
@@ -166,9 +166,9 @@ func (l *loop) close() error {
 // abandoned is the state that Close records when it gives up on the journal.
 const abandoned = -1
 
-// patience returns how long Close may wait until it asks again, or that the journal is stuck. From then on the host does
+// timeout returns how long Close may wait until it asks again, or that the journal is stuck. From then on the host does
 // nothing more, also if the journal returns.
-func (l *loop) patience() (wait time.Duration, stuck bool) {
+func (l *loop) timeout() (wait time.Duration, stuck bool) {
 	since := l.writing.Load()
 	switch since {
 	case 0:
@@ -381,8 +381,8 @@ func (l *loop) send(e *coterie.Envelope) {
 	}
 }
 
-// unsendable reports a message that the transport has refused. Only a message over the limit is worth a warning: the
-// core would repeat it for ever, and the transports report unreachable peers themselves.
+// unsendable reports a message that the transport has rejected. Only a message over the limit is worth a warning: the
+// core would repeat it forever, and the transports report unreachable peers themselves.
 func (l *loop) unsendable(to coterie.NodeID, bytes int, err error) {
 	l.metrics.unsendable.Add(1)
 	l.cfg.Log.Debug("cannot send", "node", l.id, "to", to, "err", err)

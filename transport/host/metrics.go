@@ -14,9 +14,9 @@ type Metrics struct {
 	Syncs      uint64 `help:"Appends to the journal."`
 	Records    uint64 `help:"Records that were appended to the journal."`
 	Sent       uint64 `help:"Messages that were given to the transport."`
-	Unsendable uint64 `help:"Messages that the transport refused with an error."`
-	Malformed  uint64 `help:"Messages that the core refused with an error."`
-	Refused    uint64 `help:"Messages that Config.Check refused."`
+	Unsendable uint64 `help:"Messages that the transport rejected with an error."`
+	Malformed  uint64 `help:"Messages that the core rejected with an error."`
+	Refused    uint64 `help:"Messages that Config.Check rejected."`
 	Dropped    uint64 `help:"Messages that found the inbox full, or their sender's share of the inbox."`
 
 	SyncLatency *metrics.Histogram `help:"Time that an append to the journal took, with its sync."`
@@ -25,7 +25,7 @@ type Metrics struct {
 type counters struct {
 	syncLatency metrics.Histogram
 
-	rounds, steps, ticks, syncs, records, sent, unsendable, malformed, refused, dropped atomic.Uint64
+	rounds, steps, ticks, syncs, records, sent, unsendable, malformed, rejected, dropped atomic.Uint64
 }
 
 // Metrics returns the counters; each is exact, but they are not read at one moment.
@@ -42,7 +42,7 @@ func (l *loop) readMetrics() Metrics {
 		Sent:       m.sent.Load(),
 		Unsendable: m.unsendable.Load(),
 		Malformed:  m.malformed.Load(),
-		Refused:    m.refused.Load(),
+		Refused:    m.rejected.Load(),
 		Dropped:    m.dropped.Load(),
 
 		SyncLatency: m.syncLatency.Snapshot(),

@@ -12,7 +12,7 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// MemorySnapshots is a folder of snapshots in memory, to go with a MemoryJournal. It is for tests, examples and data
+// MemorySnapshots is a directory of snapshots in memory, to go with a MemoryJournal. It is for tests, examples and data
 // that may be lost with the process. The zero value is ready to use. It is safe for concurrent use.
 type MemorySnapshots struct {
 	mu    sync.Mutex // guards files
@@ -24,14 +24,14 @@ var _ coterie.Snapshots = (*MemorySnapshots)(nil)
 // memorySnapshot is a snapshot during its writing, by one goroutine.
 type memorySnapshot struct {
 	bytes.Buffer
-	folder *MemorySnapshots
-	name   string
-	over   bool
+	directory *MemorySnapshots
+	name      string
+	over      bool
 }
 
 // Create starts a snapshot, which exists once its writer is closed.
 func (m *MemorySnapshots) Create(name string) (io.WriteCloser, error) {
-	return &memorySnapshot{folder: m, name: name}, nil
+	return &memorySnapshot{directory: m, name: name}, nil
 }
 
 func (s *memorySnapshot) Close() error {
@@ -39,19 +39,19 @@ func (s *memorySnapshot) Close() error {
 		return fmt.Errorf("host: snapshot %s is closed already", s.name)
 	}
 	s.over = true
-	s.folder.mu.Lock()
-	defer s.folder.mu.Unlock()
-	if s.folder.files == nil {
-		s.folder.files = make(map[string][]byte)
+	s.directory.mu.Lock()
+	defer s.directory.mu.Unlock()
+	if s.directory.files == nil {
+		s.directory.files = make(map[string][]byte)
 	}
-	s.folder.files[s.name] = s.Bytes()
+	s.directory.files[s.name] = s.Bytes()
 	return nil
 }
 
 // Abort discards the snapshot.
 func (s *memorySnapshot) Abort() { s.over = true }
 
-// Open reads a snapshot in its present state, even if the snapshot is replaced or removed meanwhile.
+// Open reads a snapshot in its current state, even if the snapshot is replaced or removed meanwhile.
 func (m *MemorySnapshots) Open(name string) (io.ReadCloser, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -62,7 +62,7 @@ func (m *MemorySnapshots) Open(name string) (io.ReadCloser, error) {
 	return io.NopCloser(bytes.NewReader(content)), nil
 }
 
-// Remove deletes a snapshot. A missing snapshot is no error.
+// Remove deletes a snapshot. A missing snapshot is not an error.
 func (m *MemorySnapshots) Remove(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -11,21 +11,21 @@ import (
 )
 
 func TestMemorySnapshotsAreThereWhenTheyAreClosed(t *testing.T) {
-	var folder host.MemorySnapshots
+	var directory host.MemorySnapshots
 	names := func() []string {
-		names, err := folder.Names()
+		names, err := directory.Names()
 		require.NoError(t, err)
 		return names
 	}
 	write := func(name, content string) io.WriteCloser {
-		w, err := folder.Create(name)
+		w, err := directory.Create(name)
 		require.NoError(t, err)
 		_, err = io.WriteString(w, content)
 		require.NoError(t, err)
 		return w
 	}
 	read := func(name string) string {
-		r, err := folder.Open(name)
+		r, err := directory.Open(name)
 		require.NoError(t, err)
 		b, err := io.ReadAll(r)
 		require.NoError(t, err)
@@ -33,12 +33,12 @@ func TestMemorySnapshotsAreThereWhenTheyAreClosed(t *testing.T) {
 		return string(b)
 	}
 	b := write("b", "first")
-	_, err := folder.Open("b")
+	_, err := directory.Open("b")
 	require.ErrorIs(t, err, fs.ErrNotExist)
 	require.Empty(t, names())
 	require.NoError(t, b.Close())
 	require.Error(t, b.Close())
-	old, err := folder.Open("b")
+	old, err := directory.Open("b")
 	require.NoError(t, err)
 	require.NoError(t, write("b", "second").Close())
 	require.NoError(t, write("a", "").Close())
@@ -49,8 +49,8 @@ func TestMemorySnapshotsAreThereWhenTheyAreClosed(t *testing.T) {
 	given.(interface{ Abort() }).Abort()
 	require.Error(t, given.Close())
 	require.Equal(t, "second", read("b"))
-	require.NoError(t, folder.Remove("b"))
-	require.NoError(t, folder.Remove("b"))
+	require.NoError(t, directory.Remove("b"))
+	require.NoError(t, directory.Remove("b"))
 	require.Equal(t, []string{"a"}, names())
 	content, err := io.ReadAll(old)
 	require.NoError(t, err)

@@ -17,7 +17,7 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-// clockwork is a core that refuses every message, and whose Tick the test supplies.
+// clockwork is a core that rejects every message, and whose Tick the test supplies.
 type clockwork struct {
 	coterie.Outbox
 	tick func(out *coterie.Outbox, now time.Time)
@@ -64,7 +64,7 @@ func TestBadMessagesAreAllCountedAndRarelyLogged(t *testing.T) {
 		}
 		require.EqualValues(t, 200, h.Metrics().Refused)
 		require.EqualValues(t, 400, h.Metrics().Malformed)
-		require.Equal(t, 2, lines(`"message refused" node=a from=b`))
+		require.Equal(t, 2, lines(`"message rejected" node=a from=b`))
 		require.Equal(t, 2, lines(`"malformed message" node=a from=b`))
 		require.Equal(t, 2, lines(`"malformed message" node=a from=c`))
 	})

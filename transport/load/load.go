@@ -12,12 +12,12 @@
 //   - Latency counts from the planned arrival. A pause of the service or the generator shows in every call that it delays,
 //     so there is no coordinated omission.
 //   - Each arrival counts once: as a success, an error or a drop. The report says if the rate was missed.
-//   - Failed calls have their own histogram, so a quick refusal never counts as a quick answer.
+//   - Failed calls have their own histogram, so a quick rejection never counts as a quick response.
 //
 // # Limits
 //
 // Each call in flight takes a goroutine. Latencies include the delay of the system's timers, often up to 1 ms; see Report.MaxLag.
-// [Run] waits for its calls, so they must return when their context ends.
+// [Run] waits for its calls, so they must return when their context is done.
 package load
 
 import (
@@ -37,7 +37,7 @@ import (
 type Config struct {
 	Rate        float64       // arrivals per second; required, at most 10,000,000
 	Duration    time.Duration // time in which calls arrive; required
-	Poisson     bool          // draws exponential gaps between arrivals; default constant gaps
+	Poisson     bool          // uses exponential gaps between arrivals; default constant gaps
 	Seed        uint64        // the same seed gives the same Poisson arrivals; default a random seed
 	MaxInFlight int           // further arrivals are dropped; default 10,000, at most 1,000,000
 	Timeout     time.Duration // limits each call, from its planned arrival; default none
@@ -80,7 +80,7 @@ func (c Config) arrivals(yield func(time.Duration) bool) {
 }
 
 // Run makes the calls, on many goroutines at once, and waits for them. The errors of calls stand in the Report.
-// Run returns an error for a wrong Config. If the context ends, Run returns the Report so far and the context's error.
+// Run returns an error for a wrong Config. If the context is done, Run returns the Report so far and the context's error.
 func Run(ctx context.Context, cfg Config, call func(context.Context) error) (Report, error) {
 	if err := cfg.validate(); err != nil {
 		return Report{}, err

@@ -86,7 +86,7 @@ func TestPoissonGapsAreExponentialAndFollowTheSeed(t *testing.T) {
 	require.InEpsilon(t, 20000/math.E, long, 0.03)
 }
 
-func TestRunRefusesBadInput(t *testing.T) {
+func TestRunRejectsBadInput(t *testing.T) {
 	for _, rate := range []float64{0, -1, math.NaN(), math.Inf(1)} {
 		_, err := Run(t.Context(), Config{Rate: rate, MaxInFlight: -1, Timeout: -1, Interval: -1}, hang)
 		require.Regexp(t, "(?s)Rate.*Duration.*MaxInFlight.*Timeout.*Interval", err)

@@ -36,7 +36,7 @@ type Series struct {
 }
 
 // Gather scrapes the Set and returns its metrics, sorted by name. Use it to export them in another format.
-// It returns after [ScrapeTimeout] at the latest, or when the context ends.
+// It returns after [ScrapeTimeout] at the latest, or when the context is done.
 func (s *Set) Gather(ctx context.Context) []Family {
 	up := s.refresh(ctx)
 

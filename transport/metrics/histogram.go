@@ -218,7 +218,7 @@ func (h *Histogram) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// GobEncode is MarshalJSON. Without it, encoding/gob would refuse every snapshot that holds a Histogram.
+// GobEncode is MarshalJSON. Without it, encoding/gob would reject every snapshot that holds a Histogram.
 func (h *Histogram) GobEncode() ([]byte, error) { return h.MarshalJSON() }
 
 // GobDecode is UnmarshalJSON.

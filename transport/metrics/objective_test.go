@@ -55,7 +55,7 @@ func TestBudgetReturnsWhenBadEventsLeaveTheWindow(t *testing.T) {
 	})
 }
 
-func TestNewObjectiveRefusesBadInput(t *testing.T) {
+func TestNewObjectiveRejectsBadInput(t *testing.T) {
 	for _, target := range []float64{0, 1, 99.9, math.NaN()} {
 		_, err := metrics.NewObjective(target, 0)
 		require.ErrorContains(t, err, "target")

@@ -56,7 +56,7 @@ func (s *schema) compile(t reflect.Type, at position) (extractor, error) {
 	}
 	switch {
 	case at.label != "":
-		return nil, fmt.Errorf("field %s has the tag label=%s, but is no map, slice or array", at.path, at.label)
+		return nil, fmt.Errorf("field %s has the tag label=%s, but is not a map, slice or array", at.path, at.label)
 	case t.Kind() == reflect.Struct:
 		return s.compileStruct(t, at)
 	case t == reflect.TypeFor[*Histogram]():
@@ -223,7 +223,7 @@ func keyOf(t reflect.Type) (key reflect.Type, field int) {
 
 func isKey(v reflect.Value) bool { return v.Kind() == reflect.String || v.CanInt() || v.CanUint() }
 
-// keyText repairs invalid UTF-8, because one such key would make Prometheus refuse the whole scrape.
+// keyText repairs invalid UTF-8, because one such key would make Prometheus reject the whole scrape.
 func keyText(v reflect.Value) string { return strings.ToValidUTF8(fmt.Sprint(v), "\uFFFD") }
 
 type element struct {

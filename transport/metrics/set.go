@@ -34,7 +34,7 @@ type family struct {
 // Several sources may have one name if their labels differ. The package comment says how fields become metrics.
 //
 // Add returns an error, and adds nothing, for:
-//   - a name or label that Prometheus refuses;
+//   - a name or label that Prometheus rejects;
 //   - a field of an unknown kind without the tag metric:"-";
 //   - a duplicate of a source or of a metric.
 func Add[T any](set *Set, name string, labels Labels, snapshot func() T) error {
@@ -44,7 +44,7 @@ func Add[T any](set *Set, name string, labels Labels, snapshot func() T) error {
 	return AddContext(set, name, labels, func(context.Context) (T, error) { return snapshot(), nil })
 }
 
-// AddContext is [Add] for a snapshot that can wait or fail. Its context ends after [ScrapeTimeout].
+// AddContext is [Add] for a snapshot that can wait or fail. Its context is done after [ScrapeTimeout].
 func AddContext[T any](set *Set, name string, labels Labels, snapshot func(context.Context) (T, error)) error {
 	if set == nil || snapshot == nil {
 		return fmt.Errorf("metrics: add %.80q: the Set and the function must not be nil", name)

@@ -29,7 +29,7 @@ func constant[T any](v T) func() T { return func() T { return v } }
 
 func zero[T any]() (v T) { return v }
 
-// scrape returns the values of an answer to HTTP, by series. It leaves out the buckets.
+// scrape returns the values of a response to HTTP, by series. It leaves out the buckets.
 func scrape(t *testing.T, set *metrics.Set) map[string]float64 {
 	t.Helper()
 	w := httptest.NewRecorder()
@@ -116,7 +116,7 @@ func TestDuplicateIsAnErrorOfAdd(t *testing.T) {
 	require.NoError(t, metrics.Add(set, "x", nil, zero[struct{ Y counts }]))
 }
 
-func TestAddRefusesBadInput(t *testing.T) {
+func TestAddRejectsBadInput(t *testing.T) {
 	type tree struct{ Children []tree }
 	type typo struct {
 		N int `metric:"level"`

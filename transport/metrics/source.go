@@ -77,7 +77,7 @@ func (s *source) samples() []sample {
 	return s.last
 }
 
-// wait reports whether the read has succeeded. A finished read counts even if the context has ended.
+// wait reports whether the read has succeeded. A finished read counts even if the context is done.
 func (a *attempt) wait(ctx context.Context) bool {
 	select {
 	case <-a.done:

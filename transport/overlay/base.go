@@ -18,7 +18,7 @@ const (
 	kindAck byte = iota
 	kindHello
 	kindQuery
-	kindAnswer
+	kindResponse
 	kindProfile
 	kindProbe
 	kindEcho
@@ -87,7 +87,7 @@ func parse(data []byte, read func(*wire.Reader)) error {
 }
 
 // Dropped counts the malformed messages, the bad links and the input beyond the limits, in this incarnation.
-// It also counts messages over an unknown or former link. If it keeps rising, a link is one-sided or a neighbour has lost its journal.
+// It also counts messages over an unknown or previous link. If it keeps rising, a link is one-sided or a neighbour has lost its journal.
 func (b *base) Dropped() uint64 { return b.dropped }
 
 // drop counts a piece of input if it is bad, and returns bad.
@@ -167,7 +167,7 @@ func (p *peer) header(kind byte, number uint64) []byte {
 	return wire.AppendUvarint(wire.AppendUvarint([]byte{format, kind}, p.ours), number)
 }
 
-// Step implements [coterie.Core]. It ignores a node that is no neighbour yet, so that node repeats its message.
+// Step implements [coterie.Core]. It ignores a node that is not a neighbour yet, so that node repeats its message.
 func (b *base) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	var kind byte
 	var session, number uint64

@@ -26,8 +26,8 @@ type Found struct {
 }
 
 // Flood asks all nodes within a number of hops for a name. Answers return along the path of the first query.
-// A node serves only the newest 64 searches of each origin. A restart or a removed link may lose answers: search again.
-// So may a full queue: keep the answers of all running searches below 4,096, with one answer for each holder.
+// A node serves only the newest 64 searches of each origin. A restart or a removed link may lose responses: search again.
+// So may a full queue: keep the responses of all running searches below 4,096, with one response for each holder.
 type Flood struct {
 	base
 	searches map[coterie.NodeID]map[uint64]*search
@@ -48,7 +48,7 @@ func NewFlood(cfg Config) (*Flood, error) {
 }
 
 // Search looks for a name within 0 to 1,024 hops. It emits [Found] for each holder. No event marks its end.
-// At most 64 searches of a node run at a time: one more ends the oldest, and Dropped counts its late answers.
+// At most 64 searches of a node run at a time: one more ends the oldest, and Dropped counts its late responses.
 func (f *Flood) Search(now time.Time, name string, hops int) (Query, error) {
 	if badName(name) || hops < 0 || hops > maxNodes {
 		return Query{}, fmt.Errorf("overlay: a search needs a name of 1 to %d bytes and 0 to %d hops, not %d and %d",
@@ -72,7 +72,7 @@ func (f *Flood) decode(from coterie.NodeID, kind byte, r *wire.Reader) func() {
 	case kindQuery:
 		hops := r.Int(maxNodes)
 		return func() { f.query(from, q, hops) }
-	case kindAnswer:
+	case kindResponse:
 		holder := readID(r)
 		return func() { f.answer(q, holder) }
 	}
@@ -129,5 +129,5 @@ func (f *Flood) answer(q Query, holder coterie.NodeID) {
 		return
 	}
 	body := appendEntry(q.encode(), holder)
-	f.post(s.back, kindAnswer, string(body), body)
+	f.post(s.back, kindResponse, string(body), body)
 }

@@ -144,7 +144,7 @@ func start(t *testing.T, protocol string, g graph, seed uint64, link sim.Link) *
 			c := newCore(protocol, id, g[id])
 			return sim.Tamper(c, id, func(e coterie.Envelope) []coterie.Envelope {
 				if e.Payload[1] != kindAck && baseOf(c).links[e.To] == 0 {
-					t.Errorf("%s sends to %s, which is no neighbour", id, e.To)
+					t.Errorf("%s sends to %s, which is not a neighbour", id, e.To)
 				}
 				n.sent = append(n.sent, sent{id, e.To, e.Payload})
 				return []coterie.Envelope{e}

@@ -120,7 +120,7 @@ func TestBadInputIsDroppedAndCounted(t *testing.T) {
 	}
 }
 
-func TestJournalOfAnotherNodeIsRefused(t *testing.T) {
+func TestJournalOfAnotherNodeIsRejected(t *testing.T) {
 	for _, protocol := range protocols {
 		_, records := samples(protocol)
 		require.NoError(t, newCore(protocol, "a", nil).Replay(records[0]))
@@ -128,7 +128,7 @@ func TestJournalOfAnotherNodeIsRefused(t *testing.T) {
 	}
 }
 
-func TestBadArgumentsAreRefused(t *testing.T) {
+func TestBadArgumentsAreRejected(t *testing.T) {
 	_, err := NewBFS(Config{Resend: -1, Names: []string{""}, SuperPeers: -1, Infinity: -1})
 	for _, field := range []string{"ID", "Resend", "Names", "SuperPeers", "Infinity"} {
 		require.ErrorContains(t, err, "Config."+field)
@@ -150,7 +150,7 @@ func TestForgottenSearchIsNotDeliveredAgain(t *testing.T) {
 
 func TestFullQueueLosesNoProfile(t *testing.T) {
 	s := alone("super").(*SuperPeer)
-	s.peers["b"].pending = slices.Repeat([]*message{{kind: kindAnswer}}, maxPending)
+	s.peers["b"].pending = slices.Repeat([]*message{{kind: kindResponse}}, maxPending)
 	s.SetLinks(epoch, Links{"b": 1})
 	require.True(t, slices.ContainsFunc(s.Ready().Send, func(e coterie.Envelope) bool { return e.Payload[1] == kindProfile }))
 }

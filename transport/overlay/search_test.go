@@ -60,7 +60,7 @@ func TestFloodDeliversOnceWithinTheHopLimit(t *testing.T) {
 	})
 }
 
-func TestAnswersToForgottenSearchesAreCounted(t *testing.T) {
+func TestResponsesToForgottenSearchesAreCounted(t *testing.T) {
 	n := start(t, "flood", graphOf("ab"), 1, sim.Link{Latency: sim.Fixed(time.Millisecond)})
 	for range 100 {
 		n.Do("a", func(now time.Time, c coterie.Core) { must(c.(*Flood).Search(now, "b", 1)) })
@@ -75,7 +75,7 @@ func TestOneHopOnAFullMeshIsABroadcast(t *testing.T) {
 	n := start(t, "flood", graphOf(mesh), 1, far)
 	require.Equal(t, []nodeID{"d"}, n.search("a", "d", 1))
 	require.Equal(t, 4, n.count(kindQuery))
-	require.Equal(t, 1, n.count(kindAnswer))
+	require.Equal(t, 1, n.count(kindResponse))
 }
 
 func TestStrongestLeafReplacesACrashedSuperPeer(t *testing.T) {

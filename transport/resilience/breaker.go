@@ -17,7 +17,7 @@ type State uint32
 // The states of a Breaker.
 const (
 	Closed   State = iota // calls go through, and their failures are counted
-	Open                  // calls are refused
+	Open                  // calls are rejected
 	HalfOpen              // a few calls go through, to see whether the peer has recovered
 )
 
@@ -72,12 +72,12 @@ type Breaker struct {
 	counts   [slices]struct{ calls, failures int }
 	calls    int           // sum of counts
 	failures int           // sum of counts
-	current  int64         // the number of the slice that counts the present calls
+	current  int64         // the number of the slice that counts the current calls
 	since    time.Duration // when the state began; in the half-open state, when the newest probe began
 	passed   int           // probes that have begun and were not given up
 	good     int           // probes that succeeded
 
-	opened, refused uint64
+	opened, rejected uint64
 }
 
 // NewBreaker makes a Breaker, which is closed.
@@ -109,7 +109,7 @@ type Pass struct {
 	word    uint64
 }
 
-// State returns the present state. An open breaker stays open until the first call of Allow after OpenFor.
+// State returns the current state. An open breaker stays open until the first call of Allow after OpenFor.
 func (b *Breaker) State() State { return State(b.word.Load() & 3) }
 
 // Allow permits a call, or returns ErrOpen. The caller must call Done of the Pass.
@@ -128,14 +128,14 @@ func (b *Breaker) Allow() (Pass, error) {
 		return Pass{b, word}, nil
 	case Open:
 		if !late {
-			b.refused++
+			b.rejected++
 			return Pass{}, ErrOpen
 		}
 		word = b.become(HalfOpen, now)
 	case HalfOpen:
 		if b.passed >= b.cfg.Probes {
 			if !late {
-				b.refused++
+				b.rejected++
 				return Pass{}, ErrOpen
 			}
 			word = b.become(HalfOpen, now) // no probe has reported back, so new probes take their place

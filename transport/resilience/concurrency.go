@@ -39,7 +39,7 @@ type AdaptiveLimit struct {
 	mu       sync.Mutex // guards the fields below
 	limit    float64
 	inflight int
-	refused  uint64
+	rejected uint64
 	cut      time.Duration    // when the limit shrank last
 	best     [2]time.Duration // the best latency of this half of Memory and of the one before; 0 for none
 	half     time.Duration    // when this half began
@@ -92,7 +92,7 @@ func (c *AdaptiveLimit) Acquire() (Slot, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.inflight >= int(c.limit) {
-		c.refused++
+		c.rejected++
 		return Slot{}, ErrLimited
 	}
 	c.inflight++
@@ -180,11 +180,11 @@ type BulkheadConfig struct {
 // Bulkhead limits the number of concurrent calls into one part of a program, so that a part that hangs does not block
 // the whole program.
 type Bulkhead struct {
-	slots   chan struct{}
-	queue   int64
-	waiting atomic.Int64
-	waiters waitlist.List
-	refused atomic.Uint64
+	slots    chan struct{}
+	queue    int64
+	waiting  atomic.Int64
+	waiters  waitlist.List
+	rejected atomic.Uint64
 }
 
 // NewBulkhead makes a Bulkhead.
@@ -196,7 +196,7 @@ func NewBulkhead(cfg BulkheadConfig) (*Bulkhead, error) {
 	return &Bulkhead{slots: make(chan struct{}, cfg.Max), queue: int64(cfg.Queue)}, nil
 }
 
-// Acquire takes a slot, and waits for one if the queue is not full. It returns ErrFull, or ctx.Err() when ctx ends
+// Acquire takes a slot, and waits for one if the queue is not full. It returns ErrFull, or ctx.Err() when ctx is done
 // before a slot is free. Release returns the slot.
 func (b *Bulkhead) Acquire(ctx context.Context) error {
 	select {
@@ -206,7 +206,7 @@ func (b *Bulkhead) Acquire(ctx context.Context) error {
 	}
 	defer b.waiting.Add(-1)
 	if b.waiting.Add(1) > b.queue {
-		b.refused.Add(1)
+		b.rejected.Add(1)
 		return ErrFull
 	}
 	defer b.waiters.Enter()()
@@ -256,11 +256,11 @@ type ShedderConfig struct {
 }
 
 // Shedder admits work up to a capacity, and less important work only up to a part of the capacity. As load rises,
-// background work is refused first and critical work last.
+// background work is rejected first and critical work last.
 type Shedder struct {
 	limits   [4]int64
 	inflight atomic.Int64
-	refused  [4]atomic.Uint64
+	rejected [4]atomic.Uint64
 }
 
 // NewShedder makes a Shedder.
@@ -288,7 +288,7 @@ func (s *Shedder) Admit(p Priority) error {
 	for {
 		n := s.inflight.Load()
 		if n >= s.limits[p] {
-			s.refused[p].Add(1)
+			s.rejected[p].Add(1)
 			return ErrShed
 		}
 		if s.inflight.CompareAndSwap(n, n+1) {

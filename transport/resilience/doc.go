@@ -8,7 +8,7 @@
 // failsafe-go (github.com/failsafe-go/failsafe-go) for policies that are assembled from many parts at run time. It also
 // has event listeners, hedging, caching, and HTTP and gRPC adapters. This package has fewer features and costs less.
 //
-// Guarantees: a refused caller gets an error that is coterie.ErrOverloaded, and the work has not begun. Every method is
+// Guarantees: a rejected caller gets an error that is coterie.ErrOverloaded, and the work has not begun. Every method is
 // safe for concurrent use. On success no type allocates.
 //
 // Every type takes its time from Config.Now, so that tests need not wait. Like time.Now it must not go back when the
@@ -32,7 +32,7 @@ import (
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
-// Errors for refused callers. Each is coterie.ErrOverloaded: the work has not begun.
+// Errors for rejected callers. Each is coterie.ErrOverloaded: the work has not begun.
 var (
 	// ErrLimited is returned when a limit of rate or concurrency is reached. Retry later, with backoff.
 	ErrLimited = fmt.Errorf("resilience: over the limit: %w", coterie.ErrOverloaded)

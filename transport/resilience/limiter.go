@@ -33,8 +33,8 @@ type TokenBucket struct {
 	interval int64 // nanoseconds that a token takes
 	burst    int64
 
-	full    atomic.Int64 // when the bucket will be full again, in nanoseconds since clock.base
-	refused atomic.Uint64
+	full     atomic.Int64 // when the bucket will be full again, in nanoseconds since clock.base
+	rejected atomic.Uint64
 }
 
 const maxRate = 1e7 // so that interval, which is rounded up, is right within a hundredth
@@ -61,21 +61,21 @@ func (b *TokenBucket) AllowN(n int) bool {
 	return b.take(int64(n), int64(b.clock.elapsed()), 0) >= 0
 }
 
-// take takes n tokens and returns how long to wait until they are there, or -1 if that is longer than patience.
-func (b *TokenBucket) take(n, now, patience int64) (wait int64) {
+// take takes n tokens and returns how long to wait until they are there, or -1 if that is longer than timeout.
+func (b *TokenBucket) take(n, now, maxWait int64) (wait int64) {
 	if n <= 0 || n > b.burst {
 		if n == 0 {
 			return 0
 		}
-		b.refused.Add(1)
+		b.rejected.Add(1)
 		return -1
 	}
 	for {
 		old := b.full.Load()
 		full := max(old, now) + n*b.interval
 		wait := full - now - b.burst*b.interval
-		if wait > patience {
-			b.refused.Add(1)
+		if wait > maxWait {
+			b.rejected.Add(1)
 			return -1
 		}
 		if b.full.CompareAndSwap(old, full) {
@@ -85,17 +85,17 @@ func (b *TokenBucket) take(n, now, patience int64) (wait int64) {
 }
 
 // Wait takes a token, and blocks until it is available. If the token would come later than the deadline of ctx, Wait
-// returns ErrLimited at once and takes none. If ctx ends during the wait, Wait returns ctx.Err(), and the token is
+// returns ErrLimited at once and takes none. If ctx is done during the wait, Wait returns ctx.Err(), and the token is
 // spent.
 func (b *TokenBucket) Wait(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	patience := int64(math.MaxInt64 / 4) // 70 years; a longer time would overflow
+	maxWait := int64(math.MaxInt64 / 4) // 70 years; a longer time would overflow
 	if deadline, ok := ctx.Deadline(); ok {
-		patience = min(patience, int64(max(time.Until(deadline), 0)))
+		maxWait = min(maxWait, int64(max(time.Until(deadline), 0)))
 	}
-	wait := b.take(1, int64(b.clock.elapsed()), patience)
+	wait := b.take(1, int64(b.clock.elapsed()), maxWait)
 	switch {
 	case wait < 0:
 		return ErrLimited
@@ -118,11 +118,11 @@ type SlidingWindow struct {
 	clock  stopwatch
 	window time.Duration
 
-	mu      sync.Mutex      // guards the fields below
-	times   []time.Duration // a ring of the last Limit that were allowed
-	next    int             // the oldest
-	count   int             // how many there are
-	refused uint64
+	mu       sync.Mutex      // guards the fields below
+	times    []time.Duration // a ring of the last Limit that were allowed
+	next     int             // the oldest
+	count    int             // how many there are
+	rejected uint64
 }
 
 // NewSlidingWindow makes a SlidingWindow, which is empty.
@@ -142,7 +142,7 @@ func (w *SlidingWindow) Allow() bool {
 	defer w.mu.Unlock()
 	now := w.clock.elapsed()
 	if w.count == len(w.times) && now-w.times[w.next] < w.window {
-		w.refused++
+		w.rejected++
 		return false
 	}
 	w.times[w.next] = now

@@ -37,13 +37,13 @@ type LimiterMetrics struct {
 }
 
 // Metrics returns a snapshot.
-func (b *TokenBucket) Metrics() LimiterMetrics { return LimiterMetrics{b.refused.Load()} }
+func (b *TokenBucket) Metrics() LimiterMetrics { return LimiterMetrics{b.rejected.Load()} }
 
 // Metrics returns a snapshot.
 func (w *SlidingWindow) Metrics() LimiterMetrics {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return LimiterMetrics{w.refused}
+	return LimiterMetrics{w.rejected}
 }
 
 // BulkheadMetrics describes a Bulkhead.
@@ -57,7 +57,7 @@ type BulkheadMetrics struct {
 
 // Metrics returns a snapshot.
 func (b *Bulkhead) Metrics() BulkheadMetrics {
-	m := BulkheadMetrics{Max: cap(b.slots), InFlight: len(b.slots), Refused: b.refused.Load()}
+	m := BulkheadMetrics{Max: cap(b.slots), InFlight: len(b.slots), Refused: b.rejected.Load()}
 	m.Waiting, m.OldestAge = b.waiters.State()
 	return m
 }
@@ -86,7 +86,7 @@ type ConcurrencyMetrics struct {
 func (c *AdaptiveLimit) Metrics() ConcurrencyMetrics {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return ConcurrencyMetrics{Limit: int(c.limit), InFlight: c.inflight, Refused: c.refused}
+	return ConcurrencyMetrics{Limit: int(c.limit), InFlight: c.inflight, Refused: c.rejected}
 }
 
 // BreakerMetrics describes a Breaker.
@@ -100,7 +100,7 @@ type BreakerMetrics struct {
 func (b *Breaker) Metrics() BreakerMetrics {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return BreakerMetrics{State: b.State(), Opened: b.opened, Refused: b.refused}
+	return BreakerMetrics{State: b.State(), Opened: b.opened, Refused: b.rejected}
 }
 
 // ShedderMetrics describes a Shedder.
@@ -113,8 +113,8 @@ type ShedderMetrics struct {
 // Metrics returns a snapshot.
 func (s *Shedder) Metrics() ShedderMetrics {
 	m := ShedderMetrics{Capacity: int(s.limits[Critical]), InFlight: int(s.inflight.Load()), Refused: map[Priority]uint64{}}
-	for p := range s.refused {
-		m.Refused[Priority(p)] = s.refused[p].Load()
+	for p := range s.rejected {
+		m.Refused[Priority(p)] = s.rejected[p].Load()
 	}
 	return m
 }

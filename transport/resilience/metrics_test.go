@@ -11,7 +11,7 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-func TestMetricsOfAPolicyShowEachRefusal(t *testing.T) {
+func TestMetricsOfAPolicyShowEachRejection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p Policy
 		require.Zero(t, p.Metrics())
@@ -51,6 +51,6 @@ func TestMetricsOfRetriesTokensAndShedWork(t *testing.T) {
 	s, _ := NewShedder(ShedderConfig{Capacity: 2})
 	require.NoError(t, s.Admit(Normal))
 	require.ErrorIs(t, s.Admit(Background+1), ErrShed)
-	refused := map[Priority]uint64{Critical: 0, Normal: 0, Sheddable: 0, Background: 1}
-	require.Equal(t, ShedderMetrics{Capacity: 2, InFlight: 1, Refused: refused}, s.Metrics())
+	rejected := map[Priority]uint64{Critical: 0, Normal: 0, Sheddable: 0, Background: 1}
+	require.Equal(t, ShedderMetrics{Capacity: 2, InFlight: 1, Refused: rejected}, s.Metrics())
 }

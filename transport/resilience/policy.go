@@ -100,7 +100,7 @@ type Policy struct {
 	Timeout     time.Duration
 }
 
-// Do calls fn under the policy and returns its error. If a part of the policy refused the call, the error is
+// Do calls fn under the policy and returns its error. If a part of the policy rejected the call, the error is
 // ErrLimited, ErrFull, ErrOpen or ctx.Err(). It allocates nothing if fn succeeds at once and there is no Timeout.
 func (p *Policy) Do(ctx context.Context, fn func(context.Context) error) error {
 	if p.Limiter != nil && !p.Limiter.Allow() {
@@ -194,8 +194,8 @@ func Get[T any](ctx context.Context, p *Policy, fn func(context.Context) (T, err
 	return Call(ctx, p, fn)
 }
 
-// Timeout calls fn with a context that ends after d, and returns the results of fn. fn must return when its context
-// ends.
+// Timeout calls fn with a context that is cancelled after d, and returns the results of fn. fn must return when its context
+// is done.
 func Timeout[T any](ctx context.Context, d time.Duration, fn func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()

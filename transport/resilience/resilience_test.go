@@ -30,7 +30,7 @@ func drawPause(t *rapid.T) time.Duration {
 	return time.Duration(rapid.Int64Range(0, int64(3*time.Second)).Draw(t, "pause"))
 }
 
-// In any span of time a bucket allows Burst + Rate*t, and refuses nobody while it must hold a token.
+// In any span of time a bucket allows Burst + Rate*t, and rejects nobody while it must hold a token.
 func TestTokenBucketAgreesWithABucket(t *testing.T) {
 	testsize.Checks(t, 200, 20_000)
 	rapid.Check(t, func(t *rapid.T) {
@@ -117,7 +117,7 @@ func TestTokenBucketWaits(t *testing.T) {
 	})
 }
 
-// In any span of length Window there are at most Limit, and one is refused only if there are so many.
+// In any span of length Window there are at most Limit, and one is rejected only if there are so many.
 func TestSlidingWindowAgreesWithCounting(t *testing.T) {
 	testsize.Checks(t, 200, 20_000)
 	rapid.Check(t, func(t *rapid.T) {
@@ -191,7 +191,7 @@ func TestBreakerAgreesWithCounting(t *testing.T) {
 			since    time.Time
 			passed   int
 			good     int
-			open     []Pass // under way, of this state
+			open     []Pass // in progress, of this state
 			stale    []Pass // of earlier states
 		)
 		become := func(s State) {
@@ -225,7 +225,7 @@ func TestBreakerAgreesWithCounting(t *testing.T) {
 			},
 			"done": func(t *rapid.T) {
 				if len(open) == 0 {
-					t.Skip("none is under way")
+					t.Skip("none is in progress")
 				}
 				failed := rapid.Bool().Draw(t, "failed")
 				pass := open[0]
@@ -446,7 +446,7 @@ func TestShedderPrefersTheImportant(t *testing.T) {
 			},
 			"done": func(t *rapid.T) {
 				if n == 0 {
-					t.Skip("none is under way")
+					t.Skip("none is in progress")
 				}
 				s.Done()
 				n--
@@ -624,7 +624,7 @@ func TestConcurrencyUnderLatencyThatVaries(t *testing.T) {
 	c, err := NewConcurrency(ConcurrencyConfig{Now: clock.now})
 	require.NoError(t, err)
 	random := rand.New(rand.NewPCG(7, 7))
-	run := func(seconds int, least time.Duration) (refused int) {
+	run := func(seconds int, least time.Duration) (rejected int) {
 		due := map[int][]Slot{}
 		for ms := range seconds * 1000 {
 			clock.pass(time.Millisecond)
@@ -633,7 +633,7 @@ func TestConcurrencyUnderLatencyThatVaries(t *testing.T) {
 			}
 			delete(due, ms)
 			if s, err := c.Acquire(); err != nil {
-				refused++
+				rejected++
 			} else {
 				end := ms + int(least.Milliseconds()) + random.IntN(11)
 				due[end] = append(due[end], s)
@@ -644,7 +644,7 @@ func TestConcurrencyUnderLatencyThatVaries(t *testing.T) {
 				s.Release(context.Canceled)
 			}
 		}
-		return refused
+		return rejected
 	}
 	require.Zero(t, run(100, 5*time.Millisecond))
 	before := c.Limit()

@@ -7,7 +7,7 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit/workload/rpcload"
 )
 
-// One operation is a call over the loopback whose answer is its request.
+// One operation is a call over the loopback whose response is its request.
 func BenchmarkCall(b *testing.B) {
 	for _, size := range []int{64, 4096} {
 		for _, callers := range []int{1, 64} {

@@ -37,13 +37,13 @@ func (s *Server) newCall(q *request, from origin, now time.Time) (*call, *Error)
 	switch {
 	case m == nil:
 		s.counters.unknownMethods.Add(1)
-		return nil, refusal(UnknownMethod, "unknown method %.80q", q.method)
+		return nil, rejection(UnknownMethod, "unknown method %.80q", q.method)
 	case (m.stream != nil) != (q.window > 0):
 		s.counters.unknownMethods.Add(1)
-		return nil, refusal(UnknownMethod, "method %s: one side takes it for a stream, the other does not", m.name)
+		return nil, rejection(UnknownMethod, "method %s: one side takes it for a stream, the other does not", m.name)
 	case len(q.payload) > s.cfg.MaxMessage:
 		s.counters.tooLarge.Add(1)
-		return nil, refusal(TooLarge, "request of %d bytes, at most %d", len(q.payload), s.cfg.MaxMessage)
+		return nil, rejection(TooLarge, "request of %d bytes, at most %d", len(q.payload), s.cfg.MaxMessage)
 	}
 	c := &call{from: from, id: q.id, method: m, tag: q.tag, payload: q.payload, forms: q.forms, began: now}
 	c.trace, c.token, c.server = q.trace, q.token, s
@@ -59,7 +59,7 @@ const maxTimeout = uint64(365 * 24 * time.Hour / time.Microsecond)
 // start has a call run, or says why not.
 func (s *Server) start(c *call) *Error {
 	if !s.accept() {
-		return refusal(Unavailable, "the server is shutting down")
+		return rejection(Unavailable, "the server is shutting down")
 	}
 	if c.tag.session != 0 && !s.claim(c) {
 		s.active.Done()
@@ -69,7 +69,7 @@ func (s *Server) start(c *call) *Error {
 	if !s.workers.start(c) {
 		c.method.running.Add(-1)
 		s.counters.overloaded.Add(1)
-		failure := refusal(Overloaded, "too many calls")
+		failure := rejection(Overloaded, "too many calls")
 		s.release(c, failure, nil, false)
 		s.active.Done()
 		return failure

@@ -20,21 +20,21 @@ import (
 	"github.com/coterie-go/coterie/transport"
 )
 
-// Semantics says how often a call may be executed when requests or answers are lost.
+// Semantics says how often a call may be executed when requests or responses are lost.
 type Semantics uint8
 
 const (
-	// Maybe executes a call once or not at all: the client tries it once. Without an answer the error is
+	// Maybe executes a call once or not at all: the client tries it once. Without a response the error is
 	// coterie.ErrUnknownOutcome. It is the default.
 	Maybe Semantics = iota
-	// AtLeastOnce retries the call until there is an answer or the context ends. A call that returns its answer was
+	// AtLeastOnce retries the call until there is a response or the context is done. A call that returns its response was
 	// executed once or more. Use it for calls that may be repeated, such as reads.
 	AtLeastOnce
 	// AtMostOnce retries the call too, and the server deduplicates: the client gives each call a number. A call that
-	// returns its answer was executed exactly once. A call that returns an error was executed at most once. With a
+	// returns its response was executed exactly once. A call that returns an error was executed at most once. With a
 	// ServerConfig.Journal this holds across a restart of the server. Without a Journal, a call that a restart
 	// interrupts returns coterie.ErrUnknownOutcome. The guarantee is for one server. For a replicated service use a
-	// session of package consensus. Only a repetition from the same node with the same token gets a stored answer.
+	// session of package consensus. Only a repetition from the same node with the same token gets a stored response.
 	AtMostOnce
 )
 
@@ -55,15 +55,15 @@ func (s Semantics) String() string {
 type Options struct {
 	Semantics Semantics
 
-	// TryTimeout is the time to wait for an answer before the next try, if there may be one. Default: 500 ms over an
+	// TryTimeout is the time to wait for a response before the next try, if there may be one. Default: 500 ms over an
 	// Endpoint; none over connections, because the client notices a broken connection.
 	TryTimeout time.Duration
 	MaxTries   int           // tries of a call, the first and hedges too; default no limit but the context
 	MinBackoff time.Duration // the first pause between tries, doubling; default 5 ms
 	MaxBackoff time.Duration // the longest; each is shortened at random by up to a half; default 1 s, or MinBackoff
 
-	// Hedge is the time to wait for an answer before the client sends a second copy of the request. The copy goes to
-	// the next of Backups or, without Backups, to the same server. The first answer counts. Hedge is only for
+	// Hedge is the time to wait for a response before the client sends a second copy of the request. The copy goes to
+	// the next of Backups or, without Backups, to the same server. The first response counts. Hedge is only for
 	// AtLeastOnce, because both copies may be executed. The default is never. Choose a duration that few calls exceed,
 	// such as the 95th percentile (Dean and Barroso, The Tail at Scale, 2013). With ClientConfig.Servers and without
 	// Backups, the copy goes to another of the servers.
@@ -107,7 +107,7 @@ type ClientConfig struct {
 	Intercept []Interceptor // around every call, the first outermost
 	Compress  bool          // see ServerConfig.Compress
 
-	MaxMessage int // bytes of a request, answer or stream message; default 4 MiB
+	MaxMessage int // bytes of a request, response or stream message; default 4 MiB
 	MaxCalls   int // calls in flight; one more gives coterie.ErrOverloaded; default 16384
 	QueueBytes int // requests waiting to be written; one more gives coterie.ErrOverloaded; default 8 MiB
 	Window     int // bytes waiting in one direction of a stream; default 256 KiB
@@ -123,11 +123,11 @@ type ClientConfig struct {
 
 	Log *slog.Logger // a server lost, found again or out of reach, a certificate that ends; default silent
 
-	// Logger is the former name of Log.
+	// Logger is the previous name of Log.
 	//
 	// Deprecated: use Log.
 	Logger *slog.Logger
-	// Identity is the former name of TLS.
+	// Identity is the previous name of TLS.
 	//
 	// Deprecated: use TLS.
 	Identity *transport.Identity
@@ -253,7 +253,7 @@ func newClientCore(ctx context.Context, cfg ClientConfig, shared *accounts) *cli
 
 // link carries requests to the server.
 type link interface {
-	// call makes one try, and waits for the answer until tryCtx ends. The handler may run until callCtx ends: the server
+	// call makes one try, and waits for the response until tryCtx ends. The handler may run until callCtx ends: the server
 	// gets that deadline, and a cancellation if callCtx ends during the try. The contexts differ only for an at-most-once
 	// call with a TryTimeout, whose handler outlives a try.
 	//
@@ -266,7 +266,7 @@ type link interface {
 // clientMethod is a client's state for one method.
 type clientMethod struct {
 	name  []byte
-	large atomic.Bool // the last answer was large
+	large atomic.Bool // the last response was large
 	meter
 }
 

@@ -35,13 +35,13 @@ type clientConn struct {
 	calls     map[uint64]*waiter
 	next      uint64
 	abandoned int64  // the bytes in sent that belong to abandoned calls
-	until     uint64 // the newest abandoned call; an answer to it or to a later call shows that the server has read them
+	until     uint64 // the newest abandoned call; a response to it or to a later call shows that the server has read them
 	away      bool   // the connection takes no more calls
 	beats     int    // the beats since the last call
 	err       error  // why the connection ended
 }
 
-func (c *clientConn) greet(reader *frame.Reader) error {
+func (c *clientConn) handshake(reader *frame.Reader) error {
 	cfg := &c.link.core.cfg
 	own := settings{uint64(cfg.MaxMessage), cfg.IdleTimeout, ownFeatures(cfg.Compress)}
 	if _, err := c.conn.Write(frame.New(kindHello, hello{cfg.ID, cfg.Peer, own}.encode())); err != nil {
@@ -55,13 +55,13 @@ func (c *clientConn) greet(reader *frame.Reader) error {
 		return fmt.Errorf("%w: kind %d in place of welcome", errProtocol, k)
 	}
 	w, err := decodeWelcome(body)
-	if err == nil && w.refusal != "" {
-		err = fmt.Errorf("refused by the server: %q", w.refusal)
+	if err == nil && w.rejection != "" {
+		err = fmt.Errorf("rejected by the server: %q", w.rejection)
 	}
 	c.most = w.largest(cfg.MaxMessage)
 	c.out.compress, c.slotted = cfg.Compress && w.features&hasCompress != 0, w.features&hasSlots != 0
-	c.beat = min(cfg.IdleTimeout, w.patience()) / beats
-	c.pulse.patience = beatsIn(cfg.IdleTimeout, c.beat)
+	c.beat = min(cfg.IdleTimeout, w.timeout()) / beats
+	c.pulse.timeout = beatsIn(cfg.IdleTimeout, c.beat)
 	return err
 }
 
@@ -85,7 +85,7 @@ func (c *clientConn) register(w *waiter) (id uint64, n int, err error) {
 }
 
 // errBroken is the error of the calls in progress when their connection ends.
-var errBroken = errors.New("the connection broke before the answer came")
+var errBroken = errors.New("the connection broke before the response came")
 
 // taking is why a call is taken off a connection.
 type taking uint8
@@ -143,7 +143,7 @@ func (c *clientConn) read(reader *frame.Reader) {
 	}
 }
 
-// skipped ends the call, and no other, whose answer or message was over the limit: a server of an older version does not
+// skipped ends the call, and no other, whose response or message was over the limit: a server of an older version does not
 // know ClientConfig.MaxMessage.
 func (c *clientConn) skipped(err error) error {
 	id, large := skippedCall(err, "answer")
@@ -154,7 +154,7 @@ func (c *clientConn) skipped(err error) error {
 	switch {
 	case w == nil:
 	case w.stream == nil:
-		w.answer = response{id: id, err: large}
+		w.reply = response{id: id, err: large}
 		w.done <- struct{}{}
 	default:
 		c.out.pushNote(kindCancel, note{id: id})
@@ -218,7 +218,7 @@ func (c *clientConn) response(body []byte) error {
 	switch {
 	case w == nil: // given up meanwhile
 	case w.stream == nil:
-		w.answer = p
+		w.reply = p
 		w.done <- struct{}{}
 	case p.err != nil:
 		w.stream.finish(p.err)

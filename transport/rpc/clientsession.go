@@ -81,7 +81,7 @@ func (c *Client) openSession(ctx context.Context, slot int, o *opening) error {
 
 func (c *Client) requestSession(ctx context.Context, slot int) (*clientSession, error) {
 	q := request{method: []byte(methodSession), payload: []byte{byte(slot)}}
-	answer, _, err := c.retry(ctx, c.method(methodSession), &q)
+	response, _, err := c.retry(ctx, c.method(methodSession), &q)
 	if err != nil {
 		if errors.Is(err, coterie.ErrUnknownOutcome) {
 			// Only the outcome of opening the session is unknown. The call was not sent.
@@ -92,10 +92,10 @@ func (c *Client) requestSession(ctx context.Context, slot int) (*clientSession, 
 		}
 		return nil, err
 	}
-	if len(answer) != 8 {
-		return nil, fmt.Errorf("%w: session of %d bytes", ErrBadRequest, len(answer))
+	if len(response) != 8 {
+		return nil, fmt.Errorf("%w: session of %d bytes", ErrBadRequest, len(response))
 	}
-	return newClientSession(binary.BigEndian.Uint64(answer)), nil
+	return newClientSession(binary.BigEndian.Uint64(response)), nil
 }
 
 func newClientSession(id uint64) *clientSession {

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestClientStreamWithItsAnswerCountsAsASuccess(t *testing.T) {
+func TestClientStreamWithItsResponseCountsAsASuccess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, s := newWires(), newTestServer(t, ServerConfig{})
 		HandleStream(s, "m", func(ctx context.Context, stream *Stream[int, int]) error {

@@ -9,7 +9,7 @@ import (
 // Codec turns the values of calls into bytes and back. Both sides of a method must use the same Codec. Many goroutines
 // call it at once.
 type Codec interface {
-	// Append appends the encoding of *v, where v is a pointer to the request or answer, to b.
+	// Append appends the encoding of *v, where v is a pointer to the request or response, to b.
 	Append(b []byte, v any) ([]byte, error)
 	// Decode sets *v from data, all of it. v may keep parts of data, which stays unchanged; it must copy what it will
 	// change itself.

@@ -56,7 +56,7 @@ func TestMessagesAreCompressedOnlyIfBothSidesAgree(t *testing.T) {
 	require.Nil(t, deflate(kindMessage, nil, noise))
 }
 
-func TestAMessageThatWouldExpandBeyondTheLimitIsRefused(t *testing.T) {
+func TestAMessageThatWouldExpandBeyondTheLimitIsRejected(t *testing.T) {
 	s := newTestServer(t, ServerConfig{Compress: true, MaxMessage: 2000})
 	Handle(s, "echo", echo)
 	c := newTestClient(t, ClientConfig{Compress: true, Addr: mustListen(t, s)})

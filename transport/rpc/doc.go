@@ -1,7 +1,7 @@
 // Package rpc makes calls between nodes, and its errors say whether a failed call was executed: no, perhaps, or yes.
 //
 // Use it between the services of a system that is written in Go. Where browsers or programs in other languages call,
-// use gRPC or HTTP. For the messages of a protocol among peers, which need no answer, use a coterie.Transport. An
+// use gRPC or HTTP. For the messages of a protocol among peers, which need no response, use a coterie.Transport. An
 // [Endpoint] carries unary calls over a Transport: on a lossy network, in a simulation, or beside a protocol's own
 // messages.
 //
@@ -21,7 +21,7 @@
 //
 // A [Server] has methods, registered with [Handle], and serves them on listeners. A [Client] makes calls with [Call],
 // many at a time over one connection. There are also streams in one or both directions. Each stream has its own flow
-// control, so that a slow stream does not stall the others. A [Codec] encodes requests and answers, which are Go
+// control, so that a slow stream does not stall the others. A [Codec] encodes requests and responses, which are Go
 // values. Deadlines, cancellation and errors travel with their meaning: errors.Is finds coterie.ErrOverloaded at the
 // caller.
 //
@@ -30,12 +30,12 @@
 //
 // The caller chooses by [Semantics] how often a call may be executed when messages are lost:
 //
-//   - Maybe: once or not at all. The client tries once. Without an answer the error is coterie.ErrUnknownOutcome.
-//   - AtLeastOnce: once or more. The client tries until there is an answer. Hedging needs this mode.
-//   - AtMostOnce: at most once. The client tries until there is an answer, and the server deduplicates by a table.
+//   - Maybe: once or not at all. The client tries once. Without a response the error is coterie.ErrUnknownOutcome.
+//   - AtLeastOnce: once or more. The client tries until there is a response. Hedging needs this mode.
+//   - AtMostOnce: at most once. The client tries until there is a response, and the server deduplicates by a table.
 //
 // The table follows Birrell and Nelson, Implementing Remote Procedure Calls, 1984, and Lee et al., RIFL, 2015. Its size
-// is bounded. The server refuses a call that the table can no longer deduplicate. With ServerConfig.Journal the table
+// is bounded. The server rejects a call that the table can no longer deduplicate. With ServerConfig.Journal the table
 // survives a crash. In this package a "session" is the part of that table with the calls of one client. It is not a
 // consensus.Session.
 //
@@ -45,12 +45,12 @@
 // (mutual TLS 1.3) only nodes with a valid certificate may call. Without one, everybody who reaches the port may.
 // Package access gives callers different rights, by the token of [WithToken] or by their certificate.
 //
-// Limits: a server bounds the running and the waiting calls, and refuses further calls at once with ErrOverloaded.
+// Limits: a server bounds the running and the waiting calls, and rejects further calls at once with ErrOverloaded.
 // Shutdown drains the server. The pauses between retries grow, with jitter, and all calls of a client share one retry
 // budget.
 //
 // Both sides count calls, errors and durations by method, take Interceptors, and carry W3C Trace Context.
 //
-// The wire format consists of frames with a checksum. Requests and answers have numbered fields, and a peer skips the
+// The wire format consists of frames with a checksum. Requests and responses have numbered fields, and a peer skips the
 // fields that it does not know.
 package rpc

@@ -57,7 +57,7 @@ func TestShutdownWelcomesNoClientThatItWillNotWaitFor(t *testing.T) {
 	})
 }
 
-func TestAStreamThatIsClosedAfterItsAnswerCountsAsNoError(t *testing.T) {
+func TestAStreamThatIsClosedAfterItsResponseCountsAsNoError(t *testing.T) {
 	onFarm(t, ClientConfig{}, func(t *testing.T, f *farm) {
 		for method, errors := range map[string]uint64{"twice": 0, "unknown": 1} {
 			_, err := CallClientStream[string, string](t.Context(), f.client, method, slices.Values([]string{""}))

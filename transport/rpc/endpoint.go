@@ -105,7 +105,7 @@ func (e *Endpoint) cancelRunning() {
 func (e *Endpoint) receive(from coterie.NodeID, payload []byte) {
 	payload, err := e.prefix.Cut(payload)
 	if err != nil && e.warned.Due(string(from)) { // only an Endpoint with a server has a name
-		e.server.cfg.Log.Warn("rpc: peer refused", "node", e.transport.LocalID(), "peer", from, "err", err)
+		e.server.cfg.Log.Warn("rpc: peer rejected", "node", e.transport.LocalID(), "peer", from, "err", err)
 	}
 	if err != nil || len(payload) < 2 || payload[0] != endpointFormat {
 		e.malformed.Add(1)
@@ -141,11 +141,11 @@ func (e *Endpoint) request(from coterie.NodeID, body []byte) error {
 		return err
 	}
 	if e.server == nil {
-		_ = e.send(from, &response{id: q.id, err: refusal(UnknownMethod, "no server at %s", e.transport.LocalID())})
+		_ = e.send(from, &response{id: q.id, err: rejection(UnknownMethod, "no server at %s", e.transport.LocalID())})
 		return nil
 	}
 	if q.window > 0 {
-		_ = e.send(from, &response{id: q.id, err: refusal(UnknownMethod, "an Endpoint carries no streams")})
+		_ = e.send(from, &response{id: q.id, err: rejection(UnknownMethod, "an Endpoint carries no streams")})
 		return nil
 	}
 	c, failure := e.server.newCall(&q, e, time.Now())
@@ -210,7 +210,7 @@ func (e *Endpoint) response(from coterie.NodeID, body []byte) error {
 	}
 	delete(e.calls, p.id)
 	e.mu.Unlock()
-	each.w.answer = p
+	each.w.reply = p
 	each.w.done <- struct{}{}
 	return nil
 }
@@ -266,10 +266,10 @@ func (l *endpointLink) call(tryCtx, callCtx context.Context, q *request) ([]byte
 		if w.err != nil {
 			return nil, w.err
 		}
-		if w.answer.err != nil {
-			return nil, w.answer.err
+		if w.reply.err != nil {
+			return nil, w.reply.err
 		}
-		return w.answer.payload, nil
+		return w.reply.payload, nil
 	case <-l.core.ctx.Done():
 		err = fmt.Errorf("rpc: client: %w (%w)", coterie.ErrClosed, coterie.ErrUnknownOutcome)
 	case <-tryCtx.Done():

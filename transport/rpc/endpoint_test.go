@@ -24,7 +24,7 @@ type weather struct {
 	mu     sync.Mutex
 	rng    *rand.Rand
 	healed bool
-	late   sync.WaitGroup // messages under way
+	late   sync.WaitGroup // messages in flight
 }
 
 func (w *weather) Send(to coterie.NodeID, payload []byte) error {
@@ -114,7 +114,7 @@ func overATransport(t *testing.T, semantics Semantics, seed uint64) {
 	}
 	wg.Wait()
 	near.late.Wait()
-	synctest.Wait() // for the answers to what came late, which far sends
+	synctest.Wait() // for the responses to what came late, which far sends
 	far.late.Wait()
 	synctest.Wait()
 	for id, ok := range answered {
@@ -125,7 +125,7 @@ func overATransport(t *testing.T, semantics Semantics, seed uint64) {
 			require.True(t, ok, "seed %d: call %s is answered after healing", seed, id)
 		}
 		if ok {
-			require.GreaterOrEqual(t, n, 1, "%v, seed %d: call %s has an answer", semantics, seed, id)
+			require.GreaterOrEqual(t, n, 1, "%v, seed %d: call %s has a response", semantics, seed, id)
 		}
 	}
 	require.NoError(t, c.Close())
@@ -163,7 +163,7 @@ func TestEndpoint(t *testing.T) {
 		patient, err := c.With(Options{Semantics: AtLeastOnce})
 		require.NoError(t, err)
 		_, err = Call[[]byte, int](t.Context(), patient, "who", make([]byte, 2000))
-		require.ErrorIs(t, err, ErrTooLarge, "a request that cannot be sent is not tried for ever")
+		require.ErrorIs(t, err, ErrTooLarge, "a request that cannot be sent is not tried forever")
 		_, err = Open[int, int](t.Context(), c, "who")
 		require.Error(t, err)
 

@@ -23,12 +23,12 @@ const (
 	BadRequest       Code = 5  // ErrBadRequest: the request cannot be decoded [not run]
 	Overloaded       Code = 6  // coterie.ErrOverloaded [not run]
 	Unavailable      Code = 7  // coterie.ErrClosed: the server is shutting down [not run]
-	Internal         Code = 8  // the handler panicked, or its answer cannot be encoded
+	Internal         Code = 8  // the handler panicked, or its response cannot be encoded
 	UnknownOutcome   Code = 9  // coterie.ErrUnknownOutcome
 	NotLeader        Code = 10 // coterie.ErrNotLeader; Error.Detail names the leader if it is known
 	NoQuorum         Code = 11 // coterie.ErrNoQuorum
 	SessionExpired   Code = 12 // ErrSessionExpired [not run]
-	TooLarge         Code = 13 // ErrTooLarge: the answer is over the limit
+	TooLarge         Code = 13 // ErrTooLarge: the response is over the limit
 	Unauthenticated  Code = 14 // ErrUnauthenticated [not run, unless it ends a stream]
 	Forbidden        Code = 15 // ErrForbidden [not run, unless it ends a stream]
 
@@ -50,8 +50,8 @@ var (
 	// ErrBadRequest is returned when the server cannot decode the request: nothing was done. Both sides must use the
 	// same Codec and compatible types.
 	ErrBadRequest = errors.New("rpc: bad request")
-	// ErrTooLarge is returned for a request, answer or stream message over MaxMessage. A request that is too large was
-	// not sent. If the answer is too large, the handler has run, and the error is also coterie.ErrUnknownOutcome.
+	// ErrTooLarge is returned for a request, response or stream message over MaxMessage. A request that is too large was
+	// not sent. If the response is too large, the handler has run, and the error is also coterie.ErrUnknownOutcome.
 	ErrTooLarge = fmt.Errorf("rpc: message %w", coterie.ErrTooLarge)
 	// ErrSessionExpired is returned for an at-most-once call when the server has evicted the client's session and can
 	// no longer deduplicate. This try was not executed. The error is joined with coterie.ErrUnknownOutcome if an
@@ -118,7 +118,7 @@ func (e *Error) Unwrap() error {
 	return nil
 }
 
-// Is reports that an answer over the limit is also coterie.ErrUnknownOutcome: the handler has run, and its result is lost.
+// Is reports that a response over the limit is also coterie.ErrUnknownOutcome: the handler has run, and its result is lost.
 // Only the text tells this error from a handler's own ErrTooLarge. Servers of all releases send the same text.
 func (e *Error) Is(target error) bool {
 	return target == coterie.ErrUnknownOutcome && e.Code == TooLarge && strings.Contains(e.Message, "rpc: answer")
@@ -188,7 +188,7 @@ func tooLarge(what string, size, most int) *Error {
 
 func clip(s string, most int) string { return s[:min(len(s), most)] }
 
-// refusal is an answer without the handler having run.
-func refusal(code Code, format string, args ...any) *Error {
+// rejection is a response without the handler having run.
+func rejection(code Code, format string, args ...any) *Error {
 	return &Error{Code: code, Message: "rpc: " + fmt.Sprintf(format, args...), NotRun: true}
 }

@@ -55,11 +55,11 @@ func TestErrorOfANestedCallIsOfACallThatRan(t *testing.T) {
 			require.NoError(t, stream.Close())
 		}
 	}
-	require.True(t, refusal(Overloaded, "").NotRun)
-	refuse := func(context.Context, Info, any, Next) (any, error) {
-		return nil, refusal(Overloaded, "by an interceptor")
+	require.True(t, rejection(Overloaded, "").NotRun)
+	reject := func(context.Context, Info, any, Next) (any, error) {
+		return nil, rejection(Overloaded, "by an interceptor")
 	}
-	s := newTestServer(t, ServerConfig{Intercept: []Interceptor{refuse}})
+	s := newTestServer(t, ServerConfig{Intercept: []Interceptor{reject}})
 	Handle(s, "unary", echo)
 	_, err := Call[[]byte, []byte](t.Context(), newTestClient(t, ClientConfig{Addr: mustListen(t, s)}), "unary", nil)
 	got := (*Error)(nil)
@@ -109,8 +109,8 @@ func TestOpenWhileTheConnectionEnds(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// mustGreet connects as a client that is none of this package.
-func mustGreet(t *testing.T, w *wires) net.Conn {
+// needsHandshake connects as a client that is none of this package.
+func needsHandshake(t *testing.T, w *wires) net.Conn {
 	t.Helper()
 	conn, err := w.Dial(t.Context())
 	require.NoError(t, err)
@@ -142,7 +142,7 @@ func TestStreamWaitsForTheConnectionWhateverItsCredit(t *testing.T) {
 		})
 		w := newWires()
 		serveOn(s, w)
-		conn := mustGreet(t, w)
+		conn := needsHandshake(t, w)
 		_, err = conn.Write(requestFrame(request{id: 1, method: []byte("pour"), window: 1 << 30}))
 		require.NoError(t, err)
 		_, err = conn.Write(frame.New(kindCredit, wire.AppendUvarint([]byte{1}, 1<<39)))
@@ -272,15 +272,15 @@ func TestServerThatDoesNotReadHoldsNoCallerUp(t *testing.T) {
 
 // fate is a link on which a call ends after a while, as it was told.
 type fate struct {
-	after  time.Duration
-	answer []byte
-	err    error
+	after time.Duration
+	reply []byte
+	err   error
 }
 
 func (f fate) call(ctx, _ context.Context, _ *request) ([]byte, error) {
 	select {
 	case <-time.After(f.after):
-		return f.answer, f.err
+		return f.reply, f.err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -295,15 +295,15 @@ func TestHedgeForgetsNoTry(t *testing.T) {
 	for _, c := range []struct {
 		what            string
 		primary, backup fate
-		answer          string
+		reply           string
 		want            error
 	}{
-		{"a closed backup is not an answer", fate{time.Second, []byte("primary"), nil}, closed, "primary", nil},
-		{"nor is one without the method", fate{time.Second, []byte("primary"), nil}, fate{0, nil, refusal(UnknownMethod, "")}, "primary", nil},
-		{"unknown, then refused", fate{time.Second, nil, broken}, fate{2 * time.Second, nil, refusal(Overloaded, "")}, "", coterie.ErrUnknownOutcome},
-		{"refused, then unknown", fate{time.Second, nil, broken}, fate{0, nil, refusal(Overloaded, "")}, "", coterie.ErrUnknownOutcome},
+		{"a closed backup is not a response", fate{time.Second, []byte("primary"), nil}, closed, "primary", nil},
+		{"nor is one without the method", fate{time.Second, []byte("primary"), nil}, fate{0, nil, rejection(UnknownMethod, "")}, "primary", nil},
+		{"unknown, then rejected", fate{time.Second, nil, broken}, fate{2 * time.Second, nil, rejection(Overloaded, "")}, "", coterie.ErrUnknownOutcome},
+		{"rejected, then unknown", fate{time.Second, nil, broken}, fate{0, nil, rejection(Overloaded, "")}, "", coterie.ErrUnknownOutcome},
 		{"unreachable, and a closed backup", fate{time.Second, nil, ErrUnreachable}, closed, "", ErrUnreachable},
-		{"an error of the handler is an answer", fate{time.Second, []byte("primary"), nil}, fate{0, nil, &Error{Code: NoQuorum}}, "", coterie.ErrNoQuorum},
+		{"an error of the handler is a response", fate{time.Second, []byte("primary"), nil}, fate{0, nil, &Error{Code: NoQuorum}}, "", coterie.ErrNoQuorum},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			backup := newTestClient(t, ClientConfig{Addr: "x"})
@@ -317,7 +317,7 @@ func TestHedgeForgetsNoTry(t *testing.T) {
 				require.NoError(t, err, c.what)
 			}
 			require.ErrorIs(t, err, c.want, c.what)
-			require.Equal(t, c.answer, string(got), c.what)
+			require.Equal(t, c.reply, string(got), c.what)
 		})
 	}
 }
@@ -352,7 +352,7 @@ func (s *sentTo) Send(_ coterie.NodeID, payload []byte) error {
 	return nil
 }
 
-func TestEndpointRefusesStreams(t *testing.T) {
+func TestEndpointRejectsStreams(t *testing.T) {
 	s := newTestServer(t, ServerConfig{})
 	HandleStream(s, "stream", func(context.Context, *Stream[int, int]) error { return nil })
 	transport := &sentTo{}
@@ -370,7 +370,7 @@ func TestEndpointRefusesStreams(t *testing.T) {
 	require.True(t, p.err.NotRun)
 }
 
-// The memory of a table is bounded in bytes: by errors and calls without an answer as well, and for a client alone.
+// The memory of a table is bounded in bytes: by errors and calls without a response as well, and for a client alone.
 func TestSessionsAreBoundedInBytes(t *testing.T) {
 	const most = 100 << 10
 	tb, err := newTable(nil, 1000, most)
@@ -379,8 +379,8 @@ func TestSessionsAreBoundedInBytes(t *testing.T) {
 	for range 200 {
 		id, err := tb.open(true)
 		require.NoError(t, err)
-		o, mine, _, refused := tb.begin(tag{id, 1, 1}, new(call))
-		require.Nil(t, refused)
+		o, mine, _, rejected := tb.begin(tag{id, 1, 1}, new(call))
+		require.Nil(t, rejected)
 		require.True(t, mine)
 		tb.end(tag{id, 1, 1}, o, failure, nil)
 	}
@@ -389,26 +389,26 @@ func TestSessionsAreBoundedInBytes(t *testing.T) {
 	require.NoError(t, err)
 	const others = window / 2
 	for seq := uint64(1); seq <= others; seq++ {
-		_, _, _, refused := tb.begin(tag{id, seq, 1}, new(call)) // and they run on
-		require.Nil(t, refused)
+		_, _, _, rejected := tb.begin(tag{id, seq, 1}, new(call)) // and they run on
+		require.Nil(t, rejected)
 	}
 	require.LessOrEqual(t, tb.order.Len(), 1+(most-others*outcomeSize)/1000)
 
-	refused := (*Error)(nil)
+	rejected := (*Error)(nil)
 	seq := uint64(others)
-	for refused == nil {
+	for rejected == nil {
 		seq++
 		var o *outcome
 		g := tag{id, seq, 1}
-		if o, _, _, refused = tb.begin(g, new(call)); refused == nil {
+		if o, _, _, rejected = tb.begin(g, new(call)); rejected == nil {
 			tb.end(g, o, nil, make([]byte, 10<<10))
 		}
 	}
-	require.Equal(t, Overloaded, refused.Code)
-	require.True(t, refused.NotRun)
+	require.Equal(t, Overloaded, rejected.Code)
+	require.True(t, rejected.NotRun)
 	require.LessOrEqual(t, tb.bytes, most+11<<10)
 	_, mine, _, again := tb.begin(tag{id, seq - 1, 1}, new(call))
-	require.Nil(t, again, "an answer that is remembered is given")
+	require.Nil(t, again, "a response that is remembered is given")
 	require.False(t, mine)
 	_, mine, _, again = tb.begin(tag{id, seq, seq}, new(call))
 	require.Nil(t, again, "there is room when the client waits for these no more")

@@ -19,7 +19,7 @@ const (
 	formJSONBytes  form = 3
 )
 
-// forms are how a client encodes requests, and how it decodes answers.
+// forms are how a client encodes requests, and how it decodes responses.
 type forms struct{ sent, wanted form }
 
 func (f forms) encode() uint64 { return uint64(f.sent) | uint64(f.wanted)<<2 }

@@ -22,7 +22,7 @@ import (
 	"github.com/coterie-go/coterie/transport/internal/frame"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files again")
 
 var (
 	helloFrame   = frame.New(kindHello, hello{}.encode())
@@ -41,7 +41,7 @@ func formats() map[string][]byte {
 	p := response{id: 7, err: &Error{Code: NotLeader, Message: "not here", Detail: "n2", NotRun: true}}
 	return map[string][]byte{
 		"hello":    frame.New(kindHello, hello{from: "a", to: "b"}.encode()),
-		"welcome":  frame.New(kindWelcome, welcome{refusal: "no", code: Failed}.encode()),
+		"welcome":  frame.New(kindWelcome, welcome{rejection: "no", code: Failed}.encode()),
 		"request":  frame.New(kindRequest, append(q.appendHead(nil), q.payload...)),
 		"response": frame.New(kindResponse, append(p.appendHead(nil), "x"...)),
 		"credit":   frame.New(kindCredit, wire.AppendUvarint(wire.AppendUvarint(nil, 7), 300)),
@@ -113,7 +113,7 @@ func TestUnknownFieldsAreSkipped(t *testing.T) {
 	require.Zero(t, w)
 }
 
-func TestRecordsOfANewerVersionAreRefused(t *testing.T) {
+func TestRecordsOfANewerVersionAreRejected(t *testing.T) {
 	tb := newTestTable()
 	var format *coterie.FormatError
 	require.ErrorAs(t, tb.replay([]byte{recordFormat + 1, recordOpened, 1}), &format)
@@ -146,7 +146,7 @@ func TestTraceparent(t *testing.T) {
 	}
 }
 
-// deliverer plays both ends of a stream, with messages and credit under way between them, against the invariants.
+// deliverer plays both ends of a stream, with messages and credit in progress between them, against the invariants.
 func TestStreamCreditInvariants(t *testing.T) {
 	testsize.Checks(t, 200, 20_000)
 	rapid.Check(t, func(t *rapid.T) {
@@ -207,7 +207,7 @@ func TestStreamCreditInvariants(t *testing.T) {
 				require.GreaterOrEqual(t, receiver.granted, 0)
 				require.Equal(t, window, receiver.granted+waits+receiver.due)
 				if len(toReceiver.buf)+len(toSender.buf) == 0 {
-					require.Equal(t, sender.credit, receiver.granted, "nothing is under way")
+					require.Equal(t, sender.credit, receiver.granted, "nothing is in progress")
 					if waits == 0 {
 						require.GreaterOrEqual(t, sender.credit, cost(1<<20, window), "any message can be sent")
 					}
@@ -314,10 +314,10 @@ func TestSessionAgreesWithASet(t *testing.T) {
 			g := tag{session: id, seq: rng.Uint64N(30) + 1}
 			g.low = rng.Uint64N(g.seq) + 1
 			low = max(low, g.low)
-			o, mine, _, refused := tb.begin(g, new(call))
+			o, mine, _, rejected := tb.begin(g, new(call))
 			switch {
 			case g.seq < low:
-				require.NotNil(t, refused)
+				require.NotNil(t, rejected)
 			case came[g.seq]:
 				require.False(t, mine)
 				require.Equal(t, fmt.Sprint(g.seq), string(o.payload))

@@ -20,13 +20,13 @@ type Info struct {
 }
 
 // Next is the rest of a call: the inner interceptors, and the handler or the network.
-type Next func(ctx context.Context, request any) (answer any, err error)
+type Next func(ctx context.Context, request any) (response any, err error)
 
 // Interceptor is called around every call, of a server or of a client. It may call next once, more often or not at all.
-// For a unary call it gets the request and returns the answer, with the types of the handler, which it must keep. For a
+// For a unary call it gets the request and returns the response, with the types of the handler, which it must keep. For a
 // stream both are nil. A server's next returns when the handler does, and a client's next when the stream is open. A
 // client's interceptor surrounds all the tries of a call. Many goroutines call it at once.
-type Interceptor func(ctx context.Context, info Info, request any, next Next) (answer any, err error)
+type Interceptor func(ctx context.Context, info Info, request any, next Next) (response any, err error)
 
 // intercept wraps next in the interceptors, the first outermost.
 func intercept(all []Interceptor, info Info, next Next) Next {
@@ -37,7 +37,7 @@ func intercept(all []Interceptor, info Info, next Next) Next {
 	return next
 }
 
-// as is the answer of an interceptor, which is a caller's bug if it has the wrong type.
+// as is the response of an interceptor, which is a caller's bug if it has the wrong type.
 func as[T any](v any) (T, error) {
 	t, ok := v.(T)
 	if !ok && v != nil {
@@ -119,7 +119,7 @@ func HandleStream[Req, Resp any](s *Server, method string, fn func(ctx context.C
 	}))
 }
 
-// HandleServerStream registers a function for calls of one request and any number of answers, which it gives to send.
+// HandleServerStream registers a function for calls of one request and any number of responses, which it gives to send.
 func HandleServerStream[Req, Resp any](s *Server, method string, fn func(ctx context.Context, req Req, send func(Resp) error) error) {
 	HandleStream(s, method, func(ctx context.Context, stream *Stream[Resp, Req]) error {
 		req, err := stream.Recv()
@@ -130,7 +130,7 @@ func HandleServerStream[Req, Resp any](s *Server, method string, fn func(ctx con
 	})
 }
 
-// HandleClientStream registers a function for calls of any number of requests and one answer. The sequence ends with
+// HandleClientStream registers a function for calls of any number of requests and one response. The sequence ends with
 // the caller's last request, or with an error; the function may stop before.
 func HandleClientStream[Req, Resp any](s *Server, method string, fn func(ctx context.Context, reqs iter.Seq2[Req, error]) (Resp, error)) {
 	HandleStream(s, method, func(ctx context.Context, stream *Stream[Resp, Req]) error {

@@ -89,7 +89,7 @@ func TestGarbageIsCutOffAndCounted(t *testing.T) {
 	eventually(t, "the streams end", func() bool { return s.Metrics().Methods["hang"].Running == 0 })
 }
 
-func TestOversizedFrameIsRefused(t *testing.T) {
+func TestOversizedFrameIsRejected(t *testing.T) {
 	s := newTestServer(t, ServerConfig{MaxMessage: 1000})
 	Handle(s, "echo", echo)
 	addr := mustListen(t, s)
@@ -108,12 +108,12 @@ func TestWhoSaysNothingIsCutOff(t *testing.T) {
 	attack(t, addr)
 	eventually(t, "it is counted", func() bool { return s.Metrics().HandshakeTimeouts == 1 })
 	s.mu.Lock()
-	s.greeting = 2 // as many as may be
+	s.handshake = 2 // as many as may be
 	s.mu.Unlock()
 	attack(t, addr)
-	eventually(t, "the refusal is counted", func() bool { return s.Metrics().OverLimit == 1 })
+	eventually(t, "the rejection is counted", func() bool { return s.Metrics().OverLimit == 1 })
 	s.mu.Lock()
-	s.greeting = 0
+	s.handshake = 0
 	s.mu.Unlock()
 }
 
@@ -188,9 +188,9 @@ func TestCertificatesAreChecked(t *testing.T) {
 	require.NoError(t, err)
 	_, body, err := (&frame.Reader{From: conn, Limit: maxHello}).Next()
 	require.NoError(t, err)
-	refused, err := decodeWelcome(body)
+	rejected, err := decodeWelcome(body)
 	require.NoError(t, err)
-	require.Contains(t, refused.refusal, "does not name the node")
+	require.Contains(t, rejected.rejection, "does not name the node")
 	eventually(t, "the wrong name", func() bool { return bad() == 4 })
 	require.NoError(t, conn.Close())
 
@@ -200,7 +200,7 @@ func TestCertificatesAreChecked(t *testing.T) {
 	c := newTestClient(t, ClientConfig{Addr: mustListen(t, plain), Peer: "elsewhere"})
 	_, err = Call[int, string](t.Context(), c, "peer", 0)
 	require.ErrorContains(t, err, "not the node looked for")
-	eventually(t, "the refusal is counted", func() bool { return plain.Metrics().Strangers == 1 })
+	eventually(t, "the rejection is counted", func() bool { return plain.Metrics().Strangers == 1 })
 
 	_, err = NewServer(ServerConfig{ID: "other", TLS: good})
 	require.ErrorIs(t, err, transport.ErrIdentity)

@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 )
 
-// Call makes a unary call and returns its answer. Options.Semantics defines how often the method may be executed. The
+// Call makes a unary call and returns its response. Options.Semantics defines how often the method may be executed. The
 // context's deadline and cancellation travel to the server.
 //
 // Errors:
@@ -20,7 +20,7 @@ import (
 //   - *Error: the error of the handler, or the reason why the handler did not run.
 //   - ErrUnreachable, coterie.ErrOverloaded, ErrTooLarge without ErrUnknownOutcome: the call was not executed.
 //   - coterie.ErrUnknownOutcome: the call may have been executed, or may still be. With ErrTooLarge, the call was
-//     executed and its answer is over the limit.
+//     executed and its response is over the limit.
 //   - The context's error, joined with ErrUnknownOutcome if the request was sent.
 //   - coterie.ErrClosed: the Client is closed.
 func Call[Req, Resp any](ctx context.Context, c *Client, method string, req Req) (Resp, error) {
@@ -69,21 +69,21 @@ func encodeAndCall[Req, Resp any](ctx context.Context, c *Client, m *clientMetho
 		}
 	}
 	if len(payload) > c.cfg.MaxMessage || len(m.name) == 0 || len(m.name) > maxMethod {
-		return resp, c.refuse(m, len(payload))
+		return resp, c.reject(m, len(payload))
 	}
-	answer, err := c.do(ctx, m, payload, formsOf[Req, Resp](codec))
+	response, err := c.do(ctx, m, payload, formsOf[Req, Resp](codec))
 	if err != nil {
 		return resp, err
 	}
-	resp, err = decode[Resp](codec, answer)
+	resp, err = decode[Resp](codec, response)
 	if err != nil {
-		return resp, fmt.Errorf("rpc: decode the answer of %s: %w", m.name, err)
+		return resp, fmt.Errorf("rpc: decode the response of %s: %w", m.name, err)
 	}
 	return resp, nil
 }
 
-// refuse returns an error for a request that must not be sent.
-func (c *clientCore) refuse(m *clientMethod, size int) error {
+// reject returns an error for a request that must not be sent.
+func (c *clientCore) reject(m *clientMethod, size int) error {
 	if size > c.cfg.MaxMessage {
 		return fmt.Errorf("rpc: request of %d bytes, at most %d: %w", size, c.cfg.MaxMessage, ErrTooLarge)
 	}
@@ -142,7 +142,7 @@ type streamLink interface {
 func Open[Req, Resp any](ctx context.Context, c *Client, method string) (*Stream[Req, Resp], error) {
 	m := c.method(method)
 	if len(m.name) == 0 || len(m.name) > maxMethod {
-		return nil, c.refuse(m, 0)
+		return nil, c.reject(m, 0)
 	}
 	l, ok := c.link.(streamLink)
 	if !ok {
@@ -183,7 +183,7 @@ func received[Out, In any](stream *Stream[Out, In]) iter.Seq2[In, error] {
 	}
 }
 
-// CallServerStream calls a method of HandleServerStream. The sequence yields the answers of the handler, and last an
+// CallServerStream calls a method of HandleServerStream. The sequence yields the responses of the handler, and last an
 // error, if there is one. A break out of the loop cancels the call.
 func CallServerStream[Req, Resp any](ctx context.Context, c *Client, method string, req Req) iter.Seq2[Resp, error] {
 	return func(yield func(Resp, error) bool) {

@@ -37,10 +37,10 @@ type connLink struct {
 
 // lane is one of the connections of a connLink, with its later replacements.
 type lane struct {
-	live     atomic.Pointer[clientConn] // takes new calls; nil if there is none
-	dialing  *dialing                   // nil if no goroutine dials; guarded by connLink.mu
-	refusals atomic.Pointer[refusals]   // nil after a dial that succeeded
-	spared   atomic.Pointer[time.Time]  // when the server had no room for one more connection; nil if it had
+	live       atomic.Pointer[clientConn] // takes new calls; nil if there is none
+	dialing    *dialing                   // nil if no goroutine dials; guarded by connLink.mu
+	rejections atomic.Pointer[rejections] // nil after a dial that succeeded
+	spared     atomic.Pointer[time.Time]  // when the server had no room for one more connection; nil if it had
 }
 
 // largeMessage is the size in bytes from which a message goes by the large lane. On a link of 2 MB/s it takes 8 ms.
@@ -167,9 +167,9 @@ func (l *connLink) dial(on *lane, d *dialing) {
 	case err != nil:
 		l.core.dialErrors.Add(1)
 		d.err = fmt.Errorf("%w: %w", ErrUnreachable, err)
-		on.refused(d.err)
+		on.rejected(d.err)
 	default:
-		on.refusals.Store(nil)
+		on.rejections.Store(nil)
 		d.conn = conn
 		l.conns[conn] = struct{}{}
 		on.live.Store(conn)
@@ -207,7 +207,7 @@ func (l *connLink) connect(ctx context.Context, on *lane) (*clientConn, *frame.R
 	c.out.to, c.out.fail, c.out.wg, c.out.most = c.conn, c.end, &l.wg, cfg.QueueBytes
 	reader := &frame.Reader{From: heardReader{c.conn, &c.pulse}, Limit: maxHello, What: "rpc frame"}
 	if err == nil {
-		err = c.greet(reader)
+		err = c.handshake(reader)
 	}
 	if !stop() && err == nil {
 		err = ctx.Err()
@@ -223,11 +223,11 @@ func (l *connLink) connect(ctx context.Context, on *lane) (*clientConn, *frame.R
 	return c, reader, nil
 }
 
-// waiter is a call that waits for its answer.
+// waiter is a call that waits for its response.
 type waiter struct {
 	done   chan struct{} // has capacity 1; signals that the fields below are set
-	answer response
-	err    error // in place of an answer
+	reply  response
+	err    error // in place of a response
 	stream *stream
 	size   int64
 
@@ -243,7 +243,7 @@ func (l *connLink) waiter() *waiter {
 }
 
 func (l *connLink) recycle(w *waiter) {
-	w.answer, w.err, w.stream, w.size = response{}, nil, nil, 0
+	w.reply, w.err, w.stream, w.size = response{}, nil, nil, 0
 	if cap(w.head) <= 1<<10 {
 		l.waiters.Put(w)
 	}
@@ -254,7 +254,7 @@ func (l *connLink) recycle(w *waiter) {
 const maxInline = 32 << 10
 
 // pause waits before a call tries one more connection. The second one comes at once, because the first may just have
-// ended. If a server greets and then closes each connection, the pauses before the next attempt grow.
+// ended. If a server sends a handshake and then closes each connection, the pauses before the next attempt grow.
 func (l *connLink) pause(ctx context.Context, again int) error {
 	if again < 2 {
 		return nil
@@ -271,7 +271,7 @@ func (l *connLink) pause(ctx context.Context, again int) error {
 	return nil
 }
 
-// start sends a request; w then gets the answer. An error means that nothing was sent. The contexts are as in link.call.
+// start sends a request; w then gets the response. An error means that nothing was sent. The contexts are as in link.call.
 func (l *connLink) start(tryCtx, callCtx context.Context, q *request, w *waiter) (*clientConn, error) {
 	for again := 0; ; again++ {
 		if err := l.pause(tryCtx, again); err != nil {
@@ -342,10 +342,10 @@ func (l *connLink) call(tryCtx, callCtx context.Context, q *request) ([]byte, er
 		}
 		<-w.done
 	}
-	payload, failure, err := w.answer.payload, w.answer.err, w.err
+	payload, failure, err := w.reply.payload, w.reply.err, w.err
 	l.recycle(w)
 	if large := len(payload) >= largeMessage; q.large != nil && q.large.Load() != large && err == nil {
-		q.large.Store(large) // the next answer is expected to be as large
+		q.large.Store(large) // the next response is expected to be as large
 	}
 	if err != nil {
 		return nil, err

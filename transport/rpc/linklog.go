@@ -23,7 +23,7 @@ func (l *connLink) logConnected(address net.Addr) {
 	}
 }
 
-// logFailure warns, rarely, of a server that is out of reach for longer than a restart takes, or that is no server of this
+// logFailure warns, rarely, of a server that is out of reach for longer than a restart takes, or that is not a server of this
 // package.
 func (l *connLink) logFailure(err error) {
 	cfg := &l.core.cfg

@@ -17,7 +17,7 @@ type kind = byte
 
 const (
 	kindHello    kind = 1  // the first frame on a connection: the node that connects, and the node that it wants to reach
-	kindWelcome  kind = 2  // the answer: come in, or why not
+	kindWelcome  kind = 2  // the response: come in, or why not
 	kindRequest  kind = 3  // starts a call
 	kindResponse kind = 4  // ends it
 	kindCancel   kind = 5  // the caller has given up
@@ -25,7 +25,7 @@ const (
 	kindEnd      kind = 7  // the caller sends no more messages
 	kindCredit   kind = 8  // so many bytes more may be sent on a stream
 	kindPing     kind = 9  // are you there?
-	kindPong     kind = 10 // the answer to it
+	kindPong     kind = 10 // the response to it
 	kindGoAway   kind = 11 // from the server: calls in progress will be answered, start no new ones
 	kindDeflated kind = 12 // another frame, whose message is compressed
 	kindToken    kind = 13 // from the client: a byte that names a slot, from 1, and the new token of that slot
@@ -56,8 +56,8 @@ const (
 	fieldFrom = 1 // in a hello: bytes
 	fieldTo   = 2 // bytes
 
-	fieldRefusal = 1 // in a welcome: bytes
-	fieldRefCode = 2 // in a welcome: the Code of the refusal
+	fieldRejection = 1 // in a welcome: bytes
+	fieldRefCode   = 2 // in a welcome: the Code of the rejection
 
 	fieldMaxMessage = 3 // in a hello or welcome: the sender's MaxMessage
 	fieldIdle       = 4 // in a hello or welcome: the sender's IdleTimeout, in microseconds
@@ -193,7 +193,7 @@ func (q *request) decode(body []byte) error {
 	return nil
 }
 
-// response is the answer to a call.
+// response is the response to a call.
 type response struct {
 	id      uint64
 	err     *Error // nil for OK
@@ -344,9 +344,9 @@ func (s *settings) largest(own int) int {
 	return int(s.maxMessage)
 }
 
-// patience returns the IdleTimeout of the peer. A peer of an older version does not tell it, and most likely uses the
+// timeout returns the IdleTimeout of the peer. A peer of an older version does not tell it, and most likely uses the
 // default.
-func (s *settings) patience() time.Duration { return cmp.Or(s.idle, defaultIdle) }
+func (s *settings) timeout() time.Duration { return cmp.Or(s.idle, defaultIdle) }
 
 // hello optionally names the node that connects and the node that it wants to reach.
 type hello struct {
@@ -379,15 +379,15 @@ func decodeHello(body []byte) (h hello, err error) {
 	return h, nil
 }
 
-// welcome answers a hello: the reason for which it is refused, or none.
+// welcome answers a hello: the reason for which it is rejected, or none.
 type welcome struct {
-	refusal string
-	code    Code
+	rejection string
+	code      Code
 	settings
 }
 
 func (w welcome) encode() []byte {
-	return append(w.append(putInt(putBytes(nil, fieldRefusal, w.refusal), fieldRefCode, uint64(w.code))), 0)
+	return append(w.append(putInt(putBytes(nil, fieldRejection, w.rejection), fieldRefCode, uint64(w.code))), 0)
 }
 
 func decodeWelcome(body []byte) (w welcome, err error) {
@@ -398,8 +398,8 @@ func decodeWelcome(body []byte) (w welcome, err error) {
 			break
 		}
 		switch t {
-		case fieldRefusal:
-			w.refusal = string(p)
+		case fieldRejection:
+			w.rejection = string(p)
 		case fieldRefCode:
 			w.code = Code(v)
 		}

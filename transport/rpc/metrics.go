@@ -18,7 +18,7 @@ import (
 // MethodMetrics counts the calls of one method. A rate is the difference of two snapshots over the time between them.
 type MethodMetrics struct {
 	Calls    uint64        `help:"Calls that have ended."`
-	Errors   uint64        `help:"Calls that ended with an error. At a client, Close of a stream is no error."`
+	Errors   uint64        `help:"Calls that ended with an error. At a client, Close of a stream is not an error."`
 	Running  int64         `help:"Calls in progress."`
 	Duration time.Duration `metric:"counter" help:"The sum of the times of all ended calls. A server counts from the arrival of the request."`
 
@@ -74,9 +74,9 @@ type ServerMetrics struct {
 	Canceled       uint64 `help:"Calls whose caller gave up."`
 	Panics         uint64 `help:"Handlers that panicked."`
 	Repeats        uint64 `help:"Requests that were not executed, because they had been executed before."`
-	RefusedRepeats uint64 `help:"Requests that were refused, because the server could not tell whether it had executed them."`
+	RefusedRepeats uint64 `help:"Requests that were rejected, because the server could not tell whether it had executed them."`
 
-	// These count refused requests and closed connections, by reason.
+	// These count rejected requests and closed connections, by reason.
 	UnknownMethods    uint64 `help:"Requests for a method that does not exist."`
 	Overloaded        uint64 `help:"Requests over MaxCalls and MaxQueue."`
 	TooLarge          uint64 `help:"Requests and frames over MaxMessage."`
@@ -90,7 +90,7 @@ type ServerMetrics struct {
 
 // counters are ServerMetrics under construction.
 type counters struct {
-	accepted, canceled, panics, repeats, refusedRepeats            atomic.Uint64
+	accepted, canceled, panics, repeats, rejectedRepeats           atomic.Uint64
 	unknownMethods, overloaded, tooLarge, badFrames                atomic.Uint64
 	badCertificates, strangers, overLimit, handshakes, idleTimeout atomic.Uint64
 }
@@ -100,7 +100,7 @@ func (s *Server) Metrics() ServerMetrics {
 	c := &s.counters
 	m := ServerMetrics{
 		Methods: make(map[string]MethodMetrics), Accepted: c.accepted.Load(), Canceled: c.canceled.Load(),
-		Panics: c.panics.Load(), Repeats: c.repeats.Load(), RefusedRepeats: c.refusedRepeats.Load(),
+		Panics: c.panics.Load(), Repeats: c.repeats.Load(), RefusedRepeats: c.rejectedRepeats.Load(),
 		UnknownMethods: c.unknownMethods.Load(), Overloaded: c.overloaded.Load(), TooLarge: c.tooLarge.Load(),
 		BadFrames: c.badFrames.Load(), BadCertificates: c.badCertificates.Load(), Strangers: c.strangers.Load(),
 		OverLimit: c.overLimit.Load(), HandshakeTimeouts: c.handshakes.Load(), IdleTimeouts: c.idleTimeout.Load(),

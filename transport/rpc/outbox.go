@@ -110,7 +110,7 @@ func (o *outbox) pushNote(k kind, n note) {
 func (o *outbox) flushBehindLocked() { o.wg.Go(func() { o.flush(false) }) }
 
 // flush writes the buffer until it is empty. If once is set, it makes at most one write, and leaves a large buffer and
-// later frames to a goroutine. The caller then returns soon and can wait for its own answer.
+// later frames to a goroutine. The caller then returns soon and can wait for its own response.
 func (o *outbox) flush(once bool) {
 	for {
 		o.mu.Lock()
@@ -198,7 +198,7 @@ func (o *outbox) trim() {
 	}
 }
 
-// taken returns a channel that is closed when the present buffer is taken for writing, or dropped for ever.
+// taken returns a channel that is closed when the current buffer is taken for writing, or dropped forever.
 func (o *outbox) taken() <-chan struct{} {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -212,7 +212,7 @@ func (o *outbox) taken() <-chan struct{} {
 	return room
 }
 
-// awaitRoom blocks while more than limit bytes wait: a peer that does not read its answers is not read from either.
+// awaitRoom blocks while more than limit bytes wait: a peer that does not read its responses is not read from either.
 func (o *outbox) awaitRoom(limit int) {
 	for {
 		o.mu.Lock()
@@ -249,9 +249,9 @@ func (o *outbox) awaitEmpty() {
 }
 
 // pulse detects a dead connection without deadlines, because setting a deadline costs as much as a small write. A
-// ticker asks a few times within the patience that there is.
+// ticker asks a few times within the timeout that there is.
 type pulse struct {
-	patience int // beats without a sign of life
+	timeout int // beats without a sign of life
 
 	heard           atomic.Bool // something was read since the last beat
 	heardSinceCheck atomic.Bool // likewise, since the last check of a pool
@@ -263,8 +263,8 @@ type pulse struct {
 // beats is how often within an IdleTimeout a peer gives a sign of life.
 const beats = 4
 
-// beatsIn returns how many beats make up the patience.
-func beatsIn(patience, beat time.Duration) int { return int((patience + beat - 1) / max(beat, 1)) }
+// beatsIn returns how many beats make up the timeout.
+func beatsIn(timeout, beat time.Duration) int { return int((timeout + beat - 1) / max(beat, 1)) }
 
 // beat reports whether the connection has been silent, or stuck, for too long.
 func (p *pulse) beat(o *outbox) (dead bool) {
@@ -282,7 +282,7 @@ func (p *pulse) beat(o *outbox) (dead bool) {
 		p.stuck = 0
 		o.trim()
 	}
-	return p.mute > p.patience || p.stuck > p.patience
+	return p.mute > p.timeout || p.stuck > p.timeout
 }
 
 // heardReader records each read as a sign of life.

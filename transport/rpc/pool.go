@@ -36,7 +36,7 @@ type pool struct {
 }
 
 const (
-	// defaultDecay is short, so that the slow first answer of a new server does not cost it its share for long.
+	// defaultDecay is short, so that the slow first response of a new server does not cost it its share for long.
 	defaultDecay = 200 * time.Millisecond
 	// maxSubsets bounds the servers of one tier that a pool tries to reach, as a multiple of ClientConfig.Subset.
 	maxSubsets = 4

@@ -283,7 +283,7 @@ func TestAnErrorOrAnEmptyListDoesNotEmptyTheClient(t *testing.T) {
 		require.Len(t, f.shares(6), 3, "only a goodbye removes a server at once")
 		f.servers["b"].Close()
 		time.Sleep(time.Second)
-		require.Len(t, f.client.BalanceMetrics().Servers, 2, "b refuses connections")
+		require.Len(t, f.client.BalanceMetrics().Servers, 2, "b rejects connections")
 		time.Sleep(5 * time.Second)
 		require.Equal(t, map[string]int{"a": 6}, f.shares(6))
 	})

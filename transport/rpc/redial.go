@@ -15,30 +15,30 @@ const (
 	maxDialPause = 100 * time.Millisecond
 )
 
-// refusals describes the failed dials in a row of one lane. It never changes.
-type refusals struct {
+// rejections describes the failed dials in a row of one lane. It never changes.
+type rejections struct {
 	count int
 	err   error     // the error of the last dial
 	at    time.Time // when that dial ended
 	pause time.Duration
 }
 
-// refused counts a failed dial. A row ends when no call has needed a connection for maxRedial.
-func (on *lane) refused(err error) {
-	next := refusals{count: 1, err: err, at: time.Now()}
-	if last := on.refusals.Load(); last != nil && next.at.Sub(last.at) < maxRedial {
+// rejected counts a failed dial. A row ends when no call has needed a connection for maxRedial.
+func (on *lane) rejected(err error) {
+	next := rejections{count: 1, err: err, at: time.Now()}
+	if last := on.rejections.Load(); last != nil && next.at.Sub(last.at) < maxRedial {
 		next.count = last.count + 1
 	}
 	if next.count > freeDials {
 		next.pause = backoff.Policy{First: minRedial, Longest: maxDialPause}.Pause(next.count - freeDials - 1)
 	}
-	on.refusals.Store(&next)
+	on.rejections.Store(&next)
 }
 
 // connAfterBackoff is connOf for a call. Within the pause after a failed dial it returns that dial's error. It does not wait,
 // because the caller may have another server to try.
 func (l *connLink) connAfterBackoff(ctx context.Context, on *lane) (*clientConn, error) {
-	if last := on.refusals.Load(); last != nil && time.Since(last.at) < last.pause && l.core.ctx.Err() == nil {
+	if last := on.rejections.Load(); last != nil && time.Since(last.at) < last.pause && l.core.ctx.Err() == nil {
 		return nil, last.err
 	}
 	return l.connOf(ctx, on)

@@ -32,8 +32,8 @@ func (c *Client) do(ctx context.Context, m *clientMethod, payload []byte, f form
 	}
 	switch {
 	case c.options.Semantics == AtLeastOnce:
-		answer, _, err := c.retry(ctx, m, q)
-		return answer, err
+		response, _, err := c.retry(ctx, m, q)
+		return response, err
 	case c.options.Semantics == AtMostOnce || c.cfg.Endpoint != nil:
 		return c.once(ctx, m, q)
 	}
@@ -44,9 +44,9 @@ func (c *Client) do(ctx context.Context, m *clientMethod, payload []byte, f form
 // another connection may lead to another server.
 func (c *Client) try(ctx context.Context, q *request) ([]byte, error) {
 	for again := 3; ; again-- {
-		answer, err := c.link.call(ctx, ctx, q)
+		response, err := c.link.call(ctx, ctx, q)
 		if err == nil {
-			return answer, nil
+			return response, nil
 		}
 		if e := (*Error)(nil); again == 0 || ctx.Err() != nil || !errors.As(err, &e) || !e.NotRun || e.Code != Unavailable {
 			return nil, err
@@ -63,23 +63,23 @@ func (c *Client) once(ctx context.Context, m *clientMethod, q *request) ([]byte,
 			return nil, fmt.Errorf("rpc: open a session: %w", err)
 		}
 		q.tag = number
-		var answer []byte
+		var response []byte
 		unknown := false
 		if c.options.Semantics == AtMostOnce {
-			answer, unknown, err = c.retry(ctx, m, q)
+			response, unknown, err = c.retry(ctx, m, q)
 		} else {
-			answer, err = c.try(ctx, q)
+			response, err = c.try(ctx, q)
 		}
 		s.finish(q.tag.seq)
 		if ctx.Err() != nil && err != nil {
 			c.giveUp(q)
 		}
 		if e := (*Error)(nil); !errors.As(err, &e) || e.Code != SessionExpired || !e.NotRun {
-			return answer, err
+			return response, err
 		}
 		c.dropSession(s)
 		if c.cfg.Endpoint != nil {
-			// A transport may repeat: the server refused this copy of the request, and had executed another before it
+			// A transport may repeat: the server rejected this copy of the request, and had executed another before it
 			// forgot the session.
 			return nil, fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, err)
 		}
@@ -101,19 +101,19 @@ func (c *Client) giveUp(q *request) {
 	}
 }
 
-// retry repeats a call until it has a final answer or error. unknown reports that a try may have been executed although
-// its answer was lost.
-func (c *Client) retry(ctx context.Context, m *clientMethod, q *request) (answer []byte, unknown bool, err error) {
+// retry repeats a call until it has a final response or error. unknown reports that a try may have been executed although
+// its response was lost.
+func (c *Client) retry(ctx context.Context, m *clientMethod, q *request) (response []byte, unknown bool, err error) {
 	c.budget.earn(c.budget.ratio)
 	for tries, free, paused := 1, maxFree, 0; ; tries++ {
 		var more int
-		answer, more, err = c.tryFor(ctx, m, q, tries)
+		response, more, err = c.tryFor(ctx, m, q, tries)
 		tries += more
 		if err == nil {
 			if tries > 1 {
 				c.budget.earn(answeredRetry)
 			}
-			return answer, unknown, nil
+			return response, unknown, nil
 		}
 		// Only a call without a tag may run a second time.
 		moved := q.tag == (tag{}) && endedWait(err)
@@ -140,7 +140,7 @@ func (c *Client) retry(ctx context.Context, m *clientMethod, q *request) (answer
 		m.retries.Add(1)
 	}
 	if code := CodeOf(err); unknown && (code == Unauthenticated || code == Forbidden) {
-		err = hasRun(err) // only the last try was refused
+		err = hasRun(err) // only the last try was rejected
 	}
 	if unknown && !errors.Is(err, coterie.ErrUnknownOutcome) {
 		err = fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, err)
@@ -159,7 +159,7 @@ const (
 	spread = 100 * time.Millisecond
 )
 
-// rest waits before another try, and on until the budget allows one, unless ctx ends or the Client is closed. It returns
+// rest waits before another try, and on until the budget allows one, unless ctx is done or the Client is closed. It returns
 // early when back is closed: the server is back and has lost the request, so that the retry adds nothing to its load.
 func (c *clientCore) rest(ctx context.Context, d time.Duration, back <-chan struct{}) (early bool, err error) {
 	for d > 0 {
@@ -186,11 +186,11 @@ func (c *clientCore) rest(ctx context.Context, d time.Duration, back <-chan stru
 }
 
 // errTryTimeout is a try that was not answered in time.
-var errTryTimeout = fmt.Errorf("rpc: no answer within Options.TryTimeout: %w", coterie.ErrUnknownOutcome)
+var errTryTimeout = fmt.Errorf("rpc: no response within Options.TryTimeout: %w", coterie.ErrUnknownOutcome)
 
 // tryFor makes a try within TryTimeout. If the call is hedged, it makes further tries in parallel and returns their
 // number.
-func (c *Client) tryFor(ctx context.Context, m *clientMethod, q *request, tries int) (answer []byte, hedges int, err error) {
+func (c *Client) tryFor(ctx context.Context, m *clientMethod, q *request, tries int) (response []byte, hedges int, err error) {
 	tryCtx := ctx
 	if c.options.TryTimeout > 0 {
 		var cancel context.CancelFunc
@@ -199,12 +199,12 @@ func (c *Client) tryFor(ctx context.Context, m *clientMethod, q *request, tries 
 	}
 	callCtx := tryCtx // without a tag, the server sees each try as a call of its own
 	if q.tag != (tag{}) {
-		callCtx = ctx // a later try will ask for the answer to this one
+		callCtx = ctx // a later try will ask for the response to this one
 	}
 	if c.options.Hedge > 0 {
-		answer, hedges, err = c.hedge(tryCtx, m, q, tries)
+		response, hedges, err = c.hedge(tryCtx, m, q, tries)
 	} else {
-		answer, err = c.link.call(tryCtx, callCtx, q)
+		response, err = c.link.call(tryCtx, callCtx, q)
 	}
 	if err != nil && ctx.Err() == nil && tryCtx.Err() != nil && !isError(err) {
 		if errors.Is(err, ErrUnreachable) {
@@ -212,7 +212,7 @@ func (c *Client) tryFor(ctx context.Context, m *clientMethod, q *request, tries 
 		}
 		err = errTryTimeout
 	}
-	return answer, hedges, err
+	return response, hedges, err
 }
 
 func isError(err error) bool {
@@ -220,12 +220,12 @@ func isError(err error) bool {
 	return errors.As(err, &e)
 }
 
-// sentUnanswered reports whether a try may have been executed although no answer came.
+// sentUnanswered reports whether a try may have been executed although no response came.
 func sentUnanswered(err error) bool {
 	return !isError(err) && errors.Is(err, coterie.ErrUnknownOutcome)
 }
 
-// retryable reports whether another try may fare better: there was no answer, or the server says that it has not begun.
+// retryable reports whether another try may fare better: there was no response, or the server says that it has not begun.
 func retryable(err error) bool {
 	if e := (*Error)(nil); errors.As(err, &e) {
 		return e.NotRun && (e.Code == Overloaded || e.Code == Unavailable)
@@ -234,16 +234,16 @@ func retryable(err error) bool {
 		errors.Is(err, coterie.ErrUnknownOutcome) || errors.Is(err, coterie.ErrOverloaded))
 }
 
-// hedge makes a try, and after a while without an answer further tries in parallel; the first answer counts. All tries
+// hedge makes a try, and after a while without a response further tries in parallel; the first response counts. All tries
 // are over when it returns.
-func (c *Client) hedge(ctx context.Context, m *clientMethod, q *request, tries int) (answer []byte, hedges int, err error) {
+func (c *Client) hedge(ctx context.Context, m *clientMethod, q *request, tries int) (response []byte, hedges int, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
 	type result struct {
-		answer []byte
-		err    error
+		reply []byte
+		err   error
 	}
 	targets := c.options.Backups
 	if len(targets) == 0 {
@@ -253,8 +253,8 @@ func (c *Client) hedge(ctx context.Context, m *clientMethod, q *request, tries i
 	start := func(to *Client) {
 		each := *q
 		wg.Go(func() {
-			answer, err := to.link.call(ctx, ctx, &each)
-			results <- result{answer, err}
+			response, err := to.link.call(ctx, ctx, &each)
+			results <- result{response, err}
 		})
 	}
 	start(c)
@@ -266,7 +266,7 @@ func (c *Client) hedge(ctx context.Context, m *clientMethod, q *request, tries i
 		case r := <-results:
 			running--
 			if e := (*Error)(nil); r.err == nil || errors.As(r.err, &e) && !e.NotRun {
-				return r.answer, hedges, r.err
+				return r.reply, hedges, r.err
 			}
 			if failed == nil || worse(r.err, failed) {
 				failed = r.err

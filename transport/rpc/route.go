@@ -22,23 +22,23 @@ func (p *pool) do(ctx context.Context, c *Client, m *clientMethod, q *request) (
 		if c.options.Hedge > 0 {
 			q.hedged = new(atomic.Pointer[connLink])
 		}
-		answer, _, err := c.retry(ctx, m, q)
-		return answer, err
+		response, _, err := c.retry(ctx, m, q)
+		return response, err
 	default:
 		return p.call(ctx, ctx, q)
 	}
 }
 
-func (p *pool) call(tryCtx, callCtx context.Context, q *request) (answer []byte, err error) {
+func (p *pool) call(tryCtx, callCtx context.Context, q *request) (response []byte, err error) {
 	err = p.route(tryCtx, q.lastLink(), func(to choice) (err error) {
 		if q.hedged != nil {
 			q.hedged.Store(to.link)
 		}
-		answer, err = to.link.call(tryCtx, callCtx, q)
+		response, err = to.link.call(tryCtx, callCtx, q)
 		to.done(err, q.hedged != nil)
 		return err
 	})
-	return answer, err
+	return response, err
 }
 
 // lastLink returns the link of the previous try, nil if there was none.
@@ -53,15 +53,15 @@ func (q *request) lastLink() *connLink {
 }
 
 // once makes an at-most-once call. The call changes its server only while it has certainly not run.
-func (p *pool) once(ctx context.Context, o Options, m *clientMethod, q *request) (answer []byte, err error) {
+func (p *pool) once(ctx context.Context, o Options, m *clientMethod, q *request) (response []byte, err error) {
 	for paused := 0; ; paused++ {
 		err = p.route(ctx, q.lastLink(), func(to choice) (err error) {
-			answer, err = (&Client{clientCore: to.core, options: o}).once(ctx, m, q)
+			response, err = (&Client{clientCore: to.core, options: o}).once(ctx, m, q)
 			to.done(err, false)
 			return err
 		})
 		if err == nil || !notBegun(err) || ctx.Err() != nil || o.MaxTries == 1 {
-			return answer, err
+			return response, err
 		}
 		if _, ended := p.core.rest(ctx, o.pauses().Pause(paused), nil); ended != nil {
 			return nil, fmt.Errorf("%w, after: %w", ended, err)
@@ -94,7 +94,7 @@ func (p *pool) open(ctx context.Context, m *clientMethod, f forms) (s *stream, r
 	return s, release, err
 }
 
-// awaitStart waits for the server's first answer to a stream. It returns a refusal that another server might not give.
+// awaitStart waits for the server's first response to a stream. It returns a rejection that another server might not give.
 // Other errors are left to Recv.
 func (s *stream) awaitStart() error {
 	<-s.writable // the first credit or the end, also by the context
@@ -141,8 +141,8 @@ type choice struct {
 	picked balance.Picked[coterie.NodeID] // zero if the balancer had no usable server
 }
 
-// done ends the choice and reports the outcome to the balancer. A refused caller and a code of the application are no
-// failures of the server. Neither is a canceled call, unless it lost against its hedge. They are no successes either.
+// done ends the choice and reports the outcome to the balancer. A rejected caller and a code of the application are not
+// failures of the server. Neither is a canceled call, unless it lost against its hedge. They are not successes either.
 func (c choice) done(err error, hedged bool) {
 	c.countTimeout(err)
 	switch code := CodeOf(err); {

@@ -238,7 +238,7 @@ func TestErrorsKeepTheirMeaning(t *testing.T) {
 	require.Equal(t, m.Methods["fail"].Calls, m.Methods["fail"].Errors)
 }
 
-func TestAnswerOverTheLimit(t *testing.T) {
+func TestResponseOverTheLimit(t *testing.T) {
 	s := newTestServer(t, ServerConfig{MaxMessage: 1000})
 	Handle(s, "big", func(context.Context, []byte) ([]byte, error) { return make([]byte, 1001), nil })
 	c := newTestClient(t, ClientConfig{Addr: mustListen(t, s)})
@@ -327,7 +327,7 @@ func TestNothingIsLeftOfTenThousandCancelledCalls(t *testing.T) {
 	live.mu.Lock()
 	require.Empty(t, live.calls)
 	live.mu.Unlock()
-	eventually(t, "the answers to the last come", func() bool { return live.sent.Load() == 0 })
+	eventually(t, "the responses to the last come", func() bool { return live.sent.Load() == 0 })
 	for conn := range s.conns {
 		conn.mu.Lock()
 		require.Empty(t, conn.calls)
@@ -348,7 +348,7 @@ func eventually(t *testing.T, what string, condition func() bool) {
 	}
 }
 
-func TestOverloadIsRefused(t *testing.T) {
+func TestOverloadIsRejected(t *testing.T) {
 	s := newTestServer(t, ServerConfig{MaxCalls: 2, MaxQueue: 3})
 	release := make(chan struct{})
 	Handle(s, "wait", func(context.Context, []byte) ([]byte, error) {
@@ -423,7 +423,7 @@ func TestShutdownDrains(t *testing.T) {
 		synctest.Wait()
 		_, err = Call[[]byte, []byte](t.Context(), c, "slow", nil)
 		require.ErrorIs(t, err, ErrUnreachable, "a new call goes to a new connection, and finds nobody")
-		require.NoError(t, <-result, "the call under way is answered")
+		require.NoError(t, <-result, "the call in progress is answered")
 		require.NoError(t, <-shut)
 		require.NoError(t, c.Close())
 		_, err = Call[[]byte, []byte](t.Context(), c, "slow", nil)
@@ -534,7 +534,7 @@ func TestInterceptorsWrapBothSides(t *testing.T) {
 	s := newTestServer(t, ServerConfig{Intercept: []Interceptor{note("s1"), note("s2")}})
 	Handle(s, "hello", func(_ context.Context, name string) (string, error) { return "hello " + name, nil })
 	HandleServerStream(s, "count", func(_ context.Context, n int, send func(int) error) error { return send(n) })
-	refuse := func(_ context.Context, _ Info, _ any, _ Next) (any, error) { return nil, errors.New("refused") }
+	reject := func(_ context.Context, _ Info, _ any, _ Next) (any, error) { return nil, errors.New("refused") }
 	wrong := func(_ context.Context, _ Info, _ any, _ Next) (any, error) { return 3, nil }
 	addr := mustListen(t, s)
 	c := newTestClient(t, ClientConfig{Addr: addr, Intercept: []Interceptor{note("c1"), note("c2")}})
@@ -549,7 +549,7 @@ func TestInterceptorsWrapBothSides(t *testing.T) {
 		"c1 hello false you", "c2 hello false you", "s1 hello false you", "s2 hello false you",
 		"c1 count true <nil>", "c2 count true <nil>", "s1 count true <nil>", "s2 count true <nil>",
 	}, log)
-	for _, bad := range []Interceptor{refuse, wrong} {
+	for _, bad := range []Interceptor{reject, wrong} {
 		c := newTestClient(t, ClientConfig{Addr: addr, Intercept: []Interceptor{bad}})
 		_, err = Call[string, string](t.Context(), c, "hello", "you")
 		require.Error(t, err)

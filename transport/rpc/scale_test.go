@@ -115,7 +115,7 @@ func TestClientsOfAnEndpointAreBoundedApart(t *testing.T) {
 	})
 }
 
-// A request over the limit of the transport is not tried until the context ends.
+// A request over the limit of the transport is not tried until the context is done.
 func TestRequestThatATransportCannotCarry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := transport.NewNetwork(transport.NetworkConfig{MaxPayload: 1000})
@@ -160,7 +160,7 @@ func TestGivingUpReachesTheFirstTry(t *testing.T) {
 				time.AfterFunc(after, cancel)
 				_, err = Call[int, int](ctx, c, "hang", 1)
 				require.ErrorIs(t, err, context.Canceled)
-				_, err = Call[[]byte, []byte](t.Context(), c, "echo", nil) // says what is no longer under way
+				_, err = Call[[]byte, []byte](t.Context(), c, "echo", nil) // says what is no longer in progress
 				require.NoError(t, err)
 				synctest.Wait()
 				select {
@@ -184,7 +184,7 @@ func (d distant) Write(b []byte) (int, error) {
 	return d.Conn.Write(b)
 }
 
-// A request that crosses with the word that the server goes is refused, and its caller knows that it did not run.
+// A request that crosses with the word that the server goes is rejected, and its caller knows that it did not run.
 func TestShutdownAnswersWhatIsOnItsWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := NewServer(ServerConfig{})
@@ -216,7 +216,7 @@ func TestShutdownAnswersWhatIsOnItsWay(t *testing.T) {
 }
 
 // The repetitions of a call that runs, or waits to run, take no worker and no place in the queue. The newest one gets the
-// answer, and it can give the call up.
+// response, and it can give the call up.
 func TestRepetitionsNeedNoWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWires()

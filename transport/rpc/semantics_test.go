@@ -102,8 +102,8 @@ func (m *memory) crashed() *memory {
 	return &memory{records: append([][]byte(nil), m.records...)}
 }
 
-// storm runs calls of one semantics from several callers while connections break, answers are lost and the server is
-// restarted, and returns how often each was executed, and which returned an answer.
+// storm runs calls of one semantics from several callers while connections break, responses are lost and the server is
+// restarted, and returns how often each was executed, and which returned a response.
 func storm(t *testing.T, semantics Semantics, journal *memory, seed uint64) (executed *tally, answered map[string]bool) {
 	t.Helper()
 	executed, answered = newTally(), make(map[string]bool)
@@ -214,7 +214,7 @@ func TestSemanticsUnderLossAndRestarts(t *testing.T) {
 					n := executed.of(id)
 					require.LessOrEqual(t, n, c.most, "%v, seed %d: call %s", c.semantics, seed, id)
 					if ok {
-						require.GreaterOrEqual(t, n, 1, "%v, seed %d: call %s has an answer", c.semantics, seed, id)
+						require.GreaterOrEqual(t, n, 1, "%v, seed %d: call %s has a response", c.semantics, seed, id)
 					} else {
 						lost++
 					}
@@ -227,9 +227,9 @@ func TestSemanticsUnderLossAndRestarts(t *testing.T) {
 	}
 }
 
-// The answer is lost, the server is killed, and the retry comes to one that has only the journal: it is not executed
-// again, and gets the answer that the first try made.
-func TestAnswerOutlivesARestart(t *testing.T) {
+// The response is lost, the server is killed, and the retry comes to one that has only the journal: it is not executed
+// again, and gets the response that the first try made.
+func TestResponseOutlivesARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		journal := &memory{}
 		w := newWires()
@@ -308,7 +308,7 @@ func TestCallInterruptedByARestartIsUnknown(t *testing.T) {
 	})
 }
 
-// A retry that comes while the first try runs waits for its answer.
+// A retry that comes while the first try runs waits for its response.
 func TestRepetitionWaitsForTheFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWires()
@@ -340,7 +340,7 @@ func TestRepetitionWaitsForTheFirst(t *testing.T) {
 	})
 }
 
-func TestForgottenSessionIsRefusedNotExecuted(t *testing.T) {
+func TestForgottenSessionIsRejectedNotExecuted(t *testing.T) {
 	s := newTestServer(t, ServerConfig{MaxSessions: 1})
 	executed := newTally()
 	Handle(s, "do", executed.do)
@@ -371,8 +371,8 @@ func TestSessionsAreCompacted(t *testing.T) {
 		payload := make([]byte, 4<<10)
 		for seq := uint64(1); seq <= 500; seq++ {
 			g := tag{session: id, seq: seq, low: max(seq, 10) - 9}
-			o, mine, _, refused := tb.begin(g, new(call))
-			require.Nil(t, refused)
+			o, mine, _, rejected := tb.begin(g, new(call))
+			require.Nil(t, rejected)
 			require.True(t, mine)
 			tb.end(g, o, nil, payload)
 		}
@@ -387,16 +387,16 @@ func TestSessionsAreCompacted(t *testing.T) {
 		require.Equal(t, "\x01\x05"+`"a" of the group "prod"`, string(again.log.owner), "the format is fixed")
 		require.ErrorContains(t, again.setOwner("prod", "b"), `belongs to "a" of the group "prod"`)
 		for seq := uint64(1); seq <= 500; seq++ {
-			o, mine, _, refused := again.begin(tag{session: id, seq: seq, low: 1}, new(call))
+			o, mine, _, rejected := again.begin(tag{session: id, seq: seq, low: 1}, new(call))
 			require.False(t, mine)
 			if seq < 491 {
-				require.Equal(t, UnknownOutcome, refused.Code)
+				require.Equal(t, UnknownOutcome, rejected.Code)
 			} else {
 				require.Len(t, o.payload, len(payload))
 			}
 		}
-		_, _, _, refused := again.begin(tag{session: id, seq: 491 + window, low: 1}, new(call))
-		require.Equal(t, Overloaded, refused.Code)
+		_, _, _, rejected := again.begin(tag{session: id, seq: 491 + window, low: 1}, new(call))
+		require.Equal(t, Overloaded, rejected.Code)
 		require.NoError(t, again.close())
 	})
 }

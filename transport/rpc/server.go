@@ -26,7 +26,7 @@ import (
 type ServerConfig struct {
 	ID coterie.NodeID // this node; required with TLS, and a client that looks for another is turned away
 
-	// Group names the group of this server. The Server then refuses a Journal of another Group or ID, and its Endpoint refuses the
+	// Group names the group of this server. The Server then rejects a Journal of another Group or ID, and its Endpoint rejects the
 	// Endpoints of another Group. An Endpoint without a name mixes with all. Releases 1 and 2 read neither the messages nor the
 	// Journal of a server with a name: upgrade all nodes first. Connections do not carry the name; they have TLS.
 	Group string
@@ -37,9 +37,9 @@ type ServerConfig struct {
 
 	Codec      Codec         // the codec of all methods; default Auto
 	Intercept  []Interceptor // around every handler, the first outermost
-	MaxMessage int           // bytes of a request, answer or stream message; default 4 MiB
+	MaxMessage int           // bytes of a request, response or stream message; default 4 MiB
 	MaxCalls   int           // calls running at a time; default 4096
-	MaxQueue   int           // calls that wait for one of these; one more is refused with ErrOverloaded; default 1024
+	MaxQueue   int           // calls that wait for one of these; one more is rejected with ErrOverloaded; default 1024
 	QueueBytes int           // answers waiting for one connection before no more is read from it; default 1 MiB
 	Window     int           // bytes waiting in one direction of a stream; default 256 KiB
 
@@ -56,15 +56,15 @@ type ServerConfig struct {
 	// memory, and a restart ends the clients' sessions. The Server replays and owns the Journal: Close closes it.
 	Journal         coterie.Journal
 	MaxSessions     int // clients whose calls are remembered; the least recently used is forgotten; default 4096
-	MaxSessionBytes int // bytes of remembered calls and answers, with the same eviction; default 64 MiB
+	MaxSessionBytes int // bytes of remembered calls and responses, with the same eviction; default 64 MiB
 
 	Log *slog.Logger // connections turned away or cut off, handlers that panic, a certificate that ends; default silent
 
-	// Logger is the former name of Log.
+	// Logger is the previous name of Log.
 	//
 	// Deprecated: use Log.
 	Logger *slog.Logger
-	// Identity is the former name of TLS.
+	// Identity is the previous name of TLS.
 	//
 	// Deprecated: use TLS.
 	Identity *transport.Identity
@@ -172,13 +172,13 @@ type Server struct {
 	listeners map[*net.Listener]struct{} // by pointer, because the type of a listener need not be comparable
 	conns     map[*serverConn]struct{}
 	endpoints map[*Endpoint]struct{}
-	greeting  int // the number of conns that are still in their handshake
+	handshake int // the number of conns that are still in their handshake
 }
 
 // method is a registered method of a server.
 type method struct {
 	name   string
-	unary  func(ctx context.Context, payload, buf []byte, f forms) ([]byte, error) // appends the answer to buf
+	unary  func(ctx context.Context, payload, buf []byte, f forms) ([]byte, error) // appends the response to buf
 	stream func(ctx context.Context, s *stream) error
 	meter
 }
@@ -301,7 +301,7 @@ func (s *Server) tick() {
 		s.mu.Lock()
 		for c := range s.conns {
 			switch {
-			case !c.greeted:
+			case !c.handshakeDone:
 			case c.pulse.beat(&c.out):
 				c.cut(errSilent)
 			case !c.shown.Equal(expires):
@@ -313,9 +313,9 @@ func (s *Server) tick() {
 	}
 }
 
-// Shutdown drains the server. It refuses new connections and calls, tells the clients to use another server, and ends the
-// calls that are [Waiting]. Then it waits for the other calls and streams, and closes. If ctx ends first, it closes at once and
-// returns ctx.Err(). A client that keeps its connection open after its last answer is cut off after HandshakeTimeout.
+// Shutdown drains the server. It rejects new connections and calls, tells the clients to use another server, and ends the
+// calls that are [Waiting]. Then it waits for the other calls and streams, and closes. If ctx is done first, it closes at once and
+// returns ctx.Err(). A client that keeps its connection open after its last response is cut off after HandshakeTimeout.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Lock()
 	s.draining = true
@@ -323,7 +323,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		_ = (*l).Close()
 	}
 	for c := range s.conns {
-		if c.greeted {
+		if c.handshakeDone {
 			c.out.pushNote(kindGoAway, note{})
 		}
 	}
@@ -344,8 +344,8 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return errors.Join(err, s.Close())
 }
 
-// farewell waits until all answers are written, and then for a limited time until the clients have closed their
-// connections. Clients of this package do so when the server tells them to go elsewhere. Meanwhile it refuses requests
+// farewell waits until all responses are written, and then for a limited time until the clients have closed their
+// connections. Clients of this package do so when the server tells them to go elsewhere. Meanwhile it rejects requests
 // that were in flight. If it cut their connection instead, the caller could not know that the request did not run.
 func (s *Server) farewell(ctx context.Context) error {
 	var last []*serverConn

@@ -31,24 +31,24 @@ var (
 
 // serverConn is a connection that a client made.
 type serverConn struct {
-	server  *Server
-	raw     net.Conn
-	conn    net.Conn // raw, or TLS over it
-	out     outbox
-	pulse   pulse
-	from    coterie.NodeID
-	ends    time.Time     // end of the client's certificate; zero without TLS
-	shown   time.Time     // end of the certificate that the server showed; zero without TLS; guarded by server.mu
-	most    int           // bytes of an answer that both sides allow
-	sign    time.Duration // the time between keep-alives while much data arrives, so that the client does not consider the server dead
-	signed  time.Time     // when the last keep-alive was sent; used by the goroutine that reads
-	inside  bool          // a frame has begun but is incomplete after one read; used by the goroutine that reads
-	slots   slots         // used by the goroutine that reads
-	awaited bool          // the client may have the welcome, so Shutdown waits for it; guarded by server.mu
-	greeted bool          // the welcome is written, so other frames may follow; guarded by server.mu
-	reason  atomic.Pointer[error]
-	running atomic.Int64  // calls in progress
-	gone    chan struct{} // closed when the connection has ended
+	server        *Server
+	raw           net.Conn
+	conn          net.Conn // raw, or TLS over it
+	out           outbox
+	pulse         pulse
+	from          coterie.NodeID
+	ends          time.Time     // end of the client's certificate; zero without TLS
+	shown         time.Time     // end of the certificate that the server showed; zero without TLS; guarded by server.mu
+	most          int           // bytes of a response that both sides allow
+	sign          time.Duration // the time between keep-alives while much data arrives, so that the client does not consider the server dead
+	signed        time.Time     // when the last keep-alive was sent; used by the goroutine that reads
+	inside        bool          // a frame has begun but is incomplete after one read; used by the goroutine that reads
+	slots         slots         // used by the goroutine that reads
+	awaited       bool          // the client may have the welcome, so Shutdown waits for it; guarded by server.mu
+	handshakeDone bool          // the welcome is written, so other frames may follow; guarded by server.mu
+	reason        atomic.Pointer[error]
+	running       atomic.Int64  // calls in progress
+	gone          chan struct{} // closed when the connection has ended
 
 	mu    sync.Mutex // guards calls
 	calls map[uint64]*call
@@ -59,10 +59,10 @@ func (s *Server) admit(raw net.Conn) {
 	c := &serverConn{server: s, raw: raw, gone: make(chan struct{}), calls: make(map[uint64]*call)}
 	s.mu.Lock()
 	over := s.closed || s.draining
-	full := len(s.conns) >= s.cfg.MaxConns || s.greeting >= s.cfg.MaxHandshakes
+	full := len(s.conns) >= s.cfg.MaxConns || s.handshake >= s.cfg.MaxHandshakes
 	if !over && !full {
 		s.conns[c] = struct{}{}
-		s.greeting++
+		s.handshake++
 		s.wg.Add(1)
 		go c.serve()
 	}
@@ -73,7 +73,7 @@ func (s *Server) admit(raw net.Conn) {
 	if full && !over {
 		s.counters.overLimit.Add(1)
 		if s.notices.Due("full") {
-			s.cfg.Log.Warn("rpc: connection refused; raise ServerConfig.MaxConns or MaxHandshakes", "node", s.cfg.ID,
+			s.cfg.Log.Warn("rpc: connection rejected; raise ServerConfig.MaxConns or MaxHandshakes", "node", s.cfg.ID,
 				"address", raw.RemoteAddr(), "MaxConns", s.cfg.MaxConns, "MaxHandshakes", s.cfg.MaxHandshakes)
 		}
 	}
@@ -90,11 +90,11 @@ func (c *serverConn) serve() {
 	defer s.wg.Done()
 	defer close(c.gone)
 	timer := time.AfterFunc(s.cfg.HandshakeTimeout, func() { c.cut(errHandshake) })
-	reader, err := c.greet()
+	reader, err := c.handshake()
 	timer.Stop()
 	s.mu.Lock()
-	s.greeting--
-	c.greeted = err == nil
+	s.handshake--
+	c.handshakeDone = err == nil
 	if err == nil && s.draining {
 		c.out.pushNote(kindGoAway, note{})
 	}
@@ -140,8 +140,8 @@ func (c *serverConn) end(err error) {
 	}
 }
 
-// greet reads the id of the node that connects, and accepts it or answers with the reason of the refusal.
-func (c *serverConn) greet() (*frame.Reader, error) {
+// handshake reads the id of the node that connects, and accepts it or answers with the reason of the rejection.
+func (c *serverConn) handshake() (*frame.Reader, error) {
 	cfg := &c.server.cfg
 	c.conn = c.raw
 	if cfg.TLS != nil {
@@ -163,8 +163,8 @@ func (c *serverConn) greet() (*frame.Reader, error) {
 	}
 	h, err := decodeHello(body)
 	if err != nil {
-		if refusal := diagnose.RefuseTCP(body); refusal != nil {
-			_, _ = c.conn.Write(refusal)
+		if rejection := diagnose.RefuseTCP(body); rejection != nil {
+			_, _ = c.conn.Write(rejection)
 			err = fmt.Errorf("%w: a node of package tcp", err)
 		}
 		return nil, err
@@ -180,13 +180,13 @@ func (c *serverConn) greet() (*frame.Reader, error) {
 		err = c.markAwaited()
 	}
 	if err != nil {
-		w = welcome{refusal: clip(err.Error(), maxHello/2), code: Failed}
+		w = welcome{rejection: clip(err.Error(), maxHello/2), code: Failed}
 	}
-	c.from, c.most, c.sign, c.signed = h.from, h.largest(cfg.MaxMessage), h.patience()/beats, time.Now()
+	c.from, c.most, c.sign, c.signed = h.from, h.largest(cfg.MaxMessage), h.timeout()/beats, time.Now()
 	// An older version pings as often as its own IdleTimeout needs.
-	c.pulse.patience = beats
+	c.pulse.timeout = beats
 	if h.idle == 0 {
-		c.pulse.patience = max(beats, beatsIn(defaultIdle, cfg.IdleTimeout/beats))
+		c.pulse.timeout = max(beats, beatsIn(defaultIdle, cfg.IdleTimeout/beats))
 	}
 	if _, werr := c.conn.Write(frame.New(kindWelcome, w.encode())); err == nil {
 		err = werr
@@ -213,8 +213,8 @@ func (c *serverConn) explain(err error) error {
 	if mistake == nil {
 		return err
 	}
-	refusal := welcome{refusal: "TLS is on one side only: set an Identity on both or on neither", code: Failed}
-	_, _ = c.raw.Write(frame.New(kindWelcome, refusal.encode()))
+	rejection := welcome{rejection: "TLS is on one side only: set an Identity on both or on neither", code: Failed}
+	_, _ = c.raw.Write(frame.New(kindWelcome, rejection.encode()))
 	return fmt.Errorf("%w: %w", err, mistake)
 }
 
@@ -285,7 +285,7 @@ func (c *serverConn) read(reader *frame.Reader) error {
 	}
 }
 
-// skipped refuses the call, and no other, whose request or message was over the limit: a client of an older version does
+// skipped rejects the call, and no other, whose request or message was over the limit: a client of an older version does
 // not know ServerConfig.MaxMessage.
 func (c *serverConn) skipped(err error) error {
 	id, large := skippedCall(err, "message")
@@ -295,7 +295,7 @@ func (c *serverConn) skipped(err error) error {
 	c.server.counters.tooLarge.Add(1)
 	if each := c.lookup(id); each == nil {
 		large.NotRun = true
-		c.refuse(id, large)
+		c.reject(id, large)
 	} else if each.stream != nil {
 		each.stream.finish(large)
 	}
@@ -313,7 +313,7 @@ func (c *serverConn) request(body []byte, now time.Time) error {
 	}
 	each, failure := c.server.newCall(&q, c, now)
 	if failure != nil {
-		c.refuse(q.id, failure)
+		c.reject(q.id, failure)
 		return nil
 	}
 	each.peer, each.verified = c.from, c.server.cfg.TLS != nil
@@ -332,7 +332,7 @@ func (c *serverConn) request(body []byte, now time.Time) error {
 	c.running.Add(1)
 	if failure := c.server.start(each); failure != nil {
 		c.forget(each)
-		c.refuse(q.id, failure)
+		c.reject(q.id, failure)
 		return nil
 	}
 	if each.stream != nil {
@@ -341,8 +341,8 @@ func (c *serverConn) request(body []byte, now time.Time) error {
 	return nil
 }
 
-// refuse answers a call that does not run.
-func (c *serverConn) refuse(id uint64, failure *Error) {
+// reject answers a call that does not run.
+func (c *serverConn) reject(id uint64, failure *Error) {
 	p := response{id: id, err: failure}
 	_ = c.out.push(kindResponse, p.appendHead(nil), nil, 0, behind)
 }

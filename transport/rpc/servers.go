@@ -26,13 +26,13 @@ import (
 //   - Without a connection, a call waits for the first list and for one attempt to connect to each server. It waits at
 //     most DialTimeout. Then the try fails with ErrUnreachable. Calls share these attempts, whose pauses grow to 200 ms.
 //   - A silent server gets calls only if no other server is connected. A server is silent when a call waits there, and a ping
-//     has had no answer for a second.
+//     has had no response for a second.
 //
 // The Client treats lists as follows:
 //   - A new server gets calls as soon as the Client has connected to it.
 //   - A server in ServerList.Left gets no further calls. Its connections close when its calls and streams have ended.
 //   - A server that is merely missing stays in use for MissingTimeout. Then it joins the tier of missing servers. The Client
-//     forgets it when it refuses a connection, or was not needed for five minutes.
+//     forgets it when it rejects a connection, or was not needed for five minutes.
 //   - After an error or an empty list, all known servers stay in use while they accept connections.
 //
 // The servers form tiers: ServerList.Servers, each tier of Backups, the missing servers, and the Unhealthy servers. The Client
@@ -43,14 +43,14 @@ import (
 //   - with ServerList.Goodbyes, the missing servers.
 //
 // A server does not answer in these cases:
-//   - It refuses connections, or keeps closing them.
+//   - It rejects connections, or keeps closing them.
 //   - It takes over a second to connect.
 //   - It is silent.
 //   - It has let five calls in a row reach their deadline.
 //
-// An error of a handler is an answer.
+// An error of a handler is a response.
 type Servers interface {
-	// Watch yields the whole list, first as it is and then after changes. It must return when ctx ends. It may continue
+	// Watch yields the whole list, first as it is and then after changes. It must return when ctx is done. It may continue
 	// after an error. If the sequence ends with an error, the Client calls Watch again after a pause.
 	Watch(ctx context.Context) iter.Seq2[ServerList, error]
 }

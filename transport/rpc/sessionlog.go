@@ -81,7 +81,7 @@ const (
 
 	recordOpened   = 1 // a session
 	recordBegun    = 2 // a call, before its handler runs
-	recordEnded    = 3 // a call, with its answer
+	recordEnded    = 3 // a call, with its response
 	recordSnapshot = 4 // the whole table; replaces the earlier records
 	recordOwner    = 5 // ServerConfig.Group and ID
 )
@@ -156,7 +156,7 @@ func wrapRecord(err error) error {
 	return nil
 }
 
-// setOwner refuses the journal of another server, and names the owner in a journal that has none. A server without a group does neither.
+// setOwner rejects the journal of another server, and names the owner in a journal that has none. A server without a group does neither.
 func (t *table) setOwner(group string, id coterie.NodeID) error {
 	if t.log == nil || group == "" {
 		return nil

@@ -17,11 +17,11 @@ import (
 const window = 1024
 
 // table deduplicates calls that must not be executed twice. For each session it holds the calls that the client may
-// send again, and their answers. The table refuses a call of an unknown session, and a call older than the session's
+// send again, and their responses. The table rejects a call of an unknown session, and a call older than the session's
 // records. Eviction is therefore safe.
 //
 // With a journal, the start of a call is durable before its handler runs. After a restart, a call that had begun and
-// has no saved answer gets ErrUnknownOutcome.
+// has no saved response gets ErrUnknownOutcome.
 type table struct {
 	maxSessions, maxBytes int
 
@@ -34,7 +34,7 @@ type table struct {
 	claims map[claimKey]*claim // calls that a worker has or will have
 }
 
-// claimKey has the caller, so that a repetition by another caller cannot share the answer.
+// claimKey has the caller, so that a repetition by another caller cannot share the response.
 type claimKey struct {
 	session, seq uint64
 	caller       callerSum
@@ -89,7 +89,7 @@ type session struct {
 
 // outcome is the result of a call.
 type outcome struct {
-	caller  callerSum // only this caller gets the answer
+	caller  callerSum // only this caller gets the response
 	running bool      // the fields below are not known yet
 	run     *call     // that executes it; nil once that is over
 	failure *Error
@@ -204,21 +204,21 @@ func (o *outcome) giveUp() {
 
 // begin records the arrival of a call. If mine is true, c must execute the call. Otherwise o is the outcome of the
 // earlier copy, which may still be running.
-func (t *table) begin(g tag, c *call) (o *outcome, mine, durable bool, refused *Error) {
+func (t *table) begin(g tag, c *call) (o *outcome, mine, durable bool, rejected *Error) {
 	t.mu.Lock()
 	s := t.findLocked(g.session)
 	if s == nil {
 		t.mu.Unlock()
-		return nil, false, false, refusal(SessionExpired, "session unknown: %v", ErrSessionExpired)
+		return nil, false, false, rejection(SessionExpired, "session unknown: %v", ErrSessionExpired)
 	}
 	t.forgetLocked(s, g.low)
 	switch {
 	case g.seq < s.low:
 		t.mu.Unlock()
-		return nil, false, s.durable, refusal(UnknownOutcome, "call %d was given up", g.seq)
+		return nil, false, s.durable, rejection(UnknownOutcome, "call %d was given up", g.seq)
 	case g.seq-s.low >= window:
 		t.mu.Unlock()
-		return nil, false, s.durable, refusal(Overloaded, "call %d, while %d is under way", g.seq, s.low)
+		return nil, false, s.durable, rejection(Overloaded, "call %d, while %d is under way", g.seq, s.low)
 	}
 	if o := s.calls[g.seq]; o != nil {
 		t.mu.Unlock()
@@ -226,7 +226,7 @@ func (t *table) begin(g tag, c *call) (o *outcome, mine, durable bool, refused *
 	}
 	if t.bytes > t.maxBytes { // all of one session, which would otherwise be forgotten as others are
 		t.mu.Unlock()
-		return nil, false, s.durable, refusal(Overloaded, "%d bytes of answers, since call %d is under way", t.maxBytes, g.low)
+		return nil, false, s.durable, rejection(Overloaded, "%d bytes of answers, since call %d is under way", t.maxBytes, g.low)
 	}
 	o = &outcome{caller: c.caller, running: true, run: c}
 	s.calls[g.seq] = o
@@ -237,7 +237,7 @@ func (t *table) begin(g tag, c *call) (o *outcome, mine, durable bool, refused *
 		return o, true, s.durable, nil
 	}
 	if err := t.save(record{what: recordBegun, tag: tag{session: s.id, seq: g.seq, low: s.low}}, true); err != nil {
-		failure := refusal(Unavailable, "journal: %v", err)
+		failure := rejection(Unavailable, "journal: %v", err)
 		t.mu.Lock()
 		t.setLocked(g, o, failure, nil)
 		t.mu.Unlock()
@@ -254,7 +254,7 @@ func (t *table) end(g tag, o *outcome, failure *Error, payload []byte) {
 		t.mu.Unlock()
 		return
 	}
-	// Do not wait until the answer is durable. If a crash loses it, a repeated call gets ErrUnknownOutcome.
+	// Do not wait until the response is durable. If a crash loses it, a repeated call gets ErrUnknownOutcome.
 	_ = t.save(record{what: recordEnded, tag: tag{session: g.session, seq: g.seq, low: 1}, caller: o.caller, failure: failure, payload: payload}, false)
 }
 
@@ -295,10 +295,10 @@ func (t *table) save(r record, wait bool) error {
 
 // runOnce runs a call of a session unless that was done before.
 func (s *Server) runOnce(c *call, buf []byte) (payload []byte, failure *Error, silent bool) {
-	o, mine, durable, refused := s.table.begin(c.tag, c)
-	if refused != nil {
-		s.counters.refusedRepeats.Add(1)
-		return nil, refused, false
+	o, mine, durable, rejected := s.table.begin(c.tag, c)
+	if rejected != nil {
+		s.counters.rejectedRepeats.Add(1)
+		return nil, rejected, false
 	}
 	if mine {
 		payload, failure = s.invoke(c, buf)
@@ -311,7 +311,7 @@ func (s *Server) runOnce(c *call, buf []byte) (payload []byte, failure *Error, s
 		return payload, failure, false
 	}
 	if o.caller != c.caller && o.caller != (callerSum{}) {
-		return nil, refusal(Forbidden, "forbidden"), false
+		return nil, rejection(Forbidden, "forbidden"), false
 	}
 	s.counters.repeats.Add(1)
 	if !durable {

@@ -27,8 +27,8 @@ func TestMessageOverTheLimitOfOneSide(t *testing.T) {
 	}{
 		{"request, server's limit", 1 << 20, 1000, 1001, 0},
 		{"request far over the server's limit", 1 << 20, 1000, 1 << 20, 0},
-		{"answer, client's limit", 1000, 1 << 20, 0, 1001},
-		{"answer far over the client's limit", 1000, 1 << 20, 0, 1 << 20},
+		{"response, client's limit", 1000, 1 << 20, 0, 1001},
+		{"response far over the client's limit", 1000, 1 << 20, 0, 1 << 20},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			s := newTestServer(t, ServerConfig{MaxMessage: c.server})
@@ -242,7 +242,7 @@ func TestSlowUploadIsNotCutOff(t *testing.T) {
 	})
 }
 
-// Small calls do not wait behind uploads, be these requests or streams, nor behind large answers.
+// Small calls do not wait behind uploads, be these requests or streams, nor behind large responses.
 func TestSmallCallsBesideUploads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		defer time.Sleep(time.Minute) // until the link has seen that both ends are closed

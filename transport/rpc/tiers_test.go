@@ -200,7 +200,7 @@ func TestASlowHandlerIsNoSilence(t *testing.T) {
 	})
 }
 
-func TestAServerThatRefusesAtOnceAttractsNoCalls(t *testing.T) {
+func TestAServerThatRejectsAtOnceAttractsNoCalls(t *testing.T) {
 	onFarm(t, ClientConfig{}, func(t *testing.T, f *farm) {
 		s, w := newTestServer(t, ServerConfig{}), f.wiresOf("x")
 		Handle(s, "work", func(context.Context, string) (string, error) { return "", &Error{Code: FirstAppCode} })
@@ -213,10 +213,10 @@ func TestAServerThatRefusesAtOnceAttractsNoCalls(t *testing.T) {
 }
 
 func TestTimeBoundsTheDialsToDeadServers(t *testing.T) {
-	refuse := func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }
+	reject := func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }
 	for servers, cfg := range map[int]ClientConfig{1: {Addr: "a"}, 10: {Servers: ServerList{Servers: targets("abcdefghij")}}} {
 		synctest.Test(t, func(t *testing.T) {
-			cfg.DialAddr = refuse
+			cfg.DialAddr = reject
 			f := &farm{t: t, client: newTestClient(t, cfg)}
 			require.Equal(t, 1000, f.spray("", 10*time.Second, time.Minute))
 			dials := f.client.Metrics().Dials

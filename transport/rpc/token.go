@@ -39,7 +39,7 @@ func VerifiedPeer(ctx context.Context) coterie.NodeID {
 	return ""
 }
 
-// callerSum stands for the node and the token of a call, so that no journal holds a token. It is zero in the answers
+// callerSum stands for the node and the token of a call, so that no journal holds a token. It is zero in the responses
 // that releases 1 and 2 have stored.
 type callerSum [16]byte
 

@@ -63,8 +63,8 @@ func TestAStoredAnswerGoesToTheSameCallerOnly(t *testing.T) {
 		require.NoError(t, err)
 		repeat := func(node coterie.NodeID, token string) string {
 			q := request{method: []byte("m"), tag: tag{session, 1, 1}, token: token}
-			answer, err := newTestClient(t, ClientConfig{ID: node, Dial: w.Dial}).link.call(t.Context(), t.Context(), &q)
-			return fmt.Sprint(string(answer), CodeOf(err))
+			response, err := newTestClient(t, ClientConfig{ID: node, Dial: w.Dial}).link.call(t.Context(), t.Context(), &q)
+			return fmt.Sprint(string(response), CodeOf(err))
 		}
 		check := func() {
 			synctest.Wait()
@@ -96,13 +96,13 @@ func TestTheFieldsOfTokensAndCompressionKeepTheirFormat(t *testing.T) {
 	require.Equal(t, append([]byte{kindMessage, 7}, message...), append([]byte{k}, body...))
 }
 
-func TestARefusedCallerIsNoFailureOfTheServer(t *testing.T) {
+func TestARejectedCallerIsNoFailureOfTheServer(t *testing.T) {
 	balancer, err := balance.NewRoundRobin(balance.Config[coterie.NodeID]{Eject: balance.AfterFailures[coterie.NodeID](1, time.Hour)}, "a")
 	require.NoError(t, err)
-	for _, refusal := range []error{ErrForbidden, ErrUnauthenticated} {
+	for _, rejection := range []error{ErrForbidden, ErrUnauthenticated} {
 		picked, err := balancer.Pick("")
 		require.NoError(t, err)
-		choice{new(member), picked}.done(refusal, false)
+		choice{new(member), picked}.done(rejection, false)
 		stats, _ := balancer.Stats("a")
 		require.Zero(t, stats.Failures)
 	}

@@ -28,7 +28,7 @@ func (t Trace) IsZero() bool { return t.TraceID == [16]byte{} }
 const definedFlags = 1 | 2
 
 // Traceparent returns the header's value, "00-<trace id>-<parent id>-<flags>". Flags other than sampled and random are left
-// out, as W3C Trace Context demands of flags that it does not define. OpenTelemetry refuses a header with them.
+// out, as W3C Trace Context demands of flags that it does not define. OpenTelemetry rejects a header with them.
 // Older versions of opentelemetry-go also ignore a header with both defined flags, "03".
 func (t Trace) Traceparent() string {
 	return fmt.Sprintf("00-%x-%x-%02x", t.TraceID, t.SpanID, t.Flags&definedFlags)

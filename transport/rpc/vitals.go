@@ -26,7 +26,7 @@ type vitals struct {
 	dialing   time.Time // since when the member lacks a connection, if no attempt has ended since; otherwise zero
 	slow      bool      // that was maxSilence ago
 	hung      bool      // timeouts has reached maxTimeouts
-	pinged    bool      // a ping waits for its answer
+	pinged    bool      // a ping waits for its response
 	checks    int       // since that ping; counted and not timed, so that a pause of this process is no silence
 	calls     uint64    // that had begun at the last ping
 }
@@ -35,7 +35,7 @@ func (m *member) answers() bool {
 	return m.dialErr == nil && m.breaks < maxBreaks && !m.slow && !m.hung && !m.silent.Load()
 }
 
-// countTimeout notes the outcome of a call. A cancellation and a refusal say nothing about the handlers.
+// countTimeout notes the outcome of a call. A cancellation and a rejection say nothing about the handlers.
 func (m *member) countTimeout(err error) {
 	switch {
 	case err == nil:
@@ -99,7 +99,7 @@ func (p *pool) checkMembers() (changed bool) {
 	return changed
 }
 
-// isSilent pings a quiet connection on which a new call waits or has timed out. It reports whether the answer is overdue.
+// isSilent pings a quiet connection on which a new call waits or has timed out. It reports whether the response is overdue.
 // The ping tells a dead host from a slow handler.
 func (m *member) isSilent(conn *clientConn) bool {
 	switch {

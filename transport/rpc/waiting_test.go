@@ -42,9 +42,9 @@ func TestWaitingCallsLeaveTheirPlaces(t *testing.T) {
 		<-waiting
 	}
 	for range 100 {
-		answer, err := Call[[]byte, []byte](t.Context(), c, "work", []byte("x"))
+		response, err := Call[[]byte, []byte](t.Context(), c, "work", []byte("x"))
 		require.NoError(t, err)
-		require.Equal(t, "x", string(answer))
+		require.Equal(t, "x", string(response))
 	}
 	close(event)
 	wg.Wait()

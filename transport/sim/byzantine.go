@@ -72,12 +72,12 @@ func Equivocate(core coterie.Core, self coterie.NodeID, mutate func(to coterie.N
 type ReplayConfig struct {
 	Self   coterie.NodeID
 	Nodes  []coterie.NodeID // the receivers of old payloads
-	Seed   uint64           // seeds the random draws; use another seed for each node
+	Seed   uint64           // seeds the random choices; use another seed for each node
 	Rate   float64          // old payloads per message that the core sends; default 1
 	Memory int              // how many of the newest payloads are remembered, both sent and received; default 256
 }
 
-// Replay returns a core that also repeats old payloads, its own and received ones, to nodes drawn at random. Signed
+// Replay returns a core that also repeats old payloads, its own and received ones, to nodes chosen at random. Signed
 // payloads of other nodes keep their valid signatures, but are long out of date.
 func Replay(core coterie.Core, cfg ReplayConfig) coterie.Core {
 	if cfg.Rate == 0 {

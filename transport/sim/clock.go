@@ -14,7 +14,7 @@ type Clock struct {
 	ppb    int64 // drift, parts per billion
 	offset int64 // the offset of the wall clock from the node's own time
 
-	baseSkew, basePPB int64 // as drawn for the node
+	baseSkew, basePPB int64 // as chosen for the node
 }
 
 func (c *Clock) open(n *node) {
@@ -25,7 +25,7 @@ func (c *Clock) open(n *node) {
 	c.reset()
 }
 
-// reset restores the skew and the drift that were drawn for the node.
+// reset restores the skew and the drift that were chosen for the node.
 func (c *Clock) reset() {
 	c.setRate(c.basePPB)
 	c.SetSkew(time.Duration(c.baseSkew))

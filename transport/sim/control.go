@@ -163,7 +163,7 @@ func (w *World) heal(text string) {
 }
 
 // HealAll ends every fault, for the phase in which a protocol must make progress. Links are joined, and nodes resume
-// and restart. Disks continue and draw no more crashes. Clocks return to the skew and drift that were drawn by Config.
+// and restart. Disks continue and cause no more crashes. Clocks return to the skew and drift that were chosen by Config.
 // Losses, latencies and slow disks that were set by Config, SetLink or SetDisk remain. Faults that a Schedule has yet
 // to begin will still begin.
 func (w *World) HealAll() {
@@ -211,7 +211,7 @@ func (w *World) SetLinks(l Link) error {
 	return nil
 }
 
-// SetDisk sets the behaviour of a node's disk, and draws again whether the disk is slow. Zero fields mean their
+// SetDisk sets the behaviour of a node's disk, and decides again whether the disk is slow. Zero fields mean their
 // documented defaults, not the values of Config.Disk.
 func (w *World) SetDisk(id coterie.NodeID, d Disk) error {
 	d = d.withDefaults()

@@ -37,7 +37,7 @@ type diagram struct {
 
 // The states of a message, kinds of marks and kinds of spans in the page.
 const (
-	arrived, lost, underWay, refused = 0, 1, 2, 3
+	arrived, lost, inProgress, rejected = 0, 1, 2, 3
 
 	markStart, markCrash, markEvent = 0, 1, 2
 
@@ -129,11 +129,11 @@ func (d *drawing) draw(e *entry) {
 	switch e.kind {
 	case traceSend:
 		text := d.text(d.t.describe(e))
-		d.sends[e.id] = &sending{row: [8]int64{int64(e.node), int64(e.peer), e.at, -1, underWay, text, int64(e.bytes()), -1}}
+		d.sends[e.id] = &sending{row: [8]int64{int64(e.node), int64(e.peer), e.at, -1, inProgress, text, int64(e.bytes()), -1}}
 	case traceReceive:
 		d.arrow(e, arrived)
 	case traceReject:
-		d.arrow(e, refused)
+		d.arrow(e, rejected)
 	case traceLost:
 		d.arrow(e, lost)
 	case traceStart:

@@ -25,7 +25,7 @@ type disk struct {
 
 	batches  []batch // the batches whose effects wait, oldest first
 	head     int     // the index of the oldest waiting batch
-	covered  int     // how many batches the present sync makes durable
+	covered  int     // how many batches the current sync makes durable
 	syncing  bool
 	finished bool // the sync is done, but the node stands still
 

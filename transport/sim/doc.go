@@ -32,7 +32,7 @@
 // Use it to test a protocol, or an application built on a protocol: thousands of seeds, each with its own faults, and
 // an invariant checked after every event. Do not use it for these purposes:
 //
-//   - Proofs: sim is no model checker. It samples schedules and proves nothing about the others.
+//   - Proofs: sim is not a model checker. It samples schedules and proves nothing about the others.
 //   - Code that has goroutines of its own: use testing/synctest, or play the same faults on running nodes by package live.
 //   - Performance of real hardware: the times follow only from the configured distributions.
 //
@@ -48,7 +48,7 @@
 // step, and later Saves queue behind it.
 //
 // A core that spins is a violation. A core spins if it keeps asking for a Tick at a time in the past, and 500 such Ticks
-// save, send and emit nothing. A core may ask for the time of the present call as often as it likes.
+// save, send and emit nothing. A core may ask for the time of the current call as often as it likes.
 //
 // # Fault model
 //

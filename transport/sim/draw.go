@@ -9,7 +9,7 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// Limits bounds the faults that DrawSchedule may draw. Only Nodes is required.
+// Limits bounds the faults that DrawSchedule may choose. Only Nodes is required.
 type Limits struct {
 	Nodes    []coterie.NodeID // required
 	Length   time.Duration    // all faults are over by then; default 30 s
@@ -40,8 +40,8 @@ func (l Limits) WithDefaults() Limits {
 	return l
 }
 
-// DrawSchedule draws a schedule with rates of its own. Each kind of fault is included with an even chance, and its
-// frequency and duration are drawn once per schedule. A thousand schedules therefore differ more than a thousand draws
+// DrawSchedule generates a schedule with rates of its own. Each kind of fault is included with an even chance, and its
+// frequency and duration are chosen once per schedule. A thousand schedules therefore differ more than a thousand draws
 // at one fixed rate (swarm testing: Groce et al., ISSTA 2012). It panics if Limits lacks nodes that it needs.
 func DrawSchedule(seed uint64, limits Limits) Schedule {
 	if len(limits.Nodes) == 0 {
@@ -62,7 +62,7 @@ func DrawSchedule(seed uint64, limits Limits) Schedule {
 	return limits.bound(s)
 }
 
-// drawKind draws all faults of a kind: their rate between one in the whole length and MaxRate, log-uniformly, and their
+// drawKind chooses all faults of a kind: their rate between one in the whole length and MaxRate, log-uniformly, and their
 // usual duration.
 func (l Limits) drawKind(kind FaultKind, src *source) []Fault {
 	lowest := 1 / l.Length.Seconds()
@@ -81,7 +81,7 @@ func (l Limits) drawKind(kind FaultKind, src *source) []Fault {
 	}
 }
 
-// drawFault draws the fields that the kind of the fault needs.
+// drawFault chooses the fields that the kind of the fault needs.
 func (l Limits) drawFault(f *Fault, src *source) {
 	f.Nodes = l.some(src, 1)
 	switch f.Kind {
@@ -116,7 +116,7 @@ func (l Limits) drawFault(f *Fault, src *source) {
 	}
 }
 
-// some draws from 1 to most of the nodes.
+// some chooses from 1 to most of the nodes.
 func (l Limits) some(src *source, most int) []coterie.NodeID {
 	nodes := slices.Clone(l.Nodes)
 	n := 1 + int(src.below(int64(most)))
@@ -127,7 +127,7 @@ func (l Limits) some(src *source, most int) []coterie.NodeID {
 	return nodes[:n:n]
 }
 
-// others draws some of the nodes not named, which is none if all are.
+// others chooses some of the nodes not named, which is none if all are.
 func (l Limits) others(not []coterie.NodeID, src *source) []coterie.NodeID {
 	rest := Limits{Nodes: slices.DeleteFunc(slices.Clone(l.Nodes), func(id coterie.NodeID) bool { return slices.Contains(not, id) })}
 	if len(rest.Nodes) == 0 {

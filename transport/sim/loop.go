@@ -92,7 +92,7 @@ func (n *node) start() {
 			n.w.fail("immutable", fmt.Errorf("a record that %s saved was changed later", n.id))
 		}
 		if err := n.core.Replay(record); err != nil {
-			n.w.fail("replay", fmt.Errorf("%s refuses its own record: %w", n.id, err))
+			n.w.fail("replay", fmt.Errorf("%s rejects its own record: %w", n.id, err))
 			return
 		}
 	}
@@ -268,7 +268,7 @@ func (n *node) step(now time.Time, m *mail) {
 	if err := n.core.Step(now, from, m.payload); err != nil {
 		w.stats.Rejected++
 		if w.trace != nil {
-			w.trace.refused(err)
+			w.trace.rejected(err)
 		}
 	}
 }

@@ -63,7 +63,7 @@ func TestEarlyLeavesBeforeTheSaveAndTheRestAfter(t *testing.T) {
 	require.Equal(t, []string{"a late"}, b.probe("b").take())
 }
 
-func TestLaterBatchesWaitForTheSaveUnderWay(t *testing.T) {
+func TestLaterBatchesWaitForTheSaveInProgress(t *testing.T) {
 	b := newBench(t, fixed(), nil, "a", "b")
 	b.do("a", func(p *probe, _ time.Time) { p.Save([]byte("1")); p.Emit(1) })
 	b.run(time.Millisecond)

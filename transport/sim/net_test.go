@@ -158,7 +158,7 @@ func TestCutsAndPartitions(t *testing.T) {
 	require.Equal(t, all, hears(b))
 }
 
-func TestCutLosesWhatIsUnderWay(t *testing.T) {
+func TestCutLosesWhatIsInProgress(t *testing.T) {
 	b := newBench(t, fixed(), nil, "a", "b")
 	b.do("a", func(p *probe, _ time.Time) { p.Send("b", []byte("x")) })
 	b.Cut("a", "b")

@@ -58,7 +58,7 @@ func (t *Trace) Add(r Record) error {
 		case ok:
 			*end.to = i
 		case end.id != "":
-			return fmt.Errorf("sim: Record.%s %q is no node of the trace", end.field, end.id)
+			return fmt.Errorf("sim: Record.%s %q is not a node of the trace", end.field, end.id)
 		}
 	}
 	if e.node < 0 && e.kind < traceCut || e.peer < 0 && e.concernsTwo() {

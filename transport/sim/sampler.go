@@ -6,13 +6,13 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// Sampler draws the behaviour of one link or disk outside a World, by the distributions and defaults of a World.
+// Sampler chooses the behaviour of one link or disk outside a World, by the distributions and defaults of a World.
 // Package live uses it on running nodes. Its methods need settings that [Fault.Validate] accepts.
 // A Sampler is not safe for concurrent use.
 type Sampler struct{ link link }
 
 // NewSampler returns the Sampler of the link between two nodes. For a disk, name its node twice.
-// The same arguments give the same draws.
+// The same arguments give the same random choices.
 func NewSampler(seed uint64, from, to coterie.NodeID) *Sampler {
 	return &Sampler{link{src: newSource(seed, "link", from, to)}}
 }

@@ -35,7 +35,7 @@ const (
 	FaultForeign FaultKind = "foreign" // Nodes, and To of another cluster, reach each other under the names of their peers
 )
 
-// FaultKinds lists the kinds that DrawSchedule draws by default. Every protocol must survive them.
+// FaultKinds lists the kinds that DrawSchedule generates by default. Every protocol must survive them.
 func FaultKinds() []FaultKind {
 	return []FaultKind{FaultCrash, FaultPause, FaultStall, FaultPartition, FaultCut, FaultLink, FaultDisk, FaultDrift, FaultJump}
 }
@@ -49,13 +49,13 @@ type Fault struct {
 	Nodes    []coterie.NodeID `json:"nodes,omitempty"` // the affected nodes
 	To       []coterie.NodeID `json:"to,omitempty"`    // receivers in FaultCut, FaultLink and FaultFar; the others in FaultForeign
 	Link     *Link            `json:"link,omitempty"`  // for FaultLink
-	Disk     *Disk            `json:"disk,omitempty"`  // for FaultDisk; Slow is not drawn again
+	Disk     *Disk            `json:"disk,omitempty"`  // for FaultDisk; Slow is not chosen again
 	Drift    float64          `json:"drift,omitempty"` // for FaultDrift, in parts per million
 	Jump     time.Duration    `json:"jump,omitempty"`  // for FaultJump
 	Age      time.Duration    `json:"age,omitempty"`   // for FaultRewind; at most back to the time of Apply
 }
 
-// Schedule lists the faults of a run and their times. It is plain data that can be drawn, shrunk, written as JSON and
+// Schedule lists the faults of a run and their times. It is plain data that can be generated, shrunk, written as JSON and
 // kept as a test.
 type Schedule []Fault
 

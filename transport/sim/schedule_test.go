@@ -111,7 +111,7 @@ func TestOverlappingFaultsLastUntilTheLastEnds(t *testing.T) {
 	require.Contains(t, hears(b), "ba")
 }
 
-func TestApplyRefusesAWrongScheduleWhole(t *testing.T) {
+func TestApplyRejectsAWrongScheduleWhole(t *testing.T) {
 	b := newBench(t, fixed(), nil, "a")
 	good := fault(sim.FaultCrash, "a")
 	for _, c := range []struct {

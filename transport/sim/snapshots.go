@@ -11,8 +11,8 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// Snapshots is the folder of snapshots on a node's disk. A snapshot is durable when Close of its writer has returned
-// nil. A crash deletes a snapshot whose writer is still open. A crash drawn by Disk.Crash may happen within Close. Then
+// Snapshots is the directory of snapshots on a node's disk. A snapshot is durable when Close of its writer has returned
+// nil. A crash deletes a snapshot whose writer is still open. A crash chosen by Disk.Crash may happen within Close. Then
 // the snapshot may or may not exist, Close returns an error, and the node is down when its batch ends. While the disk
 // is full (FaultFull), Write and Close return ErrFull, and the node continues. Unlike other Snapshots, it must be used
 // only within the simulation, by one goroutine.

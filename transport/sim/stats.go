@@ -12,7 +12,7 @@ type Stats struct {
 	Events     uint64 // events performed
 	Steps      uint64 // messages given to a core, including a node's messages to itself
 	Ticks      uint64 // Ticks made because their time had come
-	Rejected   uint64 // messages that a core refused with an error
+	Rejected   uint64 // messages that a core rejected with an error
 	Sent       uint64 // messages sent to another node
 	Delivered  uint64 // messages that came into an inbox, repeated ones included
 	Lost       uint64 // messages that did not, for any reason

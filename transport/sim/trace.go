@@ -99,8 +99,8 @@ func (t *Trace) add(e entry) {
 	t.dropped++
 }
 
-// refused says of the newest entry, a message received, that the core refused it.
-func (t *Trace) refused(err error) {
+// rejected says of the newest entry, a message received, that the core rejected it.
+func (t *Trace) rejected(err error) {
 	e := &t.entries[(t.next+len(t.entries)-1)%len(t.entries)]
 	e.kind, e.text = traceReject, err.Error()
 }

@@ -24,7 +24,7 @@ import (
 	"github.com/coterie-go/coterie/transport/sim/simtest"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files again")
 
 // stormy runs a cluster of registers under everything that can be drawn.
 func stormy(seed uint64, trace *sim.Trace) (*cluster, error) {

@@ -134,20 +134,20 @@ func TestChangedPayloadIsAViolation(t *testing.T) {
 	})
 }
 
-func TestRefusedRecordIsAViolation(t *testing.T) {
+func TestRejectedRecordIsAViolation(t *testing.T) {
 	w, err := sim.New(sim.Config{Seed: 1})
 	require.NoError(t, err)
-	require.NoError(t, w.Add("a", sim.Node{New: func(uint64) (coterie.Core, sim.App) { return refuser{&probe{}}, nil }}))
-	require.NoError(t, w.Do("a", func(_ time.Time, core coterie.Core) { core.(refuser).Save([]byte("x")) }))
+	require.NoError(t, w.Add("a", sim.Node{New: func(uint64) (coterie.Core, sim.App) { return rejecter{&probe{}}, nil }}))
+	require.NoError(t, w.Do("a", func(_ time.Time, core coterie.Core) { core.(rejecter).Save([]byte("x")) }))
 	require.NoError(t, w.Run(time.Second))
 	w.Crash("a")
 	w.Restart("a")
 	requireViolation(t, w.Err(), "replay")
 }
 
-type refuser struct{ *probe }
+type rejecter struct{ *probe }
 
-func (refuser) Replay([]byte) error { return errors.New("no") }
+func (rejecter) Replay([]byte) error { return errors.New("no") }
 
 func TestCircleAtOneInstantIsAViolation(t *testing.T) {
 	b := newBench(t, sim.Config{}, nil, "a")
@@ -169,7 +169,7 @@ func TestRunUntil(t *testing.T) {
 	require.NoError(t, b.RunUntil(func() bool { return came }, 0))
 }
 
-// Many messages may be due at one instant, as when a thousand nodes greet each other over equal links: no circle.
+// Many messages may be due at one instant, as when a thousand nodes exchange handshakes over equal links: no circle.
 func TestManyEventsAtOneInstantAreNoCircle(t *testing.T) {
 	testsize.Long(t)
 	b := newBench(t, sim.Config{}, nil, "a")

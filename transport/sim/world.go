@@ -128,7 +128,7 @@ func (w *World) Elapsed() time.Duration { return time.Duration(w.now) }
 // Seed returns Config.Seed.
 func (w *World) Seed() uint64 { return w.cfg.Seed }
 
-// Rand returns a random stream for the test's own draws. The world itself never uses it.
+// Rand returns a random stream for the test's own random choices. The world itself never uses it.
 func (w *World) Rand() *rand.Rand { return w.rng }
 
 // Nodes lists all nodes, up or down, in the order in which they were added.

@@ -233,7 +233,7 @@ func TestSteadyWorldAllocatesNothing(t *testing.T) {
 	require.Zero(t, perRun)
 }
 
-// steady is a core that answers, saves and ticks for ever, and allocates nothing.
+// steady is a core that answers, saves and ticks forever, and allocates nothing.
 type steady struct {
 	coterie.Outbox
 	to   coterie.NodeID

@@ -85,20 +85,20 @@ func (t *Transport) admit(raw net.Conn) {
 		_ = raw.Close()
 		return
 	}
-	if len(t.greeting) >= t.cfg.MaxHandshakes {
-		t.greeting[0].cut(errOverLimit)
-		t.greeting = slices.Delete(t.greeting, 0, 1)
+	if len(t.handshaking) >= t.cfg.MaxHandshakes {
+		t.handshaking[0].cut(errOverLimit)
+		t.handshaking = slices.Delete(t.handshaking, 0, 1)
 	}
-	t.greeting = append(t.greeting, in)
+	t.handshaking = append(t.handshaking, in)
 	t.wg.Add(1)
 	go t.serve(in)
 }
 
-// serve greets a connection and reads from it until it ends.
+// serve sends a handshake to a connection and reads from it until it ends.
 func (t *Transport) serve(in *inbound) {
 	defer t.wg.Done()
 	defer func() { _ = in.raw.Close() }()
-	before, err := t.greet(in)
+	before, err := t.handshake(in)
 	if before != nil {
 		// Its goroutine may be calling the handler still, and a peer has one at a time.
 		<-before.done
@@ -106,7 +106,7 @@ func (t *Transport) serve(in *inbound) {
 	}
 	if err != nil {
 		err = in.why(err)
-		t.counters.countGreeting(err)
+		t.counters.countHandshake(err)
 		t.log("tcp: turned away", in, err)
 	} else {
 		t.counters.accepted.Add(1)
@@ -146,10 +146,10 @@ func (t *Transport) log(what string, in *inbound, err error) {
 	t.cfg.Log.Log(t.ctx, level, what, "node", t.cfg.ID, "peer", in.from, "address", in.raw.RemoteAddr(), "error", err)
 }
 
-// greet reads the id of the node that connects, and registers the connection if it is permitted. before is the
+// handshake reads the id of the node that connects, and registers the connection if it is permitted. before is the
 // connection that it replaces.
-func (t *Transport) greet(in *inbound) (before *inbound, err error) {
-	defer t.greeted(in)
+func (t *Transport) handshake(in *inbound) (before *inbound, err error) {
+	defer t.finishHandshake(in)
 	_ = in.raw.SetDeadline(time.Now().Add(t.cfg.HandshakeTimeout))
 	in.conn = in.raw
 	if t.cfg.TLS != nil {
@@ -169,8 +169,8 @@ func (t *Transport) greet(in *inbound) (before *inbound, err error) {
 	}
 	h, err := decodeHello(payload)
 	if err != nil {
-		if refusal := diagnose.RefuseRPC(payload); refusal != nil {
-			_, _ = in.conn.Write(refusal)
+		if rejection := diagnose.RefuseRPC(payload); rejection != nil {
+			_, _ = in.conn.Write(rejection)
 			err = fmt.Errorf("%w: a client of package rpc", err)
 		}
 		return nil, err
@@ -179,12 +179,12 @@ func (t *Transport) greet(in *inbound) (before *inbound, err error) {
 	if err == nil {
 		before, err = t.register(in, h)
 	}
-	var answer welcome
+	var response welcome
 	if err != nil {
-		answer.refusal = err.Error()
-		answer.refusal = answer.refusal[:min(len(answer.refusal), maxHello/2)] // it may list all names of a certificate
+		response.rejection = err.Error()
+		response.rejection = response.rejection[:min(len(response.rejection), maxHello/2)] // it may list all names of a certificate
 	}
-	if _, werr := in.conn.Write(frame.New(kindWelcome, answer.encode())); err == nil && werr != nil {
+	if _, werr := in.conn.Write(frame.New(kindWelcome, response.encode())); err == nil && werr != nil {
 		err = werr
 	}
 	return before, err
@@ -215,11 +215,11 @@ func (in *inbound) explain(err error) error {
 	return fmt.Errorf("%w: %w", err, mistake)
 }
 
-// greeted removes a connection from the list of unfinished handshakes.
-func (t *Transport) greeted(in *inbound) {
+// finishHandshake removes a connection from the list of unfinished handshakes.
+func (t *Transport) finishHandshake(in *inbound) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.greeting = slices.DeleteFunc(t.greeting, func(other *inbound) bool { return other == in })
+	t.handshaking = slices.DeleteFunc(t.handshaking, func(other *inbound) bool { return other == in })
 }
 
 // register lets a connection in, or says why not. A peer has one connection to this node, the newest: if the one
@@ -301,11 +301,11 @@ type intake struct {
 // life without a ping, because the peer's ping waits behind megabytes in flight.
 func (i *intake) Read(b []byte) (int, error) {
 	i.count()
-	now, patience := time.Now(), i.t.cfg.IdleTimeout
-	if latest := now.Add(patience); latest.Sub(i.deadline) > patience/16 {
+	now, timeout := time.Now(), i.t.cfg.IdleTimeout
+	if latest := now.Add(timeout); latest.Sub(i.deadline) > timeout/16 {
 		i.deadline = latest
 		_ = i.in.raw.SetReadDeadline(latest)
-		if now.Sub(i.signed) > patience/4 {
+		if now.Sub(i.signed) > timeout/4 {
 			if err := i.sign(now, pong{}); err != nil {
 				return 0, err
 			}
@@ -319,10 +319,10 @@ func (i *intake) Read(b []byte) (int, error) {
 }
 
 // sign sends a pong.
-func (i *intake) sign(now time.Time, answer pong) error {
+func (i *intake) sign(now time.Time, response pong) error {
 	i.signed = now
 	_ = i.in.raw.SetWriteDeadline(now.Add(i.t.cfg.IdleTimeout))
-	_, err := i.in.conn.Write(answer.frame())
+	_, err := i.in.conn.Write(response.frame())
 	return err
 }
 

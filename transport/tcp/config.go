@@ -27,7 +27,7 @@ type Config struct {
 	TLS *transport.Identity
 
 	// AcceptUnknown accepts connections from nodes that are not among the peers. With TLS, their
-	// certificate must still name them. By default they are refused.
+	// certificate must still name them. By default they are rejected.
 	AcceptUnknown bool
 
 	// InsecureSkipNameCheck is for a Listener and a Dial that bring their own TLS, with one certificate for all nodes.
@@ -42,7 +42,7 @@ type Config struct {
 
 	MaxPayload    int // bytes of one payload, sent or received; the lower limit of both nodes counts; default 8 MiB
 	QueueBytes    int // bytes waiting for one peer, and as many being written; then the oldest is dropped; default 16 MiB
-	MaxConns      int // peers connected to this node at a time; one more is refused; default 1024
+	MaxConns      int // peers connected to this node at a time; one more is rejected; default 1024
 	MaxHandshakes int // connections without a complete handshake; for one more the oldest is closed; default 128
 
 	HandshakeTimeout time.Duration // for dialling, TLS and hello together, on each side; default 5 s
@@ -52,13 +52,13 @@ type Config struct {
 
 	Listener net.Listener                                                // accepts peers instead of Listen; Close closes it
 	Dial     func(ctx context.Context, address string) (net.Conn, error) // default a net.Dialer over tcp
-	Log      *slog.Logger                                                // peers found, lost and refused; default silent
+	Log      *slog.Logger                                                // peers found, lost and rejected; default silent
 
-	// Logger is the former name of Log.
+	// Logger is the previous name of Log.
 	//
 	// Deprecated: use Log.
 	Logger *slog.Logger
-	// Identity is the former name of TLS.
+	// Identity is the previous name of TLS.
 	//
 	// Deprecated: use TLS.
 	Identity *transport.Identity

@@ -12,10 +12,10 @@ import (
 // These are the kinds of frames on a connection. Package frame defines the format of a frame.
 const (
 	kindHello   byte = 1 // the first frame on a connection: the node that connects, and the node that it wants to reach
-	kindWelcome byte = 2 // the answer to it: come in, or why not
+	kindWelcome byte = 2 // the response to it: come in, or why not
 	kindData    byte = 3 // a payload
 	kindPing    byte = 4 // from the node that connected: are you there? With the number of its process, see newPing
-	kindPong    byte = 5 // the answer to a ping; also sent unasked now and then while much data arrives
+	kindPong    byte = 5 // the response to a ping; also sent unasked now and then while much data arrives
 )
 
 func newReader(from io.Reader, limit int) *frame.Reader {
@@ -42,21 +42,21 @@ func decodeHello(payload []byte) (hello, error) {
 	return h, nil
 }
 
-// welcome answers a hello: the reason for which it is refused, or none.
-type welcome struct{ refusal string }
+// welcome answers a hello: the reason for which it is rejected, or none.
+type welcome struct{ rejection string }
 
-func (w welcome) encode() []byte { return wire.AppendString(nil, w.refusal) }
+func (w welcome) encode() []byte { return wire.AppendString(nil, w.rejection) }
 
 func decodeWelcome(payload []byte) (welcome, error) {
 	r := wire.NewReader(payload)
-	w := welcome{refusal: r.String()}
+	w := welcome{rejection: r.String()}
 	if err := r.Done(); err != nil {
 		return welcome{}, fmt.Errorf("welcome: %w", err)
 	}
 	return w, nil
 }
 
-// pong answers a ping that had the number of a process. Older versions send pings without a number, and refuse a pong
+// pong answers a ping that had the number of a process. Older versions send pings without a number, and reject a pong
 // that is not empty. An unasked sign of life is empty too.
 type pong struct {
 	maxPayload uint64 // Config.MaxPayload of the node that answers; 0 if it is not known

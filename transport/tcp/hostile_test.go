@@ -104,7 +104,7 @@ func (v *victim) attack(t *testing.T) net.Conn {
 	return conn
 }
 
-// enter says hello and reads the answer.
+// enter says hello and reads the response.
 func enter(t *testing.T, conn net.Conn, from, to coterie.NodeID) welcome {
 	t.Helper()
 	_, err := conn.Write(frame.New(kindHello, hello{from, to}.encode()))
@@ -125,7 +125,7 @@ func requireCutOff(t *testing.T, conn net.Conn) {
 	require.False(t, errors.Is(err, os.ErrDeadlineExceeded), "the connection was not closed")
 }
 
-func TestStrangerIsRefused(t *testing.T) {
+func TestStrangerIsRejected(t *testing.T) {
 	v := newVictim(t, Config{})
 	v.befriend(t, nil)
 	stranger := mustStart(t, Config{ID: "stranger", Peers: map[coterie.NodeID]string{"victim": v.Addr().String()}})
@@ -133,7 +133,7 @@ func TestStrangerIsRefused(t *testing.T) {
 	eventually(t, "the stranger is counted", func() bool { return v.Metrics().Strangers > 0 })
 	eventually(t, "the stranger learns of it", func() bool { return stranger.Metrics().DialErrors > 0 })
 	conn := v.attack(t)
-	require.Contains(t, enter(t, conn, "stranger", "victim").refusal, "not among the peers")
+	require.Contains(t, enter(t, conn, "stranger", "victim").rejection, "not among the peers")
 	requireCutOff(t, conn)
 	v.undisturbed(t)
 	require.Zero(t, stranger.Metrics().Sent)
@@ -142,11 +142,11 @@ func TestStrangerIsRefused(t *testing.T) {
 	require.Equal(t, "stranger:let me in", <-v.got, "once it is a peer it gets in by itself")
 }
 
-func TestPeerThatLooksForAnotherNodeIsRefused(t *testing.T) {
+func TestPeerThatLooksForAnotherNodeIsRejected(t *testing.T) {
 	v := newVictim(t, Config{})
 	v.befriend(t, nil)
 	conn := v.attack(t)
-	require.Contains(t, enter(t, conn, "enemy", "elsewhere").refusal, "not elsewhere")
+	require.Contains(t, enter(t, conn, "enemy", "elsewhere").rejection, "not elsewhere")
 	requireCutOff(t, conn)
 	require.Equal(t, uint64(1), v.Metrics().Strangers)
 	v.undisturbed(t)
@@ -163,7 +163,7 @@ func TestAcceptUnknown(t *testing.T) {
 	require.Equal(t, "newcomer:hello", <-v.got)
 }
 
-func TestWrongCertificateIsRefused(t *testing.T) {
+func TestWrongCertificateIsRejected(t *testing.T) {
 	ca, other := mustCA(t), mustCA(t)
 	v := newVictim(t, Config{TLS: mustIdentity(t, ca, "victim")})
 	v.befriend(t, mustIdentity(t, ca, "friend"))
@@ -200,14 +200,14 @@ func TestWrongCertificateIsRefused(t *testing.T) {
 	}
 }
 
-// Why a node is refused is told however much there is to say: an error that lists the names of a certificate may be longer
-// than the answer can be.
-func TestLongRefusalIsUnderstood(t *testing.T) {
+// Why a node is rejected is told however much there is to say: an error that lists the names of a certificate may be longer
+// than the response can be.
+func TestLongRejectionIsUnderstood(t *testing.T) {
 	ca := mustCA(t)
 	v := newVictim(t, Config{TLS: mustIdentity(t, ca, "victim")})
 	conn := tls.Client(v.attack(t), mustIdentity(t, ca, "enemy").ClientTLS("victim"))
-	answer := enter(t, conn, coterie.NodeID(strings.Repeat("\x01", maxID)), "victim")
-	require.Contains(t, answer.refusal, transport.ErrIdentity.Error())
+	response := enter(t, conn, coterie.NodeID(strings.Repeat("\x01", maxID)), "victim")
+	require.Contains(t, response.rejection, transport.ErrIdentity.Error())
 }
 
 // A node that dials must not talk to who answers at the address, but to the node it means.
@@ -221,19 +221,19 @@ func TestImpostorAtThePeersAddress(t *testing.T) {
 			ID: "a", TLS: mustIdentity(t, ca, "a"), Peers: map[coterie.NodeID]string{"b": at.Addr().String()},
 		})
 		require.NoError(t, a.Send("b", []byte("secret")))
-		eventually(t, "the certificate is refused", func() bool { return a.Metrics().DialErrors >= 2 })
+		eventually(t, "the certificate is rejected", func() bool { return a.Metrics().DialErrors >= 2 })
 		require.Zero(t, a.Metrics().Sent)
 	}
 }
 
 // A length that nobody means to send ends the connection when the header arrives.
-func TestFrameOf4GiBIsRefused(t *testing.T) {
+func TestFrameOf4GiBIsRejected(t *testing.T) {
 	v := newVictim(t, Config{})
 	v.befriend(t, nil)
 	header := frame.New(kindData, nil)
 	for _, length := range []uint32{1<<32 - 1, frame.MaxLength + 1} {
 		conn := v.attack(t)
-		require.Empty(t, enter(t, conn, "enemy", "victim").refusal)
+		require.Empty(t, enter(t, conn, "enemy", "victim").rejection)
 		before := v.Metrics().TooLarge
 		binary.BigEndian.PutUint32(header[2:], length)
 		_, err := conn.Write(header)
@@ -253,7 +253,7 @@ func TestPayloadOverTheReceiversLimit(t *testing.T) {
 	require.ErrorIs(t, v.friend.Send("victim", make([]byte, 1001)), transport.ErrTooLarge)
 
 	older := v.attack(t) // does not know the limit
-	require.Empty(t, enter(t, older, "enemy", "victim").refusal)
+	require.Empty(t, enter(t, older, "enemy", "victim").rejection)
 	_, err := older.Write(append(frame.New(kindData, make([]byte, 1<<20)), frame.New(kindData, []byte("small"))...))
 	require.NoError(t, err)
 	require.Equal(t, "enemy:small", <-v.got)
@@ -305,7 +305,7 @@ func TestGarbageIsCutOff(t *testing.T) {
 		before := v.Metrics().BadFrames
 		conn := v.attack(t)
 		if c.entered {
-			require.Empty(t, enter(t, conn, "enemy", "victim").refusal)
+			require.Empty(t, enter(t, conn, "enemy", "victim").rejection)
 		}
 		_, err := conn.Write(c.data)
 		require.NoError(t, err)
@@ -328,19 +328,19 @@ func TestSilentConnectionsGiveWay(t *testing.T) {
 	require.LessOrEqual(t, v.Metrics().OverLimit, uint64(20))
 }
 
-func TestConnectionsOverTheLimitAreRefused(t *testing.T) {
+func TestConnectionsOverTheLimitAreRejected(t *testing.T) {
 	v := newVictim(t, Config{MaxConns: 2, AcceptUnknown: true})
 	v.befriend(t, nil)
 	enemy, third := v.attack(t), v.attack(t)
-	require.Empty(t, enter(t, enemy, "enemy", "victim").refusal)
-	require.Contains(t, enter(t, third, "third", "victim").refusal, "too many")
+	require.Empty(t, enter(t, enemy, "enemy", "victim").rejection)
+	require.Contains(t, enter(t, third, "third", "victim").rejection, "too many")
 	requireCutOff(t, third)
 	eventually(t, "it is counted", func() bool { return v.Metrics().OverLimit == 1 })
 	require.Equal(t, 2, v.Metrics().Connected)
 	v.undisturbed(t)
 	require.NoError(t, enemy.Close())
 	eventually(t, "there is room again", func() bool { return v.Metrics().Connected == 1 })
-	require.Empty(t, enter(t, v.attack(t), "third", "victim").refusal)
+	require.Empty(t, enter(t, v.attack(t), "third", "victim").rejection)
 }
 
 // A peer has one connection to a node. The newest counts: of the one before, the peer may know nothing any more.
@@ -348,8 +348,8 @@ func TestNewerConnectionReplacesOlder(t *testing.T) {
 	v := newVictim(t, Config{})
 	v.befriend(t, nil)
 	older, newer := v.attack(t), v.attack(t)
-	require.Empty(t, enter(t, older, "enemy", "victim").refusal)
-	require.Empty(t, enter(t, newer, "enemy", "victim").refusal)
+	require.Empty(t, enter(t, older, "enemy", "victim").rejection)
+	require.Empty(t, enter(t, newer, "enemy", "victim").rejection)
 	requireCutOff(t, older)
 	_, err := newer.Write(frame.New(kindData, []byte("still there")))
 	require.NoError(t, err)
@@ -414,11 +414,11 @@ func TestSlowReaderLosesTheOldest(t *testing.T) {
 	eventually(t, "the messages of a full queue share writes", func() bool { return v.Metrics().Sent > v.Metrics().Writes+500 })
 }
 
-// Attacks, refusals and restarts leave neither goroutines nor descriptors behind.
+// Attacks, rejections and restarts leave neither goroutines nor descriptors behind.
 func TestNothingLeaks(t *testing.T) {
 	goroutines, descriptors := runtime.NumGoroutine(), openDescriptors(t)
 	for _, test := range []func(t *testing.T){
-		TestStrangerIsRefused, TestWrongCertificateIsRefused, TestImpostorAtThePeersAddress, TestFrameOf4GiBIsRefused,
+		TestStrangerIsRejected, TestWrongCertificateIsRejected, TestImpostorAtThePeersAddress, TestFrameOf4GiBIsRejected,
 		TestGarbageIsCutOff, TestSilentConnectionsGiveWay, TestNewerConnectionReplacesOlder, TestSlowReaderLosesTheOldest,
 	} {
 		t.Run("", test)
@@ -446,15 +446,15 @@ func TestNewerConnectionWaitsForTheHandler(t *testing.T) {
 		<-release // what no handler should do
 	})
 	older, newer := v.attack(t), v.attack(t)
-	require.Empty(t, enter(t, older, "enemy", "victim").refusal)
+	require.Empty(t, enter(t, older, "enemy", "victim").rejection)
 	_, err := older.Write(frame.New(kindData, []byte("older")))
 	require.NoError(t, err)
 	require.Equal(t, "older", <-entered)
-	require.Empty(t, enter(t, newer, "enemy", "victim").refusal)
+	require.Empty(t, enter(t, newer, "enemy", "victim").rejection)
 	_, err = newer.Write(frame.New(kindData, []byte("newer")))
 	require.NoError(t, err)
 	newest := v.attack(t)
-	require.Empty(t, enter(t, newest, "enemy", "victim").refusal)
+	require.Empty(t, enter(t, newest, "enemy", "victim").rejection)
 	_, err = newest.Write(append(frame.New(kindData, []byte("newest")), newPing(1)...))
 	require.NoError(t, err)
 	require.Equal(t, uint64(1), v.Metrics().Accepted, "the others wait")

@@ -59,7 +59,7 @@ func TestExpiredPeerIsDisconnected(t *testing.T) {
 	})
 }
 
-func TestExpiredCertificateIsRefusedAtTheStart(t *testing.T) {
+func TestExpiredCertificateIsRejectedAtTheStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		identity := mustIdentity(t, mustCA(t), "a")
 		time.Sleep(lifetime + 1)
@@ -136,7 +136,7 @@ func TestRenewCertificates(t *testing.T) {
 		}
 	}
 	require.ErrorIs(t, identities["a"].Renew(issue(next, "b", rootOf(next))), transport.ErrIdentity)
-	talk("after a refused renewal")
+	talk("after a rejected renewal")
 }
 
 func toStrings(all [][]byte) (out []string) {
@@ -158,15 +158,15 @@ func TestMistakesAreNamed(t *testing.T) {
 	ca := mustCA(t)
 	secure, plain := mustIdentity(t, ca, "a"), (*transport.Identity)(nil)
 	for _, c := range []struct {
-		what         string
-		here, there  *transport.Identity
-		answer, want string
+		what           string
+		here, there    *transport.Identity
+		response, want string
 	}{
 		{what: "no TLS here", there: mustIdentity(t, ca, "b"), here: plain, want: "TLS is on one side only"},
 		{what: "no TLS there", there: plain, here: secure, want: "does not use TLS"},
-		{what: "HTTP", answer: "HTTP/1.1 400 Bad Request\r\n\r\n", want: "port of another service"},
-		{what: "HTTP and TLS", here: secure, answer: "HTTP/1.1 400 Bad Request\r\n\r\n", want: "port of another service"},
-		{what: "no answer", want: "gave no answer"},
+		{what: "HTTP", response: "HTTP/1.1 400 Bad Request\r\n\r\n", want: "port of another service"},
+		{what: "HTTP and TLS", here: secure, response: "HTTP/1.1 400 Bad Request\r\n\r\n", want: "port of another service"},
+		{what: "no answer", want: "gave no response"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			var log journal
@@ -179,7 +179,7 @@ func TestMistakesAreNamed(t *testing.T) {
 					return strings.Contains(atB.String(), "set an Identity on both sides or on neither")
 				})
 			} else {
-				address = answering(t, c.answer)
+				address = answering(t, c.response)
 			}
 			a := mustStart(t, Config{
 				ID: "a", Peers: map[coterie.NodeID]string{"b": address}, TLS: c.here, Log: log.logger(), MaxBackoff: 50 * time.Millisecond,
@@ -221,10 +221,10 @@ func TestCallerAtThePortOfATransport(t *testing.T) {
 	hello := []byte{3, 1, 'c', 5, 1, 'v', 0} // fields 1 and 2, as package rpc encodes them
 	_, err := conn.Write(frame.New(kindHello, hello))
 	require.NoError(t, err)
-	_, answer, err := newReader(conn, maxHello).Next()
+	_, response, err := newReader(conn, maxHello).Next()
 	require.NoError(t, err)
-	require.Equal(t, byte(3), answer[0])
-	require.Contains(t, string(answer), "this is a port of package transport/tcp")
+	require.Equal(t, byte(3), response[0])
+	require.Contains(t, string(response), "this is a port of package transport/tcp")
 	require.Nil(t, diagnose.RefuseRPC(hello[:3]))
 }
 

@@ -122,7 +122,7 @@ func TestHalfOpenConnectionTimesOut(t *testing.T) {
 		began = time.Now()
 		idle, err := p.dial(t.Context(), "v:1")
 		require.NoError(t, err)
-		require.Empty(t, enter(t, idle, "a", "v").refusal)
+		require.Empty(t, enter(t, idle, "a", "v").rejection)
 		requireCutOff(t, idle)
 		require.Equal(t, 15*time.Second, time.Since(began))
 		synctest.Wait()
@@ -150,7 +150,7 @@ func TestIdleConnectionStays(t *testing.T) {
 }
 
 // A peer that is connected but gives no sign of life is given up, and tried again.
-func TestPingWithoutAnswerBreaksTheConnection(t *testing.T) {
+func TestPingWithoutResponseBreaksTheConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p pipes
 		l := p.listen("b:1")
@@ -165,7 +165,7 @@ func TestPingWithoutAnswerBreaksTheConnection(t *testing.T) {
 				break
 			}
 		}
-		// A ping follows the first payload at once, and its answer has 15 s.
+		// A ping follows the first payload at once, and its response has 15 s.
 		require.Equal(t, 15*time.Second, time.Since(began))
 		synctest.Wait()
 		require.Equal(t, uint64(1), a.Metrics().IdleTimeouts)

@@ -28,7 +28,7 @@ func TestAddressesAreDialledInTurn(t *testing.T) {
 	})
 }
 
-func TestWithdrawnPeerIsNotDialledForEver(t *testing.T) {
+func TestWithdrawnPeerIsNotDialledForever(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p pipes
 		a := p.start(t, Config{ID: "a", Peers: peers("b")})

@@ -26,14 +26,14 @@ type Metrics struct {
 	Lost    uint64 `help:"Payloads in a write that failed. Some of them may have arrived."`
 
 	Dials      uint64 `help:"Attempts to connect."`
-	DialErrors uint64 `help:"Attempts to connect that failed or were refused."`
+	DialErrors uint64 `help:"Attempts to connect that failed or were rejected."`
 	Broken     uint64 `help:"Outgoing connections that ended unexpectedly."`
 	Accepted   uint64 `help:"Connections of peers that were let in."`
 	Replaced   uint64 `help:"Connections that were closed because the same peer made a newer connection."`
 	Connected  int    `help:"Peers that are connected to this node."`
 	Duplicates uint64 `help:"Times that a peer connected while another process with its name was running."`
 
-	// These count refused and closed incoming connections, and refused frames, by reason.
+	// These count rejected and closed incoming connections, and rejected frames, by reason.
 	Strangers         uint64 `help:"Connections of nodes that are not among the peers, or that look for another node."`
 	BadCertificates   uint64 `help:"Connections with a missing, wrong, expired or revoked certificate, an older TLS, or no TLS."`
 	HandshakeTimeouts uint64 `help:"Connections that did not complete their handshake in time."`
@@ -83,8 +83,8 @@ var (
 	errExpired   = errors.New("the peer's certificate has expired")
 )
 
-// countGreeting counts why a connection was turned away before it was let in.
-func (c *counters) countGreeting(err error) {
+// countHandshake counts why a connection was turned away before it was let in.
+func (c *counters) countHandshake(err error) {
 	switch {
 	case errors.Is(err, errOverLimit):
 		c.overLimit.Add(1)

@@ -21,8 +21,8 @@ import (
 	"github.com/coterie-go/coterie/transport/internal/frame"
 )
 
-// errRefused is returned when the peer refuses this node.
-var errRefused = errors.New("refused by the peer")
+// errRejected is returned when the peer rejects this node.
+var errRejected = errors.New("rejected by the peer")
 
 // peer is the sending side of this node to another: a queue, and the goroutine that connects and writes.
 type peer struct {
@@ -31,14 +31,14 @@ type peer struct {
 	queue   *queue
 	running atomic.Bool // the goroutine was started
 	// unwanted is set when LocatePeer has left only the owner's address. The next failure then drops the queue, because a
-	// removed node would otherwise be dialled for ever.
+	// removed node would otherwise be dialled forever.
 	unwanted atomic.Bool
 
 	ctx  context.Context // ends with the peer, or the Transport
 	stop context.CancelFunc
 	rush chan struct{}         // has an element when a pause before the next attempt should end; of capacity 1
 	most atomic.Uint64         // bytes of a payload that the peer takes; 0 if that is not known
-	full atomic.Pointer[error] // why the peer refused the last connection, if it has too many; nil else
+	full atomic.Pointer[error] // why the peer rejected the last connection, if it has too many; nil else
 
 	lost time.Time // since when no connection could be made, zero while there is one; used by the peer's goroutine
 
@@ -46,7 +46,7 @@ type peer struct {
 	address string             // the candidate that is dialled
 	owners  string             // the address from Config.Peers or SetPeer; may be empty
 	located []string           // the addresses from LocatePeer
-	leave   context.CancelFunc // ends the present connection or attempt
+	leave   context.CancelFunc // ends the current connection or attempt
 }
 
 func newPeer(t *Transport, id coterie.NodeID, address string) *peer {
@@ -115,7 +115,7 @@ func (p *peer) hurry() {
 	}
 }
 
-// attempt returns the data for the next attempt: a context that move ends, and the present address.
+// attempt returns the data for the next attempt: a context that move ends, and the current address.
 func (p *peer) attempt() (context.Context, context.CancelFunc, string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -181,7 +181,7 @@ func (p *peer) pause(failures int) {
 	}
 }
 
-// connectAndWrite makes a connection and writes to it until it breaks or ctx ends.
+// connectAndWrite makes a connection and writes to it until it breaks or ctx is done.
 func (p *peer) connectAndWrite(ctx context.Context, address string) (connected bool, err error) {
 	t := p.t
 	t.counters.dials.Add(1)
@@ -216,14 +216,14 @@ func (p *peer) logConnected(address string) {
 	p.t.cfg.Log.Info(what, "node", p.t.cfg.ID, "peer", p.id, "address", address)
 }
 
-// logFailure warns, rarely, of a peer that refuses this node or is no node. It warns of a peer that cannot be reached after
+// logFailure warns, rarely, of a peer that rejects this node or is not a node. It warns of a peer that cannot be reached after
 // three times the longest pause, because the nodes of a cluster do not start at the same moment.
 func (p *peer) logFailure(address string, err error) {
 	if p.lost.IsZero() {
 		p.lost = time.Now()
 	}
 	level := slog.LevelDebug
-	lasts := errors.Is(err, errRefused) || diagnose.Certain(err) || time.Since(p.lost) >= 3*p.t.cfg.MaxBackoff
+	lasts := errors.Is(err, errRejected) || diagnose.Certain(err) || time.Since(p.lost) >= 3*p.t.cfg.MaxBackoff
 	if lasts && p.t.notices.Due("reach "+string(p.id)) {
 		level = slog.LevelWarn
 	}
@@ -264,7 +264,7 @@ func (p *peer) connect(ctx context.Context, address string) (*outbound, error) {
 		out.conn = secure
 	}
 	if err == nil {
-		err = p.greet(out)
+		err = p.handshake(out)
 	}
 	if !stop() && err == nil {
 		err = ctx.Err()
@@ -285,8 +285,8 @@ func (p *peer) clientTLS() *tls.Config {
 	return c
 }
 
-// greet says hello and reads the answer.
-func (p *peer) greet(out *outbound) error {
+// handshake says hello and reads the response.
+func (p *peer) handshake(out *outbound) error {
 	if _, err := out.conn.Write(frame.New(kindHello, hello{from: p.t.cfg.ID, to: p.id}.encode())); err != nil {
 		return err
 	}
@@ -299,16 +299,16 @@ func (p *peer) greet(out *outbound) error {
 		return fmt.Errorf("%w: kind %d in place of welcome", frame.ErrBad, kind)
 	}
 	w, err := decodeWelcome(payload)
-	if err == nil && w.refusal != "" {
-		err = fmt.Errorf("%w: %q", errRefused, w.refusal)
-		if strings.HasPrefix(w.refusal, errOverLimit.Error()) {
+	if err == nil && w.rejection != "" {
+		err = fmt.Errorf("%w: %q", errRejected, w.rejection)
+		if strings.HasPrefix(w.rejection, errOverLimit.Error()) {
 			err = fmt.Errorf("%w: %w", err, coterie.ErrOverloaded)
 		}
 	}
 	return err
 }
 
-// exchange writes the queue, and pings, while another goroutine reads the answers to these, until either fails.
+// exchange writes the queue, and pings, while another goroutine reads the responses to these, until either fails.
 func (p *peer) exchange(ctx context.Context, out *outbound) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -335,9 +335,9 @@ func (p *peer) exchange(ctx context.Context, out *outbound) error {
 
 // write writes the queue until a write fails. It returns nil when the connection has ended.
 func (p *peer) write(out *outbound, gone <-chan struct{}) error {
-	c, patience := &p.t.counters, p.t.cfg.IdleTimeout
+	c, timeout := &p.t.counters, p.t.cfg.IdleTimeout
 	_ = out.raw.SetDeadline(time.Time{})
-	ticker := time.NewTicker(max(patience/3, 1))
+	ticker := time.NewTicker(max(timeout/3, 1))
 	defer ticker.Stop()
 	ready := make(chan struct{}) // stands for wake where there may be more to write
 	close(ready)
@@ -348,7 +348,7 @@ func (p *peer) write(out *outbound, gone <-chan struct{}) error {
 		}
 		wake := p.queue.wake
 		if b := p.queue.take(); b.frames > 0 {
-			n, err := out.writeAll(b.buf[b.head:], patience)
+			n, err := out.writeAll(b.buf[b.head:], timeout)
 			c.sentBytes.Add(uint64(n))
 			p.queue.recycle(b)
 			if err != nil {
@@ -360,7 +360,7 @@ func (p *peer) write(out *outbound, gone <-chan struct{}) error {
 			wake = ready
 			if !introduced {
 				introduced = true
-				if err := out.ask(p.t.ping, patience); err != nil {
+				if err := out.ask(p.t.ping, timeout); err != nil {
 					return err
 				}
 			}
@@ -370,7 +370,7 @@ func (p *peer) write(out *outbound, gone <-chan struct{}) error {
 			return nil
 		case <-ticker.C:
 			p.queue.trim()
-			if err := out.ask(p.t.ping, patience); err != nil {
+			if err := out.ask(p.t.ping, timeout); err != nil {
 				return err
 			}
 		case <-wake:
@@ -387,11 +387,11 @@ func (p *peer) write(out *outbound, gone <-chan struct{}) error {
 // maxWrite is how much must be written within a deadline.
 const maxWrite = 256 << 10
 
-// writeAll writes a block. A slow peer has patience for each part of the block. A peer that accepts no bytes in that
+// writeAll writes a block. A slow peer gets the timeout for each part of the block. A peer that accepts no bytes in that
 // time is given up.
-func (out *outbound) writeAll(block []byte, patience time.Duration) (written int, err error) {
+func (out *outbound) writeAll(block []byte, timeout time.Duration) (written int, err error) {
 	for written < len(block) {
-		_ = out.raw.SetWriteDeadline(time.Now().Add(patience))
+		_ = out.raw.SetWriteDeadline(time.Now().Add(timeout))
 		n, err := out.conn.Write(block[written:min(written+maxWrite, len(block))])
 		written += n
 		if err != nil {
@@ -401,17 +401,17 @@ func (out *outbound) writeAll(block []byte, patience time.Duration) (written int
 	return written, nil
 }
 
-// ask sends a ping, unless the answer to an earlier one is awaited.
-func (out *outbound) ask(ping []byte, patience time.Duration) error {
+// ask sends a ping, unless the response to an earlier one is awaited.
+func (out *outbound) ask(ping []byte, timeout time.Duration) error {
 	if !out.silent.CompareAndSwap(false, true) {
 		return nil
 	}
-	_ = out.raw.SetReadDeadline(time.Now().Add(patience))
-	_, err := out.writeAll(ping, patience)
+	_ = out.raw.SetReadDeadline(time.Now().Add(timeout))
+	_, err := out.writeAll(ping, timeout)
 	return err
 }
 
-// listen reads the answers to pings until there is an error: the connection's end, or an answer that does not come.
+// listen reads the responses to pings until there is an error: the connection's end, or a response that does not come.
 func (p *peer) listen(out *outbound) error {
 	out.reader.Limit = maxHello
 	for {
@@ -424,15 +424,15 @@ func (p *peer) listen(out *outbound) error {
 		}
 		_ = out.raw.SetReadDeadline(time.Time{})
 		out.silent.Store(false)
-		answer, err := decodePong(payload)
+		response, err := decodePong(payload)
 		if err != nil {
 			return err
 		}
-		if answer.maxPayload > 0 {
-			p.most.Store(answer.maxPayload)
+		if response.maxPayload > 0 {
+			p.most.Store(response.maxPayload)
 		}
-		if answer.conflict != "" {
-			p.reportConflict(answer.conflict)
+		if response.conflict != "" {
+			p.reportConflict(response.conflict)
 		}
 	}
 }

@@ -50,19 +50,19 @@ func (l *lineage) add(process uint64) (duplicate bool) {
 	return at >= 0
 }
 
-// answer returns the answer to a ping with the number of the process at the other end, 0 for none. If another running
-// process has the same name, the answer reports the conflict.
+// answer returns the response to a ping with the number of the process at the other end, 0 for none. If another running
+// process has the same name, the response reports the conflict.
 func (t *Transport) answer(in *inbound, process uint64) pong {
 	if process == 0 {
 		return pong{}
 	}
-	answer := pong{maxPayload: uint64(t.cfg.MaxPayload)}
+	response := pong{maxPayload: uint64(t.cfg.MaxPayload)}
 	duplicate := in.processes.add(process)
 	if in.from == t.cfg.ID {
 		duplicate = process != t.process
 	}
 	if !duplicate {
-		return answer
+		return response
 	}
 	err := fmt.Errorf("%w: %q is at %v and at %v; give each process its own Config.ID", errDuplicate, in.from,
 		in.raw.RemoteAddr(), in.rival)
@@ -71,9 +71,9 @@ func (t *Transport) answer(in *inbound, process uint64) pong {
 		t.cfg.Log.Warn("tcp: two processes have one name", "node", t.cfg.ID, "peer", in.from, "error", err)
 	}
 	t.watch.Deliver(in.from, transport.PeerDuplicated)
-	answer.conflict = err.Error()
-	answer.conflict = answer.conflict[:min(len(answer.conflict), maxHello/2)]
-	return answer
+	response.conflict = err.Error()
+	response.conflict = response.conflict[:min(len(response.conflict), maxHello/2)]
+	return response
 }
 
 // reportConflict logs that a peer has found another process with this node's name.

@@ -132,8 +132,8 @@ func TestClosedConnectionIsReported(t *testing.T) {
 		seen.add(peer, event)
 	})
 	older, newer := v.attack(t), v.attack(t)
-	require.Empty(t, enter(t, older, "enemy", "victim").refusal)
-	require.Empty(t, enter(t, newer, "enemy", "victim").refusal)
+	require.Empty(t, enter(t, older, "enemy", "victim").rejection)
+	require.Empty(t, enter(t, newer, "enemy", "victim").rejection)
 	requireCutOff(t, older)
 	_, err := newer.Write(frame.New(kindData, []byte("last")))
 	require.NoError(t, err)
@@ -142,7 +142,7 @@ func TestClosedConnectionIsReported(t *testing.T) {
 	require.Equal(t, []coterie.NodeID{"enemy"}, seen.of(transport.PeerClosed))
 
 	third := v.attack(t)
-	require.Empty(t, enter(t, third, "enemy", "victim").refusal)
+	require.Empty(t, enter(t, third, "enemy", "victim").rejection)
 	require.NoError(t, v.Close())
 	require.Len(t, seen.of(transport.PeerClosed), 1)
 }

@@ -23,7 +23,7 @@ import (
 type Transport struct {
 	cfg      Config
 	listener net.Listener
-	process  uint64 // a random number that this process draws at its start, not 0
+	process  uint64 // a random number that this process generates at its start, not 0
 	ping     []byte // a frame with that number
 	inlet    inlet.Inlet
 	watch    inlet.Of[transport.PeerEvent]
@@ -39,7 +39,7 @@ type Transport struct {
 
 	mu             sync.Mutex // guards the fields below, and changes of peers
 	closed         bool
-	greeting       []*inbound // connections without a complete handshake, oldest first
+	handshaking    []*inbound // connections without a complete handshake, oldest first
 	inbound        map[coterie.NodeID]*inbound
 	removedDropped uint64 // frames that the queues of removed peers dropped
 }
@@ -97,7 +97,7 @@ func (t *Transport) Addr() net.Addr { return t.listener.Addr() }
 
 // Send copies a payload, queues it for a peer, and never blocks. Payloads wait in the queue until there is a connection.
 // A payload that was written to a connection that then broke is not sent again. Errors are transport.ErrUnknownPeer,
-// transport.ErrTooLarge, coterie.ErrClosed, and coterie.ErrOverloaded while the peer refuses this node because it has
+// transport.ErrTooLarge, coterie.ErrClosed, and coterie.ErrOverloaded while the peer rejects this node because it has
 // Config.MaxConns connections.
 func (t *Transport) Send(to coterie.NodeID, payload []byte) error {
 	return t.SendParts(to, nil, payload)
@@ -253,7 +253,7 @@ func (t *Transport) Close() error {
 	t.mu.Lock()
 	t.closed = true
 	t.down.Store(true)
-	for _, in := range t.greeting {
+	for _, in := range t.handshaking {
 		in.cut(coterie.ErrClosed)
 	}
 	for _, in := range t.inbound {

@@ -174,20 +174,20 @@ func testOneGoroutineForEachPeer(t *testing.T, c *Cluster) {
 	require.False(t, broken.Load(), "the handler was called twice at a time for one peer")
 }
 
-// Handlers may send, also in answer to each other, and without end.
+// Handlers may send, also in response to each other, and without end.
 func testHandlerMaySend(t *testing.T, c *Cluster) {
 	rounds := int64(testsize.N(2000, 100_000))
-	var answers atomic.Int64
+	var responses atomic.Int64
 	for _, node := range c.Nodes {
 		node.Receive(func(from coterie.NodeID, payload []byte) {
-			answers.Add(1)
+			responses.Add(1)
 			_ = node.Send(from, payload)
 		})
 	}
 	eventually(t, func() bool {
 		_ = c.Nodes[0].Send("b", []byte("ball"))
 		_ = c.Nodes[2].Send("b", []byte("ball"))
-		return answers.Load() > rounds
+		return responses.Load() > rounds
 	}, func() string { return "handlers do not answer each other" })
 }
 

@@ -29,7 +29,7 @@ import (
 type Cluster struct {
 	// Nodes are the transports, in the order of the ids asked for. Run closes them.
 	Nodes []coterie.Transport
-	// MaxPayload is the largest payload that arrives, in bytes; Send must refuse one more. If it is 0, Run does not
+	// MaxPayload is the largest payload that arrives, in bytes; Send must reject one more. If it is 0, Run does not
 	// test the limit.
 	MaxPayload int
 	// Move, if it is not nil, restarts the closed node at an index at another address, and tells the other nodes. Run

@@ -15,7 +15,7 @@ const limit = 1 << 16
 
 // broken transports, each wrong in one way, by the test that must find it.
 var broken = map[string]func(coterie.Transport) coterie.Transport{
-	"Delivers":                func(t coterie.Transport) coterie.Transport { return liar{t} },
+	"Delivers":                func(t coterie.Transport) coterie.Transport { return byzantine{t} },
 	"PayloadsAreKept":         func(t coterie.Transport) coterie.Transport { return &recycler{Transport: t} },
 	"SendErrors":              func(t coterie.Transport) coterie.Transport { return forgiving{t} },
 	"OneGoroutineForEachPeer": func(t coterie.Transport) coterie.Transport { return hasty{t} },
@@ -23,10 +23,10 @@ var broken = map[string]func(coterie.Transport) coterie.Transport{
 	"NoCallAfterClose":        func(t coterie.Transport) coterie.Transport { return &loose{Transport: t, closes: true} },
 }
 
-// liar says that everything comes from z.
-type liar struct{ coterie.Transport }
+// Byzantine node says that everything comes from z.
+type byzantine struct{ coterie.Transport }
 
-func (l liar) Receive(handle func(coterie.NodeID, []byte)) {
+func (l byzantine) Receive(handle func(coterie.NodeID, []byte)) {
 	l.Transport.Receive(func(_ coterie.NodeID, payload []byte) {
 		if handle != nil {
 			handle("z", payload)
@@ -34,7 +34,7 @@ func (l liar) Receive(handle func(coterie.NodeID, []byte)) {
 	})
 }
 
-// recycler reads into one buffer for ever.
+// recycler reads into one buffer forever.
 type recycler struct {
 	coterie.Transport
 	buf [limit]byte

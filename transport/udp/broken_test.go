@@ -24,7 +24,7 @@ func (b *broken) ReadFromUDPAddrPort([]byte) (int, netip.AddrPort, error) {
 	defer b.mu.Unlock()
 	b.reads++
 	if b.reads > 1e6 {
-		return 0, netip.AddrPort{}, net.ErrClosed // lest the test take for ever
+		return 0, netip.AddrPort{}, net.ErrClosed // lest the test take forever
 	}
 	return 0, netip.AddrPort{}, errors.New("broken")
 }

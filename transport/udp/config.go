@@ -29,7 +29,7 @@ type Config struct {
 	MaxDatagram int
 	ReadBuffer  int // bytes that the kernel may hold until they are read, as far as it lets; default 1 MiB
 
-	// Stream carries payloads above MaxDatagram. Without a Stream they are refused. If it has a method SetPeer, as
+	// Stream carries payloads above MaxDatagram. Without a Stream they are rejected. If it has a method SetPeer, as
 	// package tcp has, the Transport passes a peer's address to it before the first payload to that peer. The Transport
 	// owns it: it sets its handler, and Close closes it.
 	Stream coterie.Transport
@@ -40,7 +40,7 @@ type Config struct {
 	Conn net.PacketConn // receives instead of Listen, a *net.UDPConn or a compatible type; Close closes it
 	Log  *slog.Logger   // peers that cannot be sent to; default silent
 
-	// Logger is the former name of Log.
+	// Logger is the previous name of Log.
 	//
 	// Deprecated: use Log.
 	Logger *slog.Logger

@@ -10,12 +10,12 @@ type Metrics struct {
 	ReceivedBytes uint64 `help:"Bytes in the payloads of the received datagrams."`
 	Streamed      uint64 `help:"Payloads that were given to Config.Stream."`
 	IdleStreams   uint64 `help:"Streams that were closed because of Config.StreamIdle."`
-	SendErrors    uint64 `help:"Datagrams that the network refused."`
+	SendErrors    uint64 `help:"Datagrams that the network rejected."`
 	ReadErrors    uint64 `help:"Errors that the network reported on reading."`
 	Unresolved    uint64 `help:"Datagrams that were lost because the name of the host was not resolved yet."`
 	Malformed     uint64 `help:"Datagrams that could not be decoded."`
 	Misdirected   uint64 `help:"Datagrams for another node."`
-	Strangers     uint64 `help:"Payloads that were refused because their senders are not among the peers."`
+	Strangers     uint64 `help:"Payloads that were rejected because their senders are not among the peers."`
 	Unhandled     uint64 `help:"Payloads that came while there was no handler."`
 }
 

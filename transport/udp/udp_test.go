@@ -170,7 +170,7 @@ func TestSendToAnAddress(t *testing.T) {
 	require.ErrorIs(t, a.Send("@nonsense", nil), transport.ErrUnknownPeer)
 }
 
-func TestRefuseUnknown(t *testing.T) {
+func TestRejectUnknown(t *testing.T) {
 	a, b := start(t, false, udp.Config{ID: "a"}), start(t, false, udp.Config{ID: "b", RefuseUnknown: true})
 	defer a.Close()
 	defer b.Close()

@@ -124,7 +124,7 @@ func (s *Store) release(tx *Tx, reason error) {
 	}
 }
 
-// await releases mu until the channel is closed, ctx ends or the store stops.
+// await releases mu until the channel is closed, ctx is done or the store stops.
 func (s *Store) await(ctx context.Context, event <-chan struct{}) error {
 	s.mu.Unlock()
 	select {
@@ -136,7 +136,7 @@ func (s *Store) await(ctx context.Context, event <-chan struct{}) error {
 	return cmp.Or(s.failure, ctx.Err())
 }
 
-// stop refuses all further work. The caller holds mu.
+// stop rejects all further work. The caller holds mu.
 func (s *Store) stop(reason error) {
 	if s.failure == nil {
 		s.failure = reason

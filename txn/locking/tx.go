@@ -14,7 +14,7 @@ import (
 
 // Tx is a transaction. It holds its locks until its end. One goroutine at a time may use it.
 //
-// Each read and write may wait for a lock, and may return [ErrConflict]. If ctx ends during a wait, the transaction
+// Each read and write may wait for a lock, and may return [ErrConflict]. If ctx is done during a wait, the transaction
 // is aborted. The store shares values with its callers, so no caller may change a value.
 type Tx struct {
 	store    *Store
@@ -145,7 +145,7 @@ func (tx *Tx) Put(ctx context.Context, key string, value []byte) error {
 	return tx.write(ctx, key, write{value: value})
 }
 
-// Delete takes an exclusive lock on a key, and removes the key at the commit. A missing key is no error.
+// Delete takes an exclusive lock on a key, and removes the key at the commit. A missing key is not an error.
 func (tx *Tx) Delete(ctx context.Context, key string) error {
 	return tx.write(ctx, key, write{deleted: true})
 }
@@ -241,7 +241,7 @@ func (tx *Tx) first(c claim, own int) (string, []byte, bool) {
 }
 
 // Commit makes the writes durable and visible, and releases the locks. The error is coterie.ErrUnknownOutcome if the
-// journal fails, or if ctx ends during the write. After any other error the transaction has not committed.
+// journal fails, or if ctx is done during the write. After any other error the transaction has not committed.
 // A transaction of Join is committed by its coordinator instead.
 func (tx *Tx) Commit(ctx context.Context) error {
 	s := tx.store

@@ -43,7 +43,7 @@ func TestLocksCountTowardsTheLimitOfATransaction(t *testing.T) {
 	require.ErrorIs(t, read(tx, key(3)), coterie.ErrTooLarge)
 }
 
-func TestJoinRefusesAnEmptyOrLongID(t *testing.T) {
+func TestJoinRejectsAnEmptyOrLongID(t *testing.T) {
 	s := open(t, Config{})
 	for _, id := range []string{"", strings.Repeat("i", MaxKeyBytes+1)} {
 		_, err := s.Join(txn.ID(id))

@@ -72,8 +72,8 @@ func (c *changeLog) add(key string, v *version) {
 }
 
 // Freeze implements [backup.Source]. It first waits for the decisions of the transactions that are prepared, because
-// their coordinators may have acknowledged them. If ctx ends before, the error names these transactions.
-// With a Config.History it then is FreezeAt at the present time.
+// their coordinators may have acknowledged them. If ctx is done before, the error names these transactions.
+// With a Config.History it then is FreezeAt at the current time.
 //
 // From its first backup on, the store remembers 8 MiB of written keys and 8 MiB of deleted keys, with 24 bytes more
 // for each. After more writes an incremental backup scans all keys. After more deletions, or a restart, it is full.

@@ -74,7 +74,7 @@ func (s *Store) accept(tx *Tx) (_ *logged, err error) {
 	return s.enqueue(encodeCommit(time, tx.writes), time), nil
 }
 
-// checkSize refuses a transaction whose record the journal would refuse, because an error of the journal ends the store.
+// checkSize rejects a transaction whose record the journal would reject, because an error of the journal ends the store.
 func (s *Store) checkSize(tx *Tx) error {
 	if s.cfg.Journal == nil {
 		return nil
@@ -101,7 +101,7 @@ func (s *Store) checkSize(tx *Tx) error {
 // saw is how much a serializable transaction has read.
 func (tx *Tx) saw() int { return len(tx.reads) + len(tx.ranges) }
 
-// validate refuses a transaction if another one was first to write one of its keys. It also refuses a transaction that
+// validate rejects a transaction if another one was first to write one of its keys. It also rejects a transaction that
 // fits no serial order with the transactions that ended before. The marks that it sets on other transactions are valid
 // only if it returns nil. The caller holds mu.
 func (s *Store) validate(tx *Tx) (*footprint, error) {
@@ -352,7 +352,7 @@ func (s *Store) Commit(ctx context.Context, id txn.ID) error {
 }
 
 // Abort ends the transaction under an ID without effect, whether or not it is prepared. For an unknown ID it returns
-// nil. Afterwards [Store.Join] refuses the ID.
+// nil. Afterwards [Store.Join] rejects the ID.
 func (s *Store) Abort(ctx context.Context, id txn.ID) error {
 	s.mu.Lock()
 	tx := s.known[id]

@@ -83,7 +83,7 @@ func (s *Store) SetCommitTime(_ context.Context, id txn.ID, t clock.Timestamp) e
 		return fmt.Errorf("mvcc: commit time %d of %q follows no proposal: %w", t.Time, id, txn.ErrContradiction)
 	}
 	tx.stamp, s.history.high = t.Time, max(s.history.high, t.Time)
-	_, _ = s.cfg.Clock.Update(t) // the decision is final even if the clock refuses its time
+	_, _ = s.cfg.Clock.Update(t) // the decision is final even if the clock rejects its time
 	return nil
 }
 

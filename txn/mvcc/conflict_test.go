@@ -57,7 +57,7 @@ type atErr struct {
 
 func (c atErr) Err() error { c.f(); return nil }
 
-// When Abort has returned, a Commit that was under way beside it has no effect any more.
+// When Abort has returned, a Commit that was in progress beside it has no effect any more.
 func TestCommitBesideAnAbort(t *testing.T) {
 	s := open(t, Config{})
 	tx, err := s.Join("t")

@@ -30,9 +30,9 @@
 //	              and the read-only anomaly: as if one transaction ran after another     Fekete, O'Neil and O'Neil 2004
 //
 // Serializable is serializable snapshot isolation. The store remembers the reads of concurrent transactions, and finds
-// the antidependencies: one transaction read a value that another overwrote. It refuses a transaction that would
+// the antidependencies: one transaction read a value that another overwrote. It rejects a transaction that would
 // complete a structure of two in a row, which every execution that is not serializable contains (section 3.2). It may
-// refuse a transaction that would have been harmless. The store looks for antidependencies when a transaction ends, so
+// reject a transaction that would have been harmless. The store looks for antidependencies when a transaction ends, so
 // that a read costs little.
 //
 // # Transactions over several stores
@@ -73,7 +73,7 @@
 // loses open transactions and keeps committed and prepared ones. A prepared transaction holds its keys, and the keys
 // and ranges that it has read, until its decision. Other transactions that write these fail and are tried again.
 // Checkpoints keep the journal short, and commits continue during a checkpoint. A transaction must fit into one record
-// of the journal, 1 GiB; a larger one is refused with [ErrTooLarge].
+// of the journal, 1 GiB; a larger one is rejected with [ErrTooLarge].
 //
 // Fault model: crash and restart. An error of the Journal stops the store for good ([Store.Err]). A [clock.HLC] orders
 // the commits within the store, even if the wall clock jumps.

@@ -14,7 +14,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-var update = flag.Bool("update", false, "write the golden file anew")
+var update = flag.Bool("update", false, "write the golden file again")
 
 func TestRecordsMatchTheGoldenFile(t *testing.T) {
 	r := &record{key: "r"}

@@ -54,7 +54,7 @@ func TestDeletionDuringACheckpoint(t *testing.T) {
 	})
 }
 
-// The state is written anew only when as much has been committed since, however small its keys and values are.
+// The state is written again only when as much has been committed since, however small its keys and values are.
 func TestCheckpointsOfSmallEntriesAreRare(t *testing.T) {
 	j := &tape{records: new([][]byte), kept: new([]int)}
 	s := open(t, Config{Journal: j, CheckpointBytes: 1000})
@@ -78,20 +78,20 @@ func TestJournalClosedBeforeTheStore(t *testing.T) {
 		go func() { _, err := s.Prepare(ctx, "p"); prepared <- err }()
 		j.gate <- nil
 		require.NoError(t, <-prepared)
-		answers := make(chan error, 2)
+		responses := make(chan error, 2)
 		for range 2 { // the second one asks again, and waits behind the first
-			go func() { answers <- s.Commit(ctx, txn.ID("p")) }()
+			go func() { responses <- s.Commit(ctx, txn.ID("p")) }()
 			synctest.Wait()
 		}
 		j.gate <- fmt.Errorf("journal: %w", coterie.ErrClosed)
 		for range 2 {
-			require.ErrorIs(t, <-answers, coterie.ErrClosed)
+			require.ErrorIs(t, <-responses, coterie.ErrClosed)
 		}
 		require.ErrorIs(t, s.Close(), coterie.ErrClosed, "the commit is not durable")
 	})
 }
 
-// A transaction that does not fit into a record is refused alone. The same holds for a promise. A checkpoint writes a large
+// A transaction that does not fit into a record is rejected alone. The same holds for a promise. A checkpoint writes a large
 // value in a record of its own.
 func TestTransactionOverTheRecordLimit(t *testing.T) {
 	j := &tape{records: new([][]byte), kept: new([]int)}

@@ -47,9 +47,9 @@ func get(tx *Tx, key string) string {
 }
 
 // Write skew (Berenson et al., 1995, A5B): each of two doctors goes off call because the other is on. Snapshot isolation
-// accepts it, serializable refuses one.
+// accepts it, serializable rejects one.
 func TestWriteSkew(t *testing.T) {
-	for level, refused := range map[Level]bool{Snapshot: false, Serializable: true} {
+	for level, rejected := range map[Level]bool{Snapshot: false, Serializable: true} {
 		s := open(t, Config{Level: level})
 		put(t, s, "alice", "on", "bob", "on")
 		a, b := s.Begin(), s.Begin()
@@ -59,14 +59,14 @@ func TestWriteSkew(t *testing.T) {
 		require.NoError(t, b.Put("bob", []byte("off")))
 		require.NoError(t, a.Commit(ctx, ""))
 		err := b.Commit(ctx, "")
-		require.Equal(t, refused, errors.Is(err, ErrConflict), "%v", err)
-		require.Equal(t, refused, errors.Is(err, txn.ErrAborted))
+		require.Equal(t, rejected, errors.Is(err, ErrConflict), "%v", err)
+		require.Equal(t, rejected, errors.Is(err, txn.ErrAborted))
 	}
 }
 
 // Write skew through a predicate: each books a room because a scan finds the slot empty (dgraph-io/badger#2057).
 func TestWriteSkewThroughARange(t *testing.T) {
-	for level, refused := range map[Level]bool{Snapshot: false, Serializable: true} {
+	for level, rejected := range map[Level]bool{Snapshot: false, Serializable: true} {
 		s := open(t, Config{Level: level})
 		book := func(tx *Tx, key string) {
 			for range tx.Scan("room/", "room0") {
@@ -78,7 +78,7 @@ func TestWriteSkewThroughARange(t *testing.T) {
 		book(a, "room/09:00-10:00")
 		book(b, "room/09:30-11:00")
 		require.NoError(t, a.Commit(ctx, ""))
-		require.Equal(t, refused, errors.Is(b.Commit(ctx, ""), ErrConflict))
+		require.Equal(t, rejected, errors.Is(b.Commit(ctx, ""), ErrConflict))
 	}
 }
 
@@ -235,7 +235,7 @@ func TestPreparedKeepsItsPromise(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "0", get(tx, "y"))
 	require.NoError(t, tx.Put("x", []byte("1")))
-	for range 2 { // again, as after a lost answer
+	for range 2 { // again, as after a lost response
 		vote, err := tx.Prepare(ctx, "t1")
 		require.NoError(t, err)
 		require.Equal(t, txn.Yes, vote)

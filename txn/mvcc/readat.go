@@ -32,7 +32,7 @@ const (
 // No stamp exceeds the time of its version. Therefore the removal of versions by time is also safe for ReadAt.
 type history struct {
 	high      uint64         // later proposals and local commits are above this time
-	horizon   uint64         // ReadAt refuses earlier times
+	horizon   uint64         // ReadAt rejects earlier times
 	needed    uint64         // at most the horizon, and at most the time of each open reader
 	reserved  uint64         // after a restart, commits are above this time ...
 	reserving *logged        // ... once this record is durable

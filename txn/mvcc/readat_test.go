@@ -169,7 +169,7 @@ func TestReadAtAfterARestart(t *testing.T) {
 	})
 }
 
-func TestBadTimesAreRefused(t *testing.T) {
+func TestBadTimesAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, err := open(t, Config{}).ReadAt(ctx, clock.Timestamp{})
 		require.ErrorIs(t, err, ErrNoHistory)

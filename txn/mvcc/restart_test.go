@@ -143,7 +143,7 @@ func TestCommitAgainWaitsForTheJournal(t *testing.T) {
 	})
 }
 
-// Reading alone fills no memory: what a reader saw matters to those that were under way when it ended.
+// Reading alone fills no memory: what a reader saw matters to those that were in progress when it ended.
 func TestReadersAreForgottenWithoutWrites(t *testing.T) {
 	s := open(t, Config{})
 	put(t, s, "k", "v")
@@ -164,7 +164,7 @@ func TestReadersAreForgottenWithoutWrites(t *testing.T) {
 	require.LessOrEqual(t, s.Metrics().Remembered, 2)
 }
 
-// A function that panics ends its transaction, or what it could see would be kept for ever.
+// A function that panics ends its transaction, or what it could see would be kept forever.
 func TestPanicEndsTheTransaction(t *testing.T) {
 	s := open(t, Config{})
 	for _, run := range []func(context.Context, func(*Tx) error) error{s.Update, s.View} {

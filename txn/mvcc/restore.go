@@ -51,9 +51,9 @@ func (s *Store) checkEmpty() error {
 }
 
 // Restore implements [backup.Target]. Call it before the first transaction. All keys become visible in one commit.
-// After a crash within Restore, Open refuses a journal that has only a part of them.
+// After a crash within Restore, Open rejects a journal that has only a part of them.
 //
-// The commit time is at least gap nanoseconds after the backup, and ReadAt refuses earlier times. The clock keeps it
+// The commit time is at least gap nanoseconds after the backup, and ReadAt rejects earlier times. The clock keeps it
 // above the times of the lost store. Do not choose a gap that puts the store further ahead than the clock's MaxOffset.
 func (s *Store) Restore(ctx context.Context, r io.Reader, gap uint64) error {
 	im := image{changes: map[string]write{}}

@@ -54,7 +54,7 @@ func (tx *Tx) scan(from, to string, yield func(string, []byte) bool) (whole bool
 		switch {
 		case !ofStore && !ofOwn:
 			return true
-		case ofOwn && (!ofStore || key <= r.key) && w.deleted && own.before == nil: // the view has the present writes
+		case ofOwn && (!ofStore || key <= r.key) && w.deleted && own.before == nil: // the view has the current writes
 			if last != nil {
 				from = max(from, last.key+"\x00")
 			}

@@ -11,7 +11,7 @@ import (
 // not serializable contains a pivot. Of the three transactions, the one at the end of the second antidependency is the
 // first to commit. Two checks at the end of a transaction are therefore sufficient:
 //
-//   - The transaction is no pivot, with regard to the transactions that ended before.
+//   - The transaction is not a pivot, with regard to the transactions that ended before.
 //   - No antidependency leads from it to a pivot that has committed.
 //
 // A distributed transaction may have one antidependency here and the other one in another store, so that no store sees both. So
@@ -92,9 +92,9 @@ func (f *footprint) asWriter(commit uint64) (w writers) {
 
 // edges collects the antidependencies of one transaction.
 type edges struct {
-	tx      *Tx
-	in, out bool
-	refused bool
+	tx       *Tx
+	in, out  bool
+	rejected bool
 }
 
 // to records that the transaction read values that others overwrote, most recently at the time newest.
@@ -104,13 +104,13 @@ func (e *edges) to(newest uint64, by writers) {
 		return
 	}
 	e.out = true
-	e.refused = e.refused || e.tx.distributed || by.pivot > since || by.distributed > since && e.tx.role() != localReader
+	e.rejected = e.rejected || e.tx.distributed || by.pivot > since || by.distributed > since && e.tx.role() != localReader
 }
 
 // toPrepared records that the transaction read a value that a prepared one will overwrite.
 func (e *edges) toPrepared() {
 	e.out = true
-	e.refused = e.refused || e.tx.role() != localReader
+	e.rejected = e.rejected || e.tx.role() != localReader
 }
 
 // from records that others read values that the transaction overwrites.
@@ -118,7 +118,7 @@ func (e *edges) from(m marks) {
 	for r, mark := range m {
 		if mark > 0 && e.tx.concurrent(role(r), mark) {
 			e.in = true
-			e.refused = e.refused || role(r).distributed() || e.tx.distributed && role(r) == localWriter
+			e.rejected = e.rejected || role(r).distributed() || e.tx.distributed && role(r) == localWriter
 		}
 	}
 }
@@ -140,13 +140,13 @@ func (s *Store) antidependencies(tx *Tx) (*footprint, bool) {
 		e.from(s.gaps.at(key))
 		if r := s.index.find(key); r != nil {
 			e.from(r.readers)
-			e.refused = e.refused || r.waiting > 0
+			e.rejected = e.rejected || r.waiting > 0
 		}
 	}
 	s.rangesWritten(&e)
 	s.rangesPrepared(&e, foot)
 	foot.pivot = e.out
-	return foot, !e.refused && (!e.in || !e.out)
+	return foot, !e.rejected && (!e.in || !e.out)
 }
 
 // rangesWritten looks for those that have written into the ranges that the transaction read.
@@ -201,7 +201,7 @@ func (s *Store) rangesPrepared(e *edges, foot *footprint) {
 		if meet(foot.ranges, other.foot.writes) {
 			e.toPrepared()
 		}
-		e.refused = e.refused || meet(other.foot.ranges, foot.writes)
+		e.rejected = e.rejected || meet(other.foot.ranges, foot.writes)
 	}
 	if len(foot.ranges) == 0 {
 		for other := range s.ranged {

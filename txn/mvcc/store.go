@@ -83,7 +83,7 @@ type Store struct {
 
 	mu       sync.Mutex       // guards the fields below, and all changes of the index
 	known    map[txn.ID]*Tx   // transactions with an ID, open and prepared
-	aborted  recent.Aborted   // the IDs that an Abort, a refused Prepare or an earlier Close has ended
+	aborted  recent.Aborted   // the IDs that an Abort, a rejected Prepare or an earlier Close has ended
 	ranged   map[*Tx]struct{} // the prepared transactions that have searched a range
 	recent   []*footprint     // the committed serializable writers that still matter, by commit time
 	dropped  uint64           // the newest commit that recent has lost to its bound
@@ -179,7 +179,7 @@ func (s *Store) startClock() error {
 	if s.last == 0 {
 		return nil
 	}
-	if _, err := s.cfg.Clock.Update(floor); err != nil && s.cfg.History == 0 { // nextTime bears a clock that is behind
+	if _, err := s.cfg.Clock.Update(floor); err != nil && s.cfg.History == 0 { // nextTime carries a clock that is behind
 		return fmt.Errorf("mvcc: the journal is ahead of Config.Clock: %w", err)
 	}
 	return nil
@@ -212,7 +212,7 @@ func (s *Store) Get(key string) ([]byte, bool) {
 // Update runs f in a transaction and commits it. It starts again from the beginning as long as the error is ErrConflict
 // and ctx allows. Another error of f aborts the transaction and is returned.
 //
-// When ctx ends, the error is ctx.Err(). It is joined with ErrConflict if the last try failed by a conflict: then
+// When ctx is done, the error is ctx.Err(). It is joined with ErrConflict if the last try failed by a conflict: then
 // nothing has happened. It is joined with coterie.ErrUnknownOutcome if the commit was waiting for the journal.
 func (s *Store) Update(ctx context.Context, f func(tx *Tx) error) error {
 	return s.try(ctx, false, f)
@@ -253,7 +253,7 @@ const (
 )
 
 // settle waits until all committed writes are visible, and for a while if a prepared transaction may be in the way. It
-// returns early when ctx ends or the journal fails, which the next try sees.
+// returns early when ctx is done or the journal fails, which the next try sees.
 func (s *Store) settle(ctx context.Context, pause time.Duration) {
 	s.mu.Lock()
 	var l *logged
@@ -287,7 +287,7 @@ func (s *Store) Begin() *Tx {
 
 // Join returns the transaction under an ID, and begins it at the first call. The transaction is the part of this store
 // in a transaction across nodes. The error is ErrPrepared once the transaction is prepared. It is txn.ErrUnknown after
-// an Abort of the ID, a refused Prepare, or a Close since an earlier Join. A part of the work may then be lost, so the
+// an Abort of the ID, a rejected Prepare, or a Close since an earlier Join. A part of the work may then be lost, so the
 // rest must not commit. The store remembers the newest 65,536 such IDs.
 // Try the transaction again under a new ID.
 func (s *Store) Join(id txn.ID) (*Tx, error) {

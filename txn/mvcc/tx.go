@@ -150,7 +150,7 @@ func (tx *Tx) tracksReads() bool { return tx.store.cfg.Level == Serializable && 
 // ErrPrepared or ErrEnded.
 func (tx *Tx) Put(key string, value []byte) error { return tx.write(key, write{value: value}) }
 
-// Delete removes a key. A missing key is no error. The error is ErrReadOnly, ErrPrepared or ErrEnded.
+// Delete removes a key. A missing key is not an error. The error is ErrReadOnly, ErrPrepared or ErrEnded.
 func (tx *Tx) Delete(key string) error { return tx.write(key, write{deleted: true}) }
 
 func (tx *Tx) write(key string, w write) error {
@@ -190,7 +190,7 @@ func (tx *Tx) Prepare(ctx context.Context, id txn.ID) (txn.Vote, error) {
 }
 
 // Commit makes the transaction's writes visible, prepared or not; id is its ID. The error is ErrConflict, ErrEnded, or
-// the store's. If ctx ends while the journal is being written, the error is joined with coterie.ErrUnknownOutcome.
+// the store's. If ctx is done while the journal is being written, the error is joined with coterie.ErrUnknownOutcome.
 func (tx *Tx) Commit(ctx context.Context, id txn.ID) error {
 	if err := tx.own(id); err != nil {
 		return err

@@ -17,7 +17,7 @@ type instances struct {
 	id        txn.ID
 	members   []coterie.NodeID
 	acceptors []paxos.Acceptor
-	patience  time.Duration // the patience of the coordinator; see route
+	timeout   time.Duration // the timeout of the coordinator; see route
 	logged    bool
 	counted   bool              // Core.undecided counts the members
 	proposers []*paxos.Proposer // nil until this node leads a ballot
@@ -26,7 +26,7 @@ type instances struct {
 }
 
 func (c *Core) newInstances(m *message) *instances {
-	in := &instances{id: m.id, members: m.members, patience: m.route.patience, acceptors: make([]paxos.Acceptor, len(m.members))}
+	in := &instances{id: m.id, members: m.members, timeout: m.route.timeout, acceptors: make([]paxos.Acceptor, len(m.members))}
 	in.retry.Fire = func(time.Time) { c.phase1a(in) }
 	c.instances[m.id] = in
 	return in
@@ -44,7 +44,7 @@ func (in *instances) promised() paxos.Ballot {
 }
 
 func (in *instances) message(k kind, b paxos.Ballot) *message {
-	return &message{kind: k, id: in.id, members: in.members, route: route{patience: in.patience}, ballot: b}
+	return &message{kind: k, id: in.id, members: in.members, route: route{timeout: in.timeout}, ballot: b}
 }
 
 func (in *instances) state() *message {
@@ -67,7 +67,7 @@ func (c *Core) stepAcceptor(from coterie.NodeID, m *message) {
 			return
 		}
 	}
-	in.patience = max(in.patience, m.route.patience) // an acceptor of release 2 does not pass it on
+	in.timeout = max(in.timeout, m.route.timeout) // an acceptor of release 2 does not pass it on
 	switch {
 	case m.kind == kindPreempted:
 		for _, p := range in.proposers {
@@ -88,7 +88,7 @@ func (c *Core) stepAcceptor(from coterie.NodeID, m *message) {
 }
 
 // admit begins the instances of a message, or returns nil. Config.MaxOpen does not apply to the ballot of another
-// acceptor: full acceptors with different transactions would wait for each other for ever.
+// acceptor: full acceptors with different transactions would wait for each other forever.
 func (c *Core) admit(m *message) *instances {
 	counted := m.kind == kindVote || m.kind == kindClose
 	if m.kind == kindPhase1b || m.kind == kindPreempted || counted && c.undecided.Check(m.members, c.cfg.MaxOpen) != nil {

@@ -123,13 +123,13 @@ func (c *Core) Prepare(now time.Time, id txn.ID) error {
 		return unexpected("Prepare", id)
 	}
 	r.route = c.chooseRoute()
-	r.abandonAt = now.Add(r.route.patience)
+	r.abandonAt = now.Add(r.route.timeout)
 	c.enter(r, voting)
 	return nil
 }
 
-// leastPatience is the time that a coordinator gives the acceptors for a decision, beside twice Config.PrepareTimeout.
-const leastPatience = 10 * time.Minute
+// leastTimeout is the time that a coordinator gives the acceptors for a decision, beside twice Config.PrepareTimeout.
+const leastTimeout = 10 * time.Minute
 
 // chooseRoute picks the F+1 acceptors that answered most recently, so that a dead acceptor delays few transactions.
 func (c *Core) chooseRoute() route {
@@ -142,7 +142,7 @@ func (c *Core) chooseRoute() route {
 		answered[c.rank] = math.MaxUint64
 	}
 	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(answered[b], answered[a]) })
-	chosen := route{leader: order[0], patience: min(leastPatience/time.Second+2*(c.cfg.PrepareTimeout/time.Second), maxPatience) * time.Second}
+	chosen := route{leader: order[0], timeout: min(leastTimeout/time.Second+2*(c.cfg.PrepareTimeout/time.Second), maxTimeout) * time.Second}
 	for _, i := range order[:len(order)/2+1] {
 		chosen.acceptors |= 1 << i
 	}
@@ -161,7 +161,7 @@ func (c *Core) Abort(now time.Time, id txn.ID, reason string) error {
 	return nil
 }
 
-func (c *Core) onRefuse(from coterie.NodeID, m *message) {
+func (c *Core) onReject(from coterie.NodeID, m *message) {
 	if r := c.runs[m.id]; r != nil && slices.Contains(r.members, from) {
 		c.abort(r, fmt.Sprintf("%s refused: %s", from, m.text), m.number == 1)
 	}
@@ -187,7 +187,7 @@ func (c *Core) enter(r *run, next phase) {
 	c.drive(r)
 }
 
-// drive sends or repeats the messages of the present phase.
+// drive sends or repeats the messages of the current phase.
 func (c *Core) drive(r *run) {
 	left := r.deadline.Sub(c.now)
 	switch {
@@ -229,7 +229,7 @@ func (r *run) abandoned(now time.Time) bool {
 }
 
 // onOutcome takes the decision of the acceptors. The coordinator repeats an abort, to learn which participants do not
-// acknowledge. It then refuses their transactions at Config.MaxOpen, which also bounds the decisions at the acceptors.
+// acknowledge. It then rejects their transactions at Config.MaxOpen, which also bounds the decisions at the acceptors.
 // A participant bounds its commits itself, because it keeps each until the acknowledgement.
 func (c *Core) onOutcome(r *run, outcome uint64) {
 	if outcome == aborted && !r.abandoned(c.now) {

@@ -21,11 +21,11 @@ import (
 
 // Events of a Core.
 type (
-	// Begun permits the work of a transaction. The answer is [Core.Prepare] or [Core.Abort].
+	// Begun permits the work of a transaction. The response is [Core.Prepare] or [Core.Abort].
 	Begun struct{ ID txn.ID }
-	// PrepareAsked asks for Participant.Prepare. The answer is [Core.Voted].
+	// PrepareAsked asks for Participant.Prepare. The response is [Core.Voted].
 	PrepareAsked struct{ ID txn.ID }
-	// SettleAsked asks for Participant.Commit or Abort, until the call succeeds. The answer is [Core.Settled].
+	// SettleAsked asks for Participant.Commit or Abort, until the call succeeds. The response is [Core.Settled].
 	SettleAsked struct {
 		ID     txn.ID
 		Commit bool
@@ -134,8 +134,8 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) (err err
 			c.onIncarnation(from, m)
 		case kindPrepare:
 			c.onPrepare(m)
-		case kindRefuse:
-			c.onRefuse(from, m)
+		case kindReject:
+			c.onReject(from, m)
 		case kindDecision:
 			c.onDecision(from, m)
 		case kindAck:
@@ -152,7 +152,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) (err err
 // permitted reports whether the sender and this node have the roles for a message.
 func (c *Core) permitted(from coterie.NodeID, m *message) bool {
 	switch m.kind {
-	case kindAsk, kindIncarnation, kindRefuse, kindAck:
+	case kindAsk, kindIncarnation, kindReject, kindAck:
 		return true
 	case kindPrepare:
 		return from == coordinatorOf(m.id) && slices.Contains(m.members, c.cfg.ID)
@@ -185,8 +185,8 @@ func (c *Core) advance(now time.Time) {
 		return
 	}
 	if c.epoch == 0 && c.unchecked {
-		// The journal may have been lost. With its former IDs the node would take an old decision for the outcome of a new
-		// transaction. A random epoch would not do, because participants refuse an epoch below those that they have forgotten.
+		// The journal may have been lost. With its previous IDs the node would take an old decision for the outcome of a new
+		// transaction. A random epoch would not do, because participants reject an epoch below those that they have forgotten.
 		c.epoch = uint64(max(now.UnixMicro(), 0))
 	}
 	c.epoch, c.next = c.epoch+1, 1

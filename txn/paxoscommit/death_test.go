@@ -16,8 +16,8 @@ import (
 	"github.com/coterie-go/coterie/txn"
 )
 
-// beyondPatience is longer than any wait for a coordinator.
-const beyondPatience = 3 * leastPatience
+// beyondTimeout is longer than any wait for a coordinator.
+const beyondTimeout = 3 * leastTimeout
 
 var parties = []coterie.NodeID{"web", "p0", "p1", "a0", "a1", "a2"}
 
@@ -53,7 +53,7 @@ func (c *cluster) noteStates(seen map[string]bool) {
 // requireEnd demands that no survivor waits, and that the other participants still commit. Only the decisions for a dead
 // participant may stay. They go when a node without data takes its name.
 func (c *cluster) requireEnd(dead coterie.NodeID, note string) {
-	c.run(beyondPatience)
+	c.run(beyondTimeout)
 	for _, id := range slices.DeleteFunc(c.Nodes(), func(id coterie.NodeID) bool { return id == dead }) {
 		s := c.core(id).Status()
 		if slices.Contains(c.members, dead) {
@@ -143,13 +143,13 @@ func TestNoStateWaitsForADeadNodeUnderLoad(t *testing.T) {
 
 // The participant dies while no transaction is open, and its clients go on at a steady rate. They wait or give up.
 func TestDeadParticipantLeavesThePlacesOfItsPartners(t *testing.T) {
-	for _, patience := range []time.Duration{time.Minute, 500 * time.Millisecond} {
+	for _, timeout := range []time.Duration{time.Minute, 500 * time.Millisecond} {
 		c := newBoundedCluster(t, sim.Config{Seed: 1}, 2, 1, 4, "web")
 		c.World.Crash("p1")
 		for range 50 {
 			c.do("web", func(now time.Time, core *Core) {
 				id, _ := core.Begin(now, []coterie.NodeID{"p0", "p1"})
-				c.After(patience, func() { c.do("web", func(now time.Time, core *Core) { core.Abort(now, id, "") }) })
+				c.After(timeout, func() { c.do("web", func(now time.Time, core *Core) { core.Abort(now, id, "") }) })
 			})
 			c.run(70 * time.Millisecond)
 		}
@@ -166,7 +166,7 @@ func TestCoordinatorThatReturnsLateReportsNoAbort(t *testing.T) {
 		"cut off": func(c *cluster) { c.Partition([]coterie.NodeID{"web"}) },
 		"paused":  func(c *cluster) { c.Partition([]coterie.NodeID{"web"}); c.Pause("web") },
 	} {
-		for absence, abandoned := range map[time.Duration]int{leastPatience - time.Minute: 0, beyondPatience: 1} {
+		for absence, abandoned := range map[time.Duration]int{leastTimeout - time.Minute: 0, beyondTimeout: 1} {
 			c := newBoundedCluster(t, sim.Config{Seed: 1}, 2, 1, 0, "web")
 			c.begin("web")
 			require.NoError(t, c.RunUntil(func() bool { return c.held["p0"]["web/1/1"] == prepared && c.held["p1"]["web/1/1"] == prepared }, time.Second))
@@ -190,7 +190,7 @@ func TestAcceptorsKeepTheDecisionForACoordinatorOfRelease2(t *testing.T) {
 	})
 	require.NoError(t, c.RunUntil(func() bool { return c.held["p0"]["web/1/1"] == prepared }, time.Second))
 	c.Partition([]coterie.NodeID{"web"})
-	c.run(beyondPatience)
+	c.run(beyondTimeout)
 	c.begin("spare")
 	c.run(time.Minute)
 	require.True(t, c.outcomes["spare/1/1"], "the kept decision takes no place of Config.MaxOpen")

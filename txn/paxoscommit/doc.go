@@ -17,14 +17,14 @@
 //
 // # Limits
 //
-// The acceptors are fixed. Nodes with different lists refuse each other. An acceptor or a participant that lost its journal
+// The acceptors are fixed. Nodes with different lists reject each other. An acceptor or a participant that lost its journal
 // must not return under its old name. An acceptor that does so counts for nothing, and its Node stops with coterie.ErrLostDisk. The
 // peers miss the loss at a participant, and a copy from a node's last run. A resource must not serve txn/twophase at the same time.
 //
 // A Node that only coordinates may return with an empty journal, but not with an older copy. It takes the epoch of its first IDs
-// from the wall clock, which must be later than at its former first start.
+// from the wall clock, which must be later than at its previous first start.
 //
-// Nodes refuse a node of another group.
+// Nodes reject a node of another group.
 // Once a member has run as a Node, do not run it as a Core alone: its peers would not recognise it.
 //
 // A coordinator waits for a decision for ten minutes plus twice Config.PrepareTimeout, and then reports an unknown outcome.
@@ -32,7 +32,7 @@
 // factor of two. If a node of release 2 has handled the transaction, they may keep the decision until the acknowledgement.
 //
 // A decision stays until all participants have acknowledged it, because a silent participant may return in doubt.
-// Each start of a coordinator leaves at most Config.MaxOpen aborts for such a participant, and then refuses its transactions.
+// Each start of a coordinator leaves at most Config.MaxOpen aborts for such a participant, and then rejects its transactions.
 // [Status] names the silent node. If it is gone for good, start a node under its name with an empty journal and no
 // Resource. That node acknowledges the decisions. It must not be an acceptor or coordinate, and no Run may wait for its vote.
 //
@@ -43,7 +43,7 @@
 // An old message can cause a Commit or Abort of a finished transaction. The resource must ignore that call, as
 // txn.Participant demands.
 //
-// A participant may refuse a transaction if 65,536 others finished there during its work. [Node.Enlist] prevents that.
+// A participant may reject a transaction if 65,536 others finished there during its work. [Node.Enlist] prevents that.
 //
 // # Costs
 //

@@ -69,7 +69,7 @@ func (c *Core) checkpoint() {
 	c.journal.count = 0
 }
 
-// Replay implements coterie.Core. It refuses the journal of another node, or of other acceptors.
+// Replay implements coterie.Core. It rejects the journal of another node, or of other acceptors.
 func (c *Core) Replay(record []byte) error {
 	if greeting.IsRecord(record) {
 		return nil
@@ -99,7 +99,7 @@ func (c *Core) Replay(record []byte) error {
 		case m.kind == kindForget:
 			delete(c.instances, m.id)
 		default:
-			return fmt.Errorf("paxoscommit: %w: %s is no record of this node", wire.ErrMalformed, kindNames[m.kind])
+			return fmt.Errorf("paxoscommit: %w: %s is not a record of this node", wire.ErrMalformed, kindNames[m.kind])
 		}
 	}
 	return nil

@@ -57,7 +57,7 @@ func (c *Core) learn(in *instances, from coterie.NodeID, m *message) {
 	}
 	if in.learner.Accepted(from, paxos.Proposal{Ballot: m.ballot}) {
 		c.rest(in)
-		c.announce(in.id, in.members, outcomeOf(m.proposals), in.patience)
+		c.announce(in.id, in.members, outcomeOf(m.proposals), in.timeout)
 	}
 }
 
@@ -69,8 +69,8 @@ type announcement struct {
 }
 
 // announce waits for each member without a limit, because a member may return in doubt. A coordinator saves nothing and
-// may never return, so announce waits for it only twice as long as its patience. The margin covers the drift of clocks.
-func (c *Core) announce(id txn.ID, members []coterie.NodeID, outcome uint64, patience time.Duration) {
+// may never return, so announce waits for it only twice as long as its timeout. The margin covers the drift of clocks.
+func (c *Core) announce(id txn.ID, members []coterie.NodeID, outcome uint64, timeout time.Duration) {
 	if r := c.runs[id]; r != nil {
 		c.endRun(r, outcome)
 	}
@@ -88,7 +88,7 @@ func (c *Core) announce(id txn.ID, members []coterie.NodeID, outcome uint64, pat
 			c.sendEarly(n, &message{kind: kindDecision, id: id, number: outcome})
 		}
 		c.retryLater(&a.retry)
-		if outsider && patience > 0 && c.now.Sub(since) > 2*patience {
+		if outsider && timeout > 0 && c.now.Sub(since) > 2*timeout {
 			c.onAck(coordinator, id)
 		}
 	}

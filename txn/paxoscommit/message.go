@@ -28,13 +28,13 @@ type kind byte
 const (
 	kindAsk         kind = iota + 1 // for the incarnation; id: the next ID of the asker
 	kindIncarnation                 // id: from the question; number. As a record: the owner and the epoch in the id
-	kindRefuse                      // to the coordinator; text; number: 1 if the participant surely never voted
+	kindReject                      // to the coordinator; text; number: 1 if the participant surely never voted
 	kindDecision                    // number: an outcome
 	kindAck                         // acknowledges a decision. As a record: the participant has finished
 	kindForget                      // no node needs the decision any more. Also a record
 	kindPreempted                   // ballot: the higher promise
 
-	// The kinds below have members, and the patience of a route.
+	// The kinds below have members, and the timeout of a route.
 	kindPrepare // number: the incarnation of the work, or 0; route
 	kindVote    // phase 2a of ballot 0; number: an outcome; route. Also a record
 	kindClose   // asks an acceptor to lead a ballot
@@ -71,23 +71,23 @@ func outcomeOf(chosen []paxos.Proposal) (outcome uint64) {
 type route struct {
 	leader    int
 	acceptors uint64 // a bit for each
-	// patience is how long after its Prepare the coordinator believes a decision, in whole seconds. It is 0 for a
-	// coordinator of release 2, which waits for ever. It travels above the bits of the acceptors, where release 2 ignores it.
-	patience time.Duration
+	// timeout is how long after its Prepare the coordinator believes a decision, in whole seconds. It is 0 for a
+	// coordinator of release 2, which waits forever. It travels above the bits of the acceptors, where release 2 ignores it.
+	timeout time.Duration
 }
 
 const (
-	patienceShift = 16
-	maxPatience   = math.MaxInt32 // seconds
+	timeoutShift = 16
+	maxTimeout   = math.MaxInt32 // seconds
 )
 
 func (r route) append(b []byte) []byte {
-	return wire.AppendUvarint(append(b, byte(r.leader)), r.acceptors|uint64(r.patience/time.Second)<<patienceShift)
+	return wire.AppendUvarint(append(b, byte(r.leader)), r.acceptors|uint64(r.timeout/time.Second)<<timeoutShift)
 }
 
 func readRoute(r *wire.Reader, acceptors int) route {
 	leader, bits := r.Int(acceptors-1), r.Uvarint()
-	return route{leader, bits % (1 << patienceShift), time.Duration(min(bits>>patienceShift, maxPatience)) * time.Second}
+	return route{leader, bits % (1 << timeoutShift), time.Duration(min(bits>>timeoutShift, maxTimeout)) * time.Second}
 }
 
 type message struct {

@@ -116,7 +116,7 @@ func (n *Node) report(now time.Time, c *Core) {
 //
 // Run returns nil when the commit is chosen. The participants commit soon afterwards. Otherwise the error is
 //   - txn.ErrAborted, with the reason and the error of work or ctx: nothing happened;
-//   - coterie.ErrUnknownOutcome if the node stopped, if no decision came within Config.PrepareTimeout after ctx ended,
+//   - coterie.ErrUnknownOutcome if the node stopped, if no decision came within Config.PrepareTimeout after ctx was done,
 //     or if the transaction was [Abandoned];
 //   - another error if the transaction did not begin, such as coterie.ErrOverloaded or coterie.ErrClosed.
 func (n *Node) Run(ctx context.Context, participants []coterie.NodeID, work func(ctx context.Context, id txn.ID) error) error {
@@ -216,7 +216,7 @@ func (n *Node) Metrics() Metrics {
 	return Metrics{n.committed.Load(), n.aborted.Load(), n.unknown.Load(), n.resource.Retries(), h.Malformed, h.Syncs}
 }
 
-// Done is closed when the node has stopped, by Close or because its journal failed or was refused.
+// Done is closed when the node has stopped, by Close or because its journal failed or was rejected.
 func (n *Node) Done() <-chan struct{} { return n.host.Done() }
 
 // Err returns the error that stopped the node by itself, or nil.

@@ -98,7 +98,7 @@ func TestRun(t *testing.T) {
 		short, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		require.ErrorIs(t, node.Run(short, members, write), coterie.ErrUnknownOutcome)
-		require.ErrorIs(t, node.Run(ctx, members, write), coterie.ErrUnknownOutcome, "the coordinator's patience ends")
+		require.ErrorIs(t, node.Run(ctx, members, write), coterie.ErrUnknownOutcome, "the coordinator's timeout ends")
 	})
 }
 
@@ -179,7 +179,7 @@ func samplePayloads() (all [][]byte) {
 func TestGoldenFormats(t *testing.T) { txntest.Golden(t, "format1.hex", samplePayloads()...) }
 
 // Release 2 reads the bits of a route as one number, passes it on, and looks only at the bits of the acceptors.
-func TestPatienceTravelsAboveTheAcceptors(t *testing.T) {
+func TestTimeoutTravelsAboveTheAcceptors(t *testing.T) {
 	m := message{kind: kindVote, id: "b/1/2", route: route{2, 1<<MaxAcceptors - 1, 610 * time.Second}, members: everyNode[:2]}
 	payload := m.append(sampleCore().header(0))
 	txntest.Golden(t, "patience.hex", payload)
@@ -188,7 +188,7 @@ func TestPatienceTravelsAboveTheAcceptors(t *testing.T) {
 	require.Equal(t, []message{m}, list)
 }
 
-func TestForeignDataIsRefused(t *testing.T) {
+func TestForeignDataIsRejected(t *testing.T) {
 	other, _ := NewCore(Config{ID: "a", Acceptors: everyNode[1:]})
 	require.ErrorContains(t, other.Step(time.Now(), "b", samplePayloads()[0]), "Config.Acceptors")
 	require.ErrorContains(t, sampleCore().Step(time.Now(), "y", samplePayloads()[kindDecision-1]), "must not send")

@@ -75,11 +75,11 @@ func (c *Core) onPrepare(m *message) {
 	switch {
 	case p != nil && p.phase != working:
 	case m.number != 0 && m.number != c.epoch:
-		c.refuse(m.id, "it restarted after the work began", false)
+		c.reject(m.id, "it restarted after the work began", false)
 	case p == nil && c.finished.mayHave(m.id):
-		c.refuse(m.id, "it has already ended the transaction", false)
+		c.reject(m.id, "it has already ended the transaction", false)
 	case p == nil && len(c.parts) >= c.cfg.MaxOpen:
-		c.refuse(m.id, "it has reached Config.MaxOpen", false)
+		c.reject(m.id, "it has reached Config.MaxOpen", false)
 	default:
 		if p == nil {
 			p = c.newPart(m.id)
@@ -90,15 +90,15 @@ func (c *Core) onPrepare(m *message) {
 	}
 }
 
-func (c *Core) refuse(id txn.ID, reason string, neverVoted bool) {
-	m := message{kind: kindRefuse, id: id, text: reason[:min(len(reason), maxReason)]}
+func (c *Core) reject(id txn.ID, reason string, neverVoted bool) {
+	m := message{kind: kindReject, id: id, text: reason[:min(len(reason), maxReason)]}
 	if neverVoted {
 		m.number = 1
 	}
 	c.sendEarly(coordinatorOf(id), &m)
 }
 
-// Voted takes the answer to PrepareAsked: the vote, the proposed time or zero, and the reason for a No.
+// Voted takes the response to PrepareAsked: the vote, the proposed time or zero, and the reason for a No.
 // The error is txn.ErrUnknown.
 func (c *Core) Voted(now time.Time, id txn.ID, vote txn.Vote, proposed clock.Timestamp, reason string) error {
 	c.advance(now)
@@ -108,7 +108,7 @@ func (c *Core) Voted(now time.Time, id txn.ID, vote txn.Vote, proposed clock.Tim
 	case p.announcer != "": // the instance was closed meanwhile
 		c.settle(p, aborted)
 	case vote != txn.Yes && vote != txn.ReadOnly:
-		c.refuse(id, cmp.Or(reason, "it voted no"), p.first)
+		c.reject(id, cmp.Or(reason, "it voted no"), p.first)
 		c.settle(p, aborted)
 	default:
 		p.phase, p.outcome, p.logged = prepared, proposed.Time+1, vote == txn.Yes
@@ -164,7 +164,7 @@ func (c *Core) settle(p *part, outcome uint64) {
 	c.emit(SettleAsked{p.id, outcome != aborted, clock.Timestamp{Time: max(outcome, 1) - 1}})
 }
 
-// Settled takes the answer to SettleAsked. The error is txn.ErrUnknown.
+// Settled takes the response to SettleAsked. The error is txn.ErrUnknown.
 func (c *Core) Settled(now time.Time, id txn.ID) error {
 	c.advance(now)
 	switch p := c.parts[id]; {

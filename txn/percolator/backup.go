@@ -18,7 +18,7 @@ import (
 // A frame of a backup is a row of: key | value.
 const dumpKind = "percolator"
 
-// restoreMark replaces the registry during a restore. A client of release 2 refuses it as a newer format.
+// restoreMark replaces the registry during a restore. A client of release 2 rejects it as a newer format.
 var restoreMark = []byte{format + 1}
 
 var errRestoring = errors.New("percolator: a restore is running or has failed; after a failure, restore into an empty store")
@@ -113,7 +113,7 @@ func (db *DB) checkEmpty(ctx context.Context) error {
 // Restore implements [backup.Target]. Open the DB on an empty [Scanner], and keep other clients away. The shards may
 // differ from the backup's shards. All keys get a new time from the oracle, so any oracle will do, and gap is unused.
 //
-// Restore writes one frame of about 64 KiB at a time. Until it succeeds, Open refuses the store.
+// Restore writes one frame of about 64 KiB at a time. Until it succeeds, Open rejects the store.
 func (db *DB) Restore(ctx context.Context, r io.Reader, _ uint64) error {
 	if db.readers.closed.Load() {
 		return errClosed

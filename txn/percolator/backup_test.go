@@ -83,7 +83,7 @@ func TestBackupShowsAllShardsAtOneMoment(t *testing.T) {
 	})
 }
 
-func TestRestoreIsWholeOrOpenRefuses(t *testing.T) {
+func TestRestoreIsWholeOrOpenRejects(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		db := w.open(aloneKV(t), Snapshot)
 		var keys []string
@@ -124,7 +124,7 @@ func TestBackupNamesAnUndecidedTransaction(t *testing.T) {
 	})
 }
 
-func TestBackupRefusesAnOracleThatHidesCommits(t *testing.T) {
+func TestBackupRejectsAnOracleThatHidesCommits(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		db := w.open(&w.MemoryStore, Snapshot)
 		tx := w.begin(db, "v", "k")
@@ -154,7 +154,7 @@ func TestRestoredOracleGivesNoTimeTwice(t *testing.T) {
 	})
 }
 
-func TestScanRefusesAnotherRoute(t *testing.T) {
+func TestScanRejectsAnotherRoute(t *testing.T) {
 	a, b := new(MemoryStore), new(MemoryStore)
 	route := func(string) int { return 0 }
 	_, err := Shards(route, a, b).Swap(t.Context(), "k", 0, []byte("v"))

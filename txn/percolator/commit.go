@@ -23,7 +23,7 @@ const (
 // committed. After any other error it has not; [ErrConflict] asks for another try.
 //
 // Commit keeps its locks as long as the store answers its calls within a tenth of Config.LockTTL. It removes them
-// even if ctx has ended. That takes at most Config.LockTTL after the end of ctx.
+// even if ctx is done. That takes at most Config.LockTTL after the end of ctx.
 func (tx *Tx) Commit(ctx context.Context) error {
 	if err := tx.check(""); err != nil {
 		return err
@@ -69,7 +69,7 @@ func (tx *Tx) Commit(ctx context.Context) error {
 	return nil
 }
 
-// prepare locks the secondaries, draws the commit time, and validates the reads. Meanwhile it renews the lock of the primary.
+// prepare locks the secondaries, gets the commit time, and validates the reads. Meanwhile it renews the lock of the primary.
 func (tx *Tx) prepare(ctx context.Context, primary string, secondaries []string) (commit uint64, err error) {
 	answered, stop := tx.renewLock(ctx, primary)
 	defer stop()
@@ -84,7 +84,7 @@ func (tx *Tx) prepare(ctx context.Context, primary string, secondaries []string)
 }
 
 // renewLock renews the lease of the primary until stop; other clients judge all locks by that lease. Each renewal
-// needs a new call of answered. Otherwise a commit that hangs in one call would block its keys for ever.
+// needs a new call of answered. Otherwise a commit that hangs in one call would block its keys forever.
 func (tx *Tx) renewLock(ctx context.Context, primary string) (answered, stop func()) {
 	ttl, progress, ended := tx.db.cfg.LockTTL, make(chan struct{}, 1), make(chan struct{})
 	ctx, cancel := context.WithCancel(ctx)
@@ -153,24 +153,24 @@ func eachKey(keys []string, answered func(), f func(key string) error) error {
 func (tx *Tx) prewrite(ctx context.Context, key, primary string) error {
 	db := tx.db
 	var held lock
-	var refusal string
+	var rejection string
 	var orphans []decision
 	var crowded bool
 	err := db.withRow(ctx, key, func(r *row) bool {
-		held, refusal = r.lock, ""
+		held, rejection = r.lock, ""
 		orphans = slices.DeleteFunc(slices.Clone(r.decisions), func(d decision) bool { return !d.lease.expired() })
 		r.trim(db.readers.needed.Load())
 		r.lock = lock{tx.start, primary, newLease(db.cfg.LockTTL), tx.writes[key]}
 		crowded = len(r.versions) > 0 && len(r.versions)%manyVersions == 0
 		switch {
 		case r.writtenSince(tx.start):
-			refusal = "was written by another transaction"
+			rejection = "was written by another transaction"
 		case r.rolledBack >= tx.start:
-			refusal = "has the mark of a rollback"
+			rejection = "has the mark of a rollback"
 		case r.size()+MaxWrites*(MaxKeyBytes+3) > MaxRowBytes: // the decision must fit too
-			refusal, crowded = "has reached MaxRowBytes with versions that readers need", true
+			rejection, crowded = "has reached MaxRowBytes with versions that readers need", true
 		}
-		return refusal == "" && held.start == 0
+		return rejection == "" && held.start == 0
 	})
 	if err != nil {
 		return err
@@ -182,8 +182,8 @@ func (tx *Tx) prewrite(ctx context.Context, key, primary string) error {
 	if crowded {
 		db.readers.refreshIfAlone(ctx)
 	}
-	if refusal != "" {
-		return fmt.Errorf("%w: %q %s", ErrConflict, key, refusal)
+	if rejection != "" {
+		return fmt.Errorf("%w: %q %s", ErrConflict, key, rejection)
 	}
 	if held.start == 0 {
 		return nil
@@ -194,7 +194,7 @@ func (tx *Tx) prewrite(ctx context.Context, key, primary string) error {
 	return tx.prewrite(ctx, key, primary)
 }
 
-// validateReads runs after the commit time is drawn. Every writer with an earlier commit time has then left a lock or
+// validateReads runs after the commit time is assigned. Every writer with an earlier commit time has then left a lock or
 // a version. Without either, the reads are still true at the commit time.
 func (tx *Tx) validateReads(ctx context.Context, answered func()) error {
 	if len(tx.reads) == 0 {

@@ -9,7 +9,7 @@
 //   - A transaction commits wholly or not at all, wherever its client crashes or pauses.
 //   - A transaction reads one snapshot, which contains every commit that was answered before its begin.
 //   - Of two concurrent writers of a key at most one commits. [Serializable] also forbids write skew.
-//   - A commit whose deciding answer is lost returns coterie.ErrUnknownOutcome, never txn.ErrAborted.
+//   - A commit whose deciding response is lost returns coterie.ErrUnknownOutcome, never txn.ErrAborted.
 //   - Versions stay while an open transaction of any client can read them.
 //
 // Wall clocks only decide when a client counts as dead. A wrong clock causes retries, and never a wrong result.
@@ -41,10 +41,10 @@
 // keeps the key in memory. Close passes up to 480 KiB of such keys on to the other clients. After a crash, the next
 // read, write or backup of the key frees the value.
 //
-// A deleted key leaves a tombstone of about 30 bytes beside the key, for ever. It keeps a paused client from missing the
+// A deleted key leaves a tombstone of about 30 bytes beside the key, forever. It keeps a paused client from missing the
 // deletion. A backup has no tombstones.
 //
-// A Delete needs room for its lock, and Begin for its announcement. So a store that is full to its last bytes can refuse
+// A Delete needs room for its lock, and Begin for its announcement. So a store that is full to its last bytes can reject
 // both. Raise its limit then, such as kv.Config.MaxBytes.
 //
 // Paper: Peng and Dabek, "Large-scale Incremental Processing Using Distributed Transactions and Notifications", 2010.

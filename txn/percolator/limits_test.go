@@ -29,7 +29,7 @@ func backupOf(key string, values ...string) io.Reader {
 	}))
 }
 
-func TestRestoreRefusesAKeyOrValueOverItsLimit(t *testing.T) {
+func TestRestoreRejectsAKeyOrValueOverItsLimit(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		db := w.open(w, Snapshot)
 		require.ErrorContains(t, db.Restore(ctx, backupOf(strings.Repeat("k", MaxKeyBytes+1), "v"), 1), "has a value of 1 bytes")
@@ -67,7 +67,7 @@ func TestRouteOutsideTheShardsIsAnError(t *testing.T) {
 	}
 }
 
-func TestOracleThatGoesBackIsRefusedAtOnce(t *testing.T) {
+func TestOracleThatGoesBackIsRejectedAtOnce(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		db := w.open(w, Snapshot)
 		w.begin(db, "")

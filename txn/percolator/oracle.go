@@ -103,7 +103,7 @@ type OracleState struct{ bound uint64 }
 
 func (s *OracleState) encode() []byte { return wire.AppendUint64([]byte{format}, s.bound) }
 
-// CheckCommand refuses a foreign command before it reaches the log.
+// CheckCommand rejects a foreign command before it reaches the log.
 func (s *OracleState) CheckCommand(command []byte) error {
 	r := wire.NewReader(command)
 	_, err := r.Format(format, "percolator oracle command")

@@ -69,7 +69,7 @@ func TestOracleRisesAcrossLeadersAndRestarts(t *testing.T) {
 	})
 }
 
-// slowReplica delays each answer, so that callers arrive during a confirmation.
+// slowReplica delays each response, so that callers arrive during a confirmation.
 type slowReplica struct {
 	coterie.Replica
 	mu    sync.Mutex

@@ -97,7 +97,7 @@ func (h hooked) Scan(ctx context.Context, prefix string, f func(string, []byte) 
 // A commit of three keys makes seven Swaps. The fourth Swap decides.
 const points, beforeDecision, afterDecision = 14, 7, 8
 
-// A lost answer to the primary's commit is an unknown outcome (pingcap/tidb#69831).
+// A lost response to the primary's commit is an unknown outcome (pingcap/tidb#69831).
 func TestCrashAtEveryPoint(t *testing.T) {
 	for crash := int64(1); crash <= points; crash++ {
 		for _, overwrites := range []int{0, 3 * manyVersions} {
@@ -130,7 +130,7 @@ func TestCrashAtEveryPoint(t *testing.T) {
 }
 
 // A client that a reader rolled back never reports success (pingcap/tidb#33641). The reader's snapshot never changes,
-// because the commit time is drawn after all locks are set.
+// because the commit time is assigned after all locks are set.
 func TestPauseAtEveryPoint(t *testing.T) {
 	for pause := int64(1); pause <= points; pause++ {
 		inWorld(t, func(t *testing.T, w *world) {
@@ -239,7 +239,7 @@ func TestConcurrentClientsLoseNoUpdate(t *testing.T) {
 }
 
 // An operator resets the oracle under a running client (pingcap/tidb#5709).
-func TestOracleThatGoesBackIsRefused(t *testing.T) {
+func TestOracleThatGoesBackIsRejected(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		db, idle := w.open(w, Snapshot), w.open(w, Snapshot)
 		w.last.Store(1000)

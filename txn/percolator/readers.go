@@ -43,7 +43,7 @@ func newReaders(cfg Config, roundTrip time.Duration) *readers {
 	return r
 }
 
-// run renews the announcement until ctx ends.
+// run renews the announcement until ctx is done.
 func (r *readers) run(ctx context.Context) {
 	for pause := announceEvery; backoff.Sleep(ctx, pause) == nil; {
 		_ = r.renew(ctx) // the next tick tries again, or the lease ends
@@ -91,7 +91,7 @@ func (r *readers) begin(ctx context.Context, tx *Tx) error {
 	return nil
 }
 
-// nextTime draws a time. It refuses an oracle that has gone back, because an old snapshot would hide commits.
+// nextTime gets a time. It rejects an oracle that has gone back, because an old snapshot would hide commits.
 func (r *readers) nextTime(ctx context.Context) (uint64, error) {
 	r.mu.Lock()
 	seen := r.newest

@@ -29,7 +29,7 @@ func (s *snapshots) excludes(v version) bool {
 	return v.until != 0 && v.until <= s.from && (i == len(s.times) || s.times[i] > v.until)
 }
 
-// registry is the value of clientsKey. An entry covers a client before the client draws a start time.
+// registry is the value of clientsKey. An entry covers a client before the client generates a start time.
 //
 // All clients compete for this key. If the key is busy or the store is slow, a client adds a shared entry.
 // That entry keeps all later snapshots until its lease ends, so that the clients need not write for short transactions.
@@ -54,7 +54,7 @@ func (g registry) shares(from uint64, period time.Duration) bool {
 	})
 }
 
-// needed returns the snapshots of all live clients. The time now must be drawn before the registry was read, so that
+// needed returns the snapshots of all live clients. The time now must be read before the registry was read, so that
 // a client without an entry starts after now.
 func (g registry) needed(now uint64) *snapshots {
 	all := &snapshots{from: now}
@@ -126,7 +126,7 @@ func checkOracle(ctx context.Context, cfg Config) error {
 	return checkAbove(ctx, cfg.Oracle, g.newest)
 }
 
-// checkAbove refuses an oracle that has not passed a time in the store.
+// checkAbove rejects an oracle that has not passed a time in the store.
 func checkAbove(ctx context.Context, oracle TimeSource, stored uint64) error {
 	now, err := oracle.Next(ctx)
 	if err == nil && now <= stored {

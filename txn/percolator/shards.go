@@ -19,7 +19,7 @@ import (
 // The first use needs all stores, and writes their list into the key "shards" of each store. That list is final: to get
 // other shards, restore a backup. A later call returns [ErrShards] if its list is shorter, longer or in another order, or
 // has a foreign or empty store. A call checks only the shard that it needs, and a backup checks all shards.
-// [Open] refuses a single shard as the store of a DB. To undo a wrong first use, delete the key "shards" in each store.
+// [Open] rejects a single shard as the store of a DB. To undo a wrong first use, delete the key "shards" in each store.
 func Shards(route func(key string) int, stores ...Store) Store {
 	return &shards{route: route, stores: slices.Clone(stores), checked: make([]atomic.Bool, len(stores))}
 }
@@ -189,7 +189,7 @@ func fillLabel(ctx context.Context, s Store, list []uint64) (label, error) {
 	return label{}, ctx.Err()
 }
 
-// checkWhole refuses a store that holds only a part of a database.
+// checkWhole rejects a store that holds only a part of a database.
 func checkWhole(ctx context.Context, s Store) error {
 	l, _, err := loadLabel(ctx, s)
 	if err == nil && slices.ContainsFunc(l.list, func(id uint64) bool { return id != l.id }) {

@@ -36,7 +36,7 @@ func (w *world) backUp(store Store) error {
 	return err
 }
 
-func TestBackupRefusesAnotherListOfShards(t *testing.T) {
+func TestBackupRejectsAnotherListOfShards(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		a, b, c, foreign := new(MemoryStore), new(MemoryStore), new(MemoryStore), new(MemoryStore)
 		db := w.open(byTenant(a, b, c), Snapshot)

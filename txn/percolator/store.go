@@ -15,7 +15,7 @@ import (
 //
 // Clients use the keys below "row/", and the keys "clients", "crowded", "probe", "shards" and "waste".
 type Store interface {
-	// Get returns the value of a key and its version. A missing key has the version 0, and is no error.
+	// Get returns the value of a key and its version. A missing key has the version 0, and is not an error.
 	Get(ctx context.Context, key string) (value []byte, version uint64, err error)
 	// Swap sets the value if the key still has the version. The key then gets a version that it never had before.
 	// The result false must mean that the call changed nothing. If that is uncertain, Swap must return an error.
@@ -97,13 +97,13 @@ func (m *MemoryStore) Scan(ctx context.Context, prefix string, f func(key string
 	return ctx.Err()
 }
 
-// selfTest checks that Swap accepts the present version and refuses old versions. Other clients may run it at once.
+// selfTest checks that Swap accepts the current version and rejects old versions. Other clients may run it at once.
 func selfTest(ctx context.Context, s Store) error {
 	value := []byte{format}
 	_, version, err := s.Get(ctx, probeKey)
 	for round := 0; round < 2 && err == nil; round++ { // the first round may find the key missing
 		old := version
-		if _, err = s.Swap(ctx, probeKey, old, value); err != nil { // refused only if another client was first
+		if _, err = s.Swap(ctx, probeKey, old, value); err != nil { // rejected only if another client was first
 			return err
 		}
 		for _, stale := range []uint64{0, old} {

@@ -73,7 +73,7 @@ func (tx *Tx) Put(key string, value []byte) error {
 	return tx.buffer(key, write{value: bytes.Clone(value)})
 }
 
-// Delete removes a key at the commit. A missing key is no error.
+// Delete removes a key at the commit. A missing key is not an error.
 func (tx *Tx) Delete(key string) error { return tx.buffer(key, write{deleted: true}) }
 
 func (tx *Tx) buffer(key string, w write) error {

@@ -35,7 +35,7 @@
 //   - Once Begin or Run has recorded a saga, it ends fully done or fully compensated, through any number of crashes, as
 //     soon as its steps and compensations succeed. A compensation that fails repeatedly makes the saga Stuck, which
 //     Status shows; Retry and every restart try again.
-//   - Each step and each compensation is called at least once, and again after a crash that hid its answer. Both must
+//   - Each step and each compensation is called at least once, and again after a crash that hid its response. Both must
 //     be idempotent, by Call.Key or by Once.
 //   - Compensations run in the reverse order of the steps. Compensations of parallel steps run in parallel.
 //   - No step begins once a saga compensates, and no compensation begins while a step still runs.

@@ -269,12 +269,12 @@ func (e *Engine) writeLocked() {
 // Begin records a saga under an ID of the caller's choice and starts it. When it returns nil, the saga will end, Done
 // or Compensated, through any crash.
 //
-// A Begin whose answer was lost can be repeated. For an ID that was already begun with the same definition and input,
+// A Begin whose response was lost can be repeated. For an ID that was already begun with the same definition and input,
 // Begin returns nil and does nothing. This holds for finished sagas too, as long as they are remembered
 // (Config.Retain).
 //
 // Errors: ErrUnknown for a missing definition, ErrExists, ErrTooLarge, coterie.ErrOverloaded, coterie.ErrClosed. The
-// error is ctx.Err() if ctx ended before anything was recorded. An error of the journal is joined with
+// error is ctx.Err() if ctx was done before anything was recorded. An error of the journal is joined with
 // coterie.ErrUnknownOutcome.
 func (e *Engine) Begin(ctx context.Context, definition, id string, input []byte) error {
 	if err := ctx.Err(); err != nil {
@@ -338,7 +338,7 @@ func (e *Engine) Run(ctx context.Context, definition, id string, input []byte) e
 }
 
 // Wait returns when a saga is over: nil if it is Done. Errors: a *CompensatedError (ErrCompensated), ErrStuck,
-// ErrUnknown. If ctx ends or the engine stops, the error is ctx.Err() or coterie.ErrClosed, joined with
+// ErrUnknown. If ctx is done or the engine stops, the error is ctx.Err() or coterie.ErrClosed, joined with
 // coterie.ErrUnknownOutcome. The saga then continues, now or after the next start.
 func (e *Engine) Wait(ctx context.Context, id string) error {
 	e.mu.Lock()

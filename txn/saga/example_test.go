@@ -77,7 +77,7 @@ func ExampleOnce() {
 		fmt.Println(c.Saga, c.Undo, balance)
 	}
 	pay(saga.Call{Saga: "s1", Step: "pay"})
-	pay(saga.Call{Saga: "s1", Step: "pay"}) // the answer was lost, so the step is tried again
+	pay(saga.Call{Saga: "s1", Step: "pay"}) // the response was lost, so the step is tried again
 	pay(saga.Call{Saga: "s1", Step: "pay", Undo: true})
 	pay(saga.Call{Saga: "s2", Step: "pay", Undo: true}) // the step has not arrived
 	pay(saga.Call{Saga: "s2", Step: "pay"})             // and comes late

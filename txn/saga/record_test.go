@@ -20,7 +20,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files again")
 
 func sampleRecords() []record {
 	at := time.Unix(946684800, 0)
@@ -69,7 +69,7 @@ func TestNewerFormatIsTold(t *testing.T) {
 	require.Equal(t, byte(format), newer.Max)
 }
 
-func TestRecordsOutOfTurnAreRefused(t *testing.T) {
+func TestRecordsOutOfTurnAreRejected(t *testing.T) {
 	fresh := func() *book {
 		b := &book{owner: "node", retain: 10, sagas: map[string]*instance{}}
 		for _, r := range sampleRecords()[:2] {
@@ -261,7 +261,7 @@ func TestFinishedSagasAreBoundedByBytes(t *testing.T) {
 }
 
 // A definition that has lost an Undo cannot take up a saga that needs it.
-func TestDefinitionWithoutTheUndoIsRefused(t *testing.T) {
+func TestDefinitionWithoutTheUndoIsRejected(t *testing.T) {
 	j := new(host.MemoryJournal)
 	for _, r := range sampleRecords() {
 		if r.kind != recordUndone {

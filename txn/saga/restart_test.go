@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A saga is under way when the program comes back with another definition of it. What is done must still be undone if a
+// A saga is in progress when the program comes back with another definition of it. What is done must still be undone if a
 // later step fails, and in the reverse order (Garcia-Molina and Salem, 1987, section 2), so that a definition with which
-// that cannot be is refused.
+// that cannot be is rejected.
 func TestDefinitionThatChangedBetweenRestarts(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -44,7 +44,7 @@ func TestDefinitionThatChangedBetweenRestarts(t *testing.T) {
 				var steps []saga.Step
 				for _, name := range c.steps {
 					if name == "d" {
-						steps = append(steps, s.step(name, refused))
+						steps = append(steps, s.step(name, rejected))
 					} else {
 						steps = append(steps, s.step(name, nil))
 					}

@@ -14,7 +14,7 @@ import (
 type Step struct {
 	Name string // required but for Parallel; unique in its definition, and kept from version to version
 	// Do does the work. Its result is kept and shown to later steps and to compensations. It is called again after an
-	// error, up to Attempts times, and after a crash. It must return when ctx ends. A panic is an error, here and in
+	// error, up to Attempts times, and after a crash. It must return when ctx is done. A panic is an error, here and in
 	// Undo. Do is required, unless Parallel is set.
 	Do func(ctx context.Context, call Call) (result []byte, err error)
 	// Undo compensates Do, even if Do may not have happened. nil if there is nothing to undo.
@@ -127,11 +127,11 @@ func (e *CompensatedError) Error() string {
 // Is reports whether target is ErrCompensated.
 func (e *CompensatedError) Is(target error) bool { return target == ErrCompensated }
 
-// refusal is the error of a step that did nothing.
-type refusal struct{ err error }
+// rejection is the error of a step that did nothing.
+type rejection struct{ err error }
 
-func (r *refusal) Error() string { return r.err.Error() }
-func (r *refusal) Unwrap() error { return r.err }
+func (r *rejection) Error() string { return r.err.Error() }
+func (r *rejection) Unwrap() error { return r.err }
 
 // Rejected wraps an error of Do. It says that certainly nothing happened and that a retry is useless: no seat is left,
 // the card is invalid. The saga then compensates at once. If it was the step's first try, this step is not compensated.
@@ -139,11 +139,11 @@ func Rejected(err error) error {
 	if err == nil {
 		err = errors.New("refused")
 	}
-	return &refusal{err}
+	return &rejection{err}
 }
 
 // IsRejected reports whether an error wraps a result of [Rejected].
-func IsRejected(err error) bool { return errors.As(err, new(*refusal)) }
+func IsRejected(err error) bool { return errors.As(err, new(*rejection)) }
 
 // Refuse is the old name of [Rejected].
 //
@@ -208,7 +208,7 @@ func (s *Step) check() error {
 // Config describes an Engine.
 type Config struct {
 	Journal      coterie.Journal // required; the engine's alone, and not closed by it
-	Owner        coterie.NodeID  // the owner of these sagas; a journal of another owner is refused
+	Owner        coterie.NodeID  // the owner of these sagas; a journal of another owner is rejected
 	Definitions  []Definition    // required; must include the definitions of the unfinished sagas in the journal
 	MaxOpen      int             // unfinished sagas, and no more than 256 MiB of their inputs and results; default 65,536
 	Retain       int             // finished sagas remembered, the newest, so that an ID is not done twice, and no more than 64 MiB of them; default 10,000

@@ -120,8 +120,8 @@ var (
 	errBroken = errors.New("connection reset")
 )
 
-func refused(saga.Call) error { return saga.Rejected(errSeats) }
-func broken(saga.Call) error  { return errBroken }
+func rejected(saga.Call) error { return saga.Rejected(errSeats) }
+func broken(saga.Call) error   { return errBroken }
 
 // trip is three stages: a, then b beside c, then d, which may fail.
 func trip(s *services, fail func(saga.Call) error) saga.Definition {
@@ -197,7 +197,7 @@ var endings = []struct {
 	want saga.State
 }{
 	{"succeeds", nil, saga.Done},
-	{"is refused", refused, saga.Compensated},
+	{"is rejected", rejected, saga.Compensated},
 	{"fails, and has happened", broken, saga.Compensated},
 	{"fails twice", func(c saga.Call) error {
 		if c.Attempt < 3 {
@@ -284,9 +284,9 @@ func TestResultsAndForcedWrites(t *testing.T) {
 	})
 }
 
-func TestRefusedStepIsNotUndone(t *testing.T) {
+func TestRejectedStepIsNotUndone(t *testing.T) {
 	s := newServices()
-	inBubble(t, saga.Config{Definitions: []saga.Definition{trip(s, refused)}}, func(t *testing.T, e *saga.Engine) {
+	inBubble(t, saga.Config{Definitions: []saga.Definition{trip(s, rejected)}}, func(t *testing.T, e *saga.Engine) {
 		err := e.Run(t.Context(), "trip", "1", nil)
 		var c *saga.CompensatedError
 		require.ErrorAs(t, err, &c)
@@ -297,8 +297,8 @@ func TestRefusedStepIsNotUndone(t *testing.T) {
 	})
 }
 
-// A first try that may have happened is undone although a later one refuses.
-func TestRefusalAfterAnUnknownOutcomeIsUndone(t *testing.T) {
+// A first try that may have happened is undone although a later one rejects.
+func TestRejectionAfterAnUnknownOutcomeIsUndone(t *testing.T) {
 	s := newServices()
 	fail := func(c saga.Call) error {
 		if c.Attempt == 1 {
@@ -315,7 +315,7 @@ func TestRefusalAfterAnUnknownOutcomeIsUndone(t *testing.T) {
 	})
 }
 
-// The saga's time is over while a step's answer is on its way (apache/camel, CAMEL-19031): no step begins any more, the
+// The saga's time is over while a step's response is on its way (apache/camel, CAMEL-19031): no step begins any more, the
 // late success is undone exactly once, and nothing is undone while the step still runs.
 func TestTimeoutWhileAStepRuns(t *testing.T) {
 	s := newServices()
@@ -378,7 +378,7 @@ func TestCancel(t *testing.T) {
 	})
 }
 
-// Retries of a compensation pause longer each time and end (dtm-labs/dtm#306 retried one 80 times a second for ever).
+// Retries of a compensation pause longer each time and end (dtm-labs/dtm#306 retried one 80 times a second forever).
 func TestCompensationRetriesAreBounded(t *testing.T) {
 	s := newServices()
 	var tries []time.Time
@@ -392,7 +392,7 @@ func TestCompensationRetriesAreBounded(t *testing.T) {
 		}
 		return undo(ctx, c)
 	}
-	d := saga.Definition{Name: "trip", Steps: []saga.Step{a, s.step("d", refused)}}
+	d := saga.Definition{Name: "trip", Steps: []saga.Step{a, s.step("d", rejected)}}
 	inBubble(t, saga.Config{Definitions: []saga.Definition{d}, UndoAttempts: 6, MaxBackoff: time.Second}, func(t *testing.T, e *saga.Engine) {
 		err := e.Run(t.Context(), "trip", "1", nil)
 		require.ErrorIs(t, err, saga.ErrStuck)
@@ -416,7 +416,7 @@ func TestCompensationRetriesAreBounded(t *testing.T) {
 	})
 }
 
-// A step that took effect before a crash hid it is undone, also if it is refused when it is tried again, and if the saga's
+// A step that took effect before a crash hid it is undone, also if it is rejected when it is tried again, and if the saga's
 // time is over before it is.
 func TestStepThatHappenedBeforeACrash(t *testing.T) {
 	for _, late := range []bool{false, true} {
@@ -590,7 +590,7 @@ func TestBadInput(t *testing.T) {
 	})
 }
 
-func TestRefuseIsRejected(t *testing.T) {
+func TestRejectIsRejected(t *testing.T) {
 	for _, err := range []error{errSeats, nil} {
 		require.Equal(t, saga.Rejected(err), saga.Refuse(err))
 	}

@@ -160,11 +160,11 @@ func (w *worker) do(ctx context.Context, s *Step, results map[string][]byte) (at
 		call := Call{Saga: w.id, Step: s.Name, Attempt: attempt, Input: w.input, Results: results}
 		value, err := w.doOnce(ctx, s, call)
 		if err == nil {
-			// The step has happened, even if ctx has ended meanwhile.
+			// The step has happened, even if ctx is done meanwhile.
 			return true, w.e.commit(&record{kind: recordDone, id: w.id, step: s.Name, blob: value})
 		}
-		if refused, ok := errors.AsType[*refusal](err); ok {
-			return attempt > 1 || w.resumed, refused.err
+		if rejected, ok := errors.AsType[*rejection](err); ok {
+			return attempt > 1 || w.resumed, rejected.err
 		}
 		if cause := context.Cause(ctx); cause != nil {
 			return true, fmt.Errorf("%w: %w", cause, err)
@@ -198,7 +198,7 @@ func survive(err *error) {
 	}
 }
 
-// pause waits before the next try; false if ctx ends first.
+// pause waits before the next try; false if ctx is done first.
 func (w *worker) pause(ctx context.Context, base time.Duration, attempt int) bool {
 	// Step.Backoff is documented without jitter.
 	return backoff.Sleep(ctx, backoff.Policy{First: base, Longest: w.e.cfg.MaxBackoff}.Exact(attempt-1)) == nil

@@ -93,7 +93,7 @@ func NewCore(cfg Config) (*Core, error) {
 	return &Core{cfg: cfg, rank: rank}, nil
 }
 
-// State returns the present state, which may not be durable yet.
+// State returns the current state, which may not be durable yet.
 func (c *Core) State() State { return c.state }
 
 func (c *Core) encode(kind byte) []byte { return []byte{format, kind, byte(c.state)} }

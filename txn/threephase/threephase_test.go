@@ -33,9 +33,9 @@ func newWorld(t *testing.T, node func(w *sim.World, id coterie.NodeID) (coterie.
 	return w
 }
 
-func threePhase(t *testing.T, points *txntest.Points, refuser coterie.NodeID, got outcomes) *sim.World {
+func threePhase(t *testing.T, points *txntest.Points, rejecter coterie.NodeID, got outcomes) *sim.World {
 	return newWorld(t, func(_ *sim.World, id coterie.NodeID) (coterie.Core, sim.EventFunc) {
-		core, _ := NewCore(Config{ID: id, Nodes: nodes, Vote: map[bool]txn.Vote{true: txn.Yes}[id != refuser]})
+		core, _ := NewCore(Config{ID: id, Nodes: nodes, Vote: map[bool]txn.Vote{true: txn.Yes}[id != rejecter]})
 		return points.Wrap(id, core), func(_ time.Time, event any) {
 			if points.Event(event); event == Committed || event == Aborted {
 				got[id] = event == Committed
@@ -46,10 +46,10 @@ func threePhase(t *testing.T, points *txntest.Points, refuser coterie.NodeID, go
 
 func TestSurvivorsDecideAlikeAfterEveryTwoCrashes(t *testing.T) {
 	tried := 0
-	try := func(refuser coterie.NodeID, first, gap int) (crashes int) {
+	try := func(rejecter coterie.NodeID, first, gap int) (crashes int) {
 		tried++
 		points := &txntest.Points{At: first}
-		w := threePhase(t, points, refuser, outcomes{})
+		w := threePhase(t, points, rejecter, outcomes{})
 		points.Crash = func(id coterie.NodeID) {
 			w.Crash(id)
 			if crashes++; crashes == 1 {
@@ -67,12 +67,12 @@ func TestSurvivorsDecideAlikeAfterEveryTwoCrashes(t *testing.T) {
 			points.At = 0
 			w.HealAll()
 		}
-		require.False(t, seen[Waiting] || seen[PreCommitted] || seen[Committed] && (seen[Aborted] || refuser != ""), "%d %d", first, gap)
+		require.False(t, seen[Waiting] || seen[PreCommitted] || seen[Committed] && (seen[Aborted] || rejecter != ""), "%d %d", first, gap)
 		return crashes
 	}
-	for _, refuser := range []coterie.NodeID{"", "c"} {
-		for first := 1; try(refuser, first, 0) == 1; first++ {
-			for gap := 1; !testsize.Race() && try(refuser, first, gap) == 2; {
+	for _, rejecter := range []coterie.NodeID{"", "c"} {
+		for first := 1; try(rejecter, first, 0) == 1; first++ {
+			for gap := 1; !testsize.Race() && try(rejecter, first, gap) == 2; {
 				gap++
 			}
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/coterie-go/coterie/txn"
 )
 
-// bank is one node's accounts: a resource with a lock for each account, which refuses whoever finds one locked. What is
+// bank is one node's accounts: a resource with a lock for each account, which rejects whoever finds one locked. What is
 // prepared and what is committed survive a crash; work that was not prepared does not.
 type bank struct {
 	mu       sync.Mutex

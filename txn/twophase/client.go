@@ -63,13 +63,13 @@ func (e *AbortedError) Unwrap() error { return e.Err }
 //   - Run cannot see which participant delays the work. Give the work a deadline.
 //   - [Core.Begin] enforces only MaxOpen.
 type Coordinator struct {
-	cfg     Config
-	host    *gated.Host[*Core]
-	calls   waiting.Calls[txn.ID, Decided]
-	epoch   uint64 // the epoch of this start
-	greeter *greeter
-	open    *coordinator.Admission
-	low     atomic.Uint64 // no transaction of this start before it asks for votes any more
+	cfg              Config
+	host             *gated.Host[*Core]
+	calls            waiting.Calls[txn.ID, Decided]
+	epoch            uint64 // the epoch of this start
+	incarnationProbe *incarnationProbe
+	open             *coordinator.Admission
+	low              atomic.Uint64 // no transaction of this start before it asks for votes any more
 
 	mu      sync.Mutex // guards the fields below
 	next    uint64     // number of the next transaction
@@ -142,7 +142,7 @@ func (c *Coordinator) run(ctx context.Context, participants []coterie.NodeID, wo
 	crowded := c.calls.Len() > 0
 	var unknown coterie.NodeID
 	if work != nil {
-		unknown = c.greeter.ask(ctx, members, crowded)
+		unknown = c.incarnationProbe.ask(ctx, members, crowded)
 	}
 	id, done, err := c.begin(slices.Clone(members))
 	if err != nil {
@@ -203,7 +203,7 @@ func (c *Coordinator) prepare(id txn.ID, members []member, crowded bool) {
 	ballots := c.ballots
 	c.ballots = make([]ballot, 0, len(ballots))
 	c.mu.Unlock()
-	// The core hears of the questions before any answer comes.
+	// The core hears of the questions before any response comes.
 	err := c.host.Post(func(now time.Time, core *Core) {
 		for _, b := range ballots {
 			core.asked(now, b.id, b.ask)
@@ -226,10 +226,10 @@ func (c *Coordinator) send(b *ballot) {
 			continue
 		}
 		payload := b.ask.to(m)
-		if slices.Contains(c.cfg.Peers.list(), m.node) || c.greeter.hasGate(m.node) {
+		if slices.Contains(c.cfg.Peers.list(), m.node) || c.incarnationProbe.hasGate(m.node) {
 			payload = c.host.Wrap(payload)
 		}
-		if c.greeter.nobodyKnows(m.node, c.greeter.Send(m.node, payload)) { // after any other error the core repeats it
+		if c.incarnationProbe.nobodyKnows(m.node, c.incarnationProbe.Send(m.node, payload)) { // after any other error the core repeats it
 			id, by := b.id, m.node
 			_ = c.host.Post(func(_ time.Time, core *Core) {
 				if t := core.coord.Get(id); t != nil && t.phase == Voting {

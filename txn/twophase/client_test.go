@@ -77,9 +77,9 @@ func (p *puppet) run(work time.Duration) {
 func TestNodeTellsItsIncarnationOnlyWhenAskedForIt(t *testing.T) {
 	withPuppet(t, func(t *testing.T, p *puppet) {
 		question := about(kindInquire, "c", 1, 0)
-		answers := p.send(question)
-		require.Len(t, answers, 1)
-		require.Equal(t, about(kindIncarnation, "c", 1, 1), answers[0].encode())
+		responses := p.send(question)
+		require.Len(t, responses, 1)
+		require.Equal(t, about(kindIncarnation, "c", 1, 1), responses[0].encode())
 
 		rejected := p.c.node.Metrics().Rejected
 		for name, payload := range map[string][]byte{
@@ -96,7 +96,7 @@ func TestNodeTellsItsIncarnationOnlyWhenAskedForIt(t *testing.T) {
 	})
 }
 
-// A delayed answer may come from before a restart of the participant.
+// A delayed response may come from before a restart of the participant.
 func TestDelayedAnswerDoesNotReplaceTheIncarnation(t *testing.T) {
 	withPuppet(t, func(t *testing.T, p *puppet) {
 		answer := func(question, incarnation uint64) []message {
@@ -112,7 +112,7 @@ func TestDelayedAnswerDoesNotReplaceTheIncarnation(t *testing.T) {
 		answer(2, 6)
 		answer(1, 6)
 
-		p.run(0) // without an answer, Run takes the last known incarnation
+		p.run(0) // without a response, Run takes the last known incarnation
 		time.Sleep(time.Second)
 		messages := p.received()
 		require.Equal(t, []uint64{1, 7}, messages[len(messages)-1].work)

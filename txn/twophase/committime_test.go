@@ -25,7 +25,7 @@ func TestCommitTimeFormats(t *testing.T) {
 	vote := message{kind: kindVote, id: "a/1/2", vote: txn.Yes, time: 300}
 	open := openTxn{"a/1/2", []coterie.NodeID{"b"}, 300}
 	commit := record{kind: recordCommit, openTxn: open}
-	all := record{kind: recordCheckpoint, node: "a", epoch: 1, committed: []openTxn{open}, prepared: []openTxn{open}, refused: []txn.ID{}}
+	all := record{kind: recordCheckpoint, node: "a", epoch: 1, committed: []openTxn{open}, prepared: []openTxn{open}, rejected: []txn.ID{}}
 	txntest.Golden(t, "golden/format2.txt", vote.encode(), commit.encode(), all.encode())
 	got, err := decodeRecord(all.encode())
 	require.NoError(t, err)

@@ -34,7 +34,7 @@ func (p Phase) String() string {
 	return fmt.Sprintf("phase(%d)", byte(p))
 }
 
-// said is the answer of a member.
+// said is the response of a member.
 type said byte
 
 const (
@@ -69,7 +69,7 @@ type coord struct {
 	id       txn.ID
 	phase    Phase
 	members  []member
-	left     int    // members whose answer is awaited
+	left     int    // members whose response is awaited
 	time     uint64 // the greatest time that a member proposed
 	since    time.Time
 	tries    int
@@ -255,7 +255,7 @@ func (c *Core) onVote(from coterie.NodeID, m *message) error {
 	t := c.coord.Get(m.id)
 	if t == nil {
 		if m.vote == txn.Yes { // presumed abort: an unknown transaction was either aborted, or committed and finished
-			c.out.SendEarly(from, (&message{kind: kindAnswer, id: m.id, outcome: aborted}).encode())
+			c.out.SendEarly(from, (&message{kind: kindResponse, id: m.id, outcome: aborted}).encode())
 		}
 		return nil
 	}
@@ -326,7 +326,7 @@ func (c *Core) repeat(t *coord) {
 	t.tries++
 }
 
-// decideAbort drops the transaction at once. Later inquiries get the answer "aborted".
+// decideAbort drops the transaction at once. Later inquiries get the response "aborted".
 func (c *Core) decideAbort(t *coord, by coterie.NodeID, reason string) {
 	payload := (&message{kind: kindDecision, id: t.id, outcome: aborted}).encode()
 	for _, m := range t.members {
@@ -376,7 +376,7 @@ func (c *Core) onAck(from coterie.NodeID, m *message) error {
 	return nil
 }
 
-// checkMine refuses a transaction that this node did not begin. A number that it has not reached yet means that its
+// checkMine rejects a transaction that this node did not begin. A number that it has not reached yet means that its
 // journal is lost: it then knows nothing of its decisions, and must not answer for them.
 func (c *Core) checkMine(node coterie.NodeID, at position) error {
 	if node != c.cfg.ID {

@@ -85,7 +85,7 @@ type Core struct {
 	timers  timer.Heap
 	lazy    []note    // records that need no sync of their own
 	done    []*part   // committed by the resource, acknowledged and forgotten when lazy is saved
-	lazyBy  time.Time // when they may wait no longer; zero if they may for ever
+	lazyBy  time.Time // when they may wait no longer; zero if they may forever
 	forced  bool      // this batch saves a record that must be durable
 	records int       // since the last checkpoint
 }
@@ -123,8 +123,8 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		err = c.onAck(from, &m)
 	case kindInquire:
 		err = c.onInquire(from, &m)
-	case kindAnswer:
-		err = c.onAnswer(from, &m)
+	case kindResponse:
+		err = c.onResponse(from, &m)
 	case kindIncarnation: // the node has taken it
 	}
 	if err != nil {

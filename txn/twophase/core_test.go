@@ -128,7 +128,7 @@ func TestLateMessagesDoNotTouchALaterTransaction(t *testing.T) {
 	vote(t, p, "c/1/2")
 	for _, m := range []message{
 		{kind: kindDecision, id: "c/1/1", outcome: aborted},
-		{kind: kindAnswer, id: "c/1/1", outcome: aborted},
+		{kind: kindResponse, id: "c/1/1", outcome: aborted},
 		{kind: kindPrepare, id: "c/1/1", low: position{1, 1}, members: []coterie.NodeID{"p"}},
 	} {
 		require.NoError(t, tell(p, "c", m))
@@ -234,7 +234,7 @@ func TestCheckpointsKeepTheJournalShort(t *testing.T) {
 
 // A participant that tells another "aborted" without having been told so by the coordinator must never vote yes, also
 // after a crash, and also if its resource would.
-func TestRefusalIsDurableBeforeItIsTold(t *testing.T) {
+func TestRejectionIsDurableBeforeItIsTold(t *testing.T) {
 	p := startedCore(t, "p")
 	require.NoError(t, p.Enlist(testEpoch, "c/1/1"))
 	require.NoError(t, tell(p, "q", message{kind: kindInquire, id: "c/1/1", peer: true}))
@@ -259,7 +259,7 @@ func TestRefusalIsDurableBeforeItIsTold(t *testing.T) {
 	require.Equal(t, "0 saved, c: Vote c/1/1 no", effects(again))
 	require.NoError(t, again.Settled(testEpoch, "c/1/1"))
 	require.Len(t, again.Status().Taking, 1, "kept until the coordinator says that it knows")
-	require.NoError(t, tell(again, "c", message{kind: kindAnswer, id: "c/1/1", outcome: aborted}))
+	require.NoError(t, tell(again, "c", message{kind: kindResponse, id: "c/1/1", outcome: aborted}))
 	require.Empty(t, again.Status().Taking)
 }
 
@@ -333,12 +333,12 @@ func TestReadOnlyVoteOfLongAgoIsNotTakenBack(t *testing.T) {
 	}
 	require.NoError(t, tell(p, "c", message{kind: kindPrepare, id: "c/1/1", members: []coterie.NodeID{"p", "q"}}))
 	require.NoError(t, tell(p, "q", message{kind: kindInquire, id: "c/1/1", peer: true}))
-	require.Equal(t, "0 saved, twophase.PrepareAsked", effects(p), "q gets no answer")
+	require.Equal(t, "0 saved, twophase.PrepareAsked", effects(p), "q gets no response")
 }
 
 // A participant whose vote was lost says No again, and why, also while its resource still undoes the work: the coordinator
-// need not wait for its time-out, and blames nobody for silence.
-func TestRefusalIsRepeatedWhileTheResourceAborts(t *testing.T) {
+// need not wait for its timeout, and blames nobody for silence.
+func TestRejectionIsRepeatedWhileTheResourceAborts(t *testing.T) {
 	p := startedCore(t, "p")
 	prepare := message{kind: kindPrepare, id: "c/1/1", members: []coterie.NodeID{"p", "q"}}
 	require.NoError(t, tell(p, "c", prepare))
@@ -353,8 +353,8 @@ func TestRefusalIsRepeatedWhileTheResourceAborts(t *testing.T) {
 	require.Equal(t, "overdrawn", m.reason)
 }
 
-// Work that arrives after the abort, as an overtaken message does, is refused: nobody would end it.
-func TestWorkThatComesAfterTheAbortIsRefused(t *testing.T) {
+// Work that arrives after the abort, as an overtaken message does, is rejected: nobody would end it.
+func TestWorkThatComesAfterTheAbortIsRejected(t *testing.T) {
 	p := startedCore(t, "p")
 	require.NoError(t, tell(p, "c", message{kind: kindDecision, id: "c/1/1", outcome: aborted}))
 	require.Equal(t, "0 saved, twophase.AbortAsked", effects(p))

@@ -38,7 +38,7 @@ func runWith(votes []txn.Vote, self bool, prepare func(*world)) *world {
 	return w
 }
 
-// outages are how long a crashed node stays away: messages under way reach it, or are lost and its peers give up first.
+// outages are how long a crashed node stays away: messages in flight reach it, or are lost and its peers give up first.
 var outages = []time.Duration{0, 100 * time.Millisecond, 20 * time.Second}
 
 // eachCrash tries a crash of each node at each point, after the faults of base.

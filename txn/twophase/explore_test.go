@@ -73,7 +73,7 @@ func twoParticipants(t *testing.T) explore.Model[outcomes] {
 		// Fire captures only the Core and the owner of the timer. The list of members only saves an allocation.
 		Ignore:    []string{"Timer.Fire", "Core.members"},
 		MaxStates: testkit.MaxStates(),
-		Late:      func(_, _ coterie.NodeID, _ []byte) bool { return false }, // no answer depends on the time
+		Late:      func(_, _ coterie.NodeID, _ []byte) bool { return false }, // no response depends on the time
 		View:      noteOutcomes,
 		Always: func(nodes []outcomes) error {
 			if slices.ContainsFunc(nodes, func(o outcomes) bool { return o.commit }) &&
@@ -115,7 +115,7 @@ func TestEveryRunWithACrashAndALostMessageEnds(t *testing.T) {
 	m.Finally = func(nodes []outcomes) error {
 		for _, o := range nodes[:2] {
 			if o.inDoubt && !o.commit && !o.abort || nodes[2].commit && !o.commit {
-				return errors.New("a participant waits for ever")
+				return errors.New("a participant waits forever")
 			}
 		}
 		return nil

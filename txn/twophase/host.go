@@ -19,7 +19,7 @@ import (
 )
 
 // Work is lost when its participant restarts, and the participant cannot distinguish the lost work from later work. Run
-// therefore asks each participant for its incarnation before the work begins, and Prepare repeats the answer. A
+// therefore asks each participant for its incarnation before the work begins, and Prepare repeats the response. A
 // participant in another incarnation votes No. The number of a node's start is its incarnation.
 //
 // The question is an inquiry about a transaction of epoch 0, which never existed. A node without support for
@@ -30,42 +30,42 @@ const (
 	unknownIncarnation = math.MaxUint64 // the node did not answer in time
 )
 
-// greeter is the transport of a node. It answers questions for the incarnation, and takes the answers, separately from
+// incarnationProbe is the transport of a node. It answers questions for the incarnation, and takes the responses, separately from
 // the host, because a round of the host may take as long as a sync.
-type greeter struct {
+type incarnationProbe struct {
 	coterie.Transport
-	own      atomic.Uint64 // this node's incarnation; 0 until its journal has it
-	resend   time.Duration // until a question is repeated
-	patience time.Duration // until the work begins without an answer
-	open     *coordinator.Admission
-	listed   []coterie.NodeID // Config.Peers
+	own     atomic.Uint64 // this node's incarnation; 0 until its journal has it
+	resend  time.Duration // until a question is repeated
+	timeout time.Duration // until the work begins without a response
+	open    *coordinator.Admission
+	listed  []coterie.NodeID // Config.Peers
 
 	mu    sync.Mutex // guards the fields below
 	peers map[coterie.NodeID]*peer
-	gated map[coterie.NodeID]bool // these nodes have sent a greeting of the gate, so they may expect envelopes
+	gated map[coterie.NodeID]bool // these nodes have sent a handshake of the gate, so they may expect envelopes
 }
 
-// peer is a participant as the greeter knows it. One question at a time is in flight to a participant, and its answer
+// peer is a participant as the greeter knows it. One question at a time is in flight to a participant, and its response
 // serves all waiting callers.
 type peer struct {
-	incarnation uint64        // by the last answer
+	incarnation uint64        // by the last response
 	asked       uint64        // number of the last question
 	answered    uint64        // number of the last question that was answered
 	wanted      uint64        // number of the last question that a caller waits for
 	unsent      error         // the result of sending the last question
-	news        chan struct{} // closed at the next answer; nil if no goroutine waits
+	news        chan struct{} // closed at the next response; nil if no goroutine waits
 }
 
-func newGreeter(cfg Config) *greeter {
-	return &greeter{
-		Transport: cfg.Transport, resend: max(cfg.Resend/4, time.Millisecond), patience: max(cfg.Resend, cfg.PrepareTimeout/10),
+func newIncarnationProbe(cfg Config) *incarnationProbe {
+	return &incarnationProbe{
+		Transport: cfg.Transport, resend: max(cfg.Resend/4, time.Millisecond), timeout: max(cfg.Resend, cfg.PrepareTimeout/10),
 		open: coordinator.NewAdmission(cfg.MaxOpen, cfg.PrepareTimeout), listed: cfg.Peers.list(),
 		peers: map[coterie.NodeID]*peer{}, gated: map[coterie.NodeID]bool{},
 	}
 }
 
 // Receive implements coterie.Transport.
-func (g *greeter) Receive(handle func(from coterie.NodeID, payload []byte)) {
+func (g *incarnationProbe) Receive(handle func(from coterie.NodeID, payload []byte)) {
 	if handle == nil {
 		g.Transport.Receive(nil)
 		return
@@ -83,7 +83,7 @@ func (g *greeter) Receive(handle func(from coterie.NodeID, payload []byte)) {
 // maxGated bounds the names in greeter.gated. A further node gets its first Prepare only by the repetition.
 const maxGated = 1 << 12
 
-func (g *greeter) noteGate(id coterie.NodeID) {
+func (g *incarnationProbe) noteGate(id coterie.NodeID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(g.gated) < maxGated {
@@ -91,14 +91,14 @@ func (g *greeter) noteGate(id coterie.NodeID) {
 	}
 }
 
-func (g *greeter) hasGate(id coterie.NodeID) bool {
+func (g *incarnationProbe) hasGate(id coterie.NodeID) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.gated[id]
 }
 
 // take handles a message about an incarnation, and reports whether it was one.
-func (g *greeter) take(from coterie.NodeID, payload []byte) bool {
+func (g *incarnationProbe) take(from coterie.NodeID, payload []byte) bool {
 	if len(payload) < 2 || payload[0] != format {
 		return false
 	}
@@ -113,7 +113,7 @@ func (g *greeter) take(from coterie.NodeID, payload []byte) bool {
 			_ = g.Send(from, about(kindIncarnation, g.LocalID(), number, own))
 		}
 		return true
-	case kindAnswer, kindIncarnation:
+	case kindResponse, kindIncarnation:
 		number, ok := questionNumber(r.Bytes(), from)
 		if !ok {
 			return false
@@ -131,7 +131,7 @@ func (g *greeter) take(from coterie.NodeID, payload []byte) bool {
 	}
 }
 
-// about is a message about the incarnation of a node: a question, or the answer to it.
+// about is a message about the incarnation of a node: a question, or the response to it.
 func about(k kind, node coterie.NodeID, number, incarnation uint64) []byte {
 	var digits [20]byte
 	n := strconv.AppendUint(digits[:0], number, 10)
@@ -154,8 +154,8 @@ func questionNumber(id []byte, node coterie.NodeID) (number uint64, ok bool) {
 	return number, err == nil
 }
 
-// answered records an answer, and asks the next question if a caller waits for it.
-func (g *greeter) answered(from coterie.NodeID, number, incarnation uint64) {
+// answered records a response, and asks the next question if a caller waits for it.
+func (g *incarnationProbe) answered(from coterie.NodeID, number, incarnation uint64) {
 	g.mu.Lock()
 	p := g.peers[from]
 	if p == nil || number != p.asked || number == p.answered {
@@ -179,7 +179,7 @@ func (g *greeter) answered(from coterie.NodeID, number, incarnation uint64) {
 	}
 }
 
-func (g *greeter) question(to coterie.NodeID, number uint64) {
+func (g *incarnationProbe) question(to coterie.NodeID, number uint64) {
 	err := g.Send(to, about(kindInquire, to, number, 0))
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -187,15 +187,15 @@ func (g *greeter) question(to coterie.NodeID, number uint64) {
 }
 
 // nobodyKnows takes the result of a Send. A listed node may be about to get its address.
-func (g *greeter) nobodyKnows(n coterie.NodeID, err error) bool {
+func (g *incarnationProbe) nobodyKnows(n coterie.NodeID, err error) bool {
 	return errors.Is(err, transport.ErrUnknownPeer) && !slices.Contains(g.listed, n)
 }
 
-// ask sets the work of each member to its present incarnation. For a member that does not answer in time it is the last
+// ask sets the work of each member to its current incarnation. For a member that does not answer in time it is the last
 // known one. If other calls are in progress, ask yields before it sends, so that calls that are ready to run share the
 // questions. It returns a member that has never answered and has no address, or "".
-func (g *greeter) ask(ctx context.Context, members []member, crowded bool) (unknown coterie.NodeID) {
-	// Until the answers are there, member.work is the number of the question that the member must answer.
+func (g *incarnationProbe) ask(ctx context.Context, members []member, crowded bool) (unknown coterie.NodeID) {
+	// Until the responses are there, member.work is the number of the question that the member must answer.
 	self := g.LocalID()
 	g.mu.Lock()
 	for i := range members {
@@ -217,7 +217,7 @@ func (g *greeter) ask(ctx context.Context, members []member, crowded bool) (unkn
 			g.mu.Lock()
 		}
 	}
-	end := time.Now().Add(g.patience)
+	end := time.Now().Add(g.timeout)
 	for i := range members {
 		m := &members[i]
 		if m.node == self {
@@ -232,9 +232,9 @@ func (g *greeter) ask(ctx context.Context, members []member, crowded bool) (unkn
 	return ""
 }
 
-// want returns the number of the next question to a node, and notes that a caller waits for it. An answer that is on
+// want returns the number of the next question to a node, and notes that a caller waits for it. A response that is on
 // its way does not count, because it may be older than a restart. The caller holds mu.
-func (g *greeter) want(n coterie.NodeID) uint64 {
+func (g *incarnationProbe) want(n coterie.NodeID) uint64 {
 	p := g.peers[n]
 	if p == nil {
 		p = &peer{incarnation: unknownIncarnation}
@@ -245,9 +245,9 @@ func (g *greeter) want(n coterie.NodeID) uint64 {
 	return p.wanted
 }
 
-// await waits for the answer to a question, and repeats the one in flight. The caller holds mu, which await releases
+// await waits for the response to a question, and repeats the one in flight. The caller holds mu, which await releases
 // while it waits.
-func (g *greeter) await(ctx context.Context, n coterie.NodeID, number uint64, end time.Time) uint64 {
+func (g *incarnationProbe) await(ctx context.Context, n coterie.NodeID, number uint64, end time.Time) uint64 {
 	p := g.peers[n]
 	if asked := p.asked; p.unsent != nil { // the node may have got an address since
 		g.mu.Unlock()

@@ -156,7 +156,7 @@ func (o older) Receive(handle func(coterie.NodeID, []byte)) {
 		return
 	}
 	o.Transport.Receive(func(from coterie.NodeID, payload []byte) {
-		if kind(payload[1]) > kindAnswer {
+		if kind(payload[1]) > kindResponse {
 			o.t.Errorf("%s sends %v to a node that does not know it", from, kind(payload[1]))
 			return
 		}
@@ -165,7 +165,7 @@ func (o older) Receive(handle func(coterie.NodeID, []byte)) {
 }
 
 func (o older) Send(to coterie.NodeID, payload []byte) error {
-	if kind(payload[1]) > kindAnswer {
+	if kind(payload[1]) > kindResponse {
 		o.t.Errorf("a node that does not know %v sends it", kind(payload[1]))
 	}
 	return o.Transport.Send(to, payload)
@@ -224,9 +224,9 @@ func TestSlowTransactionAmongManyReadOnlyOnes(t *testing.T) {
 		require.NoError(t, p.Voted(testEpoch, id, v, ""))
 		sent := p.Ready().Send
 		require.Len(t, sent, 1)
-		answer, err := decodeMessage(sent[0].Payload)
+		response, err := decodeMessage(sent[0].Payload)
 		require.NoError(t, err)
-		require.Equal(t, v, answer.vote)
+		require.Equal(t, v, response.vote)
 	}
 	for seq := range uint64(3 * maxRecent) {
 		ask(seq+2, txn.ReadOnly)

@@ -40,9 +40,9 @@ const (
 	kindDecision                    // coordinator to participants, unsolicited
 	kindAck                         // participant: its commit is durable
 	kindInquire                     // a participant without news asks the coordinator or, with the peer flag, a participant
-	kindAnswer                      // to an inquiry, or to a vote that came too late; perhaps out of date
+	kindResponse                    // to an inquiry, or to a vote that came too late; perhaps out of date
 	kindPrepareIn                   // a Prepare with the incarnations in which the work was done; only to nodes that know them
-	kindIncarnation                 // answer to a question for the incarnation
+	kindIncarnation                 // response to a question for the incarnation
 )
 
 func (k kind) String() string {
@@ -53,7 +53,7 @@ func (k kind) String() string {
 	return "kind(" + strconv.Itoa(int(k)) + ")"
 }
 
-// outcome is the content of a decision or of an answer to an inquiry.
+// outcome is the content of a decision or of a response to an inquiry.
 type outcome byte
 
 const (
@@ -116,7 +116,7 @@ func (m *message) encodeIn(buffer []byte) []byte {
 	case kindVote:
 		b = append(b, byte(m.vote))
 		b = wire.AppendString(b, m.reason)
-	case kindDecision, kindAnswer:
+	case kindDecision, kindResponse:
 		b = append(b, byte(m.outcome))
 	case kindInquire:
 		b = wire.AppendBool(b, m.peer)
@@ -171,7 +171,7 @@ func (m *message) decode(payload []byte, likely []coterie.NodeID) error {
 		if m.vote > txn.ReadOnly || len(m.reason) > maxReason {
 			r.Fail("%v with a reason of %d bytes", m.vote, len(m.reason))
 		}
-	case kindDecision, kindAnswer:
+	case kindDecision, kindResponse:
 		m.outcome = outcome(r.Byte())
 		if m.outcome > aborted || m.kind == kindDecision && m.outcome == pending {
 			r.Fail("outcome %d", byte(m.outcome))
@@ -195,7 +195,7 @@ func (m *message) String() string {
 		return fmt.Sprintf("Started epoch=%d", m.epoch)
 	case kindVote:
 		return fmt.Sprintf("Vote %s %v", m.id, m.vote)
-	case kindDecision, kindAnswer:
+	case kindDecision, kindResponse:
 		return fmt.Sprintf("%v %s %v", m.kind, m.id, m.outcome)
 	default:
 		return fmt.Sprintf("%v %s", m.kind, m.id)

@@ -19,7 +19,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files again")
 
 func sampleMessages() []message {
 	id := txn.ID("node/3/77")
@@ -31,18 +31,18 @@ func sampleMessages() []message {
 		{kind: kindDecision, id: id, outcome: committed},
 		{kind: kindAck, id: id},
 		{kind: kindInquire, id: id, peer: true},
-		{kind: kindAnswer, id: id, outcome: pending},
+		{kind: kindResponse, id: id, outcome: pending},
 	}
 }
 
 func sampleRecords() []record {
 	open := openTxn{"node/3/77", []coterie.NodeID{"a", "b"}, 0}
 	return []record{
-		{kind: recordCheckpoint, node: "node", epoch: 3, committed: []openTxn{open}, prepared: []openTxn{{"x/1/2", []coterie.NodeID{"y"}, 0}}, refused: []txn.ID{"x/1/3"}},
+		{kind: recordCheckpoint, node: "node", epoch: 3, committed: []openTxn{open}, prepared: []openTxn{{"x/1/2", []coterie.NodeID{"y"}, 0}}, rejected: []txn.ID{"x/1/3"}},
 		{kind: recordCommit, openTxn: open},
 		{kind: recordEnd, openTxn: openTxn{id: open.id}},
 		{kind: recordPrepared, openTxn: open},
-		{kind: recordRefused, openTxn: openTxn{id: open.id}},
+		{kind: recordRejected, openTxn: openTxn{id: open.id}},
 		{kind: recordFinished, openTxn: openTxn{id: open.id}},
 	}
 }

@@ -40,8 +40,8 @@ func Start(cfg Config) (*Node, error) {
 		cfg.Log.Warn("twophase: Config.Peers is not set, so a peer that loses its journal is not detected and can break atomicity",
 			"node", cfg.ID)
 	}
-	greeter := newGreeter(core.cfg)
-	n := &Node{Coordinator: &Coordinator{cfg: core.cfg, greeter: greeter, open: greeter.open}}
+	incarnationProbe := newIncarnationProbe(core.cfg)
+	n := &Node{Coordinator: &Coordinator{cfg: core.cfg, incarnationProbe: incarnationProbe, open: incarnationProbe.open}}
 	n.resource = resource.New(resource.Config{
 		Protocol: "twophase", Node: cfg.ID, Resource: cfg.Resource, Log: cfg.Log,
 		Notify: func() { _ = n.host.Post(n.report) },
@@ -50,7 +50,7 @@ func Start(cfg Config) (*Node, error) {
 	core.early = func(id txn.ID) { n.handle(core, PrepareAsked{id}, ready) }
 	core.voted = func(from coterie.NodeID) { n.open.Heard(true, from) }
 	n.host, err = gated.Start(core, host.Config{
-		Transport: greeter, Journal: cfg.Journal, Log: cfg.Log,
+		Transport: incarnationProbe, Journal: cfg.Journal, Log: cfg.Log,
 		Handle: func(_ time.Time, event any) { n.handle(core, event, ready) },
 	}, gated.Config{
 		Members: gated.Fixed(cfg.Peers.list()), Accept: cfg.AcceptJournal,
@@ -66,7 +66,7 @@ func Start(cfg Config) (*Node, error) {
 		_ = n.Close()
 		return nil, err
 	}
-	greeter.own.Store(n.epoch)
+	incarnationProbe.own.Store(n.epoch)
 	n.resource.Recover(
 		func(ids []txn.ID) { _ = n.host.Post(func(now time.Time, core *Core) { core.Recover(now, ids) }) },
 		func(found, gone []txn.ID) {

@@ -197,7 +197,7 @@ func TestRunAbortsWhenTheWorkFails(t *testing.T) {
 	})
 }
 
-func TestRunRefusesBadInput(t *testing.T) {
+func TestRunRejectsBadInput(t *testing.T) {
 	inBubble(t, 1, nil, func(t *testing.T, c *cluster) {
 		many := make([]coterie.NodeID, 20)
 		for i := range many {
@@ -214,7 +214,7 @@ func TestRunRefusesBadInput(t *testing.T) {
 	})
 }
 
-func TestStartRefusesBadConfig(t *testing.T) {
+func TestStartRejectsBadConfig(t *testing.T) {
 	net := transport.NewNetwork(transport.NetworkConfig{})
 	port := net.Join("a")
 	defer port.Close()
@@ -236,7 +236,7 @@ func TestStartRefusesBadConfig(t *testing.T) {
 	}
 }
 
-func TestJournalOfAnotherNodeIsRefused(t *testing.T) {
+func TestJournalOfAnotherNodeIsRejected(t *testing.T) {
 	inBubble(t, 1, nil, func(t *testing.T, c *cluster) {
 		require.NoError(t, c.nodes["a"].Run(t.Context(), c.ids, func(_ context.Context, id txn.ID) error {
 			return c.banks["a"].Add(id, "x", 1)
@@ -414,7 +414,7 @@ func (c clumsy) Abort(ctx context.Context, id txn.ID) error {
 	return c.bank.Abort(ctx, id)
 }
 
-// A resource that panics has refused, or has not obeyed yet; the node and its other transactions live on.
+// A resource that panics has rejected, or has not obeyed yet; the node and its other transactions live on.
 func TestResourceThatPanics(t *testing.T) {
 	resource := func(id coterie.NodeID, b *bank) txn.Participant {
 		if id == "a" {
@@ -433,7 +433,7 @@ func TestResourceThatPanics(t *testing.T) {
 	})
 }
 
-func TestCloseEndsWhatIsUnderWay(t *testing.T) {
+func TestCloseEndsWhatIsInProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		open := make(chan struct{})
 		c := newCluster(t, 2, func(_ coterie.NodeID, b *bank) txn.Participant { return gate{b, open} })
@@ -485,7 +485,7 @@ func TestConcurrentTransactionsShareSyncs(t *testing.T) {
 func TestOnDisk(t *testing.T) {
 	dir := t.TempDir()
 	banks := map[coterie.NodeID]*bank{"a": newBank(map[string]int{"x": 10}), "b": newBank(map[string]int{"x": 10})}
-	for life := 1; life <= 3; life++ {
+	for incarnation := 1; incarnation <= 3; incarnation++ {
 		log, err := wal.Open(wal.Config{Dir: dir})
 		require.NoError(t, err)
 		net := transport.NewNetwork(transport.NetworkConfig{})
@@ -501,7 +501,7 @@ func TestOnDisk(t *testing.T) {
 		require.NoError(t, nodes["a"].Settle(t.Context()))
 		s, err := nodes["a"].Status(t.Context())
 		require.NoError(t, err)
-		require.Equal(t, uint64(life), s.Epoch)
+		require.Equal(t, uint64(incarnation), s.Epoch)
 		for _, n := range nodes {
 			require.NoError(t, n.Close())
 		}

@@ -20,7 +20,7 @@ type part struct {
 	logged      bool   // the journal has a record of the transaction
 	doomed      bool   // voting: the coordinator has aborted it, so the resource is told when it has answered
 	certain     bool   // aborting: the coordinator has decided so
-	settled     bool   // refused: the resource has aborted it
+	settled     bool   // rejected: the resource has aborted it
 	reason      string // aborting: why it voted no
 	time        uint64 // prepared: the proposed time; committing: the commit time
 	since       time.Time
@@ -78,7 +78,7 @@ func (c *Core) Recover(now time.Time, prepared []txn.ID) {
 }
 
 // recoverShared is Recover for a list that may have the transactions of other nodes. Such a node may be about to commit, so only the
-// coordinator's answer "aborted" permits an abort. After a commit it gives that answer only when all participants have finished.
+// coordinator's response "aborted" permits an abort. After a commit it gives that response only when all participants have finished.
 func (c *Core) recoverShared(now time.Time, found, gone []txn.ID) {
 	c.now = now
 	for _, id := range found {
@@ -109,18 +109,18 @@ func (c *Core) onPrepare(from coterie.NodeID, m *message) error {
 		return nil
 	}
 	if before.known() || at.before(low) {
-		return nil // so late that its coordinator does not wait for an answer
+		return nil // so late that its coordinator does not wait for a response
 	}
 	p := c.part.Get(m.id)
 	switch {
-	case p == nil && c.part.Len() >= 2*c.cfg.MaxOpen: // no room even for a refusal
+	case p == nil && c.part.Len() >= 2*c.cfg.MaxOpen: // no room even for a rejection
 	case p == nil && c.part.Len() >= c.cfg.MaxOpen:
-		c.refuseWork(c.newPart(m.id, Working), fmt.Sprintf("%d transactions are open", c.cfg.MaxOpen))
+		c.rejectWork(c.newPart(m.id, Working), fmt.Sprintf("%d transactions are open", c.cfg.MaxOpen))
 	case (p == nil || p.phase == Working) && !c.worked(m):
 		if p == nil {
 			p = c.newPart(m.id, Working)
 		}
-		c.refuseWork(p, "it restarted after the work began, which lost the work")
+		c.rejectWork(p, "it restarted after the work began, which lost the work")
 	case p == nil:
 		p = c.newPart(m.id, Working)
 		fallthrough
@@ -148,8 +148,8 @@ func (c *Core) worked(m *message) bool {
 	return m.kind == kindPrepare || i >= 0 && m.work[i] == c.epoch
 }
 
-// refuseWork votes No without asking the resource.
-func (c *Core) refuseWork(p *part, reason string) {
+// rejectWork votes No without asking the resource.
+func (c *Core) rejectWork(p *part, reason string) {
 	p.phase, p.reason = Aborting, reason
 	c.timers.Set(&p.timer, time.Time{})
 	c.out.Emit(AbortAsked{p.id})

@@ -108,7 +108,7 @@ func TestPartThatVotedNoTellsAPeerOnceTheCoordinatorHasAborted(t *testing.T) {
 }
 
 // The part is not in doubt, so it does not trouble the other participants.
-func TestPartRefusedWhileVotingAsksOnlyItsCoordinatorAndEnds(t *testing.T) {
+func TestPartRejectedWhileVotingAsksOnlyItsCoordinatorAndEnds(t *testing.T) {
 	p := startedCore(t, "p")
 	askForVote(t, p, "c/1/1")
 	require.NoError(t, tell(p, "q", message{kind: kindInquire, id: "c/1/1", peer: true}))
@@ -127,7 +127,7 @@ func TestOnlyTheCoordinatorPostponesAnInquiry(t *testing.T) {
 	vote(t, p, "c/1/1")
 	inquiry := p.Ready().Wake
 	const delay = 300 * time.Millisecond
-	undecided := (&message{kind: kindAnswer, id: "c/1/1", outcome: pending}).encode()
+	undecided := (&message{kind: kindResponse, id: "c/1/1", outcome: pending}).encode()
 	require.NoError(t, p.Step(testEpoch.Add(delay), "q", undecided))
 	require.Equal(t, inquiry, p.Ready().Wake)
 	require.NoError(t, p.Step(testEpoch.Add(delay), "c", undecided))

@@ -20,7 +20,7 @@ const (
 	recordCommit                           // coordinator: committed, to be told to the members
 	recordEnd                              // coordinator: all of them know
 	recordPrepared                         // participant: voted yes
-	recordRefused                          // participant: will never vote yes
+	recordRejected                         // participant: will never vote yes
 	recordFinished                         // participant: committed or aborted
 )
 
@@ -43,7 +43,7 @@ type record struct {
 	epoch     uint64
 	committed []openTxn // as coordinator
 	prepared  []openTxn // as participant
-	refused   []txn.ID
+	rejected  []txn.ID
 }
 
 func (rec *record) encode() []byte {
@@ -54,14 +54,14 @@ func (rec *record) encode() []byte {
 		b = wire.AppendUvarint(b, rec.epoch)
 		b = appendOpen(b, rec.committed)
 		b = appendOpen(b, rec.prepared)
-		b = wire.AppendUvarint(b, uint64(len(rec.refused)))
-		for _, id := range rec.refused {
+		b = wire.AppendUvarint(b, uint64(len(rec.rejected)))
+		for _, id := range rec.rejected {
 			b = wire.AppendString(b, id)
 		}
 	case recordCommit, recordPrepared:
 		b = wire.AppendString(b, rec.id)
 		b = appendNodes(b, rec.members)
-	case recordEnd, recordRefused, recordFinished:
+	case recordEnd, recordRejected, recordFinished:
 		b = wire.AppendString(b, rec.id)
 	}
 	if rec.timed() || slices.ContainsFunc(rec.committed, openTxn.timed) || slices.ContainsFunc(rec.prepared, openTxn.timed) {
@@ -86,14 +86,14 @@ func decodeRecord(p []byte) (rec record, err error) {
 		rec.epoch = r.Uvarint()
 		rec.committed = readOpen(&r)
 		rec.prepared = readOpen(&r)
-		rec.refused = make([]txn.ID, r.Count(1))
-		for i := range rec.refused {
-			rec.refused[i] = readID(&r)
+		rec.rejected = make([]txn.ID, r.Count(1))
+		for i := range rec.rejected {
+			rec.rejected[i] = readID(&r)
 		}
 	case recordCommit, recordPrepared:
 		rec.id = readID(&r)
 		rec.members = readNodes(&r)
-	case recordEnd, recordRefused, recordFinished:
+	case recordEnd, recordRejected, recordFinished:
 		rec.id = readID(&r)
 	default:
 		r.Fail("record kind %d", byte(rec.kind))
@@ -162,7 +162,7 @@ func (c *Core) Replay(p []byte) error {
 		c.coord.Delete(rec.id)
 	case recordPrepared:
 		c.part.Put(rec.id, &part{id: rec.id, coordinator: node, members: rec.members, time: rec.time, phase: Prepared, logged: true})
-	case recordRefused:
+	case recordRejected:
 		c.part.Put(rec.id, &part{id: rec.id, coordinator: node, phase: Refused, logged: true})
 	case recordFinished:
 		c.part.Delete(rec.id)
@@ -188,7 +188,7 @@ func (c *Core) replayCheckpoint(rec *record) error {
 		node, _, _ := parseID(o.id)
 		c.part.Put(o.id, &part{id: o.id, coordinator: node, members: o.members, time: o.time, phase: Prepared, logged: true})
 	}
-	for _, id := range rec.refused {
+	for _, id := range rec.rejected {
 		node, _, _ := parseID(id)
 		c.part.Put(id, &part{id: id, coordinator: node, phase: Refused, logged: true})
 	}
@@ -216,7 +216,7 @@ func (c *Core) checkpoint() *record {
 			continue
 		}
 		if p.phase == Refused {
-			rec.refused = append(rec.refused, p.id)
+			rec.rejected = append(rec.rejected, p.id)
 		} else {
 			rec.prepared = append(rec.prepared, openTxn{p.id, p.members, p.time})
 		}
@@ -224,6 +224,6 @@ func (c *Core) checkpoint() *record {
 	byID := func(a, b openTxn) int { return cmp.Compare(a.id, b.id) }
 	slices.SortFunc(rec.committed, byID)
 	slices.SortFunc(rec.prepared, byID)
-	slices.Sort(rec.refused)
+	slices.Sort(rec.rejected)
 	return rec
 }

@@ -45,30 +45,30 @@ func (p *journaled) restart() {
 	p.sync()
 }
 
-// refuseForPeer lets q ask for the outcome of work on which p has not voted.
-func (p *journaled) refuseForPeer(id txn.ID) {
+// rejectForPeer lets q ask for the outcome of work on which p has not voted.
+func (p *journaled) rejectForPeer(id txn.ID) {
 	p.t.Helper()
 	require.NoError(p.t, p.Enlist(testEpoch, id))
 	require.NoError(p.t, tell(p.Core, "q", message{kind: kindInquire, id: id, peer: true}))
 	p.sync()
 }
 
-// The second restart finds the refusal only in the checkpoint of the first.
-func TestRefusalSurvivesACheckpoint(t *testing.T) {
+// The second restart finds the rejection only in the checkpoint of the first.
+func TestRejectionSurvivesACheckpoint(t *testing.T) {
 	p := newJournaled(t)
-	p.refuseForPeer("c/1/1")
+	p.rejectForPeer("c/1/1")
 	p.restart()
 	p.restart()
 	askForVote(t, p.Core, "c/1/1")
 	require.Equal(t, "0 saved, c: Vote c/1/1 no", effects(p.Core))
 }
 
-func TestFinishedRefusalDoesNotReturnAfterARestart(t *testing.T) {
+func TestFinishedRejectionDoesNotReturnAfterARestart(t *testing.T) {
 	p := newJournaled(t)
-	p.refuseForPeer("c/1/1")
+	p.rejectForPeer("c/1/1")
 	decide(t, p.Core, "c/1/1", aborted)
 	require.NoError(t, p.Settled(testEpoch, "c/1/1"))
-	p.refuseForPeer("c/1/2") // a forced write
+	p.rejectForPeer("c/1/2") // a forced write
 	p.restart()
 	require.Equal(t, []Unfinished{{ID: "c/1/2", Coordinator: "c", Phase: Refused}}, p.Status().Taking)
 }

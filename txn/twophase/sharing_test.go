@@ -49,7 +49,7 @@ func TestCallsThatAreReadyToRunShareQuestions(t *testing.T) {
 		require.Zero(t, time.Since(began))
 		require.NoError(t, c.node.Settle(t.Context()))
 		require.Equal(t, []int{calls + 1, calls + 1}, []int{c.committed, p.committed})
-		require.Less(t, c.node.greeter.peers["p"].asked, uint64(calls/2))
+		require.Less(t, c.node.incarnationProbe.peers["p"].asked, uint64(calls/2))
 	})
 }
 

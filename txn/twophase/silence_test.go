@@ -61,9 +61,9 @@ func newBoundedCluster(t *testing.T, open chan struct{}) *cluster {
 func TestSilentParticipantLeavesThePlacesOfItsPartners(t *testing.T) {
 	hang := func(ctx context.Context, _ txn.ID) error { <-ctx.Done(); return nil }
 	for name, tc := range map[string]struct {
-		dead     bool
-		work     func(context.Context, txn.ID) error
-		patience time.Duration
+		dead    bool
+		work    func(context.Context, txn.ID) error
+		timeout time.Duration
 	}{
 		"dead":                {true, noWork, time.Minute},
 		"dead, no work":       {true, nil, time.Minute},
@@ -88,7 +88,7 @@ func TestSilentParticipantLeavesThePlacesOfItsPartners(t *testing.T) {
 				for range 2 * c.maxOpen {
 					wg.Go(func() {
 						for load.Err() == nil {
-							ctx, cancel := context.WithTimeout(load, tc.patience)
+							ctx, cancel := context.WithTimeout(load, tc.timeout)
 							_ = c.nodes["a"].Run(ctx, []coterie.NodeID{"a", "c"}, tc.work)
 							cancel()
 							time.Sleep(50 * time.Millisecond)

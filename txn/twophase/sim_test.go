@@ -35,7 +35,7 @@ type bankWorld struct {
 	committed, aborted, audits int
 }
 
-// order is a transaction under way at its coordinator.
+// order is a transaction in progress at its coordinator.
 type order struct {
 	id    txn.ID
 	audit bool
@@ -80,7 +80,7 @@ func (b *bankWorld) fate(id txn.ID, committed bool) {
 	b.fates[id] = committed
 }
 
-// alive calls f if the node still is in that life.
+// alive calls f if the node still is in that incarnation.
 func (b *bankWorld) alive(id coterie.NodeID, incarnation uint64, f func()) {
 	if b.Up(id) && b.Incarnation(id) == incarnation {
 		f()

@@ -62,7 +62,7 @@ func (c *Core) onPeerInquiry(from coterie.NodeID, m *message) error {
 			if c.mayHaveVoted(p) {
 				return nil
 			}
-			c.refuse(p)
+			c.reject(p)
 		}
 		c.answer(from, m.id, aborted)
 	case Refused:
@@ -86,9 +86,9 @@ func (c *Core) mayHaveVoted(p *part) bool {
 	return c.epoch > 1 || at.before(c.lows[node]) || at.before(c.left[node])
 }
 
-// refuse ends a part that has not voted.
-func (c *Core) refuse(p *part) {
-	c.save(&record{kind: recordRefused, openTxn: openTxn{id: p.id}})
+// reject ends a part that has not voted.
+func (c *Core) reject(p *part) {
+	c.save(&record{kind: recordRejected, openTxn: openTxn{id: p.id}})
 	p.logged = true
 	if p.phase == Voting {
 		p.doomed = true // the resource is told when it has answered
@@ -101,11 +101,11 @@ func (c *Core) refuse(p *part) {
 }
 
 func (c *Core) answer(to coterie.NodeID, id txn.ID, o outcome) {
-	c.send(to, &message{kind: kindAnswer, id: id, outcome: o, time: c.CommitTime(id).Time})
+	c.send(to, &message{kind: kindResponse, id: id, outcome: o, time: c.CommitTime(id).Time})
 }
 
-// onAnswer takes the answer to an inquiry. It may be out of date, and then concerns a part that is no longer in doubt.
-func (c *Core) onAnswer(from coterie.NodeID, m *message) error {
+// onResponse takes the response to an inquiry. It may be out of date, and then concerns a part that is no longer in doubt.
+func (c *Core) onResponse(from coterie.NodeID, m *message) error {
 	p := c.part.Get(m.id)
 	if p == nil {
 		return nil

@@ -57,16 +57,16 @@ type alarm struct {
 }
 
 type testNode struct {
-	w       *world
-	id      coterie.NodeID
-	core    *Core
-	journal [][]byte
-	life    int
-	wake    time.Time
-	res     *testResource
-	saved   map[recordKind]int // records, by kind
-	syncs   int
-	sent    map[kind]int
+	w           *world
+	id          coterie.NodeID
+	core        *Core
+	journal     [][]byte
+	incarnation int
+	wake        time.Time
+	res         *testResource
+	saved       map[recordKind]int // records, by kind
+	syncs       int
+	sent        map[kind]int
 }
 
 // testResource holds what a database would: prepared and committed survive a crash, work does not.
@@ -121,7 +121,7 @@ func (w *world) failf(format string, args ...any) {
 
 // point is passed by node n, which may not live on; false if it does not.
 func (n *testNode) point(what string) bool {
-	w, life := n.w, n.life
+	w, incarnation := n.w, n.incarnation
 	w.points++
 	if len(w.log) < cap(w.log) {
 		w.log = append(w.log, fmt.Sprintf("%d %s %s", w.points, n.id, what))
@@ -130,12 +130,12 @@ func (n *testNode) point(what string) bool {
 		if c.point == w.points && w.nodes[c.victim].core != nil {
 			v := w.nodes[c.victim]
 			v.core, v.wake = nil, time.Time{}
-			v.life++
+			v.incarnation++
 			clear(v.res.working)
 			w.alarms = append(w.alarms, alarm{w.now.Add(c.down), v.start})
 		}
 	}
-	return n.life == life
+	return n.incarnation == incarnation
 }
 
 func (n *testNode) start() {
@@ -159,9 +159,9 @@ func (n *testNode) start() {
 
 // do queues a call of the node's core, which is lost if the node crashes first.
 func (n *testNode) do(f func()) {
-	life := n.life
+	incarnation := n.incarnation
 	n.w.queue = append(n.w.queue, func() {
-		if n.life == life && n.core != nil {
+		if n.incarnation == incarnation && n.core != nil {
 			n.run(f)
 		}
 	})
@@ -169,9 +169,9 @@ func (n *testNode) do(f func()) {
 
 // run makes a call of the core and performs what follows.
 func (n *testNode) run(f func()) {
-	life := n.life
+	incarnation := n.incarnation
 	f()
-	if n.life != life || n.core == nil {
+	if n.incarnation != incarnation || n.core == nil {
 		return
 	}
 	ready := n.core.Ready()

@@ -2,7 +2,7 @@
 //
 // Use it for work that may be done twice, or whose effects are guarded by the Epoch. It does NOT guarantee one leader
 // at a time. It asks no quorum: while the network is split, each side elects a leader of its own. Links or nodes slower
-// than the time-outs have the same effect. Package election names the alternatives.
+// than the timeouts have the same effect. Package election names the alternatives.
 //
 // A node that finds the leader silent, or that has just started, asks every greater node. If none answers within half a
 // Timeout, the node leads and tells all. Otherwise it waits a Timeout for a greater node to lead. A node that hears a
@@ -25,7 +25,7 @@
 //	found by the smallest node       n(n-1): n-1 Coordinator, n(n-1)/2 Election, (n-1)(n-2)/2 Answer
 //	found by the greatest live node  n: n-1 Coordinator, 1 Election
 //
-// An Election without an answer for Timeout/4 is sent once again. These repetitions and the heartbeats are not counted.
+// An Election without a response for Timeout/4 is sent once again. These repetitions and the heartbeats are not counted.
 // Each follower also answers about one heartbeat per Timeout, which is not counted either.
 //
 // # Paper

@@ -27,10 +27,10 @@ func newCore(id coterie.NodeID, peers []coterie.NodeID) (*Core, error) {
 	return NewCore(Config{ID: id, Peers: peers})
 }
 
-// bound is two rounds of the default time-out, and what links, disks and drift add.
+// bound is two rounds of the default timeout, and what links, disks and drift add.
 const bound = 2*time.Second + 100*time.Millisecond
 
-// Within two time-outs of the last fault exactly one leads, whatever went on before.
+// Within two timeouts of the last fault exactly one leads, whatever went on before.
 func TestOneLeaderWithinTwoRounds(t *testing.T) {
 	simtest.Seeds(t, testsize.N(150, 5000), func(t *testing.T, seed uint64) {
 		c := reigntest.New(t, 2+int(seed%7), sim.Config{Seed: seed, Link: sim.Link{Duplicate: 0.1, Reorder: 0.1}}, newCore)
@@ -50,15 +50,15 @@ func TestBrokenLinksLeaveOneLeader(t *testing.T) {
 func TestMessageCounts(t *testing.T) {
 	for n := 3; n <= 9; n++ {
 		for _, test := range []struct {
-			finder                        int
-			elections, answers, announced uint64
+			finder                          int
+			elections, responses, announced uint64
 		}{
 			{0, uint64(n * (n - 1) / 2), uint64((n - 1) * (n - 2) / 2), uint64(n - 1)},
 			{n - 2, 1, 0, uint64(n - 1)},
 		} {
 			c := reigntest.New(t, n, sim.Config{Seed: 1}, newCore)
 			c.Settle("begin", bound)
-			require.NoError(t, c.Run(50*time.Millisecond)) // what is under way arrives
+			require.NoError(t, c.Run(50*time.Millisecond)) // what is in progress arrives
 			c.Crash(c.IDs[n-1])
 			require.NoError(t, c.Run(5*time.Millisecond))
 			before := sent(c)
@@ -67,7 +67,7 @@ func TestMessageCounts(t *testing.T) {
 			require.NoError(t, c.Run(5*time.Second))
 			after := sent(c)
 			require.Equal(t, test.elections, after[reign.Election]-before[reign.Election], "n=%d", n)
-			require.Equal(t, test.answers, after[reign.Answer]-before[reign.Answer], "n=%d", n)
+			require.Equal(t, test.responses, after[reign.Answer]-before[reign.Answer], "n=%d", n)
 			require.Equal(t, test.announced, after[reign.Coordinator]-before[reign.Coordinator], "n=%d", n)
 		}
 	}

@@ -32,7 +32,7 @@ func TestLeaderTakesAnEpochAboveAllOthers(t *testing.T) {
 	require.Equal(t, uint64(2), epoch%256)
 }
 
-// A greater node that has answered and then is gone is waited for one time-out, not for ever.
+// A greater node that has answered and then is gone is waited for one timeout, not forever.
 func TestAsksAgainWhenWhoAnsweredIsGone(t *testing.T) {
 	a := newTestCore(t, "n00")
 	a.Ready()
@@ -45,7 +45,7 @@ func TestAsksAgainWhenWhoAnsweredIsGone(t *testing.T) {
 	require.True(t, a.Leads())
 }
 
-// A leader that hears a smaller one lead by a greater epoch takes office anew, above it.
+// A leader that hears a smaller one lead by a greater epoch takes office again, above it.
 func TestLeaderBulliesASmallerOne(t *testing.T) {
 	leader := newTestCore(t, "n02")
 	leader.Ready()

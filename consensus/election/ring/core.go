@@ -2,7 +2,7 @@
 //
 // Use it for work that may be done twice, or whose effects are guarded by the Epoch. It does NOT guarantee one leader
 // at a time. It asks no quorum: while the network is split, each side elects a leader of its own. Links or nodes slower
-// than the time-outs have the same effect. Package election names the alternatives.
+// than the timeouts have the same effect. Package election names the alternatives.
 //
 // A node that finds the leader silent, or that has just started, sends its id to the next node. Each node passes on a
 // greater id. It replaces a smaller id by its own, unless it has sent its own already. A node that gets its own id back

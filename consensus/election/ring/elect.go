@@ -146,7 +146,7 @@ func (r *ring) announced(now time.Time, from int, m reign.Message) {
 }
 
 // pass sends a message to the next node that is not skipped, unless the message has gone round already. Otherwise the
-// id of a crashed node would go round for ever.
+// id of a crashed node would go round forever.
 func (r *ring) pass(now time.Time, m reign.Message) {
 	if m.Hops >= r.core.N() {
 		return

@@ -68,7 +68,7 @@ type Block struct {
 	// Checkpoint asks all replicas for a snapshot after this block. Execution thus depends on the chain alone, not on settings.
 	Checkpoint bool
 	Digest     Digest // the digest of the fields above
-	// Certificate is a quorum's Confirm of this block, once Replica.Certify has set it. It is no part of the encoding.
+	// Certificate is a quorum's Confirm of this block, once Replica.Certify has set it. It is not part of the encoding.
 	Certificate Certificate
 
 	raw []byte

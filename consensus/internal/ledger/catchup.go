@@ -7,7 +7,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// Four times in a time-out each replica sends its status to one helper, which answers with the missing blocks. The helpers
+// Four times in a timeout each replica sends its status to one helper, which answers with the missing blocks. The helpers
 // take turns, because some may not answer. A replica that has committed nothing meanwhile tells all peers, and they repeat
 // their votes.
 //

@@ -55,7 +55,7 @@ const (
 	maxLimit     = 8 << 20   // the largest MaxCommandBytes and MaxBatchBytes
 	maxPending   = 64 << 20  // bytes of a replica's own commands that may wait
 	maxUnapplied = 16 << 20  // bytes of blocks that may be emitted beyond Applied
-	chunkBytes   = 256 << 10 // the size of a piece of a snapshot, and roughly of a reply with blocks
+	chunkBytes   = 256 << 10 // the size of a chunk of a snapshot, and roughly of a reply with blocks
 	// A command's length, the driver's envelope and a client's signature are together shorter than commandOverhead.
 	commandOverhead = 192
 	// The headers and the signature of a request are together shorter than requestOverhead.

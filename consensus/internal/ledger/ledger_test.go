@@ -69,7 +69,7 @@ func emitted(b *ledgertest.Bench) (entries int) {
 	return entries
 }
 
-func TestCheckRefusesFalseCertificates(t *testing.T) {
+func TestCheckRejectsFalseCertificates(t *testing.T) {
 	b := ledgertest.NewBench(t, follow)
 	good := b.Certificate(ledger.Statement{Phase: ledger.Confirm, Height: 7})
 	check := func(s ledger.Statement, signatures ...ledger.Signature) error {
@@ -87,7 +87,7 @@ func TestCheckRefusesFalseCertificates(t *testing.T) {
 	require.ErrorIs(t, b.Check(b.Now, "c", ledger.Message{Vote: follow(other).Vote(s)}.Encode()), ledger.ErrProof)
 }
 
-func TestCheckRefusesAlteredAndFutureRequests(t *testing.T) {
+func TestCheckRejectsAlteredAndFutureRequests(t *testing.T) {
 	b := ledgertest.NewBench(t, follow)
 	block := func(command string) []byte {
 		return ledger.Message{Block: b.NewBlock(1, 0, ledger.Digest{}, b.Requests(command))}.Encode()
@@ -150,7 +150,7 @@ func TestResultsWaitForSlowStateMachine(t *testing.T) {
 	require.Equal(t, 16, emitted(b))
 }
 
-func TestLongLogIsFetchedInPiecesWithoutPauses(t *testing.T) {
+func TestLongLogIsFetchedInChunksWithoutPauses(t *testing.T) {
 	b := ledgertest.NewBench(t, follow)
 	grow(b, 6, 130<<10)
 	late := b.Peers[2] // its first helper is d

@@ -18,7 +18,7 @@ type Metrics struct {
 	DoubleVotes  uint64 `help:"Times that a peer has signed two different votes for one step. The log names the peer."`
 
 	Depth        int           `help:"Commands of this replica that wait for their commit."`
-	PendingBytes int           `help:"Bytes of the waiting commands. The replica refuses commands beyond 64 MiB."`
+	PendingBytes int           `help:"Bytes of the waiting commands. The replica rejects commands beyond 64 MiB."`
 	OldestAge    time.Duration `help:"Time for which the oldest waiting command has waited."`
 }
 

@@ -24,7 +24,7 @@ type Node[C Core] struct {
 	protocol string
 	self     signed.Introduction
 	replica  *Replica // the Core's replica; use it only within Do
-	refused  atomic.Uint64
+	rejected atomic.Uint64
 }
 
 // nodeConfig returns the settings of a Node apart from its Core.
@@ -60,7 +60,7 @@ func Start[C Core](rules Rules, cfg Config, newCore func(Config) (C, *Replica, e
 	runs.Driver.Check = func(from coterie.NodeID, payload []byte) error {
 		err := g.Check(wall(), from, payload)
 		if err != nil {
-			n.refused.Add(1)
+			n.rejected.Add(1)
 		}
 		return err
 	}
@@ -135,6 +135,6 @@ func (n *Node[C]) Metrics(ctx context.Context) (m Metrics, err error) {
 		n.replica.enter(now)
 		m = core.Metrics()
 	})
-	m.Refused = n.refused.Load()
+	m.Refused = n.rejected.Load()
 	return m, err
 }

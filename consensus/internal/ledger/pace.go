@@ -6,7 +6,7 @@ import (
 )
 
 // On a slow link a long message is still on its way when its repetition is due. Copies at a fixed rate would fill the link, and
-// no vote would pass. So the pause between two copies doubles, from half a time-out to maxPause time-outs.
+// no vote would pass. So the pause between two copies doubles, from half a timeout to maxPause timeouts.
 const (
 	longBytes = 4 << 10
 	maxPause  = 8

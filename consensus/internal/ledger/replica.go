@@ -36,9 +36,9 @@ type Protocol interface {
 	Excludes(s Statement) bool
 	// Repeat sends a peer the messages that it may lack. The peer has committed a height, and is in a round.
 	Repeat(to int, height, round uint64)
-	// Advance ends a batch of calls. It acts on time-outs and new requests, and returns the next deadline, or the zero time.
+	// Advance ends a batch of calls. It acts on timeouts and new requests, and returns the next deadline, or the zero time.
 	Advance() time.Time
-	// Position returns the present round, and the replica that gets new requests, or All.
+	// Position returns the current round, and the replica that gets new requests, or All.
 	Position() (round uint64, collector int)
 }
 
@@ -53,7 +53,7 @@ type Core interface {
 	Metrics() Metrics
 	// CompareStates fills the log up to the next snapshot, at which the replicas compare their states.
 	CompareStates(now time.Time)
-	// TooLarge says that the transport has refused a message of so many bytes. It reports whether the pieces for that replica
+	// TooLarge says that the transport has rejected a message of so many bytes. It reports whether the chunks for that replica
 	// are shorter from now on. It is meant for host.Config.TooLarge.
 	TooLarge(now time.Time, to coterie.NodeID, bytes int) (shorter bool)
 }
@@ -210,7 +210,7 @@ func (r *Replica) send(to int, payload []byte) {
 	}
 }
 
-// TooLarge notes a message that the transport has refused.
+// TooLarge notes a message that the transport has rejected.
 func (r *Replica) TooLarge(_ time.Time, to coterie.NodeID, bytes int) (shorter bool) {
 	return r.fit.Refused(slices.Index(r.IDs, to), bytes)
 }
@@ -223,7 +223,7 @@ func (r *Replica) SetLeader(leader int, term uint64) {
 	}
 }
 
-// Backoff returns the time-out after a number of failed rounds. Each failure adds half of Config.Timeout.
+// Backoff returns the timeout after a number of failed rounds. Each failure adds half of Config.Timeout.
 func (r *Replica) Backoff(failures uint64) time.Duration {
 	return r.Timeout + time.Duration(min(failures, 1<<16))*r.Timeout/2
 }

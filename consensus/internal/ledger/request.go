@@ -18,7 +18,7 @@ type own struct {
 	fresh    callers  // the callers that are in no request yet
 	commands [][]byte // the commands of fresh.proposals
 	sent     []callers
-	bytes    int         // the size of all commands without an answer
+	bytes    int         // the size of all commands without a response
 	arrivals []time.Time // when these commands arrived, oldest first
 }
 

@@ -56,13 +56,13 @@ type snapshots struct {
 	skipped   int          // candidates that were replaced since the base
 	votes     Tally        // the newest attestation of each replica
 	dissent   signed.Dissent
-	served    time.Time // when a peer last asked for a piece of the base
+	served    time.Time // when a peer last asked for a chunk of the base
 	download  *download
 	filling   signed.Filling
 	lastID    uint64 // the id of the newest ReadChunk or WriteChunk
 }
 
-// scan hashes a snapshot piece by piece.
+// scan hashes a snapshot chunk by chunk.
 type scan struct {
 	checkpoint
 	sum     hash.Hash
@@ -70,7 +70,7 @@ type scan struct {
 	pending uint64 // id of the ReadChunk or WriteChunk in progress, or 0
 }
 
-// add takes the next piece, and reports whether it was the last.
+// add takes the next chunk, and reports whether it was the last.
 func (s *scan) add(data []byte) bool {
 	_, _ = s.sum.Write(data) // never fails
 	s.offset += int64(len(data))
@@ -152,7 +152,7 @@ func chunkAt(file consensus.Snapshot, offset int64) int {
 	return int(min(chunkBytes, file.Size-offset))
 }
 
-// ChunkRead takes a piece of the candidate, to hash it, or a piece of the base, to send it.
+// ChunkRead takes a chunk of the candidate, to hash it, or a chunk of the base, to send it.
 func (r *Replica) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	r.enter(now)
 	switch c := r.snap.candidate; {
@@ -215,7 +215,7 @@ func (r *Replica) compareDigests(height uint64) {
 	}
 }
 
-// promote makes the candidate the base, if it is attested and no peer downloads the present base.
+// promote makes the candidate the base, if it is attested and no peer downloads the current base.
 func (r *Replica) promote() {
 	s, c := &r.snap, r.snap.candidate
 	if c == nil || c.pending != 0 {

@@ -15,18 +15,18 @@ type download struct {
 	scan
 	from    int
 	moved   time.Time
-	arrived map[int64][]byte        // by offset, the pieces that wait to be written
-	partial map[int64]*partialChunk // by offset, the pieces that come in several messages
+	arrived map[int64][]byte        // by offset, the chunks that wait to be written
+	partial map[int64]*partialChunk // by offset, the chunks that come in several messages
 }
 
-// partialChunk collects the parts of a piece, in any order.
+// partialChunk collects the parts of a chunk, in any order.
 type partialChunk struct {
 	data    []byte
 	has     []bool // for each byte
 	missing int
 }
 
-// assemble adds a part to the piece at an offset, and returns the piece once it is whole.
+// assemble adds a part to the chunk at an offset, and returns the chunk once it is whole.
 func (d *download) assemble(offset int64, within int, part []byte) (whole []byte) {
 	size, c := chunkAt(d.file, offset), d.partial[offset]
 	if len(part) < size {
@@ -49,10 +49,10 @@ func (d *download) assemble(offset int64, within int, part []byte) (whole []byte
 	return part
 }
 
-// chunkWindow is the number of pieces in flight. The receiver asks for each piece, so a Byzantine sender cannot push more.
+// chunkWindow is the number of chunks in flight. The receiver asks for each chunk, so a Byzantine sender cannot push more.
 const chunkWindow = 8
 
-// askedChunk is a piece that is being read for a peer.
+// askedChunk is a chunk that is being read for a peer.
 type askedChunk struct{ id, height, offset uint64 }
 
 func (r *Replica) offer(to int) {
@@ -85,7 +85,7 @@ func chunkPayload(kind byte, height, offset uint64, data []byte) []byte {
 	return wire.AppendBytes(wire.AppendUvarint(wire.AppendUvarint([]byte{format, kind}, height), offset), data)
 }
 
-// askChunks asks for the missing pieces of the window, from a place of the window on.
+// askChunks asks for the missing chunks of the window, from a place of the window on.
 func (r *Replica) askChunks(place int64) {
 	d := r.snap.download
 	for ; place < chunkWindow; place++ {
@@ -95,7 +95,7 @@ func (r *Replica) askChunks(place int64) {
 	}
 }
 
-// tickDownload asks for lost pieces again. It gives the download up after all other helpers had their turn to offer.
+// tickDownload asks for lost chunks again. It gives the download up after all other helpers had their turn to offer.
 func (r *Replica) tickDownload() {
 	d := r.snap.download
 	if d == nil || d.pending != 0 {
@@ -109,7 +109,7 @@ func (r *Replica) tickDownload() {
 	}
 }
 
-// handleAskChunk reads a piece of the base, at most a window at a time for each peer.
+// handleAskChunk reads a chunk of the base, at most a window at a time for each peer.
 func (r *Replica) handleAskChunk(ask *packet) {
 	p, base := &r.catchUp.peers[ask.sender], &r.snap.base
 	if len(p.reading) < chunkWindow && ask.height == base.state.height && int64(ask.position) < base.file.Size {
@@ -134,7 +134,7 @@ func (r *Replica) serveChunk(id uint64, data []byte, err error) {
 	}
 }
 
-// baseUnreadable notes that a peer could not get a piece of the base.
+// baseUnreadable notes that a peer could not get a chunk of the base.
 func (r *Replica) baseUnreadable() {
 	s := &r.snap
 	s.served = time.Time{} // that download cannot end, so no candidate waits for it
@@ -143,7 +143,7 @@ func (r *Replica) baseUnreadable() {
 	}
 }
 
-// handleChunk takes a piece of the window, or a part of a piece. Only a whole piece counts as progress, so that a Byzantine
+// handleChunk takes a chunk of the window, or a part of a chunk. Only a whole chunk counts as progress, so that a Byzantine
 // sender cannot keep its turn with single bytes.
 func (r *Replica) handleChunk(p *packet) {
 	d, within := r.snap.download, int(p.position%chunkBytes)
@@ -155,13 +155,13 @@ func (r *Replica) handleChunk(p *packet) {
 	if !inWindow || within+len(p.data) > chunkAt(d.file, offset) {
 		return
 	}
-	if piece := d.assemble(offset, within, p.data); piece != nil {
-		d.arrived[offset], d.moved = piece, r.Now
+	if chunk := d.assemble(offset, within, p.data); chunk != nil {
+		d.arrived[offset], d.moved = chunk, r.Now
 		r.writeChunk()
 	}
 }
 
-// writeChunk writes the next piece, if it has come. The last piece makes the file durable, so the digest is compared before.
+// writeChunk writes the next chunk, if it has come. The last chunk makes the file durable, so the digest is compared before.
 func (r *Replica) writeChunk() {
 	d := r.snap.download
 	offset, data := d.offset, d.arrived[d.offset]

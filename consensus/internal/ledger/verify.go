@@ -104,8 +104,8 @@ func (g *Group) checkRequests(wall time.Time, requests []*Request) error {
 	return nil
 }
 
-// checkCommand also refuses a command of a newer version, which would stop each replica that applies it, and a
-// command that the application refuses.
+// checkCommand also rejects a command of a newer version, which would stop each replica that applies it, and a
+// command that the application rejects.
 func (g *Group) checkCommand(command []byte) error {
 	if len(command) > g.limits.MaxCommandBytes {
 		if size := signed.BodyBytes(command); size > g.limits.MaxCommandBytes {

@@ -127,7 +127,7 @@ func (c *Cluster) checkMessage(from, to coterie.NodeID, payload []byte) error {
 	r := c.Replicas[to]
 	if err := r.Check(time.Time{}, from, payload); err != nil {
 		if slices.Contains(c.Correct, from) {
-			c.Broken("%s refuses a message of the correct replica %s: %v", to, from, err)
+			c.Broken("%s rejects a message of the correct replica %s: %v", to, from, err)
 		}
 		return err
 	}
@@ -184,7 +184,7 @@ func (c *Cluster) Submit(id coterie.NodeID) func() bool {
 	return func() bool { return done }
 }
 
-// Commit commits commands at a replica, one after the other. Each has 20 time-outs.
+// Commit commits commands at a replica, one after the other. Each has 20 timeouts.
 func (c *Cluster) Commit(id coterie.NodeID, commands int) error {
 	for range commands {
 		if err := c.RunUntil(c.Submit(id), 20*Timeout); err != nil {

@@ -36,7 +36,7 @@ func sampleReader(p Protocol, cfg ledger.Config) *ledger.Replica {
 	return r
 }
 
-// Formats checks that the samples stay readable, and that cut and newer samples are refused.
+// Formats checks that the samples stay readable, and that cut and newer samples are rejected.
 func Formats(t *testing.T, p Protocol) {
 	r := sampleReader(p, Configs(4)[3])
 	for _, line := range Samples(t) {
@@ -54,7 +54,7 @@ func Formats(t *testing.T, p Protocol) {
 	}
 }
 
-// Fuzz gives a replica any bytes as a record and as a message. A refused message must have no effects.
+// Fuzz gives a replica any bytes as a record and as a message. A rejected message must have no effects.
 func Fuzz(f *testing.F, p Protocol) {
 	for _, line := range Samples(f) {
 		f.Add([]byte(line[1]))

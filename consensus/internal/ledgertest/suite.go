@@ -32,7 +32,7 @@ func (o Options) With(id coterie.NodeID, wrap func(*ledger.Replica) coterie.Core
 // Silent is a replica that sends nothing.
 func Silent(r *ledger.Replica) coterie.Core { return sim.Silent(r, ID(r.Me)) }
 
-// stormy draws the size of the group, its links and disks, and its Byzantine replicas.
+// stormy chooses the size of the group, its links and disks, and its Byzantine replicas.
 func stormy(seed uint64) Options {
 	o := Options{Options: swarmtest.Options{Nodes: 4, Seed: seed, Length: 15 * Timeout, Rate: 15, ReadRate: 8}}
 	random := rand.New(rand.NewPCG(seed, 3))
@@ -74,8 +74,8 @@ func Suite(t *testing.T, p Protocol) {
 	t.Run("f+1 Byzantine replicas break agreement", func(t *testing.T) { tooManyTwins(t, p) })
 	t.Run("a fork after two empty disks is reported", func(t *testing.T) { forkIsReported(t, p) })
 	t.Run("the double votes of twins are reported", func(t *testing.T) { twinsAreReported(t, p) })
-	t.Run("a late replica refuses a false snapshot and fetches a true one in two round trips", func(t *testing.T) { falseSnapshot(t, p) })
-	t.Run("short pieces may come in any order", func(t *testing.T) { shortPieces(t, p) })
+	t.Run("a late replica rejects a false snapshot and fetches a true one in two round trips", func(t *testing.T) { falseSnapshot(t, p) })
+	t.Run("short chunks may come in any order", func(t *testing.T) { shortChunks(t, p) })
 	t.Run("all replicas restart from snapshots", func(t *testing.T) { restartAll(t, p) })
 	t.Run("a replica with an empty disk can propose", func(t *testing.T) { emptyDisk(t, p) })
 	t.Run("a replica with an empty disk reads nothing stale", func(t *testing.T) { readAfterLostDisk(t, p) })
@@ -134,7 +134,7 @@ func twinsAreReported(t *testing.T, p Protocol) {
 	c.Submit(twin("a"))
 	require.NoError(t, c.RunUntil(func() bool { return c.Replicas["d"].Metrics().DoubleVotes > 0 }, 5*Timeout))
 	require.NoError(t, c.Commit("d", 3))
-	require.Zero(t, c.Replicas["d"].Metrics().Diverged, "one faulty replica is no fork")
+	require.Zero(t, c.Replicas["d"].Metrics().Diverged, "one faulty replica is not a fork")
 }
 
 func falseSnapshot(t *testing.T, p Protocol) {
@@ -143,7 +143,7 @@ func falseSnapshot(t *testing.T, p Protocol) {
 			return bytes.Replace(payload, []byte("true state"), []byte("fake state"), 1)
 		})
 	})
-	o.Padding = func(coterie.NodeID) string { return strings.Repeat("true state", 240_000) } // ten pieces
+	o.Padding = func(coterie.NodeID) string { return strings.Repeat("true state", 240_000) } // ten chunks
 	c := NewCluster(p, o)
 	c.Crash("d")
 	for c.Replicas["a"].Metrics().Snapshots < 2 {
@@ -159,9 +159,9 @@ func falseSnapshot(t *testing.T, p Protocol) {
 	require.NoError(t, c.Commit("d", 1))
 }
 
-func shortPieces(t *testing.T, p Protocol) {
+func shortChunks(t *testing.T, p Protocol) {
 	o := Calm(4)
-	o.Padding = func(coterie.NodeID) string { return strings.Repeat("true state", 30_000) } // two pieces
+	o.Padding = func(coterie.NodeID) string { return strings.Repeat("true state", 30_000) } // two chunks
 	c := NewCluster(p, o)
 	c.Crash("d")
 	for c.Replicas["a"].Metrics().Snapshots < 2 {
@@ -233,7 +233,7 @@ func boundedLog(t *testing.T, p Protocol) {
 
 func longMessages(t *testing.T, p Protocol) {
 	o := Calm(4)
-	o.SnapshotBytes, o.Link = 1<<20, &sim.Link{Bandwidth: 50_000} // a command takes half a time-out
+	o.SnapshotBytes, o.Link = 1<<20, &sim.Link{Bandwidth: 50_000} // a command takes half a timeout
 	c, committed := NewCluster(p, o), 0
 	for i, outage := range []time.Duration{0, 0, 0, 40 * Timeout} {
 		c.Partition([]coterie.NodeID{"d"})

@@ -11,13 +11,13 @@ import (
 
 var busyPauses = backoff.Policy{First: 2 * time.Millisecond, Longest: 100 * time.Millisecond}
 
-// Turns runs changes of the members in the order of their calls. Otherwise the retries for a dead node could starve all other joins.
+// Turns runs membership changes in the order of their calls. Otherwise the retries for a dead node could starve all other joins.
 type Turns chan struct{}
 
 // NewTurns returns Turns in which no change runs.
 func NewTurns() Turns { return make(Turns, 1) }
 
-// Run waits for its turn, and repeats a change while it returns the error busy. If ctx ends in a wait, it returns both errors.
+// Run waits for its turn, and repeats a change while it returns the error busy. If ctx is done in a wait, it returns both errors.
 func (t Turns) Run(ctx context.Context, busy error, change func() error) error {
 	if err := ctx.Err(); err != nil {
 		return err

@@ -171,10 +171,10 @@ func (c *cluster) await(event string, happened func() bool) {
 
 // begin starts all nodes, and lets them meet.
 func (c *cluster) begin() (leader id, followers []id) {
-	c.start(c.Founders...)
+	c.start(c.InitialMembers...)
 	leader, _ = c.write()
 	time.Sleep(5 * time.Second)
-	return leader, slices.DeleteFunc(slices.Clone(c.Founders), func(n id) bool { return n == leader })
+	return leader, slices.DeleteFunc(slices.Clone(c.InitialMembers), func(n id) bool { return n == leader })
 }
 
 func (c *cluster) awaitRead(n id) {

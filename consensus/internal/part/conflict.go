@@ -16,7 +16,7 @@ import (
 // conflictTimeouts is the number of election timeouts for which a call counts. A candidate calls again within two.
 const conflictTimeouts = 5
 
-// Conflict is the state of a lone voter that another cluster calls as its member. The zero value is no conflict.
+// Conflict is the state of a lone voter that another cluster calls as its member. The zero value is not a conflict.
 //
 // Suppose that a cluster has grown from the only voter a. Then a is wiped, and restarts with its usual Config. It has no peer to ask,
 // so it bootstraps a second cluster. Only the calls of the first cluster show that. A wrong address causes the same calls, so the
@@ -98,7 +98,7 @@ func (c *Conflict) Problem(peers *greeting.Gate, own greeting.ID) string {
 	}
 	var reasons []string
 	for m := range peers.Members() {
-		if m.Refusal != nil && m.Greeting.Group != 0 && m.Greeting.Group != own {
+		if m.Refusal != nil && m.Handshake.Group != 0 && m.Handshake.Group != own {
 			reasons = append(reasons, m.Refusal.Error())
 		}
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // Contact is a leader's knowledge of its quorum. The leader numbers its rounds. Every message carries the newest round,
-// and every answer echoes it. An answer of a quorum to a round proves that no other leader had been elected when the
+// and every response echoes it. A response of a quorum to a round proves that no other leader had been elected when the
 // round began. Reads from before the round may then be answered. The lease and the right to lead run from the beginning
 // of the round.
 type Contact struct {
@@ -23,12 +23,12 @@ type stamp struct {
 	at    Instant
 }
 
-// NewContact begins a leadership, which a quorum must have answered within the time-out.
+// NewContact begins a leadership, which a quorum must have answered within the timeout.
 func NewContact(now Instant, timeout time.Duration) Contact {
 	return Contact{At: Long, Until: now + timeout}
 }
 
-// Began notes that a round begins. Few rounds get a stamp, so that as many as one time-out needs are kept.
+// Began notes that a round begins. Few rounds get a stamp, so that as many as one timeout needs are kept.
 func (c *Contact) Began(round uint64, now Instant, timeout time.Duration) {
 	if n := len(c.stamps); n > 0 && now-c.stamps[n-1].at < timeout/64 {
 		return
@@ -54,7 +54,7 @@ func (c *Contact) Confirm(round uint64) bool {
 	return true
 }
 
-// Extend moves Until to one time-out after the last contact, or after now if it was Never. It never moves it back.
+// Extend moves Until to one timeout after the last contact, or after now if it was Never. It never moves it back.
 func (c *Contact) Extend(now Instant, timeout time.Duration) {
 	if c.Until == Never {
 		c.Until = now + timeout
@@ -63,7 +63,7 @@ func (c *Contact) Extend(now Instant, timeout time.Duration) {
 }
 
 // Leased reports whether the lease holds: no other node can have been elected yet. Each node of a quorum has promised
-// that for one time-out of its own clock. The promise began when the node heard the round, and so after the round
+// that for one timeout of its own clock. The promise began when the node heard the round, and so after the round
 // began. Clocks may gain or lose the drift, a fraction.
 //
 // Suppose that the leader is cut off, and its clock is slow. The others elect a leader and commit a write. A longer lease would allow
@@ -72,7 +72,7 @@ func (c *Contact) Leased(now Instant, timeout time.Duration, drift float64) bool
 	return now < c.At+time.Duration(float64(timeout)*(1-drift)/(1+drift))
 }
 
-// FormerPromise is the event of a Node that would campaign, but is bound by the longer time-out of an earlier incarnation.
+// FormerPromise is the event of a Node that would campaign, but is bound by the longer timeout of an earlier incarnation.
 func FormerPromise() replica.Warning {
-	return replica.Warning{Text: "this node does not campaign until its former, longer Config.ElectionTimeout has passed; a lease may rest on it"}
+	return replica.Warning{Text: "this node does not campaign until its previous, longer Config.ElectionTimeout has passed; a lease may rest on it"}
 }

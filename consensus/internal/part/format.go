@@ -13,7 +13,7 @@ const Format = 1
 const (
 	kindRoster = 240 + iota
 	kindPull
-	kindPiece
+	kindChunk
 	kindEnvelope // the identity of the sender's disk, and then a message
 )
 
@@ -68,7 +68,7 @@ func Describe(payload []byte) string {
 		return "Roster"
 	case hasKind(payload, kindPull):
 		return "PullSnapshot"
-	case hasKind(payload, kindPiece):
+	case hasKind(payload, kindChunk):
 		return "SnapshotPiece"
 	}
 	return ""

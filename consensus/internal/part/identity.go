@@ -7,7 +7,7 @@ import "github.com/coterie-go/coterie/internal/greeting"
 //
 // Suppose that two clusters each have a node b, and a wrong address leads a leader to the other b. If that b followed, its log
 // would mix two histories. A sender without an identity may be such a leader too. It may also be a member that has yet to learn
-// the identity, so its answers and questions pass.
+// the identity, so its responses and questions pass.
 //
 // own must not be 0. Each protocol has its own rule for a node without an identity.
 func OfCluster(own, named greeting.ID, directs bool) bool {
@@ -17,7 +17,7 @@ func OfCluster(own, named greeting.ID, directs bool) bool {
 	return named == own
 }
 
-// Reportable reports whether a Core emits the report of a greeting. Only a Driver gets the answers that bring no news.
+// Reportable reports whether a Core emits the report of a handshake. Only a Driver gets the responses that bring no news.
 func Reportable(r greeting.Report, driven bool) bool {
 	if r.News || r.Foreign {
 		return true

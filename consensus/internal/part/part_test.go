@@ -49,7 +49,7 @@ func TestBacklogAgreesWithTheEntries(t *testing.T) {
 	})
 }
 
-// Each read is answered once, by an answer to its own question or a later one of this incarnation, or given up, and as
+// Each read is answered once, by a response to its own question or a later one of this incarnation, or given up, and as
 // long as one waits the newest question is asked again.
 func TestQuestionsAnswerEachReadOnce(t *testing.T) {
 	testsize.Checks(t, 300, 30_000)
@@ -172,5 +172,5 @@ func TestContactRunsFromTheBeginningOfTheRound(t *testing.T) {
 	c := NewContact(5, timeout)
 	c.Until = Never
 	c.Extend(7, timeout)
-	require.Equal(t, 7+timeout, c.Until, "who was alone has a time-out from now on")
+	require.Equal(t, 7+timeout, c.Until, "who was alone has a timeout from now on")
 }

@@ -5,7 +5,7 @@ import "github.com/coterie-go/coterie"
 // Questions sends the reads of a node that does not lead to the leader. All reads of a batch are one question. It is
 // asked again until it is answered, because messages are lost and leaders change.
 type Questions struct {
-	Epoch uint64  // names the incarnation; an answer to a former incarnation does not count
+	Epoch uint64  // names the incarnation; a response to a previous incarnation does not count
 	Due   Instant // when to ask again
 
 	last  uint64 // number of the newest question
@@ -23,7 +23,7 @@ func NewQuestions(epoch uint64) Questions { return Questions{Epoch: epoch, Due: 
 
 // Add adds a read to the question that Fresh is going to ask for.
 func (q *Questions) Add(id uint64, giveUp Instant) {
-	// A read must not join a question that has left. The answer could predate a write that ended before the read began.
+	// A read must not join a question that has left. The response could predate a write that ended before the read began.
 	if !q.fresh {
 		q.last++
 		q.fresh = true
@@ -50,14 +50,14 @@ func (q *Questions) Ask(due Instant) (question uint64, ok bool) {
 
 // Known reports whether this incarnation has asked the question.
 //
-// Suppose that b asks, restarts, and asks again under the same number. The first answer would miss the writes in between.
+// Suppose that b asks, restarts, and asks again under the same number. The first response would miss the writes in between.
 func (q *Questions) Known(epoch, question uint64) bool {
 	return epoch == q.Epoch && (question < q.last || question == q.last && !q.fresh)
 }
 
-// Answered removes the reads that an answer serves, and calls serve for each. These are the reads of that question and
+// Answered removes the reads that a response serves, and calls serve for each. These are the reads of that question and
 // of earlier questions.
-// A read of a later question must wait. It may have begun after a write that this answer misses.
+// A read of a later question must wait. It may have begun after a write that this response misses.
 func (q *Questions) Answered(question uint64, serve func(id uint64)) {
 	n := 0
 	for n < len(q.reads) && q.reads[n].question <= question {

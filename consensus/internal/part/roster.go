@@ -39,20 +39,20 @@ type RosterConfig struct {
 	Members  []coterie.NodeID
 	Seed     uint64
 	Timeout  time.Duration
-	Settings []greeting.Setting // beside the protocol, the members and the time-out
+	Settings []greeting.Setting // beside the protocol, the members and the timeout
 	Warns    bool               // the protocol has no Node that logs the reports, so the Roster emits warnings too
 }
 
 // Roster holds the members of a cluster whose members never change. Two members talk only after they have compared their
 // settings and recognised each other's disk. It emits a greeting.Report for each change.
 //
-// A greeting.Gate compares the folders and the settings, and gives the verdicts. The Roster repeats none of these rules.
+// A greeting.Gate compares the directories and the settings, and gives the verdicts. The Roster repeats none of these rules.
 // But [Roster.Admit] takes the place of greeting.Policy.Admit, which package gated uses too, because their jobs differ:
 //   - A Policy judges the incarnation in the envelope. The Roster keeps the envelope of release 2, which names only the disk.
 //   - Under a Policy the receiver alone decides. Here an older copy names the same disk, so the sender must hold its messages back.
 //     Two members talk only after each has accepted the other; see [Roster.Trusted].
-//   - A Policy drops a message silently, and greets its Unjudged or Stale sender again. Admit asks for no greeting.
-//     It returns an error for a node that is no member, and for another disk under a trusted name.
+//   - A Policy drops a message silently, and sends a handshake to its Unjudged or Stale sender again. Admit asks for no handshake.
+//     It returns an error for a node that is not a member, and for another disk under a trusted name.
 //   - A Policy can admit visitors, nodes of release 1 and nodes that recover a disk. A Roster admits none of them.
 type Roster struct {
 	IDs  []coterie.NodeID // sorted
@@ -60,16 +60,16 @@ type Roster struct {
 	Rand *rand.Rand       // drawn from the seed
 	Lost bool             // a member knew a newer state of this node's disk, so this node talks to no member
 
-	out      *coterie.Outbox
-	warns    bool
-	settings []greeting.Setting
-	gate     *greeting.Gate
-	folder   greeting.Folder // this node's folder
-	replayed greeting.Memory
-	approved Set // these members have recognised this node's disk
-	refused  Set
+	out       *coterie.Outbox
+	warns     bool
+	settings  []greeting.Setting
+	gate      *greeting.Gate
+	directory greeting.Directory // this node's directory
+	replayed  greeting.Memory
+	approved  Set // these members have recognised this node's disk
+	rejected  Set
 
-	strangers Set // another disk has greeted under the names of these members
+	strangers Set // another disk has sent a handshake under the names of these members
 	timeout   time.Duration
 	renewAt   time.Time
 }
@@ -107,35 +107,35 @@ func (r *Roster) Majority() int { return len(r.IDs)/2 + 1 }
 // IsRoster reports whether a record belongs to Roster.Replay.
 func IsRoster(record []byte) bool { return hasKind(record, kindRoster) }
 
-// Save saves one record, which replaces all earlier records of the Roster. It lists the folders as a greeting.Memory does,
+// Save saves one record, which replaces all earlier records of the Roster. It lists the directories as a greeting.Memory does,
 // but of all members, because release 2 reads the names of the members from it.
 func (r *Roster) Save() {
 	b := wire.AppendUvarint(wire.AppendString([]byte{Format, kindRoster}, r.IDs[r.Self]), uint64(len(r.IDs)))
 	for member, id := range r.IDs {
-		folder := r.known(member)
-		b = folder.Append(wire.AppendString(b, id))
+		directory := r.known(member)
+		b = directory.Append(wire.AppendString(b, id))
 	}
 	r.out.Save(b)
 }
 
-func (r *Roster) known(member int) greeting.Folder {
+func (r *Roster) known(member int) greeting.Directory {
 	if member == r.Self {
-		return r.folder
+		return r.directory
 	}
 	return r.gate.Known(r.IDs[member])
 }
 
-// Replay restores a record of Save. It refuses the record of another node or of other members.
+// Replay restores a record of Save. It rejects the record of another node or of other members.
 func (r *Roster) Replay(record []byte) error {
 	in := wire.NewReader(record[2:])
 	owner := coterie.NodeID(in.String())
 	list := in
 	ids := make([]coterie.NodeID, in.Int(MaxMembers))
-	var own greeting.Folder
+	var own greeting.Directory
 	for i := range ids {
 		ids[i] = coterie.NodeID(in.String())
-		if folder := greeting.ReadFolder(&in); ids[i] == owner {
-			own = folder
+		if directory := greeting.ReadDirectory(&in); ids[i] == owner {
+			own = directory
 		}
 	}
 	if err := in.Done(); err != nil {
@@ -145,14 +145,14 @@ func (r *Roster) Replay(record []byte) error {
 	if owner != r.IDs[r.Self] || !slices.Equal(ids, r.IDs) {
 		return fmt.Errorf("the journal belongs to %q of %q, not to %q of %q: the members cannot change", owner, ids, r.IDs[r.Self], r.IDs)
 	}
-	r.folder = own
-	r.replayed = greeting.ReadFolders(&list)
+	r.directory = own
+	r.replayed = greeting.ReadDirectories(&list)
 	return nil
 }
 
 // Start begins an incarnation, after the replay. It returns the number of the incarnation, from 1.
 func (r *Roster) Start() uint64 {
-	own := &r.folder
+	own := &r.directory
 	// A caller that repeats its seed must not repeat the identities and file names of an earlier incarnation.
 	r.Rand = rand.New(rand.NewPCG(r.Rand.Uint64(), own.Starts))
 	own.Start(r.Rand)
@@ -162,7 +162,7 @@ func (r *Roster) Start() uint64 {
 	return own.Starts
 }
 
-// Admit sees each payload first, and handles greetings. If ok, the protocol must Unwrap and handle the message of that member.
+// Admit sees each payload first, and handles handshakes. If ok, the protocol must Unwrap and handle the message of that member.
 func (r *Roster) Admit(from coterie.NodeID, payload []byte) (member int, ok bool, err error) {
 	member = slices.Index(r.IDs, from)
 	if member < 0 {
@@ -188,7 +188,7 @@ func (r *Roster) Admit(from coterie.NodeID, payload []byte) (member int, ok bool
 	return member, false, err
 }
 
-// checkSender refuses a node of another cluster that has the name of a member. It need not greet first: addresses can change.
+// checkSender rejects a node of another cluster that has the name of a member. It need not send a handshake first: addresses can change.
 // The vote of that node would complete a quorum for an entry that the true member does not hold.
 func (r *Roster) checkSender(member int, payload []byte) error {
 	_, disk := Unwrap(payload)
@@ -209,23 +209,23 @@ func (r *Roster) judge(member int, report greeting.Report) {
 	if report.News {
 		r.out.Emit(report)
 		if report.Err != nil {
-			r.warn("peer refused", report.Peer, report.Err)
+			r.warn("peer rejected", report.Peer, report.Err)
 		}
 	}
 	if report.Disk == greeting.OtherDisk { // the real member may still run, and checkSender tells the two apart
 		r.strangers = r.strangers.With(member)
 		return
 	}
-	r.refused &^= Set(0).With(member)
+	r.rejected &^= Set(0).With(member)
 	switch {
 	// On an older copy, the member could break its promises. With other members, its majorities need not meet this node's majorities.
 	case r.gate.Verdict(report.Peer) != greeting.Open:
-		r.refused = r.refused.With(member) // it may belong to another cluster, so its verdict on this disk does not count
+		r.rejected = r.rejected.With(member) // it may belong to another cluster, so its verdict on this disk does not count
 	// Suppose that a and b have committed x, and b is wiped. If b still talked to c, they would be a majority without x.
 	case report.Ours.Lost():
 		r.Lost = true
-		r.warn("the peer knows a later folder of this node, so this node takes no part; start it on its own folder", report.Peer, coterie.ErrLostDisk)
-	// A member that has given no verdict may know a later folder, see Trusted.
+		r.warn("the peer knows a later directory of this node, so this node takes no part; start it on its own directory", report.Peer, coterie.ErrLostDisk)
+	// A member that has given no verdict may know a later directory, see Trusted.
 	case report.Ours != greeting.UnknownDisk:
 		r.approved = r.approved.With(member)
 	}
@@ -238,22 +238,22 @@ func (r *Roster) warn(text string, peer coterie.NodeID, err error) {
 }
 
 // Trusted returns the members that this node talks to, including itself. Each of them must have accepted this node's disk.
-// Suppose that b restarts on an older copy, and its greeting is lost. The copy names the same disk, so its votes would count.
+// Suppose that b restarts on an older copy, and its handshake is lost. The copy names the same disk, so its votes would count.
 func (r *Roster) Trusted() Set {
-	// This node could break the promises of its former disk, see judge.
+	// This node could break the promises of its previous disk, see judge.
 	if r.Lost {
 		return 0
 	}
-	return r.approved &^ r.refused
+	return r.approved &^ r.rejected
 }
 
-// Greetings returns the newest greetings of the members, for a replica.Upgrade.
-func (r *Roster) Greetings() *greeting.Peers { return r.gate.Peers }
+// Handshakes returns the newest handshakes of the members, for a replica.Upgrade.
+func (r *Roster) Handshakes() *greeting.Peers { return r.gate.Peers }
 
 // Wrap returns a copy of a message that names this node's disk. Send and Broadcast call it.
 func (r *Roster) Wrap(message []byte) []byte {
 	b := append(make([]byte, 0, envelopeBytes+len(message)), Format, kindEnvelope)
-	return append(wire.AppendUint64(b, uint64(r.folder.Disk)), message...)
+	return append(wire.AppendUint64(b, uint64(r.directory.Disk)), message...)
 }
 
 // Send sends a payload to a member, if the member is trusted.
@@ -275,11 +275,11 @@ func (r *Roster) Broadcast(payload []byte, except Set) {
 	}
 }
 
-// Ready sends the greetings that are due. Call it in each Ready.
+// Ready sends the handshakes that are due. Call it in each Ready.
 func (r *Roster) Ready(now time.Time) {
-	if r.strangers&^r.approved != 0 && !now.Before(r.renewAt) { // a stranger's answer must not end the search for the member
+	if r.strangers&^r.approved != 0 && !now.Before(r.renewAt) { // a stranger's response must not end the search for the member
 		r.renewAt = now.Add(r.timeout)
 		r.gate.Renew()
 	}
-	r.gate.SendGreetings(now, r.out) // Admit has saved the folders
+	r.gate.SendHandshakes(now, r.out) // Admit has saved the directories
 }

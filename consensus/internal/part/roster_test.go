@@ -11,7 +11,7 @@ import (
 )
 
 func TestEnvelopeNamesTheDiskOfTheSender(t *testing.T) {
-	r := &Roster{IDs: []coterie.NodeID{"a"}, folder: greeting.Folder{Disk: 7}}
+	r := &Roster{IDs: []coterie.NodeID{"a"}, directory: greeting.Directory{Disk: 7}}
 	wrapped := r.Wrap([]byte("x"))
 	require.Equal(t, "01f3000000000000000778", hex.EncodeToString(wrapped), "the format must not change")
 	require.NoError(t, r.checkSender(0, wrapped))

@@ -39,7 +39,7 @@ type serviceCalls interface {
 }
 
 func (c *cluster) isolate(n id) {
-	for _, other := range c.Founders {
+	for _, other := range c.InitialMembers {
 		if other != n {
 			c.Network.Cut(n, other)
 		}
@@ -105,7 +105,7 @@ func TestBarrierSettlesAnUnknownOutcome(t *testing.T) {
 
 func TestImportedClusterCountsAsItsStateMachine(t *testing.T) {
 	onEach(t, both, "abc", func(c *cluster) {
-		c.start(c.Founders...)
+		c.start(c.InitialMembers...)
 		time.Sleep(10 * time.Second)
 		leader := c.nodes[c.nodes["a"].Status().Leader]
 		_, err := leader.Barrier(c.Context())
@@ -125,7 +125,7 @@ func TestImportedClusterCountsAsItsStateMachine(t *testing.T) {
 		require.EqualValues(c, 42, binary.BigEndian.Uint64(result), "the gap of 1, and the write")
 		require.Equal(c, c.lastEntry.Load(), index)
 		require.Greater(c, index, uint64(5000))
-		for _, name := range c.Founders {
+		for _, name := range c.InitialMembers {
 			n := c.nodes[name]
 			require.NoError(c, n.WaitApplied(c.Context(), index))
 			require.Equal(c, index, n.AppliedIndex())
@@ -138,7 +138,7 @@ func TestImportedClusterCountsAsItsStateMachine(t *testing.T) {
 			require.Equal(c, result, exported.Bytes())
 			require.NoError(c, n.Snapshot(c.Context()))
 		}
-		c.stop(c.Founders...)
+		c.stop(c.InitialMembers...)
 		require.ErrorIs(c, leader.WaitApplied(c.Context(), index+1), coterie.ErrClosed)
 		c.start("a")
 		require.Equal(c, index, c.nodes["a"].AppliedIndex())
@@ -195,7 +195,7 @@ func TestLastContactStandsStillInAPartition(t *testing.T) {
 			c.isolate("b")
 			time.Sleep(time.Minute)
 			check(cut)
-			c.stop(c.Founders...)
+			c.stop(c.InitialMembers...)
 			c.start("a")
 			check(time.Time{})
 		})

@@ -111,7 +111,7 @@ func (s *Spool) find(id uint64) *segment {
 	return nil
 }
 
-// ChunkWritten takes the answer to a WriteChunk.
+// ChunkWritten takes the response to a WriteChunk.
 func (s *Spool) ChunkWritten(id uint64, err error) {
 	switch g := s.find(id); {
 	case g == nil:
@@ -122,7 +122,7 @@ func (s *Spool) ChunkWritten(id uint64, err error) {
 	}
 }
 
-// ChunkRead takes the answer to a ReadChunk.
+// ChunkRead takes the response to a ReadChunk.
 func (s *Spool) ChunkRead(id uint64, data []byte, err error) {
 	g := s.find(id)
 	if g == nil {

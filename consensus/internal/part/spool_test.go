@@ -144,11 +144,11 @@ func TestDeposedLeaderRemovesItsSpool(t *testing.T) {
 		leader, wiped, stop := c.wipeUnderLoad(10 * time.Second)
 		stop()
 		require.NotEmpty(c, c.spoolFiles(leader))
-		for _, n := range c.Founders {
+		for _, n := range c.InitialMembers {
 			c.Network.Cut(leader, n)
 		}
 		c.awaitRead(wiped)
-		for _, n := range c.Founders {
+		for _, n := range c.InitialMembers {
 			c.Network.Heal(leader, n)
 		}
 		c.await("an empty spool", func() bool { return len(c.spoolFiles(leader)) == 0 })

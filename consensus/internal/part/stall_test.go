@@ -36,9 +36,9 @@ func TestMajorityReturnsFromUnmountedVolumes(t *testing.T) {
 			}
 			_, count := c.write()
 			require.EqualValues(c, 2, count)
-			for _, n := range c.Founders {
+			for _, n := range c.InitialMembers {
 				c.awaitRead(n)
-				c.await("a sound node", func() bool { return c.report(n) == report{} })
+				c.await("a healthy node", func() bool { return c.report(n) == report{} })
 			}
 		})
 	}
@@ -59,7 +59,7 @@ func TestLeaderThatCannotCommitGivesWay(t *testing.T) {
 		c.Network.Cut(leader, followers[0])
 		c.Network.Cut(leader, followers[1])
 		c.wipe(followers[2])
-		c.write() // the leader reaches one sound follower, which is a majority with the two that are cut off
+		c.write() // the leader reaches one healthy follower, which is a majority with the two that are cut off
 	})
 }
 
@@ -82,7 +82,7 @@ func TestAddLearnerLeavesAVoterItsVote(t *testing.T) {
 		n := c.nodes[leader].(*raft.Node)
 		require.NoError(c, n.AddLearner(c.Context(), followers[0], ""))
 		require.NoError(c, n.AddLearner(c.Context(), followers[1], "elsewhere"))
-		require.Equal(c, c.Founders, n.Metrics().Members.Voters())
+		require.Equal(c, c.InitialMembers, n.Metrics().Members.Voters())
 	})
 }
 
@@ -92,7 +92,7 @@ func TestRecoveryKeepsTheDataAndLeavesAGap(t *testing.T) {
 	for _, survivors := range [][]id{{"a"}, {"a", "b"}} {
 		onEach(t, both, "abcde", func(c *cluster) {
 			c.begin()
-			c.stop(c.Founders[len(survivors):]...)
+			c.stop(c.InitialMembers[len(survivors):]...)
 			time.Sleep(3 * time.Second)
 			require.ErrorIs(c, c.nodes["a"].UnsafeRecover(c.Context(), "a", "e"), coterie.ErrNoQuorum)
 			called := time.Now()
@@ -102,9 +102,9 @@ func TestRecoveryKeepsTheDataAndLeavesAGap(t *testing.T) {
 			require.Equal(c, called.UnixNano(), c.restoredAt.Load(), "leases begin again after the outage")
 
 			c.stop(survivors...)
-			c.start(append(survivors, "d")...) // d belongs to the former cluster
+			c.start(append(survivors, "d")...) // d belongs to the previous cluster
 			leader, _ := c.write()
-			c.await("a refusal", func() bool { return strings.Contains(c.warnings.String(), "two groups that do not mix") })
+			c.await("a rejection", func() bool { return strings.Contains(c.warnings.String(), "two groups that do not mix") })
 			c.stop("d")
 			delete(c.disks, "e")
 			c.join = true
@@ -117,22 +117,22 @@ func TestRecoveryKeepsTheDataAndLeavesAGap(t *testing.T) {
 	}
 }
 
-func (c *cluster) add(leader id, present []id, added id) {
+func (c *cluster) add(leader id, current []id, added id) {
 	if n, ok := c.nodes[leader].(*raft.Node); ok {
 		require.NoError(c, n.Reconfigure(c.Context(), raft.Change{Set: []raft.Member{{ID: added}}}))
 		return
 	}
 	members := []paxos.Member{{ID: added}}
-	for _, n := range present {
+	for _, n := range current {
 		members = append(members, paxos.Member{ID: n})
 	}
 	require.NoError(c, c.nodes[leader].(*paxos.Node).Reconfigure(c.Context(), members...))
 }
 
-func TestRecoveryOfAWorkingClusterIsRefused(t *testing.T) {
+func TestRecoveryOfAWorkingClusterIsRejected(t *testing.T) {
 	onEach(t, both, "abc", func(c *cluster) {
 		c.begin()
-		for _, n := range c.Founders {
+		for _, n := range c.InitialMembers {
 			err := c.nodes[n].UnsafeRecover(c.Context(), n)
 			require.True(c, errors.Is(err, raft.ErrBusy) || errors.Is(err, paxos.ErrBusy), "%v", err)
 		}
@@ -178,7 +178,7 @@ func TestInterruptedRecoveryCanBeRepeated(t *testing.T) {
 func TestOldVerdictDoesNotBringBackAFormerDisk(t *testing.T) {
 	onEach(t, "raft", "abc", func(c *cluster) {
 		leader, followers := c.begin()
-		replaced, witness, former := followers[0], followers[1], c.disks[followers[0]]
+		replaced, witness, previous := followers[0], followers[1], c.disks[followers[0]]
 		older := new(disk)
 		require.NoError(c, c.disks[leader].journal.Replay(func(record []byte) error { return older.journal.Append(record) }))
 		c.stop(leader)
@@ -197,7 +197,7 @@ func TestOldVerdictDoesNotBringBackAFormerDisk(t *testing.T) {
 		c.Network.Cut(leader, witness)
 		c.write()
 		c.stop(leader, replaced)
-		c.disks[leader], c.disks[replaced] = older, former
+		c.disks[leader], c.disks[replaced] = older, previous
 		for _, n := range []id{leader, replaced} {
 			c.Network.Heal(n, witness)
 			c.start(n)
@@ -215,7 +215,7 @@ func TestRecoveryDoesNotTrustALeaderWithoutItsQuorum(t *testing.T) {
 		c.wipe(followers[:2]...)
 		time.Sleep(time.Minute)
 		require.Contains(c, c.warnings.String(), "the other voters are no quorum")
-		require.NoError(c, c.nodes[followers[2]].UnsafeRecover(c.Context(), c.Founders...))
+		require.NoError(c, c.nodes[followers[2]].UnsafeRecover(c.Context(), c.InitialMembers...))
 		_, count := c.write()
 		require.EqualValues(c, gap+2, count)
 	})

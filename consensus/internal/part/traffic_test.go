@@ -27,7 +27,7 @@ func TestLongestCommandPassesShortPayloads(t *testing.T) {
 }
 
 // A Core without its Node announces no more than release 3 does.
-func TestCommandThatCannotReachAnOutdatedMemberIsRefusedAlone(t *testing.T) {
+func TestCommandThatCannotReachAnOutdatedMemberIsRejectedAlone(t *testing.T) {
 	onEach(t, both, "abc", func(c *cluster) {
 		c.limit = 8 << 10
 		var core consensus.Core
@@ -83,8 +83,8 @@ func TestFirstElectionTakesFewMessages(t *testing.T) {
 	for seed := range uint64(10) {
 		onEach(t, "raft", "abc", func(c *cluster) {
 			c.seed, c.jitter = 3*seed, time.Nanosecond
-			c.start(c.Founders...)
-			for !slices.ContainsFunc(c.Founders, func(n id) bool { return c.nodes[n].Status().Leader == n }) {
+			c.start(c.InitialMembers...)
+			for !slices.ContainsFunc(c.InitialMembers, func(n id) bool { return c.nodes[n].Status().Leader == n }) {
 				time.Sleep(300 * time.Microsecond)
 			}
 			c.Log(c.messages.Load(), "messages")
@@ -108,7 +108,7 @@ func TestGroupFallsQuietWithoutANodeAndWakesForIt(t *testing.T) {
 	})
 }
 
-// The answer to a candidate takes longer than an election time-out.
+// The response to a candidate takes longer than an election timeout.
 func TestElectionAfterALongCommandOnAThinLink(t *testing.T) {
 	onEach(t, both, "abc", func(c *cluster) {
 		c.limit, c.delay, c.jitter = 1400, 150*time.Millisecond, time.Nanosecond

@@ -12,17 +12,17 @@ import (
 )
 
 const (
-	pieceBytes     = 256 << 10
-	piecesInFlight = 16
+	chunkBytes     = 256 << 10
+	chunksInFlight = 16
 )
 
 // Transfer holds the snapshot of a node, and moves snapshots between the members of a Roster. The receiver asks for the
-// pieces, several at a time. Transfer emits the events ReadChunk, WriteChunk and Superseded of package consensus.
+// chunks, several at a time. Transfer emits the events ReadChunk, WriteChunk and Superseded of package consensus.
 type Transfer struct {
 	Current    consensus.Snapshot // this node's snapshot; without a name if it has none
-	PieceBytes int                // tests make it smaller
-	Served     Instant            // when a member last asked for a piece
-	Unreadable bool               // a piece of Current could not be read, so a replacement is due
+	ChunkBytes int                // tests make it smaller
+	Served     Instant            // when a member last asked for a chunk
+	Unreadable bool               // a chunk of Current could not be read, so a replacement is due
 
 	roster   *Roster
 	timeout  time.Duration
@@ -38,14 +38,14 @@ type download struct {
 	progress Instant
 }
 
-// pieceHeader begins a piece or its request. The checksum names the snapshot.
-func pieceHeader(kind byte, checksum uint64, offset int64) []byte {
+// chunkHeader begins a chunk or its request. The checksum names the snapshot.
+func chunkHeader(kind byte, checksum uint64, offset int64) []byte {
 	return wire.AppendUvarint(wire.AppendUint64([]byte{Format, kind}, checksum), uint64(offset))
 }
 
-// NewTransfer returns a Transfer that gives up a download after three time-outs without progress.
+// NewTransfer returns a Transfer that gives up a download after three timeouts without progress.
 func NewTransfer(roster *Roster, timeout time.Duration) *Transfer {
-	return &Transfer{PieceBytes: pieceBytes, Served: Long, roster: roster, timeout: timeout}
+	return &Transfer{ChunkBytes: chunkBytes, Served: Long, roster: roster, timeout: timeout}
 }
 
 // Replace makes a snapshot the current one. Save its record in the same batch.
@@ -67,8 +67,8 @@ func (t *Transfer) Discard(file consensus.Snapshot) {
 func (t *Transfer) Begin(now Instant, source int, file consensus.Snapshot) {
 	file.Name = fmt.Sprintf("received-%016x", t.roster.Rand.Uint64())
 	t.begun++
-	t.download = &download{snap.Receiver{ID: t.begun, Size: file.Size, Most: piecesInFlight * t.PieceBytes}, source, file, now}
-	t.download.Pull(now, t.PieceBytes, t.timeout/2)
+	t.download = &download{snap.Receiver{ID: t.begun, Size: file.Size, Most: chunksInFlight * t.ChunkBytes}, source, file, now}
+	t.download.Pull(now, t.ChunkBytes, t.timeout/2)
 }
 
 // Active reports whether a download is in progress.
@@ -84,19 +84,19 @@ func (t *Transfer) Abort() {
 
 // IsTransfer reports whether a message belongs to Transfer.Step.
 func IsTransfer(payload []byte) bool {
-	return hasKind(payload, kindPull) || hasKind(payload, kindPiece)
+	return hasKind(payload, kindPull) || hasKind(payload, kindChunk)
 }
 
-// Step handles a piece, or the request for a piece.
+// Step handles a chunk, or the request for a chunk.
 func (t *Transfer) Step(now Instant, from int, payload []byte) error {
 	r := wire.NewReader(payload[2:])
 	checksum, offset := r.Uint64(), int64(ReadNumber(&r))
-	if payload[1] == kindPiece {
-		// Both sides compare the checksum. If the source has replaced its snapshot, the file would otherwise get pieces of two snapshots.
+	if payload[1] == kindChunk {
+		// Both sides compare the checksum. If the source has replaced its snapshot, the file would otherwise get chunks of two snapshots.
 		if data, d := r.Bytes(), t.download; r.Done() == nil && d != nil && checksum == d.file.Checksum {
 			d.Add(now, offset, data)
 		}
-	} else if length := r.Int(pieceBytes); r.Done() == nil && checksum == t.Current.Checksum {
+	} else if length := r.Int(chunkBytes); r.Done() == nil && checksum == t.Current.Checksum {
 		if p, ok := t.sender.Serve(t.roster.IDs[from], snap.File(t.Current), offset, length); ok {
 			t.Served = now
 			t.roster.out.Emit(consensus.ReadChunk{ID: p.ID, Name: p.File.Name, Offset: p.Offset, Limit: p.Length})
@@ -105,7 +105,7 @@ func (t *Transfer) Step(now Instant, from int, payload []byte) error {
 	return r.Done()
 }
 
-// ChunkRead sends the piece that was read. The receiver has chosen its length, so it may take several messages.
+// ChunkRead sends the chunk that was read. The receiver has chosen its length, so it may take several messages.
 func (t *Transfer) ChunkRead(id uint64, data []byte, err error) {
 	switch p, ok := t.sender.Done(id); {
 	case !ok:
@@ -114,12 +114,12 @@ func (t *Transfer) ChunkRead(id uint64, data []byte, err error) {
 		t.Unreadable = t.Unreadable || p.File.Name == t.Current.Name
 	default:
 		for offset, short := range t.sender.Split(p.To, p.Offset, data) {
-			t.roster.Send(slices.Index(t.roster.IDs, p.To), wire.AppendBytes(pieceHeader(kindPiece, p.File.Checksum, offset), short))
+			t.roster.Send(slices.Index(t.roster.IDs, p.To), wire.AppendBytes(chunkHeader(kindChunk, p.File.Checksum, offset), short))
 		}
 	}
 }
 
-// TooLarge notes that the transport has refused a message, and reports whether pieces are shorter from now on.
+// TooLarge notes that the transport has rejected a message, and reports whether chunks are shorter from now on.
 func (t *Transfer) TooLarge(to coterie.NodeID, bytes int) (shorter bool) {
 	return t.sender.Refused(to, bytes)
 }
@@ -127,7 +127,7 @@ func (t *Transfer) TooLarge(to coterie.NodeID, bytes int) (shorter bool) {
 // ChunkWritten returns the snapshot once it is whole and durable. Pass it to Replace or to Discard.
 func (t *Transfer) ChunkWritten(now Instant, id uint64, err error) (file consensus.Snapshot, whole bool) {
 	d := t.download
-	// Each of these three checks keeps an incomplete file from replacing the log. A late answer may belong to an aborted download.
+	// Each of these three checks keeps an incomplete file from replacing the log. A late response may belong to an aborted download.
 	if d == nil || d.ID != id || !d.Writing() {
 		return file, false
 	}
@@ -142,7 +142,7 @@ func (t *Transfer) ChunkWritten(now Instant, id uint64, err error) (file consens
 	return d.file, true
 }
 
-// Ready writes and requests the next pieces. Call it in each Ready, and several times in each time-out.
+// Ready writes and requests the next chunks. Call it in each Ready, and several times in each timeout.
 func (t *Transfer) Ready(now Instant) {
 	d := t.download
 	if d == nil {
@@ -156,6 +156,6 @@ func (t *Transfer) Ready(now Instant) {
 		return
 	}
 	for offset, length, ok := d.Ask(now); ok; offset, length, ok = d.Ask(now) {
-		t.roster.Send(d.source, wire.AppendUvarint(pieceHeader(kindPull, d.file.Checksum, offset), uint64(length)))
+		t.roster.Send(d.source, wire.AppendUvarint(chunkHeader(kindPull, d.file.Checksum, offset), uint64(length)))
 	}
 }

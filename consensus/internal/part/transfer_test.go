@@ -32,10 +32,10 @@ func TestTransferEndsWithTheLastWrite(t *testing.T) {
 		require.Error(t, transfer.Step(0, 0, pull[:len(pull)-1]))
 		require.NoError(t, transfer.Step(0, 0, pull))
 		transfer.ChunkRead(out.Take().Events[0].(consensus.ReadChunk).ID, []byte("state"), nil)
-		piece, _ := Unwrap(out.Take().Send[0].Payload)
-		swarmtest.RequireGolden(t, "transfer.golden", nil, [][]byte{pull, piece})
+		chunk, _ := Unwrap(out.Take().Send[0].Payload)
+		swarmtest.RequireGolden(t, "transfer.golden", nil, [][]byte{pull, chunk})
 
-		require.NoError(t, transfer.Step(0, 0, piece))
+		require.NoError(t, transfer.Step(0, 0, chunk))
 		transfer.Ready(0)
 		write := out.Take().Events[0].(consensus.WriteChunk)
 		require.Equal(t, "state", string(write.Data))
@@ -48,7 +48,7 @@ func TestTransferEndsWithTheLastWrite(t *testing.T) {
 func TestTransferGivesUpASilentSource(t *testing.T) {
 	for _, size := range []int64{0, 5, 1 << 58} {
 		transfer, out := loopbackTransfer(t, size)
-		require.LessOrEqual(t, len(out.Take().Send), piecesInFlight)
+		require.LessOrEqual(t, len(out.Take().Send), chunksInFlight)
 		transfer.Ready(4 * time.Second)
 		require.False(t, transfer.Active())
 	}

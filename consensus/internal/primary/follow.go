@@ -114,7 +114,7 @@ func (r *Replica) continueCopy() {
 
 func (r *Replica) handleGetState(from int, after uint64) {
 	if r.lead != nil {
-		r.sendPrepares() // the answer must hold no entry that abandonProposals could take back
+		r.sendPrepares() // the response must hold no entry that abandonProposals could take back
 	}
 	if after < r.log.base {
 		r.send(from, r.snapshotMessage())
@@ -136,7 +136,7 @@ func (r *Replica) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	r.Transfer.ChunkRead(id, data, err)
 }
 
-// ChunkWritten answers a WriteChunk. It installs the snapshot after the last piece.
+// ChunkWritten answers a WriteChunk. It installs the snapshot after the last chunk.
 func (r *Replica) ChunkWritten(now time.Time, id uint64, err error) {
 	r.advance(now)
 	file, whole := r.Transfer.ChunkWritten(r.now, id, err)

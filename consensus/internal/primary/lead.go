@@ -69,7 +69,7 @@ func (r *Replica) Propose(now time.Time, id uint64, command []byte) {
 	r.out.Emit(consensus.Rejected{ID: id, Err: err})
 }
 
-// abandonProposals answers the open proposals. The entries of the present batch are not saved yet, so they leave the log.
+// abandonProposals answers the open proposals. The entries of the current batch are not saved yet, so they leave the log.
 func (r *Replica) abandonProposals() {
 	for index := r.emitted + 1; index <= r.log.last(); index++ {
 		if e := r.log.at(index); e.ID != 0 {

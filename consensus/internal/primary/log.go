@@ -103,7 +103,7 @@ func (r *Replica) Replay(record []byte) error {
 		r.log.truncate(m.Index)
 		r.replay.whole = r.replay.whole || m.Kind == checkpoint && r.replay.sawSnapshot
 	default:
-		return fmt.Errorf("%w: kind %d is no record", wire.ErrMalformed, m.Kind)
+		return fmt.Errorf("%w: kind %d is not a record", wire.ErrMalformed, m.Kind)
 	}
 	r.commit = min(max(r.commit, r.log.base, min(m.Commit, m.last())), r.log.last())
 	return nil

@@ -38,7 +38,7 @@ type Config struct {
 type Protocol interface {
 	// Step takes a message with a kind from FirstOwn on.
 	Step(from int, m Message)
-	// Tick is called five times in each time-out while the replica has no primary. The flag says that a time-out has ended.
+	// Tick is called five times in each timeout while the replica has no primary. The flag says that a timeout has ended.
 	Tick(expired bool)
 	// KindName returns the paper's name of a kind, or "".
 	KindName(Kind) string
@@ -115,7 +115,7 @@ func (r *Replica) Report(kind Kind) []byte {
 	return m.Encode()
 }
 
-// Enter gives up the present role, and promises to ignore lower views. The view may be the present one.
+// Enter gives up the current role, and promises to ignore lower views. The view may be the current one.
 func (r *Replica) Enter(view uint64) {
 	if r.lead != nil {
 		r.abandonProposals()
@@ -129,7 +129,7 @@ func (r *Replica) Enter(view uint64) {
 	}
 }
 
-// Collect counts the Report of a member in the present view. With a majority, the replica fetches the newest log and leads.
+// Collect counts the Report of a member in the current view. With a majority, the replica fetches the newest log and leads.
 func (r *Replica) Collect(from int, report Message) {
 	if r.lead != nil || r.copy != nil {
 		return
@@ -146,7 +146,7 @@ func (r *Replica) Collect(from int, report Message) {
 	}
 }
 
-// extend restarts the time-out. Its random part separates competing replicas.
+// extend restarts the timeout. Its random part separates competing replicas.
 func (r *Replica) extend() {
 	r.expiresAt = r.now + r.timeout + time.Duration(r.Roster.Rand.Int64N(int64(r.timeout/2)))
 }
@@ -192,7 +192,7 @@ func (r *Replica) Step(now time.Time, sender coterie.NodeID, payload []byte) err
 	}
 	switch {
 	case m.Kind >= views && r.protocol.KindName(m.Kind) == "":
-		return fmt.Errorf("%w: kind %d is no message", wire.ErrMalformed, m.Kind)
+		return fmt.Errorf("%w: kind %d is not a message", wire.ErrMalformed, m.Kind)
 	case m.Kind >= FirstOwn:
 		r.protocol.Step(from, *m)
 	case m.Kind == Prepare && m.View >= r.view:

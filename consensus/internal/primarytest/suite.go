@@ -31,7 +31,7 @@ type Probe struct {
 	Journal [][]byte
 	Events  []any
 	t       *testing.T
-	others  map[coterie.NodeID]*primary.Replica // they only greet, and put the messages of the test into envelopes
+	others  map[coterie.NodeID]*primary.Replica // they only send a handshake, and put the messages of the test into envelopes
 }
 
 // NewProbe starts the replica from a journal.
@@ -48,12 +48,12 @@ func NewProbe(t *testing.T, factory Factory, journal [][]byte) *Probe {
 	}
 	p := &Probe{Replica: start("c", journal), Journal: slices.Clone(journal), t: t}
 	p.others = map[coterie.NodeID]*primary.Replica{"a": start("a", nil), "b": start("b", nil)}
-	p.greet("a", "b")
+	p.sendHandshake("a", "b")
 	return p
 }
 
-// greet exchanges greetings until the replica has recognised the others, and they have recognised it.
-func (p *Probe) greet(ids ...coterie.NodeID) {
+// sendHandshake exchanges handshakes until the replica has recognised the others, and they have recognised it.
+func (p *Probe) sendHandshake(ids ...coterie.NodeID) {
 	pass := func(from, to coterie.NodeID, receiver *primary.Replica, sent []coterie.Envelope) {
 		for _, e := range sent {
 			if e.To == to && greeting.Is(e.Payload) {
@@ -84,7 +84,7 @@ func (p *Probe) receive(from coterie.NodeID, payload []byte) error {
 	return p.Step(time.Time{}, from, p.others[from].Roster.Wrap(payload))
 }
 
-// Tell delivers a message, and returns the answers by their kinds.
+// Tell delivers a message, and returns the responses by their kinds.
 func (p *Probe) Tell(from coterie.NodeID, m primary.Message) map[primary.Kind]primary.Message {
 	require.NoError(p.t, p.receive(from, m.Encode()))
 	return p.Flush(from)
@@ -118,7 +118,7 @@ func samples(last primary.Kind) (payloads [][]byte) {
 	return payloads
 }
 
-// RequireFormats pins the format of all kinds through the last, and checks that bad input is refused and changes nothing.
+// RequireFormats pins the format of all kinds through the last, and checks that bad input is rejected and changes nothing.
 func RequireFormats(t *testing.T, factory Factory, last primary.Kind) {
 	t.Helper()
 	p := NewProbe(t, factory, nil)

@@ -17,7 +17,7 @@ import (
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
-// Timeout is the time-out of all simulated replicas.
+// Timeout is the timeout of all simulated replicas.
 const Timeout = 150 * time.Millisecond
 
 // Factory returns a replica of the tested protocol.
@@ -56,7 +56,7 @@ func NewWorld(o swarmtest.Options, factory Factory) *World {
 			if err != nil {
 				panic(err)
 			}
-			r.PageBytes, r.Transfer.PieceBytes = 200, 40
+			r.PageBytes, r.Transfer.ChunkBytes = 200, 40
 			return r, consensus.NewInline(consensus.InlineConfig{ID: id, World: w.World, WriteTime: time.Millisecond, Config: consensus.Config{
 				StateMachine: registers{}, SnapshotEntries: 10 + w.Rand.IntN(40), Clock: w.Clock(id).Now, Event: w.check,
 			}})

@@ -9,7 +9,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// announcement is the message of Terms: format byte | the fields in this order | signature. It travels as a piece of the
+// announcement is the message of Terms: format byte | the fields in this order | signature. It travels as a chunk of the
 // snapshot 0, which earlier releases ignore without a warning.
 //
 // The first announcement of an incarnation counts only if it repeats a challenge of the receiver, and later ones have rising

@@ -74,7 +74,7 @@ func NewChecker(g *Group, app coterie.StateMachine) Checker {
 	return Checker{replica.Methods{CheckCommand: checkOf(replica.Find(app))}, g}
 }
 
-// Check returns an error if the application refuses one of the commands, or if one begins an epoch that is not aligned or
+// Check returns an error if the application rejects one of the commands, or if one begins an epoch that is not aligned or
 // fixes limits without a quorum. The commands are in the driver's envelope. Do not check commands that a quorum has ordered:
 // they may be older than the check, or than the settings.
 func (c *Checker) Check(commands ...[]byte) error {
@@ -98,7 +98,7 @@ const (
 	epochAt   = 1 + 8
 )
 
-// checkEpoch refuses an epoch that could give an entry the Unique of another entry.
+// checkEpoch rejects an epoch that could give an entry the Unique of another entry.
 func checkEpoch(command []byte) error {
 	if len(command) != epochAt+8 || command[0] != epochKind {
 		return nil

@@ -36,7 +36,7 @@ type ClientConfig struct {
 	// TryTimeout is how long f+1 replicas are waited for before all are asked, and then all again. Default 2 s.
 	TryTimeout time.Duration
 	// Clock tells the wall time; default time.Now. Requests of a clock that is more than a minute ahead of the replicas'
-	// are refused.
+	// are rejected.
 	Clock func() time.Time
 }
 
@@ -73,7 +73,7 @@ type identity struct {
 	last uint64 // timestamp of its last request
 }
 
-// Dial makes a Client. It returns when f is known and f+1 replicas have answered alike, or with an error when ctx ends. Close it.
+// Dial makes a Client. It returns when f is known and f+1 replicas have answered alike, or with an error when ctx is done. Close it.
 func Dial(ctx context.Context, protocol string, cfg ClientConfig) (*Client, error) {
 	c, err := newClient(protocol, cfg)
 	if err != nil {
@@ -130,18 +130,18 @@ func withoutRepeatedAddrs(nodes []coterie.NodeID, addrs map[coterie.NodeID]strin
 	})
 }
 
-// Propose executes a command and returns the result that f+1 replicas agree on. It tries until ctx ends; the error then
-// is ErrUnknownOutcome and ctx.Err(). It is ErrUnknownOutcome, too, if the replicas refuse the request for its clock.
+// Propose executes a command and returns the result that f+1 replicas agree on. It tries until ctx is done; the error then
+// is ErrUnknownOutcome and ctx.Err(). It is ErrUnknownOutcome, too, if the replicas reject the request for its clock.
 func (c *Client) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	return c.call(ctx, OpExecute, command)
 }
 
-// Read answers a query linearizably, by f+1 replicas that agree. If ctx ends first, the error is ctx.Err().
+// Read answers a query linearizably, by f+1 replicas that agree. If ctx is done first, the error is ctx.Err().
 func (c *Client) Read(ctx context.Context, query []byte) ([]byte, error) {
 	return c.call(ctx, opQuery, query)
 }
 
-// Status returns the zero Status: a Client is no replica, and trusts no single replica's answer.
+// Status returns the zero Status: a Client is not a replica, and trusts no single replica's response.
 func (c *Client) Status() coterie.Status { return coterie.Status{} }
 
 // Close ends the calls in progress and waits for them. Closing twice is harmless.
@@ -187,7 +187,7 @@ func (c *Client) call(ctx context.Context, op byte, body []byte) ([]byte, error)
 		return nil, errors.New(c.protocol + ": the replicas agree on a reply that is malformed")
 	}
 	if said[0] == replyError && op == OpExecute {
-		// The request was refused as too old or too new. The outcome of its other copies is unknown.
+		// The request was rejected as too old or too new. The outcome of its other copies is unknown.
 		return nil, fmt.Errorf("%w: %s", coterie.ErrUnknownOutcome, said[1:])
 	}
 	if said[0] == replyError {
@@ -197,7 +197,7 @@ func (c *Client) call(ctx context.Context, op byte, body []byte) ([]byte, error)
 }
 
 // begin takes an idle identity, or makes one. An identity's timestamps never go back. An identity that was used while
-// the clock was far ahead is given up once the clock is right again. Otherwise its requests would be refused until that
+// the clock was far ahead is given up once the clock is right again. Otherwise its requests would be rejected until that
 // time has come.
 func (c *Client) begin(now uint64) (*identity, int, error) {
 	c.mu.Lock()

@@ -101,7 +101,7 @@ func tables(n int, app func() coterie.StateMachine, now func() time.Time) Client
 }
 
 // A clock that was ahead for a moment costs the calls of that moment, not those after it was set right. Of what was
-// refused nobody knows that it stays undone: a replica that lies may have it ordered when its time has come.
+// rejected nobody knows that it stays undone: a replica that lies may have it ordered when its time has come.
 func TestClientOutlivesAClockThatWasAhead(t *testing.T) {
 	now := time.Unix(1000, 0)
 	ahead := time.Duration(0)
@@ -124,7 +124,7 @@ type wordy struct{ *swarmtest.Sum }
 
 func (wordy) Apply(coterie.Entry) []byte { return make([]byte, 1<<20) }
 
-// The last replies are kept by bytes, not by clients alone: anybody may make keys, and ask for long answers.
+// The last replies are kept by bytes, not by clients alone: anybody may make keys, and ask for long responses.
 func TestClientsTableIsBoundedInBytes(t *testing.T) {
 	testsize.Long(t)
 	table := NewTable("pbft", wordy{new(swarmtest.Sum)}, 0).(*clients)
@@ -146,7 +146,7 @@ func TestClientsTableIsBoundedInBytes(t *testing.T) {
 	require.LessOrEqual(t, kept(table), 64<<20)
 	require.Greater(t, kept(table), 60<<20)
 	require.Equal(t, kept(table), table.bytes)
-	require.Zero(t, table.floor, "nobody is forgotten for it, which would refuse new clients")
+	require.Zero(t, table.floor, "nobody is forgotten for it, which would reject new clients")
 
 	write, err := table.Snapshot()
 	require.NoError(t, err)
@@ -186,7 +186,7 @@ func TestClientTellsWhyNobodyAgreed(t *testing.T) {
 	})
 }
 
-// More clients than have their last replies kept come and go. None of them is refused, and none of their commands is executed
+// More clients than have their last replies kept come and go. None of them is rejected, and none of their commands is executed
 // twice.
 func TestManyClientsAreKnown(t *testing.T) {
 	if testsize.Race() {

@@ -29,8 +29,8 @@ func (d *Dissent) Find(faulty int, position uint64, digests [][32]byte) (replica
 }
 
 // DissentReport is the line of the log for such a replica.
-const DissentReport = "the state of a replica differs from the attested state; give it the build of the others, and an empty folder"
+const DissentReport = "the state of a replica differs from the attested state; give it the build of the others, and an empty directory"
 
 // ForkReport is the line of the log for a certificate that contradicts the executed history.
 const ForkReport = "a quorum has signed another history than this replica has executed: more than f replicas are faulty, " +
-	"or have lost their disks. Acknowledged writes may be lost; stop the group, and keep a copy of each folder"
+	"or have lost their disks. Acknowledged writes may be lost; stop the group, and keep a copy of each directory"

@@ -15,11 +15,11 @@ import (
 type Filling struct {
 	active bool
 	seen   bool          // a filler was executed during this filling
-	pause  time.Duration // after the present filling; it doubles, because the disk may damage each file
+	pause  time.Duration // after the current filling; it doubles, because the disk may damage each file
 	next   time.Time     // the end of the last pause
 }
 
-// The pause between two repairs, in time-outs.
+// The pause between two repairs, in timeouts.
 const (
 	firstRepairPause   = 8
 	longestRepairPause = 512

@@ -13,10 +13,10 @@ import (
 )
 
 // A replica that has lost its journal may contradict its earlier votes, so it is one of the f faulty replicas. Two such replicas
-// of four could fork the history. Therefore a replica drops the votes of a peer whose later folder it knows, until that peer's
+// of four could fork the history. Therefore a replica drops the votes of a peer whose later directory it knows, until that peer's
 // protocol has proved that the forgotten votes cannot matter. All other messages pass, because they carry their own proofs.
 //
-// The letters of the gate travel in the announcements. A Core that runs without a Node has no gate: it cannot draw an identity.
+// The letters of the gate travel in the announcements. A Core that runs without a Node has no gate: it cannot generate an identity.
 
 var (
 	errPeerLost = errors.New("its votes count again when it has proved itself up to date; that needs a quorum of other replicas")
@@ -25,18 +25,18 @@ var (
 )
 
 // gate is the greeting.Gate of a replica, with its record. It gets only fresh letters with the signature of their sender. So a
-// replica can lie about its own folder alone, and each replica judges its peers by their own words. The signatures also name the group.
+// replica can lie about its own directory alone, and each replica judges its peers by their own words. The signatures also name the group.
 type gate struct {
 	*greeting.Gate
 	record  greeting.Record
 	backlog greeting.Backlog
 	source  rand.Source
-	letters coterie.Outbox // the greetings, before they are signed
+	letters coterie.Outbox // the handshakes, before they are signed
 }
 
 func (g *gate) start() { g.record.Start(g.Gate, g.source, g.say) }
 
-func (g *gate) say() { g.Say(g.record.Folder(), false, replica.Current) }
+func (g *gate) say() { g.Say(g.record.Directory(), false, replica.Current) }
 
 // proveAgain makes each proof later than the last one, so that repeated proofs convince a peer that is ahead.
 func (g *gate) proveAgain(position uint64) { g.Prove(max(position, g.Proved()) + 1) }
@@ -63,7 +63,7 @@ const proposalBytes = 208
 // Run adds the duties of a Node, before the replay: the gate, and the limits of the driver's sessions. With accept the
 // replica answers each accusation by a proof without a reason.
 //
-// The source must not come from a seed of the user, which may be the same for an empty folder and for the lost one.
+// The source must not come from a seed of the user, which may be the same for an empty directory and for the lost one.
 func (t *Terms) Run(driver consensus.Config, accept bool, source rand.Source) {
 	t.own.sessions = sessionLimits(driver)
 	t.own.sessionsSignature = t.group.Sign(t.key, sessionsText(t.own.sessions))
@@ -146,7 +146,7 @@ func (t *Terms) takeLetter(from int, letter []byte, position uint64) error {
 		t.out.Emit(replica.Warning{Text: "peer has lost its disk, or runs on an older copy", Peer: r.Peer, Err: errPeerLost})
 	}
 	if r.News && r.Ours.Lost() {
-		t.out.Emit(replica.Warning{Text: "peer knows a later folder of this replica", Peer: r.Peer, Err: errOwnLoss})
+		t.out.Emit(replica.Warning{Text: "peer knows a later directory of this replica", Peer: r.Peer, Err: errOwnLoss})
 	}
 	if t.accept && t.gate.Accusers() > 0 {
 		t.gate.proveAgain(position)

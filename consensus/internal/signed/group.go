@@ -63,7 +63,7 @@ func (g *Group) EnableCache() {
 	g.valid, g.longest = make([][sha256.Size]byte, 128*len(g.IDs)), math.MaxInt
 }
 
-// CacheVotes is EnableCache for a protocol whose messages repeat so many votes of each replica. Long texts are no votes, and are
+// CacheVotes is EnableCache for a protocol whose messages repeat so many votes of each replica. Long texts are not votes, and are
 // not worth their hashes.
 func (g *Group) CacheVotes(votes int) {
 	g.valid, g.longest = make([][sha256.Size]byte, min(8*votes*len(g.IDs), 1<<16)), 256

@@ -12,7 +12,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// Introduction is the statement of a server about itself. The zero value is no statement.
+// Introduction is the statement of a server about itself. The zero value is not a statement.
 type Introduction struct {
 	ID       coterie.NodeID
 	Replicas int // the size of the group
@@ -44,7 +44,7 @@ func readIntroduction(reply []byte) (in Introduction, err error) {
 		in = Introduction{coterie.NodeID(r.String()), r.Int(MaxReplicas)}
 		return in, r.Done()
 	}
-	return in, errors.New("the reply is no introduction of a replica")
+	return in, errors.New("the reply is not an introduction of a replica")
 }
 
 // directory holds a client's knowledge of its servers. The client's list may lack replicas, or name one replica twice, so the
@@ -59,7 +59,7 @@ type directory struct {
 type server struct {
 	Introduction
 	met     bool // the server has answered the question once
-	current bool // no request has failed since the last answer, so the same process still serves the address
+	current bool // no request has failed since the last response, so the same process still serves the address
 }
 
 func (r *directory) isCurrent(i int) bool {
@@ -74,7 +74,7 @@ func (r *directory) noteFailure(i int) {
 	r.servers[i].current = false
 }
 
-// meet takes an answer to the question. A replica that has gone back to an old release keeps its introduction.
+// meet takes a response to the question. A replica that has gone back to an old release keeps its introduction.
 func (r *directory) meet(i int, in Introduction) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -84,7 +84,7 @@ func (r *directory) meet(i int, in Introduction) {
 	}
 }
 
-// census returns a copy of the present knowledge.
+// census returns a copy of the current knowledge.
 func (r *directory) census() census {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -135,7 +135,7 @@ func (c census) replicas(among func(server int) bool) (count int) {
 	return count
 }
 
-// check returns an error if the servers can never give f+1 answers of different replicas.
+// check returns an error if the servers can never give f+1 responses of different replicas.
 func (c census) check() error {
 	if reached := c.replicas(func(int) bool { return true }); reached <= c.faulty() {
 		return fmt.Errorf("ClientConfig leads to %d of %d replicas, and a result needs %d; list each replica once",

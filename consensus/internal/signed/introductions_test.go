@@ -68,9 +68,9 @@ func TestClientCountsReplicas(t *testing.T) {
 	old, down, silent := actor{pause: time.Millisecond}, actor{down: true}, actor{pause: time.Hour}
 	slow := actor{Introduction: b.Introduction, pause: 5 * time.Second}
 	for name, test := range map[string]struct {
-		list    []actor
-		waits   bool // Dial takes a TryTimeout or more
-		refusal string
+		list      []actor
+		waits     bool // Dial takes a TryTimeout or more
+		rejection string
 	}{
 		"a short list":                      {list: []actor{faulty("a", 4), b, c}},
 		"a short list and a false size":     {list: []actor{faulty("a", 3), b, c}},
@@ -87,9 +87,9 @@ func TestClientCountsReplicas(t *testing.T) {
 		"a group of one":                    {list: []actor{correct("a", 1)}},
 		"a group of three, one is down":     {list: []actor{correct("a", 3), correct("b", 3), down}},
 		"a group of three, one is silent":   {list: []actor{correct("a", 3), correct("b", 3), silent}, waits: true},
-		"one of four":                       {list: []actor{b}, refusal: "leads to 1 of 4 replicas, and a result needs 2"},
-		"one server four times":             {list: []actor{b, b, b, b}, refusal: "leads to 1 of 4 replicas"},
-		"only one replica answers":          {list: []actor{faulty("a", 3), down, down}, refusal: "connection refused"},
+		"one of four":                       {list: []actor{b}, rejection: "leads to 1 of 4 replicas, and a result needs 2"},
+		"one server four times":             {list: []actor{b, b, b, b}, rejection: "leads to 1 of 4 replicas"},
+		"only one replica answers":          {list: []actor{faulty("a", 3), down, down}, rejection: "connection refused"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -97,8 +97,8 @@ func TestClientCountsReplicas(t *testing.T) {
 				defer cancel()
 				began := time.Now()
 				client, err := Dial(ctx, "pbft", listOf(test.list))
-				if test.refusal != "" {
-					require.ErrorContains(t, err, test.refusal)
+				if test.rejection != "" {
+					require.ErrorContains(t, err, test.rejection)
 					return
 				}
 				require.NoError(t, err)

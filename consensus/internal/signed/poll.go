@@ -10,20 +10,20 @@ import (
 
 // poll is one call's asking of the servers.
 type poll struct {
-	c       *Client
-	ctx     context.Context
-	signed  []byte
-	answers chan answer
-	asked   []bool // by server, whether it was asked since the last time-out
-	running int
-	said    [][]byte // by server; nil until it has answered
-	best    []byte   // the reply that most replicas have given
-	votes   int      // the number of these replicas
-	late    bool     // a TryTimeout has passed
+	c         *Client
+	ctx       context.Context
+	signed    []byte
+	responses chan response
+	asked     []bool // by server, whether it was asked since the last timeout
+	running   int
+	said      [][]byte // by server; nil until it has answered
+	best      []byte   // the reply that most replicas have given
+	votes     int      // the number of these replicas
+	late      bool     // a TryTimeout has passed
 }
 
-// answer is one server's.
-type answer struct {
+// response is one server's.
+type response struct {
 	from  int
 	reply []byte
 	err   error
@@ -44,7 +44,7 @@ func (p *poll) ask(i int) {
 		if err != nil && p.ctx.Err() == nil {
 			p.c.directory.noteFailure(i)
 		}
-		p.answers <- answer{i, reply, err}
+		p.responses <- response{i, reply, err}
 	}()
 }
 
@@ -64,9 +64,9 @@ func (c *Client) request(ctx context.Context, i int, signed []byte) ([]byte, err
 	return c.ask(ctx, c.nodes[i], signed)
 }
 
-// take takes an answer, and asks as many more servers as f+1 equal answers need. If two answers differ, a replica is faulty,
+// take takes a response, and asks as many more servers as f+1 equal responses need. If two responses differ, a replica is faulty,
 // and all servers are asked.
-func (p *poll) take(a answer, known census) {
+func (p *poll) take(a response, known census) {
 	p.running--
 	differ := false
 	if a.err == nil && len(a.reply) > 0 {
@@ -92,11 +92,11 @@ func (p *poll) decided(known census) bool {
 // agree asks f+1 servers, then all again and again, until f+1 replicas have answered alike (§4.1). Dial asks all at once.
 func (c *Client) agree(ctx context.Context, cancel func(), signed []byte, first int) ([]byte, error) {
 	n, known := len(c.nodes), c.directory.census()
-	p := &poll{c: c, ctx: ctx, signed: signed, answers: make(chan answer, n), asked: make([]bool, n), said: make([][]byte, n)}
+	p := &poll{c: c, ctx: ctx, signed: signed, responses: make(chan response, n), asked: make([]bool, n), said: make([][]byte, n)}
 	defer func() { // wait for all requests in flight
 		cancel()
 		for ; p.running > 0; p.running-- {
-			<-p.answers
+			<-p.responses
 		}
 	}()
 	for k, faulty := 0, known.faulty(); k < n && (k <= faulty || p.dials()); k++ {
@@ -116,7 +116,7 @@ func (c *Client) agree(ctx context.Context, cancel func(), signed []byte, first 
 				return nil, fmt.Errorf("%w; the last error was: %v", ctx.Err(), cause) //nolint:errorlint // it is one replica's, not this call's
 			}
 			return nil, ctx.Err()
-		case a := <-p.answers:
+		case a := <-p.responses:
 			if failed[a.from] = a.err != nil; a.err != nil && ctx.Err() == nil { // it may be asked again
 				cause = a.err
 			}

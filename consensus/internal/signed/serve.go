@@ -23,7 +23,7 @@ func Request(ctx context.Context, protocol string, self Introduction, driver cot
 		return nil, errors.New(protocol + ": not a client's request")
 	}
 	if InFuture(time.Now(), signed) {
-		return refusal(protocol, errAhead), nil // the other replicas would not order it
+		return rejection(protocol, errAhead), nil // the other replicas would not order it
 	}
 	return driver.Propose(ctx, signed)
 }
@@ -32,7 +32,7 @@ func Request(ctx context.Context, protocol string, self Introduction, driver cot
 // and anyone can make a key. Protect the handler by TLS with client certificates, or by a handler that authenticates
 // the callers.
 //
-//	POST /request  the body is a signed request, the answer the reply
+//	POST /request  the body is a signed request, the response the reply
 //	GET  /status   coterie.Status as JSON
 func Serve(protocol string, self Introduction, driver coterie.Replica) http.Handler {
 	mux := http.NewServeMux()

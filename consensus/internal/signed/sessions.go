@@ -15,7 +15,7 @@ import (
 // entry fixes the limits, and holds the signatures of a quorum that has them. A faulty replica can at most bring back the limits
 // that a quorum had earlier.
 //
-// A vote only for one's own limits would need no signatures. But a replica's requests wait behind a refused one, and a restart
+// A vote only for one's own limits would need no signatures. But a replica's requests wait behind a rejected one, and a restart
 // with other limits can come between the proposal and the vote.
 
 // The driver's envelope that fixes the limits is: kind | stamp (8) | time to live | sessions | bytes | proof. The proof is a
@@ -34,7 +34,7 @@ func sessionLimits(cfg consensus.Config) []byte {
 // sessionsText is the signed text of limits. No other signed text begins with this byte.
 func sessionsText(limits []byte) []byte { return append([]byte{0xfe}, limits...) }
 
-// checkSessions refuses a command that fixes limits without a quorum.
+// checkSessions rejects a command that fixes limits without a quorum.
 func (g *Group) checkSessions(command []byte) error {
 	if len(command) <= limitsAt || command[0] != limitsKind {
 		return nil

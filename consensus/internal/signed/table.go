@@ -73,7 +73,7 @@ func CheckFuture(now time.Time, commands [][]byte) error {
 	return nil
 }
 
-func refusal(protocol string, err error) []byte {
+func rejection(protocol string, err error) []byte {
 	return reply(nil, fmt.Errorf("%s: %w", protocol, err))
 }
 
@@ -98,7 +98,7 @@ func Command(key ed25519.PrivateKey, op byte, timestamp uint64, body []byte) []b
 	return append(b, ed25519.Sign(key, clientText(b))...)
 }
 
-// A reply is the application's answer to a signed command: a 0 byte and the result, or a 1 byte and the text of an
+// A reply is the application's response to a signed command: a 0 byte and the result, or a 1 byte and the text of an
 // error.
 func reply(result []byte, err error) []byte {
 	if err != nil {
@@ -161,12 +161,12 @@ func (t *clients) Apply(e coterie.Entry) []byte {
 // execute executes a client's request unless it, or a newer one of that client, has been (§4.1).
 func (t *clients) execute(key [ed25519.PublicKeySize]byte, op byte, timestamp uint64, e coterie.Entry) []byte {
 	if at := e.Time.Add(maxAhead); int64(timestamp) < 0 || time.Unix(0, int64(timestamp)).After(at) {
-		return refusal(t.protocol, errAhead)
+		return rejection(t.protocol, errAhead)
 	}
 	el := t.byKey[key]
 	if el == nil {
 		if timestamp <= t.floor {
-			return refusal(t.protocol, errStale)
+			return rejection(t.protocol, errStale)
 		}
 		el = t.order.PushBack(&client{key: key})
 		t.byKey[key] = el
@@ -176,7 +176,7 @@ func (t *clients) execute(key [ed25519.PublicKeySize]byte, op byte, timestamp ui
 	case timestamp == c.last && len(c.said) > 0:
 		return c.said
 	case timestamp <= c.last:
-		return refusal(t.protocol, errStale)
+		return rejection(t.protocol, errStale)
 	}
 	var result []byte
 	var err error

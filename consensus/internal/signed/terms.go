@@ -19,7 +19,7 @@ import (
 //   - Until the log has limits, each replica decides by its own limits. So the limits are such a setting, until all replicas
 //     have run with equal limits, or the limits are the first command of the log.
 //   - If all replicas announce, all know the command that sets limits. If a quorum also has the limits of this replica, that
-//     command will get its votes. Only then may the runtime propose it, because a refused request blocks all later ones.
+//     command will get its votes. Only then may the runtime propose it, because a rejected request blocks all later ones.
 //   - If all replicas announce, all can read the entry that begins an epoch.
 //   - If all replicas announce the rules of this replica's state machine, the runtime may switch them on.
 //
@@ -40,7 +40,7 @@ type Terms struct {
 	fitting   streak // the announcements permit a proposal of the limits
 	unanimous bool   // replica.Unanimous was emitted
 	consent   replica.Consent
-	refusal   error
+	rejection error
 	unequal   []coterie.NodeID // the peers with other limits
 	rules     replica.Upgrade  // only reports the peers without these rules
 	ruled     streak           // all peers announce the same rules
@@ -121,16 +121,16 @@ func (t *Terms) Start(incarnation uint64) {
 
 // Refusal returns why this replica must take no calls, or nil.
 func (t *Terms) Refusal() error {
-	if t.refusal == nil && t.founding() && len(t.unequal) > t.group.Faulty {
+	if t.rejection == nil && t.bootstrapping() && len(t.unequal) > t.group.Faulty {
 		return fmt.Errorf("call refused, because the state machines of %q have other limits, and the log does not begin with limits: "+
 			"run all replicas with the same Config once", t.unequal)
 	}
-	return t.refusal
+	return t.rejection
 }
 
 // Ignores reports whether this replica must take only the announcements of a replica.
 func (t *Terms) Ignores(from int) bool {
-	return from != t.me && (t.Refusal() != nil || (t.founding() && t.hasOtherLimits(&t.peers[from])))
+	return from != t.me && (t.Refusal() != nil || (t.bootstrapping() && t.hasOtherLimits(&t.peers[from])))
 }
 
 // Ready sends the announcements that have changed, and repeats all of them from time to time. Call it in each Ready.
@@ -204,8 +204,8 @@ func (t *Terms) Step(now time.Time, from int, data []byte, position uint64) erro
 
 // fresh reports whether no later announcement of the peer was taken before.
 //
-// An announcement of an unknown incarnation without the challenge may be a first one, or an old one. It gets an answer of its
-// own, so that old announcements cannot displace the answer to the first one.
+// An announcement of an unknown incarnation without the challenge may be a first one, or an old one. It gets a response of its
+// own, so that old announcements cannot displace the response to the first one.
 func (t *Terms) fresh(from int, a *announcement) bool {
 	p := &t.peers[from]
 	switch {
@@ -228,7 +228,7 @@ func (t *Terms) fresh(from int, a *announcement) bool {
 	return true
 }
 
-// compare reports the differences to a peer, and decides on the refusal.
+// compare reports the differences to a peer, and decides on the rejection.
 func (t *Terms) compare(from int) {
 	p, peer := &t.peers[from], t.group.IDs[from]
 	const text = "the state machine of a peer differs in its settings"
@@ -241,10 +241,10 @@ func (t *Terms) compare(from int) {
 		t.out.Emit(replica.Warning{Text: text, Peer: peer, Err: fmt.Errorf("the peer has other limits, of its state or its sessions; "+
 			"the limits in the log count, and change when all replicas run and %d have the same", t.group.Quorum)})
 	}
-	t.refusal = nil
+	t.rejection = nil
 	others := slices.DeleteFunc(slices.Clone(t.peers), func(p termsPeer) bool { return p.mismatch == nil })
 	if len(others) > t.group.Faulty {
-		t.refusal = fmt.Errorf("call refused, because the settings of %d replicas differ: %w", len(others), others[0].mismatch)
+		t.rejection = fmt.Errorf("call refused, because the settings of %d replicas differ: %w", len(others), others[0].mismatch)
 	}
 	t.unequal = t.peersWhere(t.hasOtherLimits)
 	t.rules.Report(func(string) []coterie.NodeID {
@@ -268,9 +268,9 @@ func (t *Terms) Commit(index uint64, entries []consensus.Entry) {
 	}
 }
 
-// founding reports whether unequal limits could still give unequal states. The gate settles only after that, and remembers it.
+// bootstrapping reports whether unequal limits could still give unequal states. The gate settles only after that, and remembers it.
 // A replica that has lost its disk learns it from its peers.
-func (t *Terms) founding() bool { return t.gate != nil && !t.gate.Settled() }
+func (t *Terms) bootstrapping() bool { return t.gate != nil && !t.gate.Settled() }
 
 func (t *Terms) hasOtherLimits(p *termsPeer) bool {
 	return t.own.limits != nil && len(p.said.limits) > 0 && !bytes.Equal(p.said.limits, t.own.limits)

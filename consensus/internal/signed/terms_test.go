@@ -117,7 +117,7 @@ func TestQuickRestartsEndNoUpgrade(t *testing.T) {
 	}
 }
 
-func TestOnlyMoreThanFReplicasCauseARefusal(t *testing.T) {
+func TestOnlyMoreThanFReplicasCauseARejection(t *testing.T) {
 	g := newAnnouncers(t)
 	g.start("1", "x", 0, 1, 2)
 	g.start("2", "x", 3)
@@ -132,7 +132,7 @@ func TestOnlyMoreThanFReplicasCauseARefusal(t *testing.T) {
 	old := g.toFirst
 	g.start("1", "x", 2)
 	g.run(2)
-	require.NoError(t, g.all[0].Refusal(), "the refusal ends with its cause")
+	require.NoError(t, g.all[0].Refusal(), "the rejection ends with its cause")
 
 	g.start("1", "x", 0)
 	for _, from := range []int{2, 3} {
@@ -159,7 +159,7 @@ func TestOldAnnouncementsOfAPeerDoNotCount(t *testing.T) {
 	require.Error(t, g.all[0].Refusal(), "the next incarnations are heard")
 }
 
-func TestOldAnnouncementDoesNotDisplaceTheAnswerToANewOne(t *testing.T) {
+func TestOldAnnouncementDoesNotDisplaceTheResponseToANewOne(t *testing.T) {
 	g := newAnnouncers(t)
 	g.start("1", "x", 0, 1)
 	g.run(1)

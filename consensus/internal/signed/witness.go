@@ -30,7 +30,7 @@ func (d DoubleVote) Log(log *slog.Logger, notices *notice.Limiter) {
 // witnessVotes is the number of each replica's newest votes that a Witness remembers at least. It keeps twice as many at most.
 const witnessVotes = 256
 
-// Witness finds double votes. Both votes bear the replica's signature, so no faulty replica can bring a report about a correct
+// Witness finds double votes. Both votes carry the replica's signature, so no faulty replica can bring a report about a correct
 // one. A replica's votes displace only its own older votes. The zero value is ready.
 type Witness struct {
 	signers map[int]*testimony

@@ -35,7 +35,7 @@ type Options struct {
 	MaxPayload  int             // the limit of the transport, see Limit; 0 is none
 }
 
-// DrawWeather draws links and disks: half of the time sound ones.
+// DrawWeather generates links and disks: half of the time healthy ones.
 func (o *Options) DrawWeather(r *rand.Rand) {
 	if r.IntN(2) == 0 {
 		o.Link = &sim.Link{Loss: 0.15 * r.Float64(), Duplicate: 0.1 * r.Float64(), Reorder: 0.2 * r.Float64()}
@@ -153,7 +153,7 @@ type Protocol struct {
 	Write, Read func() // begin an operation of a client
 	Disturb     func() // arranges further disturbances; may be nil
 	Limits      func(*sim.Limits)
-	Timeout     time.Duration // the election time-out
+	Timeout     time.Duration // the election timeout
 	CaughtUp    func() bool   // reports whether every member has all decided entries
 	Describe    func() string // the nodes, for an error
 }
@@ -192,12 +192,12 @@ func (c *Cluster) Run(p Protocol) error {
 		return err
 	}
 	if n := c.Stats().Rejected; n > 0 {
-		return fmt.Errorf("%d messages of correct nodes were refused as malformed", n)
+		return fmt.Errorf("%d messages of correct nodes were rejected as malformed", n)
 	}
 	return c.Registers.Linearizable()
 }
 
-// recovers waits for progress within 20 election time-outs of the end of all faults, and for every member to have it
+// recovers waits for progress within 20 election timeouts of the end of all faults, and for every member to have it
 // all.
 func (c *Cluster) recovers(p Protocol) error {
 	limit := 20 * p.Timeout

@@ -54,17 +54,17 @@ func LinearizableRegister(name string, log *RegisterLog) error {
 	return err
 }
 
-// LinearizableCounter returns an error if a counter is found not to be linearizable within the patience; 0 looks until
+// LinearizableCounter returns an error if a counter is found not to be linearizable within the timeout; 0 looks until
 // it is decided. The search may take very long if the outcome of some operations is unknown.
-func LinearizableCounter(log *CounterLog, patience time.Duration) error {
+func LinearizableCounter(log *CounterLog, timeout time.Duration) error {
 	ctx := context.Background()
-	if patience > 0 {
+	if timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, patience)
+		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
 	r, err := consistency.Linearizable(ctx, log.History(), consistency.Counter())
-	if err == nil && (r.Verdict == consistency.Violated || patience == 0 && r.Verdict != consistency.Holds) {
+	if err == nil && (r.Verdict == consistency.Violated || timeout == 0 && r.Verdict != consistency.Holds) {
 		err = fmt.Errorf("the counter is not linearizable: %v", r)
 	}
 	return err

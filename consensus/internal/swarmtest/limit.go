@@ -20,7 +20,7 @@ func (o *Options) DrawLimit() {
 // Pad lengthens a value, so that batches and snapshots exceed the limit.
 func (o *Options) Pad(value string) string { return value + strings.Repeat(".", o.MaxPayload/3) }
 
-// Fitter is a Core that hears of refused messages.
+// Fitter is a Core that hears of rejected messages.
 type Fitter interface {
 	consensus.Core
 	TooLarge(now time.Time, to coterie.NodeID, bytes int) bool
@@ -44,15 +44,15 @@ func Unwrap[C coterie.Core](core coterie.Core) C {
 
 type limited struct {
 	Fitter
-	limit   int
-	refused []coterie.Envelope
+	limit    int
+	rejected []coterie.Envelope
 }
 
 func (l *limited) Ready() coterie.Ready {
 	ready := l.Fitter.Ready()
 	ready.Send = slices.DeleteFunc(ready.Send, func(e coterie.Envelope) bool {
 		if len(e.Payload) > l.limit {
-			l.refused = append(l.refused, e)
+			l.rejected = append(l.rejected, e)
 		}
 		return len(e.Payload) > l.limit
 	})
@@ -60,9 +60,9 @@ func (l *limited) Ready() coterie.Ready {
 }
 
 func (l *limited) Step(now time.Time, from coterie.NodeID, payload []byte) error {
-	for _, e := range l.refused {
+	for _, e := range l.rejected {
 		l.TooLarge(now, e.To, len(e.Payload))
 	}
-	l.refused = nil
+	l.rejected = nil
 	return l.Fitter.Step(now, from, payload)
 }

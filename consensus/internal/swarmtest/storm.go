@@ -26,7 +26,7 @@ func Draw(seed uint64) Options {
 	return o
 }
 
-// Storm crashes a victim, isolates it or cuts one of its links, about once in each time-out.
+// Storm crashes a victim, isolates it or cuts one of its links, about once in each timeout.
 func (c *Cluster) Storm(timeout time.Duration, victim func() coterie.NodeID) {
 	c.Every(timeout, func() {
 		id, length := victim(), time.Duration(c.Rand.Int64N(int64(4*timeout)))

@@ -85,7 +85,7 @@ func (c *Catalog) Register(ctx context.Context, in registry.Instance) (*registry
 // Metrics returns the counters.
 func (c *Catalog) Metrics() registry.Metrics { return c.registrar.Metrics() }
 
-// Close says goodbye for all instances, and ends the watches and the lease. It tries until ctx ends, at most for the TTL.
+// Close says goodbye for all instances, and ends the watches and the lease. It tries until ctx is done, at most for the TTL.
 // After an error the instances go when the lease expires. Workers stay open. Closing twice is harmless.
 func (c *Catalog) Close(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.TTL)
@@ -105,7 +105,7 @@ func (c *Catalog) Close(ctx context.Context) error {
 	return last.close(ctx)
 }
 
-// lease is a kv.Lease with a context that ends with it.
+// lease is a kv.Lease with a context that is cancelled with it.
 type lease struct {
 	*kv.Lease
 	ctx context.Context

@@ -66,7 +66,7 @@ func (p process) sees(service string) string {
 	return addresses(found)
 }
 
-// watch returns a function that settles, and then sums up the answers since its last call.
+// watch returns a function that settles, and then sums up the responses since its last call.
 func (p process) watch(service string) func() string {
 	var mu sync.Mutex
 	var latest, left, failed string
@@ -288,7 +288,7 @@ func TestMalformedInstancesAreCountedAndHideNoGoodInstance(t *testing.T) {
 	})
 }
 
-func TestAWatchFollowsAliasesAndLoopsAndLongChainsAreRefused(t *testing.T) {
+func TestAWatchFollowsAliasesAndLoopsAndLongChainsAreRejected(t *testing.T) {
 	withStore(t, func(t *testing.T, _ *storetest.Store, a, b process) {
 		ctx := t.Context()
 		a.register("n0", "blue", 1)
@@ -396,12 +396,12 @@ func TestTheNextHolderOfANumberBeginsAboveAllEarlierIDs(t *testing.T) {
 func TestAClockBeyondTheRangeOfIDsDoesNotSpoilItsNumber(t *testing.T) {
 	withStore(t, func(t *testing.T, _ *storetest.Store, a, b process) {
 		first := a.worker()
-		refusal := first.persist(clock.Timestamp{Time: uint64(time.Now().AddDate(70, 0, 0).UnixNano())})
+		rejection := first.persist(clock.Timestamp{Time: uint64(time.Now().AddDate(70, 0, 0).UnixNano())})
 		require.NoError(t, first.Close(t.Context()))
 		id, err := b.worker().IDs().Next()
 		require.NoError(t, err)
 		require.Equal(t, first.Number(), id.Worker())
-		require.ErrorIs(t, refusal, clock.ErrIDRange)
+		require.ErrorIs(t, rejection, clock.ErrIDRange)
 	})
 }
 

@@ -31,11 +31,11 @@
 // backup has the lease. Until then two Workers can have one number, so keep clients away from the new store for the longest TTL.
 //
 // The first registration writes the key "identity" below Config.Prefix. A replaced store also gets keys below "origin/" there.
-// A kv.Config.Validate must accept both. A store with the key "identity" is not empty, so it refuses a restore. Stop the
+// A kv.Config.Validate must accept both. A store with the key "identity" is not empty, so it rejects a restore. Stop the
 // catalogs and delete that key first. Do not delete it for another reason.
 //
 // In a replaced store, the earlier registration of an id can win if:
-//   - its process runs release 2, or kv.Config.Validate refuses the key "identity";
-//   - the store has gone back to a copy of its folders;
+//   - its process runs release 2, or kv.Config.Validate rejects the key "identity";
+//   - the store has gone back to a copy of its directories;
 //   - the later registration began in a second store, and then a backup of the first store was restored.
 package catalog

@@ -59,7 +59,7 @@ func (e *entry) Write(ctx context.Context, in registry.Instance) (err error) {
 	return err
 }
 
-// enter returns the present store. Before the first write it becomes the origin.
+// enter returns the current store. Before the first write it becomes the origin.
 func (e *entry) enter(ctx context.Context) (store, error) {
 	s, err := e.at.identify(ctx)
 	switch {

@@ -18,7 +18,7 @@ import (
 // model runs some processes beside the obvious definition of a registry: a list of registrations in their order. Of the
 // registrations of an id that reach the store, the last one stays, unless the store knows a later removal.
 type model struct {
-	stores    []*storetest.Store // the present store is the last
+	stores    []*storetest.Store // the current store is the last
 	processes [4]process         // the last process only reads
 	list      []*modelled
 }
@@ -29,7 +29,7 @@ type modelled struct {
 	id      string
 	addr    string
 	weight  float64
-	removed bool // the present store knows a later removal of the id
+	removed bool // the current store knows a later removal of the id
 	ended   error
 }
 

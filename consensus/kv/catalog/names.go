@@ -27,7 +27,7 @@ var (
 )
 
 // Alias makes a name stand for a target name. An empty target deletes the alias. Watches of the name move to the target,
-// and the name's own instances are hidden meanwhile. Alias refuses a change that causes ErrChain within this cluster.
+// and the name's own instances are hidden meanwhile. Alias rejects a change that causes ErrChain within this cluster.
 func (c *Catalog) Alias(ctx context.Context, name, target string) error {
 	return c.link(ctx, aliasKey, name, target)
 }

@@ -143,7 +143,7 @@ func TestARegistrationBeatsTheHolderAndTheRemovalInABackup(t *testing.T) {
 	}
 }
 
-func TestAStoreThatRefusesTheIdentityTakesRegistrations(t *testing.T) {
+func TestAStoreThatRejectsTheIdentityTakesRegistrations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := storetest.StartValidating(func(_, after kv.View, _ []kv.Event) error {
 			if after.Len(kv.Key("catalog/identity")) > 0 {

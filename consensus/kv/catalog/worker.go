@@ -126,7 +126,7 @@ func (w *Worker) persist(upper clock.Timestamp) error {
 		case firstKey(result.Results[0]).Lease != w.lease.ID():
 			_ = w.lease.close(w.lease.ctx) // the key is gone, so only the renewals must stop
 			return w.Err()
-		default: // an earlier write was applied, but its answer was lost
+		default: // an earlier write was applied, but its response was lost
 			w.bound = firstKey(result.Results[1])
 		}
 	}

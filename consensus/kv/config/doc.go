@@ -7,9 +7,9 @@
 // # Guarantees
 //
 //   - A reader sees a whole value, never half of a change. A reload never writes to a value that a reader has.
-//   - Put refuses a value that does not decode or validate.
+//   - Put rejects a value that does not decode or validate.
 //   - Put is conditional on the version, so that concurrent operators lose no change.
-//   - A reader refuses a value that it cannot decode or validate, such as a value with an unknown field. It keeps the last
+//   - A reader rejects a value that it cannot decode or validate, such as a value with an unknown field. It keeps the last
 //     good value and reports the error. If it starts at such a value, it takes the newest good version of the history.
 //   - During an outage Get returns the last value. Err reports the outage within 10 s.
 //   - If the store is replaced by an empty one or by a backup, a reader takes the value of the new store, even an older

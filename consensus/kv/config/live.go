@@ -38,11 +38,11 @@ type Config[T any] struct {
 	Name     string        // required: a path such as "shop/limits"; see [registry.CheckName]
 	Prefix   string        // the prefix of all keys; default "config/"
 	Default  T             // the value before the first Put, as version 0; it is not validated
-	Validate func(T) error // refuses a value; must be safe for concurrent use; default none
-	// Codec encodes the values. The default is JSON that refuses unknown fields. With membership.JSON, older readers ignore
+	Validate func(T) error // rejects a value; must be safe for concurrent use; default none
+	// Codec encodes the values. The default is JSON that rejects unknown fields. With membership.JSON, older readers ignore
 	// new fields instead. A field that the stored value lacks is zero: it does not come from Default.
 	Codec membership.Codec[T]
-	Log   *slog.Logger // new versions, refused versions, outages and a replaced store; default silent
+	Log   *slog.Logger // new versions, rejected versions, outages and a replaced store; default silent
 }
 
 // Version is one state of the value.
@@ -50,7 +50,7 @@ type Version[T any] struct {
 	Value  T
 	Number uint64    // from 1; 0 for Config.Default
 	Time   time.Time // the time of the Put, by the writer's clock
-	Err    error     // in History: why this process refuses the version
+	Err    error     // in History: why this process rejects the version
 }
 
 // Live is a value that follows the store. It is safe for concurrent use. Callers must not change the values that they get.
@@ -75,7 +75,7 @@ type state[T any] struct {
 }
 
 // Open reads the value and begins to follow it. The context bounds only this call. Open returns an error if the store does
-// not answer within 5 s. It returns ErrInvalid if versions exist and this process refuses all of them.
+// not answer within 5 s. It returns ErrInvalid if versions exist and this process rejects all of them.
 func Open[T any](ctx context.Context, cfg Config[T]) (*Live[T], error) {
 	v := valid.New("config: Config.")
 	v.Refuse(cfg.Client == nil, "Client is required")
@@ -154,7 +154,7 @@ func (l *Live[T]) set(good *Version[T], read kv.KV, err error) {
 	l.value.Store(&l.state.current.Value)
 }
 
-// fallBack takes the newest good version, if this process refuses the current version.
+// fallBack takes the newest good version, if this process rejects the current version.
 func (l *Live[T]) fallBack(ctx context.Context) error {
 	s := l.snapshot()
 	if s.err == nil {

@@ -49,7 +49,7 @@ func put[T any](t *testing.T, l *Live[T], value T) {
 	synctest.Wait()
 }
 
-func TestPutRefusesAValueThatDoesNotDecodeOrValidate(t *testing.T) {
+func TestPutRejectsAValueThatDoesNotDecodeOrValidate(t *testing.T) {
 	withLive(t, func(t *testing.T, _ *storetest.Store, l *Live[limits]) {
 		for _, text := range []string{``, `{"Low":1}`, `{"Low":"x"}`, `{"Lwo":1}`, `{} {}`, "null\n"} {
 			_, err := l.PutEncoded(t.Context(), []byte(text), 0)

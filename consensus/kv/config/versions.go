@@ -36,7 +36,7 @@ func (l *Live[T]) historyKey(number uint64) string {
 }
 
 // Put stores a value if the newest version in the store is the expected one, and returns the new version. Before the first
-// Put the version is 0. Put then waits until Get has the value, or until ctx ends.
+// Put the version is 0. Put then waits until Get has the value, or until ctx is done.
 //
 // The errors are ErrInvalid, coterie.ErrTooLarge, ErrConflict, and the errors of kv.Client. With ErrConflict, Put returns
 // the version that the store has.
@@ -92,7 +92,7 @@ func (l *Live[T]) PutEncoded(ctx context.Context, encoded []byte, expected uint6
 	return newest.Version, fmt.Errorf("%w: %q has version %d, not %d", ErrConflict, l.cfg.Name, newest.Version, expected)
 }
 
-// await waits until the Live has read a revision, is closed, or ctx ends.
+// await waits until the Live has read a revision, is closed, or ctx is done.
 func (l *Live[T]) await(ctx context.Context, revision uint64) {
 	for s := l.snapshot(); s.read.Mod < revision && !errors.Is(s.err, errClosed); s = l.snapshot() {
 		select {
@@ -103,7 +103,7 @@ func (l *Live[T]) await(ctx context.Context, revision uint64) {
 	}
 }
 
-// History returns the kept versions, newest first. A version that this process refuses has an Err and no Value.
+// History returns the kept versions, newest first. A version that this process rejects has an Err and no Value.
 func (l *Live[T]) History(ctx context.Context) ([]Version[T], error) {
 	span := l.historySpan()
 	all, err := follow.Load(ctx, l.cfg.Client, span)
@@ -113,7 +113,7 @@ func (l *Live[T]) History(ctx context.Context) ([]Version[T], error) {
 	var history []Version[T]
 	for _, stored := range slices.Backward(all.Keys) {
 		if number, err := strconv.ParseUint(stored.Key[len(span.From):], 10, 64); err != nil {
-			history = append(history, Version[T]{Err: fmt.Errorf("%w: key %q is no version", ErrInvalid, stored.Key)})
+			history = append(history, Version[T]{Err: fmt.Errorf("%w: key %q is not a version", ErrInvalid, stored.Key)})
 		} else {
 			history = append(history, l.decode(number, stored.Value))
 		}
@@ -169,7 +169,7 @@ func (l *Live[T]) decode(number uint64, stored []byte) Version[T] {
 func decodeStrictly[T any](encoded []byte) (value T, err error) {
 	if string(bytes.TrimSpace(encoded)) == "null" { // tools print it for a missing value, and it would clear every field
 		if zero, _ := json.Marshal(value); string(zero) != "null" {
-			return value, fmt.Errorf("null is no value of type %T", value)
+			return value, fmt.Errorf("null is not a value of type %T", value)
 		}
 	}
 	decoder := json.NewDecoder(bytes.NewReader(encoded))

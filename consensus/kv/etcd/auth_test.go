@@ -64,7 +64,7 @@ func requireFinal(t *testing.T, text string, errs ...error) {
 	}
 }
 
-// A user needs permissions only for the Prefix, except to compact. A refusal is no outage.
+// A user needs permissions only for the Prefix, except to compact. A rejection is not an outage.
 func permissions(t *testing.T, c *cluster) {
 	ctx, app := limited(t), login(t, c, "app")
 	_, client := c.connect(t, etcd.Config{Client: app})
@@ -82,13 +82,13 @@ func permissions(t *testing.T, c *cluster) {
 		second(stranger.Put(ctx, "a", nil)), second(stranger.Get(ctx, "a")), connectWatch(ctx, replica), client.Compact(ctx, 1))
 }
 
-// refusing is a stream whose server answers with an error, in the way of etcd.
-type refusing struct {
+// rejecting is a stream whose server answers with an error, in the way of etcd.
+type rejecting struct {
 	grpc.ClientStream
 	err error
 }
 
-func (r refusing) RecvMsg(m any) error {
+func (r rejecting) RecvMsg(m any) error {
 	if response, ok := m.(*pb.WatchResponse); ok && r.Context().Err() == nil {
 		response.Created, response.Canceled, response.CancelReason = true, true, r.err.Error()
 		return nil
@@ -96,7 +96,7 @@ func (r refusing) RecvMsg(m any) error {
 	return r.err
 }
 
-// The servers refuse the token of every second write and stream. A proxy refuses all unary renewals.
+// The servers reject the token of every second write and stream. A proxy rejects all unary renewals.
 func staleTokens(t *testing.T, c *cluster) {
 	ctx := limited(t)
 	for _, stale := range []error{rpctypes.ErrGRPCInvalidAuthToken, rpctypes.ErrGRPCAuthOldRevision, rpctypes.ErrGRPCUserEmpty} {
@@ -115,7 +115,7 @@ func staleTokens(t *testing.T, c *cluster) {
 		) (grpc.ClientStream, error) {
 			stream, err := open(ctx, d, conn, method, options...)
 			if tries.Add(1)%2 == 1 {
-				stream = refusing{stream, stale}
+				stream = rejecting{stream, stale}
 			}
 			return stream, err
 		})
@@ -151,7 +151,7 @@ func logins(t *testing.T, c *cluster) {
 	require.Zero(t, overlaps.Load())
 }
 
-// Watches report an outage if their logins get no answer.
+// Watches report an outage if their logins get no response.
 func silentLogin(t *testing.T, c *cluster) {
 	ctx := limited(t)
 	var silent atomic.Bool

@@ -15,8 +15,8 @@
 // The guarantees of package kv hold for transactions, reads and watches. Package kvtest checks them on three servers.
 // If etcd has authentication, the user needs to read and write only the keys below Config.Prefix. Only Compact needs the role root.
 //
-// etcd has no sessions, so a write is applied at most once. The client retries it only if it was never sent, or if etcd has refused it.
-// After any other time-out or broken connection the error is coterie.ErrUnknownOutcome. If that happens to an Acquire, its leased.Client
+// etcd has no sessions, so a write is applied at most once. The client retries it only if it was never sent, or if etcd has rejected it.
+// After any other timeout or broken connection the error is coterie.ErrUnknownOutcome. If that happens to an Acquire, its leased.Client
 // loses all locks with the same TTL. A full etcd also gives that error, because etcd can apply a write and then report that it is full.
 //
 // The key Prefix+"sequence" holds the last digits of sequential keys. Copy it with the other keys, and do not write it. If it is
@@ -29,7 +29,7 @@
 //   - Rollback, also in a Txn.
 //   - Freeze, CheckRestore and Restore. Use the snapshots of etcd.
 //   - Grant and KeepAlive, unless the TTL is a whole number of seconds and at least etcd's least TTL. That is 1.5 election
-//     time-outs, and 2 s by default.
+//     timeouts, and 2 s by default.
 //   - A Txn with a branch that puts a key twice, or puts a key into a span that it deletes.
 //   - A Txn over etcd's --max-txn-ops, 128 by default. The error is also coterie.ErrTooLarge. A Txn without writes takes one
 //     more operation, and a Txn with a sequential Put up to three. A condition on a count takes one for each key that decides it.
@@ -44,7 +44,7 @@
 //   - The leader's own clock ends a lease, up to half a second late. A new leader gives each lease its full TTL again.
 //   - Status has only Revision and Oldest. The other fields are -1. LeaseInfo.Left is rounded down to seconds.
 //   - The CompactedError of a Txn names the oldest Get of both branches.
-//   - An answer has at most 1,000 keys for each Get, whatever their size.
+//   - A response has at most 1,000 keys for each Get, whatever their size.
 //   - A watch that begins or reconnects at a compacted revision ends with kv.ErrCompacted, even if its keys have not changed. An idle
 //     watch moves its revision forward twice in each Config.Timeout.
 //   - After a restore of etcd, fencing tokens can repeat. The flag --bump-revision of etcdutl prevents that.

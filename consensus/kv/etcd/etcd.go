@@ -69,7 +69,7 @@ func New(cfg Config) (*Replica, error) {
 	}
 	cfg.Prefix, cfg.Timeout = cmp.Or(cfg.Prefix, "coterie/"), cmp.Or(cfg.Timeout, 5*time.Second)
 	r := &Replica{cfg: cfg, keys: cfg.Prefix + "keys/", sequenceKey: []byte(cfg.Prefix + "sequence"), sequence: make(chan uint64, 1)}
-	// These stubs lack the retries of clientv3, which would hide a missing leader until the time-out, or revoke a lease twice.
+	// These stubs lack the retries of clientv3, which would hide a missing leader until the timeout, or revoke a lease twice.
 	r.kv, r.leases = pb.NewKVClient(cfg.Client.ActiveConnection()), pb.NewLeaseClient(cfg.Client.ActiveConnection())
 	r.ctx, r.end = context.WithCancel(cfg.Client.Ctx())
 	r.sequence <- 0
@@ -87,7 +87,7 @@ func (*Replica) Propose(context.Context, []byte) ([]byte, error) { return nil, e
 // Read returns errors.ErrUnsupported.
 func (*Replica) Read(context.Context, []byte) ([]byte, error) { return nil, errCommands }
 
-// Status returns the zero Status, because the Replica is no member of the cluster.
+// Status returns the zero Status, because the Replica is not a member of the cluster.
 func (*Replica) Status() coterie.Status { return coterie.Status{} }
 
 // Close ends the calls in progress with coterie.ErrClosed. Leases are left alone. Closing twice is harmless.
@@ -107,10 +107,10 @@ func (r *Replica) Metrics() Metrics {
 	return Metrics{Conflicts: r.conflicts.Load(), UnknownOutcomes: r.unknown.Load()}
 }
 
-// anySize lifts gRPC's limit of 4 MiB on answers.
+// anySize lifts gRPC's limit of 4 MiB on responses.
 var anySize = grpc.MaxCallRecvMsgSize(math.MaxInt32)
 
-// bind returns a context that ends with the Replica. With it, a server without a leader refuses a request at once.
+// bind returns a context that is cancelled with the Replica. With it, a server without a leader rejects a request at once.
 func (r *Replica) bind(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
 	stop := context.AfterFunc(r.ctx, cancel)
@@ -157,8 +157,8 @@ func call[Request, Response any](
 	return response, err
 }
 
-// refusals are the errors by which etcd says that it has not applied a request.
-var refusals = map[error]error{
+// rejections are the errors by which etcd says that it has not applied a request.
+var rejections = map[error]error{
 	rpctypes.ErrCompacted:       kv.ErrCompacted,
 	rpctypes.ErrFutureRev:       kv.ErrFuture,
 	rpctypes.ErrLeaseNotFound:   kv.ErrNoLease,
@@ -169,7 +169,7 @@ var refusals = map[error]error{
 	rpctypes.ErrDuplicateKey:    errors.ErrUnsupported,
 }
 
-// staleTokens are the errors that a new login cures. A server can refuse even a new token, if another server has just issued it.
+// staleTokens are the errors that a new login cures. A server can reject even a new token, if another server has just issued it.
 var staleTokens = []error{rpctypes.ErrGRPCInvalidAuthToken, rpctypes.ErrGRPCAuthOldRevision, rpctypes.ErrGRPCUserEmpty}
 
 // stale reports whether the text of an error, or the reason for the end of a watch, asks for a login that the Client can make.
@@ -181,14 +181,14 @@ func (r *Replica) stale(text string) bool {
 func (r *Replica) translate(ctx context.Context, e effect, err error) error {
 	code, meaning := status.Code(err), error(nil)
 	if known, ok := errors.AsType[rpctypes.EtcdError](rpctypes.Error(err)); ok {
-		code, meaning, err = known.Code(), refusals[known], known
+		code, meaning, err = known.Code(), rejections[known], known
 	}
 	switch {
 	case meaning != nil:
 	case r.stale(err.Error()):
 		meaning = coterie.ErrNoQuorum
 	case code == codes.ResourceExhausted && strings.Contains(err.Error(), "received message larger"):
-		meaning = coterie.ErrTooLarge // the server's gRPC has refused the request
+		meaning = coterie.ErrTooLarge // the server's gRPC has rejected the request
 	case code == codes.InvalidArgument, code == codes.PermissionDenied, code == codes.Unauthenticated, code == codes.Unimplemented:
 		return fmt.Errorf("etcd: %w", err)
 	case e == writes:
@@ -208,7 +208,7 @@ func (r *Replica) translate(ctx context.Context, e effect, err error) error {
 // Grant implements [kv.Backend].
 func (r *Replica) Grant(ctx context.Context, ttl time.Duration) (id uint64, err error) {
 	if ttl%time.Second != 0 {
-		return 0, fmt.Errorf("etcd: TTL %v is no whole number of seconds: %w", ttl, errors.ErrUnsupported)
+		return 0, fmt.Errorf("etcd: TTL %v is not a whole number of seconds: %w", ttl, errors.ErrUnsupported)
 	}
 	// A repeated grant leaves only a lease without keys, which expires.
 	granted, err := call(ctx, r, repeatable, r.leases.LeaseGrant, &pb.LeaseGrantRequest{TTL: int64(ttl / time.Second)})

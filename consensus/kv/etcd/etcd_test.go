@@ -127,15 +127,15 @@ func TestUnsentWrite(t *testing.T) {
 	}
 	listener := must(net.Listen("tcp", freeAddress(t)))(t)
 	address := listener.Addr().String()
-	refuse := grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return nil, errors.New("connection refused") })
-	err := write(address, 50*time.Millisecond, refuse)
+	reject := grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return nil, errors.New("connection refused") })
+	err := write(address, 50*time.Millisecond, reject)
 	require.ErrorIs(t, err, coterie.ErrNoQuorum)
 	require.NotErrorIs(t, err, coterie.ErrUnknownOutcome)
 
 	dropOptions := func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, _ ...grpc.CallOption) error {
 		return invoke(ctx, method, in, out, conn)
 	}
-	require.ErrorIs(t, write(address, 50*time.Millisecond, refuse, grpc.WithChainUnaryInterceptor(dropOptions)), coterie.ErrUnknownOutcome)
+	require.ErrorIs(t, write(address, 50*time.Millisecond, reject, grpc.WithChainUnaryInterceptor(dropOptions)), coterie.ErrUnknownOutcome)
 
 	var group errgroup.Group
 	var crashing *grpc.Server
@@ -145,7 +145,7 @@ func TestUnsentWrite(t *testing.T) {
 		return nil
 	}))
 	group.Go(func() error { return crashing.Serve(listener) })
-	require.ErrorIs(t, write(address, patience), coterie.ErrUnknownOutcome)
+	require.ErrorIs(t, write(address, maxWait), coterie.ErrUnknownOutcome)
 	require.NoError(t, group.Wait())
 }
 
@@ -195,7 +195,7 @@ func timeLimits(t *testing.T, c *cluster) {
 	require.LessOrEqual(t, time.Until(deadline), 2500*time.Millisecond)
 }
 
-// A write is repeated after a refusal, and never after an error that leaves its outcome open.
+// A write is repeated after a rejection, and never after an error that leaves its outcome open.
 func outcomes(t *testing.T, c *cluster) {
 	for failure, applied := range map[error]bool{
 		rpctypes.ErrGRPCNoLeader: false, rpctypes.ErrGRPCRequestTooManyRequests: false,
@@ -320,7 +320,7 @@ func TestFullServer(t *testing.T) {
 	require.ErrorIs(t, second(client.Grant(ctx, time.Minute)), kv.ErrFull)
 }
 
-// The last server of three refuses watches and writes. A watch without a LeaderTimeout goes on when a majority is back.
+// The last server of three rejects watches and writes. A watch without a LeaderTimeout goes on when a majority is back.
 func TestServerWithoutALeader(t *testing.T) {
 	t.Parallel()
 	c, ctx := startCluster(t, 3), limited(t)
@@ -337,7 +337,7 @@ func TestServerWithoutALeader(t *testing.T) {
 			m.stop()
 		}
 	}
-	require.Eventually(t, func() bool { return leader.server.Server.Lead() == 0 }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { return leader.server.Server.Lead() == 0 }, maxWait, time.Millisecond)
 
 	err = replica.Follow(ctx, kv.Span{}, from, func(uint64, []kv.Event) bool { return false })
 	require.ErrorIs(t, err, coterie.ErrNotLeader)

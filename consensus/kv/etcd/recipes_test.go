@@ -32,8 +32,8 @@ func startProcess(t *testing.T, c *cluster) (p process) {
 	replica, store := c.connect(t, etcd.Config{})
 	p = process{
 		store:   store,
-		locks:   must(leased.New(leased.Config{Replica: replica, TTL: patience}))(t),
-		catalog: must(catalog.New(catalog.Config{Client: store, TTL: patience}))(t),
+		locks:   must(leased.New(leased.Config{Replica: replica, TTL: maxWait}))(t),
+		catalog: must(catalog.New(catalog.Config{Client: store, TTL: maxWait}))(t),
 		limit:   must(config.Open(limited(t), config.Config[int]{Client: store, Name: "limit"}))(t),
 	}
 	t.Cleanup(func() {
@@ -56,7 +56,7 @@ func TestRecipes(t *testing.T) {
 		ctx := limited(t)
 		held := must(a.locks.Acquire(ctx, "failover", lock.Options{}))(t)
 		next := waiter(t, b, "failover", lock.Options{})
-		// This call follows the waiter's write, whose answer would otherwise be lost with the leader.
+		// This call follows the waiter's write, whose response would otherwise be lost with the leader.
 		require.ErrorIs(t, second(b.locks.TryAcquire(ctx, "failover", lock.Options{})), lock.ErrBusy)
 		c.leader().stop()
 		c.leader()

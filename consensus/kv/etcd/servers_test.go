@@ -24,7 +24,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/kv/etcd"
 )
 
-const patience = time.Minute
+const maxWait = time.Minute
 
 // member is one embedded server.
 type member struct {
@@ -110,7 +110,7 @@ func (c *cluster) start() {
 		}
 	}
 	for _, m := range c.members {
-		require.Eventually(c.tb, func() bool { return m.grpc.Load() != nil }, patience, time.Millisecond)
+		require.Eventually(c.tb, func() bool { return m.grpc.Load() != nil }, maxWait, time.Millisecond)
 	}
 	c.leader()
 }
@@ -144,14 +144,14 @@ func (c *cluster) leader() (leader *member) {
 			}
 		}
 		return leader != nil && len(leaders) == 1
-	}, patience, time.Millisecond)
+	}, maxWait, time.Millisecond)
 	return leader
 }
 
 func (c *cluster) dial(tb testing.TB, options ...grpc.DialOption) *clientv3.Client {
 	tb.Helper()
 	soon := grpc.WithConnectParams(grpc.ConnectParams{
-		Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1, MaxDelay: 50 * time.Millisecond}, MinConnectTimeout: patience,
+		Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1, MaxDelay: 50 * time.Millisecond}, MinConnectTimeout: maxWait,
 	})
 	cfg := clientv3.Config{Logger: zap.NewNop(), DialOptions: append(options, soon)}
 	for _, m := range c.members {
@@ -175,7 +175,7 @@ func (c *cluster) connect(tb testing.TB, cfg etcd.Config) (*etcd.Replica, *kv.Cl
 	if cfg.Client == nil {
 		cfg.Client = c.dial(tb)
 	}
-	cfg.Timeout = cmp.Or(cfg.Timeout, patience/2)
+	cfg.Timeout = cmp.Or(cfg.Timeout, maxWait/2)
 	replica, err := etcd.New(cfg)
 	require.NoError(tb, err)
 	tb.Cleanup(func() { require.NoError(tb, replica.Close()) })
@@ -186,7 +186,7 @@ func (c *cluster) connect(tb testing.TB, cfg etcd.Config) (*etcd.Replica, *kv.Cl
 
 func limited(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), maxWait)
 	t.Cleanup(cancel)
 	return ctx
 }

@@ -15,7 +15,7 @@ import (
 // Follow implements [kv.Backend].
 //
 // It does not use clientv3's Watcher, which resumes in a replaced cluster without a sign, and buffers without a bound. It asks
-// for no fragments, because it accepts answers of any size.
+// for no fragments, because it accepts responses of any size.
 func (r *Replica) Follow(ctx context.Context, s kv.Span, after uint64, yield func(through uint64, events []kv.Event) bool) error {
 	var receiver sync.WaitGroup
 	defer receiver.Wait()
@@ -40,7 +40,7 @@ func (r *Replica) Follow(ctx context.Context, s kv.Span, after uint64, yield fun
 		case response.Canceled && r.stale(response.CancelReason):
 			return r.translate(ctx, repeatable, errors.New(response.CancelReason))
 		case response.Canceled:
-			return fmt.Errorf("etcd: the server has refused or ended the watch: %s", response.CancelReason)
+			return fmt.Errorf("etcd: the server has rejected or ended the watch: %s", response.CancelReason)
 		case len(response.Events) == 0 && !response.Created: // any other header may be ahead of the events
 			w.at = max(w.at, response.Header.Revision)
 		}

@@ -13,7 +13,7 @@
 //   - a watch stays in one history: WatchAfter and WatchReplaced;
 //   - leases: LeaseExpiry, LeaseRenewal, LeaseRevoke, LeaseFailover and ShortLease;
 //   - ids of leases after a restore: Restore;
-//   - a refused command changes nothing: Refused, Full and Validate.
+//   - a rejected command changes nothing: Refused, Full and Validate.
 //
 // The other checks follow the comments of the operations. Some checks wait for the end of a lease. That takes about 10 s
 // in all, and no real time with Config.Synctest. The suite causes no partitions, and does not set clocks wrong.
@@ -59,7 +59,7 @@ var checks = map[string]func(*suite){
 	"Compare": compare, "History": history, "LargeTxn": largeTxn, "Pages": pages, "Range": readRange, "RepeatedKey": repeatedKey,
 	"Rollback": rollback, "Sequential": sequential, "Txn": transaction,
 
-	"AtMostOnce": atMostOnce, "ExactlyOnce": exactlyOnce, "Full": full, "Linearizable": linearizable, "Refused": refused,
+	"AtMostOnce": atMostOnce, "ExactlyOnce": exactlyOnce, "Full": full, "Linearizable": linearizable, "Refused": rejected,
 	"Serializable": serializable, "Validate": validate,
 
 	"Await": await, "Watch": watch, "WatchAfter": watchAfter, "WatchCompacted": watchCompacted, "WatchFailover": watchFailover,
@@ -87,12 +87,12 @@ func Run(t *testing.T, cfg Config) {
 	}
 }
 
-// patience is the time limit of one check.
-const patience = time.Minute
+// timeout is the time limit of one check.
+const timeout = time.Minute
 
 // run runs one check, and reports its failure to verdict.
 func run(t *testing.T, verdict require.TestingT, cfg Config, name string) {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	s := &suite{Assertions: require.New(verdict), t: t, ctx: ctx, cfg: cfg, lacks: slices.Contains(cfg.Unsupported, name)}
 	defer s.running.Wait()
 	defer cancel()

@@ -175,17 +175,17 @@ const (
 	kindFollow = 10
 )
 
-// answers gives each request of a kind the same answer, without the store.
-func answers(kind byte, answer []byte, err error) hook {
+// answers gives each request of a kind the same response, without the store.
+func answers(kind byte, response []byte, err error) hook {
 	return func(b []byte, send func([]byte) ([]byte, error)) ([]byte, error) {
 		if b[1] == kind {
-			return answer, err
+			return response, err
 		}
 		return send(b)
 	}
 }
 
-// cached answers each query of a kind as it has answered the first query with the same key.
+// cached responses each query of a kind as it has answered the first query with the same key.
 func cached(kind byte, key func(query []byte) string) hook {
 	var given sync.Map
 	return func(b []byte, send func([]byte) ([]byte, error)) ([]byte, error) {
@@ -206,7 +206,7 @@ func TestChecksNoticeABrokenStore(t *testing.T) {
 	halfDone := defect{apply: func(s *kv.Store, e coterie.Entry) []byte {
 		a := s.Apply(e)
 		if _, err := kv.ReadTxnResult(a); errors.Is(err, kv.ErrNoLease) {
-			e.Command, _ = kv.Txn{Then: []kv.Op{put("b", "2")}}.Command() // an act before the refused act
+			e.Command, _ = kv.Txn{Then: []kv.Op{put("b", "2")}}.Command() // an act before the rejected act
 			s.Apply(e)
 		}
 		return a

@@ -70,7 +70,7 @@ func leaseRevoke(s *suite) {
 	info, err := s.Lease(s.ctx, id)
 	s.is(err, nil)
 	s.Equal([]any{long, 2}, []any{info.TTL, info.Keys})
-	s.InDelta(long-patience, info.Left, float64(patience))
+	s.InDelta(long-timeout, info.Left, float64(timeout))
 	s.is(s.Revoke(s.ctx, id), nil)
 	s.ends(id, time.Time{}, s.follow(s.Watch(s.ctx, kv.Span{}, detached+1)))
 	s.holds("c=stays")

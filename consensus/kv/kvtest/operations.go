@@ -95,7 +95,7 @@ func readRange(s *suite) {
 	s.is(err, kv.ErrNotFound)
 }
 
-// pages checks that All stays at one revision over several answers, and that a watch passes several megabytes.
+// pages checks that All stays at one revision over several responses, and that a watch passes several megabytes.
 func pages(s *suite) {
 	const count, batch = 1200, 100
 	from, value := s.revision()+1, strings.Repeat("v", 4<<10)

@@ -85,8 +85,8 @@ func full(s *suite) {
 	s.do(kv.Delete{Span: kv.Key("a")}, put("c", large))
 }
 
-// refused checks that a transaction with one bad act has no effect.
-func refused(s *suite) {
+// rejected checks that a transaction with one bad act has no effect.
+func rejected(s *suite) {
 	revision := s.put("a", "1")
 	for _, c := range []struct {
 		op  kv.Op
@@ -130,7 +130,7 @@ func exactlyOnce(s *suite) {
 	if !s.ExactlyOnce() {
 		s.is(fmt.Errorf("the client has no sessions: %w", errors.ErrUnsupported), nil)
 	}
-	for key, err := range s.writeAcrossFailover(patience) {
+	for key, err := range s.writeAcrossFailover(timeout) {
 		s.is(err, nil)
 		s.EqualValues(1, s.get(key).Version, "the write of %q", key)
 	}

@@ -117,7 +117,7 @@ func watchIdle(s *suite) {
 	events.yields("idle", s.put("idle", ""))
 }
 
-// watchAfter checks that a watch refuses keys that the store did not have.
+// watchAfter checks that a watch rejects keys that the store did not have.
 func watchAfter(s *suite) {
 	read := s.do(put("a", "1"), put("b", "1")).Revision
 	keys := s.read(kv.Get{}).KVs

@@ -248,7 +248,7 @@ func (b *Broker) hasCatalog(ctx context.Context, sequence uint64, data []byte) b
 	return err == nil && m.Sequence == sequence && bytes.Equal(m.Data, data)
 }
 
-// expectLast makes the server refuse the message with mq.ErrConflict, unless its stream ends at the sequence.
+// expectLast makes the server reject the message with mq.ErrConflict, unless its stream ends at the sequence.
 func expectLast(m *nats.Msg, sequence uint64) {
 	m.Header.Set(natsjs.ExpectedLastSeqHeader, strconv.FormatUint(sequence, 10))
 }

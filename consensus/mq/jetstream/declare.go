@@ -173,7 +173,7 @@ func (b *Broker) deleteStreams(ctx context.Context, e *entry) (deleted bool, err
 			return deleted, err
 		}
 	}
-	b.inFlight.endAll(e.Name) // Another server of a cluster may accept their answers for a moment.
+	b.inFlight.endAll(e.Name) // Another server of a cluster may accept their responses for a moment.
 	if err := b.purgeHistories(ctx, e); err != nil {
 		return deleted, err
 	}

@@ -15,10 +15,10 @@
 //     "always" to match a Store.
 //   - When an acknowledgement returns, the ID and the space of its message are free.
 //   - Failures, releases and timeouts of a message are counted separately.
-//   - Declare deletes no message of a queue. A new TTL holds only for new messages, and a lower limit only refuses messages.
-//   - An answer to a delivery of a deleted queue touches no message of a new queue.
+//   - Declare deletes no message of a queue. A new TTL holds only for new messages, and a lower limit only rejects messages.
+//   - A response to a delivery of a deleted queue touches no message of a new queue.
 //   - If an operator deletes the consumer of a queue, Take creates it again. Tokens go on rising, unless the server's clock is
-//     then behind the creation of the former consumer. Attempts and failures count from the start.
+//     then behind the creation of the previous consumer. Attempts and failures count from the start.
 //   - Tokens also go on rising if a queue is declared within 30 days of its Delete, unless it was AtMostOnce with a Lifetime.
 //   - Each message that a queue has accepted can become a dead letter, however long its error is.
 //   - Read sees every record whose Commit returned before the call.
@@ -50,9 +50,9 @@
 //
 // # Differences from a Store
 //
-//   - A message for several queues or logs is published to each in turn. A queue that is full beforehand refuses it for all.
+//   - A message for several queues or logs is published to each in turn. A queue that is full beforehand rejects it for all.
 //     After any other failure of a later queue or log, the error is coterie.ErrUnknownOutcome.
-//   - Only the Broker value that took a delivery can settle it. Its own clock refuses a late acknowledgement, so an
+//   - Only the Broker value that took a delivery can settle it. Its own clock rejects a late acknowledgement, so an
 //     acknowledgement that is delayed in the network can still pass.
 //   - A shorter AckWait also holds for the deliveries in flight. A change of AckWait moves the end of each running backoff.
 //   - A message that has reached MaxTimeouts becomes a dead letter in the next Take of its queue.
@@ -60,7 +60,7 @@
 //     the dead letter is doubled.
 //   - A full server stores neither dead letters nor histories. A message that should die comes again until there is space.
 //     A Release counts as a failure, and a last delivery does not run alone.
-//   - For a moment after Delete, a cluster can accept another Broker's answer to a delivery of the deleted queue.
+//   - For a moment after Delete, a cluster can accept another Broker's response to a delivery of the deleted queue.
 //   - After Delete, a log of the same name begins at position 1 again. So its readers must start from 0.
 //   - A TTL also removes a message in flight. An expired message keeps its ID and its space for up to a second. If its TTL
 //     is longer than Queue.TTL, it keeps them until a Take meets it.
@@ -90,7 +90,7 @@
 // Processes of release 2 and of this release can share a Prefix, so each process can upgrade and go back on its own. A process of
 // release 2 keeps its own behaviour. For example, its Declare applies a TTL or a lower limit to the stored messages.
 // These cases remain, because NATS would otherwise delete messages or repeat tokens:
-//   - This release adds or lowers a limit or a TTL. Release 2 publishes under the former setting, until it declares the
+//   - This release adds or lowers a limit or a TTL. Release 2 publishes under the previous setting, until it declares the
 //     queue itself.
 //   - This release publishes with a Message.TTL over Queue.TTL. Messages of release 2 then do not expire, until release 2
 //     declares the queue. Release 2 can take the message after its TTL. After a Declare of release 2, a restart of the

@@ -14,7 +14,7 @@ import (
 
 // The errors come from the constructors of the server, so a changed code or text fails here.
 func TestErrorsOfTheServerMapByTheirCode(t *testing.T) {
-	for want, answers := range map[error][]*server.ApiError{
+	for want, responses := range map[error][]*server.ApiError{
 		coterie.ErrOverloaded: {
 			server.NewJSAccountResourcesExceededError(), server.NewJSInsufficientResourcesError(),
 			server.NewJSMaximumConsumersLimitError(), server.NewJSMaximumStreamsLimitError(),
@@ -45,7 +45,7 @@ func TestErrorsOfTheServerMapByTheirCode(t *testing.T) {
 		mq.ErrInvalid:  {server.NewJSStreamInvalidConfigError(errors.New("bad")), server.NewJSStreamSealedError()},
 		mq.ErrConflict: {server.NewJSStreamWrongLastSequenceError(1)},
 	} {
-		for _, a := range answers {
+		for _, a := range responses {
 			api := &natsjs.APIError{Code: a.Code, ErrorCode: natsjs.ErrorCode(a.ErrCode), Description: a.Description}
 			require.ErrorIs(t, translate(api, coterie.ErrUnknownOutcome), want)
 		}

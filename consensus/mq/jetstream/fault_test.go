@@ -363,5 +363,5 @@ func TestWorkOutlastsTheLossOfAServer(t *testing.T) {
 	r.Eventually(func() bool {
 		i := info()
 		return i != nil && len(i.Cluster.Replicas) == 2 && i.Cluster.Replicas[0].Current && i.Cluster.Replicas[1].Current
-	}, patience, 50*time.Millisecond)
+	}, timeout, 50*time.Millisecond)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/coterie-go/coterie/internal/deadline"
 )
 
-// exclusive is the weight of pending.turn that excludes all other answers.
+// exclusive is the weight of pending.turn that excludes all other responses.
 const exclusive = 1 << 30
 
 // pending is a delivery in flight.
@@ -19,11 +19,11 @@ type pending struct {
 	fetched
 	queue   queue // at the time of Take
 	history history
-	// turn lets extensions overlap each other, but no other answer. A late extension would replace the backoff of a Retry.
+	// turn lets extensions overlap each other, but no other response. A late extension would replace the backoff of a Retry.
 	turn *semaphore.Weighted
 
 	// The lock of the flights guards the following fields.
-	since   time.Time // the start of the present AckWait
+	since   time.Time // the start of the current AckWait
 	ackWait time.Duration
 	timer   *time.Timer // frees the memory of an abandoned delivery
 }
@@ -33,7 +33,7 @@ type sequence struct {
 	number uint64
 }
 
-// flights holds the deliveries that one Broker has handed out. The server would accept an answer to a delivery that has ended.
+// flights holds the deliveries that one Broker has handed out. The server would accept a response to a delivery that has ended.
 type flights struct {
 	mu         sync.Mutex // guards the following fields
 	byToken    map[sequence]*pending

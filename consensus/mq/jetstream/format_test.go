@@ -69,7 +69,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-func TestMalformedAndNewerDataIsRefused(t *testing.T) {
+func TestMalformedAndNewerDataIsRejected(t *testing.T) {
 	for _, data := range []string{"", "0", "1%", "1[null]", "1[{}]", `1[{"Log":{}}]`} {
 		_, err := decodeCatalog([]byte(data))
 		require.Error(t, err, data)

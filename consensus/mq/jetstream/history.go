@@ -17,7 +17,7 @@ const (
 )
 
 // history says how the deliveries of a message ended, up to an attempt, because the server only counts them. Take stores each
-// repeated delivery as a time-out, and a Retry or Release corrects that. So the missing attempts went to release 2, or were lost.
+// repeated delivery as a timeout, and a Retry or Release corrects that. So the missing attempts went to release 2, or were lost.
 type history struct {
 	attempt, failures, timeouts int
 	lastError                   string
@@ -49,13 +49,13 @@ func decodeHistory(data []byte) (history, error) {
 	return h, r.Done()
 }
 
-// timeOut returns the history after one more delivery without an answer.
+// timeOut returns the history after one more delivery without a response.
 func (h history) timeOut() history {
 	h.timeouts, h.lastError = h.timeouts+1, timedOut
 	return h
 }
 
-// recall returns the history of a message before its present delivery.
+// recall returns the history of a message before its current delivery.
 func (b *Broker) recall(ctx context.Context, q *mq.Queue, m *fetched) (history, error) {
 	h := history{lastError: m.LastError}
 	if m.Attempt == 1 {
@@ -76,7 +76,7 @@ func (b *Broker) recall(ctx context.Context, q *mq.Queue, m *fetched) (history, 
 	if m.Attempt == 2 && h.attempt == 0 { // Take stores nothing for a first delivery.
 		return h.timeOut(), nil
 	}
-	// The missing attempts count as in release 2: as failures up to MaxFailures, and then as time-outs.
+	// The missing attempts count as in release 2: as failures up to MaxFailures, and then as timeouts.
 	h.failures += m.Attempt - 1 - h.attempt
 	if excess := min(h.failures-q.MaxFailures, m.Attempt-1-h.attempt); excess > 0 && q.MaxFailures != mq.Unlimited {
 		h.failures, h.timeouts, h.lastError = h.failures-excess, h.timeouts+excess, timedOut
@@ -84,7 +84,7 @@ func (b *Broker) recall(ctx context.Context, q *mq.Queue, m *fetched) (history, 
 	return h, nil
 }
 
-// remember stores the history of a message up to its present delivery, and returns the sequence of the history.
+// remember stores the history of a message up to its current delivery, and returns the sequence of the history.
 func (b *Broker) remember(ctx context.Context, m *fetched, h history) (uint64, error) {
 	h.attempt = m.Attempt
 	message := &nats.Msg{Subject: b.historySubject(m), Header: nats.Header{}, Data: h.encode()}

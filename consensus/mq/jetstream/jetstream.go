@@ -21,7 +21,7 @@ type Config struct {
 	JetStream natsjs.JetStream // required; the Broker does not close its connection
 	Prefix    string           // the prefix of all streams and subjects: up to 32 letters, digits and "-"; default "mq"
 	Replicas  int              // the replicas of each stream; default 1
-	Timeout   time.Duration    // limits each request to NATS; default 10 s, or JetStream's default time-out if that is longer
+	Timeout   time.Duration    // limits each request to NATS; default 10 s, or JetStream's default timeout if that is longer
 	Log       *slog.Logger     // gets rare warnings about messages that Take sets aside; default silent
 }
 

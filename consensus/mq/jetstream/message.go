@@ -79,10 +79,10 @@ func setAttribute(m *mq.Message, name, value string) {
 type fetched struct {
 	mq.Delivery
 	position uint64
-	ttl      time.Duration // 0 is for ever
+	ttl      time.Duration // 0 is forever
 	fault    error         // why the message cannot be decoded; the Delivery then has the subject, headers and data of NATS
 
-	reply    string    // the subject for the answer to a delivery
+	reply    string    // the subject for the response to a delivery
 	received time.Time // by the local clock
 }
 

@@ -69,7 +69,7 @@ func configureQueue(cfg *natsjs.StreamConfig, old *natsjs.StreamInfo, e *entry, 
 		cfg.MaxAge = max(q.TTL, minAge)
 	}
 	if old == nil {
-		if successor { // An answer to a delivery names only the stream and the sequence, so it could hit a message of the new queue.
+		if successor { // A response to a delivery names only the stream and the sequence, so it could hit a message of the new queue.
 			cfg.FirstSeq = uint64(time.Now().UnixMicro())
 		}
 		return
@@ -114,7 +114,7 @@ func (b *Broker) liftMaxAge(ctx context.Context, target *entry) error {
 
 var errLifted = errors.New("another publisher was faster")
 
-// looser returns the limit that allows more. A limit below 1 is no limit, and becomes 0.
+// looser returns the limit that allows more. A limit below 1 means no limit, and becomes 0.
 func looser[T ~int64](a, b T) T {
 	if a <= 0 || b <= 0 {
 		return 0

@@ -84,7 +84,7 @@ func (b *Broker) publish(ctx context.Context, messages []mq.Message) (mq.Receipt
 	return receipt, nil
 }
 
-// ended reports whether a missing stream is no mistake of an operator. A Delete removes the stream before the declaration.
+// ended reports whether a missing stream is not a mistake of an operator. A Delete removes the stream before the declaration.
 func (b *Broker) ended(ctx context.Context, e *entry) bool {
 	if !e.Ends.IsZero() {
 		return true
@@ -169,7 +169,7 @@ func (w *write) label() {
 	w.messages[len(w.messages)-1].Header.Set("Nats-Batch-Commit", "1")
 }
 
-// writeAll first looks for each refusal that it can foresee, because it cannot take a write back.
+// writeAll first looks for each rejection that it can foresee, because it cannot take a write back.
 func (b *Broker) writeAll(ctx context.Context, writes []*write) error {
 	for i, w := range writes {
 		if err := w.checkSize(b.js.Conn().MaxPayload()); err != nil {

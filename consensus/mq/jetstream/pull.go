@@ -21,8 +21,8 @@ const (
 var (
 	// errInterrupted is the end of a pull whose consumer has lost its leader, or was deleted.
 	errInterrupted = fmt.Errorf("jetstream: %w: a pull was interrupted", coterie.ErrNoQuorum)
-	// errLostPull is the end of a pull without an answer. A lost delivery returns after AckWait.
-	errLostPull = fmt.Errorf("jetstream: %w: %w: a pull has no answer within Config.Timeout", coterie.ErrUnknownOutcome, nats.ErrTimeout)
+	// errLostPull is the end of a pull without a response. A lost delivery returns after AckWait.
+	errLostPull = fmt.Errorf("jetstream: %w: %w: a pull has no response within Config.Timeout", coterie.ErrUnknownOutcome, nats.ErrTimeout)
 )
 
 // poll calls round until it is done or the time is over. A round waits at most for its argument, and reads the declarations

@@ -86,7 +86,7 @@ func (r *rig) awaitDepth(most int) {
 	r.Eventually(func() bool {
 		info, err := r.Inspect(r.ctx, "q")
 		return err == nil && info.Depth <= most
-	}, patience, 20*time.Millisecond)
+	}, timeout, 20*time.Millisecond)
 }
 
 func TestReleasesShareTokens(t *testing.T) {
@@ -155,22 +155,22 @@ func TestDeclareOfRelease2SparesMessagesWithALongerTTL(t *testing.T) {
 	r := single(t)
 	q := mq.Queue{TTL: 100 * time.Millisecond}
 	r.queue(mq.Queue{})
-	r.publish("for ever")
+	r.publish("forever")
 	r.queue(q)
 	r.NoError(mq.Publish(r.ctx, r, mq.Message{Topic: "t", TTL: time.Hour, Body: []byte("long")}))
 	release2{r}.declare(q)
 	r.NoError(release2{r}.publish("q"))
 	r.awaitDepth(2)
-	r.take("q", "for ever")
+	r.take("q", "forever")
 	r.take("q", "long")
 }
 
-// The new queue repeats the positions and tokens of the former queue.
+// The new queue repeats the positions and tokens of the previous queue.
 func TestQueueThatRelease2ReplacesStartsClean(t *testing.T) {
 	r := single(t)
 	r.queue(mq.Queue{})
 	r.publish("former")
-	former := r.take("q", "former")
+	previous := r.take("q", "former")
 	other := r.with(r.cfg)
 	r.publish("failed")
 	r.NoError(other.retry(mq.Retry{Delivery: other.take("q", "failed"), Reason: "former"}))
@@ -178,7 +178,7 @@ func TestQueueThatRelease2ReplacesStartsClean(t *testing.T) {
 	release2{r}.declare(mq.Queue{})
 	r.publish("one", "two")
 	r.take("q", "one")
-	r.ErrorIs(r.ack(former), mq.ErrStale)
+	r.ErrorIs(r.ack(previous), mq.ErrStale)
 	release2{r}.take(natsjs.Msg.Nak)
 	r.NotEqual("former", r.take("q", "two").LastError)
 }

@@ -31,8 +31,8 @@ func (b *Broker) query(ctx context.Context, send func(context.Context) error) er
 // resending repeats a request twice within its time limit. A cluster drops requests silently while a stream elects its leader.
 func (b *Broker) resending(send func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
-		for _, patience := range []time.Duration{b.cfg.Timeout / 10, b.cfg.Timeout / 4} {
-			try, cancel := context.WithTimeout(ctx, patience)
+		for _, timeout := range []time.Duration{b.cfg.Timeout / 10, b.cfg.Timeout / 4} {
+			try, cancel := context.WithTimeout(ctx, timeout)
 			err := send(try)
 			if cancel(); !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
 				return err
@@ -42,7 +42,7 @@ func (b *Broker) resending(send func(context.Context) error) func(context.Contex
 	}
 }
 
-// change sends a request that may take effect even if its answer is lost.
+// change sends a request that may take effect even if its response is lost.
 func (b *Broker) change(ctx context.Context, send func(context.Context) error) error {
 	return b.request(ctx, coterie.ErrUnknownOutcome, send)
 }
@@ -56,7 +56,7 @@ func (b *Broker) request(ctx context.Context, unknown error, send func(context.C
 		limited, cancel := context.WithTimeout(ctx, b.cfg.Timeout)
 		err := send(limited)
 		if cancel(); errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-			err = fmt.Errorf("%w: no answer within Config.Timeout, %v", nats.ErrTimeout, b.cfg.Timeout)
+			err = fmt.Errorf("%w: no response within Config.Timeout, %v", nats.ErrTimeout, b.cfg.Timeout)
 		}
 		if !brief(err) || earlier == maxRepeats {
 			return translate(err, unknown)
@@ -76,7 +76,7 @@ func (b *Broker) apiSubject(words ...string) string {
 	return prefix + "." + strings.Join(words, ".")
 }
 
-// stored is a message in an answer of JetStream.
+// stored is a message in a response of JetStream.
 type stored struct {
 	Subject  string    `json:"subject"`
 	Sequence uint64    `json:"seq"`
@@ -87,7 +87,7 @@ type stored struct {
 
 // callStream calls a method of a stream. The client library would need a second request, and drops the code of some errors.
 func (b *Broker) callStream(ctx context.Context, method, stream string, arguments map[string]any) (stored, error) {
-	var answer struct {
+	var response struct {
 		Error   *natsjs.APIError `json:"error"`
 		Message stored           `json:"message"`
 	}
@@ -99,10 +99,10 @@ func (b *Broker) callStream(ctx context.Context, method, stream string, argument
 	if err != nil {
 		return stored{}, err
 	}
-	if err = json.Unmarshal(m.Data, &answer); err == nil && answer.Error != nil {
-		err = answer.Error
+	if err = json.Unmarshal(m.Data, &response); err == nil && response.Error != nil {
+		err = response.Error
 	}
-	return answer.Message, err
+	return response.Message, err
 }
 
 func (b *Broker) getMessage(ctx context.Context, stream string, which map[string]any) (m stored, err error) {

@@ -22,7 +22,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/mq/jetstream"
 )
 
-const patience = 30 * time.Second // for an event that must come
+const timeout = 30 * time.Second // for an event that must come
 
 // The tests mostly wait for deadlines of the servers, so more of them run at a time than the machine has cores.
 func TestMain(m *testing.M) {
@@ -63,7 +63,7 @@ func startServers(t *testing.T, count int, base *server.Options) *servers {
 			}
 		}
 		return false
-	}, patience, 20*time.Millisecond, "the cluster has no leader")
+	}, timeout, 20*time.Millisecond, "the cluster has no leader")
 	return s
 }
 
@@ -113,7 +113,7 @@ func (s *servers) start(t *testing.T, i int) {
 	running, err := server.NewServer(s.options[i].Clone())
 	require.NoError(t, err)
 	running.Start()
-	ready := running.ReadyForConnections(patience)
+	ready := running.ReadyForConnections(timeout)
 	s.running[i].Store(running)
 	require.True(t, ready)
 }
@@ -129,7 +129,7 @@ func (s *servers) stop(i int) {
 func (s *servers) connect(t *testing.T, l link) natsjs.JetStream {
 	l.servers = s
 	conn, err := nats.Connect(s.running[0].Load().ClientURL(),
-		nats.SetCustomDialer(l), nats.Timeout(patience), nats.MaxReconnects(-1), nats.ReconnectWait(20*time.Millisecond))
+		nats.SetCustomDialer(l), nats.Timeout(timeout), nats.MaxReconnects(-1), nats.ReconnectWait(20*time.Millisecond))
 	require.NoError(t, err)
 	t.Cleanup(conn.Close)
 	js, err := natsjs.New(conn)
@@ -149,7 +149,7 @@ type rig struct {
 }
 
 func (s *servers) rig(t *testing.T) *rig {
-	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*timeout)
 	t.Cleanup(cancel)
 	js := s.connect(t, link{})
 	r := rig{Assertions: require.New(t), t: t, ctx: ctx, servers: s, js: js}
@@ -197,7 +197,7 @@ func (r *rig) publish(bodies ...string) {
 }
 
 func (r *rig) take(queue, body string) mq.Delivery {
-	deliveries, err := r.Take(r.ctx, mq.Take{Queue: queue, Wait: patience})
+	deliveries, err := r.Take(r.ctx, mq.Take{Queue: queue, Wait: timeout})
 	r.NoError(err)
 	r.Len(deliveries, 1)
 	r.Equal(body, string(deliveries[0].Body))

@@ -13,7 +13,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/mq"
 )
 
-// The answers to a delivery in the protocol of JetStream.
+// The responses to a delivery in the protocol of JetStream.
 const (
 	verbAck     = "+ACK"
 	verbRelease = "-NAK"

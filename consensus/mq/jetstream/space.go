@@ -28,7 +28,7 @@ func (w *write) size() (bytes int64) {
 	return bytes
 }
 
-// checkSize refuses messages that their queue or log could not keep even if it were empty.
+// checkSize rejects messages that their queue or log could not keep even if it were empty.
 func (w *write) checkSize(maxPayload int64) error {
 	q, l := w.target.Queue, w.target.Log
 	maxHeader := math.MaxUint16

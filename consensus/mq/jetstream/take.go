@@ -133,7 +133,7 @@ func (b *Broker) admitAll(ctx context.Context, q queue, messages []fetched) (del
 	for i := 0; i < len(messages) && err == nil; i++ {
 		m, admitted := &messages[i], false
 		m.Queue, m.Token = q.Name, m.Token+tokenBase(q.consumer)
-		// If release 2 has replaced the queue, a delivery of the former queue can have the same token.
+		// If release 2 has replaced the queue, a delivery of the previous queue can have the same token.
 		if !q.consumer.Created.Equal(created) || b.inFlight.find(q.Name, m.Token) != nil {
 			b.discount(ctx, q, m)
 			err = b.answer(ctx, m, verbRelease)
@@ -180,7 +180,7 @@ func (b *Broker) admit(ctx context.Context, q queue, m *fetched) (bool, error) {
 
 func reached(count, limit int) bool { return limit != mq.Unlimited && count >= limit }
 
-// discount notes that a delivery is neither a failure nor a time-out.
+// discount notes that a delivery is neither a failure nor a timeout.
 func (b *Broker) discount(ctx context.Context, q queue, m *fetched) {
 	h, err := b.recall(ctx, q.Queue, m)
 	if err == nil {

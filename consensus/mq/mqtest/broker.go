@@ -41,7 +41,7 @@ func declare(s *suite) {
 	s.is(s.Delete(s.ctx, "q.dead"), nil)
 	s.is(s.Delete(s.ctx, "q"), mq.ErrNotFound)
 	s.is(mq.Publish(s.ctx, s, mq.Message{Topic: "other"}), mq.ErrUnrouted)
-	_, err := s.Take(s.ctx, mq.Take{Queue: "q", Wait: patience})
+	_, err := s.Take(s.ctx, mq.Take{Queue: "q", Wait: timeout})
 	s.is(err, mq.ErrNotFound)
 	s.queue(mq.Queue{})
 	s.Zero(s.inspect("q").Depth)
@@ -197,7 +197,7 @@ func fullFanOut(s *suite) {
 	s.declare(mq.Queue{Name: "small", Topics: []string{"t"}, MaxMessages: 1})
 	s.publish(message("", "one"))
 	s.is(mq.Publish(s.ctx, s, message("", "two")), coterie.ErrOverloaded)
-	s.Equal(1, s.inspect("q").Depth, "a refused message has reached a queue")
+	s.Equal(1, s.inspect("q").Depth, "a rejected message has reached a queue")
 }
 
 // cancelledCalls ends the context of Take at several moments. A message that Take swallows would be missing for AckWait.
@@ -214,7 +214,7 @@ func cancelledCalls(s *suite) {
 	for after := 20 * time.Microsecond; after < short; after *= 2 {
 		s.publish(message("", "one"))
 		ctx, cancel := context.WithTimeout(s.ctx, after)
-		deliveries, _ := s.Take(ctx, mq.Take{Queue: "q", Wait: patience})
+		deliveries, _ := s.Take(ctx, mq.Take{Queue: "q", Wait: timeout})
 		if cancel(); len(deliveries) == 0 {
 			deliveries = append(deliveries, s.take("q", "one"))
 		}

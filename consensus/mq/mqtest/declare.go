@@ -112,7 +112,7 @@ func newLogLimits(s *suite) {
 	s.Equal(want, s.read(mq.Read{}))
 }
 
-// newAckWait checks that an extension takes the present AckWait.
+// newAckWait checks that an extension takes the current AckWait.
 func newAckWait(s *suite) {
 	s.queue(mq.Queue{AckWait: leisurely})
 	s.publish(message("", "one"))
@@ -123,7 +123,7 @@ func newAckWait(s *suite) {
 	s.ack(d)
 }
 
-// newDeadLetter checks that a delivery in flight follows the present settings.
+// newDeadLetter checks that a delivery in flight follows the current settings.
 func newDeadLetter(s *suite) {
 	s.queue(mq.Queue{})
 	s.publish(message("", "one"))
@@ -147,14 +147,14 @@ func deleteQueue(s *suite) {
 	one, two := s.take("q", "one"), s.take("q", "two")
 	s.Equal([]any{1, ""}, []any{one.Attempt, one.LastError})
 	s.Greater(one.Token, old.Token)
-	s.refused(old, mq.ErrStale)
+	s.rejected(old, mq.ErrStale)
 	s.nothingReady()
 	s.Zero(s.inspect("q.dead").Depth)
 	info := s.inspect("q")
 	s.Equal([]int{2, 2}, []int{info.Depth, int(info.Accepted)})
 	s.ack(two)
 	s.is(s.Delete(s.ctx, "q"), nil)
-	s.refused(one, mq.ErrNotFound)
+	s.rejected(one, mq.ErrNotFound)
 }
 
 func deleteLog(s *suite) {

@@ -20,11 +20,11 @@ func tokens(s *suite) {
 	s.publish(message("", "one"), message("", "two"))
 	one, two := take("one"), take("two")
 	s.release(one)
-	s.refused(one, mq.ErrStale)
+	s.rejected(one, mq.ErrStale)
 	s.queue(mq.Queue{AckWait: time.Hour})
 	again := take("one")
-	s.refused(one, mq.ErrStale)
-	s.refused(mq.Delivery{Queue: "q.dead", Token: again.Token}, mq.ErrStale)
+	s.rejected(one, mq.ErrStale)
+	s.rejected(mq.Delivery{Queue: "q.dead", Token: again.Token}, mq.ErrStale)
 	s.ack(mq.Delivery{Queue: "q", Token: two.Token, Message: again.Message, Attempt: 7})
 	s.release(mq.Delivery{Queue: "q", Token: again.Token})
 	s.ack(take("one"))
@@ -57,18 +57,18 @@ func extend(s *suite) {
 	s.nothingWithin("q", 2*short)
 	extended := time.Now()
 	s.commit(mq.Batch{Extend: []mq.Delivery{d}}, nil)
-	s.NotEmpty(s.take("q", "one").LastError, "after a time-out")
+	s.NotEmpty(s.take("q", "one").LastError, "after a timeout")
 	s.Greater(time.Since(extended), leisurely-short)
-	s.refused(d, mq.ErrStale)
+	s.rejected(d, mq.ErrStale)
 }
 
-func noAnswers(s *suite) {
+func noResponses(s *suite) {
 	s.queue(mq.Queue{AtMostOnce: true, AckWait: short})
 	s.Empty(s.inspect("q").Declaration.(mq.Queue).DeadLetter)
 	s.invalid(s.Declare(s.ctx, mq.Queue{Name: "q"}), "AtMostOnce")
 	for range 5 {
 		s.False(s.publish(mq.Message{Topic: "t", ID: "job"}).Duplicate)
-		s.refused(s.take("q", ""), mq.ErrStale)
+		s.rejected(s.take("q", ""), mq.ErrStale)
 	}
 	s.nothingWithin("q", 2*short)
 }
@@ -86,7 +86,7 @@ func backoff(s *suite) {
 	}
 }
 
-// failures checks that neither a release nor a time-out counts toward MaxFailures.
+// failures checks that neither a release nor a timeout counts toward MaxFailures.
 func failures(s *suite) {
 	s.queue(mq.Queue{AckWait: leisurely, Backoff: time.Millisecond, MaxFailures: 2})
 	s.publish(message("", "one"))

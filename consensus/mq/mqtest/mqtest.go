@@ -54,7 +54,7 @@ var checks = map[string]func(*suite){
 
 	"Delete.Log": deleteLog, "Delete.Queue": deleteQueue,
 
-	"Delivery.AtMostOnce": noAnswers, "Delivery.Attempts": attempts, "Delivery.Extend": extend, "Delivery.Tokens": tokens,
+	"Delivery.AtMostOnce": noResponses, "Delivery.Attempts": attempts, "Delivery.Extend": extend, "Delivery.Tokens": tokens,
 
 	"Log.CompactRetention": compactRetention, "Log.Newest": newestStays, "Log.Readers": readers, "Log.Retention": partitionRetention,
 	"Log.Settings": logSettings,
@@ -78,7 +78,7 @@ func Run(t *testing.T, cfg Config) {
 	for _, name := range Checks() {
 		check := func(t *testing.T) {
 			broker, listed := cfg.New(t), slices.Contains(cfg.Unsupported, name)
-			ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*timeout)
 			defer cancel()
 			s := &suite{Assertions: require.New(t), Broker: broker, t: t, ctx: ctx, mayLack: listed || strings.Contains(name, ".")}
 			checks[name](s)
@@ -95,7 +95,7 @@ func Run(t *testing.T, cfg Config) {
 }
 
 const (
-	patience  = 20 * time.Second       // for an event that must come; shorter than the default AckWait
+	timeout   = 20 * time.Second       // for an event that must come; shorter than the default AckWait
 	short     = 200 * time.Millisecond // a deadline that a check lets pass
 	leisurely = 2 * time.Second        // a deadline that a check must meet with a few calls, and then lets pass
 )
@@ -170,7 +170,7 @@ func (s *suite) publish(messages ...mq.Message) (last mq.Published) {
 
 // take waits for the next message of a queue, which must have the body.
 func (s *suite) take(queue, body string) mq.Delivery {
-	deliveries, err := s.Take(s.ctx, mq.Take{Queue: queue, Wait: patience})
+	deliveries, err := s.Take(s.ctx, mq.Take{Queue: queue, Wait: timeout})
 	s.is(err, nil)
 	s.Len(deliveries, 1)
 	s.Equal(body, string(deliveries[0].Body))
@@ -191,8 +191,8 @@ func (s *suite) release(d mq.Delivery) { s.commit(mq.Batch{Release: []mq.Deliver
 
 func (s *suite) retry(r mq.Retry) { s.commit(mq.Batch{Retry: []mq.Retry{r}}, nil) }
 
-// refused requires the error for each kind of answer to a delivery.
-func (s *suite) refused(d mq.Delivery, want error) {
+// rejected requires the error for each kind of response to a delivery.
+func (s *suite) rejected(d mq.Delivery, want error) {
 	one := []mq.Delivery{d}
 	for _, b := range []mq.Batch{{Extend: one}, {Release: one}, {Retry: []mq.Retry{{Delivery: d, Permanent: true}}}, {Ack: one}} {
 		s.commit(b, want)
@@ -202,7 +202,7 @@ func (s *suite) refused(d mq.Delivery, want error) {
 // rounds counts the tries to provoke a race. On a slow Broker it ends early, so that the check keeps its deadline.
 func rounds(most int) iter.Seq[int] {
 	return func(yield func(int) bool) {
-		end := time.Now().Add(patience / 4)
+		end := time.Now().Add(timeout / 4)
 		for i := 0; i < most && time.Now().Before(end); i++ {
 			if !yield(i) {
 				return

@@ -193,10 +193,10 @@ func request(s *suite) {
 			return mq.Publish(ctx, s, mq.Message{Topic: d.ReplyTo, CorrelationID: "other"}, d.Reply(append(d.Body, '!')))
 		})
 	})
-	answer, err := mq.Request(s.ctx, s, message("", "hello"))
+	response, err := mq.Request(s.ctx, s, message("", "hello"))
 	s.is(err, nil)
 	stop()
-	s.Equal("hello!", string(answer.Body))
-	_, err = s.Inspect(s.ctx, answer.Topic)
+	s.Equal("hello!", string(response.Body))
+	_, err = s.Inspect(s.ctx, response.Topic)
 	s.is(err, mq.ErrNotFound)
 }

@@ -15,7 +15,7 @@
 // Config.AllowUnrouted is set. Topics have the form of mq, without wildcards. Metadata become attributes, and the limits of
 // [mq.Message] apply. A Publish of several messages is not atomic.
 //
-// Publish refuses metadata over those limits with coterie.ErrTooLarge. It cuts only "reason_poisoned", the error text from
+// Publish rejects metadata over those limits with coterie.ErrTooLarge. It cuts only "reason_poisoned", the error text from
 // Watermill's PoisonQueue middleware. A cut text ends with "... [cut]". If the other metadata leave no room for the
 // middleware's four entries, the message goes to the dead letters instead of the poison topic.
 package watermill
@@ -47,7 +47,7 @@ const (
 	maxAttributeBytes = 32 << 10 // the limit of mq.Message.Attributes
 )
 
-// lateLimit is the least time for the Publish of a message whose context has ended.
+// lateLimit is the least time for the Publish of a message whose context is done.
 const lateLimit = 30 * time.Second
 
 var (
@@ -118,7 +118,7 @@ func (p *PubSub) bind(ctx context.Context) (context.Context, context.CancelFunc)
 
 // Publish publishes the messages in order, and returns when they are durable. It gives up at Close, or at the deadline of the first
 // message's context. It ignores a cancellation of that context, so an acknowledged message can be published again. If that
-// context has ended before the call, Publish waits at least 30 s for the broker. So a message reaches a poison topic if its
+// context is done before the call, Publish waits at least 30 s for the broker. So a message reaches a poison topic if its
 // handler has used up all or nearly all of its time.
 func (p *PubSub) Publish(topic string, messages ...*message.Message) error {
 	if p.alive.Err() != nil {
@@ -204,7 +204,7 @@ func (p *PubSub) declare(ctx context.Context, topic string) error {
 	return p.cfg.Broker.Declare(ctx, q)
 }
 
-// Subscribe returns the messages of a topic. The channel closes when ctx ends, at Close, or after a lasting error of the broker.
+// Subscribe returns the messages of a topic. The channel closes when ctx is done, at Close, or after a lasting error of the broker.
 //
 // The dead letters of a topic are in the queue of the topic TOPIC.dead. If Config.Queue.DeadLetter is "GROUP.NAME", they are in
 // the queue of the topic NAME. Config.Queue changes neither queue, so give no other topic a name that ends in ".dead".

@@ -41,7 +41,7 @@ func TestWatermillSuite(t *testing.T) {
 	}
 }
 
-func TestPublishSplitsLargeBatchesAndRefusesBadInput(t *testing.T) {
+func TestPublishSplitsLargeBatchesAndRejectsBadInput(t *testing.T) {
 	broker, stop := open()
 	defer stop()
 	_, err := watermill.New(watermill.Config{Broker: broker, ConsumerGroup: "a.b"})

@@ -42,7 +42,7 @@ func (l *boltLog) check(snapshot *hraft.SnapshotMeta, barrier uint64) (last uint
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {
-			err = fmt.Errorf("%s is damaged, or is no log of raft-boltdb (%v)", l.path, r)
+			err = fmt.Errorf("%s is damaged, or is not a log of raft-boltdb (%v)", l.path, r)
 		}
 	}()
 	first, firstErr := l.store.FirstIndex()

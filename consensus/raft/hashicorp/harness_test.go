@@ -89,7 +89,7 @@ type oldNode struct {
 	stop  func()
 }
 
-// startOld starts a node in each folder, and waits for their leader.
+// startOld starts a node in each directory, and waits for their leader.
 func startOld(t *testing.T, dirs ...string) (leader *oldNode, all []*oldNode) {
 	var members hraft.Configuration
 	elected := make(chan *oldNode, len(dirs))

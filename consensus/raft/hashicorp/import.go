@@ -10,7 +10,7 @@ import (
 
 // Source names the files of a stopped node of hashicorp/raft.
 type Source struct {
-	Dir     string // required: the folder that NewFileSnapshotStore got; it has the folder "snapshots"
+	Dir     string // required: the directory that NewFileSnapshotStore got; it has the directory "snapshots"
 	LogFile string // the path of the log in raft-boltdb; default "raft.db" in Dir
 	Index   uint64 // required: the index of the Barrier that followed the last write
 }
@@ -19,7 +19,7 @@ const (
 	defaultLogFile = "raft.db"
 
 	remedy = "start the old cluster, end all writes, call Barrier and then Snapshot on its leader, " +
-		"stop it, and import the folder of that leader with the index of that Barrier"
+		"stop it, and import the directory of that leader with the index of that Barrier"
 )
 
 // Import gives a new cluster the state of a stopped node of hashicorp/raft. Call it on the leader, before the first command.
@@ -30,7 +30,7 @@ const (
 //  2. Call Barrier. Its future is an IndexFuture, which gives [Source].Index.
 //  3. Call Snapshot, and stop all old nodes for good. Import cannot see a write that the other nodes accept later.
 //
-// Import only reads the source. It refuses a folder in use, a snapshot that is damaged, unfinished or older than the index, and a
+// Import only reads the source. It rejects a directory in use, a snapshot that is damaged, unfinished or older than the index, and a
 // command after the index. Such an error names the remedy, and leaves the new cluster unchanged.
 //
 // The other errors and the limits are the same as for ImportState. Each node holds the snapshot in memory. After a change of leader, call

@@ -83,12 +83,12 @@ func (m *machine) applyAll(logs []*hraft.Log) ([]any, error) {
 		return values, nil
 	}
 	for batch := range slices.Chunk(logs, maxBatch) {
-		answers := batching.ApplyBatch(batch)
+		responses := batching.ApplyBatch(batch)
 		// A proposer would get the response to another command.
-		if len(answers) != len(batch) {
-			return nil, fmt.Errorf("hashicorp: ApplyBatch returned %d responses for %d commands", len(answers), len(batch))
+		if len(responses) != len(batch) {
+			return nil, fmt.Errorf("hashicorp: ApplyBatch returned %d responses for %d commands", len(responses), len(batch))
 		}
-		values = append(values, answers...)
+		values = append(values, responses...)
 	}
 	return values, nil
 }
@@ -100,5 +100,5 @@ func (m *machine) Query(query []byte) ([]byte, error) {
 	return nil, nil
 }
 
-// MachineKind keeps the stores of this library from opening the folder, and the FSM from opening theirs.
+// MachineKind keeps the stores of this library from opening the directory, and the FSM from opening theirs.
 func (m *machine) MachineKind() string { return "hashicorp" }

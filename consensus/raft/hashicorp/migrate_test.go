@@ -138,12 +138,12 @@ func TestServiceMovesOverAndBack(t *testing.T) {
 	}
 }
 
-// describe returns the times, modes and contents of all files and folders.
+// describe returns the times, modes and contents of all files and directories.
 func describe(t *testing.T, dir string) map[string]string {
 	files := map[string]string{}
 	require.NoError(t, filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
 		require.NoError(t, err)
-		text, _ := os.ReadFile(path) // a folder has none
+		text, _ := os.ReadFile(path) // a directory has none
 		files[path] = fmt.Sprint(info.ModTime(), info.Mode(), sha256.Sum256(text))
 		return nil
 	}))
@@ -214,7 +214,7 @@ var mistakes = map[string]func(*scene){
 	},
 }
 
-func TestRefusedImportLeavesNothingAndItsRemedyWorks(t *testing.T) {
+func TestRejectedImportLeavesNothingAndItsRemedyWorks(t *testing.T) {
 	for message, mistake := range mistakes {
 		t.Run(message, func(t *testing.T) {
 			s := &scene{T: t}
@@ -252,7 +252,7 @@ func TestRefusedImportLeavesNothingAndItsRemedyWorks(t *testing.T) {
 	}
 }
 
-func TestStartLeavesTheOldFolderAlone(t *testing.T) {
+func TestStartLeavesTheOldDirectoryAlone(t *testing.T) {
 	old, _ := startOld(t, t.TempDir())
 	old.finish(t)
 	old.stop()

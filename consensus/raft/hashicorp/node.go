@@ -20,14 +20,14 @@ type Node struct { //nolint:recvcheck // see deposed.go
 	electionTimeout time.Duration // as in raft.Config: 0 is the default
 }
 
-// Start is [raft.Start] with an FSM in place of Config.StateMachine. It refuses a Config.Dir that has files of hashicorp/raft.
+// Start is [raft.Start] with an FSM in place of Config.StateMachine. It rejects a Config.Dir that has files of hashicorp/raft.
 func Start(cfg raft.Config, fsm hraft.FSM) (*Node, error) {
 	if fsm == nil || cfg.StateMachine != nil {
 		return nil, errors.New("hashicorp: Start needs an FSM, and Config.StateMachine must be nil")
 	}
-	// Both libraries use a folder "snapshots". This node would write into the only copy that the operator can go back to.
-	if name := findFormerFile(cfg.Dir); name != "" {
-		return nil, fmt.Errorf("hashicorp: Config.Dir has %s, a file of hashicorp/raft; start on a new folder, and call Import", name)
+	// Both libraries use a directory "snapshots". This node would write into the only copy that the operator can go back to.
+	if name := findPreviousFile(cfg.Dir); name != "" {
+		return nil, fmt.Errorf("hashicorp: Config.Dir has %s, a file of hashicorp/raft; start on a new directory, and call Import", name)
 	}
 	if _, ok := fsm.(hraft.ConfigurationStore); ok && cfg.Log != nil {
 		cfg.Log.Warn("hashicorp: StoreConfiguration of the FSM is never called; follow raft.ConfigChanged in Node.Events", "node", cfg.ID)

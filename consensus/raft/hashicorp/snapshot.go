@@ -40,7 +40,7 @@ func (m *machine) Restore(r io.Reader) error {
 	return m.fsm.Restore(io.NopCloser(r))
 }
 
-// openSnapshotError refuses a second snapshot.
+// openSnapshotError rejects a second snapshot.
 type openSnapshotError struct{ released <-chan struct{} }
 
 func (openSnapshotError) Error() string {

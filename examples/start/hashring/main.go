@@ -15,7 +15,7 @@ func main() {
 }
 
 func run() error {
-	// All processes with the same servers get the same answers. NewRing gives the classic ring with virtual nodes.
+	// All processes with the same servers get the same results. NewRing gives the classic ring with virtual nodes.
 	servers, err := hashring.New(hashring.Config[string]{}, "paris", "lima", "tokyo")
 	if err != nil {
 		return err

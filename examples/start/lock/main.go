@@ -23,7 +23,7 @@ func main() {
 }
 
 func run(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second) // Do waits for the lock until ctx ends
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second) // Do waits for the lock until ctx is done
 	defer cancel()
 	dir, err := os.MkdirTemp("", "lock")
 	if err != nil {

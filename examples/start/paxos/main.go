@@ -34,7 +34,7 @@ func (c *counter) Snapshot() (func(io.Writer) error, error) {
 }
 
 func run(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second) // without a leader, calls wait until ctx ends
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second) // without a leader, calls wait until ctx is done
 	defer cancel()
 	dir, err := os.MkdirTemp("", "paxos")
 	if err != nil {
@@ -42,7 +42,7 @@ func run(ctx context.Context) error {
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 
-	// Start all voters: a new cluster waits 60 election time-outs for a missing voter.
+	// Start all voters: a new cluster waits 60 election timeouts for a missing voter.
 	// On three machines, give each voter its address, and set TLS instead of Transport.
 	voters := map[coterie.NodeID]string{"a": "", "b": "", "c": ""}
 	network := transport.NewNetwork(transport.NetworkConfig{})

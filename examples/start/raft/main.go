@@ -34,7 +34,7 @@ func (c *counter) Snapshot() (func(io.Writer) error, error) {
 }
 
 func run(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second) // without a leader, calls wait until ctx ends
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second) // without a leader, calls wait until ctx is done
 	defer cancel()
 	dir, err := os.MkdirTemp("", "raft")
 	if err != nil {

@@ -18,14 +18,14 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-// meet starts all replicas, and lets them store each other's folders.
+// meet starts all replicas, and lets them store each other's directories.
 func (g *group) meet() {
 	g.startAll()
 	time.Sleep(2 * time.Second)
 	g.write(g.members["a"], 1)
 }
 
-// wipe stops replicas, and empties their folders.
+// wipe stops replicas, and empties their directories.
 func (g *group) wipe(ids ...coterie.NodeID) {
 	for _, id := range ids {
 		g.crash(id)
@@ -73,7 +73,7 @@ func TestTwoEmptyDisksDoNotForkTheHistory(t *testing.T) {
 			g.members[id].accept = true
 			g.start(id, new(tally))
 		}
-		require.Contains(g, []string{"10", "11"}, g.read(d), "the operator accepts the loss; the refused write may follow")
+		require.Contains(g, []string{"10", "11"}, g.read(d), "the operator accepts the loss; the rejected write may follow")
 	})
 }
 
@@ -100,7 +100,7 @@ func TestByzantineReplicaVotesAgainAfterItsProof(t *testing.T) {
 	})
 }
 
-// Only b has met the later start of a, so to a it looks like a liar.
+// Only b has met the later start of a, so to a it looks like a Byzantine node.
 func TestOneAccuserStopsNoVote(t *testing.T) {
 	onEach(t, byzantine, "abcd", func(g *group) {
 		g.meet()
@@ -111,7 +111,7 @@ func TestOneAccuserStopsNoVote(t *testing.T) {
 		g.members["a"].journal = older
 		a := g.start("a", new(tally))
 		time.Sleep(2 * time.Second)
-		require.Contains(g, a.log.String(), "peer knows a later folder")
+		require.Contains(g, a.log.String(), "peer knows a later directory")
 		g.crash("b")
 		g.start("c", new(tally))
 		g.start("d", new(tally))
@@ -210,11 +210,11 @@ func TestReadsAloneDoNotFillTheJournal(t *testing.T) {
 	})
 }
 
-func TestVotesThatOvertakeTheGreetingsAreNotLost(t *testing.T) {
+func TestVotesThatOvertakeTheHandshakesAreNotLost(t *testing.T) {
 	onEach(t, "pbft tendermint", "abcd", func(g *group) {
 		g.meet()
-		time.Sleep(time.Second) // the record of the last commit follows within a time-out
-		for _, id := range g.Founders {
+		time.Sleep(time.Second) // the record of the last commit follows within a timeout
+		for _, id := range g.InitialMembers {
 			require.NoError(g, g.members[id].Close())
 		}
 		g.startAll()

@@ -62,7 +62,7 @@ func (m slow) Snapshot() (func(io.Writer) error, error) {
 // The digest of the follower comes after the digest of the leader, and the log goes on meanwhile.
 func TestFollowerThatDiffersSaysSo(t *testing.T) {
 	onEach(t, "raft paxos chain primarybackup", "abcde", func(g *group) {
-		for _, id := range g.Founders {
+		for _, id := range g.InitialMembers {
 			g.start(id, new(tally))
 		}
 		time.Sleep(10 * time.Second)
@@ -79,7 +79,7 @@ func TestFollowerThatDiffersSaysSo(t *testing.T) {
 		require.Equal(g, "6", g.read(g.members[leader]), "the state machine sees no entry of the comparison")
 		require.Contains(g, odd.log.String(), "replica=d peer="+leader)
 		require.Contains(g, late.log.String(), "the states are equal")
-		for _, id := range g.Founders {
+		for _, id := range g.InitialMembers {
 			require.Equal(g, map[coterie.NodeID]uint64{"d": 1}[id], g.diverged(id), id)
 		}
 	})

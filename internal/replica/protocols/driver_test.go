@@ -22,7 +22,7 @@ func (m checkedTally) CheckSettle(command []byte) error {
 	return nil
 }
 
-// One folder passes through the duties in turn, on the protocols that share the Driver with Raft.
+// One directory passes through the duties in turn, on the protocols that share the Driver with Raft.
 func TestDutiesHoldOnEachCoreOfTheDriver(t *testing.T) {
 	onEach(t, "paxos "+byzantine, "a", func(g *group) {
 		a := g.start("a", checkedTally{&tally{kind: "k", limit: 100}})

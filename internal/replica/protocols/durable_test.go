@@ -81,14 +81,14 @@ func (g *group) wholeSnapshots(m *member) []string {
 func (g *group) trio() (counters map[coterie.NodeID]*durabletest.Counter, leader *member, follower coterie.NodeID) {
 	g.Helper()
 	g.snapshotBytes, g.tail, counters = 1000, -1, map[coterie.NodeID]*durabletest.Counter{}
-	for _, id := range g.Founders {
+	for _, id := range g.InitialMembers {
 		counters[id] = newCounter()
 		g.start(id, counters[id])
 	}
 	time.Sleep(10 * time.Second)
 	id, err := g.members["a"].driven().WaitLeader(g.Context())
 	require.NoError(g, err)
-	return counters, g.members[id], g.Founders[(slices.Index(g.Founders, id)+1)%3]
+	return counters, g.members[id], g.InitialMembers[(slices.Index(g.InitialMembers, id)+1)%3]
 }
 
 func TestDurableMachineGetsEachEntryOnce(t *testing.T) {
@@ -206,7 +206,7 @@ func TestBatcherInMemoryIsRestoredAndGetsFewBatches(t *testing.T) {
 	})
 }
 
-func TestOtherProtocolsRefuseABatcher(t *testing.T) {
+func TestOtherProtocolsRejectABatcher(t *testing.T) {
 	onEach(t, "chain primarybackup "+byzantine, "a", func(g *group) {
 		require.ErrorIs(g, g.tryStart("a", &batched{tally: new(tally)}), errors.ErrUnsupported)
 		require.ErrorIs(g, g.tryStart("a", newCounter()), errors.ErrUnsupported)
@@ -263,7 +263,7 @@ func TestRestartedNodeAndLateNodeAreAMajority(t *testing.T) {
 		require.NoError(g, leader.driven().Snapshot(g.Context()))
 		g.count(leader, "w", 1)
 		id := leader.driven().Status().ID
-		g.crash(g.Founders[(slices.Index(g.Founders, late)+1)%3])
+		g.crash(g.InitialMembers[(slices.Index(g.InitialMembers, late)+1)%3])
 		g.crash(id)
 		g.start(id, afterCrash(counters[id], allWrites))
 		g.start(late, afterCrash(counters[late], allWrites))
@@ -281,7 +281,7 @@ func TestStartReadsAWholeSnapshotOnlyWithoutASoundStub(t *testing.T) {
 		g.requireCount(g.start(late, counters[late]), "w", "20")
 		// The leader stops last. A handover would add an entry, and a stub could then replace the whole snapshot.
 		last := leader.driven().Status().ID
-		for _, id := range g.Founders {
+		for _, id := range g.InitialMembers {
 			if id != last {
 				g.crash(id)
 			}
@@ -371,7 +371,7 @@ func TestCrashAtEachStepOfTheRestoreOfABackupIsSurvived(t *testing.T) {
 	onEach(t, "raft", "a", func(g *group) {
 		a := g.start("a", newCounter())
 		g.count(a, "w", 3)
-		for i := range 10 { // several pieces
+		for i := range 10 { // several chunks
 			g.count(a, strings.Repeat(fmt.Sprint(i), 60_000), 1)
 		}
 		view, err := a.driven().Freeze(g.Context())
@@ -392,7 +392,7 @@ func TestCrashAtEachStepOfTheRestoreOfABackupIsSurvived(t *testing.T) {
 				failed = err != nil
 				g.kill("a")
 				g.start("a", settling{afterCrash(c, keep)})
-				if w, _ := patiently(a.Read, "w"); w == "" && failed { // the last piece was not proposed
+				if w, _ := patiently(a.Read, "w"); w == "" && failed { // the last chunk was not proposed
 					g.requireCount(a, "meanwhile", "1")
 					return
 				}
@@ -405,14 +405,14 @@ func TestCrashAtEachStepOfTheRestoreOfABackupIsSurvived(t *testing.T) {
 	}
 }
 
-func TestDatabaseAndFolderBelongTogether(t *testing.T) {
+func TestDatabaseAndDirectoryBelongTogether(t *testing.T) {
 	onEach(t, withDatabases, "a", func(g *group) {
 		other := newCounter()
 		g.count(g.start("a", other), "other", 30)
 		g.crash("a")
 		a, c := g.members["a"], newCounter()
 		a.journal, a.files = new(host.MemoryJournal), new(countedFiles)
-		require.ErrorContains(g, g.tryStart("a", afterCrash(other, allWrites)), "wrong folder")
+		require.ErrorContains(g, g.tryStart("a", afterCrash(other, allWrites)), "wrong directory")
 
 		g.count(g.start("a", c), "w", 5)
 		g.crash("a")
@@ -426,7 +426,7 @@ func TestDatabaseAndFolderBelongTogether(t *testing.T) {
 		g.count(g.start("a", c), "w", 20)
 		g.crash("a")
 		before := g.names(a)
-		require.ErrorContains(g, g.tryStart("a", afterCrash(other, allWrites)), "wrong folder")
+		require.ErrorContains(g, g.tryStart("a", afterCrash(other, allWrites)), "wrong directory")
 		require.ErrorContains(g, g.tryStart("a", older), "the log was compacted")
 		require.ErrorContains(g, g.tryStart("a", newCounter()), "the log was compacted")
 		require.ErrorContains(g, g.tryStart("a", new(tally)), "lacks a method")
@@ -435,7 +435,7 @@ func TestDatabaseAndFolderBelongTogether(t *testing.T) {
 	})
 }
 
-// An older copy of the folder makes a single node write another log than the database has applied.
+// An older copy of the directory makes a single node write another log than the database has applied.
 func TestDatabaseOfAnotherHistoryStopsTheReplica(t *testing.T) {
 	testAnotherHistory(t, func(g *group, a *member) error {
 		_, err := a.Propose(g.Context(), []byte("new"))
@@ -478,7 +478,7 @@ func (m inMemory) Apply(e coterie.Entry) []byte {
 	return result
 }
 
-func TestEmptyDatabaseTakesOverTheFolderOfAMachineInMemory(t *testing.T) {
+func TestEmptyDatabaseTakesOverTheDirectoryOfAMachineInMemory(t *testing.T) {
 	onEach(t, withDatabases, "a", func(g *group) {
 		g.snapshotBytes = 1000
 		a := g.start("a", inMemory{newCounter()})
@@ -501,14 +501,14 @@ func (unwritable) Snapshot() (func(io.Writer) error, error) {
 func TestLogIsCompactedWhileWholeSnapshotsFail(t *testing.T) {
 	onEach(t, withDatabases, "abc", func(g *group) {
 		counters, _, late := g.trio()
-		for _, id := range g.Founders {
+		for _, id := range g.InitialMembers {
 			if g.crash(id); id != late {
 				counters[id] = afterCrash(counters[id], allWrites)
 				g.start(id, unwritable{counters[id]})
 			}
 		}
 		time.Sleep(10 * time.Second)
-		id, err := g.members[g.Founders[(slices.Index(g.Founders, late)+1)%3]].driven().WaitLeader(g.Context())
+		id, err := g.members[g.InitialMembers[(slices.Index(g.InitialMembers, late)+1)%3]].driven().WaitLeader(g.Context())
 		require.NoError(g, err)
 		leader := g.members[id]
 		g.count(leader, "w", 20)
@@ -609,7 +609,7 @@ func TestDurableMachinesSurviveRandomCrashes(t *testing.T) {
 			}
 			for next, tries := uint64(1), 0; next <= commands; tries++ {
 				require.Less(g, tries, 100*commands, "seed %d", seed)
-				id := g.Founders[random.IntN(3)]
+				id := g.InitialMembers[random.IntN(3)]
 				switch n := random.IntN(60); {
 				case n == 0, n < 6 && g.members[id].Err() != nil:
 					restart(id)
@@ -626,7 +626,7 @@ func TestDurableMachinesSurviveRandomCrashes(t *testing.T) {
 				}
 				time.Sleep(50 * time.Millisecond)
 			}
-			for _, id := range g.Founders {
+			for _, id := range g.InitialMembers {
 				restart(id)
 			}
 			time.Sleep(time.Minute)

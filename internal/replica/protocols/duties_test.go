@@ -30,10 +30,10 @@ const (
 
 func TestCommandIsCheckedBeforeTheLog(t *testing.T) {
 	check := func(g *group) {
-		for _, id := range g.Founders {
+		for _, id := range g.InitialMembers {
 			g.start(id, new(tally))
 		}
-		m := g.members[g.Founders[len(g.Founders)-1]]
+		m := g.members[g.InitialMembers[len(g.InitialMembers)-1]]
 		g.write(m, 1)
 		_, err := patiently(m.Propose, "bad")
 		require.ErrorIs(g, err, errBad)
@@ -43,9 +43,9 @@ func TestCommandIsCheckedBeforeTheLog(t *testing.T) {
 	onEach(t, byzantine, "abcd", check)
 }
 
-func TestNoCorrectReplicaVotesForARefusedCommand(t *testing.T) {
+func TestNoCorrectReplicaVotesForARejectedCommand(t *testing.T) {
 	onEach(t, byzantine, "abcd", func(g *group) {
-		for _, id := range g.Founders {
+		for _, id := range g.InitialMembers {
 			g.start(id, &tally{lenient: id == "a"})
 		}
 		_, err := patiently(g.members["a"].Propose, "bad")
@@ -135,7 +135,7 @@ func TestEachEntryHasItsUnique(t *testing.T) {
 	})
 }
 
-func TestSnapshotsWithoutTheirJournalAreRefused(t *testing.T) {
+func TestSnapshotsWithoutTheirJournalAreRejected(t *testing.T) {
 	onEach(t, trusting, "a", func(g *group) {
 		g.snapshotBytes = 1000
 		a := g.start("a", new(tally))
@@ -170,7 +170,7 @@ func (g *group) largeState(ids ...coterie.NodeID) {
 func TestByzantineReplicasSkipTheSameCheckpoints(t *testing.T) {
 	testsize.Long(t)
 	onEach(t, byzantine, "abcd", func(g *group) {
-		g.largeState(g.Founders...)
+		g.largeState(g.InitialMembers...)
 		a, d := g.members["a"], g.members["d"]
 		g.write(a, 1)
 		g.crash("d")
@@ -195,9 +195,9 @@ func TestNoCheckpointIsSkippedDuringAnUpgrade(t *testing.T) {
 	})
 }
 
-func TestFolderOfAnotherKindIsRefused(t *testing.T) {
+func TestDirectoryOfAnotherKindIsRejected(t *testing.T) {
 	onEach(t, trusting, "a", func(g *group) {
-		for i, kind := range []string{"", "a/b", "", "a/b"} { // the folder is adopted; a machine without a kind is never refused
+		for i, kind := range []string{"", "a/b", "", "a/b"} { // the directory is adopted; a machine without a kind is never rejected
 			a := g.start("a", &tally{kind: kind})
 			g.write(a, 1)
 			require.Equal(g, strconv.Itoa(i+1), g.read(a))
@@ -235,7 +235,7 @@ func TestDamagedSnapshotOfTheSenderIsReplaced(t *testing.T) {
 		for _, m := range []*member{a, g.start("b", late)} {
 			switch n := m.node.(type) {
 			case *chain.Node:
-				require.NoError(g, n.Configure(g.Context(), chain.View{Epoch: 2, Chain: g.Founders, Learners: learners}))
+				require.NoError(g, n.Configure(g.Context(), chain.View{Epoch: 2, Chain: g.InitialMembers, Learners: learners}))
 			case *primarybackup.Node:
 				require.NoError(g, n.Install(g.Context(), primarybackup.View{Epoch: 2, Primary: "a", Learners: learners}))
 			}

@@ -18,7 +18,7 @@ import (
 )
 
 func (g *group) startAll() {
-	for _, id := range g.Founders {
+	for _, id := range g.InitialMembers {
 		g.start(id, new(tally))
 	}
 }

@@ -34,13 +34,13 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-// tally counts commands up to a limit, which travels in the log. It refuses the command "bad", and stops at "newer".
+// tally counts commands up to a limit, which travels in the log. It rejects the command "bad", and stops at "newer".
 type tally struct {
 	limit   int // configured
 	kind    string
 	version string // of its rules; default none
 	setting string // the name of that setting; default "Version"
-	lenient bool   // it refuses nothing
+	lenient bool   // it rejects nothing
 	rules   int    // the newest that it knows; default none
 	state   tallyState
 }
@@ -166,10 +166,10 @@ type group struct {
 	members       map[coterie.NodeID]*member
 }
 
-// onEach runs a test for each protocol, in virtual time. Each letter of founders names a node.
-func onEach(t *testing.T, protocols, founders string, test func(g *group)) {
+// onEach runs a test for each protocol, in virtual time. Each letter of initial members names a node.
+func onEach(t *testing.T, protocols, initialMembers string, test func(g *group)) {
 	t.Helper()
-	replicatest.OnEach(t, protocols, founders, func(g replicatest.Group) {
+	replicatest.OnEach(t, protocols, initialMembers, func(g replicatest.Group) {
 		test(&group{Group: g, members: map[coterie.NodeID]*member{}})
 	})
 }
@@ -222,7 +222,7 @@ func (g *group) open(id coterie.NodeID, m *member, machine coterie.StateMachine)
 	}
 	voters := g.Voters()
 	keys := map[coterie.NodeID]ed25519.PublicKey{}
-	for _, id := range g.Founders {
+	for _, id := range g.InitialMembers {
 		keys[id] = keyOf(id).Public().(ed25519.PublicKey)
 	}
 	switch g.Protocol {
@@ -241,12 +241,12 @@ func (g *group) open(id coterie.NodeID, m *member, machine coterie.StateMachine)
 		})
 	case "chain":
 		return chain.Start(chain.Config{
-			ID: id, View: chain.View{Epoch: 1, Chain: g.Founders}, SnapshotBytes: g.snapshotBytes, Clock: g.clock,
+			ID: id, View: chain.View{Epoch: 1, Chain: g.InitialMembers}, SnapshotBytes: g.snapshotBytes, Clock: g.clock,
 			StateMachine: machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log,
 		})
 	case "primarybackup":
 		return primarybackup.Start(primarybackup.Config{
-			ID: id, Initial: primarybackup.View{Primary: g.Founders[0], Backups: g.Founders[1:]}, SnapshotBytes: g.snapshotBytes, RetainBytes: 1,
+			ID: id, Initial: primarybackup.View{Primary: g.InitialMembers[0], Backups: g.InitialMembers[1:]}, SnapshotBytes: g.snapshotBytes, RetainBytes: 1,
 			StateMachine: machine, Transport: m.link, Journal: m.journal, Snapshots: m.files, Log: log, Clock: g.clock,
 		})
 	case "epaxos":

@@ -20,17 +20,17 @@ import (
 
 const withLog = "raft paxos chain primarybackup " + byzantine
 
-// validated is a group of kv stores. Version n of their Validate refuses the key "n".
+// validated is a group of kv stores. Version n of their Validate rejects the key "n".
 type validated struct {
 	*group
 	stores map[coterie.NodeID]*kv.Store
 }
 
-func onValidated(t *testing.T, protocols, founders string, test func(v validated)) {
+func onValidated(t *testing.T, protocols, initialMembers string, test func(v validated)) {
 	t.Helper()
-	onEach(t, protocols, founders, func(g *group) {
+	onEach(t, protocols, initialMembers, func(g *group) {
 		v := validated{g, map[coterie.NodeID]*kv.Store{}}
-		for _, id := range g.Founders {
+		for _, id := range g.InitialMembers {
 			g.member(id).link = &deafLink{Transport: g.member(id).link}
 		}
 		v.restart(1)
@@ -60,7 +60,7 @@ func (v validated) closeAll() {
 
 func (v validated) restart(version int) {
 	v.closeAll()
-	for _, id := range v.Founders {
+	for _, id := range v.InitialMembers {
 		require.NoError(v, v.startVersion(id, version))
 	}
 	time.Sleep(10 * time.Second)
@@ -140,12 +140,12 @@ func TestValidateThatChangesAResultStopsTheNodeAndLosesNothing(t *testing.T) {
 				for _, m := range v.members {
 					stops = errors.Join(stops, m.Err())
 				}
-				require.ErrorContains(v, stops, "ValidateVersion is 2, but the log in this folder was applied with 1, and the new Validate")
+				require.ErrorContains(v, stops, "ValidateVersion is 2, but the log in this directory was applied with 1, and the new Validate")
 			}
 			v.snapshotBytes = 0
 			v.restart(1)
 			require.NoError(v, v.put("x"))
-			v.snapshot(v.Founders...)
+			v.snapshot(v.InitialMembers...)
 			v.restart(2)
 			v.requireKeys(kept...)
 		})
@@ -169,7 +169,7 @@ func TestValidateDoesNotChangeAfterACrash(t *testing.T) {
 
 		v.restart(1)
 		require.NoError(v, v.put("y"))
-		v.snapshot(v.Founders...)
+		v.snapshot(v.InitialMembers...)
 		v.restart(2)
 		v.requireKeys("x", "2", "y")
 	})
@@ -198,7 +198,7 @@ func TestWriteThatOnlyTheLeaderHasAppliedSurvivesAStricterValidate(t *testing.T)
 	})
 }
 
-func TestLateReplicaTakesTheRefusalsOfTheNewValidate(t *testing.T) {
+func TestLateReplicaTakesTheRejectionsOfTheNewValidate(t *testing.T) {
 	onValidated(t, "raft paxos", "abc", func(v validated) {
 		require.NoError(v, v.put("x"))
 		v.closeAll()
@@ -212,12 +212,12 @@ func TestLateReplicaTakesTheRefusalsOfTheNewValidate(t *testing.T) {
 	})
 }
 
-// hideRefusal stalls a follower that has a refused write in its log. The other replicas take snapshots, and go on with a version
+// hideRejection stalls a follower that has a rejected write in its log. The other replicas take snapshots, and go on with a version
 // that permits the write. The follower stays closed.
-func (v validated) hideRefusal() (late coterie.NodeID) {
+func (v validated) hideRejection() (late coterie.NodeID) {
 	require.NoError(v, v.put("x"))
 	leader := v.members["a"].node.(coterie.Replica).Status().Leader
-	followers := slices.DeleteFunc(slices.Clone(v.Founders), func(id coterie.NodeID) bool { return id == leader })
+	followers := slices.DeleteFunc(slices.Clone(v.InitialMembers), func(id coterie.NodeID) bool { return id == leader })
 	late = followers[0]
 	link := v.members[late].link.(*deafLink)
 	link.after.Store(new("last words"))
@@ -237,7 +237,7 @@ func (v validated) hideRefusal() (late coterie.NodeID) {
 
 func TestLooserValidateStopsAReplicaThatMissedTheFormerVerdict(t *testing.T) {
 	onValidated(t, "raft", "abc", func(v validated) {
-		late := v.hideRefusal()
+		late := v.hideRejection()
 		for range 2 {
 			require.NoError(v, v.startVersion(late, 2))
 			time.Sleep(10 * time.Second)
@@ -252,7 +252,7 @@ func TestLooserValidateStopsAReplicaThatMissedTheFormerVerdict(t *testing.T) {
 func TestReplicaThatHasKeptAWrongStateNeedsANewDisk(t *testing.T) {
 	for _, snapshotBytes := range []int{0, 1} {
 		onValidated(t, "raft", "abc", func(v validated) {
-			late := v.hideRefusal()
+			late := v.hideRejection()
 			require.NoError(v, v.put("y"))
 			v.snapshotBytes = snapshotBytes
 			for range 2 { // the first start can end before the write ends its trial

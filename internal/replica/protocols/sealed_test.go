@@ -30,7 +30,7 @@ func with(key byte) sealed.Config {
 	return sealed.Config{Keys: must(sealed.NewKeys(map[uint32][]byte{1: bytes.Repeat([]byte{key}, sealed.KeySize)})), Owner: "a"}
 }
 
-// onNode runs Raft with kv in a folder. Without keys the folder is plain.
+// onNode runs Raft with kv in a directory. Without keys the directory is plain.
 func onNode(dir string, cfg sealed.Config, use func(*raft.Node, *kv.Client)) error {
 	log := must(wal.Open(wal.Config{Dir: filepath.Join(dir, "log"), Owner: "a"}))
 	defer log.Close()
@@ -55,11 +55,11 @@ func TestNoPayloadIsOnTheDiskInTheClear(t *testing.T) {
 	}{{with(1), sealed.Config{}, 0}, {sealed.Config{}, with(1), 3}} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, dir := t.Context(), t.TempDir()
-			var folder coterie.Snapshots = must(wal.OpenSnapshots(filepath.Join(dir, "backups")))
+			var directory coterie.Snapshots = must(wal.OpenSnapshots(filepath.Join(dir, "backups")))
 			if c.cfg.Keys != nil {
-				folder = must(sealed.NewSnapshots(folder, c.cfg))
+				directory = must(sealed.NewSnapshots(directory, c.cfg))
 			}
-			set := backup.New(folder)
+			set := backup.New(directory)
 			require.NoError(t, onNode(dir, c.cfg, func(node *raft.Node, client *kv.Client) {
 				must(client.Put(ctx, text, []byte(text)))
 				synctest.Wait() // the node may be writing a snapshot by itself
@@ -70,7 +70,7 @@ func TestNoPayloadIsOnTheDiskInTheClear(t *testing.T) {
 			require.Len(t, slices.DeleteFunc(files, func(name string) bool { return !bytes.Contains(must(os.ReadFile(name)), []byte(text)) }), c.files)
 
 			err := onNode(dir, c.wrong, nil)
-			require.ErrorContains(t, err, "sealed", "the folder must not look empty")
+			require.ErrorContains(t, err, "sealed", "the directory must not look empty")
 			require.NotContains(t, err.Error(), "remove")
 			has := func(_ *raft.Node, client *kv.Client) { require.EqualValues(t, text, must(client.Get(ctx, text)).Value) }
 			require.NoError(t, onNode(dir, c.cfg, has))
@@ -86,10 +86,10 @@ func TestBackupsTellDamageFromWrongKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		require.NoError(t, onNode(t.TempDir(), with(1), func(_ *raft.Node, client *kv.Client) {
 			ctx, dir, sources := t.Context(), t.TempDir(), map[string]backup.Source{"kv": client}
-			folder := must(wal.OpenSnapshots(dir))
-			set := backup.New(must(sealed.NewSnapshots(folder, with(1))))
+			directory := must(wal.OpenSnapshots(dir))
+			set := backup.New(must(sealed.NewSnapshots(directory, with(1))))
 			must(set.Take(ctx, sources))
-			for _, wrong := range []coterie.Snapshots{folder, must(sealed.NewSnapshots(folder, with(2))), must(sealed.NewSnapshots(folder, sealed.Config{Keys: with(1).Keys, Owner: "b"}))} {
+			for _, wrong := range []coterie.Snapshots{directory, must(sealed.NewSnapshots(directory, with(2))), must(sealed.NewSnapshots(directory, sealed.Config{Keys: with(1).Keys, Owner: "b"}))} {
 				_, err := backup.New(wrong).TakeFull(ctx, sources)
 				require.True(t, sealed.Mismatch(err), err)
 			}
@@ -101,7 +101,7 @@ func TestBackupsTellDamageFromWrongKeys(t *testing.T) {
 			must(set.TakeFull(ctx, sources))
 			zeroed := must(filepath.Glob(dir + "/*.manifest"))[1]
 			require.NoError(t, os.WriteFile(zeroed, make([]byte, 100), 0o600))
-			_, err := backup.New(folder).TakeFull(ctx, sources)
+			_, err := backup.New(directory).TakeFull(ctx, sources)
 			require.True(t, sealed.Mismatch(err), err)
 			must(set.TakeFull(ctx, sources))
 			require.ErrorContains(t, set.Prune(ctx, 1), "delete this file")

@@ -23,9 +23,9 @@ func (g *group) content(m *member, name string) string {
 	return string(content)
 }
 
-func TestFolderWithOtherSettingsIsRefused(t *testing.T) {
+func TestDirectoryWithOtherSettingsIsRejected(t *testing.T) {
 	onEach(t, trusting+" "+byzantine, "a", func(g *group) {
-		for i, version := range []string{"", "1", "", "1"} { // the folder is adopted; a machine without the setting is never refused
+		for i, version := range []string{"", "1", "", "1"} { // the directory is adopted; a machine without the setting is never rejected
 			a := g.start("a", &tally{version: version})
 			g.write(a, 1)
 			require.Equal(g, strconv.Itoa(i+1), g.read(a))
@@ -34,7 +34,7 @@ func TestFolderWithOtherSettingsIsRefused(t *testing.T) {
 		}
 		a := g.members["a"]
 		err := g.tryStart("a", &tally{version: "2"})
-		require.ErrorContains(g, err, "Version is 2, but the log in this folder was applied with 1")
+		require.ErrorContains(g, err, "Version is 2, but the log in this directory was applied with 1")
 		require.ErrorContains(g, err, `remove the file "settings"`)
 		require.Equal(g, "\x01\x01\x07Version\x011", g.content(a, "settings"))
 
@@ -45,7 +45,7 @@ func TestFolderWithOtherSettingsIsRefused(t *testing.T) {
 	})
 }
 
-func TestUnreadableSettingsAreRefused(t *testing.T) {
+func TestUnreadableSettingsAreRejected(t *testing.T) {
 	onEach(t, "raft", "a", func(g *group) {
 		for content, cause := range map[string]string{"": "malformed", "\x01\x01\x07Vers": "malformed", "\x02": "format"} {
 			w, err := g.member("a").files.Create("settings")
@@ -57,11 +57,11 @@ func TestUnreadableSettingsAreRefused(t *testing.T) {
 	})
 }
 
-// The procedure of consensus.Setter. The old rule refuses the key "b", and the new rule refuses the key "a".
+// The procedure of consensus.Setter. The old rule rejects the key "b", and the new rule rejects the key "a".
 func TestPlannedChangeOfValidate(t *testing.T) {
 	onEach(t, "raft chain pbft", "abcd", func(g *group) {
 		start := func(version int) *kv.Client {
-			for _, id := range g.Founders {
+			for _, id := range g.InitialMembers {
 				store, err := kv.New(kv.Config{ValidateVersion: version, Validate: func(before, _ kv.View, changes []kv.Event) error {
 					forbidden := "b"
 					if _, switched := before.Get("rules/2"); switched && version == 2 {
@@ -102,7 +102,7 @@ func TestPlannedChangeOfValidate(t *testing.T) {
 	})
 }
 
-func TestNewByzantineReplicaWithOtherSettingsIsRefused(t *testing.T) {
+func TestNewByzantineReplicaWithOtherSettingsIsRejected(t *testing.T) {
 	onEach(t, byzantine, "abcd", func(g *group) {
 		for id, version := range map[coterie.NodeID]string{"a": "1", "b": "1", "c": "1", "d": "2"} {
 			g.start(id, &tally{version: version})
@@ -116,7 +116,7 @@ func TestNewByzantineReplicaWithOtherSettingsIsRefused(t *testing.T) {
 		}
 		require.Contains(g, a.log.String(), "peer=d")
 		require.NoError(g, d.Close())
-		require.Equal(g, "2", g.read(g.start("d", &tally{version: "1"})), "its folder has no trace of the mistake")
+		require.Equal(g, "2", g.read(g.start("d", &tally{version: "1"})), "its directory has no trace of the mistake")
 	})
 }
 

@@ -13,7 +13,7 @@ func TestRulesStartWhenAllMembersKnowThem(t *testing.T) {
 		rules := func() string {
 			time.Sleep(10 * time.Second)
 			result, err := "", error(nil)
-			for _, id := range g.Founders { // only the leader of raft and paxos answers
+			for _, id := range g.InitialMembers { // only the leader of raft and paxos answers
 				if result, err = once(g.members[id].Read, "rules"); err == nil {
 					break
 				}
@@ -21,7 +21,7 @@ func TestRulesStartWhenAllMembersKnowThem(t *testing.T) {
 			require.NoError(g, err)
 			return result
 		}
-		for _, id := range g.Founders[:3] {
+		for _, id := range g.InitialMembers[:3] {
 			g.start(id, &tally{rules: 2})
 		}
 		g.start("d", new(tally))

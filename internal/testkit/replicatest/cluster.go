@@ -21,20 +21,20 @@ import (
 // Group is the environment of a cluster in memory and in virtual time.
 type Group struct {
 	*testing.T
-	Protocol string
-	Founders []coterie.NodeID
-	Network  *transport.Network
+	Protocol       string
+	InitialMembers []coterie.NodeID
+	Network        *transport.Network
 }
 
-// OnEach runs a test for each word of protocols. Each letter of founders names a node. The test starts the nodes.
-func OnEach(t *testing.T, protocols, founders string, test func(Group)) {
+// OnEach runs a test for each word of protocols. Each letter of initial members names a node. The test starts the nodes.
+func OnEach(t *testing.T, protocols, initialMembers string, test func(Group)) {
 	t.Helper()
 	for protocol := range strings.FieldsSeq(protocols) {
 		t.Run(protocol, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				g := Group{T: t, Protocol: protocol, Network: transport.NewNetwork(transport.NetworkConfig{})}
-				for _, letter := range founders {
-					g.Founders = append(g.Founders, coterie.NodeID(letter))
+				for _, letter := range initialMembers {
+					g.InitialMembers = append(g.InitialMembers, coterie.NodeID(letter))
 				}
 				test(g)
 			})
@@ -42,10 +42,10 @@ func OnEach(t *testing.T, protocols, founders string, test func(Group)) {
 	}
 }
 
-// Voters returns the founders, without addresses.
+// Voters returns the initial members, without addresses.
 func (g *Group) Voters() map[coterie.NodeID]string {
 	voters := map[coterie.NodeID]string{}
-	for _, id := range g.Founders {
+	for _, id := range g.InitialMembers {
 		voters[id] = ""
 	}
 	return voters
@@ -72,7 +72,7 @@ func NewLoopback(t *testing.T, ids ...coterie.NodeID) *Loopback {
 	return l
 }
 
-// Dir returns the path of a node's folder.
+// Dir returns the path of a node's directory.
 func (l *Loopback) Dir(id coterie.NodeID) string { return filepath.Join(l.root, string(id)) }
 
 // TLS returns a new certificate for a node.
@@ -83,7 +83,7 @@ func (l *Loopback) TLS(id coterie.NodeID) *transport.Identity {
 	return identity
 }
 
-// Voters returns the present addresses of some nodes.
+// Voters returns the current addresses of some nodes.
 func (l *Loopback) Voters(ids ...coterie.NodeID) map[coterie.NodeID]string {
 	voters := map[coterie.NodeID]string{}
 	for _, id := range ids {

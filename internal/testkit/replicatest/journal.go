@@ -7,7 +7,7 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-// Journal is a journal in memory whose disk can hang or fail. A new fault replaces the last fault. The zero value is a sound
+// Journal is a journal in memory whose disk can hang or fail. A new fault replaces the last fault. The zero value is a healthy
 // disk. It is safe for concurrent use.
 type Journal struct {
 	host.MemoryJournal

@@ -127,28 +127,28 @@ func (r *rig) idle() bool {
 	return len(r.names) == 0
 }
 
-type answer struct {
+type response struct {
 	lease *lock.Lease
 	err   error
 }
 
 // acquire calls Acquire on another goroutine, which waits when acquire returns or has answered.
-func (r *rig) acquire(ctx context.Context, name string) chan answer {
-	answers := make(chan answer, 1)
+func (r *rig) acquire(ctx context.Context, name string) chan response {
+	responses := make(chan response, 1)
 	go func() {
 		lease, err := r.Acquire(ctx, name, lock.Options{})
-		answers <- answer{lease, err}
+		responses <- response{lease, err}
 	}()
 	synctest.Wait()
-	return answers
+	return responses
 }
 
 // held acquires x, and takes note of no call.
 func (r *rig) held() *lock.Lease {
 	r.t.Helper()
-	answers := r.acquire(r.t.Context(), "x")
+	responses := r.acquire(r.t.Context(), "x")
 	r.enter("x")
-	a := <-answers
+	a := <-responses
 	require.NoError(r.t, a.err)
 	r.called()
 	return a.lease
@@ -180,18 +180,18 @@ func bubble(t *testing.T, f func(t *testing.T, r *rig)) {
 // their turn. Names do not touch each other.
 func TestCallersTakeTurns(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
-		var answers []chan answer
+		var responses []chan response
 		for range 3 {
-			answers = append(answers, r.acquire(t.Context(), "x"))
+			responses = append(responses, r.acquire(t.Context(), "x"))
 		}
 		other := r.acquire(t.Context(), "y")
 		require.Equal(t, "request x, request y", r.called())
 		for i, want := range []string{"release x, request x", "release x, request x", "release x"} {
 			r.enter("x")
-			a := <-answers[i]
+			a := <-responses[i]
 			require.NoError(t, a.err)
 			require.EqualValues(t, i+1, a.lease.Token())
-			for _, later := range answers[i+1:] {
+			for _, later := range responses[i+1:] {
 				require.Empty(t, later)
 			}
 			require.NoError(t, a.lease.Release(t.Context()))
@@ -205,7 +205,7 @@ func TestCallersTakeTurns(t *testing.T) {
 	})
 }
 
-// A context that ends before the call changes nothing, one that ends while waiting takes the caller out of the queue,
+// A context that is cancelled before the call changes nothing, one that ends while waiting takes the caller out of the queue,
 // and the last one takes the request back.
 func TestContextEndsWhileWaiting(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
@@ -302,10 +302,10 @@ func TestContextEndsAsTheNameComes(t *testing.T) {
 			synctest.Wait()
 			r.enter(name)
 			goOn := r.blocked()
-			got := make(chan answer, 1)
+			got := make(chan response, 1)
 			go func() {
 				lease, err := r.wait(over, name, w)
-				got <- answer{lease, err}
+				got <- response{lease, err}
 			}()
 			synctest.Wait()
 			answered := len(got)

@@ -204,7 +204,7 @@ func (n *Node[C]) wait(ctx context.Context, name string, w *waiter) (*lock.Lease
 	select {
 	case lease, ok := <-w.granted:
 		if !ok {
-			return nil, n.refusal(w)
+			return nil, n.rejection(w)
 		}
 		return lease, nil
 	case <-ctx.Done():
@@ -223,13 +223,13 @@ func (n *Node[C]) wait(ctx context.Context, name string, w *waiter) (*lock.Lease
 	n.mu.Unlock()
 	lease, ok := <-w.granted // it is on its way
 	if !ok {
-		return nil, n.refusal(w)
+		return nil, n.rejection(w)
 	}
 	_ = n.host.Post(func(now time.Time, core C) { n.left(now, core, name, lease.Token()) }) // at the end all is lost
 	return nil, ctx.Err()
 }
 
-func (n *Node[C]) refusal(w *waiter) error {
+func (n *Node[C]) rejection(w *waiter) error {
 	if w.err != nil {
 		return w.err
 	}
@@ -268,14 +268,14 @@ func (n *Node[C]) handle(event any) {
 	case lock.Entered:
 		n.entered(e)
 	case lock.Refused:
-		n.refused(e)
+		n.rejected(e)
 	case lock.Forfeited:
 		n.forfeited(e.Name)
 	}
 }
 
-// refused tells all callers that wait for a name.
-func (n *Node[C]) refused(e lock.Refused) {
+// rejected tells all callers that wait for a name.
+func (n *Node[C]) rejected(e lock.Refused) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	q := n.names[e.Name]

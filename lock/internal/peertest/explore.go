@@ -33,7 +33,7 @@ func WithALoss[V comparable](m explore.Model[V], holding V) explore.Model[Entran
 		Finally: func(nodes []Entrant[V]) error {
 			for _, call := range m.Calls {
 				if call.Name == "request" && !nodes[slices.Index(m.Nodes, call.Node)].Entered {
-					return fmt.Errorf("%s waits for ever", call.Node)
+					return fmt.Errorf("%s waits forever", call.Node)
 				}
 			}
 			return nil

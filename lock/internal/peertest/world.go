@@ -23,7 +23,7 @@ func IDs(n int) []coterie.NodeID {
 }
 
 // World is a simulated group. At every event it checks three rules: one node at a time holds a name, tokens rise, and a
-// lock.Fence accepts the newest token and refuses older ones.
+// lock.Fence accepts the newest token and rejects older ones.
 type World struct {
 	*sim.World
 	IDs    []coterie.NodeID
@@ -38,7 +38,7 @@ type World struct {
 	// epoch.
 	Epoch func(token uint64) uint64
 
-	apps   map[coterie.NodeID]*app // the application of each node's present incarnation
+	apps   map[coterie.NodeID]*app // the application of each node's current incarnation
 	last   map[string]uint64       // the largest token of each name
 	newest map[place]uint64        // the largest token of each name and epoch
 	broken error
@@ -46,7 +46,7 @@ type World struct {
 
 // app is the application's knowledge in one incarnation of a node.
 type app struct {
-	asked map[string]bool   // asked for, without an answer
+	asked map[string]bool   // asked for, without a response
 	held  map[string]uint64 // by which token
 }
 
@@ -107,7 +107,7 @@ func (w *World) event(id coterie.NodeID, a *app, event any) {
 	}
 }
 
-// entered takes an answer. The simulator lets an event wait for a sync while the request behind it is taken back, and
+// entered takes a response. The simulator lets an event wait for a sync while the request behind it is taken back, and
 // perhaps made again; the core knows.
 func (w *World) entered(id coterie.NodeID, a *app, e lock.Entered) {
 	token, held := w.Core(id).(Core).Holding(e.Name)

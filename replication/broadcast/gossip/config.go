@@ -41,7 +41,7 @@ type Config struct {
 	ID    coterie.NodeID   // this node
 	Peers []coterie.NodeID // the nodes to begin with, this one among them or not; Up and Down change them
 	Mode  Mode             // the same on each node
-	Seed  uint64           // seeds the random draws and names the incarnation; use a new seed for each; Start draws one for 0
+	Seed  uint64           // seeds the random choices and names the incarnation; use a new seed for each; Start generates one for 0
 
 	// Fanout is how many nodes are told or asked in a round; with Lazy, half the number of neighbours, and the same on
 	// each node. Default 2.
@@ -61,7 +61,7 @@ type Config struct {
 	Handle func(Delivered)
 	Log    *slog.Logger // default silent
 
-	// Group names the group. Nodes with different names refuse each other, so a wrong address mixes no messages. A node
+	// Group names the group. Nodes with different names reject each other, so a wrong address mixes no messages. A node
 	// without a name mixes with all, so a running group can get its name node by node. Releases 1 and 2 cannot read the
 	// messages of a node with a name: upgrade all nodes first.
 	Group string

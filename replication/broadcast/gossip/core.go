@@ -76,7 +76,7 @@ func NewCore(cfg Config) (*Core, error) {
 	return c, nil
 }
 
-// Replay refuses any record: a Core of this package saves none.
+// Replay rejects any record: a Core of this package saves none.
 func (c *Core) Replay([]byte) error { return errors.New("gossip: a record, though nothing is saved") }
 
 // Broadcast sends a message to all nodes, and delivers it to this one. The payload must not be changed any more. It

@@ -15,7 +15,7 @@ const (
 	format = 1
 
 	kindTell   = 1 // messages; the sender wants to know which of them the receiver had already
-	kindKnown  = 2 // the answer to a Tell: the messages that were known
+	kindKnown  = 2 // the response to a Tell: the messages that were known
 	kindDigest = 3 // the ids that the sender has heard of lately; the sender wants the messages that it lacks
 	kindGive   = 4 // messages that answer a Digest or a Graft
 	kindEager  = 5 // messages, along the tree

@@ -28,7 +28,7 @@ func ids(n int) []coterie.NodeID {
 type world struct {
 	*sim.World
 	ids    []coterie.NodeID
-	cores  map[coterie.NodeID]*Core       // of the present incarnations
+	cores  map[coterie.NodeID]*Core       // of the current incarnations
 	sent   map[id]uint64                  // what each message was, by its serial
 	told   map[coterie.NodeID]map[id]bool // in this incarnation
 	ever   map[coterie.NodeID]map[id]bool

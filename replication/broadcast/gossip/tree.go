@@ -89,7 +89,7 @@ func place(ring int, id coterie.NodeID) uint64 {
 	return xxhash.Sum64(wire.AppendString([]byte{byte(ring), byte(ring >> 8)}, id))
 }
 
-// join takes a node into the tree. The node may count this one as a neighbour although it is no neighbour here. A node
+// join takes a node into the tree. The node may count this one as a neighbour although it is not a neighbour here. A node
 // that is not up here stays out, because its message may be late.
 func (c *Core) join(id coterie.NodeID) {
 	if _, up := slices.BinarySearch(c.peers, id); !up {

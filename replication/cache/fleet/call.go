@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie/internal/backoff"
 )
 
-// call is a request of this node. Each attempt has its own message id, and is repeated until it has an answer.
+// call is a request of this node. Each attempt has its own message id, and is repeated until it has a response.
 type call struct {
 	message
 	number uint64
@@ -18,7 +18,7 @@ type call struct {
 	// Of a read.
 	reading      *reading
 	cached       item          // the expired copy whose version the request names
-	known        *versionReply // the home's answer to a follower that still lacks the value
+	known        *versionReply // the home's response to a follower that still lacks the value
 	unread       uint8         // not 0 for an update, which has no caller
 	insists      bool          // the read is a Prefetch, whose copy needs no admission
 	detached     bool          // the caller has left, but followers wait for the value
@@ -172,7 +172,7 @@ func (c *Core) end(call *call, value []byte, err error) {
 	}
 }
 
-// attempt addresses a call by the present node list. A node outside the list waits until it has joined.
+// attempt addresses a call by the current node list. A node outside the list waits until it has joined.
 func (c *Core) attempt(call *call) {
 	c.calls.renumber(call, c.newID())
 	call.began, call.to, call.repeats, call.known = c.now, nil, 0, nil
@@ -191,7 +191,7 @@ func (c *Core) attempt(call *call) {
 }
 
 // transmit sends a request. Unless full is set, the request makes no large value travel: it only probes whether the value
-// is lost. A late answer may just mean a slow link or a slow Store.
+// is lost. A late response may just mean a slow link or a slow Store.
 func (c *Core) transmit(call *call, full bool) {
 	call.repeatAt = c.now.Add(c.cfg.retry() << min(call.repeats/4, 2))
 	if call.status == statusWatched && call.kind.reads() && !call.scouts && c.cfg.pulse() < call.repeatAt.Sub(c.now) {

@@ -124,9 +124,9 @@ func (c *CoreConfig) pulse() time.Duration {
 	return min(c.retry(), max(c.FallbackAfter/4, minLease))
 }
 
-// patience is the silence after which a home assumes that a caller has given up. A caller repeats its request at least
+// timeout is the silence after which a home assumes that a caller has given up. A caller repeats its request at least
 // three times within it.
-func (c *CoreConfig) patience() time.Duration { return 12 * c.retry() }
+func (c *CoreConfig) timeout() time.Duration { return 12 * c.retry() }
 
 func checkSizes(key string, value []byte, tags []string) error {
 	longest := len(key)

@@ -18,7 +18,7 @@ var _ coterie.Core = (*Core)(nil)
 // messages, crashes, pauses, and clocks within ClockDrift.
 //
 // Its driver has three duties:
-//   - Propose [Core.Renewal] to the master, and pass the answer to [Core.Renewed]. Under Timed, call [Core.SetNodes].
+//   - Propose [Core.Renewal] to the master, and pass the response to [Core.Renewed]. Under Timed, call [Core.SetNodes].
 //   - Run each [Job], and call [Core.Finish]. Stop the job at a [JobCancelled].
 //   - Pass each [Result] to its caller.
 //
@@ -223,11 +223,11 @@ type Metrics struct {
 	Misses       uint64        `help:"Gets that went to the home, which may be this node."`
 	StaleAnswers uint64        `help:"Gets that this node answered with an expired value, as a home or in a fallback."`
 	Loads        uint64        `help:"Loads that have ended."`
-	LoadErrors   uint64        `help:"Loads that failed. ErrNotFound is no failure."`
+	LoadErrors   uint64        `help:"Loads that failed. ErrNotFound is not a failure."`
 	LoadTime     time.Duration `metric:"counter" help:"The sum of the times of all loads."`
 
 	Writes uint64 `help:"Calls of Set, Delete, DeleteTag and Clear."`
-	// WriteMessages counts the requests, recalls, updates and answers that writes caused between nodes. Its sum over all
+	// WriteMessages counts the requests, recalls, updates and responses that writes caused between nodes. Its sum over all
 	// nodes, divided by the sum of Writes, is the number of messages per write.
 	WriteMessages uint64 `help:"Messages between nodes that writes have caused."`
 
@@ -245,7 +245,7 @@ type Metrics struct {
 	Bytes   int64 `help:"The used part of MaxBytes."`
 }
 
-// Metrics returns the present counters.
+// Metrics returns the current counters.
 func (c *Core) Metrics() Metrics {
 	m := c.metrics
 	m.Entries, m.Bytes = len(c.store.entries), c.store.policy.Weight()

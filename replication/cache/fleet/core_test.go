@@ -117,7 +117,7 @@ func TestDifferentNodeListsNeverWaitForEachOther(t *testing.T) {
 	}
 }
 
-func TestAnOlderEpochIsRefused(t *testing.T) {
+func TestAnOlderEpochIsRejected(t *testing.T) {
 	w := newWorld(t, sim.Config{}, CoreConfig{})
 	w.cutOff["b"] = true
 	w.add("e")
@@ -167,7 +167,7 @@ func TestDeletingATagOrAllIsOneMessageToEachProcess(t *testing.T) {
 		w.database[key] = "1"
 		sent := w.Stats().Sent
 		w.write("c", op, key, "")
-		require.EqualValues(t, 3+3, w.Stats().Sent-sent, "three requests and their answers")
+		require.EqualValues(t, 3+3, w.Stats().Sent-sent, "three requests and their responses")
 		require.Equal(t, untagged, w.state("d", other))
 		w.expect(key, "1", everyone...)
 	}
@@ -191,13 +191,13 @@ func TestTheKeysOfADeadHomeAreLoadedOnce(t *testing.T) {
 	keys, stayed := []string{w.keyAt("a"), w.keyAt("a"), w.keyAt("a")}, w.keyAt("b")
 	w.expect(stayed, "0", "c")
 	w.Crash("a")
-	before, answers := w.node("b").list.ring, 0
+	before, responses := w.node("b").list.ring, 0
 	for _, key := range keys {
 		for _, id := range everyone[1:] {
-			w.start(id, kindGet, key, "", func(Result) { answers++ })
+			w.start(id, kindGet, key, "", func(Result) { responses++ })
 		}
 	}
-	require.NoError(t, w.RunUntil(func() bool { return answers == 9 }, lease*5/2))
+	require.NoError(t, w.RunUntil(func() bool { return responses == 9 }, lease*5/2))
 	for _, key := range keys {
 		require.Equal(t, before.LocateN(key, 2)[1], w.node("b").Home(key))
 		require.Equal(t, 1, w.loads[key])
@@ -337,7 +337,7 @@ func TestOpenCallsAreBounded(t *testing.T) {
 	require.ErrorIs(t, events[0].(Result).Err, coterie.ErrOverloaded)
 }
 
-func TestAHomeWithoutAStoreRefusesASetThatNeedsOne(t *testing.T) {
+func TestAHomeWithoutAStoreRejectsASetThatNeedsOne(t *testing.T) {
 	w := newWorld(t, sim.Config{}, CoreConfig{})
 	key := w.keyAt("a")
 	w.node("a").cfg.Stores = false

@@ -2,7 +2,7 @@
 //
 // A hash ring names a home for each key. Only the home loads and writes the key, and hot keys get copies at their readers.
 // Use it when no process may serve an old value after a write, or when the database should see each miss only once.
-// For one process use [github.com/coterie-go/coterie/replication/cache]. A fleet is no store: any value can be evicted.
+// For one process use [github.com/coterie-go/coterie/replication/cache]. A fleet is not a store: any value can be evicted.
 //
 //	Coherence   a Get returns               a write costs                      needs
 //	Invalidate  the newest value            2 messages, and 2 for each sharer  a Master
@@ -44,7 +44,7 @@
 //
 //   - The Get returns a value from memory that was the newest one at most Config.Stale ago. So it may miss a write.
 //   - Without such a value the node calls Config.Load itself, once for concurrent Gets, and keeps nothing. The database
-//     must bear these loads.
+//     must handle these loads.
 //   - Only the first Gets wait for FallbackAfter. Later Gets for that home fall back at once, until the home answers.
 //   - A slow Load or Store at a reachable home causes no fallback.
 //

@@ -14,7 +14,7 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-// Three clients cache the files of a shared folder. A write calls back each client with a copy, and returns when all copies are gone.
+// Three clients cache the files of a shared directory. A write calls back each client with a copy, and returns when all copies are gone.
 func Example_files() {
 	check := func(err error) {
 		if err != nil {
@@ -24,9 +24,9 @@ func Example_files() {
 	dir, err := os.MkdirTemp("", "files")
 	check(err)
 	defer os.RemoveAll(dir)
-	folder, err := os.OpenRoot(dir)
+	directory, err := os.OpenRoot(dir)
 	check(err)
-	defer folder.Close()
+	defer directory.Close()
 
 	network := transport.NewNetwork(transport.NetworkConfig{})
 	master, err := raft.Start(raft.Config{
@@ -41,8 +41,8 @@ func Example_files() {
 		clients[id], err = fleet.Start(fleet.Config[[]byte]{
 			Master: master, Transport: network.Join(id), MaxBytes: 64 << 20,
 			HotAfter: 1, // the first read leaves a copy at the client
-			Load:     func(_ context.Context, name string) ([]byte, error) { return folder.ReadFile(name) },
-			Store:    func(_ context.Context, name string, data []byte) error { return folder.WriteFile(name, data, 0o600) },
+			Load:     func(_ context.Context, name string) ([]byte, error) { return directory.ReadFile(name) },
+			Store:    func(_ context.Context, name string, data []byte) error { return directory.WriteFile(name, data, 0o600) },
 		})
 		check(err)
 		defer clients[id].Close()

@@ -9,7 +9,7 @@ import (
 )
 
 // With FallbackAfter, a Get stops waiting for a home that shows no progress. A slow load is progress, so it sends no herd
-// to the database. If the home is silent altogether, later Gets of its keys fall back at once, until a scout gets an answer.
+// to the database. If the home is silent altogether, later Gets of its keys fall back at once, until a scout gets a response.
 
 // ErrUnreachable is the error of a [Result] when a Get has waited for CoreConfig.FallbackAfter, and the node has no value
 // within Stale. The driver should load the key itself, and keep no copy. A [Node] does so, and never returns this error.

@@ -20,12 +20,12 @@ var (
 
 // sharedCore puts a Core behind a lock, so that a hit needs no switch to the goroutine of the host.
 type sharedCore struct {
-	mu      sync.Mutex
-	core    *Core
-	callers map[uint64]chan Result
-	posted  bool  // the host will call Ready
-	refusal error // fails every call
-	trouble error // the error of the last renewal
+	mu        sync.Mutex
+	core      *Core
+	callers   map[uint64]chan Result
+	posted    bool  // the host will call Ready
+	rejection error // fails every call
+	trouble   error // the error of the last renewal
 }
 
 func (s *sharedCore) with(f func(*Core)) {
@@ -59,16 +59,16 @@ func (s *sharedCore) Ready() (r coterie.Ready) {
 func (s *sharedCore) lookup(key string) (r Result, ok bool) {
 	now := time.Now()
 	s.with(func(c *Core) {
-		if s.refusal == nil {
+		if s.rejection == nil {
 			r, ok = c.Lookup(s.later(now), key)
 		}
 	})
 	return r, ok
 }
 
-// refuse fails all open and later calls. The caller holds the lock.
-func (s *sharedCore) refuse(err error) {
-	s.refusal = err
+// reject fails all open and later calls. The caller holds the lock.
+func (s *sharedCore) reject(err error) {
+	s.rejection = err
 	for number, caller := range s.callers {
 		s.core.Cancel(number)
 		caller <- Result{Call: number, Err: err}
@@ -92,24 +92,24 @@ func (n *Node[V]) call(ctx context.Context, begin func(time.Time, *Core) uint64)
 	if err := ctx.Err(); err != nil {
 		return Result{Err: err}
 	}
-	s, answer := &n.shared, make(chan Result, 1)
+	s, response := &n.shared, make(chan Result, 1)
 	n.change(func(now time.Time, c *Core) {
-		if r.Err = s.refusal; r.Err == nil {
+		if r.Err = s.rejection; r.Err == nil {
 			r.Call = begin(now, c)
-			s.callers[r.Call] = answer
+			s.callers[r.Call] = response
 		}
 	})
 	if r.Err != nil {
 		return r
 	}
 	select {
-	case r = <-answer:
+	case r = <-response:
 	case <-ctx.Done():
 		s.with(func(c *Core) {
 			if r.Err = ctx.Err(); s.trouble != nil {
 				r.Err = fmt.Errorf("fleet: %w; the last renewal failed: %s", r.Err, s.trouble.Error())
 			} else if open := c.calls.open[r.Call]; open != nil && len(open.to) > 0 {
-				r.Err = fmt.Errorf("fleet: %w; no answer from %q", r.Err, open.to)
+				r.Err = fmt.Errorf("fleet: %w; no response from %q", r.Err, open.to)
 			}
 			c.Cancel(r.Call)
 			delete(s.callers, r.Call)
@@ -186,7 +186,7 @@ func (n *Node[V]) loadDirectly(ctx context.Context, key string) ([]byte, error) 
 
 // attend keeps the node list and the term fresh until the host stops.
 func (n *Node[V]) attend() {
-	defer n.shared.with(func(*Core) { n.shared.refuse(errors.Join(errClosed, n.host.Err())) })
+	defer n.shared.with(func(*Core) { n.shared.reject(errors.Join(errClosed, n.host.Err())) })
 	var logged []coterie.NodeID
 	for failing := false; ; {
 		began := time.Now()
@@ -196,9 +196,9 @@ func (n *Node[V]) attend() {
 		}
 		n.shared.with(func(*Core) {
 			if n.shared.trouble = err; errors.Is(err, ErrRefused) {
-				n.shared.refuse(err)
+				n.shared.reject(err)
 			} else if err == nil {
-				n.shared.refusal = nil
+				n.shared.rejection = nil
 			}
 		})
 		if err != nil && !failing {
@@ -229,16 +229,16 @@ func (n *Node[V]) renew() (pause time.Duration, err error) {
 	var command []byte
 	asked := time.Now()
 	n.shared.with(func(c *Core) { command = c.Renewal(asked) })
-	answer, err := n.cfg.Master.Propose(ctx, command)
+	response, err := n.cfg.Master.Propose(ctx, command)
 	follower := errors.Is(err, coterie.ErrNotLeader)
 	if follower {
-		answer, err = n.cfg.Master.Read(ctx, nil)
+		response, err = n.cfg.Master.Read(ctx, nil)
 	}
 	if err != nil {
 		return n.cfg.Lease / 32, fmt.Errorf("call of Config.Master: %w", err)
 	}
 	n.change(func(now time.Time, c *Core) {
-		pause, err = c.Renewed(now, asked, answer)
+		pause, err = c.Renewed(now, asked, response)
 		if _, listed := c.list.members[c.self.id]; err == nil && listed && !c.isMember() {
 			err = errNameTaken
 		}

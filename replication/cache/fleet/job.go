@@ -42,7 +42,7 @@ func (c *Core) dropSilentReaders() {
 	for _, key := range slices.Sorted(maps.Keys(c.lines)) {
 		l := c.lines[key]
 		l.readers = slices.DeleteFunc(l.readers, func(r *request) bool {
-			silent := c.now.Sub(r.heard) > c.cfg.patience()
+			silent := c.now.Sub(r.heard) > c.cfg.timeout()
 			if silent {
 				c.waiting.release(r)
 			}

@@ -9,7 +9,7 @@ import (
 )
 
 // Transports and hosts drop messages when their queues are full. So a node keeps only a window of large values in flight
-// to each peer, and the other values wait in a lane. A mark follows the values over the link, and its answer shows that
+// to each peer, and the other values wait in a lane. A mark follows the values over the link, and its response shows that
 // they have left the queues. A mark is a probe that names no Set, so every release answers it.
 //
 // To the protocol a lane is only a delay of the network. Messages without a large value use no lane.
@@ -17,7 +17,7 @@ import (
 const (
 	windowBytes    = maxValueBytes // two windows and one more value fit the default queue of transport/tcp
 	fanInBytes     = 16 << 20      // the windows of all peers towards one node; two of these fit its share of a host's inbox
-	marksPerWindow = 4             // so that the link stays busy while an answer travels
+	marksPerWindow = 4             // so that the link stays busy while a response travels
 )
 
 // lanes are the ways to one peer. Values up to frameBytes have their own lane, so that they do not wait for bulk data.
@@ -165,7 +165,7 @@ func (c *Core) drain(to coterie.NodeID, l *lane) {
 			c.send(to, p.message)
 			c.countSent(to, l, p.value)
 		} else if set := c.calls.attempts[p.id]; set != nil {
-			if set.lastFull == 0 { // many small writes may have passed, and the home refuses an id far behind them
+			if set.lastFull == 0 { // many small writes may have passed, and the home rejects an id far behind them
 				c.calls.renumber(set, c.newID())
 				c.calls.track(set)
 			}
@@ -196,7 +196,7 @@ func (c *Core) dropAbandoned(l *lane) {
 		if p.kind == kindSet {
 			return c.calls.attempts[p.id] == nil
 		}
-		silent := c.now.Sub(p.heard) > c.cfg.patience()
+		silent := c.now.Sub(p.heard) > c.cfg.timeout()
 		if silent {
 			c.links.releaseReply(l, p)
 		}

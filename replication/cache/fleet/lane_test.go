@@ -73,7 +73,7 @@ func TestQueuedRepliesAreBoundedAndEndWithTheirReader(t *testing.T) {
 		}
 	})
 	require.EqualValues(t, maxPendingBytes*3/2, a.links.replyBytes, "half of the limit, and half of the rest")
-	w.run(2 * a.cfg.patience())
+	w.run(2 * a.cfg.timeout())
 	require.Empty(t, a.links.replies)
 	require.Zero(t, a.links.replyBytes)
 }

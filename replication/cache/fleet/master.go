@@ -48,7 +48,7 @@ type seat struct {
 	silence time.Duration
 }
 
-// state is the master's snapshot, and its answer to every command and query.
+// state is the master's snapshot, and its response to every command and query.
 type state struct {
 	fleet     uint64 // random identity
 	epoch     uint64

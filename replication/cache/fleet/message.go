@@ -27,7 +27,7 @@ const (
 	kindReply    // status; for a Get also value, tags, version and lease
 	kindRecall   // key: the home asks a sharer to remove its copy
 	kindReleased // key: the sharer has done so
-	kindEpoch    // announces the epoch of the frame; also the refusal of an older epoch
+	kindEpoch    // announces the epoch of the frame; also the rejection of an older epoch
 	kindReport   // the value is a renewal, for a node that can propose to the master
 )
 
@@ -53,7 +53,7 @@ const (
 const (
 	statusHold = statusMoved // in a Recall: the sender still runs a Store of the key; release 2 only removes its copy
 	// statusProbe marks a Recall without a key that asks about the Set whose id is in version. Released means "send the Set
-	// again", so the answer of release 2 is right too. With the version 0 it is the mark of a lane.
+	// again", so the response of release 2 is right too. With the version 0 it is the mark of a lane.
 	statusProbe = statusMustStore
 	// statusWatched marks a read that asks for signs of life, and the Reply that is such a sign. Its version is 1 if the home
 	// works on the key. Release 2 sends no signs.

@@ -31,7 +31,7 @@ type Config[V any] struct {
 	Nodes func() []coterie.NodeID
 
 	// Load fetches a missing value at its home. It returns cache.ErrNotFound for a key that does not exist. Without Load,
-	// every miss is cache.ErrNotFound. The context ends when the key moves, and at most 4 s after the last reader has left.
+	// every miss is cache.ErrNotFound. The context is done when the key moves, and at most 4 s after the last reader has left.
 	Load func(ctx context.Context, key string) (V, error)
 	// Store writes the value of a Set to the database, at its home. Without Store, Set changes only the cache, and an
 	// eviction or a new home loses the value. All nodes need the same Load, Store, Tags and Codec.
@@ -62,7 +62,7 @@ type Config[V any] struct {
 }
 
 // Node is one process's part of a fleet. Its methods are safe for concurrent use. A call waits through failures of nodes
-// and of the master until its context ends, except for a Get with Config.FallbackAfter.
+// and of the master until its context is done, except for a Get with Config.FallbackAfter.
 type Node[V any] struct {
 	cfg      Config[V]
 	shared   sharedCore
@@ -151,7 +151,7 @@ func (n *Node[V]) Prefetch(ctx context.Context, key string) error {
 }
 
 // Set replaces a value in the fleet, and in the database if Config.Store is set. The error wraps coterie.ErrUnknownOutcome
-// if the context ends, the node closes, the store fails, or the home changes or loses its term during the write.
+// if the context is done, the node closes, the store fails, or the home changes or loses its term during the write.
 func (n *Node[V]) Set(ctx context.Context, key string, value V) error {
 	data, tags, err := n.encode(key, value)
 	if err != nil {
@@ -167,7 +167,7 @@ func (n *Node[V]) Delete(ctx context.Context, key string) error {
 }
 
 // DeleteTag is Delete for all keys with a tag. It sends one message to each node, also under Timed, and waits for all
-// answers. For half a lease afterwards, readers keep no copies of values with this tag.
+// responses. For half a lease afterwards, readers keep no copies of values with this tag.
 func (n *Node[V]) DeleteTag(ctx context.Context, tag string) error {
 	return n.write(ctx, func(now time.Time, c *Core) uint64 { return c.DeleteTag(now, tag) })
 }
@@ -198,7 +198,7 @@ func (n *Node[V]) encode(key string, value V) (data []byte, tags []string, err e
 	return data, tags, nil
 }
 
-// View returns this node's present node list.
+// View returns this node's current node list.
 func (n *Node[V]) View() (v View) {
 	n.shared.with(func(c *Core) { v = c.View(time.Now()) })
 	return v
@@ -210,7 +210,7 @@ func (n *Node[V]) Home(key string) (id coterie.NodeID) {
 	return id
 }
 
-// Metrics returns the present counters.
+// Metrics returns the current counters.
 func (n *Node[V]) Metrics() (m Metrics) {
 	n.shared.with(func(c *Core) { m = c.Metrics() })
 	return m

@@ -213,7 +213,7 @@ func TestATimeoutNamesTheSilentNode(t *testing.T) {
 		err := startWithSilentPeer(t).Clear(ctx)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
-		require.ErrorContains(t, err, `no answer from ["b"]`)
+		require.ErrorContains(t, err, `no response from ["b"]`)
 	})
 }
 

@@ -16,7 +16,7 @@ import (
 type rights struct {
 	handovers []handover           // the oldest first
 	waited    uint64               // the epoch of the last handover that has ended
-	held      map[string]time.Time // keys whose former home still runs a Store, and the end of each hold
+	held      map[string]time.Time // keys whose previous home still runs a Store, and the end of each hold
 	orphans   int                  // running jobs for keys that have moved away
 	adopted   uint64               // the epoch that was last reported as adopted
 }
@@ -62,7 +62,7 @@ func (r *rights) settled() bool {
 	return !slices.ContainsFunc(r.handovers, func(h handover) bool { return !h.settled })
 }
 
-// adopt returns the epoch to report as adopted, given the present epoch.
+// adopt returns the epoch to report as adopted, given the current epoch.
 func (r *rights) adopt(epoch uint64) uint64 {
 	if r.orphans == 0 {
 		r.adopted = epoch

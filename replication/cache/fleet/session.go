@@ -62,7 +62,7 @@ func (c *Core) onWrite(from process, m *message) {
 		c.sessions[from] = s
 	}
 	s.used, s.floor = c.now, max(s.floor, m.floor)
-	s.trim(c.now.Add(-c.cfg.patience()))
+	s.trim(c.now.Add(-c.cfg.timeout()))
 	w := request{message: *m, from: from}
 	switch reply, seen := s.replies[m.id]; {
 	case reply != nil:

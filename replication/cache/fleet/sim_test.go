@@ -84,7 +84,7 @@ func storm(t *testing.T, seed uint64, trace *sim.Trace, cfg CoreConfig, client f
 func checkLinearizable(t *testing.T, seed uint64, trace *sim.Trace) {
 	t.Helper()
 	var history consistency.Recorder[consistency.Access[string], consistency.Answer[string]]
-	cfg, calls, answers := CoreConfig{Coherence: Coherence(seed % 2)}, 0, 0
+	cfg, calls, responses := CoreConfig{Coherence: Coherence(seed % 2)}, 0, 0
 	if seed%5 == 0 {
 		cfg.TTL, cfg.Stale = lease/3, lease
 	}
@@ -104,14 +104,14 @@ func checkLinearizable(t *testing.T, seed uint64, trace *sim.Trace) {
 				require.ErrorIs(t, r.Err, coterie.ErrUnknownOutcome)
 				return
 			}
-			answers++
+			responses++
 			history.Return(number, consistency.Answer[string]{Value: string(r.Value)})
 		})
 	})
 	result, err := consistency.Linearizable(t.Context(), history.History(), consistency.Register("0"))
 	require.NoError(t, err)
 	require.Equal(t, consistency.Holds, result.Verdict, result)
-	require.Greater(t, answers, 50)
+	require.Greater(t, responses, 50)
 }
 
 func TestWritesAreLinearizableUnderFaults(t *testing.T) {

@@ -106,7 +106,7 @@ func (s *store) expire(now time.Time, cause *uint64) {
 	}
 }
 
-// offer is put for a loaded value or a copy, which the policy may refuse if it is large and cold.
+// offer is put for a loaded value or a copy, which the policy may reject if it is large and cold.
 func (c *Core) offer(it item) {
 	if weight := it.weight(); it.absent || c.store.entries[it.key] != nil || !c.store.policy.Fits(weight, false) ||
 		c.store.policy.Admits(uint32(hashring.Hash(it.key)), weight) {

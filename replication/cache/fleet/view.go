@@ -14,7 +14,7 @@ import (
 
 // View is the node list as one node knows it.
 type View struct {
-	Epoch   uint64           // 0 under Timed, and before the first answer of the master
+	Epoch   uint64           // 0 under Timed, and before the first response of the master
 	Nodes   []coterie.NodeID // sorted
 	Serving bool             // this node is in the list, and its term runs
 }
@@ -60,7 +60,7 @@ func (l *nodeList) catchUp(id coterie.NodeID) bool {
 	return true
 }
 
-// View returns the present node list.
+// View returns the current node list.
 func (c *Core) View(now time.Time) View {
 	c.now = now
 	return View{Epoch: c.epoch, Nodes: slices.Clone(c.list.nodes), Serving: c.serving()}
@@ -100,7 +100,7 @@ func (c *Core) Renewal(now time.Time) []byte {
 }
 
 // Relay asks the other nodes to propose this node's renewal. Call it when this node's replica of the master is not the
-// leader. The answer for Renewed then comes from a linearizable Read.
+// leader. The response for Renewed then comes from a linearizable Read.
 func (c *Core) Relay() { c.announce(message{kind: kindReport, value: encodeReports(c.report())}) }
 
 func (c *Core) announce(m message) {
@@ -123,12 +123,12 @@ func (c *Core) onReport(from coterie.NodeID, m *message) {
 	}
 }
 
-// Renewed takes an answer of the master, and returns the pause until the next renewal. The term counts from asked, a time
-// before the request left. The error reports a malformed answer, or wraps [ErrRefused].
-func (c *Core) Renewed(now, asked time.Time, answer []byte) (pause time.Duration, err error) {
+// Renewed takes a response of the master, and returns the pause until the next renewal. The term counts from asked, a time
+// before the request left. The error reports a malformed response, or wraps [ErrRefused].
+func (c *Core) Renewed(now, asked time.Time, response []byte) (pause time.Duration, err error) {
 	c.now = now
 	longest := c.cfg.Lease / renewalsPerTerm
-	s, err := decodeState(answer)
+	s, err := decodeState(response)
 	if err != nil || s.fleet == 0 || s.fleet == c.fleet && s.epoch < c.epoch {
 		return longest, err
 	}

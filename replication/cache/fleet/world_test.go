@@ -133,9 +133,9 @@ func (d *driver) renewAfter(pause time.Duration) {
 		} else if !d.cutOff[d.id] {
 			command := d.core.Renewal(asked)
 			d.After(d.renewTime(), func() {
-				answer := d.master.Apply(coterie.Entry{Time: d.Now(), Command: command})
+				response := d.master.Apply(coterie.Entry{Time: d.Now(), Command: command})
 				d.later(d.renewTime(), func(now time.Time) {
-					pause, err := d.core.Renewed(now, asked, answer)
+					pause, err := d.core.Renewed(now, asked, response)
 					require.NoError(d.t, err)
 					d.renewAfter(pause)
 				})
@@ -220,7 +220,7 @@ func (w *world) keyAt(home coterie.NodeID) string {
 			return key
 		}
 	}
-	w.t.Fatalf("%s is no home", home)
+	w.t.Fatalf("%s is not a home", home)
 	return ""
 }
 

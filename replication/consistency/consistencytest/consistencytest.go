@@ -2,8 +2,8 @@
 //
 // Use it in tests of anything that clients call concurrently: record what they see with a consistency.Recorder, then
 // require a model of the history. A failure prints the fewest operations that show the violation. It also writes a page
-// with a picture of them, named after the test. The page goes to the test's artifact folder under go test -artifacts,
-// else to the system's folder for temporary files. A history that holds costs only its check, so that loops over many
+// with a picture of them, named after the test. The page goes to the test's artifact directory under go test -artifacts,
+// else to the system's directory for temporary files. A history that holds costs only its check, so that loops over many
 // seeds may call the helpers. The verdicts equal the verdicts of package consistency: only recorded operations are
 // judged, and a violation that no operation observed stays hidden.
 package consistencytest

@@ -14,9 +14,9 @@ import (
 )
 
 type (
-	access  = consistency.Access[int]
-	answer  = consistency.Answer[int]
-	history = consistency.History[access, answer]
+	access   = consistency.Access[int]
+	response = consistency.Answer[int]
+	history  = consistency.History[access, response]
 )
 
 // fakeT takes down how a test failed.
@@ -48,9 +48,9 @@ func stale() history {
 		{Client: 1, In: access{Kind: consistency.Write, Key: "y", Value: 9}, Call: 0, Return: 1},
 		{Client: 1, In: access{Kind: consistency.Write, Key: "x", Value: 1}, Call: 1, Return: 2},
 		{Client: 1, In: access{Kind: consistency.Write, Key: "x", Value: 2}, Call: 3, Return: 4},
-		{Client: 1, In: access{Key: "x"}, Out: answer{Value: 2}, Call: 5, Return: 6},
-		{Client: 2, In: access{Key: "x"}, Out: answer{Value: 2}, Call: 5, Return: 6},
-		{Client: 2, In: access{Key: "x"}, Out: answer{Value: 1}, Call: 7, Return: 8},
+		{Client: 1, In: access{Key: "x"}, Out: response{Value: 2}, Call: 5, Return: 6},
+		{Client: 2, In: access{Key: "x"}, Out: response{Value: 2}, Call: 5, Return: 6},
+		{Client: 2, In: access{Key: "x"}, Out: response{Value: 1}, Call: 7, Return: 8},
 	}
 }
 

@@ -47,7 +47,7 @@ func CheckMembers(id coterie.NodeID, members []coterie.NodeID) error {
 	return v.Err()
 }
 
-// New returns an Endpoint that refuses messages of another scope.
+// New returns an Endpoint that rejects messages of another scope.
 func New(scope uint64, members []coterie.NodeID, send func(to coterie.NodeID, message []byte)) *Endpoint {
 	e := &Endpoint{scope: scope, send: send, members: slices.Sorted(slices.Values(members)), peers: map[coterie.NodeID]*peer{}}
 	for _, id := range members {

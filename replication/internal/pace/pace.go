@@ -1,7 +1,7 @@
 // Package pace decides when the node that orders the commands of a group should gather them, instead of writing each
 // command to its log at once.
 //
-// One sync serves all commands that are written together. Without gathering, clients that wait for their answers fall
+// One sync serves all commands that are written together. Without gathering, clients that wait for their responses fall
 // into groups. While the commands of one group are being written, the commands of the next group come and wait for the
 // next sync. If the node gathers all commands until the batch in progress is committed, it answers all clients at once
 // and gets their next commands together. This makes fewer and larger batches, and fewer syncs and messages on every
@@ -60,7 +60,7 @@ func (p *Pace) Deadline() time.Time {
 }
 
 // Gathers reports whether commands of so many bytes, which have come and are not appended yet, should wait. If the
-// present Ready reports commits to the application, the commands wait for the next Ready, which the caller must make
+// current Ready reports commits to the application, the commands wait for the next Ready, which the caller must make
 // follow at once. The reason is that the events of a Ready leave when its records are durable. Clients that wait for
 // these commits would also wait for the sync of the new entries, and send their next commands late. If it reports no
 // commits, the commands wait for the batch in progress, until Deadline.

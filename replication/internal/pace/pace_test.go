@@ -27,11 +27,11 @@ func TestGathersWhileCommitsAreSoon(t *testing.T) {
 	g := &group{now: time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)}
 	require.False(t, g.Gathers(g.now, false, 1), "nothing was measured")
 	g.batch(20 * time.Millisecond)
-	require.False(t, g.Gathers(g.now, false, 1), "nothing is under way")
+	require.False(t, g.Gathers(g.now, false, 1), "nothing is in progress")
 	g.Appended(g.now, 9)
 	require.True(t, g.Gathers(g.now, false, 1))
 	require.False(t, g.Gathers(g.now, false, gatherBytes))
-	require.Zero(t, g.Deadline(), "its own sync is under way")
+	require.Zero(t, g.Deadline(), "its own sync is in progress")
 	g.now = g.now.Add(10 * time.Millisecond)
 	g.Saved(g.now, 9)
 	require.Equal(t, g.now.Add(20*time.Millisecond), g.Deadline())

@@ -17,12 +17,12 @@ var (
 	ErrToken  = errors.New("session: malformed token")
 )
 
-// Await repeats try while its error is ErrBehind, with growing pauses that sum to at most patience.
-func Await(ctx context.Context, patience time.Duration, try func() error) error {
+// Await repeats try while its error is ErrBehind, with growing pauses that sum to at most timeout.
+func Await(ctx context.Context, timeout time.Duration, try func() error) error {
 	pauses := backoff.Policy{First: 100 * time.Microsecond, Longest: 20 * time.Millisecond}
 	for earlier := 0; ; earlier++ {
 		pause, err := pauses.Exact(earlier), try()
-		if patience -= pause; patience < 0 || !errors.Is(err, ErrBehind) {
+		if timeout -= pause; timeout < 0 || !errors.Is(err, ErrBehind) {
 			return err
 		}
 		if backoff.Sleep(ctx, pause) != nil {

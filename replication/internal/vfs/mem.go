@@ -32,7 +32,7 @@ type Mem struct {
 type Op struct {
 	Number int    // counts from 0
 	Kind   string // create, write, writeback, sync, truncate, rename, remove, syncdir
-	Name   string // the name of the file or folder
+	Name   string // the name of the file or directory
 	Size   int    // bytes of a write
 }
 
@@ -155,7 +155,7 @@ func (m *Mem) Edit(name string, change func([]byte) []byte) {
 	ino.seen = slices.Clone(ino.disk)
 }
 
-// MkdirAll makes the folder.
+// MkdirAll makes the directory.
 func (m *Mem) MkdirAll(dir string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -201,7 +201,7 @@ func (m *Mem) Open(name string) (File, error) {
 	return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
 }
 
-// Rename renames a file within its folder.
+// Rename renames a file within its directory.
 func (m *Mem) Rename(from, to string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -233,7 +233,7 @@ func (m *Mem) Remove(name string) error {
 	return nil
 }
 
-// SyncDir makes the folder's names durable.
+// SyncDir makes the directory's names durable.
 func (m *Mem) SyncDir(dir string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -244,7 +244,7 @@ func (m *Mem) SyncDir(dir string) error {
 	return nil
 }
 
-// Lock takes a lock; its file is not a file of the folder.
+// Lock takes a lock; its file is not a file of the directory.
 func (m *Mem) Lock(name string) (io.Closer, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -58,7 +58,7 @@ func TestMemAgreesWithAMapOfStrings(t *testing.T) {
 				require.Equal(t, seen[name] != nil, m.Remove(name) == nil)
 				delete(seen, name)
 			},
-			"sync the folder": func(t *rapid.T) { require.NoError(t, m.SyncDir(".")); synced = maps.Clone(seen) },
+			"sync the directory": func(t *rapid.T) { require.NoError(t, m.SyncDir(".")); synced = maps.Clone(seen) },
 			"": func(t *rapid.T) {
 				want, durable := map[string]string{}, map[string]string{}
 				for name, model := range seen {

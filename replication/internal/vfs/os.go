@@ -11,22 +11,22 @@ import (
 // ErrLocked is returned by Lock where another holder has the lock.
 var ErrLocked = errors.New("locked by another holder")
 
-// OS is the operating system's file system. The zero value makes private files and folders.
+// OS is the operating system's file system. The zero value makes private files and directories.
 type OS struct {
 	Shared fs.FileMode // the permissions of the group and of others for new files, before the umask
 }
 
 func (o OS) fileMode() fs.FileMode { return 0o600 | o.Shared }
 
-// folderMode lets each reader of the files enter the folder.
-func (o OS) folderMode() fs.FileMode { return o.fileMode() | (o.fileMode()&0o444)>>2 }
+// directoryMode lets each reader of the files enter the directory.
+func (o OS) directoryMode() fs.FileMode { return o.fileMode() | (o.fileMode()&0o444)>>2 }
 
 type osFile struct{ *os.File }
 
-// MkdirAll makes the folder, from the top down, each synced into its parent.
-func (o OS) MkdirAll(dir string) error { return o.MkdirMode(dir, o.folderMode()) }
+// MkdirAll makes the directory, from the top down, each synced into its parent.
+func (o OS) MkdirAll(dir string) error { return o.MkdirMode(dir, o.directoryMode()) }
 
-// MkdirMode is MkdirAll with the permissions of the last folder. A folder that exists keeps its permissions.
+// MkdirMode is MkdirAll with the permissions of the last directory. A directory that exists keeps its permissions.
 func (o OS) MkdirMode(dir string, mode fs.FileMode) error {
 	info, err := os.Stat(dir)
 	if err == nil && !info.IsDir() {
@@ -47,7 +47,7 @@ func (o OS) MkdirMode(dir string, mode fs.FileMode) error {
 	return o.SyncDir(parent)
 }
 
-// List reads the folder.
+// List reads the directory.
 func (OS) List(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -91,7 +91,7 @@ func (OS) Rename(from, to string) error { return os.Rename(from, to) }
 // Remove deletes the file.
 func (OS) Remove(name string) error { return os.Remove(name) }
 
-// SyncDir syncs the folder, where folders can be.
+// SyncDir syncs the directory, where directories can be.
 func (OS) SyncDir(dir string) error { return syncDir(dir) }
 
 // Lock takes an exclusive lock on the file.

@@ -19,7 +19,7 @@ func syncDir(dir string) error {
 }
 
 // LockFile is [FS.Lock] with the permissions of a new file. Shared locks exclude only an exclusive lock.
-// It uses flock, which belongs to the open file: a second opener in the same process is refused too.
+// It uses flock, which belongs to the open file: a second opener in the same process is rejected too.
 func LockFile(name string, shared bool, mode fs.FileMode) (io.Closer, error) {
 	access, how := os.O_RDWR, syscall.LOCK_EX
 	if shared {

@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// syncDir does nothing, because Windows has no sync of a folder. NTFS journals names, but a power failure can undo the
+// syncDir does nothing, because Windows has no sync of a directory. NTFS journals names, but a power failure can undo the
 // newest changes.
 func syncDir(string) error { return nil }
 
@@ -16,7 +16,7 @@ func syncDir(string) error { return nil }
 const errSharingViolation = syscall.Errno(32)
 
 // LockFile is [FS.Lock]. Shared locks exclude only an exclusive lock. It opens the file so that nobody else can, or
-// only readers. A new file inherits the permissions of its folder.
+// only readers. A new file inherits the permissions of its directory.
 func LockFile(name string, shared bool, _ fs.FileMode) (io.Closer, error) {
 	var access, share uint32 = syscall.GENERIC_READ | syscall.GENERIC_WRITE, 0
 	if shared {

@@ -6,11 +6,11 @@ import "io"
 
 // FS is a file system. Names are paths as of path/filepath. Every method is safe for concurrent use.
 //
-// Nothing that changes a folder (Create, Rename, Remove) is durable before SyncDir of that folder has returned nil.
+// Nothing that changes a directory (Create, Rename, Remove) is durable before SyncDir of that directory has returned nil.
 type FS interface {
-	// MkdirAll makes a folder and its parents; those that it makes are durable when it returns.
+	// MkdirAll makes a directory and its parents; those that it makes are durable when it returns.
 	MkdirAll(dir string) error
-	// List names the files of a folder, sorted; folders in it are left out.
+	// List names the files of a directory, sorted; directories in it are left out.
 	List(dir string) ([]string, error)
 	// Create makes an empty file, or empties the one there is, and gives it a size, with room on the disk for it
 	// where the system can promise that. It reads as zeros.
@@ -24,7 +24,7 @@ type FS interface {
 	// Hold keeps the blocks of a large file in use beyond Remove, which is then quick. It returns nil for a small file, on a
 	// nearly full disk, and where the system cannot do so.
 	Hold(name string) Blocks
-	// SyncDir makes durable which files the folder holds.
+	// SyncDir makes durable which files the directory holds.
 	SyncDir(dir string) error
 	// Lock takes a lock that ends with the process or with Close, and makes its file if need be. Where another holder
 	// has it the error is ErrLocked.

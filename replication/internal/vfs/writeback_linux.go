@@ -20,7 +20,7 @@ func (f osFile) WriteBack(offset, length int64) error {
 	if err == nil && offset > 0 { // a length of 0 would mean the whole file
 		err = retry(func() error { return syscall.SyncFileRange(int(f.Fd()), 0, offset, rangeWaitBefore) })
 	}
-	// A sandbox may refuse the call, and Sync then does all the work. Any other error must go to the caller: the system
+	// A sandbox may reject the call, and Sync then does all the work. Any other error must go to the caller: the system
 	// reports a failed write only once, so Sync would succeed for bytes that are not on the disk.
 	if err == nil || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.EINVAL) {
 		return nil

@@ -34,7 +34,7 @@ func (m Method) logs() bool   { return m <= Optimistic }
 func (m Method) copies() bool { return m == SenderBased || m == Causal }
 func (m Method) rounds() bool { return m == Coordinated || m == Induced }
 
-// Config describes one node. Nodes that differ in Members or Method refuse each other's messages and journals.
+// Config describes one node. Nodes that differ in Members or Method reject each other's messages and journals.
 type Config struct {
 	ID      coterie.NodeID   // this node; required
 	Members []coterie.NodeID // all nodes, in any order; required

@@ -19,7 +19,7 @@ type RolledBack struct {
 }
 
 // Failed is the event of a node that has stopped. Config.State or Config.Restore has failed, or the wrapped Core has
-// refused a step that it took before.
+// rejected a step that it took before.
 type Failed struct{ Err error }
 
 // Core is a wrapped [coterie.Core]. It is not safe for concurrent use.
@@ -39,7 +39,7 @@ type Core struct {
 	started                             time.Time // zero before the first call with a time
 	innerWake, statusDue, checkpointDue time.Time
 
-	vector Vector     // the vector of the present state
+	vector Vector     // the vector of the current state
 	stable Vector     // each member can restore its state through this step from its disk
 	lost   []link.Set // each member's lost steps
 	peers  []peer
@@ -103,7 +103,7 @@ func (c *Core) Input(now time.Time, payload []byte) error {
 // Step takes one message.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	place, member := slices.BinarySearch(c.cfg.Members, from)
-	m, err := c.decode(payload, kindData, kindAnswer)
+	m, err := c.decode(payload, kindData, kindResponse)
 	switch {
 	case !member:
 		return fmt.Errorf("recovery: sender %q is not in Config.Members", from)
@@ -114,8 +114,8 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	case c.err != nil:
 	case m.kind == kindAsk:
 		c.onAsk(place, &m)
-	case m.kind == kindAnswer:
-		c.onAnswer(place, &m)
+	case m.kind == kindResponse:
+		c.onResponse(place, &m)
 	case c.recovering:
 	case m.kind == kindStatus:
 		c.onStatus(place, &m)

@@ -30,7 +30,7 @@
 //   - The header has up to two numbers for each member. Each node sends its status to all others in every Interval.
 //     Each restart or rollback adds up to 18 bytes to the status for good.
 //   - A checkpoint is one record, so it must fit the journal. The wrapped Core's own records are discarded.
-//   - With SenderBased and Causal, a restarted node waits for an answer from every member. The copy of a step includes
+//   - With SenderBased and Causal, a restarted node waits for a response from every member. The copy of a step includes
 //     its payload, unlike in the papers. Both methods also write their log in every Interval.
 //   - A node pauses while it holds 32 checkpoints or [Config.MaxBytes] that a rollback may need.
 //

@@ -29,7 +29,7 @@ func (v Vector) within(limit Vector) bool {
 
 // RecoveryLine returns the index of one checkpoint for each process. It is the newest choice in which no checkpoint
 // depends on a step after another chosen checkpoint. checkpoints[p] lists the checkpoints of process p, oldest first.
-// For a process that has not crashed, add its present state.
+// For a process that has not crashed, add its current state.
 func RecoveryLine(checkpoints [][]Vector) ([]int, error) { //nolint:revive // "recovery line" is the term of the field
 	line, kept := make([]int, len(checkpoints)), make(Vector, len(checkpoints))
 	for p, list := range checkpoints {

@@ -46,7 +46,7 @@ func TestRecoveryLineAgreesWithBruteForce(t *testing.T) {
 	})
 }
 
-func TestRecoveryLineRefusesBadInput(t *testing.T) {
+func TestRecoveryLineRejectsBadInput(t *testing.T) {
 	_, err := RecoveryLine([][]Vector{{{1, 2}}, {{0, 1}}})
 	require.ErrorIs(t, err, ErrNoLine)
 	_, err = RecoveryLine([][]Vector{{{1, 2}}})

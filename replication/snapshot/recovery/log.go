@@ -114,7 +114,7 @@ func (c *Core) onCopied(place int, m *message) {
 func (c *Core) onAsk(place int, m *message) {
 	c.saveLog()
 	c.peers[place].fence = max(c.peers[place].fence, m.round+1)
-	c.send(place, message{kind: kindAnswer, round: m.round, steps: c.copiesWhere(func(s *step) bool { return s.owner == place })})
+	c.send(place, message{kind: kindResponse, round: m.round, steps: c.copiesWhere(func(s *step) bool { return s.owner == place })})
 }
 
 // isFenced reports whether a message brings a new dependency on a recovering member. The member may not get that step back.
@@ -127,7 +127,7 @@ func (c *Core) isFenced(v Vector) bool {
 	return false
 }
 
-func (c *Core) onAnswer(place int, m *message) {
+func (c *Core) onResponse(place int, m *message) {
 	if !c.recovering || m.round != c.horizon(c.self) || c.peers[place].answered {
 		return
 	}

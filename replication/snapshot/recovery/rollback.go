@@ -83,13 +83,13 @@ func (c *Core) start(now time.Time) {
 		c.stable[c.self] = c.vector[c.self]
 	}
 	if c.recovering = c.cfg.Method.copies(); c.recovering {
-		c.onAnswer(c.self, &message{round: c.horizon(c.self)})
+		c.onResponse(c.self, &message{round: c.horizon(c.self)})
 	} else {
 		c.rollBack()
 	}
 }
 
-// dropOrphans cuts the history back to the newest state that is no orphan, and sets the vector to that state.
+// dropOrphans cuts the history back to the newest state that is not an orphan, and sets the vector to that state.
 func (c *Core) dropOrphans() (ok bool) {
 	c.checkpoints = slices.DeleteFunc(c.checkpoints, func(cp checkpoint) bool { return c.isOrphan(cp.vector) })
 	c.dropSteps(func(s *step) bool { return c.isOrphan(s.vector) })
@@ -104,7 +104,7 @@ func (c *Core) dropOrphans() (ok bool) {
 	return true
 }
 
-// rollBack restores the newest state that is no orphan, and declares all later steps lost. Other members may roll back
+// rollBack restores the newest state that is not an orphan, and declares all later steps lost. Other members may roll back
 // in turn, until all have reached the recovery line.
 func (c *Core) rollBack() {
 	from := c.vector[c.self]

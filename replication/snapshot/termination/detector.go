@@ -27,13 +27,13 @@ type Config struct {
 	ID      coterie.NodeID   // this node; required
 	Members []coterie.NodeID // all nodes, in any order; required
 	Root    coterie.NodeID   // the member that starts busy and learns the end; all others start idle; required
-	Job     uint64           // identifies the job; messages of another job are refused
+	Job     uint64           // identifies the job; messages of another job are rejected
 	// Send queues a message for Received at another node or at this node. It must not call a Node. Required.
 	Send     func(to coterie.NodeID, message []byte)
 	MaxBytes int // limits the unacknowledged work; default 64 MiB
 }
 
-// The kinds of message. Each algorithm has its own kinds, so a member with another algorithm is refused.
+// The kinds of message. Each algorithm has its own kinds, so a member with another algorithm is rejected.
 const (
 	kindTreeWork byte = iota + 1
 	kindSignal

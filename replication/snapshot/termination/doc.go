@@ -1,7 +1,7 @@
 // Package termination tells one node when a job that spreads over many nodes has finished.
 //
 // A job has finished when every node is idle and no work is in flight. Use this package for crawlers, graph
-// algorithms and other jobs in which work causes more work. If one node hands out all work, count the answers instead.
+// algorithms and other jobs in which work causes more work. If one node hands out all work, count the responses instead.
 //
 //	constructor          control messages                      choose it if
 //	NewDijkstraScholten  one for each piece of work            nodes can reach their neighbours only

@@ -206,7 +206,7 @@ func TestExpiryFollowsTheFirstPaneOfAnEvent(t *testing.T) {
 	}
 }
 
-func TestRegisterRefuses(t *testing.T) {
+func TestRegisterRejects(t *testing.T) {
 	late := statsBy(stream.Tumbling(time.Second))
 	late.OnLate = func(event, error) {}
 	for _, w := range []stream.Window[event, string, stats]{

@@ -1,4 +1,4 @@
-// Package diagnose finds the mistake behind a greeting that failed: TLS on one side only, or the port of another service.
+// Package diagnose finds the mistake behind a handshake that failed: TLS on one side only, or the port of another service.
 package diagnose
 
 import (
@@ -16,10 +16,10 @@ import (
 
 // The mistakes.
 var (
-	errPlainPeer = errors.New("the other side does not use TLS, and this side does: set an Identity on both sides or on neither")
-	errPlainSelf = errors.New("the other side uses TLS, and this side does not: set an Identity on both sides or on neither")
-	errOtherPort = errors.New("the other side speaks another protocol: is this the port of another service?")
-	errNoAnswer  = errors.New("the other side gave no answer: is TLS on one side only, or is this the port of another service?")
+	errPlainPeer  = errors.New("the other side does not use TLS, and this side does: set an Identity on both sides or on neither")
+	errPlainSelf  = errors.New("the other side uses TLS, and this side does not: set an Identity on both sides or on neither")
+	errOtherPort  = errors.New("the other side speaks another protocol: is this the port of another service?")
+	errNoResponse = errors.New("the other side gave no response: is TLS on one side only, or is this the port of another service?")
 )
 
 // Certain reports whether the error names a mistake that will not pass by itself.
@@ -41,7 +41,7 @@ func OneSidedTLS(err error) error {
 	return nil
 }
 
-// Dialled adds the probable mistake to the error of a greeting, at the side that connected.
+// Dialled adds the probable mistake to the error of a handshake, at the side that connected.
 func Dialled(err error) error {
 	var record tls.RecordHeaderError
 	var format *coterie.FormatError
@@ -53,18 +53,18 @@ func Dialled(err error) error {
 		mistake = errOtherPort
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, context.DeadlineExceeded),
 		errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
-		mistake = errNoAnswer
+		mistake = errNoResponse
 	default:
 		return err
 	}
 	return fmt.Errorf("%w: %w", err, mistake)
 }
 
-// The first frame of packages tcp and rpc has the same kind, and so has the answer. Their bodies differ: two strings in
+// The first frame of packages tcp and rpc has the same kind, and so has the response. Their bodies differ: two strings in
 // package tcp; numbered fields, of which 1 and 2 are strings, and a final zero in package rpc.
 const kindWelcome = 2
 
-// RefuseRPC returns the answer to a hello that a client of package rpc sent to a port of package tcp, or nil if the hello
+// RefuseRPC returns the response to a hello that a client of package rpc sent to a port of package tcp, or nil if the hello
 // has another origin.
 func RefuseRPC(hello []byte) []byte {
 	if len(hello) == 0 || hello[len(hello)-1] != 0 || hello[0] != 0 && hello[0] != 3 && hello[0] != 5 {
@@ -74,7 +74,7 @@ func RefuseRPC(hello []byte) []byte {
 	return frame.New(kindWelcome, append(b, 0))
 }
 
-// RefuseTCP returns the answer to a hello that a node of package tcp sent to a port of package rpc, or nil if the hello has
+// RefuseTCP returns the response to a hello that a node of package tcp sent to a port of package rpc, or nil if the hello has
 // another origin.
 func RefuseTCP(hello []byte) []byte {
 	r := wire.NewReader(hello)

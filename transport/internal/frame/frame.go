@@ -78,7 +78,7 @@ func New(kind byte, payload []byte) []byte {
 func Size(b []byte) int { return HeaderSize + int(binary.BigEndian.Uint32(b[2:])) }
 
 // Reader reads frames from a stream. The returned payloads are parts of its chunks, which are never reused. A caller
-// may keep them for ever, and small payloads cost no allocation each.
+// may keep them forever, and small payloads cost no allocation each.
 type Reader struct {
 	From  io.Reader
 	Limit int    // bytes of a payload

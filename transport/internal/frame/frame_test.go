@@ -62,8 +62,8 @@ func TestNewerFormatIsAFormatError(t *testing.T) {
 	require.ErrorIs(t, err, ErrBad)
 }
 
-// However a stream comes in pieces, the same frames are read off it, and stay as they are.
-func TestReaderReadsAnyPieces(t *testing.T) {
+// However a stream comes in chunks, the same frames are read off it, and stay as they are.
+func TestReaderReadsAnyChunks(t *testing.T) {
 	testsize.Checks(t, 120, 10_000)
 	rapid.Check(t, func(rt *rapid.T) {
 		var stream []byte
@@ -81,7 +81,7 @@ func TestReaderReadsAnyPieces(t *testing.T) {
 		case 1:
 			from = iotest.DataErrReader(from)
 		case 2:
-			from = &pieces{from: from, size: func() int { return rapid.IntRange(1, 5000).Draw(rt, "piece") }}
+			from = &chunks{from: from, size: func() int { return rapid.IntRange(1, 5000).Draw(rt, "piece") }}
 		}
 		r := Reader{From: from, Limit: 200_000}
 		var got [][]byte
@@ -130,13 +130,13 @@ func TestOversizedFrameIsSkipped(t *testing.T) {
 	}
 }
 
-// pieces reads at most so many bytes at a time.
-type pieces struct {
+// chunks reads at most so many bytes at a time.
+type chunks struct {
 	from io.Reader
 	size func() int
 }
 
-func (p *pieces) Read(b []byte) (int, error) { return p.from.Read(b[:min(len(b), p.size())]) }
+func (p *chunks) Read(b []byte) (int, error) { return p.from.Read(b[:min(len(b), p.size())]) }
 
 func FuzzFrame(f *testing.F) {
 	f.Add(New(3, []byte("payload")))

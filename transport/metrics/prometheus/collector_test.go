@@ -70,11 +70,11 @@ func TestParserAcceptsTheMetricsOfTheExample(t *testing.T) {
 	}
 
 	for range 30 { // On a busy machine the servers can miss a scrape, which then lacks their methods.
-		answer, err := http.Get(url)
+		response, err := http.Get(url)
 		require.NoError(t, err)
 		parser := expfmt.NewTextParser(model.LegacyValidation)
-		families, err := parser.TextToMetricFamilies(answer.Body)
-		answer.Body.Close()
+		families, err := parser.TextToMetricFamilies(response.Body)
+		response.Body.Close()
 		require.NoError(t, err)
 		require.Len(t, families["raft_term"].GetMetric(), 3)
 		if latency := families["rpc_server_methods_latency_seconds"]; latency != nil {

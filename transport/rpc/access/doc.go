@@ -12,8 +12,8 @@
 //
 // # Guarantees
 //
-//   - A method without a rule is refused.
-//   - A refused call has not run. Its caller gets [rpc.ErrUnauthenticated] or [rpc.ErrForbidden], with NotRun and without a reason.
+//   - A method without a rule is rejected.
+//   - A rejected call has not run. Its caller gets [rpc.ErrUnauthenticated] or [rpc.ErrForbidden], with NotRun and without a reason.
 //     If an earlier try of the call may have run, the error lacks NotRun and is also coterie.ErrUnknownOutcome.
 //   - Each check uses one whole policy. No decision is remembered, and a new policy makes no token invalid.
 //   - A stream and a call in [rpc.Waiting] end with their token, or when a new policy takes their right. Other calls run to their end.
@@ -23,7 +23,7 @@
 //
 //   - A token has at most [MaxToken] bytes. Each holder of a token can use it, so give the server TLS.
 //   - A token that its issuer withdraws is accepted for up to [Config].MaxAge. Its open streams run until [Caller].Expires.
-//   - A repeated AtMostOnce call gets its stored answer without a new check, also after its token or right has ended.
+//   - A repeated AtMostOnce call gets its stored response without a new check, also after its token or right has ended.
 //   - Each invalid token costs a call of Verify. Put a limiter before the guard if strangers can reach it.
 //   - The server finds the method and decodes the request before the guard runs. So a caller without rights learns which methods exist.
 package access

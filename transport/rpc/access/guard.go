@@ -42,7 +42,7 @@ type Config struct {
 
 	MaxAge   time.Duration // how long a verified token is remembered at most; default 1 min
 	MaxBytes int           // the memory of these tokens and their callers; default 16 MiB
-	Log      *slog.Logger  // refusals, each kind rarely; default silent
+	Log      *slog.Logger  // rejections, each kind rarely; default silent
 
 	// PeerAsRole gives a node that Peers lacks one role: the id in its certificate. So SetPolicy can add and remove such callers.
 	// Each holder of a certificate for the name of a role then has that role.
@@ -102,7 +102,7 @@ func (g *Guard) Admit(ctx context.Context, method string, request any) (_ contex
 		return ctx, err
 	}
 	if p.policy = g.policy.Load(); !p.policy.Allows(ctx, *p.caller, method, request) {
-		return ctx, g.refuse(ctx, &g.forbidden, rpc.Forbidden, "no rule permits "+method, "caller", p.caller.Name, "roles", p.caller.Roles)
+		return ctx, g.reject(ctx, &g.forbidden, rpc.Forbidden, "no rule permits "+method, "caller", p.caller.Name, "roles", p.caller.Roles)
 	}
 	g.admitted.Add(1)
 	return p, nil
@@ -123,11 +123,11 @@ func (g *Guard) authenticate(ctx context.Context, token string) (*Caller, error)
 		if node := g.certified(ctx); node != nil {
 			return node, nil
 		}
-		return nil, g.refuse(ctx, &g.missing, rpc.Unauthenticated, "no token, and no certificate of a node in Config.Peers")
+		return nil, g.reject(ctx, &g.missing, rpc.Unauthenticated, "no token, and no certificate of a node in Config.Peers")
 	case len(token) > MaxToken:
-		return nil, g.refuse(ctx, &g.tooLarge, rpc.Unauthenticated, "the token is over MaxToken")
+		return nil, g.reject(ctx, &g.tooLarge, rpc.Unauthenticated, "the token is over MaxToken")
 	case g.cfg.Verify == nil:
-		return nil, g.refuse(ctx, &g.invalid, rpc.Unauthenticated, "the call has a token, and Config.Verify is nil")
+		return nil, g.reject(ctx, &g.invalid, rpc.Unauthenticated, "the call has a token, and Config.Verify is nil")
 	}
 	if caller := g.tokens.find(token); caller != nil {
 		return caller, nil
@@ -136,11 +136,11 @@ func (g *Guard) authenticate(ctx context.Context, token string) (*Caller, error)
 	began := time.Now()
 	switch caller, err := g.verify(ctx, token); {
 	case errors.Is(err, coterie.ErrOverloaded), err != nil && ctx.Err() != nil:
-		return nil, g.refuse(ctx, &g.undecided, rpc.Overloaded, "Config.Verify cannot decide now")
+		return nil, g.reject(ctx, &g.undecided, rpc.Overloaded, "Config.Verify cannot decide now")
 	case err != nil: // its text may quote the token
-		return nil, g.refuse(ctx, &g.invalid, rpc.Unauthenticated, "Config.Verify has refused the token")
+		return nil, g.reject(ctx, &g.invalid, rpc.Unauthenticated, "Config.Verify has refused the token")
 	case caller.expired(time.Now()):
-		return nil, g.refuse(ctx, &g.expired, rpc.Unauthenticated, "the token has ended", "caller", caller.Name)
+		return nil, g.reject(ctx, &g.expired, rpc.Unauthenticated, "the token has ended", "caller", caller.Name)
 	default:
 		return g.tokens.add(token, caller, began.Add(g.cfg.MaxAge)), nil
 	}
@@ -168,9 +168,9 @@ func (g *Guard) verify(ctx context.Context, token string) (Caller, error) {
 	return g.cfg.Verify(ctx, token)
 }
 
-func (g *Guard) refuse(ctx context.Context, count *atomic.Uint64, code rpc.Code, reason string, facts ...any) error {
+func (g *Guard) reject(ctx context.Context, count *atomic.Uint64, code rpc.Code, reason string, facts ...any) error {
 	if count.Add(1); g.notices.Due(reason) {
-		g.cfg.Log.WarnContext(ctx, "access: call refused", append(facts, "reason", reason, "peer", rpc.Peer(ctx))...)
+		g.cfg.Log.WarnContext(ctx, "access: call rejected", append(facts, "reason", reason, "peer", rpc.Peer(ctx))...)
 	}
 	return &rpc.Error{Code: code, Message: "rpc: " + code.String(), NotRun: true}
 }
@@ -179,12 +179,12 @@ func (g *Guard) refuse(ctx context.Context, count *atomic.Uint64, code rpc.Code,
 type Metrics struct {
 	Admitted   uint64 `help:"Checks that a rule has passed."`
 	Verified   uint64 `help:"Calls of Config.Verify."`
-	NoToken    uint64 `help:"Refused calls without a token or a known certificate."`
-	TooLarge   uint64 `help:"Refused calls whose token was over MaxToken."`
-	Invalid    uint64 `help:"Refused calls whose token Config.Verify did not accept."`
-	Expired    uint64 `help:"Refused calls whose token Config.Verify accepted after its end."`
-	Undecided  uint64 `help:"Refused calls for which Config.Verify could not decide."`
-	Forbidden  uint64 `help:"Refused calls of a known caller without the right."`
+	NoToken    uint64 `help:"Rejected calls without a token or a known certificate."`
+	TooLarge   uint64 `help:"Rejected calls whose token was over MaxToken."`
+	Invalid    uint64 `help:"Rejected calls whose token Config.Verify did not accept."`
+	Expired    uint64 `help:"Rejected calls whose token Config.Verify accepted after its end."`
+	Undecided  uint64 `help:"Rejected calls for which Config.Verify could not decide."`
+	Forbidden  uint64 `help:"Rejected calls of a known caller without the right."`
 	Ended      uint64 `help:"Streams and waits that ended with their token or their right."`
 	TokenBytes int    `help:"Bytes of the remembered tokens and their callers."`
 }

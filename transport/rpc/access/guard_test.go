@@ -135,7 +135,7 @@ var (
 	errUnknown   = &rpc.Error{Code: rpc.Unauthenticated, Message: "rpc: unauthenticated", NotRun: true}
 )
 
-func TestAMethodWithoutARuleIsRefused(t *testing.T) {
+func TestAMethodWithoutARuleIsRejected(t *testing.T) {
 	inShop(t, false, func(t *testing.T, s *shop) {
 		for role, allowed := range map[string]int{"guest": 0, "reader": 1, "clerk": 2, "admin": 4} {
 			for i, method := range methods {
@@ -152,7 +152,7 @@ func TestAMethodWithoutARuleIsRefused(t *testing.T) {
 	})
 }
 
-func TestARefusedCallHasNotRunHasNoReasonAndIsNotRetried(t *testing.T) {
+func TestARejectedCallHasNotRunHasNoReasonAndIsNotRetried(t *testing.T) {
 	inShop(t, false, func(t *testing.T, s *shop) {
 		longest := fmt.Sprintf("%-*s", access.MaxToken, "secret guest")
 		for _, token := range []string{"", "a wrong secret", lasting("admin", 0), longest + " "} {
@@ -163,7 +163,7 @@ func TestARefusedCallHasNotRunHasNoReasonAndIsNotRetried(t *testing.T) {
 		m := s.Metrics()
 		require.Equal(t, access.Metrics{Verified: 6, NoToken: 1, Invalid: 1, Expired: 1, TooLarge: 1, Forbidden: 1, Undecided: 3, TokenBytes: m.TokenBytes}, m)
 		require.Zero(t, s.ran.Load())
-		require.Equal(t, 6, strings.Count(s.log.String(), "call refused"))
+		require.Equal(t, 6, strings.Count(s.log.String(), "call rejected"))
 		require.Equal(t, rpc.Internal, rpc.CodeOf(s.try("a fatal secret", "")))
 		require.NotContains(t, s.log.String(), "secret")
 	})
@@ -178,7 +178,7 @@ func TestOnlyACertificateMakesAPeer(t *testing.T) {
 	})
 }
 
-// apache/casbin#976. Each policy permits the call by another role, so a mixture would refuse it.
+// apache/casbin#976. Each policy permits the call by another role, so a mixture would reject it.
 func TestACheckSeesOneWholePolicy(t *testing.T) {
 	var guard *access.Guard
 	swap := func(context.Context, access.Caller, any) bool {
@@ -288,13 +288,13 @@ func TestAWaitEndsWithItsTokenButWorkDoesNot(t *testing.T) {
 		err := s.try(lasting("clerk", time.Second), "wait")
 		require.ErrorIs(t, err, rpc.ErrUnauthenticated)
 		require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
-		refusal, _ := errors.AsType[*rpc.Error](err)
-		require.False(t, refusal.NotRun, "the first try has run")
+		rejection, _ := errors.AsType[*rpc.Error](err)
+		require.False(t, rejection.NotRun, "the first try has run")
 		require.NoError(t, s.try(lasting("clerk", time.Second), "work"))
 	})
 }
 
-func TestARuleWithAConditionRefusesStreams(t *testing.T) {
+func TestARuleWithAConditionRejectsStreams(t *testing.T) {
 	inShop(t, false, func(t *testing.T, s *shop) {
 		require.NoError(t, s.try("secret picky", "yes"))
 		require.Equal(t, errForbidden, s.try("secret picky", "no"))

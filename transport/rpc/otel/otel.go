@@ -8,7 +8,7 @@
 //
 // # Guarantees
 //
-// A span ends exactly once, also after a panic, a cancelled context or a broken stream. A stream that ended well is no error.
+// A span ends exactly once, also after a panic, a cancelled context or a broken stream. A stream that ended well is not an error.
 // The trace, its sampling decision and its state travel with each call, also to and from nodes that use package spans.
 //
 // # Limits
@@ -68,7 +68,7 @@ type Interceptors struct {
 	methods map[string]bool // with their own series
 }
 
-// NewInterceptors returns an error if the MeterProvider refuses a histogram.
+// NewInterceptors returns an error if the MeterProvider rejects a histogram.
 func NewInterceptors(cfg Config) (*Interceptors, error) {
 	if cfg.TracerProvider == nil {
 		cfg.TracerProvider = otel.GetTracerProvider()

@@ -10,14 +10,14 @@
 // # Guarantees
 //
 //   - A span ends exactly once, also after a panic, a cancelled context or a broken stream.
-//   - The span of a stream lasts until the stream ends. A stream that ended well is no error.
+//   - The span of a stream lasts until the stream ends. A stream that ended well is not an error.
 //   - The first span of a trace decides about sampling, and all nodes follow that decision.
 //   - The analysis needs no synchronized clocks.
 //
 // # Limits
 //
 // A Recorder keeps its newest spans in memory, and only spans that have ended. A span takes about 160 bytes and its error text.
-// One span of a client covers all tries of its call. A server has no span for a request that it refuses before its interceptors.
+// One span of a client covers all tries of its call. A server has no span for a request that it rejects before its interceptors.
 package spans
 
 import (

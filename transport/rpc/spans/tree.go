@@ -97,7 +97,7 @@ func (t *tree) walkBack(path []Step, depth int, from, to time.Duration) []Step {
 // If the root has succeeded, Origin follows the failure below it that ended first.
 //
 // Origin compares the codes and the first 256 bytes of the errors. So it can mistake an absorbed error for a later error with the
-// same text, or for a later time-out.
+// same text, or for a later timeout.
 func Origin(all []Span, trace [16]byte) (Span, bool) {
 	for _, root := range treesOf(all, trace) {
 		if origin := root.origin(); origin != nil {
@@ -124,7 +124,7 @@ func (t *tree) origin() *tree {
 }
 
 // cause returns the child whose error the span has, or nil. Among several it takes the first child after whose end no other call
-// began, or else the last child. Among time-outs it takes the last child, because the span has waited for that child.
+// began, or else the last child. Among timeouts it takes the last child, because the span has waited for that child.
 func (t *tree) cause() (cause *tree) {
 	var lastStart time.Duration
 	for _, child := range t.children {
@@ -134,7 +134,7 @@ func (t *tree) cause() (cause *tree) {
 	failed := t.failedChildren()
 	suspects := t.quoted(failed)
 	if len(suspects) == 0 {
-		// The texts may differ. A client words a time-out by itself, and a handler may reword the error of its last call.
+		// The texts may differ. A client words a timeout by itself, and a handler may reword the error of its last call.
 		suspects = slices.DeleteFunc(failed, func(child *tree) bool {
 			reworded := t.Code == child.Code && t.Code != rpc.Failed && final(child)
 			return t.Kind != KindClient && !t.interruptedLike(child) && !reworded
@@ -148,7 +148,7 @@ func (t *tree) cause() (cause *tree) {
 	return cause
 }
 
-// failedChildren leaves out the calls that began with an ended context, such as a rollback after a time-out. Such a call fails at
+// failedChildren leaves out the calls that began with an ended context, such as a rollback after a timeout. Such a call fails at
 // once: in under a hundredth of the time of the call that has met the end of the context.
 func (t *tree) failedChildren() (failed []*tree) {
 	for _, child := range t.children {

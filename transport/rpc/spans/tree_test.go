@@ -131,9 +131,9 @@ func TestOriginAmongErrorsOfOneCode(t *testing.T) {
 	}{
 		"rollback after the deadline": {rpc.DeadlineExceeded, []call{{0, 9, late}, {0, 8, late}, {8, 8, late}}, 2},
 		"optional call beside it":     {rpc.DeadlineExceeded, []call{{0, 9, late}, {0, 1, late}, {0, 9, late}}, 3},
-		"an absorbed longer time-out": {rpc.DeadlineExceeded, []call{{0, 9, late}, {0, 7, late}, {7, 8, late}}, 3},
-		"a short time-out is quoted":  {rpc.DeadlineExceeded, []call{{0, 999, "get: b: " + late}, {0, 990, "a: " + late}, {990, 995, "b: " + late}}, 3},
-		"reworded time-out":           {rpc.DeadlineExceeded, []call{{0, 9, "too slow"}, {0, 8, late}, {8, 9, ""}}, 2},
+		"an absorbed longer timeout":  {rpc.DeadlineExceeded, []call{{0, 9, late}, {0, 7, late}, {7, 8, late}}, 3},
+		"a short timeout is quoted":   {rpc.DeadlineExceeded, []call{{0, 999, "get: b: " + late}, {0, 990, "a: " + late}, {990, 995, "b: " + late}}, 3},
+		"reworded timeout":            {rpc.DeadlineExceeded, []call{{0, 9, "too slow"}, {0, 8, late}, {8, 9, ""}}, 2},
 		"reworded last call":          {rpc.FirstAppCode, []call{{0, 9, "no user"}, {0, 1, ""}, {1, 2, "no row"}}, 3},
 		"absorbed, then its own":      {rpc.FirstAppCode, []call{{0, 9, "no user"}, {0, 1, "not cached"}, {1, 2, ""}}, 1},
 	} {

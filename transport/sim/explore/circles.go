@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// checkCircles returns an error for a state from which messages circle for ever, while Finally fails. The search has not
-// asked Finally there, because no run ends. That is no ViolationError: a timer beyond the budget might end the circle.
+// checkCircles returns an error for a state from which messages circle forever, while Finally fails. The search has not
+// asked Finally there, because no run ends. That is not a ViolationError: a timer beyond the budget might end the circle.
 // It adds the views that excuse a circle to x.ends.
 func (x *search) checkCircles() error {
 	fails := func(at *state) error {
@@ -28,7 +28,7 @@ func (x *search) checkCircles() error {
 	at := x.seen.at(i)
 	err := x.violationAfter(i, fails(&at))
 	if v, ok := errors.AsType[*ViolationError](err); ok {
-		return fmt.Errorf("explore: after %d steps, messages circle for ever and Model.Finally never holds: %w\n%s"+
+		return fmt.Errorf("explore: after %d steps, messages circle forever and Model.Finally never holds: %w\n%s"+
 			"no timer fires beyond Model.Timers while messages circle; if a retry ends the circle, let each round wait for a timer",
 			v.Steps, v.Err, v.Text)
 	}

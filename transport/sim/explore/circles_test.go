@@ -31,7 +31,7 @@ func TestPollingForALostMessageIsAnError(t *testing.T) {
 	m.Losses = 1
 	result, err := explore.Check(m)
 	require.ErrorIs(t, err, errUnwanted)
-	require.ErrorContains(t, err, "after 2 steps, messages circle for ever")
+	require.ErrorContains(t, err, "after 2 steps, messages circle forever")
 	require.ErrorContains(t, err, `b lose from a: "job"`)
 	require.False(t, result.Complete())
 }
@@ -65,6 +65,6 @@ func TestSymmetricHidesNoCircle(t *testing.T) {
 	m.Finally = func(views []string) error { return nobodyShows("follower")(views[:1]) }
 	for _, m.Symmetric = range []bool{false, true} {
 		_, err := explore.Check(m)
-		require.ErrorContains(t, err, "messages circle for ever", "Symmetric: %v", m.Symmetric)
+		require.ErrorContains(t, err, "messages circle forever", "Symmetric: %v", m.Symmetric)
 	}
 }

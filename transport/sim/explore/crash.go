@@ -166,7 +166,7 @@ func (s *space) restarted(e *effect, at *moment, c crash, start uint32) effect {
 }
 
 // covers reports whether the search may leave out effect b, because effect a leads to all that b leads to.
-// Without Model.Finally, a may send more than b, because a message may stay in flight for ever.
+// Without Model.Finally, a may send more than b, because a message may stay in flight forever.
 func (s *space) covers(a, b *effect) bool {
 	if a.after != b.after || a.err != nil || len(a.crashes) != len(b.crashes) || !s.safetyOnly && len(a.sent) != len(b.sent) {
 		return false

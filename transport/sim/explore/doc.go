@@ -2,7 +2,7 @@
 // returns the shortest run that breaks an invariant.
 //
 // Use it for a few nodes, a few calls and one or two faults, where it replaces a second model in TLA+ or Promela: it runs
-// the code itself. Use package transport/sim for long runs of large clusters, which it draws at random.
+// the code itself. Use package transport/sim for long runs of large clusters, which it chooses at random.
 //
 //	result := explore.Run(t, explore.Model[bool]{
 //		Nodes:   []coterie.NodeID{"a", "b", "c"},
@@ -47,7 +47,7 @@
 //
 // The hash covers the node's time and journal, and all that is reached from its Core. That includes the value behind an
 // atomic.Pointer, whether a slice is nil, and which pointers, slices and maps share memory. Map order, spare capacity,
-// loggers and a sync.Pool do not count. A Core is refused if it holds an unsafe.Pointer, a sync.Map or a channel with
+// loggers and a sync.Pool do not count. A Core is rejected if it holds an unsafe.Pointer, a sync.Map or a channel with
 // values. The error names the field.
 //
 // The proof rests on these statements of the model's author. The search tests them on a sample of states only, and returns
@@ -61,7 +61,7 @@
 // # Writing a model
 //
 //   - Each node gets one Tick at its start. If the protocol begins there, give it one Call that returns false.
-//   - If a Core asks its user by an event, let a Call give the answer. The Call returns false until the question is open.
+//   - If a Core asks its user by an event, let a Call give the response. The Call returns false until the question is open.
 //   - Name each reused buffer in Model.Ignore. A buffer that keeps the last message multiplies the states.
 //
 // # Limits
@@ -71,7 +71,7 @@
 //
 //   - Always sees the states between steps only.
 //   - Finally sees the runs that end. If no run ends, that is an error. So is a state from which no run without faults ends
-//     or satisfies Finally. A circle of messages that a run can leave is no error.
+//     or satisfies Finally. A circle of messages that a run can leave is not an error.
 //   - Timers fire on time. Calls and crashes take no time. A batch holds one input, or two messages.
 //   - Messages leave in the order of Ready.Send. To let a crash lose an earlier message but not a later one, set Model.Losses.
 //   - A model with Begin has no crash within the first starts.

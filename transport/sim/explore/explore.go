@@ -47,7 +47,7 @@ type search struct {
 	openings []opening       // by the number of a first state
 	equals   []int           // the nodes that act in their order while they are fresh
 	judged   map[state]bool  // the combinations of views that Always has seen
-	ends     map[state]error // the answers of Finally, by combination of views
+	ends     map[state]error // the results of Finally, by combination of views
 	reached  bool            // Sometimes held
 	result   Result
 	next     []successor // the successors of the state that is being expanded
@@ -64,7 +64,7 @@ type successor struct {
 }
 
 // Check explores a model. The error is a *ViolationError, or says what is wrong with the model. The Result counts what was
-// explored until then. An incomplete Result is no error: ask Result.Complete.
+// explored until then. An incomplete Result is not an error: ask Result.Complete.
 func Check[V comparable](model Model[V]) (Result, error) {
 	if err := model.validate(); err != nil {
 		return Result{Limit: endedByError}, err
@@ -105,7 +105,7 @@ func (x *search) run() error {
 	if deep {
 		err = x.checkSymmetry()
 	}
-	if err := cmp.Or(err, x.print.refusal); err != nil {
+	if err := cmp.Or(err, x.print.rejection); err != nil {
 		return err
 	}
 	if err := x.audit(); err != nil {
@@ -171,8 +171,8 @@ func (x *search) explore() error {
 		if x.result.Limit = x.limit(); x.result.Limit != "" {
 			return nil
 		}
-		if err := x.expand(i); err != nil || x.print.refusal != nil {
-			return cmp.Or(x.print.refusal, err)
+		if err := x.expand(i); err != nil || x.print.rejection != nil {
+			return cmp.Or(x.print.rejection, err)
 		}
 	}
 	return nil

@@ -58,7 +58,7 @@ func (h *herald) Ready() coterie.Ready {
 	return h.Take()
 }
 
-var errWaits = errors.New("a node waits for ever")
+var errWaits = errors.New("a node waits forever")
 
 func heralds(resumes, resend bool) explore.Model[bool] {
 	return explore.Model[bool]{

@@ -23,8 +23,8 @@ type fingerprint struct {
 	plans  map[reflect.Type][]field
 	names  map[reflect.Type]uint64
 	funcs  map[string]bool // the fields that held a func
-	// refusal names the first field that held something which cannot be compared.
-	refusal error
+	// rejection names the first field that held something which cannot be compared.
+	rejection error
 
 	now, up   time.Duration    // since epoch, and since the first Tick of the node's incarnation
 	within    string           // the field that is being encoded, as "Type.field"
@@ -175,14 +175,14 @@ func (f *fingerprint) add(v reflect.Value) {
 		f.addChannel(v)
 	default:
 		if !v.IsNil() {
-			f.refuse("an unsafe.Pointer")
+			f.reject("an unsafe.Pointer")
 		}
 	}
 }
 
-func (f *fingerprint) refuse(what string) {
-	if f.refusal == nil {
-		f.refusal = fmt.Errorf("explore: the field %s holds %s, which cannot be compared; keep this state in plain values, "+
+func (f *fingerprint) reject(what string) {
+	if f.rejection == nil {
+		f.rejection = fmt.Errorf("explore: the field %s holds %s, which cannot be compared; keep this state in plain values, "+
 			"or name the field in Model.Ignore if it decides nothing", f.within, what)
 	}
 }
@@ -195,7 +195,7 @@ func (f *fingerprint) addStruct(v reflect.Value) {
 		f.addOutbox(v)
 	case t == syncMapType:
 		if !v.IsZero() {
-			f.refuse("a sync.Map")
+			f.reject("a sync.Map")
 		}
 	case t.PkgPath() == "sync/atomic" && strings.HasPrefix(t.Name(), "Pointer["):
 		load, _ := reflect.PointerTo(t).MethodByName("Load")
@@ -229,7 +229,7 @@ func (f *fingerprint) addChannel(v reflect.Value) {
 		return
 	}
 	if v.Len() > 0 {
-		f.refuse("a channel with values")
+		f.reject("a channel with values")
 		return
 	}
 	// Package reflect does not receive from an unexported field, so a copy of the channel does.
@@ -281,7 +281,7 @@ func (f *fingerprint) addTime(v reflect.Value) {
 	f.buf = append(f.buf, zone...)
 }
 
-// ages is a distance to the present beyond which a number stands for "never" or "long ago".
+// ages is a distance to the current beyond which a number stands for "never" or "long ago".
 const ages = 1 << 60
 
 func (f *fingerprint) addInstant(at time.Duration) {

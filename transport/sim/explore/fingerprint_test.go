@@ -135,7 +135,7 @@ func TestMapWithoutOneOrderIsNoFault(t *testing.T) {
 	require.Contains(t, []int{5, 6}, result.States)
 }
 
-func TestStateThatCannotBeComparedIsRefused(t *testing.T) {
+func TestStateThatCannotBeComparedIsRejected(t *testing.T) {
 	type secret struct{ hidden any }
 	for what, fill := range map[string]func(i int) any{
 		"an unsafe.Pointer":     func(i int) any { return secret{unsafe.Pointer(&i)} },

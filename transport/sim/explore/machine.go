@@ -105,7 +105,7 @@ func (m *machine) start() error {
 	m.note(note{kind: "start", number: m.lasting.incarnation})
 	for _, r := range m.lasting.records {
 		if err := m.core.Replay(m.blobs[r]); err != nil {
-			return fmt.Errorf("%s refuses its own record: %w", id, err)
+			return fmt.Errorf("%s rejects its own record: %w", id, err)
 		}
 	}
 	m.core.Tick(m.time())

@@ -47,7 +47,7 @@ type Model[V comparable] struct {
 	// Lose, if set, names messages that never arrive: those that the model leaves out.
 	Lose func(from, to coterie.NodeID, payload []byte) bool
 	// Late, if set, names the messages that may also arrive just before their receiver's timer is due. By default all
-	// messages may. Each late message multiplies the states, so name only messages whose answer depends on the time.
+	// messages may. Each late message multiplies the states, so name only messages whose response depends on the time.
 	Late func(from, to coterie.NodeID, payload []byte) bool
 	// Ignore names fields that decide nothing, such as counters and buffers, as "Type.field".
 	Ignore []string

@@ -104,7 +104,7 @@ func sorted[V any](set map[sights]V) []sights {
 
 var errUnwanted = errors.New("unwanted views")
 
-// forbid returns an invariant that refuses one combination of views.
+// forbid returns an invariant that rejects one combination of views.
 func forbid(unwanted sights) func([]sight) error {
 	return func(views []sight) error {
 		if padded(views) == unwanted {

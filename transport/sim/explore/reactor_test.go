@@ -82,7 +82,7 @@ func TestLastStepThatIsNotDeterministicIsReported(t *testing.T) {
 	require.False(t, result.Complete())
 }
 
-func TestScriptRefusesAnUnknownNode(t *testing.T) {
+func TestScriptRejectsAnUnknownNode(t *testing.T) {
 	for step, script := range map[string]func(*explore.Script){
 		"Deliver": func(s *explore.Script) { s.Deliver("a", "B") },
 		"Pass":    func(s *explore.Script) { s.Pass("B", "a") },
@@ -157,7 +157,7 @@ func TestNodeThatAnswersWithoutAChangeHasActed(t *testing.T) {
 }
 
 // No later input replays a step that leads to a known state, or the start of a node that gets no input.
-func TestAnswerOrStartThatIsNotDeterministicIsReported(t *testing.T) {
+func TestResponseOrStartThatIsNotDeterministicIsReported(t *testing.T) {
 	for _, random := range []string{"ask", "start"} {
 		steps := 0
 		_, err := explore.Check(reactors(func(r *reactor, _ time.Time, input string) {

@@ -75,7 +75,7 @@ func Replay[V comparable](model Model[V], run string) error {
 	o := x.plainOpening()
 	for _, token := range tokens {
 		if len(token) < 2 || !tokenForm.MatchString(token) {
-			return fmt.Errorf("explore: Replay: %q is no step", token)
+			return fmt.Errorf("explore: Replay: %q is not a step", token)
 		}
 		if node := int(token[0] - '0'); token[1] == '^' && node < len(x.nodes) && !x.scripting {
 			_, crashes := splitToken(token)
@@ -90,8 +90,8 @@ func Replay[V comparable](model Model[V], run string) error {
 	}
 	for _, token := range tokens {
 		if s, ok := w.stepOf(token); ok {
-			if err := w.judgeStep(s); err != nil || x.print.refusal != nil {
-				return cmp.Or(x.print.refusal, err)
+			if err := w.judgeStep(s); err != nil || x.print.rejection != nil {
+				return cmp.Or(x.print.rejection, err)
 			}
 		}
 	}

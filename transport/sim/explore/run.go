@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
-// ViolationError is a run that breaks an invariant, or in which a Core panics or refuses its own record.
+// ViolationError is a run that breaks an invariant, or in which a Core panics or rejects its own record.
 type ViolationError struct {
 	Err   error      // the error of the invariant, or the fault of the Core
 	Steps int        // the length of the run, with the steps of the script
@@ -48,7 +48,7 @@ type TB interface {
 	Fatalf(format string, args ...any)
 }
 
-// Run explores a model and fails the test on an error. It writes the diagram of a violation to a file in the folder for
+// Run explores a model and fails the test on an error. It writes the diagram of a violation to a file in the directory for
 // temporary files, and names the file. Run also fails the test if a default limit ends the search. A model that sets
 // the limit itself accepts an incomplete Result.
 func Run[V comparable](t TB, model Model[V]) Result {

@@ -29,11 +29,11 @@ func (x *search) begin(o opening) (*walk, error) {
 		return nil, w.violation(err)
 	}
 	if !x.scripting {
-		return w, x.print.refusal
+		return w, x.print.rejection
 	}
 	s := &Script{w: w}
 	x.space.begin(s)
-	if err := cmp.Or(x.print.refusal, s.err); err != nil {
+	if err := cmp.Or(x.print.rejection, s.err); err != nil {
 		return nil, err
 	}
 	return w, w.endScript()
@@ -98,7 +98,7 @@ func (s *Script) Deliver(nodes ...coterie.NodeID) {
 	}
 }
 
-// Pass delivers the messages that are now in flight from one node to another, the oldest first. The answers stay in flight.
+// Pass delivers the messages that are now in flight from one node to another, the oldest first. The responses stay in flight.
 func (s *Script) Pass(from, to coterie.NodeID) {
 	s.check("Pass", from, to)
 	for _, l := range slices.Clone(s.w.letters) {

@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie/transport/sim/explore"
 )
 
-// greeters is a symmetric model. Each node greets the others once, and views the last greeting that it has got.
+// greeters is a symmetric model. Each node sends a handshake to the others once, and views the last handshake that it has got.
 func greeters() explore.Model[string] {
 	m := explore.Model[string]{
 		Nodes: toyIDs, Symmetric: true,

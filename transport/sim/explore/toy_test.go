@@ -16,7 +16,7 @@ const (
 	onTimer
 	onCall
 	onAsk
-	onAnswer
+	onResponse
 	triggers
 )
 
@@ -98,7 +98,7 @@ type atomicRegister struct{ value atomic.Pointer[int] }
 func (r *atomicRegister) get() int      { return *r.value.Load() }
 func (r *atomicRegister) set(value int) { r.value.Store(&value) }
 
-// keyRegister has a map from equal pointers to their values, and the present pointer.
+// keyRegister has a map from equal pointers to their values, and the current pointer.
 type keyRegister struct {
 	values  map[*bool]int
 	present *bool
@@ -208,9 +208,9 @@ func (c *toy) react(now time.Time, trigger, from, value int) {
 		goes := [...]bool{
 			toPeers: peer, toSender: node == from || from < 0 && peer, toNext: node == (c.self+1)%c.nodes, toSelf: !peer,
 		}[r.To]
-		if payload := []byte{byte(max(trigger+1, onAsk)), byte(r.Next % 2)}; goes && trigger != onAnswer && r.Early {
+		if payload := []byte{byte(max(trigger+1, onAsk)), byte(r.Next % 2)}; goes && trigger != onResponse && r.Early {
 			c.SendEarly(toyIDs[node], payload)
-		} else if goes && trigger != onAnswer {
+		} else if goes && trigger != onResponse {
 			c.Send(toyIDs[node], payload)
 		}
 	}

@@ -34,21 +34,21 @@ const (
 
 // CaptureConfig configures a Capture.
 type CaptureConfig struct {
-	// Nodes lists all nodes in any order; required, at most 256. A Capture refuses the messages of a Capture with other Nodes.
+	// Nodes lists all nodes in any order; required, at most 256. A Capture rejects the messages of a Capture with other Nodes.
 	Nodes []coterie.NodeID
 	// Describer names the sent messages in the diagram. Many goroutines call it at once. By default no content is recorded.
 	Describer coterie.Describer
 	Limit     int          // newest records kept, each of about 100 bytes with a vector and a text; default 50,000
-	Log       *slog.Logger // warns of refused messages; default silent
+	Log       *slog.Logger // warns of rejected messages; default silent
 
-	// Logger is the former name of Log.
+	// Logger is the previous name of Log.
 	//
 	// Deprecated: use Log.
 	Logger *slog.Logger
 }
 
 // Capture is a coterie.Transport that records its messages with vector timestamps, for [Merge].
-// It adds a header to each payload, so every node needs a Capture. It refuses and counts messages without the header.
+// It adds a header to each payload, so every node needs a Capture. It rejects and counts messages without the header.
 //
 // To see the effects of [Faults], put the Capture outside: NewCapture(faults.Transport(tcp), cfg).
 // Around a channel of a transport.Mux, a Capture does not record the forwarded calls on the channel's side.
@@ -59,7 +59,7 @@ type Capture struct {
 	self     int // index in cfg.Nodes
 	checksum uint32
 	start    time.Time
-	refused  atomic.Uint64
+	rejected atomic.Uint64
 	notices  notice.Limiter
 
 	mu       sync.Mutex
@@ -125,8 +125,8 @@ func (c *Capture) Receive(handle func(from coterie.NodeID, payload []byte)) {
 		if err == nil {
 			c.stamp(r)
 			handle(from, payload)
-		} else if n := c.refused.Add(1); c.notices.Due(fmt.Sprintf("%s %T", from, err)) { // by peer and kind of fault
-			c.cfg.Log.Warn("live: message refused", "node", c.LocalID(), "peer", from, "refused", n, "error", err)
+		} else if n := c.rejected.Add(1); c.notices.Due(fmt.Sprintf("%s %T", from, err)) { // by peer and kind of fault
+			c.cfg.Log.Warn("live: message rejected", "node", c.LocalID(), "peer", from, "refused", n, "error", err)
 		}
 	})
 }
@@ -215,5 +215,5 @@ type CaptureMetrics struct {
 func (c *Capture) Metrics() CaptureMetrics {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return CaptureMetrics{Recorded: c.recorded, Evicted: c.recorded - uint64(len(c.records)), Refused: c.refused.Load()}
+	return CaptureMetrics{Recorded: c.recorded, Evicted: c.recorded - uint64(len(c.records)), Refused: c.rejected.Load()}
 }

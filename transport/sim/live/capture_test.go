@@ -157,7 +157,7 @@ func receiveRaw(t *testing.T, log io.Writer, messages ...[]byte) (b *live.Captur
 	return b, payloads
 }
 
-func TestCaptureRefusesAndCountsMessagesWithoutTheHeader(t *testing.T) {
+func TestCaptureRejectsAndCountsMessagesWithoutTheHeader(t *testing.T) {
 	var log strings.Builder
 	bare, newer := append([]byte{1}, make([]byte, 100)...), append([]byte{2}, goldenMessage[1:]...)
 	b, payloads := receiveRaw(t, &log, bare, newer, nil, goldenMessage[:20], goldenMessage)

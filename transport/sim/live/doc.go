@@ -22,7 +22,7 @@
 //
 // Faults act on messages and appends, not on the kernel: connections stay open during a partition.
 // Traffic with nodes outside Config.Nodes, and reads from disks, are not affected.
-// A link delays at most 32 MiB, and loses further messages. The seed fixes the draws, but not the order of real events.
+// A link delays at most 32 MiB, and loses further messages. The seed fixes the random choices, but not the order of real events.
 //
 // # Faults
 //
@@ -34,7 +34,7 @@
 //	full            writes fail with sim.ErrFull
 //	crash           calls Config.Crash, and Config.Restart at the end
 //
-// Run refuses all other kinds, among them the faults of clocks. It also refuses Disk.Slow and Disk.Crash.
+// Run rejects all other kinds, among them the faults of clocks. It also rejects Disk.Slow and Disk.Crash.
 // If link or disk faults overlap, the newest active fault counts.
 //
 // A fault touches its Nodes. A cut, link or far fault touches either its Nodes or its To: the shorter list that holds targets only.

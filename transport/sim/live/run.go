@@ -23,10 +23,10 @@ type Report struct {
 	Down   []coterie.NodeID // nodes that need a restart: Config.Restart failed, or it is nil and their Journal failed
 }
 
-// Run plays a schedule in real time. It returns after the last fault, when the context ends, or at the first error of a callback.
+// Run plays a schedule in real time. It returns after the last fault, when the context is done, or at the first error of a callback.
 // In each case Run first ends all faults, and then restarts the nodes that it crashed. If a callback panics, Run heals and panics.
 //
-// Run injects nothing if the schedule is refused or the system is unhealthy at the start. A second Run at the same time is an error.
+// Run injects nothing if the schedule is rejected or the system is unhealthy at the start. A second Run at the same time is an error.
 func (f *Faults) Run(ctx context.Context, schedule sim.Schedule) (Report, error) {
 	if !f.running.CompareAndSwap(false, true) {
 		return Report{}, errors.New("live: another Run is in progress")

@@ -124,7 +124,7 @@ func TestFailedRestartEndsTheRun(t *testing.T) {
 	})
 }
 
-func TestRunRefusesABadScheduleBeforeTheFirstFault(t *testing.T) {
+func TestRunRejectsABadScheduleBeforeTheFirstFault(t *testing.T) {
 	for want, bad := range map[string]sim.Fault{
 		`unknown node ["x"]`:             during(sim.FaultPartition, "x", 5, 6),
 		`(partition): it touches ["a"]`:  during(sim.FaultPartition, "a", 5, 6),

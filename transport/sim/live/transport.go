@@ -15,7 +15,7 @@ import (
 // Transport wraps the transport of a node. The result keeps the optional methods of packages tcp and udp, and of a
 // channel of a Mux: SendParts, WatchPeers, LocatePeer, SetPeer, Peer, Side and Addr. Closing it closes the wrapped transport.
 //
-// While a fault holds on a link, Send cannot return the errors of the wrapped transport. A refused message counts in Metrics.Lost.
+// While a fault holds on a link, Send cannot return the errors of the wrapped transport. A rejected message counts in Metrics.Lost.
 // When the fault ends, its delayed messages leave at once.
 func (f *Faults) Transport(below coterie.Transport) coterie.Transport {
 	self := below.LocalID()

@@ -131,7 +131,7 @@ func drawDetails(t *rapid.T, f *sim.Fault, limits sim.Limits) {
 	}
 }
 
-// milliseconds draws a duration in whole milliseconds, so that a shrunk schedule is easy to read.
+// milliseconds chooses a duration in whole milliseconds, so that a shrunk schedule is easy to read.
 func milliseconds(t *rapid.T, name string, most time.Duration) time.Duration {
 	return time.Duration(rapid.Int64Range(0, max(most.Milliseconds(), 0)).Draw(t, name)) * time.Millisecond
 }

@@ -19,7 +19,7 @@ type Admission struct {
 	timeout time.Duration // Config.PrepareTimeout
 
 	mu    sync.Mutex                      // guards the fields below
-	nodes map[coterie.NodeID]*participant // the participants with a call or a missing answer
+	nodes map[coterie.NodeID]*participant // the participants with a call or a missing response
 }
 
 // NewAdmission takes Config.MaxOpen and Config.PrepareTimeout.
@@ -30,7 +30,7 @@ func NewAdmission(limit int, timeout time.Duration) *Admission {
 // participant is the use that the calls make of one node.
 type participant struct {
 	calls  int
-	since  time.Time // the begin of the wait for its answer; zero if it has answered
+	since  time.Time // the begin of the wait for its response; zero if it has answered
 	needed time.Time // the last begin or end of a call with the participant
 	vote   bool      // a vote is missing; a node can name its incarnation while its resource hangs
 }
@@ -45,7 +45,7 @@ func (a *Admission) node(n coterie.NodeID) *participant {
 	return p
 }
 
-// endWait ends the wait for a participant's answer.
+// endWait ends the wait for a participant's response.
 func (a *Admission) endWait(n coterie.NodeID, p *participant) {
 	p.since, p.vote = time.Time{}, false
 	if p.calls == 0 {

@@ -28,15 +28,15 @@ func Work(ctx context.Context, id txn.ID, work func(context.Context, txn.ID) err
 	return err
 }
 
-// Await waits for an answer of the core. When ctx ends it calls abort and waits on, for at most the time of grace.
+// Await waits for a response of the core. When ctx ends it calls abort and waits on, for at most the time of grace.
 // The error is coterie.ErrUnknownOutcome, joined with its causes.
-func Await[V any](ctx context.Context, stopped <-chan struct{}, answer <-chan V, grace time.Duration, abort func(reason string)) (V, error) {
-	v, err := waiting.Await(ctx, stopped, answer)
+func Await[V any](ctx context.Context, stopped <-chan struct{}, response <-chan V, grace time.Duration, abort func(reason string)) (V, error) {
+	v, err := waiting.Await(ctx, stopped, response)
 	if err != nil && ctx.Err() != nil {
 		abort(ctx.Err().Error())
 		longer, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
 		defer cancel()
-		v, err = waiting.Await(longer, stopped, answer)
+		v, err = waiting.Await(longer, stopped, response)
 	}
 	switch {
 	case err == nil:

@@ -19,7 +19,7 @@ func (a *Aborted) Add(id txn.ID, saved bool) {
 	}
 }
 
-// Has reports whether work under the ID must be refused.
+// Has reports whether work under the ID must be rejected.
 func (a *Aborted) Has(id txn.ID) bool { return a.saved.Has(id) }
 
 // Save returns the IDs that the store must now write, oldest first. A checkpoint needs all IDs. A Close needs only the

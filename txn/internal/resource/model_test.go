@@ -19,7 +19,7 @@ func TestQueuesAgreeWithAGoroutineForEachCall(t *testing.T) {
 		rapid.SyncTest(t, func(t *rapid.T) {
 			var started results
 			var model []Call
-			takes := map[Method]time.Duration{Prepare: 0, Commit: patience * 3 / 4, Abort: time.Hour}
+			takes := map[Method]time.Duration{Prepare: 0, Commit: timeout * 3 / 4, Abort: time.Hour}
 			c := &calls{serve: func(call Call) { started.add(call); time.Sleep(takes[call.Method]) }}
 			defer c.wg.Wait()
 			t.Repeat(map[string]func(*rapid.T){
@@ -28,9 +28,9 @@ func TestQueuesAgreeWithAGoroutineForEachCall(t *testing.T) {
 					c.add(call)
 					model = append(model, call)
 				},
-				"sleep": func(*rapid.T) { time.Sleep(patience / 2) },
+				"sleep": func(*rapid.T) { time.Sleep(timeout / 2) },
 				"take": func(t *rapid.T) {
-					time.Sleep(time.Duration(len(model)+2) * patience)
+					time.Sleep(time.Duration(len(model)+2) * timeout)
 					require.ElementsMatch(t, model, started.take())
 					model = nil
 				},

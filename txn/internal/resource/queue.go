@@ -22,7 +22,7 @@ type calls struct {
 }
 
 const (
-	patience  = time.Millisecond // how long one call may hold up the others
+	timeout   = time.Millisecond // how long one call may hold up the others
 	slowCalls = 4096             // how many calls get goroutines of their own after a call has blocked
 )
 
@@ -69,14 +69,14 @@ func (c *calls) work(number uint64) {
 // goroutines of their own. The caller holds mu.
 func (c *calls) watch(number uint64) (timer *time.Timer) {
 	seen := c.made
-	timer = time.AfterFunc(patience, func() {
+	timer = time.AfterFunc(timeout, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		switch {
 		case c.worker != number:
 		case c.made != seen:
 			seen = c.made
-			timer.Reset(patience)
+			timer.Reset(timeout)
 		default:
 			c.worker = 0
 			c.slow.Store(slowCalls)

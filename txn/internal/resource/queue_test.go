@@ -36,7 +36,7 @@ func TestBlockedCallDoesNotHoldUpOthers(t *testing.T) {
 				c.add(Call{ID: "behind"})
 			}
 			total += 100
-			time.Sleep(2*patience + 1)
+			time.Sleep(2*timeout + 1)
 			synctest.Wait()
 			require.Equal(t, total, made.Load())
 		}

@@ -27,7 +27,7 @@ func Parse(id txn.ID) (node coterie.NodeID, epoch, seq uint64, ok bool) {
 	return coterie.NodeID(rest), epoch, seq, true
 }
 
-// cutNumber cuts a slash and a number from the end of s. It refuses leading zeros, so that an ID has one spelling.
+// cutNumber cuts a slash and a number from the end of s. It rejects leading zeros, so that an ID has one spelling.
 func cutNumber(s string) (rest string, n uint64, ok bool) {
 	const largest = "18446744073709551615"
 	i := len(s) - 1

@@ -223,7 +223,7 @@ func TestCompensationThatOvertakesItsStepCancelsIt(t *testing.T) {
 }
 
 // A service that never ran the step would otherwise report it as compensated.
-func TestMessageAtTheWrongServiceIsRefused(t *testing.T) {
+func TestMessageAtTheWrongServiceIsRejected(t *testing.T) {
 	inWorld(t, "d", func(t *testing.T, w *world) {
 		w.start("stranger")
 		w.deliver(func() int {
@@ -254,7 +254,7 @@ func TestBadInputChangesNothing(t *testing.T) {
 	inWorld(t, "", func(t *testing.T, w *world) {
 		s, before, m := w.services["starter"], w.store.Metrics().Commits, sample
 		for _, m.kind = range []kind{kindChildUndone, kindDone, kindRejected, kindUndone} {
-			require.NoError(t, s.Handle(ctx, m.encode()), "the sender would repeat the report of a forgotten saga for ever")
+			require.NoError(t, s.Handle(ctx, m.encode()), "the sender would repeat the report of a forgotten saga forever")
 		}
 		m.starter = "another"
 		for _, m.kind = range []kind{kindEvent, kindDone} {

@@ -16,7 +16,7 @@
 // # Limits and costs
 //
 // Config.Send must deliver at least once. A saga waits for a service that is down; [Service.Status] names the service.
-// There is no time-out: call [Service.Cancel]. Services trust each other. Records stay until [Service.Forget].
+// There is no timeout: call [Service.Cancel]. Services trust each other. Records stay until [Service.Forget].
 // The repeats of a failing or hanging step delay no new event. First tries that hang do, by Config.Resend for each page of 32.
 // Between two services at most 256 first tries and 256 repeats run at once. Further messages wait for them.
 // In a backlog of over 16,384 new messages, the oldest messages leave with the repeats.

@@ -51,9 +51,9 @@ type entry struct {
 	value []byte
 }
 
-// list returns up to limit entries below a folder, from a key on. The folder ends with a slash.
-func (l *local[T]) list(folder, from string, limit int) (found []entry, err error) {
-	entries, err := l.tx.Scan(l.call, l.prefix+max(folder, from), l.prefix+after(folder))
+// list returns up to limit entries below a directory, from a key on. The directory ends with a slash.
+func (l *local[T]) list(directory, from string, limit int) (found []entry, err error) {
+	entries, err := l.tx.Scan(l.call, l.prefix+max(directory, from), l.prefix+after(directory))
 	if err != nil {
 		return nil, err
 	}
@@ -79,8 +79,8 @@ func (l *local[T]) getAll(keys []string) (entries []entry, _ error) {
 	return entries, nil
 }
 
-// after returns the first key above all keys of a folder.
-func after(folder string) string { return strings.TrimSuffix(folder, "/") + "0" }
+// after returns the first key above all keys of a directory.
+func after(directory string) string { return strings.TrimSuffix(directory, "/") + "0" }
 
 func (l *local[T]) remove(entries []entry) error {
 	for _, e := range entries {

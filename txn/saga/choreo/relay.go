@@ -133,7 +133,7 @@ func (l *lane[T]) repeat() {
 	}
 }
 
-// flush tries each message once, so that a refused message does not block the others.
+// flush tries each message once, so that a rejected message does not block the others.
 func (l *lane[T]) flush() {
 	l.last = nil
 	for from := ""; ; {
@@ -195,13 +195,13 @@ func (l *lane[T]) sendPage(keys []string) {
 		l.flying[e.key] = true
 		l.wg.Go(func() { l.results <- sendResult{e.key, l.send(e.value)} })
 	}
-	patience := time.NewTimer(l.cfg.Resend)
-	defer patience.Stop()
+	timeout := time.NewTimer(l.cfg.Resend)
+	defer timeout.Stop()
 	for slices.ContainsFunc(page, func(e entry) bool { return l.flying[e.key] }) {
 		select {
 		case result := <-l.results:
 			l.take(result)
-		case <-patience.C:
+		case <-timeout.C:
 			return
 		}
 	}

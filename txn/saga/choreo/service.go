@@ -24,7 +24,7 @@ type Tx interface {
 	Get(ctx context.Context, key string) ([]byte, bool, error)
 	// Put sets a key.
 	Put(ctx context.Context, key string, value []byte) error
-	// Delete removes a key. A missing key is no error.
+	// Delete removes a key. A missing key is not an error.
 	Delete(ctx context.Context, key string) error
 	// Scan yields the keys from from and below to, in byte order. If it stops early, the transaction must not commit.
 	Scan(ctx context.Context, from, to string) (iter.Seq2[string, []byte], error)

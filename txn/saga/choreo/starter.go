@@ -176,7 +176,7 @@ func (s *Service[T]) Status(ctx context.Context, id string) (status Status, err 
 }
 
 // Wait returns nil when a saga of this starter is done, and a [*saga.CompensatedError] when it is compensated.
-// If ctx ends first, the saga continues.
+// If ctx is done first, the saga continues.
 func (s *Service[T]) Wait(ctx context.Context, id string) error {
 	ended := make(chan struct{}, 1)
 	s.mu.Lock()

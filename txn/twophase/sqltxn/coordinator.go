@@ -22,7 +22,7 @@ import (
 
 // Config describes a Coordinator. Dir and Databases are required.
 type Config struct {
-	// Dir is the folder of the journal. Each instance needs its own folder, on a disk that outlives the process.
+	// Dir is the directory of the journal. Each instance needs its own directory, on a disk that outlives the process.
 	Dir string
 	// Databases has the pools by name. A name has up to 24 letters, digits, '-' and '_'. The Coordinator closes no pool.
 	Databases map[string]*sql.DB
@@ -58,10 +58,10 @@ type Coordinator struct {
 	journal   *journal
 	members   map[string]*member
 
-	life    context.Context // ends at Close
-	stop    context.CancelFunc
-	closing sync.Mutex // orders enter and Close
-	running sync.WaitGroup
+	lifetime context.Context // ends at Close
+	stop     context.CancelFunc
+	closing  sync.Mutex // orders enter and Close
+	running  sync.WaitGroup
 
 	committed, aborted, failures atomic.Uint64
 }
@@ -80,7 +80,7 @@ type listing struct {
 }
 
 // Open opens the journal, and checks the servers, which must be up. It ends the transactions that an earlier start has left.
-// If a server refuses that for now, the Coordinator goes on trying. The error is wal.ErrLocked if another process has the folder.
+// If a server rejects that for now, the Coordinator goes on trying. The error is wal.ErrLocked if another process has the directory.
 func Open(ctx context.Context, cfg Config) (_ *Coordinator, err error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -100,7 +100,7 @@ func Open(ctx context.Context, cfg Config) (_ *Coordinator, err error) {
 		return nil, errors.Join(fmt.Errorf("sqltxn: journal in %s: %w", cfg.Dir, err), c.files.Close())
 	}
 	c.log.Info("sqltxn: started", "dir", cfg.Dir, "journal", journalName(c.journal.identity))
-	c.life, c.stop = context.WithCancel(context.Background())
+	c.lifetime, c.stop = context.WithCancel(context.Background())
 	for _, m := range c.members {
 		m.handles = openHandles()
 		m.listed.Store(&listing{at: time.Now()})
@@ -114,7 +114,7 @@ func Open(ctx context.Context, cfg Config) (_ *Coordinator, err error) {
 func (c *Coordinator) enter() error {
 	c.closing.Lock()
 	defer c.closing.Unlock()
-	if c.life.Err() != nil {
+	if c.lifetime.Err() != nil {
 		return fmt.Errorf("sqltxn: %w", coterie.ErrClosed)
 	}
 	c.running.Add(1)

@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	// answerTimeout bounds one attempt to end or list transactions. A connection may die without a word.
-	answerTimeout = 10 * time.Second
-	// poolPatience is the wait for a connection before the pool is widened.
-	poolPatience = 250 * time.Millisecond
+	// responseTimeout bounds one attempt to end or list transactions. A connection may die without a word.
+	responseTimeout = 10 * time.Second
+	// poolTimeout is the wait for a connection before the pool is widened.
+	poolTimeout = 250 * time.Millisecond
 	// detachPause lets a server finish the close of a connection, before another connection ends its transaction.
 	detachPause = 100 * time.Millisecond
 )
@@ -91,7 +91,7 @@ func (d *database) settle(ctx context.Context, decide func(xid) outcome) (left [
 		return nil, d.wrap(err)
 	}
 	defer d.spare.Release(1)
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	conn, err := d.connect(ctx)
 	if err != nil {
@@ -146,7 +146,7 @@ func (d *database) endBranches(ctx context.Context, conn *sql.Conn, found []xid,
 // not do: after a restart of the server, the pool gives its place to one of these users.
 func (d *database) connect(ctx context.Context) (*sql.Conn, error) {
 	for attempt := 0; ; attempt++ {
-		short, cancel := context.WithTimeout(ctx, backoff.Policy{First: poolPatience, Longest: answerTimeout}.Exact(attempt))
+		short, cancel := context.WithTimeout(ctx, backoff.Policy{First: poolTimeout, Longest: responseTimeout}.Exact(attempt))
 		extra := 0
 		if attempt > 0 {
 			extra = widen(d.pool)

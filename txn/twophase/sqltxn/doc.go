@@ -1,7 +1,7 @@
 // Package sqltxn commits one transaction in several SQL databases, or in none. It speaks PREPARE TRANSACTION to PostgreSQL, and
 // XA to MySQL and MariaDB. It works on a *sql.DB, and imports no driver.
 //
-// One process needs a [Coordinator] and a folder for its journal. If the databases belong to different services, give each
+// One process needs a [Coordinator] and a directory for its journal. If the databases belong to different services, give each
 // service's twophase.Node a [Participant]. If one side is a message, an outbox is simpler: see mq.SQLOutbox.
 //
 // Here orders is a *sql.DB of PostgreSQL, and stock is one of MySQL. Check the errors of Open and Run.
@@ -18,9 +18,9 @@
 //
 // # Guarantees
 //
-//   - A transaction has one outcome in all databases, through lost answers, ended contexts, and crashes of the process or a server.
+//   - A transaction has one outcome in all databases, through lost responses, ended contexts, and crashes of the process or a server.
 //   - The decision is synced before the first commit. When Run returns nil, every database shows the transaction.
-//   - Instances with their own folders may share the databases. Each one ends only the transactions that carry its random identity.
+//   - Instances with their own directories may share the databases. Each one ends only the transactions that carry its random identity.
 //   - No connection returns to its pool inside a transaction.
 //   - A commit or rollback uses the connection of its work. The recovery needs another one. If the pool stays full, the Coordinator
 //     raises its MaxOpenConns by one for a moment, because all its users may be waiting for the locks of a prepared transaction.
@@ -50,12 +50,12 @@
 // A prepared transaction holds its locks until its instance ends it. Alert on Metrics.OldestInDoubt, which covers all instances,
 // and on Metrics.ListAge. [Coordinator.InDoubt] lists the transactions.
 //
-//   - If an instance is dead, call [Open] with its folder, on any machine. Start its Nodes too, if it had Participants.
+//   - If an instance is dead, call [Open] with its directory, on any machine. Start its Nodes too, if it had Participants.
 //     Close it when InDoubt lists no branch that is Own.
-//   - If the folder is lost, call [Coordinator.Resolve] for each transaction. Commit it if one database already shows its data.
+//   - If the directory is lost, call [Coordinator.Resolve] for each transaction. Commit it if one database already shows its data.
 //     Otherwise roll it back: Run has not returned nil, although it may have returned txn.ErrNotVisible.
 //
-// Never restore or copy the folder: treat it as lost instead. A copy takes up to 256 of the following transactions for aborted, and
+// Never restore or copy the directory: treat it as lost instead. A copy takes up to 256 of the following transactions for aborted, and
 // leaves all later ones to the operator. A transaction may also return with a restored database. The journal decides it as before,
 // unless more than 4,096 aborts and starts have followed. It then leaves the transaction to the operator.
 //

@@ -20,8 +20,8 @@ const (
 
 // watch sweeps until Close. One sweep at the start would not do: a server may execute a PREPARE after its sender has given up or died.
 func (c *Coordinator) watch(m *member) {
-	for backoff.Sleep(c.life, sweepInterval) == nil {
-		c.sweep(c.life, m)
+	for backoff.Sleep(c.lifetime, sweepInterval) == nil {
+		c.sweep(c.lifetime, m)
 		if !c.journal.checkpointDue() {
 			continue
 		}
@@ -134,7 +134,7 @@ type Metrics struct {
 	Failures      uint64        `help:"Times that the prepared transactions of a database could not be listed or ended."`
 	InDoubt       int           `help:"Prepared transactions of all instances, in the newest list of each database."`
 	OldestInDoubt time.Duration `help:"The age of the oldest of these transactions."`
-	ListAge       time.Duration `help:"The age of the oldest of these lists. It grows while a database gives no connection or no answer."`
+	ListAge       time.Duration `help:"The age of the oldest of these lists. It grows while a database gives no connection or no response."`
 }
 
 // Metrics returns the counters. It asks no database.

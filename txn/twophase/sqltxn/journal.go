@@ -56,7 +56,7 @@ type journal struct {
 	failure  error
 }
 
-// start is one Open. A copy of the folder goes on with the same numbers, but draws another token.
+// start is one Open. A copy of the directory goes on with the same numbers, but generates another token.
 type start struct{ token, first uint64 }
 
 func dot(number uint64) clock.Dot { return clock.Dot{Node: "n", Seq: number} }
@@ -149,7 +149,7 @@ func (j *journal) outcome(id txn.ID) (_ outcome, own bool) {
 	switch {
 	case i < 0, number < j.horizon, number > j.last:
 		return unknown, false
-	case i+1 < len(j.starts) && number >= j.starts[i+1].first: // that start went on after this folder was copied
+	case i+1 < len(j.starts) && number >= j.starts[i+1].first: // that start went on after this directory was copied
 		return unknown, false
 	case j.active[number]:
 		return unknown, true

@@ -190,7 +190,7 @@ func TestIdentifiersComeBackAndNeedNoQuoting(t *testing.T) {
 	})
 }
 
-func TestOldServersAreRefused(t *testing.T) {
+func TestOldServersAreRejected(t *testing.T) {
 	for version, want := range map[string]bool{
 		"5.6.51": false, "5.7.7-log": true, "8.4.0": true, "10.4.34-MariaDB": false, "10.11.6-MariaDB-0+deb12u1": true, "other": false,
 	} {

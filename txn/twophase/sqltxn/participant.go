@@ -43,7 +43,7 @@ func (c *Coordinator) Participant(database string) (*Participant, error) {
 }
 
 // Join returns the Tx of a transaction, and begins it at the first call. The Tx keeps a connection until the decision, also after
-// ctx has ended. For a remote coordinator, call Node.Enlist next. [Coordinator.Run] has the rules for the work.
+// ctx is done. For a remote coordinator, call Node.Enlist next. [Coordinator.Run] has the rules for the work.
 //
 // The error is txn.ErrUnknown if the transaction is over. It is coterie.ErrTooLarge if the ID has over 64 bytes, escaped as in a URL.
 // A coordinator's name of 40 letters and digits leaves enough room.
@@ -69,8 +69,8 @@ func (p *Participant) join(ctx context.Context, x xid) (*session, error) {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(p.c.life, cancel)()
-	s, err := p.db.begin(ctx, p.c.life, x, p.c.isolation)
+	defer context.AfterFunc(p.c.lifetime, cancel)()
+	s, err := p.db.begin(ctx, p.c.lifetime, x, p.c.isolation)
 	if err != nil {
 		return nil, fmt.Errorf("sqltxn: %w", err)
 	}
@@ -86,7 +86,7 @@ func (p *Participant) admit(id txn.ID, s *session) (*session, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !ofNode(id) || p.ended.Has(id) {
-		return nil, fmt.Errorf("sqltxn: %q is over, or is no ID of a Node: %w", id, txn.ErrUnknown)
+		return nil, fmt.Errorf("sqltxn: %q is over, or is not an ID of a Node: %w", id, txn.ErrUnknown)
 	}
 	if s != nil {
 		p.open[id] = s
@@ -102,7 +102,7 @@ func ofNode(id txn.ID) bool {
 
 // Prepare implements txn.Participant. It never votes ReadOnly.
 func (p *Participant) Prepare(ctx context.Context, id txn.ID) (txn.Vote, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	s, err := p.admit(id, nil)
 	switch {
@@ -145,10 +145,10 @@ func (p *Participant) end(ctx context.Context, id txn.ID, commit bool) error {
 	if err := p.db.finish(ctx, p.c.journal.identity, id, commit); err != nil || !commit {
 		return err
 	}
-	// The coordinator must not forget a commit whose branch has the identity of a lost folder.
+	// The coordinator must not forget a commit whose branch has the identity of a lost directory.
 	left, err := p.db.list(ctx)
 	if s == nil && slices.ContainsFunc(left, func(x xid) bool { return x.id == id && x.database == p.db.name }) {
-		return fmt.Errorf("sqltxn: %s was prepared with another Config.Dir: use that folder, or commit by Resolve", id)
+		return fmt.Errorf("sqltxn: %s was prepared with another Config.Dir: use that directory, or commit by Resolve", id)
 	}
 	return err
 }

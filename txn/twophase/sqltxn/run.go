@@ -18,9 +18,9 @@ import (
 
 // Run runs one transaction over the named databases. The function work gets a Tx for each name. If it returns an error or
 // panics, the transaction aborts. So does a call of Commit or Rollback, and the work must not send such a statement either.
-// Prepare statements on the Tx, because Tx.Stmt refuses the statements of the pool. The end of ctx interrupts each statement.
+// Prepare statements on the Tx, because Tx.Stmt rejects the statements of the pool. The end of ctx interrupts each statement.
 //
-// Run returns nil when all these databases have committed. After the decision it waits for a server that is down, until ctx ends.
+// Run returns nil when all these databases have committed. After the decision it waits for a server that is down, until ctx is done.
 // Otherwise the error is
 //   - txn.ErrAborted, with the error of work, of ctx or of a database: nothing happened;
 //   - txn.ErrNotVisible: the transaction is committed, and the Coordinator completes it in the background. Do not repeat it;
@@ -41,7 +41,7 @@ func (c *Coordinator) Run(ctx context.Context, databases []string, work func(ctx
 	defer c.running.Done()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(c.life, cancel)()
+	defer context.AfterFunc(c.lifetime, cancel)()
 
 	number, id, err := c.journal.begin()
 	if err != nil {

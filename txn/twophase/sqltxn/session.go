@@ -84,7 +84,7 @@ func (s *session) end(ctx context.Context, commit bool) (ended bool) {
 		return false
 	}
 	_ = s.endWork() // it may have ended before
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	statements := []string{s.db.dialect.finish(s.xid, commit)}
 	if s.stage != prepared {

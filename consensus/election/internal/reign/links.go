@@ -6,9 +6,9 @@ import (
 
 // Heartbeats alone go wrong in two ways if links fail for long:
 //
-//   - A leader that can send and not receive would lead for ever. So its Beat tells how long it has heard nobody. The
+//   - A leader that can send and not receive would lead forever. So its Beat tells how long it has heard nobody. The
 //     followers first answer such a Beat, and then disregard it.
-//   - A node that cannot hear the leader would claim, the leader would claim above it, and so on for ever. So a node that
+//   - A node that cannot hear the leader would claim, the leader would claim above it, and so on forever. So a node that
 //     hears both attests that the greater one is alive. The smaller one then follows it, and keeps asking this witness.
 //
 // Both rules use the field Number of Beat and Stale. Releases 1 and 2 send 0 there and ignore it, and a Stale that is

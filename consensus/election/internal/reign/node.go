@@ -84,7 +84,7 @@ func (n *Node[C]) publish(e election.Elected) {
 }
 
 // Leader returns the leader that this node follows, possibly itself, and the epoch. The id is empty if the node knows
-// of no leader. The answer may be out of date when it returns. Only the epoch, checked where the effects are, guards
+// of no leader. The result may be out of date when it returns. Only the epoch, checked where the effects are, guards
 // against that.
 func (n *Node[C]) Leader() (coterie.NodeID, uint64) {
 	n.mu.Lock()
@@ -92,7 +92,7 @@ func (n *Node[C]) Leader() (coterie.NodeID, uint64) {
 	return n.current.Leader, n.current.Epoch
 }
 
-// Watch calls f with the present leader if one is known, then with every change. It makes one call at a time. f must
+// Watch calls f with the current leader if one is known, then with every change. It makes one call at a time. f must
 // not block, and must not call Watch or cancel. When cancel returns, f is not running and is not called again.
 func (n *Node[C]) Watch(f func(election.Elected)) (cancel func()) {
 	n.watching.Lock()
@@ -113,7 +113,7 @@ func (n *Node[C]) Watch(f func(election.Elected)) (cancel func()) {
 	}
 }
 
-// Elect begins an election now, for a caller that knows before the time-out that the leader is gone.
+// Elect begins an election now, for a caller that knows before the timeout that the leader is gone.
 func (n *Node[C]) Elect(ctx context.Context) error {
 	return n.host.Host.Do(ctx, func(now time.Time, g *gated.Core[C]) {
 		g.At(now)

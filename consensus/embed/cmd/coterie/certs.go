@@ -28,7 +28,7 @@ import (
 var certWord = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}(=[][\w.:*,-]*)?$`)
 
 func certs(r *run) error {
-	dir := r.flags.String("dir", "certs", "the `folder` of the files; its authority is used again")
+	dir := r.flags.String("dir", "certs", "the `directory` of the files; its authority is used again")
 	days := r.flags.Int("days", 365, "how long a certificate is good")
 	renew := r.flags.Bool("renew", false, "replace existing certificates, and keep their keys; they keep their hosts unless you name hosts")
 	if err := r.parse(); err != nil {
@@ -44,8 +44,8 @@ func certs(r *run) error {
 			return fmt.Errorf("%s has a certificate of %s already; replace it by -renew", *dir, name)
 		}
 		for _, file := range []string{name + ".pem", name + "-key.pem", "roots.pem"} {
-			if _, err := os.Stat(filepath.Join(*dir, file)); err != nil && *renew { // a wrong folder must not get a new authority
-				return fmt.Errorf("%w; give the folder of the certificate by -dir, or leave out -renew", err)
+			if _, err := os.Stat(filepath.Join(*dir, file)); err != nil && *renew { // a wrong directory must not get a new authority
+				return fmt.Errorf("%w; give the directory of the certificate by -dir, or leave out -renew", err)
 			}
 		}
 	}
@@ -67,10 +67,10 @@ func certs(r *run) error {
 			}
 		}
 		base := filepath.Join(*dir, name)
-		if former, err := tls.LoadX509KeyPair(base+".pem", base+"-key.pem"); err == nil && !named {
-			template.IPAddresses, template.DNSNames = former.Leaf.IPAddresses, former.Leaf.DNSNames
+		if previous, err := tls.LoadX509KeyPair(base+".pem", base+"-key.pem"); err == nil && !named {
+			template.IPAddresses, template.DNSNames = previous.Leaf.IPAddresses, previous.Leaf.DNSNames
 		}
-		if err := keepFormer(base); *renew && err != nil {
+		if err := keepPrevious(base); *renew && err != nil {
 			return err
 		}
 		if err = issue(base, template, authority); err == nil {
@@ -80,15 +80,15 @@ func certs(r *run) error {
 	return err
 }
 
-// keepFormer copies the certificate that a renewal replaces, because it stays valid and may have to be revoked. It refuses a
+// keepPrevious copies the certificate that a renewal replaces, because it stays valid and may have to be revoked. It rejects a
 // revoked certificate, because a renewal keeps the key.
-func keepFormer(base string) error {
-	former, err := transport.LoadIdentity(base+".pem", base+"-key.pem", filepath.Join(filepath.Dir(base), "roots.pem"))
+func keepPrevious(base string) error {
+	previous, err := transport.LoadIdentity(base+".pem", base+"-key.pem", filepath.Join(filepath.Dir(base), "roots.pem"))
 	if err != nil {
 		return err
 	}
-	leaf := former.Certificate.Leaf
-	if err := former.ServerTLS().VerifyConnection(tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf}}); err != nil {
+	leaf := previous.Certificate.Leaf
+	if err := previous.ServerTLS().VerifyConnection(tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf}}); err != nil {
 		return fmt.Errorf("%w; for a new key, move %s.pem* and %[2]s-key.pem away, and leave out -renew", err, base)
 	}
 	return writePEM(base+".pem."+leaf.SerialNumber.Text(16), "CERTIFICATE", leaf.Raw, os.Rename)
@@ -107,7 +107,7 @@ func loadAuthority(dir string) (*tls.Certificate, error) {
 	}
 	authority, err := tls.LoadX509KeyPair(base+".pem", base+"-key.pem")
 	if err != nil {
-		return nil, fmt.Errorf("the authority: %w; run this command in the folder that has roots-key.pem", err)
+		return nil, fmt.Errorf("the authority: %w; run this command in the directory that has roots-key.pem", err)
 	}
 	return &authority, nil
 }
@@ -118,9 +118,9 @@ func issue(base string, template *x509.Certificate, authority *tls.Certificate) 
 	if err != nil {
 		return err
 	}
-	if former, err := tls.LoadX509KeyPair(base+".pem", base+"-key.pem"); err == nil && authority != nil {
-		if key, _ = former.PrivateKey.(*ecdsa.PrivateKey); key == nil {
-			return fmt.Errorf("%s-key.pem is no ECDSA key; move the files of this name away", base)
+	if previous, err := tls.LoadX509KeyPair(base+".pem", base+"-key.pem"); err == nil && authority != nil {
+		if key, _ = previous.PrivateKey.(*ecdsa.PrivateKey); key == nil {
+			return fmt.Errorf("%s-key.pem is not an ECDSA key; move the files of this name away", base)
 		}
 	} else {
 		der, _ := x509.MarshalPKCS8PrivateKey(key) // it knows this curve

@@ -67,8 +67,8 @@ func TestCertificatesSuitStrictClients(t *testing.T) {
 
 func TestProcedureChangeTheAuthority(t *testing.T) {
 	t.Parallel()
-	nodes, former, next := newNodes(t, "ab", quick...), t.TempDir(), t.TempDir()
-	for _, dir := range []string{former, next} {
+	nodes, previous, next := newNodes(t, "ab", quick...), t.TempDir(), t.TempDir()
+	for _, dir := range []string{previous, next} {
 		call("", "certs", "-dir", dir, "a="+nodes[0].http, "b="+nodes[1].http, "admin").ok(t)
 	}
 	homes := map[string]string{"a": t.TempDir(), "b": t.TempDir(), "admin": t.TempDir()}
@@ -79,7 +79,7 @@ func TestProcedureChangeTheAuthority(t *testing.T) {
 		}
 	}
 	for name := range homes {
-		install(name, former, textOf(t, former, "roots.pem"))
+		install(name, previous, textOf(t, previous, "roots.pem"))
 	}
 	for _, n := range nodes {
 		n.flags = append(n.flags, certFlags(homes[n.id], n.id)...)
@@ -94,14 +94,14 @@ func TestProcedureChangeTheAuthority(t *testing.T) {
 		install("admin", from, roots)
 		settled(t, nodes...)
 	}
-	both := textOf(t, next, "roots.pem") + textOf(t, former, "roots.pem")
-	step(former, both)
+	both := textOf(t, next, "roots.pem") + textOf(t, previous, "roots.pem")
+	step(previous, both)
 	step(next, both)
 	step(next, textOf(t, next, "roots.pem"))
 
 	nodes[1].stop() // the nodes connect again, under the new authority alone
 	nodes[1].start(nodes)
 	settled(t, nodes...)
-	install("admin", former, both)
+	install("admin", previous, both)
 	nodes[0].call("get", "k").fails(t, exitFailed, "certificate")
 }

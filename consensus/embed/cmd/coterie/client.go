@@ -93,8 +93,8 @@ func obeysKey(method, path string) bool {
 
 type fault struct{ Error, Code string }
 
-// refusal reads an error. The fault has no code unless a node has sent it.
-func refusal(response *http.Response, body io.Reader) (f fault, _ error) {
+// rejection reads an error. The fault has no code unless a node has sent it.
+func rejection(response *http.Response, body io.Reader) (f fault, _ error) {
 	text, _ := io.ReadAll(io.LimitReader(body, 64<<10))
 	if json.Unmarshal(text, &f) != nil || f.Error == "" {
 		f = fault{Error: fmt.Sprintf("%s answers %s: %.200q; check -url and the certificates, and the version of the node", response.Request.URL.Host, response.Status, bytes.TrimSpace(text))}
@@ -105,14 +105,14 @@ func refusal(response *http.Response, body io.Reader) (f fault, _ error) {
 	return f, f.err()
 }
 
-// conflictError is a refusal that has changed nothing. It tells a backup.Set that no restore has happened.
+// conflictError is a rejection that has changed nothing. It tells a backup.Set that no restore has happened.
 type conflictError struct{ error }
 
 func (conflictError) Is(target error) bool { return target == backup.ErrNotEmpty }
 
 // afterConflict has the next step for the routes whose error names none.
 var afterConflict = map[string]string{
-	"/v1/admin/restore": "; restore into a new cluster with empty folders",
+	"/v1/admin/restore": "; restore into a new cluster with empty directories",
 	"/v1/admin/recover": "; check by coterie status whether the majority is really lost",
 }
 
@@ -128,21 +128,21 @@ func (f fault) err() error {
 	return errors.New(f.Error)
 }
 
-// fetch makes a short request, and returns its whole answer.
-func (c *client) fetch(r request) (answer []byte, err error) {
+// fetch makes a short request, and returns its whole response.
+func (c *client) fetch(r request) (response []byte, err error) {
 	wait, _ := time.ParseDuration(r.query.Get("wait"))
 	r.query.Set("timeout", c.timeout.String())
 	r.silence = c.timeout + wait + slack
-	r.whole = &answer
+	r.whole = &response
 	_, err = c.do(r)
-	return answer, err
+	return response, err
 }
 
-// read makes a GET, and decodes its answer.
+// read makes a GET, and decodes its response.
 func (c *client) read(path string, query url.Values, v any) (raw []byte, err error) {
 	if raw, err = c.fetch(request{method: http.MethodGet, path: path, query: query}); err == nil {
 		if err = json.Unmarshal(raw, v); err != nil {
-			err = fmt.Errorf("the answer is not from coterie: %w; check -url", err)
+			err = fmt.Errorf("the response is not from coterie: %w; check -url", err)
 		}
 	}
 	return raw, err
@@ -175,7 +175,7 @@ func (c *client) request(route string, query url.Values) (err error) {
 	case param != "":
 		query.Set(strings.TrimSuffix(param, "={}"), words[0])
 	case len(parts) == 3 && words[0] == "-":
-		body, err = io.ReadAll(io.LimitReader(c.in, 8<<20)) // the node refuses half of that
+		body, err = io.ReadAll(io.LimitReader(c.in, 8<<20)) // the node rejects half of that
 	case len(parts) == 3:
 		body = []byte(words[0])
 	}

@@ -151,7 +151,7 @@ func newNodes(t *testing.T, letters string, flags ...string) (nodes []*node) {
 // quick are the flags of a cluster that loses leaders.
 var quick = []string{"-found", "-join", "-election-timeout", "200ms"}
 
-// single starts a node without peers. Its long election time-out lets no call fail on a busy machine.
+// single starts a node without peers. Its long election timeout lets no call fail on a busy machine.
 func single(t *testing.T, flags ...string) *node {
 	t.Helper()
 	n := newNodes(t, "a", "-election-timeout", "30s")[0]

@@ -10,12 +10,12 @@ import (
 )
 
 func inspect(r *run) error {
-	sealPath := r.flags.String("seal-file", os.Getenv("COTERIE_SEAL_FILE"), "the `file` with the keys of a sealed folder; default $COTERIE_SEAL_FILE")
+	sealPath := r.flags.String("seal-file", os.Getenv("COTERIE_SEAL_FILE"), "the `file` with the keys of a sealed directory; default $COTERIE_SEAL_FILE")
 	c, err := r.offline()
 	if err != nil {
 		return err
 	}
-	found, err := inspectFolder(r.words[0], *sealPath)
+	found, err := inspectDirectory(r.words[0], *sealPath)
 	if err != nil {
 		return err
 	}
@@ -29,12 +29,12 @@ func inspect(r *run) error {
 		"torn_bytes": found.TornBytes, "damage": append([]string{}, found.Damage...),
 	})
 	if len(found.Damage) > 0 {
-		return errors.New("the folder is damaged; if the other nodes are sound, start this node with an empty folder, and else restore a backup")
+		return errors.New("the directory is damaged; if the other nodes are healthy, start this node with an empty directory, and else restore a backup")
 	}
 	return err
 }
 
-func inspectFolder(dir, sealPath string) (found raft.Inspection, err error) {
+func inspectDirectory(dir, sealPath string) (found raft.Inspection, err error) {
 	var keys *sealed.Keys
 	if sealPath != "" {
 		if keys, err = loadKeys(sealPath); err != nil {

@@ -23,7 +23,7 @@ func loadKeys(path string) (*sealed.Keys, error) {
 type sealFile struct {
 	keys    *sealed.Keys
 	secrets map[uint32]secret        // the content of keys, which does not show it
-	inUse   func() ([]uint32, error) // the keys that the folder needs; nil until the node runs
+	inUse   func() ([]uint32, error) // the keys that the directory needs; nil until the node runs
 }
 
 type secret = [sealed.KeySize]byte
@@ -55,7 +55,7 @@ func (f *sealFile) parse(content []byte) (map[uint32]secret, error) {
 			return err
 		}
 		for _, known := range []map[uint32]secret{secrets, f.secrets} {
-			if former, ok := known[number]; ok && former != key {
+			if previous, ok := known[number]; ok && previous != key {
 				return fmt.Errorf("key %d has other bytes already; keep that key, and give the new key a higher number", number)
 			}
 		}
@@ -76,7 +76,7 @@ func (f *sealFile) checkComplete(secrets map[uint32]secret) error {
 	needed, err := f.inUse()
 	for _, number := range needed {
 		if _, ok := secrets[number]; !ok {
-			return fmt.Errorf("the folder still needs key %d; put its line back", number)
+			return fmt.Errorf("the directory still needs key %d; put its line back", number)
 		}
 	}
 	return err
@@ -99,10 +99,10 @@ func parseKey(words []string) (uint32, secret, error) {
 	return uint32(number), secret(key), nil
 }
 
-// adviseKeys adds the next step to the error of a folder that has other keys, or none.
+// adviseKeys adds the next step to the error of a directory that has other keys, or none.
 func adviseKeys(err error) error {
 	if sealed.Mismatch(err) {
-		return fmt.Errorf("%w; a sealed folder needs its keys in -seal-file, and a plain folder needs no -seal-file", err)
+		return fmt.Errorf("%w; a sealed directory needs its keys in -seal-file, and a plain directory needs no -seal-file", err)
 	}
 	return err
 }

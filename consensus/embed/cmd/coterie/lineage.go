@@ -16,14 +16,14 @@ type source struct {
 	position uint64 // the index of the log
 }
 
-// lineage decides whether a cluster has the data of the backups in a folder. The zero value admits every cluster.
+// lineage decides whether a cluster has the data of the backups in a directory. The zero value admits every cluster.
 type lineage struct {
 	dir    string
 	newest source
 	origin uint64 // of the newest backup that has one
 }
 
-// A backup of release 3 gives its restored cluster no origin. So empty files in the folder keep these verdicts on an origin.
+// A backup of release 3 gives its restored cluster no origin. So empty files in the directory keep these verdicts on an origin.
 const (
 	related   = "related"
 	unrelated = "unrelated"
@@ -64,7 +64,7 @@ func (l lineage) noted(origin uint64, verdict string) bool {
 	return err == nil
 }
 
-// note reports no error, because a folder on a read-only disk must stay restorable.
+// note reports no error, because a directory on a read-only disk must stay restorable.
 func (l lineage) note(origin uint64, verdict string) {
 	if origin != 0 {
 		_ = os.WriteFile(l.file(origin, verdict), nil, 0o600)

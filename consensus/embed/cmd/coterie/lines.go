@@ -77,7 +77,7 @@ func readInto(path string, load func(content []byte) error) ([]byte, error) {
 	return content, nil
 }
 
-// followFile calls load when a file no longer has the content that was seen at the start, and after each later change, until ctx ends.
+// followFile calls load when a file no longer has the content that was seen at the start, and after each later change, until ctx is done.
 func (p *protection) followFile(ctx context.Context, log *slog.Logger, path string, seen []byte, load func(content []byte) error) {
 	loaded := true
 	var warnings *notice.Limiter
@@ -97,13 +97,13 @@ func (p *protection) followFile(ctx context.Context, log *slog.Logger, path stri
 		}
 		if err == nil {
 			loaded = true
-			p.refused.Delete(path)
+			p.rejected.Delete(path)
 			log.Info("coterie: file loaded", "file", path)
 			continue
 		}
-		p.refused.Store(path, true)
+		p.rejected.Store(path, true)
 		if warnings.Due("") {
-			log.Warn("coterie: file refused; the node keeps its last good content; correct it before the next start", "file", path, "err", err)
+			log.Warn("coterie: file rejected; the node keeps its last good content; correct it before the next start", "file", path, "err", err)
 		}
 	}
 }

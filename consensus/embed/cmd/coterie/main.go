@@ -1,8 +1,8 @@
 // Command coterie runs a node of package embed, and talks to a cluster over HTTP.
 //
 //	coterie serve -dev
-//	coterie put greeting hello
-//	coterie get greeting
+//	coterie put handshake hello
+//	coterie get handshake
 //
 // Run it without arguments for all commands and the exit codes. docs/operations.md has the procedures.
 package main
@@ -30,7 +30,7 @@ func commands() []command {
 	return []command{
 		{"serve", "", "run a node; -dev runs one in memory", serve},
 		{"certs", "NAME[=HOST,...]...", "make an authority, and certificates for nodes and clients", certs},
-		{"inspect", "DIR", "read the folder of a stopped node, and change nothing", inspect},
+		{"inspect", "DIR", "read the directory of a stopped node, and change nothing", inspect},
 		{"status", "", "show the members, the leader and the stores", status},
 		{"health", "", "fail if a member is silent, or has a warning", health},
 		{"member list", "", "show the members", status},
@@ -53,9 +53,9 @@ func commands() []command {
 		{"queue redrive", "NAME", "move the dead letters of a queue back into it", plain("POST /v1/queues/{}/redrive")},
 		{"queue purge", "NAME", "remove all messages of a queue", plain("POST /v1/queues/{}/purge")},
 		{"queue delete", "NAME", "remove a queue with its messages", plain("DELETE /v1/queues/{}")},
-		{"backup", "DIR", "add a backup of the cluster to a folder, and verify it", takeBackup},
-		{"backups", "DIR", "list the backups of a folder", listBackups},
-		{"restore", "DIR", "load the newest backup of a folder into an empty cluster", restore},
+		{"backup", "DIR", "add a backup of the cluster to a directory, and verify it", takeBackup},
+		{"backups", "DIR", "list the backups of a directory", listBackups},
+		{"restore", "DIR", "load the newest backup of a directory into an empty cluster", restore},
 		{"recover", "ID...", "make these nodes the whole cluster, after the majority is lost for good", recoverCluster},
 		{"compact", "", "free the disks: drop the old revisions, and take a snapshot on each member", compact},
 		{"version", "", "show the version of this program", version},
@@ -81,7 +81,7 @@ type run struct {
 	command
 	ctx      context.Context
 	flags    *flag.FlagSet
-	words    []string // the arguments after the name of the command; after parse, those that are no flags
+	words    []string // the arguments after the name of the command; after parse, those that are not flags
 	in       io.Reader
 	out, log io.Writer
 }
@@ -125,7 +125,7 @@ func (r *run) overview() (code int) {
 	out := r.out
 	if len(r.words) != 1 || !slices.Contains([]string{"help", "-h", "-help", "--help"}, r.words[0]) {
 		out, code = r.log, exitUsage
-		_, _ = fmt.Fprintf(out, "coterie: %q is no command.\n\n", strings.Join(r.words[:min(len(r.words), 2)], " "))
+		_, _ = fmt.Fprintf(out, "coterie: %q is not a command.\n\n", strings.Join(r.words[:min(len(r.words), 2)], " "))
 	}
 	for _, c := range commands() {
 		_, _ = fmt.Fprintf(out, "  %-28s %s\n", c.name+" "+c.args, c.help)

@@ -25,7 +25,7 @@ func terminal(w io.Writer) bool {
 	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
-// openSet opens the folder of the argument. On a terminal the set shows its progress, until done clears the line.
+// openSet opens the directory of the argument. On a terminal the set shows its progress, until done clears the line.
 func (c *client) openSet() (set *backup.Set, done func(), err error) {
 	if set, err = backup.Open(c.words[0]); err != nil || !terminal(c.log) {
 		return set, func() {}, err
@@ -73,10 +73,10 @@ func listBackups(r *run) error {
 	return errors.Join(c.showFields(map[string]any{"backups": list}), err)
 }
 
-// openExisting is openSet for a command that must not make the folder.
+// openExisting is openSet for a command that must not make the directory.
 func (c *client) openExisting() (set *backup.Set, done func(), ids []backup.ID, err error) {
 	if _, err := os.Stat(c.words[0]); err != nil {
-		return nil, nil, nil, fmt.Errorf("%w; name a folder of coterie backup", err)
+		return nil, nil, nil, fmt.Errorf("%w; name a directory of coterie backup", err)
 	}
 	if set, done, err = c.openSet(); err == nil {
 		ids, err = set.List()
@@ -90,17 +90,17 @@ func compact(r *run) error {
 	if err != nil {
 		return err
 	}
-	var answer []byte
+	var response []byte
 	query := url.Values{"keep_history": {strconv.FormatBool(*keep)}, "timeout": {max(c.timeout, 5*time.Minute).String()}}
-	if _, err := c.do(request{method: http.MethodPost, path: "/v1/admin/compact", query: query, whole: &answer}); err != nil {
+	if _, err := c.do(request{method: http.MethodPost, path: "/v1/admin/compact", query: query, whole: &response}); err != nil {
 		return err
 	}
-	return c.show(answer)
+	return c.show(response)
 }
 
 func takeBackup(r *run) error {
 	keep := r.flags.Uint("keep", 0, "afterwards delete all but so many backups; default keep all")
-	newCluster := r.flags.Bool("new-cluster", false, "accept another cluster than that of the newest backup; -keep then deletes the former backups too")
+	newCluster := r.flags.Bool("new-cluster", false, "accept another cluster than that of the newest backup; -keep then deletes the previous backups too")
 	c, err := r.connect()
 	if err != nil {
 		return err
@@ -143,7 +143,7 @@ func restore(r *run) error {
 		*id = uint64(slices.Max(ids))
 	}
 	if !slices.Contains(ids, backup.ID(*id)) {
-		return fmt.Errorf("%s has the backups %v; name a folder of coterie backup, and one of them by -id", c.words[0], ids)
+		return fmt.Errorf("%s has the backups %v; name a directory of coterie backup, and one of them by -id", c.words[0], ids)
 	}
 	cluster := &remote{client: c}
 	info, err := set.Info(c.ctx, backup.ID(*id))

@@ -16,7 +16,7 @@ import (
 
 func TestBackupAndRestore(t *testing.T) {
 	source, target, dir := single(t, "-dev"), single(t, "-dev"), filepath.Join(t.TempDir(), "backups")
-	target.call("restore", dir).fails(t, exitFailed, "name a folder of coterie backup")
+	target.call("restore", dir).fails(t, exitFailed, "name a directory of coterie backup")
 	assert.NoDirExists(t, dir)
 	source.call("backup", dir, "-keep", "-1").fails(t, exitUsage, "-keep")
 	for i, value := range []string{"1", "2", "3"} {
@@ -39,10 +39,10 @@ func TestBackupAndRestore(t *testing.T) {
 func TestRecoverLeavesASoundClusterAlone(t *testing.T) {
 	nodes := newNodes(t, "ab", "-found", "-election-timeout", "30s")
 	startAll(nodes)
-	leader, former := settled(t, nodes...)
+	leader, previous := settled(t, nodes...)
 	leader.call("recover", "-unsafe", leader.id).fails(t, exitFailed, "whether the majority is really lost")
 	_, cluster := settled(t, nodes...)
-	assert.Equal(t, former, cluster)
+	assert.Equal(t, previous, cluster)
 }
 
 func TestAPartOfABackupIsNoBackup(t *testing.T) {
@@ -53,8 +53,8 @@ func TestAPartOfABackupIsNoBackup(t *testing.T) {
 	defer response.Body.Close()
 	whole, err := io.ReadAll(response.Body)
 	require.NoError(t, err)
-	for _, answer := range [][]byte{nil, []byte("<html>"), whole[:len(whole)/2], whole[:len(whole)-1]} {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write(answer) }))
+	for _, reply := range [][]byte{nil, []byte("<html>"), whole[:len(whole)/2], whole[:len(whole)-1]} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write(reply) }))
 		call("", "backup", dir, "-url", server.URL).fails(t, exitFailed, "no whole backup")
 		server.Close()
 	}
@@ -66,7 +66,7 @@ func TestRecoverFromALostMajority(t *testing.T) {
 	nodes := newNodes(t, "abcd", quick...)
 	a, b := nodes[0], nodes[1]
 	startAll(nodes)
-	_, former := settled(t, nodes...)
+	_, previous := settled(t, nodes...)
 	a.retry("put", "k", "v")
 	a.retry("get", "k") // a has the write
 	a.call("recover", "a", "b").fails(t, exitUsage, "-unsafe")
@@ -85,16 +85,16 @@ func TestRecoverFromALostMajority(t *testing.T) {
 	})
 	nodes[2].start(nodes)
 	_, cluster := settled(t, nodes[:3]...)
-	assert.NotEqual(t, former, cluster)
+	assert.NotEqual(t, previous, cluster)
 	assert.Equal(t, "v", nodes[2].retry("get", "k"))
 }
 
-func TestRecoverFromACopiedFolder(t *testing.T) {
+func TestRecoverFromACopiedDirectory(t *testing.T) {
 	t.Parallel()
 	nodes, copied := newNodes(t, "abc", quick...), t.TempDir()
 	a := nodes[0]
 	startAll(nodes)
-	_, former := settled(t, nodes...)
+	_, previous := settled(t, nodes...)
 	a.retry("put", "k", "before the copy")
 	a.retry("get", "k") // a has the write
 	a.stop()
@@ -111,7 +111,7 @@ func TestRecoverFromACopiedFolder(t *testing.T) {
 	nodes[1].start(nodes)
 	nodes[2].start(nodes)
 	_, cluster := settled(t, nodes...)
-	assert.NotEqual(t, former, cluster)
+	assert.NotEqual(t, previous, cluster)
 	assert.Equal(t, "before the copy", nodes[2].retry("get", "k"))
 }
 
@@ -130,6 +130,6 @@ func TestInspect(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(segments[0], bytes.Replace(content, []byte("the value"), []byte("the VALUE"), 1), 0o600))
 	r := call("", "inspect", "-json", dir)
-	r.fails(t, exitFailed, "the folder is damaged")
+	r.fails(t, exitFailed, "the directory is damaged")
 	assert.Contains(t, decode[struct{ Damage []string }](t, r.out).Damage[0], segments[0])
 }

@@ -65,11 +65,11 @@ func (f *policyFile) nameCallers(next http.Handler) http.Handler {
 }
 
 // nameOf returns the first name of a certificate that the policy knows. These are the names that a Go client may give as its ID.
-// For an unknown certificate it returns a text for the log. That text has a space, so it is no caller of a policy.
+// For an unknown certificate it returns a text for the log. That text has a space, so it is not a caller of a policy.
 func (f *policyFile) nameOf(cert *x509.Certificate) string {
 	var names []string
 	for _, uri := range cert.URIs {
-		name, _ := url.PathUnescape(uri.Opaque) // CheckCertificate refuses a malformed URI
+		name, _ := url.PathUnescape(uri.Opaque) // CheckCertificate rejects a malformed URI
 		if transport.CheckCertificate(cert, coterie.NodeID(name)) == nil {
 			names = append(names, name)
 		}
@@ -94,7 +94,7 @@ func parsePolicy(content []byte) (map[string]*grants, error) {
 		case name == "localhost":
 			return errors.New("each certificate of coterie certs has the name localhost; give the caller another name")
 		case name == "", strings.ContainsAny(name, "* "), strings.HasSuffix(name, ":"):
-			return fmt.Errorf("%q is no caller; want one whole name from a certificate", name)
+			return fmt.Errorf("%q is not a caller; want one whole name from a certificate", name)
 		case callers[name] == nil:
 			callers[name] = new(grants)
 		}

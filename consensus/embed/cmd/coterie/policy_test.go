@@ -125,7 +125,7 @@ func TestAReloadChangesRightsAndSparesOtherCallers(t *testing.T) {
 	waits.Wait()
 }
 
-func TestServeRefusesABrokenPolicyWithItsLine(t *testing.T) {
+func TestServeRejectsABrokenPolicyWithItsLine(t *testing.T) {
 	path, dir := filepath.Join(t.TempDir(), "policy.txt"), filepath.Join(t.TempDir(), "data")
 	words := []string{"serve", "-dir", dir, "-http", "127.0.0.1:0", "-policy-file", path}
 	call("", words...).fails(t, exitUsage, "give -cert-file")

@@ -17,12 +17,12 @@ type protection struct {
 	policyContent, sealContent []byte // as of the start
 	policy                     *policyFile
 	seal                       *sealFile
-	refused                    sync.Map // its keys are the paths whose present content would prevent the next start
+	rejected                   sync.Map // its keys are the paths whose current content would prevent the next start
 }
 
 func (p *protection) warnings() (list []string) {
-	for path := range p.refused.Range {
-		list = append(list, fmt.Sprintf("the file %s was refused; correct it before the next start, as the log says", path))
+	for path := range p.rejected.Range {
+		list = append(list, fmt.Sprintf("the file %s was rejected; correct it before the next start, as the log says", path))
 	}
 	return list
 }

@@ -70,8 +70,8 @@ func TestAReloadKeepsTheLastGoodPolicy(t *testing.T) {
 		saveText(t, p.policyPath, "guest all\nadmin al")
 		p.logs("line 2")
 		require.NoError(t, os.Remove(p.policyPath))
-		p.logs("file refused")
-		require.Contains(t, p.node.Overview(t.Context()).Warnings[0], "policy.txt was refused")
+		p.logs("file rejected")
+		require.Contains(t, p.node.Overview(t.Context()).Warnings[0], "policy.txt was rejected")
 		require.True(t, admits("admin"))
 		require.False(t, admits("guest"))
 
@@ -110,11 +110,11 @@ func TestProcedureChangeTheKeyOfAQuietNode(t *testing.T) {
 		for _, file := range files {
 			saveText(t, file, textOf(t, file)+"x")
 		}
-		call("", "inspect", p.dir, "-seal-file", p.sealPath).fails(t, exitFailed, "the folder is damaged")
+		call("", "inspect", p.dir, "-seal-file", p.sealPath).fails(t, exitFailed, "the directory is damaged")
 	})
 }
 
-func TestASealedFolderOpensOnlyWithItsKeys(t *testing.T) {
+func TestASealedDirectoryOpensOnlyWithItsKeys(t *testing.T) {
 	t.Parallel()
 	dir, plain, home := t.TempDir(), t.TempDir(), t.TempDir()
 	right, wrong := filepath.Join(home, "seal.txt"), filepath.Join(home, "wrong.txt")
@@ -127,16 +127,16 @@ func TestASealedFolderOpensOnlyWithItsKeys(t *testing.T) {
 	segments, _ := filepath.Glob(filepath.Join(dir, "log", "*.wal"))
 	require.False(t, strings.Contains(textOf(t, segments[0]), "the password"))
 
-	for keys, folder := range map[string]string{"": dir, wrong: dir, right: plain} {
-		call("", "inspect", folder, "-seal-file", keys).fails(t, exitFailed, "needs its keys in -seal-file")
-		call("", "serve", "-http", "127.0.0.1:0", "-dir", folder, "-seal-file", keys).fails(t, exitFailed, "needs its keys in -seal-file")
+	for keys, directory := range map[string]string{"": dir, wrong: dir, right: plain} {
+		call("", "inspect", directory, "-seal-file", keys).fails(t, exitFailed, "needs its keys in -seal-file")
+		call("", "serve", "-http", "127.0.0.1:0", "-dir", directory, "-seal-file", keys).fails(t, exitFailed, "needs its keys in -seal-file")
 	}
 	require.Contains(t, call("", "inspect", dir, "-seal-file", right).ok(t), "role: voter")
 	n.serve("-dir", dir, "-seal-file", right)
 	require.Equal(t, "the password", n.retry("get", "k"))
 }
 
-func TestABrokenKeyIsRefusedWithItsLineAndStaysSecret(t *testing.T) {
+func TestABrokenKeyIsRejectedWithItsLineAndStaysSecret(t *testing.T) {
 	path, key := filepath.Join(t.TempDir(), "seal.txt"), strings.Repeat("c3", 32)
 	for _, line := range []string{key, "0 " + key, "1 " + key, "2 " + key[2:], "2," + key, key + " 2", "2 " + key + " x", "2 " + strings.Repeat("0", 64)} {
 		saveText(t, path, firstKey+line)

@@ -58,7 +58,7 @@ http {
 	}
 }`
 
-// behindNginx starts three processes. The proxy has the form of a node, and serves the file page.html of its folder.
+// behindNginx starts three processes. The proxy has the form of a node, and serves the file page.html of its directory.
 func behindNginx(t *testing.T) (proxy, leader *node) {
 	needTool(t, "nginx")
 	nodes := newNodes(t, "abc", "-found", "-hosts", "coterie")

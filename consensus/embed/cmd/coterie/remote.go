@@ -49,7 +49,7 @@ func (d download) Close() error {
 }
 
 func (d download) Write(_ context.Context, _ uint64, w io.Writer) (through uint64, err error) {
-	// Another service, or a proxy that cuts the answer, must not pass for a backup.
+	// Another service, or a proxy that cuts the response, must not pass for a backup.
 	var header dump.Header
 	_, plain, err := dump.Untag(io.TeeReader(d.stream, w))
 	if err == nil {
@@ -59,8 +59,8 @@ func (d download) Write(_ context.Context, _ uint64, w io.Writer) (through uint6
 		return 0, fmt.Errorf("no whole backup has arrived from %s: %w; check -url and the node, and try again", d.from.urls[0], err)
 	}
 	if !d.from.earlier.admit(source{d.origin, header.Through}) {
-		return 0, fmt.Errorf("the folder has the backups of another cluster than %s; if that cluster has lost its data, restore it; "+
-			"otherwise use another folder, or give -new-cluster once", d.from.urls[0])
+		return 0, fmt.Errorf("the directory has the backups of another cluster than %s; if that cluster has lost its data, restore it; "+
+			"otherwise use another directory, or give -new-cluster once", d.from.urls[0])
 	}
 	return 0, nil
 }
@@ -77,7 +77,7 @@ func (r *remote) Restore(_ context.Context, from io.Reader, gap uint64) error {
 	return err
 }
 
-// noteRestore lets the restored cluster add backups to the folder. Without the note, its first backup may need -new-cluster.
+// noteRestore lets the restored cluster add backups to the directory. Without the note, its first backup may need -new-cluster.
 func (r *remote) noteRestore(dir string) {
 	if view, err := r.Freeze(r.ctx); err == nil {
 		lineage{dir: dir}.note(view.(download).origin, related)
@@ -85,7 +85,7 @@ func (r *remote) noteRestore(dir string) {
 	}
 }
 
-// upload guards a file that its owner closes. Package http may go on reading a body after it has returned the answer.
+// upload guards a file that its owner closes. Package http may go on reading a body after it has returned the response.
 type upload struct {
 	mu       sync.Mutex
 	from     io.Reader // nil after stop

@@ -14,7 +14,7 @@ import (
 	"github.com/coterie-go/coterie/replication/backup"
 )
 
-func TestBackupRefusesAnUnrelatedCluster(t *testing.T) {
+func TestBackupRejectsAnUnrelatedCluster(t *testing.T) {
 	lost, empty, dir := single(t, "-dev"), single(t, "-dev"), t.TempDir()
 	lost.call("put", "k", "v").ok(t)
 	lost.call("backup", dir).ok(t)
@@ -42,7 +42,7 @@ func TestBackupsOfRelease3AreJudgedByTheirPosition(t *testing.T) {
 	old := lineage{dir: t.TempDir(), newest: source{0, 50}}
 	assert.True(t, old.admit(source{7, 50}))
 	assert.False(t, old.admit(source{8, 3}))
-	assert.False(t, old.admit(source{8, 70}), "the refused cluster has gone on")
+	assert.False(t, old.admit(source{8, 70}), "the rejected cluster has gone on")
 
 	mixed := old // the old command has made the newest backup
 	mixed.origin = 7
@@ -50,8 +50,8 @@ func TestBackupsOfRelease3AreJudgedByTheirPosition(t *testing.T) {
 	assert.False(t, mixed.admit(source{9, 70 + backup.DefaultGap}))
 }
 
-// The refusal arrives while the upload still reads its file.
-func TestRefusedRestoreFailsCleanly(t *testing.T) {
+// The rejection arrives while the upload still reads its file.
+func TestRejectedRestoreFailsCleanly(t *testing.T) {
 	n, dir := single(t, "-dev"), t.TempDir()
 	for range 8 {
 		n.call("put", "k", strings.Repeat("x", 1_000_000)).ok(t)

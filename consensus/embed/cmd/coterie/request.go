@@ -24,7 +24,7 @@ import (
 
 const (
 	slack      = 3 * time.Second // for the way to a node and back
-	pickTime   = 2 * time.Second // for the answer of a node that another node could replace
+	pickTime   = 2 * time.Second // for the response of a node that another node could replace
 	repeatTime = 4 * time.Minute // a cluster knows an Idempotency-Key for five minutes
 )
 
@@ -37,22 +37,22 @@ type request struct {
 	once         bool      // the route obeys an Idempotency-Key
 	// silence is the longest wait for the next byte. With 0 the request waits as long as its node answers probes.
 	silence time.Duration
-	whole   *[]byte // gets the whole answer; nil for a stream
+	whole   *[]byte // gets the whole response; nil for a stream
 }
 
 // outcome says how a failed attempt has ended.
 type outcome int
 
 const (
-	refused   outcome = iota // another node would say the same
+	rejected  outcome = iota // another node would say the same
 	untouched                // nothing was sent, or a node says that it has done nothing
-	keysFull                 // the table of Idempotency-Keys has refused it
+	keysFull                 // the table of Idempotency-Keys has rejected it
 	undecided                // a node says that it may take effect
-	lost                     // it may have arrived, but no answer of a node has come back
+	lost                     // it may have arrived, but no response of a node has come back
 )
 
 // do tries one node after the other. It repeats a write only if that cannot apply it twice. The caller closes the stream, unless
-// the request has a place for the whole answer.
+// the request has a place for the whole response.
 func (c *client) do(r request) (*stream, error) {
 	c.pick()
 	key := ""
@@ -74,7 +74,7 @@ func (c *client) do(r request) (*stream, error) {
 		errs = errors.Join(errs, err)
 		doubtful = doubtful || (result >= undecided && r.method != http.MethodGet)
 		harmless := !doubtful || (key != "" && time.Since(begun)+r.silence < repeatTime)
-		if result == refused || result == keysFull || !harmless || r.upload != nil || c.ctx.Err() != nil {
+		if result == rejected || result == keysFull || !harmless || r.upload != nil || c.ctx.Err() != nil {
 			break
 		}
 		if result == lost && key != "" {
@@ -106,7 +106,7 @@ func (c *client) pick() {
 
 func (c *client) probeTime() time.Duration { return max(c.timeout, 100*time.Millisecond) }
 
-// answers takes each status below 500 for an answer, because a proxy may hide the probes.
+// answers takes each status below 500 for a response, because a proxy may hide the probes.
 func (c *client) answers(ctx context.Context, node string, within time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
@@ -126,7 +126,7 @@ func (c *client) attempt(r request, key string) (*stream, outcome, error) {
 	out, err := http.NewRequestWithContext(ctx, r.method, c.urls[0]+r.path+"?"+r.query.Encode(), cmp.Or[io.Reader](r.upload, bytes.NewReader(r.body)))
 	if err != nil {
 		s.Close()
-		return nil, refused, c.usage(err)
+		return nil, rejected, c.usage(err)
 	}
 	if token := strings.TrimSpace(os.Getenv("COTERIE_TOKEN")); token != "" { // a flag would show in the list of processes
 		out.Header.Set("Authorization", "Bearer "+token)
@@ -150,7 +150,7 @@ func (c *client) attempt(r request, key string) (*stream, outcome, error) {
 			return nil, 0, nil
 		}
 	}
-	// In TLS 1.3 the refusal of a client certificate comes after the handshake.
+	// In TLS 1.3 the rejection of a client certificate comes after the handshake.
 	if alert, ok := errors.AsType[*net.OpError](err); !connected.Load() || (ok && alert.Op == "remote error") {
 		return nil, untouched, fmt.Errorf("%w; check that the node runs, and -url and the certificates", err)
 	}
@@ -159,7 +159,7 @@ func (c *client) attempt(r request, key string) (*stream, outcome, error) {
 
 // judge reads an error. A proxy answers 503 also after it has passed the request on, so only the codes of a node count.
 func judge(s *stream) (outcome, error) {
-	switch f, err := refusal(s.response, s); {
+	switch f, err := rejection(s.response, s); {
 	case f.Code == "unavailable":
 		return untouched, fmt.Errorf("%w; nothing was changed by this attempt; check coterie status", err)
 	case f.Code == "unknown_outcome":
@@ -169,11 +169,11 @@ func judge(s *stream) (outcome, error) {
 	case s.response.StatusCode >= http.StatusInternalServerError && !slices.Contains([]string{"internal", "diverged", "full"}, f.Code):
 		return lost, err
 	default:
-		return refused, err
+		return rejected, err
 	}
 }
 
-// stream is the body of an answer. A Read fails if the node stalls.
+// stream is the body of a response. A Read fails if the node stalls.
 type stream struct {
 	response *http.Response
 	silence  time.Duration // as in request

@@ -36,7 +36,7 @@ func answering(status int, body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) { http.Error(w, body, status) }
 }
 
-func TestLostAnswerNeverDoublesAWrite(t *testing.T) {
+func TestLostResponseNeverDoublesAWrite(t *testing.T) {
 	n := single(t, "-dev")
 	for name, lose := range map[string]http.HandlerFunc{
 		"unknown": answering(http.StatusGatewayTimeout, `{"error": "x", "code": "unknown_outcome"}`),

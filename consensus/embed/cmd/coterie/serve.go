@@ -25,16 +25,16 @@ func serve(r *run) error {
 	insecure := r.flags.Bool("insecure", false, "listen beyond the loopback without TLS; every caller may then do everything")
 	var files protection
 	r.flags.StringVar(&files.policyPath, "policy-file", "", "the `file` with the rights of the callers; default each certificate may do everything")
-	r.flags.StringVar(&files.sealPath, "seal-file", "", "the `file` with the keys that encrypt the folder; default no encryption")
+	r.flags.StringVar(&files.sealPath, "seal-file", "", "the `file` with the keys that encrypt the directory; default no encryption")
 	cfg, err := embed.LoadConfig(r.flags, r.words)
 	switch {
 	case err != nil:
 	case r.flags.NArg() > 0:
-		err = fmt.Errorf("%q is no flag; write a switch as -found or -found=false", r.flags.Arg(0))
+		err = fmt.Errorf("%q is not a flag; write a switch as -found or -found=false", r.flags.Arg(0))
 	case *dev && (cfg.Dir != "" || len(cfg.Peers) > 0 || cfg.Listen != ""):
 		err = errors.New("-dev keeps no data and has no peers; leave out -dev, or -dir, -peers and -listen")
 	case !*dev && cfg.Dir == "":
-		err = errors.New("give a folder by -dir, or try -dev")
+		err = errors.New("give a directory by -dir, or try -dev")
 	case files.policyPath != "" && cfg.CertFile == "":
 		err = errors.New("-policy-file knows callers by their certificates; give -cert-file, -key-file and -roots-file, which coterie certs makes")
 	case cfg.CertFile == "" && !*insecure && (!loopback(*address) || cfg.Listen != "" && !loopback(cfg.Listen)):
@@ -89,7 +89,7 @@ func serveNode(ctx context.Context, node *embed.Node, handler http.Handler, list
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 15*time.Second)
 	defer cancel()
 	err = errors.Join(err, node.Shutdown(ctx))
-	last, cancel := context.WithTimeout(ctx, 200*time.Millisecond) // for the answers that are being written
+	last, cancel := context.WithTimeout(ctx, 200*time.Millisecond) // for the responses that are being written
 	defer cancel()
 	_ = server.Shutdown(last)
 	return errors.Join(err, server.Close())

@@ -28,7 +28,7 @@ import (
 
 // No process can listen on the port 99999. So the error of Listen shows that serve has tried, and the test opens no port
 // beyond the loopback.
-func TestServeRefusesBeforeItListens(t *testing.T) {
+func TestServeRejectsBeforeItListens(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	serve := func(flags string) result {
 		return call("", append([]string{"serve", "-dir", dir, "-http", "127.0.0.1:99999"}, strings.Fields(flags)...)...)
@@ -39,7 +39,7 @@ func TestServeRefusesBeforeItListens(t *testing.T) {
 	}
 	serve("-dev").fails(t, exitUsage, "leave out -dev")
 	serve("-found true").fails(t, exitUsage, `"true" is no flag`)
-	serve("-dir=").fails(t, exitUsage, "give a folder")
+	serve("-dir=").fails(t, exitUsage, "give a directory")
 	serve("-http 127.0.0.1:0 -id b -peers a=127.0.0.1:99999").fails(t, exitFailed, "-peers does not name this node")
 	assert.NoDirExists(t, dir)
 }
@@ -55,7 +55,7 @@ func TestDevWritesNoFile(t *testing.T) {
 	assert.Contains(t, n.log.String(), "url=http://"+n.http)
 }
 
-func TestAFolderHasOneNodeAndKeepsItsData(t *testing.T) {
+func TestADirectoryHasOneNodeAndKeepsItsData(t *testing.T) {
 	dir := t.TempDir()
 	n := single(t, "-dir", dir)
 	n.call("put", "k", "v").ok(t)
@@ -93,7 +93,7 @@ func TestCertsReplacesNoFileByAccident(t *testing.T) {
 	assert.NoError(t, renewed.Leaf.VerifyHostname("a.example"))
 	assert.NoError(t, renewed.Leaf.VerifyHostname("::2"))
 	require.NoError(t, os.Remove(filepath.Join(dir, "roots-key.pem")))
-	call("", "certs", "-dir", dir, "b").fails(t, exitFailed, "the folder that has roots-key.pem")
+	call("", "certs", "-dir", dir, "b").fails(t, exitFailed, "the directory that has roots-key.pem")
 	assert.NoFileExists(t, filepath.Join(dir, "b.pem"))
 }
 
@@ -133,11 +133,11 @@ func TestTLS(t *testing.T) {
 	}
 	await(t, func() (bool, any) { r := get("/readyz"); return r.StatusCode == http.StatusOK, r.Status })
 
-	former := get("/healthz").TLS.PeerCertificates[0].NotAfter
+	previous := get("/healthz").TLS.PeerCertificates[0].NotAfter
 	call("", "certs", "-dir", dir, "-renew", "a="+a.http).ok(t)
 	await(t, func() (bool, any) {
 		end := get("/healthz").TLS.PeerCertificates[0].NotAfter
-		return end.After(former), end
+		return end.After(previous), end
 	})
 	nodes[1].stop() // the next connection between the nodes has the new certificate
 	nodes[1].start(nodes)

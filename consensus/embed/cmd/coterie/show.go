@@ -24,18 +24,18 @@ import (
 	"github.com/coterie-go/coterie/internal/backoff"
 )
 
-// show prints an answer: as it is for -json, and else one field on each line.
-func (c *client) show(answer []byte) (err error) {
-	in := json.NewDecoder(bytes.NewReader(answer))
+// show prints a response: as it is for -json, and else one field on each line.
+func (c *client) show(response []byte) (err error) {
+	in := json.NewDecoder(bytes.NewReader(response))
 	in.UseNumber()
 	var fields map[string]any
 	if err := in.Decode(&fields); err != nil {
-		return fmt.Errorf("the answer is not from coterie: %w; check -url", err)
+		return fmt.Errorf("the response is not from coterie: %w; check -url", err)
 	}
 	if !c.json {
-		answer = []byte(cmp.Or(outline("", fields), "done\n"))
+		response = []byte(cmp.Or(outline("", fields), "done\n"))
 	}
-	_, err = c.out.Write(answer)
+	_, err = c.out.Write(response)
 	return err
 }
 
@@ -120,7 +120,7 @@ func health(r *run) error {
 		}
 	}
 	if o.Problem != "" || len(o.Members) == 0 {
-		trouble = append(trouble, cmp.Or(o.Problem, "the answer names no member; check -url"))
+		trouble = append(trouble, cmp.Or(o.Problem, "the response names no member; check -url"))
 	}
 	if err := c.showFields(map[string]any{"healthy": len(trouble) == 0, "warnings": trouble}); err != nil || len(trouble) == 0 {
 		return err
@@ -148,11 +148,11 @@ func (r *run) offline() (*client, error) {
 }
 
 func (c *client) showFields(fields map[string]any) error {
-	answer, err := json.Marshal(fields)
+	response, err := json.Marshal(fields)
 	if err != nil {
 		return err
 	}
-	return c.show(append(answer, '\n'))
+	return c.show(append(response, '\n'))
 }
 
 // selectKeys connects, and returns the query for the argument: one key, or a prefix.

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// patience is the time limit of one read, and the interval at which Changes confirms that the store answers.
-	patience = 5 * time.Second
+	// timeout is the time limit of one read, and the interval at which Changes confirms that the store answers.
+	timeout  = 5 * time.Second
 	minPause = 20 * time.Millisecond
 	maxPause = time.Second
 )
@@ -41,7 +41,7 @@ type Copy struct {
 func Load(ctx context.Context, client *kv.Client, span kv.Span) (Copy, error) {
 	c := Copy{client: client, span: span}
 	for {
-		limited, cancel := context.WithTimeout(ctx, patience)
+		limited, cancel := context.WithTimeout(ctx, timeout)
 		page, at, err := client.Range(limited, kv.Get{Span: span, Revision: c.Revision})
 		cancel()
 		if err != nil {
@@ -74,7 +74,7 @@ type Follower struct {
 	reached atomic.Uint64 // a revision that the client's store has had
 }
 
-// Repeat runs attempts, with growing pauses, until ctx ends. It reports their errors, except ErrRestart, kv.ErrReplaced and
+// Repeat runs attempts, with growing pauses, until ctx is done. It reports their errors, except ErrRestart, kv.ErrReplaced and
 // kv.ErrCompacted.
 func (f *Follower) Repeat(ctx context.Context, attempt func(context.Context) error, report func(error)) {
 	pauses := backoff.Policy{First: minPause, Longest: maxPause}
@@ -105,7 +105,7 @@ func (f *Follower) logBreak(reason error) {
 }
 
 // Changes passes each change after a Copy to the function change, until there is an error. A watch alone is silent during an
-// outage, so a second goroutine asks the store at intervals. It calls confirm after each answer.
+// outage, so a second goroutine asks the store at intervals. It calls confirm after each response.
 func (f *Follower) Changes(ctx context.Context, c Copy, change func(kv.Event), confirm func()) error {
 	group, ctx := errgroup.WithContext(ctx)
 	client, before, watch := c.client, f.reached.Swap(c.Revision), c.watch(ctx)
@@ -144,7 +144,7 @@ func (f *Follower) compare(ctx context.Context, before uint64) {
 func (f *Follower) monitor(ctx context.Context, confirm func()) error {
 	for {
 		select {
-		case <-time.After(patience):
+		case <-time.After(timeout):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -160,7 +160,7 @@ func (f *Follower) monitor(ctx context.Context, confirm func()) error {
 }
 
 func (f *Follower) status(ctx context.Context) (kv.Status, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return f.client.Status(ctx)
 }

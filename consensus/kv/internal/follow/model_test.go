@@ -55,10 +55,10 @@ func TestReaderAgreesWithAMapAfterOutagesAndCompactions(t *testing.T) {
 					require.NoError(t, err)
 					delete(model, key)
 				},
-				"cut": func(*rapid.T) { faults.Cut.Store(true); time.Sleep(patience) },
+				"cut": func(*rapid.T) { faults.Cut.Store(true); time.Sleep(timeout) },
 				"heal": func(t *rapid.T) {
 					faults.Cut.Store(false)
-					time.Sleep(patience)
+					time.Sleep(timeout)
 					got := map[string]uint64{}
 					for _, stored := range copied.Range {
 						if e := stored.(kv.Event); !e.Deleted() {

@@ -50,7 +50,7 @@ func must[T any](value T, err error) T {
 // Close stops the store.
 func (s *Store) Close() { _, _ = s.replica.Close(), s.link.Close() }
 
-// Backup returns a function that starts a further store with the present keys and leases. Both panic on an error.
+// Backup returns a function that starts a further store with the current keys and leases. Both panic on an error.
 func (s *Store) Backup() (restore func() *Store) {
 	ctx := context.Background()
 	view := must(s.Client.Freeze(ctx))
@@ -96,8 +96,8 @@ func (s *Store) Connect() (*kv.Client, *Faults) {
 
 // Faults switches the faults of one connection.
 type Faults struct {
-	Cut  atomic.Bool // no request and no answer passes
-	Deaf atomic.Bool // writes are applied, but their answers are lost
+	Cut  atomic.Bool // no request and no response passes
+	Deaf atomic.Bool // writes are applied, but their responses are lost
 
 	Target atomic.Pointer[Store] // gets the requests; another Store stands for a cluster that has lost its disks
 }
@@ -111,17 +111,17 @@ func (c connection) Propose(ctx context.Context, command []byte) ([]byte, error)
 	if c.Cut.Load() {
 		return nil, coterie.ErrNoQuorum
 	}
-	answer, err := c.Target.Load().replica.Propose(ctx, command)
+	response, err := c.Target.Load().replica.Propose(ctx, command)
 	if c.Deaf.Load() {
 		return nil, coterie.ErrUnknownOutcome
 	}
-	return answer, err
+	return response, err
 }
 
 func (c connection) Read(ctx context.Context, query []byte) ([]byte, error) {
-	answer, err := c.Target.Load().replica.Read(ctx, query)
+	response, err := c.Target.Load().replica.Read(ctx, query)
 	if c.Cut.Load() {
 		return nil, coterie.ErrNoQuorum
 	}
-	return answer, err
+	return response, err
 }

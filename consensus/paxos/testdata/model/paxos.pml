@@ -2,7 +2,7 @@
  * Multi-Paxos with membership changes and wiped disks. docs/design.md maps the rules to the code, and lists the omissions.
  * An inline or a predicate with the name of a Go function models that function.
  *
- * A request and its response are one step, unless the network delays one of them. A lost or rejected request is no step.
+ * A request and its response are one step, unless the network delays one of them. A lost or rejected request is not a step.
  * A node may act on its responses at any later time, or never. No clock exists, so a member may campaign at any time.
  */
 

@@ -2,7 +2,7 @@
  * Raft with membership changes and wiped disks. docs/design.md maps the rules to the code, and lists the omissions.
  * An inline or a predicate with the name of a Go function models that function.
  *
- * A request and its response are one step, unless the network delays one of them. A lost or rejected request is no step.
+ * A request and its response are one step, unless the network delays one of them. A lost or rejected request is not a step.
  * A node may act on its responses at any later time, or never. No clock exists, so a node may campaign at any time.
  */
 
@@ -267,7 +267,7 @@ inline handleAppend(n) {
 
 #define lateBetween(n, p) (late.kind == Append && late.from == n && late.to == p || late.kind == AppendReply && late.from == p && late.to == n)
 
-inline acceptAnswer(n, progress) {
+inline acceptResponse(n, progress) {
 	if
 	:: m.loss == progress.loss -> progress.match = max(progress.match, m.index)
 	:: m.loss != progress.loss && !m.outdated ->
@@ -415,7 +415,7 @@ inline deliverRequest() {
 inline deliverResponse() {
 	if
 	:: m.kind == VoteReply && awaits(m.to, Candidate) -> node[m.to].backers = node[m.to].backers | only(m.from)
-	:: m.kind == AppendReply && awaits(m.to, Leader) -> acceptAnswer(m.to, node[m.to].peer[m.from])
+	:: m.kind == AppendReply && awaits(m.to, Leader) -> acceptResponse(m.to, node[m.to].peer[m.from])
 	:: else
 	fi
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/coterie-go/coterie/transport/tcp"
 )
 
-// Zipf draws requests. After each 100,000 of them it adds cold keys that occur only once.
+// Zipf generates requests. After each 100,000 of them it adds cold keys that occur only once.
 func Zipf(requests, keys, cold int) (trace []string) {
 	zipf := rand.NewZipf(rand.New(rand.NewPCG(1, 2)), 1.01, 1, uint64(keys-1))
 	for i := 1; i <= requests; i++ {

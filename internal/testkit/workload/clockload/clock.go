@@ -31,7 +31,7 @@ func HLCNow(b *testing.B) {
 	Parallel(b, func() { hlc.Now() })
 }
 
-// VectorCounts draws a vector of n nodes, and returns their sorted ids.
+// VectorCounts generates a vector of n nodes, and returns their sorted ids.
 func VectorCounts(n int) (map[coterie.NodeID]uint64, []coterie.NodeID) {
 	draw := rand.New(rand.NewPCG(1, uint64(n)))
 	counts, ids := map[coterie.NodeID]uint64{}, make([]coterie.NodeID, n)

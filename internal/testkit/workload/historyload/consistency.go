@@ -13,35 +13,35 @@ import (
 )
 
 type (
-	access = consistency.Access[string]
-	answer = consistency.Answer[string]
+	access   = consistency.Access[string]
+	response = consistency.Answer[string]
 )
 
 // Clients describes clients that are always busy on a linearizable store.
 type Clients struct {
 	Count, Keys int
-	Kinds       []consistency.AccessKind // each operation draws one kind
+	Kinds       []consistency.AccessKind // each operation chooses one kind
 	Values      int                      // the number of values that the clients write; 0 makes each value unique
-	Model       func() consistency.Model[string, access, answer]
+	Model       func() consistency.Model[string, access, response]
 }
 
 // RegisterClients returns clients that read and write one register.
 func RegisterClients(count int) Clients {
 	return Clients{
 		Count: count, Keys: 1, Kinds: []consistency.AccessKind{consistency.Read, consistency.Write},
-		Model: func() consistency.Model[string, access, answer] { return consistency.Register("") },
+		Model: func() consistency.Model[string, access, response] { return consistency.Register("") },
 	}
 }
 
-// Record draws a history: each client's operation takes effect at a random moment between its call and
+// Record generates a history: each client's operation takes effect at a random moment between its call and
 // its return, and the next follows at once.
-func (w Clients) Record(ops int) consistency.History[access, answer] {
+func (w Clients) Record(ops int) consistency.History[access, response] {
 	rng := rand.New(rand.NewPCG(1, 2))
 	type client struct {
 		op      int
 		applied bool
 	}
-	h := make(consistency.History[access, answer], 0, ops)
+	h := make(consistency.History[access, response], 0, ops)
 	clients := make([]client, w.Count)
 	for i := range clients {
 		clients[i].op = -1
@@ -69,7 +69,7 @@ func (w Clients) Record(ops int) consistency.History[access, answer] {
 				in.Old = ""
 			}
 			*c = client{op: len(h)}
-			h = append(h, consistency.Operation[access, answer]{Client: n, In: in, Call: now})
+			h = append(h, consistency.Operation[access, response]{Client: n, In: in, Call: now})
 		case c.op < 0:
 		case !c.applied:
 			c.applied = true
@@ -95,7 +95,7 @@ func (w Clients) Record(ops int) consistency.History[access, answer] {
 }
 
 // Judge checks a history of the clients, which must be linearizable.
-func (w Clients) Judge(b *testing.B, h consistency.History[access, answer]) {
+func (w Clients) Judge(b *testing.B, h consistency.History[access, response]) {
 	b.Helper()
 	r, err := consistency.Linearizable(context.Background(), h, w.Model())
 	if err != nil || r.Verdict != consistency.Holds {
@@ -103,7 +103,7 @@ func (w Clients) Judge(b *testing.B, h consistency.History[access, answer]) {
 	}
 }
 
-// ListAppends draws list-append transactions of 20 clients on a serializable store: one to four operations each
+// ListAppends generates list-append transactions of 20 clients on a serializable store: one to four operations each
 // on ten keys, a key giving way to a new one after 32 appends.
 func ListAppends(n int) consistency.TxnHistory {
 	rng := rand.New(rand.NewPCG(3, 4))

@@ -54,7 +54,7 @@ func Tally(b *testing.B, kind string, nodes int) {
 	}
 }
 
-// QuorumNodes returns the ids of nodes, and a function that returns the answer of a node at once.
+// QuorumNodes returns the ids of nodes, and a function that returns the response of a node at once.
 func QuorumNodes(nodes int) ([]coterie.NodeID, func(context.Context, coterie.NodeID) (int, error)) {
 	ids, values := workload.NodeIDs(nodes), map[coterie.NodeID]int{}
 	for i, id := range ids {
@@ -70,15 +70,15 @@ func QuorumCall(b *testing.B, nodes int) {
 	majority := quorum.Majority(ids...)
 	b.ReportAllocs()
 	for b.Loop() {
-		answers := 0
+		responses := 0
 		r := quorum.Call(context.Background(), majority, nil, get)
 		for _, res := range r.All() {
 			if res.Err == nil {
-				answers++
+				responses++
 			}
 		}
-		if r.Err() != nil || answers != nodes/2+1 {
-			b.Fatal(r.Err(), answers)
+		if r.Err() != nil || responses != nodes/2+1 {
+			b.Fatal(r.Err(), responses)
 		}
 	}
 }

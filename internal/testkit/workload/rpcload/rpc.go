@@ -13,7 +13,7 @@ import (
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
-// EchoCall makes one call and returns the size of the answer.
+// EchoCall makes one call and returns the size of the response.
 type EchoCall func(ctx context.Context, payload []byte) (int, error)
 
 // Echo measures b.N calls, with one caller for each element of calls.
@@ -49,7 +49,7 @@ func EchoN(ctx context.Context, b *testing.B, calls []EchoCall, payload []byte, 
 				begin := time.Now()
 				got, err := call(ctx, payload)
 				if err != nil || got != len(payload) {
-					b.Errorf("answer of %d bytes, %v", got, err)
+					b.Errorf("response of %d bytes, %v", got, err)
 					return
 				}
 				if samples != nil && k%4 == 0 {

@@ -32,7 +32,7 @@ func (e *Edit) Apply(doc *text.Text) (delta text.Delta, err error) {
 	return delta, err
 }
 
-// Typing draws n keystrokes of one author, and returns the text that they end in.
+// Typing generates n keystrokes of one author, and returns the text that they end in.
 func Typing(b *testing.B, n int) (edits []Edit, end string) {
 	b.Helper()
 	rng := rand.New(rand.NewPCG(1, 2))

@@ -16,7 +16,7 @@ import (
 	"github.com/coterie-go/coterie/replication/chain"
 )
 
-// cause recognises the error with which a node may refuse.
+// cause recognises the error with which a node may reject.
 type cause func(error) bool
 
 func oneOf(targets ...error) cause {
@@ -35,7 +35,7 @@ func fullDisk(err error) bool {
 	return err != nil && strings.Contains(err.Error(), syscall.ENOSPC.Error())
 }
 
-// otherSetting recognises a mismatch of a greeting, and any error that names the setting.
+// otherSetting recognises a mismatch of a handshake, and any error that names the setting.
 func otherSetting(name string) cause {
 	field := regexp.MustCompile("(?i)" + name + pick(name == alone, "|members"))
 	return func(err error) bool {
@@ -56,7 +56,7 @@ func (p *process) noteError(_ []string, a slog.Attr) slog.Attr {
 func (g *group) stopped(n id) error {
 	p := g.process(n)
 	if p == nil {
-		return g.refused[n]
+		return g.rejected[n]
 	}
 	if p.node.err == nil {
 		return nil
@@ -64,17 +64,17 @@ func (g *group) stopped(n id) error {
 	return p.node.err()
 }
 
-// mayRefuse starts a node. If the start fails, its error must have the cause.
-func (g *group) mayRefuse(n id, is cause) {
+// mayReject starts a node. If the start fails, its error must have the cause.
+func (g *group) mayReject(n id, is cause) {
 	if err := g.try(n); err != nil && !is(err) {
 		fail("%s does not start, and the error names no cause: %v", n, err)
 	}
 }
 
-// excuse lets the node at fault refuse. It must work, or else report the cause itself. No later step needs an excused node,
+// excuse lets the node at fault reject. It must work, or else report the cause itself. No later step needs an excused node,
 // although it goes on running.
 func (g *group) excuse(n id, is cause) (excused bool) {
-	err := retry(patience, func() error {
+	err := retry(maxWait, func() error {
 		err := g.put(n, "probe", tiny)
 		if err == nil {
 			err = g.shows(n, g.history.keys()...)

@@ -8,25 +8,25 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// PieceIO reads and writes the pieces of snapshots that are sent between nodes. Only one goroutine may use it.
-type PieceIO struct {
-	folder  Folder
-	readers []*reader         // those last used, oldest first
-	writer  *writer           // the snapshot in progress; nil if there is none
-	checks  map[string]*check // by name
+// ChunkIO reads and writes the chunks of snapshots that are sent between nodes. Only one goroutine may use it.
+type ChunkIO struct {
+	directory Directory
+	readers   []*reader         // those last used, oldest first
+	writer    *writer           // the snapshot in progress; nil if there is none
+	checks    map[string]*check // by name
 }
 
-// NewPieceIO returns a PieceIO for a folder.
-func NewPieceIO(f Folder) *PieceIO { return &PieceIO{folder: f, checks: map[string]*check{}} }
+// NewChunkIO returns a ChunkIO for a directory.
+func NewChunkIO(f Directory) *ChunkIO { return &ChunkIO{directory: f, checks: map[string]*check{}} }
 
-// reader is an open snapshot and the offset of its next byte. A peer asks for the pieces in order.
+// reader is an open snapshot and the offset of its next byte. A peer asks for the chunks in order.
 type reader struct {
 	name   string
 	offset int64
 	file   io.ReadCloser
 }
 
-const maxReaders = 8 // this many peers can get a snapshot without a new open for each piece
+const maxReaders = 8 // this many peers can get a snapshot without a new open for each chunk
 
 type writer struct {
 	snapshot File
@@ -35,11 +35,11 @@ type writer struct {
 	file     io.WriteCloser
 }
 
-func (c *PieceIO) wrong(name string, offset int64, err error) error {
-	return fmt.Errorf("%s: snapshot %s at %d: %w", c.folder.Package, name, offset, err)
+func (c *ChunkIO) wrong(name string, offset int64, err error) error {
+	return fmt.Errorf("%s: snapshot %s at %d: %w", c.directory.Package, name, offset, err)
 }
 
-// check sums a snapshot while it is read. Each piece at offset 0 begins a new sum, because a file can decay between transfers.
+// check sums a snapshot while it is read. Each chunk at offset 0 begins a new sum, because a file can decay between transfers.
 type check struct {
 	snapshot File
 	summed   int64 // bytes from the beginning
@@ -47,18 +47,18 @@ type check struct {
 }
 
 // Expect makes Read compare a snapshot with its size and checksum, until Remove.
-func (c *PieceIO) Expect(s File) { c.checks[s.Name] = &check{snapshot: s, hash: xxhash.New()} }
+func (c *ChunkIO) Expect(s File) { c.checks[s.Name] = &check{snapshot: s, hash: xxhash.New()} }
 
 // Read returns limit bytes at an offset. It returns fewer only at the end. If an expected snapshot is damaged, Read returns
-// an error, at the latest for the last piece.
-func (c *PieceIO) Read(name string, offset int64, limit int) ([]byte, error) {
+// an error, at the latest for the last chunk.
+func (c *ChunkIO) Read(name string, offset int64, limit int) ([]byte, error) {
 	data, err := c.read(name, offset, limit)
 	k := c.checks[name]
 	if err != nil || k == nil {
 		return data, err
 	}
 	if int64(len(data)) != min(int64(limit), max(k.snapshot.Size-offset, 0)) {
-		err = fmt.Errorf("%w: the file does not have the %d bytes that the journal says", c.folder.Corrupt, k.snapshot.Size)
+		err = fmt.Errorf("%w: the file does not have the %d bytes that the journal says", c.directory.Corrupt, k.snapshot.Size)
 	} else {
 		err = c.sum(k, offset, data)
 	}
@@ -68,8 +68,8 @@ func (c *PieceIO) Read(name string, offset int64, limit int) ([]byte, error) {
 	return data, nil
 }
 
-// sum adds a piece to the checksum, and compares the checksum at the last piece.
-func (c *PieceIO) sum(k *check, offset int64, data []byte) error {
+// sum adds a chunk to the checksum, and compares the checksum at the last chunk.
+func (c *ChunkIO) sum(k *check, offset int64, data []byte) error {
 	end := offset + int64(len(data))
 	if offset == 0 {
 		k.summed = 0
@@ -95,12 +95,12 @@ func (c *PieceIO) sum(k *check, offset int64, data []byte) error {
 		}
 	}
 	if sum := k.hash.Sum64(); sum != k.snapshot.Checksum {
-		return fmt.Errorf("%w: checksum %016x, the journal says %016x", c.folder.Corrupt, sum, k.snapshot.Checksum)
+		return fmt.Errorf("%w: checksum %016x, the journal says %016x", c.directory.Corrupt, sum, k.snapshot.Checksum)
 	}
 	return nil
 }
 
-func (c *PieceIO) read(name string, offset int64, limit int) ([]byte, error) {
+func (c *ChunkIO) read(name string, offset int64, limit int) ([]byte, error) {
 	if offset < 0 || limit < 0 {
 		return nil, c.wrong(name, offset, fmt.Errorf("%d bytes", limit))
 	}
@@ -123,7 +123,7 @@ func (c *PieceIO) read(name string, offset int64, limit int) ([]byte, error) {
 }
 
 // reader removes and returns an open reader with that name and offset, or opens a new one.
-func (c *PieceIO) reader(name string, offset int64) (*reader, error) {
+func (c *ChunkIO) reader(name string, offset int64) (*reader, error) {
 	for i, r := range c.readers {
 		if r.name == name && r.offset == offset {
 			c.readers = append(c.readers[:i], c.readers[i+1:]...)
@@ -134,14 +134,14 @@ func (c *PieceIO) reader(name string, offset int64) (*reader, error) {
 		_ = c.readers[0].file.Close() // read only: nothing is lost
 		c.readers = append(c.readers[:0], c.readers[1:]...)
 	}
-	file, err := c.folder.Files.Open(name)
+	file, err := c.directory.Files.Open(name)
 	if err != nil {
 		return nil, err
 	}
 	if s, ok := file.(io.Seeker); ok {
 		_, err = s.Seek(offset, io.SeekStart)
 	} else if _, err = io.CopyN(io.Discard, file, offset); errors.Is(err, io.EOF) {
-		err = nil // a piece beyond the end is empty
+		err = nil // a chunk beyond the end is empty
 	}
 	if err != nil {
 		_ = file.Close()
@@ -150,10 +150,10 @@ func (c *PieceIO) reader(name string, offset int64) (*reader, error) {
 	return &reader{name: name, offset: offset, file: file}, nil
 }
 
-// Write appends a piece to the snapshot in progress. The piece at offset 0 starts the snapshot again. When the last
-// piece is written and the checksum is right, the snapshot becomes durable. After an error the whole snapshot is
+// Write appends a chunk to the snapshot in progress. The chunk at offset 0 starts the snapshot again. When the last
+// chunk is written and the checksum is right, the snapshot becomes durable. After an error the whole snapshot is
 // deleted.
-func (c *PieceIO) Write(s File, offset int64, data []byte) error {
+func (c *ChunkIO) Write(s File, offset int64, data []byte) error {
 	if err := c.append(s, offset, data); err != nil {
 		c.abort()
 		return c.wrong(s.Name, offset, err)
@@ -161,10 +161,10 @@ func (c *PieceIO) Write(s File, offset int64, data []byte) error {
 	return nil
 }
 
-func (c *PieceIO) append(s File, offset int64, data []byte) error {
+func (c *ChunkIO) append(s File, offset int64, data []byte) error {
 	if offset == 0 {
 		c.abort()
-		file, err := c.folder.Files.Create(s.Name)
+		file, err := c.directory.Files.Create(s.Name)
 		if err != nil {
 			return err
 		}
@@ -188,21 +188,21 @@ func (c *PieceIO) append(s File, offset int64, data []byte) error {
 		return nil
 	}
 	if sum := w.hash.Sum64(); sum != s.Checksum {
-		return fmt.Errorf("%w: checksum %016x, the sender says %016x", c.folder.Corrupt, sum, s.Checksum)
+		return fmt.Errorf("%w: checksum %016x, the sender says %016x", c.directory.Corrupt, sum, s.Checksum)
 	}
 	c.writer = nil
 	return w.file.Close()
 }
 
-func (c *PieceIO) abort() {
+func (c *ChunkIO) abort() {
 	if c.writer != nil {
-		c.folder.abort(c.writer.snapshot.Name, c.writer.file)
+		c.directory.abort(c.writer.snapshot.Name, c.writer.file)
 		c.writer = nil
 	}
 }
 
 // Discard deletes the snapshot of that name, whether it is complete or still in progress.
-func (c *PieceIO) Discard(name string) error {
+func (c *ChunkIO) Discard(name string) error {
 	if c.writer != nil && c.writer.snapshot.Name == name {
 		c.abort()
 	}
@@ -210,7 +210,7 @@ func (c *PieceIO) Discard(name string) error {
 }
 
 // Remove deletes a snapshot that no record names any more.
-func (c *PieceIO) Remove(name string) error {
+func (c *ChunkIO) Remove(name string) error {
 	kept := c.readers[:0]
 	for _, r := range c.readers {
 		if r.name == name {
@@ -222,11 +222,11 @@ func (c *PieceIO) Remove(name string) error {
 	clear(c.readers[len(kept):])
 	c.readers = kept
 	delete(c.checks, name)
-	return c.folder.Files.Remove(name)
+	return c.directory.Files.Remove(name)
 }
 
 // Close closes all open files and discards the snapshot in progress.
-func (c *PieceIO) Close() {
+func (c *ChunkIO) Close() {
 	c.abort()
 	for _, r := range c.readers {
 		_ = r.file.Close() // read only: nothing is lost

@@ -10,8 +10,8 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-func TestPiecesBlameOnlyTheFirstFailureOfATransfer(t *testing.T) {
-	p := pieces{PieceIO: snap.NewPieceIO(snap.Folder{Files: new(host.MemorySnapshots)})}
+func TestChunksBlameOnlyTheFirstFailureOfATransfer(t *testing.T) {
+	p := chunks{ChunkIO: snap.NewChunkIO(snap.Directory{Files: new(host.MemorySnapshots)})}
 	defer p.Close()
 	file := snap.File{Name: "s", Size: 4, Checksum: xxhash.Sum64String("abcd")}
 	for _, step := range []struct {
@@ -19,9 +19,9 @@ func TestPiecesBlameOnlyTheFirstFailureOfATransfer(t *testing.T) {
 		offset         int64
 		fails, isCause bool
 	}{
-		{name: "the first piece", data: "a"},
-		{name: "a piece after a gap", offset: 2, data: "c", fails: true, isCause: true},
-		{name: "the piece after the failure", offset: 3, data: "d", fails: true},
+		{name: "the first chunk", data: "a"},
+		{name: "a chunk after a gap", offset: 2, data: "c", fails: true, isCause: true},
+		{name: "the chunk after the failure", offset: 3, data: "d", fails: true},
 		{name: "a new transfer that is too long", data: "abcde", fails: true, isCause: true},
 		{name: "a third transfer", data: "ab"},
 		{name: "a failure after a success", offset: 3, data: "d", fails: true, isCause: true},

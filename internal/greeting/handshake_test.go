@@ -19,15 +19,15 @@ import (
 
 func goldenLetter() letter {
 	return letter{
-		Greeting: Greeting{
-			Folder:  Folder{Group: 1, Disk: 2, Starts: 300, Incarnations: []ID{5, 4, 3}},
-			Version: 1, serial: 2, Settings: []Setting{Equal("Alpha", 3), Least("MaxBytes", 1<<20)},
+		Handshake: Handshake{
+			Directory: Directory{Group: 1, Disk: 2, Starts: 300, Incarnations: []ID{5, 4, 3}},
+			Version:   1, serial: 2, Settings: []Setting{Equal("Alpha", 3), Least("MaxBytes", 1<<20)},
 		},
 		heard: 0x0102030405060708, disk: OlderDisk, ask: true,
 	}
 }
 
-// TestGoldenFormat pins the format of a greeting, which has the format of a Folder in it. UPDATE_GOLDEN=1 writes the file
+// TestGoldenFormat pins the format of a handshake, which has the format of a Directory in it. UPDATE_GOLDEN=1 writes the file
 // of a new format.
 func TestGoldenFormat(t *testing.T) {
 	file := filepath.Join("testdata", "golden", "greeting1")
@@ -50,11 +50,11 @@ func TestGoldenFormat(t *testing.T) {
 	require.ErrorAs(t, err, &newer)
 }
 
-// FuzzStep gives Peers whatever comes. An accepted greeting reads the same after it was encoded again.
+// FuzzStep gives Peers whatever comes. An accepted handshake reads the same after it was encoded again.
 func FuzzStep(f *testing.F) {
 	l := goldenLetter()
 	f.Add(l.encode())
-	f.Add((&Record{owner: "a", folder: l.Folder}).Encode())
+	f.Add((&Record{owner: "a", directory: l.Directory}).Encode())
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		var out coterie.Outbox
 		p := New(Config{ID: "a", Peers: []coterie.NodeID{"b"}})
@@ -78,33 +78,33 @@ func FuzzStep(f *testing.F) {
 
 // net is a few nodes and the messages between them. It has no time but that of the test.
 type net struct {
-	t       *testing.T
-	now     time.Time
-	rand    *rand.PCG
-	ids     []coterie.NodeID
-	peers   map[coterie.NodeID]*Peers
-	folders map[coterie.NodeID]Folder
-	reports map[coterie.NodeID][]Report // with News, at this node
-	lose    func(from, to coterie.NodeID) bool
-	sent    int
+	t           *testing.T
+	now         time.Time
+	rand        *rand.PCG
+	ids         []coterie.NodeID
+	peers       map[coterie.NodeID]*Peers
+	directories map[coterie.NodeID]Directory
+	reports     map[coterie.NodeID][]Report // with News, at this node
+	lose        func(from, to coterie.NodeID) bool
+	sent        int
 }
 
 func newNet(t *testing.T, ids ...coterie.NodeID) *net {
 	n := &net{
 		t: t, now: time.Unix(1000, 0), rand: rand.NewPCG(1, 2), ids: ids, peers: map[coterie.NodeID]*Peers{},
-		folders: map[coterie.NodeID]Folder{}, reports: map[coterie.NodeID][]Report{},
+		directories: map[coterie.NodeID]Directory{}, reports: map[coterie.NodeID][]Report{},
 		lose: func(coterie.NodeID, coterie.NodeID) bool { return false },
 	}
 	for _, id := range ids {
-		n.start(id, Folder{})
+		n.start(id, Directory{})
 	}
 	return n
 }
 
-// start begins an incarnation of a node on a folder.
-func (n *net) start(id coterie.NodeID, f Folder, settings ...Setting) {
+// start begins an incarnation of a node on a directory.
+func (n *net) start(id coterie.NodeID, f Directory, settings ...Setting) {
 	f.Start(n.rand)
-	n.folders[id] = f
+	n.directories[id] = f
 	n.peers[id] = New(Config{ID: id, Peers: n.ids})
 	n.peers[id].Say(f, settings...)
 }
@@ -129,7 +129,7 @@ func (n *net) run() {
 			return
 		}
 	}
-	n.t.Fatal("greetings without end")
+	n.t.Fatal("handshakes without end")
 }
 
 func (n *net) deliver(from, to coterie.NodeID, payload []byte) {
@@ -161,7 +161,7 @@ func TestEveryNodeIsKnownInTheEnd(t *testing.T) {
 		for range rapid.IntRange(0, 10).Draw(rt, "steps") {
 			id := rapid.SampledFrom(n.ids).Draw(rt, "node")
 			if rapid.Bool().Draw(rt, "restart") {
-				n.start(id, n.folders[id])
+				n.start(id, n.directories[id])
 			}
 			n.run()
 			n.now = n.now.Add(time.Second)
@@ -175,7 +175,7 @@ func TestEveryNodeIsKnownInTheEnd(t *testing.T) {
 				if other != id {
 					g, ok := n.peers[id].Find(other)
 					require.True(rt, ok)
-					require.Equal(rt, n.folders[other], g.Folder)
+					require.Equal(rt, n.directories[other], g.Directory)
 					require.False(rt, n.peers[id].Disk(other).Lost())
 				}
 			}
@@ -186,7 +186,7 @@ func TestEveryNodeIsKnownInTheEnd(t *testing.T) {
 	})
 }
 
-// TestPeerThatDoesNotAnswerIsGreetedRarely: a node of release 1 logs every greeting.
+// TestPeerThatDoesNotAnswerIsGreetedRarely: a node of release 1 logs every handshake.
 func TestPeerThatDoesNotAnswerIsGreetedRarely(t *testing.T) {
 	n := newNet(t, "a", "b")
 	delete(n.peers, "b")
@@ -202,7 +202,7 @@ func TestPeerThatDoesNotAnswerIsGreetedRarely(t *testing.T) {
 
 func TestGroupsDoNotMix(t *testing.T) {
 	n := newNet(t, "a", "b")
-	one, two := n.folders["a"], n.folders["b"]
+	one, two := n.directories["a"], n.directories["b"]
 	one.Group, two.Group = 1, 2
 	n.start("a", one)
 	n.start("b", two)
@@ -233,9 +233,9 @@ func TestGroupsDoNotMix(t *testing.T) {
 // TestStrangersAreJudgedToo: the node is not in the other one's list, and both sides hear of the mismatch.
 func TestStrangersAreJudgedToo(t *testing.T) {
 	n := newNet(t, "a", "b")
-	n.peers["b"].Greet()
-	n.peers["a"].Say(Folder{Group: 1, Disk: 1, Starts: 1, Incarnations: []ID{1}})
-	n.peers["b"].Say(Folder{Group: 2, Disk: 2, Starts: 1, Incarnations: []ID{2}})
+	n.peers["b"].SendHandshake()
+	n.peers["a"].Say(Directory{Group: 1, Disk: 1, Starts: 1, Incarnations: []ID{1}})
+	n.peers["b"].Say(Directory{Group: 2, Disk: 2, Starts: 1, Incarnations: []ID{2}})
 	var out coterie.Outbox
 	n.peers["a"].Ready(n.now, &out)
 	greeted := out.Take().Send
@@ -243,19 +243,19 @@ func TestStrangersAreJudgedToo(t *testing.T) {
 	r, err := n.peers["b"].Step("a", greeted[0].Payload, &out)
 	require.NoError(t, err)
 	require.Error(t, r.Err)
-	answer := out.Take().Send
-	require.Len(t, answer, 1)
-	n.deliver("b", "a", answer[0].Payload)
+	response := out.Take().Send
+	require.Len(t, response, 1)
+	n.deliver("b", "a", response[0].Payload)
 	require.Error(t, n.peers["a"].Refusal("b"))
 }
 
-func TestWipedAndOlderFoldersAreRecognised(t *testing.T) {
+func TestWipedAndOlderDirectoriesAreRecognised(t *testing.T) {
 	n := newNet(t, "a", "b")
 	n.run()
 	require.Equal(t, FirstDisk, n.last("a", "b").Disk)
-	backup := n.folders["b"]
+	backup := n.directories["b"]
 	for range 3 {
-		n.start("b", n.folders["b"])
+		n.start("b", n.directories["b"])
 		n.run()
 		require.Equal(t, SameDisk, n.last("a", "b").Disk)
 	}
@@ -265,7 +265,7 @@ func TestWipedAndOlderFoldersAreRecognised(t *testing.T) {
 	require.Equal(t, OlderDisk, n.peers["a"].Disk("b"))
 	require.Equal(t, OlderDisk, n.last("b", "a").Ours, "it hears of that itself")
 
-	n.start("b", Folder{})
+	n.start("b", Directory{})
 	n.run()
 	require.Equal(t, OtherDisk, n.peers["a"].Disk("b"))
 	require.Equal(t, OtherDisk, n.last("b", "a").Ours)
@@ -273,7 +273,7 @@ func TestWipedAndOlderFoldersAreRecognised(t *testing.T) {
 	n.peers["a"].Adopt("b")
 	n.run()
 	require.Equal(t, SameDisk, n.peers["a"].Disk("b"))
-	n.start("b", n.folders["b"])
+	n.start("b", n.directories["b"])
 	n.run()
 	require.Equal(t, SameDisk, n.peers["a"].Disk("b"))
 }
@@ -284,20 +284,20 @@ func TestPeersAreRecognisedAfterARestart(t *testing.T) {
 	n.run()
 	r := n.last("a", "b")
 	require.True(t, r.Learned)
-	record := r.Greeting.Append(nil)
+	record := r.Handshake.Append(nil)
 
 	reader := wire.NewReader(record)
-	known := ReadFolder(&reader)
+	known := ReadDirectory(&reader)
 	require.NoError(t, reader.Done())
-	n.start("a", n.folders["a"])
+	n.start("a", n.directories["a"])
 	n.peers["a"].Recall("b", known)
-	n.start("b", Folder{})
+	n.start("b", Directory{})
 	n.run()
 	require.Equal(t, OtherDisk, n.peers["a"].Disk("b"))
 }
 
-// TestLateGreetingsChangeNothing: links reorder, and the greeting of a former incarnation is no older copy.
-func TestLateGreetingsChangeNothing(t *testing.T) {
+// TestLateHandshakesChangeNothing: links reorder, and the handshake of a previous incarnation is no older copy.
+func TestLateHandshakesChangeNothing(t *testing.T) {
 	n := newNet(t, "a", "b")
 	var late []byte
 	n.lose = func(from, _ coterie.NodeID) bool { return from == "b" }
@@ -305,7 +305,7 @@ func TestLateGreetingsChangeNothing(t *testing.T) {
 	n.peers["b"].Ready(n.now, &out)
 	late = out.Take().Send[0].Payload
 	n.lose = func(coterie.NodeID, coterie.NodeID) bool { return false }
-	n.start("b", n.folders["b"])
+	n.start("b", n.directories["b"])
 	n.run()
 	before, _ := n.peers["a"].Find("b")
 	n.reports = map[coterie.NodeID][]Report{}
@@ -318,9 +318,9 @@ func TestLateGreetingsChangeNothing(t *testing.T) {
 
 func TestSettingsAreCompared(t *testing.T) {
 	n := newNet(t, "a", "b", "c")
-	n.start("a", n.folders["a"], Equal("Timeout", time.Second), Least("Max", 10), Equal("New", 1))
-	n.start("b", n.folders["b"], Equal("Timeout", time.Second), Least("Max", 5))
-	n.start("c", n.folders["c"], Equal("Timeout", 2*time.Second), Least("Max", 7))
+	n.start("a", n.directories["a"], Equal("Timeout", time.Second), Least("Max", 10), Equal("New", 1))
+	n.start("b", n.directories["b"], Equal("Timeout", time.Second), Least("Max", 5))
+	n.start("c", n.directories["c"], Equal("Timeout", 2*time.Second), Least("Max", 7))
 	n.run()
 	a := n.peers["a"]
 	require.NoError(t, a.Refusal("b"), "a setting that one side does not know is not compared")
@@ -328,14 +328,14 @@ func TestSettingsAreCompared(t *testing.T) {
 	require.EqualValues(t, 5, a.Least("Max"))
 
 	// The corrected node is accepted at once.
-	n.start("c", n.folders["c"], Equal("Timeout", time.Second), Least("Max", 7))
+	n.start("c", n.directories["c"], Equal("Timeout", time.Second), Least("Max", 7))
 	n.run()
 	require.NoError(t, a.Refusal("c"))
 }
 
-// TestFolderWithoutIdentityGetsOneLater: a folder of release 1 is known by an incarnation alone until its protocol may write
+// TestDirectoryWithoutIdentityGetsOneLater: a directory of release 1 is known by an incarnation alone until its protocol may write
 // the new record.
-func TestFolderWithoutIdentityGetsOneLater(t *testing.T) {
+func TestDirectoryWithoutIdentityGetsOneLater(t *testing.T) {
 	n := newNet(t, "a", "b")
 	f := Passing(n.rand)
 	n.peers["b"] = New(Config{ID: "b", Peers: n.ids})
@@ -351,7 +351,7 @@ func TestFolderWithoutIdentityGetsOneLater(t *testing.T) {
 	require.Equal(t, FirstDisk, n.peers["a"].Disk("b"))
 }
 
-// TestRenewAsksAgain: a peer may have gone back to a version that does not greet.
+// TestRenewAsksAgain: a peer may have gone back to a version that does not send a handshake.
 func TestRenewAsksAgain(t *testing.T) {
 	n := newNet(t, "a", "b")
 	n.run()
@@ -369,7 +369,7 @@ func TestRenewAsksAgain(t *testing.T) {
 }
 
 // While c runs an earlier release, b answers and goes back too. So the three never run this release at one moment.
-func TestAnswerOfANewIncarnationAsksAllPeersAgain(t *testing.T) {
+func TestResponseOfANewIncarnationAsksAllPeersAgain(t *testing.T) {
 	n := newNet(t, "a", "b", "c")
 	n.run()
 	silent := coterie.NodeID("c")
@@ -377,11 +377,11 @@ func TestAnswerOfANewIncarnationAsksAllPeersAgain(t *testing.T) {
 	n.peers["a"].Renew()
 	n.run()
 	silent = "b"
-	n.start("c", n.folders["c"])
+	n.start("c", n.directories["c"])
 	n.run()
 	require.False(t, n.peers["a"].All(Version))
 	silent = ""
-	n.start("b", n.folders["b"])
+	n.start("b", n.directories["b"])
 	n.run()
 	require.True(t, n.peers["a"].All(Version))
 }
@@ -389,7 +389,7 @@ func TestAnswerOfANewIncarnationAsksAllPeersAgain(t *testing.T) {
 func TestReportsAreLogged(t *testing.T) {
 	n := newNet(t, "a", "b")
 	n.run()
-	n.start("b", Folder{}, Equal("Alpha", 3))
+	n.start("b", Directory{}, Equal("Alpha", 3))
 	n.run()
 	var text bytes.Buffer
 	log := slog.New(slog.NewTextHandler(&text, nil))
@@ -398,5 +398,5 @@ func TestReportsAreLogged(t *testing.T) {
 	}
 	require.Contains(t, text.String(), "level=INFO msg=\"peer found\" node=a peer=b")
 	require.Contains(t, text.String(), "level=WARN msg=\"peer has lost its disk")
-	require.Contains(t, text.String(), "level=WARN msg=\"the peer knew this node with another folder\" node=b peer=a")
+	require.Contains(t, text.String(), "level=WARN msg=\"the peer knew this node with another directory\" node=b peer=a")
 }

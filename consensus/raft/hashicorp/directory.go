@@ -15,10 +15,10 @@ import (
 	hraft "github.com/hashicorp/raft"
 )
 
-// This file reads the folder of a FileSnapshotStore. The store itself is of no use here. It writes a test file when it is opened, and it
+// This file reads the directory of a FileSnapshotStore. The store itself is of no use here. It writes a test file when it is opened, and it
 // passes over a damaged snapshot.
 
-// storedSnapshot is a folder "TERM-INDEX-MILLISECONDS". Its exported fields are the content of meta.json.
+// storedSnapshot is a directory "TERM-INDEX-MILLISECONDS". Its exported fields are the content of meta.json.
 type storedSnapshot struct {
 	hraft.SnapshotMeta
 	CRC []byte // CRC-64 of state.bin, with the ECMA polynomial
@@ -26,7 +26,7 @@ type storedSnapshot struct {
 	dir string
 }
 
-// snapshotName is a decoded name of such a folder.
+// snapshotName is a decoded name of such a directory.
 type snapshotName struct {
 	path                string
 	term, index, millis uint64
@@ -55,8 +55,8 @@ func newestSnapshots(dir string) (finished, unfinished snapshotName, err error) 
 	return finished, unfinished, err
 }
 
-// findFormerFile returns a file of hashicorp/raft in a folder, or "".
-func findFormerFile(dir string) string {
+// findPreviousFile returns a file of hashicorp/raft in a directory, or "".
+func findPreviousFile(dir string) string {
 	if dir == "" {
 		return ""
 	}
@@ -64,7 +64,7 @@ func findFormerFile(dir string) string {
 	if _, err := os.Stat(log); err == nil {
 		return log
 	}
-	snapshot, _, _ := newestSnapshots(dir) // raft.Start reports a folder that cannot be read
+	snapshot, _, _ := newestSnapshots(dir) // raft.Start reports a directory that cannot be read
 	return snapshot.path
 }
 
@@ -79,7 +79,7 @@ func findSnapshot(dir string, barrier uint64) (*storedSnapshot, error) {
 	case unfinished.index >= barrier:
 		return nil, fmt.Errorf("the snapshot %s is unfinished", unfinished.path)
 	case newest.path == "":
-		return nil, errors.New("the folder has no snapshot")
+		return nil, errors.New("the directory has no snapshot")
 	}
 	return nil, fmt.Errorf("the newest snapshot, at entry %d, is older than the index %d", newest.index, barrier)
 }

@@ -8,37 +8,37 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// refuse stops taking data from a peer's present incarnation.
-func (c *Core) refuse(p *peer) {
-	p.refused = true
-	c.meta.refused = append(c.meta.refused, origin{p.id, p.incarnation})
-	slices.SortFunc(c.meta.refused, func(a, b origin) int { return cmpID(a.node, b.node) })
+// reject stops taking data from a peer's current incarnation.
+func (c *Core) reject(p *peer) {
+	p.rejected = true
+	c.meta.rejected = append(c.meta.rejected, origin{p.id, p.incarnation})
+	slices.SortFunc(c.meta.rejected, func(a, b origin) int { return cmpID(a.node, b.node) })
 	c.saveMeta()
 	c.endSync(p)
 	c.out.Emit(PeerRefused{Peer: p.id})
 }
 
-// tellRefused tells a peer that it is refused.
-func (c *Core) tellRefused(p *peer) {
-	c.send(p, &message{kind: msgRefused, incarnation: p.incarnation, ask: c.amongMost()}, true)
+// tellRejected tells a peer that it is rejected.
+func (c *Core) tellRejected(p *peer) {
+	c.send(p, &message{kind: msgRejected, incarnation: p.incarnation, ask: c.amongMost()}, true)
 }
 
-// accept ends the refusal of a peer.
+// accept ends the rejection of a peer.
 func (c *Core) accept(p *peer) {
-	p.refused = false
+	p.rejected = false
 	p.memberSince = c.local()
-	c.meta.refused = slices.DeleteFunc(c.meta.refused, func(o origin) bool { return o.node == p.id })
+	c.meta.rejected = slices.DeleteFunc(c.meta.rejected, func(o origin) bool { return o.node == p.id })
 	c.saveMeta()
 }
 
-// onRefused stops the service of a node that was away for longer than the grace. Two nodes that were cut off from each
-// other for so long may refuse each other. The node that is in touch with most others then goes on. If both are, the
+// onRejected stops the service of a node that was away for longer than the grace. Two nodes that were cut off from each
+// other for so long may reject each other. The node that is in touch with most others then goes on. If both are, the
 // node with the lower id goes on.
-func (c *Core) onRefused(p *peer, m *message) {
+func (c *Core) onRejected(p *peer, m *message) {
 	switch {
 	case m.incarnation != c.meta.incarnation || c.meta.stale:
 		return
-	case p.refused && c.amongMost() && (!m.ask || c.cfg.ID < p.id):
+	case p.rejected && c.amongMost() && (!m.ask || c.cfg.ID < p.id):
 		return
 	}
 	c.meta.stale = true
@@ -49,22 +49,22 @@ func (c *Core) onRefused(p *peer, m *message) {
 	c.out.Emit(Refused{By: p.id})
 }
 
-// amongMost reports whether this node has been in touch with most others within the grace, and refuses none of those.
+// amongMost reports whether this node has been in touch with most others within the grace, and rejects none of those.
 func (c *Core) amongMost() bool {
 	near := 1
 	for _, p := range c.members {
-		if !p.refused && p.synced > 0 && c.local()-p.synced < c.cfg.Grace {
+		if !p.rejected && p.synced > 0 && c.local()-p.synced < c.cfg.Grace {
 			near++
 		}
 	}
 	return 2*near > len(c.members)+1
 }
 
-// Accept ends a refusal without a rebuild. For the id of a peer, this node takes data from the peer again. For its own
-// id, this node serves requests again, although others refuse it or its rebuild has not ended. Deleted keys may then
+// Accept ends a rejection without a rebuild. For the id of a peer, this node takes data from the peer again. For its own
+// id, this node serves requests again, although others reject it or its rebuild has not ended. Deleted keys may then
 // come back. Acknowledged writes may be missing if only lost nodes had them. Use it if you prefer this, or if no node
 // is left as a source, as when two replicas of three must be filled at once. Accept returns an error if the id is not
-// refused.
+// rejected.
 func (c *Core) Accept(now time.Time, id coterie.NodeID) error {
 	c.enter(now)
 	p := c.peers[id]
@@ -72,15 +72,15 @@ func (c *Core) Accept(now time.Time, id coterie.NodeID) error {
 	case id == c.cfg.ID && !c.serving():
 		c.meta.stale, c.meta.refill = false, false
 		c.saveMeta()
-	case p != nil && p.refused:
+	case p != nil && p.rejected:
 		c.accept(p)
 	default:
-		return errors.New("leaderless: " + string(id) + " is not refused")
+		return errors.New("leaderless: " + string(id) + " is not rejected")
 	}
 	return nil
 }
 
-// Rebuild empties the node and fills it again from its peers. A refused node needs it. The node takes part in writes at
+// Rebuild empties the node and fills it again from its peers. A rejected node needs it. The node takes part in writes at
 // once. It serves reads after a Rebuilt event, once rounds of anti-entropy have ended with all other nodes but W-2 at
 // most (with all, if W is 1). So every write that W replicas have acknowledged is there again. Data that only this node
 // held is lost. Its hints are lost too, each with a HintExpired. Rebuild one node at a time.
@@ -109,14 +109,14 @@ func (c *Core) Rebuild(now time.Time) error {
 	}
 	for _, p := range c.members {
 		c.endSync(p)
-		p.filled, p.refused, p.synced, p.sync.at = false, false, 0, now
+		p.filled, p.rejected, p.synced, p.sync.at = false, false, 0, now
 		p.memberSince = c.local()
 	}
 	c.forgetAll()
 	c.clearTrees()
 	m := &c.meta
 	m.incarnation++
-	m.stale, m.refill, m.refused, m.at = false, true, nil, c.local()
+	m.stale, m.refill, m.rejected, m.at = false, true, nil, c.local()
 	c.refillFrom = c.local()
 	c.self().incarnation = m.incarnation
 	c.out.Save(encodeMeta(recordWipe, m))

@@ -11,7 +11,7 @@ import (
 // older nodes cannot read. Release 1 announces no version, which counts as 0.
 const Version = 1
 
-// ID is the identity of a group, a folder or an incarnation. 0 is none.
+// ID is the identity of a group, a directory or an incarnation. 0 is none.
 type ID uint64
 
 // Draw returns a random ID, never 0.
@@ -28,38 +28,38 @@ func (id ID) String() string {
 const (
 	mark       = 0xe7 // the first byte: no message of a protocol begins so, and nodes of release 1 take it for a newer format
 	format     = 1
-	maxPayload = 16 << 10 // bytes; a longer greeting is malformed
+	maxPayload = 16 << 10 // bytes; a longer handshake is malformed
 )
 
-// Is reports whether a payload is a greeting.
+// Is reports whether a payload is a handshake.
 func Is(payload []byte) bool { return len(payload) > 0 && payload[0] == mark }
 
-// Greeting is the information that a node announces about itself.
-type Greeting struct {
-	Folder
+// Handshake is the information that a node announces about itself.
+type Handshake struct {
+	Directory
 	Version  uint64 // the library's version, see Version
 	Settings []Setting
 	serial   uint64 // counts the changes within an incarnation
 }
 
 // Setting returns the setting of that name.
-func (g *Greeting) Setting(name string) (Setting, bool) { return find(g.Settings, name) }
+func (g *Handshake) Setting(name string) (Setting, bool) { return find(g.Settings, name) }
 
-// follows reports whether g is a later greeting than old, if both are from one folder.
-// A late greeting that passed for newer could take an empty node back to a former group, see Gate.renamed.
-func (g *Greeting) follows(old *Greeting) bool {
+// follows reports whether g is a later handshake than old, if both are from one directory.
+// A late handshake that passed for newer could take an empty node back to a previous group, see Gate.renamed.
+func (g *Handshake) follows(old *Handshake) bool {
 	return g.Starts > old.Starts || (g.Incarnation() == old.Incarnation() && g.serial > old.serial)
 }
 
-// letter is a greeting on its way to one peer.
+// letter is a handshake on its way to one peer.
 type letter struct {
-	Greeting
-	heard uint64 // checksum of the newest greeting that the sender has of the receiver; 0 for none
-	disk  Disk   // the sender's judgement of the receiver's folder
+	Handshake
+	heard uint64 // checksum of the newest handshake that the sender has of the receiver; 0 for none
+	disk  Disk   // the sender's judgement of the receiver's directory
 	ask   bool   // the sender does not know yet that the receiver has heard this
 }
 
-func (g *Greeting) append(b []byte) []byte {
+func (g *Handshake) append(b []byte) []byte {
 	b = g.Append(b)
 	b = wire.AppendUvarint(b, g.Version)
 	b = wire.AppendUvarint(b, g.serial)
@@ -75,7 +75,7 @@ func (l *letter) encode() []byte {
 	return l.append(wire.AppendBool(append(b, byte(l.disk)), l.ask))
 }
 
-// decode reads a greeting. It skips fields that a newer version has added after the known ones.
+// decode reads a handshake. It skips fields that a newer version has added after the known ones.
 func decode(payload []byte) (letter, error) {
 	var l letter
 	r := wire.NewReader(payload)
@@ -83,16 +83,16 @@ func decode(payload []byte) (letter, error) {
 		r.Fail("%d bytes", len(payload))
 	}
 	if r.Byte() != mark {
-		r.Fail("no greeting")
+		r.Fail("no handshake")
 	}
-	// A greeting of a newer format could decode as another folder or verdict, and let a lost disk count.
+	// A handshake of a newer format could decode as another directory or verdict, and let a lost disk count.
 	if _, err := r.Format(format, "greeting"); err != nil {
 		return l, err
 	}
 	l.heard = r.Uint64()
 	l.disk = Disk(r.Byte())
 	l.ask = r.Bool()
-	l.Folder = ReadFolder(&r)
+	l.Directory = ReadDirectory(&r)
 	l.Version = r.Uvarint()
 	l.serial = r.Uvarint()
 	for range r.Count(3) {
@@ -101,14 +101,14 @@ func decode(payload []byte) (letter, error) {
 	if len(l.Incarnations) == 0 {
 		r.Fail("no incarnation")
 	}
-	// A greeting that is cut short lacks settings, which would not be compared. Its sender could vote with other quorums or a lost disk.
+	// A handshake that is cut short lacks settings, which would not be compared. Its sender could vote with other quorums or a lost disk.
 	if err := r.Err(); err != nil {
-		return letter{}, fmt.Errorf("greeting: %w", err)
+		return letter{}, fmt.Errorf("handshake: %w", err)
 	}
 	return l, nil
 }
 
-// Describe returns a one-line description of a greeting, for the Describe method of a Core.
+// Describe returns a one-line description of a handshake, for the Describe method of a Core.
 func Describe(payload []byte) string {
 	l, err := decode(payload)
 	if err != nil {

@@ -29,11 +29,11 @@ import (
 	"github.com/coterie-go/coterie/replication/wal"
 )
 
-// private holds the downloads in progress and the trash, and marks the folder as present.
+// private holds the downloads in progress and the trash, and marks the directory as present.
 const private = ".sync"
 
-// folder is the user's folder with its index.
-type folder struct {
+// syncedDir is the user's directory with its index.
+type syncedDir struct {
 	index
 	root *os.Root
 	// actor names this start of the node in vectors. So a lost or older database never gives two edits one number.
@@ -61,19 +61,19 @@ type status struct {
 	Skipped          map[string][]string
 }
 
-func (f *folder) status() status {
+func (f *syncedDir) status() status {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return status{len(f.versions), f.tree.Root(), f.conflicts.Load(), f.sent.Load(), maps.Clone(f.problems)}
 }
 
-func openFolder(id coterie.NodeID, dir, database string) (*folder, error) {
+func openDirectory(id coterie.NodeID, dir, database string) (*syncedDir, error) {
 	dir, dirErr := filepath.Abs(dir)
 	database, err := filepath.Abs(database)
 	if inside, _ := filepath.Rel(dir, database); filepath.IsLocal(inside) || dirErr != nil || err != nil {
 		return nil, cmp.Or(dirErr, err, errors.New("-dir holds the key and the database, so it must be outside of -folder"))
 	}
-	f := &folder{actor: id + "~" + coterie.NodeID(rand.Text()[:10]), hashes: map[string]stamped{}, busy: map[string]bool{}}
+	f := &syncedDir{actor: id + "~" + coterie.NodeID(rand.Text()[:10]), hashes: map[string]stamped{}, busy: map[string]bool{}}
 	f.failed = map[string]failure{}
 	made, err := f.marks.open(dir, database)
 	if err == nil {
@@ -98,10 +98,10 @@ func openFolder(id coterie.NodeID, dir, database string) (*folder, error) {
 	return f, err
 }
 
-func (f *folder) close() { _, _ = f.log.Close(), f.root.Close() } // a scan makes up for unsaved records
+func (f *syncedDir) close() { _, _ = f.log.Close(), f.root.Close() } // a scan makes up for unsaved records
 
 // inspect returns the content at a name. File times only spare it from reading an unchanged file.
-func (f *folder) inspect(name string) (content, error) {
+func (f *syncedDir) inspect(name string) (content, error) {
 	for parent := path.Dir(name); parent != "."; parent = path.Dir(parent) { // os.Root follows links that stay inside
 		if info, err := f.root.Lstat(parent); err == nil && info.Mode()&fs.ModeSymlink != 0 {
 			return content{}, errors.New("it is below a symbolic link")
@@ -138,7 +138,7 @@ func (f *folder) inspect(name string) (content, error) {
 }
 
 // refresh gives a name a new version if the user has changed it.
-func (f *folder) refresh(name string) error {
+func (f *syncedDir) refresh(name string) error {
 	now, err := f.inspect(name)
 	if err != nil {
 		return err
@@ -146,7 +146,7 @@ func (f *folder) refresh(name string) error {
 	return f.update(name, now)
 }
 
-func (f *folder) update(name string, now content) error {
+func (f *syncedDir) update(name string, now content) error {
 	old := f.versions[name]
 	if now == old.content {
 		return nil
@@ -169,7 +169,7 @@ func (f *folder) update(name string, now content) error {
 }
 
 // scan notes the user's changes. Its error is final.
-func (f *folder) scan() error {
+func (f *syncedDir) scan() error {
 	f.work.Lock()
 	defer f.work.Unlock()
 	var last, problems []string
@@ -214,7 +214,7 @@ func (f *folder) scan() error {
 }
 
 // setAside renames a file to the name of a conflict. It replaces no other content.
-func (f *folder) setAside(v version) error {
+func (f *syncedDir) setAside(v version) error {
 	node, _, _ := strings.Cut(string(v.Edit.Node), "~")
 	dir, base := path.Split(v.Name)
 	first := dir + strings.ToValidUTF8(base[:min(len(base), 200)], "") + ".conflict-" + url.QueryEscape(node)
@@ -229,8 +229,8 @@ func (f *folder) setAside(v version) error {
 	}
 }
 
-// makeParents makes the folders above a name. A file in their place becomes a conflict.
-func (f *folder) makeParents(name string) error {
+// makeParents makes the directories above a name. A file in their place becomes a conflict.
+func (f *syncedDir) makeParents(name string) error {
 	parent := path.Dir(name)
 	if parent == "." {
 		return nil
@@ -249,7 +249,7 @@ func (f *folder) makeParents(name string) error {
 }
 
 // syncParent makes a change of a name durable. Otherwise a power failure would look like an edit.
-func (f *folder) syncParent(name string) error {
+func (f *syncedDir) syncParent(name string) error {
 	if runtime.GOOS == "windows" {
 		return nil // it has no such call
 	}

@@ -112,7 +112,7 @@ func TestTakeRemovesNoFileOfAnotherProgram(t *testing.T) {
 
 func TestOnlyTheOwnerReadsTheFilesAndAReadOnlyCopyRestores(t *testing.T) {
 	if runtime.GOOS == "windows" {
-		t.Skip("files inherit the permissions of their folder")
+		t.Skip("files inherit the permissions of their directory")
 	}
 	ctx, dir := t.Context(), filepath.Join(t.TempDir(), "new")
 	set := must(backup.Open(dir))
@@ -120,7 +120,7 @@ func TestOnlyTheOwnerReadsTheFilesAndAReadOnlyCopyRestores(t *testing.T) {
 	require.Empty(t, filesIn(dir))
 	id := must(set.Take(ctx, empty))
 	require.Len(t, filesIn(dir), 4)
-	require.FileExists(t, filepath.Join(dir, ".read.lock"), "a full disk may refuse it later (restic/restic#1153)")
+	require.FileExists(t, filepath.Join(dir, ".read.lock"), "a full disk may reject it later (restic/restic#1153)")
 	for _, name := range append(filesIn(dir), dir) {
 		mode := must(os.Stat(name)).Mode()
 		require.Zero(t, mode&0o077, name)
@@ -132,7 +132,7 @@ func TestOnlyTheOwnerReadsTheFilesAndAReadOnlyCopyRestores(t *testing.T) {
 
 // Two Sets on one storage have no common lock.
 func TestWriterWithoutTheLockCausesNoFalseSuccess(t *testing.T) {
-	ctx, f, s := t.Context(), newFolder(), newMVCC()
+	ctx, f, s := t.Context(), newDirectory(), newMVCC()
 	rival := backup.New(f.files)
 	_, err := f.Take(ctx, sources{"mine": during(func() { must(rival.Take(ctx, sources{"a": s})) })})
 	require.ErrorIs(t, err, fs.ErrExist)

@@ -14,17 +14,17 @@ import (
 // unfinishedName matches the temporary files of Create and of release 2, but no file of another program.
 var unfinishedName = regexp.MustCompile(`^\d+(\.manifest|-[0-9a-f]+\.data)\.\d+\.tmp$`)
 
-// folder is the storage of [Open]. It differs from wal.Snapshots, which belongs to one process: only the owner can read
+// directory is the storage of [Open]. It differs from wal.Snapshots, which belongs to one process: only the owner can read
 // its files, it never replaces a file, and reading needs no right to write.
-type folder string
+type directory string
 
-func (f folder) path(name string) string { return filepath.Join(string(f), name) }
+func (f directory) path(name string) string { return filepath.Join(string(f), name) }
 
-func (f folder) Names() ([]string, error) { return vfs.OS{}.List(string(f)) }
+func (f directory) Names() ([]string, error) { return vfs.OS{}.List(string(f)) }
 
-func (f folder) Open(name string) (io.ReadCloser, error) { return os.Open(f.path(name)) }
+func (f directory) Open(name string) (io.ReadCloser, error) { return os.Open(f.path(name)) }
 
-func (f folder) Remove(name string) error {
+func (f directory) Remove(name string) error {
 	if err := os.Remove(f.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -32,7 +32,7 @@ func (f folder) Remove(name string) error {
 }
 
 // removeUnfinished removes the files that a crashed Take has left. The caller has the lock for writing.
-func (f folder) removeUnfinished() error {
+func (f directory) removeUnfinished() error {
 	names, err := f.Names()
 	for _, name := range names {
 		if unfinishedName.MatchString(name) {
@@ -42,7 +42,7 @@ func (f folder) removeUnfinished() error {
 	return err
 }
 
-func (f folder) Create(name string) (io.WriteCloser, error) {
+func (f directory) Create(name string) (io.WriteCloser, error) {
 	file, err := os.CreateTemp(string(f), name+".*.tmp") // with the mode 0600
 	if err != nil {
 		return nil, err
