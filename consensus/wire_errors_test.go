@@ -15,6 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/crdt"
+	"github.com/coterie-go/coterie/crdt/text"
 	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -41,6 +43,14 @@ func TestErrorsOfAProtocolCrossTheNetwork(t *testing.T) {
 		_, err = mustDial(t, ClientConfig{Addrs: map[coterie.NodeID]string{"a": second}}).ProposeAs(t.Context(), Tag{1, 1, 1}, []byte("1"))
 		require.ErrorIs(t, err, errOfProtocol, addr)
 	}
+}
+
+func TestRewordedSentinelKeepsItsTextOnTheWire(t *testing.T) {
+	release4 := []string{"crdt: behind what was collected", "text: crdt: behind what was collected"}
+	require.Equal(t, release4, causesOf(text.ErrBehind))
+	received := withCauses(errors.New("from a replica"), release4)
+	require.ErrorIs(t, received, crdt.ErrBehind)
+	require.ErrorIs(t, received, text.ErrBehind)
 }
 
 func TestCausesAreErrorsOfPackages(t *testing.T) {

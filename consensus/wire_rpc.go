@@ -277,7 +277,13 @@ type remoteError struct {
 func (e *remoteError) Unwrap() error { return e.error }
 
 // Is reports whether the replica's error was the target.
-func (e *remoteError) Is(target error) bool { return slices.Contains(e.causes, target.Error()) }
+func (e *remoteError) Is(target error) bool { return slices.Contains(e.causes, wireText(target)) }
+
+// wireText returns the text by which all releases recognise an error. A sentinel that is reworded keeps its first text on
+// the wire, or errors.Is would fail between two releases. A state machine's Query can return crdt.ErrBehind.
+func wireText(err error) string {
+	return strings.ReplaceAll(err.Error(), "crdt: state predates garbage collection; a full sync is required", "crdt: behind what was collected")
+}
 
 // withCauses returns the error of a replica that said these causes.
 func withCauses(err error, causes []string) error {
@@ -321,7 +327,7 @@ func causesOf(err error) []string {
 				walk(next)
 			}
 		}
-		add(err.Error())
+		add(wireText(err))
 	}
 	walk(err)
 	return causes
