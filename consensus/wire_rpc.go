@@ -280,10 +280,15 @@ func (e *remoteError) Unwrap() error { return e.error }
 func (e *remoteError) Is(target error) bool { return slices.Contains(e.causes, wireText(target)) }
 
 // wireText returns the text by which all releases recognise an error. A sentinel that is reworded keeps its first text on
-// the wire, or errors.Is would fail between two releases. A state machine's Query can return crdt.ErrBehind.
-func wireText(err error) string {
-	return strings.ReplaceAll(err.Error(), "crdt: state predates garbage collection; a full sync is required", "crdt: behind what was collected")
-}
+// the wire, or errors.Is would fail between two releases.
+func wireText(err error) string { return firstTexts.Replace(err.Error()) }
+
+// firstTexts has the reworded sentinels that a state machine's Query can return.
+var firstTexts = strings.NewReplacer(
+	"clock: time intervals do not overlap", "clock: intervals of time without a common point",
+	"crdt: state predates garbage collection; a full sync is required", "crdt: behind what was collected",
+	"quorum: no strategy satisfies the limits", "quorum: no strategy keeps the limits",
+)
 
 // withCauses returns the error of a replica that said these causes.
 func withCauses(err error, causes []string) error {

@@ -125,7 +125,7 @@ func (s *Server) submit(e Edit, current uint64) (rev uint64, err error) {
 		case h.ID == e.ID && h.Op.at == e.Op.at && slices.Equal(h.Op.parts, e.Op.parts):
 			return h.Rev + 1, nil
 		case h.ID == e.ID:
-			return 0, fmt.Errorf("%w: another edit has the id %s; generate a random id for each edit", ErrInvalid, e.ID)
+			return 0, fmt.Errorf("%w: another edit has the id %s; draw a random id for each edit", ErrInvalid, e.ID) // Apply returns this text
 		case work > maxWorkBytes:
 			return 0, fmt.Errorf("ot: %w: an edit of %d bytes is %d revisions behind; receive them first", coterie.ErrOverloaded, e.size(), len(newer))
 		}

@@ -114,7 +114,7 @@ func (m *Master) decide(d decree) error {
 	case decreePromote:
 		i := slices.Index(next.Learners, d.id)
 		if i < 0 || !m.active {
-			return fmt.Errorf("%q is not a learner of %v, or it has not settled", d.id, m.view)
+			return fmt.Errorf("%q is no learner of %v, or it has not settled", d.id, m.view) // Apply returns this text
 		}
 		next.Learners = slices.Delete(next.Learners, i, i+1)
 		next.Chain = append(next.Chain, d.id)
