@@ -14,7 +14,7 @@ import (
 type NodeID string
 
 // Core is one node's part of a protocol: a deterministic, single-threaded state machine. It does no I/O, starts no
-// goroutine and reads no clock. It draws randomness only from a seed in its Config. The same calls therefore have the
+// goroutine and reads no clock. It takes randomness only from a seed in its Config. The same calls therefore have the
 // same effects, byte for byte. A host (transport/host) or the simulator (transport/sim) calls it and performs its
 // effects.
 //

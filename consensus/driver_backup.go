@@ -228,7 +228,7 @@ func (m *Machine) noteCommand() {
 	if m.upload.Idle() {
 		return
 	}
-	// During a replay the database is ahead. Its current response could end an upload that the other replicas have completed.
+	// During a replay the database is ahead. Its current result could end an upload that the other replicas have completed.
 	inUse := m.app.Recall(0, func() []byte { return wire.AppendBool(nil, m.checkEmpty() != nil) })
 	if bytes.Equal(inUse, wire.AppendBool(nil, true)) {
 		m.upload = dump.Upload{}

@@ -165,7 +165,7 @@ func (in *intake) reject(cause error) {
 	}
 }
 
-// failAll gives all waiting calls the cause of reject.
+// failAll gives all waiting calls the cause that was passed to reject.
 func (in *intake) failAll() {
 	in.mu.Lock()
 	defer in.mu.Unlock()

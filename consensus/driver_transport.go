@@ -150,7 +150,7 @@ type hereKey struct{}
 
 func here(ctx context.Context) context.Context { return context.WithValue(ctx, hereKey{}, true) }
 
-// forwardToLeader sends a request that this node has refused to the leader. It returns the error of the rejection if there is no
+// forwardToLeader sends the leader a request that this node has rejected. It returns the error of the rejection if there is no
 // other node to ask. It waits as long as this node knows of no other leader.
 func (d *driver) forwardToLeader(ctx context.Context, rejected error, a ask) ([]byte, error) {
 	// After another error the command may be in the log. Without a session, a forwarded copy would be applied a second time.

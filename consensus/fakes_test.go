@@ -31,7 +31,7 @@ type solo struct {
 	upgraded bool // Upgraded is emitted at the start
 	stubborn bool // Compact rejects every snapshot
 
-	reject error    // what Propose and Read response, if not nil
+	reject error    // what Propose and Read return, if not nil
 	hold   bool     // nothing is committed or answered
 	held   []uint64 // reads
 	readAt time.Time

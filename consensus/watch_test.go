@@ -73,7 +73,7 @@ func TestReadsWaitForNews(t *testing.T) {
 		assert.Equal(t, "told", response)
 		assert.Equal(t, 20*time.Second, took)
 		response, took = read("11")
-		assert.Equal(t, "asked", response, "its timeout is at its end")
+		assert.Equal(t, "asked", response, "its timeout has expired")
 		assert.Equal(t, time.Minute, took)
 		response, took = read("now")
 		assert.Equal(t, "asked", response)

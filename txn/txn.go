@@ -18,7 +18,7 @@ type Vote uint8
 
 // The votes.
 const (
-	// No rejects: the transaction aborts everywhere.
+	// No rejects the transaction, which aborts everywhere.
 	No Vote = iota
 	// Yes promises: the participant can commit now and after any crash, and waits for the decision.
 	Yes

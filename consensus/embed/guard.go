@@ -145,7 +145,7 @@ func newGate(whole consensus.Waiter, guard *access.Guard, m *machine) *gate {
 // dryKeys answers queries, but applies no command, because a command of the keys may be a part of a larger command.
 type dryKeys struct{ *view }
 
-// Propose has a response if the kv.Guard asks for a secret id.
+// Propose has a result if the kv.Guard asks for a secret id.
 func (dryKeys) Propose(ctx context.Context, _ []byte) ([]byte, error) {
 	if callopt.IsSecret(ctx) {
 		return []byte{}, nil

@@ -11,7 +11,7 @@
 //	store, err := kv.New(kv.Config{})
 //	node, err := raft.Start(raft.Config{ID: "a", Voters: voters, Dir: dir, StateMachine: store})
 //	client, err := kv.NewClient(kv.ClientConfig{Replica: kv.Watchable(node, store)})
-//	revision, err := client.Put(ctx, "handshake", []byte("hello"))
+//	revision, err := client.Put(ctx, "greeting", []byte("hello"))
 //
 // A Store is a state machine for any [coterie.Replica]. With [Watchable], the client needs no connection and hears of changes
 // at once. A process without a node reaches the replicas by [consensus.Serve] and [consensus.Dial]:

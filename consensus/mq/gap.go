@@ -112,7 +112,7 @@ func withLeaps(gaps []gap, ahead uint64) []gap {
 // noteLeaps applies the command of ClockAhead.
 func (s *state) noteLeaps(ahead uint64) {
 	s.gaps = withLeaps(s.gaps, ahead)
-	for _, r := range slices.SortedFunc(maps.Values(s.resources), byID) { // reveal generates stamps
+	for _, r := range slices.SortedFunc(maps.Values(s.resources), byID) { // reveal assigns stamps
 		if q, ok := r.(*queue); ok {
 			q.reveal()
 		}

@@ -85,7 +85,7 @@ type renewal struct {
 	err     error
 }
 
-// run begins with a renewal. It returns when ctx is done or the broker rejects.
+// run begins with a renewal. It returns when ctx is done or the broker rejects a renewal.
 func (r *renewer) run(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()

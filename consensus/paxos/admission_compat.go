@@ -84,7 +84,7 @@ func (i *identity) forgetDirectoriesOfRelease2() {
 	// Once all members name their proofs, the directories stay. A wiped member would otherwise pass for a first disk, and
 	// its votes would count.
 	if !i.directory.memory.Settled {
-		i.peers.SendHandshake()
+		i.peers.SetPeers()
 	}
 }
 

@@ -176,6 +176,6 @@ func TestReconfigureWaitsForTheHandshakeOfANewMember(t *testing.T) {
 	conf := n.state.confs[len(n.state.confs)-1]
 	p := &probe{state: n.state, conf: conf, nominees: []nominee{{id: "a", ready: true}, {id: "b", ready: true}, {id: "c", ready: true, added: true}}}
 	require.True(t, p.ready())
-	n.admission.peers.SendHandshake("a", "b")
+	n.admission.peers.SetPeers("a", "b")
 	require.False(t, p.ready())
 }

@@ -172,7 +172,7 @@ func (i *identity) handshakeWithMembers() {
 		ids = i.contacts
 	}
 	if i.state.booted() { // else boot does it
-		i.peers.SendHandshake(ids...)
+		i.peers.SetPeers(ids...)
 		i.reviewHandshakes()
 	}
 }
@@ -232,7 +232,7 @@ func (i *identity) rename(group greeting.ID) {
 	i.directory.alpha = uint64(i.state.cfg.Alpha)
 	i.directory.unsure = false
 	i.directory.Start(&i.state.rand)
-	i.peers.SendHandshake()
+	i.peers.SetPeers()
 }
 
 // replayRename takes the identity in the record of a base. It differs from the directory's after a recovery, if a crash has cut off

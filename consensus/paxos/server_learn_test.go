@@ -192,7 +192,7 @@ func TestJoiningNodeFetchesOneSnapshotToItsEnd(t *testing.T) {
 	for range 1000 {
 		tick(n, "")
 	}
-	require.GreaterOrEqual(t, n.state.chosen, uint64(90), "the transfer has begun again again and again")
+	require.GreaterOrEqual(t, n.state.chosen, uint64(90), "the transfer has restarted again and again")
 
 	n = join()
 	for n.server.fetcher.recv.Written() < 20 {

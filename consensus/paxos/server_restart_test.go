@@ -105,7 +105,7 @@ func TestInitialMemberWaitsForAnotherClusterWhileItAnswers(t *testing.T) {
 			}
 		}
 		if listed {
-			c.SendHandshake("a")
+			c.SetPeers("a")
 			n.silent = "b" // a's directory gets no identity, so that c cannot judge it
 		}
 		n.boot()

@@ -305,7 +305,7 @@ func (n *messenger) reject(to coterie.NodeID) {
 	n.send(to, &message{kind: kindRejected, ballot: n.state.promised, chosen: n.state.chosen})
 }
 
-// arenaSize is the piece of memory that small messages share.
+// arenaSize is the size of the block of memory that small messages share.
 const arenaSize = 4096
 
 // encode puts a small message, in its envelope, into the arena. Messages share the arena, but no byte of it is used twice.

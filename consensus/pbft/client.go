@@ -20,7 +20,7 @@ func (n *Node) Request(ctx context.Context, request []byte) ([]byte, error) {
 // and anyone can make a key. Protect the handler by TLS with client certificates, or by a handler that authenticates
 // the callers.
 //
-//	POST /request  the body is a signed request, the response the reply
+//	POST /request  the body is a signed request; the response body is the reply
 //	GET  /status   coterie.Status as JSON
 func Serve(n *Node) http.Handler {
 	return signed.Serve("pbft", n.self, n.Driver)

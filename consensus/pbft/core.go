@@ -252,7 +252,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if err := m.decode(inner); err != nil {
 		return err
 	}
-	if err := c.sound(m); err != nil {
+	if err := c.checkReplicas(m); err != nil {
 		return err
 	}
 	if m.kind >= kindBase {
@@ -302,8 +302,8 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	return nil
 }
 
-// sound rejects a message that names an unknown replica, so that unchecked bytes cannot make a Core panic.
-func (c *Core) sound(m *message) error {
+// checkReplicas rejects a message that names an unknown replica, so that unchecked bytes cannot make a Core panic.
+func (c *Core) checkReplicas(m *message) error {
 	n := len(c.group.ids)
 	ok := m.vote.from < n
 	inside := func(votes certificate) {

@@ -95,7 +95,7 @@ type options struct {
 	think     time.Duration // mean time between the operations of a client
 	link      sim.Link
 	disk      sim.Disk
-	faults    bool // drawn from the seed
+	faults    bool // derived from the seed
 	byzantine map[coterie.NodeID]func(c *cluster, core *Core) coterie.Core
 	config    func(*Config)
 	script    func(*cluster)

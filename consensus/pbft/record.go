@@ -84,7 +84,7 @@ func (c *Core) Replay(record []byte) error {
 	if err := m.decode(record); err != nil {
 		return fmt.Errorf("record: %w", err)
 	}
-	if err := c.sound(m); err != nil {
+	if err := c.checkReplicas(m); err != nil {
 		return fmt.Errorf("record: %w", err)
 	}
 	switch m.kind {

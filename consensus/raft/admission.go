@@ -217,7 +217,7 @@ func (a *admission) membersChanged() {
 			ids = append(ids, members[i].ID)
 		}
 	}
-	a.peers.SendHandshake(ids...)
+	a.peers.SetPeers(ids...)
 	a.reportVersions()
 }
 

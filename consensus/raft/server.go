@@ -33,7 +33,7 @@ type server struct {
 	recv     snapshotReceiver
 }
 
-// outerLayer is the seam between the two layers. Its implementation, admission, gives the reason for each response.
+// outerLayer is the seam between the two layers. Its implementation, admission, gives the reason for each result.
 type outerLayer interface {
 	questions
 	notices

@@ -175,7 +175,7 @@ func (r *replicator) handleRejection(p *peer, m *message) {
 		agree--
 	}
 	p.probe(max(agree, p.match) + 1)
-	// A follower whose state machine is slow rejects again and again.
+	// A follower whose state machine is slow rejects appends again and again.
 	p.inflight.narrow(r.snapshots.chunks.Bytes(p.id, r.state.cfg.MaxMessageBytes))
 }
 

@@ -43,8 +43,8 @@ func (s *spooledLog) detach() {
 	s.tend()
 }
 
-// restartTimeout is for how many election timeouts a peer may be silent in the middle of catching up.
-const restartTimeout = 30
+// maxSilentTimeouts is for how many election timeouts a peer may be silent in the middle of catching up.
+const maxSilentTimeouts = 30
 
 func (s *spooledLog) enabled() bool { return s.state.cfg.demands || s.state.cfg.driven }
 
@@ -86,7 +86,7 @@ func (s *spooledLog) needOf(p *peer, cut uint64) (after uint64, kept bool) {
 	case after < s.start(): // it needs a newer snapshot
 		return max(s.state.base.index, s.start()), p.catchUp.active && responses
 	case p.catchUp.active:
-		mayRestart := begun && s.enabled() && p.presence.silence(s.state.now) <= restartTimeout*s.state.cfg.ElectionTimeout
+		mayRestart := begun && s.enabled() && p.presence.silence(s.state.now) <= maxSilentTimeouts*s.state.cfg.ElectionTimeout
 		return after, responses || mayRestart
 	case after >= cut || !s.enabled():
 		return 0, false

@@ -51,7 +51,7 @@ func newState(cfg Config, f *directory) *state {
 	return s
 }
 
-// findSelf finds the role of this node in its configuration. admitted is the response of questions.admitsAsLeader.
+// findSelf finds the role of this node in its configuration. admitted is the result of questions.admitsAsLeader.
 // See lacksCommands and campaign for the writes that a witness or a lost disk would lose.
 func (s *state) findSelf(admitted bool) {
 	s.witness = s.conf.isWitness(s.cfg.ID) || s.lacksCommands()

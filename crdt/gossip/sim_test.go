@@ -156,7 +156,7 @@ func TestDeterministic(t *testing.T) {
 	})
 }
 
-// A tombstone is collected while a replica is cut off beyond every timeout, and evicted for it; when it comes back it
+// A tombstone is collected while a replica is cut off for longer than every timeout, and evicted for it; when it comes back it
 // is rejected, and what was removed stays removed. (Cassandra calls what comes back otherwise a zombie; riak_kv#1754.)
 func TestZombieIsRejected(t *testing.T) {
 	c := newCluster(t, 3, nil, sim.Link{})

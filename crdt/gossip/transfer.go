@@ -22,11 +22,11 @@ import (
 //	kindGot:  number of the message, of the first part that is missing
 
 const (
-	maxPart   = 64 << 10 // bytes of a message in one part
-	minPart   = 256
-	maxFields = 32  // bytes of the numbers between the head and the content of a part, or of a run of deltas
-	window    = 64  // parts that are sent before an acknowledgement
-	timeout   = 300 // a message is given up after this multiple of Config.Resend without a response
+	maxPart      = 64 << 10 // bytes of a message in one part
+	minPart      = 256
+	maxFields    = 32  // bytes of the numbers between the head and the content of a part, or of a run of deltas
+	window       = 64  // parts that are sent before an acknowledgement
+	giveUpFactor = 300 // a message is given up after this multiple of Config.Resend without a response
 )
 
 // outgoing is a message that is sent in parts.
@@ -125,7 +125,7 @@ func (c *Core) tickParts(now time.Time) {
 		switch {
 		case now.Before(o.resend):
 			continue
-		case now.Sub(o.answered) > timeout*c.cfg.Resend:
+		case now.Sub(o.answered) > giveUpFactor*c.cfg.Resend:
 			delete(c.out, to)
 		case o.latest < o.got:
 			o.got, o.sent = o.latest, o.latest

@@ -169,7 +169,7 @@ func (t *Text) All() iter.Seq2[int, rune] {
 	}
 }
 
-// chunks yields the bytes of the text in pieces.
+// chunks yields the bytes of the text in chunks.
 func (t *Text) chunks() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		if t.blocks == nil {

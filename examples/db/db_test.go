@@ -105,7 +105,7 @@ func outcome(c *redis.Cmd) string {
 	return fmt.Sprint(c.Val())
 }
 
-// The responses are the responses of Redis, which the test confirms where Redis is installed.
+// The responses equal those of Redis, which the test confirms where Redis is installed.
 const dialogue = `get k => redis: nil
 set k 1 xx => redis: nil
 SET k 1 NX ex 100 => OK

@@ -73,7 +73,7 @@ func (w *counters) call(ctx context.Context, client *redis.Client, k int, kind c
 	return value, err
 }
 
-// step makes one random call at a random node. It passes over nodes that reject the connection.
+// step makes one random call at a random node. It passes over nodes that refuse the connection.
 func (w *counters) step(ctx context.Context, clients []*redis.Client) error {
 	kind := []consistency.CounterKind{consistency.CounterRead, consistency.CounterAddGet}[rand.IntN(2)]
 	return w.meter.Time(func() (err error) {

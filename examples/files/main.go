@@ -7,7 +7,7 @@
 //	curl -r 0-99 http://127.0.0.1:8402/coded/main.go
 //	rclone copy -I . :webdav:source --webdav-url http://127.0.0.1:8403    # without -I, rclone compares only sizes
 //
-// The initial nodes keep the names and the lists of chunks in kv. A node with -join stores only chunks: give it the initial members and
+// The initial nodes keep the names and the lists of chunks in kv. A node with -join stores only chunks: give it the initial nodes and
 // itself as -peers. GET / reports the state of a node. The directory is a module of its own; in a copy, drop the replace line of go.mod.
 //
 // # Guarantees

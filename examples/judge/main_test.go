@@ -94,7 +94,7 @@ func TestUndecidedHistories(t *testing.T) {
 	for i := range h {
 		h[i].In = access{Kind: consistency.Write, Key: "x", Value: "same"} // repeated values need the slow search
 	}
-	j := judge{out: t.TempDir()} // without timeout
+	j := judge{out: t.TempDir()} // without time to search
 	require.NoError(t, j.registers("registers", h, consistency.KV()))
 	require.NoError(t, j.txns("txns", runDatabase(databases[0], 1, 40)))
 	require.Contains(t, j.text.String(), "5006 operations; undecided; at least eventual convergence\n  undecided: linearizable key-value store, sequential, causal")

@@ -103,5 +103,5 @@ func (l *ledger) Restore(r io.Reader) error {
 	return json.NewDecoder(r).Decode(&l.accounts)
 }
 
-// Settings makes a node with another bank reject its work.
+// Settings makes a node with another bank refuse to work.
 func (l *ledger) Settings() map[string]string { return map[string]string{"bank.pub": l.bank} }

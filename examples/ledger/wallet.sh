@@ -7,7 +7,7 @@ fail() { echo "$1" >&2; exit 1; }
 hex() { od -An -v -tx1 | tr -d ' \n'; }
 account() { openssl pkey -in "$1" -pubout -outform DER | hex | sed -n 's/^302a300506032b6570032100//p' | grep . || fail "$1 is no Ed25519 key"; }
 
-# agreed prints the answer that two nodes give for an account. Each node gets one short line, so it cannot vote twice.
+# agreed prints the response that two nodes give for an account. Each node gets one short line, so it cannot vote twice.
 agreed() {
 	for try in 1 2 3 4 5; do # a transfer can fall between two answers
 		answer=$(for node in $(printf '%s\n' $nodes | sort -u); do

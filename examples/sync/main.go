@@ -58,7 +58,7 @@ import (
 )
 
 var (
-	directoryFlag = flag.String("folder", "", "the directory that the node of -id keeps equal; default directory in -dir")
+	directoryFlag = flag.String("folder", "", "the directory that the node of -id keeps equal; by default \"folder\" in -dir")
 	trashMiB      = flag.Uint64("trash-mib", 1024, "MiB of replaced and deleted files that a node keeps in .sync/trash")
 	interval      = flag.Duration("interval", 200*time.Millisecond, "least pause between two scans, and between two pulls")
 )

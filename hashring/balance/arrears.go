@@ -11,18 +11,18 @@ const arrearsDecay = time.Second
 
 // reclaims reports whether a backend takes a request that was chosen for another backend, because it is in arrears. The numbers
 // costlier and band are as in yields. Each of the two backends stays within half of its share.
-func (s *standing) reclaims(drawn *standing, costlier, band float64, random uint64) bool {
-	if s.weight == drawn.weight || s.arrears < 1 || drawn.arrears >= 0 || s.missed {
+func (s *standing) reclaims(picked *standing, costlier, band float64, random uint64) bool {
+	if s.weight == picked.weight || s.arrears < 1 || picked.arrears >= 0 || s.missed {
 		return false
 	}
-	const mix = 0x9e3779b97f4a7c15 // the draws have used the plain bits
-	return 2*fraction(random*mix) < min(s.weight/drawn.weight, 1) && !s.yields(drawn, costlier, band, false)
+	const mix = 0x9e3779b97f4a7c15 // the random choices have used the plain bits
+	return 2*fraction(random*mix) < min(s.weight/picked.weight, 1) && !s.yields(picked, costlier, band, false)
 }
 
 // passOn notes that a request which was chosen for one backend goes to a rival. A backend that fails earns no arrears.
-func passOn[B comparable](drawn, rival *backend[B], a, b *standing, now time.Time) {
+func passOn[B comparable](picked, rival *backend[B], a, b *standing, now time.Time) {
 	if a.weight != b.weight && !a.missed {
-		drawn.addArrears(1, now)
+		picked.addArrears(1, now)
 		rival.addArrears(-1, now)
 	}
 }

@@ -92,7 +92,7 @@ func (b *backend[B]) standing() standing {
 
 // yields reports whether a picked backend passes its request to a rival. The number costlier is the ratio of their latencies
 // or loads. Between different weights, requests in flight count as equal within the factor band.
-// A tie stays with the picked backend, so that equal backends get the shares of the draw.
+// A tie stays with the picked backend, so that equal backends get the shares of the random choice.
 func (s *standing) yields(rival *standing, costlier, band float64, trial bool) bool {
 	switch {
 	case rival.failing && !s.failing, rival.missed && !s.missed:
@@ -176,18 +176,18 @@ type contest[B comparable] struct {
 }
 
 // winner returns the better of two backends, and whether both are overdue.
-func (c *contest[B]) winner(drawn, rival *backend[B]) (_ *backend[B], overdue bool) {
-	a, b := drawn.standing(), rival.standing()
-	first, second := c.pool.overdue(drawn, a.latency, c.stamp), c.pool.overdue(rival, b.latency, c.stamp)
+func (c *contest[B]) winner(picked, rival *backend[B]) (_ *backend[B], overdue bool) {
+	a, b := picked.standing(), rival.standing()
+	first, second := c.pool.overdue(picked, a.latency, c.stamp), c.pool.overdue(rival, b.latency, c.stamp)
 	moves := first
 	if first == second {
 		costlier := c.by.costlier(&a, &b, c.now, c.pool.cfg.Decay)
 		moves = a.yields(&b, costlier, tolerance, isTrial(c.random)) || b.reclaims(&a, 1/costlier, tolerance, c.random)
 	}
 	if !moves {
-		return drawn, first
+		return picked, first
 	}
-	passOn(drawn, rival, &a, &b, c.now)
+	passOn(picked, rival, &a, &b, c.now)
 	return rival, second
 }
 

@@ -98,11 +98,11 @@ func (l *LeastConnections[B]) least(live *lineup[B], now time.Time) *backend[B] 
 			rival, best = b, s
 		}
 	}
-	drawn := live.backends[i].standing()
-	if !drawn.yields(&best, 1, 1, isTrial(random)) && !best.reclaims(&drawn, 1, 1, random) {
+	picked := live.backends[i].standing()
+	if !picked.yields(&best, 1, 1, isTrial(random)) && !best.reclaims(&picked, 1, 1, random) {
 		return live.backends[i]
 	}
-	passOn(live.backends[i], rival, &drawn, &best, now)
+	passOn(live.backends[i], rival, &picked, &best, now)
 	return rival
 }
 
@@ -194,7 +194,7 @@ func (c *Consistent[B]) first(live []*backend[B], hash uint64) *backend[B] {
 			continue
 		}
 		hi, lo := bits.Mul64(hash^b.hash, b.hash|1)
-		// The logarithm method: each backend draws an exponential random number, and the least one wins in proportion
+		// The logarithm method: each backend gets an exponential random number, and the least one wins in proportion
 		// to weight.
 		if d := -math.Log((float64((hi^lo)>>11)+0.5)/(1<<53)) / weight; d < least {
 			best, least = b, d

@@ -79,7 +79,7 @@ func (m *Map) fill(list bool, shards []Shard) (err error) {
 		if s.start != end || i > 0 && end == "" {
 			return fmt.Errorf("shard: the shards overlap or leave a gap at %q", s.start)
 		}
-		t, end = append(t, new(s.chunk)), s.end
+		t, end = append(t, new(s.segment)), s.end
 	}
 	if len(t) == 0 || end != "" {
 		return fmt.Errorf("shard: no shard has the keys from %q on", end)
@@ -99,7 +99,7 @@ func (m *Map) Locate(key string) Shard { return *m.table.locate(key) }
 
 // Shard searches all shards for an ID. The error wraps [coterie.ErrNotFound].
 func (m *Map) Shard(id ID) (Shard, error) {
-	if i := slices.IndexFunc(m.table, func(p *chunk) bool { return p.shard.ID == id }); i >= 0 {
+	if i := slices.IndexFunc(m.table, func(p *segment) bool { return p.shard.ID == id }); i >= 0 {
 		return *m.table[i].shard, nil
 	}
 	return Shard{}, fmt.Errorf("shard: shard %d in epoch %d: %w", id, m.epoch, coterie.ErrNotFound)

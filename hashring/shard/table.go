@@ -8,14 +8,14 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// chunk gives a shard the keys from start to the next chunk.
-type chunk struct {
+// segment gives a shard the keys from start to the next segment.
+type segment struct {
 	start string
 	shard *Shard
 }
 
-// table is an immutable, sorted list of chunks, from the empty key on. It holds pointers, so that a change copies little.
-type table []*chunk
+// table is an immutable, sorted list of segments, from the empty key on. It holds pointers, so that a change copies little.
+type table []*segment
 
 func (t table) find(key string) int {
 	return sort.Search(len(t), func(i int) bool { return t[i].start > key }) - 1
@@ -24,12 +24,12 @@ func (t table) find(key string) int {
 func (t table) locate(key string) *Shard { return t[t.find(key)].shard }
 
 func (t table) compact() table {
-	return slices.CompactFunc(t, func(a, b *chunk) bool { return a.shard == b.shard })
+	return slices.CompactFunc(t, func(a, b *segment) bool { return a.shard == b.shard })
 }
 
 // span is a range of keys of one shard.
 type span struct {
-	chunk
+	segment
 	end string
 }
 
@@ -37,17 +37,17 @@ type span struct {
 func spans(shards []*Shard) (all []span) {
 	for _, s := range shards {
 		for _, v := range s.Values {
-			all = append(all, span{chunk{v, s}, v + "\x00"})
+			all = append(all, span{segment{v, s}, v + "\x00"})
 		}
 		start := s.Start
 		for _, v := range s.Except {
 			if start < v {
-				all = append(all, span{chunk{start, s}, v})
+				all = append(all, span{segment{start, s}, v})
 			}
 			start = v + "\x00"
 		}
 		if s.Values == nil {
-			all = append(all, span{chunk{start, s}, s.End})
+			all = append(all, span{segment{start, s}, s.End})
 		}
 	}
 	sort.Slice(all, func(i, j int) bool { return all[i].start < all[j].start })
@@ -70,7 +70,7 @@ func (t table) with(shards []*Shard) (next table, changed bool) {
 		starts = append(starts, p.start)
 	}
 	for _, start := range set(starts) {
-		next = append(next, &chunk{start, t[from:to].locate(start)})
+		next = append(next, &segment{start, t[from:to].locate(start)})
 	}
 	for _, s := range added {
 		for i := next.find(s.start); i < len(next) && below(next[i].start, s.end); i++ {

@@ -23,7 +23,7 @@ func (p Policy) Exact(earlier int) time.Duration {
 	return p.Longest
 }
 
-// Pause returns Exact, shortened at random by up to a half. A Core must not call it, because it draws from the global
+// Pause returns Exact, shortened at random by up to a half. A Core must not call it, because it uses the global
 // source.
 func (p Policy) Pause(earlier int) time.Duration {
 	d := p.Exact(earlier)

@@ -42,7 +42,7 @@ func TestShorterTimeoutAppliesOnceTheLeaderKnowsIt(t *testing.T) {
 			for _, follower := range ids[1:] {
 				g.restart(follower)
 			}
-			time.Sleep(2 * maxWait) // a heartbeat comes once in timeout
+			time.Sleep(2 * maxWait) // a heartbeat comes once in maxWait
 		}
 		g.survives(ids[0], maxWait)
 	})

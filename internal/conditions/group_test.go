@@ -100,7 +100,7 @@ type group struct {
 	starts      int
 	bulky       bool // the values do not fit one response
 	history     *history
-	begun       atomic.Bool // the intact start of the scenario is over
+	begun       atomic.Bool // the fault-free start of the scenario is over
 	outside     any         // services beside the nodes, such as a master; see beside
 	ahead       atomic.Pointer[id]
 

@@ -146,7 +146,7 @@ func (s stale) prepare(g *group, victim id) (wrong directory, ok bool) {
 var directoryRow = row{
 	5, "The wrong directory", named | small,
 	"A node gets the directory of another node, group or state machine, or snapshots without their journal.",
-	"The node rejects, and the directory is unchanged. A directory of another group may record the start, but keeps its data and gives none away.",
+	"The node rejects the directory, and leaves it unchanged. A directory of another group may record the start, but keeps its data and gives none away.",
 	always(
 		scenario{"other node", peers | journal, func(g *group) {
 			ids := g.begin()

@@ -13,7 +13,7 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
-// saboteur breaks the nodes of one scenario. It waits for the end of the intact start, so that the later checks must notice.
+// saboteur breaks the nodes of one scenario. It waits for the end of the fault-free start, so that the later checks must notice.
 type saboteur struct {
 	mu     sync.Mutex
 	first  map[string]string // the first acknowledged value of each key

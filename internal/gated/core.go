@@ -148,7 +148,7 @@ func (c *Core[C]) start() {
 
 func (c *Core[C]) run() {
 	if c.asksPrevious {
-		c.gate.SendHandshake(c.members...)
+		c.gate.SetPeers(c.members...)
 	}
 	c.running = true
 	c.Inner.Tick(c.now)
@@ -181,7 +181,7 @@ func (c *Core[C]) followMembers() (changed bool) {
 		return false
 	}
 	c.members, c.scratch = c.scratch, c.members
-	c.gate.SendHandshake(c.members...)
+	c.gate.SetPeers(c.members...)
 	c.misfits.keep(c.gate.Has)
 	return true
 }
@@ -193,7 +193,7 @@ func (c *Core[C]) handshakeWithFormer() {
 		return
 	}
 	previous := c.record.KnownPeers()
-	c.gate.SendHandshake(previous...)
+	c.gate.SetPeers(previous...)
 	c.asksPrevious = len(previous) > 0
 }
 

@@ -57,7 +57,7 @@ func (h *Host[C]) handle(event any) bool {
 	switch e := event.(type) {
 	case greeting.Report:
 		if e.Err == nil && !e.Disk.Lost() && !e.Ours.Lost() {
-			h.log.Debug("peer sends a handshake", "node", h.id, "peer", e.Peer)
+			h.log.Debug("handshake received", "node", h.id, "peer", e.Peer)
 		} else if h.warned.Due("report " + string(e.Peer)) {
 			e.Log(h.log)
 		}

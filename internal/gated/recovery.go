@@ -67,13 +67,13 @@ func (r *recovery) give(recovering []greeting.Member, source Recoverer) (changed
 // that the epoch is unused. Once all peers have given marks, no better mark can come, and all are listed.
 func (r *recovery) collect(now time.Time, own greeting.Directory, members iter.Seq[greeting.Member]) (map[coterie.NodeID]uint64, bool) {
 	all := map[coterie.NodeID]uint64{}
-	sound := map[coterie.NodeID]uint64{}
+	healthy := map[coterie.NodeID]uint64{}
 	complete := true
 	for m := range members {
 		switch mark, given := m.Handshake.Setting(markName(own)); {
 		case given && m.Verdict == greeting.Open:
 			all[m.ID] = mark.Limit
-			sound[m.ID] = mark.Limit
+			healthy[m.ID] = mark.Limit
 		case given && m.Verdict == greeting.Recovering:
 			all[m.ID] = mark.Limit
 		default:
@@ -88,7 +88,7 @@ func (r *recovery) collect(now time.Time, own greeting.Directory, members iter.S
 	if complete {
 		return all, true
 	}
-	return sound, true
+	return healthy, true
 }
 
 // onLoss takes the verdict of a peer that this node's disk is lost.

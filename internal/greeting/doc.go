@@ -45,17 +45,17 @@
 //	// startGate
 //	save := c.directory.Resume(source)
 //	if save {
-//		c.saveFolder()
+//		c.saveDirectory()
 //	}
 //	c.gate.Say(c.directory, lost, settings...) // again whenever an argument changes
-//	c.gate.Restore(c.memory)                // the Gate must know the members by now
+//	c.gate.Restore(c.memory)                   // the Gate must know the members by now
 //
 //	// flushGate
 //	c.gate.Settle() // only on a node that knows the current members
 //	memory, changed := c.gate.Flush(now, &c.out)
 //	if changed {
 //		c.memory = memory
-//		c.saveFolder()
+//		c.saveDirectory()
 //	}
 //
 //	// the end of Ready

@@ -233,7 +233,7 @@ func TestGroupsDoNotMix(t *testing.T) {
 // TestStrangersAreJudgedToo: the node is not in the other one's list, and both sides hear of the mismatch.
 func TestStrangersAreJudgedToo(t *testing.T) {
 	n := newNet(t, "a", "b")
-	n.peers["b"].SendHandshake()
+	n.peers["b"].SetPeers()
 	n.peers["a"].Say(Directory{Group: 1, Disk: 1, Starts: 1, Incarnations: []ID{1}})
 	n.peers["b"].Say(Directory{Group: 2, Disk: 2, Starts: 1, Incarnations: []ID{2}})
 	var out coterie.Outbox

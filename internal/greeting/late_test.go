@@ -71,7 +71,7 @@ func TestVerdictOfANonMemberCountsOnlyForTheNewestHandshake(t *testing.T) {
 	b := p.start("b", stored{})
 	p.sendHandshake("b")
 	verdict := p.flush("a")[0].Payload
-	b.SendHandshake()
+	b.SetPeers()
 	for _, want := range []Disk{OtherDisk, UnknownDisk} {
 		r, err := b.Step("a", verdict, 0, &b.out)
 		require.NoError(t, err)

@@ -65,7 +65,7 @@ func (g *Gate) Member(id coterie.NodeID) (Member, bool) {
 	return Member{}, false
 }
 
-// Members yields the state of each peer, in the order of SendHandshake.
+// Members yields the state of each peer, in the order of SetPeers.
 func (g *Gate) Members() iter.Seq[Member] {
 	return func(yield func(Member) bool) {
 		for _, q := range g.peers {

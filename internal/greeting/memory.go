@@ -105,7 +105,7 @@ func (g *Gate) Changed() (m Memory, ok bool) {
 	return m, true
 }
 
-// Restore takes back the Memory of an earlier incarnation. Call it in the first batch, after SendHandshake and Say.
+// Restore takes back the Memory of an earlier incarnation. Call it in the first batch, after SetPeers and Say.
 func (g *Gate) Restore(m Memory) {
 	for _, r := range m.peers {
 		// Without its known directory, a wiped peer would pass for a first disk and vote. For another group's directory, see metInOtherGroup.
@@ -119,8 +119,8 @@ func (g *Gate) Restore(m Memory) {
 	g.announce()
 }
 
-// SendHandshake sets the members. It forgets the directories of all other nodes, so a node that was removed may return with another disk.
-func (g *Gate) SendHandshake(ids ...coterie.NodeID) {
+// SetPeers sets the members. It forgets the directories of all other nodes, so a node that was removed may return with another disk.
+func (g *Gate) SetPeers(ids ...coterie.NodeID) {
 	for _, q := range g.peers {
 		// A member that stays keeps its position, or an outdated proof would let its older copy vote; see mayReplaceDirectory.
 		if q.known.Disk != 0 && !slices.Contains(ids, q.id) {
@@ -128,5 +128,5 @@ func (g *Gate) SendHandshake(ids ...coterie.NodeID) {
 			g.changed = true
 		}
 	}
-	g.Peers.SendHandshake(ids...)
+	g.Peers.SetPeers(ids...)
 }

@@ -18,11 +18,11 @@ func (g *Handshake) Gated() bool { return statusOf(g).gated }
 // Such a message must not pass under the handshake of a peer that uses envelopes. Suppose that b is Open and is then wiped. The
 // empty b knows no peer with a Gate, so its vote has no envelope. That vote could elect a leader without an acknowledged write.
 func (g *Gate) judgeBare(s *sender) Verdict {
-	greeted := s.tag != 0
+	hasHandshake := s.tag != 0
 	switch {
-	case !greeted && g.mayRunRelease1(s.id):
+	case !hasHandshake && g.mayRunRelease1(s.id):
 		return Open
-	case greeted && (!s.usesEnvelopes() || s.mayOmitEnvelope):
+	case hasHandshake && (!s.usesEnvelopes() || s.mayOmitEnvelope):
 		return s.verdict
 	}
 	return Unjudged

@@ -49,12 +49,12 @@ func New(cfg Config) *Peers {
 	}
 	cfg.Remedy = cmp.Or(cfg.Remedy, moveRemedy)
 	p := &Peers{cfg: cfg}
-	p.SendHandshake(cfg.Peers...)
+	p.SetPeers(cfg.Peers...)
 	return p
 }
 
-// SendHandshake sets the nodes for the handshake. It discards the handshakes of all other nodes.
-func (p *Peers) SendHandshake(ids ...coterie.NodeID) {
+// SetPeers sets the nodes with which this node exchanges handshakes. It discards the handshakes of all other nodes.
+func (p *Peers) SetPeers(ids ...coterie.NodeID) {
 	old := p.peers
 	p.peers = nil
 	p.quiet = false
@@ -112,8 +112,8 @@ func (p *Peers) Postpone(until time.Time) {
 
 func checksum(g *Handshake) uint64 { return max(xxhash.Sum64(g.append(nil)), 1) }
 
-// Step handles a handshake. A malformed handshake gives an error and changes nothing. If this node does not send a handshake to the
-// sender, Step judges and answers the handshake, but does not store it.
+// Step handles a handshake. A malformed handshake gives an error and changes nothing. If the sender is not one of
+// the peers, Step judges and answers the handshake, but does not store it.
 func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (Report, error) {
 	l, err := decode(payload)
 	if err != nil || from == p.cfg.ID {

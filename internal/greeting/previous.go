@@ -73,7 +73,7 @@ func (h *directoryHistory) retract() Directory {
 // provable says whether the healthy nodes are enough for a proof. last is the end of the log. Call Retract after each handshake.
 //
 // An old verdict may have missed a proof. So the peers are asked again, and must all still be Recovering.
-func (g *Gate) Retract(last uint64, provable func(sound func(coterie.NodeID) bool) bool) {
+func (g *Gate) Retract(last uint64, provable func(healthy func(coterie.NodeID) bool) bool) {
 	// While a proof can succeed, a new disk may acknowledge entries. Its previous disk would vote without them.
 	if provable(func(id coterie.NodeID) bool { return !g.recovers(id) }) {
 		return

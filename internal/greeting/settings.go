@@ -105,7 +105,7 @@ type Quorums[Set any] interface {
 }
 
 // exactMembers is the number of members up to which QuorumChecksum covers every set of them. Beyond it, the checksum covers as
-// many sets, drawn from a fixed seed.
+// many sets, generated from a fixed seed.
 const exactMembers = 12
 
 // QuorumChecksum returns a checksum of the sets of members that are quorums, never 0. Two ways to write one system have the same

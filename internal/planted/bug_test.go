@@ -44,7 +44,7 @@ func parse(text string) (b bug, err error) {
 			continue
 		}
 		if len(b.replacements) == 0 || line[0] != '-' && line[0] != '+' {
-			return bug{}, fmt.Errorf("line %q is not a test, no file and no part of a replacement", line)
+			return bug{}, fmt.Errorf("line %q is not a test, a file or a part of a replacement", line)
 		}
 		r := &b.replacements[len(b.replacements)-1]
 		if line[0] == '-' {
@@ -110,8 +110,8 @@ func TestReplacementsChangeOnePlaceEach(t *testing.T) {
 		"file: a.go\n- (x)\n":     "2 times",
 		"file: a.go\n- gone\n":    "0 times",
 		"file: a.go\n+ extra\n":   "not once",
-		"file: a.go\nsave(x)\n":   "no part of a replacement",
-		"- save(x)\nfile: a.go\n": "no part of a replacement",
+		"file: a.go\nsave(x)\n":   "a part of a replacement",
+		"- save(x)\nfile: a.go\n": "a part of a replacement",
 		"":                        "needs",
 	} {
 		_, err := plant(replacements)

@@ -27,7 +27,7 @@ type Outdated struct{ Peer coterie.NodeID }
 // It could then reject a write that the others accept.
 func FindOutdated(peers *greeting.Peers, allSendHandshakes bool) Outdated {
 	for _, id := range peers.Without(Current.Name) {
-		if _, greeted := peers.Find(id); greeted || !allSendHandshakes {
+		if _, hasHandshake := peers.Find(id); hasHandshake || !allSendHandshakes {
 			return Outdated{id}
 		}
 	}

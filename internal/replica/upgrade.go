@@ -109,7 +109,7 @@ func (f *FirstLimits) Take(peers *greeting.Peers) (command []byte) {
 	}
 	for _, id := range peers.Without(new(Upgrade).setting()) {
 		// This member runs a release without the command. It would keep its own limits, and could reject a write that the others accept.
-		if _, greeted := peers.Find(id); greeted {
+		if _, hasHandshake := peers.Find(id); hasHandshake {
 			return nil
 		}
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // Write makes the content durable under a temporary name, and then publishes it. With [os.Rename] it replaces a file of that name,
-// and with [os.Link] it rejects to. Two calls for one name must not overlap.
+// and with [os.Link] it fails if that file exists. Two calls for one name must not overlap.
 func Write(name string, content []byte, mode fs.FileMode, publish func(from, to string) error) error {
 	temporary := name + ".new"
 	remove := func() { _ = os.Remove(temporary) } // usually there is no such file

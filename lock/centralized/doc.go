@@ -74,7 +74,7 @@
 //
 // If a holder keeps others waiting and does not answer for half of Lost, the coordinator claims its next epoch. There
 // the holder is given up by the same rule. Other names wait meanwhile, for up to the other half. New requests of the
-// holder are not a response.
+// holder do not count as a response.
 //
 // The fencing token of an entry is the epoch in the high 32 bits and a count within it in the low 32.
 package centralized

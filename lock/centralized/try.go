@@ -26,7 +26,7 @@ func (c *Core) question(now time.Time, name string) (held bool) {
 	case r.behind || r.claims >= claimsForHeld:
 		return true
 	}
-	// For a while after a promise, claims are reminders that were in flight, and no responses.
+	// For a while after a promise, claims are reminders that were in flight, not responses.
 	r.questioned = now.Sub(c.promisedAt) >= backoff*c.cfg.Resend
 	to := c.owner(c.promised)
 	c.send(to, c.asking(r), &c.stats.Repeats) // the request or its grant may be lost

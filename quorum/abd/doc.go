@@ -22,7 +22,7 @@
 //
 // Fault model: nodes crash and restart with their journal. The journal contains every register that the node has
 // acknowledged. Messages may be lost, repeated, delayed and reordered. An operation waits until a quorum answers or its
-// context is done. A write whose context ended may have taken effect. It may also take effect later, when a read finds its
+// context is done. A write whose context was cancelled may have taken effect. It may also take effect later, when a read finds its
 // value. With Faulty > 0, up to Faulty servers may answer anything, but writers must be honest.
 //
 // The other servers notice a server that comes back with an empty journal or an older copy. Its responses count again after

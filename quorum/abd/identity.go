@@ -209,8 +209,8 @@ func (c *Core) inGroup(id coterie.NodeID) bool {
 // off from the other servers. It hears no verdict, and serves after verdictWait. A new client knows no earlier directory of b, and
 // would read its empty registers.
 func (i *identity) lacksIdentity(id coterie.NodeID) bool {
-	g, greeted := i.gate.Find(id)
-	return greeted && g.Disk == 0 && i.memory.Settled
+	g, hasHandshake := i.gate.Find(id)
+	return hasHandshake && g.Disk == 0 && i.memory.Settled
 }
 
 // flushGate sends the handshakes that are due, and saves the directories that they have shown.

@@ -51,8 +51,8 @@ func (c *Core) lost() bool { return c.recovery != nil && c.memory.Settled }
 
 // beginRecovery forgets the directories of the other servers too, because an older copy would take their current directories for lost.
 func (c *Core) beginRecovery() {
-	c.gate.SendHandshake()
-	c.gate.SendHandshake(c.cfg.System.Nodes()...)
+	c.gate.SetPeers()
+	c.gate.SetPeers(c.cfg.System.Nodes()...)
 	c.remember(c.gate.Changed())
 	c.recovery, c.recovered = c.newRecovery(), false
 	c.directory.Disk = greeting.Draw(c.chance) // or the original of a copy could pass for the copy's successor

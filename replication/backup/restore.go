@@ -96,7 +96,7 @@ func (s *Set) restore(ctx context.Context, m manifest, group string, target Targ
 	c := m.groups[group]
 	err = s.read(ctx, group, c, s.tally(group, Restoring, c.size()), func(r io.Reader) error { return target.Restore(ctx, r, p.gap) })
 	if noted {
-		if errors.Is(err, ErrNotEmpty) || errors.Is(err, coterie.ErrTooLarge) { // the target has rejected
+		if errors.Is(err, ErrNotEmpty) || errors.Is(err, coterie.ErrTooLarge) { // the target has rejected the backup
 			p.replaces = []note{p.note}
 		}
 		for _, n := range p.replaces {

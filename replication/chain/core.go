@@ -251,7 +251,7 @@ func (c *Core) current(from coterie.NodeID, epoch uint64) bool {
 	return true
 }
 
-// Tick begins the node's life, then repeats what may have been lost.
+// Tick begins the node's incarnation, then repeats what may have been lost.
 func (c *Core) Tick(now time.Time) {
 	c.now = now
 	if !c.begun {

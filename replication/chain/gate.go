@@ -39,15 +39,15 @@ func (*identity) isRelayed(_ coterie.NodeID, h header) bool { return h.kind == k
 func (c *Core) screen(from coterie.NodeID, m *message) bool {
 	i := &c.identity
 	if m.group == 0 {
-		g, greeted := i.gate.Find(from)
-		aboutToLearn := greeted && g.Group == 0
+		g, hasHandshake := i.gate.Find(from)
+		aboutToLearn := hasHandshake && g.Group == 0
 		if i.directory.Group != 0 && !aboutToLearn {
 			if m.term.epoch < c.view.Epoch {
 				c.tellOutsider(from) // it may have been cut off before it learned the identity
 			}
 			return false
 		}
-		if !greeted && c.view.Has(from) && i.mute[from].IsZero() {
+		if !hasHandshake && c.view.Has(from) && i.mute[from].IsZero() {
 			i.mute[from] = c.now
 		}
 	}
@@ -191,11 +191,11 @@ func (c *Core) regroup(skipped bool) {
 	i := &c.identity
 	switch { // a skipped view may have lacked any node
 	case skipped && i.proofs:
-		i.gate.SendHandshake(c.view.Chain...) // such a node has its proof by now
+		i.gate.SetPeers(c.view.Chain...) // such a node has its proof by now
 	case skipped:
-		i.gate.SendHandshake()
+		i.gate.SetPeers()
 	}
-	i.gate.SendHandshake(c.others()...)
+	i.gate.SetPeers(c.others()...)
 	i.named, i.renewed = false, false
 	i.upgrade.NewTerm()
 	if !c.begun {

@@ -73,7 +73,7 @@ func (n *Node) consult() error {
 		return err
 	}
 	var rejected error
-	for _, c := range n.wishes(d) {
+	for _, c := range n.nextRequests(d) {
 		next, err := command(ctx, n.cfg.Master, c)
 		if rejected = errors.Join(rejected, err); next.View.Epoch != d.View.Epoch {
 			break
@@ -89,8 +89,8 @@ func (n *Node) survey(now time.Time, core *Core) {
 	n.found = core.findings(now)
 }
 
-func (n *Node) wishes(d Decision) []decree {
+func (n *Node) nextRequests(d Decision) []decree {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.attendant.wishes(d)
+	return n.attendant.nextRequests(d)
 }

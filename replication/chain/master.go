@@ -204,9 +204,9 @@ func newAttendant(id coterie.NodeID, join bool) attendant {
 	return attendant{id: id, join: join, ready: map[coterie.NodeID]uint64{}, dead: map[coterie.NodeID]bool{}}
 }
 
-// wishes returns the decisions for which the node asks the master next, the most urgent first. All are about one epoch, so the
+// nextRequests returns the decisions for which the node asks the master next, the most urgent first. All are about one epoch, so the
 // master rejects the rest after a change of the view, also if another node was faster.
-func (a *attendant) wishes(d Decision) (all []decree) {
+func (a *attendant) nextRequests(d Decision) (all []decree) {
 	epoch, found := d.View.Epoch, a.found
 	if a.outdated == epoch && d.View.Has(a.id) {
 		return []decree{{kind: decreeRemove, epoch: epoch, id: a.id}}

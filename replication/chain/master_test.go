@@ -85,9 +85,9 @@ func TestNodeOutsideTheChainAccusesNobody(t *testing.T) {
 	for _, id := range []coterie.NodeID{"b", "d"} {
 		a := newAttendant(id, false)
 		a.dead["a"], a.dead["c"] = true, true
-		require.Empty(t, a.wishes(d), id)
+		require.Empty(t, a.nextRequests(d), id)
 	}
 	a := newAttendant("a", false)
 	a.dead["c"] = true
-	require.Len(t, a.wishes(d), 1)
+	require.Len(t, a.nextRequests(d), 1)
 }

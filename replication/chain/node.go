@@ -483,14 +483,14 @@ func Decided(ctx context.Context, master coterie.Replica) (Decision, error) {
 	return ReadDecision(ctx, master)
 }
 
-// Remove has a master leave a node out of the chain, or of the learners. The error wraps ErrView if the master rejects:
+// Remove has a master leave a node out of the chain, or of the learners. The error wraps ErrView if the master rejects the change:
 // the view does not have the node, or the others lack entries that it has.
 func Remove(ctx context.Context, master coterie.Replica, id coterie.NodeID) (Decision, error) {
 	return command(ctx, master, decree{kind: decreeRemove, id: id})
 }
 
 // Join has a master make a node a learner, which the tail then feeds. When it has caught up, the tail has it promoted:
-// it is the new tail. The error wraps ErrView if the master rejects.
+// it is the new tail. The error wraps ErrView if the master rejects the change.
 func Join(ctx context.Context, master coterie.Replica, id coterie.NodeID) (Decision, error) {
 	return command(ctx, master, decree{kind: decreeJoin, id: id})
 }

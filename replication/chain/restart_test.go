@@ -41,7 +41,7 @@ func TestPromotedNodeGoesOnWithoutTheFirst(t *testing.T) {
 func TestActivationComesBeforeRemoval(t *testing.T) {
 	a := newAttendant("b", false)
 	a.settled, a.dead["a"] = 3, true
-	wishes := a.wishes(Decision{View: View{Epoch: 3, Chain: []coterie.NodeID{"a", "b"}}})
+	wishes := a.nextRequests(Decision{View: View{Epoch: 3, Chain: []coterie.NodeID{"a", "b"}}})
 	require.Len(t, wishes, 2)
 	require.Equal(t, decreeActivate, wishes[0].kind)
 	require.Equal(t, decreeRemove, wishes[1].kind)

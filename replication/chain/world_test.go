@@ -309,7 +309,7 @@ func (a *simApp) attend(d Decision) {
 			a.dead[id] = !a.w.Up(a.w.place(id)) && a.w.Rand().IntN(20) == 0
 		}
 	})
-	for _, wish := range a.wishes(d) {
+	for _, wish := range a.nextRequests(d) {
 		if a.w.careful && wish.kind == decreeRemove && wish.id != a.id && a.w.master.full <= 2 {
 			continue
 		}

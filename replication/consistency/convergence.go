@@ -77,7 +77,7 @@ func (a *accesses[V]) explainOrder(o *order, nodes []int32, edges []edge) findin
 //   - A write that comes after the write that a read returned also comes after the read.
 //
 // It finds most violations without a search, but not all: the decision is NP-complete (Gibbons and Korach 1997,
-// Theorem 4.9). When ctx ends it returns false.
+// Theorem 4.9). When ctx is done, it returns false.
 func refuteSequential[V comparable](ctx context.Context, h History[Access[V], Answer[V]], initial V) (finding, bool) {
 	a, f := newAccesses(h, initial)
 	if f != nil {

@@ -156,7 +156,7 @@ func (o *order) chain(nodes []int32) {
 	}
 }
 
-// close computes the closure, and returns false if the relation has a cycle. When ctx ends the closure is incomplete.
+// close computes the closure, and returns false if the relation has a cycle. When ctx is done, the closure is incomplete.
 func (o *order) close(ctx context.Context) bool {
 	n := len(o.next)
 	o.round++

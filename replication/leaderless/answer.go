@@ -163,7 +163,7 @@ func (c *Core) fail(o *op) {
 		for place := range o.acked.All() {
 			e.Reached = append(e.Reached, o.spot.nodes[place])
 		}
-		// A node that rejected has not done the write, unless it did so when it was asked before. A node that did not
+		// A node that rejected the write has not done it, unless it did so when it was asked before. A node that did not
 		// answer may have done it.
 		e.Unknown = o.kind != opGet && (o.asked&^o.nacked != 0 || o.again)
 		c.tell(o, e)

@@ -59,7 +59,7 @@ const maxUnindexed = 1024
 func (c *Core) updateTrees() {
 	for i, it := range c.unindexed {
 		c.unindexed[i] = nil
-		indexed := !it.unindexed // or let go of
+		indexed := !it.unindexed // or released
 		if it.unindexed = false; indexed || !it.owned {
 			continue
 		}

@@ -12,7 +12,7 @@ import (
 //	counter      the node forgot           so others must not use
 //	incarnation  its keys                  data and responses of an earlier incarnation
 //	start        its operations and clock  messages from an earlier start, or meant for one
-//	epoch        which versions it named   (nothing: the node itself names versions again)
+//	epoch        which versions it named   (nothing: the node itself names new versions)
 //
 // These events advance them:
 //

@@ -148,7 +148,7 @@ func (c *Core) Cancel(id uint64) {
 }
 
 // askMint asks one replica to give a write its version. It asks a replica that was reachable a moment ago. Afterwards it
-// asks no other replica, and no later start of this one, unless the replica rejects. Otherwise a write could get two
+// asks no other replica, and no later start of this one, unless the replica rejects the write. Otherwise a write could get two
 // versions, and the second could appear after the first was deleted.
 func (c *Core) askMint(o *op) {
 	if o.minter == nil {

@@ -502,7 +502,7 @@ func TestOldMessagesAreNotTaken(t *testing.T) {
 	}
 }
 
-// A response that a node gave in a life that has ended since, or that another rejects, does not count: with it a read would
+// A response that a node gave in an incarnation that has ended since, or that another rejects, does not count: with it a read would
 // return what was deleted, and a write be acknowledged by a disk that was emptied.
 func TestResponsesOfEndedLivesDoNotCount(t *testing.T) {
 	now := time.Unix(5000, 0)

@@ -60,7 +60,7 @@
 //     reads share. It asks so many that every failover needs one of them. No clock is relied on.
 //   - In Async, Read asks in the same way. It sees every write that earlier failovers did not lose.
 //   - ReadLocal asks no other node. Its response may be stale, by any time.
-//   - A Propose whose ctx ends returns coterie.ErrUnknownOutcome. The write may be on some backups, and may be lost in
+//   - A Propose whose ctx is cancelled returns coterie.ErrUnknownOutcome. The write may be on some backups, and may be lost in
 //     a failover. It becomes visible when all required copies have it, and not before (patroni/patroni#1412 reports a
 //     database in which it does).
 //   - Commands are not numbered. A command that is proposed again may be applied twice, unless it names the state that

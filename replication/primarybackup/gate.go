@@ -103,8 +103,8 @@ func (c *Core) joins(from coterie.NodeID, m header) bool {
 
 // metNameless reports whether the newest handshake of a member names no group.
 func (c *Core) metNameless(id coterie.NodeID) bool {
-	g, greeted := c.identity.gate.Find(id)
-	return greeted && g.Group == 0
+	g, hasHandshake := c.identity.gate.Find(id)
+	return hasHandshake && g.Group == 0
 }
 
 // rival returns a member that has sent a handshake with the identity of another group than the given one, or "".

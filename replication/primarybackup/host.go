@@ -44,7 +44,7 @@ func (n *Node) handle(_ time.Time, event any) {
 		})
 		return
 	case Wanted:
-		select { // a newer wish replaces a waiting wish
+		select { // a newer request replaces a waiting request
 		case <-n.wanted:
 		default:
 		}

@@ -67,7 +67,7 @@ func (c *Core) say() {
 
 func (c *Core) handshakeWithMembers() {
 	if c.view.Epoch > 0 {
-		c.identity.gate.SendHandshake(c.view.members()...)
+		c.identity.gate.SetPeers(c.view.members()...)
 	}
 }
 

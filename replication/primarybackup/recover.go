@@ -23,9 +23,9 @@ type recovery struct {
 	due       time.Time        // when the question is repeated, to another backup
 }
 
-// recoveryTimeout is how many times Config.FailoverWait a primary of SemiSync waits for backups that do not answer, if one
+// recoveryWaits is how many times Config.FailoverWait a primary of SemiSync waits for backups that do not answer, if one
 // has.
-const recoveryTimeout = 8
+const recoveryWaits = 8
 
 // recovers reports whether the primary must not lead yet, and asks a backup if none is asked.
 func (c *Core) recovers() bool {
@@ -38,7 +38,7 @@ func (c *Core) recovers() bool {
 	if r.begun.IsZero() {
 		r.begun = c.now
 	}
-	if c.view.Mode == SemiSync && len(r.answered) > 0 && c.now.Sub(r.begun) > recoveryTimeout*c.cfg.FailoverWait {
+	if c.view.Mode == SemiSync && len(r.answered) > 0 && c.now.Sub(r.begun) > recoveryWaits*c.cfg.FailoverWait {
 		r.restarted = false // writes go on without the backup that does not answer
 		return false
 	}

@@ -87,7 +87,7 @@ func (c *Core) beginTransfer(p *peer) {
 	if c.identity.directory.Group == 0 {
 		most = 0 // a node of release 1 takes one chunk at a time
 	}
-	p.begun, p.push = c.now, c.sender.Begin(0, p.id, p.snapshot.file(), c.cfg.ChunkBytes, most, timeout*c.cfg.Heartbeat)
+	p.begun, p.push = c.now, c.sender.Begin(0, p.id, p.snapshot.file(), c.cfg.ChunkBytes, most, retryBeats*c.cfg.Heartbeat)
 	c.readChunks(p)
 }
 
@@ -115,16 +115,16 @@ func (c *Core) ChunkRead(now time.Time, id uint64, data []byte, err error) {
 	}
 }
 
-// timeout is after how many beats a transfer is tried again, if there was nothing to send, and at first a chunk is sent
+// retryBeats is after how many beats a transfer is tried again, if there was nothing to send, and at first a chunk is sent
 // again.
-const timeout = 4
+const retryBeats = 4
 
 func (c *Core) resendChunk(p *peer) {
 	if p.snapshot.Name != "" && p.snapshot.Name == c.meta.Name {
 		c.readChunks(p)
 		return
 	}
-	if p.quiet++; p.quiet >= timeout {
+	if p.quiet++; p.quiet >= retryBeats {
 		c.beginTransfer(p)
 	}
 }
@@ -236,7 +236,7 @@ func (c *Core) onInstalled(from coterie.NodeID, m *message) {
 		p.probe()
 		p.next = max(p.snapshot.Index, p.match) + 1
 	case m.offset > uint64(p.snapshot.Size):
-	case m.offset < uint64(p.push.Offset()) && now-p.push.Heard() > timeout*c.cfg.Heartbeat:
+	case m.offset < uint64(p.push.Offset()) && now-p.push.Heard() > retryBeats*c.cfg.Heartbeat:
 		c.beginTransfer(p) // the peer's disk has failed, or the peer has restarted: its chunks are gone
 	default:
 		p.push.Arrived(now, int64(m.offset))

@@ -27,7 +27,7 @@ var (
 	ErrToken = position.ErrToken
 )
 
-// Store is a replicated store. A position is a set of writes, in the store's own encoding; empty is not a write.
+// Store is a replicated store. A position is a set of writes, in the store's own encoding; empty means no writes.
 // Each returned position includes after. Nobody changes a position. A Store must check after, which comes from outside.
 // It returns [ErrLost] if it can never reach after, and may return [ErrBehind] instead of waiting.
 type Store interface {

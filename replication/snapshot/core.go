@@ -15,7 +15,7 @@ import (
 
 // Core is a wrapped [coterie.Core]. It emits the events of the wrapped Core, and [Cut]. It is not safe for concurrent use.
 //
-// Invariant: the colour and the incarnation are durable before a message bears them.
+// Invariant: the colour and the incarnation are durable before a message carries them.
 type Core struct {
 	cfg      Config
 	settings uint64 // hash of Members and FIFO

@@ -275,7 +275,7 @@ func (t *Task) Err() error {
 }
 
 // Close stops the Task, and returns [Task.Err]. Open windows stay in the saved state. The sinks get 5 s for the last
-// outputs, and then their context is done. Closing twice is harmless.
+// outputs, and then their context is cancelled. Closing twice is harmless.
 func (t *Task) Close() error {
 	t.stop()
 	<-t.done

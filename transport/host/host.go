@@ -65,7 +65,7 @@ type Config struct {
 	// the message and counts it. It is the place for signatures, and must be safe for concurrent use.
 	Check func(from coterie.NodeID, payload []byte) error
 	// TooLarge, if set, is called after the transport has rejected a message of this size with coterie.ErrTooLarge. It runs
-	// as a function of Post does, so it may tell the core to send smaller pieces. Unless it returns true, the host logs a rare
+	// as a function of Post does, so it may tell the core to send smaller chunks. Unless it returns true, the host logs a rare
 	// warning.
 	TooLarge     func(now time.Time, to coterie.NodeID, bytes int) (remedied bool)
 	Log          *slog.Logger  // rare warnings, the end of the host and, at level Debug, messages that cannot be sent; default silent

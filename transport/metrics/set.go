@@ -44,7 +44,7 @@ func Add[T any](set *Set, name string, labels Labels, snapshot func() T) error {
 	return AddContext(set, name, labels, func(context.Context) (T, error) { return snapshot(), nil })
 }
 
-// AddContext is [Add] for a snapshot that can wait or fail. Its context is done after [ScrapeTimeout].
+// AddContext is [Add] for a snapshot that can wait or fail. Its context is cancelled after [ScrapeTimeout].
 func AddContext[T any](set *Set, name string, labels Labels, snapshot func(context.Context) (T, error)) error {
 	if set == nil || snapshot == nil {
 		return fmt.Errorf("metrics: add %.80q: the Set and the function must not be nil", name)

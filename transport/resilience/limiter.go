@@ -61,7 +61,7 @@ func (b *TokenBucket) AllowN(n int) bool {
 	return b.take(int64(n), int64(b.clock.elapsed()), 0) >= 0
 }
 
-// take takes n tokens and returns how long to wait until they are there, or -1 if that is longer than timeout.
+// take takes n tokens and returns how long to wait until they are there, or -1 if that is longer than maxWait.
 func (b *TokenBucket) take(n, now, maxWait int64) (wait int64) {
 	if n <= 0 || n > b.burst {
 		if n == 0 {

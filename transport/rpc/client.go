@@ -253,7 +253,7 @@ func newClientCore(ctx context.Context, cfg ClientConfig, shared *accounts) *cli
 
 // link carries requests to the server.
 type link interface {
-	// call makes one try, and waits for the response until tryCtx ends. The handler may run until callCtx ends: the server
+	// call makes one try, and waits for the response until tryCtx is done. The handler may run until callCtx is done: the server
 	// gets that deadline, and a cancellation if callCtx ends during the try. The contexts differ only for an at-most-once
 	// call with a TryTimeout, whose handler outlives a try.
 	//

@@ -61,7 +61,7 @@ func (c *clientConn) handshake(reader *frame.Reader) error {
 	c.most = w.largest(cfg.MaxMessage)
 	c.out.compress, c.slotted = cfg.Compress && w.features&hasCompress != 0, w.features&hasSlots != 0
 	c.beat = min(cfg.IdleTimeout, w.timeout()) / beats
-	c.pulse.timeout = beatsIn(cfg.IdleTimeout, c.beat)
+	c.pulse.maxBeats = beatsIn(cfg.IdleTimeout, c.beat)
 	return err
 }
 

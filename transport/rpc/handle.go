@@ -37,7 +37,7 @@ func intercept(all []Interceptor, info Info, next Next) Next {
 	return next
 }
 
-// as is the response of an interceptor, which is a caller's bug if it has the wrong type.
+// as is the result of an interceptor, which is a caller's bug if it has the wrong type.
 func as[T any](v any) (T, error) {
 	t, ok := v.(T)
 	if !ok && v != nil {

@@ -254,7 +254,7 @@ func (l *connLink) recycle(w *waiter) {
 const maxInline = 32 << 10
 
 // pause waits before a call tries one more connection. The second one comes at once, because the first may just have
-// ended. If a server sends a handshake and then closes each connection, the pauses before the next attempt grow.
+// ended. If a server completes the handshake and then closes each connection, the pauses before the next attempt grow.
 func (l *connLink) pause(ctx context.Context, again int) error {
 	if again < 2 {
 		return nil

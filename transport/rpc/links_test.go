@@ -81,7 +81,7 @@ func (l late) Done() <-chan struct{} {
 	return l.Context.Done()
 }
 
-// A server that sends a handshake and hangs up at once is not dialled as fast as it can answer.
+// A server that completes the handshake and hangs up at once is not dialled as fast as it can answer.
 func TestServerThatHangsUpIsDialledWithPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dials := 0

@@ -193,7 +193,7 @@ func (q *request) decode(body []byte) error {
 	return nil
 }
 
-// response is the response to a call.
+// response is the server's reply to a call.
 type response struct {
 	id      uint64
 	err     *Error // nil for OK

@@ -249,9 +249,9 @@ func (o *outbox) awaitEmpty() {
 }
 
 // pulse detects a dead connection without deadlines, because setting a deadline costs as much as a small write. A
-// ticker asks a few times within the timeout that there is.
+// ticker asks a few times within each timeout.
 type pulse struct {
-	timeout int // beats without a sign of life
+	maxBeats int // beats without a sign of life
 
 	heard           atomic.Bool // something was read since the last beat
 	heardSinceCheck atomic.Bool // likewise, since the last check of a pool
@@ -282,7 +282,7 @@ func (p *pulse) beat(o *outbox) (dead bool) {
 		p.stuck = 0
 		o.trim()
 	}
-	return p.mute > p.timeout || p.stuck > p.timeout
+	return p.mute > p.maxBeats || p.stuck > p.maxBeats
 }
 
 // heardReader records each read as a sign of life.

@@ -184,9 +184,9 @@ func (c *serverConn) handshake() (*frame.Reader, error) {
 	}
 	c.from, c.most, c.sign, c.signed = h.from, h.largest(cfg.MaxMessage), h.timeout()/beats, time.Now()
 	// An older version pings as often as its own IdleTimeout needs.
-	c.pulse.timeout = beats
+	c.pulse.maxBeats = beats
 	if h.idle == 0 {
-		c.pulse.timeout = max(beats, beatsIn(defaultIdle, cfg.IdleTimeout/beats))
+		c.pulse.maxBeats = max(beats, beatsIn(defaultIdle, cfg.IdleTimeout/beats))
 	}
 	if _, werr := c.conn.Write(frame.New(kindWelcome, w.encode())); err == nil {
 		err = werr

@@ -32,7 +32,7 @@ import (
 //   - A new server gets calls as soon as the Client has connected to it.
 //   - A server in ServerList.Left gets no further calls. Its connections close when its calls and streams have ended.
 //   - A server that is merely missing stays in use for MissingTimeout. Then it joins the tier of missing servers. The Client
-//     forgets it when it rejects a connection, or was not needed for five minutes.
+//     forgets it when it refuses a connection, or was not needed for five minutes.
 //   - After an error or an empty list, all known servers stay in use while they accept connections.
 //
 // The servers form tiers: ServerList.Servers, each tier of Backups, the missing servers, and the Unhealthy servers. The Client
@@ -43,7 +43,7 @@ import (
 //   - with ServerList.Goodbyes, the missing servers.
 //
 // A server does not answer in these cases:
-//   - It rejects connections, or keeps closing them.
+//   - It refuses connections, or keeps closing them.
 //   - It takes over a second to connect.
 //   - It is silent.
 //   - It has let five calls in a row reach their deadline.

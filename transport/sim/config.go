@@ -32,7 +32,7 @@ const (
 )
 
 // Link defines the behaviour of one direction between two nodes. The zero value delivers everything, once, in 0.5 to
-// 1.5 ms. Probabilities are from 0 to 1 and are chosen for each message.
+// 1.5 ms. Probabilities are from 0 to 1 and apply to each message.
 type Link struct {
 	Latency   Latency       `json:"latency,omitzero"`   // time from send to arrival; default Uniform(0.5 ms, 1.5 ms)
 	Loss      float64       `json:"loss,omitzero"`      // probability that a message is lost
@@ -52,9 +52,9 @@ func FarLink() Link {
 type Disk struct {
 	Sync       Latency `json:"sync,omitzero"`        // duration of one sync; default Exponential(0.1 ms, 1 ms); Fixed(0) is instant
 	Bandwidth  int     `json:"bandwidth,omitzero"`   // bytes per second; 0 is unlimited
-	Slow       float64 `json:"slow,omitzero"`        // probability, chosen once per node, that its disk is slow
+	Slow       float64 `json:"slow,omitzero"`        // probability, sampled once per node, that its disk is slow
 	SlowFactor float64 `json:"slow_factor,omitzero"` // how many times longer a slow disk takes; default 20
-	Crash      float64 `json:"crash,omitzero"`       // probability, chosen per Save, that the node crashes within it
+	Crash      float64 `json:"crash,omitzero"`       // probability, per Save, that the node crashes within it
 	Down       Latency `json:"down,omitzero"`        // how long such a crash lasts; default Uniform(50 ms, 1 s)
 }
 
@@ -281,7 +281,7 @@ const longest = 1000 * time.Hour
 // farthest bounds how far a wall clock is off: a century, as after a wrong entry by an operator.
 const farthest = 100 * 365 * 24 * time.Hour
 
-// draw returns one duration. It draws a fixed number of values for each shape.
+// draw returns one duration. It uses a fixed number of random values for each shape.
 func (l Latency) draw(s *source) int64 {
 	switch l.Shape {
 	case ShapeUniform:
@@ -324,5 +324,5 @@ func (s *source) below(n int64) int64 { return int64(s.pcg.Uint64() % uint64(n))
 // unit returns a number from 0 to just under 1.
 func (s *source) unit() float64 { return float64(s.pcg.Uint64()>>11) / (1 << 53) }
 
-// chance is true with probability p. It draws only when the result is open.
+// chance is true with probability p. It uses a random number only when the result is open.
 func (s *source) chance(p float64) bool { return p > 0 && (p >= 1 || s.unit() < p) }

@@ -41,7 +41,7 @@ func (l Limits) WithDefaults() Limits {
 }
 
 // DrawSchedule generates a schedule with rates of its own. Each kind of fault is included with an even chance, and its
-// frequency and duration are chosen once per schedule. A thousand schedules therefore differ more than a thousand draws
+// frequency and duration are chosen once per schedule. A thousand schedules therefore differ more than a thousand samples
 // at one fixed rate (swarm testing: Groce et al., ISSTA 2012). It panics if Limits lacks nodes that it needs.
 func DrawSchedule(seed uint64, limits Limits) Schedule {
 	if len(limits.Nodes) == 0 {

@@ -107,7 +107,7 @@ func (n *node) send(env *coterie.Envelope) {
 	w.stats.Bytes += uint64(len(env.Payload))
 	l.stats.sent++
 	l.stats.bytes += uint64(len(env.Payload))
-	// Always make all random choices, so that later messages get the same random choices with and without a cut.
+	// Always make all random choices, so that later messages get the same random numbers with and without a cut.
 	queued, lost := l.wait(cfg, w.now, len(env.Payload)), l.src.chance(cfg.Loss)
 	arrival := w.now + queued + l.latency(cfg)
 	again := l.src.chance(cfg.Duplicate)

@@ -49,7 +49,7 @@ type Fault struct {
 	Nodes    []coterie.NodeID `json:"nodes,omitempty"` // the affected nodes
 	To       []coterie.NodeID `json:"to,omitempty"`    // receivers in FaultCut, FaultLink and FaultFar; the others in FaultForeign
 	Link     *Link            `json:"link,omitempty"`  // for FaultLink
-	Disk     *Disk            `json:"disk,omitempty"`  // for FaultDisk; Slow is not chosen again
+	Disk     *Disk            `json:"disk,omitempty"`  // for FaultDisk; Slow is not sampled again
 	Drift    float64          `json:"drift,omitempty"` // for FaultDrift, in parts per million
 	Jump     time.Duration    `json:"jump,omitempty"`  // for FaultJump
 	Age      time.Duration    `json:"age,omitempty"`   // for FaultRewind; at most back to the time of Apply

@@ -94,7 +94,7 @@ func (t *Transport) admit(raw net.Conn) {
 	go t.serve(in)
 }
 
-// serve sends a handshake to a connection and reads from it until it ends.
+// serve does the handshake on a connection, and reads from it until it ends.
 func (t *Transport) serve(in *inbound) {
 	defer t.wg.Done()
 	defer func() { _ = in.raw.Close() }()

@@ -23,7 +23,7 @@ var broken = map[string]func(coterie.Transport) coterie.Transport{
 	"NoCallAfterClose":        func(t coterie.Transport) coterie.Transport { return &loose{Transport: t, closes: true} },
 }
 
-// Byzantine node says that everything comes from z.
+// byzantine says that everything comes from z.
 type byzantine struct{ coterie.Transport }
 
 func (l byzantine) Receive(handle func(coterie.NodeID, []byte)) {

@@ -320,7 +320,7 @@ func (s *Store) Commit(ctx context.Context, id txn.ID) error {
 		return s.failure
 	case tx == nil:
 		var l *logged
-		if s.cfg.Journal != nil { // a Commit whose ctx ended may have left the decision in the queue
+		if s.cfg.Journal != nil { // a Commit whose ctx was cancelled may have left the decision in the queue
 			l = s.enqueue(nil, 0)
 		}
 		s.mu.Unlock()

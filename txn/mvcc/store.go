@@ -179,7 +179,7 @@ func (s *Store) startClock() error {
 	if s.last == 0 {
 		return nil
 	}
-	if _, err := s.cfg.Clock.Update(floor); err != nil && s.cfg.History == 0 { // nextTime carries a clock that is behind
+	if _, err := s.cfg.Clock.Update(floor); err != nil && s.cfg.History == 0 { // nextTime tolerates a clock that is behind
 		return fmt.Errorf("mvcc: the journal is ahead of Config.Clock: %w", err)
 	}
 	return nil

@@ -29,7 +29,7 @@ func (s *snapshots) excludes(v version) bool {
 	return v.until != 0 && v.until <= s.from && (i == len(s.times) || s.times[i] > v.until)
 }
 
-// registry is the value of clientsKey. An entry covers a client before the client generates a start time.
+// registry is the value of clientsKey. An entry covers a client before the client gets a start time.
 //
 // All clients compete for this key. If the key is busy or the store is slow, a client adds a shared entry.
 // That entry keeps all later snapshots until its lease ends, so that the clients need not write for short transactions.

@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
-// Step is one piece of a saga, or several pieces that run in parallel.
+// Step is one part of a saga, or several parts that run in parallel.
 type Step struct {
 	Name string // required but for Parallel; unique in its definition, and kept from version to version
 	// Do does the work. Its result is kept and shown to later steps and to compensations. It is called again after an

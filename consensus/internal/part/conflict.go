@@ -16,7 +16,7 @@ import (
 // conflictTimeouts is the number of election timeouts for which a call counts. A candidate calls again within two.
 const conflictTimeouts = 5
 
-// Conflict is the state of a lone voter that another cluster calls as its member. The zero value is not a conflict.
+// Conflict is the state of a lone voter that another cluster calls as its member. The zero value means no conflict.
 //
 // Suppose that a cluster has grown from the only voter a. Then a is wiped, and restarts with its usual Config. It has no peer to ask,
 // so it bootstraps a second cluster. Only the calls of the first cluster show that. A wrong address causes the same calls, so the

@@ -57,7 +57,7 @@ type RosterConfig struct {
 type Roster struct {
 	IDs  []coterie.NodeID // sorted
 	Self int              // the position of this node
-	Rand *rand.Rand       // drawn from the seed
+	Rand *rand.Rand       // derived from the seed
 	Lost bool             // a member knew a newer state of this node's disk, so this node talks to no member
 
 	out       *coterie.Outbox

@@ -35,7 +35,7 @@ type Standstill struct {
 func (r *RollCall) Explain(now Instant, s Standstill) string {
 	var reasons []string
 	var lost, silent []coterie.NodeID
-	var sound quorum.Set
+	var healthy quorum.Set
 	for _, id := range s.Voters.Nodes() {
 		heard, ever := r.heard[id]
 		switch verdict := s.Peers.Verdict(id); {
@@ -47,9 +47,9 @@ func (r *RollCall) Explain(now Instant, s Standstill) string {
 		case s.Campaigns && id != s.Self && (!ever || now-heard > 3*s.Timeout):
 			silent = append(silent, id)
 		}
-		sound |= s.Voters.Set(id)
+		healthy |= s.Voters.Set(id)
 	}
-	if lost != nil && s.Voters.IsQuorum(sound) {
+	if lost != nil && s.Voters.IsQuorum(healthy) {
 		reasons = append(reasons, fmt.Sprintf("%v have empty or older disks, and count again once the other voters have a leader", lost))
 	} else if lost != nil {
 		reasons = append(reasons, fmt.Sprintf("%v have empty or older disks, and the other voters are no quorum: "+

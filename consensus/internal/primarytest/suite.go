@@ -124,7 +124,7 @@ func RequireFormats(t *testing.T, factory Factory, last primary.Kind) {
 	p := NewProbe(t, factory, nil)
 	swarmtest.RequireGolden(t, "messages.golden", p, samples(last))
 	records := len(p.Journal)
-	require.ErrorContains(t, p.receive("a", samples(last + 1)[last+1]), "no message")
+	require.ErrorContains(t, p.receive("a", samples(last + 1)[last+1]), "not a message")
 	for _, payload := range samples(last) {
 		require.Error(t, p.receive("a", payload[:len(payload)-1]))
 		require.Error(t, p.Step(time.Time{}, "stranger", payload))

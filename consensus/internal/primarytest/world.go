@@ -156,7 +156,7 @@ func (w *World) lagging() string {
 	return b.String()
 }
 
-// Swarm is one run with faults. Odd seeds draw from all faults. Even seeds aim the faults at the leaders.
+// Swarm is one run with faults. Odd seeds choose from all faults. Even seeds aim the faults at the leaders.
 func Swarm(seed uint64, factory Factory, trace *sim.Trace) error {
 	o := swarmtest.Draw(seed)
 	o.Trace, o.NoFaults = trace, seed%2 == 0

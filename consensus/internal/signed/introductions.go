@@ -12,7 +12,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// Introduction is the statement of a server about itself. The zero value is not a statement.
+// Introduction is the statement of a server about itself. The zero value means no statement.
 type Introduction struct {
 	ID       coterie.NodeID
 	Replicas int // the size of the group

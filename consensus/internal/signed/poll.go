@@ -22,7 +22,7 @@ type poll struct {
 	late      bool     // a TryTimeout has passed
 }
 
-// response is one server's.
+// response is the reply of one server.
 type response struct {
 	from  int
 	reply []byte

@@ -32,7 +32,7 @@ func Request(ctx context.Context, protocol string, self Introduction, driver cot
 // and anyone can make a key. Protect the handler by TLS with client certificates, or by a handler that authenticates
 // the callers.
 //
-//	POST /request  the body is a signed request, the response the reply
+//	POST /request  the body is a signed request; the response body is the reply
 //	GET  /status   coterie.Status as JSON
 func Serve(protocol string, self Introduction, driver coterie.Replica) http.Handler {
 	mux := http.NewServeMux()

@@ -1,4 +1,4 @@
-// Package swarmtest holds the parts that the simulations of consensus protocols share. These are a world drawn from a
+// Package swarmtest holds the parts that the simulations of consensus protocols share. These are a world generated from a
 // seed, clients with recorded histories, and faults for a while with progress afterwards.
 // The tests of a protocol supply its nodes and its invariants.
 package swarmtest

@@ -185,7 +185,7 @@ func answers(kind byte, response []byte, err error) hook {
 	}
 }
 
-// cached responses each query of a kind as it has answered the first query with the same key.
+// cached answers each query of a kind as it has answered the first query with the same key.
 func cached(kind byte, key func(query []byte) string) hook {
 	var given sync.Map
 	return func(b []byte, send func([]byte) ([]byte, error)) ([]byte, error) {

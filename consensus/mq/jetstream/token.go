@@ -18,7 +18,7 @@ const (
 )
 
 // tokenBase returns the number that a token adds to the consumer's count of deliveries. Release 2 adds nothing, so only a
-// successor has a base. Its time of creation in nanoseconds lies above all tokens of the former consumers.
+// successor has a base. Its time of creation in nanoseconds lies above all tokens of the previous consumers.
 func tokenBase(consumer *natsjs.ConsumerInfo) uint64 {
 	if consumer.Config.Metadata[successorKey] == "" {
 		return 0

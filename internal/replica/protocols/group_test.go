@@ -166,7 +166,7 @@ type group struct {
 	members       map[coterie.NodeID]*member
 }
 
-// onEach runs a test for each protocol, in virtual time. Each letter of initial members names a node.
+// onEach runs a test for each protocol, in virtual time. Each letter of initialMembers names a node.
 func onEach(t *testing.T, protocols, initialMembers string, test func(g *group)) {
 	t.Helper()
 	replicatest.OnEach(t, protocols, initialMembers, func(g replicatest.Group) {

@@ -26,7 +26,7 @@ type Group struct {
 	Network        *transport.Network
 }
 
-// OnEach runs a test for each word of protocols. Each letter of initial members names a node. The test starts the nodes.
+// OnEach runs a test for each word of protocols. Each letter of initialMembers names a node. The test starts the nodes.
 func OnEach(t *testing.T, protocols, initialMembers string, test func(Group)) {
 	t.Helper()
 	for protocol := range strings.FieldsSeq(protocols) {

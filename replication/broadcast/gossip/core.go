@@ -211,13 +211,13 @@ func (c *Core) draw(from []coterie.NodeID, n int) []coterie.NodeID {
 	if n >= len(from) {
 		return from
 	}
-	drawn := make([]coterie.NodeID, 0, n)
-	for len(drawn) < n {
-		if id := from[c.rng.IntN(len(from))]; !slices.Contains(drawn, id) {
-			drawn = append(drawn, id)
+	picked := make([]coterie.NodeID, 0, n)
+	for len(picked) < n {
+		if id := from[c.rng.IntN(len(from))]; !slices.Contains(picked, id) {
+			picked = append(picked, id)
 		}
 	}
-	return drawn
+	return picked
 }
 
 // Ready ends a batch: its new messages go on along the tree.

@@ -50,7 +50,7 @@ type Config[V any] struct {
 	NotFoundTTL time.Duration // how long the fleet keeps a cache.ErrNotFound; default not at all
 	HotAfter    int           // a reader keeps a copy from this recent Get of a key on, up to 15; default 2, negative is never
 
-	Lease      time.Duration // length of a term, and longest life of a copy; the same on all nodes; default 2 s
+	Lease      time.Duration // length of a term, and longest lifetime of a copy; the same on all nodes; default 2 s
 	ClockDrift float64       // the fraction by which this node's clock may be fast or slow, up to 0.4; default 0.05
 
 	// FallbackAfter trades coherence for availability. A Get waits so long for a home or a master that does not answer. Then

@@ -22,16 +22,16 @@ var (
 	errEarly     = errors.New("announced early")
 )
 
-// runJob runs a job with so many pieces of work over bad links. Each chunk causes from one to width more chunks.
+// runJob runs a job with so many pieces of work over bad links. Each piece causes from one to width more pieces.
 // The first skip members get no work.
-func runJob(t *testing.T, build constructor, seed uint64, chunks, width, skip int) error {
+func runJob(t *testing.T, build constructor, seed uint64, pieces, width, skip int) error {
 	var network, tasks []func()
 	rng, nodes, open, unfinished := rand.New(rand.NewPCG(seed, 0)), map[coterie.NodeID]*Node{}, map[coterie.NodeID]int{}, 1
 	begin := func(id coterie.NodeID) {
 		open[id]++
 		tasks = append(tasks, func() {
-			for range min(chunks, 1+rng.IntN(width)) {
-				chunks, unfinished = chunks-1, unfinished+1
+			for range min(pieces, 1+rng.IntN(width)) {
+				pieces, unfinished = pieces-1, unfinished+1
 				require.NoError(t, nodes[id].Sent(members[skip+rng.IntN(len(members)-skip)], nil))
 			}
 			unfinished--

@@ -61,7 +61,7 @@
 // # Writing a model
 //
 //   - Each node gets one Tick at its start. If the protocol begins there, give it one Call that returns false.
-//   - If a Core asks its user by an event, let a Call give the response. The Call returns false until the question is open.
+//   - If a Core asks its user by an event, let a Call respond. The Call returns false until the question is open.
 //   - Name each reused buffer in Model.Ignore. A buffer that keeps the last message multiplies the states.
 //
 // # Limits

@@ -89,7 +89,7 @@ func (f *fingerprint) unmet() (names []string) {
 // unseen lists the fields that held a func.
 func (f *fingerprint) unseen() string { return strings.Join(slices.Sorted(maps.Keys(f.funcs)), ", ") }
 
-// begin empties the buffer. Times will count by their distance to the present.
+// begin empties the buffer. Times will count by their distance from the current time.
 func (f *fingerprint) begin(now, up time.Duration) {
 	f.buf, f.now, f.up, f.within = f.buf[:0], now, up, "Core"
 	f.places, f.later, f.ambiguous = f.places[:0], f.later[:0], false
@@ -281,7 +281,7 @@ func (f *fingerprint) addTime(v reflect.Value) {
 	f.buf = append(f.buf, zone...)
 }
 
-// ages is a distance to the current beyond which a number stands for "never" or "long ago".
+// ages is a distance from the current time beyond which a number stands for "never" or "long ago".
 const ages = 1 << 60
 
 func (f *fingerprint) addInstant(at time.Duration) {

@@ -53,7 +53,7 @@ type Model[V comparable] struct {
 	Ignore []string
 
 	// Times names fields of type time.Duration that hold a time since the first Tick of the node's incarnation, as
-	// "Type.field". They count by their distance to the present, as a time.Time does, so that later states can be equal to
+	// "Type.field". They count by their distance from the current time, as a time.Time does, so that later states can be equal to
 	// earlier ones. An origin of such times belongs into Ignore. A model with Times states that its Cores decide by distances
 	// in time only. Without Times, states at different times are different.
 	Times []string

@@ -9,7 +9,7 @@ import (
 	"slices"
 )
 
-// none is not a message, no local state, no effect.
+// none means no message, no local state, no effect.
 const none = math.MaxUint32
 
 // A message is a number: its payload, its sender and its receiver.

@@ -29,7 +29,7 @@ type Config struct {
 
 	// Crash stops a node, and Restart starts it with new wrappers. Set both or neither. They are called for a sim.FaultCrash,
 	// and after a sim.FaultFull that made a Journal fail. Restart also follows a Crash that returned an error.
-	// The schedule waits for them, and the node's disk has no fault meanwhile. Their context is done by CallbackTimeout only.
+	// The schedule waits for them, and the node's disk has no fault meanwhile. Only CallbackTimeout cancels their context.
 	Crash, Restart func(ctx context.Context, node coterie.NodeID) error
 
 	// CallbackTimeout bounds each call of Healthy, Crash and Restart. A longer call counts as an error. Default 30 s.

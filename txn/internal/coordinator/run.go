@@ -28,7 +28,7 @@ func Work(ctx context.Context, id txn.ID, work func(context.Context, txn.ID) err
 	return err
 }
 
-// Await waits for a response of the core. When ctx ends it calls abort and waits on, for at most the time of grace.
+// Await waits for a response of the core. When ctx is done, it calls abort and waits on, for at most the time of grace.
 // The error is coterie.ErrUnknownOutcome, joined with its causes.
 func Await[V any](ctx context.Context, stopped <-chan struct{}, response <-chan V, grace time.Duration, abort func(reason string)) (V, error) {
 	v, err := waiting.Await(ctx, stopped, response)

@@ -1,8 +1,8 @@
 // Command coterie runs a node of package embed, and talks to a cluster over HTTP.
 //
 //	coterie serve -dev
-//	coterie put handshake hello
-//	coterie get handshake
+//	coterie put greeting hello
+//	coterie get greeting
 //
 // Run it without arguments for all commands and the exit codes. docs/operations.md has the procedures.
 package main

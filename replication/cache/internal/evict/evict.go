@@ -111,7 +111,7 @@ func (p *Policy[T]) Fits(weight int64, absent bool) bool {
 }
 
 // Admits reports whether a loaded value that fits is worth the nodes that it would displace. A rejection counts as a request
-// of the key. Only W-TinyLFU rejects, and only values of over a hundredth of the capacity and twice the mean weight.
+// of the key. Only W-TinyLFU rejects values, and only values of over a hundredth of the capacity and twice the mean weight.
 func (p *Policy[T]) Admits(hash uint32, weight int64) bool {
 	t, judges := p.algorithm.(*tinyLFU[T])
 	return !judges || t.admits(hash, weight)
