@@ -50,8 +50,8 @@ type Config struct {
 	Listen string
 	// Transport replaces the built-in TCP transport; the node does not close it. It gets the members' addresses
 	// if transport.Locator accepts it. Unless it is a channel of a transport.Mux, followers need Driver.Forward to serve sessions.
-	// If it has only SetPeer and is not a transport.PeerLocator, a restarted node dials the addresses in Voters.
-	// With such a transport, update Voters after a member has moved, before the next restart.
+	// If it has only SetPeer and is not a transport.PeerLocator, a restarted node uses the transport's own address for a peer,
+	// or Voters if it has none. Update both after a member has moved, before the next restart.
 	Transport coterie.Transport
 	// Journal and Snapshots are used instead of Dir; the node does not close them.
 	Journal   coterie.Journal

@@ -177,7 +177,8 @@ func (d *diagnosis) problem() string {
 	case !d.state.member():
 		return "this node is not a member: add it with AddVoter or Reconfigure"
 	case d.awaitsInitialVoters() && !d.disk.knowsOfLoss():
-		return "this node is new, and is waiting for the other initial voters: start them, or check their addresses"
+		return "this node is new, and is waiting for the other initial voters: start them, or check their addresses; " +
+			"to join a running cluster, set Config.Join"
 	}
 	lost := func(id coterie.NodeID) bool {
 		return d.says(id, unsure) || (id == d.state.cfg.ID && d.directory.unsure)

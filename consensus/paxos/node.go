@@ -54,6 +54,8 @@ var _ consensus.Replica = (*Node)(nil)
 // to add it. It does not bootstrap if another initial voter belongs to a cluster that lists it. If that cluster does not list
 // it, it waits while the other voter responds, and at most ten election timeouts longer.
 //
+// A voter that lacks a new node's address cannot respond, and counts as absent. So never grow a cluster by extending Config.Voters.
+//
 // The first leader gives the cluster a random identity. A node that knows this identity rejects other clusters. Until then it
 // rejects only a foreign node with the name of an initial voter that it has met. It follows any other leader that lists its
 // name. Therefore check the addresses before the first start.

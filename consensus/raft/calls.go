@@ -73,7 +73,7 @@ func (n *Node) Promote(ctx context.Context, id coterie.NodeID) error {
 }
 
 // Move changes a member's address, and keeps its role and priority. Call it on the leader. It is idempotent, and returns the
-// errors of [Node.Reconfigure]. If the transport has only SetPeer, also update [Config].Voters before the next restart.
+// errors of [Node.Reconfigure]. If the transport has only SetPeer, also update its addresses and [Config].Voters before the next restart.
 //
 // If the cluster has no majority without the member, the member must already run at the new address. The same holds for a
 // voter that moves in one Reconfigure with the leader. The leader then tries the address for two election timeouts. If the

@@ -24,8 +24,8 @@ type Config struct {
 	// knows it.
 	//
 	// With the built-in transport or a transport.PeerLocator, an outdated address is harmless: a node dials the committed
-	// address first, and falls back to this map. If the Transport has only SetPeer, a restarted node dials the address in this
-	// map. Update it before the next restart.
+	// address first, and falls back to this map. If the Transport has only SetPeer, a restarted node uses the transport's own
+	// address for a peer, or this map if it has none. Update both before the next restart.
 	Voters map[coterie.NodeID]string
 	// Witnesses maps the initial witnesses to their addresses. A witness votes, but stores no data.
 	Witnesses map[coterie.NodeID]string

@@ -94,3 +94,12 @@ func TestLateInitialMemberIsNotReportedAsALostDisk(t *testing.T) {
 		require.NotContains(t, c.log.String(), lostDiskWarning)
 	})
 }
+
+func TestProblemOfANodeThatWasNeverAddedNamesAddVoter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newLoggedCluster(t, map[coterie.NodeID]string{"a": ""})
+		c.start("a", t.TempDir())
+		b, _ := c.start("b", t.TempDir())
+		require.Contains(t, b.Metrics().Problem, "AddVoter")
+	})
+}

@@ -24,7 +24,7 @@ import (
 
 // ServerConfig configures a Server. The zero value is ready to use.
 type ServerConfig struct {
-	ID coterie.NodeID // this node; required with TLS, and a client that looks for another is turned away
+	ID coterie.NodeID // this node; required with TLS, and a client that looks for another is rejected
 
 	// Group names the group of this server. The Server then rejects a Journal of another Group or ID, and its Endpoint rejects the
 	// Endpoints of another Group. An Endpoint without a name mixes with all. Releases 1 and 2 read neither the messages nor the
@@ -47,7 +47,7 @@ type ServerConfig struct {
 	// slow links. The size of a compressed message reveals repetitions, so do not use it if a message joins secrets and text of strangers.
 	Compress bool
 
-	MaxConns         int           // connections; one more is turned away; default 4096
+	MaxConns         int           // connections; one more is rejected; default 4096
 	MaxHandshakes    int           // connections among MaxConns without a complete handshake; default 256
 	HandshakeTimeout time.Duration // for TLS and hello together; default 5 s
 	IdleTimeout      time.Duration // silence, or no progress, after which a connection is taken for dead; default 15 s
@@ -58,7 +58,7 @@ type ServerConfig struct {
 	MaxSessions     int // clients whose calls are remembered; the least recently used is forgotten; default 4096
 	MaxSessionBytes int // bytes of remembered calls and responses, with the same eviction; default 64 MiB
 
-	Log *slog.Logger // connections turned away or cut off, handlers that panic, a certificate that ends; default silent
+	Log *slog.Logger // connections rejected or cut off, handlers that panic, a certificate that ends; default silent
 
 	// Logger is the previous name of Log.
 	//

@@ -107,7 +107,7 @@ func (t *Transport) serve(in *inbound) {
 	if err != nil {
 		err = in.why(err)
 		t.counters.countHandshake(err)
-		t.log("tcp: turned away", in, err)
+		t.log("tcp: connection rejected", in, err)
 	} else {
 		t.counters.accepted.Add(1)
 		t.log("tcp: accepted", in, nil)
@@ -131,7 +131,7 @@ func (t *Transport) serve(in *inbound) {
 	close(in.done)
 }
 
-// log writes at level Warn why a connection was turned away or cut off, rarely for one peer or address.
+// log writes at level Warn why a connection was rejected or cut off, rarely for one peer or address.
 func (t *Transport) log(what string, in *inbound, err error) {
 	level := slog.LevelDebug
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, coterie.ErrClosed) {

@@ -83,7 +83,7 @@ var (
 	errExpired   = errors.New("the peer's certificate has expired")
 )
 
-// countHandshake counts why a connection was turned away before it was let in.
+// countHandshake counts why a connection was rejected before it was let in.
 func (c *counters) countHandshake(err error) {
 	switch {
 	case errors.Is(err, errOverLimit):

@@ -15,6 +15,8 @@
 //	}
 //	fmt.Println(<-done)
 //
+// Receiving a datagram does not add its sender as a peer. To reply, first call a.SetPeer("b", b.Addr().String()).
+//
 // Use it where messages are small, many nodes talk to many others, and the protocol tolerates loss: above all
 // membership and failure detection. For the replication of a log use package tcp. For payloads of both kinds set
 // Config.Stream to a transport for the payloads that do not fit into a datagram:

@@ -217,3 +217,23 @@ func TestSendAllocatesNothing(t *testing.T) {
 	allocs := testing.AllocsPerRun(1000, func() { _ = a.Send("b", payload) })
 	require.Less(t, allocs, 1.0)
 }
+
+func TestReplyNeedsSetPeer(t *testing.T) {
+	a, err := udp.Start(udp.Config{ID: "a", Listen: "127.0.0.1:0"})
+	require.NoError(t, err)
+	defer a.Close()
+	b, err := udp.Start(udp.Config{ID: "b", Listen: "127.0.0.1:0", Peers: map[coterie.NodeID]string{"a": a.Addr().String()}})
+	require.NoError(t, err)
+	defer b.Close()
+	received := make(chan string, 1)
+	record := func(_ coterie.NodeID, payload []byte) { received <- string(payload) }
+	a.Receive(record)
+	b.Receive(record)
+
+	require.NoError(t, b.Send("a", []byte("request")))
+	require.Equal(t, "request", <-received)
+	require.ErrorIs(t, a.Send("b", []byte("reply")), transport.ErrUnknownPeer)
+	require.NoError(t, a.SetPeer("b", b.Addr().String()))
+	require.NoError(t, a.Send("b", []byte("reply")))
+	require.Equal(t, "reply", <-received)
+}
