@@ -15,9 +15,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/crdt/text"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
@@ -51,6 +53,8 @@ func TestRewordedSentinelKeepsItsTextOnTheWire(t *testing.T) {
 	received := withCauses(errors.New("from a replica"), release4)
 	require.ErrorIs(t, received, crdt.ErrBehind)
 	require.ErrorIs(t, received, text.ErrBehind)
+	require.Equal(t, []string{"clock: intervals of time without a common point"}, causesOf(clock.ErrDisjoint))
+	require.Equal(t, []string{"quorum: no strategy keeps the limits"}, causesOf(quorum.ErrNoStrategy))
 }
 
 func TestCausesAreErrorsOfPackages(t *testing.T) {

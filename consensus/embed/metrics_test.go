@@ -40,7 +40,7 @@ func TestTroubleOfAnyMemberShows(t *testing.T) {
 		s.ok("POST /v1/admin/compact", "")
 		require.Contains(t, s.ok("GET /", ""), "Ready.")
 		c.stop("b")
-		require.Equal(t, []string{"node b: no response"}, parsed[Overview](s.ok("GET /v1/admin/status", "")).Warnings)
+		require.Equal(t, []string{"node b: no answer"}, parsed[Overview](s.ok("GET /v1/admin/status", "")).Warnings)
 		shown := s.ok("GET /metrics", "")
 		require.Contains(t, shown, `embed_http_requests_total{code="internal"} 1`)
 		require.Contains(t, shown, `embed_http_latency_seconds_count{route="POST /v1/admin/compact"} 1`)

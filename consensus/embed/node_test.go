@@ -291,7 +291,7 @@ func TestOnlyMembersChangeTheCluster(t *testing.T) {
 		for _, wish := range []change{{Op: opRemove, ID: "b"}, {Op: opAdd, ID: "y"}} {
 			_, err := ask[string](soon(t), stranger, "a", methodChange, wish)
 			require.ErrorIs(t, err, raft.ErrInvalidChange)
-			require.ErrorContains(t, err, "x is not a member")
+			require.ErrorContains(t, err, "x is no member")
 		}
 	})
 }

@@ -82,7 +82,7 @@ func (a *admission) handleHandshake(from coterie.NodeID, payload []byte) error {
 	a.disk.note(r)
 	a.disk.reviseFirstDirectory(r, unknown)
 	if r.Answers {
-		a.running[from] = r.Handshake.Incarnation()
+		a.running[from] = r.Greeting.Incarnation()
 	}
 	if part.Reportable(r, a.state.cfg.driven) {
 		a.state.out.Emit(r)

@@ -97,7 +97,7 @@ func (d *diskCheck) note(r greeting.Report) {
 // the previous disk. The equal proof would not replace that disk, and the healthy one would be marked as lost.
 func (d *diskCheck) reviseFirstDirectory(r greeting.Report, unknown bool) {
 	met := d.met[r.Peer]
-	votes := d.group() != 0 && r.Handshake.Group == d.group() && !d.says(r.Peer, unsure)
+	votes := d.group() != 0 && r.Greeting.Group == d.group() && !d.says(r.Peer, unsure)
 	retired := d.peers.Known(r.Peer).Starts == 0 // see retireDisks
 	if met.tentative && votes && !retired && d.peers.Disk(r.Peer) == greeting.OtherDisk {
 		d.peers.Recall(r.Peer, greeting.Directory{})
@@ -110,7 +110,7 @@ func (d *diskCheck) reviseFirstDirectory(r greeting.Report, unknown bool) {
 
 // doubtsLoss reports whether this voting node ignores a claim of its loss. A member judges again once both have the same identity.
 func (d *diskCheck) doubtsLoss(r greeting.Report) bool {
-	if !r.Ours.Lost() || d.directory.unsure || (d.group() != 0 && r.Handshake.Group == d.group()) {
+	if !r.Ours.Lost() || d.directory.unsure || (d.group() != 0 && r.Greeting.Group == d.group()) {
 		return false
 	}
 	// A wrong address may lead to another cluster. And a member accepts no proof until it has the identity.

@@ -18,7 +18,7 @@ import (
 // a new cluster chooses it at random, and it is the first value of the log. For older clusters, see admission_compat.go.
 
 // growRemedy is for operators who have written more Voters into their config files to make a cluster grow.
-const growRemedy = "to move a node into the other cluster, start it with Config.Join and an empty directory, then call " +
+const growRemedy = "make the one cluster grow by a node of the other: start that node with Config.Join and an empty folder, then call " +
 	"Reconfigure"
 
 // Settings that only some nodes name.

@@ -83,7 +83,7 @@ func TestSilentNomineeDoesNotCount(t *testing.T) {
 	}
 	require.EqualValues(t, 1, n.state.log.last(), "nothing was proposed")
 	at := slices.IndexFunc(n.events, func(e any) bool { _, ok := e.(Done); return ok })
-	require.ErrorContains(t, n.events[at].(Done).Err, `no response from ["x"]`)
+	require.ErrorContains(t, n.events[at].(Done).Err, `no answer from ["x"]`)
 }
 
 // install gives a lone core the snapshot of slot 100, and returns the name of its file.

@@ -397,5 +397,5 @@ func (p *probe) errNotReady(since instant) error {
 			late = append(late, n.id)
 		}
 	}
-	return fmt.Errorf("%w: no response from %q, still catching up: %q; the membership is unchanged", ErrNotCaughtUp, silent, late)
+	return fmt.Errorf("%w: no answer from %q, too slow %q; the members stay as they were", ErrNotCaughtUp, silent, late)
 }

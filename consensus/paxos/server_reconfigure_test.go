@@ -147,7 +147,7 @@ func TestReconfigureWaitsWhileANewMemberMakesProgress(t *testing.T) {
 		require.Empty(t, emitted[Done](n.events), "after %d heartbeats", beat)
 		n.answerProbes(map[coterie.NodeID]uint64{"b": 10, "d": min(beat/10, 6)})
 	}
-	require.ErrorContains(t, emitted[Done](n.events)[0].Err, `still catching up: ["d"]`)
+	require.ErrorContains(t, emitted[Done](n.events)[0].Err, `too slow ["d"]`)
 }
 
 func TestProgressOfAReadyMemberDoesNotProlongReconfigure(t *testing.T) {
@@ -156,7 +156,7 @@ func TestProgressOfAReadyMemberDoesNotProlongReconfigure(t *testing.T) {
 		n.commit()
 		n.answerProbes(map[coterie.NodeID]uint64{"b": n.state.chosen, "c": n.state.chosen})
 	}
-	require.ErrorContains(t, emitted[Done](n.events)[0].Err, `no response from ["d"]`)
+	require.ErrorContains(t, emitted[Done](n.events)[0].Err, `no answer from ["d"]`)
 }
 
 func TestNewMemberMustKeepUpWithTheLeader(t *testing.T) {

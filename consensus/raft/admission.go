@@ -293,7 +293,7 @@ func safeBeforeHandshake(_ struct{}, _ coterie.NodeID, m *message) bool {
 }
 
 func (a *admission) noteHandshake(r *greeting.Report) {
-	a.bootstrap.observeHandshake(r.Peer, uint64(r.Handshake.Group))
+	a.bootstrap.observeHandshake(r.Peer, uint64(r.Greeting.Group))
 	if r.News { // a lease that ignored a shorter timeout could give stale reads, see leaseTimeout
 		a.peers.updateLimits()
 		a.reportVersions()
@@ -314,9 +314,9 @@ func (id *identity) supersededBy(r *greeting.Report) bool {
 	switch {
 	case r.Ours == greeting.OlderDisk:
 		return id.directory.enrolled()
-	case r.Ours != greeting.OtherDisk, r.Handshake.Group == 0:
+	case r.Ours != greeting.OtherDisk, r.Greeting.Group == 0:
 		return false
-	case !r.Handshake.Gated(): // a node of release 2 gives this verdict also on a disk that has been proven
+	case !r.Greeting.Gated(): // a node of release 2 gives this verdict also on a disk that has been proven
 		return false
 	}
 	// Another cluster has a node of this name too, so a node without an identity believes only the cluster that addresses it.

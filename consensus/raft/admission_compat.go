@@ -37,7 +37,7 @@ func (a *admission) reportVersions() {
 // cluster has no identity, or the peer runs release 2. The leader sees to it that the disk does not count.
 // Any other peer must stay out, see safeFromStaleDisk.
 func (a *admission) leavesLossToLeader(r *greeting.Report) bool {
-	release2 := !r.Handshake.Gated() && !a.ident.directory.memory.Settled
+	release2 := !r.Greeting.Gated() && !a.ident.directory.memory.Settled
 	return a.ident.group() == 0 || release2
 }
 

@@ -23,7 +23,7 @@ func (c *Core) handleHandshake(now time.Time, from coterie.NodeID, payload []byt
 	if r.Renamed && c.state.log.last() == 0 && a.diskLoss() != 0 {
 		// This node has its identity from late messages, which a transport kept from before a recovery. It has no data to mix.
 		// A node with a log must keep its identity, or it could bring a second history into the recovered cluster.
-		a.takeIdentity(uint64(r.Handshake.Group))
+		a.takeIdentity(uint64(r.Greeting.Group))
 		return nil
 	}
 	a.noteHandshake(&r)

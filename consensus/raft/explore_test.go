@@ -118,7 +118,7 @@ func voters() explore.Model[seen] {
 		Ignore: []string{
 			"electionTimer.contact",
 			"gate.Gate", "env.metrics", "Core.in", "server.kept", "messenger.arena", "election.attempts", "election.backers",
-			"journal.records", "journal.marks", "env.cfg", "nodeClock.origin", "identity.folder", "state.folder", "replicator.batches",
+			"journal.records", "journal.marks", "env.cfg", "nodeClock.origin", "identity.directory", "state.directory", "replicator.batches",
 			"server.schedule", "leadership.schedule", "snapshotSender.schedule", "presence.heard", "leadership.workAt", "peer.applyPace",
 		},
 		Times: []string{

@@ -50,7 +50,7 @@ func TestWithALyingNode(t *testing.T) {
 		"the signature is wrong":              bytes.Replace(sign(bank, ann, 5, 2), []byte(" 5 "), []byte(" 6 "), 1),
 		"write FROM":                          nil,
 	} {
-		assert.Contains(t, ask(c.Nodes[2], "POST", "/transfers", text), "400 rejected: "+reason)
+		assert.Contains(t, ask(c.Nodes[2], "POST", "/transfers", text), "400 refused: "+reason)
 	}
 	t.Run("wallet.sh", func(t *testing.T) {
 		if exec.Command("sh", "-c", "command -v curl && openssl pkeyutl -help 2>&1 | grep rawin").Run() != nil {

@@ -63,7 +63,7 @@ func (h *Host[C]) handle(event any) bool {
 		}
 	case greeting.StrangerError:
 		if h.warned.Due("stranger " + string(e.Peer)) {
-			h.log.Warn("peer rejected", "node", h.id, "peer", e.Peer, "err", e)
+			h.log.Warn("peer refused", "node", h.id, "peer", e.Peer, "err", e)
 		}
 	case Ungated:
 		h.log.Warn("no lost disk is noticed until these members have run this release", "node", h.id, "members", e.Peers)

@@ -48,7 +48,7 @@ func (r *recovery) begin(now time.Time, accuser coterie.NodeID) {
 func (r *recovery) give(recovering []greeting.Member, source Recoverer) (changed bool) {
 	var marks []greeting.Setting
 	for _, m := range recovering {
-		mark := greeting.Setting{Name: markName(m.Handshake.Directory)}
+		mark := greeting.Setting{Name: markName(m.Handshake.Folder)}
 		if i := slices.IndexFunc(r.given, func(s greeting.Setting) bool { return s.Name == mark.Name }); i >= 0 {
 			mark = r.given[i]
 		} else if source != nil {
@@ -118,7 +118,7 @@ func (c *Core[C]) stop(accuser coterie.NodeID) {
 	c.stopped = true
 	c.running = false
 	c.out.Emit(greeting.Stop{Err: fmt.Errorf("%w: %s has met %s with a later journal, or belongs to another group. "+
-		"Check the addresses, and start the node on its own directory. If that directory is gone, %s. "+
+		"Check the addresses, and start the node on its own folder. If that folder is gone, %s. "+
 		"After a restore of the whole group, set Config.AcceptJournal for one start",
 		coterie.ErrLostDisk, accuser, c.cfg.ID, c.cfg.Remedy)})
 }

@@ -122,7 +122,7 @@ func (s *settingsCheck) check(members iter.Seq[greeting.Member], agreed uint64, 
 	if cause == nil {
 		return nil
 	}
-	return fmt.Errorf("%w: the peers have rejected this node: %w", coterie.ErrNoQuorum, cause)
+	return fmt.Errorf("%w: the peers have refused this node: %w", coterie.ErrNoQuorum, cause)
 }
 
 const (

@@ -72,7 +72,7 @@ func metInOtherGroup(known *Directory, old, next ID) bool {
 	return old != 0 || (known.Group != 0 && known.Group != next)
 }
 
-func (g *Gate) announce() { g.announceDirectory(g.self.Directory) }
+func (g *Gate) announce() { g.announceDirectory(g.self.Folder) }
 
 func (g *Gate) announceDirectory(directory Directory) {
 	g.Peers.Say(directory, append(slices.Clip(g.settings), g.own.setting())...)
@@ -105,12 +105,12 @@ func (g *Gate) Step(from coterie.NodeID, payload []byte, position uint64, out *c
 	// The directory or the proof of another group must not replace the knowledge of the true member.
 	// The foreign node could become Open, and complete a quorum that the true member knows nothing of.
 	if r.Foreign {
-		r.Renamed = g.renamed(from, &r.Handshake)
+		r.Renamed = g.renamed(from, &r.Greeting)
 		return r, nil
 	}
 	q := g.find(from)
 	if q == nil { // the Gate knows no directory of a visitor, so a visitor is never Stale
-		g.sender(from).judgeHandshake(&g.self.Directory, &r.Handshake, r.Err, false)
+		g.sender(from).judgeHandshake(&g.self.Folder, &r.Greeting, r.Err, false)
 		return r, nil
 	}
 	g.sender(from).probe.note(q, g.self.serial, position)
@@ -150,7 +150,7 @@ func (g *Gate) judgeMember(q *peer, before Directory) Disk {
 	case disk.Lost() && g.mayReplaceDirectory(q, s.history.since):
 		if theirs.lost && !g.confirmRunning(q, s) {
 			q.withheld = true
-			s.deferVerdict(&g.self.Directory, &q.said, q.rejected)
+			s.deferVerdict(&g.self.Folder, &q.said, q.rejected)
 			return disk
 		}
 		g.replaceDirectory(q)
@@ -175,7 +175,7 @@ func (g *Gate) judgeMember(q *peer, before Directory) Disk {
 		g.changed = true
 	}
 
-	s.judgeHandshake(&g.self.Directory, &q.said, q.rejected, q.disk.Lost() && !q.adopt)
+	s.judgeHandshake(&g.self.Folder, &q.said, q.rejected, q.disk.Lost() && !q.adopt)
 	if s.verdict == Open && !g.own.settled && g.attestsSettled(&q.said) {
 		g.settle()
 	}

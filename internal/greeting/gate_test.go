@@ -259,7 +259,7 @@ func TestStrangerWithTheNameOfAMemberDoesNotLockItOut(t *testing.T) {
 		p := newPair(t)
 		stranger := Directory{Group: group}
 		stranger.Start(p.rand)
-		l := letter{Handshake: Handshake{Directory: stranger, Version: Version, Settings: []Setting{status{lost: true}.setting()}}}
+		l := letter{Handshake: Handshake{Folder: stranger, Version: Version, Settings: []Setting{status{lost: true}.setting()}}}
 		a := p.nodes["a"]
 		_, err := a.Step("b", l.encode(), 0, &a.out)
 		require.NoError(t, err)
@@ -311,8 +311,8 @@ func TestVisitorsAreBounded(t *testing.T) {
 func TestGoldenFormatsOfTheGate(t *testing.T) {
 	own := status{gated: true, lost: true, settled: true, proved: 300}
 	setting := own.setting()
-	memory := Memory{Settled: true, proved: 300, peers: []knownDirectory{{"b", goldenLetter().Directory, 200}}}
-	guard := Record{owner: "a", directory: goldenLetter().Directory, lost: true, mark: 7, agreed: 8, memory: memory}
+	memory := Memory{Settled: true, proved: 300, peers: []knownDirectory{{"b", goldenLetter().Folder, 200}}}
+	guard := Record{owner: "a", directory: goldenLetter().Folder, lost: true, mark: 7, agreed: 8, memory: memory}
 	for name, got := range map[string][]byte{
 		"envelope1": (&Gate{tag: 0x01020304}).Envelope(nil), "standing1": setting.append(nil), "memory1": memory.Append(nil),
 		"guard1": guard.Encode(), "label1": groupname.PrefixOf("prod"),
@@ -407,11 +407,11 @@ func TestRelayedMessageNeedsAnOpenAuthorAndSender(t *testing.T) {
 		return verdict
 	}
 	require.Equal(t, Unjudged, relayed(author))
-	relay := Handshake{Directory: Directory{Group: 1, Disk: 2, Incarnations: []ID{3}}, Settings: []Setting{status{}.setting()}}
-	a.sender("c").judgeHandshake(&a.self.Directory, &relay, nil, false)
+	relay := Handshake{Folder: Directory{Group: 1, Disk: 2, Incarnations: []ID{3}}, Settings: []Setting{status{}.setting()}}
+	a.sender("c").judgeHandshake(&a.self.Folder, &relay, nil, false)
 	require.Equal(t, Open, relayed(author))
 	require.Equal(t, Unjudged, relayed(author+1))
-	a.sender("c").judgeHandshake(&a.self.Directory, &relay, nil, true)
+	a.sender("c").judgeHandshake(&a.self.Folder, &relay, nil, true)
 	require.Equal(t, Stale, relayed(author))
 }
 
@@ -420,7 +420,7 @@ func TestProofOfANodeWithoutAGroupReplacesNoDirectory(t *testing.T) {
 	p := newPair(t)
 	a, directory := p.nodes["a"], Directory{}
 	directory.Start(p.rand)
-	l := letter{Handshake: Handshake{Directory: directory, Version: Version, Settings: []Setting{status{proved: 5}.setting()}}}
+	l := letter{Handshake: Handshake{Folder: directory, Version: Version, Settings: []Setting{status{proved: 5}.setting()}}}
 	_, err := a.Step("b", l.encode(), 0, &a.out)
 	require.NoError(t, err)
 	require.Equal(t, Stale, a.judge("b", directory.Tag()))

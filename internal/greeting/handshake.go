@@ -36,11 +36,14 @@ func Is(payload []byte) bool { return len(payload) > 0 && payload[0] == mark }
 
 // Handshake is the information that a node announces about itself.
 type Handshake struct {
-	Directory
+	Folder
 	Version  uint64 // the library's version, see Version
 	Settings []Setting
 	serial   uint64 // counts the changes within an incarnation
 }
+
+// Folder is the name under which a Handshake embeds its Directory. Traces print that name.
+type Folder = Directory
 
 // Setting returns the setting of that name.
 func (g *Handshake) Setting(name string) (Setting, bool) { return find(g.Settings, name) }
@@ -92,7 +95,7 @@ func decode(payload []byte) (letter, error) {
 	l.heard = r.Uint64()
 	l.disk = Disk(r.Byte())
 	l.ask = r.Bool()
-	l.Directory = ReadDirectory(&r)
+	l.Folder = ReadDirectory(&r)
 	l.Version = r.Uvarint()
 	l.serial = r.Uvarint()
 	for range r.Count(3) {

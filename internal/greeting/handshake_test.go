@@ -20,8 +20,8 @@ import (
 func goldenLetter() letter {
 	return letter{
 		Handshake: Handshake{
-			Directory: Directory{Group: 1, Disk: 2, Starts: 300, Incarnations: []ID{5, 4, 3}},
-			Version:   1, serial: 2, Settings: []Setting{Equal("Alpha", 3), Least("MaxBytes", 1<<20)},
+			Folder:  Directory{Group: 1, Disk: 2, Starts: 300, Incarnations: []ID{5, 4, 3}},
+			Version: 1, serial: 2, Settings: []Setting{Equal("Alpha", 3), Least("MaxBytes", 1<<20)},
 		},
 		heard: 0x0102030405060708, disk: OlderDisk, ask: true,
 	}
@@ -54,7 +54,7 @@ func TestGoldenFormat(t *testing.T) {
 func FuzzStep(f *testing.F) {
 	l := goldenLetter()
 	f.Add(l.encode())
-	f.Add((&Record{owner: "a", directory: l.Directory}).Encode())
+	f.Add((&Record{owner: "a", directory: l.Folder}).Encode())
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		var out coterie.Outbox
 		p := New(Config{ID: "a", Peers: []coterie.NodeID{"b"}})
@@ -175,7 +175,7 @@ func TestEveryNodeIsKnownInTheEnd(t *testing.T) {
 				if other != id {
 					g, ok := n.peers[id].Find(other)
 					require.True(rt, ok)
-					require.Equal(rt, n.directories[other], g.Directory)
+					require.Equal(rt, n.directories[other], g.Folder)
 					require.False(rt, n.peers[id].Disk(other).Lost())
 				}
 			}
@@ -284,7 +284,7 @@ func TestPeersAreRecognisedAfterARestart(t *testing.T) {
 	n.run()
 	r := n.last("a", "b")
 	require.True(t, r.Learned)
-	record := r.Handshake.Append(nil)
+	record := r.Greeting.Append(nil)
 
 	reader := wire.NewReader(record)
 	known := ReadDirectory(&reader)
@@ -398,5 +398,5 @@ func TestReportsAreLogged(t *testing.T) {
 	}
 	require.Contains(t, text.String(), "level=INFO msg=\"peer found\" node=a peer=b")
 	require.Contains(t, text.String(), "level=WARN msg=\"peer has lost its disk")
-	require.Contains(t, text.String(), "level=WARN msg=\"the peer knew this node with another directory\" node=b peer=a")
+	require.Contains(t, text.String(), "level=WARN msg=\"a peer reports that this node's data directory was wiped or replaced\" node=b peer=a")
 }

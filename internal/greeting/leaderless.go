@@ -16,7 +16,7 @@ type StrangerError struct{ Peer coterie.NodeID }
 
 // Error names the causes and the remedy.
 func (s StrangerError) Error() string {
-	return fmt.Sprintf("%s belongs to another group: correct the address that leads there, or give each node a directory of this group", s.Peer)
+	return fmt.Sprintf("%s belongs to another group: correct the address that leads there, or give each node a folder of this group", s.Peer)
 }
 
 // stranger reports whether the peer belongs to another group, so that its verdict means nothing. Suppose that a wrong address joins

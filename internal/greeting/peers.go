@@ -90,7 +90,7 @@ func (p *Peers) find(id coterie.NodeID) *peer {
 // Say sets the information that this node announces, and sends it to all peers.
 func (p *Peers) Say(directory Directory, settings ...Setting) {
 	directory.Incarnations = slices.Clone(directory.Incarnations)
-	p.self = Handshake{Directory: directory, Version: Version, Settings: settings, serial: p.self.serial + 1}
+	p.self = Handshake{Folder: directory, Version: Version, Settings: settings, serial: p.self.serial + 1}
 	p.sum = checksum(&p.self)
 	p.quiet = false
 	for _, q := range p.peers {
@@ -119,7 +119,7 @@ func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (
 	if err != nil || from == p.cfg.ID {
 		return Report{}, err
 	}
-	r := Report{Self: p.cfg.ID, Peer: from, Handshake: l.Handshake, Ours: l.disk, Asks: l.ask, Foreign: foreign(&p.self, &l.Handshake)}
+	r := Report{Self: p.cfg.ID, Peer: from, Greeting: l.Handshake, Ours: l.disk, Asks: l.ask, Foreign: foreign(&p.self, &l.Handshake)}
 	heard := checksum(&l.Handshake)
 	// A verdict on an earlier handshake of this node says nothing about its current disk. Suppose that a peer accepts a disk, and the
 	// verdict arrives after a wipe. It would confirm the empty disk. The outdated verdict of a removed node would condemn a healthy disk.
@@ -181,10 +181,10 @@ func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (
 // Under the outdated verdict, a wiped b could vote without the writes that it has acknowledged.
 func (p *Peers) late(q *peer, l *letter) bool {
 	switch {
-	case q.fromPresentStart(&l.Directory):
+	case q.fromPresentStart(&l.Folder):
 		// The earlier handshake may lack a group or a setting for which the peer is rejected, and would let it vote again.
 		return l.serial < q.said.serial
-	case q.fromEarlierStart(&l.Directory):
+	case q.fromEarlierStart(&l.Folder):
 		stillRuns := q.doubted && l.heard == p.sum
 		return !stillRuns
 	}
@@ -194,9 +194,9 @@ func (p *Peers) late(q *peer, l *letter) bool {
 // challenge makes a new handshake when an earlier incarnation of a peer sends a handshake. Only a node that still runs can answer it.
 // The earlier incarnation still runs if the newer one was started on a copy of its directory. A Gate would drop its messages forever.
 func (p *Peers) challenge(q *peer, l *letter) {
-	if q.fromEarlierStart(&l.Directory) && !q.doubted && p.self.Gated() {
+	if q.fromEarlierStart(&l.Folder) && !q.doubted && p.self.Gated() {
 		q.doubted = true
-		p.Say(p.self.Directory, p.self.Settings...)
+		p.Say(p.self.Folder, p.self.Settings...)
 	}
 }
 

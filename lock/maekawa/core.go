@@ -199,7 +199,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 func (c *Core) expects(from coterie.NodeID, m message) error {
 	asks, known := c.askers[from]
 	if !known {
-		return fmt.Errorf("maekawa: message of %q, which is not a peer", from)
+		return fmt.Errorf("maekawa: message of %q, which is no peer", from)
 	}
 	if m.kind == kindList {
 		if from == c.cfg.ID {

@@ -99,7 +99,7 @@ var (
 	// ErrConcurrent is the result of a read of a Safe register if too few servers confirm the same value. A write was
 	// in progress, or a writer stopped in the middle of a write. Read again. The read succeeds after the next complete
 	// write.
-	ErrConcurrent = errors.New("abd: read while a write is in progress")
+	ErrConcurrent = errors.New("abd: read while a write is under way")
 	// ErrTooLarge is returned for a key or a value over its limit. The operation was not started.
 	ErrTooLarge = fmt.Errorf("abd: key or value %w", coterie.ErrTooLarge)
 )

@@ -88,10 +88,10 @@ func (c *Core) onHandshake(from coterie.NodeID, payload []byte) error {
 	if !c.isServer(r.Peer) || r.Err != nil || c.cfg.Faulty > 0 || c.started.IsZero() {
 		return nil
 	}
-	if recoveredOnRelease2(&r.Handshake) {
+	if recoveredOnRelease2(&r.Greeting) {
 		c.gate.Adopt(from)
 	}
-	if newIncarnation(&before.Directory, &r.Handshake.Directory) {
+	if newIncarnation(&before.Folder, &r.Greeting.Folder) {
 		c.repeatRounds()
 		c.askPage(from)
 	}

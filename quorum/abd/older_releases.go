@@ -25,11 +25,11 @@ func recoveredSetting(f greeting.Directory) greeting.Setting {
 
 // recoveredOnRelease2 reports whether a server of release 2 has fetched all registers in its current incarnation.
 func recoveredOnRelease2(g *greeting.Handshake) bool {
-	return !g.Gated() && slices.Contains(g.Settings, recoveredSetting(g.Directory))
+	return !g.Gated() && slices.Contains(g.Settings, recoveredSetting(g.Folder))
 }
 
 // repeatedByRelease2 reports whether a verdict is about a loss that has ended. Release 2 repeats its verdict once more when it
 // accepts the directory. Each recovery would cause the next one.
 func (c *Core) repeatedByRelease2(r *greeting.Report) bool {
-	return c.recovered && !r.Handshake.Gated()
+	return c.recovered && !r.Greeting.Gated()
 }

@@ -89,7 +89,7 @@ func (c *Core) onHandshake(from int, payload []byte) error {
 	case r.Stranger:
 		c.strangers |= 1 << from
 	case r.Peer == "" || r.Err != nil:
-	case !r.Answers && (r.Handshake.Disk != 0 || c.gate.Disk(r.Peer).Lost()): // an initial member has stored no directory to judge by
+	case !r.Answers && (r.Greeting.Disk != 0 || c.gate.Disk(r.Peer).Lost()): // an initial member has stored no directory to judge by
 	case r.Ours.Lost():
 		c.expelled = true
 	case c.witnesses&(1<<from) == 0:

@@ -79,7 +79,7 @@
 //   - No master answers the node. The node may take the view of the other chain. Configure then returns [ErrView], or the
 //     log says "a view that its master has not decided".
 //   - Both chains are in the same epoch, have tails of the same name, and have just let in a learner of the node's name.
-//     The node may take the other chain's data. Its own chain then logs "peer rejected".
+//     The node may take the other chain's data. Its own chain then logs "peer refused".
 //
 // # Rules for views
 //

@@ -109,7 +109,7 @@ func TestGoldenNamedFormat(t *testing.T) {
 	c.identity.memory = greeting.ReadDirectories(&r)
 	c.saveDirectory()
 	directory := c.Ready().Save[0]
-	fmt.Fprintf(&b, "Directory %x\n", directory)
+	fmt.Fprintf(&b, "Folder %x\n", directory)
 	name := filepath.Join("testdata", "golden", "format2.txt")
 	if *update {
 		require.NoError(t, os.WriteFile(name, []byte(b.String()), 0o644))

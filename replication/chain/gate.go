@@ -100,7 +100,7 @@ func (c *Core) receiveHandshake(now time.Time, from coterie.NodeID, payload []by
 	delete(i.mute, from)
 	c.listen(from, !r.Asks || r.Ours != greeting.UnknownDisk)
 	if r.Learned {
-		certain := len(before.Incarnations) > 0 && slices.Contains(r.Handshake.Incarnations[1:], before.Incarnations[0])
+		certain := len(before.Incarnations) > 0 && slices.Contains(r.Greeting.Incarnations[1:], before.Incarnations[0])
 		c.acks.restarted(slices.Index(c.view.Chain, from), certain)
 	}
 	c.tellOutsider(from)
@@ -124,7 +124,7 @@ func (c *Core) heed(r greeting.Report) {
 		i.unknown = i.unknown || r.Answers && !i.checked
 	case !r.Ours.Lost():
 		i.fits[r.Peer] = true
-	case !i.checked, !i.confirmed && r.Handshake.Gated() && (c.view.Has(r.Peer) || !c.settlement.done):
+	case !i.checked, !i.confirmed && r.Greeting.Gated() && (c.view.Has(r.Peer) || !c.settlement.done):
 		c.outdate()
 	}
 }

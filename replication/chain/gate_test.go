@@ -98,7 +98,7 @@ func TestFormatOfTheGateIsPinned(t *testing.T) {
 	r := wire.NewReader(append(known.Append(wire.AppendString([]byte{1}, "b")), 8, 9))
 	c.identity.memory, c.identity.proofs = greeting.ReadMemory(&r), true
 	c.saveDirectory()
-	line := fmt.Sprintf("Directory %x\n", c.Ready().Save[0])
+	line := fmt.Sprintf("Folder %x\n", c.Ready().Save[0])
 	testkit.EqualGolden(t, "gate-3.golden", []byte(line))
 	requireReadable(t, line)
 }

@@ -196,7 +196,7 @@ func (n *Node) proposeOwn(command []byte) error {
 
 // stopped answers all waiting calls, and rejects later calls.
 func (n *Node) stopped(cause error) {
-	n.rejectCall(cause)
+	n.rejectAll(cause)
 	n.mu.Lock()
 	cause = n.rejection
 	for id, w := range n.waiting {

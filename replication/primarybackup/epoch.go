@@ -214,7 +214,7 @@ func (c *Core) onSeal(from coterie.NodeID, m *message) {
 	switch {
 	case c.lead != nil, c.identity.outdated: // this node's log must not justify a promotion
 	case m.sealed <= c.view.Epoch || m.sealed < c.sealed:
-		c.rejectCall(from)
+		c.sendRejection(from)
 	default:
 		c.seal(m.sealed)
 		p := c.position()

@@ -54,7 +54,7 @@ func (c *Core) forgotten(m *message) bool {
 // for an epoch that is over gets a rejection, which fences it.
 func (c *Core) obeys(from coterie.NodeID, t Term, v *View) (bool, error) {
 	if t.Epoch < c.sealed || t.Epoch < c.view.Epoch {
-		c.rejectCall(from)
+		c.sendRejection(from)
 		return false, nil
 	}
 	if t.Epoch > c.view.Epoch {
@@ -88,7 +88,7 @@ func (c *Core) equalThrough() uint64 {
 	return 0
 }
 
-func (c *Core) rejectCall(to coterie.NodeID) {
+func (c *Core) sendRejection(to coterie.NodeID) {
 	c.send(to, &message{kind: kindRejected, sealed: c.sealed, view: c.view})
 }
 

@@ -130,16 +130,16 @@ func (c *Core) onHandshake(from coterie.NodeID, payload []byte) error {
 	if !r.News {
 		return nil
 	}
-	if rival := c.rival(r.Handshake.Group); rival != "" && i.directory.Group == 0 && r.Err == nil {
+	if rival := c.rival(r.Greeting.Group); rival != "" && i.directory.Group == 0 && r.Err == nil {
 		g, _ := i.gate.Find(rival)
 		r.Err = &greeting.MismatchError{
-			What: "group", Self: rival, Peer: from, Ours: g.Group.String(), Theirs: r.Handshake.Group.String(),
+			What: "group", Self: rival, Peer: from, Ours: g.Group.String(), Theirs: r.Greeting.Group.String(),
 			Remedy: "this node joins neither group until its addresses lead to one group only",
 		}
 	}
-	if c.lead != nil && i.directory.Group == 0 && r.Handshake.Group != 0 && r.Disk == greeting.FirstDisk && r.Err == nil {
+	if c.lead != nil && i.directory.Group == 0 && r.Greeting.Group != 0 && r.Disk == greeting.FirstDisk && r.Err == nil {
 		r.Err = &greeting.MismatchError{
-			What: "group", Self: c.cfg.ID, Peer: from, Ours: i.directory.Group.String(), Theirs: r.Handshake.Group.String(),
+			What: "group", Self: c.cfg.ID, Peer: from, Ours: i.directory.Group.String(), Theirs: r.Greeting.Group.String(),
 			Remedy: "if the group has replaced this primary, install its current view on this node; otherwise correct the address",
 		}
 	}

@@ -336,7 +336,7 @@ func TestFormatsOfTheGateArePinned(t *testing.T) {
 		c.identity.memory, c.identity.outdated = read(&r), true
 		c.saveDirectory()
 		record := c.out.Take().Save[0]
-		text = fmt.Appendf(text, "%x outdated directory\n", record)
+		text = fmt.Appendf(text, "%x outdated folder\n", record)
 		require.NoError(t, again.Replay(record))
 		require.Equal(t, c.identity, again.identity)
 	}

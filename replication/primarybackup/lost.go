@@ -34,7 +34,7 @@ func (c *Core) lost(id coterie.NodeID) bool {
 func (c *Core) heed(r greeting.Report) {
 	i := &c.identity
 	switch {
-	case r.Ours.Lost() && (i.directory.Group == 0 || r.Handshake.Group == i.directory.Group):
+	case r.Ours.Lost() && (i.directory.Group == 0 || r.Greeting.Group == i.directory.Group):
 		c.outdate()
 	case i.outdated && r.Peer == c.view.Primary && c.ungated(r.Peer) && r.Ours != greeting.UnknownDisk && c.caughtUp():
 		c.endLoss(c.committed) // a primary of release 2 sends no proof, but accepts the directory when it has filled it

@@ -70,7 +70,7 @@ func TestGoldenNamedMessages(t *testing.T) {
 	c.identity.memory = greeting.ReadDirectories(&r)
 	c.saveDirectory()
 	directory := c.out.Take().Save[0]
-	fmt.Fprintf(&text, "%x directory\n", directory)
+	fmt.Fprintf(&text, "%x folder\n", directory)
 	again := mustCore(t, "a", Config{})
 	require.NoError(t, again.Replay(directory))
 	require.Equal(t, c.identity.directory, again.identity.directory)

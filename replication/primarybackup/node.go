@@ -290,7 +290,7 @@ func (n *Node) Err() error { return n.run.Err() }
 // coterie.ErrClosed, and coterie.ErrUnknownOutcome too if it had reached the core. Closing twice is harmless.
 func (n *Node) Close() error {
 	n.closing.Do(func() {
-		n.rejectCall(errStopped)
+		n.rejectAll(errStopped)
 		n.cancel()
 		n.closeErr = n.run.Close()
 	})
@@ -299,7 +299,7 @@ func (n *Node) Close() error {
 
 var errStopped = fmt.Errorf("primarybackup: %w", coterie.ErrClosed)
 
-func (n *Node) rejectCall(err error) {
+func (n *Node) rejectAll(err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.rejection == nil {

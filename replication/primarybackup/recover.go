@@ -81,7 +81,7 @@ func (c *Core) ask() {
 // entries behind the entry that the primary names, or behind an earlier entry where the logs can be equal.
 func (c *Core) onAsk(from coterie.NodeID, m *message) {
 	if from != c.view.Primary || m.term.Epoch != c.view.Epoch {
-		c.rejectCall(from)
+		c.sendRejection(from)
 		return
 	}
 	response := message{kind: kindReturn, term: m.at, index: m.index, at: m.at, round: c.view.Epoch}

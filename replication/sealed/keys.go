@@ -103,7 +103,7 @@ func (c Config) validate(below any) error {
 var (
 	ErrDamaged = errors.New("the data was changed, cut or moved; use another copy")
 	ErrKey     = errors.New("the key is missing or has other bytes; give the key that sealed the data")
-	ErrOwner   = errors.New("the data belongs to another Config.Owner; check the directory")
+	ErrOwner   = errors.New("the data belongs to another Config.Owner; check the folder")
 	ErrPlain   = errors.New("the data is not sealed; open it without keys, or begin with an empty directory")
 )
 

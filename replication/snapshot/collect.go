@@ -71,7 +71,7 @@ func (c *Core) Take(now time.Time) (id uint64, err error) {
 // pursue repeats the open requests of a collection, or gives it up.
 func (c *Core) pursue(now time.Time, col *collection) {
 	if !now.Before(col.expires) {
-		c.fail(col, c.slowest(col), fmt.Sprintf("no response within Config.Timeout, %v", c.cfg.Timeout))
+		c.fail(col, c.slowest(col), fmt.Sprintf("no answer within Config.Timeout, %v", c.cfg.Timeout))
 		return
 	}
 	if now.Before(col.resend) {

@@ -452,7 +452,7 @@ func TestAFloodTakesNoOthersPlace(t *testing.T) {
 					for _, line := range r.take() {
 						came[line]++
 					}
-					require.Equal(t, limit/2, came["step Byzantine node spam"])
+					require.Equal(t, limit/2, came["step liar spam"])
 					require.Equal(t, limit/4, came["step friend spam"])
 					require.Equal(t, limit/10, came["step c vote"])
 				}

@@ -105,7 +105,7 @@ func (e *Endpoint) cancelRunning() {
 func (e *Endpoint) receive(from coterie.NodeID, payload []byte) {
 	payload, err := e.prefix.Cut(payload)
 	if err != nil && e.warned.Due(string(from)) { // only an Endpoint with a server has a name
-		e.server.cfg.Log.Warn("rpc: peer rejected", "node", e.transport.LocalID(), "peer", from, "err", err)
+		e.server.cfg.Log.Warn("rpc: peer refused", "node", e.transport.LocalID(), "peer", from, "err", err)
 	}
 	if err != nil || len(payload) < 2 || payload[0] != endpointFormat {
 		e.malformed.Add(1)

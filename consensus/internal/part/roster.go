@@ -209,7 +209,7 @@ func (r *Roster) judge(member int, report greeting.Report) {
 	if report.News {
 		r.out.Emit(report)
 		if report.Err != nil {
-			r.warn("peer rejected", report.Peer, report.Err)
+			r.warn("peer refused", report.Peer, report.Err)
 		}
 	}
 	if report.Disk == greeting.OtherDisk { // the real member may still run, and checkSender tells the two apart
@@ -224,7 +224,7 @@ func (r *Roster) judge(member int, report greeting.Report) {
 	// Suppose that a and b have committed x, and b is wiped. If b still talked to c, they would be a majority without x.
 	case report.Ours.Lost():
 		r.Lost = true
-		r.warn("the peer knows a later directory of this node, so this node takes no part; start it on its own directory", report.Peer, coterie.ErrLostDisk)
+		r.warn("the peer knows a later folder of this node, so this node takes no part; start it on its own folder", report.Peer, coterie.ErrLostDisk)
 	// A member that has given no verdict may know a later directory, see Trusted.
 	case report.Ours != greeting.UnknownDisk:
 		r.approved = r.approved.With(member)

@@ -88,5 +88,5 @@ func TestReplicaWithoutANodeLogsWhyItTakesNoPart(t *testing.T) {
 	w.Crash("b")
 	w.Restart("b")
 	require.NoError(t, w.Run(10*time.Second))
-	require.Regexp(t, `"peer rejected" node=b peer=a .*Timeout`, log.String())
+	require.Regexp(t, `"peer refused" node=b peer=a .*Timeout`, log.String())
 }

@@ -86,7 +86,7 @@ func TestViolationsCanBeReplayedAndDrawn(t *testing.T) {
 	require.Equal(t, 2, v.Steps)
 	require.ErrorContains(t, explore.Replay(model, v.Run), "no such bell")
 	require.NoError(t, explore.Replay(bells([]string{"ding"}, nil), v.Run))
-	require.ErrorContains(t, explore.Replay(model, "ring"), "no step")
+	require.ErrorContains(t, explore.Replay(model, "ring"), "not a step")
 	require.NoError(t, v.WriteDiagram(filepath.Join(t.TempDir(), "run.html")))
 }
 

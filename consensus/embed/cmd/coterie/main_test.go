@@ -25,7 +25,7 @@ func TestEachCommandExplainsItself(t *testing.T) {
 		call("", append(name, "-nonsense")...).fails(t, exitUsage, "see coterie "+c.name+" -h")
 	}
 	call("").fails(t, exitUsage, "member add")
-	call("", "member", "eat").fails(t, exitUsage, `"member eat" is no command`)
+	call("", "member", "eat").fails(t, exitUsage, `"member eat" is not a command`)
 }
 
 func TestKeys(t *testing.T) {
@@ -33,7 +33,7 @@ func TestKeys(t *testing.T) {
 	n.call("put", "only-a-key").fails(t, exitUsage, "want the arguments [KEY VALUE]")
 	n.call("get", "greeting").fails(t, exitMissing, "no such key")
 	assert.Equal(t, "revision: 1\n", n.call("put", "greeting", "hello").ok(t))
-	assert.JSONEq(t, `{"key": "handshake", "value": "hello", "create": 1, "mod": 1, "version": 1}`, n.call("get", "-json", "greeting").ok(t))
+	assert.JSONEq(t, `{"key": "greeting", "value": "hello", "create": 1, "mod": 1, "version": 1}`, n.call("get", "-json", "greeting").ok(t))
 	n.call("put", "", "x").fails(t, exitFailed, "the key is empty")
 	n.call("put", "k", "x", "-lease", "7").fails(t, exitMissing, "lease")
 	call(strings.Repeat("x", 9<<20), "put", "-url", n.http, "big", "-").fails(t, exitFailed, "too large")
@@ -114,7 +114,7 @@ func TestMembers(t *testing.T) {
 	d.stop()
 	d.peer = freeAddress(t)
 	a.retry("member", "move", "d", d.peer)
-	assert.Regexp(t, `(?m)^d +`+d.peer+` +voter .* no response$`, a.retry("member", "list"))
+	assert.Regexp(t, `(?m)^d +`+d.peer+` +voter .* no answer$`, a.retry("member", "list"))
 	d.start(nodes)
 	settled(t, nodes...)
 	assert.Equal(t, "equal: true\n", d.retry("member", "compare"))

@@ -38,7 +38,7 @@ func TestServeRejectsBeforeItListens(t *testing.T) {
 		serve(flags+" -insecure").fails(t, exitFailed, "choose another address by -http")
 	}
 	serve("-dev").fails(t, exitUsage, "leave out -dev")
-	serve("-found true").fails(t, exitUsage, `"true" is no flag`)
+	serve("-found true").fails(t, exitUsage, `"true" is not a flag`)
 	serve("-dir=").fails(t, exitUsage, "give a directory")
 	serve("-http 127.0.0.1:0 -id b -peers a=127.0.0.1:99999").fails(t, exitFailed, "-peers does not name this node")
 	assert.NoDirExists(t, dir)
