@@ -58,7 +58,7 @@ func TestOldClusterGetsAnIdentity(t *testing.T) {
 	n.receive("b", message{kind: kindPromise, willing: true, ballot: b, first: 2, chosen: 1})
 	require.NotNil(t, n.state.lead)
 	for range 20 {
-		n.after(n.Core.state.cfg.HeartbeatInterval)
+		n.after(n.state.cfg.HeartbeatInterval)
 		n.receive("b", message{kind: kindAccepted, ballot: b, chosen: 1, round: n.state.lead.round})
 	}
 	require.EqualValues(t, 1, n.state.log.last())
@@ -69,7 +69,7 @@ func TestOldClusterGetsAnIdentity(t *testing.T) {
 
 	n.silent = ""
 	for i := 0; i < 150 && n.admission.directory.Group == 0; i++ { // it gets another handshake, more and more rarely
-		n.after(n.Core.state.cfg.HeartbeatInterval)
+		n.after(n.state.cfg.HeartbeatInterval)
 		vote := message{kind: kindAccepted, ballot: b, chosen: 1, round: n.state.lead.round}
 		if n.state.lead.next > 2 {
 			vote.spans = []span{{2, n.state.lead.next - 1}}
@@ -83,7 +83,7 @@ func TestOldClusterGetsAnIdentity(t *testing.T) {
 	n.crash()
 	require.Equal(t, group, n.admission.directory.Group)
 	require.Contains(t, n.events, consensus.Upgraded{Version: greeting.Version})
-	n.Core.state.cfg.TrailingEntries = -1
+	n.state.cfg.TrailingEntries = -1
 	n.Applied(n.now, n.state.chosen)
 	n.Compact(n.now, n.state.chosen, consensus.Snapshot{Name: "s", Size: 1})
 	n.ready()
@@ -94,7 +94,7 @@ func TestOldClusterGetsAnIdentity(t *testing.T) {
 // Alpha decides when a membership change comes into force, so that it must be the same on every node, and forever.
 func TestAlphaIsOfTheCluster(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
-	n.admission.directory.alpha = uint64(n.Core.state.cfg.Alpha)
+	n.admission.directory.alpha = uint64(n.state.cfg.Alpha)
 	n.admission.saveDirectory()
 	n.ready()
 	cfg := n.cfg

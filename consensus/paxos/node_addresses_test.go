@@ -44,7 +44,7 @@ func (n *lone) addresses() map[coterie.NodeID]string {
 func (n *lone) run(b Ballot, steps int) {
 	for range steps {
 		book := n.addresses()
-		n.after(n.Core.state.cfg.HeartbeatInterval / 2)
+		n.after(n.state.cfg.HeartbeatInterval / 2)
 		sent := n.sent
 		for i, m := range n.answers() {
 			switch to := sent[i].To; {

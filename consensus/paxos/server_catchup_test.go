@@ -117,7 +117,7 @@ func TestReconfigureNeedsNodesThatAnswer(t *testing.T) {
 	require.Contains(t, n.events, Nominated{Members: []Member{{ID: "a"}, {ID: "x", Address: "x:1"}, {ID: "y"}}})
 	n.events = nil
 	for range 60 {
-		n.after(n.Core.state.cfg.HeartbeatInterval)
+		n.after(n.state.cfg.HeartbeatInterval)
 		n.receive("b", message{kind: kindAccepted, ballot: b, round: n.state.lead.round})
 	}
 	at := slices.IndexFunc(n.events, func(e any) bool { _, ok := e.(Done); return ok })

@@ -83,10 +83,10 @@ func TestFullDiskIsTriedInTime(t *testing.T) {
 		}
 		require.Zero(t, learns())
 		n.receive("b", message{kind: kindAccept, ballot: ballot, first: 101, chosen: 100})
-		n.after(n.Core.state.cfg.ElectionTimeout / 2)
+		n.after(n.state.cfg.ElectionTimeout / 2)
 		require.Zero(t, learns())
 		n.receive("b", message{kind: kindAccept, ballot: ballot, first: 101, chosen: 100})
-		n.after(n.Core.state.cfg.ElectionTimeout / 2)
+		n.after(n.state.cfg.ElectionTimeout / 2)
 		require.Equal(t, 1, learns())
 	}
 }
@@ -99,7 +99,7 @@ func TestSnapshotShorterThanAskedFor(t *testing.T) {
 	n.ready()
 	n.receive("b", message{kind: kindAccepted, ballot: b, spans: []span{{1, 1}}})
 	n.Applied(n.now, 1)
-	n.Core.state.cfg.TrailingEntries = -1
+	n.state.cfg.TrailingEntries = -1
 	n.Compact(n.now, 1, consensus.Snapshot{Name: "s", Size: 4, Checksum: 1})
 	n.ready()
 	n.events = nil
@@ -166,7 +166,7 @@ func TestJoiningNodeFetchesOneSnapshotToItsEnd(t *testing.T) {
 	}
 	// tick lets a heartbeat's time pass and answers what the node asks: b has a snapshot of slot 100, c one of slot 90.
 	tick := func(n *lone, gone coterie.NodeID) {
-		n.after(n.Core.state.cfg.HeartbeatInterval)
+		n.after(n.state.cfg.HeartbeatInterval)
 		for _, e := range slices.Clone(n.sent) {
 			var ask message
 			require.NoError(t, ask.decode(e.Payload, Ballot{}))
@@ -183,7 +183,7 @@ func TestJoiningNodeFetchesOneSnapshotToItsEnd(t *testing.T) {
 			})
 		}
 		for w, ok := n.lastWrite(); ok; w, ok = n.lastWrite() {
-			n.now = n.now.Add(n.Core.state.cfg.HeartbeatInterval)
+			n.now = n.now.Add(n.state.cfg.HeartbeatInterval)
 			n.ChunkWritten(n.now, w.ID, nil)
 			n.events = append(n.events, n.Ready().Events...) // what it asks for is lost, and asked for again
 		}

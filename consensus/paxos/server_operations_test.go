@@ -75,7 +75,7 @@ func TestSilentNomineeDoesNotCount(t *testing.T) {
 	response := message{kind: kindPromise, poll: true, ballot: b, first: 2, chosen: 1}
 	n.receive("x", response)
 	for i := range 80 {
-		n.after(n.Core.state.cfg.HeartbeatInterval)
+		n.after(n.state.cfg.HeartbeatInterval)
 		n.receive("b", message{kind: kindAccepted, ballot: b, round: n.state.lead.round})
 		if i > 20 {
 			n.receive("y", response)
@@ -159,7 +159,7 @@ func TestDamagedSnapshotIsReplaced(t *testing.T) {
 // A former snapshot stays while a node asks for it, but not if it cannot be read.
 func TestDamagedFormerSnapshotIsNotServed(t *testing.T) {
 	n := newLone(t, "a")
-	n.Core.state.cfg.TrailingEntries = -1
+	n.state.cfg.TrailingEntries = -1
 	n.after(0)
 	compact := func(slot uint64, name string) {
 		n.Propose(n.now, slot, []byte("x"))

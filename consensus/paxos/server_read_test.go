@@ -139,7 +139,7 @@ func TestLeaseIsNotInherited(t *testing.T) {
 	require.Equal(t, kindPromise, other[0].kind)
 
 	require.False(t, answered(7), "neither d nor e has granted one")
-	n.after(n.Core.state.cfg.HeartbeatInterval)
+	n.after(n.state.cfg.HeartbeatInterval)
 	accepted("d", 9, 9, 8)
 	require.True(t, answered(8))
 	n.after(500 * time.Millisecond)
