@@ -201,7 +201,7 @@ func TestLoneFirstVoterFollowsNoCluster(t *testing.T) {
 // Without the address, the wiped first node could not tell the candidate of the conflict.
 func TestLoneVoterGetsTheAddressOfAForeignCandidate(t *testing.T) {
 	a, b := newLone(t, "a"), newLone(t, "b", "a")
-	b.Core.state.cfg.driven = true
+	b.state.cfg.driven = true
 	b.state.confs[0].from = 50
 	b.state.confs[0].members[1].Address = "b:1"
 	for range 4 {

@@ -145,7 +145,7 @@ func TestDeposedLeaderDoesNotConfirmItsProposal(t *testing.T) {
 	leader.receive("c", message{kind: kindChosen, ballot: higher, first: 1, chosen: 2, count: 2, body: body})
 	require.EqualValues(t, 2, leader.state.chosen)
 	deliver()
-	leader.after(leader.Core.state.cfg.HeartbeatInterval)
+	leader.after(leader.state.cfg.HeartbeatInterval)
 	deliver()
 	if acceptor.state.chosen >= 2 {
 		_, e := acceptor.state.log.at(2)

@@ -88,7 +88,7 @@ func TestLeaderWarnsOfAVoterThatMissedASingleStep(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			g, a, _ := settled(t, c.voters, nil)
-			a.Core.state.cfg.driven = true
+			a.state.cfg.driven = true
 			g.cut["b"] = c.down
 			a.change(c.change)
 			require.Len(t, find[replica.Warning](a), c.warnings)
@@ -100,7 +100,7 @@ func TestLeaderWarnsOfAVoterThatMissedASingleStep(t *testing.T) {
 func TestSingleStepWaitsForTheRemovedVoter(t *testing.T) {
 	for _, closed := range []bool{false, true} {
 		g, a, b := settled(t, 2, nil)
-		a.Core.state.cfg.driven = true
+		a.state.cfg.driven = true
 		g.cut["b"] = true
 		if closed {
 			a.Disconnected(g.now, "b")

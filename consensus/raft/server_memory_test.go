@@ -167,8 +167,8 @@ func TestMarksAreBounded(t *testing.T) {
 		a.propose(uint64(i+1), "x")
 		g.deliver()
 	}
-	require.LessOrEqual(t, len(a.Core.state.journal.marks), maxMarks)
-	a.Core.state.cfg.TrailingEntries = 100
+	require.LessOrEqual(t, len(a.state.journal.marks), maxMarks)
+	a.state.cfg.TrailingEntries = 100
 	a.snapshot()
 	require.Greater(t, len(a.journal), 100)
 	require.Less(t, len(a.journal), 110)

@@ -315,7 +315,7 @@ func TestStoppedLearnerMovesWithTheLeader(t *testing.T) {
 // TestChangeAfterAMoveKeepsTheGroupAwake: the voter that has moved counts only by a later response.
 func TestChangeAfterAMoveKeepsTheGroupAwake(t *testing.T) {
 	a, _ := addressed(t, 3)
-	a.Core.state.cfg.QuiesceAfter = testTimeout / 4
+	a.state.cfg.QuiesceAfter = testTimeout / 4
 	a.Move(a.g.now, 1, "b", "alias:1")
 	require.NoError(t, a.await(1))
 	a.Reconfigure(a.g.now, 2, Change{Remove: []coterie.NodeID{"c"}})

@@ -196,7 +196,7 @@ func (g *group) median(key string, count int, ids []id) time.Duration {
 	return times[len(times)/2]
 }
 
-var otherGroup = regexp.MustCompile(`(?i)(other|foreign|different) (cluster|group)|belongs to|rejected|signature|decrypt`)
+var otherGroup = regexp.MustCompile(`(?i)(other|foreign|different) (cluster|group)|belongs to|refused|rejected|signature|decrypt`)
 
 var addressRow = row{
 	6, "A wrong address", named,
