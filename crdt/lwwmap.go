@@ -6,6 +6,7 @@ import (
 	"maps"
 
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/crdtview"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -29,6 +30,9 @@ type lwwmap[K comparable, V any] struct {
 	floor     clock.Timestamp           // the latest deletion that was collected
 	seen      clock.Vector              // for each node, its latest write that came here, lost ones included
 	collected clock.Vector              // the frontier passed to Stable
+
+	// hashes is nil, or has each variant. The zero Entry marks a write that is not hashed yet.
+	hashes map[variant[K]]crdtview.Entry
 }
 
 func (m *LWWMap[K, V]) init() *lwwmap[K, V] {
@@ -98,13 +102,18 @@ func (m *lwwmap[K, V]) take(v variant[K], s stamped[V]) bool {
 		m.seen.Set(s.at.Node, s.at.Time)
 	}
 	if v.form == ownForm && m.variants[v.key] == nil {
-		return m.show(v.key, s)
+		wins := m.show(v.key, s)
+		if wins {
+			m.invalidate(v)
+		}
+		return wins
 	}
 	forms := m.formsOf(v.key)
 	if old := forms[v.form]; !s.after(&old) {
 		return false
 	}
 	forms[v.form] = s
+	m.invalidate(v)
 	m.show(v.key, s)
 	return true
 }
@@ -207,6 +216,7 @@ func (m *LWWMap[K, V]) Stable(frontier clock.Vector) (n int) {
 	}
 	if n > 0 {
 		m.s.collected.Merge(frontier)
+		m.s.hashes = nil
 	}
 	return n
 }
@@ -239,6 +249,7 @@ func (m LWWMap[K, V]) Clone() LWWMap[K, V] {
 		return m
 	}
 	c := *m.s
+	c.hashes = nil
 	c.entries = maps.Clone(c.entries)
 	c.variants = maps.Clone(c.variants)
 	for key, forms := range c.variants {
@@ -253,13 +264,15 @@ func (m LWWMap[K, V]) Clone() LWWMap[K, V] {
 func (m LWWMap[K, V]) AppendBinary(b []byte) ([]byte, error) { return m.appendKind(b, kindLWWMap) }
 
 func (m LWWMap[K, V]) appendKind(b []byte, kind kind) ([]byte, error) {
-	return appendSorted(appendHead(b, kind), m.writes, func(b []byte, key variant[K], s stamped[V]) ([]byte, error) {
-		b, err := appendSized(b, key.append)
-		if err != nil {
-			return b, err
-		}
-		return s.append(b)
-	})
+	return appendSorted(appendHead(b, kind), m.writes, appendWrite[K, V])
+}
+
+func appendWrite[K comparable, V any](b []byte, key variant[K], s stamped[V]) ([]byte, error) {
+	b, err := appendSized(b, key.append)
+	if err != nil {
+		return b, err
+	}
+	return s.append(b)
 }
 
 // MarshalBinary returns the encoding of m.

@@ -5,7 +5,9 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/crdtview"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -50,9 +52,53 @@ type value[T any] interface {
 
 // State adapts a pointer to a value of package crdt for Config.State. The caller may still read and change the value
 // between the Core's steps, and must pass each change's delta to Core.Update.
-func State[T any, P value[T]](s P) Replicated { return &state[T, P]{s} }
+func State[T any, P value[T]](s P) Replicated {
+	view, builtin := crdtview.Of(s)
+	return &state[T, P]{s: s, view: view, builtin: builtin}
+}
 
-type state[T any, P value[T]] struct{ s P }
+type state[T any, P value[T]] struct {
+	s       P
+	view    crdtview.View
+	builtin bool // T is a type of package crdt
+}
+
+// adapter is a result of State. A user's type that embeds a Replicated does not inherit these methods.
+type adapter interface {
+	inspect() (view crdtview.View, builtin bool)
+	collects() bool
+}
+
+// inspect returns the view of a type of package crdt. For other types builtin is false, and the view has no functions.
+func inspect(state Replicated) (view crdtview.View, builtin bool) {
+	if a, ok := state.(adapter); ok {
+		return a.inspect()
+	}
+	return view, false
+}
+
+func (x *state[T, P]) inspect() (view crdtview.View, builtin bool) { return x.view, x.builtin }
+
+// changesOf returns state.Version().Get(id). If the type allows it, it does not visit the other writers.
+func changesOf(state Replicated, id coterie.NodeID) uint64 {
+	if view, _ := inspect(state); view.Changes != nil {
+		return view.Changes(id)
+	}
+	return state.Version().Get(id)
+}
+
+// collects reports whether the state's Stable may ever collect anything.
+func collects(state Replicated) bool {
+	a, ok := state.(adapter)
+	return !ok || a.collects()
+}
+
+func (x *state[T, P]) collects() bool {
+	_, hasStable := any(x.s).(interface{ Stable(clock.Vector) int })
+	_, hasDots := any(x.s).(interface{ Context() clock.DotSet })
+	lastWriterWins := x.builtin && !hasDots // see Version
+	return hasStable && !lastWriterWins
+}
 
 func (x *state[T, P]) AppendBinary(b []byte) ([]byte, error) { return x.s.AppendBinary(b) }
 

@@ -1,0 +1,152 @@
+package crdt
+
+import (
+	"reflect"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/crdtview"
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// The alternative to this hook is an exported function that only package gossip could use.
+func init() { crdtview.Of = viewOf }
+
+// entryFilter reports whether an entry belongs in a delta.
+type entryFilter = func(crdtview.Entry) bool
+
+func viewOf(state any) (view crdtview.View, ok bool) {
+	// Suppose that a user's struct embeds a GCounter beside other fields. It inherits the methods below, but they would
+	// miss each change of the other fields.
+	if reflect.TypeOf(state).Elem().PkgPath() != reflect.TypeFor[GCounter]().PkgPath() {
+		return view, false
+	}
+	if s, ok := state.(interface {
+		selectEntries(keep entryFilter) ([]byte, error)
+	}); ok {
+		view.Select = s.selectEntries
+	}
+	if s, ok := state.(interface{ changesOf(coterie.NodeID) uint64 }); ok {
+		view.Changes = s.changesOf
+	}
+	return view, true
+}
+
+// The encoding of an entry begins with its half, because both halves of a PNCounter or TwoPhaseSet may hold equal bytes.
+const (
+	firstHalf  = 0
+	secondHalf = 1
+)
+
+func entryOf(encoding []byte) crdtview.Entry {
+	return crdtview.Entry{Hash: xxhash.Sum64(encoding), Bytes: len(encoding)}
+}
+
+func (c *GCounter) changesOf(id coterie.NodeID) uint64 { return min(c.Get(id), clock.MaxTime-1) }
+
+func (c *PNCounter) changesOf(id coterie.NodeID) uint64 {
+	return min(addUint64(c.up.Get(id), c.down.Get(id)), clock.MaxTime-1)
+}
+
+func (c *GCounter) selectEntries(keep entryFilter) ([]byte, error) {
+	return c.filter(firstHalf, keep).MarshalBinary()
+}
+
+func (c *PNCounter) selectEntries(keep entryFilter) ([]byte, error) {
+	return PNCounter{c.up.filter(firstHalf, keep), c.down.filter(secondHalf, keep)}.MarshalBinary()
+}
+
+func (c *GCounter) filter(half byte, keep entryFilter) (delta GCounter) {
+	b := []byte{half}
+	for id, n := range c.All() {
+		b = wire.AppendUvarint(wire.AppendString(b[:1], id), n)
+		if keep(entryOf(b)) {
+			delta.raise(count{id, n})
+		}
+	}
+	return delta
+}
+
+func (s *GSet[E]) selectEntries(keep entryFilter) ([]byte, error) {
+	return s.appendKept(appendHead(nil, kindGSet), firstHalf, keep)
+}
+
+func (s *TwoPhaseSet[E]) selectEntries(keep entryFilter) ([]byte, error) {
+	b, err := s.added.appendKept(appendHead(nil, kindTwoPhaseSet), firstHalf, keep)
+	if err != nil {
+		return nil, err
+	}
+	return s.removed.appendKept(b, secondHalf, keep)
+}
+
+func (s *GSet[E]) appendKept(b []byte, half byte, keep entryFilter) (_ []byte, err error) {
+	var delta GSet[E]
+	encoding := []byte{half}
+	for v := range s.variants {
+		if encoding, err = v.append(encoding[:1]); err != nil {
+			return nil, err
+		}
+		if keep(entryOf(encoding)) {
+			delta.put(v.key, formSet{v.form: {}})
+		}
+	}
+	return delta.appendElems(b)
+}
+
+func (m *LWWMap[K, V]) selectEntries(keep entryFilter) ([]byte, error) {
+	return m.selectKind(kindLWWMap, keep)
+}
+
+func (s *LWWSet[E]) selectEntries(keep entryFilter) ([]byte, error) {
+	return s.m.selectKind(kindLWWSet, keep)
+}
+
+// selectKind encodes only the kept writes, and the writes that are new since its last call.
+func (m *LWWMap[K, V]) selectKind(kind kind, keep entryFilter) (_ []byte, err error) {
+	var delta LWWMap[K, V]
+	var encoding []byte
+	for v, e := range m.hashes() {
+		if e == (crdtview.Entry{}) {
+			if encoding, err = appendWrite(encoding[:0], v, m.s.writeOf(v)); err != nil {
+				return nil, err
+			}
+			e = entryOf(encoding)
+			m.s.hashes[v] = e
+		}
+		if keep(e) {
+			delta.init().take(v, m.s.writeOf(v))
+		}
+	}
+	return delta.appendKind(nil, kind)
+}
+
+// hashes returns the cached hashes, and creates the cache at the first use. So a map without gossip does not pay for it.
+func (m *LWWMap[K, V]) hashes() map[variant[K]]crdtview.Entry {
+	if m.s == nil {
+		return nil
+	}
+	if m.s.hashes == nil {
+		m.s.hashes = make(map[variant[K]]crdtview.Entry, len(m.s.entries))
+		for v := range m.writes {
+			m.s.invalidate(v)
+		}
+	}
+	return m.s.hashes
+}
+
+// invalidate records that the write of a variant needs a new hash.
+func (m *lwwmap[K, V]) invalidate(v variant[K]) {
+	if m.hashes != nil {
+		m.hashes[v] = crdtview.Entry{}
+	}
+}
+
+// writeOf returns the latest write of a variant.
+func (m *lwwmap[K, V]) writeOf(v variant[K]) stamped[V] {
+	if forms := m.variants[v.key]; forms != nil {
+		return forms[v.form]
+	}
+	return m.entries[v.key]
+}

@@ -1,0 +1,24 @@
+// Package crdtview lets package gossip look inside the types of package crdt, without adding to their API.
+package crdtview
+
+import "github.com/coterie-go/coterie"
+
+// Of returns the View of a pointer to a value of package crdt. The result ok is false for all other types, also if they
+// embed such a value. Package crdt sets Of when the program starts.
+var Of func(state any) (view View, ok bool)
+
+// View follows one variable through all its changes. A function is nil if the type does not support it. A call needs
+// exclusive access to the variable, as a write does.
+type View struct {
+	// Select calls keep for each entry of the state, in no particular order. It returns the encoded delta of the kept
+	// entries. Two states are equal if they have the same entries.
+	Select func(keep func(Entry) bool) (delta []byte, err error)
+	// Changes returns one replica's number in the state's version.
+	Changes func(id coterie.NodeID) uint64
+}
+
+// Entry describes a part of a state that merges independently, such as one replica's count or one key's latest write.
+type Entry struct {
+	Hash  uint64 // the hash of the entry's encoding; it is part of the wire format of package gossip
+	Bytes int    // the approximate size of the encoding; at least 1
+}
