@@ -36,13 +36,13 @@ var ErrEvicted = errors.New("gossip: evicted")
 // the number of its changes. If it has made as many new changes as it lost, the states silently diverge.
 var ErrOutdated = errors.New("gossip: journal is stale: peers have changes from this node that it lacks")
 
-// Config configures a node. ID and State are required. Start also requires Transport and Journal, and NewCore requires
-// Seed.
+// Config configures a node. ID and State are required. Start also requires Transport, and Journal unless Dynamic is
+// set. NewCore requires Seed.
 type Config struct {
 	ID    coterie.NodeID
 	Peers []coterie.NodeID // all other nodes; Join adds more
 	State Replicated       // the replicated value: State(&set) for a type of package crdt, or a *text.Text
-	Seed  uint64           // the random seed and incarnation id, different on each start; if 0, Start picks one at random
+	Seed  uint64           // the random seed and incarnation id, different on each start; Start picks one if it is 0 or Dynamic is set
 	// Resend is the time to wait for an acknowledgement before sending again; default 200 ms. While a peer is silent,
 	// the time doubles, up to 32 times as long.
 	Resend time.Duration
@@ -62,6 +62,13 @@ type Config struct {
 	// not block, and must not call the Node. If it is nil, events are dropped.
 	Handle func(event any)
 	Log    *slog.Logger // default silent
+
+	// Dynamic is for nodes that come and go, such as pods. Set it on all nodes. It has these effects:
+	//   - [Node.SetPeers] replaces the peers, reversibly.
+	//   - Each start writes under a new replica id, [Node.Writer]. So the Journal may be nil, empty or stale.
+	//   - Tombstones are never collected, because a removed peer may return at any time.
+	//   - The node trusts its list of peers, and does not detect a node of another group under a peer's name.
+	Dynamic bool
 }
 
 func (cfg Config) withDefaults() (Config, error) {
@@ -156,20 +163,26 @@ type Core struct {
 	stopped   *Outdated // the event of ErrOutdated
 	plain     bool      // see updatePlain
 	metrics   Metrics
+	summaries *summaries
+
+	hadPeers   bool
+	source     source
+	catchingUp *goal // see Node.CatchUp
+	draining   *goal // see Node.Drain
 }
 
 // peer is the state of another node.
 type peer struct {
-	id      coterie.NodeID
-	epoch   uint64        // its incarnation
-	sent    uint64        // our deltas up to this number were sent
-	resend  time.Time     // when to send unacknowledged deltas again; zero if all are acknowledged
-	wait    time.Duration // from one resend to the next
-	agreed  bool
-	heard   bool      // since it was last asked for its digest
-	view    uint64    // the members that it knows; 0 if it has not told
-	matched bool      // the local state has covered one of its versions since this node started
-	wanted  time.Time // when this node last asked for its whole state
+	link
+	sent     uint64        // our deltas up to this number were sent
+	resend   time.Time     // when to send unacknowledged deltas again; zero if all are acknowledged
+	wait     time.Duration // from one resend to the next
+	agreed   bool
+	heard    bool      // since it was last asked for its digest
+	included bool      // a comparison has merged its state since this node started
+	matched  bool      // the local state has covered one of its versions since this node started
+	wanted   time.Time // when this node last asked for its whole state
+	shortAt  time.Time // when it last offered or sent formatShort
 }
 
 // NewCore returns a Core that has not started. The error names the invalid Config field.
@@ -179,7 +192,7 @@ func NewCore(cfg Config) (*Core, error) {
 		return nil, err
 	}
 	c := &Core{
-		cfg: cfg, rng: rand.New(rand.NewPCG(cfg.Seed, 0)),
+		cfg: cfg, rng: rand.New(rand.NewPCG(cfg.Seed, 0)), summaries: newSummaries(cfg.State),
 		out: make(map[coterie.NodeID]*outgoing), in: make(map[coterie.NodeID]*incoming), limits: make(map[coterie.NodeID]int),
 	}
 	c.numbered = c.rng.Uint64() >> 1
@@ -196,20 +209,16 @@ func NewCore(cfg Config) (*Core, error) {
 }
 
 // Update replicates a change that the application has just made to the state. The argument delta is its encoding;
-// the caller must not modify it afterwards.
+// the caller must not modify it afterwards. With Config.Dynamic, make changes under a replica id that is new at each start.
 func (c *Core) Update(now time.Time, delta []byte) error {
 	if c.failed != nil {
 		return c.failed
 	}
 	c.now = now
+	c.summaries.changed()
 	c.metrics.Updates++
 	c.log.Append(delta)
 	c.save(recordDelta, delta)
-	for i := range c.peers {
-		if p := &c.peers[i]; p.resend.IsZero() {
-			c.resendSoon(now, p)
-		}
-	}
 	return nil
 }
 
@@ -239,8 +248,11 @@ func (c *Core) Tick(now time.Time) {
 	if !now.Before(c.nextAE) && c.failed == nil {
 		c.nextAE = now.Add(c.cfg.AntiEntropy)
 		c.collect()
+		c.compareAwaited()
 		if len(c.peers) > 0 {
-			c.sendDigest(c.peers[c.rng.IntN(len(c.peers))].id, kindDigest)
+			if p := &c.peers[c.rng.IntN(len(c.peers))]; !c.awaits(p) {
+				c.compare(p)
+			}
 		}
 	}
 }
@@ -250,6 +262,11 @@ func (c *Core) start(now time.Time) {
 	c.started = true
 	c.failed = cmp.Or(c.failed, c.unmerged)
 	c.nextAE = now.Add(time.Duration(c.rng.Int64N(int64(c.cfg.AntiEntropy)) + 1))
+	if c.failed == nil {
+		for i := range c.peers {
+			c.sendOffer(c.peers[i].id)
+		}
+	}
 	if c.stopped != nil {
 		c.Emit(*c.stopped)
 	}
@@ -261,9 +278,13 @@ func (c *Core) start(now time.Time) {
 // Ready sends the new deltas and ends the batch.
 func (c *Core) Ready() coterie.Ready {
 	c.updatePlain()
+	c.checkGoals()
 	for i := range c.peers {
 		p := &c.peers[i]
-		if c.failed == nil && p.sent < c.log.Last() {
+		if c.failed == nil && p.sent < c.log.Last() && c.mayAddress(p) {
+			if p.resend.IsZero() && c.log.Acked(p.id) < c.log.Last() {
+				c.resendSoon(c.now, p)
+			}
 			c.sendDeltas(p)
 		}
 		if p.resend.IsZero() || c.failed != nil {
@@ -272,7 +293,7 @@ func (c *Core) Ready() coterie.Ready {
 		c.Wake(p.resend)
 	}
 	for _, to := range slices.Sorted(maps.Keys(c.out)) {
-		c.sendParts(to, c.out[to])
+		c.sendParts(c.out[to])
 		c.Wake(c.out[to].resend)
 	}
 	if c.started && c.failed == nil {
@@ -283,12 +304,21 @@ func (c *Core) Ready() coterie.Ready {
 
 // collect passes the frontiers to the state.
 func (c *Core) collect() {
+	// Suppose that a dynamic node collected a removal while b is cut off and is not a peer. A concurrent add of b would
+	// bring the element back.
+	if c.cfg.Dynamic || !collects(c.cfg.State) {
+		return
+	}
 	// Save the frontier, because it must survive a crash: other nodes are told of it and rely on it.
 	if f := c.stability.Frontier(c.cfg.State.Version()); !c.frontier.Covers(f) {
 		c.frontier = f
+		c.summaries.changed()
 		c.save(recordStable, c.stableRecord()[1:])
 	}
-	c.metrics.Collected += uint64(c.cfg.State.Stable(c.frontier, c.stability.Settled(c.frontier)))
+	if n := c.cfg.State.Stable(c.frontier, c.stability.Settled(c.frontier)); n > 0 {
+		c.metrics.Collected += uint64(n)
+		c.summaries.changed()
+	}
 }
 
 // Metrics returns the counters.

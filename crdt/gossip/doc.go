@@ -30,11 +30,29 @@
 //   - React to remote changes: set [Config].Handle, a func(event any) that receives [Merged] events. It must not block
 //     or call the Node.
 //   - Check convergence: [Node.Metrics], with the fields Unacked and Agreed.
-//   - Add a node: call [Node.Join] on every node. Then start the new node with all others in Config.Peers.
-//   - Remove a node, for example after a long outage: call [Node.Evict] on one or more nodes. Its id cannot be
+//   - Run on pods, or follow a membership group: set [Config].Dynamic; see "Nodes that come and go".
+//   - Wait for the peers' state: [Node.CatchUp]. Hand the state to a peer before stopping: [Node.Drain].
+//   - Add a node to a fixed group: call [Node.Join] on every node. Then start the new node with all others in Config.Peers.
+//   - Remove a node from a fixed group forever: call [Node.Evict] on one or more nodes. Its id cannot be
 //     reused.
 //   - Replace a node after data loss or [ErrOutdated]: add a node with a new id and an empty journal. Evict the old id.
 //   - Find out why a node stopped: [Node.Done] and [Node.Err].
+//
+// # Nodes that come and go
+//
+// With Config.Dynamic a node needs no disk, and may restart under its old name or a new one:
+//
+//  1. Start the node, and join the membership group.
+//  2. Pass [Node.SetPeers] to [github.com/coterie-go/coterie/membership.Follow].
+//  3. Report the process as ready when [Node.CatchUp] has returned.
+//  4. Make all changes under the replica id [Node.Writer].
+//  5. To stop, call [Node.Drain], leave the group, and call Close.
+//
+// Both sides of a partition accept writes, and merge them afterwards. Without a journal, a crash loses the changes that
+// no peer has received. The program examples/start/membership shows all steps.
+//
+// To switch a running group, restart its nodes one by one with Dynamic, each with its journal or under a new name.
+// Remove all calls of Evict first. Nodes without Dynamic still need a Join for each new name.
 //
 // # Guarantees
 //
@@ -43,17 +61,33 @@
 //
 // Nodes that can reach each other, directly or through other nodes, converge to equal states (strong eventual
 // consistency). The deltas of one node are merged in order and without gaps. The deltas of different nodes are merged
-// in any order. A node's own changes are durable before any other node sees them. Tombstones are garbage-collected once
-// they are causally stable: see [crdt.Stability].
+// in any order. A node's own changes are in its journal before any other node sees them.
 //
 // Nodes may crash and restart with their journal. Messages may be lost, duplicated, delayed and reordered. Nodes are
-// not Byzantine. They reject a node from another group.
+// not Byzantine. They reject a node from another group; with Config.Dynamic the membership protocol must do that.
+//
+// # Tombstones
+//
+//   - Counters, ORSet, EWFlag, MVRegister, and maps and records of them leave no tombstones. Prefer them on pods.
+//   - RWSet, DWFlag and text.Text leave tombstones. A fixed group collects one when each member has it, or was evicted;
+//     see [crdt.Stability]. A group with a dynamic node never collects them.
+//   - The tombstones of an LWWMap or LWWSet are never collected.
+//
+// # Past writers
+//
+// A counter or causal context keeps one entry for each replica id that has ever written: the id and a number. Each start
+// of a dynamic node that writes adds an id. With pod names of 25 bytes, 1,000 starts add about 42 KB to the encoded state.
+//
+// Deltas, acknowledgements and comparisons of equal states do not carry these entries. A comparison of unequal states
+// carries them for a type with a causal context, but not for GCounter or PNCounter. Peers of releases 1 to 4 get them
+// in each message. There are two ways to bound the entries:
+//   - Give the nodes fixed names and journals, without Config.Dynamic.
+//   - Use a new value and Node for each period, and keep only the totals of closed periods, as the example Periods does.
 //
 // # Limits
 //
 //   - Each node must have all others as peers. While the nodes disagree on the members, replication continues but
 //     garbage collection pauses. [Metrics].Disagreeing shows this.
-//   - The tombstones of an LWWMap or LWWSet are never collected.
 //   - An absent node costs the others only the deltas that they store for it, up to Config.LogBytes.
 //   - A lagging or new node gets the difference in chunks, so the state may have any size. A chunk has at most 64 KiB,
 //     and must arrive within 300 times Config.Resend. If the transport returns [coterie.ErrTooLarge], a Node shrinks
@@ -64,8 +98,9 @@
 //
 // # Restoring a backup
 //
-// Restore a node only if it has made no change since the backup. If in doubt, give it a new id: peers cannot detect
-// every stale journal, and the states may silently diverge. [ErrOutdated] has the details.
+// A dynamic node may run on any copy of its journal. Restore another node only if it has made no change since the backup.
+// If in doubt, give it a new id: peers cannot detect every stale journal, and the states may silently diverge.
+// [ErrOutdated] has the details.
 //
 // A restored node catches up when all its peers have responded, so evict dead peers. The backup may also lack a Join,
 // so list all other current members in Config.Peers. A node without peers garbage-collects on its own, and a text then

@@ -30,11 +30,20 @@ func messages(t require.TestingT) (all [][]byte) {
 	require.NoError(t, c.Update(now, d))
 	whole, err := c.cfg.State.AppendBinary(nil)
 	require.NoError(t, err)
-	c.sendState("b", kindState, whole, true)
-	c.sendAck("b", 1)
-	c.sendDigest("b", kindDigest)
-	c.Send("b", append(c.head(kindDiff), d...))
-	c.Send("b", c.head(kindWant))
+	for _, short := range []bool{false, true} {
+		p := &peer{link: link{id: "b", epoch: 2, view: 1, short: short}}
+		c.sendState(p.link, kindState, whole)
+		c.sendAck(p.link)
+		c.sendDigest(p, kindDigest, 0)
+		c.sendDigest(p, kindResponse, 1)
+		c.sendDeltas(p)
+		c.Send("b", append(c.head(p.link, kindDiff), d...))
+		c.Send("b", c.head(p.link, kindWant))
+		if short {
+			c.Send("b", append(c.head(p.link, kindMore), kindDigest, 1))
+			c.Send("b", c.head(p.link, kindTaken))
+		}
+	}
 	for _, e := range c.Ready().Send {
 		all = append(all, e.Payload)
 	}
@@ -51,7 +60,7 @@ func TestMalformedMessagesChangeNothing(t *testing.T) {
 		c, _ := newTestCore(t, 2, "b", "a")
 		require.NoError(t, c.Step(time.Unix(1, 0), "a", m))
 		var format *coterie.FormatError
-		require.ErrorAs(t, c.Step(time.Unix(1, 0), "a", append([]byte{2}, m[1:]...)), &format)
+		require.ErrorAs(t, c.Step(time.Unix(1, 0), "a", append([]byte{formatShort + 1}, m[1:]...)), &format)
 		require.Error(t, c.Step(time.Unix(1, 0), "stranger", m))
 		require.NotEmpty(t, c.Describe(m))
 	}
@@ -62,7 +71,7 @@ func TestBatchIsMergedWhollyOrNotAtAll(t *testing.T) {
 	a, set := newTestCore(t, 1, "a", "b")
 	d, err := set.Add("a", "x").MarshalBinary()
 	require.NoError(t, err)
-	batch := wire.AppendUvarint(wire.AppendUvarint(wire.AppendUvarint(a.head(kindDeltas), 0), 1), 2)
+	batch := wire.AppendUvarint(wire.AppendUvarint(wire.AppendUvarint(a.head(link{}, kindDeltas), 0), 1), 2)
 	batch = wire.AppendBytes(wire.AppendBytes(batch, d), d[:len(d)-1])
 	into := &crdt.ORSet[string]{}
 	c, err := NewCore(Config{ID: "b", Peers: []coterie.NodeID{"a"}, State: State(into), Seed: 2})
@@ -81,7 +90,7 @@ func TestBatchIsMergedWhollyOrNotAtAll(t *testing.T) {
 // Only a peer may tell a node that it was evicted.
 func TestStrangerEvictsNobody(t *testing.T) {
 	stranger, _ := newTestCore(t, 3, "x", "a")
-	rejection, err := stranger.cfg.State.AppendBinary(wire.AppendUvarint(stranger.head(kindReject), 0))
+	rejection, err := stranger.cfg.State.AppendBinary(wire.AppendUvarint(stranger.head(link{}, kindReject), 0))
 	require.NoError(t, err)
 	c, s := newTestCore(t, 1, "a", "b")
 	now := time.Unix(0, 0)

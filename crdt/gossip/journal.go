@@ -148,7 +148,7 @@ func (c *Core) compact() {
 		members++
 	}
 	for i := range c.peers {
-		if id := c.peers[i].id; !slices.Contains(c.cfg.Peers, id) {
+		if id := c.peers[i].id; !c.cfg.Dynamic && !slices.Contains(c.cfg.Peers, id) {
 			c.Save(append([]byte{recordJoined}, id...))
 			members++
 		}
@@ -156,6 +156,14 @@ func (c *Core) compact() {
 	c.Keep(len(c.records) + members)
 	c.saved = 0
 }
+
+// noJournal is the journal of a dynamic node without a disk.
+type noJournal struct{}
+
+func (noJournal) Replay(func([]byte) error) error { return nil }
+func (noJournal) Append(...[]byte) error          { return nil }
+func (noJournal) Keep(int) error                  { return nil }
+func (noJournal) Close() error                    { return nil }
 
 func (c *Core) stableRecord() []byte {
 	b, _ := c.frontier.AppendBinary([]byte{recordStable}) // never fails

@@ -1,21 +1,16 @@
 package gossip
 
 import (
-	"bytes"
-	"errors"
+	"cmp"
 	"fmt"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
-	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-const format = 1
-
-// Kinds of message. Each has a head: format, kind, the sender's incarnation, version and frontier, and the evicted
-// nodes that the sender knows.
+// Kinds of message, with the fields after the head.
 const (
 	kindDeltas   = 1 // last number that the receiver has acknowledged, number of the first, count, each with its length
 	kindState    = 2 // number of the last delta it stands for, the state
@@ -25,55 +20,15 @@ const (
 	kindReject   = 6 // the state, for a node that was evicted
 	kindResponse = 7 // a digest that answers one, and is not answered by another
 
-	// Nodes with the first version of this package do not know these kinds, and do not get them; see viewEntry.
+	// Release 1 does not know these kinds, and does not get them; see viewEntry.
 	kindPart = 8  // a part of a large message
 	kindGot  = 9  // which parts have arrived
 	kindWant = 10 // no content: asks for the whole state, as a kindDiff
+
+	// These kinds exist only in formatShort.
+	kindMore  = 11 // the kind of a digest that was too coarse, the detail with which to repeat it
+	kindTaken = 12 // no content: the sender has the whole state of the draining receiver
 )
-
-type head struct {
-	kind              byte
-	epoch             uint64
-	version, frontier clock.Vector
-	view              uint64 // for the sender's members; 0 from the first version of this package
-	evicted           []coterie.NodeID
-}
-
-func (c *Core) head(kind byte) []byte {
-	b := wire.AppendUint64([]byte{format, kind}, c.cfg.Seed)
-	version := c.cfg.State.Version().Clone()
-	version.Set(viewEntry, c.view)
-	for _, v := range []clock.Vector{version, c.frontier} {
-		p, _ := v.MarshalBinary() // never fails
-		b = wire.AppendBytes(b, p)
-	}
-	evictions := c.stability.Evictions()
-	b = wire.AppendUvarint(b, uint64(len(evictions)))
-	for _, id := range evictions {
-		b = wire.AppendString(b, id)
-	}
-	return b
-}
-
-func readHead(r *wire.Reader) (h head, err error) {
-	if _, err := r.Format(format, "gossip message"); err != nil {
-		return h, err
-	}
-	h.kind, h.epoch = r.Byte(), r.Uint64()
-	for _, v := range []*clock.Vector{&h.version, &h.frontier} {
-		if p := r.Bytes(); r.Err() == nil {
-			if err := v.UnmarshalBinary(p); err != nil {
-				return h, err
-			}
-		}
-	}
-	h.view = h.version.Get(viewEntry)
-	h.version.Set(viewEntry, 0)
-	for range r.Count(1) {
-		h.evicted = append(h.evicted, coterie.NodeID(r.String()))
-	}
-	return h, r.Err()
-}
 
 const (
 	maxMessage = 256 << 10 // bytes of deltas in one message; a single delta may be larger
@@ -87,7 +42,7 @@ func (c *Core) sendDeltas(p *peer) {
 	if !complete {
 		if p.heard {
 			p.heard = false
-			c.sendDigest(p.id, kindDigest)
+			c.compare(p)
 		}
 		p.sent = c.log.Last()
 		return
@@ -95,7 +50,7 @@ func (c *Core) sendDeltas(p *peer) {
 	if skip := p.sent + 1 - min(first, p.sent+1); skip < uint64(len(deltas)) {
 		first, deltas = first+skip, deltas[skip:]
 	}
-	room := c.room(p.id, maxMessage)
+	room := c.room(p.link, maxMessage)
 	for len(deltas) > 0 {
 		n, size := 0, 0
 		for n < len(deltas) && (n == 0 || size+len(deltas[n])+maxLength <= room) {
@@ -105,12 +60,12 @@ func (c *Core) sendDeltas(p *peer) {
 		if size > room && p.view != 0 { // this delta needs parts, and only one message at a time is sent in parts
 			n = len(deltas)
 		}
-		b := wire.AppendUvarint(c.head(kindDeltas), c.log.Acked(p.id))
+		b := wire.AppendUvarint(c.head(p.link, kindDeltas), c.log.Acked(p.id))
 		b = wire.AppendUvarint(wire.AppendUvarint(b, first), uint64(n))
 		for _, d := range deltas[:n] {
 			b = wire.AppendBytes(b, d)
 		}
-		c.dispatch(p.id, b, p.view != 0)
+		c.dispatch(p.link, b)
 		c.metrics.DeltasSent += uint64(n)
 		first, deltas = first+uint64(n), deltas[n:]
 	}
@@ -118,31 +73,21 @@ func (c *Core) sendDeltas(p *peer) {
 }
 
 // sendState sends a state, or its difference to the receiver's state.
-func (c *Core) sendState(to coterie.NodeID, kind byte, state []byte, parts bool) {
-	c.dispatch(to, append(wire.AppendUvarint(c.head(kind), c.log.Last()), state...), parts)
+func (c *Core) sendState(to link, kind byte, state []byte) {
+	c.dispatch(to, append(wire.AppendUvarint(c.head(to, kind), c.log.Last()), state...))
 	c.metrics.StatesSent++
 }
 
-func (c *Core) sendAck(to coterie.NodeID, epoch uint64) {
-	c.Send(to, wire.AppendUvarint(wire.AppendUint64(c.head(kindAck), epoch), c.log.Have(to)))
+func (c *Core) sendAck(to link) {
+	c.Send(to.id, wire.AppendUvarint(wire.AppendUint64(c.head(to, kindAck), to.epoch), c.log.Have(to.id)))
 }
 
-func (c *Core) sendDigest(to coterie.NodeID, kind byte) {
-	b, err := c.cfg.State.AppendDigest(c.head(kind))
-	if err != nil {
-		return
-	}
-	p := c.peer(to)
-	c.dispatch(to, b, p != nil && p.view != 0)
-	c.metrics.Digests++
-}
-
-// Step handles a message. It returns an error for a malformed message, or if the sender is not a peer. It also fails if
-// two texts cannot merge because both nodes have garbage-collected independently.
+// Step handles a message. It returns an error for a malformed message, or if two texts cannot merge because both nodes
+// have garbage-collected independently. Without Config.Dynamic it also fails if the sender is not a peer.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.now = now
 	r := wire.NewReader(payload)
-	h, err := readHead(&r)
+	h, err := readHead(&r, c.cfg.ID)
 	if err != nil {
 		return fmt.Errorf("gossip: message from %s: %w", from, err)
 	}
@@ -151,51 +96,112 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	}
 	p := c.peer(from)
 	switch {
-	case h.kind < kindDeltas || h.kind > kindWant:
+	case h.kind < kindDeltas || h.kind > kindTaken || (h.kind > kindWant && !h.short):
 		return fmt.Errorf("gossip: unknown message kind %d from %s", h.kind, from)
 	case c.failed != nil:
+		return nil
+	case p == nil && c.cfg.Dynamic: // nodes learn of a member at different times
 		return nil
 	case p == nil: // rejections too: a node that is not a peer must not change the members
 		return fmt.Errorf("gossip: message from %s, which is no peer", from)
 	case h.kind == kindReject:
 		return c.rejected(from, &r)
+	case c.stopIfOutdated(from, h):
+		return nil
+	}
+	met := c.hear(now, p, h)
+	switch {
+	// Suppose that this node has restarted with an empty state. A difference for its previous incarnation would pass for
+	// the sender's whole state, and end CatchUp or the sender's Drain. The response names the current incarnation.
+	case h.offer, h.short && h.receiver != c.cfg.Seed:
+		c.sendAck(p.link)
 	case h.kind == kindPart:
-		whole, err := c.takePart(from, &r)
+		whole, err := c.takePart(p.link, &r)
 		if err != nil || whole == nil {
 			return err
 		}
 		return c.Step(now, from, whole)
-	}
-	before := c.cfg.State.Version()
-	if known, own := h.version.Get(c.cfg.ID), before.Get(c.cfg.ID); known > own {
-		c.outdated(Outdated{By: from, Known: known, Own: own})
-		return nil
-	}
-	c.hear(now, p, h)
-	included, err := c.handle(now, p, h, &r)
-	if err != nil {
-		if err := c.recoverFrom(err, p, h, before); err != nil {
+	default:
+		if err := c.take(now, p, &h, &r); err != nil {
 			return fmt.Errorf("gossip: message from %s: %w", from, err)
 		}
 	}
-	p.matched = p.matched || c.cfg.State.Version().Covers(h.version)
-	for _, id := range h.evicted {
-		c.Evict(now, id)
+	if met && c.awaits(p) {
+		c.compare(p)
 	}
-	// The peer's version report applies if the peer has the same members. If the versions of a type do not show all
-	// changes, the report applies only after a comparison of the states.
-	if _, compared := c.cfg.State.(comparer); h.view == c.view && (included || !compared) {
-		c.stability.AckStable(from, h.version, h.frontier)
+	for _, id := range h.evicted { // last, because it moves the peers
+		c.Evict(now, id)
 	}
 	return nil
 }
 
-// hear records that a peer is reachable, and whether it runs the first version of this package.
-func (c *Core) hear(now time.Time, p *peer, h head) {
+// hear records that a peer is reachable, and how to encode messages to it. It reports whether the incarnation is new.
+func (c *Core) hear(now time.Time, p *peer, h head) (met bool) {
+	met = p.epoch != h.epoch
+	if met && p.epoch != 0 {
+		c.onRestart(p)
+	}
 	if p.wait > c.cfg.Resend && !p.resend.IsZero() { // it is back
 		c.resendSoon(now, p)
 	}
-	p.heard, p.view = true, h.view
+	p.heard = true
+	p.epoch = h.epoch
+	p.view = h.view
+	if h.short || h.offer {
+		p.shortAt = now
+	}
+	// A message of formatLong may be from before the offer. Much later it shows a downgrade with an unchanged Config.Seed.
+	short := h.short || h.offer || (p.short && now.Sub(p.shortAt) < maxResend*c.cfg.Resend)
+	if short != p.short {
+		p.short = short
+		delete(c.out, p.id) // parts in the other format may never arrive
+	}
+	return met
+}
+
+// onRestart forgets the previous incarnation of a peer. The new one may run another release.
+func (c *Core) onRestart(p *peer) {
+	c.log.Forget(p.id)
+	delete(c.out, p.id)
+	if p.view == dynamicView { // without a journal it has lost the acknowledged deltas
+		c.log.Remove(p.id)
+		c.log.Add(p.id)
+	}
+	p.link = link{id: p.id}
+	p.sent = c.log.Acked(p.id)
+}
+
+// take handles the content of a message, and then the sender's version.
+func (c *Core) take(now time.Time, p *peer, h *head, r *wire.Reader) error {
+	c.completeReport(p.link, h)
+	p.sum = cmp.Or(h.sum, p.sum)
+	_, compared := c.cfg.State.(comparer)
+	var before clock.Vector
+	if !compared {
+		before = c.cfg.State.Version()
+	}
+	included, err := c.handle(now, p, *h, r)
+	if err != nil && !compared {
+		err = c.recoverFrom(err, p, *h, before)
+	}
+	if err != nil {
+		return err
+	}
+	covered := included
+	if h.reported {
+		p.version = h.version
+		covered = c.cfg.State.Version().Covers(h.version)
+	}
+	p.matched = p.matched || covered
+	if included && covered {
+		c.onIncluded(p, *h)
+	}
+	// The peer's version report applies if the peer has the same members. If the versions of a type do not show all
+	// changes, the report applies only after a comparison of the states.
+	if h.reported && h.view == c.view && (included || !compared) {
+		c.stability.AckStable(p.id, h.version, h.frontier)
+	}
+	return nil
 }
 
 // handle handles a message of a peer. The result included is true if the local state now has everything in the
@@ -212,16 +218,21 @@ func (c *Core) handle(now time.Time, p *peer, h head, r *wire.Reader) (included 
 		if err := c.merge(p.id, r.Rest()); err != nil {
 			return false, err
 		}
-		c.incarnation(p, h)
 		c.log.Taken(p.id, upto)
-		c.sendAck(p.id, h.epoch)
+		c.sendAck(p.link)
 		return true, nil
 	case kindAck:
 		return false, c.takeAck(now, p, r)
-	case kindDigest:
-		return c.takeDigest(p, r.Rest(), true)
-	case kindResponse:
-		return c.takeDigest(p, r.Rest(), false)
+	case kindDigest, kindResponse:
+		return c.takeDigest(p, h, r.Rest())
+	case kindMore:
+		return false, c.takeMore(p, r)
+	case kindTaken:
+		if err := r.Done(); err != nil {
+			return false, err
+		}
+		c.finish(c.draining, nil)
+		return false, nil
 	case kindGot:
 		return false, c.takeGot(now, p.id, r)
 	case kindWant:
@@ -229,14 +240,6 @@ func (c *Core) handle(now time.Time, p *peer, h head, r *wire.Reader) (included 
 	default: // kindDiff
 		err := c.merge(p.id, r.Rest())
 		return err == nil, err
-	}
-}
-
-// incarnation resets the delta numbers of a peer that has restarted.
-func (c *Core) incarnation(p *peer, h head) {
-	if p.epoch != h.epoch {
-		p.epoch = h.epoch
-		c.log.Forget(p.id)
 	}
 }
 
@@ -256,13 +259,13 @@ func (c *Core) takeDeltas(p *peer, h head, r *wire.Reader) error {
 			}
 		}
 	}
-	if !c.cfg.State.Version().Covers(h.frontier) { // a new node must begin with a state: deltas do not show collected events
+	// A new node must begin with a state, because deltas do not show collected events.
+	if h.frontier.Len() > 0 && !c.cfg.State.Version().Covers(h.frontier) {
 		c.metrics.Gaps++
-		c.sendDigest(p.id, kindDigest)
+		c.compare(p)
 		return nil
 	}
-	c.incarnation(p, h)
-	// The journal contains everything that an earlier incarnation of this node has acknowledged.
+	// The state contains all acknowledged deltas, even if this node has forgotten their numbers; see onRestart.
 	c.log.Taken(p.id, acked)
 	skip, ok := c.log.Accept(p.id, first, len(deltas))
 	if !ok {
@@ -277,7 +280,7 @@ func (c *Core) takeDeltas(p *peer, h head, r *wire.Reader) error {
 			c.metrics.DeltasTaken++
 		}
 	}
-	c.sendAck(p.id, h.epoch)
+	c.sendAck(p.link)
 	return nil
 }
 
@@ -299,61 +302,12 @@ func (c *Core) takeAck(now time.Time, p *peer, r *wire.Reader) error {
 	return nil
 }
 
-// takeDigest answers with the changes that the sender lacks. It adds its own digest if the sender may have changes that
-// are missing here.
-func (c *Core) takeDigest(p *peer, digest []byte, response bool) (same bool, err error) {
-	mine, err := c.cfg.State.AppendDigest(nil)
-	if err != nil {
-		return false, err
-	}
-	same = bytes.Equal(mine, digest)
-	if !c.busy(p.id) {
-		if err := c.makeUp(p, digest, same); err != nil {
-			return false, err
-		}
-	}
-	p.agreed = same
-	if response {
-		c.sendDigest(p.id, kindResponse) // the sender may have missing changes, or must learn that the states agree
-	}
-	return same, nil
-}
-
-// makeUp sends a peer the difference to its digest. If the log has dropped deltas for the peer, the difference replaces
-// all of them. An empty difference is sent, too, because the peer applies this node's version report only after a
-// comparison. Only nodes with the first version of this package cannot read an empty one.
-func (c *Core) makeUp(p *peer, digest []byte, same bool) error {
-	diff, err := c.cfg.State.AppendDiff(nil, digest)
-	if errors.Is(err, crdt.ErrBehind) { // the message is old, or the peer has missed a collection
-		diff, err = c.cfg.State.AppendBinary(nil)
-	}
-	if err != nil {
-		return err
-	}
-	if len(diff) > 0 {
-		c.metrics.Diffs++
-		c.metrics.DiffBytes += uint64(len(diff))
-	}
-	_, _, complete := c.log.Since(p.id)
-	switch {
-	case !complete:
-		if len(diff) == 0 && p.view == 0 {
-			if diff, err = c.cfg.State.AppendBinary(nil); err != nil {
-				return err
-			}
-		}
-		c.sendState(p.id, kindState, diff, p.view != 0)
-	case len(diff) > 0 || (!same && p.view != 0):
-		c.dispatch(p.id, append(c.head(kindDiff), diff...), p.view != 0)
-	}
-	return nil
-}
-
 // merge merges a delta or state of another node, and saves it. An empty b contains no changes.
 func (c *Core) merge(from coterie.NodeID, b []byte) error {
 	if len(b) == 0 {
 		return nil
 	}
+	c.summaries.changed()
 	if err := c.cfg.State.MergeBinary(b); err != nil {
 		return err
 	}
@@ -368,7 +322,7 @@ func (c *Core) reject(from coterie.NodeID, h head, r *wire.Reader) error {
 		return c.takeGot(c.now, from, r)
 	}
 	c.metrics.Refused++
-	if h.kind == kindReject || h.kind == kindAck || c.now.Before(c.rejection) || c.busy(from) {
+	if h.kind == kindReject || (h.kind == kindAck && !h.offer) || c.now.Before(c.rejection) || c.busy(from) {
 		return nil
 	}
 	state, err := c.cfg.State.AppendBinary(nil)
@@ -376,7 +330,7 @@ func (c *Core) reject(from coterie.NodeID, h head, r *wire.Reader) error {
 		return err
 	}
 	c.rejection = c.now.Add(c.cfg.Resend)
-	c.sendState(from, kindReject, state, h.view != 0)
+	c.sendState(link{id: from, epoch: h.epoch, view: h.view, short: h.short || h.offer}, kindReject, state)
 	return nil
 }
 
@@ -394,14 +348,20 @@ func (c *Core) rejected(from coterie.NodeID, r *wire.Reader) error {
 // Describe returns a short description of a payload.
 func (c *Core) Describe(payload []byte) string {
 	r := wire.NewReader(payload)
-	h, err := readHead(&r)
+	h, err := readHead(&r, c.cfg.ID)
 	if err != nil {
 		return err.Error()
 	}
-	names := [...]string{"?", "deltas", "state", "ack", "digest", "diff", "refuse", "answer", "part", "got", "want"}
+	names := [...]string{"?", "deltas", "state", "ack", "digest", "diff", "refuse", "answer", "part", "got", "want", "more", "taken"}
 	name := names[0]
 	if int(h.kind) < len(names) {
 		name = names[h.kind]
+	}
+	switch {
+	case h.offer:
+		return "offer"
+	case !h.reported:
+		return fmt.Sprintf("%s, %d bytes", name, r.Len())
 	}
 	return fmt.Sprintf("%s version=%v, %d bytes", name, h.version, r.Len())
 }

@@ -1,17 +1,20 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"encoding"
 	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/gated"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/waiting"
@@ -22,6 +25,7 @@ import (
 // its host, which has ended when Close returns. Its methods are safe for concurrent use.
 type Node struct {
 	host     *gated.Host[*Core]
+	writer   coterie.NodeID
 	outdated atomic.Bool    // see ErrOutdated
 	closing  sync.WaitGroup // the goroutine that closes the host after ErrOutdated
 }
@@ -30,6 +34,12 @@ type Node struct {
 // only through View. If the Journal has records, they are merged into the State first. The error names the invalid
 // Config field, or comes from the journal.
 func Start(cfg Config) (*Node, error) {
+	if cfg.Dynamic {
+		cfg.Seed = 0 // a repeated seed would repeat the writer, and lose its changes
+		if cfg.Journal == nil {
+			cfg.Journal = noJournal{}
+		}
+	}
 	for cfg.Seed == 0 {
 		cfg.Seed = rand.Uint64()
 	}
@@ -39,7 +49,7 @@ func Start(cfg Config) (*Node, error) {
 		id := cfg.Transport.LocalID()
 		v.Require(id == cfg.ID, "Transport belongs to %q, but Config.ID is %q", id, cfg.ID)
 	}
-	v.Require(cfg.Journal != nil, "Journal is required: a node that loses its state must use a new ID")
+	v.Require(cfg.Journal != nil, "Journal is required: a node that loses its state must use a new ID, or set Config.Dynamic")
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
@@ -47,11 +57,13 @@ func Start(cfg Config) (*Node, error) {
 	if handle == nil {
 		handle = func(any) {}
 	}
-	log := cfg.Log
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
+	log := cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	n, ready := &Node{writer: cfg.ID}, make(chan struct{})
+	members := core.appendPeers
+	if cfg.Dynamic {
+		n.writer += coterie.NodeID("~" + strconv.FormatUint(cfg.Seed, 36))
+		members = gated.Fixed(nil) // a lost journal is harmless, so the gate only responds to the handshakes of other nodes
 	}
-	n, ready := &Node{}, make(chan struct{})
 	n.host, err = gated.Start(core, host.Config{
 		Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log, TooLarge: core.tooLarge,
 		Handle: func(_ time.Time, event any) {
@@ -72,7 +84,7 @@ func Start(cfg Config) (*Node, error) {
 			}
 			handle(event)
 		},
-	}, gated.Config{Members: core.appendPeers, Recoverer: recoverer{core}})
+	}, gated.Config{Members: members, Recoverer: recoverer{core}})
 	close(ready)
 	if err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)
@@ -82,6 +94,10 @@ func Start(cfg Config) (*Node, error) {
 	}
 	return n, nil
 }
+
+// Writer returns the replica id for changes of the State, as in counter.Inc(node.Writer(), 1). It is Config.ID. With
+// Config.Dynamic it also has a random suffix, which is new at each start. The function of Update may call it.
+func (n *Node) Writer() coterie.NodeID { return n.writer }
 
 // Update calls change, which modifies the State and returns the delta. Then it sends the delta to the peers:
 //
@@ -99,6 +115,9 @@ func Start(cfg Config) (*Node, error) {
 // change runs, it returns the error of ctx or coterie.ErrClosed. If that happens later, or the journal fails, the error
 // also wraps coterie.ErrUnknownOutcome. It returns coterie.ErrNoQuorum while the node has reached only peers of another
 // group.
+//
+// With Config.Dynamic, Update undoes and rejects a change under Config.ID: use [Node.Writer]. Without a Journal, a change
+// survives a crash only if a peer has received it; see [Node.Drain].
 func (n *Node) Update(ctx context.Context, change func() (delta encoding.BinaryMarshaler, err error)) error {
 	if err := n.host.Admit(ctx); err != nil {
 		return fmt.Errorf("gossip: %w", err)
@@ -115,26 +134,38 @@ func (n *Node) Update(ctx context.Context, change func() (delta encoding.BinaryM
 	return nil
 }
 
-// durable is the event that ends a call of Update.
+// durable is the event that ends a call of Update, CatchUp or Drain.
 type durable chan struct{}
 
 func (c *Core) change(now time.Time, change func() (encoding.BinaryMarshaler, error)) error {
 	if c.failed != nil {
 		return c.failed
 	}
-	before := c.cfg.State.Version()
+	if c.draining != nil {
+		return errDraining
+	}
+	_, compared := c.cfg.State.(comparer)
+	var before clock.Vector
+	if !compared {
+		before = c.cfg.State.Version()
+	}
+	own := changesOf(c.cfg.State, c.cfg.ID)
+	c.summaries.changed()
 	delta, err := change()
 	var b []byte
 	switch {
 	case err == nil && delta == nil:
 		return nil
+	// Suppose that the previous incarnation has counted to 50 under this ID. The next 50 increments would be lost.
+	case err == nil && c.cfg.Dynamic && changesOf(c.cfg.State, c.cfg.ID) > own:
+		err = fmt.Errorf("gossip: the change uses the replica id %q; with Config.Dynamic use Node.Writer", c.cfg.ID)
 	case err == nil:
 		if b, err = delta.MarshalBinary(); err == nil {
 			return c.Update(now, b)
 		}
 		err = fmt.Errorf("gossip: encode a delta: %w", err)
 	}
-	if _, compared := c.cfg.State.(comparer); !compared && before.Covers(c.cfg.State.Version()) {
+	if !compared && before.Covers(c.cfg.State.Version()) {
 		return err // nothing was changed
 	}
 	return errors.Join(err, c.takeBack())
@@ -150,6 +181,13 @@ func (n *Node) View(ctx context.Context, f func()) error {
 func (n *Node) Join(ctx context.Context, id coterie.NodeID) error {
 	var failed error
 	err := n.host.Do(ctx, func(now time.Time, core *Core) { failed = core.Join(now, id) })
+	return errors.Join(err, failed)
+}
+
+// SetPeers replaces the peers, as [Core.SetPeers] does. Pass it to membership.Follow. It returns coterie.ErrClosed after Close.
+func (n *Node) SetPeers(ids ...coterie.NodeID) error {
+	var failed error
+	err := n.host.Do(context.Background(), func(now time.Time, core *Core) { failed = core.SetPeers(now, ids...) })
 	return errors.Join(err, failed)
 }
 

@@ -16,6 +16,18 @@ import (
 // data that the others have collected. Some nodes may still have this data and accept the changes, so the other nodes
 // must accept them too. They get the data back from the whole state of a node with the changes.
 
+// stopIfOutdated reports whether a message has stopped the node. A dynamic node makes no changes under its ID.
+func (c *Core) stopIfOutdated(from coterie.NodeID, h head) bool {
+	if c.cfg.Dynamic {
+		return false
+	}
+	own := changesOf(c.cfg.State, c.cfg.ID)
+	if h.known > own {
+		c.outdated(Outdated{By: from, Known: h.known, Own: own})
+	}
+	return h.known > own
+}
+
 // outdated stops the node, because a peer knows changes of this node that the node itself lacks. The record keeps it
 // stopped after a restart, when new changes could hide the loss.
 func (c *Core) outdated(e Outdated) {
@@ -28,7 +40,7 @@ func (c *Core) outdated(e Outdated) {
 // node. The peers take no message from the node meanwhile, so its new changes cannot hide the lost ones.
 type recoverer struct{ core *Core }
 
-func (m recoverer) Mark(id coterie.NodeID) uint64 { return m.core.cfg.State.Version().Get(id) }
+func (m recoverer) Mark(id coterie.NodeID) uint64 { return changesOf(m.core.cfg.State, id) }
 
 // Recover waits for all peers, because any of them may be the only peer with a lost change.
 func (m recoverer) Recover(_ time.Time, own uint64, marks map[coterie.NodeID]uint64) bool {
@@ -58,14 +70,15 @@ func (c *Core) recoverFrom(err error, p *peer, h head, before clock.Vector) erro
 	if p.view == 0 || !errors.Is(err, crdt.ErrBehind) {
 		return err
 	}
-	if !h.version.Covers(c.frontier) && !before.Covers(h.frontier) {
+	peerBehind := h.reported && !h.version.Covers(c.frontier)
+	if peerBehind && !before.Covers(h.frontier) {
 		return fmt.Errorf("both nodes have garbage-collected independently; evict one, and start it under a new id: %w", err)
 	}
 	c.metrics.Gaps++
 	// The state of a peer that lacks collected events is of no use yet. That peer catches up by anti-entropy.
-	if h.version.Covers(c.frontier) && !c.now.Before(p.wanted.Add(c.cfg.AntiEntropy)) {
+	if !peerBehind && !c.now.Before(p.wanted.Add(c.cfg.AntiEntropy)) {
 		p.wanted = c.now
-		c.Send(p.id, c.head(kindWant))
+		c.Send(p.id, c.head(p.link, kindWant))
 	}
 	return nil
 }
@@ -75,17 +88,17 @@ func (c *Core) takeWant(p *peer, r *wire.Reader) error {
 	if err := r.Done(); err != nil || c.busy(p.id) {
 		return err
 	}
-	b, err := c.cfg.State.AppendBinary(c.head(kindDiff))
+	b, err := c.cfg.State.AppendBinary(c.head(p.link, kindDiff))
 	if err != nil {
 		return err
 	}
-	c.dispatch(p.id, b, true)
+	c.dispatch(p.link, b)
 	c.metrics.StatesSent++
 	return nil
 }
 
-// updatePlain tells a text whether its undo must insert copies; see text.Text.Plain. It must while a peer runs the
-// first version of this package. It also must until the state has caught up with each peer, because the state may come
+// updatePlain tells a text whether its undo must insert copies; see text.Text.Plain. It must while a peer runs
+// release 1. It also must until the state has caught up with each peer, because the state may come
 // from an old copy.
 func (c *Core) updatePlain() {
 	s, ok := c.cfg.State.(interface{ Plain(plain bool) })

@@ -31,6 +31,7 @@ const (
 
 // outgoing is a message that is sent in parts.
 type outgoing struct {
+	to        link
 	number    uint64
 	payload   []byte
 	partBytes int
@@ -57,11 +58,11 @@ func (o *outgoing) parts() int { return (len(o.payload) + o.partBytes - 1) / o.p
 func (c *Core) limit(to coterie.NodeID) int { return cmp.Or(c.limits[to], maxMessage+maxHead) }
 
 // room returns the bytes that a message to a node has for its content, up to most.
-func (c *Core) room(to coterie.NodeID, most int) int {
-	if c.limits[to] == 0 {
+func (c *Core) room(to link, most int) int {
+	if c.limits[to.id] == 0 {
 		return most
 	}
-	return min(max(c.limit(to)-len(c.head(kindPart))-maxFields, minPart), most)
+	return min(max(c.limit(to.id)-len(c.head(to, kindPart))-maxFields, minPart), most)
 }
 
 // tooLarge halves the limit after the transport has rejected a message. A transfer in progress begins again with smaller
@@ -69,30 +70,29 @@ func (c *Core) room(to coterie.NodeID, most int) int {
 func (c *Core) tooLarge(now time.Time, to coterie.NodeID, bytes int) bool {
 	c.now = now
 	c.limits[to] = min(c.limit(to), bytes/2)
-	room := c.room(to, maxPart)
-	if o := c.out[to]; o != nil && room < o.partBytes {
-		c.transfer(to, o.payload)
+	if o := c.out[to]; o != nil && c.room(o.to, maxPart) < o.partBytes {
+		c.transfer(o.to, o.payload)
 	}
 	p := c.peer(to)
-	return room > minPart && (p == nil || p.view != 0)
+	return p == nil || (p.view != 0 && c.room(p.link, maxPart) > minPart)
 }
 
 // dispatch sends a message. It uses parts if the message is too large and the receiver supports them.
-func (c *Core) dispatch(to coterie.NodeID, payload []byte, parts bool) {
-	if !parts || len(payload) <= c.limit(to) {
-		c.Send(to, payload)
+func (c *Core) dispatch(to link, payload []byte) {
+	if to.view == 0 || len(payload) <= c.limit(to.id) {
+		c.Send(to.id, payload)
 		return
 	}
-	if !c.busy(to) {
+	if !c.busy(to.id) {
 		c.transfer(to, payload)
 	}
 }
 
 // transfer begins to send a message in parts.
-func (c *Core) transfer(to coterie.NodeID, payload []byte) {
+func (c *Core) transfer(to link, payload []byte) {
 	c.numbered++
-	c.out[to] = &outgoing{
-		number: c.numbered, payload: payload, partBytes: c.room(to, maxPart), answered: c.now, pace: c.cfg.Resend,
+	c.out[to.id] = &outgoing{
+		to: to, number: c.numbered, payload: payload, partBytes: c.room(to, maxPart), answered: c.now, pace: c.cfg.Resend,
 		wait: c.cfg.Resend, resend: c.now.Add(c.cfg.Resend),
 	}
 }
@@ -105,16 +105,16 @@ const maxHead = 16 << 10
 
 // sendParts sends the parts that are due. The window opens with the acknowledgements, as in the slow start of TCP. A
 // whole window at once could fill the queue of a slow link for longer than the timeout of the sender.
-func (c *Core) sendParts(to coterie.NodeID, o *outgoing) {
+func (c *Core) sendParts(o *outgoing) {
 	for ; o.sent < min(o.got+min(o.got+2, window), o.parts()); o.sent++ {
-		c.sendPart(to, o, o.sent)
+		c.sendPart(o, o.sent)
 	}
 }
 
-func (c *Core) sendPart(to coterie.NodeID, o *outgoing, i int) {
-	b := wire.AppendUvarint(wire.AppendUvarint(c.head(kindPart), o.number), uint64(i))
+func (c *Core) sendPart(o *outgoing, i int) {
+	b := wire.AppendUvarint(wire.AppendUvarint(c.head(o.to, kindPart), o.number), uint64(i))
 	b = wire.AppendUvarint(b, uint64(o.parts()))
-	c.Send(to, append(b, o.payload[i*o.partBytes:min((i+1)*o.partBytes, len(o.payload))]...))
+	c.Send(o.to.id, append(b, o.payload[i*o.partBytes:min((i+1)*o.partBytes, len(o.payload))]...))
 }
 
 // tickParts sends parts again that were not acknowledged in time. It gives up a message to a node that is silent for
@@ -131,7 +131,7 @@ func (c *Core) tickParts(now time.Time) {
 			o.got, o.sent = o.latest, o.latest
 		default:
 			for i := range min(max(int(c.cfg.Resend/o.pace), 1), o.sent-o.got) {
-				c.sendPart(to, o, o.got+i)
+				c.sendPart(o, o.got+i)
 			}
 		}
 		o.wait, o.timedOut = min(2*o.wait, maxResend*c.cfg.Resend), true
@@ -140,7 +140,7 @@ func (c *Core) tickParts(now time.Time) {
 }
 
 // takePart stores a part. If no part is missing any more, it returns the message.
-func (c *Core) takePart(from coterie.NodeID, r *wire.Reader) (whole []byte, err error) {
+func (c *Core) takePart(from link, r *wire.Reader) (whole []byte, err error) {
 	number, i, n := r.Uvarint(), r.Uvarint(), r.Uvarint()
 	if r.Err() == nil && (i >= n || n > 1<<20) {
 		r.Fail("invalid part %d of %d", i, n)
@@ -148,10 +148,10 @@ func (c *Core) takePart(from coterie.NodeID, r *wire.Reader) (whole []byte, err 
 	if err := r.Err(); err != nil {
 		return nil, err
 	}
-	in := c.in[from]
+	in := c.in[from.id]
 	if in == nil || in.number != number || uint64(len(in.parts)) != n {
 		in = &incoming{number: number, parts: make([][]byte, n)}
-		c.in[from] = in
+		c.in[from.id] = in
 	}
 	if in.got < len(in.parts) && in.parts[i] == nil {
 		in.parts[i] = r.Rest()
@@ -166,7 +166,8 @@ func (c *Core) takePart(from coterie.NodeID, r *wire.Reader) (whole []byte, err 
 		}
 		clear(in.parts) // repeated parts are only acknowledged
 	}
-	c.Send(from, wire.AppendUvarint(wire.AppendUvarint(c.head(kindGot), number), uint64(in.got)))
+	c.source.onPart(from.id, c.now)
+	c.Send(from.id, wire.AppendUvarint(wire.AppendUvarint(c.head(from, kindGot), number), uint64(in.got)))
 	return whole, nil
 }
 

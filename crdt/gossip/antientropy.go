@@ -1,0 +1,136 @@
+package gossip
+
+import (
+	"errors"
+
+	"github.com/coterie-go/coterie/crdt"
+	"github.com/coterie-go/coterie/internal/wire"
+)
+
+// A comparison of two states takes these steps. In formatShort the digests are summaries. The first summary is only a
+// hash, and its receiver asks for more detail until it can compute the difference.
+//
+//	a → b: kindDigest
+//	b → a: kindDiff with the changes that a lacks, and kindResponse
+//	a → b: kindDiff with the changes that b lacks
+
+// compare begins a comparison with a peer.
+func (c *Core) compare(p *peer) {
+	if !p.short {
+		c.sendOffer(p.id)
+	}
+	if c.mayAddress(p) {
+		c.sendDigest(p, kindDigest, 0)
+	}
+}
+
+// mayAddress reports whether a peer may get other messages than offers. Dynamic nodes wait to learn the peer's format,
+// because formatLong grows with the past writers and does not name the receiver's incarnation.
+func (c *Core) mayAddress(p *peer) bool { return p.epoch != 0 || !c.cfg.Dynamic }
+
+// digest returns the digest for a format.
+func (c *Core) digest(short bool, detail uint64) ([]byte, error) {
+	if short {
+		return c.summaries.appendSummary(nil, detail)
+	}
+	return c.summaries.digest()
+}
+
+func (c *Core) sendDigest(p *peer, kind byte, detail uint64) {
+	if c.cfg.Dynamic && !c.source.admits(p.id, c.now, c.cfg.AntiEntropy) {
+		return
+	}
+	digest, err := c.digest(p.short, detail)
+	if err != nil {
+		return
+	}
+	c.dispatch(p.link, append(c.head(p.link, kind), digest...))
+	c.metrics.Digests++
+}
+
+// takeDigest responds with the changes that the sender lacks. To a kindDigest it adds its own digest, because the sender
+// may have missing changes, or must learn that the states agree.
+func (c *Core) takeDigest(p *peer, h head, digest []byte) (same bool, err error) {
+	busy := c.busy(p.id)
+	var d difference
+	if !busy {
+		if d, err = c.difference(h, digest); err != nil {
+			return false, err
+		}
+	}
+	p.agreed = d.same
+	if d.more > 0 {
+		c.Send(p.id, wire.AppendUvarint(append(c.head(p.link, kindMore), h.kind), d.more))
+		return false, nil
+	}
+	if !busy {
+		if err := c.makeUp(p, d); err != nil {
+			return false, err
+		}
+	}
+	if h.kind == kindDigest {
+		var detail uint64
+		if !d.same && !c.busy(p.id) { // a large summary could not leave beside a transfer
+			detail = 1
+		}
+		c.sendDigest(p, kindResponse, detail)
+	}
+	return d.same, nil
+}
+
+// difference is the result of comparing the local state with a peer's digest.
+type difference struct {
+	same    bool   // the states are equal
+	missing []byte // the changes that the peer lacks
+	more    uint64 // if not 0, there is no result yet, and the comparison needs a summary with this detail
+}
+
+func (c *Core) difference(h head, digest []byte) (d difference, err error) {
+	if h.short {
+		d.missing, d.same, d.more, err = c.summaries.missing(digest)
+	} else {
+		d.missing, d.same, err = c.summaries.compareDigest(digest)
+	}
+	if errors.Is(err, crdt.ErrBehind) { // the message is old, or the peer has missed a collection
+		d.missing, err = c.cfg.State.AppendBinary(nil)
+	}
+	return d, err
+}
+
+// takeMore repeats a digest with more detail.
+func (c *Core) takeMore(p *peer, r *wire.Reader) error {
+	kind, detail := r.Byte(), r.Uvarint()
+	if kind != kindDigest && kind != kindResponse {
+		r.Fail("kind %d is not a digest", kind)
+	}
+	if err := r.Done(); err != nil {
+		return err
+	}
+	c.sendDigest(p, kind, detail)
+	return nil
+}
+
+// makeUp sends a peer the difference to its digest. If the log has dropped deltas for the peer, the difference replaces
+// all of them. An empty difference is sent, too, because the peer applies this node's version report only after a
+// comparison. Only release 1 cannot read an empty one.
+func (c *Core) makeUp(p *peer, d difference) (err error) {
+	if len(d.missing) > 0 {
+		c.metrics.Diffs++
+		c.metrics.DiffBytes += uint64(len(d.missing))
+	} else if !p.short { // older releases send no kindTaken, and never drain
+		c.finish(c.draining, nil)
+	}
+	_, _, complete := c.log.Since(p.id)
+	switch {
+	case !complete:
+		if len(d.missing) == 0 && p.view == 0 {
+			if d.missing, err = c.cfg.State.AppendBinary(nil); err != nil {
+				return err
+			}
+		}
+		c.sendState(p.link, kindState, d.missing)
+	case len(d.missing) > 0 || (!d.same && p.view != 0):
+		c.dispatch(p.link, append(c.head(p.link, kindDiff), d.missing...))
+	}
+	return nil
+}
