@@ -241,7 +241,7 @@ func costs(t *testing.T, dynamic bool, past int) (changes, idle int64) {
 			require.NoError(t, a.Evict(t.Context(), pastWriter(i)))
 		}
 		require.NoError(t, b.CatchUp(minute(t)))
-		time.Sleep(30 * time.Second)
+		time.Sleep(30*time.Second + time.Nanosecond) // the changes below must fall between two comparisons
 		require.ErrorIs(t, b.Join(t.Context(), pastWriter(0)), gossip.ErrEvicted)
 		g.bytes.Store(0)
 		time.Sleep(100 * time.Second)

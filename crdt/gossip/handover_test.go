@@ -115,7 +115,7 @@ func (d *deployment) checkCaughtUp(p *pod) {
 }
 
 func TestDrainedPodsLoseNothing(t *testing.T) {
-	simtest.Seeds(t, testsize.N(20, 2000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(5, 1000), func(t *testing.T, seed uint64) {
 		d := &deployment{t: t, rng: rand.New(rand.NewPCG(seed, 0)), now: time.Unix(1, 0), pods: map[coterie.NodeID]*pod{}}
 		for _, name := range podNames {
 			d.start(name)

@@ -15,8 +15,8 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit"
 )
 
-// startNarrow starts the program in testdata/narrow, and returns a function that gives it one line.
-func startNarrow(t *testing.T, binary string, args ...string) func(count, bytes int) string {
+// startProgram starts a program that responds to each line of two numbers with one line.
+func startProgram(t *testing.T, binary string, args ...string) (ask func(int, int) string, kill func()) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Stderr = os.Stderr
@@ -25,17 +25,18 @@ func startNarrow(t *testing.T, binary string, args ...string) func(count, bytes 
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, cmd.Start())
-	t.Cleanup(func() {
+	kill = func() {
 		cancel()
 		_ = cmd.Wait() // it was killed
-	})
+	}
+	t.Cleanup(kill)
 	responses := bufio.NewScanner(out)
 	return func(count, bytes int) string {
 		_, err := fmt.Fprintln(in, count, bytes)
 		require.NoError(t, err)
 		require.True(t, responses.Scan(), "%v gives no response to %d %d", args, count, bytes)
 		return responses.Text()
-	}
+	}, kill
 }
 
 // Node d is down, so each commit needs the node of release 3.
@@ -48,7 +49,8 @@ func TestShortPayloadsBesideRelease3(t *testing.T) {
 			t.Parallel()
 			addresses := []string{testkit.Address(t), testkit.Address(t), testkit.Address(t), testkit.Address(t)}
 			start := func(binary, id string) func(int, int) string {
-				return startNarrow(t, binary, append([]string{protocol, id}, addresses...)...)
+				ask, _ := startProgram(t, binary, append([]string{protocol, id}, addresses...)...)
+				return ask
 			}
 			a, old := start(current, "a"), start(previous, "c")
 			start(current, "b")
