@@ -26,6 +26,8 @@ var ErrRights = errors.New("crdt: not enough rights")
 // lost or late deltas. It requires that every replica has a unique id and never loses its own operations. If a replica
 // is lost forever, its rights are lost too.
 //
+// The state keeps entries for each id that has ever written, as a [GCounter] does, and for each pair with a transfer.
+//
 // The zero value is 0, ready to use. Call Clone to copy it. Concurrent reads are safe, but a write needs exclusive access.
 //
 //nolint:recvcheck // read methods have a value receiver, to work on results and map elements, as with clock.Vector

@@ -16,6 +16,8 @@ import (
 // Counters and a Solution", 2016). As in that paper, there is one exception. An increment that is concurrent with a
 // reset also keeps the earlier increments of its replica, because it replaces their sum.
 //
+// The state keeps an entry for each id that has ever written, as a [GCounter] does. A reset does not remove it.
+//
 // The zero value is 0, ready to use. Call Clone to copy it. Concurrent reads are safe, but a write needs exclusive access.
 //
 //nolint:recvcheck // read methods have a value receiver, to work on results and map elements, as with clock.Vector

@@ -24,18 +24,17 @@
 //	fmt.Println(hits.Value(), stock.Value()) // 5 6, a uint64 and an int64
 //
 // Replica ids have the string type [coterie.NodeID], from package [github.com/coterie-go/coterie]. The last-writer-wins
-// (LWW) types take a timestamp from package [github.com/coterie-go/coterie/clock] instead. Registers and maps return
-// deltas and merge in the same way. The error check is omitted:
+// (LWW) types take a timestamp instead. With a timestamp from NextTime, a write wins over all merged writes, whatever
+// the clock skew. Registers and maps return deltas and merge in the same way:
 //
-//	hlc, err := clock.NewHLC(clock.HLCConfig{Node: "a"}) // one per replica
 //	var title crdt.LWWRegister[string]
-//	title.Set(hlc.Now(), "draft")
-//	value, at, found := title.Get() // after a Merge, pass at to hlc.Update
+//	title.Set(title.NextTime("a", time.Now()), "draft")
+//	value, at, found := title.Get()
 //
 //	var settings crdt.LWWMap[string, string]
-//	settings.Put(hlc.Now(), "color", "red")
+//	settings.Put(settings.NextTime("a", time.Now()), "color", "red")
 //	fmt.Println(settings.Get("color")) // red true
-//	settings.Delete(hlc.Now(), "color")
+//	settings.Delete(settings.NextTime("a", time.Now()), "color")
 //
 //	var carts crdt.ORMap[string, crdt.ORSet[string]]
 //	carts.Update("ann", func(cart *crdt.ORSet[string]) crdt.ORSet[string] { return cart.Add("a", "milk") })
@@ -87,6 +86,10 @@
 //
 // A dot identifies one operation. Types with dots also store the causal context, the set of seen operations: one number
 // per replica and one per gap.
+//
+// "Per replica" includes each id that has ever written, because these entries are never removed. An encoded entry takes
+// the id and a few bytes: 1,000 past writers with ids of 30 bytes add about 33 KB. An LWWMap or LWWSet keeps such an entry
+// only in memory. To bound this cost, see "Past writers" in [github.com/coterie-go/coterie/crdt/gossip].
 //
 // # Guarantees
 //

@@ -3,6 +3,7 @@ package crdt_test
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
@@ -82,17 +83,27 @@ func ExampleMVRegister() {
 }
 
 func ExampleLWWMap() {
-	now, _ := clock.NewHLC(clock.HLCConfig{})
-	stamp := func(node coterie.NodeID) clock.Timestamp { return clock.Timestamp{Time: now.Now().Time, Node: node} }
-	var m crdt.LWWMap[string, string]
-	m.Put(stamp("a"), "color", "red")
-	m.Put(stamp("a"), "color", "blue")
-	fmt.Println(m.Get("color"))
-	m.Delete(stamp("a"), "color")
-	fmt.Println(m.Len())
+	var a, b crdt.LWWMap[string, string]
+	b.Merge(a.Put(a.NextTime("a", time.Now()), "color", "red"))
+
+	slow := time.Now().Add(-time.Hour) // b's clock is behind, but b has seen "red"
+	a.Merge(b.Put(b.NextTime("b", slow), "color", "blue"))
+	fmt.Println(a.Get("color"))
+
+	b.Merge(a.Delete(a.NextTime("a", time.Now()), "color"))
+	fmt.Println(b.Len())
 	// Output:
 	// blue true
 	// 0
+}
+
+func ExampleLWWRegister() {
+	var a, b crdt.LWWRegister[string]
+	b.Merge(a.Set(a.NextTime("a", time.Now()), "draft"))
+	a.Merge(b.Set(b.NextTime("b", time.Now()), "final"))
+	title, at, _ := a.Get()
+	fmt.Println(title, "by", at.Node)
+	// Output: final by b
 }
 
 func ExampleORMap() {

@@ -23,6 +23,9 @@ import (
 // An increment does not allocate, because a counter with one replica stores the count in the value itself. So a delta needs
 // no other memory.
 //
+// The state keeps one count for each id that has ever written. Its encoding takes the id and about 3 bytes. If ids change
+// with each deploy, see "Past writers" in [github.com/coterie-go/coterie/crdt/gossip].
+//
 // The zero value is 0, ready to use. Call Clone to copy it. Concurrent reads are safe, but a write needs exclusive access.
 //
 //nolint:recvcheck // readers have a value receiver, to work on results and map elements, as with clock.Vector
@@ -242,7 +245,7 @@ func (c *GCounter) UnmarshalJSON(b []byte) error {
 }
 
 // PNCounter is a counter that can be incremented and decremented. It has a GCounter for each direction (Shapiro et al.,
-// 2011, Specification 7).
+// 2011, Specification 7). So it keeps up to two counts for each id that has ever written; see [GCounter] for the cost.
 //
 // The zero value is 0, ready to use. Call Clone to copy it. Concurrent reads are safe, but a write needs exclusive access.
 //

@@ -89,8 +89,8 @@ func readStamped[T any](r *wire.Reader) (s stamped[T]) {
 // LWWRegister holds the value with the latest write (Shapiro et al., 2011, Specification 8; Johnson and Thomas, RFC
 // 677, 1975). If writes are concurrent, all but one are silently lost. Use MVRegister if no write may be lost.
 //
-// Take the timestamps from a [clock.HLC], and pass each merged timestamp to [clock.HLC.Update]. Then a write is later
-// than all writes that its replica knew.
+// Take the timestamps from [LWWRegister.NextTime]. Then a write wins over all writes that its replica has seen. A
+// [clock.HLC] also works, if you pass each merged timestamp to [clock.HLC.Update].
 //
 // The zero value holds nothing, ready to use. Call Clone to copy it. Concurrent reads are safe, but a write needs
 // exclusive access.

@@ -13,8 +13,12 @@ import (
 // LWWMap is a map in which the last write or delete of each key wins. If operations on a key are concurrent, all but
 // one are silently lost. Use ORMap if no write may be lost.
 //
-// Take the timestamps from a [clock.HLC], and pass each merged timestamp to [clock.HLC.Update]. A deleted key leaves
-// its time as a tombstone, so that older writes that arrive later have no effect. Stable collects the tombstones.
+// Take the timestamps from [LWWMap.NextTime]. Then a write wins over all writes that its replica has seen:
+//
+//	delta := m.Put(m.NextTime("a", time.Now()), "color", "red")
+//
+// A [clock.HLC] also works, if you pass each merged timestamp to [clock.HLC.Update]. A deleted key leaves its time as a
+// tombstone, so that older writes that arrive later have no effect. Stable collects the tombstones.
 //
 // The zero value is an empty map, ready to use. Call Clone to copy it.
 // Concurrent reads are safe, but a write needs exclusive access.
@@ -29,6 +33,7 @@ type lwwmap[K comparable, V any] struct {
 	dead      int                       // how many entries are of deleted keys
 	floor     clock.Timestamp           // the latest deletion that was collected
 	seen      clock.Vector              // for each node, its latest write that came here, lost ones included
+	latest    uint64                    // the greatest time in seen
 	collected clock.Vector              // the frontier passed to Stable
 
 	// hashes is nil, or has each variant. The zero Entry marks a write that is not hashed yet.
@@ -100,6 +105,7 @@ func (m *LWWMap[K, V]) write(key K, s stamped[V]) (delta LWWMap[K, V]) {
 func (m *lwwmap[K, V]) take(v variant[K], s stamped[V]) bool {
 	if m.seen.Get(s.at.Node) < s.at.Time {
 		m.seen.Set(s.at.Node, s.at.Time)
+		m.latest = max(m.latest, s.at.Time)
 	}
 	if v.form == ownForm && m.variants[v.key] == nil {
 		wins := m.show(v.key, s)
@@ -193,6 +199,7 @@ func (m *LWWMap[K, V]) Merge(o LWWMap[K, V]) {
 		m.s.take(v, s)
 	}
 	m.s.seen.Merge(o.s.seen)
+	m.s.latest = max(m.s.latest, o.s.latest)
 }
 
 // Stable collects the deletions that frontier covers, and returns their number. For this type a frontier contains
@@ -329,7 +336,7 @@ func (m LWWMap[K, V]) MarshalJSON() ([]byte, error) {
 func (m *LWWMap[K, V]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(m) }
 
 // LWWSet is a set in which the last add or remove of each element wins (Shapiro et al., 2011, §3.3.3). It is an LWWMap
-// without values.
+// without values. Take the timestamps from [LWWSet.NextTime].
 //
 // The zero value is an empty set, ready to use. Call Clone to copy it.
 // Concurrent reads are safe, but a write needs exclusive access.
