@@ -50,6 +50,23 @@ func (c *PNCounter) changesOf(id coterie.NodeID) uint64 {
 	return min(addUint64(c.up.Get(id), c.down.Get(id)), clock.MaxTime-1)
 }
 
+func (c *CausalCounter) changesOf(id coterie.NodeID) uint64 { return c.s.changesOf(id) }
+
+func (s *MVRegister[T]) changesOf(id coterie.NodeID) uint64 { return s.kernel().seen.Contiguous(id) }
+
+func (s *ORSet[E]) changesOf(id coterie.NodeID) uint64 { return s.kernel().seen.Contiguous(id) }
+
+func (s *RWSet[E]) changesOf(id coterie.NodeID) uint64 { return s.kernel().seen.Contiguous(id) }
+
+func (r *Record[T]) changesOf(id coterie.NodeID) uint64 { return r.state().seen.Contiguous(id) }
+
+func (m *ORMap[K, V]) changesOf(id coterie.NodeID) uint64 {
+	if m.s == nil {
+		return 0
+	}
+	return m.s.seen.Contiguous(id)
+}
+
 func (c *GCounter) selectEntries(keep entryFilter) ([]byte, error) {
 	return c.filter(firstHalf, keep).MarshalBinary()
 }
