@@ -24,8 +24,8 @@
 //	fmt.Println(hits.Value(), stock.Value()) // 5 6, a uint64 and an int64
 //
 // Replica ids have the string type [coterie.NodeID], from package [github.com/coterie-go/coterie]. The last-writer-wins
-// (LWW) types take a timestamp instead. With a timestamp from NextTime, a write wins over all merged writes, whatever
-// the clock skew. Registers and maps return deltas and merge in the same way:
+// (LWW) types take a timestamp instead. With a timestamp from NextTime, a write wins over all merged writes, despite
+// any clock skew. Registers and maps return deltas and merge in the same way:
 //
 //	var title crdt.LWWRegister[string]
 //	title.Set(title.NextTime("a", time.Now()), "draft")

@@ -8,7 +8,7 @@ import (
 )
 
 // NextTime returns the timestamp for the next write of replica id; now is its wall time. That write wins over all writes
-// that m has seen, whatever the clock skew. Among concurrent writes, the replica with the faster clock has an advantage.
+// that m has seen, despite any clock skew. Among concurrent writes, the replica with the faster clock has an advantage.
 //
 // NextTime takes O(1) and changes nothing, so call it again for each write. With package gossip, call it inside Update.
 //
@@ -26,13 +26,13 @@ func (m LWWMap[K, V]) NextTime(id coterie.NodeID, now time.Time) clock.Timestamp
 }
 
 // NextTime returns the timestamp for the next Add or Remove of replica id; now is its wall time. That operation wins
-// over all operations that s has seen, whatever the clock skew. See [LWWMap.NextTime].
+// over all operations that s has seen, despite any clock skew. See [LWWMap.NextTime].
 func (s LWWSet[E]) NextTime(id coterie.NodeID, now time.Time) clock.Timestamp {
 	return s.m.NextTime(id, now)
 }
 
 // NextTime returns the timestamp for the next Set of replica id; now is its wall time. That write wins over the current
-// value, whatever the clock skew. See [LWWMap.NextTime].
+// value, despite any clock skew. See [LWWMap.NextTime].
 func (r LWWRegister[T]) NextTime(id coterie.NodeID, now time.Time) clock.Timestamp {
 	return timeAfter(r.s.at.Time, id, now)
 }

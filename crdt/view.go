@@ -11,7 +11,7 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// The alternative to this hook is an exported function that only package gossip could use.
+//nolint:gochecknoinits // the alternative is an exported function that only package gossip could use
 func init() { crdtview.Of = viewOf }
 
 // entryFilter reports whether an entry belongs in a delta.
