@@ -19,7 +19,11 @@ func (c *Core) compare(p *peer) {
 	if !p.short {
 		c.sendOffer(p.id)
 	}
-	if c.mayAddress(p) {
+	due := c.mayAddress(p)
+	if due && c.awaitsSource() {
+		due = c.source.ask(p.id, c.now, c.cfg.Resend)
+	}
+	if due {
 		c.sendDigest(p, kindDigest, 0)
 	}
 }
@@ -37,9 +41,6 @@ func (c *Core) digest(short bool, detail uint64) ([]byte, error) {
 }
 
 func (c *Core) sendDigest(p *peer, kind byte, detail uint64) {
-	if c.cfg.Dynamic && !c.source.admits(p.id, c.now, c.cfg.AntiEntropy) {
-		return
-	}
 	digest, err := c.digest(p.short, detail)
 	if err != nil {
 		return
@@ -68,7 +69,7 @@ func (c *Core) takeDigest(p *peer, h head, digest []byte) (same bool, err error)
 			return false, err
 		}
 	}
-	if h.kind == kindDigest {
+	if h.kind == kindDigest && (d.same || !c.awaitsSource()) {
 		var detail uint64
 		if !d.same && !c.busy(p.id) { // a large summary could not leave beside a transfer
 			detail = 1

@@ -24,32 +24,38 @@ type pods struct {
 	t     *testing.T
 	links map[id]coterie.Transport
 	bytes atomic.Int64
+	delay time.Duration
+	limit int
 }
 
 func withPods(t *testing.T, test func(t *testing.T, g *pods)) {
 	synctest.Test(t, func(t *testing.T) {
-		test(t, &pods{Network: transport.NewNetwork(transport.NetworkConfig{}), t: t, links: map[id]coterie.Transport{}})
+		test(t, &pods{Network: transport.NewNetwork(transport.NetworkConfig{}), t: t, links: map[id]coterie.Transport{}, limit: 1200})
 	})
 }
 
 type datagrams struct {
 	coterie.Transport
-	bytes *atomic.Int64
+	pods *pods
 }
 
 func (d datagrams) Send(to id, payload []byte) error {
-	if len(payload) > 1200 {
+	if len(payload) > d.pods.limit {
 		return coterie.ErrTooLarge
 	}
-	d.bytes.Add(int64(len(payload)))
-	return d.Transport.Send(to, payload)
+	d.pods.bytes.Add(int64(len(payload)))
+	if d.pods.delay == 0 {
+		return d.Transport.Send(to, payload)
+	}
+	time.AfterFunc(d.pods.delay, func() { _ = d.Transport.Send(to, payload) }) // an error is a loss
+	return nil
 }
 
 func (g *pods) start(cfg gossip.Config) *gossip.Node {
 	if g.links[cfg.ID] == nil {
 		link := g.Join(cfg.ID)
 		g.t.Cleanup(func() { require.NoError(g.t, link.Close()) })
-		g.links[cfg.ID] = datagrams{link, &g.bytes}
+		g.links[cfg.ID] = datagrams{link, g}
 	}
 	cfg.Transport = g.links[cfg.ID]
 	node, err := gossip.Start(cfg)
@@ -207,6 +213,8 @@ func TestFixedGroupBecomesDynamic(t *testing.T) {
 
 func TestNewPodGetsTheStateOnce(t *testing.T) {
 	withPods(t, func(t *testing.T, g *pods) {
+		g.limit = 1 << 20
+		g.delay = 10 * time.Millisecond
 		names := []id{"a", "b", "c", "d", "e"}
 		var hits crdt.GCounter
 		for i := range 1000 {

@@ -196,6 +196,59 @@ func (n *Node) Evict(ctx context.Context, id coterie.NodeID) error {
 	return n.host.Do(ctx, func(now time.Time, core *Core) { core.Evict(now, id) })
 }
 
+// CatchUp waits until this node has merged the state of each current peer at least once since its start. One peer is not
+// enough, because that peer may be new too. After that, all calls return nil at once, so a readiness probe can call it.
+//
+// A node that never had a peer does not wait. So join the group and set the peers first. An unreachable peer delays
+// CatchUp until SetPeers or Evict removes it. If all peers are removed before any has responded, CatchUp waits for a new one.
+//
+// It returns the error of ctx with the missing peers, ErrEvicted, ErrOutdated or coterie.ErrClosed.
+func (n *Node) CatchUp(ctx context.Context) error {
+	return n.await(ctx, (*Core).catchUp, func(c *Core) string {
+		if len(c.peers) == 0 {
+			return "all peers were removed before this node caught up"
+		}
+		return fmt.Sprintf("this node has not caught up with the peers %q", c.missingPeers())
+	})
+}
+
+// Drain prepares the node to stop. It waits until a peer has this node's whole state, including the merged changes of
+// other nodes. Only a peer that is not draining can confirm that, so many nodes may stop at once.
+// Call Drain before the node leaves its membership group, and call Close afterwards.
+//
+// From the first call on, Update returns coterie.ErrClosed. View and replication go on, and Drain can be retried.
+//
+// It returns the error of ctx, ErrEvicted, ErrOutdated or coterie.ErrClosed. Then this node may have the only copy of some
+// changes. The last node of a group always waits until ctx is done: save its state if you need it.
+func (n *Node) Drain(ctx context.Context) error {
+	return n.await(ctx, (*Core).drain, func(c *Core) string {
+		return fmt.Sprintf("none of the %d peers has confirmed the state of this node", len(c.peers))
+	})
+}
+
+// explainTimeout bounds the time to find out why a wait has failed.
+const explainTimeout = 100 * time.Millisecond
+
+// await waits for the goal that begin returns, if any.
+func (n *Node) await(ctx context.Context, begin func(*Core) *goal, explain func(*Core) string) error {
+	var g *goal
+	err := n.host.Do(ctx, func(now time.Time, core *Core) {
+		core.now = now
+		g = begin(core)
+	})
+	if err != nil || g == nil {
+		return err
+	}
+	if _, err = waiting.Await(ctx, n.host.Done(), g.done); err == nil {
+		return g.err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), explainTimeout)
+	defer cancel()
+	reason := "wait for the peers"
+	_ = n.host.Do(ctx, func(_ time.Time, core *Core) { reason = explain(core) }) // a stopped node keeps the general reason
+	return fmt.Errorf("gossip: %s: %w", reason, errors.Join(err, n.Err()))
+}
+
 // Metrics returns the counters. It returns the error of ctx or coterie.ErrClosed.
 func (n *Node) Metrics(ctx context.Context) (m Metrics, err error) {
 	err = n.host.Do(ctx, func(_ time.Time, core *Core) { m = core.Metrics() })
