@@ -10,7 +10,7 @@ import (
 const atAddress = "@"
 
 // At returns a placeholder id for the node that listens at an address, "host:port". Use it for the first contact with a
-// node whose real id is unknown. Package udp can send to such an id.
+// node whose real id is unknown. Packages udp and tcp can send to such an id.
 func At(address string) coterie.NodeID { return coterie.NodeID(atAddress + address) }
 
 // AddressOf returns the address in an id from [At], and false for any other id.

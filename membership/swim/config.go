@@ -17,27 +17,36 @@ type Config struct {
 	// encrypted packets follow from it. Required by NewCore; if it is 0, Start chooses one at random.
 	Seed uint64
 
-	Address string // the address to advertise; default the Transport's Addr(), if it has that method
+	// Address is the "host:port" to advertise. The default is the Transport's Addr(), if it has that method. A channel of a
+	// transport.Mux does not. A member without an Address gets responses only from members whose transport knows it already.
+	Address string
 	// Seeds are the members to contact at startup. The Transport must know their addresses. If only an address is known, use
-	// transport.At(address). Without seeds, the default, this member waits for others to join it.
+	// transport.At(address). Its host may be a DNS name with the addresses of many members.
+	// Without seeds, the default, this member waits for others to join it.
 	Seeds []coterie.NodeID
 	Meta  []byte   // metadata, at most MaxMeta bytes; default none
 	Keys  [][]byte // AES keys of 16, 24 or 32 bytes: the first encrypts, all decrypt; default no encryption
+
+	// Group names the group. Members with different names reject each other, so two services do not merge when an IP address is
+	// reused. A member without a name mixes with all, so a rolling deploy can name a running group. Name both services.
+	// Releases up to 4 cannot read the packets of a member with a name: upgrade all members first. A name costs 9 bytes a packet.
+	Group string
 
 	ProbeInterval time.Duration // P, the time between probes; default 500 ms
 	ProbeTimeout  time.Duration // how long a direct probe waits for its ack, less than P; default 0.4 P
 	SuspicionMult int           // a suspicion lasts at least SuspicionMult * max(1, log10 n) * P; default 6
 	SyncInterval  time.Duration // the time between comparisons of the full member list with another member; default 10 s
-	RetryInterval time.Duration // the time between attempts to reach unreachable members; default 10 s
+	RetryInterval time.Duration // the time between attempts to reach unreachable members and to resolve seeds; default 10 s
 	ForgetAfter   time.Duration // the time until Unreachable becomes Dead, and until Dead and Left are removed; default 24 h
 	MaxPacket     int           // the largest unfragmented packet in bytes, 512 to 65,000; default 1400, filled to 1100
 
 	RoundTrips RoundTrips // receives the round-trip times of probes, for example a coordinate.Tracker; default none
 
-	Log *slog.Logger // logs malformed packets from other members; default silent
+	Log *slog.Logger // logs malformed packets from other members, and seeds that do not resolve; default silent
 
-	fill  int  // bytes to which packets are filled: with names of 60 bytes they then fit into 1280 bytes
-	plain bool // runs SWIM without Lifeguard, for comparisons
+	fill     int  // bytes to which packets are filled: with names of 60 bytes they then fit into 1280 bytes
+	plain    bool // runs SWIM without Lifeguard, for comparisons
+	resolves bool // a Node resolves the host names of seeds
 }
 
 // RoundTrips is a hook that measures network latency from the probes. The Core calls it within Step, so its methods must

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/groupname"
 	"github.com/coterie-go/coterie/membership"
 )
 
@@ -47,6 +48,7 @@ type Core struct {
 	// Joining, and healing after a partition.
 	join        joining
 	contacts    contacts
+	names       []*dnsName
 	unreachable unreachable
 
 	probeAt, gossipAt, syncAt, retryAt, forgetAt, leaveAt int64
@@ -72,7 +74,7 @@ func NewCore(cfg Config) (*Core, error) {
 		cfg:    cfg,
 		rand:   rand.New(rand.NewPCG(cfg.Seed, 0x5157494d)),
 		join:   joining{active: len(cfg.Seeds) > 0},
-		sealer: sealer{self: cfg.ID, keys: keys, nonces: nonces{seed: cfg.Seed}},
+		sealer: sealer{self: cfg.ID, group: groupname.PrefixOf(cfg.Group), keys: keys, nonces: nonces{seed: cfg.Seed}},
 	}
 	for _, at := range c.timers() {
 		*at = never

@@ -21,12 +21,13 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-// Node is a running [Core]. It owns one goroutine, which has exited when Close returns. It implements [coterie.Detector]
-// and [membership.Group]. Its methods are safe for concurrent use.
+// Node is a running [Core]. It owns one goroutine, and one for each DNS lookup in progress. All have exited when Close
+// returns. It implements [coterie.Detector] and [membership.Group]. Its methods are safe for concurrent use.
 type Node struct {
 	core      *guarded
 	host      *host.Host[*guarded]
 	transport coterie.Transport
+	resolver  *resolver
 	feed      membership.Feed[[]byte]
 
 	receive atomic.Pointer[func(Message)]
@@ -35,21 +36,6 @@ type Node struct {
 	joins   []*join
 	homes   map[coterie.NodeID]string // addresses of seeds as the transport knew them first
 	goodbye chan struct{}
-}
-
-// join is a Join that waits until one of its seeds has admitted this member.
-type join struct {
-	seeds []coterie.NodeID // empty for the seeds of Config
-	inc   uint32           // admissions of earlier incarnations do not count
-	heard []coterie.NodeID // members that have admitted this member
-	done  chan struct{}
-}
-
-func (j *join) answered() bool {
-	if len(j.seeds) == 0 {
-		return len(j.heard) > 0
-	}
-	return slices.ContainsFunc(j.seeds, func(seed coterie.NodeID) bool { return slices.Contains(j.heard, seed) })
 }
 
 var (
@@ -133,6 +119,7 @@ func Start(cfg Config) (*Node, error) {
 			"Address is required: Config.Transport listens at %v, which cannot be advertised to peers", at.Addr())
 		cfg.Address = at.Addr().String()
 	}
+	_, cfg.resolves = cfg.Transport.(transport.PeerBook) // the addresses of other transports need not be IP addresses
 	core, err := NewCore(cfg)
 	v.Add(err)
 	if err := v.Err(); err != nil {
@@ -142,6 +129,10 @@ func Start(cfg Config) (*Node, error) {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	n := &Node{core: &guarded{core: core}, transport: cfg.Transport, homes: map[coterie.NodeID]string{}, goodbye: make(chan struct{})}
+	if cfg.Address == "" && slices.ContainsFunc(cfg.Seeds, func(seed coterie.NodeID) bool { return boundTo(seed) == "" }) {
+		cfg.Log.Warn("swim: "+noAddress, "node", cfg.ID)
+	}
+	n.resolver = newResolver(cfg)
 	n.settle(cfg.Seeds)
 	n.host, err = host.Start(n.core, host.Config{
 		Transport: router{cfg.Transport, n.core},
@@ -155,6 +146,7 @@ func Start(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	close(n.resolver.started)
 	return n, nil
 }
 
@@ -200,6 +192,8 @@ func (n *Node) handle(event any) {
 				j.seeds[i] = e.id
 			}
 		})
+	case lookupDue:
+		n.resolve(e.seed)
 	case moved:
 		if book, ok := t.(transport.PeerSetter); ok {
 			_ = book.SetPeer(e.id, e.address)
@@ -214,20 +208,6 @@ func (n *Node) handle(event any) {
 		n.goodbye = make(chan struct{})
 		n.mu.Unlock()
 	}
-}
-
-// eachJoin calls tell with every waiting Join, and ends the Joins that have their response.
-func (n *Node) eachJoin(tell func(*join)) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.joins = slices.DeleteFunc(n.joins, func(j *join) bool {
-		tell(j)
-		if j.answered() {
-			close(j.done)
-			return true
-		}
-		return false
-	})
 }
 
 // settle remembers the addresses at which the transport reaches the seeds. Such an address may be a host name, which
@@ -275,7 +255,7 @@ func (n *Node) Member(id coterie.NodeID) (m membership.Member[[]byte], ok bool) 
 	return m, ok
 }
 
-// Events returns an iterator that yields the state of each known member, as a join if it is alive, and then all changes.
+// Events returns an iterator that yields the state of each known member, as a join if it is alive or suspect, and then all changes.
 // The iterator blocks for the next event until the Node is closed; break ends it. A slow reader may miss intermediate
 // changes of a member, but never the last one.
 func (n *Node) Events() iter.Seq[membership.Event[[]byte]] { return n.feed.Events(n.Members) }
@@ -292,55 +272,6 @@ func (n *Node) Receive(handle func(Message)) {
 		return
 	}
 	n.receive.Store(&handle)
-}
-
-// Join joins a group through the given seeds. It waits until one of these seeds lists this member as alive, with its
-// current incarnation and address. This holds even if the seed knew the member as left, suspect or dead, or at another
-// address. The other members learn of the join by gossip.
-//
-// Without arguments, Join contacts Config.Seeds again. If none of them is up, a response from any member is enough. A
-// seed may be just an address: transport.At("host:7946"). A member is not its own seed. An unresponsive seed is also
-// retried at its original address, so that its host name is resolved again.
-//
-// Errors: the context's error, after which the node keeps contacting the seeds, and [coterie.ErrClosed].
-func (n *Node) Join(ctx context.Context, seeds ...coterie.NodeID) error {
-	n.settle(seeds)
-	j := &join{seeds: slices.Clone(seeds), done: make(chan struct{})}
-	defer func() {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		n.joins = slices.DeleteFunc(n.joins, func(other *join) bool { return other == j })
-	}()
-	var cfg Config
-	err := n.do(ctx, "join", func(now time.Time, c *Core) error {
-		err := c.Join(now, seeds...)
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		j.inc, cfg = c.self.inc, c.cfg
-		n.joins = append(n.joins, j)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	asked := "Config.Seeds"
-	if len(seeds) > 0 {
-		asked = fmt.Sprint(seeds)
-	}
-	what := "join: no response from " + asked
-	for round := 0; err == nil; round++ {
-		select {
-		case <-j.done:
-			return nil
-		case <-ctx.Done():
-			return fmt.Errorf("swim: %s: %w", what, ctx.Err())
-		case <-n.host.Done():
-			return fmt.Errorf("swim: %s: %w", what, coterie.ErrClosed)
-		case <-time.After(cfg.joinPause(round)):
-			err = n.do(ctx, what, func(_ time.Time, c *Core) error { c.askAgain(seeds); return nil })
-		}
-	}
-	return err
 }
 
 // Leave announces that this member is leaving, so that the others do not report it as failed. It waits for the
@@ -421,6 +352,7 @@ func (n *Node) Err() error { return n.host.Err() }
 // It leaves the transport open. Closing twice is harmless.
 func (n *Node) Close() error {
 	err := n.host.Close()
+	n.resolver.close()
 	n.feed.Close()
 	return err
 }

@@ -107,7 +107,9 @@ func (c *Core) acked(from coterie.NodeID, m *message) {
 		c.begin()
 		c.packet = appendProbe(c.packet, kindAck, r.theirs)
 		c.send(r.origin)
+		return
 	}
+	c.identifyEndpoint(from, number)
 }
 
 func (c *Core) nacked(number uint64) {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/groupname"
 )
 
 // Formats of a packet, its first byte.
@@ -72,6 +73,7 @@ func mix(x uint64) uint64 {
 // twice, also after a change of the keys.
 type sealer struct {
 	self   coterie.NodeID
+	group  groupname.Prefix // stands before the format byte
 	keys   keyring
 	nonces nonces
 	bound  []byte // scratch space for appendBound
@@ -80,14 +82,15 @@ type sealer struct {
 // overhead is how many bytes a packet has beside its messages.
 func (s *sealer) overhead() int {
 	if len(s.keys) > 0 {
-		return 1 + nonceSize + s.keys[0].Overhead()
+		return len(s.group) + 1 + nonceSize + s.keys[0].Overhead()
 	}
-	return 1
+	return len(s.group) + 1
 }
 
 // seal makes a packet of messages.
 func (s *sealer) seal(to coterie.NodeID, messages []byte) []byte {
 	packet := make([]byte, 0, s.overhead()+len(messages))
+	packet = append(packet, s.group...)
 	if len(s.keys) == 0 {
 		return append(append(packet, formatPlain), messages...)
 	}
@@ -99,6 +102,10 @@ func (s *sealer) seal(to coterie.NodeID, messages []byte) []byte {
 
 // open returns the messages of a packet.
 func (s *sealer) open(from coterie.NodeID, packet []byte) ([]byte, error) {
+	packet, err := s.group.Cut(packet)
+	if err != nil {
+		return nil, fmt.Errorf("swim: %w", err)
+	}
 	if len(packet) == 0 {
 		return nil, errors.New("swim: empty packet")
 	}

@@ -111,7 +111,7 @@ func (c *Core) joinSeeds() {
 	asked := false
 	for _, id := range c.cfg.Seeds {
 		if id != c.cfg.ID {
-			c.sendDigest(id)
+			c.ask(id)
 			asked = true
 		}
 	}
@@ -133,7 +133,7 @@ func (c *Core) askAgain(seeds []coterie.NodeID) {
 	}
 	for _, id := range c.cfg.Seeds {
 		if id != c.cfg.ID && (len(seeds) == 0 || slices.Contains(seeds, id)) {
-			c.sendDigest(id)
+			c.ask(id)
 		}
 	}
 }
@@ -148,8 +148,12 @@ func (c *Core) retry() {
 	if c.self.state == membership.Left {
 		return
 	}
+	c.refreshNames()
 	targets := c.unreachable.ids()
 	for _, id := range c.cfg.Seeds {
+		if c.isName(id) {
+			continue
+		}
 		if m := c.seedMember(id); id != c.cfg.ID && m != c.self && (m == nil || !m.up()) && !slices.Contains(targets, id) {
 			targets = append(targets, id)
 		}
@@ -219,6 +223,7 @@ func (c *Core) stepSync(from coterie.NodeID, msgs []message) bool {
 	if from != c.cfg.ID && c.listedIn(msgs) {
 		c.join.active = c.join.active && c.up.count == 1
 		c.out.Emit(admitted{by: from, inc: c.self.inc, forSeeds: c.speaksForSeeds(from)})
+		c.admitByNames(from)
 	}
 	c.out.Emit(Synced{With: from})
 	return true

@@ -104,11 +104,13 @@ func (t *Transport) serve(in *inbound) {
 		<-before.done
 		in.processes, in.rival = before.processes, before.raw.RemoteAddr()
 	}
-	if err != nil {
+	switch {
+	case errors.Is(err, errAskedForID):
+	case err != nil:
 		err = in.why(err)
 		t.counters.countHandshake(err)
 		t.log("tcp: connection rejected", in, err)
-	} else {
+	default:
 		t.counters.accepted.Add(1)
 		t.log("tcp: accepted", in, nil)
 		if p := (*t.peers.Load())[in.from]; p != nil {
@@ -231,7 +233,7 @@ func (t *Transport) register(in *inbound, h hello) (before *inbound, err error) 
 		return nil, coterie.ErrClosed
 	}
 	if h.to != t.cfg.ID {
-		return nil, fmt.Errorf("%w: this is %s, not %s", errElsewhere, t.cfg.ID, h.to)
+		return nil, elsewhere(t.cfg.ID, h.to)
 	}
 	if (*t.peers.Load())[h.from] == nil && !t.cfg.AcceptUnknown {
 		return nil, fmt.Errorf("%s: %w", h.from, errStranger)

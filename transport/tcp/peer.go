@@ -1,16 +1,10 @@
 package tcp
 
 import (
-	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
-	"fmt"
 	"log/slog"
-	"net"
-	"runtime"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,7 +12,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/transport/internal/diagnose"
-	"github.com/coterie-go/coterie/transport/internal/frame"
 )
 
 // errRejected is returned when the peer rejects this node.
@@ -42,11 +35,14 @@ type peer struct {
 
 	lost time.Time // since when no connection could be made, zero while there is one; used by the peer's goroutine
 
-	mu      sync.Mutex         // guards the fields below
-	address string             // the candidate that is dialled
-	owners  string             // the address from Config.Peers or SetPeer; may be empty
-	located []string           // the addresses from LocatePeer
-	leave   context.CancelFunc // ends the current connection or attempt
+	expiry *time.Timer // withdraws contacted; guarded by t.mu
+
+	mu        sync.Mutex         // guards the fields below
+	address   string             // the candidate that is dialled
+	owners    string             // the address from Config.Peers or SetPeer; may be empty
+	located   []string           // the addresses from LocatePeer
+	contacted string             // the address from a recent first contact; may be empty
+	leave     context.CancelFunc // ends the current connection or attempt
 }
 
 func newPeer(t *Transport, id coterie.NodeID, address string) *peer {
@@ -69,8 +65,14 @@ func (p *peer) locate(addresses []string, moved bool) bool {
 	defer p.mu.Unlock()
 	p.located = addresses
 	p.unwanted.Store(len(addresses) == 0)
+	return p.choose(moved && len(addresses) > 0)
+}
+
+// choose changes to the first candidate if the peer has moved, or if the current address was withdrawn. It reports
+// whether there is a candidate. The caller holds p.mu.
+func (p *peer) choose(moved bool) bool {
 	all := p.candidates()
-	if len(all) > 0 && (moved && len(addresses) > 0 || !slices.Contains(all, p.address)) {
+	if len(all) > 0 && (moved || !slices.Contains(all, p.address)) {
 		p.use(all[0])
 	}
 	return len(all) > 0
@@ -78,10 +80,13 @@ func (p *peer) locate(addresses []string, moved bool) bool {
 
 // candidates returns all addresses of the peer. The caller holds p.mu.
 func (p *peer) candidates() []string {
-	if p.owners == "" || slices.Contains(p.located, p.owners) {
-		return p.located
+	all := slices.Clip(p.located)
+	for _, address := range [...]string{p.owners, p.contacted} {
+		if address != "" && !slices.Contains(all, address) {
+			all = append(all, address)
+		}
 	}
-	return append(slices.Clip(p.located), p.owners)
+	return all
 }
 
 // skip changes from an address that has failed to the next candidate. It returns the number of candidates.
@@ -229,210 +234,4 @@ func (p *peer) logFailure(address string, err error) {
 	}
 	p.t.cfg.Log.Log(p.t.ctx, level, "tcp: peer cannot be reached", "node", p.t.cfg.ID, "peer", p.id, "address", address,
 		"since", p.lost, "error", err)
-}
-
-// outbound is a connection that this node made.
-type outbound struct {
-	raw    net.Conn
-	conn   net.Conn  // raw, or TLS over it
-	ends   time.Time // end of the peer's certificate; zero without TLS
-	reader *frame.Reader
-	silent atomic.Bool // a ping is not answered yet
-}
-
-// connect dials and says hello.
-func (p *peer) connect(ctx context.Context, address string) (*outbound, error) {
-	cfg := &p.t.cfg
-	ctx, cancel := context.WithTimeout(ctx, cfg.HandshakeTimeout)
-	defer cancel()
-	if cfg.TLS != nil {
-		if err := cfg.TLS.Check(cfg.ID); err != nil {
-			return nil, err // more exact than the peer's error for an expired certificate
-		}
-	}
-	raw, err := cfg.Dial(ctx, address)
-	if err != nil {
-		return nil, err
-	}
-	out := &outbound{raw: raw, conn: raw}
-	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
-	if cfg.TLS != nil {
-		secure := tls.Client(raw, p.clientTLS())
-		if err = secure.HandshakeContext(ctx); err == nil {
-			out.ends = secure.ConnectionState().PeerCertificates[0].NotAfter
-		}
-		out.conn = secure
-	}
-	if err == nil {
-		err = p.handshake(out)
-	}
-	if !stop() && err == nil {
-		err = ctx.Err()
-	}
-	if err != nil {
-		_ = raw.Close()
-		if ctx.Err() != nil {
-			err = fmt.Errorf("%w: %w", ctx.Err(), err)
-		}
-		return nil, diagnose.Dialled(err)
-	}
-	return out, nil
-}
-
-func (p *peer) clientTLS() *tls.Config {
-	c := p.t.cfg.TLS.ClientTLS(p.id)
-	c.DynamicRecordSizingDisabled = true // for throughput; a batch is written at once
-	return c
-}
-
-// handshake says hello and reads the response.
-func (p *peer) handshake(out *outbound) error {
-	if _, err := out.conn.Write(frame.New(kindHello, hello{from: p.t.cfg.ID, to: p.id}.encode())); err != nil {
-		return err
-	}
-	out.reader = newReader(out.conn, maxHello)
-	kind, payload, err := out.reader.Next()
-	if err != nil {
-		return err
-	}
-	if kind != kindWelcome {
-		return fmt.Errorf("%w: kind %d in place of welcome", frame.ErrBad, kind)
-	}
-	w, err := decodeWelcome(payload)
-	if err == nil && w.rejection != "" {
-		err = fmt.Errorf("%w: %q", errRejected, w.rejection)
-		if strings.HasPrefix(w.rejection, errOverLimit.Error()) {
-			err = fmt.Errorf("%w: %w", err, coterie.ErrOverloaded)
-		}
-	}
-	return err
-}
-
-// exchange writes the queue, and pings, while another goroutine reads the responses to these, until either fails.
-func (p *peer) exchange(ctx context.Context, out *outbound) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	if id := p.t.cfg.TLS; id != nil {
-		defer id.AfterRevoked(out.conn.(*tls.Conn).ConnectionState(), cancel)()
-	}
-	stop := context.AfterFunc(ctx, func() { _ = out.raw.Close() })
-	defer stop()
-	var listenErr error
-	gone := make(chan struct{})
-	go func() {
-		defer close(gone)
-		listenErr = p.listen(out)
-		_ = out.raw.Close() // this also ends a write in progress
-	}()
-	err := p.write(out, gone)
-	_ = out.raw.Close()
-	<-gone
-	if err == nil || isClosed(err) {
-		err = listenErr
-	}
-	return cmp.Or(context.Cause(ctx), err)
-}
-
-// write writes the queue until a write fails. It returns nil when the connection has ended.
-func (p *peer) write(out *outbound, gone <-chan struct{}) error {
-	c, timeout := &p.t.counters, p.t.cfg.IdleTimeout
-	_ = out.raw.SetDeadline(time.Time{})
-	ticker := time.NewTicker(max(timeout/3, 1))
-	defer ticker.Stop()
-	ready := make(chan struct{}) // stands for wake where there may be more to write
-	close(ready)
-	introduced := false // a ping, which has the number of this process, follows the first payloads
-	for {
-		if !out.ends.IsZero() && time.Now().After(out.ends) {
-			return fmt.Errorf("%w at %s", errExpired, out.ends.UTC().Format(time.RFC3339))
-		}
-		wake := p.queue.wake
-		if b := p.queue.take(); b.frames > 0 {
-			n, err := out.writeAll(b.buf[b.head:], timeout)
-			c.sentBytes.Add(uint64(n))
-			p.queue.recycle(b)
-			if err != nil {
-				c.lost.Add(uint64(b.frames))
-				return err
-			}
-			c.sent.Add(uint64(b.frames))
-			c.writes.Add(1)
-			wake = ready
-			if !introduced {
-				introduced = true
-				if err := out.ask(p.t.ping, timeout); err != nil {
-					return err
-				}
-			}
-		}
-		select {
-		case <-gone:
-			return nil
-		case <-ticker.C:
-			p.queue.trim()
-			if err := out.ask(p.t.ping, timeout); err != nil {
-				return err
-			}
-		case <-wake:
-			if wake != ready {
-				// Yield first, so that other senders can queue their frames too, and one write takes all of them.
-				// Without this, the write would contain only the frame that woke this goroutine. Hosts of many groups
-				// often send at the same moment.
-				runtime.Gosched()
-			}
-		}
-	}
-}
-
-// maxWrite is how much must be written within a deadline.
-const maxWrite = 256 << 10
-
-// writeAll writes a block. A slow peer gets the timeout for each part of the block. A peer that accepts no bytes in that
-// time is given up.
-func (out *outbound) writeAll(block []byte, timeout time.Duration) (written int, err error) {
-	for written < len(block) {
-		_ = out.raw.SetWriteDeadline(time.Now().Add(timeout))
-		n, err := out.conn.Write(block[written:min(written+maxWrite, len(block))])
-		written += n
-		if err != nil {
-			return written, err
-		}
-	}
-	return written, nil
-}
-
-// ask sends a ping, unless the response to an earlier one is awaited.
-func (out *outbound) ask(ping []byte, timeout time.Duration) error {
-	if !out.silent.CompareAndSwap(false, true) {
-		return nil
-	}
-	_ = out.raw.SetReadDeadline(time.Now().Add(timeout))
-	_, err := out.writeAll(ping, timeout)
-	return err
-}
-
-// listen reads the responses to pings until there is an error: the connection's end, or a response that does not come.
-func (p *peer) listen(out *outbound) error {
-	out.reader.Limit = maxHello
-	for {
-		kind, payload, err := out.reader.Next()
-		if err != nil {
-			return err
-		}
-		if kind != kindPong {
-			return fmt.Errorf("%w: kind %d out of place", frame.ErrBad, kind)
-		}
-		_ = out.raw.SetReadDeadline(time.Time{})
-		out.silent.Store(false)
-		response, err := decodePong(payload)
-		if err != nil {
-			return err
-		}
-		if response.maxPayload > 0 {
-			p.most.Store(response.maxPayload)
-		}
-		if response.conflict != "" {
-			p.reportConflict(response.conflict)
-		}
-	}
 }

@@ -62,6 +62,17 @@ func (q *queue) push(head, payload []byte) {
 	q.mu.Unlock()
 }
 
+// moveTo pushes all payloads to another queue.
+func (q *queue) moveTo(other *queue) {
+	for b := q.take(); b.frames > 0; b = q.take() {
+		for rest := b.buf[b.head:]; len(rest) > 0; {
+			size := frame.Size(rest)
+			other.push(nil, rest[frame.HeaderSize:size])
+			rest = rest[size:]
+		}
+	}
+}
+
 func (q *queue) dropAll() {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -41,7 +41,8 @@ type Transport struct {
 	closed         bool
 	handshaking    []*inbound // connections without a complete handshake, oldest first
 	inbound        map[coterie.NodeID]*inbound
-	removedDropped uint64 // frames that the queues of removed peers dropped
+	contacts       map[coterie.NodeID]*queue // the payloads of the first contacts in progress
+	removedDropped uint64                    // frames that first contacts and the queues of removed peers dropped
 }
 
 var (
@@ -64,6 +65,7 @@ func Start(cfg Config) (*Transport, error) {
 		}
 	}
 	t := &Transport{cfg: cfg, listener: listener, process: rand.Uint64() | 1, inbound: make(map[coterie.NodeID]*inbound)}
+	t.contacts = make(map[coterie.NodeID]*queue)
 	t.ping = newPing(t.process)
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	// A node is a peer of itself, so that a broadcast needs no exception.
@@ -99,6 +101,10 @@ func (t *Transport) Addr() net.Addr { return t.listener.Addr() }
 // A payload that was written to a connection that then broke is not sent again. Errors are transport.ErrUnknownPeer,
 // transport.ErrTooLarge, coterie.ErrClosed, and coterie.ErrOverloaded while the peer rejects this node because it has
 // Config.MaxConns connections.
+//
+// An id from [transport.At] reaches the node at that address. Send dials it once, and drops the payload if that fails.
+// The node must be a peer, unless Config.AcceptUnknown is set: then it becomes a peer for a minute. With TLS it may be any
+// node with a valid certificate.
 func (t *Transport) Send(to coterie.NodeID, payload []byte) error {
 	return t.SendParts(to, nil, payload)
 }
@@ -113,7 +119,7 @@ func (t *Transport) SendParts(to coterie.NodeID, head, payload []byte) error {
 	case t.down.Load():
 		return fmt.Errorf("send from %s: %w", t.cfg.ID, coterie.ErrClosed)
 	case p == nil:
-		return fmt.Errorf("send to %q: %w", to, transport.ErrUnknownPeer)
+		return t.contact(to, head, payload)
 	}
 	if most := p.most.Load(); most > 0 && uint64(len(head)+len(payload)) > most {
 		return fmt.Errorf("send %d bytes to %s, whose Config.MaxPayload is %d: %w", len(head)+len(payload), to, most, transport.ErrTooLarge)

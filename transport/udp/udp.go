@@ -159,6 +159,11 @@ func (t *Transport) Send(to coterie.NodeID, payload []byte) error {
 	p := t.peers[to]
 	t.mu.RUnlock()
 	address, first := transport.AddressOf(to)
+	if p == nil && first {
+		if _, err := netip.ParseAddrPort(address); err == nil {
+			p = newPeer(to, address) // not stored: it has no lookup to remember, and nobody would remove it
+		}
+	}
 	switch {
 	case p == nil && (!first || t.SetPeer(to, address) != nil):
 		return fmt.Errorf("send to %q: %w", to, transport.ErrUnknownPeer)
@@ -305,12 +310,16 @@ func (t *Transport) Receive(handle func(from coterie.NodeID, payload []byte)) {
 	}
 }
 
-// Peer returns the address of a peer as Config.Peers or SetPeer gave it, empty if the peer is unknown.
+// Peer returns the address of a peer as Config.Peers or SetPeer gave it, or the address in an id from transport.At. It is
+// empty if the peer is unknown.
 func (t *Transport) Peer(id coterie.NodeID) (address string) {
 	t.mu.RLock()
 	p := t.peers[id]
 	t.mu.RUnlock()
 	if p == nil {
+		if address, ok := transport.AddressOf(id); ok {
+			return address
+		}
 		return ""
 	}
 	p.mu.Lock()
