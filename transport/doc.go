@@ -80,6 +80,7 @@
 //   - [PeerSetter]: the transport gets the addresses of members that join or move, or for which Send returns [ErrUnknownPeer].
 //   - [PeerBook]: when a member is removed, its address is deleted, or reset to the address that you configured.
 //   - [PeerLocator]: the transport gets several addresses of a peer, and tries them in turn.
+//   - [DepartureSetter]: the transport learns which peers have failed or left, and dials them less often.
 //   - [Listener]: package swim needs no Config.Address. A Mux channel does not implement it.
 //   - [PeerWatcher]: a closed connection starts an election before the timeout.
 //   - [PartsSender]: a Mux does not copy payloads.

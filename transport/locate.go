@@ -49,6 +49,14 @@ type PeerBook interface {
 	Peer(id coterie.NodeID) (address string)
 }
 
+// DepartureSetter is an optional interface of a transport that keeps dialling while payloads wait for a peer. A membership
+// protocol tells it which peers have failed or left. Packages tcp and udp implement it, and so does a Mux channel.
+type DepartureSetter interface {
+	// SetDeparted marks a known peer as departed, or as present again. The transport may dial a departed peer less often, but
+	// keeps its addresses and its queued payloads. SetDeparted must not block.
+	SetDeparted(id coterie.NodeID, departed bool)
+}
+
 // Listener is an optional interface of a transport that knows its own address. Packages tcp and udp implement it.
 type Listener interface {
 	Addr() net.Addr
@@ -150,6 +158,13 @@ func (c *channel) Peer(id coterie.NodeID) string {
 		return book.Peer(id)
 	}
 	return ""
+}
+
+// SetDeparted implements [DepartureSetter]. The mark applies to all channels.
+func (c *channel) SetDeparted(id coterie.NodeID, departed bool) {
+	if below, ok := c.mux.below.(DepartureSetter); ok && !c.closed.Load() {
+		below.SetDeparted(id, departed)
+	}
 }
 
 // release withdraws the addresses of a closed channel.

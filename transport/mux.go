@@ -46,8 +46,8 @@ type Gatherer = PartsSender
 // are dropped and counted. A channel costs a few hundred bytes and no goroutine, so ten thousand Raft groups may share
 // a connection.
 //
-// A channel forwards the optional interfaces [PeerWatcher], [PeerLocator] and [PeerBook] to the underlying transport. A
-// peer keeps an address while any open channel has that address. A channel is also a [SideCarrier].
+// A channel forwards the optional interfaces [PeerWatcher], [PeerLocator], [PeerBook] and [DepartureSetter] to the underlying
+// transport. A peer keeps an address while any open channel has that address. A channel is also a [SideCarrier].
 //
 // The Mux adds a header of 2 to 11 bytes to each payload. That costs one copy, unless the underlying transport is a
 // [PartsSender].

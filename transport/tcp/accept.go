@@ -114,7 +114,9 @@ func (t *Transport) serve(in *inbound) {
 		t.counters.accepted.Add(1)
 		t.log("tcp: accepted", in, nil)
 		if p := (*t.peers.Load())[in.from]; p != nil {
+			p.mu.Lock()
 			p.hurry() // it is there again
+			p.mu.Unlock()
 		}
 		err = in.why(t.read(in))
 		t.counters.countStream(err)

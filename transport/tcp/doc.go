@@ -44,5 +44,5 @@
 // connection of its own. One goroutine for each peer writes all queued messages at once, so that many messages share a
 // system call. While there is no connection, the node tries again, with growing pauses and jitter. An incoming
 // connection from the peer shortens the pause. If a peer has several addresses ([Transport.LocatePeer]), the node dials
-// them in turn.
+// them in turn. A peer that has failed or left is dialled rarely: see [Transport.SetDeparted], which package swim calls.
 package tcp

@@ -22,7 +22,7 @@ type peer struct {
 	t       *Transport
 	id      coterie.NodeID
 	queue   *queue
-	running atomic.Bool // the goroutine was started
+	running atomic.Bool // the goroutine runs
 	// unwanted is set when LocatePeer has left only the owner's address. The next failure then drops the queue, because a
 	// removed node would otherwise be dialled forever.
 	unwanted atomic.Bool
@@ -33,7 +33,8 @@ type peer struct {
 	most atomic.Uint64         // bytes of a payload that the peer takes; 0 if that is not known
 	full atomic.Pointer[error] // why the peer rejected the last connection, if it has too many; nil else
 
-	lost time.Time // since when no connection could be made, zero while there is one; used by the peer's goroutine
+	lost     time.Time // since when no connection could be made, zero while there is one; used by the peer's goroutine
+	failures int       // pauses since the last lasting connection; used by the peer's goroutine
 
 	expiry *time.Timer // withdraws contacted; guarded by t.mu
 
@@ -43,6 +44,9 @@ type peer struct {
 	located   []string           // the addresses from LocatePeer
 	contacted string             // the address from a recent first contact; may be empty
 	leave     context.CancelFunc // ends the current connection or attempt
+	departed  time.Time          // when SetDeparted marked the peer; zero without the mark
+	hurried   bool               // hurry was called since the last dial began
+	alarm     *time.Timer        // starts the goroutine after a rest; nil if there is no rest
 }
 
 func newPeer(t *Transport, id coterie.NodeID, address string) *peer {
@@ -112,8 +116,12 @@ func (p *peer) use(address string) {
 	p.hurry()
 }
 
-// hurry ends a pause between attempts to connect.
+// hurry ends a pause between attempts to connect, or a rest. The caller holds p.mu.
 func (p *peer) hurry() {
+	p.hurried = true
+	if p.alarm != nil {
+		p.alarm.Reset(0)
+	}
 	select {
 	case p.rush <- struct{}{}:
 	default:
@@ -126,52 +134,48 @@ func (p *peer) attempt() (context.Context, context.CancelFunc, string) {
 	defer p.mu.Unlock()
 	ctx, cancel := context.WithCancel(p.ctx)
 	p.leave = cancel
+	p.hurried = false
+	p.stopAlarm()
 	return ctx, cancel, p.address
 }
 
-// run connects when there is something to send, writes, and connects again when that fails.
+// run connects, writes, and connects again when that fails. It ends when there is no connection and no dial is due.
 func (p *peer) run() {
 	defer p.t.wg.Done()
-	defer p.stop()
-	failures, skipped := 0, 0
-	for p.awaitWork() {
+	for {
+		tried := p.queue.pushed()
+		p.tryCandidates()
+		if p.park(tried) {
+			return
+		}
+	}
+}
+
+// tryCandidates dials each address once, uses a connection until it breaks, and then pauses.
+func (p *peer) tryCandidates() {
+	for skipped := 1; p.ctx.Err() == nil && !p.queue.empty(); skipped++ {
 		ctx, cancel, address := p.attempt()
 		began := time.Now()
 		connected, err := p.connectAndWrite(ctx, address)
 		moved := ctx.Err() != nil
 		cancel()
-		if p.ctx.Err() != nil {
-			return
-		}
 		if moved || time.Since(began) > p.t.cfg.MaxBackoff {
-			failures = 0 // only a connection that lasts resets the count
+			p.failures = 0 // only a connection that lasts resets the count
 		}
 		if moved {
-			continue
+			return
 		}
 		p.logFailure(address, err)
-		if skipped++; !connected && skipped < p.skip(address) {
-			continue // each candidate is dialled once between two pauses
+		if !connected && skipped < p.skip(address) {
+			continue
 		}
-		skipped = 0
 		if p.unwanted.Swap(false) {
 			p.queue.dropAll()
 		}
-		p.pause(failures)
-		failures++
+		p.pause(p.failures)
+		p.failures++
+		return
 	}
-}
-
-// awaitWork returns true when there is something to send, false when the peer is removed.
-func (p *peer) awaitWork() bool {
-	for p.queue.empty() {
-		select {
-		case <-p.queue.wake:
-		case <-p.ctx.Done():
-			return false
-		}
-	}
-	return p.ctx.Err() == nil
 }
 
 // pause waits before the next attempt. The pause grows with each failure. It has jitter, so that the peers of a
@@ -229,7 +233,10 @@ func (p *peer) logFailure(address string, err error) {
 	}
 	level := slog.LevelDebug
 	lasts := errors.Is(err, errRejected) || diagnose.Certain(err) || time.Since(p.lost) >= 3*p.t.cfg.MaxBackoff
-	if lasts && p.t.notices.Due("reach "+string(p.id)) {
+	p.mu.Lock()
+	expected := p.rest() > 0 // a peer that departed long ago is no news
+	p.mu.Unlock()
+	if lasts && !expected && p.t.notices.Due("reach "+string(p.id)) {
 		level = slog.LevelWarn
 	}
 	p.t.cfg.Log.Log(p.t.ctx, level, "tcp: peer cannot be reached", "node", p.t.cfg.ID, "peer", p.id, "address", address,

@@ -19,6 +19,7 @@ type queue struct {
 	blocks  []block // oldest first; each has a frame at least
 	bytes   int     // in blocks
 	dropped uint64  // frames, ever
+	pushes  uint64  // frames, ever
 	spare   [][]byte
 	asleep  bool // the writer waits for wake
 }
@@ -51,6 +52,7 @@ func (q *queue) push(head, payload []byte) {
 	last := &q.blocks[len(q.blocks)-1]
 	last.buf = frame.Append(last.buf, kindData, sum, head, payload)
 	last.frames++
+	q.pushes++
 	q.bytes += size
 	if q.asleep {
 		q.asleep = false
@@ -141,6 +143,20 @@ func (q *queue) trim() {
 		clear(q.spare[1:])
 		q.spare = q.spare[:1]
 	}
+}
+
+// releaseSpare releases the buffers that wait for reuse.
+func (q *queue) releaseSpare() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.spare = nil
+}
+
+// pushed returns the number of frames that were ever pushed.
+func (q *queue) pushed() uint64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.pushes
 }
 
 // empty reports whether the queue is empty. If so, wake signals the next push.

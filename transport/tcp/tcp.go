@@ -17,8 +17,8 @@ import (
 	"github.com/coterie-go/coterie/transport"
 )
 
-// Transport is a node's coterie.Transport over TCP. It owns one goroutine that accepts, one for each peer to which
-// something was ever sent, and one for each connection in each direction. All have ended when Close returns. Every
+// Transport is a node's coterie.Transport over TCP. It owns one goroutine that accepts, one for each peer that it
+// dials or writes to, and one for each connection in each direction. All have ended when Close returns. Every
 // method is safe for concurrent use.
 type Transport struct {
 	cfg      Config
@@ -236,7 +236,7 @@ func (t *Transport) remove(p *peer) {
 	peers := maps.Clone(*t.peers.Load())
 	delete(peers, p.id)
 	t.peers.Store(&peers)
-	p.stop()
+	p.close()
 	t.removedDropped += p.queue.droppedFrames()
 	if in := t.inbound[p.id]; in != nil && !t.cfg.AcceptUnknown {
 		in.cut(errStranger)
@@ -264,6 +264,9 @@ func (t *Transport) Close() error {
 	}
 	for _, in := range t.inbound {
 		in.cut(coterie.ErrClosed)
+	}
+	for _, p := range *t.peers.Load() {
+		p.close()
 	}
 	t.mu.Unlock()
 	t.cancel()

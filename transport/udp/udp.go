@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"net"
 	"net/netip"
 	"sync"
@@ -31,10 +32,14 @@ type Transport struct {
 	wg     sync.WaitGroup // counts all goroutines
 	down   atomic.Bool
 
-	mu       sync.RWMutex // guards the fields below
-	peers    map[coterie.NodeID]*peer
-	speakers map[coterie.NodeID]*sync.Mutex // held while the handler runs for a node: it may come by both ways; never deleted
-	closed   bool
+	// A node's payloads may come by both ways, so its lock is held while the handler runs. Nodes share the locks by a hash,
+	// so that past nodes cost no memory.
+	speakers [256]sync.Mutex
+	hashSeed maphash.Seed
+
+	mu     sync.RWMutex // guards the fields below
+	peers  map[coterie.NodeID]*peer
+	closed bool
 }
 
 // packetConn is a *net.UDPConn, or a replacement in a test.
@@ -53,6 +58,7 @@ type peer struct {
 	at        netip.AddrPort // not valid while it is unknown
 	resolved  time.Time      // when at became known, of a host name; zero if address is an IP
 	resolving bool
+	departed  bool        // the mark of SetDeparted
 	stream    time.Time   // when the stream was last sent to; zero if it is not open
 	idle      *time.Timer // closes it
 }
@@ -73,7 +79,7 @@ func Start(cfg Config) (*Transport, error) {
 	}
 	t := &Transport{
 		cfg: cfg, conn: conn,
-		peers: make(map[coterie.NodeID]*peer), speakers: make(map[coterie.NodeID]*sync.Mutex),
+		peers: make(map[coterie.NodeID]*peer), hashSeed: maphash.MakeSeed(),
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.peers[cfg.ID] = newPeer(cfg.ID, ownAddress(conn.LocalAddr()))
@@ -265,43 +271,6 @@ func lookUp(ctx context.Context, address string) (netip.AddrPort, error) {
 
 func unmap(at netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(at.Addr().Unmap(), at.Port()) }
 
-// sendStream sends by the stream.
-func (t *Transport) sendStream(p *peer, payload []byte) error {
-	book, ok := t.cfg.Stream.(transport.PeerSetter)
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if ok && p.stream.IsZero() && p.id != t.cfg.ID {
-		if err := book.SetPeer(p.id, p.address); err != nil {
-			return fmt.Errorf("udp: %w", err)
-		}
-	}
-	if err := t.cfg.Stream.Send(p.id, payload); err != nil {
-		return err
-	}
-	p.stream = time.Now()
-	if t.cfg.StreamIdle > 0 && p.idle == nil && p.id != t.cfg.ID {
-		p.idle = time.AfterFunc(t.cfg.StreamIdle, func() { t.closeIdle(p) })
-	}
-	t.counters.streamed.Add(1)
-	return nil
-}
-
-// closeIdle closes a stream that was not used for StreamIdle.
-func (t *Transport) closeIdle(p *peer) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.idle == nil || p.stream.IsZero() {
-		return
-	}
-	if left := t.cfg.StreamIdle - time.Since(p.stream); left > 0 {
-		p.idle.Reset(left)
-		return
-	}
-	_ = t.cfg.Stream.(transport.PeerSetter).SetPeer(p.id, "") // it can only be closed
-	p.stream, p.idle = time.Time{}, nil
-	t.counters.idleStreams.Add(1)
-}
-
 // Receive sets the handler for payloads that arrive, by either way, as coterie.Transport says.
 func (t *Transport) Receive(handle func(from coterie.NodeID, payload []byte)) {
 	t.inlet.Set(handle)
@@ -417,16 +386,13 @@ func (t *Transport) take(datagram []byte) {
 func (t *Transport) deliver(from coterie.NodeID, payload []byte) {
 	t.mu.RLock()
 	known := t.peers[from] != nil
-	speaker := t.speakers[from]
 	t.mu.RUnlock()
 	if t.cfg.RefuseUnknown && !known {
 		t.counters.strangers.Add(1)
 		return
 	}
 	if t.cfg.Stream != nil {
-		if speaker == nil {
-			speaker = t.speaker(from)
-		}
+		speaker := t.speaker(from)
 		speaker.Lock()
 		defer speaker.Unlock()
 	}
@@ -435,23 +401,9 @@ func (t *Transport) deliver(from coterie.NodeID, payload []byte) {
 	}
 }
 
-// maxSpeakers bounds the locks; the nodes beyond it share one. A node keeps its first lock. With a second lock, the
-// handler could be called for the node while the previous call is running.
-const maxSpeakers = 1 << 16
-
+// speaker returns the lock of a node, which never changes.
 func (t *Transport) speaker(from coterie.NodeID) *sync.Mutex {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	s := t.speakers[from]
-	if s == nil && len(t.speakers) >= maxSpeakers {
-		from = ""
-		s = t.speakers[from]
-	}
-	if s == nil {
-		s = new(sync.Mutex)
-		t.speakers[from] = s
-	}
-	return s
+	return &t.speakers[maphash.String(t.hashSeed, string(from))%uint64(len(t.speakers))]
 }
 
 // Close closes the socket and the stream, and waits for all goroutines and calls of the handler. Closing twice is

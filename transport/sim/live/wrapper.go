@@ -48,6 +48,13 @@ func (w wrapper) SetPeer(id coterie.NodeID, address string) error {
 	return nil
 }
 
+// SetDeparted implements [transport.DepartureSetter], if the wrapped transport does.
+func (w wrapper) SetDeparted(id coterie.NodeID, departed bool) {
+	if below, ok := w.below.(transport.DepartureSetter); ok {
+		below.SetDeparted(id, departed)
+	}
+}
+
 // Peer returns the address of a peer, if the wrapped transport knows it.
 func (w wrapper) Peer(id coterie.NodeID) (address string) {
 	if book, ok := w.below.(interface{ Peer(coterie.NodeID) string }); ok {
