@@ -3,6 +3,7 @@ package swim
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -152,7 +153,7 @@ func (c *Core) sendView(to coterie.NodeID, reply bool) {
 	head := len(c.packet)
 	for _, m := range all {
 		before := len(c.packet)
-		c.addMember(m)
+		c.addToView(m)
 		if len(c.packet) <= most || before == head {
 			continue
 		}
@@ -162,7 +163,7 @@ func (c *Core) sendView(to coterie.NodeID, reply bool) {
 		}
 		c.sendWhole(to)
 		c.packet = c.packet[:head]
-		c.addMember(m)
+		c.addToView(m)
 	}
 	if reply { // the last part asks for the reply, because only then the receiver knows which records it can add
 		c.packet[head-9] = 1
@@ -170,6 +171,15 @@ func (c *Core) sendView(to coterie.NodeID, reply bool) {
 	c.sendWhole(to)
 	if cap(c.packet) > viewPart/4 {
 		c.packet = nil // releases the buffer, which is rarely that large
+	}
+}
+
+// addToView appends the record of a member, with its age if the member is unreachable. Suppose that no process lives for
+// ForgetAfter. Without the age, each new member would start that time again, and pass the record to its successors forever.
+func (c *Core) addToView(m *member) {
+	c.addMember(m)
+	if m.state == membership.Unreachable {
+		c.packet = appendAge(c.packet, time.Duration(c.now-m.since))
 	}
 }
 

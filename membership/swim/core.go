@@ -315,7 +315,8 @@ const maxMembers = 1 << 17
 
 // meet adds a member that was unknown.
 func (c *Core) meet(r *record, from coterie.NodeID, how source) {
-	if how != byGossip && r.state > membership.Unreachable {
+	givenUp := r.state > membership.Unreachable || r.age >= c.cfg.ForgetAfter
+	if how != byGossip && givenUp {
 		return // a member that was given up is not news: members would remind each other of it forever
 	}
 	if c.table.count >= maxMembers {
@@ -323,7 +324,7 @@ func (c *Core) meet(r *record, from coterie.NodeID, how source) {
 		return
 	}
 	m := c.insert(r)
-	m.state, m.since = r.state, c.now
+	m.state, m.since = r.state, c.now-int64(r.age)
 	if !m.up() {
 		c.unreachable.track(m)
 		m.tidy()

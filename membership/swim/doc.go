@@ -24,7 +24,7 @@
 //	}
 //	err = b.Leave(ctx) // without Leave, the others report b as failed after Close
 //
-// If the transport listens on all interfaces, set Config.Address to the "host:port" to advertise.
+// If the transport listens on all interfaces, or is a channel of a Mux, set Config.Address to the "host:port" to advertise.
 //
 // # Tasks
 //
@@ -39,6 +39,16 @@
 //   - Encrypt packets and rotate keys: Keys in [Config], and [Node.SetKeys].
 //   - Stop retrying a failed member: [Node.Remove].
 //   - Run the protocol in the simulator: [NewCore].
+//
+// # Pods behind one DNS name
+//
+// Give each pod the seed transport.At("name:7946"), its own IP address in Config.Address, and a Config.Group. On package tcp,
+// set AcceptUnknown. A Node resolves the name with [net.DefaultResolver] if its transport is a [transport.PeerBook], as udp,
+// tcp and a Mux channel are. It calls the addresses that no live member advertises. It repeats this after the join, so
+// separate groups merge.
+//
+// If readiness waits for [Node.Join], the name must also list pods that are not ready. Otherwise the first pod waits forever.
+// In Kubernetes, use a headless Service with publishNotReadyAddresses.
 //
 // # Guarantees
 //
@@ -97,6 +107,12 @@
 //   - Gossiping one change costs a member 4 * ceil(log10(n+1)) records of about 40 bytes.
 //   - Comparing member lists costs one small packet every SyncInterval. The full list (40 n bytes) is sent only if the
 //     lists differ.
+//   - In each RetryInterval, about 8 members of a group resolve a seed's name. A lookup calls at most 64 new addresses,
+//     4 earlier addresses and one known member.
+//   - A crashed member is forgotten after about twice ForgetAfter, however often the other members are replaced. Members of
+//     releases up to 4 restart that time when they join.
+//   - On package tcp, a member that failed or left over a minute ago is dialled less and less often. If it returns and
+//     contacts nobody, the retries of RetryInterval find it.
 //   - A datagram-only transport supports groups of any size. Member lists are then sent in packets of at most MaxPacket,
 //     64 at a time. Metadata that is much larger than that spreads slowly.
 //

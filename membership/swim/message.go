@@ -1,8 +1,10 @@
 package swim
 
 import (
+	"encoding/binary"
 	"fmt"
 	"math"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -21,7 +23,7 @@ const (
 	kindUser     = 8  // a broadcast of the application
 	kindMetaGet  = 9  // asks for metadata from an offset on
 	kindMetaPart = 10 // a part of metadata
-	kindPadding  = 11 // bytes that make a packet too large for a datagram; first in its packet, the note of the next ack
+	kindPadding  = 11 // bytes that make a packet too large for a datagram; first in its packet, the note of the next ack; see also appendAge
 )
 
 // message is one decoded message. Its slices are parts of the packet.
@@ -48,6 +50,7 @@ type record struct {
 	metaSum  uint64 // the checksum of metadata that is not in the record
 	meta     []byte // if inline
 	inline   bool
+	age      time.Duration // how long the member has been unreachable; 0 if the sender does not say
 }
 
 // inlineMeta is the most bytes of metadata in a record; larger metadata is fetched.
@@ -101,6 +104,18 @@ func appendPadded(b []byte, kind byte, number uint64, size int) []byte {
 	return wire.AppendBytes(b, make([]byte, size))
 }
 
+// appendAge appends the age of the preceding record, in milliseconds. It travels as padding, which releases up to 4 skip.
+// It is rounded up, so that a record does not get younger from member to member.
+func appendAge(b []byte, age time.Duration) []byte {
+	return wire.AppendBytes(append(b, kindPadding), binary.AppendUvarint(nil, uint64(age.Milliseconds())+1))
+}
+
+// readAge returns the age in the padding behind a record, or 0 for other bytes.
+func readAge(padding []byte) time.Duration {
+	milliseconds, _ := binary.Uvarint(padding)
+	return time.Duration(min(milliseconds, uint64(math.MaxInt64/time.Millisecond))) * time.Millisecond
+}
+
 func appendPingReq(b []byte, number uint64, target string) []byte {
 	return wire.AppendString(appendProbe(b, kindPingReq, number), target)
 }
@@ -140,6 +155,7 @@ func decode(into []message, packet []byte) ([]message, error) {
 			padding := r.Bytes()
 			if n := len(into) - 1; n > 0 {
 				into[n-1].padded = true
+				into[n-1].rec.age = readAge(padding)
 			} else if len(padding) <= MaxNote {
 				note = padding
 			}

@@ -2,6 +2,8 @@ package swim
 
 import (
 	"cmp"
+	"errors"
+	"net"
 	"net/netip"
 	"slices"
 	"time"
@@ -84,7 +86,7 @@ func (c *Core) resolved(now time.Time, seed coterie.NodeID, addresses []string, 
 	n.err = err
 	if err == nil {
 		c.setEndpoints(n, addresses)
-	} else if len(n.endpoints) == 0 {
+	} else if len(n.endpoints) == 0 || isNotFound(err) {
 		address, _ := transport.AddressOf(seed)
 		c.setEndpoints(n, []string{address}) // the transport may know names that DNS does not
 	}
@@ -99,6 +101,12 @@ func (c *Core) resolved(now time.Time, seed coterie.NodeID, addresses []string, 
 	if c.isFirst() {
 		c.out.Emit(admitted{by: seed, inc: c.self.inc, forSeeds: true})
 	}
+}
+
+// isNotFound tells a name without records from an outage of DNS, during which the previous addresses stay in use.
+func isNotFound(err error) bool {
+	var failure *net.DNSError
+	return errors.As(err, &failure) && failure.IsNotFound
 }
 
 // setEndpoints replaces the addresses of a name. An address that stays keeps its state.

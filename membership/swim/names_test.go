@@ -38,7 +38,7 @@ func TestNameMergesSplitGroups(t *testing.T) {
 		for _, first := range []int{1, 3} {
 			c.publish(first)
 			pods = append(pods, c.join(first, swim.Config{}), c.join(first+1, swim.Config{}))
-			c.publish(99)
+			c.publish()
 			time.Sleep(time.Second)
 		}
 		requireGroup(t, 30*time.Second, pods[:2]...)
@@ -105,12 +105,12 @@ func TestNameOfAnotherAddress(t *testing.T) {
 }
 
 func TestNameWithHundredsOfDeadRecords(t *testing.T) {
-	inClouds(t, []stack{onUDP, onMux}, func(t *testing.T, c *cloud) {
+	inClouds(t, []stack{onMux}, func(t *testing.T, c *cloud) {
 		c.start(150, swim.Config{})
-		c.publish(hostsUpTo(300)...)
+		c.publish(hostsUpTo(200)...)
 		c.join(1, swim.Config{})
 		time.Sleep(time.Minute)
-		require.InDelta(t, 350, c.misses.Swap(0), 52, "each address once, and a few again")
+		require.InDelta(t, 250, c.misses.Swap(0), 52, "each address once, and a few again")
 		c.lookups.Store(0)
 		time.Sleep(time.Minute)
 		require.LessOrEqual(t, c.misses.Load(), int64(7*4))

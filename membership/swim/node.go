@@ -89,16 +89,25 @@ func (r router) Send(to coterie.NodeID, payload []byte) error {
 	if !ok || !errors.Is(err, transport.ErrUnknownPeer) {
 		return err
 	}
-	address := ""
+	address, departed := "", false
 	r.core.do(func(c *Core) {
 		if m := c.table.get(string(to)); m != nil {
 			address = m.address()
+			departed = !m.up()
 		}
 	})
 	if address == "" || book.SetPeer(to, address) != nil {
 		return err
 	}
+	setDeparted(r.Transport, to, departed)
 	return r.Transport.Send(to, payload)
+}
+
+// setDeparted tells a transport whether a member has failed or left, so that the transport can save dials.
+func setDeparted(t coterie.Transport, id coterie.NodeID, departed bool) {
+	if t, ok := t.(transport.DepartureSetter); ok {
+		t.SetDeparted(id, departed)
+	}
 }
 
 // Start starts a member. The member contacts Config.Seeds in the background until one responds. Without seeds it waits
@@ -174,6 +183,7 @@ func (n *Node) handle(event any) {
 			case e.Member.Address != "":
 				_ = book.SetPeer(e.Member.ID, e.Member.Address) // an invalid address stays unused
 			}
+			setDeparted(t, e.Member.ID, e.Member.State > membership.Suspect)
 		}
 		n.feed.Publish(e)
 	case Message:
@@ -201,6 +211,7 @@ func (n *Node) handle(event any) {
 	case tried:
 		if m, ok := n.Member(e.id); ok {
 			n.detour(e.id, m.Address)
+			setDeparted(t, e.id, m.State > membership.Suspect) // a member that was never up here has had no event
 		}
 	case Goodbye:
 		n.mu.Lock()
