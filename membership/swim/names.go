@@ -2,8 +2,6 @@ package swim
 
 import (
 	"cmp"
-	"errors"
-	"net"
 	"net/netip"
 	"slices"
 	"time"
@@ -17,7 +15,7 @@ import (
 // Bounds on the cost of a DNS name with many records.
 const (
 	fewCalls     = 4  // addresses that the first lookup calls, and addresses that any lookup calls again
-	manyCalls    = 64 // new addresses that one lookup calls at most
+	manyCalls    = 64 // new addresses that a lookup calls at most
 	groupLookups = 8  // expected lookups of a name in each RetryInterval, by all members of a large group together
 	aloneRounds  = 3  // rounds of joining before a member believes that it is the first
 )
@@ -80,13 +78,13 @@ func (c *Core) refreshNames() {
 }
 
 // resolved takes the result of a lookup, and calls some of the addresses.
-func (c *Core) resolved(now time.Time, seed coterie.NodeID, addresses []string, err error) {
+func (c *Core) resolved(now time.Time, seed coterie.NodeID, addresses []string, notFound bool, err error) {
 	c.advance(now)
 	n := c.name(seed)
 	n.err = err
 	if err == nil {
 		c.setEndpoints(n, addresses)
-	} else if len(n.endpoints) == 0 || isNotFound(err) {
+	} else if len(n.endpoints) == 0 || notFound {
 		address, _ := transport.AddressOf(seed)
 		c.setEndpoints(n, []string{address}) // the transport may know names that DNS does not
 	}
@@ -101,12 +99,6 @@ func (c *Core) resolved(now time.Time, seed coterie.NodeID, addresses []string, 
 	if c.isFirst() {
 		c.out.Emit(admitted{by: seed, inc: c.self.inc, forSeeds: true})
 	}
-}
-
-// isNotFound tells a name without records from an outage of DNS, during which the previous addresses stay in use.
-func isNotFound(err error) bool {
-	var failure *net.DNSError
-	return errors.As(err, &failure) && failure.IsNotFound
 }
 
 // setEndpoints replaces the addresses of a name. An address that stays keeps its state.

@@ -2,6 +2,7 @@ package swim
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -48,7 +49,7 @@ func (n *Node) resolve(seed coterie.NodeID) {
 		}
 		<-r.started
 		_ = n.do(r.ctx, "resolve", func(now time.Time, c *Core) error { // fails only if the node has stopped
-			c.resolved(now, seed, addresses, err)
+			c.resolved(now, seed, addresses, isNotFound(err), err)
 			return nil
 		})
 	})
@@ -83,6 +84,12 @@ func (r *resolver) lookUp(name string) ([]string, error) {
 	}
 	slices.Sort(addresses)
 	return slices.Compact(addresses), nil
+}
+
+// isNotFound tells a name without records from an outage of DNS, during which the previous addresses stay in use.
+func isNotFound(err error) bool {
+	var failure *net.DNSError
+	return errors.As(err, &failure) && failure.IsNotFound
 }
 
 // close ends the lookups. The host must have stopped, so that it starts no more.
