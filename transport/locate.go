@@ -4,6 +4,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/coterie-go/coterie"
 )
@@ -52,9 +53,9 @@ type PeerBook interface {
 // DepartureSetter is an optional interface of a transport that keeps dialling while payloads wait for a peer. A membership
 // protocol tells it which peers have failed or left. Packages tcp and udp implement it, and so does a Mux channel.
 type DepartureSetter interface {
-	// SetDeparted marks a known peer as departed, or as present again. The transport may dial a departed peer less often, but
-	// keeps its addresses and its queued payloads. SetDeparted must not block.
-	SetDeparted(id coterie.NodeID, departed bool)
+	// SetDeparted marks a known peer as departed since a time. The zero time marks it as present again. The transport may dial
+	// a departed peer less often, but keeps its addresses and its queued payloads. SetDeparted must not block.
+	SetDeparted(id coterie.NodeID, since time.Time)
 }
 
 // Listener is an optional interface of a transport that knows its own address. Packages tcp and udp implement it.
@@ -161,9 +162,9 @@ func (c *channel) Peer(id coterie.NodeID) string {
 }
 
 // SetDeparted implements [DepartureSetter]. The mark applies to all channels.
-func (c *channel) SetDeparted(id coterie.NodeID, departed bool) {
+func (c *channel) SetDeparted(id coterie.NodeID, since time.Time) {
 	if below, ok := c.mux.below.(DepartureSetter); ok && !c.closed.Load() {
-		below.SetDeparted(id, departed)
+		below.SetDeparted(id, since)
 	}
 }
 

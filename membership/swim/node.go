@@ -89,24 +89,23 @@ func (r router) Send(to coterie.NodeID, payload []byte) error {
 	if !ok || !errors.Is(err, transport.ErrUnknownPeer) {
 		return err
 	}
-	address, departed := "", false
-	r.core.do(func(c *Core) {
-		if m := c.table.get(string(to)); m != nil {
-			address = m.address()
-			departed = !m.up()
-		}
-	})
-	if address == "" || book.SetPeer(to, address) != nil {
+	var m membership.Member[[]byte]
+	r.core.do(func(c *Core) { m, _ = c.Member(to) })
+	if m.Address == "" || book.SetPeer(to, m.Address) != nil {
 		return err
 	}
-	setDeparted(r.Transport, to, departed)
+	setDeparted(r.Transport, m)
 	return r.Transport.Send(to, payload)
 }
 
 // setDeparted tells a transport whether a member has failed or left, so that the transport can save dials.
-func setDeparted(t coterie.Transport, id coterie.NodeID, departed bool) {
+func setDeparted(t coterie.Transport, m membership.Member[[]byte]) {
+	var since time.Time
+	if m.State > membership.Suspect {
+		since = m.Since
+	}
 	if t, ok := t.(transport.DepartureSetter); ok {
-		t.SetDeparted(id, departed)
+		t.SetDeparted(m.ID, since)
 	}
 }
 
@@ -183,7 +182,7 @@ func (n *Node) handle(event any) {
 			case e.Member.Address != "":
 				_ = book.SetPeer(e.Member.ID, e.Member.Address) // an invalid address stays unused
 			}
-			setDeparted(t, e.Member.ID, e.Member.State > membership.Suspect)
+			setDeparted(t, e.Member)
 		}
 		n.feed.Publish(e)
 	case Message:
@@ -211,7 +210,7 @@ func (n *Node) handle(event any) {
 	case tried:
 		if m, ok := n.Member(e.id); ok {
 			n.detour(e.id, m.Address)
-			setDeparted(t, e.id, m.State > membership.Suspect) // a member that was never up here has had no event
+			setDeparted(t, m) // a member that was never up here has had no event
 		}
 	case Goodbye:
 		n.mu.Lock()

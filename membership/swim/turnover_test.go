@@ -55,11 +55,13 @@ func TestTurnoverLeavesNoDialsAndNoPeers(t *testing.T) {
 		}
 		time.Sleep(30 * time.Minute)
 		c.misses.Store(0)
+		fresh := c.join(12, swim.Config{}) // inherits the crashed pods
 		time.Sleep(time.Minute)
-		require.Less(t, c.misses.Load(), int64(20))
-		require.Less(t, dialingGoroutines(), 4, "only while a retry is in progress")
+		require.Less(t, c.misses.Load(), int64(30))
+		fresh.crash()
+		require.Less(t, dialingGoroutines(), 5, "only while a retry is in progress")
 		departed := first.Members()[1:]
-		time.Sleep(2 * time.Hour)
+		time.Sleep(3 * time.Hour)
 		require.Zero(t, dialingGoroutines())
 		for _, book := range first.books {
 			for _, m := range departed {

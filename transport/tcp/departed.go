@@ -17,7 +17,7 @@ const (
 // SetDeparted implements transport.DepartureSetter. The peer keeps its addresses and its queue. After a minute, the dials
 // for queued payloads become rarer, down to one in ten minutes, and no goroutine waits between them. A Send, a new address
 // and a connection from the peer each cause a dial, as for any peer.
-func (t *Transport) SetDeparted(id coterie.NodeID, departed bool) {
+func (t *Transport) SetDeparted(id coterie.NodeID, since time.Time) {
 	p := (*t.peers.Load())[id]
 	if p == nil {
 		return
@@ -25,9 +25,9 @@ func (t *Transport) SetDeparted(id coterie.NodeID, departed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
-	case departed && p.departed.IsZero():
-		p.departed = time.Now()
-	case !departed && !p.departed.IsZero():
+	case p.departed.IsZero(): // a second mark does not restart the absence
+		p.departed = since
+	case since.IsZero():
 		p.departed = time.Time{}
 		p.hurry()
 	}

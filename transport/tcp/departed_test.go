@@ -14,7 +14,7 @@ func TestDepartedPeerGetsItsPayloads(t *testing.T) {
 		"send":       func(a, _ *Transport) { _ = a.Send("b", nil) },
 		"connection": func(_, b *Transport) { _ = b.Send("a", nil) },
 		"address":    func(a, _ *Transport) { _ = a.LocatePeer("b", []string{"other:1"}, true) },
-		"mark":       func(a, _ *Transport) { a.SetDeparted("b", false) },
+		"mark":       func(a, _ *Transport) { a.SetDeparted("b", time.Time{}) },
 		"none":       func(_, _ *Transport) { time.Sleep(longestRest) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -23,7 +23,7 @@ func TestDepartedPeerGetsItsPayloads(t *testing.T) {
 				a := p.start(t, Config{ID: "a", Peers: peers("b")})
 				defer a.Close()
 				require.NoError(t, a.Send("b", []byte("old")))
-				a.SetDeparted("b", true)
+				a.SetDeparted("b", time.Now())
 				time.Sleep(time.Minute)
 				require.Greater(t, a.Metrics().Dials, uint64(60))
 				time.Sleep(2 * time.Hour)
@@ -48,7 +48,7 @@ func TestDepartedPeerInUseIsDialledAsUsual(t *testing.T) {
 		var p pipes
 		a := p.start(t, Config{ID: "a", Peers: peers("b")})
 		defer a.Close()
-		a.SetDeparted("b", true)
+		a.SetDeparted("b", time.Now())
 		time.Sleep(time.Hour)
 		for range 600 {
 			require.NoError(t, a.Send("b", nil))

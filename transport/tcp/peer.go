@@ -44,7 +44,7 @@ type peer struct {
 	located   []string           // the addresses from LocatePeer
 	contacted string             // the address from a recent first contact; may be empty
 	leave     context.CancelFunc // ends the current connection or attempt
-	departed  time.Time          // when SetDeparted marked the peer; zero without the mark
+	departed  time.Time          // the time from SetDeparted; zero without the mark
 	hurried   bool               // hurry was called since the last dial began
 	alarm     *time.Timer        // starts the goroutine after a rest; nil if there is no rest
 }

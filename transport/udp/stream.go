@@ -47,7 +47,7 @@ func (t *Transport) closeIdle(p *peer) {
 }
 
 // SetDeparted implements [transport.DepartureSetter]. It passes the mark to Config.Stream.
-func (t *Transport) SetDeparted(id coterie.NodeID, departed bool) {
+func (t *Transport) SetDeparted(id coterie.NodeID, since time.Time) {
 	t.mu.RLock()
 	p := t.peers[id]
 	t.mu.RUnlock()
@@ -56,7 +56,7 @@ func (t *Transport) SetDeparted(id coterie.NodeID, departed bool) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.departed = departed
+	p.departed = since
 	t.markStream(p)
 }
 

@@ -58,7 +58,7 @@ type peer struct {
 	at        netip.AddrPort // not valid while it is unknown
 	resolved  time.Time      // when at became known, of a host name; zero if address is an IP
 	resolving bool
-	departed  bool        // the mark of SetDeparted
+	departed  time.Time   // the mark of SetDeparted
 	stream    time.Time   // when the stream was last sent to; zero if it is not open
 	idle      *time.Timer // closes it
 }

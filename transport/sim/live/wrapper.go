@@ -2,6 +2,7 @@ package live
 
 import (
 	"slices"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/transport"
@@ -49,9 +50,9 @@ func (w wrapper) SetPeer(id coterie.NodeID, address string) error {
 }
 
 // SetDeparted implements [transport.DepartureSetter], if the wrapped transport does.
-func (w wrapper) SetDeparted(id coterie.NodeID, departed bool) {
+func (w wrapper) SetDeparted(id coterie.NodeID, since time.Time) {
 	if below, ok := w.below.(transport.DepartureSetter); ok {
-		below.SetDeparted(id, departed)
+		below.SetDeparted(id, since)
 	}
 }
 
