@@ -15,7 +15,7 @@ import (
 	"github.com/coterie-go/coterie/transport"
 )
 
-// resolver runs the DNS lookups of a Node, at most one at a time for each seed.
+// resolver is the DNS client of a Node. It runs at most one lookup at a time for each seed.
 type resolver struct {
 	own     netip.Addr // the advertised IP address; not valid if the member advertises none
 	log     *slog.Logger
