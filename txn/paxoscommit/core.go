@@ -15,6 +15,7 @@ import (
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/coordinator"
 	"github.com/coterie-go/coterie/txn/internal/recent"
+	"github.com/coterie-go/coterie/txn/internal/shutdown"
 	"github.com/coterie-go/coterie/txn/internal/timer"
 	"github.com/coterie-go/coterie/txn/internal/txnid"
 )
@@ -80,6 +81,9 @@ type Core struct {
 	decoded []message // reused by Step
 	busy    []*peer   // with messages or a question in this batch
 	journal journal
+
+	closing      bool               // Node.Close has begun: the node casts no vote, and no record waits
+	acknowledged shutdown.Receivers // the peers that Node.Close waits for
 }
 
 // peer is another node, or this node.

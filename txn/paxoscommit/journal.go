@@ -37,7 +37,8 @@ func (c *Core) save(m *message, delay time.Duration) {
 
 func (c *Core) flushJournal() {
 	j := &c.journal
-	if j.due.IsZero() || c.now.Before(j.due) {
+	mayWait := c.now.Before(j.due) && !c.closing
+	if j.due.IsZero() || mayWait {
 		c.out.Wake(j.due)
 		return
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/coordinator"
 	"github.com/coterie-go/coterie/txn/internal/resource"
+	"github.com/coterie-go/coterie/txn/internal/shutdown"
 )
 
 // Node is a running Core with its resource. It is safe for concurrent use. Its goroutines end with Close.
@@ -55,6 +56,7 @@ func Start(cfg Config) (*Node, error) {
 			_ = n.host.Post(n.report)
 		},
 	})
+	core.acknowledged = shutdown.Receivers{}
 	core.emit = n.handle
 	core.unchecked = core.rank < 0
 	n.host, err = gated.Start(core, host.Config{Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log}, gated.Config{
@@ -103,9 +105,12 @@ func (n *Node) handle(event any) {
 
 func (n *Node) report(now time.Time, c *Core) {
 	for _, call := range n.resource.Results() {
-		if call.Method == resource.Prepare {
+		switch {
+		case call.Method == resource.Prepare && c.closing:
+		// After a Yes, the transaction could commit and then wait for this node forever.
+		case call.Method == resource.Prepare:
 			_ = c.Voted(now, call.ID, call.Vote, call.Time, call.Reason)
-		} else {
+		default:
 			_ = c.Settled(now, call.ID)
 		}
 	}
@@ -221,10 +226,3 @@ func (n *Node) Done() <-chan struct{} { return n.host.Done() }
 
 // Err returns the error that stopped the node by itself, or nil.
 func (n *Node) Err() error { return n.host.Err() }
-
-// Close stops the node, cancels the calls of the resource and waits for them. Closing twice is harmless.
-func (n *Node) Close() error {
-	n.resource.Cancel()
-	defer n.resource.Wait()
-	return n.host.Close()
-}

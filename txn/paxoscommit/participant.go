@@ -73,7 +73,7 @@ func (c *Core) Recover(now time.Time, ids []txn.ID) {
 func (c *Core) onPrepare(m *message) {
 	p := c.parts[m.id]
 	switch {
-	case p != nil && p.phase != working:
+	case c.closing, p != nil && p.phase != working:
 	case m.number != 0 && m.number != c.epoch:
 		c.reject(m.id, "it restarted after the work began", false)
 	case p == nil && c.finished.mayHave(m.id):
@@ -139,7 +139,7 @@ func (c *Core) onDecision(from coterie.NodeID, m *message) {
 	p := c.parts[m.id]
 	if p == nil {
 		if m.number != aborted || c.finished.afterVote(m.id) {
-			c.send(from, &message{kind: kindAck, id: m.id})
+			c.sendAck(from, m.id)
 			return
 		}
 		if len(c.parts) >= 2*c.cfg.MaxOpen {
@@ -185,8 +185,13 @@ func (c *Core) finish(p *part) {
 	delete(c.parts, p.id)
 	c.finished.add(p.id, p.outcome != aborted)
 	if p.announcer != "" {
-		c.send(p.announcer, &message{kind: kindAck, id: p.id})
+		c.sendAck(p.announcer, p.id)
 	}
+}
+
+func (c *Core) sendAck(to coterie.NodeID, id txn.ID) {
+	c.send(to, &message{kind: kindAck, id: id})
+	c.acknowledged.Add(c.now, to)
 }
 
 const maxFinished = 1 << 16

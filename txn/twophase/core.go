@@ -10,6 +10,7 @@ import (
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/coordinator"
+	"github.com/coterie-go/coterie/txn/internal/shutdown"
 	"github.com/coterie-go/coterie/txn/internal/timer"
 	"github.com/coterie-go/coterie/txn/internal/txnid"
 )
@@ -88,6 +89,9 @@ type Core struct {
 	lazyBy  time.Time // when they may wait no longer; zero if they may forever
 	forced  bool      // this batch saves a record that must be durable
 	records int       // since the last checkpoint
+
+	closing      bool               // Node.Close has begun: the node casts no vote, and no record waits
+	acknowledged shutdown.Receivers // the peers that Node.Close waits for
 }
 
 // NewCore returns a Core that is ready to replay its journal. The error names each invalid Config field.
@@ -177,7 +181,7 @@ func (c *Core) sortedParts() []*part {
 func (c *Core) Ready() coterie.Ready {
 	due := !c.lazyBy.IsZero() && !c.now.Before(c.lazyBy)
 	full := c.records > checkpointAfter+4*(c.coord.Len()+c.part.Len())
-	if c.forced || due || full || len(c.lazy) > maxLazy {
+	if c.forced || c.closing || due || full || len(c.lazy) > maxLazy {
 		c.flush()
 	}
 	if full {
@@ -198,7 +202,7 @@ func (c *Core) flush() {
 		c.lazy[i] = note{}
 	}
 	for i, p := range c.done {
-		c.send(p.coordinator, &message{kind: kindAck, id: p.id})
+		c.sendAck(p.coordinator, p.id)
 		c.dropPart(p)
 		c.done[i] = nil
 	}
@@ -228,6 +232,11 @@ type note struct {
 }
 
 func (c *Core) send(to coterie.NodeID, m *message) { c.out.Send(to, m.encode()) }
+
+func (c *Core) sendAck(to coterie.NodeID, id txn.ID) {
+	c.send(to, &message{kind: kindAck, id: id})
+	c.acknowledged.Add(c.now, to)
+}
 
 // Describe returns a short text for a payload or a record, for traces.
 func (c *Core) Describe(payload []byte) string {

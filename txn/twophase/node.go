@@ -12,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/resource"
+	"github.com/coterie-go/coterie/txn/internal/shutdown"
 )
 
 // Node is a running Core with its resource. It embeds a [Coordinator], so run transactions with [Coordinator.Run]. It
@@ -48,6 +49,7 @@ func Start(cfg Config) (*Node, error) {
 	})
 	ready := make(chan struct{}) // closed when n.host is set: events come before Start returns
 	core.early = func(id txn.ID) { n.handle(core, PrepareAsked{id}, ready) }
+	core.acknowledged = shutdown.Receivers{}
 	core.voted = func(from coterie.NodeID) { n.open.Heard(true, from) }
 	n.host, err = gated.Start(core, host.Config{
 		Transport: incarnationProbe, Journal: cfg.Journal, Log: cfg.Log,
@@ -119,6 +121,8 @@ func (n *Node) handle(core *Core, event any, ready <-chan struct{}) {
 func (n *Node) report(now time.Time, core *Core) {
 	for _, call := range n.resource.Results() {
 		switch {
+		case call.Method == resource.Prepare && core.closing:
+			// After a Yes, the transaction could commit and then wait for this node forever.
 		case call.Vote == txn.Yes && !call.Time.IsZero():
 			_ = core.VotedAt(now, call.ID, call.Time)
 		case call.Method == resource.Prepare:
@@ -154,12 +158,3 @@ func (n *Node) Done() <-chan struct{} { return n.host.Done() }
 
 // Err returns the error that stopped the node. It is nil if the node did not stop by itself.
 func (n *Node) Err() error { return n.host.Err() }
-
-// Close stops the node, cancels the running calls of the resource and waits for them. The next start aborts the
-// undecided transactions that the node coordinates. Closing twice is harmless.
-func (n *Node) Close() error {
-	n.resource.Cancel()
-	err := n.host.Close()
-	n.resource.Wait()
-	return err
-}

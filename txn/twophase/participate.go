@@ -102,6 +102,9 @@ func (c *Core) onPrepare(from coterie.NodeID, m *message) error {
 	if low.before(m.low) {
 		c.lows[node], low = m.low, m.low
 	}
+	if c.closing {
+		return nil
+	}
 	c.members = m.members
 	before := c.recent.Get(m.id)
 	if before.outcome == readOnly {
@@ -254,7 +257,7 @@ func (c *Core) decisionOnUnknown(from coterie.NodeID, m *message) error {
 	case before.known() && before.outcome != m.outcome:
 		return fmt.Errorf("the outcome on this node was %v: %w", before.outcome, txn.ErrContradiction)
 	case m.outcome == committed:
-		c.send(from, &message{kind: kindAck, id: m.id})
+		c.sendAck(from, m.id)
 	case !before.known() && c.part.Len() < 2*c.cfg.MaxOpen:
 		c.newPart(m.id, Aborting).certain = true
 		c.out.Emit(AbortAsked{m.id})

@@ -1,0 +1,63 @@
+// Package shutdown holds the steps by which the node of a commit protocol delivers its last acknowledgements.
+//
+// Suppose that a participant commits, and closes for good while its acknowledgement waits for a sync or in the transport's queue.
+// Its peer would keep the transaction, and repeat the decision forever.
+package shutdown
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/coterie-go/coterie"
+)
+
+const (
+	// Grace is the maximum wait for the outcomes in progress, and again for the receivers of the acknowledgements.
+	Grace = 250 * time.Millisecond
+	// Timeout bounds all steps together, including their syncs.
+	Timeout = 2 * time.Second
+
+	pollInterval = time.Millisecond
+)
+
+// Do runs a function with a Core, as the method of a host does.
+type Do[C any] func(ctx context.Context, f func(now time.Time, core C)) error
+
+// Await polls a Core until done returns true, or Grace has passed. It also returns when ctx is done or the host has stopped.
+func Await[C any](ctx context.Context, do Do[C], done func(core C) bool) {
+	end := time.Now().Add(Grace)
+	for {
+		finished := false
+		err := do(ctx, func(_ time.Time, core C) { finished = done(core) })
+		if err != nil || finished || !time.Now().Before(end) {
+			return
+		}
+		time.Sleep(pollInterval)
+	}
+}
+
+// Receivers holds the time of the last acknowledgement to each peer. A nil map records nothing, for a Core without a Node.
+type Receivers map[coterie.NodeID]time.Time
+
+// Add records an acknowledgement.
+func (r Receivers) Add(now time.Time, peer coterie.NodeID) {
+	if r == nil {
+		return
+	}
+	if _, known := r[peer]; !known {
+		r.expire(now)
+	}
+	r[peer] = now
+}
+
+// Recent lists the peers whose acknowledgements may still be in the transport's queue.
+func (r Receivers) Recent(now time.Time) []coterie.NodeID {
+	r.expire(now)
+	return slices.Sorted(maps.Keys(r))
+}
+
+func (r Receivers) expire(now time.Time) {
+	maps.DeleteFunc(r, func(_ coterie.NodeID, sent time.Time) bool { return now.Sub(sent) > Timeout })
+}
