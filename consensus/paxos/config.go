@@ -81,6 +81,9 @@ type Config struct {
 	// Alpha is how many slots beyond the last chosen slot may be proposed. A new configuration therefore takes effect Alpha slots
 	// after the slot that holds it (Lamport 2001, §3). A cluster keeps its first Alpha: a node with a different value is rejected,
 	// or fails to start. Default 4096.
+	//
+	// An idle leader fills these slots with no-ops. So a Node takes a snapshot after 32,768 / Alpha membership changes without one,
+	// unless Driver.SnapshotBytes is negative.
 	Alpha int
 	// MaxCommandBytes limits the size of a command; a larger one fails with ErrTooLarge. The smallest value among the members
 	// applies. Default 1 MiB.

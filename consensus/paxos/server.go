@@ -118,7 +118,9 @@ func (s *server) flush() {
 	if s.state.records.promiseUnsaved {
 		s.state.saveState()
 	}
+	emitted := s.state.delivery.emitted
 	s.state.metrics.Committed += s.state.delivery.emit(&s.state.out, &s.state.log, s.state.chosen, s.state.cfg.MaxUnapplied)
+	s.compactNoops(emitted)
 	s.flushBook()
 	s.state.delivery.emitLeader(&s.state.out, consensus.Leader{ID: s.state.leader, Term: s.state.promised.Round})
 }

@@ -213,3 +213,21 @@ func (s *server) compact(previous uint64) {
 	s.supplier.spool.cutLogThrough(s.supplier.tail(s.state.base.slot, previous))
 	s.state.saveBase()
 }
+
+// maxNoops is how many slots the membership changes since the last snapshot may fill. That is eight changes with the default Alpha.
+const maxNoops = 1 << 15
+
+// compactNoops asks for a snapshot when a membership change has ended, if the changes have filled too many slots.
+// Earlier batches have emitted the slots through before.
+//
+// Each change fills up to Alpha slots with no-ops. They have no bytes, so Driver.SnapshotBytes would let a million of them pile up.
+// Each new member would fetch them all, and contact all past members on the way.
+func (s *server) compactNoops(before uint64) {
+	st := s.state
+	if !st.cfg.driven || st.cfg.Driver.SnapshotBytes < 0 || (len(st.confs)-1)*st.cfg.Alpha < maxNoops {
+		return
+	}
+	if last := st.confs.newest().from - 1; before < last && last <= st.delivery.emitted {
+		st.out.Emit(consensus.SnapshotDue{})
+	}
+}

@@ -74,7 +74,7 @@ func newState(cfg Config, first *configuration, outer outerLayer) *state {
 	cfg.Voters = nil
 	cfg.TLS = nil
 	cfg.Log = nil
-	cfg.Driver = consensus.Config{}
+	cfg.Driver = consensus.Config{SnapshotBytes: cfg.Driver.SnapshotBytes}
 	s := &state{logState: logState{env: env{cfg: cfg}, confs: configurations{first}}, timer: newElectionTimer(cfg.ElectionTimeout), outer: outer}
 	s.net = messenger{state: s, fit: math.MaxInt}
 	s.rand.Seed(cfg.Seed, 0x7061786f73)
