@@ -121,6 +121,7 @@ func (d database) node(g *group, c committer) *node {
 
 var twophaseAdapter = adapter{
 	name: "txn/twophase", has: peers | journal | waits | eventual | direct | procedure, settings: []string{"PrepareTimeout"},
+	swap: swapByStart,
 	start: func(p *process) (*node, error) {
 		d := databaseOf(p)
 		n, err := twophase.Start(twophase.Config{

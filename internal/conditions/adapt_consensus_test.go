@@ -22,8 +22,8 @@ import (
 
 var raftAdapter = adapter{
 	name: "consensus/raft", has: replicated | procedure | timeouts, settings: storeSettings,
-	restore: recoverRaft,
-	start:   onReplica(openRaft),
+	restore: recoverRaft, swap: swapRaft,
+	start: onReplica(openRaft),
 }
 
 // recoverRaft makes the newest copy a cluster of its own, and adds the other nodes with empty directories.
@@ -56,7 +56,7 @@ func openRaft(p *process, sm coterie.StateMachine) (*raft.Node, error) {
 // Package sealed has no Node, so it runs below Raft.
 var sealedAdapter = adapter{
 	name: "replication/sealed", has: raftAdapter.has, settings: storeSettings,
-	restore: recoverRaft,
+	restore: recoverRaft, swap: swapRaft,
 	start: onReplica(func(p *process, sm coterie.StateMachine) (*raft.Node, error) {
 		secret, cfg := sha256.Sum256(nil), raftConfig(p, sm)
 		seal := sealed.Config{Keys: must(sealed.NewKeys(map[uint32][]byte{1: secret[:]})), Owner: p.id}
@@ -69,7 +69,7 @@ func raftConfig(p *process, sm coterie.StateMachine) raft.Config {
 	cfg := raft.Config{
 		ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
 		Seed: p.seed, Driver: driver(p), TrailingBytes: tuned(p, small, "TrailingBytes", smallLog),
-		Join: tuned(p, restored, "Join", true), ElectionTimeout: p.electionTimeout, LeaseReads: p.leaseReads,
+		Join: p.joining || tuned(p, restored, "Join", true), ElectionTimeout: p.electionTimeout, LeaseReads: p.leaseReads,
 	}
 	if p.mux == nil {
 		cfg.Driver.Forward = tuned(p, usual, "Driver.Forward", p.link(1))
@@ -79,8 +79,8 @@ func raftConfig(p *process, sm coterie.StateMachine) raft.Config {
 
 var paxosAdapter = adapter{
 	name: "consensus/paxos", has: replicated | procedure | timeouts, settings: append([]string{"Quorums", "Alpha"}, storeSettings...),
-	restore: recoverPaxos,
-	start:   onReplica(openPaxos),
+	restore: recoverPaxos, swap: swapPaxos,
+	start: onReplica(openPaxos),
 }
 
 // recoverPaxos starts all copies, and names all of them in a recovery on the newest one.
@@ -94,7 +94,7 @@ func openPaxos(p *process, sm coterie.StateMachine) (*paxos.Node, error) {
 	cfg := paxos.Config{
 		ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
 		Seed: p.seed, Driver: driver(p), TrailingBytes: tuned(p, small, "TrailingBytes", smallLog),
-		Alpha: pick(p.setting == "Alpha", 16), ElectionTimeout: p.electionTimeout, LeaseReads: p.leaseReads,
+		Join: p.joining, Alpha: pick(p.setting == "Alpha", 16), ElectionTimeout: p.electionTimeout, LeaseReads: p.leaseReads,
 	}
 	if p.setting == "Quorums" {
 		cfg.Quorums = func([]id) (quorum.ReadWrite, error) { return onlyOne(p), nil }

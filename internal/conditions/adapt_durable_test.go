@@ -17,10 +17,10 @@ import (
 const durable = peers | journal | state | values | wallClock | procedure
 
 var (
-	durableRaftAdapter = adapter{name: "consensus/raft", variant: "durable", has: durable, start: onDatabase(openRaft), restore: recoverRaft}
+	durableRaftAdapter = adapter{name: "consensus/raft", variant: "durable", has: durable, start: onDatabase(openRaft), restore: recoverRaft, swap: swapRaft}
 
 	durablePaxosAdapter = adapter{
-		name: "consensus/paxos", variant: "durable", has: durable, start: onDatabase(openPaxos), restore: recoverPaxos,
+		name: "consensus/paxos", variant: "durable", has: durable, start: onDatabase(openPaxos), restore: recoverPaxos, swap: swapDurablePaxos,
 	}
 )
 

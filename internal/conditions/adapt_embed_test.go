@@ -17,7 +17,7 @@ import (
 // embedAdapter gives all nodes Found and Join. A write commits a key and a message.
 var embedAdapter = adapter{
 	name: "consensus/embed", has: replicated | waits | further | procedure, settings: append([]string{alone}, storeSettings...),
-	restore: recoverRaft,
+	restore: recoverRaft, swap: swapEmbed,
 	start: either(startEmbed, func(p *process) (*node, error) {
 		p.otherMachine = false // the other machine is a kv.Store by itself
 		return kvAdapter.start(p)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"weak"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/election/bully"
@@ -78,9 +79,10 @@ func lockNode(p *process, l locker, epochs bool) *node {
 			return err
 		}
 		defer lease.Release(ctx)
-		r.enter(p, lease, lease.Token(), func() {})
+		holder := weak.Make(lease) // a lease would keep its whole node in memory
+		r.enter(p, holder, lease.Token(), func() {})
 		time.Sleep(time.Millisecond) // a second holder would outdate the token meanwhile
-		if err = r.enter(p, lease, lease.Token(), f); err != nil && !epochs {
+		if err = r.enter(p, holder, lease.Token(), f); err != nil && !epochs {
 			p.group.trial.wrong("%s gets an old token: %v", p.id, err)
 		}
 		return err
@@ -133,7 +135,7 @@ var centralizedAdapter = adapter{
 // leasedAdapter runs the locks on a kv.Store on Raft.
 var leasedAdapter = adapter{
 	name: "lock/leased", has: locks | wallClock | procedure, settings: []string{"TTL"},
-	restore: recoverRaft,
+	restore: recoverRaft, swap: swapRaft,
 	start: func(p *process) (*node, error) {
 		s := newStore(p)
 		r, err := openRaft(p, s)

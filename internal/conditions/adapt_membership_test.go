@@ -34,6 +34,7 @@ func living[T any](members []membership.Member[T]) (ids []id) {
 // The metadata of a swim member are the keys that it has written, and its newest value.
 var swimAdapter = adapter{
 	name: "membership/swim", largest: 64 << 10, has: peers | state | values | eventual, settings: []string{"ProbeInterval"},
+	swap: swapSwim,
 	start: func(p *process) (*node, error) {
 		var mu sync.Mutex
 		meta := func(value []byte) []byte {
@@ -53,7 +54,7 @@ var swimAdapter = adapter{
 			return nil, err
 		}
 		return &node{
-			close: n.Close, err: n.Err, alive: func() []id { return living(n.Members()) },
+			close: n.Close, err: n.Err, api: n, alive: func() []id { return living(n.Members()) },
 			write: func(ctx context.Context, key string, value []byte) error {
 				mu.Lock()
 				defer mu.Unlock()
@@ -74,6 +75,7 @@ var swimAdapter = adapter{
 // A scuttlebutt node saves nothing, so the application sets its keys again after a restart. Values lose their padding.
 var scuttlebuttAdapter = adapter{
 	name: "membership/scuttlebutt", has: peers | state | eventual, settings: []string{"MaxPacket"},
+	swap: swapScuttlebutt,
 	start: func(p *process) (*node, error) {
 		n, err := scuttlebutt.Start(scuttlebutt.Config{
 			ID: p.id, Peers: p.peers, Group: groupName(p), Transport: p.link(0), Log: p.log, Seed: p.seed,
@@ -91,7 +93,7 @@ var scuttlebuttAdapter = adapter{
 		for key, value := range p.disk.notes() {
 			write(context.Background(), key, []byte(value))
 		}
-		return &node{close: n.Close, write: write, read: func(ctx context.Context, key string) (string, error) {
+		return &node{close: n.Close, api: n, write: write, read: func(ctx context.Context, key string) (string, error) {
 			found, err := n.Values(ctx, key)
 			return slices.Max(slices.AppendSeq([]string{""}, maps.Values(found))), err
 		}}, nil
@@ -100,6 +102,7 @@ var scuttlebuttAdapter = adapter{
 
 var rumourAdapter = adapter{
 	name: "replication/broadcast/gossip", has: peers | values | eventual, settings: []string{"Mode", "MaxMessage"},
+	swap: swapRumour,
 	start: func(p *process) (*node, error) {
 		n, err := gossip.Start(gossip.Config{
 			ID: p.id, Peers: p.peers, Group: groupName(p), Transport: p.link(0), Log: p.log, Seed: p.seed,
@@ -112,7 +115,7 @@ var rumourAdapter = adapter{
 			return nil, err
 		}
 		return &node{
-			close: n.Close, err: n.Err,
+			close: n.Close, err: n.Err, api: n,
 			write: func(ctx context.Context, key string, value []byte) error {
 				return second(n.Broadcast(ctx, message(key, value)))
 			},

@@ -3,7 +3,6 @@ package conditions
 import (
 	"bytes"
 	"context"
-	"encoding"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,10 +11,9 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/crdt"
-	"github.com/coterie-go/coterie/crdt/gossip"
 	"github.com/coterie-go/coterie/hashring"
 	"github.com/coterie-go/coterie/membership/heartbeat"
+	"github.com/coterie-go/coterie/membership/swim"
 	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/quorum/abd"
 	"github.com/coterie-go/coterie/replication/broadcast"
@@ -62,10 +60,23 @@ func (m master) Read(ctx context.Context, query []byte) (result []byte, err erro
 func (master) Status() coterie.Status { return coterie.Status{} }
 func (master) Close() error           { return nil }
 
+type closingDetector interface {
+	coterie.Detector
+	Close() error
+}
+
+// startDetector prefers heartbeat, whose members are fixed.
+func startDetector(p *process) closingDetector {
+	if p.changing {
+		return must(swim.Start(swim.Config{ID: p.id, Seeds: without(p.peers, p.id), Transport: p.link(1), Seed: p.seed}))
+	}
+	return must(heartbeat.Start(heartbeat.Config{ID: p.id, Members: p.peers, Transport: p.link(1), Seed: p.seed}))
+}
+
 // withDetector gives a replica a failure detector on the second transport of its process.
 func withDetector[R replica](open func(*process, coterie.StateMachine, coterie.Detector) (R, error)) func(*process) (*node, error) {
 	return func(p *process) (*node, error) {
-		detector := must(heartbeat.Start(heartbeat.Config{ID: p.id, Members: p.peers, Transport: p.link(1), Seed: p.seed}))
+		detector := startDetector(p)
 		n, err := onReplica(func(p *process, sm coterie.StateMachine) (R, error) { return open(p, sm, detector) })(p)
 		if err != nil {
 			return nil, errors.Join(err, detector.Close())
@@ -78,10 +89,12 @@ func withDetector[R replica](open func(*process, coterie.StateMachine, coterie.D
 
 var chainAdapter = adapter{
 	name: "replication/chain", has: replicated | procedure, settings: storeSettings,
+	swap: swapChain,
 	start: withDetector(func(p *process, sm coterie.StateMachine, detector coterie.Detector) (*chain.Node, error) {
 		shared := beside(p, func() *views { return &views{StateMachine: must(chain.NewMaster(p.peers...))} })
 		return chain.Start(chain.Config{
-			ID: p.id, View: chain.View{Epoch: 1, Chain: p.peers}, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
+			ID: p.id, View: pick(!p.joining, chain.View{Epoch: 1, Chain: p.peers}), StateMachine: sm,
+			Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
 			Log: p.log, Seed: p.seed, Clock: p.clock, Master: master{shared, p}, Join: true, Detector: detector,
 			SnapshotBytes: tuned(p, small, "SnapshotBytes", 4*smallLog),
 		})
@@ -90,10 +103,11 @@ var chainAdapter = adapter{
 
 var backupAdapter = adapter{
 	name: "replication/primarybackup", has: replicated | procedure, settings: storeSettings,
+	swap: swapBackup,
 	start: withDetector(func(p *process, sm coterie.StateMachine, detector coterie.Detector) (*primarybackup.Node, error) {
 		shared := beside(p, func() *views { return &views{StateMachine: &primarybackup.Views{}} })
 		return primarybackup.Start(primarybackup.Config{
-			ID: p.id, Initial: primarybackup.View{Epoch: 1, Primary: p.peers[0], Backups: p.peers[1:]}, StateMachine: sm,
+			ID: p.id, Initial: pick(!p.joining, primarybackup.View{Epoch: 1, Primary: p.peers[0], Backups: p.peers[1:]}), StateMachine: sm,
 			Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log, Seed: p.seed, Clock: p.clock,
 			Master: master{shared, p}, Detector: detector, SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog), RetainBytes: tuned(p, small, "RetainBytes", smallLog),
 		})
@@ -126,6 +140,7 @@ func ringOf(ids []id) *hashring.Table[id] {
 
 var leaderlessAdapter = adapter{
 	name: "replication/leaderless", has: peers | journal | state | values | wallClock | regular | procedure, settings: []string{"N"},
+	swap: swapInRing, pastMemberBytes: 16,
 	start: func(p *process) (*node, error) {
 		n, err := leaderless.Start(leaderless.Config{
 			ID: p.id, Ring: ringOf(p.peers), N: pick(p.setting == "N", 1) + tuned(p, replaced, "N", 5), // row 9 takes two faults
@@ -153,21 +168,21 @@ var leaderlessAdapter = adapter{
 			},
 		}, nil
 	},
-	replace: replaceInRing,
+	replace: underNewName(swapInRing),
 }
 
-// replaceInRing does the steps of leaderless.Placement.
-func replaceInRing(g *group, lost id) error {
-	before, after := g.ids, append(without(g.ids, lost), "z")
-	g.start("z")
+// underNewName makes the procedure for a lost disk from a membership change.
+func underNewName(swap func(*group, replacement) error) func(*group, id) error {
+	return func(g *group, lost id) error { return swap(g, g.rename(lost, "z")) }
+}
+
+// swapInRing does the steps of leaderless.Placement.
+func swapInRing(g *group, r replacement) error {
+	before, after := r.before, r.after
+	g.ids = before
+	g.start(r.fresh)
 	g.ids = after
-	onAll := func(f func(context.Context, *leaderless.Node) error) error {
-		return each(g.up(), func(n id) error {
-			return retry(maxWait, func() error {
-				return g.ask(n, func(ctx context.Context, at *node) error { return f(ctx, at.api.(*leaderless.Node)) })
-			})
-		})
-	}
+	onAll := func(f func(context.Context, *leaderless.Node) error) error { return operate(g, g.up(), f) }
 	place := func(ring, also []id) error {
 		return onAll(func(ctx context.Context, n *leaderless.Node) error {
 			return n.SetPlacement(ctx, leaderless.Placement{Ring: ringOf(ring), Also: pick(also != nil, ringOf(also))})
@@ -201,6 +216,7 @@ func newest(text, key string) (value string) {
 // A broadcast counts as acknowledged when its sender has delivered it.
 var broadcastAdapter = adapter{
 	name: "replication/broadcast", has: peers | journal | values | procedure | eventual, settings: []string{"Order", alone},
+	swap: swapBroadcast,
 	start: func(p *process) (*node, error) {
 		var own sync.Map // numbers of this node's delivered messages
 		order := broadcast.Total
@@ -258,72 +274,23 @@ var broadcastAdapter = adapter{
 		g.start(ids...)
 		return nil
 	},
-	replace: func(g *group, lost id) error {
-		running := g.up()
-		g.kill(running...)
-		*g.outside.(*[][]id) = [][]id{g.ids}
-		g.ids = append(without(g.ids, lost), "z")
-		fresh := emptyDirectory()
-		fresh.keys = g.directories[running[0]].keys // a new member gets only the later messages, so the application copies its state
-		g.directories["z"] = fresh
-		for _, n := range append(running, "z") {
-			if err := g.try(n); err != nil {
-				return err
-			}
-		}
-		return nil
-	},
+	replace: underNewName(swapBroadcast),
 }
 
-var crdtAdapter = adapter{
-	name: "crdt/gossip", has: peers | journal | state | values | eventual | procedure, settings: []string{"LogBytes"},
-	start: func(p *process) (*node, error) {
-		var registers crdt.ORMap[string, crdt.MVRegister[string]]
-		n, err := gossip.Start(gossip.Config{
-			ID: p.id, Peers: without(p.peers, p.id), State: gossip.State(&registers), Transport: p.link(0), Journal: p.disk, Log: p.log,
-			Seed: p.seed, LogBytes: tuned(p, small, "LogBytes", smallLog) + pick(p.setting == "LogBytes", 1), CompactBytes: tuned(p, small, "CompactBytes", smallLog),
-		})
-		if err != nil {
-			return nil, err
+func swapBroadcast(g *group, r replacement) error {
+	running := without(g.up(), r.old)
+	g.kill(g.up()...)
+	former := g.outside.(*[][]id)
+	*former = append(*former, r.before)
+	fresh := emptyDirectory()
+	fresh.keys = g.directories[running[0]].keys // a new member gets only the later messages, so the application copies its state
+	g.directories[r.fresh] = fresh
+	for _, n := range append(running, r.fresh) {
+		if err := g.try(n); err != nil {
+			return err
 		}
-		return &node{
-			close: n.Close, err: n.Err, api: n,
-			write: func(ctx context.Context, key string, value []byte) error {
-				return n.Update(ctx, func() (encoding.BinaryMarshaler, error) {
-					return registers.Update(key, func(r *crdt.MVRegister[string]) crdt.MVRegister[string] { return r.Set(p.id, string(value)) }), nil
-				})
-			},
-			read: func(ctx context.Context, key string) (found string, err error) {
-				err = n.View(ctx, func() {
-					r, _ := registers.Get(key)
-					found = brief([]byte(slices.Max(append(r.Values(), ""))))
-				})
-				return found, err
-			},
-			remove: func(ctx context.Context, key string) error {
-				return n.Update(ctx, func() (encoding.BinaryMarshaler, error) { return registers.Remove(key), nil })
-			},
-		}, nil
-	},
-	restore: func(g *group, ids []id) error { // the newest copy fills nodes with new names
-		newest := ids[len(ids)-1]
-		g.start(newest)
-		g.ids = []id{newest, "y", "z"}
-		defer g.start("y", "z")
-		return g.ask(newest, func(ctx context.Context, at *node) error {
-			n := at.api.(*gossip.Node)
-			return errors.Join(n.Evict(ctx, ids[0]), n.Evict(ctx, ids[1]), n.Join(ctx, "y"), n.Join(ctx, "z"))
-		})
-	},
-	replace: func(g *group, lost id) error {
-		g.ids = append(without(g.ids, lost), "z")
-		defer g.start("z")
-		return each(g.up(), func(n id) error {
-			return g.ask(n, func(ctx context.Context, at *node) error {
-				return errors.Join(at.api.(*gossip.Node).Evict(ctx, lost), at.api.(*gossip.Node).Join(ctx, "z"))
-			})
-		})
-	},
+	}
+	return nil
 }
 
 // A write of dgc creates an object, and gives each node a reference. No node drops one, so no object may be freed.

@@ -3,6 +3,7 @@ package conditions
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -110,6 +111,7 @@ func (u untilKilled) Delete(ctx context.Context, keys []string) error {
 
 var fleetAdapter = adapter{
 	name: "replication/cache/fleet", has: peers | values | waits, settings: []string{"Lease", "Coherence"},
+	swap: swapByStart,
 	start: func(p *process) (*node, error) {
 		b := backingOf(p)
 		n, err := fleet.Start(fleet.Config[[]byte]{
@@ -127,12 +129,14 @@ var fleetAdapter = adapter{
 // A write of rpc is an at-most-once call of the next connected peer, or else of any peer. The servers of a group share a database.
 var rpcAdapter = adapter{
 	name: "transport/rpc", has: peers | journal | kinds | values | waits, settings: []string{"MaxSessions"},
+	swap:  swapRPC,
 	start: either(func(p *process) (*node, error) { return startRPC(p, nil, nil) }, startMVCC),
 }
 
 // Package access has no Node, so it guards the servers of rpc.
 var accessAdapter = adapter{
 	name: "transport/rpc/access", has: rpcAdapter.has, settings: rpcAdapter.settings,
+	swap: swapRPC,
 	start: either(func(p *process) (*node, error) {
 		guard := must(access.New(access.Config{
 			Policy: must(access.NewPolicy(access.Rule{Role: "node", Methods: []string{"read", "write"}})), Log: p.log,
@@ -162,22 +166,37 @@ func startRPC(p *process, atServer, atClient []rpc.Interceptor) (*node, error) {
 		return string(value), ctx.Err()
 	})
 	endpoint := rpc.NewEndpoint(p.link(0), s)
-	clients := map[id]*rpc.Client{}
-	for _, peer := range without(p.peers, p.id) {
-		clients[peer] = must(rpc.NewClient(rpc.ClientConfig{
+	dial := func(peer id) *rpc.Client {
+		return must(rpc.NewClient(rpc.ClientConfig{
 			Endpoint: endpoint, ID: p.id, Peer: peer, Options: rpc.Options{Semantics: rpc.AtMostOnce}, Log: p.log, Intercept: atClient,
 		}))
+	}
+	var mu sync.Mutex // guards clients
+	clients := map[id]*rpc.Client{}
+	for _, peer := range without(p.peers, p.id) {
+		clients[peer] = dial(peer)
+	}
+	replaceClient := func(old, fresh id) {
+		mu.Lock()
+		departed := clients[old]
+		delete(clients, old)
+		clients[fresh] = dial(fresh)
+		mu.Unlock()
+		departed.Close()
 	}
 	client := func() *rpc.Client {
 		connected := p.group.connected()
 		later := connected[slices.Index(connected, p.id)+1:]
-		return clients[without(slices.Concat(later, connected, p.peers), p.id)[0]]
+		mu.Lock()
+		defer mu.Unlock()
+		order := slices.Concat(later, connected, slices.Sorted(maps.Keys(clients)))
+		return clients[order[slices.IndexFunc(order, func(n id) bool { return clients[n] != nil })]]
 	}
 	read := func(ctx context.Context, key string) (string, error) {
 		return rpc.Call[string, string](ctx, client(), "read", key)
 	}
 	return &node{
-		read: read, wait: func(ctx context.Context) error { return second(read(ctx, stuck)) },
+		api: replaceClient, read: read, wait: func(ctx context.Context) error { return second(read(ctx, stuck)) },
 		write: func(ctx context.Context, key string, value []byte) error {
 			return second(rpc.Call[[]byte, []byte](ctx, client(), "write", message(key, value)))
 		},

@@ -158,7 +158,7 @@ func closeClient(client func(context.Context) error, r replica) func() error {
 // kvAdapter runs the store on Raft, with sessions and watches.
 var kvAdapter = adapter{
 	name: "consensus/kv", has: replicated | waits | procedure, settings: storeSettings,
-	restore: recoverRaft,
+	restore: recoverRaft, swap: swapRaft,
 	start: func(p *process) (*node, error) {
 		s := newStore(p)
 		r, err := openRaft(p, s.orOther(p))
@@ -181,7 +181,7 @@ var kvAdapter = adapter{
 // mqAdapter runs the broker on Raft. Each key is a log that keeps its newest message.
 var mqAdapter = adapter{
 	name: "consensus/mq", has: replicated&^leases | waits | procedure, settings: []string{"MaxBytes"},
-	restore: recoverRaft,
+	restore: recoverRaft, swap: swapRaft,
 	start: func(p *process) (*node, error) {
 		s := must(mq.New(mq.Config{MaxBytes: pick[int64](p.setting == "MaxBytes", smallStore)}))
 		var sm coterie.StateMachine = s

@@ -8,7 +8,7 @@ var adapters = []*adapter{
 	&merkleAdapter, &cacheAdapter, &fleetAdapter, &sealedAdapter, &streamAdapter,
 	&fenceAdapter, &leasedAdapter, &centralizedAdapter,
 	&twophaseAdapter, &paxoscommitAdapter, &mvccAdapter, &lockingAdapter, &percolatorAdapter, &sagaAdapter,
-	&swimAdapter, &scuttlebuttAdapter, &heartbeatAdapter, &rpcAdapter, &accessAdapter,
+	&swimAdapter, &scuttlebuttAdapter, &heartbeatAdapter, &rpcAdapter, &accessAdapter, &dynamicCRDTAdapter,
 }
 
 // pick returns the first value if the condition holds, and otherwise the zero value, which selects a default.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -103,7 +104,7 @@ func (g *group) fetch(n id, keys ...string) (map[string]string, error) {
 				return view, err
 			}
 		}
-		view[key] = visible(value)
+		view[key] = strings.Clone(visible(value)) // the history must not keep a whole response in memory
 	}
 	return view, nil
 }

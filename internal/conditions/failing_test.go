@@ -41,6 +41,8 @@ const (
 
 // failing lists the scenarios that fail. Delete a scenario, or its line, when it holds.
 var failing = []fault{
+	{"crdt-gossip-dynamic", 5, "other node, other group", everyRun, "A node with `Dynamic` accepts the journal of any node, and spreads its data."},
+	{"crdt-gossip-dynamic", 6, "both ways", everyRun, "Nodes with `Dynamic` compare no groups. The membership protocol must keep the groups apart."},
 	{"epaxos", 18, eachRestore, everyRun, "The older copies stop with `ErrDiskLost`, and there is no way back. The package is for study."},
 	{"dgc", 18, eachRestore, everyRun, "New objects get the IDs of live objects. The package is for study."},
 	{"epaxos", 19, eachMaxBytes, someRuns, firstLimits},
@@ -48,6 +50,7 @@ var failing = []fault{
 		"dgc", 19, "one Method, half Method, absent Method", someRuns,
 		"A node with another `Method` may create objects before it is rejected, and loses them. The package is for study.",
 	},
+	{"broadcast", 20, "all members, one stays", everyRun, "A group can use only 64 names in its lifetime. `Start` rejects the next one."},
 }
 
 // limits has the cases beside the scenarios of a row in which its demand does not hold. The godocs of the packages state them.
@@ -73,4 +76,13 @@ var limits = map[int][]string{
 		"`chain` and `primarybackup` do not work with a master that is older than their newest copy.",
 	},
 	19: {"Nodes compare their settings only when they meet. A node whose own `Peers` or quorums need nobody else works alone until then."},
+	20: {
+		"With a `consensus.Durable`, compaction pauses for up to two minutes after a transfer. So `paxos-durable` has 30 s between replacements.",
+		"A key of `leaderless` keeps one version entry for each replica that has written it. The test allows a write 16 more bytes for each past member.",
+		"A counter or vector of `crdt` keeps one entry for each past writer.",
+		"Without `Dynamic`, nodes of `crdt-gossip` exchange such vectors to collect tombstones. The test allows 100 bytes a second for each past member.",
+		"`twophase` runs without `Peers` here. Its coordinator waits forever for a participant that crashes for good before its acknowledgement.",
+		"Each new member of `broadcast-gossip` keeps a message for `Keep` again. While members join more often than that, only `MaxBytes` bounds the messages.",
+		"With `swim`, `scuttlebutt` and both broadcasts, the application copies its data to a new member.",
+	},
 }

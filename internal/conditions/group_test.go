@@ -21,6 +21,8 @@ import (
 type options struct {
 	tuning       tuning
 	otherMachine bool   // run another kind of state machine
+	changing     bool   // the members of the group will change
+	joining      bool   // the node is not an initial member
 	setting      string // one of adapter.settings, which gets its unusual value
 
 	// Only Raft and Paxos take these options.
@@ -245,6 +247,14 @@ func (g *group) kill(ids ...id) {
 	each(slices.Collect(maps.Keys(killed)), func(n id) error {
 		return g.call(time.Minute, func(context.Context) error { return killed[n].node.close() })
 	})
+}
+
+// stop closes a node while it still has its network and its disk.
+func (g *group) stop(n id) {
+	if p := g.process(n); p != nil {
+		g.call(maxWait, func(context.Context) error { return p.node.close() })
+		g.kill(n)
+	}
 }
 
 func (g *group) restart(ids ...id) {

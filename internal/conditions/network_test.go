@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -28,6 +29,9 @@ type network struct {
 	cut      map[link]bool
 	detours  map[link]*network // links whose address leads to the node of that name in another group
 	recorded map[link][][]byte // the first payloads of lane 0, if the map is not nil
+
+	sentBytes atomic.Int64 // the payload bytes for running nodes
+	stray     atomic.Int64 // the messages for nodes that do not run
 
 	plain   bool // the transports have only four methods, reorder messages, and have short queues
 	random  *rand.Rand
@@ -129,11 +133,15 @@ func (s *socket) post(to id, p packet) {
 		target = n
 	}
 	target.change(func() {
-		if receiver := target.sockets[to]; receiver != nil {
-			select {
-			case receiver.inbox <- p:
-			default: // a full queue loses the message
-			}
+		receiver := target.sockets[to]
+		if receiver == nil {
+			n.stray.Add(1)
+			return
+		}
+		n.sentBytes.Add(int64(len(p.payload)))
+		select {
+		case receiver.inbox <- p:
+		default: // a full queue loses the message
 		}
 	})
 }

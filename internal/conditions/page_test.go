@@ -16,7 +16,7 @@ var update = flag.Bool("update", false, "rewrite docs/guarantees.md")
 
 var rows = []row{
 	slowRow, killRow, linkRow, diskRow, directoryRow, addressRow, settingsRow, inputRow, stateRow, damageRow, silenceRow, fullRow,
-	clockRow, callsRow, closeRow, transportRow, drillRow, restoreRow, firstRow,
+	clockRow, callsRow, closeRow, transportRow, drillRow, restoreRow, firstRow, turnoverRow,
 }
 
 // absent says why a row does not apply to a package that lacks a feature.
@@ -79,6 +79,9 @@ func codeList(names []string) string { return "`" + strings.Join(names, "`, `") 
 func untested(a *adapter, r row) string {
 	if len(r.of(a)) > 0 {
 		return ""
+	}
+	if r.number == turnoverRow.number {
+		return "fixed members"
 	}
 	if len(r.scenarios(a)) == 0 {
 		return "no settings"

@@ -3,6 +3,7 @@ package conditions
 import (
 	"context"
 	"errors"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -128,6 +129,9 @@ func TestSabotageFailsEveryScenario(t *testing.T) {
 					testsize.Long(t)
 				}
 				for _, r := range rows {
+					if r.number == turnoverRow.number {
+						continue // parallel tests disturb its measurements, so it has its own test
+					}
 					all := slices.DeleteFunc(r.of(a), func(s scenario) bool { return s.name == defaultSizes || s.name == "memory" })
 					for j, s := range all {
 						if *full || ((i+k+r.number)%11 == 0 && j == i%len(all)) {
@@ -162,5 +166,54 @@ func TestSabotageOfOneMomentFailsItsRow(t *testing.T) {
 	}
 	for _, r := range []row{diskRow, directoryRow, stateRow, fullRow, restoreRow} {
 		require.Contains(t, play(t, sabotaged(&raftAdapter, restartForgetsDeletes), r.of(&raftAdapter)[0], r.tunings), errStale.Error(), r.title)
+	}
+}
+
+// leaks make one cost of a node grow with the number of starts before it. The key is a part of the expected verdict.
+var leaks = map[string]func(p *process, n *node, starts int){
+	"the goroutines grow": func(p *process, _ *node, _ int) { go func() { <-p.group.trial.ctx.Done() }() },
+	"the heap grows": func(_ *process, n *node, starts int) {
+		kept := make([]byte, starts*8<<10)
+		beforeWrite(n, func() { runtime.KeepAlive(kept) })
+	},
+	"the traffic grows": func(p *process, n *node, starts int) {
+		beforeWrite(n, func() { p.link(1).Send(p.id, make([]byte, starts*8)) })
+	},
+	"departed members get messages": func(p *process, n *node, starts int) {
+		beforeWrite(n, func() {
+			for range starts / 10 {
+				p.link(1).Send("a", []byte("ping"))
+			}
+		})
+	},
+}
+
+func beforeWrite(n *node, f func()) {
+	write := n.write
+	n.write = func(ctx context.Context, key string, value []byte) error {
+		f()
+		return write(ctx, key, value)
+	}
+}
+
+func TestSabotageFailsTheTurnover(t *testing.T) {
+	s := turnoverRow.of(&rpcAdapter)[0] // the cheapest package
+	for verdict, leak := range leaks {
+		t.Run(verdict, func(t *testing.T) {
+			testsize.Long(t)
+			leaky := rpcAdapter
+			leaky.start = func(p *process) (*node, error) {
+				n := must(rpcAdapter.start(p))
+				leak(p, n, p.group.starts)
+				return n, nil
+			}
+			require.Contains(t, play(t, &leaky, s, 0), verdict)
+		})
+	}
+	for _, sabotage := range sabotages {
+		t.Run(sabotage.name, func(t *testing.T) {
+			testsize.Long(t)
+			require.Regexp(t, "nobody wrote|no order of the calls|no write of", play(t, sabotaged(&rpcAdapter, sabotage.harm), s, 0))
+		})
 	}
 }

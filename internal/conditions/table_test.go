@@ -19,7 +19,7 @@ import (
 
 var (
 	logs = flag.Bool("logs", false, "print the logs of the nodes and the steps of the scenarios")
-	full = flag.Bool("full", false, "also run the scenarios that fill the default sizes, and sabotage every package")
+	full = flag.Bool("full", false, "also run the scenarios that fill the default sizes, replace members in every package, and sabotage every package")
 )
 
 // The scenarios make much short-lived garbage beside a small heap.
@@ -54,18 +54,21 @@ const (
 
 // adapter joins one package to the table.
 type adapter struct {
-	name     string // the import path below the module
-	variant  string // tells two adapters of one package apart
-	largest  int    // bytes of the longest value; default 512 KiB
-	size     int    // of a group; default 3
-	has      feature
-	settings []string // fields that options.setting can change
-	start    func(*process) (*node, error)
+	name            string // the import path below the module
+	variant         string // tells two adapters of one package apart
+	largest         int    // bytes of the longest value; default 512 KiB
+	pastMemberBytes int    // the traffic that each past member may add to a write; the limits of row 20 state the cause
+	size            int    // of a group; default 3
+	has             feature
+	settings        []string // fields that options.setting can change
+	start           func(*process) (*node, error)
 	// replace does the steps of the manual for a stopped node whose disk is lost. By default the node only starts.
 	replace func(g *group, lost id) error
 	// restore does the steps of the manual for stopped nodes on copies of different times. The newest copy is the last one.
 	// By default the nodes start once with the tuning restored.
 	restore func(g *group, oldestFirst []id) error
+	// swap starts a member under a new name, and takes another member out of the group. It is nil if the members are fixed.
+	swap func(*group, replacement) error
 }
 
 // node is a running Node. The fields write, read and close are required.
@@ -84,7 +87,7 @@ type node struct {
 	lease   func(ctx context.Context, key string, ttl time.Duration) error // writes a key that expires
 	wait    func(ctx context.Context) error                                // waits for a client or a handler that never answers
 	calls   map[string]func(context.Context) error                         // further calls, which succeed in a healthy group
-	api     any                                                            // the Node itself, for adapter.replace
+	api     any                                                            // the Node itself, for the procedures of the adapter
 }
 
 // scenario is one way to bring about the condition of a row. It runs for the packages that have all its needs.
@@ -251,8 +254,9 @@ const raceShare = 10
 
 // shortName names the subtest of a package. A slash would begin another level of subtests.
 func (a *adapter) shortName() string {
-	if path.Base(a.name) == "gossip" {
-		return path.Base(path.Dir(a.name)) + "-gossip"
+	name := path.Base(a.name)
+	if name == "gossip" {
+		name = path.Base(path.Dir(a.name)) + "-gossip"
 	}
-	return path.Base(a.name) + pick(a.variant != "", "-"+a.variant)
+	return name + pick(a.variant != "", "-"+a.variant)
 }

@@ -21,6 +21,9 @@
 // Nothing is kept on disk. A node that restarts is a new incarnation, and all messages that still circulate are
 // delivered to it again. Messages that it sent just before the crash may be lost.
 //
+// Each node keeps a message for Config.Keep from its arrival there. So while new nodes start more often than that,
+// old messages keep circulating, and only Config.MaxBytes bounds them.
+//
 // The application names the peers. Up and Down report changes, perhaps from a coterie.Detector. A peer that is down
 // costs the messages that are sent to it. Give the group a name, Config.Group, so that a wrong address mixes no messages.
 //
