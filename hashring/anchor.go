@@ -22,7 +22,7 @@ import (
 // The owner depends on the history of additions and removals. Processes agree only if they make the same changes in the
 // same order, or copy the state by AppendBinary. Every node has weight 1. With 100 or more string nodes it takes about
 // 100 bytes per node, plus the names. A long iteration of Order, as for a large LocateN, caches about 75 more bytes per
-// node until the next change.
+// node until the next change. So does LocateN with Config.Domains.
 //
 // It is safe for concurrent use. Locate and LocateHash take no lock: they retry if a writer interfered. The other
 // methods wait for writers. An assigned copy is the same Anchor.
@@ -41,7 +41,7 @@ type buckets[N comparable] struct {
 	removed []uint32 // buckets without a node, the last removed at the end
 	l, w    []uint32 // the paper's L and W: each bucket's position among the working buckets, and those buckets
 	domains map[string][]string
-	sorted  []member[N] // result of byName, kept for Order; nil after a change
+	sorted  *memberList[N] // the result of byName, kept by current; nil after a change
 }
 
 // anchorTables is the part that readers use. All arrays have the same length. For each bucket, a holds A of the paper:
@@ -259,6 +259,45 @@ func (a *Anchor[N]) removeBucket(b uint32) {
 	t.nodes[b].Store(nil)
 }
 
+// Set replaces all nodes in one atomic change. No key moves between the nodes that stay. The order of the list does not
+// matter, but the history does: Anchors agree only if they have seen the same sequence of lists. So do not let each
+// process follow its own view of the members. The error is ErrDuplicate.
+func (a *Anchor[N]) Set(nodes ...N) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	old := a.current().members
+	members, err := a.naming.replace(old, nodes)
+	if err != nil {
+		return err
+	}
+	sortMembers(members)
+	if sameNodes(members, old) {
+		return nil
+	}
+	listed := make(map[string]bool, len(members))
+	for i := range members {
+		listed[members[i].name] = true
+	}
+	a.version.Add(1)
+	defer a.version.Add(1)
+	for i := range old {
+		if !listed[old[i].name] {
+			a.remove(old[i].name)
+		}
+	}
+	for i := range members {
+		m := &members[i]
+		switch b, known := a.where[m.name]; {
+		case !known:
+			a.add(m)
+		case *a.tables.Load().nodes[b].Load() != m.node:
+			a.remove(m.name)
+			a.add(m) // it gets the bucket that was just freed
+		}
+	}
+	return nil
+}
+
 // SetWeight returns ErrWeight for any weight except 1, and ErrUnknown for an unknown node.
 func (a *Anchor[N]) SetWeight(node N, weight float64) error {
 	return onlyOne(a.naming.name(node), a.Weight(node) != 0, weight)
@@ -283,28 +322,46 @@ func (a *Anchor[N]) Domains(node N) []string {
 
 // LocateN returns n nodes for a key, spread over the failure domains.
 func (a *Anchor[N]) LocateN(key string, n int) []N {
-	return spread(a.Order(xxhash.Sum64String(key)), n, a.naming.spreads(a.Domains))
+	hash := xxhash.Sum64String(key)
+	a.mu.Lock()
+	near := a.near(hash)
+	if a.naming.domains == nil && n <= len(near) { // the usual call needs no list of all members
+		a.mu.Unlock()
+		return spread(slices.Values(near), n, nil)
+	}
+	v := a.current()
+	a.mu.Unlock()
+	return spread(nearThenRanked(near, hash, func() []member[N] { return v.members }), n, v.topology())
 }
 
 // Order yields the owner of a hash, then the owners of a few rehashes of it, and finally the rest in rendezvous order.
 func (a *Anchor[N]) Order(hash uint64) iter.Seq[N] {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	return nearThenRanked(a.near(hash), hash, func() []member[N] {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		return a.current().members
+	})
+}
+
+// near returns the distinct owners of a hash and of a few rehashes of it; mu is held.
+func (a *Anchor[N]) near(hash uint64) (near []N) {
 	t := a.tables.Load()
-	var near []N // collected under the lock, so that all belong to one moment
 	for h, i := hash, 0; i < min(2*len(a.where), probes); h, i = mix(h), i+1 {
 		if node := *t.nodes[a.bucket(t, h, a.version.Load())].Load(); !slices.Contains(near, node) {
 			near = append(near, node)
 		}
 	}
-	return nearThenRanked(near, hash, func() []member[N] {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		if a.sorted == nil {
-			a.sorted = a.byName()
-		}
-		return a.sorted
-	})
+	return near
+}
+
+// current returns the current members; mu is held.
+func (a *Anchor[N]) current() *memberList[N] {
+	if a.sorted == nil {
+		a.sorted = a.naming.list(a.byName())
+	}
+	return a.sorted
 }
 
 // byName returns the members by name; mu is held.
@@ -314,7 +371,7 @@ func (a *Anchor[N]) byName() []member[N] {
 	for name, b := range a.where {
 		members = append(members, member[N]{node: *t.nodes[b].Load(), name: name, hash: a.naming.hash(name), weight: 1, domains: a.domains[name]})
 	}
-	slices.SortFunc(members, func(x, y member[N]) int { return x.before(&y) })
+	sortMembers(members)
 	return members
 }
 

@@ -3,6 +3,7 @@ package hashring
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
 	"sync"
 
@@ -18,7 +19,7 @@ var ErrEmpty = errors.New("hashring: no nodes")
 // goes to the first node with free capacity in its order of preference. No node holds more than ceil((1+epsilon) * its
 // weight's share of the total load). With a small epsilon the loads are even; with a large epsilon fewer keys move.
 //
-// Add and remove nodes through the Bounded, so that it discards the load of removed nodes. It is safe for concurrent
+// Change the nodes through the Bounded, so that it discards the load of removed nodes. It is safe for concurrent
 // use.
 type Bounded[N comparable] struct {
 	Locator[N]
@@ -174,18 +175,49 @@ func (b *Bounded[N]) Remove(nodes ...N) error {
 	}
 	b.weight = 0
 	for _, node := range nodes {
-		held := b.load[node]
-		b.total -= held
-		if count := b.leased[node]; count != nil {
-			held -= *count // no Done follows for these requests
-		}
-		if held > 0 {
-			b.old[node] += held
-		}
-		delete(b.load, node)
-		delete(b.leased, node)
+		b.discard(node)
 	}
 	return nil
+}
+
+// Set replaces all nodes as the Locator's Set method does. Nodes that stay keep their load, and the load of the others
+// is discarded. Every scheme of this package has that method; without it the error is [errors.ErrUnsupported].
+func (b *Bounded[N]) Set(nodes ...N) error {
+	scheme, ok := b.Locator.(interface{ Set(nodes ...N) error })
+	if !ok {
+		return fmt.Errorf("hashring: %T has no Set method: %w", b.Locator, errors.ErrUnsupported)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	removed := make(map[N]bool, b.Len())
+	for node := range b.Nodes() {
+		removed[node] = true
+	}
+	for _, node := range nodes {
+		delete(removed, node)
+	}
+	if err := scheme.Set(nodes...); err != nil {
+		return err
+	}
+	b.weight = 0
+	for node := range removed {
+		b.discard(node)
+	}
+	return nil
+}
+
+// discard drops the load of a removed node; the caller holds mu.
+func (b *Bounded[N]) discard(node N) {
+	held := b.load[node]
+	b.total -= held
+	if count := b.leased[node]; count != nil {
+		held -= *count // no Done follows for these requests
+	}
+	if held > 0 {
+		b.old[node] += held
+	}
+	delete(b.load, node)
+	delete(b.leased, node)
 }
 
 // SetWeight changes a node's share and limit.

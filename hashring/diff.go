@@ -96,12 +96,13 @@ func holders[N comparable](l Locator[N], n int) func(hash uint64) []N {
 			return owner
 		}
 	}
-	var domains func(N) []string
+	var members []member[N]
 	for node := range l.Nodes() {
-		if len(l.Domains(node)) > 0 {
-			domains = l.Domains
-			break
-		}
+		members = append(members, member[N]{node: node, domains: l.Domains(node)})
+	}
+	var domains *topology[N]
+	if slices.ContainsFunc(members, func(m member[N]) bool { return len(m.domains) > 0 }) {
+		domains = newTopology(members)
 	}
 	return func(hash uint64) []N { return spread(l.Order(hash), n, domains) }
 }

@@ -24,6 +24,8 @@
 //
 // # Tasks
 //
+//   - Replace all nodes in one atomic change: the Set method of each scheme, such as [Ring.Set].
+//     [github.com/coterie-go/coterie/membership.Follow] calls it with the live members of a group.
 //   - Give a node more keys: SetWeight of [Locator], except in Anchor and Jump.
 //   - Spread replicas over zones or racks: [Config].Domains.
 //   - Limit each node's load, with any scheme: [Bounded].
@@ -62,6 +64,9 @@
 // Processes with the same Config, nodes and weights compute the same placement. A node is identified only by its name.
 // Anchor and Jump also depend on the order of changes, so apply changes in one order or exchange the encoded state. All
 // schemes are safe for concurrent use.
+//
+// After Set with equal lists, Table, Ring, Rendezvous and Maglev have equal placements, if the weights are equal. Jump
+// also needs the same order in the list. Anchor cannot promise equal placements, because it keeps its history.
 //
 // Keys are hashed with 64-bit xxHash, which has no secret key. So an attacker who can choose keys can direct many of
 // them to one node.

@@ -2,8 +2,6 @@ package hashring
 
 import (
 	"iter"
-	"slices"
-	"strings"
 
 	"github.com/cespare/xxhash/v2"
 )
@@ -65,74 +63,3 @@ func Hash(key string) uint64 { return xxhash.Sum64String(key) }
 
 // New returns a Table, the default scheme.
 func New[N comparable](cfg Config[N], nodes ...N) (*Table[N], error) { return NewTable(cfg, nodes...) }
-
-// spread takes n nodes from a key's order of preference. Each is the first node whose failure domains have been used
-// least so far, outermost domain first. The choice does not depend on n, so a shorter result is a prefix of a longer
-// one.
-func spread[N comparable](order iter.Seq[N], n int, domains func(N) []string) []N {
-	if n < 1 {
-		return nil
-	}
-	if domains == nil {
-		taken := make([]N, 0, min(n, 16))
-		for node := range order {
-			taken = append(taken, node)
-			if len(taken) == n {
-				break
-			}
-		}
-		return taken
-	}
-	type candidate struct {
-		node  N
-		paths []string
-	}
-	next, stop := iter.Pull(order)
-	defer stop()
-	var taken []N
-	var rest []candidate // those looked at and not taken; to look at all of the nodes for each key would take long
-	used := map[string]int{}
-	for len(taken) < n {
-		best, bestUse := -1, []int(nil)
-		for i := 0; best < 0 || bestUse[0] > 0; i++ { // nothing is used less than one whose outermost domain is not
-			if i == len(rest) {
-				node, more := next()
-				if !more {
-					break
-				}
-				rest = append(rest, candidate{node, domainPaths(domains(node))})
-			}
-			if use := domainUse(used, rest[i].paths); best < 0 || slices.Compare(use, bestUse) < 0 {
-				best, bestUse = i, use
-			}
-		}
-		if best < 0 {
-			break
-		}
-		for _, path := range rest[best].paths {
-			used[path]++
-		}
-		taken = append(taken, rest[best].node)
-		rest = slices.Delete(rest, best, best+1)
-	}
-	return taken
-}
-
-// domainPaths joins the name of each domain with the names of its outer domains. Two racks with the same name in two
-// zones are different racks.
-func domainPaths(domains []string) []string {
-	paths := make([]string, len(domains))
-	for i := range domains {
-		paths[i] = strings.Join(domains[:i+1], "\x00")
-	}
-	return paths
-}
-
-// domainUse counts how often each of the domains has been used.
-func domainUse(used map[string]int, paths []string) []int {
-	use := make([]int, 0, len(paths)+1)
-	for _, path := range paths {
-		use = append(use, used[path])
-	}
-	return append(use, 0)
-}

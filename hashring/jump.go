@@ -37,7 +37,7 @@ type Jump[N comparable] struct {
 	naming naming[N]
 
 	mu      sync.Mutex // serializes writers
-	members atomic.Pointer[[]member[N]]
+	current atomic.Pointer[memberList[N]]
 }
 
 // NewJump returns a Jump with the nodes in the given order. The error names the invalid Config field, or is
@@ -48,7 +48,7 @@ func NewJump[N comparable](cfg Config[N], nodes ...N) (*Jump[N], error) {
 		return nil, err
 	}
 	j := &Jump[N]{naming: n}
-	j.members.Store(new([]member[N]))
+	j.current.Store(j.naming.list(nil))
 	return j, j.Add(nodes...)
 }
 
@@ -57,7 +57,7 @@ func (j *Jump[N]) Locate(key string) N { return j.LocateHash(xxhash.Sum64String(
 
 // LocateHash returns the node that owns a hash.
 func (j *Jump[N]) LocateHash(hash uint64) (owner N) {
-	members := *j.members.Load()
+	members := j.current.Load().members
 	if len(members) == 0 {
 		return owner
 	}
@@ -66,12 +66,14 @@ func (j *Jump[N]) LocateHash(hash uint64) (owner N) {
 
 // LocateN returns n nodes for a key, spread over the failure domains.
 func (j *Jump[N]) LocateN(key string, n int) []N {
-	return spread(j.Order(xxhash.Sum64String(key)), n, j.naming.spreads(j.Domains))
+	v := j.current.Load()
+	return spread(jumpOrder(v.members, xxhash.Sum64String(key)), n, v.topology())
 }
 
 // Order yields the owner of a hash, then the owners of a few rehashes of it, and finally the rest in rendezvous order.
-func (j *Jump[N]) Order(hash uint64) iter.Seq[N] {
-	members := *j.members.Load()
+func (j *Jump[N]) Order(hash uint64) iter.Seq[N] { return jumpOrder(j.current.Load().members, hash) }
+
+func jumpOrder[N comparable](members []member[N], hash uint64) iter.Seq[N] {
 	var near []N
 	for h, i := hash, 0; i < min(2*len(members), probes); h, i = mix(h), i+1 {
 		if node := members[JumpBucket(h, len(members))].node; !slices.Contains(near, node) {
@@ -105,7 +107,7 @@ func nearThenRanked[N comparable](near []N, hash uint64, all func() []member[N])
 func (j *Jump[N]) Add(nodes ...N) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	members := slices.Clone(*j.members.Load())
+	members := slices.Clone(j.current.Load().members)
 	names := make(map[string]bool, len(members)+len(nodes))
 	for i := range members {
 		names[members[i].name] = true
@@ -118,7 +120,7 @@ func (j *Jump[N]) Add(nodes ...N) error {
 		names[m.name] = true
 		members = append(members, m)
 	}
-	j.members.Store(&members)
+	j.current.Store(j.naming.list(members))
 	return nil
 }
 
@@ -126,7 +128,7 @@ func (j *Jump[N]) Add(nodes ...N) error {
 func (j *Jump[N]) Remove(nodes ...N) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	members := *j.members.Load()
+	members := j.current.Load().members
 	for _, node := range nodes {
 		switch last := len(members) - 1; {
 		case last >= 0 && members[last].node == node:
@@ -137,7 +139,24 @@ func (j *Jump[N]) Remove(nodes ...N) error {
 			return fmt.Errorf("remove %q: %w", j.naming.name(node), ErrUnknown)
 		}
 	}
-	j.members.Store(&members)
+	j.current.Store(j.naming.list(members))
+	return nil
+}
+
+// Set replaces all nodes in one atomic change. The same nodes in the same order give the same placement, after any
+// history. Keys belong to positions in the list, so a node that changes its position loses all its keys. Use another
+// scheme if nodes join or leave in the middle of the list. The error is ErrDuplicate.
+func (j *Jump[N]) Set(nodes ...N) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	old := j.current.Load().members
+	members, err := j.naming.replace(old, nodes)
+	if err != nil {
+		return err
+	}
+	if !sameNodes(members, old) {
+		j.current.Store(j.naming.list(members))
+	}
 	return nil
 }
 
@@ -158,7 +177,7 @@ func onlyOne(name string, known bool, weight float64) error {
 }
 
 func (j *Jump[N]) find(node N) *member[N] {
-	members := *j.members.Load()
+	members := j.current.Load().members
 	i := slices.IndexFunc(members, func(m member[N]) bool { return m.node == node })
 	if i < 0 {
 		return nil
@@ -183,7 +202,7 @@ func (j *Jump[N]) Domains(node N) []string {
 }
 
 // Nodes yields the nodes, oldest first.
-func (j *Jump[N]) Nodes() iter.Seq[N] { return nodesOf(*j.members.Load()) }
+func (j *Jump[N]) Nodes() iter.Seq[N] { return nodesOf(j.current.Load().members) }
 
 func nodesOf[N comparable](members []member[N]) iter.Seq[N] {
 	return func(yield func(N) bool) {
@@ -196,4 +215,4 @@ func nodesOf[N comparable](members []member[N]) iter.Seq[N] {
 }
 
 // Len returns the number of nodes.
-func (j *Jump[N]) Len() int { return len(*j.members.Load()) }
+func (j *Jump[N]) Len() int { return len(j.current.Load().members) }

@@ -110,12 +110,14 @@ func (e *entries) entry(hash uint64) uint64 {
 
 // LocateN returns n nodes for a key, spread over the failure domains.
 func (m *Maglev[N]) LocateN(key string, n int) []N {
-	return spread(m.Order(xxhash.Sum64String(key)), n, m.naming.spreads(m.Domains))
+	p := m.placed.Load()
+	return spread(m.order(p, xxhash.Sum64String(key)), n, p.topology())
 }
 
 // Order yields the owner of a hash, then the others in rendezvous order.
-func (m *Maglev[N]) Order(hash uint64) iter.Seq[N] {
-	p := m.placed.Load()
+func (m *Maglev[N]) Order(hash uint64) iter.Seq[N] { return m.order(m.placed.Load(), hash) }
+
+func (*Maglev[N]) order(p *placed[N, entries], hash uint64) iter.Seq[N] {
 	return func(yield func(N) bool) {
 		if len(p.members) == 0 {
 			return

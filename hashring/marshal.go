@@ -179,7 +179,7 @@ func (m *Maglev[N]) UnmarshalJSON(text []byte) error { return wire.SkipJSON(m, t
 
 // AppendBinary appends the state: the nodes, in their order.
 func (j *Jump[N]) AppendBinary(b []byte) ([]byte, error) {
-	return appendState(b, schemeJump, nil, *j.members.Load()), nil
+	return appendState(b, schemeJump, nil, j.current.Load().members), nil
 }
 
 // UnmarshalBinary replaces all nodes by the nodes of an encoded state.
@@ -190,7 +190,7 @@ func (j *Jump[N]) UnmarshalBinary(data []byte) error {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.members.Store(&members)
+	j.current.Store(j.naming.list(members))
 	return nil
 }
 

@@ -15,10 +15,11 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Errors of Add, Remove and SetWeight. They are wrapped, so use errors.Is. After an error the nodes are
+// Errors of Add, Remove, Set and SetWeight. They are wrapped, so use errors.Is. After an error the nodes are
 // unchanged.
 var (
 	// ErrDuplicate is returned by Add for a node that was already added, or whose name another node has.
+	// Set returns it for a list that has a name twice.
 	ErrDuplicate = errors.New("hashring: node is there already")
 	// ErrUnknown is returned for a node that was not added.
 	ErrUnknown = errors.New("hashring: no such node")
@@ -100,6 +101,50 @@ func (n naming[N]) member(node N, weight float64) member[N] {
 	return m
 }
 
+// memberList is one version of the members of an Anchor or a Jump. It never changes.
+type memberList[N comparable] struct {
+	members  []member[N]
+	topology func() *topology[N]
+}
+
+func (n naming[N]) list(members []member[N]) *memberList[N] {
+	return &memberList[N]{members: members, topology: n.lazyTopology(members)}
+}
+
+// replace returns the members for a call of Set, in the order of nodes. A name among the old members keeps its weight.
+func (n naming[N]) replace(old []member[N], nodes []N) ([]member[N], error) {
+	previous := make(map[string]*member[N], len(old))
+	for i := range old {
+		previous[old[i].name] = &old[i]
+	}
+	members := make([]member[N], len(nodes))
+	listed := make(map[string]bool, len(nodes))
+	for i, node := range nodes {
+		name := n.name(node)
+		if listed[name] {
+			return nil, fmt.Errorf("set %q twice: %w", name, ErrDuplicate)
+		}
+		listed[name] = true
+		switch m := previous[name]; {
+		case m == nil:
+			members[i] = n.member(node, 1)
+		case m.node == node:
+			members[i] = *m
+		default:
+			members[i] = n.member(node, m.weight)
+		}
+	}
+	return members, nil
+}
+
+func sortMembers[N comparable](members []member[N]) {
+	slices.SortFunc(members, func(a, b member[N]) int { return a.before(&b) })
+}
+
+func sameNodes[N comparable](a, b []member[N]) bool {
+	return slices.EqualFunc(a, b, func(x, y member[N]) bool { return x.node == y.node && x.name == y.name })
+}
+
 // set holds the nodes of a scheme that does not depend on history. It also holds the placement, which is computed
 // only from these nodes. Readers load the placement; writers publish a new one.
 type set[N comparable, P any] struct {
@@ -116,6 +161,8 @@ type placed[N comparable, P any] struct {
 	members []member[N] // sorted, never changed
 	nodes   []N         // the nodes of members, in their order; one zero node if there are none
 	place   *P
+
+	topology func() *topology[N]
 }
 
 func (s *set[N, P]) init(n naming[N], nodes []N, build func(*placed[N, P], []member[N]) (*P, error)) error {
@@ -136,6 +183,7 @@ func (s *set[N, P]) publish(members []member[N]) error {
 	for i := range members {
 		p.nodes[i] = members[i].node
 	}
+	p.topology = s.naming.lazyTopology(members)
 	s.members = members
 	s.placed.Store(p)
 	return nil
@@ -154,7 +202,7 @@ func (s *set[N, P]) Add(nodes ...N) error {
 	for _, node := range nodes {
 		members = append(members, s.naming.member(node, 1))
 	}
-	slices.SortFunc(members, func(a, b member[N]) int { return a.before(&b) })
+	sortMembers(members)
 	for i := 1; i < len(members); i++ {
 		if members[i].before(&members[i-1]) == 0 {
 			return fmt.Errorf("add %q: %w", members[i].name, ErrDuplicate)
@@ -177,6 +225,23 @@ func (s *set[N, P]) Remove(nodes ...N) error {
 			return fmt.Errorf("remove %q: %w", s.naming.name(node), ErrUnknown)
 		}
 		members = slices.Delete(members, i, i+1)
+	}
+	return s.publish(members)
+}
+
+// Set replaces all nodes in one atomic change. A node whose name stays keeps its weight, and a new node has weight 1.
+// The same nodes and weights give the same placement, in any order and after any history. An unchanged list does not
+// rebuild the placement. The error is ErrDuplicate or ErrCapacity.
+func (s *set[N, P]) Set(nodes ...N) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	members, err := s.naming.replace(s.members, nodes)
+	if err != nil {
+		return err
+	}
+	sortMembers(members)
+	if sameNodes(members, s.members) {
+		return nil
 	}
 	return s.publish(members)
 }

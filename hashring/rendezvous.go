@@ -95,12 +95,14 @@ func (s *scores) best(hash uint64) int {
 
 // LocateN returns n nodes for a key, spread over the failure domains.
 func (r *Rendezvous[N]) LocateN(key string, n int) []N {
-	return spread(r.Order(xxhash.Sum64String(key)), n, r.naming.spreads(r.Domains))
+	p := r.placed.Load()
+	return spread(r.order(p, xxhash.Sum64String(key)), n, p.topology())
 }
 
 // Order yields all nodes by descending score.
-func (r *Rendezvous[N]) Order(hash uint64) iter.Seq[N] {
-	p := r.placed.Load()
+func (r *Rendezvous[N]) Order(hash uint64) iter.Seq[N] { return r.order(r.placed.Load(), hash) }
+
+func (*Rendezvous[N]) order(p *placed[N, scores], hash uint64) iter.Seq[N] {
 	return func(yield func(N) bool) {
 		for i := range rank(p.members, hash) {
 			if !yield(p.nodes[i]) {

@@ -1,7 +1,6 @@
 package hashring
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"iter"
@@ -190,10 +189,14 @@ func (c *circle) merge(old []uint64, ranks []uint32, joined []uint64) {
 		}
 	}
 	for _, point := range joined {
-		n, _ := slices.BinarySearchFunc(old, point, func(p, point uint64) int {
-			rank := ranks[rankOf(p)] // orders points with one hash; if a node joins, a gone point is its own
-			return cmp.Compare(p>>rankBits<<rankBits|uint64(rank&(1<<rankBits-1)), point)
-		})
+		position := point >> rankBits
+		n, _ := slices.BinarySearch(old, position<<rankBits)
+		// Among points at one position the new ranks decide. A binary search cannot use them, because gone nodes have none.
+		for ; n < len(old) && old[n]>>rankBits == position; n++ {
+			if rank := ranks[rankOf(old[n])]; rank != gone && int(rank) > rankOf(point) {
+				break
+			}
+		}
 		move(old[:n])
 		old = old[n:]
 		c.points = append(c.points, point)
@@ -260,12 +263,14 @@ func (c *circle) takes(hash uint64) int {
 
 // LocateN returns n nodes for a key, spread over the failure domains.
 func (r *Ring[N]) LocateN(key string, n int) []N {
-	return spread(r.Order(xxhash.Sum64String(key)), n, r.naming.spreads(r.Domains))
+	p := r.placed.Load()
+	return spread(r.order(p, xxhash.Sum64String(key)), n, p.topology())
 }
 
 // Order yields all nodes in their order on the circle. Nodes with less than one point that pass the hash on come last.
-func (r *Ring[N]) Order(hash uint64) iter.Seq[N] {
-	p := r.placed.Load()
+func (r *Ring[N]) Order(hash uint64) iter.Seq[N] { return r.order(r.placed.Load(), hash) }
+
+func (*Ring[N]) order(p *placed[N, circle], hash uint64) iter.Seq[N] {
 	return func(yield func(N) bool) {
 		points := p.place.points
 		if len(points) == 0 {

@@ -48,19 +48,3 @@ func TestDomainsAreAskedForOnce(t *testing.T) {
 		require.Equal(t, 20, asked)
 	})
 }
-
-// Replicas in domains that are all different are found among the first nodes, not by a look at all.
-func TestSpreadLooksNoFurtherThanItMust(t *testing.T) {
-	looked := 0
-	order := func(yield func(int) bool) {
-		for i := range 10_000 {
-			if looked++; !yield(i) {
-				return
-			}
-		}
-	}
-	zone := func(node int) []string { return []string{fmt.Sprint(node / 2 % 3), fmt.Sprint(node)} }
-	require.Equal(t, []int{0, 2, 4}, spread(order, 3, zone))
-	require.Equal(t, 5, looked)
-	require.Equal(t, []int{0, 2, 4, 1}, spread(order, 4, zone))
-}

@@ -27,6 +27,7 @@ type scheme struct {
 
 type locator interface {
 	Locator[string]
+	Set(nodes ...string) error
 	encoding.BinaryAppender
 	encoding.BinaryUnmarshaler
 }

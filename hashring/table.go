@@ -103,20 +103,14 @@ func (t *Table[N]) LocateHash(hash uint64) N {
 
 // LocateN returns n nodes for a key, spread over the failure domains.
 func (t *Table[N]) LocateN(key string, n int) []N {
-	return spread(t.Order(xxhash.Sum64String(key)), n, t.naming.spreads(t.Domains))
-}
-
-// spreads returns domains if Config.Domains is set, and nil otherwise.
-func (n naming[N]) spreads(domains func(N) []string) func(N) []string {
-	if n.domains == nil {
-		return nil
-	}
-	return domains
+	p := t.placed.Load()
+	return spread(t.order(p, xxhash.Sum64String(key)), n, p.topology())
 }
 
 // Order yields all nodes in a hash's order of preference.
-func (t *Table[N]) Order(hash uint64) iter.Seq[N] {
-	p := t.placed.Load()
+func (t *Table[N]) Order(hash uint64) iter.Seq[N] { return t.order(t.placed.Load(), hash) }
+
+func (*Table[N]) order(p *placed[N, slots], hash uint64) iter.Seq[N] {
 	return func(yield func(N) bool) {
 		if len(p.members) == 0 {
 			return
