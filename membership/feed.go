@@ -83,9 +83,11 @@ func (f *Feed[T]) Watch(members func() []Member[T], notify func(coterie.NodeID, 
 	}
 }
 
-// Events returns an iterator that yields the state of each current member, as a join if it is alive, and then all
-// changes. The iterator blocks for the next event until the feed is closed; break ends it at any time. Each iteration
-// starts a new subscription.
+// Events returns an iterator that yields the state of each current member, as a join if it is alive or suspect, and
+// then all changes. The iterator blocks for the next event until the feed is closed; break ends it at any time. Each
+// iteration starts a new subscription.
+//
+// A member that is Suspect when it joins or returns has two events: [EventJoin], then [EventSuspect].
 func (f *Feed[T]) Events(members func() []Member[T]) iter.Seq[Event[T]] {
 	return func(yield func(Event[T]) bool) {
 		r := f.subscribe(members)
@@ -97,6 +99,9 @@ func (f *Feed[T]) Events(members func() []Member[T]) iter.Seq[Event[T]] {
 					break
 				}
 				if !yield(e) {
+					return
+				}
+				if e.Kind == EventJoin && e.Member.State == Suspect && !yield(Event[T]{EventSuspect, e.Member}) {
 					return
 				}
 			}
@@ -161,6 +166,14 @@ func (r *reader[T]) put(e *Event[T]) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	id := e.Member.ID
+	if _, known := r.known[id]; !known && e.Kind == EventForget {
+		// The reader never saw this member. Keeping the event would let a stalled reader grow with each past member.
+		delete(r.changed, id)
+		if i := slices.Index(r.order, id); i >= 0 {
+			r.order = slices.Delete(r.order, i, i+1)
+		}
+		return
+	}
 	if _, waiting := r.changed[id]; !waiting {
 		r.order = append(r.order, id)
 	}
@@ -180,10 +193,7 @@ func (r *reader[T]) take() (Event[T], bool) {
 		last, known := r.known[id]
 		if latest.Kind == EventForget {
 			delete(r.known, id)
-			if known {
-				return latest, true
-			}
-			continue
+			return latest, true
 		}
 		r.known[id] = latest.Member
 		if kind, changed := transition(last, known, latest.Member); changed {
@@ -202,12 +212,11 @@ func transition[T any](last Member[T], known bool, next Member[T]) (Kind, bool) 
 		return 0, false
 	case same:
 		return EventUpdate, true
+	case wasGone && next.State <= Suspect:
+		return EventJoin, true
 	}
 	switch next.State {
 	case Alive:
-		if wasGone {
-			return EventJoin, true
-		}
 		return EventTrust, true
 	case Suspect:
 		return EventSuspect, true

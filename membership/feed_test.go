@@ -64,6 +64,30 @@ func TestEventsThatWaitAreJoined(t *testing.T) {
 	require.Equal(t, []string{"fail a@1", "join c@4"}, got)
 }
 
+func TestSuspectMemberJoinsFirst(t *testing.T) {
+	var f membership.Feed[int]
+	next, stop := iter.Pull(f.Events(func() []member { return []member{{ID: "a", State: membership.Suspect}} }))
+	defer stop()
+	expect := func(events ...string) {
+		t.Helper()
+		for _, want := range events {
+			e, _ := next()
+			require.Equal(t, want, e.String())
+		}
+	}
+	expect("join a@0", "suspect a@0")
+	f.Publish(is("a", membership.Unreachable, 0))
+	expect("fail a@0")
+	f.Publish(is("a", membership.Suspect, 1))
+	expect("join a@1", "suspect a@1")
+	f.Publish(is("b", membership.Alive, 1), is("b", membership.Suspect, 1))
+	expect("join b@1")
+	f.Publish(is("b", membership.Alive, 2))
+	expect("suspect b@1", "trust b@2")
+	f.Publish(is("b", membership.Suspect, 2))
+	expect("suspect b@2")
+}
+
 // Whoever applies the events to what it had ends up with what is.
 func TestEventsLeadToTheSameView(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

@@ -71,7 +71,7 @@ type Kind uint8
 
 // The kinds of Event.
 const (
-	EventJoin    Kind = iota + 1 // the member is new, or is Alive again after Unreachable, Dead or Left
+	EventJoin    Kind = iota + 1 // the member is new, or is back after Unreachable, Dead or Left; it is Alive or Suspect
 	EventUpdate                  // its metadata or address changed, or it restarted before a failure was detected
 	EventSuspect                 // it became Suspect
 	EventTrust                   // it refuted the suspicion
