@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"log"
 
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/hashring"
 	"github.com/coterie-go/coterie/membership"
 	"github.com/coterie-go/coterie/membership/swim"
 	"github.com/coterie-go/coterie/transport"
@@ -60,4 +62,24 @@ func Example() {
 	// Output:
 	// a is up
 	// b is up
+}
+
+// A hash ring follows the live members of a group.
+func ExampleFollow() {
+	node, err := swim.Start(swim.Config{ID: "a", Transport: transport.NewNetwork(transport.NetworkConfig{}).Join("a")})
+	if err != nil {
+		log.Panic(err)
+	}
+	defer node.Close()
+	ring, err := hashring.NewRing(hashring.Config[coterie.NodeID]{})
+	if err != nil {
+		log.Panic(err)
+	}
+	stop, err := membership.Follow(node, func(err error) { log.Print(err) }, ring.Set)
+	if err != nil {
+		log.Panic(err)
+	}
+	defer stop()
+	fmt.Println(ring.Locate("user:1001"))
+	// Output: a
 }
