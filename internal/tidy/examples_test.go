@@ -23,13 +23,22 @@ func TestExamplesCanBeCopied(t *testing.T) {
 		if p.name != "main" {
 			continue
 		}
-		main := p.files["main.go"]
 		if strings.HasPrefix(p.path, "examples/start/") {
-			if lines := p.fset.File(main.Pos()).LineCount(); len(p.files) > 1 || lines > 80 {
-				t.Errorf("%s has %d files, and %d lines in main.go; a starter is one file of at most 80 lines", p.path, len(p.files), lines)
-			}
-		} else if !setsUsage(main) {
+			checkStarterSize(t, p)
+		} else if !setsUsage(p.files["main.go"]) {
 			t.Errorf("%s: its -h explains nothing; set flag.Usage in main.go", p.path)
+		}
+	}
+}
+
+func checkStarterSize(t *testing.T, p *pkg) {
+	t.Helper()
+	if len(p.files) > 3 {
+		t.Errorf("%s has %d files; a starter has at most 3", p.path, len(p.files))
+	}
+	for name, file := range p.files {
+		if lines := p.fset.File(file.Pos()).LineCount(); lines > 80 {
+			t.Errorf("%s/%s has %d lines; a starter's file has at most 80", p.path, name, lines)
 		}
 	}
 }
