@@ -17,6 +17,13 @@ import (
 	"github.com/coterie-go/coterie/transport"
 )
 
+var (
+	podName = flag.String("name", "", "this pod's name; default its address")
+	address = flag.String("address", "127.0.0.1:7946", "this pod's `ip:port` for other pods; unauthenticated, so keep it private")
+	service = flag.String("join", "", "a `host:port` that leads to other pods, such as one DNS name for all")
+	web     = flag.String("http", "127.0.0.1:8080", "the `ip:port` for GET /ready, /pods, /owner/KEY and /visits, and POST /visits")
+)
+
 func main() {
 	flag.Parse()
 	run := demo
@@ -61,6 +68,10 @@ func show(ctx context.Context, p *pod) error {
 	if err != nil {
 		return err
 	}
-	fmt.Printf("pods %v, %d visits, user:1 is on %s\n", slices.Sorted(p.ring.Nodes()), visits, p.ring.Locate("user:1"))
+	var owners []coterie.NodeID
+	for _, key := range []string{"user:1", "user:2", "user:3", "user:4"} {
+		owners = append(owners, p.ring.Locate(key))
+	}
+	fmt.Printf("pods %v, %d visits, owners of four keys %v\n", slices.Sorted(p.ring.Nodes()), visits, owners)
 	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -20,13 +19,6 @@ import (
 	"github.com/coterie-go/coterie/transport/tcp"
 )
 
-var (
-	podName = flag.String("name", "", "this pod's name; default its address")
-	address = flag.String("address", "127.0.0.1:7946", "this pod's `ip:port` for other pods; unauthenticated, so keep it private")
-	service = flag.String("join", "", "a `host:port` that leads to other pods, such as one DNS name for all")
-	web     = flag.String("http", "127.0.0.1:8080", "the `ip:port` for GET /ready, /pods, /owner/KEY and /visits, and POST /visits")
-)
-
 // serve runs one pod until SIGTERM.
 func serve() error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
@@ -40,7 +32,9 @@ func serve() error {
 		return err
 	}
 	defer link.Close()
-	p, err := start(ctx, link, cfg)
+	startup, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	p, err := start(startup, link, cfg)
 	if err != nil {
 		return err
 	}

@@ -173,6 +173,11 @@ func (c *cluster) kill(i int) {
 
 func (c *cluster) close() {
 	for len(c.pods) > 0 {
+		if p := c.pods[0]; c.t.Failed() {
+			for _, m := range p.members.Members() {
+				c.t.Logf("%s lists %s as %v for %v", p.name, m.ID, m.State, time.Since(m.Since))
+			}
+		}
 		c.kill(0)
 	}
 }
@@ -267,9 +272,9 @@ func (c *cluster) check() {
 	}
 	time.Sleep(time.Minute)
 	for _, p := range c.pods {
+		require.ElementsMatch(c.t, c.names(), slices.Collect(p.ring.Nodes()), "day %d", c.day)
 		c.checkCount(p)
 		require.True(c.t, maps.Equal(c.read(c.pods[0]), c.read(p)), "day %d: the counts differ", c.day)
-		require.ElementsMatch(c.t, c.names(), slices.Collect(p.ring.Nodes()), "day %d", c.day)
 		require.Less(c.t, len(p.members.Members()), 20, "day %d: past pods are not forgotten", c.day)
 		for i := range 100 {
 			require.Equal(c.t, c.pods[0].ring.Locate(strconv.Itoa(i)), p.ring.Locate(strconv.Itoa(i)))
