@@ -68,6 +68,8 @@ func TestDailyDeploys(t *testing.T) {
 		}
 		c.check()
 		t.Logf("%d visits accepted, %d counted; at most %d B for each visit", c.accepted.sum(), c.confirmed.sum(), slices.Max(costs))
+		slices.Sort(c.reunions)
+		t.Logf("rings were complete %v after a partition (median), and at most %v after", c.reunions[total/2], c.reunions[total-1])
 		require.LessOrEqual(t, costs[total-1], 2*costs[0], "bytes for each visit on the last day")
 	})
 }
@@ -90,6 +92,7 @@ type cluster struct {
 	gossipBytes atomic.Int64
 	pods        []virtualPod // oldest first
 	day         int
+	reunions    []time.Duration // the time from the end of each partition until all rings were complete
 
 	accepted  counts // the visits that succeeded
 	confirmed counts // the visits that must survive
@@ -262,15 +265,22 @@ func (c *cluster) partition() {
 		}
 	}
 	heal()
+	// These pods have no DNS name. So swim finds the other side by trying random unreachable members, also crashed ones.
+	healed := time.Now()
+	for slices.ContainsFunc(c.pods, func(p virtualPod) bool { return p.ring.Len() < len(c.pods) }) {
+		require.Less(c.t, time.Since(healed), 10*time.Minute, "day %d: the group stays split", c.day)
+		c.load(time.Second)
+	}
+	c.reunions = append(c.reunions, time.Since(healed))
 }
 
-// check gives the pods a minute to agree on the count and on the ring.
+// check gives the pods 30 seconds to agree on the count and on the ring.
 func (c *cluster) check() {
 	for _, p := range c.pods {
 		c.confirm(p)
 		c.confirmed[p.replica.Writer()] = c.accepted[p.replica.Writer()]
 	}
-	time.Sleep(time.Minute)
+	time.Sleep(30 * time.Second)
 	for _, p := range c.pods {
 		require.ElementsMatch(c.t, c.names(), slices.Collect(p.ring.Nodes()), "day %d", c.day)
 		c.checkCount(p)
