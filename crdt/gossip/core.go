@@ -13,6 +13,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/crdt"
+	"github.com/coterie-go/coterie/internal/groupname"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -67,8 +68,12 @@ type Config struct {
 	//   - [Node.SetPeers] replaces the peers, reversibly.
 	//   - Each start writes under a new replica id, [Node.Writer]. So the Journal may be nil, empty or stale.
 	//   - Tombstones are never collected, because a removed peer may return at any time.
-	//   - The node trusts its list of peers, and does not detect a node of another group under a peer's name.
+	//   - Only Group tells two groups apart.
 	Dynamic bool
+	// Group names a dynamic group. The node rejects messages and journals with another name, and the journal of another node.
+	// A node without a name mixes with all groups, so a rolling deploy can name a running group. Releases up to 4 cannot read
+	// the messages or the journal of a node with a name: upgrade all nodes first. A name costs 9 bytes a message.
+	Group string
 }
 
 func (cfg Config) withDefaults() (Config, error) {
@@ -164,6 +169,7 @@ type Core struct {
 	plain     bool      // see updatePlain
 	metrics   Metrics
 	summaries *summaries
+	group     groupname.Prefix
 
 	hadPeers   bool
 	source     source
@@ -195,6 +201,7 @@ func NewCore(cfg Config) (*Core, error) {
 		cfg: cfg, rng: rand.New(rand.NewPCG(cfg.Seed, 0)), summaries: newSummaries(cfg.State),
 		out: make(map[coterie.NodeID]*outgoing), in: make(map[coterie.NodeID]*incoming), limits: make(map[coterie.NodeID]int),
 	}
+	c.group = groupname.PrefixOf(cfg.Group)
 	c.numbered = c.rng.Uint64() >> 1
 	c.log.MaxBytes = cfg.LogBytes
 	for _, id := range cfg.Peers {
@@ -263,6 +270,7 @@ func (c *Core) start(now time.Time) {
 	c.failed = cmp.Or(c.failed, c.unmerged)
 	c.nextAE = now.Add(time.Duration(c.rng.Int64N(int64(c.cfg.AntiEntropy)) + 1))
 	if c.failed == nil {
+		c.saveOwner()
 		for i := range c.peers {
 			c.sendOffer(c.peers[i].id)
 		}
@@ -299,7 +307,7 @@ func (c *Core) Ready() coterie.Ready {
 	if c.started && c.failed == nil {
 		c.Wake(c.nextAE)
 	}
-	return c.Take()
+	return c.group.Add(c.Take())
 }
 
 // collect passes the frontiers to the state.

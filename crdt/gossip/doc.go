@@ -64,7 +64,7 @@
 // in any order. A node's own changes are in its journal before any other node sees them.
 //
 // Nodes may crash and restart with their journal. Messages may be lost, duplicated, delayed and reordered. Nodes are
-// not Byzantine. They reject a node from another group; with Config.Dynamic the membership protocol must do that.
+// not Byzantine. They reject a node from another group; dynamic nodes need Config.Group for that.
 //
 // # Tombstones
 //

@@ -154,18 +154,23 @@ func (c *Core) completeReport(from link, h *head) {
 	h.reported = h.reported && c.exchangesVersions(from)
 }
 
-func readHead(r *wire.Reader, self coterie.NodeID) (h head, err error) {
+// open returns the head of a message, and a reader for the rest.
+func (c *Core) open(payload []byte) (h head, r wire.Reader, err error) {
+	if payload, err = c.group.Cut(payload); err != nil {
+		return h, r, err
+	}
+	r = wire.NewReader(payload)
 	format, err := r.Format(formatShort, "gossip message")
 	if err != nil {
-		return h, err
+		return h, r, err
 	}
 	h.kind, h.epoch = r.Byte(), r.Uint64()
 	if format == formatShort {
-		err = h.readShort(r)
+		err = h.readShort(&r)
 	} else {
-		err = h.readLong(r, self)
+		err = h.readLong(&r, c.cfg.ID)
 	}
-	return h, err
+	return h, r, err
 }
 
 func (h *head) readShort(r *wire.Reader) (err error) {

@@ -21,6 +21,7 @@ const (
 	recordStable   = 4 // a frontier that was given to the state's Stable
 	recordJoined   = 5 // the id of a node that was added
 	recordOutdated = 6 // the fields of an Outdated; the node must never run again
+	recordOwner    = 7 // Config.ID and Config.Group, only if Group is set
 )
 
 // Replay restores a record.
@@ -34,6 +35,9 @@ func (c *Core) Replay(record []byte) error {
 	}
 	if greeting.IsRecord(record) {
 		return nil
+	}
+	if record[0] == recordOwner {
+		return c.checkOwner(record[1:])
 	}
 	c.replayed = true
 	switch record[0] {
@@ -63,6 +67,29 @@ func (c *Core) Replay(record []byte) error {
 	return err
 }
 
+// saveOwner returns the number of records that it has saved.
+func (c *Core) saveOwner() int {
+	if c.cfg.Group == "" {
+		return 0
+	}
+	c.Save(wire.AppendString(wire.AppendString([]byte{recordOwner}, c.cfg.ID), c.cfg.Group))
+	return 1
+}
+
+// checkOwner rejects the journal of another node or group. A dynamic node would otherwise spread its data.
+func (c *Core) checkOwner(record []byte) error {
+	r := wire.NewReader(record)
+	id, group := coterie.NodeID(r.String()), r.String()
+	if err := r.Done(); err != nil {
+		return err
+	}
+	if c.cfg.Group != "" && (id != c.cfg.ID || group != c.cfg.Group) {
+		return fmt.Errorf("gossip: the journal belongs to node %q of group %q, not to node %q of group %q; use this node's directory, or an empty one",
+			id, group, c.cfg.ID, c.cfg.Group)
+	}
+	return nil
+}
+
 // restore applies a record that is part of the state.
 func (c *Core) restore(record []byte) error {
 	switch record[0] {
@@ -79,7 +106,7 @@ func (c *Core) restore(record []byte) error {
 		return nil
 	}
 	r := wire.NewReader(record)
-	_, newer := r.Format(recordOutdated, "gossip record")
+	_, newer := r.Format(recordOwner, "gossip record")
 	return cmp.Or(newer, fmt.Errorf("gossip: unknown record kind %d", record[0]))
 }
 
@@ -142,18 +169,18 @@ func (c *Core) compact() {
 	for _, record := range c.records {
 		c.Save(record)
 	}
-	members := 0
+	others := c.saveOwner()
 	for _, id := range c.stability.Evictions() {
 		c.Save(append([]byte{recordEvicted}, id...))
-		members++
+		others++
 	}
 	for i := range c.peers {
 		if id := c.peers[i].id; !c.cfg.Dynamic && !slices.Contains(c.cfg.Peers, id) {
 			c.Save(append([]byte{recordJoined}, id...))
-			members++
+			others++
 		}
 	}
-	c.Keep(len(c.records) + members)
+	c.Keep(len(c.records) + others)
 	c.saved = 0
 }
 

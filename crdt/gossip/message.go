@@ -86,8 +86,7 @@ func (c *Core) sendAck(to link) {
 // have garbage-collected independently. Without Config.Dynamic it also fails if the sender is not a peer.
 func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.now = now
-	r := wire.NewReader(payload)
-	h, err := readHead(&r, c.cfg.ID)
+	h, r, err := c.open(payload)
 	if err != nil {
 		return fmt.Errorf("gossip: message from %s: %w", from, err)
 	}
@@ -347,8 +346,7 @@ func (c *Core) rejected(from coterie.NodeID, r *wire.Reader) error {
 
 // Describe returns a short description of a payload.
 func (c *Core) Describe(payload []byte) string {
-	r := wire.NewReader(payload)
-	h, err := readHead(&r, c.cfg.ID)
+	h, r, err := c.open(payload)
 	if err != nil {
 		return err.Error()
 	}

@@ -37,9 +37,13 @@ var dynamicCRDTAdapter = adapter{
 // startCRDT runs a map of registers. A dynamic node has no journal while members change, as on a pod.
 func startCRDT(p *process, dynamic bool) (*node, error) {
 	var registers crdt.ORMap[string, crdt.MVRegister[string]]
+	var name string
+	if dynamic {
+		name = groupName(p)
+	}
 	n, err := gossip.Start(gossip.Config{
 		ID: p.id, Peers: without(p.peers, p.id), State: gossip.State(&registers), Transport: p.link(0), Log: p.log,
-		Dynamic: dynamic, Journal: pick[coterie.Journal](!dynamic || !p.changing, p.disk),
+		Dynamic: dynamic, Group: name, Journal: pick[coterie.Journal](!dynamic || !p.changing, p.disk),
 		Seed: p.seed, LogBytes: tuned(p, small, "LogBytes", smallLog) + pick(p.setting == "LogBytes", 1), CompactBytes: tuned(p, small, "CompactBytes", smallLog),
 	})
 	if err != nil {

@@ -41,8 +41,6 @@ const (
 
 // failing lists the scenarios that fail. Delete a scenario, or its line, when it holds.
 var failing = []fault{
-	{"crdt-gossip-dynamic", 5, "other node, other group", everyRun, "A node with `Dynamic` accepts the journal of any node, and spreads its data."},
-	{"crdt-gossip-dynamic", 6, "both ways", everyRun, "Nodes with `Dynamic` compare no groups. The membership protocol must keep the groups apart."},
 	{"epaxos", 18, eachRestore, everyRun, "The older copies stop with `ErrDiskLost`, and there is no way back. The package is for study."},
 	{"dgc", 18, eachRestore, everyRun, "New objects get the IDs of live objects. The package is for study."},
 	{"epaxos", 19, eachMaxBytes, someRuns, firstLimits},
