@@ -138,7 +138,7 @@ func (c *Core) askAgain(seeds []coterie.NodeID) {
 	}
 }
 
-// retry tries one unreachable member, or a seed, at a low rate. After a partition this brings the halves together.
+// retry tries unreachable members and seeds at a low rate. After a partition this brings the halves together.
 func (c *Core) retry() {
 	if c.join.active {
 		c.joinSeeds()
@@ -158,6 +158,28 @@ func (c *Core) retry() {
 			targets = append(targets, id)
 		}
 	}
+	c.retryOne(targets)
+	// Suppose that 60 pods crashed this morning. The other side of a new partition would get only one retry in 60.
+	if recent := c.unreachable.recent(c.now); 2*len(recent) < len(c.unreachable.members) {
+		c.retryOne(recent)
+	}
+}
+
+// recent returns the members that have been unreachable for at most twice as long as the last one. Call ids first.
+func (u *unreachable) recent(now int64) (ids []coterie.NodeID) {
+	shortest := int64(never)
+	for _, m := range u.members {
+		shortest = min(shortest, now-m.since)
+	}
+	for _, m := range u.members {
+		if (now-m.since)/2 <= shortest {
+			ids = append(ids, m.nodeID())
+		}
+	}
+	return ids
+}
+
+func (c *Core) retryOne(targets []coterie.NodeID) {
 	if len(targets) > 0 {
 		id := targets[c.rand.IntN(len(targets))]
 		c.sendDigest(id)

@@ -86,3 +86,23 @@ func TestTurnoverKeepsThePayloadsOfOtherChannels(t *testing.T) {
 		require.Len(t, got, 1)
 	})
 }
+
+// The pods have no DNS name, so only the retries can heal the partition.
+func TestTurnoverDoesNotDelayTheEndOfAPartition(t *testing.T) {
+	inClouds(t, []stack{onUDP}, func(t *testing.T, c *cloud) {
+		c.publish(1)
+		first, second := c.start(1, swim.Config{}), c.join(2, swim.Config{})
+		for host := 3; host < 23; host++ {
+			c.join(host, swim.Config{}).crash()
+		}
+		c.publish()
+		requireGroup(t, 10*time.Minute, first, second)
+		for range 3 {
+			c.blocked.Store(podAddress(1).String(), true)
+			c.blocked.Store(podAddress(2).String(), true)
+			requireGroup(t, 2*time.Minute, first)
+			c.blocked.Clear()
+			requireGroup(t, 15*time.Second, first, second)
+		}
+	})
+}
