@@ -59,8 +59,7 @@ func Diff[N comparable](before, after Locator[N]) Plan[N] { return DiffN(before,
 // For n > 1 only Table and Ring give an exact plan. The other schemes are measured on 2^16 hashes, which can miss a small Move:
 // to move their data, compare LocateN of each key. The plan is empty if n < 1.
 //
-// It costs two calls of LocateN for each partition, point or measured hash. With fewer outermost failure domains than copies, each
-// call looks at all nodes. A default Table of 1,000 nodes then takes minutes.
+// It costs two calls of LocateN for each partition, point or measured hash.
 func DiffN[N comparable](before, after Locator[N], n int) Plan[N] {
 	d := differ[N]{index: make(map[[2]N]int), before: holders(before, n), after: holders(after, n)}
 	a, b := boundaries(before, n), boundaries(after, n)

@@ -33,8 +33,8 @@ func start(ctx context.Context, link coterie.Transport, cfg swim.Config) (p *pod
 	if p.members, err = swim.Start(cfg); err != nil {
 		return nil, err
 	}
-	p.replica, err = gossip.Start(gossip.Config{ID: cfg.ID, Dynamic: true, State: gossip.State(&p.visits), Transport: mux.Channel(2)})
-	if err != nil {
+	counter := gossip.Config{ID: cfg.ID, Group: cfg.Group, Dynamic: true, State: gossip.State(&p.visits), Transport: mux.Channel(2)}
+	if p.replica, err = gossip.Start(counter); err != nil {
 		return nil, err
 	}
 	if p.ring, err = hashring.NewRing(hashring.Config[coterie.NodeID]{}); err != nil {
