@@ -383,4 +383,13 @@ func (a *Anchor[N]) Nodes() iter.Seq[N] {
 }
 
 // Len returns the number of nodes.
-func (a *Anchor[N]) Len() int { return int(a.tables.Load().working.Load()) }
+func (a *Anchor[N]) Len() int {
+	for { // takes no lock, because the functions of Config run under it and may call Len
+		version := a.version.Load()
+		n := a.tables.Load().working.Load()
+		if version&1 == 0 && a.version.Load() == version {
+			return int(n)
+		}
+		runtime.Gosched()
+	}
+}
