@@ -43,12 +43,12 @@ func demo() error {
 	var pods []*pod
 	for i, name := range names {
 		link := network.Join(name)
-		defer link.Close()
+		defer func() { _ = link.Close() }()
 		p, err := start(ctx, link, swim.Config{ID: name, Seeds: names[:i]})
 		if err != nil {
 			return err
 		}
-		defer p.Close()
+		defer func() { _ = p.Close() }()
 		if err := p.visit(ctx); err != nil {
 			return err
 		}

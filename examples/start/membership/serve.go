@@ -31,14 +31,14 @@ func serve() error {
 	if err != nil {
 		return err
 	}
-	defer link.Close()
+	defer func() { _ = link.Close() }()
 	startup, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	p, err := start(startup, link, cfg)
 	if err != nil {
 		return err
 	}
-	defer p.Close()
+	defer func() { _ = p.Close() }()
 
 	server := &http.Server{Addr: *web, Handler: routes(p), ReadHeaderTimeout: 5 * time.Second}
 	failed := make(chan error, 1)
@@ -55,8 +55,12 @@ func serve() error {
 func routes(p *pod) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /ready", func(http.ResponseWriter, *http.Request) {})
-	mux.HandleFunc("GET /pods", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, slices.Sorted(p.ring.Nodes())) })
-	mux.HandleFunc("GET /owner/{key}", func(w http.ResponseWriter, r *http.Request) { fmt.Fprintln(w, p.ring.Locate(r.PathValue("key"))) })
+	mux.HandleFunc("GET /pods", func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = fmt.Fprintln(w, slices.Sorted(p.ring.Nodes()))
+	})
+	mux.HandleFunc("GET /owner/{key}", func(w http.ResponseWriter, r *http.Request) {
+		_, _ = fmt.Fprintln(w, p.ring.Locate(r.PathValue("key")))
+	})
 	mux.HandleFunc("POST /visits", func(w http.ResponseWriter, r *http.Request) {
 		if err := p.visit(r.Context()); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
@@ -68,7 +72,7 @@ func routes(p *pod) http.Handler {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
-		fmt.Fprintln(w, visits)
+		_, _ = fmt.Fprintln(w, visits)
 	})
 	return mux
 }
