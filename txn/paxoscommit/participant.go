@@ -43,6 +43,16 @@ func (c *Core) newPart(id txn.ID) *part {
 	return p
 }
 
+// awaitsOutcome reports whether a transaction waits for its decision after this node's vote, or for the resource to finish it.
+func (c *Core) awaitsOutcome() bool {
+	for _, p := range c.parts {
+		if p.phase == prepared || p.phase == settling {
+			return true
+		}
+	}
+	return false
+}
+
 // Enlist is the core's part of [Node.Enlist].
 func (c *Core) Enlist(now time.Time, id txn.ID) error {
 	c.advance(now)

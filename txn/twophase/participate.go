@@ -41,6 +41,16 @@ func (c *Core) dropPart(p *part) {
 	c.part.Delete(p.id)
 }
 
+// awaitsOutcome reports whether a transaction with this node's vote waits for its decision, or for the resource's Commit.
+func (c *Core) awaitsOutcome() bool {
+	for p := range c.part.Values() {
+		if p.phase == Prepared || p.phase == Committing {
+			return true
+		}
+	}
+	return false
+}
+
 // Enlist tells the node that its resource has begun work under an ID. Without Enlist, the node first learns of a
 // transaction when it is asked to prepare. With Enlist, it asks the coordinator for the outcome if no decision arrives,
 // so that the locks of the work are always released. Errors: txn.ErrUnknown if the ID is invalid or its
