@@ -75,7 +75,7 @@ var limits = map[int][]string{
 	},
 	19: {"Nodes compare their settings only when they meet. A node whose own `Peers` or quorums need nobody else works alone until then."},
 	20: {
-		"With a `consensus.Durable`, compaction pauses for up to two minutes after a transfer. So `paxos-durable` has 30 s between replacements.",
+		"With a `consensus.Durable`, compaction pauses for up to a minute after a transfer. So `paxos-durable` has 30 s between replacements.",
 		"A key of `leaderless` keeps one version entry for each replica that has written it. The test allows a write 16 more bytes for each past member.",
 		"A counter or vector of `crdt` keeps one entry for each past writer.",
 		"Without `Dynamic`, nodes of `crdt-gossip` exchange such vectors to collect tombstones. The test allows 100 bytes a second for each past member.",

@@ -43,8 +43,8 @@ var turnoverRow = row{
 	20, "Members come and go", 0,
 	"Members are replaced 100 times under new names, every third one after a crash. All members take turns, or one member stays throughout.",
 	"Each new member takes writes and shows the right values. From the 20th to the last replacement, no goroutine is added. " +
-		"The bytes for each write and the heap grow by at most a half, " +
-		"and the group's heap also by 4 KiB for each past member and by the log since the last snapshot. " +
+		"The bytes for each write and the heap grow by at most a half. " +
+		"The group's heap may also grow by 4 KiB for each past member, and by the log since the last snapshot. " +
 		"After five minutes at the latest, all departed members together get at most one message a second.",
 	func(a *adapter) []scenario {
 		return pick(a.swap != nil, []scenario{
