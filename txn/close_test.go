@@ -126,6 +126,15 @@ func TestCloseAcknowledgesOnlyDurableRecords(t *testing.T) {
 	}
 }
 
+func TestCloseAfterTheJournalIsNoError(t *testing.T) {
+	withCommittedPair(t, func(t *testing.T, p *committedPair) {
+		synctest.Wait()
+		require.NoError(t, p.journal.Close())
+		require.NoError(t, p.participant.Close())
+		require.NoError(t, p.participant.Close())
+	})
+}
+
 func TestCloseGivesUpOnAStoppedCoordinator(t *testing.T) {
 	withCommittedPair(t, func(t *testing.T, p *committedPair) {
 		require.NoError(t, p.coordinator.Close())

@@ -23,6 +23,7 @@ import (
 
 // Node is a running Core with its resource. It is safe for concurrent use. Its goroutines end with Close.
 type Node struct {
+	closing  shutdown.Closing
 	cfg      Config
 	host     *gated.Host[*Core]
 	resource *resource.Caller
@@ -236,10 +237,11 @@ func (n *Node) Err() error { return n.host.Err() }
 //
 // Close the transport and the journal afterwards. Closing twice is harmless.
 func (n *Node) Close() error {
+	n.closing.Begin(n.host.Err())
 	n.acknowledge()
 	n.resource.Cancel()
 	defer n.resource.Wait()
-	return n.host.Close()
+	return n.closing.Result(n.host.Close())
 }
 
 // acknowledge does the first three steps of Close.

@@ -19,6 +19,7 @@ import (
 // owns one goroutine for the Core and one for each running call of the resource. All have exited when Close returns. Its
 // methods are safe for concurrent use.
 type Node struct {
+	closing shutdown.Closing
 	*Coordinator
 	resource *resource.Caller
 	prepares atomic.Uint64
@@ -172,11 +173,11 @@ func (n *Node) Err() error { return n.host.Err() }
 // A coordinator repeats its decision until it has an acknowledgement. It records acknowledgements with its next sync or its Close,
 // so a crash can lose them. If a coordinator's [Node.Status] still waits for a retired participant, start that participant again.
 func (n *Node) Close() error {
+	n.closing.Begin(n.host.Err())
 	n.acknowledge()
 	n.resource.Cancel()
-	err := n.host.Close()
-	n.resource.Wait()
-	return err
+	defer n.resource.Wait()
+	return n.closing.Result(n.host.Close())
 }
 
 // acknowledge does the first three steps of Close.

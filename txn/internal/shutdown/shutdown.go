@@ -6,8 +6,10 @@ package shutdown
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -36,6 +38,25 @@ func Await[C any](ctx context.Context, do Do[C], done func(core C) bool) {
 		}
 		time.Sleep(pollInterval)
 	}
+}
+
+// Closing decides the result of Close. A program may close the journal before the node. The last records then stay unsaved
+// and unacknowledged, and the next start repeats their work. Close does not report that as an error.
+type Closing struct{ healthy atomic.Bool }
+
+// Begin takes the host's error from before the steps of Close.
+func (c *Closing) Begin(hostErr error) {
+	if hostErr == nil {
+		c.healthy.Store(true)
+	}
+}
+
+// Result takes the result of the host's Close.
+func (c *Closing) Result(err error) error {
+	if c.healthy.Load() && errors.Is(err, coterie.ErrClosed) {
+		return nil
+	}
+	return err
 }
 
 // Receivers holds the time of the last acknowledgement to each peer. A nil map records nothing, for a Core without a Node.
