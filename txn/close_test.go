@@ -147,11 +147,12 @@ func TestCloseGivesUpOnAStoppedCoordinator(t *testing.T) {
 // queuedLink keeps each payload in a queue for 10 ms. Close drops the queue, as package tcp does.
 type queuedLink struct {
 	coterie.Transport
-	sent atomic.Int64
+	latency time.Duration
+	sent    atomic.Int64
 }
 
 func (l *queuedLink) Send(to coterie.NodeID, payload []byte) error {
-	delay := 10*time.Millisecond + time.Duration(l.sent.Add(1)) // equal times would lose the order
+	delay := l.latency + 10*time.Millisecond + time.Duration(l.sent.Add(1)) // equal times would lose the order
 	time.AfterFunc(delay, func() { l.Transport.Send(to, payload) })
 	return nil
 }
@@ -176,6 +177,15 @@ func TestCloseWaitsForTheQueueOfTheTransport(t *testing.T) {
 				retire(t, start, network.Join("a"), &queuedLink{Transport: network.Join("b")}, pause)
 			})
 		}
+	}
+}
+
+func TestCloseWaitsForADistantDecision(t *testing.T) {
+	for _, start := range closingProtocols {
+		synctest.Test(t, func(t *testing.T) {
+			network := transport.NewNetwork(transport.NetworkConfig{})
+			retire(t, start, &queuedLink{Transport: network.Join("a"), latency: 600 * time.Millisecond}, network.Join("b"), 0)
+		})
 	}
 }
 

@@ -230,7 +230,7 @@ func (n *Node) Err() error { return n.host.Err() }
 
 // Close stops the node in these steps. The first three take at most 2 s together.
 //
-//  1. Stop voting, and wait up to 250 ms for the prepared transactions to finish.
+//  1. Stop voting, and wait up to 1 s for the prepared transactions to finish.
 //  2. Save the records of the finished transactions, and then send their acknowledgements.
 //  3. Wait up to 250 ms for a response from the receivers, so that the transport may be closed next.
 //  4. Cancel the running calls of the resource, and wait for them.
@@ -248,7 +248,7 @@ func (n *Node) Close() error {
 func (n *Node) acknowledge() {
 	ctx, cancel := context.WithTimeout(context.Background(), shutdown.Timeout)
 	defer cancel()
-	shutdown.Await(ctx, n.host.Do, func(c *Core) bool {
+	shutdown.Await(ctx, n.host.Do, shutdown.OutcomeWait, func(c *Core) bool {
 		c.closing = true
 		return !c.awaitsOutcome()
 	})
@@ -266,7 +266,7 @@ func (n *Node) acknowledge() {
 	if err != nil {
 		return
 	}
-	shutdown.Await(ctx, n.host.Do, func(c *Core) bool {
+	shutdown.Await(ctx, n.host.Do, shutdown.Grace, func(c *Core) bool {
 		return !slices.ContainsFunc(receivers, func(id coterie.NodeID) bool { return c.peer(id).answered < question })
 	})
 }

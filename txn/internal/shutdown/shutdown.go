@@ -16,7 +16,9 @@ import (
 )
 
 const (
-	// Grace is the maximum wait for the outcomes in progress, and again for the receivers of the acknowledgements.
+	// OutcomeWait is the maximum wait for the outcomes in progress. It covers a slow round trip and a few slow syncs.
+	OutcomeWait = time.Second
+	// Grace is the maximum wait for the receivers of the acknowledgements.
 	Grace = 250 * time.Millisecond
 	// Timeout bounds all steps together, including their syncs.
 	Timeout = 2 * time.Second
@@ -27,9 +29,9 @@ const (
 // Do runs a function with a Core, as the method of a host does.
 type Do[C any] func(ctx context.Context, f func(now time.Time, core C)) error
 
-// Await polls a Core until done returns true, or Grace has passed. It also returns when ctx is done or the host has stopped.
-func Await[C any](ctx context.Context, do Do[C], done func(core C) bool) {
-	end := time.Now().Add(Grace)
+// Await polls a Core until done returns true, or the wait is over. It also returns when ctx is done or the host has stopped.
+func Await[C any](ctx context.Context, do Do[C], wait time.Duration, done func(core C) bool) {
+	end := time.Now().Add(wait)
 	for {
 		finished := false
 		err := do(ctx, func(_ time.Time, core C) { finished = done(core) })
