@@ -28,6 +28,32 @@ func (c *Core) compare(p *peer) {
 	}
 }
 
+// requestDigest asks for the digest of a peer that needs a difference instead of deltas.
+func (c *Core) requestDigest(p *peer) {
+	if !p.heard || c.busy(p.id) || !c.mayAsk(p) {
+		return
+	}
+	p.heard = false
+	if p.short {
+		c.sendMore(p, kindResponse, 0)
+	} else {
+		c.compare(p)
+	}
+}
+
+// mayAsk limits the comparisons that deltas cause to one in each Config.Resend, and notes the time.
+func (c *Core) mayAsk(p *peer) bool {
+	if c.now.Sub(p.asked) < c.cfg.Resend {
+		return false
+	}
+	p.asked = c.now
+	return true
+}
+
+func (c *Core) sendMore(p *peer, kind byte, detail uint64) {
+	c.Send(p.id, wire.AppendUvarint(append(c.head(p.link, kindMore), kind), detail))
+}
+
 // mayAddress reports whether a peer may get other messages than offers. Dynamic nodes wait to learn the peer's format,
 // because formatLong grows with the past writers and does not name the receiver's incarnation.
 func (c *Core) mayAddress(p *peer) bool { return p.epoch != 0 || !c.cfg.Dynamic }
@@ -41,6 +67,9 @@ func (c *Core) digest(short bool, detail uint64) ([]byte, error) {
 }
 
 func (c *Core) sendDigest(p *peer, kind byte, detail uint64) {
+	if c.receiving(p.id) || c.sending(p.id, kind) {
+		return
+	}
 	digest, err := c.digest(p.short, detail)
 	if err != nil {
 		return
@@ -61,7 +90,7 @@ func (c *Core) takeDigest(p *peer, h head, digest []byte) (same bool, err error)
 	}
 	p.agreed = d.same
 	if d.more > 0 {
-		c.Send(p.id, wire.AppendUvarint(append(c.head(p.link, kindMore), h.kind), d.more))
+		c.sendMore(p, h.kind, d.more)
 		return false, nil
 	}
 	if !busy {
@@ -71,7 +100,7 @@ func (c *Core) takeDigest(p *peer, h head, digest []byte) (same bool, err error)
 	}
 	if h.kind == kindDigest && (d.same || !c.awaitsSource()) {
 		var detail uint64
-		if !d.same && !c.busy(p.id) { // a large summary could not leave beside a transfer
+		if !d.same && !c.busy(p.id) { // a large summary would wait for the transfer, and be stale then
 			detail = 1
 		}
 		c.sendDigest(p, kindResponse, detail)
@@ -107,7 +136,9 @@ func (c *Core) takeMore(p *peer, r *wire.Reader) error {
 	if err := r.Done(); err != nil {
 		return err
 	}
-	c.sendDigest(p, kind, detail)
+	if kind == kindDigest || !c.awaitsSource() {
+		c.sendDigest(p, kind, detail)
+	}
 	return nil
 }
 

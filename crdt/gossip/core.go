@@ -169,8 +169,10 @@ type Core struct {
 	plain     bool      // see updatePlain
 	metrics   Metrics
 	summaries *summaries
+	announced uint64 // see announceReport
 	group     groupname.Prefix
 
+	peersSet   bool // SetPeers was called
 	hadPeers   bool
 	source     source
 	catchingUp *goal // see Node.CatchUp
@@ -188,6 +190,7 @@ type peer struct {
 	included bool      // a comparison has merged its state since this node started
 	matched  bool      // the local state has covered one of its versions since this node started
 	wanted   time.Time // when this node last asked for its whole state
+	asked    time.Time // see mayAsk
 	shortAt  time.Time // when it last offered or sent formatShort
 }
 
@@ -327,6 +330,7 @@ func (c *Core) collect() {
 		c.metrics.Collected += uint64(n)
 		c.summaries.changed()
 	}
+	c.announceReport()
 }
 
 // Metrics returns the counters.

@@ -93,8 +93,10 @@ func (c *counter) value() (n int) {
 	return n
 }
 
-func minute(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+func minute(t *testing.T) context.Context { return within(t, time.Minute) }
+
+func within(t *testing.T, timeout time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -143,24 +145,25 @@ func TestRemovalWinsAfterAPartition(t *testing.T) {
 func TestCatchUpWaitsForEachPeer(t *testing.T) {
 	withPods(t, func(t *testing.T, g *pods) {
 		old := g.counter("old")
+		require.ErrorContains(t, old.CatchUp(minute(t)), "SetPeers was not called")
+		require.NoError(t, old.SetPeers("old"))
 		require.NoError(t, old.CatchUp(minute(t)), "the first node")
+		require.NoError(t, old.SetPeers("dead"))
+		require.NoError(t, old.CatchUp(minute(t)), "a ready node stays ready")
 		old.inc(7)
 		a := g.counter("a", "old", "dead")
 		require.NoError(t, a.SetPeers())
 		require.ErrorContains(t, a.CatchUp(minute(t)), "all peers were removed")
 
-		g.counter("empty", "a")
+		require.Error(t, g.counter("empty", "a", "old").CatchUp(minute(t)))
 		require.NoError(t, a.SetPeers("empty", "old", "dead"))
 		err := a.CatchUp(minute(t))
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.ErrorContains(t, err, `["dead" "old"]`)
 
 		require.NoError(t, old.SetPeers("a"))
-		require.NoError(t, a.SetPeers("empty", "old"))
-		require.NoError(t, a.CatchUp(minute(t)))
+		require.NoError(t, a.CatchUp(minute(t)), "in the end one ready peer is enough")
 		require.Equal(t, 7, a.value())
-		require.NoError(t, a.SetPeers("dead"))
-		require.NoError(t, a.CatchUp(minute(t)), "a ready node stays ready")
 	})
 }
 
@@ -171,8 +174,10 @@ func TestDrainNeedsAPeerThatStays(t *testing.T) {
 		require.NoError(t, b.Drain(minute(t)))
 		a.inc(1)
 		require.ErrorIs(t, a.Drain(minute(t)), context.DeadlineExceeded)
-		c := g.counter("c", "a")
+		c := g.counter("c", "a", "dead")
+		require.Error(t, c.CatchUp(within(t, time.Second)))
 		require.NoError(t, a.SetPeers("c"))
+		require.ErrorIs(t, a.Drain(within(t, 5*time.Second)), context.DeadlineExceeded, "c is not ready")
 		require.NoError(t, a.Drain(minute(t)))
 		require.Equal(t, 6, c.value(), "with the changes of b")
 	})

@@ -5,6 +5,7 @@ import (
 	"encoding"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -322,4 +323,27 @@ func TestNothingIsCollectedBeforeAnEvictionIsKnown(t *testing.T) {
 	require.NoError(t, c.world.RunUntil(gone, time.Minute))
 	require.False(t, c.sets["a"].Contains("mallory"))
 	require.False(t, c.sets["b"].Contains("mallory"))
+}
+
+// Garbage collection does not wait until each pair of nodes has compared its digests.
+func TestLargeGroupCollectsWithinSeconds(t *testing.T) {
+	withPods(t, func(t *testing.T, g *pods) {
+		var names []id
+		for i := range 12 {
+			names = append(names, id(fmt.Sprint("n", i)))
+		}
+		var node *gossip.Node
+		var doc *text.Text
+		for i, name := range names {
+			doc = new(text.Text)
+			node = g.start(gossip.Config{ID: name, Peers: slices.Concat(names[:i], names[i+1:]), State: doc, Journal: new(host.MemoryJournal)})
+		}
+		time.Sleep(20 * time.Second)
+		update(t, node, func() (encoding.BinaryMarshaler, error) { return doc.Insert(node.Writer(), 0, "abc") })
+		update(t, node, func() (encoding.BinaryMarshaler, error) { return doc.Delete(node.Writer(), 0, 3) })
+		time.Sleep(5 * time.Second)
+		m, err := node.Metrics(t.Context())
+		require.NoError(t, err)
+		require.Positive(t, m.Collected)
+	})
 }

@@ -12,6 +12,7 @@ var errDraining = fmt.Errorf("gossip: Drain was called: %w", coterie.ErrClosed)
 // goal is shared by all calls of CatchUp, or of Drain. It is nil before the first call.
 type goal struct {
 	done     durable
+	began    time.Time
 	finished bool
 	err      error // valid when done is closed
 }
@@ -27,8 +28,8 @@ func (c *Core) finish(g *goal, err error) {
 }
 
 func (c *Core) catchUp() *goal {
-	if c.catchingUp == nil && c.hadPeers {
-		c.catchingUp = &goal{done: make(durable)}
+	if c.catchingUp == nil {
+		c.catchingUp = &goal{done: make(durable), began: c.now}
 		c.compareAwaited()
 	}
 	return c.catchingUp
@@ -36,7 +37,7 @@ func (c *Core) catchUp() *goal {
 
 func (c *Core) drain() *goal {
 	if c.draining == nil {
-		c.draining = &goal{done: make(durable)}
+		c.draining = &goal{done: make(durable), began: c.now}
 		c.compareAwaited()
 	}
 	return c.draining
@@ -50,7 +51,7 @@ func (c *Core) awaits(p *peer) bool {
 	case c.draining.pending(), !c.mayAddress(p):
 		return true
 	case c.catchingUp.pending():
-		return !p.included
+		return !p.included || c.overdue()
 	}
 	return c.cfg.Dynamic && !c.source.done
 }
@@ -65,15 +66,49 @@ func (c *Core) compareAwaited() {
 
 // onIncluded notes that the local state has everything that a peer had when it sent a message.
 func (c *Core) onIncluded(p *peer, h head) {
+	p.included = true
+	first := !c.source.done
+	c.source.done = true
+	if !h.catchingUp && c.overdue() {
+		c.finish(c.catchingUp, nil)
+	}
+	c.checkGoals()
 	// Suppose that b has drained to c, and is about to close. If b confirmed the state of a, both would stop, and the last
-	// changes of a would be lost.
-	if h.draining && c.draining == nil {
+	// changes of a would be lost. A node that is still catching up may give up, and exit without Drain.
+	if h.draining && c.draining == nil && !c.catchingUp.pending() {
 		c.Send(p.id, c.head(p.link, kindTaken))
 	}
-	p.included = true
-	if !c.source.done {
-		c.source.done = true
+	if first {
 		c.compareAwaited()
+	}
+}
+
+// overdueIntervals is the number of anti-entropy intervals after which CatchUp stops waiting for all peers.
+const overdueIntervals = 10
+
+// overdue reports whether one peer that has caught up is enough for CatchUp. A cut link would otherwise block it forever.
+func (c *Core) overdue() bool {
+	if !c.catchingUp.pending() || c.now.Sub(c.catchingUp.began) < overdueIntervals*c.cfg.AntiEntropy {
+		return false
+	}
+	for from := range c.in {
+		if c.receiving(from) {
+			return false
+		}
+	}
+	return true
+}
+
+// onRemoval makes CatchUp begin again if a peer is removed before its state has arrived.
+//
+// Suppose that this node has compared with the empty node b. Then a drains to b, and leaves. Without another comparison
+// with b, this node would be ready without any data.
+func (c *Core) onRemoval(id coterie.NodeID) {
+	if p := c.peer(id); p == nil || p.included {
+		return
+	}
+	for i := range c.peers {
+		c.peers[i].included = false
 	}
 }
 
@@ -93,7 +128,8 @@ func (c *Core) checkGoals() {
 		c.finish(c.catchingUp, c.failed)
 		c.finish(c.draining, c.failed)
 	}
-	if c.catchingUp.pending() && c.source.done && c.missingPeers() == nil {
+	alone := !c.hadPeers && (c.peersSet || !c.cfg.Dynamic)
+	if c.catchingUp.pending() && (alone || c.source.done) && c.missingPeers() == nil {
 		c.finish(c.catchingUp, nil)
 	}
 }

@@ -22,9 +22,10 @@ const (
 
 // Flags of formatShort.
 const (
-	flagDraining = 1 << iota // see Node.Drain
-	flagSum                  // the hash of the sender's report follows
-	flagReport               // the report follows
+	flagDraining   = 1 << iota // see Node.Drain
+	flagCatchingUp             // see Node.CatchUp
+	flagSum                    // the hash of the sender's report follows
+	flagReport                 // the report follows
 )
 
 // report has the parts of a head that grow with the past members.
@@ -61,16 +62,17 @@ func readReport(r *wire.Reader) (read report, err error) {
 
 type head struct {
 	report
-	kind     byte
-	short    bool   // the message has formatShort
-	offer    bool   // see sendOffer
-	draining bool   // see Node.Drain
-	reported bool   // the report has the sender's version and frontier
-	epoch    uint64 // the sender's incarnation
-	receiver uint64 // the incarnation that the message is for; only in formatShort
-	view     uint64 // see viewOf; 0 from release 1
-	known    uint64 // the number of the receiver's changes that the sender has
-	sum      uint64 // the hash of the sender's report, or 0
+	kind       byte
+	short      bool   // the message has formatShort
+	offer      bool   // see sendOffer
+	draining   bool   // see Node.Drain
+	catchingUp bool   // see Node.CatchUp
+	reported   bool   // the report has the sender's version and frontier
+	epoch      uint64 // the sender's incarnation
+	receiver   uint64 // the incarnation that the message is for; only in formatShort
+	view       uint64 // see viewOf; 0 from release 1
+	known      uint64 // the number of the receiver's changes that the sender has
+	sum        uint64 // the hash of the sender's report, or 0
 }
 
 // link holds the facts about a node's incarnation that decide how messages to it are encoded.
@@ -100,6 +102,9 @@ func (c *Core) head(to link, kind byte) []byte {
 	if c.draining != nil {
 		flags = flagDraining
 	}
+	if c.catchingUp.pending() {
+		flags |= flagCatchingUp
+	}
 	if !c.needsReport(to, kind) {
 		return append(b, flags)
 	}
@@ -119,7 +124,7 @@ func (c *Core) begin(format, kind byte) []byte {
 // needsReport reports whether a message of formatShort carries the report, or its hash.
 func (c *Core) needsReport(to link, kind byte) bool {
 	switch kind {
-	case kindDigest, kindResponse, kindDiff, kindState:
+	case kindDigest, kindResponse, kindDiff, kindState, kindReport:
 		return true
 	case kindDeltas: // a receiver that may lack collected events must see the frontier; see takeDeltas
 		return c.exchangesVersions(to) && !to.version.Covers(c.frontier)
@@ -138,6 +143,24 @@ func (c *Core) reportFor(to link) report {
 		return report{evicted: c.stability.Evictions()}
 	}
 	return report{c.cfg.State.Version().Clone(), c.frontier, c.stability.Evictions()}
+}
+
+// announceReport sends a changed report to all peers, if they can apply it without a comparison. Garbage collection
+// would otherwise wait until each pair of nodes has met at random. In formatLong the deltas carry the report.
+func (c *Core) announceReport() {
+	if _, compared := c.cfg.State.(comparer); compared {
+		return
+	}
+	sum := xxhash.Sum64(c.reportFor(link{}).append(nil))
+	if sum == c.announced {
+		return
+	}
+	c.announced = sum
+	for i := range c.peers {
+		if p := &c.peers[i]; p.short && p.view == c.view {
+			c.dispatch(p.link, c.head(p.link, kindReport))
+		}
+	}
 }
 
 // completeReport fills in a report that the sender has left out because it equals the local one.
@@ -178,6 +201,7 @@ func (h *head) readShort(r *wire.Reader) (err error) {
 	h.receiver, h.view, h.known = r.Uint64(), r.Uvarint(), r.Uvarint()
 	flags := r.Byte()
 	h.draining = flags&flagDraining != 0
+	h.catchingUp = flags&flagCatchingUp != 0
 	h.reported = flags&flagReport != 0
 	if flags&flagSum != 0 {
 		h.sum = r.Uint64()

@@ -34,6 +34,7 @@ func (c *Core) evict(id coterie.NodeID) {
 }
 
 func (c *Core) removePeer(id coterie.NodeID) {
+	c.onRemoval(id)
 	c.log.Remove(id)
 	c.log.Forget(id)
 	c.peers = slices.DeleteFunc(c.peers, func(p peer) bool { return p.id == id })
@@ -51,6 +52,7 @@ func (c *Core) SetPeers(_ time.Time, ids ...coterie.NodeID) error {
 	case slices.Contains(ids, ""):
 		return errors.New("gossip: SetPeers: an ID is empty")
 	}
+	c.peersSet = true
 	ids = slices.Sorted(slices.Values(ids))
 	for _, id := range c.appendPeers(nil) {
 		if _, stays := slices.BinarySearch(ids, id); !stays {

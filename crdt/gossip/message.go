@@ -26,8 +26,9 @@ const (
 	kindWant = 10 // no content: asks for the whole state, as a kindDiff
 
 	// These kinds exist only in formatShort.
-	kindMore  = 11 // the kind of a digest that was too coarse, the detail with which to repeat it
-	kindTaken = 12 // no content: the sender has the whole state of the draining receiver
+	kindMore   = 11 // the kind of a digest that was too coarse, the detail with which to repeat it
+	kindTaken  = 12 // no content: the sender has the whole state of the draining receiver
+	kindReport = 13 // no content; see announceReport
 )
 
 const (
@@ -40,10 +41,7 @@ const (
 func (c *Core) sendDeltas(p *peer) {
 	first, deltas, complete := c.log.Since(p.id)
 	if !complete {
-		if p.heard {
-			p.heard = false
-			c.compare(p)
-		}
+		c.requestDigest(p)
 		p.sent = c.log.Last()
 		return
 	}
@@ -95,7 +93,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	}
 	p := c.peer(from)
 	switch {
-	case h.kind < kindDeltas || h.kind > kindTaken || (h.kind > kindWant && !h.short):
+	case h.kind < kindDeltas || h.kind > kindReport || (h.kind > kindWant && !h.short):
 		return fmt.Errorf("gossip: unknown message kind %d from %s", h.kind, from)
 	case c.failed != nil:
 		return nil
@@ -224,6 +222,8 @@ func (c *Core) handle(now time.Time, p *peer, h head, r *wire.Reader) (included 
 		return false, c.takeAck(now, p, r)
 	case kindDigest, kindResponse:
 		return c.takeDigest(p, h, r.Rest())
+	case kindReport:
+		return false, r.Done()
 	case kindMore:
 		return false, c.takeMore(p, r)
 	case kindTaken:
@@ -261,7 +261,9 @@ func (c *Core) takeDeltas(p *peer, h head, r *wire.Reader) error {
 	// A new node must begin with a state, because deltas do not show collected events.
 	if h.frontier.Len() > 0 && !c.cfg.State.Version().Covers(h.frontier) {
 		c.metrics.Gaps++
-		c.compare(p)
+		if c.mayAsk(p) {
+			c.compare(p)
+		}
 		return nil
 	}
 	// The state contains all acknowledged deltas, even if this node has forgotten their numbers; see onRestart.
@@ -350,7 +352,7 @@ func (c *Core) Describe(payload []byte) string {
 	if err != nil {
 		return err.Error()
 	}
-	names := [...]string{"?", "deltas", "state", "ack", "digest", "diff", "refuse", "answer", "part", "got", "want", "more", "taken"}
+	names := [...]string{"?", "deltas", "state", "ack", "digest", "diff", "refuse", "answer", "part", "got", "want", "more", "taken", "report"}
 	name := names[0]
 	if int(h.kind) < len(names) {
 		name = names[h.kind]

@@ -196,15 +196,20 @@ func (n *Node) Evict(ctx context.Context, id coterie.NodeID) error {
 	return n.host.Do(ctx, func(now time.Time, core *Core) { core.Evict(now, id) })
 }
 
-// CatchUp waits until this node has merged the state of each current peer at least once since its start. One peer is not
-// enough, because that peer may be new too. After that, all calls return nil at once, so a readiness probe can call it.
-//
-// A node that never had a peer does not wait. So join the group and set the peers first. An unreachable peer delays
-// CatchUp until SetPeers or Evict removes it. If all peers are removed before any has responded, CatchUp waits for a new one.
+// CatchUp waits until this node has merged the state of each current peer, because some peers may be new too. After it has
+// returned nil, all calls do, so a readiness probe can call it. These cases differ:
+//   - After 10 times Config.AntiEntropy, the state of one peer is enough, unless that peer waits in CatchUp itself.
+//     The node may then lack changes that only unreachable peers have.
+//   - A node that never had a peer is the first, and does not wait. A dynamic node waits for its first SetPeers. Make that
+//     call after the node has joined its membership group.
+//   - If all peers are removed before any has responded, CatchUp waits for a new one.
 //
 // It returns the error of ctx with the missing peers, ErrEvicted, ErrOutdated or coterie.ErrClosed.
 func (n *Node) CatchUp(ctx context.Context) error {
 	return n.await(ctx, (*Core).catchUp, func(c *Core) string {
+		if !c.hadPeers {
+			return "SetPeers was not called"
+		}
 		if len(c.peers) == 0 {
 			return "all peers were removed before this node caught up"
 		}
@@ -213,7 +218,7 @@ func (n *Node) CatchUp(ctx context.Context) error {
 }
 
 // Drain prepares the node to stop. It waits until a peer has this node's whole state, including the merged changes of
-// other nodes. Only a peer that is not draining can confirm that, so many nodes may stop at once.
+// other nodes. A peer that is draining or catching up cannot confirm that, so many nodes may stop at once.
 // Call Drain before the node leaves its membership group, and call Close afterwards.
 //
 // From the first call on, Update returns coterie.ErrClosed. View and replication go on, and Drain can be retried.
@@ -229,14 +234,14 @@ func (n *Node) Drain(ctx context.Context) error {
 // explainTimeout bounds the time to find out why a wait has failed.
 const explainTimeout = 100 * time.Millisecond
 
-// await waits for the goal that begin returns, if any.
+// await waits for the goal that begin returns.
 func (n *Node) await(ctx context.Context, begin func(*Core) *goal, explain func(*Core) string) error {
 	var g *goal
 	err := n.host.Do(ctx, func(now time.Time, core *Core) {
 		core.now = now
 		g = begin(core)
 	})
-	if err != nil || g == nil {
+	if err != nil {
 		return err
 	}
 	if _, err = waiting.Await(ctx, n.host.Done(), g.done); err == nil {

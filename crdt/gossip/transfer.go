@@ -13,7 +13,8 @@ import (
 // A message over the limit for its receiver is sent in parts, so that any transport can carry it. The receiver
 // acknowledges each part with the number of the first missing part. After a timeout the sender repeats this part and
 // its successors, but only as many as the link carries in Config.Resend: the others may still be on a slow link. Only
-// one such message at a time is sent to a node. A second one is dropped, and the protocol repeats it later.
+// one such message at a time is sent to a node. One message of each other class waits behind it, so that digests
+// cannot keep a state out. Further ones are dropped, and the protocol repeats them later.
 //
 // No transport tells its limit, and the limit can depend on the receiver. So the limit begins at maxMessage+maxHead, and
 // falls each time the transport rejects a message. The receiver takes parts of any size.
@@ -34,6 +35,7 @@ type outgoing struct {
 	to        link
 	number    uint64
 	payload   []byte
+	queued    [][]byte // the next messages
 	partBytes int
 	got       int // parts acknowledged
 	sent      int
@@ -49,7 +51,8 @@ type outgoing struct {
 type incoming struct {
 	number uint64
 	parts  [][]byte
-	got    int // parts before the first that is missing
+	got    int       // parts before the first that is missing
+	heard  time.Time // when the latest part came
 }
 
 func (o *outgoing) parts() int { return (len(o.payload) + o.partBytes - 1) / o.partBytes }
@@ -71,7 +74,7 @@ func (c *Core) tooLarge(now time.Time, to coterie.NodeID, bytes int) bool {
 	c.now = now
 	c.limits[to] = min(c.limit(to), bytes/2)
 	if o := c.out[to]; o != nil && c.room(o.to, maxPart) < o.partBytes {
-		c.transfer(o.to, o.payload)
+		c.transfer(o.to, o.payload, o.queued)
 	}
 	p := c.peer(to)
 	return p == nil || (p.view != 0 && c.room(p.link, maxPart) > minPart)
@@ -83,22 +86,50 @@ func (c *Core) dispatch(to link, payload []byte) {
 		c.Send(to.id, payload)
 		return
 	}
-	if !c.busy(to.id) {
-		c.transfer(to, payload)
+	switch o := c.out[to.id]; {
+	case o == nil:
+		c.transfer(to, payload, nil)
+	case !c.sending(to.id, classOf(payload)):
+		o.queued = append(o.queued, payload)
 	}
+}
+
+// classOf returns the kind of a message, or kindState for all kinds with a state or a difference.
+func classOf(payload []byte) byte {
+	kind := payload[1]
+	if kind == kindDiff || kind == kindReject {
+		return kindState
+	}
+	return kind
+}
+
+// sending reports whether a large message of a class is in flight to a node, or waits.
+func (c *Core) sending(to coterie.NodeID, class byte) bool {
+	o := c.out[to]
+	inClass := func(payload []byte) bool { return classOf(payload) == class }
+	return o != nil && (inClass(o.payload) || slices.ContainsFunc(o.queued, inClass))
+}
+
+// receiving reports whether a large state is arriving from a node. A digest would ask for the same state again.
+func (c *Core) receiving(from coterie.NodeID) bool {
+	in := c.in[from]
+	if in == nil || len(in.parts[0]) < 2 {
+		return false
+	}
+	return classOf(in.parts[0]) == kindState && c.now.Sub(in.heard) < c.cfg.AntiEntropy
 }
 
 // transfer begins to send a message in parts.
-func (c *Core) transfer(to link, payload []byte) {
+func (c *Core) transfer(to link, payload []byte, queued [][]byte) {
 	c.numbered++
 	c.out[to.id] = &outgoing{
 		to: to, number: c.numbered, payload: payload, partBytes: c.room(to, maxPart), answered: c.now, pace: c.cfg.Resend,
-		wait: c.cfg.Resend, resend: c.now.Add(c.cfg.Resend),
+		queued: queued, wait: c.cfg.Resend, resend: c.now.Add(c.cfg.Resend),
 	}
 }
 
-// busy reports whether a large message to a node is in flight. Encoding another state for that node would be wasted.
-func (c *Core) busy(to coterie.NodeID) bool { return c.out[to] != nil }
+// busy reports whether a large state is on its way to a node. Encoding another state for that node would be wasted.
+func (c *Core) busy(to coterie.NodeID) bool { return c.sending(to, kindState) }
 
 // maxHead is the largest head that leaves a message undivided.
 const maxHead = 16 << 10
@@ -156,6 +187,7 @@ func (c *Core) takePart(from link, r *wire.Reader) (whole []byte, err error) {
 	if in.got < len(in.parts) && in.parts[i] == nil {
 		in.parts[i] = r.Rest()
 	}
+	in.heard = c.now
 	before := in.got
 	for in.got < len(in.parts) && in.parts[in.got] != nil {
 		in.got++
@@ -192,6 +224,9 @@ func (c *Core) takeGot(now time.Time, from coterie.NodeID, r *wire.Reader) error
 	o.got, o.sent = o.latest, max(o.sent, o.latest)
 	if o.got == o.parts() {
 		delete(c.out, from)
+		if len(o.queued) > 0 {
+			c.transfer(o.to, o.queued[0], o.queued[1:])
+		}
 	}
 	return nil
 }

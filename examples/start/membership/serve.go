@@ -59,6 +59,7 @@ func routes(p *pod) http.Handler {
 		_, _ = fmt.Fprintln(w, slices.Sorted(p.ring.Nodes()))
 	})
 	mux.HandleFunc("GET /owner/{key}", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8") // a name must not pass for HTML
 		_, _ = fmt.Fprintln(w, p.ring.Locate(r.PathValue("key")))
 	})
 	mux.HandleFunc("POST /visits", func(w http.ResponseWriter, r *http.Request) {
