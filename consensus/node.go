@@ -172,6 +172,10 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 
 func (cfg NodeConfig) addressBook(book transport.PeerLocator, peers map[coterie.NodeID]string, files coterie.Snapshots) *addressBook {
 	d := newAddressBook(cfg.ID, book, peers, cfg.Log)
+	// A stranger gets no place. After its restarts, place.mayBeForeign would pause the responses that keep it from bootstrapping.
+	if own, ok := book.(ownBook); ok {
+		d.strangers.locator = own.link
+	}
 	listen := cfg.Listen
 	// The true listener tells a copy from its original. With a wrong address, a copy could dial the originals; see displacement.mayBeCopy.
 	if l, ok := cfg.Driver.Transport.(transport.Listener); ok && l.Addr() != nil {

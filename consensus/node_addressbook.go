@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -25,10 +26,12 @@ type addressBook struct {
 	displacement displacement
 	first        map[coterie.NodeID]string // the first address that the transport has of each member; may be empty
 	started      bool                      // the first members have been learned
+	strangers    strangers                 // never holds a node that is in first
 }
 
 func newAddressBook(self coterie.NodeID, locator transport.PeerLocator, configured map[coterie.NodeID]string, log *slog.Logger) *addressBook {
 	b := &addressBook{self: self, locator: locator, configured: configured, log: log, first: map[coterie.NodeID]string{}}
+	b.strangers.locator = locator
 	for id, address := range configured {
 		b.locate(id, address, false)
 	}
@@ -65,6 +68,7 @@ func (b *addressBook) learn(now time.Time, members iter.Seq2[coterie.NodeID, str
 }
 
 func (b *addressBook) locate(id coterie.NodeID, address string, moved bool) {
+	b.strangers.forget(id)
 	b.first[id] = address
 	if err := b.locator.LocatePeer(id, b.candidates(id), moved); err != nil {
 		b.log.Warn("the transport rejected a member's address", "node", b.self, "peer", id, "err", err)
@@ -147,13 +151,14 @@ func (b *addressBook) answered() {
 func (b *addressBook) Close() error {
 	b.mu.Lock()
 	b.displacement.setRunning(false)
+	b.strangers.close()
 	b.mu.Unlock()
 	b.answered()
 	return nil
 }
 
-// addressedTransport gives a transport the address of a member that the transport does not know. With only a method SetPeer, nothing else
-// shows whether the owner has set an address.
+// addressedTransport gives a transport the address of a member or stranger that the transport does not know. With only a method SetPeer,
+// nothing else shows whether the owner has set an address.
 type addressedTransport struct {
 	coterie.Transport
 	members *addressBook
@@ -167,11 +172,42 @@ func (t addressedTransport) Send(to coterie.NodeID, payload []byte) error {
 	return err
 }
 
-// insist reports whether the transport has taken the address of a member.
+// Receive notes a return address before the core responds to its handshake.
+func (t addressedTransport) Receive(handle func(coterie.NodeID, []byte)) {
+	if handle == nil {
+		t.Transport.Receive(nil)
+		return
+	}
+	t.Transport.Receive(func(from coterie.NodeID, payload []byte) {
+		if address := greeting.ReturnAddressIn(from, payload); address != "" {
+			t.members.noteReturnAddress(from, address)
+		}
+		handle(from, payload)
+	})
+}
+
+func (b *addressBook) noteReturnAddress(id coterie.NodeID, address string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	// Suppose that a wrong address leads the new b of another cluster here. Its address would cut off the true b.
+	if _, member := b.first[id]; member {
+		return
+	}
+	b.strangers.note(id, address, func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.strangers.forget(id)
+	})
+}
+
+// insist reports whether the transport has taken the address of a member or a stranger.
 func (b *addressBook) insist(id coterie.NodeID) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.first[id] != "" && b.locator.LocatePeer(id, b.candidates(id), true) == nil
+	if b.first[id] == "" {
+		return b.strangers.locate(id)
+	}
+	return b.locator.LocatePeer(id, b.candidates(id), true) == nil
 }
 
 func (b *addressBook) candidates(id coterie.NodeID) []string {

@@ -1,6 +1,7 @@
 package paxos
 
 import (
+	"fmt"
 	"math/bits"
 	"slices"
 
@@ -143,6 +144,23 @@ func (d *diskCheck) tellUnsure() {
 		}
 	}
 	d.state.out.Emit(e)
+	if problem := d.existingCluster(); problem != "" && d.state.cfg.driven {
+		d.state.out.Emit(leaderless(problem))
+	}
+}
+
+// existingCluster explains that this new node waits for a cluster that does not list it. Otherwise it returns "".
+func (d *diskCheck) existingCluster() string {
+	if !d.awaitsInitialVoters() || d.knowsOfLoss() {
+		return ""
+	}
+	for _, id := range d.contacts {
+		if d.peers.GroupOf(id) != 0 && d.met[id].verdict == greeting.UnknownDisk && !d.givenUp(id) {
+			return fmt.Sprintf("this node is new, and %s already has a cluster: "+
+				"to join it, set Config.Join, empty this node's directory, and call AddVoter there", id)
+		}
+	}
+	return ""
 }
 
 // judge acts on the members' verdicts on this node's disk.

@@ -135,6 +135,10 @@ func (i *identity) introduce() {
 			names = append(names, string(m.ID))
 		}
 		settings = append(settings, greeting.Equal(voters, strings.Join(names, " ")))
+		// Without the address, a voter whose cluster does not list this node could not respond; see diskCheck.askOutsiders.
+		if address := i.state.confs[0].address(i.state.cfg.ID); address != "" && i.state.cfg.driven {
+			settings = append(settings, greeting.ReturnAddress(i.state.cfg.ID, address))
+		}
 	}
 	if i.directory.unsure {
 		settings = append(settings, greeting.Least(unsure, 1))

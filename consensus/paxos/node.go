@@ -54,7 +54,9 @@ var _ consensus.Replica = (*Node)(nil)
 // to add it. It does not bootstrap if another initial voter belongs to a cluster that lists it. If that cluster does not list
 // it, it waits while the other voter responds, and at most ten election timeouts longer.
 //
-// A voter that lacks a new node's address cannot respond, and counts as absent. So never grow a cluster by extending Config.Voters.
+// A voter that does not know a new node responds at the node's own address in Config.Voters. It counts as absent if it runs
+// release 4 or earlier, or if its Config.Transport rejects unknown peers or cannot add them. So never grow a cluster by extending
+// Config.Voters: use [Config].Join and [Node.AddVoter].
 //
 // The first leader gives the cluster a random identity. A node that knows this identity rejects other clusters. Until then it
 // rejects only a foreign node with the name of an initial voter that it has met. It follows any other leader that lists its

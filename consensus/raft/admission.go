@@ -2,6 +2,7 @@ package raft
 
 import (
 	"math/bits"
+	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -152,6 +153,32 @@ func (a *admission) campaigned(attempts uint64, expelled bool) {
 		a.state.out.Emit(e)
 	}
 	a.bootstrap.reportBlocker()
+	a.repeatReturnAddress()
+}
+
+// repeatReturnAddress sends another handshake to the voters whose cluster does not list this node.
+//
+// Suppose that these voters restart one by one, and so forget the address. Their responses would end, and this node would create a
+// second cluster.
+func (a *admission) repeatReturnAddress() {
+	if a.returnAddress() == "" {
+		return
+	}
+	for _, s := range a.bootstrap.sightings {
+		if s.until != never {
+			a.peers.Ask(s.id)
+		}
+	}
+}
+
+// returnAddress is the address of a Node that could create a cluster by itself, or "". Without it, a voter whose cluster does not
+// list this node could not respond; see bootstrap.blocker.
+func (a *admission) returnAddress() string {
+	if !a.state.cfg.driven || a.state.cfg.join || !a.bootstrap.possible() {
+		return ""
+	}
+	self, _ := a.state.conf.Find(a.state.cfg.ID)
+	return self.Address
 }
 
 // problem explains why a Node has no leader after so many campaigns.
@@ -325,7 +352,11 @@ func (id *identity) supersededBy(r *greeting.Report) bool {
 
 // introduceSelf tells the members who this node is.
 func (a *admission) introduceSelf() {
-	a.peers.Say(a.ident.directory.Directory, a.ident.directory.lost != 0, a.state.cfg.shared...)
+	shared := a.state.cfg.shared
+	if address := a.returnAddress(); address != "" {
+		shared = append(slices.Clip(shared), greeting.ReturnAddress(a.state.cfg.ID, address))
+	}
+	a.peers.Say(a.ident.directory.Directory, a.ident.directory.lost != 0, shared...)
 }
 
 // flushGate sends the handshakes that are due, and saves the directories that they have shown.

@@ -58,8 +58,11 @@ var _ consensus.Replica = (*Node)(nil)
 //   - If a voter's cluster lists the node, the node waits for that cluster's data.
 //   - If that cluster does not list the node, the node waits while the voter responds, and at most ten election timeouts
 //     longer.
-//   - An unreachable voter delays nothing: a majority of empty voters bootstraps a cluster. The same holds for a running voter
-//     that lacks the node's address, because it cannot respond.
+//   - An unreachable voter delays nothing: a majority of empty voters bootstraps a cluster.
+//
+// A voter that does not know the node responds at the node's own address in Config.Voters. It counts as unreachable if it runs
+// release 4 or earlier, or if its Config.Transport rejects unknown peers or cannot add them. So never grow a cluster by extending
+// Config.Voters: use [Config].Join and [Node.AddVoter].
 //
 // A single voter has no peer to ask. If a cluster has grown from one node, give that node [Config].Join and the other Voters.
 // Otherwise it bootstraps a second cluster after a wipe, and serves requests until the first cluster contacts it. While that

@@ -60,6 +60,7 @@ type cluster struct {
 	quorums       func([]id) (quorum.ReadWrite, error)
 	join          bool
 	quiesce       time.Duration
+	addressed     bool // a node reaches only the nodes whose addresses it has
 
 	messages, bytes, restores, restoredAt atomic.Int64
 	lastEntry                             atomic.Uint64 // the Entry.Index of the last Apply
@@ -92,16 +93,23 @@ func (c *cluster) start(ids ...id) {
 	driver := consensus.Config{SnapshotBytes: int64(c.memory)}
 	for _, n := range ids {
 		d, app := c.plug(n)
+		voters := c.Voters()
+		if c.addressed {
+			c.links[n] = &addressedLink{Transport: c.links[n]}
+			for voter := range voters {
+				voters[voter] = addressOf(voter)
+			}
+		}
 		var err error
 		if c.Protocol == "raft" {
 			c.nodes[n], err = raft.Start(raft.Config{
-				ID: n, Voters: c.Voters(), Join: c.join, StateMachine: app, Transport: c.links[n], Journal: &d.journal, Snapshots: &d.snapshots,
+				ID: n, Voters: voters, Join: c.join, StateMachine: app, Transport: c.links[n], Journal: &d.journal, Snapshots: &d.snapshots,
 				Seed: c.seed, Log: log, Driver: driver, TrailingBytes: c.memory / 4, MaxPendingBytes: c.memory, MaxUnapplied: c.memory / 4,
 				MaxMessageBytes: c.memory / 128, MaxLogBytes: c.memory, QuiesceAfter: c.quiesce,
 			})
 		} else {
 			c.nodes[n], err = paxos.Start(paxos.Config{
-				ID: n, Voters: c.Voters(), Join: c.join, StateMachine: app, Transport: c.links[n], Journal: &d.journal, Snapshots: &d.snapshots,
+				ID: n, Voters: voters, Join: c.join, StateMachine: app, Transport: c.links[n], Journal: &d.journal, Snapshots: &d.snapshots,
 				Seed: c.seed, Log: log, Driver: driver, TrailingBytes: c.memory / 4, MaxPendingBytes: c.memory, MaxUnapplied: c.memory / 4,
 				MaxMessageBytes: c.memory / 128, Alpha: c.memory >> 12, Quorums: c.quorums,
 			})
