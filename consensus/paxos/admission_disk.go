@@ -1,11 +1,11 @@
 package paxos
 
 import (
-	"fmt"
 	"math/bits"
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
 )
 
@@ -156,8 +156,7 @@ func (d *diskCheck) existingCluster() string {
 	}
 	for _, id := range d.contacts {
 		if d.peers.GroupOf(id) != 0 && d.met[id].verdict == greeting.UnknownDisk && !d.givenUp(id) {
-			return fmt.Sprintf("this node is new, and %s already has a cluster: "+
-				"to join it, set Config.Join, empty this node's directory, and call AddVoter there", id)
+			return part.ClusterExists(id)
 		}
 	}
 	return ""

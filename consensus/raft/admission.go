@@ -186,6 +186,9 @@ func (a *admission) problem(attempts uint64) string {
 	if !a.state.cfg.driven {
 		return ""
 	}
+	if id := a.bootstrap.blocker(); id != "" && !a.bootstrap.listed() {
+		return part.ClusterExists(id)
+	}
 	return a.roll.Explain(a.state.now, part.Standstill{
 		Self: a.state.cfg.ID, Voters: a.state.conf.System(), Peers: a.peers.Gate,
 		Lost:      func(id coterie.NodeID) bool { return id == a.state.cfg.ID && a.ident.directory.lost != 0 },

@@ -277,6 +277,11 @@ func (b *bootstrap) blocker() coterie.NodeID {
 	return ""
 }
 
+// listed reports whether a sighted cluster lists this node.
+func (b *bootstrap) listed() bool {
+	return slices.ContainsFunc(b.sightings, func(s sighting) bool { return s.until == never })
+}
+
 // reportBlocker tells the application once why this node creates no cluster.
 func (b *bootstrap) reportBlocker() {
 	if id := b.blocker(); id != "" && !b.reported {

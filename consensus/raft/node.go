@@ -58,7 +58,7 @@ var _ consensus.Replica = (*Node)(nil)
 //   - If a voter's cluster lists the node, the node waits for that cluster's data.
 //   - If that cluster does not list the node, the node waits while the voter responds, and at most ten election timeouts
 //     longer.
-//   - An unreachable voter delays nothing: a majority of empty voters bootstraps a cluster.
+//   - An unreachable voter delays nothing: a majority of empty voters bootstraps a cluster after one election timeout.
 //
 // A voter that does not know the node responds at the node's own address in Config.Voters. It counts as unreachable if it runs
 // release 4 or earlier, or if its Config.Transport rejects unknown peers or cannot add them. So never grow a cluster by extending

@@ -34,6 +34,10 @@ func (l *addressedLink) Send(to id, payload []byte) error {
 	if l.Peer(to) != addressOf(to) {
 		return transport.ErrUnknownPeer
 	}
+	if l.LocalID() == "a" { // the new nodes hear each other before they hear a
+		time.AfterFunc(100*time.Millisecond, func() { _ = l.Transport.Send(to, payload) })
+		return nil
+	}
 	return l.Transport.Send(to, payload)
 }
 
@@ -61,6 +65,7 @@ func TestExtendedVotersCreateNoSecondCluster(t *testing.T) {
 			c.extendVoters(added)
 			c.requireNoBootstrap(added)
 			require.Contains(c, c.warnings.String(), "already has a cluster")
+			require.Contains(c, c.report(added[0]).problem, "already has a cluster")
 
 			c.stop(c.InitialMembers...) // they forget the addresses of the new nodes
 			c.start(c.InitialMembers...)
