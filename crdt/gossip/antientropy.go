@@ -149,8 +149,11 @@ func (c *Core) makeUp(p *peer, d difference) (err error) {
 	if len(d.missing) > 0 {
 		c.metrics.Diffs++
 		c.metrics.DiffBytes += uint64(len(d.missing))
-	} else if !p.short { // older releases send no kindTaken, and never drain
-		c.finish(c.draining, nil)
+	}
+	if !p.short && c.draining.pending() {
+		if err := c.handOver(); err != nil {
+			return err
+		}
 	}
 	_, _, complete := c.log.Since(p.id)
 	switch {

@@ -14,17 +14,24 @@ import (
 )
 
 func TestCatchUpFollowsAStateThatMovesToAnotherPeer(t *testing.T) {
-	withPods(t, func(t *testing.T, g *pods) {
-		g.delay = time.Millisecond
-		old, b, c := g.counter("old", "b"), g.counter("b", "old", "c"), g.counter("c", "old", "b")
-		require.ErrorContains(t, c.CatchUp(within(t, 5*time.Second)), `["old"]`)
-		old.inc(7)
-		require.NoError(t, old.Drain(minute(t)))
-		require.Equal(t, 7, b.value())
-		require.NoError(t, c.SetPeers("b"))
-		require.NoError(t, c.CatchUp(minute(t)))
-		require.Equal(t, 7, c.value())
-	})
+	for _, returnsEmpty := range []bool{false, true} {
+		withPods(t, func(t *testing.T, g *pods) {
+			g.delay = time.Millisecond
+			old, b, c := g.counter("old", "b"), g.counter("b", "old", "c"), g.counter("c", "old", "b")
+			require.ErrorContains(t, c.CatchUp(within(t, 5*time.Second)), `["old"]`)
+			old.inc(7)
+			require.NoError(t, old.Drain(minute(t)))
+			require.NoError(t, old.Close())
+			require.Equal(t, 7, b.value())
+			if returnsEmpty {
+				g.counter("old", "c")
+			} else {
+				require.NoError(t, c.SetPeers("b"))
+			}
+			require.NoError(t, c.CatchUp(minute(t)))
+			require.Equal(t, 7, c.value())
+		})
+	}
 }
 
 // The digests are larger than a datagram, so they compete with the state for the transfer.

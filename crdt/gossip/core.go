@@ -172,11 +172,13 @@ type Core struct {
 	announced uint64 // see announceReport
 	group     groupname.Prefix
 
-	peersSet   bool // SetPeers was called
-	hadPeers   bool
-	source     source
-	catchingUp *goal // see Node.CatchUp
-	draining   *goal // see Node.Drain
+	peersSet    bool // SetPeers was called
+	wasComplete bool // at some moment this node had the states of all its peers
+	hadPeers    bool
+	source      source
+	catchingUp  *goal  // see Node.CatchUp
+	draining    *goal  // see Node.Drain
+	handedOver  uint64 // the number of the delta of handOver, or 0
 }
 
 // peer is the state of another node.
@@ -187,7 +189,7 @@ type peer struct {
 	wait     time.Duration // from one resend to the next
 	agreed   bool
 	heard    bool      // since it was last asked for its digest
-	included bool      // a comparison has merged its state since this node started
+	included bool      // a comparison has merged its state; see restartCatchUp
 	matched  bool      // the local state has covered one of its versions since this node started
 	wanted   time.Time // when this node last asked for its whole state
 	asked    time.Time // see mayAsk

@@ -90,6 +90,7 @@
 //
 //   - Each node must have all others as peers. While the nodes disagree on the members, replication continues but
 //     garbage collection pauses. [Metrics].Disagreeing shows this.
+//   - A comparison after a change scans the whole state. For a large, busy state, raise Config.AntiEntropy.
 //   - An absent node costs the others only the deltas that they store for it, up to Config.LogBytes.
 //   - A lagging or new node gets the difference in chunks, so the state may have any size. A chunk has at most 64 KiB,
 //     and must arrive within 300 times Config.Resend. If the transport returns [coterie.ErrTooLarge], a Node shrinks

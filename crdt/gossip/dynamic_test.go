@@ -155,7 +155,7 @@ func TestCatchUpWaitsForEachPeer(t *testing.T) {
 		require.NoError(t, a.SetPeers())
 		require.ErrorContains(t, a.CatchUp(minute(t)), "all peers were removed")
 
-		require.Error(t, g.counter("empty", "a", "old").CatchUp(minute(t)))
+		g.counter("empty", "a", "old")
 		require.NoError(t, a.SetPeers("empty", "old", "dead"))
 		err := a.CatchUp(minute(t))
 		require.ErrorIs(t, err, context.DeadlineExceeded)

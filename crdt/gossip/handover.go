@@ -83,6 +83,27 @@ func (c *Core) onIncluded(p *peer, h head) {
 	}
 }
 
+// handOver sends the whole state as a last delta. Releases 1 to 4 send no kindTaken, but they acknowledge this delta,
+// and they never drain.
+func (c *Core) handOver() error {
+	if c.handedOver != 0 {
+		return nil
+	}
+	state, err := c.cfg.State.AppendBinary(nil)
+	if err == nil {
+		c.handedOver = c.log.Append(state)
+	}
+	return err
+}
+
+// behind reports whether CatchUp waits. Before its first call, it reports whether a call would have waited until now.
+func (c *Core) behind() bool {
+	if c.catchingUp != nil {
+		return c.catchingUp.pending()
+	}
+	return !c.wasComplete
+}
+
 // overdueIntervals is the number of anti-entropy intervals after which CatchUp stops waiting for all peers.
 const overdueIntervals = 10
 
@@ -99,14 +120,12 @@ func (c *Core) overdue() bool {
 	return true
 }
 
-// onRemoval makes CatchUp begin again if a peer is removed before its state has arrived.
+// restartCatchUp discards the comparisons so far. It follows a new incarnation, and the removal of a peer whose state
+// has not arrived.
 //
-// Suppose that this node has compared with the empty node b. Then a drains to b, and leaves. Without another comparison
-// with b, this node would be ready without any data.
-func (c *Core) onRemoval(id coterie.NodeID) {
-	if p := c.peer(id); p == nil || p.included {
-		return
-	}
+// Suppose that this node has compared with the empty node b. Then a passes its state to b, and leaves or restarts empty.
+// Without another comparison with b, this node would be ready without any data.
+func (c *Core) restartCatchUp() {
 	for i := range c.peers {
 		c.peers[i].included = false
 	}
@@ -129,7 +148,8 @@ func (c *Core) checkGoals() {
 		c.finish(c.draining, c.failed)
 	}
 	alone := !c.hadPeers && (c.peersSet || !c.cfg.Dynamic)
-	if c.catchingUp.pending() && (alone || c.source.done) && c.missingPeers() == nil {
+	if c.behind() && (alone || c.source.done) && c.missingPeers() == nil {
+		c.wasComplete = true
 		c.finish(c.catchingUp, nil)
 	}
 }

@@ -155,3 +155,32 @@ func TestDowngradedPeerGetsTheLongFormat(t *testing.T) {
 		require.EqualValues(t, formatLong, respond())
 	}
 }
+
+// Without offers both nodes keep the format of release 4. A third node writes all the time, so the digests never agree.
+func TestDrainToABusyPeerOfAnOlderRelease(t *testing.T) {
+	var x, y crdt.GCounter
+	x.Inc("crashed", 5)
+	a, err := NewCore(Config{ID: "a", Peers: []coterie.NodeID{"b"}, State: State(&x), Seed: 1})
+	require.NoError(t, err)
+	b, err := NewCore(Config{ID: "b", Peers: []coterie.NodeID{"a"}, State: State(&y), Seed: 2})
+	require.NoError(t, err)
+	now := time.Unix(1, 0)
+	deliver := func(from, to *Core) {
+		from.Tick(now)
+		for _, e := range from.Ready().Send {
+			if to.Describe(e.Payload) != "offer" {
+				require.NoError(t, to.Step(now, from.cfg.ID, e.Payload))
+			}
+		}
+	}
+	for round := 0; a.drain().pending(); round++ {
+		require.Less(t, round, 5)
+		deliver(a, b)
+		delta, err := x.Inc("c", 1).MarshalBinary()
+		require.NoError(t, err)
+		require.NoError(t, a.merge("c", delta))
+		deliver(b, a)
+		now = now.Add(time.Second)
+	}
+	require.EqualValues(t, 5, y.Get("crashed"))
+}

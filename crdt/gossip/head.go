@@ -66,7 +66,7 @@ type head struct {
 	short      bool   // the message has formatShort
 	offer      bool   // see sendOffer
 	draining   bool   // see Node.Drain
-	catchingUp bool   // see Node.CatchUp
+	catchingUp bool   // see Core.behind
 	reported   bool   // the report has the sender's version and frontier
 	epoch      uint64 // the sender's incarnation
 	receiver   uint64 // the incarnation that the message is for; only in formatShort
@@ -102,7 +102,7 @@ func (c *Core) head(to link, kind byte) []byte {
 	if c.draining != nil {
 		flags = flagDraining
 	}
-	if c.catchingUp.pending() {
+	if c.behind() {
 		flags |= flagCatchingUp
 	}
 	if !c.needsReport(to, kind) {

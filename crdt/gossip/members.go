@@ -34,7 +34,9 @@ func (c *Core) evict(id coterie.NodeID) {
 }
 
 func (c *Core) removePeer(id coterie.NodeID) {
-	c.onRemoval(id)
+	if p := c.peer(id); p != nil && !p.included {
+		c.restartCatchUp()
+	}
 	c.log.Remove(id)
 	c.log.Forget(id)
 	c.peers = slices.DeleteFunc(c.peers, func(p peer) bool { return p.id == id })

@@ -135,6 +135,9 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 // hear records that a peer is reachable, and how to encode messages to it. It reports whether the incarnation is new.
 func (c *Core) hear(now time.Time, p *peer, h head) (met bool) {
 	met = p.epoch != h.epoch
+	if met {
+		c.restartCatchUp()
+	}
 	if met && p.epoch != 0 {
 		c.onRestart(p)
 	}
@@ -296,6 +299,9 @@ func (c *Core) takeAck(now time.Time, p *peer, r *wire.Reader) error {
 	if upto > c.log.Acked(p.id) {
 		c.log.Ack(p.id, upto)
 		c.resendSoon(now, p)
+	}
+	if !p.short && c.handedOver != 0 && upto >= c.handedOver {
+		c.finish(c.draining, nil)
 	}
 	if c.log.Acked(p.id) == c.log.Last() {
 		p.resend = time.Time{}

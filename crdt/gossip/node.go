@@ -198,11 +198,12 @@ func (n *Node) Evict(ctx context.Context, id coterie.NodeID) error {
 
 // CatchUp waits until this node has merged the state of each current peer, because some peers may be new too. After it has
 // returned nil, all calls do, so a readiness probe can call it. These cases differ:
-//   - After 10 times Config.AntiEntropy, the state of one peer is enough, unless that peer waits in CatchUp itself.
-//     The node may then lack changes that only unreachable peers have.
+//   - After 10 times Config.AntiEntropy, the state of one peer is enough, if that peer has caught up itself.
 //   - A node that never had a peer is the first, and does not wait. A dynamic node waits for its first SetPeers. Make that
 //     call after the node has joined its membership group.
 //   - If all peers are removed before any has responded, CatchUp waits for a new one.
+//
+// So a ready node may lack the changes that only unreachable or removed peers have. It gets them when the partition ends.
 //
 // It returns the error of ctx with the missing peers, ErrEvicted, ErrOutdated or coterie.ErrClosed.
 func (n *Node) CatchUp(ctx context.Context) error {
