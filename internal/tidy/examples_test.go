@@ -33,8 +33,8 @@ func TestExamplesCanBeCopied(t *testing.T) {
 
 func checkStarterSize(t *testing.T, p *pkg) {
 	t.Helper()
-	if len(p.files) > 3 {
-		t.Errorf("%s has %d files; a starter has at most 3", p.path, len(p.files))
+	if len(p.files) > 1 && p.path != "examples/start/membership" { // that starter also runs as a pod
+		t.Errorf("%s has %d files; a starter has one", p.path, len(p.files))
 	}
 	for name, file := range p.files {
 		if lines := p.fset.File(file.Pos()).LineCount(); lines > 80 {

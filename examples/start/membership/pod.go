@@ -5,7 +5,6 @@ import (
 	"encoding"
 	"errors"
 	"log"
-	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/crdt"
@@ -33,30 +32,23 @@ func start(ctx context.Context, link coterie.Transport, cfg swim.Config) (p *pod
 	if p.members, err = swim.Start(cfg); err != nil {
 		return nil, err
 	}
-	counter := gossip.Config{ID: cfg.ID, Group: cfg.Group, Dynamic: true, State: gossip.State(&p.visits), Transport: mux.Channel(2)}
+	counter := gossip.Config{ID: cfg.ID, Group: cfg.Group, Dynamic: true, State: gossip.State(&p.visits), Transport: mux.Channel(2), Log: cfg.Log}
 	if p.replica, err = gossip.Start(counter); err != nil {
 		return nil, err
 	}
 	if p.ring, err = hashring.NewRing(hashring.Config[coterie.NodeID]{}); err != nil {
 		return nil, err
 	}
-	if len(cfg.Seeds) > 0 {
-		p.join(ctx) // before Follow, so that CatchUp has peers to wait for
+	if len(cfg.Seeds) > 0 { // before Follow, so that CatchUp has peers to wait for
+		if err := join(ctx, p.members); err != nil {
+			return nil, err
+		}
 	}
 	p.unfollow, err = membership.Follow(p.members, func(err error) { log.Print(err) }, p.ring.Set, p.replica.SetPeers)
 	if err != nil {
 		return nil, err
 	}
 	return p, p.replica.CatchUp(ctx)
-}
-
-// join waits only a few seconds, because nobody responds to the first pod of a service. The search goes on afterwards.
-func (p *pod) join(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	if err := p.members.Join(ctx); err != nil {
-		log.Print("starting alone: ", err)
-	}
 }
 
 func (p *pod) visit(ctx context.Context) error {

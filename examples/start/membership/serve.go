@@ -24,10 +24,10 @@ func serve() error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
 	cfg := swim.Config{ID: coterie.NodeID(cmp.Or(*podName, *address)), Address: *address, Group: "visits", Log: slog.Default()}
-	if *service != "" {
+	if *service != "" && *service != *address {
 		cfg.Seeds = []coterie.NodeID{transport.At(*service)}
 	}
-	link, err := tcp.Start(tcp.Config{ID: cfg.ID, Listen: *address, AcceptUnknown: true})
+	link, err := tcp.Start(tcp.Config{ID: cfg.ID, Listen: *address, AcceptUnknown: true, Log: cfg.Log})
 	if err != nil {
 		return err
 	}
