@@ -194,7 +194,7 @@ func TestWaitsEndWithTheNode(t *testing.T) {
 	})
 }
 
-// The nodes switch one by one, and back.
+// The nodes switch one by one, and back. The last deploy also names the group.
 func TestFixedGroupBecomesDynamic(t *testing.T) {
 	withPods(t, func(t *testing.T, g *pods) {
 		configs := []gossip.Config{
@@ -210,6 +210,9 @@ func TestFixedGroupBecomesDynamic(t *testing.T) {
 			require.Equal(t, round+1, nodes[1-i].value())
 			require.NoError(t, nodes[i].Close())
 			configs[i].Dynamic = !configs[i].Dynamic
+			if round >= 4 {
+				configs[i].Group = "shop"
+			}
 			nodes[i] = g.counterWith(configs[i])
 			require.NoError(t, nodes[i].CatchUp(minute(t)))
 		}
