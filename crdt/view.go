@@ -31,6 +31,9 @@ func viewOf(state any) (view crdtview.View, ok bool) {
 	if s, ok := state.(interface{ changesOf(coterie.NodeID) uint64 }); ok {
 		view.Changes = s.changesOf
 	}
+	if s, ok := state.(interface{ changesExcept(coterie.NodeID) uint64 }); ok {
+		view.ChangesExcept = s.changesExcept
+	}
 	return view, true
 }
 
@@ -48,6 +51,17 @@ func (c *GCounter) changesOf(id coterie.NodeID) uint64 { return min(c.Get(id), c
 
 func (c *PNCounter) changesOf(id coterie.NodeID) uint64 {
 	return min(addUint64(c.up.Get(id), c.down.Get(id)), clock.MaxTime-1)
+}
+
+func (c *GCounter) changesExcept(id coterie.NodeID) (sum uint64) {
+	for _, n := range c.All() {
+		sum += n
+	}
+	return sum - c.Get(id)
+}
+
+func (c *PNCounter) changesExcept(id coterie.NodeID) uint64 {
+	return c.up.changesExcept(id) + c.down.changesExcept(id)
 }
 
 func (c *CausalCounter) changesOf(id coterie.NodeID) uint64 { return c.s.changesOf(id) }

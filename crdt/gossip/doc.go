@@ -79,8 +79,8 @@
 // of a dynamic node that writes adds an id. With pod names of 25 bytes, 1,000 starts add about 42 KB to the encoded state.
 //
 // Deltas, acknowledgements and comparisons of equal states do not carry these entries. A comparison of unequal states
-// carries them for a type with a causal context, but not for GCounter or PNCounter. So do the reports for garbage
-// collection, about once a second while a fixed group changes. Peers of releases 1 to 4 get them in each message.
+// carries them for a type with a causal context, but not for GCounter or PNCounter. A fixed group also sends them for garbage
+// collection, about once a second while its state changes. Peers of releases 1 to 4 get them in each message.
 //
 // There are two ways to bound the entries:
 //   - Give the nodes fixed names and journals, without Config.Dynamic.

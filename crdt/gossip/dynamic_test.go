@@ -110,6 +110,7 @@ func TestPodRestartsUnderItsNameWithoutADisk(t *testing.T) {
 			a := g.counter("a")
 			a.inc(50) // before it knows its earlier changes
 			require.ErrorContains(t, a.incAs("a", 1), "Node.Writer")
+			require.ErrorContains(t, a.incAs("shared", 1), "Node.Writer")
 			require.NoError(t, a.SetPeers("a", "b"))
 			require.NoError(t, a.CatchUp(minute(t)))
 			require.Equal(t, 50*round, a.value())

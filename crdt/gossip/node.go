@@ -116,15 +116,16 @@ func (n *Node) Writer() coterie.NodeID { return n.writer }
 // also wraps coterie.ErrUnknownOutcome. It returns coterie.ErrNoQuorum while the node has reached only peers of another
 // group.
 //
-// With Config.Dynamic, Update undoes and rejects a change under Config.ID: use [Node.Writer]. Without a Journal, a change
-// survives a crash only if a peer has received it; see [Node.Drain].
+// With Config.Dynamic, Update undoes and rejects a change that advances the version of any replica id but [Node.Writer].
+// So load a saved state before Start. Without a Journal, a change survives a crash only if a peer has received it;
+// see [Node.Drain].
 func (n *Node) Update(ctx context.Context, change func() (delta encoding.BinaryMarshaler, err error)) error {
 	if err := n.host.Admit(ctx); err != nil {
 		return fmt.Errorf("gossip: %w", err)
 	}
 	var failed error
 	saved := make(durable)
-	err := n.host.Do(ctx, func(now time.Time, core *Core) { failed = core.change(now, change); core.Emit(saved) })
+	err := n.host.Do(ctx, func(now time.Time, core *Core) { failed = core.change(now, n.writer, change); core.Emit(saved) })
 	if err != nil || failed != nil {
 		return errors.Join(err, failed)
 	}
@@ -137,7 +138,7 @@ func (n *Node) Update(ctx context.Context, change func() (delta encoding.BinaryM
 // durable is the event that ends a call of Update, CatchUp or Drain.
 type durable chan struct{}
 
-func (c *Core) change(now time.Time, change func() (encoding.BinaryMarshaler, error)) error {
+func (c *Core) change(now time.Time, writer coterie.NodeID, change func() (encoding.BinaryMarshaler, error)) error {
 	if c.failed != nil {
 		return c.failed
 	}
@@ -149,16 +150,12 @@ func (c *Core) change(now time.Time, change func() (encoding.BinaryMarshaler, er
 	if !compared {
 		before = c.cfg.State.Version()
 	}
-	own := changesOf(c.cfg.State, c.cfg.ID)
 	c.summaries.changed()
-	delta, err := change()
+	delta, err := c.asWriter(writer, change)
 	var b []byte
 	switch {
 	case err == nil && delta == nil:
 		return nil
-	// Suppose that the previous incarnation has counted to 50 under this ID. The next 50 increments would be lost.
-	case err == nil && c.cfg.Dynamic && changesOf(c.cfg.State, c.cfg.ID) > own:
-		err = fmt.Errorf("gossip: the change uses the replica id %q; with Config.Dynamic use Node.Writer", c.cfg.ID)
 	case err == nil:
 		if b, err = delta.MarshalBinary(); err == nil {
 			return c.Update(now, b)
@@ -169,6 +166,20 @@ func (c *Core) change(now time.Time, change func() (encoding.BinaryMarshaler, er
 		return err // nothing was changed
 	}
 	return errors.Join(err, c.takeBack())
+}
+
+// asWriter runs a change. A dynamic node rejects it if it uses another replica id. Suppose that a previous incarnation or
+// another pod has counted to 50 under that id. The next 50 increments would be lost.
+func (c *Core) asWriter(writer coterie.NodeID, change func() (encoding.BinaryMarshaler, error)) (encoding.BinaryMarshaler, error) {
+	if !c.cfg.Dynamic {
+		return change()
+	}
+	before := changesExcept(c.cfg.State, writer)
+	delta, err := change()
+	if err == nil && changesExcept(c.cfg.State, writer) != before {
+		err = fmt.Errorf("gossip: with Config.Dynamic a change must use the replica id from Node.Writer, %q", writer)
+	}
+	return delta, err
 }
 
 // View runs f while no goroutine changes the State. The function f may read the State but must not change it. It must

@@ -87,6 +87,19 @@ func changesOf(state Replicated, id coterie.NodeID) uint64 {
 	return state.Version().Get(id)
 }
 
+// changesExcept sums the changes of all replicas but one. The sum may wrap around.
+func changesExcept(state Replicated, id coterie.NodeID) (sum uint64) {
+	if view, _ := inspect(state); view.ChangesExcept != nil {
+		return view.ChangesExcept(id)
+	}
+	for other, n := range state.Version().All() {
+		if other != id {
+			sum += n
+		}
+	}
+	return sum
+}
+
 // collects reports whether the state's Stable may ever collect anything.
 func collects(state Replicated) bool {
 	a, ok := state.(adapter)

@@ -111,6 +111,7 @@ func checkSummaries(t *rapid.T, createA, createB func() summarized) {
 		require.Equal(t, bytes.Equal(sent, held), same)
 		require.Equal(t, wholeState(t, oracle), wholeState(t, to.state))
 		require.Equal(t, oracle.Version().Get(pastWriter(i)), changesOf(to.state, pastWriter(i)))
+		require.Equal(t, changesExcept(opaqueState{oracle}, pastWriter(i)), changesExcept(to.state, pastWriter(i)))
 
 		want, err := oracle.AppendDigest(nil)
 		require.NoError(t, err)

@@ -15,6 +15,8 @@ type View struct {
 	Select func(keep func(Entry) bool) (delta []byte, err error)
 	// Changes returns one replica's number in the state's version.
 	Changes func(id coterie.NodeID) uint64
+	// ChangesExcept sums the numbers of all other replicas, without building the version. The sum may wrap around.
+	ChangesExcept func(id coterie.NodeID) uint64
 }
 
 // Entry describes a part of a state that merges independently, such as one replica's count or one key's latest write.

@@ -51,26 +51,26 @@ func (c *complaints) Write(line []byte) (int, error) {
 
 type value struct {
 	state  gossip.Replicated
-	change func() (encoding.BinaryMarshaler, error)
+	change func(writer coterie.NodeID) (encoding.BinaryMarshaler, error)
 	size   func() int
 	node   *gossip.Node
 }
 
-func values(writer coterie.NodeID) []*value {
+func values() []*value {
 	var hits crdt.GCounter
 	var keys crdt.LWWMap[string, int]
 	var doc text.Text
 	return []*value{{
 		state: gossip.State(&hits), size: func() int { return int(hits.Value()) },
-		change: func() (encoding.BinaryMarshaler, error) { return hits.Inc(writer, 1), nil },
+		change: func(writer coterie.NodeID) (encoding.BinaryMarshaler, error) { return hits.Inc(writer, 1), nil },
 	}, {
 		state: gossip.State(&keys), size: func() int { return keys.Len() },
-		change: func() (encoding.BinaryMarshaler, error) {
+		change: func(writer coterie.NodeID) (encoding.BinaryMarshaler, error) {
 			return keys.Put(clock.Timestamp{Time: 1, Node: writer}, rand.Text(), 1), nil
 		},
 	}, {
 		state: &doc, size: doc.Len,
-		change: func() (encoding.BinaryMarshaler, error) { return doc.Insert(writer, 0, "x") },
+		change: func(writer coterie.NodeID) (encoding.BinaryMarshaler, error) { return doc.Insert(writer, 0, "x") },
 	}}
 }
 
@@ -86,13 +86,11 @@ func main() {
 			cfg.Peers = append(cfg.Peers, id)
 		}
 	}
-	writer := cfg.ID
 	if os.Args[1] == "dynamic" {
 		reflect.ValueOf(&cfg).Elem().FieldByName("Dynamic").SetBool(true) // older releases lack the field
-		writer = coterie.NodeID(rand.Text())
 	}
 	mux := transport.NewMux(must(tcp.Start(tcp.Config{ID: cfg.ID, Listen: addresses[cfg.ID], Peers: addresses})))
-	all := values(writer)
+	all := values()
 	for i, v := range all {
 		cfg.State = v.state
 		cfg.Transport = mux.Channel(uint64(i))
@@ -103,15 +101,18 @@ func main() {
 		var changes, total int
 		must(fmt.Scan(&changes, &total))
 		for _, v := range all {
-			v.run(context.Background(), changes, total)
+			v.run(context.Background(), cfg.ID, changes, total)
 		}
 		fmt.Println(failed.Load())
 	}
 }
 
-func (v *value) run(ctx context.Context, changes, total int) {
+func (v *value) run(ctx context.Context, writer coterie.NodeID, changes, total int) {
+	if node, ok := any(v.node).(interface{ Writer() coterie.NodeID }); ok { // older releases lack the method
+		writer = node.Writer()
+	}
 	for range changes {
-		check(v.node.Update(ctx, v.change))
+		check(v.node.Update(ctx, func() (encoding.BinaryMarshaler, error) { return v.change(writer) }))
 	}
 	for range time.Tick(5 * time.Millisecond) {
 		var size int
