@@ -132,6 +132,8 @@ func brokenLink(name string, fault func(g *group, leader, follower id) (touched 
 		if now := g.median("broken", 11, sound); now > latencyFactor*usual {
 			fail("the median write takes %v, and took %v before", now, usual)
 		}
+		// A delete of busy can explain a stale read of its key. Nobody deletes this key, so a stale read always shows.
+		each(touched, func(n id) error { return g.shows(n, "broken0") })
 	}}
 }
 
