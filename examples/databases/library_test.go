@@ -40,7 +40,7 @@ func TestStatementsOfTheGodoc(t *testing.T) {
 	w := newWorld(t)
 	w.exec("east", "DROP TABLE IF EXISTS orders, carts", "CREATE TABLE orders (item TEXT)", "CREATE TABLE carts (id INT, items BYTEA)",
 		"INSERT INTO carts VALUES (1, NULL)")
-	w.exec("west", "CREATE OR REPLACE TABLE stock (item TEXT, pieces INT)", "INSERT INTO stock VALUES ('lamp', 5)")
+	w.exec("west", "DROP TABLE IF EXISTS stock", "CREATE TABLE stock (item TEXT, pieces INT)", "INSERT INTO stock VALUES ('lamp', 5)")
 	order, carts := documented(t, "txn/twophase/sqltxn/example_test.go", quotedSQL), documented(t, "stored.go", quotedSQL)
 	c := w.open(w.dir)
 	for i := range 2 {

@@ -41,8 +41,15 @@ func find(program, directories, debianPackage string) (string, error) {
 	return "", fmt.Errorf("%w: install the package %s", errNotInstalled, debianPackage)
 }
 
+func findPostgres() (string, error) {
+	if program := os.Getenv("COTERIE_POSTGRES"); program != "" {
+		return program, nil
+	}
+	return find("postgres", "/usr/lib/postgresql/*/bin", "postgresql")
+}
+
 func newPostgres() (*server, error) {
-	program, err := find("postgres", "/usr/lib/postgresql/*/bin", "postgresql")
+	program, err := findPostgres()
 	if err != nil {
 		return nil, err
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
 	"io"
 	"log"
 	"net"
@@ -29,7 +28,7 @@ var (
 	both    = []string{"east", "west"}
 
 	startServers = sync.OnceValue(func() error {
-		for name, create := range map[string]func() (*server, error){"east": newPostgres, "west": newMariaDB} {
+		for name, create := range map[string]func() (*server, error){"east": newPostgres, "west": newWest} {
 			s, err := create()
 			if err != nil {
 				return err
@@ -59,19 +58,25 @@ type world struct {
 	direct, pools map[string]*sql.DB
 	proxies       map[string]*proxy
 	dir           string
+	ordinary      bool // new pools log in as ordinaryRole
+}
+
+// requireServer skips the test if a server is not installed, and fails it at any other error.
+func requireServer(t testing.TB, err error) {
+	if errors.Is(err, errNotInstalled) && os.Getenv("COTERIE_DATABASES") != "required" {
+		t.Skip(err)
+	}
+	require.NoError(t, err)
 }
 
 func newWorld(t testing.TB) *world {
-	if err := startServers(); errors.Is(err, errNotInstalled) && os.Getenv("COTERIE_DATABASES") != "required" {
-		t.Skip(err)
-	}
-	require.NoError(t, startServers())
+	requireServer(t, startServers())
 	w := &world{TB: t, direct: map[string]*sql.DB{}, pools: map[string]*sql.DB{}, proxies: map[string]*proxy{}, dir: t.TempDir()}
 	for name, s := range servers {
 		w.direct[name] = w.connect(s.driver, s.source())
 		w.direct[name].SetMaxIdleConns(0) // the servers restart
 		w.proxies[name] = newProxy(t, s.address())
-		w.pools[name] = w.connect(s.driver, fmt.Sprintf(s.pattern, w.proxies[name].Addr()))
+		w.pools[name] = w.connect(s.driver, w.proxiedSource(name))
 		w.exec(name, "DROP TABLE IF EXISTS accounts, transfers")
 		require.NoError(t, createTables(w.pools[name], accounts))
 	}
