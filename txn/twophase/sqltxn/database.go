@@ -1,35 +1,34 @@
 package sqltxn
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/coterie-go/coterie/internal/backoff"
-	"github.com/coterie-go/coterie/txn"
 )
 
 const (
 	// responseTimeout bounds one attempt to end or list transactions. A connection may die without a word.
 	responseTimeout = 10 * time.Second
-	// poolTimeout is the wait for a connection before the pool is widened.
-	poolTimeout = 250 * time.Millisecond
 	// detachPause lets a server finish the close of a connection, before another connection ends its transaction.
 	detachPause = 100 * time.Millisecond
 )
 
 // database ends the branches that have lost their connection.
 type database struct {
-	name    string
-	pool    *sql.DB
-	handles *sql.DB // see handle
-	dialect dialect
-	spare   *semaphore.Weighted // admits one connection beside the connections of the work
+	name       string
+	pool       *sql.DB
+	handles    *sql.DB // see handle
+	dialect    dialect
+	table      *table // nil without Config.Table
+	spare      *spare
+	listed     sharedListing
+	lostBranch atomic.Bool // a branch of this Coordinator has lost its connection, and may have stayed prepared
 }
 
 func (d *database) wrap(err error) error {
@@ -39,19 +38,39 @@ func (d *database) wrap(err error) error {
 	return fmt.Errorf("database %q: %w", d.name, err)
 }
 
-// check finds the dialect. The list needs a privilege, whose lack must not show only after a crash.
-func (d *database) check(ctx context.Context) error {
-	conn, err := d.connect(ctx)
+// open finds the dialect, checks the server, and opens the table of cfg.
+func (d *database) open(ctx context.Context, cfg Config) error {
+	conn, err := connect(ctx, d.pool)
 	if err != nil {
-		return d.wrap(err)
+		return err
 	}
 	defer func() { _ = conn.Close() }()
-	if d.dialect, err = dialectOf(ctx, conn); err == nil {
-		if _, err = d.dialect.prepared(ctx, conn); err != nil && d.dialect == (mysql{}) {
-			err = fmt.Errorf("%w; MySQL needs the privilege XA_RECOVER_ADMIN", err)
-		}
+	if d.dialect, err = dialectOf(ctx, conn); err != nil {
+		return err
 	}
-	return d.wrap(err)
+	// The list needs a privilege, whose lack must not show only after a crash.
+	branches, err := d.dialect.prepared(ctx, conn)
+	if _, ok := d.dialect.(mysql); ok && err != nil {
+		err = fmt.Errorf("%w; MySQL needs the privilege XA_RECOVER_ADMIN", err)
+	}
+	if err != nil {
+		return err
+	}
+	d.listed.replace(branches)
+
+	const split = "a server crash can split a transaction"
+	hazard, err := d.dialect.hazard(ctx, conn)
+	switch {
+	case err != nil:
+		return err
+	case hazard != "" && cfg.Table != "":
+		return fmt.Errorf("%s, because %s", split, hazard)
+	case hazard != "":
+		cfg.Log.Warn("sqltxn: "+split, "database", d.name, "reason", hazard)
+	case cfg.Table != "":
+		d.table, err = openTable(ctx, conn, d.dialect, cfg.Table)
+	}
+	return err
 }
 
 type outcome byte
@@ -69,14 +88,38 @@ func outcomeOf(commit bool) outcome {
 	return aborted
 }
 
-func (d *database) list(ctx context.Context) ([]xid, error) {
-	return d.settle(ctx, func(xid) outcome { return unknown })
+// atPrimary runs f on the spare connection. Suppose that a failover leads the address to a standby, which lists no branch and
+// may lack a row. Its empty list would pass for a commit, and the missing row for an abort.
+func (d *database) atPrimary(ctx context.Context, f func(context.Context, *sql.Conn) error) error {
+	return d.wrap(d.spare.use(ctx, func(ctx context.Context, conn *sql.Conn) error {
+		if standby, err := d.dialect.standby(ctx, conn); err != nil || standby {
+			return cmp.Or(err, errStandby)
+		}
+		return f(ctx, conn)
+	}))
 }
 
-// finish ends the branches of one transaction of an instance. It returns nil if there are none.
-func (d *database) finish(ctx context.Context, journal uint64, id txn.ID, commit bool) error {
-	_, err := d.settle(ctx, func(x xid) outcome {
-		if x.journal == journal && x.id == id && x.database == d.name {
+func (d *database) hasTable(identity uint64) bool {
+	return d.table != nil && d.table.identity() == identity
+}
+
+// verify refreshes the header of the table, if there is one. It returns an error if conn leads to another table.
+func (d *database) verify(ctx context.Context, conn *sql.Conn, table uint64) error {
+	if d.table == nil {
+		return nil
+	}
+	h, err := d.table.refresh(ctx, conn)
+	return cmp.Or(err, h.verify(table))
+}
+
+func (d *database) list(ctx context.Context) ([]xid, error) {
+	return d.settle(ctx, anyTable, func(xid) outcome { return unknown })
+}
+
+// finish ends a branch, whatever its time is. It returns nil if there is no such branch.
+func (d *database) finish(ctx context.Context, branch xid, commit bool) error {
+	_, err := d.settle(ctx, branch.table, func(x xid) outcome {
+		if x.journal == branch.journal && x.id == branch.id && x.database == d.name {
 			return outcomeOf(commit)
 		}
 		return unknown
@@ -86,100 +129,44 @@ func (d *database) finish(ctx context.Context, journal uint64, id txn.ID, commit
 
 // settle ends each prepared branch whose outcome is known, and returns the branches that are left. Without an error, all
 // of these had an unknown outcome.
-func (d *database) settle(ctx context.Context, decide func(xid) outcome) (left []xid, err error) {
-	if err := d.spare.Acquire(ctx, 1); err != nil {
-		return nil, d.wrap(err)
-	}
-	defer d.spare.Release(1)
-	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
-	defer cancel()
-	conn, err := d.connect(ctx)
-	if err != nil {
-		return nil, d.wrap(err)
-	}
-	defer func() { _ = conn.Close() }()
-	found, err := d.dialect.prepared(ctx, conn)
-	due := slices.DeleteFunc(slices.Clone(found), func(x xid) bool { return decide(x) == unknown })
-	if err != nil || len(due) == 0 {
-		return found, d.wrap(err)
-	}
-	_ = backoff.Sleep(ctx, detachPause) // the statements report the end of ctx
-	// Most of these branches have just ended on their own connections. A second end would be an error in the server's log.
-	if found, err = d.dialect.prepared(ctx, conn); err != nil {
-		return nil, d.wrap(err)
-	}
-	return d.endBranches(ctx, conn, found, func(x xid) outcome {
-		if !slices.Contains(due, x) {
-			return unknown
+func (d *database) settle(ctx context.Context, table uint64, decide func(xid) outcome) (left []xid, err error) {
+	err = d.atPrimary(ctx, func(ctx context.Context, conn *sql.Conn) error {
+		if err := d.verify(ctx, conn, table); err != nil {
+			return err
 		}
-		return decide(x)
+		left, err = d.dialect.prepared(ctx, conn)
+		due := slices.DeleteFunc(slices.Clone(left), func(x xid) bool { return decide(x) == unknown })
+		if err != nil || len(due) == 0 {
+			return err
+		}
+		_ = backoff.Sleep(ctx, detachPause) // the statements report the end of ctx
+		// Most of these branches have just ended on their own connections. A second end would be an error in the server's log.
+		left, err = d.dialect.prepared(ctx, conn)
+		due = slices.DeleteFunc(due, func(x xid) bool { return !slices.Contains(left, x) })
+		if err != nil || len(due) == 0 {
+			return err
+		}
+		return d.dialect.autocommit(ctx, conn, func() error {
+			left, err = d.endBranches(ctx, conn, due, decide)
+			return err
+		})
 	})
+	return left, err
 }
 
-func (d *database) endBranches(ctx context.Context, conn *sql.Conn, found []xid, decide func(xid) outcome) (left []xid, err error) {
-	if !slices.ContainsFunc(found, func(x xid) bool { return decide(x) != unknown }) {
-		return found, nil
-	}
-	if statement := d.dialect.takeOver(); statement != "" {
-		defer discard(conn) // its settings differ from the pool's
-		if _, err := conn.ExecContext(ctx, statement); err != nil {
-			return found, d.wrap(err)
-		}
-	}
+func (d *database) endBranches(ctx context.Context, conn *sql.Conn, due []xid, decide func(xid) outcome) (left []xid, err error) {
 	failures := map[xid]error{}
-	for _, x := range found {
+	for _, x := range due {
 		if o := decide(x); o != unknown {
-			_, failures[x] = conn.ExecContext(ctx, d.dialect.finish(x, o == committed))
+			failures[x] = d.dialect.finish(ctx, conn, x, o == committed)
 		}
 	}
 	// An error does not matter if the branch is gone. MariaDB ends a branch that has only read with the error XA_RBROLLBACK.
 	left, err = d.dialect.prepared(ctx, conn)
 	for _, x := range left {
 		if failures[x] != nil {
-			return left, d.wrap(fmt.Errorf("%s: %w", x.id, failures[x]))
+			return left, fmt.Errorf("%s: %w", x.id, failures[x])
 		}
 	}
-	return left, d.wrap(err)
-}
-
-// connect gets a connection even from a pool whose users all wait for the locks of a prepared branch. A reserved connection would
-// not do: after a restart of the server, the pool gives its place to one of these users.
-func (d *database) connect(ctx context.Context) (*sql.Conn, error) {
-	for attempt := 0; ; attempt++ {
-		short, cancel := context.WithTimeout(ctx, backoff.Policy{First: poolTimeout, Longest: responseTimeout}.Exact(attempt))
-		extra := 0
-		if attempt > 0 {
-			extra = widen(d.pool)
-		}
-		conn, err := d.pool.Conn(short)
-		narrow(d.pool, extra)
-		impatient := short.Err() != nil && ctx.Err() == nil
-		cancel()
-		if err == nil || !impatient {
-			return conn, err
-		}
-	}
-}
-
-// poolLimits orders the changes of MaxOpenConns, because several Coordinators may share a pool.
-var poolLimits sync.Mutex
-
-// widen makes room for one connection, and returns the number of added places. The pool wakes no waiting caller for them.
-func widen(pool *sql.DB) (extra int) {
-	poolLimits.Lock()
-	defer poolLimits.Unlock()
-	s := pool.Stats()
-	if s.MaxOpenConnections == 0 || s.InUse < s.MaxOpenConnections {
-		return 0
-	}
-	pool.SetMaxOpenConns(s.InUse + 1)
-	return s.InUse + 1 - s.MaxOpenConnections
-}
-
-func narrow(pool *sql.DB, extra int) {
-	poolLimits.Lock()
-	defer poolLimits.Unlock()
-	if limit := pool.Stats().MaxOpenConnections; extra > 0 && limit > extra {
-		pool.SetMaxOpenConns(limit - extra)
-	}
+	return left, err
 }

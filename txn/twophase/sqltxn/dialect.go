@@ -5,150 +5,115 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 )
 
 // dialect has the statements of one kind of server. No decision rests on an error code, because each driver has its own type for
-// it. After an error, the list of prepared transactions tells what has happened.
+// it. After an error, the list of prepared transactions or the decision table gives the result.
 type dialect interface {
+	branchDialect
+	tableDialect
+	// hazard names a version or a setting with which a server crash can undo a commit. It returns "" if there is none.
+	hazard(ctx context.Context, conn *sql.Conn) (string, error)
+	// standby reports whether the server is a replica.
+	standby(ctx context.Context, conn *sql.Conn) (bool, error)
+	// autocommit runs f while each statement of conn commits by itself.
+	autocommit(ctx context.Context, conn *sql.Conn, f func() error) error
+}
+
+// branchDialect has the statements of two-phase commit.
+type branchDialect interface {
 	begin(x xid, level sql.IsolationLevel) []string
 	prepare(x xid) []string
 	rollback(x xid) []string // before prepare
-	finish(x xid, commit bool) string
-	takeOver() string // lets a connection end the branches of other connections; may be empty
+	finish(ctx context.Context, conn *sql.Conn, x xid, commit bool) error
 	prepared(ctx context.Context, conn *sql.Conn) ([]xid, error)
 }
 
+// tableDialect has the statements on the decision table that differ between the servers.
+type tableDialect interface {
+	// locate returns the quoted name of a table with its schema, and the name of its database. The error is sql.ErrNoRows
+	// unless the table exists and survives a crash.
+	locate(ctx context.Context, conn *sql.Conn, table string) (qualified, database string, err error)
+	// afterWork runs a statement inside a branch whose work is over.
+	afterWork(statement string) string
+	// commitOnePhase durably commits a branch that is not prepared. It follows afterWork.
+	commitOnePhase(x xid) []string
+	// alone runs a statement as a durable transaction at the level READ COMMITTED. No lock outlasts a round trip.
+	alone(statement string) []string
+	// probe fails at once while a transaction has inserted the row and has not ended. It changes nothing.
+	probe(table, id string) []string
+	ignoreDuplicate(insert string) string
+	deleteByID(table string) string // without its WHERE clause
+	unixSeconds() string
+}
+
+var errStandby = errors.New("the server is a standby or is read-only, so its list of prepared transactions proves nothing")
+
 // dialectOf returns an error for a server that cannot keep a prepared transaction.
 func dialectOf(ctx context.Context, conn *sql.Conn) (dialect, error) {
-	var version, name, value string
-	if err := conn.QueryRowContext(ctx, "SELECT version()").Scan(&version); err != nil {
+	version, err := selectValue(ctx, conn, "SELECT version()")
+	if err != nil {
 		return nil, err
 	}
 	if strings.HasPrefix(version, "PostgreSQL") {
-		err := conn.QueryRowContext(ctx, "SHOW max_prepared_transactions").Scan(&value)
-		if err == nil && value == "0" {
-			err = errors.New("max_prepared_transactions is 0: set it to max_connections, and restart the server")
+		return newPostgres(ctx, conn)
+	}
+	return newMySQL(ctx, conn, version)
+}
+
+// execute stops at the first error.
+func execute(ctx context.Context, conn *sql.Conn, statements ...string) error {
+	for _, statement := range statements {
+		if _, err := conn.ExecContext(ctx, statement); err != nil {
+			return err
 		}
-		return postgres{}, err
 	}
-	if !keepsXA(version) {
-		return nil, fmt.Errorf("the server has the version %q: use PostgreSQL, MySQL from 5.7.7, or MariaDB from 10.5.2", version)
+	return nil
+}
+
+// restore undoes a change of the connection, also if ctx is done. It discards the connection if that fails. A discard alone
+// would not do, because pgxpool takes a healthy connection back with its settings.
+func restore(ctx context.Context, conn *sql.Conn, statement string) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), responseTimeout)
+	defer cancel()
+	if execute(ctx, conn, statement) != nil {
+		discard(conn)
 	}
-	err := conn.QueryRowContext(ctx, "SHOW VARIABLES LIKE 'legacy_xa_rollback_at_disconnect'").Scan(&name, &value)
-	switch {
-	case value == "ON":
-		return nil, fmt.Errorf("%s is ON, so a disconnect would undo half of a commit: switch it off", name)
-	case errors.Is(err, sql.ErrNoRows):
-		return mysql{}, nil
+}
+
+func selectValue(ctx context.Context, conn *sql.Conn, query string) (value string, err error) {
+	err = conn.QueryRowContext(ctx, query).Scan(&value)
+	return value, err
+}
+
+// queryer is a *sql.Conn or a *sql.Tx.
+type queryer interface {
+	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
+}
+
+func eachRow(ctx context.Context, q queryer, query string, scan func(*sql.Rows) error) error {
+	rows, err := q.QueryContext(ctx, query)
+	if err != nil {
+		return fmt.Errorf("%s: %w", query, err)
 	}
-	return mysql{}, err
-}
-
-// keepsXA reports whether a prepared transaction outlives its connection.
-func keepsXA(version string) bool {
-	least, number := []int{5, 7, 7}, make([]int, 3)
-	if strings.Contains(version, "MariaDB") {
-		least = []int{10, 5, 2}
+	defer func() { _ = rows.Close() }()
+	for rows.Next() {
+		if err := scan(rows); err != nil {
+			return err
+		}
 	}
-	_, err := fmt.Sscanf(version, "%d.%d.%d", &number[0], &number[1], &number[2])
-	return err == nil && slices.Compare(number, least) >= 0
-}
-
-type postgres struct{}
-
-func (postgres) quote(x xid) string { return "'" + x.global() + " " + x.branch() + "'" }
-
-func (postgres) begin(_ xid, level sql.IsolationLevel) []string {
-	if level == sql.LevelDefault {
-		return []string{"BEGIN"}
-	}
-	return []string{"BEGIN ISOLATION LEVEL " + level.String()}
-}
-
-// In a transaction that has failed or ended, PREPARE TRANSACTION prepares nothing and reports success. SAVEPOINT gives an error
-// in both cases, and the server then skips the rest of the line.
-func (p postgres) prepare(x xid) []string {
-	return []string{"SAVEPOINT coterie; PREPARE TRANSACTION " + p.quote(x)}
-}
-
-func (postgres) rollback(xid) []string { return []string{"ROLLBACK"} }
-
-func (p postgres) finish(x xid, commit bool) string {
-	if commit {
-		return "COMMIT PREPARED " + p.quote(x)
-	}
-	return "ROLLBACK PREPARED " + p.quote(x)
-}
-
-func (postgres) takeOver() string { return "" }
-
-// Only a connection to the database of a transaction can end it.
-func (postgres) prepared(ctx context.Context, conn *sql.Conn) ([]xid, error) {
-	const query = "SELECT gid FROM pg_prepared_xacts WHERE database = current_database()"
-	return selectXIDs(ctx, conn, query, func(rows *sql.Rows) (global, branch string, err error) {
-		var gid string
-		err = rows.Scan(&gid)
-		global, branch, _ = strings.Cut(gid, " ")
-		return global, branch, err
-	})
-}
-
-type mysql struct{}
-
-func (mysql) quote(x xid) string { return "'" + x.global() + "','" + x.branch() + "'" }
-
-func (m mysql) begin(x xid, level sql.IsolationLevel) []string {
-	if level == sql.LevelDefault {
-		return []string{"XA START " + m.quote(x)}
-	}
-	return []string{"SET TRANSACTION ISOLATION LEVEL " + level.String(), "XA START " + m.quote(x)}
-}
-
-func (m mysql) prepare(x xid) []string {
-	return []string{"XA END " + m.quote(x), "XA PREPARE " + m.quote(x)}
-}
-
-func (m mysql) rollback(x xid) []string { return []string{"XA END " + m.quote(x), m.finish(x, false)} }
-
-func (m mysql) finish(x xid, commit bool) string {
-	if commit {
-		return "XA COMMIT " + m.quote(x)
-	}
-	return "XA ROLLBACK " + m.quote(x)
-}
-
-// Without autocommit, MariaDB answers XAER_OUTSIDE.
-func (mysql) takeOver() string { return "SET autocommit = 1" }
-
-// The list covers the whole server. It also has a transaction that still belongs to a connection, although XA COMMIT from
-// elsewhere calls that transaction unknown.
-func (mysql) prepared(ctx context.Context, conn *sql.Conn) ([]xid, error) {
-	return selectXIDs(ctx, conn, "XA RECOVER", func(rows *sql.Rows) (global, branch string, err error) {
-		var format, globalBytes, branchBytes int64
-		var data string
-		err = rows.Scan(&format, &globalBytes, &branchBytes, &data)
-		cut := min(max(globalBytes, 0), int64(len(data)))
-		return data[:cut], data[cut:], err
-	})
+	return rows.Err()
 }
 
 func selectXIDs(ctx context.Context, conn *sql.Conn, query string, scan func(*sql.Rows) (global, branch string, err error)) ([]xid, error) {
-	rows, err := conn.QueryContext(ctx, query)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", query, err)
-	}
-	defer func() { _ = rows.Close() }()
 	var all []xid
-	for rows.Next() {
+	err := eachRow(ctx, conn, query, func(rows *sql.Rows) error {
 		global, branch, err := scan(rows)
-		if err != nil {
-			return nil, err
-		}
 		if x, ok := parseXID(global, branch); ok {
 			all = append(all, x)
 		}
-	}
-	return all, rows.Err()
+		return err
+	})
+	return all, err
 }

@@ -1,12 +1,13 @@
 // Package sqltxn commits one transaction in several SQL databases, or in none. It speaks PREPARE TRANSACTION to PostgreSQL, and
 // XA to MySQL and MariaDB. It works on a *sql.DB, and imports no driver.
 //
-// One process needs a [Coordinator] and a directory for its journal. If the databases belong to different services, give each
+// Each instance of a service needs a [Coordinator], and no disk. If the databases belong to different services, give each
 // service's twophase.Node a [Participant]. If one side is a message, an outbox is simpler: see mq.SQLOutbox.
 //
-// Here orders is a *sql.DB of PostgreSQL, and stock is one of MySQL. Check the errors of Open and Run.
+// Here orders is a *sql.DB of PostgreSQL, and stock is one of MySQL. Both have the table from [Schema].
+// Check the errors of Open and Run.
 //
-//	c, err := sqltxn.Open(ctx, sqltxn.Config{Dir: "/var/lib/shop/txn", Databases: map[string]*sql.DB{"orders": orders, "stock": stock}})
+//	c, err := sqltxn.Open(ctx, sqltxn.Config{Table: "coterie_decisions", Databases: map[string]*sql.DB{"orders": orders, "stock": stock}})
 //	defer c.Close()
 //	err = c.Run(ctx, []string{"orders", "stock"}, func(ctx context.Context, tx map[string]*sql.Tx) error {
 //		if _, err := tx["orders"].ExecContext(ctx, "INSERT INTO orders (item) VALUES ($1)", "lamp"); err != nil {
@@ -16,52 +17,86 @@
 //		return err
 //	})
 //
+// # Tasks
+//
+//   - Let any instance complete the transactions of a dead instance: Config.Table.
+//   - Keep the decisions on a local disk instead: Config.Dir.
+//   - Move from Dir to Table: deploy with both fields, and then without Dir. Instances in all modes may share the databases.
+//   - Use GORM or sqlx: copy from examples/databases/recipes_test.go.
+//   - Find transactions that hold their locks: [Coordinator.InDoubt]. Alert on Metrics.OldestInDoubt and Metrics.ListAge.
+//
 // # Guarantees
 //
-//   - A transaction has one outcome in all databases, through lost responses, ended contexts, and crashes of the process or a server.
-//   - The decision is synced before the first commit. When Run returns nil, every database shows the transaction.
-//   - Instances with their own directories may share the databases. Each one ends only the transactions that carry its random identity.
+//   - A transaction has one outcome in all databases, through lost responses, cancelled contexts, pauses, and crashes of the process
+//     or a server. No clock affects that.
+//   - The decision is durable before any prepared branch commits. When Run returns nil, every database shows the transaction.
 //   - No connection returns to its pool inside a transaction.
-//   - A commit or rollback uses the connection of its work. The recovery needs another one. If the pool stays full, the Coordinator
-//     raises its MaxOpenConns by one for a moment, because all its users may be waiting for the locks of a prepared transaction.
 //
 // The databases commit one after another, so a concurrent reader can see the transaction in only one of them.
-//
-// # Servers
-//
-// PostgreSQL needs max_prepared_transactions. Set it to max_connections, on standbys too. It cannot prepare work that has used a
-// temporary table, LISTEN or NOTIFY. After a failed statement it aborts the transaction, unless the work returns to a savepoint.
-// Only the same role, or a superuser, can end a prepared transaction.
-//
-// MySQL needs version 5.7.7, and from version 8 the privilege XA_RECOVER_ADMIN. MariaDB needs version 10.5.2. Earlier versions
-// roll a prepared transaction back at a disconnect. All tables must use InnoDB. The tests run on PostgreSQL 15 and MariaDB 10.11.
-//
-// A server must keep each transaction that it has prepared. So keep innodb_flush_log_at_trx_commit at 1, and fail over only to a
-// synchronous replica.
-//
-// Let each server accept one more connection than the pool has. PgBouncer must run in session mode: in transaction mode it gives
-// the connection away after PREPARE, and the commit then queues behind the work that waits for it.
-//
 // No server sees a deadlock that spans two databases. Use the databases in one order, and give each Run a deadline.
-// In MySQL and MariaDB an interrupted statement may go on waiting, with its locks. Set innodb_lock_wait_timeout near that deadline.
 //
-// # Transactions in doubt
+// # Decisions in a table
 //
-// A prepared transaction holds its locks until its instance ends it. Alert on Metrics.OldestInDoubt, which covers all instances,
-// and on Metrics.ListAge. [Coordinator.InDoubt] lists the transactions.
+// Run inserts a row inside the transaction of its first database, prepares the other databases, and commits the first one.
+// That commit is the decision. It is durable whatever synchronous_commit says. A row is deleted after about 25 s, once each of
+// its databases has reported no branch. So the table holds the recent commits, and the last commits with a retired database.
+//
+// An instance that has the same databases ends a dead instance's transactions about 2 s after its connections close. A paused
+// instance or a lost machine keeps its connections, and so its locks. Bound that time by idle_in_transaction_session_timeout
+// in PostgreSQL, and by wait_timeout in MySQL and MariaDB.
+//
+// Each table has a random identity, so a wrong address decides nothing. A copy of a database under the same name has the same
+// identity: empty the copy's table before a Coordinator uses it beside the original. A table also gets a new identity if you
+// rename it or its database. Transactions that are in doubt at that moment need [Coordinator.Resolve].
+//
+// # Decisions in a directory
+//
+// Each instance ends only the transactions of its own journal, and they hold their locks until then.
 //
 //   - If an instance is dead, call [Open] with its directory, on any machine. Start its Nodes too, if it had Participants.
 //     Close it when InDoubt lists no branch that is Own.
-//   - If the directory is lost, call [Coordinator.Resolve] for each transaction. Commit it if one database already shows its data.
-//     Otherwise roll it back: Run has not returned nil, although it may have returned txn.ErrNotVisible.
+//   - Prepare for a lost directory: let the work store its [ID] in each database. After the loss, call [Coordinator.Resolve] for each
+//     transaction. Commit it if one database shows its ID. Otherwise roll it back: Run has not returned nil, although it may have
+//     returned txn.ErrNotVisible.
 //
 // Never restore or copy the directory: treat it as lost instead. A copy takes up to 256 of the following transactions for aborted, and
 // leaves all later ones to the operator. A transaction may also return with a restored database. The journal decides it as before,
 // unless more than 4,096 aborts and starts have followed. It then leaves the transaction to the operator.
 //
+// # Servers
+//
+// A server must keep each transaction that it has prepared or committed, so fail over only to a synchronous replica. A restore of
+// one database loses its half of the later transactions. The recovery waits while an address leads to a standby or a read-only server.
+//
+// PostgreSQL needs max_prepared_transactions. Set it to max_connections, on standbys too. It cannot prepare work that has used a
+// temporary table, LISTEN or NOTIFY. After a failed statement it aborts the transaction, unless the work returns to a savepoint.
+// The work may use SET LOCAL ROLE. To end the transactions of another login, an instance's role must be a member of that login.
+//
+// MySQL needs the privilege XA_RECOVER_ADMIN, and MariaDB needs version 10.5.2. All tables must use InnoDB. An interrupted statement
+// may go on waiting, with its locks, so set innodb_lock_wait_timeout near the deadline of Run. In the following cases a server crash
+// can lose an acknowledged commit. Open then returns an error with Config.Table, and logs a warning with Config.Dir alone.
+//
+//   - MySQL is older than 8.0.30 (MySQL bug 98709). Before 5.7.7, Open always returns an error.
+//   - innodb_flush_log_at_trx_commit is 0 or 2.
+//   - The binary log is on, and sync_binlog is not 1.
+//
+// A crash of MariaDB 10.11 under XA harmed its replica in three of three runs. Check or rebuild the replicas after such a crash.
+// The tests have run on PostgreSQL 15.18 and 18.6, MariaDB 10.11.19, and MySQL 8.0.30 and 9.6.0.
+//
+// # Pools
+//
+// The recovery needs a connection, although all users of the pool may be waiting for the locks of a prepared transaction.
+//
+//   - If a pool stays full, the Coordinator raises its MaxOpenConns by one for a moment. Let the server accept that connection.
+//   - With Config.Table, the Coordinator keeps one connection of a pool without MaxOpenConns. Add one to the size of a pgxpool.
+//   - Otherwise, and if that connection breaks, the recovery waits in the queue of a pgxpool. Give all its users a deadline below 2 minutes.
+//   - PgBouncer must run in session mode. In transaction mode it gives the connection away after PREPARE, and the commit then
+//     queues behind the work that waits for it.
+//
 // # Costs
 //
 // A transaction takes one connection of each of its databases. Beside the work, it costs three round trips to PostgreSQL or four to
-// MySQL, and two syncs there. A database that is only read costs the same. Concurrent transactions share the sync of the journal.
+// MySQL, and two syncs there. A database that is only read costs the same. With a table, the first database needs only one sync.
+// With a directory, concurrent transactions share the sync of the journal.
 // Each second the Coordinator lists the prepared transactions of each database.
 package sqltxn

@@ -16,7 +16,7 @@ var orders, stock *sql.DB // from sql.Open: PostgreSQL and MariaDB
 func Example() { //nolint:testableexamples // this module has no driver
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	c, err := sqltxn.Open(ctx, sqltxn.Config{Dir: "/var/lib/shop/txn", Databases: map[string]*sql.DB{"orders": orders, "stock": stock}})
+	c, err := sqltxn.Open(ctx, sqltxn.Config{Table: "coterie_decisions", Databases: map[string]*sql.DB{"orders": orders, "stock": stock}})
 	if err != nil {
 		log.Panic(err)
 	}

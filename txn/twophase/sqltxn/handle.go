@@ -6,6 +6,7 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
+	"time"
 )
 
 // handle gives the work a real *sql.Tx on the connection of a branch. Only a Tx closes the rows that the work has left open: a
@@ -67,10 +68,20 @@ func (h *handle) endWork() error {
 	return nil
 }
 
-// bind returns a context that also ends with the work.
+// bind returns a context that also ends with the work. The deadline of the work stays a deadline, and is not a cancellation.
 func (h *handle) bind(ctx context.Context) (_ context.Context, release func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	unbind := context.AfterFunc(h.work, cancel)
+	var cancel context.CancelFunc
+	deadline, timed := h.work.Deadline()
+	if timed {
+		ctx, cancel = context.WithDeadline(ctx, deadline)
+	} else {
+		ctx, cancel = context.WithCancel(ctx)
+	}
+	unbind := context.AfterFunc(h.work, func() {
+		if !timed || time.Now().Before(deadline) {
+			cancel()
+		}
+	})
 	return ctx, func() {
 		unbind()
 		cancel()

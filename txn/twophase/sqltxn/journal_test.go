@@ -159,7 +159,7 @@ func TestFormats(t *testing.T) {
 	j.last = j.reserved
 	decide(t, j, false)
 	require.Equal(t, "010301010100000000000000ab0180020100000000000000cd010101016e010001028004", hex.EncodeToString(slices.Concat(log.all...)))
-	require.Equal(t, "'00000000000000cd-1 coterie.00000000000000ab.7.db'", postgres{}.quote(xid{id, j.identity, 7, "db"}))
+	require.Equal(t, "'00000000000000cd-1 coterie.00000000000000ab.7.db'", new(postgres).quote(xid{id: id, journal: j.identity, began: 7, database: "db"}))
 	require.ErrorAs(t, j.replay([]byte{format + 1}), new(*coterie.FormatError))
 }
 
@@ -180,6 +180,12 @@ func FuzzReplay(f *testing.F) {
 func TestIdentifiersComeBackAndNeedNoQuoting(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		x := newXID(txn.ID(rapid.String().Draw(t, "id")), rapid.Uint64().Draw(t, "journal"), rapid.StringMatching(namePattern).Draw(t, "name"))
+		if rapid.Bool().Draw(t, "uses a table") {
+			x.id = randomID()
+			x.table = rapid.Uint64Min(1).Draw(t, "table")
+			x.decides = rapid.Bool().Draw(t, "decides")
+			require.LessOrEqual(t, len(x.global()), maxGlobal)
+		}
 		back, ok := parseXID(x.global(), x.branch())
 		require.True(t, ok)
 		require.Equal(t, x, back)
@@ -188,6 +194,14 @@ func TestIdentifiersComeBackAndNeedNoQuoting(t *testing.T) {
 		_, ok = parseXID("'"+x.global(), x.branch())
 		require.False(t, ok)
 	})
+}
+
+// Instances of different releases must agree on these names.
+func TestNamesOfTheTableFormat(t *testing.T) {
+	x := xid{id: "000102030405060708090a0b0c0d0e0f", journal: 3, began: 7, database: "orders", table: 5}
+	require.Equal(t, "'000102030405060708090a0b0c0d0e0f.0000000000000005','coterie2.0000000000000003.7.orders'", mysql{}.quote(x))
+	x.decides = true
+	require.Equal(t, "000102030405060708090a0b0c0d0e0f.0000000000000005.decides", x.global())
 }
 
 func TestOldServersAreRejected(t *testing.T) {
@@ -204,6 +218,8 @@ func TestConfigNamesEachMistake(t *testing.T) {
 	for _, want := range []string{"Dir", "the name", "is nil", "one pool", "Isolation"} {
 		require.ErrorContains(t, err, want)
 	}
+	_, err = Open(t.Context(), Config{Databases: map[string]*sql.DB{"a": pool}, Table: "a'b"})
+	require.ErrorContains(t, err, "Table")
 }
 
 func BenchmarkDecision(b *testing.B) {

@@ -3,6 +3,7 @@ package sqltxn
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -33,11 +34,15 @@ func newParticipant(c *Coordinator, d *database) *Participant {
 	return &Participant{c: c, db: d, open: map[txn.ID]*session{}, ended: recent.Map[xid]{Limit: recent.MaxAborted}}
 }
 
-// Participant returns the Participant of a database. The error says that Config.Databases lacks the name.
+// Participant returns the Participant of a database. The error says that Config.Databases lacks the name,
+// or that Config.Dir is not set.
 func (c *Coordinator) Participant(database string) (*Participant, error) {
 	m, err := c.member(database)
 	if err != nil {
 		return nil, err
+	}
+	if c.journal == nil {
+		return nil, errors.New("sqltxn: a Participant needs Config.Dir, beside the journal of its Node")
 	}
 	return m.participant, nil
 }
@@ -142,7 +147,7 @@ func (p *Participant) end(ctx context.Context, id txn.ID, commit bool) error {
 		p.ended.Put(id, s.xid)
 		p.mu.Unlock()
 	}
-	if err := p.db.finish(ctx, p.c.journal.identity, id, commit); err != nil || !commit {
+	if err := p.db.finish(ctx, xid{id: id, journal: p.c.journal.identity}, commit); err != nil || !commit {
 		return err
 	}
 	// The coordinator must not forget a commit whose branch has the identity of a lost directory.

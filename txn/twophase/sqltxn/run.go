@@ -20,11 +20,16 @@ import (
 // panics, the transaction aborts. So does a call of Commit or Rollback, and the work must not send such a statement either.
 // Prepare statements on the Tx, because Tx.Stmt rejects the statements of the pool. The end of ctx interrupts each statement.
 //
+// With Config.Table, the first of the databases stores the decision, so its transaction must not be read-only. It is never
+// prepared. Once its commit is sent, Run waits up to 10 s for the response, also if ctx is done.
+//
 // Run returns nil when all these databases have committed. After the decision it waits for a server that is down, until ctx is done.
 // Otherwise the error is
 //   - txn.ErrAborted, with the error of work, of ctx or of a database: nothing happened;
 //   - txn.ErrNotVisible: the transaction is committed, and the Coordinator completes it in the background. Do not repeat it;
-//   - coterie.ErrUnknownOutcome: the journal has failed. The rows stay locked until the next Open, which knows the outcome;
+//   - coterie.ErrUnknownOutcome: the transaction commits in all databases or in none. Repeat it only if a unique key makes that
+//     harmless. With Config.Table, the first database has not confirmed its commit, and any instance completes the transaction.
+//     With Config.Dir, the journal has failed, and the rows stay locked until the next Open;
 //   - another error, such as coterie.ErrClosed: the transaction did not begin.
 func (c *Coordinator) Run(ctx context.Context, databases []string, work func(ctx context.Context, tx map[string]*sql.Tx) error) error {
 	if len(databases) == 0 || work == nil {
@@ -43,35 +48,60 @@ func (c *Coordinator) Run(ctx context.Context, databases []string, work func(ctx
 	defer cancel()
 	defer context.AfterFunc(c.lifetime, cancel)()
 
-	number, id, err := c.journal.begin()
+	id, decider, err := c.newDecider(c.members[databases[0]])
 	if err != nil {
 		return fmt.Errorf("sqltxn: %w", err)
 	}
-	r := &run{c: c, number: number, id: id, branches: map[string]*session{}}
-	if err := r.prepare(ctx, databases, work); err != nil {
-		return fmt.Errorf("sqltxn: %s: %w: %w", id, txn.ErrAborted, err)
-	}
-	if err := c.journal.commit(number); err != nil {
-		for _, s := range r.branches {
-			s.abandon()
-		}
-		c.log.Error("sqltxn: the journal has failed, so rows stay locked until the next start", "id", id, "err", err)
-		return fmt.Errorf("sqltxn: %s: %w: %w", id, coterie.ErrUnknownOutcome, err)
-	}
-	c.committed.Add(1)
-	if err := r.commit(ctx); err != nil {
-		//nolint:errorlint // callers repeat a transaction after the error of a context or a connection
-		return fmt.Errorf("sqltxn: %s: %w: %v", id, txn.ErrNotVisible, err)
+	r := &run{c: c, decider: decider}
+	if err := r.execute(context.WithValue(ctx, idKey{}, id), databases, work); err != nil {
+		return fmt.Errorf("sqltxn: %s: %w", id, err)
 	}
 	return nil
+}
+
+type idKey struct{}
+
+// ID returns the ID of the transaction whose work has got ctx from [Coordinator.Run], or "" for another context.
+// It equals Branch.ID. With Config.Dir, store it in each database, so that an operator can find the outcome without the directory.
+func ID(ctx context.Context) txn.ID {
+	id, _ := ctx.Value(idKey{}).(txn.ID)
+	return id
 }
 
 // run is one call of Run.
 type run struct {
 	c        *Coordinator
-	number   uint64
-	id       txn.ID
-	branches map[string]*session
+	decider  decider
+	branches []*session // after the first phase, only the prepared ones
+}
+
+func (r *run) execute(ctx context.Context, databases []string, work func(context.Context, map[string]*sql.Tx) error) error {
+	if err := r.prepare(ctx, databases, work); err != nil {
+		return abortError(ctx, err)
+	}
+	switch o, err := r.decider.commit(ctx, r.abandon); o {
+	case unknown:
+		r.abandon()
+		return fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, err)
+	case aborted:
+		r.abort(ctx)
+		return abortError(ctx, err)
+	case committed:
+		r.c.committed.Add(1)
+	}
+	if err := r.commit(ctx); err != nil {
+		//nolint:errorlint // callers repeat a transaction after the error of a context or a connection
+		return fmt.Errorf("%w: %v", txn.ErrNotVisible, err)
+	}
+	return nil
+}
+
+// abortError adds the error of ctx, because some drivers have their own error for an interrupted statement.
+func abortError(ctx context.Context, err error) error {
+	if ctx.Err() != nil && !errors.Is(err, ctx.Err()) {
+		err = fmt.Errorf("%w: %w", ctx.Err(), err)
+	}
+	return fmt.Errorf("%w: %w", txn.ErrAborted, err)
 }
 
 // prepare does the work and the first phase. It aborts unless it returns nil.
@@ -79,31 +109,49 @@ func (r *run) prepare(ctx context.Context, databases []string, work func(context
 	promised := false
 	defer func() {
 		if !promised {
-			r.c.aborted.Add(1)
-			r.end(ctx, false) // the sweep finds a branch that stays, also if its PREPARE is still on the way
+			r.abort(ctx)
 		}
 	}()
 	handles := map[string]*sql.Tx{}
 	// All calls take their connections in one order, so that two full pools cannot wait for each other.
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(databases))) {
-		s, err := r.c.members[name].begin(ctx, ctx, newXID(r.id, r.c.journal.identity, name), r.c.isolation)
+		d := r.c.members[name].database
+		s, err := d.begin(ctx, ctx, r.decider.xid(d), r.c.isolation)
 		if err != nil {
 			return err
 		}
-		r.branches[name] = s
+		r.branches = append(r.branches, s)
 		handles[name] = s.tx
 	}
 	if err := cmp.Or(work(ctx, handles), ctx.Err()); err != nil {
 		return err
 	}
-	err := r.each(func(s *session) error { return s.prepare(ctx) })
-	promised = err == nil
-	return err
+	voters, err := r.decider.open(ctx, r.branches)
+	if err != nil {
+		return err
+	}
+	if err := each(voters, func(s *session) error { return s.prepare(ctx) }); err != nil {
+		return err
+	}
+	promised = true
+	r.branches = voters
+	return nil
 }
 
-func (r *run) each(f func(*session) error) error {
-	var all errgroup.Group
+func (r *run) abort(ctx context.Context) {
+	r.c.aborted.Add(1)
+	r.end(ctx, false) // the sweep finds a branch that stays, also if its PREPARE is still on the way
+}
+
+func (r *run) abandon() {
 	for _, s := range r.branches {
+		s.abandon()
+	}
+}
+
+func each(branches []*session, f func(*session) error) error {
+	var all errgroup.Group
+	for _, s := range branches {
 		all.Go(func() error { return f(s) })
 	}
 	return all.Wait()
@@ -113,8 +161,8 @@ func (r *run) each(f func(*session) error) error {
 func (r *run) end(ctx context.Context, commit bool) bool {
 	result := make(chan error, 1)
 	r.c.running.Go(func() {
-		defer r.c.journal.release(r.number)
-		result <- r.each(func(s *session) error {
+		defer r.decider.release()
+		result <- each(r.branches, func(s *session) error {
 			if s.end(context.WithoutCancel(ctx), commit) {
 				return nil
 			}
@@ -133,20 +181,24 @@ func (r *run) commit(ctx context.Context) error {
 	if r.end(ctx, true) {
 		return nil
 	}
-	pauses := backoff.Policy{First: 10 * time.Millisecond, Longest: time.Second}
-	return r.each(func(s *session) error {
-		var cause error
-		for failures := 0; ; failures++ {
-			err := s.db.finish(ctx, s.xid.journal, r.id, true)
-			if err == nil {
-				return nil
-			}
-			if cause == nil || ctx.Err() == nil {
-				cause = err
-			}
-			if pauses.Wait(ctx, failures) != nil {
-				return cause
-			}
-		}
+	return each(r.branches, func(s *session) error {
+		return persist(ctx, func() error { return s.db.finish(ctx, s.xid, true) })
 	})
+}
+
+// persist repeats f until it succeeds or ctx is done. It prefers an error that ctx has not caused.
+func persist(ctx context.Context, f func() error) (cause error) {
+	pauses := backoff.Policy{First: 10 * time.Millisecond, Longest: time.Second}
+	for failures := 0; ; failures++ {
+		err := f()
+		if err == nil {
+			return nil
+		}
+		if cause == nil || ctx.Err() == nil {
+			cause = err
+		}
+		if pauses.Wait(ctx, failures) != nil {
+			return cause
+		}
+	}
 }

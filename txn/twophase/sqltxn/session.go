@@ -1,10 +1,13 @@
 package sqltxn
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
 	"sync"
+
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 // session is a branch that still has its connection. It is safe for concurrent use.
@@ -49,29 +52,86 @@ func (d *database) begin(ctx, work context.Context, x xid, level sql.IsolationLe
 }
 
 func (s *session) run(ctx context.Context, statements ...string) error {
-	for _, statement := range statements {
-		if _, err := s.conn.ExecContext(ctx, statement); err != nil {
-			return s.db.wrap(err)
-		}
-	}
-	return nil
+	return s.db.wrap(execute(ctx, s.conn, statements...))
 }
 
+// outlast returns a context that is done responseTimeout after ctx.
+func outlast(ctx context.Context) (context.Context, context.CancelFunc) {
+	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		_ = backoff.Sleep(longer, responseTimeout) // a cancellation ends it early
+		cancel()
+	})
+	return longer, func() {
+		stop()
+		cancel()
+	}
+}
+
+// stopWork needs s.mu.
+func (s *session) stopWork(ctx context.Context) error {
+	defer context.AfterFunc(ctx, s.stop)() // a statement of the work may still be blocked
+	return s.db.wrap(cmp.Or(s.endWork(), ctx.Err()))
+}
+
+// prepare returns when ctx is done, but its PREPARE goes on, and end waits for it. An interrupt would close the connection.
+// The server would still prepare the branch, and only a later sweep would find it.
 func (s *session) prepare(ctx context.Context) error {
+	result := make(chan error, 1)
 	s.mu.Lock()
-	defer s.mu.Unlock()
+	go func() {
+		defer s.mu.Unlock()
+		result <- s.sendPrepare(ctx)
+	}()
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return s.db.wrap(ctx.Err())
+	}
+}
+
+func (s *session) sendPrepare(ctx context.Context) error {
 	if s.stage == prepared {
 		return nil
 	}
-	defer context.AfterFunc(ctx, s.stop)() // a statement of the work may still be blocked
-	if err := s.endWork(); err != nil {
-		return s.db.wrap(err)
+	if err := s.stopWork(ctx); err != nil {
+		return err
 	}
+	ctx, cancel := outlast(ctx)
+	defer cancel()
 	s.stage = preparing
 	err := s.run(ctx, s.db.dialect.prepare(s.xid)...)
 	if err == nil {
 		s.stage = prepared
 	}
+	return err
+}
+
+// afterWork ends the work of the deciding branch, and adds a statement.
+func (s *session) afterWork(ctx context.Context, statement string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.stopWork(ctx); err != nil {
+		return err
+	}
+	return s.run(ctx, s.db.dialect.afterWork(statement))
+}
+
+// commitOnePhase commits the deciding branch, also if ctx is done, and releases its connection.
+// If the connection survives an error, such as a serialization failure, then inspect gets it first.
+func (s *session) commitOnePhase(ctx context.Context, inspect func(context.Context, *sql.Conn) error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), responseTimeout)
+	defer cancel()
+	// PostgreSQL reports success if a cancellation ends its wait for a standby.
+	err := cmp.Or(s.run(ctx, s.db.dialect.commitOnePhase(s.xid)...), ctx.Err())
+	if err != nil && (s.run(ctx, s.db.dialect.rollback(s.xid)...) != nil || inspect(ctx, s.conn) != nil) {
+		s.discard()
+		return err
+	}
+	s.release()
 	return err
 }
 
@@ -86,16 +146,17 @@ func (s *session) end(ctx context.Context, commit bool) (ended bool) {
 	_ = s.endWork() // it may have ended before
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
-	statements := []string{s.db.dialect.finish(s.xid, commit)}
-	if s.stage != prepared {
-		statements = s.db.dialect.rollback(s.xid)
+	var err error
+	if s.stage == prepared {
+		err = s.db.dialect.finish(ctx, s.conn, s.xid, commit)
+	} else {
+		err = s.run(ctx, s.db.dialect.rollback(s.xid)...)
 	}
-	if s.run(ctx, statements...) != nil {
+	if err != nil {
 		s.discard()
 		return s.stage == working // the server rolls back at the disconnect
 	}
-	_ = s.conn.Close() // it fails only if the connection is closed
-	s.conn = nil
+	s.release()
 	return s.stage != preparing
 }
 
@@ -110,7 +171,16 @@ func (s *session) abandon() {
 	}
 }
 
+func (s *session) release() {
+	_ = s.conn.Close() // it fails only if the connection is closed
+	s.conn = nil
+}
+
 func (s *session) discard() {
+	if s.stage != working {
+		s.db.listed.add(s.xid)
+		s.db.lostBranch.Store(true)
+	}
 	discard(s.conn)
 	s.conn = nil
 }

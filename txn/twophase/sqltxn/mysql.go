@@ -1,0 +1,159 @@
+package sqltxn
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// mysql is the dialect of MySQL and MariaDB.
+type mysql struct{ version string }
+
+func newMySQL(ctx context.Context, conn *sql.Conn, version string) (m mysql, err error) {
+	if !keepsXA(version) {
+		return m, fmt.Errorf("the server has the version %q: use PostgreSQL, MySQL from 8.0.30, or MariaDB from 10.5.2", version)
+	}
+	const legacy = "legacy_xa_rollback_at_disconnect"
+	values, err := variables(ctx, conn, legacy)
+	if values[legacy] == "ON" {
+		return m, fmt.Errorf("%s is ON, so a disconnect would undo half of a commit: switch it off", legacy)
+	}
+	return mysql{version}, err
+}
+
+// variables omits the names that the server does not know.
+func variables(ctx context.Context, conn *sql.Conn, names ...string) (map[string]string, error) {
+	values := map[string]string{}
+	query := "SHOW VARIABLES WHERE Variable_name IN ('" + strings.Join(names, "', '") + "')"
+	err := eachRow(ctx, conn, query, func(rows *sql.Rows) error {
+		var name, value string
+		err := rows.Scan(&name, &value)
+		values[name] = value
+		return err
+	})
+	return values, err
+}
+
+func isAtLeast(version string, least ...int) bool {
+	number := make([]int, 3)
+	_, err := fmt.Sscanf(version, "%d.%d.%d", &number[0], &number[1], &number[2])
+	return err == nil && slices.Compare(number, least) >= 0
+}
+
+// keepsXA reports whether a prepared transaction outlives its connection.
+func keepsXA(version string) bool {
+	if strings.Contains(version, "MariaDB") {
+		return isAtLeast(version, 10, 5, 2)
+	}
+	return isAtLeast(version, 5, 7, 7)
+}
+
+func (m mysql) hazard(ctx context.Context, conn *sql.Conn) (string, error) {
+	if !isAtLeast(m.version, 8, 0, 30) {
+		return "MySQL " + m.version + " has bug 98709: upgrade to 8.0.30 or later", nil
+	}
+	const flush = "innodb_flush_log_at_trx_commit"
+	values, err := variables(ctx, conn, flush, "log_bin", "sync_binlog")
+	switch {
+	case values[flush] == "0", values[flush] == "2":
+		return flush + " is " + values[flush] + ": set it to 1", err
+	case values["log_bin"] == "ON" && values["sync_binlog"] != "1":
+		return "sync_binlog is " + values["sync_binlog"] + ": set it to 1", err
+	}
+	return "", err
+}
+
+func isOff(value string) bool { return value == "0" || value == "OFF" }
+
+func (mysql) standby(ctx context.Context, conn *sql.Conn) (bool, error) {
+	value, err := selectValue(ctx, conn, "SELECT @@read_only")
+	return !isOff(value), err
+}
+
+// Without autocommit, MariaDB responds with XAER_OUTSIDE to the end of another connection's branch.
+func (mysql) autocommit(ctx context.Context, conn *sql.Conn, f func() error) error {
+	value, err := selectValue(ctx, conn, "SELECT @@autocommit")
+	if isOff(value) {
+		defer restore(ctx, conn, "SET autocommit = 0")
+		err = execute(ctx, conn, "SET autocommit = 1")
+	}
+	if err != nil {
+		return err
+	}
+	return f()
+}
+
+func (mysql) quote(x xid) string { return "'" + x.global() + "','" + x.branch() + "'" }
+
+// The deciding branch uses XA too. After a deadlock or DDL, a plain transaction would commit the remaining work by itself.
+func (m mysql) begin(x xid, level sql.IsolationLevel) []string {
+	if level == sql.LevelDefault {
+		return []string{"XA START " + m.quote(x)}
+	}
+	return []string{"SET TRANSACTION ISOLATION LEVEL " + level.String(), "XA START " + m.quote(x)}
+}
+
+func (mysql) afterWork(statement string) string { return statement }
+
+func (m mysql) prepare(x xid) []string {
+	return []string{"XA END " + m.quote(x), "XA PREPARE " + m.quote(x)}
+}
+
+func (m mysql) commitOnePhase(x xid) []string {
+	return []string{"XA END " + m.quote(x), "XA COMMIT " + m.quote(x) + " ONE PHASE"}
+}
+
+func (m mysql) rollback(x xid) []string {
+	return []string{"XA END " + m.quote(x), "XA ROLLBACK " + m.quote(x)}
+}
+
+func (m mysql) finish(ctx context.Context, conn *sql.Conn, x xid, commit bool) error {
+	if commit {
+		return execute(ctx, conn, "XA COMMIT "+m.quote(x))
+	}
+	return execute(ctx, conn, "XA ROLLBACK "+m.quote(x))
+}
+
+// The list covers the whole server. It also has a transaction that still belongs to a connection, although XA COMMIT from
+// elsewhere calls that transaction unknown.
+func (mysql) prepared(ctx context.Context, conn *sql.Conn) ([]xid, error) {
+	return selectXIDs(ctx, conn, "XA RECOVER", func(rows *sql.Rows) (global, branch string, err error) {
+		var format, globalBytes, branchBytes int64
+		var data string
+		err = rows.Scan(&format, &globalBytes, &branchBytes, &data)
+		cut := min(max(globalBytes, 0), int64(len(data)))
+		return data[:cut], data[cut:], err
+	})
+}
+
+func (mysql) locate(ctx context.Context, conn *sql.Conn, table string) (qualified, database string, err error) {
+	schema := "DATABASE()"
+	if before, after, found := strings.Cut(table, "."); found {
+		schema, table = "'"+before+"'", after
+	}
+	const query = "SELECT table_schema FROM information_schema.tables WHERE table_schema = %s AND table_name = '%s' AND engine = 'InnoDB'"
+	database, err = selectValue(ctx, conn, fmt.Sprintf(query, schema, table))
+	return "`" + strings.ReplaceAll(database, "`", "``") + "`.`" + table + "`", database, err
+}
+
+func (mysql) alone(statement string) []string {
+	return []string{"SET TRANSACTION ISOLATION LEVEL READ COMMITTED", statement}
+}
+
+// In InnoDB a locking read meets an uncommitted row. An INSERT would wait for at least a second.
+func (m mysql) probe(table, id string) []string {
+	return m.alone("SELECT epoch FROM " + table + " WHERE id = '" + id + "' FOR UPDATE NOWAIT")
+}
+
+func (mysql) ignoreDuplicate(insert string) string {
+	return insert + " ON DUPLICATE KEY UPDATE id = id"
+}
+
+// A table scan would wait for the uncommitted rows of a paused instance.
+func (mysql) deleteByID(table string) string {
+	return "DELETE " + table + " FROM " + table + " FORCE INDEX (PRIMARY)"
+}
+
+func (mysql) unixSeconds() string { return "UNIX_TIMESTAMP()" }

@@ -1,0 +1,221 @@
+package sqltxn
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"regexp"
+	"strings"
+	"sync/atomic"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/txn"
+)
+
+// Schema creates the decision table on PostgreSQL, MySQL and MariaDB. Add it to the migrations of each database, and pass
+// the table's name as Config.Table. The service's role needs SELECT, INSERT, UPDATE and DELETE on the table.
+//
+// The Coordinators delete old rows. Do not delete a row yourself, because a missing row means that its transaction has aborted.
+const Schema = `CREATE TABLE IF NOT EXISTS coterie_decisions (
+	id          VARCHAR(32) PRIMARY KEY,
+	epoch       BIGINT NOT NULL,
+	detail      TEXT NOT NULL,
+	epoch_began BIGINT NOT NULL DEFAULT 0,
+	syncs       BIGINT NOT NULL DEFAULT 0
+) /*! ENGINE = InnoDB */`
+
+var tableName = regexp.MustCompile(`^([A-Za-z_]\w{0,62}\.)?[A-Za-z_]\w{0,62}$`)
+
+const (
+	headerID    = "header"
+	tableFormat = 1
+	anyTable    = 0 // an identity that matches each table
+	keptEpochs  = 4 // the cleanup spares the rows of so many epochs
+)
+
+// row is the header of a table, or the commit of one transaction. Only the header uses the columns epoch_began and syncs.
+type row struct {
+	id     string
+	epoch  int64  // the header has the current epoch; a commit has the epoch that its instance had last read
+	detail string // the header has the format and a random number; a commit has the table identities of its prepared branches
+}
+
+// The values need no quoting, and a line with several statements takes no placeholders.
+func insertRow(table string, r row) string {
+	return fmt.Sprintf("INSERT INTO %s (id, epoch, detail) VALUES ('%s', %d, '%s')", table, r.id, r.epoch, r.detail)
+}
+
+type header struct {
+	identity uint64 // never 0
+	epoch    int64
+}
+
+// table is the decision table of one database. It is safe for concurrent use.
+type table struct {
+	dialect  dialect
+	name     string // has the schema, because the work may change the search path
+	database string
+	last     atomic.Pointer[header] // from the last refresh
+}
+
+func openTable(ctx context.Context, conn *sql.Conn, d dialect, name string) (_ *table, err error) {
+	t := &table{dialect: d}
+	err = d.autocommit(ctx, conn, func() error {
+		t.name, t.database, err = d.locate(ctx, conn, name)
+		return err
+	})
+	if errors.Is(err, sql.ErrNoRows) {
+		err = errors.New("it does not exist, is hidden from this role, or is not crash-safe")
+	}
+	if err == nil {
+		err = t.check(ctx, conn)
+	}
+	if err != nil {
+		const advice = "the role needs SELECT, INSERT, UPDATE and DELETE on this table"
+		return nil, fmt.Errorf("table %s: %w; %s:\n%s", name, err, advice, strings.Replace(Schema, "coterie_decisions", name, 1))
+	}
+	return t, nil
+}
+
+// check tries each kind of statement, so that a missing privilege does not show only after a crash.
+func (t *table) check(ctx context.Context, conn *sql.Conn) error {
+	if err := t.create(ctx, conn); err != nil {
+		return err
+	}
+	if _, err := t.refresh(ctx, conn); err != nil {
+		return err
+	}
+	return cmp.Or(t.sync(ctx, conn), t.delete(ctx, conn, []string{string(randomID())}))
+}
+
+func (t *table) identity() uint64 { return t.last.Load().identity }
+
+// create inserts the header, unless the table has one.
+func (t *table) create(ctx context.Context, conn *sql.Conn) error {
+	first := row{id: headerID, detail: fmt.Sprintf("%d %016x", tableFormat, rand.Uint64())}
+	return t.write(ctx, conn, t.dialect.ignoreDuplicate(insertRow(t.name, first)))
+}
+
+// refresh reads the header. An emptied table gets a new identity, so that its lost commits do not pass for aborts.
+func (t *table) refresh(ctx context.Context, conn *sql.Conn) (header, error) {
+	rows, err := t.read(ctx, conn, "id = '"+headerID+"'")
+	if err != nil {
+		return header{}, err
+	}
+	if len(rows) == 0 {
+		return header{}, cmp.Or(t.create(ctx, conn), fmt.Errorf("table %s had lost its header, and now has a new identity", t.name))
+	}
+	var format byte
+	if _, err := fmt.Sscan(rows[0].detail, &format); err != nil || format != tableFormat {
+		return header{}, &coterie.FormatError{What: "sqltxn table", Got: format, Max: tableFormat}
+	}
+	// Suppose that staging is a copy of production, and both share a MySQL server. Staging lists the branches of production,
+	// and lacks their commits. So the identity also depends on the names.
+	h := header{xxhash.Sum64String(rows[0].detail+" "+t.database+" "+t.name) | 1, rows[0].epoch}
+	t.last.Store(&h)
+	return h, nil
+}
+
+// read returns only committed rows, whatever the default level of the pool is.
+func (t *table) read(ctx context.Context, conn *sql.Conn, condition string) (found []row, err error) {
+	tx, err := conn.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
+	if err != nil {
+		return nil, err
+	}
+	err = eachRow(ctx, tx, "SELECT id, epoch, detail FROM "+t.name+" WHERE "+condition, func(rows *sql.Rows) error {
+		var r row
+		err := rows.Scan(&r.id, &r.epoch, &r.detail)
+		found = append(found, r)
+		return err
+	})
+	return found, cmp.Or(err, tx.Commit())
+}
+
+func (t *table) write(ctx context.Context, conn *sql.Conn, statement string) error {
+	return t.dialect.autocommit(ctx, conn, func() error { return executeAlone(ctx, conn, t.dialect.alone(statement)) })
+}
+
+// executeAlone leaves no failed transaction on the connection.
+func executeAlone(ctx context.Context, conn *sql.Conn, statements []string) error {
+	if err := execute(ctx, conn, statements...); err != nil {
+		restore(ctx, conn, "ROLLBACK")
+		return err
+	}
+	return ctx.Err() // PostgreSQL reports success if a cancellation ends its wait for a standby
+}
+
+// sync makes durable all commits that conn has seen, by a write that follows them in the server's log.
+func (t *table) sync(ctx context.Context, conn *sql.Conn) error {
+	return t.write(ctx, conn, "UPDATE "+t.name+" SET syncs = syncs + 1 WHERE id = '"+headerID+"'")
+}
+
+func (t *table) delete(ctx context.Context, conn *sql.Conn, ids []string) error {
+	return t.write(ctx, conn, t.dialect.deleteByID(t.name)+" WHERE "+idIn(ids))
+}
+
+func idIn(ids []string) string { return "id IN ('" + strings.Join(ids, "', '") + "')" }
+
+// lookup is the result of a search for decisions.
+type lookup struct {
+	header                      // read after the rows
+	outcomes map[txn.ID]outcome // aborted stands for a missing row, which the cleanup may have deleted
+	pending  error              // the reason for a missing outcome; usually the deciding transaction is still open
+}
+
+// outcome is unknown for a branch that another table decides.
+func (l lookup) outcome(x xid) outcome {
+	if x.journal != l.identity {
+		return unknown
+	}
+	return l.outcomes[x.id]
+}
+
+// lookUp finds the outcomes of transactions that have inserted their rows.
+// An abort leaves no row: its transaction has ended, and no other transaction inserts that ID.
+func (t *table) lookUp(ctx context.Context, conn *sql.Conn, ids ...txn.ID) (l lookup, err error) {
+	var ended []string
+	l.outcomes = map[txn.ID]outcome{}
+	err = t.dialect.autocommit(ctx, conn, func() error {
+		for _, id := range ids {
+			if err := executeAlone(ctx, conn, t.dialect.probe(t.name, string(id))); err != nil {
+				l.pending = err
+				continue
+			}
+			ended = append(ended, string(id))
+			l.outcomes[id] = aborted
+		}
+		return nil
+	})
+	if err != nil {
+		return lookup{}, err
+	}
+	commits, err := t.read(ctx, conn, idIn(ended))
+	// A server can show a commit before it is durable. Suppose that the other branches commit, and then a crash undoes the row.
+	if err == nil && len(commits) > 0 {
+		err = t.sync(ctx, conn)
+	}
+	if err == nil {
+		l.header, err = t.refresh(ctx, conn)
+	}
+	if err != nil {
+		return lookup{}, err
+	}
+	for _, r := range commits {
+		l.outcomes[txn.ID(r.id)] = committed
+	}
+	return l, nil
+}
+
+// verify returns an error if the header belongs to another table.
+func (h header) verify(identity uint64) error {
+	if identity == anyTable || identity == h.identity {
+		return nil
+	}
+	const text = "the table has the identity %016x instead of %016x: it was emptied, or the address leads to another database"
+	return fmt.Errorf(text, h.identity, identity)
+}
