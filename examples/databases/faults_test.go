@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -68,6 +69,9 @@ func TestPrepareThatArrivesAfterARestartOfTheInstance(t *testing.T) {
 
 // MariaDB calls a branch unknown while the old connection has it: actiontech/dble#1084.
 func TestCommitWaitsForAHalfOpenConnection(t *testing.T) {
+	if mysqld != "" {
+		t.Skip("MySQL detaches a branch from its connection at PREPARE")
+	}
 	w := newWorld(t)
 	c := w.open(w.dir)
 	w.proxies["west"].at("COMMIT", func(r caught) {
@@ -155,7 +159,7 @@ func TestCommitPassesAPoolThatWaitsForItsLocks(t *testing.T) {
 }
 
 // strand stops an instance while one database has a prepared branch of the transfer x.
-func (w *world) strand(c *sqltxn.Coordinator, name string, decided bool) {
+func (w *world) strand(c *sqltxn.Coordinator, name string, decided bool, more ...work) {
 	word, want := "PREPARE ", txn.ErrAborted
 	if decided {
 		word, want = "COMMIT", txn.ErrNotVisible
@@ -170,7 +174,7 @@ func (w *world) strand(c *sqltxn.Coordinator, name string, decided bool) {
 			r.deliver()
 		}
 	})
-	require.ErrorIs(w, c.Run(ctx, both, insert("x")), want)
+	require.ErrorIs(w, c.Run(ctx, homeAt(otherThan(name)), insert("x", more...)), want)
 	c.Close()
 	w.proxies[name].down.Store(false)
 	require.Len(w, w.prepared(), 1)
@@ -201,7 +205,13 @@ func TestOperatorResolvesWithoutTheJournal(t *testing.T) {
 	for _, want := range [][]string{nil, {"x"}} {
 		atEachServer(t, func(w *world, lost *sqltxn.Coordinator, name string) {
 			began := time.Now()
-			w.strand(lost, name, want != nil)
+			for _, db := range both {
+				w.exec(db, "DROP TABLE IF EXISTS ids", "CREATE TABLE ids (id TEXT)")
+			}
+			w.strand(lost, name, want != nil, func(ctx context.Context, tx map[string]*sql.Tx) error {
+				return errors.Join(second(tx["east"].Exec("INSERT INTO ids VALUES ($1)", sqltxn.ID(ctx))),
+					second(tx["west"].Exec("INSERT INTO ids VALUES (?)", sqltxn.ID(ctx))))
+			})
 			c := w.open(w.TempDir())
 			branches, err := c.InDoubt(w.ctx())
 			require.NoError(w, err)
@@ -214,7 +224,7 @@ func TestOperatorResolvesWithoutTheJournal(t *testing.T) {
 			require.GreaterOrEqual(w, c.Metrics().OldestInDoubt, b.Age)
 
 			require.ErrorIs(w, lost.Resolve(w.ctx(), b, true), txn.ErrContradiction)
-			require.NoError(w, c.Resolve(w.ctx(), b, len(w.transfers(otherThan(name))) > 0))
+			require.NoError(w, c.Resolve(w.ctx(), b, slices.Contains(w.column(otherThan(name), "SELECT id FROM ids"), string(b.ID))))
 			require.ErrorIs(w, c.Resolve(w.ctx(), b, true), txn.ErrUnknown)
 			w.endsWith(want...)
 			w.await("the metric", func() bool { return c.Metrics().OldestInDoubt == 0 })

@@ -1,9 +1,9 @@
 // Command databases moves money from PostgreSQL to MariaDB by package sqltxn. Each transfer is in both databases, or in neither.
 //
 // Without flags it starts both servers in a temporary directory, which needs Debian's packages postgresql and mariadb-server.
-// With your own servers, it creates the tables accounts and transfers there:
+// With your own servers, it creates the tables accounts, transfers and coterie_decisions there:
 //
-//	go run . -dir journal -postgres postgres://user@host/db -mysql 'user@tcp(host)/db'
+//	go run . -postgres postgres://user@host/db -mysql 'user@tcp(host)/db'
 //
 // The tests of this module run all SQL of the library on real servers.
 package main
@@ -17,7 +17,6 @@ import (
 	"fmt"
 	"log"
 	"log/slog"
-	"path/filepath"
 	"time"
 
 	_ "github.com/go-sql-driver/mysql"
@@ -28,18 +27,18 @@ import (
 )
 
 func main() {
-	dir := flag.String("dir", "", "the directory of the journal; without any flag the program starts temporary servers")
-	postgres := flag.String("postgres", "", "the URL of a PostgreSQL database")
+	dir := flag.String("dir", "", "keep the decisions in this directory, and not in a table")
+	postgres := flag.String("postgres", "", "the URL of a PostgreSQL database; without any flag the program starts temporary servers")
 	mysql := flag.String("mysql", "", "the data source name of a MySQL or MariaDB database")
 	flag.Parse()
 	var err error
-	switch flag.NFlag() {
-	case 0:
+	switch {
+	case flag.NFlag() == 0:
 		err = runOnTemporaryServers()
-	case 3:
+	case flag.NFlag() == 3, *postgres != "" && *mysql != "":
 		err = run(*dir, *postgres, *mysql)
 	default:
-		err = errors.New("give -dir, -postgres and -mysql together")
+		err = errors.New("give -postgres and -mysql together")
 	}
 	if err != nil {
 		log.Fatal(err)
@@ -57,7 +56,7 @@ func runOnTemporaryServers() error {
 		return err
 	}
 	defer maria.remove()
-	return run(filepath.Join(postgres.dir, "journal"), postgres.source(), maria.source())
+	return run("", postgres.source(), maria.source())
 }
 
 func run(dir, postgresURL, mysqlDSN string) error {
@@ -72,8 +71,17 @@ func run(dir, postgresURL, mysqlDSN string) error {
 		return err
 	}
 	defer west.Close()
-	// Open comes before all other statements, because it releases the locks that a crash has left.
-	c, err := sqltxn.Open(ctx, sqltxn.Config{Dir: dir, Databases: map[string]*sql.DB{"east": east, "west": west}, Log: slog.Default()})
+	cfg := sqltxn.Config{Dir: dir, Databases: map[string]*sql.DB{"east": east, "west": west}, Log: slog.Default()}
+	if dir == "" {
+		cfg.Table = "coterie_decisions"
+		for _, db := range cfg.Databases {
+			if _, err := db.Exec(sqltxn.Schema); err != nil { // a service does this in its migrations
+				return err
+			}
+		}
+	}
+	// Open comes before the use of other tables, because it releases the locks that a crash has left.
+	c, err := sqltxn.Open(ctx, cfg)
 	if err != nil {
 		return err
 	}

@@ -23,7 +23,8 @@ import (
 func TestExample(t *testing.T) {
 	w := newWorld(t)
 	require.NoError(t, run(w.dir, servers["east"].source(), servers["west"].source()))
-	require.Equal(t, []string{"1030"}, w.column("west", "SELECT balance FROM accounts WHERE id = 0"))
+	require.NoError(t, run("", servers["east"].source(), servers["west"].source()))
+	require.Equal(t, []string{"1060"}, w.column("west", "SELECT balance FROM accounts WHERE id = 0"))
 }
 
 func TestReadAfterRunSeesTheCommit(t *testing.T) {
@@ -80,13 +81,13 @@ func TestWorkThatToleratesAnError(t *testing.T) {
 
 // The server rolls the whole branch back: mysql-net/MySqlConnector#1585.
 func TestToleratedDeadlockAborts(t *testing.T) {
-	atEachServer(t, func(w *world, c *sqltxn.Coordinator, name string) {
+	inEachMode(t, func(w *world, c *sqltxn.Coordinator, name string) {
 		var first sync.WaitGroup
 		first.Add(2)
 		var callers errgroup.Group
 		for i := range 2 {
 			callers.Go(func() error {
-				return c.Run(w.ctx(), both, insert(fmt.Sprint(i), func(_ context.Context, tx map[string]*sql.Tx) error {
+				return c.Run(w.ctx(), homeAt(name), insert(fmt.Sprint(i), func(_ context.Context, tx map[string]*sql.Tx) error {
 					tx[name].Exec(fmt.Sprint("UPDATE accounts SET balance = 1 WHERE id = ", i))
 					first.Done()
 					first.Wait()
@@ -120,12 +121,12 @@ func TestSmallPoolAndOneRow(t *testing.T) {
 }
 
 func TestCarelessWork(t *testing.T) {
-	atEachServer(t, func(w *world, c *sqltxn.Coordinator, name string) {
+	inEachMode(t, func(w *world, c *sqltxn.Coordinator, name string) {
 		const query = "SELECT id FROM accounts"
 		var kept *sql.Tx
 		var statement *sql.Stmt
 		try := func(id string, f func() error) error {
-			return c.Run(w.ctx(), both, insert(id, func(_ context.Context, tx map[string]*sql.Tx) error {
+			return c.Run(w.ctx(), homeAt(name), insert(id, func(_ context.Context, tx map[string]*sql.Tx) error {
 				kept = tx[name]
 				return f()
 			}))
