@@ -16,6 +16,7 @@ import (
 )
 
 // BenchmarkCommit changes one row in each of two PostgreSQL databases. The floor sends the same statements without a journal.
+// The cleanup of the table begins after 20 s, so use -benchtime 60s to include it.
 func BenchmarkCommit(b *testing.B) {
 	w := newWorld(b)
 	w.exec("east", "DROP DATABASE IF EXISTS other", "CREATE DATABASE other")
@@ -24,18 +25,28 @@ func BenchmarkCommit(b *testing.B) {
 	for _, db := range pools {
 		db.SetMaxIdleConns(accounts + 1)
 		require.NoError(b, createTables(db, accounts))
+		require.NoError(b, second(db.Exec(sqltxn.Schema)))
 	}
-	c := w.openConfig(sqltxn.Config{Dir: w.dir, Databases: pools})
 	b.Run("callers=16/impl=floor", func(b *testing.B) {
 		measure(b, func(account int) error { return withoutJournal(b.Context(), pools, account) })
 	})
-	b.Run("callers=16/impl=coterie", func(b *testing.B) {
-		measure(b, func(account int) error {
-			return c.Run(b.Context(), both, func(_ context.Context, tx map[string]*sql.Tx) error {
-				return errors.Join(second(tx["east"].Exec(deposit, account)), second(tx["west"].Exec(deposit, account)))
+	for _, mode := range []struct {
+		name string
+		cfg  sqltxn.Config
+	}{
+		{"coterie", sqltxn.Config{Dir: w.dir, Databases: pools}},
+		{"coterie-table", sqltxn.Config{Table: decisionTable, Databases: pools}},
+	} {
+		c := w.openConfig(mode.cfg)
+		b.Run("callers=16/impl="+mode.name, func(b *testing.B) {
+			measure(b, func(account int) error {
+				return c.Run(b.Context(), both, func(_ context.Context, tx map[string]*sql.Tx) error {
+					return errors.Join(second(tx["east"].Exec(deposit, account)), second(tx["west"].Exec(deposit, account)))
+				})
 			})
 		})
-	})
+		c.Close()
+	}
 }
 
 const deposit = "UPDATE accounts SET balance = balance + 1 WHERE id = $1"

@@ -162,7 +162,7 @@ func TestCommitPassesAPoolThatWaitsForItsLocks(t *testing.T) {
 func (w *world) strand(c *sqltxn.Coordinator, name string, decided bool, more ...work) {
 	word, want := "PREPARE ", txn.ErrAborted
 	if decided {
-		word, want = "COMMIT", txn.ErrNotVisible
+		word, want = secondPhase[name], txn.ErrNotVisible
 	}
 	ctx, cancel := context.WithCancel(w.ctx())
 	defer cancel()

@@ -202,6 +202,7 @@ type trap struct {
 type caught struct {
 	hangUp  func() // closes the connection to the client
 	deliver func() // sends the request, and drops the response
+	request []byte
 }
 
 func (p *proxy) at(word string, spring func(caught)) { p.trap.Store(&trap{word, spring}) }
@@ -243,7 +244,7 @@ func (p *proxy) serve(client net.Conn, target string) {
 	for n, err := client.Read(buffer); err == nil && !p.down.Load(); n, err = client.Read(buffer) {
 		if t := p.trap.Load(); t != nil && bytes.Contains(buffer[:n], []byte(t.word)) && p.trap.CompareAndSwap(t, nil) {
 			trapped.Store(true)
-			t.spring(caught{func() { client.Close() }, func() { upstream.Write(buffer[:n]); <-answered }})
+			t.spring(caught{func() { client.Close() }, func() { upstream.Write(buffer[:n]); <-answered }, buffer[:n]})
 			return
 		}
 		upstream.Write(buffer[:n])
