@@ -24,6 +24,9 @@ import (
 // transaction loses nothing. Correct a rejected row, and do not delete it. If the counter goes back, as after a restore from a
 // backup, [Relay] returns an [*OutOfOrderError]. Then set the counter to the Last of that error, and set the number of all rows
 // to NULL. Rows that were published after the backup are published again.
+//
+// In PostgreSQL its statements run at READ COMMITTED, whatever the default is. It keeps no session state, so it works behind
+// PgBouncer in transaction mode. Its role needs SELECT and UPDATE on both tables, and DELETE on the first.
 type SQLOutbox struct {
 	DB    *sql.DB
 	Table string // "outbox" or "schema.outbox"; the second table has the suffix "_counter"
@@ -39,48 +42,87 @@ func (o SQLOutbox) validate() error {
 	return c.err
 }
 
+// open validates o, and chooses the isolation level. Inside Relay it chooses only once.
+func (o SQLOutbox) open(ctx context.Context) (outboxDB, error) {
+	if err := o.validate(); err != nil {
+		return outboxDB{}, err
+	}
+	r, ok := ctx.Value(relayKey{}).(*relay)
+	if !ok {
+		return newOutboxDB(ctx, o.DB), nil
+	}
+	if r.db.pool != o.DB {
+		r.db = newOutboxDB(ctx, o.DB)
+	}
+	return r.db, nil
+}
+
 // Pending returns up to 100 rows. If no row has a number, it numbers the oldest rows first.
 func (o SQLOutbox) Pending(ctx context.Context) ([]Message, error) {
-	if err := o.validate(); err != nil {
+	db, err := o.open(ctx)
+	if err != nil {
 		return nil, err
 	}
-	if messages, err := o.numbered(ctx); err != nil || len(messages) > 0 {
-		return messages, err
-	}
-	var last uint64
-	if err := o.DB.QueryRowContext(ctx, "SELECT number FROM "+o.Table+"_counter").Scan(&last); err != nil {
-		return nil, fmt.Errorf("table %s_counter: %w", o.Table, err)
+	var found polled
+	err = db.run(ctx, func(q querier) (err error) {
+		found, err = o.poll(ctx, q)
+		return err
+	})
+	if err != nil || len(found.numbered) > 0 {
+		return found.numbered, err
 	}
 	if r, ok := ctx.Value(relayKey{}).(*relay); ok {
-		if err := r.checkCounter(ctx, last); err != nil {
+		if err := r.checkCounter(ctx, found.counter); err != nil {
 			return nil, err
 		}
 	}
-	ids, err := selectAll(ctx, o.DB, "SELECT id FROM "+o.Table+" WHERE number IS NULL ORDER BY id LIMIT 100",
-		func(id *int64) []any { return []any{id} })
-	if err != nil || len(ids) == 0 {
+	if len(found.ids) == 0 {
+		return nil, nil
+	}
+	if err := o.number(ctx, db, found.counter, found.ids); err != nil {
 		return nil, err
 	}
-	if err := o.number(ctx, last, ids); err != nil {
-		return nil, err
-	}
-	return o.numbered(ctx)
+	err = db.run(ctx, func(q querier) (err error) {
+		found.numbered, err = o.numbered(ctx, q)
+		return err
+	})
+	return found.numbered, err
 }
 
-func (o SQLOutbox) numbered(ctx context.Context) ([]Message, error) {
+// polled has the first rows with a number. If there are none, it has the counter and the ids of the oldest rows.
+type polled struct {
+	numbered []Message
+	counter  uint64
+	ids      []int64
+}
+
+func (o SQLOutbox) poll(ctx context.Context, q querier) (found polled, err error) {
+	found.numbered, err = o.numbered(ctx, q)
+	if err != nil || len(found.numbered) > 0 {
+		return found, err
+	}
+	if err := q.QueryRowContext(ctx, "SELECT number FROM "+o.Table+"_counter").Scan(&found.counter); err != nil {
+		return found, fmt.Errorf("table %s_counter: %w", o.Table, err)
+	}
+	found.ids, err = selectAll(ctx, q, "SELECT id FROM "+o.Table+" WHERE number IS NULL ORDER BY id LIMIT 100",
+		func(id *int64) []any { return []any{id} })
+	return found, err
+}
+
+func (o SQLOutbox) numbered(ctx context.Context, q querier) ([]Message, error) {
 	query := "SELECT number, number - 1, topic, COALESCE(message_key, ''), body FROM " + o.Table +
 		" WHERE number IS NOT NULL ORDER BY number LIMIT 100"
-	return selectAll(ctx, o.DB, query, func(m *Message) []any { return []any{&m.Number, &m.Previous, &m.Topic, &m.Key, &m.Body} })
+	return selectAll(ctx, q, query, func(m *Message) []any { return []any{&m.Number, &m.Previous, &m.Topic, &m.Key, &m.Body} })
 }
 
 // number gives the rows the numbers after last. It does nothing if another relay has moved the counter meanwhile.
-func (o SQLOutbox) number(ctx context.Context, last uint64, ids []int64) error {
+func (o SQLOutbox) number(ctx context.Context, db outboxDB, last uint64, ids []int64) error {
 	updates := []string{fmt.Sprintf("UPDATE %s_counter SET number = number + %d WHERE number = %d", o.Table, len(ids), last)}
 	for _, id := range ids {
 		last++
 		updates = append(updates, fmt.Sprintf("UPDATE %s SET number = %d WHERE id = %d", o.Table, last, id))
 	}
-	tx, err := o.DB.BeginTx(ctx, nil)
+	tx, err := db.begin(ctx)
 	if err != nil {
 		return err
 	}
@@ -99,15 +141,24 @@ func (o SQLOutbox) number(ctx context.Context, last uint64, ids []int64) error {
 
 // Remove deletes the rows up to and including a number.
 func (o SQLOutbox) Remove(ctx context.Context, through uint64) error {
-	if err := o.validate(); err != nil {
+	db, err := o.open(ctx)
+	if err != nil {
 		return err
 	}
-	_, err := o.DB.ExecContext(ctx, fmt.Sprintf("DELETE FROM %s WHERE number <= %d", o.Table, through))
-	return err
+	return db.run(ctx, func(q querier) error {
+		if db.level == sql.LevelReadCommitted {
+			// Each writer locks the counter first. Two DELETEs with different query plans would lock rows in different orders, and deadlock.
+			if _, err := q.ExecContext(ctx, "SELECT number FROM "+o.Table+"_counter FOR UPDATE"); err != nil {
+				return err
+			}
+		}
+		_, err := q.ExecContext(ctx, fmt.Sprintf("DELETE FROM %s WHERE number <= %d", o.Table, through))
+		return err
+	})
 }
 
-func selectAll[T any](ctx context.Context, db *sql.DB, query string, columns func(*T) []any) (all []T, err error) {
-	rows, err := db.QueryContext(ctx, query)
+func selectAll[T any](ctx context.Context, q querier, query string, columns func(*T) []any) (all []T, err error) {
+	rows, err := q.QueryContext(ctx, query)
 	if err != nil {
 		return nil, err
 	}

@@ -57,7 +57,7 @@ func Relay(ctx context.Context, b Broker, producer string, outbox Outbox) error 
 		if err != nil {
 			return err
 		}
-		if err := outbox.Remove(ctx, through); err != nil {
+		if err := outbox.Remove(context.WithValue(ctx, relayKey{}, &r), through); err != nil {
 			return fmt.Errorf("mq: remove from the outbox: %w", errors.Join(err, ctx.Err()))
 		}
 		r.removed, r.last = through, max(r.last, through)
@@ -73,9 +73,11 @@ type relay struct {
 	last     uint64 // the broker has the messages through this number
 	counter  uint64 // the highest counter of a SQLOutbox so far
 	removed  uint64 // the outbox has removed the messages through this number
+
+	db outboxDB // the database of a SQLOutbox, after its first call
 }
 
-// relayKey leads from the context of Pending to the relay. So a SQLOutbox can show its counter, also through a wrapper.
+// relayKey leads from the context of Pending and Remove to the relay. So a SQLOutbox can show its counter, also through a wrapper.
 type relayKey struct{}
 
 // askLast learns the last number of the producer from the rejection of a message that is out of order.

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"database/sql"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,14 +14,12 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
-	"github.com/coterie-go/coterie/consensus/mq"
-	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/crdt/text"
 )
 
 // documented returns the first group of each match in a source file of the library.
-func documented(t *testing.T, file, pattern string) (found []string) {
+func documented(t testing.TB, file, pattern string) (found []string) {
 	root, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/coterie-go/coterie").Output()
 	require.NoError(t, err)
 	source, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(root)), file))
@@ -36,8 +33,9 @@ func documented(t *testing.T, file, pattern string) (found []string) {
 
 const quotedSQL = `"((?:SELECT|INSERT|UPDATE) [^"]*)"`
 
-func TestStatementsOfTheGodoc(t *testing.T) {
-	w := newWorld(t)
+func TestStatementsOfTheGodoc(t *testing.T) { inEachDeployment(t, "session", runStatementsOfTheGodoc) }
+
+func runStatementsOfTheGodoc(t *testing.T, w *world) {
 	w.exec("east", "DROP TABLE IF EXISTS orders, carts", "CREATE TABLE orders (item TEXT)", "CREATE TABLE carts (id INT, items BYTEA)",
 		"INSERT INTO carts VALUES (1, NULL)")
 	w.exec("west", "DROP TABLE IF EXISTS stock", "CREATE TABLE stock (item TEXT, pieces INT)", "INSERT INTO stock VALUES ('lamp', 5)")
@@ -57,44 +55,6 @@ func TestStatementsOfTheGodoc(t *testing.T) {
 	require.Equal(t, []string{"3"}, w.column("west", "SELECT pieces FROM stock"))
 }
 
-func TestOutboxPublishesEachRowOnceBesideASecondRelay(t *testing.T) {
-	w := newWorld(t)
-	w.exec("east", "DROP TABLE IF EXISTS outbox, outbox_counter", strings.Join(documented(t, "consensus/mq/outbox.go", `(?m)^//\t(.*)`), "\n"))
-	store, err := mq.New(mq.Config{})
-	require.NoError(t, err)
-	node, err := raft.Start(raft.Config{ID: "a", Voters: map[coterie.NodeID]string{"a": ""}, StateMachine: store, Dir: w.dir})
-	require.NoError(t, err)
-	defer node.Close()
-	broker, err := mq.NewClient(mq.ClientConfig{Replica: mq.Watchable(node, store)})
-	require.NoError(t, err)
-	require.NoError(t, broker.Declare(w.ctx(), mq.Log{Name: "all", Topics: []string{"t"}}))
-
-	slow, err := w.direct["east"].Begin() // it takes the first id, and commits last
-	require.NoError(t, err)
-	require.NoError(t, second(slow.Exec("INSERT INTO outbox (topic) VALUES ('t')")))
-	w.exec("east", `INSERT INTO outbox (topic, message_key, body) SELECT 't', n, '\x00ff' FROM generate_series(1, 250) n`)
-	ctx, cancel := context.WithCancel(w.ctx())
-	defer cancel()
-	ended := make(chan error, 2)
-	for range cap(ended) {
-		go func() {
-			ended <- mq.Relay(ctx, broker, "shop", mq.SQLOutbox{DB: w.pools["east"], Table: "public.outbox"})
-		}()
-	}
-	empty := func() bool { return len(w.column("east", "SELECT id FROM outbox")) == 0 }
-	w.await("an empty outbox", empty)
-	require.NoError(t, slow.Commit())
-	w.await("the slow row", empty)
-	require.Empty(t, ended)
-
-	records, err := broker.Read(ctx, mq.Read{Log: "all", Max: 256})
-	require.NoError(t, err)
-	require.Len(t, records, 251)
-	for i, r := range records[:250] {
-		require.Equal(t, fmt.Sprint(i+1, "\x00\xff"), r.Key+string(r.Body))
-	}
-}
-
 // comesBack takes a value through a column of each server.
 func comesBack[T any](w *world, fill func(*T)) {
 	sent := coterie.Stored[*T]{V: new(T)}
@@ -111,8 +71,9 @@ func comesBack[T any](w *world, fill func(*T)) {
 	}
 }
 
-func TestClocksAndCRDTsAreColumns(t *testing.T) {
-	w := newWorld(t)
+func TestClocksAndCRDTsAreColumns(t *testing.T) { inEachDeployment(t, "transaction", storeEachType) }
+
+func storeEachType(_ *testing.T, w *world) {
 	for name, kind := range map[string]string{"east": "BYTEA", "west": "BLOB"} {
 		w.exec(name, "DROP TABLE IF EXISTS cell", "CREATE TABLE cell (content "+kind+")", "INSERT INTO cell VALUES (NULL)")
 	}

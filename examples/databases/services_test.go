@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"testing"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
@@ -116,4 +117,22 @@ func (w *world) pgBouncer(mode string, size int) *sql.DB {
 	}
 	require.NoError(w, s.start())
 	return w.connect(s.driver, s.source())
+}
+
+// inEachDeployment runs a test as a superuser. It repeats it as an ordinary role: directly, through pgxpool, and behind PgBouncer.
+func inEachDeployment(t *testing.T, pgBouncerMode string, test func(*testing.T, *world)) {
+	t.Run("superuser", func(t *testing.T) { test(t, newWorld(t)) })
+	for _, deployment := range []string{"ordinary", "pgxpool", "pgbouncer"} {
+		t.Run(deployment, func(t *testing.T) {
+			w := newWorld(t)
+			w.useOrdinaryRoles()
+			switch deployment {
+			case "pgxpool":
+				w.usePgxpool(4)
+			case "pgbouncer":
+				w.pools["east"] = w.pgBouncer(pgBouncerMode, 4)
+			}
+			test(t, w)
+		})
+	}
 }
