@@ -26,6 +26,9 @@ import (
 //
 // Use a pointer for a type that must not be copied: Stored[*clock.Lamport], Stored[*text.Text]. A nil pointer is NULL, and NULL
 // reads as the zero T. Reading replaces V and does not merge. After an error V is as it was.
+//
+// With GORM, tag the field `gorm:"type:bytes"`, which gives BYTEA in PostgreSQL and LONGBLOB in MySQL. Without a type tag, GORM
+// rejects the field if T is a pointer. The file examples/databases/recipes_test.go has recipes for GORM and sqlx.
 type Stored[T any] struct{ V T }
 
 // Value implements [driver.Valuer].

@@ -1,0 +1,123 @@
+package main
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"io"
+	"slices"
+	"testing"
+
+	"github.com/jmoiron/sqlx"
+	"github.com/stretchr/testify/require"
+	"gorm.io/driver/mysql"
+	"gorm.io/driver/postgres"
+	"gorm.io/gorm"
+	"gorm.io/gorm/logger"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/crdt"
+	"github.com/coterie-go/coterie/crdt/text"
+	"github.com/coterie-go/coterie/txn"
+)
+
+func (w *world) openGORM(pools map[string]*sql.DB, prepare bool) map[string]*gorm.DB {
+	opened := map[string]*gorm.DB{}
+	for name, dialect := range map[string]gorm.Dialector{
+		"east": postgres.New(postgres.Config{Conn: pools["east"]}),
+		"west": mysql.New(mysql.Config{Conn: pools["west"]}),
+	} {
+		db, err := gorm.Open(dialect, &gorm.Config{Logger: logger.Discard, PrepareStmt: prepare})
+		require.NoError(w, err)
+		opened[name] = db
+	}
+	return opened
+}
+
+// newWorldOfCarts has ordinary roles. Each database has an outbox and the empty cart 1.
+func newWorldOfCarts(t *testing.T) *world {
+	w := newWorld(t)
+	w.useOrdinaryRoles()
+	note := coterie.Stored[*text.Text]{V: new(text.Text)}
+	note.V.Insert("a", 0, "gift")
+	for name, db := range w.openGORM(w.direct, false) {
+		w.createOutbox(name)
+		w.exec(name, "DROP TABLE IF EXISTS carts")
+		require.NoError(t, db.AutoMigrate(&cartRow{}))
+		require.NoError(t, db.Create(&cartRow{ID: 1, Note: note}).Error)
+	}
+	return w
+}
+
+func deltaWith(item string) crdt.ORSet[string] {
+	var set crdt.ORSet[string]
+	return set.Add(coterie.NodeID(item), item)
+}
+
+// commitAndAbort adds a lamp to both carts. It then adds a vase in a transaction that aborts.
+func (w *world) commitAndAbort(add func(ctx context.Context, name string, tx *sql.Tx, item string) error) {
+	c := w.open(w.dir)
+	try := func(item string, result error) error {
+		return c.Run(w.ctx(), both, func(ctx context.Context, tx map[string]*sql.Tx) error {
+			for _, name := range both {
+				if err := add(ctx, name, tx[name], item); err != nil {
+					return err
+				}
+			}
+			return result
+		})
+	}
+	require.NoError(w, try("lamp", nil))
+	err := try("vase", io.EOF)
+	require.ErrorIs(w, err, txn.ErrAborted)
+	require.ErrorIs(w, err, io.EOF)
+}
+
+// requireCarts demands these items in both carts, and one message for each item.
+func (w *world) requireCarts(items ...string) {
+	for _, name := range both {
+		var cart cartRow
+		require.NoError(w, w.direct[name].QueryRow("SELECT items, note FROM carts").Scan(&cart.Items, &cart.Note))
+		require.Equal(w, "gift", cart.Note.V.String())
+		require.ElementsMatch(w, items, slices.Collect(cart.Items.V.All()), name)
+		broker := w.startRelays(1, mq.SQLOutbox{DB: w.pools[name], Table: "outbox"})
+		require.Equal(w, slices.Repeat([]string{"1changed"}, len(items)), w.published(name, broker), name)
+	}
+}
+
+func TestRecipeForGORM(t *testing.T) {
+	for label, prepare := range map[string]bool{"default": false, "PrepareStmt": true} {
+		t.Run(label, func(t *testing.T) {
+			w := newWorldOfCarts(t)
+			dbs := w.openGORM(w.pools, prepare)
+			nest := func(db *gorm.DB, item string, result error) error {
+				return db.Transaction(func(tx *gorm.DB) error { return errors.Join(addWithGORM(tx, 1, deltaWith(item)), result) })
+			}
+			w.commitAndAbort(func(ctx context.Context, name string, tx *sql.Tx, item string) error {
+				session := gormTx(ctx, dbs[name], tx)
+				require.NoError(t, nest(session, "nested "+item, nil))
+				require.EqualError(t, nest(session, "undone "+item, io.EOF), io.EOF.Error())
+				return addWithGORM(session, 1, deltaWith(item))
+			})
+			for _, db := range dbs {
+				require.NoError(t, nest(db, "local", nil))
+			}
+			w.requireCarts("lamp", "nested lamp", "local")
+		})
+	}
+}
+
+func TestRecipeForSqlx(t *testing.T) {
+	w := newWorldOfCarts(t)
+	dbs := map[string]*sqlx.DB{"east": sqlx.NewDb(w.pools["east"], "pgx"), "west": sqlx.NewDb(w.pools["west"], "mysql")}
+	w.commitAndAbort(func(ctx context.Context, name string, tx *sql.Tx, item string) error {
+		return addWithSqlx(ctx, sqlxTx(dbs[name], tx), 1, deltaWith(item))
+	})
+	for _, db := range dbs {
+		tx := db.MustBeginTx(w.ctx(), nil)
+		require.NoError(t, addWithSqlx(w.ctx(), tx, 1, deltaWith("local")))
+		require.NoError(t, tx.Commit())
+	}
+	w.requireCarts("lamp", "local")
+}
