@@ -25,7 +25,7 @@ import (
 // backup, [Relay] returns an [*OutOfOrderError]. Then set the counter to the Last of that error, and set the number of all rows
 // to NULL. Rows that were published after the backup are published again.
 //
-// In PostgreSQL its statements run at READ COMMITTED, whatever the default is. It keeps no session state, so it works behind
+// In PostgreSQL its statements run at READ COMMITTED, regardless of the default. It keeps no session state, so it works behind
 // PgBouncer in transaction mode. Its role needs SELECT and UPDATE on both tables, and DELETE on the first.
 type SQLOutbox struct {
 	DB    *sql.DB
