@@ -20,6 +20,7 @@ import (
 	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/crdt/text"
 	"github.com/coterie-go/coterie/txn"
+	"github.com/coterie-go/coterie/txn/twophase/sqltxn"
 )
 
 func (w *world) openGORM(pools map[string]*sql.DB, prepare bool) map[string]*gorm.DB {
@@ -37,8 +38,7 @@ func (w *world) openGORM(pools map[string]*sql.DB, prepare bool) map[string]*gor
 
 // newWorldOfCarts has ordinary roles. Each database has an outbox and the empty cart 1.
 func newWorldOfCarts(t *testing.T) *world {
-	w := newWorld(t)
-	w.useOrdinaryRoles()
+	w := newTableWorld(t)
 	note := coterie.Stored[*text.Text]{V: new(text.Text)}
 	note.V.Insert("a", 0, "gift")
 	for name, db := range w.openGORM(w.direct, false) {
@@ -55,10 +55,9 @@ func deltaWith(item string) crdt.ORSet[string] {
 	return set.Add(coterie.NodeID(item), item)
 }
 
-// commitAndAbort adds a lamp to both carts. It then adds a vase in a transaction that aborts.
+// commitAndAbort adds a lamp to both carts with a directory, and a desk with a table. Each mode also aborts a vase.
 func (w *world) commitAndAbort(add func(ctx context.Context, name string, tx *sql.Tx, item string) error) {
-	c := w.open(w.dir)
-	try := func(item string, result error) error {
+	try := func(c *sqltxn.Coordinator, item string, result error) error {
 		return c.Run(w.ctx(), both, func(ctx context.Context, tx map[string]*sql.Tx) error {
 			for _, name := range both {
 				if err := add(ctx, name, tx[name], item); err != nil {
@@ -68,10 +67,12 @@ func (w *world) commitAndAbort(add func(ctx context.Context, name string, tx *sq
 			return result
 		})
 	}
-	require.NoError(w, try("lamp", nil))
-	err := try("vase", io.EOF)
-	require.ErrorIs(w, err, txn.ErrAborted)
-	require.ErrorIs(w, err, io.EOF)
+	for item, c := range map[string]*sqltxn.Coordinator{"lamp": w.open(w.dir), "desk": w.openTable(w.pools)} {
+		require.NoError(w, try(c, item, nil))
+		err := try(c, "vase", io.EOF)
+		require.ErrorIs(w, err, txn.ErrAborted)
+		require.ErrorIs(w, err, io.EOF)
+	}
 }
 
 // requireCarts demands these items in both carts, and one message for each item.
@@ -103,7 +104,7 @@ func TestRecipeForGORM(t *testing.T) {
 			for _, db := range dbs {
 				require.NoError(t, nest(db, "local", nil))
 			}
-			w.requireCarts("lamp", "nested lamp", "local")
+			w.requireCarts("lamp", "nested lamp", "desk", "nested desk", "local")
 		})
 	}
 }
@@ -119,5 +120,5 @@ func TestRecipeForSqlx(t *testing.T) {
 		require.NoError(t, addWithSqlx(w.ctx(), tx, 1, deltaWith("local")))
 		require.NoError(t, tx.Commit())
 	}
-	w.requireCarts("lamp", "local")
+	w.requireCarts("lamp", "desk", "local")
 }
