@@ -3,6 +3,7 @@ package mq
 import (
 	"context"
 	"database/sql"
+	"strings"
 )
 
 // outboxDB runs the statements of a SQLOutbox at READ COMMITTED, if the database has that level.
@@ -23,8 +24,7 @@ type querier interface {
 
 // newOutboxDB keeps the default level after any error. If the cause is an outage, the next statement reports it.
 func newOutboxDB(ctx context.Context, pool *sql.DB) outboxDB {
-	// This query excludes SQLite. Some of its drivers ignore the level, and their BEGIN may take the write lock at each poll.
-	if pool.QueryRowContext(ctx, "SELECT version()").Scan(new(string)) != nil {
+	if !suitsReadCommitted(ctx, pool) {
 		return outboxDB{pool: pool}
 	}
 	db := outboxDB{pool: pool, level: sql.LevelReadCommitted}
@@ -34,6 +34,19 @@ func newOutboxDB(ctx context.Context, pool *sql.DB) outboxDB {
 	}
 	_ = tx.Rollback() // the transaction is empty
 	return db
+}
+
+// suitsReadCommitted reports false for SQLite. Some of its drivers ignore the level, and their BEGIN may take the write lock.
+func suitsReadCommitted(ctx context.Context, pool *sql.DB) bool {
+	var version, format string
+	if pool.QueryRowContext(ctx, "SELECT version()").Scan(&version) != nil {
+		return false
+	}
+	if strings.HasPrefix(version, "PostgreSQL") {
+		return true
+	}
+	// MySQL rejects writes at that level if it logs statements. Other servers lack the variable.
+	return pool.QueryRowContext(ctx, "SELECT @@binlog_format").Scan(&format) == nil && format != "STATEMENT"
 }
 
 func (db outboxDB) begin(ctx context.Context) (*sql.Tx, error) {

@@ -142,3 +142,15 @@ func TestRemoveLocksTheCounterBeforeAnyRow(t *testing.T) {
 	require.NoError(t, other.Commit())
 	require.NoError(t, <-removed)
 }
+
+func TestOutboxWithABinaryLogOfStatements(t *testing.T) {
+	w := newWorld(t)
+	w.restart("west", "--log-bin", "--binlog-format=STATEMENT")
+	t.Cleanup(func() {
+		w.exec("west", "FLUSH ENGINE LOGS") // otherwise the crash recovery needs the binary log
+		w.restart("west")
+	})
+	w.createOutbox("west")
+	w.exec("west", "INSERT INTO outbox (topic, message_key) VALUES ('t', 'x')")
+	require.Equal(t, []string{"x"}, w.published("west", w.startRelays(1, mq.SQLOutbox{DB: w.direct["west"], Table: "outbox"})))
+}
