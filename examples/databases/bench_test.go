@@ -30,6 +30,19 @@ func BenchmarkCommit(b *testing.B) {
 	b.Run("callers=16/impl=floor", func(b *testing.B) {
 		measure(b, func(account int) error { return withoutJournal(b.Context(), pools, account) })
 	})
+	compareStores(b, w, pools, deposit)
+}
+
+// BenchmarkMixedCommit changes one row in PostgreSQL, which comes first, and one in MariaDB.
+func BenchmarkMixedCommit(b *testing.B) {
+	w := newTableWorld(b)
+	for _, db := range w.direct {
+		db.SetMaxIdleConns(accounts + 1)
+	}
+	compareStores(b, w, w.direct, strings.Replace(deposit, "$1", "?", 1))
+}
+
+func compareStores(b *testing.B, w *world, pools map[string]*sql.DB, westDeposit string) {
 	for _, mode := range []struct {
 		name string
 		cfg  sqltxn.Config
@@ -41,7 +54,7 @@ func BenchmarkCommit(b *testing.B) {
 		b.Run("callers=16/impl="+mode.name, func(b *testing.B) {
 			measure(b, func(account int) error {
 				return c.Run(b.Context(), both, func(_ context.Context, tx map[string]*sql.Tx) error {
-					return errors.Join(second(tx["east"].Exec(deposit, account)), second(tx["west"].Exec(deposit, account)))
+					return errors.Join(second(tx["east"].Exec(deposit, account)), second(tx["west"].Exec(westDeposit, account)))
 				})
 			})
 		})

@@ -40,7 +40,8 @@ func newTableWorld(t testing.TB) *world {
 }
 
 func (w *world) openTable(pools map[string]*sql.DB) *sqltxn.Coordinator {
-	return w.openConfig(sqltxn.Config{Table: decisionTable, Databases: pools})
+	warnings := slog.New(slog.NewTextHandler(w.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
+	return w.openConfig(sqltxn.Config{Table: decisionTable, Databases: pools, Log: warnings})
 }
 
 // homeAt names both databases, so that one of them stores the decision.

@@ -31,7 +31,7 @@ func atEachHome(t *testing.T, test func(w *world, c *sqltxn.Coordinator, home st
 var decision = map[string]string{"east": "\vCOMMIT\x00", "west": "ONE PHASE"}
 
 func (w *world) decisions(name string) []string {
-	return w.column(name, "SELECT id FROM "+decisionTable+" WHERE id <> 'header'")
+	return w.column(name, "SELECT id FROM "+decisionTable+" WHERE length(id) = 32")
 }
 
 // visit is an instance that recovers and cleans up once.
@@ -187,12 +187,15 @@ func TestCleanupFollowsTheEpochsWhateverTheClockSays(t *testing.T) {
 			backlog = append(backlog, fmt.Sprintf("('%032x', 0, '', 0, 0)", i))
 		}
 		w.exec(home, "INSERT INTO "+decisionTable+" VALUES "+strings.Join(backlog, ", "))
-		w.pools["west"] = w.connect("mysql", w.proxiedSource("west")+"?autocommit=0")
+		w.pools["west"] = w.connect("mysql", w.proxiedSource("west")+"?autocommit=0&sql_safe_updates=1&sql_select_limit=2")
 		for _, jump := range []int{-5, 3e6, -3e6, -5} {
 			require.Len(w, w.decisions(home), 4501)
 			w.exec(home, fmt.Sprintf("UPDATE %s SET epoch_began = epoch_began + %d WHERE id = 'header'", decisionTable, jump))
 			w.visit(w.pools)
 		}
+		require.Len(w, w.decisions(home), 2501, "Open deletes one batch")
+		w.visit(w.pools)
+		w.visit(w.pools)
 		require.Empty(w, w.decisions(home))
 		w.endsWith("x")
 	})

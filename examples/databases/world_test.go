@@ -188,8 +188,9 @@ func second[T any](_ T, err error) error { return err }
 // proxy passes connections on to a server.
 type proxy struct {
 	net.Listener
-	trap atomic.Pointer[trap]
-	down atomic.Bool // each connection closes at its next request
+	trap   atomic.Pointer[trap]
+	target atomic.Value // the address for new connections
+	down   atomic.Bool  // each connection closes at its next request
 }
 
 // trap takes over the connection of the next request with a word.
@@ -212,9 +213,10 @@ func newProxy(t testing.TB, target string) *proxy {
 	require.NoError(t, err)
 	t.Cleanup(func() { listener.Close() })
 	p := &proxy{Listener: listener}
+	p.target.Store(target)
 	go func() {
 		for client, err := p.Accept(); err == nil; client, err = p.Accept() {
-			go p.serve(client, target)
+			go p.serve(client, p.target.Load().(string))
 		}
 	}()
 	return p

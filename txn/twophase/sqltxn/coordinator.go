@@ -10,10 +10,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/wal"
@@ -141,13 +139,8 @@ func (c *Coordinator) openDir(dir string) (err error) {
 func (c *Coordinator) startTable(ctx context.Context, m *member) {
 	c.log.Info("sqltxn: started", "database", m.name, "table", m.table.name, "journal", identityName(m.table.identity()))
 	c.report(ctx, "the recovery has no reserved connection", m, m.spare.reserve(ctx))
-	clean := func(ctx context.Context) { c.report(ctx, "old decisions cannot be deleted", m, c.clean(ctx, m)) }
-	clean(ctx) // a process may live for less than an epoch
-	c.running.Go(func() {
-		for backoff.Sleep(c.lifetime, epochSeconds*time.Second) == nil {
-			clean(c.lifetime)
-		}
-	})
+	c.clean(ctx, m, "") // a process may live for less than an epoch
+	c.running.Go(func() { c.keepClean(m) })
 }
 
 // withTable returns the database that has a table, or nil.

@@ -116,7 +116,7 @@ func (d *database) list(ctx context.Context) ([]xid, error) {
 	return d.settle(ctx, anyTable, func(xid) outcome { return unknown })
 }
 
-// finish ends a branch, whatever its time is. It returns nil if there is no such branch.
+// finish ends a branch, and ignores its field began. It returns nil if there is no such branch.
 func (d *database) finish(ctx context.Context, branch xid, commit bool) error {
 	_, err := d.settle(ctx, branch.table, func(x xid) outcome {
 		if x.journal == branch.journal && x.id == branch.id && x.database == d.name {

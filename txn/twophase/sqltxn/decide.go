@@ -84,8 +84,14 @@ func (t *tableDecider) open(ctx context.Context, branches []*session) (others []
 		tables = append(tables, identityName(s.xid.table))
 	}
 	t.epoch = t.home.table.last.Load().epoch
-	insert := insertRow(t.home.table.name, row{string(t.id), t.epoch, strings.Join(tables, " ")})
-	return others, t.branch.afterWork(ctx, insert)
+	// Suppose that the address has moved to another database. The recovery would look for the row in the previous one.
+	// The label is a duplicate only in the right table. A SELECT would make serializable transactions conflict.
+	insert := t.home.table.insertMissing(row{string(t.id), t.epoch, strings.Join(tables, " ")}, label(t.identity))
+	inserted, err := t.branch.afterWork(ctx, insert)
+	if err == nil && inserted != 1 {
+		err = t.home.wrap(errOtherTable)
+	}
+	return others, err
 }
 
 var errForgotten = errors.New("the commit was not confirmed, and the decision may have been deleted since")
@@ -93,8 +99,8 @@ var errForgotten = errors.New("the commit was not confirmed, and the decision ma
 func (t *tableDecider) commit(ctx context.Context, abandon func()) (outcome, error) {
 	var l lookup
 	lookUp := func(ctx context.Context, conn *sql.Conn) (err error) {
-		l, err = t.home.table.lookUp(ctx, conn, t.id)
-		return cmp.Or(err, l.verify(t.identity), l.pending)
+		l, err = t.home.table.lookUp(ctx, conn, string(t.id))
+		return cmp.Or(err, l.pending, l.verify(t.identity))
 	}
 	failure := t.branch.commitOnePhase(ctx, lookUp)
 	if failure == nil {

@@ -41,8 +41,10 @@ type tableDialect interface {
 	commitOnePhase(x xid) []string
 	// alone runs a statement as a durable transaction at the level READ COMMITTED. No lock outlasts a round trip.
 	alone(statement string) []string
-	// probe fails at once while a transaction has inserted the row and has not ended. It changes nothing.
-	probe(table, id string) []string
+	// probe fails at once while a transaction has inserted one of the rows and has not ended. It changes nothing.
+	probe(table string, ids ...string) string
+	// hidesBranches reports whether a prepared branch can be missing from the server's list.
+	hidesBranches() bool
 	ignoreDuplicate(insert string) string
 	deleteByID(table string) string // without its WHERE clause
 	unixSeconds() string

@@ -47,7 +47,8 @@
 //
 // Each table has a random identity, so a wrong address decides nothing. A copy of a database under the same name has the same
 // identity: empty the copy's table before a Coordinator uses it beside the original. A table also gets a new identity if you
-// rename it or its database. Transactions that are in doubt at that moment need [Coordinator.Resolve].
+// rename it or its database. Transactions that are in doubt at that moment may need [Coordinator.Resolve]. Commit a transaction if
+// its first database shows its data, or has its Branch.ID in the table.
 //
 // # Decisions in a directory
 //
@@ -67,6 +68,7 @@
 //
 // A server must keep each transaction that it has prepared or committed, so fail over only to a synchronous replica. A restore of
 // one database loses its half of the later transactions. The recovery waits while an address leads to a standby or a read-only server.
+// Replication is not synchronous once pg_cancel_backend, or the timeout of MySQL's semisynchronous mode, has ended a wait for the replica.
 //
 // PostgreSQL needs max_prepared_transactions. Set it to max_connections, on standbys too. It cannot prepare work that has used a
 // temporary table, LISTEN or NOTIFY. After a failed statement it aborts the transaction, unless the work returns to a savepoint.
@@ -81,6 +83,9 @@
 //   - The binary log is on, and sync_binlog is not 1.
 //
 // A crash of MariaDB 10.11 under XA harmed its replica in three of three runs. Check or rebuild the replicas after such a crash.
+// Rarely, MariaDB confirms a commit that meets the close of the branch's connection, but keeps the rows locked until its restart.
+// The Coordinator keeps the decision, and completes the transaction then. Config.Table needs a binlog_format of ROW or MIXED.
+//
 // The tests have run on PostgreSQL 15.18 and 18.6, MariaDB 10.11.19, and MySQL 8.0.30 and 9.6.0.
 //
 // # Pools
@@ -92,11 +97,13 @@
 //   - Otherwise, and if that connection breaks, the recovery waits in the queue of a pgxpool. Give all its users a deadline below 2 minutes.
 //   - PgBouncer must run in session mode. In transaction mode it gives the connection away after PREPARE, and the commit then
 //     queues behind the work that waits for it.
+//   - The driver must obey a context on a silent connection. pgx does, and lib/pq 1.10.9 waits for the TCP timeout.
 //
 // # Costs
 //
 // A transaction takes one connection of each of its databases. Beside the work, it costs three round trips to PostgreSQL or four to
-// MySQL, and two syncs there. A database that is only read costs the same. With a table, the first database needs only one sync.
+// MySQL, and two syncs there. A database that is only read costs the same. With a table, the first database needs only one sync,
+// and a MariaDB that is not the first needs a fifth round trip.
 // With a directory, concurrent transactions share the sync of the journal.
 // Each second the Coordinator lists the prepared transactions of each database.
 package sqltxn

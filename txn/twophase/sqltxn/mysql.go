@@ -143,17 +143,22 @@ func (mysql) alone(statement string) []string {
 }
 
 // In InnoDB a locking read meets an uncommitted row. An INSERT would wait for at least a second.
-func (m mysql) probe(table, id string) []string {
-	return m.alone("SELECT epoch FROM " + table + " WHERE id = '" + id + "' FOR UPDATE NOWAIT")
+func (mysql) probe(table string, ids ...string) string {
+	return "SELECT count(epoch) FROM " + table + " FORCE INDEX (PRIMARY) WHERE " + idIn(ids) + " FOR UPDATE NOWAIT"
 }
 
+func (m mysql) hidesBranches() bool { return strings.Contains(m.version, "MariaDB") }
+
+// ON DUPLICATE KEY UPDATE would lock the label exclusively.
 func (mysql) ignoreDuplicate(insert string) string {
-	return insert + " ON DUPLICATE KEY UPDATE id = id"
+	return strings.Replace(insert, "INSERT", "INSERT IGNORE", 1)
 }
 
-// A table scan would wait for the uncommitted rows of a paused instance.
+// A table scan would wait for the uncommitted rows of a paused instance. Only this form of DELETE takes an index, and
+// sql_safe_updates rejects it. MariaDB reads the first comment, and MySQL the second.
 func (mysql) deleteByID(table string) string {
-	return "DELETE " + table + " FROM " + table + " FORCE INDEX (PRIMARY)"
+	const verb = "/*M! SET STATEMENT sql_safe_updates = 0 FOR */ DELETE /*+ SET_VAR(sql_safe_updates = 0) */ "
+	return verb + table + " FROM " + table + " FORCE INDEX (PRIMARY)"
 }
 
 func (mysql) unixSeconds() string { return "UNIX_TIMESTAMP()" }

@@ -63,7 +63,9 @@ func (s *spare) use(ctx context.Context, f func(context.Context, *sql.Conn) erro
 	err = f(ctx, conn)
 	switch {
 	case errors.Is(err, errStandby):
-		discard(conn) // a new connection may reach the primary
+		// A new connection may reach the primary. A pgxpool drops a healthy connection only if it is inside a transaction.
+		_ = execute(ctx, conn, "BEGIN")
+		discard(conn)
 	case s.reserves:
 		s.reserved = conn
 	default:

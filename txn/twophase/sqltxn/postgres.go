@@ -128,10 +128,15 @@ func (*postgres) alone(statement string) []string {
 }
 
 // A SELECT misses an uncommitted row, but an INSERT of the same key waits for it.
-func (p *postgres) probe(table, id string) []string {
-	insert := p.ignoreDuplicate(insertRow(table, row{id: id}))
-	return []string{beginReadCommitted + "SET LOCAL lock_timeout = 1; " + insert + "; ROLLBACK"}
+func (p *postgres) probe(table string, ids ...string) string {
+	var rows []row
+	for _, id := range ids {
+		rows = append(rows, row{id: id})
+	}
+	return beginReadCommitted + "SET LOCAL lock_timeout = 1; " + p.ignoreDuplicate(insertRows(table, rows...)) + "; ROLLBACK"
 }
+
+func (*postgres) hidesBranches() bool { return false }
 
 func (*postgres) ignoreDuplicate(insert string) string {
 	return insert + " ON CONFLICT (id) DO NOTHING"

@@ -9,13 +9,12 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/internal/backoff"
-	"github.com/coterie-go/coterie/txn"
 )
 
 const (
 	sweepInterval = time.Second
 	warnAge       = time.Minute
-	lookupBatch   = 8 // transactions for one lookup, which must end within responseTimeout also on a slow link
+	lookupBatch   = 1000 // transactions for one lookup
 )
 
 // watch sweeps until Close. One sweep at the start would not do: a server may execute a PREPARE after its sender has given up or died.
@@ -71,9 +70,12 @@ func (c *Coordinator) sweep(ctx context.Context, m *member) map[*member][]xid {
 	c.report(ctx, cannotEnd, m, err)
 	stalled := map[*member][]xid{}
 	for _, x := range left {
-		if home := c.withTable(x.journal); home != nil && m.hasTable(x.table) && slices.Contains(previous, x) {
+		home, owner := c.withTable(x.journal), c.withTable(x.table)
+		// Two databases of one MySQL server have the same list.
+		if home != nil && (owner == m || owner == nil) && slices.Contains(previous, x) {
 			stalled[home] = append(stalled[home], x)
-		} else {
+		}
+		if home == nil || owner == nil {
 			c.warnIfOld(m, x, "start the instance with its journal or its databases, or see Resolve", nil)
 		}
 	}
@@ -99,9 +101,9 @@ func (c *Coordinator) outcome(x xid) outcome {
 // If a row is missing because the cleanup has deleted it, then its branch has ended too, and the rollback finds nothing.
 func (c *Coordinator) takeOver(ctx context.Context, m, home *member, stalled []xid) {
 	for batch := range slices.Chunk(stalled, lookupBatch) {
-		var ids []txn.ID
+		var ids []string
 		for _, x := range batch {
-			ids = append(ids, x.id)
+			ids = append(ids, string(x.id))
 		}
 		var l lookup
 		err := home.atPrimary(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
@@ -118,7 +120,12 @@ func (c *Coordinator) takeOver(ctx context.Context, m, home *member, stalled []x
 			}
 		}
 		if len(l.outcomes) > 0 {
-			_, err = m.settle(ctx, anyTable, l.outcome)
+			_, err = m.settle(ctx, anyTable, func(x xid) outcome {
+				if l.outcome(x) == aborted && !m.hasTable(x.table) {
+					return unknown // the cleanup may have asked another database for this branch
+				}
+				return l.outcome(x)
+			})
 			c.report(ctx, cannotEnd, m, err)
 		}
 	}

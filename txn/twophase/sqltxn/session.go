@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"sync"
+	"time"
 
 	"github.com/coterie-go/coterie/internal/backoff"
 )
@@ -55,11 +56,14 @@ func (s *session) run(ctx context.Context, statements ...string) error {
 	return s.db.wrap(execute(ctx, s.conn, statements...))
 }
 
-// outlast returns a context that is done responseTimeout after ctx.
+// prepareGrace is short, because a PREPARE with deferred constraints can be part of a deadlock.
+const prepareGrace = time.Second
+
+// outlast returns a context that is done prepareGrace after ctx.
 func outlast(ctx context.Context) (context.Context, context.CancelFunc) {
 	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
-		_ = backoff.Sleep(longer, responseTimeout) // a cancellation ends it early
+		_ = backoff.Sleep(longer, prepareGrace) // a cancellation ends it early
 		cancel()
 	})
 	return longer, func() {
@@ -98,6 +102,12 @@ func (s *session) sendPrepare(ctx context.Context) error {
 	if err := s.stopWork(ctx); err != nil {
 		return err
 	}
+	if t := s.db.table; s.xid.usesTable() && t.dialect.hidesBranches() {
+		marker := row{id: string(s.xid.id), epoch: t.last.Load().epoch}
+		if err := s.run(ctx, insertRows(t.name, marker)); err != nil {
+			return err
+		}
+	}
 	ctx, cancel := outlast(ctx)
 	defer cancel()
 	s.stage = preparing
@@ -108,14 +118,18 @@ func (s *session) sendPrepare(ctx context.Context) error {
 	return err
 }
 
-// afterWork ends the work of the deciding branch, and adds a statement.
-func (s *session) afterWork(ctx context.Context, statement string) error {
+// afterWork ends the work of the deciding branch, adds a statement, and returns the number of changed rows.
+func (s *session) afterWork(ctx context.Context, statement string) (int64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.stopWork(ctx); err != nil {
-		return err
+		return 0, err
 	}
-	return s.run(ctx, s.db.dialect.afterWork(statement))
+	result, err := s.conn.ExecContext(ctx, s.db.dialect.afterWork(statement))
+	if err != nil {
+		return 0, s.db.wrap(err)
+	}
+	return result.RowsAffected()
 }
 
 // commitOnePhase commits the deciding branch, also if ctx is done, and releases its connection.

@@ -14,13 +14,12 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/txn"
 )
 
 // Schema creates the decision table on PostgreSQL, MySQL and MariaDB. Add it to the migrations of each database, and pass
 // the table's name as Config.Table. The service's role needs SELECT, INSERT, UPDATE and DELETE on the table.
 //
-// The Coordinators delete old rows. Do not delete a row yourself, because a missing row means that its transaction has aborted.
+// The Coordinators delete old rows. A missing row means an abort, so do not delete single rows, or restore the table without its database.
 const Schema = `CREATE TABLE IF NOT EXISTS coterie_decisions (
 	id          VARCHAR(32) PRIMARY KEY,
 	epoch       BIGINT NOT NULL,
@@ -38,16 +37,29 @@ const (
 	keptEpochs  = 4 // the cleanup spares the rows of so many epochs
 )
 
-// row is the header of a table, or the commit of one transaction. Only the header uses the columns epoch_began and syncs.
+// row is one of four kinds:
+//   - The header has the current epoch. Its detail is the format and a random number. Only it uses epoch_began and syncs.
+//   - A label has the table's identity in its id. It never changes, so a transaction can test for it without a conflict.
+//   - A commit has a transaction's ID, and the epoch that its instance had last read. Its detail lists the tables of the prepared branches.
+//   - A marker is a commit without a detail, inside a prepared branch. See hiddenBranches.
 type row struct {
 	id     string
-	epoch  int64  // the header has the current epoch; a commit has the epoch that its instance had last read
-	detail string // the header has the format and a random number; a commit has the table identities of its prepared branches
+	epoch  int64
+	detail string
 }
 
+// ofTransaction selects the commits and markers.
+const ofTransaction = "length(id) = 32"
+
+func label(identity uint64) row { return row{id: "table" + identityName(identity)} }
+
 // The values need no quoting, and a line with several statements takes no placeholders.
-func insertRow(table string, r row) string {
-	return fmt.Sprintf("INSERT INTO %s (id, epoch, detail) VALUES ('%s', %d, '%s')", table, r.id, r.epoch, r.detail)
+func insertRows(table string, rows ...row) string {
+	var values []string
+	for _, r := range rows {
+		values = append(values, fmt.Sprintf("('%s', %d, '%s')", r.id, r.epoch, r.detail))
+	}
+	return "INSERT INTO " + table + " (id, epoch, detail) VALUES " + strings.Join(values, ", ")
 }
 
 type header struct {
@@ -97,13 +109,16 @@ func (t *table) identity() uint64 { return t.last.Load().identity }
 
 // create inserts the header, unless the table has one.
 func (t *table) create(ctx context.Context, conn *sql.Conn) error {
-	first := row{id: headerID, detail: fmt.Sprintf("%d %016x", tableFormat, rand.Uint64())}
-	return t.write(ctx, conn, t.dialect.ignoreDuplicate(insertRow(t.name, first)))
+	return t.write(ctx, conn, t.insertMissing(row{id: headerID, detail: fmt.Sprintf("%d %016x", tableFormat, rand.Uint64())}))
+}
+
+func (t *table) insertMissing(rows ...row) string {
+	return t.dialect.ignoreDuplicate(insertRows(t.name, rows...))
 }
 
 // refresh reads the header. An emptied table gets a new identity, so that its lost commits do not pass for aborts.
 func (t *table) refresh(ctx context.Context, conn *sql.Conn) (header, error) {
-	rows, err := t.read(ctx, conn, "id = '"+headerID+"'")
+	rows, err := t.read(ctx, conn, "id = '"+headerID+"'", 1)
 	if err != nil {
 		return header{}, err
 	}
@@ -117,17 +132,27 @@ func (t *table) refresh(ctx context.Context, conn *sql.Conn) (header, error) {
 	// Suppose that staging is a copy of production, and both share a MySQL server. Staging lists the branches of production,
 	// and lacks their commits. So the identity also depends on the names.
 	h := header{xxhash.Sum64String(rows[0].detail+" "+t.database+" "+t.name) | 1, rows[0].epoch}
+	if last := t.last.Load(); last == nil || last.identity != h.identity {
+		if err := t.write(ctx, conn, t.insertMissing(label(h.identity))); err != nil {
+			return header{}, err
+		}
+	}
 	t.last.Store(&h)
 	return h, nil
 }
 
-// read returns only committed rows, whatever the default level of the pool is.
-func (t *table) read(ctx context.Context, conn *sql.Conn, condition string) (found []row, err error) {
-	tx, err := conn.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
+// read returns up to limit committed rows. Neither the pool's default level nor MySQL's sql_select_limit affects it.
+func (t *table) read(ctx context.Context, conn *sql.Conn, condition string, limit int) ([]row, error) {
+	return t.readAt(ctx, conn, sql.LevelReadCommitted, condition, limit)
+}
+
+func (t *table) readAt(ctx context.Context, conn *sql.Conn, level sql.IsolationLevel, condition string, limit int) (found []row, err error) {
+	tx, err := conn.BeginTx(ctx, &sql.TxOptions{Isolation: level})
 	if err != nil {
 		return nil, err
 	}
-	err = eachRow(ctx, tx, "SELECT id, epoch, detail FROM "+t.name+" WHERE "+condition, func(rows *sql.Rows) error {
+	query := fmt.Sprintf("SELECT id, epoch, detail FROM %s WHERE %s LIMIT %d", t.name, condition, limit)
+	err = eachRow(ctx, tx, query, func(rows *sql.Rows) error {
 		var r row
 		err := rows.Scan(&r.id, &r.epoch, &r.detail)
 		found = append(found, r)
@@ -137,11 +162,11 @@ func (t *table) read(ctx context.Context, conn *sql.Conn, condition string) (fou
 }
 
 func (t *table) write(ctx context.Context, conn *sql.Conn, statement string) error {
-	return t.dialect.autocommit(ctx, conn, func() error { return executeAlone(ctx, conn, t.dialect.alone(statement)) })
+	return t.dialect.autocommit(ctx, conn, func() error { return executeAlone(ctx, conn, t.dialect.alone(statement)...) })
 }
 
 // executeAlone leaves no failed transaction on the connection.
-func executeAlone(ctx context.Context, conn *sql.Conn, statements []string) error {
+func executeAlone(ctx context.Context, conn *sql.Conn, statements ...string) error {
 	if err := execute(ctx, conn, statements...); err != nil {
 		restore(ctx, conn, "ROLLBACK")
 		return err
@@ -160,62 +185,12 @@ func (t *table) delete(ctx context.Context, conn *sql.Conn, ids []string) error 
 
 func idIn(ids []string) string { return "id IN ('" + strings.Join(ids, "', '") + "')" }
 
-// lookup is the result of a search for decisions.
-type lookup struct {
-	header                      // read after the rows
-	outcomes map[txn.ID]outcome // aborted stands for a missing row, which the cleanup may have deleted
-	pending  error              // the reason for a missing outcome; usually the deciding transaction is still open
-}
-
-// outcome is unknown for a branch that another table decides.
-func (l lookup) outcome(x xid) outcome {
-	if x.journal != l.identity {
-		return unknown
-	}
-	return l.outcomes[x.id]
-}
-
-// lookUp finds the outcomes of transactions that have inserted their rows.
-// An abort leaves no row: its transaction has ended, and no other transaction inserts that ID.
-func (t *table) lookUp(ctx context.Context, conn *sql.Conn, ids ...txn.ID) (l lookup, err error) {
-	var ended []string
-	l.outcomes = map[txn.ID]outcome{}
-	err = t.dialect.autocommit(ctx, conn, func() error {
-		for _, id := range ids {
-			if err := executeAlone(ctx, conn, t.dialect.probe(t.name, string(id))); err != nil {
-				l.pending = err
-				continue
-			}
-			ended = append(ended, string(id))
-			l.outcomes[id] = aborted
-		}
-		return nil
-	})
-	if err != nil {
-		return lookup{}, err
-	}
-	commits, err := t.read(ctx, conn, idIn(ended))
-	// A server can show a commit before it is durable. Suppose that the other branches commit, and then a crash undoes the row.
-	if err == nil && len(commits) > 0 {
-		err = t.sync(ctx, conn)
-	}
-	if err == nil {
-		l.header, err = t.refresh(ctx, conn)
-	}
-	if err != nil {
-		return lookup{}, err
-	}
-	for _, r := range commits {
-		l.outcomes[txn.ID(r.id)] = committed
-	}
-	return l, nil
-}
+var errOtherTable = errors.New("the decision table was emptied, or the address leads to another database")
 
 // verify returns an error if the header belongs to another table.
 func (h header) verify(identity uint64) error {
 	if identity == anyTable || identity == h.identity {
 		return nil
 	}
-	const text = "the table has the identity %016x instead of %016x: it was emptied, or the address leads to another database"
-	return fmt.Errorf(text, h.identity, identity)
+	return fmt.Errorf("%w: its identity is %016x instead of %016x", errOtherTable, h.identity, identity)
 }
