@@ -113,7 +113,7 @@ func TestRecoveryEndsManyTransactionsBesideAnOpenOne(t *testing.T) {
 }
 
 func TestRecoveryLeavesAStandbyForThePrimary(t *testing.T) {
-	w := newTableWorld(t)
+	w := newWorld(t)
 	w.usePgxpool(1)
 	w.demote("east")
 	c := w.open(w.dir)
