@@ -34,6 +34,7 @@
 //   - Fail instead of waiting: TryAcquire takes the same arguments, and returns [ErrBusy].
 //   - Set a TTL, or take a read lock or a semaphore: the fields TTL, Mode and Limit of [Options].
 //   - Reject writes from a previous holder: [Fence.Guard]. Test its error for [ErrStale] with [errors.Is].
+//   - Lock and fence in an SQL database that several instances write to: [github.com/coterie-go/coterie/lock/sqllock].
 //   - Keep a Fence's tokens across restarts: set Journal in [FenceConfig], for example to a
 //     [github.com/coterie-go/coterie/replication/wal.Log].
 //   - Implement a Locker: [NewLease].
@@ -63,6 +64,7 @@
 //
 //	package           messages              delay      faults tolerated
 //	lock/leased       1 commit each way     1 commit   a minority of the replicas; any crash of a holder, after its TTL
+//	lock/sqllock      1 or 2 SQL commits    one poll   a restart of the database; any crash of a holder, after its TTL
 //	lock/sharded      as its primaries      the same   as its primaries; the names are spread over several Lockers
 //	lock/centralized  0 or 3                2          any that leave a majority, after a pause; or none, as configured
 //	lock/ricart       2(n-1); 0 with Keep   1          none: a crash of any node blocks until it is back
@@ -70,9 +72,10 @@
 //	lock/tokenring    0, 1 or 2 to 2(n-1)   up to n-1  a lost token and dead members, by regeneration
 //	lock/suzuki       0 or n                1          a lost token and crashed nodes, by regeneration by a majority
 //
-// Use [github.com/coterie-go/coterie/lock/leased] unless there is a reason not to. Only lock/leased stays available after
-// a crash and still ensures mutual exclusion, as long as clock drift is bounded. The other packages need no replicated
-// log. Their comments say which faults block them, and when two nodes may hold a lock at once.
+// Use [github.com/coterie-go/coterie/lock/leased] on a replicated store, or [github.com/coterie-go/coterie/lock/sqllock]
+// on PostgreSQL, MySQL or MariaDB. Only these two stay available after a holder's crash and still ensure mutual exclusion,
+// as long as clock drift is bounded. The other packages need neither a replicated log nor a database.
+// Their comments say which faults block them, and when two nodes may hold a lock at once.
 //
 // # Locks for study
 //

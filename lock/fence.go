@@ -30,6 +30,9 @@ const defaultRetain = 7 * 24 * time.Hour
 // that has lost its lock without knowing it can therefore do no harm. A Fence belongs in the one process that writes the
 // data, and every write must go through it.
 //
+// A Fence protects one process only. If two instances each have a Fence and write to one database, token 1 can overwrite
+// token 3. For an SQL database, use [github.com/coterie-go/coterie/lock/sqllock.Client.Check] inside the transaction.
+//
 // All tokens of a name must come from one Locker, and from exclusive locks. Holders of a shared lock or of a semaphore
 // hold it together, so a Fence would reject all but the newest. If they need fencing, give each slot a name of its own.
 //

@@ -74,7 +74,7 @@ var (
 	// ErrReleased is returned by Lease.Err after the lease was released.
 	ErrReleased = errors.New("lock: released")
 	// ErrStale is returned by a Fence for a token lower than one it has seen. Nothing was changed. A *StaleError has
-	// the tokens.
+	// the tokens. The Check method of lock/sqllock also returns ErrStale, but without a *StaleError.
 	ErrStale = errors.New("lock: stale token")
 )
 

@@ -13,7 +13,7 @@ import (
 
 // primitives are the packages that new users read first.
 var primitives = []string{
-	"clock", "crdt", "crdt/gossip", "crdt/text", "quorum", "hashring", "lock", "lock/leased",
+	"clock", "crdt", "crdt/gossip", "crdt/text", "quorum", "hashring", "lock", "lock/leased", "lock/sqllock",
 	"consensus", "consensus/raft", "consensus/paxos", "consensus/pbft", "consensus/election",
 	"replication/primarybackup", "replication/chain", "replication/leaderless", "replication/merkle", "replication/wal",
 	"membership", "membership/swim", "membership/phi", "membership/heartbeat",

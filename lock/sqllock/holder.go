@@ -1,0 +1,190 @@
+package sqllock
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/coterie-go/coterie/lock"
+)
+
+// holder runs one claim on its own goroutine: the grant, the renewals and the release.
+//
+// The caller's context interrupts no statement. An interrupted grant could commit after its cleanup, and then block the
+// lock for a whole TTL.
+type holder struct {
+	claim
+	client     *Client
+	stop       chan struct{} // is closed by the first Release
+	stopOnce   sync.Once
+	done       chan struct{} // is closed when releaseErr is final
+	releaseErr error
+}
+
+type outcome struct {
+	lease *lock.Lease
+	err   error
+}
+
+// attempt asks for the lock once.
+func (c *Client) attempt(ctx context.Context, name string, ttl time.Duration) (*lock.Lease, error) {
+	h := &holder{
+		claim:  claim{name: name, holder: rand.Int64(), ttl: ttl},
+		client: c,
+		stop:   make(chan struct{}),
+		done:   make(chan struct{}),
+	}
+	outcomes := make(chan outcome) // unbuffered, so that the holder knows whether the caller has the lease
+	c.mu.Lock()
+	if c.open.Err() == nil { // otherwise Close cancels ctx
+		c.holders.Go(func() { h.run(ctx, outcomes) })
+	}
+	c.mu.Unlock()
+	select {
+	case o := <-outcomes:
+		return o.lease, o.err
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func (h *holder) run(caller context.Context, outcomes chan<- outcome) {
+	defer close(h.done)
+	deliver := func(lease *lock.Lease, err error) bool {
+		select {
+		case outcomes <- outcome{lease, err}:
+			return true
+		case <-caller.Done():
+			return false
+		}
+	}
+	conn, err := h.client.cfg.DB.Conn(caller)
+	if err != nil {
+		deliver(nil, err)
+		return
+	}
+	lease, err := h.grant(conn)
+	delivered := deliver(lease, err)
+	switch {
+	case errors.Is(err, lock.ErrBusy):
+	case err != nil:
+		// The grant may have committed. If this release fails too, the grant expires.
+		_, _ = h.send(h.client.table.release)
+	case !delivered:
+		lease.Lose()
+		h.release()
+	default:
+		h.keep(lease)
+	}
+}
+
+// expiry returns the end of the lease by the holder's clocks. A fifth of the TTL is the margin for clock drift.
+//
+// The lease runs from the request. Suppose that it ran from the response, and the response took a whole TTL.
+// The database would then grant the lock again while this holder still used it.
+func (h *holder) expiry(sent time.Time) time.Time { return sent.Add(h.ttl - h.ttl/5) }
+
+// grant takes the lock, and returns conn to the pool.
+func (h *holder) grant(conn *sql.Conn) (*lock.Lease, error) {
+	defer func() { _ = conn.Close() }()
+	expires := h.expiry(time.Now())
+	ctx, cancel := context.WithDeadline(h.client.statements, expires)
+	defer cancel()
+	token, err := h.client.table.grant(ctx, conn, h.claim)
+	if ctx.Err() != nil {
+		return nil, fmt.Errorf("the database did not respond in time for a TTL of %v", h.ttl)
+	}
+	if err != nil {
+		return nil, err
+	}
+	lease := lock.NewLease(lock.LeaseConfig{Name: h.name, Token: uint64(token), Expires: expires, Release: h.awaitRelease})
+	if err := lease.Err(); err != nil { // the process was paused
+		return nil, err
+	}
+	return lease, nil
+}
+
+// keep renews the lease until it ends.
+func (h *holder) keep(lease *lock.Lease) {
+	// The renewal is due a quarter of the TTL after the last successful request.
+	untilDue := func() time.Duration { return lease.Expires().Sub(h.expiry(time.Now())) + h.ttl/4 }
+	timer := time.NewTimer(untilDue())
+	defer timer.Stop()
+	for failures := 0; ; {
+		select {
+		case <-lease.Lost():
+			return // without a release, so that the work has the rest of the TTL to stop
+		case <-h.client.open.Done():
+			lease.Lose()
+			h.release()
+			return
+		case <-h.stop:
+			h.release()
+			return
+		case <-timer.C:
+		}
+		sent := time.Now()
+		held, err := h.send(h.client.table.renew)
+		switch {
+		case err != nil:
+			h.client.warn("sqllock: cannot renew a lease", h.name, err)
+			timer.Reset(retries.Pause(failures))
+			failures++
+		case !held:
+			lease.Lose()
+		case lease.Extend(h.expiry(sent)):
+			timer.Reset(untilDue())
+			failures = 0
+		}
+	}
+}
+
+// release frees the lock and sets releaseErr. It retries until the lease has expired anyway.
+func (h *holder) release() {
+	c := h.client
+	began := time.Now()
+	held, err := h.send(c.table.release)
+	if err == nil && !held {
+		h.releaseErr = fmt.Errorf("%w: %s", lock.ErrLost, h.name)
+		return
+	}
+	for tries := 0; err != nil && time.Since(began) < h.ttl; tries++ {
+		if retries.Wait(c.statements, tries) != nil {
+			break
+		}
+		// A missing claim now proves no loss, because the failed statement may have released it.
+		_, err = h.send(c.table.release)
+	}
+	h.releaseErr = err
+	if err != nil && c.open.Err() != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.closeErr = fmt.Errorf("sqllock: release %q: %w", h.name, err)
+	}
+}
+
+func (h *holder) awaitRelease(ctx context.Context) error {
+	h.stopOnce.Do(func() { close(h.stop) })
+	select {
+	case <-h.done:
+		return h.releaseErr
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// send runs a renewal or a release. After a silent connection, the timeout leaves time to renew on another connection.
+func (h *holder) send(statement func(context.Context, *sql.Conn, claim) (bool, error)) (held bool, err error) {
+	ctx, cancel := context.WithTimeout(h.client.statements, h.ttl/3)
+	defer cancel()
+	conn, err := h.client.cfg.DB.Conn(ctx)
+	if err != nil {
+		return false, fmt.Errorf("get a connection: %w", err)
+	}
+	defer func() { _ = conn.Close() }()
+	return statement(ctx, conn, h.claim)
+}

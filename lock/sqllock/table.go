@@ -1,0 +1,85 @@
+package sqllock
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/coterie-go/coterie/lock"
+)
+
+// claim is one attempt to hold a lock.
+type claim struct {
+	name   string
+	holder int64 // random, so that a late statement cannot renew or release another claim
+	ttl    time.Duration
+}
+
+// table has the statements of one kind of server.
+//
+// Each statement of grant, renew and release commits by itself. Suppose that a process were paused before a separate
+// COMMIT. Its row lock would then block all successors, whatever the TTL.
+//
+// A token is the previous token plus one, or the server's time in microseconds if that is higher. Suppose that tokens
+// only counted, and a row were deleted or lost in a failover. Then a stale holder's token would be granted again.
+type table interface {
+	// grant returns lock.ErrBusy if the lock is held, or if a checked transaction is open.
+	grant(ctx context.Context, conn *sql.Conn, c claim) (token int64, err error)
+	renew(ctx context.Context, conn *sql.Conn, c claim) (held bool, err error)
+	release(ctx context.Context, conn *sql.Conn, c claim) (held bool, err error)
+	check(ctx context.Context, tx Tx, name string, token int64) (newest bool, err error)
+}
+
+// Schema returns the CREATE TABLE statement for your migrations: one for PostgreSQL, and one for MySQL and MariaDB.
+// An empty table name means "coterie_locks". A Client needs the privileges SELECT, INSERT and UPDATE on the table.
+// Do not change the column types, the keys or the engine: the guarantees depend on them.
+func Schema(table string) (postgres, mysql string) {
+	table = cmp.Or(table, defaultTable)
+	return fmt.Sprintf(postgresSchema, table), fmt.Sprintf(mysqlSchema, table)
+}
+
+func openTable(ctx context.Context, cfg Config) (table, error) {
+	conn, err := cfg.DB.Conn(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = conn.Close() }()
+	var version string
+	if err := conn.QueryRowContext(ctx, "SELECT version()").Scan(&version); err != nil {
+		return nil, fmt.Errorf("read the server's version: %w", err)
+	}
+	if strings.HasPrefix(version, "PostgreSQL") {
+		return openPostgres(ctx, conn, cfg.Table)
+	}
+	return openMySQL(ctx, conn, cfg)
+}
+
+// requireTable adds the DDL to any error, because each driver has its own type for error codes.
+func requireTable(ctx context.Context, conn *sql.Conn, name, schema string) error {
+	if _, err := conn.ExecContext(ctx, "SELECT name, token, holder, expires FROM "+name+" WHERE 1 = 0"); err != nil {
+		return fmt.Errorf("%w; if the table is missing, create it:\n%s", err, fmt.Sprintf(schema, name))
+	}
+	return nil
+}
+
+// matched reports whether a statement has found a row.
+func matched(result sql.Result, err error) (bool, error) {
+	if err != nil {
+		return false, err
+	}
+	rows, err := result.RowsAffected()
+	return rows > 0, err
+}
+
+// scanToken returns lock.ErrBusy if there is no row.
+func scanToken(row *sql.Row) (token int64, err error) {
+	err = row.Scan(&token)
+	if errors.Is(err, sql.ErrNoRows) {
+		return 0, lock.ErrBusy
+	}
+	return token, err
+}
