@@ -66,7 +66,7 @@ func TestLockIgnoresLateStatements(t *testing.T) {
 func TestLockAfterADeletedRow(t *testing.T) {
 	atEachLockServer(t, func(w *lockWorld) {
 		locks := w.locks(w.db)
-		lease := w.acquire(locks, renewingTTL)
+		lease := w.acquire(locks, renewingTTL/2)
 		w.exec(w.name, "DELETE FROM coterie_locks")
 		require.ErrorIs(w, w.check(locks, lease), lock.ErrStale)
 		require.Greater(w, w.acquire(locks, 0).Token(), lease.Token())

@@ -25,10 +25,9 @@ type lockWorld struct {
 }
 
 func newLockWorld(t testing.TB, name string) *lockWorld {
-	w := &lockWorld{world: newWorld(t), name: name}
-	w.useOrdinaryRoles()
+	w := &lockWorld{world: newTableWorld(t), name: name}
 	w.db = w.pools[name]
-	w.exec(name, "DROP TABLE IF EXISTS coterie_locks", w.either(sqllock.Schema("")))
+	w.exec(name, "DROP TABLE IF EXISTS coterie_locks", w.either(sqllock.PostgresSchema, sqllock.MySQLSchema))
 	return w
 }
 
@@ -204,23 +203,24 @@ func TestLockCheckInAnOldSnapshot(t *testing.T) {
 
 func TestLockCheckInTwoPhaseCommit(t *testing.T) {
 	atEachLockServer(t, func(w *lockWorld) {
-		locks, c := w.locks(w.db), w.open(w.dir)
+		locks, c := w.locks(w.db), w.openTable(w.pools)
 		lease := w.acquire(locks, 0)
 		check := func(ctx context.Context, tx map[string]*sql.Tx) error {
 			return locks.Check(ctx, tx[w.name], "job", lease.Token())
 		}
-		require.NoError(w, c.Run(w.ctx(), both, insert("current", check)))
+		require.NoError(w, c.Run(w.ctx(), homeAt(w.name), insert("home", check)))
+		require.NoError(w, c.Run(w.ctx(), homeAt(otherThan(w.name)), insert("prepared", check)))
 		w.expire()
 		w.acquire(locks, 0)
 		require.ErrorIs(w, c.Run(w.ctx(), both, insert("stale", check)), lock.ErrStale)
-		w.endsWith("current")
+		w.endsWith("home", "prepared")
 	})
 }
 
 func TestLockErrorHasTheMissingTable(t *testing.T) {
 	atEachLockServer(t, func(w *lockWorld) {
 		cfg := sqllock.Config{DB: w.db, Table: w.either("public", "test") + ".other_locks"}
-		ddl := w.either(sqllock.Schema(cfg.Table))
+		ddl := strings.Replace(w.either(sqllock.PostgresSchema, sqllock.MySQLSchema), "coterie_locks", cfg.Table, 1)
 		require.ErrorContains(w, second(sqllock.Open(w.ctx(), cfg)), ddl)
 		w.exec(w.name, ddl)
 		defer w.exec(w.name, "DROP TABLE other_locks")

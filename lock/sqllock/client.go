@@ -34,7 +34,7 @@ var (
 // Config configures a Client. Only DB is required.
 type Config struct {
 	DB    *sql.DB       // a pool of connections to the primary; the Client does not close it
-	Table string        // the table from [Schema], as "name" or "schema.name"; default "coterie_locks"
+	Table string        // the lock table, as "name" or "schema.name"; default "coterie_locks"
 	TTL   time.Duration // the lease duration if Options.TTL is zero; default 10 s
 	Log   *slog.Logger  // receives warnings about failed renewals and unsafe server settings; default silent
 }
@@ -174,6 +174,7 @@ type Tx interface {
 // The row lock blocks neither renewal nor release.
 //
 //   - Like [lock.Fence], Check accepts the token of an expired or released lease until the lock is granted again.
+//     So stop when the lease is lost: checked transactions without a gap between them keep the successor waiting.
 //   - Any Client on the table can check a token.
 //   - Begin tx after you have the lock, and do not make it read-only. With a snapshot from before the newest grant,
 //     Check may return the server's serialization error instead of ErrStale.

@@ -3,7 +3,8 @@
 // Use it if your service already has such a database. For shared locks, semaphores or a fair queue, use
 // [github.com/coterie-go/coterie/lock/leased].
 //
-// Create the table from [Schema], and pass a [database/sql.DB] with your own driver. Error checks are omitted:
+// Create the table from [PostgresSchema] or [MySQLSchema], and pass a [database/sql.DB] with your own driver.
+// Error checks are omitted:
 //
 //	locks, err := sqllock.Open(ctx, sqllock.Config{DB: db})
 //	defer locks.Close()
@@ -55,6 +56,7 @@
 //   - A Client holds no connection between calls, so it works behind PgBouncer in transaction mode.
 //     Configure the driver's prepared statements for PgBouncer, as for your own queries.
 //   - A grant, a renewal and a release cost one commit each. On MySQL and MariaDB a grant costs two commits, or three for a new name.
+//   - After a database error, a release retries for one TTL. The context of [lock.Lease.Release] limits only the wait.
 //   - Each name keeps one row, or two on MySQL and MariaDB. You may delete all rows of a name whose column "expires" (UTC)
 //     lies in the past. Its tokens still rise, unless the database's clock goes back to before the last grant.
 //     Deleting a held lock gives two holders until the next renewal.

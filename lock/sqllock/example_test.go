@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie/lock/sqllock"
 )
 
-var db *sql.DB // from sql.Open, with the table from sqllock.Schema
+var db *sql.DB // from sql.Open, with the table from sqllock.PostgresSchema or sqllock.MySQLSchema
 
 // Several instances run a singleton job, one at a time. The tests in examples/databases run this code on real servers.
 func Example() { //nolint:testableexamples // this module has no driver

@@ -11,7 +11,9 @@ import (
 	"github.com/coterie-go/coterie/lock"
 )
 
-const mysqlSchema = `CREATE TABLE IF NOT EXISTS %s (
+// MySQLSchema creates the table on MySQL and MariaDB. Add it to your migrations, and grant SELECT, INSERT and UPDATE.
+// You may change the table's name. The guarantees depend on the column types, the key and the engine.
+const MySQLSchema = `CREATE TABLE IF NOT EXISTS coterie_locks (
   name VARBINARY(255) NOT NULL,
   kind ENUM('lease', 'fence') NOT NULL,
   token BIGINT NOT NULL,
@@ -54,7 +56,7 @@ func openMySQL(ctx context.Context, conn *sql.Conn, cfg Config) (table, error) {
 		return nil, err
 	}
 	defer restore()
-	if err := requireTable(ctx, conn, cfg.Table, mysqlSchema); err != nil {
+	if err := requireTable(ctx, conn, cfg.Table, MySQLSchema); err != nil {
 		return nil, err
 	}
 	t := mysqlTable{cfg.Table}

@@ -10,9 +10,9 @@ import (
 	"github.com/coterie-go/coterie/lock"
 )
 
-// The UNIQUE constraint makes the token a key. A check's FOR KEY SHARE then conflicts with a grant, but not with a
-// renewal or a release. Foreign keys rely on the same rule, at every isolation level.
-const postgresSchema = `CREATE TABLE IF NOT EXISTS %s (
+// PostgresSchema creates the table on PostgreSQL. Add it to your migrations, and grant SELECT, INSERT and UPDATE.
+// You may change the table's name. The guarantees depend on the column types and on both keys.
+const PostgresSchema = `CREATE TABLE IF NOT EXISTS coterie_locks (
   name bytea PRIMARY KEY,
   token bigint NOT NULL,
   holder bigint,
@@ -43,6 +43,9 @@ const (
 )
 
 // postgresTable has one row for each name.
+//
+// The UNIQUE constraint makes the token a key. A check's FOR KEY SHARE then conflicts with a grant, but not with a
+// renewal or a release. Foreign keys rely on the same rule, at every isolation level.
 type postgresTable struct {
 	name          string
 	readCommitted bool // whether that is the pool's default isolation level; safety does not depend on it
@@ -53,7 +56,7 @@ func openPostgres(ctx context.Context, conn *sql.Conn, name string) (table, erro
 	if err := conn.QueryRowContext(ctx, "SHOW default_transaction_isolation").Scan(&level); err != nil {
 		return nil, err
 	}
-	return postgresTable{name: name, readCommitted: level == "read committed"}, requireTable(ctx, conn, name, postgresSchema)
+	return postgresTable{name: name, readCommitted: level == "read committed"}, requireTable(ctx, conn, name, PostgresSchema)
 }
 
 func (t postgresTable) grant(ctx context.Context, conn *sql.Conn, c claim) (int64, error) {

@@ -1,7 +1,6 @@
 package sqllock
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -34,14 +33,6 @@ type table interface {
 	check(ctx context.Context, tx Tx, name string, token int64) (newest bool, err error)
 }
 
-// Schema returns the CREATE TABLE statement for your migrations: one for PostgreSQL, and one for MySQL and MariaDB.
-// An empty table name means "coterie_locks". A Client needs the privileges SELECT, INSERT and UPDATE on the table.
-// Do not change the column types, the keys or the engine: the guarantees depend on them.
-func Schema(table string) (postgres, mysql string) {
-	table = cmp.Or(table, defaultTable)
-	return fmt.Sprintf(postgresSchema, table), fmt.Sprintf(mysqlSchema, table)
-}
-
 func openTable(ctx context.Context, cfg Config) (table, error) {
 	conn, err := cfg.DB.Conn(ctx)
 	if err != nil {
@@ -61,7 +52,7 @@ func openTable(ctx context.Context, cfg Config) (table, error) {
 // requireTable adds the DDL to any error, because each driver has its own type for error codes.
 func requireTable(ctx context.Context, conn *sql.Conn, name, schema string) error {
 	if _, err := conn.ExecContext(ctx, "SELECT name, token, holder, expires FROM "+name+" WHERE 1 = 0"); err != nil {
-		return fmt.Errorf("%w; if the table is missing, create it:\n%s", err, fmt.Sprintf(schema, name))
+		return fmt.Errorf("%w; if the table is missing, create it:\n%s", err, strings.Replace(schema, defaultTable, name, 1))
 	}
 	return nil
 }
