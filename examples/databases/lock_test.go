@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -24,8 +25,8 @@ type lockWorld struct {
 	db   *sql.DB
 }
 
-func newLockWorld(t testing.TB, name string) *lockWorld {
-	w := &lockWorld{world: newTableWorld(t), name: name}
+func newLockWorld(tb testing.TB, name string) *lockWorld {
+	w := &lockWorld{world: newTableWorld(tb), name: name}
 	w.db = w.pools[name]
 	w.exec(name, "DROP TABLE IF EXISTS coterie_locks", w.either(sqllock.PostgresSchema, sqllock.MySQLSchema))
 	return w
@@ -245,17 +246,34 @@ func BenchmarkLock(b *testing.B) {
 	w := newLockWorld(b, "east")
 	db, ctx := w.connect("pgx", servers["east"].source()), b.Context()
 	locks := w.locks(db)
-	b.Run("impl=floor", func(b *testing.B) {
-		for b.Loop() {
-			require.NoError(b, second(db.ExecContext(ctx, deposit, 0)))
-			require.NoError(b, second(db.ExecContext(ctx, deposit, 0)))
+	floor := func() error {
+		return errors.Join(second(db.ExecContext(ctx, deposit, 0)), second(db.ExecContext(ctx, deposit, 0)))
+	}
+	cycle := func() error {
+		lease, err := locks.Acquire(ctx, "job", lock.Options{})
+		if err != nil {
+			return err
 		}
+		return lease.Release(ctx)
+	}
+	b.Run("impl=floor", func(b *testing.B) { alternate(b, floor) })
+	b.Run("impl=coterie", func(b *testing.B) { alternate(b, cycle) })
+	b.Run("impl=alternating", func(b *testing.B) { // the disk's speed varies between runs, so this ratio is steadier
+		spent := alternate(b, floor, cycle)
+		b.ReportMetric(spent[0].Seconds()/spent[1].Seconds(), "of-floor")
 	})
-	b.Run("impl=coterie", func(b *testing.B) {
-		for b.Loop() {
-			lease, err := locks.Acquire(ctx, "job", lock.Options{})
-			require.NoError(b, err)
-			require.NoError(b, lease.Release(ctx))
+}
+
+// alternate makes the calls in turn, and returns the total time of each.
+func alternate(b *testing.B, calls ...func() error) []time.Duration {
+	b.Helper()
+	spent := make([]time.Duration, len(calls))
+	for b.Loop() {
+		for i, call := range calls {
+			began := time.Now()
+			require.NoError(b, call())
+			spent[i] += time.Since(began)
 		}
-	})
+	}
+	return spent
 }

@@ -18,10 +18,10 @@ import (
 	"github.com/coterie-go/coterie/lock"
 )
 
-func take(t testing.TB, c *Client) *lock.Lease {
-	t.Helper()
-	lease, err := c.TryAcquire(t.Context(), "job", lock.Options{})
-	require.NoError(t, err)
+func take(tb testing.TB, c *Client) *lock.Lease {
+	tb.Helper()
+	lease, err := c.TryAcquire(tb.Context(), "job", lock.Options{})
+	require.NoError(tb, err)
 	return lease
 }
 

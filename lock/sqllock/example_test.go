@@ -1,4 +1,4 @@
-package sqllock_test
+package sqllock_test //nolint:testableexamples // this module has no driver
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 var db *sql.DB // from sql.Open, with the table from sqllock.PostgresSchema or sqllock.MySQLSchema
 
 // Several instances run a singleton job, one at a time. The tests in examples/databases run this code on real servers.
-func Example() { //nolint:testableexamples // this module has no driver
+func Example() {
 	if err := runBilling(context.Background(), db); err != nil {
 		log.Print(err)
 	}

@@ -41,11 +41,11 @@ type memoryTable struct {
 	expires       time.Time
 }
 
-func (m *memoryTable) client(t testing.TB) *Client {
+func (m *memoryTable) client(tb testing.TB) *Client {
 	db := sql.OpenDB(idleDriver{})
 	db.SetMaxOpenConns(2)
 	c := newClient(Config{DB: db, TTL: defaultTTL, Log: slog.New(slog.DiscardHandler)}, m)
-	t.Cleanup(func() {
+	tb.Cleanup(func() {
 		c.Close()
 		db.Close()
 		m.inFlight.Wait()
