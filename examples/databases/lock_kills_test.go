@@ -37,7 +37,7 @@ func TestLockWorker(t *testing.T) {
 	for ; ; time.Sleep(20 * time.Millisecond) { // errors are expected, because the server crashes
 		if locks, err := sqllock.Open(t.Context(), sqllock.Config{DB: db, TTL: workerTTL}); err == nil {
 			lock.Do(t.Context(), locks, "job", lock.Options{}, func(_ context.Context, token uint64) error {
-				return holdCarelessly(db, locks, token)
+				return holdCarelessly(db, token)
 			})
 			locks.Close()
 		}
@@ -46,12 +46,17 @@ func TestLockWorker(t *testing.T) {
 
 // holdCarelessly ignores the loss of its lease, so only Check can stop it. First it counts the writes with lower tokens.
 // If that number ever changes, a write has committed after this grant.
-func holdCarelessly(db *sql.DB, locks *sqllock.Client, token uint64) error {
+func holdCarelessly(db *sql.DB, token uint64) error {
 	var earlier int
 	if err := db.QueryRow(fmt.Sprintf("SELECT count(*) FROM lock_writes WHERE token < %d", token)).Scan(&earlier); err != nil {
 		return err
 	}
-	_, err := db.Exec(fmt.Sprintf("INSERT INTO lock_grants VALUES (%d, %d, %d, FALSE)", token, earlier, os.Getpid()))
+	locks, err := sqllock.Open(context.Background(), sqllock.Config{DB: db}) // a second Client must ask the table
+	if err != nil {
+		return err
+	}
+	defer locks.Close()
+	_, err = db.Exec(fmt.Sprintf("INSERT INTO lock_grants VALUES (%d, %d, %d, FALSE)", token, earlier, os.Getpid()))
 	levels := []sql.IsolationLevel{sql.LevelReadCommitted, sql.LevelRepeatableRead, sql.LevelSerializable}
 	for i := 0; i < 9 && err == nil; i++ {
 		err = writeChecked(db, locks, token, levels[i%len(levels)])

@@ -142,10 +142,11 @@ func (w *lockWorld) checkDelaysOnlyTheSuccessor(locks, rival *sqllock.Client) {
 	w.awaitRenewal(lease)
 	require.NoError(w, locks.Check(w.ctx(), tx, "job", lease.Token()))
 	require.NoError(w, lease.Release(w.ctx()))
+	require.ErrorIs(w, locks.Check(w.ctx(), tx, "job", lease.Token()), lock.ErrStale)
 	w.requireBusy(locks)
 	require.NoError(w, tx.Commit())
 	require.NoError(w, successor.Wait())
-	require.ErrorIs(w, w.check(locks, lease), lock.ErrStale)
+	require.ErrorIs(w, w.check(rival, lease), lock.ErrStale)
 }
 
 // contend races for new and used names. It allows no deadlock (spring-projects/spring-integration#2470 and #3297),
@@ -218,7 +219,7 @@ func TestLockCheckInTwoPhaseCommit(t *testing.T) {
 	})
 }
 
-func TestLockErrorHasTheMissingTable(t *testing.T) {
+func TestLockRejectsAMissingOrUnsafeTable(t *testing.T) {
 	atEachLockServer(t, func(w *lockWorld) {
 		cfg := sqllock.Config{DB: w.db, Table: w.either("public", "test") + ".other_locks"}
 		ddl := strings.Replace(w.either(sqllock.PostgresSchema, sqllock.MySQLSchema), "coterie_locks", cfg.Table, 1)
@@ -229,6 +230,9 @@ func TestLockErrorHasTheMissingTable(t *testing.T) {
 		require.NoError(w, err)
 		require.NoError(w, w.check(locks, w.acquire(locks, 0)))
 		require.NoError(w, locks.Close())
+
+		w.exec(w.name, "ALTER TABLE other_locks "+w.either("SET UNLOGGED", "ENGINE = MyISAM"))
+		require.ErrorContains(w, second(sqllock.Open(w.ctx(), cfg)), "run ALTER TABLE")
 	})
 }
 

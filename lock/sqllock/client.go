@@ -44,6 +44,7 @@ type Client struct {
 	cfg      Config
 	table    table
 	turns    turns
+	ended    endedLeases
 	warnings notice.Limiter
 
 	open       context.Context // is cancelled when Close begins
@@ -173,9 +174,9 @@ type Tx interface {
 // idle_in_transaction_session_timeout on PostgreSQL, idle_transaction_timeout on MariaDB, or wait_timeout on MySQL.
 // The row lock blocks neither renewal nor release.
 //
-//   - Like [lock.Fence], Check accepts the token of an expired or released lease until the lock is granted again.
-//     So stop when the lease is lost: checked transactions without a gap between them keep the successor waiting.
-//   - Any Client on the table can check a token.
+//   - Any Client on the table can check a token. A Client also rejects its own recently lost or released leases.
+//     Otherwise a token passes until the next grant, which must wait for a gap between the checked transactions.
+//   - If tx changes the search path, include the schema in Config.Table.
 //   - Begin tx after you have the lock, and do not make it read-only. With a snapshot from before the newest grant,
 //     Check may return the server's serialization error instead of ErrStale.
 //   - A rollback to an earlier savepoint undoes the check.
@@ -186,6 +187,9 @@ func (c *Client) Check(ctx context.Context, tx Tx, name string, token uint64) er
 	}
 	if _, ok := tx.(interface{ Commit() error }); !ok {
 		return fmt.Errorf("sqllock: Check needs a transaction, not a %T", tx)
+	}
+	if c.ended.has(name, token) {
+		return fmt.Errorf("sqllock: check %q, token %d: the lease has ended: %w", name, token, lock.ErrStale)
 	}
 	newest, err := c.table.check(ctx, tx, name, int64(token))
 	if err == nil && !newest {

@@ -2,6 +2,7 @@ package sqllock
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"slices"
 	"strings"
@@ -176,4 +177,22 @@ func TestBadInput(t *testing.T) {
 	_, err = c.TryAcquire(t.Context(), strings.Repeat("é", 128), lock.Options{})
 	assert.ErrorContains(t, err, "256 bytes is over the limit of 255")
 	assert.ErrorContains(t, c.Check(t.Context(), c.cfg.DB, "job", 1), "needs a transaction")
+}
+
+// unreplicatedTable is PostgreSQL without its synchronous standby: a renewal waits, and succeeds when it is cancelled.
+type unreplicatedTable struct{ table }
+
+func (unreplicatedTable) renew(ctx context.Context, _ *sql.Conn, _ claim) (bool, error) {
+	<-ctx.Done()
+	return true, nil
+}
+
+func TestCancelledRenewalDoesNotExtendTheLease(t *testing.T) {
+	withFaults(t, nil, func(t *testing.T, m *memoryTable, c *Client) {
+		c.table = unreplicatedTable{m}
+		lease := take(t, c)
+		time.Sleep(2 * defaultTTL)
+		require.ErrorIs(t, lease.Err(), lock.ErrLost)
+		require.Zero(t, c.cfg.DB.Stats().OpenConnections, "failed connections leave the pool")
+	})
 }

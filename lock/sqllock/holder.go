@@ -3,6 +3,7 @@ package sqllock
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -79,6 +80,7 @@ func (h *holder) run(caller context.Context, outcomes chan<- outcome) {
 		h.release()
 	default:
 		h.keep(lease)
+		h.client.ended.add(lease)
 	}
 }
 
@@ -90,15 +92,11 @@ func (h *holder) expiry(sent time.Time) time.Time { return sent.Add(h.ttl - h.tt
 
 // grant takes the lock, and returns conn to the pool.
 func (h *holder) grant(conn *sql.Conn) (*lock.Lease, error) {
-	defer func() { _ = conn.Close() }()
 	expires := h.expiry(time.Now())
 	ctx, cancel := context.WithDeadline(h.client.statements, expires)
 	defer cancel()
 	token, err := h.client.table.grant(ctx, conn, h.claim)
-	if ctx.Err() != nil {
-		return nil, fmt.Errorf("the database did not respond in time for a TTL of %v", h.ttl)
-	}
-	if err != nil {
+	if err := finish(ctx, conn, err); err != nil {
 		return nil, err
 	}
 	lease := lock.NewLease(lock.LeaseConfig{Name: h.name, Token: uint64(token), Expires: expires, Release: h.awaitRelease})
@@ -185,6 +183,25 @@ func (h *holder) send(statement func(context.Context, *sql.Conn, claim) (bool, e
 	if err != nil {
 		return false, fmt.Errorf("get a connection: %w", err)
 	}
-	defer func() { _ = conn.Close() }()
-	return statement(ctx, conn, h.claim)
+	held, err = statement(ctx, conn, h.claim)
+	return held, finish(ctx, conn, err)
+}
+
+// finish returns conn to the pool, and returns the final error of its statements.
+func finish(ctx context.Context, conn *sql.Conn, err error) error {
+	// A success after the timeout is a failure. Suppose that the driver cancels a commit that waits for a synchronous
+	// standby. PostgreSQL reports success, although a failover would lose the commit.
+	if ctx.Err() != nil {
+		err = errors.New("the database did not respond in time for the TTL")
+	}
+	if err != nil && !errors.Is(err, lock.ErrBusy) {
+		discard(conn) // it may lead to a standby, while a new connection would reach the primary
+	}
+	_ = conn.Close() // fails only after a discard
+	return err
+}
+
+// discard keeps a connection out of the pool.
+func discard(conn *sql.Conn) {
+	_ = conn.Raw(func(any) error { return driver.ErrBadConn }) // Raw returns that same error
 }

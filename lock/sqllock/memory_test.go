@@ -42,6 +42,7 @@ type memoryTable struct {
 }
 
 func (m *memoryTable) client(tb testing.TB) *Client {
+	tb.Helper()
 	db := sql.OpenDB(idleDriver{})
 	db.SetMaxOpenConns(2)
 	c := newClient(Config{DB: db, TTL: defaultTTL, Log: slog.New(slog.DiscardHandler)}, m)

@@ -3,10 +3,10 @@ package sqllock
 import (
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/coterie-go/coterie/lock"
 )
@@ -58,6 +58,13 @@ func openMySQL(ctx context.Context, conn *sql.Conn, cfg Config) (table, error) {
 	defer restore()
 	if err := requireTable(ctx, conn, cfg.Table, MySQLSchema); err != nil {
 		return nil, err
+	}
+	var name, ddl string
+	if err := conn.QueryRowContext(ctx, "SHOW CREATE TABLE "+cfg.Table).Scan(&name, &ddl); err != nil {
+		return nil, err
+	}
+	if strings.Contains(ddl, "ENGINE=") && !strings.Contains(ddl, "ENGINE=InnoDB") { // some SQL modes omit the engine
+		return nil, fmt.Errorf("the table needs InnoDB's row locks: run ALTER TABLE %s ENGINE = InnoDB", cfg.Table)
 	}
 	t := mysqlTable{cfg.Table}
 	if _, err := conn.ExecContext(ctx, t.format(mysqlProbe, claim{})); err != nil {
@@ -163,7 +170,7 @@ func autocommit(ctx context.Context, conn *sql.Conn) (restore func(), err error)
 	}
 	restore = func() {
 		if _, err := conn.ExecContext(ctx, "SET autocommit = 0"); err != nil {
-			_ = conn.Raw(func(any) error { return driver.ErrBadConn }) // keeps the changed session out of the pool
+			discard(conn)
 		}
 	}
 	if _, err := conn.ExecContext(ctx, "SET autocommit = 1"); err != nil {

@@ -52,11 +52,19 @@ type postgresTable struct {
 }
 
 func openPostgres(ctx context.Context, conn *sql.Conn, name string) (table, error) {
-	var level string
-	if err := conn.QueryRowContext(ctx, "SHOW default_transaction_isolation").Scan(&level); err != nil {
+	if err := requireTable(ctx, conn, name, PostgresSchema); err != nil {
 		return nil, err
 	}
-	return postgresTable{name: name, readCommitted: level == "read committed"}, requireTable(ctx, conn, name, PostgresSchema)
+	const query = "SELECT current_setting('default_transaction_isolation'), relpersistence = 'p' FROM pg_class WHERE oid = $1::text::regclass"
+	var level string
+	var durable bool
+	if err := conn.QueryRowContext(ctx, query, name).Scan(&level, &durable); err != nil {
+		return nil, err
+	}
+	if !durable {
+		return nil, fmt.Errorf("a crash would empty the table: run ALTER TABLE %s SET LOGGED", name)
+	}
+	return postgresTable{name: name, readCommitted: level == "read committed"}, nil
 }
 
 func (t postgresTable) grant(ctx context.Context, conn *sql.Conn, c claim) (int64, error) {
