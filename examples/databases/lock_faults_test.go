@@ -1,7 +1,9 @@
 package main
 
 import (
+	"bytes"
 	"database/sql"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
@@ -10,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/lock"
+	"github.com/coterie-go/coterie/lock/sqllock"
 )
 
 // trappable returns a pool that sends each statement as text, so that a trap catches its execution.
@@ -128,4 +131,45 @@ func TestLockIsNotGrantedByAStandby(t *testing.T) {
 		w.exec(w.name, w.either("SELECT pg_promote()", "SET GLOBAL read_only = 0"))
 		w.acquire(locks, 0)
 	})
+}
+
+func TestLockAfterARestoredBackup(t *testing.T) {
+	atEachLockServer(t, func(w *lockWorld) {
+		locks := w.locks(w.db)
+		require.NoError(w, w.acquire(locks, 0).Release(w.ctx()))
+		w.exec(w.name, "CREATE TABLE lock_backup AS SELECT * FROM coterie_locks")
+		lost := w.acquire(locks, renewingTTL)
+		w.exec(w.name, "DELETE FROM coterie_locks", "INSERT INTO coterie_locks SELECT * FROM lock_backup", "DROP TABLE lock_backup")
+		require.ErrorIs(w, w.check(locks, lost), lock.ErrStale)
+		require.Greater(w, w.acquire(locks, 0).Token(), lost.Token())
+		w.await("the loss", func() bool { return lost.Err() != nil })
+	})
+}
+
+func TestLockPassesAPausedTransactionAfterItsIdleTimeout(t *testing.T) {
+	atEachLockServer(t, func(w *lockWorld) {
+		locks := w.locks(w.db)
+		lease := w.acquire(locks, 0)
+		setting := w.either("idle_in_transaction_session_timeout=1000", "idle_transaction_timeout=1")
+		if mysqld != "" {
+			setting = w.either(setting, "wait_timeout=1")
+		}
+		w.db = w.poolWith(setting)
+		paused := w.snapshot(sql.LevelDefault)
+		require.NoError(w, locks.Check(w.ctx(), paused, "job", lease.Token()))
+		w.expire()
+		w.acquire(locks, 0)
+		require.Error(w, paused.Commit())
+	})
+}
+
+func TestLockWarnsOfAServerThatCanLoseGrants(t *testing.T) {
+	w := newLockWorld(t, "west")
+	w.exec("west", "SET GLOBAL innodb_flush_log_at_trx_commit = 0")
+	defer w.exec("west", "SET GLOBAL innodb_flush_log_at_trx_commit = 1")
+	var logged bytes.Buffer
+	locks, err := sqllock.Open(w.ctx(), sqllock.Config{DB: w.db, Log: slog.New(slog.NewTextHandler(&logged, nil))})
+	require.NoError(t, err)
+	require.NoError(t, locks.Close())
+	require.Contains(t, logged.String(), "innodb_flush_log_at_trx_commit is 0")
 }

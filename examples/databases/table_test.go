@@ -138,7 +138,9 @@ func TestWrongAddressNeitherDecidesNorCleans(t *testing.T) {
 		w.strand(c, other, true)
 		w.passAnHour(home)
 		w.visit(map[string]*sql.DB{home: w.copyOf(home), other: w.direct[other]})
-		w.visit(map[string]*sql.DB{home: w.direct[home], other: w.copyOf(other)})
+		if other == "east" { // any database of a MySQL server lists the branch, and may commit it
+			w.visit(map[string]*sql.DB{home: w.direct[home], other: w.copyOf(other)})
+		}
 		w.visit(map[string]*sql.DB{home: w.direct[home]})
 		w.open(w.dir).Close()
 		require.Len(w, w.prepared(), 1)

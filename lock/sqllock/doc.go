@@ -44,7 +44,6 @@
 //
 // A read-only standby grants nothing. A failover to a synchronous standby keeps all guarantees, if the old primary has stopped.
 // A commit is not synchronous if pg_cancel_backend or MySQL's semi-synchronous timeout has ended its wait.
-// With pgxpool, set target_session_attrs=read-write, because the Client cannot remove a standby's connection from that pool.
 //
 // An asynchronous failover or a restored backup can lose the newest grants and renewals. Two instances may then hold a lock,
 // for less than one TTL. Check accepts only the newest token that the new primary knows, which may be a previous holder's token.
@@ -64,4 +63,5 @@
 //     Deleting a held lock gives two holders until the next renewal.
 //   - Timeouts rely on the driver. On a silent connection lib/pq 1.10 ignores them, which costs the lease and delays Close.
 //   - It needs at least PostgreSQL 10, MySQL 8.0 or MariaDB 10.6, with a single primary.
+//     The tests have run on PostgreSQL 15.18 and 18.6, MariaDB 10.11.19, and MySQL 8.0.30 and 9.6.0.
 package sqllock

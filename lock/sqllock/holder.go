@@ -3,13 +3,13 @@ package sqllock
 import (
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/sqlconn"
 	"github.com/coterie-go/coterie/lock"
 )
 
@@ -195,13 +195,8 @@ func finish(ctx context.Context, conn *sql.Conn, err error) error {
 		err = errors.New("the database did not respond in time for the TTL")
 	}
 	if err != nil && !errors.Is(err, lock.ErrBusy) {
-		discard(conn) // it may lead to a standby, while a new connection would reach the primary
+		sqlconn.Evict(ctx, conn) // it may lead to a standby, while a new connection would reach the primary
 	}
 	_ = conn.Close() // fails only after a discard
 	return err
-}
-
-// discard keeps a connection out of the pool.
-func discard(conn *sql.Conn) {
-	_ = conn.Raw(func(any) error { return driver.ErrBadConn }) // Raw returns that same error
 }

@@ -19,6 +19,7 @@ type idleDriver struct{ driver.Conn }
 
 func (d idleDriver) Connect(context.Context) (driver.Conn, error) { return d, nil }
 func (idleDriver) Driver() driver.Driver                          { return nil }
+func (idleDriver) Prepare(string) (driver.Stmt, error)            { return nil, errors.ErrUnsupported }
 func (idleDriver) Close() error                                   { return nil }
 
 // fault is the fate of one statement.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/coterie-go/coterie/internal/sqlconn"
 	"github.com/coterie-go/coterie/lock"
 )
 
@@ -70,14 +71,11 @@ func openMySQL(ctx context.Context, conn *sql.Conn, cfg Config) (table, error) {
 	if _, err := conn.ExecContext(ctx, t.format(mysqlProbe, claim{})); err != nil {
 		return nil, fmt.Errorf("cannot lock a row, which needs the UPDATE privilege and at least MySQL 8.0 or MariaDB 10.6: %w", err)
 	}
-	var flush int
-	if err := conn.QueryRowContext(ctx, "SELECT @@innodb_flush_log_at_trx_commit").Scan(&flush); err != nil {
-		return nil, err
+	hazard, err := sqlconn.MySQLHazard(ctx, conn)
+	if hazard != "" {
+		cfg.Log.Warn("sqllock: a server crash can give a lock two holders", "reason", hazard)
 	}
-	if flush == 0 || flush == 2 {
-		cfg.Log.Warn("sqllock: a server crash can give a lock two holders; set innodb_flush_log_at_trx_commit to 1", "value", flush)
-	}
-	return t, nil
+	return t, err
 }
 
 func (t mysqlTable) format(statement string, c claim) string {
@@ -162,7 +160,7 @@ func autocommit(ctx context.Context, conn *sql.Conn) (restore func(), err error)
 	if err := conn.QueryRowContext(ctx, "SELECT @@autocommit, @@read_only").Scan(&enabled, &readOnly); err != nil {
 		return nil, err
 	}
-	if readOnly != "0" && readOnly != "OFF" {
+	if !sqlconn.IsOff(readOnly) {
 		return nil, errors.New("the server is read-only: connect to the primary")
 	}
 	if enabled {
@@ -170,7 +168,7 @@ func autocommit(ctx context.Context, conn *sql.Conn) (restore func(), err error)
 	}
 	restore = func() {
 		if _, err := conn.ExecContext(ctx, "SET autocommit = 0"); err != nil {
-			discard(conn)
+			sqlconn.Discard(conn)
 		}
 	}
 	if _, err := conn.ExecContext(ctx, "SET autocommit = 1"); err != nil {

@@ -61,7 +61,7 @@ func (d *database) open(ctx context.Context, cfg Config) error {
 	const split = "a server crash can split a transaction"
 	hazard, err := d.dialect.hazard(ctx, conn)
 	switch {
-	case err != nil:
+	case err != nil && cfg.Table != "": // release 4 has not read these settings, so Dir does not need them
 		return err
 	case hazard != "" && cfg.Table != "":
 		return fmt.Errorf("%s, because %s", split, hazard)
@@ -69,8 +69,9 @@ func (d *database) open(ctx context.Context, cfg Config) error {
 		cfg.Log.Warn("sqltxn: "+split, "database", d.name, "reason", hazard)
 	case cfg.Table != "":
 		d.table, err = openTable(ctx, conn, d.dialect, cfg.Table)
+		return err
 	}
-	return err
+	return nil
 }
 
 type outcome byte

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/coterie-go/coterie/internal/sqlconn"
 )
 
 // dialect has the statements of one kind of server. No decision rests on an error code, because each driver has its own type for
@@ -80,7 +82,7 @@ func restore(ctx context.Context, conn *sql.Conn, statement string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), responseTimeout)
 	defer cancel()
 	if execute(ctx, conn, statement) != nil {
-		discard(conn)
+		sqlconn.Discard(conn)
 	}
 }
 

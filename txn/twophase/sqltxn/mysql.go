@@ -3,9 +3,12 @@ package sqltxn
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/coterie-go/coterie/internal/sqlconn"
 )
 
 // mysql is the dialect of MySQL and MariaDB.
@@ -15,25 +18,15 @@ func newMySQL(ctx context.Context, conn *sql.Conn, version string) (m mysql, err
 	if !keepsXA(version) {
 		return m, fmt.Errorf("the server has the version %q: use PostgreSQL, MySQL from 8.0.30, or MariaDB from 10.5.2", version)
 	}
-	const legacy = "legacy_xa_rollback_at_disconnect"
-	values, err := variables(ctx, conn, legacy)
-	if values[legacy] == "ON" {
-		return m, fmt.Errorf("%s is ON, so a disconnect would undo half of a commit: switch it off", legacy)
+	var name, value string
+	err = conn.QueryRowContext(ctx, "SHOW VARIABLES LIKE 'legacy_xa_rollback_at_disconnect'").Scan(&name, &value)
+	switch {
+	case value == "ON":
+		return m, fmt.Errorf("%s is ON, so a disconnect would undo half of a commit: switch it off", name)
+	case errors.Is(err, sql.ErrNoRows):
+		return mysql{version}, nil
 	}
 	return mysql{version}, err
-}
-
-// variables omits the names that the server does not know.
-func variables(ctx context.Context, conn *sql.Conn, names ...string) (map[string]string, error) {
-	values := map[string]string{}
-	query := "SHOW VARIABLES WHERE Variable_name IN ('" + strings.Join(names, "', '") + "')"
-	err := eachRow(ctx, conn, query, func(rows *sql.Rows) error {
-		var name, value string
-		err := rows.Scan(&name, &value)
-		values[name] = value
-		return err
-	})
-	return values, err
 }
 
 func isAtLeast(version string, least ...int) bool {
@@ -54,28 +47,18 @@ func (m mysql) hazard(ctx context.Context, conn *sql.Conn) (string, error) {
 	if !isAtLeast(m.version, 8, 0, 30) {
 		return "MySQL " + m.version + " has bug 98709: upgrade to 8.0.30 or later", nil
 	}
-	const flush = "innodb_flush_log_at_trx_commit"
-	values, err := variables(ctx, conn, flush, "log_bin", "sync_binlog")
-	switch {
-	case values[flush] == "0", values[flush] == "2":
-		return flush + " is " + values[flush] + ": set it to 1", err
-	case values["log_bin"] == "ON" && values["sync_binlog"] != "1":
-		return "sync_binlog is " + values["sync_binlog"] + ": set it to 1", err
-	}
-	return "", err
+	return sqlconn.MySQLHazard(ctx, conn)
 }
-
-func isOff(value string) bool { return value == "0" || value == "OFF" }
 
 func (mysql) standby(ctx context.Context, conn *sql.Conn) (bool, error) {
 	value, err := selectValue(ctx, conn, "SELECT @@read_only")
-	return !isOff(value), err
+	return !sqlconn.IsOff(value), err
 }
 
 // Without autocommit, MariaDB responds with XAER_OUTSIDE to the end of another connection's branch.
 func (mysql) autocommit(ctx context.Context, conn *sql.Conn, f func() error) error {
 	value, err := selectValue(ctx, conn, "SELECT @@autocommit")
-	if isOff(value) {
+	if sqlconn.IsOff(value) {
 		defer restore(ctx, conn, "SET autocommit = 0")
 		err = execute(ctx, conn, "SET autocommit = 1")
 	}

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/sqlconn"
 )
 
 const (
@@ -63,9 +64,7 @@ func (s *spare) use(ctx context.Context, f func(context.Context, *sql.Conn) erro
 	err = f(ctx, conn)
 	switch {
 	case errors.Is(err, errStandby):
-		// A new connection may reach the primary. A pgxpool drops a healthy connection only if it is inside a transaction.
-		_ = execute(ctx, conn, "BEGIN")
-		discard(conn)
+		sqlconn.Evict(ctx, conn) // a new connection may reach the primary
 	case s.reserves:
 		s.reserved = conn
 	default:
@@ -79,7 +78,7 @@ func (s *spare) take(ctx context.Context) (*sql.Conn, error) {
 	conn := s.reserved
 	s.reserved = nil
 	if conn != nil && !responds(ctx, conn) {
-		discard(conn)
+		sqlconn.Discard(conn)
 		conn = nil
 	}
 	if conn != nil && time.Since(s.renewed) < reserveTime {

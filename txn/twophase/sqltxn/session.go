@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/sqlconn"
 )
 
 // session is a branch that still has its connection. It is safe for concurrent use.
@@ -195,9 +195,6 @@ func (s *session) discard() {
 		s.db.listed.add(s.xid)
 		s.db.lostBranch.Store(true)
 	}
-	discard(s.conn)
+	sqlconn.Discard(s.conn)
 	s.conn = nil
 }
-
-// discard closes a connection instead of returning it to the pool.
-func discard(conn *sql.Conn) { _ = conn.Raw(func(any) error { return driver.ErrBadConn }) }
