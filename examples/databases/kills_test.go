@@ -317,6 +317,11 @@ func TestTransfersSurviveFaultsWithoutDirectories(t *testing.T) {
 		faults[n%len(faults)](f.instances[n%2])
 		f.awaitProgress()
 	}
+	for ; f.stranding == 0; count++ { // about one kill in three leaves no prepared branch
+		require.Less(t, f.kills, 50, "no kill has needed the recovery")
+		f.replace(f.instances[count%2])
+		f.awaitProgress()
+	}
 	t.Logf("%d faults; %d of %d kills left prepared branches; rows were free within %v", count, f.stranding, f.kills, f.longestLock)
 	f.judge()
 	if soak {
