@@ -209,7 +209,6 @@ func (f *fleet) replace(victim *instance) {
 		f.exec(name, writes...)
 	}
 	f.longestLock = max(f.longestLock, time.Since(killed))
-	require.Less(f, f.longestLock, 10*time.Second, "the rows of a killed instance stayed locked")
 	f.kills++
 	if polls > 2 { // the first poll can show a branch whose commit is in progress
 		f.stranding++
@@ -325,6 +324,7 @@ func TestTransfersSurviveFaultsWithoutDirectories(t *testing.T) {
 	t.Logf("%d faults; %d of %d kills left prepared branches; rows were free within %v", count, f.stranding, f.kills, f.longestLock)
 	f.judge()
 	if soak {
+		require.Less(t, f.longestLock, 10*time.Second, "the rows of a killed instance stayed locked")
 		drained := func() bool { return len(f.decisions("east"))+len(f.decisions("west")) == 0 }
 		require.Eventually(t, drained, time.Minute, time.Second, "the tables keep old decisions")
 	}

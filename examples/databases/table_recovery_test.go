@@ -123,3 +123,28 @@ func TestRecoveryLeavesAStandbyForThePrimary(t *testing.T) {
 	w.proxies["east"].target.Store(other.address())
 	w.await("the primary", func() bool { return second(c.InDoubt(w.ctx())) == nil })
 }
+
+func TestCleanupPassesAnOpenRowInEachCollation(t *testing.T) {
+	for _, collation := range []string{"utf8mb4_general_ci", "utf8mb4_danish_ci", "utf8mb4_bin", "latin1_swedish_ci"} {
+		t.Run(collation, func(t *testing.T) {
+			w := newTableWorld(t)
+			w.exec("west", "ALTER TABLE "+decisionTable+" MODIFY id VARCHAR(32) COLLATE "+collation)
+			c := w.openTable(w.pools)
+			for i := range 30 {
+				require.NoError(t, c.Run(w.ctx(), []string{"west"}, insert(fmt.Sprint(i))))
+			}
+			defer w.openTransaction("west", fmt.Sprintf("INSERT INTO %s VALUES ('8%031d', 0, '', 0, 0)", decisionTable, 0)).Rollback()
+			w.passAnHour("west")
+			w.visit(w.pools)
+			require.Empty(t, w.decisions("west"))
+		})
+	}
+}
+
+func TestDeletedLabelReturns(t *testing.T) {
+	atEachHome(t, func(w *world, c *sqltxn.Coordinator, home string) {
+		w.exec(home, "DELETE FROM "+decisionTable+" WHERE id <> 'header'")
+		require.NoError(w, second(c.InDoubt(w.ctx())))
+		require.NoError(w, c.Run(w.ctx(), homeAt(home), insert("x")))
+	})
+}

@@ -48,7 +48,7 @@ type tableDialect interface {
 	// hidesBranches reports whether a prepared branch can be missing from the server's list.
 	hidesBranches() bool
 	ignoreDuplicate(insert string) string
-	deleteByID(table string) string // without its WHERE clause
+	deleteRows(table string, ids []string) string
 	unixSeconds() string
 }
 

@@ -137,11 +137,12 @@ func (mysql) ignoreDuplicate(insert string) string {
 	return strings.Replace(insert, "INSERT", "INSERT IGNORE", 1)
 }
 
-// A table scan would wait for the uncommitted rows of a paused instance. Only this form of DELETE takes an index, and
-// sql_safe_updates rejects it. MariaDB reads the first comment, and MySQL the second.
-func (mysql) deleteByID(table string) string {
-	const verb = "/*M! SET STATEMENT sql_safe_updates = 0 FOR */ DELETE /*+ SET_VAR(sql_safe_updates = 0) */ "
-	return verb + table + " FROM " + table + " FORCE INDEX (PRIMARY)"
+// A table scan would wait for the uncommitted rows of a paused instance. With a list after IN, MariaDB scans despite FORCE INDEX.
+// sql_safe_updates rejects the join, so comments switch it off: the first one for MariaDB, and the second one for MySQL.
+func (mysql) deleteRows(table string, ids []string) string {
+	const statement = "/*M! SET STATEMENT sql_safe_updates = 0 FOR */ DELETE /*+ SET_VAR(sql_safe_updates = 0) */ %[1]s " +
+		"FROM (SELECT _ascii'%[2]s' AS wanted) list STRAIGHT_JOIN %[1]s FORCE INDEX (PRIMARY) ON id = wanted"
+	return fmt.Sprintf(statement, table, strings.Join(ids, "' AS wanted UNION ALL SELECT _ascii'"))
 }
 
 func (mysql) unixSeconds() string { return "UNIX_TIMESTAMP()" }

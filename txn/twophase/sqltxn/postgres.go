@@ -142,6 +142,8 @@ func (*postgres) ignoreDuplicate(insert string) string {
 	return insert + " ON CONFLICT (id) DO NOTHING"
 }
 
-func (*postgres) deleteByID(table string) string { return "DELETE FROM " + table }
+func (*postgres) deleteRows(table string, ids []string) string {
+	return "DELETE FROM " + table + " WHERE " + idIn(ids)
+}
 
 func (*postgres) unixSeconds() string { return "floor(extract(epoch FROM now()))" }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -49,7 +50,7 @@ type row struct {
 }
 
 // ofTransaction selects the commits and markers.
-const ofTransaction = "length(id) = 32"
+const ofTransaction = "id <> 'header' AND id NOT LIKE 'table%'"
 
 func label(identity uint64) row { return row{id: "table" + identityName(identity)} }
 
@@ -63,7 +64,7 @@ func insertRows(table string, rows ...row) string {
 }
 
 type header struct {
-	identity uint64 // never 0
+	identity uint64 // 0 only before the first refresh
 	epoch    int64
 }
 
@@ -77,6 +78,7 @@ type table struct {
 
 func openTable(ctx context.Context, conn *sql.Conn, d dialect, name string) (_ *table, err error) {
 	t := &table{dialect: d}
+	t.last.Store(&header{})
 	err = d.autocommit(ctx, conn, func() error {
 		t.name, t.database, err = d.locate(ctx, conn, name)
 		return err
@@ -116,13 +118,15 @@ func (t *table) insertMissing(rows ...row) string {
 	return t.dialect.ignoreDuplicate(insertRows(t.name, rows...))
 }
 
-// refresh reads the header. An emptied table gets a new identity, so that its lost commits do not pass for aborts.
+// refresh reads the header, and adds a missing label.
+// An emptied table gets a new identity, so that its lost commits do not pass for aborts.
 func (t *table) refresh(ctx context.Context, conn *sql.Conn) (header, error) {
-	rows, err := t.read(ctx, conn, "id = '"+headerID+"'", 1)
+	wanted := []string{headerID, label(t.identity()).id}
+	rows, err := t.read(ctx, conn, idIn(wanted)+" ORDER BY id", len(wanted))
 	if err != nil {
 		return header{}, err
 	}
-	if len(rows) == 0 {
+	if len(rows) == 0 || rows[0].id != headerID {
 		return header{}, cmp.Or(t.create(ctx, conn), fmt.Errorf("table %s had lost its header, and now has a new identity", t.name))
 	}
 	var format byte
@@ -132,7 +136,7 @@ func (t *table) refresh(ctx context.Context, conn *sql.Conn) (header, error) {
 	// Suppose that staging is a copy of production, and both share a MySQL server. Staging lists the branches of production,
 	// and lacks their commits. So the identity also depends on the names.
 	h := header{xxhash.Sum64String(rows[0].detail+" "+t.database+" "+t.name) | 1, rows[0].epoch}
-	if last := t.last.Load(); last == nil || last.identity != h.identity {
+	if !slices.Contains(rows, label(h.identity)) {
 		if err := t.write(ctx, conn, t.insertMissing(label(h.identity))); err != nil {
 			return header{}, err
 		}
@@ -180,7 +184,7 @@ func (t *table) sync(ctx context.Context, conn *sql.Conn) error {
 }
 
 func (t *table) delete(ctx context.Context, conn *sql.Conn, ids []string) error {
-	return t.write(ctx, conn, t.dialect.deleteByID(t.name)+" WHERE "+idIn(ids))
+	return t.write(ctx, conn, t.dialect.deleteRows(t.name, ids))
 }
 
 func idIn(ids []string) string { return "id IN ('" + strings.Join(ids, "', '") + "')" }
