@@ -41,9 +41,9 @@
 // That commit is the decision. It is durable whatever synchronous_commit says. A row is deleted after about 25 s, once each of
 // its databases has reported no branch. So the table holds the recent commits, and the last commits with a retired database.
 //
-// An instance that has the same databases ends a dead instance's transactions about 2 s after its connections close. A paused
-// instance or a lost machine keeps its connections, and so its locks. Bound that time by idle_in_transaction_session_timeout
-// in PostgreSQL, and by wait_timeout in MySQL and MariaDB.
+// An instance that has the same databases ends a dead instance's transactions about 2 s after its connections close. With round
+// trips of 300 ms that takes about 20 s. A paused instance or a lost machine keeps its connections, and so its locks.
+// Bound that time by idle_in_transaction_session_timeout in PostgreSQL, and by wait_timeout in MySQL and MariaDB.
 //
 // Each table has a random identity, so a wrong address decides nothing. A copy of a database under the same name has the same
 // identity: empty the copy's table before a Coordinator uses it beside the original. A table also gets a new identity if you

@@ -19,6 +19,7 @@ import (
 // Run runs one transaction over the named databases. The function work gets a Tx for each name. If it returns an error or
 // panics, the transaction aborts. So does a call of Commit or Rollback, and the work must not send such a statement either.
 // Prepare statements on the Tx, because Tx.Stmt rejects the statements of the pool. The end of ctx interrupts each statement.
+// A PREPARE in progress gets one more second in the background, so that its own connection can roll it back.
 //
 // With Config.Table, the first of the databases stores the decision, so its transaction must not be read-only. It is never
 // prepared. Once its commit is sent, Run waits up to 10 s for the response, also if ctx is done.

@@ -90,7 +90,7 @@ func openTable(ctx context.Context, conn *sql.Conn, d dialect, name string) (_ *
 		err = t.check(ctx, conn)
 	}
 	if err != nil {
-		const advice = "the role needs SELECT, INSERT, UPDATE and DELETE on this table"
+		const advice = "if the table or a privilege is missing, run this DDL, and grant SELECT, INSERT, UPDATE and DELETE"
 		return nil, fmt.Errorf("table %s: %w; %s:\n%s", name, err, advice, strings.Replace(Schema, "coterie_decisions", name, 1))
 	}
 	return t, nil
