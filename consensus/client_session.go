@@ -155,10 +155,10 @@ func retry(ctx context.Context, try func() error) error {
 			err = fmt.Errorf("%w: %w", cause, ctx.Err())
 		}
 		cause = err
-		if again && ctx.Err() == nil {
-			if pauses.Wait(ctx, earlier) == nil {
-				continue
-			}
+		if again && ctx.Err() == nil && pauses.Wait(ctx, earlier) == nil {
+			continue
+		}
+		if again && !errors.Is(err, ctx.Err()) {
 			err = fmt.Errorf("%w: %w", err, ctx.Err())
 		}
 		// Both cases keep the unknown outcome of an earlier try. A caller that saw only a rejection would repeat an applied command.

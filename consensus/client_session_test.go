@@ -306,3 +306,13 @@ func TestSessionSaysWhoLeads(t *testing.T) {
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 	})
 }
+
+func TestFirstTryThatOutlastsTheContextWrapsItsError(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	err := retry(ctx, func() error {
+		cancel()
+		return errUnreachable
+	})
+	require.ErrorIs(t, err, errUnreachable)
+	require.ErrorIs(t, err, context.Canceled)
+}
