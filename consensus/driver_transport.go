@@ -38,7 +38,7 @@ type forwarder struct {
 }
 
 const (
-	// forwardTimeout is how long the node waits for a response before it sends the same request once more, in case it was
+	// forwardTimeout is how long the node waits for a response before it checks whether the request was
 	// lost. The leader deduplicates requests, so a slow request does not run twice.
 	forwardTimeout = 2 * time.Second
 	// forwardSilence is how long a call waits for a leader's first response before the node logs errUnanswered.

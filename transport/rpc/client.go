@@ -57,6 +57,9 @@ type Options struct {
 
 	// TryTimeout is the time to wait for a response before the next try, if there may be one. Default: 500 ms over an
 	// Endpoint; none over connections, because the client notices a broken connection.
+	//
+	// Over an Endpoint, a try goes on until the server has responded to a later request or to a probe. So a request that waits on a
+	// saturated link is not sent again. With MaxTries or Hedge, each try ends after exactly TryTimeout.
 	TryTimeout time.Duration
 	MaxTries   int           // tries of a call, the first and hedges too; default no limit but the context
 	MinBackoff time.Duration // the first pause between tries, doubling; default 5 ms
@@ -161,9 +164,12 @@ func (c ClientConfig) withDefaults() ClientConfig {
 	return c
 }
 
+// datagramTimeout is the default of Options.TryTimeout over an Endpoint.
+const datagramTimeout = 500 * time.Millisecond
+
 func (o Options) withDefaults(datagrams bool) Options {
 	if datagrams {
-		o.TryTimeout = cmp.Or(o.TryTimeout, 500*time.Millisecond)
+		o.TryTimeout = cmp.Or(o.TryTimeout, datagramTimeout)
 	}
 	o.MinBackoff = cmp.Or(o.MinBackoff, 5*time.Millisecond)
 	o.MaxBackoff = cmp.Or(o.MaxBackoff, max(time.Second, o.MinBackoff))

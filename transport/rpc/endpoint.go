@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -12,8 +11,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/groupname"
 	"github.com/coterie-go/coterie/internal/notice"
-	"github.com/coterie-go/coterie/internal/wire"
-	"github.com/coterie-go/coterie/transport"
 )
 
 // endpointFormat is the first byte of every payload of an Endpoint: then come the kind and the body of a frame.
@@ -23,23 +20,23 @@ const endpointFormat = 1
 // calls. The outgoing calls come from the Clients that have the Endpoint in their config, one for each peer. Semantics
 // define the effect of lost and repeated messages: a repeated or late request is not executed again, unless the call is
 // AtLeastOnce. Every method is safe for concurrent use.
+//
+// An Endpoint keeps only as many bytes in flight to a peer as the link carries in about 250 ms, and at least 256 KiB. Further
+// calls wait. So a bulk load leaves room for the heartbeats of other protocols on the same transport.
 type Endpoint struct {
 	transport coterie.Transport
 	server    *Server
 	malformed atomic.Uint64
+	next      atomic.Uint64    // the id of the last outgoing call, below inquiryBit
 	prefix    groupname.Prefix // the prefix of ServerConfig.Group
 	warned    notice.Limiter
 
-	mu      sync.Mutex // guards the fields below
-	next    uint64
+	mu      sync.Mutex               // guards the fields below
+	swept   time.Time                // when the unused flows were last dropped
 	calls   map[uint64]*datagramCall // the calls that the clients wait for
+	flows   map[coterie.NodeID]*flow // to the peers that were called lately
 	running map[remoteCall]*call     // the calls that the server runs
 	closed  bool
-}
-
-type datagramCall struct {
-	to coterie.NodeID
-	w  *waiter
 }
 
 // remoteCall names a call of another node.
@@ -51,9 +48,10 @@ type remoteCall struct {
 // NewEndpoint takes over a transport: it sets its handler. The server may be nil on a node that only makes calls.
 func NewEndpoint(t coterie.Transport, s *Server) *Endpoint {
 	e := &Endpoint{
-		transport: t, server: s, next: rand.Uint64() >> 1, // random, to differ from the numbers of an earlier incarnation
-		calls: make(map[uint64]*datagramCall), running: make(map[remoteCall]*call),
+		transport: t, server: s,
+		calls: make(map[uint64]*datagramCall), flows: make(map[coterie.NodeID]*flow), running: make(map[remoteCall]*call),
 	}
+	e.next.Store(rand.Uint64() >> 3) // random, to differ from the numbers of an earlier incarnation
 	if s != nil {
 		e.prefix = groupname.PrefixOf(s.cfg.Group)
 		s.mu.Lock()
@@ -73,13 +71,14 @@ func (e *Endpoint) Close() error {
 	e.transport.Receive(nil)
 	e.mu.Lock()
 	e.closed = true
-	calls := e.calls
-	e.calls = nil
-	e.mu.Unlock()
-	for _, each := range calls {
-		each.w.err = fmt.Errorf("rpc: endpoint: %w (%w)", coterie.ErrClosed, coterie.ErrUnknownOutcome)
-		each.w.done <- struct{}{}
+	for _, c := range e.calls {
+		err := fmt.Errorf("rpc: endpoint: %w", coterie.ErrClosed)
+		if !c.sent.IsZero() {
+			err = fmt.Errorf("%w (%w)", err, coterie.ErrUnknownOutcome)
+		}
+		e.finish(c, err)
 	}
+	e.mu.Unlock()
 	e.cancelRunning()
 	if e.server != nil {
 		e.server.mu.Lock()
@@ -145,7 +144,7 @@ func (e *Endpoint) request(from coterie.NodeID, body []byte) error {
 		return nil
 	}
 	if q.window > 0 {
-		_ = e.send(from, &response{id: q.id, err: rejection(UnknownMethod, "an Endpoint carries no streams")})
+		_ = e.send(from, e.answerProbe(from, q.id))
 		return nil
 	}
 	c, failure := e.server.newCall(&q, e, time.Now())
@@ -169,6 +168,16 @@ func (e *Endpoint) request(from coterie.NodeID, body []byte) error {
 	return nil
 }
 
+// answerProbe rejects a request for a stream, unless it is an inquiry about a call that is running. See encodeProbe.
+func (e *Endpoint) answerProbe(from coterie.NodeID, id uint64) *response {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if id&inquiryBit != 0 && e.running[remoteCall{from, id &^ inquiryBit}] != nil {
+		return &response{id: id}
+	}
+	return &response{id: id, err: rejection(UnknownMethod, "an Endpoint carries no streams")}
+}
+
 func (e *Endpoint) quiet(c *call) {
 	e.mu.Lock()
 	delete(e.running, remoteCall{c.peer, c.id})
@@ -177,6 +186,10 @@ func (e *Endpoint) quiet(c *call) {
 
 func (e *Endpoint) answer(c *call, buf []byte, failure *Error, payload []byte) []byte {
 	e.quiet(c)
+	// The client of a slow link may still wait. It must try again, and not take the result of a handler that was cut short.
+	if c.tag == (tag{}) && !c.deadline.IsZero() && !time.Now().Before(c.deadline) {
+		failure = toError(context.DeadlineExceeded)
+	}
 	p := response{id: c.id, err: failure, payload: payload}
 	if failure != nil {
 		p.payload = nil
@@ -195,100 +208,4 @@ func (e *Endpoint) begin(kind byte, size int) []byte {
 func (e *Endpoint) send(to coterie.NodeID, p *response) error {
 	b := e.begin(kindResponse, 32+len(p.payload))
 	return e.transport.Send(to, append(p.appendHead(b), p.payload...))
-}
-
-func (e *Endpoint) response(from coterie.NodeID, body []byte) error {
-	var p response
-	if err := p.decode(body); err != nil {
-		return err
-	}
-	e.mu.Lock()
-	each := e.calls[p.id]
-	if each == nil || each.to != from {
-		e.mu.Unlock()
-		return nil // given up, or answered before
-	}
-	delete(e.calls, p.id)
-	e.mu.Unlock()
-	each.w.reply = p
-	each.w.done <- struct{}{}
-	return nil
-}
-
-// endpointLink carries a client's calls over an Endpoint.
-type endpointLink struct {
-	core  *clientCore
-	on    *Endpoint
-	to    coterie.NodeID
-	under atomic.Int64 // calls in flight
-}
-
-func newEndpointLink(c *clientCore) *endpointLink {
-	return &endpointLink{core: c, on: c.cfg.Endpoint, to: c.cfg.Peer}
-}
-
-func (l *endpointLink) close() { l.core.cancel() }
-
-func (l *endpointLink) call(tryCtx, callCtx context.Context, q *request) ([]byte, error) {
-	e := l.on
-	defer l.under.Add(-1)
-	if n := l.under.Add(1); n > int64(l.core.cfg.MaxCalls) {
-		return nil, fmt.Errorf("rpc: %d calls in progress: %w", n-1, coterie.ErrOverloaded)
-	}
-	w := &waiter{done: make(chan struct{}, 1)}
-	e.mu.Lock()
-	if l.core.ctx.Err() != nil {
-		e.mu.Unlock()
-		return nil, fmt.Errorf("rpc: client: %w", coterie.ErrClosed)
-	}
-	if e.closed {
-		e.mu.Unlock()
-		return nil, fmt.Errorf("rpc: endpoint: %w", coterie.ErrClosed)
-	}
-	e.next++
-	q.id = e.next
-	e.calls[q.id] = &datagramCall{to: l.to, w: w}
-	e.mu.Unlock()
-	if deadline, ok := callCtx.Deadline(); ok {
-		q.timeout = uint64(max(time.Until(deadline)/time.Microsecond, 1))
-	}
-	b := e.begin(kindRequest, 64+len(q.method)+len(q.payload))
-	if err := e.transport.Send(l.to, append(q.appendHead(b), q.payload...)); err != nil {
-		e.forget(q.id)
-		if errors.Is(err, transport.ErrTooLarge) {
-			return nil, fmt.Errorf("%w: %w", ErrTooLarge, err) // no other try would fare better
-		}
-		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
-	}
-	var err error
-	select {
-	case <-w.done:
-		if w.err != nil {
-			return nil, w.err
-		}
-		if w.reply.err != nil {
-			return nil, w.reply.err
-		}
-		return w.reply.payload, nil
-	case <-l.core.ctx.Done():
-		err = fmt.Errorf("rpc: client: %w (%w)", coterie.ErrClosed, coterie.ErrUnknownOutcome)
-	case <-tryCtx.Done():
-		err = fmt.Errorf("rpc: call %s: %w (%w)", q.method, tryCtx.Err(), coterie.ErrUnknownOutcome)
-	}
-	e.forget(q.id)
-	if callCtx.Err() != nil || l.core.ctx.Err() != nil {
-		l.cancel(q)
-	}
-	return nil, err
-}
-
-// cancel tells the server that the caller has given up a call.
-func (l *endpointLink) cancel(q *request) {
-	_ = l.on.transport.Send(l.to, wire.AppendUvarint(l.on.begin(kindCancel, 16), q.id))
-}
-
-func (e *Endpoint) forget(id uint64) {
-	e.mu.Lock()
-	delete(e.calls, id)
-	e.mu.Unlock()
 }

@@ -191,6 +191,11 @@ var errTryTimeout = fmt.Errorf("rpc: no response within Options.TryTimeout: %w",
 // tryFor makes a try within TryTimeout. If the call is hedged, it makes further tries in parallel and returns their
 // number.
 func (c *Client) tryFor(ctx context.Context, m *clientMethod, q *request, tries int) (response []byte, hedges int, err error) {
+	if c.cfg.Endpoint != nil && c.options.MaxTries == 0 && c.options.Hedge == 0 {
+		q.tryTimeout = c.options.TryTimeout
+		response, err = c.link.call(ctx, ctx, q)
+		return response, 0, err
+	}
 	tryCtx := ctx
 	if c.options.TryTimeout > 0 {
 		var cancel context.CancelFunc

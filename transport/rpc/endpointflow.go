@@ -1,0 +1,257 @@
+package rpc
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/resend"
+)
+
+// The outgoing calls of an Endpoint pass these states:
+//
+//  1. The request waits for room in the window to its peer.
+//  2. It is in flight. After Options.TryTimeout the call probes the peer.
+//  3. The peer has responded to a later message, so the request is lost, or its handler is slow. The try ends. But before a
+//     long request of a session is sent again, an inquiry asks the server whether the handler is running.
+
+const (
+	// queueDelay is a quarter of the default election timeout of the protocols that may share the transport.
+	queueDelay = 250 * time.Millisecond
+	// leastProbeInterval spaces the probes of many overdue calls to one peer.
+	leastProbeInterval = 10 * time.Millisecond
+	// flowLifetime is how long an Endpoint keeps its measurements of a peer that gets no calls.
+	flowLifetime = time.Minute
+	// longRequest is the size in bytes from which a copy costs clearly more than an inquiry.
+	longRequest = 512
+	// inquiryBit marks the id of an inquiry. The other bits are the id of the call.
+	inquiryBit = 1 << 62
+)
+
+// flow is the state of the link to one peer.
+type flow struct {
+	*resend.Link
+	calls int       // in Endpoint.calls
+	used  time.Time // when the last call began
+}
+
+func newLink() *resend.Link { return resend.NewLink(leastProbeInterval, queueDelay) }
+
+// datagramCall is one try of an outgoing call. Endpoint.mu guards the fields from flow on.
+type datagramCall struct {
+	id         uint64
+	to         coterie.NodeID
+	payload    []byte
+	tagged     bool          // the server deduplicates the call
+	cutShort   bool          // the server ends the handler after tryTimeout
+	tryTimeout time.Duration // see request.tryTimeout
+	done       chan struct{} // has capacity 1; signals that reply or err is set
+
+	flow    *flow
+	sent    time.Time // zero while the request waits
+	overdue bool      // tryTimeout has passed since then
+	reply   response
+	err     error
+}
+
+// interval is the time between two checks. A call without a timeout may need probes too, to find room in the window.
+func (c *datagramCall) interval() time.Duration { return cmp.Or(c.tryTimeout, datagramTimeout) }
+
+// outgoing is a payload that must be sent after Endpoint.mu is released, because a transport may call a handler at once.
+type outgoing struct {
+	payload []byte
+	call    *datagramCall // nil for a probe or an inquiry
+}
+
+// start registers a call, and sends its request if the window has room.
+func (e *Endpoint) start(c *datagramCall) error {
+	now := time.Now()
+	e.mu.Lock()
+	if e.closed {
+		e.mu.Unlock()
+		return fmt.Errorf("rpc: endpoint: %w", coterie.ErrClosed)
+	}
+	c.flow = e.flowTo(now, c.to)
+	c.flow.calls++
+	e.calls[c.id] = c
+	var room [1]outgoing
+	out := c.offer(now, room[:0])
+	if len(out) == 0 {
+		out = e.probe(now, c.flow, out)
+	}
+	e.mu.Unlock()
+	e.transmit(c.to, out)
+	return nil
+}
+
+func (e *Endpoint) flowTo(now time.Time, peer coterie.NodeID) *flow {
+	f := e.flows[peer]
+	if f == nil {
+		if now.Sub(e.swept) > flowLifetime {
+			e.swept = now
+			maps.DeleteFunc(e.flows, func(_ coterie.NodeID, f *flow) bool { return f.calls == 0 && now.Sub(f.used) > flowLifetime })
+		}
+		f = &flow{Link: newLink()}
+		e.flows[peer] = f
+	}
+	f.used = now
+	return f
+}
+
+func (c *datagramCall) offer(now time.Time, out []outgoing) []outgoing {
+	if !c.flow.Offer(now, c.id, len(c.payload)) {
+		return out
+	}
+	c.sent = now
+	return append(out, outgoing{c.payload, c})
+}
+
+func (e *Endpoint) probe(now time.Time, f *flow, out []outgoing) []outgoing {
+	id, due := f.Probe(now)
+	if !due {
+		return out
+	}
+	return append(out, outgoing{payload: e.encodeProbe(id)})
+}
+
+// encodeProbe encodes a probe or an inquiry as a request for a stream. Every release responds to that at once, without a handler.
+func (e *Endpoint) encodeProbe(id uint64) []byte {
+	q := request{id: id, window: 1}
+	return q.appendHead(e.begin(kindRequest, 16))
+}
+
+func (e *Endpoint) transmit(to coterie.NodeID, out []outgoing) {
+	for _, o := range out {
+		if err := e.transport.Send(to, o.payload); err != nil {
+			e.rejected(to, o.call, sendError(err))
+		}
+	}
+}
+
+// rejected ends a call whose request the transport has rejected. For a rejected probe, c is nil. No response can then make room
+// in the window, so the waiting calls end, and the flow begins again.
+func (e *Endpoint) rejected(to coterie.NodeID, c *datagramCall, err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if c != nil {
+		e.finish(c, err)
+		return
+	}
+	for _, c := range e.calls {
+		if c.to == to && c.sent.IsZero() {
+			e.finish(c, err)
+		}
+	}
+	if f := e.flows[to]; f != nil {
+		f.Link = newLink()
+	}
+}
+
+// check looks for the loss of a request that has no response yet. It returns the time until the next check.
+func (e *Endpoint) check(c *datagramCall) time.Duration {
+	now, next := time.Now(), c.interval()
+	var out []outgoing
+	e.mu.Lock()
+	switch age := now.Sub(c.sent); {
+	case c.sent.IsZero():
+		out = e.probe(now, c.flow, out)
+	case c.tryTimeout == 0:
+	case age < c.tryTimeout:
+		next = c.tryTimeout - age
+	case c.flow.InFlight(c.id):
+		c.overdue = true
+		out = e.probe(now, c.flow, out)
+	default:
+		c.overdue = true
+		out = e.overtaken(c, out)
+	}
+	e.mu.Unlock()
+	e.transmit(c.to, out)
+	return next
+}
+
+// overtaken handles an overdue request that has left the link.
+func (e *Endpoint) overtaken(c *datagramCall, out []outgoing) []outgoing {
+	if c.tagged && len(c.payload) >= longRequest {
+		return append(out, outgoing{payload: e.encodeProbe(c.id | inquiryBit)})
+	}
+	e.finish(c, errTryTimeout)
+	return out
+}
+
+func (e *Endpoint) response(from coterie.NodeID, body []byte) error {
+	var p response
+	if err := p.decode(body); err != nil {
+		return err
+	}
+	now := time.Now()
+	e.mu.Lock()
+	e.deliver(now, from, &p)
+	var out []outgoing
+	if f := e.flows[from]; f != nil {
+		f.Responded(now, p.id)
+		out = e.proceed(now, f)
+	}
+	e.mu.Unlock()
+	e.transmit(from, out)
+	return nil
+}
+
+// deliver ends the call that a response is for, unless the call was given up or answered before.
+func (e *Endpoint) deliver(now time.Time, from coterie.NodeID, p *response) {
+	c := e.calls[p.id&^inquiryBit]
+	switch {
+	case c == nil || c.to != from:
+	case p.id&inquiryBit != 0:
+		if running := p.err == nil; !running {
+			e.finish(c, errTryTimeout)
+		}
+	case c.cutShort && p.err != nil && p.err.Code == DeadlineExceeded && now.Sub(c.sent) >= c.tryTimeout.Truncate(time.Microsecond):
+		e.finish(c, errTryTimeout)
+	default:
+		c.reply = *p
+		e.finish(c, nil)
+	}
+}
+
+// proceed returns the messages that a response has made due.
+func (e *Endpoint) proceed(now time.Time, f *flow) (out []outgoing) {
+	for id := range f.Due() {
+		switch c := e.calls[id]; {
+		case c == nil:
+		case c.sent.IsZero():
+			out = c.offer(now, out)
+		case c.overdue:
+			out = e.overtaken(c, out)
+		}
+	}
+	return e.probe(now, f, out)
+}
+
+// finish wakes the caller, unless the try is over. The caller holds e.mu.
+func (e *Endpoint) finish(c *datagramCall, err error) {
+	if e.remove(c) {
+		c.err = err
+		c.done <- struct{}{}
+	}
+}
+
+// forget ends a try whose caller has stopped waiting. It reports whether the request was sent.
+func (e *Endpoint) forget(c *datagramCall) (sent bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.remove(c)
+	return !c.sent.IsZero()
+}
+
+func (e *Endpoint) remove(c *datagramCall) (found bool) {
+	if e.calls[c.id] == nil {
+		return false
+	}
+	delete(e.calls, c.id)
+	c.flow.Withdraw(c.id)
+	c.flow.calls--
+	return true
+}
