@@ -41,7 +41,10 @@ type ClientConfig struct {
 	// calls with their own contexts.
 	Token func(ctx context.Context) (string, error)
 
-	TryTimeout time.Duration // the timeout of one attempt, after which the next replica is tried; default 2 s
+	// TryTimeout is how long a replica may be silent before the next replica is tried; default 2 s. An attempt may take longer
+	// while the replica responds to health probes: 1 s more for each 32 KiB in flight, and up to 16 times as long after timeouts.
+	// So the Client does not repeat a request that waits on a saturated link.
+	TryTimeout time.Duration
 }
 
 // Client is a client for a remote cluster, and implements [Replica]. It finds the leader, follows leader changes, and retries
@@ -55,9 +58,10 @@ type Client struct {
 	once   *Proposer
 	closed atomic.Bool
 
-	mu     sync.Mutex                // guards the fields below
-	target coterie.NodeID            // the leader, as far as is known
-	probes map[coterie.NodeID]*probe // one probe for each replica at which reads wait
+	mu     sync.Mutex          // guards the fields below
+	target coterie.NodeID      // the leader, as far as is known
+	probes map[probeKey]*probe // the probes of the replicas at which calls wait
+	load   load
 }
 
 // errUnreachable is a connection that was not made, or a replica that is closed: nothing was done.
@@ -89,7 +93,7 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 		}}
 	}
 	c.target = c.nodes[0]
-	c.probes = make(map[coterie.NodeID]*probe)
+	c.probes = make(map[probeKey]*probe)
 	err := retry(ctx, func() error {
 		_, err := c.call(ctx, ask{verb: verbStatus})
 		return err
@@ -188,12 +192,8 @@ func (c *Client) call(ctx context.Context, a ask) ([]byte, error) {
 	c.mu.Lock()
 	target := c.target
 	c.mu.Unlock()
-	send := c.ask
-	if a.probed {
-		send = c.askProbed
-	}
 	for hop := 0; ; hop++ {
-		b, err := send(ctx, target, a)
+		b, err := c.attempt(ctx, target, a)
 		if c.unlisted(err) {
 			if fb, failure := c.askForward(ctx, target, a); !errors.Is(failure, rpc.ErrUnknownMethod) { // else an earlier release
 				b = fb
@@ -232,7 +232,7 @@ func (c *Client) askForward(ctx context.Context, node coterie.NodeID, a ask) ([]
 		return nil, rpc.ErrUnknownMethod
 	}
 	a.forward = true
-	return c.ask(ctx, node, a)
+	return c.attempt(ctx, node, a)
 }
 
 // next returns the node to ask after this error. That is the leader if the error names it, and the next node if the
@@ -248,7 +248,11 @@ func (c *Client) next(asked coterie.NodeID, err error) coterie.NodeID {
 	default:
 		return asked
 	}
-	return c.nodes[(slices.Index(c.nodes, asked)+1)%len(c.nodes)]
+	return c.after(asked)
+}
+
+func (c *Client) after(node coterie.NodeID) coterie.NodeID {
+	return c.nodes[(slices.Index(c.nodes, node)+1)%len(c.nodes)]
 }
 
 // unanswered reports whether the asked node gave no clear response.
@@ -277,9 +281,9 @@ type ask struct {
 	id   uint64 // the session to end
 	body []byte
 
-	timeout time.Duration // how long the replica can wait before it answers
+	timeout time.Duration // how much longer than ClientConfig.TryTimeout the response may take
 	forward bool          // a follower may pass the request on to its leader
-	probed  bool          // the wait ends when the replica fails its probe
+	probed  bool          // the read waits by design, until the replica fails its probe
 }
 
 // ask makes one request to one node.
@@ -307,98 +311,4 @@ func (c *Client) token(ctx context.Context) (string, error) {
 		err = fmt.Errorf("%w: %s", coterie.ErrOverloaded, err.Error())
 	}
 	return token, err
-}
-
-// errHung ends the waiting reads at a replica that has failed its probe.
-var errHung = fmt.Errorf("%w: no response to a health probe", errUnreachable)
-
-// probe checks one replica for all reads of a Client that wait there. Such a read cannot tell a hung replica from a
-// quiet one. The first read starts the probe, and the last read stops it.
-type probe struct {
-	alive   context.Context // ends when the replica has failed, or the last read has left
-	end     context.CancelFunc
-	done    chan struct{}            // closed when the goroutine has ended
-	waiting map[context.Context]bool // the reads; guarded by Client.mu
-}
-
-// askProbed is ask for a read that waits. It gives up when the node fails its probe.
-func (c *Client) askProbed(ctx context.Context, node coterie.NodeID, a ask) ([]byte, error) {
-	during, cancel := context.WithCancel(ctx)
-	defer cancel()
-	p := c.joinProbe(during, node)
-	defer c.leaveProbe(during, node, p)
-	defer context.AfterFunc(p.alive, cancel)()
-	response, err := c.ask(during, node, a)
-	if errors.Is(err, context.Canceled) && p.alive.Err() != nil && ctx.Err() == nil {
-		return nil, fmt.Errorf("consensus: %s is %w", node, errHung)
-	}
-	return response, err
-}
-
-func (c *Client) joinProbe(ctx context.Context, node coterie.NodeID) *probe {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	p := c.probes[node]
-	if p == nil || p.alive.Err() != nil {
-		p = &probe{done: make(chan struct{}), waiting: map[context.Context]bool{}}
-		p.alive, p.end = context.WithCancel(context.Background())
-		c.probes[node] = p
-		go c.runProbe(node, p, callopt.ProbeOf(ctx))
-	}
-	p.waiting[ctx] = true
-	return p
-}
-
-func (c *Client) leaveProbe(ctx context.Context, node coterie.NodeID, p *probe) {
-	c.mu.Lock()
-	delete(p.waiting, ctx)
-	last := len(p.waiting) == 0
-	if last && c.probes[node] == p {
-		delete(c.probes, node)
-	}
-	c.mu.Unlock()
-	if last {
-		p.end()
-		<-p.done
-	}
-}
-
-// probeContext has the token of a read that still waits. The token of the first read may have ended.
-func (c *Client) probeContext(p *probe) context.Context {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for read := range p.waiting {
-		if token, set := callopt.TokenOf(read); set {
-			return callopt.WithToken(p.alive, token)
-		}
-		break
-	}
-	return p.alive
-}
-
-// runProbe asks the node until it fails. The pause and the wait for the response together take one TryTimeout.
-//
-// A read also finds a stuck disk or state machine. A status finds only a silent process, but needs no query: an invented
-// query could crash the user's state machine.
-func (c *Client) runProbe(node coterie.NodeID, p *probe, query []byte) {
-	defer close(p.done)
-	defer p.end()
-	a := ask{verb: verbStatus}
-	if query != nil {
-		a = ask{verb: verbRead, body: query}
-	}
-	pause := c.cfg.TryTimeout / 4
-	for {
-		select {
-		case <-time.After(pause):
-		case <-p.alive.Done():
-			return
-		}
-		limited, cancel := context.WithTimeout(c.probeContext(p), c.cfg.TryTimeout-pause)
-		_, err := c.ask(limited, node, a)
-		cancel()
-		if unanswered(err) {
-			return
-		}
-	}
 }

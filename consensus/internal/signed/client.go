@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -34,6 +35,7 @@ type ClientConfig struct {
 	Nodes []coterie.NodeID
 	Ask   func(ctx context.Context, to coterie.NodeID, signed []byte) (reply []byte, err error)
 	// TryTimeout is how long f+1 replicas are waited for before all are asked, and then all again. Default 2 s.
+	// While long requests are in flight, the wait lasts at least 4 s for each MiB that the client sends.
 	TryTimeout time.Duration
 	// Clock tells the wall time; default time.Now. Requests of a clock that is more than a minute ahead of the replicas'
 	// are rejected.
@@ -54,6 +56,7 @@ type Client struct {
 	directory directory        // has the same indexes as nodes
 	ask       func(ctx context.Context, to coterie.NodeID, signed []byte) ([]byte, error)
 	http      *http.Client // nil with Config.Ask
+	waiting   atomic.Int64 // the bytes of the calls in progress
 
 	mu     sync.Mutex  // guards the fields below
 	idle   []*identity // not used by a call now

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/coterie-go/coterie/internal/resend"
 )
 
 // poll is one call's asking of the servers.
@@ -102,6 +104,9 @@ func (c *Client) agree(ctx context.Context, cancel func(), signed []byte, first 
 	for k, faulty := 0, known.faulty(); k < n && (k <= faulty || p.dials()); k++ {
 		p.ask((first + k) % n)
 	}
+	c.waiting.Add(int64(len(signed)))
+	defer c.waiting.Add(-int64(len(signed)))
+	since := time.Now() // the start of this timeout
 	again := time.NewTimer(c.cfg.TryTimeout)
 	defer again.Stop()
 	failed := make([]bool, n)
@@ -124,6 +129,11 @@ func (c *Client) agree(ctx context.Context, cancel func(), signed []byte, first 
 			p.take(a, known)
 		case <-again.C:
 			again.Reset(c.cfg.TryTimeout)
+			// The requests may still be queued. Each further server would add a copy to the client's link, and to the log.
+			if queued := resend.DefaultTransfer(int(c.waiting.Load()) * (known.faulty() + 1)); time.Since(since) < queued {
+				continue
+			}
+			since = time.Now()
 			known, p.late = c.directory.census(), true
 			c.mu.Lock()
 			c.first = (first + 1) % n // others first, the next time
