@@ -13,6 +13,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
@@ -41,6 +42,9 @@ type NodeConfig struct {
 	TLS *transport.Identity
 	// MaxPayload is the longest message of the core, in bytes.
 	MaxPayload int
+	// ElectionTimeout is the silence after which the core suspects its leader. The node dials a peer again after four times as much
+	// silence on the connection, but after 4 s at the earliest and 15 s at the latest. Default 0, which gives 15 s.
+	ElectionTimeout time.Duration
 	// AcceptUnknown accepts nodes that are not among Peers, if their certificates prove their names. A cluster whose
 	// members change needs it: a node that is still unknown here may already lead.
 	AcceptUnknown bool
@@ -149,6 +153,7 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 		t, err := tcp.Start(tcp.Config{
 			ID: cfg.ID, Listen: cfg.listen(), Peers: peers, TLS: cfg.TLS, AcceptUnknown: cfg.AcceptUnknown, Log: cfg.Log,
 			MaxPayload: cfg.MaxPayload, QueueBytes: max(16<<20, 2*cfg.MaxPayload), Dial: places.dial,
+			DialledIdleTimeout: resend.ConnectionTimeout(cfg.ElectionTimeout),
 		})
 		if err != nil {
 			return d, own, err

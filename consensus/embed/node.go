@@ -19,6 +19,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/replication/sealed"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
@@ -220,7 +221,7 @@ func (n *Node) openNetwork(longest int) (p *port, err error) {
 	payload := max(8<<20, 2*longest+1<<20)
 	link, err := tcp.Start(tcp.Config{
 		ID: cfg.ID, Listener: p.peers, Dial: dialPeer, TLS: cfg.TLS, AcceptUnknown: cfg.Guard == nil, Log: cfg.Log,
-		MaxPayload: payload, QueueBytes: 2 * payload,
+		MaxPayload: payload, QueueBytes: 2 * payload, DialledIdleTimeout: resend.ConnectionTimeout(cfg.ElectionTimeout),
 	})
 	if err != nil {
 		return nil, err

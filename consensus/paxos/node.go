@@ -101,8 +101,9 @@ func (cfg Config) node() consensus.NodeConfig {
 	full := cfg.withDefaults()
 	return consensus.NodeConfig{
 		Protocol: "paxos", ID: cfg.ID, Driver: d, Dir: cfg.Dir, Peers: cfg.Voters, Listen: cfg.Listen, TLS: cfg.TLS, Log: cfg.Log,
-		MaxPayload:    max(8<<20, 2*max(full.MaxMessageBytes, full.MaxCommandBytes, full.SnapshotChunkBytes)+1<<20),
-		AcceptUnknown: true, Forward: true, Addresses: addressesIn, Departed: departedIn, Alone: !cfg.Join && len(cfg.Voters) == 1,
+		ElectionTimeout: full.ElectionTimeout,
+		MaxPayload:      max(8<<20, 2*max(full.MaxMessageBytes, full.MaxCommandBytes, full.SnapshotChunkBytes)+1<<20),
+		AcceptUnknown:   true, Forward: true, Addresses: addressesIn, Departed: departedIn, Alone: !cfg.Join && len(cfg.Voters) == 1,
 	}
 }
 

@@ -90,7 +90,7 @@ func (cfg Config) nodeConfig() consensus.NodeConfig {
 	d.SnapshotBytes, d.SnapshotEntries = -1, 0 // the Core decides when to take a snapshot
 	return consensus.NodeConfig{
 		Protocol: "pbft", ID: cfg.ID, Driver: d, Dir: cfg.Dir, Peers: cfg.Voters, Listen: cfg.Listen, TLS: cfg.TLS, Log: cfg.Log,
-		MaxPayload: maxPayload(cfg),
+		MaxPayload: maxPayload(cfg), ElectionTimeout: cfg.withDefaults().ViewTimeout,
 	}
 }
 

@@ -137,7 +137,7 @@ func (cfg Config) node() consensus.NodeConfig {
 	return consensus.NodeConfig{
 		Protocol: "raft", ID: cfg.ID, Driver: d, Dir: cfg.Dir, Peers: cfg.addresses(), Listen: cfg.Listen, TLS: cfg.TLS, Log: cfg.Log,
 		MaxPayload: maxPayload(&cfg), AcceptUnknown: true, Forward: true, Addresses: addressesIn, Departed: departedIn, Greets: true,
-		Alone: !cfg.Join && len(cfg.Voters) == 1 && len(cfg.Witnesses) == 0,
+		Alone: !cfg.Join && len(cfg.Voters) == 1 && len(cfg.Witnesses) == 0, ElectionTimeout: cfg.withDefaults().ElectionTimeout,
 	}
 }
 

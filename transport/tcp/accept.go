@@ -309,10 +309,10 @@ func (i *intake) Read(b []byte) (int, error) {
 	if latest := now.Add(timeout); latest.Sub(i.deadline) > timeout/16 {
 		i.deadline = latest
 		_ = i.in.raw.SetReadDeadline(latest)
-		if now.Sub(i.signed) > timeout/4 {
-			if err := i.sign(now, pong{}); err != nil {
-				return 0, err
-			}
+	}
+	if now.Sub(i.signed) > i.t.cfg.signInterval() {
+		if err := i.sign(now, pong{}); err != nil {
+			return 0, err
 		}
 	}
 	n, err := i.in.conn.Read(b)

@@ -50,6 +50,12 @@ type Config struct {
 	MinBackoff       time.Duration // the first pause between attempts to connect, doubling; default 20 ms
 	MaxBackoff       time.Duration // the longest; each is shortened at random by up to a half; default 1 s
 
+	// DialledIdleTimeout replaces IdleTimeout for the silence on a connection that this node has dialled. A short one lets the
+	// node dial again soon after a firewall has dropped the connection, or the peer has moved. It costs three pings in each timeout.
+	// A peer gets at least 3 s, because it responds once a second on a saturated link. A peer of release 4 or earlier responds less
+	// often, and gets IdleTimeout. Default IdleTimeout, which is also the most.
+	DialledIdleTimeout time.Duration
+
 	Listener net.Listener                                                // accepts peers instead of Listen; Close closes it
 	Dial     func(ctx context.Context, address string) (net.Conn, error) // default a net.Dialer over tcp
 	Log      *slog.Logger                                                // peers found, lost and rejected; default silent
@@ -72,6 +78,7 @@ func (c Config) withDefaults() Config {
 	c.MaxHandshakes = cmp.Or(c.MaxHandshakes, 128)
 	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, 5*time.Second)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, 15*time.Second)
+	c.DialledIdleTimeout = min(cmp.Or(c.DialledIdleTimeout, c.IdleTimeout), c.IdleTimeout)
 	c.MinBackoff = cmp.Or(c.MinBackoff, 20*time.Millisecond)
 	c.MaxBackoff = cmp.Or(c.MaxBackoff, max(time.Second, c.MinBackoff))
 	if c.Dial == nil {
@@ -84,6 +91,9 @@ func (c Config) withDefaults() Config {
 	c.TLS = cmp.Or(c.TLS, c.Identity)
 	return c
 }
+
+// signInterval is the longest time between two signs of life on an accepted connection, while data arrives.
+func (c *Config) signInterval() time.Duration { return min(c.IdleTimeout/4, time.Second) }
 
 // validate names every field that is wrong.
 func (c Config) validate() error {
@@ -119,6 +129,7 @@ func (c Config) validate() error {
 		{"MaxHandshakes", int64(c.MaxHandshakes)},
 		{"HandshakeTimeout", int64(c.HandshakeTimeout)},
 		{"IdleTimeout", int64(c.IdleTimeout)},
+		{"DialledIdleTimeout", int64(c.DialledIdleTimeout)},
 		{"MinBackoff", int64(c.MinBackoff)},
 	} {
 		v.Refuse(f.value < 0, "%s is negative", f.name)

@@ -36,9 +36,9 @@
 // messages. Without TLS the checksums protect against accidents only. If Config.Listener and Config.Dial bring their own TLS,
 // see Config.InsecureSkipNameCheck.
 //
-// Limits: MaxPayload bounds frames, MaxConns and MaxHandshakes bound connections, and HandshakeTimeout and IdleTimeout
-// bound time. A peer has one connection to a node, the newest. Refused connections and frames are counted ([Metrics])
-// and logged, and do not disturb other peers.
+// Limits: MaxPayload bounds frames, MaxConns and MaxHandshakes bound connections, and HandshakeTimeout, IdleTimeout
+// and DialledIdleTimeout bound time. A peer has one connection to a node, the newest. Rejected connections and frames are
+// counted ([Metrics]) and logged, and do not disturb other peers.
 //
 // A node connects to a peer when it has something to send, and sends on that connection only. The peer sends on a
 // connection of its own. One goroutine for each peer writes all queued messages at once, so that many messages share a

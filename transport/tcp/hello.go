@@ -3,6 +3,8 @@ package tcp
 import (
 	"fmt"
 	"io"
+	"math"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -61,13 +63,20 @@ func decodeWelcome(payload []byte) (welcome, error) {
 type pong struct {
 	maxPayload uint64 // Config.MaxPayload of the node that answers; 0 if it is not known
 	conflict   string // why the other process should not have the name that it has, or empty
+
+	// signInterval is Config.signInterval of the node that answers, in whole milliseconds. Releases 2 to 4 skip it, and send none.
+	signInterval time.Duration
 }
 
 func (p pong) frame() []byte {
 	if p == (pong{}) {
 		return frame.New(kindPong, nil)
 	}
-	return frame.New(kindPong, wire.AppendString(wire.AppendUvarint(nil, p.maxPayload), p.conflict))
+	b := wire.AppendString(wire.AppendUvarint(nil, p.maxPayload), p.conflict)
+	if p.signInterval > 0 {
+		b = wire.AppendUvarint(b, uint64(p.signInterval/time.Millisecond))
+	}
+	return frame.New(kindPong, b)
 }
 
 func decodePong(payload []byte) (p pong, err error) {
@@ -76,6 +85,9 @@ func decodePong(payload []byte) (p pong, err error) {
 	}
 	r := wire.NewReader(payload)
 	p = pong{maxPayload: r.Uvarint(), conflict: r.String()}
+	if r.Len() > 0 {
+		p.signInterval = time.Duration(min(r.Uvarint(), math.MaxInt32)) * time.Millisecond
+	}
 	if err := r.Err(); err != nil { // a later version may add to it
 		return pong{}, fmt.Errorf("pong: %w", err)
 	}

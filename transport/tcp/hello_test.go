@@ -5,6 +5,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/internal/frame"
@@ -20,7 +21,8 @@ func TestFrameGolden(t *testing.T) {
 		frame.New(kindData, nil),
 		frame.New(kindPing, nil),
 		pong{}.frame())
-	requireGolden(t, "process.hex", newPing(0x0102030405060708), pong{maxPayload: 8 << 20}.frame(), pong{8 << 20, "complaint"}.frame())
+	requireGolden(t, "process.hex", newPing(0x0102030405060708), pong{maxPayload: 8 << 20}.frame(), pong{maxPayload: 8 << 20, conflict: "complaint"}.frame())
+	requireGolden(t, "signs.hex", pong{maxPayload: 8 << 20, signInterval: time.Second}.frame())
 }
 
 func requireGolden(t *testing.T, name string, frames ...[]byte) {

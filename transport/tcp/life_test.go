@@ -237,24 +237,63 @@ func (p *pipes) slowly(rate int) func(context.Context, string) (net.Conn, error)
 // A large payload on a slow link takes longer than IdleTimeout, and the pings behind it wait as long. As it makes
 // progress the connection stays; were it given up, the next one would replace it, and cut the payload off.
 func TestSlowLinkIsNotTakenForDead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var p pipes
-		defer time.Sleep(time.Second) // until the link has seen that both ends are closed
-		b := p.start(t, Config{ID: "b", Peers: peers("a")})
-		defer b.Close()
-		a, err := Start(Config{ID: "a", Peers: peers("b"), Listener: p.listen("a:1"), Dial: p.slowly(50_000)})
-		require.NoError(t, err)
-		defer a.Close()
-		var largest atomic.Int64
-		b.Receive(func(_ coterie.NodeID, payload []byte) { largest.Store(max(largest.Load(), int64(len(payload)))) })
-		require.NoError(t, a.Send("b", make([]byte, 3<<20)))
-		for range 100 {
-			time.Sleep(time.Second)
+	for _, dialled := range []time.Duration{0, 4 * time.Second, time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			var p pipes
+			defer time.Sleep(time.Second) // until the link has seen that both ends are closed
+			b := p.start(t, Config{ID: "b", Peers: peers("a")})
+			defer b.Close()
+			a, err := Start(Config{ID: "a", Peers: peers("b"), Listener: p.listen("a:1"), Dial: p.slowly(50_000), DialledIdleTimeout: dialled})
+			require.NoError(t, err)
+			defer a.Close()
+			var largest atomic.Int64
+			b.Receive(func(_ coterie.NodeID, payload []byte) { largest.Store(max(largest.Load(), int64(len(payload)))) })
 			require.NoError(t, a.Send("b", []byte("heartbeat")))
-		}
-		require.Equal(t, int64(3<<20), largest.Load())
-		require.Zero(t, a.Metrics().Broken)
-	})
+			time.Sleep(time.Minute) // an idle connection stays too
+			require.NoError(t, a.Send("b", make([]byte, 3<<20)))
+			for range 100 {
+				time.Sleep(time.Second)
+				require.NoError(t, a.Send("b", []byte("heartbeat")))
+			}
+			require.Equal(t, int64(3<<20), largest.Load())
+			require.Zero(t, a.Metrics().Broken)
+		})
+	}
+}
+
+// The peer responds to the first ping, and then neither reads nor writes.
+func TestSilentDialledConnectionEndsEarlyOnlyIfThePeerSignsOften(t *testing.T) {
+	for name, c := range map[string]struct {
+		response    pong
+		least, most time.Duration
+	}{
+		"this release": {pong{maxPayload: 1 << 20, signInterval: time.Second}, 4 * time.Second, 4 * time.Second},
+		"release 4":    {pong{maxPayload: 1 << 20}, 15 * time.Second, 17 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var p pipes
+			l := p.listen("b:1")
+			a := p.start(t, Config{ID: "a", Peers: peers("b"), DialledIdleTimeout: 4 * time.Second})
+			defer a.Close()
+			require.NoError(t, a.Send("b", []byte("x")))
+			conn := acceptAs(t, l)
+			r := newReader(conn, 100)
+			for kind := kindData; kind != kindPing; {
+				var err error
+				kind, _, err = r.Next()
+				require.NoError(t, err)
+			}
+			_, err := conn.Write(c.response.frame())
+			require.NoError(t, err)
+			require.NoError(t, a.Send("b", make([]byte, 1<<20))) // the write blocks, so no further ping leaves
+			time.Sleep(c.least - 1)
+			synctest.Wait()
+			require.Zero(t, a.Metrics().Broken, name)
+			time.Sleep(c.most - c.least + 1)
+			synctest.Wait()
+			require.Equal(t, uint64(1), a.Metrics().Broken, name)
+		})
+	}
 }
 
 func TestRedialBacksOffWithJitter(t *testing.T) {

@@ -18,11 +18,12 @@ import (
 
 // outbound is a connection that this node made.
 type outbound struct {
-	raw    net.Conn
-	conn   net.Conn  // raw, or TLS over it
-	ends   time.Time // end of the peer's certificate; zero without TLS
-	reader *frame.Reader
-	silent atomic.Bool // a ping is not answered yet
+	raw     net.Conn
+	conn    net.Conn  // raw, or TLS over it
+	ends    time.Time // end of the peer's certificate; zero without TLS
+	reader  *frame.Reader
+	silent  atomic.Bool // a ping is not answered yet
+	watched atomic.Bool // listen sets the read deadline after each pong, so a ping must not move it
 }
 
 // connect returns a connection that the peer has accepted.
@@ -134,7 +135,7 @@ func (p *peer) exchange(ctx context.Context, out *outbound) error {
 func (p *peer) write(out *outbound, gone <-chan struct{}) error {
 	c, timeout := &p.t.counters, p.t.cfg.IdleTimeout
 	_ = out.raw.SetDeadline(time.Time{})
-	ticker := time.NewTicker(max(timeout/3, 1))
+	ticker := time.NewTicker(max(p.t.cfg.DialledIdleTimeout/3, 1))
 	defer ticker.Stop()
 	ready := make(chan struct{}) // stands for wake where there may be more to write
 	close(ready)
@@ -203,14 +204,21 @@ func (out *outbound) ask(ping []byte, timeout time.Duration) error {
 	if !out.silent.CompareAndSwap(false, true) {
 		return nil
 	}
-	_ = out.raw.SetReadDeadline(time.Now().Add(timeout))
+	if !out.watched.Load() {
+		_ = out.raw.SetReadDeadline(time.Now().Add(timeout))
+	}
 	_, err := out.writeAll(ping, timeout)
 	return err
 }
 
 // listen reads the responses to pings until there is an error: the connection's end, or a response that does not come.
+//
+// With a shorter Config.DialledIdleTimeout, the timeout runs from the last pong. It then also ends a write that is blocked, so that no
+// ping can leave. A healthy peer always has a reason for a pong: it gets either data or pings.
 func (p *peer) listen(out *outbound) error {
+	cfg := &p.t.cfg
 	out.reader.Limit = maxHello
+	var silence time.Duration // the longest time between two pongs; 0 until the peer has told its interval
 	for {
 		kind, payload, err := out.reader.Next()
 		if err != nil {
@@ -219,12 +227,20 @@ func (p *peer) listen(out *outbound) error {
 		if kind != kindPong {
 			return fmt.Errorf("%w: kind %d out of place", frame.ErrBad, kind)
 		}
-		_ = out.raw.SetReadDeadline(time.Time{})
-		out.silent.Store(false)
 		response, err := decodePong(payload)
 		if err != nil {
 			return err
 		}
+		if response.signInterval > 0 && cfg.DialledIdleTimeout < cfg.IdleTimeout {
+			silence = min(max(cfg.DialledIdleTimeout, 3*response.signInterval), cfg.IdleTimeout)
+			out.watched.Store(true)
+		}
+		var deadline time.Time
+		if silence > 0 {
+			deadline = time.Now().Add(silence)
+		}
+		_ = out.raw.SetReadDeadline(deadline)
+		out.silent.Store(false)
 		if response.maxPayload > 0 {
 			p.most.Store(response.maxPayload)
 		}
