@@ -5,13 +5,17 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/quorum"
+	"slices"
 )
 
 // sent records when the slots through last went out.
 type sent struct {
-	last uint64
-	at   instant
+	last  uint64
+	round uint64 // the round of the last Accept with these slots
+	at    instant
+	mark  resend.Mark
 }
 
 // leadership is phase 2 of a ballot. It proposes each slot once and in order, and chosen < next <= chosen + Alpha + 1.
@@ -22,6 +26,7 @@ type leadership struct {
 	inherited uint64            // the last slot of which anything was known when the leadership began
 	queue     []consensus.Entry // commands without a slot
 	sent      []sent            // the runs of slots that may have to be sent again, oldest first
+	window    resend.Window     // bounds the bytes of the slots that are proposed and not chosen
 	announced uint64            // the last chosen slot that all acceptors were told of
 
 	change    *change // nil unless a call of Reconfigure waits
@@ -39,6 +44,7 @@ func newLeadership(st *state) *leadership {
 		tracker:   tracker{state: st, ballot: st.candidacy.ballot, contact: part.NewContact(st.now, st.cfg.ElectionTimeout)},
 		next:      st.chosen + 1,
 		inherited: max(st.log.last(), st.candidacy.last, st.chosen),
+		window:    resend.Window{Delay: st.cfg.ElectionTimeout / 2},
 		unsettled: true, // the previous leader may have begun a change
 		beat:      true,
 		beatDue:   st.now,
@@ -154,24 +160,19 @@ func (l *leadership) stepDown() {
 // the record. It leaves before the record is durable here, because it promises nothing that rests on this node's disk.
 func (l *leadership) propose() {
 	l.answerReads()
+	l.forgetChosen()
 	first := l.next
 	l.fill()
 	if l.next > first || l.beat {
 		l.newRound()
 	}
-	for i := first; i < l.next; {
-		i = l.sendAccept(i, l.next-1)
-	}
+	bytes := l.sendAccepts(first, l.next-1)
 	if l.next > first {
 		// The leader's vote is a message to itself, which arrives after the sync. Suppose that a counted itself at once, got
 		// the vote of b, and lost power. Then a and c could complete phase 1 without hearing of the chosen value.
 		own := message{kind: kindAccepted, ballot: l.ballot, round: l.round, spans: []span{{first, l.next - 1}}}
 		l.state.net.send(l.state.cfg.ID, &own)
-		if n := len(l.sent); n > 0 && l.state.now-l.sent[n-1].at < l.state.cfg.HeartbeatInterval/8 {
-			l.sent[n-1].last = l.next - 1
-		} else {
-			l.sent = append(l.sent, sent{l.next - 1, l.state.now})
-		}
+		l.sent = append(l.sent, sent{last: l.next - 1, round: l.round, at: l.state.now, mark: l.window.Sent(l.state.time(), bytes)})
 		l.announced = l.state.chosen
 		l.beat = false
 	}
@@ -189,8 +190,9 @@ func (l *leadership) propose() {
 
 // fill gives slots to values, in order. It uses slots within Alpha of the last chosen slot for which phase 1 is done.
 // The values from phase 1 come first, with no-ops in their gaps. The waiting commands follow, and then no-ops up to the
-// beginning of a new configuration.
+// beginning of a new configuration. Commands also wait for room in the window, so that heartbeats pass a saturated link.
 func (l *leadership) fill() {
+	room := l.window.Room()
 	for {
 		limit := l.proposable()
 		switch {
@@ -205,9 +207,14 @@ func (l *leadership) fill() {
 			v.ballot = l.ballot
 			l.state.put(l.next, &v)
 			l.next++
+		case len(l.queue) > 0 && room <= 0:
+			return
 		case len(l.queue) > 0:
+			n := 0
 			// The limit holds for the last of these slots too, see proposable.
-			n := int(min(uint64(len(l.queue)), limit-l.next+1))
+			for ; n < len(l.queue) && l.next+uint64(n) <= limit && room > 0; n++ {
+				room -= len(l.queue[n].Command)
+			}
 			l.fillQueued(l.queue[:n])
 			l.unqueue(n)
 		case l.next <= l.fillTo():
@@ -260,13 +267,16 @@ func (l *leadership) unqueue(n int) {
 	l.queue = l.queue[n:]
 }
 
-// sendAccept sends phase 2a for a run of slots to all acceptors, as many as a message holds, and saves it. It returns the
-// next slot.
-func (l *leadership) sendAccept(first, last uint64) uint64 {
-	payload, next := l.encodeAccept(first, last)
-	l.state.save(payload[greeting.EnvelopeBytes:], next-1)
-	l.toPeers(payload)
-	return next
+// sendAccepts sends phase 2a for a run of slots to all acceptors, and saves it. It returns the bytes for each acceptor.
+func (l *leadership) sendAccepts(first, last uint64) (bytes int) {
+	for first <= last {
+		payload, next := l.encodeAccept(first, last)
+		l.state.save(payload[greeting.EnvelopeBytes:], next-1)
+		l.toPeers(payload)
+		bytes += len(payload)
+		first = next
+	}
+	return bytes
 }
 
 // encodeAccept encodes the values of a run of slots that this leader has proposed, as many as a message holds.
@@ -274,35 +284,53 @@ func (l *leadership) encodeAccept(first, last uint64) (payload []byte, next uint
 	return l.state.net.encodeRun(&l.state.log, kindAccept, l.ballot, first, last)
 }
 
-// resend repeats the proposals that some acceptor has not accepted for long. Lost votes are needed as long as a slot is
-// not chosen. The other nodes ask for chosen slots themselves.
-func (l *leadership) resend() {
+// forgetChosen takes the chosen runs out of the window.
+func (l *leadership) forgetChosen() {
 	n := 0
 	for n < len(l.sent) && l.sent[n].last <= l.state.chosen {
 		n++
 	}
-	l.sent = append(l.sent[:0], l.sent[n:]...)
-	limit := uint64(0)
-	for _, s := range l.sent {
-		if s.at <= l.state.now-2*l.state.cfg.HeartbeatInterval {
-			limit = s.last
+	if n > 0 {
+		l.window.Passed(l.state.time(), l.sent[n-1].mark)
+		l.sent = slices.Delete(l.sent, 0, n)
+	}
+}
+
+// resend repeats the proposals that were lost on the way to an acceptor, or whose votes were lost. Votes are needed as long as a
+// slot is not chosen. The other nodes ask for chosen slots themselves.
+func (l *leadership) resend() {
+	for _, p := range l.peers {
+		if p != l.self && p.round > p.resent {
+			l.resendTo(p, l.overtaken(p))
 		}
 	}
-	for i := l.state.chosen + 1; i <= limit; {
+}
+
+// overtaken returns the last slot that has left the link to an acceptor, because the acceptor has responded to a later round.
+// Heartbeats are such rounds, so a silent acceptor needs no timer. The age allows for a transport that reorders messages.
+func (l *leadership) overtaken(p *peer) (last uint64) {
+	for _, s := range l.sent {
+		if s.round >= p.round || s.at > l.state.now-2*l.state.cfg.HeartbeatInterval {
+			break
+		}
+		last = s.last
+	}
+	return last
+}
+
+// resendTo sends an acceptor the open slots through last that lack its vote.
+func (l *leadership) resendTo(p *peer, last uint64) {
+	for i := l.state.chosen + 1; i <= last; {
 		s, _ := l.state.log.at(i)
-		if s.state == chosen {
+		if s.state == chosen || s.votes&l.state.configAt(i).accepts.Set(p.id) != 0 {
 			i++
 			continue
 		}
-		payload, next := l.encodeAccept(i, l.state.log.runOf(i, limit))
-		conf := l.state.configAt(i)
-		for _, p := range l.peers {
-			if p != l.self && s.votes&conf.accepts.Set(p.id) == 0 {
-				l.state.metrics.Resent++
-				l.state.out.SendEarly(p.id, payload)
-			}
-		}
-		i = next
+		var payload []byte
+		payload, i = l.encodeAccept(i, l.state.log.runOf(i, last))
+		l.state.metrics.Resent++
+		l.state.out.SendEarly(p.id, payload)
+		p.resent = l.round
 	}
 }
 

@@ -29,8 +29,12 @@ func TestAcceptorsGetAgainOnlyTheSlotsThatLackTheirVotes(t *testing.T) {
 	n.submit("x", "y", "z")
 	n.echo("b", span{1, 1})
 	n.echo("c", span{2, 2})
-	n.after(2 * beatTime)
-	for id, want := range map[coterie.NodeID]string{"b": "yz", "c": "xz", "d": "xyz"} {
+	n.after(beatTime)
+	for _, id := range []coterie.NodeID{"b", "c", "d"} {
+		n.echo(id) // the response to a heartbeat shows that the Accept has left the link
+	}
+	n.after(beatTime)
+	for id, want := range map[coterie.NodeID]string{"b": "yz", "c": "xz", "d": "xyz", "e": ""} {
 		var got []byte
 		for _, m := range n.sentTo(id, kindAccept) {
 			for _, e := range m.entries {
@@ -43,6 +47,36 @@ func TestAcceptorsGetAgainOnlyTheSlotsThatLackTheirVotes(t *testing.T) {
 	n.echo("e", span{1, 3})
 	n.after(beatTime)
 	require.Empty(t, n.state.lead.sent, "the leader keeps no list of chosen slots")
+}
+
+func TestCopyOfAnAcceptNeedsNewEvidence(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.wins("b")
+	n.submit("x")
+	n.after(beatTime)
+	for _, responds := range []bool{true, false, false, true} {
+		if responds {
+			n.echo("b")
+		}
+		before := n.Metrics().Resent
+		n.after(beatTime)
+		require.Equal(t, responds, n.Metrics().Resent > before)
+	}
+}
+
+// On a saturated link the responses are to rounds that began more than a timeout ago.
+func TestLateResponsesKeepTheLeaderButGiveNoLease(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	ballot := n.wins("b")
+	round := n.state.lead.round
+	for range 3 * electionTime / beatTime {
+		n.after(beatTime)
+		n.receive("b", message{kind: kindAccepted, ballot: ballot, round: round})
+	}
+	require.NotNil(t, n.state.lead)
+	require.False(t, n.state.lead.contact.Leased(n.state.now, electionTime, 0))
+	n.after(electionTime)
+	require.Nil(t, n.state.lead)
 }
 
 func TestLeaderSendsHeartbeatsOnlyWhenTheyAreNeeded(t *testing.T) {

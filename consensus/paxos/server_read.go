@@ -113,9 +113,11 @@ func (f *forwardedReads) tick() {
 
 // peer is a leader's state for one member, itself included.
 type peer struct {
-	id    coterie.NodeID
-	round uint64 // the newest of the leader's rounds that the member has answered
-	knows uint64 // the member knows that all slots through this slot are chosen
+	id     coterie.NodeID
+	round  uint64  // the newest of the leader's rounds that the member has answered
+	resent uint64  // the round of the last repeated Accept; another copy needs a response to a later round
+	heard  instant // when the member last responded
+	knows  uint64  // the member knows that all slots through this slot are chosen
 }
 
 // tracker is a leader's contact with the members of the configurations in force.
@@ -214,6 +216,7 @@ func (t *tracker) hear(from coterie.NodeID, round, chosen uint64) bool {
 		return false
 	}
 	p.knows = max(p.knows, chosen)
+	p.heard = t.state.now
 	// A round that has not begun would confirm later reads in advance, and they could be stale; see leadership.read.
 	if round <= p.round || round > t.round {
 		return false
@@ -251,7 +254,32 @@ func (t *tracker) extend() {
 // lostQuorum reports whether the leader must resign.
 //
 // Suppose that the heartbeats of a arrive, but no response does. Then a commits nothing, and its heartbeats keep all others from leading.
-func (t *tracker) lostQuorum() bool { return t.state.now >= t.contact.Until }
+func (t *tracker) lostQuorum() bool {
+	if t.state.now < t.contact.Until {
+		return false
+	}
+	t.countLateResponses()
+	return t.state.now >= t.contact.Until
+}
+
+// countLateResponses keeps the leader's place for one timeout after the last responses of a quorum.
+// The responses may be to old rounds: on a saturated link they have waited in a queue. Such a response proves no lease.
+func (t *tracker) countLateResponses() {
+	if t.self != nil {
+		t.self.heard = t.state.now
+	}
+	heardAt := func(id coterie.NodeID) uint64 {
+		if p := t.find(id); p != nil {
+			return uint64(p.heard)
+		}
+		return 0
+	}
+	heard := t.state.now
+	for _, conf := range t.state.active() {
+		heard = min(heard, instant(conf.accepts.Committed(heardAt)))
+	}
+	t.contact.Until = max(t.contact.Until, heard+t.state.cfg.ElectionTimeout)
+}
 
 // leased reports whether no other node can lead yet: a phase 2 quorum has promised so, each for its own election timeout.
 //

@@ -46,6 +46,8 @@ func (e *env) start(origin time.Time) {
 // advanceClock never goes back. An earlier time would revive a lease that has ended, and allow a stale read.
 func (e *env) advanceClock(now time.Time) { e.now = max(e.now, now.Sub(e.origin)) }
 
+func (e *env) time() time.Time { return e.origin.Add(e.now) }
+
 func (e *env) reject(id uint64, err error) {
 	e.metrics.Rejected++
 	e.out.Emit(consensus.Rejected{ID: id, Err: err})

@@ -121,7 +121,7 @@ func (s *state) replayRecord(m *message) error {
 	return nil
 }
 
-// replayRun repeats the effect of acceptRun, sendAccept or handleChosen, and marks the slots that the message reports as chosen.
+// replayRun repeats the effect of acceptRun, sendAccepts or handleChosen, and marks the slots that the message reports as chosen.
 func (s *state) replayRun(m *message) {
 	last := m.last()
 	s.records.markSlots(last)
