@@ -58,6 +58,9 @@ func (c *Core) handleStatus(from int, s *status) {
 		return
 	}
 	p.executed, p.answered = s.executed, c.now
+	if !stuck {
+		p.busyUntil = time.Time{}
+	}
 	to := c.group.ids[from]
 	helper := s.helper == c.me
 	if s.view < c.view || s.view == c.view && !s.active {
@@ -101,8 +104,8 @@ func (c *Core) help(from int, s *status) {
 		c.out.Send(to, c.stable.proof.append([]byte{format, byte(kindStable)}))
 	}
 	for _, d := range s.missing {
-		if h := c.batches[d]; h != nil && h.pre.seq != 0 {
-			c.out.Send(to, c.prePrepare(h.pre, h.batch))
+		if h := c.batches[d]; h != nil && h.pre.seq != 0 && c.mayRepeat(from, h.bytes, time.Time{}) {
+			c.sendCopy(from, c.prePrepare(h.pre, h.batch))
 		}
 	}
 	start := c.state.seq - uint64(len(c.log)) // the log holds the batches after start
@@ -120,8 +123,8 @@ func (c *Core) help(from int, s *status) {
 		}
 		batches = append(batches, c.log[n].decided)
 	}
-	if len(batches) > 0 {
-		c.out.Send(to, appendDecided([]byte{format, byte(kindDecided)}, batches))
+	if len(batches) > 0 && c.mayRepeat(from, size, c.log[s.executed-start].at) {
+		c.sendCopy(from, appendDecided([]byte{format, byte(kindDecided)}, batches))
 	}
 }
 

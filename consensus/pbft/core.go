@@ -111,7 +111,8 @@ type held struct {
 // logged is an executed batch with the proof that it was committed.
 type logged struct {
 	decided
-	index uint64 // the log's last entry after this batch
+	index uint64    // the log's last entry after this batch
+	at    time.Time // when it was executed
 }
 
 // ownRequests holds the requests that this replica wants executed.
@@ -141,10 +142,12 @@ type outgoing struct {
 
 // peer is this replica's knowledge of another replica.
 type peer struct {
-	executed uint64 // the last executed batch, according to the peer's last status
-	answered time.Time
-	change   *viewChange // the peer's newest VIEW-CHANGE
-	lied     bool        // the peer sent a snapshot whose content differs from the attested content
+	executed  uint64 // the last executed batch, according to the peer's last status
+	answered  time.Time
+	heard     time.Time   // its last message
+	busyUntil time.Time   // until then the last long copy may be on the link to it, unless the peer makes progress
+	change    *viewChange // the peer's newest VIEW-CHANGE
+	lied      bool        // the peer sent a snapshot whose content differs from the attested content
 }
 
 // pool holds the requests of one replica that are not executed.
@@ -267,6 +270,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		return nil
 	}
 	c.watchMessage(m)
+	c.peers[i].heard = c.now
 	switch m.kind {
 	case kindRequest:
 		c.handleRequest(i, m.request)

@@ -45,6 +45,8 @@
 //   - A replica without a link to the primary commits within two timeouts, because its peers pass its requests on. It has two
 //     requests of up to Config.MaxBatchBytes in flight, so commands beyond that load wait longer.
 //   - A replica that sends but hears nobody slows the others for five timeouts at most.
+//   - A saturated link replaces no primary. While the primary's messages arrive, each timeout is 4 s longer for each MiB of
+//     waiting requests, by default up to 12 s. A faulty primary that keeps sending can use that time too.
 //
 // # Fault model
 //

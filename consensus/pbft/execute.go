@@ -105,7 +105,7 @@ func (c *Core) run(s *slot, b *batch) {
 	c.metrics.Executed++
 	c.change.attempts = 0
 	d := decided{b, s.decided}
-	c.log = append(c.log, logged{d, c.state.index})
+	c.log = append(c.log, logged{d, c.state.index, c.now})
 	if !s.durable {
 		if h := c.batches[b.digest]; h.pre.seq != 0 { // the batch is in a record already
 			c.lazy = append(c.lazy, s.decided.append([]byte{format, byte(kindCommitted)}))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -114,7 +115,8 @@ func (c *Core) sendOwn() {
 func (c *Core) sendRequest(payload []byte) {
 	switch primary := c.group.primary(c.view); {
 	case c.active && primary == c.me:
-	case c.active && c.now.Sub(c.peers[primary].answered) <= 2*c.cfg.StatusInterval:
+	case c.active && c.now.Sub(c.peers[primary].answered) <= 2*c.cfg.StatusInterval,
+		c.active && c.primaryIsHeard() && !resend.IsShort(len(payload)): // its status may wait behind a long batch
 		c.out.Send(c.group.ids[primary], payload)
 	default:
 		c.broadcastOthers(payload)
@@ -123,7 +125,7 @@ func (c *Core) sendRequest(payload []byte) {
 
 // resendOwn sends this replica's slow requests to all replicas, so that they watch the primary too (§4.1).
 func (c *Core) resendOwn() {
-	if len(c.own.sent) == 0 || c.now.Before(c.own.resendAt) {
+	if len(c.own.sent) == 0 || c.now.Before(c.allowForTransfer(c.own.resendAt)) {
 		return
 	}
 	c.own.resendAt = c.now.Add(c.cfg.ViewTimeout / 2)
@@ -183,9 +185,14 @@ func (c *Core) passOn() {
 	if !c.active || c.isPrimary() {
 		return
 	}
+	primary := c.group.primary(c.view)
 	for i := range c.pools {
-		if p := &c.pools[i]; i != c.me && !p.since.IsZero() && c.now.Sub(p.came) >= c.cfg.ViewTimeout/2 {
-			c.out.Send(c.group.ids[c.group.primary(c.view)], payloadOf(p.requests[p.num].raw))
+		p := &c.pools[i]
+		if i == c.me || p.since.IsZero() {
+			continue
+		}
+		if q := p.requests[p.num]; c.mayRepeat(primary, q.bytes, p.came) && c.now.Sub(p.came) >= c.cfg.ViewTimeout/2 {
+			c.sendCopy(primary, payloadOf(q.raw))
 		}
 	}
 }
@@ -464,8 +471,12 @@ func (c *Core) repeatVotes(s *slot, to int) {
 	switch {
 	case b == nil:
 		return
+	case c.isPrimary() && to < 0:
+		c.broadcast(c.prePrepare(s.pre, b))
 	case c.isPrimary():
-		send(c.prePrepare(s.pre, b))
+		if c.mayRepeat(to, c.cfg.MaxInflight*b.bytes, s.since) {
+			c.sendCopy(to, c.prePrepare(s.pre, b))
+		}
 	default:
 		v := c.signVote(kindPrepare, s.pre.view, s.pre.seq, s.pre.digest)
 		send(payloadOf(v.append(nil)))

@@ -44,7 +44,7 @@ func (c *Core) deadline() time.Time {
 	if first.IsZero() {
 		return first
 	}
-	return first.Add(c.timeout())
+	return c.allowForTransfer(first.Add(c.timeout()))
 }
 
 // restartTimers gives a new primary its time.
