@@ -27,7 +27,7 @@ func (c *Core) writeBack(now time.Time, op *operation) {
 
 // begin gives the operation a new round. Only answers to this round count.
 func (c *Core) begin(op *operation, responses quorum.System) {
-	delete(c.rounds, op.tally.Ballot())
+	c.endRound(op)
 	c.round++
 	op.tally, op.asked = quorum.NewTally(responses, c.round), 0
 	c.rounds[c.round] = op
@@ -47,11 +47,19 @@ func (c *Core) repeatRounds() {
 
 // end removes the operation.
 func (c *Core) end(op *operation) {
-	delete(c.rounds, op.tally.Ballot())
+	c.endRound(op)
 	delete(c.pending, op.id)
 }
 
-// ask sends the request of the current round to all servers that have not answered it. With Config.Hedge, the first
+// endRound stops asking. A server whose link was full for the whole round never gets the request.
+func (c *Core) endRound(op *operation) {
+	delete(c.rounds, op.tally.Ballot())
+	for _, id := range c.nodes {
+		c.links[id].Withdraw(op.tally.Ballot())
+	}
+}
+
+// ask offers the request of the current round to all servers that have not answered it. With Config.Hedge, the first
 // call asks only a quorum.
 func (c *Core) ask(now time.Time, op *operation) {
 	if c.cfg.Hedge > 0 && op.asked == 0 {
@@ -70,10 +78,37 @@ func (c *Core) ask(now time.Time, op *operation) {
 	c.resendAt(now.Add(c.cfg.Resend), op)
 }
 
-// request sends the request of the current round, unless the server may belong to another group.
+// request sends the request of the current round, unless a copy is in flight, or the server may belong to another group.
 func (c *Core) request(to coterie.NodeID, op *operation) {
-	if c.inGroup(to) {
+	if !c.inGroup(to) {
+		return
+	}
+	link := c.links[to]
+	if link.Offer(c.now, op.tally.Ballot(), len(op.request)) {
 		c.out.SendEarly(to, op.request)
+	}
+	switch id, due := link.Probe(c.now); {
+	case !due:
+	case (op.write || op.storing) && link.ServesAsProbe(op.tally.Ballot(), len(op.request)):
+		c.out.SendEarly(to, op.request)
+	default:
+		c.out.SendEarly(to, message{kind: msgQuery, round: id}.encode())
+	}
+}
+
+// responded sends a server the requests that its response has shown to be lost, or has made room for.
+func (c *Core) responded(from coterie.NodeID, round uint64) {
+	link := c.links[from]
+	if link == nil {
+		return
+	}
+	link.Responded(c.now, round)
+	for round := range link.Due() {
+		if op := c.rounds[round]; op != nil {
+			if _, answered := op.tally.Answered(from); !answered {
+				c.request(from, op)
+			}
+		}
 	}
 }
 
@@ -108,9 +143,9 @@ func (c *Core) demote(op *operation) {
 
 // resendAt records the time at which to ask again. The times may be out of order, because two intervals are in use.
 func (c *Core) resendAt(at time.Time, op *operation) {
-	c.resends = append(c.resends, resend{at, op.tally.Ballot()})
-	for i := len(c.resends) - 1; i > 0 && c.resends[i-1].at.After(at); i-- {
-		c.resends[i-1], c.resends[i] = c.resends[i], c.resends[i-1]
+	c.retries = append(c.retries, retry{at, op.tally.Ballot()})
+	for i := len(c.retries) - 1; i > 0 && c.retries[i-1].at.After(at); i-- {
+		c.retries[i-1], c.retries[i] = c.retries[i], c.retries[i-1]
 	}
 }
 

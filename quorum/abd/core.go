@@ -11,6 +11,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/enum"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/quorum"
 )
@@ -39,7 +40,7 @@ type Config struct {
 	// (quorum.Masking). Default 0.
 	Faulty int
 	Seed   uint64        // randomness, a new one for each incarnation; required by NewCore, Start generates one for 0
-	Resend time.Duration // silence after which a request is sent again; default 50 ms
+	Resend time.Duration // silence after which a server is probed, and gets a lost request again; default 50 ms
 	// Hedge first asks only a quorum of servers, beginning with this node. It asks the others if no quorum has answered
 	// after this time. This halves the messages, but adds a delay whenever a server of the first quorum is down.
 	// Servers that did not answer in time are asked last from then on. Default 0, which asks all servers at once.
@@ -141,12 +142,13 @@ type Core struct {
 	fencing   bool                        // this batch has begun an incarnation for one of them, but its messages still name the previous
 	now       time.Time
 
-	nonce   uint64                // the nonce in the timestamps of this incarnation
-	lastSeq uint64                // the greatest sequence number in those timestamps
-	round   uint64                // the newest round, unique among incarnations too
-	rounds  map[uint64]*operation // the operations in progress, by their current round
-	pending map[uint64]*operation // the same, by the id that the caller gave
-	resends []resend              // in order of time; entries of finished rounds are skipped
+	nonce   uint64                          // the nonce in the timestamps of this incarnation
+	lastSeq uint64                          // the greatest sequence number in those timestamps
+	round   uint64                          // the newest round, unique among incarnations too
+	rounds  map[uint64]*operation           // the operations in progress, by their current round
+	pending map[uint64]*operation           // the same, by the id that the caller gave
+	retries []retry                         // in order of time; entries of finished rounds are skipped
+	links   map[coterie.NodeID]*resend.Link // to each server; the id of a request is its round
 }
 
 // register is a register in the store of a server, or in a server's report.
@@ -173,10 +175,13 @@ type report struct {
 	register
 }
 
-type resend struct {
+type retry struct {
 	at    time.Time
 	round uint64
 }
+
+// queueDelay is how long requests may wait in the queue of a link. A response also waits for a sync, so this allows for slow disks.
+const queueDelay = 500 * time.Millisecond
 
 // NewCore returns a node with empty state; Replay restores the saved state.
 func NewCore(cfg Config) (*Core, error) {
@@ -185,14 +190,19 @@ func NewCore(cfg Config) (*Core, error) {
 		return nil, err
 	}
 	rng := rand.New(rand.NewPCG(cfg.Seed, 0x616264))
+	links := map[coterie.NodeID]*resend.Link{}
+	for _, id := range cfg.System.Nodes() {
+		links[id] = resend.NewLink(cfg.Resend, queueDelay)
+	}
 	return &Core{
 		cfg:             cfg,
+		links:           links,
 		nodes:           order(cfg.System.Nodes(), cfg.ID),
 		registers:       map[string]register{},
 		chance:          rng,
 		compactionScale: 1 - rng.Float64()/4,
 		nonce:           rng.Uint64(),
-		round:           rng.Uint64() >> 1, // far from the rounds of other incarnations, whose replies may still come
+		round:           rng.Uint64() >> 2, // far from the rounds of other incarnations, whose replies may still come
 		identity:        newIdentity(cfg),
 		listings:        map[coterie.NodeID]*listing{},
 		rounds:          map[uint64]*operation{},
@@ -269,8 +279,10 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		c.store(from, m)
 	case msgReport:
 		c.reported(now, from, m)
+		c.responded(from, m.round)
 	case msgStored:
 		c.stored(now, from, m)
+		c.responded(from, m.round)
 	case msgAskPage:
 		c.sendPage(from, m)
 	case msgPage:
@@ -286,9 +298,9 @@ func (c *Core) Tick(now time.Time) {
 		c.startGate()
 	}
 	c.askPages()
-	for len(c.resends) > 0 && !c.resends[0].at.After(now) {
-		round := c.resends[0].round
-		c.resends = c.resends[1:]
+	for len(c.retries) > 0 && !c.retries[0].at.After(now) {
+		round := c.retries[0].round
+		c.retries = c.retries[1:]
 		if op := c.rounds[round]; op != nil {
 			c.ask(now, op)
 		}
@@ -300,11 +312,11 @@ func (c *Core) Ready() coterie.Ready {
 	if !c.started.IsZero() {
 		c.flushGate()
 	}
-	for len(c.resends) > 0 && c.rounds[c.resends[0].round] == nil {
-		c.resends = c.resends[1:]
+	for len(c.retries) > 0 && c.rounds[c.retries[0].round] == nil {
+		c.retries = c.retries[1:]
 	}
-	if len(c.resends) > 0 {
-		c.out.Wake(c.resends[0].at)
+	if len(c.retries) > 0 {
+		c.out.Wake(c.retries[0].at)
 	}
 	if c.recovery != nil {
 		c.out.Wake(c.recovery.again)

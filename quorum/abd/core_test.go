@@ -212,7 +212,7 @@ func TestLostRequestsAreSentAgainToThoseWhoHaveNotAnswered(t *testing.T) {
 	require.Equal(t, start.Add(100*time.Millisecond), rd.Wake)
 	c.Cancel(1)
 	c.Ready()
-	require.Empty(t, c.resends, "nothing to wait for")
+	require.Empty(t, c.retries, "nothing to wait for")
 	require.Empty(t, c.pending)
 	require.Empty(t, c.rounds)
 }
@@ -238,13 +238,13 @@ func TestHedgingAsksAQuorumFirst(t *testing.T) {
 	require.NoError(t, c.Step(start, "b", message{kind: msgReport, round: c.round}.encode()))
 	require.Equal(t, start.Add(10*time.Millisecond), c.Ready().Wake)
 	c.Tick(start.Add(10 * time.Millisecond))
-	require.Equal(t, "ac", to(), "the others, and who has not answered")
+	require.Equal(t, "a", to(), "the others; the request to c is still in flight")
 	require.NoError(t, c.Read(start.Add(20*time.Millisecond), 2, "x"))
 	require.Equal(t, "ba", to(), "c was late and is asked last")
 	c.Tick(start.Add(30 * time.Millisecond))
-	require.Equal(t, "cba", to(), "nobody answered: all are asked")
-	for _, r := range c.resends {
-		require.False(t, r.at.Before(c.resends[0].at))
+	require.Equal(t, "c", to(), "nobody answered: all are asked")
+	for _, r := range c.retries {
+		require.False(t, r.at.Before(c.retries[0].at))
 	}
 }
 

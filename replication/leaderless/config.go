@@ -32,9 +32,9 @@ type Config struct {
 	// arguments.
 	Merge func(key string, a, b []byte) []byte
 
-	Timeout   time.Duration // ends an operation that gets no quorum; at most half of Grace; default 5 s
-	Resend    time.Duration // silence after which a request is sent again; default 100 ms
-	HintAfter time.Duration // silence after which a replica gets a hint instead; default 500 ms
+	Timeout   time.Duration // ends an operation that gets no quorum, beside its time in the queue of a busy link; at most half of Grace; default 5 s
+	Resend    time.Duration // silence after which a node is probed, and gets a lost request again; default 100 ms
+	HintAfter time.Duration // silence after which a replica gets a hint instead, plus the time to transfer large values; default 500 ms
 	HintTTL   time.Duration // age at which a hint expires; at most a quarter of Grace; default 3 h
 	SyncEvery time.Duration // between two anti-entropy rounds with one peer; default 30 s
 	// Grace is how long the tombstone of a deleted key is kept. A replica is rejected if no round of anti-entropy with

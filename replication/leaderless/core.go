@@ -7,6 +7,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/hashring"
+	"github.com/coterie-go/coterie/internal/resend"
 )
 
 // Events of a Core. Got and Done end operations; the other events report work that the node does by itself.
@@ -121,9 +122,11 @@ type peer struct {
 	ring               uint64 // hash of its placement
 	serving            bool
 	member             bool
-	echoed             time.Time // the newest reading of this node's clock that it has sent back
-	heardAt            time.Time // when that reading came back: the links then worked in both directions
-	limit              int       // bytes of a batch to it, unless one message is larger
+	echoed             time.Time    // the newest reading of this node's clock that it has sent back
+	heardAt            time.Time    // when that reading came back: the links then worked in both directions
+	limit              int          // bytes of a batch to it, unless one message is larger
+	link               *resend.Link // the requests to it, by the numbers of their operations; nil before the first request
+	progressAt         time.Time    // when it last responded to a request in flight
 
 	early, late []byte // this batch's messages to the peer
 	size        int    // the length of the longer of both in the batch before
@@ -303,7 +306,9 @@ func (c *Core) receive(p *peer, m *message) {
 	case msgSync:
 		c.onSync(p, m)
 	case msgGot, msgMinted, msgStored, msgNack:
+		c.noteResponse(p, m.op)
 		c.onResponse(p, m)
+		c.sendDue(p)
 	case msgSaved:
 		c.epochSaved = c.epochSaved || p.id == c.cfg.ID && m.epoch == c.meta.epoch
 	default: // Hello and Refused are dealt with before

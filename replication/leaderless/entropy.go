@@ -155,6 +155,8 @@ func (c *Core) onSync(p *peer, m *message) {
 		}
 		return
 	}
+	c.noteResponse(p, m.op)
+	defer c.sendDue(p)
 	o := c.ops.byNumber[m.op]
 	if o == nil || o.kind != opSync || o.peer != p {
 		return

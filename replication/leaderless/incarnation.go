@@ -62,6 +62,7 @@ func (c *Core) heard(p *peer, h *header) bool {
 	}
 	if h.start > p.start {
 		p.start, p.clock, p.mintLow, p.echoed, p.heardAt = h.start, 0, 0, time.Time{}, time.Time{}
+		p.link = nil // the new start drops the requests for the previous one
 		clear(p.minted)
 		if p.sync.exchange != nil { // it is not to be expected that the peer knows of it
 			c.endSync(p)

@@ -24,8 +24,10 @@ type op struct {
 	number  uint64 // counts the operations of this start
 	key     string
 	started time.Time
+	moved   time.Time // the start, or the last progress of a link on which its request was queued
 	over    bool
 	again   bool // it was asked for more than once
+	lost    bool // a node has passed over one of its requests
 	minting bool // it is in operations.minting
 
 	// Of a client's operation.
@@ -112,14 +114,18 @@ func (c *Core) nudge(p *peer) {
 }
 
 func (c *Core) overdue(o *op) {
-	waited := c.now.Sub(o.started)
+	waited, transfer := c.silence(o)
+	hintAfter := c.cfg.HintAfter
+	if !o.told {
+		hintAfter *= time.Duration(o.late + 1)
+	}
 	switch {
 	case o.kind > opDelete:
 		if waited >= c.cfg.Timeout {
 			c.giveUp(o)
 			return
 		}
-	case waited >= c.cfg.HintAfter && (o.told || waited >= time.Duration(o.late+1)*c.cfg.HintAfter):
+	case waited >= hintAfter && waited >= min(hintAfter+transfer, c.cfg.Timeout):
 		o.late++
 		c.passOver(o)
 	}
@@ -147,7 +153,7 @@ func (c *Core) giveUp(o *op) {
 	}
 }
 
-// ask sends the request to all nodes that have not answered it.
+// ask offers the request to all nodes that have not answered it.
 func (c *Core) ask(o *op) {
 	switch o.kind {
 	case opGet:
@@ -166,17 +172,16 @@ func (c *Core) ask(o *op) {
 			c.settle(o.hint)
 			return
 		}
-		o.changes = it.changes
 		c.sendItem(o, it, it.origins)
 	case opPush:
 		it := c.items[o.key]
 		if it == nil {
-			c.send(o.peer, &message{kind: msgStore, op: o.number, key: o.key, more: true}, true)
+			c.request(o.peer, &message{kind: msgStore, op: o.number, key: o.key, more: true}, true)
 			return
 		}
 		c.sendItem(o, it, nil)
 	case opSync:
-		c.send(o.peer, &message{kind: msgSync, op: o.number, value: o.value}, false)
+		c.request(o.peer, &message{kind: msgSync, op: o.number, value: o.value}, false)
 	}
 }
 
@@ -187,11 +192,14 @@ func (c *Core) sendItem(o *op, it *item, origins []origin) {
 	if it.deletedAt > 0 {
 		m.age = max(c.local()-it.deletedAt, 0)
 	}
+	if !c.request(o.peer, &m, false) {
+		return
+	}
+	o.changes = it.changes
 	if o.kind == opPush {
 		o.peer.sync.bytes += uint64(len(it.key) + len(it.set))
 		c.metrics.SyncBytes += uint64(len(it.key) + len(it.set))
 	}
-	c.send(o.peer, &m, false)
 }
 
 // store sends the set of a write.
@@ -228,5 +236,5 @@ func (c *Core) tellOrDo(p *peer, m *message, early bool) {
 		c.receive(p, m)
 		return
 	}
-	c.send(p, m, early)
+	c.request(p, m, early)
 }

@@ -39,7 +39,7 @@ func (s *operations) alloc(kind opKind, id uint64, key string, q Quorum) *op {
 // start gives an operation its number.
 func (s *operations) start(now time.Time, o *op) {
 	s.last++
-	o.number, o.started = s.last, now
+	o.number, o.started, o.moved = s.last, now, now
 	s.byNumber[o.number] = o
 }
 
@@ -70,6 +70,7 @@ func (s *operations) stopWaiting(o *op) {
 // close ends an operation.
 func (s *operations) close(o *op) {
 	o.over = true
+	o.withdraw()
 	delete(s.byNumber, o.number)
 	if !o.told && o.kind <= opDelete {
 		delete(s.byID, o.id)

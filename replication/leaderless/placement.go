@@ -127,6 +127,7 @@ func (c *Core) setMembers() {
 	for _, p := range c.peers {
 		if !p.member {
 			p.memberSince = 0
+			p.link = nil
 		}
 	}
 }
