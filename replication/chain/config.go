@@ -66,7 +66,7 @@ type Config struct {
 	Log   *slog.Logger // default silent
 }
 
-// maxMessageBytes is the approximate limit of an Update that repeats lost entries, or that begins with a batch.
+// maxMessageBytes is the approximate limit of a record or a response with a run of entries.
 const maxMessageBytes = 1 << 20
 
 // The bytes of a snapshot in one message. A long message holds up other messages on a slow link, but a node of release 1

@@ -153,7 +153,8 @@ func NewCore(cfg Config) (*Core, error) {
 	}
 	c := &Core{cfg: cfg, place: -1, joined: never, known: map[string]coterie.NodeID{}, identity: newIdentity(cfg)}
 	c.snapshots.spacing = cfg.spacing(limited)
-	c.requests.first, c.requests.unsent = 1, 1
+	c.batch = newBatch(&cfg)
+	c.requests = newRequests(&cfg)
 	c.lease.given = map[coterie.NodeID]time.Time{}
 	c.enter(cfg.View.clone())
 	c.regroup(false)
@@ -320,9 +321,10 @@ func (c *Core) Ready() coterie.Ready {
 	c.requests.flush(c)
 	if told {
 		c.batch.pace.Committed(c.now, c.committed)
+		c.batch.inflight.AckedThrough(c.now, c.committed)
 	}
 	again := false
-	if len(c.batch.entries) > 0 {
+	if c.batch.due() {
 		switch {
 		case !c.batch.pace.Gathers(c.now, told, c.batch.bytes):
 			c.appendBatch()

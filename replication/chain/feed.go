@@ -31,7 +31,7 @@ type repair struct {
 }
 
 const (
-	repairBytes  = 64 << 10 // the size of one Update; a longer Update would hold up other messages on a slow link
+	updateBytes  = 64 << 10 // the size of one Update; a longer Update would hold up other messages on a slow link
 	repairFlight = 1024     // Updates in flight, at most
 )
 
@@ -44,7 +44,9 @@ func (c *Core) heard(f *follower, m *message) {
 	if round.round == m.echo && m.echo > 0 {
 		f.trip = c.now.Sub(round.at)
 	} else {
-		round.committed = c.committed // a learner of release 1 does not say which beat it answers
+		// A learner of release 1 does not say which beat it answers.
+		round.committed = c.committed
+		round.matched = c.matched
 	}
 	if c.term.boot == 0 || m.term != c.term {
 		return // the follower has not heard of this term; the next Update, or the gap before it, will inform the follower
@@ -68,7 +70,8 @@ func (c *Core) heard(f *follower, m *message) {
 	switch {
 	case f.repair != nil:
 		f.repair.heard(c.now, m.seq, m.want)
-	case m.want, silent && m.seq < last:
+	// Entries from after the beat that the follower has answered may still be queued on the link.
+	case m.want, silent && m.seq < min(last, round.matched):
 		// A node of the chain has all committed entries, whether it knows or not. It thus has the entries before this
 		// node's history.
 		f.repair = &repair{
@@ -124,7 +127,7 @@ func (c *Core) feed(f *follower) {
 				f.repair, f.next, f.moved = nil, prev+1, c.now
 				return
 			}
-			r.ends = append(r.ends, prev+uint64(len(c.run(prev, c.matched, repairBytes))))
+			r.ends = append(r.ends, prev+uint64(len(c.run(prev, c.matched, updateBytes))))
 		}
 		c.sendRun(f, prev, r.ends[i])
 	}

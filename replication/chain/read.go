@@ -30,6 +30,7 @@ type sentAt struct {
 	round     uint64
 	at        time.Time
 	committed uint64 // by then
+	matched   uint64 // likewise
 }
 
 // enter gives up the leases held in the view before, and waits for the end of the leases granted to nodes that were
@@ -54,7 +55,7 @@ func (l *lease) ask(c *Core) {
 		return
 	}
 	l.round = max(l.round, c.boot<<32) + 1
-	l.sent[l.round%leaseRounds] = sentAt{l.round, c.now, c.committed}
+	l.sent[l.round%leaseRounds] = sentAt{l.round, c.now, c.committed, c.matched}
 	l.changed = true
 }
 

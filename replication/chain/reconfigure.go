@@ -84,7 +84,7 @@ func (c *Core) enter(v View) {
 	c.acks.enter(len(v.Chain))
 	c.contacts = make([]contact, len(v.Chain)+1)
 	c.lease.enter(c)
-	c.batch = batch{} // the commands are of an older term; this node sends its own again
+	c.batch = newBatch(&c.cfg) // the commands are of an older term; this node sends its own again
 	if c.fetch.from != c.predecessor() {
 		c.giveUp()
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/resend"
 )
 
 // requests are the proposals of this node that it has not seen committed. They are sent to the head, again and again if
@@ -14,10 +15,19 @@ type requests struct {
 	first    uint64    // the id of the oldest that is pending; of none, the next to be given
 	list     []request // from first on
 	unsent   uint64    // no id below it waits to be sent
+	fresh    uint64    // no id from here on was sent to this head
 	bytes    int
-	rejected uint64        // so many were
-	retryAt  time.Time     // when all is sent again; zero until the next beat has looked at the oldest
-	wait     time.Duration // between two repeats
+	rejected uint64 // so many were
+
+	inflight resend.Stream // the requests that were sent to the head
+	since    time.Time     // the last progress or repeat; zero until the next beat has looked at the oldest
+	repeats  int           // since the last progress
+	busyAt   time.Time     // the last commit while requests were pending
+	newest   uint64        // the highest id that has reached the history
+}
+
+func newRequests(cfg *Config) requests {
+	return requests{first: 1, unsent: 1, inflight: resend.NewStream(4*cfg.Heartbeat, cfg.Lease/2)}
 }
 
 type request struct {
@@ -35,7 +45,6 @@ func (r *requests) at(id uint64) *request {
 }
 
 const (
-	maxWaits      = 16      // times the first wait, at most, between two repeats
 	maxOpen       = 1 << 20 // proposals behind the oldest that is pending; the other nodes remember so many
 	firstRejected = 1 << 62 // the ids of proposals that were rejected, which take no place among the others
 )
@@ -90,7 +99,7 @@ func (r *requests) advance() {
 		n++
 	}
 	if n > 0 {
-		r.retryAt = time.Time{} // another is the oldest now
+		r.since = time.Time{} // another is the oldest now
 	}
 	r.first += uint64(n)
 	r.list = cut(r.list, n)
@@ -115,51 +124,71 @@ func (c *Core) full(size int) bool {
 	return c.sent+size > c.cfg.MaxPendingBytes || c.hist.bytes+size > c.maxLogBytes()
 }
 
-// flush sends the unsent requests to the head, or appends them if this node is the head. Before it knows a head's term,
-// a request waits: the head could not take it.
+// flush sends the unsent requests to the head, as far as the window has room, or appends them if this node is the head. Before
+// it knows a head's term, a request waits: the head could not take it.
 func (r *requests) flush(c *Core) {
+	r.inflight.AckedThrough(c.now, r.first-1)
 	next := r.first + uint64(len(r.list))
 	if r.unsent >= next || !c.journal.bootDurable || !c.identity.checked || c.view.Epoch == 0 || c.isHead() && c.term.boot == 0 {
 		return
 	}
-	m := message{kind: kindRequest, term: term{epoch: c.view.Epoch}, boot: c.boot, floor: r.first}
-	size := 0
-	send := func() {
-		if len(m.entries) > 0 {
-			c.out.SendEarly(c.view.Head(), c.encode(&m))
+	if c.isHead() {
+		for ; r.unsent < next; r.unsent++ {
+			if p := r.at(r.unsent); p != nil && !p.logged {
+				c.batch.add(Entry{Origin: c.cfg.ID, Boot: c.boot, ID: r.unsent, Floor: r.first, Command: p.command})
+			}
 		}
-		m.entries, size = m.entries[:0], 0
+		return
 	}
-	for ; r.unsent < next; r.unsent++ {
-		p := r.at(r.unsent)
-		if p == nil || p.logged {
-			continue
-		}
-		if c.isHead() {
-			c.batch.add(Entry{Origin: c.cfg.ID, Boot: c.boot, ID: r.unsent, Floor: r.first, Command: p.command})
-			continue
-		}
-		m.entries = append(m.entries, Entry{ID: r.unsent, Command: p.command})
-		if size += len(p.command) + entryOverhead; size > maxMessageBytes {
-			send()
-		}
+	for r.unsent < r.fresh {
+		r.sendRun(c, r.fresh) // the window counts the first copies
 	}
-	send()
+	for r.unsent < next && r.inflight.Room() > 0 {
+		bytes := r.sendRun(c, next)
+		r.fresh = r.unsent
+		r.inflight.SentThrough(c.now, r.fresh-1, bytes)
+	}
 }
 
-// overdue sends the requests again that are not in the history, if the oldest has been pending for a while.
-func (r *requests) overdue(c *Core) {
-	first := 4 * c.cfg.Heartbeat
-	switch {
-	case len(r.list) == 0:
-	case r.retryAt.IsZero():
-		r.wait = first
-		r.retryAt = c.now.Add(r.wait)
-	case !c.now.Before(r.retryAt):
-		r.wait = min(2*r.wait, maxWaits*first)
-		r.retryAt = c.now.Add(r.wait)
-		r.unsent = r.first
+// sendRun sends the head one message with unsent requests below the id end. It returns their size.
+func (r *requests) sendRun(c *Core, end uint64) (bytes int) {
+	m := message{kind: kindRequest, term: term{epoch: c.view.Epoch}, boot: c.boot, floor: r.first}
+	for ; r.unsent < end && bytes < updateBytes; r.unsent++ {
+		if p := r.at(r.unsent); p != nil && !p.logged {
+			m.entries = append(m.entries, Entry{ID: r.unsent, Command: p.command})
+			bytes += len(p.command) + entryOverhead
+		}
 	}
+	if len(m.entries) > 0 {
+		c.out.SendEarly(c.view.Head(), c.encode(&m))
+	}
+	return bytes
+}
+
+// overdue sends the requests again that are not in the history, if the oldest has been pending for longer than the links can need.
+func (r *requests) overdue(c *Core) {
+	switch {
+	case len(r.list) == 0, c.isHead(): // the head's own requests wait in its batch
+	case r.since.IsZero():
+		r.since = c.now
+		r.repeats = 0
+	case !c.now.Before(r.due()):
+		r.inflight.Expired(r.inflight.InFlight())
+		r.unsent = r.first
+		r.since = c.now
+		r.repeats++
+	}
+}
+
+// due returns when the oldest request counts as lost. While the chain commits other commands, a long request may wait behind them
+// at the head. Only a later request in the history shows that it does not.
+func (r *requests) due() time.Time {
+	bytes := r.inflight.InFlight()
+	timeout := r.inflight.Timeout(bytes, r.repeats)
+	if overtaken := r.newest > r.first && !r.list[0].logged; !overtaken && r.busyAt.After(r.since) {
+		timeout += min(r.busyAt.Sub(r.since), resend.LongestTransfer(bytes))
+	}
+	return r.since.Add(timeout)
 }
 
 // renumber gives a node ids that no earlier epoch had, at its start and while it is outside the chain. A node with a lost disk
@@ -172,7 +201,12 @@ func (r *requests) renumber(epoch uint64) {
 }
 
 // restart sends all requests again that are not in the history: to a new head.
-func (r *requests) restart() { r.retryAt, r.unsent = time.Time{}, r.first }
+func (r *requests) restart() {
+	r.since = time.Time{}
+	r.unsent = r.first
+	r.fresh = r.first
+	r.inflight.Restart()
+}
 
 func (r *requests) appended(c *Core, entries []Entry) {
 	if len(r.list) == 0 {
@@ -182,6 +216,7 @@ func (r *requests) appended(c *Core, entries []Entry) {
 		if e := &entries[i]; e.Origin == c.cfg.ID && e.Boot == c.boot {
 			if p := r.at(e.ID); p != nil {
 				p.logged = true
+				r.newest = max(r.newest, e.ID)
 			}
 		}
 	}
@@ -200,6 +235,7 @@ func (r *requests) committed(c *Core, entries []Entry) {
 	if len(r.list) == 0 {
 		return
 	}
+	r.busyAt = c.now
 	for i := range entries {
 		if e := &entries[i]; e.Origin == c.cfg.ID && e.Boot == c.boot {
 			r.end(e.ID)

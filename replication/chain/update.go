@@ -7,6 +7,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/internal/pace"
 )
@@ -29,9 +30,14 @@ func (c *Core) isLearner() bool { return slices.Contains(c.view.Learners, c.cfg.
 
 // batch holds the commands that the head appends at Ready. bytes is the total size of entries.
 type batch struct {
-	entries []Entry
-	bytes   int
-	pace    pace.Pace
+	entries  []Entry
+	bytes    int
+	pace     pace.Pace
+	inflight resend.Stream // the appended entries that are not committed
+}
+
+func newBatch(cfg *Config) batch {
+	return batch{inflight: resend.NewStream(cfg.Heartbeat, cfg.Lease/2)}
 }
 
 func (b *batch) add(e Entry) {
@@ -50,20 +56,27 @@ func (b *batch) insertCommand(e Entry) {
 	b.bytes += e.size()
 }
 
-// appended empties the batch, whose entries now end the history at last.
-func (b *batch) appended(now time.Time, last uint64) {
-	clear(b.entries)
-	b.entries, b.bytes = b.entries[:0], 0
+// appended removes the first n entries, which now end the history at last.
+func (b *batch) appended(now time.Time, n int, last uint64) {
+	for i := range n {
+		b.bytes -= b.entries[i].size()
+	}
+	b.entries = cut(b.entries, n)
 	b.pace.Appended(now, last)
 }
 
-// appendBatch gives the batch's commands their places in the history: the head's "process update".
+// due reports whether commands wait, and the links of the chain have room for them.
+func (b *batch) due() bool { return len(b.entries) > 0 && b.inflight.Room() > 0 }
+
+// appendBatch gives the batch's commands their places in the history: the head's "process update". Commands beyond the
+// window wait, so that beats pass a saturated link. The Updates are short, because each node passes on only a whole one.
 func (c *Core) appendBatch() {
 	c.beginWithLimits()
 	c.time = max(c.time, c.wallTime())
-	for rest := c.batch.entries; len(rest) > 0; {
+	rest := c.batch.entries
+	for len(rest) > 0 && c.batch.inflight.Room() > 0 {
 		n, size := 0, 0
-		for n < len(rest) && (n == 0 || size+rest[n].size() <= maxMessageBytes) {
+		for n < len(rest) && (n == 0 || size+rest[n].size() <= updateBytes) {
 			size += rest[n].size()
 			rest[n].term, rest[n].Time = c.term, c.time
 			n++
@@ -74,9 +87,10 @@ func (c *Core) appendBatch() {
 		c.hist.append(rest[:n]...)
 		c.matched = c.hist.last()
 		c.extended(prev, c.encode(&m))
+		c.batch.inflight.SentThrough(c.now, c.hist.last(), size)
 		rest = rest[n:]
 	}
-	c.batch.appended(c.now, c.hist.last())
+	c.batch.appended(c.now, len(c.batch.entries)-len(rest), c.hist.last())
 }
 
 func (c *Core) wallTime() int64 {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/resend"
 )
 
 var zeroTime time.Time
@@ -123,7 +124,7 @@ func (c *Core) renew(l *reign) {
 	old := l.peers
 	l.peers = nil
 	for _, id := range c.view.members()[1:] {
-		p := &peer{id: id, next: c.log.last() + 1}
+		p := &peer{id: id, next: c.log.last() + 1, inflight: resend.NewStream(c.cfg.Heartbeat, 2*c.cfg.FailoverWait)}
 		if i := slices.IndexFunc(old, func(p *peer) bool { return p.id == id }); i >= 0 {
 			p.match, p.next, p.loss, p.silent = old[i].match, old[i].match+1, old[i].loss, old[i].silent
 		}

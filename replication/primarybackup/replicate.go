@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/internal/snap"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/internal/pace"
@@ -66,8 +67,7 @@ type peer struct {
 	silent int       // periods since its last response, see silence.go
 	loss   *diskLoss // not nil while its disk does not count
 
-	inflight      []batch // sent and not answered; without payloads
-	inflightBytes int
+	inflight resend.Stream // the appends that await their response
 
 	base     uint64    // for a peer that has diverged: its log begins after this index
 	shared   uint64    // for a diverged backup in Async: its snapshot must reach this index, see onDiverged
@@ -272,9 +272,7 @@ func (c *Core) feed(p *peer) {
 			return
 		}
 		p.next = b.last + 1
-		b.payload = nil
-		p.inflight = append(p.inflight, b)
-		p.inflightBytes += b.bytes
+		p.inflight.SentThrough(c.now, b.last, b.bytes)
 	}
 }
 
@@ -308,7 +306,8 @@ func (c *Core) maySend(p *peer) bool {
 	case probing:
 		return !p.asked
 	case replicating:
-		return len(p.inflight) == 0 || p.inflightBytes < c.cfg.MaxInflightBytes && len(p.inflight) < maxInflight
+		f := &p.inflight
+		return f.Messages() == 0 || f.Room() > 0 && f.InFlight() < c.cfg.MaxInflightBytes && f.Messages() < maxInflight
 	case installing:
 	}
 	return false
@@ -375,7 +374,7 @@ func (c *Core) onAck(from coterie.NodeID, m *message) error {
 	p.round = max(p.round, m.round)
 	switch m.status {
 	case taken:
-		p.acknowledge(m.index)
+		p.acknowledge(c.now, m.index)
 		if p.loss != nil {
 			c.prove(p)
 		}
@@ -415,18 +414,13 @@ func (c *Core) onDiverged(p *peer, base uint64) {
 }
 
 // acknowledge records that the peer's log is equal through index.
-func (p *peer) acknowledge(index uint64) {
+func (p *peer) acknowledge(now time.Time, index uint64) {
 	if index < p.match || p.mode == installing {
 		return
 	}
 	p.match = index
 	p.next = max(p.next, index+1)
-	n := 0
-	for n < len(p.inflight) && p.inflight[n].last <= index {
-		p.inflightBytes -= p.inflight[n].bytes
-		n++
-	}
-	p.inflight = append(p.inflight[:0], p.inflight[n:]...)
+	p.inflight.AckedThrough(now, index)
 	if p.mode == probing && index == p.next-1 {
 		p.mode = replicating
 	}
@@ -441,7 +435,7 @@ func (p *peer) restart(last uint64) {
 
 func (p *peer) probe() {
 	p.mode, p.asked = probing, false
-	p.inflight, p.inflightBytes = p.inflight[:0], 0
+	p.inflight.Restart()
 }
 
 // advance commits the entries that are on enough copies for the view. While the master may have decided on another
