@@ -30,7 +30,7 @@ func (c *Core) compare(p *peer) {
 
 // requestDigest asks for the digest of a peer that needs a difference instead of deltas.
 func (c *Core) requestDigest(p *peer) {
-	if !p.heard || c.busy(p.id) || !c.mayAsk(p) {
+	if !p.heard || c.sending(p.id, kindState) || !c.mayAsk(p) {
 		return
 	}
 	p.heard = false
@@ -98,7 +98,7 @@ func (c *Core) takeDigest(p *peer, h head, digest []byte) (same bool, err error)
 			return false, err
 		}
 	}
-	if h.kind == kindDigest && (d.same || !c.awaitsSource()) {
+	if h.kind == kindDigest && (d.same || !c.awaitsSource() && !c.receivesState()) {
 		var detail uint64
 		if !d.same && !c.busy(p.id) { // a large summary would wait for the transfer, and be stale then
 			detail = 1

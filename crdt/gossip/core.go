@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/internal/groupname"
+	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -45,7 +46,7 @@ type Config struct {
 	State Replicated       // the replicated value: State(&set) for a type of package crdt, or a *text.Text
 	Seed  uint64           // the random seed and incarnation id, different on each start; Start picks one if it is 0 or Dynamic is set
 	// Resend is the time to wait for an acknowledgement before sending again; default 200 ms. While a peer is silent,
-	// the time doubles, up to 32 times as long.
+	// the time doubles, up to 32 times as long. Long messages also get the time for their transfer.
 	Resend time.Duration
 	// AntiEntropy is the interval at which the node compares digests with a peer; default 1 s.
 	AntiEntropy time.Duration
@@ -186,6 +187,7 @@ type peer struct {
 	link
 	sent     uint64        // our deltas up to this number were sent
 	resend   time.Time     // when to send unacknowledged deltas again; zero if all are acknowledged
+	inflight resend.Stream // the deltas up to sent that are not acknowledged
 	wait     time.Duration // from one resend to the next
 	agreed   bool
 	heard    bool      // since it was last asked for its digest
@@ -237,6 +239,9 @@ func (c *Core) Update(now time.Time, delta []byte) error {
 // maxResend limits the waiting time for an acknowledgement to this multiple of Config.Resend.
 const maxResend = 32
 
+// due returns when the unacknowledged deltas count as lost.
+func (p *peer) due() time.Time { return p.resend.Add(p.inflight.Transfer(p.inflight.Awaited())) }
+
 // resendSoon starts the wait for an acknowledgement.
 func (c *Core) resendSoon(now time.Time, p *peer) {
 	p.wait = c.cfg.Resend
@@ -251,8 +256,10 @@ func (c *Core) Tick(now time.Time) {
 	}
 	c.tickParts(now)
 	for i := range c.peers {
-		if p := &c.peers[i]; !p.resend.IsZero() && !now.Before(p.resend) {
+		if p := &c.peers[i]; !p.resend.IsZero() && !now.Before(p.due()) {
 			p.sent = c.log.Acked(p.id)
+			p.inflight.Expired(p.inflight.Awaited())
+			p.inflight.Restart()
 			p.wait = min(2*p.wait, maxResend*c.cfg.Resend) // everything is sent again, and the peer may be absent for long
 			p.resend = now.Add(p.wait)
 		}
@@ -261,7 +268,7 @@ func (c *Core) Tick(now time.Time) {
 		c.nextAE = now.Add(c.cfg.AntiEntropy)
 		c.collect()
 		c.compareAwaited()
-		if len(c.peers) > 0 {
+		if len(c.peers) > 0 && !c.receivesState() {
 			if p := &c.peers[c.rng.IntN(len(c.peers))]; !c.awaits(p) {
 				c.compare(p)
 			}
@@ -303,11 +310,11 @@ func (c *Core) Ready() coterie.Ready {
 		if p.resend.IsZero() || c.failed != nil {
 			continue
 		}
-		c.Wake(p.resend)
+		c.Wake(p.due())
 	}
 	for _, to := range slices.Sorted(maps.Keys(c.out)) {
 		c.sendParts(c.out[to])
-		c.Wake(c.out[to].resend)
+		c.Wake(c.out[to].due())
 	}
 	if c.started && c.failed == nil {
 		c.Wake(c.nextAE)

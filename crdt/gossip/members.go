@@ -91,7 +91,7 @@ func (c *Core) join(id coterie.NodeID) {
 	if !c.cfg.Dynamic {
 		c.stability.Join(id)
 	}
-	c.peers = append(c.peers, peer{link: link{id: id}})
+	c.peers = append(c.peers, peer{link: link{id: id}, inflight: c.newStream()})
 	c.log.Add(id)
 	c.hadPeers = true
 	if c.started && c.failed == nil {

@@ -65,6 +65,7 @@ func (c *Core) sendDeltas(p *peer) {
 		}
 		c.dispatch(p.link, b)
 		c.metrics.DeltasSent += uint64(n)
+		p.inflight.SentThrough(c.now, first+uint64(n)-1, len(b))
 		first, deltas = first+uint64(n), deltas[n:]
 	}
 	p.sent = c.log.Last()
@@ -169,6 +170,7 @@ func (c *Core) onRestart(p *peer) {
 	}
 	p.link = link{id: p.id}
 	p.sent = c.log.Acked(p.id)
+	p.inflight.Restart()
 }
 
 // take handles the content of a message, and then the sender's version.
@@ -298,6 +300,7 @@ func (c *Core) takeAck(now time.Time, p *peer, r *wire.Reader) error {
 	}
 	if upto > c.log.Acked(p.id) {
 		c.log.Ack(p.id, upto)
+		p.inflight.AckedThrough(now, upto)
 		c.resendSoon(now, p)
 	}
 	if !p.short && c.handedOver != 0 && upto >= c.handedOver {

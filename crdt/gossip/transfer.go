@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -39,13 +40,21 @@ type outgoing struct {
 	partBytes int
 	got       int // parts acknowledged
 	sent      int
+	inflight  resend.Stream // the parts from got to sent, numbered from 1
 	latest    int           // parts acknowledged by the latest response: fewer than got if the receiver has lost its parts
 	pace      time.Duration // usual time between two responses: the time of one part on the link
 	answered  time.Time     // when the latest response came
 	timedOut  bool          // since then
-	resend    time.Time
+	since     time.Time     // the latest response or timeout
 	wait      time.Duration
 }
+
+// due returns when the unacknowledged parts count as lost.
+func (o *outgoing) due() time.Time {
+	return o.since.Add(o.wait + o.inflight.Transfer(o.inflight.Awaited()))
+}
+
+func (c *Core) newStream() resend.Stream { return resend.NewStream(c.cfg.Resend, c.cfg.Resend) }
 
 // incoming holds the received parts of a message.
 type incoming struct {
@@ -119,17 +128,30 @@ func (c *Core) receiving(from coterie.NodeID) bool {
 	return classOf(in.parts[0]) == kindState && c.now.Sub(in.heard) < c.cfg.AntiEntropy
 }
 
+// receivesState reports whether a large state is arriving from any node. Another node would answer a digest with the same state.
+func (c *Core) receivesState() bool {
+	for from := range c.in {
+		if c.receiving(from) {
+			return true
+		}
+	}
+	return false
+}
+
 // transfer begins to send a message in parts.
 func (c *Core) transfer(to link, payload []byte, queued [][]byte) {
 	c.numbered++
 	c.out[to.id] = &outgoing{
 		to: to, number: c.numbered, payload: payload, partBytes: c.room(to, maxPart), answered: c.now, pace: c.cfg.Resend,
-		queued: queued, wait: c.cfg.Resend, resend: c.now.Add(c.cfg.Resend),
+		queued: queued, wait: c.cfg.Resend, since: c.now, inflight: c.newStream(),
 	}
 }
 
-// busy reports whether a large state is on its way to a node. Encoding another state for that node would be wasted.
-func (c *Core) busy(to coterie.NodeID) bool { return c.sending(to, kindState) }
+// busy reports whether a large state is on its way to a node, or deltas fill the link. A difference for that node would repeat them.
+func (c *Core) busy(to coterie.NodeID) bool {
+	p := c.peer(to)
+	return c.sending(to, kindState) || p != nil && p.inflight.Room() <= 0
+}
 
 // maxHead is the largest head that leaves a message undivided.
 const maxHead = 16 << 10
@@ -137,8 +159,9 @@ const maxHead = 16 << 10
 // sendParts sends the parts that are due. The window opens with the acknowledgements, as in the slow start of TCP. A
 // whole window at once could fill the queue of a slow link for longer than the timeout of the sender.
 func (c *Core) sendParts(o *outgoing) {
-	for ; o.sent < min(o.got+min(o.got+2, window), o.parts()); o.sent++ {
+	for ; o.sent < min(o.got+min(o.got+2, window), o.parts()) && o.inflight.Room() > 0; o.sent++ {
 		c.sendPart(o, o.sent)
+		o.inflight.SentThrough(c.now, uint64(o.sent+1), o.partBytes)
 	}
 }
 
@@ -154,19 +177,21 @@ func (c *Core) tickParts(now time.Time) {
 	for _, to := range slices.Sorted(maps.Keys(c.out)) {
 		o := c.out[to]
 		switch {
-		case now.Before(o.resend):
+		case now.Before(o.due()):
 			continue
 		case now.Sub(o.answered) > giveUpFactor*c.cfg.Resend:
 			delete(c.out, to)
 		case o.latest < o.got:
 			o.got, o.sent = o.latest, o.latest
+			o.inflight.Restart()
 		default:
+			o.inflight.Expired(o.inflight.Awaited())
 			for i := range min(max(int(c.cfg.Resend/o.pace), 1), o.sent-o.got) {
 				c.sendPart(o, o.got+i)
 			}
 		}
 		o.wait, o.timedOut = min(2*o.wait, maxResend*c.cfg.Resend), true
-		o.resend = now.Add(o.wait)
+		o.since = now
 	}
 }
 
@@ -217,11 +242,12 @@ func (c *Core) takeGot(now time.Time, from coterie.NodeID, r *wire.Reader) error
 		o.pace = (3*o.pace+now.Sub(o.answered).Abs())/4 + 1
 		o.wait = min(max(c.cfg.Resend, o.wait/4, 2*now.Sub(o.answered)), maxResend*c.cfg.Resend)
 	}
-	o.answered, o.timedOut, o.resend = now, false, now.Add(o.wait)
+	o.answered, o.timedOut, o.since = now, false, now
 	if o.latest = int(got); o.latest <= o.got {
 		return nil
 	}
 	o.got, o.sent = o.latest, max(o.sent, o.latest)
+	o.inflight.AckedThrough(now, got)
 	if o.got == o.parts() {
 		delete(c.out, from)
 		if len(o.queued) > 0 {

@@ -56,7 +56,7 @@ type Config struct {
 	// node just before a crash is not delivered to it again. Confirm is not for BestEffort.
 	Confirm bool
 
-	Resend          time.Duration // silence before a message is sent again; default 100 ms
+	Resend          time.Duration // silence before a message is sent again, plus the time to transfer long ones; default 100 ms
 	ElectionTimeout time.Duration // without progress before another node orders; Total only; default 1 s
 	MaxMessage      int           // bytes of one message; Transport must carry a little more, and 320 KiB; default 1 MiB
 	// MaxBytes bounds the messages that are kept for nodes that do not have them yet, in bytes. Each message counts 128
@@ -76,9 +76,8 @@ type Config struct {
 const (
 	maxPeers = 64 // a set of nodes is a word
 
-	// maxResend keeps the longest interval, maxWait times as long, within a Duration.
+	// maxResend keeps the longest timeout within a Duration.
 	maxResend = 1000 * time.Hour
-	maxWait   = 16 // times Resend, between repeats to a silent node
 
 	overhead = 128     // bytes that a message counts beside its payload
 	maxChunk = 1 << 18 // bytes of messages in one payload, unless one message is longer

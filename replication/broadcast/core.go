@@ -9,6 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -56,7 +57,7 @@ type Core struct {
 
 	number  uint64 // the number of this node's last message
 	bound   uint64 // BestEffort: durable; numbers never go over it without a new one
-	sent    uint64 // this node's messages through this number have been sent at least once
+	sent    uint64 // this node's messages through this number are saved, and may be sent
 	ledgers []ledger
 	know    [][]uint64 // by origin and node: how many of its messages, from the first on, the node has
 	peer    []peer
@@ -70,16 +71,22 @@ type Core struct {
 	identity
 	metrics Metrics
 
-	in    message // scratch of decode
-	width int     // the length of the vectors that decode is reading
-	out   coterie.Outbox
+	in      message  // scratch of decode
+	numbers []uint64 // scratch of encodeOwn
+	width   int      // the length of the vectors that decode is reading
+	out     coterie.Outbox
 }
 
 // peer is the state of another node, except for the messages that it has.
 type peer struct {
 	at      time.Time // when to send again what it lacks; zero if it lacks nothing
-	wait    time.Duration
-	decided uint64 // Total: how many rounds it knows
+	repeats int       // the copies that it got since its last progress
+	decided uint64    // Total: how many rounds it knows
+
+	sent     uint64        // this node's messages through this number have been sent to it, or it has them
+	inflight resend.Stream // those among them that it has not acknowledged
+	probes   probes
+	origins  []progress // by the place of the origin
 }
 
 // Metrics counts what a Core has done since it was made.
@@ -113,7 +120,7 @@ func NewCore(cfg Config) (*Core, error) {
 	}
 	for i := range n {
 		c.know[i] = make([]uint64, n)
-		c.peer[i].wait = cfg.Resend
+		c.peer[i] = peer{inflight: resend.NewStream(cfg.Resend, cfg.ElectionTimeout/4), origins: make([]progress, n)}
 	}
 	c.gate = greeting.NewGate(greeting.Config{ID: cfg.ID, Peers: cfg.Peers})
 	c.agree.init(n)
@@ -292,6 +299,9 @@ func (c *Core) begin() {
 		l.dropTo(c.number)
 	}
 	c.sent = c.number
+	for i := range c.peer {
+		c.peer[i].sent = c.number
+	}
 	for i := range c.ledgers {
 		l := &c.ledgers[i]
 		for n := l.base + 1; n <= l.last(); n++ {

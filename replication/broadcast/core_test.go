@@ -146,7 +146,7 @@ func ackOf(c *Core, origin int, number uint64) []byte {
 	return append(b, 1)
 }
 
-// Who is silent is sent to again, ever less, by the sender first; a node that comes back is helped on at once.
+// Who is silent is sent to again, ever less, by the sender first; a node that comes back is helped on after one probe.
 func TestResendBacksOff(t *testing.T) {
 	c := newCore(t, FIFO)
 	c.Tick(start)
@@ -154,28 +154,40 @@ func TestResendBacksOff(t *testing.T) {
 		_, err := c.Broadcast(start, make([]byte, 1000))
 		require.NoError(t, err)
 	}
+	sentTo := func(ready coterie.Ready, id coterie.NodeID) (bytes int) {
+		for _, e := range ready.Send {
+			if e.To == id && !greeting.Is(e.Payload) {
+				bytes += len(e.Payload)
+			}
+		}
+		return bytes
+	}
+	require.Less(t, sentTo(c.Ready(), "c"), 2*maxChunk, "the others wait for room in the window")
+	require.NoError(t, c.Step(start, "b", ack(c, 1, 3000))) // on this disk
+	require.NoError(t, c.Step(start, "a", ack(c, 1, 3000)))
+	var times []time.Time
+	var sizes []int
 	now := c.Ready().Wake
-	require.Equal(t, start.Add(100*time.Millisecond), now)
-	size := 0
-	require.NoError(t, c.Step(now, "b", ack(c, 1, 3000))) // on this disk
-	require.NoError(t, c.Step(now, "a", ack(c, 1, 3000)))
-	for i, wait := range []time.Duration{1, 2, 4, 8, 16, 16} {
+	for len(times) < 7 {
 		c.Tick(now)
 		ready := c.Ready()
-		require.Len(t, ready.Send, 1, i)
-		require.Equal(t, coterie.NodeID("c"), ready.Send[0].To)
-		if i > 0 {
-			require.LessOrEqual(t, len(ready.Send[0].Payload), max(size/3, 1200))
+		require.Zero(t, sentTo(ready, "a"))
+		if bytes := sentTo(ready, "c"); bytes > 100 {
+			times, sizes = append(times, now), append(sizes, bytes)
 		}
-		size = len(ready.Send[0].Payload)
-		for now = now.Add(wait * 100 * time.Millisecond); ready.Wake.Before(now); ready = c.Ready() {
-			c.Tick(ready.Wake) // for a, who lacks nothing
-			require.Empty(t, ready.Send[:0])
-		}
+		now = ready.Wake
 	}
+	require.Greater(t, times[0].Sub(start), time.Second, "the window may still be on a slow link")
+	for i := 1; i < len(sizes); i++ {
+		require.LessOrEqual(t, sizes[i], max(sizes[i-1]/3, 1200))
+	}
+	require.Equal(t, 400*time.Millisecond, times[6].Sub(times[5]))
 	require.NoError(t, c.Step(now, "c", ack(c, 1, 1)))
+	now = now.Add(400 * time.Millisecond)
 	c.Tick(now)
-	require.Greater(t, len(c.Ready().Send[0].Payload), maxChunk/2)
+	require.NoError(t, c.Step(now, "c", ack(c, 1, 1))) // the response to a probe
+	c.Tick(now)
+	require.Greater(t, sentTo(c.Ready(), "c"), maxChunk/2)
 }
 
 // What a node passes on counts as being on its disk, so that it waits until it is.

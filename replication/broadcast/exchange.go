@@ -2,6 +2,7 @@ package broadcast
 
 import (
 	"math/bits"
+	"time"
 
 	"github.com/coterie-go/coterie"
 )
@@ -21,6 +22,10 @@ func (c *Core) onData(from int, m *message, payload []byte) {
 	}
 	if fresh && c.cfg.Order != BestEffort {
 		c.save(payload)
+	}
+	// The leader's decisions may wait behind its long messages. Only new messages count, because a deaf leader repeats old ones.
+	if fresh && c.cfg.Order == Total && from == c.owner(c.agree.promised) && len(payload) >= maxChunk/4 {
+		c.agree.suspectAt = time.Time{}
 	}
 }
 
@@ -119,12 +124,17 @@ func (c *Core) onAck(from int, m *message) {
 		l := &c.ledgers[s.origin]
 		first := max(s.first, l.base+1)
 		if s.first == 1 {
+			if s.origin == c.self {
+				c.onOwnAck(from, s.last)
+			}
 			first = max(first, c.know[s.origin][from]+1)
 			if s.last > c.know[s.origin][from] {
 				c.know[s.origin][from] = s.last
+				p.origins[s.origin].advance(c.now)
 				progress = true
 			}
 		}
+		p.origins[s.origin].noteArrival(s.last)
 		for n := first; n <= min(s.last, l.last()); n++ {
 			c.acquire(s.origin, n, from)
 		}
@@ -134,40 +144,76 @@ func (c *Core) onAck(from int, m *message) {
 	}
 	if m.asks {
 		c.acks.repeat(c.origins(), from)
-		c.resendTo(from, 0) // a gate has just opened, and has dropped the messages so far
+		c.resendTo(from, true) // a gate has just opened, and has dropped the messages so far
 	}
 	if progress {
 		c.helpOn(from)
 	}
 }
 
-// sendNew sends this node's messages of the batch to all others, a few at a time.
+// sendNew saves this node's messages of the batch, a few at a time. It sends them to the nodes whose window has room.
 func (c *Core) sendNew() {
-	l := &c.ledgers[c.self]
-	var numbers []uint64
 	for c.sent < c.number {
-		numbers = numbers[:0]
-		size := 0
-		for n := c.sent + 1; n <= c.number; n++ {
-			e := l.peek(n)
-			if len(numbers) > 0 && size+e.size() > c.payload.Batch(maxChunk) {
-				break
-			}
-			size += e.size()
-			numbers = append(numbers, n)
-		}
-		payload := c.appendBatch(append(c.head(kindData, size+32), 1), c.low(c.self), c.self, numbers)
+		payload, last := c.encodeOwn(c.sent, c.number)
 		if c.cfg.Order != BestEffort {
 			c.save(payload)
-		}
-		c.sendOthers(payload, 0)
-		if c.cfg.Order == BestEffort {
-			for _, n := range numbers {
+		} else {
+			for n := c.sent + 1; n <= last; n++ {
 				c.acquire(c.self, n, c.self)
 			}
 		}
-		c.sent = numbers[len(numbers)-1]
+		for node := range c.peer {
+			if c.peer[node].sent == c.sent && c.hasRoom(node) {
+				c.sendOwn(node, payload, last)
+			}
+		}
+		c.sent = last
 	}
+	for node := range c.peer {
+		c.sendWaiting(node)
+	}
+}
+
+// sendWaiting sends a node the own messages that have waited for room in its window.
+func (c *Core) sendWaiting(node int) {
+	p := &c.peer[node]
+	p.inflight.AckedThrough(c.now, c.know[c.self][node])
+	p.sent = max(p.sent, c.know[c.self][node], c.ledgers[c.self].base)
+	for p.sent < c.sent && c.hasRoom(node) {
+		payload, last := c.encodeOwn(p.sent, c.sent)
+		c.sendOwn(node, payload, last)
+	}
+}
+
+func (c *Core) hasRoom(node int) bool {
+	return node != c.self && c.member(node) && c.peer[node].inflight.Room() > 0
+}
+
+func (c *Core) sendOwn(node int, payload []byte, last uint64) {
+	p := &c.peer[node]
+	if p.inflight.Messages() == 0 {
+		p.origins[c.self].since = c.now
+	}
+	p.inflight.SentThrough(c.now, last, len(payload))
+	p.sent = last
+	c.out.Send(c.peers[node], payload)
+}
+
+// encodeOwn encodes this node's messages in a range of numbers, as many as one payload holds.
+func (c *Core) encodeOwn(after, through uint64) (payload []byte, last uint64) {
+	l := &c.ledgers[c.self]
+	numbers := c.numbers[:0]
+	size := 0
+	for last = after; last < through; last++ {
+		e := l.peek(last + 1)
+		if len(numbers) > 0 && size+e.size() > c.payload.Batch(maxChunk) {
+			break
+		}
+		size += e.size()
+		numbers = append(numbers, last+1)
+	}
+	c.numbers = numbers
+	return c.appendBatch(append(c.head(kindData, size+32), 1), c.low(c.self), c.self, numbers), last
 }
 
 // low is the first number of an origin that is still here, or that may yet come.
@@ -227,6 +273,7 @@ func (c *Core) wake() {
 			p.at = c.now.Add(c.cfg.Resend)
 		}
 		c.out.Wake(p.at)
+		c.out.Wake(c.probeDue(i))
 	}
 	if c.cfg.Order == Total {
 		c.wakeAgree()

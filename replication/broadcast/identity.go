@@ -94,7 +94,7 @@ func (c *Core) onHandshake(from int, payload []byte) error {
 		c.expelled = true
 	case c.witnesses&(1<<from) == 0:
 		c.witnesses, c.opened = c.witnesses|1<<from, c.opened|1<<from
-		c.resendTo(from, 0)
+		c.resendTo(from, true)
 	}
 	return nil
 }

@@ -41,6 +41,7 @@ type Core struct {
 	roundAt time.Time
 	hot     []*rumor // Push: the messages to send in the next round
 	tree    tree
+	flights flights
 	metrics Metrics
 
 	out coterie.Outbox
@@ -72,6 +73,7 @@ func NewCore(cfg Config) (*Core, error) {
 	c := &Core{cfg: cfg, prefix: groupname.PrefixOf(cfg.Group), peers: peers, rng: rand.New(rand.NewPCG(cfg.Seed, 0))}
 	c.store.init()
 	c.tree.init()
+	c.flights = flights{}
 	c.meetNeighbours()
 	return c, nil
 }
@@ -148,7 +150,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	case kindTell:
 		c.onTell(from, &m)
 	case kindKnown:
-		c.onKnown(&m)
+		c.onKnown(from, &m)
 	case kindDigest:
 		c.onDigest(from, &m)
 	case kindGive:
@@ -192,6 +194,7 @@ func (c *Core) Tick(now time.Time) {
 	if !now.Before(c.roundAt) {
 		c.roundAt = now.Add(c.cfg.Interval)
 		c.metrics.Evicted += c.store.evict(now.Add(-c.cfg.Keep), c.cfg.MaxBytes)
+		c.flights.forget(now.Add(-c.cfg.Keep))
 		switch c.cfg.Mode {
 		case Push:
 			c.tellRound()
@@ -251,6 +254,7 @@ func (c *Core) sendRumors(kind byte, rumors []*rumor, to ...coterie.NodeID) {
 		payload := encodeRumors(kind, rumors[:n])
 		for _, id := range to {
 			c.out.Send(id, payload)
+			c.noteSent(id, rumors[:n], len(payload))
 		}
 		c.metrics.Payloads += uint64(n * len(to))
 		rumors = rumors[n:]

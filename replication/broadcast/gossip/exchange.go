@@ -55,16 +55,28 @@ func (c *Core) lately() []*heard {
 	return all
 }
 
-// onDigest sends what the other node lacks, the oldest first, as much as one payload holds: there are more rounds.
+// onDigest sends the messages that the other node lacks, if its link has room.
 func (c *Core) onDigest(from coterie.NodeID, m *message) {
 	has := make(map[source][]span, len(m.digests))
 	for _, d := range m.digests {
 		has[d.source] = d.spans
 	}
+	c.confirm(from, func(sent id) bool { return covers(has[sent.source], sent.number) })
+	if f := c.flightTo(from); !f.full() {
+		c.sendRumors(kindGive, c.lacking(m.share, has, f), from)
+	}
+	if m.asks {
+		c.out.Send(from, c.digest(false))
+		c.metrics.Digests++
+	}
+}
+
+// lacking returns the oldest messages that are neither in a digest nor in flight, as many as one payload holds: there are more rounds.
+func (c *Core) lacking(part share, has map[source][]span, f *flight) []*rumor {
 	var missing, lacks []*rumor
 	for source, kept := range c.store.bySource {
-		if m.share.has(source) {
-			missing = appendMissing(missing, kept, has[source])
+		if part.has(source) {
+			missing = appendMissing(missing, kept, has[source], f)
 		}
 	}
 	slices.SortFunc(missing, func(a, b *rumor) int { return cmp.Compare(a.arrival, b.arrival) })
@@ -78,9 +90,5 @@ func (c *Core) onDigest(from coterie.NodeID, m *message) {
 		}
 		lacks = append(lacks, r)
 	}
-	c.sendRumors(kindGive, lacks, from)
-	if m.asks {
-		c.out.Send(from, c.digest(false))
-		c.metrics.Digests++
-	}
+	return lacks
 }

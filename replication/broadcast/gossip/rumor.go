@@ -11,7 +11,9 @@ func (c *Core) tellRound() {
 	if len(c.hot) == 0 {
 		return
 	}
-	c.sendRumors(kindTell, c.hot, c.draw(c.peers, c.cfg.Fanout)...)
+	for _, to := range c.draw(c.peers, c.cfg.Fanout) {
+		c.sendUnsent(kindTell, c.hot, to)
+	}
 	for _, r := range c.hot {
 		r.rounds--
 	}
@@ -24,7 +26,10 @@ func (c *Core) onTell(from coterie.NodeID, m *message) {
 }
 
 // onKnown is the feedback: each node that knew a message already makes it less interesting.
-func (c *Core) onKnown(m *message) {
+func (c *Core) onKnown(from coterie.NodeID, m *message) {
+	if len(m.ids) > 0 {
+		c.confirm(from, func(sent id) bool { return sent == m.ids[len(m.ids)-1] })
+	}
 	for _, known := range m.ids {
 		if r := c.store.byID[known]; r != nil {
 			r.interest--

@@ -159,17 +159,19 @@ func (s *store) unlist(r *rumor) {
 	s.bySource[r.source] = of[1:]
 }
 
-// appendMissing appends the first messages of one source that lie outside the spans, until they exceed one payload. It skips a
-// whole span by one search.
-func appendMissing(missing, sorted []*rumor, spans []span) []*rumor {
+// appendMissing appends the first messages of one source that lie outside the spans and are not in flight, until they exceed one
+// payload. It skips a whole span by one search.
+func appendMissing(missing, sorted []*rumor, spans []span, sent *flight) []*rumor {
 	for size := 0; len(sorted) > 0 && size <= maxChunk; {
 		if len(spans) > 0 && spans[0].first <= sorted[0].number {
 			sorted = sorted[beyond(sorted, spans[0].last):]
 			spans = spans[1:]
 			continue
 		}
-		missing = append(missing, sorted[0])
-		size += sorted[0].size()
+		if !sent.carries(sorted[0]) {
+			missing = append(missing, sorted[0])
+			size += sorted[0].size()
+		}
 		sorted = sorted[1:]
 	}
 	return missing

@@ -22,7 +22,7 @@ func TestMissingMessagesAgreeWithAScan(t *testing.T) {
 			s.add(&rumor{id: id{number: n}}, time.Time{}, 1)
 			s.evict(time.Time{}, 5*overhead)
 			want := slices.DeleteFunc(slices.Clone(s.kept()), func(r *rumor) bool { return peer.has(r.number) })
-			require.ElementsMatch(t, want, appendMissing(nil, s.bySource[source{}], peer.spans))
+			require.ElementsMatch(t, want, appendMissing(nil, s.bySource[source{}], peer.spans, nil))
 		}
 		s.evict(time.Time{}, 0)
 		require.Empty(t, s.bySource)

@@ -190,7 +190,7 @@ func (c *Core) onGraft(from coterie.NodeID, m *message) {
 			found = append(found, r)
 		}
 	}
-	c.sendRumors(kindGive, found, from)
+	c.sendUnsent(kindGive, found, from)
 }
 
 // sendTree sends the new messages of the batch to the neighbours on the tree, except to the node that brought them. It
