@@ -21,7 +21,7 @@ import (
 )
 
 var raftAdapter = adapter{
-	name: "consensus/raft", has: replicated | procedure | timeouts, settings: storeSettings,
+	name: "consensus/raft", has: replicated | remote | procedure | timeouts, settings: storeSettings,
 	restore: recoverRaft, swap: swapRaft,
 	start: onReplica(openRaft),
 }
@@ -55,7 +55,7 @@ func openRaft(p *process, sm coterie.StateMachine) (*raft.Node, error) {
 
 // Package sealed has no Node, so it runs below Raft.
 var sealedAdapter = adapter{
-	name: "replication/sealed", has: raftAdapter.has, settings: storeSettings,
+	name: "replication/sealed", has: raftAdapter.has &^ remote, settings: storeSettings,
 	restore: recoverRaft, swap: swapRaft,
 	start: onReplica(func(p *process, sm coterie.StateMachine) (*raft.Node, error) {
 		secret, cfg := sha256.Sum256(nil), raftConfig(p, sm)
@@ -78,7 +78,7 @@ func raftConfig(p *process, sm coterie.StateMachine) raft.Config {
 }
 
 var paxosAdapter = adapter{
-	name: "consensus/paxos", has: replicated | procedure | timeouts, settings: append([]string{"Quorums", "Alpha"}, storeSettings...),
+	name: "consensus/paxos", has: replicated | remote | procedure | timeouts, settings: append([]string{"Quorums", "Alpha"}, storeSettings...),
 	restore: recoverPaxos, swap: swapPaxos,
 	start: onReplica(openPaxos),
 }
@@ -163,7 +163,7 @@ func signing(p *process) (map[id]ed25519.PublicKey, ed25519.PrivateKey) {
 }
 
 var pbftAdapter = adapter{
-	name: "consensus/pbft", size: 4, has: replicated | procedure, settings: storeSettings,
+	name: "consensus/pbft", size: 4, has: replicated | remote | procedure, settings: storeSettings,
 	start: onReplica(func(p *process, sm coterie.StateMachine) (*pbft.Node, error) {
 		keys, key := signing(p)
 		return pbft.Start(pbft.Config{

@@ -107,7 +107,7 @@ var rumourAdapter = adapter{
 		n, err := gossip.Start(gossip.Config{
 			ID: p.id, Peers: p.peers, Group: groupName(p), Transport: p.link(0), Log: p.log, Seed: p.seed,
 			MaxBytes:   tuned(p, small, "MaxBytes", 4*smallLog),
-			Mode:       cmp.Or(pick(p.setting == "Mode", gossip.Lazy), gossip.PushPull),
+			Mode:       cmp.Or(pick(p.setting == "Mode", gossip.Lazy), p.rumourMode, gossip.PushPull),
 			MaxMessage: cmp.Or(pick(p.setting == "MaxMessage", 1<<10), tuned(p, small, "MaxMessage", 2*smallLog)),
 			Handle:     func(d gossip.Delivered) { p.disk.note(split(d.Payload)) },
 		})

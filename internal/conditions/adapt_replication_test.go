@@ -89,7 +89,7 @@ func withDetector[R replica](open func(*process, coterie.StateMachine, coterie.D
 
 var chainAdapter = adapter{
 	name: "replication/chain", has: replicated | procedure, settings: storeSettings,
-	swap: swapChain,
+	swap: swapChain, hops: 3,
 	start: withDetector(func(p *process, sm coterie.StateMachine, detector coterie.Detector) (*chain.Node, error) {
 		shared := beside(p, func() *views { return &views{StateMachine: must(chain.NewMaster(p.peers...))} })
 		return chain.Start(chain.Config{
@@ -245,7 +245,7 @@ var broadcastAdapter = adapter{
 			return nil, err
 		}
 		return &node{
-			close: n.Close, err: n.Err,
+			close: n.Close, err: n.Err, api: n,
 			read: func(_ context.Context, key string) (string, error) { return p.disk.noted(key), n.Err() },
 			write: func(ctx context.Context, key string, value []byte) error {
 				number, err := n.Broadcast(ctx, message(key, value))

@@ -127,7 +127,7 @@ var sagaAdapter = adapter{
 // percolatorAdapter runs its clients on a kv.Store on Raft. The oracle is beside the nodes, and never fails.
 var percolatorAdapter = adapter{
 	name: "txn/percolator", has: peers | journal | wallClock | waits | procedure, settings: []string{"LockTTL"},
-	restore: recoverRaft, swap: swapRaft,
+	restore: recoverRaft, swap: swapRaft, largest: 64 << 10,
 	start: func(p *process) (*node, error) {
 		s := newStore(p)
 		r, err := openRaft(p, s)

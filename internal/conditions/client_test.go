@@ -37,14 +37,21 @@ func (g *group) call(d time.Duration, f func(context.Context) error) error {
 	}
 }
 
-// ask calls f at a node. If the error names another node, ask calls f there.
+// ask is atLeader with the timeout of one attempt.
 func (g *group) ask(n id, f func(context.Context, *node) error) error {
+	return g.atLeader(n, func(at *node) error {
+		return g.call(attempt+50*g.sync, func(ctx context.Context) error { return f(ctx, at) })
+	})
+}
+
+// atLeader calls f at a node. If the error names another node, it calls f there.
+func (g *group) atLeader(n id, f func(*node) error) error {
 	at := func(n id) error {
 		p := g.process(n)
 		if p == nil {
 			return errDown
 		}
-		return g.call(attempt+50*g.sync, func(ctx context.Context) error { return f(ctx, p.node) })
+		return f(p.node)
 	}
 	err := at(n)
 	if other, ok := errors.AsType[*coterie.NotLeaderError](err); ok && other.Leader != "" {

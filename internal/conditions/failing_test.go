@@ -49,6 +49,11 @@ var failing = []fault{
 		"A node with another `Method` may create objects before it is rejected, and loses them. The package is for study.",
 	},
 	{"broadcast", 20, "all members, one stays", everyRun, "A group can use only 64 names in its lifetime. `Start` rejects the next one."},
+	{
+		"hotstuff tendermint", 21, "64 at all nodes", everyRun,
+		"A link must carry the longest block in a tenth of `Timeout`, or copies fill it. The packages are for study.",
+	},
+	{"epaxos", 21, "64 at all nodes", everyRun, "Commands that wait in a queue are sent again, until copies fill the link. The package is for study."},
 }
 
 // limits has the cases beside the scenarios of a row in which its demand does not hold. The godocs of the packages state them.
@@ -82,5 +87,10 @@ var limits = map[int][]string{
 		"`twophase` runs without `Peers` here. Its coordinator waits forever for a participant that crashes for good before its acknowledgement.",
 		"Each new member of `broadcast-gossip` keeps a message for `Keep` again. While members join more often than that, only `MaxBytes` bounds the messages.",
 		"With `swim`, `scuttlebutt` and both broadcasts, the application copies its data to a new member.",
+	},
+	21: {
+		"One message must cross a link within the election timeout, or within `Timeout` with `leaderless`. At 1 MiB/s, keep values below about 700 KiB, or raise the timeout.",
+		"The large value of a single writer crosses its links in turn: two links through a follower, and up to three in a chain.",
+		"The messages of locks, elections, commit protocols, `merkle` and the membership packages are too short to fill a link.",
 	},
 }

@@ -14,16 +14,18 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/replication/broadcast/gossip"
 	"github.com/coterie-go/coterie/transport"
 )
 
 // options are the choices of a scenario that an adapter turns into a Config.
 type options struct {
 	tuning       tuning
-	otherMachine bool   // run another kind of state machine
-	changing     bool   // the members of the group will change
-	joining      bool   // the node is not an initial member
-	setting      string // one of adapter.settings, which gets its unusual value
+	otherMachine bool        // run another kind of state machine
+	changing     bool        // the members of the group will change
+	joining      bool        // the node is not an initial member
+	setting      string      // one of adapter.settings, which gets its unusual value
+	rumourMode   gossip.Mode // only for broadcast-gossip
 
 	// Only Raft and Paxos take these options.
 	electionTimeout time.Duration

@@ -22,13 +22,18 @@ type link struct{ from, to id }
 // network joins the processes of one group. It keeps messages in order, and reports closed connections as TCP does.
 // transport.Network has no delay, no one-way cut and no events of peers.
 type network struct {
-	mu       sync.Mutex
-	delay    time.Duration // of a message, one way
-	limit    int           // bytes of the longest payload
-	sockets  map[id]*socket
-	cut      map[link]bool
-	detours  map[link]*network // links whose address leads to the node of that name in another group
-	recorded map[link][][]byte // the first payloads of lane 0, if the map is not nil
+	mu          sync.Mutex
+	delay       time.Duration // of a message, one way
+	lossPercent int           // the share of messages that are lost at random
+	limit       int           // bytes of the longest payload
+	sockets     map[id]*socket
+	cut         map[link]bool
+	detours     map[link]*network // links whose address leads to the node of that name in another group
+	recorded    map[link][][]byte // the first payloads of lane 0, if the map is not nil
+
+	metered atomic.Bool    // throttle has been called
+	rate    int            // bytes a second on each link; 0 is unlimited
+	wires   map[link]*wire // the links that have carried bytes
 
 	sentBytes atomic.Int64 // the payload bytes for running nodes
 	stray     atomic.Int64 // the messages for nodes that do not run
@@ -44,7 +49,7 @@ type network struct {
 func newNetwork() *network {
 	return &network{
 		delay: time.Millisecond, limit: 16 << 20, sockets: map[id]*socket{}, cut: map[link]bool{}, detours: map[link]*network{},
-		random: rand.New(rand.NewPCG(1, 1)),
+		wires: map[link]*wire{}, random: rand.New(rand.NewPCG(1, 1)),
 	}
 }
 
@@ -62,6 +67,65 @@ func (n *network) isSevered() (severed bool) {
 
 // drop loses all further messages from one node to another.
 func (n *network) drop(from, to id) { n.change(func() { n.cut[link{from, to}] = true }) }
+
+// wire is the load of one link.
+type wire struct {
+	bytes int       // since the last throttle
+	free  time.Time // when the last of these bytes has left
+}
+
+// wireQueue is the number of bytes that may wait for a link, as in package tcp.
+const wireQueue = 16 << 20
+
+// throttle sets the rate of all links, and restarts their counts.
+func (n *network) throttle(rate int) {
+	n.metered.Store(true)
+	n.change(func() {
+		n.rate = rate
+		for _, w := range n.wires {
+			w.bytes = 0
+		}
+	})
+}
+
+// occupy queues bytes on a link, and returns the time until they have left. It reports false if the queue is full.
+func (n *network) occupy(l link, bytes int) (wait time.Duration, ok bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	w := n.wires[l]
+	if w == nil {
+		w = new(wire)
+		n.wires[l] = w
+	}
+	wait = max(time.Until(w.free), 0)
+	if n.rate > 0 {
+		if wait > transferTime(wireQueue, n.rate) {
+			return 0, false
+		}
+		wait += transferTime(bytes, n.rate)
+	}
+	if wait > 0 {
+		wait++ // two timers of one instant would fire in any order
+		w.free = time.Now().Add(wait)
+	}
+	w.bytes += bytes
+	return wait, true
+}
+
+func transferTime(bytes, rate int) time.Duration {
+	return time.Duration(bytes) * time.Second / time.Duration(rate)
+}
+
+// traffic returns the bytes since the last throttle, on all links and on the busiest one.
+func (n *network) traffic() (all, busiest int) {
+	n.change(func() {
+		for _, w := range n.wires {
+			all += w.bytes
+			busiest = max(busiest, w.bytes)
+		}
+	})
+	return all, busiest
+}
 
 // packet is a payload, or an event of the sender's connection.
 type packet struct {
@@ -117,10 +181,26 @@ func (s *socket) reset() {
 	}
 }
 
+// post sends a packet as soon as the link is free.
 func (s *socket) post(to id, p packet) {
+	if !s.net.metered.Load() || to == s.id {
+		s.transmit(to, p)
+		return
+	}
+	wait, ok := s.net.occupy(link{s.id, to}, len(p.payload))
+	switch {
+	case ok && wait == 0:
+		s.transmit(to, p)
+	case ok:
+		time.AfterFunc(wait, func() { s.transmit(to, p) })
+	}
+}
+
+func (s *socket) transmit(to id, p packet) {
 	n, l := s.net, link{s.id, to}
 	n.mu.Lock()
 	lost, target := n.cut[l] || n.sockets[s.id] != s, n.detours[l]
+	lost = lost || n.lossPercent > 0 && to != s.id && n.random.IntN(100) < n.lossPercent
 	p.from, p.due = s.id, time.Now().Add(n.delay)
 	if n.recorded != nil && p.lane == 0 && len(p.payload) > 0 && len(n.recorded[l]) < 100 {
 		n.recorded[l] = append(n.recorded[l], p.payload)

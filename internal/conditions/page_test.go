@@ -16,7 +16,7 @@ var update = flag.Bool("update", false, "rewrite docs/guarantees.md")
 
 var rows = []row{
 	slowRow, killRow, linkRow, diskRow, directoryRow, addressRow, settingsRow, inputRow, stateRow, damageRow, silenceRow, fullRow,
-	clockRow, callsRow, closeRow, transportRow, drillRow, restoreRow, firstRow, turnoverRow,
+	clockRow, callsRow, closeRow, transportRow, drillRow, restoreRow, firstRow, turnoverRow, saturationRow,
 }
 
 // absent says why a row does not apply to a package that lacks a feature.

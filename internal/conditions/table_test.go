@@ -49,6 +49,7 @@ const (
 	direct                        // only the writer sends a write to the other nodes
 	further                       // calls beside write and read: node.calls
 	procedure                     // a procedure in the manual for a lost disk: adapter.replace
+	remote                        // node.api is a replica of a kv.Store, and its package has a remote client
 	timeouts                      // an election timeout that may differ between nodes: options.electionTimeout
 )
 
@@ -58,6 +59,8 @@ type adapter struct {
 	variant         string // tells two adapters of one package apart
 	largest         int    // bytes of the longest value; default 512 KiB
 	pastMemberBytes int    // the traffic that each past member may add to a write; the limits of row 20 state the cause
+	capacity        int    // bytes of all values, if the package holds fewer than row 21 offers
+	hops            int    // the links that a value crosses one after another; default 2: to the leader, and on to a follower
 	size            int    // of a group; default 3
 	has             feature
 	settings        []string // fields that options.setting can change
@@ -230,6 +233,9 @@ func runRow(t *testing.T, r row, parallel bool) {
 						t.Skip("needs -full")
 					}
 					sample(t, a, i+k+r.number)
+					if r.number == saturationRow.number {
+						sampleSaturation(t, a, i+k)
+					}
 					check(t, r, a, s)
 				})
 			}

@@ -1,0 +1,90 @@
+package conditions
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
+)
+
+// A sender that waits for evidence must not repair a real loss much later than one with a fixed timer. The limits are the medians
+// with fixed timers in these tests, plus a fifth.
+
+const ms = time.Millisecond
+
+func TestRecoveryFromLostMessages(t *testing.T) {
+	testsize.Long(t)
+	for a, fixed := range map[*adapter]time.Duration{
+		&kvAdapter: 2007 * ms, &paxosAdapter: 214 * ms, &backupAdapter: 44 * ms, &leaderlessAdapter: 106 * ms, &broadcastAdapter: 110 * ms,
+		&abdAdapter: 58 * ms, &rpcAdapter: 506 * ms,
+	} {
+		t.Run(a.shortName(), func(t *testing.T) {
+			t.Parallel()
+			var times []time.Duration
+			require.Equal(t, checked, play(t, a, scenario{run: func(g *group) {
+				times = g.delayedWrites()
+				fail(checked)
+			}}, 0))
+			requireMedian(t, times, fixed)
+		})
+	}
+}
+
+// delayedWrites loses 5% of the messages, and returns the times of the writes that take twice as long as any write without loss.
+// Both kinds of node write in turn.
+func (g *group) delayedWrites() (times []time.Duration) {
+	ids := g.begin()
+	write := func(i int) time.Duration {
+		began := time.Now()
+		err := g.atLeader(ids[i%2], func(at *node) error {
+			return g.call(maxWait, func(ctx context.Context) error { return at.write(ctx, fmt.Sprint("lossy", i%100), []byte("value")) })
+		})
+		g.trial.print(fmt.Sprintf("write %d: %v", i, err))
+		return time.Since(began)
+	}
+	usual := max(write(0), write(1))
+	g.change(func() { g.lossPercent = 5 })
+	for i := 2; len(times) < 60 && i < 10_000; i++ {
+		if took := write(i); took > 2*usual {
+			times = append(times, took)
+		}
+	}
+	return times
+}
+
+func TestRecoveryFromAKilledLeader(t *testing.T) {
+	testsize.Long(t)
+	for a, fixed := range map[*adapter]time.Duration{
+		&kvAdapter: 147 * ms, &paxosAdapter: 1552 * ms, &pbftAdapter: 1607 * ms, &chainAdapter: 6538 * ms, &backupAdapter: 5552 * ms,
+		&broadcastAdapter: 1650 * ms,
+	} {
+		t.Run(a.shortName(), func(t *testing.T) {
+			t.Parallel()
+			var times []time.Duration
+			for seed := range 21 {
+				play(t, a, scenario{run: func(g *group) {
+					g.starts = 100 * seed
+					ids := g.begin()
+					g.kill(ids[0])
+					began := time.Now()
+					g.progress(maxWait, "after", ids[1])
+					times = append(times, time.Since(began))
+				}}, 0)
+			}
+			requireMedian(t, times, fixed)
+		})
+	}
+}
+
+func requireMedian(t *testing.T, times []time.Duration, fixed time.Duration) {
+	require.Greater(t, len(times), 20)
+	slices.Sort(times)
+	median := times[len(times)/2]
+	t.Logf("median of %d: %v; with fixed timers: %v", len(times), median, fixed)
+	require.LessOrEqual(t, median, fixed+fixed/5)
+}
