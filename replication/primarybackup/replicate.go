@@ -366,8 +366,7 @@ func (c *Core) onAck(from coterie.NodeID, m *message) error {
 	if p.loss != nil && m.round < p.loss.round {
 		return nil // the previous disk may have sent it
 	}
-	p.heard, p.silent = c.now, 0
-	p.met = m.group == uint64(c.identity.directory.Group) // a node takes the identity only together with the view, see joins
+	c.responded(p, m)
 	if m.status == gapped && m.index < p.match && m.round >= p.round && p.mode != installing {
 		p.restart(c.log.last()) // it runs on a copy that was made during its last incarnation, which the gate cannot see
 	}
@@ -393,6 +392,12 @@ func (c *Core) onAck(from coterie.NodeID, m *message) error {
 	case lastStatus:
 	}
 	return nil
+}
+
+// responded notes a response of a peer in this term.
+func (c *Core) responded(p *peer, m *message) {
+	p.heard, p.silent = c.now, 0
+	p.met = m.group == uint64(c.identity.directory.Group) // a node takes the identity only together with the view, see joins
 }
 
 // onDiverged sends a snapshot to a peer that has committed entries which this log lacks. The peer's log begins after base.

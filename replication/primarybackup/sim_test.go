@@ -109,6 +109,20 @@ func TestSurvivesRareCases(t *testing.T) {
 	}
 }
 
+// In this run, a confirms a snapshot while the group gets its identity. The primary must repeat the view until a has the identity.
+func TestALearnerGetsTheIdentityAfterItsSnapshot(t *testing.T) {
+	w := newWorld(t, 3, sim.Config{Seed: 0x2eb75, Link: sim.Link{Loss: 0.01}}, modeConfig(Sync, 3))
+	w.busy = true
+	for i := range 3 {
+		w.client(i)
+	}
+	require.NoError(t, w.Play(sim.Schedule{
+		{At: 177 * time.Millisecond, Duration: 359 * time.Millisecond, Kind: sim.FaultCrash, Nodes: []coterie.NodeID{"a", "b"}},
+		{At: 497 * time.Millisecond, Duration: 719 * time.Millisecond, Kind: sim.FaultCrash, Nodes: []coterie.NodeID{"a"}},
+	}))
+	require.NoError(t, w.settle())
+}
+
 // A failure of these shrinks to the fewest and mildest faults.
 func TestSurvivesShrinkableSchedules(t *testing.T) {
 	testsize.Checks(t, 10, 2000)

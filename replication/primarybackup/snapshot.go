@@ -229,7 +229,8 @@ func (c *Core) onInstalled(from coterie.NodeID, m *message) {
 	if p == nil || p.mode != installing || p.snapshot.Name == "" || m.index != p.snapshot.Index {
 		return
 	}
-	p.heard, p.met, p.quiet, p.silent = c.now, true, 0, 0
+	c.responded(p, m)
+	p.quiet = 0
 	now := c.now.Sub(p.begun)
 	switch {
 	case m.offset == uint64(p.snapshot.Size):
