@@ -29,7 +29,7 @@ type Timer struct {
 	pace      time.Duration // the timeout for 1 MiB; 0 before the first measurement
 }
 
-// Timeout returns the longest silence that needs no copy. The bytes are those of the message, and those in flight before it.
+// Timeout returns the longest silence that needs no copy. The bytes count the message, and all that is in flight before it.
 func (t *Timer) Timeout(bytes, repeats int) time.Duration {
 	return max(t.First, t.roundTrip+t.roundTrip/8)<<min(repeats, maxDoublings) + t.Transfer(bytes)
 }

@@ -310,7 +310,7 @@ func (i *intake) Read(b []byte) (int, error) {
 		i.deadline = latest
 		_ = i.in.raw.SetReadDeadline(latest)
 	}
-	if now.Sub(i.signed) > i.t.cfg.signInterval() {
+	if now.Sub(i.signed) > signInterval(i.t.cfg.IdleTimeout) {
 		if err := i.sign(now, pong{}); err != nil {
 			return 0, err
 		}

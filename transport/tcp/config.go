@@ -93,7 +93,7 @@ func (c Config) withDefaults() Config {
 }
 
 // signInterval is the longest time between two signs of life on an accepted connection, while data arrives.
-func (c *Config) signInterval() time.Duration { return min(c.IdleTimeout/4, time.Second) }
+func signInterval(idleTimeout time.Duration) time.Duration { return min(idleTimeout/4, time.Second) }
 
 // validate names every field that is wrong.
 func (c Config) validate() error {

@@ -64,7 +64,7 @@ type pong struct {
 	maxPayload uint64 // Config.MaxPayload of the node that answers; 0 if it is not known
 	conflict   string // why the other process should not have the name that it has, or empty
 
-	// signInterval is Config.signInterval of the node that answers, in whole milliseconds. Releases 2 to 4 skip it, and send none.
+	// signInterval comes from the node that answers, in whole milliseconds. Releases 2 to 4 skip it, and send none.
 	signInterval time.Duration
 }
 

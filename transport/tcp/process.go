@@ -56,7 +56,7 @@ func (t *Transport) answer(in *inbound, process uint64) pong {
 	if process == 0 {
 		return pong{}
 	}
-	response := pong{maxPayload: uint64(t.cfg.MaxPayload), signInterval: t.cfg.signInterval()}
+	response := pong{maxPayload: uint64(t.cfg.MaxPayload), signInterval: signInterval(t.cfg.IdleTimeout)}
 	duplicate := in.processes.add(process)
 	if in.from == t.cfg.ID {
 		duplicate = process != t.process

@@ -18,7 +18,7 @@ type flight struct {
 	stream   resend.Stream // by the numbers of the payloads
 	payloads [][]id        // oldest first
 	sent     uint64        // the number of the newest payload
-	ids      map[id]bool   // of all payloads
+	ids      map[id]bool   // the ids in payloads
 	since    time.Time     // the last confirmation, or the first payload after all were confirmed
 }
 
