@@ -33,7 +33,8 @@ const (
 var saturationRow = row{
 	21, "Saturated links", 0,
 	"Each link carries 1 MiB/s, or 100 Mbit/s. One writer offers 10 MiB in large values, or 64 writers offer that much at once. " +
-		"They write at the leader, at a follower, at all nodes, or as a remote client.",
+		"They write at the leader, at a follower, at all nodes, or as a remote client. " +
+		"In `raft`, `paxos`, `chain` and `primarybackup`, a node also returns and lacks 8 MiB.",
 	"All writes finish within twice the time that the links need. The nodes send at most 1.5 times the bytes of a free link, and keep their leader.",
 	func(a *adapter) (all []scenario) {
 		if !a.carriesValues() || a == &hotstuffAdapter || a == &tendermintAdapter { // their failures take long
@@ -53,6 +54,9 @@ var saturationRow = row{
 		}
 		if a == &leaderlessAdapter || a == &abdAdapter {
 			all = append(all, scenario{"readers", peers, (*group).readOnThinLinks})
+		}
+		if slices.Contains([]*adapter{&raftAdapter, &paxosAdapter, &chainAdapter, &backupAdapter}, a) {
+			all = append(all, catchUp(16<<10), catchUp(500<<10))
 		}
 		if !*full && !slices.Contains(ownRetransmission, a) {
 			return all
@@ -273,6 +277,28 @@ func (g *group) readOnThinLinks() {
 		fail("%d reads of %d bytes put %d bytes on one link", readers, size, busiest)
 	}
 	g.throttle(0)
+}
+
+// catchUp restarts a follower that has missed values of a size. It gets them from a log, and not from a writer.
+func catchUp(size int) scenario {
+	return scenario{fmt.Sprint("a return, ", size>>10, " KiB"), peers, func(g *group) {
+		const missed = 8 * thinLink
+		g.bulky = true
+		ids := g.begin()
+		late := ids[len(ids)-1]
+		g.kill(late)
+		time.Sleep(maxWait)
+		g.load(missed/size, size, numbered("missed"))
+		g.throttle(thinLink)
+		g.start(late)
+		time.Sleep(time.Minute)
+		sent, _ := g.traffic()
+		if sent > missed*3/2 {
+			fail("the nodes send %d bytes to a node that lacks %d", sent, missed)
+		}
+		g.throttle(0)
+		g.intact(g.ids...)
+	}}
 }
 
 // elections counts the elections of the nodes that name no leader.

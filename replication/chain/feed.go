@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/snap"
+	"github.com/coterie-go/coterie/internal/resend"
 )
 
 // follower is a node that this one feeds: its successor or, for the tail, a learner.
@@ -21,18 +21,21 @@ type follower struct {
 	trip    time.Duration // to it and back, as the beats tell
 }
 
-// repair sends a follower the entries that it lacks. The window counts Updates, for entries differ in length.
+// repair sends a follower the entries that it lacks. It begins with one Update in flight, and each response permits one more.
+// After a timeout it begins that way again.
 type repair struct {
-	window  snap.Window
-	begun   time.Time
-	from    uint64   // everything up to here has arrived
-	arrived int64    // so many Updates
-	ends    []uint64 // the last entry of each Update that was sent and has not arrived
+	inflight resend.Stream
+	limit    int       // Updates in flight, at most
+	arrived  uint64    // the last entry that the follower has
+	sent     uint64    // the last entry in flight
+	since    time.Time // the last progress, or the last timeout
+	timeouts int       // since the last progress
 }
 
 const (
-	updateBytes  = 64 << 10 // the size of one Update; a longer Update would hold up other messages on a slow link
-	repairFlight = 1024     // Updates in flight, at most
+	updateBytes  = 64 << 10              // the size of one Update; a longer Update would hold up other messages on a slow link
+	repairFlight = 1024                  // the highest limit of a repair
+	longestPause = 20 * time.Millisecond // a repair does not take a pause of this length for a loss
 )
 
 // timeout is how long a follower may be silent until the messages to it count as lost.
@@ -64,19 +67,19 @@ func (c *Core) heard(f *follower, m *message) {
 		}
 	}
 	silent := c.now.Sub(f.moved) >= c.timeout(f)
-	if silent && f.repair != nil && m.seq < f.repair.from {
+	if silent && f.repair != nil && m.seq < f.repair.arrived {
 		f.repair = nil // the follower has restarted, and lacks more than before
 	}
 	switch {
 	case f.repair != nil:
-		f.repair.heard(c.now, m.seq, m.want)
+		f.repair.heard(c.now, min(m.seq, last))
 	// Entries from after the beat that the follower has answered may still be queued on the link.
 	case m.want, silent && m.seq < min(last, round.matched):
 		// A node of the chain has all committed entries, whether it knows or not. It thus has the entries before this
 		// node's history.
-		f.repair = &repair{
-			window: snap.NewWindow(0, 1<<62, 1, repairFlight, c.timeout(f)), begun: c.now, from: min(max(m.seq, c.hist.base), last),
-		}
+		from := min(max(m.seq, c.hist.base), last)
+		f.repair = &repair{inflight: resend.NewStream(2*f.trip+longestPause, c.cfg.Lease/2), arrived: from}
+		f.repair.goBack(c.now)
 	}
 	c.feed(f)
 	if c.isTail() && c.settlement.done && m.stable >= round.committed {
@@ -84,19 +87,27 @@ func (c *Core) heard(f *follower, m *message) {
 	}
 }
 
-// heard takes it that everything up to an entry has arrived, or that an Update came after a gap.
-func (r *repair) heard(now time.Time, seq uint64, gap bool) {
-	n := 0
-	for n < len(r.ends) && r.ends[n] <= seq {
-		n++
+// heard takes it that everything up to an entry has arrived. A complaint is no evidence of a loss here, because the follower
+// repeats it until the repair is over.
+func (r *repair) heard(now time.Time, seq uint64) {
+	if seq <= r.arrived {
+		return
 	}
-	if n > 0 {
-		r.from, r.ends = r.ends[n-1], r.ends[n:]
-		r.arrived += int64(n)
-	}
-	if n > 0 || gap {
-		r.window.Arrived(now.Sub(r.begun), r.arrived)
-	}
+	flying := r.inflight.Messages()
+	r.inflight.AckedThrough(now, seq)
+	r.limit = min(r.limit+flying-r.inflight.Messages(), repairFlight)
+	r.arrived = seq
+	r.sent = max(r.sent, seq)
+	r.since = now
+	r.timeouts = 0
+}
+
+// goBack makes feed continue with the first entry that has not arrived.
+func (r *repair) goBack(now time.Time) {
+	r.inflight.Restart()
+	r.limit = 1
+	r.sent = r.arrived
+	r.since = now
 }
 
 // feed sends a follower the entries that it lacks, as many as may be in flight. When all is sent, updates stream to it
@@ -106,43 +117,34 @@ func (c *Core) feed(f *follower) {
 	if r == nil {
 		return
 	}
-	now := c.now.Sub(r.begun)
-	r.window.Expired(now)
-	for {
-		if r.from < c.hist.base {
-			f.repair = nil // a snapshot has replaced the missing entries; the follower's next report begins another repair
+	if r.arrived < c.hist.base {
+		f.repair = nil // a snapshot has replaced the missing entries; the follower's next report begins another repair
+		return
+	}
+	if r.inflight.Messages() > 0 && !c.now.Before(f.due()) {
+		r.inflight.Expired(r.inflight.Awaited())
+		r.timeouts++
+		r.goBack(c.now)
+	}
+	for r.inflight.Messages() < r.limit && r.inflight.Room() > 0 {
+		if r.sent >= c.matched {
+			f.repair, f.next, f.moved = nil, r.sent+1, c.now
 			return
 		}
-		number, _, ok := r.window.Next(now)
-		if !ok {
-			break
-		}
-		i := int(number - r.arrived)
-		prev := r.from
-		if i > 0 {
-			prev = r.ends[i-1]
-		}
-		if i == len(r.ends) {
-			if prev >= c.matched {
-				f.repair, f.next, f.moved = nil, prev+1, c.now
-				return
-			}
-			r.ends = append(r.ends, prev+uint64(len(c.run(prev, c.matched, updateBytes))))
-		}
-		c.sendRun(f, prev, r.ends[i])
+		last := r.sent + uint64(len(c.run(r.sent, c.matched, updateBytes)))
+		c.sendRun(f, r.sent, last)
+		r.inflight.SentThrough(c.now, last, c.hist.size(r.sent, last))
+		r.sent = last
 	}
 }
 
 // due is when feed must be called next; zero if nothing is in flight.
 func (f *follower) due() time.Time {
-	if f.repair == nil {
+	r := f.repair
+	if r == nil || r.inflight.Messages() == 0 {
 		return time.Time{}
 	}
-	at, ok := f.repair.window.Due()
-	if !ok {
-		return time.Time{}
-	}
-	return f.repair.begun.Add(at)
+	return r.since.Add(r.inflight.Timeout(r.inflight.Awaited(), r.timeouts))
 }
 
 // sendRun sends the entries of one term from behind prev up to last, and asks for a response.
@@ -156,6 +158,6 @@ func (c *Core) sendRun(f *follower, prev, last uint64) {
 // repairs reports whether a follower is being repaired and makes progress.
 func (c *Core) repairs() bool {
 	return slices.ContainsFunc(c.down, func(f *follower) bool {
-		return f.repair != nil && c.now.Sub(f.moved) < 2*c.timeout(f)
+		return f.repair != nil && c.now.Sub(f.moved) < 2*c.timeout(f)+f.repair.inflight.Transfer(f.repair.inflight.Awaited())
 	})
 }

@@ -60,7 +60,7 @@ type peer struct {
 	round uint64 // the newest it has confirmed
 	sent  uint64 // the newest it was asked about
 	met   bool   // it has answered in this term, and so knows the view
-	asked bool   // probing: a message is in progress
+	asked bool   // probing: entries are in flight; after a loss the next heartbeat asks in their place
 	told  bool   // it was sent one in this Ready
 	heard time.Time
 
@@ -171,9 +171,6 @@ func (c *Core) replicate(told bool) {
 	if l.open {
 		for _, p := range l.peers {
 			p.told = false
-			if l.beat && p.mode == probing {
-				p.asked = false
-			}
 			c.feed(p)
 		}
 		for _, p := range l.peers {
