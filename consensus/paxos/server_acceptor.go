@@ -1,12 +1,24 @@
 package paxos
 
-import "github.com/coterie-go/coterie"
+import (
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/resend"
+)
 
 // acceptor decides on promises and votes. It votes only in the promised ballot, and only for values that the same batch or an
 // earlier batch saves.
 type acceptor struct {
 	state *state
 	ack   ack
+	part  promisePart
+}
+
+// promisePart is the part of a promise that this node has sent last. The candidate cannot know its length, and so asks again too soon.
+// Copies of a long part would fill the link, and delay this node's votes until the new leader resigns.
+type promisePart struct {
+	ballot Ballot
+	first  uint64
+	queued instant // the part may be on the link until this time
 }
 
 // ack is the one response to the leader for all Accepts of a batch.
@@ -82,7 +94,10 @@ func (s *server) handlePrepare(from coterie.NodeID, m *message) {
 		s.becomeFollower("")
 	}
 	s.state.timer.hearPrepare(s.state.now, m.first)
-	s.state.net.report(from, message{kind: kindPromise, willing: true}, m.first)
+	if p := &s.acceptor.part; p.ballot != m.ballot || p.first != m.first || s.state.now >= p.queued {
+		bytes := s.state.net.report(from, message{kind: kindPromise, willing: true}, m.first)
+		*p = promisePart{m.ballot, m.first, s.state.now + resend.DefaultTransfer(bytes)}
+	}
 }
 
 // handleAccept is phase 2b: the acceptor accepts unless it has promised a higher ballot.

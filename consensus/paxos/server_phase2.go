@@ -1,13 +1,14 @@
 package paxos
 
 import (
+	"slices"
+
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/quorum"
-	"slices"
 )
 
 // sent records when the slots through last went out.

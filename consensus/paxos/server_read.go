@@ -1,6 +1,8 @@
 package paxos
 
 import (
+	"time"
+
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
@@ -254,17 +256,18 @@ func (t *tracker) extend() {
 // lostQuorum reports whether the leader must resign.
 //
 // Suppose that the heartbeats of a arrive, but no response does. Then a commits nothing, and its heartbeats keep all others from leading.
-func (t *tracker) lostQuorum() bool {
-	if t.state.now < t.contact.Until {
+func (l *leadership) lostQuorum() bool {
+	if l.state.now < l.contact.Until {
 		return false
 	}
-	t.countLateResponses()
-	return t.state.now >= t.contact.Until
+	longest := max(l.state.cfg.MaxMessageBytes, l.state.cfg.MaxCommandBytes)
+	l.countLateResponses(l.window.Transfer(min(l.window.InFlight(), longest)))
+	return l.state.now >= l.contact.Until
 }
 
-// countLateResponses keeps the leader's place for one timeout after the last responses of a quorum.
+// countLateResponses keeps the leader's place for one timeout after the last responses of a quorum, and for the transfer of one Accept.
 // The responses may be to old rounds: on a saturated link they have waited in a queue. Such a response proves no lease.
-func (t *tracker) countLateResponses() {
+func (t *tracker) countLateResponses(transfer time.Duration) {
 	if t.self != nil {
 		t.self.heard = t.state.now
 	}
@@ -278,7 +281,7 @@ func (t *tracker) countLateResponses() {
 	for _, conf := range t.state.active() {
 		heard = min(heard, instant(conf.accepts.Committed(heardAt)))
 	}
-	t.contact.Until = max(t.contact.Until, heard+t.state.cfg.ElectionTimeout)
+	t.contact.Until = max(t.contact.Until, heard+t.state.cfg.ElectionTimeout+transfer)
 }
 
 // leased reports whether no other node can lead yet: a phase 2 quorum has promised so, each for its own election timeout.

@@ -324,8 +324,8 @@ func (n *messenger) encode(m *message) []byte {
 	return b[begin:len(b):len(b)]
 }
 
-// report completes a response with the slots from one on, as many as a message holds, and sends it.
-func (n *messenger) report(to coterie.NodeID, m message, first uint64) {
+// report completes a response with the slots from one on, as many as a message holds, and sends it. It returns the bytes of the slots.
+func (n *messenger) report(to coterie.NodeID, m message, first uint64) int {
 	m.group = n.state.outer.group()
 	m.ballot = n.state.promised
 	m.first = first
@@ -348,6 +348,7 @@ func (n *messenger) report(to coterie.NodeID, m message, first uint64) {
 		}
 	}
 	n.state.out.Send(to, m.encode(make([]byte, 0, len(m.body)+128)))
+	return len(m.body)
 }
 
 // valueBytes is about the size of a value without its command and its ballots.
