@@ -91,6 +91,9 @@ type row struct {
 	hears set
 }
 
+// follows reports whether a row is newer than another row of its member, or from another start.
+func (r row) follows(old row) bool { return r.life != old.life || r.count > old.count }
+
 // set is a set of members, by their places in Config.Members.
 type set [maxMembers / 64]uint64
 
@@ -114,6 +117,7 @@ type Core struct {
 type peer struct {
 	row       row
 	freshAt   time.Time // when the row came
+	direct    row       // the newest row that came from the member itself
 	estimator membership.Estimator
 	state     membership.State
 	since     time.Time
@@ -297,14 +301,18 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		r, ok := rows[i]
 		p := &c.peers[i]
 		// Only the member itself announces its restart: other members may still remember rows of its earlier process.
-		if !ok || i == c.me || r.life != p.row.life && i != sender && p.row.life != 0 ||
-			r.life == p.row.life && r.count <= p.row.count {
+		if !ok || i == c.me || r.life != p.row.life && i != sender && p.row.life != 0 || !r.follows(p.row) {
 			continue
 		}
 		p.row, p.freshAt = r, now
-		if c.cfg.Ring || i == sender {
+		if c.cfg.Ring {
 			c.heard(now, i)
 		}
+	}
+	// On a saturated link the sender's row comes through another member first. The late heartbeat still shows that the link works.
+	if p := &c.peers[sender]; !c.cfg.Ring && rows[sender].follows(p.direct) {
+		p.direct = rows[sender]
+		c.heard(now, sender)
 	}
 	return nil
 }

@@ -188,6 +188,29 @@ func TestOldLivesAreNoNews(t *testing.T) {
 	require.Equal(t, life, a.Members()[1].Life)
 }
 
+// The link from m01 to m00 has a queue, so each row of m01 comes through m02 first.
+func TestLateHeartbeatsCountButCopiesDoNot(t *testing.T) {
+	a, b, third := newTestCore(t, "m00"), newTestCore(t, "m01"), newTestCore(t, "m02")
+	now := start
+	var beat []byte
+	for range 20 {
+		beat = b.Ready().Send[0].Payload
+		require.NoError(t, third.Step(now, "m01", beat))
+		third.Ready()
+		third.beat()
+		require.NoError(t, a.Step(now, "m02", third.Ready().Send[0].Payload))
+		require.NoError(t, a.Step(now, "m01", beat))
+		now = now.Add(a.cfg.Interval)
+		a.Tick(now)
+		b.Tick(now)
+		require.Equal(t, membership.Alive, a.Members()[1].State)
+	}
+	now = now.Add(a.cfg.Timeout)
+	require.NoError(t, a.Step(now, "m01", beat))
+	a.Tick(now)
+	require.Equal(t, membership.Suspect, a.Members()[1].State)
+}
+
 func TestGoldenHeartbeat(t *testing.T) {
 	a, b := newTestCore(t, "m00"), newTestCore(t, "m01")
 	require.NoError(t, a.Step(start, "m01", b.Ready().Send[0].Payload))
