@@ -130,7 +130,7 @@ func (c *Core) onAck(from int, m *message) {
 			first = max(first, c.know[s.origin][from]+1)
 			if s.last > c.know[s.origin][from] {
 				c.know[s.origin][from] = s.last
-				p.origins[s.origin].advance(c.now)
+				p.origins[s.origin].advance(c.now, s.last)
 				progress = true
 			}
 		}

@@ -16,12 +16,17 @@ type progress struct {
 	since     time.Time // when it last acknowledged more, or was sent a message after it had all
 	overtaken uint64    // the messages through this number have arrived or are lost
 	suspected uint64    // the messages through this number were sent before the last copy
+	copied    uint64    // the last message of that copy; the messages through it are in flight again
 }
 
-// advance notes new acknowledgements. If they follow a copy, the messages before the copy have left the link.
-func (p *progress) advance(now time.Time) {
+// advance notes new acknowledgements. If they cover the last copy, the messages before the copy have left the link.
+// A copy arrives as a whole, so a shorter acknowledgement is for an original, and shows that the copy was needless.
+func (p *progress) advance(now time.Time, through uint64) {
 	p.since = now
-	p.noteArrival(p.suspected)
+	if through >= p.copied {
+		p.noteArrival(p.suspected)
+	}
+	p.suspected = 0
 }
 
 func (p *progress) noteArrival(number uint64) { p.overtaken = max(p.overtaken, number) }
@@ -88,6 +93,7 @@ func (c *Core) resendTo(node int, all bool) (sent bool, next time.Time) {
 		}
 		if len(numbers) > 0 {
 			c.suspect(node, i, numbers[len(numbers)-1])
+			p.origins[i].copied = numbers[len(numbers)-1]
 		}
 		if len(numbers) > 0 || c.know[i][node] < l.shed {
 			if i == c.self {
@@ -141,7 +147,7 @@ func (c *Core) dueAt(node, origin int, number uint64, bytes int, lost bool) time
 	switch {
 	case lost:
 		return born.Add(turn)
-	case number <= p.origins[origin].overtaken:
+	case number <= p.origins[origin].overtaken && number > p.origins[origin].copied:
 		return born.Add(turn + c.cfg.Resend)
 	}
 	timeout := p.inflight.Timeout(max(bytes, p.inflight.Awaited()), 0)
