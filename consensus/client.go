@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"net/http"
 	"slices"
 	"sync"
@@ -42,8 +43,9 @@ type ClientConfig struct {
 	Token func(ctx context.Context) (string, error)
 
 	// TryTimeout is how long a replica may be silent before the next replica is tried; default 2 s. An attempt may take longer
-	// while the replica responds to health probes: 1 s more for each 32 KiB in flight, and up to 16 times as long after timeouts.
+	// while the replica responds to health probes: up to 16 times as long, and 1 s more for each 32 KiB in flight.
 	// So the Client does not repeat a request that waits on a saturated link.
+	// On Linux, the default HTTP client ends a connection that takes no bytes for twice the TryTimeout.
 	TryTimeout time.Duration
 }
 
@@ -89,7 +91,9 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	if c.http == nil {
 		// Many calls at once go to one node, the leader; the default of 2 idle connections would close most of them.
 		c.http = &http.Client{Transport: &http.Transport{
-			TLSClientConfig: cfg.TLS, MaxIdleConnsPerHost: 256, IdleConnTimeout: time.Minute,
+			TLSClientConfig: cfg.TLS, ForceAttemptHTTP2: cfg.TLS == nil, MaxIdleConnsPerHost: 256, IdleConnTimeout: time.Minute,
+			// A health probe has its own connection, so it does not find a dead one.
+			DialContext: (&net.Dialer{Control: limitStall(2 * cfg.TryTimeout)}).DialContext,
 		}}
 	}
 	c.target = c.nodes[0]

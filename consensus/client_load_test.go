@@ -19,15 +19,22 @@ import (
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
-// thinPort is a listener in memory. Its connections share 1 MiB a second towards the server.
+// thinPort is a listener in memory. Its connections share 1 MiB a second, in both directions together.
 type thinPort struct {
 	*testkit.Pipes
 	turn  chan struct{} // full while a connection uses the link
 	bytes atomic.Int64
 }
 
+const packetBytes = 16 << 10
+
 func (p *thinPort) Accept() (net.Conn, error) {
 	conn, err := p.Pipes.Accept()
+	return thinConn{conn, p}, err
+}
+
+func (p *thinPort) Dial(ctx context.Context) (net.Conn, error) {
+	conn, err := p.Pipes.Dial(ctx)
 	return thinConn{conn, p}, err
 }
 
@@ -37,7 +44,7 @@ type thinConn struct {
 }
 
 func (c thinConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b[:min(len(b), 16<<10)])
+	n, err := c.Conn.Read(b[:min(len(b), packetBytes)])
 	c.port.turn <- struct{}{}
 	time.Sleep(time.Duration(n) * time.Second >> 20)
 	<-c.port.turn
@@ -45,33 +52,75 @@ func (c thinConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// The clients of embed.Dial use this path too.
-func TestWritesOverRPCCrossASaturatedLinkOnce(t *testing.T) {
-	const load = 10 << 20
-	for _, writers := range []int{4, 64} {
-		synctest.Test(t, func(t *testing.T) {
-			port := &thinPort{Pipes: testkit.NewPipes(), turn: make(chan struct{}, 1)}
-			server, err := rpc.NewServer(rpc.ServerConfig{})
-			require.NoError(t, err)
-			Serve(server, scripted{})
-			go func() { _ = server.Serve(port) }()
-			c := dialHosts(t, func(http.ResponseWriter, *http.Request) {})
-			c.rpc["a"], err = rpc.NewClient(rpc.ClientConfig{Dial: port.Dial})
-			require.NoError(t, err)
-			c.nodes = c.nodes[:1]
+// longResults is a replica whose reads return so many bytes.
+type longResults struct {
+	scripted
+	bytes int
+}
 
-			ctx, cancel := context.WithTimeout(t.Context(), 12*time.Second)
-			defer cancel()
-			var all sync.WaitGroup
-			for range writers {
-				all.Go(func() { assert.NoError(t, proposeOnce(ctx, c, load/writers)) })
-			}
-			all.Wait()
-			assert.Less(t, port.bytes.Load(), int64(load+load/100))
-			require.NoError(t, c.Close())
-			require.NoError(t, server.Close())
-		})
+func (r longResults) Read(context.Context, []byte) ([]byte, error) { return make([]byte, r.bytes), nil }
+
+// overThinLink makes calls at once over rpc, as embed.Dial does. It returns the bytes that have crossed the link.
+func overThinLink(t *testing.T, replica Replica, calls int, call func(context.Context, *Client) error) (bytes int) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		port := &thinPort{Pipes: testkit.NewPipes(), turn: make(chan struct{}, 1)}
+		server, err := rpc.NewServer(rpc.ServerConfig{})
+		require.NoError(t, err)
+		Serve(server, replica)
+		go func() { _ = server.Serve(port) }()
+		defer server.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), 25*time.Second)
+		defer cancel()
+		c := dialHosts(t, func(http.ResponseWriter, *http.Request) {})
+		c.rpc["a"], err = rpc.NewClient(rpc.ClientConfig{Dial: port.Dial})
+		require.NoError(t, err)
+		c.nodes = c.nodes[:1]
+		var all sync.WaitGroup
+		for range calls {
+			all.Go(func() { assert.NoError(t, call(ctx, c)) })
+		}
+		all.Wait()
+		bytes = int(port.bytes.Load())
+	})
+	return bytes
+}
+
+const offered = 10 << 20
+
+func TestWritesOverRPCCrossASaturatedLinkOnce(t *testing.T) {
+	for _, writers := range []int{4, 64} {
+		bytes := overThinLink(t, scripted{}, writers, func(ctx context.Context, c *Client) error { return proposeOnce(ctx, c, offered/writers) })
+		require.Less(t, bytes, offered+offered/100, writers)
 	}
+}
+
+// busyLeader is a replica whose links are full of the writes of other clients.
+type busyLeader struct{ scripted }
+
+func (busyLeader) ProposeAs(ctx context.Context, _ Tag, _ []byte) ([]byte, error) {
+	select {
+	case <-time.After(20 * time.Second):
+		return nil, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func TestLongWriteOverRPCOutlastsTheWritesOfOtherClients(t *testing.T) {
+	const size = 64 << 10
+	bytes := overThinLink(t, busyLeader{}, 1, func(ctx context.Context, c *Client) error { return proposeOnce(ctx, c, size) })
+	require.Less(t, bytes, 2*size)
+}
+
+// A new Client cannot foresee the length of the results, so it repeats some reads once.
+func TestReadsOverRPCCrossASaturatedLinkAtMostTwice(t *testing.T) {
+	const readers = 64
+	bytes := overThinLink(t, longResults{bytes: offered / readers}, readers, func(ctx context.Context, c *Client) error {
+		_, err := c.Read(ctx, nil)
+		return err
+	})
+	require.Less(t, bytes, 2*offered)
 }
 
 func proposeOnce(ctx context.Context, c *Client, bytes int) error {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -19,7 +20,8 @@ import (
 
 // load is the state from which the Client derives the timeout of an attempt.
 type load struct {
-	bytes     int // the requests in flight
+	bytes     int // the requests in flight, and the results that they may get
+	result    int // the length of recent results of reads
 	doublings int // rises after a timeout, and falls after a quick response
 }
 
@@ -39,9 +41,17 @@ func (c *Client) attempt(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 		return c.ask(ctx, node, a)
 	}
 	c.mu.Lock()
-	c.load.bytes += len(a.body)
+	bytes := len(a.body)
+	if a.verb == verbRead {
+		bytes += c.load.result
+	}
+	c.load.bytes += bytes
 	before := c.load
 	c.mu.Unlock()
+	// Other clients may share the link. Over rpc a long timeout costs nothing, because the probe checks the attempt's own connection.
+	if c.rpc[node] != nil && !resend.IsShort(before.bytes) {
+		before.doublings = maxDoublings
+	}
 	a.timeout = c.timeoutAfter(before.doublings) - c.cfg.TryTimeout + resend.LongestTransfer(before.bytes)
 	send := c.ask
 	if a.timeout > 0 {
@@ -53,7 +63,13 @@ func (c *Client) attempt(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.load.bytes -= len(a.body)
+	c.load.bytes -= bytes
+	if a.verb == verbRead && err == nil {
+		c.load.result = max(len(response), c.load.result/2)
+	}
+	if p := c.probes[probeKey{node: node}]; p != nil && !resend.IsShort(len(response)) {
+		p.queued.Store(true)
+	}
 	switch {
 	case took >= c.cfg.TryTimeout+a.timeout:
 		c.load.doublings = max(c.load.doublings, min(before.doublings+1, maxDoublings))
@@ -79,6 +95,7 @@ type probe struct {
 	end     context.CancelFunc
 	done    chan struct{}            // closed when the goroutine has ended
 	waiting map[context.Context]bool // the calls; guarded by Client.mu
+	queued  atomic.Bool              // a long result has come, and the response to the probe may wait behind others
 }
 
 // askProbed is ask for a call that may wait. It gives up when the node fails its probe.
@@ -160,8 +177,9 @@ func (c *Client) runProbe(key probeKey, p *probe, query []byte) {
 			return
 		}
 		limited, cancel := context.WithTimeout(c.probeContext(p), c.cfg.TryTimeout-pause)
+		p.queued.Store(false)
 		response, err := c.ask(limited, key.node, a)
-		failed := unanswered(err) || err == nil && !key.reads && c.replaced(limited, key.node, response)
+		failed := unanswered(err) && !p.queued.Load() || err == nil && !key.reads && c.replaced(limited, key.node, response)
 		cancel()
 		if failed {
 			return
