@@ -90,6 +90,8 @@ var limits = map[int][]string{
 	},
 	21: {
 		"One message must cross a link within the election timeout, or within `Timeout` with `leaderless`. At 1 MiB/s, keep values below about 700 KiB, or raise the timeout.",
+		"A new remote client cannot foresee the length of results, so it may repeat its first reads once. Remote clients that share one saturated link may repeat their writes: use one client for each process.",
+		"After an idle time, a sender begins with 256 KiB in flight, and doubles that in each round trip. So a burst takes a few round trips also on a free link.",
 		"The large value of a single writer crosses its links in turn: two links through a follower, and up to three in a chain.",
 		"The messages of locks, elections, commit protocols, `merkle` and the membership packages are too short to fill a link.",
 	},

@@ -58,6 +58,17 @@ var saturationRow = row{
 		if slices.Contains([]*adapter{&raftAdapter, &paxosAdapter, &chainAdapter, &backupAdapter}, a) {
 			all = append(all, catchUp(16<<10), catchUp(500<<10))
 		}
+		if a == &raftAdapter || a == &paxosAdapter {
+			all = append(all, scenario{"a killed leader", peers, (*group).killLeaderOnThinLinks})
+		}
+		if a == &chainAdapter || a == &broadcastAdapter { // their timers meet a standing queue of short messages
+			all = append(all, scenario{"256 with short values", peers, func(g *group) {
+				short := *g.adapter
+				short.largest = 4 << 10
+				g.adapter = &short
+				saturation{everywhere, 256, thinLink}.run(g)
+			}})
+		}
 		if !*full && !slices.Contains(ownRetransmission, a) {
 			return all
 		}
@@ -299,6 +310,27 @@ func catchUp(size int) scenario {
 		g.throttle(0)
 		g.intact(g.ids...)
 	}}
+}
+
+// killLeaderOnThinLinks leaves a long value to the next leader, which must replicate it before any other write.
+func (g *group) killLeaderOnThinLinks() {
+	g.bulky = true
+	ids := g.begin()
+	g.throttle(thinLink)
+	var writer errgroup.Group
+	defer writer.Wait()
+	writer.Go(func() error {
+		for i := 0; g.process(ids[0]) != nil; i++ {
+			if err := g.put(ids[0], fmt.Sprint("long", i), 512<<10); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	time.Sleep(2300 * time.Millisecond) // in the middle of a transfer
+	g.kill(ids[0])
+	g.progress(5*time.Second, "next", ids[1])
+	g.throttle(0)
 }
 
 // elections counts the elections of the nodes that name no leader.
