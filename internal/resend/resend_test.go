@@ -265,3 +265,24 @@ func BenchmarkLink(b *testing.B) {
 		l.Responded(start, id)
 	}
 }
+
+func TestLossesDoNotRaiseTheTimeoutWithoutBound(t *testing.T) {
+	const first = 100 * time.Millisecond
+	s := NewStream(first, first)
+	now := start
+	for n := range uint64(20) {
+		s.SentThrough(now, n, 10)
+	}
+	for n := range uint64(20) {
+		now = now.Add(s.Timeout(0, 0))
+		s.AckedThrough(now, n)
+	}
+	require.Equal(t, first, s.Timeout(0, 0), "one repair in many steps")
+
+	for n := range uint64(20) {
+		s.SentThrough(now, 20+n, 10)
+		now = now.Add(2 * s.Timeout(0, 0))
+		s.AckedThrough(now, 20+n)
+	}
+	require.Less(t, s.Timeout(0, 0), 2*time.Second, "each message is lost twice")
+}

@@ -9,6 +9,8 @@ const (
 	maxDoublings = 2
 	// firstStep is the most that the first response adds to the estimate of the round trip.
 	firstStep = 20 * time.Millisecond
+	// longestRoundTrip bounds that estimate. The response to a copy comes after a timeout, so the two could raise each other forever.
+	longestRoundTrip = time.Second
 
 	// margin is the factor between the measured time of a transfer and its timeout. So needless copies take at most a
 	// quarter of a link.
@@ -62,7 +64,7 @@ func (t *Timer) currentPace() time.Duration {
 func (t *Timer) Observe(bytes int, took time.Duration) {
 	if bytes < bulk {
 		// A queue or a loss can delay any response, so the estimate falls at once, and rises only step by step.
-		t.roundTrip = min(took, max(2*t.roundTrip, firstStep))
+		t.roundTrip = min(took, max(2*t.roundTrip, firstStep), longestRoundTrip)
 		return
 	}
 	t.roundTrip = min(t.roundTrip, took)

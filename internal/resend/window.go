@@ -19,6 +19,7 @@ type Window struct {
 
 	sent, passed uint64    // bytes, ever
 	since        time.Time // the last response, or the end of the last idle time
+	observed     time.Time // the last response that the Timer has seen
 	size         int
 	latency      time.Duration // the part of a response time that does not depend on the bytes in flight
 }
@@ -56,7 +57,11 @@ func (w *Window) Passed(now time.Time, m Mark) {
 	w.passed = m.end
 	w.since = now
 	took := now.Sub(m.since)
-	w.Observe(m.ahead, took)
+	// One loss delays all short messages behind it. They count as one sample, or each would raise the timeout.
+	if m.ahead >= bulk || !m.since.Before(w.observed) {
+		w.Observe(m.ahead, took)
+		w.observed = now
+	}
 	w.observeLatency(m.ahead, took)
 	if m.ahead >= bulk {
 		w.resize(m.ahead, took)
