@@ -148,6 +148,7 @@ func testBehind(t *testing.T, seed uint64, order Order, confirm bool) {
 	if confirm {
 		c.After(time.Second, c.confirmAll)
 	}
+	require.NoError(t, c.Run(time.Second)) // a gate that is still closed drops more messages than there is room for
 	c.busy = true
 	for _, id := range c.ids {
 		c.client(id, 20*time.Millisecond)
