@@ -292,12 +292,9 @@ type ask struct {
 
 // ask makes one request to one node.
 func (c *Client) ask(ctx context.Context, node coterie.NodeID, a ask) ([]byte, error) {
-	if _, set := callopt.TokenOf(ctx); !set && c.cfg.Token != nil {
-		token, err := c.token(ctx)
-		if err != nil {
-			return nil, fmt.Errorf("consensus: ClientConfig.Token: %w (%w)", err, rpc.ErrUnauthenticated)
-		}
-		ctx = rpc.WithToken(ctx, token)
+	ctx, err := c.withToken(ctx)
+	if err != nil {
+		return nil, err
 	}
 	limited, cancel := context.WithTimeout(ctx, c.cfg.TryTimeout+a.timeout)
 	defer cancel()
@@ -307,12 +304,19 @@ func (c *Client) ask(ctx context.Context, node coterie.NodeID, a ask) ([]byte, e
 	return c.askHTTP(limited, node, a)
 }
 
-func (c *Client) token(ctx context.Context) (string, error) {
+// withToken adds a token from ClientConfig.Token to a context that has none.
+func (c *Client) withToken(ctx context.Context) (context.Context, error) {
+	if _, set := callopt.TokenOf(ctx); set || c.cfg.Token == nil {
+		return ctx, nil
+	}
 	limited, cancel := context.WithTimeout(ctx, 2*c.cfg.TryTimeout)
 	defer cancel()
 	token, err := c.cfg.Token(limited)
 	if err != nil && limited.Err() != nil && ctx.Err() == nil {
 		err = fmt.Errorf("%w: %s", coterie.ErrOverloaded, err.Error())
 	}
-	return token, err
+	if err != nil {
+		return nil, fmt.Errorf("consensus: ClientConfig.Token: %w (%w)", err, rpc.ErrUnauthenticated)
+	}
+	return rpc.WithToken(ctx, token), nil
 }

@@ -181,3 +181,29 @@ func TestLongWriteLeavesAFailedLeaderWithinTryTimeout(t *testing.T) {
 		})
 	}
 }
+
+func TestSlowTokenDoesNotDelayAFailover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var silent atomic.Bool
+		c := dialHosts(t, func(_ http.ResponseWriter, r *http.Request) {
+			if silent.Load() && r.URL.Host == "a" {
+				<-r.Context().Done()
+			}
+		})
+		issuing := c.cfg.TryTimeout * 3 / 2
+		c.cfg.Token = func(ctx context.Context) (string, error) {
+			select {
+			case <-time.After(issuing):
+			case <-ctx.Done():
+			}
+			return "slow", ctx.Err()
+		}
+		require.NoError(t, proposeOnce(t.Context(), c, 10))
+		assert.Zero(t, c.load, "the wait for a token is not a sign of a saturated link")
+		silent.Store(true)
+		began := time.Now()
+		_, err := c.ProposeAs(t.Context(), Tag{Session: 1, Seq: 2, Low: 1}, make([]byte, 1<<20))
+		require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
+		require.LessOrEqual(t, time.Since(began), issuing+c.cfg.TryTimeout)
+	})
+}

@@ -40,6 +40,11 @@ func (c *Client) attempt(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 	case a.timeout > 0, a.verb == verbStatus:
 		return c.ask(ctx, node, a)
 	}
+	// The wait for a token says nothing about the link. The probe uses the same token, so it does not wait either.
+	ctx, err := c.withToken(ctx)
+	if err != nil {
+		return nil, err
+	}
 	c.mu.Lock()
 	bytes := len(a.body)
 	if a.verb == verbRead {
