@@ -16,6 +16,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -44,7 +45,8 @@ type ClientConfig struct {
 
 	// TryTimeout is how long a replica may be silent before the next replica is tried; default 2 s. An attempt may take longer
 	// while the replica responds to health probes: up to 16 times as long, and 1 s more for each 32 KiB in flight.
-	// So the Client does not repeat a request that waits on a saturated link.
+	// So the Client does not repeat a request that waits on a saturated link. The extension ends when another replica
+	// follows a later leader, or has applied entries that this one does not apply.
 	// On Linux, the default HTTP client ends a connection that takes no bytes for twice the TryTimeout.
 	TryTimeout time.Duration
 }
@@ -83,6 +85,7 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	if cfg.TryTimeout == 0 {
 		cfg.TryTimeout = 2 * time.Second
 	}
+	cfg.TryTimeout = min(cfg.TryTimeout, resend.Forever)
 	c := &Client{cfg: cfg, http: cfg.HTTP, nodes: slices.Sorted(maps.Keys(cfg.Addrs))}
 	c.once = NewProposer(c)
 	if err := c.makeRPC(); err != nil {

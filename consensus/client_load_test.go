@@ -3,6 +3,7 @@ package consensus
 import (
 	"context"
 	"encoding/json"
+	"math"
 	"net"
 	"net/http"
 	"sync"
@@ -158,27 +159,59 @@ func TestShortWritesOutlastAQueueAtTheLeader(t *testing.T) {
 	})
 }
 
-func TestLongWriteLeavesAFailedLeaderWithinTryTimeout(t *testing.T) {
-	for _, fault := range []string{"silent", "stuck disk"} {
+// Replica a never responds to the long request, and b is silent. Only c tells that the cluster has gone on.
+func TestLongRequestLeavesAFailedReplicaWithinTryTimeout(t *testing.T) {
+	for fault, status := range map[string]*coterie.Status{
+		"silent":              nil,
+		"replaced leader":     {ID: "a", Leader: "a", Term: 1, Applied: 9},
+		"resigned leader":     {ID: "a", Term: 1, Applied: 9},
+		"follower is cut off": {ID: "a", Term: 2, Applied: 9},
+		"follower is stuck":   {ID: "a", Leader: "c", Term: 2, Applied: 8},
+	} {
 		synctest.Test(t, func(t *testing.T) {
-			var failed atomic.Bool
-			c := dialHosts(t, func(w http.ResponseWriter, r *http.Request) {
-				switch {
-				case r.URL.Host == "b":
-					_ = json.NewEncoder(w).Encode(coterie.Status{ID: "b", Leader: "b", Term: 2})
-				case failed.Load() && (fault == "silent" || r.URL.Path != "/status"):
-					<-r.Context().Done()
-				default:
-					_ = json.NewEncoder(w).Encode(coterie.Status{ID: "a", Leader: "a", Term: 1})
-				}
-			})
-			failed.Store(true)
+			c := dialThree(t, status, coterie.Status{ID: "c", Leader: "c", Term: 2, Applied: 9})
 			began := time.Now()
 			_, err := c.ProposeAs(t.Context(), Tag{Session: 1, Seq: 1, Low: 1}, make([]byte, 1<<20))
 			require.ErrorIs(t, err, coterie.ErrUnknownOutcome, fault)
 			require.LessOrEqual(t, time.Since(began), c.cfg.TryTimeout, fault)
 			require.EqualValues(t, "b", c.target, fault)
 		})
+	}
+}
+
+func TestLongRequestStaysAtALeaderThatOthersFollow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := dialThree(t, &coterie.Status{ID: "a", Leader: "a", Term: 2, Applied: 9}, coterie.Status{ID: "c", Leader: "a", Term: 2, Applied: 9})
+		began := time.Now()
+		_, err := c.ProposeAs(t.Context(), Tag{Session: 1, Seq: 1, Low: 1}, make([]byte, 1<<20))
+		require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
+		require.Equal(t, c.cfg.TryTimeout+32*time.Second, time.Since(began))
+	})
+}
+
+// dialThree returns a Client that asks replica a first. The replicas give these statuses, and respond to nothing else.
+func dialThree(t *testing.T, ofA *coterie.Status, ofC coterie.Status) *Client {
+	statuses := map[string]*coterie.Status{"a": ofA, "c": &ofC}
+	c := mustDial(t, ClientConfig{
+		Addrs: map[coterie.NodeID]string{"a": "http://a", "b": "http://b", "c": "http://c"},
+		HTTP: &http.Client{Transport: hosts(func(w http.ResponseWriter, r *http.Request) {
+			if status := statuses[r.URL.Host]; status != nil && r.URL.Path == "/status" {
+				_ = json.NewEncoder(w).Encode(status)
+				return
+			}
+			<-r.Context().Done()
+		})},
+	})
+	c.target = "a"
+	return c
+}
+
+func TestTryTimeoutMayBeTheLongestDuration(t *testing.T) {
+	addr, _ := serveRPC(t, scripted{}, rpc.ServerConfig{}, nil)
+	c := mustDial(t, ClientConfig{Addrs: map[coterie.NodeID]string{"a": addr}, TryTimeout: math.MaxInt64})
+	for _, bytes := range []int{10, 1 << 20} {
+		_, err := c.ProposeAs(t.Context(), Tag{Session: 1, Seq: 1, Low: 1}, make([]byte, bytes))
+		require.NoError(t, err, bytes)
 	}
 }
 

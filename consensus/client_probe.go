@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -175,6 +176,7 @@ func (c *Client) runProbe(key probeKey, p *probe, query []byte) {
 		a = ask{verb: verbRead, body: query}
 	}
 	pause := c.cfg.TryTimeout / 4
+	var standing standing
 	for {
 		select {
 		case <-time.After(pause):
@@ -184,7 +186,10 @@ func (c *Client) runProbe(key probeKey, p *probe, query []byte) {
 		limited, cancel := context.WithTimeout(c.probeContext(p), c.cfg.TryTimeout-pause)
 		p.queued.Store(false)
 		response, err := c.ask(limited, key.node, a)
-		failed := unanswered(err) && !p.queued.Load() || err == nil && !key.reads && c.replaced(limited, key.node, response)
+		failed := unanswered(err) && !p.queued.Load()
+		if own := (coterie.Status{}); err == nil && !key.reads && json.Unmarshal(response, &own) == nil {
+			failed = standing.leftBehind(own, c.otherStatuses(limited, key.node))
+		}
 		cancel()
 		if failed {
 			return
@@ -192,15 +197,42 @@ func (c *Client) runProbe(key probeKey, p *probe, query []byte) {
 	}
 }
 
-// replaced reports whether a node takes itself for the leader, while the next replica follows a later leader. A node with a stuck
-// disk does so.
-func (c *Client) replaced(ctx context.Context, node coterie.NodeID, status []byte) bool {
-	var own, other coterie.Status
-	if json.Unmarshal(status, &own) != nil || own.Leader != own.ID {
-		return false
+// standing follows the statuses of a probed replica. A replica that is cut off from its peers, or has a stuck disk, still gives
+// its status. Only the statuses of the others show that the cluster has gone on without it.
+type standing struct {
+	applied uint64 // at the last probe
+	others  uint64 // the highest Applied of the other replicas at the last probe
+}
+
+// leftBehind takes the statuses of one probe. It reports whether the others follow a later leader, or whether the replica has
+// applied nothing since they were ahead of it.
+func (s *standing) leftBehind(own coterie.Status, others []coterie.Status) bool {
+	behind := own.Applied == s.applied && own.Applied < s.others
+	*s = standing{applied: own.Applied}
+	for _, other := range others {
+		s.others = max(s.others, other.Applied)
+		led := other.Leader != "" && other.Leader != own.ID
+		behind = behind || led && (other.Term > own.Term || own.Leader == "")
 	}
+	return behind
+}
+
+// otherStatuses asks all replicas but one. A replica that does not respond soon has the zero Status.
+func (c *Client) otherStatuses(ctx context.Context, except coterie.NodeID) []coterie.Status {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.TryTimeout/4)
 	defer cancel()
-	status, err := c.ask(ctx, c.after(node), ask{verb: verbStatus})
-	return err == nil && json.Unmarshal(status, &other) == nil && other.Term > own.Term && other.Leader != "" && other.Leader != own.ID
+	statuses := make([]coterie.Status, len(c.nodes))
+	var all sync.WaitGroup
+	for i, node := range c.nodes {
+		if node == except {
+			continue
+		}
+		all.Go(func() {
+			if response, err := c.ask(ctx, node, ask{verb: verbStatus}); err == nil {
+				_ = json.Unmarshal(response, &statuses[i]) // a malformed status is no evidence
+			}
+		})
+	}
+	all.Wait()
+	return statuses
 }

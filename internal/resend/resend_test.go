@@ -2,6 +2,7 @@ package resend
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -285,4 +286,9 @@ func TestLossesDoNotRaiseTheTimeoutWithoutBound(t *testing.T) {
 		s.AckedThrough(now, 20+n)
 	}
 	require.Less(t, s.Timeout(0, 0), 2*time.Second, "each message is lost twice")
+}
+
+func TestTheLongestFirstIntervalDoesNotOverflow(t *testing.T) {
+	timer := Timer{First: math.MaxInt64}
+	require.GreaterOrEqual(t, timer.Timeout(1<<20, maxDoublings), Forever)
 }

@@ -20,6 +20,9 @@ const (
 	slowestPace = 32 * time.Second
 )
 
+// Forever replaces a longer timeout from a Config, so that sums and small multiples of it do not overflow.
+const Forever = 10 * 365 * 24 * time.Hour
+
 // IsShort reports whether the transfer of so many bytes adds nothing to a timeout.
 func IsShort(bytes int) bool { return bytes < bulk }
 
@@ -33,7 +36,7 @@ type Timer struct {
 
 // Timeout returns the longest silence that needs no copy. The bytes count the message, and all that is in flight before it.
 func (t *Timer) Timeout(bytes, repeats int) time.Duration {
-	return max(t.First, t.roundTrip+t.roundTrip/8)<<min(repeats, maxDoublings) + t.Transfer(bytes)
+	return max(min(t.First, Forever), t.roundTrip+t.roundTrip/8)<<min(repeats, maxDoublings) + t.Transfer(bytes)
 }
 
 // Transfer returns the part of a timeout that depends on the bytes. It is 0 for short messages.
