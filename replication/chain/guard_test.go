@@ -162,6 +162,30 @@ func TestLostRequestIsSentAgain(t *testing.T) {
 	require.Equal(t, id, c.requests.first) // still pending: it is not committed
 }
 
+func TestLongRequestIsSentAgainOnlyIfTheHeadLacksIt(t *testing.T) {
+	one := term{1, 1}
+	c := begun(t, "b", View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}})
+	now := testEpoch
+	before := c.lease.round
+	c.Propose(now, make([]byte, 400<<10))
+	copiesAfter := func(beat message) (n int) {
+		beat.kind, beat.term = kindBeat, one
+		step(t, c, now, "a", beat)
+		now = now.Add(500 * time.Millisecond)
+		c.Tick(now)
+		for _, m := range decodeAll(t, settle(t, c)) {
+			n += len(m.entries)
+		}
+		return n
+	}
+	require.Equal(t, 1, copiesAfter(message{}), "the original")
+	require.Zero(t, copiesAfter(message{echo: before}), "it may be on the link")
+	require.Zero(t, copiesAfter(message{echo: c.lease.round + 1, want: true}), "it waits at the head")
+	require.Zero(t, copiesAfter(message{echo: c.lease.round, seq: 1}), "it may be the entry on its way")
+	step(t, c, now, "a", message{kind: kindUpdate, term: one, wrote: one, entries: []Entry{{Origin: "a", Boot: 1, ID: 1, Floor: 1}}})
+	require.Equal(t, 1, copiesAfter(message{echo: c.lease.round, seq: 2}), "a node that lags checks the older beat")
+}
+
 // What a head has taken and not yet written is not written in the name of another term.
 func TestNothingIsAppendedAcrossAViewChange(t *testing.T) {
 	c := begun(t, "a", View{Epoch: 1, Chain: []coterie.NodeID{"a", "b"}})

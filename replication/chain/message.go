@@ -71,7 +71,7 @@ type message struct {
 	at    term   // the term of the entry at seq
 	wrote term   // update: of its entries
 	time  int64  // update: of its entries; state: of the last before them
-	want  bool   // update: respond by a beat; beat: an update did not fit
+	want  bool   // update: respond by a beat; beat: an update did not fit or, from the head, commands of the receiver wait
 
 	round     uint64 // beat, query, version
 	echo      uint64 // beat: the newest round heard of the receiver

@@ -179,7 +179,7 @@ func (c *Core) beat(to coterie.NodeID, missing bool) {
 	} else if c.identity.checked {
 		m = message{
 			kind: kindBeat, term: c.term, round: c.lease.round, echo: c.lease.grant(c, to), seq: c.matched, stable: c.stable(),
-			committed: c.committed, want: missing,
+			committed: c.committed, want: missing || c.isHead() && c.batch.holds(to),
 		}
 	}
 	c.out.SendEarly(to, c.encode(&m))
@@ -193,6 +193,7 @@ func (c *Core) receiveBeat(from coterie.NodeID, m *message) {
 	c.lease.heard(from, m)
 	if from == c.view.Head() && m.term.boot > 0 {
 		c.settlement.heardHead(m.seq)
+		c.requests.heardHead(c, m)
 	}
 	if m.term.boot > 0 && from == c.predecessor() {
 		c.adopt(m.term)

@@ -22,8 +22,16 @@ type requests struct {
 	inflight resend.Stream // the requests that were sent to the head
 	since    time.Time     // the last progress or repeat; zero until the next beat has looked at the oldest
 	repeats  int           // since the last progress
-	busyAt   time.Time     // the last commit while requests were pending
-	newest   uint64        // the highest id that has reached the history
+	report   report        // waits until this node has the history that it names
+	answered uint64        // a request from before this round is in this node's history, or is lost
+}
+
+// report is a beat of a head that holds back no command of this node. Each request from before the round is then in the head's
+// history through seq, or is lost.
+type report struct {
+	term  term
+	round uint64
+	seq   uint64
 }
 
 func newRequests(cfg *Config) requests {
@@ -32,8 +40,9 @@ func newRequests(cfg *Config) requests {
 
 type request struct {
 	command []byte
-	over    bool // committed, or given up
-	logged  bool // it stands in this node's history: it will be committed, or truncated
+	round   uint64 // this node's newest beat before the last copy
+	over    bool   // committed, or given up
+	logged  bool   // it stands in this node's history: it will be committed, or truncated
 }
 
 // at returns a request that is pending, or nil.
@@ -157,6 +166,7 @@ func (r *requests) sendRun(c *Core, end uint64) (bytes int) {
 		if p := r.at(r.unsent); p != nil && !p.logged {
 			m.entries = append(m.entries, Entry{ID: r.unsent, Command: p.command})
 			bytes += len(p.command) + entryOverhead
+			p.round = c.lease.round
 		}
 	}
 	if len(m.entries) > 0 {
@@ -165,30 +175,48 @@ func (r *requests) sendRun(c *Core, end uint64) (bytes int) {
 	return bytes
 }
 
-// overdue sends the requests again that are not in the history, if the oldest has been pending for longer than the links can need.
+// overdue sends the requests again that are not in the history, if one of them is lost. It waits a while first, because a transport
+// may reorder messages, and a full head drops requests.
 func (r *requests) overdue(c *Core) {
 	switch {
 	case len(r.list) == 0, c.isHead(): // the head's own requests wait in its batch
 	case r.since.IsZero():
 		r.since = c.now
 		r.repeats = 0
-	case !c.now.Before(r.due()):
-		r.inflight.Expired(r.inflight.InFlight())
+	case c.now.Sub(r.since) >= r.inflight.Timeout(0, r.repeats) && r.lost(c):
 		r.unsent = r.first
 		r.since = c.now
 		r.repeats++
 	}
 }
 
-// due returns when the oldest request counts as lost. While the chain commits other commands, a long request may wait behind them
-// at the head. Only a later request in the history shows that it does not.
-func (r *requests) due() time.Time {
-	bytes := r.inflight.InFlight()
-	timeout := r.inflight.Timeout(bytes, r.repeats)
-	if overtaken := r.newest > r.first && !r.list[0].logged; !overtaken && r.busyAt.After(r.since) {
-		timeout += min(r.busyAt.Sub(r.since), resend.LongestTransfer(bytes))
+// lost reports whether a request that was sent will not reach the history. A long request may wait on the link, or at the head.
+func (r *requests) lost(c *Core) bool {
+	// Short copies cost little, and the head does not answer the beats of a learner. So time is enough evidence in these cases.
+	if bytes := r.inflight.InFlight(); resend.IsShort(bytes) || c.place < 0 {
+		return c.now.Sub(r.since) >= resend.DefaultTransfer(bytes)
 	}
-	return r.since.Add(timeout)
+	r.checkReport(c)
+	for id := r.first; id < r.fresh; id++ {
+		if p := r.at(id); p != nil && !p.logged {
+			return p.round < r.answered
+		}
+	}
+	return false
+}
+
+// heardHead takes a beat of the head. A report stays until it is checked, or else a node that lags would never check one.
+func (r *requests) heardHead(c *Core, m *message) {
+	r.checkReport(c)
+	if !m.want && (r.report.round <= r.answered || r.report.term != c.term) {
+		r.report = report{term: m.term, round: m.echo, seq: m.seq}
+	}
+}
+
+func (r *requests) checkReport(c *Core) {
+	if r.report.term == c.term && r.report.seq <= c.matched {
+		r.answered = max(r.answered, r.report.round)
+	}
 }
 
 // renumber gives a node ids that no earlier epoch had, at its start and while it is outside the chain. A node with a lost disk
@@ -216,7 +244,6 @@ func (r *requests) appended(c *Core, entries []Entry) {
 		if e := &entries[i]; e.Origin == c.cfg.ID && e.Boot == c.boot {
 			if p := r.at(e.ID); p != nil {
 				p.logged = true
-				r.newest = max(r.newest, e.ID)
 			}
 		}
 	}
@@ -235,7 +262,6 @@ func (r *requests) committed(c *Core, entries []Entry) {
 	if len(r.list) == 0 {
 		return
 	}
-	r.busyAt = c.now
 	for i := range entries {
 		if e := &entries[i]; e.Origin == c.cfg.ID && e.Boot == c.boot {
 			r.end(e.ID)

@@ -65,6 +65,11 @@ func (b *batch) appended(now time.Time, n int, last uint64) {
 	b.pace.Appended(now, last)
 }
 
+// holds reports whether a command of a node waits.
+func (b *batch) holds(origin coterie.NodeID) bool {
+	return slices.ContainsFunc(b.entries, func(e Entry) bool { return e.Origin == origin })
+}
+
 // due reports whether commands wait, and the links of the chain have room for them.
 func (b *batch) due() bool { return len(b.entries) > 0 && b.inflight.Room() > 0 }
 
