@@ -260,8 +260,8 @@ func (l *leadership) lostQuorum() bool {
 	if l.state.now < l.contact.Until {
 		return false
 	}
-	longest := max(l.state.cfg.MaxMessageBytes, l.state.cfg.MaxCommandBytes)
-	l.countLateResponses(l.window.Transfer(min(l.window.InFlight(), longest)))
+	// If one Accept blocks a link for two timeouts, the followers elect another leader anyway.
+	l.countLateResponses(min(l.window.Transfer(l.window.InFlight()), l.state.cfg.ElectionTimeout))
 	return l.state.now >= l.contact.Until
 }
 

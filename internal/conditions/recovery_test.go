@@ -2,12 +2,14 @@ package conditions
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
@@ -79,6 +81,53 @@ func TestRecoveryFromAKilledLeader(t *testing.T) {
 			requireMedian(t, times, fixed)
 		})
 	}
+}
+
+// A short request is cheap to repeat. A long one needs evidence of its loss, which must come as soon.
+func TestRecoveryOfALongRequestInAChain(t *testing.T) {
+	const fixed = 489 * ms
+	require.Empty(t, play(t, &chainAdapter, scenario{run: func(g *group) {
+		g.bulky = true
+		ids := g.begin()
+		var others errgroup.Group
+		others.Go(func() error {
+			for i := range 20 {
+				if err := g.put(ids[0], fmt.Sprint("short", i), tiny); err != nil {
+					return err
+				}
+				time.Sleep(100 * ms)
+			}
+			return nil
+		})
+		g.drop(ids[2], ids[0])
+		time.AfterFunc(5*ms, g.heal)
+		began := time.Now()
+		err := g.put(ids[2], "long", 400<<10)
+		took := time.Since(began)
+		if err := errors.Join(err, others.Wait()); err != nil || took > fixed+fixed/5 {
+			fail("the write takes %v: %v", took, err)
+		}
+	}}, 0))
+}
+
+// The leader cannot tell that it hears nobody from a long value that fills its links. It allows one more election timeout for that.
+func TestRecoveryFromADeafPaxosLeaderWithALongValue(t *testing.T) {
+	recovery := func(size int) (took time.Duration) {
+		require.Empty(t, play(t, &paxosAdapter, scenario{run: func(g *group) {
+			g.bulky = true
+			ids := g.begin()
+			g.deafen(ids[0])
+			began := time.Now()
+			var writer errgroup.Group
+			writer.Go(func() error { return g.put(ids[0], "value", size) })
+			g.progress(maxWait, "after", ids[1])
+			took = time.Since(began)
+			g.heal()
+			_ = writer.Wait() // its outcome may be unknown
+		}}, 0))
+		return took
+	}
+	require.LessOrEqual(t, recovery(900<<10), recovery(tiny)+1200*ms)
 }
 
 func requireMedian(t *testing.T, times []time.Duration, fixed time.Duration) {

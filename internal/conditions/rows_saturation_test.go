@@ -176,7 +176,10 @@ func (h httpLinks) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	response := httptest.NewRecorder()
 	consensus.Handler(n.api.(consensus.Replica)).ServeHTTP(response, r)
-	return response.Result(), r.Context().Err()
+	if err := r.Context().Err(); err != nil {
+		return nil, err
+	}
+	return response.Result(), nil
 }
 
 // carriesValues reports whether the writes can fill a link.
