@@ -50,8 +50,8 @@ func TestHardWeathers(t *testing.T) {
 		{"slowDisks", slowDisks, []uint64{18}},
 		{"duels", duels, []uint64{1, 2, 3, 4, 6, 8}},
 		{"asking", asking, []uint64{516}},
-		{"leases", leases, []uint64{4, 364}},
-		{"changing", changing, []uint64{17}},
+		{"leases", leases, []uint64{4, 15}},
+		{"changing", changing, []uint64{5}},
 	} {
 		t.Run(w.name, func(t *testing.T) {
 			for seed := uint64(1); seed <= 1000; seed++ {
