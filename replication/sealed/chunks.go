@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/scrub"
 )
 
 // A snapshot is a header and chunks, each with its tag. The nonce of a chunk is its index. Only the last chunk is shorter than
@@ -141,6 +142,9 @@ func (r *reader) load(index int64) {
 }
 
 func (r *reader) Close() error { return r.file.Close() }
+
+// DropCache is for scrub.DropCache.
+func (r *reader) DropCache() { scrub.DropCache(r.file) }
 
 // Seek reads one chunk. For io.SeekEnd it first reads the last chunk, which proves the size.
 func (r seekable) Seek(offset int64, whence int) (int64, error) {

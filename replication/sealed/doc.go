@@ -8,7 +8,8 @@
 //	snapshots, err := sealed.NewSnapshots(directory, sealed.Config{Keys: keys, Owner: "a"})
 //	node, err := raft.Start(raft.Config{ID: "a", Voters: voters, Journal: journal, Snapshots: snapshots, StateMachine: store})
 //
-// backup.New over sealed snapshots gives encrypted backups. docs/groups.md has the steps to encrypt a cluster and to change a key.
+// backup.New over sealed snapshots gives encrypted backups. On a read-only disk, wrap wal.InspectSnapshots.
+// docs/groups.md has the steps to encrypt a cluster and to change a key.
 //
 // # Guarantees
 //

@@ -3,6 +3,7 @@ package sealed
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/scrub"
 )
 
 // A record is: header | nonce | ciphertext | tag. The nonce is a position within the seal, in 4 bytes, and the link.
@@ -206,6 +208,10 @@ func (j *Journal) KeysInUse() ([]uint32, error) {
 	slices.Sort(keys)
 	return slices.Compact(keys), nil
 }
+
+// Verify calls the method Verify of the journal below, such as wal.Log.Verify. Without that method it returns
+// errors.ErrUnsupported. It decrypts nothing, and runs beside the other methods.
+func (j *Journal) Verify(ctx context.Context) error { return scrub.Journal(ctx, j.below) }
 
 // Close closes the journal below.
 func (j *Journal) Close() error { return j.below.Close() }

@@ -2,8 +2,10 @@ package sealed
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -219,6 +221,16 @@ func TestFormat1StaysReadable(t *testing.T) {
 	records := testkit.ReadGolden(t, "journal1.golden", slices.Concat(sealedAs(with(7), "ab")...))
 	require.Equal(t, "ab", must(replay(with(7), records[:overhead+1], records[overhead+1:])))
 	require.Equal(t, content(chunkSize+3), must(unseal(testkit.ReadGolden(t, "snapshot1.golden", stored(chunkSize+3)))))
+}
+
+// verifiable is a journal with the optional method.
+type verifiable struct{ *tape }
+
+func (v verifiable) Verify(context.Context) error { return v.err }
+
+func TestVerifyAsksTheJournalBelow(t *testing.T) {
+	require.ErrorIs(t, must(NewJournal(new(tape), with(1))).Verify(t.Context()), errors.ErrUnsupported)
+	require.ErrorIs(t, must(NewJournal(verifiable{&tape{err: io.ErrNoProgress}}, with(1))).Verify(t.Context()), io.ErrNoProgress)
 }
 
 func FuzzOpen(f *testing.F) {

@@ -133,7 +133,7 @@ func TestOpenWritesOnlyTheLastBatchAgain(t *testing.T) {
 	require.NoError(t, l.Append(make([]byte, 1000)))
 	require.NoError(t, l.Append(make([]byte, 10)))
 	fs.Crash(never)
-	require.Equal(t, int64(markSize+headSize+10), growth(&fs.bytesWritten, func() { mustOpen(t, cfg) }))
+	require.Equal(t, int64(markSize+headSize+10+endsSize), growth(&fs.bytesWritten, func() { mustOpen(t, cfg) }))
 }
 
 func TestMetricsCountTheSyncs(t *testing.T) {

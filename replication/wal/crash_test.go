@@ -237,7 +237,8 @@ func TestCrashAtEveryOperation(t *testing.T) {
 				require.NoError(t, c.open(), at)
 				names, err := c.mem.List("d")
 				require.NoError(t, err)
-				require.NotContains(t, strings.Join(names, " "), tmpSufx, at)
+				require.Equal(t, endsName, names[0], at)
+				require.NotContains(t, strings.Join(names[1:], " "), tmpSufx, at)
 				require.NoError(t, c.append("", 100, 3000), at)
 				require.NoError(t, c.append("", 1), at)
 				c = c.crashed(never)
@@ -303,7 +304,7 @@ func TestNoSpace(t *testing.T) {
 			require.NoError(t, w.log.Close())
 			names, err := w.mem.List("d")
 			require.NoError(t, err)
-			require.NotContains(t, strings.Join(names, " "), tmpSufx)
+			require.NotContains(t, strings.Join(names[1:], " "), tmpSufx)
 			require.NoError(t, w.open())
 		}
 	}

@@ -13,6 +13,7 @@
 //
 // [Log] is a coterie.Journal in a directory of segment files. Its streams let many journals share one file and one sync.
 // [Snapshots] is a directory for state that is too big for a journal. [Inspect] reads a stopped log and changes nothing.
+// [Log.Verify] finds damage while the log is open.
 //
 // Use it for protocols that run on transport/host or consensus, with one Log for each process and one stream for each
 // protocol. Use it by itself wherever an append must be durable on return. Do not use it as a database. Records are
@@ -26,13 +27,22 @@
 //     twice. After a restart Replay may begin before the record that Keep asked for.
 //   - Appends made at the same time, through any streams, share one write and one sync (group commit).
 //   - If a crash tore the last batch, its end is cut off, and [Log.Recovery] reports it.
-//   - If durable bytes have changed, Open and Replay return a [*CorruptionError], and nothing is dropped.
+//   - If durable bytes have changed, or a needed segment is gone, Open and Replay return a [*CorruptionError], and nothing is dropped.
 //   - After a failed write or sync no further record is acknowledged ([ErrPoisoned]).
 //   - Open takes a lock, and rejects the log of another node ([*OwnerError]).
 //
 // Marks distinguish a torn batch from corruption. Each batch begins with a mark that all records before it were
-// durable. The start of a segment says the same of the segment before, and Close leaves a mark. Only damage to the
-// very last batch of a log that was not closed is therefore taken for a torn batch.
+// durable. The start of a segment says the same of the segment before. The small file 0000000000000000.wal.tmp names the
+// oldest and the newest segment, and the end of the records at the last Open or Close. Copy that file with the segments.
+//
+// A log that was not closed cannot detect two kinds of damage in its newest segment. Both pass for a torn batch, or for the end:
+//
+//   - damage to the last batch;
+//   - the loss of the last blocks, with all the batches and marks in them, back to the last Open.
+//
+// Releases 1 to 4 remove the small file. After they have written last, Open checks neither end, and makes the file again.
+// If you accept the loss of a log's oldest segments or last records, remove the file yourself: Open then takes the remaining records.
+// Never do that for a member of a group.
 //
 // Open writes the last batch again before it shows it, because the system may wrongly take the batch for written
 // (Rebello et al.).

@@ -27,18 +27,26 @@ func (e *OwnerError) Error() string {
 	return fmt.Sprintf("wal: the log in %s belongs to %q, not to %q", e.Dir, string(e.Owner), string(e.Want))
 }
 
-// CorruptionError is returned by Open and Replay for damage that no crash leaves: bytes that were once durable have
-// changed. Nothing is repaired and nothing dropped, because the records behind the damage may have been promised to
-// others. Restore the directory from a copy, or remove the node and add a new one.
+// CorruptionError is returned by Open, Replay and Verify for damage that no crash leaves: durable bytes have changed, or a
+// segment is missing. Nothing is repaired and nothing dropped, because the damaged records may have been promised to others.
+//
+// If the file was only moved away, put it back. Otherwise treat the disk as lost: replace the node, or restore a backup of the
+// whole store. Do not start one node of a group on an older copy of its directory, because it would break its later promises.
 type CorruptionError struct {
 	Segment string // path of the file
 	Offset  int64  // the first byte that is not understood; all bytes before it are intact
 	Reason  string // the kind of damage
 }
 
-// Error names the file and the place.
+// Error names the file, the place and the remedy.
 func (e *CorruptionError) Error() string {
-	return fmt.Sprintf("wal: %s is corrupt at offset %d: %s", e.Segment, e.Offset, e.Reason)
+	return fmt.Sprintf("wal: %s is corrupt at offset %d: %s; unless the intact file can be put back, replace this node or restore a backup",
+		e.Segment, e.Offset, e.Reason)
+}
+
+// cutError is the error for a head that is shorter than its header states.
+func cutError(head *segment, size int64) error {
+	return &CorruptionError{head.path, size, fmt.Sprintf("the file was cut: it had %d bytes before it was used", head.size)}
 }
 
 // headerError is the error for a segment whose header is not intact.

@@ -25,7 +25,8 @@ type Inspection struct {
 // Inspect checks a log as Open does, but creates and changes no file. It returns [ErrLocked] if the log is open, and
 // fs.ErrNotExist if the directory has no log. Replay reports the faults of the content.
 func Inspect(dir string) (*Inspection, error) {
-	l := &Log{cfg: Config{Dir: dir}, fs: readOnly{}, lock: io.NopCloser(nil), anyOwner: true, streams: map[string]*stream{}}
+	cfg := Config{Dir: dir, fs: readOnly{}}.withDefaults()
+	l := &Log{cfg: cfg, fs: cfg.fs, lock: io.NopCloser(nil), anyOwner: true, streams: map[string]*stream{}}
 	lock := filepath.Join(dir, lockName)
 	_, err := os.Stat(lock)
 	if err == nil {
@@ -75,15 +76,4 @@ func (readOnly) Create(string, int64) (vfs.File, error) { return nil, fs.ErrPerm
 func (readOnly) Hold(string) vfs.Blocks                 { return nil }
 func (readOnly) Remove(string) error                    { return fs.ErrPermission }
 
-func (readOnly) Open(name string) (vfs.File, error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	return readOnlyFile{f}, nil
-}
-
-type readOnlyFile struct{ *os.File }
-
-func (readOnlyFile) WriteBack(_, _ int64) error { return fs.ErrPermission }
-func (f readOnlyFile) Size() (int64, error)     { return f.Seek(0, io.SeekEnd) }
+func (r readOnly) Open(name string) (vfs.File, error) { return r.OpenRead(name) }

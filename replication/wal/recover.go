@@ -59,16 +59,13 @@ func (l *Log) recover() error {
 	if err != nil {
 		return err
 	}
-	if len(l.segments) == 0 {
-		h, err := l.newHead(header{number: 1, size: min(firstSegmentSize, l.cfg.SegmentSize)})
-		if err != nil {
-			return fmt.Errorf("wal: %w", err)
-		}
-		l.install(h)
-		return nil
-	}
 	l.recovered.Segments = len(l.segments)
-	if err := l.mend(end); err != nil {
+	if len(l.segments) == 0 {
+		err = l.create()
+	} else {
+		err = l.mend(end)
+	}
+	if err != nil {
 		return fmt.Errorf("wal: %w", err)
 	}
 	l.mu.Lock()
@@ -77,7 +74,19 @@ func (l *Log) recover() error {
 		s.savedLow = s.low
 		s.release()
 	}
+	if err := l.saveBothEnds(); err != nil {
+		return fmt.Errorf("wal: %w", err)
+	}
 	return l.removeUnneeded()
+}
+
+// create makes the first segment of a new log.
+func (l *Log) create() error {
+	h, err := l.newHead(header{number: 1, size: min(firstSegmentSize, l.cfg.SegmentSize)})
+	if err == nil {
+		l.install(h)
+	}
+	return err
 }
 
 // sweep removes unfinished segments.
@@ -87,7 +96,7 @@ func (l *Log) sweep() error {
 		return err
 	}
 	for _, name := range names {
-		if _, ok := segmentNumber(strings.TrimSuffix(name, tmpSufx)); ok && strings.HasSuffix(name, tmpSufx) {
+		if _, ok := segmentNumber(strings.TrimSuffix(name, tmpSufx)); ok && strings.HasSuffix(name, tmpSufx) && name != endsName {
 			if err := l.fs.Remove(filepath.Join(l.cfg.Dir, name)); err != nil {
 				return err
 			}
@@ -106,7 +115,11 @@ type ending struct {
 // scan reads and checks all segments, and writes nothing. After an error the streams have the records before the fault.
 func (l *Log) scan() (ending, error) {
 	segments, err := l.listSegments()
-	if err != nil || len(segments) == 0 {
+	if err != nil {
+		return ending{}, err
+	}
+	stored := l.readEnds()
+	if err := l.checkSegments(stored, segments); err != nil || len(segments) == 0 {
 		return ending{}, err
 	}
 	for i, seg := range segments[:len(segments)-1] {
@@ -114,7 +127,16 @@ func (l *Log) scan() (ending, error) {
 			return ending{}, err
 		}
 	}
-	return l.scanHead(segments[len(segments)-1])
+	head := segments[len(segments)-1]
+	end, err := l.scanHead(head)
+	if err == nil {
+		err = checkLast(stored, head)
+	}
+	if err != nil {
+		return ending{}, err
+	}
+	l.ends.want.first = l.firstNeeded() // for the segment that mend may start
+	return end, nil
 }
 
 // listSegments reads all headers and checks that they belong together.
@@ -206,7 +228,7 @@ func (l *Log) scanHead(seg *segment) (ending, error) {
 	err = s.run()
 	seg.end = s.r.off
 	if size < seg.size {
-		return ending{}, &CorruptionError{seg.path, size, fmt.Sprintf("the file was cut: it had %d bytes before it was used", seg.size)}
+		return ending{}, cutError(seg, size)
 	}
 	var bad *recordError
 	if err != nil && (!errors.As(err, &bad) || s.invalid) {

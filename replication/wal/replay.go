@@ -25,9 +25,14 @@ func (s *Stream) Replay(f func(record []byte) error) error {
 	p := replayer{name: s.s.name, next: s.s.low, f: f}
 	var parts []part
 	parts, p.end = s.s.parts()
-	l.reading++ // no segment goes
+	return l.whileReading(func() error { return p.run(l, parts) })
+}
+
+// whileReading calls read without mu, and keeps all segments meanwhile; mu held on call and return.
+func (l *Log) whileReading(read func() error) error {
+	l.reading++
 	l.mu.Unlock()
-	err := p.run(l, parts)
+	err := read()
 	l.mu.Lock()
 	l.reading--
 	l.idle.Broadcast()

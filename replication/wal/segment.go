@@ -13,7 +13,8 @@ import (
 // It keeps this order:
 //   - The old segment is durable to its end before a header states so.
 //   - The new segment has its header and size before its name is visible.
-//   - The name is durable before a record in the segment is acknowledged.
+//   - The name is durable before a record in the segment is acknowledged, and before the file of the ends demands it.
+//   - The old segment is cut only when it is no longer the head; see verifySize.
 func (l *Log) roll(need int64) error {
 	if err := l.syncHead(); err != nil {
 		return err
@@ -30,13 +31,13 @@ func (l *Log) roll(need int64) error {
 	if err != nil {
 		return err
 	}
+	l.mu.Lock()
+	l.install(next)
+	l.mu.Unlock()
 	// Reserved space that was not used goes back. If that fails, or a crash undoes it, only space is lost.
 	_ = old.f.Truncate(old.off)
 	_ = old.f.Close()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.install(next)
-	return nil
+	return l.saveLast()
 }
 
 // newHead makes the file of a segment.
@@ -95,8 +96,11 @@ func (l *Log) removeUnneeded() error {
 		path := l.segments[0].path
 		l.segments = append(l.segments[:0], l.segments[1:]...)
 		l.metrics.Removed++
+		first := l.firstNeeded()
 		l.mu.Unlock()
-		err = l.reaper.remove(l.fs, path)
+		if err = l.saveFirst(first); err == nil {
+			err = l.reaper.remove(l.fs, path)
+		}
 		l.mu.Lock()
 		if err != nil {
 			l.poison(err)

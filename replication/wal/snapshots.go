@@ -116,7 +116,7 @@ func (s *Snapshots) Open(name string) (io.ReadCloser, error) {
 	if err != nil {
 		return nil, err
 	}
-	f, err := s.fs.Open(path)
+	f, err := s.fs.OpenRead(path)
 	if err != nil {
 		return nil, fmt.Errorf("wal: %w", err)
 	}
@@ -168,8 +168,13 @@ func (s *Snapshots) Names() ([]string, error) {
 // snapshotReader reads a file from its start.
 type snapshotReader struct {
 	*io.SectionReader
-	io.Closer
+	file vfs.File
 }
+
+func (r snapshotReader) Close() error { return r.file.Close() }
+
+// DropCache is for scrub.DropCache.
+func (r snapshotReader) DropCache() { r.file.DropCache() }
 
 // appender writes a file from its start, and passes it to the disk in steps. One sync of a whole snapshot would fill the
 // disk's queue, and the next sync of the log would wait behind all of it.

@@ -14,7 +14,10 @@ func TestConcurrentKeepsRemoveSegmentsOldestFirst(t *testing.T) {
 		l := mustOpen(t, cfg)
 		resume, kept := make(chan struct{}), make(chan error, 1)
 		var removed []string
-		fs.before = func(_, name string) {
+		fs.before = func(op, name string) {
+			if op != "remove" {
+				return
+			}
 			if name == l.path(1) {
 				<-resume
 			}

@@ -88,7 +88,7 @@ type Log struct {
 	closed    bool
 	busy      bool   // a leader writes
 	alone     uint64 // batches begun since an append last waited for a leader
-	reading   int    // Replays in progress: no segment may go
+	reading   int    // calls of Replay and Verify in progress: no segment may go
 	removing  bool   // a goroutine removes segments
 	pending   *batch // gathers what comes while the leader writes
 	spare     *batch
@@ -99,6 +99,7 @@ type Log struct {
 	metrics   Metrics
 	recovered Recovery
 
+	ends        endsFile
 	reaper      reaper
 	syncLatency metrics.Histogram
 	head        head // the leader owns it; mu guards it while there is no leader
@@ -247,7 +248,7 @@ func (l *Log) poison(err error) {
 	l.turn[1].Broadcast()
 }
 
-// Close writes the pending appends and releases the directory. It marks the end, so that Open can distinguish damage to
+// Close writes the pending appends and releases the directory. It stores the end, so that Open can distinguish damage to
 // any record from a torn tail. Later calls of any stream's methods return coterie.ErrClosed. Closing twice is harmless.
 func (l *Log) Close() error {
 	l.mu.Lock()
@@ -263,7 +264,9 @@ func (l *Log) Close() error {
 	if err == nil {
 		l.busy = true
 		l.mu.Unlock()
-		err = l.seal()
+		if err = l.seal(); err == nil {
+			err = l.saveBothEnds()
+		}
 		l.mu.Lock()
 		l.busy = false
 	} else {

@@ -201,6 +201,9 @@ func (m *Mem) Open(name string) (File, error) {
 	return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
 }
 
+// OpenRead is Open.
+func (m *Mem) OpenRead(name string) (File, error) { return m.Open(name) }
+
 // Rename renames a file within its directory.
 func (m *Mem) Rename(from, to string) error {
 	m.mu.Lock()
@@ -342,6 +345,8 @@ func (f *memFile) Sync() error {
 	clear(f.ino.dirty)
 	return nil
 }
+
+func (*memFile) DropCache() {}
 
 func (f *memFile) WriteBack(_, length int64) error {
 	f.m.mu.Lock()

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 )
 
 // ErrLocked is returned by Lock where another holder has the lock.
@@ -23,11 +24,18 @@ func (o OS) directoryMode() fs.FileMode { return o.fileMode() | (o.fileMode()&0o
 
 type osFile struct{ *os.File }
 
-// MkdirAll makes the directory, from the top down, each synced into its parent.
+// MkdirAll makes the directory and its parents.
 func (o OS) MkdirAll(dir string) error { return o.MkdirMode(dir, o.directoryMode()) }
 
 // MkdirMode is MkdirAll with the permissions of the last directory. A directory that exists keeps its permissions.
 func (o OS) MkdirMode(dir string, mode fs.FileMode) error {
+	if err := o.mkdir(dir, mode); err != nil {
+		return err
+	}
+	return syncParents(dir, syncDir)
+}
+
+func (o OS) mkdir(dir string, mode fs.FileMode) error {
 	info, err := os.Stat(dir)
 	if err == nil && !info.IsDir() {
 		return &fs.PathError{Op: "mkdir", Path: dir, Err: errors.New("is a file")}
@@ -35,16 +43,39 @@ func (o OS) MkdirMode(dir string, mode fs.FileMode) error {
 	if err == nil || !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	parent := filepath.Dir(dir)
-	if parent != dir {
-		if err := o.MkdirAll(parent); err != nil {
+	if parent := filepath.Dir(dir); parent != dir {
+		if err := o.mkdir(parent, o.directoryMode()); err != nil {
 			return err
 		}
 	}
 	if err := os.Mkdir(dir, mode); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return o.SyncDir(parent)
+	return nil
+}
+
+// syncParents makes each name in the path of a directory durable. A directory that exists may be in memory only: mkdir -p does
+// not sync, and an earlier process may have died before its sync. A power cut would take the directory with all its files.
+func syncParents(dir string, sync func(dir string) error) error {
+	// The name that matters is in the true parent. A path that cannot be resolved is followed as far as it is given.
+	if absolute, err := filepath.Abs(dir); err == nil {
+		dir = absolute
+	}
+	if resolved, err := filepath.EvalSymlinks(dir); err == nil {
+		dir = resolved
+	}
+	for parent := filepath.Dir(dir); parent != dir; dir, parent = parent, filepath.Dir(parent) {
+		if err := sync(parent); err != nil && !cannotSync(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// cannotSync reports whether a directory is unreadable, or lies on a file system without syncs, such as a read-only image.
+func cannotSync(err error) bool {
+	return errors.Is(err, fs.ErrPermission) || errors.Is(err, errors.ErrUnsupported) ||
+		errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.EROFS)
 }
 
 // List reads the directory.
@@ -77,8 +108,13 @@ func (o OS) Create(name string, size int64) (File, error) {
 }
 
 // Open opens the file.
-func (OS) Open(name string) (File, error) {
-	f, err := os.OpenFile(name, os.O_RDWR, 0)
+func (OS) Open(name string) (File, error) { return open(name, os.O_RDWR) }
+
+// OpenRead opens the file for reading.
+func (OS) OpenRead(name string) (File, error) { return open(name, os.O_RDONLY) }
+
+func open(name string, access int) (File, error) {
+	f, err := os.OpenFile(name, access, 0)
 	if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,7 @@ import "io"
 //
 // Nothing that changes a directory (Create, Rename, Remove) is durable before SyncDir of that directory has returned nil.
 type FS interface {
-	// MkdirAll makes a directory and its parents; those that it makes are durable when it returns.
+	// MkdirAll makes a directory and its parents. They are durable when it returns, unless their parents are unreadable.
 	MkdirAll(dir string) error
 	// List names the files of a directory, sorted; directories in it are left out.
 	List(dir string) ([]string, error)
@@ -17,6 +17,8 @@ type FS interface {
 	Create(name string, size int64) (File, error)
 	// Open opens a file that exists, for reading and writing.
 	Open(name string) (File, error)
+	// OpenRead opens a file that exists, and needs no permission to write.
+	OpenRead(name string) (File, error)
 	// Rename gives a file another name, in place of whatever had it.
 	Rename(from, to string) error
 	// Remove deletes a file.
@@ -42,6 +44,8 @@ type File interface {
 	// WriteBack starts to move a range to the disk, and waits for the bytes before the range. It makes nothing durable, but
 	// leaves little work for Sync. An error counts as an error of Sync.
 	WriteBack(offset, length int64) error
+	// DropCache makes the next reads of synced bytes come from the disk, where the system can.
+	DropCache()
 	// Truncate sets the size.
 	Truncate(size int64) error
 	// Size returns the size in bytes.
