@@ -53,6 +53,7 @@ type Config struct {
 	Log          *slog.Logger  // default silent
 	CloseTimeout time.Duration // how long Close waits for a hung sync; default 10 s
 
+	alone   bool         // NodeConfig.Alone
 	members *addressBook // set by StartNode, for a transport that uses addresses
 }
 

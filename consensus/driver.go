@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/scrub"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -369,6 +370,19 @@ func (d *driver) do(ctx context.Context, f func(now time.Time, core Core)) error
 // does so automatically, at the intervals in [Config]. Snapshot ignores the backoff after a failed snapshot.
 // The error is ErrOverloaded while another snapshot is being written. A [Durable] state machine is synced, and not copied.
 func (d *driver) Snapshot(ctx context.Context) error { return d.run.Snapshot(ctx) }
+
+// VerifyFiles reads the journal and the snapshots of the running node again, and returns the damage that would keep the node from
+// restarting. Call it daily: the state in memory is still whole, so a backup can save it. It repairs nothing.
+//
+// It reads at most 32 MiB a second, and the node works meanwhile. Damage gives a *wal.CorruptionError, [ErrCorruptSnapshot], or
+// the error of a read, such as fs.ErrNotExist. If the snapshots are intact, a journal without the method
+// Verify(context.Context) error gives errors.ErrUnsupported. The journals of packages wal and sealed have that method.
+func (d *driver) VerifyFiles(ctx context.Context) error {
+	if err := d.run.VerifyFiles(ctx); err != nil {
+		return err
+	}
+	return scrub.Journal(ctx, d.cfg.Journal)
+}
 
 // Status returns this node's current view of the cluster.
 func (d *driver) Status() coterie.Status { return d.view.status(d.id, &d.applied) }

@@ -26,6 +26,7 @@ func (a *applier) init(cfg Config, run replica.Config) (err error) {
 	run.Machine = a.machine.app
 	run.Directory = directory(cfg.Snapshots)
 	run.LogMissing = ErrLogMissing
+	run.Alone = cfg.alone
 	run.Log = cfg.Log
 	run.Event = a.perform
 	run.Capture = a.machine.capture

@@ -322,7 +322,8 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 var ErrCorruptSnapshot = errors.New("consensus: corrupt snapshot")
 
 // ErrLogMissing is returned by Start when there are snapshots but the journal is empty: the disk of the log is not mounted, or
-// only a part was restored. Bring back the log. To begin with an empty node, remove the snapshots too.
+// only a part was restored. A node without peers also returns it before its first snapshot, if it has ever applied an entry.
+// Bring back the log. To begin with an empty node, empty the directory of the snapshots too.
 var ErrLogMissing = errors.New("consensus: the log is missing")
 
 type countingWriter struct {

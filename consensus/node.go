@@ -37,6 +37,7 @@ type NodeConfig struct {
 	// Listen is the listen address for peers. Default this node's address in Peers.
 	Listen string
 	// Alone says that the cluster has no other member. Without an address the node then opens no port.
+	// No peer could replace a lost journal, so StartNode returns [ErrLogMissing] for it, also before the first snapshot.
 	Alone bool
 	// TLS enables mutual TLS between the nodes. Without it, traffic is neither authenticated nor encrypted.
 	TLS *transport.Identity
@@ -119,6 +120,7 @@ func StartNode[C Core](core C, cfg NodeConfig) (*Driver[C], error) {
 // they must be closed.
 func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 	d = cfg.Driver
+	d.alone = cfg.Alone
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	d.Log = cmp.Or(d.Log, cfg.Log)
 	if d.Journal == nil {

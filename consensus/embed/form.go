@@ -74,6 +74,9 @@ func (n *Node) tryToForm(reports map[coterie.NodeID]report) error {
 	if len(initialMembers) == 0 {
 		return errors.New("embed: all peers are empty; set Config.Found to bootstrap a cluster, or check that their directories are mounted")
 	}
+	if n.lostLog != nil {
+		return n.lostLog
+	}
 	n.machine.mayBootstrap.Store(!slices.ContainsFunc(ids, func(id coterie.NodeID) bool { return reports[id].Rules < secondRules }))
 	if initialMembers[0] == n.cfg.ID { // several candidates would split the votes
 		if err := n.raft.Found(n.running); err != nil {

@@ -152,6 +152,9 @@ func (n *Node) warnings(m Metrics) (list []string) {
 	if problem := n.raft.DriverMetrics().SnapshotProblem; problem != "" {
 		list = append(list, "the last snapshot has failed, so the log grows; check the disk: "+problem)
 	}
+	if damage := n.damage.Load(); damage != nil {
+		list = append(list, *damage)
+	}
 	if m.DiskFreeBytes >= 0 && m.DiskFreeBytes < m.DiskNeededBytes {
 		list = append(list, fmt.Sprintf("the disk has %d MiB free, and the directory can grow by %d MiB; enlarge the disk, or compact",
 			m.DiskFreeBytes>>20, m.DiskNeededBytes>>20))

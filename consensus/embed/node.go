@@ -55,7 +55,9 @@ type Node struct {
 	journal   *sealed.Journal // nil without Config.Keys
 	snapshots *sealed.Snapshots
 
-	forming  atomic.Pointer[error] // why this node has no cluster yet
+	lostLog  error                  // see checkLostLog
+	damage   atomic.Pointer[string] // the warning of the last verification
+	forming  atomic.Pointer[error]  // why this node has no cluster yet
 	compared atomic.Pointer[comparison]
 	waiting  atomic.Int64 // watches and long polls over HTTP
 	bodies   bodyRoom
@@ -89,6 +91,7 @@ func Start(cfg Config) (*Node, error) {
 	n.forming.Store(new(n.unanswered(n.others())))
 	n.loops.Go(n.form)
 	n.loops.Go(n.maintain)
+	n.loops.Go(n.verifyDaily)
 	if c := &n.cfg; c.CertFile != "" {
 		files := transport.WatchConfig{CertFile: c.CertFile, KeyFile: c.KeyFile, RootsFile: c.RootsFile, Interval: c.ElectionTimeout, Log: c.Log}
 		n.loops.Go(func() { _ = transport.WatchIdentity(n.running, c.TLS, files) }) // it ends with Shutdown
@@ -135,6 +138,9 @@ func (n *Node) open() (err error) {
 	n.own = append(n.own, n.server, n.raft.Driver) // Shutdown has handed over the leadership before
 	if members := n.raft.Metrics().Members; len(members.Members) > 1 && n.alone() {
 		return fmt.Errorf("embed: Config.Peers is empty, but %s belongs to the cluster of %v; give the addresses", cfg.Dir, members)
+	}
+	if n.lostLog = n.checkLostLog(rc); n.lostLog != nil && len(cfg.Peers) == 1 && cfg.Found {
+		return n.lostLog
 	}
 	var whole consensus.Waiter = newRouter(n.raft, n.machine)
 	if cfg.Guard != nil {

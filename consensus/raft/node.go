@@ -31,7 +31,8 @@ import (
 //     [consensus.Driver.EndSession].
 //   - Snapshots and backups: [consensus.Driver.Snapshot], [consensus.Driver.Freeze], [consensus.Driver.CheckRestore],
 //     [consensus.Driver.Restore], [consensus.Driver.ExportState], [consensus.Driver.ImportState].
-//   - Monitoring: [consensus.Driver.Status], [consensus.Driver.DriverMetrics], [consensus.Driver.CompareStates].
+//   - Monitoring: [consensus.Driver.Status], [consensus.Driver.DriverMetrics], [consensus.Driver.CompareStates],
+//     [consensus.Driver.VerifyFiles].
 //   - Shutdown: [consensus.Driver.Done], [consensus.Driver.Err], [consensus.Driver.CloseWith].
 //   - Access to the [Core]: [consensus.Driver.Do], [consensus.Driver.Call].
 type Node struct {

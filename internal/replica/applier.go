@@ -21,6 +21,7 @@ type Config struct {
 	Directory   snap.Directory
 	Closed      error // for calls after Close; it is or wraps coterie.ErrClosed
 	LogMissing  error // wrapped by the error for snapshots beside an empty journal
+	Alone       bool  // with an empty journal the node bootstraps a group of its own; see checkedJournal.checkNew
 	Log         *slog.Logger
 	Simulator   *Simulator  // nil on goroutines
 	Lock        sync.Locker // held around calls of the application, if other goroutines query it; may be nil
@@ -70,6 +71,7 @@ type Applier struct {
 	runner   runner
 	threads  *threads // the runner, unless it is a simulation
 	orphans  []string // the snapshots that were there at the start, until the journal has named one
+	found    []string // the labels that were there at the start
 	labels   []label  // the directory lacks them
 	keeper   keeper
 	ticker   ticker
@@ -94,6 +96,7 @@ func New(cfg Config) (*Applier, error) {
 		return nil, fmt.Errorf("%s: snapshots: %w", cfg.Directory.Package, err)
 	}
 	a := &Applier{cfg: cfg, chunks: chunks{ChunkIO: snap.NewChunkIO(cfg.Directory)}}
+	names = a.readUse(names)
 	// See Methods.CheckKind, admitChange and foreignDatabase for the failures that these three checks prevent.
 	if names, err = a.readKind(names); err != nil {
 		return nil, err

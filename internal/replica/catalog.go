@@ -1,6 +1,10 @@
 package replica
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/coterie-go/coterie/internal/snap"
+)
 
 // catalog lists the snapshots that the Core has got, and decides when their files are removed.
 //
@@ -14,8 +18,9 @@ type catalog struct {
 }
 
 type keptFile struct {
-	name  string
-	index uint64
+	name    string
+	index   uint64
+	content snap.File // see describe
 
 	installed bool // the state was restored from the file, so the journal has named it
 	rejected  bool // the Core has not taken the file, so the journal has never named it
@@ -76,6 +81,19 @@ func (c *catalog) install(name string, index uint64) {
 	c.removeSpared(len(c.files))
 	c.files = append(c.files, keptFile{name: name, index: index, installed: true})
 	c.released = index
+}
+
+// describe notes the size and the checksum of a file that was just added or installed.
+func (c *catalog) describe(file snap.File) { c.files[c.find(file.Name)].content = file }
+
+// described lists the files that the journal may name.
+func (c *catalog) described() (files []snap.File) {
+	for _, f := range c.files {
+		if !f.rejected {
+			files = append(files, f.content)
+		}
+	}
+	return files
 }
 
 // reject takes a [Refused].

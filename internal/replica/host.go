@@ -42,7 +42,7 @@ func (t *threads) files(f func())                  { t.chunks.Put(f) }
 
 // Host replays the journal into a Core, and starts its host. It rejects an empty journal beside snapshots.
 func Host[C coterie.Core](a *Applier, core C, cfg host.Config) (*host.Host[C], error) {
-	cfg.Journal = checkedJournal{cfg.Journal, a.orphans, !a.cfg.Machine.current(), a.cfg.LogMissing}
+	cfg.Journal = checkedJournal{cfg.Journal, a}
 	h, err := host.Start(core, cfg)
 	if err != nil {
 		return nil, err
@@ -55,9 +55,7 @@ func Host[C coterie.Core](a *Applier, core C, cfg host.Config) (*host.Host[C], e
 // checkedJournal is a journal that is not replayed if the snapshots beside it show that its records are gone.
 type checkedJournal struct {
 	coterie.Journal
-	snapshots []string
-	applied   bool // a durable state machine has entries
-	missing   error
+	applier *Applier
 }
 
 func (j checkedJournal) Replay(f func(record []byte) error) error {
@@ -77,14 +75,30 @@ func (j checkedJournal) Replay(f func(record []byte) error) error {
 //
 // Suppose that a node has voted, and restarts while the disk of its journal is not mounted.
 // It would start without its promises, and would remove its snapshots as orphans.
+//
+// Before the first snapshot only the labels show earlier use. A node with peers then counts as a lost disk, and gets its state
+// from them. A node without peers would serve an empty state.
 func (j checkedJournal) checkNew() error {
+	a := j.applier
+	missing := a.cfg.LogMissing
 	switch {
-	case len(j.snapshots) > 0:
-		return fmt.Errorf("%w: the journal is empty, but there are snapshots: %q", j.missing, j.snapshots)
-	case j.applied:
-		return fmt.Errorf("%w: the journal is empty, but the state machine has applied entries; %s", j.missing, mismatchRemedy)
+	case len(a.orphans) > 0:
+		return fmt.Errorf("%w: the journal is empty, but there are snapshots: %q", missing, a.orphans)
+	case !a.cfg.Machine.current():
+		return fmt.Errorf("%w: the journal is empty, but the state machine has applied entries; %s", missing, mismatchRemedy)
+	case len(a.found) > 0 && a.cfg.Alone:
+		return UsedBefore(missing, a.found)
+	case len(a.found) > 0:
+		a.cfg.Log.Warn("the journal is empty, but the directory was used before; check that the disk of the log is mounted",
+			"node", a.cfg.Node, "files", a.found)
 	}
 	return nil
+}
+
+// UsedBefore returns the error for an empty journal beside labels.
+func UsedBefore(missing error, labels []string) error {
+	return fmt.Errorf(`%w: the directory "log" has no entries, but the files %q in "snapshots" show earlier use; `+
+		"mount or put back the log, restore a backup, or empty both directories to begin again", missing, labels)
 }
 
 // Restore restores the snapshot that the journal names, and removes all other snapshots. The Core's first Tick names it

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/coterie-go/coterie"
@@ -48,7 +49,27 @@ func (a *Applier) readKind(names []string) (snapshots []string, err error) {
 	return snapshots, nil
 }
 
-// label is a small file beside the snapshots that describes the state machine: its kind, its settings, its results, or its database.
+// usedFile proves the earlier use of a directory whose state machine has no kind.
+const usedFile = "used"
+
+// readUse notes the labels among the names in the directory, and returns the names without usedFile.
+// Each label proves that the node has applied entries; see storeLabels.
+func (a *Applier) readUse(names []string) (others []string) {
+	for _, name := range names {
+		if IsLabel(name) {
+			a.found = append(a.found, name)
+		}
+		if name != usedFile {
+			others = append(others, name)
+		}
+	}
+	if a.cfg.Alone && a.cfg.Machine.Kind == "" && !slices.Contains(a.found, usedFile) {
+		a.labels = append(a.labels, label{name: usedFile})
+	}
+	return others
+}
+
+// label is a small file beside the snapshots that describes the state machine: its kind, its settings, its results, its database, or its use.
 type label struct {
 	name    string
 	content []byte
@@ -56,7 +77,8 @@ type label struct {
 
 // IsLabel reports whether a file beside the snapshots is a label.
 func IsLabel(name string) bool {
-	return name == settingsFile || name == resultsFile || strings.HasPrefix(name, kindPrefix) || strings.HasPrefix(name, databasePrefix)
+	return name == settingsFile || name == resultsFile || name == usedFile ||
+		strings.HasPrefix(name, kindPrefix) || strings.HasPrefix(name, databasePrefix)
 }
 
 // storeLabels stores the missing labels once the state machine has accepted data of the directory. Before that the journal may

@@ -40,6 +40,7 @@ func (a *Applier) Install(index uint64, file snap.File) error {
 	}
 	a.spaceBy(file)
 	a.keeper.installed(file.Name, index)
+	a.keeper.catalog.describe(file)
 	return nil
 }
 
@@ -136,6 +137,7 @@ func (a *Applier) capture(done chan<- error) {
 			return
 		}
 		a.spaceBy(file)
+		k.catalog.describe(file)
 		a.Expect(file)
 		a.cfg.Compact(index, file, answer)
 	})
@@ -161,6 +163,7 @@ func (a *Applier) SnapshotNow(compact func(file snap.File, err error)) {
 		// A failed file would pass for the newest snapshot, so the only intact file could be removed; see catalog.mayBeOnlyCopy.
 		if err == nil {
 			a.keeper.catalog.add(file.Name, index)
+			a.keeper.catalog.describe(file)
 			a.Expect(file)
 		}
 		compact(file, err)

@@ -13,6 +13,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/scrub"
 )
 
 // File describes a snapshot: its name, size and checksum.
@@ -84,7 +85,7 @@ func (f Directory) abort(name string, w io.WriteCloser) {
 // Load passes the content of a snapshot to restore. It reads the file twice, because a state machine must never see
 // corrupt data.
 func (f Directory) Load(s File, restore func(io.Reader) error) error {
-	if err := f.verify(s); err != nil {
+	if err := f.Verify(s, nil); err != nil {
 		return err
 	}
 	r, err := f.Files.Open(s.Name)
@@ -99,13 +100,18 @@ func (f Directory) Load(s File, restore func(io.Reader) error) error {
 	return nil
 }
 
-func (f Directory) verify(s File) error {
+// Verify compares a snapshot with its description. Without a pace it reads at full speed.
+func (f Directory) Verify(s File, pace *scrub.Pace) error {
 	r, err := f.Files.Open(s.Name)
 	if err != nil {
 		return f.wrong(s.Name, err)
 	}
+	var content io.Reader = r
+	if pace != nil {
+		content = pace.Reader(r)
+	}
 	hash := xxhash.New()
-	size, err := io.Copy(hash, r)
+	size, err := io.Copy(hash, content)
 	_ = r.Close() // read only: nothing is lost
 	switch {
 	case err != nil:
