@@ -6,7 +6,6 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -34,7 +33,8 @@ type Inspection struct {
 // on the directory during the call.
 //
 // It reads the whole journal into memory, as Start does, and verifies the snapshot's size and checksum in constant memory. It
-// runs no state machine. Corruption is reported in [Inspection].Damage, not as an error. The errors are:
+// runs no state machine. Corruption is reported in [Inspection].Damage, not as an error. So is a log that was lost before the first
+// snapshot, although Start accepts that for a node with peers. The errors are:
 //   - fs.ErrNotExist: the directory is missing, or is not a Raft data directory.
 //   - [wal.ErrLocked]: a running node has locked the directory.
 //   - *coterie.FormatError: a newer version has written the directory.
@@ -78,9 +78,8 @@ func InspectSealed(dir string, keys *sealed.Keys) (Inspection, error) {
 	if errors.Is(listErr, fs.ErrNotExist) {
 		listErr = nil // Start makes the directory
 	}
-	names = slices.DeleteFunc(names, replica.IsLabel)
 	if c.state.journal.records == 0 && len(names) > 0 && (log == nil || logErr == nil) {
-		logErr = fmt.Errorf("%s: %w, but there are snapshots: %q", logDir, consensus.ErrLogMissing, names)
+		logErr = fmt.Errorf("%s: %w, but the directory of the snapshots has %q", logDir, consensus.ErrLogMissing, names)
 	} else if log == nil || errors.Is(logErr, errNoRaft) && !sealed.Mismatch(logErr) {
 		return Inspection{}, fmt.Errorf("raft: %s is not a Raft data directory; pass the node's Config.Dir: %w", dir, logErr)
 	}

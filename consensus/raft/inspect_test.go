@@ -175,7 +175,7 @@ func TestInspectFindsDamageExactlyIfStartRejects(t *testing.T) {
 		"leftovers":             {inTurn(added("log/0000000000000002.wal.tmp", "x"), added("snapshots/x.1.tmp", "x"), added("snapshots/orphan", "x")), ""},
 		"torn tail":             {edited(segmentFiles, func(b []byte) []byte { b[len(b)-1] = 1; return b }), ""},
 		"no labels":             {onFiles("snapshots/[ks]*", os.Remove), ""},
-		"only labels":           {inTurn(onFiles(snapshotFiles, os.Remove), onFiles("log", os.RemoveAll), appended()), ""},
+		"only labels":           {inTurn(onFiles(snapshotFiles, os.Remove), onFiles("log", os.RemoveAll), appended()), "log"},
 		"flipped record":        {flipped(segmentFiles, "first"), ".wal"},
 		"flipped header":        {flipped(segmentFiles, "cotwal"), ".wal"},
 		"cut segment":           {edited(segmentFiles, half), ".wal"},

@@ -16,7 +16,7 @@ import (
 // would then fail, so save the state while the process still has it. Verify repairs nothing.
 //
 // It reads at most 32 MiB a second, and on Linux from the disk instead of the page cache. Appends go on meanwhile. The removal of
-// segments waits for the check of one segment. Other errors are those of ctx and of the file system, coterie.ErrClosed and [ErrPoisoned].
+// segments waits for the check of one segment. It can also return the error of ctx or of a read, coterie.ErrClosed or [ErrPoisoned].
 func (l *Log) Verify(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
