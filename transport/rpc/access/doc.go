@@ -15,12 +15,17 @@
 //   - A method without a rule is rejected.
 //   - A rejected call has not run. Its caller gets [rpc.ErrUnauthenticated] or [rpc.ErrForbidden], with NotRun and without a reason.
 //     If an earlier try of the call may have run, the error lacks NotRun and is also coterie.ErrUnknownOutcome.
+//     Only the methods of [github.com/coterie-go/coterie/consensus/embed] tell an authenticated caller which right it lacks.
+//   - [Config].Log names each denied caller and its method. A noisy caller does not hide the first line of another caller.
 //   - Each check uses one whole policy. No decision is remembered, and a new policy makes no token invalid.
 //   - A stream and a call in [rpc.Waiting] end with their token, or when a new policy takes their right. Other calls run to their end.
 //   - No log line and no error contains a token, or the error of Verify.
 //
 // # Limits
 //
+//   - In ten minutes the log has at most 10 denials of one caller, and 2,048 denials of 1,024 callers in total. A line that would
+//     repeat is suppressed too. The caller's next line has the count of its suppressed lines, and [Metrics].Unlogged has the total.
+//   - Ended tokens, and certificates that fail authentication, have a second budget of that size. Each other reason gets one line.
 //   - A token has at most [MaxToken] bytes. Each holder of a token can use it, so give the server TLS.
 //   - A token that its issuer withdraws is accepted for up to [Config].MaxAge. Its open streams run until [Caller].Expires.
 //   - A repeated AtMostOnce call gets its stored response without a new check, also after its token or right has ended.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/denial"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -42,7 +42,7 @@ type Config struct {
 
 	MaxAge   time.Duration // how long a verified token is remembered at most; default 1 min
 	MaxBytes int           // the memory of these tokens and their callers; default 16 MiB
-	Log      *slog.Logger  // rejections, each kind rarely; default silent
+	Log      *slog.Logger  // rejections, within the bounds of the package comment; default silent
 
 	// PeerAsRole gives a node that Peers lacks one role: the id in its certificate. So SetPolicy can add and remove such callers.
 	// Each holder of a certificate for the name of a role then has that role.
@@ -51,14 +51,17 @@ type Config struct {
 
 // Guard admits calls. Its methods are safe for concurrent use. It needs no Close.
 type Guard struct {
-	cfg     Config
-	peers   map[coterie.NodeID]*Caller
-	policy  atomic.Pointer[Policy]
-	tokens  tokens
-	holds   sync.Map // its keys are the *hold of streams and waiting calls
-	notices notice.Limiter
+	cfg    Config
+	peers  map[coterie.NodeID]*Caller
+	policy atomic.Pointer[Policy]
+	tokens tokens
+	holds  sync.Map // its keys are the *hold of streams and waiting calls
 
-	admitted, verified, missing, tooLarge, invalid, expired, undecided, forbidden, ended atomic.Uint64
+	notices notice.Limiter // bounds the lines about callers without a proven name
+	// These two bound the other lines. They are separate, so that many ended tokens hide no missing right.
+	denied, unauthenticated notice.Callers
+
+	admitted, verified, missing, tooLarge, invalid, expired, undecided, forbidden, ended, unlogged atomic.Uint64
 }
 
 // New makes a Guard.
@@ -96,13 +99,20 @@ func (g *Guard) Intercept(ctx context.Context, info rpc.Info, request any, next 
 // If this Guard has admitted ctx before, its caller stays. So a handler can ask for further rights.
 func (g *Guard) Admit(ctx context.Context, method string, request any) (_ context.Context, err error) {
 	p := &permit{Context: ctx, guard: g, method: method}
+	explained, ok := request.(denial.Request)
+	if ok {
+		request = explained.Value
+		p.missing = explained.Missing
+	}
 	if p.outer = permitOf(ctx); p.outer != nil && p.outer.guard == g && rpc.TokenOf(p.outer) == rpc.TokenOf(ctx) {
 		p.caller = p.outer.caller
 	} else if p.caller, err = g.authenticate(ctx, rpc.TokenOf(ctx)); err != nil {
 		return ctx, err
 	}
-	if p.policy = g.policy.Load(); !p.policy.Allows(ctx, *p.caller, method, request) {
-		return ctx, g.reject(ctx, &g.forbidden, rpc.Forbidden, "no rule permits "+method, "caller", p.caller.Name, "roles", p.caller.Roles)
+	p.policy = g.policy.Load()
+	if explained.Deny || !p.policy.Allows(ctx, *p.caller, method, request) {
+		g.forbidden.Add(1)
+		return ctx, p.deny()
 	}
 	g.admitted.Add(1)
 	return p, nil
@@ -140,7 +150,7 @@ func (g *Guard) authenticate(ctx context.Context, token string) (*Caller, error)
 	case err != nil: // its text may quote the token
 		return nil, g.reject(ctx, &g.invalid, rpc.Unauthenticated, "Config.Verify has refused the token")
 	case caller.expired(time.Now()):
-		return nil, g.reject(ctx, &g.expired, rpc.Unauthenticated, "the token has ended", "caller", caller.Name)
+		return nil, g.rejectNamed(ctx, &g.expired, rpc.Unauthenticated, "the token has ended", caller.Name)
 	default:
 		return g.tokens.add(token, caller, began.Add(g.cfg.MaxAge)), nil
 	}
@@ -148,7 +158,7 @@ func (g *Guard) authenticate(ctx context.Context, token string) (*Caller, error)
 
 // certified returns the caller that the certificate of a call names, or nil.
 func (g *Guard) certified(ctx context.Context) *Caller {
-	id := cmp.Or(rpc.VerifiedPeer(ctx), coterie.NodeID(callopt.PeerOf(ctx)))
+	id := certifiedID(ctx)
 	if node := g.peers[id]; node != nil {
 		return node
 	}
@@ -168,13 +178,6 @@ func (g *Guard) verify(ctx context.Context, token string) (Caller, error) {
 	return g.cfg.Verify(ctx, token)
 }
 
-func (g *Guard) reject(ctx context.Context, count *atomic.Uint64, code rpc.Code, reason string, facts ...any) error {
-	if count.Add(1); g.notices.Due(reason) {
-		g.cfg.Log.WarnContext(ctx, "access: call rejected", append(facts, "reason", reason, "peer", rpc.Peer(ctx))...)
-	}
-	return &rpc.Error{Code: code, Message: "rpc: " + code.String(), NotRun: true}
-}
-
 // Metrics counts the decisions of a Guard.
 type Metrics struct {
 	Admitted   uint64 `help:"Checks that a rule has passed."`
@@ -187,6 +190,7 @@ type Metrics struct {
 	Forbidden  uint64 `help:"Rejected calls of a known caller without the right."`
 	Ended      uint64 `help:"Streams and waits that ended with their token or their right."`
 	TokenBytes int    `help:"Bytes of the remembered tokens and their callers."`
+	Unlogged   uint64 `help:"Rejections of named callers whose log line was suppressed."`
 }
 
 // Metrics returns the counters.
@@ -196,6 +200,6 @@ func (g *Guard) Metrics() Metrics {
 	return Metrics{
 		Admitted: g.admitted.Load(), Verified: g.verified.Load(), NoToken: g.missing.Load(), TooLarge: g.tooLarge.Load(),
 		Invalid: g.invalid.Load(), Expired: g.expired.Load(), Undecided: g.undecided.Load(), Forbidden: g.forbidden.Load(),
-		Ended: g.ended.Load(), TokenBytes: g.tokens.bytes,
+		Ended: g.ended.Load(), TokenBytes: g.tokens.bytes, Unlogged: g.unlogged.Load(),
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/denial"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
@@ -18,6 +19,8 @@ type permit struct {
 	method string
 	policy *Policy // the policy that has admitted the call
 	outer  *permit // an earlier permit of the same call, or nil
+
+	missing func() denial.Missing // explains a denial to the log and the caller; nil if the caller learns no reason
 }
 
 func (p *permit) Value(key any) any {
@@ -79,6 +82,20 @@ func (p *permit) Hold(end func(error)) (release func()) {
 	}
 }
 
+// revoked returns the error of a call that a new policy ends.
+func (h *hold) revoked() error {
+	// Each new policy ends a call that a condition has admitted, although the caller may still have the right.
+	if !h.policy.Allows(h, *h.caller, h.method, nil) {
+		return rpc.ErrForbidden
+	}
+	err := h.deny()
+	if h.missing == nil {
+		return rpc.ErrForbidden // as in earlier releases, for a handler that compares context.Cause by ==
+	}
+	err.NotRun = false
+	return err
+}
+
 func (h *hold) check(last bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -90,7 +107,7 @@ func (h *hold) check(last bool) {
 	case h.caller.expired(time.Now()):
 		h.end(rpc.ErrUnauthenticated)
 	case policy != h.policy && !policy.Allows(h, *h.caller, h.method, nil):
-		h.end(rpc.ErrForbidden)
+		h.end(h.revoked())
 	case !last:
 		if !h.caller.Expires.IsZero() {
 			h.timer = time.AfterFunc(min(time.Until(h.caller.Expires), lookAgain), func() { h.check(false) })
