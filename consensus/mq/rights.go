@@ -2,6 +2,7 @@ package mq
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -42,79 +43,126 @@ func (r Rights) AllowsQuery(query []byte) bool {
 	return q.verb == verbSettle || q.verb == verbThirdRules || r.allows(&q)
 }
 
-func (r Rights) allows(q *request) bool {
+// Missing returns the first right that a command or a query needs and r lacks: "publish", "consume", "manage", "subscribe", or
+// "consume or manage". The name is the topic, queue, log or group in the request. It is empty if a right for any name would do.
+//
+// The right is empty if r covers the request, but also if no Rights cover it. So decide by [Rights.AllowsCommand] and
+// [Rights.AllowsQuery], and use Missing to explain their denial.
+func (r Rights) Missing(commandOrQuery []byte) (right, name string) {
+	var q request
+	if q.parse(commandOrQuery) != nil {
+		return "", ""
+	}
+	missing := r.lacks(&q)
+	return missing.right, missing.name
+}
+
+// lack is a missing right. The zero value says that nothing is missing.
+type lack struct {
+	right, name string
+	never       bool // no Rights cover the request
+}
+
+func (r Rights) allows(q *request) bool { return r.lacks(q) == lack{} }
+
+func (r Rights) lacks(q *request) lack {
 	switch q.verb {
 	case verbCommit:
-		return r.allowsBatch(&q.batch)
+		return r.lacksForBatch(&q.batch)
 	case verbResults:
-		return covered(r.Consume, q.name) && r.allowsBatch(&q.batch)
+		return cmp.Or(r.toConsume(q.name), r.lacksForBatch(&q.batch))
 	case verbTake:
-		return covered(r.Consume, q.take.Queue)
+		return r.toConsume(q.take.Queue)
 	case verbPeek:
-		return covered(r.Consume, q.peek.Queue)
+		return r.toConsume(q.peek.Queue)
 	case verbRead:
-		return covered(r.Consume, q.read.Log)
+		return r.toConsume(q.read.Log)
 	case verbInspect:
-		return covered(r.Consume, q.name) || covered(r.Manage, q.name)
+		return r.toInspect(q.name)
 	case verbList:
-		return covered(r.Consume, ">") || covered(r.Manage, ">")
+		return r.toInspect(">")
 	case verbDeclare:
-		return r.allowsDeclaration(q.declaration)
+		return r.lacksForDeclaration(q.declaration)
 	case verbDelete, verbPurge, verbDeleteKey:
-		return covered(r.Manage, q.name)
+		return r.toManage(q.name)
 	case verbRedrive:
-		return covered(r.Manage, q.peek.Queue)
+		return r.toManage(q.peek.Queue)
 	case verbSeek:
-		return covered(r.Manage, q.claim.Group)
+		return r.toManage(q.claim.Group)
 	default:
-		return false
+		return lack{never: true}
 	}
 }
 
-func (r Rights) allowsBatch(b *Batch) bool {
+func (r Rights) lacksForBatch(b *Batch) lack {
 	for i := range b.Publish {
-		if !covered(r.Publish, b.Publish[i].Topic) {
-			return false
+		if missing := uncovered("publish", r.Publish, b.Publish[i].Topic); missing != (lack{}) {
+			return missing
 		}
 	}
 	for _, d := range b.deliveries {
-		if !covered(r.Consume, d.Queue) {
-			return false
+		if missing := r.toConsume(d.Queue); missing != (lack{}) {
+			return missing
 		}
 	}
 	for _, claim := range b.Positions {
-		if !covered(r.Consume, claim.Group) {
-			return false
+		if missing := r.toConsume(claim.Group); missing != (lack{}) {
+			return missing
 		}
 	}
-	return b.Heartbeat.Group == "" || covered(r.Consume, b.Heartbeat.Group)
+	if b.Heartbeat.Group == "" {
+		return lack{}
+	}
+	return r.toConsume(b.Heartbeat.Group)
 }
 
-func (r Rights) allowsDeclaration(d Declaration) bool {
+func (r Rights) lacksForDeclaration(d Declaration) lack {
 	switch d := d.(type) {
 	case Queue:
 		// Dead letters are a way to put messages into another queue.
-		ownDead := d.DeadLetter == "" || d.DeadLetter == d.Name+".dead" || covered(r.Manage, d.DeadLetter)
-		return ownDead && covered(r.Manage, d.Name) && covered(r.Subscribe, d.Topics...)
+		var dead lack
+		if d.DeadLetter != "" && d.DeadLetter != d.Name+".dead" {
+			dead = r.toManage(d.DeadLetter)
+		}
+		return cmp.Or(r.toManage(d.Name), dead, uncovered("subscribe", r.Subscribe, d.Topics...))
 	case Log:
-		return covered(r.Manage, d.Name) && covered(r.Subscribe, d.Topics...)
+		return cmp.Or(r.toManage(d.Name), uncovered("subscribe", r.Subscribe, d.Topics...))
 	case Group:
-		return covered(r.Manage, d.Name) && covered(r.Consume, d.Log)
+		return cmp.Or(r.toManage(d.Name), r.toConsume(d.Log))
 	case Producer:
-		return len(r.Publish) > 0
+		if len(r.Publish) == 0 {
+			return lack{right: "publish"}
+		}
+		return lack{}
 	default:
-		return false
+		return lack{never: true}
 	}
 }
 
-// covered reports whether each wanted name or pattern lies within one of the granted patterns.
-func covered(granted []string, wanted ...string) bool {
-	for _, inner := range wanted {
-		if !slices.ContainsFunc(granted, func(outer string) bool { return covers(outer, inner) }) {
-			return false
+func (r Rights) toConsume(name string) lack { return uncovered("consume", r.Consume, name) }
+
+func (r Rights) toManage(name string) lack { return uncovered("manage", r.Manage, name) }
+
+func (r Rights) toInspect(name string) lack {
+	if covered(r.Consume, name) || covered(r.Manage, name) {
+		return lack{}
+	}
+	return lack{right: "consume or manage", name: name}
+}
+
+// uncovered returns the first wanted name or pattern that the granted patterns of a right do not cover.
+func uncovered(right string, granted []string, wanted ...string) lack {
+	for _, name := range wanted {
+		if !covered(granted, name) {
+			return lack{right: right, name: name}
 		}
 	}
-	return true
+	return lack{}
+}
+
+// covered reports whether the wanted name or pattern lies within one of the granted patterns.
+func covered(granted []string, wanted string) bool {
+	return slices.ContainsFunc(granted, func(outer string) bool { return covers(outer, wanted) })
 }
 
 // covers reports whether the outer pattern matches each topic that the inner pattern matches.

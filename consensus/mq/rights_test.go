@@ -49,11 +49,19 @@ func TestARequestNeedsEachOfItsRights(t *testing.T) {
 		{"publish:b", request{verb: verbDeclare, declaration: Producer{Name: "a"}}},
 	} {
 		needs := strings.Fields(c.needs)
+		right, _ := rightsOf(needs).Missing(c.encode())
+		require.Empty(t, right)
 		for _, allows := range []func(Rights, []byte) bool{Rights.AllowsCommand, Rights.AllowsQuery} {
 			require.True(t, allows(rightsOf(needs), c.encode()), "verb %d with %s", c.verb, needs)
 			for i, lacking := range needs {
 				others := rightsOf(slices.Concat(needs[:i], needs[i+1:], []string{"consume:z", "manage:z"}))
 				require.False(t, allows(others, c.encode()), "verb %d without %s", c.verb, lacking)
+				right, name := others.Missing(c.encode())
+				wantRight, wantName, _ := strings.Cut(lacking, ":")
+				require.Contains(t, right, wantRight)
+				if _, anyName := c.declaration.(Producer); !anyName {
+					require.Equal(t, wantName, name)
+				}
 			}
 		}
 	}
