@@ -3,6 +3,7 @@ package embed
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"strings"
 	"time"
@@ -11,11 +12,15 @@ import (
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/denial"
 	"github.com/coterie-go/coterie/transport/rpc"
 	"github.com/coterie-go/coterie/transport/rpc/access"
 )
 
 // These are the methods for the policy of Config.Guard. They are the same for Go clients and for HTTP. The pattern "embed/*" gives all.
+//
+// A denial tells an authenticated caller the method, the missing right in the words of the policy file of coterie serve, and the key,
+// topic or queue of its request. It tells nothing about the data. The log of the Guard names the caller too.
 const (
 	MayConnect      = "embed/connect"       // every call to the keys, the queues or Config.StateMachine needs it too
 	MayReadKeys     = "embed/kv/read"       // the request is one kv.Span; kv.Guard lists the spans; a watch is checked before each response
@@ -42,8 +47,8 @@ func Below(prefix string) access.Condition {
 // too. The rights of two calls do not add up within one batch: a batch passes if one mq.Rights covers all its parts.
 func QueueRules(role string, rights mq.Rights) []access.Rule {
 	return []access.Rule{
-		{Role: role, Methods: []string{MayReadQueues}, If: atGate(rights.AllowsQuery)},
-		{Role: role, Methods: []string{MayWriteQueues}, If: atGate(rights.AllowsCommand)},
+		{Role: role, Methods: []string{MayReadQueues}, If: atGate(rights, mq.Rights.AllowsQuery)},
+		{Role: role, Methods: []string{MayWriteQueues}, If: atGate(rights, mq.Rights.AllowsCommand)},
 	}
 }
 
@@ -51,10 +56,14 @@ func QueueRules(role string, rights mq.Rights) []access.Rule {
 type deferralKey struct{}
 
 // atGate is a condition on the commands or queries of the queues. It cannot judge an HTTP request, whose body is still unread.
-func atGate(allows func([]byte) bool) access.Condition {
+func atGate(rights mq.Rights, allows func(mq.Rights, []byte) bool) access.Condition {
 	return func(ctx context.Context, _ access.Caller, request any) bool {
 		if encoded, ok := request.([]byte); ok {
-			return allows(encoded)
+			allowed := allows(rights, encoded)
+			if tried, ok := ctx.Value(triedKey{}).(*triedRights); ok && !allowed {
+				*tried = append(*tried, rights)
+			}
+			return allowed
 		}
 		deferred, ok := ctx.Value(deferralKey{}).(*bool)
 		if ok {
@@ -71,10 +80,15 @@ const byRPC, byHTTP = "rpc", "http"
 
 // intercept guards the rpc server. The user's own methods keep their names.
 func (n *Node) intercept(ctx context.Context, info rpc.Info, request any, next rpc.Next) (any, error) {
-	if strings.HasPrefix(info.Method, "consensus/") {
-		ctx, info.Method = context.WithValue(ctx, entranceKey{}, byRPC), MayConnect
+	if !strings.HasPrefix(info.Method, "consensus/") {
+		return n.cfg.Guard.Intercept(ctx, info, request, next)
 	}
-	return n.cfg.Guard.Intercept(ctx, info, request, next)
+	ctx = context.WithValue(ctx, entranceKey{}, byRPC)
+	ctx, err := n.cfg.Guard.Admit(ctx, MayConnect, denial.Request{Value: request, Missing: missingToConnect})
+	if err != nil {
+		return nil, err
+	}
+	return next(ctx, request)
 }
 
 // admit returns the context of an HTTP request. The gate checks the keys later.
@@ -85,7 +99,8 @@ func (n *Node) admit(r *http.Request, pattern string) (ctx context.Context, err 
 	ctx = callopt.Bearer(r)
 	need := func(method string, request any) {
 		if err == nil {
-			ctx, err = n.cfg.Guard.Admit(ctx, method, request)
+			missing := func() denial.Missing { return missingForRoute(r, pattern, method) }
+			ctx, err = n.cfg.Guard.Admit(ctx, method, denial.Request{Value: request, Missing: missing})
 		}
 	}
 	verb, path, _ := strings.Cut(pattern, " ")
@@ -132,10 +147,10 @@ func newGate(whole consensus.Waiter, guard *access.Guard, m *machine) *gate {
 	g := &gate{Waiter: whole, guard: guard, machine: m}
 	g.keys = kv.Guard(dryKeys{&view{Waiter: whole, kind: kindKeys}}, func(ctx context.Context, reads, writes []kv.Span) (err error) {
 		for i := 0; i < len(reads) && err == nil; i++ {
-			err = g.need(ctx, MayReadKeys, reads[i])
+			err = checkKeys(ctx, guard, MayReadKeys, reads[i])
 		}
 		for i := 0; i < len(writes) && err == nil; i++ {
-			err = g.need(ctx, MayWriteKeys, writes[i])
+			err = checkKeys(ctx, guard, MayWriteKeys, writes[i])
 		}
 		return err
 	})
@@ -153,8 +168,35 @@ func (dryKeys) Propose(ctx context.Context, _ []byte) ([]byte, error) {
 	return nil, nil
 }
 
-func (g *gate) need(ctx context.Context, method string, request any) error {
-	_, err := g.guard.Admit(ctx, method, request)
+func checkKeys(ctx context.Context, guard *access.Guard, method string, span kv.Span) error {
+	missing := func() denial.Missing { return missingForKeys(ctx, method, span) }
+	if _, err := guard.Admit(ctx, method, denial.Request{Value: span, Missing: missing}); err != nil {
+		return denial.Explained{Err: err}
+	}
+	return nil
+}
+
+func (g *gate) admitQueues(ctx context.Context, method string, request []byte) (context.Context, error) {
+	var tried triedRights
+	missing := func() denial.Missing { return tried.missing(method, request) }
+	return g.guard.Admit(context.WithValue(ctx, triedKey{}, &tried), method, denial.Request{Value: request, Missing: missing})
+}
+
+func (g *gate) admitMachine(ctx context.Context, method string, request []byte) (context.Context, error) {
+	return g.guard.Admit(ctx, method, denial.Request{Value: request, Missing: missingAll})
+}
+
+// deny rejects a request that no right permits. It goes through the Guard, which logs the caller.
+func (g *gate) deny(ctx context.Context) error {
+	_, err := g.guard.Admit(ctx, MayConnect, denial.Request{Deny: true, Missing: missingNoRight})
+	return err
+}
+
+// explainKeys adds the explanation to the error of a request that the kv.Guard has rejected without a check, because it is unknown.
+func (g *gate) explainKeys(ctx context.Context, err error) error {
+	if _, explained := errors.AsType[denial.Explained](err); !explained && errors.Is(err, rpc.ErrForbidden) {
+		return g.deny(ctx)
+	}
 	return err
 }
 
@@ -169,17 +211,20 @@ func (g *gate) permit(ctx context.Context, command []byte) (context.Context, err
 		return g.permitKeys(ctx, rest)
 	case kind == kindCommit:
 		if ctx, err = g.permitKeys(ctx, first); len(rest) > 0 {
-			err = cmp.Or(err, g.need(ctx, MayWriteQueues, rest))
+			_, queuesErr := g.admitQueues(ctx, MayWriteQueues, rest)
+			err = cmp.Or(err, queuesErr)
 		}
 		return ctx, err
 	case kind == kindQueues:
-		return ctx, g.need(ctx, MayWriteQueues, rest)
+		_, err = g.admitQueues(ctx, MayWriteQueues, rest)
+		return ctx, err
 	case kind == kindCustom:
-		return ctx, g.need(ctx, MayWriteMachine, rest)
+		_, err = g.admitMachine(ctx, MayWriteMachine, rest)
+		return ctx, err
 	case kind == kindOnce && entrance == byHTTP: // a Go client could name the key of another caller
 		return g.permit(ctx, rest)
 	}
-	return ctx, rpc.ErrForbidden
+	return ctx, g.deny(ctx)
 }
 
 func (g *gate) permitKeys(ctx context.Context, command []byte) (context.Context, error) {
@@ -187,7 +232,7 @@ func (g *gate) permitKeys(ctx context.Context, command []byte) (context.Context,
 	if secret != nil {
 		ctx = callopt.Secret(ctx)
 	}
-	return ctx, err
+	return ctx, g.explainKeys(ctx, err)
 }
 
 func (g *gate) OpenSession(ctx context.Context) (uint64, error) {
@@ -218,13 +263,14 @@ func (g *gate) Read(ctx context.Context, query []byte) (_ []byte, err error) {
 	switch kind, _, rest, _ := g.machine.split(query); { // a malformed query has another kind than these
 	case ctx.Value(entranceKey{}) == nil:
 	case kind == kindKeys:
-		return g.keys.Read(ctx, rest)
+		response, err := g.keys.Read(ctx, rest)
+		return response, g.explainKeys(ctx, err)
 	case kind == kindQueues:
-		ctx, err = g.guard.Admit(ctx, MayReadQueues, rest)
+		ctx, err = g.admitQueues(ctx, MayReadQueues, rest)
 	case kind == kindCustom:
-		ctx, err = g.guard.Admit(ctx, MayReadMachine, rest)
+		ctx, err = g.admitMachine(ctx, MayReadMachine, rest)
 	default:
-		err = rpc.ErrForbidden
+		err = g.deny(ctx)
 	}
 	if err != nil {
 		return nil, err

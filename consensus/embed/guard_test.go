@@ -3,6 +3,8 @@ package embed
 import (
 	"bytes"
 	"context"
+	"errors"
+	"log/slog"
 	"math"
 	"net/http"
 	"regexp"
@@ -28,7 +30,9 @@ import (
 )
 
 // newGuard takes a token for a list of roles. Each method is a role too. A token ends 20 s after its verification.
-func newGuard() *access.Guard {
+func newGuard() *access.Guard { return newLoggingGuard(nil) }
+
+func newLoggingGuard(log *slog.Logger) *access.Guard {
 	rules := []access.Rule{{Role: "shop", Methods: []string{"embed/kv/*"}, If: Below("shop/")}, {Role: "shop", Methods: []string{MayConnect}}}
 	rules = append(rules, QueueRules("publisher", mq.Rights{Publish: []string{"order.a"}})...)
 	rules = append(rules, QueueRules("consumer", mq.Rights{Consume: []string{"orders"}})...)
@@ -39,7 +43,7 @@ func newGuard() *access.Guard {
 	for _, method := range allRights {
 		rules = append(rules, access.Rule{Role: method, Methods: []string{method}})
 	}
-	return must(access.New(access.Config{Policy: must(access.NewPolicy(rules...)), Verify: func(_ context.Context, token string) (access.Caller, error) {
+	return must(access.New(access.Config{Log: log, Policy: must(access.NewPolicy(rules...)), Verify: func(_ context.Context, token string) (access.Caller, error) {
 		return access.Caller{Name: token, Roles: words(token), Expires: time.Now().Add(20 * time.Second)}, nil
 	}}))
 }
@@ -189,13 +193,19 @@ func TestGuardChecksGoClients(t *testing.T) {
 	} {
 		_, err := call(ctx)
 		require.ErrorIs(t, err, rpc.ErrForbidden, right)
+		require.Regexp(t, `the caller lacks the right .*\(`+right, err.Error())
+		rejection, _ := errors.AsType[*rpc.Error](err)
+		require.True(t, rejection.NotRun)
 		must(call(rpc.WithToken(ctx, "shop,"+right)))
 	}
 	harmless := append([]byte{kindKeys}, must(kv.Txn{}.Command())...)
-	for _, command := range [][]byte{wire.AppendBytes([]byte{kindEach}, harmless), slices.Concat(onceHeader(withOnce(ctx, "k")), harmless), {99}} {
+	for _, command := range [][]byte{wire.AppendBytes([]byte{kindEach}, harmless), slices.Concat(onceHeader(withOnce(ctx, "k")), harmless), {99}, {kindKeys, 1, 99}} {
 		_, err := c.cluster.Propose(ctx, command)
 		require.ErrorIs(t, err, rpc.ErrForbidden)
+		require.ErrorContains(t, err, "no right permits this kind of request")
 	}
+	_, err = c.KV().Get(rpc.WithToken(ctx, "guest"), "shop/a")
+	require.ErrorContains(t, err, "the caller lacks the right "+anyDataRight)
 }
 
 // TestProcedureEncryptAndChangeTheKey follows docs/groups.md.

@@ -10,6 +10,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/denial"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
@@ -115,6 +116,9 @@ func (g *guard) permit(ctx context.Context, reads, writes []Span) error {
 	if err == nil {
 		return nil
 	}
+	if explained, ok := errors.AsType[denial.Explained](err); ok { // only the Check of package embed can make this error
+		return explained
+	}
 	if code := rpc.CodeOf(err); code == rpc.Unauthenticated || code == rpc.Overloaded {
 		return rejection(code)
 	}
@@ -134,7 +138,7 @@ func (g *guard) permitQuery(ctx context.Context, q *query) error {
 		if err != nil {
 			return err
 		}
-		return g.permit(ctx, keys, nil)
+		return g.permit(denial.ForLease(ctx), keys, nil)
 	case queryStatus:
 		return g.permit(ctx, nil, nil)
 	case queryPin, queryPage, queryUnpin, queryLeaseKeys:
@@ -162,7 +166,7 @@ func (g *guard) permitCommand(ctx context.Context, b []byte) (context.Context, e
 	err := g.permit(ctx, reads, writes)
 	for i := 0; i < len(leases) && err == nil; i++ {
 		if writes, err = g.keysOf(ctx, leases[i]); err == nil {
-			err = g.permit(ctx, nil, writes)
+			err = g.permit(denial.ForLease(ctx), nil, writes)
 		}
 	}
 	return ctx, err

@@ -97,6 +97,19 @@ func TestEachCallerHasOnlyTheRightsOfThePolicy(t *testing.T) {
 	require.Equal(t, 1, removed)
 }
 
+func TestADenialNamesTheLineThatThePolicyLacks(t *testing.T) {
+	t.Parallel()
+	p := startPoliced(t)
+	p.as("shop", "put", "config/a", "1").fails(t, exitFailed, `lacks the right write for the key "config/a"`)
+	p.as("mailer", "queue", "purge", "mail.dead").fails(t, exitFailed, `lacks the right manage for "mail.dead"`)
+	p.as("guest", "get", "config/a").fails(t, exitFailed, `lacks the right read for the key "config/a"`)
+	_, err := p.dial("shop").Queues().Commit(t.Context(), mq.Batch{Publish: []mq.Message{{Topic: "order.paid"}, {Topic: "refund"}}})
+	require.ErrorContains(t, err, `lacks the right publish for the topic "refund"`)
+	for _, line := range []string{`shop.*write.*config/a`, `mailer.*manage.*mail\.dead`, `guest.*read.*config/a`, `shop.*publish.*refund`} {
+		assert.Regexp(t, "call rejected.*"+line, p.log.String())
+	}
+}
+
 func TestAReloadChangesRightsAndSparesOtherCallers(t *testing.T) {
 	t.Parallel()
 	p := startPoliced(t)
