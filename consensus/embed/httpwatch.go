@@ -47,7 +47,7 @@ func (n *Node) watch(c *call) (any, error) {
 	span := c.spanOfQuery()
 	from, resumed := c.position()
 	if n.cfg.Guard != nil && c.err == nil {
-		_, c.err = n.cfg.Guard.Admit(c.ctx, MayReadKeys, span)
+		c.err = checkKeys(c.ctx, n.cfg.Guard, MayReadKeys, span)
 	}
 	if c.err != nil {
 		return nil, c.err
