@@ -11,6 +11,8 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/denial"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
@@ -20,6 +22,7 @@ const (
 	methodReport  = "report"  // question, answered by a report
 	methodChange  = "change"  // question with a change
 	methodCompact = "compact" // question; the node takes a snapshot
+	methodReady   = "ready"   // question, answered by the error of Node.Ready as a text, or ""; releases 3 and 4 lack it
 )
 
 // question is the request of a node to another node.
@@ -36,10 +39,11 @@ type report struct {
 	Cluster    uint64           // the identity of its cluster; 0 if it knows none
 	Members    []coterie.NodeID // the members of its cluster
 	Applied    uint64
-	Problem    string // why the node cannot serve
+	Problem    string // why the node cannot serve, as far as it knows that without a read
 	Comparison comparison
 	Rules      int // the newest rules that it knows; 0 for release 3
 	Warnings   []string
+	Version    string // empty for releases 3 and 4
 }
 
 // foreign reports whether the node belongs to another cluster than the given one.
@@ -53,6 +57,7 @@ type peers struct {
 	endpoint *rpc.Endpoint
 	book     transport.PeerLocator // nil if the transport has no addresses
 	address  string                // the address of this node
+	denials  notice.Callers
 
 	mu        sync.Mutex
 	strangers map[coterie.NodeID]time.Time // nodes whose address comes from a question, and the time of their last question
@@ -87,12 +92,25 @@ func (n *Node) servePeers() *peers {
 	})
 	rpc.Handle(p.server, methodCompact, func(ctx context.Context, _ question) (string, error) {
 		if _, member := n.raft.Metrics().Members.Find(rpc.Peer(ctx)); !member {
-			return "", rpc.ErrForbidden
+			return "", n.denyCompaction(ctx, &p.denials)
 		}
 		return "", n.compactOwn(ctx)
 	})
+	rpc.Handle(p.server, methodReady, func(ctx context.Context, _ question) (string, error) {
+		defer rpc.Waiting(ctx)() // the reads of a lagging node must not take the places of its reports
+		return textOf(n.Ready(ctx)), nil
+	})
 	p.endpoint = rpc.NewEndpoint(channel, p.server)
 	return p
+}
+
+func (n *Node) denyCompaction(ctx context.Context, denials *notice.Callers) error {
+	const reason = "only a member may ask for a compaction"
+	from := string(rpc.Peer(ctx))
+	if suppressed, due := denials.Due(from, methodCompact, ""); due {
+		n.cfg.Log.WarnContext(ctx, "embed: call of a node rejected", "caller", denial.Quote(from), "reason", reason, "suppressed", suppressed)
+	}
+	return fmt.Errorf("%w: %s", rpc.ErrForbidden, reason)
 }
 
 func (n *Node) report(ctx context.Context) (report, error) {
@@ -102,6 +120,7 @@ func (n *Node) report(ctx context.Context) (report, error) {
 	r := report{
 		Empty: m.LastIndex == 0 && !found, Found: n.cfg.Found, Peers: slices.Sorted(maps.Keys(n.cfg.Peers)),
 		Cluster: m.Members.Identity, Applied: n.raft.Status().Applied, Rules: secondRules, Warnings: n.warnings(n.measure()),
+		Version: ownVersion(),
 	}
 	for _, member := range m.Members.Members {
 		r.Members = append(r.Members, member.ID)
@@ -138,6 +157,7 @@ func (p *peers) forgetStrangers() {
 func (p *peers) Close() error { return errors.Join(p.endpoint.Close(), p.server.Close()) }
 
 func ask[Answer any](ctx context.Context, n *Node, to coterie.NodeID, method string, c change) (response Answer, err error) {
+	// The server ends an AtLeastOnce call after one try of 500 ms. So methodReady needs AtMostOnce too, although it changes nothing.
 	semantics := rpc.AtLeastOnce
 	if method != methodReport {
 		semantics = rpc.AtMostOnce
@@ -154,20 +174,17 @@ func ask[Answer any](ctx context.Context, n *Node, to coterie.NodeID, method str
 // survey asks nodes for their reports, this node too. A node that does not answer within two election timeouts is missing from
 // the result.
 func (n *Node) survey(ctx context.Context, ids []coterie.NodeID) map[coterie.NodeID]report {
-	ctx, cancel := context.WithTimeout(ctx, 2*n.cfg.ElectionTimeout)
-	defer cancel()
+	return gather(ids, func(id coterie.NodeID) (report, error) { return n.reportOf(ctx, id) })
+}
+
+// gather makes the calls at once, and drops each call that fails.
+func gather(ids []coterie.NodeID, call func(coterie.NodeID) (report, error)) map[coterie.NodeID]report {
 	var mu sync.Mutex
 	var all sync.WaitGroup
 	reports := map[coterie.NodeID]report{}
 	for _, id := range ids {
 		all.Go(func() {
-			var r report
-			var err error
-			if id == n.cfg.ID {
-				r, err = n.report(ctx)
-			} else {
-				r, err = ask[report](ctx, n, id, methodReport, change{})
-			}
+			r, err := call(id)
 			if mu.Lock(); err == nil {
 				reports[id] = r
 			}
@@ -176,6 +193,16 @@ func (n *Node) survey(ctx context.Context, ids []coterie.NodeID) map[coterie.Nod
 	}
 	all.Wait()
 	return reports
+}
+
+// reportOf waits up to two election timeouts for the report of a node, which may be this node.
+func (n *Node) reportOf(ctx context.Context, id coterie.NodeID) (report, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*n.cfg.ElectionTimeout)
+	defer cancel()
+	if id == n.cfg.ID {
+		return n.report(ctx)
+	}
+	return ask[report](ctx, n, id, methodReport, change{})
 }
 
 // travelling are the errors that get a code by their index. New errors go to the end.

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/raft"
 )
 
 // Overview is one node's view of its cluster. The stores are described as far as this node has applied the log.
@@ -31,7 +33,10 @@ type Member struct {
 	Role    string         `json:"role"` // "leader", "voter" or "learner"
 	Applied uint64         `json:"applied"`
 	Lag     uint64         `json:"lag"`               // entries behind the member that has applied most; 0 without a response
-	Problem string         `json:"problem,omitempty"` // "no answer", or why the member cannot serve
+	Problem string         `json:"problem,omitempty"` // "no answer", or why the member cannot serve: the error of its Node.Ready
+	// Version is the version of this module in the member's program, as in a go.mod. It is "(devel)" for a build without a version,
+	// "release 4 or older" for a member that reports none, and empty without a response.
+	Version string `json:"version,omitempty"`
 }
 
 // Fill is the size of a store and its limit.
@@ -45,8 +50,10 @@ func (f Fill) String() string {
 	return fmt.Sprintf("%.1f of %.1f MiB (%.0f%%)", float64(f.Bytes)/(1<<20), float64(f.MaxBytes)/(1<<20), 100*float64(f.Bytes)/float64(f.MaxBytes))
 }
 
-// Overview asks all members for their state. It needs no leader. It first calls [Node.Ready], and then waits up to two
-// election timeouts for a silent member.
+// Overview asks all members for their state. It needs no leader. A member has a Problem if it is silent, or if its [Node.Ready]
+// fails. A member of release 4 or older does not report a failed read, so only its Lag shows that it is behind.
+//
+// Overview waits up to two election timeouts for a silent member, and up to six for a member that answers but is slow.
 func (n *Node) Overview(ctx context.Context) Overview {
 	m, keys, queues := n.raft.Metrics(), n.machine.keys.Metrics(), n.machine.queues.Metrics()
 	o := Overview{
@@ -56,9 +63,6 @@ func (n *Node) Overview(ctx context.Context) Overview {
 	if m.Members.Identity != 0 {
 		o.Cluster = fmt.Sprintf("%016x", m.Members.Identity)
 	}
-	if err := n.Ready(ctx); err != nil { // a leader stays if its followers answer with lost disks, but it cannot serve
-		o.Problem = err.Error()
-	}
 	for name, info := range queues.Queues {
 		o.Depths[name] = info.Depth
 	}
@@ -66,28 +70,11 @@ func (n *Node) Overview(ctx context.Context) Overview {
 	for _, member := range m.Members.Members {
 		ids = append(ids, member.ID)
 	}
-	reports, most := n.survey(ctx, ids), uint64(0)
-	for id, r := range reports {
-		if r.foreign(m.Members.Identity) {
-			reports[id] = report{Problem: fmt.Sprintf("belongs to another cluster, %016x; empty the directories of the wrong cluster", r.Cluster)}
-		}
-		most = max(most, reports[id].Applied)
-	}
-	for _, member := range m.Members.Members {
-		entry := Member{ID: member.ID, Address: cmp.Or(member.Address, n.cfg.Peers[member.ID]), Role: member.Role.String(), Problem: "no answer"}
-		if r, answered := reports[member.ID]; answered {
-			entry.Applied, entry.Lag, entry.Problem = r.Applied, most-r.Applied, r.Problem
-		}
-		if member.ID == m.Leader {
-			entry.Role = "leader"
-		}
-		o.Members = append(o.Members, entry)
-		for _, warning := range append(reports[member.ID].Warnings, entry.Problem) {
-			if warning != "" && warning != o.Problem {
-				o.Warnings = append(o.Warnings, fmt.Sprintf("node %s: %s", member.ID, warning))
-			}
-		}
-	}
+	var own sync.WaitGroup
+	own.Go(func() { o.Problem = textOf(n.Ready(ctx)) }) // a leader stays if its followers answer with lost disks, but it cannot serve
+	reports := gather(ids, func(id coterie.NodeID) (report, error) { return n.examine(ctx, id) })
+	own.Wait()
+	n.addMembers(&o, m.Members, reports)
 	if keys.Fill > warnAtFill {
 		o.Warnings = append(o.Warnings, fmt.Sprintf("the keys take %v; delete some, or raise the limit", o.KV))
 	}
@@ -95,4 +82,66 @@ func (n *Node) Overview(ctx context.Context) Overview {
 		o.Warnings = append(o.Warnings, fmt.Sprintf("the queues take %v; work them off, or raise the limit", o.Queues))
 	}
 	return o
+}
+
+// addMembers adds the members and their warnings. A warning does not repeat Overview.Problem.
+func (n *Node) addMembers(o *Overview, members raft.Membership, reports map[coterie.NodeID]report) {
+	var most uint64
+	for id, r := range reports {
+		if r.foreign(members.Identity) {
+			problem := fmt.Sprintf("belongs to another cluster, %016x; empty the directories of the wrong cluster", r.Cluster)
+			reports[id] = report{Problem: problem, Version: r.Version}
+		}
+		most = max(most, reports[id].Applied)
+	}
+	for _, member := range members.Members {
+		entry := Member{ID: member.ID, Address: cmp.Or(member.Address, n.cfg.Peers[member.ID]), Role: member.Role.String(), Problem: "no answer"}
+		r, answered := reports[member.ID]
+		if answered {
+			entry.Applied = r.Applied
+			entry.Lag = most - r.Applied
+			entry.Problem = r.Problem
+			entry.Version = cmp.Or(r.Version, unreportedVersion)
+		}
+		if member.ID == o.Leader {
+			entry.Role = "leader"
+		}
+		if member.ID == n.cfg.ID {
+			entry.Problem = o.Problem
+			entry.Version = ownVersion()
+		} else if entry.Problem != "" {
+			r.Warnings = append(r.Warnings, entry.Problem)
+		}
+		o.Members = append(o.Members, entry)
+		for _, warning := range r.Warnings {
+			if warning != "" { // Config.Warnings may return it
+				o.Warnings = append(o.Warnings, fmt.Sprintf("node %s: %s", member.ID, warning))
+			}
+		}
+	}
+}
+
+// examine returns the report of a member. The Problem of another member includes the result of its Node.Ready.
+//
+// That result has a call and a timeout of its own. The Ready of a lagging member takes as long as the wait for a report, so within
+// one call the member would pass for silent.
+func (n *Node) examine(ctx context.Context, id coterie.NodeID) (report, error) {
+	r, err := n.reportOf(ctx, id)
+	if err != nil || id == n.cfg.ID || r.Problem != "" || r.Version == "" { // a member without a version lacks methodReady
+		return r, err
+	}
+	// Ready takes two election timeouts. The other two are for the round trips that open a session and make the call.
+	ctx, cancel := context.WithTimeout(ctx, 4*n.cfg.ElectionTimeout)
+	defer cancel()
+	if r.Problem, err = ask[string](ctx, n, id, methodReady, change{}); err != nil {
+		r.Problem = fmt.Sprintf("it answers, but has not confirmed that it is ready: %v; check its /readyz", err)
+	}
+	return r, nil
+}
+
+func textOf(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
 }
