@@ -170,7 +170,7 @@ func recoverCluster(r *run) error {
 		return c.usage(errors.New("give one of the named nodes by -url, and confirm by -unsafe that the other nodes never come back"))
 	}
 	var o embed.Overview
-	if _, err := c.read("/v1/admin/status", url.Values{}, &o); err != nil {
+	if _, err := c.read(statusPath, url.Values{}, &o); err != nil {
 		return err
 	}
 	if !slices.Contains(c.words, string(o.ID)) {

@@ -24,7 +24,6 @@ import (
 
 const (
 	slack      = 3 * time.Second // for the way to a node and back
-	pickTime   = 2 * time.Second // for the response of a node that another node could replace
 	repeatTime = 4 * time.Minute // a cluster knows an Idempotency-Key for five minutes
 )
 
@@ -54,7 +53,7 @@ const (
 // do tries one node after the other. It repeats a write only if that cannot apply it twice. The caller closes the stream, unless
 // the request has a place for the whole response.
 func (c *client) do(r request) (*stream, error) {
-	c.pick()
+	c.pick(r.path != statusPath)
 	key := ""
 	if r.once {
 		key = rand.Text()
@@ -89,34 +88,6 @@ func (c *client) do(r request) (*stream, error) {
 }
 
 func (c *client) nextNode() { c.urls = append(c.urls[1:], c.urls[0]) }
-
-// pick puts a running node first. The port of a frozen node takes a write, whose outcome is then unknown.
-func (c *client) pick() {
-	if c.picked || len(c.urls) == 1 {
-		return
-	}
-	c.picked = true
-	for range c.urls {
-		if c.answers(c.ctx, c.urls[0], min(c.probeTime(), pickTime)) {
-			return
-		}
-		c.nextNode()
-	}
-}
-
-func (c *client) probeTime() time.Duration { return max(c.timeout, 100*time.Millisecond) }
-
-// answers takes each status below 500 for a response, because a proxy may hide the probes.
-func (c *client) answers(ctx context.Context, node string, within time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, within)
-	defer cancel()
-	probe, err := http.NewRequestWithContext(ctx, http.MethodHead, node+"/healthz", nil)
-	if err != nil {
-		return true // the request itself reports the wrong URL
-	}
-	response, err := c.http.Do(probe)
-	return err == nil && response.Body.Close() == nil && response.StatusCode < http.StatusInternalServerError
-}
 
 // attempt asks the first node.
 func (c *client) attempt(r request, key string) (*stream, outcome, error) {

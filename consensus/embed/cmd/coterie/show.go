@@ -77,7 +77,7 @@ func status(r *run) error {
 		return err
 	}
 	var o embed.Overview
-	raw, err := c.read("/v1/admin/status", url.Values{}, &o)
+	raw, err := c.read(statusPath, url.Values{}, &o)
 	if err != nil {
 		return err
 	}
@@ -93,6 +93,10 @@ func status(r *run) error {
 	if !c.json && c.name == "status" {
 		_, _ = fmt.Fprintf(out, "\ncluster\t%s, term %d, as %s sees it\n", cmp.Or(o.Cluster, "none"), o.Term, safe(o.ID))
 		_, _ = fmt.Fprintf(out, "keys\t%v; %d keys at revision %d\nqueues\t%v; %d queues\n", o.KV, o.Keys, o.Revision, o.Queues, len(o.Depths))
+		// A new column of the table would move the fields that scripts read. A node of release 4 or older sends no versions.
+		for _, m := range o.Members {
+			_, _ = fmt.Fprintf(out, "version\t%s: %s\n", safe(m.ID), safe(cmp.Or(m.Version, "unknown")))
+		}
 		for _, warning := range o.Warnings {
 			_, _ = fmt.Fprintf(out, "warning\t%s\n", safe(warning))
 		}
@@ -110,7 +114,7 @@ func health(r *run) error {
 		return err
 	}
 	var o embed.Overview
-	if _, err := c.read("/v1/admin/status", url.Values{}, &o); err != nil {
+	if _, err := c.read(statusPath, url.Values{}, &o); err != nil {
 		return err
 	}
 	trouble := append([]string{}, o.Warnings...)
