@@ -12,6 +12,17 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }} knows no leader. Run coterie status."}
+      # These two rules measure lag in time, because a number of entries depends on the load. Scrape at least once a minute.
+      - alert: CoterieMemberLags
+        expr: raft_peers_match < ignoring (peer) group_left raft_commit_index offset 1m
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Member {{ $labels.peer }} is over a minute behind its leader {{ $labels.instance }}. Run coterie status."}
+      - alert: CoterieAppliesSlowly
+        expr: raft_applied_index < raft_commit_index offset 1m
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} applies its log over a minute late. Run coterie status."}
       - alert: CoterieWarns
         expr: embed_warnings > 0
         for: 30m

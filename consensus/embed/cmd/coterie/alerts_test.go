@@ -10,12 +10,15 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/embed"
+	"github.com/coterie-go/coterie/transport"
 )
 
 func TestEndingCertificateWarnsAndEachAlertHasItsMetrics(t *testing.T) {
@@ -38,7 +41,25 @@ func TestEndingCertificateWarnsAndEachAlertHasItsMetrics(t *testing.T) {
 	require.NoError(t, err)
 	names := regexp.MustCompile(`\b(embed|raft|driver|kv|mq)_\w+`).FindAllString(string(rules), -1)
 	require.NotEmpty(t, names)
+	shown.Body.Write(metricsOfALeader(t))
 	for _, name := range names {
 		assert.True(t, regexp.MustCompile(`\n`+name+`[ {]`).Match(shown.Body.Bytes()), name)
 	}
+	assert.Contains(t, shown.Body.String(), "\nraft_peers_match{peer=\"b\"} ", "the rule for lag needs exactly this label")
+}
+
+// metricsOfALeader returns the metrics of a node with a peer. A single node lacks the metrics of peers.
+func metricsOfALeader(t *testing.T) []byte {
+	t.Helper()
+	shown := httptest.NewRecorder()
+	synctest.Test(t, func(t *testing.T) {
+		link := transport.NewNetwork(transport.NetworkConfig{}).Join("a")
+		defer link.Close()
+		node, err := embed.Start(embed.Config{ID: "a", Dir: t.TempDir(), Peers: map[coterie.NodeID]string{"a": ""}, Found: true, Transport: link})
+		require.NoError(t, err)
+		defer node.Shutdown(t.Context())
+		require.NoError(t, node.Add(t.Context(), "b", ""))
+		node.Handler().ServeHTTP(shown, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	})
+	return shown.Body.Bytes()
 }

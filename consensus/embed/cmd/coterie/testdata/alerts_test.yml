@@ -1,0 +1,35 @@
+# The step alerts of .ci/run gives this file to promtool.
+rule_files: [../../../../../docs/alerts.yml]
+tests:
+  - name: a member that falls behind
+    interval: 1m
+    input_series:
+      # The leader a is busy. Member b is always 5,000 entries behind, which is three seconds. Member c gets half of the entries.
+      - {series: 'raft_commit_index{job="coterie",instance="a"}', values: 100000+100000x20}
+      - {series: 'raft_applied_index{job="coterie",instance="a"}', values: 99000+100000x20}
+      - {series: 'raft_peers_match{job="coterie",instance="a",peer="b"}', values: 95000+100000x20}
+      - {series: 'raft_peers_match{job="coterie",instance="a",peer="c"}', values: 100000+50000x10 1200000+100000x9}
+      # Another cluster of the same job is idle, and has a much shorter log.
+      - {series: 'raft_commit_index{job="coterie",instance="x"}', values: 7+0x20}
+      - {series: 'raft_applied_index{job="coterie",instance="x"}', values: 7+0x20}
+      - {series: 'raft_peers_match{job="coterie",instance="x",peer="y"}', values: 7+0x20}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: CoterieMemberLags}
+      - eval_time: 10m
+        alertname: CoterieMemberLags
+        exp_alerts:
+          - exp_labels: {severity: warning, job: coterie, instance: a, peer: c}
+            exp_annotations: {summary: Member c is over a minute behind its leader a. Run coterie status.}
+      - {eval_time: 12m, alertname: CoterieMemberLags}
+      - {eval_time: 10m, alertname: CoterieAppliesSlowly}
+  - name: a member that has the log, but lacks one entry in its state
+    interval: 15s
+    input_series:
+      - {series: 'raft_commit_index{job="coterie",instance="b"}', values: 8+0x40}
+      - {series: 'raft_applied_index{job="coterie",instance="b"}', values: 7+0x40}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: CoterieAppliesSlowly
+        exp_alerts:
+          - exp_labels: {severity: warning, job: coterie, instance: b}
+            exp_annotations: {summary: b applies its log over a minute late. Run coterie status.}
