@@ -171,7 +171,7 @@ func (dryKeys) Propose(ctx context.Context, _ []byte) ([]byte, error) {
 func checkKeys(ctx context.Context, guard *access.Guard, method string, span kv.Span) error {
 	missing := func() denial.Missing { return missingForKeys(ctx, method, span) }
 	if _, err := guard.Admit(ctx, method, denial.Request{Value: span, Missing: missing}); err != nil {
-		return denial.Explained{Err: err}
+		return denial.ExplainedError{Err: err}
 	}
 	return nil
 }
@@ -194,7 +194,7 @@ func (g *gate) deny(ctx context.Context) error {
 
 // explainKeys adds the explanation to the error of a request that the kv.Guard has rejected without a check, because it is unknown.
 func (g *gate) explainKeys(ctx context.Context, err error) error {
-	if _, explained := errors.AsType[denial.Explained](err); !explained && errors.Is(err, rpc.ErrForbidden) {
+	if _, explained := errors.AsType[denial.ExplainedError](err); !explained && errors.Is(err, rpc.ErrForbidden) {
 		return g.deny(ctx)
 	}
 	return err

@@ -116,7 +116,7 @@ func (g *guard) permit(ctx context.Context, reads, writes []Span) error {
 	if err == nil {
 		return nil
 	}
-	if explained, ok := errors.AsType[denial.Explained](err); ok { // only the Check of package embed can make this error
+	if explained, ok := errors.AsType[denial.ExplainedError](err); ok { // only the Check of package embed can make this error
 		return explained
 	}
 	if code := rpc.CodeOf(err); code == rpc.Unauthenticated || code == rpc.Overloaded {

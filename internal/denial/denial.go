@@ -36,12 +36,14 @@ type Request struct {
 	Missing func() Missing
 }
 
-// Explained is an error whose text is meant for the caller. A kv.Guard passes it on, and hides the text of each other error.
-type Explained struct{ Err error }
+// ExplainedError is an error whose text is meant for the caller. A kv.Guard passes it on, and hides the text of each other error.
+type ExplainedError struct{ Err error }
 
-func (e Explained) Error() string { return e.Err.Error() }
+// Error returns the text of Err.
+func (e ExplainedError) Error() string { return e.Err.Error() }
 
-func (e Explained) Unwrap() error { return e.Err }
+// Unwrap returns Err.
+func (e ExplainedError) Unwrap() error { return e.Err }
 
 type leaseKey struct{}
 
