@@ -1,5 +1,5 @@
 # The step alerts of .ci/run gives this file to promtool.
-rule_files: [../../../../../docs/alerts.yml]
+rule_files: [alerts.yml]
 tests:
   - name: a member that falls behind
     interval: 1m
