@@ -81,12 +81,16 @@ func (c *Client) Get(ctx context.Context, key string) (KV, error) {
 // Range reads keys, and tells the revision that they are of, which is the newest if g.Revision is 0. A response has about
 // a megabyte at most: if it has More, go on after its last key, at the same revision; or use All.
 func (c *Client) Range(ctx context.Context, g Get) (res Result, revision uint64, err error) {
-	q := query{kind: queryGet, get: g}
+	loan := callopt.LoanOf(ctx)
+	q := query{kind: queryGet, brief: loan != nil, get: g}
 	r, revision, err := c.ask(ctx, &q)
 	if err != nil {
 		return Result{}, 0, err
 	}
 	res = readResult(&r)
+	if withheld := q.brief && r.Bool(); withheld {
+		return borrowRange(loan, g)
+	}
 	if g.Revision != 0 {
 		revision = g.Revision
 	}

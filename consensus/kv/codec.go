@@ -298,6 +298,7 @@ func readCommand(b []byte) (command, error) {
 // query is one of a Read. wait is how long a replica that can may wait for a response that is worth it.
 type query struct {
 	kind   byte
+	brief  bool // see briefFlag
 	wait   time.Duration
 	get    Get
 	span   Span // the keys of a watch
@@ -309,7 +310,11 @@ type query struct {
 }
 
 func (q *query) encode() []byte {
-	b := wire.AppendUvarint(start(q.kind), uint64(q.wait/time.Millisecond))
+	kind := q.kind
+	if q.brief {
+		kind |= briefFlag
+	}
+	b := wire.AppendUvarint(start(kind), uint64(q.wait/time.Millisecond))
 	switch q.kind {
 	case queryGet:
 		b = q.get.append(b)
@@ -347,6 +352,10 @@ func readQuery(b []byte) (query, error) {
 		return query{}, err
 	}
 	q := query{kind: kind, wait: time.Duration(r.Int(int(maxWait/time.Millisecond))) * time.Millisecond}
+	if kind == queryGet|briefFlag || kind == queryFollow|briefFlag {
+		kind &^= briefFlag
+		q.kind, q.brief = kind, true
+	}
 	switch kind {
 	case queryGet:
 		q.get = readGet(&r)

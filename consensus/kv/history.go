@@ -268,11 +268,14 @@ func (p position) after(revision uint64) position {
 	return position{revision: revision + 1}
 }
 
-// since returns the events of a span from a position on, about maxResponse bytes of them, and the next position. A response to
+// responseBytes is how many bytes an event counts in the size of a response.
+func (e Event) responseBytes() int { return len(e.KV.Key) + len(e.KV.Value) + 32 }
+
+// since returns the events of a span from a position on, until they fill maxBytes, and the next position. A response to
 // a client of release 1 has whole revisions only.
-func (s *Store) since(span Span, at position, whole bool) (events []Event, next position, err error) {
+func (s *Store) since(span Span, at position, maxBytes int, whole bool) (events []Event, next position, err error) {
 	size, touched := 0, false
-	for at.revision <= s.revision && size < maxResponse {
+	for at.revision <= s.revision && size < maxBytes {
 		var r *revision
 		var late *lateRevision
 		if at.revision > s.oldest() {
@@ -291,11 +294,11 @@ func (s *Store) since(span Span, at position, whole bool) (events []Event, next 
 			r = &late.revision
 		}
 		for e := range r.all(at.revision, span, at.skip) {
-			if size >= maxResponse && !whole {
+			if size >= maxBytes && !whole {
 				return events, at, nil
 			}
 			events = append(events, e)
-			size += len(e.KV.Key) + len(e.KV.Value) + 32
+			size += e.responseBytes()
 			at.skip++
 		}
 		at = position{revision: at.revision + 1}

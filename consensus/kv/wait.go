@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -27,6 +28,10 @@ func (s *Store) answer(q *query) (b []byte, final bool) {
 		p, err := s.at(q.get.Revision)
 		if err != nil {
 			return appendFault(s.revision, err), true
+		}
+		if q.brief {
+			res, withheld := p.readBriefly(&q.get)
+			return wire.AppendBool(appendResult(b, &res), withheld), true
 		}
 		budget := maxResponse
 		res := p.read(&q.get, &budget)
@@ -59,28 +64,72 @@ func (s *Store) answer(q *query) (b []byte, final bool) {
 	return b, true
 }
 
-// answerWatch appends: next revision | skip, but not for queryWatch | digest, only for queryFollow | events.
-func (s *Store) answerWatch(b []byte, q *query) (_ []byte, final bool) {
+// batch is the response to one query of a watch.
+type batch struct {
+	events   []Event
+	next     position
+	digest   digest // the digest of the span before next; only for queryFollow
+	withheld bool   // see briefFlag
+}
+
+// nextBatch reports whether the batch is worth the end of a wait. The events share the memory of the store.
+func (s *Store) nextBatch(q *query) (b batch, final bool, err error) {
 	if q.kind == queryFollow {
 		own := s.digestBefore(q.span, q.from)
 		if own != 0 && q.digest != 0 && own != q.digest {
-			return appendFault(s.revision, ErrReplaced), true
+			return batch{}, true, ErrReplaced
 		}
 		// A watcher without a digest needs one now. A watcher that is ahead of this replica must find out why.
 		final = own != q.digest
 	}
-	events, next, err := s.since(q.span, q.from, q.kind == queryWatch)
+	maxBytes := maxResponse
+	if q.brief {
+		maxBytes = callopt.SmallResponseBytes
+	}
+	if b.events, b.next, err = s.since(q.span, q.from, maxBytes, q.kind == queryWatch); err != nil {
+		return batch{}, true, err
+	}
+	if q.kind == queryFollow {
+		b.digest = s.digestBefore(q.span, b.next)
+	}
+	return b, final || len(b.events) > 0, nil
+}
+
+// answerWatch appends: next revision | skip, but not for queryWatch | digest, only for queryFollow | events | withheld, only if brief.
+func (s *Store) answerWatch(to []byte, q *query) (_ []byte, final bool) {
+	b, final, err := s.nextBatch(q)
 	if err != nil {
 		return appendFault(s.revision, err), true
 	}
-	b = wire.AppendUvarint(b, next.revision)
+	if q.brief {
+		s.withholdLarge(&b, q)
+	}
+	to = wire.AppendUvarint(to, b.next.revision)
 	if q.kind != queryWatch {
-		b = wire.AppendUvarint(b, uint64(next.skip))
+		to = wire.AppendUvarint(to, uint64(b.next.skip))
 	}
 	if q.kind == queryFollow {
-		b = wire.AppendUint64(b, uint64(s.digestBefore(q.span, next)))
+		to = wire.AppendUint64(to, uint64(b.digest))
 	}
-	return appendEvents(b, events), final || len(events) > 0
+	to = appendEvents(to, b.events)
+	if q.brief {
+		to = wire.AppendBool(to, b.withheld)
+	}
+	return to, final
+}
+
+// readBatch takes the response of answerWatch.
+func readBatch(r *wire.Reader, q *query) (b batch, _ error) {
+	b.next.revision = r.Uvarint()
+	if q.kind != queryWatch {
+		b.next.skip = r.Int(wire.MaxCount)
+	}
+	if q.kind == queryFollow {
+		b.digest = digest(r.Uint64())
+	}
+	b.events = readEvents(r)
+	b.withheld = q.brief && r.Bool()
+	return b, wrong(r.Done())
 }
 
 // Ask takes a query that can wait: see consensus.Waitable.

@@ -80,9 +80,10 @@ func (c *Client) WatchAfter(ctx context.Context, s Span, revision uint64, keys [
 type watcher struct {
 	client *Client
 	query
-	reached  uint64    // the store has had this revision
-	upgraded time.Time // when the newest kind of query was last tried
-	given    bool      // the digest comes from the caller's keys, and no replica has confirmed it
+	loan     *callopt.Loan // may be nil
+	reached  uint64        // the store has had this revision
+	upgraded time.Time     // when the newest kind of query was last tried
+	given    bool          // the digest comes from the caller's keys, and no replica has confirmed it
 }
 
 func (w *watcher) run(ctx context.Context, yield func(Event, error) bool) {
@@ -91,6 +92,8 @@ func (w *watcher) run(ctx context.Context, yield func(Event, error) bool) {
 		return
 	}
 	w.wait = w.client.longestWait()
+	w.loan = callopt.LoanOf(ctx)
+	w.brief = w.loan != nil
 	progress, reports := ctx.Value(callopt.ProgressKey{}).(callopt.Progress)
 	if reports {
 		w.wait = 0
@@ -126,22 +129,23 @@ func (w *watcher) next(ctx context.Context) ([]Event, error) {
 	if err != nil {
 		return nil, err
 	}
-	next, known := position{revision: r.Uvarint()}, digest(0)
-	if w.kind != queryWatch {
-		next.skip = r.Int(wire.MaxCount)
-	}
-	if w.kind == queryFollow {
-		known = digest(r.Uint64())
-	}
-	events := readEvents(&r)
-	if err := wrong(r.Done()); err != nil {
+	b, err := readBatch(&r, &w.query)
+	if err != nil {
 		return nil, err
 	}
-	if known != 0 || len(events) > 0 { // without events the last digest stays true
-		w.digest, w.given = known, false
+	w.advance(&b, revision)
+	if b.withheld {
+		return w.borrow()
 	}
-	w.from, w.reached = next, max(w.reached, revision)
-	return events, nil
+	return b.events, nil
+}
+
+// advance moves the watch behind a batch, which the store has made at a revision.
+func (w *watcher) advance(b *batch, revision uint64) {
+	if b.digest != 0 || len(b.events) > 0 { // without events the last digest stays true
+		w.digest, w.given = b.digest, false
+	}
+	w.from, w.reached = b.next, max(w.reached, revision)
 }
 
 // ask sends the newest kind of query that the replica knows.

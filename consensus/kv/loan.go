@@ -1,0 +1,71 @@
+package kv
+
+import (
+	"github.com/coterie-go/coterie/internal/callopt"
+)
+
+// This file serves a callopt.Loan. The client sends a brief query, and the store withholds the response if it is large. The client
+// then waits for its admission, and reads the store itself. Items never change, so that read copies no value.
+
+// briefFlag is added to the kind of a brief queryGet or queryFollow. The response then ends with a byte that says whether the keys
+// or events were withheld. Only a client in the store's process sets the flag, so no earlier release meets it.
+const briefFlag = 0x80
+
+// readBriefly is past.read for a brief query. It stops at the first key beyond a small response.
+func (p *past) readBriefly(g *Get) (res Result, withheld bool) {
+	res = p.read(g, new(callopt.SmallResponseBytes))
+	cut := res.More && len(res.KVs) != g.Limit
+	if cut || res.size() >= callopt.SmallResponseBytes {
+		return Result{}, true
+	}
+	return res, false
+}
+
+// withholdLarge drops the events of a large batch. The batch then ends before its first event, so that the watch keeps the
+// progress that it has made while it waited.
+func (s *Store) withholdLarge(b *batch, q *query) {
+	size := 0
+	for i := range b.events {
+		size += b.events[i].responseBytes()
+	}
+	if size < callopt.SmallResponseBytes {
+		return
+	}
+	b.next = q.from
+	if first := b.events[0].Revision(); first != q.from.revision {
+		b.next = position{revision: first}
+	}
+	b.events, b.withheld = nil, true
+	b.digest = s.digestBefore(q.span, b.next)
+}
+
+// borrowRange is Client.Range after a withheld response. The store has only advanced since then, so the read stays linearizable.
+func borrowRange(loan *callopt.Loan, g Get) (_ Result, revision uint64, _ error) {
+	if err := loan.Admit(); err != nil {
+		return Result{}, 0, err
+	}
+	s := loan.Store.(*Store)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p, err := s.at(g.Revision)
+	if err != nil {
+		return Result{}, 0, err
+	}
+	return p.read(&g, new(maxResponse)), p.number, nil
+}
+
+// borrow returns the events that the store has withheld.
+func (w *watcher) borrow() ([]Event, error) {
+	if err := w.loan.Admit(); err != nil {
+		return nil, err
+	}
+	s := w.loan.Store.(*Store)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// After an error the next query gets the same error through the replica, where it has its usual treatment.
+	if b, _, err := s.nextBatch(&w.query); err == nil {
+		w.advance(&b, s.revision)
+		return b.events, nil
+	}
+	return nil, nil
+}
