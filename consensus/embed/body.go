@@ -43,8 +43,7 @@ var (
 // reserve waits for room, and then gives back the room that the call has held.
 func (c *call) reserve(room *semaphore.Weighted, bytes int64) error {
 	if !room.TryAcquire(bytes) {
-		deadline, _ := c.ctx.Deadline()
-		ctx, cancel := context.WithDeadline(c.ctx, deadline.Add(-min(workTime, c.timeout()/4)))
+		ctx, cancel := c.whileQueued()
 		defer cancel()
 		if room.Acquire(ctx, bytes) != nil {
 			return errNoRoom
@@ -54,6 +53,12 @@ func (c *call) reserve(room *semaphore.Weighted, bytes int64) error {
 	c.holds = room
 	c.held = bytes
 	return nil
+}
+
+// whileQueued returns the context of a wait for room. It ends while the call still has time for its work.
+func (c *call) whileQueued() (context.Context, context.CancelFunc) {
+	deadline, _ := c.ctx.Deadline()
+	return context.WithDeadline(c.ctx, deadline.Add(-min(workTime, c.timeout()/4)))
 }
 
 func (c *call) leaveRoom() {

@@ -37,6 +37,10 @@ type call struct {
 	room  bodyRoom
 	holds *semaphore.Weighted // the part of room that has the body; may be nil
 	held  int64
+
+	responses *responseRoom
+	hasTurn   bool // the call has one of responseRoom.turns
+	reserved  int  // the bytes of responses that wait for the result of this call
 }
 
 func (c *call) require(ok bool, format string, args ...any) {
@@ -201,7 +205,7 @@ func (c *call) limitWrite() {
 // unlimitWrite follows each chunk of a stream. In HTTP/2 the deadline would end a quiet stream.
 func (c *call) unlimitWrite() { _ = http.NewResponseController(c.w).SetWriteDeadline(time.Time{}) }
 
-// Write writes a chunk of a stream.
+// Write writes a chunk of a response.
 func (c *call) Write(b []byte) (int, error) {
 	c.limitWrite()
 	defer c.unlimitWrite()
@@ -215,11 +219,15 @@ type base64JSON struct {
 	Base64 []byte `json:"base64"`
 }
 
-func (b blob) MarshalJSON() ([]byte, error) {
+func (b blob) MarshalJSON() ([]byte, error) { return json.Marshal(b.plain()) }
+
+// plain returns a value with the same JSON, and without a MarshalJSON. Package json checks the output of that method, which takes
+// three times as long as the encoding.
+func (b blob) plain() any {
 	if utf8.ValidString(string(b)) {
-		return json.Marshal(string(b))
+		return string(b)
 	}
-	return json.Marshal(base64JSON{[]byte(b)})
+	return base64JSON{[]byte(b)}
 }
 
 func (b *blob) UnmarshalJSON(data []byte) error {

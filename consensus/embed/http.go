@@ -34,7 +34,7 @@ type route struct {
 	pattern string
 	params  string // the permitted query parameters beside timeout, with spaces between them
 	traits  traits
-	handle  func(c *call) (response any, err error) // the response is sent as JSON; it is nil if handle has answered
+	handle  func(c *call) (response any, err error) // see call.respond; the response is nil if handle has answered
 }
 
 type traits uint8
@@ -120,7 +120,8 @@ func (n *Node) checkOrigin(r *http.Request) error {
 func (n *Node) serve(route route) http.HandlerFunc {
 	params := append(strings.Fields(route.params), "timeout")
 	return func(w http.ResponseWriter, r *http.Request) {
-		c, begun := &call{w: w, r: r, room: n.bodies}, time.Now()
+		c, begun := &call{w: w, r: r, room: n.bodies, responses: n.responses}, time.Now()
+		defer c.leaveResponseRoom()
 		if c.query, c.err = url.ParseQuery(r.URL.RawQuery); c.err != nil {
 			c.err = fmt.Errorf("%w: %w", errBadRequest, c.err)
 		}
@@ -141,9 +142,10 @@ func (n *Node) serve(route route) http.HandlerFunc {
 		}
 		n.traffic.count(timed, time.Since(begun), err)
 		if c.limitWrite(); err != nil {
+			c.leaveResponseRoom()
 			c.reject(err)
 		} else if response != nil {
-			writeJSON(w, http.StatusOK, response)
+			c.respond(response)
 		}
 	}
 }

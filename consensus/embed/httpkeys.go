@@ -62,8 +62,8 @@ func reply[T any](c *call, field string, f func() (T, error)) (any, error) {
 
 // Numbers that may need all 64 bits are strings in JSON, because JavaScript would round them.
 type kvJSON struct {
-	Key     blob   `json:"key"`
-	Value   blob   `json:"value"`
+	Key     any    `json:"key"` // see blob.plain
+	Value   any    `json:"value"`
 	Create  uint64 `json:"create"`
 	Mod     uint64 `json:"mod"`
 	Version uint64 `json:"version"`
@@ -71,7 +71,7 @@ type kvJSON struct {
 }
 
 func toKV(k kv.KV) kvJSON {
-	return kvJSON{blob(k.Key), blob(k.Value), k.Create, k.Mod, k.Version, k.Lease}
+	return kvJSON{blob(k.Key).plain(), blob(k.Value).plain(), k.Create, k.Mod, k.Version, k.Lease}
 }
 
 // spanJSON selects keys.
@@ -109,30 +109,45 @@ func (c *call) key() string {
 }
 
 func (n *Node) getKey(c *call) (any, error) {
-	key, revision := c.key(), c.number("revision", 64)
+	get := kv.Get{Span: kv.Key(c.key()), Revision: c.number("revision", 64)}
 	if c.err != nil {
 		return nil, c.err
 	}
-	res, _, err := n.keys.Range(c.ctx, kv.Get{Span: kv.Key(key), Revision: revision})
+	if c.r.Header["If-Match"] != nil || c.r.Header["If-None-Match"] != nil { // a 304 or a 412 is small, and must not wait for room
+		probe := get
+		probe.KeysOnly = true
+		if _, wanted, err := n.readKey(c, probe); !wanted {
+			return nil, err
+		}
+	}
+	value, wanted, err := n.readKey(c, get)
+	if !wanted {
+		return nil, err
+	}
+	c.w.Header().Set("Content-Type", "application/octet-stream")
+	return c.bytesOf(value), nil
+}
+
+// readKey reads one key under the conditions of the headers. It reports false with an error, and after it has answered by 304.
+func (n *Node) readKey(c *call, get kv.Get) (value []byte, wanted bool, _ error) {
+	c.w.Header().Del("ETag")
+	res, _, err := n.keys.Range(n.lend(c, c.admitLarge), get)
 	if err == nil && len(res.KVs) == 0 {
-		err = fmt.Errorf("%w: %q", kv.ErrNotFound, key)
+		err = fmt.Errorf("%w: %q", kv.ErrNotFound, c.key())
 	}
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	mod := strconv.FormatUint(res.KVs[0].Mod, 10)
 	c.w.Header().Set("ETag", `"`+mod+`"`)
 	if c.r.Header.Get("If-Match") != "" && !c.listsTag("If-Match", mod) {
-		return nil, fmt.Errorf("%w: the key was last written at revision %s", ErrCondition, mod)
+		return nil, false, fmt.Errorf("%w: the key was last written at revision %s", ErrCondition, mod)
 	}
 	if c.listsTag("If-None-Match", mod) || c.listsTag("If-None-Match", "W/"+mod) {
 		c.w.WriteHeader(http.StatusNotModified)
-		return nil, nil
+		return nil, false, nil
 	}
-	c.w.Header().Set("Content-Type", "application/octet-stream")
-	c.limitWrite()
-	_, _ = c.w.Write(res.KVs[0].Value) // the caller has left
-	return nil, nil
+	return res.KVs[0].Value, true, nil
 }
 
 // listsTag reports whether a condition of RFC 9110, section 13.1, names an ETag or any value. The quotes may be missing.
@@ -193,10 +208,27 @@ func (n *Node) getRange(c *call) (any, error) {
 	if c.err != nil {
 		return nil, c.err
 	}
-	res, revision, err := n.keys.Range(c.ctx, get)
+	res, revision, err := n.keys.Range(n.lend(c, c.admitLarge), get)
+	switch {
+	case err != nil:
+		return nil, err
+	case c.hasTurn:
+		return c.largeListing(res, revision), nil
+	}
 	response := toResult(res)
 	response.Revision = &revision
-	return response, err
+	return response, nil
+}
+
+// largeListing encodes a resultJSON. Only the list is shared, because each write to any key changes the revision.
+func (c *call) largeListing(res kv.Result, revision uint64) encoded {
+	c.w.Header().Set("Content-Type", "application/json")
+	rest := marshal(resultJSON{Next: nextKey(res), Revision: &revision})
+	return encoded{
+		head: fmt.Appendf(nil, `{"count":%d,"kvs":`, res.Count),
+		body: c.responses.share(fingerprintOf(formList, res.KVs...), func() []byte { return marshal(convert(res.KVs, toKV)) }),
+		tail: fmt.Appendf(nil, ",%s\n", rest[len("{"):]),
+	}
 }
 
 // resultJSON is the result of one operation. A put has only Key. Each other operation has Count and KVs, also if they are empty.
@@ -212,11 +244,15 @@ func toResult(r kv.Result) resultJSON {
 	if r.Key != "" {
 		return resultJSON{Key: blob(r.Key)}
 	}
-	response := resultJSON{Count: new(r.Count), KVs: convert(r.KVs, toKV)}
-	if r.More {
-		response.Next = blob(kv.Key(r.KVs[len(r.KVs)-1].Key).To)
+	return resultJSON{Count: new(r.Count), KVs: convert(r.KVs, toKV), Next: nextKey(r)}
+}
+
+// nextKey returns the start of the next page. It is empty after the last page.
+func nextKey(r kv.Result) blob {
+	if !r.More {
+		return ""
 	}
-	return response
+	return blob(kv.Key(r.KVs[len(r.KVs)-1].Key).To)
 }
 
 type (
@@ -287,7 +323,11 @@ func (n *Node) transact(c *call) (any, error) {
 	c.require(len(j.If)+len(j.Then)+len(j.Else)+len(j.Publish)+len(j.Ack) > 0, "the transaction is empty")
 	gets := slices.DeleteFunc(slices.Concat(j.Then, j.Else), func(op opJSON) bool { return op.Get == nil })
 	c.require(len(gets) <= maxGets, "the transaction has %d gets, and the limit is %d; read a range", len(gets), maxGets)
-	res, err := n.commitFor(c, kv.Txn{If: c.compares(j.If), Then: convert(j.Then, c.op), Else: convert(j.Else, c.op)}, mq.Batch{
+	txn := kv.Txn{If: c.compares(j.If), Then: convert(j.Then, c.op), Else: convert(j.Else, c.op)}
+	if len(gets) > 0 && c.err == nil {
+		c.err = c.reserveResponse(n.expectedOfTxn(txn))
+	}
+	res, err := n.commitFor(c, txn, mq.Batch{
 		Publish: convert(j.Publish, messageJSON.message),
 		Ack:     convert(j.Ack, func(t tokenJSON) mq.Delivery { return mq.Delivery{Queue: t.Queue, Token: t.Token} }),
 	})

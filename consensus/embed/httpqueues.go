@@ -152,7 +152,7 @@ func (n *Node) publish(c *call) (any, error) {
 func (n *Node) take(c *call) (any, error) {
 	take := mq.Take{Queue: c.r.PathValue("name"), Max: int(c.number("max", 30)), Wait: c.duration("wait")}
 	return reply(c, "messages", func() ([]object, error) {
-		deliveries, err := n.queues.Take(c.ctx, take)
+		deliveries, err := n.queues.Take(n.withRoomForTake(c, take), take)
 		if left := c.r.Context().Err(); left != nil && len(deliveries) > 0 {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), farewell)
 			defer cancel()
@@ -192,7 +192,7 @@ func (n *Node) settle(c *call) (any, error) {
 func (n *Node) peek(c *call) (any, error) {
 	peek := mq.Peek{Queue: c.r.PathValue("name"), After: c.number("after", 64), Max: int(c.number("max", 30))}
 	return reply(c, "messages", func() ([]object, error) {
-		held, err := n.queues.Peek(c.ctx, peek)
+		held, err := n.peekWithRoom(c, peek)
 		return convert(held, func(h mq.Held) object {
 			return object{
 				"message": toMessage(h.Message), "place": strconv.FormatUint(h.Place, 10), "attempts": h.Attempts, "time": h.Time,

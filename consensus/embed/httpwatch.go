@@ -3,7 +3,6 @@ package embed
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -56,18 +55,19 @@ func (n *Node) watch(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &watchStream{c: c, from: from, at: position{revision: from.revision, cluster: from.cluster}}
+	f := &watchStream{c: c, cache: &n.events, from: from, at: position{revision: from.revision, cluster: from.cluster}}
 	if c.r.Method == http.MethodHead {
 		f.setHeaders()
 		return nil, nil
 	}
 	// On a node without a leader the watch ends, so that the caller goes to another node.
 	keys, _ := kv.NewClient(kv.ClientConfig{Replica: n.replica, LeaderTimeout: 5 * n.cfg.ElectionTimeout}) // the config is valid
-	ctx := context.WithValue(c.ctx, callopt.ProgressKey{}, callopt.Progress{Every: progressEvery, Report: f.endBatch})
+	ctx := n.lend(c, func() error { return c.takeTurn(c.ctx) })                                            // a watch ends at its timeout, and not before
+	ctx = context.WithValue(ctx, callopt.ProgressKey{}, callopt.Progress{Every: progressEvery, Report: f.endBatch})
 	for e, err := range keys.Watch(ctx, span, from.revision) {
 		switch {
 		case err == nil:
-			f.add(e)
+			f.batch = append(f.batch, e)
 		case f.flushed.IsZero():
 			return nil, err
 		default:
@@ -107,10 +107,11 @@ func (n *Node) checkPosition(ctx context.Context, p position, resumed bool) (pos
 // watchStream writes the response to a watch, as lines of JSON or as server-sent events.
 type watchStream struct {
 	c        *call
+	cache    *eventCache
 	from, at position
-	held     object    // the newest change; it waits until it is known whether its revision goes on
-	flushed  time.Time // zero until the status has left
-	err      error     // the caller has left
+	batch    []kv.Event // the events since the last endBatch
+	flushed  time.Time  // zero until the status has left
+	err      error      // the caller has left
 }
 
 const eventStream = "text/event-stream"
@@ -137,56 +138,105 @@ func (f *watchStream) begin() {
 	}
 }
 
-func (f *watchStream) add(e kv.Event) {
-	f.begin()
-	f.release(e.Revision())
-	f.at.events++
-	if f.at.revision == f.from.revision && f.at.events <= f.from.events {
-		return
-	}
-	f.held = object{"type": "put", "kv": toKV(e.KV), "resume": f.at.String()}
-	if e.Deleted() {
-		f.held["type"] = "delete"
-	}
+// changeLine is a line of the type put or delete.
+type changeLine struct {
+	kv      []byte   // the JSON of a small event
+	large   *payload // the JSON of a large event
+	resume  position
+	deleted bool
+	more    bool
 }
 
-// release takes the revision with which the watch goes on, and writes the held change.
-func (f *watchStream) release(next uint64) {
-	if f.held != nil {
-		f.held["more"] = next == f.at.revision
-		f.write(f.held)
-		f.held = nil
+// encodeBatch takes the revision with which the watch goes on. It drops the events, whose values a stalled watcher would keep in memory.
+func (f *watchStream) encodeBatch(next uint64) []changeLine {
+	defer f.c.leaveResponseRoom()
+	changes := make([]changeLine, 0, len(f.batch))
+	for i, e := range f.batch {
+		f.moveTo(e.Revision())
+		f.at.events++
+		if f.at.revision == f.from.revision && f.at.events <= f.from.events {
+			continue
+		}
+		following := next
+		if i+1 < len(f.batch) {
+			following = f.batch[i+1].Revision()
+		}
+		line := changeLine{resume: f.at, deleted: e.Deleted(), more: following == e.Revision()}
+		if len(e.KV.Key)+len(e.KV.Value) < smallResponseBytes {
+			line.kv = f.cache.encode(e.KV)
+		} else { // only the last event of a batch can be large
+			line.large = f.c.responses.share(fingerprintOf(formEvent, e.KV), func() []byte { return marshal(toKV(e.KV)) })
+		}
+		changes = append(changes, line)
 	}
-	if next != f.at.revision {
-		f.at = position{revision: next, cluster: f.at.cluster}
+	f.batch = nil
+	f.moveTo(next)
+	return changes
+}
+
+func (f *watchStream) moveTo(revision uint64) {
+	if revision != f.at.revision {
+		f.at = position{revision: revision, cluster: f.at.cluster}
 	}
 }
 
 // endBatch reports whether the watch goes on. Behind a wrapper that cannot flush it ends, because only the end delivers the lines.
 func (f *watchStream) endBatch(next uint64) bool {
+	changes := f.encodeBatch(next)
 	f.begin()
-	quiet := f.held == nil
-	f.release(next)
-	if quiet {
-		if time.Since(f.flushed) < progressEvery/2 {
-			return f.err == nil
-		}
+	var line []byte
+	for _, ch := range changes {
+		line = f.writeChange(line[:0], ch)
+	}
+	switch quiet := len(changes) == 0; {
+	case quiet && time.Since(f.flushed) < progressEvery/2:
+		return f.err == nil
+	case quiet:
 		resume := f.at
 		if resume.revision == f.from.revision {
 			resume.events = max(resume.events, f.from.events)
 		}
 		f.write(object{"type": "begin", "resume": resume.String()})
+	case changes[len(changes)-1].more: // the caller needs the whole revision, and the rest follows at once
+		return f.err == nil
 	}
 	return f.err == nil && f.flush() == nil
 }
 
+// writeChange writes the same bytes as write would for an object. It returns its buffer for the next line.
+func (f *watchStream) writeChange(line []byte, ch changeLine) []byte {
+	events, resume, kind := f.c.wantsEvents(), ch.resume.String(), "put"
+	if ch.deleted {
+		kind = "delete"
+	}
+	if events {
+		line = append(line, "data: "...)
+	}
+	line = append(append(line, `{"kv":`...), ch.kv...)
+	head := len(line)
+	line = fmt.Appendf(line, `,"more":%t,"resume":"%s","type":"%s"}`+"\n", ch.more, resume, kind)
+	if events {
+		line = fmt.Appendf(line, "id: %s\n\n", resume)
+	}
+	switch {
+	case ch.large == nil && f.err == nil:
+		_, f.err = f.c.Write(line)
+	case ch.large != nil && f.err == nil:
+		f.err = f.c.send(encoded{head: line[:head], body: ch.large, tail: line[head:]})
+	case ch.large != nil:
+		f.c.responses.release(ch.large)
+	}
+	return line
+}
+
 func (f *watchStream) fail(err error) {
+	f.c.leaveResponseRoom()
 	_, fault := describe(err)
 	f.write(object{"type": "error", "error": fault.Error, "code": fault.Code})
 }
 
 func (f *watchStream) write(line object) {
-	text, _ := json.Marshal(line) // these types have no errors, and JSON escapes each line break
+	text := marshal(line) // JSON escapes each line break
 	if f.c.wantsEvents() {
 		text = fmt.Appendf(nil, "data: %s\n", text)
 		if resume, ok := line["resume"]; ok {

@@ -55,13 +55,15 @@ type Node struct {
 	journal   *sealed.Journal // nil without Config.Keys
 	snapshots *sealed.Snapshots
 
-	lostLog  error                  // see checkLostLog
-	damage   atomic.Pointer[string] // the warning of the last verification
-	forming  atomic.Pointer[error]  // why this node has no cluster yet
-	compared atomic.Pointer[comparison]
-	waiting  atomic.Int64 // watches and long polls over HTTP
-	bodies   bodyRoom
-	traffic  traffic
+	lostLog   error                  // see checkLostLog
+	damage    atomic.Pointer[string] // the warning of the last verification
+	forming   atomic.Pointer[error]  // why this node has no cluster yet
+	compared  atomic.Pointer[comparison]
+	waiting   atomic.Int64 // watches and long polls over HTTP
+	bodies    bodyRoom
+	responses *responseRoom
+	events    eventCache
+	traffic   traffic
 
 	running  context.Context // ends when Shutdown begins
 	stop     context.CancelFunc
@@ -74,7 +76,7 @@ type Node struct {
 // Start starts a node, or restarts one from its directory. It does not wait for other nodes: calls wait until there is a leader,
 // and [Node.Ready] says why there is none. Call Shutdown when you are done.
 func Start(cfg Config) (*Node, error) {
-	n := &Node{cfg: cfg.withDefaults(), bodies: newBodyRoom()}
+	n := &Node{cfg: cfg.withDefaults(), bodies: newBodyRoom(), responses: newResponseRoom()}
 	n.cfg.Peers, n.stopped = maps.Clone(n.cfg.Peers), sync.OnceValue(n.shutdown)
 	n.running, n.stop = context.WithCancel(context.Background())
 	if cfg.Listener != nil {

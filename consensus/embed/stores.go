@@ -134,14 +134,14 @@ func (v *view) ProposeAs(ctx context.Context, tag consensus.Tag, command []byte)
 }
 
 func (v *view) Read(ctx context.Context, query []byte) ([]byte, error) {
-	return v.Waiter.Read(ctx, v.wrap(query))
+	return aroundQuery(ctx, func() ([]byte, error) { return v.Waiter.Read(ctx, v.wrap(query)) })
 }
 
 func (v *view) Wait(ctx context.Context, query []byte, timeout time.Duration) ([]byte, error) {
 	if probe := callopt.ProbeOf(ctx); probe != nil {
 		ctx = callopt.Probe(ctx, v.wrap(probe))
 	}
-	return v.Waiter.Wait(ctx, v.wrap(query), timeout)
+	return aroundQuery(ctx, func() ([]byte, error) { return v.Waiter.Wait(ctx, v.wrap(query), timeout) })
 }
 
 func (v *view) EndSession(ctx context.Context, id uint64) error {

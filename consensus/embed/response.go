@@ -1,0 +1,151 @@
+package embed
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/internal/callopt"
+)
+
+const (
+	smallResponseBytes = callopt.SmallResponseBytes // a shorter response never waits for the responseRoom
+	writeBytes         = 16 << 10                   // each chunk of a large response has its own stallTimeout
+)
+
+var (
+	errNoResponseRoom = fmt.Errorf("embed: other requests have filled the room for large responses until the timeout; try again later: %w",
+		coterie.ErrOverloaded)
+	errEvicted = errors.New("embed: the reader has stalled, and other responses needed its room")
+)
+
+// encoded is a response, or a line of a watch, that is ready to be sent.
+type encoded struct {
+	head []byte
+	body *payload // may be nil
+	tail []byte
+}
+
+// marshal encodes a value of this package. These types have no errors.
+func marshal(v any) []byte {
+	text, _ := json.Marshal(v)
+	return text
+}
+
+// lend returns a context in which a large read of the keys first calls admit, and then shares the memory of the store.
+func (n *Node) lend(c *call, admit func() error) context.Context {
+	return callopt.Lend(c.ctx, &callopt.Loan{Store: n.machine.keys, Admit: admit})
+}
+
+// takeTurn waits until the call may prepare a large response. The call must not block again before leaveResponseRoom.
+func (c *call) takeTurn(ctx context.Context) error {
+	c.leaveResponseRoom()
+	err := c.responses.enter(ctx)
+	c.hasTurn = err == nil
+	return err
+}
+
+// admitLarge is takeTurn with the time limit and the error of a wait for room.
+func (c *call) admitLarge() error {
+	ctx, cancel := c.whileQueued()
+	defer cancel()
+	if c.takeTurn(ctx) != nil {
+		return errNoResponseRoom
+	}
+	return nil
+}
+
+// reserveResponse waits for room if the expected response is large. It serves the calls that wait for the cluster afterwards,
+// and so must not keep a turn.
+func (c *call) reserveResponse(expectedBytes int) error {
+	if expectedBytes < smallResponseBytes {
+		return nil
+	}
+	if err := c.admitLarge(); err != nil {
+		return err
+	}
+	const copies = 3 // the result of the store, its decoded form, and the JSON
+	c.responses.reserve(copies * expectedBytes)
+	c.leaveResponseRoom()
+	c.reserved = copies * expectedBytes
+	return nil
+}
+
+// leaveResponseRoom gives back the turn and the reservation, if the call has them.
+func (c *call) leaveResponseRoom() {
+	if c.reserved > 0 {
+		c.responses.reserve(-c.reserved)
+		c.reserved = 0
+	}
+	if c.hasTurn {
+		c.responses.turns.Release(1)
+		c.hasTurn = false
+	}
+}
+
+// bytesOf returns the response that consists of some bytes, which must not change.
+func (c *call) bytesOf(data []byte) encoded {
+	if len(data) < smallResponseBytes {
+		return encoded{head: data}
+	}
+	return encoded{body: c.responses.share(fingerprintOf(formBytes, kv.KV{Value: data}), func() []byte { return data })}
+}
+
+// respond sends the response of a route: an encoded, or any other value as JSON.
+func (c *call) respond(response any) {
+	e, ok := response.(encoded)
+	if !ok {
+		c.w.Header().Set("Content-Type", "application/json")
+		e = c.bytesOf(append(marshal(response), '\n'))
+	}
+	c.leaveResponseRoom()
+	if e.body == nil {
+		_, _ = c.w.Write(e.head) // the caller has left
+		return
+	}
+	_ = c.send(e)  // the caller has left
+	c.limitWrite() // for the end of the response, which the server writes
+}
+
+// send writes an encoded with a body, and releases the body.
+func (c *call) send(e encoded) (err error) {
+	defer c.responses.release(e.body)
+	if len(e.head) > 0 {
+		_, err = c.Write(e.head)
+	}
+	if err == nil {
+		err = c.sendPayload(e.body)
+	}
+	if err == nil && len(e.tail) > 0 {
+		_, err = c.Write(e.tail)
+	}
+	// The status has left, so only a broken connection tells the caller. Only an http.Server recovers from this panic.
+	if errors.Is(err, errEvicted) && c.r.Context().Value(http.ServerContextKey) != nil {
+		panic(http.ErrAbortHandler)
+	}
+	return err
+}
+
+// sendPayload writes copies of the chunks. A blocked write of a sub-slice would keep the whole payload in memory.
+func (c *call) sendPayload(p *payload) error {
+	chunk, protect := make([]byte, writeBytes), stalledAfter
+	for offset := 0; ; {
+		rest, ok := c.responses.rest(p, offset, protect)
+		if !ok {
+			return errEvicted
+		}
+		n, begun := copy(chunk, rest), time.Now()
+		last := n == len(rest)
+		if _, err := c.Write(chunk[:n]); err != nil || last {
+			return err
+		}
+		offset += n
+		// A slow link accepts data in bursts. A reader that has returned from a pause may pause for longer.
+		protect = min(max(protect, 4*time.Since(begun)), stallTimeout)
+	}
+}
