@@ -18,6 +18,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/connlimit"
 	"github.com/coterie-go/coterie/replication/backup"
 	"github.com/coterie-go/coterie/transport/rpc"
 	"github.com/coterie-go/coterie/transport/rpc/access"
@@ -59,6 +60,9 @@ func (route route) takesNote(r *http.Request) bool {
 // The handlers pass the bearer token of each request but the probes to Config.Guard. Without a Guard they authenticate nobody.
 // Serve them on the loopback then, behind TLS with client certificates, or behind a handler of your own.
 // They reject requests from the pages of another origin.
+//
+// Bound the connections of your http.Server well below the limit of open files. A node stops if its log cannot open a file.
+// "Connections" in docs/http.md has the rule.
 func (n *Node) Handler() http.Handler {
 	return n.handler(slices.Concat(n.keyRoutes(), n.queueRoutes(), n.adminRoutes()))
 }
@@ -173,6 +177,9 @@ func (n *Node) run(route route, c *call) (response any, err error) {
 	if err := cmp.Or(err, c.err); err != nil {
 		return nil, err
 	}
+	if !connlimit.Permits(ctx, waiting) {
+		return nil, errCrowded
+	}
 	if err := n.enter(); err != nil {
 		return nil, err
 	}
@@ -215,6 +222,8 @@ func (c *call) lapsed() error {
 var (
 	errBadRequest = errors.New("embed: bad request")
 	errForbidden  = errors.New("embed: forbidden")
+	errCrowded    = fmt.Errorf("embed: the node has no file descriptors for more connections; ask another node, or raise its limit of open files: %w",
+		coterie.ErrOverloaded)
 )
 
 // statuses gives an error its status and its code. The first match counts.

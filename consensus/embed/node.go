@@ -18,6 +18,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/connlimit"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/replication/sealed"
@@ -224,7 +225,7 @@ func (n *Node) openNetwork(longest int) (p *port, err error) {
 			return nil, fmt.Errorf("embed: %w; correct Config.Listen, or this node's address in Config.Peers", err)
 		}
 	}
-	p = newPort(listener)
+	p = newPort(listener, connlimit.Process(), cfg.Log)
 	n.own = []io.Closer{p}
 	payload := max(8<<20, 2*longest+1<<20)
 	link, err := tcp.Start(tcp.Config{

@@ -4,20 +4,21 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"net"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/connlimit"
 )
 
 const (
 	// peerMark is the first byte that a peer sends. Neither a TLS record nor a frame of package rpc begins with it.
 	peerMark = 0xc0
-	// A connection has markTimeout for its first byte. Beyond maxSilent such connections the oldest is closed.
+	// A connection has markTimeout for its first byte. Beyond Budget.MaxUnknown such connections the oldest is closed.
 	markTimeout = 5 * time.Second
-	maxSilent   = 256
 )
 
 // dialPeer is tcp.Config.Dial. It resolves the name again at each call.
@@ -36,14 +37,16 @@ func dialPeer(ctx context.Context, address string) (net.Conn, error) {
 type port struct {
 	listener       net.Listener
 	peers, clients *branch
+	budget         *connlimit.Budget // bounds the clients, but not the peers
+	log            *slog.Logger
 	wg             sync.WaitGroup
 
 	mu     sync.Mutex
 	silent []net.Conn // these have sent no byte yet; the oldest first
 }
 
-func newPort(l net.Listener) *port {
-	p := &port{listener: l, peers: newBranch(l), clients: newBranch(l)}
+func newPort(l net.Listener, budget *connlimit.Budget, log *slog.Logger) *port {
+	p := &port{listener: l, peers: newBranch(l), clients: newBranch(l), budget: budget, log: log}
 	p.wg.Go(p.accept)
 	return p
 }
@@ -69,7 +72,7 @@ func (p *port) accept() {
 func (p *port) admit(conn net.Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.silent = append(p.silent, conn); len(p.silent) > maxSilent {
+	if p.silent = append(p.silent, conn); len(p.silent) > p.budget.MaxUnknown() {
 		_ = p.silent[0].Close()
 		p.silent = slices.Delete(p.silent, 0, 1)
 	}
@@ -90,7 +93,16 @@ func (p *port) route(conn net.Conn) {
 	case first[0] == peerMark:
 		p.peers.give(conn)
 	default:
-		p.clients.give(&rewound{conn, first})
+		p.giveClient(&rewound{conn, first})
+	}
+}
+
+// giveClient closes a connection beyond the budget. The client then tries another node.
+func (p *port) giveClient(conn net.Conn) {
+	if counted, ok := p.budget.Admit(conn, p.log); ok {
+		p.clients.give(counted)
+	} else {
+		_ = conn.Close()
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"testing"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/internal/connlimit"
 	"github.com/coterie-go/coterie/lock/leased"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -67,9 +69,9 @@ func TestPeersAndClientsShareOnePort(t *testing.T) {
 }
 
 func TestSilentConnectionsDoNotBlockThePort(t *testing.T) {
-	p := newPort(listen(t))
+	p := newPort(listen(t), connlimit.New(1<<20), slog.New(slog.DiscardHandler))
 	var silent []net.Conn
-	for range maxSilent {
+	for range p.budget.MaxUnknown() {
 		silent = append(silent, must(new(net.Dialer).DialContext(t.Context(), "tcp", p.listener.Addr().String())))
 	}
 	peer := must(dialPeer(t.Context(), p.listener.Addr().String()))

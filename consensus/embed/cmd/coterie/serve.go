@@ -14,6 +14,7 @@ import (
 
 	"github.com/coterie-go/coterie/consensus/embed"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/connlimit"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -74,9 +75,13 @@ func serveNode(ctx context.Context, node *embed.Node, handler http.Handler, list
 		Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
 		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
-	scheme := "http://"
-	if identity := node.TLS(); identity != nil {
-		scheme, listener, server.Handler = "https://", tls.NewListener(listener, serverTLS(identity)), demandCertificate(identity, server.Handler)
+	scheme, identity := "http://", node.TLS()
+	if identity != nil {
+		server.Handler = demandCertificate(identity, server.Handler)
+	}
+	listener = connlimit.Process().Limit(server, listener, log)
+	if identity != nil {
+		scheme, listener = "https://", tls.NewListener(listener, serverTLS(identity))
 	}
 	failed := make(chan error, 1)
 	go func() { failed <- server.Serve(listener) }()
