@@ -41,6 +41,9 @@ type call struct {
 	responses *responseRoom
 	hasTurn   bool // the call has one of responseRoom.turns
 	reserved  int  // the bytes of responses that wait for the result of this call
+
+	diagnosed bool
+	problem   error // the result of Node.diagnose
 }
 
 func (c *call) require(ok bool, format string, args ...any) {

@@ -147,6 +147,7 @@ func (n *Node) serve(route route) http.HandlerFunc {
 		n.traffic.count(timed, time.Since(begun), err)
 		if c.limitWrite(); err != nil {
 			c.leaveResponseRoom()
+			n.closeIfUnready(c, err)
 			c.reject(err)
 		} else if response != nil {
 			c.respond(response)
@@ -201,7 +202,7 @@ func (n *Node) run(route route, c *call) (response any, err error) {
 	}
 	c.ctx = ctx
 	if response, err = route.handle(c); err != nil && ctx.Err() != nil {
-		if reason := n.problem(context.WithoutCancel(ctx)); reason != nil {
+		if reason := n.diagnose(c); reason != nil {
 			err = fmt.Errorf("%s (%w)", reason.Error(), err)
 		}
 		if lapsed := c.lapsed(); lapsed != nil {
@@ -293,6 +294,7 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 
 func writeProbe(w http.ResponseWriter, problem error) {
 	if problem != nil {
+		w.Header().Set("Connection", "close") // see closeIfUnready
 		http.Error(w, problem.Error(), http.StatusServiceUnavailable)
 		return
 	}

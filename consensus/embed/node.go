@@ -64,6 +64,7 @@ type Node struct {
 	bodies    bodyRoom
 	responses *responseRoom
 	events    eventCache
+	reads     readCheck
 	traffic   traffic
 
 	running  context.Context // ends when Shutdown begins
@@ -279,12 +280,16 @@ func (n *Node) Done() <-chan struct{} { return n.raft.Done() }
 // Ready returns nil if the node can serve: it has answered a linearizable read, and its disk counts for majorities. Otherwise
 // the error has the reason, such as the peers that have not answered. It takes at most two election timeouts.
 func (n *Node) Ready(ctx context.Context) error {
+	caller := ctx
 	ctx, cancel := context.WithTimeout(ctx, 2*n.cfg.ElectionTimeout)
 	defer cancel()
 	if err := n.problem(ctx); err != nil {
 		return err
 	}
 	_, err := n.keys.Status(ctx)
+	if caller.Err() == nil { // an impatient caller proves nothing
+		n.reads.note(err)
+	}
 	if err != nil {
 		err = cmp.Or(n.problem(context.WithoutCancel(ctx)), fmt.Errorf("embed: a read failed: %w; check the other members; %s", err, recovery))
 	}
