@@ -129,3 +129,25 @@ func TestCertificateOfAnotherAuthorityIsRejected(t *testing.T) {
 		require.ErrorContains(t, err, "unknown authority")
 	})
 }
+
+func TestPeerConnectsWhileClientsAreAtTheirBound(t *testing.T) {
+	p := newPort(listen(t), connlimit.New(1), slog.New(slog.DiscardHandler)) // one client
+	defer p.Close()
+	dialClient := func() net.Conn {
+		conn := must(new(net.Dialer).DialContext(t.Context(), "tcp", p.listener.Addr().String()))
+		t.Cleanup(func() { conn.Close() })
+		must(conn.Write([]byte{1}))
+		require.NoError(t, conn.SetReadDeadline(time.Now().Add(time.Minute)))
+		return conn
+	}
+	dialClient()
+	first := must(p.clients.Accept())
+	_, err := dialClient().Read(make([]byte, 1))
+	require.ErrorIs(t, err, io.EOF)
+
+	defer must(dialPeer(t.Context(), p.listener.Addr().String())).Close()
+	require.NoError(t, must(p.peers.Accept()).Close())
+	require.NoError(t, first.Close())
+	dialClient()
+	require.NoError(t, must(p.clients.Accept()).Close())
+}

@@ -1,0 +1,120 @@
+//go:build linux
+
+package main
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
+)
+
+const crowdSize, crowdValueBytes = 1000, 1_000_000
+
+// crowdedNode starts a single node in its own process.
+func crowdedNode(t *testing.T) *node {
+	n := newNodes(t, "a")[0]
+	n.process = true
+	n.serve("-dir", n.dir)
+	n.retry("put", "other", "x")
+	return n
+}
+
+// send makes a request on its own connection. The small buffer and segments keep the kernel from taking a whole response.
+func send(t *testing.T, n *node, target string) *bufio.Reader {
+	dialer := net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
+		return c.Control(func(fd uintptr) {
+			assert.NoError(t, syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 32<<10))
+			assert.NoError(t, syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_MAXSEG, 1400))
+		})
+	}}
+	conn, err := dialer.DialContext(context.Background(), "tcp", n.http)
+	require.NoError(t, err)
+	t.Cleanup(func() { conn.Close() })
+	require.NoError(t, conn.SetDeadline(time.Now().Add(2*time.Minute)))
+	_, err = fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: localhost\r\n\r\n", target)
+	require.NoError(t, err)
+	return bufio.NewReader(conn)
+}
+
+// openWatches returns when each watch has begun.
+func openWatches(t *testing.T, n *node, count int) (bodies []io.Reader) {
+	for range count {
+		response, err := http.ReadResponse(send(t, n, "/v1/watch?key=config"), nil) //nolint:bodyclose // send closes the connection
+		require.NoError(t, err)
+		require.Equal(t, http.StatusOK, response.StatusCode)
+		bodies = append(bodies, response.Body)
+	}
+	return bodies
+}
+
+// requireCalm writes another key while each second reader takes a value. The other readers stall.
+func requireCalm(t *testing.T, n *node, readers []io.Reader, begin func()) {
+	var all errgroup.Group
+	for i := 0; i < len(readers); i += 2 {
+		all.Go(func() error {
+			_, err := io.CopyN(io.Discard, readers[i], crowdValueBytes)
+			return err
+		})
+	}
+	done, begun := make(chan error, 1), time.Now()
+	go func() { done <- all.Wait() }()
+	begin()
+	var slowest time.Duration
+	for len(done) == 0 {
+		sent := time.Now()
+		n.call("put", "other", "x").ok(t)
+		slowest = max(slowest, time.Since(sent))
+	}
+	require.NoError(t, <-done)
+	memory := peakMiB(t, n.pid)
+	t.Logf("%d MiB of memory; the delivery took %v, and the slowest write %v", memory, time.Since(begun), slowest)
+	assert.Less(t, memory, 512)
+	assert.Less(t, slowest, time.Second)
+}
+
+func TestSizingOfWatchers(t *testing.T) {
+	needTool(t, "sizing")
+	n := crowdedNode(t)
+	requireCalm(t, n, openWatches(t, n, crowdSize), func() { n.call("put", "config", strings.Repeat("x", crowdValueBytes)).ok(t) })
+}
+
+func TestSizingOfListings(t *testing.T) {
+	needTool(t, "sizing")
+	for _, values := range []int{1, 100} { // 100 values do not fit the room for responses
+		t.Run(fmt.Sprint("values=", values), func(t *testing.T) {
+			n := crowdedNode(t)
+			for i := range values {
+				n.call("put", fmt.Sprint("config/", i), strings.Repeat("x", crowdValueBytes)).ok(t)
+			}
+			var readers []io.Reader
+			for i := range crowdSize {
+				readers = append(readers, send(t, n, fmt.Sprint("/v1/kv?timeout=1m&key=config/", i%values)))
+			}
+			requireCalm(t, n, readers, func() {})
+		})
+	}
+}
+
+// The rule of docs/operations.md for a connection.
+func TestSizingOfAQuietWatch(t *testing.T) {
+	needTool(t, "sizing")
+	const watches = 4000
+	n := crowdedNode(t)
+	before := peakMiB(t, n.pid)
+	openWatches(t, n, watches)
+	time.Sleep(20 * time.Second) // each watch reports its progress several times
+	each := (peakMiB(t, n.pid) - before) << 10 / watches
+	t.Logf("a quiet watch takes %d KiB", each)
+	assert.Less(t, each, 100)
+}

@@ -1,0 +1,226 @@
+package embed
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"runtime"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/consensus/mq"
+)
+
+var largeValue = bytes.Repeat([]byte("x"), 8*smallResponseBytes)
+
+func (r *responseRoom) used() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.bytes
+}
+
+// shrink leaves room for so many large values.
+func (r *responseRoom) shrink(values int) { r.reserve(responseRoomBytes - values*len(largeValue)) }
+
+// stall sends a GET, and reads nothing.
+func (s *site) stall(target string) {
+	s.raw("GET " + target + " HTTP/1.1\r\nHost: localhost\r\n\r\n")
+}
+
+func allocatedBytes(f func()) int {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f()
+	runtime.ReadMemStats(&after)
+	return int(after.TotalAlloc - before.TotalAlloc)
+}
+
+func TestWatchersShareOneEncodingOfAnEvent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, node := singleSite(t, nil)
+		value := bytes.Repeat(largeValue, 4)
+		must(node.KV().Txn(soon(t), kv.Txn{Then: []kv.Op{kv.Put{Key: "a"}, kv.Put{Key: "b", Value: value}, kv.Put{Key: "c"}}}))
+		const rounds = 10
+		queries := []string{"revision=1", "revision=1.1", "revision=1&key=b", "revision=1&from=b"}
+		allocated := allocatedBytes(func() {
+			for i := range rounds * len(queries) {
+				accept := []string{"*/*", eventStream}[i/len(queries)%2]
+				r := s.open("GET /v1/watch?timeout=10ms&"+queries[i%len(queries)], "", "Accept", accept)
+				require.Greater(t, must(io.Copy(io.Discard, r.Body)), int64(len(value)))
+				require.NoError(t, r.Body.Close())
+			}
+		})
+		require.Less(t, allocated, rounds*len(queries)*len(value)/2, "a watcher has copied the value")
+		require.InDelta(t, len(value), node.responses.used(), 100)
+		time.Sleep(2 * lingerTime)
+		require.Zero(t, node.responses.used())
+	})
+}
+
+func TestSmallEventsAreEncodedOnceInABoundedCache(t *testing.T) {
+	var cache eventCache
+	k := kv.KV{Key: "a", Value: make([]byte, 1000)}
+	require.Same(t, &cache.encode(k)[0], &cache.encode(k)[0])
+	for ; k.Mod < 2000; k.Mod++ {
+		require.Contains(t, string(cache.encode(k)), fmt.Sprintf(`"mod":%d,`, k.Mod))
+	}
+	require.Less(t, len(cache.events), eventCacheBytes/len(k.Value)/5)
+}
+
+// The oracle encodes each line and each listing as a whole.
+func TestSharedEncodingsHaveTheBytesOfPlainJSON(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, node := singleSite(t, nil)
+		var txn kv.Txn
+		for _, value := range []string{"", "<\u2028\"\n", "\xff"} {
+			for _, repeat := range []int{1, smallResponseBytes} {
+				txn.Then = append(txn.Then, kv.Put{Key: "k" + value, Value: bytes.Repeat([]byte(value), repeat)})
+			}
+		}
+		// The last put has the key, revision and version of an earlier put.
+		txn.Then = append(txn.Then, kv.Delete{Span: kv.Key("k")}, kv.Put{Key: "k", Value: largeValue})
+		must(node.KV().Txn(soon(t), txn))
+		plain := func(k kv.KV) kvJSON { return kvJSON{blob(k.Key), blob(k.Value), k.Create, k.Mod, k.Version, k.Lease} }
+
+		at := position{revision: 1, cluster: node.raft.Metrics().Members.Identity}
+		var lines, events strings.Builder
+		for e, err := range node.KV().Watch(soon(t), kv.Span{}, 1) {
+			require.NoError(t, err)
+			at.events++
+			more, kind := int(at.events) < len(txn.Then), map[bool]string{false: "put", true: "delete"}[e.Deleted()]
+			text := must(json.Marshal(object{"type": kind, "kv": plain(e.KV), "resume": at.String(), "more": more}))
+			fmt.Fprintf(&lines, "%s\n", text)
+			fmt.Fprintf(&events, "data: %s\nid: %s\n\n", text, at)
+			if !more {
+				break
+			}
+		}
+		require.True(t, strings.Contains(s.ok("GET /v1/watch?revision=1&timeout=1s", ""), "\"begin\"}\n"+lines.String()))
+		require.True(t, strings.Contains(s.ok("GET /v1/watch?revision=1&timeout=1s", "", "Accept", eventStream), "\n\n"+events.String()))
+
+		for _, limit := range []int{0, 1, 2} {
+			res, revision, err := node.KV().Range(soon(t), kv.Get{Limit: limit})
+			require.NoError(t, err)
+			want := must(json.Marshal(resultJSON{Count: &res.Count, KVs: convert(res.KVs, plain), Next: nextKey(res), Revision: &revision}))
+			got := s.do(fmt.Sprint("GET /v1/kv?limit=", limit), "")
+			require.True(t, got.body == string(want)+"\n", "limit %d", limit)
+			require.Equal(t, "application/json", got.header.Get("Content-Type"))
+		}
+	})
+}
+
+func TestOnlyLargeResponsesWaitForRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, node := singleSite(t, nil)
+		s.ok("PUT /v1/kv/a", "x")
+		s.ok("PUT /v1/kv/large", string(largeValue))
+		for queue, body := range map[string]string{"small": "x", "large": string(largeValue), "mixed": string(largeValue)} {
+			s.ok("PUT /v1/queues/"+queue, "")
+			s.ok("POST /v1/topics/"+queue, body)
+		}
+		for range 20 { // the average message is small
+			must(node.Queues().Commit(soon(t), mq.Batch{Publish: []mq.Message{{Topic: "mixed"}}}))
+		}
+		large := map[string]string{
+			"GET /v1/kv/large": "", "GET /v1/kv": "", "POST /v1/txn": `{"then": [{"put": {"key": "written"}}, {"get": {"key": "large"}}]}`,
+			"GET /v1/queues/large/messages": "", "GET /v1/queues/mixed/messages?max=1": "",
+		}
+		node.responses.shrink(0)
+		for request, body := range large {
+			require.Contains(t, s.fails(429, request, body), "room for large responses")
+		}
+		s.fails(429, "POST /v1/queues/large/take", "")
+		watch := s.later("GET /v1/watch?key=large&revision=1&timeout=2s")
+		synctest.Wait()
+
+		begun := time.Now()
+		s.fails(404, "GET /v1/kv/written", "")
+		for _, request := range []string{"GET /v1/kv/a", "GET /v1/kv?limit=1", "GET /v1/kv?keys_only", "GET /v1/queues/small/messages", "POST /v1/queues/small/take"} {
+			s.ok(request, "")
+		}
+		s.ok("POST /v1/txn", `{"then": [{"get": {"key": "a"}}]}`)
+		require.Equal(t, http.StatusNotModified, s.do("GET /v1/kv/large", "", "If-None-Match", `"2"`).status)
+		small := s.watch("key=a&revision=1")
+		require.Equal(t, "put", small.next().Type)
+		require.NoError(t, small.Close())
+		require.Zero(t, time.Since(begun))
+
+		node.responses.reserve(-responseRoomBytes)
+		require.Greater(t, len((<-watch).body), len(largeValue))
+		for request, body := range large {
+			require.GreaterOrEqual(t, len(s.ok(request, body)), len(largeValue), request)
+		}
+		require.Greater(t, len(s.ok("POST /v1/queues/large/take", "")), len(largeValue))
+		time.Sleep(2 * lingerTime)
+		require.Zero(t, node.responses.used())
+	})
+}
+
+func TestLongPollHoldsNoRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, node := singleSite(t, nil)
+		s.ok("PUT /v1/queues/q", "")
+		polls := []<-chan page{s.later("POST /v1/queues/q/take?wait=20s"), s.later("POST /v1/queues/q/take?wait=20s")}
+		s.ok("POST /v1/topics/q", string(largeValue))
+		time.Sleep(2 * lingerTime)
+		require.Zero(t, node.responses.used())
+		require.InDelta(t, len(largeValue), len((<-polls[0]).body)+len((<-polls[1]).body), 500)
+	})
+}
+
+// readSlowly reads 20 KiB a second.
+func readSlowly(r io.Reader) (total int64, err error) {
+	for err == nil {
+		time.Sleep(100 * time.Millisecond)
+		var n int64
+		n, err = io.CopyN(io.Discard, r, 2<<10)
+		total += n
+	}
+	return total, err
+}
+
+func TestStalledReadersMakeWayAndASlowReaderDoesNot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, node := singleSite(t, nil)
+		const values, room = 24, 8
+		for i := range values {
+			must(node.KV().Put(soon(t), fmt.Sprint(i), fmt.Append(bytes.Clone(largeValue), i)))
+		}
+		long := bytes.Repeat(largeValue, 4) // it takes longer than stallTimeout
+		must(node.KV().Put(soon(t), "long", long))
+		node.responses.shrink(room)
+		slow, evicted := s.open("GET /v1/kv/long", ""), s.open("GET /v1/kv?key=0", "")
+		defer slow.Body.Close()
+		defer evicted.Body.Close()
+		done := make(chan int64, 1)
+		go func() { total, _ := readSlowly(slow.Body); done <- total }()
+		time.Sleep(time.Millisecond)
+		for i := 1; i < values-1; i++ {
+			s.stall(fmt.Sprintf([]string{"/v1/kv/%d", "/v1/kv?key=%d", "/v1/watch?revision=1&key=%d"}[i%3], i))
+		}
+		synctest.Wait()
+		require.Greater(t, len(s.ok(fmt.Sprint("GET /v1/kv/", values-1), "")), len(largeValue))
+		require.Less(t, node.responses.used(), responseRoomBytes+(runtime.GOMAXPROCS(0)/2+2)*len(largeValue))
+		_, err := io.ReadAll(evicted.Body)
+		require.ErrorIs(t, err, io.ErrUnexpectedEOF, "a part must not pass for the whole response")
+		require.EqualValues(t, len(long), <-done)
+	})
+}
+
+func TestReaderMayPauseWhileNobodyNeedsItsRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := singleSite(t, nil)
+		s.ok("PUT /v1/kv/a", string(largeValue))
+		r := s.open("GET /v1/kv/a", "")
+		defer r.Body.Close()
+		time.Sleep(stallTimeout - time.Second)
+		require.Len(t, must(io.ReadAll(r.Body)), len(largeValue))
+	})
+}

@@ -1,0 +1,99 @@
+package kv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/callopt"
+)
+
+// lender is a replica of one store, and notes its longest response.
+type lender struct {
+	coterie.Replica
+	store   *Store
+	longest int
+}
+
+func (l *lender) Propose(_ context.Context, command []byte) ([]byte, error) {
+	return l.store.Apply(coterie.Entry{Command: command}), nil
+}
+
+func (l *lender) Read(_ context.Context, query []byte) ([]byte, error) {
+	response, err := l.store.Query(query)
+	l.longest = max(l.longest, len(response))
+	return response, err
+}
+
+// newLender fills a store with 200 keys in 20 revisions. Each seventh value is large.
+func newLender(t *testing.T) (*lender, *Client) {
+	store, err := New(Config{})
+	require.NoError(t, err)
+	l := &lender{store: store}
+	client, err := NewClient(ClientConfig{Replica: l})
+	require.NoError(t, err)
+	var txn Txn
+	for i := range 200 {
+		size := 100 * (i % 50)
+		if i%7 == 6 {
+			size = callopt.SmallResponseBytes
+		}
+		if txn.Then = append(txn.Then, Put{Key: fmt.Sprintf("%03d", i), Value: make([]byte, 1+size)}); len(txn.Then) == 10 {
+			_, err = client.Txn(t.Context(), txn)
+			require.NoError(t, err)
+			txn = Txn{}
+		}
+	}
+	return l, client
+}
+
+func TestRangeWithALoanHasTheSameResult(t *testing.T) {
+	l, client := newLender(t)
+	for get, large := range map[Get]bool{
+		{}: true, {Revision: 3}: true, {Limit: 7}: true, {Span: Key("006")}: true, {Descending: true}: true,
+		{Limit: 6}: false, {KeysOnly: true}: false, {CountOnly: true}: false, {Span: Key("005")}: false,
+	} {
+		want, wantRevision, err := client.Range(t.Context(), get)
+		require.NoError(t, err)
+		l.longest = 0
+		admitted := false
+		got, revision, err := client.Range(callopt.Lend(t.Context(), &callopt.Loan{Store: l.store, Admit: func() error { admitted = true; return nil }}), get)
+		require.NoError(t, err)
+		require.Equal(t, []any{want, wantRevision, large}, []any{got, revision, admitted}, "%+v", get)
+		require.Less(t, l.longest, callopt.SmallResponseBytes)
+	}
+	full := errors.New("no room")
+	_, _, err := client.Range(callopt.Lend(t.Context(), &callopt.Loan{Store: l.store, Admit: func() error { return full }}), Get{})
+	require.ErrorIs(t, err, full)
+}
+
+func TestWatchWithALoanHasTheSameEvents(t *testing.T) {
+	l, client := newLender(t)
+	upToLast := func(ctx context.Context, span Span) (events []Event) {
+		for e, err := range client.Watch(ctx, span, 1) {
+			require.NoError(t, err)
+			if events = append(events, e); e.KV.Key == "199" {
+				break
+			}
+		}
+		return events
+	}
+	for _, span := range []Span{{}, {From: "055"}, {From: "195"}} {
+		want := upToLast(t.Context(), span)
+		l.longest = 0
+		require.Equal(t, want, upToLast(callopt.Lend(t.Context(), &callopt.Loan{Store: l.store, Admit: func() error { return nil }}), span))
+		require.Less(t, l.longest, callopt.SmallResponseBytes)
+	}
+}
+
+func TestWatchReportsACompactionDuringItsWaitForAdmission(t *testing.T) {
+	l, client := newLender(t)
+	ctx := callopt.Lend(t.Context(), &callopt.Loan{Store: l.store, Admit: func() error { return client.Compact(t.Context(), 20) }})
+	for _, err := range client.Watch(ctx, Span{}, 1) {
+		require.ErrorIs(t, err, ErrCompacted)
+	}
+}
