@@ -3,9 +3,7 @@ package embed
 import (
 	"cmp"
 	"context"
-	"errors"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
 )
@@ -42,7 +40,7 @@ func expectedOfOps(view kv.View, ops []kv.Op) (bytes int) {
 
 // inspectLocally describes a queue as this node has applied it. It returns zeros for a missing queue; the request reports that error.
 func (n *Node) inspectLocally(ctx context.Context, queue string) mq.Info {
-	local, _ := mq.NewClient(mq.ClientConfig{Replica: localQueues{store: n.machine.queues}}) // the config is valid
+	local, _ := mq.NewClient(mq.ClientConfig{Replica: localReplica{store: n.machine.queues}}) // the config is valid
 	info, _ := local.Inspect(ctx, queue)
 	return info
 }
@@ -53,20 +51,6 @@ func expectedOfQueue(info mq.Info, messages int) int {
 		return 0
 	}
 	return int(min(info.Bytes/int64(info.Depth)*int64(min(messages, info.Depth)), pageBytes))
-}
-
-// localQueues answers the queries of an mq.Client from the state of this node, without a message to other nodes.
-type localQueues struct {
-	coterie.Replica // nil; an mq.Client calls only the methods below
-	store           *mq.Store
-}
-
-func (l localQueues) Read(_ context.Context, query []byte) ([]byte, error) {
-	return l.store.Query(query)
-}
-
-func (localQueues) Propose(context.Context, []byte) ([]byte, error) {
-	return nil, errors.ErrUnsupported
 }
 
 // peekWithRoom is mq.Client.Peek after a wait for room. If the estimate was too low, it drops the result and waits then.

@@ -116,38 +116,44 @@ func (n *Node) getKey(c *call) (any, error) {
 	if c.r.Header["If-Match"] != nil || c.r.Header["If-None-Match"] != nil { // a 304 or a 412 is small, and must not wait for room
 		probe := get
 		probe.KeysOnly = true
-		if _, wanted, err := n.readKey(c, probe); !wanted {
+		if _, wanted, err := n.readKey(c, &probe); !wanted {
 			return nil, err
 		}
 	}
-	value, wanted, err := n.readKey(c, get)
+	found, wanted, err := n.readKey(c, &get)
 	if !wanted {
 		return nil, err
 	}
 	c.w.Header().Set("Content-Type", "application/octet-stream")
-	return c.bytesOf(value), nil
+	if len(found.Value) < smallResponseBytes {
+		return encoded{head: found.Value}, nil
+	}
+	o := &origin{store: n.machine.keys, get: get, form: formBytes}
+	return encoded{body: o.share(c.responses, []kv.KV{found}), origin: o}, nil
 }
 
-// readKey reads one key under the conditions of the headers. It reports false with an error, and after it has answered by 304.
-func (n *Node) readKey(c *call, get kv.Get) (value []byte, wanted bool, _ error) {
+// readKey reads one key under the conditions of the headers, and sets get.Revision to the revision that it has read.
+// It reports false with an error, and after it has answered by 304.
+func (n *Node) readKey(c *call, get *kv.Get) (found kv.KV, wanted bool, _ error) {
 	c.w.Header().Del("ETag")
-	res, _, err := n.keys.Range(n.lend(c, c.admitLarge), get)
+	res, revision, err := n.keys.Range(n.lend(c, c.admitLarge), *get)
+	get.Revision = revision
 	if err == nil && len(res.KVs) == 0 {
 		err = fmt.Errorf("%w: %q", kv.ErrNotFound, c.key())
 	}
 	if err != nil {
-		return nil, false, err
+		return kv.KV{}, false, err
 	}
 	mod := strconv.FormatUint(res.KVs[0].Mod, 10)
 	c.w.Header().Set("ETag", `"`+mod+`"`)
 	if c.r.Header.Get("If-Match") != "" && !c.listsTag("If-Match", mod) {
-		return nil, false, fmt.Errorf("%w: the key was last written at revision %s", ErrCondition, mod)
+		return kv.KV{}, false, fmt.Errorf("%w: the key was last written at revision %s", ErrCondition, mod)
 	}
 	if c.listsTag("If-None-Match", mod) || c.listsTag("If-None-Match", "W/"+mod) {
 		c.w.WriteHeader(http.StatusNotModified)
-		return nil, false, nil
+		return kv.KV{}, false, nil
 	}
-	return res.KVs[0].Value, true, nil
+	return res.KVs[0], true, nil
 }
 
 // listsTag reports whether a condition of RFC 9110, section 13.1, names an ETag or any value. The quotes may be missing.
@@ -213,7 +219,8 @@ func (n *Node) getRange(c *call) (any, error) {
 	case err != nil:
 		return nil, err
 	case c.hasTurn:
-		return c.largeListing(res, revision), nil
+		get.Revision = revision
+		return c.largeListing(res, &origin{store: n.machine.keys, get: get, form: formList}), nil
 	}
 	response := toResult(res)
 	response.Revision = &revision
@@ -221,13 +228,14 @@ func (n *Node) getRange(c *call) (any, error) {
 }
 
 // largeListing encodes a resultJSON. Only the list is shared, because each write to any key changes the revision.
-func (c *call) largeListing(res kv.Result, revision uint64) encoded {
+func (c *call) largeListing(res kv.Result, o *origin) encoded {
 	c.w.Header().Set("Content-Type", "application/json")
-	rest := marshal(resultJSON{Next: nextKey(res), Revision: &revision})
+	rest := marshal(resultJSON{Next: nextKey(res), Revision: &o.get.Revision})
 	return encoded{
-		head: fmt.Appendf(nil, `{"count":%d,"kvs":`, res.Count),
-		body: c.responses.share(fingerprintOf(formList, res.KVs...), func() []byte { return marshal(convert(res.KVs, toKV)) }),
-		tail: fmt.Appendf(nil, ",%s\n", rest[len("{"):]),
+		head:   fmt.Appendf(nil, `{"count":%d,"kvs":`, res.Count),
+		body:   o.share(c.responses, res.KVs),
+		origin: o,
+		tail:   fmt.Appendf(nil, ",%s\n", rest[len("{"):]),
 	}
 }
 

@@ -55,7 +55,7 @@ func (n *Node) watch(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &watchStream{c: c, cache: &n.events, from: from, at: position{revision: from.revision, cluster: from.cluster}}
+	f := &watchStream{c: c, store: n.machine.keys, cache: &n.events, from: from, at: position{revision: from.revision, cluster: from.cluster}}
 	if c.r.Method == http.MethodHead {
 		f.setHeaders()
 		return nil, nil
@@ -107,6 +107,7 @@ func (n *Node) checkPosition(ctx context.Context, p position, resumed bool) (pos
 // watchStream writes the response to a watch, as lines of JSON or as server-sent events.
 type watchStream struct {
 	c        *call
+	store    *kv.Store
 	cache    *eventCache
 	from, at position
 	batch    []kv.Event // the events since the last endBatch
@@ -142,6 +143,7 @@ func (f *watchStream) begin() {
 type changeLine struct {
 	kv      []byte   // the JSON of a small event
 	large   *payload // the JSON of a large event
+	origin  *origin  // nil for a small event
 	resume  position
 	deleted bool
 	more    bool
@@ -165,7 +167,9 @@ func (f *watchStream) encodeBatch(next uint64) []changeLine {
 		if len(e.KV.Key)+len(e.KV.Value) < smallResponseBytes {
 			line.kv = f.cache.encode(e.KV)
 		} else { // only the last event of a batch can be large
-			line.large = f.c.responses.share(fingerprintOf(formEvent, e.KV), func() []byte { return marshal(toKV(e.KV)) })
+			key := strings.Clone(e.KV.Key) // it would keep the value in memory
+			line.origin = &origin{store: f.store, get: kv.Get{Span: kv.Key(key), Revision: e.Revision()}, form: formEvent}
+			line.large = line.origin.share(f.c.responses, []kv.KV{e.KV})
 		}
 		changes = append(changes, line)
 	}
@@ -222,7 +226,7 @@ func (f *watchStream) writeChange(line []byte, ch changeLine) []byte {
 	case ch.large == nil && f.err == nil:
 		_, f.err = f.c.Write(line)
 	case ch.large != nil && f.err == nil:
-		f.err = f.c.send(encoded{head: line[:head], body: ch.large, tail: line[head:]})
+		f.err = f.c.send(encoded{head: line[:head], body: ch.large, origin: ch.origin, tail: line[head:]})
 	case ch.large != nil:
 		f.c.responses.release(ch.large)
 	}

@@ -26,9 +26,10 @@ var (
 
 // encoded is a response, or a line of a watch, that is ready to be sent.
 type encoded struct {
-	head []byte
-	body *payload // may be nil
-	tail []byte
+	head   []byte
+	body   *payload // may be nil
+	origin *origin  // nil if the body cannot be made again
+	tail   []byte
 }
 
 // marshal encodes a value of this package. These types have no errors.
@@ -88,20 +89,21 @@ func (c *call) leaveResponseRoom() {
 	}
 }
 
-// bytesOf returns the response that consists of some bytes, which must not change.
-func (c *call) bytesOf(data []byte) encoded {
-	if len(data) < smallResponseBytes {
-		return encoded{head: data}
+// encodeJSON returns a response that has no origin.
+func (c *call) encodeJSON(response any) encoded {
+	c.w.Header().Set("Content-Type", "application/json")
+	text := append(marshal(response), '\n')
+	if len(text) < smallResponseBytes {
+		return encoded{head: text}
 	}
-	return encoded{body: c.responses.share(fingerprintOf(formBytes, kv.KV{Value: data}), func() []byte { return data })}
+	return encoded{body: c.responses.share(fingerprintOf(formBytes, kv.KV{Value: text}), func() []byte { return text })}
 }
 
 // respond sends the response of a route: an encoded, or any other value as JSON.
 func (c *call) respond(response any) {
 	e, ok := response.(encoded)
 	if !ok {
-		c.w.Header().Set("Content-Type", "application/json")
-		e = c.bytesOf(append(marshal(response), '\n'))
+		e = c.encodeJSON(response)
 	}
 	c.leaveResponseRoom()
 	if e.body == nil {
@@ -114,12 +116,12 @@ func (c *call) respond(response any) {
 
 // send writes an encoded with a body, and releases the body.
 func (c *call) send(e encoded) (err error) {
-	defer c.responses.release(e.body)
+	defer func() { c.responses.release(e.body) }()
 	if len(e.head) > 0 {
 		_, err = c.Write(e.head)
 	}
 	if err == nil {
-		err = c.sendPayload(e.body)
+		err = c.sendBody(&e)
 	}
 	if err == nil && len(e.tail) > 0 {
 		_, err = c.Write(e.tail)
@@ -131,13 +133,19 @@ func (c *call) send(e encoded) (err error) {
 	return err
 }
 
-// sendPayload writes copies of the chunks. A blocked write of a sub-slice would keep the whole payload in memory.
-func (c *call) sendPayload(p *payload) error {
+// sendBody writes copies of the chunks. A blocked write of a sub-slice would keep the whole payload in memory. It may replace e.body.
+func (c *call) sendBody(e *encoded) error {
 	chunk, protect := make([]byte, writeBytes), stalledAfter
+	if e.origin == nil {
+		protect = lostAfter
+	}
 	for offset := 0; ; {
-		rest, ok := c.responses.rest(p, offset, protect)
+		rest, ok := c.responses.rest(e.body, offset, protect)
 		if !ok {
-			return errEvicted
+			if !c.reloadBody(e) {
+				return errEvicted
+			}
+			continue
 		}
 		n, begun := copy(chunk, rest), time.Now()
 		last := n == len(rest)
@@ -148,4 +156,18 @@ func (c *call) sendPayload(p *payload) error {
 		// A slow link accepts data in bursts. A reader that has returned from a pause may pause for longer.
 		protect = min(max(protect, 4*time.Since(begun)), stallTimeout)
 	}
+}
+
+// reloadBody reports whether it has replaced an evicted body.
+func (c *call) reloadBody(e *encoded) bool {
+	if e.origin == nil {
+		return false
+	}
+	again := e.origin.reload(c, e.body.key)
+	if again == nil {
+		return false
+	}
+	c.responses.release(e.body)
+	e.body = again
+	return true
 }

@@ -11,8 +11,10 @@ import (
 
 const (
 	responseRoomBytes = 64 << 20
-	// A reader that takes no chunk for stalledAfter loses its response, but only if other responses need the room.
+	// A reader that takes no chunk for stalledAfter loses its payload, but only if other responses need the room.
 	stalledAfter = time.Second
+	// A payload without an origin cannot be made again, so its reader may pause for longer.
+	lostAfter = 5 * time.Second
 	// A payload without readers stays for lingerTime. Otherwise each fast watcher would finish before the next one, and encode again.
 	lingerTime = 2 * time.Second
 )

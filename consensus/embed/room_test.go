@@ -196,9 +196,8 @@ func TestStalledReadersMakeWayAndASlowReaderDoesNot(t *testing.T) {
 		long := bytes.Repeat(largeValue, 4) // it takes longer than stallTimeout
 		must(node.KV().Put(soon(t), "long", long))
 		node.responses.shrink(room)
-		slow, evicted := s.open("GET /v1/kv/long", ""), s.open("GET /v1/kv?key=0", "")
+		slow := s.open("GET /v1/kv/long", "")
 		defer slow.Body.Close()
-		defer evicted.Body.Close()
 		done := make(chan int64, 1)
 		go func() { total, _ := readSlowly(slow.Body); done <- total }()
 		time.Sleep(time.Millisecond)
@@ -208,10 +207,42 @@ func TestStalledReadersMakeWayAndASlowReaderDoesNot(t *testing.T) {
 		synctest.Wait()
 		require.Greater(t, len(s.ok(fmt.Sprint("GET /v1/kv/", values-1), "")), len(largeValue))
 		require.Less(t, node.responses.used(), responseRoomBytes+(runtime.GOMAXPROCS(0)/2+2)*len(largeValue))
-		_, err := io.ReadAll(evicted.Body)
-		require.ErrorIs(t, err, io.ErrUnexpectedEOF, "a part must not pass for the whole response")
 		require.EqualValues(t, len(long), <-done)
 	})
+}
+
+func TestEvictedReaderGoesOnIfTheStoreStillHasTheContent(t *testing.T) {
+	for _, request := range []string{"GET /v1/kv/a", "GET /v1/kv?key=a", "GET /v1/watch?key=a&revision=1&timeout=1s"} {
+		for _, fate := range []struct{ overwritten, compacted bool }{{false, true}, {true, false}, {true, true}} {
+			synctest.Test(t, func(t *testing.T) {
+				s, node := singleSite(t, nil)
+				s.ok("PUT /v1/kv/a", string(largeValue))
+				want, _, _ := strings.Cut(s.ok(request, ""), `{"code"`) // a watch ends with an error
+				paused := s.open(request, "")
+				defer paused.Body.Close()
+				synctest.Wait()
+				other := strings.Repeat("y", len(largeValue))
+				if s.ok("PUT /v1/kv/b", other); fate.overwritten {
+					s.ok("PUT /v1/kv/a", other)
+				}
+				if fate.compacted {
+					s.ok("POST /v1/admin/compact", "")
+				}
+				node.responses.shrink(1)
+				s.ok("GET /v1/kv/b", "")
+
+				got, err := io.ReadAll(paused.Body)
+				if fate.overwritten && fate.compacted {
+					require.ErrorIs(t, err, io.ErrUnexpectedEOF, "a part must not pass for the whole response")
+				} else {
+					require.NoError(t, err)
+					require.True(t, bytes.HasPrefix(got, []byte(want)), request)
+				}
+				time.Sleep(2 * lingerTime)
+				require.Equal(t, responseRoomBytes-len(largeValue), node.responses.used())
+			})
+		}
+	}
 }
 
 func TestReaderMayPauseWhileNobodyNeedsItsRoom(t *testing.T) {
