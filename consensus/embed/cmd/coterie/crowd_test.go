@@ -9,6 +9,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
+	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
@@ -59,7 +61,7 @@ func openWatches(t *testing.T, n *node, count int) (bodies []io.Reader) {
 }
 
 // requireCalm writes another key while each second reader takes a value. The other readers stall.
-func requireCalm(t *testing.T, n *node, readers []io.Reader, begin func()) {
+func requireCalm(t *testing.T, n *node, readers []io.Reader, maxMiB int, begin func()) {
 	var all errgroup.Group
 	for i := 0; i < len(readers); i += 2 {
 		all.Go(func() error {
@@ -79,19 +81,65 @@ func requireCalm(t *testing.T, n *node, readers []io.Reader, begin func()) {
 	require.NoError(t, <-done)
 	memory := peakMiB(t, n.pid)
 	t.Logf("%d MiB of memory; the delivery took %v, and the slowest write %v", memory, time.Since(begun), slowest)
-	assert.Less(t, memory, 512)
+	assert.Less(t, memory, maxMiB)
 	assert.Less(t, slowest, time.Second)
+}
+
+// serveWithin starts a node without peers, but with a port, in a process that may open so many files.
+func serveWithin(t *testing.T, descriptors int) *node {
+	n := newNodes(t, "a")[0]
+	self, err := os.Executable()
+	require.NoError(t, err)
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", fmt.Sprint("ulimit -n ", descriptors, ` && exec "$@"`), "sh", self,
+		"serve", "-http", n.http, "-id", "a", "-dir", n.dir, "-peers", "a="+n.peer, "-found", "-raft-log-bytes", "1MiB")
+	cmd.Env, cmd.Stderr = append(os.Environ(), asCommand+"=1"), &n.log
+	_, err = cmd.StdinPipe()
+	require.NoError(t, err)
+	require.NoError(t, cmd.Start())
+	t.Cleanup(func() { _ = cmd.Wait() })
+	n.retry("put", "other", "x")
+	return n
+}
+
+func TestNodeKeepsDescriptorsForItsLog(t *testing.T) {
+	const descriptors = 128
+	n := serveWithin(t, descriptors)
+	rejected := 0
+	for range descriptors {
+		response, err := http.ReadResponse(send(t, n, "/v1/watch?key=config"), nil) //nolint:bodyclose // send closes the connection
+		require.NoError(t, err)
+		if response.StatusCode == http.StatusTooManyRequests {
+			rejected++
+		}
+	}
+	require.Positive(t, rejected)
+	for i := range descriptors { // silent connections, and Go clients that have begun their handshake
+		conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", n.peer)
+		require.NoError(t, err)
+		defer conn.Close()
+		_, _ = conn.Write(make([]byte, i%2)) // the node may have closed the connection
+	}
+	for range 8 { // the log needs new segments and a snapshot
+		n.call("put", "other", strings.Repeat("x", 500_000)).ok(t)
+	}
+	probe, err := http.ReadResponse(send(t, n, "/readyz"), nil)
+	require.NoError(t, err)
+	defer probe.Body.Close()
+	require.Equal(t, http.StatusOK, probe.StatusCode)
+	await(t, func() (bool, any) { return strings.Contains(n.log.String(), "raise the hard limit"), &n.log })
+	require.NotContains(t, n.log.String(), "too many open files")
 }
 
 func TestSizingOfWatchers(t *testing.T) {
 	needTool(t, "sizing")
 	n := crowdedNode(t)
-	requireCalm(t, n, openWatches(t, n, crowdSize), func() { n.call("put", "config", strings.Repeat("x", crowdValueBytes)).ok(t) })
+	requireCalm(t, n, openWatches(t, n, crowdSize), 512, func() { n.call("put", "config", strings.Repeat("x", crowdValueBytes)).ok(t) })
 }
 
 func TestSizingOfListings(t *testing.T) {
 	needTool(t, "sizing")
-	for _, values := range []int{1, 100} { // 100 values do not fit the room for responses
+	// 100 values do not fit the room for responses. Their limit is the rule for sizing.
+	for values, maxMiB := range map[int]int{1: 512, 100: 3*(100+64+64) + 256} {
 		t.Run(fmt.Sprint("values=", values), func(t *testing.T) {
 			n := crowdedNode(t)
 			for i := range values {
@@ -101,7 +149,7 @@ func TestSizingOfListings(t *testing.T) {
 			for i := range crowdSize {
 				readers = append(readers, send(t, n, fmt.Sprint("/v1/kv?timeout=1m&key=config/", i%values)))
 			}
-			requireCalm(t, n, readers, func() {})
+			requireCalm(t, n, readers, maxMiB, func() {})
 		})
 	}
 }
