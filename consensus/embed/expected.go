@@ -8,7 +8,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/mq"
 )
 
-// The response to a write exists only when the write has happened, and then a 429 would be false. So a transaction and a take wait
+// The response to a write exists only when the write has happened, and then a 429 would be false. Transactions and takes therefore wait
 // for room before they are proposed. They estimate their response from the state of this node. A wrong estimate overfills the room
 // for a while, and fails no request.
 

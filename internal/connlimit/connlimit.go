@@ -1,10 +1,10 @@
 // Package connlimit bounds the connections of clients, so that a node keeps file descriptors for its log and its peers.
 //
 // A [Budget] divides the descriptors of a process. These are the parts, and their sizes under a limit of 1,024:
-//   - an eighth for files and peers, at least 32 and at most 1,024: 128
-//   - a sixteenth for connections whose kind is not known yet, at most 256: 64
-//   - a sixteenth for spare HTTP connections, which serve one request each, at most 256: 64
-//   - the rest for the clients of all listeners together: 768
+//   - An eighth for files and peers, at least 32 and at most 1,024: 128.
+//   - A sixteenth for connections whose kind is not known yet, at most 256: 64.
+//   - A sixteenth for spare HTTP connections, which serve one request each, at most 256: 64.
+//   - The rest for the clients of all listeners together: 768.
 package connlimit
 
 import (
