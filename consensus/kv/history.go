@@ -17,6 +17,8 @@ type history struct {
 	deleted   uint64     // the newest revision that has deleted a key
 	indexed   uint64     // the next segment begins after this revision
 	unindexed int        // the weight of the revisions after indexed
+
+	digests map[spanAt]digest // a cache for Store.digestFor; it ends with its history, and is not in a snapshot
 }
 
 func newHistory(oldest uint64) history { return history{oldest: oldest, indexed: oldest} }

@@ -36,7 +36,33 @@ func (s *Store) withholdLarge(b *batch, q *query) {
 		b.next = position{revision: first}
 	}
 	b.events, b.withheld = nil, true
-	b.digest = s.digestBefore(q.span, b.next)
+	b.digest = s.digestFor(q, b.next)
+}
+
+// spanAt names the keys of a span before a revision.
+type spanAt struct {
+	span     Span
+	revision uint64
+}
+
+const maxCachedDigests = 256
+
+// digestFor is digestBefore, with a cache for brief queries. The digest of a past revision may undo thousands of events, and a
+// watch with small batches would ask for it several times in each batch.
+func (s *Store) digestFor(q *query, at position) digest {
+	if !q.brief || at.revision <= s.oldest() || at.revision > s.revision {
+		return s.digestBefore(q.span, at)
+	}
+	h, key := &s.history, spanAt{q.span, at.revision}
+	if d, ok := h.digests[key]; ok {
+		return d
+	}
+	if h.digests == nil || len(h.digests) >= maxCachedDigests {
+		h.digests = map[spanAt]digest{}
+	}
+	d := s.digestBefore(q.span, at)
+	h.digests[key] = d
+	return d
 }
 
 // borrowRange is Client.Range after a withheld response. The store has only advanced since then, so the read stays linearizable.

@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -95,5 +96,28 @@ func TestWatchReportsACompactionDuringItsWaitForAdmission(t *testing.T) {
 	ctx := callopt.Lend(t.Context(), &callopt.Loan{Store: l.store, Admit: func() error { return client.Compact(t.Context(), 20) }})
 	for _, err := range client.Watch(ctx, Span{}, 1) {
 		require.ErrorIs(t, err, ErrCompacted)
+	}
+}
+
+func TestWatchWithALoanNoticesAReplacedStore(t *testing.T) {
+	l, client := newLender(t)
+	other, otherClient := newLender(t)
+	for _, c := range []*Client{otherClient, client, otherClient, client} { // revisions 21 and 22 differ
+		_, err := c.Put(t.Context(), "k", fmt.Appendf(make([]byte, callopt.SmallResponseBytes), "%p", c))
+		require.NoError(t, err)
+	}
+	var snapshot bytes.Buffer
+	write, err := other.store.Snapshot()
+	require.NoError(t, err)
+	require.NoError(t, write(&snapshot))
+
+	ctx := callopt.Lend(t.Context(), &callopt.Loan{Store: l.store, Admit: func() error { return nil }})
+	for e, err := range client.Watch(ctx, Span{}, 21) {
+		if e.Revision() != 21 {
+			require.ErrorIs(t, err, ErrReplaced)
+			return
+		}
+		require.NotEmpty(t, l.store.history.digests)
+		require.NoError(t, l.store.Restore(&snapshot))
 	}
 }

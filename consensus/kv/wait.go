@@ -75,7 +75,7 @@ type batch struct {
 // nextBatch reports whether the batch is worth the end of a wait. The events share the memory of the store.
 func (s *Store) nextBatch(q *query) (b batch, final bool, err error) {
 	if q.kind == queryFollow {
-		own := s.digestBefore(q.span, q.from)
+		own := s.digestFor(q, q.from)
 		if own != 0 && q.digest != 0 && own != q.digest {
 			return batch{}, true, ErrReplaced
 		}
@@ -90,7 +90,7 @@ func (s *Store) nextBatch(q *query) (b batch, final bool, err error) {
 		return batch{}, true, err
 	}
 	if q.kind == queryFollow {
-		b.digest = s.digestBefore(q.span, b.next)
+		b.digest = s.digestFor(q, b.next)
 	}
 	return b, final || len(b.events) > 0, nil
 }
