@@ -146,7 +146,7 @@ func (n *Node) open() (err error) {
 	if n.lostLog = n.checkLostLog(rc); n.lostLog != nil && len(cfg.Peers) == 1 && cfg.Found {
 		return n.lostLog
 	}
-	var whole consensus.Waiter = newRouter(n.raft, n.machine)
+	var whole consensus.Waiter = newRouter(n.raft, n.machine, n.responses)
 	if cfg.Guard != nil {
 		whole, err = newGate(whole, cfg.Guard, n.machine), metrics.Add(&n.metrics, "access", nil, cfg.Guard.Metrics)
 	}

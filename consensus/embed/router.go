@@ -5,30 +5,36 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/raft"
 )
 
 // router is the replica of the whole machine. It lets each waiting query wait at the store of its part.
 type router struct {
 	*raft.Node
-	waiters [kindCustom + 1]consensus.Waiter
+	waiters   [kindCustom + 1]consensus.Replica
+	responses *responseRoom
 }
 
-func newRouter(node *raft.Node, m *machine) *router {
-	r := &router{Node: node}
+func newRouter(node *raft.Node, m *machine, responses *responseRoom) *router {
+	r := &router{Node: node, responses: responses}
 	for kind, p := range m.parts {
 		if store, ok := p.StateMachine.(consensus.Waitable); ok {
 			r.waiters[kind] = consensus.Watchable(queries{node, byte(kind)}, store)
 		}
 	}
+	r.waiters[kindKeys] = kv.Watchable(queries{node, kindKeys}, m.keys) // it also obeys a callopt.Loan
 	return r
 }
 
 func (r *router) Read(ctx context.Context, query []byte) ([]byte, error) {
-	if len(query) > 0 && query[0] <= kindCustom && r.waiters[query[0]] != nil {
-		return r.waiters[query[0]].Read(ctx, query[1:])
+	switch {
+	case len(query) == 0 || query[0] > kindCustom || r.waiters[query[0]] == nil:
+		return r.Node.Read(ctx, query)
+	case query[0] == kindKeys && ctx.Value(remoteKey{}) != nil:
+		return r.responses.readForRemote(ctx, r.waiters[kindKeys], query[1:])
 	}
-	return r.Node.Read(ctx, query)
+	return r.waiters[query[0]].Read(ctx, query[1:])
 }
 
 func (r *router) Wait(ctx context.Context, query []byte, _ time.Duration) ([]byte, error) {

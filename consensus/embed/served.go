@@ -26,6 +26,7 @@ func (s served) ProposeAs(ctx context.Context, tag consensus.Tag, command []byte
 }
 
 func (s served) Read(ctx context.Context, query []byte) ([]byte, error) {
+	ctx = context.WithValue(ctx, remoteKey{}, true)
 	return explain(query, func() ([]byte, error) { return s.Replica.Read(ctx, query) })
 }
 

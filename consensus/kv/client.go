@@ -81,7 +81,7 @@ func (c *Client) Get(ctx context.Context, key string) (KV, error) {
 // Range reads keys, and tells the revision that they are of, which is the newest if g.Revision is 0. A response has about
 // a megabyte at most: if it has More, go on after its last key, at the same revision; or use All.
 func (c *Client) Range(ctx context.Context, g Get) (res Result, revision uint64, err error) {
-	loan := callopt.LoanOf(ctx)
+	ctx, loan := callopt.TakeLoan(ctx)
 	q := query{kind: queryGet, brief: loan != nil, get: g}
 	r, revision, err := c.ask(ctx, &q)
 	if err != nil {

@@ -1,6 +1,11 @@
 package kv
 
 import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/callopt"
 )
 
@@ -8,7 +13,7 @@ import (
 // then waits for its admission, and reads the store itself. Items never change, so that read copies no value.
 
 // briefFlag is added to the kind of a brief queryGet or queryFollow. The response then ends with a byte that says whether the keys
-// or events were withheld. Only a client in the store's process sets the flag, so no earlier release meets it.
+// or events were withheld. Only the store's own process sets the flag, so no earlier release meets it.
 const briefFlag = 0x80
 
 // readBriefly is past.read for a brief query. It stops at the first key beyond a small response.
@@ -94,4 +99,51 @@ func (w *watcher) borrow() ([]Event, error) {
 		return b.events, nil
 	}
 	return nil, nil
+}
+
+// lending applies a Loan to the queries of a remote client, which knows no brief queries.
+type lending struct {
+	consensus.Waiter
+	store *Store
+}
+
+func (l lending) Wait(ctx context.Context, b []byte, _ time.Duration) ([]byte, error) {
+	return l.Read(ctx, b)
+}
+
+func (l lending) Read(ctx context.Context, b []byte) ([]byte, error) {
+	ctx, loan := callopt.TakeLoan(ctx)
+	if loan == nil {
+		return l.Waiter.Read(ctx, b)
+	}
+	q, err := readQuery(b)
+	if err != nil || (q.kind != queryGet && q.kind != queryFollow) {
+		return l.Waiter.Read(ctx, b)
+	}
+	q.brief = true
+	response, err := l.Waiter.Read(ctx, q.encode())
+	if err != nil {
+		return nil, err
+	}
+	r, _, fault := readReply(response)
+	if fault != nil {
+		return response, nil //nolint:nilerr // the client reads the fault
+	}
+	last := len(response) - 1
+	if withheld := response[last] != 0; !withheld {
+		return response[:last], nil
+	}
+	if q.kind == queryFollow { // the watch keeps the progress of its wait; see withholdLarge
+		before, err := readBatch(&r, &q)
+		if err != nil {
+			return nil, err
+		}
+		q.from = before.next
+		q.digest = cmp.Or(before.digest, q.digest)
+	}
+	if err := loan.Admit(); err != nil {
+		return nil, err
+	}
+	q.brief = false
+	return l.store.Query(q.encode()) // see borrowRange for the linearizability
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/callopt"
 )
 
@@ -72,21 +73,23 @@ func TestRangeWithALoanHasTheSameResult(t *testing.T) {
 	require.ErrorIs(t, err, full)
 }
 
+// upToLast watches a lender's store from its first to its last event.
+func upToLast(ctx context.Context, t *testing.T, client *Client, span Span) (events []Event) {
+	for e, err := range client.Watch(ctx, span, 1) {
+		require.NoError(t, err)
+		if events = append(events, e); e.KV.Key == "199" {
+			break
+		}
+	}
+	return events
+}
+
 func TestWatchWithALoanHasTheSameEvents(t *testing.T) {
 	l, client := newLender(t)
-	upToLast := func(ctx context.Context, span Span) (events []Event) {
-		for e, err := range client.Watch(ctx, span, 1) {
-			require.NoError(t, err)
-			if events = append(events, e); e.KV.Key == "199" {
-				break
-			}
-		}
-		return events
-	}
 	for _, span := range []Span{{}, {From: "055"}, {From: "195"}} {
-		want := upToLast(t.Context(), span)
+		want := upToLast(t.Context(), t, client, span)
 		l.longest = 0
-		require.Equal(t, want, upToLast(callopt.Lend(t.Context(), &callopt.Loan{Store: l.store, Admit: func() error { return nil }}), span))
+		require.Equal(t, want, upToLast(callopt.Lend(t.Context(), &callopt.Loan{Store: l.store, Admit: func() error { return nil }}), t, client, span))
 		require.Less(t, l.longest, callopt.SmallResponseBytes)
 	}
 }
@@ -120,4 +123,64 @@ func TestWatchWithALoanNoticesAReplacedStore(t *testing.T) {
 		require.NotEmpty(t, l.store.history.digests)
 		require.NoError(t, l.store.Restore(&snapshot))
 	}
+}
+
+// remoteOf returns a client that knows no Loan, as the client of a server does. The replica has the Loan.
+func remoteOf(t *testing.T, l *lender, admit func() error) *Client {
+	client, err := NewClient(ClientConfig{Replica: lendingServer{Watchable(sessionless{lender: l}, l.store), admit}})
+	require.NoError(t, err)
+	return client
+}
+
+type sessionless struct {
+	consensus.Replica
+	lender *lender
+}
+
+func (s sessionless) Read(ctx context.Context, query []byte) ([]byte, error) {
+	return s.lender.Read(ctx, query)
+}
+
+type lendingServer struct {
+	coterie.Replica
+	admit func() error
+}
+
+func (s lendingServer) Read(ctx context.Context, query []byte) ([]byte, error) {
+	return s.Replica.Read(callopt.Lend(ctx, &callopt.Loan{Admit: s.admit}), query)
+}
+
+func TestRemoteClientGetsItsUsualResponsesAfterTheAdmission(t *testing.T) {
+	l, local := newLender(t)
+	admitted := false
+	remote := remoteOf(t, l, func() error { admitted = true; return nil })
+	for get, large := range map[Get]bool{{}: true, {Revision: 3}: true, {Limit: 6}: false, {KeysOnly: true}: false, {Revision: 99}: false} {
+		want, wantRevision, wantErr := local.Range(t.Context(), get)
+		admitted, l.longest = false, 0
+		got, revision, err := remote.Range(t.Context(), get)
+		require.Equal(t, []any{want, wantRevision, wantErr, large}, []any{got, revision, err, admitted}, "%+v", get)
+		require.Less(t, l.longest, callopt.SmallResponseBytes, "the store has copied the values before the admission")
+	}
+	for span, large := range map[Span]bool{{}: true, {From: "055"}: true, {From: "199"}: false} {
+		admitted = false
+		require.Equal(t, upToLast(t.Context(), t, local, span), upToLast(t.Context(), t, remote, span))
+		require.Equal(t, large, admitted, span)
+	}
+	full := errors.New("no room")
+	_, _, err := remoteOf(t, l, func() error { return full }).Range(t.Context(), Get{})
+	require.ErrorIs(t, err, full)
+}
+
+func TestLoanDoesNotReachAReadOfAnotherStoreInTheReplica(t *testing.T) {
+	l, _ := newLender(t)
+	_, other := newLender(t)
+	_, err := other.Put(t.Context(), "only there", make([]byte, callopt.SmallResponseBytes))
+	require.NoError(t, err)
+	guarded, err := NewClient(ClientConfig{Replica: Guard(sessionless{lender: l}, func(ctx context.Context, _, _ []Span) error {
+		_, err := other.Get(ctx, "only there")
+		return err
+	})})
+	require.NoError(t, err)
+	_, err = guarded.Get(callopt.Lend(t.Context(), &callopt.Loan{Store: l.store, Admit: func() error { return nil }}), "000")
+	require.NoError(t, err)
 }

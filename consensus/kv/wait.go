@@ -192,5 +192,5 @@ func Watchable(replica consensus.Replica, store *Store) consensus.Replica {
 	if g, ok := replica.(*guard); ok { // else watches would pass it by
 		return Guard(Watchable(g.replica, store), g.check)
 	}
-	return consensus.Watchable(replica, store)
+	return lending{consensus.Watchable(replica, store), store}
 }

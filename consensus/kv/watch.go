@@ -92,7 +92,7 @@ func (w *watcher) run(ctx context.Context, yield func(Event, error) bool) {
 		return
 	}
 	w.wait = w.client.longestWait()
-	w.loan = callopt.LoanOf(ctx)
+	ctx, w.loan = callopt.TakeLoan(ctx)
 	w.brief = w.loan != nil
 	progress, reports := ctx.Value(callopt.ProgressKey{}).(callopt.Progress)
 	if reports {

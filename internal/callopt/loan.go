@@ -9,8 +9,10 @@ const SmallResponseBytes = 32 << 10
 // passes the replica, which checks the caller's rights and makes the read linearizable.
 //
 // A watch with a Loan gets its events in batches. A batch ends with the event that fills SmallResponseBytes.
+//
+// A kv.Watchable obeys a Loan on behalf of a remote client. That client gets its usual response, which is encoded after Admit.
 type Loan struct {
-	Store any // the *kv.Store of the client's replica
+	Store any // the *kv.Store of the client's replica; only a kv.Client needs it
 	// Admit is called before each large response is read. It may block. Its error ends the call.
 	Admit func() error
 }
@@ -22,8 +24,21 @@ func Lend(ctx context.Context, loan *Loan) context.Context {
 	return context.WithValue(ctx, loanKey{}, loan)
 }
 
-// LoanOf returns the Loan of [Lend], or nil.
-func LoanOf(ctx context.Context) *Loan {
+// TakeLoan returns the Loan of [Lend] or nil, and a context without it. A user's guard gets that context, and may read another store.
+func TakeLoan(ctx context.Context) (context.Context, *Loan) {
 	loan, _ := ctx.Value(loanKey{}).(*Loan)
-	return loan
+	if loan != nil {
+		ctx = Lend(ctx, nil)
+	}
+	return ctx, loan
 }
+
+// Responder is the call of an rpc handler.
+type Responder interface {
+	// AfterSent marks the response as large. The connection keeps no buffer for it, and calls f when it has written the response,
+	// or has ended. A response that takes another way never causes the call. Only the handler's goroutine may call AfterSent.
+	AfterSent(f func())
+}
+
+// ResponderKey is the context key of a Responder.
+type ResponderKey struct{}

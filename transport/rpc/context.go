@@ -18,6 +18,7 @@ type callContext struct {
 	trace    Trace
 	token    string
 	server   *Server
+	sent     func() // see AfterSent
 
 	verified    bool        // a certificate proves the peer
 	interrupted atomic.Bool // Shutdown has ended the context during a wait
@@ -73,13 +74,16 @@ func Waiting(ctx context.Context) (resume func()) {
 	}
 }
 
+// AfterSent implements callopt.Responder.
+func (c *callContext) AfterSent(f func()) { c.sent = f }
+
 func (c *callContext) Deadline() (time.Time, bool) { return c.deadline, !c.deadline.IsZero() }
 
 func (c *callContext) Value(key any) any {
 	switch key.(type) {
 	case traceKey:
 		return &c.trace
-	case callKey:
+	case callKey, callopt.ResponderKey:
 		return c
 	}
 	return nil

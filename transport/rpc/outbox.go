@@ -248,6 +248,24 @@ func (o *outbox) awaitEmpty() {
 	}
 }
 
+// afterWrite calls f when everything is written or nothing more will be. It first releases the buffers, because a thousand
+// connections would otherwise keep a large one each.
+func (o *outbox) afterWrite(f func()) {
+	o.mu.Lock()
+	open := o.err == nil
+	if open { // close and its wait for wg come later
+		o.wg.Go(func() {
+			o.awaitEmpty()
+			o.trim()
+			f()
+		})
+	}
+	o.mu.Unlock()
+	if !open {
+		f()
+	}
+}
+
 // pulse detects a dead connection without deadlines, because setting a deadline costs as much as a small write. A
 // ticker asks a few times within each timeout.
 type pulse struct {

@@ -425,6 +425,10 @@ func (c *serverConn) answer(each *call, buf []byte, failure *Error, payload []by
 		head, payload = p.appendHead(nil), nil
 	}
 	_ = c.out.push(kindResponse, head, payload, 0, by) // if the connection is broken the client knows
+	if each.sent != nil {
+		c.out.afterWrite(each.sent)
+		return buf
+	}
 	if cap(payload) > cap(buf) && failure == nil && each.stream == nil && each.tag.session == 0 {
 		return payload // the buffer has grown
 	}

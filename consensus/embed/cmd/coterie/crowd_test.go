@@ -19,6 +19,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/embed"
+	"github.com/coterie-go/coterie/consensus/kv"
 )
 
 const crowdSize, crowdValueBytes = 1000, 1_000_000
@@ -134,6 +138,30 @@ func TestSizingOfWatchers(t *testing.T) {
 	needTool(t, "sizing")
 	n := crowdedNode(t)
 	requireCalm(t, n, openWatches(t, n, crowdSize), 512, func() { n.call("put", "config", strings.Repeat("x", crowdValueBytes)).ok(t) })
+}
+
+func TestSizingOfGoClients(t *testing.T) {
+	needTool(t, "sizing")
+	n := newNodes(t, "a")[0]
+	n.process = true
+	n.serve("-id", "a", "-dir", n.dir, "-peers", "a="+n.peer, "-found")
+	n.retry("put", "other", "x")
+	var readers []io.Reader
+	for range crowdSize {
+		client, err := embed.Dial(t.Context(), embed.ClientConfig{Peers: map[coterie.NodeID]string{"a": n.peer}})
+		require.NoError(t, err)
+		defer client.Close()
+		values, w := io.Pipe()
+		readers = append(readers, values, nil) // a Go client reads its connection whatever its caller does, so none stalls
+		go func() {
+			for e, err := range client.KV().Watch(t.Context(), kv.Key("config"), 1) {
+				_, _ = w.Write(e.KV.Value)
+				w.CloseWithError(err)
+				return
+			}
+		}()
+	}
+	requireCalm(t, n, readers, 512, func() { n.call("put", "config", strings.Repeat("x", crowdValueBytes)).ok(t) })
 }
 
 func TestSizingOfListings(t *testing.T) {
