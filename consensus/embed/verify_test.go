@@ -2,6 +2,7 @@ package embed
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -107,4 +108,38 @@ func TestNodesWithoutTheirLogsRejoinButDoNotBootstrap(t *testing.T) {
 			require.ErrorIs(t, n.Ready(t.Context()), consensus.ErrLogMissing)
 		}
 	})
+}
+
+// The test follows "the oldest segment is missing" in docs/operations.md.
+func TestInspectTellsWhetherASingleNodeNeedsItsMissingSegment(t *testing.T) {
+	for _, covered := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			dir, stopped := t.TempDir(), t.TempDir()
+			n := must(Start(Config{Dir: dir}))
+			defer n.Shutdown(context.Background())
+			const keys = 8
+			for i := range keys {
+				must(n.KV().Put(soon(t), fmt.Sprint(i), make([]byte, 300_000)))
+				if covered && i == keys-2 {
+					require.NoError(t, n.shortenLog(soon(t)))
+				}
+			}
+			synctest.Wait()
+			require.NoError(t, os.CopyFS(stopped, os.DirFS(dir))) // as after a kill, because Shutdown takes a snapshot
+			require.NoError(t, os.Remove(filepath.Join(stopped, "log", "0000000000000001.wal")))
+			_, err := Start(Config{Dir: stopped})
+			require.ErrorContains(t, err, "the oldest segment is missing")
+
+			require.NoError(t, os.Remove(filepath.Join(stopped, "log", "0000000000000000.wal.tmp")))
+			require.Equal(t, covered, len(must(raft.Inspect(stopped)).Damage) == 0)
+			restarted, err := Start(Config{Dir: stopped})
+			if !covered {
+				require.ErrorContains(t, err, "restore a backup")
+				return
+			}
+			require.NoError(t, err)
+			defer restarted.Shutdown(context.Background())
+			require.Equal(t, keys, must(restarted.KV().Status(soon(t))).Keys)
+		})
+	}
 }

@@ -86,7 +86,8 @@ func (s *server) assemble(st *state, outer outerLayer, seed uint64, durable bool
 func (s *server) restore(promised time.Duration) {
 	// If the node went on, its state would lack the writes in the gap.
 	if s.state.log.start > s.state.base.index {
-		panic("raft: the journal lacks the entries between the snapshot and the log")
+		panic("raft: the journal lacks the entries between the snapshot and the log; its oldest file may be gone; " +
+			"put that file back, replace this node, or restore a backup")
 	}
 	s.timer.keepPreviousPromise(promised)
 	s.state.resumeAtBase()

@@ -63,7 +63,9 @@ func (a *Applier) readUse(names []string) (others []string) {
 			others = append(others, name)
 		}
 	}
-	if a.cfg.Alone && a.cfg.Machine.Kind == "" && !slices.Contains(a.found, usedFile) {
+	m := a.cfg.Machine
+	leavesProof := m.Kind != "" || m.Durable != nil
+	if a.cfg.Alone && !leavesProof && !slices.Contains(a.found, usedFile) {
 		a.labels = append(a.labels, label{name: usedFile})
 	}
 	return others
