@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/connlimit"
 	"github.com/coterie-go/coterie/transport/metrics"
 )
 
@@ -154,6 +155,9 @@ func (n *Node) warnings(m Metrics) (list []string) {
 	}
 	if damage := n.damage.Load(); damage != nil {
 		list = append(list, *damage)
+	}
+	if connlimit.Process().Crowded() {
+		list = append(list, "clients have reached the limit of connections; raise the hard limit of open files, or spread the clients over the nodes")
 	}
 	if m.DiskFreeBytes >= 0 && m.DiskFreeBytes < m.DiskNeededBytes {
 		list = append(list, fmt.Sprintf("the disk has %d MiB free, and the directory can grow by %d MiB; enlarge the disk, or compact",

@@ -97,7 +97,7 @@ func (p *port) route(conn net.Conn) {
 	}
 }
 
-// giveClient closes a connection beyond the budget. The client then tries another node.
+// giveClient closes a connection beyond the budget. The client tries again, until its call ends.
 func (p *port) giveClient(conn net.Conn) {
 	if counted, ok := p.budget.Admit(conn, p.log); ok {
 		p.clients.give(counted)

@@ -4,7 +4,7 @@
 //   - An eighth for files and peers, at least 32 and at most 1,024: 128.
 //   - A sixteenth for connections whose kind is not known yet, at most 256: 64.
 //   - A sixteenth for spare HTTP connections, which serve one request each, at most 256: 64.
-//   - The rest for the clients of all listeners together: 768.
+//   - The rest for the clients of all listeners together: 768. HTTP leaves an eighth of it, at most 1,024, to Go clients: 96.
 package connlimit
 
 import (
@@ -13,6 +13,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie/internal/notice"
@@ -28,7 +29,8 @@ var Process = sync.OnceValue(func() *Budget { return New(descriptorLimit()) })
 type Budget struct {
 	descriptors, maxClients, margin int
 
-	notices notice.Limiter
+	notices  notice.Limiter
+	rejected atomic.Pointer[time.Time] // the last time at which a client found no place
 
 	mu      sync.Mutex
 	clients int
@@ -47,13 +49,21 @@ func (b *Budget) MaxUnknown() int { return b.margin }
 // Admit counts the connection of a client, until the result is closed. At the bound it closes the longest idle HTTP connection
 // instead. If there is none, it reports false, and leaves the connection open. It logs a rare warning at the bound.
 func (b *Budget) Admit(raw net.Conn, log *slog.Logger) (_ net.Conn, ok bool) {
-	for !b.take() {
+	return b.admit(raw, b.maxClients, log)
+}
+
+// maxForHTTP leaves places to Go clients. They need the leader, but an HTTP client can use any node, and has the spare connections.
+func (b *Budget) maxForHTTP() int { return b.maxClients - min(b.maxClients/8, 1024) }
+
+func (b *Budget) admit(raw net.Conn, limit int, log *slog.Logger) (_ net.Conn, ok bool) {
+	for !b.take(limit) {
 		if b.notices.Due("full") {
 			log.Warn("coterie: clients have reached the limit of connections; idle connections are closed, and new watches and Go clients are rejected; "+
-				"raise the hard limit of open files (ulimit -Hn, or LimitNOFILE of systemd)", "connections", b.maxClients, "descriptors", b.descriptors)
+				"raise the hard limit of open files (ulimit -Hn, or LimitNOFILE of systemd)", "connections", limit, "descriptors", b.descriptors)
 		}
 		idle := b.longestIdle()
 		if idle == nil {
+			b.rejected.Store(new(time.Now()))
 			return nil, false
 		}
 		_ = idle.Close()
@@ -61,10 +71,16 @@ func (b *Budget) Admit(raw net.Conn, log *slog.Logger) (_ net.Conn, ok bool) {
 	return &conn{Conn: raw, budget: b}, true
 }
 
-func (b *Budget) take() bool {
+// Crowded reports whether a client has found no place within the last ten minutes.
+func (b *Budget) Crowded() bool {
+	last := b.rejected.Load()
+	return last != nil && time.Since(*last) < notice.Every
+}
+
+func (b *Budget) take(limit int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.clients >= b.maxClients {
+	if b.clients >= limit {
 		return false
 	}
 	b.clients++

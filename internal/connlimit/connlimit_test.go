@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/testkit"
 )
 
@@ -121,5 +122,24 @@ func TestSilentSpareConnectionsEnd(t *testing.T) {
 		begun := time.Now()
 		s.expect(s.dial(), "/probe", 200, true)
 		require.Equal(t, spareTimeout, time.Since(begun))
+	})
+}
+
+func TestWatchersLeavePlacesToGoClients(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.budget.maxClients = 16
+		for range 14 {
+			s.expect(s.dial(), "/watch", 200, false)
+		}
+		require.False(t, s.budget.Crowded())
+		s.expect(s.dial(), "/watch", 429, true)
+		require.True(t, s.budget.Crowded())
+		for _, want := range []bool{true, true, false} {
+			_, ok := s.budget.Admit(nil, s.log.Logger())
+			require.Equal(t, want, ok)
+		}
+		time.Sleep(notice.Every)
+		require.False(t, s.budget.Crowded())
 	})
 }

@@ -90,7 +90,7 @@ func (l *listener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	for {
-		if counted, ok := l.budget.Admit(raw, l.log); ok {
+		if counted, ok := l.budget.admit(raw, l.budget.maxForHTTP(), l.log); ok {
 			return counted, nil
 		}
 		select {

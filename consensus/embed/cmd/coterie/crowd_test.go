@@ -130,6 +130,7 @@ func TestNodeKeepsDescriptorsForItsLog(t *testing.T) {
 	require.NoError(t, err)
 	defer probe.Body.Close()
 	require.Equal(t, http.StatusOK, probe.StatusCode)
+	require.Contains(t, n.call("health").out, "the limit of connections")
 	await(t, func() (bool, any) { return strings.Contains(n.log.String(), "raise the hard limit"), &n.log })
 	require.NotContains(t, n.log.String(), "too many open files")
 }
