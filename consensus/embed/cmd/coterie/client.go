@@ -131,7 +131,8 @@ func (f fault) err() error {
 // fetch makes a short request, and returns its whole response.
 func (c *client) fetch(r request) (response []byte, err error) {
 	wait, _ := time.ParseDuration(r.query.Get("wait"))
-	r.query.Set("timeout", c.timeout.String())
+	waited := c.pick(r.path != statusPath)
+	r.query.Set("timeout", (c.timeout - waited).String())
 	r.silence = c.timeout + wait + slack
 	r.whole = &response
 	_, err = c.do(r)

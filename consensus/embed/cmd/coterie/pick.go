@@ -22,33 +22,46 @@ const (
 // node, and would wait for its whole timeout at a node that is cut off.
 //
 // During an election no node is ready, and a node that is cut off looks like the others. So a request that needs a leader waits
-// here for the first ready node, up to -timeout.
-func (c *client) pick(needsLeader bool) {
+// here for the first ready node, up to three quarters of -timeout. If none comes, the result is the part of -timeout that is used up.
+func (c *client) pick(needsLeader bool) (used time.Duration) {
 	if c.picked || len(c.urls) == 1 {
-		return
+		return 0
 	}
 	c.picked = true
-	for end := time.Now().Add(c.timeout); ; {
+	if !needsLeader {
+		c.awaitReady(0)
+		return 0
+	}
+	if maxWait := c.timeout * 3 / 4; c.awaitReady(maxWait) {
+		return maxWait
+	}
+	return 0
+}
+
+// awaitReady reports whether the running nodes have said for the whole time that they are not ready.
+func (c *client) awaitReady(maxWait time.Duration) (timedOut bool) {
+	for end := time.Now().Add(maxWait); ; {
 		found, unready := c.findReady()
 		if found {
-			return
+			return false
 		}
 		if unready == "" {
 			break
 		}
-		if !needsLeader || time.Now().After(end) || backoff.Sleep(c.ctx, pickPause) != nil {
+		if !time.Now().Before(end) || backoff.Sleep(c.ctx, pickPause) != nil {
 			for c.urls[0] != unready {
 				c.nextNode()
 			}
-			return
+			return true
 		}
 	}
 	for range c.urls { // a slow cluster may need more than pickTime for the read of /readyz
 		if c.answers(c.ctx, c.urls[0], min(c.probeTime(), pickTime)) {
-			return
+			break
 		}
 		c.nextNode()
 	}
+	return false
 }
 
 // findReady puts the first ready node first. If there is none, it returns the first node that has said so, or "".

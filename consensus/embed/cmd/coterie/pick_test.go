@@ -15,6 +15,7 @@ import (
 type front struct {
 	url      string
 	requests atomic.Int64 // without the probes
+	timeout  atomic.Value // the parameter of the last request
 }
 
 const forever = 1 << 60
@@ -30,6 +31,7 @@ func newFront(t *testing.T, n *node, unreadyProbes int64) *front {
 		}
 		if r.URL.Path != "/readyz" && r.URL.Path != "/healthz" {
 			f.requests.Add(1)
+			f.timeout.Store(r.URL.Query().Get("timeout"))
 		}
 		n.proxy().ServeHTTP(w, r)
 	}))
@@ -64,6 +66,7 @@ func TestARequestIsSentAlthoughNoNodeIsReady(t *testing.T) {
 	require.EqualValues(t, 2, first.requests.Load())
 	call("", "put", "k", "v", "-timeout", "300ms", "-url", all) // on a busy machine the write may time out
 	require.Greater(t, first.requests.Load()+second.requests.Load(), int64(2))
+	require.Contains(t, []any{first.timeout.Load(), second.timeout.Load()}, "75ms", "the wait for a ready node is part of -timeout")
 }
 
 // The command tells the response of a node from the response of a proxy by its text.
