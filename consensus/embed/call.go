@@ -39,8 +39,9 @@ type call struct {
 	held  int64
 
 	responses *responseRoom
+	results   *responseRoom
 	hasTurn   bool // the call has one of responseRoom.turns
-	reserved  int  // the bytes of responses that wait for the result of this call
+	reserved  int  // the bytes that the call counts in results
 
 	diagnosed bool
 	problem   error // the result of Node.diagnose

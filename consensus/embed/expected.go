@@ -66,7 +66,7 @@ func (n *Node) peekWithRoom(c *call, peek mq.Peek) ([]mq.Held, error) {
 			return held, err
 		}
 	}
-	if err := c.reserveResponse(expected); err != nil {
+	if err := c.reserveResult(expected); err != nil {
 		return nil, err
 	}
 	return n.queues.Peek(c.ctx, peek)
@@ -95,6 +95,6 @@ func (n *Node) withRoomForTake(c *call, take mq.Take) context.Context {
 			return nil, err
 		}
 		info := n.inspectLocally(c.ctx, take.Queue)
-		return response, c.reserveResponse(expectedOfQueue(info, min(max(take.Max, 1), info.Waiting)))
+		return response, c.reserveResult(expectedOfQueue(info, min(max(take.Max, 1), info.Waiting)))
 	}))
 }

@@ -17,8 +17,7 @@ var fingerprintSeeds = [len(fingerprint{})]maphash.Seed{maphash.MakeSeed(), maph
 type encodingForm byte
 
 const (
-	formBytes encodingForm = iota // the value as it is
-	formEvent                     // one kvJSON
+	formEvent encodingForm = iota // one kvJSON
 	formList                      // a list of kvJSON
 )
 

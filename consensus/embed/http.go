@@ -124,7 +124,7 @@ func (n *Node) checkOrigin(r *http.Request) error {
 func (n *Node) serve(route route) http.HandlerFunc {
 	params := append(strings.Fields(route.params), "timeout")
 	return func(w http.ResponseWriter, r *http.Request) {
-		c, begun := &call{w: w, r: r, room: n.bodies, responses: n.responses}, time.Now()
+		c, begun := &call{w: w, r: r, room: n.bodies, responses: n.responses, results: n.results}, time.Now()
 		defer c.leaveResponseRoom()
 		if c.query, c.err = url.ParseQuery(r.URL.RawQuery); c.err != nil {
 			c.err = fmt.Errorf("%w: %w", errBadRequest, c.err)

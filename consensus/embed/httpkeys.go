@@ -109,51 +109,28 @@ func (c *call) key() string {
 }
 
 func (n *Node) getKey(c *call) (any, error) {
-	get := kv.Get{Span: kv.Key(c.key()), Revision: c.number("revision", 64)}
+	key, revision := c.key(), c.number("revision", 64)
 	if c.err != nil {
 		return nil, c.err
 	}
-	if c.r.Header["If-Match"] != nil || c.r.Header["If-None-Match"] != nil { // a 304 or a 412 is small, and must not wait for room
-		probe := get
-		probe.KeysOnly = true
-		if _, wanted, err := n.readKey(c, &probe); !wanted {
-			return nil, err
-		}
-	}
-	found, wanted, err := n.readKey(c, &get)
-	if !wanted {
-		return nil, err
-	}
-	c.w.Header().Set("Content-Type", "application/octet-stream")
-	if len(found.Value) < smallResponseBytes {
-		return encoded{head: found.Value}, nil
-	}
-	o := &origin{store: n.machine.keys, get: get, form: formBytes}
-	return encoded{body: o.share(c.responses, []kv.KV{found}), origin: o}, nil
-}
-
-// readKey reads one key under the conditions of the headers, and sets get.Revision to the revision that it has read.
-// It reports false with an error, and after it has answered by 304.
-func (n *Node) readKey(c *call, get *kv.Get) (found kv.KV, wanted bool, _ error) {
-	c.w.Header().Del("ETag")
-	res, revision, err := n.keys.Range(n.lend(c, c.admitLarge), *get)
-	get.Revision = revision
+	res, _, err := n.keys.Range(n.lend(c, admitAtOnce), kv.Get{Span: kv.Key(key), Revision: revision})
 	if err == nil && len(res.KVs) == 0 {
-		err = fmt.Errorf("%w: %q", kv.ErrNotFound, c.key())
+		err = fmt.Errorf("%w: %q", kv.ErrNotFound, key)
 	}
 	if err != nil {
-		return kv.KV{}, false, err
+		return nil, err
 	}
 	mod := strconv.FormatUint(res.KVs[0].Mod, 10)
 	c.w.Header().Set("ETag", `"`+mod+`"`)
 	if c.r.Header.Get("If-Match") != "" && !c.listsTag("If-Match", mod) {
-		return kv.KV{}, false, fmt.Errorf("%w: the key was last written at revision %s", ErrCondition, mod)
+		return nil, fmt.Errorf("%w: the key was last written at revision %s", ErrCondition, mod)
 	}
 	if c.listsTag("If-None-Match", mod) || c.listsTag("If-None-Match", "W/"+mod) {
 		c.w.WriteHeader(http.StatusNotModified)
-		return kv.KV{}, false, nil
+		return nil, nil
 	}
-	return res.KVs[0], true, nil
+	c.w.Header().Set("Content-Type", "application/octet-stream")
+	return encoded{head: res.KVs[0].Value}, nil
 }
 
 // listsTag reports whether a condition of RFC 9110, section 13.1, names an ETag or any value. The quotes may be missing.
@@ -214,13 +191,13 @@ func (n *Node) getRange(c *call) (any, error) {
 	if c.err != nil {
 		return nil, c.err
 	}
-	res, revision, err := n.keys.Range(n.lend(c, c.admitLarge), get)
+	res, revision, err := n.keys.Range(n.lend(c, c.admitListing), get)
 	switch {
 	case err != nil:
 		return nil, err
 	case c.hasTurn:
 		get.Revision = revision
-		return c.largeListing(res, &origin{store: n.machine.keys, get: get, form: formList}), nil
+		return n.largeListing(c, get, res), nil
 	}
 	response := toResult(res)
 	response.Revision = &revision
@@ -228,13 +205,14 @@ func (n *Node) getRange(c *call) (any, error) {
 }
 
 // largeListing encodes a resultJSON. Only the list is shared, because each write to any key changes the revision.
-func (c *call) largeListing(res kv.Result, o *origin) encoded {
+func (n *Node) largeListing(c *call, get kv.Get, res kv.Result) encoded {
 	c.w.Header().Set("Content-Type", "application/json")
-	rest := marshal(resultJSON{Next: nextKey(res), Revision: &o.get.Revision})
+	rest := marshal(resultJSON{Next: nextKey(res), Revision: &get.Revision})
+	key := fingerprintOf(formList, res.KVs...)
 	return encoded{
 		head:   fmt.Appendf(nil, `{"count":%d,"kvs":`, res.Count),
-		body:   o.share(c.responses, res.KVs),
-		origin: o,
+		body:   c.responses.shareList(key, res.KVs),
+		origin: c.responses.listOrigin(c.r.Context(), n.machine.keys, get, key),
 		tail:   fmt.Appendf(nil, ",%s\n", rest[len("{"):]),
 	}
 }
@@ -333,7 +311,7 @@ func (n *Node) transact(c *call) (any, error) {
 	c.require(len(gets) <= maxGets, "the transaction has %d gets, and the limit is %d; read a range", len(gets), maxGets)
 	txn := kv.Txn{If: c.compares(j.If), Then: convert(j.Then, c.op), Else: convert(j.Else, c.op)}
 	if len(gets) > 0 && c.err == nil {
-		c.err = c.reserveResponse(n.expectedOfTxn(txn))
+		c.err = c.reserveResult(n.expectedOfTxn(txn))
 	}
 	res, err := n.commitFor(c, txn, mq.Batch{
 		Publish: convert(j.Publish, messageJSON.message),

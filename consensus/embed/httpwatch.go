@@ -55,15 +55,14 @@ func (n *Node) watch(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &watchStream{c: c, store: n.machine.keys, cache: &n.events, from: from, at: position{revision: from.revision, cluster: from.cluster}}
+	f := &watchStream{c: c, cache: &n.events, from: from, at: position{revision: from.revision, cluster: from.cluster}}
 	if c.r.Method == http.MethodHead {
 		f.setHeaders()
 		return nil, nil
 	}
 	// On a node without a leader the watch ends, so that the caller goes to another node.
 	keys, _ := kv.NewClient(kv.ClientConfig{Replica: n.replica, LeaderTimeout: 5 * n.cfg.ElectionTimeout}) // the config is valid
-	ctx := n.lend(c, func() error { return c.takeTurn(c.ctx) })                                            // a watch ends at its timeout, and not before
-	ctx = context.WithValue(ctx, callopt.ProgressKey{}, callopt.Progress{Every: progressEvery, Report: f.endBatch})
+	ctx := context.WithValue(n.lend(c, admitAtOnce), callopt.ProgressKey{}, callopt.Progress{Every: progressEvery, Report: f.endBatch})
 	for e, err := range keys.Watch(ctx, span, from.revision) {
 		switch {
 		case err == nil:
@@ -107,10 +106,9 @@ func (n *Node) checkPosition(ctx context.Context, p position, resumed bool) (pos
 // watchStream writes the response to a watch, as lines of JSON or as server-sent events.
 type watchStream struct {
 	c        *call
-	store    *kv.Store
 	cache    *eventCache
 	from, at position
-	batch    []kv.Event // the events since the last endBatch
+	batch    []kv.Event // the events since the last endBatch; large values are the store's own memory
 	flushed  time.Time  // zero until the status has left
 	err      error      // the caller has left
 }
@@ -139,43 +137,28 @@ func (f *watchStream) begin() {
 	}
 }
 
-// changeLine is a line of the type put or delete.
-type changeLine struct {
-	kv      []byte   // the JSON of a small event
-	large   *payload // the JSON of a large event
-	origin  *origin  // nil for a small event
-	resume  position
-	deleted bool
-	more    bool
-}
-
-// encodeBatch takes the revision with which the watch goes on. It drops the events, whose values a stalled watcher would keep in memory.
-func (f *watchStream) encodeBatch(next uint64) []changeLine {
-	defer f.c.leaveResponseRoom()
-	changes := make([]changeLine, 0, len(f.batch))
+// writeBatch takes the revision with which the watch goes on. It reports whether it has written a change, and whether the revision
+// of the last change goes on.
+func (f *watchStream) writeBatch(next uint64) (written, more bool) {
+	var line []byte
 	for i, e := range f.batch {
+		f.batch[i] = kv.Event{} // a slow watcher must not keep the values that it has passed
 		f.moveTo(e.Revision())
 		f.at.events++
-		if f.at.revision == f.from.revision && f.at.events <= f.from.events {
+		if f.err != nil || (f.at.revision == f.from.revision && f.at.events <= f.from.events) {
 			continue
 		}
 		following := next
 		if i+1 < len(f.batch) {
 			following = f.batch[i+1].Revision()
 		}
-		line := changeLine{resume: f.at, deleted: e.Deleted(), more: following == e.Revision()}
-		if len(e.KV.Key)+len(e.KV.Value) < smallResponseBytes {
-			line.kv = f.cache.encode(e.KV)
-		} else { // only the last event of a batch can be large
-			key := strings.Clone(e.KV.Key) // it would keep the value in memory
-			line.origin = &origin{store: f.store, get: kv.Get{Span: kv.Key(key), Revision: e.Revision()}, form: formEvent}
-			line.large = line.origin.share(f.c.responses, []kv.KV{e.KV})
-		}
-		changes = append(changes, line)
+		written = true
+		more = following == e.Revision()
+		line = f.writeChange(line[:0], e, more)
 	}
 	f.batch = nil
 	f.moveTo(next)
-	return changes
+	return written, more
 }
 
 func (f *watchStream) moveTo(revision uint64) {
@@ -186,13 +169,9 @@ func (f *watchStream) moveTo(revision uint64) {
 
 // endBatch reports whether the watch goes on. Behind a wrapper that cannot flush it ends, because only the end delivers the lines.
 func (f *watchStream) endBatch(next uint64) bool {
-	changes := f.encodeBatch(next)
 	f.begin()
-	var line []byte
-	for _, ch := range changes {
-		line = f.writeChange(line[:0], ch)
-	}
-	switch quiet := len(changes) == 0; {
+	written, more := f.writeBatch(next)
+	switch quiet := !written; {
 	case quiet && time.Since(f.flushed) < progressEvery/2:
 		return f.err == nil
 	case quiet:
@@ -201,40 +180,49 @@ func (f *watchStream) endBatch(next uint64) bool {
 			resume.events = max(resume.events, f.from.events)
 		}
 		f.write(object{"type": "begin", "resume": resume.String()})
-	case changes[len(changes)-1].more: // the caller needs the whole revision, and the rest follows at once
+	case more: // the caller needs the whole revision, and the rest follows at once
 		return f.err == nil
 	}
 	return f.err == nil && f.flush() == nil
 }
 
 // writeChange writes the same bytes as write would for an object. It returns its buffer for the next line.
-func (f *watchStream) writeChange(line []byte, ch changeLine) []byte {
-	events, resume, kind := f.c.wantsEvents(), ch.resume.String(), "put"
-	if ch.deleted {
+func (f *watchStream) writeChange(line []byte, e kv.Event, more bool) []byte {
+	events, resume, kind := f.c.wantsEvents(), f.at.String(), "put"
+	if e.Deleted() {
 		kind = "delete"
 	}
 	if events {
 		line = append(line, "data: "...)
 	}
-	line = append(append(line, `{"kv":`...), ch.kv...)
+	line = append(line, `{"kv":`...)
+	small := len(e.KV.Key)+len(e.KV.Value) < smallResponseBytes
+	if small {
+		line = append(line, f.cache.encode(e.KV)...)
+	}
 	head := len(line)
-	line = fmt.Appendf(line, `,"more":%t,"resume":"%s","type":"%s"}`+"\n", ch.more, resume, kind)
+	line = fmt.Appendf(line, `,"more":%t,"resume":"%s","type":"%s"}`+"\n", more, resume, kind)
 	if events {
 		line = fmt.Appendf(line, "id: %s\n\n", resume)
 	}
-	switch {
-	case ch.large == nil && f.err == nil:
+	if small {
 		_, f.err = f.c.Write(line)
-	case ch.large != nil && f.err == nil:
-		f.err = f.c.send(encoded{head: line[:head], body: ch.large, origin: ch.origin, tail: line[head:]})
-	case ch.large != nil:
-		f.c.responses.release(ch.large)
+	} else {
+		f.err = f.sendLarge(line[:head], e.KV, line[head:])
 	}
 	return line
 }
 
+func (f *watchStream) sendLarge(head []byte, k kv.KV, tail []byte) error {
+	from := f.c.responses.eventOrigin(k)
+	body := f.c.load(from)
+	if body == nil {
+		return context.Canceled // the caller has left
+	}
+	return f.c.send(encoded{head: head, body: body, origin: from, tail: tail})
+}
+
 func (f *watchStream) fail(err error) {
-	f.c.leaveResponseRoom()
 	_, fault := describe(err)
 	f.write(object{"type": "error", "error": fault.Error, "code": fault.Code})
 }

@@ -62,7 +62,8 @@ type Node struct {
 	compared  atomic.Pointer[comparison]
 	waiting   atomic.Int64 // watches and long polls over HTTP
 	bodies    bodyRoom
-	responses *responseRoom
+	responses *responseRoom // listings, watch events, and the reads of Go clients
+	results   *responseRoom // transactions, takes and peeks
 	events    eventCache
 	reads     readCheck
 	traffic   traffic
@@ -78,7 +79,7 @@ type Node struct {
 // Start starts a node, or restarts one from its directory. It does not wait for other nodes: calls wait until there is a leader,
 // and [Node.Ready] says why there is none. Call Shutdown when you are done.
 func Start(cfg Config) (*Node, error) {
-	n := &Node{cfg: cfg.withDefaults(), bodies: newBodyRoom(), responses: newResponseRoom()}
+	n := &Node{cfg: cfg.withDefaults(), bodies: newBodyRoom(), responses: newResponseRoom(), results: newResponseRoom()}
 	n.cfg.Peers, n.stopped = maps.Clone(n.cfg.Peers), sync.OnceValue(n.shutdown)
 	n.running, n.stop = context.WithCancel(context.Background())
 	if cfg.Listener != nil {

@@ -9,51 +9,39 @@ import (
 	"github.com/coterie-go/coterie/internal/callopt"
 )
 
-// origin says how a payload is made from the keys. A reader on a slow link looks stalled between two bursts, and so its payload may
-// be evicted. The origin lets that reader go on.
-type origin struct {
-	store *kv.Store
-	get   kv.Get // it has a Revision
-	form  encodingForm
-}
+// origin makes a payload, and so lets its reader go on after an eviction. It calls admit first. It returns nil if admit fails, or
+// if the store no longer has the content.
+type origin func(admit func() error) *payload
 
-// share returns the payload of the keys that the get has returned.
-func (o *origin) share(room *responseRoom, kvs []kv.KV) *payload {
-	return room.share(o.fingerprint(kvs), func() []byte {
-		switch o.form {
-		case formBytes:
-			return kvs[0].Value
-		case formEvent:
-			return marshal(toKV(kvs[0]))
-		default:
-			return marshal(convert(kvs, toKV))
+// eventOrigin keeps the event, whose value is the store's own memory.
+func (r *responseRoom) eventOrigin(k kv.KV) origin {
+	return func(admit func() error) *payload {
+		if admit() != nil {
+			return nil
 		}
-	})
+		return r.share(fingerprintOf(formEvent, k), func() []byte { return marshal(toKV(k)) })
+	}
 }
 
-func (o *origin) fingerprint(kvs []kv.KV) fingerprint {
-	if o.form == formBytes {
-		return fingerprintOf(formBytes, kv.KV{Value: kvs[0].Value})
-	}
-	return fingerprintOf(o.form, kvs...)
+func (r *responseRoom) shareList(key fingerprint, kvs []kv.KV) *payload {
+	return r.share(key, func() []byte { return marshal(convert(kvs, toKV)) })
 }
 
-// reload waits for room, and makes an evicted payload again. It returns nil if the store no longer has the same content.
-func (o *origin) reload(c *call, evicted fingerprint) *payload {
-	defer c.leaveResponseRoom()
-	// The timeout of a request does not cover the sending of its response.
-	ctx := callopt.Lend(c.r.Context(), &callopt.Loan{Store: o.store, Admit: func() error { return c.takeTurn(c.r.Context()) }})
-	keys, _ := kv.NewClient(kv.ClientConfig{Replica: localReplica{store: o.store}}) // the config is valid
-	get := o.get
-	res, _, err := keys.Range(ctx, get)
-	if errors.Is(err, kv.ErrCompacted) { // the keys may be unchanged since then
-		get.Revision = 0
-		res, _, err = keys.Range(ctx, get)
+// listOrigin reads the store again, because a page of small keys takes as much memory as its JSON. The get has a Revision.
+func (r *responseRoom) listOrigin(ctx context.Context, store *kv.Store, get kv.Get, key fingerprint) origin {
+	return func(admit func() error) *payload {
+		ctx, get := callopt.Lend(ctx, &callopt.Loan{Store: store, Admit: admit}), get
+		keys, _ := kv.NewClient(kv.ClientConfig{Replica: localReplica{store: store}}) // the config is valid
+		res, _, err := keys.Range(ctx, get)
+		if errors.Is(err, kv.ErrCompacted) { // the keys may be unchanged since then
+			get.Revision = 0
+			res, _, err = keys.Range(ctx, get)
+		}
+		if err != nil || fingerprintOf(formList, res.KVs...) != key {
+			return nil
+		}
+		return r.shareList(key, res.KVs)
 	}
-	if err != nil || len(res.KVs) == 0 || o.fingerprint(res.KVs) != evicted {
-		return nil
-	}
-	return o.share(c.responses, res.KVs)
 }
 
 // localReplica answers the queries of a client from the state of this node, without a message to other nodes.

@@ -11,10 +11,11 @@ import (
 
 const (
 	responseRoomBytes = 64 << 20
-	// A reader that takes no chunk for stalledAfter loses its payload, but only if other responses need the room.
+	// A reader that has lost its payload gets it again only below this size. The rest of the room is for new responses.
+	reloadRoomBytes = responseRoomBytes * 3 / 4
+	// A payload may be evicted when so much time has passed since its newest reader came, but only if other responses need the room.
+	// Progress gives no more time, or else a few slow readers would block all others.
 	stalledAfter = time.Second
-	// A payload without an origin cannot be made again, so its reader may pause for longer.
-	lostAfter = 5 * time.Second
 	// A payload without readers stays for lingerTime. Otherwise each fast watcher would finish before the next one, and encode again.
 	lingerTime = 2 * time.Second
 )
@@ -26,7 +27,8 @@ const (
 //
 // The size of a payload is known only in step 2, so each turn may overfill the room by one payload.
 type responseRoom struct {
-	turns *semaphore.Weighted // half of the processors; the others remain for writes and small requests
+	turns   *semaphore.Weighted // half of the processors; the others remain for writes and small requests
+	reloads *semaphore.Weighted // one evicted reader at a time competes with the new responses
 
 	mu       sync.Mutex
 	bytes    int // the payloads and the reservations
@@ -40,13 +42,13 @@ type payload struct {
 	encode    sync.Once
 	data      []byte // nil until it is encoded, and after an eviction
 	readers   int
-	keepUntil time.Time   // the time from which all readers are stalled
+	keepUntil time.Time   // see stalledAfter
 	linger    *time.Timer // runs while there is no reader
 }
 
 func newResponseRoom() *responseRoom {
 	turns := max(runtime.GOMAXPROCS(0)/2, 1)
-	return &responseRoom{turns: semaphore.NewWeighted(int64(turns)), payloads: map[fingerprint]*payload{}}
+	return &responseRoom{turns: semaphore.NewWeighted(int64(turns)), reloads: semaphore.NewWeighted(1), payloads: map[fingerprint]*payload{}}
 }
 
 // enter is step 1. After a success the caller must release one of the turns.
@@ -56,8 +58,29 @@ func (r *responseRoom) enter(ctx context.Context) error {
 			return err
 		}
 	}
+	err := r.awaitRoom(ctx, responseRoomBytes)
+	if err != nil {
+		r.turns.Release(1)
+	}
+	return err
+}
+
+// awaitReload precedes step 1 of a reader whose payload was evicted. After a success the caller must call done after step 2.
+func (r *responseRoom) awaitReload(ctx context.Context) (done func(), _ error) {
+	if err := r.reloads.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	if err := r.awaitRoom(ctx, reloadRoomBytes); err != nil {
+		r.reloads.Release(1)
+		return nil, err
+	}
+	return func() { r.reloads.Release(1) }, nil
+}
+
+// awaitRoom returns nil when the room has fewer bytes than the limit.
+func (r *responseRoom) awaitRoom(ctx context.Context, limit int) error {
 	for {
-		freed, retry := r.tryEnter()
+		freed, retry := r.tryEnter(limit)
 		if freed == nil {
 			return nil
 		}
@@ -65,18 +88,17 @@ func (r *responseRoom) enter(ctx context.Context) error {
 		case <-freed:
 		case <-time.After(retry):
 		case <-ctx.Done():
-			r.turns.Release(1)
 			return ctx.Err()
 		}
 	}
 }
 
 // tryEnter returns a nil channel if there is room. Otherwise it also returns the time until a payload may be evicted.
-func (r *responseRoom) tryEnter() (freed <-chan struct{}, retry time.Duration) {
+func (r *responseRoom) tryEnter(limit int) (freed <-chan struct{}, retry time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	retry = r.makeRoom()
-	if r.bytes < responseRoomBytes {
+	retry = r.makeRoom(limit)
+	if r.bytes < limit {
 		return nil, 0
 	}
 	if r.freed == nil {
@@ -85,9 +107,9 @@ func (r *responseRoom) tryEnter() (freed <-chan struct{}, retry time.Duration) {
 	return r.freed, retry
 }
 
-// makeRoom evicts payloads while the room is full: first the payloads without readers, and then the longest stalled.
-func (r *responseRoom) makeRoom() (retry time.Duration) {
-	for r.bytes >= responseRoomBytes {
+// makeRoom evicts payloads down to a limit: first the payloads without readers, and then the oldest.
+func (r *responseRoom) makeRoom(limit int) (retry time.Duration) {
+	for r.bytes >= limit {
 		var victim *payload
 		for _, p := range r.payloads {
 			if p.data != nil && (victim == nil || p.keepUntil.Before(victim.keepUntil)) {
@@ -98,7 +120,7 @@ func (r *responseRoom) makeRoom() (retry time.Duration) {
 			return stalledAfter
 		}
 		if left := time.Until(victim.keepUntil); left > 0 {
-			return min(left, stalledAfter)
+			return left
 		}
 		r.evict(victim)
 	}
@@ -120,7 +142,7 @@ func (r *responseRoom) wake() {
 	}
 }
 
-// reserve counts the expected size of a response that does not exist yet. A negative size ends the reservation.
+// reserve counts the size of a response that is not a payload. A negative size ends the reservation.
 func (r *responseRoom) reserve(bytes int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -135,8 +157,8 @@ func (r *responseRoom) share(key fingerprint, encode func() []byte) *payload {
 		data := encode()
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.makeRoom() // a response may be larger than expected, and arrive without a turn
-		p.data, p.keepUntil = data, time.Now().Add(stalledAfter)
+		p.data = data
+		p.keepUntil = time.Now().Add(stalledAfter)
 		r.bytes += len(data)
 	})
 	return p
@@ -151,14 +173,8 @@ func (r *responseRoom) acquire(key fingerprint) *payload {
 		r.payloads[key] = p
 	}
 	p.readers++
-	p.keepFor(stalledAfter)
+	p.keepUntil = time.Now().Add(stalledAfter)
 	return p
-}
-
-func (p *payload) keepFor(d time.Duration) {
-	if until := time.Now().Add(d); until.After(p.keepUntil) {
-		p.keepUntil = until
-	}
 }
 
 func (r *responseRoom) release(p *payload) {
@@ -182,14 +198,12 @@ func (r *responseRoom) release(p *payload) {
 	})
 }
 
-// rest returns a payload from an offset on, and protects it from eviction for a time. It reports false after an eviction.
-// The caller must not keep the result while it blocks.
-func (r *responseRoom) rest(p *payload, offset int, protect time.Duration) (_ []byte, ok bool) {
+// rest returns a payload from an offset on. It reports false after an eviction. The caller must not keep the result while it blocks.
+func (r *responseRoom) rest(p *payload, offset int) (_ []byte, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if p.data == nil {
 		return nil, false
 	}
-	p.keepFor(protect)
 	return p.data[offset:], true
 }

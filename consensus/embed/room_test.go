@@ -8,10 +8,12 @@ import (
 	"net/http"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/consensus/kv"
@@ -27,7 +29,11 @@ func (r *responseRoom) used() int {
 }
 
 // shrink leaves room for so many large values.
-func (r *responseRoom) shrink(values int) { r.reserve(responseRoomBytes - values*len(largeValue)) }
+func (r *responseRoom) shrink(values int) (restore func()) {
+	bytes := responseRoomBytes - values*len(largeValue)
+	r.reserve(bytes)
+	return func() { r.reserve(-bytes) }
+}
 
 // stall sends a GET, and reads nothing.
 func (s *site) stall(target string) {
@@ -129,10 +135,11 @@ func TestOnlyLargeResponsesWaitForRoom(t *testing.T) {
 			must(node.Queues().Commit(soon(t), mq.Batch{Publish: []mq.Message{{Topic: "mixed"}}}))
 		}
 		large := map[string]string{
-			"GET /v1/kv/large": "", "GET /v1/kv": "", "POST /v1/txn": `{"then": [{"put": {"key": "written"}}, {"get": {"key": "large"}}]}`,
+			"GET /v1/kv": "", "POST /v1/txn": `{"then": [{"put": {"key": "written"}}, {"get": {"key": "large"}}]}`,
 			"GET /v1/queues/large/messages": "", "GET /v1/queues/mixed/messages?max=1": "",
 		}
 		node.responses.shrink(0)
+		node.results.shrink(0)
 		for request, body := range large {
 			require.Contains(t, s.fails(429, request, body), "room for large responses")
 		}
@@ -145,6 +152,7 @@ func TestOnlyLargeResponsesWaitForRoom(t *testing.T) {
 		for _, request := range []string{"GET /v1/kv/a", "GET /v1/kv?limit=1", "GET /v1/kv?keys_only", "GET /v1/queues/small/messages", "POST /v1/queues/small/take"} {
 			s.ok(request, "")
 		}
+		require.Len(t, s.ok("GET /v1/kv/large", ""), len(largeValue), "a raw value needs no room")
 		s.ok("POST /v1/txn", `{"then": [{"get": {"key": "a"}}]}`)
 		require.Equal(t, http.StatusNotModified, s.do("GET /v1/kv/large", "", "If-None-Match", `"2"`).status)
 		small := s.watch("key=a&revision=1")
@@ -153,13 +161,14 @@ func TestOnlyLargeResponsesWaitForRoom(t *testing.T) {
 		require.Zero(t, time.Since(begun))
 
 		node.responses.reserve(-responseRoomBytes)
+		node.results.reserve(-responseRoomBytes)
 		require.Greater(t, len((<-watch).body), len(largeValue))
 		for request, body := range large {
 			require.GreaterOrEqual(t, len(s.ok(request, body)), len(largeValue), request)
 		}
 		require.Greater(t, len(s.ok("POST /v1/queues/large/take", "")), len(largeValue))
 		time.Sleep(2 * lingerTime)
-		require.Zero(t, node.responses.used())
+		require.Zero(t, node.responses.used()+node.results.used())
 	})
 }
 
@@ -170,49 +179,60 @@ func TestLongPollHoldsNoRoom(t *testing.T) {
 		polls := []<-chan page{s.later("POST /v1/queues/q/take?wait=20s"), s.later("POST /v1/queues/q/take?wait=20s")}
 		s.ok("POST /v1/topics/q", string(largeValue))
 		time.Sleep(2 * lingerTime)
-		require.Zero(t, node.responses.used())
+		require.Zero(t, node.results.used())
 		require.InDelta(t, len(largeValue), len((<-polls[0]).body)+len((<-polls[1]).body), 500)
 	})
 }
 
-// readSlowly reads 20 KiB a second.
+// readSlowly reads 2 MB a second.
 func readSlowly(r io.Reader) (total int64, err error) {
 	for err == nil {
 		time.Sleep(100 * time.Millisecond)
 		var n int64
-		n, err = io.CopyN(io.Discard, r, 2<<10)
+		n, err = io.CopyN(io.Discard, r, 200_000)
 		total += n
 	}
 	return total, err
 }
 
-func TestStalledReadersMakeWayAndASlowReaderDoesNot(t *testing.T) {
+// All readers together need more than the room. A value of zeros has six times its size as JSON.
+func TestSlowAndStalledReadersBlockNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, node := singleSite(t, nil)
-		const values, room = 24, 8
+		const values = 14
+		var slow sync.WaitGroup
+		defer slow.Wait()
 		for i := range values {
-			must(node.KV().Put(soon(t), fmt.Sprint(i), fmt.Append(bytes.Clone(largeValue), i)))
+			must(node.KV().Put(soon(t), fmt.Sprint(i), make([]byte, 1_000_000-i)))
 		}
-		long := bytes.Repeat(largeValue, 4) // it takes longer than stallTimeout
-		must(node.KV().Put(soon(t), "long", long))
-		node.responses.shrink(room)
-		slow := s.open("GET /v1/kv/long", "")
-		defer slow.Body.Close()
-		done := make(chan int64, 1)
-		go func() { total, _ := readSlowly(slow.Body); done <- total }()
-		time.Sleep(time.Millisecond)
-		for i := 1; i < values-1; i++ {
-			s.stall(fmt.Sprintf([]string{"/v1/kv/%d", "/v1/kv?key=%d", "/v1/watch?revision=1&key=%d"}[i%3], i))
+		must(node.KV().Put(soon(t), "other", largeValue))
+		for i := range values {
+			target := fmt.Sprintf([]string{"/v1/kv?key=%d", "/v1/watch?revision=1&timeout=1m&key=%d"}[i%2], i)
+			if i >= values-2 {
+				s.stall(target)
+				continue
+			}
+			r := s.open("GET "+target, "")
+			slow.Go(func() {
+				defer r.Body.Close()
+				total, err := readSlowly(r.Body)
+				assert.ErrorIs(t, err, io.EOF, target)
+				assert.Greater(t, total, int64(6*(1_000_000-i)), target)
+			})
 		}
-		synctest.Wait()
-		require.Greater(t, len(s.ok(fmt.Sprint("GET /v1/kv/", values-1), "")), len(largeValue))
-		require.Less(t, node.responses.used(), responseRoomBytes+(runtime.GOMAXPROCS(0)/2+2)*len(largeValue))
-		require.EqualValues(t, len(long), <-done)
+		for range 4 {
+			begun := time.Now()
+			require.Greater(t, len(s.ok("GET /v1/kv?key=other", "")), len(largeValue))
+			require.LessOrEqual(t, time.Since(begun), stalledAfter)
+			require.Less(t, node.responses.used(), responseRoomBytes+(runtime.GOMAXPROCS(0)/2+1)*6_100_000)
+			time.Sleep(stalledAfter / 2)
+		}
 	})
 }
 
-func TestEvictedReaderGoesOnIfTheStoreStillHasTheContent(t *testing.T) {
-	for _, request := range []string{"GET /v1/kv/a", "GET /v1/kv?key=a", "GET /v1/watch?key=a&revision=1&timeout=1s"} {
+func TestEvictedReaderGoesOnUnlessItsListingIsGone(t *testing.T) {
+	const listing = "GET /v1/kv?key=a"
+	for _, request := range []string{"GET /v1/kv/a", listing, "GET /v1/watch?key=a&revision=1&timeout=1s"} {
 		for _, fate := range []struct{ overwritten, compacted bool }{{false, true}, {true, false}, {true, true}} {
 			synctest.Test(t, func(t *testing.T) {
 				s, node := singleSite(t, nil)
@@ -228,21 +248,69 @@ func TestEvictedReaderGoesOnIfTheStoreStillHasTheContent(t *testing.T) {
 				if fate.compacted {
 					s.ok("POST /v1/admin/compact", "")
 				}
-				node.responses.shrink(1)
-				s.ok("GET /v1/kv/b", "")
+				restore := node.responses.shrink(1)
+				s.ok("GET /v1/kv?key=b", "")
+				restore()
 
 				got, err := io.ReadAll(paused.Body)
-				if fate.overwritten && fate.compacted {
+				if request == listing && fate.overwritten && fate.compacted {
 					require.ErrorIs(t, err, io.ErrUnexpectedEOF, "a part must not pass for the whole response")
 				} else {
 					require.NoError(t, err)
 					require.True(t, bytes.HasPrefix(got, []byte(want)), request)
 				}
 				time.Sleep(2 * lingerTime)
-				require.Equal(t, responseRoomBytes-len(largeValue), node.responses.used())
+				require.Zero(t, node.responses.used())
 			})
 		}
 	}
+}
+
+// With at_most_once the node has dropped the messages, so a broken response would lose them.
+func TestSlowTakeIsNeverCutOffAndBlocksNoListing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, node := singleSite(t, nil)
+		s.ok("PUT /v1/kv/a", string(largeValue))
+		s.ok("PUT /v1/queues/q", "")
+		s.ok("POST /v1/topics/q", string(largeValue))
+		s.ok("POST /v1/topics/q", string(largeValue))
+		node.results.shrink(1)
+		paused := s.open("POST /v1/queues/q/take", "")
+		defer paused.Body.Close()
+		s.fails(429, "POST /v1/queues/q/take", "")
+		s.ok("GET /v1/kv?key=a", "")
+		require.Greater(t, len(must(io.ReadAll(paused.Body))), len(largeValue))
+		require.Greater(t, len(s.ok("POST /v1/queues/q/take", "")), len(largeValue))
+	})
+}
+
+func TestSlowWatcherGetsAWholeTransactionInSpiteOfACompaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, node := singleSite(t, nil)
+		paused := s.open("GET /v1/watch?prefix=cfg/&timeout=5s", "")
+		defer paused.Body.Close()
+		var txn kv.Txn
+		for i := range 300 {
+			txn.Then = append(txn.Then, kv.Put{Key: fmt.Sprint("cfg/", i), Value: largeValue[:3000]})
+		}
+		must(node.KV().Txn(soon(t), txn))
+		synctest.Wait()
+		s.ok("POST /v1/admin/compact", "")
+		require.Equal(t, len(txn.Then), bytes.Count(must(io.ReadAll(paused.Body)), []byte(`"type":"put"`)))
+	})
+}
+
+func TestResponseMayTakeLongerThanTheStallTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := singleSite(t, nil)
+		s.ok("PUT /v1/kv/a", string(largeValue))
+		r := s.open("GET /v1/kv/a", "")
+		defer r.Body.Close()
+		for range len(largeValue) / writeBytes {
+			time.Sleep(stallTimeout / 3)
+			must(io.CopyN(io.Discard, r.Body, writeBytes))
+		}
+	})
 }
 
 func TestReaderMayPauseWhileNobodyNeedsItsRoom(t *testing.T) {

@@ -3,6 +3,7 @@ package kv
 import (
 	"cmp"
 	"iter"
+	"math"
 	"slices"
 
 	"github.com/coterie-go/coterie/internal/wire"
@@ -273,11 +274,18 @@ func (p position) after(revision uint64) position {
 // responseBytes is how many bytes an event counts in the size of a response.
 func (e Event) responseBytes() int { return len(e.KV.Key) + len(e.KV.Value) + 32 }
 
-// since returns the events of a span from a position on, until they fill maxBytes, and the next position. A response to
+// batchLimit ends a batch of events.
+type batchLimit struct{ bytes, events int }
+
+var fullBatch = batchLimit{maxResponse, math.MaxInt}
+
+func (l batchLimit) reached(bytes, events int) bool { return bytes >= l.bytes || events >= l.events }
+
+// since returns the events of a span from a position on, until they reach a limit, and the next position. A response to
 // a client of release 1 has whole revisions only.
-func (s *Store) since(span Span, at position, maxBytes int, whole bool) (events []Event, next position, err error) {
+func (s *Store) since(span Span, at position, limit batchLimit, whole bool) (events []Event, next position, err error) {
 	size, touched := 0, false
-	for at.revision <= s.revision && size < maxBytes {
+	for at.revision <= s.revision && !limit.reached(size, len(events)) {
 		var r *revision
 		var late *lateRevision
 		if at.revision > s.oldest() {
@@ -296,7 +304,7 @@ func (s *Store) since(span Span, at position, maxBytes int, whole bool) (events 
 			r = &late.revision
 		}
 		for e := range r.all(at.revision, span, at.skip) {
-			if size >= maxBytes && !whole {
+			if limit.reached(size, len(events)) && !whole {
 				return events, at, nil
 			}
 			events = append(events, e)

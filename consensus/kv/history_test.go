@@ -44,9 +44,9 @@ func TestBulkDeletionIsLikeDeletionOneByOne(t *testing.T) {
 		require.Equal(t, one.snapshot(), bulk.snapshot())
 		span := drawSpan().Draw(t, "span")
 		from := rapid.Uint64Range(one.s.oldest()+1, one.s.revision+1).Draw(t, "from")
-		all, _, err := one.s.since(span, position{revision: from}, maxResponse, true)
+		all, _, err := one.s.since(span, position{revision: from}, fullBatch, true)
 		require.NoError(t, err)
-		got, _, err := bulk.s.since(span, position{revision: from}, maxResponse, true)
+		got, _, err := bulk.s.since(span, position{revision: from}, fullBatch, true)
 		require.NoError(t, err)
 		require.Equal(t, all, got)
 		for r := from; r <= bulk.s.revision; r++ {
@@ -161,20 +161,20 @@ func TestWatchSeesADeletionLargerThanTheHistory(t *testing.T) {
 		l.put("busy", "")
 	}
 	for _, at := range []position{from, {revision: deletion}, {revision: deletion, skip: 700}} {
-		events, next, err := l.s.since(Prefix("many/"), at, maxResponse, false)
+		events, next, err := l.s.since(Prefix("many/"), at, fullBatch, false)
 		require.NoError(t, err)
 		require.Len(t, events, 2000-at.skip)
 		require.Equal(t, Event{KV: KV{Key: fmt.Sprintf("many/%07d", at.skip), Mod: deletion}}, events[0])
 		require.Equal(t, position{revision: l.s.revision + 1}, next)
 	}
-	_, _, err := l.s.since(Prefix("many/"), position{revision: 2}, maxResponse, false)
+	_, _, err := l.s.since(Prefix("many/"), position{revision: 2}, fullBatch, false)
 	require.ErrorIs(t, err, ErrCompacted, "it has not seen how they were written")
-	events, _, err := l.s.since(Key("quiet"), from, maxResponse, false)
+	events, _, err := l.s.since(Key("quiet"), from, fullBatch, false)
 	require.NoError(t, err)
 	require.Empty(t, events)
 	l.now = l.now.Add(2 * lateFor)
 	l.put("busy", "")
-	_, _, err = l.s.since(Prefix("many/"), from, maxResponse, false)
+	_, _, err = l.s.since(Prefix("many/"), from, fullBatch, false)
 	require.ErrorIs(t, err, ErrCompacted)
 	require.Empty(t, l.s.late)
 }

@@ -85,6 +85,9 @@ func borrowRange(loan *callopt.Loan, g Get) (_ Result, revision uint64, _ error)
 	return p.read(&g, new(maxResponse)), p.number, nil
 }
 
+// maxBorrowedEvents bounds the memory of a slow watcher. The values of its events belong to the store, but the list does not.
+const maxBorrowedEvents = 1024
+
 // borrow returns the events that the store has withheld.
 func (w *watcher) borrow() ([]Event, error) {
 	if err := w.loan.Admit(); err != nil {
@@ -94,7 +97,7 @@ func (w *watcher) borrow() ([]Event, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// After an error the next query gets the same error through the replica, where it has its usual treatment.
-	if b, _, err := s.nextBatch(&w.query); err == nil {
+	if b, _, err := s.nextBatch(&w.query, batchLimit{maxResponse, maxBorrowedEvents}); err == nil {
 		w.advance(&b, s.revision)
 		return b.events, nil
 	}

@@ -106,7 +106,7 @@ func TestWatchWithALoanNoticesAReplacedStore(t *testing.T) {
 	l, client := newLender(t)
 	other, otherClient := newLender(t)
 	for _, c := range []*Client{otherClient, client, otherClient, client} { // revisions 21 and 22 differ
-		_, err := c.Put(t.Context(), "k", fmt.Appendf(make([]byte, callopt.SmallResponseBytes), "%p", c))
+		_, err := c.Put(t.Context(), "k", fmt.Appendf(make([]byte, maxResponse-32), "%p", c)) // it fills a batch
 		require.NoError(t, err)
 	}
 	var snapshot bytes.Buffer

@@ -73,7 +73,7 @@ type batch struct {
 }
 
 // nextBatch reports whether the batch is worth the end of a wait. The events share the memory of the store.
-func (s *Store) nextBatch(q *query) (b batch, final bool, err error) {
+func (s *Store) nextBatch(q *query, limit batchLimit) (b batch, final bool, err error) {
 	if q.kind == queryFollow {
 		own := s.digestFor(q, q.from)
 		if own != 0 && q.digest != 0 && own != q.digest {
@@ -82,11 +82,7 @@ func (s *Store) nextBatch(q *query) (b batch, final bool, err error) {
 		// A watcher without a digest needs one now. A watcher that is ahead of this replica must find out why.
 		final = own != q.digest
 	}
-	maxBytes := maxResponse
-	if q.brief {
-		maxBytes = callopt.SmallResponseBytes
-	}
-	if b.events, b.next, err = s.since(q.span, q.from, maxBytes, q.kind == queryWatch); err != nil {
+	if b.events, b.next, err = s.since(q.span, q.from, limit, q.kind == queryWatch); err != nil {
 		return batch{}, true, err
 	}
 	if q.kind == queryFollow {
@@ -97,7 +93,11 @@ func (s *Store) nextBatch(q *query) (b batch, final bool, err error) {
 
 // answerWatch appends: next revision | skip, but not for queryWatch | digest, only for queryFollow | events | withheld, only if brief.
 func (s *Store) answerWatch(to []byte, q *query) (_ []byte, final bool) {
-	b, final, err := s.nextBatch(q)
+	limit := fullBatch
+	if q.brief {
+		limit.bytes = callopt.SmallResponseBytes
+	}
+	b, final, err := s.nextBatch(q, limit)
 	if err != nil {
 		return appendFault(s.revision, err), true
 	}

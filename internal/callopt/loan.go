@@ -8,8 +8,6 @@ const SmallResponseBytes = 32 << 10
 // Loan lets a kv.Client read large responses from the memory of a store in its own process, without a copy. The query still
 // passes the replica, which checks the caller's rights and makes the read linearizable.
 //
-// A watch with a Loan gets its events in batches. A batch ends with the event that fills SmallResponseBytes.
-//
 // A kv.Watchable obeys a Loan on behalf of a remote client. That client gets its usual response, which is encoded after Admit.
 type Loan struct {
 	Store any // the *kv.Store of the client's replica; only a kv.Client needs it
