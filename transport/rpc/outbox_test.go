@@ -1,13 +1,28 @@
 package rpc
 
 import (
+	"context"
 	"io"
 	"sync"
 	"testing"
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/callopt"
 )
+
+func TestHandlerLearnsThatItsResponseIsSent(t *testing.T) {
+	s, sent := newTestServer(t, ServerConfig{}), make(chan struct{})
+	Handle(s, "large", func(ctx context.Context, _ []byte) ([]byte, error) {
+		ctx.Value(callopt.ResponderKey{}).(callopt.Responder).AfterSent(func() { close(sent) })
+		return make([]byte, 1<<20), nil
+	})
+	response, err := Call[[]byte, []byte](t.Context(), newTestClient(t, ClientConfig{Addr: mustListen(t, s)}), "large", nil)
+	require.NoError(t, err)
+	require.Len(t, response, 1<<20)
+	<-sent
+}
 
 func TestAfterWriteWaitsForTheWriteOrTheEnd(t *testing.T) {
 	for name, finish := range map[string]func(*outbox, *io.PipeReader){

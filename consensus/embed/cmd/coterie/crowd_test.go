@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -64,6 +65,27 @@ func openWatches(t *testing.T, n *node, count int) (bodies []io.Reader) {
 	return bodies
 }
 
+// writeMeanwhile writes another key until stop. The writer is a process of its own, or it would wait behind the readers of the test.
+func writeMeanwhile(t *testing.T, n *node) (stop func() (slowest time.Duration)) {
+	const script = `while [ ! -e "$1" ]; do curl -sSf -o /dev/null -w '%{time_total}s\n' -X PUT -d x "http://$0/v1/kv/other" || exit; done`
+	end := filepath.Join(t.TempDir(), "end")
+	var times strings.Builder
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", script, n.http, end)
+	cmd.Stdout, cmd.Stderr = &times, os.Stderr
+	require.NoError(t, cmd.Start())
+	return func() (slowest time.Duration) {
+		require.NoError(t, os.WriteFile(end, nil, 0o600))
+		require.NoError(t, cmd.Wait())
+		require.NotEmpty(t, times.String())
+		for _, text := range strings.Fields(times.String()) {
+			took, err := time.ParseDuration(text)
+			require.NoError(t, err)
+			slowest = max(slowest, took)
+		}
+		return slowest
+	}
+}
+
 // requireCalm writes another key while each second reader takes a value. The other readers stall.
 func requireCalm(t *testing.T, n *node, readers []io.Reader, maxMiB int, begin func()) {
 	var all errgroup.Group
@@ -73,16 +95,10 @@ func requireCalm(t *testing.T, n *node, readers []io.Reader, maxMiB int, begin f
 			return err
 		})
 	}
-	done, begun := make(chan error, 1), time.Now()
-	go func() { done <- all.Wait() }()
+	begun, stop := time.Now(), writeMeanwhile(t, n)
 	begin()
-	var slowest time.Duration
-	for len(done) == 0 {
-		sent := time.Now()
-		n.call("put", "other", "x").ok(t)
-		slowest = max(slowest, time.Since(sent))
-	}
-	require.NoError(t, <-done)
+	require.NoError(t, all.Wait())
+	slowest := stop()
 	memory := peakMiB(t, n.pid)
 	t.Logf("%d MiB of memory; the delivery took %v, and the slowest write %v", memory, time.Since(begun), slowest)
 	assert.Less(t, memory, maxMiB)
