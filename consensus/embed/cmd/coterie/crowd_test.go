@@ -77,7 +77,7 @@ func writeMeanwhile(t *testing.T, n *node) (stop func() (slowest time.Duration))
 		require.NoError(t, os.WriteFile(end, nil, 0o600))
 		require.NoError(t, cmd.Wait())
 		require.NotEmpty(t, times.String())
-		for _, text := range strings.Fields(times.String()) {
+		for text := range strings.FieldsSeq(times.String()) {
 			took, err := time.ParseDuration(text)
 			require.NoError(t, err)
 			slowest = max(slowest, took)
