@@ -110,7 +110,7 @@ func TestNodesWithoutTheirLogsRejoinButDoNotBootstrap(t *testing.T) {
 	})
 }
 
-// The test follows "the oldest segment is missing" in docs/operations.md.
+// The test follows the row for a missing oldest segment of "Symptoms and remedies" in docs/operations.md.
 func TestInspectTellsWhetherASingleNodeNeedsItsMissingSegment(t *testing.T) {
 	for _, covered := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
