@@ -1,10 +1,12 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -24,8 +26,8 @@ type threads struct {
 
 	events, chunks *mailbox.Mailbox
 	wg             sync.WaitGroup
-	ended          chan struct{} // closed when nothing is applied any more
-	failure        error         // why the replica stopped by itself; written before ended is closed
+	ended          chan struct{}         // closed when nothing is applied any more
+	failure        atomic.Pointer[error] // why the replica stopped by itself
 }
 
 // hostDone is the last item of a mailbox.
@@ -175,7 +177,7 @@ func (a *Applier) serveFiles() {
 func (a *Applier) stop(err error) {
 	t := a.threads
 	a.stopping.Store(true)
-	t.failure = err
+	t.failure.Store(&err) // a caller whose call fails may ask Err at once
 	a.cfg.Stopped(a.cause(err))
 	t.chunks.Put(hostDone{})
 	select {
@@ -204,12 +206,10 @@ func (a *Applier) Done() <-chan struct{} { return a.threads.ended }
 
 // Err tells why the replica stopped by itself. It is nil while the replica runs, and after Close.
 func (a *Applier) Err() error {
-	select {
-	case <-a.threads.ended:
-		return a.threads.failure
-	default:
-		return nil
+	if err := a.threads.failure.Load(); err != nil {
+		return *err
 	}
+	return nil
 }
 
 // Cause is the error for a call of a replica that has stopped: coterie.ErrClosed, with Err.
@@ -226,8 +226,5 @@ func (a *Applier) Close() error {
 		return err
 	}
 	t.wg.Wait()
-	if t.failure != nil {
-		return t.failure
-	}
-	return err
+	return cmp.Or(a.Err(), err)
 }

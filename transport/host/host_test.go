@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"log/slog"
 	"runtime"
 	"slices"
 	"sync"
@@ -345,6 +347,25 @@ func TestJournalErrorIsFailStop(t *testing.T) {
 		require.ErrorIs(t, r.host.Post(func(time.Time, *script) { t.Error("ran") }), coterie.ErrClosed)
 		require.ErrorContains(t, r.host.Close(), "no space left")
 		require.Empty(t, r.take())
+	})
+}
+
+// The host writes its last log line before it fails the waiting calls.
+func TestErrIsSetBeforeTheCallsFail(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r *rig
+		var seen error
+		log := slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+			seen = r.host.Err()
+			return a
+		}})
+		r = newRig(t, host.Config{Log: slog.New(log)}, map[string]func(*script, time.Time){
+			"go": func(s *script, _ time.Time) { s.Save([]byte("r")) },
+		})
+		r.disk.err = errors.New("no space left on device")
+		r.wire.deliver("b", "go")
+		<-r.host.Done()
+		require.ErrorIs(t, seen, r.disk.err)
 	})
 }
 

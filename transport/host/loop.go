@@ -25,10 +25,10 @@ type loop struct {
 
 	in      *inbox
 	closing sync.Once
-	stop    chan struct{} // closed by Close
-	done    chan struct{} // closed when the goroutine has ended
-	err     error         // why it ended by itself; written before done is closed
-	fired   atomic.Bool   // timer has fired, and wait has not seen it yet
+	stop    chan struct{}         // closed by Close
+	done    chan struct{}         // closed when the goroutine has ended
+	err     atomic.Pointer[error] // why it ended by itself
+	fired   atomic.Bool           // timer has fired, and wait has not seen it yet
 
 	// Of the goroutine alone.
 	batch []item      // the items of this round
@@ -132,12 +132,10 @@ func (l *loop) post(f task) error {
 }
 
 func (l *loop) failure() error {
-	select {
-	case <-l.done:
-		return l.err
-	default:
-		return nil
+	if err := l.err.Load(); err != nil {
+		return *err
 	}
+	return nil
 }
 
 func (l *loop) close() error {
@@ -157,7 +155,7 @@ func (l *loop) close() error {
 		case <-l.done:
 			timer.Stop()
 			l.in.checks.Wait()
-			return l.err
+			return l.failure()
 		case <-timer.C:
 		}
 	}
@@ -193,18 +191,19 @@ func (l *loop) closedError() error {
 func (l *loop) run() {
 	l.timer = time.AfterFunc(time.Hour, l.fire)
 	l.timer.Stop()
-	l.err = errExit
+	err := errExit
 	defer func() {
 		l.timer.Stop()
-		if l.err != nil {
-			l.cfg.Log.Error("host stopped", "node", l.id, "err", l.err)
+		if err != nil {
+			l.err.Store(&err) // a caller whose call fails may ask Err at once
+			l.cfg.Log.Error("host stopped", "node", l.id, "err", err)
 		}
 		left := l.in.end()
 		close(l.done)
 		abandon(l.batch)
 		abandon(left)
 	}()
-	l.err = l.rounds()
+	err = l.rounds()
 }
 
 // errExit is why a host stopped whose goroutine was ended from within, as testing.T.FailNow does it.
