@@ -134,8 +134,8 @@ func embedCoterie(b *testing.B, binary string) embedCluster {
 const embedEtcdVariable = "BENCHMARK_ETCD_MEMBER"
 
 func TestMain(m *testing.M) {
-	if settings := os.Getenv(sustainedVariable); settings != "" {
-		panic(sustainedNode(settings))
+	if settings := os.Getenv(clusterVariable); settings != "" {
+		panic(clusterNode(settings))
 	}
 	var member [5]string
 	if json.Unmarshal([]byte(os.Getenv(embedEtcdVariable)), &member) != nil {

@@ -59,8 +59,8 @@ func dragonboatConfig(id uint64) dconfig.Config {
 }
 
 // dragonboatProposer avoids SyncPropose, which needs a context with a timer for each call. The other libraries have no such cost here.
-func dragonboatProposer(host *dragonboat.NodeHost, timeout time.Duration) func(command []byte) error {
-	session := host.GetNoOPSession(dragonboatShard)
+func dragonboatProposer(host *dragonboat.NodeHost, shard uint64, timeout time.Duration) func(command []byte) error {
+	session := host.GetNoOPSession(shard)
 	return func(command []byte) error {
 		request, err := host.Propose(session, command, timeout)
 		if err != nil {
@@ -109,7 +109,7 @@ func raftDragonboat(b *testing.B, dir string) raftCluster {
 		time.Sleep(10 * time.Millisecond)
 	}
 	return raftCluster{
-		propose: dragonboatProposer(leader, 10*time.Second),
+		propose: dragonboatProposer(leader, dragonboatShard, 10*time.Second),
 		close: func() {
 			for _, h := range hosts {
 				h.Close()

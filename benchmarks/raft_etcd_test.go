@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 )
@@ -22,9 +23,9 @@ type etcdNode struct {
 	id      uint64
 	raw     *raft.RawNode
 	storage *raft.MemoryStorage
-	wal     *wal.WAL // nil without a disk
-	peers   []*etcdNode
-	encoded bool // messages travel as bytes
+	wal     *wal.WAL                           // nil without a disk
+	links   map[uint64]func([]*raftpb.Message) // each sends to a peer, and does not block
+	machine func(command []byte)               // applies a command
 
 	mu        sync.Mutex // guards what follows
 	messages  [][]*raftpb.Message
@@ -46,53 +47,51 @@ type etcdProposal struct {
 	done chan error
 }
 
+// newEtcdNode makes one node of three. Without a directory it has no disk. The caller sets its links, and runs it.
+func newEtcdNode(id uint64, dir string, machine func(command []byte)) (n *etcdNode, err error) {
+	n = &etcdNode{
+		id: id, storage: raft.NewMemoryStorage(), links: map[uint64]func([]*raftpb.Message){}, machine: machine, wake: make(chan struct{}, 1),
+		waiting: map[uint64]*etcdProposal{}, done: make(chan struct{}), outbox: map[uint64][]*raftpb.Message{},
+	}
+	if dir != "" {
+		if n.wal, err = wal.Create(zap.NewNop(), filepath.Join(dir, fmt.Sprint(id)), nil); err != nil {
+			return nil, err
+		}
+	}
+	n.raw, err = raft.NewRawNode(&raft.Config{
+		ID: id, ElectionTick: 10, HeartbeatTick: 1, Storage: n.storage, MaxSizePerMsg: 512 << 10, MaxInflightMsgs: 256,
+		PreVote: true, CheckQuorum: false, Logger: &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)},
+	})
+	if err != nil {
+		return nil, err
+	}
+	return n, n.raw.Bootstrap([]raft.Peer{{ID: 1}, {ID: 2}, {ID: 3}})
+}
+
+// raftEtcd starts three nodes in this process. Their messages travel as structs, or encoded.
 func raftEtcd(b *testing.B, dir string, encoded bool) raftCluster {
 	b.Helper()
 	var nodes []*etcdNode
 	for id := uint64(1); id <= 3; id++ {
-		n := &etcdNode{
-			id: id, storage: raft.NewMemoryStorage(), encoded: encoded, wake: make(chan struct{}, 1),
-			waiting: map[uint64]*etcdProposal{}, done: make(chan struct{}), outbox: map[uint64][]*raftpb.Message{},
-		}
-		if dir != "" {
-			w, err := wal.Create(zap.NewNop(), filepath.Join(dir, fmt.Sprint(id)), nil)
-			if err != nil {
-				b.Fatal(err)
-			}
-			n.wal = w
-		}
-		raw, err := raft.NewRawNode(&raft.Config{
-			ID: id, ElectionTick: 10, HeartbeatTick: 1, Storage: n.storage, MaxSizePerMsg: 512 << 10, MaxInflightMsgs: 256,
-			PreVote: true, CheckQuorum: false, Logger: &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)},
-		})
+		n, err := newEtcdNode(id, dir, func([]byte) {})
 		if err != nil {
 			b.Fatal(err)
 		}
-		if err := raw.Bootstrap([]raft.Peer{{ID: 1}, {ID: 2}, {ID: 3}}); err != nil {
-			b.Fatal(err)
-		}
-		n.raw = raw
 		nodes = append(nodes, n)
 	}
 	for _, n := range nodes {
-		n.peers = nodes
+		for _, peer := range nodes {
+			n.links[peer.id] = peer.receive
+			if encoded {
+				n.links[peer.id] = peer.receiveEncoded
+			}
+		}
 		go n.run()
 	}
 	leader := nodes[0]
 	leader.with(func() { leader.campaign = true })
-	pool := sync.Pool{New: func() any { return &etcdProposal{done: make(chan error, 1)} }}
 	return raftCluster{
-		propose: func(command []byte) error {
-			p := pool.Get().(*etcdProposal)
-			defer pool.Put(p)
-			for {
-				p.data = append(make([]byte, 8, 8+len(command)), command...)
-				leader.with(func() { leader.proposals = append(leader.proposals, p) })
-				if err := <-p.done; err != raft.ErrProposalDropped { // no leader yet
-					return err
-				}
-			}
-		},
+		propose: leader.propose,
 		close: func() {
 			for _, n := range nodes {
 				n.with(func() { n.stop = true })
@@ -100,6 +99,33 @@ func raftEtcd(b *testing.B, dir string, encoded bool) raftCluster {
 			}
 		},
 	}
+}
+
+var etcdProposals = sync.Pool{New: func() any { return &etcdProposal{done: make(chan error, 1)} }}
+
+func (n *etcdNode) propose(command []byte) error {
+	p := etcdProposals.Get().(*etcdProposal)
+	defer etcdProposals.Put(p)
+	for {
+		p.data = append(make([]byte, 8, 8+len(command)), command...)
+		n.with(func() { n.proposals = append(n.proposals, p) })
+		if err := <-p.done; err != raft.ErrProposalDropped { // no leader yet
+			return err
+		}
+	}
+}
+
+func (n *etcdNode) receive(batch []*raftpb.Message) {
+	n.with(func() { n.messages = append(n.messages, batch) })
+}
+
+// receiveEncoded encodes on the goroutine of the sender, and leaves the decoding to the node.
+func (n *etcdNode) receiveEncoded(batch []*raftpb.Message) {
+	data := make([][]byte, len(batch))
+	for i, m := range batch {
+		data[i], _ = proto.Marshal(m)
+	}
+	n.with(func() { n.bytes = append(n.bytes, data...) })
 }
 
 // with changes the inbox and wakes the node.
@@ -199,9 +225,10 @@ func (n *etcdNode) apply(entries []*raftpb.Entry) {
 			}
 			continue
 		}
-		if len(e.Data) < 8 || !n.leads {
+		if len(e.Data) < 8 {
 			continue
 		}
+		n.machine(e.Data[8:])
 		id := binary.BigEndian.Uint64(e.Data)
 		if p := n.waiting[id]; p != nil {
 			delete(n.waiting, id)
@@ -210,29 +237,25 @@ func (n *etcdNode) apply(entries []*raftpb.Entry) {
 	}
 	if len(entries) > 0 {
 		if index := entries[len(entries)-1].GetIndex(); index%65536 < uint64(len(entries)) && index > 10000 {
-			_ = n.storage.Compact(index - 10000)
+			n.compact(index - 10000)
 		}
 	}
+}
+
+// compact keeps the entries that a follower lacks, because the node has no snapshots.
+func (n *etcdNode) compact(index uint64) {
+	if n.leads {
+		n.raw.WithProgress(func(_ uint64, _ raft.ProgressType, p tracker.Progress) { index = min(index, p.Match) })
+	}
+	_ = n.storage.Compact(index) // an earlier call may have reached the index
 }
 
 func (n *etcdNode) send(messages []*raftpb.Message) {
 	for _, m := range messages {
 		n.outbox[m.GetTo()] = append(n.outbox[m.GetTo()], m)
 	}
-	for _, p := range n.peers {
-		batch := n.outbox[p.id]
-		if len(batch) == 0 || p == n {
-			continue
-		}
-		n.outbox[p.id] = nil
-		if !n.encoded {
-			p.with(func() { p.messages = append(p.messages, batch) })
-			continue
-		}
-		data := make([][]byte, len(batch))
-		for i, m := range batch {
-			data[i], _ = proto.Marshal(m)
-		}
-		p.with(func() { p.bytes = append(p.bytes, data...) })
+	for to, batch := range n.outbox {
+		n.links[to](batch)
 	}
+	clear(n.outbox)
 }

@@ -8,27 +8,28 @@ import (
 )
 
 const (
-	// sustainedCallers is the most proposals in flight. It is the length of dragonboat's queue, the shortest that rejects proposals.
-	sustainedCallers = 2048
-	// sustainedGrace is how long a proposal or a snapshot may go on after the last arrival.
-	sustainedGrace = 5 * time.Second
-	// sustainedPause separates the attempts of a failed call, and the looks at a condition that has no event.
-	sustainedPause = 10 * time.Millisecond
+	// clusterMostCallers is the length of dragonboat's queue, the shortest that rejects proposals.
+	clusterMostCallers = 2048
+	// clusterGrace is how long a proposal or a snapshot may go on after the last arrival.
+	clusterGrace = 5 * time.Second
+	// clusterPause separates the attempts of a failed call, and the looks at a condition that has no event.
+	clusterPause = 10 * time.Millisecond
 )
 
-// sustainedFigures are the outcome of a load.
-type sustainedFigures struct {
+// clusterFigures are the outcome of a load.
+type clusterFigures struct {
 	Rate       float64       // commits per second, without the commits in the grace period
 	P50, P99   time.Duration // of all arrivals; an unfinished arrival counts as the whole run
 	Committed  int
 	Unfinished int // arrivals without a commit at the end of the grace period
 }
 
-// sustainedLoad makes the proposals of one sample. It repeats a failed proposal, so that a failure shows as latency.
+// clusterLoad makes the proposals of one sample. It repeats a failed proposal, so that a failure shows as latency.
 //
 // Package transport/load does not fit: it drops the arrivals beyond its bound, and waits for calls that hashicorp/raft cannot cancel.
-type sustainedLoad struct {
-	propose  func(command []byte) error
+type clusterLoad struct {
+	propose  func(number uint64) error // proposes the command of an arrival
+	inFlight int                       // the most proposals at a time
 	duration time.Duration
 	start    time.Time
 	arrivals atomic.Int64
@@ -40,12 +41,12 @@ type sustainedLoad struct {
 }
 
 // run offers so many proposals per second. With a rate of 0, each caller proposes again as soon as it has its response.
-func (l *sustainedLoad) run(rate float64) sustainedFigures {
+func (l *clusterLoad) run(rate float64) clusterFigures {
 	planned := int64(rate * l.duration.Seconds())
 	l.latencies = make([]time.Duration, 0, planned)
 	l.start = time.Now()
 	if rate == 0 {
-		for range sustainedCallers {
+		for range l.inFlight {
 			l.callers.Go(l.callInLoop)
 		}
 	} else {
@@ -59,12 +60,12 @@ func (l *sustainedLoad) run(rate float64) sustainedFigures {
 	}()
 	select {
 	case <-done:
-	case <-time.After(l.duration + sustainedGrace):
+	case <-time.After(l.duration + clusterGrace):
 	}
 	return l.figures()
 }
 
-func (l *sustainedLoad) callInLoop() {
+func (l *clusterLoad) callInLoop() {
 	for now := time.Since(l.start); now < l.duration; now = time.Since(l.start) {
 		l.call(l.arrivals.Add(1), now)
 	}
@@ -72,7 +73,7 @@ func (l *sustainedLoad) callInLoop() {
 
 // dispatch hands each arrival to an idle caller. While all callers are busy the arrivals wait, but keep their planned times.
 // The queue is only a counter, so an overload takes no memory.
-func (l *sustainedLoad) dispatch(planned int64, rate float64) {
+func (l *clusterLoad) dispatch(planned int64, rate float64) {
 	due := func(number int64) time.Duration { return time.Duration(float64(number) / rate * float64(time.Second)) }
 	next := make(chan int64)
 	defer close(next)
@@ -84,7 +85,7 @@ func (l *sustainedLoad) dispatch(planned int64, rate float64) {
 			continue
 		default:
 		}
-		if callers == sustainedCallers {
+		if callers == l.inFlight {
 			next <- number
 			continue
 		}
@@ -98,17 +99,17 @@ func (l *sustainedLoad) dispatch(planned int64, rate float64) {
 	}
 }
 
-func (l *sustainedLoad) call(number int64, due time.Duration) {
-	for time.Since(l.start) < l.duration+sustainedGrace {
-		if l.propose(sustainedCommand(uint64(number))) == nil {
+func (l *clusterLoad) call(number int64, due time.Duration) {
+	for time.Since(l.start) < l.duration+clusterGrace {
+		if l.propose(uint64(number)) == nil {
 			l.record(due, time.Since(l.start))
 			return
 		}
-		time.Sleep(sustainedPause)
+		time.Sleep(clusterPause)
 	}
 }
 
-func (l *sustainedLoad) record(due, committed time.Duration) {
+func (l *clusterLoad) record(due, committed time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.latencies = append(l.latencies, committed-due)
@@ -117,7 +118,7 @@ func (l *sustainedLoad) record(due, committed time.Duration) {
 	}
 }
 
-func (l *sustainedLoad) figures() sustainedFigures {
+func (l *clusterLoad) figures() clusterFigures {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	slices.Sort(l.latencies)
@@ -126,9 +127,9 @@ func (l *sustainedLoad) figures() sustainedFigures {
 		if rank := arrivals * p / 100; rank < len(l.latencies) {
 			return l.latencies[rank]
 		}
-		return l.duration + sustainedGrace
+		return l.duration + clusterGrace
 	}
-	return sustainedFigures{
+	return clusterFigures{
 		Rate:       float64(l.inTime) / l.duration.Seconds(),
 		P50:        percentile(50),
 		P99:        percentile(99),

@@ -12,67 +12,38 @@ import (
 	raftwal "github.com/hashicorp/raft-wal"
 	"github.com/lni/dragonboat/v4"
 	sm "github.com/lni/dragonboat/v4/statemachine"
-
-	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/consensus"
-	"github.com/coterie-go/coterie/consensus/raft"
 )
 
-// sustainedReplica is one node of any library. It ends with its process.
-type sustainedReplica struct {
+// clusterReplica is one node of any library. It ends with its process.
+type clusterReplica struct {
 	propose  func(command []byte) error      // returns when this node has applied the command
 	snapshot func(ctx context.Context) error // returns when the snapshot is durable
 	status   func() (leads bool, term uint64)
 	handBack func() error // asks the first node to take over as the leader
 }
 
-// sustainedImpls start a node. Each library has an election timeout of 1 s, and leaves the time of snapshots to its caller.
-var sustainedImpls = map[string]func(sustainedSettings, *sustainedState) (sustainedReplica, error){
-	"coterie":    sustainedCoterie,
-	"hashicorp":  sustainedHashicorp,
-	"dragonboat": sustainedDragonboat,
+// A clusterImpl starts a node with one replica for each state.
+type clusterImpl func(clusterSettings, []*clusterState) ([]clusterReplica, error)
+
+// clusterImpls have an election timeout of 1 s, and leave the time of snapshots to their caller.
+var clusterImpls = map[string]clusterImpl{
+	"coterie":          clusterCoterie,
+	"coterie-follower": oneGroup(clusterFollower),
+	"coterie-paxos":    oneGroup(clusterPaxos),
+	"etcd":             oneGroup(clusterEtcd),
+	"hashicorp":        oneGroup(clusterHashicorp),
+	"dragonboat":       clusterDragonboat,
+	"floor":            oneGroup(clusterFloor),
 }
 
-type coteriePages struct{ state *sustainedState }
-
-func (p coteriePages) Query([]byte) ([]byte, error)             { return nil, errors.ErrUnsupported }
-func (p coteriePages) Snapshot() (func(io.Writer) error, error) { return p.state.freeze(), nil }
-func (p coteriePages) Restore(r io.Reader) error                { return p.state.restore(r) }
-
-func (p coteriePages) Apply(e coterie.Entry) []byte {
-	p.state.apply(e.Command)
-	return nil
-}
-
-func sustainedCoterie(s sustainedSettings, state *sustainedState) (sustainedReplica, error) {
-	ids := []coterie.NodeID{"a", "b", "c"}
-	voters := map[coterie.NodeID]string{}
-	for i, id := range ids {
-		voters[id] = s.Addresses[i]
+func oneGroup(start func(clusterSettings, *clusterState) (clusterReplica, error)) clusterImpl {
+	return func(s clusterSettings, states []*clusterState) ([]clusterReplica, error) {
+		replica, err := start(s, states[0])
+		return []clusterReplica{replica}, err
 	}
-	node, err := raft.Start(raft.Config{
-		ID: ids[s.Node], Voters: voters, Dir: s.Dir, StateMachine: coteriePages{state},
-		// A negative value would also lift the bound on the log in memory, which users have by default.
-		Driver: consensus.Config{SnapshotBytes: 1 << 40},
-	})
-	if err != nil {
-		return sustainedReplica{}, err
-	}
-	return sustainedReplica{
-		propose: func(command []byte) error {
-			_, err := node.Propose(context.Background(), command)
-			return err
-		},
-		snapshot: node.Snapshot,
-		status: func() (bool, uint64) {
-			status := node.Status()
-			return status.Leader == status.ID, status.Term
-		},
-		handBack: func() error { return node.TransferLeadership(context.Background(), ids[0]) },
-	}, nil
 }
 
-type hashicorpPages struct{ state *sustainedState }
+type hashicorpPages struct{ state *clusterState }
 
 func (p hashicorpPages) Restore(r io.ReadCloser) error { return p.state.restore(r) }
 
@@ -95,42 +66,42 @@ func (p hashicorpPages) ApplyBatch(logs []*hraft.Log) []any {
 }
 
 // hashicorpView leaves it to the library to close or cancel the sink.
-type hashicorpView sustainedView
+type hashicorpView clusterView
 
 func (v hashicorpView) Persist(sink hraft.SnapshotSink) error { return v(sink) }
 func (hashicorpView) Release()                                {}
 
-func sustainedHashicorp(s sustainedSettings, state *sustainedState) (sustainedReplica, error) {
+func clusterHashicorp(s clusterSettings, state *clusterState) (clusterReplica, error) {
 	var servers []hraft.Server
 	for i, address := range s.Addresses {
 		servers = append(servers, hraft.Server{ID: hraft.ServerID(fmt.Sprint(i)), Address: hraft.ServerAddress(address)})
 	}
 	store, err := raftwal.Open(s.Dir)
 	if err != nil {
-		return sustainedReplica{}, err
+		return clusterReplica{}, err
 	}
 	cache, err := hraft.NewLogCache(hashicorpCachedEntries, store)
 	if err != nil {
-		return sustainedReplica{}, err
+		return clusterReplica{}, err
 	}
 	snapshots, err := hraft.NewFileSnapshotStore(s.Dir, 1, io.Discard)
 	if err != nil {
-		return sustainedReplica{}, err
+		return clusterReplica{}, err
 	}
 	link, err := hraft.NewTCPTransport(s.Addresses[s.Node], nil, 3, 10*time.Second, io.Discard)
 	if err != nil {
-		return sustainedReplica{}, err
+		return clusterReplica{}, err
 	}
 	cfg := hashicorpConfig(servers[s.Node].ID)
 	cfg.SnapshotThreshold = math.MaxUint64
 	node, err := hraft.NewRaft(cfg, hashicorpPages{state}, cache, store, snapshots, link)
 	if err != nil {
-		return sustainedReplica{}, err
+		return clusterReplica{}, err
 	}
 	if s.Node == 0 {
 		err = node.BootstrapCluster(hraft.Configuration{Servers: servers}).Error()
 	}
-	return sustainedReplica{
+	return clusterReplica{
 		propose:  func(command []byte) error { return node.Apply(command, 0).Error() },
 		snapshot: func(context.Context) error { return node.Snapshot().Error() },
 		status:   func() (bool, uint64) { return node.State() == hraft.Leader, node.CurrentTerm() },
@@ -138,7 +109,7 @@ func sustainedHashicorp(s sustainedSettings, state *sustainedState) (sustainedRe
 	}, err
 }
 
-type dragonboatPages struct{ state *sustainedState }
+type dragonboatPages struct{ state *clusterState }
 
 func (p dragonboatPages) Lookup(any) (any, error)       { return nil, errors.ErrUnsupported }
 func (p dragonboatPages) PrepareSnapshot() (any, error) { return p.state.freeze(), nil }
@@ -152,14 +123,14 @@ func (p dragonboatPages) Update(entries []sm.Entry) ([]sm.Entry, error) {
 }
 
 func (p dragonboatPages) SaveSnapshot(view any, w io.Writer, _ sm.ISnapshotFileCollection, _ <-chan struct{}) error {
-	return view.(sustainedView)(w)
+	return view.(clusterView)(w)
 }
 
 func (p dragonboatPages) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, _ <-chan struct{}) error {
 	return p.state.restore(r)
 }
 
-func sustainedDragonboat(s sustainedSettings, state *sustainedState) (sustainedReplica, error) {
+func clusterDragonboat(s clusterSettings, states []*clusterState) (replicas []clusterReplica, err error) {
 	members := map[uint64]dragonboat.Target{}
 	for i, address := range s.Addresses {
 		members[uint64(i+1)] = address
@@ -167,24 +138,34 @@ func sustainedDragonboat(s sustainedSettings, state *sustainedState) (sustainedR
 	id := uint64(s.Node + 1)
 	host, err := dragonboatHost(s.Dir, members[id])
 	if err != nil {
-		return sustainedReplica{}, err
+		return nil, err
 	}
-	cfg := dragonboatConfig(id)
-	// By default no entry stays behind a snapshot, and a follower that is a little late needs the whole state.
-	cfg.CompactionOverhead = hraft.DefaultConfig().TrailingLogs
-	machine := func(uint64, uint64) sm.IConcurrentStateMachine { return dragonboatPages{state} }
-	err = host.StartConcurrentReplica(members, false, machine, cfg)
-	return sustainedReplica{
+	for group, state := range states {
+		cfg := dragonboatConfig(id)
+		cfg.ShardID += uint64(group)
+		// By default no entry stays behind a snapshot, and a follower that is a little late needs the whole state.
+		cfg.CompactionOverhead = hraft.DefaultConfig().TrailingLogs
+		machine := func(uint64, uint64) sm.IConcurrentStateMachine { return dragonboatPages{state} }
+		if err := host.StartConcurrentReplica(members, false, machine, cfg); err != nil {
+			return nil, err
+		}
+		replicas = append(replicas, dragonboatReplica(host, cfg.ShardID, id))
+	}
+	return replicas, nil
+}
+
+func dragonboatReplica(host *dragonboat.NodeHost, shard, id uint64) clusterReplica {
+	return clusterReplica{
 		// A proposal that an election has lost waits for its whole timeout. The longest election timeout is 2 s.
-		propose: dragonboatProposer(host, 2*time.Second),
+		propose: dragonboatProposer(host, shard, 2*time.Second),
 		snapshot: func(ctx context.Context) error {
-			_, err := host.SyncRequestSnapshot(ctx, dragonboatShard, dragonboat.DefaultSnapshotOption)
+			_, err := host.SyncRequestSnapshot(ctx, shard, dragonboat.DefaultSnapshotOption)
 			return err
 		},
 		status: func() (bool, uint64) {
-			leader, term, known, err := host.GetLeaderID(dragonboatShard)
+			leader, term, known, err := host.GetLeaderID(shard)
 			return err == nil && known && leader == id, term
 		},
-		handBack: func() error { return host.RequestLeaderTransfer(dragonboatShard, 1) },
-	}, err
+		handBack: func() error { return host.RequestLeaderTransfer(shard, 1) },
+	}
 }

@@ -14,62 +14,62 @@ import (
 )
 
 const (
-	sustainedCommandBytes = 1 << 10
-	sustainedPageBytes    = 4 << 10
+	clusterSlotBytes = 1 << 10 // the longest command
+	clusterPageBytes = 4 << 10
 )
 
-type sustainedPage [sustainedPageBytes]byte
+type clusterPage [clusterPageBytes]byte
 
-// sustainedState is the application of all libraries: pages of memory, of which each command overwrites 1 KiB.
+// clusterState is the application of all libraries: pages of memory, of which each command overwrites one slot.
 // A view shares the pages, and a command copies a shared page before it writes.
-type sustainedState struct {
+type clusterState struct {
 	written atomic.Int64 // snapshots that were written in full
 
 	mu     sync.Mutex
-	log    sustainedLog
-	pages  []*sustainedPage
+	log    clusterLog
+	pages  []*clusterPage
 	shared []bool // whether the newest view has the page
 	views  int    // views that are not yet written
 }
 
-// sustainedLog sums up the applied commands.
-type sustainedLog struct {
+// clusterLog sums up the applied commands.
+type clusterLog struct {
 	Commands uint64
 	Order    uint64 // a hash of their numbers, in the order of the log
 }
 
-// sustainedSummary is equal on two replicas that have applied the same commands.
-type sustainedSummary struct {
-	Log   sustainedLog
+// clusterSummary is equal on two replicas that have applied the same commands.
+type clusterSummary struct {
+	Log   clusterLog
 	Pages uint64 // a hash of all pages
 }
 
-// newSustainedState returns the same state in each process. Its bytes are random, so that no disk can compress them.
-func newSustainedState(size int) *sustainedState {
-	n := size / sustainedPageBytes
-	s := &sustainedState{pages: make([]*sustainedPage, n), shared: make([]bool, n)}
+// newClusterState returns the same state in each process. Its bytes are random, so that no disk can compress them.
+func newClusterState(size int) *clusterState {
+	n := size / clusterPageBytes
+	s := &clusterState{pages: make([]*clusterPage, n), shared: make([]bool, n)}
 	random := rand.NewChaCha8([32]byte{})
 	for i := range s.pages {
-		s.pages[i] = new(sustainedPage)
+		s.pages[i] = new(clusterPage)
 		_, _ = random.Read(s.pages[i][:]) // it never fails
 	}
 	return s
 }
 
-var sustainedFiller = func() []byte {
-	filler := make([]byte, sustainedCommandBytes)
+var clusterFiller = func() []byte {
+	filler := make([]byte, clusterSlotBytes)
 	_, _ = rand.NewChaCha8([32]byte{1}).Read(filler)
 	return filler
 }()
 
-// sustainedCommand returns new memory, because a library may keep the command.
-func sustainedCommand(number uint64) []byte {
-	command := bytes.Clone(sustainedFiller)
+// clusterCommand returns new memory, because a library may keep the command.
+func clusterCommand(number uint64, size int) []byte {
+	command := bytes.Clone(clusterFiller[:size])
 	binary.LittleEndian.PutUint64(command, number)
 	return command
 }
 
-func (s *sustainedState) apply(command []byte) {
+func (s *clusterState) apply(command []byte) {
 	if len(command) == 0 {
 		return // a library's own entry
 	}
@@ -79,20 +79,20 @@ func (s *sustainedState) apply(command []byte) {
 	s.log.Commands++
 	s.log.Order = s.log.Order*31 + number
 
-	const slotsInPage = sustainedPageBytes / sustainedCommandBytes
+	const slotsInPage = clusterPageBytes / clusterSlotBytes
 	slot := number % uint64(len(s.pages)*slotsInPage)
 	i := slot / slotsInPage
 	if s.views > 0 && s.shared[i] {
 		s.pages[i] = new(*s.pages[i])
 		s.shared[i] = false
 	}
-	copy(s.pages[i][slot%slotsInPage*sustainedCommandBytes:], command)
+	copy(s.pages[i][slot%slotsInPage*clusterSlotBytes:], command)
 }
 
-// sustainedView writes the state of one moment. It runs beside apply, and at most once.
-type sustainedView func(io.Writer) error
+// clusterView writes the state of one moment. It runs beside apply, and at most once.
+type clusterView func(io.Writer) error
 
-func (s *sustainedState) freeze() sustainedView {
+func (s *clusterState) freeze() clusterView {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.views++
@@ -102,7 +102,7 @@ func (s *sustainedState) freeze() sustainedView {
 	log := s.log
 	pages := slices.Clone(s.pages)
 	return func(w io.Writer) error {
-		err := sustainedWrite(w, log, pages)
+		err := clusterWrite(w, log, pages)
 		if err == nil {
 			s.written.Add(1)
 		}
@@ -113,8 +113,8 @@ func (s *sustainedState) freeze() sustainedView {
 	}
 }
 
-// sustainedWrite has its own buffer, so that a library with a small buffer makes no system call for each page.
-func sustainedWrite(w io.Writer, log sustainedLog, pages []*sustainedPage) error {
+// clusterWrite has its own buffer, so that a library with a small buffer makes no system call for each page.
+func clusterWrite(w io.Writer, log clusterLog, pages []*clusterPage) error {
 	buffered := bufio.NewWriterSize(w, 256<<10)
 	if err := binary.Write(buffered, binary.LittleEndian, log); err != nil {
 		return err
@@ -127,7 +127,7 @@ func sustainedWrite(w io.Writer, log sustainedLog, pages []*sustainedPage) error
 	return buffered.Flush()
 }
 
-func (s *sustainedState) restore(r io.Reader) error {
+func (s *clusterState) restore(r io.Reader) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	buffered := bufio.NewReaderSize(r, 256<<10)
@@ -135,7 +135,7 @@ func (s *sustainedState) restore(r io.Reader) error {
 		return err
 	}
 	for i := range s.pages {
-		s.pages[i] = new(sustainedPage) // a view may hold the old page
+		s.pages[i] = new(clusterPage) // a view may hold the old page
 		if _, err := io.ReadFull(buffered, s.pages[i][:]); err != nil {
 			return err
 		}
@@ -143,12 +143,12 @@ func (s *sustainedState) restore(r io.Reader) error {
 	return nil
 }
 
-func (s *sustainedState) summary() sustainedSummary {
+func (s *clusterState) summary() clusterSummary {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	hash := xxhash.New()
 	for _, page := range s.pages {
 		_, _ = hash.Write(page[:]) // it never fails
 	}
-	return sustainedSummary{Log: s.log, Pages: hash.Sum64()}
+	return clusterSummary{Log: s.log, Pages: hash.Sum64()}
 }
