@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"regexp"
 	"slices"
 	"strings"
@@ -43,7 +44,12 @@ func (f *family) parse(output, suffix string) error {
 			path, impl, _ := strings.Cut(name, "/impl=")
 			_, work, _ := strings.Cut(path, "/")
 			result := &benchfmt.Result{Name: benchfmt.Name(name), Iters: record.Iters, Values: slices.Clone(record.Values)}
-			f.samples = append(f.samples, sample{work, cmp.Or(impl, ours), result})
+			s := sample{work, cmp.Or(impl, ours), result}
+			if err := s.checkFinite(); err != nil {
+				_, line := record.Pos()
+				return &benchfmt.SyntaxError{FileName: f.name, Line: line, Msg: err.Error()}
+			}
+			f.samples = append(f.samples, s)
 		}
 	}
 	var logged []string // since the benchmark began
@@ -91,6 +97,18 @@ func (s sample) measures() []benchfmt.Value {
 	}
 	return values
 }
+
+// checkFinite rejects NaN and the infinities. Package testing prints them, and package benchfmt accepts them.
+func (s sample) checkFinite() error {
+	for _, v := range s.measures() {
+		if !isFinite(v.Value) {
+			return fmt.Errorf("Benchmark%s has %v %s, which is not a finite number", s.result.Name, v.Value, v.Unit)
+		}
+	}
+	return nil
+}
+
+func isFinite(v float64) bool { return !math.IsNaN(v) && !math.IsInf(v, 0) }
 
 // values returns one cell of a table, in the order of measurement.
 func (f *family) values(work, impl, unit string) (values []float64) {

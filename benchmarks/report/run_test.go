@@ -134,6 +134,34 @@ func TestFailedFamilyKeepsItsRows(t *testing.T) {
 	require.Contains(t, read(t, p, resultsFile), "Nothing was skipped.")
 }
 
+func TestNonFiniteSampleFailsItsFamily(t *testing.T) {
+	p := toyPlan(t)
+	mustReport(t, p)
+	for _, figure := range []string{"NaN", "+Inf", "-Inf"} {
+		t.Setenv("TOY_RATE", figure)
+		terminal, err := report(t, p, "Other")
+		require.EqualError(t, err, "BenchmarkOther failed, and keeps its old rows")
+		require.Contains(t, terminal, "BenchmarkOther/impl=coterie has "+figure+" calls/s, which is not a finite number")
+		require.Equal(t, []float64{100}, otherRate(t, p))
+	}
+}
+
+func TestNonFiniteStoredSampleNamesItsLineAndChangesNothing(t *testing.T) {
+	p := toyPlan(t)
+	readme := read(t, p, readmeFile)
+	for _, figure := range []string{"NaN", "+Inf", "-Inf"} {
+		text := "\nfamily: BenchmarkCall\nBenchmarkCall 1 5 ns/op\n\nfamily: BenchmarkOther\ncores: 2\nBenchmarkOther 1 " + figure + " ns/op\n"
+		write(t, p, dataFile, text)
+		for _, arg := range []string{"-draw", "Other"} {
+			_, err := report(t, p, arg)
+			require.ErrorContains(t, err, "results.txt: line 7: BenchmarkOther has "+figure+" ns/op")
+			require.Equal(t, text, read(t, p, dataFile))
+			require.Equal(t, readme, read(t, p, readmeFile))
+			require.NoFileExists(t, p.path(resultsFile))
+		}
+	}
+}
+
 func TestBrokenModuleKeepsItsFamiliesAndRemovedFamilyIsDropped(t *testing.T) {
 	p := toyPlan(t)
 	p.directories = append(p.directories, "nested")

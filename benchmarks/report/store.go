@@ -27,6 +27,7 @@ var setupKeys = []string{"folder", "date", "cpu", "cores", "go", "modules", "pro
 const (
 	familyPrefix  = "\nfamily: "
 	problemPrefix = "# problem: "
+	repairAdvice  = "restore the file from git, and measure the changed families again"
 )
 
 // load returns an empty store if the file does not exist.
@@ -48,6 +49,7 @@ func load(file string) (*store, error) {
 		}
 	}
 	setup := map[string]string{}
+	heading := strings.Count(sections[0], "\n") + 1 // the number of the line that names the current family
 	for _, section := range sections[1:] {
 		name, body, _ := strings.Cut(section, "\n")
 		for _, key := range setupKeys {
@@ -57,12 +59,16 @@ func load(file string) (*store, error) {
 		}
 		f := &family{name: name, setup: maps.Clone(setup)}
 		if err := f.parse(body, ""); err != nil {
-			return nil, fmt.Errorf("%s: %w", file, err)
+			if syntax, ok := errors.AsType[*benchfmt.SyntaxError](err); ok {
+				err = fmt.Errorf("line %d: %s", heading+syntax.Line, syntax.Msg)
+			}
+			return nil, fmt.Errorf("%s: %w; %s", file, err, repairAdvice)
 		}
 		data.families[name] = f
+		heading += strings.Count(section, "\n") + 1
 	}
 	if err := data.checkAgainst(content); err != nil {
-		return nil, fmt.Errorf("%s: %w; restore the file from git, and measure the changed families again", file, err)
+		return nil, fmt.Errorf("%s: %w; %s", file, err, repairAdvice)
 	}
 	return data, nil
 }
