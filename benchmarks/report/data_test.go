@@ -158,6 +158,33 @@ func TestPicture(t *testing.T) {
 	require.Nil(t, svg)
 }
 
+func TestZeroFigureGivesNoNaNOrInfinity(t *testing.T) {
+	p := toyPlan(t)
+	p.headlines = []headline{{family: sustained, work: "load=50%", unit: "p99-us", peers: []string{"etcd"}, readme: true}}
+	for _, c := range []struct {
+		ownP99, peerP99, ownRate, peerRate int
+		divisorIsZero                      bool
+	}{
+		{0, 9, 9, 9, true}, {9, 0, 9, 9, false}, {0, 0, 9, 9, false}, {9, 9, 0, 9, false}, {9, 9, 9, 0, false}, {9, 9, 0, 0, false},
+	} {
+		const line = "%s/load=50%%/impl=%s 1 %d p99-us %[4]d commits/s %[4]d offered/s\n"
+		round := fmt.Sprintf(line, sustained, ours, c.ownP99, c.ownRate) + fmt.Sprintf(line, sustained, "etcd", c.peerP99, c.peerRate)
+		output := strings.Repeat(round, rounds)
+		data := &store{families: map[string]*family{sustained: parsed(t, sustained, output)}}
+		files, err := documents(p, data)
+		require.NoError(t, err)
+		for file, content := range files {
+			require.NotRegexp(t, "NaN|Inf", string(content), "%s with %+v", file, c)
+		}
+		if c.divisorIsZero {
+			require.Contains(t, string(files[resultsFile]), "etcd has no ratio, because a figure is 0")
+			require.ErrorContains(t, checkHeadlines(p.headlines, data), "has no ratio to etcd, because a sample is 0 p99-us")
+		} else {
+			require.NoError(t, checkHeadlines(p.headlines, data))
+		}
+	}
+}
+
 func TestEachMachineIsNamed(t *testing.T) {
 	on := func(name, cpu, date string) *family {
 		return &family{name: name, samples: []sample{{}}, setup: map[string]string{"cores": "2", "cpu": cpu, "go": "go1.26", "date": date}}

@@ -66,12 +66,9 @@ func headlineCells(h headline, f *family) string {
 	}
 	var ratios []string
 	for _, c := range h.compare(f) {
-		switch {
-		case c.skipped:
-			ratios = append(ratios, c.peer+" skipped")
-		case c.missing():
-			ratios = append(ratios, c.peer+" not measured")
-		default:
+		if c.gap != "" {
+			ratios = append(ratios, c.peer+" "+string(c.gap))
+		} else {
 			ratios = append(ratios, fmt.Sprintf("%s **%s**%s%s", c.peer, factor(c.ratio.median), c.ratio.bounds(factor), overloadNote(f, h.work, c.peer)))
 		}
 	}

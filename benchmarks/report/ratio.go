@@ -29,6 +29,7 @@ func isRate(unit string) bool { return strings.HasSuffix(unit, "/s") }
 
 // ratio compares two columns of a row. A ratio over 1 means that own is better. The samples of one round form a pair.
 // If the columns differ in their number of samples, their medians form the only pair.
+// A pair that would divide by 0 is left out, unless both figures are 0.
 func (f *family) ratio(work, own, peer, unit string) summary {
 	over, under := f.values(work, own, unit), f.values(work, peer, unit)
 	if len(over) == 0 || len(under) == 0 {
@@ -40,11 +41,12 @@ func (f *family) ratio(work, own, peer, unit string) summary {
 	if len(over) != len(under) {
 		over, under = []float64{summarize(over).median}, []float64{summarize(under).median}
 	}
-	ratios := make([]float64, len(over))
-	for i := range ratios {
-		ratios[i] = 1 // also for two zeros
-		if over[i] != under[i] {
-			ratios[i] = over[i] / under[i]
+	var ratios []float64
+	for i := range over {
+		if over[i] == under[i] {
+			ratios = append(ratios, 1)
+		} else if r := over[i] / under[i]; isFinite(r) {
+			ratios = append(ratios, r)
 		}
 	}
 	return summarize(ratios)
@@ -106,26 +108,27 @@ func (f *family) wins() (wins []win) {
 	return wins
 }
 
-// A comparison is one peer of a headline. A comparison with neither a ratio nor a skip lacks its samples.
+// A gap is the reason why a comparison has no ratio. The tables print it after the peer's name.
+type gap string
+
+const (
+	gapSkipped gap = "skipped"
+	gapMissing gap = "not measured"
+	gapZero    gap = "has no ratio, because a figure is 0"
+)
+
+// A comparison is one peer of a headline. It has either a ratio or a gap.
 type comparison struct {
-	peer    string
-	ratio   summary
-	skipped bool
+	peer  string
+	ratio summary
+	gap   gap
 }
 
-func (c comparison) missing() bool { return c.ratio.n == 0 && !c.skipped }
+func (c comparison) missing() bool { return c.gap == gapMissing }
 
 func (h headline) compare(f *family) (all []comparison) {
-	_, oursSkipped := f.skipped(f.row(h.work, ours))
 	for _, peer := range h.peers {
-		c := comparison{peer: peer}
-		if r := f.ratio(h.work, ours, peer, h.unit); r.n >= rounds {
-			c.ratio = r
-		} else {
-			_, peerSkipped := f.skipped(f.row(h.work, peer))
-			c.skipped = oursSkipped || peerSkipped
-		}
-		all = append(all, c)
+		all = append(all, h.compareWith(f, peer))
 	}
 	// The sustained family repeats only its best peer.
 	if h.family == sustained && slices.ContainsFunc(all, func(c comparison) bool { return c.ratio.n > 0 }) {
@@ -134,19 +137,33 @@ func (h headline) compare(f *family) (all []comparison) {
 	return all
 }
 
-// checkHeadlines names the headlines that have neither their samples nor a skip.
+func (h headline) compareWith(f *family, peer string) comparison {
+	if r := f.ratio(h.work, ours, peer, h.unit); r.n >= rounds {
+		return comparison{peer: peer, ratio: r}
+	}
+	_, ownSkipped := f.skipped(f.row(h.work, ours))
+	_, peerSkipped := f.skipped(f.row(h.work, peer))
+	switch {
+	case ownSkipped || peerSkipped:
+		return comparison{peer: peer, gap: gapSkipped}
+	case slices.Contains(f.values(h.work, ours, h.unit), 0) || slices.Contains(f.values(h.work, peer, h.unit), 0):
+		return comparison{peer: peer, gap: gapZero}
+	}
+	return comparison{peer: peer, gap: gapMissing}
+}
+
+// checkHeadlines names the headlines that have neither their ratios nor a skip.
 func checkHeadlines(headlines []headline, data *store) error {
 	var errs []error
 	for _, h := range headlines {
-		var peers []string
+		name := h.family + "/" + h.work
 		for _, c := range h.compare(data.family(h.family)) {
-			if c.missing() {
-				peers = append(peers, c.peer)
+			switch c.gap {
+			case gapMissing:
+				errs = append(errs, fmt.Errorf("the headline %s has neither %d pairs in %s nor a skip for %s", name, rounds, h.unit, c.peer))
+			case gapZero:
+				errs = append(errs, fmt.Errorf("the headline %s has no ratio to %s, because a sample is 0 %s", name, c.peer, h.unit))
 			}
-		}
-		if len(peers) > 0 {
-			errs = append(errs, fmt.Errorf("the headline %s/%s has neither %d pairs in %s nor a skip for %s",
-				h.family, h.work, rounds, h.unit, strings.Join(peers, ", ")))
 		}
 	}
 	return errors.Join(errs...)
