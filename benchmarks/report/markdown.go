@@ -61,8 +61,11 @@ func resultsPage(headlines []headline, data *store, withPicture bool) string {
 // headlineCells returns two cells: the figure of coterie, and the ratios.
 func headlineCells(h headline, f *family) string {
 	var figure string
-	if s := summarize(f.values(h.work, ours, h.unit)); s.n > 0 {
-		figure = number(s.median) + " " + h.unit + overloadNote(f, h.work, ours)
+	if s := summarize(f.values(h.work, h.own(), h.unit)); s.n > 0 {
+		figure = number(s.median) + " " + h.unit + overloadNote(f, h.work, h.own())
+		if h.own() != ours {
+			figure = h.own() + ": " + figure
+		}
 	}
 	var ratios []string
 	for _, c := range h.compare(f) {

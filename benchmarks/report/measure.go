@@ -21,7 +21,7 @@ type measurement struct {
 // take measures the ordinary rows in one process, and then each sample of the headlines in a process of its own.
 func (m measurement) take(ctx context.Context) error {
 	var works, reserved []string
-	impls := map[string][]string{} // two headlines with the same work share their rounds
+	impls := map[string][]string{} // by work: the union of the columns of its headlines
 	for _, h := range m.plan.headlines {
 		if h.family != m.family.name || h.family == sustained {
 			continue

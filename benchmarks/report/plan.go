@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -52,14 +53,19 @@ func coteriePlan(root string) plan {
 }
 
 // A headline is a row that is measured in alternating rounds, and shown as ratios.
+// Headlines with the same family and work share their rounds, in which each of their columns runs once.
 type headline struct {
 	primitive, label   string
 	family, work, unit string
-	peers              []string // libraries or baselines
+	subject            string   // the column that is compared; default "coterie"
+	peers              []string // libraries, baselines or other columns of coterie
 	readme             bool     // the README also shows the row
 }
 
-func (h headline) impls() []string { return append([]string{ours}, h.peers...) }
+// own returns the subject, or its default.
+func (h headline) own() string { return cmp.Or(h.subject, ours) }
+
+func (h headline) impls() []string { return append([]string{h.own()}, h.peers...) }
 
 var headlines = []headline{
 	{

@@ -138,15 +138,15 @@ func (h headline) compare(f *family) (all []comparison) {
 }
 
 func (h headline) compareWith(f *family, peer string) comparison {
-	if r := f.ratio(h.work, ours, peer, h.unit); r.n >= rounds {
+	if r := f.ratio(h.work, h.own(), peer, h.unit); r.n >= rounds {
 		return comparison{peer: peer, ratio: r}
 	}
-	_, ownSkipped := f.skipped(f.row(h.work, ours))
+	_, ownSkipped := f.skipped(f.row(h.work, h.own()))
 	_, peerSkipped := f.skipped(f.row(h.work, peer))
 	switch {
 	case ownSkipped || peerSkipped:
 		return comparison{peer: peer, gap: gapSkipped}
-	case slices.Contains(f.values(h.work, ours, h.unit), 0) || slices.Contains(f.values(h.work, peer, h.unit), 0):
+	case slices.Contains(f.values(h.work, h.own(), h.unit), 0) || slices.Contains(f.values(h.work, peer, h.unit), 0):
 		return comparison{peer: peer, gap: gapZero}
 	}
 	return comparison{peer: peer, gap: gapMissing}
@@ -156,8 +156,9 @@ func (h headline) compareWith(f *family, peer string) comparison {
 func checkHeadlines(headlines []headline, data *store) error {
 	var errs []error
 	for _, h := range headlines {
-		name := h.family + "/" + h.work
-		for _, c := range h.compare(data.family(h.family)) {
+		f := data.family(h.family)
+		name := f.row(h.work, h.own())
+		for _, c := range h.compare(f) {
 			switch c.gap {
 			case gapMissing:
 				errs = append(errs, fmt.Errorf("the headline %s has neither %d pairs in %s nor a skip for %s", name, rounds, h.unit, c.peer))

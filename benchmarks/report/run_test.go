@@ -80,8 +80,8 @@ func TestHeadlineAlternatesInProcessesOfItsOwn(t *testing.T) {
 		}
 	}
 	forth, back := "coterie slow fast ", "fast slow coterie "
-	require.Equal(t, strings.Fields(forth+back+forth+back+forth), order)
-	require.Len(t, processes, 15)
+	require.Equal(t, strings.Fields("coterie-paxos "+forth+back+forth+back+forth), order, "a column without a headline runs once")
+	require.Len(t, processes, 16)
 	require.Equal(t, []float64{2000, 2000, 2000, 2000}, f.values("n=1", "slow", "count"), "after the first round, a count replaces the time")
 	require.Equal(t, []float64{200}, f.values("n=10", "slow", "calls/s"))
 	require.Contains(t, f.setup["go"], "go1.")
@@ -98,6 +98,25 @@ func TestHeadlineAlternatesInProcessesOfItsOwn(t *testing.T) {
 	t.Setenv("TOY_RATE", "7")
 	mustReport(t, p, "-draw")
 	require.Equal(t, page, read(t, p, resultsFile))
+}
+
+func TestHeadlinesOfOneWorkShareTheirRounds(t *testing.T) {
+	p := toyPlan(t)
+	p.headlines = append(p.headlines,
+		headline{label: "Paxos", family: "BenchmarkCall", work: "n=1", unit: "calls/s", subject: "coterie-paxos", peers: []string{ours}},
+		headline{label: "CPU", family: "BenchmarkCall", work: "n=1", unit: "cpu-us/op", peers: []string{"slow"}},
+	)
+	mustReport(t, p, "Call")
+	var order []string
+	for _, s := range stored(t, p, "BenchmarkCall").samples {
+		if s.work == "n=1" {
+			order = append(order, s.impl)
+		}
+	}
+	forth, back := "coterie slow fast coterie-paxos ", "coterie-paxos fast slow coterie "
+	require.Equal(t, strings.Fields(forth+back+forth+back+forth), order)
+	require.Contains(t, read(t, p, resultsFile), "[Paxos](#benchmarkcall) | coterie-paxos: 160 calls/s | coterie **0.80** (0.80–0.80) |\n")
+	require.Contains(t, read(t, p, resultsFile), "[CPU](#benchmarkcall) | 50 cpu-us/op | slow **2.0** (2.0–2.0) |\n")
 }
 
 func TestPartialRunReplacesWholeFamilies(t *testing.T) {
@@ -197,7 +216,7 @@ func TestHeadlineWithoutSamplesIsAnError(t *testing.T) {
 	p := toyPlan(t)
 	p.headlines[0].peers = []string{"slow", "misspelt"}
 	_, err := report(t, p, "Call")
-	require.EqualError(t, err, "the headline BenchmarkCall/n=1 has neither 5 pairs in calls/s nor a skip for misspelt")
+	require.EqualError(t, err, "the headline BenchmarkCall/n=1/impl=coterie has neither 5 pairs in calls/s nor a skip for misspelt")
 	require.Contains(t, read(t, p, readmeFile), "slow **2.0** (2.0–2.0); misspelt not measured")
 }
 
@@ -216,7 +235,7 @@ func TestInterruptedRunKeepsTheFinishedFamilies(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	require.ErrorIs(t, command(ctx, p, nil, interrupter{cancel}), context.Canceled)
-	require.Len(t, stored(t, p, "BenchmarkCall").samples, 17)
+	require.Len(t, stored(t, p, "BenchmarkCall").samples, 18)
 	require.Contains(t, read(t, p, resultsFile), "## BenchmarkCall")
 	require.NotContains(t, read(t, p, dataFile), "BenchmarkOther")
 }

@@ -21,6 +21,7 @@ func row(b *testing.B, name string, factor float64) {
 		}
 		rate, _ := strconv.ParseFloat(os.Getenv("TOY_RATE"), 64)
 		b.ReportMetric(rate*factor, "calls/s")
+		b.ReportMetric(100/factor, "cpu-us/op")
 		b.ReportMetric(1000, "ns/op")
 		b.ReportMetric(float64(os.Getpid()), "pid")
 		if benchtime := flag.Lookup("test.benchtime").Value.String(); benchtime[len(benchtime)-1] == 'x' {
@@ -33,6 +34,7 @@ func BenchmarkCall(b *testing.B) {
 	row(b, "n=1/impl=coterie", 2)
 	row(b, "n=1/impl=slow", 1)
 	row(b, "n=1/impl=fast", 4)
+	row(b, "n=1/impl=coterie-paxos", 1.6)
 	row(b, "n=10/impl=coterie", 1)
 	row(b, "n=10/impl=slow", 2)
 }
