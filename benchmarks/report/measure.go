@@ -74,12 +74,13 @@ func (m measurement) samples(work, impl string) []sample {
 // roundBenchtime turns the time of a round into a count, once an earlier round has shown the speed. With a time, package testing
 // would search for b.N again, and start a new cluster for each attempt.
 func (m measurement) roundBenchtime(work, impl string) string {
+	length := cmp.Or(m.plan.roundTimes[m.family.name], m.plan.roundTime)
 	nanoseconds := summarize(m.family.values(work, impl, "ns/op")).median
 	// A row that ended after one iteration had no search. Its ns/op may also be the figure of a script, and not its duration.
 	if nanoseconds <= 0 || m.samples(work, impl)[0].result.Iters == 1 {
-		return m.plan.roundTime.String()
+		return length.String()
 	}
-	return fmt.Sprintf("%.0fx", math.Ceil(float64(m.plan.roundTime)/nanoseconds))
+	return fmt.Sprintf("%.0fx", math.Ceil(float64(length)/nanoseconds))
 }
 
 // process runs the binary once, and adds its results to the family.

@@ -24,13 +24,14 @@ const (
 
 // A plan says what to measure, and for how long.
 type plan struct {
-	root        string            // the repository
-	directories []string          // the packages with benchmarks, relative to root
-	headlines   []headline        // in the order of the table
-	plainTime   time.Duration     // the length of the one sample of an ordinary row
-	roundTime   time.Duration     // the length of each sample of a headline
-	counts      map[string]string // the -benchtime of the families for which plainTime does not fit
-	limit       time.Duration     // ends a process that hangs
+	root        string                   // the repository
+	directories []string                 // the packages with benchmarks, relative to root
+	headlines   []headline               // in the order of the table
+	plainTime   time.Duration            // the length of the one sample of an ordinary row
+	roundTime   time.Duration            // the length of each sample of a headline
+	roundTimes  map[string]time.Duration // replaces roundTime for these families
+	counts      map[string]string        // the -benchtime of the families for which plainTime does not fit
+	limit       time.Duration            // ends a process that hangs
 }
 
 func (p plan) path(file string) string { return filepath.Join(p.root, filepath.FromSlash(file)) }
@@ -47,6 +48,7 @@ func coteriePlan(root string) plan {
 		headlines:   headlines,
 		plainTime:   200 * time.Millisecond,
 		roundTime:   time.Second,
+		roundTimes:  map[string]time.Duration{"BenchmarkCluster": 2 * time.Second, "BenchmarkClusterGroups": 2 * time.Second},
 		counts:      map[string]string{"BenchmarkCurl": "3x", sustained: "1x"},
 		limit:       10 * time.Minute,
 	}

@@ -119,6 +119,18 @@ func TestHeadlinesOfOneWorkShareTheirRounds(t *testing.T) {
 	require.Contains(t, read(t, p, resultsFile), "[CPU](#benchmarkcall) | 50 cpu-us/op | slow **2.0** (2.0–2.0) |\n")
 }
 
+func TestFamilyCanHaveLongerRounds(t *testing.T) {
+	p := toyPlan(t)
+	p.headlines = append(p.headlines, headline{family: "BenchmarkOther", unit: "calls/s"})
+	p.roundTimes = map[string]time.Duration{"BenchmarkCall": 6 * time.Millisecond}
+	mustReport(t, p)
+	f := stored(t, p, "BenchmarkCall")
+	require.Equal(t, []float64{6}, f.values("n=1", "slow", "benchtime-ms"))
+	require.Equal(t, []float64{6000, 6000, 6000, 6000}, f.values("n=1", "slow", "count"))
+	require.Equal(t, []float64{1}, f.values("n=10", "slow", "benchtime-ms"), "an ordinary row keeps plainTime")
+	require.Equal(t, []float64{2}, stored(t, p, "BenchmarkOther").values("", ours, "benchtime-ms"), "another family keeps roundTime")
+}
+
 func TestPartialRunReplacesWholeFamilies(t *testing.T) {
 	p := toyPlan(t)
 	mustReport(t, p)

@@ -6,6 +6,7 @@ import (
 	"os"
 	"strconv"
 	"testing"
+	"time"
 )
 
 // row reports the rate in $TOY_RATE, times the factor. It reports a fixed ns/op, so that the count of a round is known.
@@ -24,7 +25,9 @@ func row(b *testing.B, name string, factor float64) {
 		b.ReportMetric(100/factor, "cpu-us/op")
 		b.ReportMetric(1000, "ns/op")
 		b.ReportMetric(float64(os.Getpid()), "pid")
-		if benchtime := flag.Lookup("test.benchtime").Value.String(); benchtime[len(benchtime)-1] == 'x' {
+		if length, err := time.ParseDuration(flag.Lookup("test.benchtime").Value.String()); err == nil {
+			b.ReportMetric(float64(length.Milliseconds()), "benchtime-ms")
+		} else {
 			b.ReportMetric(float64(b.N), "count")
 		}
 	})
