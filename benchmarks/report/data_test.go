@@ -132,7 +132,7 @@ func sustainedFamily(t *testing.T) *family {
 func TestSustainedRow(t *testing.T) {
 	f := sustainedFamily(t)
 	h := headline{family: sustained, work: "load=50%", unit: "p99-us", peers: []string{"hashicorp", "dragonboat"}}
-	require.Equal(t, "14k p99-us | hashicorp **4.0** (3.1–5.6)", headlineCells(h, f))
+	require.Equal(t, "p99 14 ms | hashicorp **4.0** (3.1–5.6)", headlineCells(h, f))
 	require.Equal(t, "13k, overloaded", cell(f, "load=75%", "dragonboat", "commits/s"))
 	require.Equal(t, "14.3k", cell(f, "load=75%", "hashicorp", "commits/s"))
 	require.Equal(t, []win{{"load=25%", "dragonboat", "p99-us", summary{0.5, 0.5, 0.5, 1}}}, f.wins())

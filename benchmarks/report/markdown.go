@@ -16,10 +16,10 @@ const (
 func readmeSection(headlines []headline, data *store, withPicture bool) string {
 	var b strings.Builder
 	var shown []*family
-	fmt.Fprintf(&b, "\n%s\n\n| work | coterie | ratio to each peer or baseline |\n|---|--:|---|\n", ratioLegend)
+	fmt.Fprintf(&b, "\n%s\n\n| work and set-up | coterie | best peer | ratio |\n|---|--:|--:|---|\n", ratioLegend)
 	for _, h := range headlines {
 		if f := data.family(h.family); h.readme {
-			fmt.Fprintf(&b, "| %s | %s |\n", h.label, headlineCells(h, f))
+			fmt.Fprintf(&b, "| %s | %s |\n", h.label, readmeCells(h, f))
 			shown = append(shown, f)
 		}
 	}
@@ -58,25 +58,50 @@ func resultsPage(headlines []headline, data *store, withPicture bool) string {
 	return b.String()
 }
 
-// headlineCells returns two cells: the figure of coterie, and the ratios.
-func headlineCells(h headline, f *family) string {
-	var figure string
-	if s := summarize(f.values(h.work, h.own(), h.unit)); s.n > 0 {
-		figure = number(s.median) + " " + h.unit + overloadNote(f, h.work, h.own())
-		if h.own() != ours {
-			figure = h.own() + ": " + figure
+// readmeCells returns three cells: the figure of the subject, the best peer with its figure, and their ratio.
+// It also names each peer without a ratio, because that peer might have been the best.
+func readmeCells(h headline, f *family) string {
+	var peers []string
+	var ratio string
+	if best, ok := h.bestPeer(f); ok {
+		peers = append(peers, figure(h, f, best.peer))
+		ratio = ratioText(best.ratio)
+	}
+	for _, c := range h.compare(f) {
+		if isPeer(c.peer) && c.gap != "" {
+			peers = append(peers, c.peer+" "+string(c.gap))
 		}
 	}
+	return figure(h, f, h.own()) + " | " + strings.Join(peers, "; ") + " | " + ratio
+}
+
+// headlineCells returns two cells: the figure of the subject, and its ratios to all peers and baselines.
+func headlineCells(h headline, f *family) string {
 	var ratios []string
 	for _, c := range h.compare(f) {
 		if c.gap != "" {
 			ratios = append(ratios, c.peer+" "+string(c.gap))
 		} else {
-			ratios = append(ratios, fmt.Sprintf("%s **%s**%s%s", c.peer, factor(c.ratio.median), c.ratio.bounds(factor), overloadNote(f, h.work, c.peer)))
+			ratios = append(ratios, c.peer+" "+ratioText(c.ratio)+overloadNote(f, h.work, c.peer))
 		}
 	}
-	return figure + " | " + strings.Join(ratios, "; ")
+	return figure(h, f, h.own()) + " | " + strings.Join(ratios, "; ")
 }
+
+// figure returns the median of one column, or nothing if the column has no samples. It names each column except coterie.
+func figure(h headline, f *family, impl string) string {
+	s := summarize(f.values(h.work, impl, h.unit))
+	if s.n == 0 {
+		return ""
+	}
+	text := readable(s.median, h.unit) + overloadNote(f, h.work, impl)
+	if impl == ours {
+		return text
+	}
+	return impl + ": " + text
+}
+
+func ratioText(r summary) string { return "**" + factor(r.median) + "**" + r.bounds(factor) }
 
 func overloadNote(f *family, work, impl string) string {
 	if f.overloaded(work, impl) {
@@ -216,28 +241,4 @@ func (s summary) bounds(format func(float64) string) string {
 		return ""
 	}
 	return fmt.Sprintf(" (%s–%s)", format(s.low), format(s.high))
-}
-
-// number returns three significant digits.
-func number(v float64) string {
-	suffixes := []string{"", "k", "M", "G"}
-	for v >= 999.5 && len(suffixes) > 1 {
-		v, suffixes = v/1000, suffixes[1:]
-	}
-	return fmt.Sprintf("%.3g%s", v, suffixes[0])
-}
-
-// factor formats a ratio. It keeps more decimals near 1, where they decide the winner.
-func factor(v float64) string {
-	switch {
-	case v >= 10:
-		return fmt.Sprintf("%.0f", v)
-	case v >= 2:
-		return fmt.Sprintf("%.1f", v)
-	case v >= 0.995 && v < 1:
-		return fmt.Sprintf("%.3f", v)
-	case v >= 0.1:
-		return fmt.Sprintf("%.2f", v)
-	}
-	return fmt.Sprintf("%.2g", v)
 }

@@ -172,9 +172,4 @@ func (t labelled) Ticks(low, high float64) (ticks []plot.Tick) {
 	return ticks
 }
 
-func milliseconds(ms float64) string {
-	if ms >= 1000 {
-		return number(ms/1000) + " s"
-	}
-	return number(ms) + " ms"
-}
+func milliseconds(ms float64) string { return duration(ms * 1e6) }

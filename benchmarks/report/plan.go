@@ -61,7 +61,7 @@ type headline struct {
 	family, work, unit string
 	subject            string   // the column that is compared; default "coterie"
 	peers              []string // libraries, baselines or other columns of coterie
-	readme             bool     // the README also shows the row
+	readme             bool     // the README also shows the row, with its best peer; the label must name the set-up
 }
 
 // own returns the subject, or its default.
@@ -83,15 +83,15 @@ var headlines = []headline{
 		family: "BenchmarkRecord", work: "work=apply", unit: "ns/edit", peers: []string{"yjs"},
 	},
 	{
-		primitive: "consensus", label: "Raft, fsync on three nodes, 16 B, 64 proposers", readme: true,
+		primitive: "consensus", label: "Raft, three nodes in one process, network in memory (dragonboat: TCP), fsync, 16 B, 64 proposers",
 		family: "BenchmarkRaftDurable", work: "size=16/proposers=64", unit: "commits/s", peers: []string{"etcd", "hashicorp", "dragonboat"},
 	},
 	{
-		primitive: "consensus", label: "Raft, fsync on three nodes, 1 KiB, 64 proposers", readme: true,
+		primitive: "consensus", label: "Raft, three nodes in one process, network in memory (dragonboat: TCP), fsync, 1 KiB, 64 proposers", readme: true,
 		family: "BenchmarkRaftDurable", work: "size=1024/proposers=64", unit: "commits/s", peers: []string{"etcd", "hashicorp", "dragonboat", "disk"},
 	},
 	{
-		primitive: "consensus", label: "Raft, fsync on three nodes, 1 KiB, 512 proposers", readme: true,
+		primitive: "consensus", label: "Raft, three nodes in one process, network in memory (dragonboat: TCP), fsync, 1 KiB, 512 proposers", readme: true,
 		family: "BenchmarkRaftDurable", work: "size=1024/proposers=512", unit: "commits/s", peers: []string{"etcd", "hashicorp", "dragonboat", "disk"},
 	},
 	{
@@ -103,23 +103,23 @@ var headlines = []headline{
 		family: "BenchmarkRaftMemory", work: "size=16/proposers=1", unit: "commits/s", peers: []string{"etcd"},
 	},
 	{
-		primitive: "consensus", label: "Raft for 60 s with TCP, fsync and snapshots, at half the best peer's top rate", readme: true,
+		primitive: "consensus", label: "Raft, three processes, TCP, fsync, 1 KiB, 60 s with snapshots, at half the best peer's top rate", readme: true,
 		family: sustained, work: "load=50%", unit: "p99-us", peers: []string{"hashicorp", "dragonboat"},
 	},
 	{
-		primitive: "consensus", label: "three processes of `coterie serve`, fsync, 256 B, 64 callers: put", readme: true,
+		primitive: "consensus", label: "put, three processes of `coterie serve`, TCP, fsync, 256 B, 64 callers", readme: true,
 		family: "BenchmarkEmbed", work: "work=put/callers=64", unit: "calls/s", peers: []string{"etcd"},
 	},
 	{
-		primitive: "consensus", label: "the same servers: get", readme: true,
+		primitive: "consensus", label: "get, three processes of `coterie serve`, TCP, 256 B, 64 callers", readme: true,
 		family: "BenchmarkEmbed", work: "work=get/callers=64", unit: "calls/s", peers: []string{"etcd"},
 	},
 	{
-		primitive: "consensus", label: "the same servers: put by JSON", readme: true,
+		primitive: "consensus", label: "put by HTTP and JSON, three processes of `coterie serve`, TCP, fsync, 256 B, 64 callers",
 		family: "BenchmarkEmbed", work: "work=put-json/callers=64", unit: "calls/s", peers: []string{"etcd"},
 	},
 	{
-		primitive: "consensus", label: "queue, fsync on three nodes, 100 B; JetStream's default does not sync", readme: true,
+		primitive: "consensus", label: "queue, three nodes and their clients in one process, TCP between nodes, fsync, 100 B; JetStream's default does not sync", readme: true,
 		family: "BenchmarkMQ", work: "work=queue/nodes=3", unit: "msgs/s", peers: []string{"jetstream", "jetstream-default"},
 	},
 	{
@@ -151,11 +151,11 @@ var headlines = []headline{
 		family: "BenchmarkTwoPhase", work: "clients=512", unit: "commits/s", peers: []string{"floor"},
 	},
 	{
-		primitive: "txn", label: "transactions in memory, 16 B, 16 callers", readme: true,
+		primitive: "txn", label: "transactions, one process, in memory, 16 B, 16 callers", readme: true,
 		family: "BenchmarkMVCC", work: "op=txn/keys=disjoint", unit: "txns/s", peers: []string{"badger"},
 	},
 	{
-		primitive: "transport", label: "calls of 64 B, 64 callers", readme: true,
+		primitive: "transport", label: "RPC, both ends in one process, TCP, 64 B, 64 callers", readme: true,
 		family: "BenchmarkEcho", work: "size=64/callers=64", unit: "calls/s", peers: []string{"grpc-stream", "nats", "netrpc"},
 	},
 }

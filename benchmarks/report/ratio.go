@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -27,6 +28,8 @@ func summarize(values []float64) summary {
 
 func isRate(unit string) bool { return strings.HasSuffix(unit, "/s") }
 
+func higherIsBetter(unit string) bool { return isRate(unit) || unit == "hit-%" }
+
 // ratio compares two columns of a row. A ratio over 1 means that own is better. The samples of one round form a pair.
 // If the columns differ in their number of samples, their medians form the only pair.
 // A pair that would divide by 0 is left out, unless both figures are 0.
@@ -35,7 +38,7 @@ func (f *family) ratio(work, own, peer, unit string) summary {
 	if len(over) == 0 || len(under) == 0 {
 		return summary{}
 	}
-	if higherIsBetter := isRate(unit) || unit == "hit-%"; !higherIsBetter {
+	if !higherIsBetter(unit) {
 		over, under = under, over
 	}
 	if len(over) != len(under) {
@@ -150,6 +153,20 @@ func (h headline) compareWith(f *family, peer string) comparison {
 		return comparison{peer: peer, gap: gapZero}
 	}
 	return comparison{peer: peer, gap: gapMissing}
+}
+
+// bestPeer returns the peer with the best median, among the peers with a ratio. It ignores baselines and the columns of this library.
+func (h headline) bestPeer(f *family) (best comparison, ok bool) {
+	peers := slices.DeleteFunc(h.compare(f), func(c comparison) bool { return !isPeer(c.peer) || c.gap != "" })
+	if len(peers) == 0 {
+		return comparison{}, false
+	}
+	median := func(c comparison) float64 { return summarize(f.values(h.work, c.peer, h.unit)).median }
+	byMedian := func(a, b comparison) int { return cmp.Compare(median(a), median(b)) }
+	if higherIsBetter(h.unit) {
+		return slices.MaxFunc(peers, byMedian), true
+	}
+	return slices.MinFunc(peers, byMedian), true
 }
 
 // checkHeadlines names the headlines that have neither their ratios nor a skip.

@@ -86,11 +86,10 @@ func TestHeadlineAlternatesInProcessesOfItsOwn(t *testing.T) {
 	require.Equal(t, []float64{200}, f.values("n=10", "slow", "calls/s"))
 	require.Contains(t, f.setup["go"], "go1.")
 
-	cells := "| 200 calls/s | slow **2.0** (2.0–2.0); fast **0.50** (0.50–0.50) |\n"
-	require.Contains(t, read(t, p, resultsFile), "| toy | [one call](#benchmarkcall) "+cells)
+	require.Contains(t, read(t, p, resultsFile), "| toy | [one call](#benchmarkcall) | 200 calls/s | slow **2.0** (2.0–2.0); fast **0.50** (0.50–0.50) |\n")
 	require.Contains(t, read(t, p, resultsFile), "- [Call](#benchmarkcall), in calls/s: `n=1` fast 0.50 (0.50–0.50); `n=10` slow 0.50†\n")
 	require.Regexp(t, `^before\n(?s:.*)\nafter\n$`, read(t, p, readmeFile))
-	require.Contains(t, read(t, p, readmeFile), "| one call "+cells)
+	require.Contains(t, read(t, p, readmeFile), "| one call | 200 calls/s | fast: 400 calls/s | **0.50** (0.50–0.50) |\n")
 	require.NotContains(t, read(t, p, readmeFile), "an old table")
 
 	page := read(t, p, resultsFile)
@@ -116,7 +115,7 @@ func TestHeadlinesOfOneWorkShareTheirRounds(t *testing.T) {
 	forth, back := "coterie slow fast coterie-paxos ", "coterie-paxos fast slow coterie "
 	require.Equal(t, strings.Fields(forth+back+forth+back+forth), order)
 	require.Contains(t, read(t, p, resultsFile), "[Paxos](#benchmarkcall) | coterie-paxos: 160 calls/s | coterie **0.80** (0.80–0.80) |\n")
-	require.Contains(t, read(t, p, resultsFile), "[CPU](#benchmarkcall) | 50 cpu-us/op | slow **2.0** (2.0–2.0) |\n")
+	require.Contains(t, read(t, p, resultsFile), "[CPU](#benchmarkcall) | CPU 50 µs | slow **2.0** (2.0–2.0) |\n")
 }
 
 func TestFamilyCanHaveLongerRounds(t *testing.T) {
@@ -141,7 +140,7 @@ func TestPartialRunReplacesWholeFamilies(t *testing.T) {
 	require.Empty(t, stored(t, p, "BenchmarkCall").values("n=1", "fast", "calls/s"), "the samples of the earlier run are gone")
 	require.Contains(t, terminal, "skipped BenchmarkCall/n=1/impl=fast: the peer is not installed\n")
 	require.Contains(t, read(t, p, resultsFile), "- `BenchmarkCall/n=1/impl=fast`: the peer is not installed\n")
-	require.Contains(t, read(t, p, readmeFile), "| 600 calls/s | slow **2.0** (2.0–2.0); fast skipped |\n")
+	require.Contains(t, read(t, p, readmeFile), "| 600 calls/s | slow: 300 calls/s; fast skipped | **2.0** (2.0–2.0) |\n")
 
 	mustReport(t, p, "-except", "BenchmarkCall")
 	require.Equal(t, []float64{300}, otherRate(t, p))
@@ -229,7 +228,7 @@ func TestHeadlineWithoutSamplesIsAnError(t *testing.T) {
 	p.headlines[0].peers = []string{"slow", "misspelt"}
 	_, err := report(t, p, "Call")
 	require.EqualError(t, err, "the headline BenchmarkCall/n=1/impl=coterie has neither 5 pairs in calls/s nor a skip for misspelt")
-	require.Contains(t, read(t, p, readmeFile), "slow **2.0** (2.0–2.0); misspelt not measured")
+	require.Contains(t, read(t, p, readmeFile), "| slow: 100 calls/s; misspelt not measured | **2.0** (2.0–2.0) |")
 }
 
 // interrupter cancels a run when its progress names the second family.
