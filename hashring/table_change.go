@@ -107,6 +107,19 @@ func (b bitset) has(i uint64) bool { return b[i/64]&(1<<(i%64)) != 0 }
 
 func (b bitset) add(i uint64) { b[i/64] |= 1 << (i % 64) }
 
+func (b bitset) remove(i uint64) { b[i/64] &^= 1 << (i % 64) }
+
+// intersect removes the numbers that are missing from other, which has the same limit.
+func (b bitset) intersect(other bitset) {
+	for i := range b {
+		b[i] &= other[i]
+	}
+}
+
+func (b bitset) empty() bool {
+	return !slices.ContainsFunc(b, func(word uint64) bool { return word != 0 })
+}
+
 func (b bitset) count() (n int) {
 	for _, word := range b {
 		n += bits.OnesCount64(word)
