@@ -88,6 +88,7 @@ type Reader struct {
 	chunk      []byte
 	start, end int // the part of chunk that was read and not yet returned
 	size       int // the size of the newest chunk, not counting chunks that were made for a large frame
+	largest    int // the size of the largest frame that has arrived whole
 }
 
 // Sizes of the chunks: they grow with the traffic, so that an idle connection is cheap.
@@ -118,6 +119,7 @@ func (r *Reader) Next() (kind byte, payload []byte, err error) {
 			need += length
 			if len(have) >= need {
 				r.start += need
+				r.largest = max(r.largest, need)
 				return open(have[:need:need])
 			}
 		}
@@ -191,14 +193,24 @@ func open(frame []byte) (kind byte, payload []byte, err error) {
 	return kind, payload, nil
 }
 
-// fill reads some more, of a frame that has need bytes in all. The room for a large frame doubles as it arrives: a
-// length alone, which anybody can claim, allocates nothing.
+// renew moves the start of a frame that has need bytes in all to a new chunk. The chunk is at most twice as large as the most
+// bytes that one frame has brought so far. So a length alone, which anybody can claim, allocates little.
+func (r *Reader) renew(need int) {
+	have := r.chunk[r.start:r.end]
+	r.size = min(max(2*r.size, minChunk), maxChunk)
+	r.chunk = make([]byte, max(r.size, min(need, 2*max(len(have), r.largest))))
+	r.start, r.end = 0, copy(r.chunk, have)
+	// The next frame may be large too. Its start would fill a whole chunk, only to be copied out again.
+	if len(r.chunk) == need && need > maxChunk/2 {
+		r.size = 0
+	}
+}
+
+// fill reads some more, of a frame that has need bytes in all.
 func (r *Reader) fill(need int) error {
 	have := r.chunk[r.start:r.end]
 	if r.end == len(r.chunk) {
-		r.size = min(max(2*r.size, minChunk), maxChunk)
-		r.chunk = make([]byte, max(r.size, min(need, 2*len(have))))
-		r.start, r.end = 0, copy(r.chunk, have)
+		r.renew(need)
 	}
 	n, err := r.From.Read(r.chunk[r.end:])
 	r.end += n

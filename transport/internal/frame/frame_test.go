@@ -39,6 +39,24 @@ func TestClaimedLengthAllocatesLittle(t *testing.T) {
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(1<<20))
 }
 
+// A reader that grew each frame by doubling would allocate, clear and copy it twice.
+func TestRunOfLargeFramesIsAllocatedOnce(t *testing.T) {
+	for _, size := range []int{maxChunk + 1000, 8 * maxChunk} {
+		const frames = 32
+		stream := bytes.Repeat(New(3, make([]byte, size)), frames)
+		r := Reader{From: bytes.NewReader(stream), Limit: size}
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		for range frames {
+			_, payload, err := r.Next()
+			require.NoError(t, err)
+			require.Len(t, payload, size)
+		}
+		runtime.ReadMemStats(&after)
+		require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(len(stream)*5/4), "frames of %d bytes", size)
+	}
+}
+
 // The checksum covers header and payload: no single bit can change unnoticed.
 func TestEveryBitOfAFrameIsChecked(t *testing.T) {
 	whole := New(3, []byte("some payload"))
