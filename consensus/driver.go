@@ -47,13 +47,14 @@ type driver struct {
 	fit   fit
 	pacer *replica.Pacer
 
-	meter   meter
-	calls   calls
-	waiters sync.Pool // holds *waiter
-	intake  intake
-	gather  gatherer
-	view    clusterView
-	applied progress
+	meter    meter
+	calls    calls
+	waiters  sync.Pool // holds *waiter
+	intake   intake
+	gather   gatherer
+	view     clusterView
+	redirect redirect
+	applied  progress
 
 	indexWaits indexWaits
 	freshness  freshness
@@ -132,7 +133,7 @@ func (d *driver) start(core Core, cfg Config) error {
 		d.intake.setLimits(settle())
 	}
 	if cfg.Forward != nil {
-		d.forward = newForwarder(forwardLink{fragment.New(cfg.Forward), &d.fit}, d)
+		d.forward = newForwarder(forwardLink{fragment.New(cfg.Forward), &d.fit}, d, d.serveBundle)
 	}
 	d.unwatch = d.watchPeers(core)
 	d.run.Run()
@@ -147,6 +148,7 @@ func (d *driver) handle(now time.Time, event any) {
 		d.view.commit(e.Index + uint64(len(e.Entries)) - 1)
 		shown = false
 	case Rejected:
+		d.redirect.note(now, e.Err, d.Status())
 		d.reject(e)
 		shown = false
 	case ReadAt, ReadChunk, WriteChunk, replica.Agreed:
@@ -168,6 +170,7 @@ func (d *driver) handle(now time.Time, event any) {
 	case Upgraded, replica.Unanimous:
 		d.intake.observe(event)
 	case Leader:
+		d.redirect.clear()
 		d.view.setLeader(e)
 	}
 	d.run.route(event)
@@ -234,9 +237,14 @@ func (d *driver) answer(who *waiter, o Outcome) {
 // the command twice. It returns the errors of [coterie.Replica], or ctx.Err() if ctx is done first. That error also wraps
 // [coterie.ErrUnknownOutcome], unless the command never left this node. The caller may reuse command after the call.
 func (d *driver) Propose(ctx context.Context, command []byte) ([]byte, error) {
-	o, err := d.propose(ctx, &envelope{kind: kindPlain, body: command})
-	if err == nil || !callopt.Forwards(ctx) {
+	e := &envelope{kind: kindPlain, body: command}
+	if !callopt.Forwards(ctx) {
+		o, err := d.propose(ctx, e)
 		return o.Result, err
+	}
+	o, err := d.proposeUnlessRedirected(ctx, e)
+	if err == nil {
+		return o.Result, nil
 	}
 	result, failure := d.forwardToLeader(ctx, err, ask{verb: verbPropose, body: command})
 	if errors.Is(failure, errUnreachable) { // nothing was done, and the caller knows only the errors of coterie.Replica
@@ -252,7 +260,7 @@ func (d *driver) ProposeAs(ctx context.Context, tag Tag, command []byte) ([]byte
 	if tag.Low == 0 || tag.Low > tag.Seq {
 		return nil, fmt.Errorf("consensus: Tag.Low %d must be between 1 and Tag.Seq %d", tag.Low, tag.Seq)
 	}
-	o, err := d.propose(ctx, &envelope{kind: kindSession, tag: tag, body: command})
+	o, err := d.proposeUnlessRedirected(ctx, &envelope{kind: kindSession, tag: tag, body: command})
 	// A failed try may never commit. A response without an error would acknowledge a write that no replica applies.
 	if err != nil {
 		return d.forwardToLeader(ctx, err, ask{verb: verbPropose, tag: tag, body: command})
@@ -284,33 +292,83 @@ func (d *driver) EndSession(ctx context.Context, id uint64) error {
 }
 
 func (d *driver) propose(ctx context.Context, e *envelope) (Outcome, error) {
-	if err := ctx.Err(); err != nil {
+	if err := d.check(ctx, e); err != nil {
 		return Outcome{}, err
+	}
+	return d.submit(ctx, e)
+}
+
+// proposeUnlessRedirected is propose for a caller that goes on to the leader; see redirect.
+func (d *driver) proposeUnlessRedirected(ctx context.Context, e *envelope) (Outcome, error) {
+	if err := d.check(ctx, e); err != nil {
+		return Outcome{}, err
+	}
+	if err := d.redirect.recent(); err != nil && d.mayForward(ctx) {
+		return Outcome{}, err
+	}
+	return d.submit(ctx, e)
+}
+
+func (d *driver) check(ctx context.Context, e *envelope) error {
+	if err := ctx.Err(); err != nil {
+		return err
 	}
 	// See applier.check and fit: in the log, such a command would stop the replicas or block all later commands.
 	if err := d.run.check(e, d.Status); err != nil {
+		return err
+	}
+	return d.fit.check(d.cfg.Transport, len(e.body))
+}
+
+// submit gives the core a checked proposal, and waits for its outcome.
+func (d *driver) submit(ctx context.Context, e *envelope) (Outcome, error) {
+	if err := d.pace(ctx, len(e.body)+maxHeader); err != nil {
 		return Outcome{}, err
 	}
-	if err := d.fit.check(d.cfg.Transport, len(e.body)); err != nil {
-		return Outcome{}, err
-	}
-	if d.pacer.Limits() {
-		if err := d.pacer.Wait(ctx, d.Done(), len(e.body)+maxHeader); err != nil {
-			return Outcome{}, err
-		}
-	}
-	w := d.waiters.Get().(*waiter)
-	defer d.waiters.Put(w) // no other goroutine uses it then: it leaves the intake before its response, or by abandon
-	w.began = d.meter.now()
-	id, err := d.ask(e, w, callopt.IsSecret(ctx))
+	t, err := d.enter(e, callopt.IsSecret(ctx))
 	// The command is in no batch. Without this error the caller would take it for applied.
 	if err != nil {
 		return Outcome{}, err
 	}
+	if t.first {
+		d.postDrain()
+	}
+	return d.redeem(ctx, t)
+}
+
+func (d *driver) pace(ctx context.Context, bytes int) error {
+	if !d.pacer.Limits() {
+		return nil
+	}
+	return d.pacer.Wait(ctx, d.Done(), bytes)
+}
+
+// ticket is a caller's proposal in the intake. It must be passed to redeem once.
+type ticket struct {
+	id     uint64
+	waiter *waiter
+	first  bool // the proposal has begun a batch, so its caller must call postDrain
+}
+
+// enter adds a proposal to the batch. After an error the ticket is zero.
+func (d *driver) enter(e *envelope, secret bool) (ticket, error) {
+	w := d.waiters.Get().(*waiter)
+	w.began = d.meter.now()
+	id, first, err := d.intake.propose(e, w, secret)
+	if err != nil {
+		d.waiters.Put(w)
+		return ticket{}, err
+	}
 	d.gather.enter()
-	o, err := d.await(ctx, id, w)
+	return ticket{id, w, first}, nil
+}
+
+// redeem waits for the outcome of a proposal.
+func (d *driver) redeem(ctx context.Context, t ticket) (Outcome, error) {
+	o, err := d.await(ctx, t.id, t.waiter)
 	d.gather.leave()
-	d.meter.end(w.began, err)
+	d.meter.end(t.waiter.began, err)
+	d.waiters.Put(t.waiter) // no other goroutine uses it now: it leaves the intake before its response, or by abandon
 	return o, err
 }
 
@@ -338,18 +396,6 @@ func (d *driver) await(ctx context.Context, id uint64, w *waiter) (o Outcome, er
 		err = o.Err
 	}
 	return o, err
-}
-
-// ask adds a proposal to the batch. The first of a batch makes the host drain it.
-func (d *driver) ask(e *envelope, w *waiter, secret bool) (id uint64, err error) {
-	id, first, err := d.intake.propose(e, w, secret)
-	if err != nil {
-		return 0, err
-	}
-	if first {
-		d.postDrain()
-	}
-	return id, nil
 }
 
 func (d *driver) postDrain() {

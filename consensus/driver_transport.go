@@ -23,9 +23,11 @@ import (
 //
 // The forwarder makes its endpoint for the first call or payload, because most groups of a large process are idle.
 type forwarder struct {
-	link    coterie.Transport
-	replica Replica
-	inlet   inlet.Inlet // holds the handler of the endpoint
+	link        coterie.Transport
+	replica     Replica
+	serveBundle func(ctx context.Context, request []byte) ([]byte, error)
+	bundler     bundler
+	inlet       inlet.Inlet // holds the handler of the endpoint
 
 	mu         sync.Mutex // guards what follows
 	closed     bool
@@ -54,8 +56,8 @@ var (
 )
 
 // newForwarder takes over a transport: it serves the replica to the other nodes on it.
-func newForwarder(t coterie.Transport, replica Replica) *forwarder {
-	f := &forwarder{link: t, replica: replica}
+func newForwarder(t coterie.Transport, replica Replica, serveBundle func(context.Context, []byte) ([]byte, error)) *forwarder {
+	f := &forwarder{link: t, replica: replica, serveBundle: serveBundle}
 	t.Receive(f.receive)
 	return f
 }
@@ -81,6 +83,7 @@ func (f *forwarder) open() error {
 		return fmt.Errorf("consensus: Config.Forward: %w", err)
 	}
 	Serve(server, f.replica)
+	rpc.Handle(server, bundleMethod, f.serveBundle)
 	f.server = server
 	f.endpoint = rpc.NewEndpoint(relay{f.link, &f.inlet}, server)
 	return nil
@@ -150,6 +153,42 @@ type hereKey struct{}
 
 func here(ctx context.Context) context.Context { return context.WithValue(ctx, hereKey{}, true) }
 
+// mayForward reports whether this node can pass a call on.
+func (d *driver) mayForward(ctx context.Context) bool {
+	return d.forward != nil && ctx.Value(hereKey{}) == nil
+}
+
+// redirect remembers that the core has sent a proposer to the leader. The next proposers go there at once. On the way through
+// the core they would wait for this node's sync, and would reach the leader too late for its next batch.
+//
+// The host's goroutine calls note and clear. Any goroutine may call recent.
+type redirect struct{ last atomic.Pointer[rejection] }
+
+type rejection struct {
+	err error
+	at  time.Time
+}
+
+// redirectLifetime is short, because the core must still see proposals. They wake a quiet group whose leader has died.
+const redirectLifetime = 100 * time.Millisecond
+
+func (r *redirect) note(now time.Time, err error, status coterie.Status) {
+	e, ok := errors.AsType[*coterie.NotLeaderError](err)
+	if ok && e.Leader == status.Leader && e.Leader != "" && e.Leader != status.ID {
+		r.last.Store(&rejection{err, now})
+	}
+}
+
+func (r *redirect) clear() { r.last.Store(nil) }
+
+// recent returns the error of the core, or nil if the core must be asked again.
+func (r *redirect) recent() error {
+	if last := r.last.Load(); last != nil && time.Since(last.at) < redirectLifetime {
+		return last.err
+	}
+	return nil
+}
+
 // forwardToLeader sends the leader a request that this node has rejected. It returns the error of the rejection if there is no
 // other node to ask. It waits as long as this node knows of no other leader.
 func (d *driver) forwardToLeader(ctx context.Context, rejected error, a ask) ([]byte, error) {
@@ -170,16 +209,46 @@ func (d *driver) forwardToLeader(ctx context.Context, rejected error, a ask) ([]
 		return nil, err
 	}
 	if d.forward.silent() {
-		defer time.AfterFunc(forwardSilence, func() {
-			if d.forward.silent() {
-				d.warnOfForward(leader, errUnanswered)
-			}
-		}).Stop()
+		return d.askSilentLeader(ctx, leadership, client, leader, rejected, a)
 	}
-	during, cancel := context.WithCancel(ctx)
+	response, err := d.askLeader(ctx, leadership, client, leader, a)
+	if a.verb == verbPropose {
+		d.forward.bundler.noteResult(response)
+	}
+	return response, err
+}
+
+// askLeader sends a request in a bundle if it can, and alone unless the bundle has brought its result.
+func (d *driver) askLeader(ctx, leadership context.Context, client *rpc.Client, leader coterie.NodeID, a ask) ([]byte, error) {
+	earlier := fate{kind: fateRejected}
+	if bundles(ctx, a) {
+		earlier = d.forward.bundler.forward(ctx, leadership, client, a)
+	}
+	if earlier.kind == fateApplied {
+		return earlier.result, nil
+	}
+	ctx, cancel := whileLeading(ctx, leadership)
 	defer cancel()
-	defer context.AfterFunc(leadership, cancel)()
-	response, err := askRPC(during, client, leader, a)
+	response, err := askRPC(ctx, client, leader, a)
+	// The bundle may have applied the command. After a plain error the caller would repeat it under a new tag.
+	if err != nil && earlier.kind == fateUnknown && !errors.Is(err, coterie.ErrUnknownOutcome) {
+		err = fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, err)
+	}
+	return response, err
+}
+
+// askSilentLeader asks a leader that has not responded to this node yet. Its error and the log tell if that stays so.
+func (d *driver) askSilentLeader(
+	ctx, leadership context.Context, client *rpc.Client, leader coterie.NodeID, rejected error, a ask,
+) ([]byte, error) {
+	defer time.AfterFunc(forwardSilence, func() {
+		if d.forward.silent() {
+			d.warnOfForward(leader, errUnanswered)
+		}
+	}).Stop()
+	callCtx, cancel := whileLeading(ctx, leadership)
+	defer cancel()
+	response, err := askRPC(callCtx, client, leader, a)
 	if err != nil && ctx.Err() != nil && d.forward.silent() {
 		// The leader may have got the call. After the plain rejection, the caller would repeat a command that may be applied.
 		if !errors.Is(err, coterie.ErrUnknownOutcome) {
@@ -188,6 +257,16 @@ func (d *driver) forwardToLeader(ctx context.Context, rejected error, a ask) ([]
 		err = fmt.Errorf("%w; %w: %w", err, errUnanswered, ctx.Err())
 	}
 	return response, err
+}
+
+// whileLeading returns a context that also ends with a leadership.
+func whileLeading(ctx, leadership context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(leadership, cancel)
+	return ctx, func() {
+		stop()
+		cancel()
+	}
 }
 
 // warnOfForward logs once why calls do not reach the leader. A call without a deadline would return no error.
