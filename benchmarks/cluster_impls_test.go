@@ -136,7 +136,7 @@ func clusterDragonboat(s clusterSettings, states []*clusterState) (replicas []cl
 		members[uint64(i+1)] = address
 	}
 	id := uint64(s.Node + 1)
-	host, err := dragonboatHost(s.Dir, members[id])
+	host, err := dragonboatHost(s.Dir, members[id], len(states))
 	if err != nil {
 		return nil, err
 	}

@@ -43,14 +43,26 @@ func raftDragonboatMemory(b *testing.B) raftCluster {
 
 const dragonboatShard = 1
 
-// dragonboatHost starts a silent NodeHost with the tan log store.
-func dragonboatHost(dir, address string) (*dragonboat.NodeHost, error) {
+// dragonboatExpert returns the fastest settings that we found. One group has the log store tan. Many groups share one Pebble
+// store and one worker, and so their syncs. With tan or the default of 16 stores, they reach a third of that rate.
+func dragonboatExpert(groups int) dconfig.ExpertConfig {
+	if groups == 1 {
+		return dconfig.ExpertConfig{LogDBFactory: tan.Factory}
+	}
+	expert := dconfig.GetDefaultExpertConfig()
+	expert.LogDB.Shards = 1
+	expert.Engine.ExecShards = 1
+	return expert
+}
+
+// dragonboatHost starts a silent NodeHost.
+func dragonboatHost(dir, address string, groups int) (*dragonboat.NodeHost, error) {
 	for _, name := range []string{"raft", "raftpb", "rsm", "transport", "grpc", "dragonboat", "logdb", "tan", "config", "settings"} {
 		logger.GetLogger(name).SetLevel(logger.CRITICAL)
 	}
 	return dragonboat.NewNodeHost(dconfig.NodeHostConfig{
 		WALDir: dir, NodeHostDir: dir, RTTMillisecond: 50, RaftAddress: address,
-		Expert: dconfig.ExpertConfig{LogDBFactory: tan.Factory},
+		Expert: dragonboatExpert(groups),
 	})
 }
 
@@ -88,7 +100,7 @@ func raftDragonboat(b *testing.B, dir string) raftCluster {
 	}
 	var hosts []*dragonboat.NodeHost
 	for id := uint64(1); id <= 3; id++ {
-		host, err := dragonboatHost(filepath.Join(dir, fmt.Sprint(id)), members[id])
+		host, err := dragonboatHost(filepath.Join(dir, fmt.Sprint(id)), members[id], 1)
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -69,30 +69,38 @@ func (h headline) own() string { return cmp.Or(h.subject, ours) }
 
 func (h headline) impls() []string { return append([]string{h.own()}, h.peers...) }
 
-var headlines = []headline{
+var headlines = slices.Concat(
+	clusterHeadlines("1 KiB, 1 caller", "size=1024/callers=1", true),
+	clusterHeadlines("1 KiB, 64 callers", "size=1024/callers=64", true),
+	clusterHeadlines("1 KiB, 2,048 callers", "size=1024/callers=2048", true),
+	clusterHeadlines("128 B, 64 callers", "size=128/callers=64", false),
+	otherHeadlines,
+)
+
+// clusterHeadlines returns three rows for one work of BenchmarkCluster: the rate of Raft, its processor time, and the rate of Paxos.
+func clusterHeadlines(load, work string, readme bool) []headline {
+	rate := headline{
+		primitive: "consensus", label: "Raft, three processes, TCP, fsync, " + load,
+		family: "BenchmarkCluster", work: work, unit: "commits/s", peers: []string{"etcd", "hashicorp", "dragonboat", "floor"},
+	}
+	cpu, paxos := rate, rate
+	rate.readme = readme
+	cpu.label = "the same: processor time of all nodes for each commit"
+	cpu.unit = "cpu-us/op"
+	paxos.label = "the same with Paxos, beside Raft"
+	paxos.subject = "coterie-paxos"
+	paxos.peers = []string{ours}
+	return []headline{rate, cpu, paxos}
+}
+
+var otherHeadlines = []headline{
 	{
-		primitive: "clock", label: "a Lamport clock witnesses a time",
-		family: "BenchmarkLamport", work: "op=witness/procs=1", unit: "ns/op", peers: []string{"serf"},
+		primitive: "consensus", label: "64 Raft groups on one log, three processes, TCP, fsync, 1 KiB, 512 callers", readme: true,
+		family: "BenchmarkClusterGroups", work: "groups=64", unit: "commits/s", peers: []string{"dragonboat"},
 	},
 	{
-		primitive: "clock", label: "the same on all cores at once; serf does not count a late time",
-		family: "BenchmarkLamport", work: "op=witness/procs=all", unit: "ns/op", peers: []string{"serf"},
-	},
-	{
-		primitive: "crdt", label: "a replica applies an edit of a record",
-		family: "BenchmarkRecord", work: "work=apply", unit: "ns/edit", peers: []string{"yjs"},
-	},
-	{
-		primitive: "consensus", label: "Raft, three nodes in one process, network in memory (dragonboat: TCP), fsync, 16 B, 64 proposers",
-		family: "BenchmarkRaftDurable", work: "size=16/proposers=64", unit: "commits/s", peers: []string{"etcd", "hashicorp", "dragonboat"},
-	},
-	{
-		primitive: "consensus", label: "Raft, three nodes in one process, network in memory (dragonboat: TCP), fsync, 1 KiB, 64 proposers", readme: true,
-		family: "BenchmarkRaftDurable", work: "size=1024/proposers=64", unit: "commits/s", peers: []string{"etcd", "hashicorp", "dragonboat", "disk"},
-	},
-	{
-		primitive: "consensus", label: "Raft, three nodes in one process, network in memory (dragonboat: TCP), fsync, 1 KiB, 512 proposers", readme: true,
-		family: "BenchmarkRaftDurable", work: "size=1024/proposers=512", unit: "commits/s", peers: []string{"etcd", "hashicorp", "dragonboat", "disk"},
+		primitive: "consensus", label: "Raft, three processes, TCP, fsync, 1 KiB, 64 callers at a follower; beside callers at the leader",
+		family: "BenchmarkCluster", work: "size=1024/callers=64", unit: "commits/s", subject: "coterie-follower", peers: []string{ours},
 	},
 	{
 		primitive: "consensus", label: "Raft in memory, 1 KiB, 512 proposers",
@@ -111,7 +119,7 @@ var headlines = []headline{
 		family: "BenchmarkEmbed", work: "work=put/callers=64", unit: "calls/s", peers: []string{"etcd"},
 	},
 	{
-		primitive: "consensus", label: "get, three processes of `coterie serve`, TCP, 256 B, 64 callers", readme: true,
+		primitive: "consensus", label: "get, three processes of `coterie serve`, TCP, 256 B, 64 callers",
 		family: "BenchmarkEmbed", work: "work=get/callers=64", unit: "calls/s", peers: []string{"etcd"},
 	},
 	{
@@ -119,8 +127,20 @@ var headlines = []headline{
 		family: "BenchmarkEmbed", work: "work=put-json/callers=64", unit: "calls/s", peers: []string{"etcd"},
 	},
 	{
-		primitive: "consensus", label: "queue, three nodes and their clients in one process, TCP between nodes, fsync, 100 B; JetStream's default does not sync", readme: true,
+		primitive: "consensus", label: "queue, three nodes and their clients in one process, TCP between nodes, fsync, 100 B; JetStream's default does not sync",
 		family: "BenchmarkMQ", work: "work=queue/nodes=3", unit: "msgs/s", peers: []string{"jetstream", "jetstream-default"},
+	},
+	{
+		primitive: "clock", label: "a Lamport clock witnesses a time",
+		family: "BenchmarkLamport", work: "op=witness/procs=1", unit: "ns/op", peers: []string{"serf"},
+	},
+	{
+		primitive: "clock", label: "the same on all cores at once; serf does not count a late time",
+		family: "BenchmarkLamport", work: "op=witness/procs=all", unit: "ns/op", peers: []string{"serf"},
+	},
+	{
+		primitive: "crdt", label: "a replica applies an edit of a record",
+		family: "BenchmarkRecord", work: "work=apply", unit: "ns/edit", peers: []string{"yjs"},
 	},
 	{
 		primitive: "replication", label: "write-ahead log, fsync, 64 appenders",
