@@ -18,7 +18,7 @@ const bundleFormat = 1
 // fate is the outcome of one command of a bundle.
 type fate struct {
 	kind   fateKind
-	result []byte // of an applied command
+	result []byte // set only for an applied command
 }
 
 type fateKind byte
