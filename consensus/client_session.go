@@ -38,9 +38,6 @@ type Replica interface {
 // protocol's Node forwards by default on its own network and on a channel of a transport.Mux. Without forwarding, the Session
 // waits until this node is the leader. The node then logs the remedy once, and the error repeats it when the context is done.
 //
-// A follower forwards concurrent commands in one call, so each may wait for the slowest of them. Commands and results over
-// 16 KiB travel alone.
-//
 // A removed node does not learn of new leaders, so its sessions fail after the next leader change. A process without a node
 // uses a [Client], which manages its own session.
 //

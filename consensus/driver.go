@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -44,17 +45,18 @@ type driver struct {
 	comparer       comparer  // the core, in a Byzantine group
 	forwardWarning sync.Once // see warnOfForward
 
+	redirect atomic.Pointer[redirect] // nil until the core has sent a caller to the leader
+
 	fit   fit
 	pacer *replica.Pacer
 
-	meter    meter
-	calls    calls
-	waiters  sync.Pool // holds *waiter
-	intake   intake
-	gather   gatherer
-	view     clusterView
-	redirect redirect
-	applied  progress
+	meter   meter
+	calls   calls
+	waiters sync.Pool // holds *waiter
+	intake  intake
+	gather  gatherer
+	view    clusterView
+	applied progress
 
 	indexWaits indexWaits
 	freshness  freshness
@@ -133,7 +135,7 @@ func (d *driver) start(core Core, cfg Config) error {
 		d.intake.setLimits(settle())
 	}
 	if cfg.Forward != nil {
-		d.forward = newForwarder(forwardLink{fragment.New(cfg.Forward), &d.fit}, d, d.serveBundle)
+		d.forward = newForwarder(forwardLink{fragment.New(cfg.Forward), &d.fit}, d)
 	}
 	d.unwatch = d.watchPeers(core)
 	d.run.Run()
@@ -148,7 +150,6 @@ func (d *driver) handle(now time.Time, event any) {
 		d.view.commit(e.Index + uint64(len(e.Entries)) - 1)
 		shown = false
 	case Rejected:
-		d.redirect.note(now, e.Err, d.Status())
 		d.reject(e)
 		shown = false
 	case ReadAt, ReadChunk, WriteChunk, replica.Agreed:
@@ -170,7 +171,6 @@ func (d *driver) handle(now time.Time, event any) {
 	case Upgraded, replica.Unanimous:
 		d.intake.observe(event)
 	case Leader:
-		d.redirect.clear()
 		d.view.setLeader(e)
 	}
 	d.run.route(event)
@@ -298,17 +298,6 @@ func (d *driver) propose(ctx context.Context, e *envelope) (Outcome, error) {
 	return d.submit(ctx, e)
 }
 
-// proposeUnlessRedirected is propose for a caller that goes on to the leader; see redirect.
-func (d *driver) proposeUnlessRedirected(ctx context.Context, e *envelope) (Outcome, error) {
-	if err := d.check(ctx, e); err != nil {
-		return Outcome{}, err
-	}
-	if err := d.redirect.recent(); err != nil && d.mayForward(ctx) {
-		return Outcome{}, err
-	}
-	return d.submit(ctx, e)
-}
-
 func (d *driver) check(ctx context.Context, e *envelope) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -322,53 +311,23 @@ func (d *driver) check(ctx context.Context, e *envelope) error {
 
 // submit gives the core a checked proposal, and waits for its outcome.
 func (d *driver) submit(ctx context.Context, e *envelope) (Outcome, error) {
-	if err := d.pace(ctx, len(e.body)+maxHeader); err != nil {
-		return Outcome{}, err
+	if d.pacer.Limits() {
+		if err := d.pacer.Wait(ctx, d.Done(), len(e.body)+maxHeader); err != nil {
+			return Outcome{}, err
+		}
 	}
-	t, err := d.enter(e, callopt.IsSecret(ctx))
+	w := d.waiters.Get().(*waiter)
+	defer d.waiters.Put(w) // no other goroutine uses it then: it leaves the intake before its response, or by abandon
+	w.began = d.meter.now()
+	id, err := d.ask(e, w, callopt.IsSecret(ctx))
 	// The command is in no batch. Without this error the caller would take it for applied.
 	if err != nil {
 		return Outcome{}, err
 	}
-	if t.first {
-		d.postDrain()
-	}
-	return d.redeem(ctx, t)
-}
-
-func (d *driver) pace(ctx context.Context, bytes int) error {
-	if !d.pacer.Limits() {
-		return nil
-	}
-	return d.pacer.Wait(ctx, d.Done(), bytes)
-}
-
-// ticket is a caller's proposal in the intake. It must be passed to redeem once.
-type ticket struct {
-	id     uint64
-	waiter *waiter
-	first  bool // the proposal has begun a batch, so its caller must call postDrain
-}
-
-// enter adds a proposal to the batch. After an error the ticket is zero.
-func (d *driver) enter(e *envelope, secret bool) (ticket, error) {
-	w := d.waiters.Get().(*waiter)
-	w.began = d.meter.now()
-	id, first, err := d.intake.propose(e, w, secret)
-	if err != nil {
-		d.waiters.Put(w)
-		return ticket{}, err
-	}
 	d.gather.enter()
-	return ticket{id, w, first}, nil
-}
-
-// redeem waits for the outcome of a proposal.
-func (d *driver) redeem(ctx context.Context, t ticket) (Outcome, error) {
-	o, err := d.await(ctx, t.id, t.waiter)
+	o, err := d.await(ctx, id, w)
 	d.gather.leave()
-	d.meter.end(t.waiter.began, err)
-	d.waiters.Put(t.waiter) // no other goroutine uses it now: it leaves the intake before its response, or by abandon
+	d.meter.end(w.began, err)
 	return o, err
 }
 
@@ -396,6 +355,18 @@ func (d *driver) await(ctx context.Context, id uint64, w *waiter) (o Outcome, er
 		err = o.Err
 	}
 	return o, err
+}
+
+// ask adds a proposal to the batch. The first of a batch makes the host drain it.
+func (d *driver) ask(e *envelope, w *waiter, secret bool) (id uint64, err error) {
+	id, first, err := d.intake.propose(e, w, secret)
+	if err != nil {
+		return 0, err
+	}
+	if first {
+		d.postDrain()
+	}
+	return id, nil
 }
 
 func (d *driver) postDrain() {

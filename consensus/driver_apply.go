@@ -197,17 +197,13 @@ func (d *driver) leaderState() (clock time.Time, leads, upgraded bool) {
 
 // proposeOwn is replica.Leader.Propose.
 func (d *driver) proposeOwn(command []byte) error {
-	_, first, err := d.intake.propose(ownEnvelope(command), &waiter{tick: true}, false)
-	if first && err == nil {
-		d.postDrain()
-	}
+	_, err := d.ask(ownEnvelope(command), &waiter{tick: true}, false)
 	return err
 }
 
 // answerAll answers all waiting calls of a driver that has stopped.
 func (d *driver) answerAll(cause error) {
 	d.intake.reject(cause)
-	d.redirect.clear()
 	d.view.stop() // forwarded calls end
 	d.intake.failAll()
 }

@@ -33,7 +33,7 @@ func (d *driver) read(ctx context.Context, query []byte, inspect func(*Machine) 
 	return d.awaitRead(ctx, w)
 }
 
-// askRead adds a query to the batch. The first call of a batch makes the host drain it.
+// askRead is ask for a query.
 func (d *driver) askRead(query []byte, w *waiter) error {
 	first, err := d.intake.read(query, w)
 	if first {

@@ -23,11 +23,9 @@ import (
 //
 // The forwarder makes its endpoint for the first call or payload, because most groups of a large process are idle.
 type forwarder struct {
-	link        coterie.Transport
-	replica     Replica
-	serveBundle func(ctx context.Context, request []byte) ([]byte, error)
-	bundler     bundler
-	inlet       inlet.Inlet // holds the handler of the endpoint
+	link    coterie.Transport
+	replica Replica
+	inlet   inlet.Inlet // holds the handler of the endpoint
 
 	mu         sync.Mutex // guards what follows
 	closed     bool
@@ -56,8 +54,8 @@ var (
 )
 
 // newForwarder takes over a transport: it serves the replica to the other nodes on it.
-func newForwarder(t coterie.Transport, replica Replica, serveBundle func(context.Context, []byte) ([]byte, error)) *forwarder {
-	f := &forwarder{link: t, replica: replica, serveBundle: serveBundle}
+func newForwarder(t coterie.Transport, replica Replica) *forwarder {
+	f := &forwarder{link: t, replica: replica}
 	t.Receive(f.receive)
 	return f
 }
@@ -83,7 +81,6 @@ func (f *forwarder) open() error {
 		return fmt.Errorf("consensus: Config.Forward: %w", err)
 	}
 	Serve(server, f.replica)
-	rpc.Handle(server, bundleMethod, f.serveBundle)
 	f.server = server
 	f.endpoint = rpc.NewEndpoint(relay{f.link, &f.inlet}, server)
 	return nil
@@ -153,40 +150,45 @@ type hereKey struct{}
 
 func here(ctx context.Context) context.Context { return context.WithValue(ctx, hereKey{}, true) }
 
-// mayForward reports whether this node can pass a call on.
-func (d *driver) mayForward(ctx context.Context) bool {
-	return d.forward != nil && ctx.Value(hereKey{}) == nil
-}
-
-// redirect remembers that the core has sent a proposer to the leader. The next proposers go there at once. On the way through
-// the core they would wait for this node's sync, and would reach the leader too late for its next batch.
-//
-// The host's goroutine calls note and clear. Any goroutine may call recent.
-type redirect struct{ last atomic.Pointer[rejection] }
-
-type rejection struct {
-	err error
-	at  time.Time
+// redirect is a rejection by which the core has sent a proposer to the leader. The next proposers go there at once. On the way
+// through the core they would wait for this node's sync, and would miss the leader's next batch.
+type redirect struct {
+	err        error
+	leadership context.Context
+	at         time.Time
+	bytes      int // the size of the command; the core might reject a longer one as too large
 }
 
 // redirectLifetime is short, because the core must still see proposals. They wake a quiet group whose leader has died.
 const redirectLifetime = 100 * time.Millisecond
 
-func (r *redirect) note(now time.Time, err error, status coterie.Status) {
-	e, ok := errors.AsType[*coterie.NotLeaderError](err)
-	if ok && e.Leader == status.Leader && e.Leader != "" && e.Leader != status.ID {
-		r.last.Store(&rejection{err, now})
-	}
+// covers reports whether the core would reject a command of a size in the same way. A nil redirect covers nothing.
+func (r *redirect) covers(bytes int) bool {
+	return r != nil && bytes <= r.bytes && r.leadership.Err() == nil && time.Since(r.at) < redirectLifetime
 }
 
-func (r *redirect) clear() { r.last.Store(nil) }
-
-// recent returns the error of the core, or nil if the core must be asked again.
-func (r *redirect) recent() error {
-	if last := r.last.Load(); last != nil && time.Since(last.at) < redirectLifetime {
-		return last.err
+// proposeUnlessRedirected is propose for a caller that goes on to the leader after a rejection.
+func (d *driver) proposeUnlessRedirected(ctx context.Context, e *envelope) (Outcome, error) {
+	if err := d.check(ctx, e); err != nil {
+		return Outcome{}, err
 	}
-	return nil
+	if r := d.redirect.Load(); r.covers(len(e.body)) && ctx.Value(hereKey{}) == nil {
+		return Outcome{}, r.err
+	}
+	o, err := d.submit(ctx, e)
+	if err != nil && d.forward != nil {
+		d.noteRedirect(err, len(e.body))
+	}
+	return o, err
+}
+
+// noteRedirect keeps a rejection that names the current leader.
+func (d *driver) noteRedirect(err error, bytes int) {
+	// Only the bare rejection fits the next caller. A wrapped one may tell of an unknown outcome.
+	rejection, ok := err.(*coterie.NotLeaderError) //nolint:errorlint // see above
+	if leader, leadership := d.currentLeader(); ok && rejection.Leader == leader && leader != "" && leader != d.id {
+		d.redirect.Store(&redirect{err: err, leadership: leadership, at: time.Now(), bytes: bytes})
+	}
 }
 
 // forwardToLeader sends the leader a request that this node has rejected. It returns the error of the rejection if there is no
@@ -209,46 +211,16 @@ func (d *driver) forwardToLeader(ctx context.Context, rejected error, a ask) ([]
 		return nil, err
 	}
 	if d.forward.silent() {
-		return d.askSilentLeader(ctx, leadership, client, leader, rejected, a)
+		defer time.AfterFunc(forwardSilence, func() {
+			if d.forward.silent() {
+				d.warnOfForward(leader, errUnanswered)
+			}
+		}).Stop()
 	}
-	response, err := d.askLeader(ctx, leadership, client, leader, a)
-	if a.verb == verbPropose {
-		d.forward.bundler.noteResult(response)
-	}
-	return response, err
-}
-
-// askLeader sends a request in a bundle if it can, and alone unless the bundle has brought its result.
-func (d *driver) askLeader(ctx, leadership context.Context, client *rpc.Client, leader coterie.NodeID, a ask) ([]byte, error) {
-	earlier := fate{kind: fateRejected}
-	if bundles(ctx, a) {
-		earlier = d.forward.bundler.forward(ctx, leadership, client, a)
-	}
-	if earlier.kind == fateApplied {
-		return earlier.result, nil
-	}
-	ctx, cancel := whileLeading(ctx, leadership)
+	during, cancel := context.WithCancel(ctx)
 	defer cancel()
-	response, err := askRPC(ctx, client, leader, a)
-	// The bundle may have applied the command. After a plain error the caller would repeat it under a new tag.
-	if err != nil && earlier.kind == fateUnknown && !errors.Is(err, coterie.ErrUnknownOutcome) {
-		err = fmt.Errorf("%w: %w", coterie.ErrUnknownOutcome, err)
-	}
-	return response, err
-}
-
-// askSilentLeader asks a leader that has not responded to this node yet. Its error and the log tell if that stays so.
-func (d *driver) askSilentLeader(
-	ctx, leadership context.Context, client *rpc.Client, leader coterie.NodeID, rejected error, a ask,
-) ([]byte, error) {
-	defer time.AfterFunc(forwardSilence, func() {
-		if d.forward.silent() {
-			d.warnOfForward(leader, errUnanswered)
-		}
-	}).Stop()
-	callCtx, cancel := whileLeading(ctx, leadership)
-	defer cancel()
-	response, err := askRPC(callCtx, client, leader, a)
+	defer context.AfterFunc(leadership, cancel)()
+	response, err := askRPC(during, client, leader, a)
 	if err != nil && ctx.Err() != nil && d.forward.silent() {
 		// The leader may have got the call. After the plain rejection, the caller would repeat a command that may be applied.
 		if !errors.Is(err, coterie.ErrUnknownOutcome) {
@@ -257,16 +229,6 @@ func (d *driver) askSilentLeader(
 		err = fmt.Errorf("%w; %w: %w", err, errUnanswered, ctx.Err())
 	}
 	return response, err
-}
-
-// whileLeading returns a context that also ends with a leadership.
-func whileLeading(ctx, leadership context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(ctx)
-	stop := context.AfterFunc(leadership, cancel)
-	return ctx, func() {
-		stop()
-		cancel()
-	}
 }
 
 // warnOfForward logs once why calls do not reach the leader. A call without a deadline would return no error.

@@ -201,7 +201,7 @@ func TestForwardedResultOverTheLimitOfTheTransport(t *testing.T) {
 		net := transport.NewNetwork(transport.NetworkConfig{})
 		link := net.Join("b")
 		defer link.Close()
-		leader := newForwarder(narrow{link}, verbose{newRig(t, Config{})}, nil)
+		leader := newForwarder(narrow{link}, verbose{newRig(t, Config{})})
 		defer leader.close()
 		a, _ := startBeside(t, &solo{id: "a"}, net.Join("a"))
 		follows(t, a, "b")

@@ -109,21 +109,9 @@ func rejectsCaller(code rpc.Code) bool { return code == rpc.Unauthenticated || c
 const proposalFormat = 1
 
 func appendProposal(b []byte, tag Tag, command []byte) []byte {
-	return append(appendTag(append(b, proposalFormat), tag), command...)
-}
-
-func appendTag(b []byte, tag Tag) []byte {
-	return wire.AppendUvarint(wire.AppendUvarint(wire.AppendUvarint(b, tag.Session), tag.Seq), tag.Low)
-}
-
-func decodeTag(r *wire.Reader) Tag {
-	tag := Tag{Session: r.Uvarint(), Seq: r.Uvarint(), Low: r.Uvarint()}
-	// A command of the session 0 could pass for an entry of the driver, and be acknowledged without being applied.
-	// With Low above Seq, the session would drop results that its retries still need.
-	if tag != (Tag{}) && (tag.Session == 0 || tag.Low == 0 || tag.Low > tag.Seq) {
-		r.Fail("command %d of session %d, with %d the oldest", tag.Seq, tag.Session, tag.Low)
-	}
-	return tag
+	b = append(b, proposalFormat)
+	b = wire.AppendUvarint(wire.AppendUvarint(wire.AppendUvarint(b, tag.Session), tag.Seq), tag.Low)
+	return append(b, command...)
 }
 
 func decodeProposal(b []byte) (tag Tag, command []byte, err error) {
@@ -132,7 +120,12 @@ func decodeProposal(b []byte) (tag Tag, command []byte, err error) {
 	if _, err := r.Format(proposalFormat, "proposal"); err != nil {
 		return Tag{}, nil, err
 	}
-	tag = decodeTag(&r)
+	tag = Tag{Session: r.Uvarint(), Seq: r.Uvarint(), Low: r.Uvarint()}
+	// A command of the session 0 could pass for an entry of the driver, and be acknowledged without being applied.
+	// With Low above Seq, the session would drop results that its retries still need.
+	if tag != (Tag{}) && (tag.Session == 0 || tag.Low == 0 || tag.Low > tag.Seq) {
+		r.Fail("command %d of session %d, with %d the oldest", tag.Seq, tag.Session, tag.Low)
+	}
 	// A truncated tag could pass for none. The replica would acknowledge an empty command in place of the write.
 	if err := r.Err(); err != nil {
 		return Tag{}, nil, fmt.Errorf("consensus: proposal: %w", err)
