@@ -445,3 +445,23 @@ func TestCloseEndsACallThatHasOutlivedItsConnection(t *testing.T) {
 		require.ErrorIs(t, <-ended, context.Canceled)
 	})
 }
+
+// Only the end of the oldest call lets a client release the later answers. If a full table rejected it too, the session would stall.
+func TestFullTableAdmitsTheOldestCall(t *testing.T) {
+	table, err := newTable(nil, 10, 1000)
+	require.NoError(t, err)
+	session, err := table.open(true)
+	require.NoError(t, err)
+	run := func(seq, low uint64) *Error {
+		g := tag{session: session, seq: seq, low: low}
+		o, _, _, rejected := table.begin(g, new(call))
+		if rejected == nil {
+			table.end(g, o, nil, make([]byte, 1000))
+		}
+		return rejected
+	}
+	require.Nil(t, run(2, 1))
+	require.ErrorIs(t, run(3, 1), coterie.ErrOverloaded)
+	require.Nil(t, run(1, 1))
+	require.Nil(t, run(3, 3))
+}

@@ -224,7 +224,8 @@ func (t *table) begin(g tag, c *call) (o *outcome, mine, durable bool, rejected 
 		t.mu.Unlock()
 		return o, false, s.durable, nil
 	}
-	if t.bytes > t.maxBytes { // all of one session, which would otherwise be forgotten as others are
+	// All these bytes belong to one session, because the table evicts the others. Only the end of its oldest call can free them.
+	if t.bytes > t.maxBytes && g.seq > s.low {
 		t.mu.Unlock()
 		return nil, false, s.durable, rejection(Overloaded, "%d bytes of answers, since call %d is under way", t.maxBytes, g.low)
 	}
