@@ -161,6 +161,7 @@ func TestCommandOfANewerVersion(t *testing.T) {
 
 		// A node that does not lead cannot know what the leader's version reads.
 		r.mustDo(t, func(s *solo) { s.Emit(Leader{ID: "b", Term: 2}) })
+		synctest.Wait() // Do may return before the driver has the event
 		_, err = r.Propose(t.Context(), []byte("refused"))
 		require.Equal(t, &coterie.NotLeaderError{Leader: "b"}, err)
 
