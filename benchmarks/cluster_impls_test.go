@@ -25,7 +25,7 @@ type clusterReplica struct {
 // A clusterImpl starts a node with one replica for each state.
 type clusterImpl func(clusterSettings, []*clusterState) ([]clusterReplica, error)
 
-// clusterImpls have an election timeout of 1 s, and leave the time of snapshots to their caller.
+// clusterImpls leave the time of snapshots to their caller. The election timeout is 1 s, unless the start function says otherwise.
 var clusterImpls = map[string]clusterImpl{
 	"coterie":          clusterCoterie,
 	"coterie-follower": oneGroup(clusterFollower),

@@ -193,8 +193,8 @@ func open(frame []byte) (kind byte, payload []byte, err error) {
 	return kind, payload, nil
 }
 
-// renew moves the start of a frame that has need bytes in all to a new chunk. The chunk has at most twice the size of
-// this start, or of the largest earlier frame. So a length alone, which anybody can claim, allocates little.
+// renew moves the start of a frame that has need bytes in all to a new chunk. A chunk over maxChunk has at most twice the size of
+// this start, or of the largest earlier frame. So a peer must send many bytes before its claim of a length allocates many.
 func (r *Reader) renew(need int) {
 	have := r.chunk[r.start:r.end]
 	r.size = min(max(2*r.size, minChunk), maxChunk)
