@@ -83,7 +83,7 @@ func TestRatioPairsRoundsAndFavoursTheBetterSide(t *testing.T) {
 	require.Equal(t, summary{2, 0.5, 3, 3}, f.ratio("", ours, "peer", "calls/s"), "the ratio of the medians would be 0.67")
 	require.Equal(t, summary{2, 0.5, 3, 3}, f.ratio("", ours, "peer", "hit-%"))
 	require.Equal(t, summary{0.5, 1.0 / 3, 2, 3}, f.ratio("", ours, "peer", "p99-us"))
-	require.Equal(t, summary{1, 1, 1, 3}, f.ratio("", ours, "peer", "heap-B"))
+	require.Zero(t, f.ratio("", ours, "peer", "heap-B"), "0 to 0 is no ratio")
 	require.Equal(t, summary{0.25, 0.25, 0.25, 1}, f.ratio("", ours, "once", "calls/s"))
 
 	h := headline{family: f.name, unit: "calls/s", peers: []string{"peer"}}
@@ -165,7 +165,7 @@ func TestZeroFigureGivesNoNaNOrInfinity(t *testing.T) {
 		ownP99, peerP99, ownRate, peerRate int
 		divisorIsZero                      bool
 	}{
-		{0, 9, 9, 9, true}, {9, 0, 9, 9, false}, {0, 0, 9, 9, false}, {9, 9, 0, 9, false}, {9, 9, 9, 0, false}, {9, 9, 0, 0, false},
+		{0, 9, 9, 9, true}, {9, 0, 9, 9, false}, {0, 0, 9, 9, true}, {9, 9, 0, 9, false}, {9, 9, 9, 0, false}, {9, 9, 0, 0, false},
 	} {
 		const line = "%s/load=50%%/impl=%s 1 %d p99-us %[4]d commits/s %[4]d offered/s\n"
 		round := fmt.Sprintf(line, sustained, ours, c.ownP99, c.ownRate) + fmt.Sprintf(line, sustained, "etcd", c.peerP99, c.peerRate)
@@ -214,8 +214,9 @@ func TestADamagedDataFileIsRejected(t *testing.T) {
 		_, err := load(file)
 		return err
 	}
-	require.NoError(t, loadText(head+sample))
-	require.NoError(t, loadText(strings.ReplaceAll(head+sample, "\n", "\r\n")))
+	require.NoError(t, loadText(head+sample+lastLine))
+	require.NoError(t, loadText(strings.ReplaceAll(head+sample+lastLine, "\n", "\r\n")))
+	require.ErrorContains(t, loadText(head+sample), "the file is cut off after line 3")
 	for name, text := range map[string]string{
 		"a merge conflict": head + "<<<<<<< ours\n" + sample + "=======\n" + sample + ">>>>>>> theirs\n",
 		"a family twice":   head + sample + head + sample,
@@ -224,6 +225,14 @@ func TestADamagedDataFileIsRejected(t *testing.T) {
 	} {
 		require.ErrorContains(t, loadText(text), "is damaged or out of place", name)
 	}
+}
+
+func TestReadmeMayHaveWindowsLineEnds(t *testing.T) {
+	p := toyPlan(t)
+	write(t, p, readmeFile, strings.ReplaceAll(read(t, p, readmeFile), "\n", "\r\n"))
+	before, after, err := readmeAround(p.path(readmeFile))
+	require.NoError(t, err)
+	require.Equal(t, []string{"before\n", "after\n"}, []string{before, after})
 }
 
 func TestALostDataFileLeavesTheDocumentsAlone(t *testing.T) {

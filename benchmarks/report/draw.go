@@ -61,7 +61,7 @@ func readmeAround(file string) (before, after string, err error) {
 	if err != nil {
 		return "", "", err
 	}
-	before, rest, _ := strings.Cut(string(text), beginMarker)
+	before, rest, _ := strings.Cut(strings.ReplaceAll(string(text), "\r\n", "\n"), beginMarker)
 	_, after, found := strings.Cut(rest, endMarker)
 	if !found {
 		return "", "", fmt.Errorf("%s lacks the lines %q and %q", file, beginMarker, endMarker)

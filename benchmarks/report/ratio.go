@@ -32,7 +32,7 @@ func higherIsBetter(unit string) bool { return isRate(unit) || unit == "hit-%" }
 
 // ratio compares two columns of a row. A ratio over 1 means that own is better. The samples of one round form a pair.
 // If the columns differ in their number of samples, their medians form the only pair.
-// A pair that would divide by 0 is left out, unless both figures are 0.
+// A pair that would divide by 0 is left out.
 func (f *family) ratio(work, own, peer, unit string) summary {
 	over, under := f.values(work, own, unit), f.values(work, peer, unit)
 	if len(over) == 0 || len(under) == 0 {
@@ -46,9 +46,7 @@ func (f *family) ratio(work, own, peer, unit string) summary {
 	}
 	var ratios []float64
 	for i := range over {
-		if over[i] == under[i] {
-			ratios = append(ratios, 1)
-		} else if r := over[i] / under[i]; isFinite(r) {
+		if r := over[i] / under[i]; isFinite(r) {
 			ratios = append(ratios, r)
 		}
 	}

@@ -27,18 +27,22 @@ var setupKeys = []string{"folder", "date", "cpu", "cores", "go", "modules", "pro
 const (
 	familyPrefix  = "\nfamily: "
 	problemPrefix = "# problem: "
+	lastLine      = "# end\n" // without it, a file that was cut off after any line would pass for a shorter run
 	repairAdvice  = "restore the file from git, and measure the changed families again"
 )
 
-// load returns an empty store if the file does not exist.
+// load returns an empty store if the file is empty or does not exist.
 func load(file string) (*store, error) {
 	text, err := os.ReadFile(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	data := &store{families: map[string]*family{}, problems: map[string]string{}}
+	if len(text) == 0 {
+		return data, nil
+	}
 	content := strings.ReplaceAll(string(text), "\r\n", "\n")
-	sections := strings.Split("\n"+content, familyPrefix)
+	sections := strings.Split("\n"+strings.TrimSuffix(content, lastLine), familyPrefix)
 	for line := range strings.Lines(sections[0]) {
 		line = strings.TrimSpace(line)
 		if problem, ok := strings.CutPrefix(line, problemPrefix); ok {
@@ -87,6 +91,9 @@ func (s *store) checkAgainst(text string) error {
 			return fmt.Errorf("line %d, %.60q, is damaged or out of place", i+1, line)
 		}
 	}
+	if len(got) < len(want) {
+		return fmt.Errorf("the file is cut off after line %d", len(got))
+	}
 	return nil
 }
 
@@ -129,6 +136,7 @@ func (s *store) encode() ([]byte, error) {
 			fmt.Fprintf(&b, "    %s\n--- SKIP: %s\n", skip.reason, skip.name)
 		}
 	}
+	b.WriteString(lastLine)
 	return b.Bytes(), nil
 }
 
