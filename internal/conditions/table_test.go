@@ -246,9 +246,9 @@ func runRow(t *testing.T, r row, parallel bool) {
 // sample leaves most scenarios to the long form. A run with a planted bug names its scenario, and must not skip it.
 func sample(t *testing.T, a *adapter, number int) {
 	t.Helper()
-	share := 3
+	share := 7
 	if a == &pbftAdapter || a == &hotstuffAdapter || a == &tendermintAdapter {
-		share = 13 // their signatures cost more than all other packages
+		share = 29 // their signatures cost more than all other packages
 	}
 	if !testsize.Race() && number%share != 0 && os.Getenv("COTERIE_PLANTED") == "" {
 		testsize.Long(t)
