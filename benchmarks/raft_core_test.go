@@ -313,10 +313,12 @@ func (s *scriptedEtcd) cycle(b *testing.B) {
 	b.ReportAllocs()
 	b.ResetTimer()
 	for n := 0; n < b.N; n += raftBatch {
-		for range raftBatch {
-			if err := s.raw.Propose(command); err != nil {
-				b.Fatal(err)
-			}
+		entries := make([]*raftpb.Entry, raftBatch)
+		for i := range entries {
+			entries[i] = &raftpb.Entry{Data: command}
+		}
+		if err := s.raw.Step(etcdBatch(1, entries)); err != nil {
+			b.Fatal(err)
 		}
 		s.drain()
 		b.StopTimer()

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// etcdNode drives a RawNode as fast as its documentation allows: one goroutine takes its whole inbox at once, a leader
-// sends before it persists, and messages to a peer go as one slice.
+// etcdNode drives a RawNode as fast as its documentation allows: one goroutine takes its whole inbox at once, the waiting
+// commands form one proposal, a leader sends before it persists, and messages to a peer go as one slice.
 type etcdNode struct {
 	id      uint64
 	raw     *raft.RawNode
@@ -173,16 +173,32 @@ func (n *etcdNode) run() {
 				_ = n.raw.Step(m)
 			}
 		}
-		for _, p := range proposals {
-			n.lastID++
-			binary.BigEndian.PutUint64(p.data, n.lastID)
-			n.waiting[n.lastID] = p
-			if err := n.raw.Propose(p.data); err != nil {
-				delete(n.waiting, n.lastID)
-				p.done <- err
-			}
+		if len(proposals) > 0 {
+			n.proposeAll(proposals)
 		}
 		n.drain()
+	}
+}
+
+// etcdBatch proposes all entries at once. RawNode.Propose would send each entry to the followers in a message of its own.
+func etcdBatch(node uint64, entries []*raftpb.Entry) *raftpb.Message {
+	return &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: &node, Entries: entries}
+}
+
+func (n *etcdNode) proposeAll(proposals []*etcdProposal) {
+	entries := make([]*raftpb.Entry, len(proposals))
+	for i, p := range proposals {
+		n.lastID++
+		binary.BigEndian.PutUint64(p.data, n.lastID)
+		entries[i] = &raftpb.Entry{Data: p.data}
+	}
+	err := n.raw.Step(etcdBatch(n.id, entries))
+	for _, p := range proposals {
+		if err != nil {
+			p.done <- err
+		} else {
+			n.waiting[binary.BigEndian.Uint64(p.data)] = p
+		}
 	}
 }
 
