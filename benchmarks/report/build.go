@@ -20,6 +20,7 @@ const orphanDelay = 5 * time.Second
 type binary struct {
 	directory string // relative to the repository
 	dir       string // the working directory of its processes
+	scratch   string // holds the files of its processes, and goes when the run ends
 	file      string
 	families  []string
 	modules   string // the direct requirements of its module, with their versions
@@ -38,11 +39,12 @@ func declares(dir, family string) bool {
 }
 
 func build(ctx context.Context, p plan, directory, scratch string) (*binary, error) {
-	b := &binary{directory: directory, dir: p.path(directory), file: filepath.Join(scratch, strings.ReplaceAll(directory, "/", "-")+".test")}
+	file := filepath.Join(scratch, strings.ReplaceAll(directory, "/", "-")+".test")
+	b := &binary{directory: directory, dir: p.path(directory), scratch: scratch, file: file}
 	if _, err := output(ctx, b.dir, "go", "test", "-c", "-vet=off", "-o", b.file, "."); err != nil {
 		return nil, err
 	}
-	list, err := output(ctx, b.dir, b.file, "-test.list=^Benchmark")
+	list, err := b.output(ctx, "-test.list=^Benchmark")
 	if err != nil {
 		return nil, err
 	}
@@ -58,6 +60,13 @@ func build(ctx context.Context, p plan, directory, scratch string) (*binary, err
 	b.compiler = oneLine(platform)
 	b.modules, err = requirements(ctx, b.dir)
 	return b, err
+}
+
+// output runs the binary. It sets GOTMPDIR too, because package testing prefers that variable to TMPDIR.
+func (b *binary) output(ctx context.Context, args ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, b.file, args...)
+	cmd.Env = append(os.Environ(), "TMPDIR="+b.scratch, "GOTMPDIR="+b.scratch)
+	return outputOf(cmd, b.dir)
 }
 
 // requirements leaves out the modules that come from this repository.
@@ -106,10 +115,21 @@ func programs(ctx context.Context) string {
 	return strings.Join(found, " ")
 }
 
-// output runs a program, and returns its standard output. The error has the program's standard error.
+// filesInMemory returns a remark if dir is on a tmpfs, and otherwise "". It needs the program stat of Linux.
+func filesInMemory(ctx context.Context, dir string) string {
+	if kind, err := output(ctx, dir, "stat", "-f", "-c", "%T", "."); err != nil || oneLine(kind) != "tmpfs" {
+		return ""
+	}
+	return "on a tmpfs, where a sync costs nothing"
+}
+
 func output(ctx context.Context, dir, program string, args ...string) (string, error) {
+	return outputOf(exec.CommandContext(ctx, program, args...), dir)
+}
+
+// outputOf runs a program in dir, and returns its standard output. The error has the program's standard error.
+func outputOf(cmd *exec.Cmd, dir string) (string, error) {
 	var stdout, stderr strings.Builder
-	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, &stdout, &stderr
 	cmd.WaitDelay = orphanDelay
 	if err := cmd.Run(); err != nil {

@@ -241,7 +241,7 @@ func TestALostDataFileLeavesTheDocumentsAlone(t *testing.T) {
 	require.NoError(t, os.Mkdir(p.path("benchmarks"), 0o700))
 	require.NoError(t, os.WriteFile(p.path(readmeFile), []byte(beginMarker+endMarker), 0o600))
 	require.NoError(t, os.WriteFile(p.path(resultsFile), []byte(page), 0o600))
-	for _, arg := range []string{"-draw", "X"} {
+	for _, arg := range []string{"-draw", "X", "-except=X"} {
 		require.ErrorContains(t, command(t.Context(), p, []string{arg}, new(strings.Builder)), "has no samples")
 	}
 	after, err := os.ReadFile(p.path(resultsFile))

@@ -55,7 +55,7 @@ func command(ctx context.Context, p plan, args []string, progress io.Writer) err
 	if err != nil {
 		return err
 	}
-	if len(data.families) == 0 && (*drawOnly || len(only) > 0) && hasFigures(p) {
+	if len(data.families) == 0 && (*drawOnly || len(only)+len(left) > 0) && hasFigures(p) {
 		return fmt.Errorf("%s has no samples, so %s would lose its rows; restore the file from git, or measure all families", dataFile, resultsFile)
 	}
 	if !*drawOnly {

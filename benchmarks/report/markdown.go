@@ -197,6 +197,9 @@ func machines(families []*family) string {
 	for _, f := range families {
 		if len(f.samples) > 0 {
 			machine := fmt.Sprintf("%s cores of %s, %s", f.setup["cores"], f.setup["cpu"], f.setup["go"])
+			if files := f.setup["files"]; files != "" {
+				machine += ", with files " + files
+			}
 			groups[machine] = append(groups[machine], f)
 		}
 	}

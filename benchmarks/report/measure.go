@@ -91,7 +91,7 @@ func (m measurement) process(ctx context.Context, bench, leaveOut, benchtime str
 		defer cancel()
 	}
 	cores := m.family.setup["cores"]
-	text, err := output(ctx, m.binary.dir, m.binary.file,
+	text, err := m.binary.output(ctx,
 		"-test.v", "-test.run=^$", "-test.bench="+bench, "-test.skip="+leaveOut, "-test.benchtime="+benchtime, "-test.cpu="+cores)
 	if err != nil {
 		return errors.Join(failures(text), context.Cause(ctx), err)

@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"os"
+	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
@@ -18,6 +19,7 @@ type run struct {
 	plan
 	data     *store
 	progress io.Writer
+	files    string  // the result of filesInMemory
 	failures []error // the errors after which the run went on
 }
 
@@ -33,6 +35,9 @@ func (r *run) measureAll(ctx context.Context, only, except []string) error {
 		return err
 	}
 	defer os.RemoveAll(scratch)
+	if r.files = filesInMemory(ctx, scratch); r.files != "" {
+		fmt.Fprintf(r.progress, "warning: the files are %s; set TMPDIR to a directory on a disk\n", r.files)
+	}
 	binaries, err := r.buildAll(ctx, only, scratch)
 	if err != nil {
 		return err
@@ -111,7 +116,7 @@ func (r *run) measureOne(ctx context.Context, b *binary, name, installed string)
 	begun := time.Now()
 	f := &family{name: name, setup: map[string]string{
 		"folder": b.directory, "date": begun.UTC().Format(time.DateOnly), "cores": strconv.Itoa(runtime.GOMAXPROCS(0)),
-		"go": b.compiler, "modules": b.modules, "programs": installed,
+		"files": r.files, "go": b.compiler, "modules": b.modules, "programs": installed,
 	}}
 	err := measurement{r.plan, b, f}.take(ctx)
 	fmt.Fprintf(r.progress, "%.1f s\n", time.Since(begun).Seconds())
@@ -131,10 +136,13 @@ func (r *run) measureOne(ctx context.Context, b *binary, name, installed string)
 	return r.keep()
 }
 
+// testifyTrace matches the list of callers before a message of testify. It alone would fill the stored part of an error.
+var testifyTrace = regexp.MustCompile(`(?s)Error Trace:.*?\sError:`)
+
 // fail prints the whole error, and stores its beginning.
 func (r *run) fail(subject, verdict string, err error) {
 	fmt.Fprintf(r.progress, "  %s %s: %v\n", subject, verdict, err)
-	r.data.problems[subject] = fmt.Sprintf("%s: %.200s", verdict, oneLine(err.Error()))
+	r.data.problems[subject] = fmt.Sprintf("%s: %.200s", verdict, oneLine(testifyTrace.ReplaceAllString(err.Error(), "")))
 	r.failures = append(r.failures, fmt.Errorf("%s %s, and keeps its old rows", subject, verdict))
 }
 

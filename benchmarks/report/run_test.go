@@ -2,8 +2,11 @@ package main
 
 import (
 	"context"
+	"errors"
+	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -162,6 +165,45 @@ func TestFailedFamilyKeepsItsRows(t *testing.T) {
 	t.Setenv("TOY_FAIL", "")
 	mustReport(t, p, "Call")
 	require.Contains(t, read(t, p, resultsFile), "Nothing was skipped.")
+}
+
+func TestStoredFailureHasTheMessageInPlaceOfTheTrace(t *testing.T) {
+	r := run{data: &store{problems: map[string]string{}}, progress: io.Discard}
+	trace := strings.Repeat("\t\t\tgithub.com/coterie-go/coterie/benchmarks/a_test.go:7\n", 5)
+	r.fail("BenchmarkA", "failed", errors.New("a_test.go:7:\n\tError Trace:"+trace+"\tError:\tEOF\n\tMessages:\tnode 1 has ended"))
+	require.Equal(t, "failed: a_test.go:7: EOF Messages: node 1 has ended", r.data.problems["BenchmarkA"])
+}
+
+func TestFilesOfABenchmarkLieInTMPDIRAndGoAfterACrash(t *testing.T) {
+	p, disk, other := toyPlan(t), t.TempDir(), t.TempDir()
+	t.Setenv("TMPDIR", disk)
+	t.Setenv("GOTMPDIR", other)
+	t.Setenv("TOY_CRASH", "impl=coterie")
+	terminal, err := report(t, p, "Other")
+	require.Error(t, err)
+	require.Contains(t, terminal, "files are in "+disk)
+	require.Contains(t, terminal, "and in "+disk)
+	left, err := os.ReadDir(disk)
+	require.NoError(t, err)
+	require.Empty(t, left)
+}
+
+func TestDocumentsSayThatTheFilesWereInMemory(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux has a tmpfs at /dev/shm")
+	}
+	p := toyPlan(t)
+	t.Setenv("TMPDIR", "/dev/shm")
+	terminal, err := report(t, p)
+	require.Contains(t, terminal, "warning: the files are on a tmpfs, where a sync costs nothing; set TMPDIR")
+	if strings.Contains(terminal, "permission denied") {
+		t.Skip("/dev/shm is mounted with noexec, as in Docker")
+	}
+	require.NoError(t, err, terminal)
+	mustReport(t, p, "-draw")
+	for _, file := range []string{readmeFile, resultsFile} {
+		require.Contains(t, read(t, p, file), "with files on a tmpfs, where a sync costs nothing")
+	}
 }
 
 func TestNonFiniteSampleFailsItsFamily(t *testing.T) {

@@ -22,7 +22,7 @@ type store struct {
 	problems map[string]string // by family or directory: why its last measurement failed
 }
 
-var setupKeys = []string{"folder", "date", "cpu", "cores", "go", "modules", "programs"}
+var setupKeys = []string{"folder", "date", "cpu", "cores", "files", "go", "modules", "programs"}
 
 const (
 	familyPrefix  = "\nfamily: "

@@ -17,6 +17,10 @@ func row(b *testing.B, name string, factor float64) {
 			b.Skip("the peer is not installed")
 		case os.Getenv("TOY_FAIL"):
 			b.Fatal("the disk is full")
+		case os.Getenv("TOY_CRASH"):
+			dir, _ := os.MkdirTemp("", "toy")
+			println("files are in", dir, "and in", b.TempDir())
+			os.Exit(1) // skips the cleanup
 		}
 		for b.Loop() {
 		}
