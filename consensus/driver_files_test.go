@@ -90,6 +90,7 @@ func firstFile(t *testing.T, dir, pattern string) string {
 }
 
 // flipIn changes one bit of a text in a file. A second call undoes that, if it gets the returned text.
+// It writes only that byte, because a running node may append to the file meanwhile.
 func flipIn(t *testing.T, path string, text []byte) (flipped []byte) {
 	t.Helper()
 	content, err := os.ReadFile(path)
@@ -97,7 +98,10 @@ func flipIn(t *testing.T, path string, text []byte) (flipped []byte) {
 	at := bytes.Index(content, text)
 	require.GreaterOrEqual(t, at, 0)
 	content[at] ^= 1
-	require.NoError(t, os.WriteFile(path, content, 0o600))
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	require.NoError(t, err)
+	_, err = f.WriteAt(content[at:at+1], int64(at))
+	require.NoError(t, errors.Join(err, f.Close()))
 	return content[at : at+len(text)]
 }
 
