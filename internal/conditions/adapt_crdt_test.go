@@ -53,7 +53,9 @@ func startCRDT(p *process, dynamic bool) (*node, error) {
 		close: n.Close, err: n.Err, api: n,
 		write: func(ctx context.Context, key string, value []byte) error {
 			return n.Update(ctx, func() (encoding.BinaryMarshaler, error) {
-				return registers.Update(key, func(r *crdt.MVRegister[string]) crdt.MVRegister[string] { return r.Set(n.Writer(), string(value)) }), nil
+				return registers.Update(key, func(r *crdt.MVRegister[string]) crdt.MVRegister[string] {
+					return r.Set(n.Writer(), slices.Max(append(r.Values(), string(value)))) // an older value may arrive last
+				}), nil
 			})
 		},
 		read: func(ctx context.Context, key string) (found string, err error) {

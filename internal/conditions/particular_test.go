@@ -85,3 +85,30 @@ func TestMinorityWithItsOwnQuorumsServesNoRead(t *testing.T) {
 		bootstrap{setting: "System", half: true}.run(g)
 	}}, 0))
 }
+
+// A client takes the number of its value before its call, so an older value can reach a node last.
+// If it replaced the newer value there, a concurrent value between the two would win, and look like a lost write.
+func TestAdaptersKeepTheNewestValueAfterADelayedWrite(t *testing.T) {
+	for _, a := range adapters {
+		if a.has&eventual == 0 {
+			continue
+		}
+		t.Run(a.shortName(), func(t *testing.T) {
+			require.Empty(t, play(t, a, scenario{run: func(g *group) {
+				ids := g.begin()
+				oldest, acknowledge := g.history.beginWrite(ids[0], "delayed", g.name, tiny)
+				g.isolate(ids[1])
+				g.put(ids[1], "delayed", tiny) // a commit protocol may reject it
+				err := errors.Join(
+					g.put(ids[0], "delayed", tiny),
+					g.ask(ids[0], func(ctx context.Context, at *node) error { return at.write(ctx, "delayed", oldest) }),
+				)
+				if err != nil {
+					fail("a write fails: %v", err)
+				}
+				acknowledge()
+				g.heal()
+			}}, 0))
+		})
+	}
+}
