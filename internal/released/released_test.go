@@ -72,6 +72,8 @@ var keepers = []keeper{
 	{"shard", writeShards, checkShards},
 	// Releases 1 to 3 have no data of the following keeper.
 	{"stream-filtered", writeSales, checkSales},
+	// Releases 1 to 4 have no data of the following keeper.
+	{"raft-alone", writeAlone, checkAlone},
 }
 
 // TestMain runs more tests at a time than a small machine has cores, because most of them wait for a sync.
