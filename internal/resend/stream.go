@@ -53,6 +53,6 @@ func (s *Stream) Messages() int { return len(s.runs) }
 
 // Restart forgets the messages in flight, because they are lost or obsolete. The window begins again at its smallest size.
 func (s *Stream) Restart() {
-	s.Window = Window{Timer: s.Timer, Delay: s.Delay}
+	s.Window = Window{Timer: s.Timer, Delay: s.Delay, Largest: s.Largest}
 	s.runs = s.runs[:0]
 }

@@ -1,11 +1,14 @@
 package resend
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 const (
 	// leastWindow is the first size of a Window in bytes, and its smallest.
 	leastWindow = 256 << 10
-	// largestWindow is half of the default queue of package tcp, so that the queue drops nothing.
+	// largestWindow is the default of Window.Largest. It is half of the default queue of package tcp, so that the queue drops nothing.
 	largestWindow = 8 << 20
 	// overhead is the number of bytes that a message costs beside its payload. It also bounds the number of messages in flight.
 	overhead = 64
@@ -14,8 +17,9 @@ const (
 // Window bounds the bytes in flight on a link that keeps messages in order. It grows while responses come in time, and
 // shrinks to the bytes that the link carries in a round trip plus Delay.
 type Window struct {
-	Timer               // learns from each response
-	Delay time.Duration // required: how long messages may wait in the link's queue
+	Timer                 // learns from each response
+	Delay   time.Duration // required: how long messages may wait in the link's queue
+	Largest int           // the size to which the window may grow, in bytes; default 8 MiB
 
 	sent, passed uint64    // bytes, ever
 	since        time.Time // the last response, or the end of the last idle time
@@ -84,7 +88,7 @@ func (w *Window) resize(bytes int, took time.Duration) {
 		fits = int(float64(bytes) * float64(limit) / float64(took))
 	}
 	if took <= limit {
-		w.size = min(max(w.size, fits), largestWindow) // a sender with few bytes has not tested the window
+		w.size = min(max(w.size, fits), cmp.Or(w.Largest, largestWindow)) // a sender with few bytes has not tested the window
 	} else {
 		w.size = min(w.size, fits)
 	}

@@ -39,9 +39,11 @@ type Config struct {
 	// not answer for 20 times as long, and for 20 heartbeats, counts as dead. Default 250 ms.
 	FailoverWait time.Duration
 
-	MaxCommandBytes  int // the longest command; default 4 MiB
-	MaxMessageBytes  int // limits the commands in one message, beyond the first; default 1 MiB
-	MaxInflightBytes int // sent to one node and not answered; default 8 MiB
+	MaxCommandBytes int // the longest command; default 4 MiB
+	MaxMessageBytes int // limits the commands in one message, beyond the first; default 1 MiB
+	// MaxInflightBytes limits the unacknowledged bytes for each node. The window grows to it while the link keeps up.
+	// Keep tcp.Config.QueueBytes twice as large, or a full queue drops messages, which are then sent again. Default 8 MiB.
+	MaxInflightBytes int
 	MaxPendingBytes  int // limits the commands that wait or are not yet acknowledged; beyond it ErrOverloaded; default 64 MiB
 	MaxPending       int // Start: proposals and reads that wait; beyond it ErrOverloaded; default 65,536
 	MaxUnapplied     int // bytes of commands handed to the state machine and not applied; a backup takes no more than twice so many; default 16 MiB

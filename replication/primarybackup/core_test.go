@@ -493,3 +493,31 @@ func TestLastCopyWaitsForAnother(t *testing.T) {
 		require.Equal(t, []Position{{Node: "b", Epoch: 2}}, wanted[0].Change.Seals)
 	}
 }
+
+// The primary always has more commands than its limit, and the backup acknowledges each flight after a round trip.
+func TestFlightsGrowToMaxInflightBytes(t *testing.T) {
+	const mib = 1 << 20
+	command := make([]byte, mib)
+	for setting, want := range map[int]int{0: 8 * mib, 2 * mib: 2 * mib, 16 * mib: 16 * mib} {
+		pair := View{Primary: "a", Backups: []coterie.NodeID{"b"}}
+		l := newLab(t, "a", Config{Initial: pair, Manual: true, MaxInflightBytes: setting})
+		acked := l.core.lead.floor
+		l.acks(acked, "a", "b")
+		l.core.lead.peers[0].probe() // the setting must outlast a lost message
+		for id := range uint64(4*want/mib - 1) {
+			l.core.Propose(l.now, id+1, 0, command)
+		}
+		largest := 0
+		for flight := sent(t, l.ready(), "b"); len(flight) > 0; {
+			entries := 0
+			for _, m := range flight {
+				entries += len(m.entries)
+			}
+			largest = max(largest, entries*mib)
+			acked += uint64(entries)
+			l.now = l.now.Add(20 * time.Millisecond)
+			flight = sent(t, l.step("b", message{kind: kindAck, term: l.core.term, index: acked, round: 1}), "b")
+		}
+		require.Equal(t, want, largest, "MaxInflightBytes %d", setting)
+	}
+}

@@ -125,6 +125,7 @@ func (c *Core) renew(l *reign) {
 	l.peers = nil
 	for _, id := range c.view.members()[1:] {
 		p := &peer{id: id, next: c.log.last() + 1, inflight: resend.NewStream(c.cfg.Heartbeat, 2*c.cfg.FailoverWait)}
+		p.inflight.Largest = c.cfg.MaxInflightBytes
 		if i := slices.IndexFunc(old, func(p *peer) bool { return p.id == id }); i >= 0 {
 			p.match, p.next, p.loss, p.silent = old[i].match, old[i].match+1, old[i].loss, old[i].silent
 		}
