@@ -30,6 +30,8 @@
 //   - If durable bytes have changed, or a needed segment is gone, Open and Replay return a [*CorruptionError], and nothing is dropped.
 //   - After a failed write or sync no further record is acknowledged ([ErrPoisoned]).
 //   - Open takes a lock, and rejects the log of another node ([*OwnerError]).
+//   - If the directory of an open log is renamed, removed or replaced, the log leaves the files at that path alone. Appends go to
+//     the open segment, and Close succeeds. The log fails with [ErrPoisoned] when it must start or remove a segment.
 //
 // Marks distinguish a torn batch from corruption. Each batch begins with a mark that all records before it were
 // durable. The start of a segment says the same of the segment before. The small file 0000000000000000.wal.tmp names the

@@ -133,8 +133,8 @@ func (l *Log) saveEnds(change func(*ends)) error {
 	}
 	err := writeEnds(l.fs, l.endsPath(), f.want)
 	f.saved = err == nil
-	if f.saved {
-		return nil
+	if f.saved || errors.Is(err, errMoved) {
+		return err
 	}
 	// A file with older ends would demand the segments that are removed next.
 	if removal := l.fs.Remove(l.endsPath()); removal != nil && !errors.Is(removal, fs.ErrNotExist) {

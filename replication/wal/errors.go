@@ -32,6 +32,8 @@ func (e *OwnerError) Error() string {
 //
 // If the file was only moved away, put it back. Otherwise treat the disk as lost: replace the node, or restore a backup of the
 // whole store. Do not start one node of a group on an older copy of its directory, because it would break its later promises.
+//
+// Restore into an empty directory. A backup that is copied over a used directory can mix two logs, which gives this error too.
 type CorruptionError struct {
 	Segment string // path of the file
 	Offset  int64  // the first byte that is not understood; all bytes before it are intact
@@ -40,7 +42,8 @@ type CorruptionError struct {
 
 // Error names the file, the place and the remedy.
 func (e *CorruptionError) Error() string {
-	return fmt.Sprintf("wal: %s is corrupt at offset %d: %s; unless the intact file can be put back, replace this node or restore a backup",
+	return fmt.Sprintf("wal: %s is corrupt at offset %d: %s; unless the intact file can be put back, replace this node or restore a backup "+
+		"into an empty directory",
 		e.Segment, e.Offset, e.Reason)
 }
 

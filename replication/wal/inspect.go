@@ -26,7 +26,7 @@ type Inspection struct {
 // fs.ErrNotExist if the directory has no log. Replay reports the faults of the content.
 func Inspect(dir string) (*Inspection, error) {
 	cfg := Config{Dir: dir, fs: readOnly{}}.withDefaults()
-	l := &Log{cfg: cfg, fs: cfg.fs, lock: io.NopCloser(nil), anyOwner: true, streams: map[string]*stream{}}
+	l := &Log{cfg: cfg, fs: &placedFS{FS: cfg.fs}, lock: io.NopCloser(nil), anyOwner: true, streams: map[string]*stream{}}
 	lock := filepath.Join(dir, lockName)
 	_, err := os.Stat(lock)
 	if err == nil {

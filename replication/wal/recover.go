@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/replication/internal/vfs"
 )
 
@@ -38,7 +39,8 @@ func Open(cfg Config) (*Log, error) {
 	if err != nil {
 		return nil, fmt.Errorf("wal: %w", err)
 	}
-	l := &Log{cfg: cfg, fs: cfg.fs, lock: lock, pending: newBatch(1), spare: newBatch(0), streams: map[string]*stream{}}
+	l := &Log{cfg: cfg, fs: &placedFS{FS: cfg.fs}, lock: lock, pending: newBatch(1), spare: newBatch(0), streams: map[string]*stream{}}
+	l.storage = medium.In(l.fs)
 	l.idle.L, l.turn[0].L, l.turn[1].L = &l.mu, &l.mu, &l.mu
 	if err := l.recover(); err != nil {
 		if l.head.f != nil {
@@ -52,6 +54,9 @@ func Open(cfg Config) (*Log, error) {
 
 // recover reads the directory and makes the head ready. Nobody else knows the log yet, so no lock is needed.
 func (l *Log) recover() error {
+	if err := l.fs.setLock(filepath.Join(l.cfg.Dir, lockName)); err != nil {
+		return fmt.Errorf("wal: %w", err)
+	}
 	if err := l.sweep(); err != nil {
 		return fmt.Errorf("wal: %w", err)
 	}
@@ -253,6 +258,9 @@ func (l *Log) scanHead(seg *segment) (ending, error) {
 // mend makes the records of the head durable, and cuts a torn tail.
 func (l *Log) mend(end ending) error {
 	seg := l.head.seg
+	if err := l.fs.setHead(seg.path); err != nil {
+		return err
+	}
 	if err := settle(l.head.f, end.settled, seg.end); err != nil || end.torn == 0 {
 		return err
 	}

@@ -45,7 +45,13 @@ func (l *Log) newHead(h header) (head, error) {
 	h.owner, h.salt = l.cfg.Owner, rand.Uint64()
 	seg := &segment{header: h, path: l.path(h.number), end: headerSize}
 	f, err := createSegment(l.fs, seg)
-	return head{seg: seg, f: f, off: headerSize, chain: uint32(h.salt), durable: true}, err
+	if err != nil {
+		return head{}, err
+	}
+	if err := l.fs.setHead(seg.path); err != nil {
+		return head{}, errors.Join(err, f.Close())
+	}
+	return head{seg: seg, f: f, off: headerSize, chain: uint32(h.salt), durable: true}, nil
 }
 
 // install makes a new head the log's, mu held.
@@ -60,7 +66,8 @@ func (l *Log) path(number uint64) string { return filepath.Join(l.cfg.Dir, segme
 func createSegment(fs vfs.FS, seg *segment) (vfs.File, error) {
 	tmp := seg.path + tmpSufx
 	if err := writeNew(fs, tmp, seg.encode(), seg.size); err != nil {
-		return nil, errors.Join(err, fs.Remove(tmp))
+		_ = fs.Remove(tmp) // else Open will
+		return nil, err
 	}
 	if err := fs.Rename(tmp, seg.path); err != nil {
 		return nil, err

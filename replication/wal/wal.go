@@ -74,8 +74,9 @@ func (c Config) validate() error {
 //   - at most one goroutine, the leader, has busy and with it the head: it writes one batch at a time, in order;
 //   - a record acknowledged stands in the segments from its stream's first span on.
 type Log struct {
+	storage
 	cfg  Config
-	fs   vfs.FS
+	fs   *placedFS
 	lock io.Closer
 	root *Stream
 
@@ -264,9 +265,7 @@ func (l *Log) Close() error {
 	if err == nil {
 		l.busy = true
 		l.mu.Unlock()
-		if err = l.seal(); err == nil {
-			err = l.saveBothEnds()
-		}
+		err = l.markEnd()
 		l.mu.Lock()
 		l.busy = false
 	} else {
@@ -276,7 +275,24 @@ func (l *Log) Close() error {
 	return errors.Join(err, l.head.f.Close(), l.lock.Close())
 }
 
-// seal writes a last mark, and the Keep calls that the disk does not have yet. Only Close calls it, as the leader.
+// markEnd makes the head durable, and stores its end. Only Close calls it, as the leader.
+func (l *Log) markEnd() error {
+	err := l.seal()
+	if err == nil {
+		err = l.fs.checkHead()
+	}
+	if err == nil {
+		err = l.saveBothEnds()
+	}
+	// The records of a moved log are durable by now, and its older ends stay true.
+	if errors.Is(err, errMoved) {
+		l.cfg.Log.Warn("wal: the end of the log is not stored", "err", err)
+		return nil
+	}
+	return err
+}
+
+// seal writes a last mark, and the Keep calls that the disk does not have yet.
 func (l *Log) seal() error {
 	if err := l.syncHead(); err != nil {
 		return err

@@ -1,0 +1,74 @@
+package testkit
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/stretchr/testify/require"
+)
+
+// Checksums returns a checksum for each path below dir. A directory has the checksum 0, and a missing dir has no paths.
+func Checksums(t testing.TB, dir string) map[string]uint64 {
+	t.Helper()
+	sums := map[string]uint64{}
+	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if entry.IsDir() {
+			sums[path] = 0
+			return nil
+		}
+		content, err := os.ReadFile(path)
+		sums[path] = xxhash.Sum64(content)
+		return err
+	})
+	if !errors.Is(err, fs.ErrNotExist) {
+		require.NoError(t, err)
+	}
+	return sums
+}
+
+// Move is a way in which an operator takes the directory of a running node away.
+type Move struct {
+	Name     string
+	Keeps    bool // the files go to another path; otherwise they are removed
+	Restores bool // a backup takes their place
+	empties  bool // the directory itself stays, as a mount point does
+}
+
+// Moves has each kind of Move.
+var Moves = []Move{
+	{Name: "renamed", Keeps: true},
+	{Name: "removed"},
+	{Name: "emptied", empties: true},
+	{Name: "renamed and restored", Keeps: true, Restores: true},
+	{Name: "removed and restored", Restores: true},
+	{Name: "emptied and restored", Restores: true, empties: true},
+}
+
+// Do performs the Move on dir. With Keeps, it returns the new path of the files.
+func (m Move) Do(t testing.TB, dir, backup string) (aside string) {
+	t.Helper()
+	switch {
+	case m.Keeps:
+		aside = filepath.Join(t.TempDir(), "aside")
+		require.NoError(t, os.Rename(dir, aside))
+	case m.empties:
+		entries, err := os.ReadDir(dir)
+		require.NoError(t, err)
+		for _, entry := range entries {
+			require.NoError(t, os.RemoveAll(filepath.Join(dir, entry.Name())))
+		}
+	default:
+		require.NoError(t, os.RemoveAll(dir))
+	}
+	if m.Restores {
+		require.NoError(t, os.CopyFS(dir, os.DirFS(backup)))
+	}
+	return aside
+}
