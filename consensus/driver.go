@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/fragment"
+	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/scrub"
 	"github.com/coterie-go/coterie/transport/host"
@@ -31,9 +32,13 @@ import (
 // writes a snapshot. All have ended when Close returns nil. Its methods are safe for concurrent use.
 type Driver[C Core] struct{ driver }
 
+// storage describes the journal, so that package embed can warn of a moved directory.
+type storage = medium.Medium
+
 // driver is the part of a Driver that does not name the type of the core. If it were generic, each package that imports a
 // protocol would compile it again.
 type driver struct {
+	storage
 	cfg     Config
 	id      coterie.NodeID
 	host    *host.Host[Core]
@@ -90,6 +95,7 @@ func (d *driver) start(core Core, cfg Config) error {
 		return err
 	}
 	d.cfg = cfg
+	d.storage = medium.Of(cfg.Journal)
 	d.id = cfg.Transport.LocalID()
 	d.pacer = replica.NewPacer()
 	d.intake = intake{requests: newRequests[*waiter](cfg.MaxPending, cfg.MaxPendingBytes)}

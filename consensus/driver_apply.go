@@ -25,6 +25,7 @@ func (a *applier) init(cfg Config, run replica.Config) (err error) {
 	})
 	run.Machine = a.machine.app
 	run.Directory = directory(cfg.Snapshots)
+	run.Journal = cfg.Journal
 	run.LogMissing = ErrLogMissing
 	run.Alone = cfg.alone
 	run.Log = cfg.Log

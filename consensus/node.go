@@ -170,14 +170,14 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 		}
 	}
 	if book != nil && cfg.Addresses != nil {
-		d.members = cfg.addressBook(book, peers, d.Snapshots)
+		d.members = cfg.addressBook(book, peers, d)
 		d.Event = cfg.follow(d.members, places)
 		own = append([]io.Closer{d.members}, own...)
 	}
 	return d, own, nil
 }
 
-func (cfg NodeConfig) addressBook(book transport.PeerLocator, peers map[coterie.NodeID]string, files coterie.Snapshots) *addressBook {
+func (cfg NodeConfig) addressBook(book transport.PeerLocator, peers map[coterie.NodeID]string, opened Config) *addressBook {
 	d := newAddressBook(cfg.ID, book, peers, cfg.Log)
 	// A stranger gets no place. After its restarts, place.mayBeForeign would pause the responses that keep it from bootstrapping.
 	if own, ok := book.(ownBook); ok {
@@ -190,7 +190,8 @@ func (cfg NodeConfig) addressBook(book transport.PeerLocator, peers map[coterie.
 	} else if cfg.Driver.Transport == nil {
 		listen = cfg.listen()
 	}
-	file, found := openMark(cfg.Dir, files)
+	file, found := openMark(cfg.Dir, opened.Snapshots)
+	file.journal = opened.Journal
 	d.displacement = displacement{own: cfg.Peers[cfg.ID], listen: listen, configured: maps.Clone(cfg.Peers), file: file, found: found}
 	return d
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/internal/wholefile"
 )
 
@@ -264,7 +265,8 @@ const (
 type markFile struct {
 	dir     string
 	files   coterie.Snapshots
-	content []byte // as it was last read or written
+	journal coterie.Journal // if it has moved, dir may belong to a copy
+	content []byte          // as it was last read or written
 }
 
 // openMark takes a damaged mark for a mark that permits nothing. Start reports a directory that cannot be read.
@@ -309,6 +311,9 @@ func (f *markFile) save(m placeMark) error {
 }
 
 func (f *markFile) write(content []byte) error {
+	if err := medium.CheckPlace(f.journal); err != nil {
+		return err
+	}
 	if f.dir != "" {
 		mode := fs.FileMode(0o600)
 		if log, err := os.Stat(filepath.Join(f.dir, "log")); err == nil { // a backup agent that reads the log must read the mark too

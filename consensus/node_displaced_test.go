@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -95,7 +96,7 @@ func TestMarkTellsACopyFromAnOldConfig(t *testing.T) {
 				defer link.Close()
 				for _, r := range c.runs {
 					cfg := NodeConfig{ID: "a", Dir: dir, Peers: r.config, Driver: Config{Transport: link}, Log: slog.New(slog.DiscardHandler)}
-					d := cfg.addressBook(book, moved{"b": r.config["b"]}, files)
+					d := cfg.addressBook(book, moved{"b": r.config["b"]}, Config{Snapshots: files})
 					d.learn(time.Now(), r.logged.addresses())
 					d.markStart()
 					if r.answered {
@@ -140,6 +141,17 @@ func TestFailedSaveOfAMarkIsRepeated(t *testing.T) {
 	require.NoError(t, file.save(liveMark))
 	_, found := openMark(dir, nil)
 	require.Equal(t, liveMark, found)
+}
+
+func TestMarkStaysOutOfADirectoryWithoutTheLog(t *testing.T) {
+	cfg := NodeConfig{ID: "a", Dir: t.TempDir()}
+	log, err := wal.Open(wal.Config{Dir: filepath.Join(cfg.Dir, "log")})
+	require.NoError(t, err)
+	defer log.Close()
+	file := cfg.addressBook(dialled{}, nil, Config{Journal: log.Stream("group")}).displacement.file
+	require.NoError(t, os.RemoveAll(filepath.Join(cfg.Dir, "log")))
+	require.ErrorContains(t, file.save(liveMark), "renamed, removed or replaced")
+	require.NoFileExists(t, filepath.Join(cfg.Dir, markName))
 }
 
 func TestDamagedMarkDoesNotPassForRelease3(t *testing.T) {

@@ -60,6 +60,7 @@ func newApplier(cfg Config, o owner, simulator *replica.Simulator) (a *applier, 
 	}
 	a.Applier, err = replica.New(replica.Config{
 		Node: cfg.ID, Incarnation: cfg.Seed, Machine: a.machine, Log: cfg.Log, Simulator: simulator,
+		Journal:   cfg.Journal,
 		Directory: snap.Directory{Files: cfg.Snapshots, Package: "epaxos", Corrupt: consensus.ErrCorruptSnapshot},
 		Closed:    errStopped, LogMissing: fmt.Errorf("epaxos: %w", consensus.ErrLogMissing),
 		Event: a.perform, Stopped: o.stop, Restore: a.restore, Diverged: a.diverged, Leader: o.leader(),

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/snap"
 )
@@ -19,9 +20,10 @@ type Config struct {
 	Incarnation uint64 // differs at each start
 	Machine     *Machine
 	Directory   snap.Directory
-	Closed      error // for calls after Close; it is or wraps coterie.ErrClosed
-	LogMissing  error // wrapped by the error for snapshots beside an empty journal
-	Alone       bool  // with an empty journal the node bootstraps a group of its own; see checkedJournal.checkNew
+	Journal     coterie.Journal // the journal that names the snapshots; only its medium is read; nil in a simulation
+	Closed      error           // for calls after Close; it is or wraps coterie.ErrClosed
+	LogMissing  error           // wrapped by the error for snapshots beside an empty journal
+	Alone       bool            // with an empty journal the node bootstraps a group of its own; see checkedJournal.checkNew
 	Log         *slog.Logger
 	Simulator   *Simulator  // nil on goroutines
 	Lock        sync.Locker // held around calls of the application, if other goroutines query it; may be nil
@@ -95,6 +97,7 @@ func New(cfg Config) (*Applier, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: snapshots: %w", cfg.Directory.Package, err)
 	}
+	cfg.Directory.Files = medium.Beside(cfg.Journal, cfg.Directory.Files)
 	a := &Applier{cfg: cfg, chunks: chunks{ChunkIO: snap.NewChunkIO(cfg.Directory)}}
 	names = a.readUse(names)
 	// See Methods.CheckKind, admitChange and foreignDatabase for the failures that these three checks prevent.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/mailbox"
+	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -88,6 +89,7 @@ func (j checkedJournal) checkNew() error {
 		return fmt.Errorf("%w: the journal is empty, but there are snapshots: %q", missing, a.orphans)
 	case !a.cfg.Machine.current():
 		return fmt.Errorf("%w: the journal is empty, but the state machine has applied entries; %s", missing, mismatchRemedy)
+	case medium.Volatile(a.cfg.Journal): // its user expects each process to start empty
 	case len(a.found) > 0 && a.cfg.Alone:
 		return UsedBefore(missing, a.found)
 	case len(a.found) > 0:

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/medium"
 )
 
 // The kind of the state machine is the name of a file beside the snapshots. A journal cannot hold it, because an earlier
@@ -65,7 +66,8 @@ func (a *Applier) readUse(names []string) (others []string) {
 	}
 	m := a.cfg.Machine
 	leavesProof := m.Kind != "" || m.Durable != nil
-	if a.cfg.Alone && !leavesProof && !slices.Contains(a.found, usedFile) {
+	needsProof := a.cfg.Alone && !medium.Volatile(a.cfg.Journal)
+	if needsProof && !leavesProof && !slices.Contains(a.found, usedFile) {
 		a.labels = append(a.labels, label{name: usedFile})
 	}
 	return others

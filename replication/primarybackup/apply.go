@@ -38,6 +38,7 @@ type answered struct {
 func (n *Node) newApplier(simulator *replica.Simulator) (*replica.Applier, error) {
 	return replica.New(replica.Config{
 		Node: n.cfg.ID, Incarnation: n.cfg.Seed ^ uint64(n.cfg.Clock().UnixNano()), Machine: n.machine.Machine,
+		Journal:   n.cfg.Journal,
 		Directory: snap.Directory{Files: n.cfg.Snapshots, Package: "primarybackup", Corrupt: ErrCorruptSnapshot},
 		Closed:    errStopped, LogMissing: ErrLogMissing, Log: n.cfg.Log, Simulator: simulator,
 		Event: n.perform, Read: n.answerRead, Stopped: n.stopped,

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/internal/scrub"
 )
 
@@ -30,6 +31,7 @@ func linkTo(record []byte) link { return link(record[len(record)-len(link{}):]) 
 // Journal is a coterie.Journal that encrypts the records of another journal. Its methods are safe for concurrent use, but run one
 // at a time. For group commit, wrap each stream of a wal.Log by itself.
 type Journal struct {
+	storage
 	below coterie.Journal
 	cfg   Config
 
@@ -42,6 +44,9 @@ type Journal struct {
 	batch    [][]byte
 }
 
+// storage describes the journal below.
+type storage = medium.Medium
+
 // run counts the records under one key that Keep has not released.
 type run struct {
 	key     uint32
@@ -53,7 +58,7 @@ func NewJournal(below coterie.Journal, cfg Config) (*Journal, error) {
 	if err := cfg.validate(below); err != nil {
 		return nil, err
 	}
-	return &Journal{below: below, cfg: cfg}, nil
+	return &Journal{storage: medium.Of(below), below: below, cfg: cfg}, nil
 }
 
 // Replay implements coterie.Journal. A record that cannot be opened gives an [*Error], also at the end of the journal.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/wire"
+	"github.com/coterie-go/coterie/replication/wal"
 )
 
 func TestRecoveryReadsOneSnapshotAndTheJournalAfterIt(t *testing.T) {
@@ -36,6 +38,17 @@ func TestRecoveryReadsOneSnapshotAndTheJournalAfterIt(t *testing.T) {
 	require.Len(t, d.files, 1)
 	require.Equal(t, 1000, j.counts.Len())
 	require.Len(t, j.got, len(events))
+}
+
+func TestTaskWritesNoSnapshotAfterItsLogIsGone(t *testing.T) {
+	d, dir := newDisk(), t.TempDir()
+	log := must(wal.Open(wal.Config{Dir: dir, NoSync: true}))
+	defer log.Close()
+	require.NoError(t, os.RemoveAll(dir))
+	j := newJob(d, logOf(make([]event, 1), ErrEnd))
+	j.Journal = log
+	require.ErrorContains(t, j.run(), "renamed, removed or replaced")
+	require.Empty(t, d.files)
 }
 
 func TestSavepointOpensAfterAnUpgrade(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/internal/snap"
 	"github.com/coterie-go/coterie/internal/waiting"
 )
@@ -87,7 +88,8 @@ func Start[T any](cfg Config[T]) (*Task, error) {
 		return nil, err
 	}
 	r.graph = r.events.graph
-	s := &store{task: cfg.Name, journal: cfg.Journal, directory: snap.Directory{Files: cfg.Snapshots, Package: "stream"}, parts: r.parts}
+	directory := snap.Directory{Files: medium.Beside(cfg.Journal, cfg.Snapshots), Package: "stream"}
+	s := &store{task: cfg.Name, journal: cfg.Journal, directory: directory, parts: r.parts}
 	if err := r.recover(s); err != nil {
 		return nil, fmt.Errorf("stream: task %s: %w", cfg.Name, err)
 	}

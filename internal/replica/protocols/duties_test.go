@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +21,7 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/replication/chain"
 	"github.com/coterie-go/coterie/replication/primarybackup"
+	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -145,6 +147,25 @@ func TestSnapshotsWithoutTheirJournalAreRejected(t *testing.T) {
 		require.NotEmpty(g, before)
 		a.journal = new(host.MemoryJournal)
 		require.ErrorContains(g, g.tryStart("a", new(tally)), "the log is missing")
+		require.Equal(g, before, g.names(a))
+	})
+}
+
+func TestSnapshotsStayAsTheyAreAfterTheirLogIsGone(t *testing.T) {
+	onEach(t, trusting, "a", func(g *group) {
+		g.snapshotBytes = 1000
+		dir := g.TempDir()
+		log, err := wal.Open(wal.Config{Dir: dir, NoSync: true})
+		require.NoError(g, err)
+		g.member("a").journal = log
+		a := g.start("a", new(tally))
+		g.write(a, 10)
+		before := g.names(a)
+		require.NotEmpty(g, before)
+
+		require.NoError(g, os.RemoveAll(dir))
+		g.write(a, 6) // over snapshotBytes
+		require.NoError(g, errors.Join(a.Close(), log.Close()))
 		require.Equal(g, before, g.names(a))
 	})
 }

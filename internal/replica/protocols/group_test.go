@@ -134,7 +134,7 @@ type node interface {
 type member struct {
 	node
 	link    coterie.Transport
-	journal *host.MemoryJournal
+	journal coterie.Journal
 	files   *countedFiles
 	log     testkit.Log
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
@@ -19,7 +20,7 @@ func (f *Faults) Journal(below coterie.Journal) coterie.Journal {
 // JournalOf wraps the journal of a node. Closing the result closes the wrapped journal.
 // On a full disk, Append writes nothing and returns [sim.ErrFull]. Every later Append fails too, so a restart needs a new wrapper.
 func (f *Faults) JournalOf(node coterie.NodeID, below coterie.Journal) coterie.Journal {
-	return &journal{Journal: below, disk: f.newDisk(node)}
+	return &journal{Journal: below, Medium: medium.Of(below), disk: f.newDisk(node)}
 }
 
 // Snapshots wraps the snapshots of a node. It finds the node as [Faults.Journal] does.
@@ -134,6 +135,7 @@ func (d disk) wait(timer <-chan time.Time, holds func(*state) bool) {
 
 type journal struct {
 	coterie.Journal
+	medium.Medium
 	disk disk
 	err  error // the error that the full disk has caused
 }
