@@ -174,7 +174,8 @@ func advise(err error) error {
 	case errors.Is(err, wal.ErrLocked):
 		return fmt.Errorf("%w; stop the other process, or give this node its own Config.Dir", err)
 	case corrupt, errors.Is(err, consensus.ErrCorruptSnapshot), errors.Is(err, consensus.ErrLogMissing):
-		return fmt.Errorf("%w; check the disk and its mount; move the directory away if most nodes are healthy, and else recover or restore", err)
+		return fmt.Errorf("%w; check the disk and its mount; move the directory away if most nodes are healthy, and else recover or restore; "+
+			`a single node can only restore, see "Repair a single node" in docs/operations.md`, err)
 	}
 	return err
 }

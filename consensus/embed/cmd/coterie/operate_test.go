@@ -115,6 +115,40 @@ func TestRecoverFromACopiedDirectory(t *testing.T) {
 	assert.Equal(t, "before the copy", nodes[2].retry("get", "k"))
 }
 
+// damage changes a text in the first segment of a log. It writes one byte, because the node may be running.
+func damage(t *testing.T, dir, text string) (segment string) {
+	segment = filepath.Join(dir, "log", "0000000000000001.wal")
+	f, err := os.OpenFile(segment, os.O_RDWR, 0)
+	require.NoError(t, err)
+	defer f.Close()
+	content, err := io.ReadAll(f)
+	require.NoError(t, err)
+	_, err = f.WriteAt([]byte{^text[0]}, int64(bytes.Index(content, []byte(text))))
+	require.NoError(t, err)
+	return segment
+}
+
+func TestProcedureRepairASingleNode(t *testing.T) {
+	dir, backups, copied := t.TempDir(), t.TempDir(), t.TempDir()
+	n := single(t, "-dir", dir)
+	n.call("put", "k", "the value").ok(t)
+	damage(t, dir, "the value")
+	n.call("backup", backups).ok(t)
+	n.stop()
+	call("", "serve", "-dir", dir, "-http", "127.0.0.1:0").fails(t, exitFailed, "Repair a single node")
+
+	require.NoError(t, os.Rename(dir, dir+".damaged"))
+	n = single(t, "-dir", dir)
+	n.call("restore", backups).ok(t)
+	assert.Equal(t, "the value", n.call("get", "k").ok(t))
+
+	n.stop()
+	require.NoError(t, os.CopyFS(copied, os.DirFS(dir)))
+	n = single(t, "-dir", copied)
+	n.call("recover", "-unsafe", "single").ok(t)
+	assert.Equal(t, "the value", n.call("get", "k").ok(t))
+}
+
 func TestInspect(t *testing.T) {
 	dir := t.TempDir()
 	call("", "inspect", dir).fails(t, exitFailed, "name the -dir of a stopped node")
@@ -125,11 +159,8 @@ func TestInspect(t *testing.T) {
 	n.stop()
 	assert.Regexp(t, `(?s)^cluster: `+cluster+`\ndamage:\ndisk_lost: false\nid: single\nlast_index: \d+\nlast_term: 1\n.*role: voter`, call("", "inspect", dir).ok(t))
 
-	segments, _ := filepath.Glob(filepath.Join(dir, "log", "*.wal"))
-	content, err := os.ReadFile(segments[0])
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(segments[0], bytes.Replace(content, []byte("the value"), []byte("the VALUE"), 1), 0o600))
+	segment := damage(t, dir, "the value")
 	r := call("", "inspect", "-json", dir)
 	r.fails(t, exitFailed, "the directory is damaged")
-	assert.Contains(t, decode[struct{ Damage []string }](t, r.out).Damage[0], segments[0])
+	assert.Contains(t, decode[struct{ Damage []string }](t, r.out).Damage[0], segment)
 }
