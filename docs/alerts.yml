@@ -28,6 +28,10 @@ groups:
         for: 30m
         labels: {severity: info}
         annotations: {summary: "{{ $labels.instance }} has a warning. Run coterie health."}
+      - alert: CoterieFilesDamaged
+        expr: embed_files_damaged == 1
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} has a damaged file, and may not restart. Run coterie backup before you stop it."}
       - alert: CoterieDiskLost
         expr: raft_disk_lost == 1
         for: 15m

@@ -33,3 +33,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: coterie, instance: b}
             exp_annotations: {summary: b applies its log over a minute late. Run coterie status.}
+  - name: a damaged file
+    interval: 1m
+    input_series:
+      - {series: 'embed_files_damaged{job="coterie",instance="a"}', values: 0 0 1 1}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: CoterieFilesDamaged}
+      - eval_time: 2m
+        alertname: CoterieFilesDamaged
+        exp_alerts:
+          - exp_labels: {severity: critical, job: coterie, instance: a}
+            exp_annotations: {summary: "a has a damaged file, and may not restart. Run coterie backup before you stop it."}

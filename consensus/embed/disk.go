@@ -54,7 +54,7 @@ func (n *Node) compact(ctx context.Context, keepHistory bool) error {
 			_, failure = ask[string](ctx, n, id, methodCompact, change{})
 		}
 		if failure != nil { // it is not wrapped, because its status would say that nothing has changed
-			err = errors.Join(err, fmt.Errorf("embed: node %s was not compacted: %s; start or upgrade it, and repeat the call", id, failure.Error()))
+			err = errors.Join(err, fmt.Errorf("embed: node %s was not compacted: %s; start, upgrade or repair it, and repeat the call", id, failure.Error()))
 		}
 	}
 	return err

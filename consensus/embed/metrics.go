@@ -26,6 +26,7 @@ type Metrics struct {
 	DiskBytes       int64 `help:"Bytes of the log and the snapshots in the directory of this node."`
 	DiskFreeBytes   int64 `help:"Free bytes on the disk of that directory. It is -1 if the system does not tell."`
 	DiskNeededBytes int64 `help:"Bytes by which that directory can still grow, with a state of the current size."`
+	FilesDamaged    bool  `help:"It is 1 while the last check has found a damaged, missing or unreadable file in that directory."`
 }
 
 // Metrics returns a snapshot.
@@ -38,7 +39,7 @@ func (n *Node) Metrics() Metrics {
 func (n *Node) measure() Metrics {
 	once := &n.machine.once
 	m := Metrics{
-		HasLeader: n.raft.Status().Leader != "", Waiting: n.waiting.Load(), DiskFreeBytes: -1,
+		HasLeader: n.raft.Status().Leader != "", Waiting: n.waiting.Load(), DiskFreeBytes: -1, FilesDamaged: n.damageWarning() != "",
 		IdempotencyBytes: once.bytes.Load(), IdempotencyMaxBytes: once.maxBytes(), IdempotencyRefusals: once.rejections.Load(),
 	}
 	if n.cfg.Dir != "" {
@@ -153,8 +154,8 @@ func (n *Node) warnings(m Metrics) (list []string) {
 	if problem := n.raft.DriverMetrics().SnapshotProblem; problem != "" {
 		list = append(list, "the last snapshot has failed, so the log grows; check the disk: "+problem)
 	}
-	if damage := n.damage.Load(); damage != nil {
-		list = append(list, *damage)
+	if damage := n.damageWarning(); damage != "" {
+		list = append(list, damage)
 	}
 	if connlimit.Process().Crowded() {
 		list = append(list, "clients have reached the limit of connections; raise the hard limit of open files, or spread the clients over the nodes")

@@ -11,6 +11,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/replication/wal"
 )
@@ -20,6 +21,19 @@ const (
 	// A snapshot replaces the damaged files in time, and a read can fail for a passing reason. The warning should then end soon.
 	verifyAgain = 10 * time.Minute
 )
+
+const damagePrefix = "a file is damaged, missing or unreadable, so this node may not restart; make a backup now, and check the disk: "
+
+// damageWarning returns "" if the files seem intact. A moved directory shows at once, because it can stop the node before the daily check.
+func (n *Node) damageWarning() string {
+	if err := medium.CheckPlace(n.raft); err != nil {
+		return damagePrefix + err.Error()
+	}
+	if warning := n.damage.Load(); warning != nil {
+		return *warning
+	}
+	return ""
+}
 
 // verifyDaily looks for damage to the directory while the state in memory can still be saved. Start has made the first check.
 func (n *Node) verifyDaily() {
@@ -34,7 +48,7 @@ func (n *Node) verifyDaily() {
 			}
 			pause = verifyEvery
 		default:
-			warning := "a file is damaged, missing or unreadable, so this node may not restart; make a backup now, and check the disk: " + err.Error()
+			warning := damagePrefix + err.Error()
 			if n.damage.Swap(&warning) == nil {
 				n.cfg.Log.Error("embed: "+warning, "node", n.cfg.ID)
 			}

@@ -41,6 +41,7 @@ func TestNodeWarnsOfDamageWithinADay(t *testing.T) {
 				flip()
 				time.Sleep(24 * time.Hour)
 				require.Equal(t, before+1, n.Metrics().Warnings)
+				require.True(t, n.Metrics().FilesDamaged)
 				warning := n.Overview(ctx).Warnings[0]
 				require.Contains(t, warning, filepath.Base(path))
 				require.Contains(t, warning, "make a backup now")
@@ -49,6 +50,7 @@ func TestNodeWarnsOfDamageWithinADay(t *testing.T) {
 				flip()
 				time.Sleep(verifyAgain + time.Minute)
 				require.Equal(t, before, n.Metrics().Warnings)
+				require.False(t, n.Metrics().FilesDamaged)
 			})
 		}
 	}
