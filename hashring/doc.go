@@ -39,19 +39,20 @@
 //
 // # Which scheme?
 //
-//	scheme      lookup, 100 nodes   memory per node  peak to mean of 100   extra key movement            depends on  paper
-//	Table       1.1x hash%N         11-14 B/part.    1.06                  none                          the set     Thaler and Ravishankar 1998
-//	Ring        4x                  2.4 kB           1.20 (V=256)          none                          the set     Karger et al. 1997
-//	Rendezvous  11x, O(N)           100 B            1.03                  none                          the set     Thaler and Ravishankar 1998
-//	Maglev      1.05x               4 B/entry        1.03                  about 1% of keys              the set     Eisenbud et al. 2016
-//	Anchor      1.3x                100 B            1.03                  none                          the history Mendelson et al. 2020
-//	Jump        6x, O(log N)        80 B             1.03                  none; removes the last only   the history Lamping and Veach 2014
+//	scheme      lookup     memory per node  peak to mean of 100   extra key movement            depends on  paper
+//	Table       O(1)       11-14 B/part.    1.06                  none                          the set     Thaler and Ravishankar 1998
+//	Ring        O(1)       2.4 kB           1.20 (V=256)          none                          the set     Karger et al. 1997
+//	Rendezvous  O(N)       100 B            1.03                  none                          the set     Thaler and Ravishankar 1998
+//	Maglev      O(1)       4 B/entry        1.03                  about 1% of keys              the set     Eisenbud et al. 2016
+//	Anchor      near O(1)  100 B            1.03                  none                          the history Mendelson et al. 2020
+//	Jump        O(log N)   80 B             1.03                  none; removes the last only   the history Lamping and Veach 2014
 //
-// (Measured on 2 cores with Go 1.26 and one million 21-byte keys; 1.03 is the sampling noise of a million keys.)
+// The peaks are for one million keys, whose sampling noise is 1.03. With 100 nodes, a lookup takes tens to hundreds of
+// nanoseconds. The [benchmark results] have the times of a lookup, a build and an update.
 //
 //   - [Table] is the default. A lookup is one memory load. It has weights, and replicas that take over when the owner
-//     leaves. Its partitions are numbered, so a store can migrate them one by one. Building it takes about 0.2 s, and
-//     less with fewer [Config].Partitions. Changing one node among 100 or more takes a tenth of that time.
+//     leaves. Its partitions are numbered, so a store can migrate them one by one. Building it takes tenths of a second, and
+//     less with fewer [Config].Partitions. Changing one node among 100 or more is several times faster.
 //   - [Ring] is for quick changes, or for thousands of nodes of widely different weight; raise [Config].VirtualNodes for
 //     balance.
 //   - [Rendezvous] is for a few nodes, or when memory is scarce.
@@ -70,4 +71,6 @@
 //
 // Keys are hashed with 64-bit xxHash, which has no secret key. So an attacker who can choose keys can direct many of
 // them to one node.
+//
+// [benchmark results]: https://github.com/coterie-go/coterie/blob/main/benchmarks/RESULTS.md#benchmarklocate
 package hashring

@@ -18,8 +18,8 @@ import (
 // A node's share is rounded down to whole entries. A node with less than 1/Config.TableSize of the total weight may
 // therefore get no key. Raise Config.TableSize for such nodes, or use a Table.
 //
-// The owner depends only on the set of nodes and weights. A change rebuilds the table, which takes about 0.1 us per
-// entry. It is safe for concurrent use.
+// The owner depends only on the set of nodes and weights. A change rebuilds the table, which takes under a
+// microsecond per entry. It is safe for concurrent use.
 type Maglev[N comparable] struct {
 	set[N, entries]
 	prime uint64

@@ -27,8 +27,8 @@ import (
 // about 20%. Set Config.Partitions to a power of two near 1,000 times the expected number of nodes, such as 8,192 for 8
 // nodes. Set it once, because another number gives another placement.
 //
-// Building a table takes 0.5 to 1 us per partition. A change repeats the picks only for the partitions in which a
-// changed node is or becomes a replica. For one node of 100 or more, that takes about a sixth of the time. A change that
+// Building a table takes about a microsecond per partition. A change repeats the picks only for the partitions in which a
+// changed node is or becomes a replica. For one node of 100 or more, that is several times faster. A change that
 // affects over half of the partitions builds the table again. A table takes 11 to 14 bytes per partition, or 3 to 6 with
 // Config.Replicas 1.
 //

@@ -1,13 +1,8 @@
 // Package ot edits plain text by operational transformation, with a server that orders the edits.
 //
 // Use it for browser editors that send the operations of the npm package ot-text-unicode. Use crdt/text for long offline
-// work, or without a server. A server that decodes and applies the 260,000 keystrokes of a paper of 105 kB needs:
-//
-//	                   ot                crdt/text
-//	time per edit      23 µs             1 µs
-//	bytes per edit     55, as JSON       21
-//	memory             2.8 MB, bounded   1.3 MB
-//	stored state       1.6 MB            74 kB
+// work, or without a server. For a text of 100 kB, a server needs tens of microseconds for an edit, and a few megabytes of memory.
+// Package crdt/text needs an order of magnitude less time and storage; see the [benchmark results].
 //
 // # Protocol
 //
@@ -41,4 +36,6 @@
 // Each edit copies the text, which has at most [MaxTextBytes]. Raft's default MaxCommandBytes rejects some large pastes;
 // 10 MiB holds every edit. JavaScript needs revisions below 2^53, so keep the gap of a restore well below that.
 // The server does not authenticate clients.
+//
+// [benchmark results]: https://github.com/coterie-go/coterie/blob/main/benchmarks/RESULTS.md#benchmarkotorcrdt
 package ot

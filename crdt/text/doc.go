@@ -45,8 +45,8 @@
 //
 // # Cost
 //
-// An edit takes some 60 ns near the previous edit and O(log n) elsewhere, without allocation. A remote edit takes some
-// 100 ns. A text takes some 12 bytes per character in memory. Its encoding is smaller than its UTF-8. Deleted
+// An edit takes O(1) near the previous edit and O(log n) elsewhere, without allocation. Local and remote edits take under a
+// microsecond; see the [benchmark results]. A text takes some 12 bytes per character in memory. Its encoding is smaller than its UTF-8. Deleted
 // characters cost memory per run, and none after Stable has collected them. The deleted text itself is freed at once.
 //
 // # Fault model
@@ -54,4 +54,6 @@
 // Ids are unique, replicas are not Byzantine, and a replica that lost its state uses a new id, as with all types of
 // package crdt. Deltas that restore deleted characters have a newer format. Replicas with the first version of this
 // package reject them with a *coterie.FormatError; see Text.Plain.
+//
+// [benchmark results]: https://github.com/coterie-go/coterie/blob/main/benchmarks/RESULTS.md#benchmarktextreplay
 package text

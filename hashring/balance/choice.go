@@ -61,8 +61,8 @@ const (
 	memory = 8
 	// negligible keeps backend.misses away from 1, and from numbers so small that they slow the processor.
 	negligible = 1.0 / 1024
-	// maxTries is the multiple of the usual latency after which a backend without a response is overdue.
-	maxTries = 4
+	// overdueFactor is the multiple of the usual latency after which a backend without a response is overdue.
+	overdueFactor = 4
 	// maxShun is the longest time without a request for an overdue backend. Its requests may be meant to wait.
 	maxShun = 10 * time.Second
 )
@@ -200,7 +200,7 @@ func (p *pool[B]) stamp(now time.Time) int64 {
 }
 
 // overdue reports whether a backend has stopped answering, and must not get a request now. It gets one more request each
-// time that its silence has grown by the factor maxTries.
+// time that its silence has grown by the factor overdueFactor.
 func (p *pool[B]) overdue(b *backend[B], latency float64, stamp int64) bool {
 	since := b.waitingSince.Load()
 	if since == 0 {
@@ -208,8 +208,8 @@ func (p *pool[B]) overdue(b *backend[B], latency float64, stamp int64) bool {
 	}
 	usual := max(latency, math.Float64frombits(p.lastLatency.Load())) * float64(time.Second)
 	waited, asked := stamp-since, b.askedAt.Load()-since
-	late := usual > 0 && float64(waited) > maxTries*usual+float64(jitter)
-	return late && waited < maxTries*asked && waited-asked < int64(maxShun)
+	late := usual > 0 && float64(waited) > overdueFactor*usual+float64(jitter)
+	return late && waited < overdueFactor*asked && waited-asked < int64(maxShun)
 }
 
 // end counts the end of a request; the caller holds mu.

@@ -98,6 +98,15 @@ func TestSourcesNameExistingSections(t *testing.T) {
 	})
 }
 
+func TestGodocLinksIntoTheRepositoryLeadSomewhere(t *testing.T) {
+	link := regexp.MustCompile(regexp.QuoteMeta(module) + `/blob/main/([^#\s]+)#?(\S*)`)
+	eachFile(t, "doc.go", func(name, text string) {
+		for _, match := range link.FindAllStringSubmatch(text, -1) {
+			checkTarget(t, name, match[1], match[2])
+		}
+	})
+}
+
 // The design page is the index of the safety rules, so a rule must not move without it.
 func TestDesignLinksToDeclarations(t *testing.T) {
 	page, err := fs.ReadFile(repository, "docs/design.md")

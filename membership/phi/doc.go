@@ -39,7 +39,7 @@
 //     Deadline returns.
 //   - A live sender with unchanged arrival times is suspected with a probability of 10^-Threshold for each heartbeat.
 //     Config.Pause lowers this probability.
-//   - Heartbeat and Phi allocate nothing and take about 50 ns.
+//   - Heartbeat and Phi allocate nothing and take under a microsecond; see the [benchmark results].
 //
 // Fault model: crashes, pauses, loss and delay. The times of one peer must not run backwards; a heartbeat with an earlier
 // time than the last one is ignored.
@@ -50,4 +50,6 @@
 //   - Chen, Toueg, Aguilera, On the Quality of Service of Failure Detectors, 2002
 //   - Lakshman and Malik, Cassandra: A Decentralized Structured Storage System, 2010, section 5.4, for the exponential
 //     model
+//
+// [benchmark results]: https://github.com/coterie-go/coterie/blob/main/benchmarks/RESULTS.md#benchmarkphi
 package phi
