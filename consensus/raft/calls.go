@@ -93,11 +93,18 @@ func (n *Node) Move(ctx context.Context, id coterie.NodeID, address string) erro
 // or with Config.Join and an empty directory. A removed witness may return in any role on its old disk, which has no data. It
 // does not count toward commits until it receives a snapshot newer than its whole log: see [consensus.Driver.Snapshot].
 //
-// The leader of two voters can remove or demote the other voter even if that voter has just failed. The call waits about half an
-// election timeout for its response. Without one, the call succeeds and warns in Config.Log: add that node again, or delete its directory.
-// Do so too if the call has an unknown outcome. Until then the node's log may show two voters, so it counts as a lost disk.
-// If the leader is wiped too, that node can lead without the later writes, unless it has heard of its removal since its last start.
-// The same can happen during an election that began before the change. [Config].AlwaysJoint prevents both: the call fails instead.
+// Shrinking from two voters to one can lose acknowledged writes, if the remaining voter later loses its disk.
+// Set [Config].AlwaysJoint to rule that out: the call then fails unless both voters respond.
+//
+// Without that option, the leader removes or demotes the other voter even if that voter has just failed. It waits about half
+// an election timeout for a response, then succeeds and warns in Config.Log. After that warning, or after an unknown outcome,
+// delete the directory of the removed node, or add the node again. Otherwise this can happen:
+//  1. The log of the removed node still shows two voters.
+//  2. The leader acknowledges more writes, and then restarts with an empty disk.
+//  3. It votes for the removed node, which leads without those writes.
+//
+// A node that has heard of its removal since its last start does not ask for that vote. But an election that began before the
+// change can have the same result.
 func (n *Node) Remove(ctx context.Context, id coterie.NodeID) error {
 	return n.Reconfigure(ctx, Change{Remove: []coterie.NodeID{id}})
 }

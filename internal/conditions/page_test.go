@@ -136,6 +136,10 @@ func tunedFields(t *testing.T, a *adapter, reason tuning) (fields []string) {
 
 func (a *adapter) model() string {
 	switch {
+	case strings.HasPrefix(a.name, "lock/"), strings.HasPrefix(a.name, "consensus/election/"):
+		return "none; the judge checks their fencing tokens"
+	case a.name == "membership/heartbeat":
+		return "none; the judge checks its list of live members"
 	case a.has&eventual != 0:
 		return "eventual: a read gives a written value or none, and within 30 s the newest one"
 	case a.has&regular != 0:
