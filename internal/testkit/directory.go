@@ -12,8 +12,8 @@ import (
 )
 
 // Checksums returns a checksum for each path below dir. A directory has the checksum 0, and a missing dir has no paths.
-func Checksums(t testing.TB, dir string) map[string]uint64 {
-	t.Helper()
+func Checksums(tb testing.TB, dir string) map[string]uint64 {
+	tb.Helper()
 	sums := map[string]uint64{}
 	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
@@ -28,7 +28,7 @@ func Checksums(t testing.TB, dir string) map[string]uint64 {
 		return err
 	})
 	if !errors.Is(err, fs.ErrNotExist) {
-		require.NoError(t, err)
+		require.NoError(tb, err)
 	}
 	return sums
 }
@@ -52,23 +52,23 @@ var Moves = []Move{
 }
 
 // Do performs the Move on dir. With Keeps, it returns the new path of the files.
-func (m Move) Do(t testing.TB, dir, backup string) (aside string) {
-	t.Helper()
+func (m Move) Do(tb testing.TB, dir, backup string) (aside string) {
+	tb.Helper()
 	switch {
 	case m.Keeps:
-		aside = filepath.Join(t.TempDir(), "aside")
-		require.NoError(t, os.Rename(dir, aside))
+		aside = filepath.Join(tb.TempDir(), "aside")
+		require.NoError(tb, os.Rename(dir, aside))
 	case m.empties:
 		entries, err := os.ReadDir(dir)
-		require.NoError(t, err)
+		require.NoError(tb, err)
 		for _, entry := range entries {
-			require.NoError(t, os.RemoveAll(filepath.Join(dir, entry.Name())))
+			require.NoError(tb, os.RemoveAll(filepath.Join(dir, entry.Name())))
 		}
 	default:
-		require.NoError(t, os.RemoveAll(dir))
+		require.NoError(tb, os.RemoveAll(dir))
 	}
 	if m.Restores {
-		require.NoError(t, os.CopyFS(dir, os.DirFS(backup)))
+		require.NoError(tb, os.CopyFS(dir, os.DirFS(backup)))
 	}
 	return aside
 }

@@ -13,14 +13,14 @@ import (
 // Host. To restart a node, start a second Host that replays the same journal, and do not call Close on the journal. The
 // zero value is ready to use.
 type MemoryJournal struct {
-	volatile
-	mu      sync.Mutex // guards the fields below
-	records [][]byte
-	closed  bool
+	volatile            //nolint:unused // package medium calls its method
+	mu       sync.Mutex // guards the fields below
+	records  [][]byte
+	closed   bool
 }
 
 // volatile tells a node that an empty journal is not a lost disk.
-type volatile = medium.Memory
+type volatile = medium.Memory //nolint:unused // see the field
 
 // Replay calls f with each record.
 func (j *MemoryJournal) Replay(f func(record []byte) error) error {
