@@ -130,11 +130,11 @@ type Entry struct {
 // clock reaches the deadline, the leader proposes an empty entry. The zero time means no deadline.
 type StateMachine interface {
 	// Apply executes one entry. It must be deterministic. Entries come in log order, each exactly once. The proposer
-	// gets the result.
+	// gets the result without a copy, and a session keeps it for retries. So never reuse or change a returned slice.
 	Apply(Entry) (result []byte)
-	// Query answers from the current state and changes nothing. The reader gets the error.
+	// Query answers from the current state and changes nothing. The reader gets the error, and the result without a copy.
 	Query(query []byte) (result []byte, err error)
-	// Snapshot freezes the state and returns the function that writes it, which is called at most once.
+	// Snapshot freezes the state and returns the function that writes it, which is called at most once. A nil function fails the snapshot.
 	Snapshot() (write func(io.Writer) error, err error)
 	// Restore replaces the state by a snapshot that the write function of Snapshot wrote.
 	Restore(io.Reader) error

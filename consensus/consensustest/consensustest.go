@@ -21,6 +21,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // TB is the part of *testing.T and of *rapid.T that Check uses.
@@ -182,7 +183,7 @@ func (c *check) restore() {
 	c.t.Helper()
 	source := c.cfg.New()
 	for i := range len(c.entries) + 1 {
-		write, err := source.Snapshot()
+		write, err := replica.SnapshotOf(source)
 		if err != nil {
 			c.t.Fatalf("consensustest: Snapshot after entry %d: %v", i, err)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // durable is a state machine with a disk of its own.
@@ -132,10 +133,10 @@ func (c *check) interruptedRestores() {
 	source, index := c.cfg.New(), c.base+uint64(len(c.entries))
 	c.compare("another replica", source, 0)
 	var snapshot bytes.Buffer
-	write, err := source.Snapshot()
+	write, err := replica.SnapshotOf(source)
 	c.must(err, "Snapshot")
 	c.must(write(&snapshot), "the function of Snapshot")
-	write, err = source.Snapshot()
+	write, err = replica.SnapshotOf(source)
 	c.must(err, "Snapshot")
 	if write(brokenWriter{}) == nil && snapshot.Len() > 0 {
 		c.t.Fatalf("consensustest: the function of Snapshot hides the error of its writer")

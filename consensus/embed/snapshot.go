@@ -9,6 +9,7 @@ import (
 	"io"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/backup"
 )
@@ -30,7 +31,7 @@ func (m *machine) Snapshot() (func(io.Writer) error, error) {
 	}
 	sections := []func(io.Writer) error{m.once.snapshot()}
 	for _, p := range m.active() {
-		write, err := p.Snapshot()
+		write, err := replica.SnapshotOf(p)
 		if err != nil {
 			return nil, err
 		}

@@ -189,9 +189,18 @@ func (m *Machine) Freeze() (write func(io.Writer) error, err error) {
 	if m.replaying() {
 		return nil, fmt.Errorf("%w: the node replays its log", coterie.ErrOverloaded)
 	}
-	write, err = m.app.Snapshot()
+	write, err = SnapshotOf(m.app)
 	if err == nil && m.EndBatch != nil {
 		write = m.batches.freeze(write)
+	}
+	return write, err
+}
+
+// SnapshotOf calls the Snapshot method of a user's state machine. A nil function becomes an error, because its call would crash the process.
+func SnapshotOf(app coterie.StateMachine) (write func(io.Writer) error, err error) {
+	write, err = app.Snapshot()
+	if write == nil && err == nil {
+		return nil, errors.New("StateMachine.Snapshot returned a nil function and no error; implement it, or the log grows forever")
 	}
 	return write, err
 }

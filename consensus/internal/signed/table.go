@@ -12,6 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -227,7 +228,7 @@ const clientsFormat = 1
 
 // Snapshot freezes the table and the application. Equal states give equal bytes, if the application's do.
 func (t *clients) Snapshot() (func(io.Writer) error, error) {
-	write, err := t.app.Snapshot()
+	write, err := replica.SnapshotOf(t.app)
 	if err != nil {
 		return nil, err
 	}

@@ -20,6 +20,9 @@ func (m *machine) Snapshot() (write func(io.Writer) error, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if frozen == nil {
+		return nil, errors.New("hashicorp: FSM.Snapshot returned nil and no error; implement it, or the log grows forever")
+	}
 	released := make(chan struct{})
 	m.released = released
 	return func(w io.Writer) error {

@@ -45,6 +45,21 @@ func TestCommandIsCheckedBeforeTheLog(t *testing.T) {
 	onEach(t, byzantine, "abcd", check)
 }
 
+func TestSnapshotWithoutAFunctionFailsAndStopsNothing(t *testing.T) {
+	check := func(g *group) {
+		g.snapshotBytes = 1000
+		for _, id := range g.InitialMembers {
+			g.start(id, &tally{stub: true})
+		}
+		m := g.members["a"]
+		g.write(m, 8)
+		require.Equal(g, "8", g.read(m))
+		require.Contains(g, m.log.String(), "Snapshot returned a nil function")
+	}
+	onEach(t, trusting+" paxos", "a", check)
+	onEach(t, byzantine, "abcd", check)
+}
+
 func TestNoCorrectReplicaVotesForARejectedCommand(t *testing.T) {
 	onEach(t, byzantine, "abcd", func(g *group) {
 		for _, id := range g.InitialMembers {

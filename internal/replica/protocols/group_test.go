@@ -42,6 +42,7 @@ type tally struct {
 	setting string // the name of that setting; default "Version"
 	lenient bool   // it rejects nothing
 	rules   int    // the newest that it knows; default none
+	stub    bool   // its Snapshot returns nil, nil
 	state   tallyState
 }
 
@@ -84,6 +85,9 @@ func (m *tally) Upgrade() []byte {
 }
 
 func (m *tally) Snapshot() (func(io.Writer) error, error) {
+	if m.stub {
+		return nil, nil
+	}
 	frozen := m.state
 	return func(w io.Writer) error { return json.NewEncoder(w).Encode(frozen) }, nil
 }
