@@ -20,7 +20,7 @@ type SynodConfig struct {
 	Learners []coterie.NodeID // like the acceptors, they are sent the value once when this node learns it; a learner that misses it may Read
 	Seed     uint64           // required; must differ for each incarnation; seeds the backoff between ballots
 	// Timeout is how long the first ballot may take. It doubles with each failed ballot. The pause before the next
-	// ballot doubles too, with random jitter. Default 100 ms.
+	// ballot doubles too, with random jitter. While no quorum responds, both double only three times. Default 100 ms.
 	Timeout time.Duration
 }
 
@@ -42,7 +42,7 @@ type Synod struct {
 	wants bool   // a ballot is wanted, for want or for a read
 	busy  bool   // a ballot is in progress
 	due   time.Time
-	tries int  // the ballots that have failed in a row
+	retry retries
 	told  bool // Chosen was emitted
 	reads bool // a Read waits
 	late  bool // a Read began after the current ballot, so the ballot's result may be stale for it
@@ -199,16 +199,13 @@ func (s *Synod) begin(now time.Time) {
 	}
 	s.busy = true
 	s.late = false
-	s.due = now.Add(s.timeout())
+	s.due = now.Add(s.retry.timeout(s.cfg.Timeout))
+	s.proposer.After(Ballot{Round: s.proposer.Ballot().Round + s.retry.skippedRounds()})
 	b := s.proposer.Begin(s.want)
 	// The ballot must never be used again, also if none of the acceptors is this node.
 	s.save(synodMessage{kind: synodBegun, ballot: b})
 	s.sendAcceptors(synodMessage{kind: synodPrepare, ballot: b})
 }
-
-// timeout is how long a ballot may take now. It doubles with each failed ballot, so that slow links and competing
-// proposers leave a ballot enough time.
-func (s *Synod) timeout() time.Duration { return s.cfg.Timeout << min(s.tries, 10) }
 
 func (s *Synod) save(m synodMessage) {
 	s.out.Save(m.encode())
@@ -245,6 +242,7 @@ func (s *Synod) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		}
 		s.handlePrepare(from, m)
 	case synodPromise:
+		s.retry.noteResponse(s.cfg.Quorums.Set(from), false)
 		if proposal, ready := s.proposer.Promise(from, m.ballot, Proposal{m.accepted, m.value}); ready {
 			s.phase2(now, proposal)
 		}
@@ -261,6 +259,7 @@ func (s *Synod) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	case synodRejected:
 		// The next ballot is higher. It begins after a pause, so that two competing proposers do not stop each other
 		// forever.
+		s.retry.noteResponse(s.cfg.Quorums.Set(from), true)
 		s.proposer.After(m.ballot)
 	case synodChosen:
 		if _, known := s.learner.Chosen(); !known {
@@ -327,7 +326,7 @@ func (s *Synod) phase2(now time.Time, p Proposal) {
 	if p.Value == nil {
 		s.busy = false
 		s.wants = s.want != nil
-		s.tries = 0
+		s.retry = retries{}
 		if s.reads {
 			s.reads = false
 			s.out.Emit(Unchosen{})
@@ -369,8 +368,8 @@ func (s *Synod) Tick(now time.Time) {
 	}
 	if s.busy {
 		s.busy = false
-		s.tries++
-		s.due = now.Add(time.Duration(s.rand.Uint64() % uint64(2*s.timeout())))
+		s.retry.fail(s.cfg.Quorums)
+		s.due = now.Add(time.Duration(s.rand.Uint64() % uint64(2*s.retry.timeout(s.cfg.Timeout))))
 		return
 	}
 	s.begin(now)

@@ -24,7 +24,7 @@ func proposers(t *testing.T, n int) explore.Model[string] {
 			}
 			return s
 		},
-		Ignore: []string{"Synod.due", "Synod.rand", "Synod.saves"}, // no timer fires
+		Ignore: []string{"Synod.due", "Synod.rand", "Synod.retry", "Synod.saves"}, // no timer fires
 		View: func(_ coterie.Core, before string, events []any) string {
 			for _, event := range events {
 				if c, ok := event.(Chosen); ok && before != string(c.Value) {
