@@ -84,5 +84,5 @@
 //   - [Listener]: package swim needs no Config.Address. A Mux channel does not implement it.
 //   - [PeerWatcher]: a closed connection starts an election before the timeout.
 //   - [PartsSender]: a Mux does not copy payloads.
-//   - [SideCarrier]: followers forward calls to their leader. A Mux channel implements it over any transport.
+//   - [SideCarrier]: the calls that followers forward to their leader get a second transport. A Mux channel implements it.
 package transport

@@ -166,6 +166,7 @@ func (m *Mux) event(peer coterie.NodeID, event PeerEvent) {
 	for i := range m.table {
 		for _, c := range *m.table[i].Load() {
 			c.watch.Deliver(peer, event)
+			inlet.TapOf[PeerEvent](c).Deliver(peer, event)
 		}
 	}
 }
@@ -232,10 +233,13 @@ func (l *lane) Close() error {
 // channel is one protocol's end of a Mux.
 type channel struct {
 	lane
+	eventTap
 	side    atomic.Pointer[lane] // nil until Side is called; written under mux.mu
 	watch   inlet.Of[PeerEvent]
 	located map[coterie.NodeID][]string // the addresses that LocatePeer gave; guarded by mux.book.mu
 }
+
+type eventTap = inlet.Tap[PeerEvent]
 
 var (
 	_ PeerWatcher = (*channel)(nil)

@@ -21,6 +21,7 @@ import (
 // dials or writes to, and one for each connection in each direction. All have ended when Close returns. Every
 // method is safe for concurrent use.
 type Transport struct {
+	eventTap
 	cfg      Config
 	listener net.Listener
 	process  uint64 // a random number that this process generates at its start, not 0
@@ -141,6 +142,13 @@ func (t *Transport) Receive(handle func(from coterie.NodeID, payload []byte)) {
 	if t.down.Load() {
 		t.inlet.Set(nil)
 	}
+}
+
+type eventTap = inlet.Tap[transport.PeerEvent]
+
+func (t *Transport) report(peer coterie.NodeID, event transport.PeerEvent) {
+	t.watch.Deliver(peer, event)
+	inlet.TapOf[transport.PeerEvent](t).Deliver(peer, event)
 }
 
 // WatchPeers sets the function that is called when a peer's connection has ended, or when two running processes have one
