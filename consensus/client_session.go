@@ -34,9 +34,9 @@ type Replica interface {
 // Most programs should use a [Proposer]. A Session expires when it has been idle for Config.SessionTTL, by default an hour.
 // Each later Propose then fails with [ErrSessionExpired]. A Proposer opens new sessions by itself.
 //
-// A Session is bound to one Replica. On a node it works under any leader if the nodes can forward commands (Config.Forward). A
-// protocol's Node forwards by default on its own network and on a channel of a transport.Mux. Without forwarding, the Session
-// waits until this node is the leader. The node then logs the remedy once, and the error repeats it when the context is done.
+// A Session is bound to one Replica. A Node of raft or paxos forwards the commands to its leader. Your own Core needs
+// Config.Forward for that. Without forwarding, the Session waits until this node is the leader. The node then logs the remedy once,
+// and the error repeats it when the context is done.
 //
 // A removed node does not learn of new leaders, so its sessions fail after the next leader change. A process without a node
 // uses a [Client], which manages its own session.
@@ -230,6 +230,17 @@ func (p *Proposer) Propose(ctx context.Context, command []byte) ([]byte, error) 
 			return nil, err // an earlier try may have been applied: a new session would not know
 		}
 	}
+}
+
+// Read runs a linearizable query. Like Propose, it waits for a leader and retries until ctx is done. The error then wraps the last
+// attempt's error and ctx.Err(). An error of the state machine's Query is returned at once, unless it wraps an error that Propose
+// would retry. Read opens no session, and writes nothing to the log.
+func (p *Proposer) Read(ctx context.Context, query []byte) (result []byte, err error) {
+	err = retry(ctx, func() (err error) {
+		result, err = p.replica.Read(ctx, query)
+		return err
+	})
+	return result, err
 }
 
 // current returns a fresh session. Without one, the first caller opens a session and the others wait for it.

@@ -18,9 +18,10 @@ type Config struct {
 	StateMachine coterie.StateMachine // required; a panic in it crashes the process
 
 	// Forward is a second transport between the same nodes, such as another channel of a transport.Mux. Followers use it to
-	// forward session requests to the leader. The driver does not close it. Default none: sessions then work only on the leader.
-	// StartNode provides it if StartNode opens the network, or if Transport is a channel of a transport.Mux. Set it on all nodes
-	// or on none.
+	// forward session requests to the leader. The driver does not close it. Set it on all nodes or on none.
+	//
+	// The Nodes of raft and paxos need none: they forward on any Transport. With your own Core and no Forward, sessions work only
+	// on the leader; see also NodeConfig.Forward.
 	Forward coterie.Transport
 
 	SnapshotBytes   int64 // bytes of log between two snapshots, see MachineConfig; default 64 MiB, negative is never
@@ -45,7 +46,8 @@ type Config struct {
 	// minutes. A node trusts the time at which it starts.
 	// In a test, advance Clock by at most a day at a time with a write after each step, or use testing/synctest.
 	Clock func() time.Time
-	// Check is passed to host.Config.Check: it sees each message before the core does.
+	// Check is passed to host.Config.Check: it sees each message before the core does. It also sees the forwarded calls that share
+	// Transport, which begin with the byte 0xf6.
 	Check func(from coterie.NodeID, payload []byte) error
 	// Event receives each event of the core except Committed, ReadAt, Rejected, ReadChunk and WriteChunk. It also receives
 	// Diverged and Matched. It runs on the host's goroutine, so it must not block or call Do or Close.
@@ -53,8 +55,9 @@ type Config struct {
 	Log          *slog.Logger  // default silent
 	CloseTimeout time.Duration // how long Close waits for a hung sync; default 10 s
 
-	alone   bool         // NodeConfig.Alone
-	members *addressBook // set by StartNode, for a transport that uses addresses
+	alone    bool         // NodeConfig.Alone
+	ownFiles bool         // StartNode has opened Snapshots
+	members  *addressBook // set by StartNode, for a transport that uses addresses
 }
 
 func (c Config) withDefaults() Config {

@@ -8,20 +8,21 @@
 //
 //	node, err := raft.Start(raft.Config{
 //		ID: "a", Voters: map[coterie.NodeID]string{"a": "127.0.0.1:0"}, Dir: dir, StateMachine: new(journalOfBytes),
+//		WaitForAllVoters: true,
 //	})
 //	defer node.Close()
 //	proposer := consensus.NewProposer(node) // keep it for all commands
 //	result, err := proposer.Propose(ctx, []byte("hello"))
-//	value, err := node.Read(ctx, nil) // linearizable; the argument goes to Query
+//	value, err := proposer.Read(ctx, nil) // linearizable; the argument goes to Query
 //
-// In a larger cluster, all nodes get the same Voters, with fixed ports, and each has its own ID and Dir.
+// In a larger cluster, all nodes get the same Voters, with fixed ports, and each has its own ID and Dir. The first start needs them all.
 // You implement the [coterie.StateMachine], and give each node an empty one:
 //   - Apply([coterie.Entry]) []byte executes the entry's Command, deterministically. The proposer gets the result.
 //   - Query([]byte) ([]byte, error) serves a Read.
 //   - Snapshot() (func(io.Writer) error, error) freezes the state. The returned function writes it, concurrently with Apply.
 //   - Restore(io.Reader) error replaces the state with a snapshot.
 //
-// A Proposer works on any node. It waits for a leader and retries until ctx is done, so give ctx a deadline. In raft and paxos,
+// A Proposer works on any node and Transport. It waits for a leader and retries until ctx is done, so give ctx a deadline. In raft and paxos,
 // followers forward its commands to the leader. A node's own Propose makes one attempt, and returns a [*coterie.NotLeaderError] on
 // a follower. Every node serves reads.
 //

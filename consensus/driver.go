@@ -43,9 +43,10 @@ type driver struct {
 	id      coterie.NodeID
 	host    *host.Host[Core]
 	run     applier
-	forward *forwarder  // nil without Config.Forward
-	own     []io.Closer // the resources that StartNode opened, to be closed in order
-	unwatch func()      // ends the reports of closed connections
+	builtin *replica.Builtin // nil unless the core belongs to a Node of Raft or Paxos
+	forward *forwarder       // nil if no transport carries forwarded calls
+	own     []io.Closer      // the resources that StartNode opened, to be closed in order
+	unwatch func()           // ends the reports of closed connections
 
 	comparer       comparer  // the core, in a Byzantine group
 	forwardWarning sync.Once // see warnOfForward
@@ -73,6 +74,7 @@ type driver struct {
 
 	responses []answered // only the applying goroutine uses it
 
+	leaving  bool // the core has stepped down for Close; the host's goroutine sets it once
 	closing  sync.Once
 	closeErr error
 }
@@ -97,6 +99,7 @@ func (d *driver) start(core Core, cfg Config) error {
 	d.cfg = cfg
 	d.storage = medium.Of(cfg.Journal)
 	d.id = cfg.Transport.LocalID()
+	d.builtin = replica.BuiltinOf(core)
 	d.pacer = replica.NewPacer()
 	d.intake = intake{requests: newRequests[*waiter](cfg.MaxPending, cfg.MaxPendingBytes)}
 	d.meter = meter{started: time.Now()}
@@ -112,6 +115,7 @@ func (d *driver) start(core Core, cfg Config) error {
 	err := d.run.init(cfg, replica.Config{
 		Node: d.id, Incarnation: rand.Uint64(), Read: d.answerRead, Stopped: d.answerAll, Closed: errStopped, Diverged: d.diverged,
 		Matched: d.matched, Leader: &replica.Leader{State: d.leaderState, Wall: cfg.Clock, Propose: d.proposeOwn, Compare: d.CompareStates},
+		Builtin: d.builtin,
 	})
 	if err != nil {
 		return err
@@ -124,6 +128,10 @@ func (d *driver) start(core Core, cfg Config) error {
 	link := cfg.Transport
 	if cfg.members != nil {
 		link = addressedTransport{link, cfg.members}
+	}
+	calls := cfg.Forward
+	if calls == nil && d.builtin != nil { // the messages of any other core may begin with callMark
+		link, calls = splitLanes(link, cfg.Check)
 	}
 	d.host, err = replica.Host(d.run.Applier, core, host.Config{
 		Transport: fragment.New(link), Journal: timedJournal{cfg.Journal, &d.meter, &d.gather.lastSync},
@@ -140,8 +148,8 @@ func (d *driver) start(core Core, cfg Config) error {
 	if settle := d.run.machine.app.Settle; settle != nil && !d.applied.used.Load() && d.fit.knowsReleases() {
 		d.intake.setLimits(settle())
 	}
-	if cfg.Forward != nil {
-		d.forward = newForwarder(forwardLink{fragment.New(cfg.Forward), &d.fit}, d)
+	if calls != nil {
+		d.forward = newForwarder(forwardLink{fragment.New(calls), &d.fit}, d)
 	}
 	d.unwatch = d.watchPeers(core)
 	d.run.Run()
@@ -156,7 +164,9 @@ func (d *driver) handle(now time.Time, event any) {
 		d.view.commit(e.Index + uint64(len(e.Entries)) - 1)
 		shown = false
 	case Rejected:
-		d.reject(e)
+		if !d.leaving { // see handOver
+			d.reject(e)
+		}
 		shown = false
 	case ReadAt, ReadChunk, WriteChunk, replica.Agreed:
 		shown = false
@@ -172,7 +182,9 @@ func (d *driver) handle(now time.Time, event any) {
 	case Installed:
 		d.view.install(e.Index)
 	case Done:
-		d.calls.Answer(e.ID, e.Err)
+		if !d.leaving || e.Err == nil {
+			d.calls.Answer(e.ID, e.Err)
+		}
 	// Without these events no epoch begins, and two clients could share a session; see preamble.needsEpoch.
 	case Upgraded, replica.Unanimous:
 		d.intake.observe(event)
@@ -419,6 +431,8 @@ func (d *driver) Err() error { return d.run.Err() }
 
 // Close stops the driver and waits for its goroutines. A pending proposal gets ErrClosed, and also ErrUnknownOutcome if
 // it had reached the core. Close returns Err, or host.ErrJournalStuck if a sync hangs. Closing twice is harmless.
+//
+// A leader of Paxos first steps down, and stays to vote for its successor: at most a quarter of its election timeout.
 func (d *driver) Close() error { return d.CloseWith(nil) }
 
 // CloseWith closes the driver and then, in order, everything else that was opened for it. A journal that hangs in a
@@ -443,6 +457,7 @@ func (d *driver) CloseWith(own []io.Closer) error {
 
 func (d *driver) halt() error {
 	d.intake.reject(errStopped)
+	d.handOver()
 	d.view.stop() // the readers of Leadership must not wait for a slow Apply
 	d.unwatch()
 	if d.forward != nil {
@@ -451,7 +466,25 @@ func (d *driver) halt() error {
 	return d.run.Close()
 }
 
-// NewSession opens a [Session], which retries proposals without applying them twice. With Config.Forward it reaches the leader
-// from any node. Otherwise it waits until this node is the leader.
+// handOver lets a leading core step down, and waits for a successor. The core's rejections are then ignored, so that the pending
+// calls end with ErrClosed.
+func (d *driver) handOver() {
+	if d.builtin == nil || d.builtin.StepDown == nil || d.Status().Leader != d.id {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), d.builtin.HandoverTimeout)
+	defer cancel()
+	err := d.do(ctx, func(now time.Time, _ Core) { d.leaving = d.builtin.StepDown(now) })
+	if err != nil || !d.leaving {
+		return
+	}
+	for leader := range d.Leadership(ctx) {
+		if leader.ID != "" && leader.ID != d.id {
+			return
+		}
+	}
+}
+
+// NewSession opens a [Session], which retries proposals without applying them twice.
 // An idle session expires, so most programs use [NewProposer] instead.
 func (d *driver) NewSession(ctx context.Context) (*Session, error) { return NewSession(ctx, d) }

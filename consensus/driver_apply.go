@@ -28,6 +28,10 @@ func (a *applier) init(cfg Config, run replica.Config) (err error) {
 	run.Journal = cfg.Journal
 	run.LogMissing = ErrLogMissing
 	run.Alone = cfg.alone
+	run.OwnFiles = cfg.ownFiles
+	if cfg.members != nil && cfg.members.displacement.found.Configured != nil {
+		run.Marks = []string{markName}
+	}
 	run.Log = cfg.Log
 	run.Event = a.perform
 	run.Capture = a.machine.capture

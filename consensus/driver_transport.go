@@ -48,9 +48,9 @@ const (
 // These errors name the remedy when a call cannot reach the leader. The Session goes on until this node leads.
 var (
 	errNoForward = errors.New("this node cannot forward the call to the leader: " +
-		"set Driver.Forward on all nodes, or use a channel of a transport.Mux as the Transport")
+		"set Driver.Forward on all nodes, or upgrade the members of Raft or Paxos that run release 5 or earlier")
 	errUnanswered = errors.New("the leader has not responded to any forwarded call: " +
-		"if it is reachable, upgrade it from release 1 or 2, or give all nodes the same Driver.Forward")
+		"if it is reachable, upgrade it from release 1 or 2, or give all nodes the same kind of Transport and Driver.Forward")
 )
 
 // newForwarder takes over a transport: it serves the replica to the other nodes on it.
@@ -176,10 +176,19 @@ func (d *driver) proposeUnlessRedirected(ctx context.Context, e *envelope) (Outc
 		return Outcome{}, r.err
 	}
 	o, err := d.submit(ctx, e)
-	if err != nil && d.forward != nil {
+	if err != nil && d.canForward() {
 		d.noteRedirect(err, len(e.body))
 	}
 	return o, err
+}
+
+// canForward reports whether the leader would read a forwarded call. A dropped call would leave its caller with an unknown outcome.
+func (d *driver) canForward() bool {
+	if d.cfg.Forward != nil {
+		return true
+	}
+	members := d.fit.outdated.Load()
+	return d.builtin != nil && members != nil && !members.DropsCalls
 }
 
 // noteRedirect keeps a rejection that names the current leader.
@@ -202,7 +211,7 @@ func (d *driver) forwardToLeader(ctx context.Context, rejected error, a ask) ([]
 	if leader == "" || leader == d.id {
 		return nil, rejected
 	}
-	if d.forward == nil {
+	if !d.canForward() {
 		d.warnOfForward(leader, errNoForward)
 		return nil, fmt.Errorf("%w; %w", rejected, errNoForward)
 	}
@@ -294,12 +303,16 @@ func (d *driver) watchPeers(core Core) (stop func()) {
 	if _, wants := core.(disconnector); !ok || !wants {
 		return func() {}
 	}
-	watcher.WatchPeers(func(peer coterie.NodeID, event transport.PeerEvent) {
+	watch := func(handle func(coterie.NodeID, transport.PeerEvent)) { watcher.WatchPeers(handle) }
+	if tap := inlet.TapOf[transport.PeerEvent](watcher); tap != nil && d.builtin != nil && d.builtin.KeepsWatcher {
+		watch = tap.Set
+	}
+	watch(func(peer coterie.NodeID, event transport.PeerEvent) {
 		if event == transport.PeerClosed {
 			_ = d.host.Post(func(now time.Time, core Core) { core.(disconnector).Disconnected(now, peer) }) // fails only after the host has stopped
 		}
 	})
-	return func() { watcher.WatchPeers(nil) }
+	return func() { watch(nil) }
 }
 
 // fitter is an optional interface of a Core: it sends shorter chunks after the transport has rejected a message.

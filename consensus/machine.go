@@ -325,10 +325,11 @@ var ErrCorruptSnapshot = errors.New("consensus: corrupt snapshot")
 // only a part was restored. A node without peers also returns it before its first snapshot, if it has ever applied an entry.
 // Bring back the log. To begin with an empty node, empty the directory of the snapshots too.
 //
-// With a new host.MemoryJournal, a node starts empty until its first snapshot. Give such a node host.MemorySnapshots too.
+// With a new host.MemoryJournal, a node starts empty until its first snapshot, unless it has WaitForAllVoters.
+// Give such a node new host.MemorySnapshots too, and no Dir.
 //
 // Before its first snapshot, a node with peers starts without its log and gets its state from them.
-// If all voters have lost their logs by then, they form an empty cluster and return no error.
+// Set WaitForAllVoters in the Config of raft or paxos: without it, voters that have all lost their logs bootstrap an empty cluster.
 var ErrLogMissing = errors.New("consensus: the log is missing")
 
 type countingWriter struct {

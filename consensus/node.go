@@ -71,7 +71,8 @@ func (cfg NodeConfig) Validate() error {
 	d := cfg.Driver
 	v.Refuse(d.StateMachine == nil, "StateMachine is nil")
 	// The files would land in the working directory. After a start from another directory, the node would lack its votes and entries.
-	v.Refuse(cfg.Dir == "" && (d.Journal == nil || d.Snapshots == nil), "Dir is empty, and Journal and Snapshots are not both given")
+	v.Refuse(cfg.Dir == "" && (d.Journal == nil || d.Snapshots == nil), "Dir is empty, and Journal and Snapshots are not both given; "+
+		"in a test, use new(host.MemoryJournal) and new(host.MemorySnapshots) of package transport/host")
 	switch {
 	case d.Transport == nil && cfg.listen() == "" && !cfg.Alone:
 		v.Fail("Listen is empty, and this node has no address among the members")
@@ -137,6 +138,7 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 			return d, own, err
 		}
 		d.Snapshots = directory
+		d.ownFiles = true
 	}
 	peers := maps.Clone(cfg.Peers)
 	maps.DeleteFunc(peers, func(id coterie.NodeID, address string) bool { return id == cfg.ID || address == "" })

@@ -24,6 +24,9 @@ type Config struct {
 	Closed      error           // for calls after Close; it is or wraps coterie.ErrClosed
 	LogMissing  error           // wrapped by the error for snapshots beside an empty journal
 	Alone       bool            // with an empty journal the node bootstraps a group of its own; see checkedJournal.checkNew
+	OwnFiles    bool            // the Node has opened Directory itself, so a further label disturbs no program
+	Marks       []string        // the files outside Directory that an earlier start has left
+	Builtin     *Builtin        // may be nil
 	Log         *slog.Logger
 	Simulator   *Simulator  // nil on goroutines
 	Lock        sync.Locker // held around calls of the application, if other goroutines query it; may be nil

@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/mailbox"
-	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -68,10 +68,13 @@ func (j checkedJournal) Replay(f func(record []byte) error) error {
 		return f(record)
 	})
 	// An empty journal may be a lost journal; see checkNew.
-	if err != nil || records > 0 {
-		return err
+	if err == nil && records == 0 {
+		err = j.checkNew()
 	}
-	return j.checkNew()
+	if b := j.applier.cfg.Builtin; b != nil {
+		b.EarlierUse = j.applier.found
+	}
+	return err
 }
 
 // checkNew returns an error unless an empty journal belongs to a new node.
@@ -79,7 +82,7 @@ func (j checkedJournal) Replay(f func(record []byte) error) error {
 // Suppose that a node has voted, and restarts while the disk of its journal is not mounted.
 // It would start without its promises, and would remove its snapshots as orphans.
 //
-// Before the first snapshot only the labels show earlier use. A node with peers then counts as a lost disk, and gets its state
+// Before the first snapshot only labels and marks show earlier use. A node with peers then counts as a lost disk, and gets its state
 // from them. A node without peers would serve an empty state.
 func (j checkedJournal) checkNew() error {
 	a := j.applier
@@ -89,12 +92,24 @@ func (j checkedJournal) checkNew() error {
 		return fmt.Errorf("%w: the journal is empty, but there are snapshots: %q", missing, a.orphans)
 	case !a.cfg.Machine.current():
 		return fmt.Errorf("%w: the journal is empty, but the state machine has applied entries; %s", missing, mismatchRemedy)
-	case medium.Volatile(a.cfg.Journal): // its user expects each process to start empty
-	case len(a.found) > 0 && a.cfg.Alone:
-		return UsedBefore(missing, a.found)
-	case len(a.found) > 0:
-		a.cfg.Log.Warn("the journal is empty, but the directory was used before; check that the disk of the log is mounted",
-			"node", a.cfg.Node, "files", a.found)
+	}
+	labels := a.found
+	if a.startsEmpty() {
+		labels = nil
+	}
+	proofs := slices.Concat(labels, a.cfg.Marks)
+	switch {
+	case len(proofs) == 0:
+		return nil
+	case len(labels) > 0 && a.cfg.Alone:
+		return UsedBefore(missing, labels)
+	}
+	a.cfg.Log.Warn("the journal is empty, but the directory was used before; check that the disk of the log is mounted",
+		"node", a.cfg.Node, "files", proofs)
+	if len(labels) == 0 && a.cfg.Builtin.waitsForAll() && !a.cfg.Alone {
+		// A mark proves a loss only beside an empty journal, and this start fills the journal. The next start must not bootstrap either.
+		a.found = proofs
+		return a.storeLabel(label{name: usedFile})
 	}
 	return nil
 }

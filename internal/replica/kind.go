@@ -66,11 +66,21 @@ func (a *Applier) readUse(names []string) (others []string) {
 	}
 	m := a.cfg.Machine
 	leavesProof := m.Kind != "" || m.Durable != nil
-	needsProof := a.cfg.Alone && !medium.Volatile(a.cfg.Journal)
-	if needsProof && !leavesProof && !slices.Contains(a.found, usedFile) {
+	if a.needsProofOfUse() && !leavesProof && !slices.Contains(a.found, usedFile) {
 		a.labels = append(a.labels, label{name: usedFile})
 	}
 	return others
+}
+
+// needsProofOfUse reports whether a later start must notice a lost journal; see checkedJournal.checkNew.
+func (a *Applier) needsProofOfUse() bool {
+	warns := a.cfg.Builtin != nil && a.cfg.OwnFiles
+	return !a.startsEmpty() && (a.cfg.Alone || a.cfg.Builtin.waitsForAll() || warns)
+}
+
+// startsEmpty reports whether the user expects each process to start without a log.
+func (a *Applier) startsEmpty() bool {
+	return medium.Volatile(a.cfg.Journal) && !a.cfg.Builtin.waitsForAll()
 }
 
 // label is a small file beside the snapshots that describes the state machine: its kind, its settings, its results, its database, or its use.

@@ -24,7 +24,7 @@ const Refusal = "kv: refused by validation"
 
 // MayHaveChanged reports whether an earlier run of a state machine may have had another Validate. The machine may be nil.
 //
-// Raft then sends a snapshot in place of the entries that it covers.
+// Raft and Paxos then send a snapshot in place of the entries that it covers.
 // A follower would judge them by the new Validate, and could lose a write.
 func MayHaveChanged(machine any) bool {
 	settings := Find(machine).Settings

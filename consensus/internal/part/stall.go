@@ -66,9 +66,3 @@ func (r *RollCall) Explain(now Instant, s Standstill) string {
 	}
 	return strings.Join(reasons, "; ")
 }
-
-// ClusterExists is the problem of a new node that waits for a voter whose cluster does not list it.
-func ClusterExists(voter coterie.NodeID) string {
-	return fmt.Sprintf("this node is new, and %s already has a cluster: "+
-		"to join it, set Config.Join, empty this node's directory, and call AddVoter there", voter)
-}
