@@ -15,7 +15,8 @@ import (
 // Operators break both assumptions. This layer decides which messages reach the server, and answers the server's questions.
 //
 //	admission.go            is the sender the incarnation that sent the handshake, on its known disk?
-//	admission_identity.go   which cluster does a node belong to? May an empty node bootstrap a cluster?
+//	admission_identity.go   which cluster does a node belong to?
+//	admission_bootstrap.go  may an empty node bootstrap a cluster?
 //	admission_disk.go       when does a wiped or older disk count again?
 //	admission_recover.go    which nodes go on after the loss of a majority?
 //	admission_compat.go     which formats and rules do all members know?
@@ -30,7 +31,8 @@ type admission struct {
 	conflict  part.Conflict
 	peers     gate
 	roll      part.RollCall // the members that have spoken while no leader was known
-	renewedIn uint64        // the term in which this leader has asked all members for their version a second time
+	veto      witnessVeto
+	renewedIn uint64 // the term in which this leader has asked all members for their version a second time
 }
 
 func (a *admission) assemble(st *state, net *messenger) {
@@ -38,7 +40,7 @@ func (a *admission) assemble(st *state, net *messenger) {
 		state:     st,
 		net:       net,
 		ident:     identity{state: st},
-		bootstrap: bootstrap{state: st, ident: &a.ident},
+		bootstrap: bootstrap{state: st, ident: &a.ident, peers: &a.peers},
 		peers:     gate{maxCommand: st.cfg.MaxCommandBytes, leastTimeout: st.cfg.ElectionTimeout},
 	}
 }
@@ -62,6 +64,9 @@ func (a *admission) publishDirectory() {
 
 // enroll gives an empty disk its identity. The copies on the disk of an initial member of the cluster count at once.
 func (a *admission) enroll(initialMember bool) {
+	if initialMember {
+		a.bootstrap.warnOfSightings()
+	}
 	a.ident.enroll(initialMember)
 	a.publishDirectory()
 }
@@ -108,11 +113,12 @@ func (a *admission) admitsAsLeader() bool {
 	return a.ident.group() == 0 || a.ident.group() == a.state.conf.Identity
 }
 
-// mayCampaign and mayBootstrap prevent a second cluster, see bootstrap.mayCampaign and bootstrap.blocker.
-func (a *admission) mayCampaign() bool     { return a.bootstrap.mayCampaign() }
-func (a *admission) mayBootstrap() bool    { return a.bootstrap.blocker() == "" }
-func (a *admission) syncsFirstEntry() bool { return a.bootstrap.syncsFirstEntry() }
-func (a *admission) diskLoss() uint64      { return a.ident.directory.lost }
+// mayCampaign and mayBootstrap prevent a second cluster, see bootstrap.mayCampaign and bootstrap.allowed.
+func (a *admission) mayCampaign() bool      { return a.bootstrap.mayCampaign() }
+func (a *admission) mayBootstrap() bool     { return a.bootstrap.allowed() }
+func (a *admission) needsAllPreVotes() bool { return a.bootstrap.needsAll() }
+func (a *admission) syncsFirstEntry() bool  { return a.bootstrap.syncsFirstEntry() }
+func (a *admission) diskLoss() uint64       { return a.ident.directory.lost }
 
 // leaseTimeout is the shortest election timeout of all members.
 //
@@ -153,6 +159,7 @@ func (a *admission) campaigned(attempts uint64, expelled bool) {
 		a.state.out.Emit(e)
 	}
 	a.bootstrap.reportBlocker()
+	a.bootstrap.askUnconfirmed()
 	a.repeatReturnAddress()
 }
 
@@ -186,14 +193,15 @@ func (a *admission) problem(attempts uint64) string {
 	if !a.state.cfg.driven {
 		return ""
 	}
-	if id := a.bootstrap.blocker(); id != "" && !a.bootstrap.listed() {
-		return part.ClusterExists(id)
+	if problem := a.bootstrap.problem(); problem != "" {
+		return problem
 	}
-	return a.roll.Explain(a.state.now, part.Standstill{
+	missing := a.roll.Explain(a.state.now, part.Standstill{
 		Self: a.state.cfg.ID, Voters: a.state.conf.System(), Peers: a.peers.Gate,
 		Lost:      func(id coterie.NodeID) bool { return id == a.state.cfg.ID && a.ident.directory.lost != 0 },
 		Campaigns: attempts > 1, Timeout: a.state.cfg.ElectionTimeout,
 	})
+	return missing + a.veto.explain(a.state.now, a.state.cfg.ElectionTimeout)
 }
 
 // votingForSelf makes a candidate with an empty disk an initial member. A disk with data of release 1 keeps its format, see saveBase.
@@ -220,6 +228,7 @@ func (a *admission) voted(request *message) {
 func (a *admission) rejectedPreVote(candidate coterie.NodeID, request *message) {
 	if request.createsCluster() {
 		a.introduceCluster(candidate)
+		a.bootstrap.askUnconfirmed() // a witness never campaigns
 	}
 }
 
@@ -284,6 +293,7 @@ func (g *gate) updateLimits() {
 func (a *admission) admit(from coterie.NodeID, tag greeting.Tag, m *message) bool {
 	if a.state.cfg.driven && a.state.leader == "" && a.state.conf.has(from) {
 		a.roll.Hear(a.state.now, from)
+		a.veto.observe(a.state, from, m)
 	}
 	sender, ok := policy.Admit(a.peers.Gate, struct{}{}, from, tag, m)
 	// Only the mark shows that the peer knows of its loss. Before that it would still vote, and could elect a leader without its entries.
@@ -358,6 +368,9 @@ func (a *admission) introduceSelf() {
 	shared := a.state.cfg.shared
 	if address := a.returnAddress(); address != "" {
 		shared = append(slices.Clip(shared), greeting.ReturnAddress(a.state.cfg.ID, address))
+	}
+	if a.bootstrap.barred() {
+		shared = append(slices.Clip(shared), usedBefore)
 	}
 	a.peers.Say(a.ident.directory.Directory, a.ident.directory.lost != 0, shared...)
 }

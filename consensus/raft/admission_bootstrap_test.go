@@ -336,3 +336,22 @@ func TestOnlyANewNodeTakesTheIdentityFromCommittedData(t *testing.T) {
 		require.Equal(t, tc.takes, b.admission.ident.group(), name)
 	}
 }
+
+// The handshake of c is no reason to bootstrap later: c may have got its disk back since.
+func TestWaitForAllVotersNeedsACurrentResponseOfEachVoter(t *testing.T) {
+	g := newGroup(t, 3, func(c *Config) { c.WaitForAllVoters = true })
+	g.sendHandshake()
+	g.cut["c"] = true
+	g.advance(20 * testTimeout)
+	require.Zero(t, g.nodes["a"].state.term)
+	clear(g.cut)
+	g.advance(5 * testTimeout)
+	require.NotEmpty(t, g.nodes["a"].state.leader)
+}
+
+func TestWaitForAllVotersBindsAVoterToo(t *testing.T) {
+	g := newGroup(t, 3, func(c *Config) { c.WaitForAllVoters = c.ID == "a" })
+	g.cut["c"] = true
+	g.advance(20 * testTimeout)
+	require.Zero(t, g.nodes["b"].state.term)
+}

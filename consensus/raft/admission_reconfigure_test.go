@@ -276,6 +276,7 @@ func TestWitnessGetsPastItsOwnRemoval(t *testing.T) {
 			a.change(add)
 			g.advance(5 * testTimeout)
 			g.cut["b"] = true
+			g.advance(testTimeout) // the witness waits for b until then
 			a.write("z")
 			require.Equal(t, []string{"x", "y", "z"}, a.applied)
 		})

@@ -28,10 +28,20 @@ type Config struct {
 	// address for a peer, or this map if it has none. Update both before the next restart.
 	Voters map[coterie.NodeID]string
 	// Witnesses maps the initial witnesses to their addresses. A witness votes, but stores no data.
+	//
+	// A witness elects no voter whose log is shorter than its own. So it gets an entry only after the voters that keep up, and a
+	// voter that falls silent delays writes once, by at most one ElectionTimeout. If the leader fails while the other voter is down or
+	// catching up, the cluster stops until that leader returns. Metrics.Problem then names the witness.
 	Witnesses map[coterie.NodeID]string
 	// Join marks a node that joins a running cluster. The node starts without a configuration, and waits until the leader adds
 	// it with AddVoter, AddLearner or Reconfigure. Voters then lists the members to contact first.
 	Join bool
+	// WaitForAllVoters lets empty nodes bootstrap a cluster only after every voter and witness has responded that it is empty too.
+	// Set it on all nodes. By default a majority is enough, so empty nodes can start a second cluster beside a voter that is down.
+	//
+	// With it, a node whose log is gone never bootstraps if its other files show earlier use. Metrics.Problem names the remedy.
+	// The option affects only the bootstrap: a cluster restarts with a quorum, and a wiped member rejoins as usual.
+	WaitForAllVoters bool
 
 	// StateMachine is the application. A witness has none.
 	StateMachine coterie.StateMachine
@@ -42,10 +52,10 @@ type Config struct {
 	// Listen is the address to listen on. Default: the node's own address in Voters or Witnesses.
 	Listen string
 	// Transport replaces the built-in TCP transport; the node does not close it. It gets the members' addresses if
-	// transport.Locator supports it. Many groups can share a transport through transport.Mux, whose channels support all
-	// features. On any other Transport, followers need Driver.Forward to serve sessions.
+	// transport.Locator supports it. Many groups can share a transport through transport.Mux.
 	Transport coterie.Transport
 	// Journal and Snapshots replace Dir; the node does not close them. Many groups can share a wal.Log, with one stream each.
+	// For tests, package transport/host has MemoryJournal and MemorySnapshots.
 	Journal   coterie.Journal
 	Snapshots coterie.Snapshots
 	// Driver configures snapshot intervals, the limit on pending proposals, and session lifetimes. Start sets its Transport,
@@ -111,8 +121,9 @@ type Config struct {
 	// SnapshotChunkBytes is the chunk size for snapshot transfers. Default 256 KiB.
 	SnapshotChunkBytes int
 
-	demands bool // the application answers consensus.SnapshotDue; set by Start
-	driven  bool // a Driver runs the Core, which has no use for consensus.Appended; set by Start
+	demands bool             // the application answers consensus.SnapshotDue; set by Start
+	driven  bool             // a Driver runs the Core, which has no use for consensus.Appended; set by Start
+	builtin *replica.Builtin // shared with the Driver; set by Start
 
 	// Trace, if set, is called for every protocol event. It must not block or call the Core.
 	Trace func(TraceEvent)
@@ -208,6 +219,7 @@ type settings struct {
 	QuiesceAfter      time.Duration
 	LeaseReads        bool
 	AlwaysJoint       bool
+	WaitForAllVoters  bool
 
 	MaxCommandBytes     int
 	MaxMessageBytes     int
@@ -233,6 +245,8 @@ type settings struct {
 	rules  replica.Upgrade    // the versions of the state machine's rules
 	gap    []byte             // the first command after a recovery; may be nil
 	setup  part.Setup         // empty unless a Node may have bootstrapped alone
+
+	builtin *replica.Builtin // nil without a Node
 }
 
 func (cfg Config) settings() settings {
@@ -245,7 +259,7 @@ func (cfg Config) settings() settings {
 		MaxLogBytes: cfg.MaxLogBytes, demands: cfg.demands, driven: cfg.driven, logs: cfg.driven && cfg.Log != nil,
 		join: cfg.Join, initialMembers: cfg.initialMembers(), shared: cfg.shared(), rules: replica.RulesOf(cfg.StateMachine),
 		listed: cfg.addresses(), revalidated: replica.MayHaveChanged(cfg.StateMachine), gap: replica.GapEntry(cfg.StateMachine),
-		setup: cfg.setup(),
+		setup: cfg.setup(), WaitForAllVoters: cfg.WaitForAllVoters, builtin: cfg.builtin,
 	}
 }
 

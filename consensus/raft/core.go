@@ -24,6 +24,7 @@ import (
 //
 // A Core is not safe for concurrent use.
 type Core struct {
+	attachment
 	state  *state
 	server server // the inner layer
 
@@ -35,13 +36,16 @@ type Core struct {
 	early earlyAppends
 }
 
+// attachment tells the driver that Start has made the Core.
+type attachment = replica.Attachment
+
 // NewCore returns the Core of one node. Pass its saved records to [Core.Replay], then call [Core.Tick].
 func NewCore(cfg Config) (*Core, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	c := &Core{}
+	c := &Core{attachment: replica.Attach(cfg.builtin)}
 	c.state = newState(cfg, &c.admission.ident.directory)
 	c.server.assemble(c.state, &c.admission, cfg.Seed, replica.Find(cfg.StateMachine).Durable != nil)
 	c.admission.assemble(c.state, &c.server.net)
@@ -73,23 +77,20 @@ func (c *Core) boot(now time.Time) {
 		c.server.timer.expire() // there is nobody to wait for
 	}
 	// A return address must not wait. Suppose that it left with the first pre-vote. The other new nodes could elect this node before
-	// a voter with a cluster has dialled back.
-	if c.state.cfg.driven && a.ident.empty() && c.state.mayLead && a.returnAddress() == "" {
+	// a voter with a cluster has dialled back. With Config.WaitForAllVoters, each voter needs all handshakes before it votes.
+	urgent := a.returnAddress() != "" || a.bootstrap.needsAll()
+	if c.state.cfg.driven && a.ident.empty() && c.state.mayLead && !urgent {
 		// The election changes all handshakes, so only the first candidate needs them now.
 		a.peers.Postpone(c.state.clock.time(c.server.timer.due))
 	}
 }
 
-// enter begins every input. It advances the time. A leader that a quorum may have left then steps down before it does
-// anything else. A process that was paused, or whose disk hung, therefore does not act on outdated knowledge.
+// enter begins every input. It advances the time.
 func (c *Core) enter(now time.Time) {
 	if !c.state.clock.started {
 		c.boot(now)
 	}
 	c.state.advanceClock(now)
-	if c.server.lead != nil && c.server.lead.contact.expired() {
-		c.server.checkQuorum()
-	}
 }
 
 // Step handles one message from a peer or from this node. A node counts its own votes and entries through messages to itself.
@@ -204,6 +205,11 @@ func (c *Core) Tick(now time.Time) {
 func (c *Core) Ready() coterie.Ready {
 	if !c.state.clock.started {
 		return c.state.out.Take()
+	}
+	// The check follows the messages of the batch, which may have waited for this node's own sync. It precedes the flush, so a leader
+	// that was paused sends no new entries.
+	if c.server.lead != nil && c.server.lead.contact.expired() {
+		c.server.checkQuorum()
 	}
 	if c.recovery != nil {
 		c.proceedRecovery()

@@ -7,21 +7,24 @@
 // This starts a node, writes and reads. It also imports [coterie] and [consensus]. Error checks are left out.
 //
 //	node, err := raft.Start(raft.Config{
-//		ID:           "a",
-//		Voters:       map[coterie.NodeID]string{"a": "127.0.0.1:0"},
-//		Dir:          dir,
-//		StateMachine: new(register),
+//		ID:               "a",
+//		Voters:           map[coterie.NodeID]string{"a": "127.0.0.1:0"},
+//		Dir:              dir,
+//		StateMachine:     new(register),
+//		WaitForAllVoters: true,
 //	})
 //	defer node.Close()
 //
 //	proposer := consensus.NewProposer(node)            // keep it for all commands
 //	result, err := proposer.Propose(ctx, []byte("42")) // the []byte from Apply
-//	value, err := node.Read(ctx, nil)                  // the []byte from Query
+//	value, err := proposer.Read(ctx, nil)              // the []byte from Query
 //
 // For three nodes, give each the same Voters, with all three addresses and fixed ports. Each has its own ID, Dir and StateMachine.
-// Both calls also work on followers. The Proposer waits for a leader, retries, and applies each command exactly once.
-// Read can fail with [coterie.ErrNotLeader] while the node knows no leader: call node.WaitLeader(ctx), which returns the leader's ID
-// and an error.
+// The first start needs all three. Both calls work on any node and any Transport: they wait for a leader, and retry until ctx is done.
+// Each command is applied exactly once.
+//
+// In a test, leave out Dir. Set Journal to a new [github.com/coterie-go/coterie/transport/host.MemoryJournal], and Snapshots to new
+// [github.com/coterie-go/coterie/transport/host.MemorySnapshots]. A [transport.Network] connects the nodes in memory.
 //
 // You implement [coterie.StateMachine]. It must be deterministic, and empty when its node starts:
 //
@@ -98,7 +101,9 @@
 //
 // # Limits
 //
-//   - Editing [Config].Voters does not change the members of an existing cluster. On empty nodes it can bootstrap a second cluster.
+//   - Editing [Config].Voters does not change the members of an existing cluster. Without WaitForAllVoters, empty nodes can then
+//     bootstrap a second cluster.
+//   - A witness cannot elect a voter that has fallen behind; see [Config].Witnesses.
 //   - If a cluster has grown from one node, give that node [Config].Join and the other Voters. [Start] explains why.
 //   - The log in memory takes at most the sum of the first three rows above.
 //   - A snapshot is due when the journal has grown by 16 times [Config].MaxLogBytes since the last snapshot. A restart reads

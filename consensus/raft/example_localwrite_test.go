@@ -24,10 +24,10 @@ func Example_localWrite() {
 	network, voters := transport.NewNetwork(transport.NetworkConfig{}), map[coterie.NodeID]string{"a": "", "b": "", "c": ""}
 	nodes := map[coterie.NodeID]*raft.Node{}
 	for id := range voters {
-		mux := transport.NewMux(network.Join(id)) // on a channel of a Mux, a follower forwards writes to the leader
-		defer mux.Close()
+		link := network.Join(id)
+		defer link.Close()
 		nodes[id] = orPanic(raft.Start(raft.Config{
-			ID: id, Voters: voters, Dir: filepath.Join(dir, string(id)), Transport: mux.Channel(1),
+			ID: id, Voters: voters, Dir: filepath.Join(dir, string(id)), Transport: link,
 			StateMachine: orPanic(kv.New(kv.Config{})), ElectionTimeout: 100 * time.Millisecond,
 		}))
 		defer nodes[id].Close()

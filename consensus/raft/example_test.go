@@ -32,10 +32,11 @@ func ExampleStart() {
 	}
 	defer os.RemoveAll(dir)
 	node, err := raft.Start(raft.Config{
-		ID:           "a",
-		Voters:       map[coterie.NodeID]string{"a": "127.0.0.1:0"},
-		Dir:          dir,
-		StateMachine: new(register),
+		ID:               "a",
+		Voters:           map[coterie.NodeID]string{"a": "127.0.0.1:0"},
+		Dir:              dir,
+		StateMachine:     new(register),
+		WaitForAllVoters: true,
 	})
 	if err != nil {
 		fmt.Println(err)
@@ -47,7 +48,7 @@ func ExampleStart() {
 	proposer := consensus.NewProposer(node) // it waits for a leader, retries, and applies each command once
 	result, err := proposer.Propose(ctx, []byte("42"))
 	fmt.Println(string(result), err)
-	value, err := node.Read(ctx, nil)
+	value, err := proposer.Read(ctx, nil)
 	fmt.Println(string(value), err)
 	// Output:
 	// 42 <nil>

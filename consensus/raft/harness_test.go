@@ -329,6 +329,12 @@ func (g *group) elect(id coterie.NodeID) *member {
 	g.t.Helper()
 	g.sendHandshake()
 	g.now = g.now.Add(2 * testTimeout) // nobody is protected any more
+	for _, other := range g.ids {
+		if previous := g.nodes[other]; previous.server.lead != nil {
+			previous.enter(g.now)
+			previous.ready() // it checks its quorum
+		}
+	}
 	n := g.nodes[id]
 	n.server.timer.due = n.elapsed()
 	n.Tick(g.now)

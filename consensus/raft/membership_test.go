@@ -121,6 +121,7 @@ func TestWitnessVotesWithoutData(t *testing.T) {
 	}
 	a, w := g.elect("a"), g.nodes["w"]
 	g.cut["b"] = true
+	g.advance(testTimeout) // the witness waits for b until then
 	for i := range 3000 {
 		a.propose(uint64(i+1), "secret")
 		g.deliver()

@@ -17,6 +17,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // Node is a running cluster member, and a [coterie.Replica] of its state machine. Every method is safe for concurrent use.
@@ -55,10 +56,11 @@ var _ consensus.Replica = (*Node)(nil)
 // Start starts a node, or restarts it from its journal. It does not wait for a leader; [consensus.Driver.WaitLeader] does.
 // The caller must close the node. Start rejects a journal that belongs to one of the node's peers.
 //
-// A node with an empty directory asks the other [Config].Voters before it bootstraps a cluster:
+// A node with an empty directory asks the other [Config].Voters before it bootstraps a cluster. With [Config].WaitForAllVoters
+// all of them must respond that they are empty. Without it, these rules apply:
 //   - If a voter's cluster lists the node, the node waits for that cluster's data.
 //   - If that cluster does not list the node, the node waits while the voter responds, and at most ten election timeouts
-//     longer.
+//     longer. It then logs a warning, and bootstraps.
 //   - An unreachable voter delays nothing: a majority of empty voters bootstraps a cluster after one election timeout.
 //
 // A voter that does not know the node responds at the node's own address in Config.Voters. It counts as unreachable if it runs
@@ -74,6 +76,7 @@ func Start(cfg Config) (*Node, error) {
 		cfg.Seed = rand.Uint64() | 1
 	}
 	cfg.driven = true
+	cfg.builtin = &replica.Builtin{WaitForAllVoters: cfg.WaitForAllVoters}
 	cfg.demands = cfg.Driver.SnapshotBytes >= 0 || cfg.Driver.SnapshotEntries > 0
 	n := &Node{turns: part.NewTurns(), clock: cfg.Driver.Clock, watchers: map[*watcher]struct{}{}}
 	runs := cfg.node()

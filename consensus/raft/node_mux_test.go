@@ -78,11 +78,11 @@ func TestEveryNodeOnAChannelServesSessions(t *testing.T) {
 	})
 }
 
-// channelWithoutSide hides the side of a channel. Its node neither forwards nor answers, as one of release 2.
+// channelWithoutSide hides the side of a channel. Its node forwards on the channel itself, where its peer expects no calls.
 type channelWithoutSide struct{ coterie.Transport }
 
 func TestCallThatCannotBeForwardedNamesTheRemedy(t *testing.T) {
-	for remedy, hidden := range map[string]coterie.NodeID{"channel of a transport.Mux": "b", "upgrade it": "a"} {
+	for remedy, hidden := range map[string]coterie.NodeID{"the same kind of Transport": "b", "upgrade it": "a"} {
 		synctest.Test(t, func(t *testing.T) {
 			network, log := transport.NewNetwork(transport.NetworkConfig{}), &testkit.Log{}
 			start := func(id coterie.NodeID) *raft.Node {

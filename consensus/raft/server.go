@@ -45,6 +45,7 @@ type questions interface {
 	admitsAsLeader() bool           // may this node lead, if its configuration says so?
 	mayCampaign() bool              // may it begin an election now?
 	mayBootstrap() bool             // may a node with an empty log be elected?
+	needsAllPreVotes() bool         // must all voters grant its pre-vote?
 	abstains(request *message) bool // must this node withhold its vote?
 	diskLoss() uint64               // the mark on its responses; 0 if they count
 	syncsFirstEntry() bool          // must entry 1 be durable before it is sent?

@@ -59,6 +59,9 @@ func (s *server) campaign() {
 	s.outer.campaigned(attempts, s.follow.expelled)
 	s.trace.catchUp()
 	s.election.poll(s.election.request())
+	if s.outer.needsAllPreVotes() {
+		s.election.requireAll()
+	}
 	// A pre-vote promises nothing, so the node counts its own without a save.
 	s.election.noteBacker(s.state.cfg.ID)
 	s.countVote(s.state.cfg.ID, true)
@@ -253,6 +256,12 @@ func (e *election) poll(request message) {
 			e.net.send(id, &request)
 		}
 	}
+}
+
+// requireAll makes the pre-vote that has just begun unanimous.
+func (e *election) requireAll() {
+	voters := e.state.conf.System().Nodes()
+	e.ballots = quorum.NewTally(quorum.Threshold(len(voters), voters...), e.request().term)
 }
 
 // awaits reports whether a response belongs to the current count.

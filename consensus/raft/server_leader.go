@@ -93,6 +93,9 @@ func (l *leadership) acceptReply(from coterie.NodeID, m *message) *peer {
 	if p.transfer != nil && l.peers.absent(p) {
 		l.snapshots.resume(p)
 	}
+	if !l.peers.present(p) {
+		p.setMissed(l.state.committed)
+	}
 	found := p.presence.answer(l.state.now)
 	if found {
 		l.state.out.Emit(MemberFound{ID: p.id})
@@ -214,6 +217,7 @@ func (l *leadership) noteWork() {
 		l.beat = true
 		l.beatDue = l.state.now
 		l.contact.wake()
+		l.peers.wake()
 	}
 }
 

@@ -38,13 +38,15 @@ type peer struct {
 
 	presence  presence
 	disk      peerDisk
+	missed    uint64 // the commit index when the peer last returned from a silence, which logPace may predate
 	logPace   logPace
 	applyPace applyPace
 }
 
-func (p *peer) setRound(round uint64) { p.round = round }
-func (p *peer) setFloor(index uint64) { p.floor = index }
-func (p *peer) beginBatch()           { p.sentNow = false }
+func (p *peer) setRound(round uint64)  { p.round = round }
+func (p *peer) setFloor(index uint64)  { p.floor = index }
+func (p *peer) setMissed(index uint64) { p.missed = index }
+func (p *peer) beginBatch()            { p.sentNow = false }
 
 // endLoss lets the entries of a peer count, from its next acknowledgement on. round is the leader's current round.
 func (p *peer) endLoss(round uint64) {

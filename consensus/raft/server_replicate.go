@@ -74,7 +74,7 @@ func (r *replicator) saveNew() {
 		return
 	}
 	for r.hasNew() {
-		b := r.encode(&r.state.log, r.saved, false, math.MaxInt)
+		b := r.encode(&r.state.log, r.saved, r.state.log.last(), false, math.MaxInt)
 		r.state.saveEntries(b.payload[greeting.EnvelopeBytes:], b.last)
 		r.adopt(&b)
 		r.saved = b.last
@@ -106,7 +106,7 @@ func (r *replicator) adopt(b *batch) {
 func (r *replicator) maySend(p *peer) bool {
 	switch {
 	// A resigning leader rejects its unsaved entries. A sent entry could still commit, and the client's retry would write twice.
-	case p.next > r.saved, p.mode == installing:
+	case p.next > r.lastFor(p), p.mode == installing:
 		return false
 	case p.mode == probing:
 		return !p.probeSent
@@ -129,7 +129,7 @@ func (r *replicator) sendEntries(p *peer) {
 		if log == nil {
 			return
 		}
-		b := r.encode(log, p.next-1, p.getsNoCommands(), r.snapshots.chunks.Bytes(p.id, math.MaxInt))
+		b := r.encode(log, p.next-1, min(r.lastFor(p), log.last()), p.getsNoCommands(), r.snapshots.chunks.Bytes(p.id, math.MaxInt))
 		early := p.next > 1 || !r.outer.syncsFirstEntry()
 		r.net.sendAppend(p.id, b.payload, early)
 		p.sentEntries(&b, r.state.committed)
@@ -222,20 +222,20 @@ func (r *replicator) encodeHeartbeat(prev uint64) []byte {
 // bytes in flight.
 const strippedSize = 8
 
-// encode returns an append of the entries after prev, as many as a message holds. It reuses the bytes that were
+// encode returns an append of the entries in (prev, through], as many as a message holds. It reuses the bytes that were
 // already encoded in this Ready: peers in step, and the journal, get the same bytes. A witness gets entries without
 // their commands. fit bounds the encoded entries, for a transport that has rejected a message.
-func (r *replicator) encode(log *entryLog, prev uint64, stripped bool, fit int) batch {
+func (r *replicator) encode(log *entryLog, prev, through uint64, stripped bool, fit int) batch {
 	for i := range r.batches {
 		// A voter that got the bytes for a witness would acknowledge entries without their commands, and lose those writes.
-		if b := &r.batches[i]; b.prev == prev && b.last > prev && b.stripped == stripped && len(b.payload) <= fit {
+		if b := &r.batches[i]; b.prev == prev && b.last > prev && b.last <= through && b.stripped == stripped && len(b.payload) <= fit {
 			return *b
 		}
 	}
 	last := prev
 	bytes := 0
 	size := 0
-	for last < log.last() {
+	for last < through {
 		e := log.at(last + 1)
 		n := len(e.Command)
 		counted := n

@@ -19,6 +19,7 @@ type noMistakes struct{}
 
 func (noMistakes) admitsAsLeader() bool                     { return true }
 func (noMistakes) mayCampaign() bool                        { return true }
+func (noMistakes) needsAllPreVotes() bool                   { return false }
 func (noMistakes) mayBootstrap() bool                       { return true }
 func (noMistakes) abstains(*message) bool                   { return false }
 func (noMistakes) diskLoss() uint64                         { return 0 }

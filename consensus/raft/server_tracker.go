@@ -16,8 +16,9 @@ type tracker struct {
 	self  *peer // nil once the leader is not a member
 	alone bool  // the leader is a quorum
 
-	begin     uint64 // the index of the first entry of the term
-	inherited uint64 // the commit index at the election
+	begin     uint64  // the index of the first entry of the term
+	inherited uint64  // the commit index at the election
+	wokeAt    instant // when the group last ended its quiet mode, in which peers are silent
 
 	// A round is a number that every append carries and every response echoes. A response of a quorum to a round proves
 	// that no other leader was elected before the round began (§8).
@@ -37,6 +38,8 @@ func (t *tracker) find(id coterie.NodeID) *peer {
 func (t *tracker) remove(p *peer) {
 	t.all = slices.DeleteFunc(t.all, func(q *peer) bool { return q == p })
 }
+
+func (t *tracker) wake() { t.wokeAt = t.state.now }
 
 func (t *tracker) beginRound() {
 	t.round++

@@ -264,6 +264,7 @@ func TestWitnessComesBackAsAWitness(t *testing.T) {
 		g.advance(testTimeout)
 	}
 	g.cut["b"] = true
+	g.advance(testTimeout) // the witness waits for b until then
 	a.propose(101, "y")
 	g.deliver()
 	g.heartbeat("a")

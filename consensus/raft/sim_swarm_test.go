@@ -51,6 +51,7 @@ func drawSwarm(seed uint64) simOptions {
 	o.NoFaults = oneIn(3)
 	o.old = oneIn(8)
 	o.join = !o.old && oneIn(4)
+	o.waitsForAll = !o.old && seed%2 == 0
 	o.ExtraFaults = []sim.FaultKind{sim.FaultFull, sim.FaultFar}
 	if oneIn(10) {
 		climates := []func(*simOptions){splitVotes, churn, slowDisks, handovers, leasedHandovers}
@@ -104,6 +105,11 @@ func TestSwarm(t *testing.T) {
 // This run of TestSwarm loses a write with the planted bug single-step. See TestSwarmAtCriticalSeeds if it stops doing so.
 func TestSwarmWithAWipeAfterAChange(t *testing.T) {
 	require.NoError(t, newSimCluster(drawSwarm(1599)).run())
+}
+
+// In this run the first leader crashes before its sync of entry 1. The cluster never forms if the witness has got that entry.
+func TestSwarmWithACrashOfTheFirstLeader(t *testing.T) {
+	require.NoError(t, newSimCluster(drawSwarm(8406)).run())
 }
 
 // countEvents adds the events that show which code a run has reached.

@@ -65,10 +65,11 @@ type simOptions struct {
 	blow    *blow             // see strike
 	driven  bool              // the cores spool their logs and hold early appends, as in a Node
 
-	spares     int           // the last nodes are no initial members
-	lossEvery  time.Duration // the mean time between attempts to destroy a disk; 0 is never
-	interrupts bool          // see simOperator.interrupt
-	delays     bool          // see simOperator.delay
+	waitsForAll bool          // Config.WaitForAllVoters
+	spares      int           // the last nodes are no initial members
+	lossEvery   time.Duration // the mean time between attempts to destroy a disk; 0 is never
+	interrupts  bool          // see simOperator.interrupt
+	delays      bool          // see simOperator.delay
 }
 
 // voters returns the number of initial members.
@@ -119,6 +120,7 @@ func newSimCluster(o simOptions) *simCluster {
 		o.config(&s.cfg)
 	}
 	s.cfg.driven = o.driven
+	s.cfg.WaitForAllVoters = o.waitsForAll
 	if o.MaxPayload > 0 {
 		s.cfg.MaxMessageBytes, s.cfg.SnapshotChunkBytes, s.cfg.MaxInflightBytes = 0, 0, 0
 		s.cfg.MaxLogBytes *= 10
