@@ -89,7 +89,7 @@ func (a *admission) handleHandshake(from coterie.NodeID, payload []byte) error {
 	}
 	a.reviewHandshakes()
 	// The record of the directory bars a downgrade to release 1, so it waits until no member runs that release.
-	if a.directory.Starts == 0 && a.isNew() && a.allKnowIdentities() {
+	if a.directory.Starts == 0 && a.mayBootstrap() && a.allKnowIdentities() {
 		a.enroll()
 	}
 	a.disk.judge()
@@ -305,6 +305,9 @@ func newMemberSettings(cfg *Config) memberSettings {
 	}
 	if cfg.driven {
 		own = append(own, replica.Current)
+	}
+	if cfg.driven && !cfg.LeaseReads {
+		own = append(own, greeting.Least(leaseless, 1))
 	}
 	return memberSettings{
 		own: append(own, replica.Shared(cfg.StateMachine)...), rules: replica.RulesOf(cfg.StateMachine),

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
 )
 
@@ -17,7 +16,7 @@ import (
 // An initial voter stays so until all other initial voters have said that they never met another disk under its name.
 // They also have to agree on the first Voters. Thus no second cluster begins beside an existing cluster.
 // If some of them do not answer for bootstrapTimeouts, the others begin without them. An initial voter whose cluster does not list the
-// node holds it back only while that voter answers.
+// node holds it back only while that voter answers. Config.WaitForAllVoters removes both exceptions.
 //
 // A node that has lost its disk votes again after a renewal, see admission_renew.go. Two calls of Reconfigure do the same: one without
 // it, and then one with it. The members forget the disk of a node that is removed. A member that has missed both calls accepts
@@ -144,22 +143,9 @@ func (d *diskCheck) tellUnsure() {
 		}
 	}
 	d.state.out.Emit(e)
-	if problem := d.existingCluster(); problem != "" && d.state.cfg.driven {
+	if problem := d.bootstrapProblem(); problem != "" && d.state.cfg.driven {
 		d.state.out.Emit(leaderless(problem))
 	}
-}
-
-// existingCluster explains that this new node waits for a cluster that does not list it. Otherwise it returns "".
-func (d *diskCheck) existingCluster() string {
-	if !d.awaitsInitialVoters() || d.knowsOfLoss() {
-		return ""
-	}
-	for _, id := range d.contacts {
-		if d.peers.GroupOf(id) != 0 && d.met[id].verdict == greeting.UnknownDisk && !d.givenUp(id) {
-			return part.ClusterExists(id)
-		}
-	}
-	return ""
 }
 
 // judge acts on the members' verdicts on this node's disk.
@@ -173,6 +159,7 @@ func (d *diskCheck) judge() {
 		if d.horizon.reached() {
 			d.peers.Prove(d.state.chosen) // a later member may know a previous disk
 		}
+		d.warnOfOutsiders()
 		d.markSure()
 	}
 }
@@ -189,7 +176,7 @@ func (d *diskCheck) reportedLost() bool {
 // Suppose that a and b have chosen x before c ever ran, and b is wiped. Then c confirms the disk of b, as it has met no other.
 // If that were enough, b and c would choose another value.
 func (d *diskCheck) confirmedByAll() bool {
-	if !d.inFirstConfiguration() {
+	if !d.inFirstConfiguration() || d.barred() {
 		return false
 	}
 	conf := d.state.confs.newest()
@@ -286,107 +273,4 @@ func (d *diskCheck) proveDisk(slot uint64) {
 	d.peers.Prove(slot)
 	d.forgetVerdicts()
 	d.markSure()
-}
-
-// bootstrapTimeouts is for how many election timeouts a new node waits for the other initial voters.
-const bootstrapTimeouts = 60
-
-// outsiderCampaigns is for how many campaigns an outsider may be silent. A campaign comes within two election timeouts, so the
-// bootstrap begins within ten.
-const outsiderCampaigns = 4
-
-// bootstrap is a new node's wait for the other initial voters. The node asks the absent voters once more before it gives up.
-type bootstrap struct {
-	due        instant     // when to take the next step; never if the node does not wait
-	askedAgain bool        // the absent voters have got their last handshake
-	gaveUp     bool        // the cluster begins without the absent voters
-	invited    greeting.ID // the last cluster that has asked this node to take part in a ballot
-}
-
-func (f *bootstrap) waitUntil(at instant) { f.due = at }
-
-func (f *bootstrap) askAgain(until instant) {
-	f.askedAgain = true
-	f.due = until
-}
-
-func (f *bootstrap) giveUp() {
-	f.gaveUp = true
-	f.due = never
-}
-
-func (f *bootstrap) noteInvitation(m *message) {
-	if m.invites() && m.group != 0 {
-		f.invited = m.group
-	}
-}
-
-// uninvited reports whether a message comes from a cluster that has not invited this node.
-//
-// Suppose that a new node asks its initial voters for chosen slots, and one wrong address leads to another cluster.
-// The response would give the node the log and the identity of that cluster. It would diverge from its own cluster.
-func (f *bootstrap) uninvited(m *message) bool {
-	return m.group != 0 && m.group != f.invited && !m.invites()
-}
-
-// isClusterOfInitialVoter reports whether an initial voter that has confirmed this node now names the cluster, on its known disk.
-// That replaces an invitation, which never comes if the first leader hands over to this node at once.
-func (i *identity) isClusterOfInitialVoter(id coterie.NodeID, group greeting.ID) bool {
-	if !i.state.booted() || i.abstains() {
-		return false
-	}
-	g, _ := i.peers.Find(id)
-	return g.Group == group && i.peers.Disk(id) == greeting.SameDisk
-}
-
-// givenUp reports whether the cluster begins without an initial voter. Either it never answered, or it knew nothing of this node
-// and has fallen silent.
-//
-// Suppose that b and c are wiped, and the handshake of a is slow. If they gave up on a at once, they would begin a second cluster.
-func (d *diskCheck) givenUp(id coterie.NodeID) bool {
-	met, ok := d.met[id]
-	if !ok {
-		return d.bootstrap.gaveUp
-	}
-	return met.asked >= outsiderCampaigns && d.outsider(id)
-}
-
-// outsider reports whether an initial voter of this new node has answered from a cluster that does not list this node.
-// A cluster that lists this node may hold its previous votes. If the node gave up on that cluster, it could begin a second one.
-func (d *diskCheck) outsider(id coterie.NodeID) bool {
-	met, ok := d.met[id]
-	return ok && d.isNew() && !met.lists && met.verdict == greeting.UnknownDisk && !d.says(id, voters)
-}
-
-// askOutsiders repeats the handshake while an outsider holds this node back, because an outsider speaks only when it is asked.
-// A running outsider must not pass for silent, or this node could begin a second cluster beside it.
-func (d *diskCheck) askOutsiders() {
-	for _, id := range d.contacts {
-		met := d.met[id]
-		if d.directory.unsure && d.outsider(id) && met.asked < outsiderCampaigns {
-			met.asked++
-			d.met[id] = met
-			d.peers.Renew()
-			d.judge()
-		}
-	}
-}
-
-// tickBootstrap begins a cluster without the initial voters that do not answer. It asks them once more before.
-// Without the wait and the last question, wiped nodes could begin a second cluster beside a voter that runs; see givenUp.
-func (d *diskCheck) tickBootstrap() {
-	switch {
-	case d.state.now < d.bootstrap.due:
-	case !d.awaitsInitialVoters():
-		d.bootstrap.waitUntil(never)
-	case !d.bootstrap.askedAgain:
-		d.peers.Renew()
-		d.bootstrap.askAgain(d.state.now + 2*d.state.cfg.ElectionTimeout)
-	default:
-		d.bootstrap.giveUp()
-		if d.directory.Starts == 0 {
-			d.enroll()
-		}
-		d.judge()
-	}
 }

@@ -25,6 +25,8 @@ const growRemedy = "make the one cluster grow by a node of the other: start that
 const (
 	voters = "Voters" // the first members, on a node that knows of no chosen value
 	unsure = "Unsure" // on a node that takes no part in ballots
+
+	leaseless = "Leaseless" // on a Node without Config.LeaseReads; release 5 and earlier never name it
 )
 
 // directory holds the facts about this node's disk and cluster that the log does not have.
@@ -76,6 +78,12 @@ func (i *identity) envelope(b []byte) []byte { return i.peers.Envelope(b) }
 
 func (i *identity) leaseTime() time.Duration { return i.settings.leaseTime }
 
+// rulesOutLease believes only the handshake of the known disk. Any other handshake under that name may come from another process,
+// while the leader serves reads from its lease.
+func (i *identity) rulesOutLease(leader coterie.NodeID) bool {
+	return i.peers.Verdict(leader) == greeting.Open && i.says(leader, leaseless)
+}
+
 func (i *identity) rejection(id coterie.NodeID) error { return i.peers.Refusal(id) }
 
 // abstains reports whether this node must neither promise nor accept, because it may have lost a disk.
@@ -122,6 +130,12 @@ func (i *identity) isNew() bool {
 	return i.directory.Group == 0 && i.state.chosen == 0 && !i.state.cfg.Join && len(i.state.confs[0].members) > 0
 }
 
+// barred reports whether this node only seems new, because it has lost its log; see replica.Builtin.BarsBootstrap.
+func (i *identity) barred() bool { return i.isNew() && i.state.cfg.builtin.BarsBootstrap() }
+
+// mayBootstrap reports whether this node tells the other initial voters that it is new.
+func (i *identity) mayBootstrap() bool { return i.isNew() && !i.barred() }
+
 // awaitsInitialVoters reports whether this new node still needs the confirmation of the other initial voters.
 func (i *identity) awaitsInitialVoters() bool { return i.directory.unsure && i.isNew() }
 
@@ -129,7 +143,7 @@ func (i *identity) awaitsInitialVoters() bool { return i.directory.unsure && i.i
 func (i *identity) introduce() {
 	settings := slices.Clone(i.settings.own)
 	// Nodes with different first Voters must reject each other. Their quorums need not meet, so they could begin two clusters.
-	if i.isNew() {
+	if i.mayBootstrap() {
 		var names []string
 		for _, m := range i.state.confs[0].members {
 			names = append(names, string(m.ID))

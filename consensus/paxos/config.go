@@ -9,6 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/transport"
@@ -32,6 +33,12 @@ type Config struct {
 	// rejects requests while it has no data and a cluster that lists it contacts it. With data it keeps serving. In either case
 	// both clusters log the conflict, and Metrics.Problem names it.
 	Join bool
+	// WaitForAllVoters lets empty nodes bootstrap a cluster only after every voter has responded that it is empty too.
+	// Set it on all nodes. By default a quorum is enough after a wait, so empty nodes can start a second cluster beside a voter that is down.
+	//
+	// With it, a node whose log is gone never bootstraps if its other files show earlier use. Metrics.Problem names the remedy.
+	// The option affects only the bootstrap: a cluster restarts with a quorum, and a wiped member rejoins as usual.
+	WaitForAllVoters bool
 	// Quorums returns the quorum system for a sorted list of members. It must give the same result on every node. Read quorums
 	// elect a leader (phase 1), and write quorums commit (phase 2). Every read quorum must intersect every write quorum. Default
 	// quorum.Majority for both.
@@ -49,11 +56,12 @@ type Config struct {
 	// Listen is the listen address for peers. Default this node's address in Voters.
 	Listen string
 	// Transport replaces the built-in TCP transport; the node does not close it. It gets the members' addresses
-	// if transport.Locator accepts it. Unless it is a channel of a transport.Mux, followers need Driver.Forward to serve sessions.
+	// if transport.Locator accepts it. If it is a transport.PeerWatcher, a closed connection speeds up the failover.
 	// If it has only SetPeer and is not a transport.PeerLocator, a restarted node uses the transport's own address for a peer,
 	// or Voters if it has none. Update both after a member has moved, before the next restart.
 	Transport coterie.Transport
 	// Journal and Snapshots are used instead of Dir; the node does not close them.
+	// For tests, package transport/host has MemoryJournal and MemorySnapshots.
 	Journal   coterie.Journal
 	Snapshots coterie.Snapshots
 	// Driver configures snapshots, sessions and backpressure. Start sets its Transport, Journal, Snapshots and StateMachine.
@@ -73,7 +81,8 @@ type Config struct {
 	HeartbeatInterval time.Duration
 	// LeaseReads lets a leader serve reads without a round trip, while a phase 2 quorum has promised to join no other ballot. Such
 	// reads are linearizable only if no node's clock drifts by more than ClockDrift. Until every member has reported its
-	// ElectionTimeout in a handshake, the leader confirms each read with a quorum.
+	// ElectionTimeout in a handshake, the leader confirms each read with a quorum. After a leader crash, the followers wait until its
+	// lease expires.
 	LeaseReads bool
 	// ClockDrift is how much clocks may gain or lose, as a fraction. Default 0.05; at most 0.5.
 	ClockDrift float64
@@ -106,7 +115,9 @@ type Config struct {
 	// SnapshotChunkBytes is the chunk size for snapshot transfers. Default 256 KiB.
 	SnapshotChunkBytes int
 
-	driven bool // a Driver runs the Core; set by Start
+	driven      bool             // a Driver runs the Core; set by Start
+	builtin     *replica.Builtin // shared with the Driver; set by Start
+	revalidated bool             // see replica.MayHaveChanged
 }
 
 // ErrTooLarge is returned for a command longer than Config.MaxCommandBytes. The command was not proposed.

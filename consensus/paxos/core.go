@@ -2,6 +2,7 @@ package paxos
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -26,6 +27,7 @@ import (
 //
 // A Core is not safe for concurrent use.
 type Core struct {
+	attachment
 	state     *state
 	server    server
 	admission admission
@@ -34,6 +36,9 @@ type Core struct {
 
 	in message // the message that Step handles
 }
+
+// attachment tells the driver that Start has made the Core.
+type attachment = replica.Attachment
 
 // NewCore returns the Core of one node. Pass it the journal's records through Replay, and then call Tick.
 func NewCore(cfg Config) (*Core, error) {
@@ -45,7 +50,7 @@ func NewCore(cfg Config) (*Core, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := new(Core)
+	c := &Core{attachment: replica.Attach(cfg.builtin)}
 	c.state = newState(cfg, conf, &outerParts{&c.admission, &c.recovery, &c.diagnosis})
 	c.server = newServer(c.state, &cfg)
 	c.admission = newAdmission(&c.server, &cfg)
@@ -62,15 +67,12 @@ func (c *Core) boot(now time.Time) {
 	c.server.beginFollowing()
 }
 
-// enter begins every input. It advances the clock. A leader that may have lost its quorum resigns before it does anything else.
+// enter begins every input. It advances the clock.
 func (c *Core) enter(now time.Time) {
 	if !c.state.booted() {
 		c.boot(now)
 	}
 	c.state.advanceClock(now)
-	if c.state.lead != nil && c.state.lead.lostQuorum() {
-		c.server.resign()
-	}
 }
 
 // Step handles one message from another node, or from itself. A node counts its own votes by messages to itself.
@@ -308,6 +310,24 @@ func (c *Core) TooLarge(_ time.Time, to coterie.NodeID, bytes int) (shorter bool
 	return c.server.supplier.shorten(to, bytes)
 }
 
+// Disconnected tells the Core that a peer's connection has closed. If the peer was the leader, this node campaigns early.
+// It first waits for a possible lease to expire, unless the leader is a [Node] without Config.LeaseReads.
+// A false alarm is harmless: the nodes that still hear the leader reject the campaign.
+func (c *Core) Disconnected(now time.Time, id coterie.NodeID) {
+	c.enter(now)
+	c.server.disconnected(id)
+}
+
+// stepDown implements replica.Builtin.StepDown.
+func (c *Core) stepDown(now time.Time) bool {
+	c.enter(now)
+	if c.state.lead == nil || slices.Equal(c.state.memberIDs(), []coterie.NodeID{c.state.cfg.ID}) {
+		return false
+	}
+	c.server.handOver()
+	return true
+}
+
 // Replay restores one journal record. Call it for each record, in order, before the first Tick.
 func (c *Core) Replay(record []byte) error {
 	var m message
@@ -326,6 +346,11 @@ func (c *Core) Replay(record []byte) error {
 func (c *Core) Ready() coterie.Ready {
 	if !c.state.booted() {
 		return c.state.out.Take()
+	}
+	// The check follows the messages of the batch, which may have waited for this node's own sync. It precedes the flush, so a leader
+	// that was paused sends no new proposals.
+	if c.state.lead != nil && c.state.lead.lostQuorum() {
+		c.server.resign()
 	}
 	if c.recovery.call != nil {
 		c.recovery.proceed()

@@ -26,6 +26,7 @@ type questions interface {
 	abstains() bool                                      // must this node neither promise nor accept?
 	frozen() bool                                        // must it stay out of the protocol altogether?
 	leaseTime() time.Duration                            // how long do the promises of all members last? 0 if that is unknown
+	rulesOutLease(leader coterie.NodeID) bool            // has this leader said that it never reads by lease?
 	renewing() bool                                      // is a configuration of the outer layer waiting to be chosen?
 	nomineeVote(id coterie.NodeID, added bool) voteState // would this node's votes count in the next configuration?
 	rejection(id coterie.NodeID) error                   // why are the messages of this node rejected?

@@ -176,8 +176,8 @@ func (d *diagnosis) problem() string {
 		return fmt.Sprintf("recovery is waiting for a snapshot from %s: if this persists, check that node's log", source)
 	case !d.state.member():
 		return "this node is not a member: add it with AddVoter or Reconfigure"
-	case d.disk.existingCluster() != "":
-		return d.disk.existingCluster()
+	case d.disk.bootstrapProblem() != "":
+		return d.disk.bootstrapProblem()
 	case d.awaitsInitialVoters() && !d.disk.knowsOfLoss():
 		return "this node is new, and is waiting for the other initial voters: start them, or check their addresses; " +
 			"to join a running cluster, set Config.Join"

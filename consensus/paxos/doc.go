@@ -6,12 +6,12 @@
 // [Start] runs a [Node] on disk and TCP. This snippet omits the error checks:
 //
 //	node, err := paxos.Start(paxos.Config{
-//		ID: "a", Voters: map[coterie.NodeID]string{"a": "127.0.0.1:0"}, Dir: dir, StateMachine: new(register),
+//		ID: "a", Voters: map[coterie.NodeID]string{"a": "127.0.0.1:0"}, Dir: dir, StateMachine: new(register), WaitForAllVoters: true,
 //	})
 //	defer node.Close()
 //	proposer := consensus.NewProposer(node) // keep it for all commands
 //	result, err := proposer.Propose(ctx, []byte("42"))
-//	value, err := node.Read(ctx, nil) // linearizable; the argument goes to Query
+//	value, err := proposer.Read(ctx, nil) // linearizable; the argument goes to Query
 //
 // In a larger cluster, all nodes get the same Voters, with fixed ports, and each has its own ID and Dir. Start them all before the
 // first write. A [consensus.Proposer] works on any node: it waits for a leader, retries until ctx is done, and applies each command
@@ -79,6 +79,8 @@
 //     So set Join on the first node once its cluster has grown.
 //   - Check the addresses before the first start: a new node may follow another cluster that lists its name. See [Start].
 //   - While a peer catches up, a Node spools the log to disk and may throttle writes; see [Config].TrailingEntries.
+//   - If the leader is closed or removed, writes pause for one election: a few round trips and fsyncs.
+//   - If its process is killed and its connections close, add a tenth of [Config].ElectionTimeout. LeaseReads adds a whole timeout.
 //
 // # Papers
 //

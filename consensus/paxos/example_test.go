@@ -34,7 +34,7 @@ func ExampleStart() {
 	}
 	defer os.RemoveAll(dir)
 	node, err := paxos.Start(paxos.Config{
-		ID: "a", Voters: map[coterie.NodeID]string{"a": "127.0.0.1:0"}, Dir: dir, StateMachine: new(register),
+		ID: "a", Voters: map[coterie.NodeID]string{"a": "127.0.0.1:0"}, Dir: dir, StateMachine: new(register), WaitForAllVoters: true,
 	})
 	if err != nil {
 		fmt.Println(err)
@@ -46,7 +46,7 @@ func ExampleStart() {
 	proposer := consensus.NewProposer(node) // it waits for a leader, retries, and applies each command once
 	result, err := proposer.Propose(ctx, []byte("42"))
 	fmt.Println(string(result), err)
-	value, err := node.Read(ctx, nil)
+	value, err := proposer.Read(ctx, nil)
 	fmt.Println(string(value), err)
 	// Output:
 	// 42 <nil>

@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // Node is a running cluster member, and implements [coterie.Replica]. It embeds a [consensus.Driver], whose page documents
@@ -31,7 +32,8 @@ import (
 //     [consensus.Driver.ProposeAs], [consensus.Driver.EndSession].
 //   - Access to the Core: [consensus.Driver.Do], [consensus.Driver.Call].
 //
-// Close does not remove the node from the cluster. A Node's only goroutines belong to the Driver and, unless Config.Transport
+// Close does not remove the node from the cluster. A leader first hands over to another member.
+// A Node's only goroutines belong to the Driver and, unless Config.Transport
 // is set, to the TCP transport. Every method is safe for concurrent use.
 //
 // The Term in Status is the round of the ballot that this node has promised. Two leaders can have the same round, so the Term
@@ -50,10 +52,11 @@ var _ consensus.Replica = (*Node)(nil)
 // Start starts a node, or restarts one from its journal. It does not wait for a leader. The caller must close the node. Start
 // rejects a journal that belongs to one of the node's peers.
 //
-// A new cluster bootstraps when all initial voters have exchanged handshakes. If some are absent, the others wait for 60
-// election timeouts. An empty initial voter accepts the log of an existing cluster only if that cluster lists it, or is about
-// to add it. It does not bootstrap if another initial voter belongs to a cluster that lists it. If that cluster does not list
-// it, it waits while the other voter responds, and at most ten election timeouts longer.
+// A new cluster bootstraps when all initial voters have exchanged handshakes. An empty initial voter accepts the log of an existing
+// cluster only if that cluster lists it, or is about to add it. It does not bootstrap if another initial voter belongs to a cluster
+// that lists it. Without [Config].WaitForAllVoters, a quorum bootstraps in two more cases:
+//   - The other voters are absent for 60 election timeouts.
+//   - A voter's cluster does not list the new nodes, and that voter is silent for up to ten election timeouts. They log a warning.
 //
 // A voter that does not know a new node responds at the node's own address in Config.Voters. It counts as absent if it runs
 // release 4 or earlier, or if its Config.Transport rejects unknown peers or cannot add them. So never grow a cluster by extending
@@ -68,6 +71,9 @@ func Start(cfg Config) (*Node, error) {
 		cfg.Seed = rand.Uint64() | 1
 	}
 	cfg.driven = true
+	cfg.builtin = &replica.Builtin{
+		WaitForAllVoters: cfg.WaitForAllVoters, KeepsWatcher: true, HandoverTimeout: cfg.withDefaults().ElectionTimeout / 4,
+	}
 	core, err := NewCore(cfg)
 	runs := cfg.node()
 	news := reporter{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: cfg.ID, joining: cfg.Join}
@@ -85,6 +91,7 @@ func Start(cfg Config) (*Node, error) {
 	if err := errors.Join(err, runs.Validate()); err != nil {
 		return nil, err
 	}
+	cfg.builtin.StepDown = core.stepDown
 	if n.Driver, err = consensus.StartNode(core, runs); err != nil {
 		return nil, err
 	}

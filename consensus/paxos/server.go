@@ -16,6 +16,7 @@ import (
 //	chosen values     leadership.countVotes, notice.covers         server_phase2.go, server_learn.go
 //	new members       server.adoptChosen, leadership.proposable    server_reconfigure.go, server_phase2.go
 //	reads and leases  leadership.read, acceptor.owesLease          server_read.go, server_acceptor.go
+//	early elections   server.handOver, server.disconnected         server_failover.go
 type server struct {
 	state    *state
 	acceptor acceptor
@@ -23,6 +24,8 @@ type server struct {
 	supplier supplier
 	reads    forwardedReads
 	book     book
+
+	steppedDown Ballot // the last ballot whose leader has sent this node a step-down notice
 }
 
 func newServer(st *state, cfg *Config) server {
@@ -85,7 +88,11 @@ func (s *server) step(from coterie.NodeID, m *message, payload []byte) {
 	case kindRead:
 		s.handleRead(from, m)
 	case kindReadReply:
-		s.handleReadReply(m)
+		if m.isStepDown() {
+			s.handleStepDown(from, m)
+		} else {
+			s.handleReadReply(m)
+		}
 	case kindState, kindBase, kindDirectory, kindDiskRestored, kindSurvey, kindSurveyReply: // records, and messages of the outer layer
 	}
 }

@@ -112,7 +112,9 @@ func (s *server) handleAccept(from coterie.NodeID, m *message, payload []byte) {
 		s.state.promise(m.ballot)
 		s.becomeFollower(from)
 	}
-	s.heardLeader(from)
+	if m.ballot != s.steppedDown { // an Accept that the notice has overtaken must not delay the election
+		s.heardLeader(from)
+	}
 	// The vote of a lost disk could get a second value chosen, see identity.abstains.
 	if !s.state.outer.abstains() {
 		s.acceptor.accept(m, payload)

@@ -233,8 +233,7 @@ func (s *server) settle() {
 	}
 	s.state.lead.finishChange()
 	if !s.state.member() {
-		s.state.lead.sendBeat() // the others must hear of the chosen slots before the leader leaves
-		s.becomeFollower("")
+		s.handOver()
 	}
 }
 

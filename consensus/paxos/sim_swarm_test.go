@@ -21,19 +21,23 @@ import (
 //   - No healthy disk is marked as lost.
 //   - After the faults the cluster commits, and every member catches up and votes.
 func TestSwarm(t *testing.T) {
-	var runs, losses, changes, foreign int
+	var runs, losses, changes, foreign, stepDowns int
 	simtest.Seeds(t, testsize.N(60, 10_000), func(t *testing.T, seed uint64) {
 		s := newSwarm(seed, nil)
 		require.NoError(t, s.run())
 		runs++
 		losses += s.losses
+		stepDowns += s.stepDowns
 		changes += len(s.history) - 1
-		foreign += int(s.furthest().state.metrics.Foreign)
+		for _, n := range s.nodes {
+			foreign += int(n.core.state.metrics.Foreign)
+		}
 	})
-	t.Logf("%d runs had %d lost disks and %d new configurations", runs, losses, changes)
+	t.Logf("%d runs had %d lost disks, %d step-downs and %d new configurations", runs, losses, stepDowns, changes)
 	if runs >= 60 {
 		require.Greater(t, losses, runs)
 		require.Greater(t, changes, runs)
+		require.Greater(t, stepDowns, runs)
 		require.Positive(t, foreign)
 	}
 }
@@ -54,6 +58,7 @@ type swarm struct {
 	history   configurations    // all chosen configurations
 	proposals map[string]uint64 // for each requested configuration, the last slot in which it may be chosen
 	losses    int
+	stepDowns int
 }
 
 func newSwarm(seed uint64, trace *sim.Trace) *swarm {
@@ -73,6 +78,7 @@ func newSwarm(seed uint64, trace *sim.Trace) *swarm {
 	alpha := pick(r, 4, 8, 32)
 	spread := pick(r, 0, 20*time.Millisecond)
 	o.each = func(id coterie.NodeID, cfg *Config) {
+		cfg.WaitForAllVoters = seed%2 == 1
 		cfg.Alpha = alpha
 		cfg.ElectionTimeout += time.Duration(id[0]-'a') * spread
 		s.machine(id).configure(cfg)
@@ -95,7 +101,43 @@ func newSwarm(seed uint64, trace *sim.Trace) *swarm {
 	if first < o.Nodes && r.IntN(2) == 0 {
 		s.apart = []coterie.NodeID{pick(r, s.IDs[:first]...), pick(r, s.IDs[first:]...)}
 	}
+	if r.IntN(2) == 0 {
+		s.Every(pick(r, 300*time.Millisecond, time.Second), s.stepDown)
+		s.Every(300*time.Millisecond, s.disconnect)
+	}
 	return s
+}
+
+// stepDown lets a leader send its notices. Half of these leaders then restart, as in a deploy.
+func (s *swarm) stepDown() {
+	n := s.target()
+	// A node that is down misses the call.
+	_ = s.Do(n.id, func(now time.Time, _ coterie.Core) {
+		stepped := n.core.stepDown(now)
+		if stepped {
+			s.stepDowns++
+		}
+	})
+	if s.Rand.IntN(2) == 0 {
+		s.After(s.upTo(1)/4, func() {
+			if s.stormy() && s.Up(n.id) {
+				s.CrashFor(n.id, s.upTo(2))
+			}
+		})
+	}
+}
+
+// disconnect tells most nodes that the connection of a node has closed. That node may still run, and may be cut off with its lease.
+func (s *swarm) disconnect() {
+	lost := s.AnyID()
+	if s.Rand.IntN(4) == 0 {
+		s.split(lost)
+	}
+	for _, id := range s.IDs {
+		if id != lost && s.Rand.IntN(4) > 0 {
+			_ = s.Do(id, func(now time.Time, _ coterie.Core) { s.nodes[id].core.Disconnected(now, lost) })
+		}
+	}
 }
 
 // drawSwarmOptions chooses the faults that need no operator. Some runs are calm, so that many changes and wipes complete.

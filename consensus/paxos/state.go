@@ -12,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/quorum"
 )
@@ -68,6 +69,7 @@ type state struct {
 }
 
 func newState(cfg Config, first *configuration, outer outerLayer) *state {
+	cfg.revalidated = replica.MayHaveChanged(cfg.StateMachine)
 	// A Core must not reach the objects of its host, nor a map that the caller may change.
 	cfg.StateMachine = nil
 	cfg.Transport = nil
@@ -134,7 +136,7 @@ func (r *role) hasProposed(slot uint64) bool { return r.lead != nil && slot < r.
 func (r *role) notLeader() error { return &coterie.NotLeaderError{Leader: r.leader} }
 
 // electionTimer says when this node begins a ballot, and for how long it owes its leader to take part in no other ballot.
-// After a message of the leader, the timer fires no sooner than Config.ElectionTimeout.
+// After a message of the leader, the timer fires no sooner than Config.ElectionTimeout, unless dropPromise is called.
 type electionTimer struct {
 	least     time.Duration // Config.ElectionTimeout
 	previous  time.Duration // Config.ElectionTimeout of the previous incarnation

@@ -200,7 +200,8 @@ func (l *logState) trimReplayed() {
 			start = i
 		}
 	}
-	if l.log.last() < l.base.slot {
+	// A former kv.Config.Validate may have judged the slots in the snapshot. A learner would judge them by the new one, and lose a write.
+	if l.log.last() < l.base.slot || l.cfg.revalidated {
 		start = l.base.slot
 	}
 	l.log.compact(start)

@@ -28,7 +28,7 @@ const (
 	kindChosen                       // chosen values, for a run of slots. Also the record
 	kindSnapshot                     // a chunk of a snapshot, for slots whose values are gone; without bytes it has the leader's address
 	kindRead                         // asks the leader for the slot of a linearizable read
-	kindReadReply                    // the response to it
+	kindReadReply                    // the response to it; also the step-down notice, see stepDownQuestion
 	kindState                        // record: the ballot promised, and the last chosen slot
 	kindBase                         // record: the state before the log; it needs no earlier record
 	kindDirectory                    // record: the identity of the directory and of the cluster
@@ -164,6 +164,9 @@ func describe(payload []byte) string {
 	case kindSnapshot, kindBase:
 		return fmt.Sprintf("%s through=%d snapshot=%q offset=%d", head, *m.snapshotField(), m.snap.Name, m.offset)
 	case kindReadReply:
+		if m.isStepDown() {
+			return fmt.Sprintf("StepDown ballot=%v turn=%d", m.ballot, m.epoch)
+		}
 		return fmt.Sprintf("%s index=%d", head, m.chosen)
 	case kindDirectory:
 		return fmt.Sprintf("%v group=%v start=%d unsure=%t", m.kind, m.directory.Group, m.directory.Starts, m.directory.unsure)

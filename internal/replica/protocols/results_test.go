@@ -182,8 +182,9 @@ func TestReplicaThatWasDownKeepsTheFormerDecisions(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		require.NoError(v, v.put("2"))
 		v.snapshot("a", "b")
+		require.NoError(v, v.put("y")) // its record marks the entries of the snapshot as committed
 		v.restart(2)
-		v.requireKeys("x", "2")
+		v.requireKeys("x", "2", "y")
 	})
 }
 

@@ -1,0 +1,82 @@
+package paxos
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
+)
+
+func stepDownOf(ballot Ballot, turn uint64) message {
+	return message{kind: kindReadReply, ballot: ballot, question: stepDownQuestion, epoch: turn}
+}
+
+// wouldElect reports whether the node would promise a higher ballot to c.
+func (n *lone) wouldElect() bool {
+	n.receive("c", message{kind: kindPrepare, poll: true, ballot: Ballot{9, "c"}, first: 1})
+	return n.sentTo("c", kindPromise)[0].willing
+}
+
+func TestStepDownEndsTheLeaseBeforeTheNotices(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.cfg.LeaseReads = true
+	n.boot()
+	ballot := n.wins("b")
+	n.echo("c")
+	require.True(t, n.reads())
+
+	require.True(t, n.stepDown(n.now))
+	require.False(t, n.reads())
+	for turn, id := range []coterie.NodeID{"c", "b"} {
+		notice := n.sentTo(id, kindReadReply)[0]
+		require.True(t, notice.isStepDown())
+		require.Equal(t, ballot, notice.ballot)
+		require.EqualValues(t, turn, notice.epoch)
+	}
+}
+
+func TestOnlyTheNoticeOfThePromisedBallotEndsAPromise(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.receive("b", heartbeatOf(leaderB, 0))
+	n.receive("b", stepDownOf(Ballot{2, "b"}, 0))
+	require.False(t, n.wouldElect(), "an earlier ballot")
+	n.receive("c", stepDownOf(leaderB, 0))
+	require.False(t, n.wouldElect(), "another sender")
+	n.receive("b", message{kind: kindReadReply, ballot: leaderB})
+	require.False(t, n.wouldElect(), "b has rejected a request for the horizon while it was a candidate")
+
+	n.receive("b", stepDownOf(leaderB, 1))
+	n.receive("b", heartbeatOf(leaderB, 0)) // it was overtaken
+	require.True(t, n.wouldElect())
+	require.Equal(t, electionTime/10, n.sleep())
+
+	n.after(electionTime / 10)
+	n.receive("b", stepDownOf(leaderB, 1))
+	require.NotNil(t, n.state.candidacy, "a repeated notice ends no campaign")
+}
+
+func TestFollowerWaitsOutALeaseUnlessTheHandshakeRulesItOut(t *testing.T) {
+	follow := func(settings ...greeting.Setting) *lone {
+		n := newLone(t, "a", "b", "c")
+		n.settings = settings
+		clear(n.friends)
+		n.boot()
+		n.receive("b", heartbeatOf(leaderB, 0))
+		n.Disconnected(n.now, "c")
+		require.False(t, n.wouldElect(), "c is not the leader")
+		n.Disconnected(n.now, "b")
+		return n
+	}
+	n := follow() // LeaseReads, or release 5
+	require.False(t, n.wouldElect())
+	require.GreaterOrEqual(t, n.sleep(), electionTime)
+
+	n = follow(greeting.Least(leaseless, 1))
+	require.True(t, n.wouldElect())
+	require.Equal(t, electionTime/10, n.sleep())
+	n.receive("b", heartbeatOf(leaderB, 0))
+	require.False(t, n.wouldElect(), "the alarm was false")
+	require.GreaterOrEqual(t, n.sleep(), electionTime)
+}
