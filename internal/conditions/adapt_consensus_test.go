@@ -66,15 +66,11 @@ var sealedAdapter = adapter{
 }
 
 func raftConfig(p *process, sm coterie.StateMachine) raft.Config {
-	cfg := raft.Config{
+	return raft.Config{
 		ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
 		Seed: p.seed, Driver: driver(p), TrailingBytes: tuned(p, small, "TrailingBytes", smallLog),
 		Join: p.joining || tuned(p, restored, "Join", true), ElectionTimeout: p.electionTimeout, LeaseReads: p.leaseReads,
 	}
-	if p.mux == nil {
-		cfg.Driver.Forward = tuned(p, usual, "Driver.Forward", p.link(1))
-	}
-	return cfg
 }
 
 var paxosAdapter = adapter{

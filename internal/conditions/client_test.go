@@ -54,7 +54,7 @@ func (g *group) atLeader(n id, f func(*node) error) error {
 		return f(p.node)
 	}
 	err := at(n)
-	if other, ok := errors.AsType[*coterie.NotLeaderError](err); ok && other.Leader != "" {
+	if other, ok := errors.AsType[*coterie.NotLeaderError](err); ok && other.Leader != "" && !g.noRedirects {
 		return at(other.Leader)
 	}
 	return err

@@ -98,6 +98,7 @@ type group struct {
 	name        string
 	ids         []id
 	sync        time.Duration    // of the disks of the next starts
+	noRedirects bool             // a client stays at its node, also if the error names the leader
 	shared      bool             // the next starts use a channel of a transport.Mux
 	directories map[id]directory // of the stopped nodes
 	rejected    map[id]error     // nodes whose last start failed

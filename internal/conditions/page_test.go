@@ -36,7 +36,7 @@ var tunings = []struct {
 	tuning
 	title, text string
 }{
-	{usual, "Always set", "Without these, followers forward no calls of sessions, and trees are compared only on demand."},
+	{usual, "Always set", "Without this, trees are compared only on demand."},
 	{far, "Slow links", "`Open` makes a dozen calls in a row, which can take longer than its default of 10 s."},
 	{
 		named, "A named group",

@@ -2,6 +2,7 @@ package conditions
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -15,10 +16,12 @@ const shortMessage = 64 << 10
 var transportRow = row{
 	16, "Your own Transport", 0,
 	"The transport has only the four methods, takes 64 KiB a payload, reorders, and queues 32 messages for a peer. It may lie below a Mux.",
-	"The group survives a crash and a burst, and a late node catches up. A write that cannot travel fails alone.",
-	func(*adapter) (all []scenario) {
+	"The group survives a crash and a burst, and a late node catches up. A write that cannot travel fails alone. " +
+		"Each node takes writes; on Raft and Paxos, the client follows no redirect.",
+	func(a *adapter) (all []scenario) {
 		for _, s := range []scenario{
 			{"crash", peers, func(g *group) { g.survives(g.begin()[0], maxWait) }},
+			{"each node", peers, func(g *group) { g.writeAtEachNode(slices.Contains(forwarding, a)) }},
 			{"burst", peers, (*group).burst},
 			{"late node", peers | state, func(g *group) { g.lateNode(12, 12<<10) }},
 			{"large write", peers | values, func(g *group) {
@@ -39,6 +42,19 @@ func onPlainTransport(s scenario, mux bool) scenario {
 		g.shared = mux
 		s.run(g)
 	}}
+}
+
+// forwarding lists the adapters whose followers pass writes on to the leader. None of them sets Driver.Forward.
+var forwarding = []*adapter{&raftAdapter, &paxosAdapter, &kvAdapter, &mqAdapter, &sealedAdapter}
+
+func (g *group) writeAtEachNode(forwards bool) {
+	ids := g.begin()
+	g.noRedirects = forwards
+	for _, n := range ids {
+		if err := retry(maxWait, func() error { return g.put(n, "at-"+string(n), tiny) }); err != nil {
+			fail("a write at %s: %v", n, err)
+		}
+	}
 }
 
 // burst begins more writes at once than a queue and a payload hold. They may fail.

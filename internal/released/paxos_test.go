@@ -1,8 +1,10 @@
 package released
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -40,15 +42,15 @@ func TestPaxosJoin(t *testing.T) {
 	}
 }
 
-// paxosCluster is a cluster of the Paxos program.
-type paxosCluster struct {
+// counterCluster is a cluster of a program that counts its writes.
+type counterCluster struct {
 	*cluster
 	count int // the result of the last acknowledged write
 }
 
 // growPaxos adds b to the cluster of a. The second write needs the vote of b.
-func growPaxos(t *testing.T, first, added string) *paxosCluster {
-	c := &paxosCluster{cluster: newCluster(t)}
+func growPaxos(t *testing.T, first, added string) *counterCluster {
+	c := &counterCluster{cluster: newCluster(t)}
 	c.start("a", first)
 	c.start("b", added)
 	c.write()
@@ -58,7 +60,7 @@ func growPaxos(t *testing.T, first, added string) *paxosCluster {
 }
 
 // wipePaxosMember wipes b, whose new disk is renewed by a leader of the release. Then b goes back to that release.
-func wipePaxosMember(c *paxosCluster, older, newer string) {
+func wipePaxosMember(c *counterCluster, older, newer string) {
 	c.start("c", older)
 	c.atLeader("members a b c")
 	c.write()
@@ -80,19 +82,25 @@ func wipePaxosMember(c *paxosCluster, older, newer string) {
 	c.write()
 }
 
-// write fails the test if an acknowledged write is missing.
-func (c *paxosCluster) write() {
-	count, err := strconv.Atoi(c.atLeader("write"))
+func (c *counterCluster) write() { c.acknowledge(c.atLeader("write")) }
+
+// acknowledge takes the result of a write. It fails the test if an earlier write is missing.
+func (c *counterCluster) acknowledge(result string) {
+	count, err := strconv.Atoi(result)
 	require.NoError(c.t, err)
 	require.Greater(c.t, count, c.count)
 	c.count = count
 }
 
 // atLeader repeats a command until a node performs it.
-func (c *paxosCluster) atLeader(command string) string {
+func (c *counterCluster) atLeader(command string) string {
+	return c.atOneOf(command, slices.Collect(maps.Keys(c.running))...)
+}
+
+func (c *counterCluster) atOneOf(command string, ids ...coterie.NodeID) string {
 	retry := time.Tick(10 * time.Millisecond)
 	for begun := time.Now(); ; <-retry {
-		for id := range c.running {
+		for _, id := range ids {
 			response := c.ask(id, command)
 			if !strings.HasPrefix(response, "error") {
 				return response
@@ -102,7 +110,7 @@ func (c *paxosCluster) atLeader(command string) string {
 	}
 }
 
-func (c *paxosCluster) awaitMetric(id coterie.NodeID, text string) {
+func (c *counterCluster) awaitMetric(id coterie.NodeID, text string) {
 	retry := time.Tick(10 * time.Millisecond)
 	for begun := time.Now(); !strings.Contains(c.ask(id, "metrics"), text); <-retry {
 		require.Less(c.t, time.Since(begun), time.Minute, "node %s does not report %s", id, text)

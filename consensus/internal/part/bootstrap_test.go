@@ -94,5 +94,119 @@ func TestNewVotersBootstrapOnceTheOtherClusterHasStopped(t *testing.T) {
 		c.stop("a")
 		_, count := c.write()
 		require.EqualValues(c, 1, count)
+		require.Contains(c, c.warnings.String(), "a peer had another cluster")
+	})
+}
+
+func TestWaitForAllVotersOutlastsARestartOfTheOtherCluster(t *testing.T) {
+	onEach(t, both, "a", func(c *cluster) {
+		c.waitForAll = true
+		added := []id{"b", "c"}
+		c.extendVoters(added)
+		time.Sleep(10 * time.Second)
+		c.stop("a")
+		c.requireNoBootstrap(added)
+		require.Contains(c, c.report("b").problem, "a already has a cluster")
+
+		c.InitialMembers = []id{"a", "b", "c"}
+		c.start("a")
+		c.requireNoBootstrap(added)
+		c.requireCount("a", 1)
+
+		c.wipe("a")
+		c.requireCount("b", 0)
+	})
+}
+
+func TestWaitForAllVotersAffectsOnlyTheBootstrap(t *testing.T) {
+	onEach(t, both, "abc", func(c *cluster) {
+		c.waitForAll = true
+		c.addressed = true
+		c.withDirs = true
+		c.start("a", "b")
+		c.requireNoBootstrap([]id{"a", "b"})
+		require.Contains(c, c.report("a").problem, "waits for [c]")
+		require.Contains(c, c.warnings.String(), "waits for [c]")
+
+		c.wipe("a") // an operator tries things
+		c.stop("b")
+		c.start("b", "c")
+		require.Less(c, c.pause(c.InitialMembers, func() {}), 5*time.Second)
+		time.Sleep(5 * time.Second)
+
+		c.wipe("a")
+		c.requireCount("a", 1)
+		c.await("the vote of a", func() bool { return !c.report("a").lost })
+		c.loseLogs("b")
+		c.requireCount("b", 1)
+		c.await("the vote of b", func() bool { return !c.report("b").lost })
+
+		c.stop("a", "b", "c")
+		c.start("a", "b")
+		_, count := c.write()
+		require.EqualValues(c, 2, count)
+	})
+}
+
+// loseLogs restarts nodes without their journals, and returns a function that restarts them with these journals.
+func (c *cluster) loseLogs(ids ...id) (putBack func()) {
+	others := map[id]*disk{}
+	for _, n := range ids {
+		others[n] = new(disk)
+	}
+	swap := func() {
+		c.stop(ids...)
+		for n, other := range others {
+			c.disks[n].spare, others[n] = other, c.disks[n].spare
+		}
+		c.start(ids...)
+	}
+	swap()
+	return swap
+}
+
+func TestVotersWithoutTheirLogsDoNotBootstrap(t *testing.T) {
+	for _, optionFromTheStart := range []bool{true, false} {
+		onEach(t, both, "abc", func(c *cluster) {
+			c.waitForAll = optionFromTheStart
+			c.addressed = !optionFromTheStart // then only the file of the addresses proves the use
+			c.withDirs = true
+			c.begin()
+			c.waitForAll = true
+			putBack := c.loseLogs("a", "b", "c")
+			for range 2 {
+				c.requireNoBootstrap(c.InitialMembers)
+				require.Contains(c, c.report("a").problem, "put back the log")
+				c.stop("a", "b", "c")
+				c.start("a", "b", "c")
+			}
+			putBack()
+			c.requireCount("a", 1)
+		})
+	}
+}
+
+func TestOneVoterWithoutItsLogHoldsBackTheEmptyVoters(t *testing.T) {
+	onEach(t, both, "abc", func(c *cluster) {
+		c.waitForAll = true
+		c.begin()
+		c.loseLogs("a", "b", "c")
+		c.wipe("b", "c")
+		c.requireNoBootstrap(c.InitialMembers)
+		require.Contains(c, c.report("b").problem, "waits for [a]")
+		c.wipe("a")
+		c.requireCount("a", 0)
+	})
+}
+
+func TestVotersWithoutTheirLogsWarnByDefault(t *testing.T) {
+	onEach(t, both, "abc", func(c *cluster) {
+		c.addressed = true
+		c.withDirs = true
+		c.begin()
+		require.Empty(c, c.warnings.String())
+		c.loseLogs("a", "b", "c")
+		c.requireCount("a", 0)
+		require.Contains(c, c.warnings.String(), "the directory was used before")
 	})
 }

@@ -33,7 +33,7 @@ import (
 type id = coterie.NodeID
 
 type node interface {
-	coterie.Replica
+	consensus.Replica
 	serviceCalls
 	Snapshot(context.Context) error
 	UnsafeRecover(context.Context, ...id) error
@@ -42,6 +42,8 @@ type node interface {
 type disk struct {
 	journal   host.MemoryJournal
 	snapshots host.MemorySnapshots
+	dir       string // for the other files; empty unless cluster.withDirs is set
+	spare     *disk  // if set, its journal is in use
 }
 
 type cluster struct {
@@ -61,8 +63,15 @@ type cluster struct {
 	join          bool
 	quiesce       time.Duration
 	addressed     bool // a node reaches only the nodes whose addresses it has
+	withDirs      bool
+	waitForAll    bool
+	leases        bool
+	loss          float64 // the share of lost payloads; it needs jitter
+	check         func(id, []byte) error
+	wrap          func(coterie.Transport) coterie.Transport
 
 	messages, bytes, restores, restoredAt atomic.Int64
+	syncTime                              atomic.Int64  // see slowJournal
 	lastEntry                             atomic.Uint64 // the Entry.Index of the last Apply
 
 	mu     sync.Mutex
@@ -90,7 +99,7 @@ const both = "raft paxos"
 
 func (c *cluster) start(ids ...id) {
 	log := slog.New(slog.NewTextHandler(&c.warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	driver := consensus.Config{SnapshotBytes: int64(c.memory)}
+	driver := consensus.Config{SnapshotBytes: int64(c.memory), Check: c.check}
 	for _, n := range ids {
 		d, app := c.plug(n)
 		voters := c.Voters()
@@ -100,16 +109,26 @@ func (c *cluster) start(ids ...id) {
 				voters[voter] = addressOf(voter)
 			}
 		}
+		link := c.links[n]
+		if c.wrap != nil {
+			link = c.wrap(link)
+		}
+		if c.withDirs && d.dir == "" {
+			d.dir = c.TempDir()
+		}
+		journal := slowJournal{&cmp.Or(d.spare, d).journal, c}
 		var err error
 		if c.Protocol == "raft" {
 			c.nodes[n], err = raft.Start(raft.Config{
-				ID: n, Voters: voters, Join: c.join, StateMachine: app, Transport: c.links[n], Journal: &d.journal, Snapshots: &d.snapshots,
+				ID: n, Voters: voters, Join: c.join, StateMachine: app, Transport: link, Journal: journal, Snapshots: &d.snapshots,
+				Dir: d.dir, WaitForAllVoters: c.waitForAll, LeaseReads: c.leases,
 				Seed: c.seed, Log: log, Driver: driver, TrailingBytes: c.memory / 4, MaxPendingBytes: c.memory, MaxUnapplied: c.memory / 4,
 				MaxMessageBytes: c.memory / 128, MaxLogBytes: c.memory, QuiesceAfter: c.quiesce,
 			})
 		} else {
 			c.nodes[n], err = paxos.Start(paxos.Config{
-				ID: n, Voters: voters, Join: c.join, StateMachine: app, Transport: c.links[n], Journal: &d.journal, Snapshots: &d.snapshots,
+				ID: n, Voters: voters, Join: c.join, StateMachine: app, Transport: link, Journal: journal, Snapshots: &d.snapshots,
+				Dir: d.dir, WaitForAllVoters: c.waitForAll, LeaseReads: c.leases,
 				Seed: c.seed, Log: log, Driver: driver, TrailingBytes: c.memory / 4, MaxPendingBytes: c.memory, MaxUnapplied: c.memory / 4,
 				MaxMessageBytes: c.memory / 128, Alpha: c.memory >> 12, Quorums: c.quorums,
 			})
@@ -224,6 +243,9 @@ func (l link) Send(to id, payload []byte) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.loss > 0 && c.random.Float64() < c.loss {
+		return nil
+	}
 	time.AfterFunc(c.delay+time.Millisecond+order+time.Duration(c.random.Int64N(int64(c.jitter))), func() { _ = l.Transport.Send(to, payload) })
 	return nil
 }

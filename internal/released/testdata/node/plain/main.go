@@ -1,0 +1,105 @@
+// Command plain is one node with a counter, on a transport without a Mux. Its arguments and its dialogue are those of the command node.
+//
+// The name of its binary selects the protocol: raft or paxos. The program must compile with release 5.
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/paxos"
+	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/transport/tcp"
+)
+
+const electionTimeout = 300 * time.Millisecond
+
+type counter struct{ commands int }
+
+func (c *counter) Apply(coterie.Entry) []byte {
+	c.commands++
+	return fmt.Append(nil, c.commands)
+}
+
+func (c *counter) Query([]byte) ([]byte, error) { return fmt.Append(nil, c.commands), nil }
+
+func (c *counter) Snapshot() (func(io.Writer) error, error) { return nil, errors.ErrUnsupported }
+
+func (c *counter) Restore(io.Reader) error { return errors.ErrUnsupported }
+
+func main() {
+	if err := run(coterie.NodeID(os.Args[1]), os.Args[2], os.Args[4]); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+func run(id coterie.NodeID, dir, peers string) error {
+	voters := map[coterie.NodeID]string{}
+	for peer := range strings.SplitSeq(peers, ",") {
+		name, address, _ := strings.Cut(peer, "=")
+		voters[coterie.NodeID(name)] = address
+	}
+	link, err := tcp.Start(tcp.Config{ID: id, Listen: voters[id], Peers: voters, MaxPayload: 64 << 10})
+	if err != nil {
+		return err
+	}
+	node, err := start(struct{ coterie.Transport }{link}, dir, voters) // only the four methods
+	if err != nil {
+		return err
+	}
+	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
+		result, err := answer(node, input.Text())
+		if err != nil {
+			fmt.Printf("error %q\n", err)
+			continue
+		}
+		fmt.Printf("%s\n", result)
+	}
+	return errors.Join(node.Close(), link.Close())
+}
+
+func start(link coterie.Transport, dir string, voters map[coterie.NodeID]string) (consensus.Replica, error) {
+	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
+	if filepath.Base(os.Args[0]) == "raft" {
+		return raft.Start(raft.Config{
+			ID: link.LocalID(), Voters: voters, Transport: link, Dir: dir, StateMachine: new(counter), ElectionTimeout: electionTimeout, Log: log,
+		})
+	}
+	return paxos.Start(paxos.Config{
+		ID: link.LocalID(), Voters: voters, Transport: link, Dir: dir, StateMachine: new(counter), ElectionTimeout: electionTimeout, Log: log,
+	})
+}
+
+func answer(node consensus.Replica, command string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	switch command {
+	case "write":
+		return node.Propose(ctx, []byte("x"))
+	case "read":
+		return node.Read(ctx, nil)
+	case "propose":
+		return consensus.NewProposer(node).Propose(ctx, make([]byte, 100<<10))
+	case "session": // one attempt, which a follower forwards if it can
+		_, err := node.OpenSession(ctx)
+		return fmt.Append(nil, "leader ", node.Status().Leader), err
+	case "metrics":
+		if n, ok := node.(*raft.Node); ok {
+			return fmt.Appendf(nil, "votes:%t", !n.Metrics().DiskLost), nil
+		}
+		m, err := node.(*paxos.Node).Metrics(ctx)
+		return fmt.Appendf(nil, "votes:%t", !m.Unsure), err
+	}
+	return nil, errors.New("unknown command")
+}
