@@ -21,7 +21,6 @@ import (
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/paxos"
 	"github.com/coterie-go/coterie/consensus/raft"
-	"github.com/coterie-go/coterie/transport"
 )
 
 func main() {
@@ -52,9 +51,8 @@ func run(protocol string) (err error) {
 	}
 	var last consensus.Replica
 	for _, link := range links {
-		mux := transport.NewMux(link) // on a channel of a Mux, followers pass calls on to the leader
-		defer func() { err = errors.Join(err, mux.Close()) }()
-		node, failure := start(protocol, mux.Channel(0), voters, filepath.Join(dir, string(link.id)))
+		defer func() { err = errors.Join(err, link.Close()) }()
+		node, failure := start(protocol, link, voters, filepath.Join(dir, string(link.id)))
 		if failure != nil {
 			return failure
 		}

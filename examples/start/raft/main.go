@@ -49,6 +49,7 @@ func run(ctx context.Context) error {
 	for id := range voters {
 		nodes[id], err = raft.Start(raft.Config{
 			ID: id, Voters: voters, Transport: network.Join(id), Dir: filepath.Join(dir, string(id)), StateMachine: new(counter),
+			WaitForAllVoters: true, // only the first start needs all voters; that prevents a second cluster
 		})
 		if err != nil {
 			return err
@@ -56,15 +57,11 @@ func run(ctx context.Context) error {
 		defer func() { _ = nodes[id].Close() }()
 	}
 
-	leader, err := nodes["a"].WaitLeader(ctx)
-	if err != nil {
-		return err
-	}
-	proposer := consensus.NewProposer(nodes[leader]) // it retries, and applies each command once
+	proposer := consensus.NewProposer(nodes["a"]) // on any node, it waits for a leader, retries, and applies each command once
 	if _, err := proposer.Propose(ctx, []byte("add")); err != nil {
 		return err
 	}
-	count, err := nodes[leader].Read(ctx, nil) // it sees every command that has returned
+	count, err := proposer.Read(ctx, nil) // it sees every command that has returned
 	if err != nil {
 		return err
 	}
