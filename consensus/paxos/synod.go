@@ -181,6 +181,8 @@ func (s *Synod) Propose(now time.Time, value []byte) error {
 
 // Read asks whether a value is chosen, linearizably: the result is Chosen or Unchosen. A value that some acceptor has
 // accepted is brought to a quorum before it is reported. Otherwise one Read could see it and a later one not (CASSANDRA-12126).
+//
+// Unchosen comes only from a ballot that began after the newest Read. So wait for each result before you poll again.
 func (s *Synod) Read(now time.Time) {
 	s.late = s.busy
 	s.reads = true
@@ -200,7 +202,7 @@ func (s *Synod) begin(now time.Time) {
 	s.busy = true
 	s.late = false
 	s.due = now.Add(s.retry.timeout(s.cfg.Timeout))
-	s.proposer.After(Ballot{Round: s.proposer.Ballot().Round + s.retry.skippedRounds()})
+	s.proposer.After(Ballot{Round: s.proposer.Ballot().Round + s.retry.skippedRounds(s.want != nil)})
 	b := s.proposer.Begin(s.want)
 	// The ballot must never be used again, also if none of the acceptors is this node.
 	s.save(synodMessage{kind: synodBegun, ballot: b})

@@ -41,10 +41,14 @@ func (r *retries) fail(quorums quorum.ReadWrite) {
 //
 // Suppose that c polls with Read, and so uses up a round each time. The ballot in a rejection is outdated by the end of the pause.
 // A node that only took the next round would be rejected forever.
-func (r *retries) skippedRounds() uint64 {
+func (r *retries) skippedRounds(proposes bool) uint64 {
 	if !r.rejected {
 		return 0
 	}
-	const bitsPerFailure, maxBits = 4, 32 // the rounds end at maxNumber
-	return 1 << min(bitsPerFailure*r.failures, maxBits)
+	const bitsPerFailure, maxBits = 4, 16 // the rounds end at maxNumber
+	bits := min(bitsPerFailure*r.failures, maxBits)
+	if proposes {
+		bits += maxBits // a proposal goes before all readers, because its choice ends their reads too
+	}
+	return 1 << bits
 }
