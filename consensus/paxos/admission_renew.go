@@ -147,6 +147,8 @@ func (a *admission) ballotSurvivesRenewal(origin Ballot) bool {
 func (a *admission) handleDiskRestored(from coterie.NodeID, m *message) {
 	a.state.seeRound(m.ballot)
 	if a.abstains() && a.group() != 0 && a.restoresDisk(from, m) {
+		// Only a settled record holds the proof, which must outlast a restart. No member runs release 2, see allKnowRenewals.
+		a.peers.AssumeSettled()
 		a.disk.proveDisk(m.chosen)
 	}
 }

@@ -57,3 +57,15 @@ func TestLostDiskCountsOnlyAfterItHasCaughtUp(t *testing.T) {
 	n.receive("b", whole)
 	require.False(t, n.Metrics().Unsure)
 }
+
+// A member that has missed the renewal accepts the disk only by its proof.
+func TestProofOfARenewedDiskOutlastsARestart(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.receive("b", heartbeatOf(leaderB, 0))
+	n.receive("b", chosenOf(leaderB, 1, "x"))
+	require.False(t, n.admission.peers.Settled())
+	n.admission.directory.unsure = true
+	n.receive("b", message{kind: kindDiskRestored, ballot: leaderB, chosen: 1, incarnation: n.admission.directory.Incarnation()})
+	n.crash()
+	require.EqualValues(t, 1, n.admission.peers.Proved())
+}
