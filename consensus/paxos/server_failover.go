@@ -52,7 +52,7 @@ func (s *server) handleStepDown(from coterie.NodeID, m *message) {
 	s.steppedDown = m.ballot
 	s.becomeFollower("")
 	s.state.timer.dropPromise()
-	s.state.timer.hasten(s.state.now, int(min(m.epoch, turnsPerTimeout)))
+	s.campaignInTurn(int(min(m.epoch, turnsPerTimeout)))
 }
 
 // disconnected takes the end of a peer's connection. Turn 0 stays free, so that the other followers see their connections close too.
@@ -65,7 +65,15 @@ func (s *server) disconnected(id coterie.NodeID) {
 		s.state.timer.dropPromise()
 	}
 	followers := slices.DeleteFunc(s.state.memberIDs(), func(member coterie.NodeID) bool { return member == id })
-	s.state.timer.hasten(s.state.now, 1+slices.Index(followers, s.state.cfg.ID))
+	s.campaignInTurn(1 + slices.Index(followers, s.state.cfg.ID))
+}
+
+// campaignInTurn lets a node that is catching up go after all others. As the leader, it could commit nothing until it has caught up.
+func (s *server) campaignInTurn(turn int) {
+	if s.fetcher.lacksSlots() {
+		turn += len(s.state.memberIDs())
+	}
+	s.state.timer.hasten(s.state.now, turn)
 }
 
 // dropPromise is for a node that knows that no lease rests on its promise.

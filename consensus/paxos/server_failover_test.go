@@ -80,3 +80,13 @@ func TestFollowerWaitsOutALeaseUnlessTheHandshakeRulesItOut(t *testing.T) {
 	require.False(t, n.wouldElect(), "the alarm was false")
 	require.GreaterOrEqual(t, n.sleep(), electionTime)
 }
+
+func TestFollowerThatCatchesUpCampaignsLast(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.receive("b", heartbeatOf(leaderB, 100))
+	n.receive("b", stepDownOf(leaderB, 0))
+	n.after(2 * electionTime / 10)
+	require.Zero(t, n.Metrics().Polls)
+	n.after(electionTime / 10)
+	require.EqualValues(t, 1, n.Metrics().Polls)
+}
