@@ -234,7 +234,7 @@ func (p *Proposer) Propose(ctx context.Context, command []byte) ([]byte, error) 
 
 // Read runs a linearizable query. Like Propose, it waits for a leader and retries until ctx is done. The error then wraps the last
 // attempt's error and ctx.Err(). An error of the state machine's Query is returned at once, unless it wraps an error that Propose
-// would retry. Read opens no session, and writes nothing to the log.
+// would retry. Read opens no session, and writes nothing to the log. It never succeeds on a Raft witness, which has no state.
 func (p *Proposer) Read(ctx context.Context, query []byte) (result []byte, err error) {
 	err = retry(ctx, func() (err error) {
 		result, err = p.replica.Read(ctx, query)

@@ -201,6 +201,9 @@ func (a *admission) problem(attempts uint64) string {
 		Lost:      func(id coterie.NodeID) bool { return id == a.state.cfg.ID && a.ident.directory.lost != 0 },
 		Campaigns: attempts > 1, Timeout: a.state.cfg.ElectionTimeout,
 	})
+	if a.bootstrap.needsAll() && !a.bootstrap.listed() {
+		return "Config.WaitForAllVoters needs all voters for the bootstrap; " + missing
+	}
 	return missing + a.veto.explain(a.state.now, a.state.cfg.ElectionTimeout)
 }
 

@@ -339,11 +339,12 @@ func TestOnlyANewNodeTakesTheIdentityFromCommittedData(t *testing.T) {
 
 // The handshake of c is no reason to bootstrap later: c may have got its disk back since.
 func TestWaitForAllVotersNeedsACurrentResponseOfEachVoter(t *testing.T) {
-	g := newGroup(t, 3, func(c *Config) { c.WaitForAllVoters = true })
+	g := newGroup(t, 3, func(c *Config) { c.WaitForAllVoters, c.driven = true, true })
 	g.sendHandshake()
 	g.cut["c"] = true
 	g.advance(20 * testTimeout)
 	require.Zero(t, g.nodes["a"].state.term)
+	require.Regexp(t, `WaitForAllVoters.*\[c\] do not answer`, g.nodes["a"].Metrics().Problem)
 	clear(g.cut)
 	g.advance(5 * testTimeout)
 	require.NotEmpty(t, g.nodes["a"].state.leader)

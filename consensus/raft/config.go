@@ -27,11 +27,14 @@ type Config struct {
 	// address first, and falls back to this map. If the Transport has only SetPeer, a restarted node uses the transport's own
 	// address for a peer, or this map if it has none. Update both before the next restart.
 	Voters map[coterie.NodeID]string
-	// Witnesses maps the initial witnesses to their addresses. A witness votes, but stores no data.
+	// Witnesses maps the initial witnesses to their addresses. A witness votes, but stores no data, and serves no reads.
 	//
-	// A witness elects no voter whose log is shorter than its own. So it gets an entry only after the voters that keep up, and a
-	// voter that falls silent delays writes once, by at most one ElectionTimeout. If the leader fails while the other voter is down or
-	// catching up, the cluster stops until that leader returns. Metrics.Problem then names the witness.
+	// A witness elects no voter whose log is shorter than its own, so it gets each entry after the voters that keep up. A voter that
+	// falls silent delays writes once, by at most one ElectionTimeout. A voter that is catching up delays no write, and stays behind
+	// while the load exceeds its link or disk.
+	//
+	// If the leader fails while the other voter is down or behind, the cluster stops until that leader returns. Metrics.Problem then
+	// names the witness.
 	Witnesses map[coterie.NodeID]string
 	// Join marks a node that joins a running cluster. The node starts without a configuration, and waits until the leader adds
 	// it with AddVoter, AddLearner or Reconfigure. Voters then lists the members to contact first.

@@ -103,7 +103,7 @@
 //
 //   - Editing [Config].Voters does not change the members of an existing cluster. Without WaitForAllVoters, empty nodes can then
 //     bootstrap a second cluster.
-//   - A witness cannot elect a voter that has fallen behind; see [Config].Witnesses.
+//   - A witness serves no reads, and cannot elect a voter that has fallen behind; see [Config].Witnesses.
 //   - If a cluster has grown from one node, give that node [Config].Join and the other Voters. [Start] explains why.
 //   - The log in memory takes at most the sum of the first three rows above.
 //   - A snapshot is due when the journal has grown by 16 times [Config].MaxLogBytes since the last snapshot. A restart reads

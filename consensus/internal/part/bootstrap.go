@@ -23,7 +23,8 @@ func AwaitsVoters(voters []coterie.NodeID) string {
 // LogLost is the problem of a node that must not bootstrap; see [replica.Builtin.BarsBootstrap].
 func LogLost(files []string) string {
 	return fmt.Sprintf("the log of this node is empty, but the files %q show earlier use, so it waits for a leader and does not bootstrap: "+
-		"mount or put back the log, or start the voters that have theirs; to begin again, empty the data directories of all voters", files)
+		"mount or put back the log; if too few voters have theirs, call UnsafeRecover on one of those; "+
+		"if all logs are lost for good, empty the data directories to begin again", files)
 }
 
 // SecondCluster is the event of a Node that bootstraps although a voter has reported another cluster.
