@@ -28,6 +28,11 @@ func (i *identity) pastRelease1(from coterie.NodeID, m *message) bool {
 	return m.group != 0 || (g.Disk != 0 && m.directs())
 }
 
+// staysBlank reports whether only its blank journal shows that this node may be wiped. It has given no promise, so none needs a record.
+//
+// Suppose that the wiped b hears a leader before any handshake, saves that ballot, and restarts. It would pass for release 1, and vote.
+func (i *identity) staysBlank() bool { return i.directory.unsure && i.directory.Starts == 0 }
+
 // joinRelease1 lets a joining node vote once it has slots from a cluster without any identity, as a restart would.
 // Such a cluster cannot recognise lost disks, and the node cannot save that it is unsure.
 func (i *identity) joinRelease1() {

@@ -237,3 +237,18 @@ func TestForeignNodeCondemnsNoFirstVoter(t *testing.T) {
 	n.crash()
 	require.False(t, n.Metrics().Unsure)
 }
+
+// The cluster has no identity yet, and the leader's handshake is late. With a saved promise, the node would pass for release 1.
+func TestWipedNodeThatHasOnlyHeardALeaderStaysUnsureAfterARestart(t *testing.T) {
+	n := newLone(t, "a", "b")
+	n.cfg.Join = true
+	n.journal = nil
+	n.silent = "b"
+	n.boot()
+	heartbeat := heartbeatOf(leaderB, 0)
+	require.NoError(t, n.Step(n.now, "b", heartbeat.encode(nil)))
+	n.ready()
+	require.Equal(t, leaderB, n.Metrics().Ballot)
+	n.crash()
+	require.True(t, n.Metrics().Unsure)
+}

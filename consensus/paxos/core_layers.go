@@ -24,6 +24,7 @@ type labels interface {
 // questions change nothing. No question asks whether a peer's vote counts, because Core.Step drops the votes that do not.
 type questions interface {
 	abstains() bool                                      // must this node neither promise nor accept?
+	staysBlank() bool                                    // must the record of the promised ballot wait?
 	frozen() bool                                        // must it stay out of the protocol altogether?
 	leaseTime() time.Duration                            // how long do the promises of all members last? 0 if that is unknown
 	rulesOutLease(leader coterie.NodeID) bool            // has this leader said that it never reads by lease?
