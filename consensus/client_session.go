@@ -34,9 +34,9 @@ type Replica interface {
 // Most programs should use a [Proposer]. A Session expires when it has been idle for Config.SessionTTL, by default an hour.
 // Each later Propose then fails with [ErrSessionExpired]. A Proposer opens new sessions by itself.
 //
-// A Session is bound to one Replica. A Node of raft or paxos forwards the commands to its leader. Your own Core needs
-// Config.Forward for that. Without forwarding, the Session waits until this node is the leader. The node then logs the remedy once,
-// and the error repeats it when the context is done.
+// A Session is bound to one Replica. A Node of raft or paxos forwards the commands to its leader, and repeats a lost one after 2 s.
+// Your own Core needs Config.Forward for that. Without forwarding, the Session waits until this node is the leader. The node then logs
+// the remedy once, and the error repeats it when the context is done.
 //
 // A removed node does not learn of new leaders, so its sessions fail after the next leader change. A process without a node
 // uses a [Client], which manages its own session.

@@ -29,7 +29,11 @@ func TestRecoveryFromLostMessages(t *testing.T) {
 			t.Parallel()
 			var times []time.Duration
 			require.Equal(t, checked, play(t, a, scenario{run: func(g *group) {
-				times = g.delayedWrites()
+				writers := g.begin()[:2]
+				if a == &paxosAdapter { // its followers forward like the followers of kv, which would hide the leader's own retries
+					writers = writers[:1]
+				}
+				times = g.delayedWrites(writers)
 				fail(checked)
 			}}, 0))
 			requireMedian(t, times, fixed)
@@ -38,12 +42,11 @@ func TestRecoveryFromLostMessages(t *testing.T) {
 }
 
 // delayedWrites loses 5% of the messages, and returns the times of the writes that take twice as long as any write without loss.
-// Both kinds of node write in turn.
-func (g *group) delayedWrites() (times []time.Duration) {
-	ids := g.begin()
+// The nodes write in turn.
+func (g *group) delayedWrites(ids []id) (times []time.Duration) {
 	write := func(i int) time.Duration {
 		began := time.Now()
-		err := g.atLeader(ids[i%2], func(at *node) error {
+		err := g.atLeader(ids[i%len(ids)], func(at *node) error {
 			return g.call(maxWait, func(ctx context.Context) error { return at.write(ctx, fmt.Sprint("lossy", i%100), []byte("value")) })
 		})
 		g.trial.print(fmt.Sprintf("write %d: %v", i, err))
