@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -65,7 +67,7 @@ func (g *group) delayedWrites(ids []id) (times []time.Duration) {
 func TestRecoveryFromAKilledLeader(t *testing.T) {
 	testsize.Long(t)
 	for a, fixed := range map[*adapter]time.Duration{
-		&kvAdapter: 147 * ms, &paxosAdapter: 1552 * ms, &pbftAdapter: 1607 * ms, &chainAdapter: 6538 * ms, &backupAdapter: 5552 * ms,
+		&kvAdapter: 147 * ms, &paxosAdapter: 154 * ms, &pbftAdapter: 1607 * ms, &chainAdapter: 6538 * ms, &backupAdapter: 5552 * ms,
 		&broadcastAdapter: 1650 * ms,
 	} {
 		t.Run(a.shortName(), func(t *testing.T) {
@@ -75,7 +77,10 @@ func TestRecoveryFromAKilledLeader(t *testing.T) {
 				play(t, a, scenario{run: func(g *group) {
 					g.starts = 100 * seed
 					ids := g.begin()
-					g.kill(ids[0])
+					var killing sync.WaitGroup
+					defer killing.Wait()
+					killing.Go(func() { g.kill(ids[0]) }) // the dead node's Close may wait for a successor
+					synctest.Wait()
 					began := time.Now()
 					g.progress(maxWait, "after", ids[1])
 					times = append(times, time.Since(began))
