@@ -233,13 +233,13 @@ func (l *lane) Close() error {
 // channel is one protocol's end of a Mux.
 type channel struct {
 	lane
-	eventTap
-	side    atomic.Pointer[lane] // nil until Side is called; written under mux.mu
-	watch   inlet.Of[PeerEvent]
-	located map[coterie.NodeID][]string // the addresses that LocatePeer gave; guarded by mux.book.mu
+	eventTap                      //nolint:unused // inlet.TapOf finds it
+	side     atomic.Pointer[lane] // nil until Side is called; written under mux.mu
+	watch    inlet.Of[PeerEvent]
+	located  map[coterie.NodeID][]string // the addresses that LocatePeer gave; guarded by mux.book.mu
 }
 
-type eventTap = inlet.Tap[PeerEvent]
+type eventTap = inlet.Tap[PeerEvent] //nolint:unused // inlet.TapOf finds it
 
 var (
 	_ PeerWatcher = (*channel)(nil)

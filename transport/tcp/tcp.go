@@ -21,7 +21,7 @@ import (
 // dials or writes to, and one for each connection in each direction. All have ended when Close returns. Every
 // method is safe for concurrent use.
 type Transport struct {
-	eventTap
+	eventTap //nolint:unused // inlet.TapOf finds it
 	cfg      Config
 	listener net.Listener
 	process  uint64 // a random number that this process generates at its start, not 0
@@ -144,7 +144,7 @@ func (t *Transport) Receive(handle func(from coterie.NodeID, payload []byte)) {
 	}
 }
 
-type eventTap = inlet.Tap[transport.PeerEvent]
+type eventTap = inlet.Tap[transport.PeerEvent] //nolint:unused // inlet.TapOf finds it
 
 func (t *Transport) report(peer coterie.NodeID, event transport.PeerEvent) {
 	t.watch.Deliver(peer, event)
