@@ -1,4 +1,5 @@
-// Package shared has a slice whose copies share their length as well as their elements.
+// Package shared controls the memory that the library's values share. The copies of its Slice share their length as well
+// as their elements.
 //
 // Two copies of a plain slice share only the elements. After an insertion through one copy, the other copy has lost its last
 // element. Types that users copy by assignment must not do that.
