@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/testkit/workload/clockload"
 )
 
@@ -21,5 +22,23 @@ func BenchmarkVectorCompare(b *testing.B) {
 func BenchmarkVectorMerge(b *testing.B) {
 	for _, n := range []int{16, 1024} {
 		b.Run(fmt.Sprintf("nodes=%d", n), func(b *testing.B) { clockload.MergeVectors(b, n) })
+	}
+}
+
+// One operation counts a local event.
+func BenchmarkLamportTick(b *testing.B) {
+	var l clock.Lamport
+	for b.Loop() {
+		l.Tick()
+	}
+}
+
+// One operation counts the receipt of a message from a clock that is ahead.
+func BenchmarkLamportWitness(b *testing.B) {
+	var l clock.Lamport
+	for b.Loop() {
+		if _, err := l.Witness(l.Now() + 1); err != nil {
+			b.Fatal(err)
+		}
 	}
 }

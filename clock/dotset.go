@@ -101,36 +101,42 @@ func (s DotSet) Len() (n uint64) {
 }
 
 // All yields the events by node, then number. A long history has many events; Runs yields only as many items as the
-// set's encoding has. The set must not change during the iteration.
+// set's encoding has. The loop may change the set: it does not get removed events, and may or may not get added events.
 func (s DotSet) All() iter.Seq[Dot] {
 	return func(yield func(Dot) bool) {
-		for first, last := range s.Runs() {
-			for seq := first.Seq; ; seq++ {
-				if !yield(Dot{first.Node, seq}) {
-					return
-				}
-				if seq == last {
-					break
-				}
-			}
-		}
+		s.walk(true, func(d Dot, _ uint64) bool { return yield(d) })
 	}
 }
 
 // Runs yields the events as runs without gaps, by node, then number. Each item is the first event of a run and the
-// number of the last. The set must not change during the iteration.
+// number of the last. The loop may change the set, as with All.
 func (s DotSet) Runs() iter.Seq2[Dot, uint64] {
-	return func(yield func(Dot, uint64) bool) {
-		for i := range s.nodes.Get() {
-			n := &s.nodes.Get()[i]
-			if n.upto > 0 && !yield(Dot{n.id, 1}, n.upto) {
+	return func(yield func(Dot, uint64) bool) { s.walk(false, yield) }
+}
+
+// walk yields whole runs, or each event as a run of its own. It holds no pointer into the set while yield runs.
+func (s DotSet) walk(singly bool, yield func(Dot, uint64) bool) {
+	for i := 0; i < len(s.nodes.Get()); {
+		id, end := s.nodes.Get()[i].id, s.nodes.Get()[i].last() // with a fixed end, a loop that calls Next ends too
+		found := true
+		for done := uint64(0); found && done < end; {
+			r, more := s.nodes.Get()[i].after(done)
+			if !more {
+				break
+			}
+			if singly {
+				r.to = r.from
+			}
+			if !yield(Dot{id, r.from}, r.to) {
 				return
 			}
-			for _, r := range n.runs {
-				if !yield(Dot{n.id, r.from}, r.to) {
-					return
-				}
+			done = r.to
+			if nodes := s.nodes.Get(); i >= len(nodes) || nodes[i].id != id { // the loop has moved the nodes
+				i, found = s.find(id)
 			}
+		}
+		if found {
+			i++
 		}
 	}
 }
@@ -241,6 +247,18 @@ func (d *dots) last() uint64 {
 		return d.runs[n-1].to
 	}
 	return d.upto
+}
+
+// after returns the first run of the events above seq.
+func (d *dots) after(seq uint64) (r run, found bool) {
+	if seq < d.upto {
+		return run{seq + 1, d.upto}, true
+	}
+	i := d.search(seq + 1)
+	if i == len(d.runs) {
+		return run{}, false
+	}
+	return run{max(seq+1, d.runs[i].from), d.runs[i].to}, true
 }
 
 // contains reports whether the node's event seq is there.

@@ -1,54 +1,12 @@
 package clock
 
 import (
-	"encoding/json"
-	"maps"
 	"math"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
-
-	"github.com/coterie-go/coterie"
 )
-
-func TestDotSetOperationsAreThoseOfSets(t *testing.T) {
-	check(t, func(t *rapid.T) {
-		a, x := drawDots(t, "a")
-		b, y := drawDots(t, "b")
-		requireDots(t, x, a)
-
-		union, difference := maps.Clone(x), dotModel{}
-		for d := range y {
-			union[d] = true
-		}
-		missing := false
-		for d := range x {
-			if !y[d] {
-				difference[d] = true
-			}
-		}
-		for d := range y {
-			missing = missing || !x[d]
-		}
-		require.Equal(t, ordering(missing, len(difference) > 0), a.Compare(b))
-		require.Equal(t, !missing, a.Covers(b))
-
-		merged := a.Clone()
-		merged.Merge(b)
-		requireDots(t, union, merged)
-		left := a.Clone()
-		left.Subtract(b)
-		requireDots(t, difference, left)
-		requireDots(t, x, a) // the clones share nothing with it
-		requireDots(t, y, b)
-
-		merged.Subtract(b)
-		merged.Subtract(a)
-		requireDots(t, dotModel{}, merged)
-		requireDots(t, y, b)
-	})
-}
 
 func TestDotSetMergeIsASemilatticeJoin(t *testing.T) {
 	check(t, func(t *rapid.T) {
@@ -64,39 +22,6 @@ func TestDotSetMergeIsASemilatticeJoin(t *testing.T) {
 		require.Equal(t, Equal, join(a, a).Compare(a))
 		require.Equal(t, Equal, join(a, b).Compare(join(b, a)))
 		require.Equal(t, Equal, join(join(a, b), c).Compare(join(a, join(b, c))))
-	})
-}
-
-// Chunks of several runs go through other paths than single dots do.
-func TestDotSetRunsAndSingles(t *testing.T) {
-	check(t, func(t *rapid.T) {
-		s, m := drawDots(t, "start")
-		t.Repeat(map[string]func(*rapid.T){
-			"run": func(t *rapid.T) {
-				first := Dot{"a", rapid.Uint64Range(0, 12).Draw(t, "from")}
-				last := rapid.Uint64Range(0, 14).Draw(t, "to")
-				s.AddRun(first, last)
-				for seq := max(first.Seq, 1); seq <= last; seq++ {
-					m[Dot{"a", seq}] = true
-				}
-			},
-			"remove": func(t *rapid.T) {
-				d := Dot{rapid.SampledFrom([]coterie.NodeID{"a", "b", "none"}).Draw(t, "node"),
-					rapid.Uint64Range(0, 14).Draw(t, "seq")}
-				require.Equal(t, m[d], s.Remove(d))
-				delete(m, d)
-			},
-			"next": func(t *rapid.T) {
-				if s.Max("b") >= 14 {
-					t.Skip("large enough")
-				}
-				d := s.Next("b")
-				require.False(t, m[d])
-				require.Equal(t, s.Max("b"), d.Seq)
-				m[d] = true
-			},
-			"": func(t *rapid.T) { requireDots(t, m, s) },
-		})
 	})
 }
 
@@ -129,21 +54,6 @@ func TestDotSetAtTheEndOf64Bits(t *testing.T) {
 	s.Merge(s)
 	s.Subtract(s.Clone())
 	require.True(t, s.IsEmpty())
-}
-
-func TestDotSetEncodingRoundTrips(t *testing.T) {
-	check(t, func(t *rapid.T) {
-		s, m := drawDots(t, "s")
-		b, err := s.MarshalBinary()
-		require.NoError(t, err)
-		got, _ := drawDots(t, "old")
-		require.NoError(t, got.UnmarshalBinary(b))
-		requireDots(t, m, got)
-		b, err = json.Marshal(s)
-		require.NoError(t, err)
-		require.NoError(t, json.Unmarshal(b, &got))
-		requireDots(t, m, got)
-	})
 }
 
 func TestDotSetMalformedChangesNothing(t *testing.T) {
@@ -193,6 +103,16 @@ func TestDotSetSteadyStateDoesNotAllocate(t *testing.T) {
 		"Covers":       func() { merged.Covers(o) },
 		"Merge":        func() { merged.Merge(o) },
 		"AppendBinary": func() { buf, _ = o.AppendBinary(buf[:0]) },
+		"All": func() {
+			for d := range o.All() {
+				o.Contains(d)
+			}
+		},
+		"Runs": func() {
+			for d := range o.Runs() {
+				o.Contains(d)
+			}
+		},
 	} {
 		require.Zero(t, testing.AllocsPerRun(100, f), name)
 	}

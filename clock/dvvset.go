@@ -28,7 +28,10 @@ import (
 // so a merge takes the greater of each.
 //
 // The zero value is a key that was never written. Call Clone to copy it. Concurrent reads are safe, but a write needs
-// exclusive access. The values of type T are copied by assignment.
+// exclusive access.
+//
+// If T is a slice of bytes, the set keeps its own copy of each value. Other types are copied by assignment, so do not change
+// their maps, slices or pointees afterwards. Do not change the values that the set returns.
 type DVVSet[T any] struct {
 	entries shared.Slice[siblings[T]] // by id, n never 0
 }
@@ -61,16 +64,21 @@ func (s DVVSet[T]) Len() (n int) {
 	return n
 }
 
-// All yields each value with the event of its write, by replica and number. The set must not change during the
-// iteration.
+// All yields each value with the event of its write, by replica and number. The loop may change the set: it does not get
+// removed values, and may or may not get added values.
 func (s DVVSet[T]) All() iter.Seq2[Dot, T] {
 	return func(yield func(Dot, T) bool) {
-		for i := range s.entries.Get() {
+		for i := 0; i < len(s.entries.Get()); i++ {
 			e := &s.entries.Get()[i]
-			for j, value := range e.values {
-				if !yield(Dot{e.id, e.removed() + uint64(j) + 1}, value) {
+			id, end := e.id, e.n // with a fixed end, a loop that writes ends too
+			for done := e.removed(); done < end; done = max(done+1, e.removed()) {
+				if !yield(Dot{id, done + 1}, e.values[done-e.removed()]) {
 					return
 				}
+				for s.entries.Get()[i].id != id { // the loop has inserted a replica; no replica is ever removed
+					i++
+				}
+				e = &s.entries.Get()[i]
 			}
 		}
 	}
@@ -95,7 +103,7 @@ func (s *DVVSet[T]) Write(id coterie.NodeID, context Vector, value T) Dot {
 	}
 	e := &s.entries.Get()[i]
 	e.n++
-	e.values = append(e.values, value)
+	e.values = append(e.values, shared.CloneBytes(value))
 	return Dot{id, e.n}
 }
 
@@ -265,7 +273,7 @@ func (s *DVVSet[T]) UnmarshalBinaryFunc(b []byte, decode func([]byte) (T, error)
 			if err != nil {
 				return fmt.Errorf("clock: sibling set: %w", err)
 			}
-			e.values = append(e.values, value)
+			e.values = append(e.values, shared.CloneBytes(value))
 		}
 		switch {
 		case r.Err() != nil:

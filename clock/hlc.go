@@ -83,7 +83,10 @@ func (c HLCConfig) validate() error {
 // most a nanosecond per event plus the greatest of these:
 //   - MaxOffset
 //   - the distance by which the wall clock has gone back
-//   - Window, after a restart
+//   - after a restart, Window plus the lead that the other two causes had given the clock
+//
+// Quick restarts do not add up, apart from 66 µs each. If the Floor is ahead of the wall clock, the first bounds are one
+// Window ahead of the wall clock, and not of the Floor.
 //
 // After a restart the clock may be ahead by more than its peers' MaxOffset. Then the peers reject its timestamps until
 // the wall clock has caught up. A server can wait until Ahead is small before it serves, or choose a Window below
@@ -99,11 +102,12 @@ type HLC struct {
 	last atomic.Uint64
 	_    [64]byte
 
-	// Timestamps never pass upper. From renew (<= upper) on, one caller moves both bounds. Without Persist both have
-	// the greatest possible value.
-	renew, upper atomic.Uint64
+	// Timestamps never pass upper. From renew on, one caller moves the bounds. Above reserve, the clock only counts.
+	// Invariant: renew <= reserve <= upper. Without Persist, renew and upper have the greatest possible value.
+	renew, reserve, upper atomic.Uint64
 
-	persisting sync.Mutex // held during Persist
+	persisting sync.Mutex // guards bounds, and is held during Persist
+	bounds     bounds
 	skew       skew
 
 	errMu sync.Mutex // guards err
@@ -124,7 +128,8 @@ func NewHLC(cfg HLCConfig) (*HLC, error) {
 	h.renew.Store(math.MaxUint64)
 	h.upper.Store(math.MaxUint64)
 	if cfg.Persist != nil {
-		if err := h.persist(max(cfg.Floor.Time, start)); err != nil {
+		h.bounds = newBounds(cfg.Window, cfg.Floor, start)
+		if err := h.persist(max(cfg.Floor.Time, start), start); err != nil {
 			return nil, fmt.Errorf("clock: NewHLC: %w: %w", ErrNotPersisted, err)
 		}
 	}
@@ -135,7 +140,8 @@ func NewHLC(cfg HLCConfig) (*HLC, error) {
 //
 // Now returns no error, because the clock can continue for a while when Persist fails. In that state:
 //   - The clock stops following the wall clock. It keeps counting through the last quarter of the Window below the last
-//     bound. With the default Window that is enough for 250 million timestamps.
+//     bound. With the default Window that is enough for 250 million timestamps. Just after a quick restart, it may be
+//     enough for only 16,000.
 //   - Err returns the error, and every call tries Persist again.
 //   - Update rejects timestamps in that quarter or beyond.
 //
@@ -147,7 +153,8 @@ func (h *HLC) Now() Timestamp {
 	// enough; unlike a compare-and-swap it never has to retry. If racing calls push the count over the bound, the
 	// timestamps beyond the bound are not issued.
 	if last := h.last.Load(); last >= wall && last+1 < h.renew.Load() {
-		if next := h.last.Add(1); next <= h.upper.Load() {
+		next := h.last.Add(1)
+		if next <= h.upper.Load() {
 			if last > wall|logicalMask {
 				h.skew.behind(last, wall)
 			}
@@ -158,7 +165,8 @@ func (h *HLC) Now() Timestamp {
 		last := h.last.Load()
 		next := max(last+1, wall)
 		if next >= h.renew.Load() {
-			if next = h.extend(last+1, next, true); next == 0 {
+			next = h.extend(last+1, wall, true)
+			if next == 0 {
 				return Timestamp{}
 			}
 		}
@@ -184,7 +192,8 @@ func (h *HLC) Update(remote Timestamp) (Timestamp, error) {
 		least := max(last, remote.Time) + 1
 		next := max(least, wall)
 		if next >= h.renew.Load() {
-			if next = h.extend(least, next, remote.Time <= last); next == 0 {
+			next = h.extend(least, wall, remote.Time <= last)
+			if next == 0 {
 				return Timestamp{}, fmt.Errorf("clock: update to %v: %w: %w", remote, ErrNotPersisted, h.Err())
 			}
 		}
@@ -224,14 +233,14 @@ func (h *HLC) wall() uint64 {
 	return uint64(max(h.cfg.Now().UnixNano(), 0)) &^ logicalMask
 }
 
-// extend is called when the next timestamp has reached renew. It returns the timestamp to issue. That is want, or the
-// least allowed timestamp if the bound cannot be moved, or 0 if no timestamp is left. The last quarter below the bound
+// extend is called when the next timestamp has reached renew. It returns the timestamp to issue. That is the greater of
+// least and wall, or least if the bound cannot be moved, or 0 if no timestamp is left. The last quarter below the bound
 // is reserved for counting in steps of 1. Otherwise a wall clock or a peer that ran up to the bound would leave no
 // timestamps.
-func (h *HLC) extend(least, want uint64, counting bool) uint64 {
-	reserve := uint64(h.cfg.Window) / 4
+func (h *HLC) extend(least, wall uint64, counting bool) uint64 {
+	want := max(least, wall)
 	// Below the reserve one caller persists and the others continue; beyond it they must wait for that caller.
-	if want <= h.upper.Load()-reserve {
+	if want <= h.reserve.Load() {
 		if !h.persisting.TryLock() {
 			return want
 		}
@@ -240,20 +249,20 @@ func (h *HLC) extend(least, want uint64, counting bool) uint64 {
 	}
 	defer h.persisting.Unlock()
 	if want >= h.renew.Load() {
-		_ = h.persist(want) // Err keeps the error; the code below handles its effect
+		_ = h.persist(want, wall) // Err keeps the error; the code below handles its effect
 	}
-	switch upper := h.upper.Load(); {
-	case want <= upper-reserve:
+	switch reserve := h.reserve.Load(); {
+	case want <= reserve:
 		return want
-	case least <= upper-reserve, counting && least <= upper:
+	case least <= reserve, counting && least <= h.upper.Load():
 		return least
 	}
 	return 0
 }
 
-// persist moves the upper bound to Window ahead of from. The caller holds persisting, except NewHLC.
-func (h *HLC) persist(from uint64) error {
-	upper := from + uint64(h.cfg.Window)
+// persist moves the upper bound ahead of the time now. The caller holds persisting, except NewHLC.
+func (h *HLC) persist(now, wall uint64) error {
+	upper := h.bounds.next(now, wall)
 	err := h.cfg.Persist(Timestamp{upper, h.cfg.Node})
 	h.errMu.Lock()
 	h.err = err
@@ -262,7 +271,9 @@ func (h *HLC) persist(from uint64) error {
 		h.skew.persistErrors.Add(1)
 		return err
 	}
+	h.bounds.persisted(upper)
 	h.upper.Store(upper)
-	h.renew.Store(upper - uint64(h.cfg.Window)/2)
+	h.reserve.Store(upper - (upper-now)/4)
+	h.renew.Store(upper - (upper-now)/2)
 	return nil
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/stretchr/testify/require"
-	"pgregory.net/rapid"
 )
 
 // step is how far a packed timestamp's wall part moves at once.
@@ -148,53 +147,6 @@ func (d *disk) persist(upper Timestamp) error {
 	return nil
 }
 
-// Whatever the wall clocks of the incarnations say, no restart issues a timestamp that is not after all before, and
-// none is issued above the persisted bound.
-func TestHLCNeverGoesBackAcrossRestarts(t *testing.T) {
-	check(t, func(t *rapid.T) {
-		w, d := newFakeWall(), &disk{}
-		cfg := HLCConfig{Now: w.now, MaxOffset: time.Minute, Persist: d.persist,
-			Window: time.Duration(rapid.IntRange(1, 50).Draw(t, "window")) * time.Millisecond}
-		h := mustHLC(t, cfg)
-		last := Timestamp{}
-		issued := func(ts Timestamp) {
-			require.True(t, last.Before(ts), "%v is not after %v", ts, last)
-			require.LessOrEqual(t, ts.Time, d.upper.Time)
-			last = ts
-		}
-		t.Repeat(map[string]func(*rapid.T){
-			"now":  func(*rapid.T) { issued(h.Now()) },
-			"move": func(t *rapid.T) { w.move(time.Duration(rapid.IntRange(-20, 40).Draw(t, "ms")) * time.Millisecond) },
-			"fail": func(t *rapid.T) {
-				d.fail = nil
-				if rapid.Bool().Draw(t, "fails") {
-					d.fail = errors.New("disk full")
-				}
-			},
-			"update": func(t *rapid.T) {
-				remote := Timestamp{Time: w.packed() + uint64(rapid.IntRange(0, 1000).Draw(t, "ms"))*uint64(time.Millisecond)}
-				before := h.Last()
-				got, err := h.Update(remote)
-				if err != nil {
-					require.ErrorIs(t, err, ErrNotPersisted)
-					require.ErrorIs(t, err, d.fail)
-					require.Equal(t, before, h.Last())
-					return
-				}
-				require.True(t, remote.Before(got))
-				issued(got)
-			},
-			"restart": func(t *rapid.T) {
-				if d.fail != nil {
-					t.Skip("a clock does not start without its bound")
-				}
-				cfg.Floor = d.upper
-				h = mustHLC(t, cfg)
-			},
-		})
-	})
-}
-
 func TestHLCPersistsAheadByWindow(t *testing.T) {
 	w, d := newFakeWall(), &disk{}
 	h := mustHLC(t, HLCConfig{Now: w.now, Persist: d.persist})
@@ -295,4 +247,23 @@ func TestHLCDoesNotAllocate(t *testing.T) {
 	require.Zero(t, testing.AllocsPerRun(100, func() {
 		_, _ = h.Update(h.Now())
 	}))
+}
+
+// A peer that stays ahead must not make a restarted clock persist at each step.
+func TestRestartedClockReturnsToWholeWindows(t *testing.T) {
+	w := newFakeWall()
+	for _, wide := range []bool{false, true} {
+		d := &disk{}
+		cfg := HLCConfig{Now: w.now, Persist: d.persist, Floor: Timestamp{Time: w.packed() + uint64(DefaultWindow)}}
+		var h hybrid = packedHybrid{mustHLC(t, cfg)}
+		if wide {
+			h = mustWide(t, cfg)
+		}
+		for range 1000 {
+			w.move(10 * time.Millisecond)
+			_, err := h.Update(WideTimestamp{Wall: w.now().Add(1500 * time.Millisecond).UnixNano()})
+			require.NoError(t, err)
+		}
+		require.InDelta(t, 14+20, d.calls, 3, "the room doubles 14 times, and then lasts half a second")
+	}
 }

@@ -86,11 +86,12 @@ type WideHLC struct {
 	cfg  HLCConfig
 	skew skew
 
-	mu    sync.Mutex // guards the fields below, and is held during Persist
-	last  WideTimestamp
-	renew int64 // from this Wall on, the bound is to be moved
-	upper int64 // every Wall is below it
-	err   error // the error of the newest Persist
+	mu     sync.Mutex // guards the fields below, and is held during Persist
+	bounds bounds
+	last   WideTimestamp
+	renew  int64 // from this Wall on, the bound is to be moved
+	upper  int64 // every Wall is below it
+	err    error // the error of the newest Persist
 }
 
 // NewWideHLC starts a clock; see NewHLC.
@@ -103,10 +104,12 @@ func NewWideHLC(cfg HLCConfig) (*WideHLC, error) {
 		return nil, fmt.Errorf("clock: HLCConfig: field Floor: %d: %w", cfg.Floor.Time, ErrOverflow)
 	}
 	h := &WideHLC{cfg: cfg, renew: math.MaxInt64, upper: math.MaxInt64}
-	start := max(int64(cfg.Floor.Time)+1, h.wall())
+	wall := h.wall()
+	start := max(int64(cfg.Floor.Time)+1, wall)
 	h.last = WideTimestamp{Wall: start - 1, Logical: math.MaxUint32}
 	if cfg.Persist != nil {
-		if err := h.persist(start); err != nil {
+		h.bounds = newBounds(cfg.Window, cfg.Floor, uint64(wall))
+		if err := h.persist(start, wall); err != nil {
 			return nil, fmt.Errorf("clock: NewWideHLC: %w: %w", ErrNotPersisted, err)
 		}
 	}
@@ -170,7 +173,7 @@ func (h *WideHLC) issue(least WideTimestamp, wall int64) WideTimestamp {
 		want = WideTimestamp{Wall: wall}
 	}
 	if want.Wall >= h.renew {
-		_ = h.persist(want.Wall) // kept in err; without it, the old bound holds
+		_ = h.persist(want.Wall, wall) // kept in err; without it, the old bound holds
 	}
 	if want.Wall >= h.upper {
 		want = least
@@ -183,18 +186,21 @@ func (h *WideHLC) issue(least WideTimestamp, wall int64) WideTimestamp {
 	return want
 }
 
-// persist moves the upper bound to Window ahead of from.
-func (h *WideHLC) persist(from int64) error {
-	if from > math.MaxInt64-int64(h.cfg.Window) {
+// persist moves the upper bound ahead of the time now.
+func (h *WideHLC) persist(now, wall int64) error {
+	upper := h.bounds.next(uint64(now), uint64(wall))
+	if upper > math.MaxInt64 {
 		h.err = errors.New("clock: upper bound overflows int64")
 		return h.err
 	}
-	upper := from + int64(h.cfg.Window)
-	if h.err = h.cfg.Persist(Timestamp{uint64(upper), h.cfg.Node}); h.err != nil {
+	h.err = h.cfg.Persist(Timestamp{upper, h.cfg.Node})
+	if h.err != nil {
 		h.skew.persistErrors.Add(1)
 		return h.err
 	}
-	h.upper, h.renew = upper, upper-int64(h.cfg.Window)/2
+	h.bounds.persisted(upper)
+	h.upper = int64(upper)
+	h.renew = h.upper - (h.upper-now)/2
 	return nil
 }
 

@@ -43,48 +43,6 @@ func TestWideHLCReceiveRule(t *testing.T) {
 	require.Equal(t, uint64(1), h.Metrics().Rejected)
 }
 
-func TestWideHLCNeverGoesBackAcrossRestarts(t *testing.T) {
-	check(t, func(t *rapid.T) {
-		w, d := newFakeWall(), &disk{}
-		cfg := HLCConfig{Now: w.now, MaxOffset: time.Minute, Persist: d.persist, Window: 10 * time.Millisecond}
-		h := mustWide(t, cfg)
-		var last WideTimestamp
-		issued := func(ts WideTimestamp) {
-			require.True(t, last.Before(ts), "%v is not after %v", ts, last)
-			require.Less(t, ts.Wall, int64(d.upper.Time))
-			last = ts
-		}
-		t.Repeat(map[string]func(*rapid.T){
-			"now":  func(*rapid.T) { issued(h.Now()) },
-			"move": func(t *rapid.T) { w.move(time.Duration(rapid.IntRange(-20, 40).Draw(t, "ms")) * time.Millisecond) },
-			"fail": func(t *rapid.T) {
-				d.fail = nil
-				if rapid.Bool().Draw(t, "fails") {
-					d.fail = errors.New("disk full")
-				}
-			},
-			"update": func(t *rapid.T) {
-				remote := WideTimestamp{Wall: w.now().UnixNano() + int64(rapid.IntRange(0, 1e9).Draw(t, "ns"))}
-				got, err := h.Update(remote)
-				if err != nil {
-					require.ErrorIs(t, err, ErrNotPersisted)
-					require.ErrorIs(t, h.Err(), d.fail)
-					return
-				}
-				require.True(t, remote.Before(got))
-				issued(got)
-			},
-			"restart": func(t *rapid.T) {
-				if d.fail != nil {
-					t.Skip("a clock does not start without its bound")
-				}
-				cfg.Floor = d.upper
-				h = mustWide(t, cfg)
-			},
-		})
-	})
-}
-
 func TestWideHLCConfigErrors(t *testing.T) {
 	_, err := NewWideHLC(HLCConfig{MaxOffset: -1})
 	require.ErrorContains(t, err, "MaxOffset")

@@ -124,7 +124,8 @@ func (g *IDs) Next() (ID, error) {
 
 // advance moves the clock to at least the given time. It returns false if Persist cannot move the bound so far.
 func (h *HLC) advance(to uint64) bool {
-	if to >= h.renew.Load() && h.extend(to, to, false) == 0 {
+	const noWall = 0 // the caller has pushed the clock beyond the wall clock
+	if to >= h.renew.Load() && h.extend(to, noWall, false) == 0 {
 		return false
 	}
 	for {

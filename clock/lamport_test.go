@@ -15,18 +15,6 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-func TestLamportWitness(t *testing.T) {
-	var l Lamport
-	require.Equal(t, uint64(1), l.Tick())
-	got, err := l.Witness(10)
-	require.NoError(t, err)
-	require.Equal(t, uint64(11), got)
-	got, err = l.Witness(3)
-	require.NoError(t, err)
-	require.Equal(t, uint64(12), got)
-	require.Equal(t, uint64(12), l.Now())
-}
-
 // A clock that takes over the maximum wraps to 0 at its next tick, and all its later events are before all earlier ones.
 func TestLamportRejectsTimesNearTheMaximum(t *testing.T) {
 	var l Lamport

@@ -1,6 +1,8 @@
 package clock
 
 import (
+	"fmt"
+	"maps"
 	"slices"
 	"testing"
 
@@ -83,11 +85,35 @@ func requireCounts(t require.TestingT, want counts, got Vector) {
 // dotModel is a DotSet as the definition has it.
 type dotModel map[Dot]bool
 
+func (m dotModel) sorted() []Dot { return slices.SortedFunc(maps.Keys(m), Dot.Compare) }
+
+func (m dotModel) covers(o dotModel) bool {
+	for d := range o {
+		if !m[d] {
+			return false
+		}
+	}
+	return true
+}
+
+var anyDot = rapid.Custom(func(t *rapid.T) Dot {
+	return Dot{rapid.SampledFrom([]coterie.NodeID{"a", "b", "c", "dd"}).Draw(t, "node"), rapid.Uint64Range(1, 14).Draw(t, "seq")}
+})
+
+// drawDots also draws sets with over 4 runs or over 16 nodes, for which Merge has other paths.
 func drawDots(t *rapid.T, label string) (DotSet, dotModel) {
-	dots := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) Dot {
-		return Dot{rapid.SampledFrom([]coterie.NodeID{"a", "b", "c", "dd"}).Draw(t, "node"),
-			rapid.Uint64Range(1, 14).Draw(t, "seq")}
-	}), 0, 30).Draw(t, label)
+	dots := rapid.SliceOfN(anyDot, 0, 30).Draw(t, label)
+	switch rapid.SampledFrom([]string{"plain", "many runs", "many nodes"}).Draw(t, "shape") {
+	case "many runs":
+		stride := rapid.Uint64Range(2, 5).Draw(t, "stride")
+		for i := range uint64(7) {
+			dots = append(dots, Dot{"a", 2 + i*stride})
+		}
+	case "many nodes":
+		for i := range 17 {
+			dots = append(dots, Dot{coterie.NodeID(fmt.Sprint("b", i)), 1})
+		}
+	}
 	var s DotSet
 	m := dotModel{}
 	for _, d := range dots {
@@ -99,12 +125,7 @@ func drawDots(t *rapid.T, label string) (DotSet, dotModel) {
 
 // requireDots checks a set against its definition, and the invariants of its form.
 func requireDots(t require.TestingT, want dotModel, got DotSet) {
-	var sorted []Dot
-	for d := range want {
-		sorted = append(sorted, d)
-	}
-	slices.SortFunc(sorted, Dot.Compare)
-	require.Equal(t, sorted, slices.Collect(got.All()))
+	require.Equal(t, want.sorted(), slices.Collect(got.All()))
 	require.Equal(t, uint64(len(want)), got.Len())
 	require.Equal(t, len(want) == 0, got.IsEmpty())
 	for i, d := range got.nodes.Get() {
@@ -131,4 +152,61 @@ func requireDots(t require.TestingT, want dotModel, got DotSet) {
 			}
 		}
 	}
+}
+
+// history is a replica of a key by the definition: all writes it knows, those of them replaced, and the values.
+type history struct {
+	known, gone dotModel
+	values      map[Dot][]byte
+}
+
+func newHistory() *history { return &history{dotModel{}, dotModel{}, map[Dot][]byte{}} }
+
+func (h *history) discard(context Vector) {
+	for d := range DotSetOf(context).All() {
+		h.known[d], h.gone[d] = true, true
+	}
+}
+
+func (h *history) merge(o *history) {
+	maps.Copy(h.known, o.known)
+	maps.Copy(h.gone, o.gone)
+	maps.Copy(h.values, o.values)
+}
+
+func (h *history) siblings() map[Dot][]byte {
+	s := map[Dot][]byte{}
+	for d := range h.known {
+		if !h.gone[d] {
+			s[d] = h.values[d]
+		}
+	}
+	return s
+}
+
+func (h *history) within(o *history) bool {
+	for d := range h.known {
+		if !o.known[d] || h.gone[d] && !o.gone[d] {
+			return false
+		}
+	}
+	return true
+}
+
+// hybrid is the common part of HLC and WideHLC.
+type hybrid interface {
+	fmt.Stringer
+	Now() WideTimestamp
+	Update(remote WideTimestamp) (WideTimestamp, error)
+	Err() error
+}
+
+// packedHybrid puts the packed times of an HLC into WideTimestamp.Wall.
+type packedHybrid struct{ *HLC }
+
+func (h packedHybrid) Now() WideTimestamp { return WideTimestamp{Wall: int64(h.HLC.Now().Time)} }
+
+func (h packedHybrid) Update(remote WideTimestamp) (WideTimestamp, error) {
+	ts, err := h.HLC.Update(Timestamp{Time: uint64(remote.Wall)})
+	return WideTimestamp{Wall: int64(ts.Time)}, err
 }

@@ -58,13 +58,21 @@ func (v Vector) Get(id coterie.NodeID) uint64 {
 // Len returns the number of nodes with events.
 func (v Vector) Len() int { return len(v.entries.Get()) }
 
-// All yields each node with events and their number, in the order of node ids. The vector must not change during the
-// iteration.
+// All yields each node with events and their number, in the order of node ids. The loop may change and remove nodes. If it
+// adds a node with a greater id, it gets that node too.
 func (v Vector) All() iter.Seq2[coterie.NodeID, uint64] {
 	return func(yield func(coterie.NodeID, uint64) bool) {
-		for _, e := range v.entries.Get() {
+		for i := 0; i < v.Len(); {
+			e := v.entries.Get()[i]
 			if !yield(e.id, e.n) {
 				return
+			}
+			found := i < v.Len() && v.entries.Get()[i].id == e.id
+			if !found { // the loop has moved the entries
+				i, found = v.find(e.id)
+			}
+			if found {
+				i++
 			}
 		}
 	}

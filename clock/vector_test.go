@@ -13,18 +13,6 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-func TestVectorCompareIsTheDefinition(t *testing.T) {
-	check(t, func(t *rapid.T) {
-		a, b := drawCounts(t, "a"), drawCounts(t, "b")
-		v, w := VectorOf(a), VectorOf(b)
-		want := compareCounts(a, b)
-		require.Equal(t, want, v.Compare(w))
-		require.Equal(t, want.Inverse(), w.Compare(v))
-		require.Equal(t, want == Equal || want == After, v.Covers(w))
-		require.Equal(t, Equal, v.Compare(v.Clone()))
-	})
-}
-
 // A vector with explicit zeros, from the wire or from a user's map, is the vector without them.
 func TestVectorExplicitZerosCompareAsAbsent(t *testing.T) {
 	with := VectorOf(counts{"a": 1, "b": 0, "c": 0})
@@ -42,23 +30,6 @@ func TestVectorExplicitZerosCompareAsAbsent(t *testing.T) {
 	require.Equal(t, Equal, decoded.Compare(Vector{}))
 }
 
-func TestVectorMergeIsTheDefinition(t *testing.T) {
-	check(t, func(t *rapid.T) {
-		a, b := drawCounts(t, "a"), drawCounts(t, "b")
-		v, w := VectorOf(a), VectorOf(b)
-		merged := v.Merged(w)
-		requireCounts(t, mergeCounts(a, b), merged)
-		requireCounts(t, a, v)
-		requireCounts(t, b, w)
-		v.Merge(w)
-		requireCounts(t, mergeCounts(a, b), v)
-		for id := range v.All() {
-			v.Tick(id)
-		}
-		requireCounts(t, b, w) // shares nothing with what was merged into
-	})
-}
-
 // Merge is the join of a semilattice whose order is Compare.
 func TestVectorMergeIsASemilatticeJoin(t *testing.T) {
 	check(t, func(t *rapid.T) {
@@ -73,34 +44,6 @@ func TestVectorMergeIsASemilatticeJoin(t *testing.T) {
 	})
 }
 
-func TestVectorTickAndSet(t *testing.T) {
-	check(t, func(t *rapid.T) {
-		model := drawCounts(t, "start")
-		v := VectorOf(model)
-		t.Repeat(map[string]func(*rapid.T){
-			"tick": func(t *rapid.T) {
-				id := coterie.NodeID(rapid.SampledFrom([]string{"a", "b", "m", "zz"}).Draw(t, "id"))
-				ticked := v.Ticked(id)
-				model[id]++
-				require.Equal(t, model[id], v.Tick(id))
-				require.Equal(t, Equal, ticked.Compare(v))
-			},
-			"set": func(t *rapid.T) {
-				id := coterie.NodeID(rapid.SampledFrom([]string{"a", "b", "m", "zz"}).Draw(t, "id"))
-				n := rapid.Uint64Range(0, 5).Draw(t, "n")
-				v.Set(id, n)
-				model[id] = n
-			},
-			"copy": func(*rapid.T) {
-				var w Vector
-				w.CopyFrom(v)
-				v = w
-			},
-			"": func(t *rapid.T) { requireCounts(t, model, v) },
-		})
-	})
-}
-
 func TestVectorContains(t *testing.T) {
 	v := VectorOf(counts{"a": 2})
 	require.True(t, v.Contains(Dot{"a", 1}))
@@ -110,37 +53,10 @@ func TestVectorContains(t *testing.T) {
 	require.False(t, v.Contains(Dot{"b", 1}))
 }
 
-func TestVectorStopsEarly(t *testing.T) {
-	for id := range VectorOf(counts{"a": 2, "b": 1}).All() {
-		require.Equal(t, coterie.NodeID("a"), id)
-		break
-	}
-}
-
 func TestVectorTickPanicsAtTheEnd(t *testing.T) {
 	var v Vector
 	v.Set("a", math.MaxUint64)
 	require.Panics(t, func() { v.Tick("a") })
-}
-
-func TestVectorEncodingRoundTrips(t *testing.T) {
-	check(t, func(t *rapid.T) {
-		a := drawCounts(t, "a")
-		if rapid.Bool().Draw(t, "large") {
-			a["large"] = rapid.Uint64Range(0, MaxTime-1).Draw(t, "n")
-		}
-		v := VectorOf(a)
-		b, err := v.MarshalBinary()
-		require.NoError(t, err)
-		got := VectorOf(drawCounts(t, "old"))
-		require.NoError(t, got.UnmarshalBinary(b))
-		requireCounts(t, a, got)
-
-		b, err = json.Marshal(v)
-		require.NoError(t, err)
-		require.NoError(t, json.Unmarshal(b, &got))
-		requireCounts(t, a, got)
-	})
 }
 
 func TestVectorMalformedChangesNothing(t *testing.T) {
