@@ -3,7 +3,9 @@ package crdt_test
 import (
 	"fmt"
 	"testing"
+	"time"
 
+	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/internal/testkit/workload/crdtload"
 	"github.com/coterie-go/coterie/internal/testkit/workload/recordload"
 )
@@ -28,4 +30,27 @@ func BenchmarkRecord(b *testing.B) {
 	b.Run("work=decode", func(b *testing.B) { list.Decode(b, rows) })
 	b.Run("work=edit", func(b *testing.B) { list.Edit(b, rows) })
 	b.Run("work=apply", func(b *testing.B) { list.Apply(b, rows) })
+}
+
+// One operation takes the next timestamp, writes, and merges the delta at a peer. The map and the set have 1,000 keys.
+func BenchmarkLWW(b *testing.B) {
+	keys, now := crdtload.SetKeys(1000), time.Now()
+	b.Run("type=register", func(b *testing.B) {
+		var r, peer crdt.LWWRegister[string]
+		for b.Loop() {
+			peer.Merge(r.Set(r.NextTime("a", now), "value"))
+		}
+	})
+	b.Run("type=map", func(b *testing.B) {
+		var m, peer crdt.LWWMap[string, int]
+		for i := 0; b.Loop(); i++ {
+			peer.Merge(m.Put(m.NextTime("a", now), keys[i%len(keys)], i))
+		}
+	})
+	b.Run("type=set", func(b *testing.B) {
+		var s, peer crdt.LWWSet[string]
+		for i := 0; b.Loop(); i++ {
+			peer.Merge(s.Add(s.NextTime("a", now), keys[i%len(keys)]))
+		}
+	})
 }

@@ -172,6 +172,16 @@ func TestAllocations(t *testing.T) {
 	var s ORSet[int]
 	n := 0
 	require.LessOrEqual(t, testing.AllocsPerRun(1000, func() { keepSet = s.Add("a", n); n++ }), 3.0)
+
+	var few ORSet[int]
+	few.Add("a", 1)
+	require.Zero(t, testing.AllocsPerRun(10, func() {
+		for _, set := range []ORSet[int]{few, s} {
+			for e := range set.All() {
+				n += e + set.Len()
+			}
+		}
+	}))
 }
 
 var (

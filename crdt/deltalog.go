@@ -51,12 +51,12 @@ func (l *DeltaLog) peer(id coterie.NodeID) *logPeer {
 	return nil
 }
 
-// Append adds a delta and returns its number. The caller must not modify the delta afterwards.
+// Append adds a copy of a delta and returns its number.
 func (l *DeltaLog) Append(delta []byte) uint64 {
 	if l.first == 0 {
 		l.first = 1
 	}
-	l.deltas = append(l.deltas, delta)
+	l.deltas = append(l.deltas, slices.Clone(delta))
 	l.bytes += len(delta)
 	l.trim()
 	return l.Last()
@@ -88,6 +88,7 @@ func (l *DeltaLog) Acked(peer coterie.NodeID) uint64 {
 
 // Since returns the deltas that a peer has not acknowledged, and the number of the first. If complete is false, the log
 // has already dropped some of them. Then the peer needs the full state, which replaces all deltas up to Last.
+// The list belongs to the log, and is valid until the next Append, Ack or Remove.
 func (l *DeltaLog) Since(peer coterie.NodeID) (first uint64, deltas [][]byte, complete bool) {
 	next := l.Acked(peer) + 1
 	switch {

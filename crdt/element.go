@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/roundtrip"
+	"github.com/coterie-go/coterie/internal/shared"
 )
 
 // Other replicas get an element as bytes, and compare it or use it as a key. So decoding must give back an equal
@@ -25,6 +26,9 @@ func normal[E any](e E) E {
 	}
 	return normalised(e)
 }
+
+// kept returns a written value as a register, map or list stores it.
+func kept[T any](value T) T { return shared.CloneBytes(normal(value)) }
 
 // normalised is a separate function because e escapes here.
 func normalised[E any](e E) E {

@@ -114,15 +114,20 @@ func (c GCounter) Get(id coterie.NodeID) uint64 {
 	return 0
 }
 
-// All yields each replica's count, by id. The counter must not change during the iteration.
+// All yields each replica's count, by id. The loop may change the counter, and may or may not get the added replicas.
 func (c GCounter) All() iter.Seq2[coterie.NodeID, uint64] {
 	return func(yield func(coterie.NodeID, uint64) bool) {
 		if c.only.n > 0 {
 			yield(c.only.id, c.only.n)
 		}
-		for _, e := range c.many.Get() {
+		for i := 0; i < len(c.many.Get()); i++ {
+			counts := c.many.Get()
+			e := counts[i]
 			if !yield(e.id, e.n) {
 				return
+			}
+			if grown := c.many.Get(); len(grown) > len(counts) {
+				i, _ = findCount(grown, e.id)
 			}
 		}
 	}

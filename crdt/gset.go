@@ -77,7 +77,7 @@ func (s GSet[E]) Contains(e E) bool {
 // Len returns the number of elements.
 func (s GSet[E]) Len() int { return len(s.elems) }
 
-// All yields the elements in no particular order. The set must not change during the iteration.
+// All yields the elements in no particular order. The loop may change the set, as with a Go map.
 func (s GSet[E]) All() iter.Seq[E] { return maps.Keys(s.elems) }
 
 // Merge merges another replica's state or delta into s. It leaves o unchanged and shares no memory with it.
@@ -233,7 +233,7 @@ func (s TwoPhaseSet[E]) Len() (n int) {
 	return n
 }
 
-// All yields the elements in no particular order. The set must not change during the iteration.
+// All yields the elements in no particular order. The loop may change the set, as with a Go map.
 func (s TwoPhaseSet[E]) All() iter.Seq[E] {
 	return func(yield func(E) bool) {
 		for e := range s.added.elems {

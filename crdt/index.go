@@ -1,6 +1,11 @@
 package crdt
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/clock"
+)
 
 // index maps a key to its live dots. Almost every key has one dot, and only concurrent operations create several, so
 // the further dots are stored separately. A few keys need no map: a search through the kernel is enough for deltas.
@@ -74,7 +79,8 @@ func (s *keyed[K, P]) added(r ref, payload P) {
 		s.index.add(payload.key(), r)
 		return
 	}
-	if s.small++; s.small > smallIndex {
+	s.small++
+	if s.small > smallIndex {
 		s.reindex()
 	}
 }
@@ -117,14 +123,51 @@ func (s *keyed[K, P]) refs(refs []ref, key K) []ref {
 func (s *keyed[K, P]) join(o *keyed[K, P]) { s.merge(&o.kernel, s.added, s.removed) }
 
 // supersede removes the live dots refs, and adds them to the context of a delta.
-func (s *keyed[K, P]) supersede(refs []ref, delta *kernel[P]) {
+func (s *keyed[K, P]) supersede(refs []ref, delta *clock.DotSet) {
 	s.ownContext()
 	for _, r := range refs {
 		payload, _ := s.get(r)
-		delta.seen.Add(s.dot(r))
+		delta.Add(s.dot(r))
 		s.removed(r, payload)
 		s.remove(r)
 	}
+}
+
+// put makes a new dot of replica id the only live dot of a key. It adds the replaced dots to the context of a delta.
+func (s *keyed[K, P]) put(id coterie.NodeID, key K, payload P, delta *clock.DotSet) clock.Dot {
+	var room [4]ref
+	old := s.refs(room[:0], key)
+	if s.index.first == nil {
+		s.supersede(old, delta)
+		d, r := s.add(id, payload)
+		s.added(r, payload)
+		return d
+	}
+	// The key stays in the map. A running loop could meet a deleted and inserted key a second time.
+	d, added := s.add(id, payload)
+	s.index.first[key] = added
+	for _, r := range old {
+		delta.Add(s.dot(r))
+		s.remove(r)
+	}
+	if len(old) > 1 {
+		delete(s.index.more, key)
+	}
+	return d
+}
+
+// has reports whether a key has a live dot.
+func (s *keyed[K, P]) has(key K) bool {
+	if s.index.first != nil {
+		_, found := s.index.first[key]
+		return found
+	}
+	for _, payload := range s.all() {
+		if payload.key() == key {
+			return true
+		}
+	}
+	return false
 }
 
 // keys returns the number of different keys with a live dot.
@@ -132,39 +175,33 @@ func (s *keyed[K, P]) keys() int {
 	if s.index.first != nil {
 		return len(s.index.first)
 	}
-	n := 0
-	for range s.allKeys() {
-		n++
-	}
-	return n
+	return len(s.appendFewKeys(make([]K, 0, smallIndex)))
 }
 
-// allKeys yields each key with a live dot once, in no particular order.
-func (s *keyed[K, P]) allKeys() func(yield func(K) bool) {
-	return func(yield func(K) bool) {
-		if s.index.first != nil {
-			for key := range s.index.first {
-				if !yield(key) {
-					return
-				}
-			}
-			return
+// appendFewKeys appends the different keys of a set without a map.
+func (s *keyed[K, P]) appendFewKeys(keys []K) []K {
+	for _, payload := range s.all() {
+		if key := payload.key(); !slices.Contains(keys, key) {
+			keys = append(keys, key)
 		}
-		var known [smallIndex]K
-		n := 0
-	next:
-		for _, payload := range s.all() {
-			key := payload.key()
-			for _, k := range known[:n] {
-				if k == key {
-					continue next
-				}
-			}
-			known[n] = key
-			n++
+	}
+	return keys
+}
+
+// allKeys yields each key with a live dot once, in no particular order. The loop may change the set, as with a Go map.
+func (s *keyed[K, P]) allKeys(yield func(K) bool) {
+	if s.index.first != nil {
+		for key := range s.index.first {
 			if !yield(key) {
 				return
 			}
+		}
+		return
+	}
+	for _, key := range s.appendFewKeys(make([]K, 0, smallIndex)) { // a copy, because a change moves the entries
+		isNaN := key != key //nolint:staticcheck,gocritic // has cannot find such a key
+		if (isNaN || s.has(key)) && !yield(key) {
+			return
 		}
 	}
 }

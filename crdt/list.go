@@ -49,7 +49,7 @@ func (l *List[T]) init() *list[T] {
 func (l *List[T]) Insert(id coterie.NodeID, pos int, value T) (delta List[T]) {
 	s := l.init()
 	at, parent := s.place(pos)
-	n := listNode[T]{id: s.seen.Next(id), parent: parent, value: normal(value)}
+	n := listNode[T]{id: s.seen.Next(id), parent: parent, value: kept(value)}
 	if at < len(s.order) && s.under(s.order[at], parent) {
 		n.parent, n.left = s.order[at].id, true
 	}
@@ -186,7 +186,8 @@ func (l List[T]) Len() int {
 	return l.s.live
 }
 
-// All yields the positions and values. The list must not change during the iteration.
+// All yields the positions and values. The list must not change during the iteration, because a change shifts the
+// positions. To delete in a loop, range over slices.Backward(l.Values()).
 func (l List[T]) All() iter.Seq2[int, T] {
 	return func(yield func(int, T) bool) {
 		if l.s == nil {

@@ -99,7 +99,7 @@ type LWWRegister[T any] struct{ s stamped[T] }
 // Set writes a value with the given timestamp and returns the delta. The delta is empty if the current value is later.
 // It ignores times that no clock issues: 0, and times over clock.MaxTime.
 func (r *LWWRegister[T]) Set(at clock.Timestamp, value T) (delta LWWRegister[T]) {
-	written := stamped[T]{at: at, value: normal(value)}
+	written := stamped[T]{at: at, value: kept(value)}
 	if !validTime(at) || !written.after(&r.s) {
 		return delta
 	}

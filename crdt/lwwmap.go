@@ -73,7 +73,7 @@ func (m LWWMap[K, V]) writes(yield func(variant[K], stamped[V]) bool) {
 // Put writes the value of a key with the given timestamp and returns the delta. The delta is empty if the current entry
 // is later.
 func (m *LWWMap[K, V]) Put(at clock.Timestamp, key K, value V) (delta LWWMap[K, V]) {
-	return m.write(key, stamped[V]{at: at, value: normal(value)})
+	return m.write(key, stamped[V]{at: at, value: kept(value)})
 }
 
 // Delete deletes a key with the given timestamp and returns the delta. The delta is empty if the current entry is later.
@@ -174,7 +174,7 @@ func (m LWWMap[K, V]) Len() int {
 	return len(m.s.entries) - m.s.dead
 }
 
-// All yields the keys and values in no particular order. The map must not change during the iteration.
+// All yields the keys and values in no particular order. The loop may change the map, as with a Go map.
 func (m LWWMap[K, V]) All() iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
 		for key, s := range m.entries() {
@@ -208,7 +208,8 @@ func (m *LWWMap[K, V]) Merge(o LWWMap[K, V]) {
 // gaps.
 //
 // Copies of older writes that are merged afterwards have no effect. An encoding does not contain this knowledge. So
-// after UnmarshalBinary, do not merge a state that is older than the collection.
+// after UnmarshalBinary, do not merge a state that is older than the collection. Also write with a new replica id then.
+// NextTime no longer knows the times of the collected deletions, and peers would take an earlier write for an old copy.
 func (m *LWWMap[K, V]) Stable(frontier clock.Vector) (n int) {
 	for key, s := range m.entries() {
 		if s.deletedBefore(frontier) && m.s.variantsDeleted(key, frontier) {
@@ -361,7 +362,7 @@ func (s LWWSet[E]) Contains(e E) bool {
 // Len returns the number of elements.
 func (s LWWSet[E]) Len() int { return s.m.Len() }
 
-// All yields the elements in no particular order. The set must not change during the iteration.
+// All yields the elements in no particular order. The loop may change the set, as with a Go map.
 func (s LWWSet[E]) All() iter.Seq[E] {
 	return func(yield func(E) bool) {
 		for e := range s.m.All() {

@@ -28,7 +28,7 @@ func (s *MVRegister[T]) init() *kernel[T] {
 // Set writes a value at replica id and returns the delta. It replaces the values that this replica has seen. Only the
 // replica itself may use its id.
 func (s *MVRegister[T]) Set(id coterie.NodeID, value T) (delta MVRegister[T]) {
-	return s.replace(s.init().appendRefs(make([]ref, 0, 4)), id, normal(value))
+	return s.replace(s.init().appendRefs(make([]ref, 0, 4)), id, kept(value))
 }
 
 // replace writes a value in the place of the dots old.

@@ -10,6 +10,9 @@ import (
 // NextTime returns the timestamp for the next write of replica id; now is its wall time. That write wins over all writes
 // that m has seen, despite any clock skew. Among concurrent writes, the replica with the faster clock has an advantage.
 //
+// The wall time counts in steps of 65.536 µs. Two unrelated writes in one step are ordered by their replica ids, even with
+// equal clocks: the greater id wins.
+//
 // NextTime takes O(1) and changes nothing, so call it again for each write. With package gossip, call it inside Update.
 //
 // It needs no disk. A replica that starts empty should merge a peer's state first, or its writes may lose to earlier

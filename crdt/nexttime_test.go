@@ -77,3 +77,20 @@ func TestNextTimeIsATimeOfAnHLC(t *testing.T) {
 	r.Set(last, 1)
 	require.Equal(t, last, r.NextTime("a", now))
 }
+
+func TestUnrelatedWritesInOneStepAreOrderedByID(t *testing.T) {
+	var r crdt.LWWRegister[string]
+	step := time.Unix(0, 1<<60)
+	require.True(t, r.NextTime("a", step.Add(65*time.Microsecond)).Before(r.NextTime("b", step)))
+	require.False(t, r.NextTime("a", step.Add(66*time.Microsecond)).Before(r.NextTime("b", step)))
+}
+
+func TestWriteWithANewIDArrivesAfterACollectionAndARestart(t *testing.T) {
+	var m, peer crdt.LWWMap[string, int]
+	now := time.Unix(1e9, 0)
+	peer.Merge(m.Delete(m.NextTime("a", now.Add(time.Hour)), "key"))
+	require.Equal(t, 2, m.Stable(m.Context())+peer.Stable(peer.Context()))
+	require.NoError(t, m.UnmarshalBinary(bytesOf(t, m)))
+	peer.Merge(m.Put(m.NextTime("a2", now), "other", 1))
+	require.Equal(t, 1, peer.Len())
+}

@@ -166,7 +166,7 @@ func (m ORMap[K, V]) Len() int {
 	return len(m.s.values)
 }
 
-// All yields the keys and copies of their values, in no particular order. The map must not change during the iteration.
+// All yields the keys and copies of their values, in no particular order. The loop may change the map, as with a Go map.
 func (m ORMap[K, V]) All() iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
 		if m.s == nil {

@@ -40,27 +40,11 @@ func (s *ORSet[E]) Add(id coterie.NodeID, e E) (delta ORSet[E]) {
 	e = normal(e)
 	set := s.init()
 	if set.edit != nil { // needs no delta
-		s.Remove(e)
-		_, r := set.add(id, member[E]{e})
-		set.added(r, member[E]{e})
+		set.put(id, e, member[E]{e}, new(clock.DotSet))
 		return delta
 	}
 	d := &singleORSet[E]{}
-	fresh := false
-	if set.index.first != nil {
-		_, found := set.index.first[e]
-		fresh = !found
-	}
-	if !fresh {
-		var room [4]ref
-		set.supersede(set.refs(room[:0], e), &d.set.kernel)
-	}
-	dot, r := set.add(id, member[E]{e})
-	if fresh {
-		set.index.first[e] = r
-	} else {
-		set.added(r, member[E]{e})
-	}
+	dot := set.put(id, e, member[E]{e}, &d.set.seen)
 	d.set.setSingle(dot, member[E]{e}, &d.mem)
 	d.set.small = 1
 	return ORSet[E]{&d.set}
@@ -75,7 +59,7 @@ func (s *ORSet[E]) Remove(e E) (delta ORSet[E]) {
 	e = normal(e)
 	var room [4]ref
 	if refs := s.s.refs(room[:0], e); len(refs) > 0 {
-		s.s.supersede(refs, &delta.init().kernel)
+		s.s.supersede(refs, &delta.init().seen)
 	}
 	return delta
 }
@@ -104,22 +88,7 @@ func (s *ORSet[E]) Merge(o ORSet[E]) {
 }
 
 // Contains reports whether e is in the set.
-func (s ORSet[E]) Contains(e E) bool {
-	if s.s == nil {
-		return false
-	}
-	e = normal(e)
-	if s.s.index.first != nil {
-		_, found := s.s.index.first[e]
-		return found
-	}
-	for _, p := range s.s.all() {
-		if p.e == e {
-			return true
-		}
-	}
-	return false
-}
+func (s ORSet[E]) Contains(e E) bool { return s.s != nil && s.s.has(normal(e)) }
 
 // Len returns the number of elements.
 func (s ORSet[E]) Len() int {
@@ -129,11 +98,11 @@ func (s ORSet[E]) Len() int {
 	return s.s.keys()
 }
 
-// All yields the elements in no particular order. The set must not change during the iteration.
+// All yields the elements in no particular order. The loop may change the set, as with a Go map.
 func (s ORSet[E]) All() iter.Seq[E] {
 	return func(yield func(E) bool) {
 		if s.s != nil {
-			s.s.allKeys()(yield)
+			s.s.allKeys(yield)
 		}
 	}
 }

@@ -87,12 +87,9 @@ func (s *RWSet[E]) Remove(id coterie.NodeID, e E) (delta RWSet[E]) {
 
 func (s *RWSet[E]) put(id coterie.NodeID, p rwMember[E]) (delta RWSet[E]) {
 	set, d := s.init(), delta.init()
-	var room [4]ref
-	set.supersede(set.refs(room[:0], p.e), &d.kernel)
+	dot := set.put(id, p.e, p, &d.seen)
 	set.collected.appendTo(&d.seen, p.e)
 	set.report(d.seen)
-	dot, r := set.add(id, p)
-	set.added(r, p)
 	d.setSingle(dot, p, &singleton[rwMember[E]]{})
 	d.small = 1
 	return delta
@@ -190,13 +187,13 @@ func (s RWSet[E]) Len() (n int) {
 	return n
 }
 
-// All yields the elements in no particular order. The set must not change during the iteration.
+// All yields the elements in no particular order. The loop may change the set, as with a Go map.
 func (s RWSet[E]) All() iter.Seq[E] {
 	return func(yield func(E) bool) {
 		if s.s == nil {
 			return
 		}
-		for e := range s.s.allKeys() {
+		for e := range s.s.allKeys {
 			if s.Contains(e) && !yield(e) {
 				return
 			}

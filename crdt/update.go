@@ -6,17 +6,36 @@ import (
 	"github.com/coterie-go/coterie/clock"
 )
 
+// This file has ORMap.Update outside a document. It has four steps:
+//
+//  1. lend gives the map's context to the value, and runs the user's function.
+//  2. replace takes over a value that the function has assigned.
+//  3. adoptDrafts renumbers the changes of a copy from Get; see copies.go.
+//  4. settle stores the value, and brings the map's kernel up to date. It also runs after a panic.
+//
+// Invariants:
+//
+//   - A dot names one operation under one key, forever. Peers ignore a dot that they have seen, so a second use of a dot
+//     would split the replicas. checkMerge and replace panic before they take such a dot.
+//   - A stored value has an empty context and no loan. Only during step 1 does it have the context of the whole map, so that
+//     its new dots are unique among all keys.
+//   - Until step 4 the live dots of the map's kernel are those from before the call. The checks rely on that. The map's
+//     context may already have the new dots, because it shares its memory with the lent context.
+//   - loan.changed has each dot that the call has made live, has removed, or has added to the context. It is the context of the
+//     delta. A missing dot would not reach the peers, and a live dot of another key would be dropped by settle.
+//   - After step 4 the invariant of ormap holds again. In a map of maps, settle reports the dots to the outer loan.
+
 // loan is one call of the Update callback, in a map outside a document.
 //
 // The map lends its context to the value. So the value is a whole CRDT for the user's function, which may merge, clone and
 // replace it. The map watches the dots that change meanwhile. It cannot take the function's result as the delta: the whole
 // value has the context of all keys, and would remove the other keys at a peer.
 type loan struct {
-	changed clock.DotSet
-	foreign bool // the function has assigned or merged a value
-	key     keyHash
-	lender  core  // the kernel of the map, as it was before the call
-	outer   *loan // of the map itself, in a map of maps
+	changed clock.DotSet // the dots of the delta
+	foreign bool         // the function has assigned or merged a value
+	key     keyHash      // the key of the lent value
+	lender  core         // the kernel of the map, as it was before the call
+	outer   *loan        // the loan of the map itself, in a map of maps
 }
 
 // Peers know another operation by such a value's dot, so they would never take the new operation.
@@ -33,8 +52,11 @@ func (l *loan) checkMerge(lent, from store, seen clock.DotSet) {
 	key := *from.core().copiedKey()
 	otherKey := key != 0 && key != l.key
 	for d := range from.core().dots() {
-		inUse := lent.core().holds(d) || l.heldUnchanged(d) || (otherKey && seen.Contains(d))
-		if inUse && !sameOperation(lent, from, d) {
+		isLive := lent.core().holds(d) || l.heldUnchanged(d)
+		// Suppose that a key was removed, and a copy of its value is merged under a new key. The context has its dots, so
+		// the merge would drop all elements silently.
+		wasLiveElsewhere := otherKey && seen.Contains(d)
+		if (isLive || wasLiveElsewhere) && !sameOperation(lent, from, d) {
 			panic(valueFromElsewhere)
 		}
 	}
@@ -49,7 +71,8 @@ func (l *loan) heldUnchanged(d clock.Dot) bool {
 func (s *ormap[K, V]) update(key K, v V, change func(*V) V) clock.DotSet {
 	l := &loan{key: hashKey(key), lender: &s.kernel, outer: s.loan}
 	defer func() { s.settle(key, v, l.changed) }() // the map stays consistent after a panic
-	if result := s.lend(v, l, change); any(result) != any(v) {
+	result := s.lend(v, l, change)
+	if any(result) != any(v) {
 		v = s.replace(v, result, l)
 	}
 	if l.foreign {
@@ -80,23 +103,36 @@ func (s *ormap[K, V]) replace(old, assigned V, l *loan) V {
 	}
 	l.foreign = true
 	*v.core().copiedKey() = 0
-	changed := &l.changed
 	for d := range v.core().dots() {
-		switch {
-		case !s.seen.Contains(d), sameOperation(old, v, d):
-		case changed.Contains(d) && (!s.holds(d) || v.core().clonedDuring(l)): // the function has made d, or takes back its removal
-		default:
+		if s.seen.Contains(d) && !l.mayAssign(d, old, v) {
 			panic(valueFromElsewhere)
 		}
 	}
 	for d := range old.core().dots() {
 		if !v.core().holds(d) {
-			changed.Add(d)
+			l.changed.Add(d)
 		}
 	}
-	changed.Merge(without(v.core().context(), s.seen))
+	l.changed.Merge(without(v.core().context(), s.seen))
 	v.core().exchange(clock.DotSet{})
 	return v
+}
+
+// mayAssign reports whether an assigned value may hold a dot that is in the map's context.
+//
+// Suppose that a:1 added "milk", and the function assigns the zero value and adds "tea". That add is a:1 again. The peers
+// would keep the milk, and never get the tea.
+func (l *loan) mayAssign(d clock.Dot, old, assigned store) bool {
+	switch {
+	case sameOperation(old, assigned, d):
+		return true
+	case !l.changed.Contains(d): // the dot belongs to another operation, or an earlier call has removed it
+		return false
+	case !l.lender.holds(d): // this call has made the dot, so no peer knows it
+		return true
+	default: // this call has removed the dot; only a clone of the lent value surely has the same operation
+		return assigned.core().clonedDuring(l)
+	}
 }
 
 // sameOperation reports whether a live dot of b is live in a, with the same payload.
