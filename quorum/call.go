@@ -42,7 +42,7 @@ type Responses[T any] struct {
 // goroutine outlives the call. Therefore fn must return soon after its ctx is done.
 //
 // If nodes is nil, it asks all nodes of the System, in their order. A node that is named twice is asked once. If a
-// node is not part of the System, Err returns an error, and no node is asked.
+// node is not part of the System, or if the nodes cannot form a quorum, Err returns an error, and no node is asked.
 //
 // A canceled call may or may not have taken effect on its node. For a write that should reach all nodes, use [CallWith]
 // and [Stragglers].
@@ -66,6 +66,7 @@ func (r Responses[T]) All() iter.Seq2[coterie.NodeID, Result[T]] {
 			return
 		}
 		tally := NewTally(System{r.call.sys}, 0)
+		tally.no = r.call.sys.all() &^ r.call.named()
 		left := false
 		r.call.run(func(id coterie.NodeID, res Result[T]) bool {
 			outcome := tally.Add(id, res.Err == nil)
@@ -116,7 +117,8 @@ func (e NodeError) Error() string { return string(e.Node) + ": " + e.Err.Error()
 func (e NodeError) Unwrap() error { return e.Err }
 
 // NoQuorumError is returned when too few nodes responded. It wraps coterie.ErrNoQuorum and the errors of the nodes. If
-// the context canceled the call, it also wraps the context's error.
+// the context canceled the call, it also wraps the context's error. It leaves out the requests that the call itself has
+// canceled.
 type NoQuorumError struct {
 	Answered []coterie.NodeID // nodes that responded without error, sorted
 	Failed   []NodeError      // nodes that failed, in the order of their failures
@@ -179,11 +181,20 @@ type arrival[T any] struct {
 	res  Result[T]
 }
 
+// named returns the nodes of the System that the caller has named.
+func (c *call[T]) named() Set {
+	if c.nodes == nil {
+		return c.sys.all()
+	}
+	return System{c.sys}.Set(c.nodes...)
+}
+
 // run asks the nodes and passes their responses to each, until each returns false or all nodes have responded. Then it
 // waits for the calls in progress. When the context is done, it asks no more nodes, but the responses of the calls in
 // progress still count.
 func (c *call[T]) run(each func(coterie.NodeID, Result[T]) bool) {
-	if c.err = c.prepare(); c.err != nil {
+	c.err = c.prepare()
+	if c.err != nil {
 		return
 	}
 	ctx, cancel := context.WithCancel(c.ctx)
@@ -206,10 +217,7 @@ func (c *call[T]) run(each func(coterie.NodeID, Result[T]) bool) {
 			c.handOver()
 			arrived = c.begun
 		}
-		cancel()
-		for ; arrived < c.begun; arrived++ {
-			c.note(<-results)
-		}
+		c.abandon(cancel, results, c.begun-arrived)
 	}()
 	hedge, stop := c.hedge()
 	defer stop()
@@ -232,6 +240,19 @@ func (c *call[T]) run(each func(coterie.NodeID, Result[T]) bool) {
 			}
 		case <-ended:
 			ended, hedge = nil, nil
+		}
+	}
+}
+
+// abandon cancels the remaining requests, and waits for them. That cancellation is not a failure of their nodes: the caller
+// would take the lost quorum for the end of its own context.
+func (c *call[T]) abandon(cancel context.CancelFunc, results <-chan arrival[T], remaining int) {
+	byCaller := c.ctx.Err() != nil
+	cancel()
+	for range remaining {
+		a := <-results
+		if byCaller || !errors.Is(a.res.Err, context.Canceled) {
+			c.note(a)
 		}
 	}
 }
@@ -287,11 +308,15 @@ func (c *call[T]) note(a arrival[T]) {
 	id := c.asked[a.node]
 	i := c.sys.index(id)
 	c.under = c.under.Without(i)
-	if a.res.Err != nil {
-		c.failed = append(c.failed, NodeError{id, a.res.Err})
+	if a.res.Err == nil {
+		c.held = c.held.With(i)
 		return
 	}
-	c.held = c.held.With(i)
+	// With Stragglers a request has no deadline, so the caller's timeout reaches it as a cancellation.
+	if errors.Is(a.res.Err, context.Canceled) && errors.Is(c.ctx.Err(), context.DeadlineExceeded) {
+		a.res.Err = context.DeadlineExceeded
+	}
+	c.failed = append(c.failed, NodeError{id, a.res.Err})
 }
 
 // prepare checks the arguments and the context.

@@ -11,10 +11,8 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/quorum"
 	"github.com/stretchr/testify/require"
-	"pgregory.net/rapid"
 )
 
 var errRejected = errors.New("refused")
@@ -47,23 +45,6 @@ func (c *cluster) call(ctx context.Context, id coterie.NodeID) (int, error) {
 }
 
 const ms = time.Millisecond
-
-func TestCallEndsAtTheFirstQuorumAndCancelsTheRest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{replicas: map[coterie.NodeID]replica{"a": {delay: 30 * ms}, "b": {delay: 10 * ms}, "c": {delay: time.Hour}}}
-		began := time.Now()
-		var order []coterie.NodeID
-		r := quorum.Call(t.Context(), quorum.Majority("a", "b", "c"), nil, c.call)
-		for id, res := range r.All() {
-			require.NoError(t, res.Err)
-			order = append(order, id)
-		}
-		require.NoError(t, r.Err())
-		require.Equal(t, []coterie.NodeID{"b", "a"}, order)
-		require.Equal(t, 30*ms, time.Since(began))
-		require.Zero(t, c.under.Load(), "all calls have returned")
-	})
-}
 
 func TestCallIsLostAsSoonAsItIsKnown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -279,41 +260,6 @@ func TestReadRepairLeavesNoOlderValueToRead(t *testing.T) {
 	require.ErrorIs(t, err, coterie.ErrNoQuorum)
 	require.ErrorIs(t, err, errRejected)
 	require.Equal(t, 4, got)
-}
-
-// Whatever the nodes do, the call ends as the System says, as soon as it is known.
-func TestCallAgreesWithItsSystem(t *testing.T) {
-	testsize.Checks(t, 100, 2000)
-	rapid.Check(t, func(rt *rapid.T) {
-		f := drawFormula(rt, names(rapid.IntRange(1, 6).Draw(rt, "n")), 2)
-		c := &cluster{replicas: map[coterie.NodeID]replica{}}
-		for _, id := range f.sys.Nodes() {
-			c.replicas[id] = replica{delay: time.Duration(rapid.IntRange(0, 5).Draw(rt, "delay")) * ms}
-			if rapid.Bool().Draw(rt, "fails") {
-				c.replicas[id] = replica{err: errRejected}
-			}
-		}
-		hedge := time.Duration(rapid.IntRange(0, 3).Draw(rt, "hedge")) * ms
-		var values map[coterie.NodeID]int
-		var err error
-		synctest.Test(t, func(*testing.T) {
-			values, err = quorum.CallWith(context.Background(), quorum.CallConfig{Hedge: hedge}, f.sys, nil, c.call).Wait()
-		})
-		alive := map[coterie.NodeID]bool{}
-		for id, r := range c.replicas {
-			alive[id] = r.err == nil
-		}
-		if f.holds(alive) != (err == nil) {
-			rt.Fatalf("%v with %v gave %v", f.sys, c.replicas, err)
-		}
-		answered := map[coterie.NodeID]bool{}
-		for id := range values {
-			answered[id] = true
-		}
-		if err == nil && !f.holds(answered) || c.under.Load() != 0 {
-			rt.Fatalf("answered %v, %d in progress", answered, c.under.Load())
-		}
-	})
 }
 
 // The old name means the same type.

@@ -9,6 +9,9 @@ import (
 // Newest makes the call and returns the greatest value of the first quorum. If every write reached a quorum that
 // intersects this one, the result is the last value written or a value that is being written. Two reads in a row may
 // still return a new value and then an old one; ReadRepair prevents that.
+//
+// The function compare must be a total order, as of timestamps. With a partial order, as of version vectors, Newest returns
+// one of the concurrent values and drops the others. Merge such values instead; see the example "Siblings" of [Call].
 func Newest[T any](r Responses[T], compare func(a, b T) int) (T, error) {
 	var newest T
 	found := false
@@ -33,13 +36,7 @@ func MajorityValue[T comparable](r Responses[T]) (T, error) {
 		return value, errNoCall
 	}
 	votes := make(map[T]Set)
-	silent, won := Set(0), false
-	for _, id := range c.nodes {
-		silent |= System{c.sys}.Set(id)
-	}
-	if c.nodes == nil {
-		silent = c.sys.all()
-	}
+	silent, won := c.named(), false
 	// winnable reports whether some value has a quorum if the given nodes also vote for it.
 	winnable := func(more Set) bool {
 		for _, voters := range votes {
@@ -72,7 +69,7 @@ func MajorityValue[T comparable](r Responses[T]) (T, error) {
 // write quorum must hold the value. If too few nodes are known to hold it, ReadRepair calls repair for
 // the other nodes. This guarantees that no later read returns an older value (Attiya, Bar-Noy and Dolev 1995). Without
 // repair a later read can do so (CASSANDRA-12126). The function compare must return 0 only for equal values, and repair
-// must not replace a newer value.
+// must not replace a newer value. As for [Newest], the order must be total, or concurrent values are dropped.
 //
 // If repair fails on too many nodes, ReadRepair returns the value and a *NoQuorumError. The value was read, but later
 // reads may not find it.

@@ -26,7 +26,7 @@
 //	newest, err := quorum.ReadRepair(ctx, quorum.Call(ctx, rw.Read(), nil, get), rw.Write(), cmp.Compare[int], put)
 //	fmt.Println(len(acks), newest) // 2 7
 //
-// Values may have any type T, with a func(a, b T) int that orders them. [Call] sends nothing until its responses are
+// Values may have any type T, with a func(a, b T) int that orders them totally. [Call] sends nothing until its responses are
 // read, as by Wait. Once a quorum has responded, it cancels the other requests and waits for them, so they must honor
 // their context. If too many nodes fail, the error wraps [coterie.ErrNoQuorum]. [ReadRepair] repairs only until a write
 // quorum has the value.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/quorum"
 )
 
@@ -210,4 +211,22 @@ func ExampleMajority() {
 	// Output:
 	// true
 	// false
+}
+
+// Of concurrent writes, none is the newest. Merge the responses to keep all siblings.
+func ExampleCall_siblings() {
+	replicas := map[coterie.NodeID]*clock.DVVSet[string]{"a": {}, "b": {}}
+	replicas["a"].Write("a", clock.Vector{}, "milk")
+	replicas["b"].Write("b", clock.Vector{}, "tea")
+	get := func(_ context.Context, id coterie.NodeID) (clock.DVVSet[string], error) {
+		return replicas[id].Clone(), nil
+	}
+
+	responses, err := quorum.Call(context.Background(), quorum.Majority("a", "b"), nil, get).Wait()
+	var merged clock.DVVSet[string]
+	for _, response := range responses {
+		merged.Merge(response)
+	}
+	fmt.Println(merged.Values(), err) // for a read repair, let a write quorum merge this set
+	// Output: [milk tea] <nil>
 }

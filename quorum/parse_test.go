@@ -59,7 +59,7 @@ func TestParseKeepsEveryName(t *testing.T) {
 		"": `""`, "a b": `"a b"`, "a|b": `"a|b"`, "a&b": `"a&b"`, "(a)": `"(a)"`, "2*a": `"2*a"`, "a,b": `"a,b"`, `"`: `"\""`,
 		"\n": `"\n"`, "\xff": `"\xff"`, "a\u00a0b": `"a\u00a0b"`, "\ufffd": "\ufffd",
 	} {
-		require.Equal(t, text, quorum.Node(id).String())
+		require.True(t, text == quorum.Node(id).String(), "%q is shown as %q", id, quorum.Node(id))
 		for _, want := range []quorum.System{
 			quorum.Node(id), quorum.And(quorum.Node(id), quorum.Node("z")), quorum.Majority(id, "y", "z"),
 			quorum.Weighted(map[coterie.NodeID]int{id: 3, "y": 2, "z": 2}, 4),

@@ -27,8 +27,8 @@ func (s Set) Without(i int) Set { return s &^ (1 << uint(i)) }
 // All yields the nodes of the set, lowest first.
 func (s Set) All() iter.Seq[int] {
 	return func(yield func(int) bool) {
-		for ; s != 0; s &= s - 1 {
-			if !yield(bits.TrailingZeros64(uint64(s))) {
+		for rest := s; rest != 0; rest &= rest - 1 {
+			if !yield(bits.TrailingZeros64(uint64(rest))) {
 				return
 			}
 		}

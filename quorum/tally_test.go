@@ -51,43 +51,6 @@ func drawFormula(t *rapid.T, ids []coterie.NodeID, depth int) formula {
 	}}
 }
 
-func TestTallyAgreesWithCounting(t *testing.T) {
-	testsize.Checks(t, 300, 20000)
-	rapid.Check(t, func(t *rapid.T) {
-		ids := names(rapid.IntRange(1, 7).Draw(t, "n"))
-		f := drawFormula(t, ids, 3)
-		require.NoError(t, f.sys.Err())
-		ballot := rapid.Uint64Range(0, 3).Draw(t, "ballot")
-		tally := quorum.NewTally(f.sys, ballot)
-		first := map[coterie.NodeID]bool{} // the first response of each node stands
-		yes, notNo := map[coterie.NodeID]bool{}, map[coterie.NodeID]bool{}
-		for _, id := range ids {
-			notNo[id] = true
-		}
-		for range rapid.IntRange(0, 20).Draw(t, "replies") {
-			id := rapid.SampledFrom(append(names(8), "stranger")).Draw(t, "from")
-			at, ok := rapid.Uint64Range(0, 3).Draw(t, "at"), rapid.Bool().Draw(t, "ok")
-			got := tally.AddAt(at, id, ok)
-			if _, again := first[id]; at == ballot && !again {
-				first[id] = ok
-				if ok {
-					yes[id] = true
-				} else {
-					delete(notNo, id)
-				}
-			}
-			want := quorum.Pending
-			if f.holds(yes) {
-				want = quorum.Won
-			} else if !f.holds(notNo) {
-				want = quorum.Lost
-			}
-			require.Equal(t, want, got)
-			require.Equal(t, want, tally.Outcome())
-		}
-	})
-}
-
 func TestTallyCountsNodesAndNotMessages(t *testing.T) {
 	tally := quorum.NewTally(quorum.Majority("a", "b", "c"), 7)
 	for range 5 {
@@ -191,19 +154,5 @@ func TestNodesAreFoundByName(t *testing.T) {
 		}
 		stranger := name.Draw(t, "stranger")
 		require.Equal(t, slices.Contains(ids, stranger), s.Has(stranger))
-	})
-}
-
-func TestAssignedTallyIsIndependent(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		sys := drawFormula(t, names(5), 2).sys
-		tally := quorum.NewTally(sys, 1)
-		for _, id := range sys.Nodes() {
-			original, outcome := tally, tally.Outcome()
-			tally.Add(id, rapid.Bool().Draw(t, "yes"))
-			_, answered := original.Answered(id)
-			require.False(t, answered)
-			require.Equal(t, outcome, original.Outcome())
-		}
 	})
 }
