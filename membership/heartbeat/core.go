@@ -27,7 +27,7 @@ type Config struct {
 	Interval time.Duration // between heartbeats; default 500 ms
 	Timeout  time.Duration // silence before a member is suspected; default 5 Interval, in a ring so many more as members
 	// New makes the estimator of a member; default a timeout of Timeout. A member is suspected at level 1 and given up
-	// at level 2.
+	// at level 2. With an Interval of several seconds, set phi.Config.First to it, or the first heartbeats count as late.
 	New func() membership.Estimator
 
 	// Group names the group. Members with different names reject each other, so a wrong address keeps no dead member alive. A
@@ -93,6 +93,9 @@ type row struct {
 
 // follows reports whether a row is newer than another row of its member, or from another start.
 func (r row) follows(old row) bool { return r.life != old.life || r.count > old.count }
+
+// succeeds reports whether no heartbeat is missing between two rows of a member.
+func (r row) succeeds(old row) bool { return r.life == old.life && r.count == old.count+1 }
 
 // set is a set of members, by their places in Config.Members.
 type set [maxMembers / 64]uint64
@@ -304,21 +307,22 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		if !ok || i == c.me || r.life != p.row.life && i != sender && p.row.life != 0 || !r.follows(p.row) {
 			continue
 		}
+		unbroken := r.succeeds(p.row)
 		p.row, p.freshAt = r, now
 		if c.cfg.Ring {
-			c.heard(now, i)
+			c.heard(now, i, unbroken)
 		}
 	}
 	// On a saturated link the sender's row comes through another member first. The late heartbeat still shows that the link works.
 	if p := &c.peers[sender]; !c.cfg.Ring && rows[sender].follows(p.direct) {
+		c.heard(now, sender, rows[sender].succeeds(p.direct))
 		p.direct = rows[sender]
-		c.heard(now, sender)
 	}
 	return nil
 }
 
-// heard notes a sign of life.
-func (c *Core) heard(now time.Time, i int) {
+// heard notes a sign of life. unbroken is true if no heartbeat is missing since the previous one.
+func (c *Core) heard(now time.Time, i int, unbroken bool) {
 	p := &c.peers[i]
 	p.estimator.Heartbeat(now)
 	switch p.state {
@@ -327,8 +331,12 @@ func (c *Core) heard(now time.Time, i int) {
 	case membership.Suspect:
 		c.set(now, i, membership.Alive, membership.EventTrust)
 	default:
-		p.estimator = c.cfg.New() // the samples from before the outage are useless
-		p.estimator.Heartbeat(now)
+		// The samples from before an outage are useless. But a member may only be slower than its estimator expects, and
+		// then a new estimator for each heartbeat would never learn its rhythm.
+		if !unbroken {
+			p.estimator = c.cfg.New()
+			p.estimator.Heartbeat(now)
+		}
 		c.set(now, i, membership.Alive, membership.EventJoin)
 	}
 }

@@ -32,6 +32,7 @@
 //     [Monitor.Check] on a timer. [Monitor.Watch] reports the changes, as a [coterie.Detector].
 //   - Use a plain timeout: [NewFixed].
 //   - Compute the false positive rate and the detection time from the network's loss and delay: use the [Chen] detector.
+//     It needs a sender with a ticker.
 //
 // # Guarantees
 //

@@ -27,12 +27,13 @@ type Monitor[K cmp.Ordered] struct {
 	mu    sync.Mutex // guards what follows
 	peers map[K]*watched
 	order []K // sorted
+	next  int // the index in order of the next peer that the running Check judges
 }
 
 // watched is a peer.
 type watched struct {
 	detector Estimator
-	opinion  coterie.Liveness
+	opinion  coterie.Liveness // changes only under both locks
 }
 
 var _ coterie.Detector = (*Monitor[coterie.NodeID])(nil)
@@ -108,8 +109,11 @@ func (m *Monitor[K]) announce(peer K, l coterie.Liveness) {
 func (m *Monitor[K]) Check(at time.Time) (next time.Time) {
 	m.tell.Lock()
 	defer m.tell.Unlock()
-	for i := 0; ; i++ {
-		peer, opinion, changed, again, ok := m.judge(i, at)
+	m.mu.Lock()
+	m.next = 0
+	m.mu.Unlock()
+	for {
+		peer, opinion, changed, again, ok := m.judgeNext(at)
 		if !ok {
 			return next
 		}
@@ -122,14 +126,15 @@ func (m *Monitor[K]) Check(at time.Time) (next time.Time) {
 	}
 }
 
-// judge checks one peer.
-func (m *Monitor[K]) judge(i int, at time.Time) (peer K, opinion coterie.Liveness, changed bool, again time.Time, ok bool) {
+// judgeNext checks one peer. The caller holds tell, so no peer is added during a Check.
+func (m *Monitor[K]) judgeNext(at time.Time) (peer K, opinion coterie.Liveness, changed bool, again time.Time, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if i >= len(m.order) {
+	if m.next >= len(m.order) {
 		return peer, 0, false, again, false
 	}
-	peer = m.order[i]
+	peer = m.order[m.next]
+	m.next++
 	p := m.peers[peer]
 	opinion = coterie.Alive
 	switch level := p.detector.Level(at); {
@@ -139,7 +144,8 @@ func (m *Monitor[K]) judge(i int, at time.Time) (peer K, opinion coterie.Livenes
 		opinion = coterie.Suspect
 		again = at.Add(100 * time.Millisecond)
 	default:
-		if again = p.detector.Deadline(); !again.After(at) { // a rounding error: the peer is about to be suspected
+		again = p.detector.Deadline()
+		if !again.After(at) { // a rounding error: the peer is about to be suspected
 			again = at.Add(time.Millisecond)
 		}
 	}
@@ -183,6 +189,9 @@ func (m *Monitor[K]) Remove(peer K) {
 	delete(m.peers, peer)
 	i, _ := slices.BinarySearch(m.order, peer)
 	m.order = slices.Delete(m.order, i, i+1)
+	if i < m.next {
+		m.next--
+	}
 }
 
 // Peers lists the known peers, sorted.
@@ -193,19 +202,17 @@ func (m *Monitor[K]) Peers() []K {
 }
 
 // Watch calls f with the current state of each known peer, then with every change. Check and Heartbeat call f
-// synchronously, so f must not block, and must not call Check, Heartbeat, Watch or cancel.
+// synchronously, so f must not block, and must not call Check, Heartbeat, Watch or cancel. It may call Remove.
 func (m *Monitor[K]) Watch(f func(K, coterie.Liveness)) (cancel func()) {
 	m.tell.Lock()
 	defer m.tell.Unlock()
-	m.mu.Lock()
-	order := slices.Clone(m.order)
-	opinions := make([]coterie.Liveness, len(order))
-	for i, peer := range order {
-		opinions[i] = m.peers[peer].opinion
-	}
-	m.mu.Unlock()
-	for i, peer := range order {
-		f(peer, opinions[i])
+	for _, peer := range m.Peers() {
+		m.mu.Lock()
+		p := m.peers[peer]
+		m.mu.Unlock()
+		if p != nil { // f may have removed it
+			f(peer, p.opinion)
+		}
 	}
 	entry := &f
 	m.watchers = append(m.watchers, entry)

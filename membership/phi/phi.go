@@ -3,7 +3,6 @@ package phi
 import (
 	"cmp"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie/internal/enum"
@@ -68,21 +67,12 @@ type Accrual struct {
 	last   time.Time
 	begun  bool
 	window window
-	late   late
+	late   lateIntervals
+	burst  time.Duration // the time from the last gap or late interval to the last heartbeat
+	gap    time.Duration // the shortest interval between two bursts; 0 unless the peer sends bursts
 }
 
 var _ Estimator = (*Accrual)(nil)
-
-// late holds the newest intervals that were longer than the deadline, without one in time between them.
-type late struct {
-	intervals [3]time.Duration
-	count     int
-}
-
-// steady reports whether enough late intervals are similar to be the peer's new heartbeat interval.
-func (l *late) steady() bool {
-	return l.count >= len(l.intervals) && slices.Max(l.intervals[:]) <= 2*slices.Min(l.intervals[:])
-}
 
 // New returns an Accrual that has seen no heartbeat yet. The error names each invalid Config field.
 func New(cfg Config) (*Accrual, error) {
@@ -103,24 +93,20 @@ func New(cfg Config) (*Accrual, error) {
 // Heartbeat records the arrival of a heartbeat. An interval that exceeds the deadline is left out of the sample, because
 // it would slow down later detection. After three such intervals in a row of similar length, the detector adopts them as
 // the peer's new interval.
+//
+// The detector also learns a peer that sends bursts of messages, after eight similar gaps. Each burst must be shorter than the
+// silence that causes a suspicion, by default about 3.5 s. For longer bursts, set Config.Pause to the gap.
 func (a *Accrual) Heartbeat(at time.Time) {
+	interval, deadline := at.Sub(a.last), a.longest()
 	switch {
 	case !a.begun:
 		a.begun = true
-	case at.Before(a.last):
+	case interval < 0:
 		return
-	case float64(at.Sub(a.last)) < a.longest():
-		a.window.add(at.Sub(a.last))
-		a.late.count = 0
+	case float64(interval) < deadline:
+		a.onTime(interval, deadline)
 	default:
-		a.late.intervals[a.late.count%len(a.late.intervals)] = at.Sub(a.last)
-		if a.late.count++; a.late.steady() {
-			a.window.reset()
-			for _, d := range a.late.intervals {
-				a.window.add(d)
-			}
-			a.late.count = 0
-		}
+		a.onLate(interval)
 	}
 	a.last = at
 }
@@ -214,7 +200,8 @@ func (w *window) add(d time.Duration) {
 	f := float64(d)
 	w.sum += f
 	w.sum2 += f * f
-	if w.next++; w.next == w.size {
+	w.next++
+	if w.next == w.size {
 		w.next = 0
 		w.recount() // once per round, so that rounding errors do not accumulate
 	}

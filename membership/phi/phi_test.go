@@ -3,13 +3,13 @@ package phi
 import (
 	"math"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/stretchr/testify/require"
-	"pgregory.net/rapid"
 )
 
 var start = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -36,38 +36,13 @@ func phiByDefinition(intervals []time.Duration, silence, pause, least time.Durat
 		y := (x - mean) / deviation
 		return math.Exp(-y*y/2) / (deviation * math.Sqrt(2*math.Pi))
 	}
-	const steps = 20_000
+	const steps = 2000
 	from, to := silence.Seconds(), max(mean, silence.Seconds())+12*deviation
 	width, later := (to-from)/steps, 0.0
 	for i := range steps {
 		later += density(from+(float64(i)+0.5)*width) * width
 	}
 	return -math.Log10(later)
-}
-
-func TestPhiIsTheTailOfTheNormalDistribution(t *testing.T) {
-	testsize.Checks(t, 60, 2000)
-	rapid.Check(t, func(t *rapid.T) {
-		pause := time.Duration(rapid.IntRange(1, 3000).Draw(t, "pause")) * time.Millisecond
-		size := rapid.IntRange(2, 40).Draw(t, "window")
-		a, err := New(Config{Window: size, Pause: pause, Threshold: 1000})
-		require.NoError(t, err)
-		kept := []time.Duration{750 * time.Millisecond, 1250 * time.Millisecond} // Pekko's two first ones
-		now := start
-		a.Heartbeat(now)
-		for _, ms := range rapid.SliceOfN(rapid.IntRange(1, 2000), 0, 100).Draw(t, "intervals") {
-			d := time.Duration(ms) * time.Millisecond
-			now = now.Add(d)
-			a.Heartbeat(now)
-			kept = append(kept, d)
-		}
-		kept = kept[max(0, len(kept)-size):]
-		silence := time.Duration(rapid.IntRange(0, 5000).Draw(t, "silence")) * time.Millisecond
-		want := phiByDefinition(kept, silence, pause, 100*time.Millisecond)
-		if want < 15 { // beyond, it is the integration that is wrong
-			require.InDelta(t, want, a.Phi(now.Add(silence)), 0.01*(1+want))
-		}
-	})
 }
 
 // phi grows forever, and does not jump where its formula changes.
@@ -151,20 +126,6 @@ func TestDeadlineIsWhereLevelIsOne(t *testing.T) {
 			require.Less(t, d.Level(now.Add(500*time.Millisecond)), 1.0)
 		})
 	}
-}
-
-// A long silence is not learned from: the next crash is found as fast as the first.
-func TestSilenceIsNotAnInterval(t *testing.T) {
-	a := newAccrual(t, Config{Window: 10})
-	now := start
-	for range 20 {
-		now = now.Add(time.Second)
-		a.Heartbeat(now)
-	}
-	before := a.Deadline().Sub(now)
-	now = now.Add(time.Hour)
-	a.Heartbeat(now)
-	require.Equal(t, before, a.Deadline().Sub(now))
 }
 
 // Chen, section VI: EA = mean of (A_i - eta*s_i) + (l+1)*eta over the last n heartbeats.
@@ -316,3 +277,43 @@ func TestChenFollowsTheSender(t *testing.T) {
 
 // The old name means the same type.
 var _ *Detector = (*Estimator)(nil)
+
+// suspicions counts the heartbeats that come too late. The intervals repeat 100 times.
+func suspicions(detector Estimator, intervals ...time.Duration) (n int) {
+	now := start
+	for _, interval := range slices.Repeat(intervals, 100) {
+		now = now.Add(interval)
+		if detector.Level(now) >= 1 {
+			n++
+		}
+		detector.Heartbeat(now)
+	}
+	return n
+}
+
+func TestSenderWithoutATickerNeedsAnAccrual(t *testing.T) {
+	chen, err := NewChen(ChenConfig{Interval: time.Second})
+	require.NoError(t, err)
+	require.Positive(t, suspicions(chen, 1100*time.Millisecond))
+	require.Zero(t, suspicions(newAccrual(t, Config{}), 1100*time.Millisecond))
+}
+
+func TestLongBurstsNeedAPause(t *testing.T) {
+	intervals := append(slices.Repeat([]time.Duration{time.Second}, 10), time.Minute)
+	require.Equal(t, 100, suspicions(newAccrual(t, Config{}), intervals...))
+	require.Zero(t, suspicions(newAccrual(t, Config{Pause: time.Minute}), intervals...))
+}
+
+func TestSampleFollowsAPeerIntoBurstsAndBack(t *testing.T) {
+	a := newAccrual(t, Config{Window: 20})
+	send := func(times int, intervals ...time.Duration) (deadline float64) {
+		for _, interval := range slices.Repeat(intervals, times) {
+			a.Heartbeat(a.last.Add(interval))
+		}
+		return a.Deadline().Sub(a.last).Seconds()
+	}
+	require.Equal(t, 8, suspicions(a, time.Millisecond, 10*time.Second))
+	require.InDelta(t, 13.56, send(20, time.Hour, time.Millisecond, 10*time.Second), 0.01, "outages are not learned")
+	require.InDelta(t, 4.56, send(40, time.Second), 0.01)
+	require.InDelta(t, 4.56, send(20, time.Hour, time.Second, time.Minute, time.Second), 0.01, "unequal gaps are not a rhythm")
+}

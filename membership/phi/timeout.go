@@ -58,6 +58,9 @@ type ChenConfig struct {
 // Chen is the NFD-E detector of Chen, Toueg and Aguilera (section VI). It estimates the next arrival time from the
 // sender's interval and the mean delay of recent heartbeats. It suspects the peer when a heartbeat is late by Margin. A
 // crash is detected within Interval + Margin + the mean delay. Chen is not safe for concurrent use.
+//
+// The sender must keep its schedule, as with a [time.Ticker]. A sender that sleeps for Interval between its other work falls
+// further behind with each heartbeat, and is suspected. Use an [Accrual] for such a sender.
 type Chen struct {
 	cfg    ChenConfig
 	base   time.Time // the time from which the offsets count
