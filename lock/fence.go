@@ -21,6 +21,9 @@ type FenceConfig struct {
 	Journal coterie.Journal
 	// Retain is how long the Fence remembers a name after its last use. It must be longer than any pause of a holder,
 	// because a stale token passes once its name was removed. Default 7 days.
+	//
+	// The journal has no times, so a restart counts as a use of each name. If the process restarts more often than Retain,
+	// it forgets nothing.
 	Retain time.Duration
 }
 
@@ -41,15 +44,16 @@ const defaultRetain = 7 * 24 * time.Hour
 type Fence struct {
 	retain time.Duration
 
-	mu      sync.Mutex // guards the fields below
-	journal coterie.Journal
-	names   map[string]*fenced
-	aged    list.List // the names, by their newest records, the oldest first
-	newest  uint64    // number of the newest record, from 1
-	dropped uint64    // how many of the first records the journal need not keep
-	next    *flight   // the records that the journal gets next; nil if there are none
-	writing bool      // a goroutine writes to the journal
-	failed  error
+	mu       sync.Mutex // guards the fields below
+	journal  coterie.Journal
+	names    map[string]*fenced
+	byUse    list.List // the names, the least recently used first
+	byRecord list.List // the names in the journal, by their newest records, the oldest first
+	newest   uint64    // number of the newest record, from 1
+	dropped  uint64    // how many of the first records the journal need not keep
+	next     *flight   // the records that the journal gets next; nil if there are none
+	writing  bool      // a goroutine writes to the journal
+	failed   error
 }
 
 // fenced is one name at a Fence.
@@ -61,8 +65,9 @@ type fenced struct {
 	coming  uint64     // the largest token that is being written to the journal
 	flight  *flight    // the write that carries that token; nil if there is none
 	record  uint64     // number of the newest record that has the name
-	used    time.Time  // when a token was last written down
-	place   *list.Element
+	used    time.Time  // when a token was last accepted
+
+	inByUse, inByRecord *list.Element // its places in the lists of the Fence; inByRecord is nil without a record
 }
 
 // flight is one batched write to the journal.
@@ -114,7 +119,17 @@ func NewFence(cfg FenceConfig) (*Fence, error) {
 // token with it.
 func (f *Fence) Check(name string, token uint64) error {
 	f.mu.Lock()
-	now := time.Now()
+	flight, err := f.accept(name, token)
+	f.mu.Unlock()
+	if flight == nil {
+		return err
+	}
+	<-flight.done
+	return flight.err
+}
+
+// accept returns the write that the caller must wait for, or nil. The caller holds mu.
+func (f *Fence) accept(name string, token uint64) (*flight, error) {
 	n := f.names[name]
 	var seen uint64
 	if n != nil {
@@ -122,25 +137,19 @@ func (f *Fence) Check(name string, token uint64) error {
 	}
 	switch {
 	case f.failed != nil:
-		defer f.mu.Unlock()
-		return f.failed
+		return nil, f.failed
 	case token < seen || token == 0: // no holder ever gets 0, so the caller has no lock
-		f.mu.Unlock()
-		return &StaleError{Name: name, Token: token, Seen: seen}
-	case token == seen && n.flight == nil && now.Sub(n.used) < f.retention()/2: // else it is written again, to be retained
-		f.mu.Unlock()
-		return nil
-	case token > seen || n.flight == nil:
-		f.save(f.name(name), token, now)
+		return nil, &StaleError{Name: name, Token: token, Seen: seen}
+	case n == nil:
+		n = f.name(name)
 	}
-	n = f.names[name]
-	flight := n.flight
-	f.mu.Unlock()
-	if flight == nil { // there is no journal
-		return nil
+	n.used = time.Now()
+	f.byUse.MoveToBack(n.inByUse)
+	if token > seen {
+		f.forget(n.used)
+		f.save(n, token)
 	}
-	<-flight.done
-	return flight.err
+	return n.flight, nil
 }
 
 // Guard checks a token and, if the token is accepted, calls write. Calls for one name run one at a time, so no newer
@@ -184,7 +193,7 @@ func (f *Fence) name(name string) *fenced {
 	n := f.names[name]
 	if n == nil {
 		n = &fenced{name: name, used: time.Now()}
-		n.place = f.aged.PushBack(n)
+		n.inByUse = f.byUse.PushBack(n)
 		f.names[name] = n
 	}
 	return n
@@ -193,20 +202,34 @@ func (f *Fence) name(name string) *fenced {
 // noted records that the newest record contains the name. The caller holds mu.
 func (f *Fence) noted(n *fenced) {
 	n.record = f.newest
-	f.aged.MoveToBack(n.place)
+	if n.inByRecord == nil {
+		n.inByRecord = f.byRecord.PushBack(n)
+	}
+	f.byRecord.MoveToBack(n.inByRecord)
 }
 
-// forget removes the names that are no longer needed, with the oldest records. The caller holds mu.
+// forget removes the names that were not used for Retain. A later summary drops their records. The caller holds mu.
 func (f *Fence) forget(now time.Time) {
-	for e := f.aged.Front(); e != nil; e = f.aged.Front() {
+	for e := f.byUse.Front(); e != nil; {
 		n := e.Value.(*fenced)
-		if n.guards > 0 || n.flight != nil || now.Sub(n.used) < f.retention() {
+		if now.Sub(n.used) < f.retention() {
 			return
 		}
-		f.aged.Remove(e)
+		e = e.Next()
+		if n.inUse() {
+			continue
+		}
 		delete(f.names, n.name)
+		f.byUse.Remove(n.inByUse)
+		if n.inByRecord != nil {
+			f.byRecord.Remove(n.inByRecord)
+		}
 	}
 }
+
+// inUse reports whether a call has the name now. Suppose that a name was forgotten during a slow write. The next Guard
+// would get another mutex, and would write at the same time.
+func (n *fenced) inUse() bool { return n.guards > 0 || n.flight != nil }
 
 // A record is: format byte | kind | fields. A record of kind seen holds one name and its token. A record of kind
 // summary holds all names and tokens, and replaces all earlier records.
@@ -221,12 +244,9 @@ const (
 const summaryBytes = 64 << 10
 
 // save hands a token to the journal. The caller holds mu.
-func (f *Fence) save(n *fenced, token uint64, now time.Time) {
-	n.used = now
+func (f *Fence) save(n *fenced, token uint64) {
 	if f.journal == nil {
 		n.seen = token
-		f.noted(n)
-		f.forget(now)
 		return
 	}
 	if f.next == nil {
@@ -241,9 +261,9 @@ func (f *Fence) save(n *fenced, token uint64, now time.Time) {
 	if short {
 		fl.records = append(fl.records, appendToken([]byte{fenceFormat, kindSeen}, n.name, token))
 	} else {
-		f.forget(now)
 		fl.records = append(fl.records, f.summary(n))
-		fl.keep = f.aged.Front().Value.(*fenced).record
+		fl.keep = f.byRecord.Front().Value.(*fenced).record
+		f.dropped = fl.keep - 1 // already now, or each further token of this batch would get a summary too
 	}
 	fl.last = f.newest
 	if !f.writing {
@@ -257,7 +277,7 @@ func (f *Fence) save(n *fenced, token uint64, now time.Time) {
 func (f *Fence) summary(n *fenced) []byte {
 	names := []*fenced{n}
 	for size := 0; size < summaryBytes; {
-		oldest := f.aged.Front().Value.(*fenced)
+		oldest := f.byRecord.Front().Value.(*fenced)
 		if oldest.record == f.newest {
 			break
 		}
@@ -280,7 +300,8 @@ func (f *Fence) write() {
 	for f.next != nil {
 		fl := f.next
 		f.next = nil
-		if fl.err = f.failed; fl.err == nil {
+		fl.err = f.failed
+		if fl.err == nil {
 			f.mu.Unlock()
 			err := f.journal.Append(fl.records...)
 			if err == nil && fl.keep > 0 {
@@ -291,9 +312,6 @@ func (f *Fence) write() {
 				f.failed = fmt.Errorf("lock: fence: %w", err)
 				fl.err = f.failed
 			}
-		}
-		if fl.keep > 0 {
-			f.dropped = fl.keep - 1
 		}
 		for _, n := range fl.tokens {
 			if n.flight == fl {

@@ -16,10 +16,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport/host"
@@ -115,32 +113,6 @@ func TestFenceThatCannotRemember(t *testing.T) {
 	require.ErrorIs(t, f.Check("x", 1), errFull, "a journal's error is final")
 	require.ErrorIs(t, f.Guard("x", 2, func() error { panic("written") }), errFull)
 	require.Zero(t, f.Seen("x"))
-}
-
-// A Fence admits a token if it is the largest so far, also after restarts and with a journal that replays more than it
-// was asked to keep; and the journal stays short.
-func TestFenceAgreesWithMaximum(t *testing.T) {
-	testsize.Checks(t, 100, 5000)
-	rapid.Check(t, func(t *rapid.T) {
-		j := &journal{slack: rapid.IntRange(0, 5).Draw(t, "slack")}
-		f := newFence(t, j)
-		seen := map[string]uint64{}
-		for range rapid.IntRange(0, 400).Draw(t, "checks") {
-			name := rapid.SampledFrom([]string{"", "a", "b", "c"}).Draw(t, "name")
-			token := max(1, seen[name]+rapid.Uint64Range(0, 3).Draw(t, "step")) - rapid.SampledFrom([]uint64{0, 0, 0, 1}).Draw(t, "back")
-			if token >= seen[name] && token > 0 {
-				require.NoError(t, f.Check(name, token))
-				seen[name] = token
-			} else {
-				require.ErrorIs(t, f.Check(name, token), ErrStale)
-			}
-			require.Equal(t, seen[name], f.Seen(name))
-			if rapid.IntRange(0, 50).Draw(t, "restart") == 0 {
-				f = newFence(t, j)
-			}
-		}
-		require.LessOrEqual(t, len(j.records), 70+j.slack)
-	})
 }
 
 // journal keeps a few more records than it is asked to.

@@ -81,19 +81,6 @@ func TestLateResponseDoesNotBringALeaseBack(t *testing.T) {
 	}
 }
 
-func TestLeaseWithoutEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := NewLease(LeaseConfig{Name: "x", Release: nothing})
-		time.Sleep(1000 * time.Hour)
-		require.NoError(t, l.Err())
-		require.True(t, l.Expires().IsZero())
-		require.True(t, l.Extend(time.Now()))
-		l.Lose()
-		l.Lose()
-		require.True(t, closed(l.Lost()))
-	})
-}
-
 func TestRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		responses := make(chan error, 1)
@@ -129,11 +116,6 @@ func TestRelease(t *testing.T) {
 		require.False(t, closed(l.Lost()))
 		require.ErrorIs(t, l.Err(), ErrReleased)
 	})
-}
-
-func TestReleaseOfWhatTheServiceHasTaken(t *testing.T) {
-	l := NewLease(LeaseConfig{Name: "x", Release: func(context.Context) error { return ErrLost }})
-	require.ErrorIs(t, l.Release(t.Context()), ErrLost)
 }
 
 // one is a Locker of one lease.

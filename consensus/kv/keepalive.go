@@ -116,7 +116,7 @@ func (l *Lease) Err() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ended {
-		return fmt.Errorf("%w: %d", ErrNoLease, l.id)
+		return valid.ExplainTTL(fmt.Errorf("%w: %d", ErrNoLease, l.id), l.cfg.TTL)
 	}
 	return nil
 }

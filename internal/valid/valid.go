@@ -11,6 +11,7 @@ package valid
 import (
 	"errors"
 	"fmt"
+	"time"
 )
 
 // Faults are the faults of one Config.
@@ -52,4 +53,15 @@ func Renamed[T comparable](f *Faults, name string, value T, oldName string, old 
 	}
 	f.Refuse(value != unset && value != old, "%s differs from %s, its previous name; set only %[1]s", name, oldName)
 	return oldName
+}
+
+// LacksUnit reports whether a duration for a call over the network is so short that its author has forgotten the unit.
+func LacksUnit(d time.Duration) bool { return d < time.Millisecond }
+
+// ExplainTTL adds advice to the error of a lease whose TTL lacks a unit. It returns other errors unchanged.
+func ExplainTTL(err error, ttl time.Duration) error {
+	if err == nil || !LacksUnit(ttl) {
+		return err
+	}
+	return fmt.Errorf("%w; the TTL is only %v: give it a unit, as in 30*time.Second", err, ttl)
 }

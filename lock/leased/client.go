@@ -82,6 +82,9 @@ func New(cfg Config) (*Client, error) {
 }
 
 // Acquire waits for the lock and returns its lease. It returns the errors of [lock.Locker], or an error from the replica.
+//
+// If the lease expires before the lock is granted, Acquire tries again, with growing pauses. With a TTL under a millisecond,
+// which usually lacks its unit, it gives up after three tries.
 func (c *Client) Acquire(ctx context.Context, name string, o lock.Options) (*lock.Lease, error) {
 	q, err := c.queue(name, o)
 	if err != nil {
@@ -103,6 +106,7 @@ func (c *Client) TryAcquire(ctx context.Context, name string, o lock.Options) (*
 	t, err := c.enter(ctx, s, q, q.tryTxn(s.lease.ID()))
 	if errors.Is(err, kv.ErrNoLease) {
 		c.abandon(s)
+		err = valid.ExplainTTL(err, q.ttl)
 	}
 	if err != nil {
 		return nil, err
@@ -110,7 +114,7 @@ func (c *Client) TryAcquire(ctx context.Context, name string, o lock.Options) (*
 	if lease := c.hold(s, q, t); lease != nil {
 		return lease, nil
 	}
-	return nil, fmt.Errorf("leased: %s: %w", name, lock.ErrLost)
+	return nil, fmt.Errorf("leased: %s: %w", name, valid.ExplainTTL(lock.ErrLost, q.ttl))
 }
 
 // Do acquires an exclusive lock, runs f and releases the lock: see [lock.Do].
@@ -227,36 +231,56 @@ func (c *Client) acquire(ctx context.Context, q *queue, value []byte) (_ *lock.L
 			c.meter.wait.Record(waited)
 		}
 	}()
-	for {
-		s, err := c.session(ctx, q.ttl)
-		if err != nil {
-			return nil, err
-		}
-		t, err := c.enter(ctx, s, q, q.enterTxn(s.lease.ID(), value))
-		if errors.Is(err, kv.ErrNoLease) {
-			c.abandon(s) // the store has already dropped the lease
+	pauses := backoff.Policy{First: 10 * time.Millisecond, Longest: time.Second}
+	for tries := 1; ; tries++ {
+		lease, err := c.acquireInSession(ctx, q, value)
+		switch {
+		case lease != nil, err != nil && tries <= quickTries:
+			return lease, err
+		case tries < quickTries:
 			continue
+		case valid.LacksUnit(q.ttl):
+			return nil, valid.ExplainTTL(fmt.Errorf("leased: %s: each lease expires before the lock is granted", q.name), q.ttl)
+		case err == nil:
+			err = pauses.Wait(ctx, tries-quickTries)
 		}
 		if err != nil {
-			return nil, err
-		}
-		there := true
-		if t.ahead >= q.below {
-			there, err = c.await(ctx, s, q.turn(t))
-		}
-		if err != nil {
-			c.leave(s, t.key)
-			return nil, err
-		}
-		// The replica's response may be out of date: the lease may have ended while this process waited, or was paused.
-		// The client's own clock decides.
-		if !there {
-			continue
-		}
-		if lease := c.hold(s, q, t); lease != nil {
-			return lease, nil
+			return nil, fmt.Errorf("leased: %s: %d tries with a TTL of %v have failed: %w", q.name, tries, q.ttl, err)
 		}
 	}
+}
+
+// quickTries is the number of tries without a pause. Each try commits several entries.
+const quickTries = 3
+
+// acquireInSession returns neither a lease nor an error if the session or its key has ended first.
+func (c *Client) acquireInSession(ctx context.Context, q *queue, value []byte) (*lock.Lease, error) {
+	s, err := c.session(ctx, q.ttl)
+	if err != nil {
+		return nil, err
+	}
+	t, err := c.enter(ctx, s, q, q.enterTxn(s.lease.ID(), value))
+	if errors.Is(err, kv.ErrNoLease) {
+		c.abandon(s) // the store has already dropped the lease
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	there := true
+	if t.ahead >= q.below {
+		there, err = c.await(ctx, s, q.turn(t))
+	}
+	if err != nil {
+		c.leave(s, t.key)
+		return nil, err
+	}
+	if !there {
+		return nil, nil
+	}
+	// The replica's response may be out of date: the lease may have ended while this process waited, or was paused.
+	// The client's own clock decides.
+	return c.hold(s, q, t), nil
 }
 
 // await waits for a turn. It reports false if the session has ended.

@@ -608,3 +608,24 @@ func TestHeldLockSurvivesALostRequestAfterAnIdleTime(t *testing.T) {
 		require.NoError(t, held.Release(t.Context()))
 	})
 }
+
+func TestTTLBelowTheLatencyIsReportedAndFloodsNothing(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *cluster) {
+		client, replica := c.client(Config{TTL: 30})
+		defer client.Close()
+		replica.latency = 10 * time.Millisecond
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		const advice = "the TTL is only 30ns: give it a unit"
+		_, err := client.Acquire(ctx, "x", lock.Options{})
+		require.ErrorContains(t, err, advice)
+		_, err = client.TryAcquire(ctx, "y", lock.Options{})
+		require.ErrorContains(t, err, advice)
+		require.ErrorContains(t, client.Lead(ctx, "z", nil, nil), advice)
+
+		_, err = client.Acquire(ctx, "x", lock.Options{TTL: 5 * time.Millisecond})
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.ErrorContains(t, err, "TTL of 5ms")
+		require.Less(t, replica.asks.Load(), int64(300))
+	})
+}

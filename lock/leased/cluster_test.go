@@ -128,9 +128,10 @@ func (c *cluster) leading() (*raft.Node, *kv.Store) {
 
 // follower is what consensus.Dial is over a network: a replica that asks whoever leads, and that can be cut off.
 type follower struct {
-	c    *cluster
-	cut  atomic.Bool
-	asks atomic.Int64 // proposals
+	c       *cluster
+	cut     atomic.Bool
+	asks    atomic.Int64  // proposals
+	latency time.Duration // of each response; set before the first call
 
 	mu    sync.Mutex
 	delay func() // of the response to the next proposal
@@ -171,6 +172,7 @@ func (f *follower) answer(ctx context.Context, b []byte, err error) ([]byte, err
 	delay := f.delay
 	f.delay = nil
 	f.mu.Unlock()
+	time.Sleep(f.latency)
 	if delay != nil {
 		delay()
 	}

@@ -113,7 +113,8 @@ func (c *Client) call(ctx context.Context, name string, o lock.Options, acquire 
 	stop := context.AfterFunc(c.open, cancel)
 	defer stop()
 
-	lease, err := acquire(inner, name, cmp.Or(o.TTL, c.cfg.TTL))
+	ttl := cmp.Or(o.TTL, c.cfg.TTL)
+	lease, err := acquire(inner, name, ttl)
 	switch {
 	case err == nil:
 		return lease, nil
@@ -122,7 +123,7 @@ func (c *Client) call(ctx context.Context, name string, o lock.Options, acquire 
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	}
-	return nil, fmt.Errorf("sqllock: acquire %q: %w", name, err)
+	return nil, fmt.Errorf("sqllock: acquire %q: %w", name, valid.ExplainTTL(err, ttl))
 }
 
 func validateName(name string) error {
