@@ -115,7 +115,7 @@ func (x *Exchange) Err() error { return x.err }
 func (x *Exchange) Stats() Stats { return x.stats }
 
 // Differences yields, once each, the keys found to differ so far: Left is only in this tree, Right only at the peer.
-// The tree must not change inside the loop. If the loop exits early, the next call yields the remaining differences.
+// The loop may repair the tree. If the loop exits early, the next call yields the remaining differences.
 func (x *Exchange) Differences() iter.Seq2[string, Side] {
 	return func(yield func(string, Side) bool) {
 		for len(x.found) > 0 {
@@ -141,7 +141,7 @@ func (x *Exchange) Differences() iter.Seq2[string, Side] {
 func (x *Exchange) takeLefts(s span, yield func(string, Side) bool) (more bool) {
 	more = true
 	var last uint64
-	x.tree.walk(s, func(it *item) bool {
+	x.tree.each(s, func(it item) bool {
 		switch {
 		case more:
 			x.stats.Differences++

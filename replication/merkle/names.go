@@ -132,8 +132,8 @@ func (x *Exchange) receiveList(r *wire.Reader) error {
 // listed reports the differences within a span, given all keys that the peer has there. Where the peer has none, whole
 // spans of own keys are noted: they may be many more than the keys in the message.
 func (x *Exchange) listed(s span, theirs []item) {
-	tell := func(key string, side Side) bool {
-		x.found = append(x.found, Difference{key, side})
+	tell := func(it *item, side Side) bool {
+		x.found = append(x.found, Difference{it.key, side})
 		return true
 	}
 	gap := func(s span) {

@@ -34,7 +34,8 @@ func (c Config) validate() error {
 //   - a page has more than 64 keys only if all bits are used up, an inner node at least 16
 //   - the sketch matches the keys
 //
-// A Tree is not safe for concurrent use, and must not change while an iterator over it runs. An assigned copy is the same tree.
+// A Tree is not safe for concurrent use. A loop over [Tree.All], [Diff] or [Exchange.Differences] may set and delete keys, as
+// with a Go map. An assigned copy is the same tree.
 type Tree struct {
 	_       [0]func() // == would compare addresses
 	hasher  hasher
@@ -43,8 +44,9 @@ type Tree struct {
 
 // content is the part of a Tree that changes. All copies of the Tree share it.
 type content struct {
-	root   branch
-	sketch sketch
+	root    branch
+	sketch  sketch
+	changes uint64 // counts the changes of keys, for the running iterators
 }
 
 // noContent stands for the content of a zero Tree. It never changes.
@@ -53,6 +55,8 @@ var noContent content
 func (t *Tree) root() *branch { return &t.read().root }
 
 func (t *Tree) sketch() *sketch { return &t.read().sketch }
+
+func (t *Tree) changes() uint64 { return t.read().changes }
 
 func (t *Tree) read() *content {
 	if t.content == nil {
@@ -142,7 +146,8 @@ func (t *Tree) add(path []*branch, place uint64, change Fingerprint, check uint6
 	for _, b := range path {
 		b.sum = b.sum.plus(change)
 	}
-	t.sketch().add(place, change, check)
+	t.content.sketch.add(place, change, check)
+	t.content.changes++
 }
 
 // Get returns the digest of a key; ok is false if the key is missing.
@@ -186,7 +191,7 @@ func (t *Tree) fingerprint(s span) Fingerprint {
 // All yields every key and its digest, in the order of places, which looks random and is the same on every replica.
 func (t *Tree) All() iter.Seq2[string, Digest] {
 	return func(yield func(string, Digest) bool) {
-		t.walk(all, func(it *item) bool { return yield(it.key, it.digest) })
+		t.each(all, func(it item) bool { return yield(it.key, it.digest) })
 	}
 }
 

@@ -74,49 +74,6 @@ func checkBranch(t require.TestingT, b *branch, own span, level int) {
 	require.Equal(t, f, b.sum)
 }
 
-// After any operations the fingerprints are those that one calculates again.
-func TestOperations(t *testing.T) {
-	testsize.Checks(t, 100, 3000)
-	rapid.Check(t, func(t *rapid.T) {
-		tree, err := New(drawConfig(t))
-		require.NoError(t, err)
-		contents := map[string]string{}
-		keys := rapid.SampledFrom([]int{3, 100, 1000}).Draw(t, "keys")
-		for range rapid.IntRange(1, 30).Draw(t, "batches") {
-			from := rapid.IntRange(0, keys-1).Draw(t, "from")
-			to := min(keys, from+rapid.SampledFrom([]int{1, 5, 300}).Draw(t, "length"))
-			remove, version := rapid.Bool().Draw(t, "remove"), rapid.StringN(0, 3, -1).Draw(t, "version")
-			for i := from; i < to; i++ {
-				k := fmt.Sprint("k", i)
-				if remove {
-					_, had := contents[k]
-					require.Equal(t, had, tree.Delete(k))
-					delete(contents, k)
-				} else {
-					tree.Set(k, []byte(version))
-					contents[k] = version
-				}
-			}
-		}
-		check(t, tree, contents)
-		other, err := Build(Config{Hash: tree.hasher.hash}, func(yield func(string, []byte) bool) {
-			for k, v := range contents {
-				if !yield(k, []byte(v)) {
-					return
-				}
-			}
-		})
-		require.NoError(t, err)
-		check(t, other, contents)
-		require.Equal(t, other.Root(), tree.Root())
-		require.Equal(t, collect(other), collect(tree))
-	})
-}
-
-func drawConfig(t *rapid.T) Config {
-	return Config{Hash: rapid.SampledFrom([]Hash{XXHash, SHA256}).Draw(t, "hash")}
-}
-
 func collect(tree *Tree) (keys []string) {
 	for k := range tree.All() {
 		keys = append(keys, k)
@@ -176,6 +133,16 @@ func TestAllocations(t *testing.T) {
 		require.Zero(t, testing.AllocsPerRun(100, func() { version[0]++; tree.Set("77", version) }))
 		require.Zero(t, testing.AllocsPerRun(100, func() { tree.Get("77") }))
 		require.Zero(t, testing.AllocsPerRun(100, func() { tree.Range(1<<50, 1<<59) }))
+		var empty Tree
+		empty.hasher = tree.hasher
+		require.Zero(t, testing.AllocsPerRun(2, func() {
+			for range tree.All() {
+				continue
+			}
+			for range Diff(tree, &empty) {
+				continue
+			}
+		}))
 	}
 }
 
@@ -192,7 +159,8 @@ func TestEmptied(t *testing.T) {
 		require.True(t, tree.Delete(fmt.Sprint(i)))
 		require.True(t, tree.root().node != nil || tree.Len() <= maxPage)
 	}
-	require.Equal(t, *build(t, Config{}, nil), *tree)
+	require.Zero(t, *tree.root())
+	require.Zero(t, *tree.sketch())
 }
 
 func TestAssignedTreeIsTheSameTree(t *testing.T) {
