@@ -38,3 +38,18 @@ func BenchmarkTableChange(b *testing.B) {
 		})
 	}
 }
+
+// One operation finds the owner of a key among 100 nodes, with the default Config.
+func BenchmarkLocate(b *testing.B) {
+	keys := names(1 << 12)
+	for _, s := range schemes {
+		b.Run("scheme="+s.name, func(b *testing.B) {
+			l, err := s.make(Config[string]{}, names(100)...)
+			require.NoError(b, err)
+			b.ReportAllocs()
+			for i := 0; b.Loop(); i++ {
+				l.Locate(keys[i%len(keys)])
+			}
+		})
+	}
+}

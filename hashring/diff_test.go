@@ -56,3 +56,28 @@ func TestSixthNodeTakesOneOfThreeCopiesOfHalfTheKeys(t *testing.T) {
 		require.InDelta(t, 0.5, share, 0.05)
 	})
 }
+
+// A replica moves without need if it goes to an old node when a new node joins.
+func TestOnlyATableWithDomainsMovesReplicasWithoutNeed(t *testing.T) {
+	for _, s := range schemes[:3] {
+		for _, domains := range []func(string) []string{nil, func(node string) []string { return []string{fmt.Sprint(Hash(node) % 3)} }} {
+			cfg := small(Config[string]{Domains: domains})
+			before, err := s.make(cfg, names(12)...)
+			require.NoError(t, err)
+			after, err := s.make(cfg, names(13)...)
+			require.NoError(t, err)
+			needed, extra := 0.0, 0.0
+			for _, key := range names(3000) {
+				for _, node := range after.LocateN(key, 3) {
+					if node == "node-12" {
+						needed++
+					} else if !slices.Contains(before.LocateN(key, 3), node) {
+						extra++
+					}
+				}
+			}
+			require.Equal(t, s.name == "table" && domains != nil, extra > 0, s.name)
+			require.Less(t, extra/needed, 0.4)
+		}
+	}
+}

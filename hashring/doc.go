@@ -40,7 +40,7 @@
 // # Which scheme?
 //
 //	scheme      lookup     memory per node  peak to mean of 100   extra key movement            depends on  paper
-//	Table       O(1)       11-14 B/part.    1.06                  none                          the set     Thaler and Ravishankar 1998
+//	Table       O(1)       11-14 B/part.    1.06                  none, except with Domains     the set     Thaler and Ravishankar 1998
 //	Ring        O(1)       2.4 kB           1.20 (V=256)          none                          the set     Karger et al. 1997
 //	Rendezvous  O(N)       100 B            1.03                  none                          the set     Thaler and Ravishankar 1998
 //	Maglev      O(1)       4 B/entry        1.03                  about 1% of keys              the set     Eisenbud et al. 2016
@@ -53,6 +53,8 @@
 //   - [Table] is the default. A lookup is one memory load. It has weights, and replicas that take over when the owner
 //     leaves. Its partitions are numbered, so a store can migrate them one by one. Building it takes tenths of a second, and
 //     less with fewer [Config].Partitions. Changing one node among 100 or more is several times faster.
+//     With [Config].Domains, a change moves no extra owners, but often a quarter or a third more replicas than needed.
+//     Ring and Rendezvous do not.
 //   - [Ring] is for quick changes, or for thousands of nodes of widely different weight; raise [Config].VirtualNodes for
 //     balance.
 //   - [Rendezvous] is for a few nodes, or when memory is scarce.

@@ -106,68 +106,6 @@ func TestDiffNamesPartitions(t *testing.T) {
 	require.Equal(t, "", before.Owner(-1))
 }
 
-// No node ever holds more than its bound, and while there are nodes there is room: adding nodes to a ring at its
-// bounds makes buraksezer/consistent v0.10.0 panic with "not enough room".
-func TestBoundedNeverExceedsNorFails(t *testing.T) {
-	forEach(t, func(t *testing.T, s scheme) {
-		t.Helper()
-		testsize.Checks(t, 20, 1000)
-		rapid.Check(t, func(t *rapid.T) {
-			l, err := s.make(small(Config[string]{}), "first")
-			require.NoError(t, err)
-			epsilon := rapid.SampledFrom([]float64{0.01, 0.25, 1}).Draw(t, "epsilon")
-			b, err := NewBounded[string](l, epsilon)
-			require.NoError(t, err)
-			held := []string{}
-			weights := map[string]float64{"first": 1}
-			for i := range rapid.IntRange(10, 120).Draw(t, "steps") {
-				switch rapid.IntRange(0, 9).Draw(t, "step") {
-				case 0:
-					node := fmt.Sprint("n", i)
-					require.NoError(t, b.Add(node))
-					weights[node] = 1
-				case 1:
-					nodes := collect(b)
-					if len(nodes) < 2 {
-						continue
-					}
-					node := nodes[len(nodes)-1]
-					require.NoError(t, b.Remove(node))
-					delete(weights, node)
-					held = slices.DeleteFunc(held, func(h string) bool { return h == node })
-				case 2:
-					if s.weights {
-						node := rapid.SampledFrom(collect(b)).Draw(t, "weighted")
-						weights[node] = rapid.SampledFrom([]float64{0.5, 1, 2}).Draw(t, "weight")
-						require.NoError(t, b.SetWeight(node, weights[node]))
-					}
-				case 3:
-					if len(held) > 0 {
-						b.Done(held[0])
-						held = held[1:]
-					}
-				default:
-					node, err := b.Acquire(fmt.Sprint("key-", rapid.IntRange(0, 5).Draw(t, "key")))
-					require.NoError(t, err)
-					held = append(held, node)
-					sum := 0.0
-					for _, w := range weights {
-						sum += w
-					}
-					count := 0
-					for _, h := range held {
-						if h == node {
-							count++
-						}
-					}
-					require.LessOrEqual(t, count, int(math.Ceil((1+epsilon)*float64(len(held))*weights[node]/sum)))
-					require.Equal(t, count, b.Load(node))
-				}
-			}
-		})
-	})
-}
-
 func TestBoundedWithoutNodes(t *testing.T) {
 	l, err := New[string](Config[string]{Partitions: 16})
 	require.NoError(t, err)

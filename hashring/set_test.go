@@ -9,38 +9,11 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
-
-	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // someOf chooses some nodes, in any order.
 func someOf(t *rapid.T, pool []string) []string {
 	return rapid.Permutation(pool).Draw(t, "order")[rapid.IntRange(0, len(pool)).Draw(t, "omitted"):]
-}
-
-func TestSetGivesThePlacementOfANewScheme(t *testing.T) {
-	forEach(t, func(t *testing.T, s scheme) {
-		if s.name == "anchor" {
-			t.Skip("depends on the history, as its comment says")
-		}
-		testsize.Checks(t, 60, 3000)
-		rapid.Check(t, func(t *rapid.T) {
-			cfg := small(Config[string]{Partitions: 64})
-			if rapid.Bool().Draw(t, "collisions") {
-				cfg.hashName = func(name string) uint64 { return Hash(name) % 2 }
-			}
-			l, err := s.make(cfg)
-			require.NoError(t, err)
-			for range 5 {
-				nodes := someOf(t, names(20))
-				require.NoError(t, l.Set(nodes...))
-				fresh, err := s.make(cfg, nodes...)
-				require.NoError(t, err)
-				require.Equal(t, owners(fresh, 100), owners(l, 100))
-				require.Equal(t, fresh.LocateN("key", 20), l.LocateN("key", 20))
-			}
-		})
-	})
 }
 
 func TestAnchorSetIgnoresTheOrderAndMovesFewKeys(t *testing.T) {

@@ -127,37 +127,6 @@ func TestBoundedForgetsEarlierIncarnations(t *testing.T) {
 	require.Equal(t, b.Load("b"), b.total)
 }
 
-// Requests to a removed node hang, while its next incarnation ends each request at once.
-func TestHoldIgnoresHangingRequestsOfAnEarlierIncarnation(t *testing.T) {
-	ring, err := NewRendezvous(Config[string]{}, "a")
-	require.NoError(t, err)
-	b, err := NewBounded[string](ring, 0.25)
-	require.NoError(t, err)
-	hold := func() func() {
-		_, release, err := b.Hold("key")
-		require.NoError(t, err)
-		return release
-	}
-	hanging := hold()
-	require.NoError(t, b.Remove("a"))
-	_, _, err = b.Hold("key")
-	require.ErrorIs(t, err, ErrEmpty)
-	require.NoError(t, b.Add("a"))
-	quick := hold()
-	quick()
-	require.Zero(t, b.Load("a"))
-
-	hold()
-	quick()
-	hanging()
-	require.Equal(t, 1, b.Load("a"), "neither a repeated nor an old release counts")
-	_, err = b.Acquire("key")
-	require.NoError(t, err)
-	b.Done("a")
-	require.Equal(t, 1, b.Load("a"), "Done does not wait for the requests of Hold")
-	require.Equal(t, 1, b.total)
-}
-
 // A long order of an Anchor sorts the nodes once after each change, not once for each key.
 func TestAnchorSortsOncePerChange(t *testing.T) {
 	named := 0

@@ -20,7 +20,8 @@ import (
 //   - A node that joins takes partitions from the others and moves none between them. When a node leaves, only its own
 //     partitions move.
 //   - The second node of LocateN becomes the owner when the first leaves, and so on for Config.Replicas nodes. The
-//     nodes after them come in plain rendezvous order.
+//     nodes after them come in plain rendezvous order. With Config.Domains, LocateN often needs these later nodes. So a
+//     change then also moves some replicas between nodes that stay.
 //
 // A node's share of the partitions is in proportion to its weight, with a relative error of about 1/sqrt(partitions per
 // node). With the default number, the most loaded of 100 nodes is about 5% above the mean, and the most loaded of 1,000
