@@ -265,3 +265,25 @@ func TestScanSkipsTheJobsThatItsTransactionHasTaken(t *testing.T) {
 		require.Equal(t, []string{job(6), job(7), job(2*jobs - 2)}, []string{take(), take(), take()})
 	})
 }
+
+func TestLoopOverAScanMayDeleteAndUpdate(t *testing.T) {
+	eachParticipant(t, func(t *testing.T, open func() participant) {
+		p, keys := open(), []string{"a", "b", "c", "d", "e", "f"}
+		for _, key := range keys {
+			require.NoError(t, p.write(key))
+		}
+		for _, own := range []string{"a", "c", "f"} {
+			tx := p.begin()
+			require.NoError(t, tx.put(own, nil))
+			entries, err := tx.scan("", "")
+			require.NoError(t, err)
+			var seen []string
+			for key := range entries {
+				seen = append(seen, key)
+				require.NoError(t, errors.Join(tx.put(key, nil), tx.delete(key)))
+			}
+			require.Equal(t, keys, seen)
+			tx.abort()
+		}
+	})
+}

@@ -101,8 +101,9 @@ func (c *Client) Range(ctx context.Context, g Get) (res Result, revision uint64,
 // error ends it.
 func (c *Client) All(ctx context.Context, s Span, revision uint64) iter.Seq2[KV, error] {
 	return func(yield func(KV, error) bool) {
+		next := Get{Span: s, Revision: revision}
 		for {
-			res, at, err := c.Range(ctx, Get{Span: s, Revision: revision})
+			res, at, err := c.Range(ctx, next)
 			if err != nil {
 				yield(KV{}, err)
 				return
@@ -115,7 +116,9 @@ func (c *Client) All(ctx context.Context, s Span, revision uint64) iter.Seq2[KV,
 			if !res.More {
 				return
 			}
-			if s.From, revision = Key(res.KVs[len(res.KVs)-1].Key).To, at; s.From == "" {
+			next.Span.From = Key(res.KVs[len(res.KVs)-1].Key).To
+			next.Revision = at
+			if next.Span.From == "" {
 				return // it was the last key that can be
 			}
 		}

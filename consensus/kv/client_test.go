@@ -143,8 +143,11 @@ func TestAllReadsOneRevision(t *testing.T) {
 			_, err := c.Put(t.Context(), fmt.Sprint("k", i), value)
 			require.NoError(t, err)
 		}
-		n := 0
-		for k, err := range c.All(t.Context(), Prefix("k"), 0) {
+		n, all := 0, c.All(t.Context(), Prefix("k"), 0)
+		for _, err := range all { // the next loop begins at the first key again
+			require.NoError(t, err)
+		}
+		for k, err := range all {
 			require.NoError(t, err)
 			require.Equal(t, fmt.Sprint("k", n), k.Key)
 			n++

@@ -168,12 +168,13 @@ func (s *Synod) Replay(record []byte) error {
 }
 
 // Propose asks for a value to be chosen. Chosen reports the chosen value, which may be another value. It rejects an empty value.
+// Propose copies the value.
 func (s *Synod) Propose(now time.Time, value []byte) error {
 	// An empty value decodes as none. A Read would report Unchosen although it is chosen, see phase2.
 	if len(value) == 0 {
 		return errors.New("paxos: the value is empty")
 	}
-	s.want = value
+	s.want = slices.Clone(value)
 	s.wants = true
 	s.begin(now)
 	return nil

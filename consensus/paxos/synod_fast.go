@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -84,7 +85,7 @@ func decodeFast(payload []byte) ([]byte, error) {
 	return value, r.Done()
 }
 
-// Propose sends a value straight to the acceptors. The value must not be empty, and must not change afterwards.
+// Propose sends a copy of a value straight to the acceptors. The value must not be empty.
 func (s *FastSynod) Propose(now time.Time, value []byte) error {
 	if len(value) == 0 {
 		return errors.New("paxos: the value is empty")
@@ -93,7 +94,7 @@ func (s *FastSynod) Propose(now time.Time, value []byte) error {
 		return s.synod.Propose(now, value)
 	}
 	if s.want == nil {
-		s.want = value
+		s.want = slices.Clone(value)
 		s.due = now.Add(s.synod.cfg.Timeout)
 		payload := encodeFast(fastPropose, value)
 		for _, id := range s.fast.Nodes() {

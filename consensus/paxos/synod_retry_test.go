@@ -1,6 +1,7 @@
 package paxos
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -92,4 +93,16 @@ func TestSynodBacksOffFurtherOnSlowLinks(t *testing.T) {
 	w.propose(t, "a")
 	w.propose(t, "p")
 	require.NoError(t, w.awaitChoice(10*time.Minute))
+}
+
+func TestProposeCopiesItsValue(t *testing.T) {
+	classic, err := NewSynod(SynodConfig{ID: "a", Quorums: majority(t, "a"), Seed: 1})
+	require.NoError(t, err)
+	fast, err := NewFastSynod(FastSynodConfig{ID: "a", Acceptors: []coterie.NodeID{"a"}, Seed: 1})
+	require.NoError(t, err)
+	buffer := []byte("value")
+	require.NoError(t, errors.Join(classic.Propose(time.Unix(1, 0), buffer), fast.Propose(time.Unix(1, 0), buffer)))
+	clear(buffer)
+	require.Equal(t, "value", string(classic.want))
+	require.Equal(t, "value", string(fast.want))
 }

@@ -17,7 +17,9 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
 
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -334,4 +336,19 @@ func TestALargeValueEntersOnlyWhenItIsHotterThanItsVictims(t *testing.T) {
 		c.Get(t.Context(), -1)
 	}
 	require.NotNil(t, c.find(-1))
+}
+
+// The table shrinks under the loop.
+func TestLoopMayDeleteAndUpdate(t *testing.T) {
+	c := open(t, Config[int, int]{MaxEntries: 4000})
+	rapid.Check(t, func(t *rapid.T) {
+		c.Clear()
+		set := func(key int) { c.Set(t.Context(), key, key) }
+		keys := make([]int, rapid.IntRange(0, 200).Draw(t, "keys"))
+		for i := range keys {
+			keys[i] = i
+			set(i)
+		}
+		habittest.Range(t, habittest.Loop[int]{Keys: keys, All: habittest.Keys(c.All()), Remove: c.Invalidate, Update: set, Snapshot: true})
+	})
 }

@@ -3,6 +3,7 @@ package saga
 import (
 	"context"
 	"fmt"
+	"slices"
 )
 
 // Store is the place where Once keeps its marks: a table with a unique key, in the same database as the guarded work.
@@ -62,10 +63,11 @@ func OnceResult(ctx context.Context, store ResultStore, call Call, f func(contex
 	happened := false
 	err := Once(ctx, store, call, func(ctx context.Context) (err error) {
 		happened = true
-		if result, err = f(ctx); err != nil {
+		result, err = f(ctx)
+		if err != nil {
 			return err
 		}
-		return store.SetResult(ctx, call.Key(), result)
+		return store.SetResult(ctx, call.Key(), slices.Clone(result)) // a store in memory may keep it
 	})
 	if err != nil {
 		return nil, err

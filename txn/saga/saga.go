@@ -13,7 +13,7 @@ import (
 // Step is one part of a saga, or several parts that run in parallel.
 type Step struct {
 	Name string // required but for Parallel; unique in its definition, and kept from version to version
-	// Do does the work. Its result is kept and shown to later steps and to compensations. It is called again after an
+	// Do does the work. A copy of its result is shown to later steps and to compensations. Do is called again after an
 	// error, up to Attempts times, and after a crash. It must return when ctx is done. A panic is an error, here and in
 	// Undo. Do is required, unless Parallel is set.
 	Do func(ctx context.Context, call Call) (result []byte, err error)

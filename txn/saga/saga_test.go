@@ -595,3 +595,23 @@ func TestRejectIsRejected(t *testing.T) {
 		require.Equal(t, saga.Rejected(err), saga.Refuse(err))
 	}
 }
+
+func TestStepsMayShareOneBuffer(t *testing.T) {
+	buffer := []byte("input")
+	do := func(_ context.Context, c saga.Call) ([]byte, error) {
+		return fmt.Appendf(buffer[:0], "%s%c%s", c.Step, c.Input[0], c.Results["a"]), nil
+	}
+	engine, err := saga.Start(saga.Config{
+		Journal:     new(host.MemoryJournal),
+		Definitions: []saga.Definition{{Name: "d", Steps: []saga.Step{{Name: "a", Do: do}, {Name: "b", Do: do}}}},
+	})
+	require.NoError(t, err)
+	defer engine.Close()
+	require.NoError(t, engine.Run(t.Context(), "d", "1", buffer))
+	for range 2 {
+		status, err := engine.Status("1")
+		require.NoError(t, err)
+		require.Equal(t, map[string][]byte{"a": []byte("ai"), "b": []byte("biai")}, status.Results)
+		clear(status.Results["a"])
+	}
+}

@@ -34,7 +34,7 @@ func (e *Engine) statusLocked(in *instance) Status {
 	s := Status{ID: in.id, Definition: in.def, State: in.state, Begun: in.begun, Failed: in.failed, Reason: in.reason, Results: map[string][]byte{}}
 	for _, d := range in.done {
 		s.Done = append(s.Done, d.step)
-		s.Results[d.step] = d.value
+		s.Results[d.step] = slices.Clone(d.value)
 	}
 	if in.state == Compensating {
 		s.Undo = slices.Clone(in.left)

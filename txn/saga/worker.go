@@ -187,7 +187,7 @@ func (w *worker) doOnce(ctx context.Context, s *Step, call Call) (value []byte, 
 	if err == nil && len(value) > maxBlob {
 		return nil, fmt.Errorf("result of %d bytes: %w", len(value), ErrTooLarge)
 	}
-	return value, err
+	return slices.Clone(value), err
 }
 
 // survive makes an error of a panic. An engine that went down by it would meet the same step, and the same panic, at its
