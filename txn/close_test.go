@@ -3,6 +3,7 @@ package txn_test
 import (
 	"context"
 	"io"
+	"log/slog"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -51,11 +52,11 @@ type closingNode struct {
 	idle func() bool // reports that no transaction is open
 }
 
-type startClosingNode func(*testing.T, coterie.Transport, coterie.Journal) closingNode
+type startClosingNode func(*testing.T, coterie.Transport, coterie.Journal, txn.Participant, *slog.Logger) closingNode
 
-func startTwoPhase(t *testing.T, link coterie.Transport, journal coterie.Journal) closingNode {
+func startTwoPhase(t *testing.T, link coterie.Transport, journal coterie.Journal, resource txn.Participant, log *slog.Logger) closingNode {
 	t.Helper()
-	n, err := twophase.Start(twophase.Config{ID: link.LocalID(), Transport: link, Journal: journal, Resource: slowResource{}})
+	n, err := twophase.Start(twophase.Config{ID: link.LocalID(), Transport: link, Journal: journal, Resource: resource, Log: log})
 	require.NoError(t, err)
 	t.Cleanup(func() { n.Close(); link.Close() })
 	return closingNode{n, n.Run, func() bool {
@@ -64,10 +65,10 @@ func startTwoPhase(t *testing.T, link coterie.Transport, journal coterie.Journal
 	}}
 }
 
-func startPaxosCommit(t *testing.T, link coterie.Transport, journal coterie.Journal) closingNode {
+func startPaxosCommit(t *testing.T, link coterie.Transport, journal coterie.Journal, resource txn.Participant, log *slog.Logger) closingNode {
 	t.Helper()
 	n, err := paxoscommit.Start(paxoscommit.Config{
-		ID: link.LocalID(), Acceptors: []coterie.NodeID{"a"}, Transport: link, Journal: journal, Resource: slowResource{},
+		ID: link.LocalID(), Acceptors: []coterie.NodeID{"a"}, Transport: link, Journal: journal, Resource: resource, Log: log,
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { n.Close(); link.Close() })
@@ -93,9 +94,9 @@ func withCommittedPair(t *testing.T, f func(*testing.T, *committedPair)) {
 			synctest.Test(t, func(t *testing.T) {
 				network := transport.NewNetwork(transport.NetworkConfig{})
 				link, journal := network.Join("a"), new(host.MemoryJournal)
-				p := &committedPair{reopen: func() closingNode { return start(t, link, journal) }}
+				p := &committedPair{reopen: func() closingNode { return start(t, link, journal, slowResource{}, nil) }}
 				p.coordinator = p.reopen()
-				p.participant = start(t, network.Join("b"), &p.journal)
+				p.participant = start(t, network.Join("b"), &p.journal, slowResource{}, nil)
 				require.NoError(t, p.coordinator.run(t.Context(), []coterie.NodeID{"a", "b"}, nil))
 				f(t, p)
 			})
@@ -160,7 +161,8 @@ func (l *queuedLink) Send(to coterie.NodeID, payload []byte) error {
 // retire commits one transaction, and closes its participant and that node's transport. It returns when the coordinator is idle.
 func retire(t *testing.T, start startClosingNode, a, b coterie.Transport, pause time.Duration) {
 	t.Helper()
-	coordinator, participant := start(t, a, new(host.MemoryJournal)), start(t, b, new(host.MemoryJournal))
+	coordinator := start(t, a, new(host.MemoryJournal), slowResource{}, nil)
+	participant := start(t, b, new(host.MemoryJournal), slowResource{}, nil)
 	require.NoError(t, coordinator.run(t.Context(), []coterie.NodeID{"b"}, nil))
 	time.Sleep(pause)
 	require.NoError(t, participant.Close())

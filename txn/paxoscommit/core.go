@@ -82,8 +82,8 @@ type Core struct {
 	busy    []*peer   // with messages or a question in this batch
 	journal journal
 
-	closing      bool               // Node.Close has begun: the node casts no vote, and no record waits
-	acknowledged shutdown.Receivers // the peers that Node.Close waits for
+	closing   bool               // Node.Close has begun: the node votes No, and no record waits
+	receivers shutdown.Receivers // the peers that Node.Close waits for
 }
 
 // peer is another node, or this node.

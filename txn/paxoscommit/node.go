@@ -57,7 +57,7 @@ func Start(cfg Config) (*Node, error) {
 			_ = n.host.Post(n.report)
 		},
 	})
-	core.acknowledged = shutdown.Receivers{}
+	core.receivers = shutdown.Receivers{}
 	core.emit = n.handle
 	core.unchecked = core.rank < 0
 	n.host, err = gated.Start(core, host.Config{Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log}, gated.Config{
@@ -106,12 +106,9 @@ func (n *Node) handle(event any) {
 
 func (n *Node) report(now time.Time, c *Core) {
 	for _, call := range n.resource.Results() {
-		switch {
-		case call.Method == resource.Prepare && c.closing:
-		// After a Yes, the transaction could commit and then wait for this node forever.
-		case call.Method == resource.Prepare:
+		if call.Method == resource.Prepare {
 			_ = c.Voted(now, call.ID, call.Vote, call.Time, call.Reason)
-		default:
+		} else {
 			_ = c.Settled(now, call.ID)
 		}
 	}
@@ -230,7 +227,8 @@ func (n *Node) Err() error { return n.host.Err() }
 
 // Close stops the node in these steps. The first three take at most 2 s together.
 //
-//  1. Stop voting, and wait up to 1 s for the prepared transactions to finish.
+//  1. Vote No on each transaction that lacks this node's vote. Wait up to 1 s for the decisions after a Yes, and for the
+//     resource's Commit and Abort. After half of that time, cancel the calls of Prepare.
 //  2. Save the records of the finished transactions, and then send their acknowledgements.
 //  3. Wait up to 250 ms for a response from the receivers, so that the transport may be closed next.
 //  4. Cancel the running calls of the resource, and wait for them.
@@ -238,27 +236,25 @@ func (n *Node) Err() error { return n.host.Err() }
 // Close the transport and the journal afterwards. Closing twice is harmless.
 func (n *Node) Close() error {
 	n.closing.Begin(n.host.Err())
-	n.acknowledge()
+	n.drain()
 	n.resource.Cancel()
 	defer n.resource.Wait()
 	return n.closing.Result(n.host.Close())
 }
 
-// acknowledge does the first three steps of Close.
-func (n *Node) acknowledge() {
+// drain does the first three steps of Close.
+func (n *Node) drain() {
 	ctx, cancel := context.WithTimeout(context.Background(), shutdown.Timeout)
 	defer cancel()
-	shutdown.Await(ctx, n.host.Do, shutdown.OutcomeWait, func(c *Core) bool {
-		c.closing = true
-		return !c.awaitsOutcome()
-	})
+	_ = n.host.Post(func(now time.Time, c *Core) { c.beginClose(now) }) // the calls below see the host's end
+	shutdown.AwaitOutcomes(ctx, n.host.Do, (*Core).drained, func(time.Time, *Core) { n.resource.CancelPrepares() })
 	// A closing transport drops its queue. The response to a later question shows that the acknowledgements have left it.
 	var receivers []coterie.NodeID
 	var question uint64
 	err := n.host.Do(ctx, func(now time.Time, c *Core) {
 		c.next++ // no earlier question has this number
 		question = c.next
-		receivers = c.acknowledged.Recent(now)
+		receivers = c.receivers.Recent(now)
 		for _, id := range receivers {
 			c.send(id, &message{kind: kindAsk, id: c.nextID()})
 		}

@@ -3,6 +3,7 @@ package paxoscommit
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/recent"
+	"github.com/coterie-go/coterie/txn/internal/shutdown"
 	"github.com/coterie-go/coterie/txn/internal/txnid"
 )
 
@@ -43,14 +45,25 @@ func (c *Core) newPart(id txn.ID) *part {
 	return p
 }
 
-// awaitsOutcome reports whether a transaction waits for its decision after this node's vote, or for the resource to finish it.
-func (c *Core) awaitsOutcome() bool {
-	for _, p := range c.parts {
-		if p.phase == prepared || p.phase == settling {
-			return true
+// beginClose votes No for the running calls of Prepare, so that their coordinators need not wait. Voted keeps that promise.
+func (c *Core) beginClose(now time.Time) {
+	c.advance(now)
+	c.closing = true
+	for _, id := range slices.Sorted(maps.Keys(c.parts)) {
+		if p := c.parts[id]; p.phase == voting {
+			c.reject(id, shutdown.Reason, p.first)
 		}
 	}
-	return false
+}
+
+// drained reports whether the node can stop without leaving a transaction prepared in its resource.
+func (c *Core) drained() bool {
+	for _, p := range c.parts {
+		if p.phase == voting || p.phase == prepared || p.phase == settling {
+			return false
+		}
+	}
+	return true
 }
 
 // Enlist is the core's part of [Node.Enlist].
@@ -83,7 +96,7 @@ func (c *Core) Recover(now time.Time, ids []txn.ID) {
 func (c *Core) onPrepare(m *message) {
 	p := c.parts[m.id]
 	switch {
-	case c.closing, p != nil && p.phase != working:
+	case p != nil && p.phase != working:
 	case m.number != 0 && m.number != c.epoch:
 		c.reject(m.id, "it restarted after the work began", false)
 	case p == nil && c.finished.mayHave(m.id):
@@ -96,8 +109,17 @@ func (c *Core) onPrepare(m *message) {
 		}
 		p.phase, p.members, p.route, p.first = voting, m.members, m.route, m.number != 0
 		c.stop(&p.retry)
-		c.emit(PrepareAsked{p.id})
+		if c.closing {
+			c.voteNo(p, shutdown.Reason)
+		} else {
+			c.emit(PrepareAsked{p.id})
+		}
 	}
+}
+
+func (c *Core) voteNo(p *part, reason string) {
+	c.reject(p.id, reason, p.first)
+	c.settle(p, aborted)
 }
 
 func (c *Core) reject(id txn.ID, reason string, neverVoted bool) {
@@ -106,6 +128,7 @@ func (c *Core) reject(id txn.ID, reason string, neverVoted bool) {
 		m.number = 1
 	}
 	c.sendEarly(coordinatorOf(id), &m)
+	c.receivers.Add(c.now, coordinatorOf(id))
 }
 
 // Voted takes the response to PrepareAsked: the vote, the proposed time or zero, and the reason for a No.
@@ -117,9 +140,10 @@ func (c *Core) Voted(now time.Time, id txn.ID, vote txn.Vote, proposed clock.Tim
 		return unexpected("vote", id)
 	case p.announcer != "": // the instance was closed meanwhile
 		c.settle(p, aborted)
+	case c.closing: // also for ReadOnly: the coordinator may have aborted without a ballot, and the acceptors would commit
+		c.voteNo(p, shutdown.Reason)
 	case vote != txn.Yes && vote != txn.ReadOnly:
-		c.reject(id, cmp.Or(reason, "it voted no"), p.first)
-		c.settle(p, aborted)
+		c.voteNo(p, cmp.Or(reason, "it voted no"))
 	default:
 		p.phase, p.outcome, p.logged = prepared, proposed.Time+1, vote == txn.Yes
 		if p.logged {
@@ -201,7 +225,7 @@ func (c *Core) finish(p *part) {
 
 func (c *Core) sendAck(to coterie.NodeID, id txn.ID) {
 	c.send(to, &message{kind: kindAck, id: id})
-	c.acknowledged.Add(c.now, to)
+	c.receivers.Add(c.now, to)
 }
 
 const maxFinished = 1 << 16

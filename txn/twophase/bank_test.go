@@ -70,6 +70,12 @@ func (b *bank) ends() map[txn.ID]bool {
 	return maps.Clone(b.over)
 }
 
+func (b *bank) committed(id txn.ID) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.over[id]
+}
+
 func (b *bank) Prepare(_ context.Context, id txn.ID) (txn.Vote, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

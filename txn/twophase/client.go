@@ -18,6 +18,7 @@ import (
 	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/coordinator"
+	"github.com/coterie-go/coterie/txn/internal/shutdown"
 )
 
 // AbortedError is returned by Run for a transaction that had no effect on any node. It matches [txn.ErrAborted].
@@ -25,7 +26,7 @@ type AbortedError struct {
 	ID     txn.ID
 	By     coterie.NodeID // the node that voted No or did not respond; the coordinator if the work failed or ctx was done
 	Reason string         // the reason given by that node
-	Err    error          // the error from the work or from ctx; nil if a participant voted No
+	Err    error          // the error from the work or from ctx, or coterie.ErrClosed; nil if a participant voted No
 }
 
 // Error names the transaction, the node and the reason.
@@ -70,6 +71,7 @@ type Coordinator struct {
 	incarnationProbe *incarnationProbe
 	open             *coordinator.Admission
 	low              atomic.Uint64 // no transaction of this start before it asks for votes any more
+	draining         atomic.Bool   // Close has begun; set under mu, so that Close sees each transaction that begins
 
 	mu      sync.Mutex // guards the fields below
 	next    uint64     // number of the next transaction
@@ -161,6 +163,10 @@ func (c *Coordinator) run(ctx context.Context, participants []coterie.NodeID, wo
 			return Decided{}, &AbortedError{ID: id, By: c.cfg.ID, Err: err}
 		}
 	}
+	if c.draining.Load() { // the node may stop before it has the votes, and the participants would stay in doubt
+		abort(shutdown.Reason)
+		return Decided{}, &AbortedError{ID: id, By: c.cfg.ID, Err: coterie.ErrClosed}
+	}
 	c.open.Await(true, participants...)
 	c.prepare(id, members, crowded)
 	var gaveUp error
@@ -245,6 +251,9 @@ func (c *Coordinator) send(b *ballot) {
 func (c *Coordinator) begin(members []member) (txn.ID, <-chan Decided, error) {
 	c.mu.Lock() // the core must get the numbers in order, because its low-water mark depends on that
 	defer c.mu.Unlock()
+	if c.draining.Load() {
+		return "", nil, coterie.ErrClosed
+	}
 	seq := c.next
 	id := makeID(c.cfg.ID, position{c.epoch, seq})
 	done := c.calls.Add(id)

@@ -23,7 +23,7 @@ type Config struct {
 	Resend         time.Duration // the coordinator's first retransmission delay, which doubles up to 16 * Resend; default 250 ms
 	InquireAfter   time.Duration // the delay before a participant asks for the outcome, with the same backoff; default 1 s
 	MaxOpen        int           // the limit on unfinished transactions per participant, in each role; default 65,536
-	Log            *slog.Logger  // Start only; nil disables logging
+	Log            *slog.Logger  // Start only; gets the errors of the resource's Commit and Abort; nil disables logging
 
 	// Peers lists the nodes with which this node shares transactions; Start only. The node remembers their journals. It
 	// rejects a peer that returns with an empty journal or an older copy, or that belongs to another group. An unlisted node

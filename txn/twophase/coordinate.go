@@ -332,6 +332,7 @@ func (c *Core) decideAbort(t *coord, by coterie.NodeID, reason string) {
 	for _, m := range t.members {
 		if m.said == saidNothing || m.said == saidYes {
 			c.out.SendEarly(m.node, payload)
+			c.receivers.Add(c.now, m.node)
 		}
 	}
 	c.out.Emit(Decided{ID: t.id, By: by, Reason: reason})

@@ -90,8 +90,8 @@ type Core struct {
 	forced  bool      // this batch saves a record that must be durable
 	records int       // since the last checkpoint
 
-	closing      bool               // Node.Close has begun: the node casts no vote, and no record waits
-	acknowledged shutdown.Receivers // the peers that Node.Close waits for
+	closing   bool               // Node.Close has begun: the node votes No, and no record waits
+	receivers shutdown.Receivers // the peers that Node.Close waits for
 }
 
 // NewCore returns a Core that is ready to replay its journal. The error names each invalid Config field.
@@ -235,7 +235,7 @@ func (c *Core) send(to coterie.NodeID, m *message) { c.out.Send(to, m.encode()) 
 
 func (c *Core) sendAck(to coterie.NodeID, id txn.ID) {
 	c.send(to, &message{kind: kindAck, id: id})
-	c.acknowledged.Add(c.now, to)
+	c.receivers.Add(c.now, to)
 }
 
 // Describe returns a short text for a payload or a record, for traces.

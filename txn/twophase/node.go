@@ -50,7 +50,7 @@ func Start(cfg Config) (*Node, error) {
 	})
 	ready := make(chan struct{}) // closed when n.host is set: events come before Start returns
 	core.early = func(id txn.ID) { n.handle(core, PrepareAsked{id}, ready) }
-	core.acknowledged = shutdown.Receivers{}
+	core.receivers = shutdown.Receivers{}
 	core.voted = func(from coterie.NodeID) { n.open.Heard(true, from) }
 	n.host, err = gated.Start(core, host.Config{
 		Transport: incarnationProbe, Journal: cfg.Journal, Log: cfg.Log,
@@ -122,8 +122,6 @@ func (n *Node) handle(core *Core, event any, ready <-chan struct{}) {
 func (n *Node) report(now time.Time, core *Core) {
 	for _, call := range n.resource.Results() {
 		switch {
-		case call.Method == resource.Prepare && core.closing:
-			// After a Yes, the transaction could commit and then wait for this node forever.
 		case call.Vote == txn.Yes && !call.Time.IsZero():
 			_ = core.VotedAt(now, call.ID, call.Time)
 		case call.Method == resource.Prepare:
@@ -160,46 +158,56 @@ func (n *Node) Done() <-chan struct{} { return n.host.Done() }
 // Err returns the error that stopped the node. It is nil if the node did not stop by itself.
 func (n *Node) Err() error { return n.host.Err() }
 
-// Close stops the node in these steps. The first three take at most 2 s together.
+// Close stops the node in these steps. The first four take at most 2 s together.
 //
-//  1. Stop voting, and wait up to 1 s for the prepared transactions to finish.
-//  2. Save the records of the finished transactions, and then send their acknowledgements.
-//  3. Wait up to 250 ms for a response from their coordinators, so that the transport may be closed next.
-//  4. Cancel the running calls of the resource, and wait for them.
+//  1. Vote No on each transaction that lacks this node's vote. New calls of Run fail with [coterie.ErrClosed], and calls
+//     that are still at work abort.
+//  2. Wait up to 1 s for the transactions in progress, and for the resource's Commit and Abort. After half of that time,
+//     cancel the calls of Prepare, and abort the transactions for which this coordinator still collects votes.
+//  3. Save the records of the finished transactions, and then send their acknowledgements.
+//  4. Wait up to 250 ms for a response from the peers, so that the transport may be closed next.
+//  5. Cancel the running calls of the resource, and wait for them.
 //
-// Close the transport and the journal afterwards. The next start aborts the undecided transactions that the node
-// coordinates. Closing twice is harmless.
+// After a Yes the node never aborts by itself. Without a decision in time, that transaction stays prepared until the next
+// start. Close the transport and the journal afterwards. Closing twice is harmless.
 //
 // A coordinator repeats its decision until it has an acknowledgement. It records acknowledgements with its next sync or its Close,
 // so a crash can lose them. If a coordinator's [Node.Status] still waits for a retired participant, start that participant again.
 func (n *Node) Close() error {
 	n.closing.Begin(n.host.Err())
-	n.acknowledge()
+	n.drain()
 	n.resource.Cancel()
 	defer n.resource.Wait()
 	return n.closing.Result(n.host.Close())
 }
 
-// acknowledge does the first three steps of Close.
-func (n *Node) acknowledge() {
+// drain does the first four steps of Close.
+func (n *Node) drain() {
 	ctx, cancel := context.WithTimeout(context.Background(), shutdown.Timeout)
 	defer cancel()
-	shutdown.Await(ctx, n.host.Do, shutdown.OutcomeWait, func(core *Core) bool {
-		core.closing = true
-		return !core.awaitsOutcome()
+	n.mu.Lock()
+	n.draining.Store(true)
+	n.mu.Unlock()
+	_ = n.host.Post(func(now time.Time, core *Core) { core.beginClose(now) }) // the calls below see the host's end
+	shutdown.AwaitOutcomes(ctx, n.host.Do, (*Core).drained, func(now time.Time, core *Core) {
+		n.resource.CancelPrepares()
+		core.abortVoting(now)
 	})
-	// This call runs in a later round of the host, so the transport has the acknowledgements by then.
-	var coordinators []member
+	// This call runs in a later round of the host, so the transport has the last messages by then.
+	var peers []member
 	err := n.host.Do(ctx, func(now time.Time, core *Core) {
-		for _, node := range core.acknowledged.Recent(now) {
-			coordinators = append(coordinators, member{node: node})
+		for t := range core.coord.Values() {
+			for _, node := range t.waiting(saidYes) {
+				core.receivers.Add(now, node)
+			}
 		}
+		peers = membersOf(core.receivers.Recent(now))
 	})
 	if err != nil {
 		return
 	}
-	// A closing transport drops its queue. The response to a later question shows that the acknowledgements have left it.
+	// A closing transport drops its queue. The response to a later question shows that the messages have left it.
 	ctx, cancel = context.WithTimeout(ctx, shutdown.Grace)
 	defer cancel()
-	n.incarnationProbe.ask(ctx, coordinators, false)
+	n.incarnationProbe.ask(ctx, peers, false)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/coterie-go/coterie/txn/twophase"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
+	"pgregory.net/rapid"
 )
 
 // slowJournal takes a millisecond for each sync, and counts them.
@@ -41,7 +42,7 @@ func (j *slowJournal) Append(records ...[]byte) error {
 
 // cluster is nodes over an in-memory network, each with a bank.
 type cluster struct {
-	t        *testing.T
+	t        rapid.TB
 	net      *transport.Network
 	ids      []coterie.NodeID
 	nodes    map[coterie.NodeID]*twophase.Node
@@ -52,7 +53,7 @@ type cluster struct {
 	maxOpen  int
 }
 
-func newCluster(t *testing.T, n int, resource func(coterie.NodeID, *bank) txn.Participant) *cluster {
+func newCluster(t rapid.TB, n int, resource func(coterie.NodeID, *bank) txn.Participant) *cluster {
 	t.Helper()
 	c := &cluster{t: t, net: transport.NewNetwork(transport.NetworkConfig{}), resource: resource,
 		nodes: map[coterie.NodeID]*twophase.Node{}, ports: map[coterie.NodeID]coterie.Transport{},
@@ -442,7 +443,7 @@ func TestCloseEndsWhatIsInProgress(t *testing.T) {
 		go func() { result <- c.transfer(t.Context(), "a", "b", 1) }()
 		synctest.Wait()
 		require.NoError(t, c.nodes["a"].Close())
-		require.ErrorIs(t, <-result, coterie.ErrUnknownOutcome)
+		require.ErrorIs(t, <-result, txn.ErrAborted)
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/txn"
+	"github.com/coterie-go/coterie/txn/internal/shutdown"
 	"github.com/coterie-go/coterie/txn/internal/timer"
 )
 
@@ -39,16 +40,6 @@ func (c *Core) newPart(id txn.ID, phase Phase) *part {
 func (c *Core) dropPart(p *part) {
 	c.timers.Set(&p.timer, time.Time{})
 	c.part.Delete(p.id)
-}
-
-// awaitsOutcome reports whether a transaction with this node's vote waits for its decision, or for the resource's Commit.
-func (c *Core) awaitsOutcome() bool {
-	for p := range c.part.Values() {
-		if p.phase == Prepared || p.phase == Committing {
-			return true
-		}
-	}
-	return false
 }
 
 // Enlist tells the node that its resource has begun work under an ID. Without Enlist, the node first learns of a
@@ -112,9 +103,6 @@ func (c *Core) onPrepare(from coterie.NodeID, m *message) error {
 	if low.before(m.low) {
 		c.lows[node], low = m.low, m.low
 	}
-	if c.closing {
-		return nil
-	}
 	c.members = m.members
 	before := c.recent.Get(m.id)
 	if before.outcome == readOnly {
@@ -129,22 +117,10 @@ func (c *Core) onPrepare(from coterie.NodeID, m *message) error {
 	case p == nil && c.part.Len() >= 2*c.cfg.MaxOpen: // no room even for a rejection
 	case p == nil && c.part.Len() >= c.cfg.MaxOpen:
 		c.rejectWork(c.newPart(m.id, Working), fmt.Sprintf("%d transactions are open", c.cfg.MaxOpen))
-	case (p == nil || p.phase == Working) && !c.worked(m):
-		if p == nil {
-			p = c.newPart(m.id, Working)
-		}
-		c.rejectWork(p, "it restarted after the work began, which lost the work")
 	case p == nil:
-		p = c.newPart(m.id, Working)
-		fallthrough
+		c.askResource(c.newPart(m.id, Working), m)
 	case p.phase == Working:
-		p.phase, p.members, p.tries = Voting, m.members, 0
-		c.timers.Set(&p.timer, time.Time{}) // until the resource has answered there is nothing to ask for
-		if c.early != nil {
-			c.early(m.id)
-		} else {
-			c.out.Emit(PrepareAsked{m.id})
-		}
+		c.askResource(p, m)
 	case p.phase == Prepared:
 		c.vote(node, m.id, txn.Yes, "")
 	case p.phase == Aborting && !p.certain: // the vote was lost
@@ -153,6 +129,24 @@ func (c *Core) onPrepare(from coterie.NodeID, m *message) error {
 		c.vote(node, m.id, txn.No, "another participant asked for the end of it")
 	}
 	return nil
+}
+
+// askResource handles the first Prepare of a part.
+func (c *Core) askResource(p *part, m *message) {
+	switch {
+	case !c.worked(m):
+		c.rejectWork(p, "it restarted after the work began, which lost the work")
+	case c.closing:
+		c.rejectWork(p, shutdown.Reason)
+	default:
+		p.phase, p.members, p.tries = Voting, m.members, 0
+		c.timers.Set(&p.timer, time.Time{}) // until the resource has answered there is nothing to ask for
+		if c.early != nil {
+			c.early(m.id)
+		} else {
+			c.out.Emit(PrepareAsked{m.id})
+		}
+	}
 }
 
 // worked reports whether this node is still in the incarnation in which the work began, according to the message.
@@ -173,6 +167,9 @@ func (c *Core) vote(to coterie.NodeID, id txn.ID, v txn.Vote, reason string) {
 	m := message{kind: kindVote, id: id, vote: v, reason: reason[:min(len(reason), maxReason)]}
 	if v == txn.Yes {
 		m.time = c.part.Get(id).time
+	}
+	if v == txn.No {
+		c.receivers.Add(c.now, to)
 	}
 	c.send(to, &m)
 }
@@ -197,16 +194,22 @@ func (c *Core) CommitTime(id txn.ID) clock.Timestamp {
 	return clock.Timestamp{Time: c.recent.Get(id).time}
 }
 
+// awaitsVote reports whether the resource's Prepare is running.
+func (p *part) awaitsVote() bool { return p.phase == Voting || p.phase == Refused && p.doomed }
+
 // Voted reports the resource's vote after [PrepareAsked]. It returns [txn.ErrUnknown] if no PrepareAsked is pending for
 // the ID.
 func (c *Core) Voted(now time.Time, id txn.ID, v txn.Vote, reason string) error {
 	c.now = now
 	p := c.part.Get(id)
-	if p == nil || p.phase != Voting && (p.phase != Refused || !p.doomed) {
+	if p == nil || !p.awaitsVote() {
 		return fmt.Errorf("twophase: vote on %s without a pending PrepareAsked: %w", id, txn.ErrUnknown)
 	}
 	if v > txn.ReadOnly {
 		v = txn.No
+	}
+	if c.closing && v == txn.Yes {
+		v, reason = txn.No, shutdown.Reason
 	}
 	if p.doomed {
 		p.doomed = false

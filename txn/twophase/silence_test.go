@@ -34,7 +34,7 @@ func (willing) Commit(context.Context, txn.ID) error { return nil }
 func (c *cluster) burst(partner coterie.NodeID) {
 	errs := make(chan error, c.maxOpen)
 	for range c.maxOpen {
-		go func() { errs <- c.nodes["a"].Run(c.t.Context(), []coterie.NodeID{"a", partner}, noWork) }()
+		go func() { errs <- c.nodes["a"].Run(context.Background(), []coterie.NodeID{"a", partner}, noWork) }()
 	}
 	for range c.maxOpen {
 		require.NoError(c.t, <-errs)

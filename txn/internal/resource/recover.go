@@ -44,7 +44,7 @@ func (c *Caller) Recover(own func([]txn.ID), shared func(found, gone []txn.ID)) 
 
 // list leaves out the transactions of other software. It returns nothing after Cancel.
 func (c *Caller) list(r txn.Recoverer) (ids []txn.ID) {
-	c.repeat(func() error {
+	c.repeat("Prepared", "", func() error {
 		all, err := r.Prepared(c.ctx)
 		if err != nil {
 			return err

@@ -12,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/enum"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/txn"
 )
@@ -25,6 +26,8 @@ const (
 	Commit
 	Abort
 )
+
+func (m Method) String() string { return enum.Name(m, "Prepare", "Commit", "Abort") }
 
 // Call is a call that a core asked for, and then its result.
 type Call struct {
@@ -46,9 +49,13 @@ type Config struct {
 
 // Caller makes the calls. It is safe for concurrent use.
 type Caller struct {
-	cfg     Config
-	ctx     context.Context
-	cancel  context.CancelFunc
+	cfg    Config
+	ctx    context.Context
+	cancel context.CancelFunc
+
+	preparing      context.Context // the context of Prepare, below ctx
+	cancelPrepares context.CancelFunc
+
 	calls   calls
 	results results
 	retries atomic.Uint64
@@ -60,6 +67,7 @@ type Caller struct {
 func New(cfg Config) *Caller {
 	c := &Caller{cfg: cfg}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.preparing, c.cancelPrepares = context.WithCancel(c.ctx)
 	c.calls.serve = c.serve
 	return c
 }
@@ -73,6 +81,9 @@ func (c *Caller) Results() []Call { return c.results.take() }
 // Retries counts the calls that failed and were repeated.
 func (c *Caller) Retries() uint64 { return c.retries.Load() }
 
+// CancelPrepares cancels the context of each Prepare, so that its Abort can follow.
+func (c *Caller) CancelPrepares() { c.cancelPrepares() }
+
 // Cancel ends the context of all calls.
 func (c *Caller) Cancel() { c.cancel() }
 
@@ -84,10 +95,14 @@ func (c *Caller) serve(call Call) {
 		if err := c.guard(func() error { return c.prepare(&call) }); err != nil {
 			call.Vote, call.Reason = txn.No, err.Error()
 		}
-	} else if c.cfg.Resource != nil && !c.repeat(func() error { return c.decide(call) }) {
-		return
+	} else if c.cfg.Resource != nil {
+		done := c.repeat(call.Method.String(), call.ID, func() error { return c.decide(call) })
+		if !done {
+			return
+		}
 	}
-	if c.results.add(call) {
+	first := c.results.add(call)
+	if first {
 		c.cfg.Notify()
 	}
 }
@@ -96,9 +111,9 @@ func (c *Caller) prepare(call *Call) (err error) {
 	if c.cfg.Resource == nil {
 		return fmt.Errorf("%s: the node has no resource", c.cfg.Protocol)
 	}
-	call.Vote, err = c.cfg.Resource.Prepare(c.ctx, call.ID)
+	call.Vote, err = c.cfg.Resource.Prepare(c.preparing, call.ID)
 	if r, ok := c.cfg.Resource.(txn.Timestamper); ok && err == nil && call.Vote == txn.Yes {
-		call.Time, err = r.ProposeTime(c.ctx, call.ID)
+		call.Time, err = r.ProposeTime(c.preparing, call.ID)
 	}
 	return err
 }
@@ -129,13 +144,25 @@ func (c *Caller) guard(f func() error) (err error) {
 }
 
 // repeat calls f until it succeeds, with pauses that grow to a second. It returns false after Cancel.
-func (c *Caller) repeat(f func() error) bool {
+func (c *Caller) repeat(method string, id txn.ID, f func() error) bool {
 	pauses := backoff.Policy{First: 10 * time.Millisecond, Longest: time.Second}
-	for failures := 0; c.guard(f) != nil; failures++ {
+	for failures := 0; ; failures++ {
+		err := c.guard(f)
+		if err == nil {
+			return true
+		}
 		c.retries.Add(1)
+		// A lasting failure has a subject of its own, so that an earlier brief failure does not hide it.
+		subject := method
+		if pauses.Exact(failures) == pauses.Longest {
+			subject += " keeps failing"
+		}
+		if c.cfg.Log != nil && c.ctx.Err() == nil && c.notices.Due(subject) {
+			c.cfg.Log.Warn(c.cfg.Protocol+": a call of the resource has failed, and is repeated until it succeeds",
+				"node", c.cfg.Node, "method", method, "id", id, "failures", failures+1, "error", err)
+		}
 		if pauses.Wait(c.ctx, failures) != nil {
 			return false
 		}
 	}
-	return true
 }
