@@ -27,7 +27,7 @@ func TestEstimatorsLearnBurstsAndSlowRhythms(t *testing.T) {
 			for _, burst := range []int{1, 3} {
 				t.Run(fmt.Sprint(name, "/", interval, "/", burst), func(t *testing.T) {
 					for _, ring := range []bool{false, true} {
-						followRhythm(t, Config{Members: ids(2), Seed: 1, Ring: ring, Interval: interval, New: estimator}, burst)
+						followRhythm(t, Config{Members: ids(2), Seed: 1, Ring: ring, Interval: interval, New: estimator}, burst, 50)
 					}
 				})
 			}
@@ -35,7 +35,13 @@ func TestEstimatorsLearnBurstsAndSlowRhythms(t *testing.T) {
 	}
 }
 
-func followRhythm(t *testing.T, cfg Config, burst int) {
+func TestAccrualThatKnowsTheIntervalSuspectsNoFirstHeartbeat(t *testing.T) {
+	estimator := func() membership.Estimator { a, _ := phi.New(phi.Config{First: time.Minute}); return a }
+	followRhythm(t, Config{Members: ids(2), Seed: 1, Interval: time.Minute, New: estimator}, 1, 1)
+}
+
+// followRhythm permits suspicions during the first heartbeats, whose number is learning.
+func followRhythm(t *testing.T, cfg Config, burst, learning int) {
 	t.Helper()
 	member := func(i int) *Core {
 		cfg.ID = cfg.Members[i]
@@ -49,7 +55,7 @@ func followRhythm(t *testing.T, cfg Config, burst int) {
 	for beat := range 200 {
 		now = now.Add(cfg.Interval)
 		receiver.Tick(now)
-		if beat >= 50 {
+		if beat >= learning {
 			require.Equal(t, membership.Alive, receiver.Members()[1].State, "heartbeat %d", beat)
 		}
 		sender.Tick(now)

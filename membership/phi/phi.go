@@ -62,14 +62,14 @@ func (c Config) validate() error {
 
 // Accrual is the phi accrual failure detector for one peer. Create it with [New]. It is not safe for concurrent use.
 type Accrual struct {
-	cfg    Config
-	limit  float64 // the quantile, or multiple of the mean, at which phi is the threshold
-	last   time.Time
-	begun  bool
-	window window
-	late   lateIntervals
-	burst  time.Duration // the time from the last gap or late interval to the last heartbeat
-	gap    time.Duration // the shortest interval between two bursts; 0 unless the peer sends bursts
+	cfg     Config
+	limit   float64 // the quantile, or multiple of the mean, at which phi is the threshold
+	last    time.Time
+	begun   bool
+	window  window
+	late    lateIntervals
+	bursts  bursts
+	sending time.Duration // the time from the last gap or late interval to the last heartbeat
 }
 
 var _ Estimator = (*Accrual)(nil)
@@ -84,9 +84,7 @@ func New(cfg Config) (*Accrual, error) {
 	if cfg.Model == Exponential {
 		a.limit = cfg.Threshold * math.Ln10
 	}
-	// Seed the window with two synthetic intervals, as Pekko does.
-	a.window.add(cfg.First - cfg.First/4)
-	a.window.add(cfg.First + cfg.First/4)
+	a.forget()
 	return a, nil
 }
 
@@ -95,7 +93,9 @@ func New(cfg Config) (*Accrual, error) {
 // the peer's new interval.
 //
 // The detector also learns a peer that sends bursts of messages, after eight similar gaps. Each burst must be shorter than the
-// silence that causes a suspicion, by default about 3.5 s. For longer bursts, set Config.Pause to the gap.
+// silence that causes a suspicion, by default about 3.5 s. A peer that keeps crashing within that time looks the same, so
+// the gaps are forgotten as soon as the peer sends for longer. Set Config.Pause to the longest gap if the bursts are longer,
+// or if only some gaps exceed the deadline.
 func (a *Accrual) Heartbeat(at time.Time) {
 	interval, deadline := at.Sub(a.last), a.longest()
 	switch {
@@ -103,10 +103,10 @@ func (a *Accrual) Heartbeat(at time.Time) {
 		a.begun = true
 	case interval < 0:
 		return
-	case float64(interval) < deadline:
+	case interval < deadline:
 		a.onTime(interval, deadline)
 	default:
-		a.onLate(interval)
+		a.onLate(interval, deadline)
 	}
 	a.last = at
 }
@@ -141,15 +141,18 @@ func (a *Accrual) Deadline() time.Time {
 	if !a.begun {
 		return time.Time{}
 	}
-	return a.last.Add(time.Duration(min(a.longest(), math.MaxInt64/2)))
+	return a.last.Add(a.longest())
 }
 
-// longest is the silence, in nanoseconds, at which phi is the threshold.
-func (a *Accrual) longest() float64 {
+// longest is the silence at which phi is the threshold.
+func (a *Accrual) longest() time.Duration {
+	silence := float64(a.cfg.Pause)
 	if a.cfg.Model == Exponential {
-		return float64(a.cfg.Pause) + a.limit*a.mean()
+		silence += a.limit * a.mean()
+	} else {
+		silence = silence + a.mean() + a.limit*a.deviation()
 	}
-	return float64(a.cfg.Pause) + a.mean() + a.limit*a.deviation()
+	return time.Duration(min(silence, math.MaxInt64/2))
 }
 
 // tailPhi is -log10 of the probability that a standard normal variable is above z. The tail below what a float64 can

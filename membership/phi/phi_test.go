@@ -314,6 +314,46 @@ func TestSampleFollowsAPeerIntoBurstsAndBack(t *testing.T) {
 	}
 	require.Equal(t, 8, suspicions(a, time.Millisecond, 10*time.Second))
 	require.InDelta(t, 13.56, send(20, time.Hour, time.Millisecond, 10*time.Second), 0.01, "outages are not learned")
+	require.InDelta(t, 303.56, send(8, 5*time.Minute, time.Second, time.Second), 0.01, "a crash loop looks like bursts")
+	require.Less(t, send(5, time.Second), 6.0, "until the peer has recovered")
 	require.InDelta(t, 4.56, send(40, time.Second), 0.01)
 	require.InDelta(t, 4.56, send(20, time.Hour, time.Second, time.Minute, time.Second), 0.01, "unequal gaps are not a rhythm")
+}
+
+func TestBurstsAreLearnedWithoutAPause(t *testing.T) {
+	intervals := append(slices.Repeat([]time.Duration{time.Millisecond}, 200), time.Minute)
+	require.Equal(t, 8, suspicions(newAccrual(t, Config{Model: Exponential, Pause: -1, Window: 10}), intervals...))
+}
+
+// A simulation may begin at the zero time.
+func TestFirstHeartbeatAtTheZeroTime(t *testing.T) {
+	fixed, err := NewFixed(2 * time.Second)
+	require.NoError(t, err)
+	chen, err := NewChen(ChenConfig{Interval: time.Second})
+	require.NoError(t, err)
+	for _, detector := range []Estimator{fixed, chen} {
+		detector.Heartbeat(time.Time{})
+		require.Equal(t, time.Time{}.Add(2*time.Second), detector.Deadline())
+	}
+}
+
+func TestChenRestartsItsEstimateOnlyForANewSchedule(t *testing.T) {
+	c, err := NewChen(ChenConfig{Interval: time.Second})
+	require.NoError(t, err)
+	arrive := func(second int, number uint64) (wait float64) {
+		at := start.Add(time.Duration(second) * time.Second)
+		c.Numbered(at, number)
+		return c.Deadline().Sub(at).Seconds()
+	}
+	c.Heartbeat(start.Add(time.Second)) // gets the number 1
+	require.InDelta(t, 2, arrive(2, 2), 0)
+	for second := 3; second < 100; second++ {
+		if second%20 == 0 { // single late heartbeats do not add up
+			require.Negative(t, arrive(second+3, uint64(second)))
+			second += 3
+		}
+		arrive(second, uint64(second))
+	}
+	require.InDelta(t, 2, arrive(110, 99), 0, "the sender has restarted, and has reached the same number")
+	require.InDelta(t, 2, arrive(2<<20, 100), 0, "the sender was suspended for weeks")
 }

@@ -78,7 +78,7 @@ func (m *accrualMachine) Check(t *rapid.T) {
 	require.InDelta(t, 1, m.detector.Level(deadline), 0.001)
 	at := deadline.Add(-time.Duration(rapid.IntRange(0, 1000).Draw(t, "before the deadline")) * time.Millisecond)
 	want := phiByDefinition(m.sample, at.Sub(m.now), m.cfg.Pause, 100*time.Millisecond)
-	require.InDelta(t, want, m.detector.Phi(at), 0.01*(1+want))
+	require.InDelta(t, want, m.detector.Phi(at), 0.01)
 }
 
 // rhythm is a sender with a ticker. At each tick it sends a burst of messages.
@@ -109,6 +109,9 @@ func TestPropertyRhythms(t *testing.T) {
 	} {
 		t.Run(name, rapid.MakeCheck(func(t *rapid.T) {
 			r, random := anyRhythm.Draw(t, "rhythm"), rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))
+			if name == "exponential" && r.period < 10*time.Second { // keeps the gaps away from the deadline; see Accrual.Heartbeat
+				r.spacing = 0
+			}
 			detector, err := create(r.period)
 			require.NoError(t, err)
 			now, wrong := start, 0

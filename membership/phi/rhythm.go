@@ -1,6 +1,7 @@
 package phi
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -30,44 +31,61 @@ func (l *lateIntervals) similar(n int) bool {
 	return slices.Max(l.newest[:n]) <= 2*slices.Min(l.newest[:n])
 }
 
-// onTime takes an interval below the deadline, which is in nanoseconds.
+// bursts describes a peer that sends bursts of messages. It is zero for any other peer.
+type bursts struct {
+	gap     time.Duration // a shorter interval lies inside a burst
+	longest time.Duration // a peer that sends for longer is steady
+}
+
+// onTime takes an interval below the deadline.
 //
 // The intervals inside a burst are not sampled. Suppose that a peer sends 100 messages every 10 s. Their short intervals
 // would pull the deadline below 10 s again.
-func (a *Accrual) onTime(interval time.Duration, deadline float64) {
+func (a *Accrual) onTime(interval, deadline time.Duration) {
 	a.late.inARow = 0
-	a.burst += interval
+	a.sending += interval
 	switch {
-	case a.gap > 0 && interval >= a.gap: // the next burst begins
-		a.burst = 0
-		a.late.count = 0
-	case float64(a.burst) > deadline && a.burst > a.cfg.First: // too long for a burst, so the peer is steady
-		a.gap = 0
-		a.late.count = 0
-	}
-	if interval >= a.gap {
+	case a.bursts.gap == 0:
 		a.window.add(interval)
+		if a.sending > a.longestBurst(deadline) {
+			a.late.count = 0
+		}
+	case interval >= a.bursts.gap: // the next burst begins
+		a.window.add(interval)
+		a.sending = 0
+		a.late.count = 0
+	case a.sending > a.bursts.longest:
+		// The gaps may have been a crash loop. In the sample they would hide the next crash for minutes.
+		a.forget()
 	}
+}
+
+func (a *Accrual) longestBurst(deadline time.Duration) time.Duration {
+	return max(deadline, a.cfg.First)
 }
 
 // onLate takes an interval that has reached the deadline.
-func (a *Accrual) onLate(interval time.Duration) {
+func (a *Accrual) onLate(interval, deadline time.Duration) {
 	a.late.add(interval)
-	a.burst = 0
+	a.sending = 0
 	switch {
 	case a.late.inARow >= lateInARow && a.late.similar(lateInARow):
-		a.adopt(a.late.newest[:lateInARow], 0)
+		a.adopt(bursts{}, a.late.newest[:lateInARow]...)
 	case a.late.count >= lateAmongBursts && a.late.similar(lateAmongBursts):
-		a.adopt(a.late.newest[:], slices.Min(a.late.newest[:])/2)
+		longest := cmp.Or(a.bursts.longest, a.longestBurst(deadline))
+		a.adopt(bursts{gap: min(longest, slices.Min(a.late.newest[:])/2), longest: longest}, a.late.newest[:]...)
 	}
 }
 
-// adopt replaces the sample by late intervals, the newest first.
-func (a *Accrual) adopt(intervals []time.Duration, gap time.Duration) {
+// forget replaces the sample by two synthetic intervals, with which Pekko begins too.
+func (a *Accrual) forget() { a.adopt(bursts{}, a.cfg.First+a.cfg.First/4, a.cfg.First-a.cfg.First/4) }
+
+// adopt replaces the sample. It takes the newest interval first.
+func (a *Accrual) adopt(b bursts, intervals ...time.Duration) {
 	a.window.reset()
 	for _, interval := range slices.Backward(intervals) {
 		a.window.add(interval)
 	}
-	a.gap = gap
+	a.bursts = b
 	a.late = lateIntervals{}
 }
