@@ -1,6 +1,7 @@
 package clock
 
 import (
+	"encoding/binary"
 	"math"
 	"testing"
 
@@ -69,6 +70,9 @@ func TestDotSetMalformedChangesNothing(t *testing.T) {
 		"huge upto":  append(append([]byte{1, 1, 1, 'a'}, huge...), 0),
 		"huge gap":   append(append([]byte{1, 1, 1, 'a', 1, 1}, huge...), 0),
 		"huge run":   append([]byte{1, 1, 1, 'a', 1, 1, 0}, huge...),
+		"gap wraps":  append(binary.AppendUvarint([]byte{1, 1, 1, 'a', 1, 1}, math.MaxUint64), 0),
+		"run wraps":  binary.AppendUvarint([]byte{1, 1, 1, 'a', 1, 1, 0}, math.MaxUint64),
+		"huge sum":   append(binary.AppendUvarint([]byte{1, 1, 1, 'a'}, MaxTime-1), 1, 0, 0),
 		"huge count": {1, 0xff, 0xff, 0xff, 0x0f},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -82,8 +86,8 @@ func TestDotSetMalformedChangesNothing(t *testing.T) {
 	for _, j := range []string{`{"a":[[0,1]]}`, `{"a":[[2,1]]}`, `{"a":[[1,9223372036854775807]]}`, `[]`} {
 		require.Error(t, s.UnmarshalJSON([]byte(j)), j)
 	}
-	require.NoError(t, s.UnmarshalJSON([]byte(`{"a":[[7,7],[1,2],[3,5]]}`)))
-	require.Equal(t, "{a:1-5,7}", s.String())
+	require.NoError(t, s.UnmarshalJSON([]byte(`{"a":[[7,7],[1,2],[3,5]],"":[[2,2]]}`)))
+	require.Equal(t, "{:2 a:1-5,7}", s.String())
 }
 
 func TestDotSetSteadyStateDoesNotAllocate(t *testing.T) {

@@ -1,6 +1,7 @@
 package clock
 
 import (
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"maps"
@@ -71,7 +72,21 @@ func TestDVVSetEncodingRoundTrips(t *testing.T) {
 	for _, j := range []string{`{"a":{"writes":0}}`, `{"a":{"writes":1,"values":["a","b"]}}`, `{"a":{"writes":9223372036854775807}}`, `1`} {
 		require.Error(t, got.UnmarshalJSON([]byte(j)), j)
 	}
+	for _, entry := range [][]byte{{0, 0}, {1, 2, 0, 0}, append(binary.AppendUvarint(nil, MaxTime), 0)} { // writes, values
+		require.Error(t, got.UnmarshalBinaryFunc(append([]byte{1, 1, 1, 'a'}, entry...), decodeString), entry)
+	}
 	require.Equal(t, Equal, s.Compare(got))
+}
+
+func TestCloneOfADVVSetKeepsUnknownFields(t *testing.T) {
+	const text = `{"a":{"writes":1,"values":[{"new":1}]}}`
+	var s DVVSet[struct{}]
+	require.NoError(t, json.Unmarshal([]byte(text), &s))
+	clone := s.Clone()
+	s.Discard(s.Context())
+	got, err := json.Marshal(clone)
+	require.NoError(t, err)
+	require.JSONEq(t, text, string(got))
 }
 
 func FuzzDVVSetUnmarshal(f *testing.F) {

@@ -85,8 +85,8 @@ func (c HLCConfig) validate() error {
 //   - the distance by which the wall clock has gone back
 //   - after a restart, Window plus the lead that the other two causes had given the clock
 //
-// Quick restarts do not add up, apart from 66 µs each. If the Floor is ahead of the wall clock, the first bounds are one
-// Window ahead of the wall clock, and not of the Floor.
+// Quick restarts do not add up: the next bound is then one Window ahead of the wall clock, or at least 66 µs ahead of the Floor.
+// But while the wall clock has gone back by more than MaxOffset, each restart may add a Window.
 //
 // After a restart the clock may be ahead by more than its peers' MaxOffset. Then the peers reject its timestamps until
 // the wall clock has caught up. A server can wait until Ahead is small before it serves, or choose a Window below
@@ -128,7 +128,7 @@ func NewHLC(cfg HLCConfig) (*HLC, error) {
 	h.renew.Store(math.MaxUint64)
 	h.upper.Store(math.MaxUint64)
 	if cfg.Persist != nil {
-		h.bounds = newBounds(cfg.Window, cfg.Floor, start)
+		h.bounds = newBounds(cfg, start)
 		if err := h.persist(max(cfg.Floor.Time, start), start); err != nil {
 			return nil, fmt.Errorf("clock: NewHLC: %w: %w", ErrNotPersisted, err)
 		}
@@ -140,8 +140,8 @@ func NewHLC(cfg HLCConfig) (*HLC, error) {
 //
 // Now returns no error, because the clock can continue for a while when Persist fails. In that state:
 //   - The clock stops following the wall clock. It keeps counting through the last quarter of the Window below the last
-//     bound. With the default Window that is enough for 250 million timestamps. Just after a quick restart, it may be
-//     enough for only 16,000.
+//     bound. With the default Window that is enough for 250 million timestamps. The first bounds after a quick restart
+//     may be enough for only 16,000.
 //   - Err returns the error, and every call tries Persist again.
 //   - Update rejects timestamps in that quarter or beyond.
 //

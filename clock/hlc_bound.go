@@ -1,7 +1,5 @@
 package clock
 
-import "time"
-
 // bounds chooses the upper bounds that a hybrid clock persists. All times are nanoseconds.
 //
 // A bound is normally one window above the clock. Suppose that a clock restarts before the wall clock has reached its
@@ -16,9 +14,11 @@ type bounds struct {
 // restartRoom is the first room of a clock that starts ahead of the wall clock: one full counter of a packed timestamp.
 const restartRoom = logicalMask + 1
 
-func newBounds(window time.Duration, floor Timestamp, wall uint64) bounds {
-	b := bounds{window: uint64(window), room: uint64(window)}
-	if floor.Time > wall {
+// newBounds recognises a quick restart. A lead over Window plus MaxOffset means instead that the wall clock has gone back.
+// The clock may then count for hours, so it takes whole windows, as its reserve for a failing Persist.
+func newBounds(cfg HLCConfig, wall uint64) bounds {
+	b := bounds{window: uint64(cfg.Window), room: uint64(cfg.Window)}
+	if cfg.Floor.Time > wall && cfg.Floor.Time-wall <= b.window+uint64(cfg.MaxOffset) {
 		b.room = restartRoom
 	}
 	return b

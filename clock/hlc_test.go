@@ -102,6 +102,9 @@ func TestHLCRejectsTheFarFuture(t *testing.T) {
 	m := h.Metrics()
 	require.Equal(t, []uint64{4, 3, 1}, []uint64{m.Updates, m.Rejected, m.Ahead})
 	require.Greater(t, m.MaxAhead, time.Hour)
+
+	_, err = mustHLC(t, HLCConfig{MaxOffset: math.MaxInt64}).Update(Timestamp{Time: math.MaxUint64})
+	require.ErrorIs(t, err, ErrOffset)
 }
 
 // A counter that is used up flows over into the wall part and the order goes on.
@@ -266,4 +269,11 @@ func TestRestartedClockReturnsToWholeWindows(t *testing.T) {
 		}
 		require.InDelta(t, 14+20, d.calls, 3, "the room doubles 14 times, and then lasts half a second")
 	}
+}
+
+func TestRestartWithAWallClockFarBackKeepsAWholeReserve(t *testing.T) {
+	w, d := newFakeWall(), &disk{}
+	floor := w.packed() + uint64(time.Hour)
+	mustHLC(t, HLCConfig{Now: w.now, Persist: d.persist, Floor: Timestamp{Time: floor}})
+	require.Equal(t, floor+uint64(DefaultWindow), d.upper.Time)
 }

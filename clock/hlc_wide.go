@@ -108,7 +108,7 @@ func NewWideHLC(cfg HLCConfig) (*WideHLC, error) {
 	start := max(int64(cfg.Floor.Time)+1, wall)
 	h.last = WideTimestamp{Wall: start - 1, Logical: math.MaxUint32}
 	if cfg.Persist != nil {
-		h.bounds = newBounds(cfg.Window, cfg.Floor, uint64(wall))
+		h.bounds = newBounds(cfg, uint64(wall))
 		if err := h.persist(start, wall); err != nil {
 			return nil, fmt.Errorf("clock: NewWideHLC: %w: %w", ErrNotPersisted, err)
 		}

@@ -158,3 +158,9 @@ func TestIntervalDoesNotAllocate(t *testing.T) {
 	require.NoError(t, c.Sync(time.Now(), Interval{epoch, epoch}))
 	require.Zero(t, testing.AllocsPerRun(100, func() { c.After(epoch) }))
 }
+
+func TestIntervalsWithOneCommonEndAreConcurrent(t *testing.T) {
+	whole := Interval{epoch, epoch.Add(time.Second)}
+	require.Equal(t, Concurrent, whole.Compare(Interval{whole.Earliest, whole.Earliest}))
+	require.Equal(t, Concurrent, whole.Compare(Interval{whole.Latest, whole.Latest}))
+}

@@ -97,7 +97,7 @@ func (m dotModel) covers(o dotModel) bool {
 }
 
 var anyDot = rapid.Custom(func(t *rapid.T) Dot {
-	return Dot{rapid.SampledFrom([]coterie.NodeID{"a", "b", "c", "dd"}).Draw(t, "node"), rapid.Uint64Range(1, 14).Draw(t, "seq")}
+	return Dot{rapid.SampledFrom([]coterie.NodeID{"a", "b", "c", "dd", ""}).Draw(t, "node"), rapid.Uint64Range(1, 14).Draw(t, "seq")}
 })
 
 // drawDots also draws sets with over 4 runs or over 16 nodes, for which Merge has other paths.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/testkit/habittest"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // Each test runs a clock beside its definition, which is in oracle_test.go.
@@ -233,7 +234,7 @@ func (m *siblingMachine) Write(t *rapid.T) {
 func (m *siblingMachine) write(t *rapid.T, i int, context Vector) {
 	model := m.models[i]
 	value := fmt.Append(nil, i, len(model.known))
-	d := m.sets[i].Write(coterie.NodeID(fmt.Sprint(i)), context, value)
+	d := m.sets[i].Write([]coterie.NodeID{"", "a", "b"}[i], context, value)
 	model.discard(context)
 	require.False(t, model.known[d])
 	model.known[d], model.values[d] = true, slices.Clone(value)
@@ -384,10 +385,47 @@ func (m *hybridMachine) Disk(t *rapid.T) {
 func (m *hybridMachine) Restart(t *rapid.T) {
 	m.disk.fail = nil
 	m.cfg.Floor = m.disk.upper
+	if floor := int64(m.cfg.Floor.Time); floor > int64(m.wall.packed())+int64(m.cfg.Window+DefaultMaxOffset) { // the wall clock went back
+		m.outside = max(m.outside, floor)
+	}
 	m.clock = m.start(t, m.cfg)
 }
 
 func (m *hybridMachine) Check(t *rapid.T) {
 	m.steps++
 	require.LessOrEqual(t, int64(m.disk.upper.Time), m.outside+int64(m.cfg.Window)+m.steps*int64(step+1), "restarts add up")
+}
+
+// The wall clock is right, so the time of an id stays within one Window of it, through any restarts.
+func TestPropertyIDs(t *testing.T) {
+	testsize.Checks(t, 20, 2000)
+	rapid.Check(t, func(t *rapid.T) {
+		rapid.SyncTest(t, func(t *rapid.T) {
+			time.Sleep(time.Until(epoch))
+			var ids *IDs
+			var last ID
+			saved := new(disk)
+			restart := func(t *rapid.T) {
+				time.Sleep(time.Duration(rapid.IntRange(5, 100).Draw(t, "down")) * time.Millisecond)
+				var err error
+				ids, err = NewIDs(IDsConfig{Worker: 7, Clock: mustHLC(t, HLCConfig{Persist: saved.persist, Floor: saved.upper})})
+				require.NoError(t, err)
+			}
+			restart(t)
+			t.Repeat(map[string]func(*rapid.T){
+				"restart":   restart,
+				"days pass": func(*rapid.T) { time.Sleep(48 * time.Hour) },
+				"Next": func(t *rapid.T) {
+					for range rapid.SampledFrom([]int{1, idMaxCounter + 2}).Draw(t, "ids") {
+						id, err := ids.Next()
+						if err != nil || id <= last || id.Worker() != 7 {
+							t.Fatalf("id %v after %v: %v", id, last, err)
+						}
+						last = id
+					}
+					require.WithinRange(t, last.Time(), time.Now().Add(-2*time.Millisecond), time.Now().Add(DefaultWindow+2*time.Millisecond))
+				},
+			})
+		})
+	})
 }
