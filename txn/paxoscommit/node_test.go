@@ -232,3 +232,18 @@ func TestCoordinatorWithoutItsJournalUsesNoIDAgain(t *testing.T) {
 		require.Less(t, epochs[0], epochs[1])
 	})
 }
+
+// The coordinator may abort on the No alone, so no other vote must reach the acceptors afterwards.
+func TestClosingParticipantKeepsItsNo(t *testing.T) {
+	for _, vote := range []txn.Vote{txn.Yes, txn.ReadOnly} {
+		c, err := NewCore(Config{ID: "b", Acceptors: []coterie.NodeID{"a"}})
+		require.NoError(t, err)
+		now := time.Unix(1, 0)
+		c.Tick(now)
+		c.onPrepare(&message{kind: kindPrepare, id: "a/1/1", members: []coterie.NodeID{"b"}, number: c.epoch})
+		c.beginClose(now)
+		require.NoError(t, c.Voted(now, "a/1/1", vote, clock.Timestamp{}, ""))
+		require.Empty(t, c.Status().InDoubt)
+		require.Equal(t, []any{PrepareAsked{"a/1/1"}, SettleAsked{ID: "a/1/1"}}, c.Ready().Events)
+	}
+}

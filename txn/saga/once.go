@@ -73,7 +73,8 @@ func OnceResult(ctx context.Context, store ResultStore, call Call, f func(contex
 		return nil, err
 	}
 	if !happened {
-		if result, err = store.Result(ctx, call.Key()); err != nil {
+		result, err = store.Result(ctx, call.Key())
+		if err != nil {
 			return nil, fmt.Errorf("saga: result of %s: %w", call.Key(), err)
 		}
 	}

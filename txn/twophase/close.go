@@ -45,11 +45,11 @@ func (p *part) mayBePrepared() bool {
 	}
 }
 
-// abortVoting aborts the transactions for which this node collects votes.
-func (c *Core) abortVoting(now time.Time) {
+// abortUndecided aborts the undecided transactions that this node coordinates.
+func (c *Core) abortUndecided(now time.Time) {
 	c.now = now
 	for _, t := range c.sortedCoords() {
-		if t.phase == Voting {
+		if t.phase != Committing {
 			c.decideAbort(t, c.cfg.ID, shutdown.Reason)
 		}
 	}

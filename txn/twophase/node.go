@@ -163,7 +163,7 @@ func (n *Node) Err() error { return n.host.Err() }
 //  1. Vote No on each transaction that lacks this node's vote. New calls of Run fail with [coterie.ErrClosed], and calls
 //     that are still at work abort.
 //  2. Wait up to 1 s for the transactions in progress, and for the resource's Commit and Abort. After half of that time,
-//     cancel the calls of Prepare, and abort the transactions for which this coordinator still collects votes.
+//     cancel the calls of Prepare, and abort the undecided transactions that this node coordinates.
 //  3. Save the records of the finished transactions, and then send their acknowledgements.
 //  4. Wait up to 250 ms for a response from the peers, so that the transport may be closed next.
 //  5. Cancel the running calls of the resource, and wait for them.
@@ -191,7 +191,7 @@ func (n *Node) drain() {
 	_ = n.host.Post(func(now time.Time, core *Core) { core.beginClose(now) }) // the calls below see the host's end
 	shutdown.AwaitOutcomes(ctx, n.host.Do, (*Core).drained, func(now time.Time, core *Core) {
 		n.resource.CancelPrepares()
-		core.abortVoting(now)
+		core.abortUndecided(now)
 	})
 	// This call runs in a later round of the host, so the transport has the last messages by then.
 	var peers []member

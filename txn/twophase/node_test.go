@@ -353,7 +353,7 @@ func TestEnlistedWorkOfADeadCoordinator(t *testing.T) {
 		go func() {
 			_ = c.nodes["a"].Run(t.Context(), []coterie.NodeID{"b"}, func(ctx context.Context, id txn.ID) error {
 				defer close(begun)
-				return errors.Join(c.nodes["b"].Enlist(ctx, id), c.banks["b"].Add(id, "x", 1), c.nodes["a"].Close())
+				return errors.Join(c.nodes["b"].Enlist(ctx, id), c.banks["b"].Add(id, "x", 1), c.ports["a"].Close(), c.nodes["a"].Close())
 			})
 		}()
 		<-begun
@@ -362,6 +362,19 @@ func TestEnlistedWorkOfADeadCoordinator(t *testing.T) {
 		c.crash("a")
 		c.start("a")
 		time.Sleep(20 * time.Second)
+		require.Zero(t, c.banks["b"].held())
+	})
+}
+
+func TestCloseAbortsLongWork(t *testing.T) {
+	inBubble(t, 2, nil, func(t *testing.T, c *cluster) {
+		err := c.nodes["a"].Run(t.Context(), c.ids, func(_ context.Context, id txn.ID) error {
+			defer c.crash("a")
+			return c.banks["b"].Add(id, "x", 1)
+		})
+		require.ErrorIs(t, err, txn.ErrAborted)
+		require.ErrorIs(t, err, coterie.ErrClosed)
+		synctest.Wait()
 		require.Zero(t, c.banks["b"].held())
 	})
 }

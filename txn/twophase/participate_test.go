@@ -133,3 +133,35 @@ func TestOnlyTheCoordinatorPostponesAnInquiry(t *testing.T) {
 	require.NoError(t, p.Step(testEpoch.Add(delay), "c", undecided))
 	require.Equal(t, inquiry.Add(delay), p.Ready().Wake)
 }
+
+func TestAbortOfARejectedPartWaitsForItsPrepare(t *testing.T) {
+	p := startedCore(t, "p")
+	askForVote(t, p, "c/1/1")
+	require.NoError(t, tell(p, "q", message{kind: kindInquire, id: "c/1/1", peer: true}))
+	require.False(t, p.drained())
+	decide(t, p, "c/1/1", aborted)
+	require.NotContains(t, effects(p), "AbortAsked")
+	require.NoError(t, p.Voted(testEpoch, "c/1/1", txn.Yes, ""))
+	require.Contains(t, effects(p), "AbortAsked")
+}
+
+func TestClosingPartAcknowledgesAtOnceAndAbortsNoReadOnlyVote(t *testing.T) {
+	p := startedCore(t, "p")
+	askForVote(t, p, "c/1/1")
+	require.NoError(t, p.Voted(testEpoch, "c/1/1", txn.Yes, ""))
+	askForVote(t, p, "c/1/2")
+	p.beginClose(testEpoch)
+	require.NoError(t, p.Voted(testEpoch, "c/1/2", txn.ReadOnly, ""))
+	require.NotContains(t, effects(p), "AbortAsked")
+	require.ErrorIs(t, tell(p, "c", message{kind: kindDecision, id: "c/1/2", outcome: committed}), txn.ErrContradiction)
+
+	decide(t, p, "c/1/1", committed)
+	require.NoError(t, p.Settled(testEpoch, "c/1/1"))
+	require.Contains(t, effects(p), "c: Ack c/1/1")
+}
+
+func TestRecoveredPartCountsFromItsRecovery(t *testing.T) {
+	p, later := startedCore(t, "p"), testEpoch.Add(time.Hour)
+	p.recoverShared(later, []txn.ID{"c/1/1"}, nil)
+	require.Equal(t, later, p.Status().Taking[0].Since)
+}

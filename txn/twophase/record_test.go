@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/txn"
 )
 
@@ -91,4 +92,14 @@ func TestEachCheckpointStartsTheCountOfRecordsAgain(t *testing.T) {
 	require.Zero(t, p.checkpoints)
 	write(checkpointAfter / 2)
 	require.Equal(t, 1, p.checkpoints)
+}
+
+func TestCheckpointKeepsTheTimesOfEachRole(t *testing.T) {
+	timed := []openTxn{{id: "c/1/1", members: []coterie.NodeID{"c"}, time: 7}}
+	for _, rec := range []record{{committed: timed}, {prepared: timed}} {
+		rec.kind, rec.node, rec.epoch = recordCheckpoint, "c", 1
+		got, err := decodeRecord(rec.encode())
+		require.NoError(t, err)
+		require.Equal(t, timed, append(got.committed, got.prepared...))
+	}
 }

@@ -27,6 +27,7 @@ const (
 	Abort
 )
 
+// String returns the name of the method.
 func (m Method) String() string { return enum.Name(m, "Prepare", "Commit", "Abort") }
 
 // Call is a call that a core asked for, and then its result.
