@@ -102,9 +102,9 @@
 // malformed bytes and changes nothing. Concurrent reads are safe, except on a [List], but a write needs exclusive
 // access.
 //
-// A register, map or list keeps its own copy of a value that is a slice of bytes, so you may reuse the buffer. Other
-// values are copied by assignment: do not change their maps, slices or pointees after the write. That includes a []byte
-// inside a struct. Do not change the values that a read returns.
+// A register, map or list keeps its own copy of each value if its value type is a slice of bytes, so you may reuse the buffer.
+// Other values are copied by assignment: do not change their maps, slices or pointees after the write. That includes a []byte
+// inside a struct or an interface. Do not change the values that a read returns.
 //
 // Replica ids must be unique, and a replica that restarts without its state must use a new id. Otherwise two operations
 // get the same dot, and the replicas diverge permanently. Replicas are trusted: a Byzantine replica can remove or forge

@@ -199,7 +199,7 @@ func (s *keyed[K, P]) allKeys(yield func(K) bool) {
 		return
 	}
 	for _, key := range s.appendFewKeys(make([]K, 0, smallIndex)) { // a copy, because a change moves the entries
-		isNaN := key != key //nolint:staticcheck,gocritic // has cannot find such a key
+		isNaN := key != key //nolint:gocritic // has cannot find such a key
 		if (isNaN || s.has(key)) && !yield(key) {
 			return
 		}

@@ -27,10 +27,9 @@ func TestRegisterKeepsNoLaneOfAFormerWriter(t *testing.T) {
 }
 
 func TestOutgrownRoomPinsNoPayload(t *testing.T) {
-	payload := make([]byte, 1024)
-	kept := weak.Make(&payload[0])
 	var writer crdt.MVRegister[[]byte]
-	r := writer.Set("a", payload) // a delta has room for one value
+	r := writer.Set("a", make([]byte, 1024)) // a delta has room for one value
+	kept := weak.Make(&r.Values()[0][0])
 	removal := writer.Clear()
 	r.Merge(writer.Set("a", nil))
 	require.Len(t, r.Values(), 2)

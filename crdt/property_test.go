@@ -10,13 +10,15 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/crdt"
+	"github.com/coterie-go/coterie/internal/crdtview"
 	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // The machine in machine_test.go treats each type as a map from keys to values. The elements of a set are keys with the
-// value "in". Flags and registers have one key. Counters and lists have machines of their own, at the end of this file.
+// value "in". Flags and registers have one key. The other types have machines of their own, at the end of this file.
 
 func in(contained bool) []string { return valueIf(contained, []byte("in")) }
 
@@ -280,6 +282,8 @@ func TestPropertyCounters(t *testing.T) {
 			"": func(t *rapid.T) {
 				for _, r := range []counters{c, peer} {
 					require.Equal(t, up, maps.Collect(r.grow.All()))
+					view, _ := crdtview.Of(&r.grow)
+					require.Equal(t, r.grow.Value(), view.Changes("0")+view.ChangesExcept("0"))
 					require.Equal(t, []uint64{total, total, total}, []uint64{uint64(r.signed.Value()), uint64(r.causal.Value()), r.bounded.Value()})
 					for by, n := range rights {
 						require.True(t, n == r.bounded.Rights(by) && up[by] == r.grow.Get(by), by)
@@ -361,6 +365,38 @@ func TestPropertyDeltaLog(t *testing.T) {
 					require.Equal(t, acked[peer] >= dropped, complete)
 					require.True(t, !complete || slices.Equal(model[acked[peer]:], slices.Concat(deltas...)))
 				}
+			},
+		})
+	})
+}
+
+// A peer's reports run ahead of the local state. The frontier must keep moving, although the newest report may never apply.
+func TestPropertyStability(t *testing.T) {
+	testsize.Checks(t, 50, 5000)
+	version := func(n uint64) clock.Vector { return clock.VectorOf(map[id]uint64{"peer": n}) }
+	rapid.Check(t, func(t *rapid.T) {
+		var s crdt.Stability
+		s.Join("peer")
+		var own, reported, stable uint64
+		var waiting []uint64 // the reports that do not apply yet; only the first and the last are remembered
+		t.Repeat(map[string]func(*rapid.T){
+			"AckStable": func(*rapid.T) {
+				s.Ack("peer", version(reported/2)) // a stale report
+				reported += 2
+				s.AckStable("peer", version(reported), version(reported/2))
+				waiting = append(waiting, reported)
+			},
+			"Frontier": func(t *rapid.T) {
+				own = rapid.Uint64Range(own, reported).Draw(t, "own")
+				switch {
+				case own == reported:
+					stable, waiting = own, nil
+				case own >= waiting[0]:
+					stable, waiting = waiting[0], []uint64{reported}
+				}
+				frontier := s.Frontier(version(own))
+				require.Equal(t, stable, frontier.Get("peer"))
+				require.Equal(t, stable/2, s.Settled(frontier).Get("peer"))
 			},
 		})
 	})

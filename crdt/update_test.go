@@ -101,6 +101,7 @@ func TestCopyFromGetCannotChangeItsKeyInOneMap(t *testing.T) {
 	removed.Remove("bob")
 	for _, change := range []func(*cart) cart{
 		func(c *cart) cart { c.Merge(bob); return *c },
+		func(c *cart) cart { c.Merge(bob.Clone()); return *c },
 		func(c *cart) cart { *c = bob; return *c },
 	} {
 		for _, m := range []crdt.ORMap[string, cart]{twoCarts(), removed} {

@@ -81,3 +81,11 @@ func TestOnlyATableWithDomainsMovesReplicasWithoutNeed(t *testing.T) {
 		}
 	}
 }
+
+func TestDiffOfTablesOfTwoSizesNamesNoPartitions(t *testing.T) {
+	before, err := NewTable(Config[string]{Partitions: 16}, "a")
+	require.NoError(t, err)
+	after, err := NewTable(Config[string]{Partitions: 32}, "b")
+	require.NoError(t, err)
+	require.Empty(t, Diff(before, after).Moves[0].Partitions)
+}

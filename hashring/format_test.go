@@ -71,3 +71,15 @@ func TestMalformedStates(t *testing.T) {
 	require.NoError(t, err)
 	require.ErrorContains(t, b.UnmarshalBinary(data), "state has size 64, but Config has 128")
 }
+
+func TestAnchorRejectsAnImpossibleHistory(t *testing.T) {
+	a, err := NewAnchor(Config[string]{})
+	require.NoError(t, err)
+	decode := func(capacity, first, second byte) error { // two removed buckets, and no node
+		return a.UnmarshalBinary([]byte{format, schemeAnchor, capacity, 2, first, second, 0})
+	}
+	require.NoError(t, decode(2, 1, 0))
+	for _, err := range []error{decode(0, 1, 0), decode(3, 1, 0), decode(2, 1, 1), decode(2, 1, 2)} {
+		require.ErrorIs(t, err, wire.ErrMalformed)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -29,7 +30,7 @@ type schemeMachine struct {
 
 var (
 	anyNode   = rapid.SampledFrom(names(10))
-	anyWeight = rapid.SampledFrom([]float64{0.5, 1, 3})
+	anyWeight = rapid.SampledFrom([]float64{0.5, 1, 3, 0.125})
 )
 
 // tiny has tables that are quick to build.
@@ -169,6 +170,7 @@ func (m *schemeMachine) Check(t *rapid.T) {
 		}
 		require.True(t, m.weights[node] == l.Weight(node) && slices.Equal(domains, l.Domains(node)), node)
 	}
+	require.Equal(t, l.Locate("key"), strings.Join(l.LocateN("key", 1), ""))
 	now := owners(l, 50)
 	for i, from := range m.owners {
 		to := now[i]

@@ -193,6 +193,7 @@ func TestEmptyAndImpossible(t *testing.T) {
 	for field, cfg := range map[string]Config[string]{
 		"Partitions": {Partitions: 3}, "Replicas": {Replicas: -1}, "VirtualNodes": {VirtualNodes: -1},
 		"TableSize": {TableSize: 1024}, "Capacity": {Capacity: -1},
+		"TableSize 2": {TableSize: 2}, "TableSize 268435459": {TableSize: 1<<28 + 3}, "VirtualNodes 2097152": {VirtualNodes: 2 << 20},
 	} {
 		failed := 0
 		for _, s := range schemes {
@@ -204,6 +205,8 @@ func TestEmptyAndImpossible(t *testing.T) {
 		require.Equal(t, 1, failed, field)
 	}
 	_, err := New(Config[struct{ x int }]{})
+	require.ErrorContains(t, err, "Config.Name")
+	_, err = Config[bool]{}.naming()
 	require.ErrorContains(t, err, "Config.Name")
 }
 

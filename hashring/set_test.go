@@ -51,6 +51,7 @@ func TestSetKeepsTheWeightAndTheKeysOfAName(t *testing.T) {
 		before := owners(l, 100)
 
 		require.NoError(t, l.Set("a2", "b1", "d1"))
+		require.ErrorIs(t, l.Remove("a1"), ErrUnknown)
 		require.ErrorIs(t, l.Set("e1", "b1", "b2"), ErrDuplicate)
 		require.ElementsMatch(t, []string{"a2", "b1", "d1"}, collect(l))
 		require.Equal(t, []float64{weight, 1}, []float64{l.Weight("a2"), l.Weight("d1")})

@@ -236,6 +236,15 @@ func TestFenceBesideASlowDisk(t *testing.T) {
 		j.gate <- struct{}{}
 		slow.Wait()
 		require.EqualValues(t, 7, f.Seen("b"))
+
+		for token := range uint64(200) {
+			slow.Go(func() { assert.NoError(t, f.Check("b", 8+token)) })
+			synctest.Wait()
+		}
+		summaries := slices.DeleteFunc(slices.Clone(f.next.records), func(record []byte) bool { return record[1] != kindSummary })
+		assert.Equal(t, 1, len(summaries), "the callers of one batch share a summary")
+		close(j.gate)
+		slow.Wait()
 	})
 }
 

@@ -225,3 +225,9 @@ func TestReleaseWithAnEndedContext(t *testing.T) {
 		require.Equal(t, 2, slow)
 	})
 }
+
+func TestReleaseThatSucceedsAsItsContextEnds(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	l := NewLease(LeaseConfig{Name: "x", Release: func(context.Context) error { cancel(); return nil }})
+	require.NoError(t, l.Release(ctx))
+}

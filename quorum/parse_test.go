@@ -101,3 +101,12 @@ func FuzzParse(f *testing.F) {
 		require.Equal(t, q.String(), again.String())
 	})
 }
+
+func TestNumberAsANameSwallowsNoWord(t *testing.T) {
+	_, err := quorum.Parse("2 off")
+	require.Error(t, err)
+}
+
+func TestWeightOfALoneNodeIsNotShown(t *testing.T) {
+	require.Equal(t, "a", quorum.Weighted(map[coterie.NodeID]int{"a": 3}, 2).String())
+}

@@ -3,7 +3,6 @@ package quorum_test
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -241,7 +240,7 @@ func (m *callMachine) Newest(t *rapid.T) {
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			if old, found := values[id]; found && old == value {
-				return fmt.Errorf("%s has the value already", id)
+				t.Errorf("%s has the value already", id)
 			}
 			values[id] = value
 			return nil

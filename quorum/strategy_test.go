@@ -458,6 +458,7 @@ func TestBadModelsGiveErrors(t *testing.T) {
 		{ReadFraction: -1}, {ReadFraction: 2}, {ReadFraction: math.NaN()}, {Mix: []quorum.Share{{0.5, 0}}}, {Mix: []quorum.Share{{0.5, -1}}},
 		{Nodes: profiles{"a": {Reads: -1}}}, {Nodes: profiles{"a": {Writes: math.Inf(1)}}}, {Nodes: profiles{"a": {Latency: -1}}},
 		{Failures: -1}, {MaxLoad: -1}, {MaxNetwork: math.NaN()}, {MaxLatency: -1}, {Optimize: 9},
+		{Nodes: profiles{"a": {Writes: -1}}}, {MaxLoad: math.Inf(1)},
 	} {
 		_, err := rw.Strategy(m)
 		require.Error(t, err, "%+v", m)
@@ -471,7 +472,10 @@ func TestBadModelsGiveErrors(t *testing.T) {
 	require.NoError(t, err)
 	_, err = big.Strategy(quorum.Model{})
 	require.ErrorContains(t, err, "too many")
-	for _, w := range []map[quorum.Set]float64{nil, {rw.Set("a"): 1}, {rw.Set("a", "b"): -1}, {rw.Set("a", "b"): 0}, {rw.Set("a", "b"): math.NaN()}} {
+	for _, w := range []map[quorum.Set]float64{
+		nil, {rw.Set("a"): 1}, {rw.Set("a", "b"): -1}, {rw.Set("a", "b"): 0}, {rw.Set("a", "b"): math.NaN()},
+		{rw.Set("a", "b"): math.Inf(1)}, {rw.Set("a", "b"): -1, rw.Set("a", "c"): 2},
+	} {
 		_, err := rw.NewStrategy(w, map[quorum.Set]float64{rw.Set("a", "b"): 1})
 		require.Error(t, err)
 		_, err = rw.NewStrategy(map[quorum.Set]float64{rw.Set("a", "b"): 1}, w)
@@ -523,5 +527,16 @@ func TestTableOfSystems(t *testing.T) {
 			require.NoError(t, err)
 			require.InDelta(t, want, load, 0.0006, name)
 		}
+	}
+}
+
+func TestLatenciesOfAnyScaleGiveAStrategy(t *testing.T) {
+	rw := mustReads(t, quorum.Threshold(1, "a", "b", "c"))
+	for _, unit := range []time.Duration{0, time.Nanosecond, time.Hour} {
+		m := quorum.Model{ReadFraction: 1, Optimize: quorum.Latency, MaxLatency: 2 * unit}
+		m.Nodes = profiles{"a": {Latency: 2 * unit}, "b": {Latency: unit}, "c": {Latency: 2 * unit}}
+		_, report, err := rw.Analyse(m)
+		require.NoError(t, err)
+		require.Equal(t, unit, report.Latency)
 	}
 }

@@ -2,6 +2,7 @@ package quorum_test
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"testing"
 
@@ -76,7 +77,9 @@ func TestTallyOfNoSystemIsLost(t *testing.T) {
 	require.Equal(t, quorum.Lost, zero.Outcome())
 	for _, bad := range []quorum.System{{}, quorum.Majority(), quorum.Majority("a", "a"), quorum.Majority(names(65)...),
 		quorum.And(), quorum.Or(), quorum.Choose(0, quorum.Node("a")), quorum.Choose(2, quorum.Node("a")),
-		quorum.And(quorum.Node("a"), quorum.Majority())} {
+		quorum.And(quorum.Node("a"), quorum.Majority()), quorum.Weighted(map[coterie.NodeID]int{"a": 1}, 0),
+		quorum.Weighted(map[coterie.NodeID]int{"a": 3, "b": -1}, 1),
+		quorum.Weighted(map[coterie.NodeID]int{"a": math.MaxInt, "b": math.MaxInt, "c": 3}, 1)} {
 		require.Error(t, bad.Err())
 		tally := quorum.NewTally(bad, 1)
 		require.Equal(t, quorum.Lost, tally.Outcome())

@@ -622,6 +622,9 @@ func TestTTLBelowTheLatencyIsReportedAndFloodsNothing(t *testing.T) {
 		_, err = client.TryAcquire(ctx, "y", lock.Options{})
 		require.ErrorContains(t, err, advice)
 		require.ErrorContains(t, client.Lead(ctx, "z", nil, nil), advice)
+		lease, err := client.kv.KeepAlive(ctx, kv.LeaseConfig{TTL: 30})
+		require.NoError(t, err)
+		require.ErrorContains(t, lease.Err(), advice)
 
 		_, err = client.Acquire(ctx, "x", lock.Options{TTL: 5 * time.Millisecond})
 		require.ErrorIs(t, err, context.DeadlineExceeded)

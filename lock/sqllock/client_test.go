@@ -196,3 +196,10 @@ func TestCancelledRenewalDoesNotExtendTheLease(t *testing.T) {
 		require.Zero(t, c.cfg.DB.Stats().OpenConnections, "failed connections leave the pool")
 	})
 }
+
+func TestTTLWithoutAUnitIsNamed(t *testing.T) {
+	withFaults(t, slices.Repeat([]fault{{Request: time.Millisecond}}, 10), func(t *testing.T, _ *memoryTable, c *Client) {
+		_, err := c.Acquire(t.Context(), "job", lock.Options{TTL: 30})
+		require.ErrorContains(t, err, "the TTL is only 30ns")
+	})
+}

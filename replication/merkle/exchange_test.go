@@ -18,6 +18,7 @@ import (
 func exchange(t require.TestingT, a, b *Tree) (map[string]Side, Stats) {
 	x := NewExchange(a, 7)
 	found := map[string]Side{}
+	var want Stats
 	for !x.Done() {
 		require.True(t, IsRequest(x.Request()))
 		reply, err := Answer(b, x.Request())
@@ -25,6 +26,9 @@ func exchange(t require.TestingT, a, b *Tree) (map[string]Side, Stats) {
 		require.False(t, IsRequest(reply))
 		require.LessOrEqual(t, len(reply), maxMessage)
 		require.LessOrEqual(t, len(x.Request()), maxMessage)
+		want.Rounds++
+		want.BytesSent += len(x.Request())
+		want.BytesReceived += len(reply)
 		taken, err := x.Receive(reply)
 		require.NoError(t, err)
 		require.True(t, taken)
@@ -35,7 +39,9 @@ func exchange(t require.TestingT, a, b *Tree) (map[string]Side, Stats) {
 		}
 	}
 	require.NoError(t, x.Err())
-	return found, x.Stats()
+	want.Differences = len(found)
+	require.Equal(t, want, x.Stats())
+	return found, want
 }
 
 // naive is the difference by definition.

@@ -375,3 +375,22 @@ func mustBuild(contents map[string]string) *Tree {
 	}
 	return tree
 }
+
+func TestBackgroundExchangesKeepTheirIntervalAndTheirLimit(t *testing.T) {
+	peers := []coterie.NodeID{"b", "c", "d"}
+	core, err := NewCore(SyncConfig{Tree: new(Tree), Seed: 1, Peers: peers, GiveUp: time.Hour, MaxExchanges: 2})
+	require.NoError(t, err)
+	for second := range 200 { // the default is one exchange in 15 to 45 s
+		core.Tick(time.Unix(int64(second), 0))
+		require.LessOrEqual(t, len(core.under), min(second/15, 2))
+		require.GreaterOrEqual(t, len(core.under), min(second/45, 2))
+	}
+}
+
+func TestFingerprintMustBeAResidue(t *testing.T) {
+	for _, f := range []Fingerprint{{Sum: prime}, {Moment: prime}} {
+		r := wire.NewReader(appendFingerprint(nil, f))
+		readFingerprint(&r)
+		require.Error(t, r.Err())
+	}
+}

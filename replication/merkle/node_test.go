@@ -119,7 +119,7 @@ func TestSyncThatFindsTooMuch(t *testing.T) {
 	for range 3 {
 		differences, _, err := node.Sync(t.Context(), "b")
 		require.ErrorIs(t, err, merkle.ErrTooMany)
-		require.InDelta(t, len(want)/2, len(differences), float64(len(want))/20)
+		require.InDelta(t, len(want)/2, len(differences), 5)
 		for key, side := range sides(differences) {
 			require.Equal(t, want[key], side)
 		}

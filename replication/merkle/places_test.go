@@ -161,3 +161,25 @@ func bytesOf(contents map[string]string) func(func(string, []byte) bool) {
 		}
 	}
 }
+
+// Both sides change while the names of a guessed place are in flight.
+func TestGuessMeetsChangedTrees(t *testing.T) {
+	guessed, neighbour := keyAt(7, 0), keyAt(7, 1)
+	for _, crowd := range []bool{false, true} {
+		a, b := build(t, Config{}, map[string]string{guessed: "1"}), build(t, Config{}, map[string]string{guessed: "2"})
+		x, want := NewExchange(a, 1), map[string]Side{guessed: Left}
+		for !x.Done() {
+			reply, err := Answer(b, x.Request())
+			require.NoError(t, err)
+			_, err = x.Receive(reply)
+			require.NoError(t, err)
+			b.Delete(guessed)
+			if crowd {
+				a.Set(neighbour, nil)
+				want[neighbour] = Left
+			}
+		}
+		require.Equal(t, want, maps.Collect(x.Differences()))
+		require.Equal(t, 1+len(want), x.Stats().Rounds)
+	}
+}
