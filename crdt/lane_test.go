@@ -38,3 +38,26 @@ func TestOutgrownRoomPinsNoPayload(t *testing.T) {
 	require.Nil(t, kept.Value())
 	require.Len(t, r.Values(), 1)
 }
+
+// An insertion moves the entries of one chunk, so removals must not join full chunks.
+func TestChunksStayShort(t *testing.T) {
+	var set crdt.ORSet[int]
+	for i := range 1000 {
+		set.Add("a", i)
+	}
+	set.Remove(0)
+	for _, chunk := range lanesOf(set).Index(0).FieldByName("chunks").Seq2() {
+		require.LessOrEqual(t, chunk.Len(), 256)
+	}
+	set.Clear()
+	require.Zero(t, lanesOf(set).Index(0).FieldByName("chunks").Slice(0, 1).Index(0).Cap(), "an empty set keeps a large chunk")
+}
+
+func TestReplacedValueLeavesNoReceivedBytes(t *testing.T) {
+	var r crdt.MVRegister[older]
+	require.NoError(t, r.UnmarshalBinary(bytesOf(t, new(crdt.MVRegister[string]).Set("a", `{"A":1,"B":2}`))))
+	forms := reflect.ValueOf(r).FieldByName("s").Elem().FieldByName("forms")
+	require.Equal(t, 1, forms.Len())
+	r.Set("a", older{})
+	require.Zero(t, forms.Len())
+}

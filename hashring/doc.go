@@ -54,7 +54,7 @@
 //     leaves. Its partitions are numbered, so a store can migrate them one by one. Building it takes tenths of a second, and
 //     less with fewer [Config].Partitions. Changing one node among 100 or more is several times faster.
 //     With [Config].Domains, a change moves no extra owners, but often a quarter or a third more replicas than needed.
-//     Ring and Rendezvous do not.
+//     Ring and Rendezvous move no extra replicas.
 //   - [Ring] is for quick changes, or for thousands of nodes of widely different weight; raise [Config].VirtualNodes for
 //     balance.
 //   - [Rendezvous] is for a few nodes, or when memory is scarce.

@@ -302,3 +302,14 @@ func TestBadArgumentsGiveErrors(t *testing.T) {
 	require.ErrorContains(t, err, `"a" twice`)
 	require.True(t, errors.Is(quorum.And(quorum.System{}).Err(), quorum.System{}.Err()))
 }
+
+// No two nodes are alike, so a whole search for disjoint quorums would take days.
+func TestProofOfIntersectionGivesUp(t *testing.T) {
+	testsize.OneGoroutine(t)
+	weights := map[coterie.NodeID]int{}
+	for i, id := range names(50) {
+		weights[id] = 10_000 + i
+	}
+	_, err := quorum.NewReadWrite(quorum.Weighted(weights, 260_000), quorum.Majority(names(50)...))
+	require.ErrorContains(t, err, "cannot")
+}
