@@ -54,8 +54,9 @@ func TestPropertyTree(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &treeMachine{
 			left: &modelledTree{model: map[string]string{}}, right: &modelledTree{model: map[string]string{}},
-			hash: rapid.SampledFrom([]Hash{XXHash, SHA256}).Draw(t, "hash"), crowded: rapid.Bool().Draw(t, "crowded"),
+			hash: rapid.SampledFrom([]Hash{XXHash, SHA256}).Draw(t, "hash"),
 		}
+		m.crowded = m.hash == SHA256 && rapid.Bool().Draw(t, "crowded") // with XXHash, some of these keys have equal digests
 		m.Restart(t)
 		m.Swap(t)
 		m.Restart(t)
