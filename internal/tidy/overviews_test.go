@@ -15,10 +15,10 @@ import (
 var primitives = []string{
 	"clock", "crdt", "crdt/gossip", "crdt/text", "quorum", "hashring", "lock", "lock/leased", "lock/sqllock",
 	"consensus", "consensus/raft", "consensus/paxos", "consensus/pbft", "consensus/election",
-	"replication/primarybackup", "replication/chain", "replication/leaderless", "replication/merkle", "replication/wal",
+	"replication/primarybackup", "replication/chain", "replication/leaderless", "replication/merkle", "replication/wal", "replication/session",
 	"membership", "membership/swim", "membership/phi", "membership/heartbeat",
 	"txn/twophase", "txn/twophase/sqltxn", "txn/saga", "txn/mvcc",
-	"transport", "transport/tcp", "transport/udp", "transport/rpc", "transport/sim",
+	"transport", "transport/tcp", "transport/udp", "transport/rpc", "transport/sim", "transport/resilience",
 }
 
 // No compiler reads a comment, so each line of an overview's first code block must also be a line of an Example.

@@ -3,7 +3,19 @@
 // Use it to read from nearby replicas without showing a user older data than before. The whole session is a [Token],
 // which a cookie or a header can carry to another process. If all users must see each write at once, use consensus/kv.
 //
-// It works over any [Store], such as a leaderless.Client or a primarybackup.SessionStore.
+// It works over any [Store], such as a leaderless.Client or a primarybackup.SessionStore. Call [Open] for each request,
+// with the token of the user's previous request. Here nodes holds three nodes of package leaderless.
+//
+//	first, _ := session.Open(session.Config{Store: nodes[0]}, nil) // a new user has no token
+//	first.Write(context.Background(), "name", []byte("Ada"))
+//	cookie := first.Token().String()
+//
+//	// The next request arrives at another process.
+//	token, _ := session.ParseToken(cookie)
+//	second, _ := session.Open(session.Config{Store: nodes[2]}, token)
+//	name, err := second.Read(context.Background(), "name") // "Ada", even if that replica lags
+//
+// Error checks are omitted. Send the new token back after reads too.
 //
 // # Guarantees
 //

@@ -56,8 +56,8 @@ const slices = 10
 //   - A Breaker opens only when a probe has failed, or when the share of failures has reached FailureRate and at least
 //     MinCalls ended within Window.
 //   - While it is open, no call passes for OpenFor.
-//   - While it is half-open, at most Probes calls are in flight. A probe without a result after OpenFor no longer
-//     counts.
+//   - While it is half-open, at most Probes calls are in flight. A probe without a result after OpenFor is replaced.
+//     Its success still counts, so calls may take longer than OpenFor. Its failure does not open the breaker.
 //   - A call that began in an earlier state changes nothing.
 type Breaker struct {
 	cfg   BreakerConfig
@@ -68,14 +68,16 @@ type Breaker struct {
 	// a closed breaker read it without a lock.
 	word atomic.Uint64
 
-	mu       sync.Mutex // guards the fields below, and changes of word
-	counts   [slices]struct{ calls, failures int }
-	calls    int           // sum of counts
-	failures int           // sum of counts
-	current  int64         // the number of the slice that counts the current calls
-	since    time.Duration // when the state began; in the half-open state, when the newest probe began
-	passed   int           // probes that have begun and were not given up
-	good     int           // probes that succeeded
+	mu          sync.Mutex // guards the fields below, and changes of word
+	counts      [slices]struct{ calls, failures int }
+	calls       int           // sum of counts
+	failures    int           // sum of counts
+	current     int64         // the number of the slice that counts the current calls
+	since       time.Duration // when the state began; in the half-open state, when the newest probe began
+	passed      int           // probes that have begun and were not given up
+	good        int           // probes that succeeded
+	lateGood    int           // replaced probes that succeeded
+	oldestProbe uint64        // in the half-open state, the word of the oldest replaced probes that count
 
 	opened, rejected uint64
 }
@@ -132,6 +134,8 @@ func (b *Breaker) Allow() (Pass, error) {
 			return Pass{}, ErrOpen
 		}
 		word = b.become(HalfOpen, now)
+		b.oldestProbe = word
+		b.lateGood = 0
 	case HalfOpen:
 		if b.passed >= b.cfg.Probes {
 			if !late {
@@ -167,10 +171,14 @@ func (p Pass) Done(err error) {
 	failed := b.cfg.IsFailure(err)
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	givenUp := !failed && errors.Is(err, context.Canceled)
 	if b.word.Load() != p.word {
+		if b.State() == HalfOpen && p.word >= b.oldestProbe && !givenUp {
+			b.replacedProbeDone(p.word, failed)
+		}
 		return
 	}
-	if !failed && errors.Is(err, context.Canceled) {
+	if givenUp {
 		b.passed--
 		return
 	}
@@ -179,7 +187,7 @@ func (p Pass) Done(err error) {
 		switch b.good++; {
 		case failed:
 			b.become(Open, now)
-		case b.good >= b.cfg.Probes:
+		case b.good+b.lateGood >= b.cfg.Probes:
 			b.become(Closed, now)
 		}
 		return
@@ -194,6 +202,20 @@ func (p Pass) Done(err error) {
 		if b.calls >= b.cfg.MinCalls && float64(b.failures) >= b.cfg.FailureRate*float64(b.calls) {
 			b.become(Open, now)
 		}
+	}
+}
+
+// replacedProbeDone takes the result of a probe that took longer than OpenFor. A failed one may have hung since the outage,
+// so it says nothing about the newer probes.
+func (b *Breaker) replacedProbeDone(word uint64, failed bool) {
+	if failed {
+		b.oldestProbe = word + 1
+		b.lateGood = 0
+		return
+	}
+	b.lateGood++
+	if b.good+b.lateGood >= b.cfg.Probes {
+		b.become(Closed, b.clock.elapsed())
 	}
 }
 

@@ -4,12 +4,31 @@
 // Use it around calls to other services, and at the entrance of a server. Each part is a small type of its own, used by
 // one or two calls around the work. A [Policy] puts several parts around a function.
 //
+// This protects the calls to one peer. Make the policy once, and share it among all callers. Error checks are omitted.
+//
+//	limit, err := resilience.NewConcurrency(resilience.ConcurrencyConfig{})
+//	breaker, err := resilience.NewBreaker(resilience.BreakerConfig{})
+//	policy := &resilience.Policy{Concurrency: limit, Breaker: breaker, Timeout: time.Second}
+//	price, err := resilience.Call(ctx, policy, fetchPrice)
+//	if errors.Is(err, coterie.ErrOverloaded) {
+//		fmt.Println("try again later")
+//	}
+//
+// The parts:
+//
+//   - Stop calling a peer that fails: [NewBreaker].
+//   - Keep the queue of a peer short: [NewConcurrency].
+//   - Limit a rate: [NewTokenBucket], [NewSlidingWindow].
+//   - Limit concurrent work to a fixed number: [NewBulkhead], or [NewShedder] with priorities.
+//   - Repeat failed calls: [NewRetry].
+//   - Keep one part for each peer or user: [NewPerKey].
+//
 // Package rpc has the retries, hedges and budget that a call needs: do not stack a second [Retry] on it. Use
 // failsafe-go (github.com/failsafe-go/failsafe-go) for policies that are assembled from many parts at run time. It also
 // has event listeners, hedging, caching, and HTTP and gRPC adapters. This package has fewer features and costs less.
 //
 // Guarantees: a rejected caller gets an error that is coterie.ErrOverloaded, and the work has not begun. Every method is
-// safe for concurrent use. On success no type allocates.
+// safe for concurrent use. Under a steady load, successful calls allocate nothing.
 //
 // Every type takes its time from Config.Now, so that tests need not wait. Like time.Now it must not go back when the
 // wall clock is set.

@@ -7,6 +7,7 @@ import (
 	"log"
 	"time"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/transport/resilience"
 )
 
@@ -28,6 +29,26 @@ func Example() {
 	// connection refused
 	// connection refused
 	// resilience: circuit open: coterie: overloaded
+}
+
+func ExampleCall() {
+	ctx := context.Background()
+	fetchPrice := func(context.Context) (int, error) { return 42, nil }
+	limit, err := resilience.NewConcurrency(resilience.ConcurrencyConfig{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	breaker, err := resilience.NewBreaker(resilience.BreakerConfig{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	policy := &resilience.Policy{Concurrency: limit, Breaker: breaker, Timeout: time.Second}
+	price, err := resilience.Call(ctx, policy, fetchPrice)
+	if errors.Is(err, coterie.ErrOverloaded) {
+		fmt.Println("try again later")
+	}
+	fmt.Println(price, err)
+	// Output: 42 <nil>
 }
 
 func ExamplePerKey() {

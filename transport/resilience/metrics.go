@@ -86,7 +86,7 @@ type ConcurrencyMetrics struct {
 func (c *AdaptiveLimit) Metrics() ConcurrencyMetrics {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return ConcurrencyMetrics{Limit: int(c.limit), InFlight: c.inflight, Refused: c.rejected}
+	return ConcurrencyMetrics{Limit: c.permitted(c.clock.elapsed()), InFlight: c.inflight, Refused: c.rejected}
 }
 
 // BreakerMetrics describes a Breaker.

@@ -660,3 +660,35 @@ func TestGetIsCall(t *testing.T) {
 	require.Equal(t, 7, got)
 	require.ErrorIs(t, err, errFailed)
 }
+
+func TestReplacedProbesCloseTheBreakerOnlyIfAllSucceed(t *testing.T) {
+	for _, c := range []struct {
+		results []error
+		want    State
+	}{
+		{[]error{nil}, HalfOpen},
+		{[]error{nil, nil}, Closed},
+		{[]error{nil, context.Canceled}, HalfOpen},
+		{[]error{errFailed, nil, nil}, HalfOpen}, // the second probe began together with the failed one
+		{[]error{nil, errFailed, nil}, HalfOpen},
+		{[]error{nil, errFailed, nil, nil}, Closed},
+	} {
+		clock := newVirtual()
+		b, err := NewBreaker(BreakerConfig{MinCalls: 1, Probes: 2, Now: clock.now})
+		require.NoError(t, err)
+		allow := func() Pass {
+			clock.pass(time.Minute)
+			pass, err := b.Allow()
+			require.NoError(t, err)
+			return pass
+		}
+		beforeTheOutage := allow()
+		allow().Done(errFailed)
+		probes := []Pass{allow(), allow(), allow(), allow(), allow()}
+		beforeTheOutage.Done(nil)
+		for i, result := range c.results {
+			probes[i].Done(result)
+		}
+		require.Equal(t, c.want, b.State(), "%v", c.results)
+	}
+}

@@ -1,0 +1,249 @@
+package resilience
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/coterie-go/coterie"
+)
+
+// ConcurrencyConfig configures an AdaptiveLimit. The zero value is ready to use.
+type ConcurrencyConfig struct {
+	Initial   int              // the limit at first; default 20, within Min and Max
+	Min       int              // default 1
+	Max       int              // default 1000
+	Tolerance float64          // how many times the unloaded latency is still good, over 1; default 2
+	Memory    time.Duration    // for how long a measurement of the unloaded latency counts; default 30 s
+	IsDrop    func(error) bool // an error that means overload; default coterie.ErrOverloaded and context.DeadlineExceeded
+	Now       func() time.Time // default time.Now
+}
+
+// AdaptiveLimit limits the number of calls in flight, and finds the best limit for the peer by itself (Chiu and Jain,
+// 1989; Brakmo et al., 1994). It compares the mean latency of each 16 consecutive calls with the baseline, which is the
+// mean latency without overload.
+//
+//   - While the limit is in use, it grows by one in each round trip. It may double while no call is delayed or dropped.
+//   - It shrinks by a tenth when a call is dropped, and by up to half when the mean exceeds Tolerance times the baseline.
+//     It shrinks only once for all calls that were in flight together.
+//   - A queue at the peer delays nearly all calls, or lasts. So cache hits and single slow calls do not lower the limit.
+//   - During an overload it drains the peer's queue once in each Memory, to measure the baseline again. With the defaults
+//     it permits a quarter of the calls in flight for about 2 s in each 30 s. Both times grow if calls take over a second.
+//
+// A peer that suddenly becomes slower than Tolerance allows counts as overloaded until one or a few drains have measured it.
+// Several clients of one peer keep its queue short, but may get unequal shares of its capacity.
+//
+// The limit grows only when calls return, so set Initial to the usual number of calls in flight if calls are long.
+//
+// Invariants: Min <= limit <= Max; no call begins while the number of calls in flight has reached the limit.
+type AdaptiveLimit struct {
+	cfg   ConcurrencyConfig
+	clock stopwatch
+
+	mu         sync.Mutex // guards the fields below
+	limit      float64
+	inflight   int
+	peak       int // the most calls in flight since the last cut or drain
+	rejected   uint64
+	loss       lossRate
+	rejectedAt time.Duration // when the last call was rejected
+	cut        time.Duration // when the limit shrank last; earlier calls say nothing about the current limit
+
+	overloaded   bool          // from a cut until the latency is normal, and a period has passed without a cut or a rejected call
+	overloadedAt time.Duration // the time of that first cut
+	floor        float64       // latency alone does not cut the limit below it, until the next drain; 0 if latency has made no cut
+	normalAt     time.Duration // when the latency was last near the baseline
+
+	cohorts  cohorts
+	short    sample  // the finished cohorts that are not judged yet
+	long     sample  // the judged samples, until they have longSample calls
+	latency  float64 // the moving average of the judged samples
+	baseline baseline
+	drain    drain
+}
+
+// Concurrency is the old name of [AdaptiveLimit].
+//
+// Deprecated: use [AdaptiveLimit].
+type Concurrency = AdaptiveLimit
+
+const defaultMemory = 30 * time.Second
+
+// promptFactor is the multiple of the baseline up to which a call shows no sign of a queue.
+const promptFactor = 1.25
+
+// NewConcurrency makes an AdaptiveLimit.
+func NewConcurrency(cfg ConcurrencyConfig) (*AdaptiveLimit, error) {
+	cfg.Min = cmp.Or(cfg.Min, 1)
+	cfg.Max = cmp.Or(cfg.Max, max(1000, cfg.Min))
+	cfg.Initial = cmp.Or(cfg.Initial, min(max(20, cfg.Min), cfg.Max))
+	cfg.Tolerance = cmp.Or(cfg.Tolerance, 2)
+	cfg.Memory = cmp.Or(cfg.Memory, defaultMemory)
+	if cfg.IsDrop == nil {
+		cfg.IsDrop = func(err error) bool {
+			return errors.Is(err, coterie.ErrOverloaded) || errors.Is(err, context.DeadlineExceeded)
+		}
+	}
+	err := validate("ConcurrencyConfig", []field{
+		{"Min", float64(cfg.Min), 1, 1e6}, {"Max", float64(cfg.Max), float64(cfg.Min), 1e6},
+		{"Initial", float64(cfg.Initial), float64(cfg.Min), float64(cfg.Max)},
+		{"Tolerance", cfg.Tolerance, 1, 1e6}, {"Memory", float64(cfg.Memory), 2, math.MaxInt64 / 4},
+	})
+	if err != nil {
+		return nil, err
+	}
+	const longAgo = -math.MaxInt64 / 2
+	return &AdaptiveLimit{
+		cfg: cfg, clock: newStopwatch(cfg.Now), limit: float64(cfg.Initial), cut: longAgo, rejectedAt: longAgo,
+	}, nil
+}
+
+// Slot is the permission for one call to be in flight.
+type Slot struct {
+	c      *AdaptiveLimit
+	began  time.Duration
+	cohort *cohort
+}
+
+// Acquire returns a Slot, or ErrLimited. The caller must call Release of the Slot.
+func (c *AdaptiveLimit) Acquire() (Slot, error) {
+	now := c.clock.elapsed()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.overloaded {
+		c.considerDrain(now)
+	}
+	full := c.inflight >= c.permitted(now)
+	c.loss.add(full)
+	if full {
+		c.rejected++
+		c.rejectedAt = now
+		return Slot{}, ErrLimited
+	}
+	c.inflight++
+	c.peak = max(c.peak, c.inflight)
+	if c.drain.measures(now) {
+		c.drain.pending++
+	}
+	return Slot{c, now, c.cohorts.join(now)}, nil
+}
+
+// Limit returns the number of calls that may be in flight now.
+func (c *AdaptiveLimit) Limit() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.permitted(c.clock.elapsed())
+}
+
+func (c *AdaptiveLimit) permitted(now time.Duration) int {
+	if now < c.drain.end {
+		return min(c.drain.permitted(now), int(c.limit))
+	}
+	return int(c.limit)
+}
+
+// Release reports the result of the call. Errors that do not mean overload, and context.Canceled, say nothing about the
+// peer's capacity.
+func (s Slot) Release(err error) {
+	c := s.c
+	now := c.clock.elapsed()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	latency := float64(max(now-s.began, 1))
+	if err == nil {
+		s.cohort.add(latency)
+	}
+	finished := c.cohorts.leave(s.cohort)
+	if finished && s.cohort.began > c.cut && s.cohort.began >= c.drain.end {
+		c.short.merge(s.cohort.sample)
+	}
+	if c.short.calls >= cohortSize {
+		c.judge(now)
+	}
+	c.measure(s.began, now, err)
+	switch {
+	case err == nil:
+		c.grow(s.began, latency, now)
+	case c.cfg.IsDrop(err) && s.began > c.cut:
+		c.shrink(0.9*c.limit, now)
+	}
+	c.inflight--
+}
+
+// grow raises the limit after a successful call.
+func (c *AdaptiveLimit) grow(began time.Duration, latency float64, now time.Duration) {
+	latency = max(latency, c.latency) // a cache hit says nothing about the queue
+	prompt := !c.baseline.exceeded(latency, promptFactor)
+	// An unused limit does not restrict the calls, and may be too high already.
+	used := c.rejectedAt >= began || prompt && 2*c.inflight >= int(c.limit)
+	if !used || began < c.drain.end || c.baseline.exceeded(latency, c.cfg.Tolerance) {
+		return
+	}
+	step := 1 / c.limit
+	if prompt && now-c.cut >= c.period()/2 {
+		step = 1
+	}
+	c.limit = min(c.limit+step, float64(c.cfg.Max))
+}
+
+func (c *AdaptiveLimit) shrink(limit float64, now time.Duration) {
+	c.limit = max(min(c.limit, limit), float64(c.cfg.Min))
+	c.cut = now
+	c.peak = c.inflight
+	if !c.overloaded {
+		c.overloaded = true
+		c.overloadedAt = now
+	}
+	c.short = sample{}
+	c.long = sample{}
+}
+
+// judge lowers the limit if the samples show a queue, and updates the baseline.
+func (c *AdaptiveLimit) judge(now time.Duration) {
+	s := c.short
+	c.short = sample{}
+	c.long.merge(s)
+	c.latency += (s.mean() - c.latency) / 8
+	allDelayed := c.baseline.exceeded(s.fastest[1], 1) // but for one call
+	if allDelayed {
+		c.fit(s.mean(), now)
+	}
+	if c.long.calls >= longSample { // cache hits may bypass the queue
+		c.fit(c.long.mean(), now)
+		c.long = sample{}
+	}
+	c.updateBaseline(s, allDelayed, now)
+}
+
+func (c *AdaptiveLimit) updateBaseline(s sample, allDelayed bool, now time.Duration) {
+	memory := c.period()
+	if !c.baseline.exceeded(c.latency, promptFactor) {
+		c.normalAt = now
+		c.overloaded = c.overloaded && now-max(c.rejectedAt, c.cut) < memory
+	}
+	switch {
+	case c.baseline.calls < longSample && !allDelayed:
+		c.baseline.include(s, now)
+	case c.overloaded, allDelayed && now-c.rejectedAt < memory:
+		// The latency results from the limit. A baseline that followed it would raise the limit without end.
+	default:
+		c.baseline.follow(s, now, memory)
+	}
+}
+
+// fit lowers the limit if a mean latency is over the tolerance.
+func (c *AdaptiveLimit) fit(mean float64, now time.Duration) {
+	if !c.baseline.exceeded(mean, c.cfg.Tolerance) {
+		return
+	}
+	// The peer may have become slower at any load. No cut helps then, and only a drain can show that.
+	if c.floor == 0 || !c.overloaded {
+		c.floor = float64(c.peak) / 8
+	}
+	fitting := c.cfg.Tolerance * c.baseline.latency / mean
+	factor := min(max(fitting, 0.5), 0.9)
+	c.shrink(max(c.limit*factor, c.floor), now)
+}
