@@ -43,11 +43,23 @@
 //     reports by [Rejected], at its first try, that nothing happened.
 //   - Retries are bounded in number, and their pauses grow.
 //
+// # Deploys
+//
+// A saga runs the steps that its definition had at Begin, and Start fails if the program lacks one of them. To withdraw a
+// deploy that added a step:
+//
+//  1. Keep the new version running, and stop calling Begin and Run.
+//  2. Wait until [Engine.Unfinished] is empty. [Engine.Cancel] ends a saga that hangs in the new step.
+//  3. Start the previous version. Finished sagas need no definition.
+//
+// To avoid that pause, add the step in a second definition, such as "order-2". To withdraw it, begin new sagas with the
+// first definition again. Remove the second one when Unfinished lists no saga of it.
+//
 // # Costs
 //
 // A saga of n steps that succeeds takes n+1 forced writes: one before its first step, one after each. A saga that fails
-// after k steps takes one more for the failure and one for each compensation. Sagas that run at the same time share
-// syncs.
+// after k steps takes one more for the failure and one for each compensation. Cancel takes one too. Sagas that run at
+// the same time share syncs.
 //
 // # Fault model
 //

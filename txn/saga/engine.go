@@ -3,6 +3,7 @@ package saga
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -159,7 +160,8 @@ func (e *Engine) checkKinds() error {
 			s, stage := k.step(name)
 			switch {
 			case s == nil:
-				return fmt.Errorf("saga: %q is unfinished, and Config.Definitions lacks step %q of its %q", id, name, in.def)
+				return fmt.Errorf("saga: %q is unfinished, and Config.Definitions lacks step %q of its %q; "+
+					"let the saga end on a version that has the step", id, name, in.def)
 			case stage < before:
 				return fmt.Errorf("saga: %q is unfinished, and Config.Definitions has step %q of its %q in another order", id, name, in.def)
 			case in.state == Compensating && s.Undo == nil:
@@ -175,6 +177,9 @@ func (e *Engine) checkKinds() error {
 func (e *Engine) admitLocked(in *instance) *live {
 	l := &live{in: in, ended: make(chan struct{})}
 	l.ctx, l.cancel = context.WithCancelCause(e.ctx)
+	if in.cancelled() {
+		l.cancel(errors.New(in.reason))
+	}
 	e.live[in.id] = l
 	return l
 }
@@ -284,6 +289,8 @@ func (e *Engine) Begin(ctx context.Context, definition, id string, input []byte)
 	switch {
 	case k == nil:
 		return fmt.Errorf("saga: definition %q: %w", definition, ErrUnknown)
+	case id == cancellationID:
+		return fmt.Errorf("saga: begin %q: %w", id, ErrExists)
 	case len(input) > maxBlob:
 		return fmt.Errorf("saga: input of %d bytes: %w", len(input), ErrTooLarge)
 	}
@@ -365,22 +372,6 @@ func (e *Engine) Wait(ctx context.Context, id string) error {
 		return fmt.Errorf("saga: %q: %w: %s", id, ErrStuck, l.trouble)
 	}
 	return fmt.Errorf("saga: %q: %w: %w", id, coterie.ErrUnknownOutcome, e.endLocked())
-}
-
-// Cancel makes a running saga compensate. It ends the contexts of the running steps, and the compensation begins after
-// they have returned. A saga that already compensates continues to do so. Errors: ErrUnknown, also for a finished saga.
-func (e *Engine) Cancel(id string, reason error) error {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	l := e.live[id]
-	if l == nil || l.stuck {
-		return fmt.Errorf("saga: cancel %q: %w", id, ErrUnknown)
-	}
-	if reason == nil {
-		reason = context.Canceled
-	}
-	l.cancel(fmt.Errorf("%w: %w", errCancelled, reason))
-	return nil
 }
 
 // Retry repeats the compensations of a saga that is Stuck. Errors: ErrUnknown if the saga is not Stuck,

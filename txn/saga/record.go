@@ -58,7 +58,7 @@ type instance struct {
 	left    []string // steps to do, or to undo
 	done    []result // in the order of their ends
 	failed  string
-	reason  string
+	reason  string // why it compensates; a Running saga has a reason once it is cancelled
 }
 
 type result struct {
@@ -205,6 +205,8 @@ func (b *book) apply(rec *record) error {
 	switch {
 	case !b.read:
 		return nil // the journal may begin earlier than Keep asked for: the checkpoint follows
+	case rec.id == cancellationID:
+		return b.applyCancellation(rec)
 	case rec.kind == recordBegin:
 		if in != nil && in.state != Done && in.state != Compensated {
 			return fmt.Errorf("saga: %q begun twice", rec.id)
@@ -226,6 +228,7 @@ func (b *book) apply(rec *record) error {
 		in.done = append(in.done, result{rec.step, rec.blob})
 		b.openBytes += len(rec.blob)
 		if len(in.left) == 0 {
+			in.reason = "" // a cancellation has come too late
 			b.finish(in, Done)
 		}
 	case recordCompensating:

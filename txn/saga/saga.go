@@ -89,7 +89,7 @@ type Status struct {
 	Undo       []string          `metric:"-"` // steps still to be undone, in the order of the definition
 	Results    map[string][]byte `metric:"-"` // the results of the finished steps
 	Failed     string            `metric:"-"` // the step that failed, or empty: a timeout, or Cancel
-	Reason     string            `metric:"-"` // why the saga compensates
+	Reason     string            `metric:"-"` // why the saga compensates, or was cancelled
 	Trouble    string            `metric:"-"` // the newest error of a compensation that is tried again, or that made it Stuck
 }
 

@@ -36,7 +36,7 @@ func (w *worker) run(compensating bool) (stuck bool) {
 	if !compensating {
 		failed, undo := w.forward()
 		switch {
-		case w.e.ctx.Err() != nil:
+		case w.e.ctx.Err() != nil && !w.cancelled(): // release 5 honours a cancellation only by the record below
 			return false
 		case failed == nil:
 			w.e.done.Add(1)
@@ -48,6 +48,12 @@ func (w *worker) run(compensating bool) (stuck bool) {
 		}
 	}
 	return w.backward()
+}
+
+func (w *worker) cancelled() bool {
+	w.e.mu.Lock()
+	defer w.e.mu.Unlock()
+	return w.live.in.cancelled()
 }
 
 // clip bounds a text that goes into the journal.

@@ -1,0 +1,120 @@
+package saga_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/transport/host"
+	"github.com/coterie-go/coterie/txn/saga"
+)
+
+// stubborn is a step that takes a second, and succeeds although its context is done.
+func stubborn(name string, calls chan<- string) saga.Step {
+	return saga.Step{
+		Name: name,
+		Do: func(context.Context, saga.Call) ([]byte, error) {
+			calls <- name
+			time.Sleep(time.Second)
+			return []byte("receipt"), nil
+		},
+		Undo: func(_ context.Context, c saga.Call) error {
+			calls <- "undo " + name + " " + string(c.Results[name])
+			return nil
+		},
+	}
+}
+
+func startEngine(t *testing.T, journal coterie.Journal, definitions ...saga.Definition) *saga.Engine {
+	e, err := saga.Start(saga.Config{Journal: journal, Definitions: definitions})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, e.Close()) })
+	return e
+}
+
+func TestCancelLastsThroughARestart(t *testing.T) {
+	for end, undo := range map[string]string{"close": "undo pay receipt", "crash": "undo pay ", "two crashes": "undo pay "} {
+		t.Run(end, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				calls, journal := make(chan string, 9), new(host.MemoryJournal)
+				order := saga.Definition{Name: "order", Steps: []saga.Step{stubborn("pay", calls), stubborn("ship", calls)}}
+				e := startEngine(t, journal, order)
+				require.NoError(t, e.Begin(t.Context(), "order", "1", nil))
+				require.Equal(t, "pay", <-calls)
+				require.NoError(t, e.Cancel("1", errors.New("changed my mind")))
+				require.NoError(t, e.Cancel("1", errors.New("a second reason")))
+				if end != "close" {
+					journal = firstRecords(t, journal, 4)
+				}
+				require.NoError(t, e.Close())
+				require.ErrorIs(t, e.Cancel("1", nil), coterie.ErrClosed)
+				if end == "two crashes" {
+					require.Error(t, startEngine(t, journal, order).Wait(t.Context(), "1"))
+					require.Equal(t, undo, <-calls)
+					journal = firstRecords(t, journal, 1) // the checkpoint of that start
+				}
+
+				err := startEngine(t, journal, order).Wait(t.Context(), "1")
+				require.ErrorIs(t, err, saga.ErrCompensated)
+				require.ErrorContains(t, err, "cancelled: changed my mind")
+				require.Equal(t, undo, <-calls)
+				require.Empty(t, calls)
+			})
+		})
+	}
+}
+
+func firstRecords(t *testing.T, from coterie.Journal, count int) *host.MemoryJournal {
+	var records [][]byte
+	require.NoError(t, from.Replay(func(record []byte) error { records = append(records, record); return nil }))
+	to := new(host.MemoryJournal)
+	require.NoError(t, to.Append(records[:count]...))
+	return to
+}
+
+func TestCancelFromTheLastStepComesTooLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var e *saga.Engine
+		cancel := func(_ context.Context, c saga.Call) ([]byte, error) { return nil, e.Cancel(c.Saga, nil) }
+		journal, order := new(host.MemoryJournal), saga.Definition{Name: "order", Steps: []saga.Step{{Name: "ship", Do: cancel}}}
+		for range 2 {
+			e = startEngine(t, journal, order)
+			require.NoError(t, e.Run(t.Context(), "order", "1", nil))
+			status, err := e.Status("1")
+			require.NoError(t, err)
+			require.Empty(t, status.Reason)
+			require.NoError(t, e.Close())
+		}
+	})
+}
+
+// The test follows both procedures of the package comment.
+func TestWithdrawADeployThatAddedAStep(t *testing.T) {
+	for _, name := range []string{"order", "order-2"} {
+		synctest.Test(t, func(t *testing.T) {
+			journal, s := new(host.MemoryJournal), newServices()
+			hang := func(ctx context.Context, _ saga.Call) ([]byte, error) { <-ctx.Done(); return nil, ctx.Err() }
+			previous := saga.Definition{Name: "order", Steps: []saga.Step{s.step("a", nil)}}
+			deployed := []saga.Definition{{Name: name, Steps: []saga.Step{s.step("a", nil), {Name: "new", Do: hang}}}}
+			if name != previous.Name {
+				deployed = append(deployed, previous)
+			}
+			e := startEngine(t, journal, deployed...)
+			require.NoError(t, errors.Join(e.Begin(t.Context(), name, "1", nil), e.Close()))
+			_, err := saga.Start(saga.Config{Journal: journal, Definitions: []saga.Definition{previous}})
+			require.ErrorContains(t, err, "lacks")
+
+			e = startEngine(t, journal, deployed...)
+			require.NoError(t, e.Cancel("1", nil))
+			synctest.Wait()
+			require.Empty(t, e.Unfinished())
+			require.NoError(t, e.Close())
+			require.NoError(t, startEngine(t, journal, previous).Run(t.Context(), "order", "2", nil))
+		})
+	}
+}
