@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/waiting"
 )
 
 var errDraining = fmt.Errorf("gossip: Drain was called: %w", coterie.ErrClosed)
 
 // goal is shared by all calls of CatchUp, or of Drain. It is nil before the first call.
 type goal struct {
-	done     durable
+	done     waiting.Saved
 	began    time.Time
 	finished bool
 	err      error // valid when done is closed
@@ -29,7 +30,7 @@ func (c *Core) finish(g *goal, err error) {
 
 func (c *Core) catchUp() *goal {
 	if c.catchingUp == nil {
-		c.catchingUp = &goal{done: make(durable), began: c.now}
+		c.catchingUp = &goal{done: make(waiting.Saved), began: c.now}
 		c.compareAwaited()
 	}
 	return c.catchingUp
@@ -37,7 +38,7 @@ func (c *Core) catchUp() *goal {
 
 func (c *Core) drain() *goal {
 	if c.draining == nil {
-		c.draining = &goal{done: make(durable), began: c.now}
+		c.draining = &goal{done: make(waiting.Saved), began: c.now}
 		c.compareAwaited()
 	}
 	return c.draining

@@ -68,9 +68,6 @@ func Start(cfg Config) (*Node, error) {
 		Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log, TooLarge: core.tooLarge,
 		Handle: func(_ time.Time, event any) {
 			switch e := event.(type) {
-			case durable:
-				close(e)
-				return
 			case Outdated:
 				log.Error("gossip: stopped: peers have changes from this node that its journal lacks; restart under a new id",
 					"node", cfg.ID, "by", e.By, "known", e.Known, "own", e.Own)
@@ -123,20 +120,25 @@ func (n *Node) Update(ctx context.Context, change func() (delta encoding.BinaryM
 	if err := n.host.Admit(ctx); err != nil {
 		return fmt.Errorf("gossip: %w", err)
 	}
+	return n.save(ctx, func(now time.Time, core *Core) error { return core.change(now, n.writer, change) })
+}
+
+// save runs f with the core. Unless f fails, it waits until the records of f are durable.
+func (n *Node) save(ctx context.Context, f func(now time.Time, core *Core) error) error {
 	var failed error
-	saved := make(durable)
-	err := n.host.Do(ctx, func(now time.Time, core *Core) { failed = core.change(now, n.writer, change); core.Emit(saved) })
+	saved := make(waiting.Saved)
+	err := n.host.Do(ctx, func(now time.Time, core *Core) {
+		failed = f(now, core)
+		core.Emit(saved)
+	})
 	if err != nil || failed != nil {
 		return errors.Join(err, failed)
 	}
-	if _, err := waiting.Await(ctx, n.host.Done(), saved); err != nil {
-		return fmt.Errorf("gossip: %w: %w", coterie.ErrUnknownOutcome, errors.Join(err, n.host.Err()))
+	if err := saved.Await(ctx, n.host); err != nil {
+		return fmt.Errorf("gossip: %w", err)
 	}
 	return nil
 }
-
-// durable is the event that ends a call of Update, CatchUp or Drain.
-type durable chan struct{}
 
 func (c *Core) change(now time.Time, writer coterie.NodeID, change func() (encoding.BinaryMarshaler, error)) error {
 	if c.failed != nil {
@@ -188,23 +190,27 @@ func (n *Node) View(ctx context.Context, f func()) error {
 	return n.host.Do(ctx, func(time.Time, *Core) { f() })
 }
 
-// Join adds a node while the group runs, as Core.Join does.
+// Join adds a node while the group runs, as Core.Join does, and returns when that is durable. After an error that wraps
+// coterie.ErrUnknownOutcome, repeat the call.
 func (n *Node) Join(ctx context.Context, id coterie.NodeID) error {
-	var failed error
-	err := n.host.Do(ctx, func(now time.Time, core *Core) { failed = core.Join(now, id) })
-	return errors.Join(err, failed)
+	return n.save(ctx, func(now time.Time, core *Core) error { return core.Join(now, id) })
 }
 
-// SetPeers replaces the peers, as [Core.SetPeers] does. Pass it to membership.Follow. It returns coterie.ErrClosed after Close.
+// SetPeers replaces the peers until the node stops, as [Core.SetPeers] does. Pass it to membership.Follow. It returns
+// coterie.ErrClosed after Close.
 func (n *Node) SetPeers(ids ...coterie.NodeID) error {
 	var failed error
 	err := n.host.Do(context.Background(), func(now time.Time, core *Core) { failed = core.SetPeers(now, ids...) })
 	return errors.Join(err, failed)
 }
 
-// Evict removes a node forever, as Core.Evict does.
+// Evict removes a node forever, as Core.Evict does, and returns when that is durable. After an error that wraps
+// coterie.ErrUnknownOutcome, repeat the call.
 func (n *Node) Evict(ctx context.Context, id coterie.NodeID) error {
-	return n.host.Do(ctx, func(now time.Time, core *Core) { core.Evict(now, id) })
+	return n.save(ctx, func(now time.Time, core *Core) error {
+		core.Evict(now, id)
+		return nil
+	})
 }
 
 // CatchUp waits until this node has merged the state of each current peer, because some peers may be new too. After it has

@@ -75,9 +75,9 @@ func (n *Node) Broadcast(ctx context.Context, payload []byte) (number uint64, er
 	return number, errors.Join(failed, err)
 }
 
-// Confirm records that deliveries have reached a place where they survive a crash, as [Core.Confirm] does. It waits for
-// nothing. It may be called from Config.Handle, for messages that were delivered before. The error is
-// coterie.ErrClosed.
+// Confirm records that deliveries have reached a place where they survive a crash, as [Core.Confirm] does. It does not wait
+// for the disk, so after a crash the messages may be delivered again. It may be called from Config.Handle, for messages
+// that were delivered before. The error is coterie.ErrClosed.
 func (n *Node) Confirm(from coterie.NodeID, number uint64) error {
 	return n.host.Post(func(now time.Time, core *Core) { _ = core.Confirm(now, from, number) })
 }

@@ -25,9 +25,6 @@ type Node struct {
 	sweeps waiting.Calls[uint64, snapshot.Cut]
 }
 
-// durable is the event that ends a call of Node.Do.
-type durable chan struct{}
-
 // Start runs a node until Close. The error names the wrong field of the Config, or a record that cannot be replayed.
 func Start(cfg Config) (*Node, error) {
 	core, err := NewCore(cfg)
@@ -62,8 +59,6 @@ func (c *Core) withCuts() (*snapshot.Core, error) {
 
 func (n *Node) handle(_ time.Time, event any) {
 	switch e := event.(type) {
-	case durable:
-		close(e)
 	case snapshot.Cut:
 		n.sweeps.Answer(e.ID, e)
 	default:
@@ -78,7 +73,7 @@ func (n *Node) Do(ctx context.Context, f func(*Core) error) (result error) {
 	if err := n.host.Admit(ctx); err != nil {
 		return fmt.Errorf("dgc: %w", err)
 	}
-	saved := make(durable)
+	saved := make(waiting.Saved)
 	err := n.host.Do(ctx, func(time.Time, *snapshot.Core) {
 		if n.host.Doubted() {
 			n.skip.Do(n.skipIDs)
@@ -89,8 +84,8 @@ func (n *Node) Do(ctx context.Context, f func(*Core) error) (result error) {
 	if err != nil {
 		return err
 	}
-	if _, err := await(ctx, n, saved); err != nil {
-		return fmt.Errorf("dgc: %w: %w", coterie.ErrUnknownOutcome, err)
+	if err := saved.Await(ctx, n.host); err != nil {
+		return fmt.Errorf("dgc: %w", err)
 	}
 	return result
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/overdue"
+	"github.com/coterie-go/coterie/internal/waiting"
 )
 
 // loop is a Host without the type of its core. Go compiles the methods of a generic type again in each package that can reach
@@ -325,6 +326,8 @@ func (l *loop) perform(now time.Time, ready coterie.Ready) error {
 			switch e := event.(type) {
 			case greeting.Stop:
 				return e.Err
+			case waiting.Saved:
+				close(e)
 			case *fragment.Limit:
 				e.Measure(l.cfg.Transport.(*fragment.Transport)) // only the Core of a Node emits it
 			default:
