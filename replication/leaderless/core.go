@@ -88,6 +88,8 @@ type Core struct {
 
 	read, also *hashring.Table[coterie.NodeID] // Placement.Ring and Placement.Also
 	spots      map[[2]int]*spot                // by the partitions in both tables
+	placements placements
+	stepBefore uint64 // the hash of the previous placement, if the current one has only dropped its Also; else 0
 
 	items      map[string]*item
 	unindexed  []*item // items whose latest change is missing from the Merkle trees
@@ -153,8 +155,6 @@ func NewCore(cfg Config) (*Core, error) {
 		cfg:        cfg,
 		rng:        rand.New(rand.NewPCG(cfg.Seed, 0x6c65616465726c)),
 		meta:       meta{node: cfg.ID},
-		read:       cfg.Ring,
-		spots:      map[[2]int]*spot{},
 		items:      map[string]*item{},
 		tombstones: tombstones{reaped: map[uint64]bool{}},
 		hints:      hints{queues: map[coterie.NodeID]*hintQueue{}},
@@ -163,8 +163,10 @@ func NewCore(cfg Config) (*Core, error) {
 	}
 	c.ledger.init()
 	c.metaLink.of = c
+	c.placements.of = &c.placements
 	c.peer(cfg.ID)
-	c.setMembers()
+	c.usePlacement(Placement{Ring: cfg.Ring})
+	c.placements.current.configured = c.placements.current.identity()
 	return c, nil
 }
 
@@ -192,12 +194,13 @@ func (c *Core) serving() bool { return !c.meta.stale && !c.meta.refill }
 
 // begin is the first call's work.
 func (c *Core) begin(now time.Time) {
+	c.choosePlacement()
 	c.began = now
 	c.base = max(time.Duration(c.cfg.Clock().UnixNano()), c.latest, c.meta.at, 1)
 	c.meta.start++
 	self := c.self()
 	self.start, self.incarnation, self.serving = c.meta.start, c.meta.incarnation, true
-	sum := c.ringSum()
+	sum := c.placements.current.sum()
 	if c.meta.ring != sum {
 		c.meta.ring, c.meta.ringEpoch = sum, c.meta.epoch+1
 	}

@@ -28,6 +28,9 @@
 // The example OnDisk of package replication starts a node on a disk and a network. For session guarantees, such as
 // read your writes, give a [Client] to package replication/session.
 //
+// To add or remove nodes while the store serves requests, call [Node.SetPlacement] in the steps that [Placement] lists.
+// Its example grows a store from three nodes to five. Each node stores its placement, so a restart keeps it.
+//
 // # Guarantees
 //
 //   - An acknowledged write is on W disks.

@@ -109,6 +109,9 @@ func Start(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	if cfg.Log != nil {
+		_ = n.host.Post(func(_ time.Time, core *ahead) { core.logPlacement(cfg.Log) }) // a stopped node uses no placement
+	}
 	return n, nil
 }
 
@@ -264,9 +267,28 @@ func (n *Node) call(ctx context.Context, f func(now time.Time, core *Core) error
 	return err
 }
 
-// SetPlacement changes where keys are: see Placement.
+// save is call, and then waits until the records of f are durable.
+func (n *Node) save(ctx context.Context, f func(now time.Time, core *Core) error) error {
+	saved := make(waiting.Saved)
+	err := n.call(ctx, func(now time.Time, core *Core) error {
+		core.out.Emit(saved) // before the events of f, because Config.Handle may need a lock that the caller holds
+		return f(now, core)
+	})
+	if err != nil {
+		return err
+	}
+	if err := saved.Await(ctx, n.host); err != nil {
+		return fmt.Errorf("leaderless: %w", err)
+	}
+	return nil
+}
+
+// SetPlacement changes where keys are: see [Placement].
+//
+// SetPlacement, Rebuild and Accept return when the change is durable. If ctx is done or the node stops during that wait,
+// the error also wraps coterie.ErrUnknownOutcome. A repeated SetPlacement is harmless.
 func (n *Node) SetPlacement(ctx context.Context, p Placement) error {
-	return n.call(ctx, func(now time.Time, core *Core) error { return core.SetPlacement(now, p) })
+	return n.save(ctx, func(now time.Time, core *Core) error { return core.SetPlacement(now, p) })
 }
 
 // Sync begins rounds of anti-entropy with all peers now; a Synced event tells of the end of each.
@@ -276,12 +298,12 @@ func (n *Node) Sync(ctx context.Context) error {
 
 // Rebuild empties the node and fills it again from its peers: see Core.Rebuild.
 func (n *Node) Rebuild(ctx context.Context) error {
-	return n.call(ctx, func(now time.Time, core *Core) error { return core.Rebuild(now) })
+	return n.save(ctx, func(now time.Time, core *Core) error { return core.Rebuild(now) })
 }
 
 // Accept takes back a peer that is rejected, or this node itself: see Core.Accept.
 func (n *Node) Accept(ctx context.Context, id coterie.NodeID) error {
-	return n.call(ctx, func(now time.Time, core *Core) error { return core.Accept(now, id) })
+	return n.save(ctx, func(now time.Time, core *Core) error { return core.Accept(now, id) })
 }
 
 // Status returns the node's state. It takes time in proportion to the keys that the node holds.

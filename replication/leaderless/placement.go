@@ -6,16 +6,15 @@ import (
 	"slices"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/hashring"
 )
 
 // Placement says which nodes hold which keys, now and during a change.
 //
-// To change from one ring to another:
-//  1. Give every node {Ring: old, Also: new}, and wait until all have it. Writes then need W replicas of each ring.
+// To change from one ring to another, start the new nodes with the old ring as their Config.Ring. Then:
+//  1. Give every node {Ring: old, Also: new}, the new nodes first, and wait until all have it. Writes then need W replicas
+//     of each ring. Clients may use the new nodes after this step.
 //  2. Wait until Status.SyncedWith names all other nodes but W-1 at most, on each node of the two rings. The new
 //     replicas then have the data of the old ones.
 //  3. Give every node {Ring: new, Also: old}, and wait until all have it.
@@ -24,6 +23,13 @@ import (
 // At each moment any two nodes are at most one step apart. Every read quorum then meets the quorum of every write that
 // was acknowledged before, as with one ring. A change from one ring to another in a single step moves all keys too, but
 // reads may miss keys until they have arrived.
+//
+// During step 1 a write fails if too many of its new replicas lack the placement. That is why the new nodes come first.
+// For the same reason, remove at most N-W nodes in one change.
+//
+// A node stores its placement, and continues with it after a restart, also between two steps. It logs a warning while that
+// placement overrides Config.Ring. If Config.Ring has changed since the previous start, it replaces the stored placement
+// in a single step. So update Config.Ring only after step 4.
 //
 // A node hands the keys that it should no longer hold to their replicas. It drops such a key when all replicas have
 // exactly its state. After Config.HintTTL it drops the key in any case, with a [HintExpired] whose Lost is set.
@@ -52,12 +58,19 @@ func (c *Core) SetPlacement(now time.Time, p Placement) error {
 	for _, p := range c.members { // also those that are members no more
 		c.restartSync(p)
 	}
-	c.read, c.also = p.Ring, p.Also
-	c.meta.ring, c.meta.ringEpoch = c.ringSum(), c.meta.epoch
+	previous := c.placements.current
+	c.usePlacement(p)
+	sum := c.placements.current.sum()
+	if sum != c.meta.ring {
+		c.stepBefore = 0
+	}
+	if len(previous.tables) > 1 && sum == (storedPlacement{tables: previous.tables[:1]}).sum() {
+		c.stepBefore = c.meta.ring
+	}
+	c.meta.ring, c.meta.ringEpoch = sum, c.meta.epoch
+	c.save(&c.placements.link) // first, so that the journal never ends with a meta record whose placement it lacks
 	c.saveMeta()
-	c.spots = map[[2]int]*spot{}
 	c.widen()
-	c.setMembers()
 	for _, p := range c.members {
 		p.sync.at = now.Add(c.soon())
 		p.memberSince = c.local()
@@ -65,6 +78,28 @@ func (c *Core) SetPlacement(now time.Time, p Placement) error {
 	}
 	c.place()
 	return nil
+}
+
+func (c *Core) usePlacement(p Placement) {
+	c.read, c.also = p.Ring, p.Also
+	c.placements.current.tables = storeTables(p.Ring, p.Also)
+	c.spots = map[[2]int]*spot{}
+	c.setMembers()
+}
+
+// isLateWrite reports whether a request to store a key comes from a node that has yet to take the last step of a change.
+// That node still needs W replicas of the old ring. So a former replica takes the write and hands it over, as if the
+// write had arrived before its own last step.
+func (c *Core) isLateWrite(from *peer, m *message) bool {
+	antiEntropy := m.more
+	return c.stepBefore != 0 && from.ring == c.stepBefore && m.target == "" && !antiEntropy
+}
+
+// handToReplicas stores hints for a key that this node should not hold.
+func (c *Core) handToReplicas(key string) {
+	for _, id := range c.spot(key).nodes {
+		c.forceHint(key, id)
+	}
 }
 
 // widen sends the writes in progress to the replicas of Also too. The anti-entropy that fills those replicas may have
@@ -91,15 +126,6 @@ func (c *Core) widen() {
 func (s *spot) lists(other *spot, places []int) bool {
 	same := func(ours, theirs int) bool { return s.nodes[ours] == other.nodes[theirs] }
 	return slices.EqualFunc(s.first, places, same) || slices.EqualFunc(s.second, places, same)
-}
-
-// ringSum is a hash of the placement.
-func (c *Core) ringSum() uint64 {
-	b, _ := c.read.AppendBinary(nil) // a table of node ids is always encodable
-	if c.also != nil {
-		b, _ = c.also.AppendBinary(b)
-	}
-	return xxhash.Sum64(b)
 }
 
 // setMembers lists the nodes of the placement.
@@ -191,9 +217,7 @@ func (c *Core) place() {
 			c.tombstones.add(it)
 		}
 		if !owned {
-			for _, id := range c.spot(key).nodes {
-				c.forceHint(key, id)
-			}
+			c.handToReplicas(key)
 		}
 	}
 	c.expireMoved()

@@ -17,7 +17,7 @@ const (
 	recordItem                            // a key
 	recordDrop                            // a key is not held any more
 	recordHint                            // a hint: a key is stored for a node
-	recordHintEnded                       // a hint has ended
+	recordHintEnded                       // a hint has ended; without a target, a placement: see stored.go
 	recordWipe                            // the node was emptied
 )
 
@@ -39,7 +39,7 @@ type meta struct {
 type link struct {
 	prev, next *link
 	at         uint64 // number of its newest record; 0 if it has none
-	of         any    // *item, *hint or *Core, for meta
+	of         any    // *item, *hint, *placements or *Core, for meta
 }
 
 // ledger knows the position of each thing's newest record in the journal. With it the journal is compacted a little at
@@ -139,6 +139,8 @@ func (c *Core) encodeLink(k *link) []byte {
 		return encodeItem(of)
 	case *hint:
 		return encodeHint(recordHint, of)
+	case *placements:
+		return of.current.encode()
 	}
 	return encodeMeta(recordMeta, &c.meta)
 }
@@ -258,8 +260,10 @@ func (c *Core) Replay(p []byte) error {
 	case recordHintEnded:
 		if d := c.hints.find(rec.hint.target, rec.hint.key); d != nil {
 			c.forgetHint(d)
+		} else if rec.hint.target == "" {
+			err = c.placements.replay(rec.hint.key)
 		}
 	}
 	c.ledger.last++
-	return nil
+	return err
 }

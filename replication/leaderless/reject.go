@@ -122,6 +122,9 @@ func (c *Core) Rebuild(now time.Time) error {
 	c.out.Save(encodeMeta(recordWipe, m))
 	c.ledger.saved(&c.metaLink)
 	c.out.Keep(1)
+	if c.placements.at > 0 {
+		c.save(&c.placements.link)
+	}
 	c.newEpoch()
 	c.runSync()
 	return nil

@@ -84,6 +84,7 @@ func (p *peer) forgetMints(low uint64) {
 func (c *Core) onStore(p *peer, m *message) {
 	it := c.items[m.key]
 	owned := it != nil && it.owned || it == nil && c.owns(m.key)
+	late := !owned && c.isLateWrite(p, m)
 	switch {
 	case c.meta.stale:
 		c.nack(p, m, nackNotServing)
@@ -91,7 +92,7 @@ func (c *Core) onStore(p *peer, m *message) {
 	case c.rejectsAny(m.origins):
 		c.nack(p, m, nackOrigin)
 		return
-	case !owned && (!c.cfg.Sloppy || !c.isReplica(m.target, m.key)):
+	case !owned && !late && (!c.cfg.Sloppy || !c.isReplica(m.target, m.key)):
 		c.nack(p, m, nackNotOwner)
 		return
 	case !owned && it == nil && !c.room(m):
@@ -105,6 +106,9 @@ func (c *Core) onStore(p *peer, m *message) {
 	it = c.merge(m.key, it, m.set, m.age, origins)
 	if m.target != "" && it != nil {
 		c.storeHint(m.key, m.target)
+	}
+	if late && it != nil {
+		c.handToReplicas(m.key)
 	}
 	if m.op == 0 {
 		return
