@@ -73,11 +73,17 @@ type fenced struct {
 // flight is one batched write to the journal.
 type flight struct {
 	records [][]byte
-	tokens  []*fenced     // the names whose tokens the write makes durable
+	tokens  []savedToken
 	keep    uint64        // number of the oldest record that is needed after it; 0 if that is not known
 	last    uint64        // number of its last record
 	done    chan struct{} // closed when it is over, with err
 	err     error
+}
+
+// savedToken is a token of a flight. A newer token of its name may already wait for the next flight.
+type savedToken struct {
+	name  *fenced
+	token uint64
 }
 
 // StaleError reports a rejected token. It matches [ErrStale].
@@ -254,7 +260,7 @@ func (f *Fence) save(n *fenced, token uint64) {
 	}
 	fl := f.next
 	n.coming, n.flight = token, fl
-	fl.tokens = append(fl.tokens, n)
+	fl.tokens = append(fl.tokens, savedToken{n, token})
 	short := f.newest-f.dropped < uint64(max(64, 2*len(f.names)))
 	f.newest++
 	f.noted(n)
@@ -313,12 +319,12 @@ func (f *Fence) write() {
 				fl.err = f.failed
 			}
 		}
-		for _, n := range fl.tokens {
-			if n.flight == fl {
-				n.flight = nil
-				if fl.err == nil {
-					n.seen = n.coming
-				}
+		for _, saved := range fl.tokens {
+			if fl.err == nil {
+				saved.name.seen = saved.token
+			}
+			if saved.name.flight == fl {
+				saved.name.flight = nil
 			}
 		}
 		close(fl.done)

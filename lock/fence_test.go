@@ -301,3 +301,21 @@ func TestFenceSummariesAreShort(t *testing.T) {
 		require.Equal(t, i+1, f.Seen(fmt.Sprint("order/", i)))
 	}
 }
+
+type slowSync struct{ host.MemoryJournal }
+
+func (j *slowSync) Append(records ...[]byte) error {
+	time.Sleep(time.Second)
+	return j.MemoryJournal.Append(records...)
+}
+
+func TestSeenShowsAnAcceptedTokenWhileANewerOneIsSaved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, newer := newFence(t, &slowSync{}), make(chan error, 1)
+		time.AfterFunc(time.Millisecond, func() { newer <- f.Check("a", 2) })
+		require.NoError(t, f.Check("a", 1))
+		seen := f.Seen("a")
+		require.NoError(t, <-newer)
+		require.Equal(t, []uint64{1, 2}, []uint64{seen, f.Seen("a")})
+	})
+}
