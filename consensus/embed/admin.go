@@ -32,6 +32,7 @@ const (
 // changes nothing.
 //
 // Add, Remove, Move and HandOver work on any node. They try until ctx is done, and have the errors of [raft.Node.Reconfigure].
+// When ctx is done, the error wraps both the last reason and the error of ctx.
 func (n *Node) Add(ctx context.Context, id coterie.NodeID, address string) error {
 	return n.atLeader(ctx, change{opAdd, id, address})
 }
@@ -69,9 +70,18 @@ func (n *Node) atLeader(ctx context.Context, c change) error {
 		}
 		again := errors.Is(err, coterie.ErrNotLeader) || errors.Is(err, raft.ErrBusy)
 		if !again || errors.Is(err, coterie.ErrUnknownOutcome) || pauses.Wait(ctx, try) != nil {
-			return err
+			return withContextError(ctx, err)
 		}
 	}
+}
+
+// withContextError adds the error of a context that is done to the last error of a call.
+func withContextError(ctx context.Context, err error) error {
+	ended := ctx.Err()
+	if err == nil || ended == nil || errors.Is(err, ended) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", err, ended)
 }
 
 // changeFor does a change that another node has asked for. A node that is not a member may only ask to join.
@@ -188,10 +198,10 @@ func (n *Node) Compare(ctx context.Context) error {
 		case len(differing) > 0:
 			return fmt.Errorf("%w: %v differ from the leader", ErrDiverged, differing)
 		case len(silent)+len(late) > 0:
-			return fmt.Errorf("embed: %v gave no verdict; compare again when they have caught up: %w", append(silent, late...), coterie.ErrNoQuorum)
+			err = fmt.Errorf("embed: %v gave no verdict; compare again when they have caught up: %w", append(silent, late...), coterie.ErrNoQuorum)
 		default:
 			return nil
 		}
 	}
-	return err
+	return withContextError(ctx, err)
 }

@@ -82,7 +82,7 @@ func (n *Node) shortenLog(ctx context.Context) error {
 	if err == nil {
 		_, err = n.keys.Status(ctx) // a follower has that record afterwards
 	}
-	return err
+	return withContextError(ctx, err)
 }
 
 // directoryBytes adds up the files of the log and of the snapshots. It skips a file that goes away meanwhile.
