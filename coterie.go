@@ -159,7 +159,7 @@ type Replica interface {
 // Status is a Replica's view of the cluster at one moment.
 type Status struct {
 	ID        NodeID `metric:"-"` // this node
-	Leader    NodeID `metric:"-"` // the leader, as far as this node knows; empty if unknown
+	Leader    NodeID `metric:"-"` // the leader, as far as this node knows; empty if unknown, or if this node led and has stopped
 	Term      uint64 `metric:"gauge" help:"The protocol's number of the leader: its term, ballot or view."`
 	Committed uint64 `metric:"gauge" help:"The index of the newest entry that this node knows to be committed."`
 	Applied   uint64 `metric:"gauge" help:"The index of the newest entry that the state machine of this node has applied."`

@@ -115,7 +115,7 @@ func (d *driver) start(core Core, cfg Config) error {
 	err := d.run.init(cfg, replica.Config{
 		Node: d.id, Incarnation: rand.Uint64(), Read: d.answerRead, Stopped: d.answerAll, Closed: errStopped, Diverged: d.diverged,
 		Matched: d.matched, Leader: &replica.Leader{State: d.leaderState, Wall: cfg.Clock, Propose: d.proposeOwn, Compare: d.CompareStates},
-		Builtin: d.builtin,
+		Builtin: d.builtin, HostStopped: d.resign,
 	})
 	if err != nil {
 		return err
@@ -419,8 +419,12 @@ func (d *driver) VerifyFiles(ctx context.Context) error {
 	return scrub.Journal(ctx, d.cfg.Journal)
 }
 
-// Status returns this node's current view of the cluster.
-func (d *driver) Status() coterie.Status { return d.view.status(d.id, &d.applied) }
+// Status returns this node's current view of the cluster. A leader that has stopped names no Leader.
+func (d *driver) Status() coterie.Status {
+	s := d.view.status(d.id, &d.applied)
+	s.Leader = d.run.UnlessStopped(s.Leader)
+	return s
+}
 
 // Done returns a channel that is closed when the driver has stopped, after Close or a fatal error.
 func (d *driver) Done() <-chan struct{} { return d.run.Done() }
@@ -458,7 +462,8 @@ func (d *driver) CloseWith(own []io.Closer) error {
 func (d *driver) halt() error {
 	d.intake.reject(errStopped)
 	d.handOver()
-	d.view.stop() // the readers of Leadership must not wait for a slow Apply
+	d.run.BeginStop()
+	d.view.stop() // the readers of Leadership must not wait for a slow disk
 	d.unwatch()
 	if d.forward != nil {
 		_ = d.forward.close() // forwarded calls in flight get no response

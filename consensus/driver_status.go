@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/transport/metrics"
 )
@@ -142,6 +143,15 @@ func (d *driver) Leadership(ctx context.Context) iter.Seq[Leader] {
 				return
 			}
 		}
+	}
+}
+
+// resign tells the watchers that a node without a running Core does not lead.
+func (d *driver) resign(cause error) {
+	d.intake.reject(cause)
+	d.view.stop()
+	if last := d.view.status(d.id, &d.applied); last.Leader == d.id && d.cfg.Event != nil {
+		waiting.LastCallback(d.cfg.Log, func() { d.cfg.Event(time.Now(), Leader{Term: last.Term}) })
 	}
 }
 

@@ -59,6 +59,6 @@ import "github.com/coterie-go/coterie"
 // back. Where two lead at once, a resource that rejects every Epoch smaller than the greatest it has seen obeys one at
 // a time.
 type Elected struct {
-	Leader coterie.NodeID // empty: the leader is silent, and an election begins
+	Leader coterie.NodeID // empty: the leader is silent and an election begins, or this node led and has stopped
 	Epoch  uint64         // if Leader is empty, the epoch of the previous leader
 }

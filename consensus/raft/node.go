@@ -217,7 +217,7 @@ func (n *Node) Liveness(ctx context.Context, id coterie.NodeID, l coterie.Livene
 const metricsTimeout = time.Second
 
 // Metrics returns the node's current metrics. If the node has stopped, or is blocked on its disk for over a second, it
-// returns the last known values.
+// returns the last known values. A leader that has stopped appears as a Follower without a Leader.
 func (n *Node) Metrics() Metrics {
 	ctx, cancel := context.WithTimeout(context.Background(), metricsTimeout)
 	defer cancel()
@@ -227,6 +227,9 @@ func (n *Node) Metrics() Metrics {
 	defer n.mu.Unlock()
 	if err == nil {
 		n.metrics = m
+	} else if s := n.Status(); n.metrics.Role == Leader && s.Leader != s.ID {
+		n.metrics.Role = Follower
+		n.metrics.Leader = s.Leader
 	}
 	n.metrics.Diverged = n.diverged.Load()
 	return n.metrics

@@ -37,6 +37,8 @@ type Config struct {
 	Read func(id uint64)
 	// Stopped answers all waiting calls, and rejects later calls with the cause.
 	Stopped func(cause error)
+	// HostStopped is optional. It runs after the last event of the Core, and does not wait until the events are applied.
+	HostStopped func(cause error)
 	// Diverged says that the state at an index differs from the state of a peer. Only Compare needs it.
 	Diverged func(index uint64, peer coterie.NodeID)
 	// Matched is the same for a state that is equal. Optional.
@@ -89,7 +91,7 @@ type Applier struct {
 
 	chunks   chunks
 	warnings notice.Limiter
-	stopping atomic.Bool // a snapshot in progress is given up
+	stopping atomic.Bool // the node leads no more, and a snapshot in progress is given up
 }
 
 // New returns an Applier that has performed no event. It rejects the directory of a state machine of another kind,

@@ -147,10 +147,33 @@ func (a *Applier) Run() {
 	t := a.threads
 	t.wg.Go(func() { a.stop(a.applyAll()) })
 	t.wg.Go(a.serveFiles)
-	t.wg.Go(func() {
-		<-t.host.Done()
-		t.events.Put(hostDone{})
-	})
+	t.wg.Go(a.watchHost)
+}
+
+// watchHost reports the end of the host at once. The applying goroutine may be far behind, and another node soon leads.
+func (a *Applier) watchHost() {
+	t := a.threads
+	<-t.host.Done()
+	a.BeginStop()
+	if err := t.host.Err(); err != nil {
+		t.failure.CompareAndSwap(nil, &err)
+	}
+	if a.cfg.HostStopped != nil {
+		a.cfg.HostStopped(a.Cause())
+	}
+	t.events.Put(hostDone{})
+}
+
+// BeginStop notes that the replica is about to stop. Any goroutine may call it.
+func (a *Applier) BeginStop() { a.stopping.Store(true) }
+
+// UnlessStopped returns the leader for a status. It returns "" in place of this node, once the replica has begun to stop.
+// Any goroutine may call it.
+func (a *Applier) UnlessStopped(leader coterie.NodeID) coterie.NodeID {
+	if leader == a.cfg.Node && a.stopping.Load() {
+		return ""
+	}
+	return leader
 }
 
 // Go runs a goroutine of the Node. Close waits for it.
@@ -193,7 +216,7 @@ func (a *Applier) serveFiles() {
 // stop ends the replica. The error is nil after Close.
 func (a *Applier) stop(err error) {
 	t := a.threads
-	a.stopping.Store(true)
+	a.BeginStop()
 	t.failure.Store(&err) // a caller whose call fails may ask Err at once
 	a.cfg.Stopped(a.cause(err))
 	t.chunks.Put(hostDone{})
@@ -235,7 +258,7 @@ func (a *Applier) Cause() error { return a.cause(a.Err()) }
 // Close stops the host and waits for the goroutines. It returns Err, or host.ErrJournalStuck if a sync hangs.
 func (a *Applier) Close() error {
 	t := a.threads
-	a.stopping.Store(true)
+	a.BeginStop()
 	err := t.host.Close()
 	if errors.Is(err, host.ErrJournalStuck) {
 		t.events.Put(hostDone{}) // the host will not end, but nothing more comes of it

@@ -16,6 +16,7 @@ import (
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/snap"
+	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -318,16 +319,21 @@ func (n *Node) readHere(now func() time.Time, query, key []byte) (result []byte,
 }
 
 // Configure puts the chain into a view, by decision of an operator: see Core.Configure. With a Master, ask the Master
-// instead.
+// instead. It returns when the view is durable on this node. After an error that wraps coterie.ErrUnknownOutcome, repeat the call.
 func (n *Node) Configure(ctx context.Context, v View) error {
 	var rejected error
-	if err := n.host.Do(ctx, func(now time.Time, core *Core) { rejected = core.Configure(now, v) }); err != nil {
+	saved := make(waiting.Saved)
+	err := n.host.Do(ctx, func(now time.Time, core *Core) {
+		rejected = core.Configure(now, v)
+		core.out.Emit(saved)
+	})
+	if err := cmp.Or(err, rejected); err != nil {
 		return err
 	}
-	return rejected
+	return saved.Await(ctx, n.host)
 }
 
-// View returns the view that this node is in.
+// View returns the view that this node is in. A stopped node keeps its last view, so ask [Node.Status] whether it is the head.
 func (n *Node) View() View {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -341,11 +347,11 @@ func (n *Node) CaughtUp(id coterie.NodeID) bool {
 	return n.ready[id] == n.view.Epoch && n.view.Epoch > 0
 }
 
-// Status returns the node's current state. Leader is the head, Term the epoch of the view.
+// Status returns the node's current state. Leader is the head, Term the epoch of the view. A stopped head names no Leader.
 func (n *Node) Status() coterie.Status {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return coterie.Status{ID: n.cfg.ID, Leader: n.view.Head(), Term: n.view.Epoch, Committed: n.known, Applied: n.applied}
+	return coterie.Status{ID: n.cfg.ID, Leader: n.run.UnlessStopped(n.view.Head()), Term: n.view.Epoch, Committed: n.known, Applied: n.applied}
 }
 
 // CompareStates makes all nodes compare a digest of their state with the digest of the head, at one entry. It finds a state machine

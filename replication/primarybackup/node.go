@@ -222,17 +222,19 @@ func (n *Node) Liveness(ctx context.Context, id coterie.NodeID, l coterie.Livene
 // Config.SnapshotBytes says. It returns coterie.ErrOverloaded if a snapshot is being written.
 func (n *Node) Snapshot(ctx context.Context) error { return n.run.Snapshot(ctx) }
 
-// View returns the view that this node knows; Epoch 0 means that there is none yet.
+// View returns the view that this node knows; Epoch 0 means that there is none yet. A stopped node keeps its last view, so ask
+// [Node.Status] whether it is the primary.
 func (n *Node) View() View {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.view.sorted()
 }
 
-// Status returns the node's current state. Leader is the primary, Term the epoch.
+// Status returns the node's current state. Leader is the primary, Term the epoch. A stopped primary names no Leader.
 func (n *Node) Status() coterie.Status {
 	v := n.View()
-	return coterie.Status{ID: n.cfg.ID, Leader: v.Primary, Term: v.Epoch, Committed: n.committed.Load(), Applied: n.applied.Load()}
+	leader := n.run.UnlessStopped(v.Primary)
+	return coterie.Status{ID: n.cfg.ID, Leader: leader, Term: v.Epoch, Committed: n.committed.Load(), Applied: n.applied.Load()}
 }
 
 // CompareStates makes all nodes compare a digest of their state with the digest of the primary, at one entry. It finds a state machine

@@ -13,6 +13,7 @@ import (
 	"github.com/coterie-go/coterie/internal/gated"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/valid"
+	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -33,17 +34,23 @@ type Config struct {
 	Settings  []greeting.Setting // the algorithm's settings, which must be the same on all nodes
 }
 
-// Node is a running core. It owns its host's goroutine, which has ended when Close returns. Its methods are safe for
-// concurrent use.
+// Node is a running core. It owns its host's goroutine, and a goroutine that waits for the host. Both have ended when Close
+// returns. Its methods are safe for concurrent use.
 type Node[C Elector] struct {
+	id   coterie.NodeID
 	host *gated.Host[C]
 
-	mu      sync.Mutex // guards current
+	beginClose func()
+	closing    chan struct{}
+	resigning  sync.WaitGroup
+
+	mu      sync.Mutex // guards current; a writer also holds watching
 	current election.Elected
 
 	watching sync.Mutex // guards what follows, and is held while watchers are called
 	watchers map[int]func(election.Elected)
 	next     int
+	resigned bool
 }
 
 // Start runs a core. It joins the earlier errors, such as the error of NewCore, with its own.
@@ -56,7 +63,8 @@ func Start[C Elector](pkg string, core C, cfg Config, earlier ...error) (*Node[C
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	n := &Node[C]{watchers: make(map[int]func(election.Elected))}
+	n := &Node[C]{id: cfg.ID, closing: make(chan struct{}), watchers: make(map[int]func(election.Elected))}
+	n.beginClose = sync.OnceFunc(func() { close(n.closing) })
 	var err error
 	n.host, err = gated.Start(core, host.Config{
 		Transport: cfg.Transport, Journal: cfg.Journal, Log: cfg.Log,
@@ -69,12 +77,46 @@ func Start[C Elector](pkg string, core C, cfg Config, earlier ...error) (*Node[C
 	if err != nil {
 		return nil, err
 	}
+	n.resigning.Go(func() {
+		select {
+		case <-n.host.Done():
+		case <-n.closing: // the host may hang in a sync
+		}
+		waiting.LastCallback(cfg.Log, n.resign)
+	})
 	return n, nil
+}
+
+// staleClaim reports whether a result names this node, although the node has stopped or is closing.
+// Suppose that its disk is full, and the peers elect another leader. A job behind Leader == ID would run on both nodes.
+func (n *Node[C]) staleClaim(e election.Elected) bool {
+	select {
+	case <-n.closing:
+		return e.Leader == n.id
+	default:
+		return e.Leader == n.id && n.host.Err() != nil
+	}
+}
+
+// resign tells the watchers of a leader that it has stopped. They get no later result.
+func (n *Node[C]) resign() {
+	n.watching.Lock()
+	defer n.watching.Unlock()
+	n.resigned = true
+	if n.current.Leader == n.id {
+		n.publishLocked(election.Elected{Epoch: n.current.Epoch})
+	}
 }
 
 func (n *Node[C]) publish(e election.Elected) {
 	n.watching.Lock()
 	defer n.watching.Unlock()
+	if !n.resigned {
+		n.publishLocked(e)
+	}
+}
+
+func (n *Node[C]) publishLocked(e election.Elected) {
 	n.mu.Lock()
 	n.current = e
 	n.mu.Unlock()
@@ -84,24 +126,26 @@ func (n *Node[C]) publish(e election.Elected) {
 }
 
 // Leader returns the leader that this node follows, possibly itself, and the epoch. The id is empty if the node knows
-// of no leader. The result may be out of date when it returns. Only the epoch, checked where the effects are, guards
-// against that.
+// of no leader, or if it led and has stopped. The result may be out of date when it returns. Only the epoch, checked
+// where the effects are, guards against that.
 func (n *Node[C]) Leader() (coterie.NodeID, uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if n.staleClaim(n.current) {
+		return "", n.current.Epoch
+	}
 	return n.current.Leader, n.current.Epoch
 }
 
 // Watch calls f with the current leader if one is known, then with every change. It makes one call at a time. f must
 // not block, and must not call Watch or cancel. When cancel returns, f is not running and is not called again.
+//
+// When a leader fails or is closed, f gets a last result without a Leader. Close waits at most a second for that call.
 func (n *Node[C]) Watch(f func(election.Elected)) (cancel func()) {
 	n.watching.Lock()
 	defer n.watching.Unlock()
-	n.mu.Lock()
-	now := n.current
-	n.mu.Unlock()
-	if now.Leader != "" {
-		f(now)
+	if leader, epoch := n.Leader(); leader != "" {
+		f(election.Elected{Leader: leader, Epoch: epoch})
 	}
 	id := n.next
 	n.next++
@@ -127,4 +171,8 @@ func (n *Node[C]) Elect(ctx context.Context) error {
 func (n *Node[C]) Err() error { return n.host.Err() }
 
 // Close stops the node; a leader that stops is missed after the Timeout of the others. Closing twice is harmless.
-func (n *Node[C]) Close() error { return n.host.Close() }
+func (n *Node[C]) Close() error {
+	n.beginClose()
+	defer n.resigning.Wait()
+	return n.host.Close()
+}

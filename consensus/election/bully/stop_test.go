@@ -1,0 +1,48 @@
+package bully_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/election"
+	"github.com/coterie-go/coterie/consensus/election/bully"
+	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/transport/host"
+)
+
+func TestCloseReturnsWhateverTheLastWatcherDoes(t *testing.T) {
+	for name, react := range map[string]func(*bully.Node) error{
+		"nothing": func(*bully.Node) error { return nil },
+		"close":   (*bully.Node).Close,
+		"panic":   func(*bully.Node) error { panic("send on closed channel") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				link := transport.NewNetwork(transport.NetworkConfig{}).Join("a")
+				defer link.Close()
+				n, err := bully.Start(bully.Config{ID: "a", Peers: []coterie.NodeID{"a"}, Transport: link, Journal: new(host.MemoryJournal)})
+				require.NoError(t, err)
+				time.Sleep(time.Minute)
+				results := make(chan election.Elected, 3)
+				n.Watch(func(e election.Elected) {
+					results <- e
+					if e.Leader == "" {
+						assert.NoError(t, react(n))
+					}
+				})
+				elected := <-results
+				require.NoError(t, n.Close())
+				require.Len(t, results, 1)
+				require.Equal(t, election.Elected{Epoch: elected.Epoch}, <-results)
+				leader, epoch := n.Leader()
+				require.Empty(t, leader)
+				require.Equal(t, elected.Epoch, epoch)
+			})
+		})
+	}
+}
