@@ -16,7 +16,6 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
-	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -85,7 +84,7 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	if cfg.TryTimeout == 0 {
 		cfg.TryTimeout = 2 * time.Second
 	}
-	cfg.TryTimeout = min(cfg.TryTimeout, resend.Forever)
+	cfg.TryTimeout = valid.Clamp(cfg.TryTimeout, 4)
 	c := &Client{cfg: cfg, http: cfg.HTTP, nodes: slices.Sorted(maps.Keys(cfg.Addrs))}
 	c.once = NewProposer(c)
 	if err := c.makeRPC(); err != nil {

@@ -1,7 +1,6 @@
 package consensus
 
 import (
-	"cmp"
 	"log/slog"
 	"time"
 
@@ -50,7 +49,8 @@ type Config struct {
 	// Transport, which begin with the byte 0xf6.
 	Check func(from coterie.NodeID, payload []byte) error
 	// Event receives each event of the core except Committed, ReadAt, Rejected, ReadChunk and WriteChunk. It also receives
-	// Diverged and Matched. It runs on the host's goroutine, so it must not block or call Do or Close.
+	// Diverged and Matched. It runs on the host's goroutine, so it must not block or call Do or Close. When a leader stops,
+	// the last event is a Leader without an ID. Close waits at most a second for that call.
 	Event        func(now time.Time, event any)
 	Log          *slog.Logger  // default silent
 	CloseTimeout time.Duration // how long Close waits for a hung sync; default 10 s
@@ -67,9 +67,7 @@ func (c Config) withDefaults() Config {
 	if c.MaxPendingBytes == 0 {
 		c.MaxPendingBytes = 64 << 20
 	}
-	c.SessionTTL = cmp.Or(c.SessionTTL, replica.DefaultSessionTTL)
-	c.MaxSessions = cmp.Or(c.MaxSessions, replica.DefaultMaxSessions)
-	c.MaxSessionBytes = cmp.Or(c.MaxSessionBytes, replica.DefaultMaxSessionBytes)
+	c.SessionTTL, c.MaxSessions, c.MaxSessionBytes = replica.SessionLimits(c.SessionTTL, c.MaxSessions, c.MaxSessionBytes)
 	if c.Clock == nil {
 		c.Clock = time.Now
 	}

@@ -2,7 +2,6 @@ package consensus
 
 import (
 	"errors"
-	"math"
 	"time"
 
 	"github.com/coterie-go/coterie/internal/replica"
@@ -92,7 +91,7 @@ func appendLimits(b []byte, l limits) []byte {
 
 func readLimits(r *wire.Reader) limits {
 	// With a negative time to live, each entry would end all sessions, and no retry could learn its result.
-	l := limits{ttl: int64(r.Uvarint()), count: r.Int(wire.MaxCount), bytes: r.Int(min(1<<60, math.MaxInt))}
+	l := limits{ttl: int64(r.Uvarint()), count: r.Int(wire.MaxCount), bytes: r.Int(replica.MaxSessionBytes)}
 	if l.ttl < 0 {
 		r.Fail("negative time to live")
 	}

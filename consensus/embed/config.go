@@ -53,7 +53,7 @@ type Config struct { //nolint:recvcheck // only the loaders change it
 	// Keys encrypts the journal and the snapshots. The directory must be empty or sealed. Backups need sealed.Snapshots of their own.
 	Keys *sealed.Keys
 
-	ElectionTimeout time.Duration // the silence after which a follower campaigns; default 1 s
+	ElectionTimeout time.Duration // the silence after which a follower campaigns, as in [raft.Config]; default 1 s
 	KV              kv.Config     // the limits of the keys; a new cluster has a LeaseGrace of 5 s by default
 	Queues          mq.Config     // the limits of the queues
 	// IdempotencyBytes is the size of the table of Idempotency-Keys; default 64 MiB. The leader's value applies on all nodes, once
@@ -90,7 +90,7 @@ func (c Config) withDefaults() Config {
 		c.Peers, c.Found = map[coterie.NodeID]string{c.ID: ""}, true
 	}
 	c.Listen = cmp.Or(c.Listen, c.defaultListen())
-	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, time.Second)
+	c.ElectionTimeout, _ = replica.Timeouts(c.ElectionTimeout, 0)
 	c.MaxWaiting = cmp.Or(c.MaxWaiting, 10_000)
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	return c

@@ -41,7 +41,10 @@ const maxCommandBytes = 2 << 20
 // Node is one node of a cluster that holds keys and queues. Its methods are safe for concurrent use.
 type Node struct {
 	stores
-	cfg     Config
+	cfg Config
+	// givenTimeout is Config.ElectionTimeout before replica.Timeouts has lowered it. Raft chooses its heartbeat by that value.
+	givenTimeout time.Duration
+
 	machine *machine
 	raft    *raft.Node
 	mux     *transport.Mux
@@ -81,6 +84,7 @@ type Node struct {
 func Start(cfg Config) (*Node, error) {
 	n := &Node{cfg: cfg.withDefaults(), bodies: newBodyRoom(), responses: newResponseRoom(), results: newResponseRoom()}
 	n.cfg.Peers, n.stopped = maps.Clone(n.cfg.Peers), sync.OnceValue(n.shutdown)
+	n.givenTimeout = cmp.Or(cfg.ElectionTimeout, n.cfg.ElectionTimeout)
 	n.running, n.stop = context.WithCancel(context.Background())
 	if cfg.Listener != nil {
 		n.own = append(n.own, cfg.Listener)
@@ -184,7 +188,7 @@ func advise(err error) error {
 func (n *Node) raftConfig() raft.Config {
 	rc := raft.Config{
 		ID: n.cfg.ID, Voters: n.cfg.Peers, Join: true, Dir: n.cfg.Dir, StateMachine: n.machine, Log: n.cfg.Log,
-		ElectionTimeout: n.cfg.ElectionTimeout, MaxCommandBytes: maxCommandBytes,
+		ElectionTimeout: n.givenTimeout, MaxCommandBytes: maxCommandBytes,
 		MaxLogBytes: int(n.cfg.LogBytes), TrailingBytes: int(n.cfg.LogBytes / 4), Driver: consensus.Config{SnapshotBytes: n.cfg.LogBytes},
 	}
 	if n.cfg.Listener != nil { // the Raft node opens no port, but compares this address with its log

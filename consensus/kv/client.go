@@ -286,7 +286,7 @@ func (c *Client) askOnce(ctx context.Context, q *query) (r wire.Reader, revision
 	}
 	if c.leaderTimeout > 0 { // a Client of consensus tries on by itself
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.leaderTimeout+q.wait)
+		ctx, cancel = context.WithTimeout(ctx, valid.Clamp(c.leaderTimeout, 2)+q.wait)
 		defer cancel()
 	}
 	var a []byte

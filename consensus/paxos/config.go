@@ -76,6 +76,8 @@ type Config struct {
 	// ElectionTimeout is how long a node waits for the leader before it starts its own ballot. The actual wait is random, between
 	// one and two timeouts. Nodes may have different timeouts: leases last for the shortest one. Default 1 s.
 	// A response waits for an fsync, so slow disks need a longer timeout.
+	//
+	// A failover can wait for the timeout of any voter. So math.MaxInt64, like each value of five years or more, counts as 10 s.
 	ElectionTimeout time.Duration
 	// HeartbeatInterval is the longest time between a leader's messages. Default a tenth of ElectionTimeout.
 	HeartbeatInterval time.Duration
@@ -137,12 +139,7 @@ func (cfg Config) withDefaults() Config {
 			*p = v
 		}
 	}
-	if cfg.ElectionTimeout == 0 {
-		cfg.ElectionTimeout = time.Second
-	}
-	if cfg.HeartbeatInterval == 0 {
-		cfg.HeartbeatInterval = cfg.ElectionTimeout / 10
-	}
+	cfg.ElectionTimeout, cfg.HeartbeatInterval = replica.Timeouts(cfg.ElectionTimeout, cfg.HeartbeatInterval)
 	// Without a margin, the lease on a slow clock would outlast the promises, see part.Contact.Leased.
 	if cfg.ClockDrift == 0 {
 		cfg.ClockDrift = 0.05

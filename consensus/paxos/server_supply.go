@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/snap"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // snapshotServer keeps the snapshots that other nodes fetch. A replaced snapshot stays until no node asks for it any more,
@@ -217,7 +218,7 @@ type spooledLog struct {
 func newSpooledLog(st *state, cfg *Config) spooledLog {
 	return spooledLog{
 		state:      st,
-		Spool:      part.Spool{Out: &st.out, Seed: cfg.Seed, Memory: max(4*cfg.TrailingBytes, int(cmp.Or(cfg.Driver.SnapshotBytes, 64<<20)))},
+		Spool:      part.Spool{Out: &st.out, Seed: cfg.Seed, Memory: max(4*valid.Clamp(cfg.TrailingBytes, 4), int(cmp.Or(cfg.Driver.SnapshotBytes, 64<<20)))},
 		machine:    part.State{Durable: replica.Find(cfg.StateMachine).Durable != nil},
 		stragglers: map[coterie.NodeID]*straggler{},
 		outrun:     map[coterie.NodeID]greeting.ID{},

@@ -1,6 +1,7 @@
 package pbft
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"fmt"
 	"log/slog"
@@ -105,8 +106,10 @@ func (cfg Config) withDefaults() Config {
 			*p = v
 		}
 	}
-	if cfg.ViewTimeout == 0 {
-		cfg.ViewTimeout = time.Second
+	cfg.ViewTimeout = cmp.Or(cfg.ViewTimeout, time.Second)
+	if longest := valid.Clamp(cfg.ViewTimeout, 1<<maxDoublings); longest < cfg.ViewTimeout {
+		cfg.ViewTimeout = longest
+		cfg.StatusInterval = min(cmp.Or(cfg.StatusInterval, time.Second/4), longest) // the replica must still catch up
 	}
 	if cfg.StatusInterval == 0 {
 		cfg.StatusInterval = cfg.ViewTimeout / 4
@@ -116,6 +119,7 @@ func (cfg Config) withDefaults() Config {
 	set(&cfg.MaxCommandBytes, 1<<20)
 	set(&cfg.MaxBatchBytes, 512<<10)
 	set(&cfg.MaxInflight, 2)
+	cfg.MaxInflight = min(cfg.MaxInflight, 2*max(cfg.CheckpointInterval, 1)) // the window between the watermarks holds no more
 	set(&cfg.MaxPendingBytes, 64<<20)
 	set(&cfg.MaxUnapplied, 16<<20)
 	set(&cfg.SnapshotChunkBytes, 256<<10)

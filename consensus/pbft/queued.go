@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/internal/resend"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // On a saturated link a long request or batch takes longer than the timeouts. Copies would delay it further, and a new primary
@@ -25,7 +26,8 @@ func (c *Core) allowForTransfer(deadline time.Time) time.Time {
 		}
 	}
 	// The next batch needs one request on the way to the primary, and the batches in flight on the way back.
-	extended := deadline.Add(resend.DefaultTransfer(min(bytes, (1+c.cfg.MaxInflight)*c.cfg.MaxCommandBytes)))
+	messages := 1 + c.cfg.MaxInflight
+	extended := deadline.Add(resend.DefaultTransfer(min(bytes, messages*valid.Clamp(c.cfg.MaxCommandBytes, messages))))
 	if silent := c.peers[c.group.primary(c.view)].heard.Add(c.cfg.ViewTimeout); !c.isPrimary() && silent.Before(extended) {
 		extended = silent
 	}

@@ -15,7 +15,11 @@ type changing struct {
 
 // timeout is how long the replica waits now. It doubles with each view without progress, so that in the end a correct
 // primary has enough time (§4.5.2 of the TOCS version).
-func (c *Core) timeout() time.Duration { return c.cfg.ViewTimeout << min(c.change.attempts, 6) }
+func (c *Core) timeout() time.Duration {
+	return c.cfg.ViewTimeout << min(c.change.attempts, maxDoublings)
+}
+
+const maxDoublings = 6
 
 // deadline is when the primary is given up; zero if nothing is waited for.
 func (c *Core) deadline() time.Time {

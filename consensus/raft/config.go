@@ -74,6 +74,8 @@ type Config struct {
 	// ElectionTimeout is how long a follower waits for the leader before it starts an election. The actual wait is random,
 	// between one and two times this value. Default 1 s, at least 1 ms. Leases use the smallest value among the members. A
 	// response waits for an fsync, so slow disks need a longer timeout.
+	//
+	// A failover can wait for the timeout of any voter. So math.MaxInt64, like each value of five years or more, counts as 10 s.
 	ElectionTimeout time.Duration
 	// HeartbeatInterval is the time between the leader's heartbeats. Default a tenth of ElectionTimeout.
 	HeartbeatInterval time.Duration
@@ -144,12 +146,7 @@ func (cfg Config) withDefaults() Config {
 			*p = v
 		}
 	}
-	if cfg.ElectionTimeout == 0 {
-		cfg.ElectionTimeout = time.Second
-	}
-	if cfg.HeartbeatInterval == 0 {
-		cfg.HeartbeatInterval = cfg.ElectionTimeout / 10
-	}
+	cfg.ElectionTimeout, cfg.HeartbeatInterval = replica.Timeouts(cfg.ElectionTimeout, cfg.HeartbeatInterval)
 	if cfg.ClockDrift == 0 {
 		cfg.ClockDrift = 0.05
 	}

@@ -1,6 +1,9 @@
 package raft
 
-import "github.com/coterie-go/coterie"
+import (
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
+)
 
 // mode is how a leader sends to a peer.
 type mode uint8
@@ -223,7 +226,7 @@ func (w *window) add(last uint64, bytes int) {
 	w.bytes += bytes
 }
 
-func (w *window) widen(maxBytes int) { w.limit = min(2*w.limit, maxBytes) }
+func (w *window) widen(maxBytes int) { w.limit = min(2*valid.Clamp(w.limit, 2), maxBytes) }
 
 func (w *window) narrow(bytes int) { w.limit = bytes }
 

@@ -92,12 +92,8 @@ func (cfg Config) withDefaults() (Config, error) {
 	peers := slices.Clone(cfg.Peers)
 	slices.Sort(peers)
 	cfg.Peers = slices.Compact(peers)
-	if cfg.Resend == 0 {
-		cfg.Resend = 200 * time.Millisecond
-	}
-	if cfg.AntiEntropy == 0 {
-		cfg.AntiEntropy = time.Second
-	}
+	cfg.Resend = valid.Clamp(cmp.Or(cfg.Resend, 200*time.Millisecond), giveUpFactor)
+	cfg.AntiEntropy = valid.Clamp(cmp.Or(cfg.AntiEntropy, time.Second), overdueIntervals)
 	if cfg.CompactBytes == 0 {
 		cfg.CompactBytes = 1 << 20
 	}

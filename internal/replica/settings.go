@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -62,12 +63,16 @@ func (s Settings) Differs(other Settings) (name string, differs bool) {
 	return "", false
 }
 
-// The default limits of a table of sessions.
-const (
-	DefaultSessionTTL      = time.Hour
-	DefaultMaxSessions     = 1 << 16
-	DefaultMaxSessionBytes = 64 << 20
-)
+// DefaultSessionTTL is the default time for which an unused session lasts.
+const DefaultSessionTTL = time.Hour
+
+// MaxSessionBytes is the largest limit on the results of sessions that an entry can carry.
+const MaxSessionBytes = min(1<<60, math.MaxInt)
+
+// SessionLimits fills in the default limits of a table of sessions. It lowers the values that no release can read from the log.
+func SessionLimits(ttl time.Duration, sessions, bytes int) (time.Duration, int, int) {
+	return cmp.Or(ttl, DefaultSessionTTL), min(cmp.Or(sessions, 1<<16), wire.MaxCount), min(cmp.Or(bytes, 64<<20), MaxSessionBytes)
+}
 
 // Logged is an event: the newest address of each member in the replayed log. A Core that names older addresses first emits it before them.
 type Logged map[coterie.NodeID]string

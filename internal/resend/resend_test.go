@@ -290,5 +290,5 @@ func TestLossesDoNotRaiseTheTimeoutWithoutBound(t *testing.T) {
 
 func TestTheLongestFirstIntervalDoesNotOverflow(t *testing.T) {
 	timer := Timer{First: math.MaxInt64}
-	require.GreaterOrEqual(t, timer.Timeout(1<<20, maxDoublings), Forever)
+	require.GreaterOrEqual(t, timer.Timeout(1<<20, maxDoublings), 10*365*24*time.Hour)
 }

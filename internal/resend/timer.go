@@ -1,6 +1,10 @@
 package resend
 
-import "time"
+import (
+	"time"
+
+	"github.com/coterie-go/coterie/internal/valid"
+)
 
 const (
 	// bulk is the size in bytes from which the time of a transfer depends on the link's rate, and not only on its round trip.
@@ -20,9 +24,6 @@ const (
 	slowestPace = 32 * time.Second
 )
 
-// Forever replaces a longer timeout from a Config, so that sums and small multiples of it do not overflow.
-const Forever = 10 * 365 * 24 * time.Hour
-
 // IsShort reports whether the transfer of so many bytes adds nothing to a timeout.
 func IsShort(bytes int) bool { return bytes < bulk }
 
@@ -36,7 +37,7 @@ type Timer struct {
 
 // Timeout returns the longest silence that needs no copy. The bytes count the message, and all that is in flight before it.
 func (t *Timer) Timeout(bytes, repeats int) time.Duration {
-	return max(min(t.First, Forever), t.roundTrip+t.roundTrip/8)<<min(repeats, maxDoublings) + t.Transfer(bytes)
+	return max(valid.Clamp(t.First, 2<<maxDoublings), t.roundTrip+t.roundTrip/8)<<min(repeats, maxDoublings) + t.Transfer(bytes)
 }
 
 // Transfer returns the part of a timeout that depends on the bytes. It is 0 for short messages.

@@ -68,6 +68,7 @@
 package deadlock
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -102,9 +103,7 @@ const reserved = 1 << 32
 const recordFormat = 1
 
 func (cfg Config) withDefaults() Config {
-	if cfg.Resend == 0 {
-		cfg.Resend = 100 * time.Millisecond
-	}
+	cfg.Resend = valid.Clamp(cmp.Or(cfg.Resend, 100*time.Millisecond), 2*maxBackoff)
 	if cfg.MaxWaits == 0 {
 		cfg.MaxWaits = 1 << 16
 	}

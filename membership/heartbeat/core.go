@@ -49,7 +49,7 @@ func (c Config) withDefaults() Config {
 	if c.Ring {
 		beats += len(c.Members)
 	}
-	c.Timeout = cmp.Or(c.Timeout, time.Duration(beats)*c.Interval)
+	c.Timeout = cmp.Or(c.Timeout, time.Duration(beats)*valid.Clamp(c.Interval, beats))
 	if c.New == nil {
 		timeout := c.Timeout
 		c.New = func() membership.Estimator { return &fixed{timeout: timeout} }

@@ -46,7 +46,7 @@ func (c Config) withDefaults() Config {
 	c.Window = cmp.Or(c.Window, 1000)
 	c.MinStdDev = cmp.Or(c.MinStdDev, 100*time.Millisecond)
 	c.Pause = max(0, cmp.Or(c.Pause, 3*time.Second))
-	c.First = cmp.Or(c.First, time.Second)
+	c.First = valid.Clamp(cmp.Or(c.First, time.Second), 4)
 	return c
 }
 

@@ -75,7 +75,8 @@ var _ Estimator = (*Chen)(nil)
 
 // NewChen returns a detector that has seen no heartbeat yet. The error names each invalid ChenConfig field.
 func NewChen(cfg ChenConfig) (*Chen, error) {
-	cfg.Margin = cmp.Or(cfg.Margin, cfg.Interval)
+	cfg.Interval = valid.Clamp(cfg.Interval, 4)
+	cfg.Margin = valid.Clamp(cmp.Or(cfg.Margin, cfg.Interval), 4)
 	cfg.Window = cmp.Or(cfg.Window, 100)
 	v := valid.New("phi: ChenConfig.")
 	v.Refuse(cfg.Interval <= 0, "Interval is required")

@@ -1,6 +1,7 @@
 package primarybackup
 
 import (
+	"cmp"
 	"log/slog"
 	"time"
 
@@ -78,10 +79,10 @@ func (c Config) withDefaults() Config {
 	wait(&c.FailoverWait, 250*time.Millisecond)
 	set(&c.MaxCommandBytes, 4<<20)
 	set(&c.MaxMessageBytes, 1<<20)
-	set(&c.MaxInflightBytes, 8<<20)
+	c.MaxInflightBytes = valid.Clamp(cmp.Or(c.MaxInflightBytes, 8<<20), 4)
 	set(&c.MaxPendingBytes, 64<<20)
 	set(&c.MaxPending, 1<<16)
-	set(&c.MaxUnapplied, 16<<20)
+	c.MaxUnapplied = valid.Clamp(cmp.Or(c.MaxUnapplied, 16<<20), 2)
 	set(&c.RetainBytes, 16<<20)
 	set(&c.ChunkBytes, 256<<10)
 	set(&c.SnapshotBytes, 64<<20)

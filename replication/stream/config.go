@@ -61,7 +61,8 @@ func (c Config[T]) resolve() (Config[T], error) {
 	v.Refuse(c.Batch < 0, "Batch is negative")
 	v.Refuse(c.Poll < 0, "Poll is negative")
 	v.Refuse(c.SnapshotBytes < 0, "SnapshotBytes is negative")
-	c.Batch, c.Poll, c.SnapshotBytes = cmp.Or(c.Batch, 1000), cmp.Or(c.Poll, 250*time.Millisecond), cmp.Or(c.SnapshotBytes, 16<<20)
+	c.Batch = valid.Clamp(cmp.Or(c.Batch, 1000), 2) // a source adds it to a position
+	c.Poll, c.SnapshotBytes = cmp.Or(c.Poll, 250*time.Millisecond), cmp.Or(c.SnapshotBytes, 16<<20)
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler)).With("task", c.Name)
 	return c, v.Err()
 }

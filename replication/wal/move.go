@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // A stream that keeps a few records and goes quiet would hold its old segment forever. Segments go oldest first, so
@@ -101,7 +103,7 @@ func (l *Log) accountMove(b *batch, m *move) {
 // time. It picks none if one of them holds too much, because the segment would then stay.
 func (l *Log) quiet() (moves []move) {
 	disk, live := l.sizes()
-	if disk <= 2*(live+l.cfg.SegmentSize) {
+	if disk <= 2*(live+valid.Clamp(l.cfg.SegmentSize, 4)) {
 		return nil
 	}
 	var bytes int64

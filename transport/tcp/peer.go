@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/internal/diagnose"
 )
 
@@ -232,7 +233,7 @@ func (p *peer) logFailure(address string, err error) {
 		p.lost = time.Now()
 	}
 	level := slog.LevelDebug
-	lasts := errors.Is(err, errRejected) || diagnose.Certain(err) || time.Since(p.lost) >= 3*p.t.cfg.MaxBackoff
+	lasts := errors.Is(err, errRejected) || diagnose.Certain(err) || time.Since(p.lost) >= 3*valid.Clamp(p.t.cfg.MaxBackoff, 3)
 	p.mu.Lock()
 	expected := p.rest() > 0 // a peer that departed long ago is no news
 	p.mu.Unlock()

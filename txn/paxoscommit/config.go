@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/txn"
 )
 
@@ -42,10 +43,10 @@ type Config struct {
 
 func (c Config) withDefaults() Config {
 	c.Acceptors = slices.Sorted(slices.Values(c.Acceptors))
-	c.PrepareTimeout = cmp.Or(c.PrepareTimeout, 5*time.Second)
+	c.PrepareTimeout = valid.Clamp(cmp.Or(c.PrepareTimeout, 5*time.Second), 2)
 	c.WorkTimeout = cmp.Or(c.WorkTimeout, 30*time.Second)
-	c.Resend = cmp.Or(c.Resend, 250*time.Millisecond)
-	c.MaxOpen = cmp.Or(c.MaxOpen, 1<<16)
+	c.Resend = valid.Clamp(cmp.Or(c.Resend, 250*time.Millisecond), 2*(len(c.Acceptors)+1))
+	c.MaxOpen = valid.Clamp(cmp.Or(c.MaxOpen, 1<<16), 2)
 	return c
 }
 

@@ -95,7 +95,7 @@ type DB struct {
 // *coterie.FormatError, a wrong field of Config, an unfinished [DB.Restore], and the errors of the store and the oracle.
 func Open(cfg Config) (*DB, error) {
 	cfg.LockTTL = cmp.Or(cfg.LockTTL, 3*time.Second)
-	cfg.ReaderTTL = cmp.Or(cfg.ReaderTTL, 10*time.Second)
+	cfg.ReaderTTL = valid.Clamp(cmp.Or(cfg.ReaderTTL, 10*time.Second), 2)
 	cfg.OpenTimeout = cmp.Or(cfg.OpenTimeout, 10*time.Second)
 	if err := cfg.validate(); err != nil {
 		return nil, err

@@ -89,7 +89,7 @@ func NewCore(cfg Config) (*Core, error) {
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	cfg.Nodes, cfg.MaxDelay = slices.Clone(cfg.Nodes), cmp.Or(cfg.MaxDelay, 100*time.Millisecond)
+	cfg.Nodes, cfg.MaxDelay = slices.Clone(cfg.Nodes), valid.Clamp(cmp.Or(cfg.MaxDelay, 100*time.Millisecond), turnDelays*(len(cfg.Nodes)+1))
 	return &Core{cfg: cfg, rank: rank}, nil
 }
 

@@ -1,6 +1,7 @@
 package twophase
 
 import (
+	"cmp"
 	"log/slog"
 	"slices"
 	"time"
@@ -37,18 +38,14 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	if c.PrepareTimeout == 0 {
-		c.PrepareTimeout = 5 * time.Second
-	}
+	c.PrepareTimeout = valid.Clamp(cmp.Or(c.PrepareTimeout, 5*time.Second), 2)
 	if c.Resend == 0 {
 		c.Resend = 250 * time.Millisecond
 	}
 	if c.InquireAfter == 0 {
 		c.InquireAfter = time.Second
 	}
-	if c.MaxOpen == 0 {
-		c.MaxOpen = 1 << 16
-	}
+	c.MaxOpen = valid.Clamp(cmp.Or(c.MaxOpen, 1<<16), 2)
 	return c
 }
 

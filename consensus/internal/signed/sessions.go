@@ -2,7 +2,6 @@ package signed
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/ed25519"
 	"fmt"
 
@@ -26,9 +25,10 @@ const (
 )
 
 func sessionLimits(cfg consensus.Config) []byte {
-	b := wire.AppendUvarint(nil, uint64(cmp.Or(cfg.SessionTTL, replica.DefaultSessionTTL)))
-	b = wire.AppendUvarint(b, uint64(cmp.Or(cfg.MaxSessions, replica.DefaultMaxSessions)))
-	return wire.AppendUvarint(b, uint64(cmp.Or(cfg.MaxSessionBytes, replica.DefaultMaxSessionBytes)))
+	ttl, sessions, bytes := replica.SessionLimits(cfg.SessionTTL, cfg.MaxSessions, cfg.MaxSessionBytes)
+	b := wire.AppendUvarint(nil, uint64(ttl))
+	b = wire.AppendUvarint(b, uint64(sessions))
+	return wire.AppendUvarint(b, uint64(bytes))
 }
 
 // sessionsText is the signed text of limits. No other signed text begins with this byte.

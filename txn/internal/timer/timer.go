@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/valid"
 )
 
 // Timer stands in a transaction, in either role, and says when it wants attention.
@@ -84,5 +85,5 @@ func (t *Timer) Running() bool { return t.slot > 0 }
 
 // Backoff is how long to wait for the tries-th time: base, twice, four times, up to 16 times.
 func Backoff(base time.Duration, tries int) time.Duration {
-	return backoff.Policy{First: base, Longest: 16 * base}.Exact(tries)
+	return backoff.Policy{First: base, Longest: 16 * valid.Clamp(base, 16)}.Exact(tries)
 }
