@@ -124,11 +124,11 @@ var twophaseAdapter = adapter{
 	swap: swapByStart,
 	start: func(p *process) (*node, error) {
 		d := databaseOf(p)
-		n, err := twophase.Start(twophase.Config{
+		n, err := twophase.Start(lifted(p.lifter, twophase.Config{
 			ID: p.id, Peers: tuned(p, named, "Peers", twophase.NewPeers(p.peers...)), AcceptJournal: acceptJournal(p),
 			Transport: p.link(0), Journal: p.disk, Resource: d, Log: p.log,
 			PrepareTimeout: pick(p.setting != "", time.Second),
-		})
+		}))
 		if err != nil {
 			return nil, err
 		}
@@ -150,9 +150,9 @@ var paxoscommitAdapter = adapter{
 		if p.setting == "Acceptors" {
 			acceptors = p.peers[1:2]
 		}
-		n, err := paxoscommit.Start(paxoscommit.Config{
+		n, err := paxoscommit.Start(lifted(p.lifter, paxoscommit.Config{
 			ID: p.id, Acceptors: acceptors, Transport: p.link(0), Journal: p.disk, Resource: d, Log: p.log, AcceptJournal: acceptJournal(p),
-		})
+		}))
 		if err != nil {
 			return nil, err
 		}

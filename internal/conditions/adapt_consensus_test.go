@@ -22,7 +22,7 @@ import (
 
 var raftAdapter = adapter{
 	name: "consensus/raft", has: replicated | remote | procedure | timeouts, settings: storeSettings,
-	restore: recoverRaft, swap: swapRaft,
+	restore: recoverRaft, swap: swapRaft, adminCalls: raftCalls,
 	start: onReplica(openRaft),
 }
 
@@ -59,23 +59,23 @@ var sealedAdapter = adapter{
 	restore: recoverRaft, swap: swapRaft,
 	start: onReplica(func(p *process, sm coterie.StateMachine) (*raft.Node, error) {
 		secret, cfg := sha256.Sum256(nil), raftConfig(p, sm)
-		seal := sealed.Config{Keys: must(sealed.NewKeys(map[uint32][]byte{1: secret[:]})), Owner: p.id}
+		seal := lifted(p.lifter, sealed.Config{Keys: must(sealed.NewKeys(map[uint32][]byte{1: secret[:]})), Owner: p.id})
 		cfg.Journal, cfg.Snapshots = must(sealed.NewJournal(p.disk, seal)), must(sealed.NewSnapshots(p.disk, seal))
 		return raft.Start(cfg)
 	}),
 }
 
 func raftConfig(p *process, sm coterie.StateMachine) raft.Config {
-	return raft.Config{
+	return lifted(p.lifter, raft.Config{
 		ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
 		Seed: p.seed, Driver: driver(p), TrailingBytes: tuned(p, small, "TrailingBytes", smallLog),
 		Join: p.joining || tuned(p, restored, "Join", true), ElectionTimeout: p.electionTimeout, LeaseReads: p.leaseReads,
-	}
+	})
 }
 
 var paxosAdapter = adapter{
 	name: "consensus/paxos", has: replicated | remote | procedure | timeouts, settings: append([]string{"Quorums", "Alpha"}, storeSettings...),
-	restore: recoverPaxos, swap: swapPaxos,
+	restore: recoverPaxos, swap: swapPaxos, adminCalls: paxosCalls,
 	start: onReplica(openPaxos),
 }
 
@@ -87,11 +87,11 @@ func recoverPaxos(g *group, ids []id) error {
 }
 
 func openPaxos(p *process, sm coterie.StateMachine) (*paxos.Node, error) {
-	cfg := paxos.Config{
+	cfg := lifted(p.lifter, paxos.Config{
 		ID: p.id, Voters: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
 		Seed: p.seed, Driver: driver(p), TrailingBytes: tuned(p, small, "TrailingBytes", smallLog),
 		Join: p.joining, Alpha: pick(p.setting == "Alpha", 16), ElectionTimeout: p.electionTimeout, LeaseReads: p.leaseReads,
-	}
+	})
 	if p.setting == "Quorums" {
 		cfg.Quorums = func([]id) (quorum.ReadWrite, error) { return onlyOne(p), nil }
 	}
@@ -110,17 +110,17 @@ func onlyOne(p *process) quorum.ReadWrite {
 
 // EPaxos has no log and no clock, so the store has no leases.
 var epaxosAdapter = adapter{
-	name: "consensus/epaxos", has: replicated &^ (wallClock | leases), settings: append([]string{alone}, storeSettings...),
+	name: "consensus/epaxos", has: replicated &^ (wallClock | leases | leads), settings: append([]string{alone}, storeSettings...),
 	start: func(p *process) (*node, error) {
 		s := newStore(p)
 		var sm epaxos.StateMachine = unorderedStore{s}
 		if p.otherMachine {
 			sm = unorderedQueues{must(mq.New(mq.Config{}))}
 		}
-		n, err := epaxos.Start(epaxos.Config{
+		n, err := epaxos.Start(lifted(p.lifter, epaxos.Config{
 			ID: p.id, Peers: p.addresses(), StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log,
 			Seed: p.seed, SnapshotBytes: tuned[int64](p, small, "SnapshotBytes", smallLog),
-		})
+		}))
 		if err != nil {
 			return nil, err
 		}
@@ -162,11 +162,11 @@ var pbftAdapter = adapter{
 	name: "consensus/pbft", size: 4, has: replicated | remote | procedure, settings: storeSettings,
 	start: onReplica(func(p *process, sm coterie.StateMachine) (*pbft.Node, error) {
 		keys, key := signing(p)
-		return pbft.Start(pbft.Config{
+		return pbft.Start(lifted(p.lifter, pbft.Config{
 			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
 			Log: p.log, Seed: p.seed, Driver: driver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog), CheckpointInterval: tuned(p, small, "CheckpointInterval", 4),
 			Rejoin: p.setting == "Rejoin", AcceptJournal: acceptJournal(p),
-		})
+		}))
 	}),
 	replace: func(g *group, lost id) error {
 		g.setting = "Rejoin"
@@ -188,11 +188,11 @@ var hotstuffAdapter = adapter{
 	name: "consensus/hotstuff", size: 4, has: replicated | procedure, settings: storeSettings,
 	start: onReplica(func(p *process, sm coterie.StateMachine) (*hotstuff.Node, error) {
 		keys, key := signing(p)
-		return hotstuff.Start(hotstuff.Config{
+		return hotstuff.Start(lifted(p.lifter, hotstuff.Config{
 			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
 			Log: p.log, Driver: driver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog),
 			AcceptJournal: acceptJournal(p),
-		})
+		}))
 	}),
 }
 
@@ -200,10 +200,10 @@ var tendermintAdapter = adapter{
 	name: "consensus/tendermint", size: 4, has: replicated | procedure, settings: storeSettings,
 	start: onReplica(func(p *process, sm coterie.StateMachine) (*tendermint.Node, error) {
 		keys, key := signing(p)
-		return tendermint.Start(tendermint.Config{
+		return tendermint.Start(lifted(p.lifter, tendermint.Config{
 			ID: p.id, Voters: p.addresses(), Keys: keys, Key: key, StateMachine: sm, Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
 			Log: p.log, Driver: driver(p), SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog),
 			AcceptJournal: acceptJournal(p),
-		})
+		}))
 	}),
 }

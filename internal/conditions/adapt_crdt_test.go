@@ -13,7 +13,7 @@ import (
 
 var crdtAdapter = adapter{
 	name: "crdt/gossip", has: peers | journal | state | values | eventual | procedure, settings: []string{"LogBytes"},
-	swap: swapCRDT, pastMemberBytes: 100,
+	swap: swapCRDT, adminCalls: crdtCalls, pastMemberBytes: 100,
 	start: func(p *process) (*node, error) { return startCRDT(p, false) },
 	restore: func(g *group, ids []id) error { // the newest copy fills nodes with new names
 		newest := ids[len(ids)-1]
@@ -41,11 +41,11 @@ func startCRDT(p *process, dynamic bool) (*node, error) {
 	if dynamic {
 		name = groupName(p)
 	}
-	n, err := gossip.Start(gossip.Config{
+	n, err := gossip.Start(lifted(p.lifter, gossip.Config{
 		ID: p.id, Peers: without(p.peers, p.id), State: gossip.State(&registers), Transport: p.link(0), Log: p.log,
 		Dynamic: dynamic, Group: name, Journal: pick[coterie.Journal](!dynamic || !p.changing, p.disk),
 		Seed: p.seed, LogBytes: tuned(p, small, "LogBytes", smallLog) + pick(p.setting == "LogBytes", 1), CompactBytes: tuned(p, small, "CompactBytes", smallLog),
-	})
+	}))
 	if err != nil {
 		return nil, err
 	}

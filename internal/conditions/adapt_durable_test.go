@@ -14,7 +14,7 @@ import (
 )
 
 // A Durable writes a snapshot only for a peer, so no scenario finds one on its disk.
-const durable = peers | journal | state | values | wallClock | procedure
+const durable = peers | journal | state | values | wallClock | procedure | leads
 
 var (
 	durableRaftAdapter = adapter{name: "consensus/raft", variant: "durable", has: durable, start: onDatabase(openRaft), restore: recoverRaft, swap: swapRaft}

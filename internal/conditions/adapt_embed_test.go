@@ -17,7 +17,7 @@ import (
 // embedAdapter gives all nodes Found and Join. A write commits a key and a message.
 var embedAdapter = adapter{
 	name: "consensus/embed", has: replicated | waits | further | procedure, settings: append([]string{alone}, storeSettings...),
-	restore: recoverRaft, swap: swapEmbed,
+	restore: recoverRaft, swap: swapEmbed, adminCalls: embedCalls,
 	start: either(startEmbed, func(p *process) (*node, error) {
 		p.otherMachine = false // the other machine is a kv.Store by itself
 		return kvAdapter.start(p)
@@ -30,7 +30,7 @@ var orders = mq.Log{Name: "orders", Topics: []string{"orders"}, Compact: true}
 func startEmbed(p *process) (*node, error) {
 	var leader atomic.Value
 	leader.Store(id(""))
-	e, err := embed.Start(embed.Config{
+	e, err := embed.Start(lifted(p.lifter, embed.Config{
 		ID: p.id, Peers: p.addresses(), Found: true, Join: true, Transport: p.link(0), Log: p.log, KV: storeConfig(p),
 		Raft: func(cfg *raft.Config) {
 			cfg.Journal, cfg.Snapshots, cfg.Seed, cfg.Driver = p.disk, p.disk, p.seed, driver(p)
@@ -41,7 +41,7 @@ func startEmbed(p *process) (*node, error) {
 				}
 			}
 		},
-	})
+	}))
 	if err != nil {
 		return nil, err
 	}

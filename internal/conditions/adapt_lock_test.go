@@ -11,6 +11,7 @@ import (
 	"weak"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/election"
 	"github.com/coterie-go/coterie/consensus/election/bully"
 	"github.com/coterie-go/coterie/consensus/election/ring"
 	"github.com/coterie-go/coterie/consensus/kv"
@@ -111,16 +112,16 @@ func lockNode(p *process, l locker, epochs bool) *node {
 const locks = peers | journal | waits | further
 
 var centralizedAdapter = adapter{
-	name: "lock/centralized", has: locks | procedure, settings: []string{"Lost", alone},
+	name: "lock/centralized", has: locks | procedure | leads, settings: []string{"Lost", alone},
 	start: func(p *process) (*node, error) {
 		election, err := bully.Start(bully.Config{ID: p.id, Peers: p.peers, Transport: p.link(1), Journal: secondJournal{p.disk}, Log: p.log})
 		if err != nil {
 			return nil, err
 		}
-		l, err := centralized.Start(centralized.Config{
+		l, err := centralized.Start(lifted(p.lifter, centralized.Config{
 			ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Election: election, Log: p.log,
 			Lost: pick(p.setting == "Lost", 2*time.Second),
-		})
+		}))
 		if err != nil {
 			return nil, errors.Join(err, election.Close())
 		}
@@ -134,7 +135,7 @@ var centralizedAdapter = adapter{
 
 // leasedAdapter runs the locks on a kv.Store on Raft.
 var leasedAdapter = adapter{
-	name: "lock/leased", has: locks | wallClock | procedure, settings: []string{"TTL"},
+	name: "lock/leased", has: locks | wallClock | procedure | leads, settings: []string{"TTL"},
 	restore: recoverRaft, swap: swapRaft,
 	start: func(p *process) (*node, error) {
 		s := newStore(p)
@@ -142,7 +143,7 @@ var leasedAdapter = adapter{
 		if err != nil {
 			return nil, err
 		}
-		l := must(leased.New(leased.Config{Replica: kv.Watchable(r, s.Store), TTL: pick(p.setting == "TTL", 3*time.Second)}))
+		l := must(leased.New(lifted(p.lifter, leased.Config{Replica: kv.Watchable(r, s.Store), TTL: pick(p.setting == "TTL", 3*time.Second)})))
 		n := lockNode(p, l, false)
 		n.close = func() error { return errors.Join(l.Close(), r.Close()) }
 		n.api = r
@@ -154,6 +155,7 @@ var leasedAdapter = adapter{
 // elector is a Node of an election.
 type elector interface {
 	Leader() (id, uint64)
+	Watch(func(election.Elected)) (cancel func())
 	Elect(context.Context) error
 	Err() error
 	Close() error
@@ -177,6 +179,7 @@ func onElector[E elector](open func(*process) (E, error)) func(*process) (*node,
 			}
 			return r.enter(p, p, epoch, f)
 		})
+		n.api = e
 		n.close = func() error { closed.Store(true); return e.Close() }
 		n.err, n.calls = e.Err, map[string]func(context.Context) error{"Elect": e.Elect}
 		n.leader = func() id { leader, _ := e.Leader(); return leader }
@@ -185,18 +188,18 @@ func onElector[E elector](open func(*process) (E, error)) func(*process) (*node,
 }
 
 var bullyAdapter = adapter{
-	name: "consensus/election/bully", has: peers | journal | further | procedure, settings: []string{"Timeout", alone},
+	name: "consensus/election/bully", has: peers | journal | further | procedure | leads, settings: []string{"Timeout", alone},
 	start: onElector(func(p *process) (*bully.Node, error) {
-		return bully.Start(bully.Config{
+		return bully.Start(lifted(p.lifter, bully.Config{
 			ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Log: p.log, Timeout: pick(p.setting != "", 100*time.Millisecond),
-		})
+		}))
 	}),
 }
 
 var ringAdapter = adapter{
-	name: "consensus/election/ring", has: peers | journal | further | procedure, settings: []string{"Collect", alone},
+	name: "consensus/election/ring", has: peers | journal | further | procedure | leads, settings: []string{"Collect", alone},
 	start: onElector(func(p *process) (*ring.Node, error) {
-		return ring.Start(ring.Config{ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Log: p.log, Collect: p.setting != ""})
+		return ring.Start(lifted(p.lifter, ring.Config{ID: p.id, Peers: p.peers, Transport: p.link(0), Journal: p.disk, Log: p.log, Collect: p.setting != ""}))
 	}),
 }
 
@@ -205,7 +208,7 @@ var ringAdapter = adapter{
 var fenceAdapter = adapter{
 	name: "lock", size: 1, has: journal | kinds, settings: []string{"Retain"},
 	start: either(func(p *process) (*node, error) {
-		f, err := lock.NewFence(lock.FenceConfig{Journal: p.disk, Retain: pick(p.setting != "", time.Hour)})
+		f, err := lock.NewFence(lifted(p.lifter, lock.FenceConfig{Journal: p.disk, Retain: pick(p.setting != "", time.Hour)}))
 		if err != nil {
 			return nil, err
 		}

@@ -45,11 +45,11 @@ var swimAdapter = adapter{
 			return append(all, value...)
 		}
 		secret := sha256.Sum256([]byte(p.group.name))
-		n, err := swim.Start(swim.Config{
+		n, err := swim.Start(lifted(p.lifter, swim.Config{
 			ID: p.id, Seeds: without(p.peers, p.id), Meta: meta(nil), Keys: tuned(p, named, "Keys", [][]byte{secret[:]}),
 			Transport: p.link(0), Log: p.log,
 			Seed: p.seed, ProbeInterval: pick(p.setting != "", 2*time.Second),
-		})
+		}))
 		if err != nil {
 			return nil, err
 		}
@@ -77,10 +77,10 @@ var scuttlebuttAdapter = adapter{
 	name: "membership/scuttlebutt", has: peers | state | eventual, settings: []string{"MaxPacket"},
 	swap: swapScuttlebutt,
 	start: func(p *process) (*node, error) {
-		n, err := scuttlebutt.Start(scuttlebutt.Config{
+		n, err := scuttlebutt.Start(lifted(p.lifter, scuttlebutt.Config{
 			ID: p.id, Peers: p.peers, Group: groupName(p), Transport: p.link(0), Log: p.log, Seed: p.seed,
 			MaxPacket: pick(p.setting != "", 1024),
-		})
+		}))
 		if err != nil {
 			return nil, err
 		}
@@ -104,13 +104,13 @@ var rumourAdapter = adapter{
 	name: "replication/broadcast/gossip", has: peers | values | eventual, settings: []string{"Mode", "MaxMessage"},
 	swap: swapRumour,
 	start: func(p *process) (*node, error) {
-		n, err := gossip.Start(gossip.Config{
+		n, err := gossip.Start(lifted(p.lifter, gossip.Config{
 			ID: p.id, Peers: p.peers, Group: groupName(p), Transport: p.link(0), Log: p.log, Seed: p.seed,
 			MaxBytes:   tuned(p, small, "MaxBytes", 4*smallLog),
 			Mode:       cmp.Or(pick(p.setting == "Mode", gossip.Lazy), p.rumourMode, gossip.PushPull),
 			MaxMessage: cmp.Or(pick(p.setting == "MaxMessage", 1<<10), tuned(p, small, "MaxMessage", 2*smallLog)),
 			Handle:     func(d gossip.Delivered) { p.disk.note(split(d.Payload)) },
-		})
+		}))
 		if err != nil {
 			return nil, err
 		}
@@ -128,10 +128,10 @@ var rumourAdapter = adapter{
 var heartbeatAdapter = adapter{
 	name: "membership/heartbeat", has: peers, settings: []string{"Interval", alone},
 	start: func(p *process) (*node, error) {
-		n, err := heartbeat.Start(heartbeat.Config{
+		n, err := heartbeat.Start(lifted(p.lifter, heartbeat.Config{
 			ID: p.id, Members: p.peers, Group: groupName(p), Transport: p.link(0), Log: p.log, Seed: p.seed,
 			Interval: pick(p.setting == "Interval", 100*time.Millisecond),
-		})
+		}))
 		if err != nil {
 			return nil, err
 		}
@@ -156,9 +156,9 @@ var heartbeatAdapter = adapter{
 var merkleAdapter = adapter{
 	name: "replication/merkle", has: peers | state | eventual | further, settings: []string{"Resend"},
 	start: func(p *process) (*node, error) {
-		tree := must(merkle.New(merkle.Config{
+		tree := must(merkle.New(lifted(p.lifter, merkle.Config{
 			Hash: tuned(p, named, "Hash", merkle.SHA256), Secret: tuned(p, named, "Secret", []byte(p.group.name)),
-		}))
+		})))
 		for key, value := range p.disk.notes() {
 			tree.Set(key, []byte(value))
 		}
@@ -167,7 +167,7 @@ var merkleAdapter = adapter{
 			return n.Load().Update(ctx, func(t *merkle.Tree) { t.Set(key, []byte(p.disk.note(key, brief(value)))) })
 		}
 		others := without(p.peers, p.id)
-		n.Store(must(merkle.Start(merkle.SyncConfig{
+		n.Store(must(merkle.Start(lifted(p.lifter, merkle.SyncConfig{
 			Tree: tree, Peers: others, Interval: tuned(p, usual, "Interval", 500*time.Millisecond),
 			Transport: p.link(0), Log: p.log, Seed: p.seed,
 			Resend: pick(p.setting != "", time.Second),
@@ -179,7 +179,7 @@ var merkleAdapter = adapter{
 					}
 				}
 			},
-		})))
+		}))))
 		return &node{
 			close: n.Load().Close, write: write,
 			read: func(_ context.Context, key string) (string, error) { return p.disk.noted(key), nil },

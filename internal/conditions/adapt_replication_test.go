@@ -89,28 +89,28 @@ func withDetector[R replica](open func(*process, coterie.StateMachine, coterie.D
 
 var chainAdapter = adapter{
 	name: "replication/chain", has: replicated | procedure, settings: storeSettings,
-	swap: swapChain, hops: 3,
+	swap: swapChain, adminCalls: chainCalls, hops: 3,
 	start: withDetector(func(p *process, sm coterie.StateMachine, detector coterie.Detector) (*chain.Node, error) {
 		shared := beside(p, func() *views { return &views{StateMachine: must(chain.NewMaster(p.peers...))} })
-		return chain.Start(chain.Config{
+		return chain.Start(lifted(p.lifter, chain.Config{
 			ID: p.id, View: pick(!p.joining, chain.View{Epoch: 1, Chain: p.peers}), StateMachine: sm,
 			Transport: p.link(0), Journal: p.disk, Snapshots: p.disk,
 			Log: p.log, Seed: p.seed, Clock: p.clock, Master: master{shared, p}, Join: true, Detector: detector,
 			SnapshotBytes: tuned(p, small, "SnapshotBytes", 4*smallLog),
-		})
+		}))
 	}),
 }
 
 var backupAdapter = adapter{
 	name: "replication/primarybackup", has: replicated | procedure, settings: storeSettings,
-	swap: swapBackup,
+	swap: swapBackup, adminCalls: backupCalls,
 	start: withDetector(func(p *process, sm coterie.StateMachine, detector coterie.Detector) (*primarybackup.Node, error) {
 		shared := beside(p, func() *views { return &views{StateMachine: &primarybackup.Views{}} })
-		return primarybackup.Start(primarybackup.Config{
+		return primarybackup.Start(lifted(p.lifter, primarybackup.Config{
 			ID: p.id, Initial: pick(!p.joining, primarybackup.View{Epoch: 1, Primary: p.peers[0], Backups: p.peers[1:]}), StateMachine: sm,
 			Transport: p.link(0), Journal: p.disk, Snapshots: p.disk, Log: p.log, Seed: p.seed, Clock: p.clock,
 			Master: master{shared, p}, Detector: detector, SnapshotBytes: tuned(p, small, "SnapshotBytes", smallLog), RetainBytes: tuned(p, small, "RetainBytes", smallLog),
-		})
+		}))
 	}),
 }
 
@@ -121,9 +121,9 @@ var abdAdapter = adapter{
 		if p.setting == "System" {
 			system = onlyOne(p)
 		}
-		n, err := abd.Start(abd.Config{
+		n, err := abd.Start(lifted(p.lifter, abd.Config{
 			ID: p.id, System: system, Transport: p.link(0), Journal: p.disk, Log: p.log, Seed: p.seed, AcceptJournal: acceptJournal(p),
-		})
+		}))
 		if err != nil {
 			return nil, err
 		}
@@ -140,14 +140,14 @@ func ringOf(ids []id) *hashring.Table[id] {
 
 var leaderlessAdapter = adapter{
 	name: "replication/leaderless", has: peers | journal | state | values | wallClock | regular | procedure, settings: []string{"N"},
-	swap: swapInRing, pastMemberBytes: 16,
+	swap: swapInRing, adminCalls: leaderlessCalls, pastMemberBytes: 16,
 	start: func(p *process) (*node, error) {
-		n, err := leaderless.Start(leaderless.Config{
+		n, err := leaderless.Start(lifted(p.lifter, leaderless.Config{
 			ID: p.id, Ring: ringOf(p.peers), N: pick(p.setting == "N", 1) + tuned(p, replaced, "N", 5), // row 9 takes two faults
 			AcceptJournal: acceptJournal(p),
 			Transport:     p.link(0), Journal: p.disk, Log: p.log, Seed: p.seed, Clock: p.clock, MaxHintBytes: tuned(p, small, "MaxHintBytes", smallLog),
 			Merge: func(_ string, a, b []byte) []byte { return []byte(max(string(a), string(b))) },
-		})
+		}))
 		if err != nil {
 			return nil, err
 		}
@@ -223,7 +223,7 @@ var broadcastAdapter = adapter{
 		if p.setting == "Order" {
 			order = broadcast.FIFO
 		}
-		n, err := broadcast.Start(broadcast.Config{
+		n, err := broadcast.Start(lifted(p.lifter, broadcast.Config{
 			ID: p.id, Peers: p.peers, Order: order, Transport: p.link(0), Journal: p.disk, Log: p.log, Seed: p.seed,
 			FormerPeers: *beside(p, func() *[][]id { return new([][]id) }),
 			MaxMessage:  tuned(p, small, "MaxMessage", 2*smallLog), MaxBytes: tuned(p, small, "MaxBytes", 5*smallLog*len(p.peers)),
@@ -240,7 +240,7 @@ var broadcastAdapter = adapter{
 					}
 				}
 			},
-		})
+		}))
 		if err != nil {
 			return nil, err
 		}
@@ -298,7 +298,7 @@ var dgcAdapter = adapter{
 	name: "replication/dgc", has: peers | journal | eventual | direct | further, settings: []string{"Method", alone},
 	start: func(p *process) (*node, error) {
 		objects := beside(p, func() *sync.Map { return new(sync.Map) }) // from a dgc.ID to its key and value
-		n, err := dgc.Start(dgc.Config{
+		n, err := dgc.Start(lifted(p.lifter, dgc.Config{
 			ID: p.id, Members: p.peers, Group: groupName(p), Method: pick(p.setting == "Method", dgc.Generational),
 			Transport: p.link(0), Journal: p.disk, Log: p.log, AcceptJournal: acceptJournal(p),
 			Handle: func(event any) {
@@ -306,7 +306,7 @@ var dgcAdapter = adapter{
 					p.group.trial.wrong("%v is freed while nodes hold it", freed.Object)
 				}
 			},
-		})
+		}))
 		if err != nil {
 			return nil, err
 		}

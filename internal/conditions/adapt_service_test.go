@@ -76,10 +76,10 @@ var cacheAdapter = adapter{
 	name: "replication/cache", size: 1, has: journal | kinds | waits, settings: []string{"MaxDirty"},
 	start: either(func(p *process) (*node, error) {
 		b := backingOf(p)
-		c, err := cache.New(cache.Config[string, []byte]{
+		c, err := cache.New(lifted(p.lifter, cache.Config[string, []byte]{
 			MaxEntries: 4, Load: b.load, Backing: untilKilled{b, p}, Write: cache.Behind, Journal: p.disk, Log: p.log,
 			MaxDelay: time.Minute, MaxDirty: pick(p.setting != "", 2),
-		})
+		}))
 		if err != nil {
 			return nil, err
 		}
@@ -114,11 +114,11 @@ var fleetAdapter = adapter{
 	swap: swapByStart,
 	start: func(p *process) (*node, error) {
 		b := backingOf(p)
-		n, err := fleet.Start(fleet.Config[[]byte]{
+		n, err := fleet.Start(lifted(p.lifter, fleet.Config[[]byte]{
 			Transport: p.link(0), Master: master{&b.master, p}, MaxBytes: 1 << 20, Log: p.log, Load: b.load,
 			Store: func(_ context.Context, key string, value []byte) error { b.set(key, value); return nil },
 			Lease: pick(p.setting == "Lease", time.Second), Coherence: pick(p.setting == "Coherence", fleet.Update),
-		})
+		}))
 		if err != nil {
 			return nil, err
 		}
@@ -138,12 +138,12 @@ var accessAdapter = adapter{
 	name: "transport/rpc/access", has: rpcAdapter.has, settings: rpcAdapter.settings,
 	swap: swapRPC,
 	start: either(func(p *process) (*node, error) {
-		guard := must(access.New(access.Config{
+		guard := must(access.New(lifted(p.lifter, access.Config{
 			Policy: must(access.NewPolicy(access.Rule{Role: "node", Methods: []string{"read", "write"}})), Log: p.log,
 			Verify: func(_ context.Context, role string) (access.Caller, error) {
 				return access.Caller{Roles: []string{role}}, nil
 			},
-		}))
+		})))
 		sign := func(ctx context.Context, _ rpc.Info, request any, next rpc.Next) (any, error) {
 			return next(rpc.WithToken(ctx, "node"), request)
 		}
@@ -152,10 +152,10 @@ var accessAdapter = adapter{
 }
 
 func startRPC(p *process, atServer, atClient []rpc.Interceptor) (*node, error) {
-	s, err := rpc.NewServer(rpc.ServerConfig{
+	s, err := rpc.NewServer(lifted(p.lifter, rpc.ServerConfig{
 		ID: p.id, Group: groupName(p), Journal: p.disk, Log: p.log, Intercept: atServer,
 		MaxSessions: pick(p.setting != "", 1), MaxSessionBytes: tuned(p, small, "MaxSessionBytes", smallLog),
-	})
+	}))
 	if err != nil {
 		return nil, err
 	}
@@ -167,9 +167,9 @@ func startRPC(p *process, atServer, atClient []rpc.Interceptor) (*node, error) {
 	})
 	endpoint := rpc.NewEndpoint(p.link(0), s)
 	dial := func(peer id) *rpc.Client {
-		return must(rpc.NewClient(rpc.ClientConfig{
+		return must(rpc.NewClient(lifted(p.lifter, rpc.ClientConfig{
 			Endpoint: endpoint, ID: p.id, Peer: peer, Options: rpc.Options{Semantics: rpc.AtMostOnce}, Log: p.log, Intercept: atClient,
-		}))
+		})))
 	}
 	var mu sync.Mutex // guards clients
 	clients := map[id]*rpc.Client{}

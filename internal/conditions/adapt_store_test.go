@@ -13,7 +13,7 @@ import (
 )
 
 // replicated are the features of a coterie.Replica that runs a kv.Store.
-const replicated = peers | journal | snapshots | machine | kinds | state | values | bounded | wallClock | leases
+const replicated = peers | journal | snapshots | machine | kinds | state | values | bounded | wallClock | leases | leads
 
 // storeSettings are a limit that travels in the log, and a setting that nodes must compare.
 var storeSettings = []string{"MaxBytes", "ValidateVersion"}
@@ -37,7 +37,7 @@ func (s store) Apply(e coterie.Entry) []byte {
 func newStore(p *process) store { return store{must(kv.New(storeConfig(p))), p.group.trial} }
 
 func storeConfig(p *process) kv.Config {
-	cfg := kv.Config{MaxBytes: pick[int64](p.setting == "MaxBytes", smallStore), HistoryBytes: tuned[int64](p, small, "HistoryBytes", smallLog)}
+	cfg := lifted(p.lifter, kv.Config{MaxBytes: pick[int64](p.setting == "MaxBytes", smallStore), HistoryBytes: tuned[int64](p, small, "HistoryBytes", smallLog)})
 	if p.setting == "ValidateVersion" {
 		cfg.ValidateVersion = 2
 		cfg.Validate = func(_, _ kv.View, changes []kv.Event) error {
@@ -165,7 +165,7 @@ var kvAdapter = adapter{
 		if err != nil {
 			return nil, err
 		}
-		c := must(kv.NewClient(kv.ClientConfig{Replica: kv.Watchable(r, s.Store)}))
+		c := must(kv.NewClient(lifted(p.lifter, kv.ClientConfig{Replica: kv.Watchable(r, s.Store)})))
 		n := s.node(r, c)
 		n.close = closeClient(c.Close, r)
 		n.wait = func(ctx context.Context) error {
@@ -183,7 +183,7 @@ var mqAdapter = adapter{
 	name: "consensus/mq", has: replicated&^leases | waits | procedure, settings: []string{"MaxBytes"},
 	restore: recoverRaft, swap: swapRaft,
 	start: func(p *process) (*node, error) {
-		s := must(mq.New(mq.Config{MaxBytes: pick[int64](p.setting == "MaxBytes", smallStore)}))
+		s := must(mq.New(lifted(p.lifter, mq.Config{MaxBytes: pick[int64](p.setting == "MaxBytes", smallStore)})))
 		var sm coterie.StateMachine = s
 		if p.otherMachine {
 			sm = newStore(p)
@@ -192,7 +192,7 @@ var mqAdapter = adapter{
 		if err != nil {
 			return nil, err
 		}
-		c := must(mq.NewClient(mq.ClientConfig{Replica: mq.Watchable(r, s)}))
+		c := must(mq.NewClient(lifted(p.lifter, mq.ClientConfig{Replica: mq.Watchable(r, s)})))
 		return &node{
 			api: r, close: closeClient(c.Close, r), err: r.Err,
 			remove: func(ctx context.Context, key string) error { return except(c.Delete(ctx, key), mq.ErrNotFound) },

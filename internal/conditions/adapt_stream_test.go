@@ -33,13 +33,13 @@ var streamAdapter = adapter{
 	start: either(func(p *process) (*node, error) {
 		var table stream.State[string, string]
 		log := beside(p, func() *keyLog { return new(keyLog) })
-		t, err := stream.Start(stream.Config[string]{
+		t, err := stream.Start(lifted(p.lifter, stream.Config[string]{
 			Name: "keys", Sources: []stream.Source[string]{{Name: "log", Read: log.read}}, Journal: p.disk, Snapshots: p.disk, Log: p.log,
 			SnapshotBytes: pick(p.setting != "", 1), Parts: map[string]stream.Part{"table": &table},
 			Build: func(events *stream.Flow[stream.Event[string]]) {
 				events.Each(func(e stream.Event[string]) { table.Set(split([]byte(e.Value))) })
 			},
-		})
+		}))
 		if err != nil {
 			return nil, err
 		}

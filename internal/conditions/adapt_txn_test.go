@@ -35,9 +35,9 @@ func either(own, other func(*process) (*node, error)) func(*process) (*node, err
 }
 
 func startMVCC(p *process) (*node, error) {
-	s, err := mvcc.Open(mvcc.Config{
-		Journal: p.disk, Clock: must(clock.NewHLC(clock.HLCConfig{Now: p.clock})), Level: pick(p.setting != "", mvcc.Snapshot),
-	})
+	s, err := mvcc.Open(lifted(p.lifter, mvcc.Config{
+		Journal: p.disk, Clock: must(clock.NewHLC(lifted(p.lifter, clock.HLCConfig{Now: p.clock}))), Level: pick(p.setting != "", mvcc.Snapshot),
+	}))
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func startMVCC(p *process) (*node, error) {
 }
 
 func startLocking(p *process) (*node, error) {
-	s, err := locking.Open(locking.Config{Journal: p.disk, Policy: pick(p.setting != "", locking.WaitDie)})
+	s, err := locking.Open(lifted(p.lifter, locking.Config{Journal: p.disk, Policy: pick(p.setting != "", locking.WaitDie)}))
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +90,7 @@ func startLocking(p *process) (*node, error) {
 
 // A write is a saga of one step, whose result is the value. The ID of the newest saga of each key is beside the node.
 var sagaAdapter = adapter{
-	name: "txn/saga", size: 1, has: journal | kinds | waits, settings: []string{"UndoAttempts"},
+	name: "txn/saga", size: 1, has: journal | kinds | waits, settings: []string{"UndoAttempts"}, adminCalls: sagaCalls,
 	start: either(func(p *process) (*node, error) {
 		do := func(ctx context.Context, call saga.Call) ([]byte, error) {
 			if string(call.Input) == stuck {
@@ -99,15 +99,15 @@ var sagaAdapter = adapter{
 			return call.Input, ctx.Err()
 		}
 		sagas := backingOf(p)
-		e, err := saga.Start(saga.Config{
+		e, err := saga.Start(lifted(p.lifter, saga.Config{
 			Journal: p.disk, Owner: p.id, Definitions: []saga.Definition{{Name: "write", Steps: []saga.Step{{Name: "do", Do: do}}}},
 			UndoAttempts: pick(p.setting != "", 1),
-		})
+		}))
 		if err != nil {
 			return nil, err
 		}
 		return &node{
-			close: e.Close, err: e.Err,
+			close: e.Close, err: e.Err, api: e,
 			write: func(ctx context.Context, key string, value []byte) error {
 				err := e.Run(ctx, "write", brief(value), value)
 				if err == nil {
@@ -126,7 +126,7 @@ var sagaAdapter = adapter{
 
 // percolatorAdapter runs its clients on a kv.Store on Raft. The oracle is beside the nodes, and never fails.
 var percolatorAdapter = adapter{
-	name: "txn/percolator", has: peers | journal | wallClock | waits | procedure, settings: []string{"LockTTL"},
+	name: "txn/percolator", has: peers | journal | wallClock | waits | procedure | leads, settings: []string{"LockTTL"},
 	restore: recoverRaft, swap: swapRaft, largest: 64 << 10,
 	start: func(p *process) (*node, error) {
 		s := newStore(p)
@@ -134,7 +134,7 @@ var percolatorAdapter = adapter{
 		if err != nil {
 			return nil, err
 		}
-		client := must(kv.NewClient(kv.ClientConfig{Replica: kv.Watchable(r, s.Store)}))
+		client := must(kv.NewClient(lifted(p.lifter, kv.ClientConfig{Replica: kv.Watchable(r, s.Store)})))
 		oracle := percolator.NewOracle(master{beside(p, func() *views { return &views{StateMachine: new(percolator.OracleState)} }), p})
 		// Open needs a majority, so it runs beside the start of the other nodes.
 		var db *percolator.DB
@@ -143,9 +143,9 @@ var percolatorAdapter = adapter{
 		go func() {
 			defer close(opened)
 			for db == nil {
-				db, _ = percolator.Open(percolator.Config{
+				db, _ = percolator.Open(lifted(p.lifter, percolator.Config{
 					Store: percolator.KV(client, ""), Oracle: oracle, LockTTL: pick(p.setting != "", time.Second), OpenTimeout: openTimeout,
-				})
+				}))
 				select {
 				case <-stop:
 					return

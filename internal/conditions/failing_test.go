@@ -97,4 +97,9 @@ var limits = map[int][]string{
 		"The large value of a single writer crosses its links in turn: two links through a follower, and up to three in a chain.",
 		"The messages of locks, elections, commit protocols, `merkle` and the membership packages are too short to fill a link.",
 	},
+	22: {
+		"`SetPeers` of `crdt-gossip` and `Found` of `raft` last for one process. After a crash, `broadcast` delivers a message again if its `Confirm` was not yet saved.",
+		"A cancelled saga is still `Done` if its last step is already running, and succeeds.",
+	},
+	23: {"`View` of `chain` and `primarybackup` is the group's configuration, and stays as it was. Ask `Status` whether a node leads."},
 }

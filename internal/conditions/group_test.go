@@ -47,6 +47,7 @@ type process struct {
 	socket *socket
 	mux    *transport.Mux // nil unless the scenario shares one transport
 	node   *node
+	lifter *lifter // nil unless the test sets a field to its maximum
 
 	tunedFields []string
 	events      []error // group.mu guards it

@@ -16,7 +16,7 @@ var update = flag.Bool("update", false, "rewrite docs/guarantees.md")
 
 var rows = []row{
 	slowRow, killRow, linkRow, diskRow, directoryRow, addressRow, settingsRow, inputRow, stateRow, damageRow, silenceRow, fullRow,
-	clockRow, callsRow, closeRow, transportRow, drillRow, restoreRow, firstRow, turnoverRow, saturationRow,
+	clockRow, callsRow, closeRow, transportRow, drillRow, restoreRow, firstRow, turnoverRow, saturationRow, adminRow, stopRow,
 }
 
 // absent says why a row does not apply to a package that lacks a feature.
@@ -29,6 +29,7 @@ var absent = []struct {
 	{snapshots, "no stored snapshot to send"},
 	{state, "no state that a late node must fetch"},
 	{wallClock, "no wall clock that the test can set"},
+	{leads, "no leader"},
 }
 
 // tunings has the heading and the text for each reason to change settings.
@@ -82,6 +83,9 @@ func untested(a *adapter, r row) string {
 	}
 	if r.number == turnoverRow.number {
 		return "fixed members"
+	}
+	if r.number == adminRow.number {
+		return "no journal, or no such call of their own"
 	}
 	if len(r.scenarios(a)) == 0 {
 		return "no settings"

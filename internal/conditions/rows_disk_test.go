@@ -232,9 +232,8 @@ var fullRow = row{
 	"The disks are full, or the store has reached `MaxBytes`.",
 	"An error names the cause. Deleting makes room in a store. After a full disk, make room and restart the nodes.",
 	always(scenario{"disk", journal, func(g *group) {
-		for _, n := range g.begin() {
-			g.process(n).disk.fill()
-		}
+		g.begin()
+		g.fillDisks()
 		err := g.offer("full")
 		named := slices.ContainsFunc(g.ids, func(n id) bool { return fullDisk(errors.Join(err, g.stopped(n))) })
 		if err != nil && !named {

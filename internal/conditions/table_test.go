@@ -51,6 +51,7 @@ const (
 	procedure                     // a procedure in the manual for a lost disk: adapter.replace
 	remote                        // node.api is a replica of a kv.Store, and its package has a remote client
 	timeouts                      // an election timeout that may differ between nodes: options.electionTimeout
+	leads                         // a leader, a primary or a head: node.leader
 )
 
 // adapter joins one package to the table.
@@ -64,6 +65,7 @@ type adapter struct {
 	size            int    // of a group; default 3
 	has             feature
 	settings        []string // fields that options.setting can change
+	adminCalls      []adminCall
 	start           func(*process) (*node, error)
 	// replace does the steps of the manual for a stopped node whose disk is lost. By default the node only starts.
 	replace func(g *group, lost id) error
