@@ -15,7 +15,7 @@ import (
 type ConcurrencyConfig struct {
 	Initial   int              // the limit at first; default 20, within Min and Max
 	Min       int              // default 1
-	Max       int              // default 1000
+	Max       int              // at most 1,000,000; default 1000
 	Tolerance float64          // how many times the unloaded latency is still good, over 1; default 2
 	Memory    time.Duration    // for how long a measurement of the unloaded latency counts; default 30 s
 	IsDrop    func(error) bool // an error that means overload; default coterie.ErrOverloaded and context.DeadlineExceeded
@@ -29,12 +29,14 @@ type ConcurrencyConfig struct {
 //   - While the limit is in use, it grows by one in each round trip. It may double while no call is delayed or dropped.
 //   - It shrinks by a tenth when a call is dropped, and by up to half when the mean exceeds Tolerance times the baseline.
 //     It shrinks only once for all calls that were in flight together.
-//   - A queue at the peer delays nearly all calls, or lasts. So cache hits and single slow calls do not lower the limit.
+//   - A high mean counts only if nearly all 16 calls were slow, or if hundreds of calls confirm it. So a mix of cache hits
+//     and misses does not lower the limit.
 //   - During an overload it drains the peer's queue once in each Memory, to measure the baseline again. With the defaults
 //     it permits a quarter of the calls in flight for about 2 s in each 30 s. Both times grow if calls take over a second.
 //
 // A peer that suddenly becomes slower than Tolerance allows counts as overloaded until one or a few drains have measured it.
-// Several clients of one peer keep its queue short, but may get unequal shares of its capacity.
+// So does a peer that queues a burst for that long: raise Tolerance or Min if such bursts must pass.
+// Several clients of one peer drain together if their wall clocks agree. They may get unequal shares of its capacity.
 //
 // The limit grows only when calls return, so set Initial to the usual number of calls in flight if calls are long.
 //
@@ -46,21 +48,24 @@ type AdaptiveLimit struct {
 	mu         sync.Mutex // guards the fields below
 	limit      float64
 	inflight   int
-	peak       int // the most calls in flight since the last cut or drain
+	peak       int // the most calls in flight since the last drain
 	rejected   uint64
 	loss       lossRate
+	calledAt   time.Duration // when Acquire was last called
+	idleAt     time.Duration // when Acquire last found no call in flight
 	rejectedAt time.Duration // when the last call was rejected
 	cut        time.Duration // when the limit shrank last; earlier calls say nothing about the current limit
 
-	overloaded   bool          // from a cut until the latency is normal, and a period has passed without a cut or a rejected call
+	overloaded   bool          // from a cut until a period has passed without one, and no sign of a queue is left
 	overloadedAt time.Duration // the time of that first cut
 	floor        float64       // latency alone does not cut the limit below it, until the next drain; 0 if latency has made no cut
 	normalAt     time.Duration // when the latency was last near the baseline
 
 	cohorts  cohorts
 	short    sample  // the finished cohorts that are not judged yet
-	long     sample  // the judged samples, until they have longSample calls
+	long     sample  // the judged samples, until their mean is reliable
 	latency  float64 // the moving average of the judged samples
+	newest   float64 // the mean of the last judged sample
 	baseline baseline
 	drain    drain
 }
@@ -113,9 +118,14 @@ func (c *AdaptiveLimit) Acquire() (Slot, error) {
 	now := c.clock.elapsed()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.overloaded {
+	if c.inflight == 0 {
+		c.idleAt = now
+	}
+	c.drain.extend(now)
+	if c.overloaded || c.loss.high() {
 		c.considerDrain(now)
 	}
+	c.calledAt = now
 	full := c.inflight >= c.permitted(now)
 	c.loss.add(full)
 	if full {
@@ -127,6 +137,7 @@ func (c *AdaptiveLimit) Acquire() (Slot, error) {
 	c.peak = max(c.peak, c.inflight)
 	if c.drain.measures(now) {
 		c.drain.pending++
+		c.drain.unmeasured = false
 	}
 	return Slot{c, now, c.cohorts.join(now)}, nil
 }
@@ -160,7 +171,7 @@ func (s Slot) Release(err error) {
 	if finished && s.cohort.began > c.cut && s.cohort.began >= c.drain.end {
 		c.short.merge(s.cohort.sample)
 	}
-	if c.short.calls >= cohortSize {
+	if c.short.calls >= cohortSize && c.short.mean() > 1 { // a coarse clock may not have moved
 		c.judge(now)
 	}
 	c.measure(s.began, now, err)
@@ -192,7 +203,6 @@ func (c *AdaptiveLimit) grow(began time.Duration, latency float64, now time.Dura
 func (c *AdaptiveLimit) shrink(limit float64, now time.Duration) {
 	c.limit = max(min(c.limit, limit), float64(c.cfg.Min))
 	c.cut = now
-	c.peak = c.inflight
 	if !c.overloaded {
 		c.overloaded = true
 		c.overloadedAt = now
@@ -206,13 +216,17 @@ func (c *AdaptiveLimit) judge(now time.Duration) {
 	s := c.short
 	c.short = sample{}
 	c.long.merge(s)
-	c.latency += (s.mean() - c.latency) / 8
+	c.newest = s.mean()
+	c.latency = (7*cmp.Or(c.latency, s.mean()) + s.mean()) / 8
 	allDelayed := c.baseline.exceeded(s.fastest[1], 1) // but for one call
 	if allDelayed {
 		c.fit(s.mean(), now)
 	}
-	if c.long.calls >= longSample { // cache hits may bypass the queue
+	if c.long.reliable() { // cache hits may bypass the queue
 		c.fit(c.long.mean(), now)
+		c.long = sample{}
+	}
+	if c.long.calls >= cohortSize*longSample { // one very long call must not keep the sample unreliable
 		c.long = sample{}
 	}
 	c.updateBaseline(s, allDelayed, now)
@@ -222,15 +236,20 @@ func (c *AdaptiveLimit) updateBaseline(s sample, allDelayed bool, now time.Durat
 	memory := c.period()
 	if !c.baseline.exceeded(c.latency, promptFactor) {
 		c.normalAt = now
-		c.overloaded = c.overloaded && now-max(c.rejectedAt, c.cut) < memory
+	}
+	calm := c.normalAt == now && now-c.rejectedAt >= memory
+	pausing := now-c.idleAt < c.drainTime() // a lasting queue would leave no gap between the calls
+	if now-c.cut >= memory && (calm || pausing) {
+		c.overloaded = false
 	}
 	switch {
-	case c.baseline.calls < longSample && !allDelayed:
+	case c.baseline.needs(s) && c.drain.end == 0 && (!allDelayed || c.idleAt > c.baseline.at):
 		c.baseline.include(s, now)
-	case c.overloaded, allDelayed && now-c.rejectedAt < memory:
+	case c.overloaded, c.loss.high(), allDelayed && now-c.rejectedAt < memory:
 		// The latency results from the limit. A baseline that followed it would raise the limit without end.
 	default:
 		c.baseline.follow(s, now, memory)
+		c.baseline.verified = c.baseline.verified || now-max(c.rejectedAt, c.baseline.since) >= memory
 	}
 }
 
@@ -241,9 +260,9 @@ func (c *AdaptiveLimit) fit(mean float64, now time.Duration) {
 	}
 	// The peer may have become slower at any load. No cut helps then, and only a drain can show that.
 	if c.floor == 0 || !c.overloaded {
-		c.floor = float64(c.peak) / 8
+		c.floor = min(float64(c.peak), c.limit) / 8
 	}
-	fitting := c.cfg.Tolerance * c.baseline.latency / mean
+	fitting := c.cfg.Tolerance * c.baseline.latency / min(mean, c.latency) // a short pause of the peer causes a small cut
 	factor := min(max(fitting, 0.5), 0.9)
 	c.shrink(max(c.limit*factor, c.floor), now)
 }

@@ -56,7 +56,7 @@ const slices = 10
 //   - A Breaker opens only when a probe has failed, or when the share of failures has reached FailureRate and at least
 //     MinCalls ended within Window.
 //   - While it is open, no call passes for OpenFor.
-//   - While it is half-open, at most Probes calls are in flight. A probe without a result after OpenFor is replaced.
+//   - While it is half-open, it lets Probes calls pass. A probe without a result after OpenFor is replaced.
 //     Its success still counts, so calls may take longer than OpenFor. Its failure does not open the breaker.
 //   - A call that began in an earlier state changes nothing.
 type Breaker struct {

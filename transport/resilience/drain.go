@@ -1,6 +1,7 @@
 package resilience
 
 import (
+	"cmp"
 	"math"
 	"time"
 )
@@ -10,8 +11,9 @@ import (
 type drain struct {
 	began, middle, end time.Duration
 	limit              int
-	earlier            int // the calls in flight that began before the drain
-	pending            int // the measuring calls in flight
+	earlier            int  // the calls in flight that began before the drain
+	pending            int  // the measuring calls in flight
+	unmeasured         bool // no measuring call has begun yet
 	sample
 }
 
@@ -19,6 +21,15 @@ type drain struct {
 const drainParts = 16
 
 func (d *drain) measures(began time.Duration) bool { return d.middle <= began && began < d.end }
+
+// extend moves the second half of a drain that has met no call, as can happen between the ticks of a periodic job.
+func (d *drain) extend(now time.Duration) {
+	if d.unmeasured && now >= d.end {
+		d.unmeasured = now-d.began < drainParts*(d.end-d.middle) // calls that hang must not keep a drain going
+		d.end += now - d.middle
+		d.middle = now
+	}
+}
 
 // permitted ignores earlier calls in the second half. A few very long calls would otherwise leave no place for measuring calls.
 func (d *drain) permitted(now time.Duration) int {
@@ -40,28 +51,53 @@ func (c *AdaptiveLimit) drainTime() time.Duration {
 // period returns the time from one drain to the next. It is Memory, unless calls are long.
 func (c *AdaptiveLimit) period() time.Duration { return max(c.cfg.Memory, drainParts*c.drainTime()) }
 
-// considerDrain begins a drain if one is due, and the latency has stayed high or has caused many rejections.
+// considerDrain begins a drain if one is needed and due.
 //
 // Clients that share a peer must drain together, or each would take the queue of the others for the baseline.
-// So a drain begins at a multiple of its period on the wall clock.
+// So a drain is due at each multiple of its period on the wall clock.
 func (c *AdaptiveLimit) considerDrain(now time.Duration) {
 	length := c.drainTime()
+	switch {
+	case now < c.drain.end:
+	case c.beganOverloaded(now, length):
+		c.beginDrain(now, now, length)
+	case c.needsDrain(now, length):
+		wall := c.clock.base.Add(now)
+		due := now - wall.Sub(wall.Truncate(c.period()))
+		if now < due+length/2 {
+			c.beginDrain(now, due, length)
+		} else if c.calledAt < due { // calls are rare
+			c.beginDrain(now, now, length)
+		}
+	}
+}
+
+// beganOverloaded reports whether the first baseline may be wrong. A limit that only has to grow stops rejecting sooner.
+func (c *AdaptiveLimit) beganOverloaded(now, length time.Duration) bool {
+	unverified := c.baseline.first.calls > 0 && !c.baseline.verified
+	lasting := now-c.idleAt >= 4*length || (c.floor > 0 && now-c.overloadedAt >= 4*length)
+	return unverified && c.loss.high() && lasting && now-c.rejectedAt < length/2 && now-c.drain.end >= length
+}
+
+// needsDrain reports whether the latency has stayed high, or has caused many rejections.
+func (c *AdaptiveLimit) needsDrain(now, length time.Duration) bool {
 	// At the start of an overload the queue is longer than the measured latency shows, and would not empty in time.
-	settled := now-c.overloadedAt >= length
+	settled := c.overloaded && now-c.overloadedAt >= length
 	raised := c.baseline.exceeded(c.latency, promptFactor) && now-c.normalAt >= length
-	throttled := c.floor > 0 && c.loss.share() > 0.5/drainParts // that is the cost of a drain
-	if now < c.drain.end || !settled || (!raised && !throttled) {
-		return
-	}
-	wall := c.clock.base.Add(now)
-	due := now - wall.Sub(wall.Truncate(c.period()))
-	if now >= due+length/2 {
-		return
-	}
+	throttled := c.floor > 0 && c.loss.high()
+	return settled && (raised || throttled)
+}
+
+func (c *AdaptiveLimit) beginDrain(now, due, length time.Duration) {
 	c.adoptDrain(now) // a call of the previous drain may hang
 	// The calls in flight settle at Tolerance times the capacity of the peer, so this is half of that capacity.
-	limit := max(int(min(float64(c.peak), c.limit)/(2*c.cfg.Tolerance)), c.cfg.Min)
-	c.drain = drain{began: now, middle: due + length/2, end: due + length, limit: limit, earlier: c.inflight}
+	limit := int(min(float64(c.peak), c.limit) / (2 * c.cfg.Tolerance))
+	earlier := c.inflight
+	if !c.baseline.verified {
+		limit = min(limit, cmp.Or(c.drain.limit/2, limit))
+		earlier = 0 // they may be the whole queue
+	}
+	c.drain = drain{began: now, middle: due + length/2, end: due + length, limit: max(limit, c.cfg.Min), earlier: earlier, unmeasured: true}
 	c.peak = c.inflight
 }
 
@@ -89,15 +125,36 @@ func (c *AdaptiveLimit) adoptDrain(now time.Duration) {
 		return
 	}
 	c.drain.sample = sample{}
-	// A peer that has become slower gets few calls, and would stay throttled for many periods.
-	nearFloor := c.limit < 2*max(c.floor, float64(c.cfg.Min))
-	asSlowAsBefore := s.mean() > c.latency/2 && c.baseline.exceeded(s.mean(), c.cfg.Tolerance)
-	if nearFloor && asSlowAsBefore {
-		c.baseline.latency = c.latency // it rests on more calls
+	if !c.baseline.verified {
+		c.verify(s, now)
+	}
+	if c.peerIsSlower(s) {
+		c.baseline.latency = max(c.latency, min(c.newest, s.mean())) // the moving average rests on more calls, but lags
 	}
 	// Otherwise a much higher result is more likely a queue that has not emptied.
 	highest := promptFactor * c.baseline.latency
 	c.baseline.move(s, min(float64(s.calls)/(longSample/4), 1), now)
 	c.baseline.latency = min(c.baseline.latency, highest)
 	c.floor = 0
+}
+
+// verify corrects a first baseline that includes a queue. The drains go deeper until the latency falls no more.
+func (c *AdaptiveLimit) verify(s sample, now time.Duration) {
+	b := &c.baseline
+	if change := s.mean() / b.latency; change*promptFactor < 1 {
+		b.move(s, 1, now)
+		c.latency *= change
+		c.shrink(c.limit*change, now)
+	}
+	b.verified = c.drain.limit == c.cfg.Min || (b.drained > 0 && s.mean()*promptFactor >= b.drained)
+	b.drained = s.mean()
+}
+
+// peerIsSlower reports whether a drain shows that the peer has become slower at any load. Such a peer gets few calls,
+// and their small weight would keep it throttled for many periods.
+func (c *AdaptiveLimit) peerIsSlower(s sample) bool {
+	asSlowAsBefore := s.mean() > c.latency/2 && c.baseline.exceeded(s.mean(), c.cfg.Tolerance)
+	allSlow := s.calls > 1 && c.baseline.exceeded(s.fastest[0], c.cfg.Tolerance)
+	nearFloor := c.limit < 2*max(c.floor, float64(c.cfg.Min))
+	return asSlowAsBefore && (allSlow || nearFloor || s.reliable())
 }

@@ -13,20 +13,27 @@ const (
 type sample struct {
 	calls   int
 	sum     float64
+	squares float64
 	fastest [2]float64 // the lowest and the second lowest latency; 0 for none
 }
 
 func (s *sample) mean() float64 { return s.sum / float64(s.calls) }
 
+// reliable reports whether the sample is long, and its mean has a standard error of at most a sixth.
+// If few calls miss a cache, that takes thousands of calls.
+func (s *sample) reliable() bool { return s.calls >= longSample && 6*6*s.squares <= s.sum*s.sum }
+
 func (s *sample) add(latency float64) {
 	s.calls++
 	s.sum += latency
+	s.squares += latency * latency
 	s.rank(latency)
 }
 
 func (s *sample) merge(other sample) {
 	s.calls += other.calls
 	s.sum += other.sum
+	s.squares += other.squares
 	for _, latency := range other.fastest[:min(other.calls, len(other.fastest))] {
 		s.rank(latency)
 	}
@@ -85,20 +92,32 @@ func (cs *cohorts) leave(c *cohort) (finished bool) {
 
 // baseline is the mean latency of a peer without overload.
 type baseline struct {
-	latency float64
-	calls   int           // the calls in its first mean; 0 while it is unknown
-	at      time.Duration // the time of its last update
+	latency  float64
+	first    sample        // the calls of its first mean; none while the latency is unknown
+	drained  float64       // the result of the last drain, until it is verified
+	verified bool          // a drain has confirmed it, or a period has passed without a rejected call
+	since    time.Duration // the time of its first sample
+	at       time.Duration // the time of its last update
 }
 
 // exceeded reports whether a latency is over a multiple of a known baseline.
 func (b *baseline) exceeded(latency, factor float64) bool {
-	return b.calls > 0 && latency > factor*b.latency
+	return b.first.calls > 0 && latency > factor*b.latency
+}
+
+// needs reports whether the first mean would be unreliable even with a sample.
+func (b *baseline) needs(s sample) bool {
+	s.merge(b.first)
+	return !b.verified && !s.reliable()
 }
 
 // include adds a sample to the first mean.
 func (b *baseline) include(s sample, now time.Duration) {
-	b.calls += s.calls
-	b.move(s, float64(s.calls)/float64(b.calls), now)
+	if b.first.calls == 0 {
+		b.since = now
+	}
+	b.first.merge(s)
+	b.move(s, float64(s.calls)/float64(b.first.calls), now)
 }
 
 // follow adds a sample to a moving average over the time memory. Where calls are rare, it averages eight samples.
@@ -124,4 +143,5 @@ func (l *lossRate) add(rejected bool) {
 	}
 }
 
-func (l *lossRate) share() float64 { return float64(*l) / (lossCalls * lossCalls) }
+// high reports whether more calls are rejected than a drain in each period would cost.
+func (l *lossRate) high() bool { return *l > lossCalls*lossCalls/drainParts/2 }

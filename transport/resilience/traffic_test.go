@@ -229,3 +229,29 @@ func TestTrafficToAPeerThatChangesItsSpeed(t *testing.T) {
 		tr.checkOverload(t)
 	})
 }
+
+func TestTrafficWithRareCacheMisses(t *testing.T) {
+	tr := newTraffic(t, shape{mean: 6 * time.Millisecond, spread: bimodal(0.01, 500), workers: 100}, 0)
+	lost, _ := tr.offer(2*phase, 0.06)
+	require.Less(t, lost, 0.01)
+}
+
+func TestTrafficOfAPeriodicJobRecoversFromASlowerPeer(t *testing.T) {
+	for _, tick := range []time.Duration{2 * time.Second, 7 * time.Second, 10 * time.Second} {
+		tr := newTraffic(t, shape{mean: usual, spread: constant, workers: 15, burst: 15}, 0)
+		run := func() float64 {
+			lost, _ := tr.offer(100*tr.burst, float64(tr.mean)/float64(tick))
+			return lost
+		}
+		require.Zero(t, run())
+		tr.mean *= 3
+		run()
+		require.Zero(t, run(), "with a tick of %v", tick)
+	}
+}
+
+func TestTrafficThatBeginsByOverloadingOneWorker(t *testing.T) {
+	tr := newTraffic(t, shape{mean: usual, spread: constant, workers: 1}, 0)
+	_, slowdown := tr.offer(phase, 2)
+	require.Less(t, slowdown, 3.0)
+}
