@@ -16,10 +16,11 @@ import (
 )
 
 func TestCloseReturnsWhateverTheLastWatcherDoes(t *testing.T) {
-	for name, react := range map[string]func(*bully.Node) error{
-		"nothing": func(*bully.Node) error { return nil },
-		"close":   (*bully.Node).Close,
-		"panic":   func(*bully.Node) error { panic("send on closed channel") },
+	for name, react := range map[string]func(*testing.T, *bully.Node) error{
+		"nothing": func(*testing.T, *bully.Node) error { return nil },
+		"close":   func(_ *testing.T, n *bully.Node) error { return n.Close() },
+		"block":   func(t *testing.T, _ *bully.Node) error { <-t.Context().Done(); return nil },
+		"panic":   func(*testing.T, *bully.Node) error { panic("send on closed channel") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -29,16 +30,21 @@ func TestCloseReturnsWhateverTheLastWatcherDoes(t *testing.T) {
 				require.NoError(t, err)
 				time.Sleep(time.Minute)
 				results := make(chan election.Elected, 3)
-				n.Watch(func(e election.Elected) {
+				cancel := n.Watch(func(e election.Elected) {
 					results <- e
 					if e.Leader == "" {
-						assert.NoError(t, react(n))
+						assert.NoError(t, react(t, n))
 					}
 				})
+				others := make(chan election.Elected, 3)
+				n.Watch(func(e election.Elected) { others <- e })
 				elected := <-results
 				require.NoError(t, n.Close())
 				require.Len(t, results, 1)
 				require.Equal(t, election.Elected{Epoch: elected.Epoch}, <-results)
+				synctest.Wait()
+				cancel()
+				require.Len(t, others, 2)
 				leader, epoch := n.Leader()
 				require.Empty(t, leader)
 				require.Equal(t, elected.Epoch, epoch)

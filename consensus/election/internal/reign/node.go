@@ -82,7 +82,7 @@ func Start[C Elector](pkg string, core C, cfg Config, earlier ...error) (*Node[C
 		case <-n.host.Done():
 		case <-n.closing: // the host may hang in a sync
 		}
-		waiting.LastCallback(cfg.Log, n.resign)
+		waiting.LastCallback(cfg.Log, func() { n.resign(cfg.Log) }) // the first call of a watcher may be the caller of Close
 	})
 	return n, nil
 }
@@ -99,30 +99,40 @@ func (n *Node[C]) staleClaim(e election.Elected) bool {
 }
 
 // resign tells the watchers of a leader that it has stopped. They get no later result.
-func (n *Node[C]) resign() {
+func (n *Node[C]) resign(log *slog.Logger) {
 	n.watching.Lock()
 	defer n.watching.Unlock()
 	n.resigned = true
-	if n.current.Leader == n.id {
-		n.publishLocked(election.Elected{Epoch: n.current.Epoch})
+	if n.current.Leader != n.id {
+		return
+	}
+	last := election.Elected{Epoch: n.current.Epoch}
+	for _, f := range n.change(last) {
+		// A watcher that waits for a lock of the application must hold up neither the other watchers nor its own cancel.
+		waiting.LastCallback(log, func() { f(last) })
 	}
 }
 
 func (n *Node[C]) publish(e election.Elected) {
 	n.watching.Lock()
 	defer n.watching.Unlock()
-	if !n.resigned {
-		n.publishLocked(e)
+	if n.resigned {
+		return
+	}
+	for _, f := range n.change(e) {
+		f(e)
 	}
 }
 
-func (n *Node[C]) publishLocked(e election.Elected) {
+// change sets the current result, and returns the watchers in the order in which they came. The caller holds watching.
+func (n *Node[C]) change(e election.Elected) (watchers []func(election.Elected)) {
 	n.mu.Lock()
 	n.current = e
 	n.mu.Unlock()
-	for _, id := range slices.Sorted(maps.Keys(n.watchers)) { // in the order in which they came
-		n.watchers[id](e)
+	for _, id := range slices.Sorted(maps.Keys(n.watchers)) {
+		watchers = append(watchers, n.watchers[id])
 	}
+	return watchers
 }
 
 // Leader returns the leader that this node follows, possibly itself, and the epoch. The id is empty if the node knows
@@ -140,7 +150,8 @@ func (n *Node[C]) Leader() (coterie.NodeID, uint64) {
 // Watch calls f with the current leader if one is known, then with every change. It makes one call at a time. f must
 // not block, and must not call Watch or cancel. When cancel returns, f is not running and is not called again.
 //
-// When a leader fails or is closed, f gets a last result without a Leader. Close waits at most a second for that call.
+// When a leader fails or is closed, f gets a last result without a Leader. Close and cancel wait at most a second
+// for that call. To avoid it, call cancel before Close.
 func (n *Node[C]) Watch(f func(election.Elected)) (cancel func()) {
 	n.watching.Lock()
 	defer n.watching.Unlock()
