@@ -89,7 +89,6 @@ type Core struct {
 	read, also *hashring.Table[coterie.NodeID] // Placement.Ring and Placement.Also
 	spots      map[[2]int]*spot                // by the partitions in both tables
 	placements placements
-	stepBefore uint64 // the hash of the previous placement, if the current one has only dropped its Also; else 0
 
 	items      map[string]*item
 	unindexed  []*item // items whose latest change is missing from the Merkle trees

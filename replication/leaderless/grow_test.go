@@ -13,7 +13,7 @@ import (
 	"github.com/coterie-go/coterie/replication/leaderless"
 )
 
-// The operator is slow: clients write between any two calls of SetPlacement. All nodes restart after each step.
+// The operator is slow: clients write between any two calls of SetPlacement. A node restarts after each call, and after each step.
 func TestNoCallFailsDuringAChangeOfPlacement(t *testing.T) {
 	all := []coterie.NodeID{"e", "d", "c", "b", "a"} // the new nodes first
 	for name, rings := range map[string][2][]coterie.NodeID{"add two": {all[2:], all}, "remove one": {all, all[1:]}} {
@@ -29,6 +29,9 @@ func TestNoCallFailsDuringAChangeOfPlacement(t *testing.T) {
 							p.Also = c.ring(step[1]...)
 						}
 						require.NoError(t, c.nodes[id].SetPlacement(t.Context(), p))
+						c.stop(id)
+						c.start(id)
+						time.Sleep(time.Second) // a coordinator outside the ring learns late of a restart
 						for _, writer := range slices.Repeat(before, 10) {
 							require.NoError(t, c.nodes[writer].Put(t.Context(), fmt.Sprint(keys), []byte("v"), nil), "step %v at %s", step, id)
 							keys++

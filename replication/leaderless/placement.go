@@ -28,8 +28,10 @@ import (
 // For the same reason, remove at most N-W nodes in one change.
 //
 // A node stores its placement, and continues with it after a restart, also between two steps. It logs a warning while that
-// placement overrides Config.Ring. If Config.Ring has changed since the previous start, it replaces the stored placement
-// in a single step. So update Config.Ring only after step 4.
+// placement overrides Config.Ring. If you do not know which step a node has reached, repeat the call.
+//
+// Config.Ring need never change. If it differs from its value at the previous start, it replaces the stored placement in a
+// single step, and reads may miss keys. So edit it only after step 4, and restart the node before the next change.
 //
 // A node hands the keys that it should no longer hold to their replicas. It drops such a key when all replicas have
 // exactly its state. After Config.HintTTL it drops the key in any case, with a [HintExpired] whose Lost is set.
@@ -62,10 +64,10 @@ func (c *Core) SetPlacement(now time.Time, p Placement) error {
 	c.usePlacement(p)
 	sum := c.placements.current.sum()
 	if sum != c.meta.ring {
-		c.stepBefore = 0
+		c.placements.current.stepBefore = 0
 	}
 	if len(previous.tables) > 1 && sum == (storedPlacement{tables: previous.tables[:1]}).sum() {
-		c.stepBefore = c.meta.ring
+		c.placements.current.stepBefore = c.meta.ring
 	}
 	c.meta.ring, c.meta.ringEpoch = sum, c.meta.epoch
 	c.save(&c.placements.link) // first, so that the journal never ends with a meta record whose placement it lacks
@@ -92,7 +94,8 @@ func (c *Core) usePlacement(p Placement) {
 // write had arrived before its own last step.
 func (c *Core) isLateWrite(from *peer, m *message) bool {
 	antiEntropy := m.more
-	return c.stepBefore != 0 && from.ring == c.stepBefore && m.target == "" && !antiEntropy
+	stepBefore := c.placements.current.stepBefore
+	return stepBefore != 0 && from.ring == stepBefore && m.target == "" && !antiEntropy
 }
 
 // handToReplicas stores hints for a key that this node should not hold.

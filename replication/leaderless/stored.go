@@ -28,6 +28,7 @@ const (
 // storedPlacement is a Placement, and the Config.Ring that it has replaced.
 type storedPlacement struct {
 	configured uint64        // the identity of Config.Ring
+	stepBefore uint64        // the sum of the previous placement, if this one has only dropped its Also; else 0
 	tables     []storedTable // Ring, and Also if it is set
 }
 
@@ -73,6 +74,7 @@ func (p storedPlacement) identity() uint64 { return xxhash.Sum64(p.appendTables(
 
 func (p storedPlacement) encode() []byte {
 	b := wire.AppendUint64([]byte{placementFormat}, p.configured)
+	b = wire.AppendUint64(b, p.stepBefore)
 	return encodeHint(recordHintEnded, &hint{key: placementMark + string(p.appendTables(b))})
 }
 
@@ -97,7 +99,7 @@ func (s *placements) replay(key string) error {
 	if _, err := r.Format(placementFormat, "leaderless placement"); err != nil {
 		return err
 	}
-	p := storedPlacement{configured: r.Uint64()}
+	p := storedPlacement{configured: r.Uint64(), stepBefore: r.Uint64()}
 	for range r.Count(2) {
 		t := storedTable{state: r.Bytes()}
 		for range r.Count(1) {
@@ -157,6 +159,7 @@ func (c *Core) choosePlacement() {
 	last, found := s.replayed[c.meta.ring]
 	switch {
 	case found && last.identity() == s.current.configured: // Config.Ring is up to date
+		s.current.stepBefore = last.stepBefore
 	case found && last.configured == s.current.configured:
 		s.dropped = c.restorePlacement(last)
 		s.restored = s.dropped == nil
@@ -178,6 +181,7 @@ func (c *Core) restorePlacement(last storedPlacement) error {
 		return err
 	}
 	c.usePlacement(p)
+	c.placements.current.stepBefore = last.stepBefore
 	return nil
 }
 
@@ -185,7 +189,7 @@ func (c *Core) restorePlacement(last storedPlacement) error {
 func (c *Core) logPlacement(log *slog.Logger) {
 	switch s := &c.placements; {
 	case s.restored:
-		log.Warn("leaderless: the stored placement overrides Config.Ring; update Config.Ring when the change has ended on all nodes",
+		log.Warn("leaderless: the stored placement overrides Config.Ring, which is unchanged since SetPlacement",
 			"node", c.cfg.ID, "ring", s.current.tables[0].nodes, "changing", len(s.current.tables) > 1)
 	case s.dropped != nil:
 		log.Warn("leaderless: Config.Ring replaces the last placement; reads can miss writes until all nodes agree and the keys have moved",

@@ -132,8 +132,8 @@ func TestPlacementLastsUntilConfigRingChanges(t *testing.T) {
 }
 
 func TestStoredPlacementHasAFormat(t *testing.T) {
-	record := storedPlacement{configured: 7, tables: []storedTable{{[]byte("state"), []coterie.NodeID{"a"}}}}.encode()
-	require.Equal(t, "\x01\x05\x1e\x00placement\x00\x01\x00\x00\x00\x00\x00\x00\x00\x07\x01\x05state\x01\x01a\x00", string(record))
+	record := storedPlacement{configured: 7, stepBefore: 9, tables: []storedTable{{[]byte("state"), []coterie.NodeID{"a"}}}}.encode()
+	require.Equal(t, "\x01\x05\x26\x00placement\x00\x01\x00\x00\x00\x00\x00\x00\x00\x07\x00\x00\x00\x00\x00\x00\x00\x09\x01\x05state\x01\x01a\x00", string(record))
 	c, err := NewCore(testCore("a"))
 	require.NoError(t, err)
 	require.NoError(t, c.Replay(record))
