@@ -91,6 +91,7 @@ func (c Config) withDefaults() Config {
 	}
 	c.Listen = cmp.Or(c.Listen, c.defaultListen())
 	c.ElectionTimeout, _ = replica.Timeouts(c.ElectionTimeout, 0)
+	c.ElectionTimeout = valid.Clamp(c.ElectionTimeout, 16)
 	c.MaxWaiting = cmp.Or(c.MaxWaiting, 10_000)
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	return c

@@ -42,7 +42,7 @@ const maxCommandBytes = 2 << 20
 type Node struct {
 	stores
 	cfg Config
-	// givenTimeout is Config.ElectionTimeout before replica.Timeouts has lowered it. Raft chooses its heartbeat by that value.
+	// givenTimeout is Config.ElectionTimeout before withDefaults has lowered it. Raft chooses its heartbeat by that value.
 	givenTimeout time.Duration
 
 	machine *machine
@@ -299,7 +299,7 @@ func (n *Node) Ready(ctx context.Context) error {
 	if err != nil {
 		err = cmp.Or(n.problem(context.WithoutCancel(ctx)), fmt.Errorf("embed: a read failed: %w; check the other members; %s", err, recovery))
 	}
-	return err
+	return withContextError(caller, err)
 }
 
 // problem returns the reason why the node cannot serve, as far as the node knows it without a message.

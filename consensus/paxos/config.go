@@ -77,7 +77,7 @@ type Config struct {
 	// one and two timeouts. Nodes may have different timeouts: leases last for the shortest one. Default 1 s.
 	// A response waits for an fsync, so slow disks need a longer timeout.
 	//
-	// A failover can wait for the timeout of any voter. So math.MaxInt64, like each value of five years or more, counts as 10 s.
+	// A failover can wait for the timeout of any voter. So math.MaxInt64, like each value over 100 years, counts as 10 s.
 	ElectionTimeout time.Duration
 	// HeartbeatInterval is the longest time between a leader's messages. Default a tenth of ElectionTimeout.
 	HeartbeatInterval time.Duration

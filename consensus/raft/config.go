@@ -75,7 +75,7 @@ type Config struct {
 	// between one and two times this value. Default 1 s, at least 1 ms. Leases use the smallest value among the members. A
 	// response waits for an fsync, so slow disks need a longer timeout.
 	//
-	// A failover can wait for the timeout of any voter. So math.MaxInt64, like each value of five years or more, counts as 10 s.
+	// A failover can wait for the timeout of any voter. So math.MaxInt64, like each value over 100 years, counts as 10 s.
 	ElectionTimeout time.Duration
 	// HeartbeatInterval is the time between the leader's heartbeats. Default a tenth of ElectionTimeout.
 	HeartbeatInterval time.Duration

@@ -265,7 +265,7 @@ func (n *Node) tellWatchers(event any) {
 
 // watcher is a reader of Events.
 type watcher struct {
-	events []Event // at most maxWatched
+	events []Event // at most maxWatched, and one more
 	missed int
 	more   chan struct{} // holds one
 }
@@ -319,7 +319,11 @@ func (n *Node) Events(ctx context.Context) iter.Seq[Event] {
 
 // put adds an event. The caller holds the node's mu.
 func (w *watcher) put(e Event) {
-	if len(w.events) == maxWatched {
+	limit := maxWatched
+	if l, ok := e.(consensus.Leader); ok && l.ID == "" {
+		limit++ // the last event of a closed leader displaces no other event
+	}
+	if len(w.events) >= limit {
 		w.events = append(w.events[:0], w.events[1:]...)
 		w.missed++
 	}

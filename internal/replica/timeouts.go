@@ -9,8 +9,8 @@ import (
 
 const (
 	defaultTimeout = time.Second
-	// timeoutFactor is the largest multiple of an election timeout that a node computes. A timeout of 4.5 years still fits.
-	timeoutFactor = 64
+	// century is the longest election timeout that stays as it is. The timer adds two timeouts and more to a clock reading.
+	century = 100 * 366 * 24 * time.Hour
 )
 
 // Timeouts fills in the defaults of an election timeout and its heartbeat interval, and replaces values that would overflow.
@@ -18,7 +18,7 @@ func Timeouts(election, heartbeat time.Duration) (time.Duration, time.Duration) 
 	election = cmp.Or(election, defaultTimeout)
 	// A voter supports no candidate until its own timeout has passed, and it may have the only complete log.
 	// So a timeout of years would prevent each failover. The node only waits much longer than its peers.
-	if valid.Clamp(election, timeoutFactor) < election {
+	if election > century {
 		election = 10 * defaultTimeout
 		heartbeat = min(cmp.Or(heartbeat, defaultTimeout/10), election/2)
 	}

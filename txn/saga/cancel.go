@@ -14,14 +14,17 @@ import (
 // Cancel returns when the cancellation is durable, so no further step begins after a restart either. It comes too late if
 // the last steps are already running and succeed: the saga is then Done. [Engine.Wait] returns the outcome.
 //
-// Errors: ErrUnknown, also for a finished saga, and coterie.ErrClosed. An error of the journal is joined with
-// coterie.ErrUnknownOutcome. After the last two, call Cancel again when the engine has restarted.
+// Concurrent calls share one sync. So cancel many sagas from many goroutines: in a loop, the later sagas run on meanwhile.
+//
+// Test the errors in this order:
+//   - coterie.ErrClosed, or coterie.ErrUnknownOutcome with an error of the journal: call Cancel again after a restart.
+//   - ErrUnknown: the saga is unknown, finished or Stuck. A stopped engine may report it beside coterie.ErrClosed.
 func (e *Engine) Cancel(id string, reason error) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	l := e.live[id]
 	var rejection error
-	if l == nil || l.stuck || l.in.state == Done {
+	if l == nil || l.stuck {
 		rejection = ErrUnknown
 	}
 	if e.closed || e.failed != nil {
