@@ -33,11 +33,17 @@ func (c *world) give(p Placement, then func()) {
 
 // whenPlaced waits until a node has its placement or is down, as Placement says. A paused node takes it only when it goes on.
 func (c *world) whenPlaced(id coterie.NodeID, then func()) {
-	if core, p := c.core(id), c.placed[id]; core != nil && (core.read != p.Ring || core.also != p.Also) {
+	if c.lacksPlacement(id) {
 		c.After(20*time.Millisecond, func() { c.whenPlaced(id, then) })
 		return
 	}
 	then()
+}
+
+// lacksPlacement reports whether a node runs with another placement than the operator's.
+func (c *world) lacksPlacement(id coterie.NodeID) bool {
+	core, p := c.core(id), c.placed[id]
+	return core != nil && core.placements.current.sum() != storedPlacement{tables: storeTables(p.Ring, p.Also)}.sum()
 }
 
 // place gives a node its placement.
@@ -102,6 +108,7 @@ func TestRingChangesUnderFaults(t *testing.T) {
 				c.add("d")
 				c.all = append(c.all, "d")
 			}
+			c.keepsConfig = seed%4 < 2
 			c.moveAround(c.cfg.Ring, ring(t, "b", "c", "d"), ring(t, "a", "c", "d"), ring(t, c.all...))
 		})
 		require.NoError(t, err)

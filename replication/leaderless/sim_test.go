@@ -80,6 +80,8 @@ type world struct {
 	placed  map[coterie.NodeID]Placement // by the operator
 	moving  bool
 
+	keepsConfig bool // the operator never edits Config.Ring
+
 	moves, reads, writes, unknown, rebuilt, accepted, hints, expired int
 }
 
@@ -121,10 +123,14 @@ func (c *world) add(id coterie.NodeID) {
 			cfg.Ring = ring(c.t, c.all...)
 		}
 		if p := c.placed[id]; p.Ring != nil {
-			cfg.Ring = p.Ring
-			if p.Also != nil {
-				c.After(0, func() { c.place(id) })
+			if !c.keepsConfig {
+				cfg.Ring = p.Ring
 			}
+			c.After(0, func() { // the node may have missed steps
+				if c.lacksPlacement(id) {
+					c.place(id)
+				}
+			})
 		}
 		cfg.Clock = func() time.Time { return c.Clock(id).Now() }
 		core, err := NewCore(cfg)
