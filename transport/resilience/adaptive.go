@@ -29,14 +29,16 @@ type ConcurrencyConfig struct {
 //   - While the limit is in use, it grows by one in each round trip. It may double while no call is delayed or dropped.
 //   - It shrinks by a tenth when a call is dropped, and by up to half when the mean exceeds Tolerance times the baseline.
 //     It shrinks only once for all calls that were in flight together.
-//   - A high mean counts only if nearly all 16 calls were slow, or if hundreds of calls confirm it. So a mix of cache hits
-//     and misses does not lower the limit.
+//   - A high mean counts only if nearly all 16 calls were slow, or if hundreds of calls confirm it. So a steady mix of cache
+//     hits and misses does not lower the limit.
 //   - During an overload it drains the peer's queue once in each Memory, to measure the baseline again. With the defaults
 //     it permits a quarter of the calls in flight for about 2 s in each 30 s. Both times grow if calls take over a second.
 //
 // A peer that suddenly becomes slower than Tolerance allows counts as overloaded until one or a few drains have measured it.
 // So does a peer that queues a burst for that long: raise Tolerance or Min if such bursts must pass.
 // Several clients of one peer drain together if their wall clocks agree. They may get unequal shares of its capacity.
+//
+// If over nine in ten calls are cache hits, an overload can raise the latency far beyond Tolerance. Limit only the misses, or set Max.
 //
 // The limit grows only when calls return, so set Initial to the usual number of calls in flight if calls are long.
 //

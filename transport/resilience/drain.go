@@ -84,8 +84,10 @@ func (c *AdaptiveLimit) needsDrain(now, length time.Duration) bool {
 	// At the start of an overload the queue is longer than the measured latency shows, and would not empty in time.
 	settled := c.overloaded && now-c.overloadedAt >= length
 	raised := c.baseline.exceeded(c.latency, promptFactor) && now-c.normalAt >= length
+	// Suppose that a job calls once a minute, within the limit. If each tick began a drain, no sample would ever end the overload.
+	busy := now-c.idleAt >= length || c.rejectedAt > c.drain.end
 	throttled := c.floor > 0 && c.loss.high()
-	return settled && (raised || throttled)
+	return settled && ((raised && busy) || throttled)
 }
 
 func (c *AdaptiveLimit) beginDrain(now, due, length time.Duration) {

@@ -255,3 +255,18 @@ func TestTrafficThatBeginsByOverloadingOneWorker(t *testing.T) {
 	_, slowdown := tr.offer(phase, 2)
 	require.Less(t, slowdown, 3.0)
 }
+
+// Each tick may fall into another period, and so could begin a drain.
+func TestTrafficOfARareJobToAPeerOfVaryingSpeed(t *testing.T) {
+	const ticks = 2000
+	for _, tick := range []time.Duration{30 * time.Second, time.Minute, 5 * time.Minute} {
+		tr := newTraffic(t, shape{spread: constant, workers: 15, burst: 15}, 0)
+		var total float64
+		for range ticks {
+			tr.mean = time.Duration(float64(usual) * math.Exp(tr.random.NormFloat64()/2))
+			lost, _ := tr.offer(tr.burst, float64(tr.mean)/float64(tick))
+			total += lost
+		}
+		require.Less(t, total/ticks, 0.01, "with a tick of %v", tick)
+	}
+}
