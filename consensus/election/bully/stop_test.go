@@ -52,3 +52,26 @@ func TestCloseReturnsWhateverTheLastWatcherDoes(t *testing.T) {
 		})
 	}
 }
+
+func TestCancelDoesNotWaitForOtherWatchers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		link := transport.NewNetwork(transport.NetworkConfig{}).Join("a")
+		defer link.Close()
+		n, err := bully.Start(bully.Config{ID: "a", Peers: []coterie.NodeID{"a"}, Transport: link, Journal: new(host.MemoryJournal)})
+		require.NoError(t, err)
+		time.Sleep(time.Minute)
+		for range 10 {
+			n.Watch(func(e election.Elected) {
+				if e.Leader == "" {
+					<-t.Context().Done()
+				}
+			})
+		}
+		cancel := n.Watch(func(e election.Elected) { assert.NotEmpty(t, e.Leader, "a call after cancel") })
+		require.NoError(t, n.Close())
+		closed := time.Now()
+		cancel()
+		require.Zero(t, time.Since(closed))
+		time.Sleep(time.Minute)
+	})
+}

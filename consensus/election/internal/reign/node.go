@@ -48,9 +48,15 @@ type Node[C Elector] struct {
 	current election.Elected
 
 	watching sync.Mutex // guards what follows, and is held while watchers are called
-	watchers map[int]func(election.Elected)
+	watchers map[int]*watcher
 	next     int
 	resigned bool
+}
+
+// watcher is a callback of Watch.
+type watcher struct {
+	f    func(election.Elected)
+	last sync.Once // makes the call of resign, unless cancel comes first
 }
 
 // Start runs a core. It joins the earlier errors, such as the error of NewCore, with its own.
@@ -63,7 +69,7 @@ func Start[C Elector](pkg string, core C, cfg Config, earlier ...error) (*Node[C
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	n := &Node[C]{id: cfg.ID, closing: make(chan struct{}), watchers: make(map[int]func(election.Elected))}
+	n := &Node[C]{id: cfg.ID, closing: make(chan struct{}), watchers: make(map[int]*watcher)}
 	n.beginClose = sync.OnceFunc(func() { close(n.closing) })
 	var err error
 	n.host, err = gated.Start(core, host.Config{
@@ -100,16 +106,16 @@ func (n *Node[C]) staleClaim(e election.Elected) bool {
 
 // resign tells the watchers of a leader that it has stopped. They get no later result.
 func (n *Node[C]) resign(log *slog.Logger) {
+	var watchers []*watcher
 	n.watching.Lock()
-	defer n.watching.Unlock()
 	n.resigned = true
-	if n.current.Leader != n.id {
-		return
-	}
 	last := election.Elected{Epoch: n.current.Epoch}
-	for _, f := range n.change(last) {
-		// A watcher that waits for a lock of the application must hold up neither the other watchers nor its own cancel.
-		waiting.LastCallback(log, func() { f(last) })
+	if n.current.Leader == n.id {
+		watchers = n.change(last)
+	}
+	n.watching.Unlock() // a watcher that blocks must not hold up the cancel of another
+	for _, w := range watchers {
+		w.last.Do(func() { waiting.LastCallback(log, func() { w.f(last) }) })
 	}
 }
 
@@ -119,13 +125,13 @@ func (n *Node[C]) publish(e election.Elected) {
 	if n.resigned {
 		return
 	}
-	for _, f := range n.change(e) {
-		f(e)
+	for _, w := range n.change(e) {
+		w.f(e)
 	}
 }
 
 // change sets the current result, and returns the watchers in the order in which they came. The caller holds watching.
-func (n *Node[C]) change(e election.Elected) (watchers []func(election.Elected)) {
+func (n *Node[C]) change(e election.Elected) (watchers []*watcher) {
 	n.mu.Lock()
 	n.current = e
 	n.mu.Unlock()
@@ -151,7 +157,7 @@ func (n *Node[C]) Leader() (coterie.NodeID, uint64) {
 // not block, and must not call Watch or cancel. When cancel returns, f is not running and is not called again.
 //
 // When a leader fails or is closed, f gets a last result without a Leader. Close and cancel wait at most a second
-// for that call. To avoid it, call cancel before Close.
+// for that call, so an f that blocks can outlast both. If you hold a lock that f needs, call cancel before Close.
 func (n *Node[C]) Watch(f func(election.Elected)) (cancel func()) {
 	n.watching.Lock()
 	defer n.watching.Unlock()
@@ -160,8 +166,10 @@ func (n *Node[C]) Watch(f func(election.Elected)) (cancel func()) {
 	}
 	id := n.next
 	n.next++
-	n.watchers[id] = f
+	w := &watcher{f: f}
+	n.watchers[id] = w
 	return func() {
+		w.last.Do(func() {})
 		n.watching.Lock()
 		defer n.watching.Unlock()
 		delete(n.watchers, id)
