@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/strictdns"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -159,6 +160,11 @@ func (d *DNS) tiers(ctx context.Context, q Query) (tiers [][]Instance, err error
 	limited, cancel := context.WithTimeout(ctx, d.cfg.Timeout)
 	defer cancel()
 	name, records, err := d.lookup(limited, q.Service)
+	if base, ok := d.cfg.Resolver.(*net.Resolver); ok && err == nil && len(records) == 0 {
+		strict := *d
+		strict.cfg.Resolver = strictdns.Like(base)
+		name, records, err = strict.lookup(limited, q.Service)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -269,10 +275,10 @@ func (d *DNS) lookupHost(ctx context.Context, host string, port uint16) (_ strin
 
 // judge returns an error if a response is of no use. An unknown name is a response without records.
 func (d *DNS) judge(name string, records int, err error) error {
-	switch failure, _ := errors.AsType[*net.DNSError](err); {
+	switch {
 	case records > maxRecords:
 		return fmt.Errorf("%w DNS response for %q: %d records, at most %d", ErrInvalid, name, records, maxRecords)
-	case err == nil, failure != nil && failure.IsNotFound:
+	case err == nil, strictdns.IsNotFound(err):
 		return nil
 	case records > 0: // the resolver has left out the malformed records
 		d.registrar.Skipped(name, err)

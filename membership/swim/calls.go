@@ -38,7 +38,8 @@ func (j *join) answered() bool {
 //   - After the first response, Join waits until it knows the members at the other addresses. It returns nil without them
 //     after about 3 s, or when the context is done.
 //   - If all seeds are names that list only Config.Address, this member is the first, and Join returns nil.
-//   - While the name does not resolve, Join waits. Its error then also wraps the [net.DNSError].
+//   - While the name does not resolve, Join waits. Its error then also wraps the [net.DNSError]. A second, strict lookup
+//     confirms IsNotFound, so a timeout or SERVFAIL does not pass for a name without addresses.
 //
 // Errors: the context's error, after which the node keeps contacting the seeds, and [coterie.ErrClosed].
 func (n *Node) Join(ctx context.Context, seeds ...coterie.NodeID) error {

@@ -2,7 +2,6 @@ package swim
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/strictdns"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -49,7 +49,7 @@ func (n *Node) resolve(seed coterie.NodeID) {
 		}
 		<-r.started
 		_ = n.do(r.ctx, "resolve", func(now time.Time, c *Core) error { // fails only if the node has stopped
-			c.resolved(now, seed, addresses, isNotFound(err), err)
+			c.resolved(now, seed, addresses, strictdns.IsNotFound(err), err)
 			return nil
 		})
 	})
@@ -67,6 +67,9 @@ func (r *resolver) lookUp(name string) ([]string, error) {
 		return nil, err
 	}
 	ips, err := net.DefaultResolver.LookupNetIP(r.ctx, "ip", host)
+	if strictdns.IsNotFound(err) {
+		ips, err = strictdns.Like(net.DefaultResolver).LookupAddresses(r.ctx, host)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -84,12 +87,6 @@ func (r *resolver) lookUp(name string) ([]string, error) {
 	}
 	slices.Sort(addresses)
 	return slices.Compact(addresses), nil
-}
-
-// isNotFound tells a name without records from an outage of DNS, during which the previous addresses stay in use.
-func isNotFound(err error) bool {
-	var failure *net.DNSError
-	return errors.As(err, &failure) && failure.IsNotFound
 }
 
 // close ends the lookups. The host must have stopped, so that it starts no more.

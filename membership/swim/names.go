@@ -77,7 +77,8 @@ func (c *Core) refreshNames() {
 	}
 }
 
-// resolved takes the result of a lookup, and calls some of the addresses.
+// resolved takes the result of a lookup, and calls some of the addresses. The previous addresses stay in use during an
+// outage of DNS.
 func (c *Core) resolved(now time.Time, seed coterie.NodeID, addresses []string, notFound bool, err error) {
 	c.advance(now)
 	n := c.name(seed)
