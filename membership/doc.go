@@ -19,8 +19,8 @@
 //
 // # Tasks
 //
-//   - Keep a hash ring, or the peers of a replicated CRDT, equal to the live members: [Follow]. The program
-//     examples/start/membership does both.
+//   - Keep a hash ring, or the peers of a replicated CRDT, equal to the live members: [Follow]. To choose members by their
+//     metadata, such as the ready ones, use [FollowIf]. The program examples/start/membership does both.
 //   - React to joins and failures: range over the Events method of a [Group], such as a swim node. Each [Event] has a
 //     Kind, such as [EventJoin] or [EventFail], and a Member.
 //   - Publish and read typed metadata: [As] with [JSON], then [Typed.Update] and [Typed.Members].

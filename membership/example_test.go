@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"slices"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/hashring"
@@ -82,4 +83,21 @@ func ExampleFollow() {
 	defer stop()
 	fmt.Println(ring.Locate("user:1001"))
 	// Output: a
+}
+
+// A member owns keys only while its metadata says that it serves. Error checks are omitted.
+func ExampleFollowIf() {
+	network := transport.NewNetwork(transport.NetworkConfig{})
+	a, _ := swim.Start(swim.Config{ID: "a", Transport: network.Join("a"), Meta: []byte("serving")})
+	defer a.Close()
+	b, _ := swim.Start(swim.Config{ID: "b", Transport: network.Join("b"), Meta: []byte("starting")}) // b.Update changes it later
+	defer b.Close()
+	_ = b.Join(context.Background(), "a")
+
+	ring, _ := hashring.NewRing(hashring.Config[coterie.NodeID]{})
+	serves := func(m membership.Member[[]byte]) bool { return string(m.Meta) == "serving" }
+	stop, _ := membership.FollowIf(a, serves, func(err error) { fmt.Println(err) }, ring.Set)
+	defer stop()
+	fmt.Println(len(a.Members()), "members, owners", slices.Collect(ring.Nodes()))
+	// Output: 2 members, owners [a]
 }

@@ -27,18 +27,32 @@ import (
 // If the group is a [coterie.Detector], as a swim node is, no goroutine runs between changes. For other groups one
 // goroutine reads Events. It ends when the group is closed, or at the first event after stop.
 func Follow(group Group, onError func(error), targets ...func(...coterie.NodeID) error) (stop func(), err error) {
+	return FollowIf(group, nil, onError, targets...)
+}
+
+// FollowIf is like [Follow], for the live members that keep accepts. It also reacts to changes of their metadata. Use it to
+// give a hash ring only the members that are ready, or a replicated value only the members that have it.
+//
+// The function keep also decides on this node, so a list may be empty. It must depend only on its argument, and must be
+// safe for concurrent use. If it is nil, FollowIf is the same as Follow.
+//
+// Large metadata arrives after the member: see [ErrPending]. Until then keep gets the previous metadata of that process.
+// If there is none, it gets the member with that Err and without Meta.
+//
+// One goroutine reads the group's Events. It ends when the group is closed, or at the first event after stop.
+func FollowIf(group Group, keep func(Member[[]byte]) bool, onError func(error), targets ...func(...coterie.NodeID) error) (stop func(), err error) {
 	if onError == nil {
 		return nil, errors.New("membership: Follow: onError is required")
 	}
 	followers := make([]*follower, len(targets))
 	for i, target := range targets {
-		followers[i] = &follower{group: group, target: target, number: i + 1, onError: onError}
+		followers[i] = &follower{group: group, keep: keep, target: target, number: i + 1, onError: onError}
 		if err := followers[i].update(); err != nil {
 			return nil, err
 		}
 	}
 	// A subscription begins with the current members, so no change since the first calls is missed.
-	cancel := onChange(group, func() {
+	cancel := onChange(group, keep != nil, func() {
 		for _, f := range followers {
 			f.wake()
 		}
@@ -52,9 +66,9 @@ func Follow(group Group, onError func(error), targets ...func(...coterie.NodeID)
 }
 
 // onChange calls changed for each current member and each change. It prefers Watch, because nothing can interrupt an
-// iteration of Events that waits.
-func onChange(group Group, changed func()) (cancel func()) {
-	if detector, ok := group.(coterie.Detector); ok {
+// iteration of Events that waits. But Watch does not report metadata.
+func onChange(group Group, withMeta bool, changed func()) (cancel func()) {
+	if detector, ok := group.(coterie.Detector); ok && !withMeta {
 		return detector.Watch(func(coterie.NodeID, coterie.Liveness) { changed() })
 	}
 	var cancelled atomic.Bool
@@ -72,12 +86,14 @@ func onChange(group Group, changed func()) (cancel func()) {
 // follower serves one target of Follow. It has a goroutine only while the target may be out of date.
 type follower struct {
 	group   Group
+	keep    func(Member[[]byte]) bool // nil keeps all
 	target  func(...coterie.NodeID) error
 	number  int // the target's position in the call of Follow, from 1
 	onError func(error)
 
-	last     []coterie.NodeID // the list of the target's last call
-	accepted bool             // that call succeeded
+	known    map[coterie.NodeID]Member[[]byte] // the arguments of the latest calls of keep
+	last     []coterie.NodeID                  // the list of the target's last call
+	accepted bool                              // that call succeeded
 	worker   sync.WaitGroup
 
 	mu      sync.Mutex // guards the fields below
@@ -115,12 +131,7 @@ func (f *follower) takePending() bool {
 
 // update calls the target, unless it already has the current list.
 func (f *follower) update() error {
-	var live []coterie.NodeID
-	for _, m := range f.group.Members() {
-		if m.State == Alive || m.State == Suspect {
-			live = append(live, m.ID)
-		}
-	}
+	live := f.choose()
 	if f.accepted && slices.Equal(live, f.last) {
 		return nil
 	}
@@ -131,6 +142,29 @@ func (f *follower) update() error {
 		return fmt.Errorf("membership: Follow: target %d: %w", f.number, err)
 	}
 	return nil
+}
+
+// choose returns the list for the target.
+func (f *follower) choose() (ids []coterie.NodeID) {
+	previous := f.known
+	f.known = make(map[coterie.NodeID]Member[[]byte], len(previous))
+	for _, m := range f.group.Members() {
+		if m.State > Suspect {
+			continue
+		}
+		// Without the previous metadata, each update of large metadata would move the member's keys away and back.
+		if old, ok := previous[m.ID]; ok && old.Life == m.Life && errors.Is(m.Err, ErrPending) {
+			m.Meta = old.Meta
+			m.Err = old.Err
+		}
+		if f.keep != nil {
+			f.known[m.ID] = m
+		}
+		if f.keep == nil || f.keep(m) {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
 }
 
 func (f *follower) stop() {

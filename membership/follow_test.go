@@ -1,6 +1,7 @@
 package membership_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -146,5 +147,39 @@ func TestFollowReturnsTheErrorOfAFirstCall(t *testing.T) {
 		require.ErrorIs(t, err, coterie.ErrClosed)
 		script.change('b', membership.Alive)
 		require.Equal(t, calls{"[a]"}, got)
+	})
+}
+
+func TestFollowIfFollowsTheMetadata(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		type member = membership.Member[[]byte]
+		g := newScriptedGroup()
+		defer g.feed.Close()
+		var got calls
+		ready := []byte("ready")
+		stop, err := membership.FollowIf(g, func(m member) bool { return m.Err == nil && bytes.Equal(m.Meta, ready) }, func(err error) { t.Error(err) }, got.set)
+		require.NoError(t, err)
+		defer stop()
+		for i, step := range []struct {
+			b    member
+			want string
+		}{
+			{member{Err: membership.ErrPending}, "[]"},
+			{member{Meta: ready}, "[b]"},
+			{member{Err: membership.ErrPending}, "[b]"},
+			{member{Err: membership.ErrPending, State: membership.Suspect}, "[b]"},
+			{member{Meta: []byte("stopping")}, "[]"},
+			{member{Meta: ready}, "[b]"},
+			{member{Err: membership.ErrPending, Life: 1}, "[]"},
+			{member{Meta: ready, State: membership.Unreachable}, "[]"},
+		} {
+			synctest.Wait()
+			step.b.ID = "b"
+			step.b.Incarnation = uint64(i + 1)
+			g.members[1] = step.b
+			g.change('b', step.b.State)
+			require.Equal(t, step.want, got[len(got)-1], "step %d", i)
+		}
+		require.Len(t, got, 5, "an unchanged list causes no call")
 	})
 }
