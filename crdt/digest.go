@@ -36,51 +36,25 @@ func (l *lane[P]) hash(index uint64) (h uint64) {
 	return h
 }
 
-// appendDigest appends the digest of a kernel.
-func (k *kernel[P]) appendDigest(b []byte) ([]byte, error) {
-	b, err := appendSized(append(b, format), k.seen.AppendBinary)
-	if err != nil {
-		return b, err
-	}
-	lanes := k.lanes()
-	for _, l := range lanes {
-		b = l.appendHashes(b)
-	}
-	return b, nil
+// parsedDigest is the content of a digest.
+type parsedDigest struct {
+	seen   clock.DotSet
+	ranges []rangeHash
 }
 
-// appendHashes appends the replica's id and the hash of each range with live dots.
-func (l *lane[P]) appendHashes(b []byte) []byte {
-	type ranged struct{ index, hash uint64 }
-	var hashes []ranged
-	for _, chunk := range l.chunks {
-		for i := range chunk {
-			index := chunk[i].seq / digestRange
-			if n := len(hashes); n == 0 || hashes[n-1].index != index {
-				hashes = append(hashes, ranged{index: index})
-			}
-			hashes[len(hashes)-1].hash += mix(chunk[i].seq)
-		}
-	}
-	b = wire.AppendUvarint(wire.AppendString(b, l.id), uint64(len(hashes)))
-	last := uint64(0)
-	for _, h := range hashes {
-		b = wire.AppendUint64(wire.AppendUvarint(b, h.index-last), h.hash)
-		last = h.index
-	}
-	return b
+// rangeHash is the hash of the live dots in one range of a replica.
+type rangeHash struct {
+	id          coterie.NodeID
+	index, hash uint64
 }
 
-// diff returns the part of the state that a state with the given digest lacks. That is the dots it has not seen, and
-// the removal of dots that may still be live there but no longer here.
-func (k *kernel[P]) diff(digest []byte) (d kernel[P], err error) {
+func parseDigest(digest []byte) (d parsedDigest, err error) {
 	r := wire.NewReader(digest)
 	if _, err := r.Format(format, "crdt digest"); err != nil {
 		return d, err
 	}
-	var theirs clock.DotSet
 	if p := r.Bytes(); r.Err() == nil {
-		if err := theirs.UnmarshalBinary(p); err != nil {
+		if err := d.seen.UnmarshalBinary(p); err != nil {
 			return d, err
 		}
 	}
@@ -94,11 +68,65 @@ func (k *kernel[P]) diff(digest []byte) (d kernel[P], err error) {
 				r.Fail("invalid range %d of replica %q", index, id)
 				return d, decoded(kindORSet, r.Err())
 			}
-			k.overwritten(id, index, hash, &theirs, &d.seen)
+			d.ranges = append(d.ranges, rangeHash{id, index, hash})
 		}
 	}
-	if err := r.Done(); err != nil {
-		return kernel[P]{}, err
+	return d, r.Done()
+}
+
+// append is the reverse of parseDigest. The ranges must be sorted by replica and index.
+func (d parsedDigest) append(b []byte) ([]byte, error) {
+	b, err := appendSized(append(b, format), d.seen.AppendBinary)
+	for rest := d.ranges; len(rest) > 0; {
+		n := 1
+		for n < len(rest) && rest[n].id == rest[0].id {
+			n++
+		}
+		b = wire.AppendUvarint(wire.AppendString(b, rest[0].id), uint64(n))
+		last := uint64(0)
+		for _, h := range rest[:n] {
+			b = wire.AppendUint64(wire.AppendUvarint(b, h.index-last), h.hash)
+			last = h.index
+		}
+		rest = rest[n:]
+	}
+	return b, err
+}
+
+// appendDigest appends the digest of a kernel.
+func (k *kernel[P]) appendDigest(b []byte) ([]byte, error) {
+	d := parsedDigest{seen: k.seen}
+	for _, l := range k.lanes() {
+		d.ranges = l.appendHashes(d.ranges)
+	}
+	return d.append(b)
+}
+
+// appendHashes appends the hash of each range with live dots.
+func (l *lane[P]) appendHashes(hashes []rangeHash) []rangeHash {
+	start := len(hashes)
+	for _, chunk := range l.chunks {
+		for i := range chunk {
+			index := chunk[i].seq / digestRange
+			if n := len(hashes); n == start || hashes[n-1].index != index {
+				hashes = append(hashes, rangeHash{id: l.id, index: index})
+			}
+			hashes[len(hashes)-1].hash += mix(chunk[i].seq)
+		}
+	}
+	return hashes
+}
+
+// diff returns the part of the state that a state with the given digest lacks. That is the dots it has not seen, and
+// the removal of dots that may still be live there but no longer here.
+func (k *kernel[P]) diff(digest []byte) (d kernel[P], err error) {
+	parsed, err := parseDigest(digest)
+	if err != nil {
+		return d, err
+	}
+	theirs := parsed.seen
+	for _, h := range parsed.ranges {
+		k.overwritten(h.id, h.index, h.hash, &theirs, &d.seen)
 	}
 	d.seen.Merge(without(k.seen, theirs))
 	for r, p := range k.all() {

@@ -20,8 +20,12 @@ import (
 // A [clock.HLC] also works, if you pass each merged timestamp to [clock.HLC.Update]. A deleted key leaves its time as a
 // tombstone, so that older writes that arrive later have no effect. Stable collects the tombstones.
 //
+// Package gossip never collects them. For keys that come and go, use a map without tombstones, as in its [example of sessions].
+//
 // The zero value is an empty map, ready to use. Call Clone to copy it.
 // Concurrent reads are safe, but a write needs exclusive access.
+//
+// [example of sessions]: https://pkg.go.dev/github.com/coterie-go/coterie/crdt/gossip#example-package-Sessions
 type LWWMap[K comparable, V any] struct {
 	_ [0]func() // == would compare addresses
 	s *lwwmap[K, V]

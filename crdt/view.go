@@ -34,6 +34,14 @@ func viewOf(state any) (view crdtview.View, ok bool) {
 	if s, ok := state.(interface{ changesExcept(coterie.NodeID) uint64 }); ok {
 		view.ChangesExcept = s.changesExcept
 	}
+	if s, ok := state.(interface{ seenDots() clock.DotSet }); ok {
+		view.Changes = func(id coterie.NodeID) uint64 { return s.seenDots().Contiguous(id) }
+		view.ChangesExcept = func(id coterie.NodeID) uint64 { return eventsExcept(s.seenDots(), id) }
+	}
+	if _, ok := state.(interface{ AppendDigest([]byte) ([]byte, error) }); ok {
+		view.DigestRecords = digestRecords
+		view.AmendDigest = amendDigest
+	}
 	return view, true
 }
 
@@ -64,21 +72,52 @@ func (c *PNCounter) changesExcept(id coterie.NodeID) uint64 {
 	return c.up.changesExcept(id) + c.down.changesExcept(id)
 }
 
-func (c *CausalCounter) changesOf(id coterie.NodeID) uint64 { return c.s.changesOf(id) }
-
-func (s *MVRegister[T]) changesOf(id coterie.NodeID) uint64 { return s.kernel().seen.Contiguous(id) }
-
-func (s *ORSet[E]) changesOf(id coterie.NodeID) uint64 { return s.kernel().seen.Contiguous(id) }
-
-func (s *RWSet[E]) changesOf(id coterie.NodeID) uint64 { return s.kernel().seen.Contiguous(id) }
-
-func (r *Record[T]) changesOf(id coterie.NodeID) uint64 { return r.state().seen.Contiguous(id) }
-
-func (m *ORMap[K, V]) changesOf(id coterie.NodeID) uint64 {
-	if m.s == nil {
-		return 0
+func (c *BoundedCounter) changesExcept(id coterie.NodeID) uint64 {
+	s := c.read()
+	sum := s.used.changesExcept(id)
+	for _, m := range s.moved {
+		if m.from != id {
+			sum += m.n
+		}
 	}
-	return m.s.seen.Contiguous(id)
+	return sum
+}
+
+// eventsExcept counts the events of all replicas but one.
+func eventsExcept(seen clock.DotSet, id coterie.NodeID) (sum uint64) {
+	if own := seen.Contiguous(id); own == seen.Max(id) { // the usual case; Len is much faster than Runs
+		return seen.Len() - own
+	}
+	for first, last := range seen.Runs() {
+		if first.Node != id {
+			sum += last - first.Seq + 1
+		}
+	}
+	return sum
+}
+
+// Each method seenDots is Context without the copy.
+
+func (c *CausalCounter) seenDots() clock.DotSet { return c.s.seenDots() }
+func (f *EWFlag) seenDots() clock.DotSet        { return f.s.seenDots() }
+func (f *DWFlag) seenDots() clock.DotSet        { return f.s.seenDots() }
+func (s *MVRegister[T]) seenDots() clock.DotSet { return s.kernel().seen }
+func (s *ORSet[E]) seenDots() clock.DotSet      { return s.kernel().seen }
+func (s *RWSet[E]) seenDots() clock.DotSet      { return s.kernel().seen }
+func (r *Record[T]) seenDots() clock.DotSet     { return r.state().seen }
+
+func (m *ORMap[K, V]) seenDots() clock.DotSet {
+	if m.s == nil {
+		return clock.DotSet{}
+	}
+	return m.s.seen
+}
+
+func (l *List[T]) seenDots() clock.DotSet {
+	if l.s == nil {
+		return clock.DotSet{}
+	}
+	return l.s.seen
 }
 
 func (c *GCounter) selectEntries(keep entryFilter) ([]byte, error) {

@@ -58,9 +58,12 @@ func (c *Core) sendMore(p *peer, kind byte, detail uint64) {
 // because formatLong grows with the past writers and does not name the receiver's incarnation.
 func (c *Core) mayAddress(p *peer) bool { return p.epoch != 0 || !c.cfg.Dynamic }
 
-// digest returns the digest for a format.
-func (c *Core) digest(short bool, detail uint64) ([]byte, error) {
-	if short {
+// digest returns the digest in the shortest form that a node can read.
+func (c *Core) digest(to link, detail uint64) ([]byte, error) {
+	switch {
+	case to.sketches && c.sketches():
+		return c.summaries.appendSketch(nil, detail)
+	case to.short:
 		return c.summaries.appendSummary(nil, detail)
 	}
 	return c.summaries.digest()
@@ -70,7 +73,7 @@ func (c *Core) sendDigest(p *peer, kind byte, detail uint64) {
 	if c.receiving(p.id) || c.sending(p.id, kind) {
 		return
 	}
-	digest, err := c.digest(p.short, detail)
+	digest, err := c.digest(p.link, detail)
 	if err != nil {
 		return
 	}

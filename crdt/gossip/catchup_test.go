@@ -2,6 +2,9 @@ package gossip_test
 
 import (
 	"encoding"
+	"fmt"
+	"math"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -60,5 +63,56 @@ func TestCatchUpAndDrainUnderConstantWrites(t *testing.T) {
 		require.NoError(t, b.Close())
 		require.Equal(t, x.Len(), y.Len())
 		require.Less(t, int(g.bytes.Load()), 600_000)
+	})
+}
+
+func TestWaveOfPodsFetchesTheStateOnceEach(t *testing.T) {
+	const old, wave = 6, 5
+	var full crdt.ORSet[string]
+	full.Add("first", strings.Repeat("x", 200_000))
+	for _, noticed := range []time.Duration{0, 3 * time.Millisecond, 5 * time.Second} { // when the old pods learn of the wave
+		withPods(t, func(t *testing.T, g *pods) {
+			g.delay = time.Millisecond
+			g.limit = math.MaxInt
+			var names []id
+			for i := range wave + old {
+				names = append(names, id(fmt.Sprint("pod-", i)))
+			}
+			for _, name := range names[wave:] {
+				node := g.start(gossip.Config{ID: name, State: gossip.State(new(full.Clone())), Dynamic: true})
+				require.NoError(t, node.SetPeers(names[wave:]...))
+				time.AfterFunc(5*time.Second+noticed, func() { assert.NoError(t, node.SetPeers(names...)) })
+			}
+			time.Sleep(5 * time.Second)
+			var starts sync.WaitGroup
+			for _, name := range names[:wave] {
+				var set crdt.ORSet[string]
+				node := g.start(gossip.Config{ID: name, State: gossip.State(&set), Dynamic: true})
+				require.NoError(t, node.SetPeers(names...))
+				starts.Go(func() {
+					assert.NoError(t, node.CatchUp(within(t, noticed+2*time.Second)))
+					assert.NoError(t, node.View(t.Context(), func() { assert.Equal(t, 1, set.Len()) }))
+				})
+			}
+			starts.Wait()
+			time.Sleep(5 * time.Second)
+			require.Less(t, float64(g.bytes.Load())/wave/200_000, 2.0, "copies for each pod, noticed after %v", noticed)
+		})
+	}
+}
+
+func TestCatchUpDoesNotWaitForARemovedSource(t *testing.T) {
+	withPods(t, func(t *testing.T, g *pods) {
+		g.delay = 10 * time.Millisecond
+		a, b, fresh := g.counter("a", "b"), g.counter("b", "a"), g.counter("fresh", "a", "b")
+		b.inc(7)
+		time.Sleep(5 * time.Second)
+		require.NoError(t, a.SetPeers("b", "fresh"))
+		time.Sleep(15 * time.Millisecond) // a has become the source, and has not responded
+		require.NoError(t, a.Close())
+		require.NoError(t, fresh.SetPeers("b"))
+		require.NoError(t, b.SetPeers("fresh"))
+		require.NoError(t, fresh.CatchUp(within(t, 2*time.Second)))
+		require.Equal(t, 7, fresh.value())
 	})
 }

@@ -147,6 +147,7 @@ type Core struct {
 	peers     []peer
 	stability crdt.Stability
 	frontier  clock.Vector // given to Stable
+	before    clock.Vector // the version before the current change or message; its memory is reused
 	view      uint64       // see viewOf
 	out       map[coterie.NodeID]*outgoing
 	in        map[coterie.NodeID]*incoming

@@ -42,11 +42,15 @@
 //
 // With Config.Dynamic a node needs no disk, and may restart under its old name or a new one:
 //
-//  1. Start the node, and join the membership group.
-//  2. Pass [Node.SetPeers] to [github.com/coterie-go/coterie/membership.Follow].
-//  3. Report the process as ready when [Node.CatchUp] has returned.
+//  1. Start the node, and join the membership group. The member's metadata names its values, and says that it does not serve yet.
+//  2. Pass [Node.SetPeers] to [github.com/coterie-go/coterie/membership.FollowIf], for the members that have this value.
+//     If all members always have it, Follow is enough.
+//  3. Wait for [Node.CatchUp]. Then publish that the member serves, and report the process as ready.
 //  4. Make all changes under the replica id [Node.Writer].
-//  5. To stop, call [Node.Drain], leave the group, and call Close.
+//  5. To stop, publish that the member serves no more, and let its calls end. Then call [Node.Drain], leave the group, and call Close.
+//
+// Give a hash ring only the members that serve. Do not filter the peers in that way: CatchUp without peers returns at once, with an
+// empty state.
 //
 // Both sides of a partition accept writes, and merge them afterwards. Without a journal, a crash loses the changes that
 // no peer has received. The program examples/start/membership shows all steps.
@@ -71,16 +75,19 @@
 //   - Counters, ORSet, EWFlag, MVRegister, and maps and records of them leave no tombstones. Prefer them on pods.
 //   - RWSet, DWFlag and text.Text leave tombstones. A fixed group collects one when each member has it, or was evicted;
 //     see [crdt.Stability]. A group with a dynamic node never collects them.
-//   - The tombstones of an LWWMap or LWWSet are never collected.
+//   - The tombstones of an LWWMap or LWWSet are never collected. For keys that expire, see the example Sessions.
 //
 // # Past writers
 //
 // A counter or causal context keeps one entry for each replica id that has ever written: the id and a number. Each start
 // of a dynamic node that writes adds an id. With pod names of 25 bytes, 1,000 starts add about 42 KB to the encoded state.
 //
-// Deltas, acknowledgements and comparisons of equal states do not carry these entries. A comparison of unequal states
-// carries them for a type with a causal context, but not for GCounter or PNCounter. A fixed group also sends them for garbage
-// collection, about once a second while its state changes. Peers of releases 1 to 4 get them in each message.
+// Deltas, acknowledgements and comparisons of equal states do not carry these entries. A write allocates nothing for them. A dynamic
+// node still scans them to check the replica id, which takes a few nanoseconds for each. These messages do carry the entries:
+//   - A comparison of unequal states of a List, a BoundedCounter or a text.
+//   - Such a comparison of any type with a causal context, in a fixed group or with a peer of release 5.
+//   - The reports for garbage collection in a fixed group, about once a second while its state changes.
+//   - Each message to a peer of releases 1 to 4.
 //
 // There are two ways to bound the entries:
 //   - Give the nodes fixed names and journals, without Config.Dynamic.

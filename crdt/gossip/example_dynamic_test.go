@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/crdt/gossip"
@@ -49,4 +51,42 @@ func Example_periods() {
 	// Output:
 	// 202701 total 10 writers 1
 	// 202702 total 20 writers 1
+}
+
+// Sessions expire from an ORMap, in which a removed key leaves no tombstone. Each pod sweeps, for example once a minute.
+// A concurrent renewal at another pod survives the sweep. Error checks are omitted.
+func Example_sessions() {
+	type expiry = crdt.MVRegister[int64] // in Unix seconds; concurrent renewals leave several values, and the latest applies
+	var sessions crdt.ORMap[string, expiry]
+	ctx := context.Background()
+	link := transport.NewNetwork(transport.NetworkConfig{}).Join("pod-1")
+	node, _ := gossip.Start(gossip.Config{ID: "pod-1", Dynamic: true, State: gossip.State(&sessions), Transport: link})
+	defer node.Close()
+
+	renew := func(user string, until time.Time) error {
+		return node.Update(ctx, func() (encoding.BinaryMarshaler, error) {
+			return sessions.Update(user, func(e *expiry) expiry { return e.Set(node.Writer(), until.Unix()) }), nil
+		})
+	}
+	valid := func(e expiry, now time.Time) bool { // readers check this too, because the sweep comes later
+		return slices.ContainsFunc(e.Values(), func(until int64) bool { return until > now.Unix() })
+	}
+	sweep := func(now time.Time) error {
+		return node.Update(ctx, func() (encoding.BinaryMarshaler, error) {
+			var delta crdt.ORMap[string, expiry]
+			for user, e := range sessions.All() {
+				if !valid(e, now) {
+					delta.Merge(sessions.Remove(user))
+				}
+			}
+			return delta, nil
+		})
+	}
+
+	now := time.Now()
+	_ = renew("ann", now.Add(time.Minute))
+	_ = renew("bob", now.Add(time.Hour))
+	_ = sweep(now.Add(10 * time.Minute))
+	_ = node.View(ctx, func() { fmt.Println(sessions.Contains("ann"), sessions.Contains("bob")) })
+	// Output: false true
 }

@@ -49,15 +49,16 @@ func (c *Core) awaits(p *peer) bool {
 	switch {
 	case c.failed != nil:
 		return false
-	case c.draining.pending(), !c.mayAddress(p):
+	case c.draining.pending(), !c.mayAddress(p), p.id == c.source.id:
 		return true
 	case c.catchingUp.pending():
 		return !p.included || c.overdue()
 	}
-	return c.cfg.Dynamic && !c.source.done
+	return c.cfg.Dynamic && !c.source.merged
 }
 
 func (c *Core) compareAwaited() {
+	c.chooseSource()
 	for i := range c.peers {
 		if p := &c.peers[i]; c.awaits(p) {
 			c.compare(p)
@@ -68,8 +69,7 @@ func (c *Core) compareAwaited() {
 // onIncluded notes that the local state has everything that a peer had when it sent a message.
 func (c *Core) onIncluded(p *peer, h head) {
 	p.included = true
-	first := !c.source.done
-	c.source.done = true
+	released := c.source.onIncluded(p.id, h.catchingUp)
 	if !h.catchingUp && c.overdue() {
 		c.finish(c.catchingUp, nil)
 	}
@@ -79,7 +79,7 @@ func (c *Core) onIncluded(p *peer, h head) {
 	if h.draining && c.draining == nil && !c.catchingUp.pending() {
 		c.Send(p.id, c.head(p.link, kindTaken))
 	}
-	if first {
+	if released {
 		c.compareAwaited()
 	}
 }
@@ -149,45 +149,8 @@ func (c *Core) checkGoals() {
 		c.finish(c.draining, c.failed)
 	}
 	alone := !c.hadPeers && (c.peersSet || !c.cfg.Dynamic)
-	if c.behind() && (alone || c.source.done) && c.missingPeers() == nil {
+	if c.behind() && (alone || c.source.merged) && c.missingPeers() == nil {
 		c.wasComplete = true
 		c.finish(c.catchingUp, nil)
-	}
-}
-
-// source is the peer from which a new node gets its first state. Other peers get no digest meanwhile, because each of
-// them would respond with the whole state too.
-type source struct {
-	id       coterie.NodeID
-	progress time.Time // when the peer was chosen, or has last sent a part
-	asked    time.Time // when the peer last got a digest
-	done     bool      // the state of some peer was merged
-}
-
-// sourceIntervals is the number of anti-entropy intervals without progress after which all peers get digests.
-const sourceIntervals = 3
-
-// awaitsSource reports whether a new node still relies on its source alone.
-func (c *Core) awaitsSource() bool {
-	s := &c.source
-	return c.cfg.Dynamic && !s.done && (s.id == "" || c.now.Sub(s.progress) < sourceIntervals*c.cfg.AntiEntropy)
-}
-
-// ask reports whether a peer may get a digest now. The first peer becomes the source.
-func (s *source) ask(id coterie.NodeID, now time.Time, pause time.Duration) bool {
-	if s.id == "" {
-		s.id = id
-		s.progress = now
-	}
-	if id != s.id || now.Sub(s.asked) < pause {
-		return false
-	}
-	s.asked = now
-	return true
-}
-
-func (s *source) onPart(from coterie.NodeID, now time.Time) {
-	if from == s.id {
-		s.progress = now
 	}
 }

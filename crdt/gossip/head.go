@@ -26,6 +26,7 @@ const (
 	flagCatchingUp             // see Node.CatchUp
 	flagSum                    // the hash of the sender's report follows
 	flagReport                 // the report follows
+	flagSketches               // the sender reads summarySketch; release 5 ignores this flag
 )
 
 // report has the parts of a head that grow with the past members.
@@ -67,6 +68,7 @@ type head struct {
 	offer      bool   // see sendOffer
 	draining   bool   // see Node.Drain
 	catchingUp bool   // see Core.behind
+	sketches   bool   // see flagSketches
 	reported   bool   // the report has the sender's version and frontier
 	epoch      uint64 // the sender's incarnation
 	receiver   uint64 // the incarnation that the message is for; only in formatShort
@@ -83,6 +85,9 @@ type link struct {
 	view    uint64       // see viewOf; 0 if it has not told
 	version clock.Vector // its latest reported version
 	sum     uint64       // the hash of its latest report
+
+	sketches   bool // its latest message had flagSketches
+	catchingUp bool // its latest message of formatShort had flagCatchingUp
 }
 
 // head encodes the head of a message.
@@ -104,6 +109,9 @@ func (c *Core) head(to link, kind byte) []byte {
 	}
 	if c.behind() {
 		flags |= flagCatchingUp
+	}
+	if c.sketches() {
+		flags |= flagSketches
 	}
 	if !c.needsReport(to, kind) {
 		return append(b, flags)
@@ -202,6 +210,7 @@ func (h *head) readShort(r *wire.Reader) (err error) {
 	flags := r.Byte()
 	h.draining = flags&flagDraining != 0
 	h.catchingUp = flags&flagCatchingUp != 0
+	h.sketches = flags&flagSketches != 0
 	h.reported = flags&flagReport != 0
 	if flags&flagSum != 0 {
 		h.sum = r.Uint64()

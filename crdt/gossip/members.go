@@ -37,6 +37,7 @@ func (c *Core) removePeer(id coterie.NodeID) {
 	if p := c.peer(id); p != nil && !p.included {
 		c.restartCatchUp()
 	}
+	c.source.onRemoved(id)
 	c.log.Remove(id)
 	c.log.Forget(id)
 	c.peers = slices.DeleteFunc(c.peers, func(p peer) bool { return p.id == id })

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -108,6 +107,7 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 		return nil
 	}
 	met := c.hear(now, p, h)
+	c.chooseSource()
 	switch {
 	// Suppose that this node has restarted with an empty state. A difference for its previous incarnation would pass for
 	// the sender's whole state, and end CatchUp or the sender's Drain. The response names the current incarnation.
@@ -148,6 +148,10 @@ func (c *Core) hear(now time.Time, p *peer, h head) (met bool) {
 	p.heard = true
 	p.epoch = h.epoch
 	p.view = h.view
+	p.sketches = h.sketches
+	if h.short {
+		p.catchingUp = h.catchingUp
+	}
 	if h.short || h.offer {
 		p.shortAt = now
 	}
@@ -178,13 +182,12 @@ func (c *Core) take(now time.Time, p *peer, h *head, r *wire.Reader) error {
 	c.completeReport(p.link, h)
 	p.sum = cmp.Or(h.sum, p.sum)
 	_, compared := c.cfg.State.(comparer)
-	var before clock.Vector
 	if !compared {
-		before = c.cfg.State.Version()
+		c.before.CopyFrom(lentVersion(c.cfg.State))
 	}
 	included, err := c.handle(now, p, *h, r)
 	if err != nil && !compared {
-		err = c.recoverFrom(err, p, *h, before)
+		err = c.recoverFrom(err, p, *h, c.before)
 	}
 	if err != nil {
 		return err

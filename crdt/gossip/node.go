@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/gated"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/waiting"
@@ -105,8 +104,17 @@ func (n *Node) Writer() coterie.NodeID { return n.writer }
 // deltas. A nil delta means no change. The function must not block, and must not call the Node.
 //
 // If change returns an error, or a delta with an element that cannot be encoded, Update undoes the change. To do so, it
-// loads the State again from the saved records. This is slow for a large State, so check first, then change. For a
-// text, text.Text.Rewind describes the effect on watchers and Histories.
+// loads the State again from the saved records. For a text, text.Text.Rewind describes the effect on watchers and Histories.
+// That reload is slow for a large State, even if nothing was changed. To decline a change cheaply, return no delta and no error:
+//
+//	var full bool
+//	err := node.Update(ctx, func() (encoding.BinaryMarshaler, error) {
+//		full = set.Len() >= 100
+//		if full {
+//			return nil, nil
+//		}
+//		return set.Add(node.Writer(), "milk"), nil
+//	})
 //
 // It returns the error of change or of the element, ErrEvicted or ErrOutdated. If ctx is done or the node is closed before
 // change runs, it returns the error of ctx or coterie.ErrClosed. If that happens later, or the journal fails, the error
@@ -148,9 +156,8 @@ func (c *Core) change(now time.Time, writer coterie.NodeID, change func() (encod
 		return errDraining
 	}
 	_, compared := c.cfg.State.(comparer)
-	var before clock.Vector
 	if !compared {
-		before = c.cfg.State.Version()
+		c.before.CopyFrom(lentVersion(c.cfg.State))
 	}
 	c.summaries.changed()
 	delta, err := c.asWriter(writer, change)
@@ -164,7 +171,7 @@ func (c *Core) change(now time.Time, writer coterie.NodeID, change func() (encod
 		}
 		err = fmt.Errorf("gossip: encode a delta: %w", err)
 	}
-	if !compared && before.Covers(c.cfg.State.Version()) {
+	if !compared && c.before.Covers(c.cfg.State.Version()) {
 		return err // nothing was changed
 	}
 	return errors.Join(err, c.takeBack())
@@ -231,7 +238,7 @@ func (n *Node) CatchUp(ctx context.Context) error {
 		if len(c.peers) == 0 {
 			return "all peers were removed before this node caught up"
 		}
-		return fmt.Sprintf("this node has not caught up with the peers %q", c.missingPeers())
+		return fmt.Sprintf("this node has not caught up with the peers %q; each peer must run this value, and have this node as a peer", c.missingPeers())
 	})
 }
 

@@ -79,12 +79,20 @@ func inspect(state Replicated) (view crdtview.View, builtin bool) {
 
 func (x *state[T, P]) inspect() (view crdtview.View, builtin bool) { return x.view, x.builtin }
 
+// lentVersion returns state.Version(), for reading until the next change.
+func lentVersion(state Replicated) clock.Vector {
+	if version, ok := crdtview.TextVersion(state); ok {
+		return version
+	}
+	return state.Version()
+}
+
 // changesOf returns state.Version().Get(id). If the type allows it, it does not visit the other writers.
 func changesOf(state Replicated, id coterie.NodeID) uint64 {
 	if view, _ := inspect(state); view.Changes != nil {
 		return view.Changes(id)
 	}
-	return state.Version().Get(id)
+	return lentVersion(state).Get(id)
 }
 
 // changesExcept sums the changes of all replicas but one. The sum may wrap around.
@@ -92,7 +100,7 @@ func changesExcept(state Replicated, id coterie.NodeID) (sum uint64) {
 	if view, _ := inspect(state); view.ChangesExcept != nil {
 		return view.ChangesExcept(id)
 	}
-	for other, n := range state.Version().All() {
+	for other, n := range lentVersion(state).All() {
 		if other != id {
 			sum += n
 		}

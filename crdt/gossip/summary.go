@@ -17,10 +17,11 @@ const (
 	summaryDigest  = 1 // the digest
 	summaryHash    = 2 // the hash of the digest
 	summaryEntries = 3 // the detail, the sum of the entries' hashes, their number, and an iblt.Table of them
+	summarySketch  = 4 // the detail, the number of the digest's records, and an iblt.RecordTable of them
 )
 
 const (
-	// lastDetail asks for the digest, which always decides a comparison. The largest table, one detail before, has 6 MiB.
+	// lastDetail asks for the digest, which always decides a comparison. The largest table, one detail before, has 524,288 cells.
 	lastDetail = 9
 	// shortDigest is the size in bytes up to which a digest is sent instead of its hash.
 	shortDigest = 16
@@ -40,7 +41,7 @@ func cellsAt(detail uint64) uint64 {
 // detail only if the states differ. Each summary stands alone, so both states may change between the rounds.
 //
 // A state that consists of independent entries sends ever larger tables of their hashes, until one shows the
-// difference. All other states send their digest.
+// difference. All other states send their digest, or sketches of it; see sketch.go.
 type summaries struct {
 	state   Replicated
 	view    crdtview.View
@@ -165,6 +166,12 @@ func (s *summaries) missing(summary []byte) (diff []byte, same bool, more uint64
 		if r.Done() == nil {
 			return s.compareEntries(detail, theirs, table)
 		}
+	case summarySketch:
+		detail, records := uint64(r.Int(lastDetail-1)), r.Uvarint()
+		table := r.Fixed(int(cellsAt(detail)) * iblt.RecordCellBytes)
+		if r.Done() == nil {
+			return s.compareSketch(detail, records, table)
+		}
 	default:
 		r.Fail("unknown kind %d", kind)
 	}
@@ -251,11 +258,18 @@ func nextDetail(detail uint64, own, theirs total) uint64 {
 	if theirs.entries <= own.entries/2 {
 		return 0
 	}
-	leastDifference := max(own.entries, theirs.entries) - min(own.entries, theirs.entries)
-	for next := detail + 1; next < lastDetail && cellsAt(next)*iblt.CellBytes < own.bytes; next++ {
-		if cellsAt(next)*3/4 >= leastDifference { // a fuller table cannot be peeled
-			return next
-		}
+	if next := detailFor(detail, own.entries, theirs.entries); next < lastDetail && cellsAt(next)*iblt.CellBytes < own.bytes {
+		return next
 	}
 	return 0
+}
+
+// detailFor returns the next detail whose table may hold the difference of two sets with the given sizes, or lastDetail.
+func detailFor(failed, own, theirs uint64) uint64 {
+	leastDifference := max(own, theirs) - min(own, theirs)
+	next := failed + 1
+	for next < lastDetail && cellsAt(next)*3/4 < leastDifference { // a fuller table cannot be peeled
+		next++
+	}
+	return next
 }

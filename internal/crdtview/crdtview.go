@@ -1,11 +1,19 @@
 // Package crdtview lets package gossip look inside the types of package crdt, without adding to their API.
 package crdtview
 
-import "github.com/coterie-go/coterie"
+import (
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/iblt"
+)
 
 // Of returns the View of a pointer to a value of package crdt. The result ok is false for all other types, also if they
 // embed such a value. Package crdt sets Of when the program starts.
 var Of func(state any) (view View, ok bool)
+
+// TextVersion returns the Version of a *text.Text without a copy. The result ok is false for all other types. A call needs
+// exclusive access to the text. Package text replaces this function when the program starts.
+var TextVersion = func(any) (version clock.Vector, ok bool) { return version, false }
 
 // View follows one variable through all its changes. A function is nil if the type does not support it. A call needs
 // exclusive access to the variable, as a write does.
@@ -15,8 +23,14 @@ type View struct {
 	Select func(keep func(Entry) bool) (delta []byte, err error)
 	// Changes returns one replica's number in the state's version.
 	Changes func(id coterie.NodeID) uint64
-	// ChangesExcept sums the numbers of all other replicas, without building the version. The sum may wrap around.
+	// ChangesExcept counts the changes of all other replicas, without building the version. The sum may wrap around.
 	ChangesExcept func(id coterie.NodeID) uint64
+
+	// DigestRecords returns a result of AppendDigest as a set. Similar states have most records in common.
+	DigestRecords func(digest []byte) ([]iblt.Record, error)
+	// AmendDigest turns the local digest into a peer's digest, given the records that only one of the two has. It omits
+	// the replicas that only the peer knows, because they have no effect on Diff.
+	AmendDigest func(digest []byte, differing map[iblt.Record]bool) ([]byte, error)
 }
 
 // Entry describes a part of a state that merges independently, such as one replica's count or one key's latest write.
