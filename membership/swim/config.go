@@ -24,8 +24,10 @@ type Config struct {
 	// transport.At(address). Its host may be a DNS name with the addresses of many members.
 	// Without seeds, the default, this member waits for others to join it.
 	Seeds []coterie.NodeID
-	Meta  []byte   // metadata, at most MaxMeta bytes; default none
-	Keys  [][]byte // AES keys of 16, 24 or 32 bytes: the first encrypts, all decrypt; default no encryption
+	Meta  []byte // metadata, at most MaxMeta bytes; default none
+	// Keys are AES keys of 16, 24 or 32 bytes: the first encrypts, all decrypt; default no encryption. They protect only the packets of
+	// this package. To protect other channels of a transport.Mux too, such as a replicated CRDT, use TLS on the transport.
+	Keys [][]byte
 
 	// Group names the group. Members with different names reject each other, so two services do not merge when an IP address is
 	// reused. A member without a name mixes with all, so a rolling deploy can name a running group. Name both services.

@@ -36,7 +36,7 @@
 //   - Join in the background: set Seeds in [Config] instead of calling [Node.Join].
 //   - Change this member's metadata: [Node.Update]. For typed metadata see [membership.As].
 //   - Send a small message to all members: [Node.Broadcast] and [Node.Receive].
-//   - Encrypt packets and rotate keys: Keys in [Config], and [Node.SetKeys].
+//   - Encrypt packets and rotate keys: Keys in [Config], and [Node.SetKeys]. Other protocols on the same transport stay unencrypted.
 //   - Stop retrying a failed member: [Node.Remove].
 //   - Run the protocol in the simulator: [NewCore].
 //
@@ -47,8 +47,26 @@
 // tcp and a Mux channel are. It calls the addresses that no live member advertises. It repeats this after the join, so
 // separate groups merge.
 //
-// If readiness waits for [Node.Join], the name must also list pods that are not ready. Otherwise the first pod waits forever.
-// In Kubernetes, use a headless Service with publishNotReadyAddresses.
+// In Kubernetes, use a headless Service that lists only ready pods, as it does by default. Suppose that the new pods of a deploy
+// cannot reach the old ones. If the name listed them too, they would make each other ready, and the deploy would end all pods that have data.
+//
+// The first pod finds no address, so a bare [Node.Join] would wait forever. Let a pod start alone in that case only, as
+// examples/start/membership does:
+//
+//	func join(ctx context.Context, members *swim.Node) error {
+//		for {
+//			attempt, cancel := context.WithTimeout(ctx, 5*time.Second)
+//			err := members.Join(attempt)
+//			cancel()
+//			if ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
+//				return err
+//			}
+//			var lookup *net.DNSError
+//			if errors.As(err, &lookup) && lookup.IsNotFound {
+//				return nil // the search goes on in the background
+//			}
+//		}
+//	}
 //
 // # Guarantees
 //

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/binary"
 	"net"
 	"net/netip"
 	"sync"
@@ -40,35 +38,4 @@ func startNameServer(t *testing.T, records func() []netip.Addr) string {
 		}
 	})
 	return conn.LocalAddr().String()
-}
-
-// dnsResponse responds to a query with one question (RFC 1035, section 4.1).
-func dnsResponse(query []byte, records []netip.Addr) []byte {
-	const headerBytes, typeA, classIN, authoritativeResponse, noSuchName = 12, 1, 1, 0x8580, 3
-	name, rest, _ := bytes.Cut(query[min(headerBytes, len(query)):], []byte{0})
-	if len(rest) < 4 {
-		return nil
-	}
-	flags := uint16(authoritativeResponse)
-	if len(records) == 0 {
-		flags |= noSuchName
-	}
-	if binary.BigEndian.Uint16(rest) != typeA {
-		records = nil
-	}
-	response := appendWords(nil, binary.BigEndian.Uint16(query), flags, 1, uint16(len(records)), 0, 0)
-	response = append(response, query[headerBytes:headerBytes+len(name)+5]...) // the question
-	for _, ip := range records {
-		// The fields are a pointer to the question's name, the type, the class, a TTL of 0 and the length.
-		response = appendWords(response, 0xc000|headerBytes, typeA, classIN, 0, 0, 4)
-		response = append(response, ip.AsSlice()...)
-	}
-	return response
-}
-
-func appendWords(b []byte, words ...uint16) []byte {
-	for _, word := range words {
-		b = binary.BigEndian.AppendUint16(b, word)
-	}
-	return b
 }

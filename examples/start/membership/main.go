@@ -1,7 +1,9 @@
-// Membership is a service on pods that come and go. Each pod knows the live pods, shards keys over them, and shares a
+// Membership is a service on pods that come and go. Each pod knows the ready pods, shards keys over them, and shares a
 // counter with them. The wiring is in pod.go. Without flags it runs three pods in one process. With flags it is one pod:
 //
 //	membership -address $POD_IP:7946 -join my-headless-service:7946 -http :8080
+//
+// The file kubernetes.yaml runs it as a Deployment.
 package main
 
 import (
@@ -15,13 +17,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/membership/swim"
 	"github.com/coterie-go/coterie/transport"
-)
-
-var (
-	podName = flag.String("name", "", "this pod's name; default its address")
-	address = flag.String("address", "127.0.0.1:7946", "this pod's `ip:port` for other pods; unauthenticated, so keep it private")
-	service = flag.String("join", "", "a `host:port` that leads to other pods, such as one DNS name for all")
-	web     = flag.String("http", "127.0.0.1:8080", "the `ip:port` for GET /ready, /pods, /owner/KEY and /visits, and POST /visits")
 )
 
 func main() {
@@ -54,16 +49,19 @@ func demo() error {
 		}
 		pods = append(pods, p)
 	}
-	if err := show(ctx, pods[2]); err != nil {
+	if err := show(ctx, pods[2], 3); err != nil {
 		return err
 	}
 	if err := pods[0].leave(ctx); err != nil { // its keys move, and its visit stays
 		return err
 	}
-	return show(ctx, pods[2])
+	return show(ctx, pods[2], 2)
 }
 
-func show(ctx context.Context, p *pod) error {
+func show(ctx context.Context, p *pod, pods int) error {
+	for p.ring.Len() != pods && ctx.Err() == nil { // the status of another pod arrives by gossip
+		time.Sleep(10 * time.Millisecond)
+	}
 	visits, err := p.count(ctx)
 	if err != nil {
 		return err

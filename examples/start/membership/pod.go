@@ -2,9 +2,9 @@ package main
 
 import (
 	"context"
-	"encoding"
 	"errors"
 	"log"
+	"sync/atomic"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/crdt"
@@ -17,56 +17,59 @@ import (
 
 // pod is one instance of the service. It needs no disk.
 type pod struct {
-	members  *swim.Node
-	ring     *hashring.Ring[coterie.NodeID] // the live members, and the owner of each key
-	visits   crdt.GCounter                  // used only through replica; keeps one entry for each past writer
-	replica  *gossip.Node
-	unfollow func()
+	members   *swim.Node
+	ring      *hashring.Ring[coterie.NodeID] // the pods that serve, and the owner of each key
+	visits    crdt.GCounter                  // used only through replica; keeps one entry for each past writer
+	replica   *gossip.Node
+	withdrawn atomic.Bool
 }
 
-// start joins the group, and returns when the pod has caught up. After an error the process should exit.
+// start joins the group, and returns when the pod has caught up. Other pods may send it calls from then on.
 func start(ctx context.Context, link coterie.Transport, cfg swim.Config) (p *pod, err error) {
 	p = new(pod)
+	if p.ring, err = hashring.NewRing(hashring.Config[coterie.NodeID]{}); err != nil {
+		return nil, err
+	}
 	mux := transport.NewMux(link) // both protocols share one port
 	cfg.Transport = mux.Channel(1)
+	cfg.Meta = encodeStatus(false) // from the first packet on, because a pod without a status serves
 	if p.members, err = swim.Start(cfg); err != nil {
 		return nil, err
 	}
 	counter := gossip.Config{ID: cfg.ID, Group: cfg.Group, Dynamic: true, State: gossip.State(&p.visits), Transport: mux.Channel(2), Log: cfg.Log}
 	if p.replica, err = gossip.Start(counter); err != nil {
-		return nil, err
+		return nil, errors.Join(err, p.members.Close())
 	}
-	if p.ring, err = hashring.NewRing(hashring.Config[coterie.NodeID]{}); err != nil {
-		return nil, err
+	if err := p.becomeReady(ctx, len(cfg.Seeds) > 0); err != nil {
+		return nil, errors.Join(err, p.Close())
 	}
-	if len(cfg.Seeds) > 0 { // before Follow, so that CatchUp has peers to wait for
+	return p, nil
+}
+
+func (p *pod) becomeReady(ctx context.Context, hasSeeds bool) error {
+	if hasSeeds { // first, so that CatchUp has peers to wait for
 		if err := join(ctx, p.members); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	p.unfollow, err = membership.Follow(p.members, func(err error) { log.Print(err) }, p.ring.Set, p.replica.SetPeers)
-	if err != nil {
-		return nil, err
+	report := func(err error) { log.Print(err) }
+	if _, err := membership.FollowIf(p.members, has("visits"), report, p.replica.SetPeers); err != nil {
+		return err
 	}
-	return p, p.replica.CatchUp(ctx)
+	if err := p.replica.CatchUp(ctx); err != nil {
+		return err
+	}
+	if err := p.members.Update(ctx, encodeStatus(true)); err != nil {
+		return err
+	}
+	_, err := membership.FollowIf(p.members, serves, report, p.ring.Set)
+	return err
 }
 
-func (p *pod) visit(ctx context.Context) error {
-	writer := p.replica.Writer() // new at each start, so a pod may reuse its name
-	return p.replica.Update(ctx, func() (encoding.BinaryMarshaler, error) { return p.visits.Inc(writer, 1), nil })
-}
-
-func (p *pod) count(ctx context.Context) (n uint64, err error) {
-	err = p.replica.View(ctx, func() { n = p.visits.Value() })
-	return n, err
-}
-
-// leave waits until a pod that stays has this pod's visits, and then leaves the group.
+// leave gives up this pod's keys, waits until a pod that stays has its visits, and leaves the group.
 func (p *pod) leave(ctx context.Context) error {
-	return errors.Join(p.replica.Drain(ctx), p.members.Leave(ctx))
+	return errors.Join(p.withdraw(ctx), p.replica.Drain(ctx), p.members.Leave(ctx))
 }
 
-func (p *pod) Close() error {
-	p.unfollow()
-	return errors.Join(p.replica.Close(), p.members.Close())
-}
+// Close closes the group first, which ends both calls of FollowIf.
+func (p *pod) Close() error { return errors.Join(p.members.Close(), p.replica.Close()) }

@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
+	"flag"
 	"log/slog"
 	"net/http"
 	"os"
 	"os/signal"
-	"slices"
 	"syscall"
 	"time"
 
@@ -17,6 +16,15 @@ import (
 	"github.com/coterie-go/coterie/membership/swim"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/tcp"
+)
+
+var (
+	podName = flag.String("name", "", "this pod's name; default its address")
+	address = flag.String("address", "127.0.0.1:7946", "this pod's `ip:port` for other pods; keep it private, or set -tls")
+	service = flag.String("join", "", "a `host:port` that leads to other pods, such as one DNS name for all")
+	web     = flag.String("http", "127.0.0.1:8080", "the `ip:port` for GET /ready, /pods, /owner/KEY and /visits, and POST /visits")
+	tlsDir  = flag.String("tls", "", "a `directory` with tls.crt, tls.key and ca.crt, the same on all pods; the certificate must name "+certificateName)
+	alone   = flag.Bool("alone", false, "start empty if no pod responds; only for the first deploy over pods that lack this protocol")
 )
 
 // serve runs one pod until SIGTERM.
@@ -27,7 +35,13 @@ func serve() error {
 	if *service != "" && *service != *address {
 		cfg.Seeds = []coterie.NodeID{transport.At(*service)}
 	}
-	link, err := tcp.Start(tcp.Config{ID: cfg.ID, Listen: *address, AcceptUnknown: true, Log: cfg.Log})
+	network := tcp.Config{ID: cfg.ID, Listen: *address, AcceptUnknown: true, Log: cfg.Log}
+	if *tlsDir != "" {
+		if err := useTLS(ctx, &network, *tlsDir); err != nil {
+			return err
+		}
+	}
+	link, err := tcp.Start(network)
 	if err != nil {
 		return err
 	}
@@ -49,31 +63,5 @@ func serve() error {
 	}
 	grace, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	return errors.Join(err, server.Shutdown(grace), p.leave(grace))
-}
-
-func routes(p *pod) http.Handler {
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /ready", func(http.ResponseWriter, *http.Request) {})
-	mux.HandleFunc("GET /pods", func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = fmt.Fprintln(w, slices.Sorted(p.ring.Nodes()))
-	})
-	mux.HandleFunc("GET /owner/{key}", func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", "text/plain; charset=utf-8") // a name must not pass for HTML
-		_, _ = fmt.Fprintln(w, p.ring.Locate(r.PathValue("key")))
-	})
-	mux.HandleFunc("POST /visits", func(w http.ResponseWriter, r *http.Request) {
-		if err := p.visit(r.Context()); err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		}
-	})
-	mux.HandleFunc("GET /visits", func(w http.ResponseWriter, r *http.Request) {
-		visits, err := p.count(r.Context())
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			return
-		}
-		_, _ = fmt.Fprintln(w, visits)
-	})
-	return mux
+	return errors.Join(err, p.withdraw(grace), server.Shutdown(grace), p.leave(grace))
 }

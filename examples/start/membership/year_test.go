@@ -222,7 +222,7 @@ func (c *cluster) deploy() {
 		c.load(2 * time.Second)
 		old := c.pods[0]
 		if i == unlucky {
-			time.AfterFunc(2*time.Second, c.isolate(old))
+			time.AfterFunc(3*time.Second, c.isolate(old))
 		}
 		c.visit(old)
 		c.confirm(old)
