@@ -119,6 +119,6 @@ func (n *Node) join(member coterie.NodeID, r report) error {
 }
 
 const (
-	recovery    = "if most members have lost their data, recover on a node that has data, and then empty the other directories"
+	recovery    = "if most members have lost their data, recover on a node that has data, and then empty the directories of nodes that do not join it"
 	needsLeader = "that needs a leader that reaches this node; " + recovery
 )

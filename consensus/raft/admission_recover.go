@@ -213,7 +213,7 @@ func (r *recovery) checkDisks(repeated bool) error {
 		}
 	}
 	if 2*len(lost) > len(r.next.Members) { // they would vote for no node, see admission_disk.go
-		return fmt.Errorf("%w: %v have empty or older disks; leave them out; after the recovery empty their directories again, and add them",
+		return fmt.Errorf("%w: %v have empty or older disks; leave them out; if they do not join after the recovery, empty their directories again, and add them",
 			ErrInvalidChange, lost)
 	}
 	if id := r.admission.bootstrap.blocker(); id != "" && !repeated {
