@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -64,28 +65,93 @@ func TestProcedureUpgradeAndRestorePods(t *testing.T) {
 	require.Equal(t, "v", pods[2].retry("get", "k"))
 }
 
-func TestProcedureRecoverPodsWithAPolicy(t *testing.T) {
-	t.Parallel()
-	pods, policy := newPods(t), filepath.Join(t.TempDir(), "policy.txt")
-	saveText(t, policy, "coterie-0 all\ncoterie-1 all\ncoterie-2 all\n")
-	for _, pod := range pods {
-		pod.flags = append(pod.flags, "-policy-file", policy)
+// kubernetesSection returns the text between a heading of docs/kubernetes.md and the next heading.
+func kubernetesSection(t *testing.T, heading string) string {
+	t.Helper()
+	_, text, found := strings.Cut(textOf(t, "../../../../docs/kubernetes.md"), "# "+heading+"\n")
+	require.True(t, found, heading)
+	text, _, _ = strings.Cut(text, "\n##")
+	return text
+}
+
+// lostMajority is a cluster in which only coterie-0 runs with its data.
+type lostMajority struct {
+	t      *testing.T
+	policy bool
+	pods   []*node
+	empty  []*node // the pods that have restarted on empty volumes
+	stale  []*node // the pods that return after the recovery, on their old volumes
+}
+
+func loseMajority(t *testing.T, policy bool, stale int) lostMajority {
+	t.Helper()
+	pods := newPods(t)
+	if policy {
+		file := filepath.Join(t.TempDir(), "policy.txt")
+		saveText(t, file, "coterie-0 all\ncoterie-1 all\ncoterie-2 all\n")
+		for _, pod := range pods {
+			pod.flags = append(pod.flags, "-policy-file", file)
+		}
 	}
 	foundPods(t, pods)
 	pods[0].retry("put", "k", "v")
 	pods[0].retry("get", "k") // this pod has the write
-	pods[1].wipe()
-	pods[2].wipe()
+	pods[1].kill()
+	pods[2].kill()
 	pods[0].says("no leader is known")
-	for _, pod := range pods[1:] { // Kubernetes starts them before the operator comes
-		pod.logsAfter("coterie: serving", func() { pod.start(pods) })
-	}
-	pods[0].retry("recover", "-unsafe", "coterie-0")
-	for _, pod := range pods[1:] {
+	c := lostMajority{t: t, policy: policy, pods: pods, empty: pods[1 : 3-stale], stale: pods[3-stale:]}
+	c.replaceVolumes(c.empty) // Kubernetes starts them before the operator comes
+	return c
+}
+
+func (c lostMajority) replaceVolumes(pods []*node) {
+	for _, pod := range pods {
 		pod.wipe()
-		pod.start(pods)
-		pods[0].retry("member", "add", pod.id, pod.peer)
 	}
-	settled(t, pods...)
-	require.Equal(t, "v", pods[2].retry("get", "k"))
+	for _, pod := range pods {
+		pod.logsAfter("coterie: serving", func() { pod.start(c.pods) })
+	}
+}
+
+// recoverInOrder follows the steps of the page, and expects three voters with the data.
+func (c lostMajority) recoverInOrder() {
+	actions := regexp.MustCompile(`(recover -unsafe|delete pvc|member add|missing from the list) ?([\w -]*)`)
+	for _, action := range actions.FindAllStringSubmatch(kubernetesSection(c.t, "Recover from a lost majority"), -1) {
+		switch verb, object := action[1], action[2]; {
+		case verb == "recover -unsafe":
+			c.pods[0].retry("recover", "-unsafe", object)
+			if !c.policy { // the empty pods are faster than an operator
+				settled(c.t, slices.Concat(c.pods[:1], c.empty)...)
+			}
+			for _, pod := range c.stale {
+				pod.logsAfter("coterie: serving", func() { pod.start(c.pods) })
+			}
+		case verb == "delete pvc":
+			c.replaceVolumes(slices.DeleteFunc(slices.Clone(c.pods), func(pod *node) bool { return !strings.Contains(object, pod.id) }))
+		case verb == "missing from the list":
+			list := c.pods[0].retry("member", "list")
+			c.replaceVolumes(slices.DeleteFunc(slices.Clone(c.pods), func(pod *node) bool { return strings.Contains(list, pod.id) }))
+		case verb == "member add" && c.policy:
+			for _, pod := range c.pods[1:] {
+				c.pods[0].retry("member", "add", pod.id, pod.peer)
+			}
+		}
+	}
+	settled(c.t, c.pods...)
+	require.Equal(c.t, "v", c.pods[2].retry("get", "k"))
+}
+
+func TestProcedureRecoverPodsThatJoin(t *testing.T) {
+	t.Parallel()
+	loseMajority(t, false, 0).recoverInOrder()
+}
+
+func TestProcedureRecoverPodsWithAStaleVolume(t *testing.T) {
+	t.Parallel()
+	loseMajority(t, false, 1).recoverInOrder()
+}
+
+func TestProcedureRecoverPodsWithAPolicy(t *testing.T) {
+	t.Parallel()
+	loseMajority(t, true, 1).recoverInOrder()
 }
