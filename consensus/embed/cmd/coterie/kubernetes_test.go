@@ -2,6 +2,9 @@ package main
 
 import (
 	"crypto/tls"
+	"fmt"
+	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -42,6 +45,65 @@ func TestAPodHasEachNameOfItsService(t *testing.T) {
 	require.NoError(t, err)
 	for _, name := range []string{"coterie", "coterie.default", "coterie.default.svc", "coterie.default.svc.cluster.local", "localhost"} {
 		require.NoError(t, cert.Leaf.VerifyHostname(name))
+	}
+}
+
+// fakeTools runs the test binary as coterie. Its kubectl keeps the Secret in the directory "secret".
+const fakeTools = `
+coterie() { ` + asCommand + `=1 GORACE=atexit_sleep_ms=0 "$SELF" "$@"; }
+kubectl() {
+	if [ "$*" = "replace -f -" ]; then
+		read -r draft && rm -r secret && mv "$draft" secret
+		return
+	fi
+	case "$*" in *--dry-run=client*) target=draft ;; *) target=secret ;; esac
+	mkdir $target
+	for word; do
+		case $word in --from-file=*) cp $(find "${word#*=}" -type f) $target ;; esac
+	done
+	echo $target
+}
+`
+
+func runWithFakeTools(t *testing.T, dir, commands string) {
+	t.Helper()
+	self, err := os.Executable()
+	require.NoError(t, err)
+	shell := exec.Command("sh", "-euc", fakeTools+commands)
+	shell.Dir = dir
+	shell.Env = append(os.Environ(), "SELF="+self)
+	_, err = shell.StdinPipe() // the test binary exits at the end of its input
+	require.NoError(t, err)
+	out, err := shell.CombinedOutput()
+	require.NoError(t, err, string(out))
+}
+
+func TestProcedureRenewPodCertificatesTwice(t *testing.T) {
+	t.Parallel()
+	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(kubernetesSection(t, "Image and certificates"), -1)
+	require.Len(t, blocks, 2, "one block creates the certificates, and one renews them")
+	certificates := []string{"admin.pem"}
+	uploads := []string{"roots.pem"}
+	for i := range 5 {
+		pod := fmt.Sprint("coterie-", i)
+		certificates = append(certificates, pod+".pem")
+		uploads = append(uploads, pod+".pem", pod+"-key.pem")
+	}
+	dir := t.TempDir()
+	seen := map[string]bool{}
+	for round, commands := range []string{blocks[0][1], blocks[1][1], blocks[1][1]} {
+		runWithFakeTools(t, dir, commands)
+		for _, name := range certificates {
+			current := textOf(t, dir, "certs", name)
+			require.False(t, seen[current], "renewal %d omits %s", round, name)
+			seen[current] = true
+		}
+		for _, name := range uploads {
+			require.Equal(t, textOf(t, dir, "certs", name), textOf(t, dir, "secret", name), "%s after %d renewals", name, round)
+		}
+		secret, err := os.ReadDir(filepath.Join(dir, "secret"))
+		require.NoError(t, err)
+		require.Len(t, secret, len(uploads), "admin, the authority's key and previous certificates must stay outside")
 	}
 }
 
