@@ -1,0 +1,64 @@
+# Build the starter with CGO_ENABLED=0, and copy it to /membership in an image FROM scratch. All pods share one certificate:
+#
+#   openssl req -x509 -newkey rsa:3072 -nodes -days 3650 -subj /CN=visits-peers -keyout tls.key -out tls.crt \
+#     -addext subjectAltName=DNS:visits-peers -addext extendedKeyUsage=serverAuth,clientAuth
+#   kubectl create secret generic visits-tls --from-file=tls.crt --from-file=tls.key --from-file=ca.crt=tls.crt
+#   kubectl apply -f kubernetes.yaml
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: visits}
+spec:
+  replicas: 3 # scale here, because each apply undoes kubectl scale
+  strategy: {rollingUpdate: {maxUnavailable: 0}} # an old pod stops only after a new pod has the state
+  selector: {matchLabels: {app: visits}}
+  template:
+    metadata: {labels: {app: visits}}
+    spec:
+      terminationGracePeriodSeconds: 30 # covers 5 s of preStop and 20 s of shutdown
+      securityContext: {runAsUser: 1000, runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
+      topologySpreadConstraints: # one machine should not hold all copies of the state
+        - {topologyKey: kubernetes.io/hostname, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {app: visits}}}
+      containers:
+        - name: visits
+          image: registry.example/visits:1
+          command: [/membership]
+          args: # never add -alone: a new pod could become ready without the state
+            - -name=$(POD_NAME)
+            - -address=$(POD_IP):7946 # for IPv6, and only then, write [$(POD_IP)]:7946
+            - -join=visits-peers:7946
+            - -http=:8080
+            - -tls=/tls
+          env:
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+          resources: {requests: {cpu: 100m, memory: 64Mi}}
+          # No liveness probe: the port opens only after the pod has caught up, which can take a minute.
+          readinessProbe: {httpGet: {path: /ready, port: 8080}, periodSeconds: 2}
+          lifecycle: {preStop: {sleep: {seconds: 5}}} # the Services drop the pod before it stops
+          volumeMounts: [{name: tls, mountPath: /tls, readOnly: true}]
+      volumes: [{name: tls, secret: {secretName: visits-tls}}]
+---
+# This Service lists only ready pods. With publishNotReadyAddresses, new pods that cannot reach the old pods
+# would make each other ready, and the rollout would delete the state. Without it, such a rollout stalls.
+apiVersion: v1
+kind: Service
+metadata: {name: visits-peers}
+spec:
+  clusterIP: None
+  selector: {app: visits}
+  ports: [{name: peers, port: 7946}]
+---
+apiVersion: v1
+kind: Service
+metadata: {name: visits}
+spec:
+  selector: {app: visits}
+  ports: [{name: http, port: 8080}]
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {name: visits}
+spec:
+  maxUnavailable: 1 # the state lives only in the pods
+  selector: {matchLabels: {app: visits}}
