@@ -81,8 +81,8 @@ func (x *state[T, P]) inspect() (view crdtview.View, builtin bool) { return x.vi
 
 // lentVersion returns state.Version(), for reading until the next change.
 func lentVersion(state Replicated) clock.Vector {
-	if version, ok := crdtview.TextVersion(state); ok {
-		return version
+	if version, ok := crdtview.TextVersion(state).(*clock.Vector); ok {
+		return *version
 	}
 	return state.Version()
 }

@@ -43,7 +43,7 @@ var turnoverRow = row{
 	20, "Members come and go", 0,
 	"Members are replaced 100 times under new names, every third one after a crash. All members take turns, or one member stays throughout.",
 	"Each new member takes writes and shows the right values. From the 20th to the last replacement, no goroutine is added. " +
-		"The bytes for each write and the heap grow by at most a half. " +
+		"The bytes for each write and the heap grow by at most a half. So do the allocations of a write, where no message lists past members. " +
 		"The group's heap may also grow by 4 KiB for each past member, and by the log since the last snapshot. " +
 		"After five minutes at the latest, all departed members together get at most one message a second.",
 	func(a *adapter) []scenario {
@@ -64,6 +64,7 @@ const (
 // costs are the measures that must not grow with the number of past members.
 type costs struct {
 	bytesPerWrite  int // all traffic between the members, at one write a second
+	allocatedBytes int // by all members during the cheapest write
 	heapBytes      int
 	diskBytes      int
 	goroutines     int
@@ -90,6 +91,8 @@ func (g *group) turnover(staying int) {
 		fail("departed members get messages: %s", report)
 	case late.bytesPerWrite > early.bytesPerWrite*3/2+added*g.pastMemberBytes:
 		fail("the traffic grows: %s", report)
+	case g.pastMemberBytes == 0 && late.allocatedBytes > early.allocatedBytes*3/2:
+		fail("the allocations of a write grow: %s", report)
 	case late.heapBytes > max(early.heapBytes, early.heapBytes*3/2)+added*heapPerPastMember+logHeap:
 		fail("the heap grows: %s", report)
 	}
@@ -101,7 +104,7 @@ func (g *group) costsAfter(first, end, staying int) costs {
 		heapSamples = 4 // snapshots make the heap rise and fall, so the lowest sample counts
 		writes      = 30
 	)
-	c := costs{heapBytes: math.MaxInt, goroutines: math.MaxInt}
+	c := costs{allocatedBytes: math.MaxInt, heapBytes: math.MaxInt, goroutines: math.MaxInt}
 	for i := first; i < end; i++ {
 		g.replaceMember(g.ids[staying], i)
 		if i >= end-heapSamples {
@@ -117,7 +120,12 @@ func (g *group) costsAfter(first, end, staying int) costs {
 	g.stray.Store(0)
 	began := time.Now()
 	for i := range writes {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
 		g.mustPut(g.ids[i%len(g.ids)], turnoverKey(i))
+		synctest.Wait()
+		runtime.ReadMemStats(&after)
+		c.allocatedBytes = min(c.allocatedBytes, int(after.TotalAlloc-before.TotalAlloc))
 		time.Sleep(time.Second)
 		synctest.Wait()
 		c.goroutines = min(c.goroutines, runtime.NumGoroutine())

@@ -3,7 +3,6 @@ package crdtview
 
 import (
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/iblt"
 )
 
@@ -11,9 +10,9 @@ import (
 // embed such a value. Package crdt sets Of when the program starts.
 var Of func(state any) (view View, ok bool)
 
-// TextVersion returns the Version of a *text.Text without a copy. The result ok is false for all other types. A call needs
+// TextVersion returns the Version of a *text.Text without a copy, as a *clock.Vector. It returns nil for all other types. A call needs
 // exclusive access to the text. Package text replaces this function when the program starts.
-var TextVersion = func(any) (version clock.Vector, ok bool) { return version, false }
+var TextVersion = func(any) any { return nil }
 
 // View follows one variable through all its changes. A function is nil if the type does not support it. A call needs
 // exclusive access to the variable, as a write does.
