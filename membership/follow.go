@@ -37,7 +37,8 @@ func Follow(group Group, onError func(error), targets ...func(...coterie.NodeID)
 // safe for concurrent use. If it is nil, FollowIf is the same as Follow.
 //
 // Large metadata arrives after the member: see [ErrPending]. Until then keep gets the previous metadata of that process.
-// If there is none, it gets the member with that Err and without Meta.
+// If there is none, it gets the member with that Err and without Meta. So if a start depends on the first list, as CatchUp of
+// crdt/gossip does, keep the metadata of a swim member within 256 bytes.
 //
 // One goroutine reads the group's Events. It ends when the group is closed, or at the first event after stop.
 func FollowIf(group Group, keep func(Member[[]byte]) bool, onError func(error), targets ...func(...coterie.NodeID) error) (stop func(), err error) {

@@ -50,7 +50,10 @@
 //  5. To stop, publish that the member serves no more, and let its calls end. Then call [Node.Drain], leave the group, and call Close.
 //
 // Give a hash ring only the members that serve. Do not filter the peers in that way: CatchUp without peers returns at once, with an
-// empty state.
+// empty state. Follow the ring after step 3, so that its first list has this member.
+//
+// Give CatchUp a deadline. Drain several values concurrently, and leave the group with a context of its own. After a rollback,
+// the last member with a new value finds no peer for it.
 //
 // Both sides of a partition accept writes, and merge them afterwards. Without a journal, a crash loses the changes that
 // no peer has received. The program examples/start/membership shows all steps.

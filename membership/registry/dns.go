@@ -70,6 +70,8 @@ type DNSConfig struct {
 // A service with a port, such as "orders.example.com:8080", has an instance of priority 0 for each A and AAAA record of the
 // host. That needs a [HostResolver].
 //
+// End each name with a dot. Otherwise an outage of DNS can pass for a service without instances.
+//
 // A malformed record, such as one with port 0, is skipped and counted. These responses give ErrInvalid:
 //   - more than 1,000 records;
 //   - only malformed records;
@@ -160,7 +162,8 @@ func (d *DNS) tiers(ctx context.Context, q Query) (tiers [][]Instance, err error
 	limited, cancel := context.WithTimeout(ctx, d.cfg.Timeout)
 	defer cancel()
 	name, records, err := d.lookup(limited, q.Service)
-	if base, ok := d.cfg.Resolver.(*net.Resolver); ok && err == nil && len(records) == 0 {
+	absolute := strings.HasSuffix(name, ".") // for another name, one broken search domain would turn an empty service into an error
+	if base, ok := d.cfg.Resolver.(*net.Resolver); ok && absolute && len(records) == 0 && err == nil {
 		strict := *d
 		strict.cfg.Resolver = strictdns.Like(base)
 		name, records, err = strict.lookup(limited, q.Service)

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"io"
 	"net"
-	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -44,10 +43,10 @@ func TestOutageOfDNSIsNotAnEmptyService(t *testing.T) {
 	for _, failing := range []byte{none, typeA, typeAAAA} {
 		dns, err := registry.NewDNS(registry.DNSConfig{Resolver: emptyDNS(failing)})
 		require.NoError(t, err)
-		for _, service := range slices.Repeat([]string{"orders.test:80", "orders.test.:80"}, 20) { // the order of the responses varies
-			found, err := dns.Find(t.Context(), registry.Query{Service: service})
+		for range 40 { // the order of the responses varies
+			found, err := dns.Find(t.Context(), registry.Query{Service: "orders.test.:80"})
 			require.Empty(t, found)
-			require.Equal(t, failing != none, err != nil, "%s, type %d: %v", service, failing, err)
+			require.Equal(t, failing != none, err != nil, "type %d: %v", failing, err)
 		}
 	}
 }

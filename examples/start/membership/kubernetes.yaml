@@ -9,7 +9,7 @@ kind: Deployment
 metadata: {name: visits}
 spec:
   replicas: 3 # scale here, because each apply undoes kubectl scale
-  strategy: {rollingUpdate: {maxUnavailable: 0}} # an old pod stops only after a new pod has the state
+  strategy: {rollingUpdate: {maxUnavailable: 0}} # an old pod stops only after a new pod is ready
   selector: {matchLabels: {app: visits}}
   template:
     metadata: {labels: {app: visits}}
@@ -25,11 +25,12 @@ spec:
           args: # never add -alone: a new pod could become ready without the state
             - -name=$(POD_NAME)
             - -address=$(POD_IP):7946 # for IPv6, and only then, write [$(POD_IP)]:7946
-            - -join=visits-peers:7946
+            - -join=visits-peers.$(POD_NAMESPACE).svc.cluster.local.:7946 # your cluster's domain; the last dot avoids the search domains
             - -http=:8080
             - -tls=/tls
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
           resources: {requests: {cpu: 100m, memory: 64Mi}}
@@ -41,6 +42,7 @@ spec:
 ---
 # This Service lists only ready pods. With publishNotReadyAddresses, new pods that cannot reach the old pods
 # would make each other ready, and the rollout would delete the state. Without it, such a rollout stalls.
+# If this Service is missing, or -join misspells it, each new pod starts empty. Check that GET /pods lists all pods before a deploy.
 apiVersion: v1
 kind: Service
 metadata: {name: visits-peers}
