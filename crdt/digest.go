@@ -75,7 +75,7 @@ func parseDigest(digest []byte) (d parsedDigest, err error) {
 }
 
 // append is the reverse of parseDigest. The ranges must be sorted by replica and index.
-func (d parsedDigest) append(b []byte) ([]byte, error) {
+func (d *parsedDigest) append(b []byte) ([]byte, error) {
 	b, err := appendSized(append(b, format), d.seen.AppendBinary)
 	for rest := d.ranges; len(rest) > 0; {
 		n := 1

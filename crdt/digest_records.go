@@ -29,7 +29,7 @@ func recordOf(id coterie.NodeID, position, value uint64) (r iblt.Record) {
 }
 
 // records yields each record with its replica.
-func (d parsedDigest) records(yield func(coterie.NodeID, iblt.Record) bool) {
+func (d *parsedDigest) records(yield func(coterie.NodeID, iblt.Record) bool) {
 	for first, last := range d.seen.Runs() {
 		if !yield(first.Node, recordOf(first.Node, first.Seq, last)) {
 			return

@@ -62,7 +62,7 @@ func (c *Core) mayAddress(p *peer) bool { return p.epoch != 0 || !c.cfg.Dynamic 
 func (c *Core) digest(to link, detail uint64) ([]byte, error) {
 	switch {
 	case to.sketches && c.sketches():
-		return c.summaries.appendSketch(nil, detail)
+		return c.summaries.sketch(detail)
 	case to.short:
 		return c.summaries.appendSummary(nil, detail)
 	}

@@ -18,18 +18,18 @@ const sketchSaving = 4
 // sketches reports whether this node exchanges sketches. A fixed group would save little: its heads list the writers too.
 func (c *Core) sketches() bool { return c.cfg.Dynamic && c.summaries.view.DigestRecords != nil }
 
-// appendSketch is like appendSummary, but appends a sketch if that is much shorter than the digest.
-func (s *summaries) appendSketch(b []byte, detail uint64) ([]byte, error) {
+// sketch returns a sketch if that is much shorter than the digest, and otherwise the result of appendSummary.
+func (s *summaries) sketch(detail uint64) ([]byte, error) {
 	digest, err := s.digest()
 	if err != nil {
-		return b, err
+		return nil, err
 	}
 	if detail == 0 || detail >= lastDetail || sketchSaving*cellsAt(detail)*iblt.RecordCellBytes > uint64(len(digest)) {
-		return s.appendSummary(b, detail)
+		return s.appendSummary(nil, detail)
 	}
 	table := make(iblt.RecordTable, cellsAt(detail)*iblt.RecordCellBytes)
 	records, err := s.toggleRecords(table, digest)
-	b = wire.AppendUvarint(append(b, summarySketch), detail)
+	b := wire.AppendUvarint([]byte{summarySketch}, detail)
 	return append(wire.AppendUvarint(b, records), table...), err
 }
 

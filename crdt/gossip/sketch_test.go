@@ -49,7 +49,7 @@ func TestSketchGivesTheResultOfTheDigest(t *testing.T) {
 		require.NoError(t, err)
 		var sent int
 		for detail := uint64(1); detail != 0; {
-			sketch, err := to.appendSketch(nil, detail)
+			sketch, err := to.sketch(detail)
 			require.NoError(t, err)
 			sent += len(sketch)
 			got, same, more, err := from.missing(sketch)
@@ -63,7 +63,7 @@ func TestSketchGivesTheResultOfTheDigest(t *testing.T) {
 }
 
 func TestSketchAtOtherStates(t *testing.T) {
-	sketch, err := newSummaries(State(new(agedSet()))).appendSketch(nil, 1)
+	sketch, err := newSummaries(State(new(agedSet()))).sketch(1)
 	require.NoError(t, err)
 	require.Equal(t, uint64(0xa8f84ce769e7d226), xxhash.Sum64(sketch), "nodes of different releases must fill tables alike")
 	var young crdt.ORSet[string]
@@ -84,7 +84,7 @@ func FuzzSketch(f *testing.F) {
 	f.Add(bytes.Repeat([]byte{0xff}, 16))
 	f.Add(bytes.Repeat([]byte{0x7f}, 16))
 	f.Fuzz(func(t *testing.T, numbers []byte) {
-		sketch, err := s.appendSketch(nil, 1)
+		sketch, err := s.sketch(1)
 		require.NoError(t, err)
 		var record iblt.Record
 		binary.BigEndian.PutUint64(record[:], xxhash.Sum64String(string(pastWriter(0))))
