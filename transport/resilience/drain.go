@@ -87,7 +87,7 @@ func (c *AdaptiveLimit) needsDrain(now, length time.Duration) bool {
 	// Suppose that a job calls once a minute, within the limit. If each tick began a drain, no sample would ever end the overload.
 	busy := now-c.idleAt >= length || c.rejectedAt > c.drain.end
 	throttled := c.floor > 0 && c.loss.high()
-	return settled && ((raised && busy) || throttled)
+	return settled && busy && (raised || throttled)
 }
 
 func (c *AdaptiveLimit) beginDrain(now, due, length time.Duration) {

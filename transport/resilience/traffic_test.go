@@ -270,3 +270,19 @@ func TestTrafficOfARareJobToAPeerOfVaryingSpeed(t *testing.T) {
 		require.Less(t, total/ticks, 0.01, "with a tick of %v", tick)
 	}
 }
+
+// The rejections of one drain must not be the reason for the next.
+func TestTrafficOfARareJobEndsItsDrains(t *testing.T) {
+	testsize.OneGoroutine(t)
+	const ticks = 1440
+	for seed := range uint64(60) {
+		tr := newTraffic(t, shape{spread: constant, workers: 25, burst: 25}, seed)
+		var total float64
+		for range ticks {
+			tr.mean = time.Duration(float64(usual) * math.Exp(tr.random.NormFloat64()/2))
+			lost, _ := tr.offer(tr.burst, float64(tr.mean)/float64(time.Minute))
+			total += lost
+		}
+		require.Less(t, total/ticks, 0.01, "seed %d", seed)
+	}
+}
