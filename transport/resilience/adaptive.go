@@ -34,11 +34,18 @@ type ConcurrencyConfig struct {
 //   - During an overload it drains the peer's queue once in each Memory, to measure the baseline again. With the defaults
 //     it permits a quarter of the calls in flight for about 2 s in each 30 s. Both times grow if calls take over a second.
 //
-// A peer that suddenly becomes slower than Tolerance allows counts as overloaded until one or a few drains have measured it.
-// So does a peer that queues a burst for that long: raise Tolerance or Min if such bursts must pass.
-// Several clients of one peer drain together if their wall clocks agree. They may get unequal shares of its capacity.
+// Each mean latency over the tolerance counts as overload, so a healthy peer loses calls in these cases:
+//   - It suddenly becomes slower. That lasts until a few drains have measured it.
+//   - It switches between fast and slow phases of some seconds or minutes. It can then lose over a third of its calls.
+//   - It queues bursts, or has so few workers that calls often wait.
 //
-// If over nine in ten calls are cache hits, an overload can raise the latency far beyond Tolerance. Limit only the misses, or set Max.
+// If such calls must pass, set Min to the usual number of calls in flight, or raise Tolerance.
+//
+// During an overload the latency can far exceed Tolerance if the samples say little. That happens if over nine in ten calls
+// are cache hits, or if the peer completes only a few calls of varying length in each drain. Set Max, or limit only the misses.
+//
+// Several clients of one peer drain together if their wall clocks agree. They may get unequal shares of its capacity.
+// Rarely, a client takes the queue of the others for a slower peer, and raises the latency until the next drain.
 //
 // The limit grows only when calls return, so set Initial to the usual number of calls in flight if calls are long.
 //
@@ -67,6 +74,7 @@ type AdaptiveLimit struct {
 	short    sample  // the finished cohorts that are not judged yet
 	long     sample  // the judged samples, until their mean is reliable
 	latency  float64 // the moving average of the judged samples
+	variance float64 // the moving average of the variances of the judged samples
 	newest   float64 // the mean of the last judged sample
 	baseline baseline
 	drain    drain
@@ -220,6 +228,7 @@ func (c *AdaptiveLimit) judge(now time.Duration) {
 	c.long.merge(s)
 	c.newest = s.mean()
 	c.latency = (7*cmp.Or(c.latency, s.mean()) + s.mean()) / 8
+	c.variance = (7*c.variance + s.variance()) / 8
 	allDelayed := c.baseline.exceeded(s.fastest[1], 1) // but for one call
 	if allDelayed {
 		c.fit(s.mean(), now)
@@ -239,15 +248,17 @@ func (c *AdaptiveLimit) updateBaseline(s sample, allDelayed bool, now time.Durat
 	if !c.baseline.exceeded(c.latency, promptFactor) {
 		c.normalAt = now
 	}
-	calm := c.normalAt == now && now-c.rejectedAt >= memory
+	admitsAll := now-c.rejectedAt >= memory
+	calm := c.normalAt == now && admitsAll
 	pausing := now-c.idleAt < c.drainTime() // a lasting queue would leave no gap between the calls
 	if now-c.cut >= memory && (calm || pausing) {
 		c.overloaded = false
 	}
+	noQueue := pausing && admitsAll
 	switch {
 	case c.baseline.needs(s) && c.drain.end == 0 && (!allDelayed || c.idleAt > c.baseline.at):
 		c.baseline.include(s, now)
-	case c.overloaded, c.loss.high(), allDelayed && now-c.rejectedAt < memory:
+	case c.overloaded && !noQueue, c.loss.high(), allDelayed && !admitsAll:
 		// The latency results from the limit. A baseline that followed it would raise the limit without end.
 	default:
 		c.baseline.follow(s, now, memory)

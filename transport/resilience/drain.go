@@ -39,10 +39,13 @@ func (d *drain) permitted(now time.Duration) int {
 	return d.limit + max(d.earlier, 0)
 }
 
+// recentLatency is the moving average, or the newest mean if that is higher. With long calls the average lags by minutes.
+func (c *AdaptiveLimit) recentLatency() float64 { return max(c.latency, c.newest) }
+
 // drainTime returns the length of a drain. It doubles until the queue can empty in half of it.
 func (c *AdaptiveLimit) drainTime() time.Duration {
 	length := max(min(c.cfg.Memory, defaultMemory)/drainParts, 1)
-	for float64(length/2) < c.latency && length < math.MaxInt64/8/drainParts {
+	for float64(length/2) < c.recentLatency() && length < math.MaxInt64/8/drainParts {
 		length *= 2
 	}
 	return length
@@ -80,6 +83,9 @@ func (c *AdaptiveLimit) beganOverloaded(now, length time.Duration) bool {
 }
 
 // needsDrain reports whether the latency has stayed high, or has caused many rejections.
+//
+// A jump of the baseline needs one more drain too. Suppose that a client has taken the queue of other clients for a slower
+// peer. Without drains it would keep that queue full, and the others would soon make the same mistake.
 func (c *AdaptiveLimit) needsDrain(now, length time.Duration) bool {
 	// At the start of an overload the queue is longer than the measured latency shows, and would not empty in time.
 	settled := c.overloaded && now-c.overloadedAt >= length
@@ -87,7 +93,7 @@ func (c *AdaptiveLimit) needsDrain(now, length time.Duration) bool {
 	// Suppose that a job calls once a minute, within the limit. If each tick began a drain, no sample would ever end the overload.
 	busy := now-c.idleAt >= length || c.rejectedAt > c.drain.end
 	throttled := c.floor > 0 && c.loss.high()
-	return settled && busy && (raised || throttled)
+	return settled && busy && (raised || throttled || c.baseline.jumped)
 }
 
 func (c *AdaptiveLimit) beginDrain(now, due, length time.Duration) {
@@ -130,8 +136,9 @@ func (c *AdaptiveLimit) adoptDrain(now time.Duration) {
 	if !c.baseline.verified {
 		c.verify(s, now)
 	}
-	if c.peerIsSlower(s) {
-		c.baseline.latency = max(c.latency, min(c.newest, s.mean())) // the moving average rests on more calls, but lags
+	c.baseline.jumped = c.peerIsSlower(s)
+	if c.baseline.jumped {
+		c.baseline.latency = c.recentLatency()
 	}
 	// Otherwise a much higher result is more likely a queue that has not emptied.
 	highest := promptFactor * c.baseline.latency
@@ -157,6 +164,9 @@ func (c *AdaptiveLimit) verify(s sample, now time.Duration) {
 func (c *AdaptiveLimit) peerIsSlower(s sample) bool {
 	asSlowAsBefore := s.mean() > c.latency/2 && c.baseline.exceeded(s.mean(), c.cfg.Tolerance)
 	allSlow := s.calls > 1 && c.baseline.exceeded(s.fastest[0], c.cfg.Tolerance)
+	// If the latency varies little, one call is enough. A drain for long or rare calls often has no more.
+	standardError := math.Sqrt(max(c.variance, s.variance()) / float64(s.calls))
+	significant := c.baseline.exceeded(s.mean()-2*standardError, c.cfg.Tolerance)
 	nearFloor := c.limit < 2*max(c.floor, float64(c.cfg.Min))
-	return asSlowAsBefore && (allSlow || nearFloor || s.reliable())
+	return asSlowAsBefore && (allSlow || significant || nearFloor || s.reliable())
 }

@@ -14,10 +14,13 @@ type sample struct {
 	calls   int
 	sum     float64
 	squares float64
-	fastest [2]float64 // the lowest and the second lowest latency; 0 for none
+	fastest [2]float64    // the lowest and the second lowest latency; 0 for none
+	began   time.Duration // when its first cohort began
 }
 
 func (s *sample) mean() float64 { return s.sum / float64(s.calls) }
+
+func (s *sample) variance() float64 { return max(s.squares/float64(s.calls)-s.mean()*s.mean(), 0) }
 
 // reliable reports whether the sample is long, and its mean has a standard error of at most a sixth.
 // If few calls miss a cache, that takes thousands of calls.
@@ -31,6 +34,9 @@ func (s *sample) add(latency float64) {
 }
 
 func (s *sample) merge(other sample) {
+	if s.calls == 0 {
+		s.began = other.began
+	}
 	s.calls += other.calls
 	s.sum += other.sum
 	s.squares += other.squares
@@ -52,7 +58,6 @@ func (s *sample) rank(latency float64) {
 // the slow calls of a burst all end last, and would look like a queue.
 type cohort struct {
 	sample
-	began        time.Duration // when its first call began
 	joined, left int
 }
 
@@ -70,7 +75,7 @@ func (cs *cohorts) join(now time.Duration) *cohort {
 		} else {
 			cs.open = new(cohort)
 		}
-		*cs.open = cohort{began: now}
+		*cs.open = cohort{sample: sample{began: now}}
 	}
 	c := cs.open
 	c.joined++
@@ -96,7 +101,9 @@ type baseline struct {
 	first    sample        // the calls of its first mean; none while the latency is unknown
 	drained  float64       // the result of the last drain, until it is verified
 	verified bool          // a drain has confirmed it, or a period has passed without a rejected call
+	jumped   bool          // the last drain has found a slower peer
 	since    time.Duration // the time of its first sample
+	until    time.Duration // cohorts that began before this time belong to the first mean
 	at       time.Duration // the time of its last update
 }
 
@@ -105,16 +112,26 @@ func (b *baseline) exceeded(latency, factor float64) bool {
 	return b.first.calls > 0 && latency > factor*b.latency
 }
 
-// needs reports whether the first mean would be unreliable even with a sample.
+// needs reports whether a sample belongs to the first mean.
+//
+// Cohorts of cache hits end first, and a mean of them looks reliable. So the mean also takes the cohorts that were in
+// flight with them, and each sample that shows that it is not reliable.
 func (b *baseline) needs(s sample) bool {
+	return !b.verified && (s.began < b.until || !b.reliableWith(s))
+}
+
+func (b *baseline) reliableWith(s sample) bool {
 	s.merge(b.first)
-	return !b.verified && !s.reliable()
+	return b.first.reliable() && s.reliable()
 }
 
 // include adds a sample to the first mean.
 func (b *baseline) include(s sample, now time.Duration) {
 	if b.first.calls == 0 {
 		b.since = now
+	}
+	if !b.reliableWith(s) {
+		b.until = now
 	}
 	b.first.merge(s)
 	b.move(s, float64(s.calls)/float64(b.first.calls), now)

@@ -91,18 +91,19 @@ func eachShape(t *testing.T, test func(*testing.T, *traffic)) {
 
 func newTraffic(t *testing.T, s shape, seed uint64) *traffic {
 	tr := &traffic{shape: s, random: rand.New(rand.NewPCG(seed, 1)), freeAt: make([]time.Duration, s.workers)}
-	now := func() time.Time { return time.Unix(0, int64(tr.now)) }
 	for range max(s.clients, 1) {
 		tr.now += time.Duration(tr.random.Int64N(int64(time.Minute)))
-		limit, err := resilience.NewConcurrency(resilience.ConcurrencyConfig{Now: now})
+		limit, err := resilience.NewConcurrency(resilience.ConcurrencyConfig{Now: tr.clock})
 		require.NoError(t, err)
-		breaker, err := resilience.NewBreaker(resilience.BreakerConfig{Now: now})
+		breaker, err := resilience.NewBreaker(resilience.BreakerConfig{Now: tr.clock})
 		require.NoError(t, err)
 		tr.limits = append(tr.limits, limit)
 		tr.breakers = append(tr.breakers, breaker)
 	}
 	return tr
 }
+
+func (tr *traffic) clock() time.Time { return time.Unix(0, int64(tr.now)) }
 
 // offer makes calls at a multiple of the peer's capacity. It returns the share of rejected calls, and the mean latency
 // of the other calls as a multiple of the unloaded latency.
@@ -234,6 +235,62 @@ func TestTrafficWithRareCacheMisses(t *testing.T) {
 	tr := newTraffic(t, shape{mean: 6 * time.Millisecond, spread: bimodal(0.01, 500), workers: 100}, 0)
 	lost, _ := tr.offer(2*phase, 0.06)
 	require.Less(t, lost, 0.01)
+}
+
+// The cohorts of cache hits end long before the first miss, and must not make the baseline alone.
+func TestTrafficThatBeginsWithManyCacheHits(t *testing.T) {
+	testsize.OneGoroutine(t)
+	for _, misses := range []float64{0.1, 0.15} {
+		for seed := range uint64(testsize.N(5, 30)) {
+			tr := newTraffic(t, shape{mean: usual, spread: bimodal(misses, 1000), workers: 300}, seed)
+			tr.offer(phase/2, healthyLoad) // the limit grows
+			lost, _ := tr.offer(phase, healthyLoad)
+			require.Less(t, lost, 0.01, "%v misses, seed %d", misses, seed)
+		}
+	}
+}
+
+// Each drain of such a job measures a single call. The seeds vary the ticks' positions on the wall clock.
+func TestTrafficOfAPeriodicJobToAMuchSlowerPeer(t *testing.T) {
+	for _, tick := range []time.Duration{5 * time.Second, 15 * time.Second, 20 * time.Second} {
+		for seed := range uint64(10) {
+			tr := newTraffic(t, shape{mean: usual, spread: constant, workers: 15, burst: 15}, seed)
+			run := func(length time.Duration) float64 {
+				lost, _ := tr.offer(int(length/tick)*tr.burst, float64(tr.mean)/float64(tick))
+				return lost
+			}
+			require.Zero(t, run(5*time.Minute))
+			tr.mean *= 10
+			run(5 * time.Minute)
+			require.Less(t, run(30*time.Minute), 0.01, "with a tick of %v, seed %d", tick, seed)
+		}
+	}
+}
+
+// The queue grows faster than the moving average, so a drain of that length would not empty it.
+func TestTrafficThatOverloadsFewWorkersWithLongCalls(t *testing.T) {
+	for seed := range uint64(10) {
+		tr := newTraffic(t, shape{mean: 2 * time.Second, spread: constant, workers: 4}, seed)
+		tr.offer(150, 0.3)
+		tr.offer(1200, 2)
+		_, slowdown := tr.offer(3000, 2)
+		require.Less(t, slowdown, 3.0, "seed %d", seed)
+	}
+}
+
+func TestTrafficWithFastAndSlowPhasesPassesWithMinOrTolerance(t *testing.T) {
+	for _, cfg := range []resilience.ConcurrencyConfig{{Min: 15}, {Tolerance: 6}} {
+		tr := newTraffic(t, shape{spread: constant, workers: 100}, 0)
+		cfg.Now = tr.clock
+		var err error
+		tr.limits[0], err = resilience.NewConcurrency(cfg)
+		require.NoError(t, err)
+		for _, mean := range slices.Repeat([]time.Duration{usual / 5, usual}, 20) {
+			tr.mean = mean
+			lost, _ := tr.offer(1000, mean.Seconds()) // 100 calls a second
+			require.Less(t, lost, 0.01, "Min %d, Tolerance %v", cfg.Min, cfg.Tolerance)
+		}
+	}
 }
 
 func TestTrafficOfAPeriodicJobRecoversFromASlowerPeer(t *testing.T) {
