@@ -118,3 +118,24 @@ func TestWithdrawADeployThatAddedAStep(t *testing.T) {
 		})
 	}
 }
+
+func TestWithdrawAStepWhoseUndoFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		journal := new(host.MemoryJournal)
+		start := func(undone error) *saga.Engine {
+			hang := func(ctx context.Context, _ saga.Call) ([]byte, error) { <-ctx.Done(); return nil, ctx.Err() }
+			undo := func(context.Context, saga.Call) error { return undone }
+			return startEngine(t, journal, saga.Definition{Name: "order", Steps: []saga.Step{{Name: "new", Do: hang, Undo: undo}}})
+		}
+		e := start(errors.New("the service is down"))
+		require.NoError(t, e.Begin(t.Context(), "order", "1", nil))
+		synctest.Wait()
+		require.NoError(t, e.Cancel("1", nil))
+		require.ErrorIs(t, e.Wait(t.Context(), "1"), saga.ErrStuck)
+		require.NoError(t, e.Close())
+
+		e = start(nil)
+		require.ErrorIs(t, e.Wait(t.Context(), "1"), saga.ErrCompensated)
+		require.Empty(t, e.Unfinished())
+	})
+}

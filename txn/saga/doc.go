@@ -50,6 +50,7 @@
 //
 //  1. Keep the new version running, and stop calling Begin and Run.
 //  2. Wait until [Engine.Unfinished] is empty. [Engine.Cancel] ends a saga that hangs in the new step.
+//     If the step's Undo cannot succeed either, restart with an Undo that logs the saga for manual repair and returns nil.
 //  3. Start the previous version. Finished sagas need no definition.
 //
 // To avoid that pause, add the step in a second definition, such as "order-2". To withdraw it, begin new sagas with the
