@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"net"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -55,6 +56,7 @@ func TestNameCheckOnTheTLSOfAListener(t *testing.T) {
 				require.Equal(t, test.rejection == "", receiver.Metrics().Connected == 1)
 				require.Contains(t, senderLog.String(), test.rejection)
 				require.Contains(t, receiverLog.String(), test.rejection)
+				require.Equal(t, test.skip, strings.Contains(receiverLog.String(), "left to Config.Listener"))
 			})
 		})
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"net"
@@ -80,7 +81,11 @@ func Start(cfg Config) (*Transport, error) {
 	if cfg.TLS != nil {
 		t.wg.Go(func() { notice.Certificate(t.ctx, cfg.Log, string(cfg.ID), cfg.TLS) })
 	}
-	cfg.Log.Info("tcp: listening", "node", cfg.ID, "address", listener.Addr(), "tls", cfg.TLS != nil)
+	encryption := slog.Bool("tls", cfg.TLS != nil)
+	if cfg.InsecureSkipNameCheck {
+		encryption = slog.String("tls", "left to Config.Listener")
+	}
+	cfg.Log.Info("tcp: listening", "node", cfg.ID, "address", listener.Addr(), encryption)
 	return t, nil
 }
 
