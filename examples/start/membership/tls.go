@@ -5,8 +5,10 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"net"
 	"path/filepath"
+	"slices"
 
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/tcp"
@@ -25,7 +27,7 @@ func useTLS(ctx context.Context, cfg *tcp.Config, dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(identity.Check(certificateName), identity.CheckUsage(x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth)); err != nil {
+	if err := checkIdentity(identity); err != nil {
 		return err
 	}
 	current := func(*tls.ClientHelloInfo) (*tls.Config, error) { return serverTLS(identity), nil }
@@ -39,6 +41,26 @@ func useTLS(ctx context.Context, cfg *tcp.Config, dir string) error {
 		return dialer.DialContext(ctx, "tcp", address)
 	}
 	go func() { _ = transport.WatchIdentity(ctx, identity, files) }() // returns the error of ctx
+	return nil
+}
+
+// checkIdentity checks this pod's certificate as the other pods will. Otherwise each pod of a first deploy would serve alone.
+func checkIdentity(identity *transport.Identity) error {
+	err := errors.Join(identity.Check(certificateName), identity.CheckUsage(x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth))
+	if err != nil {
+		return err
+	}
+	chain, err := x509.ParseCertificates(slices.Concat(identity.Certificate.Certificate...))
+	if err != nil {
+		return err
+	}
+	options := x509.VerifyOptions{Roots: identity.Roots, Intermediates: x509.NewCertPool()}
+	for _, certificate := range chain[1:] {
+		options.Intermediates.AddCert(certificate)
+	}
+	if _, err := chain[0].Verify(options); err != nil {
+		return fmt.Errorf("verify tls.crt with ca.crt: %w", err)
+	}
 	return nil
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"os"
 	"path/filepath"
 	"testing"
@@ -21,6 +22,17 @@ func saveCertificate(t *testing.T, ca *transport.ThrowawayCA, name coterie.NodeI
 	for file, content := range map[string][]byte{"tls.crt": cert, "tls.key": key, "ca.crt": roots} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, file), content, 0o600))
 	}
+}
+
+func TestPodRejectsRootsThatHaveNotSignedItsCertificate(t *testing.T) {
+	dirs := []string{t.TempDir(), t.TempDir()}
+	for _, dir := range dirs {
+		ca, err := transport.NewThrowawayCA()
+		require.NoError(t, err)
+		saveCertificate(t, ca, certificateName, dir)
+	}
+	require.NoError(t, os.Rename(filepath.Join(dirs[1], "ca.crt"), filepath.Join(dirs[0], "ca.crt")))
+	require.ErrorAs(t, useTLS(t.Context(), &tcp.Config{Listen: "127.0.0.1:0"}, dirs[0]), new(x509.UnknownAuthorityError))
 }
 
 func TestPodsShareOneCertificate(t *testing.T) {
