@@ -92,6 +92,9 @@
 //   - The reports for garbage collection in a fixed group, about once a second while its state changes.
 //   - Each message to a peer of releases 1 to 4.
 //
+// A type with a causal context also encodes its entries for each comparison after a change, about once in each
+// Config.AntiEntropy. That time and memory grow with the past writers, although few bytes are sent.
+//
 // There are two ways to bound the entries:
 //   - Give the nodes fixed names and journals, without Config.Dynamic.
 //   - Use a new value and Node for each period, and keep only the totals of closed periods, as the example Periods does.

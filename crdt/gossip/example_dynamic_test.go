@@ -74,10 +74,14 @@ func Example_sessions() {
 	sweep := func(now time.Time) error {
 		return node.Update(ctx, func() (encoding.BinaryMarshaler, error) {
 			var delta crdt.ORMap[string, expiry]
+			before := sessions.Len()
 			for user, e := range sessions.All() {
 				if !valid(e, now) {
 					delta.Merge(sessions.Remove(user))
 				}
+			}
+			if sessions.Len() == before {
+				return nil, nil // no change, so nothing is sent
 			}
 			return delta, nil
 		})

@@ -50,6 +50,9 @@
 // In Kubernetes, use a headless Service that lists only ready pods, as it does by default. Suppose that the new pods of a deploy
 // cannot reach the old ones. If the name listed them too, they would make each other ready, and the deploy would end all pods that have data.
 //
+// Such a Service does not list stopping pods either. So run at least two pods, and never delete all of them at once:
+// their replacements would find no address, and start without the data.
+//
 // Write the whole name with a final dot, as in "peers.default.svc.cluster.local.:7946". With a short name, a failing search domain
 // keeps the first pod from starting, and a server that responds with REFUSED passes for a name without pods.
 //

@@ -8,6 +8,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata: {name: visits}
 spec:
+  # Run at least two pods, and never delete all at once. A new pod finds only ready pods, and starts empty without them.
   replicas: 3 # scale here, because each apply undoes kubectl scale
   strategy: {rollingUpdate: {maxUnavailable: 0}} # an old pod stops only after a new pod is ready
   selector: {matchLabels: {app: visits}}
