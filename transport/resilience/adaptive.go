@@ -32,7 +32,7 @@ type ConcurrencyConfig struct {
 //   - A high mean counts only if nearly all 16 calls were slow, or if hundreds of calls confirm it. So a steady mix of cache
 //     hits and misses does not lower the limit.
 //   - During an overload it drains the peer's queue once in each Memory, to measure the baseline again. With the defaults
-//     it permits a quarter of the calls in flight for about 2 s in each 30 s. Both times grow if calls take over a second.
+//     it permits a quarter of the calls in flight for about 2 s in each 30 s. Both times grow if the slower calls take over a second.
 //
 // Each mean latency over the tolerance counts as overload, so a healthy peer loses calls in these cases:
 //   - It suddenly becomes slower. That lasts until a few drains have measured it.
@@ -41,11 +41,12 @@ type ConcurrencyConfig struct {
 //
 // If such calls must pass, set Min to the usual number of calls in flight, or raise Tolerance.
 //
-// During an overload the latency can far exceed Tolerance if the samples say little. That happens if over nine in ten calls
+// During an overload the latency can far exceed Tolerance if the samples say little. That happens at times if most calls
 // are cache hits, or if the peer completes only a few calls of varying length in each drain. Set Max, or limit only the misses.
 //
 // Several clients of one peer drain together if their wall clocks agree. They may get unequal shares of its capacity.
-// Rarely, a client takes the queue of the others for a slower peer, and raises the latency until the next drain.
+// A client can take the queue of the others for the baseline. With ten or more clients that can last.
+// So set Max, or limit the calls at the peer.
 //
 // The limit grows only when calls return, so set Initial to the usual number of calls in flight if calls are long.
 //
@@ -225,11 +226,14 @@ func (c *AdaptiveLimit) shrink(limit float64, now time.Duration) {
 func (c *AdaptiveLimit) judge(now time.Duration) {
 	s := c.short
 	c.short = sample{}
-	c.long.merge(s)
 	c.newest = s.mean()
 	c.latency = (7*cmp.Or(c.latency, s.mean()) + s.mean()) / 8
 	c.variance = (7*c.variance + s.variance()) / 8
 	allDelayed := c.baseline.exceeded(s.fastest[1], 1) // but for one call
+	first := c.baseline.needs(s) && c.drain.end == 0 && (!allDelayed || c.idleAt > c.baseline.at)
+	if !first { // the slow cohorts of the first mean end together, and would look like a queue
+		c.long.merge(s)
+	}
 	if allDelayed {
 		c.fit(s.mean(), now)
 	}
@@ -240,10 +244,10 @@ func (c *AdaptiveLimit) judge(now time.Duration) {
 	if c.long.calls >= cohortSize*longSample { // one very long call must not keep the sample unreliable
 		c.long = sample{}
 	}
-	c.updateBaseline(s, allDelayed, now)
+	c.updateBaseline(s, first, allDelayed, now)
 }
 
-func (c *AdaptiveLimit) updateBaseline(s sample, allDelayed bool, now time.Duration) {
+func (c *AdaptiveLimit) updateBaseline(s sample, first, allDelayed bool, now time.Duration) {
 	memory := c.period()
 	if !c.baseline.exceeded(c.latency, promptFactor) {
 		c.normalAt = now
@@ -256,7 +260,7 @@ func (c *AdaptiveLimit) updateBaseline(s sample, allDelayed bool, now time.Durat
 	}
 	noQueue := pausing && admitsAll
 	switch {
-	case c.baseline.needs(s) && c.drain.end == 0 && (!allDelayed || c.idleAt > c.baseline.at):
+	case first:
 		c.baseline.include(s, now)
 	case c.overloaded && !noQueue, c.loss.high(), allDelayed && !admitsAll:
 		// The latency results from the limit. A baseline that followed it would raise the limit without end.

@@ -45,7 +45,9 @@ func (c *AdaptiveLimit) recentLatency() float64 { return max(c.latency, c.newest
 // drainTime returns the length of a drain. It doubles until the queue can empty in half of it.
 func (c *AdaptiveLimit) drainTime() time.Duration {
 	length := max(min(c.cfg.Memory, defaultMemory)/drainParts, 1)
-	for float64(length/2) < c.recentLatency() && length < math.MaxInt64/8/drainParts {
+	// The queue holds the slow calls, and no cache hits. So this mean weighs each call by its latency.
+	queued := c.recentLatency() + c.variance/max(c.latency, 1)
+	for float64(length/2) < queued && length < math.MaxInt64/8/drainParts {
 		length *= 2
 	}
 	return length

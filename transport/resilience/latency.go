@@ -117,7 +117,7 @@ func (b *baseline) exceeded(latency, factor float64) bool {
 // Cohorts of cache hits end first, and a mean of them looks reliable. So the mean also takes the cohorts that were in
 // flight with them, and each sample that shows that it is not reliable.
 func (b *baseline) needs(s sample) bool {
-	return !b.verified && (s.began < b.until || !b.reliableWith(s))
+	return s.began < b.until || (!b.verified && !b.reliableWith(s))
 }
 
 func (b *baseline) reliableWith(s sample) bool {

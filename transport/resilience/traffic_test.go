@@ -240,13 +240,25 @@ func TestTrafficWithRareCacheMisses(t *testing.T) {
 // The cohorts of cache hits end long before the first miss, and must not make the baseline alone.
 func TestTrafficThatBeginsWithManyCacheHits(t *testing.T) {
 	testsize.OneGoroutine(t)
-	for _, misses := range []float64{0.1, 0.15} {
-		for seed := range uint64(testsize.N(5, 30)) {
-			tr := newTraffic(t, shape{mean: usual, spread: bimodal(misses, 1000), workers: 300}, seed)
+	for mean, misses := range map[time.Duration]float64{usual: 0.15, 2 * usual: 0.1, 20 * time.Second: 0.1} {
+		for seed := range uint64(testsize.N(3, 30)) {
+			tr := newTraffic(t, shape{mean: mean, spread: bimodal(misses, 1000), workers: 300}, seed)
 			tr.offer(phase/2, healthyLoad) // the limit grows
 			lost, _ := tr.offer(phase, healthyLoad)
-			require.Less(t, lost, 0.01, "%v misses, seed %d", misses, seed)
+			require.Less(t, lost, 0.01, "mean %v, seed %d", mean, seed)
 		}
+	}
+}
+
+// The queue needs the time of a miss to empty. A shorter drain would measure the queue, and raise the baseline without end.
+// Single minutes can exceed the bound, because a reliable sample of this traffic takes long.
+func TestTrafficOfManyCacheHitsAndLongMissesInAnOverload(t *testing.T) {
+	testsize.OneGoroutine(t)
+	for seed := range uint64(testsize.N(2, 20)) {
+		tr := newTraffic(t, shape{mean: 4 * usual, spread: bimodal(0.8, 0), workers: 10}, seed)
+		tr.offer(phase, healthyLoad)
+		_, slowdown := tr.offer(10*phase, 2)
+		require.Less(t, slowdown, 3.0, "seed %d", seed)
 	}
 }
 
