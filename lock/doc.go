@@ -64,7 +64,7 @@
 //
 //	package           messages              delay      faults tolerated
 //	lock/leased       1 commit each way     1 commit   a minority of the replicas; any crash of a holder, after its TTL
-//	lock/sqllock      1 or 2 SQL commits    one poll   a restart of the database; any crash of a holder, after its TTL
+//	lock/sqllock      1 or 2 SQL commits    one poll   a restart of the database; a holder's crash, after its TTL and its checked transactions
 //	lock/sharded      as its primaries      the same   as its primaries; the names are spread over several Lockers
 //	lock/centralized  0 or 3                2          any that leave a majority, after a pause; or none, as configured
 //	lock/ricart       2(n-1); 0 with Keep   1          none: a crash of any node blocks until it is back
@@ -74,7 +74,9 @@
 //
 // Use [github.com/coterie-go/coterie/lock/leased] on a replicated store, or [github.com/coterie-go/coterie/lock/sqllock]
 // on PostgreSQL, MySQL or MariaDB. Only these two stay available after a holder's crash and still ensure mutual exclusion,
-// as long as clock drift is bounded. The other packages need neither a replicated log nor a database.
+// as long as clock drift is bounded. With sqllock, the database must first end the transactions of a lost machine,
+// which can take hours: see [github.com/coterie-go/coterie/lock/sqllock.Client.Check].
+// The other packages need neither a replicated log nor a database.
 // Their comments say which faults block them, and when two nodes may hold a lock at once.
 //
 // # Locks for study

@@ -27,6 +27,7 @@ import (
 //
 // In PostgreSQL its statements run at READ COMMITTED, regardless of the default. It keeps no session state, so it works behind
 // PgBouncer in transaction mode. Its role needs SELECT and UPDATE on both tables, and DELETE on the first.
+// If your code changes the search path of pooled connections, write the schema in Table.
 type SQLOutbox struct {
 	DB    *sql.DB
 	Table string // "outbox" or "schema.outbox"; the second table has the suffix "_counter"

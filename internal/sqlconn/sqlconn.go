@@ -6,7 +6,9 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"errors"
 	"fmt"
+	"strings"
 )
 
 // Discard closes a connection that is broken or inside a transaction, instead of returning it to the pool.
@@ -19,6 +21,39 @@ func Discard(conn *sql.Conn) {
 func Evict(ctx context.Context, conn *sql.Conn) {
 	_, _ = conn.ExecContext(ctx, "BEGIN") // each pool drops a broken connection
 	Discard(conn)
+}
+
+// Retry calls use until it reports that its connection was alive: at most once for each idle connection, and once for a new one.
+//
+// A server or a proxy may have closed all idle connections, and some drivers notice that only at the next statement.
+// The methods of sql.DB then try another connection, but those of sql.Conn cannot.
+func Retry(pool *sql.DB, use func() (dead bool)) {
+	for idle := pool.Stats().Idle; use() && idle > 0; {
+		idle--
+	}
+}
+
+// RetryBadConn is Retry for a function that finds a dead connection by driver.ErrBadConn. It returns the last error.
+func RetryBadConn(pool *sql.DB, use func() error) (err error) {
+	Retry(pool, func() bool {
+		err = use()
+		return errors.Is(err, driver.ErrBadConn)
+	})
+	return err
+}
+
+// MySQLVariable returns the value of a variable of MySQL or MariaDB, or "" if the server has no such variable.
+func MySQLVariable(ctx context.Context, conn *sql.Conn, name string) (value string, err error) {
+	err = conn.QueryRowContext(ctx, "SHOW VARIABLES LIKE '"+name+"'").Scan(&name, &value)
+	if errors.Is(err, sql.ErrNoRows) {
+		return "", nil
+	}
+	return value, err
+}
+
+// MySQLName quotes the name of a table with its database, for MySQL and MariaDB. The table's name must have no backtick.
+func MySQLName(database, table string) string {
+	return "`" + strings.ReplaceAll(database, "`", "``") + "`.`" + table + "`"
 }
 
 // IsOff reports whether a variable of MySQL or MariaDB is off. Its spelling depends on the version.

@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/sqlconn"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/lock"
 )
@@ -33,19 +34,25 @@ var (
 
 // Config configures a Client. Only DB is required.
 type Config struct {
-	DB    *sql.DB       // a pool of connections to the primary; the Client does not close it
-	Table string        // the lock table, as "name" or "schema.name"; default "coterie_locks"
+	// DB is a pool of connections to the primary. The Client does not close it. It uses at most 16 connections at once,
+	// or else the MaxOpenConns that the pool has at Open.
+	DB *sql.DB
+	// Table names the lock table, as "name" or "schema.name"; default "coterie_locks". Open finds a missing schema once.
+	// If your code changes the search path of pooled connections, or sends USE, then write the schema.
+	Table string
 	TTL   time.Duration // the lease duration if Options.TTL is zero; default 10 s
-	Log   *slog.Logger  // receives warnings about failed renewals and unsafe server settings; default silent
+	Log   *slog.Logger  // receives warnings about blocked locks, failed renewals and unsafe server settings; default silent
 }
 
 // Client is a [lock.Locker] on one table. It owns a goroutine for each lease. Its methods are safe for concurrent use.
 type Client struct {
-	cfg      Config
-	table    table
-	turns    turns
-	ended    endedLeases
-	warnings notice.Limiter
+	cfg          Config
+	table        table
+	budget       budget
+	turns        turns
+	ended        endedLeases
+	warnings     notice.Limiter
+	blockedNames notice.Limiter
 
 	open       context.Context // is cancelled when Close begins
 	beginClose context.CancelFunc
@@ -72,7 +79,11 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	if err := v.Err(); err != nil {
 		return nil, err
 	}
-	t, err := openTable(ctx, cfg)
+	var t table
+	err := sqlconn.RetryBadConn(cfg.DB, func() (err error) {
+		t, err = openTable(ctx, cfg)
+		return err
+	})
 	if err != nil {
 		return nil, fmt.Errorf("sqllock: %w", err)
 	}
@@ -80,7 +91,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 }
 
 func newClient(cfg Config, t table) *Client {
-	c := &Client{cfg: cfg, table: t}
+	c := &Client{cfg: cfg, table: t, budget: newBudget(cfg.DB.Stats().MaxOpenConnections)}
 	c.open, c.beginClose = context.WithCancel(context.Background())
 	c.statements, c.interrupt = context.WithCancel(context.Background())
 	return c
@@ -88,6 +99,9 @@ func newClient(cfg Config, t table) *Client {
 
 // Acquire polls until it gets the lock, and returns the errors of [lock.Locker]. It retries after a database error,
 // and returns that error when its attempts have failed for one TTL.
+//
+// If this Client has just held the lock, Acquire first leaves it to other instances. That pause lasts for an eighth of the
+// time that the lock was held, and at most for 250 ms or half the time until the deadline of ctx.
 func (c *Client) Acquire(ctx context.Context, name string, o lock.Options) (*lock.Lease, error) {
 	return c.call(ctx, name, o, c.poll)
 }
@@ -95,7 +109,7 @@ func (c *Client) Acquire(ctx context.Context, name string, o lock.Options) (*loc
 // TryAcquire makes one attempt. It returns [lock.ErrBusy] if the lock is held, or if a checked transaction is still open.
 // After a database error, the lock may stay unavailable for one TTL.
 func (c *Client) TryAcquire(ctx context.Context, name string, o lock.Options) (*lock.Lease, error) {
-	return c.call(ctx, name, o, c.attempt)
+	return c.call(ctx, name, o, c.try)
 }
 
 type acquireFunc func(ctx context.Context, name string, ttl time.Duration) (*lock.Lease, error)
@@ -133,29 +147,6 @@ func validateName(name string) error {
 	return nil
 }
 
-func (c *Client) poll(ctx context.Context, name string, ttl time.Duration) (*lock.Lease, error) {
-	leave, err := c.turns.enter(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	defer leave()
-	lastResponse := time.Now()
-	for tries := 0; ; tries++ {
-		lease, err := c.attempt(ctx, name, ttl)
-		switch {
-		case errors.Is(err, lock.ErrBusy):
-			lastResponse = time.Now()
-		case err == nil, ctx.Err() != nil, time.Since(lastResponse) >= ttl:
-			return lease, err
-		default:
-			c.warn("sqllock: cannot acquire a lock", name, err)
-		}
-		if err := retries.Wait(ctx, tries); err != nil {
-			return nil, err
-		}
-	}
-}
-
 func (c *Client) warn(message, name string, err error) {
 	if c.warnings.Due(message) {
 		c.cfg.Log.Warn(message, "name", name, "error", err)
@@ -171,13 +162,20 @@ type Tx interface {
 // Check fences a transaction in the database that has the table. It returns [lock.ErrStale] unless token is the newest
 // token of the name. If it returns nil, no higher token is granted until tx ends. Roll back after any error.
 //
-// Check locks a row until tx ends, so a paused transaction delays the successor beyond the TTL. Limit that delay with
-// idle_in_transaction_session_timeout on PostgreSQL, idle_transaction_timeout on MariaDB, or wait_timeout on MySQL.
-// The row lock blocks neither renewal nor release.
+// Check locks a row until tx ends. The row lock blocks neither renewal nor release, but it delays the successor beyond
+// the TTL. The successor's Config.Log then gets a warning. Keep checked transactions short, and let the server end them:
+//
+//   - A paused process, or a transaction that your code has leaked, needs idle_in_transaction_session_timeout on PostgreSQL.
+//     MariaDB has idle_transaction_timeout, and MySQL has wait_timeout. These settings also cover a lost machine.
+//   - On PostgreSQL, Check shortens the server's TCP keepalive until tx ends, unless your settings are shorter.
+//     The transaction of a lost machine then ends after 25 s. Behind a proxy, set the proxy's keepalive instead.
+//   - Keepalive does not apply while a response is on its way to the lost machine. Linux then gives up after about 15 minutes.
+//     PostgreSQL's tcp_user_timeout shortens that, but it also ends the transaction of a holder that reads its rows slowly.
+//
+// These rules apply too:
 //
 //   - Any Client on the table can check a token. A Client also rejects its own recently lost or released leases.
 //     Otherwise a token passes until the next grant, which must wait for a gap between the checked transactions.
-//   - If tx changes the search path, include the schema in Config.Table.
 //   - Begin tx after you have the lock, and do not make it read-only. With a snapshot from before the newest grant,
 //     Check may return the server's serialization error instead of ErrStale.
 //   - A rollback to an earlier savepoint undoes the check.
@@ -189,7 +187,7 @@ func (c *Client) Check(ctx context.Context, tx Tx, name string, token uint64) er
 	if _, ok := tx.(interface{ Commit() error }); !ok {
 		return fmt.Errorf("sqllock: Check needs a transaction, not a %T", tx)
 	}
-	if c.ended.has(name, token) {
+	if lease, found := c.ended.last(name); found && lease.token == token {
 		return fmt.Errorf("sqllock: check %q, token %d: the lease has ended: %w", name, token, lock.ErrStale)
 	}
 	newest, err := c.table.check(ctx, tx, name, int64(token))

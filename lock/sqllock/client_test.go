@@ -3,6 +3,7 @@ package sqllock
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"slices"
 	"strings"
@@ -201,5 +202,20 @@ func TestTTLWithoutAUnitIsNamed(t *testing.T) {
 	withFaults(t, slices.Repeat([]fault{{Request: time.Millisecond}}, 10), func(t *testing.T, _ *memoryTable, c *Client) {
 		_, err := c.Acquire(t.Context(), "job", lock.Options{TTL: 30})
 		require.ErrorContains(t, err, "the TTL is only 30ns")
+	})
+}
+
+// lib/pq also returns ErrBadConn if the connection breaks after the statement has run.
+func TestStatementHasRunDespiteErrBadConn(t *testing.T) {
+	withFaults(t, nil, func(t *testing.T, m *memoryTable, c *Client) {
+		m.breakWith = driver.ErrBadConn
+		breakNext := func() {
+			require.NoError(t, c.cfg.DB.PingContext(t.Context())) // leaves an idle connection
+			m.faults = append(make([]fault, m.statements), fault{Broken: true})
+		}
+		breakNext()
+		lease := take(t, c)
+		breakNext()
+		require.NoError(t, lease.Release(t.Context()))
 	})
 }

@@ -4,37 +4,40 @@
 // [github.com/coterie-go/coterie/lock/leased].
 //
 // Create the table from [PostgresSchema] or [MySQLSchema], and pass a [database/sql.DB] with your own driver.
-// Error checks are omitted:
+// Each instance runs this code of the Example, which also handles the errors:
 //
-//	locks, err := sqllock.Open(ctx, sqllock.Config{DB: db})
+//	locks, err := sqllock.Open(ctx, sqllock.Config{DB: db, Log: slog.Default()})
 //	defer locks.Close()
 //
-//	return lock.Do(ctx, locks, "billing", lock.Options{}, func(ctx context.Context, token uint64) error {
-//		tx, err := db.BeginTx(ctx, nil)
-//		defer tx.Rollback()
-//		if err := locks.Check(ctx, tx, "billing", token); err != nil {
-//			return err // another instance may have taken over
-//		}
-//		_, err = tx.ExecContext(ctx, "UPDATE invoices SET billed = TRUE WHERE NOT billed")
-//		return tx.Commit()
+//	hour := time.Now().Truncate(time.Hour)
+//	err := lock.Do(ctx, locks, "report", lock.Options{}, func(ctx context.Context, token uint64) error {
+//		return reportOnce(ctx, db, locks, token, hour)
 //	})
+//
+// A lock only makes the instances take turns. To run a cron job once in each period, reportOnce takes three steps:
+//
+//  1. It returns if the database has a record of this hour.
+//  2. It does the slow work, outside a transaction.
+//  3. In one short transaction, it calls [Client.Check], and stores the result with the hour.
 //
 // # Tasks
 //
-//   - Run a job on one instance at a time: [lock.Do]. To run it once in each period, record the period in the checked transaction.
+//   - Run a job on one instance at a time: [lock.Do].
 //   - Skip a job that another instance is running: [Client.TryAcquire].
 //   - Reject the writes of a stale holder: [Client.Check]. It also works with GORM, sqlx and
 //     [github.com/coterie-go/coterie/txn/twophase/sqltxn].
+//   - Learn of a lock that an open transaction blocks: Config.Log.
 //
 // # Guarantees
 //
 // A lease runs by the database's clock, and renews itself after each quarter of its TTL. The holder treats it as lost
 // four fifths of the TTL after it sent the last successful request. A busy pool or a lost response may cost the lease,
-// but never gives two holders. If your work can fill the pool, give the Client a small pool of its own.
+// but never gives two holders. If your work can fill the pool, give the Client a pool of its own.
 //
 // A paused holder can still act late, and a forward jump of the database's clock ends leases early. A checked transaction
-// is safe in both cases: it never commits after a higher token was granted. In return, a paused transaction delays the
-// successor. A backward jump of the clock prolongs a dead holder's lease by the size of the jump.
+// is safe in both cases: it never commits after a higher token was granted. In return, the open transaction of a paused
+// holder or a lost machine delays the successor: see [Client.Check]. A backward jump of the clock prolongs a dead holder's
+// lease by the size of the jump.
 //
 // The tokens of a name rise, also after a release and a server restart. They are not consecutive, and need 64-bit columns:
 // a token is at least the database's Unix time in microseconds. On PostgreSQL, grants and renewals are durable whatever
@@ -49,18 +52,35 @@
 // for less than one TTL. Check accepts only the newest token that the new primary knows, which may be a previous holder's token.
 // New tokens exceed the lost tokens only if the new primary's clock has passed the time of the lost grants.
 //
+// # Deleting old rows
+//
+// Each name keeps one row, or two on MySQL and MariaDB. If you use many names, delete the expired ones from time to time.
+// A name's tokens still rise, unless the database's clock goes back to before its last grant. On PostgreSQL:
+//
+//	DELETE FROM coterie_locks WHERE name IN (SELECT name FROM coterie_locks WHERE expires < now() FOR UPDATE SKIP LOCKED)
+//
+// On MySQL and MariaDB, a DELETE that scans the table locks the rows of live leases too, and these leases end.
+// So run this query first. Then run both other statements for each of its rows, outside a transaction:
+//
+//	SELECT name, token FROM coterie_locks WHERE expires < UTC_TIMESTAMP()
+//	DELETE FROM coterie_locks WHERE name = ? AND kind = 'fence' AND token <= ?
+//	DELETE FROM coterie_locks WHERE name = ? AND kind = 'lease' AND token <= ?
+//
+// A TryAcquire that meets the deletion may return [lock.ErrBusy]. Deleting a held lock gives two holders until the next renewal.
+//
 // # Limits and costs
 //
 //   - A name has at most 255 bytes. Names are compared byte for byte, whatever the collation.
 //   - Shared locks and semaphores return [errors.ErrUnsupported].
 //   - Waiters poll, with pauses of up to 250 ms, and get the lock in no particular order. A Client has one polling waiter for each name.
+//   - A Client uses at most 16 connections, or the MaxOpenConns of its pool. Callers that ask for a lock share half of them,
+//     and waiters a quarter, so renewals keep the rest. With a single connection they all take turns.
+//   - The renewals of all leases must fit into half a TTL. By default that permits 8,000 leases if a renewal takes 5 ms.
+//     For more leases or a slower database, set a higher MaxOpenConns or TTL.
 //   - A Client holds no connection between calls, so it works behind PgBouncer in transaction mode.
 //     Configure the driver's prepared statements for PgBouncer, as for your own queries.
 //   - A grant, a renewal and a release cost one commit each. On MySQL and MariaDB a grant costs two commits, or three for a new name.
 //   - After a database error, a release retries for one TTL. The context of [lock.Lease.Release] limits only the wait.
-//   - Each name keeps one row, or two on MySQL and MariaDB. You may delete all rows of a name whose column "expires" (UTC)
-//     lies in the past. Its tokens still rise, unless the database's clock goes back to before the last grant.
-//     Deleting a held lock gives two holders until the next renewal.
 //   - Timeouts rely on the driver. On a silent connection lib/pq 1.10 ignores them, which costs the lease and delays Close.
 //   - It needs at least PostgreSQL 10, MySQL 8.0 or MariaDB 10.6, with a single primary.
 //     The tests have run on PostgreSQL 15.18 and 18.6, MariaDB 10.11.19, and MySQL 8.0.30 and 9.6.0.

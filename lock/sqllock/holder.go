@@ -31,8 +31,17 @@ type outcome struct {
 	err   error
 }
 
-// attempt asks for the lock once.
-func (c *Client) attempt(ctx context.Context, name string, ttl time.Duration) (*lock.Lease, error) {
+// attempt asks for the lock once, on a connection that is alive.
+func (c *Client) attempt(ctx context.Context, name string, ttl time.Duration) (lease *lock.Lease, err error) {
+	err = sqlconn.RetryBadConn(c.cfg.DB, func() error {
+		lease, err = c.ask(ctx, name, ttl)
+		return err
+	})
+	return lease, err
+}
+
+// ask starts a holder, and waits for its grant.
+func (c *Client) ask(ctx context.Context, name string, ttl time.Duration) (*lock.Lease, error) {
 	h := &holder{
 		claim:  claim{name: name, holder: rand.Int64(), ttl: ttl},
 		client: c,
@@ -55,33 +64,37 @@ func (c *Client) attempt(ctx context.Context, name string, ttl time.Duration) (*
 
 func (h *holder) run(caller context.Context, outcomes chan<- outcome) {
 	defer close(h.done)
-	deliver := func(lease *lock.Lease, err error) bool {
-		select {
-		case outcomes <- outcome{lease, err}:
-			return true
-		case <-caller.Done():
-			return false
+	lease, err := h.acquire(caller)
+	select {
+	case outcomes <- outcome{lease, err}:
+		if err == nil {
+			h.hold(lease)
+		}
+	case <-caller.Done():
+		if err == nil {
+			lease.Lose()
+			h.release()
 		}
 	}
-	conn, err := h.client.cfg.DB.Conn(caller)
+}
+
+// acquire waits for a slot and a connection, and asks for the grant.
+func (h *holder) acquire(caller context.Context) (*lock.Lease, error) {
+	c := h.client
+	if err := c.budget.enterAttempt(caller); err != nil {
+		return nil, err
+	}
+	defer c.budget.leaveAttempt()
+	conn, err := c.cfg.DB.Conn(caller)
 	if err != nil {
-		deliver(nil, err)
-		return
+		return nil, err
 	}
 	lease, err := h.grant(conn)
-	delivered := deliver(lease, err)
-	switch {
-	case errors.Is(err, lock.ErrBusy):
-	case err != nil:
-		// The grant may have committed. If this release fails too, the grant expires.
-		_, _ = h.send(h.client.table.release)
-	case !delivered:
-		lease.Lose()
-		h.release()
-	default:
-		h.keep(lease)
-		h.client.ended.add(lease)
+	if err != nil && !errors.Is(err, lock.ErrBusy) {
+		// The grant may have committed, and the next attempt would take it for a rival's. If this release fails too, the grant expires.
+		_, _ = h.send(c.table.release)
 	}
+	return lease, err
 }
 
 // expiry returns the end of the lease by the holder's clocks. A fifth of the TTL is the margin for clock drift.
@@ -106,27 +119,42 @@ func (h *holder) grant(conn *sql.Conn) (*lock.Lease, error) {
 	return lease, nil
 }
 
+// hold keeps a lease that the caller has, and then ends it.
+func (h *holder) hold(lease *lock.Lease) {
+	began := time.Now()
+	mustRelease := h.keep(lease)
+	rest := restAfter(time.Since(began))
+	if mustRelease {
+		h.release()
+	}
+	h.client.ended.add(endedLease{name: h.name, token: lease.Token(), retake: time.Now().Add(rest)})
+}
+
 // keep renews the lease until it ends.
-func (h *holder) keep(lease *lock.Lease) {
+func (h *holder) keep(lease *lock.Lease) (mustRelease bool) {
 	// The renewal is due a quarter of the TTL after the last successful request.
 	untilDue := func() time.Duration { return lease.Expires().Sub(h.expiry(time.Now())) + h.ttl/4 }
 	timer := time.NewTimer(untilDue())
 	defer timer.Stop()
+	var wanted slots // is nil until the renewal is due
 	for failures := 0; ; {
 		select {
 		case <-lease.Lost():
-			return // without a release, so that the work has the rest of the TTL to stop
+			return false // the work has the rest of the TTL to stop
 		case <-h.client.open.Done():
 			lease.Lose()
-			h.release()
-			return
+			return true
 		case <-h.stop:
-			h.release()
-			return
+			return true
 		case <-timer.C:
+			wanted = h.client.budget.statements
+			continue
+		case wanted <- struct{}{}:
 		}
 		sent := time.Now()
 		held, err := h.send(h.client.table.renew)
+		wanted.leave()
+		wanted = nil
 		switch {
 		case err != nil:
 			h.client.warn("sqllock: cannot renew a lease", h.name, err)
@@ -141,27 +169,42 @@ func (h *holder) keep(lease *lock.Lease) {
 	}
 }
 
-// release frees the lock and sets releaseErr. It retries until the lease has expired anyway.
+// release frees the lock and sets releaseErr.
 func (h *holder) release() {
 	c := h.client
-	began := time.Now()
-	held, err := h.send(c.table.release)
-	if err == nil && !held {
+	held, err := h.sendRelease()
+	switch {
+	case err != nil:
+		h.releaseErr = err
+	case !held:
 		h.releaseErr = fmt.Errorf("%w: %s", lock.ErrLost, h.name)
-		return
 	}
-	for tries := 0; err != nil && time.Since(began) < h.ttl; tries++ {
-		if retries.Wait(c.statements, tries) != nil {
-			break
-		}
-		// A missing claim now proves no loss, because the failed statement may have released it.
-		_, err = h.send(c.table.release)
-	}
-	h.releaseErr = err
 	if err != nil && c.open.Err() != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.closeErr = fmt.Errorf("sqllock: release %q: %w", h.name, err)
+	}
+}
+
+// sendRelease retries until the lease has expired anyway.
+func (h *holder) sendRelease() (held bool, err error) {
+	c := h.client
+	sent := 0
+	statement := func(ctx context.Context, conn *sql.Conn, own claim) (bool, error) {
+		sent++
+		held, err := c.table.release(ctx, conn, own)
+		return held || sent > 1, err // a failed statement may have released the claim
+	}
+	began := time.Now()
+	for tries := 0; ; tries++ {
+		if err := c.budget.statements.enter(c.statements); err != nil {
+			return false, fmt.Errorf("get a connection: %w", err)
+		}
+		held, err = h.send(statement)
+		c.budget.statements.leave()
+		if err == nil || time.Since(began) >= h.ttl || retries.Wait(c.statements, tries) != nil {
+			return held, err
+		}
 	}
 }
 
@@ -175,16 +218,27 @@ func (h *holder) awaitRelease(ctx context.Context) error {
 	}
 }
 
-// send runs a renewal or a release. After a silent connection, the timeout leaves time to renew on another connection.
+// send runs a renewal or a release. Its caller has a slot.
 func (h *holder) send(statement func(context.Context, *sql.Conn, claim) (bool, error)) (held bool, err error) {
-	ctx, cancel := context.WithTimeout(h.client.statements, h.ttl/3)
+	c := h.client
+	own := func(ctx context.Context, conn *sql.Conn) (bool, error) { return statement(ctx, conn, h.claim) }
+	err = sqlconn.RetryBadConn(c.cfg.DB, func() error {
+		held, err = c.send(c.statements, h.ttl, own)
+		return err
+	})
+	return held, err
+}
+
+// send runs a statement on one connection. After a silent connection, the timeout leaves time to renew on another connection.
+func (c *Client) send(ctx context.Context, ttl time.Duration, statement func(context.Context, *sql.Conn) (bool, error)) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, ttl/3)
 	defer cancel()
-	conn, err := h.client.cfg.DB.Conn(ctx)
+	conn, err := c.cfg.DB.Conn(ctx)
 	if err != nil {
 		return false, fmt.Errorf("get a connection: %w", err)
 	}
-	held, err = statement(ctx, conn, h.claim)
-	return held, finish(ctx, conn, err)
+	result, err := statement(ctx, conn)
+	return result, finish(ctx, conn, err)
 }
 
 // finish returns conn to the pool, and returns the final error of its statements.

@@ -1,6 +1,7 @@
 package sqllock
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
@@ -25,7 +26,7 @@ func (idleDriver) Close() error                                   { return nil }
 // fault is the fate of one statement.
 type fault struct {
 	Request, Response time.Duration // delays
-	Broken            bool          // the statement runs, but its caller gets errBroken
+	Broken            bool          // the statement runs, but its caller gets an error
 }
 
 var errBroken = errors.New("broken connection")
@@ -33,7 +34,8 @@ var errBroken = errors.New("broken connection")
 // memoryTable is one lock behind a faulty network. The tests of the SQL itself are in examples/databases.
 type memoryTable struct {
 	table
-	inFlight sync.WaitGroup
+	inFlight  sync.WaitGroup
+	breakWith error // default errBroken
 
 	mu            sync.Mutex
 	faults        []fault // by the number of the statement
@@ -73,7 +75,7 @@ func (m *memoryTable) execute(ctx context.Context, statement func() bool) (bool,
 	})
 	if f.Broken {
 		time.Sleep(time.Millisecond)
-		return false, errBroken
+		return false, cmp.Or(m.breakWith, errBroken)
 	}
 	if err := backoff.Sleep(ctx, f.Request+f.Response); err != nil {
 		return false, err

@@ -42,6 +42,8 @@ const (
 	mysqlRenew = `UPDATE %[1]s SET expires = GREATEST(expires + INTERVAL 1 MICROSECOND, ` + mysqlExpiry + `)
 		WHERE ` + mysqlLease + ` AND holder = %[3]d AND expires > UTC_TIMESTAMP(6)`
 	mysqlRelease = `UPDATE %[1]s SET holder = NULL WHERE ` + mysqlLease + ` AND holder = %[3]d`
+	mysqlOverdue = `SELECT COUNT(*) = 2 FROM %[1]s
+		WHERE name = x'%[2]x' AND (kind = 'fence' OR expires < UTC_TIMESTAMP(6) - INTERVAL 1 SECOND)`
 )
 
 // mysqlTable has two rows for each name, because any InnoDB row lock blocks all updates of its row. Renewals write the
@@ -49,7 +51,10 @@ const (
 //
 // No statement locks both rows. Suppose that a rival locked the lease row, and then waited for the fence row.
 // The holder could then not renew during its own checked transaction.
-type mysqlTable struct{ name string }
+type mysqlTable struct {
+	name           string // has the database, because a pooled connection may use another one
+	checkStatement string
+}
 
 func openMySQL(ctx context.Context, conn *sql.Conn, cfg Config) (table, error) {
 	restore, err := autocommit(ctx, conn)
@@ -67,7 +72,10 @@ func openMySQL(ctx context.Context, conn *sql.Conn, cfg Config) (table, error) {
 	if strings.Contains(ddl, "ENGINE=") && !strings.Contains(ddl, "ENGINE=InnoDB") { // some SQL modes omit the engine
 		return nil, fmt.Errorf("the table needs InnoDB's row locks: run ALTER TABLE %s ENGINE = InnoDB", cfg.Table)
 	}
-	t := mysqlTable{cfg.Table}
+	t, err := newMySQLTable(ctx, conn, cfg.Table)
+	if err != nil {
+		return nil, err
+	}
 	if _, err := conn.ExecContext(ctx, t.format(mysqlProbe, claim{})); err != nil {
 		return nil, fmt.Errorf("cannot lock a row, which needs the UPDATE privilege and at least MySQL 8.0 or MariaDB 10.6: %w", err)
 	}
@@ -76,6 +84,23 @@ func openMySQL(ctx context.Context, conn *sql.Conn, cfg Config) (table, error) {
 		cfg.Log.Warn("sqllock: a server crash can give a lock two holders", "reason", hazard)
 	}
 	return t, err
+}
+
+func newMySQLTable(ctx context.Context, conn *sql.Conn, name string) (mysqlTable, error) {
+	if !strings.Contains(name, ".") {
+		var database string
+		if err := conn.QueryRowContext(ctx, "SELECT DATABASE()").Scan(&database); err != nil {
+			return mysqlTable{}, err
+		}
+		name = sqlconn.MySQLName(database, name)
+	}
+	check := "UPDATE " + name + " SET checks = checks + 1 WHERE name = UNHEX(?) AND kind = 'fence' AND token = ?"
+	// With this variable, MariaDB rejects a check if another check of the same holder has committed since the snapshot.
+	isolation, err := sqlconn.MySQLVariable(ctx, conn, "innodb_snapshot_isolation")
+	if isolation != "" {
+		check = "SET STATEMENT innodb_snapshot_isolation = OFF FOR " + check
+	}
+	return mysqlTable{name: name, checkStatement: check}, err
 }
 
 func (t mysqlTable) format(statement string, c claim) string {
@@ -146,8 +171,25 @@ func (t mysqlTable) update(ctx context.Context, conn *sql.Conn, statement string
 // check changes the fence row. Suppose that it only locked the row, in an XA transaction that then prepares.
 // After a restart InnoDB locks only the changed rows again, so the transaction could commit after a successor's grant.
 func (t mysqlTable) check(ctx context.Context, tx Tx, name string, token int64) (bool, error) {
-	statement := "UPDATE " + t.name + " SET checks = checks + 1 WHERE name = UNHEX(?) AND kind = 'fence' AND token = ?"
-	return matched(tx.ExecContext(ctx, statement, hex.EncodeToString([]byte(name)), token))
+	return matched(tx.ExecContext(ctx, t.checkStatement, hex.EncodeToString([]byte(name)), token))
+}
+
+func (t mysqlTable) blocked(ctx context.Context, conn *sql.Conn, name string) (overdue bool, err error) {
+	restore, err := autocommit(ctx, conn)
+	if err != nil {
+		return false, err
+	}
+	defer restore()
+	c := claim{name: name}
+	if err := conn.QueryRowContext(ctx, t.format(mysqlOverdue, c)).Scan(&overdue); err != nil || !overdue {
+		return false, err
+	}
+	if _, err := scanToken(conn.QueryRowContext(ctx, t.format(mysqlProbe, c))); !errors.Is(err, lock.ErrBusy) {
+		return false, err
+	}
+	// A rival's grant locks the fence row too, but only after it has taken the lease.
+	err = conn.QueryRowContext(ctx, t.format(mysqlOverdue, c)).Scan(&overdue)
+	return overdue, err
 }
 
 // autocommit makes each statement commit by itself, until the call of restore.

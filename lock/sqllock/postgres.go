@@ -40,31 +40,67 @@ const (
 		WHERE name = $1 AND holder = $2 AND expires > clock_timestamp() AND ` + postgresDurable
 	postgresRelease = `UPDATE %s SET holder = NULL WHERE name = $1 AND holder = $2`
 	postgresToken   = `SELECT token FROM %s WHERE name = $1 AND holder = $2`
+
+	// The shared lock tells a checked transaction from a rival's grant, which locks the row exclusively. It delays other
+	// grants, so its commit must not wait for the disk.
+	postgresBlocked = `SELECT set_config('synchronous_commit', 'off', true) FROM %s
+		WHERE name = $1 AND expires < clock_timestamp() - interval '1 second' FOR KEY SHARE SKIP LOCKED`
 )
+
+// keepalive lets the server find a lost machine after 10 + 3 * 5 seconds.
+//
+// tcp_user_timeout would also cover a response that is on its way. But on Linux it ends the connection of a live client too,
+// if that client leaves its receive buffer full.
+var keepalive = []struct {
+	setting string
+	value   int
+}{{"tcp_keepalives_idle", 10}, {"tcp_keepalives_interval", 5}, {"tcp_keepalives_count", 3}}
 
 // postgresTable has one row for each name.
 //
 // The UNIQUE constraint makes the token a key. A check's FOR KEY SHARE then conflicts with a grant, but not with a
 // renewal or a release. Foreign keys rely on the same rule, at every isolation level.
 type postgresTable struct {
-	name          string
-	readCommitted bool // whether that is the pool's default isolation level; safety does not depend on it
+	name           string // has the schema, because a pooled connection may have another search path
+	readCommitted  bool   // whether that is the pool's default isolation level; safety does not depend on it
+	checkStatement string
 }
 
 func openPostgres(ctx context.Context, conn *sql.Conn, name string) (table, error) {
 	if err := requireTable(ctx, conn, name, PostgresSchema); err != nil {
 		return nil, err
 	}
-	const query = "SELECT current_setting('default_transaction_isolation'), relpersistence = 'p' FROM pg_class WHERE oid = $1::text::regclass"
-	var level string
+	const query = `SELECT relnamespace::regnamespace::text || '.' || quote_ident(relname), relpersistence = 'p',
+		current_setting('default_transaction_isolation') = 'read committed' FROM pg_class WHERE oid = $1::text::regclass`
+	var t postgresTable
 	var durable bool
-	if err := conn.QueryRowContext(ctx, query, name).Scan(&level, &durable); err != nil {
+	if err := conn.QueryRowContext(ctx, query, name).Scan(&t.name, &durable, &t.readCommitted); err != nil {
 		return nil, err
 	}
 	if !durable {
 		return nil, fmt.Errorf("a crash would empty the table: run ALTER TABLE %s SET LOGGED", name)
 	}
-	return postgresTable{name: name, readCommitted: level == "read committed"}, nil
+	columns, err := shortenKeepalive(ctx, conn)
+	t.checkStatement = "SELECT " + columns + " FROM " + t.name + " WHERE name = $1 AND token = $2 FOR KEY SHARE"
+	return t, err
+}
+
+// shortenKeepalive returns the columns of a SELECT that shortens the keepalive until the end of its transaction.
+// It keeps each lower value of a connection. A value below 1 stands for the system's default.
+func shortenKeepalive(ctx context.Context, conn *sql.Conn) (columns string, err error) {
+	const query = "SELECT count(*) > 0 FROM pg_settings WHERE name = $1 AND context = 'user'"
+	const column = ", set_config('%[1]s', least(nullif(greatest(current_setting('%[1]s')::int, 0), 0), %[2]d)::text, true)"
+	columns = "1"
+	for _, k := range keepalive {
+		var settable bool
+		if err := conn.QueryRowContext(ctx, query, k.setting).Scan(&settable); err != nil {
+			return "", err
+		}
+		if settable {
+			columns += fmt.Sprintf(column, k.setting, k.value)
+		}
+	}
+	return columns, nil
 }
 
 func (t postgresTable) grant(ctx context.Context, conn *sql.Conn, c claim) (int64, error) {
@@ -108,10 +144,15 @@ func (t postgresTable) execReadCommitted(ctx context.Context, conn *sql.Conn, st
 		"$2", fmt.Sprint(c.holder),
 		"$3", fmt.Sprint(c.ttl.Microseconds()),
 	)
-	statement = literals.Replace(fmt.Sprintf(statement, t.name))
+	statement = fmt.Sprintf(literals.Replace(statement), t.name)
 	return matched(conn.ExecContext(ctx, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; "+statement))
 }
 
 func (t postgresTable) check(ctx context.Context, tx Tx, name string, token int64) (bool, error) {
-	return matched(tx.ExecContext(ctx, "SELECT 1 FROM "+t.name+" WHERE name = $1 AND token = $2 FOR KEY SHARE", []byte(name), token))
+	return matched(tx.ExecContext(ctx, t.checkStatement, []byte(name), token))
+}
+
+// blocked relies on the caller's attempt, which has just found the row locked.
+func (t postgresTable) blocked(ctx context.Context, conn *sql.Conn, name string) (bool, error) {
+	return t.execReadCommitted(ctx, conn, postgresBlocked, claim{name: name})
 }

@@ -5,31 +5,29 @@ import (
 	"sync"
 )
 
-// turns lets one caller at a time poll for a name. Otherwise many waiters would fill the pool, and starve the holder's
-// renewal. The zero value is ready to use.
+// turns lets one caller at a time poll for a name. Otherwise the waiters for one name would delay the polls for all other
+// names. The zero value is ready to use.
 type turns struct {
 	mu     sync.Mutex
 	queues map[string]*queue
 }
 
 type queue struct {
-	polling chan struct{} // a semaphore with one slot
+	polling slots
 	callers int
 }
 
 // enter waits for the caller's turn, which lasts until it calls leave.
 func (t *turns) enter(ctx context.Context, name string) (leave func(), err error) {
 	q := t.add(name, 1)
-	select {
-	case q.polling <- struct{}{}:
-		return func() {
-			<-q.polling
-			t.add(name, -1)
-		}, nil
-	case <-ctx.Done():
+	if err := q.polling.enter(ctx); err != nil {
 		t.add(name, -1)
-		return nil, ctx.Err()
+		return nil, err
 	}
+	return func() {
+		q.polling.leave()
+		t.add(name, -1)
+	}, nil
 }
 
 // add changes the number of callers in a queue. A queue exists only while it has callers.
@@ -41,7 +39,7 @@ func (t *turns) add(name string, callers int) *queue {
 	}
 	q := t.queues[name]
 	if q == nil {
-		q = &queue{polling: make(chan struct{}, 1)}
+		q = &queue{polling: make(slots, 1)}
 		t.queues[name] = q
 	}
 	q.callers += callers

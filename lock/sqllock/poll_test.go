@@ -1,0 +1,184 @@
+package sqllock
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/lock"
+)
+
+// workInALoop returns the number of grants that a Client gets until ctx is done.
+func workInALoop(ctx context.Context, c *Client, job time.Duration) (grants int) {
+	work := func(ctx context.Context, _ uint64) error { return backoff.Sleep(ctx, job) }
+	for lock.Do(ctx, c, "job", lock.Options{}, work) == nil {
+		grants++
+	}
+	return grants
+}
+
+func TestLoopsShareALock(t *testing.T) {
+	for _, job := range []time.Duration{30 * time.Millisecond, 300 * time.Millisecond, 20 * time.Second} {
+		withFaults(t, nil, func(t *testing.T, m *memoryTable, _ *Client) {
+			period := 4*time.Minute + 200*job
+			ctx, cancel := context.WithTimeout(t.Context(), period)
+			defer cancel()
+			var instances sync.WaitGroup
+			for range 3 {
+				instances.Go(func() {
+					held := time.Duration(workInALoop(ctx, m.client(t), job)) * job
+					assert.Greater(t, held, period/10, "jobs of %v", job)
+				})
+			}
+			instances.Wait()
+		})
+	}
+}
+
+func TestLoneLoopRestsForAnEighth(t *testing.T) {
+	for job, cycle := range map[time.Duration]time.Duration{
+		4 * time.Millisecond:   4500 * time.Microsecond,
+		800 * time.Millisecond: 900 * time.Millisecond,
+		4 * time.Second:        4250 * time.Millisecond,
+	} {
+		withFaults(t, nil, func(t *testing.T, _ *memoryTable, c *Client) {
+			ctx, cancel := context.WithTimeout(t.Context(), 1000*cycle)
+			defer cancel()
+			require.InDelta(t, 1000, workInALoop(ctx, c, job), 40, "jobs of %v", job)
+		})
+	}
+}
+
+func TestRestLeavesTimeForTheGrant(t *testing.T) {
+	withFaults(t, nil, func(t *testing.T, _ *memoryTable, c *Client) {
+		lease := take(t, c)
+		time.Sleep(time.Minute)
+		require.NoError(t, lease.Release(t.Context()))
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+		defer cancel()
+		_, err := c.Acquire(ctx, "job", lock.Options{})
+		require.NoError(t, err)
+	})
+}
+
+const statementTime = 5 * time.Millisecond
+
+// crowdedTable grants each name, except that statements hang on the names "stuck...", and the names "held..." are busy.
+type crowdedTable struct {
+	table
+	db *sql.DB
+
+	mu          sync.Mutex
+	connections int // the peak
+}
+
+func newCrowdedClient(t *testing.T, maxOpenConns int) (*Client, *crowdedTable) {
+	crowded := &crowdedTable{db: sql.OpenDB(idleDriver{})}
+	crowded.db.SetMaxOpenConns(maxOpenConns)
+	c := newClient(Config{DB: crowded.db, TTL: defaultTTL, Log: slog.New(slog.DiscardHandler)}, crowded)
+	t.Cleanup(func() {
+		c.Close()
+		crowded.db.Close()
+	})
+	return c, crowded
+}
+
+func (m *crowdedTable) renew(ctx context.Context, _ *sql.Conn, c claim) (bool, error) {
+	m.mu.Lock()
+	m.connections = max(m.connections, m.db.Stats().InUse)
+	m.mu.Unlock()
+	if strings.HasPrefix(c.name, "stuck") {
+		<-ctx.Done()
+	}
+	return true, backoff.Sleep(ctx, statementTime)
+}
+
+func (m *crowdedTable) release(ctx context.Context, conn *sql.Conn, c claim) (bool, error) {
+	return m.renew(ctx, conn, c)
+}
+
+func (m *crowdedTable) grant(ctx context.Context, conn *sql.Conn, c claim) (int64, error) {
+	_, err := m.renew(ctx, conn, c)
+	if err == nil && strings.HasPrefix(c.name, "held") {
+		err = lock.ErrBusy
+	}
+	return 1, err
+}
+
+// waitFor keeps callers waiting for names with a prefix, until the Client closes.
+func waitFor(c *Client, prefix string, names int) {
+	for i := range names {
+		go func() {
+			for c.open.Err() == nil {
+				_, _ = c.Acquire(context.Background(), fmt.Sprint(prefix, i), lock.Options{})
+			}
+		}()
+	}
+}
+
+func TestStuckWaitersDelayNoRenewal(t *testing.T) {
+	for maxOpenConns, limit := range map[int]int{0: 16, 2: 2, 3: 3, 40: 40} {
+		synctest.Test(t, func(t *testing.T) {
+			c, crowded := newCrowdedClient(t, maxOpenConns)
+			lease := take(t, c)
+			waitFor(c, "stuck", 64)
+			for range 600 {
+				time.Sleep(100 * time.Millisecond)
+				const least = defaultTTL - defaultTTL/5 - defaultTTL/4 - statementTime
+				require.GreaterOrEqual(t, time.Until(lease.Expires()), least, "MaxOpenConns %d", maxOpenConns)
+			}
+			crowded.mu.Lock()
+			defer crowded.mu.Unlock()
+			require.Equal(t, limit/2+1, crowded.connections)
+		})
+	}
+}
+
+func TestWaitersDelayNoNewCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newCrowdedClient(t, 0)
+		waitFor(c, "held", 640)
+		time.Sleep(time.Second)
+		began := time.Now()
+		take(t, c)
+		require.Equal(t, statementTime, time.Since(began))
+	})
+}
+
+func TestClientKeepsTheDocumentedNumberOfLeases(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, crowded := newCrowdedClient(t, 0)
+		var lost atomic.Int64
+		var acquired, holders sync.WaitGroup
+		acquired.Add(8000)
+		for i := range 8000 {
+			holders.Go(func() {
+				lease, err := c.Acquire(t.Context(), fmt.Sprint(i), lock.Options{})
+				acquired.Done()
+				acquired.Wait()
+				time.Sleep(defaultTTL)
+				if err != nil || lease.Release(t.Context()) != nil {
+					lost.Add(1)
+				}
+			})
+		}
+		acquired.Wait()
+		waitFor(c, "stuck", 64)
+		holders.Wait()
+		require.Zero(t, lost.Load())
+		crowded.mu.Lock()
+		defer crowded.mu.Unlock()
+		require.Equal(t, defaultConnections, crowded.connections)
+	})
+}
