@@ -13,6 +13,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/sqlconn"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/wal"
 )
@@ -29,6 +30,9 @@ type Config struct {
 	Log       *slog.Logger // nil is silent
 	// Table names the decision table in each database, as "name" or "schema.name". [Schema] creates it.
 	Table string
+	// Audit reports each commit of Run that a database loses afterwards, as in a failover to an asynchronous replica.
+	// It needs Table, and reports to Log and Metrics.LostBranches. See "Lost commits" in the package comment.
+	Audit bool
 }
 
 func (cfg Config) validate() error {
@@ -39,6 +43,7 @@ func (cfg Config) validate() error {
 	}
 	v.Require(cfg.Dir != "" || cfg.Table != "", "%s", missing)
 	v.Require(cfg.Table == "" || tableName.MatchString(cfg.Table), "Table is %q: use an unquoted name or schema.name", cfg.Table)
+	v.Refuse(cfg.Audit && cfg.Table == "", "Audit needs Table")
 	v.Require(len(cfg.Databases) > 0, "Databases is required")
 	names := map[*sql.DB]string{}
 	for name, pool := range cfg.Databases {
@@ -68,7 +73,7 @@ type Coordinator struct {
 	closing  sync.Mutex // orders enter and Close
 	running  sync.WaitGroup
 
-	committed, aborted, failures atomic.Uint64
+	committed, aborted, failures, lost atomic.Uint64
 }
 
 // member is the state of a Coordinator about one database.
@@ -89,7 +94,7 @@ func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	c := &Coordinator{isolation: cfg.Isolation, log: cfg.Log, members: map[string]*member{}}
 	for name, pool := range cfg.Databases {
-		d := &database{name: name, pool: pool, spare: newSpare(pool)}
+		d := &database{name: name, pool: pool, spare: newSpare(pool), audited: cfg.Audit}
 		if err := c.add(ctx, d, cfg); err != nil {
 			return nil, fmt.Errorf("sqltxn: %w", d.wrap(err))
 		}
@@ -112,7 +117,7 @@ func Open(ctx context.Context, cfg Config) (*Coordinator, error) {
 }
 
 func (c *Coordinator) add(ctx context.Context, d *database, cfg Config) error {
-	if err := d.open(ctx, cfg); err != nil {
+	if err := sqlconn.RetryBadConn(d.pool, func() error { return d.open(ctx, cfg) }); err != nil {
 		return err
 	}
 	// Suppose that a new shard is a copy of an old shard. The recovery could look for a commit in the wrong one.
@@ -141,6 +146,9 @@ func (c *Coordinator) startTable(ctx context.Context, m *member) {
 	c.report(ctx, "the recovery has no reserved connection", m, m.spare.reserve(ctx))
 	c.clean(ctx, m, "") // a process may live for less than an epoch
 	c.running.Go(func() { c.keepClean(m) })
+	if m.audited {
+		c.running.Go(func() { c.keepAuditing(m) })
+	}
 }
 
 // withTable returns the database that has a table, or nil.

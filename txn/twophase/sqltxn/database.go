@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"database/sql/driver"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/sqlconn"
 )
 
 const (
@@ -27,6 +30,8 @@ type database struct {
 	dialect    dialect
 	table      *table // nil without Config.Table
 	spare      *spare
+	audited    bool // Config.Audit
+	receipts   receipts
 	listed     sharedListing
 	lostBranch atomic.Bool // a branch of this Coordinator has lost its connection, and may have stayed prepared
 }
@@ -58,6 +63,9 @@ func (d *database) open(ctx context.Context, cfg Config) error {
 	}
 	d.listed.replace(branches)
 
+	if reason := d.dialect.failoverHazard(ctx, conn); reason != "" {
+		cfg.Log.Warn("sqltxn: a failover can split a transaction", "database", d.name, "reason", reason)
+	}
 	const split = "a server crash can split a transaction"
 	hazard, err := d.dialect.hazard(ctx, conn)
 	switch {
@@ -92,12 +100,19 @@ func outcomeOf(commit bool) outcome {
 // atPrimary runs f on the spare connection. Suppose that a failover leads the address to a standby, which lists no branch and
 // may lack a row. Its empty list would pass for a commit, and the missing row for an abort.
 func (d *database) atPrimary(ctx context.Context, f func(context.Context, *sql.Conn) error) error {
-	return d.wrap(d.spare.use(ctx, func(ctx context.Context, conn *sql.Conn) error {
-		if standby, err := d.dialect.standby(ctx, conn); err != nil || standby {
-			return cmp.Or(err, errStandby)
-		}
-		return f(ctx, conn)
-	}))
+	var err error
+	sqlconn.Retry(d.pool, func() (dead bool) {
+		err = d.spare.use(ctx, func(ctx context.Context, conn *sql.Conn) error {
+			standby, err := d.dialect.standby(ctx, conn)
+			if err != nil || standby {
+				dead = errors.Is(err, driver.ErrBadConn)
+				return cmp.Or(err, errStandby)
+			}
+			return f(ctx, conn)
+		})
+		return dead
+	})
+	return d.wrap(err)
 }
 
 func (d *database) hasTable(identity uint64) bool {

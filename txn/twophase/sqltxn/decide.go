@@ -61,7 +61,6 @@ type tableDecider struct {
 	home     *database
 	identity uint64 // the identity of the home's table
 	branch   *session
-	epoch    int64
 }
 
 func (t *tableDecider) xid(d *database) xid {
@@ -83,10 +82,11 @@ func (t *tableDecider) open(ctx context.Context, branches []*session) (others []
 		others = append(others, s)
 		tables = append(tables, identityName(s.xid.table))
 	}
-	t.epoch = t.home.table.last.Load().epoch
+	t.branch.hasRow = true
+	t.branch.rowEpoch = t.home.table.last.Load().epoch
 	// Suppose that the address has moved to another database. The recovery would look for the row in the previous one.
 	// The label is a duplicate only in the right table. A SELECT would make serializable transactions conflict.
-	insert := t.home.table.insertMissing(row{string(t.id), t.epoch, strings.Join(tables, " ")}, label(t.identity))
+	insert := t.home.table.insertMissing(row{string(t.id), t.branch.rowEpoch, strings.Join(tables, " ")}, label(t.identity))
 	inserted, err := t.branch.afterWork(ctx, insert)
 	if err == nil && inserted != 1 {
 		err = t.home.wrap(errOtherTable)
@@ -97,6 +97,14 @@ func (t *tableDecider) open(ctx context.Context, branches []*session) (others []
 var errForgotten = errors.New("the commit was not confirmed, and the decision may have been deleted since")
 
 func (t *tableDecider) commit(ctx context.Context, abandon func()) (outcome, error) {
+	o, err := t.commitHome(ctx, abandon)
+	if o == committed {
+		keepReceipts(t.branch)
+	}
+	return o, err
+}
+
+func (t *tableDecider) commitHome(ctx context.Context, abandon func()) (outcome, error) {
 	var l lookup
 	lookUp := func(ctx context.Context, conn *sql.Conn) (err error) {
 		l, err = t.home.table.lookUp(ctx, conn, string(t.id))
@@ -115,7 +123,7 @@ func (t *tableDecider) commit(ctx context.Context, abandon func()) (outcome, err
 	}
 	// Suppose that this instance has paused for an hour. Other instances have committed the branches and deleted the row.
 	// If Run reported an abort, its caller would repeat the transaction.
-	if l.outcome(t.branch.xid) == aborted && t.epoch <= l.expired() {
+	if l.outcome(t.branch.xid) == aborted && t.branch.rowEpoch <= l.expired() {
 		return unknown, errForgotten
 	}
 	return l.outcome(t.branch.xid), failure

@@ -17,6 +17,8 @@ type dialect interface {
 	tableDialect
 	// hazard names a version or a setting with which a server crash can undo a commit. It returns "" if there is none.
 	hazard(ctx context.Context, conn *sql.Conn) (string, error)
+	// failoverHazard names a setting with which synchronous replication omits prepared branches. It returns "" if it finds none.
+	failoverHazard(ctx context.Context, conn *sql.Conn) string
 	// standby reports whether the server is a replica.
 	standby(ctx context.Context, conn *sql.Conn) (bool, error)
 	// autocommit runs f while each statement of conn commits by itself.
@@ -39,6 +41,10 @@ type tableDialect interface {
 	locate(ctx context.Context, conn *sql.Conn, table string) (qualified, database string, err error)
 	// afterWork runs a statement inside a branch whose work is over.
 	afterWork(statement string) string
+	// hasWritten reports whether a branch whose work is over may have changed data, and can insert a row.
+	hasWritten(ctx context.Context, conn *sql.Conn) (bool, error)
+	// prepareWith runs a last statement in a branch, and prepares it. It follows hasWritten.
+	prepareWith(x xid, statement string) []string
 	// commitOnePhase durably commits a branch that is not prepared. It follows afterWork.
 	commitOnePhase(x xid) []string
 	// alone runs a statement as a durable transaction at the level READ COMMITTED. No lock outlasts a round trip.
@@ -47,6 +53,7 @@ type tableDialect interface {
 	probe(table string, ids ...string) string
 	// hidesBranches reports whether a prepared branch can be missing from the server's list.
 	hidesBranches() bool
+	count(ctx context.Context, tx *sql.Tx, table string, ids []string) (int, error)
 	ignoreDuplicate(insert string) string
 	deleteRows(table string, ids []string) string
 	unixSeconds() string
@@ -84,6 +91,13 @@ func restore(ctx context.Context, conn *sql.Conn, statement string) {
 	if execute(ctx, conn, statement) != nil {
 		sqlconn.Discard(conn)
 	}
+}
+
+func rowsAffected(result sql.Result, err error) (int64, error) {
+	if err != nil {
+		return 0, err
+	}
+	return result.RowsAffected()
 }
 
 func selectValue(ctx context.Context, conn *sql.Conn, query string) (value string, err error) {

@@ -5,9 +5,10 @@
 // service's twophase.Node a [Participant]. If one side is a message, an outbox is simpler: see mq.SQLOutbox.
 //
 // Here orders is a *sql.DB of PostgreSQL, and stock is one of MySQL. Both have the table from [Schema].
-// Check the errors of Open and Run.
+// Check the error of Open too.
 //
-//	c, err := sqltxn.Open(ctx, sqltxn.Config{Table: "coterie_decisions", Databases: map[string]*sql.DB{"orders": orders, "stock": stock}})
+//	databases := map[string]*sql.DB{"orders": orders, "stock": stock}
+//	c, err := sqltxn.Open(ctx, sqltxn.Config{Table: "coterie_decisions", Databases: databases, Audit: true, Log: slog.Default()})
 //	defer c.Close()
 //	err = c.Run(ctx, []string{"orders", "stock"}, func(ctx context.Context, tx map[string]*sql.Tx) error {
 //		if _, err := tx["orders"].ExecContext(ctx, "INSERT INTO orders (item) VALUES ($1)", "lamp"); err != nil {
@@ -16,6 +17,16 @@
 //		_, err := tx["stock"].ExecContext(ctx, "UPDATE stock SET pieces = pieces - 1 WHERE item = ?", "lamp")
 //		return err
 //	})
+//	switch {
+//	case err == nil, errors.Is(err, txn.ErrNotVisible):
+//		log.Print("ordered") // after ErrNotVisible, one database shows it later
+//	case errors.Is(err, coterie.ErrUnknownOutcome):
+//		log.Print("look for the order before you repeat it: ", err)
+//	case errors.Is(err, txn.ErrAborted):
+//		log.Print("nothing happened, so you may repeat it: ", err)
+//	default:
+//		log.Print("it did not begin: ", err)
+//	}
 //
 // # Tasks
 //
@@ -24,6 +35,7 @@
 //   - Move from Dir to Table: deploy with both fields, and then without Dir. Instances in all modes may share the databases.
 //   - Use GORM or sqlx: copy from examples/databases/recipes_test.go.
 //   - Find transactions that hold their locks: [Coordinator.InDoubt]. Alert on Metrics.OldestInDoubt and Metrics.ListAge.
+//   - Learn which transactions a failover has split: Config.Audit. Alert on Metrics.LostBranches.
 //
 // # Guarantees
 //
@@ -39,7 +51,7 @@
 //
 // Run inserts a row inside the transaction of its first database, prepares the other databases, and commits the first one.
 // That commit is the decision. It is durable whatever synchronous_commit says. A row is deleted after about 25 s, once each of
-// its databases has reported no branch. So the table holds the recent commits, and the last commits with a retired database.
+// its databases has reported no branch. So the table holds only the recent commits.
 //
 // An instance that has the same databases ends a dead instance's transactions about 2 s after its connections close. With round
 // trips of 300 ms that takes about 20 s. A paused instance or a lost machine keeps its connections, and so its locks.
@@ -49,6 +61,28 @@
 // identity: empty the copy's table before a Coordinator uses it beside the original. A table also gets a new identity if you
 // rename it or its database. Transactions that are in doubt at that moment may need [Coordinator.Resolve]. Commit a transaction if
 // its first database shows its data, or has its Branch.ID in the table.
+//
+// To retire a database:
+//
+//  1. Deploy a version whose calls of Run omit the database. Keep it in Config.Databases.
+//  2. Wait until InDoubt lists no branch from before that deploy, and then for another minute. The cleanup needs that time.
+//  3. Remove the database from Config.Databases, and then stop its server.
+//
+// If you remove it earlier, the other tables keep its last commits, and the branches that it decides keep their locks.
+// Add it again to end both.
+//
+// # Lost commits
+//
+// A failover to an asynchronous replica, or a restored backup, loses one database's part of the last transactions.
+// No protocol can prevent that. With Config.Audit, each branch that writes leaves a row in its table, and the instance rereads its
+// recent rows every 5 s. For each missing row it logs an error with the database and the [ID], and adds one to Metrics.LostBranches.
+// Let the work store or log its ID, so that you can find the other parts and repair the data.
+//
+//   - The instance must survive the failover, and reach the new primary within about 10 s. Only its memory has its commits.
+//   - It remembers the last 262,144 commits of each database, in about 10 MB. It logs a warning if that is less than the last 20 s.
+//   - It covers the calls of Run that return nil or txn.ErrNotVisible. It omits Participants, and a branch in PostgreSQL
+//     that makes itself read-only after a write.
+//   - It also reports a part that has only read, if that part is in MySQL, in MariaDB or in the first database.
 //
 // # Decisions in a directory
 //
@@ -69,6 +103,8 @@
 // A server must keep each transaction that it has prepared or committed, so fail over only to a synchronous replica. A restore of
 // one database loses its half of the later transactions. The recovery waits while an address leads to a standby or a read-only server.
 // Replication is not synchronous once pg_cancel_backend, or the timeout of MySQL's semisynchronous mode, has ended a wait for the replica.
+// A semisynchronous MariaDB needs rpl_semi_sync_master_wait_point = AFTER_SYNC, on its replicas too. With the default it does not
+// wait at XA PREPARE, and Open logs a warning.
 //
 // PostgreSQL needs max_prepared_transactions. Set it to max_connections, on standbys too. It cannot prepare work that has used a
 // temporary table, LISTEN or NOTIFY. After a failed statement it aborts the transaction, unless the work returns to a savepoint.
@@ -103,7 +139,7 @@
 //
 // A transaction takes one connection of each of its databases. Beside the work, it costs three round trips to PostgreSQL or four to
 // MySQL, and two syncs there. A database that is only read costs the same. With a table, the first database needs only one sync,
-// and a MariaDB that is not the first needs a fifth round trip.
+// and a MariaDB that is not the first needs a fifth round trip. Config.Audit adds a round trip to a PostgreSQL or MySQL that is not the first.
 // With a directory, concurrent transactions share the sync of the journal.
 // Each second the Coordinator lists the prepared transactions of each database.
 package sqltxn

@@ -98,15 +98,16 @@ func (c *Coordinator) Resolve(ctx context.Context, b Branch, commit bool) (err e
 type Metrics struct {
 	Committed     uint64        `help:"Transactions of Run that have committed."`
 	Aborted       uint64        `help:"Transactions of Run that were aborted."`
-	Failures      uint64        `help:"Times that the prepared transactions of a database could not be listed or ended."`
+	Failures      uint64        `help:"Times that the prepared transactions of a database could not be listed or ended, or its table could not be cleaned or audited."`
 	InDoubt       int           `help:"Prepared transactions of all instances, in the newest list of each database."`
 	OldestInDoubt time.Duration `help:"The age of the oldest of these transactions."`
 	ListAge       time.Duration `help:"The age of the oldest of these lists. It grows while a database gives no connection or no response."`
+	LostBranches  uint64        `help:"Parts of committed transactions that their databases have lost. It needs Config.Audit, and the log has the IDs."`
 }
 
 // Metrics returns the counters. It asks no database.
 func (c *Coordinator) Metrics() Metrics {
-	metrics := Metrics{Committed: c.committed.Load(), Aborted: c.aborted.Load(), Failures: c.failures.Load()}
+	metrics := Metrics{Committed: c.committed.Load(), Aborted: c.aborted.Load(), Failures: c.failures.Load(), LostBranches: c.lost.Load()}
 	ids := map[txn.ID]bool{}
 	for _, m := range c.members {
 		listed := m.listed.load()

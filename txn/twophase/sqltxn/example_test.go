@@ -3,10 +3,14 @@ package sqltxn_test
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"log"
+	"log/slog"
 	"time"
 
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/twophase/sqltxn"
 )
 
@@ -16,7 +20,8 @@ var orders, stock *sql.DB // from sql.Open: PostgreSQL and MariaDB
 func Example() { //nolint:testableexamples // this module has no driver
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	c, err := sqltxn.Open(ctx, sqltxn.Config{Table: "coterie_decisions", Databases: map[string]*sql.DB{"orders": orders, "stock": stock}})
+	databases := map[string]*sql.DB{"orders": orders, "stock": stock}
+	c, err := sqltxn.Open(ctx, sqltxn.Config{Table: "coterie_decisions", Databases: databases, Audit: true, Log: slog.Default()})
 	if err != nil {
 		log.Panic(err)
 	}
@@ -29,7 +34,16 @@ func Example() { //nolint:testableexamples // this module has no driver
 		_, err := tx["stock"].ExecContext(ctx, "UPDATE stock SET pieces = pieces - 1 WHERE item = ?", "lamp")
 		return err
 	})
-	log.Print(err)
+	switch {
+	case err == nil, errors.Is(err, txn.ErrNotVisible):
+		log.Print("ordered") // after ErrNotVisible, one database shows it later
+	case errors.Is(err, coterie.ErrUnknownOutcome):
+		log.Print("look for the order before you repeat it: ", err)
+	case errors.Is(err, txn.ErrAborted):
+		log.Print("nothing happened, so you may repeat it: ", err)
+	default:
+		log.Print("it did not begin: ", err)
+	}
 }
 
 // Open names each mistake of a Config before it touches a database.

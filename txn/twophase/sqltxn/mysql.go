@@ -3,7 +3,6 @@ package sqltxn
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -18,16 +17,15 @@ func newMySQL(ctx context.Context, conn *sql.Conn, version string) (m mysql, err
 	if !keepsXA(version) {
 		return m, fmt.Errorf("the server has the version %q: use PostgreSQL, MySQL from 8.0.30, or MariaDB from 10.5.2", version)
 	}
-	var name, value string
-	err = conn.QueryRowContext(ctx, "SHOW VARIABLES LIKE 'legacy_xa_rollback_at_disconnect'").Scan(&name, &value)
-	switch {
-	case value == "ON":
-		return m, fmt.Errorf("%s is ON, so a disconnect would undo half of a commit: switch it off", name)
-	case errors.Is(err, sql.ErrNoRows):
-		return mysql{version}, nil
+	const legacy = "legacy_xa_rollback_at_disconnect"
+	value, err := sqlconn.MySQLVariable(ctx, conn, legacy)
+	if value == "ON" {
+		return m, fmt.Errorf("%s is ON, so a disconnect would undo half of a commit: switch it off", legacy)
 	}
 	return mysql{version}, err
 }
+
+func (m mysql) isMariaDB() bool { return strings.Contains(m.version, "MariaDB") }
 
 func isAtLeast(version string, least ...int) bool {
 	number := make([]int, 3)
@@ -48,6 +46,20 @@ func (m mysql) hazard(ctx context.Context, conn *sql.Conn) (string, error) {
 		return "MySQL " + m.version + " has bug 98709: upgrade to 8.0.30 or later", nil
 	}
 	return sqlconn.MySQLHazard(ctx, conn)
+}
+
+// MySQL waits for its replica at XA PREPARE in both modes.
+func (m mysql) failoverHazard(ctx context.Context, conn *sql.Conn) string {
+	if !m.isMariaDB() {
+		return ""
+	}
+	// An error only costs the warning.
+	enabled, _ := sqlconn.MySQLVariable(ctx, conn, "rpl_semi_sync_master_enabled")
+	waitPoint, _ := sqlconn.MySQLVariable(ctx, conn, "rpl_semi_sync_master_wait_point")
+	if enabled != "ON" || waitPoint != "AFTER_COMMIT" {
+		return ""
+	}
+	return "rpl_semi_sync_master_wait_point is AFTER_COMMIT, so XA PREPARE does not wait for a replica: set it to AFTER_SYNC"
 }
 
 func (mysql) standby(ctx context.Context, conn *sql.Conn) (bool, error) {
@@ -80,8 +92,15 @@ func (m mysql) begin(x xid, level sql.IsolationLevel) []string {
 
 func (mysql) afterWork(statement string) string { return statement }
 
+// The server tells an ordinary role nothing about its writes. The work cannot make its own transaction read-only.
+func (mysql) hasWritten(context.Context, *sql.Conn) (bool, error) { return true, nil }
+
 func (m mysql) prepare(x xid) []string {
 	return []string{"XA END " + m.quote(x), "XA PREPARE " + m.quote(x)}
+}
+
+func (m mysql) prepareWith(x xid, statement string) []string {
+	return append([]string{statement}, m.prepare(x)...)
 }
 
 func (m mysql) commitOnePhase(x xid) []string {
@@ -118,7 +137,7 @@ func (mysql) locate(ctx context.Context, conn *sql.Conn, table string) (qualifie
 	}
 	const query = "SELECT table_schema FROM information_schema.tables WHERE table_schema = %s AND table_name = '%s' AND engine = 'InnoDB'"
 	database, err = selectValue(ctx, conn, fmt.Sprintf(query, schema, table))
-	return "`" + strings.ReplaceAll(database, "`", "``") + "`.`" + table + "`", database, err
+	return sqlconn.MySQLName(database, table), database, err
 }
 
 func (mysql) alone(statement string) []string {
@@ -130,7 +149,12 @@ func (mysql) probe(table string, ids ...string) string {
 	return "SELECT count(epoch) FROM " + table + " FORCE INDEX (PRIMARY) WHERE " + idIn(ids) + " FOR UPDATE NOWAIT"
 }
 
-func (m mysql) hidesBranches() bool { return strings.Contains(m.version, "MariaDB") }
+func (m mysql) hidesBranches() bool { return m.isMariaDB() }
+
+func (mysql) count(ctx context.Context, tx *sql.Tx, table string, ids []string) (count int, err error) {
+	err = tx.QueryRowContext(ctx, "SELECT count(*) FROM "+table+" WHERE "+idIn(ids)).Scan(&count)
+	return count, err
+}
 
 // ON DUPLICATE KEY UPDATE would lock the label exclusively.
 func (mysql) ignoreDuplicate(insert string) string {

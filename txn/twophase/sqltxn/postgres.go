@@ -32,6 +32,8 @@ func newPostgres(ctx context.Context, conn *sql.Conn) (*postgres, error) {
 
 func (*postgres) hazard(context.Context, *sql.Conn) (string, error) { return "", nil }
 
+func (*postgres) failoverHazard(context.Context, *sql.Conn) string { return "" }
+
 func (*postgres) standby(ctx context.Context, conn *sql.Conn) (standby bool, err error) {
 	err = conn.QueryRowContext(ctx, "SELECT pg_is_in_recovery()").Scan(&standby)
 	return standby, err
@@ -68,6 +70,13 @@ func (p *postgres) afterWork(statement string) string {
 	return requireTransaction + "RELEASE coterie; " + p.resetRole() + requireSync + statement
 }
 
+// A transaction gets its number at its first write. The preceding statements run the deferred triggers, which may write too.
+func (p *postgres) hasWritten(ctx context.Context, conn *sql.Conn) (bool, error) {
+	const query = "SELECT 1 WHERE txid_current_if_assigned() IS NOT NULL AND current_setting('transaction_read_only') = 'off'"
+	rows, err := rowsAffected(conn.ExecContext(ctx, p.afterWork(query)))
+	return rows > 0, err
+}
+
 func (p *postgres) prepare(x xid) []string {
 	statement := "PREPARE TRANSACTION " + p.quote(x)
 	if x.usesTable() {
@@ -77,6 +86,10 @@ func (p *postgres) prepare(x xid) []string {
 		statement = p.resetRole() + statement
 	}
 	return []string{requireTransaction + statement}
+}
+
+func (p *postgres) prepareWith(x xid, statement string) []string {
+	return []string{statement + "; PREPARE TRANSACTION " + p.quote(x)}
 }
 
 func (*postgres) commitOnePhase(xid) []string { return []string{"COMMIT"} }
@@ -137,6 +150,12 @@ func (p *postgres) probe(table string, ids ...string) string {
 }
 
 func (*postgres) hidesBranches() bool { return false }
+
+// With QueryContext, pgx would keep each of these long statements prepared, and evict the statements of the work.
+func (*postgres) count(ctx context.Context, tx *sql.Tx, table string, ids []string) (int, error) {
+	rows, err := rowsAffected(tx.ExecContext(ctx, "SELECT FROM "+table+" WHERE "+idIn(ids)))
+	return int(rows), err
+}
 
 func (*postgres) ignoreDuplicate(insert string) string {
 	return insert + " ON CONFLICT (id) DO NOTHING"

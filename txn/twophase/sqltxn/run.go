@@ -90,7 +90,9 @@ func (r *run) execute(ctx context.Context, databases []string, work func(context
 	case committed:
 		r.c.committed.Add(1)
 	}
-	if err := r.commit(ctx); err != nil {
+	err := r.commit(ctx)
+	keepReceipts(r.branches...)
+	if err != nil {
 		//nolint:errorlint // callers repeat a transaction after the error of a context or a connection
 		return fmt.Errorf("%w: %v", txn.ErrNotVisible, err)
 	}

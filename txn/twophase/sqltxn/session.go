@@ -20,6 +20,10 @@ type session struct {
 	mu    sync.Mutex // held during a statement of the protocol
 	conn  *sql.Conn  // nil after the end
 	stage stage
+
+	// The branch has a decision or a marker in its table. Both fields are final before the decision.
+	hasRow   bool
+	rowEpoch int64
 }
 
 type stage byte
@@ -31,25 +35,25 @@ const (
 )
 
 // begin starts a branch. The end of ctx interrupts only the start, and the end of work interrupts the statements.
-func (d *database) begin(ctx, work context.Context, x xid, level sql.IsolationLevel) (*session, error) {
-	// Each idle connection may have died with a restart of the server. Nothing has happened on it, so the next one may try.
-	for stale := d.pool.Stats().Idle; ; stale-- {
-		conn, err := d.pool.Conn(ctx)
-		if err != nil {
-			return nil, d.wrap(err)
+func (d *database) begin(ctx, work context.Context, x xid, level sql.IsolationLevel) (s *session, err error) {
+	sqlconn.Retry(d.pool, func() (dead bool) {
+		s = &session{db: d, xid: x}
+		if s.conn, err = d.pool.Conn(ctx); err != nil {
+			err = d.wrap(err)
+			return false
 		}
-		s := &session{db: d, xid: x, conn: conn}
 		if err = s.run(ctx, d.dialect.begin(x, level)...); err == nil {
-			s.handle, err = newHandle(work, d.handles, conn)
+			s.handle, err = newHandle(work, d.handles, s.conn)
 		}
-		if err == nil {
-			return s, nil
+		if err != nil {
+			s.discard()
 		}
-		s.discard()
-		if stale == 0 {
-			return nil, err
-		}
+		return err != nil // nothing has happened yet, so each error permits another attempt
+	})
+	if err != nil {
+		return nil, err
 	}
+	return s, nil
 }
 
 func (s *session) run(ctx context.Context, statements ...string) error {
@@ -102,20 +106,33 @@ func (s *session) sendPrepare(ctx context.Context) error {
 	if err := s.stopWork(ctx); err != nil {
 		return err
 	}
-	if t := s.db.table; s.xid.usesTable() && t.dialect.hidesBranches() {
-		marker := row{id: string(s.xid.id), epoch: t.last.Load().epoch}
-		if err := s.run(ctx, insertRows(t.name, marker)); err != nil {
-			return err
-		}
+	statements, err := s.prepareStatements(ctx)
+	if err != nil {
+		return err
 	}
 	ctx, cancel := outlast(ctx)
 	defer cancel()
 	s.stage = preparing
-	err := s.run(ctx, s.db.dialect.prepare(s.xid)...)
+	err = s.run(ctx, statements...)
 	if err == nil {
 		s.stage = prepared
 	}
 	return err
+}
+
+// prepareStatements adds a marker, if the audit or hiddenBranches needs it.
+func (s *session) prepareStatements(ctx context.Context) ([]string, error) {
+	d := s.db
+	needsMarker := s.xid.usesTable() && (d.audited || d.dialect.hidesBranches())
+	if !needsMarker {
+		return d.dialect.prepare(s.xid), nil
+	}
+	if written, err := d.dialect.hasWritten(ctx, s.conn); err != nil || !written {
+		return d.dialect.prepare(s.xid), d.wrap(err)
+	}
+	s.hasRow = true
+	s.rowEpoch = d.table.last.Load().epoch
+	return d.dialect.prepareWith(s.xid, insertRows(d.table.name, row{id: string(s.xid.id), epoch: s.rowEpoch})), nil
 }
 
 // afterWork ends the work of the deciding branch, adds a statement, and returns the number of changed rows.
@@ -125,11 +142,8 @@ func (s *session) afterWork(ctx context.Context, statement string) (int64, error
 	if err := s.stopWork(ctx); err != nil {
 		return 0, err
 	}
-	result, err := s.conn.ExecContext(ctx, s.db.dialect.afterWork(statement))
-	if err != nil {
-		return 0, s.db.wrap(err)
-	}
-	return result.RowsAffected()
+	rows, err := rowsAffected(s.conn.ExecContext(ctx, s.db.dialect.afterWork(statement)))
+	return rows, s.db.wrap(err)
 }
 
 // commitOnePhase commits the deciding branch, also if ctx is done, and releases its connection.

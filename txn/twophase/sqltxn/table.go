@@ -42,7 +42,7 @@ const (
 //   - The header has the current epoch. Its detail is the format and a random number. Only it uses epoch_began and syncs.
 //   - A label has the table's identity in its id. It never changes, so a transaction can test for it without a conflict.
 //   - A commit has a transaction's ID, and the epoch that its instance had last read. Its detail lists the tables of the prepared branches.
-//   - A marker is a commit without a detail, inside a prepared branch. See hiddenBranches.
+//   - A marker is a commit without a detail, inside a prepared branch. See hiddenBranches and receipt.
 type row struct {
 	id     string
 	epoch  int64
