@@ -49,6 +49,7 @@ func compareStores(b *testing.B, w *world, pools map[string]*sql.DB, westDeposit
 	}{
 		{"coterie", sqltxn.Config{Dir: w.dir, Databases: pools}},
 		{"coterie-table", sqltxn.Config{Table: decisionTable, Databases: pools}},
+		{"coterie-audit", sqltxn.Config{Table: decisionTable, Databases: pools, Audit: true}},
 	} {
 		c := w.openConfig(mode.cfg)
 		b.Run("callers=16/impl="+mode.name, func(b *testing.B) {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	crand "crypto/rand"
 	"database/sql"
@@ -10,9 +11,11 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"log/slog"
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -33,8 +36,9 @@ import (
 // instanceConfig reaches runInstance as JSON.
 type instanceConfig struct {
 	Dir, Table             string
-	Pgxpool                bool
+	Pgxpool, Audit         bool
 	FirstAccount, Accounts int
+	Program                string // the test binary of another release; default this binary
 }
 
 // An instance prints lines with one of these events and an ID.
@@ -43,6 +47,7 @@ const (
 	eventCommitted = "committed"
 	eventAborted   = "aborted"
 	eventUnknown   = "unknown"
+	eventError     = "error" // has a line of the log
 )
 
 // runInstance makes transfers, and prints their outcomes, until its input closes.
@@ -65,7 +70,8 @@ func runInstance(config, postgresURL, mysqlDSN string) {
 		}
 		pools["east"] = stdlib.OpenDBFromPool(pool)
 	}
-	c, err := sqltxn.Open(context.Background(), sqltxn.Config{Dir: cfg.Dir, Table: cfg.Table, Databases: pools})
+	errorLog := slog.New(slog.NewTextHandler(errorEvents{}, &slog.HandlerOptions{Level: slog.LevelError}))
+	c, err := sqltxn.Open(context.Background(), sqltxn.Config{Dir: cfg.Dir, Table: cfg.Table, Databases: pools, Audit: cfg.Audit, Log: errorLog})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -74,6 +80,12 @@ func runInstance(config, postgresURL, mysqlDSN string) {
 	}
 	io.Copy(io.Discard, os.Stdin)
 	os.Exit(0)
+}
+
+type errorEvents struct{}
+
+func (errorEvents) Write(line []byte) (int, error) {
+	return len(line), second(fmt.Printf("%s %s", eventError, line))
 }
 
 func (cfg instanceConfig) transferForever(c *sqltxn.Coordinator, home string) {
@@ -124,7 +136,7 @@ func (i *instance) start(w *world) {
 	config, err := json.Marshal(i.instanceConfig)
 	require.NoError(w, err)
 	source := func(name string) string { return fmt.Sprintf(w.sourcePattern(name), servers[name].address()) }
-	i.cmd = exec.Command(os.Args[0], "instance", string(config), source("east"), source("west"))
+	i.cmd = exec.Command(cmp.Or(i.Program, os.Args[0]), "instance", string(config), source("east"), source("west"))
 	i.cmd.Stderr = os.Stderr
 	output, err := i.cmd.StdoutPipe()
 	require.NoError(w, err)
@@ -263,6 +275,7 @@ func (f *fleet) judge() {
 			}
 		}
 		counts[eventUnknown] += len(i.ids(eventUnknown))
+		require.Empty(f, i.ids(eventError))
 	}
 	total := 0
 	for _, name := range both {
@@ -291,13 +304,31 @@ func TestTransfersSurviveKills(t *testing.T) {
 	f.judge()
 }
 
+// buildRelease5 returns this test binary as of release 5.
+func buildRelease5(t *testing.T) (program string) {
+	dir := t.TempDir()
+	build := exec.Command("sh", "-c", `git -C ../.. archive 9ca07db | tar -x -C "$0" && go test -C "$0/examples/databases" -c -o "$0/instance"`, dir)
+	output, err := build.CombinedOutput()
+	require.NoError(t, err, "%s", output)
+	return filepath.Join(dir, "instance")
+}
+
 func TestTransfersSurviveFaultsWithoutDirectories(t *testing.T) {
 	// The instances with a table share their accounts, so the survivor's pools fill with callers that wait for the victim.
 	const shared = accounts - 2
-	f := startFleet(newTableWorld(t),
-		instanceConfig{Table: decisionTable, Accounts: shared},
-		instanceConfig{Table: decisionTable, Accounts: shared, Pgxpool: true},
-		instanceConfig{Dir: t.TempDir(), FirstAccount: shared, Accounts: accounts - shared})
+	configs := []instanceConfig{
+		{Table: decisionTable, Accounts: shared, Audit: true},
+		{Table: decisionTable, Accounts: shared, Audit: true, Pgxpool: true},
+		{Dir: t.TempDir(), FirstAccount: shared, Accounts: accounts - shared},
+	}
+	count := 6
+	soak := os.Getenv("COTERIE_SOAK") != ""
+	if soak {
+		count = 200
+		// No fault kills these two instances, so one audit remembers its commits through all faults.
+		configs = append(configs, configs[0], instanceConfig{Table: decisionTable, Accounts: shared, Program: buildRelease5(t)})
+	}
+	f := startFleet(newTableWorld(t), configs...)
 	faults := []func(victim *instance){ // an odd number, so that each fault meets both victims
 		f.replace,
 		f.pause,
@@ -306,11 +337,6 @@ func TestTransfersSurviveFaultsWithoutDirectories(t *testing.T) {
 		func(*instance) { f.restart("west") },
 		f.pause,
 		f.replace,
-	}
-	soak := os.Getenv("COTERIE_SOAK") != ""
-	count := 6
-	if soak {
-		count = 200
 	}
 	for n := range count {
 		faults[n%len(faults)](f.instances[n%2])

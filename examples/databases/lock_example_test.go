@@ -3,71 +3,108 @@ package main
 import (
 	"context"
 	"database/sql"
-	"errors"
+	"log"
 	"os"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/lock/sqllock"
 )
 
-func TestLockExampleRuns(t *testing.T) {
-	atEachLockServer(t, func(w *lockWorld) {
-		w.exec(w.name, "CREATE TABLE invoices (billed boolean)", "INSERT INTO invoices VALUES (FALSE)")
-		defer w.exec(w.name, "DROP TABLE invoices")
-		require.NoError(w, runBilling(w.ctx(), w.db))
-		require.Len(w, w.column(w.name, "SELECT 1 FROM invoices WHERE billed"), 1)
-	})
+// newReportWorld has the tables of the example. Each read of orders counts one run in the sequence runs.
+func newReportWorld(t *testing.T) *lockWorld {
+	w := newLockWorld(t, "east")
+	w.exec("east", "DROP TABLE IF EXISTS orders", documented(t, "lock/sqllock/example_test.go", `(CREATE TABLE .*)`)[0], "CREATE SEQUENCE runs",
+		"CREATE VIEW orders AS SELECT nextval('runs')")
+	t.Cleanup(func() { w.exec("east", "DROP VIEW orders", "DROP SEQUENCE runs", "DROP TABLE reports") })
+	return w
+}
+
+func TestLockExampleRunsOnceInEachPeriod(t *testing.T) {
+	w := newReportWorld(t)
+	var instances sync.WaitGroup
+	for range 3 {
+		locks, ctx := w.locks(w.db), w.ctx()
+		instances.Go(func() {
+			for hour := range int64(10) {
+				assert.NoError(t, lock.Do(ctx, locks, "report", lock.Options{}, func(ctx context.Context, token uint64) error {
+					return reportOnce(ctx, w.db, locks, token, time.Unix(hour*3600, 0))
+				}))
+			}
+		})
+	}
+	instances.Wait()
+	require.Len(t, w.column("east", "SELECT hour FROM reports"), 10)
+	require.Equal(t, []string{"10"}, w.column("east", "SELECT last_value FROM runs"))
+}
+
+func TestLockExampleBeginsWithTheCurrentHour(t *testing.T) {
+	w := newReportWorld(t)
+	ctx, stop := context.WithCancel(w.ctx())
+	var instance sync.WaitGroup
+	defer instance.Wait()
+	defer stop()
+	locks := w.locks(w.db)
+	instance.Go(func() { reportHourly(ctx, w.db, locks) })
+	w.await("a report", func() bool { return len(w.column("east", "SELECT hour FROM reports")) > 0 })
 }
 
 func TestLockExampleEqualsTheGodoc(t *testing.T) {
-	code := func(file string) string {
-		source, err := os.ReadFile(file)
-		if errors.Is(err, os.ErrNotExist) {
-			t.Skip("this directory is a copy")
-		}
-		_, job, found := strings.Cut(string(source), "\n// bill is")
-		require.True(t, found, err)
-		return job
-	}
-	require.Equal(t, code("../../lock/sqllock/example_test.go"), code("lock_example_test.go"))
+	source, err := os.ReadFile("lock_example_test.go")
+	require.NoError(t, err)
+	godoc := documented(t, "lock/sqllock/example_test.go", `(?s)\n(// reportHourly runs.*)`)[0]
+	require.True(t, strings.HasSuffix(string(source), godoc))
 }
 
-// bill is the singleton job. It waits until no other instance runs it.
-func bill(ctx context.Context, db *sql.DB, locks *sqllock.Client) error {
-	return lock.Do(ctx, locks, "billing", lock.Options{}, func(ctx context.Context, token uint64) error {
-		tx, err := db.BeginTx(ctx, nil)
+// reportHourly runs on each instance, until ctx is done.
+func reportHourly(ctx context.Context, db *sql.DB, locks *sqllock.Client) {
+	for ctx.Err() == nil {
+		hour := time.Now().Truncate(time.Hour)
+		err := lock.Do(ctx, locks, "report", lock.Options{}, func(ctx context.Context, token uint64) error {
+			return reportOnce(ctx, db, locks, token, hour)
+		})
+		next := time.Until(hour.Add(time.Hour))
 		if err != nil {
-			return err
+			log.Print(err)
+			next = min(next, time.Minute)
 		}
-		defer tx.Rollback()
-		if err := locks.Check(ctx, tx, "billing", token); err != nil {
-			return err // another instance may have taken over
+		select {
+		case <-time.After(next):
+		case <-ctx.Done():
 		}
-		_, err = tx.ExecContext(ctx, "UPDATE invoices SET billed = TRUE WHERE NOT billed")
-		if err != nil {
-			return err
-		}
-		return tx.Commit()
-	})
+	}
 }
 
-// runBilling starts three instances. In a service, each instance is a process.
-func runBilling(ctx context.Context, db *sql.DB) error {
-	results := make(chan error)
-	instance := func() error {
-		locks, err := sqllock.Open(ctx, sqllock.Config{DB: db})
-		if err != nil {
-			return err
-		}
-		defer locks.Close()
-		return bill(ctx, db, locks)
+// reportOnce skips an hour that is done. The lock alone would let each instance run the job, one after another.
+func reportOnce(ctx context.Context, db *sql.DB, locks *sqllock.Client, token uint64, hour time.Time) error {
+	var done bool
+	err := db.QueryRowContext(ctx, "SELECT EXISTS (SELECT 1 FROM reports WHERE hour = $1)", hour).Scan(&done)
+	if err != nil || done {
+		return err
 	}
-	for range 3 {
-		go func() { results <- instance() }()
+	// The slow work needs no transaction. After a crash it runs again.
+	var orders int
+	if err := db.QueryRowContext(ctx, "SELECT count(*) FROM orders").Scan(&orders); err != nil {
+		return err
 	}
-	return errors.Join(<-results, <-results, <-results)
+
+	// One short transaction stores the result with its hour.
+	tx, err := db.BeginTx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback()
+	if err := locks.Check(ctx, tx, "report", token); err != nil {
+		return err // another instance may have taken over
+	}
+	if _, err := tx.ExecContext(ctx, "INSERT INTO reports (hour, orders) VALUES ($1, $2)", hour, orders); err != nil {
+		return err
+	}
+	return tx.Commit()
 }

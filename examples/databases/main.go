@@ -74,6 +74,7 @@ func run(dir, postgresURL, mysqlDSN string) error {
 	cfg := sqltxn.Config{Dir: dir, Databases: map[string]*sql.DB{"east": east, "west": west}, Log: slog.Default()}
 	if dir == "" {
 		cfg.Table = "coterie_decisions"
+		cfg.Audit = true
 		for _, db := range cfg.Databases {
 			if _, err := db.Exec(sqltxn.Schema); err != nil { // a service does this in its migrations
 				return err

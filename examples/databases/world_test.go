@@ -7,9 +7,12 @@ import (
 	"errors"
 	"io"
 	"log"
+	"log/slog"
 	"net"
 	"os"
+	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -181,6 +184,39 @@ func insert(id string, more ...work) work {
 		}
 		return err
 	}
+}
+
+func requireSoak(t *testing.T) {
+	if os.Getenv("COTERIE_SOAK") == "" {
+		t.Skip("set COTERIE_SOAK=1 to run this long test")
+	}
+}
+
+// logbook keeps warnings and errors. It is safe for concurrent use.
+type logbook struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *logbook) logger() *slog.Logger {
+	return slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelWarn}))
+}
+
+func (l *logbook) Write(line []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(line)
+}
+
+// find returns the matches of a pattern, or of its last group, in sorted order.
+func (l *logbook) find(pattern string) (found []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(l.text.String(), -1) {
+		found = append(found, match[len(match)-1])
+	}
+	slices.Sort(found)
+	return found
 }
 
 func second[T any](_ T, err error) error { return err }
