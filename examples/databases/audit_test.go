@@ -154,7 +154,9 @@ func (w *world) newStandby() *server {
 	for i, arg := range s.args {
 		s.args[i] = strings.NewReplacer(primary.dir, s.dir, primary.port, s.port).Replace(arg)
 	}
-	backup := filepath.Join(filepath.Dir(s.args[0]), "pg_basebackup")
+	program, err := filepath.EvalSymlinks(s.args[0])
+	require.NoError(w, err)
+	backup := filepath.Join(filepath.Dir(program), "pg_basebackup")
 	require.NoError(w, s.create(backup, "-d", primary.source(), "-D", "data", "--write-recovery-conf", "--checkpoint=fast"))
 	return s
 }
