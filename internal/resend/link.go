@@ -46,8 +46,8 @@ const probeBit = 1 << 63
 // probesPerDoubling makes the backoff gentle. A probe costs little, and each pause delays the recovery from an outage.
 const probesPerDoubling = 32
 
-// isProbe reports whether an id comes from [Link.Probe].
-func isProbe(id uint64) bool { return id&probeBit != 0 }
+// IsProbe reports whether an id comes from [Link.Probe].
+func IsProbe(id uint64) bool { return id&probeBit != 0 }
 
 // InFlight reports whether a request may still be on the link, or its response on the way back.
 func (l *Link) InFlight(id uint64) bool {
@@ -106,7 +106,7 @@ func (l *Link) Responded(now time.Time, id uint64) {
 	l.quiet = now
 	l.probes = 0
 	through := id &^ probeBit
-	if !isProbe(id) {
+	if !IsProbe(id) {
 		number, ok := l.numbers[id]
 		if !ok {
 			return

@@ -54,7 +54,7 @@ func (s *sender) transmit(id uint64, bytes int) {
 	s.free = s.free.Add(time.Duration(bytes+overhead) * time.Second / time.Duration(s.rate))
 	if !s.loses() {
 		s.responses = append(s.responses, arrival{s.free.Add(s.roundTrip), id})
-	} else if !isProbe(id) {
+	} else if !IsProbe(id) {
 		s.losses++
 	}
 }

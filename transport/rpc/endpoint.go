@@ -185,7 +185,7 @@ func (e *Endpoint) quiet(c *call) {
 }
 
 func (e *Endpoint) answer(c *call, buf []byte, failure *Error, payload []byte) []byte {
-	e.quiet(c)
+	defer e.quiet(c) // an inquiry must find the call until its response is on the link
 	// The client of a slow link may still wait. It must try again, and not take the result of a handler that was cut short.
 	if c.tag == (tag{}) && !c.deadline.IsZero() && !time.Now().Before(c.deadline) {
 		failure = toError(context.DeadlineExceeded)

@@ -14,8 +14,11 @@ import (
 //
 //  1. The request waits for room in the window to its peer.
 //  2. It is in flight. After Options.TryTimeout the call probes the peer.
-//  3. The peer has responded to a later message, so the request is lost, or its handler is slow. The try ends. But before a
+//  3. The peer has responded to a probe, so the request is lost, or its handler is slow. The try ends. But before a
 //     long request of a session is sent again, an inquiry asks the server whether the handler is running.
+//
+// The response to a later request also ends state 2, but proves no loss: handlers finish in any order, so the missing response
+// may be queued on the link. After Options.TryTimeout such a call sends an inquiry, whose response queues behind it.
 
 const (
 	// queueDelay is a quarter of the default election timeout of the protocols that may share the transport.
@@ -165,17 +168,24 @@ func (e *Endpoint) check(c *datagramCall) time.Duration {
 		out = e.probe(now, c.flow, out)
 	default:
 		c.overdue = true
-		out = e.overtaken(c, out)
+		out = e.inquire(c, out)
 	}
 	e.mu.Unlock()
 	e.transmit(c.to, out)
 	return next
 }
 
-// overtaken handles an overdue request that has left the link.
-func (e *Endpoint) overtaken(c *datagramCall, out []outgoing) []outgoing {
-	if c.tagged && len(c.payload) >= longRequest {
-		return append(out, outgoing{payload: e.encodeProbe(c.id | inquiryBit)})
+// waitsForHandler reports whether a try should go on while its handler is running.
+func (c *datagramCall) waitsForHandler() bool { return c.tagged && len(c.payload) >= longRequest }
+
+func (e *Endpoint) inquire(c *datagramCall, out []outgoing) []outgoing {
+	return append(out, outgoing{payload: e.encodeProbe(c.id | inquiryBit)})
+}
+
+// overtaken handles an overdue request that has just left the link.
+func (e *Endpoint) overtaken(c *datagramCall, byProbe bool, out []outgoing) []outgoing {
+	if !byProbe || c.waitsForHandler() {
+		return e.inquire(c, out)
 	}
 	e.finish(c, errTryTimeout)
 	return out
@@ -192,7 +202,7 @@ func (e *Endpoint) response(from coterie.NodeID, body []byte) error {
 	var out []outgoing
 	if f := e.flows[from]; f != nil {
 		f.Responded(now, p.id)
-		out = e.proceed(now, f)
+		out = e.proceed(now, f, resend.IsProbe(p.id))
 	}
 	e.mu.Unlock()
 	e.transmit(from, out)
@@ -205,7 +215,7 @@ func (e *Endpoint) deliver(now time.Time, from coterie.NodeID, p *response) {
 	switch {
 	case c == nil || c.to != from:
 	case p.id&inquiryBit != 0:
-		if running := p.err == nil; !running {
+		if running := p.err == nil; !running || !c.waitsForHandler() {
 			e.finish(c, errTryTimeout)
 		}
 	case c.cutShort && p.err != nil && p.err.Code == DeadlineExceeded && now.Sub(c.sent) >= c.tryTimeout.Truncate(time.Microsecond):
@@ -217,14 +227,14 @@ func (e *Endpoint) deliver(now time.Time, from coterie.NodeID, p *response) {
 }
 
 // proceed returns the messages that a response has made due.
-func (e *Endpoint) proceed(now time.Time, f *flow) (out []outgoing) {
+func (e *Endpoint) proceed(now time.Time, f *flow, byProbe bool) (out []outgoing) {
 	for id := range f.Due() {
 		switch c := e.calls[id]; {
 		case c == nil:
 		case c.sent.IsZero():
 			out = c.offer(now, out)
 		case c.overdue:
-			out = e.overtaken(c, out)
+			out = e.overtaken(c, byProbe, out)
 		}
 	}
 	return e.probe(now, f, out)

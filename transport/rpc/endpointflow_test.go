@@ -111,6 +111,21 @@ func TestLongResponsesOnASaturatedLinkAreSentOnce(t *testing.T) {
 	}
 }
 
+// The response to a later request does not prove a loss, because the earlier response may be queued behind it.
+func TestResponsesInAnotherOrderAreSentOnce(t *testing.T) {
+	for _, semantics := range []Semantics{AtLeastOnce, AtMostOnce} {
+		var begun atomic.Int64
+		lastFirst := func(ctx context.Context, request []byte) ([]byte, error) {
+			return respondAfter(100*time.Millisecond/time.Duration(begun.Add(1)), 1<<20)(ctx, request)
+		}
+		onThinLinks(t, Options{Semantics: semantics}, lastFirst, func(t *testing.T, p *thinPair) {
+			p.workAtOnce(t, 8, 10)
+			require.EqualValues(t, 8, p.runs.Load())
+			require.Less(t, p.down.sent(), 9<<20)
+		})
+	}
+}
+
 // The handlers all run at once, because probes free the window. An inquiry then takes the place of each copy.
 func TestSlowHandlersHoldNoRoomAndGetNoCopies(t *testing.T) {
 	onThinLinks(t, Options{Semantics: AtMostOnce}, respondAfter(10*time.Second, 0), func(t *testing.T, p *thinPair) {
