@@ -39,18 +39,21 @@ func TestLockWarnsOfATransactionThatOutlastsItsLease(t *testing.T) {
 	atEachLockServer(t, func(w *lockWorld) {
 		locks := w.locks(w.db)
 		tx := w.checked(locks, w.acquire(locks, 0))
-		var ofCaller, ofWaiter logbook
-		caller, waiter := w.loggingLocks(w.db, &ofCaller), w.loggingLocks(w.db, &ofWaiter)
+		var ofWaiter logbook
+		waiter := w.loggingLocks(w.db, &ofWaiter)
 		var successor errgroup.Group
 		successor.Go(func() error { return second(waiter.Acquire(w.ctx(), "job", lock.Options{})) })
-		w.requireBusy(caller)
-		require.Empty(w, ofCaller.find(blockedJob), "the lease is alive")
-
+		warningsOfTwoCalls := func() []string {
+			var log logbook
+			caller := w.loggingLocks(w.db, &log)
+			w.requireBusy(caller)
+			w.requireBusy(caller)
+			require.NoError(w, caller.Close())
+			return log.find(blockedJob)
+		}
+		require.Empty(w, warningsOfTwoCalls(), "the lease is alive")
 		w.expire()
-		w.requireBusy(caller)
-		require.Len(w, ofCaller.find(blockedJob), 1)
-		w.requireBusy(caller)
-		require.Len(w, ofCaller.find(blockedJob), 1, "the warning is rare")
+		require.Len(w, warningsOfTwoCalls(), 1)
 		w.await("the waiter's warning", func() bool { return len(ofWaiter.find(blockedJob)) == 1 })
 		require.NoError(w, tx.Rollback())
 		require.NoError(w, successor.Wait())
@@ -79,6 +82,12 @@ func TestLockTakesNoRivalForABlockingTransaction(t *testing.T) {
 			require.Len(w, leases, 1)
 			require.NoError(w, (<-leases).Release(w.ctx()))
 		}
+		if w.name == "east" { // a grant whose commit is slow
+			w.expire()
+			defer w.openTransaction("east", "UPDATE coterie_locks SET token = token + 1").Rollback()
+			w.requireBusy(locks)
+		}
+		require.NoError(w, locks.Close())
 		require.Empty(w, log.find(blockedJob))
 	})
 }
@@ -114,12 +123,7 @@ func (w *world) pqPool() (db *sql.DB, closeIdle func()) {
 	db.SetMaxIdleConns(size)
 	db.SetMaxOpenConns(size)
 	return db, func() {
-		var conns []*sql.Conn
-		for range size {
-			conn, err := db.Conn(w.ctx())
-			require.NoError(w, err)
-			conns = append(conns, conn)
-		}
+		conns := w.takeConnections(db, size)
 		const ofPool = " FROM pg_stat_activity WHERE application_name = 'pq'"
 		w.exec("east", "SELECT pg_terminate_backend(pid)"+ofPool)
 		w.await("the disconnects", func() bool { return len(w.column("east", "SELECT pid"+ofPool)) == 0 })

@@ -1,45 +1,88 @@
 package sqllock
 
 import (
-	"cmp"
 	"context"
+	"sync/atomic"
+	"time"
 )
 
-// defaultConnections applies to a pool without MaxOpenConns. PostgreSQL accepts 100 connections by default, for all instances.
-const defaultConnections = 16
+const (
+	// defaultConnections applies to a pool without MaxOpenConns. PostgreSQL accepts 100 connections by default, for all instances.
+	defaultConnections = 16
+	// extraFactor gives the extra slots of a lane, as a multiple of its usual slots.
+	extraFactor = 3
+	// longWait is the wait for a slot that shows a lane to be too narrow.
+	longWait = 500 * time.Millisecond
+)
 
-// budget shares out the connections of a Client. A statement needs a slot in its own line and in each line above it.
-// So waiters leave room for new callers, and both leave room for renewals.
+// budget shares out the connections of a Client, so that waiters delay neither renewals nor new callers.
 type budget struct {
-	statements slots
-	attempts   slots // the statements that ask for a lock
-	polls      slots // the attempts that follow an unsuccessful attempt
+	renewals *lane // also has the releases
+	attempts *lane
+	polls    *lane // an attempt that follows an unsuccessful attempt needs a slot here too
 }
 
 func newBudget(maxOpenConns int) budget {
-	n := cmp.Or(maxOpenConns, defaultConnections)
-	return budget{
-		statements: make(slots, n),
-		attempts:   make(slots, max(n/2, 1)),
-		polls:      make(slots, max(n/4, 1)),
+	if n := maxOpenConns; n > 0 { // the pool limits the sum
+		return budget{renewals: newLane(n, 0), attempts: newLane(n/2, 0), polls: newLane(n/4, 0)}
+	}
+	const n = defaultConnections
+	return budget{renewals: newLane(n/2, extraFactor), attempts: newLane(n/2, extraFactor), polls: newLane(n/4, extraFactor)}
+}
+
+// lane bounds the concurrent statements of one kind. It is safe for concurrent use.
+//
+// Its extra slots are for a distant database, where the usual slots would cost leases. A database that has stalled gets none
+// of them, because more connections would only add to its trouble.
+type lane struct {
+	usual, extra slots
+	responses    atomic.Uint64
+}
+
+func newLane(usual, factor int) *lane {
+	return &lane{usual: make(slots, max(usual, 1)), extra: make(slots, usual*factor)}
+}
+
+// slot is the right to run statements, until leave.
+type slot struct {
+	lane *lane
+	in   slots
+}
+
+// enter waits for a slot. The TTL shortens the wait for an extra slot.
+func (l *lane) enter(ctx context.Context, ttl time.Duration) (slot, error) {
+	select {
+	case l.usual <- struct{}{}:
+		return slot{l, l.usual}, nil
+	default:
+	}
+	var extra slots // is nil until this caller may use it
+	responses := l.responses.Load()
+	ticker := time.NewTicker(max(min(longWait, ttl/8), time.Millisecond))
+	defer ticker.Stop()
+	for {
+		select {
+		case l.usual <- struct{}{}:
+			return slot{l, l.usual}, nil
+		case extra <- struct{}{}:
+			return slot{l, extra}, nil
+		case <-ticker.C:
+			if l.responses.Load() != responses {
+				extra = l.extra
+				ticker.Stop()
+			}
+		case <-ctx.Done():
+			return slot{}, ctx.Err()
+		}
 	}
 }
 
-// enterAttempt waits for a slot among both the attempts and the statements.
-func (b budget) enterAttempt(ctx context.Context) error {
-	if err := b.attempts.enter(ctx); err != nil {
-		return err
+// leave takes the error of the statements.
+func (s slot) leave(err error) {
+	if responded(err) {
+		s.lane.responses.Add(1)
 	}
-	if err := b.statements.enter(ctx); err != nil {
-		b.attempts.leave()
-		return err
-	}
-	return nil
-}
-
-func (b budget) leaveAttempt() {
-	b.statements.leave()
-	b.attempts.leave()
+	s.in.leave()
 }
 
 // slots is a semaphore.

@@ -34,10 +34,10 @@ var (
 
 // Config configures a Client. Only DB is required.
 type Config struct {
-	// DB is a pool of connections to the primary. The Client does not close it. It uses at most 16 connections at once,
-	// or else the MaxOpenConns that the pool has at Open.
+	// DB is a pool of connections to the primary. The Client does not close it. Set its MaxOpenConns before Open:
+	// see "Connections" in the package comment.
 	DB *sql.DB
-	// Table names the lock table, as "name" or "schema.name"; default "coterie_locks". Open finds a missing schema once.
+	// Table names the lock table, as "name" or "schema.name"; default "coterie_locks". Open resolves a bare name once.
 	// If your code changes the search path of pooled connections, or sends USE, then write the schema.
 	Table string
 	TTL   time.Duration // the lease duration if Options.TTL is zero; default 10 s

@@ -26,7 +26,7 @@
 //   - Skip a job that another instance is running: [Client.TryAcquire].
 //   - Reject the writes of a stale holder: [Client.Check]. It also works with GORM, sqlx and
 //     [github.com/coterie-go/coterie/txn/twophase/sqltxn].
-//   - Learn of a lock that an open transaction blocks: Config.Log.
+//   - Learn of a lock that a checked transaction blocks: Config.Log.
 //
 // # Guarantees
 //
@@ -52,6 +52,16 @@
 // for less than one TTL. Check accepts only the newest token that the new primary knows, which may be a previous holder's token.
 // New tokens exceed the lost tokens only if the new primary's clock has passed the time of the lost grants.
 //
+// # Connections
+//
+// A Client uses up to 16 connections, and its statements queue for them. Renewals and releases have half of them, and callers
+// that ask for a lock have the other half. If statements queue for half a second although the database responds, the Client
+// uses up to four times as many. If the pool has a MaxOpenConns, the Client uses that many, and callers get at most half.
+//
+// By default a Client can keep 16 * TTL / T leases, where T is the time of a renewal. That takes one round trip on PostgreSQL,
+// and two on MySQL and MariaDB. Beyond that it logs a warning, and then loses leases. With many names on a distant database,
+// grants and polls are slower too, so set a high MaxOpenConns. Raise MaxIdleConns too, or the pool keeps reconnecting.
+//
 // # Deleting old rows
 //
 // Each name keeps one row, or two on MySQL and MariaDB. If you use many names, delete the expired ones from time to time.
@@ -73,15 +83,11 @@
 //   - A name has at most 255 bytes. Names are compared byte for byte, whatever the collation.
 //   - Shared locks and semaphores return [errors.ErrUnsupported].
 //   - Waiters poll, with pauses of up to 250 ms, and get the lock in no particular order. A Client has one polling waiter for each name.
-//   - A Client uses at most 16 connections, or the MaxOpenConns of its pool. Callers that ask for a lock share half of them,
-//     and waiters a quarter, so renewals keep the rest. With a single connection they all take turns.
-//   - The renewals of all leases must fit into half a TTL. By default that permits 8,000 leases if a renewal takes 5 ms.
-//     For more leases or a slower database, set a higher MaxOpenConns or TTL.
 //   - A Client holds no connection between calls, so it works behind PgBouncer in transaction mode.
 //     Configure the driver's prepared statements for PgBouncer, as for your own queries.
 //   - A grant, a renewal and a release cost one commit each. On MySQL and MariaDB a grant costs two commits, or three for a new name.
 //   - After a database error, a release retries for one TTL. The context of [lock.Lease.Release] limits only the wait.
-//   - Timeouts rely on the driver. On a silent connection lib/pq 1.10 ignores them, which costs the lease and delays Close.
+//   - Timeouts rely on the driver. On a silent connection lib/pq 1.10 and 1.12 ignore them, which costs the lease and delays Close.
 //   - It needs at least PostgreSQL 10, MySQL 8.0 or MariaDB 10.6, with a single primary.
 //     The tests have run on PostgreSQL 15.18 and 18.6, MariaDB 10.11.19, and MySQL 8.0.30 and 9.6.0.
 package sqllock

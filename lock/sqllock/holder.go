@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -19,6 +20,7 @@ import (
 // lock for a whole TTL.
 type holder struct {
 	claim
+	diagnose   bool // look for a blocking transaction if the lock is busy
 	client     *Client
 	stop       chan struct{} // is closed by the first Release
 	stopOnce   sync.Once
@@ -32,21 +34,22 @@ type outcome struct {
 }
 
 // attempt asks for the lock once, on a connection that is alive.
-func (c *Client) attempt(ctx context.Context, name string, ttl time.Duration) (lease *lock.Lease, err error) {
+func (c *Client) attempt(ctx context.Context, name string, ttl time.Duration, diagnose bool) (lease *lock.Lease, err error) {
 	err = sqlconn.RetryBadConn(c.cfg.DB, func() error {
-		lease, err = c.ask(ctx, name, ttl)
+		lease, err = c.ask(ctx, name, ttl, diagnose)
 		return err
 	})
 	return lease, err
 }
 
 // ask starts a holder, and waits for its grant.
-func (c *Client) ask(ctx context.Context, name string, ttl time.Duration) (*lock.Lease, error) {
+func (c *Client) ask(ctx context.Context, name string, ttl time.Duration, diagnose bool) (*lock.Lease, error) {
 	h := &holder{
-		claim:  claim{name: name, holder: rand.Int64(), ttl: ttl},
-		client: c,
-		stop:   make(chan struct{}),
-		done:   make(chan struct{}),
+		claim:    claim{name: name, holder: rand.Int64(), ttl: ttl},
+		diagnose: diagnose,
+		client:   c,
+		stop:     make(chan struct{}),
+		done:     make(chan struct{}),
 	}
 	outcomes := make(chan outcome) // unbuffered, so that the holder knows whether the caller has the lease
 	c.mu.Lock()
@@ -64,33 +67,55 @@ func (c *Client) ask(ctx context.Context, name string, ttl time.Duration) (*lock
 
 func (h *holder) run(caller context.Context, outcomes chan<- outcome) {
 	defer close(h.done)
+	deliver := func(lease *lock.Lease, err error) bool {
+		select {
+		case outcomes <- outcome{lease, err}:
+			return true
+		case <-caller.Done():
+			return false
+		}
+	}
+	s, err := h.client.budget.attempts.enter(caller, h.ttl)
+	if err != nil {
+		return // the caller is gone
+	}
 	lease, err := h.acquire(caller)
-	select {
-	case outcomes <- outcome{lease, err}:
-		if err == nil {
-			h.hold(lease)
-		}
-	case <-caller.Done():
-		if err == nil {
-			lease.Lose()
-			h.release()
-		}
+	delivered := deliver(lease, err)
+	if h.diagnose && errors.Is(err, lock.ErrBusy) {
+		h.warnIfBlocked()
+	}
+	s.leave(err)
+	switch {
+	case err != nil:
+	case delivered:
+		h.hold(lease)
+	default:
+		lease.Lose()
+		h.release()
 	}
 }
 
-// acquire waits for a slot and a connection, and asks for the grant.
+// warnIfBlocked logs a transaction that outlasts the previous lease. Nothing else would show why the job runs nowhere.
+func (h *holder) warnIfBlocked() {
+	c := h.client
+	if !c.cfg.Log.Enabled(c.statements, slog.LevelWarn) {
+		return
+	}
+	// The next attempt reports an error of the database.
+	if blocked, err := h.send(c.table.blocked); err == nil && blocked && c.blockedNames.Due(h.name) {
+		c.cfg.Log.Warn("sqllock: a lease has expired, but an open transaction blocks the lock; end that transaction, or see Check", "name", h.name)
+	}
+}
+
+// acquire waits for a connection, and asks for the grant.
 func (h *holder) acquire(caller context.Context) (*lock.Lease, error) {
 	c := h.client
-	if err := c.budget.enterAttempt(caller); err != nil {
-		return nil, err
-	}
-	defer c.budget.leaveAttempt()
 	conn, err := c.cfg.DB.Conn(caller)
 	if err != nil {
 		return nil, err
 	}
 	lease, err := h.grant(conn)
-	if err != nil && !errors.Is(err, lock.ErrBusy) {
+	if !responded(err) {
 		// The grant may have committed, and the next attempt would take it for a rival's. If this release fails too, the grant expires.
 		_, _ = h.send(c.table.release)
 	}
@@ -136,7 +161,6 @@ func (h *holder) keep(lease *lock.Lease) (mustRelease bool) {
 	untilDue := func() time.Duration { return lease.Expires().Sub(h.expiry(time.Now())) + h.ttl/4 }
 	timer := time.NewTimer(untilDue())
 	defer timer.Stop()
-	var wanted slots // is nil until the renewal is due
 	for failures := 0; ; {
 		select {
 		case <-lease.Lost():
@@ -147,14 +171,14 @@ func (h *holder) keep(lease *lock.Lease) (mustRelease bool) {
 		case <-h.stop:
 			return true
 		case <-timer.C:
-			wanted = h.client.budget.statements
-			continue
-		case wanted <- struct{}{}:
+		}
+		s, err := h.awaitSlot(lease)
+		if err != nil {
+			continue // one of the first three cases applies now
 		}
 		sent := time.Now()
 		held, err := h.send(h.client.table.renew)
-		wanted.leave()
-		wanted = nil
+		s.leave(err)
 		switch {
 		case err != nil:
 			h.client.warn("sqllock: cannot renew a lease", h.name, err)
@@ -167,6 +191,25 @@ func (h *holder) keep(lease *lock.Lease) (mustRelease bool) {
 			failures = 0
 		}
 	}
+}
+
+// awaitSlot returns a slot for a renewal. It returns an error if the lease ends meanwhile, or the Client closes.
+func (h *holder) awaitSlot(lease *lock.Lease) (slot, error) {
+	c := h.client
+	began := time.Now()
+	s, err := c.budget.renewals.enter(c.open, h.ttl)
+	if err != nil {
+		return slot{}, err
+	}
+	if waited := time.Since(began); waited > h.ttl/4 {
+		c.warn("sqllock: renewals are late; if the database is healthy, raise MaxOpenConns or the TTL", h.name,
+			fmt.Errorf("the wait for a connection took %v", waited))
+	}
+	if err := lease.Err(); err != nil {
+		s.leave(err)
+		return slot{}, err
+	}
+	return s, nil
 }
 
 // release frees the lock and sets releaseErr.
@@ -187,21 +230,22 @@ func (h *holder) release() {
 }
 
 // sendRelease retries until the lease has expired anyway.
-func (h *holder) sendRelease() (held bool, err error) {
+func (h *holder) sendRelease() (bool, error) {
 	c := h.client
 	sent := 0
-	statement := func(ctx context.Context, conn *sql.Conn, own claim) (bool, error) {
+	release := func(ctx context.Context, conn *sql.Conn, own claim) (bool, error) {
 		sent++
 		held, err := c.table.release(ctx, conn, own)
 		return held || sent > 1, err // a failed statement may have released the claim
 	}
 	began := time.Now()
 	for tries := 0; ; tries++ {
-		if err := c.budget.statements.enter(c.statements); err != nil {
+		s, err := c.budget.renewals.enter(c.statements, h.ttl)
+		if err != nil {
 			return false, fmt.Errorf("get a connection: %w", err)
 		}
-		held, err = h.send(statement)
-		c.budget.statements.leave()
+		held, err := h.send(release)
+		s.leave(err)
 		if err == nil || time.Since(began) >= h.ttl || retries.Wait(c.statements, tries) != nil {
 			return held, err
 		}
@@ -218,37 +262,41 @@ func (h *holder) awaitRelease(ctx context.Context) error {
 	}
 }
 
-// send runs a renewal or a release. Its caller has a slot.
-func (h *holder) send(statement func(context.Context, *sql.Conn, claim) (bool, error)) (held bool, err error) {
-	c := h.client
-	own := func(ctx context.Context, conn *sql.Conn) (bool, error) { return statement(ctx, conn, h.claim) }
-	err = sqlconn.RetryBadConn(c.cfg.DB, func() error {
-		held, err = c.send(c.statements, h.ttl, own)
+// statement is a method of table that returns a truth value.
+type statement func(context.Context, *sql.Conn, claim) (bool, error)
+
+// send runs a statement on a connection that is alive. Its caller has a slot.
+func (h *holder) send(run statement) (result bool, err error) {
+	err = sqlconn.RetryBadConn(h.client.cfg.DB, func() error {
+		result, err = h.sendOnce(run)
 		return err
 	})
-	return held, err
+	return result, err
 }
 
-// send runs a statement on one connection. After a silent connection, the timeout leaves time to renew on another connection.
-func (c *Client) send(ctx context.Context, ttl time.Duration, statement func(context.Context, *sql.Conn) (bool, error)) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, ttl/3)
+// After a silent connection, the timeout of sendOnce leaves time to renew on another connection.
+func (h *holder) sendOnce(run statement) (bool, error) {
+	ctx, cancel := context.WithTimeout(h.client.statements, h.ttl/3)
 	defer cancel()
-	conn, err := c.cfg.DB.Conn(ctx)
+	conn, err := h.client.cfg.DB.Conn(ctx)
 	if err != nil {
 		return false, fmt.Errorf("get a connection: %w", err)
 	}
-	result, err := statement(ctx, conn)
+	result, err := run(ctx, conn, h.claim)
 	return result, finish(ctx, conn, err)
 }
+
+// responded reports whether the database has run a statement with this error.
+func responded(err error) bool { return err == nil || errors.Is(err, lock.ErrBusy) }
 
 // finish returns conn to the pool, and returns the final error of its statements.
 func finish(ctx context.Context, conn *sql.Conn, err error) error {
 	// A success after the timeout is a failure. Suppose that the driver cancels a commit that waits for a synchronous
 	// standby. PostgreSQL reports success, although a failover would lose the commit.
 	if ctx.Err() != nil {
-		err = errors.New("the database did not respond in time for the TTL")
+		err = errors.New("the database did not respond in time for the TTL, or for Close")
 	}
-	if err != nil && !errors.Is(err, lock.ErrBusy) {
+	if !responded(err) {
 		sqlconn.Evict(ctx, conn) // it may lead to a standby, while a new connection would reach the primary
 	}
 	_ = conn.Close() // fails only after a discard

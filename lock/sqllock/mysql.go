@@ -174,13 +174,12 @@ func (t mysqlTable) check(ctx context.Context, tx Tx, name string, token int64) 
 	return matched(tx.ExecContext(ctx, t.checkStatement, hex.EncodeToString([]byte(name)), token))
 }
 
-func (t mysqlTable) blocked(ctx context.Context, conn *sql.Conn, name string) (overdue bool, err error) {
+func (t mysqlTable) blocked(ctx context.Context, conn *sql.Conn, c claim) (overdue bool, err error) {
 	restore, err := autocommit(ctx, conn)
 	if err != nil {
 		return false, err
 	}
 	defer restore()
-	c := claim{name: name}
 	if err := conn.QueryRowContext(ctx, t.format(mysqlOverdue, c)).Scan(&overdue); err != nil || !overdue {
 		return false, err
 	}

@@ -2,9 +2,7 @@ package sqllock
 
 import (
 	"context"
-	"database/sql"
 	"errors"
-	"log/slog"
 	"math/rand/v2"
 	"time"
 
@@ -17,11 +15,7 @@ const pollsPerDiagnosis = 8
 
 // try makes the only attempt of TryAcquire.
 func (c *Client) try(ctx context.Context, name string, ttl time.Duration) (*lock.Lease, error) {
-	lease, err := c.attempt(ctx, name, ttl)
-	if errors.Is(err, lock.ErrBusy) {
-		c.warnIfBlocked(ctx, name, ttl)
-	}
-	return lease, err
+	return c.attempt(ctx, name, ttl, true)
 }
 
 // poll makes attempts until one succeeds, or until they have failed for one TTL.
@@ -35,8 +29,8 @@ func (c *Client) poll(ctx context.Context, name string, ttl time.Duration) (*loc
 		return nil, err
 	}
 	failingSince := time.Now()
-	lease, err := c.attempt(ctx, name, ttl)
-	for tries := 0; ; tries++ {
+	lease, err := c.attempt(ctx, name, ttl, true)
+	for tries := 1; ; tries++ {
 		busy := errors.Is(err, lock.ErrBusy)
 		switch {
 		case busy:
@@ -45,20 +39,18 @@ func (c *Client) poll(ctx context.Context, name string, ttl time.Duration) (*loc
 		default:
 			c.warn("sqllock: cannot acquire a lock", name, err)
 		}
-		if err := retries.Wait(ctx, tries); err != nil {
+		if err := retries.Wait(ctx, tries-1); err != nil {
 			return nil, err
 		}
-		if err := c.budget.polls.enter(ctx); err != nil {
+		var s slot
+		if s, err = c.budget.polls.enter(ctx, ttl); err != nil {
 			return nil, err
 		}
 		if busy {
 			failingSince = time.Now()
 		}
-		lease, err = c.attempt(ctx, name, ttl)
-		if errors.Is(err, lock.ErrBusy) && tries%pollsPerDiagnosis == 0 {
-			c.warnIfBlocked(ctx, name, ttl)
-		}
-		c.budget.polls.leave()
+		lease, err = c.attempt(ctx, name, ttl, tries%pollsPerDiagnosis == 0)
+		s.leave(err)
 	}
 }
 
@@ -86,17 +78,4 @@ func (c *Client) giveWay(ctx context.Context, name string) error {
 		return nil
 	}
 	return backoff.Sleep(ctx, rest)
-}
-
-// warnIfBlocked logs a transaction that outlasts the lease of a name. Nothing else would show why the job runs nowhere.
-func (c *Client) warnIfBlocked(ctx context.Context, name string, ttl time.Duration) {
-	if !c.cfg.Log.Enabled(ctx, slog.LevelWarn) || c.budget.enterAttempt(ctx) != nil {
-		return
-	}
-	defer c.budget.leaveAttempt()
-	blocked, err := c.send(ctx, ttl, func(ctx context.Context, conn *sql.Conn) (bool, error) { return c.table.blocked(ctx, conn, name) })
-	// The next attempt reports an error of the database.
-	if err == nil && blocked && c.blockedNames.Due(name) {
-		c.cfg.Log.Warn("sqllock: a lease has expired, but an open transaction blocks the lock; end that transaction, or see Check", "name", name)
-	}
 }

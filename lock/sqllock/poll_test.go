@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -77,7 +78,9 @@ const statementTime = 5 * time.Millisecond
 // crowdedTable grants each name, except that statements hang on the names "stuck...", and the names "held..." are busy.
 type crowdedTable struct {
 	table
-	db *sql.DB
+	db      *sql.DB
+	log     strings.Builder // may be read after Close
+	latency atomic.Int64
 
 	mu          sync.Mutex
 	connections int // the peak
@@ -86,12 +89,22 @@ type crowdedTable struct {
 func newCrowdedClient(t *testing.T, maxOpenConns int) (*Client, *crowdedTable) {
 	crowded := &crowdedTable{db: sql.OpenDB(idleDriver{})}
 	crowded.db.SetMaxOpenConns(maxOpenConns)
-	c := newClient(Config{DB: crowded.db, TTL: defaultTTL, Log: slog.New(slog.DiscardHandler)}, crowded)
+	crowded.latency.Store(int64(statementTime))
+	c := newClient(Config{DB: crowded.db, TTL: defaultTTL, Log: slog.New(slog.NewTextHandler(&crowded.log, nil))}, crowded)
 	t.Cleanup(func() {
 		c.Close()
 		crowded.db.Close()
 	})
 	return c, crowded
+}
+
+// takePeak returns the most connections in use since its last call.
+func (m *crowdedTable) takePeak() int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	peak := m.connections
+	m.connections = 0
+	return peak
 }
 
 func (m *crowdedTable) renew(ctx context.Context, _ *sql.Conn, c claim) (bool, error) {
@@ -101,7 +114,11 @@ func (m *crowdedTable) renew(ctx context.Context, _ *sql.Conn, c claim) (bool, e
 	if strings.HasPrefix(c.name, "stuck") {
 		<-ctx.Done()
 	}
-	return true, backoff.Sleep(ctx, statementTime)
+	return true, backoff.Sleep(ctx, time.Duration(m.latency.Load()))
+}
+
+func (m *crowdedTable) blocked(ctx context.Context, conn *sql.Conn, c claim) (bool, error) {
+	return m.renew(ctx, conn, c)
 }
 
 func (m *crowdedTable) release(ctx context.Context, conn *sql.Conn, c claim) (bool, error) {
@@ -138,47 +155,86 @@ func TestStuckWaitersDelayNoRenewal(t *testing.T) {
 				const least = defaultTTL - defaultTTL/5 - defaultTTL/4 - statementTime
 				require.GreaterOrEqual(t, time.Until(lease.Expires()), least, "MaxOpenConns %d", maxOpenConns)
 			}
-			crowded.mu.Lock()
-			defer crowded.mu.Unlock()
-			require.Equal(t, limit/2+1, crowded.connections)
+			require.Equal(t, limit/2+1, crowded.takePeak())
 		})
 	}
 }
 
-func TestWaitersDelayNoNewCaller(t *testing.T) {
+func TestWaitersLeaveRoomForANewCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, _ := newCrowdedClient(t, 0)
+		c, _ := newCrowdedClient(t, 16)
 		waitFor(c, "held", 640)
-		time.Sleep(time.Second)
+		time.Sleep(3 * time.Second)
 		began := time.Now()
 		take(t, c)
-		require.Equal(t, statementTime, time.Since(began))
+		require.LessOrEqual(t, time.Since(began), 3*statementTime)
 	})
 }
 
-func TestClientKeepsTheDocumentedNumberOfLeases(t *testing.T) {
+// A short program has ended before the diagnosis, so Close waits for it.
+func TestDiagnosisDelaysOnlyClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, crowded := newCrowdedClient(t, 0)
-		var lost atomic.Int64
-		var acquired, holders sync.WaitGroup
-		acquired.Add(8000)
-		for i := range 8000 {
-			holders.Go(func() {
-				lease, err := c.Acquire(t.Context(), fmt.Sprint(i), lock.Options{})
-				acquired.Done()
-				acquired.Wait()
-				time.Sleep(defaultTTL)
-				if err != nil || lease.Release(t.Context()) != nil {
-					lost.Add(1)
-				}
-			})
-		}
-		acquired.Wait()
-		waitFor(c, "stuck", 64)
-		holders.Wait()
-		require.Zero(t, lost.Load())
-		crowded.mu.Lock()
-		defer crowded.mu.Unlock()
-		require.Equal(t, defaultConnections, crowded.connections)
+		began := time.Now()
+		_, err := c.TryAcquire(t.Context(), "held", lock.Options{})
+		require.ErrorIs(t, err, lock.ErrBusy)
+		require.Equal(t, statementTime, time.Since(began))
+		require.NoError(t, c.Close())
+		require.Contains(t, crowded.log.String(), "blocks the lock")
+	})
+}
+
+// takeMany acquires distinct names at once.
+func takeMany(t *testing.T, c *Client, count int) (lost func() int) {
+	leases := make([]*lock.Lease, count)
+	var callers sync.WaitGroup
+	for i := range leases {
+		callers.Go(func() {
+			var err error
+			leases[i], err = c.Acquire(t.Context(), fmt.Sprint(i), lock.Options{})
+			assert.NoError(t, err)
+		})
+	}
+	callers.Wait()
+	return func() int {
+		return len(slices.DeleteFunc(slices.Clone(leases), func(l *lock.Lease) bool { return l.Err() == nil }))
+	}
+}
+
+func TestDistantDatabaseGetsMoreConnections(t *testing.T) {
+	const latency = 400 * time.Millisecond
+	const documented = int(16 * defaultTTL / latency)
+	for _, count := range []int{documented, 2 * documented} {
+		synctest.Test(t, func(t *testing.T) {
+			c, crowded := newCrowdedClient(t, 0)
+			crowded.latency.Store(int64(latency))
+			lost := takeMany(t, c, count)
+			waitFor(c, "held", 640)
+			time.Sleep(6 * defaultTTL)
+			require.LessOrEqual(t, crowded.takePeak(), 4*defaultConnections)
+			if count == documented {
+				require.Zero(t, lost())
+				return
+			}
+			require.Positive(t, lost())
+			_ = c.Close() // its time does not suffice for all releases
+			require.Contains(t, crowded.log.String(), "raise MaxOpenConns")
+		})
+	}
+}
+
+func TestStalledDatabaseGetsNoMoreConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, crowded := newCrowdedClient(t, 0)
+		lost := takeMany(t, c, 200)
+		const stall = 3 * time.Second
+		time.Sleep(time.Second)
+		crowded.latency.Store(int64(stall))
+		waitFor(c, "held", 200)
+		time.Sleep(stall - time.Millisecond)
+		require.Equal(t, defaultConnections, crowded.takePeak())
+		crowded.latency.Store(int64(statementTime))
+		time.Sleep(defaultTTL)
+		require.Zero(t, lost())
 	})
 }

@@ -41,10 +41,11 @@ const (
 	postgresRelease = `UPDATE %s SET holder = NULL WHERE name = $1 AND holder = $2`
 	postgresToken   = `SELECT token FROM %s WHERE name = $1 AND holder = $2`
 
-	// The shared lock tells a checked transaction from a rival's grant, which locks the row exclusively. It delays other
-	// grants, so its commit must not wait for the disk.
-	postgresBlocked = `SELECT set_config('synchronous_commit', 'off', true) FROM %s
-		WHERE name = $1 AND expires < clock_timestamp() - interval '1 second' FOR KEY SHARE SKIP LOCKED`
+	// A checked transaction prevents the exclusive lock, but not the shared lock. A rival's grant prevents both.
+	// These locks delay other grants, so the commit must not wait for the disk.
+	postgresOverdue = `FROM %[1]s WHERE name = $1 AND expires < clock_timestamp() - interval '1 second'`
+	postgresBlocked = `SELECT set_config('synchronous_commit', 'off', true) ` + postgresOverdue + `
+		AND NOT EXISTS (SELECT ` + postgresOverdue + ` FOR UPDATE SKIP LOCKED) FOR KEY SHARE SKIP LOCKED`
 )
 
 // keepalive lets the server find a lost machine after 10 + 3 * 5 seconds.
@@ -152,7 +153,6 @@ func (t postgresTable) check(ctx context.Context, tx Tx, name string, token int6
 	return matched(tx.ExecContext(ctx, t.checkStatement, []byte(name), token))
 }
 
-// blocked relies on the caller's attempt, which has just found the row locked.
-func (t postgresTable) blocked(ctx context.Context, conn *sql.Conn, name string) (bool, error) {
-	return t.execReadCommitted(ctx, conn, postgresBlocked, claim{name: name})
+func (t postgresTable) blocked(ctx context.Context, conn *sql.Conn, c claim) (bool, error) {
+	return t.execReadCommitted(ctx, conn, postgresBlocked, c)
 }

@@ -32,8 +32,8 @@ type table interface {
 	release(ctx context.Context, conn *sql.Conn, c claim) (held bool, err error)
 	check(ctx context.Context, tx Tx, name string, token int64) (newest bool, err error)
 	// blocked reports whether a checked transaction is open, although the lease expired over a second ago.
-	// The second keeps a lease that has expired since the caller's attempt from counting.
-	blocked(ctx context.Context, conn *sql.Conn, name string) (bool, error)
+	// It may lock a free row for a moment. The second keeps it away from the rivals for a lease that has just expired.
+	blocked(ctx context.Context, conn *sql.Conn, c claim) (bool, error)
 }
 
 func openTable(ctx context.Context, cfg Config) (table, error) {
