@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -81,7 +82,6 @@ func TestAuditNamesTheCommitsThatARestoreHasLost(t *testing.T) {
 
 			split := w.onlyIn(otherThan(name))
 			require.Len(t, split, 4)
-			w.await("the audit", func() bool { return c.Metrics().LostBranches >= 4 })
 			require.NoError(t, c.Close())
 			require.Equal(t, split, log.lostIn(name))
 			require.Empty(t, log.lostIn(otherThan(name)))
@@ -90,7 +90,65 @@ func TestAuditNamesTheCommitsThatARestoreHasLost(t *testing.T) {
 	}
 }
 
-// Each deleted row shows that one more audit has run.
+// The transaction is decided, but its Run still waits for one database.
+func TestAuditCoversARunThatHasNotReturned(t *testing.T) {
+	w := newTableWorld(t)
+	var log logbook
+	c := w.openConfig(audited(w.pools, &log))
+	w.proxies["east"].at("COMMIT PREPARED", func(caught) {
+		w.exec("east", "ROLLBACK PREPARED '"+w.prepared()[0]+"'")
+		w.await("the audit", func() bool { return c.Metrics().LostBranches > 0 })
+	})
+	require.NoError(t, c.Run(w.ctx(), homeAt("west"), insertID))
+	require.Equal(t, w.onlyIn("west"), log.lostIn("east"))
+}
+
+// All connections of a quiet instance lead to a lost machine. The audit must get past them before the rows expire.
+func TestAuditPassesSilentConnections(t *testing.T) {
+	w := newTableWorld(t)
+	const idle = 20
+	w.pools["west"].SetMaxOpenConns(idle) // so only east has a reserved connection
+	var log logbook
+	c := w.openConfig(audited(w.pools, &log))
+	require.NoError(t, c.Run(w.ctx(), both, insertID))
+	for _, name := range both {
+		w.pools[name].SetMaxIdleConns(idle)
+		for _, conn := range w.takeConnections(w.pools[name], idle-1) {
+			conn.Close()
+		}
+		w.proxies[name].silence()
+		w.exec(name, "DELETE FROM "+decisionTable+" WHERE length(id) = 32")
+	}
+	w.await("the audit", func() bool { return c.Metrics().LostBranches == 2 })
+}
+
+// An instance loses its databases for two epochs. Other instances keep cleaning east, but the epoch of west stands still.
+func TestAuditWarnsIfRowsExpireWhileItIsInterrupted(t *testing.T) {
+	w := newTableWorld(t)
+	var log logbook
+	c := w.openConfig(audited(w.pools, &log))
+	const setEpoch = "UPDATE " + decisionTable + " SET epoch = %d, epoch_began = %s WHERE id = 'header'"
+	require.NoError(t, c.Run(w.ctx(), both, insertID))
+	first := w.transfers("west")[0]
+	w.exec("west", fmt.Sprintf(setEpoch, 3, "0"))
+	require.NoError(t, second(c.InDoubt(w.ctx()))) // reads the epoch
+	require.NoError(t, c.Run(w.ctx(), both, insertID))
+	w.exec("west", "DELETE FROM "+decisionTable+" WHERE length(id) = 32 AND id <> '"+first+"'")
+	require.NoError(t, c.Run(w.ctx(), both, insertID))
+	w.await("an audit of west", func() bool { return c.Metrics().LostBranches == 1 })
+
+	for _, p := range w.proxies {
+		p.down.Store(true)
+	}
+	w.await("two epochs", func() bool { return c.Metrics().ListAge > 10*time.Second })
+	w.exec("east", fmt.Sprintf(setEpoch, 4, "extract(epoch FROM now())"))
+	for _, p := range w.proxies {
+		p.down.Store(false)
+	}
+	require.NoError(t, c.Close())
+	require.Equal(t, []string{"east commits=3"}, log.find(`interrupted.* database=(\w+ commits=\d+)`))
+}
+
 func TestAuditReportsARowOnceAndNoPreparedBranch(t *testing.T) {
 	w := newTableWorld(t)
 	var log logbook
@@ -104,10 +162,9 @@ func TestAuditReportsARowOnceAndNoPreparedBranch(t *testing.T) {
 	w.exec("east", "BEGIN", "PREPARE TRANSACTION "+branch)
 	defer w.exec("east", "ROLLBACK PREPARED "+branch)
 	deleteMarker(ids[2])
-	for i, id := range ids[:2] {
-		deleteMarker(id)
-		w.await("the audit", func() bool { return c.Metrics().LostBranches > uint64(i) })
-	}
+	deleteMarker(ids[0])
+	w.await("the audit", func() bool { return c.Metrics().LostBranches > 0 })
+	deleteMarker(ids[1])
 	require.NoError(t, c.Close())
 	require.Equal(t, ids[:2], log.lostIn("east"))
 }
@@ -118,7 +175,9 @@ func TestAuditTakesAnEmptiedTableForNoLoss(t *testing.T) {
 	c := w.openConfig(audited(w.pools, &log))
 	require.NoError(t, c.Run(w.ctx(), both, insertID))
 	w.exec("east", "TRUNCATE "+decisionTable)
-	w.await("the warning", func() bool { return len(log.find("cannot check earlier commits.* database=east commits=1")) == 1 })
+	c.InDoubt(w.ctx()) // gives the table a new header
+	require.NoError(t, c.Close())
+	require.Len(t, log.find("cannot check earlier commits.* database=east commits=1"), 1)
 	require.Zero(t, c.Metrics().LostBranches)
 }
 

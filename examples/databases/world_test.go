@@ -93,6 +93,15 @@ func (w *world) connect(driver, source string) *sql.DB {
 	return db
 }
 
+func (w *world) takeConnections(db *sql.DB, count int) (conns []*sql.Conn) {
+	for range count {
+		conn, err := db.Conn(w.ctx())
+		require.NoError(w, err)
+		conns = append(conns, conn)
+	}
+	return conns
+}
+
 // ctx keeps a fault from blocking all later tests.
 func (w *world) ctx() context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
@@ -227,7 +236,12 @@ type proxy struct {
 	trap   atomic.Pointer[trap]
 	target atomic.Value // the address for new connections
 	down   atomic.Bool  // each connection closes at its next request
+
+	silences atomic.Int64
 }
+
+// silence makes the present connections drop their requests, as if the server's machine were lost. New connections work.
+func (p *proxy) silence() { p.silences.Add(1) }
 
 // trap takes over the connection of the next request with a word.
 type trap struct {
@@ -265,6 +279,7 @@ func (p *proxy) serve(client net.Conn, target string) {
 		return
 	}
 	defer upstream.Close()
+	silences := p.silences.Load()
 	var trapped atomic.Bool
 	answered := make(chan struct{})
 	go func() {
@@ -285,7 +300,9 @@ func (p *proxy) serve(client net.Conn, target string) {
 			t.spring(caught{func() { client.Close() }, func() { upstream.Write(buffer[:n]); <-answered }, buffer[:n]})
 			return
 		}
-		upstream.Write(buffer[:n])
+		if p.silences.Load() == silences {
+			upstream.Write(buffer[:n])
+		}
 	}
 }
 

@@ -147,7 +147,8 @@ func (c *Coordinator) startTable(ctx context.Context, m *member) {
 	c.clean(ctx, m, "") // a process may live for less than an epoch
 	c.running.Go(func() { c.keepClean(m) })
 	if m.audited {
-		c.running.Go(func() { c.keepAuditing(m) })
+		a := &auditor{c: c, m: m}
+		c.running.Go(func() { a.run(c.lifetime) })
 	}
 }
 
@@ -181,7 +182,7 @@ func (c *Coordinator) member(name string) (*member, error) {
 
 // Close aborts the undecided calls of Run, and waits for their work. With healthy servers it leaves no branch of Run prepared.
 // Each remaining step gets one attempt of up to 10 s. Close logs a warning if branches may be left. Any other instance
-// ends those with Config.Table, and the next Open with Config.Dir.
+// ends those with Config.Table, and the next Open with Config.Dir. With Config.Audit, Close audits once more.
 //
 // Close the Nodes of the Participants first, and the pools afterwards. Closing twice is harmless.
 func (c *Coordinator) Close() error {

@@ -4,15 +4,12 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	"database/sql/driver"
-	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie/internal/backoff"
-	"github.com/coterie-go/coterie/internal/sqlconn"
 )
 
 const (
@@ -100,19 +97,12 @@ func outcomeOf(commit bool) outcome {
 // atPrimary runs f on the spare connection. Suppose that a failover leads the address to a standby, which lists no branch and
 // may lack a row. Its empty list would pass for a commit, and the missing row for an abort.
 func (d *database) atPrimary(ctx context.Context, f func(context.Context, *sql.Conn) error) error {
-	var err error
-	sqlconn.Retry(d.pool, func() (dead bool) {
-		err = d.spare.use(ctx, func(ctx context.Context, conn *sql.Conn) error {
-			standby, err := d.dialect.standby(ctx, conn)
-			if err != nil || standby {
-				dead = errors.Is(err, driver.ErrBadConn)
-				return cmp.Or(err, errStandby)
-			}
-			return f(ctx, conn)
-		})
-		return dead
-	})
-	return d.wrap(err)
+	return d.wrap(d.spare.use(ctx, func(ctx context.Context, conn *sql.Conn) error {
+		if standby, err := d.dialect.standby(ctx, conn); err != nil || standby {
+			return cmp.Or(err, errStandby)
+		}
+		return f(ctx, conn)
+	}))
 }
 
 func (d *database) hasTable(identity uint64) bool {

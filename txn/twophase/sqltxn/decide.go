@@ -59,8 +59,9 @@ func (j journalDecider) release() { j.c.journal.release(j.number) }
 type tableDecider struct {
 	id       txn.ID
 	home     *database
-	identity uint64 // the identity of the home's table
-	branch   *session
+	identity uint64   // the identity of the home's table
+	branch   *session // at the home
+	all      []*session
 }
 
 func (t *tableDecider) xid(d *database) xid {
@@ -73,6 +74,7 @@ func (t *tableDecider) xid(d *database) xid {
 // The row must precede each PREPARE. Suppose that a branch is prepared first, and this instance pauses. Another instance finds
 // no row, and rolls the branch back. This instance then wakes and commits the home.
 func (t *tableDecider) open(ctx context.Context, branches []*session) (others []*session, err error) {
+	t.all = branches
 	var tables []string
 	for _, s := range branches {
 		if s.xid.decides {
@@ -99,7 +101,7 @@ var errForgotten = errors.New("the commit was not confirmed, and the decision ma
 func (t *tableDecider) commit(ctx context.Context, abandon func()) (outcome, error) {
 	o, err := t.commitHome(ctx, abandon)
 	if o == committed {
-		keepReceipts(t.branch)
+		keepReceipts(t.all)
 	}
 	return o, err
 }

@@ -65,7 +65,8 @@
 // To retire a database:
 //
 //  1. Deploy a version whose calls of Run omit the database. Keep it in Config.Databases.
-//  2. Wait until InDoubt lists no branch from before that deploy, and then for another minute. The cleanup needs that time.
+//  2. Wait until InDoubt lists no branch from before that deploy, and until no table has the database's identity in a row's detail.
+//     Open logs that identity as "journal". The cleanup usually needs half a minute.
 //  3. Remove the database from Config.Databases, and then stop its server.
 //
 // If you remove it earlier, the other tables keep its last commits, and the branches that it decides keep their locks.
@@ -78,11 +79,14 @@
 // recent rows every 5 s. For each missing row it logs an error with the database and the [ID], and adds one to Metrics.LostBranches.
 // Let the work store or log its ID, so that you can find the other parts and repair the data.
 //
-//   - The instance must survive the failover, and reach the new primary within about 10 s. Only its memory has its commits.
-//   - It remembers the last 262,144 commits of each database, in about 10 MB. It logs a warning if that is less than the last 20 s.
-//   - It covers the calls of Run that return nil or txn.ErrNotVisible. It omits Participants, and a branch in PostgreSQL
-//     that makes itself read-only after a write.
-//   - It also reports a part that has only read, if that part is in MySQL, in MariaDB or in the first database.
+//   - The instance must survive the failover, because only its memory has its commits. It must reach the new primary within
+//     about 10 s. If it is later, it logs how many commits it cannot check, and adds one to Metrics.Failures.
+//   - It remembers the last 262,144 commits of each database, in about 10 MB. Within that number, the replica may lag for any time.
+//     It logs a warning if that number is too small.
+//   - It covers the calls of Run that return nil or txn.ErrNotVisible. It omits coterie.ErrUnknownOutcome, Participants,
+//     and a branch in PostgreSQL that makes itself read-only after a write.
+//   - It also reports a part without writes, if that part has locked rows, or is in MySQL, in MariaDB or in the first database.
+//   - Set read_only on the replicas of MySQL and MariaDB. Otherwise a lagging replica passes for a primary that has lost commits.
 //
 // # Decisions in a directory
 //
@@ -133,7 +137,8 @@
 //   - Otherwise, and if that connection breaks, the recovery waits in the queue of a pgxpool. Give all its users a deadline below 2 minutes.
 //   - PgBouncer must run in session mode. In transaction mode it gives the connection away after PREPARE, and the commit then
 //     queues behind the work that waits for it.
-//   - The driver must obey a context on a silent connection. pgx does, and lib/pq 1.10.9 waits for the TCP timeout.
+//   - The driver must obey a context on a silent connection. pgx does. lib/pq 1.10.9 and 1.12.3 wait for the TCP timeout,
+//     which also stops the recovery and the audit.
 //
 // # Costs
 //

@@ -79,6 +79,7 @@ func (s *spare) take(ctx context.Context) (*sql.Conn, error) {
 	s.reserved = nil
 	if conn != nil && !responds(ctx, conn) {
 		sqlconn.Discard(conn)
+		dropDead(ctx, s.pool)
 		conn = nil
 	}
 	if conn != nil && time.Since(s.renewed) < reserveTime {
@@ -86,13 +87,53 @@ func (s *spare) take(ctx context.Context) (*sql.Conn, error) {
 	}
 	s.renewed = time.Now()
 	if conn == nil {
-		return connect(ctx, s.pool)
+		return connectAlive(ctx, s.pool)
 	}
 	if next, err := connectWithin(ctx, s.pool, dialTimeout); err == nil {
 		_ = conn.Close() // it fails only if the connection is closed
 		return next, nil
 	}
 	return conn, nil
+}
+
+// connectAlive is connect, but trusts an idle connection only if it responds.
+func connectAlive(ctx context.Context, pool *sql.DB) (*sql.Conn, error) {
+	if pool.Stats().Idle > 0 {
+		if conn := liveConnection(ctx, pool); conn != nil {
+			return conn, nil
+		}
+		dropDead(ctx, pool)
+	}
+	return connect(ctx, pool)
+}
+
+// liveConnection returns the next connection of a pool. If that does not respond, it discards it and returns nil.
+func liveConnection(ctx context.Context, pool *sql.DB) *sql.Conn {
+	conn, err := connectWithin(ctx, pool, dialTimeout)
+	if err != nil {
+		return nil
+	}
+	if !responds(ctx, conn) {
+		sqlconn.Discard(conn)
+		return nil
+	}
+	return conn
+}
+
+// dropDead tests all idle connections at once. After the loss of a server's machine they are all silent, and each would
+// cost a timeout.
+func dropDead(ctx context.Context, pool *sql.DB) {
+	live := make([]*sql.Conn, pool.Stats().Idle)
+	var tests sync.WaitGroup
+	for i := range live {
+		tests.Go(func() { live[i] = liveConnection(ctx, pool) })
+	}
+	tests.Wait()
+	for _, conn := range live {
+		if conn != nil {
+			_ = conn.Close() // it fails only if the connection is closed
+		}
+	}
 }
 
 func responds(ctx context.Context, conn *sql.Conn) bool {

@@ -90,9 +90,7 @@ func (r *run) execute(ctx context.Context, databases []string, work func(context
 	case committed:
 		r.c.committed.Add(1)
 	}
-	err := r.commit(ctx)
-	keepReceipts(r.branches...)
-	if err != nil {
+	if err := r.commit(ctx); err != nil {
 		//nolint:errorlint // callers repeat a transaction after the error of a context or a connection
 		return fmt.Errorf("%w: %v", txn.ErrNotVisible, err)
 	}
