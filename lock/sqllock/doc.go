@@ -87,7 +87,7 @@
 //     Configure the driver's prepared statements for PgBouncer, as for your own queries.
 //   - A grant, a renewal and a release cost one commit each. On MySQL and MariaDB a grant costs two commits, or three for a new name.
 //   - After a database error, a release retries for one TTL. The context of [lock.Lease.Release] limits only the wait.
-//   - Timeouts rely on the driver. On a silent connection lib/pq 1.10 and 1.12 ignore them, which costs the lease and delays Close.
+//   - Timeouts rely on the driver. lib/pq 1.10 and 1.12 ignore them on a silent connection, which costs the lease and delays Close.
 //   - It needs at least PostgreSQL 10, MySQL 8.0 or MariaDB 10.6, with a single primary.
 //     The tests have run on PostgreSQL 15.18 and 18.6, MariaDB 10.11.19, and MySQL 8.0.30 and 9.6.0.
 package sqllock
