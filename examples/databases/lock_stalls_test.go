@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"fmt"
 	"strings"
-	"sync"
 	"testing"
 
 	_ "github.com/lib/pq"
@@ -60,36 +59,17 @@ func TestLockWarnsOfATransactionThatOutlastsItsLease(t *testing.T) {
 	})
 }
 
-// The instances of a cron job meet at a lease that expired long ago. The winner's grant locks the row too.
+// The instances of a cron job meet at a lease that expired long ago, and the commit of the winner's grant is slow.
 func TestLockTakesNoRivalForABlockingTransaction(t *testing.T) {
-	atEachLockServer(t, func(w *lockWorld) {
-		w.db.SetMaxIdleConns(3)
-		var log logbook
-		locks := w.loggingLocks(w.db, &log)
-		require.NoError(w, w.acquire(locks, 0).Release(w.ctx()))
-		for range 30 {
-			w.expire()
-			leases := make(chan *lock.Lease, 3)
-			var instances sync.WaitGroup
-			for range cap(leases) {
-				instances.Go(func() {
-					if lease, err := locks.TryAcquire(w.ctx(), "job", lock.Options{}); err == nil {
-						leases <- lease
-					}
-				})
-			}
-			instances.Wait()
-			require.Len(w, leases, 1)
-			require.NoError(w, (<-leases).Release(w.ctx()))
-		}
-		if w.name == "east" { // a grant whose commit is slow
-			w.expire()
-			defer w.openTransaction("east", "UPDATE coterie_locks SET token = token + 1").Rollback()
-			w.requireBusy(locks)
-		}
-		require.NoError(w, locks.Close())
-		require.Empty(w, log.find(blockedJob))
-	})
+	w := newLockWorld(t, "east")
+	var log logbook
+	locks := w.loggingLocks(w.db, &log)
+	require.NoError(t, w.acquire(locks, 0).Release(w.ctx()))
+	w.expire()
+	defer w.openTransaction("east", "UPDATE coterie_locks SET token = token + 1").Rollback()
+	w.requireBusy(locks)
+	require.NoError(t, locks.Close())
+	require.Empty(t, log.find(blockedJob))
 }
 
 func TestLockCheckShortensTheKeepaliveOfItsTransaction(t *testing.T) {

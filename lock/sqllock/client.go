@@ -200,14 +200,32 @@ func (c *Client) Check(ctx context.Context, tx Tx, name string, token uint64) er
 	return nil
 }
 
-// Close marks all leases as lost, releases them, and waits for the Client's goroutines. It gives the database 5 seconds.
-// After an error, a lock may last until its TTL expires. Closing twice is harmless.
+// Close marks all leases as lost, releases them, and waits for the Client's goroutines. It gives the database 5 seconds,
+// and more while releases keep succeeding. After an error, a lock may last until its TTL expires. Closing twice is harmless.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.beginClose()
 	c.mu.Unlock()
-	timer := time.AfterFunc(closeTimeout, c.interrupt)
-	defer timer.Stop()
+	waiting, stop := context.WithCancel(context.Background())
+	var watchdog sync.WaitGroup
+	watchdog.Go(func() { c.interruptIfSilent(waiting) })
 	c.holders.Wait()
+	stop()
+	watchdog.Wait()
 	return c.closeErr // no holder is left to write it
+}
+
+// interruptIfSilent interrupts all statements after closeTimeout, or after the first later second without a release.
+func (c *Client) interruptIfSilent(ctx context.Context) {
+	_ = backoff.Sleep(ctx, closeTimeout-time.Second) // the loop sees the end of ctx
+	for responses := &c.budget.renewals.responses; ; {
+		before := responses.Load()
+		if backoff.Sleep(ctx, time.Second) != nil {
+			return
+		}
+		if responses.Load() == before {
+			c.interrupt()
+			return
+		}
+	}
 }

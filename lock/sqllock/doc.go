@@ -61,6 +61,7 @@
 // By default a Client can keep 16 * TTL / T leases, where T is the time of a renewal. That takes one round trip on PostgreSQL,
 // and two on MySQL and MariaDB. Beyond that it logs a warning, and then loses leases. With many names on a distant database,
 // grants and polls are slower too, so set a high MaxOpenConns. Raise MaxIdleConns too, or the pool keeps reconnecting.
+// If the server cannot accept 64 connections from each busy instance, set a lower MaxOpenConns.
 //
 // # Deleting old rows
 //

@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -81,29 +80,17 @@ func (h *holder) run(caller context.Context, outcomes chan<- outcome) {
 	}
 	lease, err := h.acquire(caller)
 	delivered := deliver(lease, err)
-	if h.diagnose && errors.Is(err, lock.ErrBusy) {
-		h.warnIfBlocked()
-	}
+	suspicious := h.diagnose && errors.Is(err, lock.ErrBusy) && h.seemsBlocked()
 	s.leave(err)
 	switch {
+	case suspicious:
+		h.warnIfStillBlocked()
 	case err != nil:
 	case delivered:
 		h.hold(lease)
 	default:
 		lease.Lose()
 		h.release()
-	}
-}
-
-// warnIfBlocked logs a transaction that outlasts the previous lease. Nothing else would show why the job runs nowhere.
-func (h *holder) warnIfBlocked() {
-	c := h.client
-	if !c.cfg.Log.Enabled(c.statements, slog.LevelWarn) {
-		return
-	}
-	// The next attempt reports an error of the database.
-	if blocked, err := h.send(c.table.blocked); err == nil && blocked && c.blockedNames.Due(h.name) {
-		c.cfg.Log.Warn("sqllock: a lease has expired, but an open transaction blocks the lock; end that transaction, or see Check", "name", h.name)
 	}
 }
 

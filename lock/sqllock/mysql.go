@@ -174,21 +174,21 @@ func (t mysqlTable) check(ctx context.Context, tx Tx, name string, token int64) 
 	return matched(tx.ExecContext(ctx, t.checkStatement, hex.EncodeToString([]byte(name)), token))
 }
 
-func (t mysqlTable) blocked(ctx context.Context, conn *sql.Conn, c claim) (overdue bool, err error) {
+func (t mysqlTable) blocked(ctx context.Context, conn *sql.Conn, c claim) (bool, error) {
 	restore, err := autocommit(ctx, conn)
 	if err != nil {
 		return false, err
 	}
 	defer restore()
+	var overdue bool
 	if err := conn.QueryRowContext(ctx, t.format(mysqlOverdue, c)).Scan(&overdue); err != nil || !overdue {
 		return false, err
 	}
-	if _, err := scanToken(conn.QueryRowContext(ctx, t.format(mysqlProbe, c))); !errors.Is(err, lock.ErrBusy) {
-		return false, err
+	_, err = scanToken(conn.QueryRowContext(ctx, t.format(mysqlProbe, c)))
+	if errors.Is(err, lock.ErrBusy) {
+		return true, nil
 	}
-	// A rival's grant locks the fence row too, but only after it has taken the lease.
-	err = conn.QueryRowContext(ctx, t.format(mysqlOverdue, c)).Scan(&overdue)
-	return overdue, err
+	return false, err
 }
 
 // autocommit makes each statement commit by itself, until the call of restore.

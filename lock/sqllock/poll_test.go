@@ -184,6 +184,28 @@ func TestDiagnosisDelaysOnlyClose(t *testing.T) {
 	})
 }
 
+// fleetingTable has a rival's statement in progress at the first look.
+type fleetingTable struct {
+	table
+	looks int
+}
+
+func (f *fleetingTable) blocked(context.Context, *sql.Conn, claim) (bool, error) {
+	f.looks++
+	return f.looks == 1, nil
+}
+
+func TestFleetingRowLockGivesNoWarning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, crowded := newCrowdedClient(t, 0)
+		c.table = &fleetingTable{table: crowded}
+		_, err := c.TryAcquire(t.Context(), "held", lock.Options{})
+		require.ErrorIs(t, err, lock.ErrBusy)
+		require.NoError(t, c.Close())
+		require.Empty(t, crowded.log.String())
+	})
+}
+
 // takeMany acquires distinct names at once.
 func takeMany(t *testing.T, c *Client, count int) (lost func() int) {
 	leases := make([]*lock.Lease, count)
@@ -210,14 +232,15 @@ func TestDistantDatabaseGetsMoreConnections(t *testing.T) {
 			crowded.latency.Store(int64(latency))
 			lost := takeMany(t, c, count)
 			waitFor(c, "held", 640)
-			time.Sleep(6 * defaultTTL)
+			time.Sleep(3 * defaultTTL)
 			require.LessOrEqual(t, crowded.takePeak(), 4*defaultConnections)
 			if count == documented {
 				require.Zero(t, lost())
+				require.NoError(t, c.Close())
 				return
 			}
 			require.Positive(t, lost())
-			_ = c.Close() // its time does not suffice for all releases
+			require.NoError(t, c.Close())
 			require.Contains(t, crowded.log.String(), "raise MaxOpenConns")
 		})
 	}

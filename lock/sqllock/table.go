@@ -31,7 +31,7 @@ type table interface {
 	renew(ctx context.Context, conn *sql.Conn, c claim) (held bool, err error)
 	release(ctx context.Context, conn *sql.Conn, c claim) (held bool, err error)
 	check(ctx context.Context, tx Tx, name string, token int64) (newest bool, err error)
-	// blocked reports whether a checked transaction is open, although the lease expired over a second ago.
+	// blocked reports whether a transaction locks the row that checks lock, although the lease expired over a second ago.
 	// It may lock a free row for a moment. The second keeps it away from the rivals for a lease that has just expired.
 	blocked(ctx context.Context, conn *sql.Conn, c claim) (bool, error)
 }
