@@ -181,6 +181,18 @@ func TestAuditTakesAnEmptiedTableForNoLoss(t *testing.T) {
 	require.Zero(t, c.Metrics().LostBranches)
 }
 
+func TestAuditAtCloseWarnsOfADatabaseThatIsDown(t *testing.T) {
+	w := newTableWorld(t)
+	var log logbook
+	c := w.openConfig(audited(w.pools, &log))
+	require.NoError(t, c.Run(w.ctx(), []string{"east"}, insertID)) // west has nothing to check
+	for _, p := range w.proxies {
+		p.down.Store(true)
+	}
+	require.NoError(t, c.Close())
+	require.Equal(t, []string{"east"}, log.find(`before Close" database=(\w+)`))
+}
+
 func TestAuditPermitsEachKindOfBranch(t *testing.T) {
 	inEachDeployment(t, "session", func(t *testing.T, w *world) {
 		for _, name := range both {

@@ -42,6 +42,10 @@ func (a *auditor) run(lifetime context.Context) {
 // audit reports each row that the database has lost, once.
 func (a *auditor) audit(ctx context.Context) error {
 	m, began := a.m, time.Now()
+	if m.receipts.isEmpty() {
+		a.began = began
+		return nil
+	}
 	var h header
 	err := m.atPrimary(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
 		h, err = m.table.refresh(ctx, conn)

@@ -81,6 +81,7 @@
 //
 //   - The instance must survive the failover, because only its memory has its commits. It must reach the new primary within
 //     about 10 s. If it is later, it logs how many commits it cannot check, and adds one to Metrics.Failures.
+//     That warning can also follow an outage of a few seconds without a failover, because the instance cannot tell them apart.
 //   - It remembers the last 262,144 commits of each database, in about 10 MB. Within that number, the replica may lag for any time.
 //     It logs a warning if that number is too small.
 //   - It covers the calls of Run that return nil or txn.ErrNotVisible. It omits coterie.ErrUnknownOutcome, Participants,

@@ -46,6 +46,12 @@ func (s *receipts) add(r receipt) {
 	s.all = append(s.all, r)
 }
 
+func (s *receipts) isEmpty() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.all) == 0
+}
+
 // find returns a copy of the wanted receipts.
 func (s *receipts) find(wanted func(receipt) bool) (found []receipt) {
 	s.mu.Lock()
