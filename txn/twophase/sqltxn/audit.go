@@ -18,7 +18,7 @@ type auditor struct {
 
 	// These fields describe the last complete audit.
 	began  time.Time
-	newest receipt // the newest row that it has found
+	newest receipt // the newest row that it has found, or the zero value
 }
 
 // run audits once in each epoch, and at Close. It repeats a failed audit sooner, because the first lost rows expire about
@@ -61,6 +61,7 @@ func (a *auditor) audit(ctx context.Context) error {
 	if len(due) == maxReceipts {
 		a.c.report(ctx, "the audit is incomplete", m, m.wrap(fmt.Errorf("it checks only the last %d commits", maxReceipts)))
 	}
+	var newest receipt
 	for batch := range slices.Chunk(due, cleanupBatch) {
 		var lost map[receipt]bool
 		err := m.atPrimary(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
@@ -71,12 +72,13 @@ func (a *auditor) audit(ctx context.Context) error {
 			return err
 		}
 		a.reportLost(lost)
+		if last := batch[len(batch)-1]; !lost[last] {
+			newest = last
+		}
 	}
 	a.reportGap(*m.table.last.Load())
 	a.began = began
-	if len(due) > 0 {
-		a.newest = due[len(due)-1]
-	}
+	a.newest = newest
 	return nil
 }
 
