@@ -149,6 +149,7 @@ func TestStuckWaitersDelayNoRenewal(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c, crowded := newCrowdedClient(t, maxOpenConns)
 			lease := take(t, c)
+			synctest.Wait() // the waiters must not see the response to this grant, which would give them extra slots
 			waitFor(c, "stuck", 64)
 			for range 600 {
 				time.Sleep(100 * time.Millisecond)
