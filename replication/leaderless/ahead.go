@@ -60,6 +60,7 @@ func (a *ahead) Ready() coterie.Ready {
 		return r
 	}
 	a.holding = true
+	a.batches-- // the rest leaves with the next batch, whose requests must not overtake it
 	rest.Save, rest.Keep = append(rest.Save, r.Save...), r.Keep
 	first.Send = append(first.Send, coterie.Envelope{To: a.cfg.ID}) // the rest follows at once
 	first.Wake = r.Wake

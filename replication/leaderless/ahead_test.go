@@ -89,6 +89,7 @@ func TestAheadHoldsBackWhatRestsOnTheDisk(t *testing.T) {
 			got.add(r)
 			if behind.holding {
 				held++
+				plain.batches = behind.batches // in both, the next requests wait behind the held ones
 				require.Empty(t, r.Save)
 				for _, e := range r.Events {
 					require.IsType(t, Done{}, e, "what is not a response to a client was told before its record was durable")

@@ -99,6 +99,7 @@ type Core struct {
 	peers   map[coterie.NodeID]*peer // all nodes that were heard of, and this one
 	members []*peer                  // the other nodes of the placement, by id
 	lines   []*peer                  // the peers for which this batch has messages, in order
+	batches uint64                   // counts the batches that have gone to the host
 
 	ops operations
 
@@ -128,6 +129,7 @@ type peer struct {
 	limit              int          // bytes of a batch to it, unless one message is larger
 	link               *resend.Link // the requests to it, by the numbers of their operations; nil before the first request
 	progressAt         time.Time    // when it last responded to a request in flight
+	earlyFrom          uint64       // the first batch in which a request to it may leave early
 
 	early, late []byte // this batch's messages to the peer
 	size        int    // the length of the longer of both in the batch before
@@ -353,6 +355,7 @@ func (c *Core) Ready() coterie.Ready {
 	}
 	clear(c.lines)
 	c.lines = c.lines[:0]
+	c.batches++
 	c.wake()
 	return c.out.Take()
 }

@@ -14,7 +14,13 @@ func (c *Core) request(p *peer, m *message, early bool) (sent bool) {
 		p.link = resend.NewLink(c.cfg.Resend, c.cfg.HintAfter)
 	}
 	bytes := len(m.key) + len(m.value) + len(m.context) + len(m.set)
+	// A request must not overtake another request that waits for this node's disk. Its response would count as proof that the
+	// other request is lost, and a saturated link would fill with copies.
+	early = early && c.batches >= p.earlyFrom
 	sent = p.link.Offer(c.now, m.op, bytes)
+	if sent && !early {
+		p.earlyFrom = c.batches + 1
+	}
 	if sent {
 		c.send(p, m, early)
 	}

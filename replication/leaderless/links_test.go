@@ -34,3 +34,29 @@ func TestWritesSucceedOnSlowLinks(t *testing.T) {
 		w.must(coterie.NodeID("e"), fmt.Sprint("key", i), "v", Got{})
 	}
 }
+
+// A response proves the loss of earlier requests only if requests leave in order. A hint waits for the disk, and a read need not.
+func TestReadDoesNotOvertakeAHint(t *testing.T) {
+	now := time.Unix(5000, 0)
+	core, err := NewCore(testCore("a"))
+	require.NoError(t, err)
+	core.Tick(now)
+	core.Ready()
+	node := &ahead{Core: core}
+	readLeavesEarly := func(id uint64) (to []coterie.NodeID) {
+		require.NoError(t, node.Get(now, id, "k", Quorum{}))
+		for _, e := range node.Ready().Send {
+			if e.Early {
+				to = append(to, e.To)
+			}
+		}
+		return to
+	}
+	core.merge("k", nil, sampleSet(), 0, nil)
+	core.storeHint("k", "b")
+	core.hand(core.hints.queues["b"])
+	require.ElementsMatch(t, []coterie.NodeID{"c"}, readLeavesEarly(1), "in the batch of the hint")
+	require.True(t, node.holding)
+	require.ElementsMatch(t, []coterie.NodeID{"c"}, readLeavesEarly(2), "while the hint is held back")
+	require.ElementsMatch(t, []coterie.NodeID{"b", "c"}, readLeavesEarly(3), "after the hint has left")
+}
