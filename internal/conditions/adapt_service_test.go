@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie/replication/cache"
@@ -17,7 +18,8 @@ import (
 // backing is the database behind a cache or a server. It is beside the nodes, and keeps the values without their padding.
 type backing struct {
 	keys   sync.Map
-	master views // of a fleet
+	master views       // of a fleet
+	padded atomic.Bool // load restores the padding
 }
 
 func backingOf(p *process) *backing {
@@ -39,6 +41,9 @@ func (b *backing) load(ctx context.Context, key string) ([]byte, error) {
 		return nil, ctx.Err()
 	}
 	value := b.get(key)
+	if b.padded.Load() {
+		value = pad(value)
+	}
 	return []byte(value), pick(value == "", cache.ErrNotFound)
 }
 
@@ -193,7 +198,8 @@ func startRPC(p *process, atServer, atClient []rpc.Interceptor) (*node, error) {
 		return clients[order[slices.IndexFunc(order, func(n id) bool { return clients[n] != nil })]]
 	}
 	read := func(ctx context.Context, key string) (string, error) {
-		return rpc.Call[string, string](ctx, client(), "read", key)
+		value, err := rpc.Call[string, string](ctx, client(), "read", key)
+		return brief([]byte(value)), err
 	}
 	return &node{
 		api: replaceClient, read: read, wait: func(ctx context.Context) error { return second(read(ctx, stuck)) },

@@ -165,8 +165,10 @@ var kvAdapter = adapter{
 		if err != nil {
 			return nil, err
 		}
-		c := must(kv.NewClient(lifted(p.lifter, kv.ClientConfig{Replica: kv.Watchable(r, s.Store)})))
+		watchable := kv.Watchable(r, s.Store)
+		c := must(kv.NewClient(lifted(p.lifter, kv.ClientConfig{Replica: watchable})))
 		n := s.node(r, c)
+		n.watchable = watchable
 		n.close = closeClient(c.Close, r)
 		n.wait = func(ctx context.Context) error {
 			for _, err := range c.Watch(ctx, kv.Key("never written"), 0) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -28,6 +29,15 @@ func brief(value []byte) string {
 		return string(value)
 	}
 	return fmt.Sprintf("%s+%d", label, dots)
+}
+
+// pad is the inverse of brief.
+func pad(value string) string {
+	label, dots, ok := strings.Cut(value, "+")
+	if !ok {
+		return value
+	}
+	return label + strings.Repeat(".", must(strconv.Atoi(dots)))
 }
 
 type (
@@ -84,6 +94,17 @@ func (h *history) keys() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.Sorted(maps.Keys(h.writes))
+}
+
+// newest returns the value of the last write of a key that has begun.
+func (h *history) newest(key string) string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	writes := h.writes[key]
+	if len(writes) == 0 {
+		return ""
+	}
+	return writes[len(writes)-1].In.Value
 }
 
 // acknowledgedAt reports whether one of the nodes has acknowledged a write.

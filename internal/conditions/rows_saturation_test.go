@@ -34,52 +34,56 @@ var saturationRow = row{
 	21, "Saturated links", 0,
 	"Each link carries 1 MiB/s, or 100 Mbit/s. One writer offers 10 MiB in large values, or 64 writers offer that much at once. " +
 		"They write at the leader, at a follower, at all nodes, or as a remote client. " +
-		"In `raft`, `paxos`, `chain` and `primarybackup`, a node also returns and lacks 8 MiB.",
-	"All writes finish within twice the time that the links need. The nodes send at most 1.5 times the bytes of a free link, and keep their leader.",
-	func(a *adapter) (all []scenario) {
-		if !a.carriesValues() || a == &hotstuffAdapter || a == &tendermintAdapter { // their failures take long
-			return []scenario{saturation{everywhere, 64, thinLink}.scenario()}
+		"In `raft`, `paxos`, `chain` and `primarybackup`, a node also returns and lacks 8 MiB. " +
+		"Where responses cross a link, 20 callers ask for 512 KiB each at once: by a read, as the result of a command, or by a watch. " +
+		"They call at a follower, through one remote client, or through 20 remote clients that share one link.",
+	"All calls finish within twice the time that the links need. The nodes send at most 1.5 times the bytes of a free link, and keep their leader.",
+	func(a *adapter) []scenario { return append(largeWrites(a), largeResponses(a)...) },
+}
+
+func largeWrites(a *adapter) (all []scenario) {
+	if !a.carriesValues() || a == &hotstuffAdapter || a == &tendermintAdapter { // their failures take long
+		return []scenario{saturation{everywhere, 64, thinLink}.scenario()}
+	}
+	for _, writers := range []int{1, 64} {
+		all = append(all, saturation{everywhere, writers, thinLink}.scenario())
+	}
+	if a == &rumourAdapter {
+		all = slices.Concat(all, inMode(gossip.Push, all), inMode(gossip.Pull, all), inMode(gossip.Lazy, all))
+	}
+	if a == &leaderlessAdapter { // some coordinators are not replicas then
+		all = append(all, scenario{"64 at five nodes", peers, func(g *group) {
+			g.resize(5)
+			saturation{everywhere, 64, thinLink}.run(g)
+		}})
+	}
+	if a == &leaderlessAdapter || a == &abdAdapter {
+		all = append(all, scenario{"readers", peers, (*group).readOnThinLinks})
+	}
+	if slices.Contains([]*adapter{&raftAdapter, &paxosAdapter, &chainAdapter, &backupAdapter}, a) {
+		all = append(all, catchUp(16<<10), catchUp(500<<10))
+	}
+	if a == &raftAdapter || a == &paxosAdapter {
+		all = append(all, scenario{"a killed leader", peers, (*group).killLeaderOnThinLinks})
+	}
+	if a == &chainAdapter || a == &broadcastAdapter { // their timers meet a standing queue of short messages
+		all = append(all, scenario{"256 with short values", peers, func(g *group) {
+			short := *g.adapter
+			short.largest = 4 << 10
+			g.adapter = &short
+			saturation{everywhere, 256, thinLink}.run(g)
+		}})
+	}
+	if !*full && !slices.Contains(ownRetransmission, a) {
+		return all
+	}
+	for _, p := range places {
+		all = append(all, saturation{p, 64, thinLink}.scenario())
+		if *full || p.needs == remote && a != &pbftAdapter { // the writer at all nodes covers the other places
+			all = append(all, saturation{p, 1, thinLink}.scenario())
 		}
-		for _, writers := range []int{1, 64} {
-			all = append(all, saturation{everywhere, writers, thinLink}.scenario())
-		}
-		if a == &rumourAdapter {
-			all = slices.Concat(all, inMode(gossip.Push, all), inMode(gossip.Pull, all), inMode(gossip.Lazy, all))
-		}
-		if a == &leaderlessAdapter { // some coordinators are not replicas then
-			all = append(all, scenario{"64 at five nodes", peers, func(g *group) {
-				g.resize(5)
-				saturation{everywhere, 64, thinLink}.run(g)
-			}})
-		}
-		if a == &leaderlessAdapter || a == &abdAdapter {
-			all = append(all, scenario{"readers", peers, (*group).readOnThinLinks})
-		}
-		if slices.Contains([]*adapter{&raftAdapter, &paxosAdapter, &chainAdapter, &backupAdapter}, a) {
-			all = append(all, catchUp(16<<10), catchUp(500<<10))
-		}
-		if a == &raftAdapter || a == &paxosAdapter {
-			all = append(all, scenario{"a killed leader", peers, (*group).killLeaderOnThinLinks})
-		}
-		if a == &chainAdapter || a == &broadcastAdapter { // their timers meet a standing queue of short messages
-			all = append(all, scenario{"256 with short values", peers, func(g *group) {
-				short := *g.adapter
-				short.largest = 4 << 10
-				g.adapter = &short
-				saturation{everywhere, 256, thinLink}.run(g)
-			}})
-		}
-		if !*full && !slices.Contains(ownRetransmission, a) {
-			return all
-		}
-		for _, p := range places {
-			all = append(all, saturation{p, 64, thinLink}.scenario())
-			if *full || p.needs == remote && a != &pbftAdapter { // the writer at all nodes covers the other places
-				all = append(all, saturation{p, 1, thinLink}.scenario())
-			}
-		}
-		return append(all, saturation{everywhere, 1, fastLink}.scenario(), saturation{everywhere, 64, fastLink}.scenario())
-	},
+	}
+	return append(all, saturation{everywhere, 1, fastLink}.scenario(), saturation{everywhere, 64, fastLink}.scenario())
 }
 
 // ownRetransmission lists the packages for services that send values by rules of their own. The other packages use one of these,
@@ -130,10 +134,7 @@ func (g *group) writersAt(ids []id) (all []writer) {
 }
 
 func (g *group) remoteWriter(ids []id) []writer {
-	addresses := map[id]string{}
-	for _, n := range ids {
-		addresses[n] = "http://" + string(n)
-	}
+	addresses := g.remoteAddresses("http://")
 	var cluster coterie.Replica
 	if _, byzantine := g.process(ids[0]).node.api.(*pbft.Node); byzantine {
 		cluster = must(pbft.Dial(g.trial.ctx, pbft.ClientConfig{Nodes: ids, Ask: g.askByzantine}))
@@ -144,13 +145,17 @@ func (g *group) remoteWriter(ids []id) []writer {
 	return []writer{{ids[0], func(ctx context.Context, key string, value []byte) error { return second(c.Put(ctx, key, value)) }}}
 }
 
-// upload carries a request of the remote client to a node. Each request has its own connection, and the connections share the link evenly.
-func (g *group) upload(ctx context.Context, to id, bytes int) (*node, error) {
-	const packetBytes = 4 << 10
+// transfer waits until a message has crossed a link. Each message has its own connection, and the connections share the link evenly.
+func (g *group) transfer(ctx context.Context, l link, bytes int) {
 	for ; bytes >= 0 && ctx.Err() == nil; bytes -= packetBytes {
-		wait, _ := g.occupy(link{"client", to}, min(bytes, packetBytes))
+		wait, _ := g.occupy(l, min(bytes, packetBytes))
 		time.Sleep(wait)
 	}
+}
+
+// upload carries a request of the remote client to a node.
+func (g *group) upload(ctx context.Context, to id, bytes int) (*node, error) {
+	g.transfer(ctx, link{"client", to}, bytes)
 	p := g.process(to)
 	if p == nil || g.isSevered() {
 		return nil, errDown
@@ -202,22 +207,27 @@ func (s saturation) run(g *group) {
 	ids := g.begin()
 	writers := s.place.writers(g, ids)
 	free := s.offer(g, writers, "free", 0)
-	elections, stopWatching := g.elections(), g.watchLeaders()
-	full := s.offer(g, writers, "full", s.rate)
-	changes := stopWatching()
-	g.throttle(0)
-
 	needed := free.took + transferTime(free.busiest, s.rate)
 	if s.writers == 1 { // each value crosses its links in turn
 		needed = max(needed, free.took+transferTime(offeredLoad*cmp.Or(g.hops, 2), s.rate))
 	}
+	g.compareWithFreeLinks(free, needed, func() cost { return s.offer(g, writers, "full", s.rate) })
+}
+
+// compareWithFreeLinks runs a load on saturated links, and checks the demands of the row.
+func (g *group) compareWithFreeLinks(free cost, needed time.Duration, saturate func() cost) {
+	elections, stopWatching := g.elections(), g.watchLeaders()
+	full := saturate()
+	changes := stopWatching()
+	g.throttle(0)
+
 	ratio := float64(full.bytes) / float64(free.bytes)
 	g.trial.print(fmt.Sprintf("saturation: %v where the links need %v; %.2f times the %d KiB of free links", full.took, needed, ratio, free.bytes>>10))
 	switch {
 	case ratio > 1.5:
 		fail("the nodes send %d bytes, and %d on free links", full.bytes, free.bytes)
 	case full.took > 2*needed+pick(g.has&eventual != 0, time.Second): // the next round of gossip, and the next look
-		fail("the writes take %v, and the links need %v", full.took, needed)
+		fail("the calls take %v, and the links need %v", full.took, needed)
 	case changes > 0 || g.elections() > elections:
 		fail("the leader is lost")
 	}
@@ -225,7 +235,7 @@ func (s saturation) run(g *group) {
 
 // cost is the result of one load.
 type cost struct {
-	took    time.Duration // until the writes were acknowledged, and visible at all nodes
+	took    time.Duration // until the calls had returned, and their writes were visible at all nodes
 	bytes   int           // on all links
 	busiest int           // the bytes on one link
 }

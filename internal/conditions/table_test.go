@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
@@ -93,6 +94,8 @@ type node struct {
 	wait    func(ctx context.Context) error                                // waits for a client or a handler that never answers
 	calls   map[string]func(context.Context) error                         // further calls, which succeed in a healthy group
 	api     any                                                            // the Node itself, for the procedures of the adapter
+
+	watchable consensus.Replica // the replica for remote clients that watch
 }
 
 // scenario is one way to bring about the condition of a row. It runs for the packages that have all its needs.
