@@ -13,8 +13,10 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/embed"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/pbft"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
@@ -43,7 +45,9 @@ func largeResponses(a *adapter) []scenario {
 	case &pbftAdapter:
 		return []scenario{crowd("reads of a remote client", (*group).byzantineReads)}
 	case &kvAdapter:
-		return remoteCrowds("HTTP", (*group).serveHTTP)
+		return append(remoteCrowds("HTTP", (*group).serveHTTP), remoteCrowds("rpc", (*group).serveRPC)...)
+	case &embedAdapter:
+		return remoteCrowds("rpc", (*group).serveEmbedded)
 	}
 	return nil
 }
@@ -243,7 +247,29 @@ func (g *group) serveHTTP() func() *kv.Client {
 	}
 }
 
+func (g *group) serveRPC() func() *kv.Client {
+	ctx := context.WithValue(g.trial.ctx, callopt.DialKey{}, g.listen(func(n *node) server {
+		s := must(rpc.NewServer(rpc.ServerConfig{}))
+		consensus.Serve(s, n.watchable)
+		return s
+	}))
+	return func() *kv.Client { return g.dialKeys(ctx, consensus.ClientConfig{Addrs: g.remoteAddresses("")}) }
+}
+
+func (g *group) serveEmbedded() func() *kv.Client {
+	ctx := context.WithValue(g.trial.ctx, callopt.DialKey{}, g.listen(func(n *node) server { return n.api.(*embed.Node).Server() }))
+	return func() *kv.Client {
+		ctx, cancel := context.WithTimeout(ctx, attempt)
+		defer cancel()
+		c := must(embed.Dial(ctx, embed.ClientConfig{Peers: g.remoteAddresses("")}))
+		g.closeAtEnd(c.Close)
+		return c.KV()
+	}
+}
+
 func (g *group) dialKeys(ctx context.Context, cfg consensus.ClientConfig) *kv.Client {
+	ctx, cancel := context.WithTimeout(ctx, attempt)
+	defer cancel()
 	cluster := must(consensus.Dial(ctx, cfg))
 	g.closeAtEnd(cluster.Close)
 	return must(kv.NewClient(kv.ClientConfig{Replica: cluster}))
