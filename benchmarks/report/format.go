@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -34,6 +35,21 @@ func readable(v float64, unit string) string {
 		return quantity + " " + text
 	}
 	return text
+}
+
+// tableUnit returns the name of a unit in a table, and the format of its figures. Each time carries its own scale,
+// so the name has none: p99-us becomes "p99", and ns/op becomes "time/op".
+func tableUnit(unit string) (name string, format func(float64) string) {
+	parts := timeUnit.FindStringSubmatch(unit)
+	if parts == nil {
+		return unit, number
+	}
+	quantity, scale, operation := parts[1], parts[2], parts[3]
+	name = cmp.Or(quantity, "time")
+	if operation != "" {
+		name += "/" + operation
+	}
+	return name, func(v float64) string { return duration(v * float64(timeScales[scale])) }
 }
 
 // duration returns three significant digits, in the largest unit up to seconds that keeps the figure at 1 or more.

@@ -121,7 +121,8 @@ func writeWins(b *strings.Builder, families []*family) {
 		for i, w := range wins {
 			newUnit := i == 0 || w.unit != wins[i-1].unit
 			if newUnit {
-				fmt.Fprintf(b, ", in %s:", w.unit)
+				name, _ := tableUnit(w.unit)
+				fmt.Fprintf(b, ", in %s:", name)
 			}
 			switch {
 			case !newUnit && w.work == wins[i-1].work:
@@ -167,7 +168,8 @@ func writeFamily(b *strings.Builder, f *family) {
 	fmt.Fprintf(b, "| work | unit | %s |\n|---|---|%s\n", strings.Join(impls, " | "), strings.Repeat("--:|", len(impls)))
 	for _, work := range f.works() {
 		for _, unit := range f.units(work) {
-			fmt.Fprintf(b, "| %s | %s |", work, unit)
+			name, _ := tableUnit(unit)
+			fmt.Fprintf(b, "| %s | %s |", work, name)
 			for _, impl := range impls {
 				fmt.Fprintf(b, " %s |", cell(f, work, impl, unit))
 			}
@@ -184,7 +186,8 @@ func cell(f *family, work, impl, unit string) string {
 		}
 		return ""
 	}
-	text := number(s.median) + s.bounds(number)
+	_, format := tableUnit(unit)
+	text := format(s.median) + s.bounds(format)
 	if unit == "commits/s" {
 		text += overloadNote(f, work, impl)
 	}

@@ -57,3 +57,18 @@ func TestReadmeHasAtMostEightRowsAndEachHasAPeer(t *testing.T) {
 	}
 	require.LessOrEqual(t, len(labels), 8, "switch off readme for one of these headlines:\n%s", strings.Join(labels, "\n"))
 }
+
+func TestTablesPrintTimesWithUnits(t *testing.T) {
+	var b strings.Builder
+	writeFamily(&b, parsed(t, "BenchmarkX", `
+BenchmarkX/n=1 1 900 ns/op 6.5e+07 p99-us 2670 first-read-ms 41 cpu-us/op 2000 heap-B
+BenchmarkX/n=1 1 1500 ns/op
+`))
+	require.Contains(t, b.String(), `
+| n=1 | time/op | 1.2 µs (900 ns–1.5 µs) |
+| n=1 | p99 | 65 s |
+| n=1 | first-read | 2.67 s |
+| n=1 | cpu/op | 41 µs |
+| n=1 | heap-B | 2k |
+`)
+}
