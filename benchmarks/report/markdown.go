@@ -19,7 +19,7 @@ func readmeSection(headlines []headline, data *store, withPicture bool) string {
 	fmt.Fprintf(&b, "\n%s\n\n| work and set-up | coterie | best peer | ratio |\n|---|--:|--:|---|\n", ratioLegend)
 	for _, h := range headlines {
 		if f := data.family(h.family); h.readme {
-			fmt.Fprintf(&b, "| %s | %s |\n", h.label, readmeCells(h, f))
+			fmt.Fprintf(&b, "| %s | %s |\n", h.label, stacked(h, f, readmeCells))
 			shown = append(shown, f)
 		}
 	}
@@ -41,7 +41,7 @@ func resultsPage(headlines []headline, data *store, withPicture bool) string {
 		if data.families[h.family] != nil {
 			label = link(label, h.family)
 		}
-		fmt.Fprintf(&b, "| %s | %s | %s |\n", h.primitive, label, headlineCells(h, data.family(h.family)))
+		fmt.Fprintf(&b, "| %s | %s | %s |\n", h.primitive, label, stacked(h, data.family(h.family), headlineCells))
 	}
 	families := slices.SortedFunc(maps.Values(data.families), func(a, b *family) int { return strings.Compare(a.name, b.name) })
 	writeWins(&b, families)
@@ -56,6 +56,18 @@ func resultsPage(headlines []headline, data *store, withPicture bool) string {
 	}
 	writeVersions(&b, families)
 	return b.String()
+}
+
+// stacked returns the cells of a headline. Each cell has one line for each unit.
+func stacked(h headline, f *family, cells func(headline, *family) string) string {
+	row := strings.Split(cells(h, f), " | ")
+	if h.secondUnit != "" {
+		h.unit = h.secondUnit
+		for i, line := range strings.Split(cells(h, f), " | ") {
+			row[i] += "<br>" + line
+		}
+	}
+	return strings.Join(row, " | ")
 }
 
 // readmeCells returns three cells: the figure of the subject, the best peer with its figure, and their ratio.
@@ -94,7 +106,12 @@ func figure(h headline, f *family, impl string) string {
 	if s.n == 0 {
 		return ""
 	}
-	text := readable(s.median, h.unit) + overloadNote(f, h.work, impl)
+	text := readable(s.median, h.unit)
+	if s.high > 2*s.low { // The median alone would hide this spread.
+		_, format := tableUnit(h.unit)
+		text += s.bounds(format)
+	}
+	text += overloadNote(f, h.work, impl)
 	if impl == ours {
 		return text
 	}

@@ -72,3 +72,14 @@ BenchmarkX/n=1 1 1500 ns/op
 | n=1 | heap-B | 2k |
 `)
 }
+
+func TestHeadlineShowsItsSecondUnitAndAWideSpread(t *testing.T) {
+	const peer = "BenchmarkX/impl=etcd 1 6 p50-us 800 p99-us\n"
+	usual := strings.Repeat("BenchmarkX 1 3 p50-us 100 p99-us\n"+peer, rounds-1)
+	f := parsed(t, "BenchmarkX", usual+"BenchmarkX 1 2 p50-us 400 p99-us\n"+peer)
+	data := &store{families: map[string]*family{f.name: f}}
+	rows := []headline{{family: f.name, unit: "p50-us", secondUnit: "p99-us", peers: []string{"etcd"}, readme: true}}
+	const own = "| p50 3 µs<br>p99 100 µs (100 µs–400 µs) | "
+	require.Contains(t, readmeSection(rows, data, false), own+"etcd: p50 6 µs<br>etcd: p99 800 µs | **2.0** (2.0–3.0)<br>**8.0** (2.0–8.0) |")
+	require.Contains(t, resultsPage(rows, data, false), own+"etcd **2.0** (2.0–3.0)<br>etcd **8.0** (2.0–8.0) |")
+}

@@ -59,6 +59,7 @@ func coteriePlan(root string) plan {
 type headline struct {
 	primitive, label   string
 	family, work, unit string
+	secondUnit         string   // optional; the tables show it below unit
 	subject            string   // the column that is compared; default "coterie"
 	peers              []string // libraries, baselines or other columns of coterie
 	readme             bool     // the README also shows the row, with its best peer; the label must name the set-up
@@ -111,8 +112,9 @@ var otherHeadlines = []headline{
 		family: "BenchmarkRaftMemory", work: "size=16/proposers=1", unit: "commits/s", peers: []string{"etcd"},
 	},
 	{
-		primitive: "consensus", label: "Raft, three processes, TCP, fsync, 1 KiB, 60 s with snapshots, at half the best peer's top rate", readme: true,
-		family: sustained, work: "load=50%", unit: "p99-us", peers: []string{"hashicorp", "dragonboat"},
+		primitive: "consensus", readme: true,
+		label:  "Raft, three processes, TCP, fsync, 1 KiB, 60 s with snapshots, at half the best peer's top rate; beside hashicorp and dragonboat, not etcd",
+		family: sustained, work: "load=50%", unit: "p50-us", secondUnit: "p99-us", peers: []string{"hashicorp", "dragonboat"},
 	},
 	{
 		primitive: "consensus", label: "put, three processes of `coterie serve`, TCP, fsync, 256 B, 64 callers", readme: true,
