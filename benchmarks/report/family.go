@@ -45,7 +45,7 @@ func (f *family) parse(output, suffix string) error {
 			_, work, _ := strings.Cut(path, "/")
 			result := &benchfmt.Result{Name: benchfmt.Name(name), Iters: record.Iters, Values: slices.Clone(record.Values)}
 			s := sample{work, cmp.Or(impl, ours), result}
-			if err := s.checkFinite(); err != nil {
+			if err := s.checkFigures(); err != nil {
 				_, line := record.Pos()
 				return &benchfmt.SyntaxError{FileName: f.name, Line: line, Msg: err.Error()}
 			}
@@ -98,11 +98,14 @@ func (s sample) measures() []benchfmt.Value {
 	return values
 }
 
-// checkFinite rejects NaN and the infinities. Package testing prints them, and package benchfmt accepts them.
-func (s sample) checkFinite() error {
+// checkFigures rejects NaN, the infinities and negative figures. Package testing prints them, and package benchfmt accepts them.
+func (s sample) checkFigures() error {
 	for _, v := range s.measures() {
 		if !isFinite(v.Value) {
 			return fmt.Errorf("Benchmark%s has %v %s, which is not a finite number", s.result.Name, v.Value, v.Unit)
+		}
+		if v.Value < 0 {
+			return fmt.Errorf("Benchmark%s has %v %s, which is negative", s.result.Name, v.Value, v.Unit)
 		}
 	}
 	return nil

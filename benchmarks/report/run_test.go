@@ -206,22 +206,22 @@ func TestDocumentsSayThatTheFilesWereInMemory(t *testing.T) {
 	}
 }
 
-func TestNonFiniteSampleFailsItsFamily(t *testing.T) {
+func TestNegativeOrNonFiniteSampleFailsItsFamily(t *testing.T) {
 	p := toyPlan(t)
 	mustReport(t, p)
-	for _, figure := range []string{"NaN", "+Inf", "-Inf"} {
+	for _, figure := range []string{"NaN", "+Inf", "-Inf", "-5"} {
 		t.Setenv("TOY_RATE", figure)
 		terminal, err := report(t, p, "Other")
 		require.EqualError(t, err, "BenchmarkOther failed, and keeps its old rows")
-		require.Contains(t, terminal, "BenchmarkOther/impl=coterie has "+figure+" calls/s, which is not a finite number")
+		require.Contains(t, terminal, "BenchmarkOther/impl=coterie has "+figure+" calls/s, which is ")
 		require.Equal(t, []float64{100}, otherRate(t, p))
 	}
 }
 
-func TestNonFiniteStoredSampleNamesItsLineAndChangesNothing(t *testing.T) {
+func TestNegativeOrNonFiniteStoredSampleNamesItsLineAndChangesNothing(t *testing.T) {
 	p := toyPlan(t)
 	readme := read(t, p, readmeFile)
-	for _, figure := range []string{"NaN", "+Inf", "-Inf"} {
+	for _, figure := range []string{"NaN", "+Inf", "-Inf", "-5"} {
 		text := "\nfamily: BenchmarkCall\nBenchmarkCall 1 5 ns/op\n\nfamily: BenchmarkOther\ncores: 2\nBenchmarkOther 1 " + figure + " ns/op\n"
 		write(t, p, dataFile, text)
 		for _, arg := range []string{"-draw", "Other"} {
