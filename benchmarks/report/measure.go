@@ -5,17 +5,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 )
 
 // A measurement fills one family.
 type measurement struct {
-	plan   plan
-	binary *binary
-	family *family
+	plan     plan
+	binary   *binary
+	family   *family
+	progress io.Writer
 }
 
 // take measures the ordinary rows in one process, and then each sample of the headlines in a process of its own.
@@ -32,8 +35,9 @@ func (m measurement) take(ctx context.Context) error {
 			reserved = append(reserved, exactly(m.family.row(h.work, impl)))
 		}
 	}
-	benchtime := cmp.Or(m.plan.counts[m.family.name], m.plan.plainTime.String())
-	if err := m.process(ctx, exactly(m.family.name), strings.Join(reserved, "|"), benchtime); err != nil {
+	length := cmp.Or(m.plan.plainTimes[m.family.name], m.plan.plainTime)
+	benchtime := cmp.Or(m.plan.counts[m.family.name], length.String())
+	if err := m.collect(ctx, exactly(m.family.name), strings.Join(reserved, "|"), benchtime, length); err != nil {
 		return err
 	}
 	for _, work := range works {
@@ -49,13 +53,14 @@ func (m measurement) take(ctx context.Context) error {
 
 // alternate runs the rounds of one row. The order reverses after each round, so that a drift of the machine favours no side.
 func (m measurement) alternate(ctx context.Context, work string, impls []string) error {
+	length := cmp.Or(m.plan.roundTimes[m.family.name], m.plan.roundTime)
 	for round := range rounds {
 		for _, impl := range impls {
 			before := len(m.samples(work, impl))
 			if before < round { // The row was skipped, or does not exist. checkHeadlines reports the second case.
 				continue
 			}
-			if err := m.process(ctx, exactly(m.family.row(work, impl)), "", m.roundBenchtime(work, impl)); err != nil {
+			if err := m.collect(ctx, exactly(m.family.row(work, impl)), "", m.roundBenchtime(work, impl, length), length); err != nil {
 				return err
 			}
 			if got := len(m.samples(work, impl)) - before; got > 1 || got == 0 && round > 0 {
@@ -73,14 +78,51 @@ func (m measurement) samples(work, impl string) []sample {
 
 // roundBenchtime turns the time of a round into a count, once an earlier round has shown the speed. With a time, package testing
 // would search for b.N again, and start a new cluster for each attempt.
-func (m measurement) roundBenchtime(work, impl string) string {
-	length := cmp.Or(m.plan.roundTimes[m.family.name], m.plan.roundTime)
+func (m measurement) roundBenchtime(work, impl string, length time.Duration) string {
 	nanoseconds := summarize(m.family.values(work, impl, "ns/op")).median
 	// A row that ended after one iteration had no search. Its ns/op may also be the figure of a script, and not its duration.
 	if nanoseconds <= 0 || m.samples(work, impl)[0].result.Iters == 1 {
 		return length.String()
 	}
 	return fmt.Sprintf("%.0fx", math.Ceil(float64(length)/nanoseconds))
+}
+
+// collect runs the binary, and replaces each broken sample in its place, so that the pairs of a headline stay together.
+func (m measurement) collect(ctx context.Context, bench, leaveOut, benchtime string, length time.Duration) error {
+	first := len(m.family.samples)
+	if err := m.process(ctx, bench, leaveOut, benchtime); err != nil {
+		return err
+	}
+	for i := first; i < len(m.family.samples); i++ {
+		s, err := m.repeatIfBroken(ctx, m.family.samples[i], length)
+		if err != nil {
+			return err
+		}
+		m.family.samples[i] = s
+	}
+	return nil
+}
+
+// repeatIfBroken returns s, or a longer sample of the same row if s is too short or stalled.
+func (m measurement) repeatIfBroken(ctx context.Context, s sample, length time.Duration) (sample, error) {
+	for range maxRepeats {
+		defect := s.judge(length)
+		if defect == nil {
+			return s, nil
+		}
+		length *= repeatGrowth
+		fmt.Fprintf(m.progress, "\n  %v; measuring it again for %v\n", defect, length)
+		again := m
+		again.family = &family{name: m.family.name, setup: m.family.setup}
+		if err := again.process(ctx, exactly("Benchmark"+s.result.Name.String()), "", length.String()); err != nil {
+			return sample{}, err
+		}
+		if len(again.family.samples) == 0 {
+			return sample{}, fmt.Errorf("%w; its repeat gave no sample", defect)
+		}
+		s = again.family.samples[0]
+	}
+	return s, s.judge(length)
 }
 
 // process runs the binary once, and adds its results to the family.

@@ -17,9 +17,11 @@ const (
 )
 
 const (
-	ours      = "coterie"
-	rounds    = 5                        // samples of each implementation in a headline
-	sustained = "BenchmarkRaftSustained" // alternates by itself, and runs last and without a time limit
+	ours         = "coterie"
+	rounds       = 5                        // samples of each implementation in a headline
+	maxRepeats   = 3                        // further attempts after a broken sample
+	repeatGrowth = 4                        // each attempt is so many times longer than the previous attempt
+	sustained    = "BenchmarkRaftSustained" // alternates by itself, and runs last and without a time limit
 )
 
 // A plan says what to measure, and for how long.
@@ -28,6 +30,7 @@ type plan struct {
 	directories []string                 // the packages with benchmarks, relative to root
 	headlines   []headline               // in the order of the table
 	plainTime   time.Duration            // the length of the one sample of an ordinary row
+	plainTimes  map[string]time.Duration // replaces plainTime for these families
 	roundTime   time.Duration            // the length of each sample of a headline
 	roundTimes  map[string]time.Duration // replaces roundTime for these families
 	counts      map[string]string        // the -benchtime of the families for which plainTime does not fit
@@ -47,6 +50,7 @@ func coteriePlan(root string) plan {
 		directories: append(directories, "examples/db", "examples/files", "examples/gateway", "examples/mapreduce", "replication/stream/onbeam"),
 		headlines:   headlines,
 		plainTime:   200 * time.Millisecond,
+		plainTimes:  map[string]time.Duration{"BenchmarkByzantineDisks": 3 * time.Second},
 		roundTime:   time.Second,
 		roundTimes:  map[string]time.Duration{"BenchmarkCluster": 2 * time.Second, "BenchmarkClusterGroups": 2 * time.Second},
 		counts:      map[string]string{"BenchmarkCurl": "3x", sustained: "1x"},

@@ -118,7 +118,7 @@ func (r *run) measureOne(ctx context.Context, b *binary, name, installed string)
 		"folder": b.directory, "date": begun.UTC().Format(time.DateOnly), "cores": strconv.Itoa(runtime.GOMAXPROCS(0)),
 		"files": r.files, "go": b.compiler, "modules": b.modules, "programs": installed,
 	}}
-	err := measurement{r.plan, b, f}.take(ctx)
+	err := measurement{r.plan, b, f, r.progress}.take(ctx)
 	fmt.Fprintf(r.progress, "%.1f s\n", time.Since(begun).Seconds())
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
