@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -57,9 +58,9 @@ func (*epaxosKeys) Conflicts(a, b []byte) bool { return bytes.Equal(a, b) }
 
 // BenchmarkEPaxos is BenchmarkConsensus with proposers at all three replicas. A share of the commands has the same key.
 func BenchmarkEPaxos(b *testing.B) {
-	b.Run("conflicts=0%/impl=coterie", func(b *testing.B) { epaxosMeasure(b, 3, 0) })
-	b.Run("conflicts=2%/impl=coterie", func(b *testing.B) { epaxosMeasure(b, 3, 2) })
-	b.Run("conflicts=100%/impl=coterie", func(b *testing.B) { epaxosMeasure(b, 3, 100) })
+	b.Run("conflicts=0%/proposers=64/impl=coterie", func(b *testing.B) { epaxosMeasure(b, 3, 0) })
+	b.Run("conflicts=2%/proposers=64/impl=coterie", func(b *testing.B) { epaxosMeasure(b, 3, 2) })
+	b.Run("conflicts=100%/proposers=64/impl=coterie", func(b *testing.B) { epaxosMeasure(b, 3, 100) })
 }
 
 func epaxosMeasure(b *testing.B, proposingReplicas, conflictPercent uint64) {
@@ -78,18 +79,31 @@ func epaxosMeasure(b *testing.B, proposingReplicas, conflictPercent uint64) {
 		defer node.Close()
 		nodes = append(nodes, node)
 	}
-	for _, node := range nodes { // until all replicas have met
+	for _, node := range nodes { // until each replica has met a majority
 		if _, err := node.Read(ctx, nil); err != nil {
 			b.Fatal(err)
 		}
 	}
 	var count atomic.Uint64
-	raftMeasure(b, 64, "commits/s", func() error {
+	propose := func() error {
 		number, command := count.Add(1), make([]byte, 16)
 		if number%100 >= conflictPercent {
 			binary.LittleEndian.PutUint64(command, number)
 		}
 		_, err := nodes[number%proposingReplicas].Propose(ctx, command)
 		return err
-	})
+	}
+	// Two replicas drop each other's messages until their handshake. The first conflicts then wait two heartbeats for a missed instance.
+	var warmUp sync.WaitGroup
+	for range 64 {
+		warmUp.Go(func() {
+			for range 16 {
+				if err := propose(); err != nil {
+					b.Error(err)
+				}
+			}
+		})
+	}
+	warmUp.Wait()
+	raftMeasure(b, 64, "commits/s", propose)
 }

@@ -29,9 +29,9 @@ var consensusProtocols = append([]consensusProtocol{
 // memory, 64 proposers, commands of 16 bytes.
 func BenchmarkConsensus(b *testing.B) {
 	for _, p := range consensusProtocols {
-		b.Run(fmt.Sprintf("protocol=%s/impl=coterie", p.name), func(b *testing.B) {
+		b.Run(fmt.Sprintf("protocol=%s/proposers=64/impl=coterie", p.name), func(b *testing.B) {
 			raftMeasure(b, 64, "commits/s", consensusload.Proposer(b, p.nodes, p.start))
 		})
 	}
-	b.Run("protocol=epaxos/impl=coterie", func(b *testing.B) { epaxosMeasure(b, 1, 0) })
+	b.Run("protocol=epaxos/proposers=64/impl=coterie", func(b *testing.B) { epaxosMeasure(b, 1, 0) })
 }

@@ -145,19 +145,22 @@ func BenchmarkGateway(b *testing.B) {
 		var users []*user
 		for n := range 64 {
 			users = append(users, target.newUser("", s.issuer.issue(fmt.Sprint(10+n), "reader")))
-			get(users[n])
 		}
-		b.Run("callers=64/impl="+[]string{"coterie", "reverseproxy"}[i], func(b *testing.B) {
+		load := func(calls int) {
 			var all sync.WaitGroup
 			var begun atomic.Int64
 			for _, u := range users {
 				all.Go(func() {
-					for begun.Add(1) <= int64(b.N) {
+					for begun.Add(1) <= int64(calls) {
 						get(u)
 					}
 				})
 			}
 			all.Wait()
+		}
+		load(32 * len(users)) // Only concurrent calls make the proxy open all its TLS connections to the backend.
+		b.Run("callers=64/impl="+[]string{"coterie", "reverseproxy"}[i], func(b *testing.B) {
+			load(b.N)
 			b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "calls/s")
 		})
 	}
