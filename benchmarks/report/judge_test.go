@@ -52,3 +52,17 @@ func TestSampleThatStaysBrokenFailsItsFamily(t *testing.T) {
 	p.plainTimes = map[string]time.Duration{"BenchmarkOther": 65 * time.Millisecond}
 	require.NotContains(t, mustReport(t, p, "Other"), "stalled")
 }
+
+func TestCommittedDataHasNoBrokenSample(t *testing.T) {
+	p := coteriePlan("../..")
+	data, err := load(p.path(dataFile))
+	require.NoError(t, err)
+	for _, f := range data.sorted() {
+		for _, s := range f.samples {
+			// The file does not have the length of a sample, so assume a long repeat.
+			if err := s.judge(16 * p.roundTime); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+}

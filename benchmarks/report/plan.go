@@ -52,9 +52,11 @@ func coteriePlan(root string) plan {
 		plainTime:   200 * time.Millisecond,
 		plainTimes:  map[string]time.Duration{"BenchmarkByzantineDisks": 3 * time.Second},
 		roundTime:   time.Second,
-		roundTimes:  map[string]time.Duration{"BenchmarkCluster": 2 * time.Second, "BenchmarkClusterGroups": 2 * time.Second},
-		counts:      map[string]string{"BenchmarkCurl": "3x", sustained: "1x"},
-		limit:       10 * time.Minute,
+		roundTimes: map[string]time.Duration{
+			"BenchmarkCluster": 2 * time.Second, "BenchmarkClusterFollower": 2 * time.Second, "BenchmarkClusterGroups": 2 * time.Second,
+		},
+		counts: map[string]string{"BenchmarkCurl": "3x", sustained: "1x"},
+		limit:  10 * time.Minute,
 	}
 }
 
@@ -100,12 +102,12 @@ func clusterHeadlines(load, work string, readme bool) []headline {
 
 var otherHeadlines = []headline{
 	{
-		primitive: "consensus", label: "64 Raft groups on one log, three processes, TCP, fsync, 1 KiB, 512 callers", readme: true,
+		primitive: "consensus", label: "64 Raft groups on one log, three processes, TCP, fsync, 1 KiB, 512 callers",
 		family: "BenchmarkClusterGroups", work: "groups=64", unit: "commits/s", peers: []string{"dragonboat"},
 	},
 	{
-		primitive: "consensus", label: "Raft, three processes, TCP, fsync, 1 KiB, 64 callers at a follower; beside callers at the leader",
-		family: "BenchmarkCluster", work: "size=1024/callers=64", unit: "commits/s", subject: "coterie-follower", peers: []string{ours},
+		primitive: "consensus", label: "Raft, three processes, TCP, fsync, 1 KiB, 64 callers at a follower", readme: true,
+		family: "BenchmarkClusterFollower", work: "size=1024/callers=64", unit: "commits/s", peers: []string{"etcd", "dragonboat"},
 	},
 	{
 		primitive: "consensus", label: "Raft in memory, 1 KiB, 512 proposers",
@@ -131,6 +133,14 @@ var otherHeadlines = []headline{
 	{
 		primitive: "consensus", label: "put by HTTP and JSON, three processes of `coterie serve`, TCP, fsync, 256 B, 64 callers",
 		family: "BenchmarkEmbed", work: "work=put-json/callers=64", unit: "calls/s", peers: []string{"etcd"},
+	},
+	{
+		primitive: "consensus", label: "1,000 watchers of one prefix under writes, three processes of `coterie serve`, TCP, fsync",
+		family: "BenchmarkEmbedWatch", work: "watchers=1000", unit: "events/s", peers: []string{"etcd"},
+	},
+	{
+		primitive: "consensus", label: "the same: latency of unrelated writes",
+		family: "BenchmarkEmbedWatch", work: "watchers=1000", unit: "p99-us", peers: []string{"etcd"},
 	},
 	{
 		primitive: "consensus", label: "queue, three nodes and their clients in one process, TCP between nodes, fsync, 100 B; JetStream's default does not sync",
