@@ -133,3 +133,10 @@ func (s *clientSession) finish(seq uint64) {
 		s.low++
 	}
 }
+
+// oldest returns the number of the oldest call in progress.
+func (s *clientSession) oldest() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.low
+}

@@ -118,9 +118,10 @@ type request struct {
 	forms   forms
 	payload []byte
 
-	large      *atomic.Bool  // at a client: clientMethod.large; nil if that does not matter
-	tryTimeout time.Duration // at a client of an Endpoint: from then on a loss ends the try; 0 if only the context ends it
-	conn       *clientConn   // at a client: the connection of the last try
+	large      *atomic.Bool   // at a client: clientMethod.large; nil if that does not matter
+	tryTimeout time.Duration  // at a client of an Endpoint: from then on a loss ends the try; 0 if only the context ends it
+	conn       *clientConn    // at a client: the connection of the last try
+	session    *clientSession // at a client: the session of the tag
 
 	hedged *atomic.Pointer[connLink] // for a hedged call over many servers: the server of its newest copy
 }

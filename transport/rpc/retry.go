@@ -63,6 +63,7 @@ func (c *Client) once(ctx context.Context, m *clientMethod, q *request) ([]byte,
 			return nil, fmt.Errorf("rpc: open a session: %w", err)
 		}
 		q.tag = number
+		q.session = s
 		var response []byte
 		unknown := false
 		if c.options.Semantics == AtMostOnce {
@@ -135,6 +136,10 @@ func (c *Client) retry(ctx context.Context, m *clientMethod, q *request) (respon
 		}
 		if early {
 			free--
+		}
+		// The server may have rejected the call because of the responses that it keeps. It frees them only when low rises.
+		if q.session != nil {
+			q.tag.low = q.session.oldest()
 		}
 		paused++
 		m.retries.Add(1)
