@@ -33,8 +33,9 @@ func TakeLoan(ctx context.Context) (context.Context, *Loan) {
 
 // Responder is the call of an rpc handler.
 type Responder interface {
-	// AfterSent marks the response as large. The connection keeps no buffer for it, and calls f when it has written the response,
-	// or has ended. A response that takes another way never causes the call. Only the handler's goroutine may call AfterSent.
+	// AfterSent marks the response as large. Such responses share their equal parts in memory. The connection calls f when it has
+	// written the response, or has ended.
+	// A response that takes another way never causes the call. Only the handler's goroutine may call AfterSent.
 	AfterSent(f func())
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/internal/frame"
 )
@@ -29,11 +30,13 @@ type clientConn struct {
 	sent  atomic.Int64  // bytes of requests that the server may not have read yet
 	done  chan struct{} // closed when it has ended, and nothing more is written
 
-	slotted bool // the server knows kindToken
+	slotted  bool             // the server knows kindToken
+	arrivals callopt.Arrivals // of the frames that take several reads
 
 	mu        sync.Mutex // guards the fields below
 	calls     map[uint64]*waiter
 	next      uint64
+	answered  uint64 // the newest call that has got a response
 	abandoned int64  // the bytes in sent that belong to abandoned calls
 	until     uint64 // the newest abandoned call; a response to it or to a later call shows that the server has read them
 	away      bool   // the connection takes no more calls
@@ -109,6 +112,9 @@ func (c *clientConn) take(id uint64, why taking) *waiter {
 	default:
 		read = w.size
 	}
+	if why == answered {
+		c.answered = max(c.answered, id)
+	}
 	if why == answered && id >= c.until {
 		read, c.abandoned, c.until = read+c.abandoned, 0, 0
 	}
@@ -121,6 +127,34 @@ func (c *clientConn) take(id uint64, why taking) *waiter {
 		c.end(errAway)
 	}
 	return w
+}
+
+// awaitQueued waits for an overdue response that may be on the link, and reports whether the call has ended.
+func (c *clientConn) awaitQueued(grace *callopt.Grace, w *waiter) bool {
+	newest := c.begun()
+	// Responses keep their order. If a call that begins from now on is answered first, the handler was late, and not the link.
+	return grace.Await(w.done, &c.arrivals, func() bool {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return c.answered <= newest
+	})
+}
+
+// heardConn records each read as a sign of life. It stands below TLS, whose records take long on a slow link.
+type heardConn struct {
+	net.Conn
+	client *clientConn
+	frames *frame.Reader
+}
+
+func (h *heardConn) Read(b []byte) (int, error) {
+	if h.frames.Begun() {
+		h.client.arrivals.Note()
+		h.client.out.moved.Add(1) // a server reads no requests while many responses wait
+	}
+	n, err := h.Conn.Read(b)
+	h.client.pulse.hear()
+	return n, err
 }
 
 // read takes frames until the connection ends.

@@ -194,18 +194,20 @@ func (l *connLink) connect(ctx context.Context, on *lane) (*clientConn, *frame.R
 	if err != nil {
 		return nil, nil, err
 	}
-	c := &clientConn{link: l, lane: on, raw: raw, conn: raw, calls: make(map[uint64]*waiter), done: make(chan struct{})}
+	c := &clientConn{link: l, lane: on, raw: raw, calls: make(map[uint64]*waiter), done: make(chan struct{})}
+	reader := &frame.Reader{Limit: maxHello, What: "rpc frame"}
+	c.conn = &heardConn{Conn: raw, client: c, frames: reader}
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	if cfg.TLS != nil {
 		c.shown = cfg.TLS.Expires()
-		secure := tls.Client(raw, cfg.TLS.ClientTLS(cfg.Peer))
+		secure := tls.Client(c.conn, cfg.TLS.ClientTLS(cfg.Peer))
 		if err = secure.HandshakeContext(ctx); err == nil {
 			c.ends = secure.ConnectionState().PeerCertificates[0].NotAfter
 		}
 		c.conn = secure
 	}
 	c.out.to, c.out.fail, c.out.wg, c.out.most = c.conn, c.end, &l.wg, cfg.QueueBytes
-	reader := &frame.Reader{From: heardReader{c.conn, &c.pulse}, Limit: maxHello, What: "rpc frame"}
+	reader.From = c.conn
 	if err == nil {
 		err = c.handshake(reader)
 	}
@@ -333,6 +335,9 @@ func (l *connLink) call(tryCtx, callCtx context.Context, q *request) ([]byte, er
 	select {
 	case <-w.done:
 	case <-tryCtx.Done():
+		if c.awaitQueued(callopt.GraceOf(tryCtx), w) {
+			break
+		}
 		if c.take(q.id, givenUp) != nil {
 			l.recycle(w)
 			if callCtx.Err() != nil {

@@ -5,7 +5,6 @@ import (
 	"runtime"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -20,7 +19,7 @@ type outbox struct {
 	to   io.Writer
 	fail func(error)     // called once, with the error of a write
 	wg   *sync.WaitGroup // counts the goroutines that write; not zero until close was called
-	most int             // with so many bytes in buf the messages of streams wait, whatever their credit; 0 for no limit
+	most int             // with so many waiting bytes the messages of streams wait, whatever their credit; 0 for no limit
 
 	compress bool // both sides have Compress
 
@@ -29,7 +28,8 @@ type outbox struct {
 	holds atomic.Bool   // the waiting frames block the reader
 
 	mu      sync.Mutex    // guards the fields below
-	buf     []byte        // frames that wait
+	shared  chunks        // frames that wait, through the last frame of pushShared
+	buf     []byte        // the later frames that wait
 	slots   slots         // as the server will have them after these frames
 	spare   []byte        // a buffer to fill next
 	writing bool          // a goroutine writes, and will check buf again
@@ -59,11 +59,7 @@ func (o *outbox) push(k kind, head, payload []byte, limit int, by how) error {
 
 // pushAs is push for a frame that needs a token in a slot.
 func (o *outbox) pushAs(slot uint64, token string, k kind, head, payload []byte, limit int, by how) error {
-	if o.compress && len(payload) >= minDeflated {
-		if body := deflate(k, head, payload); body != nil {
-			k, head, payload = kindDeflated, nil, body
-		}
-	}
+	k, head, payload = o.compressed(k, head, payload)
 	sum := frame.Sum(k, head, payload) // outside of the lock: it takes the longest
 	o.mu.Lock()
 	if o.err != nil {
@@ -71,7 +67,7 @@ func (o *outbox) pushAs(slot uint64, token string, k kind, head, payload []byte,
 		o.mu.Unlock()
 		return err
 	}
-	if limit > 0 && len(o.buf) > 0 && len(o.buf)+len(head)+len(payload) > limit {
+	if waiting := o.waitingLocked(); limit > 0 && waiting > 0 && waiting+len(head)+len(payload) > limit {
 		o.mu.Unlock()
 		return coterie.ErrOverloaded
 	}
@@ -96,6 +92,39 @@ func (o *outbox) pushAs(slot uint64, token string, k kind, head, payload []byte,
 	return nil
 }
 
+// pushShared adds a large frame that other connections may send too, without blocking. After an error of a write it does nothing.
+func (o *outbox) pushShared(k kind, head, payload []byte) {
+	k, head, payload = o.compressed(k, head, payload)
+	sum := frame.Sum(k, head, payload)
+	var body chunks
+	body.add(payload)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.err != nil {
+		return
+	}
+	o.shared.add(append(frame.AppendHeader(o.buf, k, sum, len(head)+len(payload)), head...))
+	o.shared.join(body)
+	o.buf = o.buf[:0]
+	if !o.writing {
+		o.writing = true
+		o.flushBehindLocked()
+	}
+}
+
+// compressed returns the parts of a frame as they travel.
+func (o *outbox) compressed(k kind, head, payload []byte) (_ kind, _, _ []byte) {
+	if o.compress && len(payload) >= minDeflated {
+		if body := deflate(k, head, payload); body != nil {
+			return kindDeflated, nil, body
+		}
+	}
+	return k, head, payload
+}
+
+// waitingLocked returns the bytes that no goroutine has taken for writing.
+func (o *outbox) waitingLocked() int { return o.shared.bytes + len(o.buf) }
+
 // pushNote adds a frame of a number, and an amount if that is not zero, without blocking.
 func (o *outbox) pushNote(k kind, n note) {
 	var b [24]byte
@@ -114,23 +143,28 @@ func (o *outbox) flushBehindLocked() { o.wg.Go(func() { o.flush(false) }) }
 func (o *outbox) flush(once bool) {
 	for {
 		o.mu.Lock()
-		if len(o.buf) == 0 || o.err != nil {
+		if o.waitingLocked() == 0 || o.err != nil {
 			o.writing = false
 			o.wakeLocked()
 			o.mu.Unlock()
 			return
 		}
-		if once && len(o.buf) > 2*maxInline {
+		if once && o.waitingLocked() > 2*maxInline {
 			o.flushBehindLocked()
 			o.mu.Unlock()
 			return
 		}
+		shared := o.shared
+		o.shared = chunks{}
 		b := o.buf
 		o.buf, o.spare = o.spare[:0], nil
 		o.wakeLocked()
 		o.mu.Unlock()
 
-		err := o.write(b)
+		err := shared.drain(o.write)
+		if err == nil {
+			err = o.write(b)
+		}
 
 		o.mu.Lock()
 		if cap(b) <= maxSpare {
@@ -139,7 +173,7 @@ func (o *outbox) flush(once bool) {
 		if err != nil && o.err == nil {
 			o.err = err
 		}
-		more := len(o.buf) > 0 && o.err == nil
+		more := o.waitingLocked() > 0 && o.err == nil
 		o.writing = more
 		if !more {
 			o.wakeLocked()
@@ -206,7 +240,7 @@ func (o *outbox) taken() <-chan struct{} {
 		o.room = make(chan struct{})
 	}
 	room := o.room
-	if len(o.buf) == 0 || o.err != nil {
+	if o.waitingLocked() == 0 || o.err != nil {
 		o.wakeLocked()
 	}
 	return room
@@ -216,7 +250,7 @@ func (o *outbox) taken() <-chan struct{} {
 func (o *outbox) awaitRoom(limit int) {
 	for {
 		o.mu.Lock()
-		if len(o.buf) <= limit || o.err != nil {
+		if o.waitingLocked() <= limit || o.err != nil {
 			o.mu.Unlock()
 			return
 		}
@@ -263,63 +297,5 @@ func (o *outbox) afterWrite(f func()) {
 	o.mu.Unlock()
 	if !open {
 		f()
-	}
-}
-
-// pulse detects a dead connection without deadlines, because setting a deadline costs as much as a small write. A
-// ticker asks a few times within each timeout.
-type pulse struct {
-	maxBeats int // beats without a sign of life
-
-	heard           atomic.Bool // something was read since the last beat
-	heardSinceCheck atomic.Bool // likewise, since the last check of a pool
-	mute            int         // beats without
-	moved           uint64      // as of the last beat
-	stuck           int         // beats with a write in progress that did not move
-}
-
-// beats is how often within an IdleTimeout a peer gives a sign of life.
-const beats = 4
-
-// beatsIn returns how many beats make up the timeout.
-func beatsIn(timeout, beat time.Duration) int { return int((timeout + beat - 1) / max(beat, 1)) }
-
-// beat reports whether the connection has been silent, or stuck, for too long.
-func (p *pulse) beat(o *outbox) (dead bool) {
-	if p.heard.Swap(false) || o.holds.Load() { // while nothing is read, only the progress of writes shows whether the peer is alive
-		p.mute = 0
-	} else {
-		p.mute++
-	}
-	switch moved := o.moved.Load(); {
-	case moved != p.moved:
-		p.moved, p.stuck = moved, 0
-	case o.busy.Load():
-		p.stuck++
-	default:
-		p.stuck = 0
-		o.trim()
-	}
-	return p.mute > p.maxBeats || p.stuck > p.maxBeats
-}
-
-// heardReader records each read as a sign of life.
-type heardReader struct {
-	io.Reader
-	pulse *pulse
-}
-
-func (h heardReader) Read(b []byte) (int, error) {
-	n, err := h.Reader.Read(b)
-	h.pulse.hear()
-	return n, err
-}
-
-func (p *pulse) hear() {
-	if !p.heard.Load() {
-		p.heard.Store(true)
-	}
-	if !p.heardSinceCheck.Load() {
-		p.heardSinceCheck.Store(true)
 	}
 }

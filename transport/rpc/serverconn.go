@@ -424,11 +424,12 @@ func (c *serverConn) answer(each *call, buf []byte, failure *Error, payload []by
 	} else {
 		head, payload = p.appendHead(nil), nil
 	}
-	_ = c.out.push(kindResponse, head, payload, 0, by) // if the connection is broken the client knows
 	if each.sent != nil {
+		c.out.pushShared(kindResponse, head, payload)
 		c.out.afterWrite(each.sent)
 		return buf
 	}
+	_ = c.out.push(kindResponse, head, payload, 0, by) // if the connection is broken the client knows
 	if cap(payload) > cap(buf) && failure == nil && each.stream == nil && each.tag.session == 0 {
 		return payload // the buffer has grown
 	}

@@ -63,10 +63,15 @@ func Sum(kind byte, head, payload []byte) uint32 {
 
 // Append appends a frame whose checksum is known.
 func Append(b []byte, kind byte, sum uint32, head, payload []byte) []byte {
-	b = append(b, Format, kind)
-	b = binary.BigEndian.AppendUint32(b, uint32(len(head)+len(payload)))
-	b = binary.BigEndian.AppendUint32(b, sum)
+	b = AppendHeader(b, kind, sum, len(head)+len(payload))
 	return append(append(b, head...), payload...)
+}
+
+// AppendHeader appends the bytes before a payload.
+func AppendHeader(b []byte, kind byte, sum uint32, length int) []byte {
+	b = append(b, Format, kind)
+	b = binary.BigEndian.AppendUint32(b, uint32(length))
+	return binary.BigEndian.AppendUint32(b, sum)
 }
 
 // New is a frame on its own.
@@ -102,6 +107,9 @@ func (r *Reader) Buffered() bool {
 	have := r.chunk[r.start:r.end]
 	return len(have) >= HeaderSize && len(have) >= Size(have)
 }
+
+// Begun reports whether a part of the next frame has been read. The stream's Read may call it.
+func (r *Reader) Begun() bool { return r.end > r.start }
 
 // Next returns the next frame, of kind 1 to MaxKind. At the end of the stream the error is io.EOF, or
 // io.ErrUnexpectedEOF within a frame.
