@@ -316,7 +316,15 @@ func (s *Store) since(span Span, at position, limit batchLimit, whole bool) (eve
 	return events, at, nil
 }
 
+func responseBytesOf(events []Event) (bytes int) {
+	for i := range events {
+		bytes += events[i].responseBytes()
+	}
+	return bytes
+}
+
 func appendEvents(b []byte, events []Event) []byte {
+	b = slices.Grow(b, responseBytesOf(events))
 	b = wire.AppendUvarint(b, uint64(len(events)))
 	for i := range events {
 		b = appendKV(b, &events[i].KV)
@@ -325,7 +333,9 @@ func appendEvents(b []byte, events []Event) []byte {
 }
 
 func readEvents(r *wire.Reader) (events []Event) {
-	for range r.Count(minKV) {
+	n := r.Count(minKV)
+	events = slices.Grow(events, n)
+	for range n {
 		events = append(events, Event{KV: readKV(r)})
 	}
 	return events

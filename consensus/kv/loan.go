@@ -29,11 +29,7 @@ func (p *past) readBriefly(g *Get) (res Result, withheld bool) {
 // withholdLarge drops the events of a large batch. The batch then ends before its first event, so that the watch keeps the
 // progress that it has made while it waited.
 func (s *Store) withholdLarge(b *batch, q *query) {
-	size := 0
-	for i := range b.events {
-		size += b.events[i].responseBytes()
-	}
-	if size < callopt.SmallResponseBytes {
+	if responseBytesOf(b.events) < callopt.SmallResponseBytes {
 		return
 	}
 	b.next = q.from
@@ -94,7 +90,7 @@ func (w *watcher) borrow() ([]Event, error) {
 		return nil, err
 	}
 	s := w.loan.Store.(*Store)
-	s.mu.Lock()
+	s.mu.LockBehind()
 	defer s.mu.Unlock()
 	// After an error the next query gets the same error through the replica, where it has its usual treatment.
 	if b, _, err := s.nextBatch(&w.query, batchLimit{maxResponse, maxBorrowedEvents}); err == nil {
@@ -148,5 +144,8 @@ func (l lending) Read(ctx context.Context, b []byte) ([]byte, error) {
 		return nil, err
 	}
 	q.brief = false
-	return l.store.Query(q.encode()) // see borrowRange for the linearizability
+	l.store.mu.LockBehind()
+	defer l.store.mu.Unlock()
+	response, _ = l.store.answer(&q) // see borrowRange for the linearizability
+	return response, nil
 }

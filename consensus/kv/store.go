@@ -6,11 +6,11 @@ import (
 	"iter"
 	"math"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/crowd"
 	"github.com/coterie-go/coterie/internal/dump"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
@@ -91,7 +91,7 @@ type Store struct {
 
 	news consensus.News
 
-	mu sync.Mutex // guards the fields below
+	mu crowd.Mutex // guards the fields below
 	state
 	forgotten forgotten
 	late      []lateRevision // the oldest first

@@ -160,7 +160,7 @@ func (q *question) Patience() time.Duration { return q.wait }
 
 // Look answers from the state of this replica.
 func (q *question) Look() (b []byte, done bool, keys []consensus.Span) {
-	q.s.mu.Lock()
+	q.s.mu.LockBehind()
 	defer q.s.mu.Unlock()
 	if b, done = q.s.answer(&q.query); done {
 		return b, true, nil

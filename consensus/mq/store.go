@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/crowd"
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
@@ -51,7 +51,7 @@ type Store struct {
 	supervised atomic.Bool
 	laggards
 
-	mu      sync.Mutex // guards the following fields
+	mu      crowd.Mutex // guards the following fields
 	state   *state
 	lobbies map[string]*lobby // by the name of the queue; not replicated
 	tickets uint64            // the number of consumers that have waited

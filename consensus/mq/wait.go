@@ -39,7 +39,7 @@ func (q *question) Patience() time.Duration { return max(q.take.Wait, q.read.Wai
 // Look answers from the state of this replica.
 func (q *question) Look() ([]byte, bool, []consensus.Span) {
 	s := q.store
-	s.mu.Lock()
+	s.mu.LockBehind()
 	defer s.mu.Unlock()
 	if key := q.awaited(); key != "" {
 		return nil, false, []consensus.Span{{From: key, To: key + "\x00"}}
