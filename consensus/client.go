@@ -46,6 +46,9 @@ type ClientConfig struct {
 	// while the replica responds to health probes: up to 16 times as long, and 1 s more for each 32 KiB in flight.
 	// So the Client does not repeat a request that waits on a saturated link. The extension ends when another replica
 	// follows a later leader, or has applied entries that this one does not apply.
+	//
+	// An attempt also goes on while its response is arriving, however long that takes. A silent connection to [Serve] is
+	// replaced after two to three times the TryTimeout, but after 4 s at least, and 23 s at most.
 	// On Linux, the default HTTP client ends a connection that takes no bytes for twice the TryTimeout.
 	TryTimeout time.Duration
 }
@@ -87,7 +90,7 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	cfg.TryTimeout = valid.Clamp(cfg.TryTimeout, 4)
 	c := &Client{cfg: cfg, http: cfg.HTTP, nodes: slices.Sorted(maps.Keys(cfg.Addrs))}
 	c.once = NewProposer(c)
-	if err := c.makeRPC(); err != nil {
+	if err := c.makeRPC(ctx); err != nil {
 		return nil, err
 	}
 	if c.http == nil {

@@ -114,14 +114,13 @@ func TestLongWriteOverRPCOutlastsTheWritesOfOtherClients(t *testing.T) {
 	require.Less(t, bytes, 2*size)
 }
 
-// A new Client cannot foresee the length of the results, so it repeats some reads once.
-func TestReadsOverRPCCrossASaturatedLinkAtMostTwice(t *testing.T) {
+func TestReadsOverRPCCrossASaturatedLinkOnce(t *testing.T) {
 	const readers = 64
 	bytes := overThinLink(t, longResults{bytes: offered / readers}, readers, func(ctx context.Context, c *Client) error {
 		_, err := c.Read(ctx, nil)
 		return err
 	})
-	require.Less(t, bytes, 2*offered)
+	require.Less(t, bytes, offered+offered/100)
 }
 
 func proposeOnce(ctx context.Context, c *Client, bytes int) error {

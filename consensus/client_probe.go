@@ -18,6 +18,8 @@ import (
 // On a saturated link a response takes longer than ClientConfig.TryTimeout. If the Client gave up the attempt, the copy would
 // wait behind the original, and be given up too. So an attempt gets more time in two cases: many bytes are in flight, or earlier
 // attempts have timed out. A probe then watches the replica, so that a failover takes no longer than without the extension.
+//
+// The length of a response cannot be foreseen. So neither a timeout nor a failed probe ends an attempt while bytes arrive; see callopt.Grace.
 
 // load is the state from which the Client derives the timeout of an attempt.
 type load struct {
@@ -35,6 +37,7 @@ func (c *Client) timeoutAfter(doublings int) time.Duration {
 
 // attempt is ask with a timeout that follows the load.
 func (c *Client) attempt(ctx context.Context, node coterie.NodeID, a ask) ([]byte, error) {
+	ctx = callopt.WithGrace(ctx, c.cfg.TryTimeout)
 	switch {
 	case a.probed:
 		return c.askProbed(ctx, node, a)
@@ -176,6 +179,7 @@ func (c *Client) runProbe(key probeKey, p *probe, query []byte) {
 		a = ask{verb: verbRead, body: query}
 	}
 	pause := c.cfg.TryTimeout / 4
+	timeout := c.cfg.TryTimeout - pause
 	var standing standing
 	for {
 		select {
@@ -183,7 +187,7 @@ func (c *Client) runProbe(key probeKey, p *probe, query []byte) {
 		case <-p.alive.Done():
 			return
 		}
-		limited, cancel := context.WithTimeout(c.probeContext(p), c.cfg.TryTimeout-pause)
+		limited, cancel := context.WithTimeout(callopt.WithGrace(c.probeContext(p), timeout), timeout)
 		p.queued.Store(false)
 		response, err := c.ask(limited, key.node, a)
 		failed := unanswered(err) && !p.queued.Load()
@@ -221,6 +225,7 @@ func (s *standing) leftBehind(own coterie.Status, others []coterie.Status) bool 
 func (c *Client) otherStatuses(ctx context.Context, except coterie.NodeID) []coterie.Status {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.TryTimeout/4)
 	defer cancel()
+	ctx = callopt.WithGrace(ctx, 0) // a transfer from another replica must not delay the verdict
 	statuses := make([]coterie.Status, len(c.nodes))
 	var all sync.WaitGroup
 	for i, node := range c.nodes {

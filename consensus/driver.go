@@ -45,6 +45,7 @@ type driver struct {
 	run     applier
 	builtin *replica.Builtin // nil unless the core belongs to a Node of Raft or Paxos
 	forward *forwarder       // nil if no transport carries forwarded calls
+	results *ownResults      // likewise
 	own     []io.Closer      // the resources that StartNode opened, to be closed in order
 	unwatch func()           // ends the reports of closed connections
 
@@ -149,7 +150,9 @@ func (d *driver) start(core Core, cfg Config) error {
 		d.intake.setLimits(settle())
 	}
 	if calls != nil {
-		d.forward = newForwarder(forwardLink{fragment.New(calls), &d.fit}, d)
+		d.results = newOwnResults()
+		d.run.machine.showResults(d.results.applied)
+		d.forward = newForwarder(forwardLink{fragment.New(calls), &d.fit}, d.serveForwarded)
 	}
 	d.unwatch = d.watchPeers(core)
 	d.run.Run()
@@ -329,24 +332,56 @@ func (d *driver) check(ctx context.Context, e *envelope) error {
 
 // submit gives the core a checked proposal, and waits for its outcome.
 func (d *driver) submit(ctx context.Context, e *envelope) (Outcome, error) {
-	if d.pacer.Limits() {
-		if err := d.pacer.Wait(ctx, d.Done(), len(e.body)+maxHeader); err != nil {
-			return Outcome{}, err
-		}
+	if err := d.pace(ctx, e); err != nil {
+		return Outcome{}, err
 	}
-	w := d.waiters.Get().(*waiter)
-	defer d.waiters.Put(w) // no other goroutine uses it then: it leaves the intake before its response, or by abandon
-	w.began = d.meter.now()
-	id, err := d.ask(e, w, callopt.IsSecret(ctx))
-	// The command is in no batch. Without this error the caller would take it for applied.
+	t, err := d.enqueue(e, callopt.IsSecret(ctx))
 	if err != nil {
 		return Outcome{}, err
 	}
+	if t.first {
+		d.postDrain()
+	}
+	o := d.collect(ctx, t)
+	return o, o.Err
+}
+
+func (d *driver) pace(ctx context.Context, e *envelope) error {
+	if !d.pacer.Limits() {
+		return nil
+	}
+	return d.pacer.Wait(ctx, d.Done(), len(e.body)+maxHeader)
+}
+
+// ticket is a caller's proposal in a batch.
+type ticket struct {
+	id     uint64
+	waiter *waiter
+	first  bool // the proposal begins its batch, so its caller must call postDrain
+}
+
+// enqueue adds a caller's proposal to the batch. After a success the caller must call collect.
+func (d *driver) enqueue(e *envelope, secret bool) (ticket, error) {
+	w := d.waiters.Get().(*waiter)
+	w.began = d.meter.now()
+	id, first, err := d.intake.propose(e, w, secret)
+	// The command is in no batch. Without this error the caller would take it for applied.
+	if err != nil {
+		d.waiters.Put(w)
+		return ticket{}, err
+	}
 	d.gather.enter()
-	o, err := d.await(ctx, id, w)
+	return ticket{id, w, first}, nil
+}
+
+// collect waits for the outcome of a proposal.
+func (d *driver) collect(ctx context.Context, t ticket) Outcome {
+	o, err := d.await(ctx, t.id, t.waiter)
+	o.Err = err
 	d.gather.leave()
-	d.meter.end(w.began, err)
-	return o, err
+	d.meter.end(t.waiter.began, err)
+	d.waiters.Put(t.waiter) // no other goroutine uses it now: it has left the intake before its response, or by abandon
+	return o
 }
 
 func (d *driver) await(ctx context.Context, id uint64, w *waiter) (o Outcome, err error) {
@@ -373,18 +408,6 @@ func (d *driver) await(ctx context.Context, id uint64, w *waiter) (o Outcome, er
 		err = o.Err
 	}
 	return o, err
-}
-
-// ask adds a proposal to the batch. The first of a batch makes the host drain it.
-func (d *driver) ask(e *envelope, w *waiter, secret bool) (id uint64, err error) {
-	id, first, err := d.intake.propose(e, w, secret)
-	if err != nil {
-		return 0, err
-	}
-	if first {
-		d.postDrain()
-	}
-	return id, nil
 }
 
 func (d *driver) postDrain() {

@@ -202,7 +202,10 @@ func (d *driver) leaderState() (clock time.Time, leads, upgraded bool) {
 
 // proposeOwn is replica.Leader.Propose.
 func (d *driver) proposeOwn(command []byte) error {
-	_, err := d.ask(ownEnvelope(command), &waiter{tick: true}, false)
+	_, first, err := d.intake.propose(ownEnvelope(command), &waiter{tick: true}, false)
+	if first && err == nil {
+		d.postDrain()
+	}
 	return err
 }
 

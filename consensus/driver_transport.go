@@ -24,17 +24,15 @@ import (
 // The forwarder makes its endpoint for the first call or payload, because most groups of a large process are idle.
 type forwarder struct {
 	link    coterie.Transport
-	replica Replica
-	inlet   inlet.Inlet // holds the handler of the endpoint
+	serve   func(*rpc.Server) // registers the methods
+	inlet   inlet.Inlet       // holds the handler of the endpoint
+	bundles sync.WaitGroup    // their goroutines
 
-	mu         sync.Mutex // guards what follows
-	closed     bool
-	endpoint   *rpc.Endpoint // nil until it is needed
-	server     *rpc.Server   // likewise
-	leader     coterie.NodeID
-	client     *rpc.Client // connected to leader, the node that was asked last; nil before the first call
-	leadership context.Context
-	answered   bool // leader has sent a payload in this leadership
+	mu       sync.Mutex // guards what follows
+	closed   bool
+	endpoint *rpc.Endpoint // nil until it is needed
+	server   *rpc.Server   // likewise
+	route    *route        // to the leader that was asked last; nil before the first call
 }
 
 const (
@@ -54,10 +52,15 @@ var (
 )
 
 // newForwarder takes over a transport: it serves the replica to the other nodes on it.
-func newForwarder(t coterie.Transport, replica Replica) *forwarder {
-	f := &forwarder{link: t, replica: replica}
+func newForwarder(t coterie.Transport, serve func(*rpc.Server)) *forwarder {
+	f := &forwarder{link: t, serve: serve}
 	t.Receive(f.receive)
 	return f
+}
+
+func (d *driver) serveForwarded(server *rpc.Server) {
+	Serve(server, d)
+	rpc.Handle(server, methodBundle, d.serveBundle)
 }
 
 // relay is the transport of the endpoint. Its Receive may be called within the handler of the transport below.
@@ -80,7 +83,7 @@ func (f *forwarder) open() error {
 	if err != nil {
 		return fmt.Errorf("consensus: Config.Forward: %w", err)
 	}
-	Serve(server, f.replica)
+	f.serve(server)
 	f.server = server
 	f.endpoint = rpc.NewEndpoint(relay{f.link, &f.inlet}, server)
 	return nil
@@ -89,27 +92,38 @@ func (f *forwarder) open() error {
 func (f *forwarder) receive(from coterie.NodeID, payload []byte) {
 	f.mu.Lock()
 	err := f.open()
-	f.answered = f.answered || from == f.leader
+	if f.route != nil && f.route.leader == from {
+		f.route.answered.Store(true)
+	}
 	f.mu.Unlock()
 	if err == nil {
 		f.inlet.Deliver(from, payload)
 	}
 }
 
-// to returns the client of a leader. The client of the previous leader needs no Close: it holds only its calls, which end
-// with their contexts.
-func (f *forwarder) to(leadership context.Context, leader coterie.NodeID) (*rpc.Client, error) {
+// to returns the route of a leadership. Each has its own, because the same leader may have restarted with another release.
+func (f *forwarder) to(leadership context.Context, leader coterie.NodeID) (*route, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := f.open(); err != nil {
 		return nil, err
 	}
-	if f.leadership != leadership {
-		f.leadership = leadership
-		f.answered = false // the same leader may have restarted with an earlier release
+	if f.route == nil || f.route.leadership != leadership {
+		client, err := f.clientOf(leader)
+		if err != nil {
+			return nil, err
+		}
+		f.route = &route{leader: leader, leadership: leadership, client: client, spawn: f.spawn}
+		f.route.changed.L = &f.route.mu
 	}
-	if f.client != nil && f.leader == leader {
-		return f.client, nil
+	return f.route, nil
+}
+
+// clientOf returns the client of a leader. The client of the previous leader needs no Close: it holds only its calls, which end
+// with their contexts. The caller holds f.mu.
+func (f *forwarder) clientOf(leader coterie.NodeID) (*rpc.Client, error) {
+	if f.route != nil && f.route.leader == leader {
+		return f.route.client, nil
 	}
 	// With other Semantics, the resent request of a caller without a session could be applied twice.
 	c, err := rpc.NewClient(rpc.ClientConfig{
@@ -119,16 +133,17 @@ func (f *forwarder) to(leadership context.Context, leader coterie.NodeID) (*rpc.
 	if err != nil {
 		return nil, fmt.Errorf("consensus: forward to %s: %w", leader, err)
 	}
-	f.leader = leader
-	f.client = c
 	return c, nil
 }
 
-// silent reports whether the leader that was asked last has answered nothing.
-func (f *forwarder) silent() bool {
+func (f *forwarder) spawn(run func()) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return !f.answered
+	if f.closed {
+		return errStopped
+	}
+	f.bundles.Go(run)
+	return nil
 }
 
 func (f *forwarder) close() error {
@@ -141,6 +156,7 @@ func (f *forwarder) close() error {
 	if endpoint == nil {
 		return nil
 	}
+	defer f.bundles.Wait()
 	return errors.Join(endpoint.Close(), server.Close())
 }
 
@@ -215,22 +231,19 @@ func (d *driver) forwardToLeader(ctx context.Context, rejected error, a ask) ([]
 		d.warnOfForward(leader, errNoForward)
 		return nil, fmt.Errorf("%w; %w", rejected, errNoForward)
 	}
-	client, err := d.forward.to(leadership, leader)
+	route, err := d.forward.to(leadership, leader)
 	if err != nil {
 		return nil, err
 	}
-	if d.forward.silent() {
+	if !route.answered.Load() {
 		defer time.AfterFunc(forwardSilence, func() {
-			if d.forward.silent() {
+			if !route.answered.Load() {
 				d.warnOfForward(leader, errUnanswered)
 			}
 		}).Stop()
 	}
-	during, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(leadership, cancel)()
-	response, err := askRPC(during, client, leader, a)
-	if err != nil && ctx.Err() != nil && d.forward.silent() {
+	response, err := d.send(ctx, route, a)
+	if err != nil && ctx.Err() != nil && !route.answered.Load() {
 		// The leader may have got the call. After the plain rejection, the caller would repeat a command that may be applied.
 		if !errors.Is(err, coterie.ErrUnknownOutcome) {
 			err = rejected // the call was not sent, so the rejection stands

@@ -45,6 +45,7 @@ type Machine struct {
 	outcomes []Outcome
 	addsBase bool                           // see countAsApplication
 	compare  func(entry []byte) (ours bool) // replica.Applier.Compare; nil if the replica takes no part in comparisons
+	onResult func(Tag, []byte)              // see showResults; may be nil
 
 	upload dump.Upload // the received part of a restore in progress
 	used   bool        // a command or a snapshot has reached the application; replicas may differ in it
@@ -66,6 +67,9 @@ func NewMachine(cfg MachineConfig) *Machine {
 
 // compareBy makes the replica take part in comparisons of the states.
 func (m *Machine) compareBy(compare func(entry []byte) (ours bool)) { m.compare = compare }
+
+// showResults passes the result of each command of a session to a function.
+func (m *Machine) showResults(to func(Tag, []byte)) { m.onResult = to }
 
 // countAsApplication makes each Outcome.Index an Entry.Index, except for the id of a session.
 func (m *Machine) countAsApplication() { m.addsBase = true }
@@ -144,6 +148,9 @@ func (m *Machine) applyCommand(index uint64, command []byte) (o Outcome, final e
 			m.app.Hurry() // a Byzantine group fills its log with such entries when it needs a snapshot
 		}
 		o.Result, o.Err = m.sessions.apply(e.tag, m.now, m.app, e.body)
+		if m.onResult != nil {
+			m.onResult(e.tag, o.Result)
+		}
 		m.noteCommand()
 	case kindOpen:
 		entry := m.app.Entry(m.now, nil)

@@ -201,7 +201,8 @@ func TestForwardedResultOverTheLimitOfTheTransport(t *testing.T) {
 		net := transport.NewNetwork(transport.NetworkConfig{})
 		link := net.Join("b")
 		defer link.Close()
-		leader := newForwarder(narrow{link}, verbose{newRig(t, Config{})})
+		replica := verbose{newRig(t, Config{})}
+		leader := newForwarder(narrow{link}, func(s *rpc.Server) { Serve(s, replica) })
 		defer leader.close()
 		a, _ := startBeside(t, &solo{id: "a"}, net.Join("a"))
 		follows(t, a, "b")

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -199,6 +200,9 @@ func (c *Client) askHTTP(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 	if len(a.body) > maxRequest {
 		return nil, fmt.Errorf("consensus: request %w: %d bytes, at most %d", coterie.ErrTooLarge, len(a.body), maxRequest)
 	}
+	var arrivals callopt.Arrivals
+	ctx, cancel := extendByGrace(ctx, &arrivals)
+	defer cancel()
 	method, path := a.verb.httpRequest(a.id)
 	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(c.cfg.Addrs[node], "/")+path, bytes.NewReader(a.body))
 	if err != nil {
@@ -223,7 +227,7 @@ func (c *Client) askHTTP(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 		}
 		return nil, fmt.Errorf("consensus: %s: %w: %w", node, coterie.ErrUnknownOutcome, err)
 	}
-	b, err := io.ReadAll(resp.Body)
+	b, err := io.ReadAll(notedBody{resp.Body, &arrivals})
 	_ = resp.Body.Close() // read to its end or given up
 	// The replica may have applied the command. A part of the body would be a wrong result, and a plain error would invite a repeat.
 	if err != nil {
@@ -240,6 +244,52 @@ func (c *Client) askHTTP(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 		return b, nil
 	}
 	return nil, withCauses(httpError(node, resp, b), resp.Header.Values(headerCause))
+}
+
+// extendByGrace returns a context that ends with ctx, or later within its callopt.Grace.
+func extendByGrace(ctx context.Context, arrivals *callopt.Arrivals) (context.Context, context.CancelFunc) {
+	if ctx.Err() != nil { // nothing must be sent
+		return ctx, func() {}
+	}
+	extended, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		callopt.GraceOf(ctx).Await(extended.Done(), arrivals, func() bool { return true })
+		cancel()
+	})
+	return extendedContext{ctx, extended}, func() {
+		stop()
+		cancel()
+	}
+}
+
+// extendedContext has the values, the deadline and the error of an attempt, for a user's http.RoundTripper. Only its end differs.
+type extendedContext struct {
+	context.Context
+	end context.Context
+}
+
+func (c extendedContext) Done() <-chan struct{} { return c.end.Done() }
+
+// AfterFunc saves each derived context a goroutine.
+func (c extendedContext) AfterFunc(f func()) (stop func() bool) { return context.AfterFunc(c.end, f) }
+
+func (c extendedContext) Err() error {
+	if c.end.Err() == nil {
+		return nil
+	}
+	return cmp.Or(c.Context.Err(), c.end.Err())
+}
+
+// notedBody records the arrivals of a response.
+type notedBody struct {
+	io.Reader
+	arrivals *callopt.Arrivals
+}
+
+func (b notedBody) Read(p []byte) (int, error) {
+	b.arrivals.Note() // of the header, or of the previous part
+	// With the chunked encoding, a Read returns only when its buffer is full.
+	return b.Reader.Read(p[:min(len(p), 16<<10)])
 }
 
 // httpError is the error that a replica answered with, or a gateway in its place.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
@@ -109,9 +111,21 @@ func rejectsCaller(code rpc.Code) bool { return code == rpc.Unauthenticated || c
 const proposalFormat = 1
 
 func appendProposal(b []byte, tag Tag, command []byte) []byte {
-	b = append(b, proposalFormat)
-	b = wire.AppendUvarint(wire.AppendUvarint(wire.AppendUvarint(b, tag.Session), tag.Seq), tag.Low)
-	return append(b, command...)
+	return append(appendTag(append(b, proposalFormat), tag), command...)
+}
+
+func appendTag(b []byte, tag Tag) []byte {
+	return wire.AppendUvarint(wire.AppendUvarint(wire.AppendUvarint(b, tag.Session), tag.Seq), tag.Low)
+}
+
+func decodeTag(r *wire.Reader) Tag {
+	tag := Tag{Session: r.Uvarint(), Seq: r.Uvarint(), Low: r.Uvarint()}
+	// A command of the session 0 could pass for an entry of the driver, and be acknowledged without being applied.
+	// With Low above Seq, the session would drop results that its retries still need.
+	if tag != (Tag{}) && (tag.Session == 0 || tag.Low == 0 || tag.Low > tag.Seq) {
+		r.Fail("command %d of session %d, with %d the oldest", tag.Seq, tag.Session, tag.Low)
+	}
+	return tag
 }
 
 func decodeProposal(b []byte) (tag Tag, command []byte, err error) {
@@ -120,12 +134,7 @@ func decodeProposal(b []byte) (tag Tag, command []byte, err error) {
 	if _, err := r.Format(proposalFormat, "proposal"); err != nil {
 		return Tag{}, nil, err
 	}
-	tag = Tag{Session: r.Uvarint(), Seq: r.Uvarint(), Low: r.Uvarint()}
-	// A command of the session 0 could pass for an entry of the driver, and be acknowledged without being applied.
-	// With Low above Seq, the session would drop results that its retries still need.
-	if tag != (Tag{}) && (tag.Session == 0 || tag.Low == 0 || tag.Low > tag.Seq) {
-		r.Fail("command %d of session %d, with %d the oldest", tag.Seq, tag.Session, tag.Low)
-	}
+	tag = decodeTag(&r)
 	// A truncated tag could pass for none. The replica would acknowledge an empty command in place of the write.
 	if err := r.Err(); err != nil {
 		return Tag{}, nil, fmt.Errorf("consensus: proposal: %w", err)
@@ -137,7 +146,7 @@ func decodeProposal(b []byte) (tag Tag, command []byte, err error) {
 const maxCalls = 1 << 18
 
 // makeRPC makes a client of each replica whose address is not a URL. They connect when they are asked.
-func (c *Client) makeRPC() error {
+func (c *Client) makeRPC(ctx context.Context) error {
 	c.rpc = make(map[coterie.NodeID]*rpc.Client)
 	for id, addr := range c.cfg.Addrs {
 		if strings.Contains(addr, "://") {
@@ -146,7 +155,10 @@ func (c *Client) makeRPC() error {
 		cfg := rpc.ClientConfig{
 			Addr: addr, ID: c.cfg.ID, TLS: c.cfg.Identity, MaxMessage: maxRequest, DialTimeout: c.cfg.TryTimeout,
 			MaxCalls: maxCalls,
+			// The default TryTimeout is two election timeouts. The default of package rpc would outlast a lease.
+			IdleTimeout: resend.ConnectionTimeout(c.cfg.TryTimeout / 2),
 		}
+		cfg.DialAddr, _ = ctx.Value(callopt.DialKey{}).(func(context.Context, string) (net.Conn, error))
 		if cfg.TLS != nil {
 			cfg.Peer = id
 		}
@@ -188,12 +200,17 @@ func askRPC(ctx context.Context, remote *rpc.Client, node coterie.NodeID, a ask)
 	if err == nil {
 		return response, nil
 	}
+	return nil, fromRPC(ctx, node, a.verb, err)
+}
+
+// fromRPC returns the meaning of the error of a call.
+func fromRPC(ctx context.Context, node coterie.NodeID, v verb, err error) error {
 	failure, _ := errors.AsType[*rpc.Error](err)
 	switch {
 	case failure != nil && failure.Code == rpc.TooLarge && errors.Is(failure, coterie.ErrUnknownOutcome):
 		// The response is too large, and would be so in every further try.
 		// The command was applied. ErrTooLarge would deny that, and the caller could apply it again in smaller parts.
-		if a.verb == verbPropose {
+		if v == verbPropose {
 			err = fmt.Errorf("%w: %s", ErrResultTooLarge, failure.Message)
 		} else {
 			err = fmt.Errorf("%w: %s", rpc.ErrTooLarge, failure.Message)
@@ -217,7 +234,7 @@ func askRPC(ctx context.Context, remote *rpc.Client, node coterie.NodeID, a ask)
 	if failure != nil && failure.Code != rpc.NotLeader && failure.Detail != "" {
 		err = withCauses(err, strings.Split(failure.Detail, "\n"))
 	}
-	return nil, fmt.Errorf("consensus: %s: %w", node, err)
+	return fmt.Errorf("consensus: %s: %w", node, err)
 }
 
 // A Proposer must know the Config.SessionTTL of the node that has opened its session. Replica.OpenSession returns only an id,

@@ -1,14 +1,20 @@
 package replica
 
-import "time"
+import (
+	"sync/atomic"
+	"time"
+)
 
 // Builtin holds the facts that a Node of Raft or Paxos shares with its driver, beyond the exported interfaces.
-// A user's own Core has none. No field changes after the replay.
+// A user's own Core has none. Only Witness changes after the replay.
 type Builtin struct {
 	// WaitForAllVoters is the field of the protocol's Config.
 	WaitForAllVoters bool
 	// EarlierUse names the files that prove an earlier use of the directory. The runtime sets it during the replay.
 	EarlierUse []string
+
+	// Witness is set while the node applies no commands.
+	Witness atomic.Bool
 
 	// KeepsWatcher is set if released programs may have their own handler in the WatchPeers of the transport.
 	KeepsWatcher bool

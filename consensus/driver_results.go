@@ -1,0 +1,122 @@
+package consensus
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/coterie-go/coterie"
+)
+
+// The leader withholds the results of a bundle that exceed its budget. A follower computes the same results, so it takes them from
+// its own state machine. If it lags, it proposes the command again, and the session at the leader repeats the result.
+
+const (
+	// leastApplyWait is how long a follower may be behind the leader's response. It is the default interval of heartbeats.
+	leastApplyWait = 100 * time.Millisecond
+	// fetchWindow bounds the bytes of withheld results in flight. It is a quarter of the queue of a node's own transport.
+	fetchWindow = 4 << 20
+)
+
+// ownResults keeps this node's results of the commands that it has forwarded. It is safe for concurrent use.
+type ownResults struct {
+	fetches *semaphore.Weighted // see fetchWindow
+	missed  atomic.Uint64       // an index that was not applied in time; the node lags until it is
+
+	mu      sync.Mutex
+	results map[Tag][]byte // nil for a command that is not applied yet
+}
+
+func newOwnResults() *ownResults {
+	return &ownResults{fetches: semaphore.NewWeighted(fetchWindow), results: map[Tag][]byte{}}
+}
+
+func (r *ownResults) expect(tag Tag) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.results[tag] = nil
+}
+
+func (r *ownResults) forget(tag Tag) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.results, tag)
+}
+
+// applied takes the result of each command of a session.
+func (r *ownResults) applied(tag Tag, result []byte) {
+	if len(result) <= freeResultBytes {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if _, expected := r.results[tag]; expected {
+		r.results[tag] = result
+	}
+}
+
+// find returns a copy of the result, or nil unless it equals the leader's. A snapshot may have taken this node past the command.
+func (r *ownResults) find(tag Tag, w *withheld) []byte {
+	r.mu.Lock()
+	result := r.results[tag]
+	r.mu.Unlock()
+	if !w.matches(result) {
+		return nil
+	}
+	return slices.Clone(result) // the session keeps the original
+}
+
+// obtain returns a withheld result. took is the time until the receipt, which shows how slow the links and disks are.
+func (d *driver) obtain(ctx context.Context, r *route, a ask, w *withheld, took time.Duration) ([]byte, error) {
+	d.awaitUnlessLagging(ctx, w.index, leastApplyWait+took)
+	if result := d.results.find(a.tag, w); result != nil {
+		return result, nil
+	}
+	result, err := d.fetch(ctx, r, a, w)
+	if err == nil {
+		return result, nil
+	}
+	// Long results can push a session out of the table. Only this node's state machine can then give the result.
+	if !retryable(err) && d.WaitApplied(ctx, w.index) == nil {
+		if result := d.results.find(a.tag, w); result != nil {
+			return result, nil
+		}
+	}
+	// After a plain error, a Proposer would apply the command again in a new session.
+	return nil, fmt.Errorf("consensus: the command was applied, but its result is missing (%w): %w", coterie.ErrUnknownOutcome, err)
+}
+
+// awaitUnlessLagging waits for an index for a while. It leaves at least half of the caller's time for a fetch.
+func (d *driver) awaitUnlessLagging(ctx context.Context, index uint64, wait time.Duration) {
+	if d.AppliedIndex() < d.results.missed.Load() {
+		return
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	if d.WaitApplied(ctx, index) != nil {
+		d.results.missed.Store(index)
+	}
+}
+
+// fetch asks the leader for a withheld result.
+func (d *driver) fetch(ctx context.Context, r *route, a ask, w *withheld) ([]byte, error) {
+	ctx, cancel := r.during(ctx)
+	defer cancel()
+	bytes := int64(min(w.bytes, fetchWindow))
+	if err := d.results.fetches.Acquire(ctx, bytes); err != nil {
+		return nil, fmt.Errorf("%s is %w: %w", r.leader, errUnreachable, err)
+	}
+	defer d.results.fetches.Release(bytes)
+	if result := d.results.find(a.tag, w); result != nil { // this node has caught up meanwhile
+		return result, nil
+	}
+	return askRPC(ctx, r.client, r.leader, a)
+}
