@@ -83,18 +83,11 @@ func clusterCoterie(s clusterSettings, states []*clusterState) ([]clusterReplica
 	if err != nil {
 		return nil, err
 	}
-	return []clusterReplica{raftReplica(node)}, nil
-}
-
-// clusterFollower proposes through a session, which is how a follower takes writes.
-func clusterFollower(s clusterSettings, state *clusterState) (clusterReplica, error) {
-	node, err := raft.Start(s.raftConfig(state))
-	if err != nil {
-		return clusterReplica{}, err
-	}
 	replica := raftReplica(node)
-	replica.propose = coterieProposer(consensus.NewProposer(node).Propose)
-	return replica, nil
+	if s.Node != 0 { // a follower takes writes through a session
+		replica.propose = coterieProposer(consensus.NewProposer(node).Propose)
+	}
+	return []clusterReplica{replica}, nil
 }
 
 func clusterPaxos(s clusterSettings, state *clusterState) (clusterReplica, error) {

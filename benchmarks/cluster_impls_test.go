@@ -27,13 +27,12 @@ type clusterImpl func(clusterSettings, []*clusterState) ([]clusterReplica, error
 
 // clusterImpls leave the time of snapshots to their caller. The election timeout is 1 s, unless the start function says otherwise.
 var clusterImpls = map[string]clusterImpl{
-	"coterie":          clusterCoterie,
-	"coterie-follower": oneGroup(clusterFollower),
-	"coterie-paxos":    oneGroup(clusterPaxos),
-	"etcd":             oneGroup(clusterEtcd),
-	"hashicorp":        oneGroup(clusterHashicorp),
-	"dragonboat":       clusterDragonboat,
-	"floor":            oneGroup(clusterFloor),
+	"coterie":       clusterCoterie,
+	"coterie-paxos": oneGroup(clusterPaxos),
+	"etcd":          oneGroup(clusterEtcd),
+	"hashicorp":     oneGroup(clusterHashicorp),
+	"dragonboat":    clusterDragonboat,
+	"floor":         oneGroup(clusterFloor),
 }
 
 func oneGroup(start func(clusterSettings, *clusterState) (clusterReplica, error)) clusterImpl {

@@ -8,7 +8,7 @@ import (
 )
 
 // BenchmarkCluster runs three processes with TCP and fsync. Each caller has one proposal in progress, and the leader's process
-// makes the load. In the column coterie-follower, a follower makes the load through a consensus.Proposer.
+// makes the load.
 //
 // The unit cpu-us/op is the processor time of all three processes for one commit, with the load.
 func BenchmarkCluster(b *testing.B) {
@@ -18,10 +18,22 @@ func BenchmarkCluster(b *testing.B) {
 		for _, s.Impl = range []string{"coterie", "coterie-paxos", "etcd", "hashicorp", "dragonboat", "floor"} {
 			clusterRow(b, name+s.Impl, s)
 		}
-		if work.size == 1024 && work.callers == 64 {
-			s.Impl = "coterie-follower"
-			s.LoadNode = 1
-			clusterRow(b, name+s.Impl, s)
+	}
+}
+
+// BenchmarkClusterFollower is BenchmarkCluster with the load at a follower. Each library forwards the commands by itself.
+// Only coterie has a session, through a consensus.Proposer. The peers could apply a repeated command twice.
+func BenchmarkClusterFollower(b *testing.B) {
+	for _, work := range []struct {
+		name    string
+		callers int
+		rate    float64
+	}{{"callers=1", 1, 0}, {"callers=64", 64, 0}, {"rate=2000", clusterMostCallers, 2000}} {
+		s := clusterClosedLoop(1024, work.callers)
+		s.LoadNode = 1
+		s.Rate = work.rate
+		for _, s.Impl = range []string{"coterie", "etcd", "dragonboat"} {
+			clusterRow(b, fmt.Sprintf("size=1024/%s/impl=%s", work.name, s.Impl), s)
 		}
 	}
 }
@@ -39,9 +51,15 @@ func BenchmarkClusterGroups(b *testing.B) {
 
 // clusterClosedLoop is a sample of the length of -benchtime, without snapshots.
 func clusterClosedLoop(size, callers int) clusterSettings {
+	duration := clusterDuration()
+	return clusterSettings{Groups: 1, StateBytes: 4 << 20, CommandBytes: size, Callers: callers, WarmUp: duration / 4, Duration: duration}
+}
+
+// clusterDuration returns the value of -benchtime.
+func clusterDuration() time.Duration {
 	duration, err := time.ParseDuration(flag.Lookup("test.benchtime").Value.String())
 	if err != nil { // the flag is a count
 		duration = 200 * time.Millisecond
 	}
-	return clusterSettings{Groups: 1, StateBytes: 4 << 20, CommandBytes: size, Callers: callers, WarmUp: duration / 4, Duration: duration}
+	return duration
 }

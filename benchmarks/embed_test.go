@@ -6,11 +6,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -27,8 +29,15 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit"
 )
 
-// embedCluster has the calls of three processes, by the name of the work. Each call goes to their leader.
-type embedCluster map[string]func(key string) error
+// embedCluster is three processes.
+type embedCluster struct {
+	addresses []string // for Go clients
+	leader    string   // one of the addresses
+	calls     embedCalls
+}
+
+// embedCalls has the calls by the name of the work. Each call goes to the leader.
+type embedCalls map[string]func(key string) error
 
 var embedValue = bytes.Repeat([]byte("x"), 256)
 
@@ -36,13 +45,7 @@ var embedValue = bytes.Repeat([]byte("x"), 256)
 // share one client, and use 1,000 keys with values of 256 B. The row put-json is a transaction of one put by HTTP and JSON, beside
 // a put at etcd's JSON gateway. The row commit writes a key and a message. The processor time is that of the callers alone.
 func BenchmarkEmbed(b *testing.B) {
-	if testing.Short() {
-		b.Skip("it builds the command")
-	}
-	binary := filepath.Join(b.TempDir(), "coterie")
-	if out, err := exec.CommandContext(b.Context(), "go", "build", "-o", binary, "github.com/coterie-go/coterie/consensus/embed/cmd/coterie").CombinedOutput(); err != nil {
-		b.Fatalf("%v: %s", err, out)
-	}
+	start := embedStarter(b)
 	for _, row := range []struct {
 		work    string
 		callers int
@@ -52,11 +55,7 @@ func BenchmarkEmbed(b *testing.B) {
 				continue
 			}
 			b.Run(fmt.Sprintf("work=%s/callers=%d/impl=%s", row.work, row.callers, impl), func(b *testing.B) {
-				start := embedEtcd
-				if impl == "coterie" {
-					start = func(b *testing.B) embedCluster { return embedCoterie(b, binary) }
-				}
-				c := start(b)
+				c := start(b, impl).calls
 				var next atomic.Int64
 				key := func() string { return fmt.Sprintf("key/%03d", next.Add(1)%1000) }
 				for range 1000 {
@@ -66,6 +65,23 @@ func BenchmarkEmbed(b *testing.B) {
 				raftMeasure(b, row.callers, "calls/s", func() error { return work(key()) })
 			})
 		}
+	}
+}
+
+// embedStarter builds the command, and returns a function that starts a cluster of coterie or etcd.
+func embedStarter(b *testing.B) func(b *testing.B, impl string) embedCluster {
+	if testing.Short() {
+		b.Skip("it builds the command")
+	}
+	binary := filepath.Join(b.TempDir(), "coterie")
+	if out, err := exec.CommandContext(b.Context(), "go", "build", "-o", binary, "github.com/coterie-go/coterie/consensus/embed/cmd/coterie").CombinedOutput(); err != nil {
+		b.Fatalf("%v: %s", err, out)
+	}
+	return func(b *testing.B, impl string) embedCluster {
+		if impl == "etcd" {
+			return embedEtcd(b)
+		}
+		return embedCoterie(b, binary)
 	}
 }
 
@@ -114,9 +130,10 @@ func embedCoterie(b *testing.B, binary string) embedCluster {
 	backupCheck(b, err)
 	b.Cleanup(func() { _ = client.Close() })
 	backupCheck(b, client.Queues().Declare(ctx, mq.Queue{Name: "jobs", Topics: []string{"job"}}))
-	post := embedPost(b, "http://"+web[client.Replica().Status().Leader]+"/v1/txn")
+	leader := client.Replica().Status().Leader
+	post := embedPost(b, "http://"+web[leader]+"/v1/txn")
 	ctx = context.Background()
-	return embedCluster{
+	calls := embedCalls{
 		"put": func(key string) error { _, err := client.KV().Put(ctx, key, embedValue); return err },
 		"get": func(key string) error { _, err := client.KV().Get(ctx, key); return err },
 		"put-json": func(key string) error {
@@ -128,6 +145,7 @@ func embedCoterie(b *testing.B, binary string) embedCluster {
 			return err
 		},
 	}
+	return embedCluster{slices.Collect(maps.Values(peers)), peers[leader], calls}
 }
 
 // embedEtcdVariable makes the test binary a member of etcd. It holds: name, directory, peer URL, client URL, cluster.
@@ -136,6 +154,12 @@ const embedEtcdVariable = "BENCHMARK_ETCD_MEMBER"
 func TestMain(m *testing.M) {
 	if settings := os.Getenv(clusterVariable); settings != "" {
 		panic(clusterNode(settings))
+	}
+	if settings := os.Getenv(watchWriterVariable); settings != "" {
+		if err := runWriters(settings); err != nil {
+			panic(err)
+		}
+		return
 	}
 	var member [5]string
 	if json.Unmarshal([]byte(os.Getenv(embedEtcdVariable)), &member) != nil {
@@ -183,9 +207,10 @@ func embedEtcd(b *testing.B) embedCluster {
 	}
 	client, post := connect(leader), embedPost(b, "http://"+leader+"/v3/kv/put")
 	ctx, value := context.Background(), string(embedValue)
-	return embedCluster{
+	calls := embedCalls{
 		"put":      func(key string) error { _, err := client.Put(ctx, key, value); return err },
 		"get":      func(key string) error { _, err := client.Get(ctx, key); return err },
 		"put-json": func(key string) error { return post(map[string][]byte{"key": []byte(key), "value": embedValue}) },
 	}
+	return embedCluster{endpoints, leader, calls}
 }

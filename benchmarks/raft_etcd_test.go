@@ -52,6 +52,7 @@ func newEtcdNode(id uint64, dir string, machine func(command []byte)) (n *etcdNo
 	n = &etcdNode{
 		id: id, storage: raft.NewMemoryStorage(), links: map[uint64]func([]*raftpb.Message){}, machine: machine, wake: make(chan struct{}, 1),
 		waiting: map[uint64]*etcdProposal{}, done: make(chan struct{}), outbox: map[uint64][]*raftpb.Message{},
+		lastID: id << 56, // the proposals of two nodes must differ
 	}
 	if dir != "" {
 		if n.wal, err = wal.Create(zap.NewNop(), filepath.Join(dir, fmt.Sprint(id)), nil); err != nil {
