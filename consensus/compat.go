@@ -23,6 +23,12 @@ func (f *fit) unsplit() coterie.NodeID {
 // Such a member could not join fragments, and might ignore the first limits; see checkUnsplit and intake.take.
 func (f *fit) allCurrent() bool { return f.knowsReleases() && f.unsplit() == "" }
 
+// allAfterRelease5 reports whether all members read bundles, and forwarded calls on the transport of the core.
+func (f *fit) allAfterRelease5() bool {
+	members := f.outdated.Load()
+	return members != nil && !members.DropsCalls
+}
+
 // checkUnsplit returns an error unless a command reaches such a member in one payload.
 //
 // Suppose that the leader needs b for a majority, and appends a longer command. Neither that entry nor a later entry could be committed.

@@ -26,7 +26,7 @@ type route struct {
 	spawn      func(func()) error // runs a goroutine that Close waits for
 
 	answered  atomic.Bool  // the leader has sent a payload
-	noBundles atomic.Bool  // the leader runs release 5 or earlier
+	noBundles atomic.Bool  // the leader has rejected the method, as after a downgrade
 	callers   atomic.Int64 // the calls in progress
 
 	mu        sync.Mutex    // guards the fields below, and the bundles
@@ -92,7 +92,7 @@ func (d *driver) mayBundle(ctx context.Context, a ask) bool {
 	case d.builtin == nil || d.builtin.Witness.Load(): // this node may have no results of its own
 		return false
 	}
-	return d.fit.allCurrent() // a bundle may need fragments
+	return d.fit.allAfterRelease5()
 }
 
 func (d *driver) sendBundled(ctx context.Context, r *route, a ask) ([]byte, error) {

@@ -203,8 +203,7 @@ func (d *driver) canForward() bool {
 	if d.cfg.Forward != nil {
 		return true
 	}
-	members := d.fit.outdated.Load()
-	return d.builtin != nil && members != nil && !members.DropsCalls
+	return d.builtin != nil && d.fit.allAfterRelease5()
 }
 
 // noteRedirect keeps a rejection that names the current leader.

@@ -54,6 +54,7 @@ func coteriePlan(root string) plan {
 		roundTime:   time.Second,
 		roundTimes: map[string]time.Duration{
 			"BenchmarkCluster": 2 * time.Second, "BenchmarkClusterFollower": 2 * time.Second, "BenchmarkClusterGroups": 2 * time.Second,
+			"BenchmarkEmbedWatch": 4 * time.Second, // its p99 needs some hundred writes
 		},
 		counts: map[string]string{"BenchmarkCurl": "3x", sustained: "1x"},
 		limit:  10 * time.Minute,

@@ -11,6 +11,8 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -165,4 +167,12 @@ func TestLostLeaseClosesWithoutTheStore(t *testing.T) {
 		require.NoError(t, node.Close())
 		require.ErrorIs(t, lease.Close(t.Context()), ErrNoLease)
 	})
+}
+
+func TestWatchersDoNotQueueBeforeApply(t *testing.T) {
+	s := newLog(t, Config{}).s
+	watch := query{kind: queryFollow, from: position{revision: 1}, wait: time.Second}
+	testkit.RequireCrowdWaitsApart(t, &s.mu, func() { s.Ask(watch.encode()).Look() })
+	loan := &callopt.Loan{Store: s, Admit: func() error { return nil }}
+	testkit.RequireCrowdWaitsApart(t, &s.mu, func() { _, _ = (&watcher{query: watch, loan: loan}).borrow() })
 }

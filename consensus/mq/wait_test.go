@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/testkit"
 )
 
 func TestEachReadyMessageWakesOneConsumer(t *testing.T) {
@@ -58,4 +59,10 @@ func TestLongReadAsksItsReplicaAgain(t *testing.T) {
 		c.Empty(must(must(NewClient(ClientConfig{Replica: replica})).Read(c.ctx, Read{Log: "l", Wait: 3 * maxTimeout})))
 		c.EqualValues(3, replica.count.Load())
 	})
+}
+
+func TestWaitingReadsDoNotQueueBeforeApply(t *testing.T) {
+	s, err := New(Config{})
+	require.NoError(t, err)
+	testkit.RequireCrowdWaitsApart(t, &s.mu, func() { (&question{store: s, request: request{verb: verbRead}}).Look() })
 }

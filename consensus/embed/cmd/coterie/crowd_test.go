@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -24,6 +25,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/embed"
 	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/internal/callopt"
 )
 
 const crowdSize, crowdValueBytes = 1000, 1_000_000
@@ -37,15 +39,19 @@ func crowdedNode(t *testing.T) *node {
 	return n
 }
 
-// send makes a request on its own connection. The small buffer and segments keep the kernel from taking a whole response.
-func send(t *testing.T, n *node, target string) *bufio.Reader {
-	dialer := net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
+// narrowDialer has a small buffer and small segments, which keep the kernel from taking a whole response.
+func narrowDialer(t *testing.T) *net.Dialer {
+	return &net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
 		return c.Control(func(fd uintptr) {
 			assert.NoError(t, syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 32<<10))
 			assert.NoError(t, syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_MAXSEG, 1400))
 		})
 	}}
-	conn, err := dialer.DialContext(context.Background(), "tcp", n.http)
+}
+
+// send makes a request on its own connection.
+func send(t *testing.T, n *node, target string) *bufio.Reader {
+	conn, err := narrowDialer(t).DialContext(context.Background(), "tcp", n.http)
 	require.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
 	require.NoError(t, conn.SetDeadline(time.Now().Add(2*time.Minute)))
@@ -159,13 +165,53 @@ func TestSizingOfWatchers(t *testing.T) {
 
 func TestSizingOfGoClients(t *testing.T) {
 	needTool(t, "sizing")
+	requireCalmGoClients(t.Context(), t, crowdSize, 512)
+}
+
+func TestSizingOfGoClientsOnASlowLink(t *testing.T) {
+	needTool(t, "sizing")
+	link := new(slowLink)
+	dial := func(ctx context.Context, address string) (net.Conn, error) {
+		conn, err := narrowDialer(t).DialContext(ctx, "tcp", address)
+		return slowConn{conn, link}, err
+	}
+	// The state is tiny, so the constant part of the rule must suffice.
+	requireCalmGoClients(context.WithValue(t.Context(), callopt.DialKey{}, dial), t, 300, 256)
+}
+
+// slowLink carries 100 Mbit/s to all its connections together.
+type slowLink struct {
+	mu   sync.Mutex
+	idle time.Time // when it has carried the bytes so far
+}
+
+func (l *slowLink) delay(bytes int) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delay := max(time.Until(l.idle), 0) + time.Duration(bytes)*8*time.Second/100e6
+	l.idle = time.Now().Add(delay)
+	return delay
+}
+
+type slowConn struct {
+	net.Conn
+	link *slowLink
+}
+
+func (c slowConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b[:min(len(b), 8<<10)])
+	time.Sleep(c.link.delay(n))
+	return n, err
+}
+
+func requireCalmGoClients(dialing context.Context, t *testing.T, clients, maxMiB int) {
 	n := newNodes(t, "a")[0]
 	n.process = true
 	n.serve("-id", "a", "-dir", n.dir, "-peers", "a="+n.peer, "-found")
 	n.retry("put", "other", "x")
 	var readers []io.Reader
-	for range crowdSize {
-		client, err := embed.Dial(t.Context(), embed.ClientConfig{Peers: map[coterie.NodeID]string{"a": n.peer}})
+	for range clients {
+		client, err := embed.Dial(dialing, embed.ClientConfig{Peers: map[coterie.NodeID]string{"a": n.peer}})
 		require.NoError(t, err)
 		defer client.Close()
 		values, w := io.Pipe()
@@ -178,7 +224,7 @@ func TestSizingOfGoClients(t *testing.T) {
 			}
 		}()
 	}
-	requireCalm(t, n, readers, 512, func() { n.call("put", "config", strings.Repeat("x", crowdValueBytes)).ok(t) })
+	requireCalm(t, n, readers, maxMiB, func() { n.call("put", "config", strings.Repeat("x", crowdValueBytes)).ok(t) })
 }
 
 func TestSizingOfListings(t *testing.T) {
