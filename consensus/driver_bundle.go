@@ -1,10 +1,12 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,10 +15,6 @@ import (
 	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
-
-// resultBudget is the most bytes of results in the response to a bundle. The nth bundle in flight gets an nth of it.
-// So the responses fit the leader's queue, and do not hold up its heartbeats.
-const resultBudget = 256 << 10
 
 // route carries the forwarded calls of one leadership. It is safe for concurrent use.
 type route struct {
@@ -28,13 +26,14 @@ type route struct {
 	answered  atomic.Bool  // the leader has sent a payload
 	noBundles atomic.Bool  // the leader has rejected the method, as after a downgrade
 	callers   atomic.Int64 // the calls in progress
+	budget    budget
 
 	mu        sync.Mutex    // guards the fields below, and the bundles
 	open      *bundle       // takes further commands; may be nil
 	inFlight  int           // the bundles without a response
 	returning int           // the callers that have a response, and have not run since
 	roundTrip time.Duration // of the last bundle
-	changed   sync.Cond     // on mu: a bundle is sealed, or all its callers have left
+	changed   sync.Cond     // on mu: a bundle is sealed, has ended, or has lost its last caller
 }
 
 // bundle is a call to the leader that several callers share; see methodBundle.
@@ -45,6 +44,8 @@ type bundle struct {
 	cancel   context.CancelFunc
 	looping  bool // it has begun while the callers of a response were returning
 	ended    bool
+
+	sent, withdrawn atomic.Bool
 
 	done     chan struct{} // closed when the fields below are set
 	receipts []receipt
@@ -69,7 +70,7 @@ func (d *driver) send(ctx context.Context, r *route, a ask) ([]byte, error) {
 	defer r.callers.Add(-1)
 	if crowded && !r.noBundles.Load() && d.mayBundle(ctx, a) {
 		result, err := d.sendBundled(ctx, r, a)
-		if !errors.Is(err, errNoBundles) {
+		if !errors.Is(err, errSendAlone) {
 			return result, err
 		}
 	}
@@ -78,8 +79,8 @@ func (d *driver) send(ctx context.Context, r *route, a ask) ([]byte, error) {
 	return askRPC(ctx, r.client, r.leader, a)
 }
 
-// errNoBundles says that the leader has run no command of a bundle.
-var errNoBundles = errors.New("consensus: the leader takes no bundles")
+// errSendAlone says that the leader has run no command of a bundle, and that a single call may succeed.
+var errSendAlone = errors.New("consensus: the bundle was not run")
 
 func (d *driver) mayBundle(ctx context.Context, a ask) bool {
 	switch {
@@ -108,7 +109,7 @@ func (d *driver) sendBundled(ctx context.Context, r *route, a ask) ([]byte, erro
 	case got.withheld != nil:
 		return d.obtain(ctx, r, a, got.withheld, d.meter.now()-began)
 	}
-	return got.result, nil
+	return slices.Clone(got.result), nil // it would pin the whole response
 }
 
 // propose sends a command in the next bundle, and waits for its receipt.
@@ -120,15 +121,32 @@ func (r *route) propose(ctx context.Context, a ask) (receipt, error) {
 	select {
 	case <-b.done:
 	case <-ctx.Done():
+		r.withdraw(b)
 	}
-	// The bundle may go on for its other callers. After a plain error this caller would repeat a command that may be applied.
-	if ended := r.leave(b); !ended {
-		return receipt{}, fmt.Errorf("consensus: %s: %w (%w)", r.leader, ctx.Err(), coterie.ErrUnknownOutcome)
-	}
-	if b.err != nil {
+	ended := r.leave(b)
+	withdrawn := ended && b.withdrawn.Load() && errors.Is(b.err, errUnreachable)
+	switch {
+	case ended && b.err == nil:
+		return b.receipts[place], nil
+	case withdrawn && ctx.Err() == nil:
+		return receipt{}, errSendAlone
+	case withdrawn:
+		return receipt{}, fmt.Errorf("consensus: %s: %w: the link is saturated, or the server is silent: %w", r.leader, errUnreachable, ctx.Err())
+	case ended && !b.withdrawn.Load():
 		return receipt{}, b.err
 	}
-	return b.receipts[place], nil
+	// The bundle may have been sent. After a plain error this caller would repeat a command that may be applied.
+	return receipt{}, fmt.Errorf("consensus: %s: %w (%w)", r.leader, cmp.Or(ctx.Err(), context.Canceled), coterie.ErrUnknownOutcome)
+}
+
+// withdraw ends a bundle that still waits for the link. A caller that gives up then learns that its command will never be applied.
+func (r *route) withdraw(b *bundle) {
+	if b.sent.Load() {
+		return
+	}
+	b.withdrawn.Store(true)
+	b.cancel()
+	<-b.done
 }
 
 func (r *route) join(a ask) (_ *bundle, place int, _ error) {
@@ -155,7 +173,7 @@ func (r *route) begin() error {
 		return err
 	}
 	r.inFlight++
-	*b.request = beginBundle((*b.request)[:0], resultBudget/r.inFlight)
+	*b.request = beginBundle((*b.request)[:0], r.budget.bytes()/r.inFlight)
 	r.open = b
 	r.changed.Broadcast()
 	return nil
@@ -191,8 +209,10 @@ func (r *route) gather(b *bundle) {
 	r.awaitCallers(b, func() bool { return r.returning == 0 })
 	// Callers in a loop that have missed one bundle would miss each later one, and cost a sync of their own each time.
 	// So the majority waits for them once. Other bundles wait for no response, because that would delay calls at a fixed rate.
-	if callers := int(r.callers.Load()); b.looping && callers/2 < b.waiting && b.waiting < callers {
-		limit := time.AfterFunc(min(r.roundTrip, maxGatherWait), func() {
+	callers := int(r.callers.Load())
+	majority := callers/2 < b.waiting && b.waiting < callers
+	if b.looping && majority && r.roundTrip < maxGatherWait {
+		limit := time.AfterFunc(r.roundTrip, func() {
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			r.seal(b)
@@ -225,20 +245,23 @@ func (r *route) run(ctx context.Context, b *bundle) {
 	r.roundTrip = time.Since(sent)
 	r.inFlight--
 	r.returning += b.waiting
+	r.changed.Broadcast()
 	r.mu.Unlock()
 	close(b.done)
 }
 
 func (r *route) call(ctx context.Context, b *bundle) ([]receipt, error) {
+	ctx = context.WithValue(ctx, callopt.SentKey{}, &b.sent)
 	response, err := rpc.Call[[]byte, []byte](ctx, r.client, methodBundle, *b.request)
 	// After an unknown outcome the commands may be applied, and the errors of single calls would hide that.
 	if errors.Is(err, rpc.ErrUnknownMethod) && !errors.Is(err, coterie.ErrUnknownOutcome) {
 		r.noBundles.Store(true)
-		return nil, errNoBundles
+		return nil, errSendAlone
 	}
 	if err != nil {
 		return nil, fromRPC(ctx, r.leader, verbPropose, err)
 	}
+	r.budget.used(len(response))
 	receipts, err := decodeReceipts(response, b.commands)
 	if err != nil {
 		return nil, fmt.Errorf("consensus: %s: response to forwarded commands: %w (%w)", r.leader, err, coterie.ErrUnknownOutcome)

@@ -21,7 +21,31 @@ const (
 	leastApplyWait = 100 * time.Millisecond
 	// fetchWindow bounds the bytes of withheld results in flight. It is a quarter of the queue of a node's own transport.
 	fetchWindow = 4 << 20
+	// leastBudget holds up the heartbeats on a link of 1 MiB/s for a quarter of the default election timeout.
+	leastBudget = 256 << 10
+	// raisedFor is how long a raised budget outlasts the last long response. The link may have become slower by then.
+	raisedFor = 10 * time.Second
 )
+
+// budget is the most bytes of long results in the response to a bundle. The nth bundle in flight gets an nth of it.
+// It rises to fetchWindow when the leader has been quicker than this node's state machine. It is safe for concurrent use.
+type budget struct{ raised atomic.Pointer[time.Time] }
+
+func (b *budget) bytes() int {
+	if at := b.raised.Load(); at != nil && time.Since(*at) < raisedFor {
+		return fetchWindow
+	}
+	return leastBudget
+}
+
+func (b *budget) raise() { b.raised.Store(new(time.Now())) }
+
+// used takes the length of a response.
+func (b *budget) used(bytes int) {
+	if bytes > freeResultBytes && b.bytes() > leastBudget {
+		b.raise()
+	}
+}
 
 // ownResults keeps this node's results of the commands that it has forwarded. It is safe for concurrent use.
 type ownResults struct {
@@ -73,37 +97,43 @@ func (r *ownResults) find(tag Tag, w *withheld) []byte {
 
 // obtain returns a withheld result. took is the time until the receipt, which shows how slow the links and disks are.
 func (d *driver) obtain(ctx context.Context, r *route, a ask, w *withheld, took time.Duration) ([]byte, error) {
-	d.awaitUnlessLagging(ctx, w.index, leastApplyWait+took)
-	if result := d.results.find(a.tag, w); result != nil {
+	began := time.Now()
+	lags := d.AppliedIndex() < d.results.missed.Load()
+	if !lags && !d.awaitBriefly(ctx, w.index, leastApplyWait+took) {
+		d.results.missed.Store(w.index)
+	}
+	result := d.results.find(a.tag, w)
+	if result == nil || time.Since(began) > took {
+		r.budget.raise()
+	}
+	if result != nil {
 		return result, nil
 	}
 	result, err := d.fetch(ctx, r, a, w)
 	if err == nil {
 		return result, nil
 	}
-	// Long results can push a session out of the table. Only this node's state machine can then give the result.
-	if !retryable(err) && d.WaitApplied(ctx, w.index) == nil {
-		if result := d.results.find(a.tag, w); result != nil {
-			return result, nil
-		}
+	// Long results can push a session out of the table. Only this node's state machine can then give the result, also after a failover.
+	if retryable(err) {
+		d.awaitBriefly(ctx, w.index, forwardTimeout)
+	} else {
+		_ = d.WaitApplied(ctx, w.index) // find shows the outcome
+	}
+	if result := d.results.find(a.tag, w); result != nil {
+		return result, nil
 	}
 	// After a plain error, a Proposer would apply the command again in a new session.
 	return nil, fmt.Errorf("consensus: the command was applied, but its result is missing (%w): %w", coterie.ErrUnknownOutcome, err)
 }
 
-// awaitUnlessLagging waits for an index for a while. It leaves at least half of the caller's time for a fetch.
-func (d *driver) awaitUnlessLagging(ctx context.Context, index uint64, wait time.Duration) {
-	if d.AppliedIndex() < d.results.missed.Load() {
-		return
-	}
+// awaitBriefly reports whether an index is applied within a time. It leaves half of the caller's time for a call to the leader.
+func (d *driver) awaitBriefly(ctx context.Context, index uint64, wait time.Duration) bool {
 	if deadline, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(deadline)/2)
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	if d.WaitApplied(ctx, index) != nil {
-		d.results.missed.Store(index)
-	}
+	return d.WaitApplied(ctx, index) == nil
 }
 
 // fetch asks the leader for a withheld result.

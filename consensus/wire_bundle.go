@@ -20,11 +20,11 @@ const (
 	methodBundle = "consensus/bundle"
 	bundleFormat = 1
 
-	maxBundleCommands = 1024
+	maxBundleCommands = 512
 	// maxBundleBytes is half of the least window of an rpc.Endpoint. A longer command has a bundle of its own.
 	maxBundleBytes = 128 << 10
-	// freeResultBytes is the length up to which a result needs no budget. To withhold it would save almost nothing.
-	freeResultBytes = 64
+	// freeResultBytes is the length up to which a result needs no budget. Such a result never waits for a slow follower.
+	freeResultBytes = 4 << 10
 	// maxFailureBytes is the length at which package rpc cuts the text of an error.
 	maxFailureBytes = 8 << 10
 )

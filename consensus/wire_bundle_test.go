@@ -20,7 +20,7 @@ func sampleBundle() []byte {
 
 func sampleReceipts() []byte {
 	return encodeReceipts([]Outcome{
-		{Result: []byte("short")}, {Index: 9, Result: make([]byte, 200)}, {Err: &rpc.Error{Code: rpc.NotLeader, Message: "no", Detail: "b"}},
+		{Result: []byte("short")}, {Index: 9, Result: make([]byte, 20000)}, {Err: &rpc.Error{Code: rpc.NotLeader, Message: "no", Detail: "b"}},
 	}, 100)
 }
 
@@ -32,9 +32,9 @@ func TestBundleFormat(t *testing.T) {
 
 func TestReceiptsKeepTheirBudgetAndDescribeEachResult(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		budget := rapid.IntRange(0, 2000).Draw(t, "budget")
+		budget := rapid.IntRange(0, 20000).Draw(t, "budget")
 		var outcomes []Outcome
-		for i, length := range rapid.SliceOf(rapid.IntRange(1, 1000)).Draw(t, "lengths") {
+		for i, length := range rapid.SliceOf(rapid.IntRange(1, 10000)).Draw(t, "lengths") {
 			outcomes = append(outcomes, Outcome{Index: uint64(i), Result: fmt.Appendf(nil, "%*d", length, i)})
 		}
 		receipts, err := decodeReceipts(encodeReceipts(outcomes, budget), len(outcomes))

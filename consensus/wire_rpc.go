@@ -33,7 +33,7 @@ const codeExpired = rpc.FirstAppCode
 
 // ErrResultTooLarge is returned when a command was applied, but its result is over the limit of a connection. It wraps
 // coterie.ErrUnknownOutcome, because the caller does not learn the result. Do not repeat the command. Ask for less in one
-// command, or raise rpc.ServerConfig.MaxMessage. A follower gets results up to the payload limit of its transport.
+// command, or raise rpc.ServerConfig.MaxMessage. A follower can count on results up to the payload limit of its transport.
 var ErrResultTooLarge = fmt.Errorf("consensus: the command was applied, but its result is too large (%w)", coterie.ErrUnknownOutcome)
 
 // Serve exposes a replica to the clients of [Dial]. It registers the methods consensus/propose, read, open, end and status with

@@ -38,3 +38,6 @@ type Progress struct {
 
 // ProgressKey is the context key of a Progress.
 type ProgressKey struct{}
+
+// SentKey is the context key of an *atomic.Bool. An rpc.Endpoint sets it when an at-most-once request has stopped waiting for the link.
+type SentKey struct{}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -51,6 +52,7 @@ type datagramCall struct {
 	cutShort   bool          // the server ends the handler after tryTimeout
 	tryTimeout time.Duration // see request.tryTimeout
 	done       chan struct{} // has capacity 1; signals that reply or err is set
+	sentFlag   *atomic.Bool  // see callopt.SentKey; may be nil
 
 	flow    *flow
 	sent    time.Time // zero while the request waits
@@ -108,6 +110,9 @@ func (c *datagramCall) offer(now time.Time, out []outgoing) []outgoing {
 		return out
 	}
 	c.sent = now
+	if c.sentFlag != nil {
+		c.sentFlag.Store(true)
+	}
 	return append(out, outgoing{c.payload, c})
 }
 

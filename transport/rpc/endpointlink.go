@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport"
 )
@@ -87,6 +88,9 @@ func sendError(err error) error {
 func (l *endpointLink) encode(callCtx context.Context, q *request) *datagramCall {
 	q.id = l.on.next.Add(1)
 	c := &datagramCall{id: q.id, to: l.to, tagged: q.tag != (tag{}), tryTimeout: q.tryTimeout, done: make(chan struct{}, 1)}
+	if c.tagged {
+		c.sentFlag, _ = callCtx.Value(callopt.SentKey{}).(*atomic.Bool)
+	}
 	deadline, limited := callCtx.Deadline()
 	left := time.Until(deadline)
 	// Without a tag, the server sees each try as a call of its own.

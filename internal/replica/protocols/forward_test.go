@@ -241,3 +241,56 @@ func TestCloseEndsACrowdAtAFollower(t *testing.T) {
 		})
 	})
 }
+
+func TestLaggingFollowerGetsLaterResultsInOneRoundTrip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, follower := startForwarding(t, longResult/5, false, consensus.Config{})
+		follower.machine.slow.Store(true)
+		p := consensus.NewProposer(follower)
+		late := 0
+		for range 6 {
+			began := time.Now()
+			inCrowd(func(i int) { assert.NoError(t, follower.proposeNumber(t.Context(), p, i)) })
+			if time.Since(began) > 2*laneDelay {
+				late++
+			}
+			time.Sleep(6 * time.Second)
+		}
+		require.LessOrEqual(t, late, 2, "one round opens the session, and one finds the lag")
+	})
+}
+
+func TestFollowerKeepsItsResultsWhenTheLeaderLeaves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader, follower := startForwarding(t, 3*longResult, false, consensus.Config{})
+		s, err := follower.NewSession(t.Context())
+		require.NoError(t, err)
+		follower.machine.slow.Store(true)
+		time.AfterFunc(3*laneDelay, func() { // the receipts have arrived
+			follower.machine.slow.Store(false)
+			assert.NoError(t, errors.Join(leader.EndSession(t.Context(), s.ID()), leader.Close()))
+		})
+		inCrowd(func(int) {
+			_, err := s.Propose(t.Context(), []byte("ok"))
+			assert.NoError(t, err)
+		})
+	})
+}
+
+// The callers wait for the first response of the leader, as they would for a saturated link.
+func TestCallerWithdrawsACommandThatHasNotLeftTheFollower(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader, follower := startForwarding(t, 2, false, consensus.Config{})
+		session, err := leader.OpenSession(t.Context())
+		require.NoError(t, err)
+		hasty, cancel := context.WithTimeout(t.Context(), laneDelay)
+		defer cancel()
+		inCrowd(func(i int) {
+			ctx := []context.Context{t.Context(), hasty}[i%2]
+			_, err := follower.ProposeAs(ctx, consensus.Tag{Session: session, Seq: uint64(i + 1), Low: 1}, []byte("ok"))
+			assert.ErrorIs(t, err, ctx.Err())
+			assert.NotErrorIs(t, err, coterie.ErrUnknownOutcome)
+		})
+		require.EqualValues(t, crowdSize/2, leader.machine.applied.Load())
+	})
+}

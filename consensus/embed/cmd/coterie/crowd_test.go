@@ -175,8 +175,8 @@ func TestSizingOfGoClientsOnASlowLink(t *testing.T) {
 		conn, err := narrowDialer(t).DialContext(ctx, "tcp", address)
 		return slowConn{conn, link}, err
 	}
-	// The state is tiny, so the constant part of the rule must suffice.
-	requireCalmGoClients(context.WithValue(t.Context(), callopt.DialKey{}, dial), t, 300, 256)
+	// The limit is far below the rule, so that a copy of the value for each waiting client exceeds it.
+	requireCalmGoClients(context.WithValue(t.Context(), callopt.DialKey{}, dial), t, 300, 192)
 }
 
 // slowLink carries 100 Mbit/s to all its connections together.
