@@ -47,8 +47,11 @@ type ClientConfig struct {
 	// So the Client does not repeat a request that waits on a saturated link. The extension ends when another replica
 	// follows a later leader, or has applied entries that this one does not apply.
 	//
-	// An attempt also goes on while its response is arriving, however long that takes. A silent connection to [Serve] is
-	// replaced after two to three times the TryTimeout, but after 4 s at least, and 23 s at most.
+	// An attempt also goes on while its response is arriving, even if another replica has a faster link. The silence then counts
+	// from the last byte. For five minutes after a response has stalled, later responses may pause eight times as long.
+	//
+	// A silent connection to [Serve] is replaced when an attempt times out. It is closed after two to three times the TryTimeout,
+	// but after 4 s at least, and 23 s at most.
 	// On Linux, the default HTTP client ends a connection that takes no bytes for twice the TryTimeout.
 	TryTimeout time.Duration
 }
@@ -61,8 +64,9 @@ type Client struct {
 	rpc   map[coterie.NodeID]*rpc.Client // the clients for the replicas whose address is not a URL
 	nodes []coterie.NodeID               // sorted
 
-	once   *Proposer
-	closed atomic.Bool
+	once    *Proposer
+	closed  atomic.Bool
+	stalled callopt.Moment // see callopt.Grace
 
 	mu     sync.Mutex          // guards the fields below
 	target coterie.NodeID      // the leader, as far as is known

@@ -34,7 +34,14 @@ func (c mutedConn) Read(b []byte) (int, error) {
 
 // dialThinLink connects to one replica at 1 MiB/s, by "rpc" or "http". The function mute silences the open connections.
 func dialThinLink(t *testing.T, protocol string, replica Replica) (_ *Client, mute func()) {
-	port := &thinPort{Pipes: testkit.NewPipes(), turn: make(chan struct{}, 1)}
+	return dialPort(t, newThinPort(), protocol, replica)
+}
+
+func newThinPort() *thinPort {
+	return &thinPort{Pipes: testkit.NewPipes(), turn: make(chan struct{}, 1)}
+}
+
+func dialPort(t *testing.T, port *thinPort, protocol string, replica Replica) (_ *Client, mute func()) {
 	mutes := new(atomic.Int64)
 	dial := func(ctx context.Context, _ string) (net.Conn, error) {
 		conn, err := port.Dial(ctx)
@@ -66,7 +73,10 @@ func dialThinLink(t *testing.T, protocol string, replica Replica) (_ *Client, mu
 func TestAttemptLastsWhileItsResponseArrives(t *testing.T) {
 	const bytes, midway = 4_000_000, 3 * time.Second
 	for _, protocol := range []string{"rpc", "http"} {
-		for _, fault := range []string{"none", "silence", "the caller's deadline"} {
+		for _, fault := range []string{"none", "silence", "the caller's deadline", "http.Client.Timeout"} {
+			if fault == "http.Client.Timeout" && protocol == "rpc" {
+				continue
+			}
 			synctest.Test(t, func(t *testing.T) {
 				c, mute := dialThinLink(t, protocol, longResults{bytes: bytes})
 				timeout, end := time.Minute, midway
@@ -76,6 +86,8 @@ func TestAttemptLastsWhileItsResponseArrives(t *testing.T) {
 					end += c.cfg.TryTimeout
 				case "the caller's deadline":
 					timeout = midway
+				case "http.Client.Timeout":
+					c.http.Timeout = midway
 				}
 				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				defer cancel()
@@ -86,7 +98,7 @@ func TestAttemptLastsWhileItsResponseArrives(t *testing.T) {
 					require.Len(t, result, bytes)
 					return
 				}
-				require.ErrorIs(t, err, context.DeadlineExceeded, protocol)
+				require.ErrorIs(t, err, context.DeadlineExceeded, "%s: %s", protocol, fault)
 				require.WithinDuration(t, began.Add(end), time.Now(), 50*time.Millisecond, "%s: %s", protocol, fault)
 			})
 		}
@@ -116,12 +128,48 @@ func TestResponsesToLaterCallsKeepNoAttemptAlive(t *testing.T) {
 	})
 }
 
-func TestSilentConnectionIsReplacedWithinThreeTryTimeouts(t *testing.T) {
+func TestSilentConnectionIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, mute := dialThinLink(t, "rpc", scripted{})
+		time.Sleep(100 * time.Millisecond) // between two pings
 		mute()
 		began := time.Now()
 		require.NoError(t, proposeOnce(t.Context(), c, 10))
-		require.Less(t, time.Since(began), 3*c.cfg.TryTimeout+100*time.Millisecond)
+		require.WithinDuration(t, began.Add(c.cfg.TryTimeout), time.Now(), 100*time.Millisecond)
+		mute()
+		time.Sleep(3*c.cfg.TryTimeout + 100*time.Millisecond)
+		require.EqualValues(t, 1, c.rpc["a"].Metrics().Broken, "without a call")
 	})
+}
+
+func TestShortCallPassesAnUnforeseenLongResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := dialThinLink(t, "rpc", longResults{bytes: 3 << 20})
+		go c.Read(t.Context(), nil)
+		time.Sleep(500 * time.Millisecond)
+		began := time.Now()
+		require.NoError(t, proposeOnce(t.Context(), c, 10))
+		require.Less(t, time.Since(began), 200*time.Millisecond)
+	})
+}
+
+func TestReadFinishesOnALinkThatPausesAgainAndAgain(t *testing.T) {
+	for _, protocol := range []string{"rpc", "http"} {
+		synctest.Test(t, func(t *testing.T) {
+			port := newThinPort()
+			c, _ := dialPort(t, port, protocol, longResults{bytes: 2 << 20})
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+			defer cancel()
+			go func() {
+				for ctx.Err() == nil {
+					time.Sleep(time.Second)
+					port.turn <- struct{}{}
+					time.Sleep(8 * time.Second)
+					<-port.turn
+				}
+			}()
+			_, err := c.Read(ctx, nil)
+			require.NoError(t, err, protocol)
+		})
+	}
 }

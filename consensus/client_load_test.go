@@ -65,7 +65,7 @@ func (r longResults) Read(context.Context, []byte) ([]byte, error) { return make
 func overThinLink(t *testing.T, replica Replica, calls int, call func(context.Context, *Client) error) (bytes int) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		port := &thinPort{Pipes: testkit.NewPipes(), turn: make(chan struct{}, 1)}
+		port := newThinPort()
 		server, err := rpc.NewServer(rpc.ServerConfig{})
 		require.NoError(t, err)
 		Serve(server, replica)

@@ -35,9 +35,14 @@ func (c *Client) timeoutAfter(doublings int) time.Duration {
 	return backoff.Policy{First: c.cfg.TryTimeout, Longest: time.Hour + c.cfg.TryTimeout}.Exact(doublings)
 }
 
+func (c *Client) withGrace(ctx context.Context) context.Context {
+	grace := &callopt.Grace{Caller: ctx, Silence: c.cfg.TryTimeout, Stalled: &c.stalled}
+	return grace.Context()
+}
+
 // attempt is ask with a timeout that follows the load.
 func (c *Client) attempt(ctx context.Context, node coterie.NodeID, a ask) ([]byte, error) {
-	ctx = callopt.WithGrace(ctx, c.cfg.TryTimeout)
+	ctx = c.withGrace(ctx)
 	switch {
 	case a.probed:
 		return c.askProbed(ctx, node, a)
@@ -179,7 +184,6 @@ func (c *Client) runProbe(key probeKey, p *probe, query []byte) {
 		a = ask{verb: verbRead, body: query}
 	}
 	pause := c.cfg.TryTimeout / 4
-	timeout := c.cfg.TryTimeout - pause
 	var standing standing
 	for {
 		select {
@@ -187,7 +191,7 @@ func (c *Client) runProbe(key probeKey, p *probe, query []byte) {
 		case <-p.alive.Done():
 			return
 		}
-		limited, cancel := context.WithTimeout(callopt.WithGrace(c.probeContext(p), timeout), timeout)
+		limited, cancel := context.WithTimeout(c.withGrace(c.probeContext(p)), c.cfg.TryTimeout-pause)
 		p.queued.Store(false)
 		response, err := c.ask(limited, key.node, a)
 		failed := unanswered(err) && !p.queued.Load()
@@ -225,7 +229,7 @@ func (s *standing) leftBehind(own coterie.Status, others []coterie.Status) bool 
 func (c *Client) otherStatuses(ctx context.Context, except coterie.NodeID) []coterie.Status {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.TryTimeout/4)
 	defer cancel()
-	ctx = callopt.WithGrace(ctx, 0) // a transfer from another replica must not delay the verdict
+	ctx = callopt.WithoutGrace(ctx) // a transfer from another replica must not delay the verdict
 	statuses := make([]coterie.Status, len(c.nodes))
 	var all sync.WaitGroup
 	for i, node := range c.nodes {

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/coterie-go/coterie"
@@ -248,25 +249,29 @@ func (c *Client) askHTTP(ctx context.Context, node coterie.NodeID, a ask) ([]byt
 
 // extendByGrace returns a context that ends with ctx, or later within its callopt.Grace.
 func extendByGrace(ctx context.Context, arrivals *callopt.Arrivals) (context.Context, context.CancelFunc) {
-	if ctx.Err() != nil { // nothing must be sent
+	grace := callopt.GraceOf(ctx)
+	if grace == nil || ctx.Err() != nil { // after the end of ctx nothing must be sent
 		return ctx, func() {}
 	}
 	extended, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
-		callopt.GraceOf(ctx).Await(extended.Done(), arrivals, func() bool { return true })
+		grace.Await(extended.Done(), arrivals, func() bool { return true })
 		cancel()
 	})
-	return extendedContext{ctx, extended}, func() {
+	return extendedContext{ctx, extended, grace.Caller}, func() {
 		stop()
 		cancel()
 	}
 }
 
-// extendedContext has the values, the deadline and the error of an attempt, for a user's http.RoundTripper. Only its end differs.
+// extendedContext has the values and the error of an attempt, and a later end.
 type extendedContext struct {
 	context.Context
-	end context.Context
+	end, caller context.Context
 }
+
+// Deadline is the caller's. An http.Client would drop its own Timeout for the earlier deadline of the attempt.
+func (c extendedContext) Deadline() (time.Time, bool) { return c.caller.Deadline() }
 
 func (c extendedContext) Done() <-chan struct{} { return c.end.Done() }
 

@@ -32,6 +32,7 @@ type clientConn struct {
 
 	slotted  bool             // the server knows kindToken
 	arrivals callopt.Arrivals // of the frames that take several reads
+	graced   atomic.Bool      // a call has had a callopt.Grace
 
 	mu        sync.Mutex // guards the fields below
 	calls     map[uint64]*waiter
@@ -129,34 +130,6 @@ func (c *clientConn) take(id uint64, why taking) *waiter {
 	return w
 }
 
-// awaitQueued waits for an overdue response that may be on the link, and reports whether the call has ended.
-func (c *clientConn) awaitQueued(grace *callopt.Grace, w *waiter) bool {
-	newest := c.begun()
-	// Responses keep their order. If a call that begins from now on is answered first, the handler was late, and not the link.
-	return grace.Await(w.done, &c.arrivals, func() bool {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		return c.answered <= newest
-	})
-}
-
-// heardConn records each read as a sign of life. It stands below TLS, whose records take long on a slow link.
-type heardConn struct {
-	net.Conn
-	client *clientConn
-	frames *frame.Reader
-}
-
-func (h *heardConn) Read(b []byte) (int, error) {
-	if h.frames.Begun() {
-		h.client.arrivals.Note()
-		h.client.out.moved.Add(1) // a server reads no requests while many responses wait
-	}
-	n, err := h.Conn.Read(b)
-	h.client.pulse.hear()
-	return n, err
-}
-
 // read takes frames until the connection ends.
 func (c *clientConn) read(reader *frame.Reader) {
 	defer c.link.wg.Done()
@@ -165,6 +138,7 @@ func (c *clientConn) read(reader *frame.Reader) {
 	}
 	for {
 		k, body, err := nextFrame(reader, c.out.compress)
+		c.arrivals.Complete()
 		if err == nil {
 			err = c.frame(k, body)
 		} else {
@@ -334,7 +308,7 @@ func (c *clientConn) keep() {
 			return
 		case <-ticker.C:
 		}
-		if c.pulse.beat(&c.out) {
+		if dead := c.pulse.beat(&c.out); dead && !c.paused() {
 			c.end(errSilent)
 			<-c.done // another goroutine may be ending it; Close of the Client must wait for that
 			return

@@ -68,7 +68,9 @@ func (l *connLink) connected() <-chan struct{} {
 // conn returns the connection for a call. A server that has room for one connection gets no second.
 func (l *connLink) conn(ctx context.Context, q *request) (*clientConn, error) {
 	on, other := &l.small, &l.large
-	if len(q.payload) >= largeMessage || q.window > 0 || q.large != nil && q.large.Load() {
+	large := len(q.payload) >= largeMessage || q.window > 0 || q.large != nil && q.large.Load()
+	// The lanes trade places while a long response has taken the small lane.
+	if blocked := on.live.Load().occupied() && !other.live.Load().occupied(); large != blocked {
 		on, other = other, on
 	}
 	if c := on.live.Load(); c != nil {
@@ -332,10 +334,14 @@ func (l *connLink) call(tryCtx, callCtx context.Context, q *request) ([]byte, er
 		l.recycle(w)
 		return nil, err
 	}
+	grace := callopt.GraceOf(tryCtx)
+	if grace != nil && !c.graced.Load() {
+		c.graced.Store(true)
+	}
 	select {
 	case <-w.done:
 	case <-tryCtx.Done():
-		if c.awaitQueued(callopt.GraceOf(tryCtx), w) {
+		if grace != nil && c.awaitQueued(grace, w) {
 			break
 		}
 		if c.take(q.id, givenUp) != nil {

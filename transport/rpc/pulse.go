@@ -10,11 +10,11 @@ import (
 type pulse struct {
 	maxBeats int // beats without a sign of life
 
-	heard           atomic.Bool // something was read since the last beat
-	heardSinceCheck atomic.Bool // likewise, since the last check of a pool
-	mute            int         // beats without
-	moved           uint64      // as of the last beat
-	stuck           int         // beats with a write in progress that did not move
+	heard           atomic.Bool  // something was read since the last beat
+	heardSinceCheck atomic.Bool  // likewise, since the last check of a pool
+	mute            atomic.Int64 // beats without
+	moved           uint64       // as of the last beat
+	stuck           int          // beats with a write in progress that did not move
 }
 
 // beats is how often within an IdleTimeout a peer gives a sign of life.
@@ -26,9 +26,9 @@ func beatsIn(timeout, beat time.Duration) int { return int((timeout + beat - 1) 
 // beat reports whether the connection has been silent, or stuck, for too long.
 func (p *pulse) beat(o *outbox) (dead bool) {
 	if p.heard.Swap(false) || o.holds.Load() { // while nothing is read, only the progress of writes shows whether the peer is alive
-		p.mute = 0
+		p.mute.Store(0)
 	} else {
-		p.mute++
+		p.mute.Add(1)
 	}
 	switch moved := o.moved.Load(); {
 	case moved != p.moved:
@@ -39,7 +39,7 @@ func (p *pulse) beat(o *outbox) (dead bool) {
 		p.stuck = 0
 		o.trim()
 	}
-	return p.mute > p.maxBeats || p.stuck > p.maxBeats
+	return int(p.mute.Load()) > p.maxBeats || p.stuck > p.maxBeats
 }
 
 func (p *pulse) hear() {
