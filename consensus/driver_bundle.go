@@ -30,7 +30,7 @@ type route struct {
 
 	mu        sync.Mutex    // guards the fields below, and the bundles
 	open      *bundle       // takes further commands; may be nil
-	inFlight  int           // the bundles without a response
+	inFlight  int           // the shared bundles without a response
 	returning int           // the callers that have a response, and have not run since
 	roundTrip time.Duration // of the last bundle
 	changed   sync.Cond     // on mu: a bundle is sealed, has ended, or has lost its last caller
@@ -64,7 +64,7 @@ func (r *route) during(ctx context.Context) (context.Context, context.CancelFunc
 	}
 }
 
-// send forwards a request, in a bundle if other callers could share it.
+// send forwards a request, in a bundle if other calls are in progress.
 func (d *driver) send(ctx context.Context, r *route, a ask) ([]byte, error) {
 	crowded := r.callers.Add(1) > 1
 	defer r.callers.Add(-1)
@@ -100,7 +100,11 @@ func (d *driver) sendBundled(ctx context.Context, r *route, a ask) ([]byte, erro
 	began := d.meter.now()
 	d.results.expect(a.tag)
 	defer d.results.forget(a.tag)
-	got, err := r.propose(ctx, a)
+	propose := r.propose
+	if r.callers.Load() <= fewCallers {
+		propose = r.proposeAtOnce
+	}
+	got, err := propose(ctx, a)
 	switch {
 	case err != nil:
 		return nil, err
@@ -110,6 +114,22 @@ func (d *driver) sendBundled(ctx context.Context, r *route, a ask) ([]byte, erro
 		return d.obtain(ctx, r, a, got.withheld, d.meter.now()-began)
 	}
 	return slices.Clone(got.result), nil // it would pin the whole response
+}
+
+// fewCallers is the number of calls in progress up to which none shares its bundle. So few calls rarely begin together, and
+// the way through another goroutine would only delay them.
+const fewCallers = 16
+
+// proposeAtOnce sends a command in a bundle of its own. Unlike a single call, that keeps the budget for results.
+func (r *route) proposeAtOnce(ctx context.Context, a ask) (receipt, error) {
+	ctx, cancel := r.during(ctx)
+	defer cancel()
+	request := beginBundle(make([]byte, 0, maxHeader+len(a.body)), r.budget.bytes()/int(r.callers.Load()))
+	receipts, err := r.call(ctx, appendToBundle(request, a.tag, a.body), 1)
+	if err != nil {
+		return receipt{}, err
+	}
+	return receipts[0], nil
 }
 
 // propose sends a command in the next bundle, and waits for its receipt.
@@ -236,7 +256,7 @@ func (r *route) awaitCallers(b *bundle, returned func() bool) {
 func (r *route) run(ctx context.Context, b *bundle) {
 	r.gather(b)
 	sent := time.Now()
-	b.receipts, b.err = r.call(ctx, b)
+	b.receipts, b.err = r.call(context.WithValue(ctx, callopt.SentKey{}, &b.sent), *b.request, b.commands)
 	if cap(*b.request) <= 2*maxBundleBytes {
 		bundleBuffers.Put(b.request)
 	}
@@ -250,9 +270,8 @@ func (r *route) run(ctx context.Context, b *bundle) {
 	close(b.done)
 }
 
-func (r *route) call(ctx context.Context, b *bundle) ([]receipt, error) {
-	ctx = context.WithValue(ctx, callopt.SentKey{}, &b.sent)
-	response, err := rpc.Call[[]byte, []byte](ctx, r.client, methodBundle, *b.request)
+func (r *route) call(ctx context.Context, request []byte, commands int) ([]receipt, error) {
+	response, err := rpc.Call[[]byte, []byte](ctx, r.client, methodBundle, request)
 	// After an unknown outcome the commands may be applied, and the errors of single calls would hide that.
 	if errors.Is(err, rpc.ErrUnknownMethod) && !errors.Is(err, coterie.ErrUnknownOutcome) {
 		r.noBundles.Store(true)
@@ -262,7 +281,7 @@ func (r *route) call(ctx context.Context, b *bundle) ([]receipt, error) {
 		return nil, fromRPC(ctx, r.leader, verbPropose, err)
 	}
 	r.budget.used(len(response))
-	receipts, err := decodeReceipts(response, b.commands)
+	receipts, err := decodeReceipts(response, commands)
 	if err != nil {
 		return nil, fmt.Errorf("consensus: %s: response to forwarded commands: %w (%w)", r.leader, err, coterie.ErrUnknownOutcome)
 	}

@@ -100,7 +100,12 @@ func (d *driver) obtain(ctx context.Context, r *route, a ask, w *withheld, took 
 	began := time.Now()
 	lags := d.AppliedIndex() < d.results.missed.Load()
 	if !lags && !d.awaitBriefly(ctx, w.index, leastApplyWait+took) {
-		d.results.missed.Store(w.index)
+		// The news of the commit may be queued behind a long response. A fetch would then only fill the link further.
+		queued := r.ping(ctx)
+		took += 2 * queued
+		if !d.awaitBriefly(ctx, w.index, queued) {
+			d.results.missed.Store(w.index)
+		}
 	}
 	result := d.results.find(a.tag, w)
 	if result == nil || time.Since(began) > took {
@@ -124,6 +129,15 @@ func (d *driver) obtain(ctx context.Context, r *route, a ask, w *withheld, took 
 	}
 	// After a plain error, a Proposer would apply the command again in a new session.
 	return nil, fmt.Errorf("consensus: the command was applied, but its result is missing (%w): %w", coterie.ErrUnknownOutcome, err)
+}
+
+// ping returns the time of one round trip to the leader.
+func (r *route) ping(ctx context.Context) time.Duration {
+	ctx, cancel := r.during(ctx)
+	defer cancel()
+	sent := time.Now()
+	_, _ = askRPC(ctx, r.client, r.leader, ask{verb: verbStatus}) // a fetch would get the same error
+	return time.Since(sent)
 }
 
 // awaitBriefly reports whether an index is applied within a time. It leaves half of the caller's time for a call to the leader.

@@ -97,6 +97,8 @@ var limits = map[int][]string{
 		"`pbft`, both gossips, the relays of `broadcast` and the repairs of `chain` cannot tell a lost long message from a queued one. On a link that they have not measured, they wait 4 to 8 s more for each MiB before they repeat it.",
 		"While long values are in flight, a Paxos leader that hears nobody resigns up to one election timeout later.",
 		"A Raft witness gets all results from the leader, and so does each follower while a member runs release 5 or earlier. Many long results at once can then time out.",
+		"A follower gets all results of up to 4 KiB from the leader, so hundreds of them at once can delay its heartbeats.",
+		"The kernel of a hung node still sends the rest of its socket buffer. A remote client that receives a long response fails over only after that.",
 		"Remote clients that share one saturated link may repeat their writes: use one client for each process.",
 		"After an idle time, a sender begins with 256 KiB in flight, and doubles that in each round trip. So a burst takes a few round trips also on a free link.",
 		"The large value of a single writer crosses its links in turn: two links through a follower, and up to three in a chain.",

@@ -138,7 +138,7 @@ func TestLongResultsAtAFollower(t *testing.T) {
 	}{
 		"own results":                {timeout: time.Second},
 		"evicted sessions":           {evicting: true, timeout: time.Minute},
-		"lagging":                    {slow: true, fromLeader: true, timeout: 100 * time.Millisecond},
+		"lagging":                    {slow: true, fromLeader: true, timeout: 140 * time.Millisecond},
 		"lagging, evicted sessions":  {slow: true, evicting: true, timeout: time.Minute},
 		"different results":          {wrong: true, fromLeader: true, timeout: time.Second},
 		"a leader without bundles":   {noBundles: true, fromLeader: true, timeout: time.Second},
@@ -196,7 +196,7 @@ func TestCallsAtAFixedRateTakeOneRoundTrip(t *testing.T) {
 		p := consensus.NewProposer(follower)
 		require.NoError(t, follower.proposeNumber(t.Context(), p, 0))
 		inCrowd(func(i int) {
-			time.Sleep(time.Duration(i) * time.Millisecond)
+			time.Sleep(time.Duration(i) * laneDelay / 12) // 24 calls are in progress
 			began := time.Now()
 			assert.NoError(t, follower.proposeNumber(t.Context(), p, i))
 			assert.Equal(t, 2*laneDelay, time.Since(began))
