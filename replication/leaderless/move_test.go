@@ -66,12 +66,20 @@ func (c *world) whenSynced(p Placement, then func()) {
 	then()
 }
 
+// syncAgain is step 2 of Placement.
+func (c *world) syncAgain(p Placement, then func()) {
+	for _, id := range c.all {
+		c.place(id)
+	}
+	c.After(20*time.Millisecond, func() { c.whenSynced(p, then) })
+}
+
 // move changes from one ring to another, as Placement says.
 func (c *world) move(from, to *hashring.Table[coterie.NodeID], then func()) {
 	c.moving = true
 	both := Placement{Ring: from, Also: to}
 	c.give(both, func() {
-		c.whenSynced(both, func() {
+		c.syncAgain(both, func() {
 			c.give(Placement{Ring: to, Also: from}, func() {
 				c.give(Placement{Ring: to}, func() {
 					c.moving = false
@@ -230,4 +238,24 @@ func TestWriteThatOutlastsAChangeIsNotAcknowledged(t *testing.T) {
 	w.Resume("c")
 	require.NoError(t, w.RunUntil(func() bool { return len(results) > 0 }, 5*time.Second))
 	require.ErrorIs(t, results[0], coterie.ErrUnknownOutcome)
+}
+
+// Node b takes step 1 last. Until then its writes pass the new replica d by, although d has finished a round of anti-entropy.
+func TestStepTwoWaitsForTheWritesDuringStepOne(t *testing.T) {
+	both := Placement{Ring: ring(t, "a", "b", "c"), Also: ring(t, "b", "c", "d")}
+	w := quiet(t, 4, func(c *Config) { c.Ring, c.W, c.R = both.Ring, 3, 1 })
+	for _, id := range []coterie.NodeID{"d", "a", "c"} {
+		w.placed[id] = both
+		w.place(id)
+	}
+	require.NoError(t, w.RunUntil(func() bool { return !w.lacksPlacement("d") && len(w.core("d").Status().SyncedWith) == 2 }, time.Minute))
+	w.Partition([]coterie.NodeID{"d"})
+	w.must("b", "key", "value", Got{})
+	w.placed["b"] = both
+	synced := false
+	w.syncAgain(both, func() { synced = true })
+	require.NoError(t, w.Run(2*time.Second))
+	require.False(t, synced, "d lacks the write, and would serve reads after step 3")
+	w.Heal()
+	require.NoError(t, w.RunUntil(func() bool { return synced }, time.Minute))
 }

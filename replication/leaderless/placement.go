@@ -15,8 +15,9 @@ import (
 // To change from one ring to another, start the new nodes with the old ring as their Config.Ring. Then:
 //  1. Give every node {Ring: old, Also: new}, the new nodes first, and wait until all have it. Writes then need W replicas
 //     of each ring. Clients may use the new nodes after this step.
-//  2. Wait until Status.SyncedWith names all other nodes but W-1 at most, on each node of the two rings. The new
-//     replicas then have the data of the old ones.
+//  2. Give every node that placement again, because a round of anti-entropy during step 1 can miss writes. Wait until
+//     Status.SyncedWith names all other nodes but W-1 at most, on each node of the two rings. The new replicas then have
+//     the data of the old ones.
 //  3. Give every node {Ring: new, Also: old}, and wait until all have it.
 //  4. Give every node {Ring: new}.
 //
