@@ -38,8 +38,8 @@ type Replica interface {
 // Your own Core needs Config.Forward for that. Without forwarding, the Session waits until this node is the leader. The node then logs
 // the remedy once, and the error repeats it when the context is done.
 //
-// A follower sends many concurrent commands to the leader together. It gets about 256 KiB of long results from there, and the others
-// from its own state machine. If that lags, those results cost one more commit, and the follower then gets 4 MiB at a time from the leader.
+// A follower sends many concurrent commands to the leader together. Their response has up to 256 KiB of long results. The others
+// come from its own state machine. If that lags, those results cost one more commit, and later responses have up to 4 MiB.
 //
 // A removed node does not learn of new leaders, so its sessions fail after the next leader change. A process without a node
 // uses a [Client], which manages its own session.

@@ -32,7 +32,7 @@ type route struct {
 	open      *bundle       // takes further commands; may be nil
 	inFlight  int           // the shared bundles without a response
 	returning int           // the callers that have a response, and have not run since
-	roundTrip time.Duration // of the last bundle
+	roundTrip time.Duration // the round trip of the last shared bundle
 	changed   sync.Cond     // on mu: a bundle is sealed, has ended, or has lost its last caller
 }
 

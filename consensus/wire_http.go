@@ -292,7 +292,7 @@ type notedBody struct {
 }
 
 func (b notedBody) Read(p []byte) (int, error) {
-	b.arrivals.Note() // of the header, or of the previous part
+	b.arrivals.Note() // the header or the previous part has just arrived
 	// With the chunked encoding, a Read returns only when its buffer is full.
 	return b.Reader.Read(p[:min(len(p), 16<<10)])
 }

@@ -1,4 +1,4 @@
-// Package crowd has a mutex for a store that one goroutine changes, and thousands of watchers read.
+// Package crowd has a mutex for a store with one writer and thousands of watchers.
 package crowd
 
 import "sync"

@@ -31,7 +31,7 @@ type clientConn struct {
 	done  chan struct{} // closed when it has ended, and nothing more is written
 
 	slotted  bool             // the server knows kindToken
-	arrivals callopt.Arrivals // of the frames that take several reads
+	arrivals callopt.Arrivals // follows the frames that take several reads
 	graced   atomic.Bool      // a call has had a callopt.Grace
 
 	mu        sync.Mutex // guards the fields below

@@ -19,7 +19,7 @@ type outbox struct {
 	to   io.Writer
 	fail func(error)     // called once, with the error of a write
 	wg   *sync.WaitGroup // counts the goroutines that write; not zero until close was called
-	most int             // with so many waiting bytes the messages of streams wait, whatever their credit; 0 for no limit
+	most int             // streams block when so many bytes wait, whatever their credit; 0 for no limit
 
 	compress bool // both sides have Compress
 
