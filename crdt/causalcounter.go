@@ -26,18 +26,20 @@ type CausalCounter struct{ s MVRegister[int64] }
 // Add adds n, which may be negative, at replica id and returns the delta. The delta contains the replica's only
 // dot, with the sum of all its increments. Only the replica itself may use its id. Sums saturate at the limits of int64.
 func (c *CausalCounter) Add(id coterie.NodeID, n int64) (delta CausalCounter) {
-	k, own := c.s.init(), make([]ref, 0, 1)
+	k, own := &c.s.init().kernel, make([]ref, 0, 1)
 	var sum int64
-	for _, chunk := range k.chunksOf(id) {
-		for _, e := range chunk { // one, unless a delta is missing
-			if k.copyOf != severalKeys {
-				sum = 0
+	if l := k.findLane(id); l >= 0 {
+		for _, chunk := range k.live[l].chunks {
+			for _, e := range chunk { // one, unless a delta is missing
+				if k.copyOf != severalKeys {
+					sum = 0
+				}
+				sum = addInt64(sum, e.payload)
+				own = append(own, ref{uint32(l), e.seq})
 			}
-			sum = addInt64(sum, e.payload)
-			own = append(own, ref{k.laneOf(id), e.seq})
 		}
 	}
-	return CausalCounter{c.s.replace(own, id, addInt64(sum, n))}
+	return CausalCounter{c.s.s.replace(own, id, addInt64(sum, n))}
 }
 
 // Reset sets the counter to 0 and returns the delta. Increments that this replica has not seen survive.
@@ -56,15 +58,19 @@ func (c CausalCounter) Value() int64 {
 			up = addUint64(up, uint64(n))
 		}
 	}
-	if c.s.s.copyOf == severalKeys { // the sums belong to different counters
-		for _, n := range c.s.s.all() {
+	k := &c.s.s.kernel
+	if k.copyOf == severalKeys { // the sums belong to different counters
+		for _, n := range k.all {
 			add(n)
 		}
 		return difference(up, down)
 	}
-	for i := range c.s.s.live {
+	for _, l := range k.live {
 		// While a delta is missing, an older sum of the replica is still live. The newest sum contains it.
-		add(c.s.s.live[i].newest().payload)
+		if len(l.chunks) > 0 {
+			last := l.chunks[len(l.chunks)-1]
+			add(last[len(last)-1].payload)
+		}
 	}
 	return difference(up, down)
 }
@@ -83,11 +89,7 @@ func (c CausalCounter) Context() clock.DotSet { return c.s.Context() }
 
 // AppendBinary appends the encoding of c. It never fails. Equal states have equal encodings.
 func (c CausalCounter) AppendBinary(b []byte) ([]byte, error) {
-	k := c.s.s
-	if k == nil {
-		k = &kernel[int64]{}
-	}
-	return appendKernel(b, kindCausalCounter, k, appendElem[int64])
+	return c.s.init().appendKind(b, kindCausalCounter)
 }
 
 // MarshalBinary returns the encoding of c.
@@ -100,7 +102,7 @@ func (c *CausalCounter) UnmarshalBinary(b []byte) error {
 	if err != nil {
 		return err
 	}
-	c.s.s = &k
+	c.s.s = &register[int64]{k}
 	return nil
 }
 

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"iter"
 	"math"
 	"reflect"
 	"slices"
@@ -94,12 +93,13 @@ func appendElem[E any](b []byte, e E) ([]byte, error) {
 	case *struct{}:
 		return b, nil
 	}
-	return appendOther(b, e)
+	return appendOther(b, new(e)) // with &e, all cases would allocate
 }
 
-// appendOther is the rest of appendElem. It is a separate function because e escapes here.
-func appendOther[E any](b []byte, e E) ([]byte, error) {
-	switch v := any(&e).(type) {
+// appendOther is the rest of appendElem. It takes a pointer to the element.
+func appendOther(b []byte, pointer any) ([]byte, error) {
+	e := reflect.ValueOf(pointer).Elem()
+	switch v := pointer.(type) {
 	case encoding.BinaryAppender:
 		whole, err := v.AppendBinary(b)
 		if err != nil {
@@ -113,20 +113,20 @@ func appendOther[E any](b []byte, e E) ([]byte, error) {
 		}
 		return append(b, p...), checkBinary(p, e)
 	}
-	switch v := reflect.ValueOf(&e).Elem(); v.Kind() {
+	switch e.Kind() {
 	case reflect.String:
-		return append(b, v.String()...), nil
+		return append(b, e.String()...), nil
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-		return wire.AppendVarint(b, v.Int()), nil
+		return wire.AppendVarint(b, e.Int()), nil
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64, reflect.Uintptr:
-		return wire.AppendUvarint(b, v.Uint()), nil
+		return wire.AppendUvarint(b, e.Uint()), nil
 	case reflect.Bool:
-		return wire.AppendBool(b, v.Bool()), nil
+		return wire.AppendBool(b, e.Bool()), nil
 	case reflect.Float32, reflect.Float64:
-		if math.IsNaN(v.Float()) {
+		if math.IsNaN(e.Float()) {
 			return b, errElement
 		}
-		return wire.AppendUint64(b, math.Float64bits(v.Float())), nil
+		return wire.AppendUint64(b, math.Float64bits(e.Float())), nil
 	default:
 		return appendJSON(b, e)
 	}
@@ -153,31 +153,33 @@ func readElem[E any](b []byte) (e E, err error) {
 		*v = r.Varint()
 		return e, r.Done()
 	}
-	return readOther[E](b)
+	other := new(E) // with &e, all cases would allocate
+	err = readOther(b, other)
+	return *other, err
 }
 
-// readOther is the rest of readElem. It is a separate function because e escapes here.
-func readOther[E any](b []byte) (e E, err error) {
-	if v, ok := any(&e).(encoding.BinaryUnmarshaler); ok {
+// readOther is the rest of readElem. It takes a pointer to a zero element.
+func readOther(b []byte, pointer any) error {
+	defer normaliseAt(pointer)
+	if decoder, ok := pointer.(encoding.BinaryUnmarshaler); ok {
 		// UnmarshalBinary may keep its argument.
-		err = v.UnmarshalBinary(bytes.Clone(b))
-		return normal(e), err
+		return decoder.UnmarshalBinary(bytes.Clone(b))
 	}
 	r := wire.NewReader(b)
-	switch v := reflect.ValueOf(&e).Elem(); v.Kind() {
+	switch v := reflect.ValueOf(pointer).Elem(); v.Kind() {
 	case reflect.String:
 		v.SetString(string(b))
-		return e, nil
+		return nil
 	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
 		n := r.Varint()
 		if v.OverflowInt(n) {
-			return e, errElement
+			return errElement
 		}
 		v.SetInt(n)
 	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64, reflect.Uintptr:
 		n := r.Uvarint()
 		if v.OverflowUint(n) {
-			return e, errElement
+			return errElement
 		}
 		v.SetUint(n)
 	case reflect.Bool:
@@ -185,14 +187,13 @@ func readOther[E any](b []byte) (e E, err error) {
 	case reflect.Float32, reflect.Float64:
 		f := math.Float64frombits(r.Uint64())
 		if math.IsNaN(f) { // is not equal to itself: no key of a map finds it
-			return e, errElement
+			return errElement
 		}
 		v.SetFloat(f)
 	default:
-		err = json.Unmarshal(b, &e)
-		return normal(e), err
+		return json.Unmarshal(b, pointer)
 	}
-	return normal(e), r.Done()
+	return r.Done()
 }
 
 // appendSized appends the output of f, after its length.
@@ -216,7 +217,7 @@ var errDotTwice = errors.New("copies from ORMap.Get were merged, and share an op
 // appendKernel appends the encoding of a kernel. It begins with the context and its length. Then come the replicas
 // with live dots, in the order of ids. Each has its id, the number of its dots, and for each dot the gap before it and
 // the payload with its length.
-func appendKernel[P any](b []byte, k kind, s *kernel[P], enc func([]byte, P) ([]byte, error)) ([]byte, error) {
+func appendKernel[P any](b []byte, k kind, s *kernel[P], enc func([]byte, clock.Dot, P) ([]byte, error)) ([]byte, error) {
 	b, err := appendSized(appendHead(b, k), s.context().AppendBinary)
 	if err != nil {
 		return b, err
@@ -237,12 +238,9 @@ func appendKernel[P any](b []byte, k kind, s *kernel[P], enc func([]byte, P) ([]
 				}
 				b = wire.AppendUvarint(b, chunk[i].seq-last-1)
 				last = chunk[i].seq
-				if f := s.forms.get(clock.Dot{Node: l.id, Seq: last}); f != ownForm {
-					b = wire.AppendBytes(b, f.append(nil))
-					continue
-				}
-				if b, err = appendSized(b, func(b []byte) ([]byte, error) { return enc(b, chunk[i].payload) }); err != nil {
-					return b, fmt.Errorf("crdt: %v: %w", k, err)
+				d := clock.Dot{Node: l.id, Seq: last}
+				if b, err = appendSized(b, func(b []byte) ([]byte, error) { return enc(b, d, chunk[i].payload) }); err != nil {
+					return b, decoded(k, err)
 				}
 			}
 		}
@@ -320,19 +318,4 @@ func readLane[P any](r *wire.Reader, s *kernel[P], n int, dec func([]byte) (P, f
 		l.insert(seq, payload)
 		s.forms.set(clock.Dot{Node: l.id, Seq: seq}, f)
 	}
-}
-
-// jsonArray returns the elements of a sequence as a JSON array. The elements are sorted by their encodings, so that
-// equal sets have equal arrays.
-func jsonArray[E any](all iter.Seq[E]) ([]byte, error) {
-	var parts [][]byte
-	for e := range all {
-		p, err := json.Marshal(e)
-		if err != nil {
-			return nil, err
-		}
-		parts = append(parts, p)
-	}
-	slices.SortFunc(parts, bytes.Compare)
-	return append(append([]byte{'['}, bytes.Join(parts, []byte{','})...), ']'), nil
 }

@@ -21,13 +21,11 @@ var keySeed = maphash.MakeSeed()
 
 func hashKey[K comparable](key K) keyHash { return keyHash(maphash.Comparable(keySeed, key) | 1) }
 
-func (k *kernel[P]) copiedKey() *keyHash { return &k.copyOf }
-
 // severalKeys marks a merge of the copies of different keys. No hash is even.
 const severalKeys keyHash = 2
 
 // beforeMerge looks at the origin of a value that is merged. k is the kernel of into, and key is the keyHash of from.
-func (k *kernel[P]) beforeMerge(into, from store, key keyHash) {
+func beforeMerge(k *kernelBase, into, from store, key keyHash) {
 	switch {
 	case k.loan != nil:
 		k.loan.checkMerge(into, from, k.seen)

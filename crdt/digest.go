@@ -1,6 +1,9 @@
 package crdt
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -22,18 +25,6 @@ func mix(n uint64) uint64 {
 	n ^= n >> 27
 	n *= 0x94d049bb133111eb
 	return n ^ n>>31
-}
-
-// hash returns the hash of the live dots in a range.
-func (l *lane[P]) hash(index uint64) (h uint64) {
-	for at, _ := l.find(index * digestRange); at.chunk < len(l.chunks); at = l.next(at) {
-		seq := l.chunks[at.chunk][at.i].seq
-		if seq/digestRange != index {
-			break
-		}
-		h += mix(seq)
-	}
-	return h
 }
 
 // parsedDigest is the content of a digest.
@@ -93,43 +84,74 @@ func (d *parsedDigest) append(b []byte) ([]byte, error) {
 	return b, err
 }
 
-// appendDigest appends the digest of a kernel.
-func (k *kernel[P]) appendDigest(b []byte) ([]byte, error) {
-	d := parsedDigest{seen: k.seen}
-	for _, l := range k.lanes() {
-		d.ranges = l.appendHashes(d.ranges)
-	}
+// appendDigest appends the digest of v.
+func appendDigest(b []byte, v shell) ([]byte, error) {
+	k := storeOf(v).core()
+	d := parsedDigest{k.base().seen, k.hashes()}
 	return d.append(b)
 }
 
-// appendHashes appends the hash of each range with live dots.
-func (l *lane[P]) appendHashes(hashes []rangeHash) []rangeHash {
-	start := len(hashes)
-	for _, chunk := range l.chunks {
-		for i := range chunk {
-			index := chunk[i].seq / digestRange
-			if n := len(hashes); n == start || hashes[n-1].index != index {
-				hashes = append(hashes, rangeHash{id: l.id, index: index})
+// hashes returns the hash of each range with live dots, in the order of compareRanges.
+func (k *kernel[P]) hashes() (hashes []rangeHash) {
+	for _, l := range k.lanes() {
+		start := len(hashes)
+		for _, chunk := range l.chunks {
+			for i := range chunk {
+				index := chunk[i].seq / digestRange
+				if n := len(hashes); n == start || hashes[n-1].index != index {
+					hashes = append(hashes, rangeHash{id: l.id, index: index})
+				}
+				hashes[len(hashes)-1].hash += mix(chunk[i].seq)
 			}
-			hashes[len(hashes)-1].hash += mix(chunk[i].seq)
 		}
 	}
 	return hashes
 }
 
-// diff returns the part of the state that a state with the given digest lacks. That is the dots it has not seen, and
-// the removal of dots that may still be live there but no longer here.
-func (k *kernel[P]) diff(digest []byte) (d kernel[P], err error) {
+func compareRanges(a, b rangeHash) int {
+	return cmp.Or(cmp.Compare(a.id, b.id), cmp.Compare(a.index, b.index))
+}
+
+// diffContext returns the context of a digest, and the context of the delta for its state. The delta has the dots that the state
+// has not seen, and the removal of dots that may still be live there but no longer in k.
+func diffContext(k core, digest []byte) (theirs, delta clock.DotSet, err error) {
 	parsed, err := parseDigest(digest)
 	if err != nil {
+		return theirs, delta, err
+	}
+	own := k.hashes()
+	for _, h := range parsed.ranges {
+		ownHash := uint64(0)
+		if i, found := slices.BinarySearchFunc(own, h, compareRanges); found {
+			ownHash = own[i].hash
+		}
+		if ownHash != h.hash {
+			addOverwritten(k, h, parsed.seen, &delta)
+		}
+	}
+	delta.Merge(without(k.base().seen, parsed.seen))
+	return parsed.seen, delta, nil
+}
+
+// addOverwritten adds to gone the dots of a range that both sides know, and that are not live in k.
+func addOverwritten(k core, h rangeHash, theirs clock.DotSet, gone *clock.DotSet) {
+	seen := k.base().seen
+	first, last := max(h.index*digestRange, 1), h.index*digestRange+digestRange-1
+	for seq := first; seq <= last; seq++ {
+		dot := clock.Dot{Node: h.id, Seq: seq}
+		if seen.Contains(dot) && theirs.Contains(dot) && !k.holds(dot) {
+			gone.Add(dot)
+		}
+	}
+}
+
+// diffKernel is Diff for a set or register, whose kernel has all data.
+func diffKernel[P any](k *kernel[P], digest []byte) (d kernel[P], err error) {
+	var theirs clock.DotSet
+	if theirs, d.seen, err = diffContext(k, digest); err != nil {
 		return d, err
 	}
-	theirs := parsed.seen
-	for _, h := range parsed.ranges {
-		k.overwritten(h.id, h.index, h.hash, &theirs, &d.seen)
-	}
-	d.seen.Merge(without(k.seen, theirs))
-	for r, p := range k.all() {
+	for r, p := range k.all {
 		if dot := k.dot(r); !theirs.Contains(dot) {
 			d.insert(dot, p)
 			d.forms.set(dot, k.forms.get(dot))
@@ -138,54 +160,55 @@ func (k *kernel[P]) diff(digest []byte) (d kernel[P], err error) {
 	return d, nil
 }
 
-// overwritten adds dots of a range to gone if the hashes differ: the dots that both sides know and that are not live
-// here.
-func (k *kernel[P]) overwritten(id coterie.NodeID, index, hash uint64, theirs, gone *clock.DotSet) {
-	l := k.findLane(id)
-	if (l < 0 && hash == 0) || (l >= 0 && k.live[l].hash(index) == hash) {
-		return
+// diffNested is Diff for a map or record.
+func diffNested(v shell, digest []byte) (store, error) {
+	whole := storeOf(v)
+	theirs, seen, err := diffContext(whole.core(), digest)
+	if err != nil {
+		return nil, err
 	}
-	first, last := max(index*digestRange, 1), index*digestRange+digestRange-1
-	for seq := first; seq <= last; seq++ {
-		dot := clock.Dot{Node: id, Seq: seq}
-		if k.seen.Contains(dot) && theirs.Contains(dot) && !k.holds(dot) {
-			gone.Add(dot)
+	delta := v.fresh()
+	for id := range replicasOf(whole.core().context()) {
+		for _, seq := range whole.core().appendSeqs(nil, clock.Dot{Node: id, Seq: theirs.Contiguous(id)}) {
+			if d := (clock.Dot{Node: id, Seq: seq}); !theirs.Contains(d) {
+				delta.adopt(d, whole)
+			}
 		}
 	}
+	baseOf(delta).seen = seen
+	return delta, nil
 }
 
 // AppendDigest appends a digest of s, for another replica's Diff.
-func (s ORSet[E]) AppendDigest(b []byte) ([]byte, error) { return s.kernel().appendDigest(b) }
+func (s ORSet[E]) AppendDigest(b []byte) ([]byte, error) { return appendDigest(b, s) }
 
 // Diff returns the part of s that a state with the given digest lacks. It contains only the differences, or little
 // more.
 func (s ORSet[E]) Diff(digest []byte) (delta ORSet[E], err error) {
-	k, err := s.kernel().diff(digest)
+	k, err := diffKernel(&s.init().kernel, digest)
 	if err != nil {
 		return delta, err
 	}
-	delta.init().kernel = k
-	delta.s.reindex()
+	delta.init().setKernel(k)
 	return delta, nil
 }
 
 // AppendDigest appends a digest of s, for another replica's Diff.
-func (s RWSet[E]) AppendDigest(b []byte) ([]byte, error) { return s.kernel().appendDigest(b) }
+func (s RWSet[E]) AppendDigest(b []byte) ([]byte, error) { return appendDigest(b, s) }
 
 // Diff returns the part of s that a state with the given digest lacks. It contains only the differences, or little
 // more.
 func (s RWSet[E]) Diff(digest []byte) (delta RWSet[E], err error) {
-	k, err := s.kernel().diff(digest)
+	k, err := diffKernel(&s.init().kernel, digest)
 	if err != nil {
 		return delta, err
 	}
-	delta.init().kernel = k
-	delta.s.reindex()
+	delta.init().setKernel(k)
 	return delta, nil
 }
 
 // AppendDigest appends a digest of f, for another replica's Diff.
-func (f EWFlag) AppendDigest(b []byte) ([]byte, error) { return f.s.kernel().appendDigest(b) }
+func (f EWFlag) AppendDigest(b []byte) ([]byte, error) { return appendDigest(b, f) }
 
 // Diff returns the part of f that a state with the given digest lacks. It contains only the differences, or little
 // more.
@@ -195,7 +218,7 @@ func (f EWFlag) Diff(digest []byte) (delta EWFlag, err error) {
 }
 
 // AppendDigest appends a digest of f, for another replica's Diff.
-func (f DWFlag) AppendDigest(b []byte) ([]byte, error) { return f.s.kernel().appendDigest(b) }
+func (f DWFlag) AppendDigest(b []byte) ([]byte, error) { return appendDigest(b, f) }
 
 // Diff returns the part of f that a state with the given digest lacks. It contains only the differences, or little
 // more.
@@ -205,28 +228,21 @@ func (f DWFlag) Diff(digest []byte) (delta DWFlag, err error) {
 }
 
 // AppendDigest appends a digest of s, for another replica's Diff.
-func (s MVRegister[T]) AppendDigest(b []byte) ([]byte, error) { return s.kernel().appendDigest(b) }
+func (s MVRegister[T]) AppendDigest(b []byte) ([]byte, error) { return appendDigest(b, s) }
 
 // Diff returns the part of s that a state with the given digest lacks. It contains only the differences, or little
 // more.
 func (s MVRegister[T]) Diff(digest []byte) (delta MVRegister[T], err error) {
-	k, err := s.kernel().diff(digest)
+	k, err := diffKernel(&s.init().kernel, digest)
 	if err != nil {
 		return delta, err
 	}
-	*delta.init() = k
+	delta.init().kernel = k
 	return delta, nil
 }
 
-func (s MVRegister[T]) kernel() *kernel[T] {
-	if s.s == nil {
-		return &kernel[T]{}
-	}
-	return s.s
-}
-
 // AppendDigest appends a digest of c, for another replica's Diff.
-func (c CausalCounter) AppendDigest(b []byte) ([]byte, error) { return c.s.kernel().appendDigest(b) }
+func (c CausalCounter) AppendDigest(b []byte) ([]byte, error) { return appendDigest(b, c) }
 
 // Diff returns the part of c that a state with the given digest lacks. It contains only the differences, or little
 // more.
@@ -236,34 +252,14 @@ func (c CausalCounter) Diff(digest []byte) (delta CausalCounter, err error) {
 }
 
 // AppendDigest appends a digest of m, for another replica's Diff.
-func (m ORMap[K, V]) AppendDigest(b []byte) ([]byte, error) {
-	return m.fresh().or(m).s.appendDigest(b)
-}
+func (m ORMap[K, V]) AppendDigest(b []byte) ([]byte, error) { return appendDigest(b, m) }
 
 // Diff returns the part of m that a state with the given digest lacks. It contains only the differences, or little
 // more.
 func (m ORMap[K, V]) Diff(digest []byte) (delta ORMap[K, V], err error) {
-	return diffOf(m, &m.fresh().or(m).s.kernel, digest)
-}
-
-// diffOf is Diff for a map or record v, whose kernel is k.
-func diffOf[V Causal[V], P any](v V, k *kernel[P], digest []byte) (delta V, err error) {
-	missing, err := k.diff(digest)
+	s, err := diffNested(m, digest)
 	if err != nil {
 		return delta, err
 	}
-	delta = v.fresh()
-	for d := range missing.dots() {
-		delta.adopt(d, v)
-	}
-	delta.core().exchange(missing.seen)
-	return delta, nil
-}
-
-// or returns o if it has memory, and m otherwise.
-func (m ORMap[K, V]) or(o ORMap[K, V]) ORMap[K, V] {
-	if o.s != nil {
-		return o
-	}
-	return m
+	return m.wrap(s), nil
 }

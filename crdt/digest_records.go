@@ -1,7 +1,6 @@
 package crdt
 
 import (
-	"cmp"
 	"encoding/binary"
 	"maps"
 	"slices"
@@ -82,6 +81,6 @@ func amendDigest(digest []byte, differing map[iblt.Record]bool) ([]byte, error) 
 			amended.add(id, r)
 		}
 	}
-	slices.SortFunc(amended.ranges, func(a, b rangeHash) int { return cmp.Or(cmp.Compare(a.id, b.id), cmp.Compare(a.index, b.index)) })
+	slices.SortFunc(amended.ranges, compareRanges)
 	return amended.append(nil)
 }

@@ -33,7 +33,7 @@ type nesting struct {
 	record reflect.Type // the record's struct; nil if the maps end in another type
 }
 
-func nestingOf(v any) nesting {
+func nestingOf(v shell) nesting {
 	if n, ok := v.(interface{ nesting() nesting }); ok {
 		return n.nesting()
 	}
@@ -56,7 +56,7 @@ func (n nesting) shape() byte {
 }
 
 // shapeOf panics for an invalid struct, also in an empty map. Otherwise the first delta of a peer would cause the panic.
-func shapeOf(root store) byte {
+func shapeOf(root shell) byte {
 	n := nestingOf(root)
 	schemaOf(n.record)
 	return n.shape()
@@ -95,29 +95,31 @@ func replicasOf(seen clock.DotSet) iter.Seq[coterie.NodeID] {
 	}
 }
 
-// appendDocument appends the encoding of root, whose kernel is k.
-func appendDocument[P any](b []byte, root store, k *kernel[P]) ([]byte, error) {
-	if k.seen.IsEmpty() && !k.empty() {
+// appendDocument appends the encoding of v.
+func appendDocument(b []byte, v shell) ([]byte, error) {
+	root := storeOf(v)
+	k, seen := root.core(), baseOf(root).seen
+	if seen.IsEmpty() && !k.empty() {
 		return b, errors.New("crdt: a part of a document has no encoding; encode the document, or a copy from Get or Value")
 	}
-	shape := shapeOf(root)
-	b, err := appendSized(append(appendHead(b, kindRecord), shape), k.seen.AppendBinary)
+	shape := shapeOf(v)
+	b, err := appendSized(append(appendHead(b, kindRecord), shape), seen.AppendBinary)
 	if err != nil {
 		return b, err
 	}
 	tables, plain := [2]map[string]int{{}, {}}, make([]byte, 0, 64)
-	for id := range replicasOf(k.seen) {
+	var seqs []uint64
+	for id := range replicasOf(seen) {
 		last := uint64(0)
-		for _, chunk := range k.chunksOf(id) {
-			for _, e := range chunk {
-				if plain, err = root.appendDot(plain[:0], clock.Dot{Node: id, Seq: e.seq}); err == nil {
-					b, err = pack(wire.AppendUvarint(b, e.seq-last), plain, shape, tables)
-				}
-				if err != nil {
-					return b, decoded(kindRecord, err)
-				}
-				last = e.seq
+		seqs = k.appendSeqs(seqs[:0], clock.Dot{Node: id})
+		for _, seq := range seqs {
+			if plain, err = root.appendDot(plain[:0], clock.Dot{Node: id, Seq: seq}); err == nil {
+				b, err = pack(wire.AppendUvarint(b, seq-last), plain, shape, tables)
 			}
+			if err != nil {
+				return b, decoded(kindRecord, err)
+			}
+			last = seq
 		}
 		b = append(b, 0)
 	}
@@ -161,20 +163,20 @@ func unpack(plain []byte, r *wire.Reader, shape byte, tables *[2][][]byte) []byt
 	return append(plain, r.Bytes()...)
 }
 
-// readDocument is the reverse of appendDocument. It changes *to only if it succeeds.
-func readDocument[V Causal[V]](b []byte, to *V) error {
-	r, root := wire.NewReader(b), (*to).fresh()
+// readDocument is the reverse of appendDocument. It returns new memory for the type of v.
+func readDocument(b []byte, v shell) (store, error) {
+	r, root := wire.NewReader(b), v.fresh()
 	if err := readHead(&r, kindRecord); err != nil {
-		return err
+		return nil, err
 	}
-	shape := shapeOf(root)
+	shape := shapeOf(v)
 	if got := r.Byte(); got != shape {
 		r.Fail("records inside %d maps, not %d", got/2, shape/2)
 	}
 	var seen clock.DotSet
 	if p := r.Bytes(); r.Err() == nil {
 		if err := seen.UnmarshalBinary(p); err != nil {
-			return decoded(kindRecord, err)
+			return nil, decoded(kindRecord, err)
 		}
 	}
 	tables, plain := [2][][]byte{}, make([]byte, 0, 64)
@@ -188,14 +190,13 @@ func readDocument[V Causal[V]](b []byte, to *V) error {
 				break
 			}
 			if err := root.takeDot(d, plain); err != nil {
-				return decoded(kindRecord, err)
+				return nil, decoded(kindRecord, err)
 			}
 		}
 	}
 	if err := r.Done(); err != nil {
-		return decoded(kindRecord, err)
+		return nil, decoded(kindRecord, err)
 	}
-	root.core().exchange(seen)
-	*to = root
-	return nil
+	baseOf(root).seen = seen
+	return root, nil
 }

@@ -30,11 +30,15 @@ func (e *edit) touch(dots clock.DotSet) {
 	}
 }
 
-// attach makes the kernel report to e, or to no edit if e is nil.
-func (k *kernel[P]) attach(e *edit) { k.edit, k.seen = e, clock.DotSet{} }
+// attach makes a value report to e, or to no edit if e is nil.
+func attach(v store, e *edit) {
+	k := baseOf(v)
+	k.edit = e
+	k.seen = clock.DotSet{}
+}
 
 // begin returns the edit of the enclosing value, or a new edit. The reports from the index start on concern this kernel.
-func (k *kernel[P]) begin() (e *edit, start int) {
+func begin(k *kernelBase) (e *edit, start int) {
 	if e = k.edit; e == nil {
 		e = &edit{seen: &k.seen}
 		e.touched = e.room[:0]
@@ -44,7 +48,7 @@ func (k *kernel[P]) begin() (e *edit, start int) {
 
 // finish brings the kernel of a map or record up to date after an edit. The function owner returns the key or the field
 // that holds a dot. Callers defer finish, so that a document stays consistent when the user's function panics.
-func (k *kernel[P]) finish(touched []clock.Dot, owner func(clock.Dot) (P, bool)) {
+func finish[P any](k *kernel[P], touched []clock.Dot, owner func(clock.Dot) (P, bool)) {
 	for _, d := range touched {
 		if p, live := owner(d); live {
 			k.insert(d, p)
@@ -54,20 +58,17 @@ func (k *kernel[P]) finish(touched []clock.Dot, owner func(clock.Dot) (P, bool))
 	}
 }
 
-// deltaOf returns the delta of v, whose kernel is k. Only the outermost value of an edit has a delta.
-func deltaOf[V Causal[V], P any](v V, k *kernel[P], e *edit) (delta V) {
-	if k.edit != nil {
-		return delta
-	}
+// deltaOf returns the delta of v, the outermost value of an edit. The values inside it have no delta.
+func deltaOf(v shell, e *edit) store {
 	slices.SortFunc(e.touched, clock.Dot.Compare) // a context grows fastest at its end
 	var seen clock.DotSet
-	delta = v.fresh()
+	delta, whole := v.fresh(), v.unwrap()
 	for _, d := range e.touched {
 		if seen.Add(d) {
-			delta.adopt(d, v)
+			delta.adopt(d, whole)
 		}
 	}
-	delta.core().exchange(seen)
+	baseOf(delta).seen = seen
 	return delta
 }
 
@@ -81,23 +82,22 @@ func (e editing) reject() {
 }
 
 // gather is Update for a map in a document.
-func (s *ormap[K, V]) gather(key K, v V, change func(*V) V) *edit {
+func (s *ormap[K]) gather(key K, v store, change callback) *edit {
 	s.editing.reject()
 	s.editing = true
-	e, start := s.begin()
-	v.core().attach(e)
+	e, start := begin(s.kernel.base())
+	attach(v, e)
 	defer func() {
-		if r, ok := any(v).(interface{ state() *record }); ok && len(e.touched) > start {
-			r.state().markPresent()
+		if r, ok := v.(interface{ markPresent() }); ok && len(e.touched) > start {
+			r.markPresent()
 		}
 		s.editing = false
-		v.core().attach(nil)
-		s.finish(e.touched[start:], func(d clock.Dot) (K, bool) { return key, v.core().holds(d) })
+		attach(v, nil)
+		finish(&s.kernel, e.touched[start:], func(d clock.Dot) (K, bool) { return key, v.core().holds(d) })
 		s.values[key] = v
 		s.tidy(key)
 	}()
-	lent := v
-	if change(&lent); any(lent) != any(v) {
+	if change(v) != v {
 		panic("crdt: the Update callback replaced the value; call its methods instead, such as Clear to empty it")
 	}
 	return e

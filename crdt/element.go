@@ -32,9 +32,7 @@ func kept[T any](value T) T { return shared.CloneBytes(normal(value)) }
 
 // normalised is a separate function because e escapes here.
 func normalised[E any](e E) E {
-	if t := reflect.TypeFor[E](); hasTimes(t) {
-		normalise(reflect.ValueOf(&e).Elem())
-	}
+	normaliseAt(&e)
 	return e
 }
 
@@ -66,6 +64,13 @@ func hasTimes(t reflect.Type) bool {
 	return has
 }
 
+// normaliseAt is normal for the element behind a pointer.
+func normaliseAt(pointer any) {
+	if v := reflect.ValueOf(pointer).Elem(); hasTimes(v.Type()) {
+		normalise(v)
+	}
+}
+
 func normalise(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Float32, reflect.Float64:
@@ -90,8 +95,14 @@ func normalise(v reflect.Value) {
 	}
 }
 
-// appendKey is appendElem for elements of sets and keys of maps, which are compared by ==.
-func appendKey[E comparable](b []byte, e E) ([]byte, error) {
+// appendKey is appendValue for elements of sets and keys of maps, which are compared by ==.
+func appendKey[E comparable](b []byte, e E, f form) ([]byte, error) {
+	if f != ownForm {
+		return f.append(b), nil
+	}
+	if text, ok := any(&e).(*string); ok { // the usual key needs no reflection
+		return append(b, *text...), nil
+	}
 	start := len(b)
 	b, err := appendElem(b, e)
 	if err != nil || basic(reflect.TypeFor[E]()) {
@@ -110,16 +121,16 @@ func basic(t reflect.Type) bool {
 }
 
 // appendJSON appends an element as JSON. It returns an error if a part of the element would be lost.
-func appendJSON[E any](b []byte, e E) ([]byte, error) {
-	p, err := json.Marshal(e)
+func appendJSON(b []byte, e reflect.Value) ([]byte, error) {
+	p, err := json.Marshal(e.Interface())
 	if err != nil {
-		return b, fmt.Errorf("element of type %T: %w", e, err)
+		return b, fmt.Errorf("element of type %T: %w", e.Interface(), err)
 	}
-	var back E
-	if err := json.Unmarshal(p, &back); err != nil {
-		return b, fmt.Errorf("element of type %T: %w", e, err)
+	back := reflect.New(e.Type())
+	if err := json.Unmarshal(p, back.Interface()); err != nil {
+		return b, fmt.Errorf("element of type %T: %w", e.Interface(), err)
 	}
-	if err := checkUnchanged(e, back); err != nil {
+	if err := checkUnchanged(e, back.Elem()); err != nil {
 		return b, err
 	}
 	return append(b, p...), nil
@@ -127,21 +138,21 @@ func appendJSON[E any](b []byte, e E) ([]byte, error) {
 
 // checkBinary returns an error if b, the element's own binary encoding, may come from an embedded field and loses
 // other fields.
-func checkBinary[E any](b []byte, e E) error {
-	t := reflect.TypeFor[E]()
+func checkBinary(b []byte, e reflect.Value) error {
+	t := e.Type()
 	embedsText := roundtrip.Checker{}.EmbedsEncoder(t)
 	if !embedsText && !inheritsBinary(t) {
 		return nil
 	}
-	back, err := readElem[E](b)
-	if err != nil {
-		return fmt.Errorf("element of type %T: %w", e, err)
+	back := reflect.New(t)
+	if err := readOther(b, back.Interface()); err != nil {
+		return fmt.Errorf("element of type %T: %w", e.Interface(), err)
 	}
 	if embedsText {
-		return checkUnchanged(e, back)
+		return checkUnchanged(e, back.Elem())
 	}
-	if name := lostField(reflect.ValueOf(e), reflect.ValueOf(back)); name != "" {
-		return fmt.Errorf("element of type %T: decoding would change %s", e, name)
+	if name := lostField(e, back.Elem()); name != "" {
+		return fmt.Errorf("element of type %T: decoding would change %s", e.Interface(), name)
 	}
 	return nil
 }
@@ -205,9 +216,9 @@ func inheritsBinary(t reflect.Type) bool {
 }
 
 // checkUnchanged returns an error that names the first difference between an element and its decoded form.
-func checkUnchanged[E any](e, back E) error {
-	if err := (roundtrip.Checker{}).Check(reflect.ValueOf(&e).Elem(), reflect.ValueOf(&back).Elem()); err != nil {
-		return fmt.Errorf("element of type %T: %w", e, err)
+func checkUnchanged(e, back reflect.Value) error {
+	if err := (roundtrip.Checker{}).Check(e, back); err != nil {
+		return fmt.Errorf("element of type %T: %w", e.Interface(), err)
 	}
 	return nil
 }

@@ -59,10 +59,11 @@ func TestLossyElementsAreRejected(t *testing.T) {
 	_, err := s.MarshalBinary()
 	require.ErrorContains(t, err, "crdt_test.outer")
 	require.ErrorContains(t, err, "In.id")
-	var u MVRegister[map[string]string]
-	u.Set("a", map[string]string{"k": "caf\xe9"})
+	var u MVRegister[map[string]int]
+	u.Set("a", map[string]int{"caf\xe9": 1})
 	_, err = u.MarshalBinary()
-	require.ErrorContains(t, err, "change k")
+	require.ErrorContains(t, err, "would change")
+	require.ErrorContains(t, marshalValue(map[string]any{"k": "caf\xe9"}), "change k")
 	var p GSet[*int]
 	p.Add(new(int))
 	_, err = p.MarshalBinary()
@@ -95,7 +96,7 @@ func TestValuesThatDecodeDifferentlyAreRejected(t *testing.T) {
 }
 
 func marshalValue[T any](v T) error {
-	var r MVRegister[T]
-	_, err := r.Set("a", v).MarshalBinary()
+	var r LWWRegister[T]
+	_, err := r.Set(at(1, "a"), v).MarshalBinary()
 	return err
 }

@@ -50,7 +50,7 @@ func encodesAs[E any](e E, b []byte) bool {
 	var err error
 	switch any(&e).(type) {
 	case encoding.BinaryAppender, encoding.BinaryMarshaler:
-		own, err = appendOther(nil, e)
+		own, err = appendOther(nil, new(e))
 	default: // appendJSON would also decode the result
 		own, err = json.Marshal(e)
 	}
@@ -64,12 +64,7 @@ type variant[K comparable] struct {
 	form form
 }
 
-func (v variant[K]) append(b []byte) ([]byte, error) {
-	if v.form != ownForm {
-		return v.form.append(b), nil
-	}
-	return appendKey(b, v.key)
-}
+func (v variant[K]) append(b []byte) ([]byte, error) { return appendKey(b, v.key, v.form) }
 
 // dotForms has the form of each live dot, except ownForm.
 type dotForms map[clock.Dot]form

@@ -59,24 +59,25 @@ func (x *index[K]) appendRefs(refs []ref, key K) []ref {
 	return refs
 }
 
-// keyed is a kernel whose payloads belong to keys. It is the common part of the sets.
-type keyed[K comparable, P payload[K]] struct {
-	kernel[P]
-	index index[K]
-	small int // live dots while there is no index.first
+// keyed is a kernel whose payloads belong to keys. It is the store of an ORSet, and most of the store of an RWSet.
+type keyed[K, P comparable] struct {
+	kernel kernel[P]
+	index  index[K]
+	small  int // live dots while there is no index.first
 }
 
-// payload returns its key. It is a method and not a function value, which would cost an allocation in each delta.
-type payload[K comparable] interface{ key() K }
-
-// member is the payload of a set's element.
-type member[E comparable] struct{ e E }
-
-func (m member[E]) key() E { return m.e }
+// keyOf returns the key of a payload. The payload of an ORSet is the bare element, so that sets, registers and maps share the
+// code of their kernels.
+func keyOf[K, P comparable](payload P) K {
+	if key, bare := any(&payload).(*K); bare {
+		return *key
+	}
+	return any(&payload).(*rwMember[K]).e
+}
 
 func (s *keyed[K, P]) added(r ref, payload P) {
 	if s.index.first != nil {
-		s.index.add(payload.key(), r)
+		s.index.add(keyOf[K](payload), r)
 		return
 	}
 	s.small++
@@ -87,7 +88,7 @@ func (s *keyed[K, P]) added(r ref, payload P) {
 
 func (s *keyed[K, P]) removed(r ref, payload P) {
 	if s.index.first != nil {
-		s.index.drop(payload.key(), r)
+		s.index.drop(keyOf[K](payload), r)
 		return
 	}
 	s.small--
@@ -96,13 +97,13 @@ func (s *keyed[K, P]) removed(r ref, payload P) {
 // reindex builds the map, if there are enough live dots for one.
 func (s *keyed[K, P]) reindex() {
 	s.index = index[K]{}
-	s.small = s.count()
+	s.small = s.kernel.count()
 	if s.small <= smallIndex {
 		return
 	}
 	s.index.first = make(map[K]ref, s.small)
-	for r, payload := range s.all() {
-		s.index.add(payload.key(), r)
+	for r, payload := range s.kernel.all {
+		s.index.add(keyOf[K](payload), r)
 	}
 }
 
@@ -111,8 +112,8 @@ func (s *keyed[K, P]) refs(refs []ref, key K) []ref {
 	if s.index.first != nil {
 		return s.index.appendRefs(refs, key)
 	}
-	for r, payload := range s.all() {
-		if payload.key() == key {
+	for r, payload := range s.kernel.all {
+		if keyOf[K](payload) == key {
 			refs = append(refs, r)
 		}
 	}
@@ -120,16 +121,16 @@ func (s *keyed[K, P]) refs(refs []ref, key K) []ref {
 }
 
 // join merges o and updates the index.
-func (s *keyed[K, P]) join(o *keyed[K, P]) { s.merge(&o.kernel, s.added, s.removed) }
+func (s *keyed[K, P]) join(o *keyed[K, P]) { s.kernel.merge(&o.kernel, s.added, s.removed) }
 
 // supersede removes the live dots refs, and adds them to the context of a delta.
 func (s *keyed[K, P]) supersede(refs []ref, delta *clock.DotSet) {
-	s.ownContext()
+	s.kernel.ownContext()
 	for _, r := range refs {
-		payload, _ := s.get(r)
-		delta.Add(s.dot(r))
+		payload, _ := s.kernel.get(r)
+		delta.Add(s.kernel.dot(r))
 		s.removed(r, payload)
-		s.remove(r)
+		s.kernel.remove(r)
 	}
 }
 
@@ -139,16 +140,16 @@ func (s *keyed[K, P]) put(id coterie.NodeID, key K, payload P, delta *clock.DotS
 	old := s.refs(room[:0], key)
 	if s.index.first == nil {
 		s.supersede(old, delta)
-		d, r := s.add(id, payload)
+		d, r := s.kernel.add(id, payload)
 		s.added(r, payload)
 		return d
 	}
 	// The key stays in the map. A running loop could meet a deleted and inserted key a second time.
-	d, added := s.add(id, payload)
+	d, added := s.kernel.add(id, payload)
 	s.index.first[key] = added
 	for _, r := range old {
-		delta.Add(s.dot(r))
-		s.remove(r)
+		delta.Add(s.kernel.dot(r))
+		s.kernel.remove(r)
 	}
 	if len(old) > 1 {
 		delete(s.index.more, key)
@@ -162,8 +163,8 @@ func (s *keyed[K, P]) has(key K) bool {
 		_, found := s.index.first[key]
 		return found
 	}
-	for _, payload := range s.all() {
-		if payload.key() == key {
+	for _, payload := range s.kernel.all {
+		if keyOf[K](payload) == key {
 			return true
 		}
 	}
@@ -180,8 +181,8 @@ func (s *keyed[K, P]) keys() int {
 
 // appendFewKeys appends the different keys of a set without a map.
 func (s *keyed[K, P]) appendFewKeys(keys []K) []K {
-	for _, payload := range s.all() {
-		if key := payload.key(); !slices.Contains(keys, key) {
+	for _, payload := range s.kernel.all {
+		if key := keyOf[K](payload); !slices.Contains(keys, key) {
 			keys = append(keys, key)
 		}
 	}
@@ -205,3 +206,51 @@ func (s *keyed[K, P]) allKeys(yield func(K) bool) {
 		}
 	}
 }
+
+// setKernel replaces the content of s.
+func (s *keyed[K, P]) setKernel(k kernel[P]) {
+	s.kernel = k
+	s.reindex()
+}
+
+func (s *keyed[K, P]) core() core { return &s.kernel }
+
+func (s *keyed[K, P]) clone() store {
+	c := &keyed[K, P]{}
+	c.setKernel(s.kernel.clone())
+	return c
+}
+
+func (s *keyed[K, P]) adopt(d clock.Dot, from store) {
+	k := from.core().(*kernel[P])
+	if _, p, found := k.at(d); found {
+		s.take(d, p, k.forms.get(d))
+	}
+}
+
+func (s *keyed[K, P]) take(d clock.Dot, p P, f form) {
+	s.added(s.kernel.insert(d, p), p)
+	s.kernel.forms.set(d, f)
+}
+
+func (s *keyed[K, P]) discard(d clock.Dot) {
+	if r, p, found := s.kernel.at(d); found {
+		s.removed(r, p)
+		s.kernel.remove(r)
+	}
+}
+
+func (s *keyed[K, P]) appendDot(b []byte, d clock.Dot) ([]byte, error) {
+	_, p, _ := s.kernel.at(d)
+	return appendKey(b, p, s.kernel.forms.get(d))
+}
+
+func (s *keyed[K, P]) takeDot(d clock.Dot, b []byte) error {
+	p, f, err := receive[P](b)
+	if err == nil {
+		s.take(d, p, f)
+	}
+	return err
+}
+
+func (s *keyed[K, P]) collect(stable, func(clock.Dot)) int { return 0 }

@@ -2,7 +2,6 @@ package crdt
 
 import (
 	"cmp"
-	"iter"
 	"maps"
 	"slices"
 
@@ -19,8 +18,13 @@ import (
 //
 // Invariant: every live dot is in the context. The context of a nested value is the context of the outermost value.
 type kernel[P any] struct {
+	kernelBase
+	live []lane[P] // a lane's place is the small handle of its replica
+}
+
+// kernelBase is the part of a kernel that does not depend on the type of the payloads.
+type kernelBase struct {
 	seen    clock.DotSet
-	live    []lane[P]                 // a lane's place is the small handle of its replica
 	handles map[coterie.NodeID]uint32 // the handle of each replica; nil while there are no more than fewLanes
 	edit    *edit                     // the change in progress of the enclosing map or record, if it gathers the delta
 	loan    *loan                     // set while the value is lent to the function of ORMap.Update
@@ -28,6 +32,8 @@ type kernel[P any] struct {
 	copyOf  keyHash                   // in a copy from ORMap.Get: its key
 	forms   dotForms                  // the received bytes of the payloads that this program would encode differently
 }
+
+func (k *kernel[P]) base() *kernelBase { return &k.kernelBase }
 
 // fewLanes is the number of replicas up to which a scan is faster than a map. Comparing an id with itself costs almost
 // nothing.
@@ -42,16 +48,16 @@ type ref struct {
 // singleton is the memory of a kernel with one live dot. Most deltas have one live dot, and need only one allocation
 // this way.
 type singleton[P any] struct {
-	room[P]
+	room    room[P]
 	entries [1]entry[P]
 }
 
 // setSingle makes k the kernel of one live dot and no other.
 func (k *kernel[P]) setSingle(d clock.Dot, payload P, mem *singleton[P]) {
 	mem.entries[0] = entry[P]{d.Seq, payload}
-	mem.chunks[0] = mem.entries[:]
-	mem.lanes[0] = lane[P]{d.Node, mem.chunks[:]}
-	k.live = mem.lanes[:]
+	mem.room.chunks[0] = mem.entries[:]
+	mem.room.lanes[0] = lane[P]{d.Node, mem.room.chunks[:]}
+	k.live = mem.room.lanes[:]
 	k.seen.Add(d)
 }
 
@@ -100,12 +106,15 @@ func (k *kernel[P]) findLane(id coterie.NodeID) int {
 	return -1
 }
 
-// chunksOf returns the live dots of a replica.
-func (k *kernel[P]) chunksOf(id coterie.NodeID) [][]entry[P] {
-	if l := k.findLane(id); l >= 0 {
-		return k.live[l].chunks
+// appendSeqs appends the numbers of the live dots that follow a dot of the same replica, in order.
+func (k *kernel[P]) appendSeqs(seqs []uint64, after clock.Dot) []uint64 {
+	if i := k.findLane(after.Node); i >= 0 {
+		l := &k.live[i]
+		for at, _ := l.find(after.Seq + 1); at.chunk < len(l.chunks); at = l.next(at) {
+			seqs = append(seqs, l.chunks[at.chunk][at.i].seq)
+		}
 	}
-	return nil
+	return seqs
 }
 
 // dot returns the dot of r.
@@ -149,8 +158,8 @@ func (k *kernel[P]) remove(r ref) {
 	}
 }
 
-// report adds dots that need not be live to the delta of the enclosing map or record.
-func (k *kernel[P]) report(dots clock.DotSet) {
+// reportDots adds dots that need not be live to the delta of the enclosing map or record.
+func reportDots(k *kernelBase, dots clock.DotSet) {
 	if k.edit != nil {
 		k.edit.touch(dots)
 	}
@@ -163,15 +172,16 @@ func (k *kernel[P]) report(dots clock.DotSet) {
 func (k *kernel[P]) context() clock.DotSet {
 	for i := range k.live {
 		if !k.live[i].within(k.seen) {
-			return withDots(k.seen, k.dots())
+			return withDots(k.seen, k)
 		}
 	}
 	return k.seen
 }
 
-func withDots(seen clock.DotSet, dots iter.Seq[clock.Dot]) clock.DotSet {
+// withDots returns a copy of seen with the live dots of k.
+func withDots(seen clock.DotSet, k core) clock.DotSet {
 	seen = seen.Clone()
-	for d := range dots {
+	for d := range k.dots {
 		seen.Add(d)
 	}
 	return seen
@@ -185,14 +195,24 @@ func (k *kernel[P]) drop(d clock.Dot) {
 }
 
 // dots yields the live dots, each replica's in order. The kernel must not change during the iteration.
-func (k *kernel[P]) dots() iter.Seq[clock.Dot] {
-	return func(yield func(clock.Dot) bool) {
-		for r := range k.all() {
-			if !yield(k.dot(r)) {
-				return
-			}
-		}
+func (k *kernel[P]) dots(yield func(clock.Dot) bool) {
+	k.all(func(r ref, _ P) bool { return yield(k.dot(r)) })
+}
+
+// at returns the reference and the payload of a live dot.
+func (k *kernel[P]) at(d clock.Dot) (r ref, payload P, found bool) {
+	l := k.findLane(d.Node)
+	if l < 0 {
+		return r, payload, false
 	}
+	r = ref{uint32(l), d.Seq}
+	payload, found = k.get(r)
+	return r, payload, found
+}
+
+func (k *kernel[P]) holds(d clock.Dot) bool {
+	_, _, found := k.at(d)
+	return found
 }
 
 // get returns the payload of a live dot.
@@ -206,31 +226,26 @@ func (k *kernel[P]) get(r ref) (payload P, found bool) {
 }
 
 // all yields the live dots, each replica's in order. The kernel must not change during the iteration.
-func (k *kernel[P]) all() iter.Seq2[ref, P] {
-	return func(yield func(ref, P) bool) {
-		for l := range k.live {
-			for _, chunk := range k.live[l].chunks {
-				for i := range chunk {
-					if !yield(ref{uint32(l), chunk[i].seq}, chunk[i].payload) {
-						return
-					}
+func (k *kernel[P]) all(yield func(ref, P) bool) {
+	for l := range k.live {
+		for _, chunk := range k.live[l].chunks {
+			for i := range chunk {
+				if !yield(ref{uint32(l), chunk[i].seq}, chunk[i].payload) {
+					return
 				}
 			}
 		}
 	}
 }
 
-// appendRefs appends the live dots.
-func (k *kernel[P]) appendRefs(refs []ref) []ref {
-	for r := range k.all() {
-		refs = append(refs, r)
-	}
-	return refs
-}
-
 // empty reports whether no dot is live.
 func (k *kernel[P]) empty() bool {
-	return !slices.ContainsFunc(k.live, func(l lane[P]) bool { return len(l.chunks) > 0 })
+	for l := range k.live {
+		if len(k.live[l].chunks) > 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // count returns the number of live dots.
@@ -317,9 +332,7 @@ func (k *kernel[P]) mergeRemovals(o *kernel[P], removed func(ref, P)) {
 
 // clone returns a copy that shares only the memory inside the payloads.
 func (k *kernel[P]) clone() kernel[P] {
-	c := kernel[P]{seen: k.seen.Clone(), live: slices.Clone(k.live), handles: maps.Clone(k.handles), forms: maps.Clone(k.forms)}
-	c.origin = cmp.Or(k.loan, k.origin)
-	c.copyOf = k.copyOf
+	c := kernel[P]{cloneBase(&k.kernelBase), slices.Clone(k.live)}
 	for l := range c.live {
 		c.live[l].chunks = slices.Clone(c.live[l].chunks)
 		for i, chunk := range c.live[l].chunks {
@@ -327,4 +340,11 @@ func (k *kernel[P]) clone() kernel[P] {
 		}
 	}
 	return c
+}
+
+func cloneBase(k *kernelBase) kernelBase {
+	return kernelBase{
+		seen: k.seen.Clone(), handles: maps.Clone(k.handles), forms: maps.Clone(k.forms),
+		origin: cmp.Or(k.loan, k.origin), copyOf: k.copyOf,
+	}
 }

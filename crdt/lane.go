@@ -68,14 +68,6 @@ func (l *lane[P]) missing(o *lane[P], from, to uint64, gone []uint64) []uint64 {
 	return gone
 }
 
-// newest returns the entry with the highest number, or the zero entry.
-func (l *lane[P]) newest() (e entry[P]) {
-	if n := len(l.chunks); n > 0 {
-		e = l.chunks[n-1][len(l.chunks[n-1])-1]
-	}
-	return e
-}
-
 // within reports whether a context has all dots of the lane.
 func (l *lane[P]) within(seen clock.DotSet) bool {
 	for at, _ := l.find(seen.Contiguous(l.id) + 1); at.chunk < len(l.chunks); at = l.next(at) {

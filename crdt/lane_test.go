@@ -14,7 +14,7 @@ import (
 
 // lanesOf looks into a value. A test inside the package would compile it, and its importers in the tests, a second time.
 func lanesOf(v any) reflect.Value {
-	return reflect.ValueOf(v).FieldByName("s").Elem().FieldByName("live")
+	return reflect.ValueOf(v).FieldByName("s").Elem().FieldByName("kernel").FieldByName("live")
 }
 
 func TestRegisterKeepsNoLaneOfAFormerWriter(t *testing.T) {
@@ -56,7 +56,7 @@ func TestChunksStayShort(t *testing.T) {
 func TestReplacedValueLeavesNoReceivedBytes(t *testing.T) {
 	var r crdt.MVRegister[older]
 	require.NoError(t, r.UnmarshalBinary(bytesOf(t, new(crdt.MVRegister[string]).Set("a", `{"A":1,"B":2}`))))
-	forms := reflect.ValueOf(r).FieldByName("s").Elem().FieldByName("forms")
+	forms := reflect.ValueOf(r).FieldByName("s").Elem().FieldByName("kernel").FieldByName("forms")
 	require.Equal(t, 1, forms.Len())
 	r.Set("a", older{})
 	require.Zero(t, forms.Len())

@@ -3,6 +3,7 @@ package crdt
 import (
 	"bytes"
 	"encoding/json"
+	"reflect"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
@@ -36,7 +37,7 @@ func (s *stamped[T]) after(o *stamped[T]) bool {
 	if errA != nil || errB != nil || bytes.Equal(a, b) {
 		return false
 	}
-	if x, y := countMembers(a), countMembers(b); x != y && hasStruct(layout[T]()) {
+	if x, y := countMembers(a), countMembers(b); x != y && hasStruct(layout(reflect.TypeFor[T]())) {
 		return x > y
 	}
 	return bytes.Compare(a, b) > 0

@@ -328,7 +328,7 @@ func (m *LWWMap[K, V]) unmarshalKind(b []byte, kind kind) error {
 // MarshalJSON returns an object of the keys and values. Keys other than strings are written as a string that contains
 // their JSON.
 func (m LWWMap[K, V]) MarshalJSON() ([]byte, error) {
-	return jsonObject(func(yield func(K, any) bool) {
+	return jsonObject(func(yield func(any, any) bool) {
 		for key, v := range m.All() {
 			if !yield(key, v) {
 				return

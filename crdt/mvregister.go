@@ -16,11 +16,23 @@ import (
 //
 // The zero value holds no value, ready to use. Call Clone to copy it. Concurrent reads are safe, but a write needs
 // exclusive access.
-type MVRegister[T any] struct{ s *kernel[T] }
+type MVRegister[T any] struct{ s *register[T] }
 
-func (s *MVRegister[T]) init() *kernel[T] {
+// register is the store of an MVRegister.
+type register[T any] struct{ kernel kernel[T] }
+
+func newRegister[T any]() *register[T] {
+	v := &struct {
+		register register[T]
+		mem      singleton[T]
+	}{}
+	v.register.kernel.live = v.mem.room.spare(v.mem.entries[:])
+	return &v.register
+}
+
+func (s *MVRegister[T]) init() *register[T] {
 	if s.s == nil {
-		s.s = &kernel[T]{}
+		s.s = &register[T]{}
 	}
 	return s.s
 }
@@ -28,28 +40,43 @@ func (s *MVRegister[T]) init() *kernel[T] {
 // Set writes a value at replica id and returns the delta. It replaces the values that this replica has seen. Only the
 // replica itself may use its id.
 func (s *MVRegister[T]) Set(id coterie.NodeID, value T) (delta MVRegister[T]) {
-	return s.replace(s.init().appendRefs(make([]ref, 0, 4)), id, kept(value))
+	r := s.init()
+	return r.replace(r.appendRefs(make([]ref, 0, 4)), id, kept(value))
+}
+
+// appendRefs appends the live dots.
+func (s *register[T]) appendRefs(refs []ref) []ref {
+	for r := range s.kernel.all {
+		refs = append(refs, r)
+	}
+	return refs
 }
 
 // replace writes a value in the place of the dots old.
-func (s MVRegister[T]) replace(old []ref, id coterie.NodeID, value T) (delta MVRegister[T]) {
+func (s *register[T]) replace(old []ref, id coterie.NodeID, value T) (delta MVRegister[T]) {
 	delta = s.remove(old)
-	if dot, _ := s.s.add(id, value); s.s.edit == nil {
-		delta.init().setSingle(dot, value, &singleton[T]{})
+	if dot, _ := s.kernel.add(id, value); s.kernel.edit == nil {
+		delta.init().kernel.setSingle(dot, value, &singleton[T]{})
 	}
 	return delta
 }
 
 // Clear removes the values that this replica has seen and returns the delta.
-func (s *MVRegister[T]) Clear() (delta MVRegister[T]) { return s.remove(s.kernel().appendRefs(nil)) }
+func (s *MVRegister[T]) Clear() (delta MVRegister[T]) {
+	if s.s == nil {
+		return delta
+	}
+	return s.s.remove(s.s.appendRefs(nil))
+}
 
-func (s MVRegister[T]) remove(refs []ref) (delta MVRegister[T]) {
+func (s *register[T]) remove(refs []ref) (delta MVRegister[T]) {
 	if len(refs) > 0 {
-		s.s.ownContext()
+		s.kernel.ownContext()
 	}
 	for _, r := range refs {
-		if s.s.remove(r); s.s.edit == nil {
-			delta.init().seen.Add(s.s.dot(r))
+		s.kernel.remove(r)
+		if s.kernel.edit == nil {
+			delta.init().kernel.seen.Add(s.kernel.dot(r))
 		}
 	}
 	return delta
@@ -58,9 +85,9 @@ func (s MVRegister[T]) remove(refs []ref) (delta MVRegister[T]) {
 // Merge merges another replica's state or delta into s.
 func (s *MVRegister[T]) Merge(o MVRegister[T]) {
 	if o.s != nil && o.s != s.s {
-		k := s.init()
-		k.beforeMerge(*s, o, o.s.copyOf)
-		k.merge(o.s, nil, nil)
+		r := s.init()
+		beforeMerge(r.kernel.base(), r, o.s, o.s.kernel.copyOf)
+		r.kernel.merge(&o.s.kernel, nil, nil)
 	}
 }
 
@@ -71,10 +98,10 @@ func (s MVRegister[T]) Values() []T {
 		return nil
 	}
 	refs := s.s.appendRefs(nil)
-	slices.SortFunc(refs, func(a, b ref) int { return s.s.dot(a).Compare(s.s.dot(b)) })
+	slices.SortFunc(refs, func(a, b ref) int { return s.s.kernel.dot(a).Compare(s.s.kernel.dot(b)) })
 	values := make([]T, len(refs))
 	for i, r := range refs {
-		values[i], _ = s.s.get(r)
+		values[i], _ = s.s.kernel.get(r)
 	}
 	return values
 }
@@ -85,7 +112,7 @@ func (s MVRegister[T]) All() iter.Seq[T] { return slices.Values(s.Values()) }
 // Clone returns a copy that shares no memory with s, except memory inside the values.
 func (s MVRegister[T]) Clone() (c MVRegister[T]) {
 	if s.s != nil {
-		*c.init() = s.s.clone()
+		c = s.wrap(s.s.clone())
 	}
 	return c
 }
@@ -95,17 +122,13 @@ func (s MVRegister[T]) Context() clock.DotSet {
 	if s.s == nil {
 		return clock.DotSet{}
 	}
-	return s.s.seen.Clone()
+	return s.s.kernel.seen.Clone()
 }
 
 // AppendBinary appends the encoding of s. Equal states have equal encodings. It returns an error if a value cannot be
 // encoded.
 func (s MVRegister[T]) AppendBinary(b []byte) ([]byte, error) {
-	k := s.s
-	if k == nil {
-		k = &kernel[T]{}
-	}
-	return appendKernel(b, kindMVRegister, k, appendElem[T])
+	return s.init().appendKind(b, kindMVRegister)
 }
 
 // MarshalBinary returns the encoding of s.
@@ -118,7 +141,7 @@ func (s *MVRegister[T]) UnmarshalBinary(b []byte) error {
 	if err != nil {
 		return err
 	}
-	s.s = &k
+	s.s = &register[T]{k}
 	return nil
 }
 
@@ -133,3 +156,38 @@ func (s MVRegister[T]) MarshalJSON() ([]byte, error) {
 
 // UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.
 func (s *MVRegister[T]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(s) }
+
+func (s *register[T]) appendKind(b []byte, kind kind) ([]byte, error) {
+	k := &s.kernel
+	return appendKernel(b, kind, k, func(b []byte, d clock.Dot, v T) ([]byte, error) { return appendValue(b, v, k.forms.get(d)) })
+}
+
+func (s *register[T]) core() core { return &s.kernel }
+
+func (s *register[T]) clone() store { return &register[T]{s.kernel.clone()} }
+
+func (s *register[T]) adopt(d clock.Dot, from store) {
+	k := &from.(*register[T]).kernel
+	if _, v, found := k.at(d); found {
+		s.kernel.insert(d, v)
+		s.kernel.forms.set(d, k.forms.get(d))
+	}
+}
+
+func (s *register[T]) discard(d clock.Dot) { s.kernel.drop(d) }
+
+func (s *register[T]) appendDot(b []byte, d clock.Dot) ([]byte, error) {
+	_, v, _ := s.kernel.at(d)
+	return appendValue(b, v, s.kernel.forms.get(d))
+}
+
+func (s *register[T]) takeDot(d clock.Dot, b []byte) error {
+	v, f, err := receive[T](b)
+	if err == nil {
+		s.kernel.insert(d, v)
+		s.kernel.forms.set(d, f)
+	}
+	return err
+}
+
+func (s *register[T]) collect(stable, func(clock.Dot)) int { return 0 }

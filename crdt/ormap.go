@@ -1,11 +1,7 @@
 package crdt
 
 import (
-	"bytes"
-	"encoding/json"
-	"fmt"
 	"iter"
-	"slices"
 
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -18,20 +14,11 @@ import (
 //
 // The zero value is an empty map, ready to use. Call Clone to copy it.
 // Concurrent reads are safe, but a write needs exclusive access.
-type ORMap[K comparable, V Causal[V]] struct{ s *ormap[K, V] }
+type ORMap[K comparable, V Causal[V]] struct{ s *ormap[K] }
 
-// ormap stores each live dot twice. The kernel has it with its key, to find the dots that a delta removes. The key's
-// value has it with its payload. Invariant: a key has the same dots in the kernel and in its value, and every value has
-// dots.
-type ormap[K comparable, V Causal[V]] struct {
-	kernel[K]
-	values  map[K]V
-	editing editing
-}
-
-func (m *ORMap[K, V]) init() *ormap[K, V] {
+func (m *ORMap[K, V]) init() *ormap[K] {
 	if m.s == nil {
-		m.s = &ormap[K, V]{values: make(map[K]V)}
+		m.s = &ormap[K]{values: make(map[K]store), zero: *new(V)}
 	}
 	return m.s
 }
@@ -56,19 +43,25 @@ func (m *ORMap[K, V]) init() *ormap[K, V] {
 // A key exists while its value has data; an empty set and a disabled EWFlag have none. A record stays until Remove. A
 // map of records, and a map inside a record, follow the rules of [Record.Edit], which forbid assignment. See [Edit].
 func (m *ORMap[K, V]) Update(key K, change func(value *V) (delta V)) (delta ORMap[K, V]) {
+	run := func(v store) store {
+		value := (*new(V)).wrap(v)
+		change(&value)
+		return value.unwrap()
+	}
 	key = normal(key)
 	s := m.init()
 	v, found := s.values[key]
 	if !found {
-		v = v.fresh()
+		v = s.zero.fresh()
 	}
-	if s.edit != nil || m.nesting().record != nil {
-		return deltaOf(*m, &s.kernel, s.gather(key, v, change))
-	}
-	changed := s.update(key, v, change)
-	delta.init().seen = changed
-	for d := range changed.All() {
-		delta.adopt(d, *m)
+	switch {
+	case s.kernel.edit != nil: // the enclosing value has the delta
+		s.gather(key, v, run)
+	case m.nesting().record != nil:
+		delta = m.wrap(deltaOf(*m, s.gather(key, v, run)))
+	default:
+		changed := s.update(key, v, run)
+		adoptAll(delta.init(), s, changed)
 	}
 	return delta
 }
@@ -76,48 +69,17 @@ func (m *ORMap[K, V]) Update(key K, change func(value *V) (delta V)) (delta ORMa
 // Remove removes a key and returns the delta. The delta is empty if the key is missing. Operations under the key
 // survive if their replicas did not know of the removal.
 func (m *ORMap[K, V]) Remove(key K) (delta ORMap[K, V]) {
-	key = normal(key)
-	if !m.Contains(key) {
-		return delta
+	if m.Contains(key) {
+		m.s.remove(normal(key), &delta.init().kernel.seen)
 	}
-	m.s.editing.reject()
-	d := delta.init()
-	for dot := range m.s.values[key].core().dots() {
-		d.seen.Add(dot)
-		m.s.drop(dot)
-	}
-	delete(m.s.values, key)
 	return delta
 }
 
 // Merge merges another replica's state or delta into m. It leaves o unchanged and shares no memory with it, except
 // memory inside the values.
 func (m *ORMap[K, V]) Merge(o ORMap[K, V]) {
-	if o.s == nil || o.s == m.s {
-		return
-	}
-	s := m.init()
-	s.editing.reject()
-	s.beforeMerge(*m, o, o.s.copyOf)
-	s.merge(&o.s.kernel, func(r ref, key K) {
-		m.value(key).adopt(s.dot(r), o.s.values[key])
-	}, func(r ref, key K) {
-		s.discard(s.dot(r), key)
-	})
-}
-
-// discard removes a dot from the value of its key.
-func (s *ormap[K, V]) discard(d clock.Dot, key K) {
-	v := s.values[key]
-	if v.discard(d); v.core().empty() {
-		delete(s.values, key)
-	}
-}
-
-// tidy removes the value of a key without dots.
-func (s *ormap[K, V]) tidy(key K) {
-	if v, found := s.values[key]; found && v.core().empty() {
-		delete(s.values, key)
+	if o.s != nil && o.s != m.s {
+		m.init().join(o.s)
 	}
 }
 
@@ -135,18 +97,7 @@ func (m ORMap[K, V]) Get(key K) (value V, found bool) {
 	if !found {
 		return value, false
 	}
-	return m.copyOf(key, v), true
-}
-
-// copyOf copies a value. Only the copy of a document gets a context. Existing programs merge other copies, and a context
-// would make such a merge remove dots.
-func (m ORMap[K, V]) copyOf(key K, v V) V {
-	v = v.Clone()
-	if m.nesting().record != nil {
-		return standalone(v)
-	}
-	*v.core().copiedKey() = hashKey(key)
-	return v
+	return value.wrap(m.s.copyOf(key, v)), true
 }
 
 // Contains reports whether the map has the key.
@@ -173,7 +124,7 @@ func (m ORMap[K, V]) All() iter.Seq2[K, V] {
 			return
 		}
 		for key, v := range m.s.values {
-			if !yield(key, m.copyOf(key, v)) {
+			if !yield(key, (*new(V)).wrap(m.s.copyOf(key, v))) {
 				return
 			}
 		}
@@ -185,37 +136,12 @@ func (m ORMap[K, V]) All() iter.Seq2[K, V] {
 //
 // A key that has only tombstones is removed with them; for records see [Record]. If a collected element is added again,
 // a replica that still has its tombstone shows it only after merging a state or Diff.
-func (m ORMap[K, V]) Stable(frontier clock.Vector) int {
-	if m.s == nil {
-		return 0
-	}
-	return m.collect(stable{frontier, m.s.seen.Vector()}, nil)
-}
-
-func (m ORMap[K, V]) collect(at stable, gone func(clock.Dot)) (n int) {
-	if m.s == nil {
-		return 0
-	}
-	for key, v := range m.s.values {
-		n += v.collect(at, func(d clock.Dot) {
-			if gone != nil {
-				gone(d)
-			}
-			m.s.drop(d)
-		})
-		m.s.tidy(key)
-	}
-	return n
-}
+func (m ORMap[K, V]) Stable(frontier clock.Vector) int { return collectStable(m, frontier) }
 
 // Clone returns a copy that shares no memory with m, except memory inside the values.
 func (m ORMap[K, V]) Clone() (c ORMap[K, V]) {
 	if m.s != nil {
-		s := c.init()
-		s.kernel = m.s.clone()
-		for key, v := range m.s.values {
-			s.values[key] = v.Clone()
-		}
+		c = m.wrap(m.s.clone())
 	}
 	return c
 }
@@ -225,36 +151,17 @@ func (m ORMap[K, V]) Context() clock.DotSet {
 	if m.s == nil {
 		return clock.DotSet{}
 	}
-	return m.s.seen.Clone()
+	return m.s.kernel.seen.Clone()
 }
 
 // AppendBinary appends the encoding of m. Equal states have equal encodings. It returns an error if a key or value
 // cannot be encoded.
 func (m ORMap[K, V]) AppendBinary(b []byte) ([]byte, error) {
-	m.init()
 	if m.nesting().record != nil {
-		return appendDocument(b, m, &m.s.kernel)
+		return appendDocument(b, m)
 	}
-	k := &kernel[mapDot[K]]{seen: m.s.seen}
-	for r, key := range m.s.all() {
-		k.insert(m.s.dot(r), mapDot[K]{key, m.s.dot(r)})
-	}
-	return appendKernel(b, kindORMap, k, func(b []byte, p mapDot[K]) ([]byte, error) { return m.appendEntry(b, p.key, p.dot) })
-}
-
-// mapDot is a dot and its key, while they are encoded.
-type mapDot[K comparable] struct {
-	key K
-	dot clock.Dot
-}
-
-// appendEntry appends a key with its length and the value's payload of one dot.
-func (m ORMap[K, V]) appendEntry(b []byte, key K, d clock.Dot) ([]byte, error) {
-	b, err := appendSized(b, variant[K]{key, m.s.forms.get(d)}.append)
-	if err != nil {
-		return b, err
-	}
-	return m.s.values[key].appendDot(b, d)
+	s := m.init()
+	return appendKernel(b, kindORMap, &s.kernel, s.appendEntry)
 }
 
 // MarshalBinary returns the encoding of m.
@@ -263,23 +170,11 @@ func (m ORMap[K, V]) MarshalBinary() ([]byte, error) { return m.AppendBinary(nil
 // UnmarshalBinary sets m from an encoding. It returns an error for malformed bytes and leaves m unchanged. For a newer
 // format it returns a *coterie.FormatError.
 func (m *ORMap[K, V]) UnmarshalBinary(b []byte) error {
-	if m.nesting().record != nil {
-		return readDocument(b, m)
+	read, err := readMap(b, *m)
+	if err == nil {
+		*m = m.wrap(read)
 	}
-	raw, err := readKernel(b, kindORMap, func(p []byte) ([]byte, form, error) { return p, ownForm, nil })
-	if err != nil {
-		return err
-	}
-	var read ORMap[K, V]
-	s := read.init()
-	for r, p := range raw.all() {
-		if err := read.takeDot(raw.dot(r), p); err != nil {
-			return decoded(kindORMap, err)
-		}
-	}
-	s.seen = raw.seen
-	*m = read
-	return nil
+	return err
 }
 
 // MarshalJSON returns an object of the keys and values, for display: it omits the data that a merge needs. Keys other
@@ -288,9 +183,9 @@ func (m ORMap[K, V]) MarshalJSON() ([]byte, error) {
 	if m.s == nil {
 		return []byte("{}"), nil
 	}
-	return jsonObject(func(yield func(K, any) bool) {
+	return jsonObject(func(yield func(any, any) bool) {
 		for key, v := range m.s.values {
-			if !yield(key, v) {
+			if !yield(key, (*new(V)).wrap(v)) {
 				return
 			}
 		}
@@ -299,87 +194,3 @@ func (m ORMap[K, V]) MarshalJSON() ([]byte, error) {
 
 // UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.
 func (m *ORMap[K, V]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(m) }
-
-// jsonObject returns a JSON object, sorted by keys.
-func jsonObject[K comparable](all iter.Seq2[K, any]) ([]byte, error) {
-	var parts [][]byte
-	for key, v := range all {
-		name, err := json.Marshal(key)
-		if err != nil {
-			return nil, err
-		}
-		if len(name) == 0 || name[0] != '"' {
-			name, _ = json.Marshal(string(name))
-		}
-		value, err := json.Marshal(v)
-		if err != nil {
-			return nil, err
-		}
-		parts = append(parts, fmt.Appendf(nil, "%s:%s", name, value))
-	}
-	slices.SortFunc(parts, bytes.Compare)
-	return append(append([]byte{'{'}, bytes.Join(parts, []byte{','})...), '}'), nil
-}
-
-func (m ORMap[K, V]) fresh() ORMap[K, V] {
-	v := &struct {
-		ormap ormap[K, V]
-		mem   singleton[K]
-	}{}
-	v.ormap.values = make(map[K]V)
-	v.ormap.live = v.mem.spare(v.mem.entries[:])
-	return ORMap[K, V]{&v.ormap}
-}
-
-func (m ORMap[K, V]) void() bool { return m.s == nil }
-
-func (m ORMap[K, V]) adopt(d clock.Dot, from ORMap[K, V]) {
-	_, key, found := from.s.at(d)
-	if !found {
-		return
-	}
-	m.value(key).adopt(d, from.s.values[key])
-	m.s.insert(d, key)
-	m.s.forms.set(d, from.s.forms.get(d))
-}
-
-// value returns the value of a key, or a new value if there is none.
-func (m ORMap[K, V]) value(key K) V {
-	v, found := m.s.values[key]
-	if !found {
-		v = v.fresh()
-		m.s.values[key] = v
-	}
-	return v
-}
-
-func (m ORMap[K, V]) discard(d clock.Dot) {
-	if r, key, found := m.s.at(d); found {
-		m.s.discard(d, key)
-		m.s.remove(r)
-	}
-}
-
-func (m ORMap[K, V]) appendDot(b []byte, d clock.Dot) ([]byte, error) {
-	_, key, _ := m.s.at(d)
-	return m.appendEntry(b, key, d)
-}
-
-func (m ORMap[K, V]) takeDot(d clock.Dot, b []byte) error {
-	r := wire.NewReader(b)
-	p := r.Bytes()
-	if err := r.Err(); err != nil {
-		return err
-	}
-	key, f, err := receive[K](p)
-	if err != nil {
-		return err
-	}
-	if err := m.value(key).takeDot(d, r.Rest()); err != nil {
-		m.s.tidy(key)
-		return err
-	}
-	m.s.insert(d, key)
-	m.s.forms.set(d, f)
-	return nil
-}

@@ -20,12 +20,18 @@ import (
 // exclusive access.
 type ORSet[E comparable] struct{ s *orset[E] }
 
-type orset[E comparable] = keyed[E, member[E]]
+type orset[E comparable] = keyed[E, E]
 
 // singleORSet is a delta of one element, in one allocation.
 type singleORSet[E comparable] struct {
 	set orset[E]
-	mem singleton[member[E]]
+	mem singleton[E]
+}
+
+func newORSet[E comparable]() *orset[E] {
+	v := &singleORSet[E]{}
+	v.set.kernel.live = v.mem.room.spare(v.mem.entries[:])
+	return &v.set
 }
 
 func (s *ORSet[E]) init() *orset[E] {
@@ -39,13 +45,13 @@ func (s *ORSet[E]) init() *orset[E] {
 func (s *ORSet[E]) Add(id coterie.NodeID, e E) (delta ORSet[E]) {
 	e = normal(e)
 	set := s.init()
-	if set.edit != nil { // needs no delta
-		set.put(id, e, member[E]{e}, new(clock.DotSet))
+	if set.kernel.edit != nil { // needs no delta
+		set.put(id, e, e, new(clock.DotSet))
 		return delta
 	}
 	d := &singleORSet[E]{}
-	dot := set.put(id, e, member[E]{e}, &d.set.seen)
-	d.set.setSingle(dot, member[E]{e}, &d.mem)
+	dot := set.put(id, e, e, &d.set.kernel.seen)
+	d.set.kernel.setSingle(dot, e, &d.mem)
 	d.set.small = 1
 	return ORSet[E]{&d.set}
 }
@@ -59,22 +65,20 @@ func (s *ORSet[E]) Remove(e E) (delta ORSet[E]) {
 	e = normal(e)
 	var room [4]ref
 	if refs := s.s.refs(room[:0], e); len(refs) > 0 {
-		s.s.supersede(refs, &delta.init().seen)
+		s.s.supersede(refs, &delta.init().kernel.seen)
 	}
 	return delta
 }
 
 // Clear removes every element and returns the delta.
 func (s *ORSet[E]) Clear() (delta ORSet[E]) {
-	if s.s == nil || s.s.count() == 0 {
+	if s.s == nil || s.s.kernel.count() == 0 {
 		return delta
 	}
 	d := delta.init()
-	for r := range s.s.all() {
-		d.seen.Add(s.s.dot(r))
-	}
-	s.s.ownContext()
-	s.s.mergeRemovals(&d.kernel, s.s.removed)
+	d.kernel.seen = withDots(clock.DotSet{}, &s.s.kernel)
+	s.s.kernel.ownContext()
+	s.s.kernel.mergeRemovals(&d.kernel, s.s.removed)
 	return delta
 }
 
@@ -82,7 +86,7 @@ func (s *ORSet[E]) Clear() (delta ORSet[E]) {
 func (s *ORSet[E]) Merge(o ORSet[E]) {
 	if o.s != nil && o.s != s.s {
 		set := s.init()
-		set.beforeMerge(*s, o, o.s.copyOf)
+		beforeMerge(set.kernel.base(), set, o.s, o.s.kernel.copyOf)
 		set.join(o.s)
 	}
 }
@@ -110,8 +114,7 @@ func (s ORSet[E]) All() iter.Seq[E] {
 // Clone returns a copy that shares no memory with s.
 func (s ORSet[E]) Clone() (c ORSet[E]) {
 	if s.s != nil {
-		c.init().kernel = s.s.clone()
-		c.s.reindex()
+		c = s.wrap(s.s.clone())
 	}
 	return c
 }
@@ -121,7 +124,7 @@ func (s ORSet[E]) Context() clock.DotSet {
 	if s.s == nil {
 		return clock.DotSet{}
 	}
-	return s.s.seen.Clone()
+	return s.s.kernel.seen.Clone()
 }
 
 // AppendBinary appends the encoding of s. Equal states have equal encodings. It returns an error if an element cannot
@@ -136,17 +139,17 @@ func (s ORSet[E]) MarshalBinary() ([]byte, error) { return s.AppendBinary(nil) }
 func (s *ORSet[E]) UnmarshalBinary(b []byte) error { return s.unmarshalKind(b, kindORSet) }
 
 func (s ORSet[E]) appendKind(b []byte, kind kind) ([]byte, error) {
-	return appendKernel(b, kind, s.kernel(), appendMember[E])
+	k := &s.init().kernel
+	return appendKernel(b, kind, k, func(b []byte, d clock.Dot, e E) ([]byte, error) { return appendKey(b, e, k.forms.get(d)) })
 }
 
 func (s *ORSet[E]) unmarshalKind(b []byte, kind kind) error {
-	k, err := readKernel(b, kind, readMember[E])
+	k, err := readKernel(b, kind, receive[E])
 	if err != nil {
 		return err
 	}
 	s.s = &orset[E]{}
-	s.s.kernel = k
-	s.s.reindex()
+	s.s.setKernel(k)
 	return nil
 }
 
@@ -155,17 +158,3 @@ func (s ORSet[E]) MarshalJSON() ([]byte, error) { return jsonArray(s.All()) }
 
 // UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.
 func (s *ORSet[E]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(s) }
-
-func (s ORSet[E]) kernel() *kernel[member[E]] {
-	if s.s == nil {
-		return &kernel[member[E]]{}
-	}
-	return &s.s.kernel
-}
-
-func appendMember[E comparable](b []byte, p member[E]) ([]byte, error) { return appendKey(b, p.e) }
-
-func readMember[E comparable](b []byte) (member[E], form, error) {
-	e, f, err := receive[E](b)
-	return member[E]{e}, f, err
-}

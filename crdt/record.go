@@ -54,27 +54,32 @@ func Edit[T any](change func(fields *T)) func(*Record[T]) Record[T] {
 func (r *Record[T]) Edit(change func(fields *T)) (delta Record[T]) {
 	r.s = r.state()
 	var fields T
-	return deltaOf(*r, &r.s.kernel, r.s.gather(reflect.ValueOf(&fields).Elem(), func() { change(&fields) }))
+	e := r.s.gather(&fields, func() { change(&fields) })
+	if r.s.edit != nil {
+		return delta
+	}
+	return r.wrap(deltaOf(*r, e))
 }
 
-// gather puts the values into the struct fields, and calls change.
-func (s *record) gather(fields reflect.Value, change func()) *edit {
+// gather puts the values into the struct behind a pointer, and calls change.
+func (s *record) gather(pointer any, change func()) *edit {
+	fields := reflect.ValueOf(pointer).Elem()
 	s.editing.reject()
 	s.editing = true
-	e, start := s.begin()
+	e, start := begin(s.base())
 	lent := make([]store, 0, 16) // on the stack for most records
 	for i := range fields.NumField() {
 		lent = append(lent, s.peek(i))
-		lent[i].core().attach(e)
-		fields.Field(i).Set(reflect.ValueOf(lent[i]))
+		attach(lent[i], e)
+		fields.Field(i).Set(reflect.ValueOf(s.schema.fields[i].typed(lent[i])))
 	}
 	defer func() {
 		s.editing = false
 		fields.SetZero() // a kept pointer must not reach the record
 		for _, v := range lent {
-			v.core().attach(nil)
+			attach(v, nil)
 		}
-		s.finish(e.touched[start:], func(d clock.Dot) (int, bool) {
+		finish(&s.kernel, e.touched[start:], func(d clock.Dot) (int, bool) {
 			for i, v := range lent {
 				if v.core().holds(d) {
 					s.values[i] = v
@@ -86,7 +91,7 @@ func (s *record) gather(fields reflect.Value, change func()) *edit {
 	}()
 	change()
 	for i, v := range lent {
-		if fields.Field(i).Interface() != v {
+		if fields.Field(i).Interface().(shell).unwrap() != v {
 			panic(fmt.Sprintf("crdt: the Edit callback replaced field %q; call its methods instead, such as Clear to empty it", s.schema.fields[i].name))
 		}
 	}
@@ -95,7 +100,7 @@ func (s *record) gather(fields reflect.Value, change func()) *edit {
 
 // Value returns a copy of the fields. Changes of the copy do not affect the record.
 func (r Record[T]) Value() T {
-	return r.Clone().fields(standalone[store])
+	return r.Clone().fields(standalone)
 }
 
 // View calls read with the fields and copies nothing, which suits a record with a large map. The function must not change
@@ -103,14 +108,16 @@ func (r Record[T]) Value() T {
 func (r Record[T]) View(read func(fields T)) { read(r.fields(func(v store) store { return v })) }
 
 func (r Record[T]) fields(prepare func(store) store) (fields T) {
-	r.state().fill(reflect.ValueOf(&fields).Elem(), prepare)
+	r.state().fill(&fields, prepare)
 	return fields
 }
 
-func (s *record) fill(to reflect.Value, prepare func(store) store) {
+// fill puts the values into the struct behind a pointer.
+func (s *record) fill(pointer any, prepare func(store) store) {
+	to := reflect.ValueOf(pointer).Elem()
 	for i, v := range s.values[:to.NumField()] {
 		if v != nil {
-			to.Field(i).Set(reflect.ValueOf(prepare(v)))
+			to.Field(i).Set(reflect.ValueOf(s.schema.fields[i].typed(prepare(v))))
 		}
 	}
 }
@@ -137,7 +144,7 @@ func (s *record) adoptIn(i int, d clock.Dot, from *record) {
 		s.marks++
 		return
 	}
-	s.schema.fields[i].adopt(s.value(i), d, from.values[i])
+	s.value(i).adopt(d, from.values[i])
 }
 
 // discardIn removes a dot from field i. It leaves the kernel as it is.
@@ -151,46 +158,47 @@ func (s *record) discardIn(i int, d clock.Dot) {
 
 // Stable collects the tombstones of the fields, as [RWSet.Stable] does, and returns their number. Tombstones in a field
 // that T lacks are removed by the next state or Diff of a replica that has collected them.
-func (r Record[T]) Stable(frontier clock.Vector) int {
-	r.s = r.state()
-	return r.collect(stable{frontier, r.s.seen.Vector()}, func(clock.Dot) {})
-}
+func (r Record[T]) Stable(frontier clock.Vector) int { return collectStable(r, frontier) }
 
 // Clone returns a copy that shares no memory with r, except memory inside the elements.
 func (r Record[T]) Clone() (c Record[T]) {
 	if r.s == nil {
 		return c
 	}
-	c = r.fresh()
-	c.s.copyFrom(r.s)
-	return c
+	return r.wrap(r.s.clone())
 }
 
-func (s *record) copyFrom(o *record) {
-	s.kernel = o.clone()
-	s.marks = o.marks
-	for i, v := range o.values {
+func (s *record) clone() store {
+	c := newRecord(s.schema)
+	c.kernel = s.kernel.clone()
+	c.marks = s.marks
+	for i, v := range s.values {
 		if v != nil {
-			s.values[i] = s.schema.fields[i].clone(v)
+			c.values[i] = v.clone()
 		}
 	}
+	return c
 }
 
 // Context returns a copy of the events that the record has seen.
 func (r Record[T]) Context() clock.DotSet { return r.state().seen.Clone() }
 
 // AppendDigest appends a digest of r, for another replica's Diff.
-func (r Record[T]) AppendDigest(b []byte) ([]byte, error) { return r.state().appendDigest(b) }
+func (r Record[T]) AppendDigest(b []byte) ([]byte, error) { return appendDigest(b, r) }
 
 // Diff returns the part of r that a state with the given digest lacks, or little more.
 func (r Record[T]) Diff(digest []byte) (delta Record[T], err error) {
-	return diffOf(r, &r.state().kernel, digest)
+	s, err := diffNested(r, digest)
+	if err != nil {
+		return delta, err
+	}
+	return r.wrap(s), nil
 }
 
 // AppendBinary appends the encoding of r. Equal states have equal encodings. It returns an error if an element cannot be
 // encoded, or if more than 128 records and maps are nested.
 func (r Record[T]) AppendBinary(b []byte) ([]byte, error) {
-	return appendDocument(b, r, &r.state().kernel)
+	return appendDocument(b, r)
 }
 
 // MarshalBinary returns the encoding of r.
@@ -198,17 +206,23 @@ func (r Record[T]) MarshalBinary() ([]byte, error) { return r.AppendBinary(nil) 
 
 // UnmarshalBinary sets r from an encoding. After an error r is unchanged. Errors: [ErrFieldType], a *coterie.FormatError
 // for a newer format, and an error for malformed bytes.
-func (r *Record[T]) UnmarshalBinary(b []byte) error { return readDocument(b, r) }
+func (r *Record[T]) UnmarshalBinary(b []byte) error {
+	read, err := readDocument(b, *r)
+	if err == nil {
+		*r = r.wrap(read)
+	}
+	return err
+}
 
 // MarshalJSON returns an object with the fields of T, for display: it omits the data that a merge needs. It also omits
 // nested records without data, because a type may contain itself.
 func (r Record[T]) MarshalJSON() ([]byte, error) { return r.state().marshalJSON() }
 
 func (s *record) marshalJSON() ([]byte, error) {
-	return jsonObject(func(yield func(string, any) bool) {
+	return jsonObject(func(yield func(any, any) bool) {
 		for name, i := range s.schema.byName {
-			v := s.peek(i)
-			if omit := v.core().empty() && nestingOf(v).shape() == 1; !omit && !yield(name, v) {
+			v, f := s.peek(i), &s.schema.fields[i]
+			if omit := v.core().empty() && nestingOf(f.zero).shape() == 1; !omit && !yield(name, f.typed(v)) {
 				return
 			}
 		}
@@ -221,7 +235,7 @@ func (r *Record[T]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(r) }
 // state returns the memory of r, or new memory for the zero value.
 func (r Record[T]) state() *record {
 	if r.s == nil {
-		return r.fresh().s
+		return r.fresh().(*record)
 	}
 	return r.s
 }
@@ -229,7 +243,7 @@ func (r Record[T]) state() *record {
 // peek returns the value of a field, or a new value that the record does not keep.
 func (s *record) peek(i int) store {
 	if s.values[i] == nil {
-		return s.schema.fields[i].fresh()
+		return s.schema.fields[i].zero.fresh()
 	}
 	return s.values[i]
 }
@@ -239,10 +253,8 @@ func (s *record) value(i int) store {
 	return s.values[i]
 }
 
-func (r Record[T]) fresh() Record[T] { return Record[T]{newRecord(reflect.TypeFor[T]())} }
-
 // newRecord takes one allocation for a small record.
-func newRecord(fields reflect.Type) *record {
+func newRecord(fields *schema) *record {
 	v := &struct {
 		record  record
 		room    room[int]
@@ -250,17 +262,16 @@ func newRecord(fields reflect.Type) *record {
 		few     [7]store
 	}{}
 	s := &v.record
-	s.schema = schemaOf(fields)
+	s.schema = fields
 	s.live = v.room.spare(v.entries[:])
 	s.values = append(v.few[:0], make([]store, len(s.schema.fields))...)
 	return s
 }
 
-func (r Record[T]) void() bool { return r.s == nil }
+func (s *record) core() core { return &s.kernel }
 
-func (r Record[T]) adopt(d clock.Dot, from Record[T]) { r.s.adopt(d, from.s) }
-
-func (s *record) adopt(d clock.Dot, from *record) {
+func (s *record) adopt(d clock.Dot, other store) {
+	from := other.(*record)
 	if _, i, found := from.at(d); found {
 		s.adoptIn(i, d, from)
 		s.insert(d, i)
@@ -268,16 +279,12 @@ func (s *record) adopt(d clock.Dot, from *record) {
 	}
 }
 
-func (r Record[T]) discard(d clock.Dot) { r.s.discard(d) }
-
 func (s *record) discard(d clock.Dot) {
 	if at, i, found := s.at(d); found {
 		s.discardIn(i, d)
 		s.remove(at)
 	}
 }
-
-func (r Record[T]) collect(at stable, gone func(clock.Dot)) (n int) { return r.s.collect(at, gone) }
 
 func (s *record) collect(at stable, gone func(clock.Dot)) (n int) {
 	drop := func(d clock.Dot) {
@@ -291,8 +298,6 @@ func (s *record) collect(at stable, gone func(clock.Dot)) (n int) {
 	}
 	return n
 }
-
-func (r Record[T]) appendDot(b []byte, d clock.Dot) ([]byte, error) { return r.s.appendDot(b, d) }
 
 func (s *record) appendDot(b []byte, d clock.Dot) ([]byte, error) {
 	_, i, _ := s.at(d)
@@ -311,8 +316,6 @@ func (s *record) appendDot(b []byte, d clock.Dot) ([]byte, error) {
 	b, err := s.values[i].appendDot(b, d)
 	return b, f.wrap(err)
 }
-
-func (r Record[T]) takeDot(d clock.Dot, b []byte) error { return r.s.takeDot(d, b) }
 
 func (s *record) takeDot(d clock.Dot, b []byte) error {
 	if string(b) == markPrefix {

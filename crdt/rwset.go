@@ -64,8 +64,6 @@ type rwMember[E comparable] struct {
 	adds bool
 }
 
-func (m rwMember[E]) key() E { return m.e }
-
 func (s *RWSet[E]) init() *rwset[E] {
 	if s.s == nil {
 		s.s = &rwset[E]{}
@@ -87,47 +85,37 @@ func (s *RWSet[E]) Remove(id coterie.NodeID, e E) (delta RWSet[E]) {
 
 func (s *RWSet[E]) put(id coterie.NodeID, p rwMember[E]) (delta RWSet[E]) {
 	set, d := s.init(), delta.init()
-	dot := set.put(id, p.e, p, &d.seen)
-	set.collected.appendTo(&d.seen, p.e)
-	set.report(d.seen)
-	d.setSingle(dot, p, &singleton[rwMember[E]]{})
+	dot := set.put(id, p.e, p, &d.kernel.seen)
+	set.collected.appendTo(&d.kernel.seen, p.e)
+	reportDots(set.kernel.base(), d.kernel.seen)
+	d.kernel.setSingle(dot, p, &singleton[rwMember[E]]{})
 	d.small = 1
 	return delta
 }
 
 // Stable collects the tombstones of removes that frontier covers, and returns the number of collected elements.
 // Stability computes the frontier.
-func (s RWSet[E]) Stable(frontier clock.Vector) int {
-	if s.s == nil {
-		return 0
-	}
-	return s.collect(stable{frontier, s.s.seen.Vector()}, nil)
-}
+func (s RWSet[E]) Stable(frontier clock.Vector) int { return collectStable(s, frontier) }
 
-func (s RWSet[E]) collect(at stable, gone func(clock.Dot)) (forgotten int) {
-	if s.s == nil {
-		return 0
-	}
-	s.s.collected.turn(at.frontier, at.own)
+func (s *rwset[E]) collect(at stable, gone func(clock.Dot)) (forgotten int) {
+	s.collected.turn(at.frontier, at.own)
 	var over []E
-	for r, p := range s.s.all() {
-		if !p.adds && at.frontier.Contains(s.s.dot(r)) {
+	for r, p := range s.kernel.all {
+		if !p.adds && at.frontier.Contains(s.kernel.dot(r)) {
 			over = append(over, p.e)
 		}
 	}
 	var room [4]ref
 	for _, e := range over {
-		refs := s.s.refs(room[:0], e)
+		refs := s.refs(room[:0], e)
 		drop := s.superfluous(refs, at.frontier)
 		for _, r := range drop {
-			d := s.s.dot(r)
-			if gone != nil {
-				gone(d)
-			}
-			p, _ := s.s.get(r)
-			s.s.removed(r, p)
-			s.s.remove(r)
-			s.s.collected.add(e, d)
+			d := s.kernel.dot(r)
+			gone(d)
+			p, _ := s.kernel.get(r)
+			s.removed(r, p)
+			s.kernel.remove(r)
+			s.collected.add(e, d)
 		}
 		if len(drop) > 0 {
 			forgotten++
@@ -142,11 +130,11 @@ func (s RWSet[E]) collect(at stable, gone func(clock.Dot)) (forgotten int) {
 // An add that is not stable may have happened after the remove, at a replica that had already collected the remove.
 // Only a merge of that replica's state shows this, and the add becomes stable only after such a merge. Until then all
 // dots stay.
-func (s RWSet[E]) superfluous(refs []ref, frontier clock.Vector) (drop []ref) {
+func (s *rwset[E]) superfluous(refs []ref, frontier clock.Vector) (drop []ref) {
 	for _, r := range refs {
-		p, _ := s.s.get(r)
+		p, _ := s.kernel.get(r)
 		switch {
-		case frontier.Contains(s.s.dot(r)):
+		case frontier.Contains(s.kernel.dot(r)):
 			drop = append(drop, r)
 		case p.adds:
 			return nil
@@ -159,7 +147,7 @@ func (s RWSet[E]) superfluous(refs []ref, frontier clock.Vector) (drop []ref) {
 func (s *RWSet[E]) Merge(o RWSet[E]) {
 	if o.s != nil && o.s != s.s {
 		set := s.init()
-		set.beforeMerge(*s, o, o.s.copyOf)
+		beforeMerge(set.kernel.base(), set, o.s, o.s.kernel.copyOf)
 		set.join(&o.s.keyed)
 	}
 }
@@ -172,7 +160,7 @@ func (s RWSet[E]) Contains(e E) bool {
 	var room [4]ref
 	refs := s.s.refs(room[:0], normal(e))
 	for _, r := range refs {
-		if p, _ := s.s.get(r); !p.adds {
+		if p, _ := s.s.kernel.get(r); !p.adds {
 			return false
 		}
 	}
@@ -204,8 +192,7 @@ func (s RWSet[E]) All() iter.Seq[E] {
 // Clone returns a copy that shares no memory with s.
 func (s RWSet[E]) Clone() (c RWSet[E]) {
 	if s.s != nil {
-		c.init().kernel = s.s.clone()
-		c.s.reindex()
+		c = s.wrap(s.s.clone())
 	}
 	return c
 }
@@ -215,7 +202,7 @@ func (s RWSet[E]) Context() clock.DotSet {
 	if s.s == nil {
 		return clock.DotSet{}
 	}
-	return s.s.seen.Clone()
+	return s.s.kernel.seen.Clone()
 }
 
 // AppendBinary appends the encoding of s. Equal states have equal encodings. It returns an error if an element cannot
@@ -230,7 +217,8 @@ func (s RWSet[E]) MarshalBinary() ([]byte, error) { return s.AppendBinary(nil) }
 func (s *RWSet[E]) UnmarshalBinary(b []byte) error { return s.unmarshalKind(b, kindRWSet) }
 
 func (s RWSet[E]) appendKind(b []byte, kind kind) ([]byte, error) {
-	return appendKernel(b, kind, s.kernel(), appendRWMember[E])
+	set := s.init()
+	return appendKernel(b, kind, &set.kernel, set.appendMember)
 }
 
 func (s *RWSet[E]) unmarshalKind(b []byte, kind kind) error {
@@ -239,8 +227,7 @@ func (s *RWSet[E]) unmarshalKind(b []byte, kind kind) error {
 		return err
 	}
 	s.s = &rwset[E]{}
-	s.s.kernel = k
-	s.s.reindex()
+	s.s.setKernel(k)
 	return nil
 }
 
@@ -250,15 +237,30 @@ func (s RWSet[E]) MarshalJSON() ([]byte, error) { return jsonArray(s.All()) }
 // UnmarshalJSON returns an error, because JSON does not hold the whole state. Use a coterie.Stored.
 func (s *RWSet[E]) UnmarshalJSON([]byte) error { return wire.RefuseJSON(s) }
 
-func (s RWSet[E]) kernel() *kernel[rwMember[E]] {
-	if s.s == nil {
-		return &kernel[rwMember[E]]{}
-	}
-	return &s.s.kernel
+func (s *rwset[E]) clone() store {
+	c := &rwset[E]{}
+	c.setKernel(s.kernel.clone())
+	return c
 }
 
-func appendRWMember[E comparable](b []byte, p rwMember[E]) ([]byte, error) {
-	return appendKey(wire.AppendBool(b, p.adds), p.e)
+func (s *rwset[E]) appendDot(b []byte, d clock.Dot) ([]byte, error) {
+	_, p, _ := s.kernel.at(d)
+	return s.appendMember(b, d, p)
+}
+
+func (s *rwset[E]) takeDot(d clock.Dot, b []byte) error {
+	p, f, err := readRWMember[E](b)
+	if err == nil {
+		s.take(d, p, f)
+	}
+	return err
+}
+
+func (s *rwset[E]) appendMember(b []byte, d clock.Dot, p rwMember[E]) ([]byte, error) {
+	if f := s.kernel.forms.get(d); f != ownForm {
+		return f.append(b), nil
+	}
+	return appendKey(wire.AppendBool(b, p.adds), p.e, ownForm)
 }
 
 func readRWMember[E comparable](b []byte) (p rwMember[E], f form, err error) {

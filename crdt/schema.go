@@ -10,11 +10,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/roundtrip"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -49,24 +47,18 @@ type schema struct {
 	byName map[string]int
 }
 
-// field has the methods of Causal that name the value's own type.
+// field describes one field of a record.
 type field struct {
 	name   string
-	layout string  // describes the type; its hash is part of the format
-	prefix []byte  // the label with its length
-	growth *growth // nil if the type must not change at all
-	fresh  func() store
-	clone  func(store) store
-	adopt  func(to store, d clock.Dot, from store)
+	layout string          // describes the type; its hash is part of the format
+	prefix []byte          // the label with its length
+	growth *growth         // nil if the type must not change at all
+	zero   shell           // the zero value of the field's type
+	typed  func(store) any // returns a value of the field's type
 }
 
 func fieldOf[V Causal[V]](zero V, k kind, elements string) field {
-	return field{
-		layout: layoutOf(k, elements),
-		fresh:  func() store { return zero.fresh() },
-		clone:  func(v store) store { return v.(V).Clone() },
-		adopt:  func(to store, d clock.Dot, from store) { to.(V).adopt(d, from.(V)) },
-	}
+	return field{layout: layoutOf(k, elements), zero: zero, typed: func(v store) any { return zero.wrap(v) }}
 }
 
 func layoutOf(k kind, elements string) string { return fmt.Sprintf("%d(%s)", k, elements) }
@@ -107,7 +99,7 @@ func readSchema(t reflect.Type, checked map[reflect.Type]bool) (*schema, error) 
 	s := &schema{byName: map[string]int{}}
 	for declared := range t.Fields() {
 		name := cmp.Or(declared.Tag.Get("crdt"), declared.Name)
-		zero, causal := reflect.TypeAssert[store](reflect.Zero(declared.Type))
+		zero, causal := reflect.TypeAssert[shell](reflect.Zero(declared.Type))
 		var fault string
 		switch first, twice := s.byName[name]; {
 		case !causal || declared.Type.PkgPath() != reflect.TypeFor[schema]().PkgPath(): // pointers and wrappers have the methods too
@@ -160,16 +152,14 @@ func (s *schema) find(b []byte) (i int, f form, payload []byte, err error) {
 
 // layout describes the encoding of an element. A decoder for another layout would misread the element or drop a part of it.
 // The names of types and the order of fields do not count.
-func layout[E any]() string {
-	switch any(new(E)).(type) {
-	case *time.Time:
-	case encoding.BinaryUnmarshaler:
+func layout(t reflect.Type) string {
+	if t != timeType && reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.BinaryUnmarshaler]()) {
 		return "binary"
 	}
-	if t := reflect.TypeFor[E](); t.Kind() < reflect.Array || t.Kind() == reflect.String {
+	if t.Kind() < reflect.Array || t.Kind() == reflect.String {
 		return t.Kind().String() // appendElem ignores its JSON methods
 	}
-	return jsonLayout(reflect.TypeFor[E](), nil, func(name string) string { return name })
+	return jsonLayout(t, nil, func(name string) string { return name })
 }
 
 // jsonLayout passes the name of each field through rename.

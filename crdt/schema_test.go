@@ -24,15 +24,16 @@ type priced[V any] struct {
 
 func rejected[T any](t *testing.T, want string) {
 	t.Helper()
-	err := crdt.CheckRecord[T]()
-	require.ErrorContains(t, err, want)
-	require.PanicsWithValue(t, err.Error(), func() { new(crdt.Record[T]).Edit(func(*T) {}) })
-	require.PanicsWithValue(t, err.Error(), func() { new(crdt.Record[T]).Value() })
+	require.ErrorContains(t, crdt.CheckRecord[T](), want)
 }
 
 func TestInvalidStructPanicsAndNamesTheField(t *testing.T) {
 	require.NoError(t, crdt.CheckRecord[directory]())
-	require.Panics(t, func() { _, _ = crdt.ORMap[int, crdt.Record[int]]{}.MarshalBinary() })
+	type invalid = crdt.Record[priced[int]]
+	text := crdt.CheckRecord[priced[int]]().Error()
+	require.PanicsWithValue(t, text, func() { new(invalid).Edit(func(*priced[int]) {}) })
+	require.PanicsWithValue(t, text, func() { new(invalid).Value() })
+	require.PanicsWithValue(t, text, func() { _, _ = crdt.ORMap[int, invalid]{}.MarshalBinary() })
 	rejected[struct {
 		A crdt.EWFlag `crdt:""`
 	}](t, "field A has the malformed tag")
@@ -57,13 +58,23 @@ func TestInvalidStructPanicsAndNamesTheField(t *testing.T) {
 	}](t, "field A has the tag")
 }
 
-func price[V any](set func(*V)) codec {
-	var r crdt.Record[priced[V]]
-	r.Edit(func(p *priced[V]) { set(&p.Price) })
+// edited returns a record after one edit.
+func edited[T any](change func(*T)) codec {
+	var r crdt.Record[T]
+	r.Edit(change)
 	return &r
 }
 
-func register[E any]() codec { return price(func(r *crdt.MVRegister[E]) { r.Set("a", *new(E)) }) }
+type registerOf[E any] = priced[crdt.MVRegister[E]]
+
+// written returns a record of a registerOf that holds a zero element. If it took the type of the element, Go would compile
+// each record three times.
+func written[T any]() codec { return edited(func(fields *T) { setZero(fields) }) }
+
+func setZero(fields any) {
+	set := reflect.ValueOf(fields).Elem().Field(0).Addr().MethodByName("Set")
+	set.Call([]reflect.Value{reflect.ValueOf(id("a")), reflect.Zero(set.Type().In(1))})
+}
 
 type chain struct{ Next *chain }
 
@@ -71,26 +82,41 @@ type chain struct{ Next *chain }
 func prices() []codec {
 	tick := func(f *crdt.EWFlag) crdt.EWFlag { return f.Enable("a") }
 	return []codec{
-		register[string](), register[[]byte](), register[int64](), register[uint64](), register[float64](), register[bool](),
-		register[time.Time](), register[netip.Addr](), register[[]string](), register[[1]int](), register[[2]int](),
-		register[map[string]int](), register[map[int]int](), register[chain](), register[struct{ A int }](),
-		register[struct{ B int }](), register[struct{ A, B int }](), register[struct{ A netip.Addr }](),
-		price(func(c *crdt.CausalCounter) { c.Add("a", 1) }),
-		price(func(s *crdt.ORSet[string]) { s.Add("a", "") }),
-		price(func(s *crdt.ORSet[int]) { s.Add("a", 0) }),
-		price(func(s *crdt.RWSet[string]) { s.Add("a", "") }),
-		price(func(f *crdt.EWFlag) { f.Enable("a") }),
-		price(func(f *crdt.DWFlag) { f.Enable("a") }),
-		price(func(m *crdt.ORMap[string, crdt.EWFlag]) { m.Update("", tick) }),
-		price(func(m *crdt.ORMap[int, crdt.EWFlag]) { m.Update(0, tick) }),
-		price(func(r *crdt.Record[Item]) { r.Edit(func(i *Item) { i.Ticked.Enable("a") }) }),
+		written[registerOf[string]](),
+		written[registerOf[[]byte]](),
+		written[registerOf[int64]](),
+		written[registerOf[uint64]](),
+		written[registerOf[float64]](),
+		written[registerOf[bool]](),
+		written[registerOf[time.Time]](),
+		written[registerOf[netip.Addr]](),
+		written[registerOf[[]string]](),
+		written[registerOf[[1]int]](),
+		written[registerOf[[2]int]](),
+		written[registerOf[map[string]int]](),
+		written[registerOf[map[int]int]](),
+		written[registerOf[chain]](),
+		written[registerOf[struct{ A int }]](),
+		written[registerOf[struct{ B int }]](),
+		written[registerOf[struct{ A, B int }]](),
+		written[registerOf[struct{ A netip.Addr }]](),
+		edited(func(p *priced[crdt.CausalCounter]) { p.Price.Add("a", 1) }),
+		edited(func(p *priced[crdt.ORSet[string]]) { p.Price.Add("a", "") }),
+		edited(func(p *priced[crdt.ORSet[int]]) { p.Price.Add("a", 0) }),
+		edited(func(p *priced[crdt.RWSet[string]]) { p.Price.Add("a", "") }),
+		edited(func(p *priced[crdt.EWFlag]) { p.Price.Enable("a") }),
+		edited(func(p *priced[crdt.DWFlag]) { p.Price.Enable("a") }),
+		edited(func(p *priced[crdt.ORMap[string, crdt.EWFlag]]) { p.Price.Update("", tick) }),
+		edited(func(p *priced[crdt.ORMap[int, crdt.EWFlag]]) { p.Price.Update(0, tick) }),
+		edited(func(p *priced[crdt.Record[Item]]) { p.Price.Edit(func(i *Item) { i.Ticked.Enable("a") }) }),
 	}
 }
 
 // grown reports whether the struct of one register has gained a field in the other register.
 func grown(from, to codec) bool {
 	is := func(a, b codec) bool { return reflect.TypeOf(a) == reflect.TypeOf(b) }
-	return is(to, register[struct{ A, B int }]()) && (is(from, register[struct{ A int }]()) || is(from, register[struct{ B int }]()))
+	return is(to, written[registerOf[struct{ A, B int }]]()) &&
+		(is(from, written[registerOf[struct{ A int }]]()) || is(from, written[registerOf[struct{ B int }]]()))
 }
 
 func TestChangedTypeOfAFieldIsRejectedByName(t *testing.T) {
@@ -114,8 +140,8 @@ func TestRenamedOptionalFieldIsRejected(t *testing.T) {
 	type optional struct {
 		A int `json:",omitempty"`
 	}
-	require.ErrorIs(t, register[optional]().UnmarshalBinary(bytesOf(t, register[struct{ B int }]())), crdt.ErrFieldType)
-	require.NoError(t, register[optional]().UnmarshalBinary(bytesOf(t, register[struct{ A, B int }]())))
+	require.ErrorIs(t, written[registerOf[optional]]().UnmarshalBinary(bytesOf(t, written[registerOf[struct{ B int }]]())), crdt.ErrFieldType)
+	require.NoError(t, written[registerOf[optional]]().UnmarshalBinary(bytesOf(t, written[registerOf[struct{ A, B int }]]())))
 }
 
 func TestNamesInGoAreNotPartOfAFieldsType(t *testing.T) {
@@ -124,10 +150,10 @@ func TestNamesInGoAreNotPartOfAFieldsType(t *testing.T) {
 		First   int `json:"A"`
 		Skipped int `json:"-"`
 	}
-	require.NoError(t, register[renamed]().UnmarshalBinary(bytesOf(t, register[struct{ A, B int }]())))
+	require.NoError(t, written[registerOf[renamed]]().UnmarshalBinary(bytesOf(t, written[registerOf[struct{ A, B int }]]())))
 	type plain struct{ A, B int }
-	require.NoError(t, register[struct{ renamed }]().UnmarshalBinary(bytesOf(t, register[struct{ plain }]())))
-	require.NoError(t, register[id]().UnmarshalBinary(bytesOf(t, register[string]())))
+	require.NoError(t, written[registerOf[struct{ renamed }]]().UnmarshalBinary(bytesOf(t, written[registerOf[struct{ plain }]]())))
+	require.NoError(t, written[registerOf[id]]().UnmarshalBinary(bytesOf(t, written[registerOf[string]]())))
 }
 
 // Stored records open only while each type keeps its hash.
@@ -164,7 +190,7 @@ func TestDepthOfADocumentIsBounded(t *testing.T) {
 }
 
 func TestMalformedDotsOfADocument(t *testing.T) {
-	good := bytesOf(t, register[string]())
+	good := bytesOf(t, written[registerOf[string]]())
 	start := bytes.Index(good, []byte("price")) - 6 // the distance, the step and the head of the label
 	head, dot := good[:start], good[start+1:len(good)-1]
 	for want, dots := range map[string][]byte{
@@ -172,7 +198,7 @@ func TestMalformedDotsOfADocument(t *testing.T) {
 		"unknown key or field": {1, 0, 0},
 		"without a name":       {1, 9, 0, 0, 0, 0, 0},
 	} {
-		err := register[string]().UnmarshalBinary(slices.Concat(head, dots, []byte{0}))
+		err := written[registerOf[string]]().UnmarshalBinary(slices.Concat(head, dots, []byte{0}))
 		require.ErrorIs(t, err, wire.ErrMalformed)
 		require.ErrorContains(t, err, want)
 	}
@@ -199,6 +225,6 @@ func TestRenamedFieldCollapsesTheElementsOfASet(t *testing.T) {
 	old.Merge(delta)
 	require.Zero(t, old.Len())
 
-	record := price(func(s *crdt.ORSet[before]) { s.Add("a", before{"milk"}) })
-	require.ErrorIs(t, price(func(*crdt.ORSet[renamed]) {}).UnmarshalBinary(bytesOf(t, record)), crdt.ErrFieldType)
+	record := edited(func(p *priced[crdt.ORSet[before]]) { p.Price.Add("a", before{"milk"}) })
+	require.ErrorIs(t, edited(func(*priced[crdt.ORSet[renamed]]) {}).UnmarshalBinary(bytesOf(t, record)), crdt.ErrFieldType)
 }

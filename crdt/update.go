@@ -25,6 +25,10 @@ import (
 //     delta. A missing dot would not reach the peers, and a live dot of another key would be dropped by settle.
 //   - After step 4 the invariant of ormap holds again. In a map of maps, settle reports the dots to the outer loan.
 
+// callback runs the user's function on a value. It returns the value that the function leaves behind its pointer, or nil for a
+// zero value.
+type callback func(store) store
+
 // loan is one call of the Update callback, in a map outside a document.
 //
 // The map lends its context to the value. So the value is a whole CRDT for the user's function, which may merge, clone and
@@ -42,16 +46,12 @@ type loan struct {
 const valueFromElsewhere = "crdt: the Update callback assigned or merged a value whose operation numbers are already in use; " +
 	"call Clear instead of assigning the zero value, and add elements instead of copying another value"
 
-func (k *kernel[P]) setLoan(l *loan) { k.loan = l }
-
-func (k *kernel[P]) clonedDuring(l *loan) bool { return k.origin == l }
-
 // checkMerge panics if the map has used a live dot of from for another operation. A dot belongs to one key forever.
 func (l *loan) checkMerge(lent, from store, seen clock.DotSet) {
 	l.foreign = true
-	key := *from.core().copiedKey()
+	key := baseOf(from).copyOf
 	otherKey := key != 0 && key != l.key
-	for d := range from.core().dots() {
+	for d := range from.core().dots {
 		isLive := lent.core().holds(d) || l.heldUnchanged(d)
 		// Suppose that a key was removed, and a copy of its value is merged under a new key. The context has its dots, so
 		// the merge would drop all elements silently.
@@ -68,53 +68,53 @@ func (l *loan) heldUnchanged(d clock.Dot) bool {
 }
 
 // update runs the user's function on the value v of a key, and returns the dots that it has added or removed.
-func (s *ormap[K, V]) update(key K, v V, change func(*V) V) clock.DotSet {
-	l := &loan{key: hashKey(key), lender: &s.kernel, outer: s.loan}
+func (s *ormap[K]) update(key K, v store, change callback) clock.DotSet {
+	l := &loan{key: hashKey(key), lender: &s.kernel, outer: s.kernel.loan}
 	defer func() { s.settle(key, v, l.changed) }() // the map stays consistent after a panic
-	result := s.lend(v, l, change)
-	if any(result) != any(v) {
-		v = s.replace(v, result, l)
+	s.kernel.ownContext()
+	if result := l.lend(v, change); result != v {
+		v = l.replace(v, result, s.zero)
 	}
 	if l.foreign {
-		l.adoptDrafts(v, &s.seen)
+		l.adoptDrafts(v, &s.kernel.seen)
 	}
 	return l.changed
 }
 
-// lend returns the value that the function leaves behind its pointer.
-func (s *ormap[K, V]) lend(v V, l *loan, change func(*V) V) V {
-	s.ownContext()
-	lent := v.core()
-	lent.exchange(s.seen)
-	lent.setLoan(l)
+// lend calls change while v has the context of the map.
+func (l *loan) lend(v store, change callback) store {
+	lender, lent := l.lender.base(), baseOf(v)
+	lent.seen = lender.seen
+	lent.loan = l
 	defer func() {
-		lent.setLoan(nil)
-		s.seen = lent.exchange(clock.DotSet{})
+		lender.seen = lent.seen
+		lent.seen = clock.DotSet{}
+		lent.loan = nil
 	}()
-	change(&v)
-	return v
+	return change(v)
 }
 
 // replace returns a copy of an assigned value, and adds its differences from the old value to the changed dots.
-func (s *ormap[K, V]) replace(old, assigned V, l *loan) V {
-	v := old.fresh()
-	if !assigned.void() {
-		v = assigned.Clone()
+func (l *loan) replace(old, assigned store, zero shell) store {
+	v := zero.fresh()
+	if assigned != nil {
+		v = assigned.clone()
 	}
+	seen := l.lender.base().seen
 	l.foreign = true
-	*v.core().copiedKey() = 0
-	for d := range v.core().dots() {
-		if s.seen.Contains(d) && !l.mayAssign(d, old, v) {
+	baseOf(v).copyOf = 0
+	for d := range v.core().dots {
+		if seen.Contains(d) && !l.mayAssign(d, old, v) {
 			panic(valueFromElsewhere)
 		}
 	}
-	for d := range old.core().dots() {
+	for d := range old.core().dots {
 		if !v.core().holds(d) {
 			l.changed.Add(d)
 		}
 	}
-	l.changed.Merge(without(v.core().context(), s.seen))
-	v.core().exchange(clock.DotSet{})
+	l.changed.Merge(without(v.core().context(), seen))
+	baseOf(v).seen = clock.DotSet{}
 	return v
 }
 
@@ -131,7 +131,7 @@ func (l *loan) mayAssign(d clock.Dot, old, assigned store) bool {
 	case !l.lender.holds(d): // this call has made the dot, so no peer knows it
 		return true
 	default: // this call has removed the dot; only a clone of the lent value surely has the same operation
-		return assigned.core().clonedDuring(l)
+		return baseOf(assigned).origin == l
 	}
 }
 
@@ -147,17 +147,25 @@ func sameOperation(a, b store, d clock.Dot) bool {
 }
 
 // settle stores the value of a key, and brings the kernel up to date with the changed dots.
-func (s *ormap[K, V]) settle(key K, v V, changed clock.DotSet) {
+func (s *ormap[K]) settle(key K, v store, changed clock.DotSet) {
 	for d := range changed.All() {
 		switch {
 		case !v.core().holds(d):
-			s.drop(d)
-		case !s.holds(d):
-			s.insert(d, key)
+			s.kernel.drop(d)
+		case !s.kernel.holds(d):
+			s.kernel.insert(d, key)
 		}
 	}
-	s.seen.Merge(changed)
-	s.report(changed)
+	s.kernel.seen.Merge(changed)
+	reportDots(s.kernel.base(), changed)
 	s.values[key] = v
 	s.tidy(key)
+}
+
+// adoptAll fills the delta of the changed dots of a map.
+func adoptAll(delta, whole store, changed clock.DotSet) {
+	baseOf(delta).seen = changed
+	for d := range changed.All() {
+		delta.adopt(d, whole)
+	}
 }

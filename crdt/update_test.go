@@ -198,8 +198,10 @@ func TestPanicAfterAssigningTheZeroValueNamesClear(t *testing.T) {
 	m.Update("ann", func(c *cart) cart { *c = cart{}; return *c })
 	require.Zero(t, m.Len(), "a zero value that stays empty is allowed")
 
-	require.Contains(t, panicOf(func() { price(func(c *cart) { *c = cart{} }) }), "Clear", "a field of a record")
+	require.Contains(t, panicOf(func() { edited(func(p *priced[cart]) { p.Price = cart{} }) }), "Clear", "a field of a record")
 	require.Contains(t, panicOf(func() {
-		price(func(m *crdt.ORMap[string, cart]) { m.Update("ann", func(c *cart) cart { *c = cart{}; return *c }) })
+		edited(func(p *priced[crdt.ORMap[string, cart]]) {
+			p.Price.Update("ann", func(c *cart) cart { *c = cart{}; return *c })
+		})
 	}), "Clear", "a map in a record")
 }

@@ -34,9 +34,9 @@ func viewOf(state any) (view crdtview.View, ok bool) {
 	if s, ok := state.(interface{ changesExcept(coterie.NodeID) uint64 }); ok {
 		view.ChangesExcept = s.changesExcept
 	}
-	if s, ok := state.(interface{ seenDots() clock.DotSet }); ok {
-		view.Changes = func(id coterie.NodeID) uint64 { return s.seenDots().Contiguous(id) }
-		view.ChangesExcept = func(id coterie.NodeID) uint64 { return eventsExcept(s.seenDots(), id) }
+	if seen := contextReader(state); seen != nil {
+		view.Changes = func(id coterie.NodeID) uint64 { return seen().Contiguous(id) }
+		view.ChangesExcept = func(id coterie.NodeID) uint64 { return eventsExcept(seen(), id) }
 	}
 	if _, ok := state.(interface{ AppendDigest([]byte) ([]byte, error) }); ok {
 		view.DigestRecords = digestRecords
@@ -96,21 +96,15 @@ func eventsExcept(seen clock.DotSet, id coterie.NodeID) (sum uint64) {
 	return sum
 }
 
-// Each method seenDots is Context without the copy.
-
-func (c *CausalCounter) seenDots() clock.DotSet { return c.s.seenDots() }
-func (f *EWFlag) seenDots() clock.DotSet        { return f.s.seenDots() }
-func (f *DWFlag) seenDots() clock.DotSet        { return f.s.seenDots() }
-func (s *MVRegister[T]) seenDots() clock.DotSet { return s.kernel().seen }
-func (s *ORSet[E]) seenDots() clock.DotSet      { return s.kernel().seen }
-func (s *RWSet[E]) seenDots() clock.DotSet      { return s.kernel().seen }
-func (r *Record[T]) seenDots() clock.DotSet     { return r.state().seen }
-
-func (m *ORMap[K, V]) seenDots() clock.DotSet {
-	if m.s == nil {
-		return clock.DotSet{}
+// contextReader returns a function that is the state's Context without the copy. It returns nil for a state without dots.
+func contextReader(state any) func() clock.DotSet {
+	switch s := state.(type) {
+	case shell:
+		return func() clock.DotSet { return baseOf(storeOf(s)).seen }
+	case interface{ seenDots() clock.DotSet }:
+		return s.seenDots
 	}
-	return m.s.seen
+	return nil
 }
 
 func (l *List[T]) seenDots() clock.DotSet {
