@@ -40,8 +40,9 @@ const (
 
 // Core wires a greeting.Gate around a Core that knows nothing of handshakes. The inner Core gets only the messages of Open peers.
 // The gate's record stands among the inner Core's records, but not before all members have a Gate.
-type Core[C coterie.Core] struct {
-	Inner C
+// It has no type parameter, because each importer of a protocol would then compile it again.
+type Core struct {
+	Inner coterie.Core
 
 	cfg      Config
 	gate     *greeting.Gate
@@ -66,9 +67,9 @@ type Core[C coterie.Core] struct {
 }
 
 // NewCore wraps a Core that has not started.
-func NewCore[C coterie.Core](inner C, cfg Config) *Core[C] {
+func NewCore(inner coterie.Core, cfg Config) *Core {
 	cfg.Patience = cmp.Or(cfg.Patience, time.Second)
-	return &Core[C]{
+	return &Core{
 		Inner:    inner,
 		cfg:      cfg,
 		gate:     greeting.NewGate(greeting.Config{ID: cfg.ID, Retry: retry, Clients: maxClients}),
@@ -79,7 +80,7 @@ func NewCore[C coterie.Core](inner C, cfg Config) *Core[C] {
 
 // Replay rejects the journal of another node.
 // On that journal this node would lack the writes that it has acknowledged, see greeting.Record.Replay.
-func (c *Core[C]) Replay(record []byte) error {
+func (c *Core) Replay(record []byte) error {
 	if !greeting.IsRecord(record) {
 		c.journal.inner()
 		return c.Inner.Replay(record)
@@ -89,14 +90,14 @@ func (c *Core[C]) Replay(record []byte) error {
 }
 
 // At tells the time of a typed call of the inner Core.
-func (c *Core[C]) At(now time.Time) { c.now = now }
+func (c *Core) At(now time.Time) { c.now = now }
 
 // Running reports whether the inner Core has had its first Tick; see Config.Hold.
 // Before that, a call of the inner Core could claim an epoch that is used already; see Status.mayAct.
-func (c *Core[C]) Running() bool { return c.running }
+func (c *Core) Running() bool { return c.running }
 
 // Tick implements coterie.Core.
-func (c *Core[C]) Tick(now time.Time) {
+func (c *Core) Tick(now time.Time) {
 	c.now = now
 	due := func(at time.Time) bool { return !at.IsZero() && !now.Before(at) }
 	switch {
@@ -123,7 +124,7 @@ func (c *Core[C]) Tick(now time.Time) {
 	}
 }
 
-func (c *Core[C]) start() {
+func (c *Core) start() {
 	c.deadline = c.now.Add(c.cfg.Patience)
 	// A held Core could otherwise act on a lost disk, see Status.mayAct.
 	if !c.cfg.Hold {
@@ -146,7 +147,7 @@ func (c *Core[C]) start() {
 	}
 }
 
-func (c *Core[C]) run() {
+func (c *Core) run() {
 	if c.asksPrevious {
 		c.gate.SetPeers(c.members...)
 	}
@@ -155,27 +156,27 @@ func (c *Core[C]) run() {
 }
 
 // beginIncarnation starts an incarnation, or gives the directory its identity.
-func (c *Core[C]) beginIncarnation() {
+func (c *Core) beginIncarnation() {
 	c.record.BeginIncarnation(c.cfg.Source)
 	c.warnAt = time.Time{}
 	c.emitIncarnation()
 	c.say()
 }
 
-func (c *Core[C]) emitIncarnation() {
+func (c *Core) emitIncarnation() {
 	directory := c.record.Directory()
 	c.status.tag = directory.Tag()
 	c.out.Emit(c.status)
 }
 
-func (c *Core[C]) say() {
+func (c *Core) say() {
 	settings := slices.Concat(c.cfg.Settings, c.recovery.given)
 	settings = append(settings, greeting.MembersSetting(c.cfg.ID, c.members))
 	c.gate.Say(c.record.Directory(), c.record.Lost(), settings...)
 }
 
 // followMembers sends a handshake to the current members of the inner Core.
-func (c *Core[C]) followMembers() (changed bool) {
+func (c *Core) followMembers() (changed bool) {
 	c.scratch = c.cfg.Members(c.scratch[:0])
 	if slices.Equal(c.scratch, c.members) {
 		return false
@@ -188,7 +189,7 @@ func (c *Core[C]) followMembers() (changed bool) {
 
 // handshakeWithFormer lets a held node whose new settings leave it alone ask its former peers. If they still run, they reject it.
 // Otherwise the node would be a second group beside them, with higher epochs than theirs.
-func (c *Core[C]) handshakeWithFormer() {
+func (c *Core) handshakeWithFormer() {
 	if !c.cfg.Hold || c.gate.Len() > 0 || c.record.Agreed() == c.settings.sum {
 		return
 	}
@@ -198,7 +199,7 @@ func (c *Core[C]) handshakeWithFormer() {
 }
 
 // Step gives the inner Core the messages that count.
-func (c *Core[C]) Step(now time.Time, from coterie.NodeID, payload []byte) error {
+func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	c.now = now
 	switch {
 	// The node could break the promises of its lost disk, see onLoss.
@@ -229,7 +230,7 @@ func (c *Core[C]) Step(now time.Time, from coterie.NodeID, payload []byte) error
 	return c.Inner.Step(now, from, message)
 }
 
-func (c *Core[C]) onHandshake(from coterie.NodeID, payload []byte) error {
+func (c *Core) onHandshake(from coterie.NodeID, payload []byte) error {
 	r, err := c.gate.Step(from, payload, 0, &c.out)
 	if r.Peer == "" {
 		return err
@@ -258,7 +259,7 @@ func (c *Core[C]) onHandshake(from coterie.NodeID, payload []byte) error {
 }
 
 // Ready adds the handshakes and the gate's record to the effects of the inner Core.
-func (c *Core[C]) Ready() coterie.Ready {
+func (c *Core) Ready() coterie.Ready {
 	changed := c.followMembers()
 	if changed {
 		c.say()
@@ -288,7 +289,7 @@ func (c *Core[C]) Ready() coterie.Ready {
 	return c.gate.Seal(r)
 }
 
-func (c *Core[C]) scheduleTick() {
+func (c *Core) scheduleTick() {
 	if c.running {
 		c.out.Wake(c.wake)
 	}

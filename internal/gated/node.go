@@ -21,7 +21,7 @@ import (
 
 // Host is a host.Host whose calls get the inner Core. Its methods are safe for concurrent use.
 type Host[C coterie.Core] struct {
-	*host.Host[*Core[C]]
+	*host.Host[*Core]
 
 	log    *slog.Logger
 	id     coterie.NodeID
@@ -117,16 +117,16 @@ func (h *Host[C]) Wrap(message []byte) []byte { return h.status.Load().Wrap(mess
 
 // Do is host.Host.Do.
 func (h *Host[C]) Do(ctx context.Context, f func(now time.Time, core C)) error {
-	return h.Host.Do(ctx, func(now time.Time, g *Core[C]) {
+	return h.Host.Do(ctx, func(now time.Time, g *Core) {
 		g.At(now)
-		f(now, g.Inner)
+		f(now, g.Inner.(C))
 	})
 }
 
 // Post is host.Host.Post.
 func (h *Host[C]) Post(f func(now time.Time, core C)) error {
-	return h.Host.Post(func(now time.Time, g *Core[C]) {
+	return h.Host.Post(func(now time.Time, g *Core) {
 		g.At(now)
-		f(now, g.Inner)
+		f(now, g.Inner.(C))
 	})
 }

@@ -13,7 +13,7 @@ const ungatedAfter = time.Minute
 
 // settle gives the directory its identity as soon as all members have a Gate.
 // An earlier release cannot read the record of that identity, so an earlier record would bar a downgrade.
-func (c *Core[C]) settle() {
+func (c *Core) settle() {
 	if c.gate.Len() > 0 { // a node alone may yet join nodes of an earlier release
 		c.gate.Settle()
 	}
@@ -23,7 +23,7 @@ func (c *Core[C]) settle() {
 }
 
 // noteMissingHandshake ends the wait for verdicts if a member speaks without a handshake. An older release gives no verdict.
-func (c *Core[C]) noteMissingHandshake(id coterie.NodeID) {
+func (c *Core) noteMissingHandshake(id coterie.NodeID) {
 	news := c.gate.NoteMissingHandshake(id)
 	if news {
 		c.review()
@@ -31,7 +31,7 @@ func (c *Core[C]) noteMissingHandshake(id coterie.NodeID) {
 }
 
 // warnUngated names the members that keep the directory from getting its identity.
-func (c *Core[C]) warnUngated() {
+func (c *Core) warnUngated() {
 	c.warnAt = time.Time{}
 	var missing []coterie.NodeID
 	for m := range c.gate.Members() {

@@ -92,7 +92,7 @@ func (r *recovery) collect(now time.Time, own greeting.Directory, members iter.S
 }
 
 // onLoss takes the verdict of a peer that this node's disk is lost.
-func (c *Core[C]) onLoss(accuser coterie.NodeID) {
+func (c *Core) onLoss(accuser coterie.NodeID) {
 	if c.record.Lost() {
 		return
 	}
@@ -114,7 +114,7 @@ func (c *Core[C]) onLoss(accuser coterie.NodeID) {
 
 // stop ends a node that cannot recover. The node neither says nor saves that it is lost. The peers go on waiting for the directory that
 // they know, and a verdict that came from a wrong address leaves no trace.
-func (c *Core[C]) stop(accuser coterie.NodeID) {
+func (c *Core) stop(accuser coterie.NodeID) {
 	c.stopped = true
 	c.running = false
 	c.out.Emit(greeting.Stop{Err: fmt.Errorf("%w: %s has met %s with a later journal, or belongs to another group. "+
@@ -123,14 +123,14 @@ func (c *Core[C]) stop(accuser coterie.NodeID) {
 		coterie.ErrLostDisk, accuser, c.cfg.ID, c.cfg.Remedy)})
 }
 
-func (c *Core[C]) takeOwnMark() {
+func (c *Core) takeOwnMark() {
 	if c.cfg.Recoverer != nil {
 		c.record.SetMark(c.cfg.Recoverer.Mark(c.cfg.ID))
 	}
 }
 
 // giveMarks announces a mark for each member that is Recovering.
-func (c *Core[C]) giveMarks() {
+func (c *Core) giveMarks() {
 	var recovering []greeting.Member
 	for m := range c.gate.Members() {
 		// Suppose that this node gives the mark 7, and then takes a late message of epoch 8. The recovered peer could use epoch 8 again.
@@ -147,7 +147,7 @@ func (c *Core[C]) giveMarks() {
 
 // tryRecovery offers the marks of the peers to the Recoverer.
 // The loss lasts until the Recoverer agrees. With too few marks, the node could use an epoch of its lost disk again.
-func (c *Core[C]) tryRecovery() {
+func (c *Core) tryRecovery() {
 	if !c.record.Lost() {
 		return
 	}

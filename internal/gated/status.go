@@ -44,7 +44,7 @@ func (s *Status) mayAct() bool { return s.Judged && !s.Lost && s.Refusal == nil 
 const lateVerdicts = 5
 
 // review acts on the newest handshakes of the members.
-func (c *Core[C]) review() {
+func (c *Core) review() {
 	// The end of the wait would otherwise start the inner Core on a lost disk, see onLoss.
 	if c.stopped {
 		return
@@ -84,7 +84,7 @@ func (c *Core[C]) review() {
 }
 
 // onAccepted notes that a member has accepted this node's directory and settings.
-func (c *Core[C]) onAccepted() {
+func (c *Core) onAccepted() {
 	markUnconfirmed := c.cfg.Recoverer != nil && !c.record.Confirmed()
 	// Without the saved checksum, the rejection of changed settings would not last. This node could act as a second group, see check.
 	if markUnconfirmed || c.record.Agreed() != c.settings.sum {

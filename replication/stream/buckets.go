@@ -133,7 +133,7 @@ func (b *buckets[T, K, A]) clone(value A) A {
 	if !b.values.Shares {
 		return value
 	}
-	value, err := b.values.Clone(value)
+	value, err := codec.Clone(b.values, value)
 	if err != nil {
 		b.op.broken = fmt.Errorf("stream: copy the value of a window: %w", err)
 	}

@@ -153,7 +153,7 @@ func attach[T, O any](in *Flow[T], name string, open func() (*Operator[T, O], er
 			o.resume()
 		}
 	})
-	g.parts = append(g.parts, namedPart{name: name, Part: &savedOperator[T, O]{Operator: o}})
+	g.parts = append(g.parts, namedPart{name: name, Part: &savedOperator[T, O]{operator: o}})
 	g.operators = append(g.operators, runningOperator{
 		name: name, behind: &o.behind, resume: o.resume, metrics: o.Metrics, tick: o.tick, watermark: &o.watermark, largeBytes: &o.largeBytes,
 	})

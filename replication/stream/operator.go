@@ -222,7 +222,7 @@ func (o *Operator[T, O]) Save() ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("stream: %w", err)
 	}
-	return parts{{name: "operator", shape: shape, Part: &savedOperator[T, O]{Operator: o}}}.encode(frame{kind: kindState}, 0)
+	return parts{{name: "operator", shape: shape, Part: &savedOperator[T, O]{operator: o}}}.encode(frame{kind: kindState}, 0)
 }
 
 // Restore replaces the state by a result of Save. After an error, such as [ErrCorrupt], the state is unchanged.
@@ -233,7 +233,7 @@ func (o *Operator[T, O]) Restore(saved []byte) error {
 	}
 	before := *o
 	o.engine, o.broken = o.newEngine(o), nil
-	all := parts{{name: "operator", shape: shape, Part: &savedOperator[T, O]{Operator: o}}}
+	all := parts{{name: "operator", shape: shape, Part: &savedOperator[T, O]{operator: o}}}
 	if _, err = all.restore(saved, "", nil); err == nil {
 		err = all.loaded()
 	}
@@ -245,8 +245,8 @@ func (o *Operator[T, O]) Restore(saved []byte) error {
 
 // savedOperator makes a Part of a new Operator.
 type savedOperator[T, O any] struct {
-	*Operator[T, O]
-	header *codec.Codec[operatorHeader[O]]
+	operator *Operator[T, O]
+	header   *codec.Codec[operatorHeader[O]]
 }
 
 type operatorHeader[O any] struct {
@@ -257,30 +257,33 @@ type operatorHeader[O any] struct {
 	Ready                []O
 }
 
-func (o *savedOperator[T, O]) codec() *codec.Codec[operatorHeader[O]] {
-	if o.header == nil {
-		o.header = codec.For[operatorHeader[O]]("")
+func (s *savedOperator[T, O]) codec() *codec.Codec[operatorHeader[O]] {
+	if s.header == nil {
+		s.header = codec.For[operatorHeader[O]]("")
 	}
-	return o.header
+	return s.header
 }
 
-func (o *savedOperator[T, O]) reset() ([]string, error) {
+func (s *savedOperator[T, O]) reset() ([]string, error) {
+	o := s.operator
 	o.tracked = true
-	o.engine = o.newEngine(o.Operator)
+	o.engine = o.newEngine(o)
 	return o.engine.shape()
 }
 
-func (o *savedOperator[T, O]) save(w *codec.Writer, all bool) {
+func (s *savedOperator[T, O]) save(w *codec.Writer, all bool) {
+	o := s.operator
 	w.Err = cmp.Or(w.Err, o.broken)
-	o.codec().Write(w, &operatorHeader[O]{
+	s.codec().Write(w, &operatorHeader[O]{
 		o.watermark.marks, o.reached, o.counts.Taken, o.counts.Late, o.counts.Refused, o.behind, o.ready[o.given:],
 	})
 	o.engine.save(w, all)
 }
 
-func (o *savedOperator[T, O]) load(r *wire.Reader) {
+func (s *savedOperator[T, O]) load(r *wire.Reader) {
+	o := s.operator
 	var h operatorHeader[O]
-	o.codec().Read(r, &h)
+	s.codec().Read(r, &h)
 	o.watermark.marks, o.watermark.lowest, o.reached, o.ready, o.given = h.Marks, 0, h.Reached, h.Ready, 0
 	o.counts = OperatorMetrics{Read: h.Taken + h.Late + h.Refused, Taken: h.Taken, Late: h.Late, Refused: h.Refused}
 	o.behind = h.Behind
@@ -288,7 +291,8 @@ func (o *savedOperator[T, O]) load(r *wire.Reader) {
 	o.engine.load(r)
 }
 
-func (o *savedOperator[T, O]) loaded() error {
+func (s *savedOperator[T, O]) loaded() error {
+	o := s.operator
 	if len(o.watermark.Sources) > 0 {
 		o.watermark.raise()
 	}

@@ -178,10 +178,10 @@ func (n *Node[C]) Watch(f func(election.Elected)) (cancel func()) {
 
 // Elect begins an election now, for a caller that knows before the timeout that the leader is gone.
 func (n *Node[C]) Elect(ctx context.Context) error {
-	return n.host.Host.Do(ctx, func(now time.Time, g *gated.Core[C]) {
+	return n.host.Host.Do(ctx, func(now time.Time, g *gated.Core) {
 		g.At(now)
 		if g.Running() { // else the first Tick begins an election
-			g.Inner.Elect(now)
+			g.Inner.(C).Elect(now)
 		}
 	})
 }

@@ -26,7 +26,10 @@ type Writer struct {
 func (w *Writer) Int(n int64) { w.Bytes = wire.AppendUvarint(w.Bytes, uint64(n)) }
 
 // Codec encodes values of one type. It is safe for concurrent use.
-type Codec[T any] struct {
+type Codec[T any] struct{ Description }
+
+// Description is the part of a Codec that needs no type parameter.
+type Description struct {
 	// Shape has a line for each part of the type. The Codec reads the data of any type whose lines are among these.
 	Shape  []string
 	Err    error // the reason why the type has no encoding
@@ -56,11 +59,11 @@ type binary interface {
 // For returns the Codec of a type. The name begins each line of the shape.
 func For[T any](name string) *Codec[T] {
 	c := new(Codec[T])
-	c.root = c.describe(reflect.TypeFor[T](), name, map[reflect.Type]*node{})
+	c.root = describe(&c.Description, reflect.TypeFor[T](), name, map[reflect.Type]*node{})
 	return c
 }
 
-func (c *Codec[T]) describe(t reflect.Type, path string, outer map[reflect.Type]*node) *node {
+func describe(c *Description, t reflect.Type, path string, outer map[reflect.Type]*node) *node {
 	if n := outer[t]; n != nil {
 		c.Shape = append(c.Shape, path+" is recursive")
 		return n
@@ -68,7 +71,7 @@ func (c *Codec[T]) describe(t reflect.Type, path string, outer map[reflect.Type]
 	n, kind := &node{kind: t.Kind()}, t.Kind().String()
 	outer[t] = n
 	defer delete(outer, t)
-	part := func(t reflect.Type, name string) { n.parts = append(n.parts, c.describe(t, path+name, outer)) }
+	part := func(t reflect.Type, name string) { n.parts = append(n.parts, describe(c, t, path+name, outer)) }
 	switch k := n.kind; {
 	case t == reflect.TypeFor[time.Time]():
 		n.kind, kind, c.Points = kindTime, "time", true
@@ -128,7 +131,7 @@ func (c *Codec[T]) Read(r *wire.Reader, value *T) {
 }
 
 // Clone returns a deep copy.
-func (c *Codec[T]) Clone(value T) (T, error) {
+func Clone[T any](c *Codec[T], value T) (T, error) {
 	var w Writer
 	if c.Write(&w, &value); w.Err != nil {
 		return value, w.Err

@@ -26,7 +26,7 @@ func TestValuesComeBackEqual(t *testing.T) {
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		value := rapid.Make[sample]().Draw(t, "value")
-		clone, err := For[sample]("").Clone(value)
+		clone, err := Clone(For[sample](""), value)
 		require.NoError(t, err)
 		require.Equal(t, value, clone)
 	})
@@ -64,7 +64,7 @@ func TestFormat1KeepsAwkwardValues(t *testing.T) {
 func TestCyclesAndInterfacesAreErrors(t *testing.T) {
 	var value awkward
 	value.next = &value
-	_, err := For[awkward]("").Clone(value)
+	_, err := Clone(For[awkward](""), value)
 	require.ErrorContains(t, err, "cycle")
 	require.ErrorContains(t, For[map[*int]int]("value").Err, "its keys hold a pointer")
 	require.ErrorContains(t, For[struct{ errs []error }]("value").Err, "value.errs#0[] has the type error")
@@ -72,7 +72,7 @@ func TestCyclesAndInterfacesAreErrors(t *testing.T) {
 
 func TestTimesKeepTheirOffsets(t *testing.T) {
 	times := []time.Time{{}, time.Unix(5, 6), time.Unix(-5, 0).In(time.FixedZone("", -60))}
-	clone, err := For[[]time.Time]("").Clone(times)
+	clone, err := Clone(For[[]time.Time](""), times)
 	require.NoError(t, err)
 	require.Equal(t, times, clone)
 }
