@@ -12,7 +12,7 @@ import (
 
 	"github.com/golang/groupcache"
 
-	"github.com/coterie-go/coterie/internal/testkit/workload/cacheload"
+	"github.com/coterie-go/coterie/internal/testkit/workload/fleetload"
 )
 
 // BenchmarkCacheRemoteGet reads values that another node has cached, over TCP on loopback. Both nodes run in this process.
@@ -22,15 +22,15 @@ func BenchmarkCacheRemoteGet(b *testing.B) {
 		name  string
 		start func(*testing.B) func(key int) (string, error)
 	}{{"coterie", cacheStartFleet}, {"groupcache", cacheStartGroupcache}} {
-		b.Run(fmt.Sprintf("bytes=64/callers=%d/impl=%s", cacheload.FleetCallers, impl.name), func(b *testing.B) {
-			cacheload.ReadFleet(b, impl.start(b))
+		b.Run(fmt.Sprintf("bytes=64/callers=%d/impl=%s", fleetload.FleetCallers, impl.name), func(b *testing.B) {
+			fleetload.ReadFleet(b, impl.start(b))
 		})
 	}
 }
 
 func cacheStartFleet(b *testing.B) func(int) (string, error) {
 	b.Helper()
-	atReader, _ := cacheload.Fleet(b)
+	atReader, _ := fleetload.Fleet(b)
 	return atReader
 }
 
@@ -38,9 +38,9 @@ func cacheStartFleet(b *testing.B) func(int) (string, error) {
 var cacheGroups = sync.OnceValues(func() (*groupcache.HTTPPool, *groupcache.Group) {
 	pool := groupcache.NewHTTPPoolOpts("reader", nil)
 	home := groupcache.NewGroup("home", 1<<20, groupcache.GetterFunc(func(_ context.Context, _ string, to groupcache.Sink) error {
-		return to.SetString(cacheload.FleetValue)
+		return to.SetString(fleetload.FleetValue)
 	}))
-	for key := range cacheload.FleetKeys { // the pool has no peers yet, so the home loads and keeps each value
+	for key := range fleetload.FleetKeys { // the pool has no peers yet, so the home loads and keeps each value
 		home.Get(context.Background(), strconv.Itoa(key), groupcache.StringSink(new(string)))
 	}
 	return pool, groupcache.NewGroup("reader", 0, groupcache.GetterFunc(func(_ context.Context, key string, _ groupcache.Sink) error {
@@ -56,7 +56,7 @@ func cacheStartGroupcache(b *testing.B) func(int) (string, error) {
 		pool.ServeHTTP(w, r)
 	}))
 	b.Cleanup(server.Close)
-	connections := &http.Transport{MaxIdleConnsPerHost: cacheload.FleetCallers}
+	connections := &http.Transport{MaxIdleConnsPerHost: fleetload.FleetCallers}
 	b.Cleanup(connections.CloseIdleConnections)
 	pool.Transport = func(context.Context) http.RoundTripper { return connections }
 	pool.Set(server.URL)

@@ -1,4 +1,4 @@
-package part_test
+package protocols
 
 import (
 	"cmp"

@@ -1,0 +1,3 @@
+// Package protocols holds no code. Its tests check the parts that Raft and Paxos share, on clusters of both protocols.
+// Beside the tests of package part they would make go test compile both protocols a second time.
+package protocols
