@@ -26,7 +26,7 @@ const about = "Compares wall clocks, Lamport clocks, vector clocks and hybrid cl
 
 func main() {
 	seed := flag.Uint64("seed", 1, "the random seed of the run; not 0")
-	out := flag.String("out", filepath.Join(os.TempDir(), "coterie-causality"), "directory for the diagrams")
+	out := flag.String("out", tempPath("coterie-causality"), "directory for the diagrams")
 	server := flag.String("ntp", "", "host:port of an NTP server to ask instead")
 	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
 	flag.Parse()
@@ -42,6 +42,17 @@ func main() {
 		fmt.Fprintln(os.Stderr, "causality:", err)
 		os.Exit(1)
 	}
+}
+
+// tempPath returns a path in the directory for temporary files. It is in a private directory if another user has taken the name.
+func tempPath(name string) string {
+	dir, now := os.TempDir(), time.Now()
+	if err := os.Chtimes(filepath.Join(dir, name), now, now); os.IsPermission(err) { // only the owner may set the times
+		if private, err := os.MkdirTemp("", "coterie-"); err == nil {
+			dir = private
+		}
+	}
+	return filepath.Join(dir, name)
 }
 
 // event is an event at a node, stamped by every kind of clock.

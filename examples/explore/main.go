@@ -21,13 +21,24 @@ import (
 const about = "Explores every run of a lock by majority vote, finds its bug, and shows that the repaired lock is right."
 
 func main() {
-	file := flag.String("diagram", filepath.Join(os.TempDir(), "explore.html"), "where to write the diagram")
+	file := flag.String("diagram", tempPath("explore.html"), "where to write the diagram")
 	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
 	flag.Parse()
 	if err := run(*file); err != nil {
 		fmt.Fprintln(os.Stderr, "explore:", err)
 		os.Exit(1)
 	}
+}
+
+// tempPath returns a path in the directory for temporary files. It is in a private directory if another user has taken the name.
+func tempPath(name string) string {
+	dir, now := os.TempDir(), time.Now()
+	if err := os.Chtimes(filepath.Join(dir, name), now, now); os.IsPermission(err) { // only the owner may set the times
+		if private, err := os.MkdirTemp("", "coterie-"); err == nil {
+			dir = private
+		}
+	}
+	return filepath.Join(dir, name)
 }
 
 var nodes = []coterie.NodeID{"a", "b", "c"}

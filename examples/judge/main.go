@@ -32,7 +32,7 @@ func main() {
 	seed := flag.Uint64("seed", 2, "the random seed of the runs")
 	file := flag.String("file", "", "judge this history instead; exit with 1 unless the strongest model holds")
 	format := flag.String("format", "json", "of the file: json (text values), jepsen, jepsen-txn, jepsen-mutex, jepsen-multi-register or porcupine")
-	flag.StringVar(&j.out, "out", filepath.Join(os.TempDir(), "coterie-judge"), "directory for the pages")
+	flag.StringVar(&j.out, "out", tempPath("coterie-judge"), "directory for the pages")
 	flag.StringVar(&j.initial, "initial", "", "first value of each register of a jepsen-multi-register file (default nil)")
 	flag.DurationVar(&j.timeout, "patience", 20*time.Second, "how long to search in one history")
 	flag.Usage = func() { fmt.Fprintln(os.Stderr, about); flag.PrintDefaults() }
@@ -50,6 +50,17 @@ func main() {
 		fmt.Fprintln(os.Stderr, "judge:", err)
 		os.Exit(1)
 	}
+}
+
+// tempPath returns a path in the directory for temporary files. It is in a private directory if another user has taken the name.
+func tempPath(name string) string {
+	dir, now := os.TempDir(), time.Now()
+	if err := os.Chtimes(filepath.Join(dir, name), now, now); os.IsPermission(err) { // only the owner may set the times
+		if private, err := os.MkdirTemp("", "coterie-"); err == nil {
+			dir = private
+		}
+	}
+	return filepath.Join(dir, name)
 }
 
 // judge collects verdicts as text and writes pages.

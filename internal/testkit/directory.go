@@ -72,3 +72,18 @@ func (m Move) Do(tb testing.TB, dir, backup string) (aside string) {
 	}
 	return aside
 }
+
+// OwnTempDir makes os.TempDir return a directory of the test, until the test ends.
+func OwnTempDir(tb testing.TB) {
+	dir := tb.TempDir()
+	tb.Setenv("TMPDIR", dir)
+	tb.Setenv("TMP", dir) // for Windows
+}
+
+// GiveAway makes another user the owner of a file. It skips the test unless root runs it.
+func GiveAway(tb testing.TB, path string) {
+	tb.Helper()
+	if err := os.Lchown(path, os.Geteuid()+1, -1); err != nil {
+		tb.Skip("only root can change the owner of a file:", err)
+	}
+}

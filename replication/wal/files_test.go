@@ -32,18 +32,28 @@ func TestHardLinksAreNoCopy(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-// withoutPrivileges makes the modes of files count for the rest of a test, which must not be parallel.
-func withoutPrivileges(t *testing.T) {
+// withoutPrivileges makes the modes of files count for the rest of a test, which must not be parallel. It returns a directory.
+func withoutPrivileges(t *testing.T) string {
 	t.Helper()
-	if os.Geteuid() == 0 {
-		require.NoError(t, syscall.Seteuid(65534))
-		t.Cleanup(func() { require.NoError(t, syscall.Seteuid(0)) })
+	dir := t.TempDir()
+	if os.Geteuid() != 0 {
+		return dir
 	}
+	const nobody = 65534
+	require.NoError(t, os.Chmod(filepath.Dir(dir), 0o755))
+	if err := os.Chown(dir, nobody, -1); err != nil {
+		t.Skip("this container has no second user:", err)
+	}
+	require.NoError(t, syscall.Seteuid(nobody))
+	t.Cleanup(func() { require.NoError(t, syscall.Seteuid(0)) })
+	if _, err := os.Stat(dir); err != nil {
+		t.Skip("only root can reach TMPDIR:", err)
+	}
+	return dir
 }
 
 func TestSnapshotIsReadWithoutTheRightToWrite(t *testing.T) {
-	withoutPrivileges(t)
-	dir := t.TempDir()
+	dir := withoutPrivileges(t)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "state"), []byte("content"), 0o400))
 	snapshots, err := OpenSnapshots(dir)
 	require.NoError(t, err)
@@ -56,8 +66,7 @@ func TestSnapshotIsReadWithoutTheRightToWrite(t *testing.T) {
 }
 
 func TestLogOpensBelowAnUnreadableParent(t *testing.T) {
-	withoutPrivileges(t)
-	parent := t.TempDir()
+	parent := withoutPrivileges(t)
 	require.NoError(t, os.Chmod(parent, 0o300))
 	defer os.Chmod(parent, 0o700)
 	for range 2 {

@@ -17,6 +17,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/temppath"
 	"github.com/coterie-go/coterie/replication/consistency"
 )
 
@@ -104,23 +105,29 @@ func require[S, In, Out any](t TB, h consistency.History[In, Out], m consistency
 // writePage writes the picture to a file named for the test and returns its path, or why it could not. One test has
 // one file, however often it fails: rapid fails a test hundreds of times while it shrinks its input.
 func writePage(t TB, d consistency.Drawing) string {
-	dir := filepath.Join(os.TempDir(), "coterie-consistency")
-	if a, ok := t.(interface{ ArtifactDir() string }); ok {
-		if f := flag.Lookup("test.artifacts"); f != nil && f.Value.String() == "true" {
-			dir = a.ArtifactDir() // without the flag it would be gone after the test
-		}
+	path, err := pagePath(t)
+	if err == nil {
+		err = writeFile(path, d)
 	}
+	if err != nil {
+		return fmt.Sprintf("none: %v", err)
+	}
+	return path
+}
+
+func pagePath(t TB) (string, error) {
 	name := strings.Map(func(r rune) rune {
 		if strings.ContainsRune(`/\:*?"<>| `, r) {
 			return '_'
 		}
 		return r
 	}, t.Name())
-	path := filepath.Join(dir, name+".html")
-	if err := writeFile(path, d); err != nil {
-		return fmt.Sprintf("none: %v", err)
+	if a, ok := t.(interface{ ArtifactDir() string }); ok {
+		if f := flag.Lookup("test.artifacts"); f != nil && f.Value.String() == "true" {
+			return filepath.Join(a.ArtifactDir(), name+".html"), nil // without the flag the directory would be gone after the test
+		}
 	}
-	return path
+	return temppath.Join("coterie-consistency", name+".html")
 }
 
 func writeFile(path string, d consistency.Drawing) (err error) {

@@ -3,12 +3,14 @@ package consistencytest_test
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/replication/consistency"
 	"github.com/coterie-go/coterie/replication/consistency/consistencytest"
 )
@@ -23,6 +25,11 @@ type (
 type fakeT struct {
 	*testing.T
 	message string
+}
+
+func newFakeT(t *testing.T) *fakeT {
+	testkit.OwnTempDir(t)
+	return &fakeT{T: t}
 }
 
 func (t *fakeT) Fatalf(format string, args ...any) { t.message = fmt.Sprintf(format, args...) }
@@ -55,7 +62,7 @@ func stale() history {
 }
 
 func TestRequireLinearizable(t *testing.T) {
-	f := &fakeT{T: t}
+	f := newFakeT(t)
 	consistencytest.RequireLinearizable(f, stale()[:5], consistency.Register(0))
 	require.Empty(t, f.message)
 
@@ -71,7 +78,7 @@ func TestRequireLinearizable(t *testing.T) {
 }
 
 func TestRequireSequential(t *testing.T) {
-	f := &fakeT{T: t}
+	f := newFakeT(t)
 	consistencytest.RequireSequential(f, stale()[:5], consistency.Register(0))
 	require.Empty(t, f.message)
 	consistencytest.RequireSequential(f, stale(), consistency.Register(0))
@@ -79,7 +86,7 @@ func TestRequireSequential(t *testing.T) {
 }
 
 func TestRequireRegisters(t *testing.T) {
-	f := &fakeT{T: t}
+	f := newFakeT(t)
 	consistencytest.RequireRegisters(f, stale(), 0, consistency.ReadYourWrites[int])
 	require.Empty(t, f.message)
 	consistencytest.RequireRegisters(f, stale(), 0, consistency.MonotonicReads[int])
@@ -96,7 +103,7 @@ func TestRequireTxns(t *testing.T) {
 		}
 	}
 	h := consistency.TxnHistory{lost(1, 1), lost(2, 2)}
-	f := &fakeT{T: t}
+	f := newFakeT(t)
 	consistencytest.RequireTxns(f, h, consistency.ReadCommitted, consistency.ListAppend)
 	require.Empty(t, f.message)
 	consistencytest.RequireTxns(f, h, consistency.SnapshotIsolation, consistency.ListAppend)
@@ -106,4 +113,19 @@ func TestRequireTxns(t *testing.T) {
 	f.message = ""
 	consistencytest.RequireTxns(f, append(h, h[0]), consistency.Serializable, consistency.ListAppend)
 	require.Contains(t, f.message, "malformed history")
+}
+
+func TestSecondUserGetsAPrivatePage(t *testing.T) {
+	f := newFakeT(t)
+	usual := filepath.Join(os.TempDir(), "coterie-consistency")
+	fail := func() string {
+		consistencytest.RequireLinearizable(f, stale(), consistency.Register(0))
+		require.Contains(t, pageOf(t, f.message), "violated")
+		return f.message
+	}
+	require.Contains(t, fail(), usual)
+	testkit.GiveAway(t, usual)
+	private := fail()
+	require.NotContains(t, private, usual)
+	require.Equal(t, private, fail(), "a test that fails again keeps its page")
 }

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 
+	"github.com/coterie-go/coterie/internal/temppath"
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
@@ -68,8 +68,11 @@ func (m *Model[V]) report(t TB, result Result, err error) {
 			}
 			return r
 		}, t.Name())
-		file := filepath.Join(os.TempDir(), "explore-"+name+".html")
-		if failed := v.WriteDiagram(file); failed != nil {
+		file, failed := temppath.Join("explore-" + name + ".html")
+		if failed == nil {
+			failed = v.WriteDiagram(file)
+		}
+		if failed != nil {
 			file = failed.Error()
 		}
 		t.Fatalf("%v\ndiagram: %s", err, file)

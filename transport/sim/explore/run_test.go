@@ -1,13 +1,18 @@
 package explore
 
 import (
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
@@ -17,7 +22,7 @@ type verdict struct {
 	failure string
 }
 
-func (v *verdict) Fatalf(format string, args ...any) { v.failure = fmt.Sprintf(format, args...) }
+func (v *verdict) Fatalf(format string, args ...any) { v.failure += fmt.Sprintf(format, args...) }
 
 // counter is a Core that counts its timers.
 type counter struct {
@@ -66,4 +71,22 @@ func TestLargestBudgetDoesNotOverflow(t *testing.T) {
 	m := counters("a")
 	m.Timers, m.Crashes = 0, maxBudget
 	require.Equal(t, maxBudget+1, Run(t, m).States)
+}
+
+func TestSecondUserGetsAPrivateDiagram(t *testing.T) {
+	testkit.OwnTempDir(t)
+	broken := counters("a")
+	broken.Always = func([]bool) error { return errors.New("broken") }
+	diagram := func() string {
+		v := &verdict{TB: t}
+		Run(v, broken)
+		_, file, _ := strings.Cut(v.failure, "diagram: ")
+		file = strings.SplitAfter(file, ".html")[0] // Run goes on after the Fatalf of a verdict
+		require.FileExists(t, file)
+		return file
+	}
+	usual := diagram()
+	require.Equal(t, filepath.Join(os.TempDir(), "explore-"+t.Name()+".html"), usual)
+	testkit.GiveAway(t, usual)
+	require.NotEqual(t, usual, diagram())
 }
