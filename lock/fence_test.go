@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport/host"
@@ -200,24 +201,13 @@ func TestFenceChecksWithoutAllocation(t *testing.T) {
 	}))
 }
 
-// hanging is a journal whose disk waits for a word at each record, after which it has room for more.
-type hanging struct {
-	host.MemoryJournal
-	gate chan struct{}
-}
-
-func (h *hanging) Append(records ...[]byte) error {
-	<-h.gate
-	return h.MemoryJournal.Append(records...)
-}
-
 // While the disk is busy with one name, tokens of other names are admitted that need no record, and rejected. Those that need
 // one share the next write.
 func TestFenceBesideASlowDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j := &hanging{gate: make(chan struct{}, 1)}
+		j := &fakes.GatedJournal{Gate: make(chan error, 1)}
 		f := newFence(t, j)
-		j.gate <- struct{}{}
+		j.Gate <- nil
 		require.NoError(t, f.Check("a", 5))
 		var slow sync.WaitGroup
 		slow.Go(func() { assert.NoError(t, f.Check("b", 7)) })
@@ -231,9 +221,9 @@ func TestFenceBesideASlowDisk(t *testing.T) {
 			slow.Go(func() { assert.NoError(t, f.Check("b", 7)) })
 		}
 		synctest.Wait()
-		j.gate <- struct{}{}
+		j.Gate <- nil
 		synctest.Wait()
-		j.gate <- struct{}{}
+		j.Gate <- nil
 		slow.Wait()
 		require.EqualValues(t, 7, f.Seen("b"))
 
@@ -243,7 +233,7 @@ func TestFenceBesideASlowDisk(t *testing.T) {
 		}
 		summaries := slices.DeleteFunc(slices.Clone(f.next.records), func(record []byte) bool { return record[1] != kindSummary })
 		assert.Equal(t, 1, len(summaries), "the callers of one batch share a summary")
-		close(j.gate)
+		close(j.Gate)
 		slow.Wait()
 	})
 }
@@ -302,16 +292,9 @@ func TestFenceSummariesAreShort(t *testing.T) {
 	}
 }
 
-type slowSync struct{ host.MemoryJournal }
-
-func (j *slowSync) Append(records ...[]byte) error {
-	time.Sleep(time.Second)
-	return j.MemoryJournal.Append(records...)
-}
-
 func TestSeenShowsAnAcceptedTokenWhileANewerOneIsSaved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, newer := newFence(t, &slowSync{}), make(chan error, 1)
+		f, newer := newFence(t, &fakes.SlowJournal{Sync: time.Second}), make(chan error, 1)
 		time.AfterFunc(time.Millisecond, func() { newer <- f.Check("a", 2) })
 		require.NoError(t, f.Check("a", 1))
 		seen := f.Seen("a")

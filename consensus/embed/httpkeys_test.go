@@ -18,8 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
@@ -224,18 +224,10 @@ func TestHTTPLongPollWhoseCallerLeavesTakesNothing(t *testing.T) {
 	})
 }
 
-// lateLink delays each message by 30 ms.
-type lateLink struct{ coterie.Transport }
-
-func (l lateLink) Send(to id, payload []byte) error {
-	time.AfterFunc(30*time.Millisecond, func() { l.Transport.Send(to, payload) })
-	return nil
-}
-
 func TestHTTPTakeReleasesTheMessagesOfACallerThatHasLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
-		c.change = func(cfg *Config) { cfg.Transport = lateLink{cfg.Transport} }
+		c.change = func(cfg *Config) { cfg.Transport = fakes.Delay(cfg.Transport, 30*time.Millisecond) }
 		leader, _ := c.start("ab", "ab").ready("ab").leader()
 		s := newSite(t, leader.Handler())
 		s.ok("PUT /v1/queues/q", `{"ack_wait":"1h"}`)

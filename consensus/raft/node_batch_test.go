@@ -16,6 +16,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -33,28 +34,6 @@ func (h *hoarder) Apply(e coterie.Entry) []byte {
 	return nil
 }
 
-// sleepyJournal takes a fixed time for each sync.
-type sleepyJournal struct {
-	host.MemoryJournal
-	sync time.Duration
-}
-
-func (j *sleepyJournal) Append(records ...[]byte) error {
-	time.Sleep(j.sync)
-	return j.MemoryJournal.Append(records...)
-}
-
-// distantLink delays each message.
-type distantLink struct {
-	coterie.Transport
-	delay time.Duration
-}
-
-func (l distantLink) Send(to coterie.NodeID, payload []byte) error {
-	time.AfterFunc(l.delay, func() { _ = l.Transport.Send(to, payload) }) // a closed network loses it
-	return nil
-}
-
 // startHoarders starts three nodes inside a bubble, and returns the leader after its first commit.
 func startHoarders(t *testing.T, syncTime, delay time.Duration) (leader *raft.Node, machines []*hoarder) {
 	t.Helper()
@@ -64,12 +43,12 @@ func startHoarders(t *testing.T, syncTime, delay time.Duration) (leader *raft.No
 	for id := range voters {
 		link := network.Join(id)
 		if delay > 0 {
-			link = distantLink{link, delay}
+			link = fakes.Delay(link, delay)
 		}
 		machine := new(hoarder)
 		node, err := raft.Start(raft.Config{
 			ID: id, Voters: voters, StateMachine: machine, Transport: link,
-			Journal: &sleepyJournal{sync: syncTime}, Snapshots: new(host.MemorySnapshots),
+			Journal: &fakes.SlowJournal{Sync: syncTime}, Snapshots: new(host.MemorySnapshots),
 		})
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = node.Close() })

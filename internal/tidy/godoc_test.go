@@ -156,13 +156,21 @@ func undeclared(fset *token.FileSet, program *ast.File) (names []string) {
 	return names
 }
 
+func isExample(d ast.Decl) bool {
+	fn, ok := d.(*ast.FuncDecl)
+	return ok && strings.HasPrefix(fn.Name.Name, "Example")
+}
+
 // pkg.go.dev shows an Example as a whole program if it stands in a package x_test and uses only declarations of its own file.
 func TestGodocExamplesCanBeCopied(t *testing.T) {
 	for _, p := range load(t) {
 		if strings.Contains("/"+p.path, "/internal/") {
 			continue
 		}
-		for base := range p.tests {
+		for base, parsed := range p.tests {
+			if !slices.ContainsFunc(parsed.Decls, isExample) {
+				continue
+			}
 			fset := token.NewFileSet()
 			f, err := parser.ParseFile(fset, filepath.Join("..", "..", p.path, base), nil, parser.ParseComments)
 			if err != nil {

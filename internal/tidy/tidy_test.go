@@ -41,6 +41,7 @@ var shared = []string{
 // gossip of CRDTs are protocols, and need a transport. The replica runtime runs a host.
 var elevated = map[string]int{
 	"internal/testkit/replicatest": 3, // it gives Nodes their transports and journals
+	"internal/testkit/fakes":       3, // likewise
 
 	"quorum/abd": 3, "crdt/gossip": 3, "internal/replica": 3, "internal/gated": 3,
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/election"
+	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -40,16 +41,6 @@ func (d distant) Send(to coterie.NodeID, payload []byte) error {
 	return nil
 }
 
-type slowJournal struct {
-	host.MemoryJournal
-	sync time.Duration
-}
-
-func (j *slowJournal) Append(records ...[]byte) error {
-	time.Sleep(j.sync)
-	return j.MemoryJournal.Append(records...)
-}
-
 // startDistant runs a, b and the coordinator c. A sync takes as long as a message.
 func startDistant(t *testing.T, link distant) (*transport.Network, []*Node) {
 	t.Helper()
@@ -57,7 +48,7 @@ func startDistant(t *testing.T, link distant) (*transport.Network, []*Node) {
 	var nodes []*Node
 	for _, id := range ids {
 		link.Transport = network.Join(id)
-		n, err := Start(Config{ID: id, Peers: ids, Transport: link, Journal: &slowJournal{sync: link.delay}, Election: appointed("c")})
+		n, err := Start(Config{ID: id, Peers: ids, Transport: link, Journal: &fakes.SlowJournal{Sync: link.delay}, Election: appointed("c")})
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = n.Close() })
 		nodes = append(nodes, n)

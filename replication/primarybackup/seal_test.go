@@ -9,24 +9,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/replication/primarybackup"
 	"github.com/coterie-go/coterie/transport/host"
 )
-
-// slowJournal takes a second for each sync.
-type slowJournal struct{ host.MemoryJournal }
-
-func (j *slowJournal) Append(records ...[]byte) error {
-	time.Sleep(time.Second)
-	return j.MemoryJournal.Append(records...)
-}
 
 // Who gives up waiting for a seal takes no response from another who waits for the same.
 func TestSealIsAnsweredToEveryoneWhoWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, primarybackup.Config{Initial: primarybackup.View{Primary: "a", Backups: []coterie.NodeID{"b"}}}, "a")
 		defer c.stopAll()
-		c.journals["b"], c.snapshots["b"] = &slowJournal{}, &host.MemorySnapshots{}
+		c.journals["b"], c.snapshots["b"] = &fakes.SlowJournal{Sync: time.Second}, &host.MemorySnapshots{}
 		b := c.start("b")
 		time.Sleep(10 * time.Second)
 		patient := make(chan error)

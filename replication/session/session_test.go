@@ -17,6 +17,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/replication/consistency"
 	"github.com/coterie-go/coterie/replication/leaderless"
 	"github.com/coterie-go/coterie/replication/primarybackup"
@@ -25,18 +26,10 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-// slowLink delays each message by 20 ms.
-type slowLink struct{ coterie.Transport }
-
-func (l slowLink) Send(to coterie.NodeID, payload []byte) error {
-	time.AfterFunc(20*time.Millisecond, func() { l.Transport.Send(to, payload) })
-	return nil
-}
-
 func slowNetwork(t *testing.T) (*transport.Network, func(coterie.NodeID) coterie.Transport) {
 	network := transport.NewNetwork(transport.NetworkConfig{})
 	return network, func(id coterie.NodeID) coterie.Transport {
-		l := slowLink{network.Join(id)}
+		l := fakes.Delay(network.Join(id), 20*time.Millisecond)
 		t.Cleanup(func() { l.Close() })
 		return l
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/txn"
 )
 
@@ -31,7 +32,7 @@ func TestUpdateThatGivesUpTellsTheConflict(t *testing.T) {
 // The same while the rival's commit waits for a slow journal: the outcome of the rival is open, not that of the Update.
 func TestUpdateThatGivesUpBehindASlowJournal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j := &failing{gate: make(chan error)}
+		j := &fakes.GatedJournal{Gate: make(chan error)}
 		s, err := Open(Config{Journal: j})
 		require.NoError(t, err)
 		rival := make(chan error, 1)
@@ -40,7 +41,7 @@ func TestUpdateThatGivesUpBehindASlowJournal(t *testing.T) {
 		short, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		err = s.Update(short, func(tx *Tx) error { return tx.Put("k", nil) })
-		close(j.gate)
+		close(j.Gate)
 		require.NoError(t, <-rival)
 		require.NoError(t, s.Close())
 		require.ErrorIs(t, err, context.DeadlineExceeded)

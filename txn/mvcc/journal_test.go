@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/txn"
 )
 
@@ -68,7 +69,7 @@ func TestCheckpointsOfSmallEntriesAreRare(t *testing.T) {
 // A store whose journal was closed before it says of nothing that it is durable.
 func TestJournalClosedBeforeTheStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j := &failing{gate: make(chan error)}
+		j := &fakes.GatedJournal{Gate: make(chan error)}
 		s, err := Open(Config{Journal: j})
 		require.NoError(t, err)
 		prepared := make(chan error, 1)
@@ -76,14 +77,14 @@ func TestJournalClosedBeforeTheStore(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, tx.Put("k", []byte("1")))
 		go func() { _, err := s.Prepare(ctx, "p"); prepared <- err }()
-		j.gate <- nil
+		j.Gate <- nil
 		require.NoError(t, <-prepared)
 		responses := make(chan error, 2)
 		for range 2 { // the second one asks again, and waits behind the first
 			go func() { responses <- s.Commit(ctx, txn.ID("p")) }()
 			synctest.Wait()
 		}
-		j.gate <- fmt.Errorf("journal: %w", coterie.ErrClosed)
+		j.Gate <- fmt.Errorf("journal: %w", coterie.ErrClosed)
 		for range 2 {
 			require.ErrorIs(t, <-responses, coterie.ErrClosed)
 		}

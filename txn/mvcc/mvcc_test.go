@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/txn"
 )
@@ -348,23 +349,10 @@ func TestTransfersKeepTheSum(t *testing.T) {
 	}
 }
 
-// failing is a journal whose Append waits, and then fails if told.
-type failing struct {
-	host.MemoryJournal
-	gate chan error
-}
-
-func (f *failing) Append(records ...[]byte) error {
-	if err := <-f.gate; err != nil {
-		return err
-	}
-	return f.MemoryJournal.Append(records...)
-}
-
 // Nothing is seen or acknowledged before the journal has it; and an error of the journal is the end.
 func TestNothingIsSeenBeforeItIsDurable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j := &failing{gate: make(chan error)}
+		j := &fakes.GatedJournal{Gate: make(chan error)}
 		s, err := Open(Config{Journal: j})
 		require.NoError(t, err)
 		update := func(value string) chan error {
@@ -377,14 +365,14 @@ func TestNothingIsSeenBeforeItIsDurable(t *testing.T) {
 		_, ok := s.Get("k")
 		require.False(t, ok)
 		require.Empty(t, first)
-		j.gate <- nil
+		j.Gate <- nil
 		require.NoError(t, <-first)
 		v, _ := s.Get("k")
 		require.Equal(t, "1", string(v))
 		second := update("2")
 		synctest.Wait()
 		noSpace := errors.New("no space left on device")
-		j.gate <- noSpace
+		j.Gate <- noSpace
 		require.ErrorIs(t, <-second, noSpace)
 		require.ErrorIs(t, <-update("3"), noSpace)
 		require.ErrorIs(t, s.Err(), noSpace)
@@ -396,7 +384,7 @@ func TestNothingIsSeenBeforeItIsDurable(t *testing.T) {
 
 func TestCanceledWaitIsAnUnknownOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j := &failing{gate: make(chan error)}
+		j := &fakes.GatedJournal{Gate: make(chan error)}
 		s, err := Open(Config{Journal: j})
 		require.NoError(t, err)
 		ctx, cancel := context.WithCancel(ctx)
@@ -407,7 +395,7 @@ func TestCanceledWaitIsAnUnknownOutcome(t *testing.T) {
 		err = <-done
 		require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
 		require.ErrorIs(t, err, context.Canceled)
-		close(j.gate)
+		close(j.Gate)
 		synctest.Wait()
 		_, ok := s.Get("k")
 		require.True(t, ok)

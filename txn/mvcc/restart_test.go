@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/txn"
 )
@@ -114,7 +115,7 @@ func TestCheckpointBetweenPromiseAndDecision(t *testing.T) {
 // A Commit whose ctx ended is tried again: nil means that the decision is durable.
 func TestCommitAgainWaitsForTheJournal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j := &failing{gate: make(chan error)}
+		j := &fakes.GatedJournal{Gate: make(chan error)}
 		s, err := Open(Config{Journal: j})
 		require.NoError(t, err)
 		tx, err := s.Join("p")
@@ -122,7 +123,7 @@ func TestCommitAgainWaitsForTheJournal(t *testing.T) {
 		require.NoError(t, tx.Put("k", []byte("1")))
 		prepared := make(chan error, 1)
 		go func() { _, err := s.Prepare(ctx, "p"); prepared <- err }()
-		j.gate <- nil
+		j.Gate <- nil
 		require.NoError(t, <-prepared)
 
 		short, cancel := context.WithCancel(ctx)
@@ -135,7 +136,7 @@ func TestCommitAgainWaitsForTheJournal(t *testing.T) {
 		go func() { second <- s.Commit(ctx, "p") }()
 		synctest.Wait()
 		require.Empty(t, second, "nothing is durable yet")
-		j.gate <- nil
+		j.Gate <- nil
 		require.NoError(t, <-second)
 		v, _ := s.Get("k")
 		require.Equal(t, "1", string(v))

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/txn/saga"
 	"github.com/stretchr/testify/require"
@@ -84,23 +85,12 @@ func TestStepThatPanics(t *testing.T) {
 	})
 }
 
-// gatedJournal waits in each Append until it is told to go on.
-type gatedJournal struct {
-	host.MemoryJournal
-	gate chan struct{}
-}
-
-func (j *gatedJournal) Append(records ...[]byte) error {
-	<-j.gate
-	return j.MemoryJournal.Append(records...)
-}
-
 // When Close has returned nobody uses the journal any more, which the caller may close then.
 func TestCloseWaitsForAllWrites(t *testing.T) {
 	for range 20 {
 		synctest.Test(t, func(t *testing.T) {
-			j := &gatedJournal{gate: make(chan struct{}, 1)}
-			j.gate <- struct{}{} // for Start
+			j := &fakes.GatedJournal{Gate: make(chan error, 1)}
+			j.Gate <- nil // for Start
 			s := newServices()
 			e, err := saga.Start(saga.Config{Journal: j, Definitions: []saga.Definition{trip(s, nil)}})
 			require.NoError(t, err)
@@ -111,10 +101,10 @@ func TestCloseWaitsForAllWrites(t *testing.T) {
 			closed := make(chan error, 1)
 			go func() { closed <- e.Close() }()
 			synctest.Wait()
-			j.gate <- struct{}{}
+			j.Gate <- nil
 			synctest.Wait()
 			early := len(closed) > 0
-			j.gate <- struct{}{}
+			j.Gate <- nil
 			synctest.Wait()
 			require.False(t, early, "a batch was still to be written")
 			require.NoError(t, <-closed)
