@@ -119,8 +119,8 @@ func TestLWWMapCollects(t *testing.T) {
 
 // Replicas that sell by their rights never sell more than there is, whatever is delivered when.
 func TestBoundedCounterNeverOversells(t *testing.T) {
-	for seed := range testsize.N(200, 20_000) {
-		rng := newRand(uint64(seed))
+	for seed := range testsize.Seeds(t, 200, 20_000) {
+		rng := newRand(seed)
 		var s [3]BoundedCounter
 		names := []id{"a", "b", "c"}
 		sold, made := uint64(0), uint64(0)

@@ -17,7 +17,7 @@ import (
 // While a majority of the servers is right, the estimate is off by at most its Error, whatever the others say.
 func TestSelectErrorCoversTheTruth(t *testing.T) {
 	estimates := 0
-	for seed := range uint64(testsize.N(20_000, 1_000_000)) {
+	for seed := range testsize.Seeds(t, 20_000, 1_000_000) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		n := 1 + rng.IntN(7)
 		truth := time.Duration(rng.IntN(41) - 20)
@@ -67,7 +67,7 @@ func TestBerkeleyTurnsOnceForEachRound(t *testing.T) {
 		messages = append(messages, message{kind: kindAsk, round: round}.encode(), message{kindAdjust, round, 50}.encode())
 	}
 	turned := map[int]int{}
-	for seed := range uint64(testsize.N(5000, 100_000)) {
+	for seed := range testsize.Seeds(t, 5000, 100_000) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		c, err := NewBerkeley(BerkeleyConfig{
 			ID: "a", Master: "m", Members: []coterie.NodeID{"a", "m"}, Seed: seed + 1, Clock: func() time.Time { return now },

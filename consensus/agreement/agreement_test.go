@@ -156,7 +156,7 @@ func oral(seed uint64, n, m, traitors int) error {
 
 func TestOMAgreesWithMoreThan3MNodes(t *testing.T) {
 	for m, seeds := range []int{1, 40, 20, 2} {
-		for seed := range uint64(testsize.N(seeds, 200)) {
+		for seed := range testsize.Seeds(t, seeds, 200) {
 			require.NoError(t, oral(seed+1, 3*m+1, m, m))
 		}
 	}

@@ -87,9 +87,9 @@ func TestSilenceOfEachReplicaInTurn(t *testing.T) {
 // Jepsen, Tendermint 0.10.2: a replica that restarts must not sign two things for one view and number, nor forget what
 // it has helped to commit. Honest replicas crash mid-view, losing what was not durable, beside a Byzantine node.
 func TestRestartMidViewSignsNothingTwice(t *testing.T) {
-	for seed := range testsize.N(12, 300) {
+	for seed := range testsize.Seeds(t, 12, 300) {
 		c := newCluster(options{
-			nodes: 4, seed: uint64(seed + 1), length: 4 * time.Second, think: 5 * time.Millisecond,
+			nodes: 4, seed: seed + 1, length: 4 * time.Second, think: 5 * time.Millisecond,
 			byzantine: map[coterie.NodeID]faulty{"b": equivocating},
 			link:      sim.Link{Loss: 0.05, Reorder: 0.2},
 			script: func(c *cluster) {

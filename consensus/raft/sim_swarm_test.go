@@ -201,7 +201,7 @@ func TestLeaseNeedsTheClocksBound(t *testing.T) {
 		}
 		return s.run()
 	}
-	for seed := range uint64(testsize.N(10, 1000)) {
+	for seed := range testsize.Seeds(t, 10, 1000) {
 		if err := run(seed+1, 0.3); err != nil {
 			t.Fatalf("seed %d, within the bound: %v", seed+1, err)
 		}

@@ -206,8 +206,8 @@ func (s *restorable) pull(t *testing.T, from *Text) error {
 // the text of a replica that never collects. One site is never restored.
 func TestOldCopiesConverge(t *testing.T) {
 	rejections := 0
-	for seed := range testsize.N(25, 20_000) {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { rejections += playOldCopies(t, rand.New(rand.NewPCG(uint64(seed), 4))) })
+	for seed := range testsize.Seeds(t, 25, 20_000) {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { rejections += playOldCopies(t, rand.New(rand.NewPCG(seed, 4))) })
 	}
 	if !testsize.Race() { // its few seeds have no such case
 		require.NotZero(t, rejections, "no site depended on a collected character")

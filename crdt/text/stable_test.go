@@ -33,8 +33,8 @@ func (s *site) collect() {
 // Sites type, delete, undo, exchange deltas late or states, and collect at any moment. No site ever rejects what another
 // one sends, equal versions are equal texts, and nothing that was deleted stays forever.
 func TestStableAtAnyMoment(t *testing.T) {
-	for seed := range testsize.N(50, 20_000) {
-		rng := rand.New(rand.NewPCG(uint64(seed), 3))
+	for seed := range testsize.Seeds(t, 50, 20_000) {
+		rng := rand.New(rand.NewPCG(seed, 3))
 		sites := make([]*site, 2+rng.IntN(3))
 		for i := range sites {
 			s := &site{id: coterie.NodeID(fmt.Sprint("s", i))}
@@ -88,7 +88,7 @@ func TestStableAtAnyMoment(t *testing.T) {
 }
 
 // requireCollected lets all sites exchange everything, and requires that no deleted block stays but for its children.
-func requireCollected(t *testing.T, sites []*site, seed int) {
+func requireCollected(t *testing.T, sites []*site, seed uint64) {
 	t.Helper()
 	for range 4 {
 		for _, s := range sites {

@@ -13,8 +13,8 @@ import (
 
 // Runs that span many entries, or several pages, are split, deleted and collected. A second replica follows.
 func TestLongRunsAreFoundAfterCollections(t *testing.T) {
-	for seed := range testsize.N(60, 3000) {
-		rng := rand.New(rand.NewPCG(uint64(seed), 5))
+	for seed := range testsize.Seeds(t, 60, 3000) {
+		rng := rand.New(rand.NewPCG(seed, 5))
 		longest, steps := 5*stride, 80
 		if seed%10 == 9 {
 			longest, steps = 2*stride*pageSize, 25

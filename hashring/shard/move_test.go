@@ -98,7 +98,7 @@ func (s *store) act(value int) {
 // simulate checks a rule for each key after each step. In the end all moves finish.
 func simulate(t *testing.T, holds func(s *store, key string) bool) {
 	t.Helper()
-	for seed := range uint64(testsize.N(10, 500)) {
+	for seed := range testsize.Seeds(t, 10, 500) {
 		m := must(NewRanges("a"))
 		s := &store{
 			Rand: rand.New(rand.NewPCG(seed, 0)), maps: []*Map{m}, acknowledged: map[string]int{},

@@ -183,7 +183,7 @@ func (n *numbering) restart(id coterie.NodeID) {
 }
 
 func TestGateLetsNoLostDiskCount(t *testing.T) {
-	for seed := range uint64(testsize.N(25, 5000)) {
+	for seed := range testsize.Seeds(t, 25, 5000) {
 		n := newNumbering(t, seed+1)
 		n.add("")
 		n.works("")

@@ -463,7 +463,7 @@ func TestCurve(t *testing.T) {
 	for _, loss := range losses {
 		var crash worst
 		failed, suspected, minutes := 0, 0, 0.0
-		for seed := range uint64(testsize.N(1, 100)) {
+		for seed := range testsize.Seeds(t, 1, 100) {
 			c := newCluster(t, n, sim.Config{Seed: seed + 1, Link: sim.Link{Loss: loss}}, nil)
 			c.until("join", 2*time.Minute, func() bool { return c.agree() || loss > 0.3 && c.w.Elapsed() > time.Minute })
 			c.events = func(_ coterie.NodeID, _ time.Time, e membership.Event[[]byte]) {

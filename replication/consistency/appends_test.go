@@ -51,8 +51,8 @@ func randomKV(rng *rand.Rand, kinds []AccessKind) (h kvHistory) {
 // States that no response can tell apart are one: the verdict is the same as without that.
 func TestForeseenAppendsChangeNoVerdict(t *testing.T) {
 	verdicts := map[Verdict]int{}
-	for seed := range testsize.N(4000, 100_000) {
-		rng := rand.New(rand.NewPCG(uint64(seed), 31))
+	for seed := range testsize.Seeds(t, 4000, 100_000) {
+		rng := rand.New(rand.NewPCG(seed, 31))
 		kinds := [][]AccessKind{{Read, Append}, {Read, Append, Write}, {Read, Append, Append, Write, CompareAndSet}}[rng.IntN(3)]
 		h := randomKV(rng, kinds)
 		plain := KV()

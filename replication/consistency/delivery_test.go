@@ -30,8 +30,8 @@ func TestResponseBeforeItsQuestion(t *testing.T) {
 
 func TestCausalDeliveryAgreesWithItsDefinition(t *testing.T) {
 	wrong := 0
-	for seed := range testsize.N(3000, 30_000) {
-		rng := rand.New(rand.NewPCG(uint64(seed), 13))
+	for seed := range testsize.Seeds(t, 3000, 30_000) {
+		rng := rand.New(rand.NewPCG(seed, 13))
 		ids := []coterie.NodeID{"a", "b", "c"}
 		times := map[coterie.NodeID]*clock.Vector{}
 		for _, id := range ids {

@@ -26,8 +26,8 @@ func mustLinearizable[S, In, Out any](t *testing.T, h History[In, Out], m Model[
 func TestLinearizableAgreesWithBruteForce(t *testing.T) {
 	m := CASRegister(0)
 	verdicts := map[bool]int{}
-	for seed := range testsize.N(10_000, 1_000_000) {
-		rng := rand.New(rand.NewPCG(uint64(seed), 1))
+	for seed := range testsize.Seeds(t, 10_000, 1_000_000) {
+		rng := rand.New(rand.NewPCG(seed, 1))
 		h := randomRegister(rng, 1+rng.IntN(12), randomShape(rng))
 		want := bruteForce(h, memoryModel(), realTime(h))
 		got := mustLinearizable(t, h, m)
@@ -63,8 +63,8 @@ func TestRegisterPathAgreesWithSearch(t *testing.T) {
 	fast := Register(0)
 	slow := fast
 	slow.decide = nil
-	for seed := range testsize.N(15_000, 1_000_000) {
-		rng := rand.New(rand.NewPCG(uint64(seed), 2))
+	for seed := range testsize.Seeds(t, 15_000, 1_000_000) {
+		rng := rand.New(rand.NewPCG(seed, 2))
 		s := shape{clients: 1 + rng.IntN(6), keys: 1, unique: true}
 		if rng.IntN(2) == 0 {
 			s.unknown = 0.2

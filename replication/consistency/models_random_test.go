@@ -51,8 +51,8 @@ func randomHistory[S, In, Out any](rng *rand.Rand, m Model[S, In, Out], n int, i
 func agreeWithBruteForce[S, In, Out any](t *testing.T, m Model[S, In, Out], ins []In, outs []Out) {
 	t.Helper()
 	counts := map[string]int{}
-	for seed := range testsize.N(2000, 200_000) {
-		rng := rand.New(rand.NewPCG(uint64(seed), 21))
+	for seed := range testsize.Seeds(t, 2000, 200_000) {
+		rng := rand.New(rand.NewPCG(seed, 21))
 		h := randomHistory(rng, m, 1+rng.IntN(7), ins, outs)
 		got := mustLinearizable(t, h, m)
 		require.Equal(t, bruteForce(h, m, realTime(h)), got.Verdict == Holds, "seed %d: %+v\n%v", seed, h, got)

@@ -154,8 +154,8 @@ func lossy() Model[int, Access[int], Answer[int]] {
 
 func TestNondeterministicModelsAgreeWithBruteForce(t *testing.T) {
 	counts := map[Verdict]int{}
-	for seed := range testsize.N(5000, 50_000) {
-		rng := rand.New(rand.NewPCG(uint64(seed), 14))
+	for seed := range testsize.Seeds(t, 5000, 50_000) {
+		rng := rand.New(rand.NewPCG(seed, 14))
 		s := randomShape(rng)
 		s.keys, s.cas, s.ties, s.wild = 1, 0, false, 0.4
 		h := randomRegister(rng, 1+rng.IntN(7), s)
@@ -178,8 +178,8 @@ func TestNondeterministicModelsAgreeWithBruteForce(t *testing.T) {
 
 func TestSequentialSearchAgreesWithBruteForce(t *testing.T) {
 	counts := map[Verdict]int{}
-	for seed := range testsize.N(10_000, 100_000) {
-		rng := rand.New(rand.NewPCG(uint64(seed), 15))
+	for seed := range testsize.Seeds(t, 10_000, 100_000) {
+		rng := rand.New(rand.NewPCG(seed, 15))
 		h := randomRegister(rng, 1+rng.IntN(9), randomShape(rng))
 		r, err := Sequential(context.Background(), h, CASRegister(0))
 		require.NoError(t, err)
@@ -191,8 +191,8 @@ func TestSequentialSearchAgreesWithBruteForce(t *testing.T) {
 
 func TestStalenessAgreesWithBruteForce(t *testing.T) {
 	counts := map[Verdict]int{}
-	for seed := range testsize.N(10_000, 100_000) {
-		rng := rand.New(rand.NewPCG(uint64(seed), 16))
+	for seed := range testsize.Seeds(t, 10_000, 100_000) {
+		rng := rand.New(rand.NewPCG(seed, 16))
 		s := randomShape(rng)
 		s.keys, s.cas, s.ties, s.wild = 1, 0, false, 0.3
 		h := randomRegister(rng, 1+rng.IntN(8), s)

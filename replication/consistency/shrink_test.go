@@ -17,8 +17,8 @@ import (
 func TestShrinkKeepsTheVerdictAndIsMinimal(t *testing.T) {
 	shrunk := 0
 	m := CASRegister(0)
-	for seed := range testsize.N(3000, 50_000) {
-		rng := rand.New(rand.NewPCG(uint64(seed), 7))
+	for seed := range testsize.Seeds(t, 3000, 50_000) {
+		rng := rand.New(rand.NewPCG(seed, 7))
 		s := randomShape(rng)
 		s.wild = 0.2
 		h := randomRegister(rng, 1+rng.IntN(14), s)
@@ -88,8 +88,8 @@ func TestShrinkFindsTheStaleReadAmongThousands(t *testing.T) {
 
 func TestShrinkAccessesKeepsTheVerdictAndIsMinimal(t *testing.T) {
 	shrunk := 0
-	for seed := range testsize.N(1000, 20_000) {
-		rng := rand.New(rand.NewPCG(uint64(seed), 17))
+	for seed := range testsize.Seeds(t, 1000, 20_000) {
+		rng := rand.New(rand.NewPCG(seed, 17))
 		h := randomRegister(rng, 1+rng.IntN(16), shape{clients: 3, keys: 2, unique: true, wild: 0.3})
 		for _, check := range []Check[int]{PRAM[int], Causal[int], CausalConvergence[int], MonotonicReads[int], WritesFollowReads[int]} {
 			r, err := ShrinkAccesses(context.Background(), h, 0, check)
@@ -143,8 +143,8 @@ func TestShrinkOfOtherModels(t *testing.T) {
 
 func TestShrinkTxnsKeepsTheAnomalyAndIsMinimal(t *testing.T) {
 	shrunk := 0
-	for seed := range testsize.N(400, 20_000) {
-		rng := rand.New(rand.NewPCG(uint64(seed), 18))
+	for seed := range testsize.Seeds(t, 400, 20_000) {
+		rng := rand.New(rand.NewPCG(seed, 18))
 		h := randomTxns(rng, 3+rng.IntN(12), false)
 		full, err := ListAppend(context.Background(), h)
 		require.NoError(t, err)

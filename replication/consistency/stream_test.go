@@ -57,8 +57,8 @@ func replay(rng *rand.Rand, h regHistory, s judgeLive) Result {
 
 func TestStreamsAgreeWithBatch(t *testing.T) {
 	counts := map[string]int{}
-	for seed := range testsize.N(4_000, 200_000) {
-		rng := rand.New(rand.NewPCG(uint64(seed), 11))
+	for seed := range testsize.Seeds(t, 4_000, 200_000) {
+		rng := rand.New(rand.NewPCG(seed, 11))
 		s := randomShape(rng)
 		s.ties = false
 		h := randomRegister(rng, 1+rng.IntN(30), s)

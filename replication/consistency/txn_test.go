@@ -328,8 +328,8 @@ func randomTxns(rng *rand.Rand, n int, registers bool) TxnHistory {
 
 func TestTransactionsAgreeWithBruteForce(t *testing.T) {
 	counts := map[string]int{}
-	for seed := range testsize.N(6_000, 200_000) {
-		rng := rand.New(rand.NewPCG(uint64(seed), 5))
+	for seed := range testsize.Seeds(t, 6_000, 200_000) {
+		rng := rand.New(rand.NewPCG(seed, 5))
 		h := randomTxns(rng, 1+rng.IntN(5), false)
 		r, err := ListAppend(context.Background(), h)
 		require.NoError(t, err, "%+v", h)
@@ -363,8 +363,8 @@ func TestTransactionsAgreeWithBruteForce(t *testing.T) {
 
 func TestRegisterTransactionsRaiseNoFalseAlarm(t *testing.T) {
 	counts := map[string]int{}
-	for seed := range testsize.N(4_000, 200_000) {
-		rng := rand.New(rand.NewPCG(uint64(seed), 6))
+	for seed := range testsize.Seeds(t, 4_000, 200_000) {
+		rng := rand.New(rand.NewPCG(seed, 6))
 		h := randomTxns(rng, 1+rng.IntN(5), true)
 		r, err := ReadWrite(context.Background(), h)
 		require.NoError(t, err, "%+v", h)

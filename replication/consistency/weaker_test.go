@@ -233,8 +233,8 @@ func mustAgree(t *testing.T, h regHistory, counts map[string]int) {
 
 func TestModelsAgreeWithBruteForceOnRandomHistories(t *testing.T) {
 	counts := map[string]int{}
-	for seed := range testsize.N(800, 200_000) {
-		rng := rand.New(rand.NewPCG(uint64(seed), 3))
+	for seed := range testsize.Seeds(t, 800, 200_000) {
+		rng := rand.New(rand.NewPCG(seed, 3))
 		s := randomShape(rng)
 		s.unique, s.cas, s.clients = true, 0, 1+rng.IntN(3)
 		s.wild = []float64{0, 0.1, 0.5}[rng.IntN(3)]

@@ -35,9 +35,9 @@ type cluster struct {
 	freed map[ID]bool
 }
 
-func newCluster(t *testing.T, seed int, method Method) *cluster {
+func newCluster(t *testing.T, seed uint64, method Method) *cluster {
 	links := sim.Link{Loss: 0.2, Duplicate: 0.2, Reorder: 0.3}
-	world, _ := sim.New(sim.Config{Seed: uint64(seed + 1), Link: links, Disk: sim.Disk{Sync: sim.Fixed(100 * time.Microsecond)}})
+	world, _ := sim.New(sim.Config{Seed: seed + 1, Link: links, Disk: sim.Disk{Sync: sim.Fixed(100 * time.Microsecond)}})
 	c := &cluster{world, t, map[coterie.NodeID]*snapshot.Core{}, map[ID]int{}, map[[2]ID]bool{}, map[ID]bool{}}
 	for _, id := range members {
 		world.Add(id, sim.Node{New: func(uint64) (coterie.Core, sim.App) {
@@ -108,8 +108,8 @@ func (c *cluster) mutate(core *Core) {
 }
 
 func TestExactlyTheUnreachableObjectsAreFreed(t *testing.T) {
-	for seed := range len(methods) * testsize.N(10, 500) {
-		c := newCluster(t, seed, methods[seed%len(methods)])
+	for seed := range testsize.Seeds(t, 10*len(methods), 500*len(methods)) {
+		c := newCluster(t, seed, methods[seed%uint64(len(methods))])
 		for i := range 300 {
 			id := members[c.Rand().IntN(3)]
 			if c.at(id, 2*time.Millisecond, c.mutate); i%20 == 0 {

@@ -63,7 +63,7 @@ func (d *deployment) session(at coterie.NodeID, token session.Token) *session.Se
 
 // After each step of maintenance, all earlier tokens read on all nodes, and one of them writes.
 func TestTokensSurviveRestartsSnapshotsAndNewPrimaries(t *testing.T) {
-	for seed := range uint64(testsize.N(5, 300)) {
+	for seed := range testsize.Seeds(t, 5, 300) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, rng := t.Context(), rand.New(rand.NewPCG(seed, 1))
 			d := deploy(t, []primarybackup.Mode{primarybackup.Sync, primarybackup.Async}[seed%2])

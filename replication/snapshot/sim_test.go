@@ -152,9 +152,9 @@ func TestOverlappingCutsEqualTheTrueGlobalState(t *testing.T) {
 		"markers on bad links": {links: badLinks, fifo: true, crashes: true, mayFail: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for seed := range testsize.N(5, 1000) {
+			for seed := range testsize.Seeds(t, 5, 1000) {
 				tr := &truth{sent: map[[2]coterie.NodeID][]uint64{}, received: map[uint64][]uint64{}}
-				c := newCluster(t, uint64(seed+1), tc.links, func(c *cluster, cfg *Config, s *script) {
+				c := newCluster(t, seed+1, tc.links, func(c *cluster, cfg *Config, s *script) {
 					cfg.FIFO, cfg.MaxCuts = tc.fifo, 64
 					tr.observe(c, cfg.ID, s)
 				})

@@ -157,9 +157,9 @@ func TestReplayBesideAQuietSourceNeedsLittleRoom(t *testing.T) {
 
 // The sources have bursts, silences, dropped events and slow links. The task has a slow disk, and is down for a while.
 func TestLiveTaskTakesEachEventAndClosesEachWindow(t *testing.T) {
-	for seed := range testsize.N(30, 3000) {
+	for seed := range testsize.Seeds(t, 30, 3000) {
 		synctest.Test(t, func(t *testing.T) {
-			random, w, d := rand.New(rand.NewPCG(uint64(seed), 0)), ids(Tumbling(seconds(5))), newDisk()
+			random, w, d := rand.New(rand.NewPCG(seed, 0)), ids(Tumbling(seconds(5))), newDisk()
 			w.Wait, w.Idle, d.sync = seconds(3), seconds(1+random.IntN(10)), seconds(random.IntN(3))/4
 			var logs []reader
 			var kept []event

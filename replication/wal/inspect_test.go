@@ -30,7 +30,7 @@ func inspected(t *testing.T, dir string) (in *Inspection, records []string, faul
 
 // Open is the oracle. The logs have several segments, a second stream, and dropped records.
 func TestInspectAgreesWithOpen(t *testing.T) {
-	for seed := range uint64(testsize.N(40, 2000)) {
+	for seed := range testsize.Seeds(t, 40, 2000) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		cfg := Config{Dir: t.TempDir(), Owner: "a", SegmentSize: minSegmentSize, NoSync: true}
 		l := mustOpen(t, cfg)

@@ -82,7 +82,7 @@ func eachShape(t *testing.T, test func(*testing.T, *traffic)) {
 	for _, s := range shapes {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
-			for seed := range uint64(testsize.N(1, 3)) {
+			for seed := range testsize.Seeds(t, 1, 3) {
 				test(t, newTraffic(t, s, seed))
 			}
 		})
@@ -241,7 +241,7 @@ func TestTrafficWithRareCacheMisses(t *testing.T) {
 func TestTrafficThatBeginsWithManyCacheHits(t *testing.T) {
 	testsize.OneGoroutine(t)
 	for mean, misses := range map[time.Duration]float64{usual: 0.15, 2 * usual: 0.1, 20 * time.Second: 0.1} {
-		for seed := range uint64(testsize.N(3, 30)) {
+		for seed := range testsize.Seeds(t, 3, 30) {
 			tr := newTraffic(t, shape{mean: mean, spread: bimodal(misses, 1000), workers: 300}, seed)
 			tr.offer(phase/2, healthyLoad) // the limit grows
 			lost, _ := tr.offer(phase, healthyLoad)
@@ -254,7 +254,7 @@ func TestTrafficThatBeginsWithManyCacheHits(t *testing.T) {
 // Single minutes can exceed the bound, because a reliable sample of this traffic takes long.
 func TestTrafficOfManyCacheHitsAndLongMissesInAnOverload(t *testing.T) {
 	testsize.OneGoroutine(t)
-	for seed := range uint64(testsize.N(2, 20)) {
+	for seed := range testsize.Seeds(t, 2, 20) {
 		tr := newTraffic(t, shape{mean: 4 * usual, spread: bimodal(0.8, 0), workers: 10}, seed)
 		tr.offer(phase, healthyLoad)
 		_, slowdown := tr.offer(10*phase, 2)

@@ -57,7 +57,7 @@ func (w *weather) Send(to coterie.NodeID, payload []byte) error {
 // Over a transport that does to messages what it may, a call is executed as often as its semantics say, a copy of a
 // request that comes after the server was restarted included.
 func TestSemanticsOverATransport(t *testing.T) {
-	for seed := range uint64(testsize.N(10, 500)) {
+	for seed := range testsize.Seeds(t, 10, 500) {
 		for _, semantics := range []Semantics{Maybe, AtLeastOnce, AtMostOnce} {
 			synctest.Test(t, func(t *testing.T) { overATransport(t, semantics, seed) })
 		}

@@ -192,7 +192,7 @@ func (l *shared) Close() error {
 // Retries are not applied twice, be answers lost and servers killed meanwhile (CurvineIO/curvine#676,
 // vesoft-inc/nebula#3109, cockroachdb/cockroach#111564).
 func TestSemanticsUnderLossAndRestarts(t *testing.T) {
-	for seed := range uint64(testsize.N(5, 500)) {
+	for seed := range testsize.Seeds(t, 5, 500) {
 		for _, c := range []struct {
 			semantics Semantics
 			durable   bool

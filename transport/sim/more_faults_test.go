@@ -217,7 +217,7 @@ func TestMoreKindsAreDrawnOnRequest(t *testing.T) {
 	usual := limits
 	limits.Kinds = append(sim.FaultKinds(), moreKinds...)
 	kinds := map[sim.FaultKind]int{}
-	for seed := range uint64(testsize.N(200, 5000)) {
+	for seed := range testsize.Seeds(t, 200, 5000) {
 		for _, f := range sim.DrawSchedule(seed, usual) {
 			require.NotContains(t, moreKinds, f.Kind)
 		}

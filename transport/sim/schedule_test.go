@@ -207,7 +207,7 @@ func TestDrawnSchedules(t *testing.T) {
 	}
 	kinds := map[sim.FaultKind]int{}
 	sizes := map[int]bool{}
-	for seed := range uint64(testsize.N(200, 20_000)) {
+	for seed := range testsize.Seeds(t, 200, 20_000) {
 		s := sim.DrawSchedule(seed, limits)
 		require.Equal(t, s, sim.DrawSchedule(seed, limits))
 		seen := map[sim.FaultKind]bool{}

@@ -167,7 +167,7 @@ func TestRegisterUnderEveryFault(t *testing.T) {
 // that is instant and never crashes within a save no seed finds it, with one that is modelled the first does.
 func TestAckBeforeDurableNeedsAModelledDisk(t *testing.T) {
 	others := slices.DeleteFunc(sim.FaultKinds(), func(k sim.FaultKind) bool { return k == sim.FaultDisk || k == sim.FaultStall })
-	for seed := range uint64(testsize.N(80, 2000)) {
+	for seed := range testsize.Seeds(t, 80, 2000) {
 		require.NoError(t, play(seed+1, sim.Disk{Sync: sim.Fixed(0)}, ackEarly, others...), "seed %d", seed+1)
 	}
 	requireViolation(t, play(1, sim.Disk{}, ackEarly), "acknowledged writes are on every disk")

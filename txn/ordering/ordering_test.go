@@ -13,7 +13,7 @@ import (
 )
 
 func TestCommittedTransactionsEqualASerialRunInTimestampOrder(t *testing.T) {
-	for seed := range uint64(testsize.N(1000, 100000)) {
+	for seed := range testsize.Seeds(t, 1000, 100000) {
 		var store ordering.Store
 		rng, model := rand.New(rand.NewPCG(seed, 1)), map[string][]byte{}
 		all := []*ordering.Tx{store.Begin(), store.Begin(), store.Begin(), store.Begin()}

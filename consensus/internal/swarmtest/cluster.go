@@ -230,7 +230,7 @@ func (c *Cluster) recovers(p Protocol) error {
 // RequireDeterministic runs the first seeds twice each: the same seed is the same run, byte for byte.
 func RequireDeterministic(t *testing.T, run func(seed uint64, trace *sim.Trace) error) {
 	t.Helper()
-	for seed := range uint64(testsize.N(5, 50)) {
+	for seed := range testsize.Seeds(t, 5, 50) {
 		simtest.RequireDeterministic(t, func(trace *sim.Trace) {
 			if err := run(seed+1, trace); err != nil {
 				t.Fatal(err)

@@ -596,7 +596,7 @@ func TestFormerWitnessGetsAWholeSnapshot(t *testing.T) {
 // A session counts while disks fail and nodes crash. Each command gets the next number, also when it is repeated later.
 func TestDurableMachinesSurviveRandomCrashes(t *testing.T) {
 	const commands = 120
-	for seed := range uint64(testsize.N(3, 200)) {
+	for seed := range testsize.Seeds(t, 3, 200) {
 		onEach(t, withDatabases, "abc", func(g *group) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			counters, leader, _ := g.trio()

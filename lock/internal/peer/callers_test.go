@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/transport"
@@ -398,22 +399,11 @@ func TestClose(t *testing.T) {
 	})
 }
 
-// stuck is a journal whose syncs hang until it is freed.
-type stuck struct {
-	host.MemoryJournal
-	free chan struct{}
-}
-
-func (s *stuck) Append(records ...[]byte) error {
-	<-s.free
-	return s.MemoryJournal.Append(records...)
-}
-
 // Close tells them also when it has to leave a host behind that hangs in a sync.
 func TestCloseWhileTheDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := transport.NewNetwork(transport.NetworkConfig{}).Join("a")
-		journal := &stuck{free: make(chan struct{})}
+		journal := &fakes.GatedJournal{Gate: make(chan error)}
 		n, err := start(newFake(), Config{Transport: link, Journal: journal}, nil)
 		require.NoError(t, err)
 		r := &rig{t: t, Node: n}
@@ -424,7 +414,7 @@ func TestCloseWhileTheDiskHangs(t *testing.T) {
 		require.ErrorIs(t, (<-waits).err, coterie.ErrClosed)
 		_, err = n.Acquire(t.Context(), "x", lock.Options{})
 		require.ErrorIs(t, err, coterie.ErrClosed)
-		close(journal.free)
+		close(journal.Gate)
 		require.NoError(t, link.Close())
 	})
 }
@@ -536,7 +526,7 @@ func TestEventsInOrder(t *testing.T) {
 
 // Callers that come, give up and leave at any moment never hold one name at a time, and leave nothing behind.
 func TestManyCallers(t *testing.T) {
-	for seed := range uint64(testsize.N(30, 1000)) {
+	for seed := range testsize.Seeds(t, 30, 1000) {
 		bubble(t, func(t *testing.T, r *rig) {
 			source := rand.New(rand.NewPCG(seed, 1))
 			r.do(func(core *fake) {

@@ -71,8 +71,8 @@ type cluster struct {
 	rolledBack map[coterie.NodeID]bool
 }
 
-func newCluster(t *testing.T, seed int, links sim.Link, cfg Config) *cluster {
-	world, err := sim.New(sim.Config{Seed: uint64(seed + 1), Link: links})
+func newCluster(t *testing.T, seed uint64, links sim.Link, cfg Config) *cluster {
+	world, err := sim.New(sim.Config{Seed: seed + 1, Link: links})
 	require.NoError(t, err)
 	c := &cluster{world, t, causes{}, map[coterie.NodeID]*Core{}, map[uint64]bool{}, map[coterie.NodeID]bool{}}
 	for _, id := range members {
@@ -144,7 +144,7 @@ func (c *cluster) settle() {
 func TestEveryOrphanRollsBackAndNoOutputIsUndone(t *testing.T) {
 	for method, name := range []string{"pessimistic", "sender", "causal", "optimistic", "coordinated", "induced", "independent"} {
 		t.Run(name, func(t *testing.T) {
-			for seed := range testsize.N(5, 500) {
+			for seed := range testsize.Seeds(t, 5, 500) {
 				c := newCluster(t, seed, badLinks, Config{Method: Method(method), Interval: 25 * time.Millisecond, CheckpointEvery: 60 * time.Millisecond})
 				for range 10 {
 					c.traffic(c.Rand().IntN(30))
@@ -171,9 +171,9 @@ func TestLoggingLeavesNoOrphanWithinItsFaults(t *testing.T) {
 		{Causal, 1, 1, false}, {Causal, 2, 2, false}, {Causal, 3, 3, false}, {Causal, 1, 2, true},
 	} {
 		orphans := false
-		for seed := range max(10, testsize.N(10, 500)) {
+		for seed := range uint64(max(10, testsize.N(10, 500))) {
 			c := newCluster(t, seed, badLinks, Config{Method: tc.method, Faults: tc.faults})
-			c.traffic(20 + seed%30)
+			c.traffic(20 + int(seed%30))
 			c.crash(members[:tc.crashes]...)
 			c.traffic(5)
 			c.settle()

@@ -75,8 +75,8 @@ func runJob(t *testing.T, build constructor, seed uint64, pieces, width, skip in
 
 func TestTerminationIsNeverEarlyAndAlwaysComes(t *testing.T) {
 	for name, build := range constructors {
-		for seed := range testsize.N(200, 20000) {
-			require.NoError(t, runJob(t, build, uint64(seed), seed%25, 1+seed%3, 0), "%s, seed %d", name, seed)
+		for seed := range testsize.Seeds(t, 200, 20000) {
+			require.NoError(t, runJob(t, build, seed, int(seed%25), 1+int(seed%3), 0), "%s, seed %d", name, seed)
 		}
 	}
 }

@@ -24,6 +24,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport/sim"
 )
 
@@ -31,7 +32,14 @@ import (
 const SeedVariable = "COTERIE_SEED"
 
 // Seeds runs f for the seeds 1 to n, each as a subtest. It stops at the first failure and prints the command that
-// repeats it. If COTERIE_SEED is set, Seeds runs only that seed, whether or not it is within n.
+// repeats it. Two environment variables choose other seeds:
+//
+//   - COTERIE_FIRST_SEED is the first of the n seeds, a decimal number from 1.
+//   - COTERIE_SEED is the only seed, whether or not it is within n. It overrides COTERIE_FIRST_SEED.
+//
+// Keep the default for each commit, so that one commit gets one verdict. Let a nightly job try new worlds:
+//
+//	COTERIE_FIRST_SEED=$(date +%s)000 go test ./...
 func Seeds(t *testing.T, n int, f func(t *testing.T, seed uint64)) {
 	t.Helper()
 	if text := os.Getenv(SeedVariable); text != "" {
@@ -42,8 +50,9 @@ func Seeds(t *testing.T, n int, f func(t *testing.T, seed uint64)) {
 		runSeed(t, seed, f)
 		return
 	}
-	for seed := uint64(1); seed <= uint64(max(n, 0)); seed++ {
-		if !runSeed(t, seed, f) {
+	first := testsize.FirstSeed(t, 1)
+	for i := range uint64(max(n, 0)) {
+		if !runSeed(t, first+i, f) {
 			return
 		}
 	}

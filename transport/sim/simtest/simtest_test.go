@@ -21,6 +21,7 @@ import (
 
 func TestSeedsRunsEachSeed(t *testing.T) {
 	t.Setenv(simtest.SeedVariable, "")
+	t.Setenv(testsize.FirstSeedVariable, "")
 	var seeds []uint64
 	simtest.Seeds(t, 4, func(t *testing.T, seed uint64) {
 		require.Equal(t, fmt.Sprintf("TestSeedsRunsEachSeed/seed=%d", seed), t.Name())
@@ -30,7 +31,22 @@ func TestSeedsRunsEachSeed(t *testing.T) {
 	simtest.Seeds(t, -1, func(t *testing.T, _ uint64) { t.Error("ran") })
 }
 
+func TestSeedsBeginAtTheFirstSeed(t *testing.T) {
+	t.Setenv(simtest.SeedVariable, "")
+	t.Setenv("COTERIE_FIRST_SEED", "0809") // a date, and no octal number
+	var seeds []uint64
+	simtest.Seeds(t, 3, func(_ *testing.T, seed uint64) { seeds = append(seeds, seed) })
+	require.Equal(t, []uint64{809, 810, 811}, seeds)
+	require.Contains(t, child(t, "fail", ""), "COTERIE_SEED=809 go test -run '^TestChild$'")
+
+	for _, text := range []string{"0", "-1", "today", "18446744073709551615"} {
+		t.Setenv("COTERIE_FIRST_SEED", text)
+		require.Contains(t, child(t, "pass", ""), fmt.Sprintf("COTERIE_FIRST_SEED=%q is not a seed", text))
+	}
+}
+
 func TestSeedsReplaysOneSeed(t *testing.T) {
+	t.Setenv(testsize.FirstSeedVariable, "1000")
 	for text, want := range map[string]uint64{"77": 77, "0x10": 16} {
 		t.Setenv(simtest.SeedVariable, text)
 		var seeds []uint64
@@ -75,6 +91,7 @@ func child(t *testing.T, mode, seed string) string {
 }
 
 func TestSeedsTellsHowToReplay(t *testing.T) {
+	t.Setenv(testsize.FirstSeedVariable, "")
 	for _, mode := range []string{"fail", "panic"} {
 		out := child(t, mode, "")
 		require.Contains(t, out, "COTERIE_SEED=3 go test -run '^TestChild$'", mode)

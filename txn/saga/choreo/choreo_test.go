@@ -172,7 +172,7 @@ func (w *world) requireEnd() {
 }
 
 func TestEventsComeTwiceAndOutOfOrder(t *testing.T) {
-	for seed := range uint64(testsize.N(100, 5000)) {
+	for seed := range testsize.Seeds(t, 100, 5000) {
 		inWorld(t, []string{"", "a", "b", "c", "d"}[seed%5], func(_ *testing.T, w *world) {
 			rng := rand.New(rand.NewPCG(seed, 1))
 			w.deliver(func() int {

@@ -1,0 +1,47 @@
+package testsize
+
+import (
+	"iter"
+	"math"
+	"os"
+	"strconv"
+)
+
+// FirstSeedVariable is the environment variable that moves every loop over seeds to other seeds.
+const FirstSeedVariable = "COTERIE_FIRST_SEED"
+
+// Reporter is the part of testing.TB that FirstSeed and Seeds need.
+type Reporter interface {
+	Helper()
+	Logf(format string, args ...any)
+	Fatalf(format string, args ...any)
+}
+
+// FirstSeed returns the value of COTERIE_FIRST_SEED, or usual if the variable is not set.
+func FirstSeed(t Reporter, usual uint64) uint64 {
+	t.Helper()
+	text := os.Getenv(FirstSeedVariable)
+	if text == "" {
+		return usual
+	}
+	first, err := strconv.ParseInt(text, 10, 64) // 63 bits, so that the last seed does not overflow
+	if err != nil || first < 1 {
+		t.Fatalf("%s=%q is not a seed: it must be a decimal number from 1 to %d", FirstSeedVariable, text, int64(math.MaxInt64))
+	}
+	t.Logf("the seeds begin at %s=%d", FirstSeedVariable, first) // .ci/search recognizes a seeded test by this line
+	return uint64(first)
+}
+
+// Seeds yields N(usual, soak) consecutive seeds, from 0 or from COTERIE_FIRST_SEED. It is for cases that are too cheap for a
+// subtest each; simulations use simtest.Seeds. A test that needs particular seeds, such as a search for a known bug, uses neither.
+func Seeds(t Reporter, usual, soak int) iter.Seq[uint64] {
+	t.Helper()
+	first := FirstSeed(t, 0)
+	return func(yield func(uint64) bool) {
+		for i := range uint64(N(usual, soak)) {
+			if !yield(first + i) {
+				return
+			}
+		}
+	}
+}
