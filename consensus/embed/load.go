@@ -114,7 +114,7 @@ func sizeInto(size *int64) func(string) error {
 
 // otherVariables matches the variables of the command's clients, of this library's tests, and those that Kubernetes adds for a
 // service whose name begins with coterie.
-var otherVariables = regexp.MustCompile(`^COTERIE_(URL|TOKEN|SOAK|(FIRST_)?SEED|(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_\d+_.+)?))$`)
+var otherVariables = regexp.MustCompile(`^COTERIE_(URL|TOKEN|FULL|SOAK|(FIRST_)?SEED|(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_\d+_.+)?))$`)
 
 var serviceVariable = regexp.MustCompile(`^(.+?_)(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_\d+_.+)?)$`)
 

@@ -95,7 +95,7 @@ func TestLoadConfigPrefersFlagsThenVariablesThenTheFile(t *testing.T) {
 	cfg, port, err := loadWith(t, savedConfig, []string{
 		"COTERIE_ID=c", "COTERIE_JOIN=true", "COTERIE_DIR=data\r", "COTERIE_PEERS=b=127.0.0.1:1, c=127.0.0.1:2", "COTERIE_FOUND=false",
 		"COTERIE_KV_MAX_BYTES=1kB", "COTERIE_MAX_WAITING=", "COTERIE_KEY_FILE=\r", "COTERIE_HTTP_PORT=80",
-		"COTERIE_SEED=1", "COTERIE_FIRST_SEED=1",
+		"COTERIE_FULL=1", "COTERIE_SEED=1", "COTERIE_FIRST_SEED=1",
 		"COTERIE_URL=127.0.0.1:8080", "COTERIE_SERVICE_HOST=192.0.2.1", "COTERIE_PEERS_PORT_7000_TCP_ADDR=192.0.2.1", "COTERIE_PORT=tcp://192.0.2.1:80",
 	}, "-id", "b", "-join=false")
 	require.NoError(t, err)

@@ -417,13 +417,14 @@ func TestSimLocks(t *testing.T) {
 	})
 	t.Logf("%d entries, %d stale writes refused", entries, stale)
 	require.NotZero(t, entries)
-	if !testsize.Race() {
+	if !testsize.Reduced() {
 		require.NotZero(t, stale, "no pause was long enough")
 	}
 }
 
 // The store cannot protect a lock from these clients, and the checks of the simulation notice that.
 func TestSimFindsMistakesOfClients(t *testing.T) {
+	testsize.Long(t)
 	testsize.OneGoroutine(t)
 	for name, m := range map[string]mistakes{"no look at the clock": {careless: true}, "release of any holder": {sweeping: true}} {
 		t.Run(name, func(t *testing.T) {

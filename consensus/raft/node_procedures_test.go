@@ -18,6 +18,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/testkit/replicatest"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -175,6 +176,7 @@ func TestProcedureMoveANode(t *testing.T) {
 }
 
 func TestProcedureRestoreFromACopiedDirectory(t *testing.T) {
+	testsize.Long(t)
 	procedure(t, three, func(ctx context.Context, t *testing.T, c *nodes) {
 		c.awaitApplied(ctx, "a")
 		c.stop("a")
@@ -201,6 +203,7 @@ func TestProcedureRestoreFromACopiedDirectory(t *testing.T) {
 }
 
 func TestProcedureRecoverFromALostMajority(t *testing.T) {
+	testsize.Long(t)
 	procedure(t, []coterie.NodeID{"a", "b", "c", "d", "e"}, func(ctx context.Context, t *testing.T, c *nodes) {
 		c.awaitApplied(ctx, "a")
 		c.awaitApplied(ctx, "b")

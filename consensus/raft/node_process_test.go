@@ -180,6 +180,7 @@ func (p *processes) add(ctx context.Context) int {
 // TestKilledProcessesLoseNothing kills the leader's process with SIGKILL again and again, and stops it with SIGSTOP,
 // while a client counts: each of its steps counts once.
 func TestKilledProcessesLoseNothing(t *testing.T) {
+	testsize.Long(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts processes")

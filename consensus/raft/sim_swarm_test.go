@@ -93,7 +93,7 @@ func TestSwarm(t *testing.T) {
 	})
 	t.Log(seen)
 	if runs < seeds {
-		return // one seed alone, or the race detector's few
+		return // one seed alone, or a reduced run
 	}
 	require.Contains(t, seen, "lasting faults")
 	require.Contains(t, seen, "upgrades from release 1")

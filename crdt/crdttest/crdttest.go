@@ -425,7 +425,7 @@ func exhaust(t *testing.T, s subject) {
 	}
 	testsize.CollectLess(t)
 	x := &exhaustion{t: t, suite: s, ops: s.Ops[:ops], skip: 1}
-	if testsize.Race() && !testsize.Soak() {
+	if testsize.Reduced() {
 		x.skip = 31 // a part of them
 	}
 	x.descend(s.replicas(), nil, nil, 0)

@@ -50,7 +50,7 @@ func TestAllInterleavingsOfFourEdits(t *testing.T) {
 		},
 	}
 	count, skip := 0, testsize.N(3, 1)
-	if testsize.Race() && !testsize.Soak() {
+	if testsize.Reduced() {
 		skip = 97
 	}
 	var descend func(s state, deltas []Delta, made []*oracle, used int)

@@ -34,6 +34,7 @@ func TestComparesEveryProtocol(t *testing.T) {
 
 // What a textbook says of the protocols is what is measured.
 func TestMeasuresWhatIsKnown(t *testing.T) {
+	long(t)
 	rows, err := compare(protocols(), options{seed: 3, sizes: []int{5}})
 	require.NoError(t, err)
 	raftWAN := rows[slices.IndexFunc(rows, func(r row) bool { return r.protocol == "raft" && r.network == "WAN" })]
@@ -87,4 +88,11 @@ func TestFlagsAreChecked(t *testing.T) {
 	require.ErrorContains(t, run(os.Stdout, options{seed: 1, only: "none"}), `no protocol "none"; there are raft, paxos, epaxos`)
 	require.ErrorContains(t, run(os.Stdout, options{seed: 1, only: "blockchain", html: "x"}), "-html")
 	require.ErrorContains(t, run(os.Stdout, options{seed: 1, trace: "x"}), "-protocol")
+}
+
+// long skips a slow test unless COTERIE_FULL or COTERIE_SOAK is 1.
+func long(t *testing.T) {
+	if os.Getenv("COTERIE_FULL") != "1" && os.Getenv("COTERIE_SOAK") != "1" {
+		t.Skip("runs with COTERIE_FULL=1")
+	}
 }

@@ -32,11 +32,13 @@ func TestNothingIsLostWhenLeadersAreKilled(t *testing.T) {
 }
 
 func TestNothingIsLostWhenMembersChange(t *testing.T) {
+	long(t)
 	t.Parallel()
 	require.NoError(t, demonstrate(t.Context(), plan{keys: 200, reconfigure: true}))
 }
 
 func TestNothingIsLostInASoak(t *testing.T) {
+	long(t)
 	t.Parallel()
 	require.NoError(t, demonstrate(t.Context(), plan{keys: 200, soak: time.Second}))
 }
@@ -56,6 +58,7 @@ func TestSimulationWritesItsDiagram(t *testing.T) {
 }
 
 func TestIdentifiersAreTheLibrarys(t *testing.T) {
+	long(t)
 	pairs, err := identifiers(1 << 20)
 	require.NoError(t, err)
 	i := slices.IndexFunc(pairs, func(p pair) bool { return p.key == "errors.Is" })
@@ -96,4 +99,11 @@ func TestKeys(t *testing.T) {
 	}
 	status, text = curl("PUT", leader, strings.Repeat("k", kv.MaxKeyBytes+1), "long")
 	require.Equal(t, http.StatusBadRequest, status, text)
+}
+
+// long skips a slow test unless COTERIE_FULL or COTERIE_SOAK is 1.
+func long(t *testing.T) {
+	if os.Getenv("COTERIE_FULL") != "1" && os.Getenv("COTERIE_SOAK") != "1" {
+		t.Skip("runs with COTERIE_FULL=1")
+	}
 }

@@ -154,6 +154,7 @@ func TestLookupsAreRightWithoutChurn(t *testing.T) {
 }
 
 func TestMeanHopsStayBelowTheBound(t *testing.T) {
+	testsize.Long(t)
 	testsize.OneGoroutine(t)
 	each(t, testsize.N(1, 20), func(t *testing.T, p protocol, seed uint64) {
 		newNetwork(t, p, sim.Config{Seed: seed}, 10, 1).grow().requireFewHops()

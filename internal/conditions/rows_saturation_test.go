@@ -385,10 +385,10 @@ func (g *group) watchLeaders() (stop func() int64) {
 	}
 }
 
-// sampleSaturation leaves most scenarios of this row to the long form, because each one moves at least 40 MiB.
+// sampleSaturation leaves this row to the full run, because each scenario moves at least 40 MiB. The race detector gets a few.
 func sampleSaturation(t *testing.T, a *adapter, number int) {
 	t.Helper()
-	if number%4 != 0 || a.size > 3 || testsize.Race() && a.has&machine != 0 && a != &kvAdapter {
+	if !testsize.Race() || number%4 != 0 || a.size > 3 || a.has&machine != 0 && a != &kvAdapter {
 		testsize.Long(t)
 	}
 }

@@ -118,16 +118,11 @@ func sabotaged(a *adapter, harm func(*saboteur, *group, *node)) *adapter {
 
 // Without -full the packages take turns, so that each sabotage meets each row in a few packages.
 func TestSabotageFailsEveryScenario(t *testing.T) {
-	if testsize.Race() {
-		t.Skip("the rows run these Nodes under the race detector")
-	}
+	testsize.Long(t)
 	for k, sabotage := range sabotages {
 		for i, a := range adapters {
 			t.Run(sabotage.name+"/"+a.shortName(), func(t *testing.T) {
 				t.Parallel()
-				if k != i%len(sabotages) {
-					testsize.Long(t)
-				}
 				for _, r := range rows {
 					if r.number == turnoverRow.number {
 						continue // parallel tests disturb its measurements, so it has its own test

@@ -4,7 +4,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"os"
 	"path"
 	"runtime/debug"
 	"slices"
@@ -248,14 +247,14 @@ func runRow(t *testing.T, r row, parallel bool) {
 	}
 }
 
-// sample leaves most scenarios to the long form. A run with a planted bug names its scenario, and must not skip it.
+// sample leaves most scenarios to the full run.
 func sample(t *testing.T, a *adapter, number int) {
 	t.Helper()
 	share := 7
 	if a == &pbftAdapter || a == &hotstuffAdapter || a == &tendermintAdapter {
 		share = 29 // their signatures cost more than all other packages
 	}
-	if !testsize.Race() && number%share != 0 && os.Getenv("COTERIE_PLANTED") == "" {
+	if !testsize.Race() && number%share != 0 {
 		testsize.Long(t)
 	}
 }

@@ -77,7 +77,7 @@ func TestTestsFindPlantedBugs(t *testing.T) {
 		for _, test := range b.tests {
 			cmd := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-count=1", "-failfast", "-timeout=2m", "-ldflags=-s -w",
 				"-overlay", overlay, "-run", test.pattern(), test.pkg)
-			cmd.Dir, cmd.Env = root, append(os.Environ(), "RAPID_NOFAILFILE=true")
+			cmd.Dir, cmd.Env = root, append(os.Environ(), "RAPID_NOFAILFILE=true", "COTERIE_FULL=1")
 			out, err := cmd.CombinedOutput()
 			require.Error(t, err, "%s passes with the bug", test.name)
 			// A build that fails and a test that hangs print no such line.

@@ -11,21 +11,21 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
-// MaxStates returns the value for explore.Model.MaxStates. It is small under the race detector, and otherwise 0, the default.
+// MaxStates returns the value for explore.Model.MaxStates. It is small in a reduced run, and otherwise 0, the default.
 func MaxStates() int {
-	if testsize.Race() {
+	if testsize.Reduced() {
 		return 3_000
 	}
 	return 0
 }
 
 // PinExploration logs the result of an exploration, and requires the line "TEST: RESULT" in testdata/explore.golden.
-// A changed result shows that a change of a protocol has added or removed runs. Under the race detector the exploration
+// A changed result shows that a change of a protocol has added or removed runs. In a reduced run the exploration
 // is incomplete, and the result is only logged.
 func PinExploration(t *testing.T, result fmt.Stringer) {
 	t.Helper()
 	t.Log(result)
-	if testsize.Race() {
+	if testsize.Reduced() {
 		return
 	}
 	golden, err := os.ReadFile("testdata/explore.golden")

@@ -289,7 +289,7 @@ func TestConfirmedHasEveryDeadlockAndNoPhantom(t *testing.T) {
 			}
 		}
 	})
-	if !testsize.Race() {
+	if !testsize.Reduced() {
 		require.NotZero(t, phantoms, "the first collection alone is never wrong: the test tests nothing")
 		require.NotZero(t, kept)
 	}

@@ -66,7 +66,7 @@ func entries(times int) explore.Model[bool] {
 // A model of the paper's algorithm in Promela has the same numbers of states in Spin, plus an initial one.
 func TestStatesAreThoseOfSpin(t *testing.T) {
 	for times, states := range map[int]int{2: 37_229, 3: 177_626} {
-		if times == 3 && testsize.Race() {
+		if times == 3 && testsize.Reduced() {
 			continue
 		}
 		m := entries(times)

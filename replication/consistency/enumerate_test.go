@@ -63,7 +63,7 @@ func TestEveryShortHistoryIsLinearizableAsDefined(t *testing.T) {
 	n := 4
 	if testsize.Soak() {
 		n = 5
-	} else if testsize.Race() {
+	} else if testsize.Reduced() {
 		n = 3
 	}
 	m := Register(0)
@@ -104,7 +104,7 @@ func TestEveryShortHistoryIsAsEachModelIsDefined(t *testing.T) {
 	n := 4
 	if testsize.Soak() {
 		n = 5
-	} else if testsize.Race() {
+	} else if testsize.Reduced() {
 		n = 3
 	}
 	counts := map[string]int{}

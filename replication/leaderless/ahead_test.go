@@ -108,6 +108,8 @@ func TestAheadHoldsBackWhatRestsOnTheDisk(t *testing.T) {
 			}
 		}
 	})
-	require.NotZero(t, held)
-	require.NotZero(t, kept)
+	if !testsize.Reduced() {
+		require.NotZero(t, held)
+		require.NotZero(t, kept)
+	}
 }

@@ -192,7 +192,7 @@ func TestSessionsUnderFaults(t *testing.T) {
 	})
 	t.Logf("%d writes, %d unknown", acked, unknown)
 	require.NotZero(t, acked)
-	if !testsize.Race() { // there a single seed runs
+	if !testsize.Reduced() { // there a single seed runs
 		require.NotZero(t, unknown)
 	}
 }

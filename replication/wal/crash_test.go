@@ -212,7 +212,7 @@ func TestCrashAtEveryOperation(t *testing.T) {
 		total := dry.mem.Ops()
 		require.Greater(t, total, 60)
 		require.Positive(t, dry.moved)
-		for k := range 2 * total {
+		for k := 0; k < 2*total; k += testsize.Stride(1) {
 			n, down := k/2, k%2 == 0
 			w := newWorld(sector)
 			w.mem.Hook = failFrom(n, down)

@@ -190,6 +190,7 @@ func (tr *traffic) checkOverload(t *testing.T) {
 }
 
 func TestTrafficBeforeDuringAndAfterAnOverload(t *testing.T) {
+	testsize.Long(t)
 	eachShape(t, func(t *testing.T, tr *traffic) {
 		tr.checkHealthy(t)
 		tr.checkOverload(t)

@@ -232,7 +232,7 @@ func TestEveryCrash(t *testing.T) {
 		for first := 1; first <= whole; first++ {
 			once++
 			for second, points := first+1, crashing(t, ending, first); second <= points; second++ {
-				if testsize.Race() && second%10 != 0 {
+				if testsize.Reduced() && second%10 != 0 {
 					continue
 				}
 				crashing(t, ending, first, second)

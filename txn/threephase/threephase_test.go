@@ -72,7 +72,7 @@ func TestSurvivorsDecideAlikeAfterEveryTwoCrashes(t *testing.T) {
 	}
 	for _, rejecter := range []coterie.NodeID{"", "c"} {
 		for first := 1; try(rejecter, first, 0) == 1; first++ {
-			for gap := 1; !testsize.Race() && try(rejecter, first, gap) == 2; {
+			for gap := 1; !testsize.Reduced() && try(rejecter, first, gap) == 2; {
 				gap++
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -193,6 +194,7 @@ func (f *fleet) requireAgreement(pods, visits int) {
 }
 
 func TestRollingDeploysSendCallsOnlyToPodsThatServe(t *testing.T) {
+	long(t)
 	const deploys, pods, surge = 20, 8, 2
 	withFleet(t, func(t *testing.T, f *fleet) {
 		require.Equal(t, pods, f.launch(pods))
@@ -281,4 +283,11 @@ func TestStatusOfOtherVersions(t *testing.T) {
 	require.Equal(t, status{Serves: true, Values: []string{"visits"}}, statusOf(member{}))
 	require.Equal(t, status{Values: values}, statusOf(member{Err: membership.ErrPending}))
 	require.Equal(t, status{Values: values}, statusOf(member{Meta: []byte("rack 1")}))
+}
+
+// long skips a slow test unless COTERIE_FULL or COTERIE_SOAK is 1.
+func long(t *testing.T) {
+	if os.Getenv("COTERIE_FULL") != "1" && os.Getenv("COTERIE_SOAK") != "1" {
+		t.Skip("runs with COTERIE_FULL=1")
+	}
 }

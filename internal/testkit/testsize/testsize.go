@@ -1,6 +1,12 @@
-// Package testsize sets how much work a test does. The default is a little, the race detector reduces it to a
-// tenth, and COTERIE_SOAK=1 selects much. Every test with a loop over seeds or with rapid uses it, so one place
-// sets the size of the suite.
+// Package testsize sets how much work a test does. Every test with a loop over seeds or with rapid uses it, so one place
+// sets the size of the suite:
+//
+//   - A plain go test runs a quarter of the usual cases, and skips the Long scenarios.
+//   - COTERIE_FULL=1 runs the usual cases and the Long scenarios. CI uses it.
+//   - COTERIE_SOAK=1 selects the long form, with thousands of seeds.
+//   - The race detector runs a tenth of the usual cases, except in the long form.
+//
+// The tests of another module, which reach this package through crdttest or transporttest, run the usual cases.
 package testsize
 
 import (
@@ -8,6 +14,7 @@ import (
 	"os"
 	"runtime/debug"
 	"strconv"
+	"sync"
 )
 
 // Soak reports whether COTERIE_SOAK=1 is set, which selects the long form of tests.
@@ -16,40 +23,56 @@ func Soak() bool { return os.Getenv("COTERIE_SOAK") == "1" }
 // Race reports whether the race detector is on.
 func Race() bool { return race }
 
-// N returns the number of seeds or rounds to run. That is soak in the long form, usual otherwise, and a tenth of
-// usual (at least 1) under the race detector.
-func N(usual, soak int) int {
-	if Soak() {
-		return soak
-	}
+func full() bool { return os.Getenv("COTERIE_FULL") == "1" || Soak() }
+
+// inLibrary reports whether this program is a test of the library's root module.
+var inLibrary = sync.OnceValue(func() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && info.Main.Path == "github.com/coterie-go/coterie"
+})
+
+// Reduced reports whether tests run fewer than their usual cases. Then a test must not expect to meet a rare case.
+func Reduced() bool {
 	if race {
+		return !Soak()
+	}
+	return inLibrary() && !full()
+}
+
+// N returns the number of seeds or rounds to run, at least 1.
+func N(usual, soak int) int {
+	switch {
+	case Soak():
+		return soak
+	case race:
 		return max(usual/10, 1)
+	case Reduced():
+		return max(usual/4, 1)
 	}
 	return usual
 }
 
-// Stride returns the step of a loop over all cases. It is 1 in the long form, and usual otherwise. Under the race detector
-// it is seven times usual. A prime is best, because the cases often have a period.
+// Stride returns the step of a loop over all cases. It is 1 in the long form. A prime is best, because the cases often have a
+// period.
 func Stride(usual int) int {
-	if Soak() {
+	switch {
+	case Soak():
 		return 1
-	}
-	if race {
+	case Reduced():
 		return 7 * usual
 	}
 	return usual
 }
 
-// Long skips a slow test of a fixed size, except in the long form. Call it in the first line of the test: the step "long"
-// of .ci/run finds it there, and runs the test.
+// Long skips a slow scenario in a plain go test.
 func Long(t interface{ Skip(args ...any) }) {
-	if !Soak() {
-		t.Skip("runs with COTERIE_SOAK=1")
+	if !full() {
+		t.Skip("runs with COTERIE_FULL=1")
 	}
 }
 
 // OneGoroutine skips a slow test under the race detector. It is only for tests without concurrency, such as simulations, in
-// which the detector can find nothing. The plain run has all their seeds and assertions.
+// which the detector can find nothing. The full run has all their seeds and assertions.
 func OneGoroutine(t interface{ Skip(args ...any) }) {
 	if race {
 		t.Skip("runs on one goroutine, so it cannot have a data race")

@@ -191,7 +191,7 @@ func TestEventsComeTwiceAndOutOfOrder(t *testing.T) {
 }
 
 func TestCrashAtEveryMessageAndSave(t *testing.T) {
-	tried, stride := 0, map[bool]int{false: 1, true: 7}[testsize.Race()]
+	tried, stride := 0, map[bool]int{false: 1, true: 7}[testsize.Reduced()]
 	for _, rejecter := range []string{"", "d"} {
 		for point, more := 1, true; more; point += stride {
 			inWorld(t, rejecter, func(_ *testing.T, w *world) {

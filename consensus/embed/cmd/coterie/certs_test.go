@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 func textOf(t *testing.T, path ...string) string {
@@ -66,6 +68,7 @@ func TestCertificatesSuitStrictClients(t *testing.T) {
 }
 
 func TestProcedureChangeTheAuthority(t *testing.T) {
+	testsize.Long(t)
 	t.Parallel()
 	nodes, previous, next := newNodes(t, "ab", quick...), t.TempDir(), t.TempDir()
 	for _, dir := range []string{previous, next} {

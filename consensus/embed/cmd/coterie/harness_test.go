@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 		main()
 	}
 	for _, pair := range os.Environ() { // the settings of the developer's own cluster
-		if name, _, _ := strings.Cut(pair, "="); strings.HasPrefix(name, "COTERIE_") {
+		if name, _, _ := strings.Cut(pair, "="); strings.HasPrefix(name, "COTERIE_") && name != "COTERIE_FULL" && name != "COTERIE_SOAK" {
 			os.Unsetenv(name)
 		}
 	}

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // newPods has the certificates of docs/kubernetes.md, and the settings of its ConfigMap without COTERIE_FOUND.
@@ -108,6 +110,7 @@ func TestProcedureRenewPodCertificatesTwice(t *testing.T) {
 }
 
 func TestProcedureUpgradeAndRestorePods(t *testing.T) {
+	testsize.Long(t)
 	t.Parallel()
 	pods, backups := newPods(t), t.TempDir()
 	foundPods(t, pods)
@@ -204,16 +207,19 @@ func (c lostMajority) recoverInOrder() {
 }
 
 func TestProcedureRecoverPodsThatJoin(t *testing.T) {
+	testsize.Long(t)
 	t.Parallel()
 	loseMajority(t, false, 0).recoverInOrder()
 }
 
 func TestProcedureRecoverPodsWithAStaleVolume(t *testing.T) {
+	testsize.Long(t)
 	t.Parallel()
 	loseMajority(t, false, 1).recoverInOrder()
 }
 
 func TestProcedureRecoverPodsWithAPolicy(t *testing.T) {
+	testsize.Long(t)
 	t.Parallel()
 	loseMajority(t, true, 1).recoverInOrder()
 }

@@ -16,10 +16,13 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // Real processes go through the procedures of docs/operations.md while customers order.
 func TestNoOrderIsLostInTheLifetimeOfACluster(t *testing.T) {
+	testsize.Long(t)
 	t.Parallel()
 	nodes, fresh := newNodes(t, "abcde", quick...), newNodes(t, "xyz", "-found")
 	for _, n := range slices.Concat(nodes, fresh) {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 func TestBackupAndRestore(t *testing.T) {
@@ -62,6 +64,7 @@ func TestAPartOfABackupIsNoBackup(t *testing.T) {
 }
 
 func TestRecoverFromALostMajority(t *testing.T) {
+	testsize.Long(t)
 	t.Parallel()
 	nodes := newNodes(t, "abcd", quick...)
 	a, b := nodes[0], nodes[1]
@@ -90,6 +93,7 @@ func TestRecoverFromALostMajority(t *testing.T) {
 }
 
 func TestRecoverFromACopiedDirectory(t *testing.T) {
+	testsize.Long(t)
 	t.Parallel()
 	nodes, copied := newNodes(t, "abc", quick...), t.TempDir()
 	a := nodes[0]

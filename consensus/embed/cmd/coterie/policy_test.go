@@ -17,6 +17,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/embed"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
@@ -111,6 +112,7 @@ func TestADenialNamesTheLineThatThePolicyLacks(t *testing.T) {
 }
 
 func TestAReloadChangesRightsAndSparesOtherCallers(t *testing.T) {
+	testsize.Long(t)
 	t.Parallel()
 	p := startPoliced(t)
 	ctx, shop, mailer := t.Context(), p.dial("shop"), p.dial("mailer")
@@ -176,6 +178,7 @@ func TestACallerIsTheFirstKnownNameOfItsCertificate(t *testing.T) {
 }
 
 func TestBackupAndWriteTogetherPermitARestore(t *testing.T) {
+	testsize.Long(t)
 	t.Parallel()
 	p, dir := startPoliced(t), t.TempDir()
 	p.as("cron", "backup", dir).ok(t)
