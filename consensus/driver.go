@@ -68,7 +68,7 @@ type driver struct {
 	indexWaits indexWaits
 	freshness  freshness
 
-	done  batch[*waiter]                 // the last batch, whose slices are used again; of the host's goroutine
+	done  batch                          // the last batch, whose slices are used again; of the host's goroutine
 	lent  []byte                         // the buffer of that batch, until the core has copied its commands; of the host's goroutine
 	drain func(now time.Time, core Core) // hands the batch to the core
 	tell  func(now time.Time, core Core) // tells the core the applied index
@@ -102,7 +102,7 @@ func (d *driver) start(core Core, cfg Config) error {
 	d.id = cfg.Transport.LocalID()
 	d.builtin = replica.BuiltinOf(core)
 	d.pacer = replica.NewPacer()
-	d.intake = intake{requests: newRequests[*waiter](cfg.MaxPending, cfg.MaxPendingBytes)}
+	d.intake = intake{requests: newRequests(cfg.MaxPending, cfg.MaxPendingBytes)}
 	d.meter = meter{started: time.Now()}
 	// A method value allocates, so these two are made once.
 	d.drain = d.drainBatch
@@ -216,7 +216,7 @@ func (d *driver) drainBatch(now time.Time, core Core) {
 		// By the old time the lease would still hold, and the read would miss the write. So the time is read again.
 		core.Read(time.Now(), b.readID)
 	}
-	d.done = batch[*waiter]{proposals: b.proposals}
+	d.done = batch{proposals: b.proposals}
 	d.lent = b.buf
 	if len(b.proposals) == 0 {
 		d.reclaim()

@@ -37,8 +37,8 @@ type Inline struct {
 	cfg         InlineConfig
 	incarnation uint64
 	run         applier
-	requests    *requests[func(Outcome)]
-	done        batch[func(Outcome)]
+	requests    *requests
+	done        batch
 	status      coterie.Status
 	now         time.Time // the time of the newest event or call
 	telling     bool      // a call that tells the core of the applied index is in progress
@@ -56,7 +56,7 @@ func NewInline(cfg InlineConfig) *Inline {
 	}
 	n := &Inline{
 		cfg: cfg, incarnation: cfg.World.Incarnation(cfg.ID), status: coterie.Status{ID: cfg.ID},
-		requests: newRequests[func(Outcome)](cfg.MaxPending, cfg.MaxPendingBytes),
+		requests: newRequests(cfg.MaxPending, cfg.MaxPendingBytes),
 	}
 	n.run = applier{post: n.do, applied: n.answerApplied}
 	n.must(n.run.init(cfg.Config, replica.Config{
@@ -124,7 +124,7 @@ func (n *Inline) propose(e *envelope, done func(Outcome)) {
 		return
 	}
 	first := n.requests.empty()
-	n.requests.propose(e, done)
+	n.requests.propose(e, &waiter{done: done})
 	if first {
 		n.do(n.drain)
 	}
@@ -137,7 +137,7 @@ func (n *Inline) Read(query []byte, done func(Outcome)) {
 		return
 	}
 	first := n.requests.empty()
-	n.requests.read(query, done)
+	n.requests.read(query, &waiter{done: done})
 	if first {
 		n.do(n.drain)
 	}
@@ -148,14 +148,14 @@ func (n *Inline) drain(now time.Time, core Core) {
 	wall := replica.StampOf(n.cfg.Clock())
 	if n.requests.needsEpoch() {
 		// As random as this incarnation: a simulation with the same seed repeats it.
-		n.requests.beginEpoch(xxhash.Sum64String(fmt.Sprint(n.cfg.ID, n.incarnation, wall)), func(Outcome) {})
+		n.requests.beginEpoch(xxhash.Sum64String(fmt.Sprint(n.cfg.ID, n.incarnation, wall)), &waiter{done: func(Outcome) {}})
 	}
 	b := n.requests.take(now, wall, n.done)
 	b.proposeTo(now, core)
 	if b.readID != 0 {
 		core.Read(now, b.readID)
 	}
-	n.done = batch[func(Outcome)]{proposals: b.proposals}
+	n.done = batch{proposals: b.proposals}
 }
 
 // Event handles an event of the core.
@@ -205,28 +205,28 @@ func (n *Inline) answerApplied(outcomes []Outcome) {
 		})
 	}
 	for _, o := range outcomes {
-		done, ok := n.requests.answered(o.ID)
+		who, ok := n.requests.answered(o.ID)
 		if ok {
-			done(o)
+			who.done(o)
 		}
 	}
 }
 
 func (n *Inline) reject(e Rejected) {
 	n.requests.preamble.rejected(e.ID)
-	done, ok := n.requests.answered(e.ID)
+	who, ok := n.requests.answered(e.ID)
 	if ok {
-		done(Outcome{ID: e.ID, Err: e.Err})
+		who.done(Outcome{ID: e.ID, Err: e.Err})
 	}
 	for _, r := range n.requests.answeredRead(e.ID) {
-		r.who(Outcome{Err: e.Err})
+		r.who.done(Outcome{Err: e.Err})
 	}
 }
 
 func (n *Inline) answerRead(id uint64) {
 	for _, r := range n.requests.answeredRead(id) {
 		result, err := n.run.machine.Query(r.query)
-		r.who(Outcome{Result: result, Err: err})
+		r.who.done(Outcome{Result: result, Err: err})
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 // Invariant: a waiter is taken out once, so it gets at most one response. After reject no waiter enters, so failAll leaves none behind.
 type intake struct {
 	mu        sync.Mutex
-	requests  *requests[*waiter]
+	requests  *requests
 	rejection error // why nothing is accepted any more; nil while calls are accepted
 }
 
@@ -27,6 +27,7 @@ type waiter struct {
 	began    time.Duration // the time of a caller's proposal, by meter.now
 
 	inspect func(*Machine) error // for a read: runs in place of the query
+	done    func(Outcome)        // in an Inline: takes the place of response
 }
 
 // answered is a response on its way to its waiter.
@@ -98,7 +99,7 @@ func (in *intake) readLocal(query []byte, w *waiter) (id uint64, err error) {
 }
 
 // take returns the stamped batch with its preamble. It uses the slices of done again.
-func (in *intake) take(now time.Time, wall int64, done batch[*waiter], applied *progress, members *fit) batch[*waiter] {
+func (in *intake) take(now time.Time, wall int64, done batch, applied *progress, members *fit) batch {
 	q := in.requests
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -134,14 +135,14 @@ func (in *intake) answered(list []answered, outcomes []Outcome) []answered {
 	return list
 }
 
-func (in *intake) answeredRead(id uint64) []read[*waiter] {
+func (in *intake) answeredRead(id uint64) []read {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.requests.answeredRead(id)
 }
 
 // rejected takes out the proposer or the readers of an id. The proposer is nil if none waits.
-func (in *intake) rejected(id uint64) (proposer *waiter, reads []read[*waiter]) {
+func (in *intake) rejected(id uint64) (proposer *waiter, reads []read) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.requests.preamble.rejected(id)

@@ -27,7 +27,7 @@ func TestPreambleIsRepeatedOnlyAfterARejection(t *testing.T) {
 }
 
 func TestIntakeReportsAnUnknownOutcomeOnlyForTakenProposals(t *testing.T) {
-	in := intake{requests: newRequests[*waiter](10, 1<<10)}
+	in := intake{requests: newRequests(10, 1<<10)}
 	propose := func() chan Outcome {
 		w := &waiter{response: make(chan Outcome, 1)}
 		_, first, err := in.propose(ownEnvelope(nil), w, false)
@@ -36,7 +36,7 @@ func TestIntakeReportsAnUnknownOutcomeOnlyForTakenProposals(t *testing.T) {
 		return w.response
 	}
 	taken := propose()
-	in.take(time.Unix(1, 0), 1, batch[*waiter]{}, new(progress), new(fit))
+	in.take(time.Unix(1, 0), 1, batch{}, new(progress), new(fit))
 	queued := propose()
 	in.reject(errStopped)
 	in.failAll()

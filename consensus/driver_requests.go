@@ -10,45 +10,45 @@ import (
 	"github.com/coterie-go/coterie/internal/replica"
 )
 
-// requests holds the calls that wait for a response; W is the type of a waiter. It also gathers the next batch: all requests
+// requests holds the calls that wait for a response. It also gathers the next batch: all requests
 // since the last batch was handed to the core. The driver and the simulator share it. It is as deterministic as its calls.
 //
 // Invariant: the id of a pending proposal is found in slots[id mod len(slots)].
-type requests[W any] struct {
+type requests struct {
 	maxCount int
 	maxBytes int
 
-	slots  []slot[W] // a power of two, at most half of it used
+	slots  []slot // a power of two, at most half of it used
 	lastID uint64
 	handed uint64 // the ids up to this one have been handed to the core
 	count  int    // the number of proposals and reads that wait
 	bytes  int    // their size
 
-	batch batch[W]
-	reads map[uint64][]read[W] // by the id of the core's read that serves them
+	batch batch
+	reads map[uint64][]read // by the id of the core's read that serves them
 
 	clock    replica.Clock
 	preamble preamble
 }
 
-type slot[W any] struct {
+type slot struct {
 	id      uint64 // 0 if free
 	bytes   int
 	waiting bool // false once the caller has given up
-	who     W
+	who     *waiter
 }
 
 // batch is the set of requests that the core gets at one time. Its envelopes are in one buffer. The core keeps
 // that buffer forever, unless it emits replica.Copied.
-type batch[W any] struct {
+type batch struct {
 	buf       []byte
 	queries   []byte // not in buf, because a read may wait for longer than the core needs the envelopes
 	proposals []proposal
-	reads     []read[W]
+	reads     []read
 	readID    uint64
 }
 
-func (b *batch[W]) proposeTo(now time.Time, core Core) {
+func (b *batch) proposeTo(now time.Time, core Core) {
 	for _, p := range b.proposals {
 		core.Propose(now, p.id, b.buf[p.begin:p.end:p.end])
 	}
@@ -59,22 +59,22 @@ type proposal struct {
 	begin, end int // the bounds of the envelope in buf
 }
 
-type read[W any] struct {
-	who   W
+type read struct {
+	who   *waiter
 	query []byte
 }
 
-func newRequests[W any](maxCount, maxBytes int) *requests[W] {
-	return &requests[W]{
+func newRequests(maxCount, maxBytes int) *requests {
+	return &requests{
 		maxCount: maxCount,
 		maxBytes: maxBytes,
-		slots:    make([]slot[W], 64),
-		reads:    make(map[uint64][]read[W]),
+		slots:    make([]slot, 64),
+		reads:    make(map[uint64][]read),
 	}
 }
 
 // room returns an error unless a further call of n bytes may wait. A single call always may.
-func (q *requests[W]) room(n int) error {
+func (q *requests) room(n int) error {
 	full := q.count >= q.maxCount || q.bytes+n > q.maxBytes
 	if full && q.count > 0 {
 		return fmt.Errorf("%w: %d proposals and reads are pending, with %d bytes", coterie.ErrOverloaded, q.count, q.bytes)
@@ -83,18 +83,18 @@ func (q *requests[W]) room(n int) error {
 }
 
 // empty reports whether nothing has been asked since the last take.
-func (q *requests[W]) empty() bool { return len(q.batch.proposals) == 0 && len(q.batch.reads) == 0 }
+func (q *requests) empty() bool { return len(q.batch.proposals) == 0 && len(q.batch.reads) == 0 }
 
 // onlyReads reports whether there is nothing but reads to take.
-func (q *requests[W]) onlyReads() bool { return len(q.batch.proposals) == 0 && len(q.batch.reads) > 0 }
+func (q *requests) onlyReads() bool { return len(q.batch.proposals) == 0 && len(q.batch.reads) > 0 }
 
 // propose adds a proposal to the batch.
-func (q *requests[W]) propose(e *envelope, who W) (id uint64) {
+func (q *requests) propose(e *envelope, who *waiter) (id uint64) {
 	id = q.newID()
 	begin := len(q.batch.buf)
 	q.batch.buf = e.append(q.batch.buf)
 	n := len(q.batch.buf) - begin
-	*q.slot(id) = slot[W]{id: id, bytes: n, waiting: true, who: who}
+	*q.slot(id) = slot{id: id, bytes: n, waiting: true, who: who}
 	q.count++
 	q.bytes += n
 	q.batch.proposals = append(q.batch.proposals, proposal{id, begin, len(q.batch.buf)})
@@ -102,7 +102,7 @@ func (q *requests[W]) propose(e *envelope, who W) (id uint64) {
 }
 
 // proposeFirst puts a proposal before the batch.
-func (q *requests[W]) proposeFirst(e *envelope, who W) (id uint64) {
+func (q *requests) proposeFirst(e *envelope, who *waiter) (id uint64) {
 	id = q.propose(e, who)
 	all := q.batch.proposals
 	added := all[len(all)-1]
@@ -113,17 +113,17 @@ func (q *requests[W]) proposeFirst(e *envelope, who W) (id uint64) {
 
 // needsEpoch reports whether beginEpoch must precede the next take.
 // See preamble.needsEpoch for the failure.
-func (q *requests[W]) needsEpoch() bool { return q.preamble.needsEpoch() && len(q.batch.proposals) > 0 }
+func (q *requests) needsEpoch() bool { return q.preamble.needsEpoch() && len(q.batch.proposals) > 0 }
 
 // beginEpoch puts an epoch before the batch.
-func (q *requests[W]) beginEpoch(random uint64, who W) {
+func (q *requests) beginEpoch(random uint64, who *waiter) {
 	id := q.proposeFirst(q.preamble.epoch(random), who)
 	q.preamble.epochProposed(id)
 }
 
 // beginWithLimits puts the limits before the first batch of a new cluster.
 // See preamble.needsLimits for the failure.
-func (q *requests[W]) beginWithLimits(who W) {
+func (q *requests) beginWithLimits(who *waiter) {
 	if !q.preamble.needsLimits() || len(q.batch.proposals) == 0 {
 		return
 	}
@@ -136,29 +136,29 @@ func (q *requests[W]) beginWithLimits(who W) {
 }
 
 // read adds a query to the batch.
-func (q *requests[W]) read(query []byte, who W) {
+func (q *requests) read(query []byte, who *waiter) {
 	begin := len(q.batch.queries)
 	q.batch.queries = append(q.batch.queries, query...)
 	q.count++
 	q.bytes += len(query)
-	q.batch.reads = append(q.batch.reads, read[W]{who, slices.Clip(q.batch.queries[begin:])})
+	q.batch.reads = append(q.batch.reads, read{who, slices.Clip(q.batch.queries[begin:])})
 }
 
 // readLocal adds a query that the core does not see. It returns the id for answeredRead.
-func (q *requests[W]) readLocal(query []byte, who W) (id uint64) {
+func (q *requests) readLocal(query []byte, who *waiter) (id uint64) {
 	id = q.newID()
 	q.count++
 	q.bytes += len(query)
-	q.reads[id] = []read[W]{{who, slices.Clone(query)}}
+	q.reads[id] = []read{{who, slices.Clone(query)}}
 	return id
 }
 
 // take stamps the batch and starts the next one, with the slices of a batch that is done with.
-func (q *requests[W]) take(now time.Time, wall int64, done batch[W]) batch[W] {
+func (q *requests) take(now time.Time, wall int64, done batch) batch {
 	stamp := q.clock.Stamp(now, wall)
 	taken := q.batch
 	clear(done.proposals)
-	q.batch = batch[W]{buf: nextBuffer(taken.buf, done.buf), queries: nextBuffer(taken.queries, nil), proposals: done.proposals[:0]}
+	q.batch = batch{buf: nextBuffer(taken.buf, done.buf), queries: nextBuffer(taken.queries, nil), proposals: done.proposals[:0]}
 	kept := taken.proposals[:0]
 	for _, p := range taken.proposals {
 		s := q.slot(p.id)
@@ -196,11 +196,11 @@ func nextBuffer(last, spare []byte) []byte {
 }
 
 // answered removes the waiter of the proposal and returns it. ok is false if there is none.
-func (q *requests[W]) answered(id uint64) (who W, ok bool) {
+func (q *requests) answered(id uint64) (who *waiter, ok bool) {
 	s := q.slot(id)
 	// Ids share slots. A second response to an ended proposal would otherwise reach the caller of another command.
 	if s.id != id || id == 0 {
-		return who, false
+		return nil, false
 	}
 	who = s.who
 	ok = s.waiting
@@ -210,14 +210,13 @@ func (q *requests[W]) answered(id uint64) (who W, ok bool) {
 
 // abandon notes that no call waits for the proposal any more. waited is false if it has been answered. A proposal that
 // was not handed to the core yet never will be.
-func (q *requests[W]) abandon(id uint64) (waited, handed bool) {
+func (q *requests) abandon(id uint64) (waited, handed bool) {
 	s := q.slot(id)
 	// The proposal has its response, and the slot may belong to another call. Withdrawing that call would drop its command or its response.
 	if s.id != id || !s.waiting {
 		return false, true
 	}
-	var none W
-	s.who = none
+	s.who = nil
 	s.waiting = false
 	return true, q.mayBeApplied(id)
 }
@@ -226,17 +225,17 @@ func (q *requests[W]) abandon(id uint64) (waited, handed bool) {
 //
 // Suppose that a caller's context is done while its entry is being replicated. After a plain error the caller would propose the
 // command again, and both entries could be applied.
-func (q *requests[W]) mayBeApplied(id uint64) bool { return id <= q.handed }
+func (q *requests) mayBeApplied(id uint64) bool { return id <= q.handed }
 
 // answeredRead takes out the reads that the core's read serves.
-func (q *requests[W]) answeredRead(id uint64) []read[W] {
+func (q *requests) answeredRead(id uint64) []read {
 	reads := q.reads[id]
 	delete(q.reads, id)
 	q.release(reads)
 	return reads
 }
 
-func (q *requests[W]) release(reads []read[W]) {
+func (q *requests) release(reads []read) {
 	q.count -= len(reads)
 	for i := range reads {
 		q.bytes -= len(reads[i].query)
@@ -244,7 +243,7 @@ func (q *requests[W]) release(reads []read[W]) {
 }
 
 // clear removes all waiting calls.
-func (q *requests[W]) clear(proposer func(who W, handed bool), reader func(who W)) {
+func (q *requests) clear(proposer func(who *waiter, handed bool), reader func(who *waiter)) {
 	for i := range q.slots {
 		if s := &q.slots[i]; s.id != 0 {
 			if s.waiting {
@@ -262,21 +261,21 @@ func (q *requests[W]) clear(proposer func(who W, handed bool), reader func(who W
 			reader(r.who)
 		}
 	}
-	q.batch = batch[W]{}
+	q.batch = batch{}
 }
 
-func (q *requests[W]) free(s *slot[W]) {
+func (q *requests) free(s *slot) {
 	q.count--
 	q.bytes -= s.bytes
-	*s = slot[W]{}
+	*s = slot{}
 }
 
-func (q *requests[W]) slot(id uint64) *slot[W] { return &q.slots[id&uint64(len(q.slots)-1)] }
+func (q *requests) slot(id uint64) *slot { return &q.slots[id&uint64(len(q.slots)-1)] }
 
 // newID returns the next id whose slot is free.
 //
 // A proposal in a used slot would overwrite the earlier waiter, which would never learn that its command was applied.
-func (q *requests[W]) newID() uint64 {
+func (q *requests) newID() uint64 {
 	if 2*q.count >= len(q.slots) {
 		q.grow()
 	}
@@ -288,9 +287,9 @@ func (q *requests[W]) newID() uint64 {
 	}
 }
 
-func (q *requests[W]) grow() {
+func (q *requests) grow() {
 	old := q.slots
-	q.slots = make([]slot[W], 2*len(old))
+	q.slots = make([]slot, 2*len(old))
 	for i := range old {
 		if id := old[i].id; id != 0 {
 			*q.slot(id) = old[i]

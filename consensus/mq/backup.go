@@ -31,7 +31,7 @@ func (s *Store) Restored(now time.Time, gap uint64) {
 	s.state.lastStamp = skip(s.state.lastStamp, stampGap)
 	retired := s.state.retired.freeze()
 	for p := range retired.from(rank{}) {
-		s.state.retired.put(p.rank, skip(p.value, gap))
+		putSorted(&s.state.retired, p.rank, skip(p.value, gap))
 	}
 	for _, r := range s.state.resources {
 		if l, ok := r.(*eventLog); ok {

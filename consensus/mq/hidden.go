@@ -18,8 +18,8 @@ func (q *queue) discard(id uint64, m content, p progress) {
 // hide keeps a message until progress.until.
 func (q *queue) hide(id uint64, it item) {
 	q.state.touch(q)
-	q.hidden.put(rank{major: id}, it)
-	q.timers.put(rank{it.until, id}, struct{}{})
+	putSorted(&q.hidden, rank{major: id}, it)
+	putSorted(&q.timers, rank{it.until, id}, struct{}{})
 	q.hiddenBytes += it.content.size()
 	q.grow(0, q.hiddenCharge(it))
 }
@@ -28,8 +28,8 @@ func (q *queue) hide(id uint64, it item) {
 func (q *queue) unhide(id uint64) (content, progress) {
 	q.state.touch(q)
 	it := q.hidden.get(rank{major: id})
-	q.hidden.delete(rank{major: id})
-	q.timers.delete(rank{it.until, id})
+	deleteSorted(&q.hidden, rank{major: id})
+	deleteSorted(&q.timers, rank{it.until, id})
 	q.hiddenBytes -= it.content.size()
 	q.grow(0, -q.hiddenCharge(it))
 	return it.content, *it.progress

@@ -81,14 +81,14 @@ func (l *eventLog) append(key string, m content) (index int, position uint64) {
 }
 
 func (l *eventLog) insert(p *partition, at rank, key string, m content) {
-	p.records.put(at, m)
+	putSorted(&p.records, at, m)
 	p.bytes += m.size()
 	l.grow(m.size(), 0)
 	if key != "" {
 		l.newest.put(key, at.major)
 	}
 	if l.Compact && m.tombstone() {
-		p.tombstones.put(at, struct{}{})
+		putSorted(&p.tombstones, at, struct{}{})
 		l.tombstones++
 		l.grow(0, indexOverhead)
 	}
@@ -96,14 +96,14 @@ func (l *eventLog) insert(p *partition, at rank, key string, m content) {
 
 func (l *eventLog) remove(p *partition, at rank) {
 	m := p.records.get(at)
-	p.records.delete(at)
+	deleteSorted(&p.records, at)
 	p.bytes -= m.size()
 	l.grow(-m.size(), 0)
 	if key, _ := m.names(); len(key) > 0 && l.newest.get(string(key)) == at.major {
 		l.newest.delete(string(key))
 	}
 	if l.Compact && m.tombstone() {
-		p.tombstones.delete(at)
+		deleteSorted(&p.tombstones, at)
 		l.tombstones--
 		l.grow(0, -indexOverhead)
 	}
@@ -162,11 +162,11 @@ func (l *eventLog) retire() {
 		last = max(last, l.partitions[i].last)
 	}
 	if s.upgraded() && last > 0 {
-		s.retired.put(l.retiredRank(), last)
+		putSorted(&s.retired, l.retiredRank(), last)
 	}
 	if first := s.retired.first(); s.retired.len > maxRetired {
 		s.floor = max(s.floor, first.value)
-		s.retired.delete(first.rank)
+		deleteSorted(&s.retired, first.rank)
 	}
 }
 
@@ -174,7 +174,7 @@ func (l *eventLog) retire() {
 func (l *eventLog) succeed() {
 	s := l.state
 	last := max(s.floor, s.retired.get(l.retiredRank()))
-	s.retired.delete(l.retiredRank())
+	deleteSorted(&s.retired, l.retiredRank())
 	for i := range l.partitions {
 		l.partitions[i].last, l.partitions[i].truncated = last, last
 	}

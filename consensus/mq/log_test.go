@@ -59,7 +59,7 @@ func TestOneEntryRebalancesABoundedNumberOfPartitions(t *testing.T) {
 func TestPositionsRiseAfterTooManyDeletedLogs(t *testing.T) {
 	d, l := newDirect(Config{}), Log{Name: "l", Topics: []string{"l"}}
 	for i := range uint64(maxRetired) { // stands for so many deleted logs of seven records
-		d.store.state.retired.put(rank{major: i}, 7)
+		putSorted(&d.store.state.retired, rank{major: i}, 7)
 	}
 	d.declare(l)
 	require.NoError(t, d.Delete(t.Context(), "l"))

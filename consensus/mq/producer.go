@@ -44,20 +44,20 @@ func (p producer) repeats(m *Message) (bool, error) {
 
 func (s *state) recordProducer(p producer) {
 	if at, ok := s.lastUse[p.name]; ok {
-		s.producers.delete(rank{major: at})
+		deleteSorted(&s.producers, rank{major: at})
 	}
 	at := s.stamp()
 	s.lastUse[p.name] = at
-	s.producers.put(rank{major: at}, p)
+	putSorted(&s.producers, rank{major: at}, p)
 	s.trimProducers()
 }
 
 func (s *state) trimProducers() {
 	for s.producers.len > s.limits.MaxProducers {
 		oldest := s.producers.first()
-		s.producers.delete(oldest.rank)
+		deleteSorted(&s.producers, oldest.rank)
 		delete(s.lastUse, oldest.value.name)
 		word, bits := bloomBits(oldest.value.name)
-		s.dropped.put(word, s.dropped.get(word)|bits)
+		putSorted(&s.dropped, word, s.dropped.get(word)|bits)
 	}
 }

@@ -148,18 +148,18 @@ func (q *queue) readyRank(id uint64, it item) rank {
 // enter stores an item, and lists it in the indexes of its phase.
 func (q *queue) enter(id uint64, it item) {
 	q.state.touch(q)
-	q.items.put(rank{major: id}, it)
+	putSorted(&q.items, rank{major: id}, it)
 	q.inPhase[it.phase]++
 	q.grow(0, it.reasonBytes())
 	if it.phase == ready {
-		q.line(it).put(q.readyRank(id, it), struct{}{})
+		putSorted(q.line(it), q.readyRank(id, it), struct{}{})
 	}
 	if it.phase == inFlight {
-		q.tokens.put(rank{major: it.token}, id)
+		putSorted(&q.tokens, rank{major: it.token}, id)
 		q.flying[it.suspicion]++
 	}
 	if at := it.timer(); at != 0 {
-		q.timers.put(rank{at, id}, struct{}{})
+		putSorted(&q.timers, rank{at, id}, struct{}{})
 	}
 }
 
@@ -170,14 +170,14 @@ func (q *queue) leave(id uint64) (content, progress) {
 	q.inPhase[it.phase]--
 	q.grow(0, -it.reasonBytes())
 	if it.phase == ready {
-		q.line(it).delete(q.readyRank(id, it))
+		deleteSorted(q.line(it), q.readyRank(id, it))
 	}
 	if it.phase == inFlight {
-		q.tokens.delete(rank{major: it.token})
+		deleteSorted(&q.tokens, rank{major: it.token})
 		q.flying[it.suspicion]--
 	}
 	if at := it.timer(); at != 0 {
-		q.timers.delete(rank{at, id})
+		deleteSorted(&q.timers, rank{at, id})
 	}
 	return it.content, *it.progress
 }
@@ -196,7 +196,7 @@ func (q *queue) register(id uint64, m content) (behind bool) {
 	if number == 0 {
 		q.keys.put(string(key), id)
 	}
-	q.turns.put(rank{cmp.Or(number, id), id}, struct{}{})
+	putSorted(&q.turns, rank{cmp.Or(number, id), id}, struct{}{})
 	return number != 0
 }
 
@@ -229,7 +229,7 @@ func (q *queue) accept(m content, delay, ttl time.Duration, p progress) {
 
 // remove ends a message after leave, and lets the next message of its key go on.
 func (q *queue) remove(id uint64, m content) {
-	q.items.delete(rank{major: id})
+	deleteSorted(&q.items, rank{major: id})
 	key, name := m.names()
 	q.grow(-m.size(), -q.indexBytes(len(key), len(name)))
 	if len(name) > 0 {
@@ -243,7 +243,7 @@ func (q *queue) remove(id uint64, m content) {
 		return
 	}
 	number := q.keys.get(string(key))
-	q.turns.delete(rank{number, id})
+	deleteSorted(&q.turns, rank{number, id})
 	if oldest := q.oldestOf(number); oldest == 0 {
 		q.keys.delete(string(key))
 	} else if q.item(oldest).phase == blocked {

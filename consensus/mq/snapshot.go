@@ -67,6 +67,11 @@ func table[V any](c *stream, m *sorted[V], maxMajor uint64, value func(*V), rest
 	}
 }
 
+// into returns a function that restores the pairs of a table into m.
+func into[V any](m *sorted[V]) func(rank, V) {
+	return func(r rank, value V) { putSorted(m, r, value) }
+}
+
 // stored codes a message. Decoding copies it, because a sub-slice would hold the whole snapshot in memory.
 func (c *stream) stored(m *content) {
 	if c.bytes((*[]byte)(m)); c.reading {
@@ -151,8 +156,8 @@ func (g *globals) code(c *stream) {
 	table(c, &g.producers, g.lastStamp, func(p *producer) {
 		c.string(&p.name)
 		number(c.codec, &p.last, &p.previous)
-	}, g.producers.put)
-	table(c, &g.dropped, math.MaxUint64, func(word *uint64) { number(c.codec, word) }, g.dropped.put)
+	}, into(&g.producers))
+	table(c, &g.dropped, math.MaxUint64, func(word *uint64) { number(c.codec, word) }, into(&g.dropped))
 	if c.format >= secondRules {
 		position := func(last *uint64) {
 			number(c.codec, last)
@@ -160,7 +165,7 @@ func (g *globals) code(c *stream) {
 		}
 		number(c.codec, &g.excess)
 		position(&g.floor)
-		table(c, &g.retired, math.MaxUint64, position, g.retired.put)
+		table(c, &g.retired, math.MaxUint64, position, into(&g.retired))
 		number(c.codec, &g.gapCount)
 		list(c.codec, &g.gaps, maxGaps, func(skipped *gap) {
 			number(c.codec, &skipped.after, &skipped.length)

@@ -28,6 +28,8 @@ type chunk[V any] struct {
 
 // sorted is an ordered map in chunks, a B-tree with two levels. An entry needs no pointer and no allocation of its own. A
 // frozen copy costs one step for each chunk. The zero value is empty.
+//
+// The writes are functions. Each package that uses a Store would compile methods again, for all seven types of values.
 type sorted[V any] struct {
 	chunks []chunk[V]
 	len    int
@@ -48,7 +50,7 @@ func (s *sorted[V]) find(r rank) (c, i int, found bool) {
 	return c, i, pairs[i].rank == r
 }
 
-func (s *sorted[V]) writable(c int) []pair[V] {
+func writable[V any](s *sorted[V], c int) []pair[V] {
 	if s.chunks[c].shared {
 		s.chunks[c] = chunk[V]{pairs: slices.Clone(s.chunks[c].pairs)}
 	}
@@ -79,19 +81,19 @@ func (s *sorted[V]) next(r rank) pair[V] {
 	return pair[V]{}
 }
 
-func (s *sorted[V]) put(r rank, value V) {
+func putSorted[V any](s *sorted[V], r rank, value V) {
 	c, i, found := s.find(r)
 	p := pair[V]{value, r}
 	switch {
 	case found:
-		s.writable(c)[i] = p
+		writable(s, c)[i] = p
 		return
 	case i == 0 && c > 0 && len(s.chunks[c-1].pairs) < chunkSize:
-		s.chunks[c-1].pairs = append(s.writable(c-1), p)
+		s.chunks[c-1].pairs = append(writable(s, c-1), p)
 	case c == len(s.chunks): // A rising sequence leaves full chunks behind.
 		s.chunks = append(s.chunks, chunk[V]{pairs: append(make([]pair[V], 0, min(s.len, chunkSize)), p)})
 	default:
-		pairs := slices.Insert(s.writable(c), i, p)
+		pairs := slices.Insert(writable(s, c), i, p)
 		if half := len(pairs) / 2; len(pairs) > chunkSize {
 			s.chunks = slices.Insert(s.chunks, c+1, chunk[V]{pairs: slices.Clone(pairs[half:])})
 			pairs = slices.Clone(pairs[:half])
@@ -101,13 +103,13 @@ func (s *sorted[V]) put(r rank, value V) {
 	s.len++
 }
 
-func (s *sorted[V]) delete(r rank) {
+func deleteSorted[V any](s *sorted[V], r rank) {
 	c, i, found := s.find(r)
 	if !found {
 		return
 	}
 	s.len--
-	pairs := s.writable(c)
+	pairs := writable(s, c)
 	if c == 0 { // Most removals take the least pair.
 		pairs = cut(pairs, i)
 	} else if pairs = slices.Delete(pairs, i, i+1); len(pairs) < cap(pairs)/2 && c < len(s.chunks)-1 {
@@ -121,13 +123,13 @@ func (s *sorted[V]) delete(r rank) {
 		s.chunks = nil
 	case len(pairs) == 0:
 		s.chunks = cut(s.chunks, c)
-	case !s.merge(c):
-		s.merge(c + 1)
+	case !mergeChunk(s, c):
+		mergeChunk(s, c + 1)
 	}
 }
 
-// merge joins a chunk to its predecessor if both are small, so that a few survivors do not hold many large arrays.
-func (s *sorted[V]) merge(c int) bool {
+// mergeChunk joins a chunk to its predecessor if both are small, so that a few survivors do not hold many large arrays.
+func mergeChunk[V any](s *sorted[V], c int) bool {
 	if c == 0 || c == len(s.chunks) || len(s.chunks[c-1].pairs)+len(s.chunks[c].pairs) > chunkSize/2 {
 		return false
 	}

@@ -137,9 +137,9 @@ func (s *state) schedule(r resource) {
 	if at == e.alarm {
 		return
 	}
-	s.alarms.delete(rank{e.alarm, e.id})
+	deleteSorted(&s.alarms, rank{e.alarm, e.id})
 	if e.alarm = at; at != 0 {
-		s.alarms.put(rank{at, e.id}, r)
+		putSorted(&s.alarms, rank{at, e.id}, r)
 	}
 }
 

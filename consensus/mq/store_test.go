@@ -266,10 +266,10 @@ func TestSortedAgreesWithAMapAndFrozenCopiesStay(t *testing.T) {
 		frozen, want := s.freeze(), maps.Clone(model)
 		for i := range 2000 {
 			if key := random.Uint64N(2000); round%10 < 3 {
-				s.put(rank{major: key}, i)
+				putSorted(&s, rank{major: key}, i)
 				model[key] = i
 			} else {
-				s.delete(rank{major: key})
+				deleteSorted(&s, rank{major: key})
 				delete(model, key)
 			}
 		}
@@ -288,11 +288,11 @@ func TestSortedKeepsChunksSmallAndFreesThem(t *testing.T) {
 	const size = 4 * chunkSize
 	var s sorted[int]
 	for key := range uint64(size) {
-		s.put(rank{major: key}, 0)
+		putSorted(&s, rank{major: key}, 0)
 	}
 	for i := range uint64(size) {
 		require.False(t, slices.ContainsFunc(s.chunks, func(c chunk[int]) bool { return len(c.pairs) > chunkSize }))
-		s.delete(rank{major: size - 1 - i})
+		deleteSorted(&s, rank{major: size - 1 - i})
 	}
 	require.Zero(t, cap(s.chunks))
 }

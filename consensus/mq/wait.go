@@ -64,7 +64,7 @@ func (q *question) awaited() string {
 		}
 		s.tickets++
 		q.ticket = s.tickets
-		s.lobbies[name].waiting.put(rank{major: q.ticket}, q)
+		putSorted(&s.lobbies[name].waiting, rank{major: q.ticket}, q)
 	}
 	if s.wake(name); q.woken {
 		return ""
@@ -90,7 +90,7 @@ func (q *question) Query() []byte {
 
 func (q *question) leave() {
 	if l := q.store.lobbies[q.take.Queue]; l != nil {
-		l.waiting.delete(rank{major: q.ticket})
+		deleteSorted(&l.waiting, rank{major: q.ticket})
 		q.store.wake(q.take.Queue)
 	}
 	q.ticket = 0
@@ -115,7 +115,7 @@ func (s *Store) wake(name string) {
 	q, exists := s.state.resources[name].(*queue)
 	for l.waiting.len > 0 && (!exists || l.expected < q.available()) {
 		next := l.waiting.first()
-		l.waiting.delete(next.rank)
+		deleteSorted(&l.waiting, next.rank)
 		next.value.woken = true
 		l.expected++
 		s.news.Changed(next.value.newsKey())
