@@ -40,6 +40,7 @@ func TestDiffNTurnsTheOldCopiesIntoTheNewOnes(t *testing.T) {
 }
 
 func TestSixthNodeTakesOneOfThreeCopiesOfHalfTheKeys(t *testing.T) {
+	testsize.Long(t)
 	testsize.OneGoroutine(t)
 	forEach(t, func(t *testing.T, s scheme) {
 		cfg := Config[string]{Partitions: 8192, Capacity: 6} // the comment of Table advises this number

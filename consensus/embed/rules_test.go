@@ -53,6 +53,7 @@ func TestUpgradedClusterGetsNoGrace(t *testing.T) {
 
 // The table is linear in the rate, so the quick run takes a hundredth of both figures in docs/http.md.
 func TestTableForTenThousandWritesASecond(t *testing.T) {
+	testsize.Long(t)
 	scale := testsize.N(100, 1)
 	d, s := newDirect(nil)
 	d.wanted.onceBytes = int64(512 << 20 / scale)

@@ -300,6 +300,7 @@ func TestEveryRunWithSlowDisksCommitsOnlyDurableEntries(t *testing.T) {
 }
 
 func TestSymmetryHidesNoViewUpToNames(t *testing.T) {
+	testsize.Long(t)
 	testsize.OneGoroutine(t)
 	explored := func(symmetric bool) (views map[string]bool, states int) {
 		views = map[string]bool{}

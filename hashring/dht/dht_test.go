@@ -181,6 +181,7 @@ func TestThousandNodes(t *testing.T) {
 }
 
 func TestLookupsAreRightAfterAThirdHasCrashed(t *testing.T) {
+	testsize.Long(t)
 	testsize.OneGoroutine(t)
 	each(t, testsize.N(1, 50), func(t *testing.T, p protocol, seed uint64) {
 		w := newNetwork(t, p, sim.Config{Seed: seed}, 45, 3).grow()

@@ -250,11 +250,9 @@ func runRow(t *testing.T, r row, parallel bool) {
 // sample leaves most scenarios to the full run.
 func sample(t *testing.T, a *adapter, number int) {
 	t.Helper()
-	share := 7
-	if a == &pbftAdapter || a == &hotstuffAdapter || a == &tendermintAdapter {
-		share = 29 // their signatures cost more than all other packages
-	}
-	if !testsize.Race() && number%share != 0 {
+	const share = 17
+	signs := a == &pbftAdapter || a == &hotstuffAdapter || a == &tendermintAdapter // they cost more than all other packages
+	if !testsize.Race() && (signs || number%share != 0) {
 		testsize.Long(t)
 	}
 }

@@ -137,6 +137,7 @@ func openArchives(t *testing.T, date time.Time) {
 
 // TestWhatIsWrittenNowOpens keeps the writers right until the next release needs them.
 func TestWhatIsWrittenNowOpens(t *testing.T) {
+	testsize.Long(t)
 	for _, k := range keepers {
 		t.Run(k.name, func(t *testing.T) {
 			t.Parallel()

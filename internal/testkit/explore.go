@@ -14,7 +14,7 @@ import (
 // MaxStates returns the value for explore.Model.MaxStates. It is small in a reduced run, and otherwise 0, the default.
 func MaxStates() int {
 	if testsize.Reduced() {
-		return 3_000
+		return 1_000
 	}
 	return 0
 }

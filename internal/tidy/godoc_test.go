@@ -24,7 +24,18 @@ type page struct {
 }
 
 // pages returns the public packages by import path. It parses their files again, because go/doc deletes unexported names.
+// The tests share the result, and must not change it.
 func pages(t *testing.T) map[string]page {
+	t.Helper()
+	if parsedPages == nil {
+		parsedPages = parsePages(t)
+	}
+	return parsedPages
+}
+
+var parsedPages map[string]page
+
+func parsePages(t *testing.T) map[string]page {
 	t.Helper()
 	all := map[string]page{}
 	for _, p := range load(t) {

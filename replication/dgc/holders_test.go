@@ -166,6 +166,7 @@ func TestLateDropOfAForgottenObjectIsAcknowledged(t *testing.T) {
 }
 
 func TestCopiesAreBoundedWhileTheOwnerIsDown(t *testing.T) {
+	testsize.Long(t)
 	testsize.OneGoroutine(t)
 	play(t, func(t *testing.T, s *script) {
 		s.settle(s.send("a", "b"))

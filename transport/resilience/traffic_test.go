@@ -208,6 +208,7 @@ func TestTrafficThatBeginsWithAnOverload(t *testing.T) {
 }
 
 func TestTrafficAfterAnOutage(t *testing.T) {
+	testsize.Long(t)
 	eachShape(t, func(t *testing.T, tr *traffic) {
 		tr.offer(phase, healthyLoad)
 		tr.failure = errors.New("down")

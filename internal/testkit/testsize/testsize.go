@@ -1,10 +1,10 @@
 // Package testsize sets how much work a test does. Every test with a loop over seeds or with rapid uses it, so one place
 // sets the size of the suite:
 //
-//   - A plain go test runs a quarter of the usual cases, and skips the Long scenarios.
+//   - A plain go test runs a tenth of the usual cases, and skips the Long scenarios.
 //   - COTERIE_FULL=1 runs the usual cases and the Long scenarios. CI uses it.
 //   - COTERIE_SOAK=1 selects the long form, with thousands of seeds.
-//   - The race detector runs a tenth of the usual cases, except in the long form.
+//   - The race detector runs a tenth of the usual cases with COTERIE_FULL=1 too.
 //
 // The tests of another module, which reach this package through crdttest or transporttest, run the usual cases.
 package testsize
@@ -44,10 +44,8 @@ func N(usual, soak int) int {
 	switch {
 	case Soak():
 		return soak
-	case race:
-		return max(usual/10, 1)
 	case Reduced():
-		return max(usual/4, 1)
+		return max(usual/10, 1)
 	}
 	return usual
 }
