@@ -5,10 +5,10 @@
 // keys. An adapter gives that shape to one package, and states which features the package has. A history judges each read.
 // After each scenario the healthy nodes must work and agree.
 //
-//   - A plain go test runs a sample of the scenarios. COTERIE_SOAK=1 runs all quick ones, as .ci/run does. The flag -full adds the rest.
+//   - A plain go test runs a sample of the scenarios. COTERIE_FULL=1 runs all quick ones, as .ci/run does. The flag -full adds the rest.
 //   - To add a package, write an adapter and list it in adapters_test.go. Pass each setting through the function tuned,
 //     and each Config through the function lifted.
 //   - A scenario that fails must have a line in failing_test.go. Delete the line when the fault is corrected.
 //   - After each such change, run: go test ./internal/conditions -run Page -update
-//   - To see the logs of one scenario, run: COTERIE_SOAK=1 go test ./internal/conditions -v -run 'Row04/^abd$/empty' -logs
+//   - To see the logs of one scenario, run: COTERIE_FULL=1 go test ./internal/conditions -v -run 'Row04/^abd$/empty' -logs
 package conditions
