@@ -250,8 +250,10 @@ func TestSimExactlyOnce(t *testing.T) {
 		require.LessOrEqual(t, len(names), 2, "snapshots that nobody names stay")
 		snapshots += len(names)
 	})
-	require.NotZero(t, commands)
-	require.NotZero(t, snapshots)
+	if testsize.FixedSample() {
+		require.NotZero(t, commands)
+		require.NotZero(t, snapshots)
+	}
 }
 
 func TestSimIsDeterministic(t *testing.T) {

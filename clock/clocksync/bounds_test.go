@@ -84,7 +84,9 @@ func TestBerkeleyTurnsOnceForEachRound(t *testing.T) {
 		require.True(t, slices.IsSorted(rounds))
 		require.Len(t, slices.Compact(slices.Clone(rounds)), len(rounds), "seed %d: %v", seed, rounds)
 	}
-	require.NotZero(t, turned[2])
+	if testsize.FixedSample() {
+		require.NotZero(t, turned[2])
+	}
 }
 
 // The master restarts three times, and the network repeats the messages of all its incarnations.

@@ -417,7 +417,7 @@ func TestSimLocks(t *testing.T) {
 	})
 	t.Logf("%d entries, %d stale writes refused", entries, stale)
 	require.NotZero(t, entries)
-	if !testsize.Reduced() {
+	if testsize.FixedSample() {
 		require.NotZero(t, stale, "no pause was long enough")
 	}
 }

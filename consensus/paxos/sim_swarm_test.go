@@ -34,7 +34,7 @@ func TestSwarm(t *testing.T) {
 		}
 	})
 	t.Logf("%d runs had %d lost disks, %d step-downs and %d new configurations", runs, losses, stepDowns, changes)
-	if runs >= 60 {
+	if testsize.FixedSample() {
 		require.Greater(t, losses, runs)
 		require.Greater(t, changes, runs)
 		require.Greater(t, stepDowns, runs)

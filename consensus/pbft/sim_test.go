@@ -37,7 +37,6 @@ func TestSwarm(t *testing.T) {
 		n := size.nodes
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			var seen Metrics
-			runs := 0
 			simtest.Seeds(t, testsize.N(size.seeds, 1000), func(t *testing.T, seed uint64) {
 				o := options{
 					nodes: n, seed: seed, faults: true, link: sim.Link{Loss: 0.02, Duplicate: 0.05, Reorder: 0.1},
@@ -54,7 +53,6 @@ func TestSwarm(t *testing.T) {
 				if err := c.run(); err != nil {
 					t.Fatal(err)
 				}
-				runs++
 				for _, k := range c.cores {
 					seen.ViewChanges += k.metrics.ViewChanges
 					seen.Checkpoints += k.metrics.Checkpoints
@@ -63,8 +61,8 @@ func TestSwarm(t *testing.T) {
 					seen.Vouched += k.metrics.Vouched
 				}
 			})
-			if runs < size.seeds {
-				return // one seed alone, or the race detector's few
+			if !testsize.FixedSample() {
+				return
 			}
 			t.Logf("%+v", seen)
 			for name, n := range map[string]uint64{

@@ -75,10 +75,8 @@ func drawSwarm(seed uint64) simOptions {
 // After the faults every member must catch up. The runs with slow links end with a lasting fault: see strike.
 func TestSwarm(t *testing.T) {
 	testsize.OneGoroutine(t)
-	const seeds = 200
-	runs := 0
 	seen := map[string]uint64{}
-	simtest.Seeds(t, testsize.N(seeds, 10_000), func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(200, 10_000), func(t *testing.T, seed uint64) {
 		s := newSimCluster(drawSwarm(seed))
 		require.NoError(t, s.run())
 		if s.o.blow != nil && s.o.MaxPayload == 0 { // without fragments, a new leader needs round trips to learn the limit
@@ -88,12 +86,11 @@ func TestSwarm(t *testing.T) {
 				seen["lasting faults"]++
 			}
 		}
-		runs++
 		s.countEvents(seen)
 	})
 	t.Log(seen)
-	if runs < seeds {
-		return // one seed alone, or a reduced run
+	if !testsize.FixedSample() {
+		return
 	}
 	require.Contains(t, seen, "lasting faults")
 	require.Contains(t, seen, "upgrades from release 1")

@@ -209,7 +209,7 @@ func TestOldCopiesConverge(t *testing.T) {
 	for seed := range testsize.Seeds(t, 25, 20_000) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { rejections += playOldCopies(t, rand.New(rand.NewPCG(seed, 4))) })
 	}
-	if !testsize.Reduced() { // its few seeds have no such case
+	if testsize.FixedSample() {
 		require.NotZero(t, rejections, "no site depended on a collected character")
 	}
 }

@@ -155,7 +155,7 @@ func TestNeverTwo(t *testing.T) {
 		}
 	})
 	t.Log(entries, "entries,", claims, "claims")
-	if ran > 1 { // it did not pass by doing nothing
+	if testsize.FixedSample() { // it did not pass by doing nothing
 		require.Greater(t, entries, 10*ran)
 		require.Greater(t, claims, uint64(ran))
 	}
@@ -186,7 +186,7 @@ func TestFailoverUnderFaults(t *testing.T) {
 		}
 	})
 	t.Log(entries, "entries,", gone, "forfeited,", givenUp, "given up")
-	if ran > 1 {
+	if testsize.FixedSample() {
 		require.Greater(t, entries, 10*ran)
 		require.Greater(t, givenUp, uint64(2*ran))
 		require.Greater(t, gone, ran/10)

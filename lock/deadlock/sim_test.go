@@ -201,9 +201,11 @@ func TestEveryDeadlockIsFoundAndNoPhantom(t *testing.T) {
 		require.Equal(t, left, r.deadlocked(), "nothing changed meanwhile")
 		events += len(r.found)
 	})
-	require.NotZero(t, deadlocks)
-	require.Greater(t, events, deadlocks/2)
-	t.Logf("%d processes deadlocked at the end, %d events", deadlocks, events)
+	if testsize.FixedSample() {
+		require.NotZero(t, deadlocks)
+		require.Greater(t, events, deadlocks/2)
+		t.Logf("%d processes deadlocked at the end, %d events", deadlocks, events)
+	}
 }
 
 func TestARunRepeatsItself(t *testing.T) {

@@ -40,7 +40,9 @@ func TestPeersChangeOneNodeAfterTheOther(t *testing.T) {
 		require.NoError(t, w.Each(time.Minute, "a", "b"))
 		require.Contains(t, w.Order, coterie.NodeID("n07"))
 	})
-	require.Positive(t, entered)
+	if testsize.FixedSample() {
+		require.Positive(t, entered)
+	}
 }
 
 // Disks are lost while all want the same names. The world checks at each event that one node holds a name, and that tokens rise.

@@ -54,7 +54,7 @@ func TestExclusionAndProgressUnderFaults(t *testing.T) {
 		require.Zero(t, c.Stats().Rejected)
 	})
 	t.Log(entries, "entries,", resent, "repeats,", crashes, "crashes")
-	if ran > 1 { // it did not pass by doing nothing
+	if testsize.FixedSample() { // it did not pass by doing nothing
 		require.Greater(t, entries, 10*ran)
 		require.Greater(t, resent, uint64(10*ran))
 		require.Positive(t, crashes)

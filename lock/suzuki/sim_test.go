@@ -59,7 +59,9 @@ func TestRegenerationUnderFaults(t *testing.T) {
 			}
 		}
 	})
-	require.NotZero(t, made)
+	if testsize.FixedSample() {
+		require.NotZero(t, made)
+	}
 }
 
 func TestDeterministic(t *testing.T) {
@@ -187,5 +189,7 @@ func TestRegeneratedAtOneTime(t *testing.T) {
 			regenerated += w.Core(id).(*Core).Stats().Regenerations
 		}
 	})
-	require.NotZero(t, regenerated)
+	if testsize.FixedSample() {
+		require.NotZero(t, regenerated)
+	}
 }

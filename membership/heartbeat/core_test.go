@@ -41,6 +41,8 @@ func newWorld(tb testing.TB, n int, ring bool, cfg sim.Config) *sim.World {
 
 func coreOf(w *sim.World, id coterie.NodeID) *Core { return w.Core(id).(*Core) }
 
+func lifeOf(c *Core) uint32 { return c.peers[c.me].row.life }
+
 // until runs in steps of 10 ms until the condition holds, and returns how long that took.
 func until(t *testing.T, w *sim.World, what string, limit time.Duration, cond func() bool) time.Duration {
 	t.Helper()
@@ -52,7 +54,7 @@ func until(t *testing.T, w *sim.World, what string, limit time.Duration, cond fu
 	return w.Elapsed() - begin
 }
 
-// agree reports whether all that are up hold just those for alive.
+// agree reports whether the running members take exactly the running processes for alive.
 func agree(w *sim.World) bool {
 	for _, id := range w.Nodes() {
 		if !w.Up(id) {
@@ -60,6 +62,10 @@ func agree(w *sim.World) bool {
 		}
 		for _, m := range coreOf(w, id).Members() {
 			if (m.State == membership.Alive) != w.Up(m.ID) {
+				return false
+			}
+			// After a quick restart, a member may still trust the previous process. It would suspect the new one later.
+			if w.Up(m.ID) && m.Life != lifeOf(coreOf(w, m.ID)) {
 				return false
 			}
 		}
@@ -77,16 +83,17 @@ func TestDetectsWithinItsBounds(t *testing.T) {
 				w := newWorld(t, n, ring, sim.Config{Seed: seed, Link: sim.Link{Duplicate: 0.1, Reorder: 0.1}})
 				require.NoError(t, w.Play(sim.DrawSchedule(seed, sim.Limits{Nodes: w.Nodes(), Length: 30 * time.Second})))
 				const interval = 500 * time.Millisecond
+				const inFlight = 50 * time.Millisecond // the last heartbeat of a crashed member may still be on its way
 				timeout, slack := 5*interval, interval
 				comeBack := 3 * interval
 				if ring {
 					timeout, slack = time.Duration(5+n)*interval, time.Duration(1+n)*interval
 					comeBack = time.Duration(10*n+10) * interval
 				}
-				back = max(back, until(t, w, "recover", comeBack, func() bool { return agree(w) }))
-				victim := w.Nodes()[int(seed)%n]
+				back = max(back, until(t, w, "recover", timeout+slack+comeBack, func() bool { return agree(w) }))
+				victim := w.Nodes()[seed%uint64(n)]
 				w.Crash(victim)
-				crash = max(crash, until(t, w, "detect", timeout+slack, func() bool { return agree(w) }))
+				crash = max(crash, until(t, w, "detect", inFlight+timeout+slack, func() bool { return agree(w) }))
 				w.Restart(victim)
 				back = max(back, until(t, w, "restart", comeBack, func() bool { return agree(w) }))
 			})
@@ -284,4 +291,20 @@ func TestRingHearsOfARestartThatItMissed(t *testing.T) {
 		w.HealAll()
 		until(t, w, "recover", (10*n+10)*500*time.Millisecond, func() bool { return agree(w) })
 	})
+}
+
+// Only a member itself announces its restart. In a ring, most members get just its first three heartbeats.
+func TestRingHearsARestartedMemberWhoseFirstHeartbeatsAreLost(t *testing.T) {
+	const n, interval = 5, 500 * time.Millisecond
+	for _, restarted := range ids(n) {
+		w := newWorld(t, n, true, sim.Config{Seed: 1})
+		require.NoError(t, w.Run(5*time.Second))
+		w.Partition([]coterie.NodeID{restarted})
+		w.Crash(restarted)
+		w.Restart(restarted)
+		require.NoError(t, w.Run(4*interval))
+		w.Heal()
+		timeout := (5 + n) * interval
+		until(t, w, "restart", timeout+11*n*interval, func() bool { return agree(w) })
+	}
 }

@@ -23,8 +23,11 @@
 //
 // In a calm network:
 //
-//   - All members know of a crash within Timeout + Interval. In a ring it takes up to n Intervals more.
+//   - All members know of a crash within Timeout + Interval after the last heartbeat has arrived.
+//     In a ring it takes up to n Intervals more.
 //   - A member that was cut off and comes back is heard again within an Interval, or in a ring within 10 n Intervals.
+//   - In a ring, a member that misses the first three heartbeats after a restart of another member may suspect it.
+//     It hears the restarted member again within Timeout + 11 n Intervals.
 //
 // A [Report] is the knowledge of one member, and the reports of two members may differ. During a detection, two members
 // on different sides may both see a Majority. So let Majority stop work rather than start it.

@@ -483,7 +483,7 @@ func TestCurve(t *testing.T) {
 		}
 		lines = append(lines, fmt.Sprintf("loss %2.0f%%: all know: %v; suspected at a member %.3f, failed %.4f times a member and minute",
 			100*loss, &crash, float64(suspected)/minutes/n, float64(failed)/minutes/n))
-		if loss <= 0.3 {
+		if loss <= 0.3 && testsize.FixedSample() {
 			require.Zero(t, failed, "at a loss of %v", loss)
 		}
 	}

@@ -413,7 +413,7 @@ func TestPromisesUnderFaults(t *testing.T) {
 					}
 				})
 				t.Log(told, "deliveries,", crashes, "crashes,", resent, "sent again,", elections, "elections")
-				if ran > 1 { // it did not pass by doing nothing
+				if testsize.FixedSample() { // it did not pass by doing nothing
 					require.Greater(t, told, 100*ran)
 					require.Positive(t, crashes)
 					require.Positive(t, resent)

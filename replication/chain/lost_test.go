@@ -67,17 +67,16 @@ func runOperated(seed uint64, w, other *simWorld) error {
 }
 
 func TestSurvivesItsOperators(t *testing.T) {
-	runs, all := 0, [4]int{}
+	var all [4]int
 	simtest.Seeds(t, testsize.N(5, 1000), func(t *testing.T, seed uint64) {
 		w, other := operated(t, seed)
 		require.NoError(t, runOperated(seed, w, other))
-		runs++
 		for i, v := range [...]int{w.stats.reads, w.stats.writes, w.stats.outdated, w.stats.installed} {
 			all[i] += v
 		}
 	})
 	t.Log("reads, writes, outdated, installed", all)
-	if runs >= 5 { // fewer may miss a kind of fault
+	if testsize.FixedSample() {
 		require.NotContains(t, all, 0)
 	}
 }

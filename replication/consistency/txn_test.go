@@ -355,9 +355,11 @@ func TestTransactionsAgreeWithBruteForce(t *testing.T) {
 		counts[fmt.Sprint("snapshots ", snapshots, r.Allows(SnapshotIsolation))]++
 	}
 	t.Log(counts)
-	require.Greater(t, counts["snapshots false false"], 50*counts["snapshots false true"])
-	for l := NoLevel; l <= StrictSerializable; l++ {
-		require.Greater(t, counts[l.String()], enough(10), "%v: %v", l, counts)
+	if testsize.FixedSample() {
+		require.Greater(t, counts["snapshots false false"], 50*counts["snapshots false true"])
+		for l := NoLevel; l <= StrictSerializable; l++ {
+			require.Greater(t, counts[l.String()], enough(10), "%v: %v", l, counts)
+		}
 	}
 }
 
@@ -380,7 +382,9 @@ func TestRegisterTransactionsRaiseNoFalseAlarm(t *testing.T) {
 		}
 	}
 	t.Log(counts)
-	require.Greater(t, counts["serializable false false"], 10*counts["serializable false true"], "what blind writes hide is little")
+	if testsize.FixedSample() {
+		require.Greater(t, counts["serializable false false"], 10*counts["serializable false true"], "what blind writes hide is little")
+	}
 }
 
 // snapshotIsolation is the definition (Berenson et al. 1995, §4.2): each transaction starts and ends at one moment

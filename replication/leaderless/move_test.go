@@ -123,7 +123,9 @@ func TestRingChangesUnderFaults(t *testing.T) {
 		moves += c.moves
 	})
 	t.Logf("%d changes of the ring", moves)
-	require.NotZero(t, moves)
+	if testsize.FixedSample() {
+		require.NotZero(t, moves)
+	}
 }
 
 // A copy that was left a hint for a replica goes to those that the next ring names, when that one is none of them: it was

@@ -192,7 +192,7 @@ func TestSessionsUnderFaults(t *testing.T) {
 	})
 	t.Logf("%d writes, %d unknown", acked, unknown)
 	require.NotZero(t, acked)
-	if !testsize.Reduced() { // there a single seed runs
+	if testsize.FixedSample() {
 		require.NotZero(t, unknown)
 	}
 }

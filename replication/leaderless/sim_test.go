@@ -173,7 +173,11 @@ func (c *world) event(id coterie.NodeID, event any) {
 func (c *world) rebuild(id coterie.NodeID, waited time.Duration) {
 	const pause = 200 * time.Millisecond
 	core := c.core(id)
-	if core == nil || core.serving() {
+	if core == nil { // a node that restarts during its rebuild emits no further Refused
+		c.After(pause, func() { c.rebuild(id, waited) })
+		return
+	}
+	if core.serving() {
 		return
 	}
 	others := 0

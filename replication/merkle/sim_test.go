@@ -159,7 +159,7 @@ func TestExactUnderFaults(t *testing.T) {
 		done, failed, crashes = done+before, failed+p.failed, crashes+p.Stats().Crashes
 	})
 	t.Log(done, "exchanges under faults,", failed, "given up,", crashes, "crashes")
-	if ran > 1 { // it did not pass by doing nothing
+	if testsize.FixedSample() { // it did not pass by doing nothing
 		require.Greater(t, done, ran)
 		require.Positive(t, failed)
 		require.Positive(t, crashes)

@@ -70,7 +70,7 @@ func (w *world) String() string {
 }
 
 func TestSurvivesItsOperators(t *testing.T) {
-	runs, outdated, installs := 0, 0, 0
+	outdated, installs := 0, 0
 	simtest.Seeds(t, testsize.N(5, 1000), func(t *testing.T, seed uint64) {
 		w, other := operated(t, seed)
 		w.busy, other.busy = true, true
@@ -91,10 +91,10 @@ func TestSurvivesItsOperators(t *testing.T) {
 		a, _ := w.Core("a").(*Core)
 		b, _ := other.Core("x/a").(*Core)
 		require.NotEqual(t, a.identity.directory.Group, b.identity.directory.Group)
-		runs, outdated, installs = runs+1, outdated+w.outdated, installs+w.installs
+		outdated, installs = outdated+w.outdated, installs+w.installs
 	})
 	t.Log("outdated, installed", outdated, installs)
-	if runs >= 5 { // fewer may miss a kind of fault
+	if testsize.FixedSample() {
 		require.Positive(t, outdated)
 		require.Positive(t, installs)
 	}

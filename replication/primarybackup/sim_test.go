@@ -77,14 +77,12 @@ func TestSurvivesFaults(t *testing.T) {
 				most.records, most.bytes = max(most.records, w.most.records), max(most.bytes, w.most.bytes)
 			})
 			t.Logf("%d acknowledged, %d unknown, %d lost (at most %d records, %d bytes at once), %d epochs, %d snapshots taken", acked, unknowns, lost, most.records, most.bytes, failed, installs)
-			if ran > 1 { // it did not pass by doing nothing
+			require.True(t, mode == Async || lost == 0)
+			if testsize.FixedSample() { // it did not pass by doing nothing
 				require.Greater(t, acked, 50*ran)
 				require.Greater(t, failed, ran)
 				require.Positive(t, installs)
-				require.True(t, mode == Async || lost == 0)
-			}
-			if ran >= 10 && mode == Async { // fewer may be lucky
-				require.Positive(t, lost)
+				require.True(t, mode != Async || lost > 0)
 			}
 		})
 	}

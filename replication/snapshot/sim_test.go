@@ -72,6 +72,10 @@ func newCluster(t *testing.T, seed uint64, links sim.Link, setUp func(*cluster, 
 }
 
 func (c *cluster) Event(_ time.Time, event any) {
+	if synced, ok := event.(func()); ok {
+		synced()
+		return
+	}
 	if cut := event.(Cut); cut.Err != nil {
 		c.errs = append(c.errs, cut.Err)
 	} else {
@@ -91,11 +95,19 @@ type truth struct {
 	clock    uint64
 	sent     map[[2]coterie.NodeID][]uint64
 	received map[uint64][]uint64
+	unsynced map[uint64]coterie.NodeID // the receipts whose batch has not ended, with their node
+	undoneAt map[uint64]uint64         // for such a receipt, the restart of its node
 }
 
 func (tr *truth) next() []byte { tr.clock++; return wire.AppendUint64(nil, tr.clock) }
 
 func (tr *truth) observe(c *cluster, id coterie.NodeID, s *script) {
+	for receipt, node := range tr.unsynced {
+		if node == id {
+			tr.undoneAt[receipt] = tr.clock
+			delete(tr.unsynced, receipt)
+		}
+	}
 	s.state = tr.next
 	s.tick = func() {
 		pair := [2]coterie.NodeID{id, c.anyNode()}
@@ -106,12 +118,24 @@ func (tr *truth) observe(c *cluster, id coterie.NodeID, s *script) {
 		tr.next()
 		sent := binary.BigEndian.Uint64(payload)
 		tr.received[sent] = append(tr.received[sent], tr.clock)
+		receipt := tr.clock
+		tr.unsynced[receipt] = id
+		s.Emit(func() { delete(tr.unsynced, receipt) })
 		if c.Rand().IntN(2) == 0 {
 			s.Save(payload)
 			s.Keep(2)
 			s.tick()
 		}
 	}
+}
+
+// receivedBefore reports whether a recorded state follows a receipt of a message. A crash before the sync undoes the receipt
+// together with the colour, so the node records its state for that cut again.
+func (tr *truth) receivedBefore(sent, state uint64) bool {
+	return slices.ContainsFunc(tr.received[sent], func(receipt uint64) bool {
+		restart, undone := tr.undoneAt[receipt]
+		return receipt < state && (!undone || state <= restart)
+	})
 }
 
 func (tr *truth) check(t *testing.T, cut Cut, got Link, crashes bool) {
@@ -121,7 +145,7 @@ func (tr *truth) check(t *testing.T, cut Cut, got Link, crashes bool) {
 	for _, sent := range tr.sent[[2]coterie.NodeID{got.From, got.To}] {
 		switch at := tr.received[sent]; {
 		case sent > from:
-			if len(at) > 0 && at[0] < to {
+			if tr.receivedBefore(sent, to) {
 				t.Fatalf("cut %d has message %d as received but not as sent", cut.ID, sent)
 			}
 		case len(at) == 0:
@@ -153,7 +177,10 @@ func TestOverlappingCutsEqualTheTrueGlobalState(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range testsize.Seeds(t, 5, 1000) {
-				tr := &truth{sent: map[[2]coterie.NodeID][]uint64{}, received: map[uint64][]uint64{}}
+				tr := &truth{
+					sent: map[[2]coterie.NodeID][]uint64{}, received: map[uint64][]uint64{},
+					unsynced: map[uint64]coterie.NodeID{}, undoneAt: map[uint64]uint64{},
+				}
 				c := newCluster(t, seed+1, tc.links, func(c *cluster, cfg *Config, s *script) {
 					cfg.FIFO, cfg.MaxCuts = tc.fifo, 64
 					tr.observe(c, cfg.ID, s)

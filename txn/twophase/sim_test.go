@@ -241,7 +241,7 @@ func TestBanksKeepTheirSum(t *testing.T) {
 		committed, aborted, audits = committed+b.committed, aborted+b.aborted, audits+b.audits
 	})
 	t.Logf("%d committed, %d of them audits, %d aborted", committed, audits, aborted)
-	if !t.Failed() && (committed < 100 || audits == 0 || aborted == 0) {
+	if testsize.FixedSample() && !t.Failed() && (committed < 100 || audits == 0 || aborted == 0) {
 		t.Error("too little happened")
 	}
 }

@@ -45,3 +45,9 @@ func Seeds(t Reporter, usual, soak int) iter.Seq[uint64] {
 		}
 	}
 }
+
+// FixedSample reports whether the loops over seeds run all their usual seeds. Only then may a test make a claim about the sample,
+// such as "some run has a crash". Fewer seeds, or fresh ones, may miss such a case by chance.
+func FixedSample() bool {
+	return !Reduced() && os.Getenv(FirstSeedVariable) == "" && os.Getenv("COTERIE_SEED") == ""
+}

@@ -162,7 +162,7 @@ func TestPromisesUnderFaults(t *testing.T) {
 					told += len(c.ever[node])
 				}
 			})
-			if ran > 1 {
+			if testsize.FixedSample() {
 				require.Greater(t, told, 100*ran)
 			}
 			simtest.RequireDeterministic(t, func(trace *sim.Trace) {
