@@ -36,6 +36,7 @@ type ConcurrencyConfig struct {
 //
 // Each mean latency over the tolerance counts as overload, so a healthy peer loses calls in these cases:
 //   - It suddenly becomes slower. That lasts until a few drains have measured it.
+//     With bursts of calls that vary in length, it can rarely take a dozen drains.
 //   - It switches between fast and slow phases of some seconds or minutes. It can then lose over a third of its calls.
 //   - It queues bursts, or has so few workers that calls often wait.
 //

@@ -170,5 +170,5 @@ func (c *AdaptiveLimit) peerIsSlower(s sample) bool {
 	standardError := math.Sqrt(max(c.variance, s.variance()) / float64(s.calls))
 	significant := c.baseline.exceeded(s.mean()-2*standardError, c.cfg.Tolerance)
 	nearFloor := c.limit < 2*max(c.floor, float64(c.cfg.Min))
-	return asSlowAsBefore && (allSlow || significant || nearFloor || s.reliable())
+	return asSlowAsBefore && (allSlow || significant || c.baseline.rulesOut(s) || nearFloor || s.reliable())
 }

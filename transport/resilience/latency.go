@@ -1,6 +1,9 @@
 package resilience
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 // This file holds the measurements of an AdaptiveLimit. Latencies are in nanoseconds.
 
@@ -110,6 +113,14 @@ type baseline struct {
 // exceeded reports whether a latency is over a multiple of a known baseline.
 func (b *baseline) exceeded(latency, factor float64) bool {
 	return b.first.calls > 0 && latency > factor*b.latency
+}
+
+// rulesOut reports whether a sample is too slow to come from the unloaded peer by chance. It takes the spread from the first mean,
+// because one very slow call inflates the spread of a short sample, and would hide that the whole sample is slow.
+func (b *baseline) rulesOut(s sample) bool {
+	const deviations = 4 // more than usual, because latencies have a long tail
+	relativeError := math.Sqrt(b.first.variance()/float64(s.calls)) / b.first.mean()
+	return b.exceeded(s.mean(), 1+deviations*relativeError)
 }
 
 // needs reports whether a sample belongs to the first mean.

@@ -77,12 +77,13 @@ type flight struct {
 	err  error
 }
 
+// eachShape takes fixed seeds. The limit estimates from samples, so a few runs in a hundred miss the bounds; see AdaptiveLimit.
 func eachShape(t *testing.T, test func(*testing.T, *traffic)) {
 	testsize.OneGoroutine(t)
 	for _, s := range shapes {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
-			for seed := range testsize.Seeds(t, 1, 3) {
+			for seed := range uint64(testsize.N(1, 3)) {
 				test(t, newTraffic(t, s, seed))
 			}
 		})
@@ -231,6 +232,22 @@ func TestTrafficToAPeerThatChangesItsSpeed(t *testing.T) {
 		tr.offer(2*phase, healthyLoad)
 		tr.checkOverload(t)
 	})
+}
+
+// A drain between bursts measures few calls. If it does not recognize the slower peer, each later drain has fewer.
+func TestTrafficInBurstsRecoversAtASlowerPeer(t *testing.T) {
+	testsize.OneGoroutine(t)
+	runs, throttled := testsize.N(60, 1000), 0
+	for seed := range uint64(runs) {
+		tr := newTraffic(t, shape{mean: time.Second, spread: logNormal, workers: 100, burst: 100}, seed)
+		tr.offer(phase, healthyLoad)
+		tr.mean *= 4
+		tr.offer(2*phase, healthyLoad)
+		if lost, _ := tr.offer(phase/10, healthyLoad); lost > 0.5 {
+			throttled++
+		}
+	}
+	require.LessOrEqual(t, throttled, runs/30)
 }
 
 func TestTrafficWithRareCacheMisses(t *testing.T) {
