@@ -74,6 +74,23 @@ func TestRemovedVoterOfTwoDoesNotLeadWithAWipedNode(t *testing.T) {
 	require.Zero(t, b.state.metrics.Elections, "b would lead without x")
 }
 
+// The notice names no index, so b cannot tell it from the notice of a second removal.
+func TestLateNoticeOfARemovalEndsWithARestart(t *testing.T) {
+	g, a, b := settled(t, 2, nil)
+	a.write("x")
+	notice := message{kind: kindIntroduce, term: a.state.term, members: cluster(b.admission.ident.group(), "a")}
+	b.hear("a", notice)
+	a.restartWiped()
+	g.advance(20 * testTimeout)
+	require.Zero(t, b.state.metrics.Elections)
+
+	b.crash()
+	b.boot()
+	g.advance(20 * testTimeout)
+	require.Equal(t, Leader, b.state.role)
+	g.requireEverywhere("x")
+}
+
 func TestLeaderWarnsOfAVoterThatMissedASingleStep(t *testing.T) {
 	for name, c := range map[string]struct {
 		voters   int

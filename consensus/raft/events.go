@@ -26,6 +26,8 @@ import (
 //     together.
 //   - If the leader of two voters removes the other, that node counts as a lost disk until it stores the change: see
 //     [Node.Remove].
+//   - On a transport that reorders, a node that was removed and added again can get a late notice of its removal. Until a leader
+//     reaches it, it asks no lost disk for a vote. If it is a member, and [Leaderless] says Removed, restart it.
 //
 // If a majority starts on empty directories, for example on unmounted volumes, it can return to its original disks. If a
 // minority does so, its original disks count as lost, so it needs a majority of other nodes.

@@ -222,6 +222,17 @@ func (op *simOperator) loseDisk() {
 	})
 }
 
+// restartMisinformed restarts the members that believe a late notice of their removal, as the comment of DiskLost says.
+func (op *simOperator) restartMisinformed() {
+	op.endLosses()
+	for _, n := range op.order {
+		if len(op.losses) > 0 && op.Up(n.id) && n.core.server.follow.expelled && op.inv.members().has(n.id) {
+			op.Crash(n.id)
+			op.Restart(n.id)
+		}
+	}
+}
+
 func (op *simOperator) mayLose(id coterie.NodeID) bool {
 	// A cluster of release 1 tolerates no lost disk.
 	withoutIdentity := func(n *simNode) bool {

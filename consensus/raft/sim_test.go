@@ -509,6 +509,7 @@ func (s *simCluster) disturb() {
 	if s.o.lossEvery > 0 {
 		s.Every(s.o.lossEvery, s.operator.loseDisk)
 		s.Every(s.o.lossEvery, func() { s.operator.backUp(s.AnyID()) })
+		s.After(s.o.Length+50*swarmTimeout, s.operator.restartMisinformed)
 	}
 	if s.o.delays {
 		s.Every(500*time.Millisecond, func() { s.operator.delay(s.AnyID(), s.AnyID()) })
