@@ -6,7 +6,7 @@ replace github.com/coterie-go/coterie => ../../..
 
 require (
 	github.com/ThreeDotsLabs/watermill v1.5.1
-	github.com/coterie-go/coterie v0.0.0-20270101215036-37c20312c973
+	github.com/coterie-go/coterie v0.0.0-20270103181704-705ebb18cd6c
 	github.com/stretchr/testify v1.12.1
 )
 
