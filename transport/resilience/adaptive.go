@@ -150,6 +150,7 @@ func (c *AdaptiveLimit) Acquire() (Slot, error) {
 	if c.drain.measures(now) {
 		c.drain.pending++
 		c.drain.unmeasured = false
+		c.drain.crowded = c.drain.crowded || c.drain.earlier > c.drain.limit
 	}
 	return Slot{c, now, c.cohorts.join(now)}, nil
 }

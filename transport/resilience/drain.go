@@ -14,6 +14,7 @@ type drain struct {
 	earlier            int  // the calls in flight that began before the drain
 	pending            int  // the measuring calls in flight
 	unmeasured         bool // no measuring call has begun yet
+	crowded            bool // a measuring call has met more earlier calls than limit, so it may have waited in their queue
 	sample
 }
 
@@ -169,6 +170,7 @@ func (c *AdaptiveLimit) peerIsSlower(s sample) bool {
 	// If the latency varies little, one call is enough. A drain for long or rare calls often has no more.
 	standardError := math.Sqrt(max(c.variance, s.variance()) / float64(s.calls))
 	significant := c.baseline.exceeded(s.mean()-2*standardError, c.cfg.Tolerance)
+	slowWithoutQueue := !c.drain.crowded && c.baseline.rulesOut(s)
 	nearFloor := c.limit < 2*max(c.floor, float64(c.cfg.Min))
-	return asSlowAsBefore && (allSlow || significant || c.baseline.rulesOut(s) || nearFloor || s.reliable())
+	return asSlowAsBefore && (allSlow || significant || slowWithoutQueue || nearFloor || s.reliable())
 }
