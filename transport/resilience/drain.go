@@ -170,7 +170,8 @@ func (c *AdaptiveLimit) peerIsSlower(s sample) bool {
 	// If the latency varies little, one call is enough. A drain for long or rare calls often has no more.
 	standardError := math.Sqrt(max(c.variance, s.variance()) / float64(s.calls))
 	significant := c.baseline.exceeded(s.mean()-2*standardError, c.cfg.Tolerance)
-	slowWithoutQueue := !c.drain.crowded && c.baseline.rulesOut(s)
+	// A few calls that waited behind earlier calls raise the mean too. A jump to their latency would multiply the queue.
+	slowWithoutQueue := !c.drain.crowded && (significant || c.baseline.rulesOut(s))
 	nearFloor := c.limit < 2*max(c.floor, float64(c.cfg.Min))
-	return asSlowAsBefore && (allSlow || significant || slowWithoutQueue || nearFloor || s.reliable())
+	return asSlowAsBefore && (allSlow || slowWithoutQueue || nearFloor || s.reliable())
 }
