@@ -74,6 +74,7 @@ func TestChangedTableEqualsAFreshTable(t *testing.T) {
 
 // With 256 and with 65,536 nodes, one more node needs a wider column of owners.
 func TestChangeOfALargeTable(t *testing.T) {
+	testsize.Long(t)
 	for _, n := range []int{256, 1000, 10_000, 1 << 16} {
 		table, err := NewTable(Config[string]{Partitions: 1 << 14}, names(n)...)
 		require.NoError(t, err)

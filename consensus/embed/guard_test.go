@@ -21,6 +21,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/sealed"
 	"github.com/coterie-go/coterie/transport"
@@ -210,6 +211,7 @@ func TestGuardChecksGoClients(t *testing.T) {
 
 // TestProcedureEncryptAndChangeTheKey follows docs/groups.md.
 func TestProcedureEncryptAndChangeTheKey(t *testing.T) {
+	testsize.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("abc", "abc").ready("abc")
 		require.NoError(t, c.nodes["a"].Queues().Declare(t.Context(), orders))

@@ -20,6 +20,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/testkit"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -75,6 +76,7 @@ func snapshotOf(m *machine) []byte {
 
 // The model is a set of keys and a count of jobs. The keys or the queue reject some commits.
 func TestCommitChangesBothStoresOrNone(t *testing.T) {
+	testsize.Checks(t, 100, 1000)
 	rapid.Check(t, func(t *rapid.T) {
 		const room = 4
 		ctx := t.Context()

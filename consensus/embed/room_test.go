@@ -18,6 +18,7 @@ import (
 
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 var largeValue = bytes.Repeat([]byte("x"), 8*smallResponseBytes)
@@ -197,6 +198,7 @@ func readSlowly(r io.Reader) (total int64, err error) {
 
 // All readers together need more than the room. A value of zeros has six times its size as JSON.
 func TestSlowAndStalledReadersBlockNobody(t *testing.T) {
+	testsize.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		s, node := singleSite(t, nil)
 		const values = 14

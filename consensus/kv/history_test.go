@@ -114,6 +114,7 @@ func TestDeletionOfManyKeysIsQuick(t *testing.T) {
 
 // A revision with more events than fit into a response comes in chunks.
 func TestWatchPassesALargeRevision(t *testing.T) {
+	testsize.Long(t)
 	bubble(t, func(t *testing.T, node *raft.Node, s *Store) {
 		c := newClient(t, Watchable(node, s))
 		const n = 60_000
@@ -291,6 +292,7 @@ func TestWatchEndsWithItsReplica(t *testing.T) {
 
 // Ten thousand quiet watches ask for nothing while others write.
 func TestQuietWatchesCostAWriteNothing(t *testing.T) {
+	testsize.Long(t)
 	bubble(t, func(t *testing.T, node *raft.Node, s *Store) {
 		c := newClient(t, Watchable(node, s))
 		ctx, cancel := context.WithCancel(t.Context())

@@ -116,6 +116,7 @@ func TestHistoryBytesBoundsTheHeap(t *testing.T) {
 
 // The history counts no deleted value, and a replica remembers deletions beyond its history.
 func TestLimitsBoundTheHeapAfterDeletions(t *testing.T) {
+	testsize.Long(t)
 	testsize.OneGoroutine(t)
 	const limit = 6 << 20
 	for name, s := range map[string]shape{"long keys": shapes["long keys"], "large values": {keyBytes: 3, valueBytes: 16 << 10, batch: 5}} {

@@ -8,6 +8,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/mq/mqtest"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/replication/chain"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -22,10 +23,12 @@ func TestConformanceOnThreeRaftNodes(t *testing.T) {
 }
 
 func TestConformanceOnAFollower(t *testing.T) {
+	testsize.Long(t)
 	mqtest.Run(t, mqtest.Config{Synctest: true, New: mq.FollowerBroker})
 }
 
 func TestConformanceOnChain(t *testing.T) {
+	testsize.Long(t)
 	mqtest.Run(t, mqtest.Config{Synctest: true, New: func(t *testing.T) (broker mq.Broker) {
 		network := transport.NewNetwork(transport.NetworkConfig{})
 		view := chain.View{Epoch: 1, Chain: []coterie.NodeID{"head", "middle", "tail"}}

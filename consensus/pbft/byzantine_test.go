@@ -20,7 +20,7 @@ type faulty = func(*cluster, *Core) coterie.Core
 // TestByzantine has f replicas of each kind of Byzantine node, the first primary among them, and faults of every kind on top.
 func TestByzantine(t *testing.T) {
 	testsize.OneGoroutine(t)
-	for _, n := range []int{4, 7} {
+	for _, n := range groupSizes() {
 		for _, name := range slices.Sorted(maps.Keys(behaviours)) {
 			t.Run(fmt.Sprint(n, name), func(t *testing.T) {
 				simtest.Seeds(t, testsize.N(2, 250), func(t *testing.T, seed uint64) {
@@ -65,7 +65,7 @@ func TestMoreThanFByzantineReplicasAreFound(t *testing.T) {
 // progress after at most f+1 views.
 func TestSilenceOfEachReplicaInTurn(t *testing.T) {
 	testsize.OneGoroutine(t)
-	for _, n := range []int{4, 7} {
+	for _, n := range groupSizes() {
 		simtest.Seeds(t, testsize.N(1, 100), func(t *testing.T, seed uint64) {
 			for i := range n {
 				id := coterie.NodeID(rune('a' + i))
@@ -131,4 +131,12 @@ func TestHardRuns(t *testing.T) {
 			require.NoError(t, newCluster(o).run())
 		})
 	}
+}
+
+// groupSizes returns the numbers of replicas that tolerate one and two faults. The larger group is slow, because of its signatures.
+func groupSizes() []int {
+	if testsize.Reduced() {
+		return []int{4}
+	}
+	return []int{4, 7}
 }

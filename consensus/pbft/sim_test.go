@@ -89,6 +89,7 @@ func TestDeterministic(t *testing.T) {
 // A replica that was away gets a snapshot although the others go on and make new ones meanwhile: the one that it fetches
 // stays for some time.
 func TestLateReplicaCatchesUpUnderLoad(t *testing.T) {
+	testsize.Long(t)
 	simtest.Seeds(t, testsize.N(1, 100), func(t *testing.T, seed uint64) {
 		var late, others uint64
 		c := newCluster(options{

@@ -203,6 +203,7 @@ func requireSafe(t *testing.T, m explore.Model[seen], states int) {
 
 // Two candidates begin, so that a voter that forgets its vote in a crash would give one term two leaders.
 func TestShortRunsOfTwoCandidatesWithACrash(t *testing.T) {
+	testsize.Long(t)
 	testsize.OneGoroutine(t)
 	m := voters()
 	m.Begin = func(s *explore.Script) { s.Timer("a"); s.Timer("c") }
@@ -238,6 +239,7 @@ func figure8(s *explore.Script) {
 
 // Each script leads up to an entry of one leader that another leader could contradict.
 func TestShortRunsAfterAChangeOfLeader(t *testing.T) {
+	testsize.Long(t)
 	testsize.OneGoroutine(t)
 	const states = 5000
 	after := func(begin func(*explore.Script)) explore.Model[seen] {

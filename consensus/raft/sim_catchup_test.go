@@ -15,6 +15,7 @@ import (
 // TestFarFollowerCatchesUpUnderLoad: a follower 50 ms away has lost so much that it needs a snapshot, while the others
 // write 4 MB a second. One snapshot is enough, because the log behind it is still there when it has arrived.
 func TestFarFollowerCatchesUpUnderLoad(t *testing.T) {
+	testsize.Long(t)
 	if testsize.Race() {
 		t.Skip("it runs on one goroutine, and the race detector would check each copy of 8 MiB")
 	}

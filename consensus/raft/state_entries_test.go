@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 func entryIDs(l *entryLog, after, through uint64) (ids []uint64) {
@@ -21,6 +22,7 @@ func entryIDs(l *entryLog, after, through uint64) (ids []uint64) {
 
 // TestPagesActAsOneSlice compares the log with one slice of ids. The term of each entry is its id.
 func TestPagesActAsOneSlice(t *testing.T) {
+	testsize.Checks(t, 100, 1000)
 	rapid.Check(t, func(t *rapid.T) {
 		var l entryLog
 		model, next := []uint64{0}, uint64(1) // by index

@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/crdt/gossip"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -275,6 +276,7 @@ func costs(t *testing.T, dynamic bool, past int) (changes, idle int64) {
 }
 
 func TestMessagesDoNotGrowWithPastMembers(t *testing.T) {
+	testsize.Long(t)
 	for _, dynamic := range []bool{false, true} {
 		firstChanges, firstIdle := costs(t, dynamic, 1)
 		changes, idle := costs(t, dynamic, 300)

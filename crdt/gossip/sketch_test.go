@@ -27,6 +27,7 @@ func agedSet() (s crdt.ORSet[string]) {
 // Lost deltas leave gaps in the contexts, removals that no context shows, and writers that only one side knows.
 func TestSketchGivesTheResultOfTheDigest(t *testing.T) {
 	testsize.OneGoroutine(t)
+	testsize.Checks(t, 100, 1000)
 	aged := agedSet()
 	rapid.Check(t, func(t *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))

@@ -69,6 +69,7 @@ var summarizedTypes = map[string]func() summarized{
 
 func TestSummariesGiveTheResultOfAWholeMerge(t *testing.T) {
 	testsize.OneGoroutine(t)
+	testsize.Checks(t, 100, 1000)
 	for name, create := range summarizedTypes {
 		t.Run(name, rapid.MakeCheck(func(t *rapid.T) { checkSummaries(t, create, create) }))
 	}
@@ -76,6 +77,7 @@ func TestSummariesGiveTheResultOfAWholeMerge(t *testing.T) {
 
 func TestSummariesKeepTheFormsOfAnotherProgram(t *testing.T) {
 	testsize.OneGoroutine(t)
+	testsize.Checks(t, 100, 1000)
 	older := summarizedBy(func(s *crdt.LWWMap[narrowKey, int], _ coterie.NodeID, n int) {
 		s.Put(collidingTime(n), narrowKey{n % 13}, n)
 		s.Delete(collidingTime(n), narrowKey{n % 101})

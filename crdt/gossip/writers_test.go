@@ -116,6 +116,7 @@ func TestWriteCopiesNoPastWriters(t *testing.T) {
 
 // Some delta is always in flight, so each comparison meets unequal states. The writes replace values of past writers.
 func TestBusyMapSendsNoPastWriters(t *testing.T) {
+	testsize.Long(t)
 	const writes, keys = 1500, 1000
 	cost := func(pastWriters int) (bytes int64) {
 		withPods(t, func(t *testing.T, g *pods) {

@@ -77,7 +77,11 @@ func (d dice) op(text string) (op Op, result string) {
 // Each character is kept or deleted, and each gap gets an insertion or none.
 func TestAllPairsOfEditsConvergeInBothOrders(t *testing.T) {
 	testsize.OneGoroutine(t)
-	for n := range 5 {
+	longest := 4
+	if testsize.Reduced() {
+		longest = 3
+	}
+	for n := range longest + 1 {
 		text := []rune("aé世😭")[:n]
 		all := func(first rune) (ops []Op, results []string) {
 			for choice := range 1 << (2*n + 1) {

@@ -239,6 +239,7 @@ func TestEditsDoNotComposeBeyondTheLimit(t *testing.T) {
 }
 
 func TestReceiveCopiesNoTextForEachEdit(t *testing.T) {
+	testsize.Long(t)
 	testsize.OneGoroutine(t)
 	const n = 2000
 	c, edits := NewClient(Doc{0, strings.Repeat("ab", n)}), make([]Edit, n)

@@ -459,6 +459,7 @@ func mergeWaiting(t *testing.T, x, of *Text) {
 // Changes that come last first, each many times over, wait in no more memory than once, and take no time that grows with
 // the square of their number.
 func TestPending(t *testing.T) {
+	testsize.Long(t)
 	testsize.OneGoroutine(t)
 	const n = 20_000
 	var a, b, c Text

@@ -173,6 +173,7 @@ func TestTraceOfOneAuthor(t *testing.T) {
 
 // Each transaction of the trace is made by its author on what its parents and all before them have made.
 func TestTraceOfTwoAuthors(t *testing.T) {
+	testsize.Long(t)
 	tr := loadTrace(t, "friendsforever")
 	authors := make([]Text, tr.NumAgents)
 	made := make([][]Delta, len(tr.Txns))

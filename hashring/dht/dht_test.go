@@ -203,6 +203,7 @@ func TestLookupsAreRightAfterFaultsOnSlowLinks(t *testing.T) {
 }
 
 func TestNetworksUniteAfterAPartition(t *testing.T) {
+	testsize.Long(t)
 	testsize.OneGoroutine(t)
 	each(t, testsize.N(1, 50), func(t *testing.T, p protocol, seed uint64) {
 		w := newNetwork(t, p, sim.Config{Seed: seed}, 16, 1).grow()

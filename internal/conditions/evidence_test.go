@@ -11,9 +11,7 @@ import (
 // A leader that has lost its disk proposes again for a position that it has forgotten. The manual permits that start, so no
 // replica may tell the operator to stop it.
 func TestWayBackIsNoDoubleVote(t *testing.T) {
-	if testsize.Race() {
-		t.Skip("many signatures; the rows run these Nodes under the race detector")
-	}
+	testsize.Long(t)
 	for _, a := range []*adapter{&pbftAdapter, &hotstuffAdapter, &tendermintAdapter} {
 		t.Run(a.shortName(), func(t *testing.T) {
 			t.Parallel()

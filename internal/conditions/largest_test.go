@@ -187,9 +187,7 @@ func isListed(list map[string]string, field string) bool {
 }
 
 func TestLargestValueMeansNoLimit(t *testing.T) {
-	if testsize.Race() {
-		t.Skip("the rows run these Nodes under the race detector")
-	}
+	testsize.Long(t)
 	for _, a := range adapters {
 		t.Run(a.shortName(), func(t *testing.T) {
 			t.Parallel()

@@ -17,6 +17,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/lock"
 )
 
@@ -36,6 +37,7 @@ func withFaults(t *testing.T, faults []fault, test func(t *testing.T, m *memoryT
 
 // A lease is valid only while the table has its token, and ends a fifth of the TTL before the table's lease.
 func TestTableCoversEachValidLease(t *testing.T) {
+	testsize.Checks(t, 100, 1000)
 	delays := rapid.SampledFrom([]time.Duration{0, 0, time.Second, 3 * time.Second, 7 * time.Second, 2 * defaultTTL})
 	faults := rapid.Custom(func(rt *rapid.T) fault {
 		return fault{delays.Draw(rt, "request"), delays.Draw(rt, "response"), rapid.IntRange(0, 3).Draw(rt, "broken") == 3}

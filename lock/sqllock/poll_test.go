@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/lock"
 )
 
@@ -30,6 +31,7 @@ func workInALoop(ctx context.Context, c *Client, job time.Duration) (grants int)
 }
 
 func TestLoopsShareALock(t *testing.T) {
+	testsize.Long(t)
 	for _, job := range []time.Duration{30 * time.Millisecond, 300 * time.Millisecond, 20 * time.Second} {
 		withFaults(t, nil, func(t *testing.T, m *memoryTable, _ *Client) {
 			period := 4*time.Minute + 200*job
@@ -225,6 +227,7 @@ func takeMany(t *testing.T, c *Client, count int) (lost func() int) {
 }
 
 func TestDistantDatabaseGetsMoreConnections(t *testing.T) {
+	testsize.Long(t)
 	const latency = 400 * time.Millisecond
 	const documented = int(16 * defaultTTL / latency)
 	for _, count := range []int{documented, 2 * documented} {

@@ -69,6 +69,7 @@ func (c cluster) requireConvergence() {
 }
 
 func TestTwoHundredNodesConvergeAfterAPartition(t *testing.T) {
+	testsize.Long(t)
 	c := newCluster(t, sim.Config{Seed: 1, Link: sim.Link{Loss: 0.02}}, 200)
 	c.Partition(c.ids[:80], c.ids[80:])
 	for _, id := range c.ids {
@@ -148,6 +149,7 @@ func busyCluster(t *testing.T, seed uint64) (c cluster, secondsUntil func(reache
 }
 
 func TestBusyNodesStarveNoOtherNode(t *testing.T) {
+	testsize.Long(t)
 	simtest.Seeds(t, testsize.N(1, 50), func(t *testing.T, seed uint64) {
 		c, secondsUntil := busyCluster(t, seed)
 		set := func(key, value string) (has func(*Core) bool) {

@@ -416,6 +416,7 @@ func TestForgets(t *testing.T) {
 // Lifeguard, section V: one member is slow to process its messages, and plain SWIM has it take others for
 // failed again and again: their acks, and their refutations, come to it too late.
 func TestLifeguardCutsFalsePositives(t *testing.T) {
+	testsize.Long(t)
 	testsize.OneGoroutine(t)
 	n := max(testsize.N(50, 100), 50)
 	minutes := time.Duration(testsize.N(2, 60))
@@ -456,6 +457,7 @@ func TestLifeguardCutsFalsePositives(t *testing.T) {
 // The curve of the package comment: how long it takes until all know of a crash, and how often one who is well is taken
 // for failed, over the loss of the network.
 func TestCurve(t *testing.T) {
+	testsize.Long(t)
 	testsize.OneGoroutine(t)
 	const n = 32
 	losses := []float64{0, 0.1, 0.3, 0.5}

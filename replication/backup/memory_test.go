@@ -114,9 +114,7 @@ func peakHeap(f func()) (peak int64) {
 
 // The figures in benchmarks/README.md come from this test. A chain has a full backup, and one that overwrites each key.
 func TestRestoreTakesLittleMoreMemoryThanTheStore(t *testing.T) {
-	if testsize.Race() {
-		t.Skip("the race detector makes it slow, and adds nothing")
-	}
+	testsize.Long(t)
 	cases := []struct {
 		name   string
 		open   func(*testing.T) diskStore

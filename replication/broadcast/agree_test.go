@@ -86,6 +86,7 @@ func TestForgottenRoundsAreToldOf(t *testing.T) {
 
 // A node that takes its messages is not told of as behind, be they ever so many.
 func TestNobodyIsBehindWhoTakesAll(t *testing.T) {
+	testsize.Long(t)
 	testsize.OneGoroutine(t)
 	c := newWorld(t, 3, sim.Config{Seed: 1}, Config{Order: Total, MaxMessage: 64, MaxBytes: 27_000})
 	require.NoError(t, c.Run(time.Second)) // the gates drop some messages while the nodes meet

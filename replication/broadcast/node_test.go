@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/replication/broadcast"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -151,22 +152,11 @@ func TestNodeConfirms(t *testing.T) {
 	})
 }
 
-// stuck is a journal whose syncs take as long as the test wants, and then fail.
-type stuck struct {
-	host.MemoryJournal
-	free chan struct{}
-}
-
-func (s *stuck) Append(...[]byte) error {
-	<-s.free
-	return errors.New("disk gone")
-}
-
 // A call does not outlive its ctx, a node that lost its disk says why it stopped, and a closed one rejects.
 func TestErrorsOfNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := transport.NewNetwork(transport.NetworkConfig{})
-		disk := &stuck{free: make(chan struct{})}
+		disk := &fakes.GatedJournal{Gate: make(chan error)}
 		node, err := broadcast.Start(broadcast.Config{
 			ID: "a", Peers: abc, Order: broadcast.FIFO, Transport: network.Join("a"), Journal: disk,
 		})
@@ -180,7 +170,7 @@ func TestErrorsOfNodes(t *testing.T) {
 		defer cancel()
 		_, err = node.Broadcast(ctx, []byte("y"))
 		require.ErrorIs(t, err, context.DeadlineExceeded)
-		close(disk.free)
+		disk.Gate <- errors.New("disk gone")
 		<-node.Done()
 		require.ErrorContains(t, node.Err(), "disk gone")
 		_, err = node.Broadcast(t.Context(), []byte("z"))

@@ -126,6 +126,7 @@ func TestMinorityWaits(t *testing.T) {
 // Who is away for longer than the others keep messages is told which it missed, and they that it is behind; nothing is
 // kept beyond the bound meanwhile; and the promises go on to hold for what it is told later.
 func TestBehindAndMissed(t *testing.T) {
+	testsize.Long(t)
 	testsize.OneGoroutine(t)
 	for _, order := range orders {
 		for _, confirm := range []bool{false, true} {

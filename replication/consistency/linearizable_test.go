@@ -125,6 +125,7 @@ func TestHardKeyDoesNotHideAViolation(t *testing.T) {
 }
 
 func TestSearchHasBoundedMemory(t *testing.T) {
+	testsize.Long(t)
 	m := Counter()
 	m.memory = 1 << 20
 	n := max(24, testsize.N(24, 40)) // 2^24 states are far beyond the bound

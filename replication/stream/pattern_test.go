@@ -236,6 +236,7 @@ func TestDeadAndExpiredMatchesTakeNoRoom(t *testing.T) {
 }
 
 func TestBusyKeyCostsAsMuchAsManyCalmKeys(t *testing.T) {
+	testsize.Long(t)
 	testsize.OneGoroutine(t)
 	const rounds = 6000
 	for round, p := range map[string]Pattern[event, string]{
@@ -259,6 +260,7 @@ func TestBusyKeyCostsAsMuchAsManyCalmKeys(t *testing.T) {
 }
 
 func TestBusyKeyDoesNotStopTheTask(t *testing.T) {
+	testsize.Long(t)
 	events := letters(strings.Repeat("a", 100_007) + "ab")
 	for i := range 100_007 {
 		events[i].Value.key = "busy"

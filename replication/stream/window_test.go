@@ -391,6 +391,7 @@ func heapBytes() int {
 }
 
 func TestOpenWindowTakesAtMost64Bytes(t *testing.T) {
+	testsize.Long(t)
 	for _, assign := range []Assign{Tumbling(time.Hour), Sliding(time.Hour, time.Hour/2), Session(time.Hour)} {
 		sum := func(a, b int) int { return a + b }
 		o := must(Window[int, int, int]{

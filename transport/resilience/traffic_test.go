@@ -363,7 +363,7 @@ func TestTrafficOfARareJobToAPeerOfVaryingSpeed(t *testing.T) {
 func TestTrafficOfARareJobEndsItsDrains(t *testing.T) {
 	testsize.OneGoroutine(t)
 	const ticks = 1440
-	for seed := range uint64(60) {
+	for seed := range uint64(testsize.N(60, 60)) {
 		tr := newTraffic(t, shape{spread: constant, workers: 25, burst: 25}, seed)
 		var total float64
 		for range ticks {

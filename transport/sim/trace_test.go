@@ -49,7 +49,7 @@ func stormy(seed uint64, trace *sim.Trace) (*cluster, error) {
 
 func TestSameSeedSameTrace(t *testing.T) {
 	testsize.OneGoroutine(t)
-	simtest.Seeds(t, 20, func(t *testing.T, seed uint64) {
+	simtest.Seeds(t, testsize.N(20, 200), func(t *testing.T, seed uint64) {
 		simtest.RequireDeterministic(t, func(trace *sim.Trace) {
 			_, err := stormy(seed, trace)
 			require.NoError(t, err)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/internal/frame"
 	"github.com/stretchr/testify/require"
@@ -416,6 +417,7 @@ func TestSlowReaderLosesTheOldest(t *testing.T) {
 
 // Attacks, rejections and restarts leave neither goroutines nor descriptors behind.
 func TestNothingLeaks(t *testing.T) {
+	testsize.Long(t)
 	goroutines, descriptors := runtime.NumGoroutine(), openDescriptors(t)
 	for _, test := range []func(t *testing.T){
 		TestStrangerIsRejected, TestWrongCertificateIsRejected, TestImpostorAtThePeersAddress, TestFrameOf4GiBIsRejected,

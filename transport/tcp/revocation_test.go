@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -77,6 +78,7 @@ func TestAListPastItsNextUpdateStaysInForce(t *testing.T) {
 
 // TestProcedureShutOutANode runs the commands of docs/operations.md.
 func TestProcedureShutOutANode(t *testing.T) {
+	testsize.Long(t)
 	if _, err := exec.LookPath("openssl"); err != nil {
 		t.Skip("needs openssl")
 	}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 const (
@@ -77,6 +79,7 @@ func (c *cluster) requireFullSpeed(leader id) {
 }
 
 func TestDeadNodeNeitherSlowsTheWritersNorKeepsTheSpool(t *testing.T) {
+	testsize.Long(t)
 	onEach(t, both, "abc", func(c *cluster) {
 		leader, wiped, stop := c.wipeUnderLoad(time.Minute)
 		defer stop()
@@ -127,6 +130,7 @@ func TestIdleLeaderKeepsTheTailForAnAbsentFollower(t *testing.T) {
 }
 
 func TestStuckNodeSlowsTheWritersOnlyOnce(t *testing.T) {
+	testsize.Long(t)
 	onEach(t, both, "abc", func(c *cluster) {
 		leader, _, stop := c.wipeUnderLoad(5 * time.Minute)
 		defer stop()

@@ -312,6 +312,7 @@ func (g *group) spoil(m *member, name string) {
 }
 
 func TestCrashAtEachStepOfAnInstallIsSurvived(t *testing.T) {
+	testsize.Long(t)
 	for step, failed := 1, true; failed; step++ {
 		failed = false
 		for _, keep := range []int{0, allWrites} {

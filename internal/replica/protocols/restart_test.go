@@ -7,9 +7,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/internal/testkit/fakes"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 func TestWholeGroupRestartsOnSlowLinks(t *testing.T) {
+	testsize.Long(t)
 	onValidated(t, withLog, "abcd", func(v validated) {
 		require.NoError(v, v.put("x"))
 		for _, m := range v.members {

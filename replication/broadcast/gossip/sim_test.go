@@ -200,9 +200,7 @@ func boolInt(b bool) int {
 // Demers et al. 1987, §1.4, push with feedback and counters, of which the residue s is the part of the nodes that never
 // hears: "s = e^-(k+1)(1-s)", and "s = e^-m" for m messages sent per node.
 func TestPaper14Residue(t *testing.T) {
-	if testsize.Race() {
-		t.Skip("many messages of one goroutine")
-	}
+	testsize.Long(t)
 	n, rumors := 1000, testsize.N(5, 100)
 	for k := 1; k <= 3; k++ {
 		c := newWorld(t, n, sim.Config{Seed: uint64(k)}, Config{Mode: Push, Fanout: 1, Interest: k})

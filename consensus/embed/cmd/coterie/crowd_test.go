@@ -26,6 +26,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/embed"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 const crowdSize, crowdValueBytes = 1000, 1_000_000
@@ -128,6 +129,7 @@ func serveWithin(t *testing.T, descriptors int) *node {
 }
 
 func TestNodeKeepsDescriptorsForItsLog(t *testing.T) {
+	testsize.Long(t)
 	const descriptors = 128
 	n := serveWithin(t, descriptors)
 	rejected := 0

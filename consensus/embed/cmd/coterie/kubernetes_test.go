@@ -81,6 +81,7 @@ func runWithFakeTools(t *testing.T, dir, commands string) {
 }
 
 func TestProcedureRenewPodCertificatesTwice(t *testing.T) {
+	testsize.Long(t)
 	t.Parallel()
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(kubernetesSection(t, "Image and certificates"), -1)
 	require.Len(t, blocks, 2, "one block creates the certificates, and one renews them")

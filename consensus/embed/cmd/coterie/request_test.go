@@ -15,6 +15,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 func (n *node) proxy() http.Handler {
@@ -96,6 +98,7 @@ func TestCommandKnowsTheRoutesThatObeyAKey(t *testing.T) {
 }
 
 func TestStalledBackupEnds(t *testing.T) {
+	testsize.Long(t)
 	t.Parallel()
 	stalling := faulty(t, func(w http.ResponseWriter, r *http.Request) {
 		w.(http.Flusher).Flush()
