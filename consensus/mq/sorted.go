@@ -124,7 +124,7 @@ func deleteSorted[V any](s *sorted[V], r rank) {
 	case len(pairs) == 0:
 		s.chunks = cut(s.chunks, c)
 	case !mergeChunk(s, c):
-		mergeChunk(s, c + 1)
+		mergeChunk(s, c+1)
 	}
 }
 
