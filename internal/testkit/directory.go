@@ -75,6 +75,7 @@ func (m Move) Do(tb testing.TB, dir, backup string) (aside string) {
 
 // OwnTempDir makes os.TempDir return a directory of the test, until the test ends.
 func OwnTempDir(tb testing.TB) {
+	tb.Helper()
 	dir := tb.TempDir()
 	tb.Setenv("TMPDIR", dir)
 	tb.Setenv("TMP", dir) // for Windows
