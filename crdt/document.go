@@ -107,8 +107,11 @@ func appendDocument(b []byte, v shell) ([]byte, error) {
 	if err != nil {
 		return b, err
 	}
-	tables, plain := [2]map[string]int{{}, {}}, make([]byte, 0, 64)
-	var seqs []uint64
+	var room struct { // one allocation, which is enough for most deltas
+		plain [64]byte
+		seqs  [4]uint64
+	}
+	tables, plain, seqs := [2]map[string]int{{}, {}}, room.plain[:], room.seqs[:]
 	for id := range replicasOf(seen) {
 		last := uint64(0)
 		seqs = k.appendSeqs(seqs[:0], clock.Dot{Node: id})

@@ -100,8 +100,9 @@ func appendKey[E comparable](b []byte, e E, f form) ([]byte, error) {
 	if f != ownForm {
 		return f.append(b), nil
 	}
-	if text, ok := any(&e).(*string); ok { // the usual key needs no reflection
-		return append(b, *text...), nil
+	switch any(&e).(type) {
+	case *string, *int, *uint64: // the usual keys need no reflection
+		return appendElem(b, e)
 	}
 	start := len(b)
 	b, err := appendElem(b, e)
