@@ -101,8 +101,11 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if err := m.decode(payload); err != nil {
 		return fmt.Errorf("snapshot: message from %q: %w", from, err)
 	}
-	if m.colour > c.colour {
+	if previous := c.colour; m.colour > previous {
 		c.record(now, m.colour)
+		if c.cfg.FIFO && m.kind == kindData {
+			c.onOvertaken(place, previous)
+		}
 	}
 	switch m.kind {
 	case kindData:
@@ -221,12 +224,8 @@ func (c *Core) drain() {
 func (c *Core) forward(e coterie.Envelope) {
 	if place, member := c.places[e.To]; member {
 		c.peers[place].sent++
-		colour := c.colour
-		if c.cfg.FIFO {
-			colour = 0
-		}
 		var header [32]byte
-		e.Payload = c.join(appendHeader(header[:0], serial{c.incarnation, c.peers[place].sent}, colour), e.Payload)
+		e.Payload = c.join(appendHeader(header[:0], serial{c.incarnation, c.peers[place].sent}, c.colour), e.Payload)
 	}
 	if e.Early && c.durable {
 		c.out.SendEarly(e.To, e.Payload)

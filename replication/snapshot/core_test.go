@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -91,6 +92,68 @@ func TestFailedCutNamesTheMemberAndTheReason(t *testing.T) {
 		require.ErrorIs(t, c.errs[0], ErrIncomplete)
 		require.Regexp(t, `node "c".*`+reason, c.errs[0].Error())
 	}
+}
+
+// The marker of a is lost, and b takes the next message. A cut would show that message as received, but not as sent.
+func TestFIFOCutFailsIfAMessageFollowsALostMarker(t *testing.T) {
+	for name, tc := range map[string]struct {
+		restarts, colourless bool
+		reason               string
+	}{
+		"plain":               {reason: "came before its marker"},
+		"sender of release 5": {colourless: true, reason: "came before its marker"},
+		"receiver restarts":   {restarts: true, reason: "lost its part by a restart"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			start := func(id coterie.NodeID, inner *script) *Core {
+				c, err := Wrap(inner, Config{ID: id, Members: members[:2], FIFO: true, State: func(coterie.Core) ([]byte, error) { return nil, nil }})
+				require.NoError(t, err)
+				return c
+			}
+			sender := new(script)
+			a, b := start("a", sender), start("b", new(script))
+			_, err := a.Take(epoch)
+			require.NoError(t, err)
+			delayed := slices.Clone(a.Ready().Send)
+
+			sender.Send("b", nil)
+			next := a.Ready().Send[0].Payload
+			if tc.colourless {
+				next = appendHeader(nil, serial{1, 1}, 0)
+			}
+			require.NoError(t, b.Step(epoch, "a", next))
+			if tc.restarts {
+				journal := b.Ready().Save
+				b = start("b", new(script))
+				for _, record := range journal {
+					require.NoError(t, b.Replay(record))
+				}
+			}
+
+			cores := map[coterie.NodeID]*Core{"a": a, "b": b}
+			for _, e := range delayed { // as the repeats that b would ask for
+				require.NoError(t, cores[e.To].Step(epoch, "a", e.Payload))
+			}
+			require.ErrorContains(t, exchangeUntilCut(t, cores).Err, tc.reason)
+		})
+	}
+}
+
+func exchangeUntilCut(t *testing.T, cores map[coterie.NodeID]*Core) Cut {
+	t.Helper()
+	for range 10 {
+		for _, id := range members[:len(cores)] {
+			ready := cores[id].Ready()
+			if len(ready.Events) > 0 {
+				return ready.Events[0].(Cut)
+			}
+			for _, e := range ready.Send {
+				require.NoError(t, cores[e.To].Step(epoch, id, e.Payload))
+			}
+		}
+	}
+	t.Fatal("the cut has not ended")
+	return Cut{}
 }
 
 func TestBadInputIsRejected(t *testing.T) {

@@ -32,6 +32,6 @@
 // of its sender and a number. A node records its state before it takes a message of a newer colour (Lai and Yang,
 // "On distributed snapshots", 1987). It then sends each member a marker with the number of its last message.
 //
-// With [Config.FIFO] messages carry no colour, and the markers alone divide each link (Chandy and Lamport,
-// "Distributed snapshots: determining global states of distributed systems", 1985).
+// With [Config.FIFO] the markers alone divide each link (Chandy and Lamport, "Distributed snapshots: determining global
+// states of distributed systems", 1985). A colour then only shows that a marker was lost or overtaken.
 package snapshot

@@ -98,12 +98,28 @@ func (c *Core) onMarker(now time.Time, place int, m *message) {
 		return
 	}
 	ch := &r.channels[place]
-	if ch.newest.after(m.serial) {
-		c.finish(r, fmt.Sprintf("a message from %q came before its marker; this link is not fit for Config.FIFO", c.cfg.Members[place]))
+	if ch.newest.after(m.serial) { // release 5 sends no colours with Config.FIFO
+		c.finish(r, c.overtaken(place))
 		return
 	}
 	ch.marker, ch.giveUp = m.serial, now.Add(c.cfg.Wait)
 	c.closeChannels(now, r)
+}
+
+// onOvertaken fails the cuts after a colour, because a message of a member has come before their markers.
+//
+// The number in the marker would show that too, but a restart loses the numbers. Suppose that this node took the message and
+// restarted. The repeated marker would then record a state with a message that was sent after the cut.
+func (c *Core) onOvertaken(place int, colour uint64) {
+	for _, r := range c.recordings {
+		if r.id > colour {
+			c.finish(r, c.overtaken(place))
+		}
+	}
+}
+
+func (c *Core) overtaken(place int) string {
+	return fmt.Sprintf("a message from %q came before its marker; this link is not fit for Config.FIFO", c.cfg.Members[place])
 }
 
 // closeChannels closes each channel that has all its messages or has waited long enough.
