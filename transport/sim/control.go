@@ -165,7 +165,7 @@ func (w *World) heal(text string) {
 // HealAll ends every fault, for the phase in which a protocol must make progress. Links are joined, and nodes resume
 // and restart. Disks continue and cause no more crashes. Clocks return to the skew and drift that were chosen by Config.
 // Losses, latencies and slow disks that were set by Config, SetLink or SetDisk remain. Faults that a Schedule has yet
-// to begin will still begin.
+// to begin will still begin. A sync in progress may still end in a crash, after which its node restarts by itself.
 func (w *World) HealAll() {
 	w.heal(healedAll)
 	w.healed++

@@ -149,7 +149,9 @@ func (w *World) read() {
 func (w *World) lagging() string {
 	var b strings.Builder
 	for _, id := range w.IDs {
-		if status := w.Node(id).Status(); status.Leader == "" || status.Applied < uint64(len(w.decided)) {
+		if !w.Up(id) { // a crash during a sync can come just after the end of the faults
+			fmt.Fprintf(&b, "%s is down ", id)
+		} else if status := w.Node(id).Status(); status.Leader == "" || status.Applied < uint64(len(w.decided)) {
 			fmt.Fprintf(&b, "%+v ", status)
 		}
 	}
