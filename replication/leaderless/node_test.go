@@ -150,8 +150,9 @@ func TestGetPutDelete(t *testing.T) {
 func TestSiblingsAreBounded(t *testing.T) {
 	inBubble(t, func(c *leaderless.Config) { c.MaxSiblings = 3 }, func(t *testing.T, c *cluster) {
 		ctx := t.Context()
+		atAllReplicas := c.nodes["a"].With(leaderless.Quorum{W: 3}) // each replica counts only the siblings that it has
 		for i := range 3 {
-			require.NoError(t, c.nodes["a"].Put(ctx, "x", []byte{byte(i)}, nil))
+			require.NoError(t, atAllReplicas.Put(ctx, "x", []byte{byte(i)}, nil))
 		}
 		err := c.nodes["a"].Put(ctx, "x", []byte("more"), nil)
 		require.ErrorIs(t, err, leaderless.ErrSiblings)
