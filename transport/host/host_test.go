@@ -192,7 +192,8 @@ func TestEffectsComeInTheOrderThatIsSafe(t *testing.T) {
 		})
 		defer r.host.Close()
 		r.take()
-		r.wire.deliver("b", "go", "after")
+		// On the host's own goroutine, so that it cannot wake between the two messages, and they form one batch.
+		require.NoError(t, r.host.Post(func(time.Time, *script) { r.wire.deliver("b", "go", "after") }))
 		synctest.Wait()
 		require.Equal(t, []string{
 			"step b go", "step b after", "send b early", "save r1", "save r2", "sync", "keep 2", "send b late",
