@@ -19,6 +19,7 @@ func (c *cluster) waitsFor(name id, reason string) {
 }
 
 func TestFoundingWaitsForEveryPeer(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("ca", "abc")
 		c.waitsFor("a", "[b] have not answered")
@@ -28,6 +29,7 @@ func TestFoundingWaitsForEveryPeer(t *testing.T) {
 }
 
 func TestFoundingIsExplicit(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.change = func(cfg *Config) { cfg.Found = false }
@@ -39,6 +41,7 @@ func TestFoundingIsExplicit(t *testing.T) {
 }
 
 func TestInitialMembersNeedTheSamePeers(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("a", "ab").start("bc", "abc")
 		c.waitsFor("a", "node b has the peers [a b c]")
@@ -47,6 +50,7 @@ func TestInitialMembersNeedTheSamePeers(t *testing.T) {
 }
 
 func TestWipedMajorityFoundsNoSecondCluster(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("abc", "abc").ready("abc")
 		require.NoError(t, c.nodes["c"].Queues().Declare(soon(t), orders))
@@ -64,6 +68,7 @@ func TestWipedMajorityFoundsNoSecondCluster(t *testing.T) {
 }
 
 func TestGrowsFromOneToThreeToFive(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("a", "a").ready("a")
 		require.NoError(t, c.nodes["a"].Queues().Declare(soon(t), orders))
@@ -84,6 +89,7 @@ func TestGrowsFromOneToThreeToFive(t *testing.T) {
 }
 
 func TestWipedFirstNodeWithItsFirstPeersFindsItsCluster(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("a", "a").ready("a").start("bc", "abc").ready("abc")
 		c.wipe("a")
@@ -93,6 +99,7 @@ func TestWipedFirstNodeWithItsFirstPeersFindsItsCluster(t *testing.T) {
 
 // The cluster has no leader without the wiped node, whose Peers do not name the running member (rancher/k3k#836).
 func TestWipedFirstNodeFoundsNothingBesideOneMember(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("a", "a").ready("a").start("bc", "abc").ready("abc")
 		c.stop("b")
@@ -103,6 +110,7 @@ func TestWipedFirstNodeFoundsNothingBesideOneMember(t *testing.T) {
 }
 
 func TestNewNodesWaitWhileTheOldNodeIsDown(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("a", "a").ready("a")
 		c.stop("a")
@@ -112,6 +120,7 @@ func TestNewNodesWaitWhileTheOldNodeIsDown(t *testing.T) {
 }
 
 func TestJoiningNeedsBothSides(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.change = func(cfg *Config) { cfg.Join = cfg.ID == "b" }
@@ -126,6 +135,7 @@ func TestJoiningNeedsBothSides(t *testing.T) {
 }
 
 func TestLostDiskComesBackByItself(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.change = func(cfg *Config) { cfg.Join = false }
@@ -141,6 +151,7 @@ func TestLostDiskComesBackByItself(t *testing.T) {
 }
 
 func TestRemovedNodeStaysRemoved(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("abc", "abc").ready("abc")
 		leader, follower := c.leader()
@@ -156,6 +167,7 @@ func TestRemovedNodeStaysRemoved(t *testing.T) {
 }
 
 func TestChangeOutlastsASilentLeader(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("abc", "abc").ready("abc")
 		leader, follower := c.leader()
@@ -165,6 +177,7 @@ func TestChangeOutlastsASilentLeader(t *testing.T) {
 }
 
 func TestMemberOfAnotherClusterIsNotReady(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("c", "c").ready("c").start("ab", "abc").ready("abc")
 		c.stop("a", "b")
@@ -177,6 +190,7 @@ func TestMemberOfAnotherClusterIsNotReady(t *testing.T) {
 }
 
 func TestWipedMajorityNamesTheRecovery(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("abc", "abc").ready("abc")
 		require.NoError(t, c.nodes["c"].takeOver(soon(t)))

@@ -16,6 +16,7 @@ import (
 )
 
 func TestNodeLeavesThePathOfItsMovedDirectoryAlone(t *testing.T) {
+	t.Parallel()
 	keys := must(sealed.NewKeys(map[uint32][]byte{1: []byte("0123456789abcdefghijklmnopqrstuv")}))
 	for _, move := range testkit.Moves {
 		for _, keys := range []*sealed.Keys{nil, keys} {

@@ -41,6 +41,7 @@ func TestConfigIsChecked(t *testing.T) {
 }
 
 func TestSingleNodeKeepsItsData(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		for i, key := range []string{"1", "2"} {
@@ -57,6 +58,7 @@ func TestSingleNodeKeepsItsData(t *testing.T) {
 }
 
 func TestMemberDoesNotStartAlone(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("ab", "ab").ready("ab")
 		c.stop("a")
@@ -67,6 +69,7 @@ func TestMemberDoesNotStartAlone(t *testing.T) {
 }
 
 func TestWaitingCallsWakeAtOnceOnAFollower(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		leader, follower := newCluster(t).start("abc", "abc").ready("abc").leader()
 		require.NoError(t, follower.Queues().Declare(soon(t), orders))
@@ -94,6 +97,7 @@ func TestWaitingCallsWakeAtOnceOnAFollower(t *testing.T) {
 }
 
 func TestDeadlinesOfBothStoresEndOnAnIdleLog(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := newCluster(t).start("a", "a").nodes["a"]
 		require.NoError(t, n.Queues().Declare(soon(t), orders))
@@ -108,6 +112,7 @@ func TestDeadlinesOfBothStoresEndOnAnIdleLog(t *testing.T) {
 }
 
 func TestLimitsOfTheLeaderCountEverywhere(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.change = func(cfg *Config) { cfg.KV.MaxBytes, cfg.Queues.MaxBytes = int64(cfg.ID[0])<<20, int64(cfg.ID[0])<<21 }
@@ -120,6 +125,7 @@ func TestLimitsOfTheLeaderCountEverywhere(t *testing.T) {
 }
 
 func TestPackagesOnTopStartInOneLine(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, n := newCluster(t).start("abc", "abc").ready("abc").leader()
 		locks := must(leased.New(leased.Config{Replica: n.Replica()}))
@@ -131,6 +137,7 @@ func TestPackagesOnTopStartInOneLine(t *testing.T) {
 }
 
 func TestShutdownPassesTheLeadershipAndTheLocksOn(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("abc", "abc").ready("abc")
 		leader, follower := c.leader()
@@ -193,6 +200,7 @@ func TestLastNodeStopsWithinTwoSeconds(t *testing.T) {
 }
 
 func TestShutdownKeepsItsDeadline(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("ab", "ab").ready("ab")
 		must(c.nodes["a"].KV().KeepAlive(soon(t), kv.LeaseConfig{}))
@@ -205,6 +213,7 @@ func TestShutdownKeepsItsDeadline(t *testing.T) {
 }
 
 func TestOwnStateMachineAndChannel(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("abc", "abc").ready("abc")
 		_, err := c.nodes["a"].StateMachine().Propose(soon(t), []byte("x"))
@@ -237,6 +246,7 @@ type biased struct {
 func (b *biased) Apply(e coterie.Entry) []byte { b.sum += b.bias; return b.counter.Apply(e) }
 
 func TestCompareGivesTrueVerdicts(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.change = func(cfg *Config) { cfg.StateMachine = &biased{bias: uint64(cfg.ID[0] / 'c')} }
@@ -252,6 +262,7 @@ func TestCompareGivesTrueVerdicts(t *testing.T) {
 }
 
 func TestBackupHasKeysAndQueuesOfOneMoment(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		set := must(backup.Open(filepath.Join(t.TempDir(), "backups")))
 		c := newCluster(t).start("abc", "abc").ready("abc")
@@ -284,6 +295,7 @@ func TestBackupHasKeysAndQueuesOfOneMoment(t *testing.T) {
 }
 
 func TestOnlyMembersChangeTheCluster(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.change = func(cfg *Config) { cfg.Join = cfg.ID != "x" }

@@ -58,6 +58,7 @@ func verdictsOfC(to id, payload []byte) time.Duration {
 }
 
 func TestOverviewWarnsExactlyWhileAMemberIsNotReady(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := delayedCluster(t, longOnesToC)
 		must(c.nodes["a"].KV().Put(t.Context(), "key", make([]byte, 10_000)))
@@ -86,6 +87,7 @@ func TestOverviewWarnsExactlyWhileAMemberIsNotReady(t *testing.T) {
 }
 
 func TestOverviewDoesNotWarnOfDistantMembersUnderLoad(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := delayedCluster(t, func(id, []byte) time.Duration { return 150 * time.Millisecond })
 		ctx, cancel := context.WithCancel(t.Context())
@@ -108,6 +110,7 @@ func TestOverviewDoesNotWarnOfDistantMembersUnderLoad(t *testing.T) {
 }
 
 func TestASilentMemberTakesNoTimeFromTheOthers(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := delayedCluster(t, longOnesToC)
 		c.stop("c")
@@ -127,6 +130,7 @@ func (l withoutVersion) Send(to id, payload []byte) error {
 }
 
 func TestAMemberOfAnOlderReleaseShowsAsSuchAndCausesNoWarning(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := delayedCluster(t, verdictsOfC)
 		c.stop("c")
@@ -142,6 +146,7 @@ func TestAMemberOfAnOlderReleaseShowsAsSuchAndCausesNoWarning(t *testing.T) {
 }
 
 func TestAMemberThatGivesNoVerdictIsNeitherReadyNorSilent(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		member := delayedCluster(t, verdictsOfC).nodes["a"].Overview(t.Context()).Members[2]
 		require.Contains(t, member.Problem, "has not confirmed that it is ready")
@@ -163,6 +168,7 @@ func TestTheVersionIsThatOfThisModule(t *testing.T) {
 }
 
 func TestANodeThatIsNotAMemberLearnsWhyItCannotCompact(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.change = func(cfg *Config) { cfg.Join = false }

@@ -57,6 +57,7 @@ func TestNodeWarnsOfDamageWithinADay(t *testing.T) {
 }
 
 func TestJournalThatCannotBeCheckedCausesNoWarning(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := must(Start(Config{ElectionTimeout: time.Hour, Raft: func(c *raft.Config) {
 			c.Journal, c.Snapshots = new(host.MemoryJournal), new(host.MemorySnapshots)
@@ -76,6 +77,7 @@ func loseLog(t *testing.T, dir string) {
 }
 
 func TestSingleNodeDoesNotStartWithoutItsLog(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		cfg := Config{Dir: t.TempDir()}
 		n := must(Start(cfg))
@@ -91,6 +93,7 @@ func TestSingleNodeDoesNotStartWithoutItsLog(t *testing.T) {
 }
 
 func TestNodesWithoutTheirLogsRejoinButDoNotBootstrap(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t).start("abc", "abc").ready("abc")
 		must(c.nodes["a"].KV().Put(soon(t), "key", nil))
