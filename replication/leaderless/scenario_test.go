@@ -188,6 +188,34 @@ func TestRejectedDataDoesNotComeThroughOthers(t *testing.T) {
 	}
 }
 
+// A replica gives a write its version, and restarts before the coordinator has heard of it. Meanwhile another client has read
+// and deleted the value. A second version would bring the value back.
+func TestWriteGetsOneVersionAcrossARestart(t *testing.T) {
+	w := quiet(t, 4, plain)
+	key := keyOf(t, w.core("a").read, "a", "b", "c") // d coordinates
+	w.must("d", key, "old", Got{})
+	seen := w.mustGet("d", key, Quorum{R: 3})
+	replicas := []coterie.NodeID{"a", "b", "c"}
+	for _, id := range replicas {
+		w.Cut(id, "d")
+	}
+	var result error
+	w.put("d", key, "v", seen.Values, seen.Context, func(err error) { result = err })
+	require.NoError(t, w.Run(30*time.Millisecond))
+	seen = w.mustGet("a", key, Quorum{R: 3})
+	require.Equal(t, "v", texts(seen.Values))
+	w.must("a", key, "", seen)
+
+	for _, id := range replicas {
+		w.Crash(id)
+		w.Restart(id)
+		w.Join(id, "d")
+	}
+	require.NoError(t, w.Run(5*time.Second))
+	require.Empty(t, texts(w.mustGet("a", key, Quorum{R: 3}).Values))
+	require.ErrorIs(t, result, coterie.ErrUnknownOutcome)
+}
+
 // keyOf returns a key with just these replicas.
 func keyOf(tb testing.TB, ring *hashring.Table[coterie.NodeID], replicas ...coterie.NodeID) string {
 	tb.Helper()

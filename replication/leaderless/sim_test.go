@@ -533,12 +533,6 @@ func TestResponsesRestOnWhatIsOnDisk(t *testing.T) {
 	})
 }
 
-// In this run a replica restarts after it has given a write its version. The write must not get a second version.
-func TestWriteGetsOneVersionAcrossARestart(t *testing.T) {
-	_, err := run(t, 56, nil, plain)
-	require.NoError(t, err)
-}
-
 func TestDeterministic(t *testing.T) {
 	testsize.OneGoroutine(t)
 	simtest.RequireDeterministic(t, func(trace *sim.Trace) {
