@@ -4,8 +4,8 @@
 // The fragments for a peer form a numbered stream. The peer acknowledges each one, and few are in flight. So a payload also
 // passes a transport that loses or reorders messages, or whose queue is shorter than the payload.
 //
-// The result is still best effort: a payload may be lost or repeated, and short payloads overtake it. Nodes of releases 1 to 3
-// drop the stream as a newer format.
+// The result is still best effort: a payload may be lost or repeated, and short payloads overtake it. A copy of a slow payload is
+// dropped until the peer has acknowledged that payload. Nodes of releases 1 to 3 drop the stream as a newer format.
 package fragment
 
 import (

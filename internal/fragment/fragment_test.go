@@ -94,12 +94,17 @@ func TestPayloadsArriveWholeOverAPoorTransport(t *testing.T) {
 			limit: rapid.IntRange(200, 2000).Draw(t, "limit"), queue: rapid.IntRange(4, 32).Draw(t, "queue"),
 			loss: rapid.Float64Range(0, 0.02).Draw(t, "loss"),
 		}
-		sizes := rapid.SliceOfN(rapid.IntRange(w.limit+1, 40*w.limit), 1, 4).Draw(t, "sizes")
+		sizes := rapid.SliceOfNDistinct(rapid.IntRange(w.limit+1, 40*w.limit), 1, 4, rapid.ID).Draw(t, "sizes") // a copy may be dropped
 		rapid.SyncTest(t, func(t *rapid.T) {
 			a, _, got := pair(t, w)
 			for _, size := range sizes {
 				require.NoError(t, a.Send("b", payloadOf(size)))
-				require.True(t, bytes.Equal(payloadOf(size), <-got))
+				select {
+				case payload := <-got:
+					require.True(t, bytes.Equal(payloadOf(size), payload))
+				case <-time.After(time.Minute):
+					t.Fatalf("the payload of %d bytes has not arrived", size)
+				}
 			}
 		})
 	})
@@ -112,6 +117,20 @@ func TestFarPeerGetsEachByteAboutOnce(t *testing.T) {
 		require.Len(t, <-got, 300_000)
 		require.NoError(t, a.Close())
 		require.Less(t, a.Transport.(*poorLink).bytes, 330_000)
+	})
+}
+
+func TestCopyOfASlowPayloadIsDroppedUntilTheAcknowledgement(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, _, got := pair(t, weather{limit: 1000, queue: 64, delay: 100 * time.Millisecond})
+		payload := payloadOf(5000)
+		require.NoError(t, a.Send("b", payload))
+		<-got
+		require.NoError(t, a.Send("b", payload))
+		time.Sleep(time.Second)
+		require.Empty(t, got)
+		require.NoError(t, a.Send("b", payload))
+		require.Len(t, <-got, len(payload))
 	})
 }
 
