@@ -28,8 +28,10 @@ func bruteForce[S, In, Out any](h History[In, Out], m Model[S, In, Out], precede
 			}
 			blocked := false
 			for j := range h {
-				// One of unknown outcome that never happened blocks nobody; one that did stands in its place.
-				blocked = blocked || !done[j] && j != i && !h[j].Unknown && precedes(j, i)
+				// An operation of unknown outcome may never happen, so no other waits for it. But it must not come too late.
+				early := !done[j] && j != i && !h[j].Unknown && precedes(j, i)
+				late := done[j] && precedes(i, j)
+				blocked = blocked || early || late
 			}
 			if blocked {
 				continue

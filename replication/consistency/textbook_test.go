@@ -111,6 +111,15 @@ func TestTextbookHistories(t *testing.T) {
 	}
 }
 
+// A write of unknown outcome may happen late, but not after a write that it has caused.
+func TestWriteOfUnknownOutcomeComesBeforeItsEffects(t *testing.T) {
+	h := script([]string{"w x1"}, []string{"", "r x1", "w x2"}, []string{"", "", "", "r x2", "r x1"})
+	h[0].Unknown = true
+	counts := map[string]int{}
+	mustAgree(t, h, counts)
+	require.Equal(t, 1, counts["causal violated"])
+}
+
 func TestRegisterChecksSayWhatTheyCannotTell(t *testing.T) {
 	h := script([]string{"w x1", "w x1"})
 	r, err := PRAM(t.Context(), h, 0)
