@@ -169,6 +169,7 @@ func (c *Core) onRequest(from process, epoch uint64, m *message) {
 		c.metrics.Refused++
 		c.send(from.id, message{kind: kindEpoch})
 	case epoch > c.epoch, !c.timed() && !c.list.has(from): // the caller repeats its request
+	case m.kind == kindSet && !c.isMember(): // an earlier process of this node may have performed the Set, so statusMoved could be false
 	case m.kind.purges():
 		c.onPurge(from.id, m)
 	case m.kind.writes():

@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -269,6 +270,28 @@ func TestASetIsNotRepeatedAtTheNextHome(t *testing.T) {
 	r, _ := w.call("b", kindSet, key, "1")
 	require.ErrorIs(t, r.Err, coterie.ErrUnknownOutcome)
 	w.expect(key, "2", "b")
+}
+
+// The home stores a Set, and its reply is lost. The home restarts, and the key moves to a new node.
+func TestASetIsNotRepeatedAfterARestartOfItsHome(t *testing.T) {
+	w := newWorld(t, sim.Config{}, CoreConfig{})
+	five := append(slices.Clone(everyone), "e")
+	keys := keysAt("e", 100, five...)
+	key := keys[slices.IndexFunc(keys, func(key string) bool { return w.node("a").Home(key) == "a" })]
+	var old *Result
+	w.Cut("a", "b")
+	w.start("b", kindSet, key, "old", func(r Result) { old = &r })
+	require.NoError(t, w.RunUntil(func() bool { return w.database[key] == "old" }, lease))
+	w.Crash("a")
+	w.Restart("a")
+	w.add("e")
+	w.run(lease / 10)
+	w.start("e", kindSet, key, "new", func(r Result) { require.NoError(t, r.Err) })
+	w.Heal()
+	w.run(5 * lease)
+	w.expect(key, "new", "c")
+	require.NotNil(t, old)
+	require.ErrorIs(t, old.Err, coterie.ErrUnknownOutcome)
 }
 
 func TestAGrantOfAnotherEpochLeavesNoCopy(t *testing.T) {
