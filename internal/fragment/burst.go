@@ -3,6 +3,7 @@ package fragment
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"sync"
 
 	"github.com/coterie-go/coterie"
@@ -19,12 +20,12 @@ const (
 
 // NewWithBursts is New for those protocols. A peer also gets bursts until it acknowledges the stream.
 func NewWithBursts(below coterie.Transport) *Transport {
-	return &Transport{Transport: below, bursts: &bursts{partials: map[coterie.NodeID]partial{}}}
+	return &Transport{Transport: below, bursts: &bursts{serial: rand.Uint64(), partials: map[coterie.NodeID]partial{}}}
 }
 
 type bursts struct {
 	mu       sync.Mutex
-	serial   uint64
+	serial   uint64 // starts at random, so that a receiver cannot join the fragments of two incarnations
 	partials map[coterie.NodeID]partial
 }
 

@@ -33,6 +33,18 @@ func (r *recorder) Send(_ coterie.NodeID, payload []byte) error {
 	return nil
 }
 
+// The sender crashes after its first fragment. It restarts, and the first fragment of its next payload is lost.
+func TestBurstsOfTwoIncarnationsAreNotJoined(t *testing.T) {
+	link := &recorder{limit: 1000}
+	NewWithBursts(link).Receive(func(coterie.NodeID, []byte) { t.Error("a payload has arrived that nobody has sent") })
+	require.NoError(t, NewWithBursts(link).Send("b", bytes.Repeat([]byte("old"), 400)))
+	link.deliver("a", link.sent[0])
+	require.NoError(t, NewWithBursts(link).Send("b", bytes.Repeat([]byte("new"), 400)))
+	for _, fragment := range link.sent[1:] {
+		link.deliver("a", fragment)
+	}
+}
+
 func TestExactlyThePayloadsWithoutALostFragmentArrive(t *testing.T) {
 	testsize.Checks(t, 100, 10000)
 	rapid.Check(t, func(t *rapid.T) {
