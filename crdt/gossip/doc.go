@@ -108,6 +108,7 @@
 //   - A lagging or new node gets the difference in chunks, so the state may have any size. A chunk has at most 64 KiB,
 //     and must arrive within 300 times Config.Resend. If the transport returns [coterie.ErrTooLarge], a Node shrinks
 //     its messages and chunks until they fit.
+//   - A node that restarts with a journal compares its state with each peer. Its new deltas to a peer wait for that comparison.
 //   - After a start, a node must catch up with each peer once. Until then an undo in a text inserts plain copies; see
 //     text.Text.Plain. Anchors at other nodes do not resolve to these copies, and another node's undo can duplicate
 //     them.

@@ -2,6 +2,7 @@ package gossip_test
 
 import (
 	"encoding"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -254,6 +255,29 @@ func TestResendsBackOff(t *testing.T) {
 	require.NoError(t, c.world.RunUntil(func() bool {
 		return c.sets["b"].Contains("x") && c.world.Core("a").(*gossip.Core).Metrics().Unacked == 0
 	}, 5*time.Second))
+}
+
+// The restart loses the numbers of the deltas, but not the first change, which no peer has received.
+func TestDeltasHaveNoGapAfterARestartOfTheirSender(t *testing.T) {
+	c := newCluster(t, 1, nil, sim.Link{})
+	for _, n := range ids {
+		require.NoError(t, c.world.SetDisk(n, sim.Disk{}))
+	}
+	c.world.Invariant("b has no gap", func(*sim.World) error {
+		if c.sets["b"].Contains("second") && !c.sets["b"].Contains("first") {
+			return errors.New("the first change is missing")
+		}
+		return nil
+	})
+	c.world.Partition([]id{"a"}, []id{"b", "c"})
+	c.update("a", func(s *crdt.RWSet[string]) crdt.RWSet[string] { return s.Add("a", "first") })
+	require.NoError(t, c.world.Run(time.Second))
+	c.world.Crash("a")
+	c.world.Heal()
+	c.world.Restart("a")
+	c.update("a", func(s *crdt.RWSet[string]) crdt.RWSet[string] { return s.Add("a", "second") })
+	arrived := func() bool { return c.sets["b"].Contains("second") }
+	require.NoError(t, c.world.RunUntil(arrived, 100*time.Millisecond), "the change must not wait for Config.Resend")
 }
 
 // Only what differs travels: two states of 5,000 elements that differ in one are made equal by far less than a state.
