@@ -183,6 +183,46 @@ func TestLoggingLeavesNoOrphanWithinItsFaults(t *testing.T) {
 	}
 }
 
+// Node a crashes and recovers while its message to b is in flight. Then b crashes and recovers. No status arrives until then.
+func TestCrashesOneAfterAnotherLeaveNoOrphan(t *testing.T) {
+	now, all := time.Unix(1, 0), causes{}
+	cores, disks := map[coterie.NodeID]*Core{}, map[coterie.NodeID][][]byte{}
+	start := func(id coterie.NodeID) {
+		cores[id] = all.wrap(id, Config{Method: Causal})
+		for _, record := range disks[id] {
+			require.NoError(t, cores[id].Replay(record))
+		}
+		cores[id].Tick(now)
+	}
+	exchange := func(lostKind byte) {
+		for _, id := range slices.Repeat(members, 3) {
+			ready := cores[id].Ready()
+			disks[id] = append(disks[id], ready.Save...)
+			require.Empty(t, ready.Events)
+			for _, e := range ready.Send {
+				if e.Payload[1] != lostKind {
+					require.NoError(t, cores[e.To].Step(now, id, e.Payload))
+				}
+			}
+		}
+	}
+	for _, id := range members {
+		start(id)
+	}
+	exchange(0)
+	require.NoError(t, cores["a"].Input(now, []byte("12345678b")))
+	slow := cores["a"].Ready().Send[0].Payload
+	for _, id := range members[:2] {
+		start(id)
+		exchange(kindStatus)
+		require.False(t, cores[id].recovering)
+	}
+	require.NoError(t, cores["b"].Step(now, "a", slow))
+	now = now.Add(time.Second)
+	cores["a"].Tick(now)
+	exchange(0)
+}
+
 func TestDominoEffectTakesOnlyIndependentCheckpointsToTheStart(t *testing.T) {
 	for _, method := range []Method{Independent, Induced, Coordinated} {
 		c := newCluster(t, 0, sim.Link{}, Config{Method: method, CheckpointEvery: time.Hour})

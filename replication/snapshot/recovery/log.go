@@ -114,7 +114,8 @@ func (c *Core) onCopied(place int, m *message) {
 func (c *Core) onAsk(place int, m *message) {
 	c.saveLog()
 	c.peers[place].fence = max(c.peers[place].fence, m.round+1)
-	c.send(place, message{kind: kindResponse, round: m.round, steps: c.copiesWhere(func(s *step) bool { return s.owner == place })})
+	steps := c.copiesWhere(func(s *step) bool { return s.owner == place })
+	c.send(place, message{kind: kindResponse, round: m.round, lost: c.lost, steps: steps})
 }
 
 // isFenced reports whether a message brings a new dependency on a recovering member. The member may not get that step back.
@@ -132,6 +133,7 @@ func (c *Core) onResponse(place int, m *message) {
 		return
 	}
 	c.peers[place].answered = true
+	c.learnLosses(m.lost) // they replace the fences, which the restart has lost
 	c.copies = append(c.copies, m.steps...)
 	if slices.ContainsFunc(c.peers, func(p peer) bool { return !p.answered }) {
 		return

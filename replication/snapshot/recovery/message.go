@@ -16,7 +16,7 @@ const (
 	kindCopy                       // stable, steps
 	kindCopied                     // steps without payloads
 	kindAsk                        // round is the horizon of the restarted node
-	kindResponse                   // round as in the question, steps
+	kindResponse                   // round as in the question, lost, steps
 	kindLog                        // a record: steps, lost
 	kindCheckpoint                 // a record: round, vector, lost, body
 )
