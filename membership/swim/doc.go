@@ -86,6 +86,7 @@
 //     unreachable. They are alive again as soon as their messages arrive.
 //   - Metadata of any size reaches a member from its owner or from other members, so one broken link does not block it.
 //   - A broadcast arrives at each member at most once, and with high probability. Broadcasts are not ordered.
+//     A member that restarts while a broadcast spreads may get it again.
 //
 // # Fault model
 //

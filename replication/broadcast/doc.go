@@ -15,7 +15,7 @@
 //
 //   - [BestEffort] (§3.2): every node that stays up delivers the messages of every sender that stays up. If a sender
 //     crashes, messages that are not yet delivered everywhere may be lost. Delivery waits for no disk. A receiver that
-//     restarts may get messages again that it had not acknowledged.
+//     restarts may get messages again.
 //   - [Reliable] (uniform, §3.4 and §3.6): if any node delivers a message, every node delivers it that stays or comes
 //     back and can reach a majority. This holds even if the first node crashes at once and never returns.
 //   - [FIFO] (§3.9): the messages of one sender are delivered in the order in which they were sent.
@@ -54,7 +54,8 @@
 // # Restarts
 //
 // By default a message is delivered at most once, across restarts too, because the delivery and its record are one
-// step. A message that is delivered just before a crash may be lost to the application.
+// step. A message that is delivered just before a crash may be lost to the application. [BestEffort] is the exception:
+// it records no deliveries, so it can repeat them after a restart.
 //
 // With Config.Confirm a message is delivered at least once. Messages that were not confirmed are delivered again after
 // a restart, with the same Number and Position, in an order that keeps the same guarantees. Until then the node counts
