@@ -33,6 +33,9 @@ var ErrBehind = errors.New("crdt: state predates garbage collection; a full sync
 //   - If each operation of a type is an event, as with text.Text, the versions show this, and Frontier waits for it.
 //   - For all other types call Ack only after a merge of the replica's whole state or Diff, as package gossip does.
 //
+// If you store deltas in a journal, store each call of Stable that collects something too, and repeat it in the replay.
+// Otherwise a tombstone can come back, and win over a later add.
+//
 // All replicas must have the same members:
 //   - Call Ack only for a replica that has the same members as this one.
 //   - An unresponsive member holds back the frontier until the application evicts it on every replica. Then changes

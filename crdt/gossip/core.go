@@ -326,15 +326,18 @@ func (c *Core) collect() {
 	if c.cfg.Dynamic || !collects(c.cfg.State) {
 		return
 	}
-	// Save the frontier, because it must survive a crash: other nodes are told of it and rely on it.
-	if f := c.stability.Frontier(c.cfg.State.Version()); !c.frontier.Covers(f) {
-		c.frontier = f
+	frontier := c.stability.Frontier(c.cfg.State.Version())
+	advanced := !c.frontier.Covers(frontier)
+	if advanced {
+		c.frontier = frontier
+	}
+	collected := c.cfg.State.Stable(c.frontier, c.stability.Settled(c.frontier))
+	c.metrics.Collected += uint64(collected)
+	// Other nodes rely on the frontier, so it must survive a crash. A replay must also repeat each collection at the same
+	// point. Otherwise a tombstone would come back, and win over a later add.
+	if advanced || collected > 0 {
 		c.summaries.changed()
 		c.save(recordStable, c.stableRecord()[1:])
-	}
-	if n := c.cfg.State.Stable(c.frontier, c.stability.Settled(c.frontier)); n > 0 {
-		c.metrics.Collected += uint64(n)
-		c.summaries.changed()
 	}
 	c.announceReport()
 }
