@@ -73,14 +73,15 @@ func runSeed(t *testing.T, seed uint64, f func(t *testing.T, seed uint64)) bool 
 	})
 }
 
-// pattern returns the argument of go test -run that selects a test, given the name of one of its subtests.
+// pattern returns the argument of go test -run that selects a test, given the name of one of its subtests. The result is
+// safe between the single quotes of a shell.
 func pattern(subtest string) string {
 	parents := strings.Split(subtest, "/")
 	parents = parents[:len(parents)-1]
 	for i, name := range parents {
 		parents[i] = "^" + regexp.QuoteMeta(name) + "$"
 	}
-	return strings.Join(parents, "/")
+	return strings.ReplaceAll(strings.Join(parents, "/"), "'", `\x27`)
 }
 
 // Schedules generates schedules within the limits, for rapid. A failing schedule shrinks to fewer, earlier, shorter and

@@ -64,7 +64,7 @@ func TestChild(t *testing.T) {
 		t.Skip("run by TestSeedsTellsHowToReplay")
 	}
 	if mode == "nested" {
-		t.Run("loss=0.1 (a|b)", func(t *testing.T) {
+		t.Run("loss=0.1 (a|b's)", func(t *testing.T) {
 			simtest.Seeds(t, 1, func(t *testing.T, _ uint64) { t.Fatal("broken") })
 		})
 		return
@@ -102,7 +102,7 @@ func TestSeedsTellsHowToReplay(t *testing.T) {
 		require.Contains(t, out, "seed 9")
 		require.NotContains(t, out, "seed 3")
 	}
-	require.Contains(t, child(t, "nested", ""), `go test -run '^TestChild$/^loss=0\.1_\(a\|b\)$'`)
+	require.Contains(t, child(t, "nested", ""), `go test -run '^TestChild$/^loss=0\.1_\(a\|b\x27s\)$'`)
 	require.Contains(t, child(t, "fail", "nonsense"), "is not a seed")
 	require.Contains(t, child(t, "fail", "0"), "is not a seed")
 }
