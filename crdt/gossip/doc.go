@@ -67,8 +67,11 @@
 // digests with a random peer, and the two exchange the differences.
 //
 // Nodes that can reach each other, directly or through other nodes, converge to equal states (strong eventual
-// consistency). The deltas of one node are merged in order and without gaps. The deltas of different nodes are merged
-// in any order. A node's own changes are in its journal before any other node sees them.
+// consistency). A node's own changes are in its journal before any other node sees them.
+//
+// The deltas that one node makes between two starts are merged in order and without gaps. The deltas of different nodes
+// are merged in any order. After a restart, new deltas leave at once. A peer that has missed earlier changes gets those
+// by a comparison, so it may show the new changes first.
 //
 // Nodes may crash and restart with their journal. Messages may be lost, duplicated, delayed and reordered. Nodes are
 // not Byzantine. They reject a node from another group; dynamic nodes need Config.Group for that.
@@ -108,7 +111,6 @@
 //   - A lagging or new node gets the difference in chunks, so the state may have any size. A chunk has at most 64 KiB,
 //     and must arrive within 300 times Config.Resend. If the transport returns [coterie.ErrTooLarge], a Node shrinks
 //     its messages and chunks until they fit.
-//   - A node that restarts with a journal compares its state with each peer. Its new deltas to a peer wait for that comparison.
 //   - After a start, a node must catch up with each peer once. Until then an undo in a text inserts plain copies; see
 //     text.Text.Plain. Anchors at other nodes do not resolve to these copies, and another node's undo can duplicate
 //     them.

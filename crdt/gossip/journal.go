@@ -9,7 +9,6 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
-	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -40,10 +39,7 @@ func (c *Core) Replay(record []byte) error {
 	if record[0] == recordOwner {
 		return c.checkOwner(record[1:])
 	}
-	if !c.replayed {
-		c.replayed = true
-		c.dropEarlierDeltas()
-	}
+	c.replayed = true
 	switch record[0] {
 	case recordEvicted:
 		c.evict(coterie.NodeID(record[1:]))
@@ -69,16 +65,6 @@ func (c *Core) Replay(record []byte) error {
 		return s.CheckBinary(record[1:])
 	}
 	return err
-}
-
-// dropEarlierDeltas logs one delta and drops it, in place of the deltas of earlier starts. A peer may lack some of those.
-// Each peer thus gets a difference before any new delta.
-func (c *Core) dropEarlierDeltas() {
-	c.log = crdt.DeltaLog{MaxBytes: c.cfg.LogBytes}
-	c.log.Append(nil) // a log without peers keeps no delta
-	for i := range c.peers {
-		c.log.Add(c.peers[i].id)
-	}
 }
 
 // saveOwner returns the number of records that it has saved.

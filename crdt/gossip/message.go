@@ -142,9 +142,6 @@ func (c *Core) hear(now time.Time, p *peer, h head) (met bool) {
 	if met && p.epoch != 0 {
 		c.onRestart(p)
 	}
-	if _, _, complete := c.log.Since(p.id); met && !complete { // requestDigest need not wait for the next resend
-		p.sent = c.log.Acked(p.id)
-	}
 	if p.wait > c.cfg.Resend && !p.resend.IsZero() { // it is back
 		c.resendSoon(now, p)
 	}

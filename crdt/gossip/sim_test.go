@@ -2,7 +2,6 @@ package gossip_test
 
 import (
 	"encoding"
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -257,27 +256,24 @@ func TestResendsBackOff(t *testing.T) {
 	}, 5*time.Second))
 }
 
-// The restart loses the numbers of the deltas, but not the first change, which no peer has received.
-func TestDeltasHaveNoGapAfterARestartOfTheirSender(t *testing.T) {
+// A program may start, make one change and stop. So the change must not wait for a response of the peer.
+func TestFirstChangeAfterARestartLeavesAtOnce(t *testing.T) {
 	c := newCluster(t, 1, nil, sim.Link{})
 	for _, n := range ids {
 		require.NoError(t, c.world.SetDisk(n, sim.Disk{}))
 	}
-	c.world.Invariant("b has no gap", func(*sim.World) error {
-		if c.sets["b"].Contains("second") && !c.sets["b"].Contains("first") {
-			return errors.New("the first change is missing")
-		}
-		return nil
-	})
 	c.world.Partition([]id{"a"}, []id{"b", "c"})
 	c.update("a", func(s *crdt.RWSet[string]) crdt.RWSet[string] { return s.Add("a", "first") })
 	require.NoError(t, c.world.Run(time.Second))
 	c.world.Crash("a")
 	c.world.Heal()
+	require.NoError(t, c.world.SetLink("b", "a", sim.Link{Loss: 1}))
 	c.world.Restart("a")
 	c.update("a", func(s *crdt.RWSet[string]) crdt.RWSet[string] { return s.Add("a", "second") })
-	arrived := func() bool { return c.sets["b"].Contains("second") }
-	require.NoError(t, c.world.RunUntil(arrived, 100*time.Millisecond), "the change must not wait for Config.Resend")
+	require.NoError(t, c.world.RunUntil(func() bool { return c.sets["b"].Contains("second") }, 100*time.Millisecond))
+
+	require.NoError(t, c.world.SetLink("b", "a", sim.Link{}))
+	require.NoError(t, c.world.RunUntil(func() bool { return c.sets["b"].Contains("first") }, time.Minute))
 }
 
 // Only what differs travels: two states of 5,000 elements that differ in one are made equal by far less than a state.
