@@ -183,44 +183,84 @@ func TestLoggingLeavesNoOrphanWithinItsFaults(t *testing.T) {
 	}
 }
 
-// Node a crashes and recovers while its message to b is in flight. Then b crashes and recovers. No status arrives until then.
-func TestCrashesOneAfterAnotherLeaveNoOrphan(t *testing.T) {
-	now, all := time.Unix(1, 0), causes{}
-	cores, disks := map[coterie.NodeID]*Core{}, map[coterie.NodeID][][]byte{}
-	start := func(id coterie.NodeID) {
-		cores[id] = all.wrap(id, Config{Method: Causal})
-		for _, record := range disks[id] {
-			require.NoError(t, cores[id].Replay(record))
-		}
-		cores[id].Tick(now)
+// script runs members with the method Causal. They act only when the test says so.
+type script struct {
+	t      *testing.T
+	now    time.Time
+	causes causes
+	cores  map[coterie.NodeID]*Core
+	disks  map[coterie.NodeID][][]byte
+	events []any
+}
+
+func newScript(t *testing.T) *script {
+	s := &script{t: t, now: time.Unix(1, 0), causes: causes{}, cores: map[coterie.NodeID]*Core{}, disks: map[coterie.NodeID][][]byte{}}
+	for _, id := range members {
+		s.start(id)
 	}
-	exchange := func(lostKind byte) {
-		for _, id := range slices.Repeat(members, 3) {
-			ready := cores[id].Ready()
-			disks[id] = append(disks[id], ready.Save...)
-			require.Empty(t, ready.Events)
-			for _, e := range ready.Send {
-				if e.Payload[1] != lostKind {
-					require.NoError(t, cores[e.To].Step(now, id, e.Payload))
-				}
+	s.exchange(0)
+	return s
+}
+
+func (s *script) start(id coterie.NodeID) {
+	s.cores[id] = s.causes.wrap(id, Config{Method: Causal})
+	for _, record := range s.disks[id] {
+		require.NoError(s.t, s.cores[id].Replay(record))
+	}
+	s.cores[id].Tick(s.now)
+}
+
+// exchange delivers three rounds of messages, except those of one kind.
+func (s *script) exchange(lostKind byte) {
+	for _, id := range slices.Repeat(members, 3) {
+		ready := s.cores[id].Ready()
+		s.disks[id] = append(s.disks[id], ready.Save...)
+		s.events = append(s.events, ready.Events...)
+		for _, e := range ready.Send {
+			if e.Payload[1] != lostKind {
+				require.NoError(s.t, s.cores[e.To].Step(s.now, id, e.Payload))
 			}
 		}
 	}
-	for _, id := range members {
-		start(id)
-	}
-	exchange(0)
-	require.NoError(t, cores["a"].Input(now, []byte("12345678b")))
-	slow := cores["a"].Ready().Send[0].Payload
+}
+
+// announce lets a member save its log and send its status.
+func (s *script) announce(id coterie.NodeID) {
+	s.now = s.now.Add(time.Second)
+	s.cores[id].Tick(s.now)
+	s.exchange(0)
+}
+
+// Node a crashes and recovers while its message to b is in flight. Then b crashes and recovers. No status arrives until then.
+func TestCrashesOneAfterAnotherLeaveNoOrphan(t *testing.T) {
+	s := newScript(t)
+	require.NoError(t, s.cores["a"].Input(s.now, []byte("12345678b")))
+	slow := s.cores["a"].Ready().Send[0].Payload
 	for _, id := range members[:2] {
-		start(id)
-		exchange(kindStatus)
-		require.False(t, cores[id].recovering)
+		s.start(id)
+		s.exchange(kindStatus)
+		require.False(t, s.cores[id].recovering)
 	}
-	require.NoError(t, cores["b"].Step(now, "a", slow))
-	now = now.Add(time.Second)
-	cores["a"].Tick(now)
-	exchange(0)
+	require.NoError(t, s.cores["b"].Step(s.now, "a", slow))
+	s.announce("a")
+	require.Empty(t, s.events)
+}
+
+func TestOldJournalOfOneMemberDoesNotStopTheOthers(t *testing.T) {
+	s := newScript(t)
+	backup := slices.Clone(s.disks["a"])
+	s.start("a")
+	s.exchange(0)
+	require.NoError(t, s.cores["a"].Input(s.now, []byte("12345678b")))
+	for range 3 { // b drops the checkpoints from before the input
+		s.announce("a")
+		s.announce("b")
+	}
+	s.disks["a"] = backup
+	s.start("a")
+	s.exchange(0)
+	s.announce("a")
+	require.NoError(t, s.cores["b"].err)
 }
 
 func TestDominoEffectTakesOnlyIndependentCheckpointsToTheStart(t *testing.T) {

@@ -133,7 +133,10 @@ func (c *Core) onResponse(place int, m *message) {
 		return
 	}
 	c.peers[place].answered = true
-	c.learnLosses(m.lost) // they replace the fences, which the restart has lost
+	if m.lost != nil { // the losses replace the fences, which the restart has forgotten
+		m.lost[c.self] = nil // otherwise a node with an old journal would declare stable steps lost, and stop the others
+		c.learnLosses(m.lost)
+	}
 	c.copies = append(c.copies, m.steps...)
 	if slices.ContainsFunc(c.peers, func(p peer) bool { return !p.answered }) {
 		return
