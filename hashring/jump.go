@@ -17,12 +17,14 @@ func JumpBucket(hash uint64, n int) int { return jump(hash, 0, 1, n) }
 // jump continues from a given state: the key is in bucket b of the first "of" buckets, and jumps to later ones as n
 // grows.
 func jump(hash uint64, b, of, n int) int {
+	end := float64(n) // a jump may lead beyond the largest int, so the comparison comes before the conversion
 	for j := of - 1; ; {
 		hash = hash*2862933555777941757 + 1
-		j = int(float64(j+1) * (float64(1<<31) / float64(hash>>33+1)))
-		if j >= n {
+		next := float64(j+1) * (float64(1<<31) / float64(hash>>33+1))
+		if next >= end {
 			return b
 		}
+		j = int(next)
 		b = j
 	}
 }

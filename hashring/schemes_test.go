@@ -210,6 +210,17 @@ func TestEmptyAndImpossible(t *testing.T) {
 	require.ErrorContains(t, err, "Config.Name")
 }
 
+// The last jump of a key can lead beyond the largest int. With 32 bits, the hash 0 does so in its first jump.
+func TestJumpBucketIsInRangeWhenAJumpOverflows(t *testing.T) {
+	for _, n := range []int{1, 9, 1 << 20, math.MaxInt32, math.MaxInt} {
+		for hash := range uint64(5000) {
+			if b := JumpBucket(hash, n); b < 0 || b >= n {
+				t.Fatalf("hash %d is in bucket %d of %d", hash, b, n)
+			}
+		}
+	}
+}
+
 func TestJumpRemovesOnlyTheLast(t *testing.T) {
 	j, err := NewJump(Config[string]{}, "a", "b", "c")
 	require.NoError(t, err)
