@@ -49,8 +49,11 @@ type Config struct {
 	// Transport, which begin with the byte 0xf6.
 	Check func(from coterie.NodeID, payload []byte) error
 	// Event receives each event of the core except Committed, ReadAt, Rejected, ReadChunk and WriteChunk. It also receives
-	// Diverged and Matched. It runs on the host's goroutine, so it must not block or call Do or Close. When a leader stops,
-	// the last event is a Leader without an ID. Close waits at most a second for that call.
+	// Diverged and Matched. The calls come one at a time, in order. The node waits for each, so Event must not block or call Do.
+	// When a leader stops, its last Leader event names its successor, or has no ID.
+	//
+	// Close waits at most a second for a call, so you may call Close under a lock that Event takes.
+	// That call and the remaining events then follow after you unlock.
 	Event        func(now time.Time, event any)
 	Log          *slog.Logger  // default silent
 	CloseTimeout time.Duration // how long Close waits for a hung sync; default 10 s
@@ -58,6 +61,8 @@ type Config struct {
 	alone    bool         // NodeConfig.Alone
 	ownFiles bool         // StartNode has opened Snapshots
 	members  *addressBook // set by StartNode, for a transport that uses addresses
+
+	follow func(now time.Time, event any) // gives the events to members; nil without members
 }
 
 func (c Config) withDefaults() Config {

@@ -17,6 +17,7 @@ import (
 	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/scrub"
+	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -29,7 +30,8 @@ import (
 // a sync takes, and never over 10 ms. A lone proposal and a read do not wait.
 //
 // A Driver owns the goroutine of its host, one for the state machine, one for chunks of snapshots, and one while it
-// writes a snapshot. All have ended when Close returns nil. Its methods are safe for concurrent use.
+// writes a snapshot. All have ended when Close returns nil; only a blocked call of [Config].Event can outlast Close.
+// Its methods are safe for concurrent use.
 type Driver[C Core] struct{ driver }
 
 // storage describes the journal, so that package embed can warn of a moved directory.
@@ -48,6 +50,8 @@ type driver struct {
 	results *ownResults      // likewise
 	own     []io.Closer      // the resources that StartNode opened, to be closed in order
 	unwatch func()           // ends the reports of closed connections
+
+	callbacks *waiting.Callbacks // runs Config.Event
 
 	comparer       comparer  // the core, in a Byzantine group
 	forwardWarning sync.Once // see warnOfForward
@@ -101,6 +105,7 @@ func (d *driver) start(core Core, cfg Config) error {
 	d.storage = medium.Of(cfg.Journal)
 	d.id = cfg.Transport.LocalID()
 	d.builtin = replica.BuiltinOf(core)
+	d.callbacks = waiting.NewCallbacks(cfg.Log)
 	d.pacer = replica.NewPacer()
 	d.intake = intake{requests: newRequests(cfg.MaxPending, cfg.MaxPendingBytes)}
 	d.meter = meter{started: time.Now()}
@@ -195,9 +200,30 @@ func (d *driver) handle(now time.Time, event any) {
 		d.view.setLeader(e)
 	}
 	d.run.route(event)
-	if shown && d.cfg.Event != nil {
-		d.cfg.Event(now, event)
+	if shown {
+		d.publish(now, event)
 	}
+}
+
+// publish gives an event to the node's own handlers, and then to Config.Event.
+func (d *driver) publish(now time.Time, event any) {
+	if d.observe(now, event) {
+		d.callbacks.Run(func() { d.cfg.Event(now, event) })
+	}
+}
+
+// observe gives an event to the node's own handlers, and reports whether Config.Event must get it too.
+// These handlers are no part of Config.Event, because that callback may run after Close has returned.
+func (d *driver) observe(now time.Time, event any) bool {
+	if d.cfg.follow != nil {
+		d.cfg.follow(now, event)
+	}
+	if d.builtin != nil && d.builtin.Observe != nil {
+		if private := d.builtin.Observe(event); private {
+			return false
+		}
+	}
+	return d.cfg.Event != nil
 }
 
 // drainBatch hands the core all that has been asked since the last time.
@@ -483,6 +509,7 @@ func (d *driver) CloseWith(own []io.Closer) error {
 }
 
 func (d *driver) halt() error {
+	d.callbacks.BeginClose()
 	d.intake.reject(errStopped)
 	d.handOver()
 	d.run.BeginStop()

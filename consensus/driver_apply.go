@@ -272,7 +272,5 @@ func (d *driver) matched(index uint64, peer coterie.NodeID) { d.show(Matched{ind
 
 // show gives Config.Event an event of the applying goroutine.
 func (d *driver) show(event any) {
-	if d.cfg.Event != nil {
-		_ = d.host.Post(func(now time.Time, _ Core) { d.cfg.Event(now, event) }) // fails only after the host has stopped
-	}
+	_ = d.host.Post(func(now time.Time, _ Core) { d.publish(now, event) }) // fails only after the host has stopped
 }

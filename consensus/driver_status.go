@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/waiting"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/transport/metrics"
 )
@@ -150,8 +149,14 @@ func (d *driver) Leadership(ctx context.Context) iter.Seq[Leader] {
 func (d *driver) resign(cause error) {
 	d.intake.reject(cause)
 	d.view.stop()
-	if last := d.view.status(d.id, &d.applied); last.Leader == d.id && d.cfg.Event != nil {
-		waiting.LastCallback(d.cfg.Log, func() { d.cfg.Event(time.Now(), Leader{Term: last.Term}) })
+	last := d.view.status(d.id, &d.applied)
+	if last.Leader != d.id {
+		return
+	}
+	now := time.Now()
+	event := Leader{Term: last.Term}
+	if d.observe(now, event) {
+		d.callbacks.RunLast(func() { d.cfg.Event(now, event) })
 	}
 }
 

@@ -173,7 +173,7 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 	}
 	if book != nil && cfg.Addresses != nil {
 		d.members = cfg.addressBook(book, peers, d)
-		d.Event = cfg.follow(d.members, places)
+		d.follow = cfg.follow(d.members, places)
 		own = append([]io.Closer{d.members}, own...)
 	}
 	return d, own, nil
@@ -198,7 +198,7 @@ func (cfg NodeConfig) addressBook(book transport.PeerLocator, peers map[coterie.
 	return d
 }
 
-// follow returns a Config.Event that tells the transport of addresses. places is nil on a transport of the caller.
+// follow returns a handler of events that tells the transport of addresses. places is nil on a transport of the caller.
 func (cfg NodeConfig) follow(members *addressBook, places *addresses) func(time.Time, any) {
 	return func(now time.Time, event any) {
 		// The newest addresses must come first. A copy that matched an older address would pass for its original; see displacement.mayBeCopy.
@@ -221,9 +221,6 @@ func (cfg NodeConfig) follow(members *addressBook, places *addresses) func(time.
 			} else {
 				places.meet(r.Peer)
 			}
-		}
-		if next := cfg.Driver.Event; next != nil {
-			next(now, event)
 		}
 	}
 }

@@ -80,20 +80,17 @@ func Start(cfg Config) (*Node, error) {
 	cfg.demands = cfg.Driver.SnapshotBytes >= 0 || cfg.Driver.SnapshotEntries > 0
 	n := &Node{turns: part.NewTurns(), clock: cfg.Driver.Clock, watchers: map[*watcher]struct{}{}}
 	runs := cfg.node()
-	outer := runs.Driver.Event
 	news := reporter{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), id: cfg.ID}
-	runs.Driver.Event = func(now time.Time, event any) {
+	cfg.builtin.Observe = func(event any) (private bool) {
 		news.report(event)
-		if _, private := event.(dataLost); private {
-			return
+		if _, ok := event.(dataLost); ok {
+			return true
 		}
 		n.tellWatchers(event)
 		if _, ok := event.(consensus.Diverged); ok {
 			n.diverged.Add(1)
 		}
-		if outer != nil {
-			outer(now, event)
-		}
+		return false
 	}
 	if cfg.Transport == nil && cfg.MaxCommandBytes > maxCommandBytes {
 		return nil, fmt.Errorf("raft: Config.MaxCommandBytes %d is over %d; store larger values elsewhere, and their names here",

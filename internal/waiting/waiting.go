@@ -1,4 +1,5 @@
 // Package waiting connects the blocking calls of a Node with the events of its Core that answer them.
+// It also bounds the time that Close waits for the callbacks of a user.
 package waiting
 
 import (

@@ -5,6 +5,7 @@ import (
 	"runtime/debug"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/waiting"
 )
 
 // PanicError is the error of [Host.Err] after the core, a call or the event handler has panicked.
@@ -15,6 +16,9 @@ type PanicError struct {
 }
 
 func newPanicError(value any, input string) *PanicError {
+	if relayed, ok := value.(*waiting.Panic); ok {
+		return &PanicError{Value: relayed.Value, Input: input, Stack: relayed.Stack}
+	}
 	return &PanicError{Value: value, Input: input, Stack: string(debug.Stack())}
 }
 

@@ -69,6 +69,7 @@ type cluster struct {
 	loss          float64 // the share of lost payloads; it needs jitter
 	check         func(id, []byte) error
 	wrap          func(coterie.Transport) coterie.Transport
+	event         func(at id, event any)
 
 	messages, bytes, restores, restoredAt atomic.Int64
 	syncTime                              atomic.Int64  // see slowJournal
@@ -115,6 +116,9 @@ func (c *cluster) start(ids ...id) {
 		}
 		if c.withDirs && d.dir == "" {
 			d.dir = c.TempDir()
+		}
+		if c.event != nil {
+			driver.Event = func(_ time.Time, event any) { c.event(n, event) }
 		}
 		journal := slowJournal{&cmp.Or(d.spare, d).journal, c}
 		var err error
