@@ -29,8 +29,8 @@ type ConcurrencyConfig struct {
 //   - While the limit is in use, it grows by one in each round trip. It may double while no call is delayed or dropped.
 //   - It shrinks by a tenth when a call is dropped, and by up to half when the mean exceeds Tolerance times the baseline.
 //     It shrinks only once for all calls that were in flight together.
-//   - A high mean counts only if nearly all 16 calls were slow, or if hundreds of calls confirm it. So a steady mix of cache
-//     hits and misses does not lower the limit.
+//   - A high mean counts only if nearly all 16 calls were slow, or if hundreds of calls confirm it while the limit rejects calls.
+//     So a mix of fast and slow calls does not lower a limit that has room for them.
 //   - During an overload it drains the peer's queue once in each Memory, to measure the baseline again. With the defaults
 //     it permits a quarter of the calls in flight for about 2 s in each 30 s. Both times grow if the slower calls take over a second.
 //
@@ -240,7 +240,10 @@ func (c *AdaptiveLimit) judge(now time.Duration) {
 		c.fit(s.mean(), now)
 	}
 	if c.long.reliable() { // cache hits may bypass the queue
-		c.fit(c.long.mean(), now)
+		// The mean also rises when the mix of calls changes. A queue differs in that it keeps the limit full.
+		if c.loss.high() {
+			c.fit(c.long.mean(), now)
+		}
 		c.long = sample{}
 	}
 	if c.long.calls >= cohortSize*longSample { // one very long call must not keep the sample unreliable

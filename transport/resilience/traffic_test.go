@@ -374,3 +374,22 @@ func TestTrafficOfARareJobEndsItsDrains(t *testing.T) {
 		require.Less(t, total/ticks, 0.01, "seed %d", seed)
 	}
 }
+
+// For ten seconds of each minute, a tenth of the calls take 40 times as long. The peer has no queue, so a lower limit would gain nothing.
+func TestTrafficWhoseMixOfCallsChanges(t *testing.T) {
+	testsize.OneGoroutine(t)
+	const fast, perSecond = 5 * time.Millisecond, 500
+	for seed := range testsize.Seeds(t, 1, 10) {
+		tr := newTraffic(t, shape{mean: fast, workers: 100}, seed)
+		tr.spread = func(r *rand.Rand) float64 {
+			if tr.now%time.Minute > 50*time.Second && r.Float64() < 0.1 {
+				return 40
+			}
+			return 1
+		}
+		load := perSecond * fast.Seconds() / float64(tr.workers)
+		tr.offer(300*perSecond, load)
+		lost, _ := tr.offer(300*perSecond, load)
+		require.Less(t, lost, 0.01, "seed %d", seed)
+	}
+}
