@@ -70,6 +70,7 @@ type Mux struct {
 const muxShards = 64
 
 // NewMux takes ownership of a transport: it sets the transport's handler, and [Mux.Close] closes the transport.
+// It also sets the function of a [PeerWatcher], so watch a channel instead.
 func NewMux(below coterie.Transport) *Mux {
 	m := &Mux{below: below, book: &sharedBook{below: Locator(below), claims: map[coterie.NodeID][]claim{}}}
 	m.gather, _ = below.(PartsSender)

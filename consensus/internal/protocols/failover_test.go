@@ -139,8 +139,8 @@ func TestClosedConnectionsBreakNoLease(t *testing.T) {
 	})
 }
 
-func TestPaxosLeavesTheWatcherOfAChannelInPlace(t *testing.T) {
-	onEach(t, "paxos", "abc", func(c *cluster) {
+func TestNodeLeavesTheWatcherOfAChannelInPlace(t *testing.T) {
+	onEach(t, both, "abc", func(c *cluster) {
 		disconnect := c.watchLinks()
 		watch := c.wrap
 		var events atomic.Int64
