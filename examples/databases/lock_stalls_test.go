@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	_ "github.com/lib/pq"
 	"github.com/stretchr/testify/assert"
@@ -93,6 +94,21 @@ func TestLockCheckShortensTheKeepaliveOfItsTransaction(t *testing.T) {
 		require.Equal(t, before, after)
 		require.NoError(t, locks.Close())
 	}
+}
+
+func TestLockBurstMeetsItsDeadlineOnASlowLink(t *testing.T) {
+	requireSoak(t) // the deadline needs an idle machine
+	atEachLockServer(t, func(w *lockWorld) {
+		locks := w.locks(w.db)
+		w.proxies[w.name].delay.Store(int64(40 * time.Millisecond))
+		ctx, cancel := context.WithTimeout(w.ctx(), 500*time.Millisecond)
+		defer cancel()
+		var callers errgroup.Group
+		for i := range 60 {
+			callers.Go(func() error { return second(locks.TryAcquire(ctx, fmt.Sprint(i), lock.Options{})) })
+		}
+		require.NoError(w, callers.Wait())
+	})
 }
 
 // pqPool returns a pool of lib/pq, which notices a closed connection only at its next statement.

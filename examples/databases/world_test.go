@@ -236,6 +236,7 @@ type proxy struct {
 	trap   atomic.Pointer[trap]
 	target atomic.Value // the address for new connections
 	down   atomic.Bool  // each connection closes at its next request
+	delay  atomic.Int64 // of each request, in nanoseconds
 
 	silences atomic.Int64
 }
@@ -300,6 +301,7 @@ func (p *proxy) serve(client net.Conn, target string) {
 			t.spring(caught{func() { client.Close() }, func() { upstream.Write(buffer[:n]); <-answered }, buffer[:n]})
 			return
 		}
+		time.Sleep(time.Duration(p.delay.Load()))
 		if p.silences.Load() == silences {
 			upstream.Write(buffer[:n])
 		}

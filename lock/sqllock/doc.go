@@ -56,12 +56,16 @@
 //
 // A Client uses up to 16 connections, and its statements queue for them. Renewals and releases have half of them, and callers
 // that ask for a lock have the other half. If statements queue for half a second although the database responds, the Client
-// uses up to four times as many. If the pool has a MaxOpenConns, the Client uses that many, and callers get at most half.
+// uses up to four times as many.
+//
+// Callers also get more connections if the queue would take over half the time until their deadline. They get up to 64
+// after an eighth of that time, unless the database has been silent for half a second. So a Client never uses over 96.
+// If the pool has a MaxOpenConns, the Client uses that many, and callers get at most half.
 //
 // By default a Client can keep 16 * TTL / T leases, where T is the time of a renewal. That takes one round trip on PostgreSQL,
 // and two on MySQL and MariaDB. Beyond that it logs a warning, and then loses leases. With many names on a distant database,
-// grants and polls are slower too, so set a high MaxOpenConns. Raise MaxIdleConns too, or the pool keeps reconnecting.
-// If the server cannot accept 64 connections from each busy instance, set a lower MaxOpenConns.
+// grants and polls are slower too, so set a high MaxOpenConns: twice the number of concurrent callers. Raise MaxIdleConns too,
+// or the pool keeps reconnecting. If the server cannot accept 96 connections from each busy instance, set a lower MaxOpenConns.
 //
 // # Deleting old rows
 //

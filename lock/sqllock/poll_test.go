@@ -265,3 +265,61 @@ func TestStalledDatabaseGetsNoMoreConnections(t *testing.T) {
 		require.Zero(t, lost())
 	})
 }
+
+// tryMany makes concurrent calls of TryAcquire for distinct names, and returns the number of failures.
+func tryMany(t *testing.T, c *Client, count int, timeout time.Duration) int64 {
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+	var callers sync.WaitGroup
+	var failures atomic.Int64
+	for i := range count {
+		callers.Go(func() {
+			if _, err := c.TryAcquire(ctx, fmt.Sprint(i), lock.Options{}); err != nil {
+				failures.Add(1)
+			}
+		})
+	}
+	callers.Wait()
+	return failures.Load()
+}
+
+// On a link of 40 ms, a grant takes between one and eight round trips.
+func TestBurstMeetsItsDeadlineOnASlowLink(t *testing.T) {
+	const link, callers = 40 * time.Millisecond, 64
+	for trips := range time.Duration(8) {
+		synctest.Test(t, func(t *testing.T) {
+			c, crowded := newCrowdedClient(t, 0)
+			crowded.latency.Store(int64((trips + 1) * link))
+			require.Zero(t, tryMany(t, c, callers, 500*time.Millisecond), "with %d round trips", trips+1)
+		})
+	}
+}
+
+func TestLargeBurstTakesABoundedNumberOfConnections(t *testing.T) {
+	for maxOpenConns, want := range map[int]int{0: 64, 400: 200} {
+		synctest.Test(t, func(t *testing.T) {
+			c, crowded := newCrowdedClient(t, maxOpenConns)
+			crowded.latency.Store(int64(320 * time.Millisecond))
+			require.EqualValues(t, 600-want, tryMany(t, c, 600, 500*time.Millisecond))
+			require.Equal(t, want, crowded.takePeak())
+		})
+	}
+}
+
+func TestBurstAtANearDatabaseGetsNoMoreConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, crowded := newCrowdedClient(t, 0)
+		require.Zero(t, tryMany(t, c, 600, time.Second))
+		require.Equal(t, defaultConnections/2, crowded.takePeak())
+	})
+}
+
+func TestDeadlinesGetNoMoreConnectionsFromAStalledDatabase(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, crowded := newCrowdedClient(t, 0)
+		crowded.latency.Store(int64(7 * time.Second))
+		require.EqualValues(t, 100, tryMany(t, c, 100, 4*time.Second))
+		require.EqualValues(t, 100, tryMany(t, c, 100, 500*time.Millisecond))
+		require.Equal(t, defaultConnections/2, crowded.takePeak())
+	})
+}
