@@ -57,7 +57,7 @@ func serve(ctx context.Context, n trial.Node) error {
 	if err != nil {
 		return err
 	}
-	node, err := raft.Start(raft.Config{ID: n.ID, Voters: n.Peers, Dir: n.Dir, StateMachine: store, Log: slog.Default()})
+	node, err := raft.Start(raft.Config{ID: n.ID, Voters: n.Peers, WaitForAllVoters: true, Dir: n.Dir, StateMachine: store, Log: slog.Default()})
 	if err != nil {
 		return err
 	}

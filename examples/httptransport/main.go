@@ -68,9 +68,9 @@ func start(protocol string, link coterie.Transport, voters map[coterie.NodeID]st
 		return nil, err
 	}
 	if protocol == "paxos" {
-		return paxos.Start(paxos.Config{ID: link.LocalID(), Voters: voters, Dir: dir, StateMachine: store, Transport: link})
+		return paxos.Start(paxos.Config{ID: link.LocalID(), Voters: voters, WaitForAllVoters: true, Dir: dir, StateMachine: store, Transport: link})
 	}
-	return raft.Start(raft.Config{ID: link.LocalID(), Voters: voters, Dir: dir, StateMachine: store, Transport: link})
+	return raft.Start(raft.Config{ID: link.LocalID(), Voters: voters, WaitForAllVoters: true, Dir: dir, StateMachine: store, Transport: link})
 }
 
 func putAndGet(protocol string, node consensus.Replica) (err error) {

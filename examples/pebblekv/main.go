@@ -60,7 +60,7 @@ func serve(ctx context.Context, id coterie.NodeID, dir, listen string, addresses
 		return err
 	}
 	defer func() { err = errors.Join(err, s.db.Close()) }()
-	node, err := raft.Start(raft.Config{ID: id, Voters: voters, Dir: dir, StateMachine: s})
+	node, err := raft.Start(raft.Config{ID: id, Voters: voters, WaitForAllVoters: true, Dir: dir, StateMachine: s})
 	if err != nil {
 		return err
 	}

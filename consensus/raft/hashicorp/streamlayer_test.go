@@ -36,7 +36,7 @@ func startOnLayer(cfg raft.Config, fsm hraft.FSM, layer hraft.StreamLayer) (node
 	if err != nil {
 		return nil, nil, err
 	}
-	cfg.Transport = transport.NewMux(link).Channel(0) // a channel also carries sessions to the leader
+	cfg.Transport = link
 	node, err = hashicorp.Start(cfg, fsm)
 	if err != nil {
 		return nil, nil, errors.Join(err, link.Close())
