@@ -33,6 +33,9 @@ type InlineConfig struct {
 // Inline is a [Driver] without goroutines, for simulations: it runs the same code synchronously. It implements sim.App of
 // package transport/sim; create one for each incarnation. A fault that stops a Driver makes an Inline panic. It is not safe for
 // concurrent use.
+//
+// A Core from NewCore of Raft or Paxos lacks the spool and some rules for lost disks, which only their Start switches on.
+// See "A bare Core" in docs/design.md.
 type Inline struct {
 	cfg         InlineConfig
 	incarnation uint64

@@ -74,8 +74,11 @@
 //
 // Use [github.com/coterie-go/coterie/lock/leased] on a replicated store, or [github.com/coterie-go/coterie/lock/sqllock]
 // on PostgreSQL, MySQL or MariaDB. Only these two stay available after a holder's crash and still ensure mutual exclusion,
-// as long as clock drift is bounded. With sqllock, the database must first end the transactions of a lost machine,
-// which can take hours: see [github.com/coterie-go/coterie/lock/sqllock.Client.Check].
+// as long as clock drift is bounded. With sqllock, two more limits apply:
+//   - A failover to an asynchronous standby can give a lock two holders, for less than one TTL.
+//   - The database must first end the transactions of a lost machine, which can take hours:
+//     see [github.com/coterie-go/coterie/lock/sqllock.Client.Check].
+//
 // The other packages need neither a replicated log nor a database.
 // Their comments say which faults block them, and when two nodes may hold a lock at once.
 //

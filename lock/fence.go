@@ -238,7 +238,7 @@ func (f *Fence) forget(now time.Time) {
 func (n *fenced) inUse() bool { return n.guards > 0 || n.flight != nil }
 
 // A record is: format byte | kind | fields. A record of kind seen holds one name and its token. A record of kind
-// summary holds all names and tokens, and replaces all earlier records.
+// summary holds several names with their tokens. It replaces the earlier records of these names only.
 const (
 	fenceFormat = 1
 

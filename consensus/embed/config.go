@@ -30,8 +30,9 @@ type Config struct { //nolint:recvcheck // only the loaders change it
 	// Peers has the address of this node and of the others, each as "host:port". Names are resolved at each attempt to connect.
 	// Once there is a cluster, its log says who the members are. Default none: a single node that opens no port.
 	Peers map[coterie.NodeID]string
-	// Found permits a new cluster of the Peers. It counts only while every node in Peers answers that it is empty, so it may stay
-	// set. A node without Peers needs no permission.
+	// Found permits a new cluster of the Peers. It applies only while every node in Peers responds that it is empty, so it does not
+	// harm a running cluster. Still remove it after the first start: if all nodes lost their disks, they would serve an empty store.
+	// A node without Peers needs no permission.
 	Found bool
 	// Join lets an empty node ask a running cluster to add it, and lets a member grant that. Without TLS any process that reaches
 	// the port can then become a member. With TLS any holder of a certificate can. A member with a Guard grants nothing.

@@ -40,6 +40,7 @@ type Core struct {
 type attachment = replica.Attachment
 
 // NewCore returns the Core of one node. Pass its saved records to [Core.Replay], then call [Core.Tick].
+// The Core lacks the spool and some rules for lost disks, which only [Start] switches on. See "A bare Core" in docs/design.md.
 func NewCore(cfg Config) (*Core, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {

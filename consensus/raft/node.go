@@ -204,8 +204,11 @@ func (n *Node) Read(ctx context.Context, query []byte) ([]byte, error) {
 	return n.Driver.Read(ctx, query)
 }
 
-// Liveness passes a failure detector's report on a peer to the node, which can wake a quiesced group. Use it as the callback
-// of [coterie.Detector].Watch.
+// Liveness passes a failure detector's report on a peer to the node, which can wake a quiesced group. It waits until
+// the node has taken the report, as [consensus.Driver.Do] does. The callback of a [coterie.Detector] must not block,
+// so call Liveness on a goroutine. The order of the reports does not matter.
+//
+//	cancel := detector.Watch(func(id coterie.NodeID, l coterie.Liveness) { go node.Liveness(ctx, id, l) })
 func (n *Node) Liveness(ctx context.Context, id coterie.NodeID, l coterie.Liveness) error {
 	return n.Do(ctx, func(now time.Time, core *Core) { core.Liveness(now, id, l) })
 }

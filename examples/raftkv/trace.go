@@ -79,7 +79,7 @@ type simulation struct {
 	attempt int
 }
 
-// replica returns the same node as raft.Start, but without goroutines.
+// replica returns a node without goroutines. It lacks the spool and some rules for lost disks, which only raft.Start switches on.
 func (s *simulation) replica(id coterie.NodeID, incarnation uint64) (coterie.Core, sim.App) {
 	core, err := raft.NewCore(raft.Config{
 		ID: id, Voters: map[coterie.NodeID]string{"a": "", "b": "", "c": ""}, Seed: s.Seed()<<16 | incarnation<<8 | uint64(id[0]),

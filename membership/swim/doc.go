@@ -81,7 +81,9 @@
 //     dead or left. It comes back only by its own message, with a higher incarnation. A restarted member overrides the
 //     records of its earlier process.
 //   - A member that restarts with the same ID at another address is back within seconds, whether it had left or crashed.
-//   - After a partition, and after any message loss, the member lists converge without an operator.
+//   - After a partition, and after any message loss, the member lists converge without an operator. Members give each
+//     other up after Config.ForgetAfter, by default a day. A longer partition heals only through a running member of Config.Seeds.
+//     If no seed is left, call [Node.Join] with a member of the other side.
 //   - Accuracy is only eventual. While messages take longer than the suspicion timeout, healthy members are declared
 //     unreachable. They are alive again as soon as their messages arrive.
 //   - Metadata of any size reaches a member from its owner or from other members, so one broken link does not block it.

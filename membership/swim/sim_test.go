@@ -247,6 +247,31 @@ func TestHealsAfterALongPartition(t *testing.T) {
 	t.Logf("two halves are one again: %v", &heal)
 }
 
+// A partition outlasts ForgetAfter, so both sides give each other up.
+func TestPartitionAfterForgetAfterHealsThroughASeedOrJoin(t *testing.T) {
+	for _, seedRuns := range []bool{true, false} {
+		c := newCluster(t, 5, sim.Config{Seed: 1}, func(_ int, cfg swim.Config) swim.Config {
+			cfg.Seeds = []coterie.NodeID{nodeID(0)}
+			cfg.ForgetAfter = 5 * time.Minute
+			return cfg
+		})
+		c.until("join", 10*time.Second, c.agree)
+		if !seedRuns {
+			c.w.Crash(c.ids[0])
+		}
+		c.w.Partition(c.ids[:3], c.ids[3:])
+		require.NoError(t, c.w.Run(7*time.Minute))
+		c.w.Heal()
+		require.NoError(t, c.w.Run(10*time.Minute))
+		require.Equal(t, seedRuns, c.agree())
+
+		require.NoError(t, c.w.Do(c.ids[4], func(now time.Time, core coterie.Core) {
+			require.NoError(t, core.(*swim.Core).Join(now, c.ids[1]))
+		}))
+		c.until("heal", time.Minute, c.agree)
+	}
+}
+
 // A link that is cut one way harms nobody as long as others can be asked.
 func TestOneWayCutIsBridged(t *testing.T) {
 	c := newCluster(t, 8, sim.Config{Seed: 3}, nil)

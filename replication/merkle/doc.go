@@ -32,7 +32,7 @@
 //   - [Right]: only the peer has the key. Fetch its value.
 //   - [Both]: the versions differ. Send and fetch, and keep the newer value.
 //
-// Do not change a tree inside the loop over Diff: collect the keys first.
+// The loop over [Diff] may repair either tree.
 //
 // # Tasks
 //
@@ -65,7 +65,8 @@
 //
 // # Costs
 //
-// The tree is not persisted: build it from the store, before or while the node runs. It takes 32 to 50 bytes per key.
+// The tree is not persisted: build it from the store, before or while the node runs. It takes 32 to 50 bytes per key,
+// plus the key. Under steady deletes it takes about 65 bytes per key, and up to 80. A tree of some thousand keys can take over 100.
 // Set and Delete take O(log n), and the tree is never rebuilt. An exchange costs:
 //
 //   - Equal trees: one message with a fingerprint each way, 70 bytes.

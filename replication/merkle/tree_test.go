@@ -2,6 +2,7 @@ package merkle
 
 import (
 	"fmt"
+	"runtime"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -179,4 +180,33 @@ func TestAssignedTreeIsTheSameTree(t *testing.T) {
 		}
 		check(t, &original, contents)
 	})
+}
+
+func TestMemoryOfAKeyUnderSteadyDeletes(t *testing.T) {
+	testsize.Long(t)
+	testsize.OneGoroutine(t)
+	const size = 100_000
+	heap := func() int {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int(stats.HeapAlloc)
+	}
+	keys := make([]string, 6*size)
+	for i := range keys {
+		keys[i] = fmt.Sprint(i)
+	}
+	before := heap()
+	tree := build(t, Config{}, nil)
+	for i, key := range keys {
+		tree.Set(key, nil)
+		if i >= size {
+			tree.Delete(keys[i-size])
+		}
+	}
+	perKey := (heap() - before) / size
+	t.Logf("%d bytes per key", perKey)
+	require.LessOrEqual(t, perKey, 80)
+	require.Equal(t, size, tree.Len())
+	runtime.KeepAlive(keys)
 }

@@ -140,7 +140,7 @@ func (w *World) Nodes() []coterie.NodeID {
 	return ids
 }
 
-// Up reports whether the node is running. A paused node is running, an unknown node is not. An unknown one does not.
+// Up reports whether the node is running. A paused node is running, an unknown node is not.
 func (w *World) Up(id coterie.NodeID) bool {
 	i, ok := w.index[id]
 	return ok && w.nodes[i].up

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/paxos"
+	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/inlet"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
@@ -152,6 +153,29 @@ func TestNodeLeavesTheWatcherOfAChannelInPlace(t *testing.T) {
 		leader, followers := c.begin()
 		require.Less(c, c.pause(followers, func() { disconnect(leader) }), 300*time.Millisecond)
 		require.EqualValues(c, 3, events.Load())
+	})
+}
+
+// The godoc of Liveness passes each report on a goroutine of its own.
+func TestReportOfADetectorWakesAQuiescedGroup(t *testing.T) {
+	onEach(t, "raft", "abc", func(c *cluster) {
+		c.quiesce = time.Second
+		leader, followers := c.begin()
+		c.isolate(leader)
+		hasSuccessor := func() bool {
+			known := c.nodes[followers[0]].Status().Leader
+			return known != "" && known != leader
+		}
+		time.Sleep(3 * time.Second)
+		require.False(c, hasSuccessor())
+
+		for _, n := range followers {
+			for _, report := range []coterie.Liveness{coterie.Dead, coterie.Alive} {
+				go c.nodes[n].(*raft.Node).Liveness(c.Context(), leader, report)
+			}
+		}
+		time.Sleep(4 * time.Second)
+		require.True(c, hasSuccessor())
 	})
 }
 
