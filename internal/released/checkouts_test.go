@@ -1,10 +1,12 @@
 package released
 
 import (
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -18,21 +20,39 @@ const (
 	command     = "./consensus/embed/cmd/coterie" // since release 3
 )
 
-// checkouts returns the directories with the sources of the releases, oldest first. Without them it skips the test.
-func checkouts(t *testing.T) []string {
-	sources := filepath.SplitList(os.Getenv("COTERIE_RELEASED_SOURCE"))
-	if len(sources) == 0 {
-		t.Skip("COTERIE_RELEASED_SOURCE lists checkouts of the releases, as PATH does; .ci/run released makes them")
-	}
-	return sources
+// A checkout has the sources of a release.
+type checkout struct {
+	release int
+	dir     string
 }
+
+// checkouts returns the listed checkouts of the releases from first to last. If there is none, it skips the test.
+func checkouts(t *testing.T, first, last int) (found []checkout) {
+	for _, dir := range filepath.SplitList(os.Getenv("COTERIE_RELEASED_SOURCE")) {
+		release, err := strconv.Atoi(strings.TrimPrefix(filepath.Base(dir), "release"))
+		require.NoError(t, err, "the name of a checkout is release1, release2, and so on")
+		if first <= release && release <= last {
+			found = append(found, checkout{release, dir})
+		}
+	}
+	if len(found) == 0 {
+		t.Skip("COTERIE_RELEASED_SOURCE, a list as PATH is, has no checkout for this test; .ci/run released older_releases makes them")
+	}
+	return found
+}
+
+// checkoutsSince returns the listed checkouts of a release and of all later releases.
+func checkoutsSince(t *testing.T, release int) []checkout { return checkouts(t, release, math.MaxInt) }
+
+// sourceOf returns the directory with the sources of one release.
+func sourceOf(t *testing.T, release int) string { return checkouts(t, release, release)[0].dir }
 
 // sinceRelease3 runs a subtest with the sources of release 3, and of each later release.
 func sinceRelease3(t *testing.T, test func(t *testing.T, source string)) {
-	sources := checkouts(t)[2:]
+	sources := checkoutsSince(t, 3)
 	t.Parallel()
 	for _, source := range sources {
-		t.Run(filepath.Base(source), func(t *testing.T) { test(t, source) })
+		t.Run(filepath.Base(source.dir), func(t *testing.T) { test(t, source.dir) })
 	}
 }
 

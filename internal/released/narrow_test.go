@@ -43,7 +43,7 @@ func startProgram(t *testing.T, binary string, args ...string) (ask func(int, in
 func TestShortPayloadsBesideRelease3(t *testing.T) {
 	program, err := filepath.Abs("testdata/narrow/main.go")
 	require.NoError(t, err)
-	previous, current := build(t, checkouts(t)[2], program), build(t, today, program)
+	previous, current := build(t, sourceOf(t, 3), program), build(t, today, program)
 	for _, protocol := range []string{"pbft", "hotstuff", "tendermint", "broadcast"} {
 		t.Run(protocol, func(t *testing.T) {
 			t.Parallel()

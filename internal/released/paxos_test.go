@@ -20,22 +20,21 @@ const paxosProgram = nodeProgram + "/paxos"
 // TestPaxosJoin adds a node of today to a Paxos cluster of each release, and the reverse.
 // Beside release 4 and later, it also wipes a member that has Config.Join.
 func TestPaxosJoin(t *testing.T) {
-	sources := checkouts(t)
+	sources := checkoutsSince(t, 1)
 	t.Parallel()
 	newer := build(t, today, paxosProgram)
-	for i, source := range sources {
-		t.Run(filepath.Base(source), func(t *testing.T) {
-			program := filepath.Join(source, paxosProgram)
+	for _, source := range sources {
+		t.Run(filepath.Base(source.dir), func(t *testing.T) {
+			program := filepath.Join(source.dir, paxosProgram)
 			require.NoError(t, os.MkdirAll(program, 0o755))
 			writeFile(t, program, "main.go", readFile(t, filepath.Join(today, paxosProgram), "main.go"))
-			older := build(t, source, paxosProgram)
-			release := i + 1
+			older := build(t, source.dir, paxosProgram)
 
 			c := growPaxos(t, older, newer)
-			if release >= 4 {
+			if source.release >= 4 {
 				wipePaxosMember(c, older, newer)
 			}
-			if release >= 2 { // release 1 cannot read the identity of a newer cluster
+			if source.release >= 2 { // release 1 cannot read the identity of a newer cluster
 				growPaxos(t, newer, older)
 			}
 		})

@@ -17,7 +17,7 @@ import (
 func TestPlainTransportBesideRelease5(t *testing.T) {
 	program, err := filepath.Abs("testdata/node/plain/main.go")
 	require.NoError(t, err)
-	previous, current := build(t, checkouts(t)[4], program), build(t, today, program)
+	previous, current := build(t, sourceOf(t, 5), program), build(t, today, program)
 	for _, protocol := range []string{"raft", "paxos"} {
 		t.Run(protocol, func(t *testing.T) {
 			t.Parallel()

@@ -44,7 +44,7 @@ func (p starterPod) await(t *testing.T, path, want string) {
 // One pod is upgraded and rolled back. So the count passes through each version.
 func TestStarterDeploysOverRelease5(t *testing.T) {
 	const program = "./examples/start/membership"
-	source := checkouts(t)[4]
+	source := sourceOf(t, 5)
 	t.Parallel()
 	previous, current := build(t, source, program), build(t, today, program)
 	var old starterPod
@@ -70,7 +70,7 @@ func TestStarterDeploysOverRelease5(t *testing.T) {
 
 // Node c stays at release 5, which cannot read sketches. The others restart without their changes, so they need comparisons.
 func TestDynamicGossipBesideRelease5(t *testing.T) {
-	source := checkouts(t)[4]
+	source := sourceOf(t, 5)
 	t.Parallel()
 	program, err := filepath.Abs("testdata/aged/main.go")
 	require.NoError(t, err)

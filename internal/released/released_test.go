@@ -74,6 +74,9 @@ var keepers = []keeper{
 	{"stream-filtered", writeSales, checkSales},
 	// Releases 1 to 4 have no data of the following keeper.
 	{"raft-alone", writeAlone, checkAlone},
+	// Releases 1 to 5 have no data of the following keepers.
+	{"leaderless-placed", writePlaced, checkPlaced},
+	{"saga-cancelled", writeCancelled, checkCancelled},
 }
 
 // TestMain runs more tests at a time than a small machine has cores, because most of them wait for a sync.

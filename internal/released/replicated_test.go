@@ -266,3 +266,31 @@ func checkLeaderless(t *testing.T, dir string) {
 		require.Equal(t, fmt.Sprintf("v%d", i), string(got.Siblings[0]))
 	}
 }
+
+func ringOf(t *testing.T, owner coterie.NodeID) *hashring.Table[coterie.NodeID] {
+	ring, err := hashring.New(hashring.Config[coterie.NodeID]{Partitions: 8}, owner)
+	require.NoError(t, err)
+	return ring
+}
+
+func startPlaced(t *testing.T, p place) (*leaderless.Node, error) {
+	return leaderless.Start(leaderless.Config{ID: p.id, Ring: ringOf(t, "a"), N: 1, Transport: p.transport, Journal: openLog(t, p.dir, p.id)})
+}
+
+// writePlaced leaves a key at b. Config.Ring names only a, so only the stored placement leads to the key.
+func writePlaced(t *testing.T, dir string) {
+	nodes, _ := group(t, dir, startPlaced)
+	for _, node := range nodes {
+		require.NoError(t, node.SetPlacement(t.Context(), leaderless.Placement{Ring: ringOf(t, "b")}))
+	}
+	require.NoError(t, nodes["c"].Put(t.Context(), "key", []byte("value"), nil))
+}
+
+func checkPlaced(t *testing.T, dir string) {
+	nodes, network := group(t, dir, startPlaced)
+	network.Cut("a", "b")
+	network.Cut("a", "c")
+	got, err := nodes["c"].Get(t.Context(), "key")
+	require.NoError(t, err)
+	require.Equal(t, [][]byte{[]byte("value")}, got.Siblings)
+}

@@ -18,7 +18,7 @@ import (
 )
 
 func TestRelease5OpensPlacementsAndCancellations(t *testing.T) {
-	source := checkouts(t)[4]
+	source := sourceOf(t, 5)
 	program, err := filepath.Abs("testdata/reopen/main.go")
 	require.NoError(t, err)
 	binary := build(t, source, program)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -160,6 +161,28 @@ func checkSagas(t *testing.T, dir string) {
 		require.NoError(t, err)
 		require.Equal(t, want, status.State, id)
 	}
+}
+
+// writeCancelled copies the journal as a crash would leave it, after Cancel and before the end of the step.
+func writeCancelled(t *testing.T, dir string) {
+	running := t.TempDir()
+	paying, copied := make(chan struct{}), make(chan struct{})
+	defer close(copied)
+	engine := startSagas(t, running, func(ctx context.Context) error {
+		close(paying)
+		<-copied
+		return ctx.Err()
+	})
+	require.NoError(t, engine.Begin(t.Context(), "order", "slow", []byte("slow")))
+	<-paying
+	require.NoError(t, engine.Cancel("slow", errors.New("the customer has left")))
+	require.NoError(t, os.CopyFS(dir, os.DirFS(running)))
+}
+
+func checkCancelled(t *testing.T, dir string) {
+	err := startSagas(t, dir, func(context.Context) error { return nil }).Wait(t.Context(), "slow")
+	require.ErrorIs(t, err, saga.ErrCompensated)
+	require.ErrorContains(t, err, "the customer has left")
 }
 
 func openStore(t *testing.T, dir string) *mvcc.Store {

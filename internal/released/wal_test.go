@@ -15,7 +15,7 @@ import (
 func TestLogOpensAfterAnOlderReleaseHasCompactedAndDied(t *testing.T) {
 	program, err := filepath.Abs("testdata/compact/main.go")
 	require.NoError(t, err)
-	for _, source := range checkouts(t) {
+	for _, source := range checkoutsSince(t, 1) {
 		cfg := wal.Config{Dir: t.TempDir(), SegmentSize: 4 << 10}
 		segments := func() []string {
 			names, err := filepath.Glob(filepath.Join(cfg.Dir, "*.wal"))
@@ -24,7 +24,7 @@ func TestLogOpensAfterAnOlderReleaseHasCompactedAndDied(t *testing.T) {
 		}
 		fill := func() (found int) {
 			log, err := wal.Open(cfg)
-			require.NoError(t, err, source)
+			require.NoError(t, err, source.dir)
 			require.NoError(t, log.Replay(func([]byte) error { found++; return nil }))
 			for range 3 {
 				require.NoError(t, log.Append(make([]byte, 3000)))
@@ -33,7 +33,7 @@ func TestLogOpensAfterAnOlderReleaseHasCompactedAndDied(t *testing.T) {
 			return found
 		}
 		fill()
-		out, err := exec.Command(build(t, source, program), cfg.Dir).CombinedOutput()
+		out, err := exec.Command(build(t, source.dir, program), cfg.Dir).CombinedOutput()
 		require.NoError(t, err, string(out))
 		require.Len(t, segments(), 1)
 		require.Equal(t, 1, fill())
