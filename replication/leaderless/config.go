@@ -16,7 +16,8 @@ import (
 type Config struct {
 	ID coterie.NodeID // required; at most 255 bytes, none of them zero; a node outside of the Ring only coordinates
 	// Ring places the keys. The node owns the table: give each node a table of its own, and change it by SetPlacement
-	// only. After a restart, the stored [Placement] overrides an unchanged Ring. Required.
+	// only. After a restart, the stored [Placement] overrides an unchanged Ring. So call SetPlacement after Start if the node was
+	// down while the ring changed back, or if you have abandoned a change. Required.
 	Ring *hashring.Table[coterie.NodeID]
 
 	N int // replicas of each key (replication factor), at most 16; default 3

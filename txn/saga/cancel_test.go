@@ -3,11 +3,13 @@ package saga_test
 import (
 	"context"
 	"errors"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/transport/host"
@@ -137,5 +139,36 @@ func TestWithdrawAStepWhoseUndoFails(t *testing.T) {
 		e = start(nil)
 		require.ErrorIs(t, e.Wait(t.Context(), "1"), saga.ErrCompensated)
 		require.Empty(t, e.Unfinished())
+	})
+}
+
+// syncingJournal takes 5 ms for each sync.
+type syncingJournal struct{ host.MemoryJournal }
+
+func (j *syncingJournal) Append(records ...[]byte) error {
+	time.Sleep(5 * time.Millisecond)
+	return j.MemoryJournal.Append(records...)
+}
+
+// A loop would take 2.5 s, and each saga ends after 2 s.
+func TestConcurrentCancellationsShareTheirSyncs(t *testing.T) {
+	const sagas = 500
+	synctest.Test(t, func(t *testing.T) {
+		calls := make(chan string, 4*sagas)
+		e := startEngine(t, new(syncingJournal), saga.Definition{Name: "order", Steps: []saga.Step{stubborn("pay", calls), stubborn("ship", calls)}})
+		forEach := func(call func(id string) error) error {
+			var callers errgroup.Group
+			for i := range sagas {
+				callers.Go(func() error { return call(strconv.Itoa(i)) })
+			}
+			return callers.Wait()
+		}
+		require.NoError(t, forEach(func(id string) error { return e.Begin(t.Context(), "order", id, nil) }))
+		began := time.Now()
+		require.NoError(t, forEach(func(id string) error { return e.Cancel(id, nil) }))
+		require.Less(t, time.Since(began), 50*time.Millisecond)
+		for i := range sagas {
+			require.ErrorIs(t, e.Wait(t.Context(), strconv.Itoa(i)), saga.ErrCompensated)
+		}
 	})
 }
