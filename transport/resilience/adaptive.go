@@ -29,8 +29,8 @@ type ConcurrencyConfig struct {
 //   - While the limit is in use, it grows by one in each round trip. It may double while no call is delayed or dropped.
 //   - It shrinks by a tenth when a call is dropped, and by up to half when the mean exceeds Tolerance times the baseline.
 //     It shrinks only once for all calls that were in flight together.
-//   - A high mean counts only if nearly all 16 calls were slow, or if hundreds of calls confirm it while the limit rejects calls.
-//     So a mix of fast and slow calls does not lower a limit that has room for them.
+//   - A high mean counts only if nearly all 16 calls were slow, or if hundreds of calls confirm it. The slow calls among
+//     these must have become slower, or the limit must be full. So a changing mix of fast and slow calls rarely lowers the limit.
 //   - During an overload it drains the peer's queue once in each Memory, to measure the baseline again. With the defaults
 //     it permits a quarter of the calls in flight for about 2 s in each 30 s. Both times grow if the slower calls take over a second.
 //
@@ -38,9 +38,10 @@ type ConcurrencyConfig struct {
 //   - It suddenly becomes slower. That lasts until a few drains have measured it.
 //     With bursts of calls that vary in length, it can rarely take a dozen drains.
 //   - It switches between fast and slow phases of some seconds or minutes. It can then lose over a third of its calls.
+//   - Its mix of calls changes so far that most calls are slow, or that they fill the limit.
 //   - It queues bursts, or has so few workers that calls often wait.
 //
-// If such calls must pass, set Min to the usual number of calls in flight, or raise Tolerance.
+// If such calls must pass, set Min well above the usual number of calls in flight, or raise Tolerance.
 //
 // During an overload the latency can far exceed Tolerance if the samples say little. That happens at times if most calls
 // are cache hits, or if the peer completes only a few calls of varying length in each drain. Set Max, or limit only the misses.
@@ -240,8 +241,7 @@ func (c *AdaptiveLimit) judge(now time.Duration) {
 		c.fit(s.mean(), now)
 	}
 	if c.long.reliable() { // cache hits may bypass the queue
-		// The mean also rises when the mix of calls changes. A queue differs in that it keeps the limit full.
-		if c.loss.high() {
+		if c.mayShowQueue(c.long) {
 			c.fit(c.long.mean(), now)
 		}
 		c.long = sample{}
@@ -250,6 +250,18 @@ func (c *AdaptiveLimit) judge(now time.Duration) {
 		c.long = sample{}
 	}
 	c.updateBaseline(s, first, allDelayed, now)
+}
+
+// mayShowQueue reports whether a high mean of a long sample counts as overload. The mean also rises when the mix of calls changes:
+//   - If the slow calls only become more frequent, the slowest call stays as it was.
+//   - If a few calls of a new kind are much slower, they take most of the time, so the slow share falls.
+//
+// A queue shows neither sign. Whatever the signs say, a queue fills the limit in the end.
+func (c *AdaptiveLimit) mayShowQueue(s sample) bool {
+	first := &c.baseline.first
+	delayed := s.slowest > c.cfg.Tolerance*first.slowest
+	newKind := s.slowShare() < first.slowShare()/2
+	return (delayed && !newKind) || c.loss.high()
 }
 
 func (c *AdaptiveLimit) updateBaseline(s sample, first, allDelayed bool, now time.Duration) {

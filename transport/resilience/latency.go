@@ -17,13 +17,17 @@ type sample struct {
 	calls   int
 	sum     float64
 	squares float64
-	fastest [2]float64    // the lowest and the second lowest latency; 0 for none
+	fastest [2]float64 // the lowest and the second lowest latency; 0 for none
+	slowest float64
 	began   time.Duration // when its first cohort began
 }
 
 func (s *sample) mean() float64 { return s.sum / float64(s.calls) }
 
 func (s *sample) variance() float64 { return max(s.squares/float64(s.calls)-s.mean()*s.mean(), 0) }
+
+// slowShare estimates the share of the calls that take most of the time. It is exact if these calls are equally slow, and the others take no time.
+func (s *sample) slowShare() float64 { return s.mean() * s.sum / s.squares }
 
 // reliable reports whether the sample is long, and its mean has a standard error of at most a sixth.
 // If few calls miss a cache, that takes thousands of calls.
@@ -33,6 +37,7 @@ func (s *sample) add(latency float64) {
 	s.calls++
 	s.sum += latency
 	s.squares += latency * latency
+	s.slowest = max(s.slowest, latency)
 	s.rank(latency)
 }
 
@@ -43,6 +48,7 @@ func (s *sample) merge(other sample) {
 	s.calls += other.calls
 	s.sum += other.sum
 	s.squares += other.squares
+	s.slowest = max(s.slowest, other.slowest)
 	for _, latency := range other.fastest[:min(other.calls, len(other.fastest))] {
 		s.rank(latency)
 	}

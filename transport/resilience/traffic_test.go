@@ -375,21 +375,38 @@ func TestTrafficOfARareJobEndsItsDrains(t *testing.T) {
 	}
 }
 
-// For ten seconds of each minute, a tenth of the calls take 40 times as long. The peer has no queue, so a lower limit would gain nothing.
+// For ten seconds of each minute, more calls take 40 times as long. The peer has no queue, so a lower limit would gain nothing.
 func TestTrafficWhoseMixOfCallsChanges(t *testing.T) {
 	testsize.OneGoroutine(t)
 	const fast, perSecond = 5 * time.Millisecond, 500
-	for seed := range testsize.Seeds(t, 1, 10) {
-		tr := newTraffic(t, shape{mean: fast, workers: 100}, seed)
-		tr.spread = func(r *rand.Rand) float64 {
-			if tr.now%time.Minute > 50*time.Second && r.Float64() < 0.1 {
-				return 40
+	for _, slow := range []struct{ usual, raised float64 }{{0, 0.1}, {0.02, 0.15}} {
+		for seed := range uint64(testsize.N(1, 10)) {
+			tr := newTraffic(t, shape{mean: fast, workers: 100}, seed)
+			tr.spread = func(r *rand.Rand) float64 {
+				share := slow.usual
+				if tr.now%time.Minute > 50*time.Second {
+					share = slow.raised
+				}
+				if r.Float64() < share {
+					return 40
+				}
+				return 1
 			}
-			return 1
+			load := perSecond * fast.Seconds() / float64(tr.workers)
+			tr.offer(300*perSecond, load)
+			lost, _ := tr.offer(300*perSecond, load)
+			require.Less(t, lost, 0.01, "shares %v, seed %d", slow, seed)
 		}
-		load := perSecond * fast.Seconds() / float64(tr.workers)
-		tr.offer(300*perSecond, load)
-		lost, _ := tr.offer(300*perSecond, load)
-		require.Less(t, lost, 0.01, "seed %d", seed)
 	}
+}
+
+// The queue would need minutes to fill the limit, and the cache hits hide it from the short samples.
+func TestTrafficOfCacheHitsInAMildOverloadUnderAHighLimit(t *testing.T) {
+	tr := newTraffic(t, shape{mean: usual / 5, spread: bimodal(0.8, 0), workers: 8}, 0)
+	var err error
+	tr.limits[0], err = resilience.NewConcurrency(resilience.ConcurrencyConfig{Initial: 1000, Now: tr.clock})
+	require.NoError(t, err)
+	tr.offer(phase/2, 0.4)
+	_, slowdown := tr.offer(4*phase, 1.05)
+	require.Less(t, slowdown, 3.0)
 }
