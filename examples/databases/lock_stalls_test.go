@@ -99,8 +99,8 @@ func TestLockCheckShortensTheKeepaliveOfItsTransaction(t *testing.T) {
 func TestLockBurstMeetsItsDeadlineOnASlowLink(t *testing.T) {
 	requireSoak(t) // the deadline needs an idle machine
 	atEachLockServer(t, func(w *lockWorld) {
-		locks := w.locks(w.db)
 		w.proxies[w.name].delay.Store(int64(40 * time.Millisecond))
+		locks := w.locks(w.db)
 		ctx, cancel := context.WithTimeout(w.ctx(), 500*time.Millisecond)
 		defer cancel()
 		var callers errgroup.Group

@@ -2,7 +2,6 @@ package sqllock
 
 import (
 	"context"
-	"math"
 	"sync/atomic"
 	"time"
 )
@@ -10,6 +9,10 @@ import (
 const (
 	// defaultConnections applies to a pool without MaxOpenConns. PostgreSQL accepts 100 connections by default, for all instances.
 	defaultConnections = 16
+	// extraFactor gives the extra slots of a lane, as a multiple of its usual slots.
+	extraFactor = 3
+	// reserveFactor gives the reserve of the attempts in the same way.
+	reserveFactor = 4
 	// longWait is the wait for a slot that shows a lane to be too narrow.
 	longWait = 500 * time.Millisecond
 )
@@ -23,32 +26,51 @@ type budget struct {
 
 func newBudget(maxOpenConns int) budget {
 	if n := maxOpenConns; n > 0 { // the pool limits the sum
-		return budget{renewals: newLane(n, 0, 0), attempts: newLane(n/2, 0, 0), polls: newLane(n/4, 0, 0)}
+		return budget{renewals: newLane(n, 0), attempts: newLane(n/2, 0), polls: newLane(n/4, 0)}
 	}
-	// The extra slots make a lane four times as wide, and the reserve doubles that.
-	const half, quarter = defaultConnections / 2, defaultConnections / 4
-	return budget{renewals: newLane(half, 3*half, 0), attempts: newLane(half, 3*half, 4*half), polls: newLane(quarter, 3*quarter, 0)}
+	const n = defaultConnections
+	b := budget{renewals: newLane(n/2, extraFactor), attempts: newLane(n/2, extraFactor), polls: newLane(n/4, extraFactor)}
+	b.attempts.reserve = make(slots, n/2*reserveFactor)
+	return b
 }
 
 // lane bounds the concurrent statements of one kind. It is safe for concurrent use.
 //
-// Its extra slots are for a distant database, where the usual slots would cost leases. Its reserve is for the callers that
-// would miss their deadlines. A database that has stalled gets neither, because more connections would only add to its trouble.
+// Its extra slots are for a distant database, where the usual slots would cost leases. A database that has stalled gets none
+// of them, because more connections would only add to its trouble. Its reserve is for callers that would miss their deadlines.
 type lane struct {
 	usual, extra, reserve slots
 
+	responses atomic.Uint64
 	waiters   atomic.Int64
-	responses atomic.Int64
-	movedAt   atomic.Pointer[time.Time] // the last response, or the last entry without a wait
+
+	// Only the lane of the attempts has these estimates.
+	connect time.Duration // of a new connection; a default pool keeps only two idle connections
+	turn    typicalTime   // of the statements in one slot
 }
 
-func newLane(usual, extra, reserve int) *lane {
-	l := &lane{usual: make(slots, max(usual, 1)), extra: make(slots, extra), reserve: make(slots, reserve)}
-	l.noteMovement()
-	return l
+// typicalTime follows a series of durations, by at most a quarter for each. So the few statements of a stall do not make a
+// near database look distant. It is safe for concurrent use, but may then miss a duration.
+type typicalTime struct{ nanoseconds atomic.Int64 }
+
+func (t *typicalTime) get() time.Duration  { return time.Duration(t.nanoseconds.Load()) }
+func (t *typicalTime) set(d time.Duration) { t.nanoseconds.Store(int64(d)) }
+
+func (t *typicalTime) add(d time.Duration) {
+	known := t.get()
+	step := max(known/4, time.Microsecond)
+	t.set(min(max(d, known-step), known+step))
 }
 
-func (l *lane) noteMovement() { l.movedAt.Store(new(time.Now())) }
+func newLane(usual, factor int) *lane {
+	return &lane{usual: make(slots, max(usual, 1)), extra: make(slots, usual*factor)}
+}
+
+// expect sets the first estimates, before the lane is used.
+func (l *lane) expect(d distance) {
+	l.connect = d.connect
+	l.turn.set(d.grant)
+}
 
 // slot is the right to run statements, until leave.
 type slot struct {
@@ -60,38 +82,20 @@ type slot struct {
 func (l *lane) enter(ctx context.Context, ttl time.Duration) (slot, error) {
 	select {
 	case l.usual <- struct{}{}:
-		l.noteMovement()
 		return slot{l, l.usual}, nil
 	default:
 	}
-	if cap(l.extra) == 0 {
-		return slot{l, l.usual}, l.usual.enter(ctx)
-	}
-	w := waiter{lane: l, began: time.Now(), timeout: math.MaxInt64, responses: l.responses.Load()}
-	w.longWait = max(min(longWait, ttl/8), time.Millisecond)
-	if deadline, ok := ctx.Deadline(); ok {
-		w.timeout = deadline.Sub(w.began)
-	}
-	l.waiters.Add(1)
+	position := l.waiters.Add(1)
 	defer l.waiters.Add(-1)
-	return w.await(ctx)
-}
-
-// waiter is a caller that has found all usual slots taken.
-type waiter struct {
-	lane      *lane
-	began     time.Time
-	timeout   time.Duration // from began to the deadline
-	longWait  time.Duration // the constant, or less for a short TTL
-	responses int64         // the lane's count at began
-}
-
-// await checks only a few times whether the waiter may use more slots. Each check puts it at the end of the channel's queue.
-func (w *waiter) await(ctx context.Context) (slot, error) {
-	l := w.lane
-	var extra, reserve slots // each is nil until this waiter may use it
-	check := time.NewTimer(min(w.longWait, w.timeout/8))
-	defer check.Stop()
+	var extra, reserve slots // each is nil until this caller may use it
+	responses := l.responses.Load()
+	ticker := time.NewTicker(max(min(longWait, ttl/8), time.Millisecond))
+	defer ticker.Stop()
+	if l.risksDeadline(ctx, position) {
+		extra = l.extra
+		reserve = l.reserve
+		ticker.Stop()
+	}
 	for {
 		select {
 		case l.usual <- struct{}{}:
@@ -100,41 +104,35 @@ func (w *waiter) await(ctx context.Context) (slot, error) {
 			return slot{l, extra}, nil
 		case reserve <- struct{}{}:
 			return slot{l, reserve}, nil
+		case <-ticker.C:
+			if l.responses.Load() != responses {
+				extra = l.extra
+				ticker.Stop()
+			}
 		case <-ctx.Done():
 			return slot{}, ctx.Err()
-		case <-check.C:
-		}
-		switch waited := time.Since(w.began); {
-		case w.risksItsDeadline(waited):
-			extra = l.extra
-			reserve = l.reserve
-		case waited >= w.longWait && w.served() > 0:
-			extra = l.extra
-		default:
-			check.Reset(w.longWait - waited%w.longWait)
 		}
 	}
 }
 
-// served returns the number of the lane's responses during the wait.
-func (w *waiter) served() int64 { return w.lane.responses.Load() - w.responses }
-
-// risksItsDeadline reports whether the queue, at its rate so far, would take over half of the waiter's time.
+// risksDeadline reports whether the usual slots would take over three quarters of a caller's time. The first waiter has position 1.
 //
-// The waiter cannot demand a response as a sign of health. On a distant database, one grant may take most of its time.
-func (w *waiter) risksItsDeadline(waited time.Duration) bool {
-	if stalled := time.Since(*w.lane.movedAt.Load()) >= w.longWait; stalled {
+// The caller cannot wait for a response as a sign of health, because one grant on a distant database may take most of its time.
+// It cannot take silence for distance either: after a short stall, all instances together would fill the server.
+func (l *lane) risksDeadline(ctx context.Context, position int64) bool {
+	deadline, ok := ctx.Deadline()
+	if !ok {
 		return false
 	}
-	servedInTime := float64(w.served()) * w.timeout.Seconds() / 2 / waited.Seconds()
-	return servedInTime < float64(w.lane.waiters.Load())
+	turnsBefore := 1 + (position-1)/int64(cap(l.usual))
+	needed := l.connect + time.Duration(turnsBefore+1)*l.turn.get()
+	return needed > time.Until(deadline)/4*3
 }
 
 // leave takes the error of the statements.
 func (s slot) leave(err error) {
 	if responded(err) {
 		s.lane.responses.Add(1)
-		s.lane.noteMovement()
 	}
 	s.in.leave()
 }

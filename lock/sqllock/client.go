@@ -80,14 +80,17 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 		return nil, err
 	}
 	var t table
+	var d distance
 	err := sqlconn.RetryBadConn(cfg.DB, func() (err error) {
-		t, err = openTable(ctx, cfg)
+		t, d, err = openTable(ctx, cfg)
 		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("sqllock: %w", err)
 	}
-	return newClient(cfg, t), nil
+	c := newClient(cfg, t)
+	c.budget.attempts.expect(d)
+	return c, nil
 }
 
 func newClient(cfg Config, t table) *Client {

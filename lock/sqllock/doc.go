@@ -54,12 +54,13 @@
 //
 // # Connections
 //
-// A Client uses up to 16 connections, and its statements queue for them. Renewals and releases have half of them, and callers
-// that ask for a lock have the other half. If statements queue for half a second although the database responds, the Client
-// uses up to four times as many.
+// A Client usually takes up to 16 connections, and never over 96. Its statements queue for them. Renewals and releases have
+// eight connections, and callers that ask for a lock have the other eight. On a distant database it takes more:
 //
-// Callers also get more connections if the queue would take over half the time until their deadline. They get up to 64
-// after an eighth of that time, unless the database has been silent for half a second. So a Client never uses over 96.
+//   - If statements queue for half a second although the database responds, both kinds get up to 32.
+//   - Callers get up to 64 at once if the queue would take over three quarters of the time until their deadline.
+//     The Client judges that by the time of its recent grants, so a stall of a near database adds no connections.
+//
 // If the pool has a MaxOpenConns, the Client uses that many, and callers get at most half.
 //
 // By default a Client can keep 16 * TTL / T leases, where T is the time of a renewal. That takes one round trip on PostgreSQL,

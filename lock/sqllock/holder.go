@@ -117,13 +117,15 @@ func (h *holder) expiry(sent time.Time) time.Time { return sent.Add(h.ttl - h.tt
 
 // grant takes the lock, and returns conn to the pool.
 func (h *holder) grant(conn *sql.Conn) (*lock.Lease, error) {
-	expires := h.expiry(time.Now())
+	sent := time.Now()
+	expires := h.expiry(sent)
 	ctx, cancel := context.WithDeadline(h.client.statements, expires)
 	defer cancel()
 	token, err := h.client.table.grant(ctx, conn, h.claim)
 	if err := finish(ctx, conn, err); err != nil {
 		return nil, err
 	}
+	h.client.budget.attempts.turn.add(time.Since(sent))
 	lease := lock.NewLease(lock.LeaseConfig{Name: h.name, Token: uint64(token), Expires: expires, Release: h.awaitRelease})
 	if err := lease.Err(); err != nil { // the process was paused
 		return nil, err

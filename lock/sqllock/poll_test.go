@@ -283,43 +283,78 @@ func tryMany(t *testing.T, c *Client, count int, timeout time.Duration) int64 {
 	return failures.Load()
 }
 
+// newDistantClient has the estimate that Open makes.
+func newDistantClient(t *testing.T, maxOpenConns int, grantTime time.Duration) (*Client, *crowdedTable) {
+	c, crowded := newCrowdedClient(t, maxOpenConns)
+	crowded.latency.Store(int64(grantTime))
+	c.budget.attempts.expect(distance{grant: grantTime})
+	return c, crowded
+}
+
 // On a link of 40 ms, a grant takes between one and eight round trips.
 func TestBurstMeetsItsDeadlineOnASlowLink(t *testing.T) {
 	const link, callers = 40 * time.Millisecond, 64
-	for trips := range time.Duration(8) {
+	for grantTime := link; grantTime <= 8*link; grantTime += link {
 		synctest.Test(t, func(t *testing.T) {
-			c, crowded := newCrowdedClient(t, 0)
-			crowded.latency.Store(int64((trips + 1) * link))
-			require.Zero(t, tryMany(t, c, callers, 500*time.Millisecond), "with %d round trips", trips+1)
+			c, _ := newDistantClient(t, 0, grantTime)
+			require.Zero(t, tryMany(t, c, callers, 500*time.Millisecond), "with grants of %v", grantTime)
 		})
 	}
+}
+
+func TestBurstAllowsForNewConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const grantTime = 40 * time.Millisecond
+		c, crowded := newDistantClient(t, 0, grantTime)
+		c.budget.attempts.expect(distance{connect: 4 * grantTime, grant: grantTime})
+		require.Zero(t, tryMany(t, c, 60, 500*time.Millisecond))
+		require.Equal(t, 8+20, crowded.takePeak(), "five turns of eight callers fit into the time")
+	})
+}
+
+func TestBurstMeetsItsDeadlineAfterTheLinkHasBecomeSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, crowded := newDistantClient(t, 0, statementTime)
+		crowded.latency.Store(int64(320 * time.Millisecond))
+		for range 20 {
+			require.NoError(t, take(t, c).Release(t.Context()))
+		}
+		require.Zero(t, tryMany(t, c, 64, 500*time.Millisecond))
+	})
 }
 
 func TestLargeBurstTakesABoundedNumberOfConnections(t *testing.T) {
 	for maxOpenConns, want := range map[int]int{0: 64, 400: 200} {
 		synctest.Test(t, func(t *testing.T) {
-			c, crowded := newCrowdedClient(t, maxOpenConns)
-			crowded.latency.Store(int64(320 * time.Millisecond))
+			c, crowded := newDistantClient(t, maxOpenConns, 320*time.Millisecond)
 			require.EqualValues(t, 600-want, tryMany(t, c, 600, 500*time.Millisecond))
 			require.Equal(t, want, crowded.takePeak())
 		})
 	}
 }
 
-func TestBurstAtANearDatabaseGetsNoMoreConnections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c, crowded := newCrowdedClient(t, 0)
-		require.Zero(t, tryMany(t, c, 600, time.Second))
-		require.Equal(t, defaultConnections/2, crowded.takePeak())
-	})
+func TestBurstThatFitsItsDeadlineGetsNoMoreConnections(t *testing.T) {
+	for grantTime, callers := range map[time.Duration]int{statementTime: 600, 50 * time.Millisecond: 60} {
+		synctest.Test(t, func(t *testing.T) {
+			c, crowded := newDistantClient(t, 0, grantTime)
+			require.Zero(t, tryMany(t, c, callers, time.Second))
+			require.Equal(t, defaultConnections/2, crowded.takePeak())
+		})
+	}
 }
 
-func TestDeadlinesGetNoMoreConnectionsFromAStalledDatabase(t *testing.T) {
+// If each instance took 60 connections, two instances would fill a default server.
+func TestDeadlinesGetNoMoreConnectionsDuringOrAfterAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, crowded := newCrowdedClient(t, 0)
-		crowded.latency.Store(int64(7 * time.Second))
-		require.EqualValues(t, 100, tryMany(t, c, 100, 4*time.Second))
-		require.EqualValues(t, 100, tryMany(t, c, 100, 500*time.Millisecond))
+		c, crowded := newDistantClient(t, 0, statementTime)
+		const stall = time.Second
+		crowded.latency.Store(int64(stall))
+		require.EqualValues(t, 60, tryMany(t, c, 60, 500*time.Millisecond))
+		require.Equal(t, defaultConnections/2, crowded.takePeak())
+
+		crowded.latency.Store(int64(statementTime))
+		time.Sleep(stall)
+		require.Zero(t, tryMany(t, c, 60, 500*time.Millisecond))
 		require.Equal(t, defaultConnections/2, crowded.takePeak())
 	})
 }

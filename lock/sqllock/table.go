@@ -36,20 +36,39 @@ type table interface {
 	blocked(ctx context.Context, conn *sql.Conn, c claim) (bool, error)
 }
 
-func openTable(ctx context.Context, cfg Config) (table, error) {
+// distance holds the estimated times of two steps at a database.
+type distance struct{ connect, grant time.Duration }
+
+// The round trips of these steps. A grant takes so many for a new name, on a new connection.
+const (
+	connectTrips       = 4 // TCP, TLS and the login
+	postgresGrantTrips = 4
+	mysqlGrantTrips    = 8
+)
+
+func openTable(ctx context.Context, cfg Config) (t table, d distance, err error) {
 	conn, err := cfg.DB.Conn(ctx)
 	if err != nil {
-		return nil, err
+		return nil, d, err
 	}
 	defer func() { _ = conn.Close() }()
 	var version string
 	if err := conn.QueryRowContext(ctx, "SELECT version()").Scan(&version); err != nil {
-		return nil, fmt.Errorf("read the server's version: %w", err)
+		return nil, d, fmt.Errorf("read the server's version: %w", err)
 	}
+	roundTrip := min(timePing(ctx, conn), timePing(ctx, conn)) // the process may be busy with its start
 	if strings.HasPrefix(version, "PostgreSQL") {
-		return openPostgres(ctx, conn, cfg.Table)
+		t, err = openPostgres(ctx, conn, cfg.Table)
+		return t, distance{connect: connectTrips * roundTrip, grant: postgresGrantTrips * roundTrip}, err
 	}
-	return openMySQL(ctx, conn, cfg)
+	t, err = openMySQL(ctx, conn, cfg)
+	return t, distance{connect: connectTrips * roundTrip, grant: mysqlGrantTrips * roundTrip}, err
+}
+
+func timePing(ctx context.Context, conn *sql.Conn) time.Duration {
+	began := time.Now()
+	_ = conn.PingContext(ctx) // the next statement reports a broken connection
+	return time.Since(began)
 }
 
 // requireTable adds the DDL to any error, because each driver has its own type for error codes.
