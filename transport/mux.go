@@ -70,7 +70,7 @@ type Mux struct {
 const muxShards = 64
 
 // NewMux takes ownership of a transport: it sets the transport's handler, and [Mux.Close] closes the transport.
-// It also sets the function of a [PeerWatcher], so watch a channel instead.
+// It also watches a [PeerWatcher].
 func NewMux(below coterie.Transport) *Mux {
 	m := &Mux{below: below, book: &sharedBook{below: Locator(below), claims: map[coterie.NodeID][]claim{}}}
 	m.gather, _ = below.(PartsSender)
@@ -78,7 +78,7 @@ func NewMux(below coterie.Transport) *Mux {
 		m.table[i].Store(&map[uint64]*channel{})
 	}
 	if watcher, ok := below.(PeerWatcher); ok {
-		m.events = watcher.WatchPeers(m.event)
+		m.events = watcher.WatchPeers(inlet.Own(m.event))
 	}
 	below.Receive(m.deliver)
 	return m
@@ -167,7 +167,6 @@ func (m *Mux) event(peer coterie.NodeID, event PeerEvent) {
 	for i := range m.table {
 		for _, c := range *m.table[i].Load() {
 			c.watch.Deliver(peer, event)
-			inlet.TapOf[PeerEvent](c).Deliver(peer, event)
 		}
 	}
 }
@@ -234,13 +233,10 @@ func (l *lane) Close() error {
 // channel is one protocol's end of a Mux.
 type channel struct {
 	lane
-	eventTap                      //nolint:unused // inlet.TapOf finds it
-	side     atomic.Pointer[lane] // nil until Side is called; written under mux.mu
-	watch    inlet.Of[PeerEvent]
-	located  map[coterie.NodeID][]string // the addresses that LocatePeer gave; guarded by mux.book.mu
+	side    atomic.Pointer[lane] // nil until Side is called; written under mux.mu
+	watch   inlet.Watchers[PeerEvent]
+	located map[coterie.NodeID][]string // the addresses that LocatePeer gave; guarded by mux.book.mu
 }
-
-type eventTap = inlet.Tap[PeerEvent] //nolint:unused // inlet.TapOf finds it
 
 var (
 	_ PeerWatcher = (*channel)(nil)
@@ -264,7 +260,7 @@ func (c *channel) Side() coterie.Transport {
 func (c *channel) WatchPeers(handle func(peer coterie.NodeID, event PeerEvent)) bool {
 	c.watch.Set(handle)
 	if c.closed.Load() {
-		c.watch.Set(nil)
+		c.watch.Clear()
 	}
 	return c.mux.events
 }
@@ -279,7 +275,7 @@ func (c *channel) Close() error {
 	}
 	c.mux.mu.Unlock()
 	c.mux.book.release(c)
-	c.watch.Set(nil)
+	c.watch.Clear()
 	if side := c.side.Load(); side != nil {
 		_ = side.Close() // it has no error
 	}

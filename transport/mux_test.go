@@ -217,6 +217,21 @@ func TestMuxPassesEventsOn(t *testing.T) {
 	require.Equal(t, map[uint64]int{1: 1, 2: 1}, heard)
 }
 
+func TestMuxLeavesTheWatcherOfAChannelInPlace(t *testing.T) {
+	below := &watched{Transport: transport.NewNetwork(transport.NetworkConfig{}).Join("a")}
+	lower := transport.NewMux(below)
+	defer lower.Close()
+	var heard []string
+	watch := func(channel coterie.Transport, name string) {
+		channel.(transport.PeerWatcher).WatchPeers(func(coterie.NodeID, transport.PeerEvent) { heard = append(heard, name) })
+	}
+	channel := lower.Channel(0)
+	watch(channel, "lower")
+	watch(transport.NewMux(channel).Channel(0), "upper")
+	below.handle("b", transport.PeerClosed)
+	require.Equal(t, []string{"lower", "upper"}, heard)
+}
+
 // The old name means the same type.
 var _ *transport.Gatherer = (*transport.PartsSender)(nil)
 

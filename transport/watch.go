@@ -23,8 +23,8 @@ func (p PeerEvent) String() string { return enum.Name(p, "", "closed", "duplicat
 
 // PeerWatcher is an optional interface of a transport. Package tcp implements it, and so does a channel of a Mux.
 //
-// Raft and Paxos watch these two transports beside your function, also if a type of yours embeds one of them, or package live
-// wraps it. On any other transport they call WatchPeers, and so replace your function.
+// Raft, Paxos and a [Mux] call WatchPeers too. These two transports then keep your function beside theirs, also below a wrapper
+// that passes the function on unchanged. On a transport of your own, the call replaces your function.
 type PeerWatcher interface {
 	// WatchPeers sets the function that is called for each event, nil for none. Like the handler of Receive, the
 	// function must not block, and no call of the old one is in progress when WatchPeers returns. PeerClosed comes

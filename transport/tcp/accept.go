@@ -130,7 +130,7 @@ func (t *Transport) serve(in *inbound) {
 	last = last && !t.closed
 	t.mu.Unlock()
 	if last {
-		t.report(in.from, transport.PeerClosed)
+		t.watch.Deliver(in.from, transport.PeerClosed)
 	}
 	close(in.done)
 }

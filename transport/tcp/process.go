@@ -70,7 +70,7 @@ func (t *Transport) answer(in *inbound, process uint64) pong {
 	if t.notices.Due("duplicate " + string(in.from)) {
 		t.cfg.Log.Warn("tcp: two processes have one name", "node", t.cfg.ID, "peer", in.from, "error", err)
 	}
-	t.report(in.from, transport.PeerDuplicated)
+	t.watch.Deliver(in.from, transport.PeerDuplicated)
 	response.conflict = err.Error()
 	response.conflict = response.conflict[:min(len(response.conflict), maxHello/2)]
 	return response
@@ -83,5 +83,5 @@ func (p *peer) reportConflict(conflict string) {
 		t.cfg.Log.Warn("tcp: another process has the name of this node", "node", t.cfg.ID, "peer", p.id,
 			"error", fmt.Errorf("the peer says: %.1000q", conflict))
 	}
-	t.report(t.cfg.ID, transport.PeerDuplicated)
+	t.watch.Deliver(t.cfg.ID, transport.PeerDuplicated)
 }

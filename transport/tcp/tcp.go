@@ -22,13 +22,12 @@ import (
 // dials or writes to, and one for each connection in each direction. All have ended when Close returns. Every
 // method is safe for concurrent use.
 type Transport struct {
-	eventTap //nolint:unused // inlet.TapOf finds it
 	cfg      Config
 	listener net.Listener
 	process  uint64 // a random number that this process generates at its start, not 0
 	ping     []byte // a frame with that number
 	inlet    inlet.Inlet
-	watch    inlet.Of[transport.PeerEvent]
+	watch    inlet.Watchers[transport.PeerEvent]
 	counters counters
 	notices  notice.Limiter
 
@@ -149,19 +148,12 @@ func (t *Transport) Receive(handle func(from coterie.NodeID, payload []byte)) {
 	}
 }
 
-type eventTap = inlet.Tap[transport.PeerEvent] //nolint:unused // inlet.TapOf finds it
-
-func (t *Transport) report(peer coterie.NodeID, event transport.PeerEvent) {
-	t.watch.Deliver(peer, event)
-	inlet.TapOf[transport.PeerEvent](t).Deliver(peer, event)
-}
-
 // WatchPeers sets the function that is called when a peer's connection has ended, or when two running processes have one
 // name; see transport.PeerWatcher. It always returns true.
 func (t *Transport) WatchPeers(handle func(peer coterie.NodeID, event transport.PeerEvent)) bool {
 	t.watch.Set(handle)
 	if t.down.Load() {
-		t.watch.Set(nil)
+		t.watch.Clear()
 	}
 	return true
 }
@@ -285,7 +277,7 @@ func (t *Transport) Close() error {
 	t.cancel()
 	err := t.listener.Close()
 	t.inlet.Set(nil)
-	t.watch.Set(nil)
+	t.watch.Clear()
 	t.wg.Wait()
 	if err != nil && !isClosed(err) {
 		return fmt.Errorf("tcp: close: %w", err)

@@ -24,6 +24,17 @@ type listeningCore struct {
 
 func (c listeningCore) Disconnected(_ time.Time, peer id) { c.closed <- peer }
 
+// countingWrapper overrides WatchPeers, as a wrapper that adds its own reports does.
+type countingWrapper struct {
+	*tcp.Transport
+	calls int
+}
+
+func (w *countingWrapper) WatchPeers(handle func(id, transport.PeerEvent)) bool {
+	w.calls++
+	return w.Transport.WatchPeers(handle)
+}
+
 func next[T any](t *testing.T, from <-chan T, event string) (value T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -49,6 +60,11 @@ func TestDriverLeavesTheWatcherOfTCPInPlace(t *testing.T) {
 	ids := []id{"a", "b", "c"}
 	for name, wrap := range map[string]func(*testing.T, coterie.Transport) coterie.Transport{
 		"bare": func(_ *testing.T, below coterie.Transport) coterie.Transport { return below },
+		"a wrapper of the user": func(t *testing.T, below coterie.Transport) coterie.Transport {
+			wrapper := &countingWrapper{Transport: below.(*tcp.Transport)}
+			t.Cleanup(func() { require.Equal(t, 3, wrapper.calls, "by the user, by Start and by Close") })
+			return wrapper
+		},
 		"faults": func(t *testing.T, below coterie.Transport) coterie.Transport {
 			faults, err := live.NewFaults(live.Config{Nodes: ids, Targets: ids})
 			require.NoError(t, err)
