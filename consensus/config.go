@@ -53,7 +53,7 @@ type Config struct {
 	// When a leader stops, its last Leader event names its successor, or has no ID.
 	//
 	// Close waits at most a second for a call, so you may call Close under a lock that Event takes.
-	// That call and the remaining events then follow after you unlock.
+	// A longer call and the remaining events go on, in order, after Close has returned.
 	Event        func(now time.Time, event any)
 	Log          *slog.Logger  // default silent
 	CloseTimeout time.Duration // how long Close waits for a hung sync; default 10 s
