@@ -29,8 +29,8 @@ type ConcurrencyConfig struct {
 //   - While the limit is in use, it grows by one in each round trip. It may double while no call is delayed or dropped.
 //   - It shrinks by a tenth when a call is dropped, and by up to half when the mean exceeds Tolerance times the baseline.
 //     It shrinks only once for all calls that were in flight together.
-//   - A high mean counts only if nearly all 16 calls were slow, or if hundreds of calls confirm it. The slow calls among
-//     these must have become slower, or the limit must be full. So a changing mix of fast and slow calls rarely lowers the limit.
+//   - A high mean counts only if nearly all 16 calls were slow, or if hundreds of calls confirm it.
+//     It ignores such a confirmation if only the mix of fast and slow calls has changed, unless the limit is full.
 //   - During an overload it drains the peer's queue once in each Memory, to measure the baseline again. With the defaults
 //     it permits a quarter of the calls in flight for about 2 s in each 30 s. Both times grow if the slower calls take over a second.
 //
@@ -76,6 +76,7 @@ type AdaptiveLimit struct {
 	cohorts  cohorts
 	short    sample  // the finished cohorts that are not judged yet
 	long     sample  // the judged samples, until their mean is reliable
+	usual    sample  // the last long sample whose mean was near the baseline
 	latency  float64 // the moving average of the judged samples
 	variance float64 // the moving average of the variances of the judged samples
 	newest   float64 // the mean of the last judged sample
@@ -241,6 +242,9 @@ func (c *AdaptiveLimit) judge(now time.Duration) {
 		c.fit(s.mean(), now)
 	}
 	if c.long.reliable() { // cache hits may bypass the queue
+		if c.usual.calls == 0 || !c.baseline.exceeded(c.long.mean(), promptFactor) {
+			c.usual = c.long
+		}
 		if c.mayShowQueue(c.long) {
 			c.fit(c.long.mean(), now)
 		}
@@ -258,9 +262,8 @@ func (c *AdaptiveLimit) judge(now time.Duration) {
 //
 // A queue shows neither sign. Whatever the signs say, a queue fills the limit in the end.
 func (c *AdaptiveLimit) mayShowQueue(s sample) bool {
-	first := &c.baseline.first
-	delayed := s.slowest > c.cfg.Tolerance*first.slowest
-	newKind := s.slowShare() < first.slowShare()/2
+	delayed := s.slowest > c.cfg.Tolerance*c.usual.slowest
+	newKind := s.slowShare() < c.usual.slowShare()/2
 	return (delayed && !newKind) || c.loss.high()
 }
 

@@ -401,11 +401,16 @@ func TestTrafficWhoseMixOfCallsChanges(t *testing.T) {
 }
 
 // The queue would need minutes to fill the limit, and the cache hits hide it from the short samples.
+// A slow first call, as on a new connection, must not make the queued calls look usual.
 func TestTrafficOfCacheHitsInAMildOverloadUnderAHighLimit(t *testing.T) {
-	tr := newTraffic(t, shape{mean: usual / 5, spread: bimodal(0.8, 0), workers: 8}, 0)
+	testsize.OneGoroutine(t)
+	tr := newTraffic(t, shape{mean: usual / 5, workers: 8}, 0)
 	var err error
 	tr.limits[0], err = resilience.NewConcurrency(resilience.ConcurrencyConfig{Initial: 1000, Now: tr.clock})
 	require.NoError(t, err)
+	tr.spread = func(*rand.Rand) float64 { return 500 }
+	tr.offer(1, 0.4)
+	tr.spread = bimodal(0.8, 0)
 	tr.offer(phase/2, 0.4)
 	_, slowdown := tr.offer(4*phase, 1.05)
 	require.Less(t, slowdown, 3.0)
