@@ -87,15 +87,11 @@ func (l *lane) enter(ctx context.Context, ttl time.Duration) (slot, error) {
 	}
 	position := l.waiters.Add(1)
 	defer l.waiters.Add(-1)
-	var extra, reserve slots // each is nil until this caller may use it
+	extraWait := max(min(longWait, ttl/8), time.Millisecond)
+	extra, reserve := l.slotsForDeadline(ctx, int(position), extraWait) // each is nil unless this caller may use it
 	responses := l.responses.Load()
-	ticker := time.NewTicker(max(min(longWait, ttl/8), time.Millisecond))
+	ticker := time.NewTicker(extraWait)
 	defer ticker.Stop()
-	if l.risksDeadline(ctx, position) {
-		extra = l.extra
-		reserve = l.reserve
-		ticker.Stop()
-	}
 	for {
 		select {
 		case l.usual <- struct{}{}:
@@ -115,18 +111,31 @@ func (l *lane) enter(ctx context.Context, ttl time.Duration) (slot, error) {
 	}
 }
 
-// risksDeadline reports whether the usual slots would take over three quarters of a caller's time. The first waiter has position 1.
+// slotsForDeadline returns the further slots that a caller needs at once, to be done in three quarters of its time.
+// The first waiter has position 1. It would get an extra slot anyway after extraWait.
 //
 // The caller cannot wait for a response as a sign of health, because one grant on a distant database may take most of its time.
 // It cannot take silence for distance either: after a short stall, all instances together would fill the server.
-func (l *lane) risksDeadline(ctx context.Context, position int64) bool {
+func (l *lane) slotsForDeadline(ctx context.Context, position int, extraWait time.Duration) (extra, reserve slots) {
 	deadline, ok := ctx.Deadline()
 	if !ok {
-		return false
+		return nil, nil
 	}
-	turnsBefore := 1 + (position-1)/int64(cap(l.usual))
-	needed := l.connect + time.Duration(turnsBefore+1)*l.turn.get()
-	return needed > time.Until(deadline)/4*3
+	available := time.Until(deadline)/4*3 - l.connect
+	byUsual := l.serves(l.usual, available) - cap(l.usual) // the callers in the slots come first
+	switch {
+	case position <= byUsual+l.serves(l.extra, available-extraWait):
+		return nil, nil
+	case position <= byUsual+l.serves(l.extra, available)-len(l.extra):
+		return l.extra, nil
+	}
+	return l.extra, l.reserve
+}
+
+// serves estimates how many callers some slots serve in a time.
+func (l *lane) serves(s slots, within time.Duration) int {
+	turns := max(within, 0) / max(l.turn.get(), 1)
+	return cap(s) * int(min(turns, 1<<20)) // the bound keeps the product within 32 bits
 }
 
 // leave takes the error of the statements.

@@ -55,11 +55,11 @@
 // # Connections
 //
 // A Client usually takes up to 16 connections, and never over 96. Its statements queue for them. Renewals and releases have
-// eight connections, and callers that ask for a lock have the other eight. On a distant database it takes more:
+// eight connections, and callers that ask for a lock have the other eight. It takes more in two cases:
 //
 //   - If statements queue for half a second although the database responds, both kinds get up to 32.
-//   - Callers get up to 64 at once if the queue would take over three quarters of the time until their deadline.
-//     The Client judges that by the time of its recent grants, so a stall of a near database adds no connections.
+//   - If the queue would take over three quarters of the time until their deadline, callers get up to 32 at once, or 64 if
+//     that is not enough. The Client estimates the wait from the round trip at [Open], and from its recent grants.
 //
 // If the pool has a MaxOpenConns, the Client uses that many, and callers get at most half.
 //

@@ -333,6 +333,17 @@ func TestLargeBurstTakesABoundedNumberOfConnections(t *testing.T) {
 	}
 }
 
+// Each instance of a service needs its share of the server's connections.
+func TestBurstTakesNoReserveIfTheExtraSlotsAreEnough(t *testing.T) {
+	for timeout, callers := range map[time.Duration]int{600 * time.Millisecond: 60, 1500 * time.Millisecond: 200} {
+		synctest.Test(t, func(t *testing.T) {
+			c, crowded := newDistantClient(t, 0, 80*time.Millisecond)
+			require.Zero(t, tryMany(t, c, callers, timeout))
+			require.LessOrEqual(t, crowded.takePeak(), 32)
+		})
+	}
+}
+
 func TestBurstThatFitsItsDeadlineGetsNoMoreConnections(t *testing.T) {
 	for grantTime, callers := range map[time.Duration]int{statementTime: 600, 50 * time.Millisecond: 60} {
 		synctest.Test(t, func(t *testing.T) {

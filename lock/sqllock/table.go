@@ -56,7 +56,7 @@ func openTable(ctx context.Context, cfg Config) (t table, d distance, err error)
 	if err := conn.QueryRowContext(ctx, "SELECT version()").Scan(&version); err != nil {
 		return nil, d, fmt.Errorf("read the server's version: %w", err)
 	}
-	roundTrip := min(timePing(ctx, conn), timePing(ctx, conn)) // the process may be busy with its start
+	roundTrip := min(timeRoundTrip(ctx, conn), timeRoundTrip(ctx, conn)) // the process may be busy with its start
 	if strings.HasPrefix(version, "PostgreSQL") {
 		t, err = openPostgres(ctx, conn, cfg.Table)
 		return t, distance{connect: connectTrips * roundTrip, grant: postgresGrantTrips * roundTrip}, err
@@ -65,9 +65,9 @@ func openTable(ctx context.Context, cfg Config) (t table, d distance, err error)
 	return t, distance{connect: connectTrips * roundTrip, grant: mysqlGrantTrips * roundTrip}, err
 }
 
-func timePing(ctx context.Context, conn *sql.Conn) time.Duration {
+func timeRoundTrip(ctx context.Context, conn *sql.Conn) time.Duration {
 	began := time.Now()
-	_ = conn.PingContext(ctx) // the next statement reports a broken connection
+	_, _ = conn.ExecContext(ctx, "SELECT 1") // the next statement reports a broken connection
 	return time.Since(began)
 }
 
