@@ -78,7 +78,7 @@ func NewMux(below coterie.Transport) *Mux {
 		m.table[i].Store(&map[uint64]*channel{})
 	}
 	if watcher, ok := below.(PeerWatcher); ok {
-		m.events = watcher.WatchPeers(inlet.Own(m.event))
+		m.events, _ = inlet.Watch(watcher.WatchPeers, m.event) // Close closes the transport, which ends the watch
 	}
 	below.Receive(m.deliver)
 	return m

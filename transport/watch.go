@@ -24,7 +24,8 @@ func (p PeerEvent) String() string { return enum.Name(p, "", "closed", "duplicat
 // PeerWatcher is an optional interface of a transport. Package tcp implements it, and so does a channel of a Mux.
 //
 // Raft, Paxos and a [Mux] call WatchPeers too. These two transports then keep your function beside theirs, also below a wrapper
-// that passes the function on unchanged. On a transport of your own, the call replaces your function.
+// that passes the function on unchanged. A node that closes then passes an empty function, because nil would remove yours.
+// On a transport of your own, the call replaces your function, and a node that closes passes nil.
 type PeerWatcher interface {
 	// WatchPeers sets the function that is called for each event, nil for none. Like the handler of Receive, the
 	// function must not block, and no call of the old one is in progress when WatchPeers returns. PeerClosed comes
