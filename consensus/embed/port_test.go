@@ -105,7 +105,10 @@ func TestRemovedPeerJoinsAgainWithAnEmptyDirectory(t *testing.T) {
 	require.NoError(t, a.Queues().Declare(soon(t), orders))
 	eventually(t, func() error { return a.Remove(soon(t), "b") })
 	require.NoError(t, b.Shutdown(t.Context()))
-	requireOrders(t, &start("b", third, third).stores, 0)
+	// The leader may still be telling b of its removal. The new node then returns raft.ErrRemoved until it is added.
+	again := start("b", third, third)
+	eventually(t, func() error { return again.Ready(soon(t)) })
+	requireOrders(t, &again.stores, 0)
 }
 
 func TestCertificateOfAnotherAuthorityIsRejected(t *testing.T) {
