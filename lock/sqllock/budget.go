@@ -126,7 +126,7 @@ func (l *lane) slotsForDeadline(ctx context.Context, position int, extraWait tim
 	switch {
 	case position <= byUsual+l.serves(l.extra, available-extraWait):
 		return nil, nil
-	case position <= byUsual+l.serves(l.extra, available)-len(l.extra):
+	case position <= byUsual+l.serves(l.extra, available)-cap(l.extra): // other callers may take all extra slots first
 		return l.extra, nil
 	}
 	return l.extra, l.reserve
