@@ -101,7 +101,8 @@ type Snapshots interface {
 	// before. If the writer also implements interface{ Abort() }, Abort discards the snapshot. Create replaces an
 	// existing snapshot of the same name.
 	Create(name string) (io.WriteCloser, error)
-	// Open reads a snapshot. If the snapshot does not exist, the error is fs.ErrNotExist.
+	// Open reads a snapshot. If the snapshot does not exist, the error is fs.ErrNotExist. Only io.EOF itself ends the
+	// content. Any other error of the reader is a failed read, even if it wraps io.EOF.
 	Open(name string) (io.ReadCloser, error)
 	// Remove deletes a snapshot. It returns nil if the snapshot does not exist.
 	Remove(name string) error

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/eof"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -67,7 +68,7 @@ func (w frameWriter) Write(frame []byte) (int, error) {
 
 // Check returns an error unless r begins with the header of a full dump of a kind.
 func Check(r io.Reader, kind string) error {
-	_, err := readHeader(bufio.NewReader(r), Header{Kind: kind})
+	_, err := readHeader(buffered(r), Header{Kind: kind})
 	return err
 }
 
@@ -86,7 +87,7 @@ func Through(r io.Reader) (uint64, error) {
 // Read passes each frame of a chain to f, which must copy the bytes that it keeps. It also passes the empty frame that ends each dump.
 // The function f reads the whole frame, and rejects it by Fail. Read returns the last header.
 func Read(r io.Reader, kind string, f func(h Header, frame *wire.Reader)) (h Header, err error) {
-	in := bufio.NewReader(r)
+	in := buffered(r)
 	var buffer []byte
 	for first := true; ; first = false {
 		if h, err = readHeader(in, Header{Kind: kind, Since: h.Through}); err != nil {
@@ -114,7 +115,7 @@ func Read(r io.Reader, kind string, f func(h Header, frame *wire.Reader)) (h Hea
 }
 
 // Data returns the bytes of the frames of a chain that Read has accepted, without the headers and the first frame.
-func Data(r io.Reader) io.Reader { return &dataReader{in: bufio.NewReader(r), skip: 2} }
+func Data(r io.Reader) io.Reader { return &dataReader{in: buffered(r), skip: 2} }
 
 type dataReader struct {
 	in            *bufio.Reader
@@ -176,6 +177,9 @@ func (w *wrapper) Read(p []byte) (n int, err error) {
 	return n, nil
 }
 
+// buffered returns the input of readFrame. Its failures pass neither for the end of a chain nor for a cut dump.
+func buffered(r io.Reader) *bufio.Reader { return bufio.NewReader(eof.NewReader(r)) }
+
 func readHeader(in *bufio.Reader, want Header) (Header, error) {
 	frame, err := readFrame(in, nil)
 	if err != nil {
@@ -204,7 +208,7 @@ func readFrame(in *bufio.Reader, frame []byte) ([]byte, error) {
 		_, err = io.ReadFull(in, frame[have:])
 		left -= uint64(step)
 	}
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+	if eof.Reached(err) {
 		err = fmt.Errorf("%w: the backup ends early", wire.ErrMalformed)
 	}
 	return frame, err

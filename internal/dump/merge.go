@@ -69,7 +69,7 @@ func compare(a, b *cursor) int { return cmp.Or(bytes.Compare(a.key, b.key), b.nu
 func (m *merger) start(dumps []io.Reader, kind string) (err error) {
 	var h Header
 	for i, dump := range dumps {
-		c := &cursor{number: i, in: bufio.NewReader(dump)}
+		c := &cursor{number: i, in: buffered(dump)}
 		if h, err = readHeader(c.in, Header{Kind: kind, Since: h.Through}); err != nil {
 			return err
 		}

@@ -1,7 +1,6 @@
 package dump
 
 import (
-	"bufio"
 	"bytes"
 	"io"
 	"strings"
@@ -22,7 +21,7 @@ func Tag(kind, tag string) string {
 // Untag returns the tag of a dump, and the dump without it. Release 2 reads only such a dump. Untag leaves the checks of the
 // header to Check and Read.
 func Untag(r io.Reader) (tag string, plain io.Reader, err error) {
-	in := bufio.NewReader(r)
+	in := buffered(r)
 	frame, err := readFrame(in, nil)
 	if err != nil {
 		return "", nil, err

@@ -6,6 +6,8 @@ import (
 	"io"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/coterie-go/coterie/internal/eof"
 )
 
 // ChunkIO reads and writes the chunks of snapshots that are sent between nodes. Only one goroutine may use it.
@@ -21,9 +23,10 @@ func NewChunkIO(f Directory) *ChunkIO { return &ChunkIO{directory: f, checks: ma
 
 // reader is an open snapshot and the offset of its next byte. A peer asks for the chunks in order.
 type reader struct {
-	name   string
-	offset int64
-	file   io.ReadCloser
+	name    string
+	offset  int64
+	file    io.Closer
+	content *eof.Reader // reads file
 }
 
 const maxReaders = 8 // this many peers can get a snapshot without a new open for each chunk
@@ -87,7 +90,7 @@ func (c *ChunkIO) sum(k *check, offset int64, data []byte) error {
 		if err != nil {
 			return err
 		}
-		n, err := io.CopyN(k.hash, r.file, end-k.summed)
+		n, err := io.CopyN(k.hash, r.content, end-k.summed)
 		k.summed += n
 		_ = r.file.Close() // read only: nothing is lost
 		if err != nil {
@@ -109,11 +112,11 @@ func (c *ChunkIO) read(name string, offset int64, limit int) ([]byte, error) {
 		return nil, c.wrong(name, offset, err)
 	}
 	data := make([]byte, limit)
-	n, err := io.ReadFull(r.file, data)
+	n, err := io.ReadFull(r.content, data)
 	r.offset += int64(n)
 	if err != nil {
 		_ = r.file.Close() // read only: nothing is lost
-		if !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, io.EOF) {
+		if !eof.Reached(err) {
 			return nil, c.wrong(name, offset, err)
 		}
 		return data[:n:n], nil
@@ -138,16 +141,17 @@ func (c *ChunkIO) reader(name string, offset int64) (*reader, error) {
 	if err != nil {
 		return nil, err
 	}
+	content := eof.NewReader(file)
 	if s, ok := file.(io.Seeker); ok {
 		_, err = s.Seek(offset, io.SeekStart)
-	} else if _, err = io.CopyN(io.Discard, file, offset); errors.Is(err, io.EOF) {
+	} else if _, err = io.CopyN(io.Discard, content, offset); eof.Reached(err) {
 		err = nil // a chunk beyond the end is empty
 	}
 	if err != nil {
 		_ = file.Close()
 		return nil, err
 	}
-	return &reader{name: name, offset: offset, file: file}, nil
+	return &reader{name: name, offset: offset, file: file, content: content}, nil
 }
 
 // Write appends a chunk to the snapshot in progress. The chunk at offset 0 starts the snapshot again. When the last

@@ -7,12 +7,14 @@ package snap
 
 import (
 	"bufio"
+	"cmp"
 	"fmt"
 	"io"
 
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/eof"
 	"github.com/coterie-go/coterie/internal/scrub"
 )
 
@@ -92,8 +94,10 @@ func (f Directory) Load(s File, restore func(io.Reader) error) error {
 	if err != nil {
 		return f.wrong(s.Name, err)
 	}
-	err = restore(r)
-	_ = r.Close() // read only: nothing is lost
+	content := eof.NewReader(r)
+	err = restore(content)
+	err = cmp.Or(content.Err(), err) // restore may have taken a failed read for the end, or for damage
+	_ = r.Close()                    // read only: nothing is lost
 	if err != nil {
 		return f.wrong(s.Name, err)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/download"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -172,6 +173,30 @@ func TestChunkIOComparesAnExpectedSnapshot(t *testing.T) {
 				require.ErrorIs(t, err, want, "%q at %v", content, offsets)
 			}
 			c.Close()
+		}
+	}
+}
+
+func TestLoadReportsABrokenDownloadThatRestoreTakesForTheEnd(t *testing.T) {
+	for _, failure := range download.Failures() {
+		f := newDirectory()
+		s := mustSave(t, f, "s", "0123456789")
+		f.Files = &download.Bucket{Snapshots: f.Files, Name: "s", Spared: 1, After: 4, Failure: failure}
+		require.ErrorIs(t, f.Load(s, func(r io.Reader) error {
+			_, _ = io.ReadAll(r)
+			return nil
+		}), failure)
+	}
+}
+
+func TestBrokenDownloadGivesNoShortChunk(t *testing.T) {
+	for _, failure := range download.Failures() {
+		f := newDirectory()
+		mustSave(t, f, "s", "0123456789")
+		f.Files = &download.Bucket{Snapshots: f.Files, Name: "s", After: 4, Failure: failure}
+		for _, offset := range []int64{0, 4, 6} {
+			_, err := NewChunkIO(f).Read("s", offset, 8)
+			require.ErrorIs(t, err, failure, offset)
 		}
 	}
 }

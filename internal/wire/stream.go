@@ -6,6 +6,8 @@ import (
 	"errors"
 	"io"
 	"math"
+
+	"github.com/coterie-go/coterie/internal/eof"
 )
 
 // Stream is a [Reader] that does not hold its whole input, for large snapshots. It has the same results and errors,
@@ -16,7 +18,12 @@ type Stream struct {
 }
 
 // NewStream returns a Stream of the bytes b, and then of the bytes of from. Either may be nil.
-func NewStream(b []byte, from io.Reader) Stream { return Stream{NewReader(b), from} }
+func NewStream(b []byte, from io.Reader) Stream {
+	if from != nil {
+		from = eof.NewReader(from) // else a failure could pass for the end of an older, shorter format
+	}
+	return Stream{NewReader(b), from}
+}
 
 // Ahead returns the Reader of the buffer, with at least n bytes unless the input has fewer.
 func (s *Stream) Ahead(n int) *Reader {

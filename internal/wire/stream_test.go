@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/coterie-go/coterie/internal/testkit/download"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
@@ -49,4 +50,13 @@ func TestStreamReadsLittleAheadAndReportsItsSource(t *testing.T) {
 	require.Equal(t, 1<<20-64<<10, source.Len())
 	require.Empty(t, s.Rest())
 	require.ErrorIs(t, s.Done(), io.ErrClosedPipe)
+}
+
+func TestStreamTakesNoFailureForItsEnd(t *testing.T) {
+	for _, failure := range download.Failures() {
+		s := NewStream(nil, download.Break(bytes.NewReader([]byte{1, 2}), 1, failure))
+		s.Byte()
+		require.False(t, s.More())
+		require.ErrorIs(t, s.Done(), failure)
+	}
 }

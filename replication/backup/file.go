@@ -12,6 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/eof"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/sealed"
 )
@@ -19,6 +20,7 @@ import (
 // Causes of a [FileError], beside fs.ErrNotExist, *coterie.FormatError and errors of the storage.
 var (
 	// ErrCorrupt means that a file is damaged or cut. Use another copy of the file, or an earlier backup.
+	// A failed read does not give ErrCorrupt, but the error of the storage.
 	ErrCorrupt = errors.New("corrupt")
 	// ErrForeign means that a file is intact, but belongs to another group, backup or kind of store.
 	ErrForeign = errors.New("belongs to another group or backup")
@@ -112,6 +114,7 @@ type fileReader struct {
 	tally       *tally
 
 	file           io.ReadCloser
+	content        *eof.Reader // reads file
 	sum            *xxhash.Digest
 	offset         int64
 	buffer, unread []byte
@@ -140,21 +143,29 @@ func (r *fileReader) advance() (err error) {
 		r.unread, err = r.block()
 	}
 	if err == nil && len(r.unread) == 0 {
+		// The last checksum has proved the data complete, so a wrapped io.EOF hides nothing here.
 		if _, err = io.ReadFull(r.file, r.buffer[:1]); errors.Is(err, io.EOF) {
 			return io.EOF
 		} else if err == nil {
 			err = fmt.Errorf("%w: bytes follow the last block", ErrCorrupt)
 		}
 	}
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		err = fmt.Errorf("%w: the file ends early", ErrCorrupt)
-	} else if errors.Is(err, sealed.ErrDamaged) {
+	if errors.Is(err, sealed.ErrDamaged) {
 		err = fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	if err != nil {
-		return &FileError{r.name, r.offset, err}
+		return &FileError{r.name, r.offset, eof.Mask(err)}
 	}
 	return nil
+}
+
+// fill reads the next bytes into the buffer. A failed read must not pass for a cut file, because Prune removes a corrupt backup.
+func (r *fileReader) fill(size int) error {
+	_, err := io.ReadFull(r.content, r.buffer[:size])
+	if eof.Reached(err) {
+		return fmt.Errorf("%w: the file ends early", ErrCorrupt)
+	}
+	return err
 }
 
 func (r *fileReader) open() error {
@@ -162,8 +173,9 @@ func (r *fileReader) open() error {
 	if err != nil {
 		return err
 	}
-	r.file, r.sum, r.buffer = file, xxhash.New(), make([]byte, blockBytes)
-	if _, err := io.ReadFull(file, r.buffer[:1]); err != nil {
+	r.file, r.content = file, eof.NewReader(file)
+	r.sum, r.buffer = xxhash.New(), make([]byte, blockBytes)
+	if err := r.fill(1); err != nil {
 		return err
 	}
 	head := wire.NewReader(r.buffer[:1])
@@ -182,14 +194,14 @@ func (r *fileReader) open() error {
 }
 
 func (r *fileReader) block() ([]byte, error) {
-	if _, err := io.ReadFull(r.file, r.buffer[:blockHead]); err != nil {
+	if err := r.fill(blockHead); err != nil {
 		return nil, err
 	}
 	size, sum := binary.BigEndian.Uint32(r.buffer), binary.BigEndian.Uint64(r.buffer[4:])
 	if size > blockBytes {
 		return nil, fmt.Errorf("%w: a block of %d bytes", ErrCorrupt, size)
 	}
-	if _, err := io.ReadFull(r.file, r.buffer[:size]); err != nil {
+	if err := r.fill(int(size)); err != nil {
 		return nil, err
 	}
 	if _, _ = r.sum.Write(r.buffer[:size]); r.sum.Sum64() != sum {
@@ -204,5 +216,5 @@ func (r *fileReader) close() {
 	if r.file != nil {
 		_ = r.file.Close() // it was only read
 	}
-	r.file, r.buffer = nil, nil
+	r.file, r.content, r.buffer = nil, nil, nil
 }

@@ -12,6 +12,7 @@ import (
 
 // Prune removes old backups, and the data files that no remaining backup needs. The newest keep backups remain, and
 // the newest backup of each group. Prune removes nothing unless the newest files of each group pass [Set.Verify].
+// If a read fails, Prune removes nothing and returns that error.
 //
 // If the error names a damaged file, take a new backup by [Set.TakeFull]. If that file is a *.manifest, replace it by a good
 // copy, or delete it.

@@ -37,6 +37,8 @@ func Open(dir string) (*Set, error) {
 
 // New returns the backups in any storage, such as an adapter for a cloud store. Such a storage has no lock, so use one
 // Set for it at a time. Do not pass the Snapshots of a node, because a node deletes the files that it does not know.
+//
+// A reader of the storage must return io.EOF itself only at the true end of a file. Any other error is a failed read.
 func New(files coterie.Snapshots) *Set { return &Set{files: files, locks: newLocks("")} }
 
 // scan returns the backups, oldest first, and the names of all data files.

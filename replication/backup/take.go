@@ -17,7 +17,7 @@ import (
 // Take freezes all sources, writes a backup, and returns when it is durable. It works on all groups at the same time.
 // For each group it writes the changes since the newest backup. It writes a group's whole state in these cases:
 //   - The newest backup lacks the group, or is of another store.
-//   - A file of the group's chain is missing or damaged. Take reads the whole chain to find out.
+//   - A file of the group's chain is missing, damaged or unreadable. Take reads the whole chain to find out.
 //   - The store no longer knows its changes.
 //   - The chain has 256 files, or its changes exceed its full backup by 1 MiB.
 //
@@ -143,15 +143,20 @@ func (s *Set) base(ctx context.Context, group string, c chain) chain {
 }
 
 // checkSealing returns an error if the backups are not sealed as the storage would seal the next one. It takes the result of
-// reading the newest manifest. A damaged manifest can look plain, so the older manifests decide then.
+// reading the newest manifest. The older manifests decide if it is inconclusive.
 func (s *Set) checkSealing(ctx context.Context, older []ID, err error) error {
-	for i := len(older) - 1; i >= 0 && (errors.Is(err, ErrCorrupt) || errors.Is(err, sealed.ErrPlain)); i-- {
+	for i := len(older) - 1; i >= 0 && inconclusive(err); i-- {
 		_, err = s.readManifest(ctx, older[i])
 	}
 	if sealed.Mismatch(err) {
 		return err
 	}
 	return nil
+}
+
+// inconclusive reports whether the error of a manifest leaves open how the set is sealed. A damaged manifest can look plain.
+func inconclusive(err error) bool {
+	return errors.Is(err, ErrCorrupt) || errors.Is(err, sealed.ErrPlain) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
 // writeGroups writes one file for each group. No View waits for another group, because a store may drop an unused View.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"io"
 	"math/rand/v2"
 	"os"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/download"
 )
 
 func testdata(t *testing.T, name string) *bytes.Reader {
@@ -413,4 +415,16 @@ func TestJSONGoldenWithBytes(t *testing.T) {
 	got, err := ReadJSON[Access[string], Answer[string]](&b)
 	require.NoError(t, err)
 	require.Equal(t, h, got)
+}
+
+func TestBrokenDownloadIsNeitherAShortNorAMalformedHistory(t *testing.T) {
+	text, err := io.ReadAll(testdata(t, "history-v1.jsonl"))
+	require.NoError(t, err)
+	for after := range len(text) {
+		for _, failure := range download.Failures() {
+			_, err := ReadJSON[Access[int], Answer[int]](download.Break(bytes.NewReader(text), after, failure))
+			require.ErrorIs(t, err, failure, after)
+			require.NotErrorIs(t, err, ErrHistory)
+		}
+	}
 }

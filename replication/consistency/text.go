@@ -8,12 +8,14 @@ import (
 	"fmt"
 	"io"
 	"unicode/utf16"
+
+	"github.com/coterie-go/coterie/internal/eof"
 )
 
 // plainText returns the text of a history file as UTF-8 without a byte-order mark. A file is UTF-16 if its mark says so,
 // or if one of its first two bytes is 0: histories begin with ASCII.
 func plainText(r io.Reader) (io.Reader, error) {
-	in := bufio.NewReader(r)
+	in := bufio.NewReader(eof.NewReader(r))
 	head, err := in.Peek(3)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("consistency: reading a history: %w", err)
@@ -74,7 +76,7 @@ func eachLine(r io.Reader, f func(n int, line []byte) error) error {
 		}
 		return 0, nil, nil
 	})
-	for n := 1; lines.Scan(); n++ {
+	for n := 1; lines.Scan() && lines.Err() == nil; n++ { // a line that a failed read has cut is not malformed
 		if err := f(n, lines.Bytes()); err != nil {
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/eof"
 	"github.com/coterie-go/coterie/internal/scrub"
 )
 
@@ -133,10 +134,16 @@ func (r *reader) load(index int64) {
 	if r.err != nil && !errors.Is(r.err, io.EOF) {
 		return
 	}
-	if r.plain, r.err = r.seal.Open(r.buf[:0], r.nonce.of(index), r.buf, nil); r.err != nil {
+	plain, err := r.seal.Open(r.buf[:0], r.nonce.of(index), r.buf, nil)
+	switch {
+	case err == nil && len(plain) < chunkSize: // an authentic last chunk proves the end
+		r.plain, r.err = plain, io.EOF
+	case r.err != nil && !eof.Is(r.err): // a failed read says nothing about the stored chunk
+		r.err = eof.Mask(r.err)
+	case err != nil:
 		r.err = r.keys.fail(fmt.Sprint(r.what, " at ", index*chunkSize), r.seal.key, ErrDamaged)
-	} else if len(r.plain) < chunkSize {
-		r.err = io.EOF
+	default:
+		r.plain, r.err = plain, nil
 	}
 	r.keys.opened.Add(uint64(len(r.plain)))
 }
@@ -174,7 +181,7 @@ func (r seekable) move(offset int64) (end int64, _ error) {
 	if err == nil {
 		_, err = file.Seek(headerSize+index*storedSize, io.SeekStart)
 	}
-	if r.plain, r.err = nil, err; err == nil {
+	if r.plain, r.err = nil, eof.Mask(err); err == nil {
 		r.load(index)
 	}
 	end = index*chunkSize + int64(len(r.plain))

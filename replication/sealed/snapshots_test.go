@@ -15,6 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/download"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -155,4 +156,42 @@ func TestKeysInUseCountUnfinishedSnapshotsAndEndWithReseal(t *testing.T) {
 	require.NoError(t, remote.Reseal(t.Context()), "it reads only the header now")
 	require.Equal(t, []uint32{3}, must(s.KeysInUse()))
 	require.Equal(t, content(200), must(read(s, "old")))
+}
+
+func TestABrokenDownloadIsNeitherDamageNorAnEnd(t *testing.T) {
+	disk, b := new(host.MemorySnapshots), stored(chunkSize+1)
+	require.NoError(t, save(disk, "s", b))
+	for _, after := range []int{0, headerSize, headerSize + 1, headerSize + storedSize, len(b) - 1} {
+		for _, failure := range download.Failures() {
+			cfg := with(1)
+			_, err := read(must(NewSnapshots(&download.Bucket{Snapshots: disk, Name: "s", After: after, Failure: failure}, cfg)), "s")
+			require.ErrorIs(t, err, failure)
+			require.NotErrorIs(t, err, ErrDamaged)
+			require.Zero(t, cfg.Keys.Metrics().Failures)
+			if opened := after >= headerSize; opened {
+				require.NotErrorIs(t, err, io.EOF)
+			}
+		}
+	}
+}
+
+// failingSeeker is a file whose range requests fail.
+type failingSeeker struct {
+	io.ReadCloser
+	err error
+}
+
+func (f failingSeeker) Seek(int64, int) (int64, error) { return 0, f.err }
+
+func TestAFailedSeekIsNoEnd(t *testing.T) {
+	s := must(NewSnapshots(new(host.MemorySnapshots), with(1)))
+	require.NoError(t, save(s, "s", content(10)))
+	for _, failure := range download.Failures() {
+		r := must(s.open("s"))
+		r.file = failingSeeker{r.file, failure}
+		_, err := seekable{r}.Seek(0, io.SeekEnd)
+		require.ErrorIs(t, err, failure)
+		_, err = r.Read(make([]byte, 1))
+		require.NotErrorIs(t, err, io.EOF)
+	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/download"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/sim"
 	"github.com/coterie-go/coterie/transport/sim/live"
@@ -183,4 +184,11 @@ func FuzzCapture(f *testing.F) {
 		require.NoError(t, err)
 		require.Len(t, payloads, trace.Len())
 	})
+}
+
+func TestMergeReportsABrokenDownload(t *testing.T) {
+	for _, failure := range download.Failures() {
+		_, err := live.Merge(download.Break(strings.NewReader(goldenRecords), len(goldenRecords)-5, failure))
+		require.ErrorIs(t, err, failure)
+	}
 }

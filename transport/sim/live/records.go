@@ -78,7 +78,7 @@ func (h *history) read(input int, r io.Reader) error {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, maxLineBytes)
 	number, earlier := 1, len(h.timelines)
-	for ; lines.Scan(); number++ {
+	for ; lines.Scan() && lines.Err() == nil; number++ { // a line that a failed read has cut is not malformed
 		// Files that were joined may have a byte-order mark on any line.
 		text := bytes.TrimSpace(bytes.TrimPrefix(lines.Bytes(), []byte("\uFEFF")))
 		if len(text) == 0 {
