@@ -157,6 +157,10 @@ func (s *Server) invoke(c *call, buf []byte) (payload []byte, failure *Error) {
 	var err error
 	if c.stream != nil {
 		err = c.method.stream(c, c.stream)
+		// Many handlers return nil when their context is done. That response could overtake the caller's own timer.
+		if err == nil && errors.Is(c.Err(), context.DeadlineExceeded) {
+			err = context.DeadlineExceeded
+		}
 	} else {
 		payload, err = c.method.unary(c, c.payload, buf[:0], c.forms)
 	}

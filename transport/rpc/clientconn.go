@@ -231,6 +231,7 @@ func (c *clientConn) response(body []byte) error {
 	case p.err != nil:
 		w.stream.finish(p.err)
 	default:
+		w.stream.end()
 		w.stream.finish(nil)
 	}
 	return nil

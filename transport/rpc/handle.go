@@ -100,7 +100,8 @@ func newMethod(name string, unary func(context.Context, []byte, []byte, forms) (
 }
 
 // HandleStream registers a function for the two-way streams of a method. The function receives the caller's messages
-// and sends messages to the caller. The stream ends when the function returns. See [Handle] for the other rules.
+// and sends messages to the caller. The stream ends when the function returns. A result of nil tells the caller that the
+// stream is complete, so a function that stops early must return an error. See [Handle] for the other rules.
 func HandleStream[Req, Resp any](s *Server, method string, fn func(ctx context.Context, stream *Stream[Resp, Req]) error) {
 	codec, all := s.cfg.Codec, s.cfg.Intercept
 	s.handle(newMethod(method, nil, func(ctx context.Context, in *stream) error {
@@ -131,7 +132,7 @@ func HandleServerStream[Req, Resp any](s *Server, method string, fn func(ctx con
 }
 
 // HandleClientStream registers a function for calls of any number of requests and one response. The sequence ends with
-// the caller's last request, or with an error; the function may stop before.
+// the caller's last request. If the call is cancelled or cut before, the sequence ends with an error. The function may stop early.
 func HandleClientStream[Req, Resp any](s *Server, method string, fn func(ctx context.Context, reqs iter.Seq2[Req, error]) (Resp, error)) {
 	HandleStream(s, method, func(ctx context.Context, stream *Stream[Resp, Req]) error {
 		resp, err := fn(ctx, received(stream))

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 	"unicode/utf8"
+
+	"github.com/coterie-go/coterie/internal/eof"
 )
 
 // Call makes a unary call and returns its response. Options.Semantics defines how often the method may be executed. The
@@ -184,18 +186,19 @@ func received[Out, In any](stream *Stream[Out, In]) iter.Seq2[In, error] {
 }
 
 // CallServerStream calls a method of HandleServerStream. The sequence yields the responses of the handler, and last an
-// error, if there is one. A break out of the loop cancels the call.
+// error, if there is one. It ends without an error only if the handler has returned nil. No error matches io.EOF. A break
+// out of the loop cancels the call.
 func CallServerStream[Req, Resp any](ctx context.Context, c *Client, method string, req Req) iter.Seq2[Resp, error] {
 	return func(yield func(Resp, error) bool) {
 		var none Resp
 		stream, err := Open[Req, Resp](ctx, c, method)
 		if err != nil {
-			yield(none, err)
+			yield(none, eof.Mask(err))
 			return
 		}
 		defer func() { _ = stream.Close() }()
 		if err := stream.Send(req); err != nil && !errors.Is(err, io.ErrClosedPipe) {
-			yield(none, err)
+			yield(none, eof.Mask(err))
 			return
 		}
 		stream.CloseSend()
@@ -205,11 +208,15 @@ func CallServerStream[Req, Resp any](ctx context.Context, c *Client, method stri
 
 // CallClientStream calls a method of HandleClientStream with a sequence of requests. If the handler answers before it
 // has received all requests, the remaining ones are not sent. A request that is too large or cannot be encoded cancels the call.
+//
+// The end of the sequence tells the handler that the requests are complete. If their source fails, cancel ctx before the
+// sequence ends. The handler then gets an error.
 func CallClientStream[Req, Resp any](ctx context.Context, c *Client, method string, reqs iter.Seq[Req]) (resp Resp, err error) {
 	stream, err := Open[Req, Resp](ctx, c, method)
 	if err != nil {
 		return resp, err
 	}
+	err = errPanicked
 	defer func() {
 		stream.s.finish(err) // Metrics and spans show the result that the caller gets.
 		_ = stream.Close()

@@ -1,13 +1,16 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"sync"
+	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/eof"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -42,9 +45,9 @@ type stream struct {
 	due     int        // credit of messages taken, not yet returned to the peer
 	credit  int        // bytes that may be sent to the peer
 	most    int        // the largest credit the peer gives: a message that costs more costs that
-	ended   bool       // the peer sends no more messages
+	ended   bool       // the peer has said that its messages are complete
 	closed  bool       // this side sends no more messages
-	err     error      // how the call ended, io.EOF if well
+	err     error      // how the call ended, io.EOF if well; no failure matches io.EOF
 
 	onFinish []func() // the callbacks of WatchStream; called once, with mu held
 }
@@ -102,10 +105,13 @@ func (s *stream) addCredit(amount uint64) error {
 	return nil
 }
 
-// end notes that the peer sends no more.
+// end notes that the peer's messages are complete. After finish it does nothing, because deliver may have dropped some.
 func (s *stream) end() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.err != nil {
+		return
+	}
 	s.ended = true
 	nudge(s.readable)
 }
@@ -117,10 +123,7 @@ func (s *stream) finish(err error) {
 	if s.err != nil {
 		return
 	}
-	if err == nil {
-		err = io.EOF
-	}
-	s.err = err
+	s.err = cmp.Or(eof.Mask(err), io.EOF)
 	for _, f := range s.onFinish {
 		f()
 	}
@@ -129,7 +132,7 @@ func (s *stream) finish(err error) {
 	nudge(s.writable)
 }
 
-// recv returns the next message, io.EOF after the last.
+// recv returns the next message. It returns io.EOF only after the last message of a peer that has ended the stream.
 func (s *stream) recv() ([]byte, error) {
 	for {
 		s.mu.Lock()
@@ -152,10 +155,12 @@ func (s *stream) recv() ([]byte, error) {
 		err, ended := s.err, s.ended
 		s.mu.Unlock()
 		switch {
-		case err != nil:
+		case err != nil && !errors.Is(err, io.EOF):
 			return nil, err
 		case ended:
 			return nil, io.EOF
+		case err != nil: // the handler has returned before the caller's last message
+			return nil, context.Canceled
 		}
 		select {
 		case <-s.readable:
@@ -175,12 +180,8 @@ func (s *stream) send(payload []byte) error {
 		price := cost(len(payload), s.most)
 		enough := s.most > 0 && s.credit >= price
 		if s.err != nil || s.closed {
-			err := s.err
 			s.mu.Unlock()
-			if err == nil || errors.Is(err, io.EOF) {
-				err = io.ErrClosedPipe
-			}
-			return err
+			return s.sendError()
 		}
 		if enough {
 			s.credit -= price
@@ -197,32 +198,58 @@ func (s *stream) send(payload []byte) error {
 	}
 }
 
+// sendError returns the error of Send after CloseSend, or after the end of the call.
+func (s *stream) sendError() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.err == nil || errors.Is(s.err, io.EOF) {
+		return io.ErrClosedPipe
+	}
+	return s.err
+}
+
 // push passes a message to the outbox, and waits while the outbox is full. Credit alone is not enough, because it is
 // only the peer's claim of free space. The bytes that wait for the connection show whether the peer really reads.
 func (s *stream) push(payload []byte) error {
 	var b [10]byte
 	for {
 		err := s.out.push(kindMessage, wire.AppendUvarint(b[:0], s.id), payload, s.out.most, behind)
-		if !errors.Is(err, coterie.ErrOverloaded) {
-			return err
+		if err == nil {
+			return nil
+		}
+		// After any other error the connection is about to end the call. The error of the write could be io.EOF or
+		// io.ErrClosedPipe, which would pass for a success.
+		var room <-chan struct{}
+		if errors.Is(err, coterie.ErrOverloaded) {
+			room = s.out.taken()
 		}
 		select {
-		case <-s.out.taken():
+		case <-room:
+		case <-s.finished:
+			return s.sendError()
 		case <-s.ctx.Done():
 			return s.ctx.Err()
 		}
 	}
 }
 
-// closeSend tells the peer that no more messages come.
+// closeSend tells the peer that the messages are complete. It says nothing if the caller has given up the call. Such a
+// caller may have stopped early, and the end would reach the handler before the cancellation.
 func (s *stream) closeSend() {
 	s.mu.Lock()
 	done := s.closed || s.err != nil
 	s.closed = true
 	s.mu.Unlock()
-	if !done {
+	if !done && !abandoned(s.ctx) {
 		s.out.pushNote(kindEnd, note{id: s.id})
 	}
+}
+
+// abandoned reports whether a context is done. It reads the clock too, because another timer with the same deadline
+// can fire before the context's timer.
+func abandoned(ctx context.Context) bool {
+	deadline, set := ctx.Deadline()
+	return ctx.Err() != nil || set && !time.Now().Before(deadline)
 }
 
 // Stream is one side of a call that sends any number of messages of type Out and receives any number of type In, in
@@ -260,20 +287,24 @@ func (s *Stream[Out, In]) encode(v Out) error {
 }
 
 // Recv returns the next message. After the last message it returns io.EOF. For a handler the caller's CloseSend ends
-// the messages; for a caller the handler's return of nil does. Other errors are the context's error and the error of
-// the call: an *Error, or coterie.ErrUnknownOutcome when the connection broke.
+// the messages; for a caller the handler's return of nil does. No other error matches io.EOF. The other errors are:
+//   - the context's error;
+//   - an *Error from the server;
+//   - coterie.ErrUnknownOutcome at a caller whose connection broke;
+//   - ErrBadRequest with the Codec's error, for a message that cannot be decoded. The stream goes on.
 func (s *Stream[Out, In]) Recv() (v In, err error) {
 	p, err := s.s.recv()
 	if err != nil {
 		return v, err
 	}
 	if v, err = decodeFrom[In](s.codec, p, s.forms.sent); err != nil {
-		return v, fmt.Errorf("%w: %w", ErrBadRequest, err)
+		return v, fmt.Errorf("%w: %w", ErrBadRequest, eof.Mask(err))
 	}
 	return v, nil
 }
 
-// CloseSend tells the other side that no more messages follow. In a handler it does nothing, because the return of the
+// CloseSend tells the handler that the messages are complete. To give up halfway, call Close or cancel the context: the
+// handler then gets an error, also if CloseSend follows. In a handler CloseSend does nothing, because the return of the
 // handler has this effect.
 func (s *Stream[Out, In]) CloseSend() {
 	if s.release != nil {

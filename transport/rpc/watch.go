@@ -61,7 +61,7 @@ func (s *stream) afterFinish(end func(error)) {
 // failureLocked returns the error of a finished stream. Close is not a failure, because a caller with its last response
 // often closes before the end of the call arrives.
 func (s *stream) failureLocked() error {
-	if _, remote := errors.AsType[*Error](s.err); remote || errors.Is(s.err, errBroken) {
+	if _, remote := errors.AsType[*Error](s.err); remote {
 		return s.err
 	}
 	if errors.Is(s.err, io.EOF) || errors.Is(s.err, context.Canceled) && s.ctx.Err() == nil {
