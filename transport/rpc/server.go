@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"maps"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -47,8 +46,11 @@ type ServerConfig struct {
 	// slow links. The size of a compressed message reveals repetitions, so do not use it if a message joins secrets and text of strangers.
 	Compress bool
 
+	// MaxHandshakes bounds the connections among MaxConns without a complete handshake; one more is rejected. The default is
+	// MaxConns, because all clients connect at once after a restart. A handshake takes about 8 KiB, and 30 KiB with TLS.
+	// With TLS, a stranger can also make it buffer a message of 256 KiB until HandshakeTimeout: lower the limit on a public port.
+	MaxHandshakes    int
 	MaxConns         int           // connections; one more is rejected; default 4096
-	MaxHandshakes    int           // connections among MaxConns without a complete handshake; default 256
 	HandshakeTimeout time.Duration // for TLS and hello together; default 5 s
 	IdleTimeout      time.Duration // silence, or no progress, after which a connection is taken for dead; default 15 s
 
@@ -80,7 +82,7 @@ func (c ServerConfig) withDefaults() ServerConfig {
 	c.QueueBytes = cmp.Or(c.QueueBytes, 1<<20)
 	c.Window = cmp.Or(c.Window, 256<<10)
 	c.MaxConns = cmp.Or(c.MaxConns, 4096)
-	c.MaxHandshakes = cmp.Or(c.MaxHandshakes, 256)
+	c.MaxHandshakes = cmp.Or(c.MaxHandshakes, c.MaxConns)
 	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, 5*time.Second)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, defaultIdle)
 	c.MaxSessions = cmp.Or(c.MaxSessions, 4096)
@@ -311,99 +313,6 @@ func (s *Server) tick() {
 		}
 		s.mu.Unlock()
 	}
-}
-
-// Shutdown drains the server. It rejects new connections and calls, tells the clients to use another server, and ends the
-// calls that are [Waiting]. Then it waits for the other calls and streams, and closes. If ctx is done first, it closes at once and
-// returns ctx.Err(). A client that keeps its connection open after its last response is cut off after HandshakeTimeout.
-func (s *Server) Shutdown(ctx context.Context) error {
-	s.mu.Lock()
-	s.draining = true
-	for l := range s.listeners {
-		_ = (*l).Close()
-	}
-	for c := range s.conns {
-		if c.handshakeDone {
-			c.out.pushNote(kindGoAway, note{})
-		}
-	}
-	s.mu.Unlock()
-	s.endWaits()
-	idle := make(chan struct{})
-	go func() {
-		s.active.Wait()
-		close(idle)
-	}()
-	var err error
-	select {
-	case <-idle:
-		err = s.farewell(ctx)
-	case <-ctx.Done():
-		err = ctx.Err()
-	}
-	return errors.Join(err, s.Close())
-}
-
-// farewell waits until all responses are written, and then for a limited time until the clients have closed their
-// connections. Clients of this package do so when the server tells them to go elsewhere. Meanwhile it rejects requests
-// that were in flight. If it cut their connection instead, the caller could not know that the request did not run.
-func (s *Server) farewell(ctx context.Context) error {
-	var last []*serverConn
-	s.mu.Lock()
-	s.parting = true
-	for c := range s.conns {
-		if c.awaited {
-			last = append(last, c)
-		}
-	}
-	s.mu.Unlock()
-	flushed := make(chan struct{})
-	go func() {
-		for _, c := range last {
-			c.out.awaitEmpty()
-		}
-		close(flushed)
-	}()
-	select {
-	case <-flushed:
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.HandshakeTimeout)
-	defer cancel()
-	for _, c := range last {
-		select {
-		case <-c.gone:
-		case <-ctx.Done():
-			return nil
-		}
-	}
-	return nil
-}
-
-// Close cuts every connection, ends the contexts of the running calls, waits for their handlers, and closes the
-// Journal. Closing twice is harmless.
-func (s *Server) Close() error {
-	s.mu.Lock()
-	s.closed = true
-	for l := range s.listeners {
-		_ = (*l).Close()
-	}
-	for c := range s.conns {
-		c.cut(coterie.ErrClosed)
-	}
-	endpoints := slices.Collect(maps.Keys(s.endpoints))
-	s.mu.Unlock()
-	s.cancel()
-	for _, e := range endpoints {
-		e.cancelRunning()
-	}
-	s.wg.Wait()
-	s.active.Wait()
-	s.workers.close()
-	var err error
-	s.once.Do(func() { err = s.table.close() })
-	return err
 }
 
 // accept counts a call as running, unless the server accepts no more calls.
