@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/strictdns"
 	"github.com/coterie-go/coterie/internal/valid"
 )
@@ -27,6 +28,8 @@ const (
 	// The pauses after failed or empty lookups double within these bounds, and are never longer than DNSConfig.Interval.
 	minRelookup = 100 * time.Millisecond
 	maxRelookup = 5 * time.Second
+	// minRefresh is the shortest pause before a lookup that a client of Servers asks for.
+	minRefresh = time.Second
 )
 
 // errNoService is the response by which RFC 2782 says that a service "is decidedly not available".
@@ -145,12 +148,29 @@ func (d *DNS) watchTiers(ctx context.Context, q Query) iter.Seq2[[][]Instance, e
 			if len(tiers) > 0 {
 				pause, failures = d.cfg.Interval-rand.N(d.cfg.Interval/10+1), -1
 			}
-			if backoff.Sleep(ctx, pause) != nil {
+			least := min(pause, minRefresh)
+			if err != nil {
+				least = pause // a failing DNS server gets no extra load
+			}
+			if awaitLookup(ctx, least, pause) != nil {
 				break
 			}
 		}
 		yield(nil, cmp.Or(q.Validate(), ctx.Err()))
 	}
+}
+
+// awaitLookup waits for the usual pause. If the reader of the watch asks for a refresh, it waits only for the least pause.
+func awaitLookup(ctx context.Context, least, usual time.Duration) error {
+	if err := backoff.Sleep(ctx, least); err != nil {
+		return err
+	}
+	select {
+	case <-time.After(usual - least):
+	case <-callopt.Refresh(ctx):
+	case <-ctx.Done():
+	}
+	return ctx.Err()
 }
 
 // tiers returns the instances of a query by rising priority number. A query with conditions has one tier, and a response

@@ -17,6 +17,9 @@ import (
 //   - an instance that is missing without a goodbye, because the registry may be at fault;
 //   - in a [DNS], the records of each higher priority number, if the query has no condition.
 //
+// A [DNS] looks the name up early when the client loses a connection, and repeats that while no server answers. These
+// lookups are at least a second apart. So the client follows a deploy without waiting for DNSConfig.Interval.
+//
 // To take an instance out for certain, close its [Registration] or remove the instance. A failing check is not enough.
 func Servers(r Registry, q Query) rpc.Servers {
 	if d, ok := r.(*DNS); ok {

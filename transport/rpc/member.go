@@ -110,6 +110,9 @@ func (m *member) connect() time.Duration {
 	}
 	began := time.Now()
 	m.waitWhile(func() bool { return m.connected() && !m.retired.Load() })
+	if !m.retired.Load() {
+		nudge(m.pool.refresh) // a deploy may have replaced the server
+	}
 	m.pool.update(func() {
 		m.dialing = time.Now()
 		if m.breaks++; time.Since(began) > maxRedial {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/hashring/balance"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/notice"
 )
 
@@ -22,7 +23,8 @@ type pool struct {
 	failovers atomic.Uint64
 	notice    notice.Limiter
 	wg        sync.WaitGroup
-	alarm     *time.Timer // fires when a missing server is due for a change
+	alarm     *time.Timer   // fires when a missing server is due for a change
+	refresh   chan struct{} // has capacity 1; tells a polled source of servers that its list may be outdated
 
 	mu                     sync.Mutex                  // guards the fields below
 	list                   *tiers                      // the newest list; nil before the first
@@ -47,7 +49,7 @@ const (
 func newPool(c *clientCore) *pool {
 	p := &pool{
 		core: c, balancer: c.cfg.Balance, seed: rand.Text(), listedAt: time.Now(), changed: make(chan struct{}),
-		missing: make(map[coterie.NodeID]*absence), alarm: time.NewTimer(0),
+		missing: make(map[coterie.NodeID]*absence), alarm: time.NewTimer(0), refresh: make(chan struct{}, 1),
 	}
 	if p.balancer == nil {
 		p.balancer, _ = balance.NewPowerOfTwo(balance.Config[coterie.NodeID]{Decay: defaultDecay}) // the Config is valid
@@ -65,7 +67,7 @@ func (p *pool) close() {
 
 // watch follows the list until the Client is closed or the list is final.
 func (p *pool) watch() {
-	ctx := p.core.ctx
+	ctx := callopt.WithRefresh(p.core.ctx, p.refresh)
 	for failed := true; failed && ctx.Err() == nil; {
 		failed = false
 		for list, err := range p.core.cfg.Servers.Watch(ctx) {

@@ -68,9 +68,10 @@ func (p *pool) monitor() {
 	}
 }
 
-// checkMembers reports whether a member has begun or ceased to answer.
+// checkMembers reports whether a member has begun or ceased to answer. It asks for a new list while no member answers.
 func (p *pool) checkMembers() (changed bool) {
 	var fallen []*member
+	served := false
 	p.mu.Lock()
 	for _, m := range *p.members.Load() {
 		answered, wasSilent := m.answers(), m.silent.Load()
@@ -88,8 +89,12 @@ func (p *pool) checkMembers() (changed bool) {
 		if changed = changed || answered != m.answers(); answered && (m.hung || m.silent.Load()) {
 			fallen = append(fallen, m)
 		}
+		served = served || m.answers()
 	}
 	p.mu.Unlock()
+	if !served {
+		nudge(p.refresh)
+	}
 	for _, m := range fallen {
 		if m.link.notice.Due("answer") {
 			p.core.cfg.Log.Warn("rpc: server is connected and does not answer",
