@@ -112,8 +112,12 @@ type ClientConfig struct {
 
 	MaxMessage int // bytes of a request, response or stream message; default 4 MiB
 	MaxCalls   int // calls in flight; one more gives coterie.ErrOverloaded; default 16384
-	QueueBytes int // requests waiting to be written; one more gives coterie.ErrOverloaded; default 8 MiB
 	Window     int // bytes waiting in one direction of a stream; default 256 KiB
+
+	// QueueBytes bounds the requests that wait to be written to one connection. If you set it, a call that finds no room gets
+	// coterie.ErrOverloaded at once. The default is 8 MiB, and such a call first waits up to a second for room.
+	// With Servers, a call waits only if no server has room.
+	QueueBytes int
 
 	// The retry budget bounds the load that retries add to a server in trouble. All calls of the Client share it. Each
 	// first try adds RetryRatio, each second RetryRate, and each retry or hedge takes one. When the budget is used up, a
@@ -236,6 +240,8 @@ type clientCore struct {
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
 
+	waitsForRoom bool // QueueBytes has its default; false in a member, because its pool tries other servers first
+
 	*accounts
 	methods atomic.Pointer[map[string]*clientMethod] // copied on write, under mu
 
@@ -278,11 +284,13 @@ type clientMethod struct {
 
 // NewClient makes a Client. It does not connect yet. With ClientConfig.Servers it connects in the background.
 func NewClient(cfg ClientConfig) (*Client, error) {
+	waitsForRoom := cfg.QueueBytes == 0
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 	c := newClientCore(context.Background(), cfg, &accounts{budget: newBudget(cfg.RetryRatio, cfg.RetryRate)})
+	c.waitsForRoom = waitsForRoom
 	switch {
 	case cfg.Endpoint != nil:
 		c.link = newEndpointLink(c)

@@ -277,6 +277,19 @@ func (l *connLink) pause(ctx context.Context, again int) error {
 
 // start sends a request; w then gets the response. An error means that nothing was sent. The contexts are as in link.call.
 func (l *connLink) start(tryCtx, callCtx context.Context, q *request, w *waiter) (*clientConn, error) {
+	for {
+		c, err := l.offer(tryCtx, callCtx, q, w)
+		if err == nil {
+			return c, nil
+		}
+		if err := l.core.awaitRoom(tryCtx, err, &q.roomUntil); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// offer is start without a wait for room in the queue.
+func (l *connLink) offer(tryCtx, callCtx context.Context, q *request, w *waiter) (*clientConn, error) {
 	for again := 0; ; again++ {
 		if err := l.pause(tryCtx, again); err != nil {
 			return nil, err
@@ -321,7 +334,7 @@ func (l *connLink) start(tryCtx, callCtx context.Context, q *request, w *waiter)
 		}
 		w.err = nil
 		if errors.Is(err, coterie.ErrOverloaded) {
-			return nil, fmt.Errorf("rpc: requests wait to be written: %w", err)
+			return nil, &fullQueueError{&c.out, len(w.head) + len(q.payload)}
 		}
 		c.leave()
 	}

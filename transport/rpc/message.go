@@ -122,6 +122,7 @@ type request struct {
 	tryTimeout time.Duration  // at a client of an Endpoint: from then on a loss ends the try; 0 if only the context ends it
 	conn       *clientConn    // at a client: the connection of the last try
 	session    *clientSession // at a client: the session of the tag
+	roomUntil  time.Time      // at a client: how long the call may wait for room in a queue; zero before its first wait
 
 	hedged *atomic.Pointer[connLink] // for a hedged call over many servers: the server of its newest copy
 }

@@ -67,7 +67,7 @@ func (o *outbox) pushAs(slot uint64, token string, k kind, head, payload []byte,
 		o.mu.Unlock()
 		return err
 	}
-	if waiting := o.waitingLocked(); limit > 0 && waiting > 0 && waiting+len(head)+len(payload) > limit {
+	if !o.fitsLocked(len(head)+len(payload), limit) {
 		o.mu.Unlock()
 		return coterie.ErrOverloaded
 	}
@@ -124,6 +124,19 @@ func (o *outbox) compressed(k kind, head, payload []byte) (_ kind, _, _ []byte) 
 
 // waitingLocked returns the bytes that no goroutine has taken for writing.
 func (o *outbox) waitingLocked() int { return o.shared.bytes + len(o.buf) }
+
+// fitsLocked reports whether a frame of a size may be added. An empty outbox takes a frame of any size.
+func (o *outbox) fitsLocked(size, limit int) bool {
+	waiting := o.waitingLocked()
+	return limit == 0 || waiting == 0 || waiting+size <= limit
+}
+
+// fits reports whether a push with the limit most would now escape ErrOverloaded.
+func (o *outbox) fits(size int) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.err != nil || o.fitsLocked(size, o.most)
+}
 
 // pushNote adds a frame of a number, and an amount if that is not zero, without blocking.
 func (o *outbox) pushNote(k kind, n note) {

@@ -220,6 +220,9 @@ func (c *Client) tryFor(ctx context.Context, m *clientMethod, q *request, tries 
 		if errors.Is(err, ErrUnreachable) {
 			return nil, hedges, fmt.Errorf("%w within Options.TryTimeout", ErrUnreachable)
 		}
+		if full, ok := errors.AsType[*fullQueueError](err); ok {
+			return nil, hedges, full // nothing was sent
+		}
 		err = errTryTimeout
 	}
 	return response, hedges, err

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/hashring/balance"
@@ -30,7 +31,7 @@ func (p *pool) do(ctx context.Context, c *Client, m *clientMethod, q *request) (
 }
 
 func (p *pool) call(tryCtx, callCtx context.Context, q *request) (response []byte, err error) {
-	err = p.route(tryCtx, q.lastLink(), func(to choice) (err error) {
+	err = p.route(tryCtx, q.lastLink(), &q.roomUntil, func(to choice) (err error) {
 		if q.hedged != nil {
 			q.hedged.Store(to.link)
 		}
@@ -55,7 +56,7 @@ func (q *request) lastLink() *connLink {
 // once makes an at-most-once call. The call changes its server only while it has certainly not run.
 func (p *pool) once(ctx context.Context, o Options, m *clientMethod, q *request) (response []byte, err error) {
 	for paused := 0; ; paused++ {
-		err = p.route(ctx, q.lastLink(), func(to choice) (err error) {
+		err = p.route(ctx, q.lastLink(), &q.roomUntil, func(to choice) (err error) {
 			response, err = (&Client{clientCore: to.core, options: o}).once(ctx, m, q)
 			to.done(err, false)
 			return err
@@ -74,7 +75,7 @@ func (p *pool) once(ctx context.Context, o Options, m *clientMethod, q *request)
 // open starts a stream at the first server that accepts it. The wait costs nothing, because Send needs the server's
 // first credit anyway.
 func (p *pool) open(ctx context.Context, m *clientMethod, f forms) (s *stream, release func(), err error) {
-	err = p.route(ctx, nil, func(to choice) error {
+	err = p.route(ctx, nil, new(time.Time), func(to choice) error {
 		opened, end, err := to.link.open(ctx, m, f)
 		if err == nil {
 			if err = opened.awaitStart(); err != nil {
@@ -109,9 +110,22 @@ func (s *stream) awaitStart() error {
 // notBegun reports whether a call has certainly not run, and may succeed at another server.
 func notBegun(err error) bool { return retryable(err) && !errors.Is(err, coterie.ErrUnknownOutcome) }
 
-// route offers a call to one server after another, each at most once, until a server takes it. It uses the server of
+// route is offer, repeated while the call may wait for room in a queue; see awaitRoom.
+func (p *pool) route(ctx context.Context, avoid *connLink, roomUntil *time.Time, try func(choice) error) error {
+	for {
+		err := p.offer(ctx, avoid, try)
+		if err == nil || !notBegun(err) {
+			return err
+		}
+		if err := p.core.awaitRoom(ctx, err, roomUntil); err != nil {
+			return err
+		}
+	}
+}
+
+// offer offers a call to one server after another, each at most once, until a server takes it. It uses the server of
 // the link avoid only if there is no other. The function try must end its choice.
-func (p *pool) route(ctx context.Context, avoid *connLink, try func(choice) error) error {
+func (p *pool) offer(ctx context.Context, avoid *connLink, try func(choice) error) error {
 	key, _ := ctx.Value(balanceKey{}).(string)
 	var tried []*member
 	var last error
