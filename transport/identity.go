@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // ErrIdentity is returned by CheckCertificate and by the TLS configurations of an Identity when a certificate, valid or
@@ -41,7 +42,12 @@ type Identity struct {
 	nodes       []coterie.NodeID         // the nodes that use the Identity, as Check was told
 	renewed     *Identity                // the identity from the last Renew; nil before the first
 	connections map[*connection]struct{} // the connections of AfterRevoked
+
+	warned
 }
+
+// warned keeps an embedded field unexported.
+type warned = notice.Warned
 
 // LoadIdentity reads an Identity from three PEM files. They hold the node's certificate with any intermediates after it,
 // its private key, and the CA certificates for its peers.
@@ -151,9 +157,9 @@ func hasUsage(cert *x509.Certificate, usage x509.ExtKeyUsage) bool {
 }
 
 // Renew replaces the certificate, the roots and the revocation lists, for every later handshake of the nodes that use the Identity.
-// It closes the connections of revoked peers at once. Other connections stay open until their certificate expires. Load
-// the renewed files with [LoadIdentity], and do not change newer afterwards. Renew is safe during handshakes.
-// [WatchIdentity] calls it when files change.
+// It closes the connections of revoked peers at once. Other connections stay open until their certificate expires, or until
+// package tcp or rpc has replaced them. Load the renewed files with [LoadIdentity], and do not change newer afterwards.
+// Renew is safe during handshakes. [WatchIdentity] calls it when files change.
 //
 // Renew returns an error and changes nothing in these cases:
 //   - The new Identity is incomplete, or its certificate has expired.

@@ -5,11 +5,11 @@ import (
 	"crypto/x509"
 	"fmt"
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie/internal/connlimit"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/transport/metrics"
 )
 
@@ -123,28 +123,10 @@ func (n *Node) certificates() []*x509.Certificate {
 	if n.cfg.TLS == nil {
 		return nil
 	}
-	current := n.cfg.TLS.ServerTLS()
-	shown, err := x509.ParseCertificates(slices.Concat(current.Certificates[0].Certificate...))
-	if err != nil || len(shown) == 0 {
-		return nil // Start rejects such an identity
-	}
-	last := shown[len(shown)-1]
-	for _, at := range []time.Time{time.Now(), last.NotBefore} { // the second time finds a root that has ended
-		chains, err := last.Verify(x509.VerifyOptions{Roots: current.ClientCAs, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
-		if err == nil {
-			return append(shown, chains[0][1:]...)
-		}
-	}
-	return shown
+	return notice.Chain(n.cfg.TLS)
 }
 
-const (
-	warnAtFill = 0.8
-
-	// A certificate causes a warning for 30 days, or for a fifth of its lifetime if that is less.
-	certificateWarning = 30 * 24 * time.Hour
-	certificateParts   = 5
-)
+const warnAtFill = 0.8
 
 // warnings names the trouble that will stop this node unless an operator acts.
 func (n *Node) warnings(m Metrics) (list []string) {
@@ -165,7 +147,7 @@ func (n *Node) warnings(m Metrics) (list []string) {
 			m.DiskFreeBytes>>20, m.DiskNeededBytes>>20))
 	}
 	for _, c := range n.certificates() {
-		if time.Until(c.NotAfter) < min(certificateWarning, c.NotAfter.Sub(c.NotBefore)/certificateParts) {
+		if notice.EndsSoon(c) {
 			list = append(list, fmt.Sprintf("the certificate %q ends at %s; renew it", c.Subject, c.NotAfter.UTC().Format(time.RFC3339)))
 		}
 	}

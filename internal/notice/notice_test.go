@@ -2,6 +2,7 @@ package notice
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -55,7 +56,7 @@ func TestCertificateThatEndsSoon(t *testing.T) {
 		renew := func() { end.Store(new(time.Now().Add(Ahead + 10*daily))) }
 		renew()
 		wg.Go(func() {
-			Certificate(ctx, slog.New(slog.NewTextHandler(&log, nil)), "a", endsAt(func() time.Time { return *end.Load() }))
+			Certificate(ctx, slog.New(slog.NewTextHandler(&log, nil)), "a", &endsAt{end: &end})
 		})
 		warnings := func() int64 {
 			synctest.Wait()
@@ -73,8 +74,31 @@ func TestCertificateThatEndsSoon(t *testing.T) {
 	})
 }
 
-// endsAt is an Identity without a revocation list.
-type endsAt func() time.Time
+// endsAt is an Identity without authorities and without a revocation list.
+type endsAt struct {
+	Warned
+	end *atomic.Pointer[time.Time]
+}
 
-func (e endsAt) Expires() time.Time  { return e() }
-func (endsAt) NextUpdate() time.Time { return time.Time{} }
+func (e *endsAt) Expires() time.Time   { return *e.end.Load() }
+func (*endsAt) NextUpdate() time.Time  { return time.Time{} }
+func (*endsAt) ServerTLS() *tls.Config { return &tls.Config{Certificates: []tls.Certificate{{}}} }
+
+func TestOnlyALastingFaultIsDue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l Lasting
+		warnings := func(occurrences int, pause time.Duration) (n int) {
+			for range occurrences {
+				time.Sleep(pause)
+				if l.Due() {
+					n++
+				}
+			}
+			return n
+		}
+		require.Zero(t, warnings(1000, time.Millisecond), "a burst")
+		require.Zero(t, warnings(100, 2*Grace), "single occurrences")
+		require.Equal(t, 1, warnings(600, time.Second))
+		require.Equal(t, 1, warnings(600, time.Second))
+	})
+}

@@ -1,0 +1,30 @@
+package notice
+
+import (
+	"sync"
+	"time"
+)
+
+// Grace is how long a fault may recur before [Lasting] reports it.
+const Grace = time.Minute
+
+// Lasting is for a fault that is normal for a moment, such as a payload that arrives before its handler is set. The zero value
+// is ready to use, and is safe for concurrent use.
+type Lasting struct {
+	mu          sync.Mutex
+	began, last time.Time // the first and the latest occurrence of the current series
+	limiter     Limiter
+}
+
+// Due notes an occurrence, and reports whether a warning should be logged now. The fault must have recurred for Grace, without
+// a longer pause than that. The warning is repeated after Every.
+func (l *Lasting) Due() bool {
+	now := time.Now()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if now.Sub(l.last) > Grace {
+		l.began = now
+	}
+	l.last = now
+	return now.Sub(l.began) >= Grace && l.limiter.Due("")
+}
