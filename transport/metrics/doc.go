@@ -15,7 +15,7 @@
 //     the snapshot holds the element.
 //   - A duplicate or a bad name is an error of Add, never a panic.
 //   - A source that hangs delays a scrape by at most [ScrapeTimeout]. If a source hangs, fails or panics, the scrape has
-//     its last values, and the gauge NAME_up is 0.
+//     its last values, and the gauge NAME_up is 0. Set.Log gets the reason.
 //   - Keys of maps are values of labels, never parts of names.
 //
 // # Limits

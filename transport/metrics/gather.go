@@ -72,7 +72,7 @@ func (s *Set) refresh(ctx context.Context) map[*source]float64 {
 	s.mu.Lock()
 	attempts := make(map[*source]*attempt, len(s.sources))
 	for _, src := range s.sources {
-		attempts[src] = src.refresh()
+		attempts[src] = src.refresh(s.Log)
 	}
 	s.mu.Unlock()
 	up := make(map[*source]float64, len(attempts))

@@ -325,9 +325,12 @@ func TestStringIsJSONWithTheRuntime(t *testing.T) {
 func TestImportsOnlyTheStandardLibraryWithoutExpvar(t *testing.T) {
 	pkg, err := build.ImportDir(".", 0)
 	require.NoError(t, err)
-	inner, err := build.ImportDir("../../internal/cputime", 0)
-	require.NoError(t, err)
-	imports := strings.Replace(strings.Join(pkg.Imports, " "), "github.com/coterie-go/coterie/internal/cputime", strings.Join(inner.Imports, " "), 1)
+	imports := strings.Join(pkg.Imports, " ")
+	for _, helper := range []string{"internal/cputime", "internal/notice"} {
+		inner, err := build.ImportDir("../../"+helper, 0)
+		require.NoError(t, err)
+		imports = strings.Replace(imports, "github.com/coterie-go/coterie/"+helper, strings.Join(inner.Imports, " "), 1)
+	}
 	require.NotContains(t, imports, "expvar", "it opens /debug/vars")
 	require.NotContains(t, imports, ".")
 }

@@ -2,8 +2,12 @@ package metrics
 
 import (
 	"context"
+	"log/slog"
 	"reflect"
+	"runtime/debug"
 	"sync"
+
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // upMetric is the index of NAME_up in source.metrics.
@@ -22,6 +26,7 @@ type source struct {
 	snapshot func(context.Context) (reflect.Value, error)
 	extract  extractor
 	keys     keys // the keys of the last read; only the running read uses them
+	notices  notice.Limiter
 
 	mu      sync.Mutex
 	running *attempt // nil between reads
@@ -35,19 +40,21 @@ type attempt struct {
 }
 
 // refresh starts a read, or returns the running read. A source that hangs therefore holds one goroutine only.
-func (s *source) refresh() *attempt {
+func (s *source) refresh(log *slog.Logger) *attempt {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.running == nil {
 		s.running = &attempt{done: make(chan struct{})}
-		go s.read(s.running)
+		go s.read(s.running, log)
 	}
 	return s.running
 }
 
-func (s *source) read(a *attempt) {
+func (s *source) read(a *attempt, log *slog.Logger) {
 	defer func() {
-		_ = recover() // A scrape must not end the program. NAME_up reports the failure.
+		if p := recover(); p != nil { // a scrape must not end the program
+			s.warn(log, "panicked", "panic", p, "stack", string(debug.Stack()))
+		}
 		s.mu.Lock()
 		s.running = nil
 		s.mu.Unlock()
@@ -56,9 +63,21 @@ func (s *source) read(a *attempt) {
 	// Several scrapes may share this read, so it does not end with the request that started it.
 	ctx, cancel := context.WithTimeout(context.Background(), ScrapeTimeout)
 	defer cancel()
-	if v, err := s.snapshot(ctx); err == nil {
-		s.store(v)
-		a.ok = true
+	stop := context.AfterFunc(ctx, func() { s.warn(log, "has not answered in time", "timeout", ScrapeTimeout) })
+	defer stop()
+	v, err := s.snapshot(ctx)
+	if err != nil {
+		s.warn(log, "failed", "error", err)
+		return
+	}
+	s.store(v)
+	a.ok = true
+}
+
+// warn logs a failed read, rarely for each kind of failure. The log may be nil.
+func (s *source) warn(log *slog.Logger, failure string, args ...any) {
+	if log != nil && s.notices.Due(failure) {
+		log.With("source", s.name, "labels", s.given).Warn("metrics: source "+failure+", so scrapes show its last values", args...)
 	}
 }
 
