@@ -2,13 +2,16 @@ package transport
 
 import (
 	"fmt"
+	"log/slog"
 	"maps"
 	"math/bits"
 	"sync"
 	"sync/atomic"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/denial"
 	"github.com/coterie-go/coterie/internal/inlet"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -49,6 +52,9 @@ type Gatherer = PartsSender
 // A channel forwards the optional interfaces [PeerWatcher], [PeerLocator], [PeerBook] and [DepartureSetter] to the underlying
 // transport. A peer keeps an address while any open channel has that address. A channel is also a [SideCarrier].
 //
+// The Mux writes rare warnings to the Config.Log of a transport of package tcp or udp. They report payloads without a readable header,
+// and payloads that have found no open channel or no handler for a minute. On any other transport, watch [Mux.Metrics].
+//
 // The Mux adds a header of 2 to 11 bytes to each payload. That costs one copy, unless the underlying transport is a
 // [PartsSender].
 //
@@ -65,7 +71,14 @@ type Mux struct {
 	table  [muxShards]atomic.Pointer[map[uint64]*channel] // copied on write, in shards for the sake of many channels
 
 	malformed, unknown, unhandled atomic.Uint64
+
+	log         *slog.Logger
+	unreadable  notice.Limiter // has one subject, because a sender can choose any number of names
+	undelivered notice.Lasting
 }
+
+// logged keeps an embedded field unexported.
+type logged = notice.Logged
 
 const muxShards = 64
 
@@ -73,6 +86,7 @@ const muxShards = 64
 // It also watches a [PeerWatcher].
 func NewMux(below coterie.Transport) *Mux {
 	m := &Mux{below: below, book: &sharedBook{below: Locator(below), claims: map[coterie.NodeID][]claim{}}}
+	m.log = notice.LogOf(below)
 	m.gather, _ = below.(PartsSender)
 	for i := range m.table {
 		m.table[i].Store(&map[uint64]*channel{})
@@ -91,6 +105,7 @@ func (m *Mux) Channel(number uint64) coterie.Transport {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := &channel{lane: lane{mux: m, number: number, head: wire.AppendUvarint([]byte{muxFormat}, number)}}
+	c.logged = notice.NewLogged(m.log)
 	if m.closed {
 		c.closed.Store(true)
 		return c
@@ -145,12 +160,17 @@ func (m *Mux) shard(number uint64) *atomic.Pointer[map[uint64]*channel] {
 func (m *Mux) deliver(from coterie.NodeID, payload []byte) {
 	number, rest, err := decodeMux(payload)
 	if err != nil {
-		m.malformed.Add(1)
+		total := m.malformed.Add(1)
+		if m.unreadable.Due("") {
+			m.log.Warn("transport: Mux dropped an unreadable payload; does the sender lack a Mux, or run a newer release?",
+				"node", m.LocalID(), "peer", denial.Quote(string(from)), "total", total, "error", err)
+		}
 		return
 	}
 	c := (*m.shard(number).Load())[number]
 	if c == nil {
 		m.unknown.Add(1)
+		m.warnUndelivered(from, number, "is not open")
 		return
 	}
 	to := &c.lane
@@ -159,6 +179,15 @@ func (m *Mux) deliver(from coterie.NodeID, payload []byte) {
 	}
 	if to == nil || !to.inlet.Deliver(from, rest) {
 		m.unhandled.Add(1)
+		m.warnUndelivered(from, number, "has no handler")
+	}
+}
+
+// warnUndelivered logs only a lasting loss, because nodes do not open and close a channel at the same moment.
+func (m *Mux) warnUndelivered(from coterie.NodeID, number uint64, reason string) {
+	if m.undelivered.Due() {
+		m.log.Warn("transport: Mux drops payloads, because their channel "+reason,
+			"node", m.LocalID(), "peer", denial.Quote(string(from)), "channel", number)
 	}
 }
 
@@ -233,6 +262,7 @@ func (l *lane) Close() error {
 // channel is one protocol's end of a Mux.
 type channel struct {
 	lane
+	logged                       // for a Mux on this channel
 	side    atomic.Pointer[lane] // nil until Side is called; written under mux.mu
 	watch   inlet.Watchers[PeerEvent]
 	located map[coterie.NodeID][]string // the addresses that LocatePeer gave; guarded by mux.book.mu
