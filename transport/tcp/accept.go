@@ -23,6 +23,7 @@ type inbound struct {
 	raw    net.Conn
 	conn   net.Conn  // raw, or TLS over it
 	ends   time.Time // end of the peer's certificate; zero without TLS
+	ownEnd time.Time // end of the certificate that this node has shown; zero without TLS
 	reader *frame.Reader
 	from   coterie.NodeID        // the peer; empty until it is admitted
 	reason atomic.Pointer[error] // why cut has closed the connection
@@ -138,7 +139,7 @@ func (t *Transport) serve(in *inbound) {
 // log writes at level Warn why a connection was rejected or cut off, rarely for one peer or address.
 func (t *Transport) log(what string, in *inbound, err error) {
 	level := slog.LevelDebug
-	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, coterie.ErrClosed) {
+	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, coterie.ErrClosed) && !errors.Is(err, errRenewed) {
 		subject := string(in.from)
 		if subject == "" {
 			subject, _, _ = net.SplitHostPort(fmt.Sprint(in.raw.RemoteAddr()))
@@ -153,10 +154,15 @@ func (t *Transport) log(what string, in *inbound, err error) {
 // handshake reads the id of the node that connects, and registers the connection if it is permitted. before is the
 // connection that it replaces.
 func (t *Transport) handshake(in *inbound) (before *inbound, err error) {
-	defer t.finishHandshake(in)
+	defer func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.finishHandshake(in)
+	}()
 	_ = in.raw.SetDeadline(time.Now().Add(t.cfg.HandshakeTimeout))
 	in.conn = in.raw
 	if t.cfg.TLS != nil {
+		in.ownEnd = t.cfg.TLS.Expires()
 		secure := tls.Server(in.raw, t.cfg.TLS.ServerTLS())
 		if err := secure.HandshakeContext(t.ctx); err != nil {
 			return nil, fmt.Errorf("%w: %w", errTLS, in.explain(err))
@@ -219,10 +225,8 @@ func (in *inbound) explain(err error) error {
 	return fmt.Errorf("%w: %w", err, mistake)
 }
 
-// finishHandshake removes a connection from the list of unfinished handshakes.
+// finishHandshake removes a connection from the list of unfinished handshakes. The caller holds t.mu.
 func (t *Transport) finishHandshake(in *inbound) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	t.handshaking = slices.DeleteFunc(t.handshaking, func(other *inbound) bool { return other == in })
 }
 
@@ -234,10 +238,13 @@ func (t *Transport) register(in *inbound, h hello) (before *inbound, err error) 
 	if t.closed {
 		return nil, coterie.ErrClosed
 	}
+	if err := in.why(nil); err != nil {
+		return nil, err // admit has closed it, so it must not replace a working connection
+	}
 	if h.to != t.cfg.ID {
 		return nil, elsewhere(t.cfg.ID, h.to)
 	}
-	if (*t.peers.Load())[h.from] == nil && !t.cfg.AcceptUnknown {
+	if !t.accepts(h.from) {
 		return nil, fmt.Errorf("%s: %w", h.from, errStranger)
 	}
 	before = t.inbound[h.from]
@@ -245,9 +252,15 @@ func (t *Transport) register(in *inbound, h hello) (before *inbound, err error) 
 		return nil, fmt.Errorf("%w: %d, the limit of Config.MaxConns at %s", errOverLimit, len(t.inbound), t.cfg.ID)
 	}
 	if before != nil {
-		before.cut(errReplaced)
+		reason := errReplaced
+		if in.ends.After(before.ends) || in.ownEnd.After(before.ownEnd) {
+			reason = errRenewed
+		}
+		before.cut(reason)
 		t.counters.replaced.Add(1)
 	}
+	// The peer writes payloads as soon as it has the welcome. They would be lost if admit could still close the connection.
+	t.finishHandshake(in)
 	in.from = h.from
 	t.inbound[h.from] = in
 	return before, nil
@@ -278,7 +291,7 @@ func (t *Transport) read(in *inbound) error {
 			source.payloads++
 			source.bytes += uint64(len(payload))
 			if !t.inlet.Deliver(in.from, payload) {
-				t.counters.unhandled.Add(1)
+				t.dropUnhandled(in)
 			}
 		case kindPing:
 			if err := source.sign(time.Now(), t.answer(in, processOf(payload))); err != nil {
@@ -287,6 +300,14 @@ func (t *Transport) read(in *inbound) error {
 		default:
 			return fmt.Errorf("%w: kind %d out of place", frame.ErrBad, kind)
 		}
+	}
+}
+
+// dropUnhandled counts a payload that found no handler.
+func (t *Transport) dropUnhandled(in *inbound) {
+	total := t.counters.unhandled.Add(1)
+	if t.unhandled.Due() {
+		t.cfg.Log.Warn("tcp: payloads are dropped, because Receive has set no handler", "node", t.cfg.ID, "peer", in.from, "total", total)
 	}
 }
 

@@ -40,10 +40,14 @@ type Config struct {
 	// Package embed trusts the ids of a given Transport, so its Guard does not stop a client that poses as a member.
 	InsecureSkipNameCheck bool
 
-	MaxPayload    int // bytes of one payload, sent or received; the lower limit of both nodes counts; default 8 MiB
-	QueueBytes    int // bytes waiting for one peer, and as many being written; then the oldest is dropped; default 16 MiB
-	MaxConns      int // peers connected to this node at a time; one more is rejected; default 1024
-	MaxHandshakes int // connections without a complete handshake; for one more the oldest is closed; default 128
+	MaxPayload int // bytes of one payload, sent or received; the lower limit of both nodes counts; default 8 MiB
+	QueueBytes int // bytes waiting for one peer, and as many being written; then the oldest is dropped; default 16 MiB
+	MaxConns   int // peers connected to this node at a time; one more is rejected; default 1024
+
+	// MaxHandshakes bounds the connections without a complete handshake. For one more the oldest is closed, and its node dials again.
+	// A silent connection takes about 10 KiB. With TLS, a stranger can make it buffer a message of 256 KiB.
+	// The default is MaxConns, so that all peers can connect at once, but at least 128 and at most 4096.
+	MaxHandshakes int
 
 	HandshakeTimeout time.Duration // for dialling, TLS and hello together, on each side; default 5 s
 	IdleTimeout      time.Duration // silence, or no progress, after which a connection is taken for dead; default 15 s
@@ -58,7 +62,7 @@ type Config struct {
 
 	Listener net.Listener                                                // accepts peers instead of Listen; Close closes it
 	Dial     func(ctx context.Context, address string) (net.Conn, error) // default a net.Dialer over tcp
-	Log      *slog.Logger                                                // peers found, lost and rejected; default silent
+	Log      *slog.Logger                                                // peers found, lost and rejected; dropped payloads; default silent
 
 	// Logger is the previous name of Log.
 	//
@@ -75,7 +79,7 @@ func (c Config) withDefaults() Config {
 	c.MaxPayload = cmp.Or(c.MaxPayload, 8<<20)
 	c.QueueBytes = cmp.Or(c.QueueBytes, 16<<20)
 	c.MaxConns = cmp.Or(c.MaxConns, 1024)
-	c.MaxHandshakes = cmp.Or(c.MaxHandshakes, 128)
+	c.MaxHandshakes = cmp.Or(c.MaxHandshakes, min(max(c.MaxConns, 128), 4096))
 	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, 5*time.Second)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, 15*time.Second)
 	c.DialledIdleTimeout = min(cmp.Or(c.DialledIdleTimeout, c.IdleTimeout), c.IdleTimeout)

@@ -54,6 +54,12 @@ func (t *Transport) contact(to coterie.NodeID, head, payload []byte) error {
 	if t.contacts[to] == nil {
 		if len(t.contacts) >= maxContacts {
 			t.removedDropped++
+			if t.drops.Due("") {
+				t.wg.Go(func() { // a slow log must not block Send
+					t.cfg.Log.Warn("tcp: payloads dropped, because too many first contacts are in progress",
+						"node", t.cfg.ID, "address", address, "limit", maxContacts)
+				})
+			}
 			return nil
 		}
 		t.contacts[to] = newQueue(t.cfg.QueueBytes)
@@ -81,6 +87,9 @@ func (t *Transport) makeContact(to coterie.NodeID, address string) {
 	t.removedDropped += waiting.droppedFrames()
 	t.mu.Unlock()
 	if err == nil {
+		if dropped := waiting.droppedFrames(); dropped > 0 {
+			t.warnDropped(id, dropped)
+		}
 		t.run(p)
 	} else if t.ctx.Err() == nil {
 		t.counters.dialErrors.Add(1)

@@ -27,14 +27,15 @@
 // Guarantees: a Transport is best effort. Messages are lost in two cases:
 //
 //   - The connection breaks after they were written.
-//   - The peer is slower than its senders, and its queue is full. Then the oldest messages are dropped.
+//   - The peer is slower than its senders, and its queue is full. Then the oldest messages are dropped, and the log has a rare warning.
 //
 // Otherwise messages from one node to another arrive once and in order. Protocols should rely on neither.
 //
 // Fault model: with Config.TLS a node accepts only peers that prove their id, and sends only to the intended
 // node. An attacker on the network can then delay messages and cut connections, but cannot read, alter, repeat or forge
 // messages. Without TLS the checksums protect against accidents only. If Config.Listener and Config.Dial bring their own TLS,
-// see Config.InsecureSkipNameCheck.
+// see Config.InsecureSkipNameCheck. After [transport.Identity.Renew], a node moves to new connections within seconds, without
+// losing a message.
 //
 // Limits: MaxPayload bounds frames, MaxConns and MaxHandshakes bound connections, and HandshakeTimeout, IdleTimeout
 // and DialledIdleTimeout bound time. A peer has one connection to a node, the newest. Rejected connections and frames are

@@ -80,6 +80,7 @@ var (
 	errElsewhere = errors.New("not the node looked for")
 	errOverLimit = errors.New("too many connections")
 	errReplaced  = errors.New("replaced by a newer connection")
+	errRenewed   = errors.New("replaced by a connection with a renewed certificate")
 	errExpired   = errors.New("the peer's certificate has expired")
 )
 

@@ -18,19 +18,40 @@ import (
 
 // outbound is a connection that this node made.
 type outbound struct {
+	certificates
+	address string
 	raw     net.Conn
-	conn    net.Conn  // raw, or TLS over it
-	ends    time.Time // end of the peer's certificate; zero without TLS
+	conn    net.Conn // raw, or TLS over it
 	reader  *frame.Reader
 	silent  atomic.Bool // a ping is not answered yet
 	watched atomic.Bool // listen sets the read deadline after each pong, so a ping must not move it
+
+	pings   uint64        // the pings that were written; used by the peer's goroutine
+	answers atomic.Uint64 // the pongs that answered a ping
+	heard   chan struct{} // has an element after any pong; of capacity 1
 }
 
 // connect returns a connection that the peer has accepted.
-func (p *peer) connect(ctx context.Context, address string) (*outbound, error) {
-	out, w, err := p.t.open(ctx, p.id, address, p.t.clientTLS(p.id))
-	if err != nil || w.rejection == "" {
-		return out, err
+func (p *peer) connect(ctx context.Context, address string) (_ *outbound, err error) {
+	t := p.t
+	t.counters.dials.Add(1)
+	defer func() {
+		if err != nil && ctx.Err() == nil {
+			t.counters.dialErrors.Add(1)
+		}
+	}()
+	var ownEnd time.Time
+	if t.cfg.TLS != nil {
+		ownEnd = t.cfg.TLS.Expires() // before clientTLS, so that a renewal between the two is not missed
+	}
+	out, w, err := t.open(ctx, p.id, address, t.clientTLS(p.id))
+	if err != nil {
+		return nil, err
+	}
+	if w.rejection == "" {
+		out.ownEnd = ownEnd
+		out.postpone(reviewInterval)
+		return out, nil
 	}
 	_ = out.raw.Close()
 	err = fmt.Errorf("%w: %q", errRejected, w.rejection)
@@ -55,12 +76,12 @@ func (t *Transport) open(ctx context.Context, to coterie.NodeID, address string,
 	if err != nil {
 		return nil, w, err
 	}
-	out := &outbound{raw: raw, conn: raw}
+	out := &outbound{address: address, raw: raw, conn: raw, heard: make(chan struct{}, 1)}
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	if cfg.TLS != nil {
 		secure := tls.Client(raw, client)
 		if err = secure.HandshakeContext(ctx); err == nil {
-			out.ends = secure.ConnectionState().PeerCertificates[0].NotAfter
+			out.peerEnd = secure.ConnectionState().PeerCertificates[0].NotAfter
 		}
 		out.conn = secure
 	}
@@ -107,7 +128,8 @@ func (out *outbound) handshake(h hello) (welcome, error) {
 }
 
 // exchange writes the queue, and pings, while another goroutine reads the responses to these, until either fails.
-func (p *peer) exchange(ctx context.Context, out *outbound) error {
+// It closes the connection, and returns its successor or an error.
+func (p *peer) exchange(ctx context.Context, out *outbound) (*outbound, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	if id := p.t.cfg.TLS; id != nil {
@@ -122,17 +144,20 @@ func (p *peer) exchange(ctx context.Context, out *outbound) error {
 		listenErr = p.listen(out)
 		_ = out.raw.Close() // this also ends a write in progress
 	}()
-	err := p.write(out, gone)
+	next, err := p.write(ctx, out, gone)
 	_ = out.raw.Close()
 	<-gone
+	if next != nil {
+		return next, nil
+	}
 	if err == nil || isClosed(err) {
 		err = listenErr
 	}
-	return cmp.Or(context.Cause(ctx), err)
+	return nil, cmp.Or(context.Cause(ctx), err)
 }
 
-// write writes the queue until a write fails. It returns nil when the connection has ended.
-func (p *peer) write(out *outbound, gone <-chan struct{}) error {
+// write writes the queue until a write fails, or the connection has a successor. It returns nothing when the connection has ended.
+func (p *peer) write(ctx context.Context, out *outbound, gone <-chan struct{}) (*outbound, error) {
 	c, timeout := &p.t.counters, p.t.cfg.IdleTimeout
 	_ = out.raw.SetDeadline(time.Time{})
 	ticker := time.NewTicker(max(p.t.cfg.DialledIdleTimeout/3, 1))
@@ -141,8 +166,10 @@ func (p *peer) write(out *outbound, gone <-chan struct{}) error {
 	close(ready)
 	introduced := false // a ping, which has the number of this process, follows the first payloads
 	for {
-		if !out.ends.IsZero() && time.Now().After(out.ends) {
-			return fmt.Errorf("%w at %s", errExpired, out.ends.UTC().Format(time.RFC3339))
+		if !out.review.IsZero() && time.Now().After(out.review) {
+			if next, err := p.renew(ctx, out, gone); next != nil || err != nil {
+				return next, err
+			}
 		}
 		wake := p.queue.wake
 		if b := p.queue.take(); b.frames > 0 {
@@ -151,7 +178,7 @@ func (p *peer) write(out *outbound, gone <-chan struct{}) error {
 			p.queue.recycle(b)
 			if err != nil {
 				c.lost.Add(uint64(b.frames))
-				return err
+				return nil, err
 			}
 			c.sent.Add(uint64(b.frames))
 			c.writes.Add(1)
@@ -159,17 +186,18 @@ func (p *peer) write(out *outbound, gone <-chan struct{}) error {
 			if !introduced {
 				introduced = true
 				if err := out.ask(p.t.ping, timeout); err != nil {
-					return err
+					return nil, err
 				}
 			}
 		}
 		select {
 		case <-gone:
-			return nil
+			return nil, nil
 		case <-ticker.C:
 			p.queue.trim()
+			p.logDropped()
 			if err := out.ask(p.t.ping, timeout); err != nil {
-				return err
+				return nil, err
 			}
 		case <-wake:
 			if wake != ready {
@@ -207,6 +235,7 @@ func (out *outbound) ask(ping []byte, timeout time.Duration) error {
 	if !out.watched.Load() {
 		_ = out.raw.SetReadDeadline(time.Now().Add(timeout))
 	}
+	out.pings++
 	_, err := out.writeAll(ping, timeout)
 	return err
 }
@@ -243,6 +272,11 @@ func (p *peer) listen(out *outbound) error {
 		out.silent.Store(false)
 		if response.maxPayload > 0 {
 			p.most.Store(response.maxPayload)
+			out.answers.Add(1)
+		}
+		select {
+		case out.heard <- struct{}{}:
+		default:
 		}
 		if response.conflict != "" {
 			p.reportConflict(response.conflict)

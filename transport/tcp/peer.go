@@ -36,6 +36,7 @@ type peer struct {
 
 	lost     time.Time // since when no connection could be made, zero while there is one; used by the peer's goroutine
 	failures int       // pauses since the last lasting connection; used by the peer's goroutine
+	reported uint64    // the queue's count of dropped frames that needs no further warning; used by the peer's goroutine
 
 	expiry *time.Timer // withdraws contacted; guarded by t.mu
 
@@ -160,6 +161,7 @@ func (p *peer) tryCandidates() {
 		connected, err := p.connectAndWrite(ctx, address)
 		moved := ctx.Err() != nil
 		cancel()
+		p.logDropped()
 		if moved || time.Since(began) > p.t.cfg.MaxBackoff {
 			p.failures = 0 // only a connection that lasts resets the count
 		}
@@ -172,6 +174,7 @@ func (p *peer) tryCandidates() {
 		}
 		if p.unwanted.Swap(false) {
 			p.queue.dropAll()
+			p.reported = p.queue.droppedFrames() // nobody wants these payloads any more
 		}
 		p.pause(p.failures)
 		p.failures++
@@ -194,21 +197,19 @@ func (p *peer) pause(failures int) {
 // connectAndWrite makes a connection and writes to it until it breaks or ctx is done.
 func (p *peer) connectAndWrite(ctx context.Context, address string) (connected bool, err error) {
 	t := p.t
-	t.counters.dials.Add(1)
 	out, err := p.connect(ctx, address)
 	p.full.Store(nil)
 	p.most.Store(0)
 	if err != nil {
-		if ctx.Err() == nil {
-			t.counters.dialErrors.Add(1)
-		}
 		if full := err; errors.Is(full, coterie.ErrOverloaded) {
 			p.full.Store(&full)
 		}
 		return false, err
 	}
 	p.logConnected(address)
-	err = p.exchange(ctx, out)
+	for out != nil {
+		out, err = p.exchange(ctx, out)
+	}
 	if ctx.Err() == nil {
 		t.counters.broken.Add(1)
 		t.counters.countStream(err)
@@ -224,6 +225,24 @@ func (p *peer) logConnected(address string) {
 	}
 	p.lost = time.Time{}
 	p.t.cfg.Log.Info(what, "node", p.t.cfg.ID, "peer", p.id, "address", address)
+}
+
+// logDropped warns, rarely, if the queue has overflowed. The peer's goroutine calls it, because a slow log must not block Send.
+func (p *peer) logDropped() {
+	dropped := p.queue.droppedFrames()
+	if dropped > p.reported && p.t.warnDropped(p.id, dropped-p.reported) {
+		p.reported = dropped
+	}
+}
+
+// warnDropped logs that a queue has overflowed, unless it has done so lately for this peer. It reports whether it has logged.
+func (t *Transport) warnDropped(to coterie.NodeID, payloads uint64) bool {
+	due := t.drops.Due(string(to))
+	if due {
+		t.cfg.Log.Warn("tcp: payloads dropped, because the queue for a slow or absent peer is full; see Config.QueueBytes",
+			"node", t.cfg.ID, "peer", to, "payloads", payloads, "limit", t.cfg.QueueBytes)
+	}
+	return due
 }
 
 // logFailure warns, rarely, of a peer that rejects this node or is not a node. It warns of a peer that cannot be reached after

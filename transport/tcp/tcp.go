@@ -16,6 +16,13 @@ import (
 	"github.com/coterie-go/coterie/internal/inlet"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/transport/internal/guest"
+)
+
+// These aliases keep the embedded fields of a Transport unexported.
+type (
+	logged    = notice.Logged
+	guestHost = guest.Host
 )
 
 // Transport is a node's coterie.Transport over TCP. It owns one goroutine that accepts, one for each peer that it
@@ -31,6 +38,10 @@ type Transport struct {
 	counters counters
 	notices  notice.Limiter
 
+	// Strangers can use up the subjects of notices, so the warnings about lost payloads have their own limits.
+	drops     notice.Limiter
+	unhandled notice.Lasting
+
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
 	wg     sync.WaitGroup // counts all goroutines
@@ -42,8 +53,12 @@ type Transport struct {
 	closed         bool
 	handshaking    []*inbound // connections without a complete handshake, oldest first
 	inbound        map[coterie.NodeID]*inbound
+	guests         map[coterie.NodeID]bool   // the peers of a udp.Transport that has this Transport as its Stream
 	contacts       map[coterie.NodeID]*queue // the payloads of the first contacts in progress
 	removedDropped uint64                    // frames that first contacts and the queues of removed peers dropped
+
+	logged
+	guestHost
 }
 
 var (
@@ -67,6 +82,9 @@ func Start(cfg Config) (*Transport, error) {
 	}
 	t := &Transport{cfg: cfg, listener: listener, process: rand.Uint64() | 1, inbound: make(map[coterie.NodeID]*inbound)}
 	t.contacts = make(map[coterie.NodeID]*queue)
+	t.guests = make(map[coterie.NodeID]bool)
+	t.logged = notice.NewLogged(cfg.Log)
+	t.guestHost = guest.NewHost(t.setGuest)
 	t.ping = newPing(t.process)
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	// A node is a peer of itself, so that a broadcast needs no exception.
@@ -243,9 +261,7 @@ func (t *Transport) remove(p *peer) {
 	t.peers.Store(&peers)
 	p.close()
 	t.removedDropped += p.queue.droppedFrames()
-	if in := t.inbound[p.id]; in != nil && !t.cfg.AcceptUnknown {
-		in.cut(errStranger)
-	}
+	t.dismiss(p.id)
 }
 
 // run starts a peer's goroutine, unless it runs or must not.
