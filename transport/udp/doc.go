@@ -25,10 +25,11 @@
 //	...
 //	t, err := udp.Start(udp.Config{ID: id, Listen: stream.Addr().String(), Stream: stream, StreamIdle: 10 * time.Second})
 //
-// Both transports then have the same port number, because a peer has only one address.
+// Both transports then have the same port number, because a peer has only one address. The stream needs AcceptUnknown only for
+// large payloads from nodes that are not peers yet, such as a node that joins by package swim.
 //
 // Guarantees: a payload arrives whole or not at all, and unaltered as far as a CRC32C can detect. A datagram for
-// another node is dropped. Send waits only for the kernel to copy the datagram.
+// another node is dropped, with a rare warning. Send waits only for the kernel to copy the datagram.
 //
 // Fault model: payloads are lost without notice, repeated and reordered. An attacker who can reach the socket can send
 // in the name of any node, and an attacker on the network can read everything. Authenticate and encrypt in the protocol

@@ -13,10 +13,15 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/denial"
 	"github.com/coterie-go/coterie/internal/inlet"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/transport/internal/guest"
 )
+
+// logged keeps an embedded field unexported.
+type logged = notice.Logged
 
 // Transport is a node's coterie.Transport over UDP. It owns the goroutine that reads, and while a host name is being
 // resolved one more; all are finished when Close returns. Every method is safe for concurrent use.
@@ -26,6 +31,11 @@ type Transport struct {
 	inlet    inlet.Inlet
 	counters counters
 	notices  notice.Limiter
+	setGuest func(id coterie.NodeID, welcome bool) // lets a peer connect to a Stream of package tcp; nil for another Stream
+	logged
+
+	drops                 notice.Limiter // by the reason alone, because a sender can choose any number of names
+	unhandled, unreadable notice.Lasting
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -59,7 +69,7 @@ type peer struct {
 	resolved  time.Time      // when at became known, of a host name; zero if address is an IP
 	resolving bool
 	departed  time.Time   // the mark of SetDeparted
-	stream    time.Time   // when the stream was last sent to; zero if it is not open
+	stream    time.Time   // when the stream was opened or last sent to; zero if it is not open
 	idle      *time.Timer // closes it
 }
 
@@ -78,16 +88,20 @@ func Start(cfg Config) (*Transport, error) {
 		return nil, err
 	}
 	t := &Transport{
-		cfg: cfg, conn: conn,
+		cfg: cfg, conn: conn, logged: notice.NewLogged(cfg.Log), setGuest: guest.Setter(cfg.Stream),
 		peers: make(map[coterie.NodeID]*peer), hashSeed: maphash.MakeSeed(),
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.peers[cfg.ID] = newPeer(cfg.ID, ownAddress(conn.LocalAddr()))
 	for id, address := range cfg.Peers {
 		t.peers[id] = newPeer(id, address)
+		t.admit(id, true)
 	}
 	if cfg.Stream != nil {
 		cfg.Stream.Receive(t.deliver)
+	}
+	for _, p := range t.peers {
+		t.introduce(p)
 	}
 	t.wg.Add(1)
 	go t.read()
@@ -310,11 +324,14 @@ func (t *Transport) SetPeer(id coterie.NodeID, address string) error {
 		return fmt.Errorf("udp: SetPeer: %w", coterie.ErrClosed)
 	}
 	p := t.peers[id]
+	t.admit(id, address != "")
 	switch {
 	case address == "":
 		delete(t.peers, id)
 	case p == nil:
-		t.peers[id] = newPeer(id, address)
+		added := newPeer(id, address)
+		t.peers[id] = added
+		defer t.introduce(added) // after the Unlock
 	}
 	t.mu.Unlock()
 	if p == nil {
@@ -348,7 +365,7 @@ func (t *Transport) read() {
 	buffer := make([]byte, 1<<16)
 	pauses, failures := backoff.Policy{First: time.Microsecond, Longest: maxPause}, 0
 	for {
-		n, _, err := t.conn.ReadFromUDPAddrPort(buffer)
+		n, source, err := t.conn.ReadFromUDPAddrPort(buffer)
 		switch {
 		case errors.Is(err, net.ErrClosed) || t.down.Load():
 			return
@@ -356,25 +373,36 @@ func (t *Transport) read() {
 			// The error may come from an earlier send to a port without a listener. Or the socket is broken, and every
 			// read fails at once.
 			t.counters.readErrors.Add(1)
+			if t.unreadable.Due() {
+				t.cfg.Log.Warn("udp: cannot read", "node", t.cfg.ID, "error", err)
+			}
 			_ = pauses.Wait(t.ctx, failures) // the next read fails after Close
 			failures++
 			continue
 		}
 		failures = 0
-		t.take(buffer[:n])
+		t.take(buffer[:n], source)
 	}
 }
 
 // take passes the payload of a datagram to the handler.
-func (t *Transport) take(datagram []byte) {
+func (t *Transport) take(datagram []byte, source netip.AddrPort) {
 	from, to, payload, err := readDatagram(datagram)
 	if err != nil {
-		t.counters.malformed.Add(1)
+		total := t.counters.malformed.Add(1)
 		t.cfg.Log.Debug("udp: datagram", "node", t.cfg.ID, "error", err)
+		if t.drops.Due("malformed") {
+			t.cfg.Log.Warn("udp: unreadable datagram dropped; does the sender use another protocol, or a newer release?",
+				"node", t.cfg.ID, "address", source, "total", total, "error", err)
+		}
 		return
 	}
 	if to != nil && string(to) != string(t.cfg.ID) {
-		t.counters.misdirected.Add(1)
+		total := t.counters.misdirected.Add(1)
+		if t.drops.Due("misdirected") {
+			t.cfg.Log.Warn("udp: datagram for another node dropped; the sender has a wrong or outdated address for that node",
+				"node", t.cfg.ID, "peer", denial.Quote(string(from)), "address", source, "to", denial.Quote(string(to)), "total", total)
+		}
 		return
 	}
 	t.counters.received.Add(1)
@@ -388,7 +416,11 @@ func (t *Transport) deliver(from coterie.NodeID, payload []byte) {
 	known := t.peers[from] != nil
 	t.mu.RUnlock()
 	if t.cfg.RefuseUnknown && !known {
-		t.counters.strangers.Add(1)
+		total := t.counters.strangers.Add(1)
+		if t.drops.Due("stranger") {
+			t.cfg.Log.Warn("udp: payload dropped, because its sender is not among the peers and Config.RefuseUnknown is set",
+				"node", t.cfg.ID, "peer", denial.Quote(string(from)), "total", total)
+		}
 		return
 	}
 	if t.cfg.Stream != nil {
@@ -397,7 +429,11 @@ func (t *Transport) deliver(from coterie.NodeID, payload []byte) {
 		defer speaker.Unlock()
 	}
 	if !t.inlet.Deliver(from, payload) {
-		t.counters.unhandled.Add(1)
+		total := t.counters.unhandled.Add(1)
+		if t.unhandled.Due() {
+			t.cfg.Log.Warn("udp: payloads are dropped, because Receive has set no handler",
+				"node", t.cfg.ID, "peer", denial.Quote(string(from)), "total", total)
+		}
 	}
 }
 
