@@ -45,7 +45,7 @@ type Config struct {
 	MaxConns   int // peers connected to this node at a time; one more is rejected; default 1024
 
 	// MaxHandshakes bounds the connections without a complete handshake. For one more the oldest is closed, and its node dials again.
-	// A silent connection takes about 10 KiB. With TLS, a stranger can make it buffer a message of 256 KiB.
+	// A silent connection takes about 12 KiB. With TLS, a stranger can make it buffer a message of 256 KiB.
 	// The default is MaxConns, so that all peers can connect at once, but at least 128 and at most 4096.
 	MaxHandshakes int
 
