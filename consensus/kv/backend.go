@@ -29,10 +29,10 @@ type Backend interface {
 	Lease(ctx context.Context, id uint64) (LeaseInfo, error)
 	// Revisions returns the range of revisions that can be read. It is linearizable.
 	Revisions(ctx context.Context) (oldest, newest uint64, err error)
-	// Follow passes the changes of a span after a revision to yield, in order, over one connection. Each call has the further
-	// events up to the revision through. The first call has no events: it says that the connection stands. Follow returns nil
-	// when yield returns false. It returns an error when the connection breaks, and must not connect again. Its
-	// ErrCompacted is a *CompactedError.
+	// Follow passes the changes of a span after a revision to yield, in order, over one connection. Each call has all further
+	// events up to the revision through, so a revision must not be split between calls. The first call has no events: it says that
+	// the connection stands. Follow returns nil when yield returns false. It returns an error when the connection breaks, and must
+	// not connect again. Its ErrCompacted is a *CompactedError.
 	Follow(ctx context.Context, s Span, after uint64, yield func(through uint64, events []Event) bool) error
 }
 

@@ -38,6 +38,7 @@
 //   - A watch yields every change from its revision on, in order, once, across failovers and restarts. If a change is
 //     forgotten before the watch has seen it, the watch ends with [ErrCompacted]. A watch whose keys do not change stays up
 //     to date beside any number of other changes, and costs them nothing.
+//   - A watch yields whole revisions: no error ends it inside a transaction. See [Client.Watch] for the memory that this takes.
 //   - A watch never continues in another history. If the store is replaced, the watch ends with [ErrReplaced] or
 //     ErrCompacted. At replicas of release 1 or 2, it notices only a restore, and a store whose revision is lower than
 //     before.

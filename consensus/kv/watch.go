@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"sort"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -30,6 +31,13 @@ const (
 // Watch yields every change of the keys of a span, from a revision on. The changes come in order, each once, also when
 // replicas fail meanwhile. From 0 the watch begins after the newest revision, which the loop asks for when it begins. To get
 // a state and all later changes, call Range first, and watch from the next revision.
+//
+// A watch yields whole revisions. It does not end between two events of one revision, even if ctx is cancelled meanwhile.
+// So after an error you may watch again from the revision after the last event. That does not hold if you leave the loop yourself.
+//
+// For this the watch keeps a revision in memory until its last event has arrived, beside one response of about 1 MiB.
+// That takes the revision's keys and values in the span, and about 100 bytes for each event. A deletion has no value.
+// So a Delete of a million keys of 50 bytes takes about 150 MB in each watch of these keys.
 //
 // A watch ends with an error when ctx is done, and at an error of the replica that will not pass. As long as no leader answers
 // it goes on, or ends after ClientConfig.LeaderTimeout. A change that a replica has forgotten before the watch has seen it
@@ -81,6 +89,7 @@ type watcher struct {
 	client *Client
 	query
 	loan     *callopt.Loan // may be nil
+	partial  []Event       // the events of from.revision that have arrived, but were not yielded
 	reached  uint64        // the store has had this revision
 	upgraded time.Time     // when the newest kind of query was last tried
 	given    bool          // the digest comes from the caller's keys, and no replica has confirmed it
@@ -106,6 +115,9 @@ func (w *watcher) run(ctx context.Context, yield func(Event, error) bool) {
 			yield(Event{}, err)
 			return
 		}
+		if !reports { // a caller with a Progress learns from it where a revision ends
+			events = w.wholeRevisions(events)
+		}
 		for _, e := range events {
 			if !yield(e, nil) {
 				return
@@ -118,6 +130,21 @@ func (w *watcher) run(ctx context.Context, yield func(Event, error) bool) {
 			}
 		}
 	}
+}
+
+// wholeRevisions takes the events of a response, and returns the events of the revisions that are now complete.
+// If the watch yielded a part and then ended, a caller that resumes at the next revision would miss the rest.
+func (w *watcher) wholeRevisions(events []Event) []Event {
+	if len(w.partial) > 0 {
+		events = append(w.partial, events...)
+	}
+	whole := sort.Search(len(events), func(i int) bool { return events[i].Revision() >= w.from.revision })
+	if whole == 0 {
+		w.partial = events
+		return nil
+	}
+	w.partial = append([]Event(nil), events[whole:]...) // a sub-slice would pin the yielded events
+	return events[:whole]
 }
 
 // next asks for the next events. After an error the position is the same.

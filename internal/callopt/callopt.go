@@ -30,6 +30,7 @@ func ProbeOf(ctx context.Context) []byte {
 }
 
 // Progress asks a watch of package kv for its position: first at once, and then after each response of the replica.
+// Such a watch holds no events back, so it may end inside a revision. The caller must mark an incomplete revision.
 type Progress struct {
 	Every time.Duration // the longest wait for a response
 	// Report gets the next revision that may still have an event. It returns false to end the watch.

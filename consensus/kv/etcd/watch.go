@@ -15,7 +15,7 @@ import (
 // Follow implements [kv.Backend].
 //
 // It does not use clientv3's Watcher, which resumes in a replaced cluster without a sign, and buffers without a bound. It asks
-// for no fragments, because it accepts responses of any size.
+// for no fragments, because it accepts responses of any size. So each response has whole revisions.
 func (r *Replica) Follow(ctx context.Context, s kv.Span, after uint64, yield func(through uint64, events []kv.Event) bool) error {
 	var receiver sync.WaitGroup
 	defer receiver.Wait()

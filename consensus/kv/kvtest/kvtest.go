@@ -10,6 +10,7 @@
 //   - transactions and reads: Serializable, Linearizable and Validate;
 //   - writes across a failover: AtMostOnce and ExactlyOnce;
 //   - a watch yields every change once: Watch, WatchFailover, WatchCompacted and WatchIdle;
+//   - a watch yields whole revisions: Watch;
 //   - a watch stays in one history: WatchAfter and WatchReplaced;
 //   - leases: LeaseExpiry, LeaseRenewal, LeaseRevoke, LeaseFailover and ShortLease;
 //   - ids of leases after a restore: Restore;
@@ -17,6 +18,7 @@
 //
 // The other checks follow the comments of the operations. Some checks wait for the end of a lease. That takes about 10 s
 // in all, and no real time with Config.Synctest. The suite causes no partitions, and does not set clocks wrong.
+// It ends a watch inside a revision only by its context, so it cannot see a revision that only a broken connection splits.
 package kvtest
 
 import (

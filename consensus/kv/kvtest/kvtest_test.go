@@ -258,3 +258,48 @@ func TestUnsupportedMustBeTrue(t *testing.T) {
 	require.Contains(t, failure(t, cfg, "Rollback"), "remove it from Config.Unsupported")
 	require.Contains(t, failure(t, cfg, "ExactlyOnce"), "unsupported operation")
 }
+
+// splitting is a Backend that passes on one event at a time, and stops between two events if its context is done.
+// It has only the methods that the check Watch needs.
+type splitting struct {
+	coterie.Replica
+	kv.Backend
+	client *kv.Client
+}
+
+func (b splitting) Txn(ctx context.Context, t kv.Txn) (kv.TxnResult, error) {
+	return b.client.Txn(ctx, t)
+}
+
+func (b splitting) Range(ctx context.Context, g kv.Get) (kv.Result, uint64, error) {
+	return b.client.Range(ctx, g)
+}
+
+func (b splitting) Revisions(ctx context.Context) (oldest, newest uint64, err error) {
+	status, err := b.client.Status(ctx)
+	return status.Oldest, status.Revision, err
+}
+
+func (b splitting) Follow(ctx context.Context, s kv.Span, after uint64, yield func(uint64, []kv.Event) bool) error {
+	if !yield(after, nil) {
+		return nil
+	}
+	for e, err := range b.client.Watch(ctx, s, after+1) {
+		if err = errors.Join(err, ctx.Err()); err != nil || !yield(e.Revision(), []kv.Event{e}) {
+			return err
+		}
+	}
+	return nil
+}
+
+func TestWatchNoticesASplitRevision(t *testing.T) {
+	cfg := Config{New: func(t *testing.T, cfg kv.Config) (Store, error) {
+		store, err := defect{}.withoutSessions(t, cfg)
+		require.NoError(t, err)
+		_, err = store.Client.Txn(t.Context(), kv.Txn{Then: []kv.Op{put("a", ""), kv.Delete{}}}) // revision 1 of a Backend has no keys
+		require.NoError(t, err)
+		client, err := kv.NewClient(kv.ClientConfig{Replica: splitting{client: store.Client}})
+		return Store{Client: client}, err
+	}}
+	require.Contains(t, failure(t, cfg, "Watch"), "a watch has ended inside a revision")
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/coterie-go/coterie/consensus/kv"
@@ -68,6 +69,39 @@ func watch(s *suite) {
 	stop()
 	wait()
 	s.follow(s.Watch(ctx, kv.Key("idle"), first)).next(context.Canceled)
+
+	watchWholeRevisions(s)
+}
+
+// watchWholeRevisions cancels each watch at its first event, and resumes after the revision of its last event.
+// It is a part of the check Watch, so that a store without watches needs no further name in Config.Unsupported.
+func watchWholeRevisions(s *suite) {
+	const transactions = 25 // they need two responses of a kv.Store, and the first response ends inside a transaction
+	value := strings.Repeat("v", 20_000)
+	from, last := s.revision()+1, uint64(0)
+	var want, got []string
+	for i := range transactions {
+		var ops []kv.Op
+		for _, name := range []string{"a", "b", "c"} {
+			key := fmt.Sprintf("whole/%02d/%s", i, name)
+			ops, want = append(ops, put(key, value)), append(want, key)
+		}
+		last = s.do(ops...).Revision
+	}
+	for from <= last {
+		ctx, stop := context.WithCancel(s.ctx)
+		for e, err := range s.Watch(ctx, kv.Prefix("whole/"), from) {
+			stop()
+			if err != nil {
+				s.is(err, context.Canceled)
+				break
+			}
+			got, from = append(got, e.KV.Key), e.Revision()+1
+		}
+		stop()
+		s.is(s.ctx.Err(), nil)
+	}
+	s.Equal(want, got, "a watch has ended inside a revision")
 }
 
 // watchFailover checks that watches which ran before a failover yield each change once. There are several, so that the leader serves some.
