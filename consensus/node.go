@@ -172,14 +172,21 @@ func (cfg NodeConfig) open() (d Config, own []io.Closer, err error) {
 		}
 	}
 	if book != nil && cfg.Addresses != nil {
-		d.members = cfg.addressBook(book, peers, d)
+		if d.members, err = cfg.addressBook(book, peers, d); err != nil {
+			return d, own, err
+		}
 		d.follow = cfg.follow(d.members, places)
 		own = append([]io.Closer{d.members}, own...)
 	}
 	return d, own, nil
 }
 
-func (cfg NodeConfig) addressBook(book transport.PeerLocator, peers map[coterie.NodeID]string, opened Config) *addressBook {
+func (cfg NodeConfig) addressBook(book transport.PeerLocator, peers map[coterie.NodeID]string, opened Config) (*addressBook, error) {
+	file, found, err := openMark(cfg.Dir, opened.Snapshots)
+	if err != nil {
+		return nil, err
+	}
+	file.journal = opened.Journal
 	d := newAddressBook(cfg.ID, book, peers, cfg.Log)
 	// A stranger gets no place. After its restarts, place.mayBeForeign would pause the responses that keep it from bootstrapping.
 	if own, ok := book.(ownBook); ok {
@@ -192,10 +199,8 @@ func (cfg NodeConfig) addressBook(book transport.PeerLocator, peers map[coterie.
 	} else if cfg.Driver.Transport == nil {
 		listen = cfg.listen()
 	}
-	file, found := openMark(cfg.Dir, opened.Snapshots)
-	file.journal = opened.Journal
 	d.displacement = displacement{own: cfg.Peers[cfg.ID], listen: listen, configured: maps.Clone(cfg.Peers), file: file, found: found}
-	return d
+	return d, nil
 }
 
 // follow returns a handler of events that tells the transport of addresses. places is nil on a transport of the caller.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"maps"
@@ -17,6 +18,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/internal/wholefile"
+	"github.com/coterie-go/coterie/replication/sealed"
 )
 
 // A node is displaced if each address in its Config differs from the address in its log. Either the whole cluster has moved, or
@@ -269,31 +271,46 @@ type markFile struct {
 	content []byte          // as it was last read or written
 }
 
-// openMark takes a damaged mark for a mark that permits nothing. Start reports a directory that cannot be read.
+// openMark takes a damaged mark for a mark that permits nothing. A failed read is an error, because save would replace the mark.
 // It must look where save writes. A copy that missed its mark could dial an original; see displacement.wasDisplaced.
-func openMark(dir string, files coterie.Snapshots) (f markFile, m placeMark) {
+func openMark(dir string, files coterie.Snapshots) (f markFile, m placeMark, err error) {
 	var content []byte
 	f.files = files
-	if _, err := os.Stat(dir); err == nil {
-		content, _ = os.ReadFile(filepath.Join(dir, markName))
+	if _, err = os.Stat(dir); err == nil {
+		content, err = os.ReadFile(filepath.Join(dir, markName))
 		f.dir = dir
 		f.content = content
-	} else if names, _ := files.Names(); slices.Contains(names, markName) {
-		// The start of the driver removes this file, so the next save must write it again.
-		if file, err := files.Open(markName); err == nil {
-			content, _ = io.ReadAll(file)
-			_ = file.Close() // read only: nothing is lost
-		}
+	} else {
+		content, err = readMark(files) // the start of the driver removes this file, so the next save must write it again
+	}
+	_, sealedWrongly := errors.AsType[*sealed.Error](err) // that is damage, or a wrong key, which Start reports
+	if err != nil && !sealedWrongly && !errors.Is(err, fs.ErrNotExist) {
+		return f, m, fmt.Errorf("consensus: the file %q cannot be read: %w; check the disk and the permissions", markName, err)
 	}
 	if content == nil {
-		return f, placeMark{}
+		return f, placeMark{}, nil
 	}
 	// A misread mark could lack Former, and a directory without a mark passes for release 3.
 	// In both cases a copy could dial its original; see displacement.mayBeCopy.
 	if len(content) == 0 || content[0] != markFormat || json.Unmarshal(content[1:], &m) != nil {
-		return f, placeMark{Configured: map[coterie.NodeID]string{}}
+		return f, placeMark{Configured: map[coterie.NodeID]string{}}, nil
 	}
-	return f, m
+	return f, m, nil
+}
+
+// readMark returns the content of the mark among the snapshots, or nil.
+func readMark(files coterie.Snapshots) ([]byte, error) {
+	names, err := files.Names()
+	if err != nil || !slices.Contains(names, markName) {
+		return nil, err
+	}
+	file, err := files.Open(markName)
+	if err != nil {
+		return nil, err
+	}
+	content, err := io.ReadAll(file)
+	_ = file.Close() // read only: nothing is lost
+	return content, err
 }
 
 // save writes a changed mark where openMark looks. With a stale mark, a copy could dial an original; see displacement.wasDisplaced.

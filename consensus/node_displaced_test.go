@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/download"
 	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
 )
@@ -96,7 +97,8 @@ func TestMarkTellsACopyFromAnOldConfig(t *testing.T) {
 				defer link.Close()
 				for _, r := range c.runs {
 					cfg := NodeConfig{ID: "a", Dir: dir, Peers: r.config, Driver: Config{Transport: link}, Log: slog.New(slog.DiscardHandler)}
-					d := cfg.addressBook(book, moved{"b": r.config["b"]}, Config{Snapshots: files})
+					d, err := cfg.addressBook(book, moved{"b": r.config["b"]}, Config{Snapshots: files})
+					require.NoError(t, err)
 					d.learn(time.Now(), r.logged.addresses())
 					d.markStart()
 					if r.answered {
@@ -118,7 +120,7 @@ var (
 
 func TestCopyOfADirectoryGetsAWholeMark(t *testing.T) {
 	dir := t.TempDir()
-	file, _ := openMark(dir, nil)
+	file, _, _ := openMark(dir, nil)
 	require.NoError(t, file.save(liveMark))
 	want := file.content
 	reader, err := os.Open(filepath.Join(dir, markName))
@@ -133,13 +135,13 @@ func TestCopyOfADirectoryGetsAWholeMark(t *testing.T) {
 
 func TestFailedSaveOfAMarkIsRepeated(t *testing.T) {
 	dir := t.TempDir()
-	file, _ := openMark(dir, nil)
+	file, _, _ := openMark(dir, nil)
 	require.NoError(t, os.Remove(dir))
 	require.Error(t, file.save(liveMark))
 
 	require.NoError(t, os.Mkdir(dir, 0o700))
 	require.NoError(t, file.save(liveMark))
-	_, found := openMark(dir, nil)
+	_, found, _ := openMark(dir, nil)
 	require.Equal(t, liveMark, found)
 }
 
@@ -148,7 +150,9 @@ func TestMarkStaysOutOfADirectoryWithoutTheLog(t *testing.T) {
 	log, err := wal.Open(wal.Config{Dir: filepath.Join(cfg.Dir, "log")})
 	require.NoError(t, err)
 	defer log.Close()
-	file := cfg.addressBook(dialled{}, nil, Config{Journal: log.Stream("group")}).displacement.file
+	book, err := cfg.addressBook(dialled{}, nil, Config{Journal: log.Stream("group")})
+	require.NoError(t, err)
+	file := book.displacement.file
 	require.NoError(t, os.RemoveAll(filepath.Join(cfg.Dir, "log")))
 	require.ErrorContains(t, file.save(liveMark), "renamed, removed or replaced")
 	require.NoFileExists(t, filepath.Join(cfg.Dir, markName))
@@ -158,12 +162,28 @@ func TestDamagedMarkDoesNotPassForRelease3(t *testing.T) {
 	dir := t.TempDir()
 	mayDialLog := func() bool {
 		p := displacement{own: "proxy:1", listen: ":11"}
-		p.file, p.found = openMark(dir, nil)
+		p.file, p.found, _ = openMark(dir, nil)
 		return p.mayHaveOldConfig()
 	}
 	require.True(t, mayDialLog())
 	for _, content := range []string{"", "\x01{\"Conf", "\x02{}"} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, markName), []byte(content), 0o600))
 		require.False(t, mayDialLog(), "%q", content)
+	}
+}
+
+func TestUnreadableMarkPassesNeitherForMissingNorForDamaged(t *testing.T) {
+	dir := t.TempDir()
+	require.NoError(t, os.Mkdir(filepath.Join(dir, markName), 0o700)) // even root cannot read it as a file
+	_, err := NodeConfig{ID: "a", Dir: dir}.addressBook(dialled{}, nil, Config{})
+	require.ErrorContains(t, err, "cannot be read")
+
+	file := markFile{files: newMemory()}
+	require.NoError(t, file.save(drillMark))
+	for _, after := range []int{-1, 5} {
+		for _, failure := range download.Failures() {
+			_, _, err := openMark("", &download.Bucket{Snapshots: file.files, Name: markName, After: after, Failure: failure})
+			require.ErrorIs(t, err, failure)
+		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/crc64"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -92,16 +93,20 @@ func readMeta(name snapshotName) (*storedSnapshot, error) {
 	}
 	switch {
 	case err != nil:
-		return nil, s.damaged(fmt.Errorf("meta.json: %w", err))
+		return nil, s.unusable(fmt.Errorf("meta.json: %w", err))
 	case s.Index != name.index || s.Term != name.term:
-		return nil, s.damaged(fmt.Errorf("meta.json has the term %d and the index %d", s.Term, s.Index))
+		return nil, s.unusable(fmt.Errorf("meta.json has the term %d and the index %d", s.Term, s.Index))
 	case s.Version < hraft.SnapshotVersionMin || s.Version > hraft.SnapshotVersionMax:
 		return nil, fmt.Errorf("the snapshot %s has the unknown version %d", s.dir, s.Version)
 	}
 	return s, nil
 }
 
-func (s *storedSnapshot) damaged(cause error) error {
+// unusable describes why the snapshot cannot be imported. A failed read is no damage, so it must not advise a removal.
+func (s *storedSnapshot) unusable(cause error) error {
+	if _, failed := errors.AsType[*fs.PathError](cause); failed && !errors.Is(cause, fs.ErrNotExist) {
+		return fmt.Errorf("the snapshot %s cannot be read: %w; check the disk and the permissions", s.dir, cause)
+	}
 	return fmt.Errorf("the snapshot %s is damaged: %w; move it away if its node does not start", s.dir, cause)
 }
 
@@ -109,7 +114,7 @@ func (s *storedSnapshot) damaged(cause error) error {
 func (s *storedSnapshot) open(ctx context.Context) (*os.File, error) {
 	file, err := os.Open(filepath.Join(s.dir, "state.bin"))
 	if err != nil {
-		return nil, fmt.Errorf("%w; %s", s.damaged(err), remedy)
+		return nil, fmt.Errorf("%w; %s", s.unusable(err), remedy)
 	}
 	stop := context.AfterFunc(ctx, func() { _ = file.Close() }) // that ends the check
 	err = s.verify(file)
@@ -117,7 +122,7 @@ func (s *storedSnapshot) open(ctx context.Context) (*os.File, error) {
 		return nil, ctx.Err()
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("%w; %s", s.damaged(err), remedy), file.Close())
+		return nil, errors.Join(fmt.Errorf("%w; %s", s.unusable(err), remedy), file.Close())
 	}
 	return file, nil
 }

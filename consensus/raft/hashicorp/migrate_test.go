@@ -192,6 +192,10 @@ var mistakes = map[string]func(*scene){
 	"is damaged: open":      func(s *scene) { require.NoError(s, os.Remove(s.snapshot+"/state.bin")) },
 	"bytes instead of":      func(s *scene) { s.edit(s.snapshot+"/state.bin", half) },
 	"is damaged: meta.json": func(s *scene) { s.edit(s.snapshot+"/meta.json", half) },
+	"cannot be read": func(s *scene) {
+		require.NoError(s, os.Remove(s.snapshot+"/state.bin"))
+		require.NoError(s, os.Mkdir(s.snapshot+"/state.bin", 0o700))
+	},
 	"checksum of state.bin": func(s *scene) {
 		s.edit(s.snapshot+"/state.bin", func(b []byte) []byte { return bytes.Replace(b, []byte("blue"), []byte("glue"), 1) })
 	},
