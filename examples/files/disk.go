@@ -37,10 +37,12 @@ type disk struct {
 	mu      sync.Mutex
 	sizes   map[string]int64
 	touched map[string]int // the pieces that were written during the current sweep, with their writes in progress
+
+	unreadable map[string]bool // the pieces whose read has failed since the last sweep began
 }
 
 func openDisk(dir string, owner coterie.NodeID, stop func(error)) (d *disk, err error) {
-	d = &disk{stop: stop, dir: filepath.Join(dir, "pieces"), touched: map[string]int{}}
+	d = &disk{stop: stop, dir: filepath.Join(dir, "pieces"), touched: map[string]int{}, unreadable: map[string]bool{}}
 	if d.owner, err = wal.Open(wal.Config{Dir: filepath.Join(dir, "owner"), Owner: owner, SegmentSize: 4 << 10}); err == nil {
 		d.files, err = wal.OpenSnapshots(d.dir)
 	}
@@ -102,10 +104,17 @@ func (d *disk) check(err error) error {
 }
 
 // read returns an intact piece, or nil. It removes a damaged piece, which the next sweep makes again.
+// A piece that cannot be read may be intact, so it stays until the sweep replaces it.
 func (d *disk) read(name string) []byte {
 	file := filepath.Join(d.dir, filepath.Base(name))
 	piece, err := os.ReadFile(file)
-	if err != nil && !errors.Is(err, syscall.EIO) { // an unreadable piece is a damaged piece
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		slog.Warn("files: a piece cannot be read", "piece", name, "err", err)
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.unreadable[name] = true
 		return nil
 	}
 	end := len(piece) - 4
@@ -116,7 +125,7 @@ func (d *disk) read(name string) []byte {
 	return piece
 }
 
-// list begins a sweep. It returns the names of all pieces, and counts their bytes again.
+// list begins a sweep. It returns the names of the pieces without a failed read, and counts all bytes again.
 func (d *disk) list() (names map[string]bool, err error) {
 	d.mu.Lock()
 	maps.DeleteFunc(d.touched, func(_ string, writes int) bool { return writes == 0 })
@@ -130,6 +139,8 @@ func (d *disk) list() (names map[string]bool, err error) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	maps.DeleteFunc(names, func(name string, _ bool) bool { return d.unreadable[name] })
+	clear(d.unreadable)
 	for name := range d.touched {
 		sizes[name] = d.sizes[name]
 	}

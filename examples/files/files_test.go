@@ -296,3 +296,19 @@ func BenchmarkCurl(b *testing.B) {
 	measure("op=down/impl=webdav", peer.URL, peer.URL, 1)
 	measure("op=cached/impl=coterie", first, second, 2)
 }
+
+func TestAnUnreadablePieceStaysUntilItIsReplaced(t *testing.T) {
+	d, err := openDisk(t.TempDir(), "a", nil)
+	require.NoError(t, err)
+	defer d.owner.Close()
+	file := filepath.Join(d.dir, "p")
+	require.NoError(t, os.Symlink(t.TempDir(), file)) // even root cannot read a directory as a file
+	names, _ := d.list()
+	require.True(t, names["p"])
+	require.Nil(t, d.read("p"))
+	require.FileExists(t, file)
+	names, _ = d.list()
+	require.False(t, names["p"], "the sweep makes the piece again")
+	require.NoError(t, d.write(seal("p", nil)))
+	require.NotNil(t, d.read("p"))
+}

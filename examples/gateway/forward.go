@@ -70,9 +70,11 @@ func forward(caller net.Conn, balancer balance.Balancer[string], tries int) {
 	}
 }
 
-// pipe passes the end of one direction on, so that the response can still come.
+// pipe passes the end of one direction on, so that the response can still come. It passes a failure on as a reset,
+// because after a plain Close the receiver would take a part for the whole.
 func pipe(to, from net.Conn) {
 	if _, err := io.Copy(to, from); err != nil || to.(*net.TCPConn).CloseWrite() != nil {
+		_ = to.(*net.TCPConn).SetLinger(0)
 		_ = to.Close()
 	}
 }

@@ -165,3 +165,19 @@ func BenchmarkGateway(b *testing.B) {
 		})
 	}
 }
+
+func TestABrokenConnectionIsNoEndForTheOtherSide(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer listener.Close()
+	receiver, err := net.Dial("tcp", listener.Addr().String())
+	require.NoError(t, err)
+	defer receiver.Close()
+	to, err := listener.Accept()
+	require.NoError(t, err)
+	from, _ := net.Pipe()
+	require.NoError(t, from.Close()) // its reads fail
+	pipe(to, from)
+	_, err = io.ReadAll(receiver)
+	require.Error(t, err)
+}
