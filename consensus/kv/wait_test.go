@@ -82,13 +82,13 @@ func TestWatchFallsBackOnlyAsFarAsNeededAndSafe(t *testing.T) {
 	l := newLog(t, Config{})
 	l.do(Put{Key: "a", Value: make([]byte, maxResponse)}, Put{Key: "b"})
 	for name, test := range map[string]struct {
-		first, later byte // the last kind of query that the replica knows, before and after the first event
+		first, later byte // the last kind of query that the replica knows, before and after its first events
 		keys         string
 		err          error
 	}{
 		"release 1":         {queryStatus, queryStatus, "ab", nil},
 		"release 2":         {queryEvents, queryEvents, "ab", nil},
-		"back to release 1": {queryEvents, queryStatus, "a", ErrBadCommand},
+		"back to release 1": {queryEvents, queryStatus, "", ErrBadCommand},
 		"no watches":        {queryGet, queryGet, "", ErrBadCommand},
 	} {
 		known, keys := test.first, ""
@@ -96,10 +96,11 @@ func TestWatchFallsBackOnlyAsFarAsNeededAndSafe(t *testing.T) {
 			if q.kind > known {
 				return appendFault(0, ErrBadCommand), nil
 			}
+			known = test.later
 			return l.s.Query(q.encode())
 		}})
 		for e, err := range c.Watch(t.Context(), Span{}, 1) {
-			if known, keys = test.later, keys+e.KV.Key; err != nil || len(keys) == 2 {
+			if keys += e.KV.Key; err != nil || len(keys) == 2 {
 				require.ErrorIs(t, err, test.err, name)
 				break
 			}

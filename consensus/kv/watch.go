@@ -33,7 +33,7 @@ const (
 // a state and all later changes, call Range first, and watch from the next revision.
 //
 // A watch yields whole revisions. It does not end between two events of one revision, even if ctx is cancelled meanwhile.
-// So after an error you may watch again from the revision after the last event. That does not hold if you leave the loop yourself.
+// So a caller whose watch has failed can resume at the revision after its last event. A break can still leave a revision incomplete.
 //
 // For this the watch keeps a revision in memory until its last event has arrived, beside one response of about 1 MiB.
 // That takes the revision's keys and values in the span, and about 100 bytes for each event. A deletion has no value.
