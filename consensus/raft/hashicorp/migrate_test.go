@@ -193,7 +193,7 @@ var mistakes = map[string]func(*scene){
 	"bytes instead of":      func(s *scene) { s.edit(s.snapshot+"/state.bin", half) },
 	"is damaged: meta.json": func(s *scene) { s.edit(s.snapshot+"/meta.json", half) },
 	"cannot be read": func(s *scene) {
-		require.NoError(s, os.Remove(s.snapshot+"/state.bin"))
+		require.NoError(s, os.Rename(s.snapshot+"/state.bin", s.snapshot+"/intact"))
 		require.NoError(s, os.Mkdir(s.snapshot+"/state.bin", 0o700))
 	},
 	"checksum of state.bin": func(s *scene) {
@@ -246,6 +246,10 @@ func TestRejectedImportLeavesNothingAndItsRemedyWorks(t *testing.T) {
 			s.old.stop()
 			if strings.Contains(err.Error(), "move it away") {
 				require.NoError(t, os.RemoveAll(s.snapshot))
+			}
+			if strings.Contains(err.Error(), "check the disk") {
+				require.NoError(t, os.Remove(s.snapshot+"/state.bin"))
+				require.NoError(t, os.Rename(s.snapshot+"/intact", s.snapshot+"/state.bin"))
 			}
 			again, _ := startOld(t, s.old.dir)
 			source := again.finish(t)
