@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/cputime"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -423,6 +425,8 @@ func TestFullInboxDropsTheNewest(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
+				var log testkit.Log
+				c.cfg.Log = log.Logger()
 				r := newRig(t, c.cfg, map[string]func(*script, time.Time){
 					"hold": func(s *script, _ time.Time) { s.Save([]byte("r")) },
 				})
@@ -436,6 +440,7 @@ func TestFullInboxDropsTheNewest(t *testing.T) {
 				synctest.Wait()
 				require.Equal(t, c.want, slices.DeleteFunc(r.take(), func(s string) bool { return s == "save r" || s == "sync" }))
 				require.Equal(t, uint64(2), r.host.Metrics().Dropped)
+				require.Equal(t, 1, strings.Count(log.String(), "inbox is full"))
 				r.wire.deliver("b", "a message longer than the bound is taken when it is alone")
 				synctest.Wait()
 				require.Len(t, r.take(), 1)

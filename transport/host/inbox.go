@@ -107,9 +107,14 @@ func (in *inbox) notify() {
 // receive is the transport's handler.
 func (in *inbox) receive(from coterie.NodeID, payload []byte) {
 	in.mu.Lock()
-	if in.ended || !in.admit(from, payload) {
+	if ended := in.ended; ended || !in.admit(from, payload) {
 		in.mu.Unlock()
-		in.host.metrics.dropped.Add(1)
+		l := in.host
+		total := l.metrics.dropped.Add(1)
+		if !ended && l.warned.dropped.Due("") {
+			l.cfg.Log.Warn("messages dropped, because they come faster than the node handles them and its inbox is full",
+				"node", l.id, "from", from, "total", total)
+		}
 		return
 	}
 	if in.senders == nil {

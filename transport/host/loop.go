@@ -43,7 +43,7 @@ type loop struct {
 	overdue overdue.Counter // the Ticks that did nothing
 
 	// Each kind of warning has its own Limiter, so that many senders of one kind cannot hide another kind.
-	warned struct{ malformed, rejected, tooLarge, spinning notice.Limiter }
+	warned struct{ malformed, rejected, dropped, tooLarge, spinning notice.Limiter }
 
 	started time.Time    // just before the host was
 	writing atomic.Int64 // nanoseconds from started to the start of the journal's current call; 0 for none, or abandoned
