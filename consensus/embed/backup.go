@@ -11,6 +11,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie/internal/dump"
+	"github.com/coterie-go/coterie/internal/eof"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/backup"
 )
@@ -134,6 +135,7 @@ func (n *Node) awaitRules(ctx context.Context) error {
 // Restore implements [backup.Target]. The cluster must have no key, lease or queue. This node becomes the leader first, so it must
 // be a voter. See [consensus.Driver.Restore] for the limits, and the package comment for a program that writes at its start.
 func (n *Node) Restore(ctx context.Context, r io.Reader, gap uint64) error {
+	r = eof.NewReader(r) // the verifier must take a failed read neither for damage nor for the end
 	var head bytes.Buffer
 	h, err := n.checkRestore(ctx, io.TeeReader(r, &head))
 	if err != nil {

@@ -1,11 +1,14 @@
 package embed
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testkit/download"
 )
 
 func TestRestoreRejectsEachChangedByte(t *testing.T) {
@@ -23,6 +26,20 @@ func TestRestoreRejectsEachChangedByte(t *testing.T) {
 		require.NotEqual(t, saved.header.Get("Coterie-Origin"), origin())
 		target.ok("POST /v1/admin/restore?gap=1", saved.body)
 		require.Equal(t, saved.header.Get("Coterie-Origin"), origin())
+	})
+}
+
+func TestRestoreTakesABrokenDownloadForNoDamage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := singleSite(t, nil)
+		s.ok("PUT /v1/kv/a", strings.Repeat("plum", 5000)) // the break comes behind the bytes that the check of the header reads
+		saved := s.do("GET /v1/admin/backup", "").body
+		_, target := singleSite(t, nil)
+		for _, failure := range download.Failures() {
+			err := target.Restore(t.Context(), download.Break(strings.NewReader(saved), len(saved)-1, failure), 1)
+			require.ErrorIs(t, err, failure)
+			require.NotErrorIs(t, err, errDamaged)
+		}
 	})
 }
 

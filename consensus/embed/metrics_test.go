@@ -1,6 +1,7 @@
 package embed
 
 import (
+	"context"
 	"errors"
 	"io"
 	"strings"
@@ -11,7 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport/host"
+	"github.com/coterie-go/coterie/transport/metrics"
 )
 
 type fullDisk struct {
@@ -68,4 +71,15 @@ func TestCompactionFreesTheDiskOfEachMember(t *testing.T) {
 func TestPageFoldsEmptyDeadLetterQueues(t *testing.T) {
 	require.Equal(t, []queueRow{{"a", 1, "0"}, {"b", 0, "2"}, {"b.dead", 2, "–"}, {"c.dead", 0, "–"}},
 		queueRows(map[string]int{"a": 1, "a.dead": 0, "b": 0, "b.dead": 2, "c.dead": 0}))
+}
+
+func TestFailedSourceOfMetricsIsLogged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log testkit.Log
+		_, node := singleSite(t, func(cfg *Config) { cfg.Log = log.Logger() })
+		failing := func(context.Context) (Metrics, error) { return Metrics{}, errors.New("the database is down") }
+		require.NoError(t, metrics.AddContext(node.MetricsSet(), "orders", nil, failing))
+		node.MetricsSet().Gather(t.Context())
+		require.Contains(t, log.String(), "the database is down")
+	})
 }

@@ -119,6 +119,7 @@ func (n *Node) open() (err error) {
 	if err != nil {
 		return err
 	}
+	n.metrics.Log = cfg.Log
 	rc := n.raftConfig()
 	var intercept []rpc.Interceptor
 	if cfg.Guard != nil {
