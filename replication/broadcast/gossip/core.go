@@ -25,6 +25,7 @@ type Delivered struct {
 // Core is one node. Invariants, held between calls:
 //   - a message is delivered when it comes first, and from then on it is remembered as heard of;
 //   - the messages that are kept take at most Config.MaxBytes;
+//   - a source has at most baseSpans spans, and one more for each of its kept messages;
 //   - Lazy: a neighbour is either eager or lazy.
 //
 // A Core is not safe for concurrent use.
@@ -60,6 +61,7 @@ type Metrics struct {
 	Evicted    uint64 `help:"Messages that were dropped early because of Config.MaxBytes."`
 	Kept       int    `help:"Messages that this node keeps."`
 	KeptBytes  int    `help:"Bytes of the kept messages, as Config.MaxBytes counts them."`
+	Missing    int64  `help:"Messages that were not delivered, although an earlier and a later one of their sender were. A lasting rise is a loss."`
 }
 
 // NewCore makes a node. The error names the field of Config that is wrong. Only [Start] uses Transport, Handle and Log.
@@ -240,6 +242,7 @@ func (c *Core) Ready() coterie.Ready {
 func (c *Core) Metrics() Metrics {
 	m := c.metrics
 	m.Kept, m.KeptBytes = len(c.store.kept()), c.store.bytes
+	m.Missing = c.store.missing
 	return m
 }
 

@@ -183,11 +183,6 @@ func TestBounds(t *testing.T) {
 	require.Positive(t, c.Metrics().Evicted)
 	c.cool()
 	require.LessOrEqual(t, len(c.hot), len(c.store.kept()))
-	var h heard
-	for i := range uint64(2000) {
-		h.add(1 + 2*i)
-	}
-	require.Len(t, h.spans, maxSpans)
 	// The limit of the sender counts.
 	delivered := c.Metrics().Delivered
 	both := encodeRumors(kindGive, []*rumor{rumorOf("x", 1, strings.Repeat("x", 101)), rumorOf("x", 2, "short")})

@@ -27,6 +27,17 @@
 // The application names the peers. Up and Down report changes, perhaps from a coterie.Detector. A peer that is down
 // costs the messages that are sent to it. Give the group a name, Config.Group, so that a wrong address mixes no messages.
 //
+// # Gaps
+//
+// A node remembers the gaps in the message numbers of each sender, and the rounds fill them. Metrics.Missing counts the messages in
+// these gaps. It falls when they arrive, and keeps counting the messages that never do.
+//
+//   - A sender may have 255 gaps, and one more for each of its messages that the node keeps. A gap takes 16 bytes.
+//   - Beyond 255 gaps, the node gives up the oldest gap when it no longer keeps the message behind that gap. So Config.Keep and
+//     Config.MaxBytes must cover a burst and its repair.
+//   - A digest lists at most 2,048 gaps of a sender, and its response fills up to 256 KiB, counted as in Config.MaxBytes.
+//   - A message costs some binary searches. A late message also shifts up to 512 kept messages, and at worst the gaps of its sender.
+//
 // # Which mode?
 //
 //   - [Push] (rumor mongering with feedback and counters; Demers et al. 1987, §1.4): in each round, a node with news

@@ -26,7 +26,7 @@ func (c *Core) digest(asks bool) []byte {
 	all := c.lately()
 	size := 0
 	for _, h := range all {
-		size += len(h.node) + sourceBytes + len(h.spans)*spanBytes
+		size += len(h.node) + sourceBytes + min(len(h.spans), digestSpans)*spanBytes
 	}
 	var of share
 	if size > maxChunk {

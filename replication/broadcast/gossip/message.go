@@ -91,9 +91,10 @@ func encodeDigest(asks bool, of share, all []*heard) []byte {
 	b = wire.AppendUvarint(b, uint64(len(all)))
 	for _, h := range all {
 		b = wire.AppendUint64(wire.AppendString(b, h.node), h.epoch)
-		b = wire.AppendUvarint(b, uint64(len(h.spans)))
+		spans := h.listed()
+		b = wire.AppendUvarint(b, uint64(len(spans)))
 		last := uint64(0)
-		for _, s := range h.spans {
+		for _, s := range spans {
 			b = wire.AppendUvarint(wire.AppendUvarint(b, s.first-last), s.last-s.first)
 			last = s.last
 		}

@@ -2,7 +2,6 @@ package gossip
 
 import (
 	"slices"
-	"sort"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -35,70 +34,15 @@ type rumor struct {
 
 func (r *rumor) size() int { return len(r.body) + overhead }
 
-// span is the numbers from first to last.
-type span struct{ first, last uint64 }
-
-// heard is the set of messages of one source that have come.
-type heard struct {
-	source
-	spans  []span // apart from each other and sorted
-	active time.Time
-}
-
-// maxSpans bounds the gaps that are remembered of a source. Beyond the bound, the messages in the oldest gap are given
-// up.
-const maxSpans = 256
-
-func (h *heard) has(number uint64) bool { return covers(h.spans, number) }
-
-func covers(spans []span, number uint64) bool {
-	_, found := slices.BinarySearchFunc(spans, number, func(s span, n uint64) int {
-		switch {
-		case s.last < n:
-			return -1
-		case s.first > n:
-			return 1
-		}
-		return 0
-	})
-	return found
-}
-
-// add adds a number that has not come.
-func (h *heard) add(number uint64) {
-	i, _ := slices.BinarySearchFunc(h.spans, number, func(s span, n uint64) int {
-		if s.last < n {
-			return -1
-		}
-		return 1
-	})
-	before := i > 0 && h.spans[i-1].last == number-1
-	after := i < len(h.spans) && h.spans[i].first == number+1
-	switch {
-	case before && after:
-		h.spans[i-1].last = h.spans[i].last
-		h.spans = slices.Delete(h.spans, i, i+1)
-	case before:
-		h.spans[i-1].last = number
-	case after:
-		h.spans[i].first = number
-	default:
-		h.spans = slices.Insert(h.spans, i, span{number, number})
-	}
-	if len(h.spans) > maxSpans {
-		h.spans[1].first = h.spans[0].first
-		h.spans = slices.Delete(h.spans, 0, 1)
-	}
-}
-
 // store holds the messages that are kept for other nodes, oldest first, and remembers which messages have come.
 type store struct {
 	all      []*rumor // those from head on are kept
 	head     int
 	byID     map[id]*rumor
 	bytes    int
-	bySource map[source][]*rumor // the kept messages of each source, sorted by number
+	bySource map[source]numbered
 	arrivals uint64
+	missing  int64 // see Metrics.Missing
 
 	heard map[source]*heard
 	order []*heard // the values of the map heard, in the order of their first messages
@@ -106,7 +50,7 @@ type store struct {
 
 func (s *store) init() {
 	s.byID, s.heard = map[id]*rumor{}, map[source]*heard{}
-	s.bySource = map[source][]*rumor{}
+	s.bySource = map[source]numbered{}
 }
 
 func (s *store) has(m id) bool {
@@ -125,6 +69,7 @@ func (s *store) note(m id, now time.Time, remember int) {
 		s.heard[m.source] = h
 		s.order = append(s.order, h)
 	}
+	s.missing += h.missingAfter(m.number)
 	h.add(m.number)
 	h.active = now
 }
@@ -138,41 +83,42 @@ func (s *store) add(r *rumor, now time.Time, remember int) {
 	s.bytes += r.size()
 	s.arrivals++
 	r.arrival = s.arrivals
-	of := s.bySource[r.source]
-	s.bySource[r.source] = slices.Insert(of, beyond(of, r.number), r)
+	s.bySource[r.source] = s.bySource[r.source].with(r)
+	s.boundGaps(r.source)
 }
 
-// beyond returns the index of the first message with a greater number.
-func beyond(sorted []*rumor, number uint64) int {
-	return sort.Search(len(sorted), func(i int) bool { return sorted[i].number > number })
-}
-
-// unlist removes a message from bySource. The oldest message is near the front, so the front moves.
-func (s *store) unlist(r *rumor) {
-	of := s.bySource[r.source]
-	if len(of) == 1 {
-		delete(s.bySource, r.source)
-		return
+// boundGaps follows each change in the kept messages of a source.
+func (s *store) boundGaps(of source) {
+	if h := s.heard[of]; h != nil && h.peak > baseSpans {
+		h.giveUp(s.bySource[of])
 	}
-	copy(of[1:], of[:beyond(of, r.number)-1])
-	of[0] = nil
-	s.bySource[r.source] = of[1:]
+}
+
+// unlist removes a message from bySource.
+func (s *store) unlist(r *rumor) {
+	if rest := s.bySource[r.source].without(r); rest.count > 0 {
+		s.bySource[r.source] = rest
+	} else {
+		delete(s.bySource, r.source)
+	}
 }
 
 // appendMissing appends the first messages of one source that lie outside the spans and are not in flight, until they exceed one
 // payload. It skips a whole span by one search.
-func appendMissing(missing, sorted []*rumor, spans []span, sent *flight) []*rumor {
-	for size := 0; len(sorted) > 0 && size <= maxChunk; {
-		if len(spans) > 0 && spans[0].first <= sorted[0].number {
-			sorted = sorted[beyond(sorted, spans[0].last):]
+func appendMissing(missing []*rumor, kept numbered, spans []span, sent *flight) []*rumor {
+	for r, size := kept.from(0), 0; r != nil && size <= maxChunk; {
+		if len(spans) > 0 && spans[0].first <= r.number {
+			if spans[0].last >= r.number {
+				r = kept.from(spans[0].last + 1)
+			}
 			spans = spans[1:]
 			continue
 		}
-		if !sent.carries(sorted[0]) {
-			missing = append(missing, sorted[0])
-			size += sorted[0].size()
+		if !sent.carries(r) {
+			missing = append(missing, r)
+			size += r.size()
 		}
-		sorted = sorted[1:]
+		r = kept.from(r.number + 1)
 	}
 	return missing
 }
@@ -201,6 +147,7 @@ func (s *store) evict(before time.Time, most int) (evicted uint64) {
 		s.bytes -= s.all[s.head].size()
 		delete(s.byID, s.all[s.head].id)
 		s.unlist(s.all[s.head])
+		s.boundGaps(s.all[s.head].source)
 		s.all[s.head] = nil
 		s.head++
 	}
