@@ -13,7 +13,7 @@ import (
 // Request executes a client's signed request, as Dial's client makes it, and returns the reply. It is executed once,
 // however many replicas are asked; every copy is answered with the same reply.
 func (n *Node) Request(ctx context.Context, request []byte) ([]byte, error) {
-	return signed.Request(ctx, "pbft", n.self, n.Driver, request)
+	return n.server.Request(ctx, request)
 }
 
 // Serve gives a replica to the clients that Dial makes, over HTTP. Clients are known by keys that they make themselves,
@@ -23,7 +23,7 @@ func (n *Node) Request(ctx context.Context, request []byte) ([]byte, error) {
 //	POST /request  the body is a signed request; the response body is the reply
 //	GET  /status   coterie.Status as JSON
 func Serve(n *Node) http.Handler {
-	return signed.Serve("pbft", n.self, n.Driver)
+	return n.server.Handler()
 }
 
 // ClientConfig says where the replicas are. It needs Addrs, or Nodes and Ask.
@@ -78,6 +78,9 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 
 // Propose executes a command and returns the result that f+1 replicas agree on. It tries until ctx is done; the error then
 // is ErrUnknownOutcome and ctx.Err(). It is ErrUnknownOutcome, too, if the replicas reject the request for its clock.
+//
+// A command over Config.MaxCommandBytes is not executed. The error is [ErrTooLarge] as soon as f+1 replicas have rejected it. Over
+// HTTP the same error applies to a request over 16 MiB. Read has the same limits.
 func (c *Client) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	return c.client.Propose(ctx, command)
 }

@@ -3,7 +3,6 @@ package pbft
 import (
 	"cmp"
 	"crypto/ed25519"
-	"fmt"
 	"log/slog"
 	"time"
 
@@ -98,7 +97,7 @@ type Config struct {
 }
 
 // ErrTooLarge is the cause of a Rejected, and returned by Propose, for a command over Config.MaxCommandBytes.
-var ErrTooLarge = fmt.Errorf("pbft: command %w", coterie.ErrTooLarge)
+var ErrTooLarge error = signed.TooLarge("pbft")
 
 func (cfg Config) withDefaults() Config {
 	set := func(p *int, v int) {

@@ -19,7 +19,7 @@ import (
 // view), Done, Err and Close. Every method is safe for concurrent use.
 type Node struct {
 	*consensus.Driver[*Core]
-	self signed.Introduction
+	server signed.Server
 }
 
 var _ consensus.Replica = (*Node)(nil)
@@ -60,7 +60,10 @@ func Start(cfg Config) (*Node, error) {
 		cfg.Log.Warn("Config.Rejoin is set, so this replica does not vote until it has rejoined; a quorum of the others must run without it",
 			"node", cfg.ID)
 	}
-	return &Node{d, signed.Introduction{ID: cfg.ID, Replicas: len(cfg.Voters)}}, nil
+	return &Node{d, signed.Server{
+		Protocol: "pbft", Self: signed.Introduction{ID: cfg.ID, Replicas: len(cfg.Voters)}, Driver: d,
+		MaxBodyBytes: core.cfg.MaxCommandBytes - signed.EnvelopeBytes - signed.RequestBytes, // this limit counts the headers
+	}}, nil
 }
 
 func logEvent(log *slog.Logger, notices *notice.Limiter, id coterie.NodeID, event any) {

@@ -207,3 +207,34 @@ func TestRequestsOfTheFutureAreNotOrdered(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, string(response), "ahead")
 }
+
+func TestClientReportsATooLargeCommand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit = 1000
+		nodes, _ := startGroup(t, func(cfg *Config) { cfg.MaxCommandBytes = limit })
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		client, err := Dial(ctx, ClientConfig{
+			Nodes: []coterie.NodeID{"a", "b", "c", "d"},
+			Ask: func(ctx context.Context, to coterie.NodeID, request []byte) ([]byte, error) {
+				return nodes[to[0]-'a'].Request(ctx, request)
+			},
+		})
+		require.NoError(t, err)
+		defer client.Close()
+		longest := fmt.Appendf(nil, "%0*d add", limit-signed.EnvelopeBytes-signed.RequestBytes-len(" add"), 1)
+		_, err = client.Propose(ctx, longest)
+		require.NoError(t, err)
+		_, err = nodes[0].Driver.Propose(ctx, make([]byte, len(longest)+1+signed.RequestBytes))
+		require.ErrorIs(t, err, ErrTooLarge, "the group would not order one more byte")
+
+		began := time.Now()
+		for _, call := range []func(context.Context, []byte) ([]byte, error){client.Propose, client.Read} {
+			_, err = call(ctx, append(longest, ' '))
+			require.ErrorIs(t, err, ErrTooLarge)
+			require.ErrorIs(t, err, coterie.ErrTooLarge)
+			require.NotErrorIs(t, err, coterie.ErrUnknownOutcome)
+		}
+		require.Zero(t, time.Since(began))
+	})
+}

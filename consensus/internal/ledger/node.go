@@ -21,8 +21,7 @@ import (
 // Node is a running replica. Every method is safe for concurrent use.
 type Node[C Core] struct {
 	*consensus.Driver[C]
-	protocol string
-	self     signed.Introduction
+	server   signed.Server
 	replica  *Replica // the Core's replica; use it only within Do
 	rejected atomic.Uint64
 }
@@ -49,7 +48,7 @@ func Start[C Core](rules Rules, cfg Config, newCore func(Config) (C, *Replica, e
 	if err := errors.Join(err, runs.Validate()); err != nil {
 		return nil, err
 	}
-	n, g := &Node[C]{replica: r, protocol: runs.Protocol, self: signed.Introduction{ID: runs.ID, Replicas: len(r.IDs)}}, r.Group
+	n, g := &Node[C]{replica: r}, r.Group
 	r.terms.Run(runs.Driver, cfg.AcceptJournal, rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	r.terms.Payload.Longest = max(r.limits.MaxCommandBytes, r.limits.MaxBatchBytes)
 	r.terms.Payload.Frame += rules.VoteBytes * (len(r.IDs) - r.Faulty)
@@ -92,6 +91,10 @@ func Start[C Core](rules Rules, cfg Config, newCore func(Config) (C, *Replica, e
 	if n.Driver, err = consensus.StartNode(core, runs); err != nil {
 		return nil, err
 	}
+	n.server = signed.Server{
+		Protocol: runs.Protocol, Self: signed.Introduction{ID: runs.ID, Replicas: len(r.IDs)}, Driver: n.Driver,
+		MaxBodyBytes: r.limits.MaxCommandBytes,
+	}
 	logger.Info("replica started", "voters", g.IDs)
 	return n, nil
 }
@@ -113,11 +116,11 @@ func (n *Node[C]) ProposeAs(ctx context.Context, tag consensus.Tag, command []by
 
 // Request executes the signed request of a client once, and returns the reply.
 func (n *Node[C]) Request(ctx context.Context, request []byte) ([]byte, error) {
-	return signed.Request(ctx, n.protocol, n.self, n.Driver, request)
+	return n.server.Request(ctx, request)
 }
 
 // Serve serves a replica to the clients of signed.Dial.
-func Serve[C Core](n *Node[C]) http.Handler { return signed.Serve(n.protocol, n.self, n.Driver) }
+func Serve[C Core](n *Node[C]) http.Handler { return n.server.Handler() }
 
 // NewSession opens a session, which retries proposals and applies each of them once.
 func (n *Node[C]) NewSession(ctx context.Context) (*consensus.Session, error) {
@@ -126,7 +129,7 @@ func (n *Node[C]) NewSession(ctx context.Context) (*consensus.Session, error) {
 
 // Snapshot returns errors.ErrUnsupported, because all replicas must take their snapshots after the same blocks.
 func (n *Node[C]) Snapshot(context.Context) error {
-	return fmt.Errorf("%s: %w: only Config.SnapshotBytes causes snapshots", n.protocol, errors.ErrUnsupported)
+	return fmt.Errorf("%s: %w: only Config.SnapshotBytes causes snapshots", n.server.Protocol, errors.ErrUnsupported)
 }
 
 // Metrics returns the counters and the state of the queue. The error is ctx's or coterie.ErrClosed.

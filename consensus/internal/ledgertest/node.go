@@ -86,6 +86,9 @@ func (api API[N]) Test(t *testing.T) {
 	client, err := api.Dial(ctx, signed.ClientConfig{Nodes: slices.Collect(maps.Keys(nodes)), Ask: ask})
 	require.NoError(t, err)
 	require.Equal(t, "3", result(client.Propose(ctx, longest)))
+	_, err = client.Propose(ctx, append(longest, ' '))
+	require.ErrorIs(t, err, coterie.ErrTooLarge)
+	require.NoError(t, ctx.Err())
 	require.NoError(t, client.Close())
 	require.Equal(t, "3", result(nodes["d"].Read(ctx, nil)))
 

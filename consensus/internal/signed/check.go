@@ -92,10 +92,13 @@ func (c *Checker) Check(commands ...[]byte) error {
 	return nil
 }
 
+// EnvelopeBytes is the size of the driver's shortest envelope around a command: kind | stamp (8).
+const EnvelopeBytes = 1 + 8
+
 // The driver's envelope that begins an epoch is: kind | stamp (8) | epoch (8).
 const (
 	epochKind = 6
-	epochAt   = 1 + 8
+	epochAt   = EnvelopeBytes
 )
 
 // checkEpoch rejects an epoch that could give an entry the Unique of another entry.

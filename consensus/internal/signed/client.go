@@ -135,6 +135,9 @@ func withoutRepeatedAddrs(nodes []coterie.NodeID, addrs map[coterie.NodeID]strin
 
 // Propose executes a command and returns the result that f+1 replicas agree on. It tries until ctx is done; the error then
 // is ErrUnknownOutcome and ctx.Err(). It is ErrUnknownOutcome, too, if the replicas reject the request for its clock.
+//
+// A command over Config.MaxCommandBytes is not executed. The error is coterie.ErrTooLarge as soon as f+1 replicas have rejected it. Over
+// HTTP the same error applies to a request over 16 MiB. Read has the same limits.
 func (c *Client) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	return c.call(ctx, OpExecute, command)
 }
@@ -167,6 +170,9 @@ func (c *Client) call(ctx context.Context, op byte, body []byte) ([]byte, error)
 		return nil, err
 	}
 	defer c.calls.Done()
+	if longest := maxBody - RequestBytes; c.http != nil && len(body) > longest {
+		return nil, fmt.Errorf("%w: %d bytes, at most %d over HTTP", TooLarge(c.protocol), len(body), longest)
+	}
 	timestamp := max(id.last+1, now)
 	id.last = timestamp
 	signed := Command(id.key, op, timestamp, body)
@@ -188,6 +194,9 @@ func (c *Client) call(ctx context.Context, op byte, body []byte) ([]byte, error)
 	}
 	if len(said) == 0 || said[0] > replyError {
 		return nil, errors.New(c.protocol + ": the replicas agree on a reply that is malformed")
+	}
+	if sizes, found := bytes.CutPrefix(said, reply(nil, TooLarge(c.protocol))); found {
+		return nil, fmt.Errorf("%w%s", TooLarge(c.protocol), sizes)
 	}
 	if said[0] == replyError && op == OpExecute {
 		// The request was rejected as too old or too new. The outcome of its other copies is unknown.

@@ -6,6 +6,7 @@ import (
 	"crypto/ed25519"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"time"
@@ -13,28 +14,58 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// Request executes a client's signed request, as Dial's client makes it, and returns the reply. It is executed once,
-// however many replicas are asked; every copy is answered with the same reply.
-func Request(ctx context.Context, protocol string, self Introduction, driver coterie.Replica, signed []byte) ([]byte, error) {
-	if self.ID != "" && bytes.Equal(signed, question) {
-		return self.encode(), nil
-	}
-	if len(signed) < clientHeader+ed25519.SignatureSize || signed[0] == opLocal {
-		return nil, errors.New(protocol + ": not a client's request")
-	}
-	if InFuture(time.Now(), signed) {
-		return rejection(protocol, errAhead), nil // the other replicas would not order it
-	}
-	return driver.Propose(ctx, signed)
+// Server answers the clients of one replica.
+type Server struct {
+	Protocol string // begins the errors
+	Self     Introduction
+	Driver   coterie.Replica
+	// MaxBodyBytes is the longest command or query of a client that the group orders. It must follow from a setting that is
+	// equal on all replicas, and that each of them checks before it votes.
+	MaxBodyBytes int
 }
 
-// Serve gives a replica to the clients that Dial makes, over HTTP. Clients are known by keys that they make themselves,
+// RequestBytes is the size of a client's request without its command or query.
+const RequestBytes = clientHeader + ed25519.SignatureSize
+
+// TooLarge is the error of a protocol for a command over Config.MaxCommandBytes. Its value is the name of the protocol.
+type TooLarge string
+
+func (e TooLarge) Error() string {
+	return fmt.Sprintf("%s: command %v", string(e), coterie.ErrTooLarge)
+}
+
+// Unwrap returns coterie.ErrTooLarge.
+func (TooLarge) Unwrap() error { return coterie.ErrTooLarge }
+
+// Request executes a client's signed request, as Dial's client makes it, and returns the reply. It is executed once,
+// however many replicas are asked; every copy is answered with the same reply.
+func (s Server) Request(ctx context.Context, signed []byte) ([]byte, error) {
+	if s.Self.ID != "" && bytes.Equal(signed, question) {
+		return s.Self.encode(), nil
+	}
+	if len(signed) < RequestBytes || signed[0] == opLocal {
+		return nil, errors.New(s.Protocol + ": not a client's request")
+	}
+	// This rejection is a reply, so that the client can count it. One of f+1 equal replies comes from a correct replica, and
+	// proves that the group never orders the request. The text must therefore stay the same in all releases.
+	//
+	// The ErrTooLarge of a transport proves nothing, because another replica may be able to send the request.
+	if size := len(signed) - RequestBytes; size > s.MaxBodyBytes {
+		return reply(nil, fmt.Errorf("%w: %d bytes, Config.MaxCommandBytes leaves a client %d", TooLarge(s.Protocol), size, s.MaxBodyBytes)), nil
+	}
+	if InFuture(time.Now(), signed) {
+		return rejection(s.Protocol, errAhead), nil // the other replicas would not order it
+	}
+	return s.Driver.Propose(ctx, signed)
+}
+
+// Handler gives a replica to the clients that Dial makes, over HTTP. Clients are known by keys that they make themselves,
 // and anyone can make a key. Protect the handler by TLS with client certificates, or by a handler that authenticates
 // the callers.
 //
 //	POST /request  the body is a signed request; the response body is the reply
 //	GET  /status   coterie.Status as JSON
-func Serve(protocol string, self Introduction, driver coterie.Replica) http.Handler {
+func (s Server) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /request", func(w http.ResponseWriter, r *http.Request) {
 		signed, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
@@ -42,7 +73,7 @@ func Serve(protocol string, self Introduction, driver coterie.Replica) http.Hand
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		reply, err := Request(r.Context(), protocol, self, driver, signed)
+		reply, err := s.Request(r.Context(), signed)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
@@ -52,7 +83,7 @@ func Serve(protocol string, self Introduction, driver coterie.Replica) http.Hand
 	})
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(driver.Status()) // the client has gone
+		_ = json.NewEncoder(w).Encode(s.Driver.Status()) // the client has gone
 	})
 	return mux
 }

@@ -1,0 +1,78 @@
+package signed
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+)
+
+// fixed is a driver with one response to all commands.
+type fixed struct {
+	coterie.Replica
+	err error
+}
+
+func (f fixed) Propose(context.Context, []byte) ([]byte, error) {
+	return reply([]byte("done"), nil), f.err
+}
+
+func TestTooLargeNeedsTheWordOfACorrectReplica(t *testing.T) {
+	var (
+		accepts = Server{Driver: fixed{}, MaxBodyBytes: 100}
+		rejects = Server{Driver: fixed{}, MaxBodyBytes: 3}
+		// An error of the driver: the transport of this replica is too narrow, or the replica runs release 6.
+		fails = Server{Driver: fixed{err: coterie.ErrTooLarge}, MaxBodyBytes: 100}
+	)
+	for name, c := range map[string]struct {
+		servers [4]Server
+		want    error
+	}{
+		"all reject":                           {[4]Server{rejects, rejects, rejects, rejects}, coterie.ErrTooLarge},
+		"a Byzantine replica accepts":          {[4]Server{accepts, rejects, rejects, rejects}, coterie.ErrTooLarge},
+		"a Byzantine replica rejects":          {[4]Server{rejects, accepts, accepts, accepts}, nil},
+		"it rejects beside a narrow transport": {[4]Server{rejects, fails, accepts, accepts}, nil},
+		"two replicas of release 6":            {[4]Server{fails, fails, rejects, rejects}, coterie.ErrTooLarge},
+		"three replicas of release 6":          {[4]Server{fails, fails, fails, rejects}, coterie.ErrUnknownOutcome},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ask := func(ctx context.Context, to coterie.NodeID, request []byte) ([]byte, error) {
+					s := c.servers[to[0]-'a']
+					s.Protocol, s.Self = "pbft", Introduction{to, 4}
+					return s.Request(ctx, request)
+				}
+				client, err := newClient("pbft", ClientConfig{Nodes: []coterie.NodeID{"a", "b", "c", "d"}, Ask: ask})
+				require.NoError(t, err)
+				defer client.Close()
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				_, err = client.Propose(ctx, []byte("four"))
+				require.ErrorIs(t, err, c.want)
+			})
+		})
+	}
+}
+
+// Clients count equal replies, so replicas of different releases must give the same bytes. Clients of release 6 know the first byte.
+func TestTooLargeReplyIsPinned(t *testing.T) {
+	_, keys := testKeys()
+	said, err := Server{Protocol: "pbft", MaxBodyBytes: 3}.Request(t.Context(), Command(keys["a"], OpExecute, 1, []byte("four")))
+	require.NoError(t, err)
+	require.Equal(t, "\x01pbft: command too large: 4 bytes, Config.MaxCommandBytes leaves a client 3", string(said))
+}
+
+func TestClientSendsNoRequestOverTheLimitOfHTTP(t *testing.T) {
+	client, err := newClient("pbft", ClientConfig{Addrs: map[coterie.NodeID]string{"a": ""}})
+	require.NoError(t, err)
+	defer client.Close()
+	client.ask = func(context.Context, coterie.NodeID, []byte) ([]byte, error) { return rejection("pbft", errStale), nil }
+	_, err = client.Propose(t.Context(), make([]byte, maxBody-RequestBytes))
+	require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
+	_, err = client.Propose(t.Context(), make([]byte, maxBody-RequestBytes+1))
+	require.ErrorIs(t, err, coterie.ErrTooLarge)
+}
