@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/cleanup"
 	"github.com/coterie-go/coterie/internal/deadline"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -101,9 +102,12 @@ func (s *Session) propose(ctx context.Context, command []byte) ([]byte, error) {
 	return result, err
 }
 
-// Close ends the session. Propose must not be called afterwards.
+// Close ends the session. Propose must not be called afterwards. If ctx is done first, Close returns its error, and goes on
+// in the background for at most 5 s.
 func (s *Session) Close(ctx context.Context) error {
-	return retry(ctx, func() error { return s.replica.EndSession(ctx, s.id) })
+	return cleanup.Retry(ctx, func(ctx context.Context) error {
+		return retry(ctx, func() error { return s.replica.EndSession(ctx, s.id) })
+	})
 }
 
 // begin numbers a command, when it is within the window.
@@ -272,7 +276,7 @@ func (p *Proposer) current(ctx context.Context) (*timedSession, error) {
 	return s, nil
 }
 
-// Close ends the open session. A later Propose opens another one.
+// Close ends the open session, as [Session.Close] does. A later Propose opens another one.
 func (p *Proposer) Close(ctx context.Context) error {
 	if s := p.session.Swap(nil); s != nil {
 		return s.Close(ctx)

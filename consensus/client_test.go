@@ -255,3 +255,37 @@ func TestARejectionAfterALostResponseDoesNotSayNotRun(t *testing.T) {
 		require.ErrorContains(t, err, "the issuer is down", "a hung Token is asked again")
 	})
 }
+
+// ending is a Replica that can end a session from a certain time on.
+type ending struct {
+	scripted
+	from  time.Time
+	ended atomic.Bool
+}
+
+func (e *ending) EndSession(ctx context.Context, _ uint64) error {
+	if ctx.Err() != nil || time.Now().Before(e.from) {
+		return coterie.ErrNoQuorum
+	}
+	e.ended.Store(true)
+	return nil
+}
+
+func TestASessionEndsAfterTheDeadlineOfClose(t *testing.T) {
+	for _, timeout := range []time.Duration{0, time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			r := &ending{from: began.Add(2 * time.Second)}
+			p := NewProposer(r)
+			_, err := p.Propose(t.Context(), nil)
+			require.NoError(t, err)
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			require.ErrorIs(t, p.Close(ctx), context.DeadlineExceeded)
+			require.Equal(t, timeout, time.Since(began))
+			require.NoError(t, p.Close(ctx), "no session is open")
+			time.Sleep(3 * time.Second)
+			require.True(t, r.ended.Load())
+		})
+	}
+}

@@ -16,8 +16,18 @@
 //		mq.Batch{Publish: []mq.Message{{Topic: "order.placed", Body: order}}})
 //
 // Every call works on every node. [Dial] gives the same calls to a process without a node, and docs/http.md describes the routes
-// for other languages. The packages on top of kv start in one line:
+// for other languages. The packages on top of kv start in one line each. Some of their calls, such as config.Open, fail after 5 s
+// without a leader. The peers may start later than that, so first wait until the node is ready:
 //
+//	for err := node.Ready(ctx); err != nil; err = node.Ready(ctx) {
+//		select {
+//		case <-time.After(100 * time.Millisecond):
+//		case <-ctx.Done():
+//			return err
+//		case <-node.Done():
+//			return err
+//		}
+//	}
 //	locks, err := leased.New(leased.Config{Replica: node.Replica()})
 //	live, err := config.Open(ctx, config.Config[Settings]{Client: node.KV(), Name: "settings"})
 //	services, err := catalog.New(catalog.Config{Client: node.KV()})

@@ -3,7 +3,9 @@ package embed
 import (
 	"context"
 	"errors"
+	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,6 +21,8 @@ import (
 	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/lock/leased"
 	"github.com/coterie-go/coterie/replication/backup"
+	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/transport/rpc"
 )
 
 func TestConfigIsChecked(t *testing.T) {
@@ -124,15 +128,70 @@ func TestLimitsOfTheLeaderCountEverywhere(t *testing.T) {
 	})
 }
 
-func TestPackagesOnTopStartInOneLine(t *testing.T) {
+// awaitReady is the loop of the package comment.
+func awaitReady(ctx context.Context, node *Node) error {
+	for err := node.Ready(ctx); err != nil; err = node.Ready(ctx) {
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case <-ctx.Done():
+			return err
+		case <-node.Done():
+			return err
+		}
+	}
+	return nil
+}
+
+func TestPackageCommentWaitsUntilTheNodeIsReady(t *testing.T) {
+	comment := strings.ReplaceAll(string(must(os.ReadFile("doc.go"))), "\n//", "\n")
+	_, loop, _ := strings.Cut(string(must(os.ReadFile("node_test.go"))), "node *Node) error {\n")
+	loop, _, _ = strings.Cut(loop, "\treturn nil\n")
+	before, _, _ := strings.Cut(comment, "config.Open(")
+	require.Contains(t, before, loop)
+}
+
+func TestPackagesOnTopStartBeforeThePeers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, n := newCluster(t).start("abc", "abc").ready("abc").leader()
+		c := newCluster(t).start("a", "abc")
+		n, peers := c.nodes["a"], make(chan struct{})
+		time.AfterFunc(20*time.Second, func() {
+			defer close(peers)
+			c.start("bc", "abc")
+		})
+		defer func() { <-peers }()
+		require.NoError(t, awaitReady(soon(t), n))
 		locks := must(leased.New(leased.Config{Replica: n.Replica()}))
 		live := must(config.Open(soon(t), config.Config[int]{Client: n.KV(), Name: "limit", Default: 3}))
 		services := must(catalog.New(catalog.Config{Client: n.KV()}))
 		require.NoError(t, locks.Do(soon(t), "report", func(context.Context, uint64) error { return nil }))
 		require.NoError(t, errors.Join(locks.Close(), live.Close(), services.Close(soon(t))))
+	})
+}
+
+func TestShutdownAbandonsAHandlerThatIgnoresItsContext(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newCluster(t).start("a", "a").ready("a").nodes["a"]
+		entered, release := make(chan struct{}), make(chan struct{})
+		defer close(release)
+		rpc.Handle(n.Server(), "hang", func(context.Context, int) (int, error) {
+			close(entered)
+			<-release
+			return 0, nil
+		})
+		link := transport.NewNetwork(transport.NetworkConfig{}).Join("a")
+		defer link.Close()
+		endpoint := rpc.NewEndpoint(link, n.Server())
+		client := must(rpc.NewClient(rpc.ClientConfig{Endpoint: endpoint, Peer: "a"}))
+		defer client.Close()
+		go func() { _, _ = rpc.Call[int, int](soon(t), client, "hang", 0) }()
+		<-entered
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		began := time.Now()
+		require.NoError(t, n.Shutdown(ctx))
+		require.Equal(t, 2*farewell, time.Since(began))
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/cleanup"
 )
 
 const (
@@ -22,23 +23,13 @@ var errStopping = fmt.Errorf("embed: the node shuts down; ask another node: %w",
 //  1. It rejects new requests over HTTP, and ends the waiting calls.
 //  2. A leader hands over to another voter.
 //  3. It revokes the leases that this process keeps alive, so their locks pass on at once. Stop their holders first.
-//  4. It closes the port and the directory.
+//  4. It closes the port and the directory. It waits at most one more second for a cancelled handler of [Node.Server].
 //
 // The steps that need other nodes take at most 1.5 s together. If ctx is done during the call, Shutdown returns its error, and the
 // remaining steps go on in the background. A context that has ended before, as by a signal, sets no limit. The error is also the
 // fault that has stopped the node by itself. A second call is harmless.
 func (n *Node) Shutdown(ctx context.Context) error {
-	if ctx.Err() != nil {
-		return n.stopped()
-	}
-	done := make(chan error, 1)
-	go func() { done <- n.stopped() }()
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return fmt.Errorf("embed: the node still shuts down: %w", ctx.Err())
-	}
+	return cleanup.Await(ctx, "embed: Shutdown", n.stopped)
 }
 
 func (n *Node) shutdown() error {
@@ -50,7 +41,7 @@ func (n *Node) shutdown() error {
 		_ = n.raft.TransferLeadership(ctx, "") // else the others elect a leader when they miss this one
 		cancel()
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), farewell)
+	ctx, cancel := cleanup.Detach(context.Background(), farewell)
 	defer cancel()
 	var steps sync.WaitGroup // their errors do not matter: the remaining calls end with the node, and the remaining leases expire
 	steps.Go(func() { _ = n.server.Shutdown(ctx) })
@@ -76,6 +67,13 @@ func within(ctx context.Context, f func()) {
 	case <-done:
 	case <-ctx.Done():
 	}
+}
+
+// closeServer abandons a handler that ignores its context, or that waits for Shutdown. Such a handler would keep the port open.
+func (n *Node) closeServer() {
+	ctx, cancel := context.WithTimeout(context.Background(), farewell)
+	defer cancel()
+	within(ctx, func() { _ = n.server.Close() }) // it has no error
 }
 
 func (n *Node) closeOwn() (err error) {

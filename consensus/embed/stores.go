@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -13,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/cleanup"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport"
 )
@@ -22,9 +22,9 @@ var ErrCondition = errors.New("embed: a condition of the transaction does not ho
 
 // stores has the calls that a Node and a Client share.
 type stores struct {
-	keys                          *kv.Client
-	queues                        *mq.Client
-	replica, jobs, custom, commit *view
+	keys                    *kv.Client
+	queues                  *mq.Client
+	replica, custom, commit *view
 }
 
 func newStores(whole consensus.Waiter, keeper *keeper) stores {
@@ -33,9 +33,9 @@ func newStores(whole consensus.Waiter, keeper *keeper) stores {
 		v.once = consensus.NewProposer(v)
 		return v
 	}
-	s := stores{replica: of(kindKeys), jobs: of(kindQueues), custom: of(kindCustom), commit: of(kindCommit)}
+	s := stores{replica: of(kindKeys), custom: of(kindCustom), commit: of(kindCommit)}
 	s.keys, _ = kv.NewClient(kv.ClientConfig{Replica: s.replica}) // these fail only without a Replica
-	s.queues, _ = mq.NewClient(mq.ClientConfig{Replica: s.jobs})
+	s.queues, _ = mq.NewClient(mq.ClientConfig{Replica: of(kindQueues)})
 	return s
 }
 
@@ -92,13 +92,12 @@ func (s *stores) Commit(ctx context.Context, txn kv.Txn, batch mq.Batch) (res Re
 	return res, err
 }
 
-// endSessions saves the cluster the wait for the end of the sessions.
+// endSessions saves the cluster the wait for the end of the sessions. The context must be final: see cleanup.Final.
 func (s *stores) endSessions(ctx context.Context) {
 	_ = s.keys.Close(ctx) // a session that stays open expires
 	for _, v := range []*view{s.replica, s.custom, s.commit} {
 		_ = v.once.Close(ctx)
 	}
-	s.jobs.closing.Store(&ctx) // mq.Client.Close would outlast ctx
 	_ = s.queues.Close(ctx)
 }
 
@@ -108,8 +107,6 @@ type view struct {
 	kind   byte
 	once   *consensus.Proposer
 	keeper *keeper // nil in a Client
-
-	closing atomic.Pointer[context.Context] // once it is set, the end of a session is one try within this context
 }
 
 func (v *view) wrap(b []byte) []byte { return append(append(make([]byte, 0, 1+len(b)), v.kind), b...) }
@@ -142,14 +139,6 @@ func (v *view) Wait(ctx context.Context, query []byte, timeout time.Duration) ([
 		ctx = callopt.Probe(ctx, v.wrap(probe))
 	}
 	return aroundQuery(ctx, func() ([]byte, error) { return v.Waiter.Wait(ctx, v.wrap(query), timeout) })
-}
-
-func (v *view) EndSession(ctx context.Context, id uint64) error {
-	if last := v.closing.Load(); last != nil {
-		_ = v.Waiter.EndSession(*last, id) // a session that stays open expires
-		return nil
-	}
-	return v.Waiter.EndSession(ctx, id)
 }
 
 func (*view) Close() error { return nil }
@@ -188,7 +177,7 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 
 // Close ends the sessions and the connections, within about a second. Leases stay until their TTL has passed.
 func (c *Client) Close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), farewell)
+	ctx, cancel := cleanup.Detach(context.Background(), farewell)
 	defer cancel()
 	c.endSessions(ctx)
 	return c.cluster.Close()

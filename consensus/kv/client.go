@@ -257,7 +257,8 @@ func (c *Client) Status(ctx context.Context) (Status, error) {
 	return s, wrong(r.Done())
 }
 
-// Close ends the client's session, as far as ctx lets it. Leases are left alone. The Client must not be used after.
+// Close ends the client's session. Leases are left alone. The Client must not be used after. If ctx is done first, Close returns
+// its error, and goes on in the background for at most 5 s.
 func (c *Client) Close(ctx context.Context) error {
 	if c.once == nil {
 		return nil

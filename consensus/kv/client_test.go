@@ -556,3 +556,19 @@ func TestRenewalThatIsAnsweredTooLate(t *testing.T) {
 		_ = l.Close(t.Context())
 	})
 }
+
+func TestALeaseIsRevokedAfterTheContextOfClose(t *testing.T) {
+	bubble(t, func(t *testing.T, node *raft.Node, _ *Store) {
+		c := newClient(t, node)
+		l, err := c.KeepAlive(t.Context(), LeaseConfig{TTL: time.Minute})
+		require.NoError(t, err)
+		_, err = c.Txn(t.Context(), Txn{Then: []Op{Put{Key: "a", Lease: l.ID()}}})
+		require.NoError(t, err)
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		require.ErrorIs(t, l.Close(ctx), context.Canceled)
+		time.Sleep(time.Second)
+		_, err = c.Get(t.Context(), "a")
+		require.ErrorIs(t, err, ErrNotFound)
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/cleanup"
 	"github.com/coterie-go/coterie/internal/deadline"
 	"github.com/coterie-go/coterie/internal/valid"
 )
@@ -121,8 +122,10 @@ func (l *Lease) Err() error {
 	return nil
 }
 
-// Close ends the lease, and removes its keys as far as ctx lets it: else they go when the store takes the lease for
-// dead. ErrNoLease says that it had ended before.
+// Close ends the lease, and removes its keys. ErrNoLease says that it had ended before.
+//
+// If ctx is done first, Close returns its error, and goes on in the background for at most 5 s. If that fails too, the keys go
+// when the lease expires in the store.
 func (l *Lease) Close(ctx context.Context) error {
 	l.end(false)
 	l.cancel()
@@ -133,7 +136,7 @@ func (l *Lease) Close(ctx context.Context) error {
 	if gone {
 		return fmt.Errorf("%w: %d", ErrNoLease, l.id)
 	}
-	return l.c.Revoke(ctx, l.id)
+	return cleanup.Retry(ctx, func(ctx context.Context) error { return l.c.Revoke(ctx, l.id) })
 }
 
 // run renews until the lease has ended.

@@ -11,6 +11,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/cleanup"
 )
 
 // ClientConfig says where the store is.
@@ -150,13 +151,18 @@ func (c *Client) Inspect(ctx context.Context, name string) (info Info, err error
 
 // Close ends the waiting calls and the session, which takes at most 5 s. Later calls get coterie.ErrClosed. Closing twice is
 // harmless.
+//
+// If ctx is done during the call, Close returns its error, and ends the session in the background. A context that is done
+// before the call, as by a signal, sets no limit.
 func (c *Client) Close(ctx context.Context) error {
 	if c.stop(); c.once == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
-	defer cancel()
-	return c.once.Close(ctx)
+	return cleanup.Await(ctx, "mq: Close", func() error {
+		ctx, cancel := cleanup.Detach(ctx, grace)
+		defer cancel()
+		return c.once.Close(ctx)
+	})
 }
 
 // maxTimeout bounds one waiting query, so that a client notices a silent replica.

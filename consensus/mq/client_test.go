@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 func TestBadInputDoesNotReachTheLog(t *testing.T) {
@@ -262,6 +264,40 @@ func TestShutdownStartsAHandlerOnlyIfTheMessageCannotReturn(t *testing.T) {
 			err := Work(ctx, interrupted{c, cancel}, "q", 1, func(context.Context, Delivery) error { handled = true; return nil })
 			c.ErrorIs(err, context.Canceled)
 			c.Equal([]bool{atMostOnce, !atMostOnce}, []bool{handled, c.info("q").Waiting == 1})
+		})
+	}
+}
+
+// slowEnd is a Replica that needs a second to end a session.
+type slowEnd struct {
+	consensus.Replica
+	ended atomic.Bool
+}
+
+func (s *slowEnd) EndSession(ctx context.Context, id uint64) error {
+	if err := backoff.Sleep(ctx, time.Second); err != nil {
+		return err
+	}
+	s.ended.Store(true)
+	return s.Replica.EndSession(ctx, id)
+}
+
+func TestCloseKeepsItsDeadlineAndEndsTheSession(t *testing.T) {
+	for _, want := range []struct {
+		timeout, took time.Duration
+		err           error
+	}{{200 * time.Millisecond, 200 * time.Millisecond, context.DeadlineExceeded}, {0, time.Second, nil}} {
+		onOneNode(t, func(c *cluster) {
+			replica := &slowEnd{Replica: c.node}
+			client := must(NewClient(ClientConfig{Replica: replica}))
+			c.NoError(client.Declare(c.ctx, Queue{Name: "q"}))
+			ctx, cancel := context.WithTimeout(c.ctx, want.timeout)
+			defer cancel()
+			began := time.Now()
+			c.ErrorIs(client.Close(ctx), want.err)
+			c.Equal(want.took, time.Since(began))
+			time.Sleep(time.Second)
+			c.True(replica.ended.Load())
 		})
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/cleanup"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/lock"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -134,7 +135,7 @@ func (c *Client) Close() error {
 	sessions := c.sessions
 	c.sessions = nil
 	c.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	ctx, cancel := cleanup.Detach(context.Background(), closeTimeout)
 	defer cancel()
 	var errs []error
 	for _, s := range sessions {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/internal/cleanup"
 	"github.com/coterie-go/coterie/lock"
 )
 
@@ -136,4 +137,4 @@ func (s *session) ended() {
 }
 
 // abandon ends a session and all that is held by it. If the store cannot be informed, the lease ends by itself.
-func (c *Client) abandon(s *session) { _ = s.lease.Close(c.ctx) }
+func (c *Client) abandon(s *session) { _ = s.lease.Close(cleanup.Final(c.ctx)) }

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/cleanup"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/membership"
 )
@@ -142,15 +143,20 @@ func Remove(ctx context.Context, g *Gossip, service, id string) error {
 // Metrics returns the counters.
 func (g *Gossip) Metrics() Metrics { return g.registrar.Metrics() }
 
-// Close says goodbye for all instances of this member, also if ctx is done, and ends all watches. It leaves the group
+// Close says goodbye for all instances of this member, for at most 5 s, and then ends all watches. It leaves the group
 // open. One goroutine remains until the group has its next event or closes. Closing twice is harmless.
+//
+// If ctx is done during the call, Close returns its error, and the remaining steps go on in the background. A context that
+// is done before the call, as by a signal, sets no limit.
 func (g *Gossip) Close(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeTimeout)
-	defer cancel()
-	g.registrar.Close(ctx)
-	g.shut()
-	g.wg.Wait()
-	return ctx.Err()
+	return cleanup.Await(ctx, "registry: Close", func() error {
+		ctx, cancel := cleanup.Detach(ctx, writeTimeout)
+		defer cancel()
+		g.registrar.Close(ctx)
+		g.shut()
+		g.wg.Wait()
+		return ctx.Err()
+	})
 }
 
 // shut ends the watches and the registrations.

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/backoff"
 	"github.com/coterie-go/coterie/membership"
 	"github.com/coterie-go/coterie/membership/swim"
 	"github.com/coterie-go/coterie/transport"
@@ -267,5 +268,39 @@ func FuzzForgottenMembersLeaveNothingBehind(f *testing.F) {
 			}
 		}
 		require.Zero(t, len(g.services)+len(g.claims)+len(g.tombstones)+len(g.members))
+	})
+}
+
+// slowGroup needs a second for each change of the metadata.
+type slowGroup struct{ membership.Group }
+
+func (g slowGroup) Update(ctx context.Context, meta []byte) error {
+	if err := backoff.Sleep(ctx, time.Second); err != nil {
+		return err
+	}
+	return g.Group.Update(ctx, meta)
+}
+
+func TestCloseKeepsItsDeadlineAndSaysGoodbye(t *testing.T) {
+	inGroup(t, func(t *testing.T, a, _, _ process) {
+		link := a.network.Join("d")
+		node, err := swim.Start(swim.Config{ID: "d", Transport: link, Seeds: []coterie.NodeID{"a"}, Seed: 1})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, errors.Join(node.Close(), link.Close())) }()
+		g, err := New(Config{Group: slowGroup{node}})
+		require.NoError(t, err)
+		_, err = g.Register(t.Context(), instance("x"))
+		require.NoError(t, err)
+		settle()
+		require.Equal(t, "x", a.sees())
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		began := time.Now()
+		require.ErrorIs(t, g.Close(ctx), context.DeadlineExceeded)
+		require.Equal(t, 200*time.Millisecond, time.Since(began))
+		settle()
+		require.Empty(t, a.sees())
+		_, err = g.Find(t.Context(), orders)
+		require.ErrorIs(t, err, coterie.ErrClosed)
 	})
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/cleanup"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/membership"
 	"github.com/coterie-go/coterie/transport"
@@ -286,7 +287,11 @@ func (n *Node) Receive(handle func(Message)) {
 
 // Leave announces that this member is leaving, so that the others do not report it as failed. It waits for the
 // announcement to spread, about a second. Call Close afterwards. Errors: the context's error, and [coterie.ErrClosed].
-func (n *Node) Leave(ctx context.Context) error {
+//
+// If ctx is done before or during the call, the announcement spreads in the background until Close.
+func (n *Node) Leave(ctx context.Context) error { return cleanup.Retry(ctx, n.leave) }
+
+func (n *Node) leave(ctx context.Context) error {
 	n.mu.Lock()
 	goodbye := n.goodbye
 	n.mu.Unlock()

@@ -2,6 +2,7 @@ package swim_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"runtime"
@@ -316,4 +317,25 @@ func TestMovedSeedIsLookedUpAgain(t *testing.T) {
 	require.NoError(t, err)
 	defer again.Close()
 	eventually(t, "b does not find the new a", func() bool { return alive(b) == 2 && alive(again) == 2 })
+}
+
+func TestLeaveNeedsNoLivingContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := transport.NewNetwork(transport.NetworkConfig{})
+		start := func(id coterie.NodeID, seeds ...coterie.NodeID) *swim.Node {
+			link := network.Join(id)
+			node, err := swim.Start(swim.Config{ID: id, Transport: link, Seeds: seeds})
+			require.NoError(t, err)
+			t.Cleanup(func() { require.NoError(t, errors.Join(node.Close(), link.Close())) })
+			return node
+		}
+		a, b := start("a"), start("b", "a")
+		time.Sleep(10 * time.Second)
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		require.ErrorIs(t, b.Leave(ctx), context.Canceled)
+		time.Sleep(5 * time.Second)
+		m, _ := a.Member("b")
+		require.Equal(t, membership.Left, m.State)
+	})
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/internal/cleanup"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/membership/registry"
 )
@@ -85,12 +86,16 @@ func (c *Catalog) Register(ctx context.Context, in registry.Instance) (*registry
 // Metrics returns the counters.
 func (c *Catalog) Metrics() registry.Metrics { return c.registrar.Metrics() }
 
-// Close says goodbye for all instances, and ends the watches and the lease. It tries until ctx is done, at most for the TTL.
-// After an error the instances go when the lease expires. Workers stay open. Closing twice is harmless.
+// Close says goodbye for all instances, and ends the watches and the lease. It tries at most for the TTL. Workers stay open.
+// Closing twice is harmless.
+//
+// If ctx is done first, Close returns its error, and revokes the lease in the background for at most 5 s. That removes the
+// instances too. If the store does not answer, they go when the lease expires.
 func (c *Catalog) Close(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.TTL)
+	end := time.Now().Add(c.cfg.TTL)
+	limited, cancel := context.WithDeadline(ctx, end)
 	defer cancel()
-	c.registrar.Close(ctx)
+	c.registrar.Close(limited)
 	c.mu.Lock()
 	c.cancel()
 	c.mu.Unlock()
@@ -102,7 +107,7 @@ func (c *Catalog) Close(ctx context.Context) error {
 	if last == nil {
 		return nil
 	}
-	return last.close(ctx)
+	return last.release(ctx, end)
 }
 
 // lease is a kv.Lease with a context that is cancelled with it.
@@ -123,8 +128,18 @@ func (c *Catalog) newLease(ctx context.Context) (*lease, error) {
 	return &lease{l, leaseCtx}, nil
 }
 
+// release is close for a caller of Close. It outlives ctx, but not the time end, when the lease has expired anyway.
+func (l *lease) release(ctx context.Context, end time.Time) error {
+	return cleanup.Retry(ctx, func(ctx context.Context) error {
+		ctx, cancel := context.WithDeadline(ctx, end)
+		defer cancel()
+		return l.close(ctx)
+	})
+}
+
+// close stops the renewals, and tries to revoke the lease until ctx is done.
 func (l *lease) close(ctx context.Context) error {
-	if err := l.Close(ctx); err != nil && !errors.Is(err, kv.ErrNoLease) {
+	if err := l.Close(cleanup.Final(ctx)); err != nil && !errors.Is(err, kv.ErrNoLease) {
 		return fmt.Errorf("catalog: end the lease: %w", err)
 	}
 	return nil

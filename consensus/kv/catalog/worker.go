@@ -158,9 +158,8 @@ func (w *Worker) Done() <-chan struct{} { return w.lease.ctx.Done() }
 // Err returns kv.ErrNoLease when the lease is lost or closed. It reads the clock, so it is right after a pause too.
 func (w *Worker) Err() error { return w.lease.Err() }
 
-// Close stops the ids and frees the number. After an error the number is free within the TTL. Closing twice is harmless.
+// Close stops the ids and frees the number. If ctx is done first, Close returns its error, and goes on in the background for at
+// most 5 s. After any error the number is free within the TTL. Closing twice is harmless.
 func (w *Worker) Close(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, w.catalog.cfg.TTL)
-	defer cancel()
-	return w.lease.close(ctx)
+	return w.lease.release(ctx, time.Now().Add(w.catalog.cfg.TTL))
 }
