@@ -81,6 +81,9 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 //
 // A command over Config.MaxCommandBytes is not executed. The error is [ErrTooLarge] as soon as f+1 replicas have rejected it. Over
 // HTTP the same error applies to a request over 16 MiB. Read has the same limits.
+//
+// Propose also gives up if the consensus.Checker of all but f replicas rejects the command. That error is ErrUnknownOutcome,
+// because a Byzantine replica could propose the command again after an upgrade.
 func (c *Client) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	return c.client.Propose(ctx, command)
 }

@@ -214,16 +214,9 @@ func TestClientReportsATooLargeCommand(t *testing.T) {
 		nodes, _ := startGroup(t, func(cfg *Config) { cfg.MaxCommandBytes = limit })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		client, err := Dial(ctx, ClientConfig{
-			Nodes: []coterie.NodeID{"a", "b", "c", "d"},
-			Ask: func(ctx context.Context, to coterie.NodeID, request []byte) ([]byte, error) {
-				return nodes[to[0]-'a'].Request(ctx, request)
-			},
-		})
-		require.NoError(t, err)
-		defer client.Close()
+		client := dialGroup(ctx, t, nodes)
 		longest := fmt.Appendf(nil, "%0*d add", limit-signed.EnvelopeBytes-signed.RequestBytes-len(" add"), 1)
-		_, err = client.Propose(ctx, longest)
+		_, err := client.Propose(ctx, longest)
 		require.NoError(t, err)
 		_, err = nodes[0].Driver.Propose(ctx, make([]byte, len(longest)+1+signed.RequestBytes))
 		require.ErrorIs(t, err, ErrTooLarge, "the group would not order one more byte")
@@ -237,4 +230,32 @@ func TestClientReportsATooLargeCommand(t *testing.T) {
 		}
 		require.Zero(t, time.Since(began))
 	})
+}
+
+// picky rejects all commands.
+type picky struct{ *ledger }
+
+func (picky) CheckCommand([]byte) error { return errors.New("unknown verb") }
+
+func TestClientReportsARefusedCommand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes, _ := startGroup(t, func(cfg *Config) { cfg.StateMachine = picky{newLedger()} })
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, err := dialGroup(ctx, t, nodes).Propose(ctx, []byte("x"))
+		require.ErrorContains(t, err, "unknown verb")
+		require.NoError(t, ctx.Err())
+	})
+}
+
+func dialGroup(ctx context.Context, t *testing.T, nodes []*Node) *Client {
+	client, err := Dial(ctx, ClientConfig{
+		Nodes: []coterie.NodeID{"a", "b", "c", "d"},
+		Ask: func(ctx context.Context, to coterie.NodeID, request []byte) ([]byte, error) {
+			return nodes[to[0]-'a'].Request(ctx, request)
+		},
+	})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, client.Close()) })
+	return client
 }

@@ -147,7 +147,10 @@ func (m *Methods) Check(command []byte) error {
 		return nil
 	}
 	if err := m.CheckCommand(command); err != nil {
-		return fmt.Errorf("command refused: %w", err)
+		return fmt.Errorf("%s%w", CommandRefused, err)
 	}
 	return nil
 }
+
+// CommandRefused begins the error of [Methods.Check]. Remote clients match this text, so it must not change.
+const CommandRefused = "command refused: "

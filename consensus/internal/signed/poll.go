@@ -5,8 +5,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/resend"
 )
 
@@ -21,6 +23,7 @@ type poll struct {
 	said      [][]byte // by server; nil until it has answered
 	best      []byte   // the reply that most replicas have given
 	votes     int      // the number of these replicas
+	refused   []bool   // by server, whether its last response was the error of a consensus.Checker
 	late      bool     // a TryTimeout has passed
 }
 
@@ -70,6 +73,7 @@ func (c *Client) request(ctx context.Context, i int, signed []byte) ([]byte, err
 // and all servers are asked.
 func (p *poll) take(a response, known census) {
 	p.running--
+	p.refused[a.from] = a.err != nil && strings.Contains(a.err.Error(), replica.CommandRefused) // only the text travels
 	differ := false
 	if a.err == nil && len(a.reply) > 0 {
 		p.said[a.from], differ = a.reply, p.best != nil && !bytes.Equal(p.best, a.reply)
@@ -91,10 +95,19 @@ func (p *poll) decided(known census) bool {
 	return p.votes > known.faulty() && (!p.dials() || known.certain() || (p.late || p.running == 0) && known.confirmed())
 }
 
+// hopeless reports whether the applications of all but f replicas have refused the command. Then no quorum votes for it, even
+// if f of these replicas lie. Fewer prove nothing, because replicas differ in their checks during an upgrade.
+func (p *poll) hopeless(known census) bool {
+	return known.replicas(func(i int) bool { return p.refused[i] }) >= known.size(0)-known.faulty()
+}
+
 // agree asks f+1 servers, then all again and again, until f+1 replicas have answered alike (§4.1). Dial asks all at once.
 func (c *Client) agree(ctx context.Context, cancel func(), signed []byte, first int) ([]byte, error) {
 	n, known := len(c.nodes), c.directory.census()
-	p := &poll{c: c, ctx: ctx, signed: signed, responses: make(chan response, n), asked: make([]bool, n), said: make([][]byte, n)}
+	p := &poll{
+		c: c, ctx: ctx, signed: signed, responses: make(chan response, n),
+		asked: make([]bool, n), said: make([][]byte, n), refused: make([]bool, n),
+	}
 	defer func() { // wait for all requests in flight
 		cancel()
 		for ; p.running > 0; p.running-- {
@@ -127,6 +140,9 @@ func (c *Client) agree(ctx context.Context, cancel func(), signed []byte, first 
 			}
 			known = c.directory.census()
 			p.take(a, known)
+			if p.refused[a.from] && p.hopeless(known) {
+				return nil, fmt.Errorf("the replicas reject the command; the last error was: %v", a.err) //nolint:errorlint // it is one replica's
+			}
 		case <-again.C:
 			again.Reset(c.cfg.TryTimeout)
 			// The requests may still be queued. Each further server would add a copy to the client's link, and to the log.

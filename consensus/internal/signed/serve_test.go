@@ -2,6 +2,8 @@ package signed
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // fixed is a driver with one response to all commands.
@@ -75,4 +78,32 @@ func TestClientSendsNoRequestOverTheLimitOfHTTP(t *testing.T) {
 	require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
 	_, err = client.Propose(t.Context(), make([]byte, maxBody-RequestBytes+1))
 	require.ErrorIs(t, err, coterie.ErrTooLarge)
+}
+
+func TestClientGivesUpACommandThatTheCheckersRefuse(t *testing.T) {
+	checker := replica.Methods{CheckCommand: func([]byte) error { return errors.New("unknown verb") }}
+	for refusing, want := range map[coterie.NodeID]string{"ab": "", "abc": "unknown verb", "abcd": "unknown verb"} {
+		synctest.Test(t, func(t *testing.T) {
+			ask := func(ctx context.Context, to coterie.NodeID, request []byte) ([]byte, error) {
+				var driver fixed
+				if strings.Contains(string(refusing), string(to)) {
+					driver.err = checker.Check(request)
+				}
+				return Server{Self: Introduction{to, 4}, Driver: driver}.Request(ctx, request)
+			}
+			client, err := newClient("pbft", ClientConfig{Nodes: []coterie.NodeID{"a", "b", "c", "d"}, Ask: ask})
+			require.NoError(t, err)
+			defer client.Close()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			_, err = client.Propose(ctx, nil)
+			require.NoError(t, ctx.Err())
+			if want == "" {
+				require.NoError(t, err)
+			} else {
+				require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
+				require.ErrorContains(t, err, want)
+			}
+		})
+	}
 }
