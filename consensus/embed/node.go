@@ -145,7 +145,7 @@ func (n *Node) open() (err error) {
 	if err != nil {
 		return errors.Join(advise(err), n.server.Close())
 	}
-	n.own = append(n.own, closer(n.closeServer), n.raft.Driver) // Shutdown has handed over the leadership before
+	n.own = append(n.own, n.server, n.raft.Driver) // Shutdown has handed over the leadership before
 	if members := n.raft.Metrics().Members; len(members.Members) > 1 && n.alone() {
 		return fmt.Errorf("embed: Config.Peers is empty, but %s belongs to the cluster of %v; give the addresses", cfg.Dir, members)
 	}

@@ -169,12 +169,11 @@ func TestPackagesOnTopStartBeforeThePeers(t *testing.T) {
 	})
 }
 
-func TestShutdownAbandonsAHandlerThatIgnoresItsContext(t *testing.T) {
+func TestShutdownWaitsForAHandlerUntilItsDeadline(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := newCluster(t).start("a", "a").ready("a").nodes["a"]
 		entered, release := make(chan struct{}), make(chan struct{})
-		defer close(release)
 		rpc.Handle(n.Server(), "hang", func(context.Context, int) (int, error) {
 			close(entered)
 			<-release
@@ -187,11 +186,13 @@ func TestShutdownAbandonsAHandlerThatIgnoresItsContext(t *testing.T) {
 		defer client.Close()
 		go func() { _, _ = rpc.Call[int, int](soon(t), client, "hang", 0) }()
 		<-entered
-		ctx, cancel := context.WithCancel(t.Context())
-		cancel()
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
 		began := time.Now()
-		require.NoError(t, n.Shutdown(ctx))
-		require.Equal(t, 2*farewell, time.Since(began))
+		require.ErrorIs(t, n.Shutdown(ctx), context.DeadlineExceeded)
+		require.Equal(t, 20*time.Second, time.Since(began))
+		close(release)
+		require.NoError(t, n.Shutdown(t.Context()))
 	})
 }
 

@@ -23,7 +23,7 @@ var errStopping = fmt.Errorf("embed: the node shuts down; ask another node: %w",
 //  1. It rejects new requests over HTTP, and ends the waiting calls.
 //  2. A leader hands over to another voter.
 //  3. It revokes the leases that this process keeps alive, so their locks pass on at once. Stop their holders first.
-//  4. It closes the port and the directory. It waits at most one more second for a cancelled handler of [Node.Server].
+//  4. It cancels the handlers of [Node.Server], and waits for them. Then it closes the port and the directory.
 //
 // The steps that need other nodes take at most 1.5 s together. If ctx is done during the call, Shutdown returns its error, and the
 // remaining steps go on in the background. A context that has ended before, as by a signal, sets no limit. The error is also the
@@ -67,13 +67,6 @@ func within(ctx context.Context, f func()) {
 	case <-done:
 	case <-ctx.Done():
 	}
-}
-
-// closeServer abandons a handler that ignores its context, or that waits for Shutdown. Such a handler would keep the port open.
-func (n *Node) closeServer() {
-	ctx, cancel := context.WithTimeout(context.Background(), farewell)
-	defer cancel()
-	within(ctx, func() { _ = n.server.Close() }) // it has no error
 }
 
 func (n *Node) closeOwn() (err error) {

@@ -21,9 +21,9 @@
 //
 // A [Server] has methods, registered with [Handle], and serves them on listeners. A [Client] makes calls with [Call],
 // many at a time over one connection. There are also streams in one or both directions. Each stream has its own flow
-// control, so that a slow stream does not stall the others. A [Codec] encodes requests and responses, which are Go
-// values. Deadlines, cancellation and errors travel with their meaning: errors.Is finds coterie.ErrOverloaded at the
-// caller.
+// control, so that a slow stream does not stall the others. A stream ends without an error only if its sender has ended it.
+// A [Codec] encodes requests and responses, which are Go values.
+// Deadlines, cancellation and errors travel with their meaning: errors.Is finds coterie.ErrOverloaded at the caller.
 //
 // A Client has one server, or many: with [Servers] it follows a changing list, balances its calls and avoids failed
 // servers. Package membership/registry provides such lists.
