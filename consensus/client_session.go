@@ -157,7 +157,7 @@ func retry(ctx context.Context, try func() error) error {
 		err := try()
 		// Suppose that a try is applied without a response, and the next try is rejected. The last error alone would deny the write.
 		unknown = unknown || errors.Is(err, coterie.ErrUnknownOutcome)
-		again := retryable(err)
+		again := retryable(err) && !cleanup.InBackground(ctx)
 		if cause != nil && cutShort(ctx, err) {
 			err = fmt.Errorf("%w: %w", cause, ctx.Err())
 		}

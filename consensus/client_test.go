@@ -289,3 +289,13 @@ func TestASessionEndsAfterTheDeadlineOfClose(t *testing.T) {
 		})
 	}
 }
+
+// A test in package synctest panics if a goroutine outlives it. Its context is done before its cleanup.
+func TestCloseLeavesNoGoroutineBetweenItsTries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewProposer(&ending{from: time.Now().Add(time.Hour)})
+		_, err := p.Propose(t.Context(), nil)
+		require.NoError(t, err)
+		t.Cleanup(func() { require.ErrorIs(t, p.Close(t.Context()), context.Canceled) })
+	})
+}

@@ -572,3 +572,15 @@ func TestALeaseIsRevokedAfterTheContextOfClose(t *testing.T) {
 		require.ErrorIs(t, err, ErrNotFound)
 	})
 }
+
+func TestSecondCloseAfterAnInterruptedCloseReportsNoLoss(t *testing.T) {
+	bubble(t, func(t *testing.T, node *raft.Node, _ *Store) {
+		l, err := newClient(t, node).KeepAlive(t.Context(), LeaseConfig{TTL: time.Minute})
+		require.NoError(t, err)
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		require.ErrorIs(t, l.Close(ctx), context.Canceled)
+		time.Sleep(time.Second)
+		require.NoError(t, l.Close(t.Context()))
+	})
+}

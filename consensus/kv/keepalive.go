@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie/internal/cleanup"
@@ -56,6 +57,8 @@ type Lease struct {
 	ended   bool
 	gone    bool        // by the word of the store
 	timer   *time.Timer // runs look when it expires
+
+	interrupted atomic.Bool // the context of a Close was done before the store had answered
 }
 
 // LeaseKeeper is a Replica that revokes the leases of its process when it shuts down, as a node of consensus/embed does.
@@ -136,7 +139,20 @@ func (l *Lease) Close(ctx context.Context) error {
 	if gone {
 		return fmt.Errorf("%w: %d", ErrNoLease, l.id)
 	}
-	return cleanup.Retry(ctx, func(ctx context.Context) error { return l.c.Revoke(ctx, l.id) })
+	return cleanup.Retry(ctx, l.revoke)
+}
+
+// revoke takes a missing lease for a success after an interrupted try. The owner has not lost that lease: the try, or its
+// repetition in the background, has revoked it.
+func (l *Lease) revoke(ctx context.Context) error {
+	err := l.c.Revoke(ctx, l.id)
+	if errors.Is(err, ErrNoLease) && l.interrupted.Load() {
+		return nil
+	}
+	if err != nil && ctx.Err() != nil {
+		l.interrupted.Store(true)
+	}
+	return err
 }
 
 // run renews until the lease has ended.

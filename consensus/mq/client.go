@@ -158,11 +158,13 @@ func (c *Client) Close(ctx context.Context) error {
 	if c.stop(); c.once == nil {
 		return nil
 	}
-	return cleanup.Await(ctx, "mq: Close", func() error {
-		ctx, cancel := cleanup.Detach(ctx, grace)
-		defer cancel()
-		return c.once.Close(ctx)
-	})
+	limit := context.WithTimeout
+	if ctx.Err() != nil {
+		limit = cleanup.Detach
+	}
+	ctx, cancel := limit(ctx, grace)
+	defer cancel()
+	return c.once.Close(ctx)
 }
 
 // maxTimeout bounds one waiting query, so that a client notices a silent replica.

@@ -5,8 +5,12 @@ package cleanup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/backoff"
 )
 
 // Grace bounds the work that Retry does in the background.
@@ -30,19 +34,33 @@ func Await(ctx context.Context, subject string, work func() error) error {
 	}
 }
 
-// Retry returns the error of end(ctx). If that call fails and ctx is done, Retry calls end once more in the background, for at
-// most Grace. So end must be idempotent, and must return when its context is done.
+// Retry returns the error of end(ctx). If that call fails and ctx is done, Retry repeats it in the background, until it succeeds,
+// returns coterie.ErrClosed, or Grace has passed. So end must be idempotent, and must return when its context is done.
 func Retry(ctx context.Context, end func(context.Context) error) error {
 	err := end(ctx)
 	if err != nil && ctx.Err() != nil && !isFinal(ctx) {
-		go func() {
-			ctx, cancel := Detach(ctx, Grace)
-			defer cancel()
-			_ = end(ctx) // the caller already has an error
-		}()
+		ctx, cancel := Detach(context.WithValue(ctx, backgroundKey{}, true), Grace)
+		go repeat(ctx, cancel, end, 0)
 	}
 	return err
 }
+
+// repeat makes one try, and leaves the pause before the next try to a timer. No caller can wait for this work, so no goroutine
+// may stay after the user has closed the replica. A sleeping goroutine would make a test in package synctest panic at its end.
+func repeat(ctx context.Context, cancel func(), end func(context.Context) error, failures int) {
+	if ctx.Err() != nil {
+		return
+	}
+	if err := end(ctx); err == nil || errors.Is(err, coterie.ErrClosed) {
+		cancel()
+		return
+	}
+	pause := backoff.Policy{First: 10 * time.Millisecond, Longest: time.Second}.Pause(failures)
+	time.AfterFunc(pause, func() { repeat(ctx, cancel, end, failures+1) })
+}
+
+// InBackground reports whether [Retry] repeats the call that has this context. Such a call must not sleep for a retry of its own.
+func InBackground(ctx context.Context) bool { return ctx.Value(backgroundKey{}) != nil }
 
 // Detach returns a [Final] context that has the values of ctx, and is done after the limit. It outlives ctx, unless ctx is final.
 func Detach(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
@@ -58,6 +76,9 @@ func Detach(ctx context.Context, limit time.Duration) (context.Context, context.
 // leave a goroutine behind after that second.
 func Final(ctx context.Context) context.Context { return context.WithValue(ctx, finalKey{}, true) }
 
-type finalKey struct{}
+type (
+	finalKey      struct{}
+	backgroundKey struct{}
+)
 
 func isFinal(ctx context.Context) bool { return ctx.Value(finalKey{}) != nil }

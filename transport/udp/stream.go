@@ -8,49 +8,16 @@ import (
 	"github.com/coterie-go/coterie/transport"
 )
 
-// admit tells a stream of package tcp whether a node may connect. The caller holds t.mu, or t is not shared yet.
-func (t *Transport) admit(id coterie.NodeID, welcome bool) {
-	if _, first := transport.AddressOf(id); t.setGuest != nil && !first {
-		t.setGuest(id, welcome)
-	}
-}
-
-// introduce lets a new peer connect to any other stream, by passing its address. With StreamIdle the address would not stay.
-func (t *Transport) introduce(p *peer) {
-	_, first := transport.AddressOf(p.id)
-	if t.cfg.Stream == nil || t.setGuest != nil || t.cfg.StreamIdle > 0 || first {
-		return
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if book, ok := t.cfg.Stream.(transport.PeerBook); ok && book.Peer(p.id) != "" {
-		return // the stream's owner has set an address
-	}
-	if p.address != "" {
-		_ = t.openStream(p) // sendStream tries again, and returns the error
-	}
-}
-
-// openStream passes a peer's address to the stream, unless the stream has it. The caller holds p.mu.
-func (t *Transport) openStream(p *peer) error {
-	book, ok := t.cfg.Stream.(transport.PeerSetter)
-	if !ok || !p.stream.IsZero() || p.id == t.cfg.ID {
-		return nil
-	}
-	if err := book.SetPeer(p.id, p.address); err != nil {
-		return fmt.Errorf("udp: %w", err)
-	}
-	p.stream = time.Now()
-	t.markStream(p)
-	return nil
-}
-
 // sendStream sends by the stream.
 func (t *Transport) sendStream(p *peer, payload []byte) error {
+	book, ok := t.cfg.Stream.(transport.PeerSetter)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err := t.openStream(p); err != nil {
-		return err
+	if ok && p.stream.IsZero() && p.id != t.cfg.ID {
+		if err := book.SetPeer(p.id, p.address); err != nil {
+			return fmt.Errorf("udp: %w", err)
+		}
+		t.markStream(p)
 	}
 	if err := t.cfg.Stream.Send(p.id, payload); err != nil {
 		return err
