@@ -3,19 +3,28 @@ package tcp
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"time"
 )
 
 // A receiver drops the data that arrives after the end of the sender's certificate, and the sender cannot see that loss.
-// So a sender replaces its connection when its own certificate was renewed, or when either certificate has ended:
+// So a sender with a renewed certificate replaces its connection some minutes before that end. It also replaces the connection
+// when either certificate has ended:
 //
 //  1. It stops writing payloads, and waits until the peer has read all of them. The peer cuts a replaced connection at once.
 //  2. It dials while the old connection is still open. The peer would otherwise report PeerClosed, and Raft would hold an election.
 //  3. If the dial fails, it stays on the old connection until a certificate ends.
+//
+// The payloads wait for about four round trips meanwhile. So each connection has its own random time. If a leader on slow links
+// replaced all its connections at the renewal, its followers would miss it together, and would elect another leader.
 
 const (
+	// A connection is replaced between minAhead and minAhead+spreadAhead before the end of its own certificate.
+	minAhead    = 5 * time.Minute
+	spreadAhead = 10 * time.Minute
+
 	reviewInterval = time.Second // the shortest time between two looks for a renewal
 	renewalRetry   = time.Minute // the pause after a failed dial with a renewed certificate
 )
@@ -24,6 +33,11 @@ const (
 type certificates struct {
 	ownEnd, peerEnd time.Time // the ends of the certificates in the handshake
 	review          time.Time // the next call of peer.renew
+}
+
+// firstReview sets the review of a new connection.
+func (c *certificates) firstReview() {
+	c.postpone(max(time.Until(c.ownEnd.Add(-minAhead-rand.N(spreadAhead))), reviewInterval))
 }
 
 // postpone sets the next review, at the end of a certificate at the latest. Without TLS the review stays zero.

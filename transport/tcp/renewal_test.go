@@ -2,6 +2,7 @@ package tcp
 
 import (
 	"encoding/binary"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -85,6 +86,45 @@ func TestRenewalLosesNothing(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Payloads wait while their connection is replaced. A leader must not fall silent for all its followers at once.
+func TestConnectionsAreReplacedOneByOneBeforeTheEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const followers = 20
+		var p pipes
+		ca := mustCA(t)
+		cert, key, roots, err := ca.PEM("leader")
+		require.NoError(t, err)
+		time.Sleep(lifetime - time.Hour)
+		newer := mustCA(t)
+		start := func(id coterie.NodeID, cert, key []byte) (*Transport, *transport.Identity) {
+			identity, err := transport.ParseIdentity(cert, key, append(newer.RootsPEM(), roots...))
+			require.NoError(t, err)
+			return mustStart(t, Config{ID: id, TLS: identity, AcceptUnknown: true, Listener: p.listen(string(id) + ":1"), Dial: p.dial}), identity
+		}
+		leader, identity := start("leader", cert, key)
+		for i := range followers {
+			id := coterie.NodeID(fmt.Sprint("n", i))
+			cert, key, _, err := newer.PEM(id)
+			require.NoError(t, err)
+			start(id, cert, key)
+			require.NoError(t, leader.SetPeer(id, string(id)+":1"))
+			require.NoError(t, leader.Send(id, nil))
+		}
+		synctest.Wait()
+		end := identity.Expires()
+		require.NoError(t, identity.Renew(mustIdentity(t, newer, "leader")))
+		time.Sleep(time.Until(end) - 15*time.Minute)
+		require.EqualValues(t, followers, leader.Metrics().Dials)
+		for time.Until(end) > 4*time.Minute {
+			before := leader.Metrics().Dials
+			time.Sleep(5 * time.Second)
+			require.Less(t, leader.Metrics().Dials-before, uint64(followers/2))
+		}
+		require.EqualValues(t, 2*followers, leader.Metrics().Dials)
+		require.Zero(t, leader.Metrics().Broken)
+	})
 }
 
 func TestPayloadsWaitForALateRenewal(t *testing.T) {
