@@ -13,6 +13,7 @@ import (
 	"github.com/coterie-go/coterie/internal/inlet"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/wire"
+	"github.com/coterie-go/coterie/transport/internal/guest"
 )
 
 // The first byte of every payload that a Mux sends is its format. The channel's payload follows the head, up to the end.
@@ -77,8 +78,11 @@ type Mux struct {
 	undelivered notice.Lasting
 }
 
-// logged keeps an embedded field unexported.
-type logged = notice.Logged
+// These aliases keep the embedded fields of a channel unexported.
+type (
+	logged    = notice.Logged
+	guestHost = guest.Host
+)
 
 const muxShards = 64
 
@@ -106,6 +110,7 @@ func (m *Mux) Channel(number uint64) coterie.Transport {
 	defer m.mu.Unlock()
 	c := &channel{lane: lane{mux: m, number: number, head: wire.AppendUvarint([]byte{muxFormat}, number)}}
 	c.logged = notice.NewLogged(m.log)
+	c.guestHost = guest.NewHost(guest.Setter(m.below))
 	if m.closed {
 		c.closed.Store(true)
 		return c
@@ -185,7 +190,7 @@ func (m *Mux) deliver(from coterie.NodeID, payload []byte) {
 
 // warnUndelivered logs only a lasting loss, because nodes do not open and close a channel at the same moment.
 func (m *Mux) warnUndelivered(from coterie.NodeID, number uint64, reason string) {
-	if m.undelivered.Due() {
+	if m.undelivered.DueFor(number) {
 		m.log.Warn("transport: Mux drops payloads, because their channel "+reason,
 			"node", m.LocalID(), "peer", denial.Quote(string(from)), "channel", number)
 	}
@@ -262,7 +267,9 @@ func (l *lane) Close() error {
 // channel is one protocol's end of a Mux.
 type channel struct {
 	lane
-	logged                       // for a Mux on this channel
+	logged    // for a Mux on this channel
+	guestHost // for a udp.Transport that has this channel as its Stream
+
 	side    atomic.Pointer[lane] // nil until Side is called; written under mux.mu
 	watch   inlet.Watchers[PeerEvent]
 	located map[coterie.NodeID][]string // the addresses that LocatePeer gave; guarded by mux.book.mu

@@ -102,3 +102,21 @@ func TestOnlyALastingFaultIsDue(t *testing.T) {
 		require.Equal(t, 1, warnings(600, time.Second))
 	})
 }
+
+func TestShortFaultsOfManySubjectsDoNotAddUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const lasting = 1000
+		var l Lasting
+		for subject := range uint64(100) {
+			time.Sleep(Grace / 3)
+			require.False(t, l.DueFor(subject))
+		}
+		warned := false
+		for subject := range uint64(100) {
+			time.Sleep(Grace / 3)
+			warned = l.DueFor(lasting) || warned
+			require.False(t, l.DueFor(subject))
+		}
+		require.True(t, warned)
+	})
+}

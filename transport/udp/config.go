@@ -33,11 +33,10 @@ type Config struct {
 	// package tcp has, the Transport passes a peer's address to it before the first payload to that peer. The Transport
 	// owns it: it sets its handler, and Close closes it.
 	//
-	// A Stream of package tcp accepts connections from the peers of this Transport. Any other Stream gets a new peer's address
-	// at once for that purpose, unless it has an address already or StreamIdle is set.
+	// A tcp.Transport accepts connections from the peers of this Transport, also below the channel of a Mux. Any other Stream,
+	// such as your wrapper of a tcp.Transport, must accept unknown peers.
 	Stream coterie.Transport
-	// StreamIdle closes a peer's stream, by SetPeer with no address, when nothing was sent on it for this time. A Stream
-	// must then accept unknown peers, unless it is of package tcp. Default 0, never.
+	// StreamIdle closes a peer's stream, by SetPeer with no address, when nothing was sent on it for this time. Default 0, never.
 	StreamIdle time.Duration
 
 	Conn net.PacketConn // receives instead of Listen, a *net.UDPConn or a compatible type; Close closes it

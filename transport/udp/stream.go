@@ -8,6 +8,13 @@ import (
 	"github.com/coterie-go/coterie/transport"
 )
 
+// admit tells a stream over package tcp whether a node may connect. The caller holds t.mu, or t is not shared yet.
+func (t *Transport) admit(id coterie.NodeID, welcome bool) {
+	if _, first := transport.AddressOf(id); t.setGuest != nil && !first {
+		t.setGuest(id, welcome)
+	}
+}
+
 // sendStream sends by the stream.
 func (t *Transport) sendStream(p *peer, payload []byte) error {
 	book, ok := t.cfg.Stream.(transport.PeerSetter)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,6 +21,7 @@ import (
 type quiet struct {
 	broken
 	closed chan struct{}
+	once   sync.Once
 }
 
 func newQuiet() *quiet { return &quiet{closed: make(chan struct{})} }
@@ -30,7 +32,7 @@ func (q *quiet) ReadFromUDPAddrPort([]byte) (int, netip.AddrPort, error) {
 }
 
 func (q *quiet) Close() error {
-	close(q.closed)
+	q.once.Do(func() { close(q.closed) })
 	return nil
 }
 
@@ -96,15 +98,20 @@ func TestStreamAcceptsExactlyThePeers(t *testing.T) {
 }
 
 func TestIdleStreamKeepsTheConnectionFromItsPeer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p := newPair(t, 5*time.Second, streams["tcp"], nil)
-		require.True(t, arrives(t, p.b, p.a))
-		for range 10 {
-			require.True(t, arrives(t, p.a, p.b))
-		}
-		require.EqualValues(t, 1, p.b.Metrics().IdleStreams)
-		require.EqualValues(t, 1, p.streamOfB.Metrics().Accepted)
-	})
+	for name, wrap := range streams {
+		synctest.Test(t, func(t *testing.T) {
+			p := newPair(t, 5*time.Second, wrap, nil)
+			require.True(t, arrives(t, p.b, p.a), name)
+			for range 10 {
+				require.True(t, arrives(t, p.a, p.b), name)
+			}
+			require.EqualValues(t, 1, p.b.Metrics().IdleStreams)
+			require.EqualValues(t, 1, p.streamOfB.Metrics().Accepted)
+			require.NoError(t, p.b.Close())
+			synctest.Wait()
+			require.Zero(t, p.streamOfB.Metrics().Connected, name)
+		})
+	}
 }
 
 func TestUnusedStreamKeepsTheAddressFromItsOwner(t *testing.T) {

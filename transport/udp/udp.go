@@ -31,7 +31,7 @@ type Transport struct {
 	inlet    inlet.Inlet
 	counters counters
 	notices  notice.Limiter
-	setGuest func(id coterie.NodeID, welcome bool) // lets a peer connect to a Stream of package tcp; nil for another Stream
+	setGuest func(id coterie.NodeID, welcome bool) // lets a peer connect to a Stream over package tcp; nil for another Stream
 	logged
 
 	drops                 notice.Limiter // by the reason alone, because a sender can choose any number of names
@@ -69,7 +69,7 @@ type peer struct {
 	resolved  time.Time      // when at became known, of a host name; zero if address is an IP
 	resolving bool
 	departed  time.Time   // the mark of SetDeparted
-	stream    time.Time   // when the stream was opened or last sent to; zero if it is not open
+	stream    time.Time   // when the stream was last sent to; zero if it is not open
 	idle      *time.Timer // closes it
 }
 
@@ -99,9 +99,6 @@ func Start(cfg Config) (*Transport, error) {
 	}
 	if cfg.Stream != nil {
 		cfg.Stream.Receive(t.deliver)
-	}
-	for _, p := range t.peers {
-		t.introduce(p)
 	}
 	t.wg.Add(1)
 	go t.read()
@@ -329,9 +326,7 @@ func (t *Transport) SetPeer(id coterie.NodeID, address string) error {
 	case address == "":
 		delete(t.peers, id)
 	case p == nil:
-		added := newPeer(id, address)
-		t.peers[id] = added
-		defer t.introduce(added) // after the Unlock
+		t.peers[id] = newPeer(id, address)
 	}
 	t.mu.Unlock()
 	if p == nil {
@@ -450,6 +445,9 @@ func (t *Transport) Close() error {
 	t.down.Store(true)
 	peers := t.peers
 	t.peers = make(map[coterie.NodeID]*peer)
+	for id := range peers {
+		t.admit(id, false) // the transport below a Mux stays open
+	}
 	t.mu.Unlock()
 	for _, p := range peers {
 		p.mu.Lock()

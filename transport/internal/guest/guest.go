@@ -11,7 +11,7 @@ type Host struct {
 	setGuest func(id coterie.NodeID, welcome bool)
 }
 
-// NewHost returns the value to embed. The function adds or removes a guest, and must not block.
+// NewHost returns the value to embed. The function adds or removes a guest, and must not block. It may be nil.
 func NewHost(set func(id coterie.NodeID, welcome bool)) Host { return Host{set} }
 
 func (h Host) guestSetter() func(coterie.NodeID, bool) { return h.setGuest }
