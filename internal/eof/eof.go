@@ -23,17 +23,17 @@ func NewReader(from io.Reader) *Reader { return &Reader{from: from} }
 // Read implements io.Reader.
 func (r *Reader) Read(b []byte) (int, error) {
 	if r.err != nil {
-		return 0, r.err
+		return 0, Mask(r.err)
 	}
 	n, err := r.from.Read(b)
 	if Is(err) {
 		return n, io.EOF
 	}
-	r.err = Mask(err)
-	return n, r.err
+	r.err = err
+	return n, Mask(err)
 }
 
-// Err returns the failure of the source, or nil. The end of the data is not a failure.
+// Err returns the unmasked failure of the source, or nil. The end of the data is not a failure.
 func (r *Reader) Err() error { return r.err }
 
 // Is reports whether the error of one Read is the end of the data.
@@ -43,13 +43,13 @@ func Is(err error) bool {
 
 // Reached reports whether a function such as io.ReadFull has met the end of a [Reader].
 func Reached(err error) bool {
-	return Is(err) || err == io.ErrUnexpectedEOF //nolint:errorlint // a masked failure wraps io.ErrUnexpectedEOF
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
-// Mask returns a failure that neither matches io.EOF nor satisfies [Reached]. It keeps the text and all other causes.
-// A failure that matched io.EOF matches io.ErrUnexpectedEOF instead. Mask returns other errors and nil unchanged.
+// Mask returns a failure that matches neither io.EOF nor io.ErrUnexpectedEOF, at which a loop over io.ReadFull stops too. It keeps
+// the text and all other causes. Mask returns other errors and nil unchanged.
 func Mask(failure error) error {
-	if errors.Is(failure, io.EOF) || Reached(failure) {
+	if Reached(failure) {
 		return &maskedError{failure}
 	}
 	return failure
@@ -61,7 +61,7 @@ type maskedError struct{ cause error }
 func (e *maskedError) Error() string { return e.cause.Error() }
 
 func (e *maskedError) Is(target error) bool {
-	return target == io.ErrUnexpectedEOF || target != io.EOF && errors.Is(e.cause, target)
+	return target != io.EOF && target != io.ErrUnexpectedEOF && errors.Is(e.cause, target)
 }
 
 func (e *maskedError) As(target any) bool { return errors.As(e.cause, target) }

@@ -2,6 +2,7 @@ package backup_test
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"testing"
 	"time"
@@ -37,7 +38,6 @@ func TestPruneRemovesNothingAfterABrokenDownload(t *testing.T) {
 					require.Equal(t, names, must(f.files.Names()), "%s after %d bytes", name, after)
 					require.ErrorIs(t, err, failure)
 					require.NotErrorIs(t, err, backup.ErrCorrupt)
-					require.NotErrorIs(t, err, io.EOF)
 				}
 			}
 		}
@@ -59,6 +59,26 @@ func TestRestoreReportsABrokenDownload(t *testing.T) {
 			require.NotErrorIs(t, err, backup.ErrForeign)
 		}
 	}
+}
+
+// careless is a Target that takes each error of its reader for the end.
+type careless struct{ readErr error }
+
+func (c *careless) Restore(_ context.Context, r io.Reader, _ uint64) error {
+	_, c.readErr = io.Copy(io.Discard, r)
+	return nil
+}
+
+func TestRestoreReportsABrokenDownloadThatTheTargetIgnores(t *testing.T) {
+	f := newDirectory()
+	id := f.take(t, sources{"a": newMVCC()}, true)
+	data := must(f.files.Names())[0]
+	set := backup.New(&download.Bucket{Snapshots: f.files, Name: data, Spared: 1, After: 20, Failure: io.ErrUnexpectedEOF})
+	target := new(careless)
+	require.ErrorIs(t, set.Restore(t.Context(), id, backup.Into{"a": target}), io.ErrUnexpectedEOF)
+	require.Error(t, target.readErr)
+	require.NotErrorIs(t, target.readErr, io.ErrUnexpectedEOF, "a loop over io.ReadFull would end without an error")
+	require.NoError(t, backup.New(f.files).Restore(t.Context(), id, backup.Into{"a": target}))
 }
 
 func TestBrokenDownloadLetsNoPlainBackupIntoASealedSet(t *testing.T) {

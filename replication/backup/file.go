@@ -154,7 +154,7 @@ func (r *fileReader) advance() (err error) {
 		err = fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	if err != nil {
-		return &FileError{r.name, r.offset, eof.Mask(err)}
+		return &FileError{r.name, r.offset, err}
 	}
 	return nil
 }
@@ -164,8 +164,10 @@ func (r *fileReader) fill(size int) error {
 	_, err := io.ReadFull(r.content, r.buffer[:size])
 	if eof.Reached(err) {
 		return fmt.Errorf("%w: the file ends early", ErrCorrupt)
+	} else if err != nil {
+		return r.content.Err()
 	}
-	return err
+	return nil
 }
 
 func (r *fileReader) open() error {

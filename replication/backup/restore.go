@@ -9,6 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/dump"
+	"github.com/coterie-go/coterie/internal/eof"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -122,13 +123,22 @@ func (s *Set) check(ctx context.Context, group string, c chain, target Target) e
 	})
 }
 
-// read passes the data of a group's chain to use.
+// read passes the data of a group's chain to use. It fails after a failed read, also if use has taken that for the end.
 func (s *Set) read(ctx context.Context, group string, c chain, t *tally, use func(io.Reader) error) error {
 	var files []io.Reader
+	var contents []*eof.Reader
 	for _, p := range c.parts {
 		file := &fileReader{ctx: ctx, files: s.files, name: p.file(), label: p.label(group), tally: t}
 		defer file.close()
-		files = append(files, file)
+		content := eof.NewReader(file)
+		files, contents = append(files, content), append(contents, content)
 	}
-	return groupError(group, use(dump.NewChain(files)))
+	err := use(dump.NewChain(files))
+	for _, content := range contents {
+		// Only use needs the masked form of a failure. The caller gets the error of the storage.
+		if failure := content.Err(); failure != nil && (err == nil || eof.Reached(failure)) {
+			err = failure
+		}
+	}
+	return groupError(group, err)
 }
