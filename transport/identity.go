@@ -43,11 +43,11 @@ type Identity struct {
 	renewed     *Identity                // the identity from the last Renew; nil before the first
 	connections map[*connection]struct{} // the connections of AfterRevoked
 
-	warned
+	warned //nolint:unused // package notice uses its methods
 }
 
 // warned keeps an embedded field unexported.
-type warned = notice.Warned
+type warned = notice.Warned //nolint:unused // see Identity
 
 // LoadIdentity reads an Identity from three PEM files. They hold the node's certificate with any intermediates after it,
 // its private key, and the CA certificates for its peers.

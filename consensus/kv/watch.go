@@ -33,11 +33,12 @@ const (
 // a state and all later changes, call Range first, and watch from the next revision.
 //
 // A watch yields whole revisions. It does not end between two events of one revision, even if ctx is cancelled meanwhile.
-// So a caller whose watch has failed can resume at the revision after its last event. A break can still leave a revision incomplete.
+// So a caller whose watch has failed can resume at the revision after its last event.
+// If you leave the loop yourself, the last revision may be incomplete.
 //
 // For this the watch keeps a revision in memory until its last event has arrived, beside one response of about 1 MiB.
 // That takes the revision's keys and values in the span, and about 100 bytes for each event. A deletion has no value.
-// So a Delete of a million keys of 50 bytes takes about 150 MB in each watch of these keys.
+// So a Delete of a million keys of 50 bytes takes about 150 MB of live heap in each watch of these keys.
 //
 // A watch ends with an error when ctx is done, and at an error of the replica that will not pass. As long as no leader answers
 // it goes on, or ends after ClientConfig.LeaderTimeout. A change that a replica has forgotten before the watch has seen it

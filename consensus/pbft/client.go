@@ -79,8 +79,9 @@ func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 // Propose executes a command and returns the result that f+1 replicas agree on. It tries until ctx is done; the error then
 // is ErrUnknownOutcome and ctx.Err(). It is ErrUnknownOutcome, too, if the replicas reject the request for its clock.
 //
-// A command over Config.MaxCommandBytes is not executed. The error is [ErrTooLarge] as soon as f+1 replicas have rejected it. Over
-// HTTP the same error applies to a request over 16 MiB. Read has the same limits.
+// A command and its 114 bytes of headers must fit Config.MaxCommandBytes. A longer command is not executed. The error is
+// [ErrTooLarge] as soon as f+1 replicas have rejected it. Over HTTP the same error applies to a request over 16 MiB.
+// Read has the same limits.
 //
 // Propose also gives up if the consensus.Checker of all but f replicas rejects the command. That error is ErrUnknownOutcome,
 // because a Byzantine replica could propose the command again after an upgrade.

@@ -97,7 +97,7 @@ type Config struct {
 }
 
 // ErrTooLarge is the cause of a Rejected, and returned by Propose, for a command over Config.MaxCommandBytes.
-var ErrTooLarge error = signed.TooLarge("pbft")
+var ErrTooLarge error = signed.TooLargeError("pbft")
 
 func (cfg Config) withDefaults() Config {
 	set := func(p *int, v int) {

@@ -18,7 +18,8 @@ import (
 //   - in a [DNS], the records of each higher priority number, if the query has no condition.
 //
 // A [DNS] looks the name up early when the client loses a connection, and repeats that while no server answers. These
-// lookups are at least a second apart. So the client follows a deploy without waiting for DNSConfig.Interval.
+// lookups are at least a second apart, and a failed lookup keeps its pause of up to 5 s. So the client follows a deploy without
+// waiting for DNSConfig.Interval.
 //
 // To take an instance out for certain, close its [Registration] or remove the instance. A failing check is not enough.
 func Servers(r Registry, q Query) rpc.Servers {

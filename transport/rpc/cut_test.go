@@ -119,19 +119,19 @@ func (c *cutCall) respond(ctx context.Context, send func(int) error) error {
 }
 
 func (c *cutCall) register(s *Server) {
-	only := func(ctx context.Context) (int, error) {
+	answer := func(ctx context.Context) error { // the only response is the result of the handler
 		if err := c.respond(ctx, func(int) error { return nil }); !c.completed {
-			return 0, errors.Join(err, ctx.Err())
+			return errors.Join(err, ctx.Err())
 		}
-		return 0, nil
+		return nil
 	}
-	Handle(s, "unary", func(ctx context.Context, _ int) (int, error) { return only(ctx) })
+	Handle(s, "unary", func(ctx context.Context, _ int) (int, error) { return 0, answer(ctx) })
 	HandleServerStream(s, "download", func(ctx context.Context, _ int, send func(int) error) error { return c.respond(ctx, send) })
 	HandleClientStream(s, "upload", func(ctx context.Context, requests iter.Seq2[int, error]) (int, error) {
 		if c.uploaded, c.uploadErr = collect(requests); c.uploadErr != nil {
 			return 0, c.uploadErr
 		}
-		return only(ctx)
+		return 0, answer(ctx)
 	})
 	HandleStream(s, "both", func(ctx context.Context, stream *Stream[int, int]) error {
 		if c.uploaded, c.uploadErr = collect(untilEOF(stream)); c.uploadErr != nil {

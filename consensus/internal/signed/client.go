@@ -174,7 +174,7 @@ func (c *Client) call(ctx context.Context, op byte, body []byte) ([]byte, error)
 	}
 	defer c.calls.Done()
 	if longest := maxBody - RequestBytes; c.http != nil && len(body) > longest {
-		return nil, fmt.Errorf("%w: %d bytes, at most %d over HTTP", TooLarge(c.protocol), len(body), longest)
+		return nil, fmt.Errorf("%w: %d bytes, at most %d over HTTP", TooLargeError(c.protocol), len(body), longest)
 	}
 	timestamp := max(id.last+1, now)
 	id.last = timestamp
@@ -198,8 +198,8 @@ func (c *Client) call(ctx context.Context, op byte, body []byte) ([]byte, error)
 	if len(said) == 0 || said[0] > replyError {
 		return nil, errors.New(c.protocol + ": the replicas agree on a reply that is malformed")
 	}
-	if sizes, found := bytes.CutPrefix(said, reply(nil, TooLarge(c.protocol))); found {
-		return nil, fmt.Errorf("%w%s", TooLarge(c.protocol), sizes)
+	if sizes, found := bytes.CutPrefix(said, reply(nil, TooLargeError(c.protocol))); found {
+		return nil, fmt.Errorf("%w%s", TooLargeError(c.protocol), sizes)
 	}
 	if said[0] == replyError && op == OpExecute {
 		// The request was rejected as too old or too new. The outcome of its other copies is unknown.

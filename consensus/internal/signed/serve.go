@@ -27,15 +27,16 @@ type Server struct {
 // RequestBytes is the size of a client's request without its command or query.
 const RequestBytes = clientHeader + ed25519.SignatureSize
 
-// TooLarge is the error of a protocol for a command over Config.MaxCommandBytes. Its value is the name of the protocol.
-type TooLarge string
+// TooLargeError is the error of a protocol for a command over Config.MaxCommandBytes. Its value is the name of the protocol.
+type TooLargeError string
 
-func (e TooLarge) Error() string {
+// Error names the protocol.
+func (e TooLargeError) Error() string {
 	return fmt.Sprintf("%s: command %v", string(e), coterie.ErrTooLarge)
 }
 
 // Unwrap returns coterie.ErrTooLarge.
-func (TooLarge) Unwrap() error { return coterie.ErrTooLarge }
+func (TooLargeError) Unwrap() error { return coterie.ErrTooLarge }
 
 // Request executes a client's signed request, as Dial's client makes it, and returns the reply. It is executed once,
 // however many replicas are asked; every copy is answered with the same reply.
@@ -51,7 +52,7 @@ func (s Server) Request(ctx context.Context, signed []byte) ([]byte, error) {
 	//
 	// The ErrTooLarge of a transport proves nothing, because another replica may be able to send the request.
 	if size := len(signed) - RequestBytes; size > s.MaxBodyBytes {
-		return reply(nil, fmt.Errorf("%w: %d bytes, Config.MaxCommandBytes leaves a client %d", TooLarge(s.Protocol), size, s.MaxBodyBytes)), nil
+		return reply(nil, fmt.Errorf("%w: %d bytes, Config.MaxCommandBytes leaves a client %d", TooLargeError(s.Protocol), size, s.MaxBodyBytes)), nil
 	}
 	if InFuture(time.Now(), signed) {
 		return rejection(s.Protocol, errAhead), nil // the other replicas would not order it
