@@ -60,6 +60,7 @@ func newGateway(services registry.Registry, identity *transport.Identity, guard 
 			ID: "gateway", TLS: identity, Servers: registry.Servers(services, registry.Query{Service: "shop"}), Options: rpc.Options{Semantics: rpc.AtLeastOnce},
 		})),
 	}
+	g.metrics.Log = log
 	g.writes = must(g.reads.With(rpc.Options{Semantics: rpc.AtMostOnce}))
 	return must(g, errors.Join(
 		metrics.Add(&g.metrics, "access", nil, guard.Metrics), metrics.Add(&g.metrics, "rpc", nil, g.reads.Metrics),
