@@ -17,8 +17,10 @@ import (
 const (
 	// peerMark is the first byte that a peer sends. Neither a TLS record nor a frame of package rpc begins with it.
 	peerMark = 0xc0
-	// A connection has markTimeout for its first byte. Beyond Budget.MaxUnknown such connections the oldest is closed.
+	// A connection has markTimeout for its first byte.
 	markTimeout = 5 * time.Second
+	// maxBorrowed bounds the silent connections beyond Budget.MaxUnknown. It is the default of rpc.ServerConfig.MaxConns.
+	maxBorrowed = 4096
 )
 
 // dialPeer is tcp.Config.Dial. It resolves the name again at each call.
@@ -41,8 +43,9 @@ type port struct {
 	log            *slog.Logger
 	wg             sync.WaitGroup
 
-	mu     sync.Mutex
-	silent []net.Conn // these have sent no byte yet; the oldest first
+	mu       sync.Mutex
+	silent   []net.Conn // these have sent no byte yet; the oldest first
+	borrowed int        // the places of clients that silent connections use
 }
 
 func newPort(l net.Listener, budget *connlimit.Budget, log *slog.Logger) *port {
@@ -69,10 +72,17 @@ func (p *port) accept() {
 	}
 }
 
+// admit closes the oldest silent connection only if it can borrow no place. After a restart all clients connect at once, and
+// accept runs far ahead of their first bytes.
 func (p *port) admit(conn net.Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.silent = append(p.silent, conn); len(p.silent) > p.budget.MaxUnknown() {
+	p.silent = append(p.silent, conn)
+	switch {
+	case len(p.silent) <= p.budget.MaxUnknown():
+	case p.borrowed < maxBorrowed && p.budget.Borrow():
+		p.borrowed++
+	default:
 		_ = p.silent[0].Close()
 		p.silent = slices.Delete(p.silent, 0, 1)
 	}
@@ -84,9 +94,7 @@ func (p *port) route(conn net.Conn) {
 	_ = conn.SetReadDeadline(time.Now().Add(markTimeout))
 	_, err := io.ReadFull(conn, first)
 	_ = conn.SetReadDeadline(time.Time{})
-	p.mu.Lock()
-	p.silent = slices.DeleteFunc(p.silent, func(c net.Conn) bool { return c == conn })
-	p.mu.Unlock()
+	p.forget(conn)
 	switch {
 	case err != nil:
 		_ = conn.Close()
@@ -94,6 +102,17 @@ func (p *port) route(conn net.Conn) {
 		p.peers.give(conn)
 	default:
 		p.giveClient(&rewound{conn, first})
+	}
+}
+
+// forget removes a connection from the silent ones, unless admit has done so.
+func (p *port) forget(conn net.Conn) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.silent = slices.DeleteFunc(p.silent, func(c net.Conn) bool { return c == conn })
+	if p.borrowed > max(len(p.silent)-p.budget.MaxUnknown(), 0) {
+		p.borrowed--
+		p.budget.Return()
 	}
 }
 

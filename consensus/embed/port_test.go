@@ -17,6 +17,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/internal/connlimit"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/lock/leased"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/rpc"
@@ -69,9 +70,9 @@ func TestPeersAndClientsShareOnePort(t *testing.T) {
 }
 
 func TestSilentConnectionsDoNotBlockThePort(t *testing.T) {
-	p := newPort(listen(t), connlimit.New(1<<20), slog.New(slog.DiscardHandler))
+	p := newPort(listen(t), connlimit.New(256), slog.New(slog.DiscardHandler))
 	var silent []net.Conn
-	for range p.budget.MaxUnknown() {
+	for range 256 {
 		silent = append(silent, must(new(net.Dialer).DialContext(t.Context(), "tcp", p.listener.Addr().String())))
 	}
 	peer := must(dialPeer(t.Context(), p.listener.Addr().String()))
@@ -82,6 +83,37 @@ func TestSilentConnectionsDoNotBlockThePort(t *testing.T) {
 		_, err := conn.Read(make([]byte, 1))
 		require.ErrorIs(t, err, io.EOF)
 		require.NoError(t, conn.Close())
+	}
+}
+
+func TestCrowdBorrowsHalfOfThePlacesOfClients(t *testing.T) {
+	const unknown, clients = 64, 768 // of 1,024 descriptors
+	const most = unknown + clients/2
+	for _, crowd := range []int{most, 1000} {
+		synctest.Test(t, func(t *testing.T) {
+			pipes := testkit.NewPipes()
+			p := newPort(pipes, connlimit.New(1024), slog.New(slog.DiscardHandler))
+			defer p.Close()
+			var conns []net.Conn
+			for range crowd {
+				conns = append(conns, must(pipes.Dial(t.Context())))
+			}
+			synctest.Wait()
+			var admitted []net.Conn
+			for _, conn := range conns {
+				if _, err := conn.Write([]byte{1}); err == nil {
+					admitted = append(admitted, must(p.clients.Accept()))
+				}
+			}
+			require.Len(t, admitted, most)
+			for _, conn := range admitted {
+				require.NoError(t, conn.Close())
+			}
+			for range clients / 2 {
+				require.True(t, p.budget.Borrow(), "all places are back")
+			}
+			require.False(t, p.budget.Borrow())
+		})
 	}
 }
 

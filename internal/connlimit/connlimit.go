@@ -43,8 +43,20 @@ func New(descriptors int) *Budget {
 	return &Budget{descriptors: descriptors, maxClients: max(descriptors-kept-2*margin, 1), margin: margin}
 }
 
-// MaxUnknown is how many connections a listener may hold before it knows whether they belong to clients.
+// MaxUnknown is how many connections a listener may hold before it knows whether they belong to clients. For more it
+// needs [Budget.Borrow].
 func (b *Budget) MaxUnknown() int { return b.margin }
+
+// Borrow takes a client's place for a connection of unknown kind, until [Budget.Return]. It fails once half of the places are in use,
+// so silent connections keep no client out.
+func (b *Budget) Borrow() bool { return b.take(b.maxClients / 2) }
+
+// Return frees a place of [Budget.Borrow].
+func (b *Budget) Return() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.clients--
+}
 
 // Admit counts the connection of a client, until the result is closed. At the bound it closes the longest idle HTTP connection
 // instead. If there is none, it reports false, and leaves the connection open. It logs a rare warning at the bound.
