@@ -34,8 +34,9 @@
 // Fault model: with Config.TLS a node accepts only peers that prove their id, and sends only to the intended
 // node. An attacker on the network can then delay messages and cut connections, but cannot read, alter, repeat or forge
 // messages. Without TLS the checksums protect against accidents only. If Config.Listener and Config.Dial bring their own TLS,
-// see Config.InsecureSkipNameCheck. After [transport.Identity.Renew], a node replaces each connection in the last 15 minutes of the
-// old certificate. Messages to that peer wait for about four round trips, and none is lost. Renew before those minutes.
+// see Config.InsecureSkipNameCheck. After [transport.Identity.Renew], a node replaces each connection at a random time in the last
+// 15 minutes of its old certificate. Its peers replace theirs by the end of that certificate. Messages on a connection then wait for
+// about four round trips, and none is lost.
 //
 // Limits: MaxPayload bounds frames, MaxConns and MaxHandshakes bound connections, and HandshakeTimeout, IdleTimeout
 // and DialledIdleTimeout bound time. A peer has one connection to a node, the newest. Rejected connections and frames are

@@ -50,7 +50,7 @@ func (p *peer) connect(ctx context.Context, address string) (_ *outbound, err er
 	}
 	if w.rejection == "" {
 		out.ownEnd = ownEnd
-		out.firstReview()
+		out.postpone(reviewInterval)
 		return out, nil
 	}
 	_ = out.raw.Close()

@@ -21,23 +21,24 @@ import (
 // replaced all its connections at the renewal, its followers would miss it together, and would elect another leader.
 
 const (
-	// A connection is replaced between minAhead and minAhead+spreadAhead before the end of its own certificate.
-	minAhead    = 5 * time.Minute
-	spreadAhead = 10 * time.Minute
-
-	reviewInterval = time.Second // the shortest time between two looks for a renewal
-	renewalRetry   = time.Minute // the pause after a failed dial with a renewed certificate
+	maxAhead       = 15 * time.Minute // the earliest replacement, before the end of the old certificate
+	reviewInterval = time.Second      // the shortest time between two looks for a renewal
+	renewalRetry   = time.Minute      // the pause after a failed dial with a renewed certificate
 )
 
 // certificates holds the times that limit a connection with TLS. They are zero without TLS.
 type certificates struct {
 	ownEnd, peerEnd time.Time // the ends of the certificates in the handshake
 	review          time.Time // the next call of peer.renew
+	planned         bool      // a renewal was seen, and review is the time of the replacement
 }
 
-// firstReview sets the review of a new connection.
-func (c *certificates) firstReview() {
-	c.postpone(max(time.Until(c.ownEnd.Add(-minAhead-rand.N(spreadAhead))), reviewInterval))
+// plan sets the time of the replacement. The last third of the window stays free for a backlog, a retry and a peer's fast clock.
+func (c *certificates) plan() {
+	left := time.Until(c.ownEnd)
+	third := max(min(left, maxAhead)/3, 1)
+	c.planned = true
+	c.postpone(left - third - rand.N(2*third))
 }
 
 // postpone sets the next review, at the end of a certificate at the latest. Without TLS the review stays zero.
@@ -58,6 +59,10 @@ func (p *peer) renew(ctx context.Context, out *outbound, gone <-chan struct{}) (
 	ended := time.Now().After(out.ownEnd) || time.Now().After(out.peerEnd)
 	if !ended && !t.cfg.TLS.Expires().After(out.ownEnd) {
 		out.postpone(reviewInterval)
+		return nil, nil
+	}
+	if !ended && !out.planned {
+		out.plan()
 		return nil, nil
 	}
 	if err := out.drain(t.ping, t.cfg.IdleTimeout, gone); err != nil {

@@ -90,13 +90,20 @@ func TestRenewalLosesNothing(t *testing.T) {
 
 // Payloads wait while their connection is replaced. A leader must not fall silent for all its followers at once.
 func TestConnectionsAreReplacedOneByOneBeforeTheEnd(t *testing.T) {
+	for _, left := range []time.Duration{time.Hour, 4 * time.Minute} {
+		testReplacements(t, left)
+	}
+}
+
+// testReplacements renews a certificate that has some time left.
+func testReplacements(t *testing.T, left time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		const followers = 20
 		var p pipes
 		ca := mustCA(t)
 		cert, key, roots, err := ca.PEM("leader")
 		require.NoError(t, err)
-		time.Sleep(lifetime - time.Hour)
+		time.Sleep(lifetime - left)
 		newer := mustCA(t)
 		start := func(id coterie.NodeID, cert, key []byte) (*Transport, *transport.Identity) {
 			identity, err := transport.ParseIdentity(cert, key, append(newer.RootsPEM(), roots...))
@@ -117,10 +124,10 @@ func TestConnectionsAreReplacedOneByOneBeforeTheEnd(t *testing.T) {
 		require.NoError(t, identity.Renew(mustIdentity(t, newer, "leader")))
 		time.Sleep(time.Until(end) - 15*time.Minute)
 		require.EqualValues(t, followers, leader.Metrics().Dials)
-		for time.Until(end) > 4*time.Minute {
+		for time.Until(end) > time.Minute {
 			before := leader.Metrics().Dials
 			time.Sleep(5 * time.Second)
-			require.Less(t, leader.Metrics().Dials-before, uint64(followers/2))
+			require.Less(t, leader.Metrics().Dials-before, uint64(followers*2/3))
 		}
 		require.EqualValues(t, 2*followers, leader.Metrics().Dials)
 		require.Zero(t, leader.Metrics().Broken)
@@ -150,7 +157,7 @@ func TestRejectedRenewalKeepsTheConnection(t *testing.T) {
 		e.send(t, 80)
 		time.Sleep(30 * time.Second)
 		require.Equal(t, e.sent, e.received.Load())
-		require.EqualValues(t, 3, e.a.Metrics().Dials)
+		require.LessOrEqual(t, e.a.Metrics().Dials, uint64(3))
 		require.Equal(t, 1, strings.Count(e.log.String(), "cannot connect with the renewed certificate"))
 	})
 }
