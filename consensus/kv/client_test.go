@@ -584,3 +584,16 @@ func TestSecondCloseAfterAnInterruptedCloseReportsNoLoss(t *testing.T) {
 		require.NoError(t, l.Close(t.Context()))
 	})
 }
+
+func TestSecondCloseOfALostLeaseReportsTheLoss(t *testing.T) {
+	bubble(t, func(t *testing.T, node *raft.Node, _ *Store) {
+		l, err := newClient(t, node).KeepAlive(t.Context(), LeaseConfig{TTL: time.Minute})
+		require.NoError(t, err)
+		l.end(true) // as by the owner's clock in a partition
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		require.ErrorIs(t, l.Close(ctx), context.Canceled)
+		time.Sleep(time.Second)
+		require.ErrorIs(t, l.Close(t.Context()), ErrNoLease)
+	})
+}

@@ -128,7 +128,7 @@ func (l *Lease) Err() error {
 // Close ends the lease, and removes its keys. ErrNoLease says that it had ended before.
 //
 // If ctx is done first, Close returns its error, and goes on in the background for at most 5 s. If that fails too, the keys go
-// when the lease expires in the store.
+// when the lease expires in the store. A later Close then returns ErrNoLease only if Lost is closed.
 func (l *Lease) Close(ctx context.Context) error {
 	l.end(false)
 	l.cancel()
@@ -143,14 +143,18 @@ func (l *Lease) Close(ctx context.Context) error {
 }
 
 // revoke takes a missing lease for a success after an interrupted try. The owner has not lost that lease: the try, or its
-// repetition in the background, has revoked it.
+// repetition in the background, has revoked it. A lease that was lost before Close stays an error.
 func (l *Lease) revoke(ctx context.Context) error {
 	err := l.c.Revoke(ctx, l.id)
 	if errors.Is(err, ErrNoLease) && l.interrupted.Load() {
 		return nil
 	}
-	if err != nil && ctx.Err() != nil {
-		l.interrupted.Store(true)
+	select {
+	case <-l.lost:
+	default:
+		if err != nil && ctx.Err() != nil {
+			l.interrupted.Store(true)
+		}
 	}
 	return err
 }
