@@ -13,7 +13,6 @@ import (
 	"github.com/coterie-go/coterie/internal/inlet"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/wire"
-	"github.com/coterie-go/coterie/transport/internal/guest"
 )
 
 // The first byte of every payload that a Mux sends is its format. The channel's payload follows the head, up to the end.
@@ -78,11 +77,8 @@ type Mux struct {
 	undelivered notice.Lasting
 }
 
-// These aliases keep the embedded fields of a channel unexported.
-type (
-	logged    = notice.Logged
-	guestHost = guest.Host
-)
+// logged keeps an embedded field unexported.
+type logged = notice.Logged
 
 const muxShards = 64
 
@@ -110,7 +106,6 @@ func (m *Mux) Channel(number uint64) coterie.Transport {
 	defer m.mu.Unlock()
 	c := &channel{lane: lane{mux: m, number: number, head: wire.AppendUvarint([]byte{muxFormat}, number)}}
 	c.logged = notice.NewLogged(m.log)
-	c.guestHost = guest.NewHost(guest.Setter(m.below))
 	if m.closed {
 		c.closed.Store(true)
 		return c
@@ -267,8 +262,7 @@ func (l *lane) Close() error {
 // channel is one protocol's end of a Mux.
 type channel struct {
 	lane
-	logged    // for a Mux on this channel
-	guestHost // for a udp.Transport that has this channel as its Stream
+	logged // for a Mux on this channel
 
 	side    atomic.Pointer[lane] // nil until Side is called; written under mux.mu
 	watch   inlet.Watchers[PeerEvent]

@@ -33,8 +33,8 @@ type Config struct {
 	// package tcp has, the Transport passes a peer's address to it before the first payload to that peer. The Transport
 	// owns it: it sets its handler, and Close closes it.
 	//
-	// A tcp.Transport accepts connections from the peers of this Transport, also below the channel of a Mux. Any other Stream,
-	// such as your wrapper of a tcp.Transport, must accept unknown peers.
+	// A tcp.Transport accepts connections from the peers of this Transport. Any other Stream, such as the channel of a Mux,
+	// must know the peers itself, or accept unknown peers.
 	Stream coterie.Transport
 	// StreamIdle closes a peer's stream, by SetPeer with no address, when nothing was sent on it for this time. Default 0, never.
 	StreamIdle time.Duration

@@ -8,7 +8,7 @@ import (
 	"github.com/coterie-go/coterie/transport"
 )
 
-// admit tells a stream over package tcp whether a node may connect. The caller holds t.mu, or t is not shared yet.
+// admit tells a stream of package tcp whether a node may connect. The caller holds t.mu, or t is not shared yet.
 func (t *Transport) admit(id coterie.NodeID, welcome bool) {
 	if _, first := transport.AddressOf(id); t.setGuest != nil && !first {
 		t.setGuest(id, welcome)

@@ -13,7 +13,6 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/testkit"
-	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/tcp"
 )
 
@@ -44,18 +43,15 @@ type pair struct {
 	streamOfB *tcp.Transport
 }
 
-func newPair(t *testing.T, idle time.Duration, wrap func(*tcp.Transport) coterie.Transport, peersOfStreamB map[coterie.NodeID]string) pair {
+func newPair(t *testing.T, idle time.Duration, peersOfStreamB map[coterie.NodeID]string) pair {
 	ports := map[string]*testkit.Pipes{addressOfA: testkit.NewPipes(), addressOfB: testkit.NewPipes()}
 	dial := func(ctx context.Context, address string) (net.Conn, error) { return ports[address].Dial(ctx) }
 	start := func(id coterie.NodeID, address string, peers, peersOfStream map[coterie.NodeID]string) (*Transport, *tcp.Transport) {
 		stream, err := tcp.Start(tcp.Config{ID: id, Listener: ports[address], Dial: dial, Peers: peersOfStream})
 		require.NoError(t, err)
-		node, err := Start(Config{ID: id, Conn: newQuiet(), Peers: peers, Stream: wrap(stream), StreamIdle: idle})
+		node, err := Start(Config{ID: id, Conn: newQuiet(), Peers: peers, Stream: stream, StreamIdle: idle})
 		require.NoError(t, err)
-		t.Cleanup(func() {
-			require.NoError(t, node.Close())
-			require.NoError(t, stream.Close())
-		})
+		t.Cleanup(func() { require.NoError(t, node.Close()) })
 		return node, stream
 	}
 	var p pair
@@ -74,54 +70,40 @@ func arrives(t *testing.T, from, to *Transport) bool {
 	return len(got) > 0
 }
 
-var streams = map[string]func(*tcp.Transport) coterie.Transport{
-	"tcp":     func(stream *tcp.Transport) coterie.Transport { return stream },
-	"channel": func(stream *tcp.Transport) coterie.Transport { return transport.NewMux(stream).Channel(1) },
-}
-
 func TestStreamAcceptsExactlyThePeers(t *testing.T) {
-	for name, wrap := range streams {
-		synctest.Test(t, func(t *testing.T) {
-			p := newPair(t, 0, wrap, nil)
-			require.True(t, arrives(t, p.b, p.a), name)
+	synctest.Test(t, func(t *testing.T) {
+		p := newPair(t, 0, nil)
+		require.True(t, arrives(t, p.b, p.a))
 
-			p = newPair(t, 0, wrap, nil)
-			require.True(t, arrives(t, p.a, p.b), name)
-			require.NoError(t, p.b.SetPeer("a", ""))
-			synctest.Wait()
-			require.Zero(t, p.streamOfB.Metrics().Connected, name)
-			require.False(t, arrives(t, p.a, p.b), name)
-			require.NoError(t, p.b.SetPeer("a", addressOfA))
-			require.True(t, arrives(t, p.a, p.b), name)
-		})
-	}
+		p = newPair(t, 0, nil)
+		require.True(t, arrives(t, p.a, p.b))
+		require.NoError(t, p.b.SetPeer("a", ""))
+		synctest.Wait()
+		require.Zero(t, p.streamOfB.Metrics().Connected)
+		require.False(t, arrives(t, p.a, p.b))
+		require.NoError(t, p.b.SetPeer("a", addressOfA))
+		require.True(t, arrives(t, p.a, p.b))
+	})
 }
 
 func TestIdleStreamKeepsTheConnectionFromItsPeer(t *testing.T) {
-	for name, wrap := range streams {
-		synctest.Test(t, func(t *testing.T) {
-			p := newPair(t, 5*time.Second, wrap, nil)
-			require.True(t, arrives(t, p.b, p.a), name)
-			for range 10 {
-				require.True(t, arrives(t, p.a, p.b), name)
-			}
-			require.EqualValues(t, 1, p.b.Metrics().IdleStreams)
-			require.EqualValues(t, 1, p.streamOfB.Metrics().Accepted)
-			require.NoError(t, p.b.Close())
-			synctest.Wait()
-			require.Zero(t, p.streamOfB.Metrics().Connected, name)
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p := newPair(t, 5*time.Second, nil)
+		require.True(t, arrives(t, p.b, p.a))
+		for range 10 {
+			require.True(t, arrives(t, p.a, p.b))
+		}
+		require.EqualValues(t, 1, p.b.Metrics().IdleStreams)
+		require.EqualValues(t, 1, p.streamOfB.Metrics().Accepted)
+	})
 }
 
 func TestUnusedStreamKeepsTheAddressFromItsOwner(t *testing.T) {
-	for name, wrap := range streams {
-		synctest.Test(t, func(t *testing.T) {
-			p := newPair(t, 0, wrap, map[coterie.NodeID]string{"a": "owners:1"})
-			require.True(t, arrives(t, p.a, p.b), name)
-			require.NoError(t, p.b.SetPeer("a", ""))
-			require.Equal(t, "owners:1", p.streamOfB.Peer("a"), name)
-			require.True(t, arrives(t, p.a, p.b), name)
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p := newPair(t, 0, map[coterie.NodeID]string{"a": "owners:1"})
+		require.True(t, arrives(t, p.a, p.b))
+		require.NoError(t, p.b.SetPeer("a", ""))
+		require.Equal(t, "owners:1", p.streamOfB.Peer("a"))
+		require.True(t, arrives(t, p.a, p.b))
+	})
 }

@@ -31,7 +31,7 @@ type Transport struct {
 	inlet    inlet.Inlet
 	counters counters
 	notices  notice.Limiter
-	setGuest func(id coterie.NodeID, welcome bool) // lets a peer connect to a Stream over package tcp; nil for another Stream
+	setGuest func(id coterie.NodeID, welcome bool) // lets a peer connect to a Stream of package tcp; nil for another Stream
 	logged
 
 	drops                 notice.Limiter // by the reason alone, because a sender can choose any number of names
@@ -445,9 +445,6 @@ func (t *Transport) Close() error {
 	t.down.Store(true)
 	peers := t.peers
 	t.peers = make(map[coterie.NodeID]*peer)
-	for id := range peers {
-		t.admit(id, false) // the transport below a Mux stays open
-	}
 	t.mu.Unlock()
 	for _, p := range peers {
 		p.mu.Lock()
