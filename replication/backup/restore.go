@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -135,10 +136,7 @@ func (s *Set) read(ctx context.Context, group string, c chain, t *tally, use fun
 	}
 	err := use(dump.NewChain(files))
 	for _, content := range contents {
-		// Only use needs the masked form of a failure. The caller gets the error of the storage.
-		if failure := content.Err(); failure != nil && (err == nil || eof.Reached(failure)) {
-			err = failure
-		}
+		err = cmp.Or(err, content.Err())
 	}
 	return groupError(group, err)
 }

@@ -18,6 +18,7 @@
 //   - Changed data, data of another owner, plain data and a missing key give an [*Error]. No reader gets bytes that are not authentic.
 //   - The same holds for swapped records, a record that is missing between others, and a cut or renamed snapshot.
 //   - A failed read gives the error of the storage. That error matches neither [ErrDamaged] nor, in Read and Seek, io.EOF.
+//     It can be io.ErrUnexpectedEOF, so do not take that error of io.ReadFull for the end of a snapshot.
 //   - No nonce is used twice under one key, also after a crash or a return to an older disk. Each opening of a journal and each
 //     snapshot derives a key of its own by HKDF-SHA-256, from 128 random bits.
 //
