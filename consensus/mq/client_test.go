@@ -296,7 +296,7 @@ func TestCloseKeepsItsDeadlineAndEndsTheSession(t *testing.T) {
 			began := time.Now()
 			c.ErrorIs(client.Close(ctx), want.err)
 			c.Equal(want.took, time.Since(began))
-			time.Sleep(time.Second)
+			time.Sleep(2 * time.Second) // the try in the background begins at the deadline
 			c.True(replica.ended.Load())
 		})
 	}
