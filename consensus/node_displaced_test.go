@@ -183,7 +183,7 @@ func TestUnreadableMarkPassesNeitherForMissingNorForDamaged(t *testing.T) {
 	for _, after := range []int{-1, 5} {
 		for _, failure := range download.Failures() {
 			_, _, err := openMark("", &download.Bucket{Snapshots: file.files, Name: markName, After: after, Failure: failure})
-			require.ErrorContains(t, err, failure.Error())
+			require.ErrorIs(t, err, failure)
 		}
 	}
 }

@@ -37,7 +37,7 @@ func TestRestoreTakesABrokenDownloadForNoDamage(t *testing.T) {
 		_, target := singleSite(t, nil)
 		for _, failure := range download.Failures() {
 			err := target.Restore(t.Context(), download.Break(strings.NewReader(saved), len(saved)-1, failure), 1)
-			require.ErrorContains(t, err, failure.Error())
+			require.ErrorIs(t, err, failure)
 			require.NotErrorIs(t, err, errDamaged)
 		}
 	})

@@ -40,7 +40,7 @@ func TestFailedReadIsNeitherAnEndNorDamage(t *testing.T) {
 		for after := range full.Len() + 1 {
 			for _, failure := range download.Failures() {
 				err := use(download.Break(bytes.NewReader(full.Bytes()), after, failure))
-				require.ErrorContains(t, err, failure.Error(), "%s after %d bytes", name, after)
+				require.ErrorIs(t, err, failure, "%s after %d bytes", name, after)
 				require.NotErrorIs(t, err, wire.ErrMalformed)
 				require.NotErrorIs(t, err, io.EOF)
 			}

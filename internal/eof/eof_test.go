@@ -29,7 +29,7 @@ func TestFailureIsNoEndAndLasts(t *testing.T) {
 		_, err := io.ReadFull(r, make([]byte, 2))
 		require.NoError(t, err, "io.ReadFull drops the failure")
 		_, err = io.ReadFull(r, make([]byte, 2))
-		require.ErrorContains(t, err, failure.Error())
+		require.ErrorIs(t, err, failure)
 		require.NotErrorIs(t, err, io.EOF)
 		require.False(t, Reached(err))
 		require.Equal(t, failure, r.Err())
@@ -41,10 +41,20 @@ func TestMaskHidesOnlyTheEnd(t *testing.T) {
 	err := Mask(cause)
 	require.EqualError(t, err, cause.Error())
 	require.ErrorIs(t, err, io.ErrClosedPipe)
-	require.NotErrorIs(t, Mask(io.ErrUnexpectedEOF), io.ErrUnexpectedEOF)
+	require.NotErrorIs(t, err, io.ErrUnexpectedEOF)
+	require.ErrorIs(t, Mask(io.ErrUnexpectedEOF), io.ErrUnexpectedEOF)
 	require.ErrorAs(t, err, new(*url.Error))
 	require.NotErrorIs(t, err, io.EOF)
 	require.NotErrorIs(t, Mask(io.EOF), io.EOF)
 	require.Equal(t, io.ErrClosedPipe, Mask(io.ErrClosedPipe))
 	require.NoError(t, Mask(nil))
+}
+
+func TestFailureOfAStrictReaderMatchesNoEnd(t *testing.T) {
+	for _, failure := range download.Failures() {
+		_, err := io.ReadAll(NewStrictReader(download.Break(strings.NewReader("data"), 2, failure)))
+		require.EqualError(t, err, failure.Error())
+		require.NotErrorIs(t, err, io.EOF)
+		require.NotErrorIs(t, err, io.ErrUnexpectedEOF)
+	}
 }

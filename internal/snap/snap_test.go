@@ -196,7 +196,7 @@ func TestBrokenDownloadGivesNoShortChunk(t *testing.T) {
 		f.Files = &download.Bucket{Snapshots: f.Files, Name: "s", After: 4, Failure: failure}
 		for _, offset := range []int64{0, 4, 6} {
 			_, err := NewChunkIO(f).Read("s", offset, 8)
-			require.ErrorContains(t, err, failure.Error(), offset)
+			require.ErrorIs(t, err, failure, offset)
 		}
 	}
 }

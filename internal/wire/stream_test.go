@@ -57,6 +57,6 @@ func TestStreamTakesNoFailureForItsEnd(t *testing.T) {
 		s := NewStream(nil, download.Break(bytes.NewReader([]byte{1, 2}), 1, failure))
 		s.Byte()
 		require.False(t, s.More())
-		require.ErrorContains(t, s.Done(), failure.Error())
+		require.ErrorIs(t, s.Done(), failure)
 	}
 }

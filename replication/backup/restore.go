@@ -131,7 +131,7 @@ func (s *Set) read(ctx context.Context, group string, c chain, t *tally, use fun
 	for _, p := range c.parts {
 		file := &fileReader{ctx: ctx, files: s.files, name: p.file(), label: p.label(group), tally: t}
 		defer file.close()
-		content := eof.NewReader(file)
+		content := eof.NewStrictReader(file)
 		files, contents = append(files, content), append(contents, content)
 	}
 	err := use(dump.NewChain(files))

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/clock"
-	"github.com/coterie-go/coterie/internal/eof"
 	"github.com/coterie-go/coterie/replication/sealed"
 )
 
@@ -157,7 +156,8 @@ func (s *Set) checkSealing(ctx context.Context, older []ID, err error) error {
 
 // inconclusive reports whether the error of a manifest leaves open how the set is sealed. A damaged manifest can look plain.
 func inconclusive(err error) bool {
-	return errors.Is(err, ErrCorrupt) || errors.Is(err, sealed.ErrPlain) || eof.Reached(err)
+	broken := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+	return broken || errors.Is(err, ErrCorrupt) || errors.Is(err, sealed.ErrPlain)
 }
 
 // writeGroups writes one file for each group. No View waits for another group, because a store may drop an unused View.

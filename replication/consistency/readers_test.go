@@ -423,7 +423,7 @@ func TestBrokenDownloadIsNeitherAShortNorAMalformedHistory(t *testing.T) {
 	for after := range len(text) {
 		for _, failure := range download.Failures() {
 			_, err := ReadJSON[Access[int], Answer[int]](download.Break(bytes.NewReader(text), after, failure))
-			require.ErrorContains(t, err, failure.Error(), after)
+			require.ErrorIs(t, err, failure, after)
 			require.NotErrorIs(t, err, ErrHistory)
 		}
 	}

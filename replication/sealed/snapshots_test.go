@@ -165,7 +165,7 @@ func TestABrokenDownloadIsNeitherDamageNorAnEnd(t *testing.T) {
 		for _, failure := range download.Failures() {
 			cfg := with(1)
 			_, err := read(must(NewSnapshots(&download.Bucket{Snapshots: disk, Name: "s", After: after, Failure: failure}, cfg)), "s")
-			require.ErrorContains(t, err, failure.Error())
+			require.ErrorIs(t, err, failure)
 			require.NotErrorIs(t, err, ErrDamaged)
 			require.Zero(t, cfg.Keys.Metrics().Failures)
 			if opened := after >= headerSize; opened {
@@ -190,7 +190,7 @@ func TestAFailedSeekIsNoEnd(t *testing.T) {
 		r := must(s.open("s"))
 		r.file = failingSeeker{r.file, failure}
 		_, err := seekable{r}.Seek(0, io.SeekEnd)
-		require.ErrorContains(t, err, failure.Error())
+		require.ErrorIs(t, err, failure)
 		_, err = r.Read(make([]byte, 1))
 		require.NotErrorIs(t, err, io.EOF)
 	}

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 	"unicode/utf8"
+
+	"github.com/coterie-go/coterie/internal/eof"
 )
 
 // Call makes a unary call and returns its response. Options.Semantics defines how often the method may be executed. The
@@ -191,12 +193,12 @@ func CallServerStream[Req, Resp any](ctx context.Context, c *Client, method stri
 		var none Resp
 		stream, err := Open[Req, Resp](ctx, c, method)
 		if err != nil {
-			yield(none, notEOF(err))
+			yield(none, eof.Mask(err))
 			return
 		}
 		defer func() { _ = stream.Close() }()
 		if err := stream.Send(req); err != nil && !errors.Is(err, io.ErrClosedPipe) {
-			yield(none, notEOF(err))
+			yield(none, eof.Mask(err))
 			return
 		}
 		stream.CloseSend()

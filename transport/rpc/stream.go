@@ -123,21 +123,13 @@ func (s *stream) finish(err error) {
 	if s.err != nil {
 		return
 	}
-	s.err = cmp.Or(notEOF(err), io.EOF)
+	s.err = cmp.Or(eof.Mask(err), io.EOF)
 	for _, f := range s.onFinish {
 		f()
 	}
 	close(s.finished)
 	nudge(s.readable)
 	nudge(s.writable)
-}
-
-// notEOF returns a failure that does not match io.EOF, which would say that the stream is complete.
-func notEOF(failure error) error {
-	if errors.Is(failure, io.EOF) {
-		return eof.Mask(failure)
-	}
-	return failure
 }
 
 // recv returns the next message. It returns io.EOF only after the last message of a peer that has ended the stream.
@@ -306,7 +298,7 @@ func (s *Stream[Out, In]) Recv() (v In, err error) {
 		return v, err
 	}
 	if v, err = decodeFrom[In](s.codec, p, s.forms.sent); err != nil {
-		return v, fmt.Errorf("%w: %w", ErrBadRequest, notEOF(err))
+		return v, fmt.Errorf("%w: %w", ErrBadRequest, eof.Mask(err))
 	}
 	return v, nil
 }

@@ -189,6 +189,6 @@ func FuzzCapture(f *testing.F) {
 func TestMergeReportsABrokenDownload(t *testing.T) {
 	for _, failure := range download.Failures() {
 		_, err := live.Merge(download.Break(strings.NewReader(goldenRecords), len(goldenRecords)-5, failure))
-		require.ErrorContains(t, err, failure.Error())
+		require.ErrorIs(t, err, failure)
 	}
 }
