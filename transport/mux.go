@@ -72,9 +72,10 @@ type Mux struct {
 
 	malformed, unknown, unhandled atomic.Uint64
 
+	// The limiters are pointers, because released programs may compare a Mux.
 	log         *slog.Logger
-	unreadable  notice.Limiter // has one subject, because a sender can choose any number of names
-	undelivered notice.Lasting
+	unreadable  *notice.Limiter // has one subject, because a sender can choose any number of names
+	undelivered *notice.Lasting
 }
 
 // logged keeps an embedded field unexported.
@@ -87,6 +88,7 @@ const muxShards = 64
 func NewMux(below coterie.Transport) *Mux {
 	m := &Mux{below: below, book: &sharedBook{below: Locator(below), claims: map[coterie.NodeID][]claim{}}}
 	m.log = notice.LogOf(below)
+	m.unreadable, m.undelivered = new(notice.Limiter), new(notice.Lasting)
 	m.gather, _ = below.(PartsSender)
 	for i := range m.table {
 		m.table[i].Store(&map[uint64]*channel{})
