@@ -128,7 +128,8 @@ func (l *Lease) Err() error {
 // Close ends the lease, and removes its keys. ErrNoLease says that it had ended before.
 //
 // If ctx is done first, Close returns its error, and goes on in the background for at most 5 s. If that fails too, the keys go
-// when the lease expires in the store. A later Close then returns ErrNoLease only if Lost is closed.
+// when the lease expires in the store. A later Close cannot tell that revocation from another node's. It returns ErrNoLease
+// only if Lost is closed.
 func (l *Lease) Close(ctx context.Context) error {
 	l.end(false)
 	l.cancel()

@@ -33,7 +33,7 @@ const (
 // a state and all later changes, call Range first, and watch from the next revision.
 //
 // A watch yields whole revisions. It does not end between two events of one revision, even if ctx is cancelled meanwhile.
-// So a caller whose watch has failed can resume at the revision after its last event.
+// After an error you can therefore resume at the revision after the last event.
 // If you leave the loop yourself, the last revision may be incomplete.
 //
 // For this the watch keeps a revision in memory until its last event has arrived, beside one response of about 1 MiB.

@@ -36,7 +36,7 @@
 // messages. Without TLS the checksums protect against accidents only. If Config.Listener and Config.Dial bring their own TLS,
 // see Config.InsecureSkipNameCheck. After [transport.Identity.Renew], a node replaces each connection at a random time in the last
 // 15 minutes of its old certificate. Its peers replace theirs by the end of that certificate. Messages on a connection then wait for
-// about four round trips, and none is lost.
+// about four round trips. None is lost if the peer has read the earlier messages when the certificate ends, so renew early.
 //
 // Limits: MaxPayload bounds frames, MaxConns and MaxHandshakes bound connections, and HandshakeTimeout, IdleTimeout
 // and DialledIdleTimeout bound time. A peer has one connection to a node, the newest. Rejected connections and frames are
