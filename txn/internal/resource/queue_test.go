@@ -1,47 +1,46 @@
 package resource
 
 import (
-	"fmt"
+	"runtime"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/coterie-go/coterie/txn"
 )
 
-// A call that blocks holds up those behind it for a moment only, whenever it comes. All are made once.
-func TestBlockedCallDoesNotHoldUpOthers(t *testing.T) {
+func TestBlockedCallsDoNotHoldUpOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gate := make(chan struct{})
 		var made atomic.Int64
-		c := &calls{serve: func(t Call) {
-			if t.ID == "blocks" {
-				<-gate
-			}
+		c := &calls{serve: func(call Call) {
 			made.Add(1)
+			switch call.Method {
+			case Abort:
+				<-gate
+			case Commit:
+				runtime.Goexit() // as testing.T.FailNow does in a user's resource
+			}
 		}}
-		total := int64(0)
-		for range 3 {
-			for i := range slowCalls + 100 { // more than get goroutines of their own after a call that blocked
-				c.add(Call{ID: txn.ID(fmt.Sprint(i))})
-			}
-			synctest.Wait()
-			total += slowCalls + 100
-			require.Equal(t, total, made.Load())
-			c.add(Call{ID: "blocks"})
-			for range 100 {
-				c.add(Call{ID: "behind"})
-			}
-			total += 100
-			time.Sleep(2*timeout + 1)
-			synctest.Wait()
-			require.Equal(t, total, made.Load())
+		for i := range 3000 {
+			c.add(Call{Method: Method(i % 3)})
 		}
+		synctest.Wait()
+		require.EqualValues(t, 3000, made.Load())
 		close(gate)
 		c.wg.Wait()
-		require.Equal(t, total+3, made.Load())
 	})
+}
+
+func TestCallsThatReturnAtOnceShareGoroutines(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // a second processor would take each call as it comes
+	const batch = 1000
+	c := &calls{serve: func(Call) {}}
+	allocations := testing.AllocsPerRun(10, func() {
+		for range batch {
+			c.add(Call{})
+		}
+		c.wg.Wait()
+	})
+	require.Less(t, allocations, float64(batch/10), "each new goroutine allocates")
 }

@@ -37,6 +37,8 @@ type Call struct {
 	Vote   txn.Vote        // the result of Prepare
 	Reason string          // the reason for a No
 	Time   clock.Timestamp // proposed by Prepare, or decided for Commit
+
+	group *group // set for Commit and Abort
 }
 
 // Config configures a Caller.
@@ -58,6 +60,7 @@ type Caller struct {
 	cancelPrepares context.CancelFunc
 
 	calls   calls
+	order   order
 	results results
 	retries atomic.Uint64
 
@@ -70,11 +73,18 @@ func New(cfg Config) *Caller {
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.preparing, c.cancelPrepares = context.WithCancel(c.ctx)
 	c.calls.serve = c.serve
+	c.order.start = c.calls.add
 	return c
 }
 
 // Add starts a call. Commit and Abort are repeated until they succeed.
-func (c *Caller) Add(call Call) { c.calls.add(call) }
+func (c *Caller) Add(call Call) {
+	if call.Method == Prepare {
+		c.order.prepare(call)
+	} else {
+		c.order.decide(call)
+	}
+}
 
 // Results returns the finished calls. The slice is valid until the next call of Results.
 func (c *Caller) Results() []Call { return c.results.take() }
@@ -96,8 +106,9 @@ func (c *Caller) serve(call Call) {
 		if err := c.guard(func() error { return c.prepare(&call) }); err != nil {
 			call.Vote, call.Reason = txn.No, err.Error()
 		}
-	} else if c.cfg.Resource != nil {
-		done := c.repeat(call.Method.String(), call.ID, func() error { return c.decide(call) })
+	} else {
+		defer c.order.decided(call, time.Now())
+		done := c.cfg.Resource == nil || c.repeat(call.Method.String(), call.ID, func() error { return c.decide(call) })
 		if !done {
 			return
 		}
