@@ -1,12 +1,15 @@
 package paxos
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/quorum"
 )
@@ -29,6 +32,7 @@ type leadership struct {
 	sent      []sent            // the runs of slots that may have to be sent again, oldest first
 	window    resend.Window     // bounds the bytes of the slots that are proposed and not chosen
 	announced uint64            // the last chosen slot that all acceptors were told of
+	decoded   message           // scratch space of adopt
 
 	change    *change // nil unless a call of Reconfigure waits
 	unsettled bool    // a configuration is new, and its members may not know so
@@ -176,6 +180,10 @@ func (l *leadership) propose() {
 		l.sent = append(l.sent, sent{last: l.next - 1, round: l.round, at: l.state.now, mark: l.window.Sent(l.state.time(), bytes)})
 		l.announced = l.state.chosen
 		l.beat = false
+		// A command in the queue is still in the driver's buffer. If later proposals overwrote it, a wrong command would be chosen.
+		if len(l.queue) == 0 && l.state.cfg.driven {
+			l.state.out.Emit(replica.Copied{})
+		}
 	}
 	if l.beat {
 		l.sendBeat()
@@ -274,10 +282,27 @@ func (l *leadership) sendAccepts(first, last uint64) (bytes int) {
 		payload, next := l.encodeAccept(first, last)
 		l.state.save(payload[greeting.EnvelopeBytes:], next-1)
 		l.toPeers(payload)
+		l.adopt(payload)
 		bytes += len(payload)
 		first = next
 	}
 	return bytes
+}
+
+// adopt makes the slots of a new Accept take their commands from its bytes, as the slots of the other acceptors do. The log then
+// holds no buffer of a proposer. These slots follow the last chosen slot, so no event shares their entries yet.
+//
+// Suppose that a slot kept its command in the driver's buffer. Later proposals would overwrite it, and the replicas would diverge.
+func (l *leadership) adopt(payload []byte) {
+	m := &l.decoded
+	if err := cmp.Or(m.decode(payload[greeting.EnvelopeBytes:], l.ballot), m.readValues()); err != nil {
+		panic(fmt.Sprintf("paxos: the leader cannot read its own Accept: %v", err))
+	}
+	for i := range m.entries {
+		_, e := l.state.log.at(m.first + uint64(i))
+		e.Command = m.entries[i].Command
+	}
+	clear(m.entries) // they would keep the payload after its slots are compacted
 }
 
 // encodeAccept encodes the values of a run of slots that this leader has proposed, as many as a message holds.

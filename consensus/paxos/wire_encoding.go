@@ -378,8 +378,10 @@ func (n *messenger) encodeSlots(log *slotLog, k kind, ballot Ballot, first, next
 	if n.state.lead != nil {
 		m.round = n.state.lead.round
 	}
-	b := n.state.outer.envelope(make([]byte, 0, greeting.EnvelopeBytes+size+72+len(ballot.Node)))
-	b = m.appendRunHeader(header(b, k, n.state.outer.group(), ballot))
+	// The leader's log keeps this payload, so spare capacity would stay in memory; see leadership.adopt.
+	head := m.appendRunHeader(header(make([]byte, 0, 128), k, n.state.outer.group(), ballot))
+	b := n.state.outer.envelope(make([]byte, 0, greeting.EnvelopeBytes+len(head)+size))
+	b = append(b, head...)
 	of := log.ballotRef(ballot)
 	for i := first; i < next; i++ {
 		s, e := log.at(i)
