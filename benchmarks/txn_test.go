@@ -4,8 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"testing"
@@ -24,79 +22,6 @@ import (
 func txnPaxos(t coterie.Transport, j coterie.Journal, r txn.Participant) (txnload.CommitNode, error) {
 	acceptors := []coterie.NodeID{"c", "p0", "p1"}
 	return paxoscommit.Start(paxoscommit.Config{ID: t.LocalID(), Acceptors: acceptors, Transport: t, Journal: j, Resource: r})
-}
-
-// txnDisk writes records of 64 bytes into a file whose blocks are there, and syncs once for all that wait.
-type txnDisk struct{ requests chan chan error }
-
-func txnNewDisk(b *testing.B, name string) *txnDisk {
-	b.Helper()
-	const size = 8 << 20
-	f, err := os.Create(name)
-	if err == nil {
-		_, err = f.Write(make([]byte, size))
-	}
-	if err == nil {
-		err = f.Sync()
-	}
-	if err != nil {
-		b.Fatal(err)
-	}
-	d := &txnDisk{make(chan chan error, 1024)}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		var batch []chan error
-		at := int64(0)
-		for first := range d.requests {
-			batch = append(batch[:0], first)
-			for len(d.requests) > 0 {
-				batch = append(batch, <-d.requests)
-			}
-			out := make([]byte, 64*len(batch))
-			if at+int64(len(out)) > size {
-				at = 0
-			}
-			_, err := f.WriteAt(out, at)
-			at += int64(len(out))
-			if err == nil {
-				err = f.Sync()
-			}
-			for _, reply := range batch {
-				reply <- err
-			}
-		}
-	}()
-	b.Cleanup(func() {
-		close(d.requests)
-		<-done
-		_ = f.Close()
-	})
-	return d
-}
-
-// txnFloor is what any two-phase commit must do and nothing else: a message to each of four participants, each of which
-// syncs and answers, then a sync at the coordinator. Nothing is checked, nothing can be recovered.
-func txnFloor(b *testing.B) func(client int) error {
-	dir := b.TempDir()
-	disks := make([]*txnDisk, txnload.Participants+1)
-	for i := range disks {
-		disks[i] = txnNewDisk(b, filepath.Join(dir, strconv.Itoa(i)))
-	}
-	return func(int) error {
-		votes := make(chan error, txnload.Participants)
-		for _, d := range disks[1:] {
-			d.requests <- votes
-		}
-		for range txnload.Participants {
-			if err := <-votes; err != nil {
-				return err
-			}
-		}
-		decided := make(chan error, 1)
-		disks[0].requests <- decided
-		return <-decided
-	}
 }
 
 // txnBadger is one store on one disk: two reads and two writes in a transaction.
@@ -138,28 +63,33 @@ func txnRun(b *testing.B, clients int, unit string, each int, call func(client, 
 	b.ReportMetric(float64(all[len(all)/2].Nanoseconds())/1e3, "p50-us")
 }
 
-// BenchmarkTwoPhase commits transactions over four participants and a coordinator, each with a synced log of its own:
-// "coterie" is the protocol with resources in memory, as "floor" is, "coterie-redo" has each resource note its writes too;
-// "badger" is one store on one node, and "badger-default" does not sync.
-// "paxoscommit" has F = 1: the coordinator and two participants are the acceptors.
+// BenchmarkTwoPhase commits transactions over four participants and a coordinator, each with a synced log of its own.
+//
+//   - "coterie" and "floor" have resources in memory. In the row resource=400us, each Prepare and each Commit sleeps that long.
+//   - "coterie-redo" and "floor-redo" have resources that sync their writes before they vote.
+//   - "paxoscommit" has F = 1: the coordinator and two participants are the acceptors.
+//   - "badger" is one store on one node, and "badger-default" does not sync.
 func BenchmarkTwoPhase(b *testing.B) {
-	impls := []struct {
-		name  string
-		start func(b *testing.B) func(client int) error
-	}{
-		{"coterie", txnload.Commits(txnload.TwoPhase, false)}, {"coterie-redo", txnload.Commits(txnload.TwoPhase, true)},
-		{"paxoscommit", txnload.Commits(txnPaxos, false)}, {"floor", txnFloor},
-		{"badger", func(b *testing.B) func(int) error { return txnBadger(b, true) }},
-		{"badger-default", func(b *testing.B) func(int) error { return txnBadger(b, false) }},
+	run := func(row string, clients int, impl string, start func(*testing.B) func(client int) error) {
+		b.Run(fmt.Sprintf("%sclients=%d/impl=%s", row, clients, impl), func(b *testing.B) {
+			commit := start(b)
+			txnRun(b, clients, "commits/s", 1, func(client, _ int) error { return commit(client) })
+		})
+	}
+	protocols := func(row string, clients int, work txnload.Work) {
+		run(row, clients, "coterie", txnload.Commits(txnload.TwoPhase, work))
+		run(row, clients, "paxoscommit", txnload.Commits(txnPaxos, work))
+		run(row, clients, "floor", txnFloor(work))
 	}
 	for _, clients := range []int{1, 16, 512} {
-		for _, impl := range impls {
-			b.Run(fmt.Sprintf("clients=%d/impl=%s", clients, impl.name), func(b *testing.B) {
-				commit := impl.start(b)
-				txnRun(b, clients, "commits/s", 1, func(client, _ int) error { return commit(client) })
-			})
-		}
+		protocols("", clients, txnload.Work{})
+		run("", clients, "coterie-redo", txnload.Commits(txnload.TwoPhase, txnload.Work{Redo: true}))
+		run("", clients, "floor-redo", txnFloor(txnload.Work{Redo: true}))
+		run("", clients, "badger", func(b *testing.B) func(int) error { return txnBadger(b, true) })
+		run("", clients, "badger-default", func(b *testing.B) func(int) error { return txnBadger(b, false) })
 	}
+	wakeForTimers(b)
+	protocols("resource=400us/", 64, txnload.Work{Sleep: 400 * time.Microsecond})
 }
 
 // BenchmarkSaga runs sagas of four steps that do nothing, each step durable before the next begins: five forced writes a

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/replication/wal"
@@ -24,21 +25,37 @@ import (
 // Participants is how many nodes take part in each transaction.
 const Participants = 4
 
-// txnCell is a resource in memory: each transaction reads and writes one counter of its client's.
-type txnCell struct {
+// Work is the work of a resource beside its counters in memory. The zero value is none.
+type Work struct {
+	Redo  bool          // Prepare saves its writes, and waits for the sync
+	Sleep time.Duration // Prepare and Commit each take this long, as on a database that serves any number of calls at once
+}
+
+// Cell is a resource in memory: each transaction reads and writes one counter of its client's.
+type Cell struct {
+	work Work
+	save func(records ...[]byte) error
+
 	mu      sync.Mutex
 	values  map[int]uint64
 	pending map[txn.ID]int
-	redo    coterie.Journal // if not nil, Prepare notes its writes there
 }
 
-func (c *txnCell) Add(id txn.ID, key int) {
+// NewCell returns an empty Cell. With Work.Redo, it calls save to make its writes durable.
+func NewCell(work Work, save func(records ...[]byte) error) *Cell {
+	return &Cell{work: work, save: save, values: map[int]uint64{}, pending: map[txn.ID]int{}}
+}
+
+// Add stages the write of a transaction.
+func (c *Cell) Add(id txn.ID, key int) {
 	c.mu.Lock()
 	c.pending[id] = key
 	c.mu.Unlock()
 }
 
-func (c *txnCell) Prepare(_ context.Context, id txn.ID) (txn.Vote, error) {
+// Prepare implements txn.Participant.
+func (c *Cell) Prepare(_ context.Context, id txn.ID) (txn.Vote, error) {
+	time.Sleep(c.work.Sleep)
 	c.mu.Lock()
 	key, ok := c.pending[id]
 	value := c.values[key] + 1
@@ -46,16 +63,18 @@ func (c *txnCell) Prepare(_ context.Context, id txn.ID) (txn.Vote, error) {
 	if !ok {
 		return txn.No, txn.ErrUnknown
 	}
-	if c.redo != nil {
+	if c.work.Redo {
 		record := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte(id), uint64(key)), value)
-		if err := c.redo.Append(record); err != nil {
+		if err := c.save(record); err != nil {
 			return txn.No, err
 		}
 	}
 	return txn.Yes, nil
 }
 
-func (c *txnCell) Commit(_ context.Context, id txn.ID) error {
+// Commit implements txn.Participant.
+func (c *Cell) Commit(_ context.Context, id txn.ID) error {
+	time.Sleep(c.work.Sleep)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if key, ok := c.pending[id]; ok {
@@ -65,7 +84,8 @@ func (c *txnCell) Commit(_ context.Context, id txn.ID) error {
 	return nil
 }
 
-func (c *txnCell) Abort(_ context.Context, id txn.ID) error {
+// Abort implements txn.Participant.
+func (c *Cell) Abort(_ context.Context, id txn.ID) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.pending, id)
@@ -97,22 +117,19 @@ func TwoPhase(t coterie.Transport, j coterie.Journal, r txn.Participant) (Commit
 	return twophase.Start(twophase.Config{ID: t.LocalID(), Transport: t, Journal: j, Resource: r})
 }
 
-// Commits is a coordinator and four participants, each with a log of its own. With redo the resources note their writes
-// in a stream of their node's log before they vote. Without redo they are in memory, and only votes and decisions are durable.
-func Commits(start CommitProtocol, redo bool) func(b *testing.B) func(client int) error {
+// Commits is a coordinator and four participants, each with a log of its own. With Work.Redo the resources save their writes
+// in a stream of their node's log before they vote. Otherwise only votes and decisions are durable.
+func Commits(start CommitProtocol, work Work) func(b *testing.B) func(client int) error {
 	return func(b *testing.B) func(client int) error {
 		b.Helper()
 		net := transport.NewNetwork(transport.NetworkConfig{Direct: true})
 		dir := b.TempDir()
 		var members []coterie.NodeID
-		var cells []*txnCell
+		var cells []*Cell
 		for i := range Participants {
 			id := coterie.NodeID("p" + strconv.Itoa(i))
 			log := TxnLog(b, filepath.Join(dir, string(id)))
-			cell := &txnCell{values: map[int]uint64{}, pending: map[txn.ID]int{}}
-			if redo {
-				cell.redo = log.Stream("redo")
-			}
+			cell := NewCell(work, log.Stream("redo").Append)
 			n, err := start(net.Join(id), log.Stream("votes"), cell)
 			if err != nil {
 				b.Fatal(err)
