@@ -34,8 +34,8 @@ func BenchmarkBalancedEcho(b *testing.B) {
 	}
 }
 
-// BenchmarkBalancedKill kills one of three servers in the middle of 5,000 calls, and counts the failed calls. The rpc
-// client has AtLeastOnce. The gRPC client has round_robin and its default, no retry policy.
+// BenchmarkBalancedKill kills one of three servers in the middle of 5,000 calls, and counts the failed calls. Both clients
+// repeat a call whose server is lost: the rpc client has AtLeastOnce, and the gRPC client has a retry policy.
 func BenchmarkBalancedKill(b *testing.B) {
 	for _, impl := range balancedImpls {
 		if impl.name == "by-hand" {
@@ -108,7 +108,18 @@ func balancedByHand(b *testing.B, o rpc.Options) (rpcload.EchoCall, func()) {
 	}, kill
 }
 
-func balancedGRPC(b *testing.B, _ rpc.Options) (call rpcload.EchoCall, kill func()) {
+// balancedGRPCConfig returns the service config that matches the options.
+func balancedGRPCConfig(o rpc.Options) string {
+	const roundRobin = `"loadBalancingConfig": [{"round_robin": {}}]`
+	const retries = `"methodConfig": [{"name": [{"service": "Echo"}], "retryPolicy": {
+		"maxAttempts": 5, "initialBackoff": "0.01s", "maxBackoff": "1s", "backoffMultiplier": 2, "retryableStatusCodes": ["UNAVAILABLE"]}}]`
+	if o.Semantics == rpc.AtLeastOnce {
+		return "{" + roundRobin + ", " + retries + "}"
+	}
+	return "{" + roundRobin + "}"
+}
+
+func balancedGRPC(b *testing.B, o rpc.Options) (call rpcload.EchoCall, kill func()) {
 	echo := func(_ any, _ context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 		p := new([]byte)
 		return p, decode(p)
@@ -125,7 +136,7 @@ func balancedGRPC(b *testing.B, _ rpc.Options) (call rpcload.EchoCall, kill func
 	fixed.InitialState(state)
 	client, err := grpc.NewClient("fixed:///echo", grpc.WithResolvers(fixed), grpc.WithNoProxy(),
 		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultCallOptions(grpc.ForceCodecV2(rpcRawCodec{})),
-		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"round_robin": {}}]}`))
+		grpc.WithDefaultServiceConfig(balancedGRPCConfig(o)))
 	discoveryCheck(b, err)
 	b.Cleanup(func() { client.Close() })
 	return func(ctx context.Context, p []byte) (int, error) {

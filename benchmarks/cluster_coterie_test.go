@@ -30,8 +30,8 @@ func (p coteriePages) Apply(e coterie.Entry) []byte {
 
 var clusterIDs = [3]coterie.NodeID{"a", "b", "c"}
 
-// clusterDriver leaves the snapshots to the caller. A negative value would also lift the bound on the log in memory, which users have by default.
-var clusterDriver = consensus.Config{SnapshotBytes: 1 << 40}
+// raftDriver leaves the snapshots to the caller. A negative value would also lift the bound on the log in memory, which users have by default.
+var raftDriver = consensus.Config{SnapshotBytes: 1 << 40}
 
 func (s clusterSettings) voters() map[coterie.NodeID]string {
 	voters := map[coterie.NodeID]string{}
@@ -42,7 +42,7 @@ func (s clusterSettings) voters() map[coterie.NodeID]string {
 }
 
 func (s clusterSettings) raftConfig(state *clusterState) raft.Config {
-	return raft.Config{ID: clusterIDs[s.Node], Voters: s.voters(), Dir: s.Dir, StateMachine: coteriePages{state}, Driver: clusterDriver}
+	return raft.Config{ID: clusterIDs[s.Node], Voters: s.voters(), Dir: s.Dir, StateMachine: coteriePages{state}, Driver: raftDriver}
 }
 
 // coterieNode is a node of Raft or Paxos.
@@ -90,8 +90,20 @@ func clusterCoterie(s clusterSettings, states []*clusterState) ([]clusterReplica
 	return []clusterReplica{replica}, nil
 }
 
+// clusterRaftWithSnapshots has the default snapshots, as clusterPaxos has.
+func clusterRaftWithSnapshots(s clusterSettings, state *clusterState) (clusterReplica, error) {
+	cfg := s.raftConfig(state)
+	cfg.Driver = consensus.Config{}
+	node, err := raft.Start(cfg)
+	if err != nil {
+		return clusterReplica{}, err
+	}
+	return raftReplica(node), nil
+}
+
+// clusterPaxos has the default snapshots, one after each 64 MiB. Without them its log in memory would have no bound.
 func clusterPaxos(s clusterSettings, state *clusterState) (clusterReplica, error) {
-	cfg := paxos.Config{ID: clusterIDs[s.Node], Voters: s.voters(), Dir: s.Dir, StateMachine: coteriePages{state}, Driver: clusterDriver}
+	cfg := paxos.Config{ID: clusterIDs[s.Node], Voters: s.voters(), Dir: s.Dir, StateMachine: coteriePages{state}}
 	if s.Node != 0 { // Paxos has no transfer of the leadership, so node 0 must win each election
 		cfg.ElectionTimeout = 10 * time.Second
 	}

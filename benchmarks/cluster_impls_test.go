@@ -25,14 +25,15 @@ type clusterReplica struct {
 // A clusterImpl starts a node with one replica for each state.
 type clusterImpl func(clusterSettings, []*clusterState) ([]clusterReplica, error)
 
-// clusterImpls leave the time of snapshots to their caller. The election timeout is 1 s, unless the start function says otherwise.
+// clusterImpls leave the time of snapshots to their caller, and have an election timeout of 1 s. Their start functions name the exceptions.
 var clusterImpls = map[string]clusterImpl{
-	"coterie":       clusterCoterie,
-	"coterie-paxos": oneGroup(clusterPaxos),
-	"etcd":          oneGroup(clusterEtcd),
-	"hashicorp":     oneGroup(clusterHashicorp),
-	"dragonboat":    clusterDragonboat,
-	"floor":         oneGroup(clusterFloor),
+	"coterie":           clusterCoterie,
+	"coterie-snapshots": oneGroup(clusterRaftWithSnapshots),
+	"coterie-paxos":     oneGroup(clusterPaxos),
+	"etcd":              oneGroup(clusterEtcd),
+	"hashicorp":         oneGroup(clusterHashicorp),
+	"dragonboat":        clusterDragonboat,
+	"floor":             oneGroup(clusterFloor),
 }
 
 func oneGroup(start func(clusterSettings, *clusterState) (clusterReplica, error)) clusterImpl {

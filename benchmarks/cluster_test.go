@@ -15,7 +15,7 @@ func BenchmarkCluster(b *testing.B) {
 	for _, work := range []struct{ size, callers int }{{1024, 1}, {1024, 64}, {1024, clusterMostCallers}, {128, 64}} {
 		s := clusterClosedLoop(work.size, work.callers)
 		name := fmt.Sprintf("size=%d/callers=%d/impl=", work.size, work.callers)
-		for _, s.Impl = range []string{"coterie", "coterie-paxos", "etcd", "hashicorp", "dragonboat", "floor"} {
+		for _, s.Impl = range []string{"coterie", "coterie-snapshots", "coterie-paxos", "etcd", "hashicorp", "dragonboat", "floor"} {
 			clusterRow(b, name+s.Impl, s)
 		}
 	}

@@ -39,13 +39,16 @@ type ringHasher struct{}
 
 func (ringHasher) Sum64(b []byte) uint64 { return xxhash.Sum64(b) }
 
+// ringPeerPoints is the default number of points for a node in both peers. The scheme "ring20" gives coterie as many.
+const ringPeerPoints = 20
+
 func ringBuraksezer(nodes []string) *consistent.Consistent {
 	members := make([]consistent.Member, len(nodes))
 	for i, n := range nodes {
 		members[i] = ringMember(n)
 	}
 	return consistent.New(members, consistent.Config{
-		PartitionCount: max(271, 10*len(nodes)+1), ReplicationFactor: 20, Load: 1.25, Hasher: ringHasher{},
+		PartitionCount: max(271, 10*len(nodes)+1), ReplicationFactor: ringPeerPoints, Load: 1.25, Hasher: ringHasher{},
 	})
 }
 
@@ -59,6 +62,9 @@ func ringScheme(b *testing.B, scheme string, nodes []string) hashring.Locator[st
 	case "default":
 		l, err = hashring.New(cfg, nodes...)
 	case "ring":
+		l, err = hashring.NewRing(cfg, nodes...)
+	case "ring20":
+		cfg.VirtualNodes = ringPeerPoints
 		l, err = hashring.NewRing(cfg, nodes...)
 	case "rendezvous":
 		l, err = hashring.NewRendezvous(cfg, nodes...)
@@ -78,7 +84,7 @@ func ringScheme(b *testing.B, scheme string, nodes []string) hashring.Locator[st
 	return l
 }
 
-var ringSchemes = []string{"default", "ring", "rendezvous", "maglev", "jump", "anchor"}
+var ringSchemes = []string{"default", "ring", "ring20", "rendezvous", "maglev", "jump", "anchor"}
 
 var ringSizes = []int{100, 1000, 10_000}
 
@@ -89,13 +95,13 @@ func ringPeersBuild(b *testing.B, nodes int, peers ...string) bool {
 		return true
 	}
 	for _, peer := range peers {
-		b.Run(fmt.Sprintf("scheme=ring/nodes=%d/impl=%s", nodes, peer), func(b *testing.B) { b.Skip("its ring takes too long to build") })
+		b.Run(fmt.Sprintf("scheme=ring20/nodes=%d/impl=%s", nodes, peer), func(b *testing.B) { b.Skip("its ring takes too long to build") })
 	}
 	return false
 }
 
 // ringBench runs locate over the keys.
-func ringBench(b *testing.B, name string, keys []string, locate func(key string) string) {
+func ringBench[K any](b *testing.B, name string, keys []K, locate func(key K) string) {
 	b.Run(name, func(b *testing.B) {
 		b.ReportAllocs()
 		total := 0
@@ -110,6 +116,10 @@ func ringBench(b *testing.B, name string, keys []string, locate func(key string)
 // impl=buraksezer is v0.10.0 with 20 points a node and 10 partitions a node; stathat v1.0.0 has 20 points a node.
 func BenchmarkLocate(b *testing.B) {
 	keys := ringKeys()
+	byteKeys := make([][]byte, len(keys)) // buraksezer takes bytes, and must not pay for the conversion
+	for i, key := range keys {
+		byteKeys[i] = []byte(key)
+	}
 	for _, n := range ringSizes {
 		nodes := ringNodes(n)
 		for _, scheme := range ringSchemes {
@@ -129,13 +139,13 @@ func BenchmarkLocate(b *testing.B) {
 		}
 		s := stathat.New()
 		s.Set(nodes)
-		ringBench(b, fmt.Sprintf("scheme=ring/nodes=%d/impl=stathat", n), keys, func(key string) string {
+		ringBench(b, fmt.Sprintf("scheme=ring20/nodes=%d/impl=stathat", n), keys, func(key string) string {
 			node, _ := s.Get(key)
 			return node
 		})
 		c := ringBuraksezer(nodes)
-		ringBench(b, fmt.Sprintf("scheme=ring/nodes=%d/impl=buraksezer", n), keys, func(key string) string {
-			return c.LocateKey([]byte(key)).String()
+		ringBench(b, fmt.Sprintf("scheme=ring20/nodes=%d/impl=buraksezer", n), byteKeys, func(key []byte) string {
+			return c.LocateKey(key).String()
 		})
 	}
 }
@@ -170,7 +180,7 @@ func BenchmarkUpdate(b *testing.B) {
 		if !ringPeersBuild(b, n, "buraksezer") {
 			continue
 		}
-		b.Run(fmt.Sprintf("scheme=ring/nodes=%d/impl=buraksezer", n), func(b *testing.B) {
+		b.Run(fmt.Sprintf("scheme=ring20/nodes=%d/impl=buraksezer", n), func(b *testing.B) {
 			c := ringBuraksezer(nodes)
 			for b.Loop() {
 				c.Remove(nodes[n-1])
@@ -195,7 +205,7 @@ func BenchmarkBuild(b *testing.B) {
 		if !ringPeersBuild(b, n, "stathat", "buraksezer") {
 			continue
 		}
-		b.Run(fmt.Sprintf("scheme=ring/nodes=%d/impl=stathat", n), func(b *testing.B) {
+		b.Run(fmt.Sprintf("scheme=ring20/nodes=%d/impl=stathat", n), func(b *testing.B) {
 			for b.Loop() {
 				s := stathat.New()
 				for _, node := range nodes {
@@ -203,7 +213,7 @@ func BenchmarkBuild(b *testing.B) {
 				}
 			}
 		})
-		b.Run(fmt.Sprintf("scheme=ring/nodes=%d/impl=buraksezer", n), func(b *testing.B) {
+		b.Run(fmt.Sprintf("scheme=ring20/nodes=%d/impl=buraksezer", n), func(b *testing.B) {
 			for b.Loop() {
 				ringBuraksezer(nodes)
 			}
@@ -233,8 +243,8 @@ func BenchmarkRingMemory(b *testing.B) {
 	for _, scheme := range ringSchemes {
 		measure(fmt.Sprintf("scheme=%s/nodes=%d/impl=coterie", scheme, n), func() any { return ringScheme(b, scheme, nodes) })
 	}
-	measure(fmt.Sprintf("scheme=ring/nodes=%d/impl=buraksezer", n), func() any { return ringBuraksezer(nodes) })
-	measure(fmt.Sprintf("scheme=ring/nodes=%d/impl=stathat", n), func() any {
+	measure(fmt.Sprintf("scheme=ring20/nodes=%d/impl=buraksezer", n), func() any { return ringBuraksezer(nodes) })
+	measure(fmt.Sprintf("scheme=ring20/nodes=%d/impl=stathat", n), func() any {
 		s := stathat.New()
 		s.Set(nodes)
 		return s

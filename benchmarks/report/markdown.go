@@ -34,7 +34,8 @@ func resultsPage(headlines []headline, data *store, withPicture bool) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Benchmark results\n\n%s\n", ratioLegend)
 	fmt.Fprintf(&b, "`go run -C benchmarks ./report` drew this page from [%[1]s](%[1]s). ", path.Base(dataFile))
-	b.WriteString("[README.md](README.md) has the method, the caveats and the baselines.\n\n")
+	b.WriteString("[README.md](README.md) has the method and the baselines.\n")
+	b.WriteString("Where two columns do different work, a note above their table says so.\n\n")
 	b.WriteString("| primitive | work | coterie | ratio to each peer or baseline |\n|---|---|--:|---|\n")
 	for _, h := range headlines {
 		label := h.label
@@ -181,6 +182,12 @@ func writeFamily(b *strings.Builder, f *family) {
 	if len(impls) == 0 {
 		b.WriteString("All rows were [skipped](#skipped).\n")
 		return
+	}
+	for _, note := range notes[f.name] {
+		fmt.Fprintf(b, "- %s\n", note)
+	}
+	if len(notes[f.name]) > 0 {
+		b.WriteString("\n")
 	}
 	fmt.Fprintf(b, "| work | unit | %s |\n|---|---|%s\n", strings.Join(impls, " | "), strings.Repeat("--:|", len(impls)))
 	for _, work := range f.works() {

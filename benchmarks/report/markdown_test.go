@@ -83,3 +83,17 @@ func TestHeadlineShowsItsSecondUnitAndAWideSpread(t *testing.T) {
 	require.Contains(t, readmeSection(rows, data, false), own+"etcd: p50 6 µs<br>etcd: p99 800 µs | **2.0** (2.0–3.0)<br>**8.0** (2.0–8.0) |")
 	require.Contains(t, resultsPage(rows, data, false), own+"etcd **2.0** (2.0–3.0)<br>etcd **8.0** (2.0–8.0) |")
 }
+
+func TestEachNoteStandsAboveItsTable(t *testing.T) {
+	data, err := load(coteriePlan("../..").path(dataFile))
+	require.NoError(t, err)
+	for name, lines := range notes {
+		var b strings.Builder
+		writeFamily(&b, data.family(name))
+		above, _, found := strings.Cut(b.String(), "\n\n| work |")
+		require.True(t, found, "%s has notes, but no table", name)
+		for _, line := range lines {
+			require.Contains(t, above, "\n- "+line)
+		}
+	}
+}

@@ -95,9 +95,9 @@ func clusterHeadlines(load, work string, readme bool) []headline {
 	rate.readme = readme
 	cpu.label = "the same: processor time of all nodes for each commit"
 	cpu.unit = "cpu-us/op"
-	paxos.label = "the same with Paxos, beside Raft"
+	paxos.label = "the same with Paxos, beside Raft; both take a snapshot after each 64 MiB"
 	paxos.subject = "coterie-paxos"
-	paxos.peers = []string{ours}
+	paxos.peers = []string{"coterie-snapshots"}
 	return []headline{rate, cpu, paxos}
 }
 
@@ -160,11 +160,11 @@ var otherHeadlines = []headline{
 		family: "BenchmarkRecord", work: "work=apply", unit: "ns/edit", peers: []string{"yjs"},
 	},
 	{
-		primitive: "replication", label: "write-ahead log, fsync, 64 appenders",
+		primitive: "replication", label: "write-ahead log, fsync, 64 appenders; tidwall has no checksums",
 		family: "BenchmarkWALAppendSync", work: "appenders=64", unit: "records/s", peers: []string{"tidwall", "raft-wal"},
 	},
 	{
-		primitive: "quorum", label: "a tally of five votes",
+		primitive: "quorum", label: "a tally of five votes; etcd only evaluates votes that are already recorded",
 		family: "BenchmarkTally", work: "system=majority/n=5", unit: "ns/op", peers: []string{"etcd"},
 	},
 	{
@@ -172,19 +172,23 @@ var otherHeadlines = []headline{
 		family: "BenchmarkJoin", work: "nodes=32", unit: "all-ms", peers: []string{"memberlist"},
 	},
 	{
-		primitive: "hashring", label: "a lookup on a ring of 100 nodes",
-		family: "BenchmarkLocate", work: "scheme=ring/nodes=100", unit: "ns/op", peers: []string{"buraksezer"},
+		primitive: "hashring", label: "a lookup on a ring of 100 nodes, with 20 points for each node",
+		family: "BenchmarkLocate", work: "scheme=ring20/nodes=100", unit: "ns/op", peers: []string{"buraksezer"},
 	},
 	{
 		primitive: "hashring", label: "one node joins or leaves the default table of 100",
 		family: "BenchmarkUpdate", work: "scheme=default/nodes=100", unit: "ns/update", peers: []string{"rebuild"},
 	},
 	{
-		primitive: "lock", label: "16 callers contend for a lock on three nodes; each peer has one node",
+		primitive: "lock", label: "16 callers contend for a lock on three nodes in their own process; each peer has one node, behind TCP",
 		family: "BenchmarkLock", work: "callers=16", unit: "calls/s", peers: []string{"etcd", "redsync", "redsync-default"},
 	},
 	{
-		primitive: "txn", label: "two-phase commit, 512 clients",
+		primitive: "txn", label: "two-phase commit, fsync, four resources that take 400 µs for a call, 64 clients",
+		family: "BenchmarkTwoPhase", work: "resource=400us/clients=64", unit: "commits/s", peers: []string{"floor"},
+	},
+	{
+		primitive: "txn", label: "two-phase commit, fsync, four resources that return at once, 512 clients",
 		family: "BenchmarkTwoPhase", work: "clients=512", unit: "commits/s", peers: []string{"floor"},
 	},
 	{
@@ -192,7 +196,7 @@ var otherHeadlines = []headline{
 		family: "BenchmarkMVCC", work: "op=txn/keys=disjoint", unit: "txns/s", peers: []string{"badger"},
 	},
 	{
-		primitive: "transport", label: "RPC, both ends in one process, TCP, 64 B, 64 callers", readme: true,
+		primitive: "transport", label: "RPC, both ends in one process, TCP, 64 B, 64 callers; a message on an open gRPC stream has no deadline or status", readme: true,
 		family: "BenchmarkEcho", work: "size=64/callers=64", unit: "calls/s", peers: []string{"grpc-stream", "nats", "netrpc"},
 	},
 }
@@ -202,8 +206,8 @@ var ownColumns = []string{"hotstuff", "maps", "mvcc", "ot", "paxoscommit", "raft
 
 // baselines are columns that no user would choose instead of this library. benchmarks/README.md explains each one.
 var baselines = []string{
-	"aes-gcm", "alternating", "atomic", "bare-tcp", "by-hand", "disk", "floor", "goroutines", "hash", "loop", "map", "mod", "mutex",
-	"mux", "raw", "rebuild", "scan", "shardmap", "slice", "store-alone", "timenow", "unwrapped",
+	"aes-gcm", "alternating", "atomic", "bare-tcp", "by-hand", "disk", "floor", "floor-redo", "goroutines", "hash", "loop", "map", "mod",
+	"mutex", "mux", "raw", "rebuild", "scan", "shardmap", "slice", "store-alone", "timenow", "unwrapped",
 }
 
 func isOwn(impl string) bool {
