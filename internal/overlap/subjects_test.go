@@ -257,8 +257,9 @@ func startBacklog(t *trial) operation {
 	for number := range t.operations {
 		require.NoError(t, mq.Publish(t.Context(), j.broker, job(number)))
 	}
-	j.startWorkers()
+	startWorkers := sync.OnceFunc(j.startWorkers) // no handler may run before the measurement
 	return func(number int) error {
+		startWorkers()
 		<-j.handled[number]
 		return nil
 	}

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// maxHold bounds the time of a decision plus the wait for it. So a Prepare outwaits a decision of up to half this time.
+// maxHold bounds the time of a decision plus the wait for it. A Prepare waits for a whole decision of up to half this time.
 const maxHold = 2 * time.Millisecond
 
 // order lets a Prepare wait briefly for the decisions, Commit and Abort, that were asked for before it. A decision never waits.

@@ -16,6 +16,7 @@ func TestBlockedCallsDoNotHoldUpOthers(t *testing.T) {
 		c := &calls{serve: func(call Call) {
 			made.Add(1)
 			switch call.Method {
+			case Prepare: // returns at once
 			case Abort:
 				<-gate
 			case Commit:
