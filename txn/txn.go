@@ -47,9 +47,9 @@ func (v Vote) String() string {
 // Every method must be idempotent, because a node that crashed before it recorded a response asks again. Many goroutines
 // call the methods at once, but only one at a time for each ID. Calls may block; their ctx is done when the node closes.
 //
-// The calls of different transactions overlap. A Prepare first waits up to 2 ms for the running calls of Commit and Abort, which
-// may release a lock that it needs. It does not wait if these calls take longer than that. So the order is not guaranteed:
-// wait for a lock in Prepare, or retry the transaction after a No.
+// The calls of different transactions overlap. A client's next Prepare can overtake its last Commit, and find that lock still held.
+// So let Prepare wait for a lock, or run the transactions by RunVisible of package twophase. With few clients and fast calls
+// that case is rare, because a Prepare then waits up to 1 ms for the running calls of Commit and Abort.
 type Participant interface {
 	// Prepare asks whether the work done under id can be committed. With Yes the participant promises, durably, to be
 	// able to commit or abort it, also after a crash, and may no longer abort it by itself. An unknown id must get

@@ -36,6 +36,7 @@ var subjects = []struct {
 	hasJournal bool
 }{
 	{"twophase", commits(startTwoPhase), true},
+	{"twophase-commit-alone", commitsAfterPrepare(startTwoPhase, 400*us), true},
 	{"paxoscommit", commits(startPaxosCommit), true},
 	{"saga", startSaga, true},
 	{"rpc-connection", startRPCConnection, false},
@@ -106,8 +107,27 @@ type commitProtocol func(t *trial, resource func() txn.Participant) runFunc
 type runFunc func(context.Context, []coterie.NodeID, func(context.Context, txn.ID) error) error
 
 func commits(start commitProtocol) func(*trial) operation {
+	return commitsOn(start, func(t *trial) txn.Participant { return database{t} })
+}
+
+// fixedPrepare is a database of which the sweep varies only the time of Commit.
+type fixedPrepare struct {
+	database
+	takes time.Duration
+}
+
+func (f fixedPrepare) Prepare(context.Context, txn.ID) (txn.Vote, error) {
+	time.Sleep(f.takes)
+	return txn.Yes, nil
+}
+
+func commitsAfterPrepare(start commitProtocol, takes time.Duration) func(*trial) operation {
+	return commitsOn(start, func(t *trial) txn.Participant { return fixedPrepare{database{t}, takes} })
+}
+
+func commitsOn(start commitProtocol, resource func(*trial) txn.Participant) func(*trial) operation {
 	return func(t *trial) operation {
-		run := start(t, func() txn.Participant { return database{t} })
+		run := start(t, func() txn.Participant { return resource(t) })
 		return t.warmedUp(func(int) error { return run(t.Context(), participants, nil) })
 	}
 }

@@ -60,51 +60,30 @@ func play(t require.TestingT, calls []*planned) {
 	}
 }
 
-func drawCalls(t *rapid.T, takes ...time.Duration) []*planned {
-	return rapid.SliceOfN(rapid.Custom(func(t *rapid.T) *planned {
+// In the model each call starts at once, on a goroutine of its own. Only a Prepare that meets a decision may start later, by 1 ms.
+func TestCallsAgreeWithAGoroutineForEachCall(t *testing.T) {
+	const us = time.Microsecond
+	plan := rapid.Custom(func(t *rapid.T) *planned {
 		return &planned{
 			method: rapid.SampledFrom([]Method{Prepare, Commit, Abort}).Draw(t, "method"),
-			pause:  rapid.SampledFrom([]time.Duration{0, 70 * time.Microsecond, 3 * time.Millisecond}).Draw(t, "pause"),
-			takes:  rapid.SampledFrom(takes).Draw(t, "takes"),
+			pause:  rapid.SampledFrom([]time.Duration{0, 70 * us, 3000 * us}).Draw(t, "pause"),
+			takes:  rapid.SampledFrom([]time.Duration{0, 50 * us, 400 * us, 900 * us, 1500 * us, time.Hour}).Draw(t, "takes"),
 		}
-	}), 1, 100).Draw(t, "calls")
-}
-
-// In the model each call has a goroutine of its own, and a Prepare waits for all earlier decisions.
-func TestFastResourceAgreesWithTheModel(t *testing.T) {
-	testsize.Checks(t, 200, 10000)
-	rapid.Check(t, func(t *rapid.T) {
-		calls := drawCalls(t, 0, 50*time.Microsecond, 400*time.Microsecond, 999*time.Microsecond)
-		rapid.SyncTest(t, func(t *rapid.T) {
-			play(t, calls)
-			var decided time.Time // the end of all decisions so far
-			for i, call := range calls {
-				want := call.added
-				if call.method == Prepare && decided.After(want) {
-					want = decided
-				}
-				require.Equal(t, want, call.starts[0], "call %d", i)
-				if end := want.Add(call.takes); call.method != Prepare && end.After(decided) {
-					decided = end
-				}
-			}
-		})
 	})
-}
-
-func TestAnyResourceDelaysOnlyAPrepareAndOnlyBriefly(t *testing.T) {
-	testsize.Checks(t, 200, 10000)
+	testsize.Checks(t, 500, 10000)
 	rapid.Check(t, func(t *rapid.T) {
-		calls := drawCalls(t, 0, 400*time.Microsecond, 1500*time.Microsecond, 10*time.Millisecond, time.Hour)
-		rapid.SyncTest(t, func(t *rapid.T) {
-			play(t, calls)
-			for i, call := range calls {
-				var limit time.Duration
-				if call.method == Prepare {
-					limit = 2 * time.Millisecond
-				}
-				require.LessOrEqual(t, call.starts[0].Sub(call.added), limit, "call %d", i)
+		calls := rapid.SliceOfN(plan, 1, 100).Draw(t, "calls")
+		rapid.SyncTest(t, func(t *rapid.T) { play(t, calls) })
+		var decided time.Time // the end of all decisions so far
+		for i, call := range calls {
+			var limit time.Duration
+			if call.method == Prepare && !call.added.After(decided) {
+				limit = time.Millisecond
 			}
-		})
+			require.LessOrEqual(t, call.starts[0].Sub(call.added), limit, "call %d", i)
+			if end := call.added.Add(call.takes); call.method != Prepare && end.After(decided) {
+				decided = end
+			}
+		}
 	})
 }

@@ -5,108 +5,79 @@ import (
 	"time"
 )
 
-// maxHold bounds the time of a decision plus the wait for it. A Prepare waits for a whole decision of up to half this time.
-const maxHold = 2 * time.Millisecond
+const (
+	maxWait        = time.Millisecond // bounds the wait of a Prepare, and the sum of the waits that may repeat
+	unheldPrepares = 4096             // how many Prepares start at once after a costly wait
+)
 
-// order lets a Prepare wait briefly for the decisions, Commit and Abort, that were asked for before it. A decision never waits.
+// order holds a Prepare back until the running decisions, Commit and Abort, have ended. It does so only while that costs little.
 //
 // Run returns before the participants have committed. Suppose that the client's next transaction needs the same key. If its
 // Prepare overtook that Commit, a resource that does not wait for locks would vote No on every second transaction.
 //
-// The wait shrinks as the resource gets slower, and does not end at a threshold. Otherwise a resource just below the threshold
-// would have half the rate of a slower resource.
+// With many clients or a slow decision, most Prepares would wait for unrelated transactions. A faster resource could then
+// have a lower rate than a resource that is too slow to wait for.
 type order struct {
 	start func(Call) // makes a call in the background
 
-	mu          sync.Mutex    // guards the fields below, and the groups
-	first, last *group        // a list, oldest first; each group but the last one has a Prepare
-	took        time.Duration // the time of the decision that has ended last
-	timer       *time.Timer   // fires at first.due; nil until a Prepare has waited
+	mu        sync.Mutex // guards the fields below
+	decisions int        // the decisions that have not ended
+	held      []Call
+	since     time.Time   // when the first of the held Prepares came
+	timer     *time.Timer // ends their wait
+	unheld    int         // how many of the next Prepares start at once
 }
 
-// group is a run of decisions, and the Prepares that follow them.
-type group struct {
-	running  int // the decisions that have not ended
-	prepares []Call
-	due      time.Time // when the Prepares start at the latest
-	next     *group
-}
-
-// decide starts a decision. Call decided at its end.
-func (o *order) decide(call Call) {
+// add starts a call, within maxWait. Call decided at the end of each decision.
+func (o *order) add(call Call) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch {
-	case o.last == nil:
-		o.last = new(group)
-		o.first = o.last
-	case len(o.last.prepares) > 0:
-		o.last.next = new(group)
-		o.last = o.last.next
+	case call.Method != Prepare:
+		o.decisions++
+	case o.unheld > 0:
+		o.unheld--
+	case o.decisions > 0:
+		o.hold(call)
+		return
 	}
-	o.last.running++
-	call.group = o.last
 	o.start(call)
 }
 
+// hold makes a Prepare wait. The caller holds mu.
+func (o *order) hold(call Call) {
+	if len(o.held) == 0 {
+		o.since = time.Now()
+		o.timer = time.AfterFunc(maxWait, func() {
+			o.mu.Lock()
+			defer o.mu.Unlock()
+			o.release()
+		})
+	}
+	o.held = append(o.held, call)
+}
+
 // decided notes the end of a decision.
-func (o *order) decided(call Call, began time.Time) {
-	took := time.Since(began)
+func (o *order) decided() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.took = took
-	call.group.running--
-	if call.group.running == 0 {
+	o.decisions--
+	if o.decisions == 0 {
 		o.release()
 	}
 }
 
-// prepare starts a Prepare, within maxHold.
-func (o *order) prepare(call Call) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.last == nil {
-		o.start(call)
-		return
-	}
-	o.last.prepares = append(o.last.prepares, call)
-	if len(o.last.prepares) == 1 {
-		o.last.due = time.Now().Add(maxHold - o.took)
-		o.release()
-	}
-}
-
-// release starts the Prepares whose wait is over. The caller holds mu.
+// release starts the held Prepares. The caller holds mu.
 func (o *order) release() {
-	for o.first != nil {
-		g := o.first
-		if g.running > 0 {
-			if len(g.prepares) == 0 {
-				return
-			}
-			if left := time.Until(g.due); left > 0 {
-				o.releaseAfter(left)
-				return
-			}
-		}
-		for _, call := range g.prepares {
-			o.start(call)
-		}
-		o.first = g.next
-		// A blocked decision keeps its group, which must not keep all later groups in memory.
-		g.prepares, g.next = nil, nil
-	}
-	o.last = nil
-}
-
-func (o *order) releaseAfter(d time.Duration) {
-	if o.timer != nil {
-		o.timer.Reset(d)
+	if len(o.held) == 0 {
 		return
 	}
-	o.timer = time.AfterFunc(d, func() {
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		o.release()
-	})
+	o.timer.Stop()
+	if time.Since(o.since)*time.Duration(len(o.held)) >= maxWait {
+		o.unheld = unheldPrepares
+	}
+	for _, call := range o.held {
+		o.start(call)
+	}
+	o.held = nil
 }

@@ -1,6 +1,7 @@
 package resource
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -8,25 +9,42 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// waitOfLast plays the calls, and returns the delay of the last one.
-func waitOfLast(t *testing.T, calls ...*planned) (wait time.Duration) {
-	synctest.Test(t, func(t *testing.T) {
-		play(t, calls)
-		last := calls[len(calls)-1]
-		wait = last.starts[0].Sub(last.added)
-	})
-	return wait
+// round returns a Commit and then a Prepare for each client, long after the previous round.
+func round(clients int, commit time.Duration) (calls []*planned) {
+	for range clients {
+		calls = append(calls, &planned{method: Commit, takes: commit}, &planned{method: Prepare})
+	}
+	calls[0].pause = time.Minute
+	return calls
 }
 
-func TestWaitShrinksAsTheResourceGetsSlower(t *testing.T) {
+// waitOfLast plays the rounds, and returns the delay of the last call.
+func waitOfLast(t *testing.T, rounds ...[]*planned) (wait time.Duration) {
+	calls := slices.Concat(rounds...)
+	synctest.Test(t, func(t *testing.T) { play(t, calls) })
+	last := calls[len(calls)-1]
+	return last.starts[0].Sub(last.added)
+}
+
+func TestPreparesWaitOnlyWhileThatCostsLittle(t *testing.T) {
 	const us = time.Microsecond
-	for takes, want := range map[time.Duration]time.Duration{900 * us: 900 * us, 1500 * us: 500 * us, 2000 * us: 0, time.Second: 0} {
-		earlier, commit := &planned{method: Commit, takes: takes}, &planned{method: Commit, pause: time.Minute, takes: takes}
-		require.Equal(t, want, waitOfLast(t, earlier, commit, &planned{method: Prepare}), "decisions of %v", takes)
+	for _, c := range []struct {
+		clients               int
+		commit, first, second time.Duration // the last two are the waits in these rounds
+	}{
+		{1, 999 * us, 999 * us, 999 * us},
+		{1, time.Second, 1000 * us, 0},
+		{8, 100 * us, 100 * us, 100 * us},
+		{8, 200 * us, 200 * us, 0},
+		{64, 50 * us, 50 * us, 0},
+	} {
+		require.Equal(t, c.first, waitOfLast(t, round(c.clients, c.commit)), "%+v", c)
+		require.Equal(t, c.second, waitOfLast(t, round(c.clients, c.commit), round(c.clients, c.commit)), "%+v", c)
 	}
 }
 
-func TestBlockedDecisionDoesNotDelayAllLaterPrepares(t *testing.T) {
-	blocked, delayed := &planned{method: Abort, takes: time.Hour}, &planned{method: Prepare}
-	require.Zero(t, waitOfLast(t, blocked, delayed, &planned{method: Prepare, pause: time.Second}))
+func TestPreparesWaitAgainLongAfterASlowDecision(t *testing.T) {
+	const commit = 100 * time.Microsecond
+	require.Zero(t, waitOfLast(t, round(1, time.Second), round(unheldPrepares-1, 0), round(1, commit)))
+	require.Equal(t, commit, waitOfLast(t, round(1, time.Second), round(unheldPrepares, 0), round(1, commit)))
 }

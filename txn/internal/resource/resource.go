@@ -37,8 +37,6 @@ type Call struct {
 	Vote   txn.Vote        // the result of Prepare
 	Reason string          // the reason for a No
 	Time   clock.Timestamp // proposed by Prepare, or decided for Commit
-
-	group *group // set for Commit and Abort
 }
 
 // Config configures a Caller.
@@ -78,13 +76,7 @@ func New(cfg Config) *Caller {
 }
 
 // Add starts a call. Commit and Abort are repeated until they succeed.
-func (c *Caller) Add(call Call) {
-	if call.Method == Prepare {
-		c.order.prepare(call)
-	} else {
-		c.order.decide(call)
-	}
-}
+func (c *Caller) Add(call Call) { c.order.add(call) }
 
 // Results returns the finished calls. The slice is valid until the next call of Results.
 func (c *Caller) Results() []Call { return c.results.take() }
@@ -107,7 +99,7 @@ func (c *Caller) serve(call Call) {
 			call.Vote, call.Reason = txn.No, err.Error()
 		}
 	} else {
-		defer c.order.decided(call, time.Now())
+		defer c.order.decided()
 		done := c.cfg.Resource == nil || c.repeat(call.Method.String(), call.ID, func() error { return c.decide(call) })
 		if !done {
 			return
