@@ -15,7 +15,6 @@ import (
 	"github.com/coterie-go/coterie/consensus/mq"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/testkit"
-	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/quorum"
 	"github.com/coterie-go/coterie/replication/cache"
 	"github.com/coterie-go/coterie/replication/cache/fleet"
@@ -56,7 +55,18 @@ func (t *trial) closeAtEnd(c io.Closer, err error) {
 	t.Cleanup(func() { assert.NoError(t, c.Close()) })
 }
 
-func (t *trial) journal() coterie.Journal { return &fakes.SlowJournal{Sync: t.syncTime} }
+// disk is a journal whose syncs take their time.
+type disk struct {
+	host.MemoryJournal
+	trial *trial
+}
+
+func (d *disk) Append(records ...[]byte) error {
+	d.trial.sync()
+	return d.MemoryJournal.Append(records...)
+}
+
+func (t *trial) journal() coterie.Journal { return &disk{trial: t} }
 
 // links connects the nodes in memory.
 func (t *trial) links(ids ...coterie.NodeID) map[coterie.NodeID]coterie.Transport {

@@ -10,11 +10,12 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 const (
 	callers = 64
-	rounds  = 8 // the operations of each caller
 	us      = time.Microsecond
 )
 
@@ -24,18 +25,21 @@ var callbackTimes = []time.Duration{50 * us, 150 * us, 400 * us, 900 * us, 1100 
 // A trial is one run of one package, in a bubble of its own.
 type trial struct {
 	*testing.T
-	operations   int // of all callers together
-	syncTime     time.Duration
-	callbackTime time.Duration // the mean
-	callbacks    atomic.Int64  // the callbacks that have begun
+	operations             int           // of all callers together
+	syncTime, callbackTime time.Duration // the means
+	syncs, callbacks       atomic.Int64  // how many have begun
 }
 
 // work is the body of each callback. Any number of them can run at once.
-//
-// Its time varies by a tenth. Equal times would keep all callers in step, and the rate would depend on their phase to the syncs.
-func (t *trial) work() {
-	percent := 90 + t.callbacks.Add(1)*8%21
-	time.Sleep(t.callbackTime * time.Duration(percent) / 100)
+func (t *trial) work() { time.Sleep(vary(t.callbackTime, 10, t.callbacks.Add(1))) }
+
+func (t *trial) sync() { time.Sleep(vary(t.syncTime, 50, t.syncs.Add(1))) }
+
+// vary returns the nth of a series of times that differ from their mean by up to so many percent.
+// Equal times would keep all callers in step, and the rate would depend on their phase to the syncs.
+func vary(mean time.Duration, percent, n int64) time.Duration {
+	const step = 37 // a prime, so that the series takes each value
+	return mean * time.Duration(100-percent+n*step%(2*percent+1)) / 100
 }
 
 // An operation calls work at least once. Its number is unique in its trial, and below trial.operations.
@@ -47,10 +51,18 @@ type sample struct {
 	overlap      float64 // the mean number of callbacks in progress
 }
 
+// rounds returns the number of operations of each caller. With syncs, a short run depends too much on chance.
+func rounds(syncTime time.Duration) int {
+	if syncTime > 0 {
+		return 40
+	}
+	return 8
+}
+
 // measure lets each caller make its operations one after another.
 func measure(t *testing.T, start func(*trial) operation, syncTime, callbackTime time.Duration) (s sample) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := &trial{T: t, operations: callers * rounds, syncTime: syncTime, callbackTime: callbackTime}
+		tr := &trial{T: t, operations: callers * rounds(syncTime), syncTime: syncTime, callbackTime: callbackTime}
 		do := start(tr)
 		began, before := time.Now(), tr.callbacks.Load()
 		var running sync.WaitGroup
@@ -99,7 +111,7 @@ func sweep(t *testing.T, start func(*trial) operation, syncTime time.Duration) e
 func TestFasterCallbackDoesNotLowerTheRate(t *testing.T) {
 	for _, s := range subjects {
 		syncTimes := []time.Duration{0}
-		if s.hasJournal {
+		if s.hasJournal && !testsize.Race() { // these runs are five times as long
 			syncTimes = append(syncTimes, 300*us)
 		}
 		for _, syncTime := range syncTimes {
