@@ -47,9 +47,10 @@ func (v Vote) String() string {
 // Every method must be idempotent, because a node that crashed before it recorded a response asks again. Many goroutines
 // call the methods at once, but only one at a time for each ID. Calls may block; their ctx is done when the node closes.
 //
-// The calls of different transactions overlap. A client's next Prepare can overtake its last Commit, and find that lock still held.
-// So let Prepare wait for a lock, or run the transactions by RunVisible of package twophase. With few clients and fast calls
-// that case is rare, because a Prepare then waits up to 1 ms for the running calls of Commit and Abort.
+// The calls of different transactions overlap. So a client's next Prepare can overtake its last Commit, and find a lock still held.
+// Let Prepare wait a bounded time for a lock before it votes No; an unbounded wait can deadlock. Meanwhile it must hold nothing
+// that Commit needs, such as a connection of a small pool. The node itself holds a Prepare back for the running calls of
+// Commit and Abort, but only while the waits of all held calls add up to less than 1 ms.
 type Participant interface {
 	// Prepare asks whether the work done under id can be committed. With Yes the participant promises, durably, to be
 	// able to commit or abort it, also after a crash, and may no longer abort it by itself. An unknown id must get

@@ -21,7 +21,8 @@ type order struct {
 	start func(Call) // makes a call in the background
 
 	mu        sync.Mutex // guards the fields below
-	decisions int        // the decisions that have not ended
+	epoch     uint64     // counts the waits that have timed out
+	decisions int        // the decisions of this epoch that have not ended
 	held      []Call
 	since     time.Time   // when the first of the held Prepares came
 	timer     *time.Timer // ends their wait
@@ -35,6 +36,7 @@ func (o *order) add(call Call) {
 	switch {
 	case call.Method != Prepare:
 		o.decisions++
+		call.epoch = o.epoch
 	case o.unheld > 0:
 		o.unheld--
 	case o.decisions > 0:
@@ -48,19 +50,27 @@ func (o *order) add(call Call) {
 func (o *order) hold(call Call) {
 	if len(o.held) == 0 {
 		o.since = time.Now()
-		o.timer = time.AfterFunc(maxWait, func() {
-			o.mu.Lock()
-			defer o.mu.Unlock()
-			o.release()
-		})
+		o.timer = time.AfterFunc(maxWait, o.timeOut)
 	}
 	o.held = append(o.held, call)
 }
 
-// decided notes the end of a decision.
-func (o *order) decided() {
+// timeOut ends a wait, and forgets the running decisions. One blocked decision would otherwise make each later wait time out.
+func (o *order) timeOut() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	o.epoch++
+	o.decisions = 0
+	o.release()
+}
+
+// decided notes the end of a decision.
+func (o *order) decided(call Call) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if call.epoch != o.epoch {
+		return
+	}
 	o.decisions--
 	if o.decisions == 0 {
 		o.release()

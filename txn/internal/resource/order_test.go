@@ -43,8 +43,11 @@ func TestPreparesWaitOnlyWhileThatCostsLittle(t *testing.T) {
 	}
 }
 
+// The slow decision has ended by the last round, or still blocks.
 func TestPreparesWaitAgainLongAfterASlowDecision(t *testing.T) {
 	const commit = 100 * time.Microsecond
-	require.Zero(t, waitOfLast(t, round(1, time.Second), round(unheldPrepares-1, 0), round(1, commit)))
-	require.Equal(t, commit, waitOfLast(t, round(1, time.Second), round(unheldPrepares, 0), round(1, commit)))
+	for _, slow := range []time.Duration{time.Second, time.Hour} {
+		require.Zero(t, waitOfLast(t, round(1, slow), round(unheldPrepares-1, 0), round(1, commit)))
+		require.Equal(t, commit, waitOfLast(t, round(1, slow), round(unheldPrepares, 0), round(1, commit)))
+	}
 }

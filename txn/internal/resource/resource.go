@@ -37,6 +37,8 @@ type Call struct {
 	Vote   txn.Vote        // the result of Prepare
 	Reason string          // the reason for a No
 	Time   clock.Timestamp // proposed by Prepare, or decided for Commit
+
+	epoch uint64 // see order.epoch
 }
 
 // Config configures a Caller.
@@ -99,7 +101,7 @@ func (c *Caller) serve(call Call) {
 			call.Vote, call.Reason = txn.No, err.Error()
 		}
 	} else {
-		defer c.order.decided()
+		defer c.order.decided(call)
 		done := c.cfg.Resource == nil || c.repeat(call.Method.String(), call.ID, func() error { return c.decide(call) })
 		if !done {
 			return
