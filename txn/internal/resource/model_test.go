@@ -16,9 +16,10 @@ import (
 
 // planned is a call in a schedule.
 type planned struct {
-	method Method
-	pause  time.Duration // the time since the previous call was added
-	takes  time.Duration
+	method  Method
+	pause   time.Duration // the time since the previous call was added
+	takes   time.Duration
+	refuses bool // a Prepare votes No
 
 	added  time.Time
 	starts []time.Time
@@ -30,19 +31,29 @@ type schedule struct {
 	calls []*planned
 }
 
-func (s *schedule) Prepare(ctx context.Context, id txn.ID) (txn.Vote, error) {
-	return txn.Yes, s.Commit(ctx, id)
+func (s *schedule) run(id txn.ID) *planned {
+	i, _ := strconv.Atoi(string(id))
+	call := s.calls[i]
+	s.mu.Lock()
+	call.starts = append(call.starts, time.Now())
+	s.mu.Unlock()
+	time.Sleep(call.takes)
+	return call
 }
-func (s *schedule) Abort(ctx context.Context, id txn.ID) error { return s.Commit(ctx, id) }
+
+func (s *schedule) Prepare(_ context.Context, id txn.ID) (txn.Vote, error) {
+	if s.run(id).refuses {
+		return txn.No, nil
+	}
+	return txn.Yes, nil
+}
 
 func (s *schedule) Commit(_ context.Context, id txn.ID) error {
-	i, err := strconv.Atoi(string(id))
-	s.mu.Lock()
-	s.calls[i].starts = append(s.calls[i].starts, time.Now())
-	s.mu.Unlock()
-	time.Sleep(s.calls[i].takes)
-	return err
+	s.run(id)
+	return nil
 }
+
+func (s *schedule) Abort(ctx context.Context, id txn.ID) error { return s.Commit(ctx, id) }
 
 // play makes the calls in a bubble, and checks that each is made once and has one result.
 func play(t require.TestingT, calls []*planned) {
@@ -65,9 +76,10 @@ func TestCallsAgreeWithAGoroutineForEachCall(t *testing.T) {
 	const us = time.Microsecond
 	plan := rapid.Custom(func(t *rapid.T) *planned {
 		return &planned{
-			method: rapid.SampledFrom([]Method{Prepare, Commit, Abort}).Draw(t, "method"),
-			pause:  rapid.SampledFrom([]time.Duration{0, 70 * us, 3000 * us}).Draw(t, "pause"),
-			takes:  rapid.SampledFrom([]time.Duration{0, 50 * us, 400 * us, 900 * us, 1500 * us, time.Hour}).Draw(t, "takes"),
+			method:  rapid.SampledFrom([]Method{Prepare, Commit, Abort}).Draw(t, "method"),
+			pause:   rapid.SampledFrom([]time.Duration{0, 70 * us, 3000 * us}).Draw(t, "pause"),
+			takes:   rapid.SampledFrom([]time.Duration{0, 50 * us, 400 * us, 900 * us, 1500 * us, time.Hour}).Draw(t, "takes"),
+			refuses: rapid.Bool().Draw(t, "refuses"),
 		}
 	})
 	testsize.Checks(t, 500, 10000)

@@ -6,88 +6,125 @@ import (
 )
 
 const (
-	maxWait        = time.Millisecond // bounds the wait of a Prepare, and the sum of the waits that may repeat
-	unheldPrepares = 4096             // how many Prepares start at once after a costly wait
+	maxWait = time.Millisecond // bounds the wait of a Prepare
+	memory  = 4096             // for how many Prepares an observation of the resource applies
 )
 
-// order holds a Prepare back until the running decisions, Commit and Abort, have ended. It does so only while that costs little.
+// order holds a Prepare back until the earlier decisions, Commit and Abort, have ended.
 //
 // Run returns before the participants have committed. Suppose that the client's next transaction needs the same key. If its
 // Prepare overtook that Commit, a resource that does not wait for locks would vote No on every second transaction.
 //
-// With many clients or a slow decision, most Prepares would wait for unrelated transactions. A faster resource could then
-// have a lower rate than a resource that is too slow to wait for.
+// Most Prepares under load would wait for unrelated transactions, so they do not always wait; see worthWaiting.
 type order struct {
 	start func(Call) // makes a call in the background
 
-	mu        sync.Mutex // guards the fields below
-	epoch     uint64     // counts the waits that have timed out
-	decisions int        // the decisions of this epoch that have not ended
-	held      []Call
-	since     time.Time   // when the first of the held Prepares came
-	timer     *time.Timer // ends their wait
-	unheld    int         // how many of the next Prepares start at once
+	mu       sync.Mutex // guards the fields below, and the groups
+	groups   []*group   // oldest first; each group but the last one holds a Prepare
+	held     int        // the Prepares in all groups
+	prepares uint64     // all Prepares so far
+
+	// Each of these observations applies through the Prepare with this number.
+	slowThrough    uint64 // a wait has timed out
+	costlyThrough  uint64 // the held Prepares together have waited for about maxWait
+	refusedThrough uint64 // the resource has voted No
 }
 
-// add starts a call, within maxWait. Call decided at the end of each decision.
-func (o *order) add(call Call) {
+// group is a run of decisions, and the Prepares that follow them.
+type group struct {
+	running  int // the decisions that have not ended
+	prepares []Call
+	since    time.Time   // when the first Prepare came
+	timer    *time.Timer // ends its wait
+}
+
+// worthWaiting reports whether the newest Prepare should wait. The caller holds mu.
+func (o *order) worthWaiting() bool {
+	switch {
+	case o.prepares <= o.slowThrough:
+		return false // it would overtake the decision after all
+	case o.prepares <= o.refusedThrough:
+		return true // an abort costs more than the wait
+	default:
+		return o.prepares > o.costlyThrough // otherwise a fast resource would have a lower rate than a slow one
+	}
+}
+
+// prepare starts a Prepare, within maxWait.
+func (o *order) prepare(call Call) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	switch {
-	case call.Method != Prepare:
-		o.decisions++
-		call.epoch = o.epoch
-	case o.unheld > 0:
-		o.unheld--
-	case o.decisions > 0:
-		o.hold(call)
+	o.prepares++
+	if len(o.groups) == 0 || !o.worthWaiting() {
+		o.start(call)
 		return
 	}
-	o.start(call)
-}
-
-// hold makes a Prepare wait. The caller holds mu.
-func (o *order) hold(call Call) {
-	if len(o.held) == 0 {
-		o.since = time.Now()
-		o.timer = time.AfterFunc(maxWait, o.timeOut)
+	g := o.groups[len(o.groups)-1]
+	if len(g.prepares) == 0 {
+		g.since = time.Now()
+		g.timer = time.AfterFunc(maxWait, func() { o.timeOut(g) })
 	}
-	o.held = append(o.held, call)
+	g.prepares = append(g.prepares, call)
+	o.held++
 }
 
-// timeOut ends a wait, and forgets the running decisions. One blocked decision would otherwise make each later wait time out.
-func (o *order) timeOut() {
+// votedNo notes such a vote of the resource.
+func (o *order) votedNo() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.epoch++
-	o.decisions = 0
-	o.release()
+	o.refusedThrough = o.prepares + memory
+}
+
+// decide starts a decision. Call decided at its end.
+func (o *order) decide(call Call) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if n := len(o.groups); n == 0 || len(o.groups[n-1].prepares) > 0 {
+		o.groups = append(o.groups, new(group))
+	}
+	call.group = o.groups[len(o.groups)-1]
+	call.group.running++
+	o.start(call)
 }
 
 // decided notes the end of a decision.
 func (o *order) decided(call Call) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if call.epoch != o.epoch {
-		return
-	}
-	o.decisions--
-	if o.decisions == 0 {
-		o.release()
+	call.group.running--
+	for len(o.groups) > 0 && o.groups[0].running == 0 {
+		o.releaseOldest()
 	}
 }
 
-// release starts the held Prepares. The caller holds mu.
-func (o *order) release() {
-	if len(o.held) == 0 {
+// timeOut ends all waits, and forgets the running decisions. One blocked decision would otherwise delay all later Prepares.
+func (o *order) timeOut(g *group) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(g.prepares) == 0 {
+		return // released meanwhile
+	}
+	o.slowThrough = o.prepares + memory
+	for len(o.groups) > 0 {
+		o.releaseOldest()
+	}
+}
+
+// releaseOldest removes the oldest group, and starts its Prepares. The caller holds mu.
+func (o *order) releaseOldest() {
+	g := o.groups[0]
+	o.groups[0] = nil
+	o.groups = o.groups[1:]
+	if len(g.prepares) == 0 {
 		return
 	}
-	o.timer.Stop()
-	if time.Since(o.since)*time.Duration(len(o.held)) >= maxWait {
-		o.unheld = unheldPrepares
+	g.timer.Stop()
+	if time.Since(g.since)*time.Duration(o.held) >= maxWait {
+		o.costlyThrough = o.prepares + memory
 	}
-	for _, call := range o.held {
+	for _, call := range g.prepares {
 		o.start(call)
 	}
-	o.held = nil
+	o.held -= len(g.prepares)
+	g.prepares = nil
 }

@@ -47,7 +47,15 @@ func TestPreparesWaitOnlyWhileThatCostsLittle(t *testing.T) {
 func TestPreparesWaitAgainLongAfterASlowDecision(t *testing.T) {
 	const commit = 100 * time.Microsecond
 	for _, slow := range []time.Duration{time.Second, time.Hour} {
-		require.Zero(t, waitOfLast(t, round(1, slow), round(unheldPrepares-1, 0), round(1, commit)))
-		require.Equal(t, commit, waitOfLast(t, round(1, slow), round(unheldPrepares, 0), round(1, commit)))
+		require.Zero(t, waitOfLast(t, round(1, slow), round(memory-1, 0), round(1, commit)))
+		require.Equal(t, commit, waitOfLast(t, round(1, slow), round(memory, 0), round(1, commit)))
 	}
+}
+
+func TestVoteNoMakesEvenCostlyWaitsWorthwhile(t *testing.T) {
+	const commit = 400 * time.Microsecond
+	no := func() []*planned { return []*planned{{method: Prepare, pause: time.Minute, refuses: true}} }
+	require.Equal(t, commit, waitOfLast(t, round(64, commit), no(), round(64, commit), round(64, commit)))
+	require.Zero(t, waitOfLast(t, no(), round(memory, commit), round(64, commit)), "the vote is long ago")
+	require.Zero(t, waitOfLast(t, round(1, time.Second), no(), round(1, time.Second)), "the wait would time out")
 }

@@ -38,7 +38,7 @@ type Call struct {
 	Reason string          // the reason for a No
 	Time   clock.Timestamp // proposed by Prepare, or decided for Commit
 
-	epoch uint64 // see order.epoch
+	group *group // set for Commit and Abort
 }
 
 // Config configures a Caller.
@@ -78,7 +78,13 @@ func New(cfg Config) *Caller {
 }
 
 // Add starts a call. Commit and Abort are repeated until they succeed.
-func (c *Caller) Add(call Call) { c.order.add(call) }
+func (c *Caller) Add(call Call) {
+	if call.Method == Prepare {
+		c.order.prepare(call)
+	} else {
+		c.order.decide(call)
+	}
+}
 
 // Results returns the finished calls. The slice is valid until the next call of Results.
 func (c *Caller) Results() []Call { return c.results.take() }
@@ -99,6 +105,9 @@ func (c *Caller) serve(call Call) {
 	if call.Method == Prepare {
 		if err := c.guard(func() error { return c.prepare(&call) }); err != nil {
 			call.Vote, call.Reason = txn.No, err.Error()
+		}
+		if call.Vote == txn.No {
+			c.order.votedNo()
 		}
 	} else {
 		defer c.order.decided(call)
