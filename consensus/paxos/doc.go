@@ -79,8 +79,9 @@
 //     So set Join on the first node once its cluster has grown.
 //   - Check the addresses before the first start: a new node may follow another cluster that lists its name. See [Start].
 //   - The applied log stays in memory until the next snapshot. Driver.SnapshotBytes and [Config].TrailingBytes bound its commands,
-//     by default to 80 MiB together. A larger state raises that bound. A slot takes about 1.25 times its command, plus 256 bytes.
-//     On a follower a lone command of tens of KiB can take twice its size, because it keeps a read buffer of the transport.
+//     by default to 80 MiB together. A larger state raises that bound, and so do the writes during a snapshot.
+//   - A slot takes about 1.25 times its command in memory, plus 256 bytes. On a follower, a lone command of tens of KiB can take
+//     twice its size, because it keeps a read buffer of the transport.
 //   - While a peer catches up, a Node spools the log to disk and may throttle writes; see [Config].TrailingEntries.
 //   - If the leader is closed or removed, writes pause for one election: a few round trips and fsyncs.
 //   - If its process is killed and its connections close, add a tenth of [Config].ElectionTimeout. LeaseReads adds a whole timeout.
