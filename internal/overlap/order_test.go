@@ -20,10 +20,18 @@ type table struct {
 	maxWait time.Duration
 	clients *sync.Map // the client of each txn.ID
 	locks   []chan struct{}
+	pool    chan struct{} // the connections in use
+}
+
+// query takes one of the few connections. A Prepare holds none while it waits for its lock.
+func (r *table) query() {
+	r.pool <- struct{}{}
+	r.work()
+	<-r.pool
 }
 
 func newTable(t *trial, maxWait time.Duration, clients *sync.Map) *table {
-	r := &table{trial: t, maxWait: maxWait, clients: clients}
+	r := &table{trial: t, maxWait: maxWait, clients: clients, pool: make(chan struct{}, 4)}
 	for range callers {
 		r.locks = append(r.locks, make(chan struct{}, 1))
 	}
@@ -38,7 +46,7 @@ func (r *table) lock(id txn.ID) chan struct{} {
 func (r *table) Prepare(_ context.Context, id txn.ID) (txn.Vote, error) {
 	select {
 	case r.lock(id) <- struct{}{}:
-		r.work()
+		r.query()
 		return txn.Yes, nil
 	case <-time.After(r.maxWait):
 		return txn.No, nil
@@ -46,7 +54,7 @@ func (r *table) Prepare(_ context.Context, id txn.ID) (txn.Vote, error) {
 }
 
 func (r *table) Commit(_ context.Context, id txn.ID) error {
-	r.work()
+	r.query()
 	<-r.lock(id)
 	return nil
 }
@@ -89,5 +97,5 @@ func TestPrepareDoesNotOvertakeAFastCommit(t *testing.T) { requireNoAborts(t, 1,
 
 // This is the advice of txn.Participant.
 func TestBoundedWaitForALockAvoidsAbortsUnderLoad(t *testing.T) {
-	requireNoAborts(t, callers, 10*time.Millisecond)
+	requireNoAborts(t, callers, 100*time.Millisecond)
 }
