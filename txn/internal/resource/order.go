@@ -3,6 +3,8 @@ package resource
 import (
 	"sync"
 	"time"
+
+	"github.com/coterie-go/coterie/txn"
 )
 
 const (
@@ -25,7 +27,7 @@ type order struct {
 	prepares uint64     // all Prepares so far
 
 	// Each of these observations applies through the Prepare with this number.
-	slowThrough    uint64 // a wait has timed out
+	slowThrough    uint64 // a wait has timed out, or a Prepare has taken over maxWait
 	costlyThrough  uint64 // the held Prepares together have waited for about maxWait
 	refusedThrough uint64 // the resource has voted No
 }
@@ -42,7 +44,7 @@ type group struct {
 func (o *order) worthWaiting() bool {
 	switch {
 	case o.prepares <= o.slowThrough:
-		return false // it would overtake the decision after all
+		return false // the calls of a slow resource overlap freely
 	case o.prepares <= o.refusedThrough:
 		return true // an abort costs more than the wait
 	default:
@@ -68,11 +70,16 @@ func (o *order) prepare(call Call) {
 	o.held++
 }
 
-// votedNo notes such a vote of the resource.
-func (o *order) votedNo() {
+// voted notes the result of a Prepare.
+func (o *order) voted(vote txn.Vote, took time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.refusedThrough = o.prepares + memory
+	if vote == txn.No {
+		o.refusedThrough = o.prepares + memory
+	}
+	if took > maxWait {
+		o.slowThrough = o.prepares + memory
+	}
 }
 
 // decide starts a decision. Call decided at its end.

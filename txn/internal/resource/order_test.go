@@ -59,3 +59,9 @@ func TestVoteNoMakesEvenCostlyWaitsWorthwhile(t *testing.T) {
 	require.Zero(t, waitOfLast(t, no(), round(memory, commit), round(64, commit)), "the vote is long ago")
 	require.Zero(t, waitOfLast(t, round(1, time.Second), no(), round(1, time.Second)), "the wait would time out")
 }
+
+// An occasional No would otherwise add the time of a Commit to each transaction of a slow resource.
+func TestSlowPrepareEndsTheWaits(t *testing.T) {
+	slow := []*planned{{method: Prepare, takes: 1200 * time.Microsecond, refuses: true}}
+	require.Zero(t, waitOfLast(t, slow, round(1, 900*time.Microsecond)))
+}

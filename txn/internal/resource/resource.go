@@ -103,12 +103,11 @@ func (c *Caller) Wait() { c.calls.wg.Wait() }
 
 func (c *Caller) serve(call Call) {
 	if call.Method == Prepare {
+		began := time.Now()
 		if err := c.guard(func() error { return c.prepare(&call) }); err != nil {
 			call.Vote, call.Reason = txn.No, err.Error()
 		}
-		if call.Vote == txn.No {
-			c.order.votedNo()
-		}
+		c.order.voted(call.Vote, time.Since(began))
 	} else {
 		defer c.order.decided(call)
 		done := c.cfg.Resource == nil || c.repeat(call.Method.String(), call.ID, func() error { return c.decide(call) })
