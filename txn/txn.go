@@ -51,7 +51,7 @@ func (v Vote) String() string {
 // Let Prepare wait a bounded time for a lock before it votes No; an unbounded wait can deadlock. Meanwhile it must hold nothing
 // that Commit needs, such as a connection of a small pool.
 //
-// The node itself holds a Prepare back for up to 1 ms, until the earlier calls of Commit and Abort have ended. After any call
+// The node itself holds a Prepare back for up to 1 ms, until the running calls of Commit and Abort have ended. After any call
 // of over 1 ms it can stop doing so for a while. It also stops under load, unless the resource has recently voted No.
 type Participant interface {
 	// Prepare asks whether the work done under id can be committed. With Yes the participant promises, durably, to be

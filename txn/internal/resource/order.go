@@ -8,8 +8,9 @@ import (
 )
 
 const (
-	maxWait = time.Millisecond // bounds the wait of a Prepare
-	memory  = 4096             // for how many Prepares an observation of the resource applies
+	maxWait  = time.Millisecond // bounds the wait of a Prepare
+	lateVote = 2 * maxWait      // a Prepare that takes longer, with its wait, shows a slow resource
+	memory   = 2048             // for how many Prepares an observation of the resource applies
 )
 
 // order holds a Prepare back until the earlier decisions, Commit and Abort, have ended.
@@ -27,7 +28,7 @@ type order struct {
 	prepares uint64     // all Prepares so far
 
 	// Each of these observations applies through the Prepare with this number.
-	slowThrough    uint64 // a wait has timed out, or a Prepare has taken over maxWait
+	slowThrough    uint64 // a wait has timed out, or a vote was late
 	costlyThrough  uint64 // the held Prepares together have waited for about maxWait
 	refusedThrough uint64 // the resource has voted No
 }
@@ -36,8 +37,7 @@ type order struct {
 type group struct {
 	running  int // the decisions that have not ended
 	prepares []Call
-	since    time.Time   // when the first Prepare came
-	timer    *time.Timer // ends its wait
+	timer    *time.Timer // ends the wait of the first Prepare
 }
 
 // worthWaiting reports whether the newest Prepare should wait. The caller holds mu.
@@ -57,13 +57,13 @@ func (o *order) prepare(call Call) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.prepares++
+	call.asked = time.Now()
 	if len(o.groups) == 0 || !o.worthWaiting() {
 		o.start(call)
 		return
 	}
 	g := o.groups[len(o.groups)-1]
 	if len(g.prepares) == 0 {
-		g.since = time.Now()
 		g.timer = time.AfterFunc(maxWait, func() { o.timeOut(g) })
 	}
 	g.prepares = append(g.prepares, call)
@@ -71,13 +71,13 @@ func (o *order) prepare(call Call) {
 }
 
 // voted notes the result of a Prepare.
-func (o *order) voted(vote txn.Vote, took time.Duration) {
+func (o *order) voted(call Call) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if vote == txn.No {
+	if call.Vote == txn.No {
 		o.refusedThrough = o.prepares + memory
 	}
-	if took > maxWait {
+	if time.Since(call.asked) > lateVote {
 		o.slowThrough = o.prepares + memory
 	}
 }
@@ -126,7 +126,7 @@ func (o *order) releaseOldest() {
 		return
 	}
 	g.timer.Stop()
-	if time.Since(g.since)*time.Duration(o.held) >= maxWait {
+	if time.Since(g.prepares[0].asked)*time.Duration(o.held) >= maxWait {
 		o.costlyThrough = o.prepares + memory
 	}
 	for _, call := range g.prepares {

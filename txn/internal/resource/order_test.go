@@ -61,7 +61,17 @@ func TestVoteNoMakesEvenCostlyWaitsWorthwhile(t *testing.T) {
 }
 
 // An occasional No would otherwise add the time of a Commit to each transaction of a slow resource.
-func TestSlowPrepareEndsTheWaits(t *testing.T) {
-	slow := []*planned{{method: Prepare, takes: 1200 * time.Microsecond, refuses: true}}
-	require.Zero(t, waitOfLast(t, slow, round(1, 900*time.Microsecond)))
+// A Prepare that is only a little late must not end the waits, because a lone client would then meet its own locks.
+func TestOnlyALateVoteEndsTheWaits(t *testing.T) {
+	const us = time.Microsecond
+	for _, c := range []struct{ commit, prepare, nextWait time.Duration }{
+		{300 * us, 1200 * us, 300 * us},
+		{300 * us, 1700 * us, 300 * us},
+		{300 * us, 1701 * us, 0},
+		{900 * us, 1200 * us, 0},
+	} {
+		slow := round(1, c.commit)
+		slow[1].takes, slow[1].refuses = c.prepare, true
+		require.Equal(t, c.nextWait, waitOfLast(t, slow, round(1, c.commit)), "%+v", c)
+	}
 }

@@ -38,7 +38,8 @@ type Call struct {
 	Reason string          // the reason for a No
 	Time   clock.Timestamp // proposed by Prepare, or decided for Commit
 
-	group *group // set for Commit and Abort
+	asked time.Time // set for Prepare
+	group *group    // set for Commit and Abort
 }
 
 // Config configures a Caller.
@@ -103,11 +104,10 @@ func (c *Caller) Wait() { c.calls.wg.Wait() }
 
 func (c *Caller) serve(call Call) {
 	if call.Method == Prepare {
-		began := time.Now()
 		if err := c.guard(func() error { return c.prepare(&call) }); err != nil {
 			call.Vote, call.Reason = txn.No, err.Error()
 		}
-		c.order.voted(call.Vote, time.Since(began))
+		c.order.voted(call)
 	} else {
 		defer c.order.decided(call)
 		done := c.cfg.Resource == nil || c.repeat(call.Method.String(), call.ID, func() error { return c.decide(call) })
