@@ -11,6 +11,9 @@ const (
 	maxWait  = time.Millisecond // bounds the wait of a Prepare
 	lateVote = 2 * maxWait      // a Prepare that takes longer, with its wait, shows a slow resource
 	memory   = 2048             // for how many Prepares an observation of the resource applies
+
+	// refusalMemory replaces memory for the vote No. It is longer, because at its end each client can meet its own lock again.
+	refusalMemory = 16 * memory
 )
 
 // order holds a Prepare back until the earlier decisions, Commit and Abort, have ended.
@@ -75,9 +78,10 @@ func (o *order) voted(call Call) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if call.Vote == txn.No {
-		o.refusedThrough = o.prepares + memory
+		o.refusedThrough = o.prepares + refusalMemory
 	}
-	if time.Since(call.asked) > lateVote {
+	// The overlap is not prolonged, so that a resource with rare late votes returns to order.
+	if o.prepares > o.slowThrough && time.Since(call.asked) > lateVote {
 		o.slowThrough = o.prepares + memory
 	}
 }

@@ -56,7 +56,8 @@ func TestVoteNoMakesEvenCostlyWaitsWorthwhile(t *testing.T) {
 	const commit = 400 * time.Microsecond
 	no := func() []*planned { return []*planned{{method: Prepare, pause: time.Minute, refuses: true}} }
 	require.Equal(t, commit, waitOfLast(t, round(64, commit), no(), round(64, commit), round(64, commit)))
-	require.Zero(t, waitOfLast(t, no(), round(memory, commit), round(64, commit)), "the vote is long ago")
+	require.Equal(t, commit, waitOfLast(t, no(), round(2*memory, commit), round(64, commit)), "the vote outlasts other observations")
+	require.Zero(t, waitOfLast(t, no(), round(refusalMemory, commit), round(64, commit)), "the vote is long ago")
 	require.Zero(t, waitOfLast(t, round(1, time.Second), no(), round(1, time.Second)), "the wait would time out")
 }
 
@@ -74,4 +75,11 @@ func TestOnlyALateVoteEndsTheWaits(t *testing.T) {
 		slow[1].takes, slow[1].refuses = c.prepare, true
 		require.Equal(t, c.nextWait, waitOfLast(t, slow, round(1, c.commit)), "%+v", c)
 	}
+}
+
+// A resource with a slow Prepare now and then would otherwise never get its calls in order again.
+func TestLateVoteDoesNotProlongTheOverlap(t *testing.T) {
+	const commit = 100 * time.Microsecond
+	late := func() []*planned { return []*planned{{method: Prepare, pause: time.Minute, takes: time.Second}} }
+	require.Equal(t, commit, waitOfLast(t, late(), round(memory/2, 0), late(), round(memory/2, 0), round(1, commit)))
 }
