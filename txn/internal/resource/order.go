@@ -31,7 +31,7 @@ type order struct {
 	prepares uint64     // all Prepares so far
 
 	// Each of these observations applies through the Prepare with this number.
-	slowThrough    uint64 // a wait has timed out, or a vote was late
+	slowThrough    uint64 // a wait has timed out, or a call was slow
 	costlyThrough  uint64 // the held Prepares together have waited for about maxWait
 	refusedThrough uint64 // the resource has voted No
 }
@@ -60,7 +60,6 @@ func (o *order) prepare(call Call) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.prepares++
-	call.asked = time.Now()
 	if len(o.groups) == 0 || !o.worthWaiting() {
 		o.start(call)
 		return
@@ -80,8 +79,13 @@ func (o *order) voted(call Call) {
 	if call.Vote == txn.No {
 		o.refusedThrough = o.prepares + refusalMemory
 	}
-	// The overlap is not prolonged, so that a resource with rare late votes returns to order.
-	if o.prepares > o.slowThrough && time.Since(call.asked) > lateVote {
+	o.noteIfSlow(call, lateVote)
+}
+
+// noteIfSlow ends the waits for a while if a finished call has exceeded the limit. The caller holds mu.
+// It does not prolong that while, so that a resource with rare slow calls returns to order.
+func (o *order) noteIfSlow(call Call, limit time.Duration) {
+	if o.prepares > o.slowThrough && time.Since(call.asked) > limit {
 		o.slowThrough = o.prepares + memory
 	}
 }
@@ -102,6 +106,7 @@ func (o *order) decide(call Call) {
 func (o *order) decided(call Call) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	o.noteIfSlow(call, maxWait)
 	call.group.running--
 	for len(o.groups) > 0 && o.groups[0].running == 0 {
 		o.releaseOldest()

@@ -83,3 +83,15 @@ func TestLateVoteDoesNotProlongTheOverlap(t *testing.T) {
 	late := func() []*planned { return []*planned{{method: Prepare, pause: time.Minute, takes: time.Second}} }
 	require.Equal(t, commit, waitOfLast(t, late(), round(memory/2, 0), late(), round(memory/2, 0), round(1, commit)))
 }
+
+// Over a slow link a Prepare meets only the end of a slow Commit. No wait times out, but each one would delay its client.
+func TestSlowDecisionEndsTheWaits(t *testing.T) {
+	const us = time.Microsecond
+	overLink := func() []*planned {
+		calls := round(1, 1300*us)
+		calls[1].pause = 400 * us
+		return calls
+	}
+	require.Equal(t, 900*us, waitOfLast(t, overLink()))
+	require.Zero(t, waitOfLast(t, overLink(), overLink()))
+}

@@ -38,7 +38,7 @@ type Call struct {
 	Reason string          // the reason for a No
 	Time   clock.Timestamp // proposed by Prepare, or decided for Commit
 
-	asked time.Time // set for Prepare
+	asked time.Time // the time of Add
 	group *group    // set for Commit and Abort
 }
 
@@ -80,6 +80,7 @@ func New(cfg Config) *Caller {
 
 // Add starts a call. Commit and Abort are repeated until they succeed.
 func (c *Caller) Add(call Call) {
+	call.asked = time.Now()
 	if call.Method == Prepare {
 		c.order.prepare(call)
 	} else {
