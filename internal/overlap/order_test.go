@@ -82,10 +82,9 @@ func requireNoAborts(t *testing.T, clients int, maxWait time.Duration) {
 }
 
 func commitInLoop(ctx context.Context, run runFunc, client int, owners *sync.Map) (err error) {
-	for i := 0; i < 10 && err == nil; i++ {
+	for i := 0; i < 100 && err == nil; i++ {
 		err = run(ctx, participants, func(_ context.Context, id txn.ID) error {
 			owners.Store(id, client)
-			time.Sleep(10 * us) // the last decision reaches the participants
 			return nil
 		})
 	}

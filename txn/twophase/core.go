@@ -63,8 +63,8 @@ type (
 type Core struct {
 	cfg Config
 	out coterie.Outbox
-	// early takes PrepareAsked before the batch is saved, because the question rests on no record. nil lets the event wait.
-	early func(id txn.ID)
+	// early takes the events of emitEarly before the batch is saved. nil lets them wait.
+	early func(event any)
 	voted func(from coterie.NodeID) // sees each vote, also a late vote; may be nil
 	now   time.Time
 

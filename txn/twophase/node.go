@@ -49,7 +49,7 @@ func Start(cfg Config) (*Node, error) {
 		Notify: func() { _ = n.host.Post(n.report) },
 	})
 	ready := make(chan struct{}) // closed when n.host is set: events come before Start returns
-	core.early = func(id txn.ID) { n.handle(core, PrepareAsked{id}, ready) }
+	core.early = func(event any) { n.handle(core, event, ready) }
 	core.receivers = shutdown.Receivers{}
 	core.voted = func(from coterie.NodeID) { n.open.Heard(true, from) }
 	n.host, err = gated.Start(core, host.Config{

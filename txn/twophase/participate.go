@@ -141,11 +141,17 @@ func (c *Core) askResource(p *part, m *message) {
 	default:
 		p.phase, p.members, p.tries = Voting, m.members, 0
 		c.timers.Set(&p.timer, time.Time{}) // until the resource has answered there is nothing to ask for
-		if c.early != nil {
-			c.early(m.id)
-		} else {
-			c.out.Emit(PrepareAsked{m.id})
-		}
+		c.emitEarly(PrepareAsked{m.id})
+	}
+}
+
+// emitEarly passes on a message's request for the resource. A question rests on no record, and a decision is final when
+// it arrives, so neither waits for this node's sync. Both take this way, or a Prepare would overtake the decisions of its batch.
+func (c *Core) emitEarly(event any) {
+	if c.early != nil {
+		c.early(event)
+	} else {
+		c.out.Emit(event)
 	}
 }
 
@@ -273,7 +279,7 @@ func (c *Core) decisionOnUnknown(from coterie.NodeID, m *message) error {
 		c.sendAck(from, m.id)
 	case !before.known() && c.part.Len() < 2*c.cfg.MaxOpen:
 		c.newPart(m.id, Aborting).certain = true
-		c.out.Emit(AbortAsked{m.id})
+		c.emitEarly(AbortAsked{m.id})
 	}
 	return nil
 }
@@ -282,7 +288,7 @@ func (c *Core) decisionOnUnknown(from coterie.NodeID, m *message) error {
 func (c *Core) commitPart(p *part, at uint64) {
 	p.phase, p.time = Committing, at
 	c.timers.Set(&p.timer, time.Time{})
-	c.out.Emit(CommitAsked{p.id})
+	c.emitEarly(CommitAsked{p.id})
 }
 
 // abortPart obeys the decision to abort.
@@ -293,7 +299,7 @@ func (c *Core) abortPart(p *part) {
 		p.doomed = true
 	case Working, Prepared:
 		p.phase, p.certain = Aborting, true
-		c.out.Emit(AbortAsked{p.id})
+		c.emitEarly(AbortAsked{p.id})
 	case Aborting:
 		p.certain = true
 	case Refused:
