@@ -5,29 +5,10 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/fragment"
+	"github.com/coterie-go/coterie/internal/greeting"
 )
 
 // Releases 1 to 3 join no fragments.
-
-// unsplit returns a member that joins no fragments, or "".
-// After a wrong "", that member could get limits that it ignores, and would diverge; see intake.take.
-func (f *fit) unsplit() coterie.NodeID {
-	if o := f.outdated.Load(); o != nil {
-		return o.Peer
-	}
-	return ""
-}
-
-// allCurrent reports whether the core has said that no member runs an earlier release.
-//
-// Such a member could not join fragments, and might ignore the first limits; see checkUnsplit and intake.take.
-func (f *fit) allCurrent() bool { return f.knowsReleases() && f.unsplit() == "" }
-
-// allAfterRelease5 reports whether all members read bundles, and forwarded calls on the transport of the core.
-func (f *fit) allAfterRelease5() bool {
-	members := f.outdated.Load()
-	return members != nil && !members.DropsCalls
-}
 
 // checkUnsplit returns an error unless a command reaches such a member in one payload.
 //
@@ -53,7 +34,7 @@ type forwardLink struct {
 }
 
 func (l forwardLink) Send(to coterie.NodeID, payload []byte) error {
-	if !l.fit.allCurrent() {
+	if !l.fit.allHave(greeting.Fragments) {
 		return l.Transport.Transport.Send(to, payload)
 	}
 	return l.Transport.Send(to, payload)

@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/fragment"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/scrub"
@@ -178,8 +179,8 @@ func (d *driver) handle(now time.Time, event any) {
 		shown = false
 	case ReadAt, ReadChunk, WriteChunk, replica.Agreed:
 		shown = false
-	case replica.Outdated:
-		d.fit.setOutdated(e)
+	case greeting.Oldest:
+		d.fit.setOldest(e)
 		shown = false
 	case replica.Pace:
 		d.pacer.Set(e)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/transport/rpc"
 )
 
@@ -93,7 +94,7 @@ func (d *driver) mayBundle(ctx context.Context, a ask) bool {
 	case d.builtin == nil || d.builtin.Witness.Load(): // this node may have no results of its own
 		return false
 	}
-	return d.fit.allAfterRelease5()
+	return d.fit.allHave(greeting.Bundles)
 }
 
 func (d *driver) sendBundled(ctx context.Context, r *route, a ask) ([]byte, error) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 )
 
 // intake passes calls from their goroutines to the goroutines of a Driver. It is safe for concurrent use.
@@ -111,7 +112,7 @@ func (in *intake) take(now time.Time, wall int64, done batch, applied *progress,
 		in.mu.Lock()
 	}
 	q.clock.See(now, applied.clock.Load())
-	allKnowLimits := q.preamble.upgraded || members.allCurrent()
+	allKnowLimits := q.preamble.upgraded || members.allHave(greeting.FirstLimits)
 	// A member of an older release would keep the limits of its Config, and could reject a write that the others accept.
 	if allKnowLimits && !applied.used.Load() {
 		q.beginWithLimits(new(waiter))

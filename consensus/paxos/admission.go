@@ -304,7 +304,7 @@ func newMemberSettings(cfg *Config) memberSettings {
 		greeting.Least("MaxCommandBytes", cfg.MaxCommandBytes),
 	}
 	if cfg.driven {
-		own = append(own, replica.Current)
+		own = append(own, greeting.AllFeatures())
 	}
 	if cfg.driven && !cfg.LeaseReads {
 		own = append(own, greeting.Least(leaseless, 1))
@@ -331,7 +331,7 @@ func (s *memberSettings) measure(peers *greeting.Gate, members []coterie.NodeID)
 	}
 	// A member that has sent no handshake may have a shorter timeout. It could elect another leader while the lease lasts.
 	// Reads from that lease would be stale.
-	if peers.All(greeting.Version) {
+	if peers.AllHave(greeting.Settings) {
 		s.leaseTime = time.Duration(peers.Least("ElectionTimeout"))
 	}
 }

@@ -3,7 +3,6 @@ package paxos
 import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
-	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -13,7 +12,7 @@ import (
 
 // allKnowIdentities reports whether every member has sent a handshake, and so runs a later release.
 // Until then, a record with an identity would bar the downgrade to release 1; see also mayHaveRelease1.
-func (i *identity) allKnowIdentities() bool { return i.peers.All(greeting.Version) }
+func (i *identity) allKnowIdentities() bool { return i.peers.AllHave(greeting.Identities) }
 
 // mayHaveRelease1 reports whether the leader must wait with the identity. Only a cluster that had a log before can be that old.
 //
@@ -44,8 +43,7 @@ func (i *identity) joinRelease1() {
 
 // answersInBursts reports false for a node of release 1, which ignores message.extraResponses.
 func (i *identity) answersInBursts(id coterie.NodeID) bool {
-	g, _ := i.peers.Find(id)
-	return g.Version != 0
+	return i.peers.PeerHas(id, greeting.Bursts)
 }
 
 // noteAlpha stores Alpha beside a chosen configuration, while the directory has no record for it. Release 1 must be able to
@@ -79,8 +77,7 @@ func (m *message) runField() *uint64 {
 
 // provesDiskByPoll reports whether an unsure nominee will prove its disk by a poll of Reconfigure.
 func (i *identity) provesDiskByPoll(id coterie.NodeID) bool {
-	g, _ := i.peers.Find(id)
-	return g.Gated()
+	return i.peers.PeerHas(id, greeting.Gates)
 }
 
 // forgetDirectoriesOfRelease2 forgets the directories of the members at a received snapshot, while one of them may run release 2.
@@ -102,4 +99,4 @@ func (f *directory) readRelease2Tail(r *wire.Reader) { f.memory = greeting.ReadD
 
 // allKnowRenewals reports whether no member runs release 3 or earlier. Such a node would keep its ballot at a renewal,
 // with the failure that ballotSurvivesRenewal describes.
-func (i *identity) allKnowRenewals() bool { return len(i.peers.Without(replica.Current.Name)) == 0 }
+func (i *identity) allKnowRenewals() bool { return i.peers.AllSaid(greeting.Renewals) }

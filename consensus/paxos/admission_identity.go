@@ -10,7 +10,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
-	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -200,7 +199,7 @@ func (i *identity) reviewHandshakes() {
 	i.settings.measure(i.peers, i.state.memberIDs())
 	i.settings.rules.Report(i.peers.Without, nil)
 	if i.state.cfg.driven {
-		i.state.out.Emit(replica.FindOutdated(i.peers.Peers, i.directory.Starts > 0))
+		i.state.out.Emit(i.peers.Oldest(i.directory.Starts > 0))
 	}
 }
 

@@ -359,7 +359,7 @@ func (id *identity) supersededBy(r *greeting.Report) bool {
 		return id.directory.enrolled()
 	case r.Ours != greeting.OtherDisk, r.Greeting.Group == 0:
 		return false
-	case !r.Greeting.Gated(): // a node of release 2 gives this verdict also on a disk that has been proven
+	case !r.Greeting.Has(greeting.Gates): // a node of release 2 gives this verdict also on a disk that has been proven
 		return false
 	}
 	// Another cluster has a node of this name too, so a node without an identity believes only the cluster that addresses it.

@@ -29,7 +29,7 @@ func (a *admission) upgradeCluster(mayChangeMembers bool) *Membership {
 func (a *admission) reportVersions() {
 	a.state.cfg.rules.Report(a.peers.Without, a.state.conf.isWitness)
 	if a.state.cfg.driven {
-		a.state.out.Emit(replica.FindOutdated(a.peers.Peers, a.ident.modern()))
+		a.state.out.Emit(a.peers.Oldest(a.ident.modern()))
 	}
 }
 
@@ -37,14 +37,14 @@ func (a *admission) reportVersions() {
 // cluster has no identity, or the peer runs release 2. The leader sees to it that the disk does not count.
 // Any other peer must stay out, see safeFromStaleDisk.
 func (a *admission) leavesLossToLeader(r *greeting.Report) bool {
-	release2 := !r.Greeting.Gated() && !a.ident.directory.memory.Settled
+	release2 := !r.Greeting.Has(greeting.Gates) && !a.ident.directory.memory.Settled
 	return a.ident.group() == 0 || release2
 }
 
 // adoptRelease2 lets a Stale peer in after a marked response, if it runs release 2. It has no other way to say that it has saved the loss.
 // A newer peer must stay out until its handshake says so, see safeFromStaleDisk.
 func (g *gate) adoptRelease2(id coterie.NodeID) {
-	if said, _ := g.Find(id); !said.Gated() {
+	if !g.PeerHas(id, greeting.Gates) {
 		g.Adopt(id)
 	}
 }
@@ -63,7 +63,7 @@ func (r *recovery) answeredAsPreVote(s *survivor, m *message) bool {
 
 // allKnowGap reports whether no named voter runs release 3 or earlier. Such a voter would not apply the gap, and its state would differ.
 func (r *recovery) allKnowGap() bool {
-	return !slices.ContainsFunc(r.others, func(s survivor) bool { return !replica.IsCurrent(r.admission.peers.Peers, s.ID) })
+	return !slices.ContainsFunc(r.others, func(s survivor) bool { return !r.admission.peers.PeerHas(s.ID, greeting.GapEntries) })
 }
 
 // Release 1 knows neither identities nor handshakes. Its cluster gets an identity by a configuration entry, as soon as all its members
@@ -104,7 +104,7 @@ func (id *identity) showsRelease1Data(response *message) bool { return !response
 // Suppose that b sends a handshake, and then goes back to release 1, which says nothing. It could not read that entry. So the leader asks
 // all members a second time.
 func (a *admission) firstIdentity() *Membership {
-	if a.state.conf.Identity != 0 || !a.peers.All(greeting.Version) {
+	if a.state.conf.Identity != 0 || !a.peers.AllHave(greeting.Identities) {
 		return nil
 	}
 	if a.renewedIn != a.state.term {
@@ -121,8 +121,7 @@ func (a *admission) mayRunRelease1(m Member) bool {
 	if m.ID == a.state.cfg.ID || a.ident.group() != 0 || a.state.conf.Identity != 0 {
 		return false
 	}
-	g, _ := a.peers.Find(m.ID)
-	return g.Version == 0
+	return !a.peers.PeerHas(m.ID, greeting.Identities)
 }
 
 // resendLog is for a peer that cannot be asked by kindVerifyMatch. It gets the log again from where it is.

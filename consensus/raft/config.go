@@ -277,7 +277,7 @@ func (cfg Config) shared() []greeting.Setting {
 		greeting.Least("MaxCommandBytes", cfg.MaxCommandBytes), greeting.Least("ElectionTimeout", cfg.ElectionTimeout),
 	}
 	if cfg.driven {
-		list = append(list, replica.Current)
+		list = append(list, greeting.AllFeatures())
 	}
 	return append(list, replica.Shared(cfg.StateMachine)...)
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/greeting"
 )
 
 // Ungated is an event: for a minute the node has not met a member with a Gate under these names. So it remembers no directories.
@@ -35,7 +36,7 @@ func (c *Core) warnUngated() {
 	c.warnAt = time.Time{}
 	var missing []coterie.NodeID
 	for m := range c.gate.Members() {
-		if !m.Handshake.Gated() {
+		if !m.Handshake.Has(greeting.Gates) {
 			missing = append(missing, m.ID)
 		}
 	}

@@ -82,8 +82,10 @@
 //
 // # Earlier releases
 //
+// [Feature] lists the abilities that the releases have added. Ask for one by [Handshake.Has], [Peers.AllHave] or [Oldest].
+//
 // Nodes of release 1 send no handshakes. They drop a handshake as a message of a newer format, log the error, and continue.
-// Until [Peers.All] reports true, a protocol must write only records, and send only messages, that those nodes can
+// Until all peers have [Identities], a protocol must write only records, and send only messages, that those nodes can
 // read. They cannot read the record of the Directory. Until the protocol may write it, the node calls Say with a [Passing]
 // Directory. Then it calls Start, saves the Directory, and calls Say again.
 //

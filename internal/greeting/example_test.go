@@ -110,7 +110,7 @@ func Example() {
 	}
 	fmt.Println(world.Run(time.Minute))
 	a := world.Core("a").(*pinger)
-	fmt.Println("all announce this version:", a.gate.All(greeting.Version))
+	fmt.Println("all announce this version:", a.gate.AllHave(greeting.Identities))
 	// Output:
 	// Size is 4 on a, but 5 on c: give both nodes the same value, and restart the corrected node
 	// <nil>

@@ -7,8 +7,8 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// Version is the version number that this library announces. Increase it when a protocol begins to write data that
-// older nodes cannot read. Release 1 announces no version, which counts as 0.
+// Version is the version number that each handshake has. Release 1 announces no version, which counts as 0.
+// Later changes are announced as a [Feature].
 const Version = 1
 
 // ID is the identity of a group, a directory or an incarnation. 0 is none.

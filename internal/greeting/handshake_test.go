@@ -170,7 +170,7 @@ func TestEveryNodeIsKnownInTheEnd(t *testing.T) {
 		n.now = n.now.Add(maxRetry * time.Second)
 		n.run()
 		for _, id := range n.ids {
-			require.True(rt, n.peers[id].All(Version))
+			require.True(rt, n.peers[id].AllHave(Identities))
 			for _, other := range n.ids {
 				if other != id {
 					g, ok := n.peers[id].Find(other)
@@ -197,7 +197,7 @@ func TestPeerThatDoesNotAnswerIsGreetedRarely(t *testing.T) {
 	}
 	require.Less(t, n.sent, 70)
 	require.Greater(t, n.sent, 50)
-	require.False(t, n.peers["a"].All(Version))
+	require.False(t, n.peers["a"].AllHave(Identities))
 }
 
 func TestGroupsDoNotMix(t *testing.T) {
@@ -341,7 +341,7 @@ func TestDirectoryWithoutIdentityGetsOneLater(t *testing.T) {
 	n.peers["b"] = New(Config{ID: "b", Peers: n.ids})
 	n.peers["b"].Say(f)
 	n.run()
-	require.True(t, n.peers["a"].All(Version))
+	require.True(t, n.peers["a"].AllHave(Identities))
 	require.Equal(t, UnknownDisk, n.peers["a"].Disk("b"))
 	incarnation := f.Incarnation()
 	f.Start(n.rand)
@@ -356,15 +356,15 @@ func TestRenewAsksAgain(t *testing.T) {
 	n := newNet(t, "a", "b")
 	n.run()
 	n.peers["a"].Renew()
-	require.False(t, n.peers["a"].All(Version))
+	require.False(t, n.peers["a"].AllHave(Identities))
 	n.run()
-	require.True(t, n.peers["a"].All(Version))
+	require.True(t, n.peers["a"].AllHave(Identities))
 	old := n.peers["b"]
 	delete(n.peers, "b")
 	n.ids = n.ids[:1]
 	n.peers["a"].Renew()
 	n.run()
-	require.False(t, n.peers["a"].All(Version))
+	require.False(t, n.peers["a"].AllHave(Identities))
 	require.NotNil(t, old)
 }
 
@@ -379,11 +379,11 @@ func TestResponseOfANewIncarnationAsksAllPeersAgain(t *testing.T) {
 	silent = "b"
 	n.start("c", n.directories["c"])
 	n.run()
-	require.False(t, n.peers["a"].All(Version))
+	require.False(t, n.peers["a"].AllHave(Identities))
 	silent = ""
 	n.start("b", n.directories["b"])
 	n.run()
-	require.True(t, n.peers["a"].All(Version))
+	require.True(t, n.peers["a"].AllHave(Identities))
 }
 
 func TestReportsAreLogged(t *testing.T) {

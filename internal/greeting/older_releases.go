@@ -10,9 +10,6 @@ import (
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// Gated reports whether the node has a Gate. A node of release 2 has none: it neither says that it is lost, nor names its proof.
-func (g *Handshake) Gated() bool { return statusOf(g).gated }
-
 // judgeBare returns the verdict on a message without an envelope.
 //
 // Such a message must not pass under the handshake of a peer that uses envelopes. Suppose that b is Open and is then wiped. The
@@ -79,7 +76,7 @@ func (g *Gate) Settle() {
 		return
 	}
 	for _, q := range g.peers {
-		if !q.said.Gated() || q.rejected != nil {
+		if !q.said.Has(Gates) || q.rejected != nil {
 			g.renewed = false
 			return
 		}

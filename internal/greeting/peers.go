@@ -140,7 +140,7 @@ func (p *Peers) Step(from coterie.NodeID, payload []byte, out *coterie.Outbox) (
 		return Report{}, nil
 	}
 	q.doubted = false
-	// By their previous responses, this node could write data that a downgraded peer cannot read; see All.
+	// By their previous responses, this node could write data that a downgraded peer cannot read; see AllHave.
 	if q.renewing && l.Incarnation() != q.said.Incarnation() {
 		defer p.Renew() // it was not running when the others answered, and they may have gone back since
 	}
@@ -194,7 +194,7 @@ func (p *Peers) late(q *peer, l *letter) bool {
 // challenge makes a new handshake when an earlier incarnation of a peer sends a handshake. Only a node that still runs can answer it.
 // The earlier incarnation still runs if the newer one was started on a copy of its directory. A Gate would drop its messages forever.
 func (p *Peers) challenge(q *peer, l *letter) {
-	if q.fromEarlierStart(&l.Folder) && !q.doubted && p.self.Gated() {
+	if q.fromEarlierStart(&l.Folder) && !q.doubted && p.self.Has(Gates) {
 		q.doubted = true
 		p.Say(p.self.Folder, p.self.Settings...)
 	}
@@ -260,7 +260,7 @@ func (p *Peers) Known(id coterie.NodeID) Directory {
 	return Directory{}
 }
 
-// Renew asks all peers for a new handshake. Until a peer has answered, All reports false: it may have returned to an
+// Renew asks all peers for a new handshake. Until a peer has answered, AllHave reports false: it may have returned to an
 // older version. When all have answered, all of them have run at one moment.
 func (p *Peers) Renew() {
 	for _, q := range p.peers {
@@ -338,15 +338,8 @@ func (p *Peers) Find(id coterie.NodeID) (g Handshake, ok bool) {
 	return Handshake{}, false
 }
 
-// All reports whether every peer has announced the given version or a newer one.
-//
-// Suppose that b announces a version, and is then downgraded. By its old handshake, the leader would append an entry that b cannot read.
-func (p *Peers) All(version uint64) bool {
-	return !slices.ContainsFunc(p.peers, func(q *peer) bool { return q.renewing || q.said.Version < version })
-}
-
 // AllName reports whether the newest handshake of every peer has a setting. The function exempt may be nil.
-// A peer without the setting may run an older release, which could not read the data that the setting announces; see All.
+// A peer without the setting may run an older release, which could not read the data that the setting announces; see AllHave.
 func (p *Peers) AllName(setting string, exempt func(coterie.NodeID) bool) bool {
 	return !slices.ContainsFunc(p.peers, func(q *peer) bool {
 		_, ok := find(q.said.Settings, setting)

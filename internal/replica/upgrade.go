@@ -47,7 +47,7 @@ func (u *Upgrade) Due(peers *greeting.Peers) bool { return u.DueWithout(peers, n
 // DueWithout is Due for a group in which some members apply no entries, and so need not announce the ability.
 func (u *Upgrade) DueWithout(peers *greeting.Peers, exempt func(coterie.NodeID) bool) bool {
 	// A member that has not sent a handshake, or not answered Renew, may run an older release. It would stop at the entry.
-	if !u.On || u.done || !peers.All(greeting.Version) {
+	if !u.On || u.done || !peers.AllHave(greeting.Identities) {
 		return false
 	}
 	// A member without the ability would stop at the entry, or diverge after it.
@@ -60,7 +60,7 @@ func (u *Upgrade) DueWithout(peers *greeting.Peers, exempt func(coterie.NodeID) 
 		// So only a new handshake counts.
 		u.renewed = true
 		peers.Renew()
-		if !peers.All(greeting.Version) {
+		if !peers.AllHave(greeting.Identities) {
 			return false
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/greeting"
-	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -65,7 +64,7 @@ func (c *Core) say() {
 		greeting.Least("MaxMessage", c.cfg.MaxMessage), greeting.Least("MaxBytes", c.cfg.MaxBytes),
 	}
 	if c.inNode {
-		settings = append(settings, replica.Current)
+		settings = append(settings, greeting.AllFeatures())
 	}
 	c.gate.Say(c.directory, false, settings...)
 }
@@ -83,7 +82,8 @@ func (c *Core) onHandshake(from int, payload []byte) error {
 		c.out.Emit(r)
 	}
 	if c.inNode {
-		c.payload.Watch(replica.FindOutdated(c.gate.Peers, true).Peer, &c.out)
+		oldest := c.gate.Oldest(true)
+		c.payload.Watch(oldest.Lacking(greeting.Fragments), &c.out)
 	}
 	switch {
 	case r.Stranger:
@@ -127,7 +127,7 @@ func (c *Core) seal() coterie.Ready {
 		c.memory = m
 		c.saveDirectory()
 	}
-	if c.directory.Disk == 0 && (c.memory.Settled || c.gate.All(greeting.Version)) {
+	if c.directory.Disk == 0 && (c.memory.Settled || c.gate.AllHave(greeting.Identities)) {
 		c.beginIncarnation()
 	}
 	c.gate.SendHandshakes(c.now, &c.out)

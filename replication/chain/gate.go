@@ -124,7 +124,7 @@ func (c *Core) heed(r greeting.Report) {
 		i.unknown = i.unknown || r.Answers && !i.checked
 	case !r.Ours.Lost():
 		i.fits[r.Peer] = true
-	case !i.checked, !i.confirmed && r.Greeting.Gated() && (c.view.Has(r.Peer) || !c.settlement.done):
+	case !i.checked, !i.confirmed && r.Greeting.Has(greeting.Gates) && (c.view.Has(r.Peer) || !c.settlement.done):
 		c.outdate()
 	}
 }

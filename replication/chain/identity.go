@@ -81,7 +81,7 @@ func (c *Core) identify() {
 	if i.checked && i.directory.Group != 0 || !c.begun || !c.view.Has(c.cfg.ID) {
 		return
 	}
-	if i.directory.Disk == 0 && i.gate.All(greeting.Version) {
+	if i.directory.Disk == 0 && i.gate.AllHave(greeting.Identities) {
 		if c.boot > 1 && !i.renewed { // one of them may have gone back to the old version
 			i.renewed = true
 			i.gate.Renew()
@@ -94,7 +94,7 @@ func (c *Core) identify() {
 	if !i.checked && !i.outdated && c.fits() {
 		c.takePart()
 	}
-	if i.directory.Disk != 0 && i.directory.Group == 0 && !i.named && c.isHead() && c.settlement.done && c.term.boot > 0 && i.gate.All(greeting.Version) {
+	if i.directory.Disk != 0 && i.directory.Group == 0 && !i.named && c.isHead() && c.settlement.done && c.term.boot > 0 && i.gate.AllHave(greeting.Identities) {
 		i.named = true
 		c.batch.add(Entry{Command: wire.AppendUint64(c.members(), uint64(greeting.Draw(&i.source)))})
 	}

@@ -74,7 +74,7 @@ func (c *Core) handshakeWithMembers() {
 // identify does with each Ready what remains to be done until the group has an identity.
 func (c *Core) identify() {
 	i := &c.identity
-	if i.directory.Group != 0 || c.view.Epoch == 0 || !slices.Contains(c.view.members(), c.cfg.ID) || !i.gate.All(greeting.Version) {
+	if i.directory.Group != 0 || c.view.Epoch == 0 || !slices.Contains(c.view.members(), c.cfg.ID) || !i.gate.AllHave(greeting.Identities) {
 		return
 	}
 	if i.directory.Disk == 0 {

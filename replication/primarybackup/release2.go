@@ -8,7 +8,7 @@ import (
 // ungated reports whether a member runs release 2.
 func (c *Core) ungated(id coterie.NodeID) bool {
 	g, hasHandshake := c.identity.gate.Find(id)
-	return hasHandshake && !g.Gated() && !c.identity.memory.Settled
+	return hasHandshake && !g.Has(greeting.Gates) && !c.identity.memory.Settled
 }
 
 // servesRecoveryOfRelease2 is servesRecovery for a Stale node. A node of release 2 cannot say that it has saved its loss.

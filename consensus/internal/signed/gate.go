@@ -36,7 +36,7 @@ type gate struct {
 
 func (g *gate) start() { g.record.Start(g.Gate, g.source, g.say) }
 
-func (g *gate) say() { g.Say(g.record.Directory(), false, replica.Current) }
+func (g *gate) say() { g.Say(g.record.Directory(), false, greeting.AllFeatures()) }
 
 // proveAgain makes each proof later than the last one, so that repeated proofs convince a peer that is ahead.
 func (g *gate) proveAgain(position uint64) { g.Prove(max(position, g.Proved()) + 1) }
@@ -141,7 +141,8 @@ func (t *Terms) takeLetter(from int, letter []byte, position uint64) error {
 	}
 	r, err := t.gate.Step(t.group.IDs[from], letter, position, &t.gate.letters)
 	t.early = t.gate.backlog.Take(t.gate.Gate, t.group.IDs[from])
-	t.Payload.Watch(replica.FindOutdated(t.gate.Peers, true).Peer, t.out)
+	oldest := t.gate.Oldest(true)
+	t.Payload.Watch(oldest.Lacking(greeting.Fragments), t.out)
 	if r.News && r.Disk.Lost() && t.gate.Verdict(r.Peer) != greeting.Open {
 		t.out.Emit(replica.Warning{Text: "peer has lost its disk, or runs on an older copy", Peer: r.Peer, Err: errPeerLost})
 	}
