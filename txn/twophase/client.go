@@ -231,11 +231,8 @@ func (c *Coordinator) send(b *ballot) {
 		if m.node == c.cfg.ID {
 			continue
 		}
-		payload := b.ask.to(m)
-		if slices.Contains(c.cfg.Peers.list(), m.node) || c.incarnationProbe.hasGate(m.node) {
-			payload = c.host.Wrap(payload)
-		}
-		if c.incarnationProbe.nobodyKnows(m.node, c.incarnationProbe.Send(m.node, payload)) { // after any other error the core repeats it
+		err := c.sendPrepare(m.node, b.ask.to(m))
+		if c.incarnationProbe.nobodyKnows(m.node, err) { // after any other error the core repeats it
 			id, by := b.id, m.node
 			_ = c.host.Post(func(_ time.Time, core *Core) {
 				if t := core.coord.Get(id); t != nil && t.phase == Voting {
@@ -244,6 +241,20 @@ func (c *Coordinator) send(b *ballot) {
 			})
 		}
 	}
+}
+
+// sendPrepare sends a Prepare beside the core. It has an envelope only if the core's messages to that node have one.
+// After a Prepare in an envelope, a participant drops a decision without one, because a wiped coordinator could have sent it.
+func (c *Coordinator) sendPrepare(to coterie.NodeID, prepare []byte) error {
+	reads, known := c.incarnationProbe.readsEnvelopes(to)
+	switch {
+	case reads:
+		prepare = c.host.Wrap(prepare)
+	// Before the handshake of a listed node, only the gate knows whether that node reads envelopes. Its journal may say so.
+	case !known && slices.Contains(c.cfg.Peers.list(), to):
+		return c.host.Post(func(_ time.Time, core *Core) { core.out.Send(to, prepare) })
+	}
+	return c.incarnationProbe.Send(to, prepare)
 }
 
 // begin gives a transaction its ID and lets the core know. Run passes each step to the core by Post, in order, and does

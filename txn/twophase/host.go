@@ -42,7 +42,9 @@ type incarnationProbe struct {
 
 	mu    sync.Mutex // guards the fields below
 	peers map[coterie.NodeID]*peer
-	gated map[coterie.NodeID]bool // these nodes have sent a handshake of the gate, so they may expect envelopes
+	// envelopes says whether a node reads envelopes, by its last handshake. A late handshake can make it wrong. The node then
+	// drops a message, and sends its handshake again.
+	envelopes map[coterie.NodeID]bool
 }
 
 // peer is a participant as the greeter knows it. One question at a time is in flight to a participant, and its response
@@ -60,7 +62,7 @@ func newIncarnationProbe(cfg Config) *incarnationProbe {
 	return &incarnationProbe{
 		Transport: cfg.Transport, resend: max(cfg.Resend/4, time.Millisecond), timeout: max(cfg.Resend, cfg.PrepareTimeout/10),
 		open: coordinator.NewAdmission(cfg.MaxOpen, cfg.PrepareTimeout), listed: cfg.Peers.list(),
-		peers: map[coterie.NodeID]*peer{}, gated: map[coterie.NodeID]bool{},
+		peers: map[coterie.NodeID]*peer{}, envelopes: map[coterie.NodeID]bool{},
 	}
 }
 
@@ -72,7 +74,7 @@ func (g *incarnationProbe) Receive(handle func(from coterie.NodeID, payload []by
 	}
 	g.Transport.Receive(func(from coterie.NodeID, payload []byte) {
 		if greeting.Is(payload) {
-			g.noteGate(from)
+			g.noteHandshake(from, payload)
 		}
 		if !g.take(from, payload) {
 			handle(from, payload)
@@ -80,21 +82,27 @@ func (g *incarnationProbe) Receive(handle func(from coterie.NodeID, payload []by
 	})
 }
 
-// maxGated bounds the names in greeter.gated. A further node gets its first Prepare only by the repetition.
-const maxGated = 1 << 12
+// maxHandshakes bounds the names in incarnationProbe.envelopes. A further node gets its first Prepare only by the repetition.
+const maxHandshakes = 1 << 12
 
-func (g *incarnationProbe) noteGate(id coterie.NodeID) {
+func (g *incarnationProbe) noteHandshake(from coterie.NodeID, handshake []byte) {
+	reads, err := greeting.ReadsEnvelopes(handshake)
+	if err != nil {
+		return // the host counts the malformed message
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if len(g.gated) < maxGated {
-		g.gated[id] = true
+	if _, known := g.envelopes[from]; known || len(g.envelopes) < maxHandshakes {
+		g.envelopes[from] = reads
 	}
 }
 
-func (g *incarnationProbe) hasGate(id coterie.NodeID) bool {
+// readsEnvelopes is greeting.ReadsEnvelopes for the last handshake of a node. known is false before its first handshake.
+func (g *incarnationProbe) readsEnvelopes(id coterie.NodeID) (reads, known bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.gated[id]
+	reads, known = g.envelopes[id]
+	return reads, known
 }
 
 // take handles a message about an incarnation, and reports whether it was one.
