@@ -30,6 +30,7 @@ type applier struct {
 	*replica.Applier
 	cfg      Config
 	owner    owner
+	reporter greeting.Reporter
 	machine  *replica.Machine // its Index counts the last restore as 1, and then the commands; at 0 the directory gets no kind
 	sessions []results        // by member
 	untold   int              // bytes applied since the last call of Core.Applied
@@ -105,7 +106,7 @@ func (a *applier) perform(event any) error {
 	case consensus.Superseded:
 		a.Supersede(e.Name)
 	case greeting.Report:
-		e.Log(a.cfg.Log)
+		a.reporter.Log(a.cfg.Log, e)
 	case peerChanged:
 		if e.silent {
 			a.cfg.Log.Warn("epaxos: a peer is silent", "node", a.cfg.ID, "peer", e.id)

@@ -89,6 +89,7 @@ func (c *Core) LastContact(now time.Time) time.Time {
 type reporter struct {
 	log     *slog.Logger
 	id      coterie.NodeID
+	peers   greeting.Reporter
 	joining bool // the node has Config.Join, and no configuration has listed it since its start
 }
 
@@ -96,7 +97,7 @@ func (r *reporter) report(event any) {
 	switch e := event.(type) {
 	case greeting.Report:
 		if e.News {
-			e.Log(r.log)
+			r.peers.Log(r.log, e)
 		}
 	case consensus.Leader:
 		r.log.Info("paxos: leader", "node", r.id, "leader", e.ID, "round", e.Term)

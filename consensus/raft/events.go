@@ -78,6 +78,7 @@ type ClusterExists struct {
 type reporter struct {
 	log     *slog.Logger
 	id      coterie.NodeID
+	peers   greeting.Reporter
 	members Membership
 	warned  bool // that the cluster has no identity
 }
@@ -86,7 +87,7 @@ func (r *reporter) report(event any) {
 	switch e := event.(type) {
 	case greeting.Report:
 		if e.News {
-			e.Log(r.log)
+			r.peers.Log(r.log, e)
 		}
 	case consensus.Leader:
 		r.leader(e)

@@ -36,7 +36,7 @@
 // A protocol declares a [Policy]: the messages that it takes from a peer in each state. The Example is a whole protocol.
 //
 //  1. At the first Tick, begin an incarnation. A protocol without earlier releases calls [Directory.Start] in place of [Directory.Resume].
-//  2. In Step, give the payloads for which [Is] reports true to [Gate.Step], and emit each Report that has News.
+//  2. In Step, give the payloads for which [Is] reports true to [Gate.Step], and emit each Report that has News. A [Reporter] logs these events.
 //  3. Pass every other payload through [Unwrap] and [Policy.Admit].
 //  4. In Ready, save the Memory that [Gate.Flush] returns, and end with [Gate.Seal].
 //

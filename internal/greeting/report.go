@@ -24,8 +24,46 @@ type Report struct {
 	Learned bool
 }
 
+// Reporter logs the Reports of one node, without repeating "peer found". A peer sends several handshakes while its group forms, and
+// most of them tell an operator nothing new. The zero value is ready to use. It is not safe for concurrent use.
+//
+// A field of Report cannot do this work, because programs get Reports as events, and traces print all their fields.
+type Reporter struct {
+	found map[coterie.NodeID]Handshake // the last handshake of each peer, unless it caused a warning about that peer
+}
+
+// maxFound bounds Reporter.found, because members come and go. At the bound it is emptied, and a line may repeat.
+const maxFound = 256
+
+// Log is [Report.Log], but reports a peer as found only in these cases:
+//   - The peer is new, has restarted, or names another group.
+//   - This node has rejected the peer, or has warned of its disk.
+//   - This node has forgotten the peer, and gets its handshake again.
+func (p *Reporter) Log(log *slog.Logger, r Report) {
+	last, known := p.found[r.Peer]
+	r.log(log, known && r.Greeting.updates(&last))
+	if r.Err != nil || r.Stranger || r.Disk.Lost() {
+		delete(p.found, r.Peer)
+		return
+	}
+	if p.found == nil || (!known && len(p.found) >= maxFound) {
+		p.found = map[coterie.NodeID]Handshake{}
+	}
+	p.found[r.Peer] = r.Greeting
+}
+
+// updates reports whether g is a later handshake than old, from the same process and the same group.
+func (g *Handshake) updates(old *Handshake) bool {
+	// Starts goes from 0 to 1 without a restart, when the directory gets its identity.
+	sameStart := g.Incarnation() == old.Incarnation() && max(g.Starts, 1) == max(old.Starts, 1)
+	return sameStart && g.Group == old.Group && g.serial > old.serial
+}
+
 // Log writes a Report to a log. The level is Warn if an operator must act on it. Call it for reports with News only.
-func (r Report) Log(log *slog.Logger) {
+// A node that logs healthy peers too uses a [Reporter].
+func (r Report) Log(log *slog.Logger) { r.log(log, false) }
+
+func (r Report) log(log *slog.Logger, alreadyFound bool) {
 	with := log.With("node", r.Self, "peer", r.Peer)
 	if r.Err == nil && r.Stranger {
 		r.Err = StrangerError{r.Peer}
@@ -40,7 +78,9 @@ func (r Report) Log(log *slog.Logger) {
 	case OlderDisk:
 		with.Warn("peer runs on an older copy of its directory, or two nodes run on copies of one directory", "start", r.Greeting.Starts)
 	case UnknownDisk, FirstDisk, SameDisk:
-		with.Info("peer found", "group", r.Greeting.Group, "version", r.Greeting.Version)
+		if !alreadyFound {
+			with.Info("peer found", "group", r.Greeting.Group, "version", r.Greeting.Version)
+		}
 	}
 	switch r.Ours {
 	case OtherDisk:

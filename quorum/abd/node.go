@@ -24,6 +24,8 @@ type Node struct {
 	log   *slog.Logger
 	slots chan struct{} // one for each operation in progress
 
+	reporter greeting.Reporter // belongs to the goroutine of the host
+
 	last  atomic.Uint64 // id of the newest operation
 	calls waiting.Calls[uint64, response]
 
@@ -129,7 +131,7 @@ func (n *Node) do(ctx context.Context, begin func(now time.Time, core *Core, id 
 func (n *Node) handle(_ time.Time, event any) {
 	switch e := event.(type) {
 	case greeting.Report:
-		e.Log(n.log)
+		n.reporter.Log(n.log, e)
 	case ReadDone:
 		n.reads.Add(1)
 		if e.Err != nil {

@@ -51,11 +51,12 @@ func Start(cfg Config) (*Node, error) {
 	if handle == nil {
 		handle = func(any) {}
 	}
+	var reporter greeting.Reporter
 	h, err := host.Start(core, host.Config{
 		Transport: fragment.New(cfg.Transport), Journal: cfg.Journal, Log: cfg.Log,
 		Handle: func(_ time.Time, event any) {
 			if r, ok := event.(greeting.Report); ok {
-				r.Log(cfg.Log)
+				reporter.Log(cfg.Log, r)
 				return
 			}
 			handle(event)

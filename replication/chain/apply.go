@@ -46,7 +46,7 @@ func (n *Node) perform(event any) error {
 	case Superseded:
 		n.run.Supersede(e.Name)
 	case greeting.Report:
-		e.Log(n.cfg.Log)
+		n.reporter.Log(n.cfg.Log, e)
 	case ViewChanged:
 		n.cfg.Log.Info("chain", "node", n.cfg.ID, "view", e.View.String(), "head", e.View.Head(), "tail", e.View.Tail())
 	case Outdated:

@@ -13,6 +13,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/internal/fragment"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/snap"
@@ -32,7 +33,8 @@ type Node struct {
 	post func(func(time.Time, *Core)) // runs a function with the core soon, unless the node has stopped
 	hand func(time.Time, *Core)       // take
 
-	clock *replica.SharedClock // the log's clock
+	clock    *replica.SharedClock // the log's clock
+	reporter greeting.Reporter    // belongs to the applying goroutine
 
 	ctx    context.Context // ends with the node
 	cancel context.CancelFunc

@@ -64,7 +64,7 @@ func (n *Node) perform(event any) error {
 	case SnapshotDue:
 		n.run.Demand()
 	case greeting.Report:
-		e.Log(n.cfg.Log)
+		n.reporter.Log(n.cfg.Log, e)
 	case ViewChanged:
 		n.cfg.Log.Info("view", "node", n.cfg.ID, "view", e.View.String())
 	case Outdated:

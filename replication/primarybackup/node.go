@@ -12,6 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/fragment"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/host"
@@ -29,7 +30,8 @@ type Node struct {
 	run    *replica.Applier
 	post   func(func(time.Time, *Core)) // runs a function with the core soon, unless the node has stopped
 
-	clock *replica.SharedClock // the log's clock
+	clock    *replica.SharedClock // the log's clock
+	reporter greeting.Reporter    // belongs to the applying goroutine
 
 	waiters sync.Pool                       // holds *waiter
 	drain   func(now time.Time, core *Core) // hands the core what was asked

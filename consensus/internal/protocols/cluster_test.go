@@ -70,6 +70,8 @@ type cluster struct {
 	check         func(id, []byte) error
 	wrap          func(coterie.Transport) coterie.Transport
 	event         func(at id, event any)
+	applying      func(coterie.Entry) // runs in each Apply
+	logLevel      slog.Leveler        // of warnings; default slog.LevelWarn
 
 	messages, bytes, restores, restoredAt atomic.Int64
 	syncTime                              atomic.Int64  // see slowJournal
@@ -99,7 +101,7 @@ func onEach(t *testing.T, protocols, names string, test func(*cluster)) {
 const both = "raft paxos"
 
 func (c *cluster) start(ids ...id) {
-	log := slog.New(slog.NewTextHandler(&c.warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	log := slog.New(slog.NewTextHandler(&c.warnings, &slog.HandlerOptions{Level: cmp.Or[slog.Leveler](c.logLevel, slog.LevelWarn)}))
 	driver := consensus.Config{SnapshotBytes: int64(c.memory), Check: c.check}
 	for _, n := range ids {
 		d, app := c.plug(n)
@@ -262,6 +264,9 @@ type counter struct {
 
 func (m *counter) Apply(e coterie.Entry) []byte {
 	m.c.lastEntry.Store(e.Index)
+	if m.c.applying != nil {
+		m.c.applying(e)
+	}
 	m.count++
 	return binary.BigEndian.AppendUint64(nil, m.count)
 }
