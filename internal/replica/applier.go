@@ -121,6 +121,7 @@ func New(cfg Config) (*Applier, error) {
 	} else {
 		a.threads = newThreads()
 		a.runner = a.threads
+		cfg.Machine.watchdog = &watchdog{log: cfg.Log, node: cfg.Node}
 	}
 	a.keeper = keeper{
 		after:    a.After,

@@ -14,6 +14,7 @@
 //   - The growth, the limitSource and the checkpoints say when the log needs a snapshot.
 //   - The batches know which entries a durable application has. They also keep the responses.
 //   - The results and the comparison tell whether the state equals the state of the last run, and of a peer.
+//   - The watchdog warns when the application does not return from an entry.
 //
 // A protocol keeps the parts that differ: its entries, its sessions, the header of its snapshots, and its waiting calls.
 // It passes them in a [Config], and starts a Node in these steps:

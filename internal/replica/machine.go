@@ -29,7 +29,8 @@ type Machine struct {
 	size        int64 // the size of the last snapshot
 	checkpoints checkpoints
 	batches     batches
-	results     *results // nil unless the application has a ValidateVersion
+	results     *results  // nil unless the application has a ValidateVersion
+	watchdog    *watchdog // nil unless an Applier runs the Machine on goroutines
 }
 
 type read struct{ id, index uint64 }
@@ -54,6 +55,7 @@ func (m *Machine) Advance(first uint64, n int, step func(i int) (size int, err e
 		return fmt.Errorf("%s: a durable state machine needs a Driver or an Inline: %w", m.protocol, errors.ErrUnsupported)
 	}
 	defer func() {
+		m.watchdog.leave()
 		if r := recover(); r != nil {
 			newer, ok := r.(*coterie.FormatError)
 			// A panic may leave a command half applied. If the replica went on, it would differ from the others.
@@ -64,6 +66,7 @@ func (m *Machine) Advance(first uint64, n int, step func(i int) (size int, err e
 		}
 	}()
 	for i := range n {
+		m.watchdog.enter(m.Index + 1)
 		size, err := step(i)
 		// Index must not pass a failed entry. This replica would lack a command that the others have applied.
 		if err != nil {
@@ -234,7 +237,10 @@ func (m *Machine) Written(size int64) { m.size = size }
 
 // Replace replaces the state of the application at the entry at which Advance stands. Do not call it for an entry that is
 // skipped. After an error the Machine must not be used.
-func (m *Machine) Replace(r io.Reader) error { return m.replace(m.Index+1, r) }
+func (m *Machine) Replace(r io.Reader) error {
+	m.watchdog.leave() // a large state takes long to restore, which is no hang
+	return m.replace(m.Index+1, r)
+}
 
 // Restore is Replace for a snapshot of the log through an index. The reader stands behind the protocol's header. A durable
 // application keeps its state if that state is as new as the snapshot.
