@@ -25,6 +25,7 @@ type Transport struct {
 
 	// Set these fields before the first call. The functions may be nil, and must not block.
 	Split   func(to coterie.NodeID, bytes int) // a payload was too long, so the protocol may choose shorter ones
+	Joining func()                             // a fragment has arrived, so short payloads may be overtaking a long one
 	Stalled func(to coterie.NodeID, err error) // payloads were dropped, because no fragment was acknowledged
 
 	bursts *bursts // nil unless earlier releases of the protocol read bursts
@@ -114,6 +115,9 @@ func (t *Transport) take(from coterie.NodeID, payload []byte) (whole [][]byte, e
 	}
 	switch m.kind {
 	case kindMore, kindLast:
+		if t.Joining != nil {
+			t.Joining()
+		}
 		var response message
 		whole, response = t.joiner(from).add(m)
 		_ = t.Transport.Send(from, response.encode()) // the peer repeats the fragment

@@ -11,5 +11,5 @@
 // A [Window] bounds the bytes in flight by the time that they wait in the link's queue. Callers then wait at the sender, and
 // heartbeats pass. Each Link has a Window.
 //
-// The package does no I/O and reads no clock, so a Core may use it. No type is safe for concurrent use.
+// The package does no I/O and reads no clock, so a Core may use it. Only an [Order] is safe for concurrent use.
 package resend

@@ -11,6 +11,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/groupname"
 	"github.com/coterie-go/coterie/internal/notice"
+	"github.com/coterie-go/coterie/internal/resend"
 )
 
 // endpointFormat is the first byte of every payload of an Endpoint: then come the kind and the body of a frame.
@@ -29,6 +30,7 @@ type Endpoint struct {
 	malformed atomic.Uint64
 	next      atomic.Uint64    // the id of the last outgoing call, below inquiryBit
 	prefix    groupname.Prefix // the prefix of ServerConfig.Group
+	order     *resend.Order    // nil unless the transport permits early checks; see endpointflow.go
 	warned    notice.Limiter
 
 	mu      sync.Mutex               // guards the fields below
@@ -48,7 +50,7 @@ type remoteCall struct {
 // NewEndpoint takes over a transport: it sets its handler. The server may be nil on a node that only makes calls.
 func NewEndpoint(t coterie.Transport, s *Server) *Endpoint {
 	e := &Endpoint{
-		transport: t, server: s,
+		transport: t, server: s, order: resend.OrderOf(t),
 		calls: make(map[uint64]*datagramCall), flows: make(map[coterie.NodeID]*flow), running: make(map[remoteCall]*call),
 	}
 	e.next.Store(rand.Uint64() >> 3) // random, to differ from the numbers of an earlier incarnation

@@ -20,6 +20,9 @@ import (
 //
 // The response to a later request also ends state 2, but proves no loss: handlers finish in any order, so the missing response
 // may be queued on the link. After Options.TryTimeout such a call sends an inquiry, whose response queues behind it.
+//
+// A fixed timeout is either slow after a loss, or wasteful while the handlers are slow. So on a transport with a resend.Order, a
+// call sends its inquiry early: after about twice the time that the recent calls took, and then at growing intervals.
 
 const (
 	// queueDelay is a quarter of the default election timeout of the protocols that may share the transport.
@@ -37,8 +40,9 @@ const (
 // flow is the state of the link to one peer.
 type flow struct {
 	*resend.Link
-	calls int       // in Endpoint.calls
-	used  time.Time // when the last call began
+	calls int          // in Endpoint.calls
+	used  time.Time    // when the last call began
+	usual resend.Timer // measures whole calls, with their handlers; the Link also measures probes
 }
 
 func newLink() *resend.Link { return resend.NewLink(leastProbeInterval, queueDelay) }
@@ -53,16 +57,53 @@ type datagramCall struct {
 	tryTimeout time.Duration // see request.tryTimeout
 	done       chan struct{} // has capacity 1; signals that reply or err is set
 	sentFlag   *atomic.Bool  // see callopt.SentKey; may be nil
+	repeats    int           // the earlier tries of the call
 
 	flow    *flow
+	early   earlyCheck
 	sent    time.Time // zero while the request waits
-	overdue bool      // tryTimeout has passed since then
+	overdue bool      // the call has been checked since then
 	reply   response
 	err     error
 }
 
-// interval is the time between two checks. A call without a timeout may need probes too, to find room in the window.
-func (c *datagramCall) interval() time.Duration { return cmp.Or(c.tryTimeout, datagramTimeout) }
+// earlyCheck lets a try be overdue before its tryTimeout. The zero value does not.
+type earlyCheck struct {
+	after  time.Duration
+	began  time.Time
+	order  *resend.Order
+	breaks uint64 // order.Breaks at the beginning
+}
+
+// planEarlyCheck doubles the time for each repeat. On a link that reorders, each try could otherwise end before its response.
+func (c *datagramCall) planEarlyCheck(now time.Time, order *resend.Order) {
+	const mostDoublings = 8 // enough to reach any sensible tryTimeout, and too few to overflow
+	after := c.flow.usual.Timeout(len(c.payload), 1) << min(c.repeats, mostDoublings)
+	c.early = earlyCheck{after: min(after, c.tryTimeout), began: now, order: order, breaks: order.Breaks()}
+}
+
+// checksEarly reports whether an early check can prove a loss. It cannot after the transport has carried fragments.
+//
+// Suppose that the response to an inquiry overtakes a long response. The call would be repeated, and so would that long response.
+func (c *datagramCall) checksEarly() bool {
+	return c.early.after > 0 && c.early.order.Breaks() == c.early.breaks
+}
+
+// overdueAfter is the age from which the request may count as lost.
+func (c *datagramCall) overdueAfter() time.Duration {
+	if c.checksEarly() {
+		return c.early.after
+	}
+	return c.tryTimeout
+}
+
+// interval is the time until the next check. A call without a timeout may need probes too, to find room in the window.
+func (c *datagramCall) interval() time.Duration {
+	if c.checksEarly() {
+		return min(max(c.early.after, time.Since(c.early.began)/2), c.tryTimeout)
+	}
+	return cmp.Or(c.tryTimeout, datagramTimeout)
+}
 
 // outgoing is a payload that must be sent after Endpoint.mu is released, because a transport may call a handler at once.
 type outgoing struct {
@@ -80,6 +121,9 @@ func (e *Endpoint) start(c *datagramCall) error {
 	}
 	c.flow = e.flowTo(now, c.to)
 	c.flow.calls++
+	if e.order != nil {
+		c.planEarlyCheck(now, e.order)
+	}
 	e.calls[c.id] = c
 	var room [1]outgoing
 	out := c.offer(now, room[:0])
@@ -98,7 +142,7 @@ func (e *Endpoint) flowTo(now time.Time, peer coterie.NodeID) *flow {
 			e.swept = now
 			maps.DeleteFunc(e.flows, func(_ coterie.NodeID, f *flow) bool { return f.calls == 0 && now.Sub(f.used) > flowLifetime })
 		}
-		f = &flow{Link: newLink()}
+		f = &flow{Link: newLink(), usual: resend.Timer{First: leastProbeInterval}}
 		e.flows[peer] = f
 	}
 	f.used = now
@@ -162,13 +206,13 @@ func (e *Endpoint) check(c *datagramCall) time.Duration {
 	now, next := time.Now(), c.interval()
 	var out []outgoing
 	e.mu.Lock()
-	switch age := now.Sub(c.sent); {
+	switch age, limit := now.Sub(c.sent), c.overdueAfter(); {
 	case c.sent.IsZero():
 		out = e.probe(now, c.flow, out)
 	case c.tryTimeout == 0:
-	case age < c.tryTimeout:
-		next = c.tryTimeout - age
-	case c.flow.InFlight(c.id):
+	case age < limit:
+		next = limit - age
+	case c.flow.InFlight(c.id) && !c.checksEarly(): // an early check would need an inquiry after the probe anyway
 		c.overdue = true
 		out = e.probe(now, c.flow, out)
 	default:
@@ -181,7 +225,10 @@ func (e *Endpoint) check(c *datagramCall) time.Duration {
 }
 
 // waitsForHandler reports whether a try should go on while its handler is running.
-func (c *datagramCall) waitsForHandler() bool { return c.tagged && len(c.payload) >= longRequest }
+// After an early check the handler is likely to finish soon, and an ended try would miss its response.
+func (c *datagramCall) waitsForHandler() bool {
+	return c.tagged && (len(c.payload) >= longRequest || c.early.after > 0)
+}
 
 func (e *Endpoint) inquire(c *datagramCall, out []outgoing) []outgoing {
 	return append(out, outgoing{payload: e.encodeProbe(c.id | inquiryBit)})
@@ -220,12 +267,17 @@ func (e *Endpoint) deliver(now time.Time, from coterie.NodeID, p *response) {
 	switch {
 	case c == nil || c.to != from:
 	case p.id&inquiryBit != 0:
-		if running := p.err == nil; !running || !c.waitsForHandler() {
+		running := p.err == nil && c.waitsForHandler()
+		if !running && now.Sub(c.sent) >= c.overdueAfter() {
 			e.finish(c, errTryTimeout)
 		}
 	case c.cutShort && p.err != nil && p.err.Code == DeadlineExceeded && now.Sub(c.sent) >= c.tryTimeout.Truncate(time.Microsecond):
 		e.finish(c, errTryTimeout)
 	default:
+		// A rejection, or the kept response to an earlier try, comes sooner than the response to a new call would.
+		if c.checksEarly() && c.tagged && c.repeats == 0 && p.err == nil {
+			c.flow.usual.Observe(len(c.payload), now.Sub(c.sent))
+		}
 		c.reply = *p
 		e.finish(c, nil)
 	}

@@ -87,7 +87,9 @@ func sendError(err error) error {
 // encode gives a request its number and its timeout.
 func (l *endpointLink) encode(callCtx context.Context, q *request) *datagramCall {
 	q.id = l.on.next.Add(1)
-	c := &datagramCall{id: q.id, to: l.to, tagged: q.tag != (tag{}), tryTimeout: q.tryTimeout, done: make(chan struct{}, 1)}
+	c := &datagramCall{
+		id: q.id, to: l.to, tagged: q.tag != (tag{}), tryTimeout: q.tryTimeout, repeats: q.repeats, done: make(chan struct{}, 1),
+	}
 	if c.tagged {
 		c.sentFlag, _ = callCtx.Value(callopt.SentKey{}).(*atomic.Bool)
 	}

@@ -120,6 +120,7 @@ type request struct {
 
 	large      *atomic.Bool   // at a client: clientMethod.large; nil if that does not matter
 	tryTimeout time.Duration  // at a client of an Endpoint: from then on a loss ends the try; 0 if only the context ends it
+	repeats    int            // at a client of an Endpoint: the earlier tries
 	conn       *clientConn    // at a client: the connection of the last try
 	session    *clientSession // at a client: the session of the tag
 	roomUntil  time.Time      // at a client: how long the call may wait for room in a queue; zero before its first wait

@@ -198,6 +198,7 @@ var errTryTimeout = fmt.Errorf("rpc: no response within Options.TryTimeout: %w",
 func (c *Client) tryFor(ctx context.Context, m *clientMethod, q *request, tries int) (response []byte, hedges int, err error) {
 	if c.cfg.Endpoint != nil && c.options.MaxTries == 0 && c.options.Hedge == 0 {
 		q.tryTimeout = c.options.TryTimeout
+		q.repeats = tries - 1
 		response, err = c.link.call(ctx, ctx, q)
 		return response, 0, err
 	}
