@@ -55,6 +55,46 @@ func TestPlainTransportBesideRelease5(t *testing.T) {
 	}
 }
 
+// TestForwardingDuringAnUpgrade writes at each node, after each step of an upgrade and of the way back.
+// Releases 3 to 5 forward only on their own transport.
+func TestForwardingDuringAnUpgrade(t *testing.T) {
+	program, err := filepath.Abs("testdata/node/plain/main.go")
+	require.NoError(t, err)
+	sources := checkoutsSince(t, 3)
+	t.Parallel()
+	for _, source := range sources {
+		previous, current := build(t, source.dir, program), build(t, today, program)
+		kinds := []string{"raft-own", "paxos-own"}
+		if source.release >= 6 {
+			kinds = append(kinds, "raft", "paxos")
+		}
+		for _, kind := range kinds {
+			t.Run(filepath.Base(source.dir)+"/"+kind, func(t *testing.T) {
+				forwardDuringUpgrade(t, linkAs(t, previous, kind), linkAs(t, current, kind))
+			})
+		}
+	}
+}
+
+func forwardDuringUpgrade(t *testing.T, older, newer string) {
+	c := &counterCluster{cluster: newCluster(t)}
+	for _, id := range three {
+		c.start(id, older)
+	}
+	c.writeAndRead()
+	for _, id := range three {
+		c.awaitMetric(id, "votes:true")
+	}
+	for _, binary := range []string{newer, older} {
+		for _, replaced := range three {
+			c.restart(replaced, binary)
+			for _, id := range three {
+				c.acknowledge(c.ask(id, "propose"))
+			}
+		}
+	}
+}
+
 func linkAs(t *testing.T, binary, name string) string {
 	link := filepath.Join(filepath.Dir(binary), name)
 	require.NoError(t, os.Link(binary, link))

@@ -1,6 +1,7 @@
 // Command plain is one node with a counter, on a transport without a Mux. Its arguments and its dialogue are those of the command node.
 //
-// The name of its binary selects the protocol: raft or paxos. The program must compile with release 5.
+// The name of its binary selects the protocol: raft or paxos. With the suffix -own, the node opens its own transport.
+// The program must compile with release 3.
 package main
 
 import (
@@ -50,11 +51,17 @@ func run(id coterie.NodeID, dir, peers string) error {
 		name, address, _ := strings.Cut(peer, "=")
 		voters[coterie.NodeID(name)] = address
 	}
-	link, err := tcp.Start(tcp.Config{ID: id, Listen: voters[id], Peers: voters, MaxPayload: 64 << 10})
-	if err != nil {
-		return err
+	var link coterie.Transport
+	protocol, own := strings.CutSuffix(filepath.Base(os.Args[0]), "-own")
+	if !own {
+		t, err := tcp.Start(tcp.Config{ID: id, Listen: voters[id], Peers: voters, MaxPayload: 64 << 10})
+		if err != nil {
+			return err
+		}
+		defer t.Close()
+		link = struct{ coterie.Transport }{t} // only the four methods
 	}
-	node, err := start(struct{ coterie.Transport }{link}, dir, voters) // only the four methods
+	node, err := start(protocol, id, link, dir, voters)
 	if err != nil {
 		return err
 	}
@@ -66,18 +73,18 @@ func run(id coterie.NodeID, dir, peers string) error {
 		}
 		fmt.Printf("%s\n", result)
 	}
-	return errors.Join(node.Close(), link.Close())
+	return node.Close()
 }
 
-func start(link coterie.Transport, dir string, voters map[coterie.NodeID]string) (consensus.Replica, error) {
+func start(protocol string, id coterie.NodeID, link coterie.Transport, dir string, voters map[coterie.NodeID]string) (consensus.Replica, error) {
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-	if filepath.Base(os.Args[0]) == "raft" {
+	if protocol == "raft" {
 		return raft.Start(raft.Config{
-			ID: link.LocalID(), Voters: voters, Transport: link, Dir: dir, StateMachine: new(counter), ElectionTimeout: electionTimeout, Log: log,
+			ID: id, Voters: voters, Transport: link, Dir: dir, StateMachine: new(counter), ElectionTimeout: electionTimeout, Log: log,
 		})
 	}
 	return paxos.Start(paxos.Config{
-		ID: link.LocalID(), Voters: voters, Transport: link, Dir: dir, StateMachine: new(counter), ElectionTimeout: electionTimeout, Log: log,
+		ID: id, Voters: voters, Transport: link, Dir: dir, StateMachine: new(counter), ElectionTimeout: electionTimeout, Log: log,
 	})
 }
 
