@@ -80,6 +80,10 @@ var errUnreachable = errors.New("unreachable")
 // Dial connects to a cluster. It returns as soon as one replica responds, even if there is no leader, or with an error when ctx
 // is done. The first Propose opens the client's session.
 //
+// The errors of a state machine's Query and of its [Checker] travel as text. errors.Is finds such an error only if its text has
+// the form "pkg: text", as in errors.New("bank: no such account"). The text must be one line of at most 100 bytes, and pkg has
+// no space, dot or slash. errors.As finds none of them.
+//
 // For the nodes of package embed and of the command coterie serve, use embed.Dial instead.
 func Dial(ctx context.Context, cfg ClientConfig) (*Client, error) {
 	v := valid.New("consensus: ClientConfig.")

@@ -35,8 +35,10 @@ type Replica interface {
 // Most programs should use a [Proposer]. A Session expires when it has been idle for Config.SessionTTL, by default an hour.
 // Each later Propose then fails with [ErrSessionExpired]. A Proposer opens new sessions by itself.
 //
-// A Session is bound to one Replica. A Node of raft or paxos forwards the commands to its leader, and repeats a lost one after 2 s.
-// Your own Core needs Config.Forward for that. Without forwarding, the Session waits until this node is the leader. The node then logs
+// A Session is bound to one Replica. A Node of raft or paxos forwards the commands to its leader. It looks for a lost one after
+// about twice the time of the recent commands, and at least 20 ms. While it also sends or gets fragments, it waits 2 s.
+//
+// Your own Core needs Config.Forward to forward. Without forwarding, the Session waits until this node is the leader. The node then logs
 // the remedy once, and the error repeats it when the context is done.
 //
 // A follower sends many concurrent commands to the leader together. Their response has up to 256 KiB of long results. The others
@@ -168,6 +170,9 @@ func retry(ctx context.Context, try func() error) error {
 		if again && !errors.Is(err, ctx.Err()) {
 			err = fmt.Errorf("%w: %w", err, ctx.Err())
 		}
+		if again {
+			err = explainLeaderless(err)
+		}
 		// Both cases keep the unknown outcome of an earlier try. A caller that saw only a rejection would repeat an applied command.
 		if e, ok := errors.AsType[*rpc.Error](err); ok && unknown && rejectsCaller(e.Code) {
 			err = &rpc.Error{Code: e.Code, Message: err.Error()} // without NotRun, because only the last try was rejected
@@ -177,6 +182,14 @@ func retry(ctx context.Context, try func() error) error {
 		}
 		return err
 	}
+}
+
+// explainLeaderless adds the usual causes to the last error of a call that has found no leader.
+func explainLeaderless(err error) error {
+	if rejection, ok := errors.AsType[*coterie.NotLeaderError](err); ok && rejection.Leader == "" {
+		return fmt.Errorf("%w; %s", err, leaderlessAdvice)
+	}
+	return err
 }
 
 // cutShort reports whether the context was done before a try could find its own cause of failure.
@@ -260,7 +273,7 @@ func (p *Proposer) current(ctx context.Context) (*timedSession, error) {
 	case p.opening <- struct{}{}:
 		defer func() { <-p.opening }()
 	case <-ctx.Done():
-		return nil, fmt.Errorf("consensus: open a session: %w", ctx.Err())
+		return nil, fmt.Errorf("consensus: open a session: %w", p.explainWait(ctx.Err()))
 	}
 	if s := p.session.Load(); s.fresh() {
 		return s, nil
@@ -274,6 +287,16 @@ func (p *Proposer) current(ctx context.Context) (*timedSession, error) {
 	s := &timedSession{Session: opened, ttl: cmp.Or(ttl(), replica.DefaultSessionTTL), used: sent}
 	p.session.Store(s)
 	return s, nil
+}
+
+// explainWait is for a caller that has waited while another caller opens the session, and so has no failed try of its own.
+func (p *Proposer) explainWait(err error) error {
+	if node, ok := p.replica.(leaderWatcher); ok {
+		if leader, _ := node.currentLeader(); leader == "" {
+			return explainLeaderless(fmt.Errorf("%w: %w", new(coterie.NotLeaderError), err))
+		}
+	}
+	return err
 }
 
 // Close ends the open session, as [Session.Close] does. A later Propose opens another one.

@@ -5,7 +5,6 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/fragment"
-	"github.com/coterie-go/coterie/internal/greeting"
 )
 
 // Releases 1 to 3 join no fragments.
@@ -25,19 +24,6 @@ func (f *fit) checkUnsplit(t coterie.Transport, peer coterie.NodeID, commandByte
 			commandBytes, coterie.ErrTooLarge, peer)
 	}
 	return nil
-}
-
-// forwardLink splits the forwarded calls and their responses. Unless all members are known to join them, the caller gets the error instead.
-type forwardLink struct {
-	*fragment.Transport
-	fit *fit
-}
-
-func (l forwardLink) Send(to coterie.NodeID, payload []byte) error {
-	if !l.fit.allHave(greeting.Fragments) {
-		return l.Transport.Transport.Send(to, payload)
-	}
-	return l.Transport.Send(to, payload)
 }
 
 // mayHaveOldConfig reports whether a displaced node may dial its logged addresses without waiting for a leader.

@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -56,8 +55,6 @@ type driver struct {
 
 	comparer       comparer  // the core, in a Byzantine group
 	forwardWarning sync.Once // see warnOfForward
-
-	redirect atomic.Pointer[redirect] // nil until the core has sent a caller to the leader
 
 	fit   fit
 	pacer *replica.Pacer
@@ -158,7 +155,7 @@ func (d *driver) start(core Core, cfg Config) error {
 	if calls != nil {
 		d.results = newOwnResults()
 		d.run.machine.showResults(d.results.applied)
-		d.forward = newForwarder(forwardLink{fragment.New(calls), &d.fit}, d.serveForwarded)
+		d.forward = newForwarder(d.newForwardLink(calls), d.serveForwarded)
 	}
 	d.unwatch = d.watchPeers(core)
 	d.run.Run()
@@ -290,7 +287,7 @@ func (d *driver) Propose(ctx context.Context, command []byte) ([]byte, error) {
 		o, err := d.propose(ctx, e)
 		return o.Result, err
 	}
-	o, err := d.proposeUnlessRedirected(ctx, e)
+	o, err := d.proposeOrRedirect(ctx, e)
 	if err == nil {
 		return o.Result, nil
 	}
@@ -308,7 +305,7 @@ func (d *driver) ProposeAs(ctx context.Context, tag Tag, command []byte) ([]byte
 	if tag.Low == 0 || tag.Low > tag.Seq {
 		return nil, fmt.Errorf("consensus: Tag.Low %d must be between 1 and Tag.Seq %d", tag.Low, tag.Seq)
 	}
-	o, err := d.proposeUnlessRedirected(ctx, &envelope{kind: kindSession, tag: tag, body: command})
+	o, err := d.proposeOrRedirect(ctx, &envelope{kind: kindSession, tag: tag, body: command})
 	// A failed try may never commit. A response without an error would acknowledge a write that no replica applies.
 	if err != nil {
 		return d.forwardToLeader(ctx, err, ask{verb: verbPropose, tag: tag, body: command})
@@ -318,7 +315,7 @@ func (d *driver) ProposeAs(ctx context.Context, tag Tag, command []byte) ([]byte
 
 // OpenSession opens a session and returns its id. If the response is lost, the session stays open until it expires.
 func (d *driver) OpenSession(ctx context.Context) (id uint64, err error) {
-	o, err := d.propose(ctx, &envelope{kind: kindOpen, limits: d.cfg.limits()})
+	o, err := d.proposeOrRedirect(ctx, &envelope{kind: kindOpen, limits: d.cfg.limits()})
 	if err == nil {
 		reportTTL(ctx, d.cfg.SessionTTL)
 		return o.Index, nil
@@ -332,7 +329,7 @@ func (d *driver) OpenSession(ctx context.Context) (id uint64, err error) {
 
 // EndSession deletes a session on the replicas.
 func (d *driver) EndSession(ctx context.Context, id uint64) error {
-	_, err := d.propose(ctx, &envelope{kind: kindEnd, tag: Tag{Session: id}})
+	_, err := d.proposeOrRedirect(ctx, &envelope{kind: kindEnd, tag: Tag{Session: id}})
 	if err != nil {
 		_, err = d.forwardToLeader(ctx, err, ask{verb: verbEnd, id: id})
 	}

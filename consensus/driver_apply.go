@@ -122,14 +122,22 @@ func (a *applier) check(e *envelope, status func() coterie.Status) error {
 	if !a.needsCheck(e) {
 		return nil
 	}
-	err := a.machine.app.CheckUnlessTick(e.body)
+	err := a.rejection(e.body)
 	if err == nil {
 		return nil
 	}
 	if s := status(); !a.mayReject(s) {
 		return &coterie.NotLeaderError{Leader: s.Leader}
 	}
-	return fmt.Errorf("consensus: %w", err)
+	return err
+}
+
+// rejection returns the error of this node's Checker for a command, or nil.
+func (a *applier) rejection(command []byte) error {
+	if err := a.machine.app.CheckUnlessTick(command); err != nil {
+		return fmt.Errorf("consensus: %w", err)
+	}
+	return nil
 }
 
 // needsCheck reports whether the body of an envelope is checked as a command of the application.

@@ -4,7 +4,11 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/fragment"
+	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/inlet"
+	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/resend"
 )
 
 // Without Config.Forward, a Node of Raft or Paxos splits its one transport into two lanes. The core's messages travel unchanged, so
@@ -61,4 +65,60 @@ func (l *callLane) Receive(handle func(coterie.NodeID, []byte)) { l.inlet.Set(ha
 func (l *callLane) Close() error {
 	l.inlet.Set(nil)
 	return nil
+}
+
+// forwardLink carries the forwarded calls and their responses, on the lane of the calls or on Config.Forward.
+// It names the cluster in each payload, and splits a long payload.
+type forwardLink struct {
+	*fragment.Transport
+	*resend.Order
+	fit     *fit
+	view    *clusterView
+	builtin *replica.Builtin // may be nil
+}
+
+func (d *driver) newForwardLink(calls coterie.Transport) forwardLink {
+	l := forwardLink{Transport: fragment.New(calls), Order: new(resend.Order), fit: &d.fit, view: &d.view, builtin: d.builtin}
+	l.Split = func(coterie.NodeID, int) { l.Break() }
+	l.Joining = l.Break
+	return l
+}
+
+// Send returns the error for a long payload, unless all members are known to join fragments.
+func (l forwardLink) Send(to coterie.NodeID, payload []byte) error {
+	if prefix := l.builtin.Prefix(); prefix != nil && l.fit.allHave(greeting.NamedCalls) {
+		payload = slices.Concat(prefix, payload)
+	}
+	if !l.fit.allHave(greeting.Fragments) {
+		return l.Transport.Transport.Send(to, payload)
+	}
+	return l.Transport.Send(to, payload)
+}
+
+// Receive drops the payloads of another cluster. The Cores of both nodes report that cluster.
+func (l forwardLink) Receive(handle func(coterie.NodeID, []byte)) {
+	if handle == nil {
+		l.Transport.Receive(nil)
+		return
+	}
+	l.Transport.Receive(func(from coterie.NodeID, payload []byte) {
+		if message, ok := l.admit(from, payload); ok {
+			handle(from, message)
+		}
+	})
+}
+
+// admit cuts off the name of the cluster, and reports whether the payload may come from this node's cluster.
+//
+// Suppose that the leader is wiped, and returns as the only voter of a new cluster. Its followers still forward to it.
+// It would acknowledge writes that their cluster never gets.
+func (l forwardLink) admit(from coterie.NodeID, payload []byte) (message []byte, ok bool) {
+	own := l.builtin.Prefix()
+	message, err := own.Cut(payload)
+	if named := len(message) < len(payload); named && own == nil {
+		// This node may be about to bootstrap. Or it joins, and has not yet loaded the snapshot with the identity.
+		leader, _ := l.view.currentLeader()
+		return message, from == leader
+	}
+	return message, err == nil
 }

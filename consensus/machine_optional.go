@@ -8,6 +8,9 @@ import "time"
 // Checker is a StateMachine that can reject a command before it reaches the log. In the log an error is fatal: a replica that
 // does not know a command can only stop. The proposer gets the error of CheckCommand. Any goroutine may call that method.
 //
+// At a follower, the leader's verdict applies. If the follower's CheckCommand returns the same text, the proposer gets that error,
+// so errors.Is and errors.As work at each node. Through [Dial], errors.Is finds only an error whose text has the form "pkg: text".
+//
 // The result must not depend on the state: in a Byzantine group each replica checks a command before it votes.
 type Checker interface {
 	CheckCommand(command []byte) error

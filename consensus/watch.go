@@ -70,6 +70,9 @@ func (d *driver) currentLeader() (coterie.NodeID, context.Context) {
 	return d.view.currentLeader()
 }
 
+// leaderlessAdvice names the usual causes when a wait for a leader ends in vain.
+const leaderlessAdvice = "check that a majority of the members is running, or all members of a new cluster"
+
 // WaitLeader returns the leader as soon as this node knows one. A new cluster has none until its first election, so Propose
 // fails before. Another node may lead by the next call; a [Proposer] follows such changes.
 // It returns the error of ctx, or coterie.ErrClosed.
@@ -85,7 +88,7 @@ func (d *driver) WaitLeader(ctx context.Context) (coterie.NodeID, error) {
 				return "", coterie.ErrClosed
 			}
 		case <-ctx.Done():
-			return "", fmt.Errorf("consensus: no leader is known; check that a majority of the members is running, or all members of a new cluster: %w", ctx.Err())
+			return "", fmt.Errorf("consensus: no leader is known; %s: %w", leaderlessAdvice, ctx.Err())
 		}
 	}
 }

@@ -109,10 +109,12 @@ func appendFailure(b []byte, err error) []byte {
 	}
 	b = append(b, byte(rpc.CodeOf(err)))
 	for _, text := range []string{err.Error(), detail} {
-		b = wire.AppendString(b, text[:min(len(text), maxFailureBytes)])
+		b = wire.AppendString(b, clipFailure(text))
 	}
 	return b
 }
+
+func clipFailure(text string) string { return text[:min(len(text), maxFailureBytes)] }
 
 // decodeReceipts returns results that are parts of b.
 func decodeReceipts(b []byte, commands int) ([]receipt, error) {

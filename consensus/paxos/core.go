@@ -198,6 +198,14 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 	}
 }
 
+// redirectBytes returns the longest command that Propose would only reject with the name of the leader, or 0.
+func (c *Core) redirectBytes() int {
+	if c.state.lead != nil || c.admission.conflict.Rejection() != nil {
+		return 0
+	}
+	return c.admission.settings.maxCommand
+}
+
 // Read requests the slot at which a linearizable read can be served. A leader confirms its leadership with a quorum, or relies
 // on its lease. A follower asks the leader.
 func (c *Core) Read(now time.Time, id uint64) {
@@ -358,6 +366,7 @@ func (c *Core) Ready() coterie.Ready {
 	}
 	c.server.flush()
 	c.admission.flushGate()
+	c.state.cfg.builtin.Publish(uint64(c.admission.group()), c.redirectBytes())
 	if at := min(c.server.due(), c.admission.disk.bootstrap.due, c.recovery.due()); at != never {
 		c.state.out.Wake(c.state.origin.Add(at))
 	}

@@ -222,6 +222,7 @@ func (c *Core) Ready() coterie.Ready {
 	if changed && c.state.leader != "" {
 		c.server.election.resetAttempts()
 	}
+	c.state.cfg.builtin.Publish(c.admission.ident.group(), c.redirectBytes())
 	wake := min(c.server.due(), c.early.due())
 	if c.recovery != nil {
 		wake = min(wake, c.recovery.due())

@@ -42,6 +42,15 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 	c.server.propose(id, command)
 }
 
+// redirectBytes returns the longest command that Propose would only reject with the name of the leader, or 0.
+// A quiet follower must see the proposal. It then asks for a heartbeat, and so notices a dead leader.
+func (c *Core) redirectBytes() int {
+	if c.server.lead != nil || c.server.timer.quiet || c.server.follow.removed() || c.admission.conflict.Rejection() != nil {
+		return 0
+	}
+	return c.admission.peers.maxCommand
+}
+
 // Read requests a read index (§8, thesis §6.4). A leader confirms its leadership with a heartbeat round, or relies on its
 // lease. A follower asks the leader.
 func (c *Core) Read(now time.Time, id uint64) {

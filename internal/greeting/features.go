@@ -35,6 +35,9 @@ const (
 	GapEntries
 	// Renewals is the ability of Paxos to give up a ballot when a lost disk is renewed. The node could count a promise of the lost disk.
 	Renewals
+	// NamedCalls is the ability to read a forwarded call, or its response, behind the identity of the cluster.
+	// The node would drop it as malformed.
+	NamedCalls
 
 	// CallLane is the ability to read forwarded calls on the transport of the Core. The node would drop such a call,
 	// and leave its caller with an unknown outcome.
@@ -49,7 +52,7 @@ type release uint64
 var introducedIn = [...]release{
 	Identities: 2, Settings: 2, Bursts: 2,
 	Gates:     3,
-	Fragments: 4, FirstLimits: 4, GapEntries: 4, Renewals: 4,
+	Fragments: 4, FirstLimits: 4, GapEntries: 4, Renewals: 4, NamedCalls: 4,
 	CallLane: 6, Bundles: 6,
 }
 

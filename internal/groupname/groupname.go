@@ -30,6 +30,14 @@ func PrefixOf(group string) Prefix {
 	return binary.BigEndian.AppendUint64([]byte{prefixMark}, xxhash.Sum64String(group))
 }
 
+// PrefixOfIdentity returns the Prefix for a group that has generated its identity. 0 is none.
+func PrefixOfIdentity(id uint64) Prefix {
+	if id == 0 {
+		return nil
+	}
+	return binary.BigEndian.AppendUint64([]byte{prefixMark}, id)
+}
+
 // Cut returns a payload without its Prefix, and an error if that Prefix differs. A node without a name mixes with all groups,
 // so that a running group can get its name node by node.
 func (p Prefix) Cut(payload []byte) (message []byte, err error) {

@@ -44,6 +44,9 @@ type disk struct {
 	snapshots host.MemorySnapshots
 	dir       string // for the other files; empty unless cluster.withDirs is set
 	spare     *disk  // if set, its journal is in use
+
+	syncTime atomic.Int64 // is added to cluster.syncTime
+	broken   atomic.Bool  // each sync fails
 }
 
 type cluster struct {
@@ -71,10 +74,12 @@ type cluster struct {
 	wrap          func(coterie.Transport) coterie.Transport
 	event         func(at id, event any)
 	applying      func(coterie.Entry) // runs in each Apply
-	logLevel      slog.Leveler        // of warnings; default slog.LevelWarn
+	checkCommand  func(at id, command []byte) error
+	logLevel      slog.Leveler // of warnings; default slog.LevelWarn
 
 	messages, bytes, restores, restoredAt atomic.Int64
 	syncTime                              atomic.Int64  // see slowJournal
+	resultBytes                           atomic.Int64  // the padding of each result
 	lastEntry                             atomic.Uint64 // the Entry.Index of the last Apply
 
 	mu     sync.Mutex
@@ -122,7 +127,7 @@ func (c *cluster) start(ids ...id) {
 		if c.event != nil {
 			driver.Event = func(_ time.Time, event any) { c.event(n, event) }
 		}
-		journal := slowJournal{&cmp.Or(d.spare, d).journal, c}
+		journal := slowJournal{&cmp.Or(d.spare, d).journal, c, d}
 		var err error
 		if c.Protocol == "raft" {
 			c.nodes[n], err = raft.Start(raft.Config{
@@ -148,7 +153,7 @@ func (c *cluster) plug(n id) (*disk, *counter) {
 	c.seed++
 	c.disks[n] = cmp.Or(c.disks[n], new(disk))
 	c.links[n] = link{c.Network.Join(n), c}
-	return c.disks[n], &counter{c: c}
+	return c.disks[n], &counter{c: c, id: n}
 }
 
 // stop cuts the links first, so that no leader hands over.
@@ -259,6 +264,7 @@ func (l link) Send(to id, payload []byte) error {
 // counter gives out a number for each command.
 type counter struct {
 	c     *cluster
+	id    id
 	count uint64
 }
 
@@ -268,7 +274,14 @@ func (m *counter) Apply(e coterie.Entry) []byte {
 		m.c.applying(e)
 	}
 	m.count++
-	return binary.BigEndian.AppendUint64(nil, m.count)
+	return append(binary.BigEndian.AppendUint64(nil, m.count), make([]byte, m.c.resultBytes.Load())...)
+}
+
+func (m *counter) CheckCommand(command []byte) error {
+	if m.c.checkCommand == nil {
+		return nil
+	}
+	return m.c.checkCommand(m.id, command)
 }
 
 func (m *counter) Query([]byte) ([]byte, error) {

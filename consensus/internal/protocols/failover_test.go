@@ -1,6 +1,7 @@
 package protocols
 
 import (
+	"errors"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -182,10 +183,17 @@ func TestReportOfADetectorWakesAQuiescedGroup(t *testing.T) {
 // slowJournal takes between three quarters of cluster.syncTime and all of it for each sync.
 type slowJournal struct {
 	*host.MemoryJournal
-	c *cluster
+	c    *cluster
+	disk *disk
 }
 
+var errBrokenDisk = errors.New("broken disk")
+
 func (j slowJournal) Append(records ...[]byte) error {
+	if j.disk.broken.Load() {
+		return errBrokenDisk
+	}
+	time.Sleep(time.Duration(j.disk.syncTime.Load()))
 	if longest := j.c.syncTime.Load(); longest > 0 {
 		j.c.mu.Lock()
 		spared := j.c.random.Int64N(longest / 4)
