@@ -16,7 +16,7 @@ import (
 )
 
 // Config configures a [Node] or a [Core]. A Node requires ID, Voters, StateMachine and Dir. A Core requires ID, Voters and
-// Seed, and ignores the fields for storage and networking.
+// Seed, and ignores the fields for storage and networking. With Join, Voters may be empty.
 type Config struct {
 	// ID is this node's name. It must never change.
 	ID coterie.NodeID
@@ -26,8 +26,9 @@ type Config struct {
 	// how a cluster bootstraps.
 	Voters map[coterie.NodeID]string
 	// Join is set on a node that is added to a running cluster by AddVoter or Reconfigure. The node starts without a
-	// configuration, and learns it from the members in Voters. With an empty disk it does not vote, and reports Metrics.Unsure,
-	// until a leader adds it or confirms the disk. Also set Join on a member that has lost its disk.
+	// configuration, and learns it from the leader that adds it. Voters is then optional: the node catches up from the listed members
+	// before it is added. With an empty disk it does not vote, and reports Metrics.Unsure, until a leader adds it or confirms the disk.
+	// Also set Join on a member that has lost its disk, and keep the other members in its Voters.
 	//
 	// Set Join on the first node once its cluster has grown, or it bootstraps a second cluster after a wipe. Such a lone voter
 	// rejects requests while it has no data and a cluster that lists it contacts it. With data it keeps serving. In either case

@@ -129,12 +129,35 @@ func (s *server) handleAddress(from coterie.NodeID, m *message) {
 // the Config of each node.
 func (s *state) ownAddress(ballot Ballot) (m message, ok bool) {
 	conf := s.confs.newest()
-	self := Member{s.cfg.ID, conf.address(s.cfg.ID)}
-	m = message{kind: kindSnapshot, ballot: ballot, chosen: s.chosen, confs: []savedConf{{conf.from, []Member{self}}}}
-	return m, self.Address != "" && conf.from > 0
+	address := conf.address(s.cfg.ID)
+	return s.addressMessage(ballot, address), address != "" && conf.from > 0
 }
 
-// locateSender takes a message of ownAddress.
+// addressMessage returns the message that gives the receiver an address of this node.
+func (s *state) addressMessage(ballot Ballot, address string) message {
+	self := savedConf{s.confs.newest().from, []Member{{s.cfg.ID, address}}}
+	return message{kind: kindSnapshot, ballot: ballot, chosen: s.chosen, confs: []savedConf{self}}
+}
+
+// tellAddress sends the leader's address to the new nodes that have sent neither a response nor a handshake. Their Config may not list
+// this leader, and then they cannot answer.
+//
+// A node that has reached the leader keeps the address that works. In a restore drill, the logged address would lead to the original.
+func (p *probe) tellAddress(ballot Ballot) {
+	self := p.state.cfg.ID
+	address := cmp.Or(p.conf.address(self), p.state.confs.newest().address(self))
+	if address == "" {
+		return
+	}
+	for i := range p.nominees {
+		if n := &p.nominees[i]; n.added && n.open && p.state.outer.incarnationOf(n.id) == 0 {
+			m := p.state.addressMessage(ballot, address)
+			p.state.net.send(n.id, &m)
+		}
+	}
+}
+
+// locateSender takes an addressMessage.
 func (b *book) locateSender(now instant, out *coterie.Outbox, m *message) {
 	b.enter(now, out, m.confs[0].members)
 	out.Emit(located(m.confs[0].members))

@@ -69,3 +69,16 @@ func TestAddressIsTakenOnlyFromALeaderWithANewerLog(t *testing.T) {
 	require.Empty(t, address("b", 0))
 	require.Equal(t, "b:2", address("b", 1))
 }
+
+func TestLeaderTellsItsAddressOnlyToANomineeThatHasNotReachedIt(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	n.wins("b")
+	n.silent = "e"
+	n.Reconfigure(n.now, 1, append(membersOf("b", "c", "d", "e"), Member{"a", "a:1"}))
+	n.ready()
+	n.after(beatTime)
+	require.Empty(t, n.sentTo("d", kindSnapshot), "its handshake shows that its address of the leader works")
+	told := n.sentTo("e", kindSnapshot)
+	require.Len(t, told, 1)
+	require.Equal(t, []Member{{"a", "a:1"}}, told[0].confs[0].members)
+}

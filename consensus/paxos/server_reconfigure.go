@@ -127,6 +127,7 @@ func (l *leadership) probeMembers() {
 		l.withdraw()
 		l.state.out.Emit(Done{ID: ch.id, Err: err})
 	default:
+		ch.probe.tellAddress(l.ballot)
 		ch.probe.ask(l.ballot)
 	}
 }

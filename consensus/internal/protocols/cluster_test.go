@@ -45,8 +45,9 @@ type disk struct {
 	dir       string // for the other files; empty unless cluster.withDirs is set
 	spare     *disk  // if set, its journal is in use
 
-	syncTime atomic.Int64 // is added to cluster.syncTime
-	broken   atomic.Bool  // each sync fails
+	syncTime  atomic.Int64 // is added to cluster.syncTime
+	broken    atomic.Bool  // each sync fails
+	applyTime atomic.Int64 // of each command on this node
 }
 
 type cluster struct {
@@ -64,6 +65,7 @@ type cluster struct {
 	restoreTime   time.Duration
 	quorums       func([]id) (quorum.ReadWrite, error)
 	join          bool
+	contacts      map[id]string // if set, the Voters of a node that joins
 	quiesce       time.Duration
 	addressed     bool // a node reaches only the nodes whose addresses it has
 	withDirs      bool
@@ -117,6 +119,9 @@ func (c *cluster) start(ids ...id) {
 				voters[voter] = addressOf(voter)
 			}
 		}
+		if c.contacts != nil {
+			voters = c.contacts
+		}
 		link := c.links[n]
 		if c.wrap != nil {
 			link = c.wrap(link)
@@ -153,7 +158,7 @@ func (c *cluster) plug(n id) (*disk, *counter) {
 	c.seed++
 	c.disks[n] = cmp.Or(c.disks[n], new(disk))
 	c.links[n] = link{c.Network.Join(n), c}
-	return c.disks[n], &counter{c: c, id: n}
+	return c.disks[n], &counter{c: c, id: n, disk: c.disks[n]}
 }
 
 // stop cuts the links first, so that no leader hands over.
@@ -265,10 +270,12 @@ func (l link) Send(to id, payload []byte) error {
 type counter struct {
 	c     *cluster
 	id    id
+	disk  *disk
 	count uint64
 }
 
 func (m *counter) Apply(e coterie.Entry) []byte {
+	time.Sleep(time.Duration(m.disk.applyTime.Load()))
 	m.c.lastEntry.Store(e.Index)
 	if m.c.applying != nil {
 		m.c.applying(e)

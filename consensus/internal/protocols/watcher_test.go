@@ -82,7 +82,8 @@ func TestDriverLeavesTheWatcherOfTCPInPlace(t *testing.T) {
 			core, err := paxos.NewCore(paxos.Config{ID: "a", Voters: map[id]string{"a": "", "b": "", "c": ""}, Seed: 1})
 			require.NoError(t, err)
 			driver, err := consensus.Start(listeningCore{core, ofCore}, consensus.Config{
-				Transport: link, StateMachine: &counter{c: new(cluster)}, Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots),
+				Transport: link, StateMachine: &counter{c: new(cluster), disk: new(disk)},
+				Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots),
 				Check: func(from id, _ []byte) error { arrived <- from; return nil },
 			})
 			require.NoError(t, err)
