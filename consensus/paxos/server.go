@@ -24,6 +24,7 @@ type server struct {
 	supplier supplier
 	reads    forwardedReads
 	book     book
+	farewell farewell
 
 	steppedDown Ballot // the last ballot whose leader has sent this node a step-down notice
 }
@@ -110,6 +111,7 @@ func (s *server) tick() {
 	s.fetcher.tick()
 	s.supplier.tick()
 	s.reads.tick()
+	s.farewell.tick(s.state)
 }
 
 // flush ends a batch.
@@ -141,7 +143,7 @@ func (s *server) due() instant {
 	case s.state.candidacy != nil:
 		at = min(at, s.state.candidacy.retry)
 	}
-	return min(at, s.reads.ask.Due, s.fetcher.due, s.supplier.snapshots.due())
+	return min(at, s.reads.ask.Due, s.fetcher.due, s.supplier.snapshots.due(), s.farewell.reminder.Due())
 }
 
 // becomeFollower gives up whatever ballot this node had. Proposals that were never sent are taken back. Proposals that

@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 )
 
 // A follower campaigns before its election timeout in two cases: its leader has sent a step-down notice, or the leader's connection
-// has closed. The followers campaign in turn, so that their ballots rarely collide.
+// has closed. The followers campaign in turn, so that their ballots rarely collide. In any election, a follower whose state machine
+// lags lets the others go first.
 
 // turnsPerTimeout is the number of turns in one election timeout.
 const turnsPerTimeout = 10
@@ -32,8 +34,37 @@ func (s *server) handOver() {
 
 	successors := slices.DeleteFunc(slices.Clone(l.peers), func(p *peer) bool { return p == l.self })
 	slices.SortStableFunc(successors, func(a, b *peer) int { return cmp.Compare(b.round, a.round) })
-	for turn, p := range successors {
-		s.state.net.send(p.id, &message{kind: kindReadReply, ballot: l.ballot, question: stepDownQuestion, epoch: uint64(turn)})
+	s.farewell = farewell{ballot: l.ballot}
+	for _, p := range successors {
+		s.farewell.successors = append(s.farewell.successors, p.id)
+	}
+	s.farewell.send(&s.state.net)
+	s.farewell.reminder.Begin(s.state.now, s.state.cfg.ElectionTimeout)
+}
+
+// farewell holds the step-down notices of this node's last ballot. A member that misses its notice would elect no successor for an
+// election timeout, so the notices are repeated. A repeat is harmless, see endsPromisedBallot.
+type farewell struct {
+	ballot     Ballot
+	successors []coterie.NodeID // in the order of their turns
+	reminder   part.Reminder
+}
+
+func (f *farewell) send(net *messenger) {
+	for turn, id := range f.successors {
+		net.send(id, &message{kind: kindReadReply, ballot: f.ballot, question: stepDownQuestion, epoch: uint64(turn)})
+	}
+}
+
+// tick repeats the notices until this node knows a leader.
+func (f *farewell) tick(st *state) {
+	switch {
+	case st.now < f.reminder.Due():
+	case st.leader != "":
+		f.reminder.End()
+	default:
+		f.send(&st.net)
+		f.reminder.Next(st.now)
 	}
 }
 
@@ -81,6 +112,36 @@ func (t *electionTimer) dropPromise() { t.heard = long }
 
 // hasten moves the campaign to a turn after the end of the promise. An earlier ballot could break a lease, see acceptor.owesLease.
 func (t *electionTimer) hasten(now instant, turn int) {
+	t.turn.early = true
+	t.turn.delay = time.Duration(turn) * (t.least / turnsPerTimeout)
 	free := max(now, t.heard+t.promiseTime(now))
-	t.due = min(t.due, free+time.Duration(turn)*(t.least/turnsPerTimeout))
+	t.due = min(t.due, free+t.turn.delay)
+}
+
+// turn is a node's place in the election that follows the loss of its leader. Only the electionTimer writes it.
+type turn struct {
+	delay   time.Duration // the node's distance from the first turn
+	early   bool          // the election precedes the timeout
+	passed  bool          // the node has let the others go first, which it does only once
+	waiting bool          // the campaign waits for the state machine; implies passed
+}
+
+// stateMachineLags reports whether the state machine lacks chosen slots. Without a leader their number stops growing, so a healthy
+// node lags only briefly, under any load. Only a Driver is sure to report each applied slot at once.
+func (s *state) stateMachineLags() bool { return s.cfg.driven && s.delivery.loaded < s.chosen }
+
+// passTurn postpones the campaign that is due, see part.LagWait.
+func (t *electionTimer) passTurn(now instant) {
+	if !t.turn.early {
+		t.turn.delay = t.timeout / turnsPerTimeout
+	}
+	t.turn.passed = true
+	t.turn.waiting = true
+	t.due = now + part.LagWait(t.least, t.turn.early)
+}
+
+// resumeTurn ends the wait of passTurn. The node keeps its distance, because the other nodes may have caught up at the same moment.
+func (t *electionTimer) resumeTurn(now instant) {
+	t.turn.waiting = false
+	t.due = min(t.due, now+t.turn.delay)
 }

@@ -37,6 +37,23 @@ func TestStepDownEndsTheLeaseBeforeTheNotices(t *testing.T) {
 	}
 }
 
+func TestStepDownNoticesAreRepeatedUntilALeaderIsKnown(t *testing.T) {
+	n := newLone(t, "a", "b", "c")
+	ballot := n.wins("b")
+	require.True(t, n.stepDown(n.now))
+	n.sent = nil
+	n.ready()
+	first := n.sentTo("c", kindReadReply)
+	n.after(electionTime / 32)
+	again := n.sentTo("c", kindReadReply)
+	require.Len(t, again, 1)
+	require.Equal(t, first[0].epoch, again[0].epoch)
+
+	n.receive("b", heartbeatOf(Ballot{ballot.Round + 1, "b"}, 0))
+	n.after(electionTime / 2)
+	require.Empty(t, n.sentTo("c", kindReadReply))
+}
+
 func TestOnlyTheNoticeOfThePromisedBallotEndsAPromise(t *testing.T) {
 	n := newLone(t, "a", "b", "c")
 	n.receive("b", heartbeatOf(leaderB, 0))

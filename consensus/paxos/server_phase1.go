@@ -30,6 +30,10 @@ func (s *server) campaign() {
 		}
 		return
 	}
+	if len(s.state.memberIDs()) > 1 && s.state.stateMachineLags() && !s.state.timer.turn.passed {
+		s.state.timer.passTurn(s.state.now)
+		return
+	}
 	s.state.metrics.Polls++
 	s.state.outer.timedOut(true)
 	s.state.seeRound(s.state.promised)

@@ -148,6 +148,8 @@ type electionTimer struct {
 	since     instant       // when the first message of the leader came
 	reported  uint64        // the highest first slot of a Prepare of the promised ballot
 	fruitless int           // the ballots that a Node has promised since it last had a leader
+
+	turn turn // this node's place in the election after its last leader
 }
 
 func newElectionTimer(least time.Duration) electionTimer {
@@ -166,12 +168,14 @@ func (t *electionTimer) randomize(now instant, source *rand.PCG) {
 // longer than a timeout. It would always arrive for a ballot that is over.
 func (t *electionTimer) restart(now instant) {
 	const freeBallots, doublings = 3, 5
+	t.turn.waiting = false
 	t.due = now + t.timeout<<min(max(t.fruitless-freeBallots, 0), doublings)
 }
 
 func (t *electionTimer) stop() {
 	t.due = never
 	t.fruitless = 0
+	t.turn = turn{}
 }
 
 func (t *electionTimer) fireAt(at instant) { t.due = at }
@@ -196,6 +200,7 @@ func (t *electionTimer) hearLeader(now instant) {
 	t.heard = now
 	t.noteContact(now)
 	t.fruitless = 0
+	t.turn = turn{}
 	t.restart(now)
 }
 

@@ -90,8 +90,8 @@ func (c *Core) Move(now time.Time, id uint64, member coterie.NodeID, address str
 
 // Transfer transfers leadership to target, or to the eligible voter with the longest log if target is empty. A voter is
 // eligible if it has responded recently and has applied the log. The leader waits up to one election timeout for that. Then
-// it rejects proposals, sends the target the rest of the log, and tells it to start an election. The result is a [Done] event
-// with the id.
+// it rejects proposals, sends the target the rest of the log, and tells it to start an election. It repeats that message up to
+// five times, in case it is lost. The result is a [Done] event with the id.
 func (c *Core) Transfer(now time.Time, id uint64, target coterie.NodeID) {
 	c.enter(now)
 	defer c.checkInvariants()

@@ -113,6 +113,8 @@
 //   - After [Node.Close] on the leader, writes pause for a few milliseconds.
 //   - If the leader's process is killed, writes pause for a tenth to a fifth of [Config].ElectionTimeout. The round trips and
 //     fsyncs of one election add to that. [Config].LeaseReads adds one ElectionTimeout.
+//   - A follower that is still applying its log lets the others campaign first. It waits until it has caught up, at most about one
+//     ElectionTimeout. It still wins if no majority would elect another node, because its log is longer.
 //
 // # Papers
 //

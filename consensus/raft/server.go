@@ -24,6 +24,7 @@ type server struct {
 	election election
 	follow   follower
 	lead     *leadership // nil unless this node leads
+	summons  summons
 	ask      forwardedReads
 
 	// Snapshots (§7).
@@ -76,6 +77,7 @@ func (s *server) assemble(st *state, outer outerLayer, seed uint64, durable bool
 		timer:    electionTimer{state: st, due: never, heard: long},
 		election: election{state: st, net: &s.net, timer: &s.timer},
 		follow:   follower{state: st, net: &s.net},
+		summons:  summons{state: st, net: &s.net},
 		ask:      forwardedReads{state: st, net: &s.net, timer: &s.timer},
 		schedule: snapshotSchedule{state: st},
 		spool:    newSpooledLog(st, seed, durable),
@@ -212,6 +214,8 @@ func (m *message) outsideTerms() bool {
 
 // tick applies the rules on timeouts. It reports whether a heartbeat of this leader has become due.
 func (s *server) tick() (heartbeat bool) {
+	s.summons.tick()
+	s.election.tick()
 	l := s.lead
 	if l == nil {
 		// Figure 2: a follower or a candidate begins an election when its timeout has passed.
@@ -270,9 +274,9 @@ func (s *server) flush() {
 // due returns the time of the next tick.
 func (s *server) due() instant {
 	if s.lead != nil {
-		return min(s.lead.due(), s.ask.Due)
+		return min(s.lead.due(), s.ask.Due, s.summons.Due())
 	}
-	return min(s.timer.due, s.ask.Due)
+	return min(s.timer.due, s.ask.Due, s.summons.Due(), s.election.reminder.Due())
 }
 
 // emitCommitted is the first rule for all servers of figure 2. It passes the committed entries to the application in their order,

@@ -51,8 +51,9 @@ func (s *server) campaign() {
 		return
 	}
 	attempts := s.election.countAttempt()
-	if s.state.apply.loading && attempts == 1 && hasPeers {
-		return // As the leader it could answer nothing yet, so the others get one timeout more.
+	if s.state.stateMachineLags() && attempts == 1 && hasPeers {
+		s.timer.passTurn()
+		return
 	}
 	s.state.setRole(PreCandidate, "")
 	s.state.metrics.PreCampaigns++
@@ -213,6 +214,7 @@ type election struct {
 	abstainers []coterie.NodeID // the nodes that have abstained because of a lost disk, see askAbstainers
 	extended   bool             // the count has got more time for the abstainers
 	attempts   uint64           // the campaigns since this node last knew a leader
+	reminder   part.Reminder    // repeats the request of a forced election
 }
 
 func (e *election) countAttempt() uint64 {
@@ -242,6 +244,10 @@ func (e *election) poll(request message) {
 	e.backers = e.backers[:0]
 	e.abstainers = e.abstainers[:0]
 	e.extended = false
+	e.reminder.End()
+	if request.forced {
+		e.reminder.Begin(e.state.now, e.state.cfg.ElectionTimeout)
+	}
 	for _, id := range system.Nodes() {
 		if id != e.state.cfg.ID {
 			e.net.send(id, &request)
@@ -255,6 +261,25 @@ func (e *election) poll(request message) {
 		if id != e.state.cfg.ID && !slices.Contains(system.Nodes(), id) {
 			e.net.send(id, &request)
 		}
+	}
+}
+
+// tick repeats the request of a forced election to the voters that have not granted it. The previous leader may be gone already, so
+// the election may need every other vote.
+func (e *election) tick() {
+	switch {
+	case e.state.now < e.reminder.Due():
+	case e.state.role != Candidate:
+		e.reminder.End()
+	default:
+		request := e.request()
+		request.forced = true
+		for _, id := range e.state.conf.System().Nodes() {
+			if id != e.state.cfg.ID && !slices.Contains(e.backers, id) {
+				e.net.send(id, &request)
+			}
+		}
+		e.reminder.Next(e.state.now)
 	}
 }
 

@@ -47,7 +47,7 @@ func (s *server) newLeadership() *leadership {
 			Contact: part.NewContact(s.state.now, s.state.cfg.ElectionTimeout),
 		},
 		reads:    leaderReads{state: st, net: &s.net, peers: &l.peers, contact: &l.contact},
-		handover: handover{state: st, net: &s.net, peers: &l.peers, contact: &l.contact},
+		handover: handover{state: st, summons: &s.summons, peers: &l.peers, contact: &l.contact},
 		change:   memberChange{state: st, peers: &l.peers, contact: &l.contact},
 		disks:    diskProver{state: st, net: &s.net, peers: &l.peers},
 	}
@@ -227,7 +227,7 @@ func (l *leadership) noteWork() {
 //  3. Tell it to campaign.
 type handover struct {
 	state   *state
-	net     *messenger
+	summons *summons
 	peers   *tracker
 	contact *quorumContact
 
@@ -292,7 +292,7 @@ func (h *handover) proceed() {
 	h.sent = true
 	h.deadline = h.state.now + h.state.cfg.ElectionTimeout
 	h.contact.voidLease()
-	h.net.send(p.id, &message{kind: kindTimeoutNow, term: h.state.term})
+	h.summons.begin(p.id)
 }
 
 func (h *handover) tick() {
@@ -305,6 +305,7 @@ func (h *handover) tick() {
 func (h *handover) fail() {
 	h.state.finish(h.id, ErrTransferFailed)
 	h.handoverAttempt = handoverAttempt{}
+	h.summons.End() // the target will lack the next entries
 	// Each attempt stops all proposals for an election timeout.
 	h.stayUntil = h.state.now + 10*h.state.cfg.ElectionTimeout
 }
@@ -324,4 +325,39 @@ func (h *handover) preferred() (best coterie.NodeID) {
 		}
 	}
 	return best
+}
+
+// summons tells a voter to campaign, and repeats the TimeoutNow in case it is lost. It outlasts the leadership, because a leader that
+// has removed itself steps down at once.
+//
+// A repeat causes no second election. The first message that the target obeys ends its term, and compareTerms drops the others.
+// A repeat breaks no lease either, because the sender has stepped down, or has called voidLease.
+type summons struct {
+	state *state
+	net   *messenger
+
+	part.Reminder
+	target coterie.NodeID
+	term   uint64 // the term in which this node led
+}
+
+func (s *summons) begin(target coterie.NodeID) {
+	s.target = target
+	s.term = s.state.term
+	s.send()
+	s.Begin(s.state.now, s.state.cfg.ElectionTimeout)
+}
+
+// send names the term of begin. Under a later term, the message could force an election during a new lease of this node.
+func (s *summons) send() { s.net.send(s.target, &message{kind: kindTimeoutNow, term: s.term}) }
+
+func (s *summons) tick() {
+	switch {
+	case s.state.now < s.Due():
+	case s.state.term != s.term:
+		s.End()
+	default:
+		s.send()
+		s.Next(s.state.now)
+	}
 }

@@ -136,7 +136,7 @@ func (s *server) afterCommit() {
 	if !s.state.mayLead && l.peers.committedOwnEntry() {
 		// The others need not wait for an election timeout: the furthest campaigns at once.
 		if next := l.peers.furthest(); next != "" {
-			s.net.send(next, &message{kind: kindTimeoutNow, term: s.state.term})
+			s.summons.begin(next)
 		}
 		s.becomeFollower(s.state.term, "")
 		s.state.abandonProposals()

@@ -48,6 +48,41 @@ func TestFailedHandoverToAPreferredVoterIsRepeatedRarely(t *testing.T) {
 	require.EqualValues(t, 2, a.Metrics().Transfers)
 }
 
+func TestTimeoutNowIsRepeatedAFewTimes(t *testing.T) {
+	g, a, _ := settled(t, 3, nil)
+	sent := 0
+	g.lose = func(m mail) bool {
+		if m.kind() == kindTimeoutNow {
+			sent++
+		}
+		return m.kind() == kindTimeoutNow
+	}
+	a.Transfer(g.now, 1, "b")
+	for range 300 { // responses cause no repeats
+		g.heartbeat("a")
+		g.advance(testTimeout / 100)
+	}
+	require.Contains(t, []int{5, 6}, sent, "late ticks may push the last repeat past the deadline")
+	require.ErrorIs(t, a.await(1), ErrTransferFailed)
+}
+
+func TestLateTimeoutNowCausesNoSecondElection(t *testing.T) {
+	g, a, b := settled(t, 3, nil)
+	late := message{kind: kindTimeoutNow, term: a.Metrics().Term}
+	a.Transfer(g.now, 1, "b")
+	require.NoError(t, a.await(1))
+	g.advance(testTimeout / 8)
+	b.hear("a", late)
+	b.Transfer(g.now, 2, "a")
+	require.NoError(t, b.await(2))
+	g.deliver()
+
+	b.hear("a", late) // its sender leads again
+	g.advance(2 * testTimeout)
+	require.Equal(t, Leader, a.Metrics().Role)
+	require.Equal(t, late.term+2, a.Metrics().Term)
+}
+
 func TestPriorityBeginsNoHandover(t *testing.T) {
 	preferred := []Member{{ID: "b", Priority: 1}}
 	for name, change := range map[string]Change{
