@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -44,6 +45,19 @@ func TestErrorsOfAProtocolCrossTheNetwork(t *testing.T) {
 		second, _ := serveRPC(t, c, rpc.ServerConfig{}, nil)
 		_, err = mustDial(t, ClientConfig{Addrs: map[coterie.NodeID]string{"a": second}}).ProposeAs(t.Context(), Tag{1, 1, 1}, []byte("1"))
 		require.ErrorIs(t, err, errOfProtocol, addr)
+	}
+}
+
+func TestDialFindsOnlyErrorsInTheDocumentedForm(t *testing.T) {
+	for text, found := range map[string]bool{
+		"bank: no such account": true, "bank: " + strings.Repeat("x", 94): true, "bank: " + strings.Repeat("x", 95): false,
+		"no such account": false, "my bank: closed": false, "bank.v2: closed": false, "a/bank: closed": false, "bank: two\nlines": false,
+	} {
+		own := errors.New(text)
+		addr, _ := serveRPC(t, scripted{own}, rpc.ServerConfig{}, nil)
+		_, err := mustDial(t, ClientConfig{Addrs: map[coterie.NodeID]string{"a": addr}}).ProposeAs(t.Context(), Tag{1, 1, 1}, nil)
+		require.ErrorContains(t, err, text)
+		require.Equal(t, found, errors.Is(err, own), text)
 	}
 }
 
