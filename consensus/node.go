@@ -199,7 +199,8 @@ func (cfg NodeConfig) addressBook(book transport.PeerLocator, peers map[coterie.
 	} else if cfg.Driver.Transport == nil {
 		listen = cfg.listen()
 	}
-	d.displacement = displacement{own: cfg.Peers[cfg.ID], listen: listen, configured: maps.Clone(cfg.Peers), file: file, found: found}
+	d.file = file
+	d.displacement = displacement{config: placement{self: cfg.ID, listen: listen, all: maps.Clone(cfg.Peers), peers: peers}, found: found}
 	return d, nil
 }
 

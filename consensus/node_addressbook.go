@@ -24,6 +24,9 @@ type addressBook struct {
 
 	mu           sync.Mutex // guards the fields below
 	displacement displacement
+	file         markFile
+	running      bool                      // the driver has started, and is not closed
+	responded    bool                      // a peer has heard this node
 	first        map[coterie.NodeID]string // the first address that the transport has of each member; may be empty
 	started      bool                      // the first members have been learned
 	strangers    strangers                 // never holds a node that is in first
@@ -45,10 +48,10 @@ func (b *addressBook) learn(now time.Time, members iter.Seq2[coterie.NodeID, str
 	b.compare(now, all)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	reached := b.displacement.learn(now, b.self, all)
+	reached := b.displacement.learn(now, all)
 	// If the timer began before a leader has reached it, a lone copy would dial the originals; see displacement.mayBeCopy.
-	if reached && b.displacement.mayAwaitResponse() {
-		b.displacement.awaitResponse(b.endDisplacement)
+	if reached {
+		b.displacement.probe(b.endDisplacement)
 	}
 	for id, logged := range members {
 		logged = b.displacement.filter(id, logged)
@@ -92,20 +95,27 @@ func (b *addressBook) forget(id coterie.NodeID) {
 func (b *addressBook) compare(now time.Time, logged map[coterie.NodeID]string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	displaced := b.displacement.begin(now, b.self, b.configured, logged)
+	displaced := b.displacement.begin(now, logged)
 	if !displaced {
 		return
 	}
 	b.log.Warn("the addresses in the log and the Config differ; this node may be a copy, so it dials only the members in its Config",
 		"node", b.self, "logged", logged)
-	if b.displacement.mayHaveOldConfig() {
-		b.displacement.awaitResponse(b.endDisplacement)
+	if b.responded { // a node with an empty log meets its peers first
+		b.displacement.confirm()
+	} else if b.displacement.mayHaveOldConfig() {
+		b.displacement.probe(b.endDisplacement)
 	}
 }
 
 // mark saves the mark. The caller holds b.mu.
 func (b *addressBook) mark() {
-	if err := b.displacement.saveMark(b.self, b.configured); err != nil {
+	m := b.displacement.mark()
+	// Before the start has succeeded, the directory may belong to another node. This mark would overwrite the mark of that node.
+	if !b.running || !m.exists() || !b.displacement.needsMark(&b.file) {
+		return
+	}
+	if err := b.file.save(m); err != nil {
 		b.log.Warn("cannot save the Config's addresses in the data directory; keep these addresses up to date", "node", b.self, "err", err)
 	}
 }
@@ -114,25 +124,23 @@ func (b *addressBook) mark() {
 func (b *addressBook) markStart() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.displacement.setRunning(true)
+	b.running = true
 	b.mark()
 }
 
 func (b *addressBook) endDisplacement() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	p := &b.displacement
-	// A peer has answered at its configured address, so this node may be a copy among copies; see displacement.mayBeCopy.
-	if p.lasts {
+	freed, ended := b.displacement.expire()
+	if !ended {
 		return
 	}
-	for id, logged := range p.withheld {
+	for id, logged := range freed {
 		if id != b.self {
 			b.log.Info("no peer responds at its configured address, so this node dials the address in its log too", "node", b.self, "peer", id)
 			b.locate(id, logged, true)
 		}
 	}
-	p.end()
 	b.mark()
 }
 
@@ -140,17 +148,19 @@ func (b *addressBook) endDisplacement() {
 func (b *addressBook) answered() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	changed := b.displacement.keep()
-	// If the mark lacked this response, a restarted copy could dial an original; see displacement.wasDisplaced.
-	if changed {
-		b.mark()
+	if b.responded {
+		return
 	}
+	b.responded = true
+	b.displacement.confirm()
+	// If the mark lacked this response, a restarted copy could dial an original; see displacement.wasDisplaced.
+	b.mark()
 }
 
 // Close keeps the address book from changing the transport later.
 func (b *addressBook) Close() error {
 	b.mu.Lock()
-	b.displacement.setRunning(false)
+	b.running = false
 	b.strangers.close()
 	b.mu.Unlock()
 	b.answered()

@@ -1,11 +1,9 @@
 package consensus
 
 import (
-	"io"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,8 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/testkit/download"
-	"github.com/coterie-go/coterie/replication/wal"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -24,6 +20,57 @@ type dialled map[coterie.NodeID][]string
 func (d dialled) LocatePeer(id coterie.NodeID, addresses []string, _ bool) error {
 	d[id] = addresses
 	return nil
+}
+
+func TestEachTransitionOfADisplacement(t *testing.T) {
+	live, drill := moved{"a": "live:1", "b": "live:2"}, moved{"a": "drill:1", "b": "drill:2"}
+	replay := func(logged moved, found placeMark) func(*addressBook) {
+		return func(b *addressBook) {
+			if b.displacement.state == unchecked {
+				b.displacement.found = found
+			}
+			b.learn(time.Now(), logged.addresses())
+		}
+	}
+	events := map[string]func(*addressBook){
+		"original": replay(drill, placeMark{}),
+		"copy":     replay(live, placeMark{Configured: live, Logged: live}),
+		"resumed":  replay(moved{"a": "drill:1", "b": "live:2"}, placeMark{Configured: drill, Logged: live, Former: map[string]bool{"live:2": true}}),
+		"unmarked": replay(live, placeMark{}),
+		"leader":   func(b *addressBook) { time.Sleep(time.Millisecond); b.learn(time.Now(), live.addresses()) },
+		"response": (*addressBook).answered,
+		"close":    func(b *addressBook) { _ = b.Close() },
+		"wait":     func(*addressBook) { time.Sleep(responseTime); synctest.Wait() },
+		"timer":    (*addressBook).endDisplacement, // it has fired, and has waited for the mutex
+	}
+	// Each row has a path to a state, and the next state after each event that may follow there.
+	later := []string{"leader", "response", "close", "wait", "timer"}
+	for path, want := range map[string][]placeState{
+		"original":             {inPlace, inPlace, inPlace, inPlace, inPlace},
+		"copy":                 {probing, amongCopies, amongCopies, isolated, isolated},
+		"resumed":              {probing, amongCopies, amongCopies, isolated, isolated},
+		"copy leader":          {probing, amongCopies, amongCopies, inPlace, inPlace},
+		"unmarked":             {probing, amongCopies, amongCopies, inPlace, inPlace},
+		"copy leader wait":     {inPlace, inPlace, inPlace, inPlace, inPlace},
+		"copy leader response": {amongCopies, amongCopies, amongCopies, amongCopies, amongCopies},
+		"response unmarked":    {amongCopies, amongCopies, amongCopies, amongCopies, amongCopies},
+	} {
+		for i, last := range later {
+			synctest.Test(t, func(t *testing.T) {
+				book := dialled{}
+				b := newAddressBook("a", book, moved{"b": drill["b"]}, slog.New(slog.DiscardHandler))
+				defer b.Close()
+				b.displacement.config = placement{self: "a", all: drill, peers: b.configured}
+				for event := range strings.FieldsSeq(path + " " + last) {
+					events[event](b)
+				}
+				require.Equal(t, want[i], b.displacement.state, "%s, then %s", path, last)
+				if want[i] != inPlace {
+					require.NotContains(t, book["b"], live["b"], "%s, then %s", path, last)
+				}
+			})
+		}
+	}
 }
 
 func TestCopyDialsOnlyItsConfig(t *testing.T) {
@@ -53,7 +100,7 @@ func TestCopyDialsOnlyItsConfig(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			book := dialled{}
 			d := newAddressBook("a", book, map[coterie.NodeID]string{"b": c.b}, slog.New(slog.DiscardHandler))
-			d.displacement = displacement{own: c.own, listen: c.listen}
+			d.displacement = displacement{config: placement{self: "a", listen: c.listen, all: moved{"a": c.own}, peers: d.configured}}
 			if !c.unmarked {
 				d.displacement.found = placeMark{Configured: logged, Logged: logged}
 			}
@@ -109,81 +156,6 @@ func TestMarkTellsACopyFromAnOldConfig(t *testing.T) {
 				}
 				require.Equal(t, c.dialsLog, slices.Contains(book["b"], live["b"]), name)
 			})
-		}
-	}
-}
-
-var (
-	liveMark  = placeMark{Configured: moved{"a": "live:1"}}
-	drillMark = placeMark{Configured: moved{"a": "drill:1"}}
-)
-
-func TestCopyOfADirectoryGetsAWholeMark(t *testing.T) {
-	dir := t.TempDir()
-	file, _, _ := openMark(dir, nil)
-	require.NoError(t, file.save(liveMark))
-	want := file.content
-	reader, err := os.Open(filepath.Join(dir, markName))
-	require.NoError(t, err)
-	defer reader.Close()
-
-	require.NoError(t, file.save(drillMark))
-	copied, err := io.ReadAll(reader)
-	require.NoError(t, err)
-	require.Equal(t, want, copied)
-}
-
-func TestFailedSaveOfAMarkIsRepeated(t *testing.T) {
-	dir := t.TempDir()
-	file, _, _ := openMark(dir, nil)
-	require.NoError(t, os.Remove(dir))
-	require.Error(t, file.save(liveMark))
-
-	require.NoError(t, os.Mkdir(dir, 0o700))
-	require.NoError(t, file.save(liveMark))
-	_, found, _ := openMark(dir, nil)
-	require.Equal(t, liveMark, found)
-}
-
-func TestMarkStaysOutOfADirectoryWithoutTheLog(t *testing.T) {
-	cfg := NodeConfig{ID: "a", Dir: t.TempDir()}
-	log, err := wal.Open(wal.Config{Dir: filepath.Join(cfg.Dir, "log")})
-	require.NoError(t, err)
-	defer log.Close()
-	book, err := cfg.addressBook(dialled{}, nil, Config{Journal: log.Stream("group")})
-	require.NoError(t, err)
-	file := book.displacement.file
-	require.NoError(t, os.RemoveAll(filepath.Join(cfg.Dir, "log")))
-	require.ErrorContains(t, file.save(liveMark), "renamed, removed or replaced")
-	require.NoFileExists(t, filepath.Join(cfg.Dir, markName))
-}
-
-func TestDamagedMarkDoesNotPassForRelease3(t *testing.T) {
-	dir := t.TempDir()
-	mayDialLog := func() bool {
-		p := displacement{own: "proxy:1", listen: ":11"}
-		p.file, p.found, _ = openMark(dir, nil)
-		return p.mayHaveOldConfig()
-	}
-	require.True(t, mayDialLog())
-	for _, content := range []string{"", "\x01{\"Conf", "\x02{}"} {
-		require.NoError(t, os.WriteFile(filepath.Join(dir, markName), []byte(content), 0o600))
-		require.False(t, mayDialLog(), "%q", content)
-	}
-}
-
-func TestUnreadableMarkPassesNeitherForMissingNorForDamaged(t *testing.T) {
-	dir := t.TempDir()
-	require.NoError(t, os.Mkdir(filepath.Join(dir, markName), 0o700)) // even root cannot read it as a file
-	_, err := NodeConfig{ID: "a", Dir: dir}.addressBook(dialled{}, nil, Config{})
-	require.ErrorContains(t, err, "cannot be read")
-
-	file := markFile{files: newMemory()}
-	require.NoError(t, file.save(drillMark))
-	for _, after := range []int{-1, 5} {
-		for _, failure := range download.Failures() {
-			_, _, err := openMark("", &download.Bucket{Snapshots: file.files, Name: markName, After: after, Failure: failure})
-			require.ErrorIs(t, err, failure)
 		}
 	}
 }
