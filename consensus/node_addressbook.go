@@ -55,6 +55,10 @@ func (b *addressBook) learn(now time.Time, members iter.Seq2[coterie.NodeID, str
 	}
 	for id, logged := range members {
 		logged = b.displacement.filter(id, logged)
+		// The first node may have run on port 0. A transport that holds one address would lose the configured one, which works.
+		if anyPort(logged) && b.configured[id] != "" {
+			logged = ""
+		}
 		address := cmp.Or(logged, b.first[id], b.configured[id])
 		first, known := b.first[id]
 		unchanged := known && address == first
@@ -99,7 +103,8 @@ func (b *addressBook) compare(now time.Time, logged map[coterie.NodeID]string) {
 	if !displaced {
 		return
 	}
-	b.log.Warn("the addresses in the log and the Config differ; this node may be a copy, so it dials only the members in its Config",
+	b.log.Warn("the addresses in the log and the Config differ; this node may be a copy, so it dials only the members in its Config; "+
+		"if it is the original, set Join and list the other members with their logged addresses",
 		"node", b.self, "logged", logged)
 	if b.responded { // a node with an empty log meets its peers first
 		b.displacement.confirm()

@@ -11,10 +11,13 @@ import (
 // the node runs on a copy, as in a restore drill. A copy must not dial the addresses in its log. The originals would take it for
 // a later start of its node. They would then take their own disks for older copies.
 //
-// So a displaced node dials only the addresses in its Config. That ends if a leader reaches it while no peer answers at those
+// A displaced node therefore dials only the addresses in its Config. That ends if a leader reaches it while no peer answers at those
 // addresses. The cluster then knows the node at its current address, which it never does for a copy.
 //
 // The Config may also be only old, and then all nodes would wait for each other. A mark in the directory tells the two cases apart.
+//
+// Only a membership change alters an address in the log. So a node that first ran alone keeps its first address there, even with
+// port 0 or none. Its Config has no peers, so after the cluster has grown only the mark tells this node from its copy.
 //
 // These are all transitions. Any other event leaves the state as it is.
 //
@@ -130,10 +133,35 @@ func (p *displacement) wasDisplaced() bool {
 // From then on the original a would pass for an older copy, and would lose its vote. Writes that the copy acknowledges would
 // lose their majority at the end of the drill.
 func (p *displacement) mayBeCopy() bool {
-	if p.found.describes(p.logged) && p.found.permits(p.config.self, p.config.all) {
+	self := p.config.self
+	marked := p.found.describes(p.logged)
+	switch {
+	case !p.logHasPeers(): // the log leads to no original
 		return false
+	case marked && p.found.permits(self, p.config.all):
+		return false
+	case marked && p.logLacksOwnAddress() && p.found.Configured[self] != "":
+		// A copy on port 0 would agree with such a log. The mark has the address at which the node has last run.
+		stays := len(p.found.Former) == 0 && listensAt(p.config.listen, p.found.Configured[self])
+		return !stays && p.config.namesCluster() && !p.config.agreesOnPeer(p.logged)
 	}
-	return p.config.allDiffer(p.logged) && !listensAt(p.config.listen, p.logged[p.config.self])
+	return p.config.allDiffer(p.logged) && !listensAt(p.config.listen, p.logged[self])
+}
+
+// logHasPeers reports whether the log has the address of another node.
+func (p *displacement) logHasPeers() bool {
+	for id, address := range p.logged {
+		if id != p.config.self && address != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// logLacksOwnAddress reports whether the log lists this node without an address that a peer could dial.
+func (p *displacement) logLacksOwnAddress() bool {
+	address, listed := p.logged[p.config.self]
+	return listed && (address == "" || anyPort(address))
 }
 
 // learn takes the members of an event. It reports whether the event shows that a leader has reached the displaced node.
@@ -193,14 +221,19 @@ func (p *displacement) mark() placeMark {
 	return m
 }
 
-// needsMark reports whether the next start may depend on the mark; see wasDisplaced for the failure without it.
+// needsMark reports whether the next start may depend on the mark; see wasDisplaced and mayBeCopy for the failures without it.
 func (p *displacement) needsMark(file *markFile) bool {
 	switch {
+	case p.found.exists(), file.content != nil: // an outdated mark would mislead the next start
+		return true
+	case p.displaced(), p.config.allDiffer(p.logged):
+		// A single node saves the mark before it grows. After a crash during its first AddVoter, it would otherwise look like a copy.
+		return true
 	case len(p.config.peers) == 0:
-		return false
-	case file.dir != "", p.found.exists():
+		return p.config.own() != "" && p.logHasPeers() // the cluster has grown from this node
+	case file.dir != "":
 		return true
 	}
-	// The Snapshots of the caller get a further file only if the listener does not tell a copy from its original.
-	return p.config.listen == "" || p.displaced() || p.config.allDiffer(p.logged)
+	// The Snapshots of the caller get a further file only if the listener and the log do not tell a copy from its original.
+	return p.config.listen == "" || p.config.own() != "" && p.logLacksOwnAddress()
 }

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -157,5 +158,33 @@ func TestMarkTellsACopyFromAnOldConfig(t *testing.T) {
 				require.Equal(t, c.dialsLog, slices.Contains(book["b"], live["b"]), name)
 			})
 		}
+	}
+}
+
+func TestWhichNodesMarkTheSnapshotsOfTheCaller(t *testing.T) {
+	for name, c := range map[string]struct {
+		config, logged moved
+		marks          bool
+	}{
+		"a single node":                   {moved{"a": "live:1"}, moved{"a": "live:1"}, false},
+		"a single node on port 0":         {moved{"a": "live:0"}, moved{"a": "live:0"}, false},
+		"a single node that has moved":    {moved{"a": "live:1"}, moved{"a": "live:0"}, true},
+		"a grown node":                    {moved{"a": "live:1"}, moved{"a": "live:1", "b": "live:2"}, true},
+		"a member that lists its peers":   {moved{"a": "live:1", "b": "live:2"}, moved{"a": "live:1", "b": "live:2"}, false},
+		"such a member with no address":   {moved{"a": "live:1", "b": "live:2"}, moved{"a": "", "b": "live:2"}, true},
+		"a cluster that has no addresses": {moved{"a": "", "b": ""}, moved{"a": "", "b": ""}, false},
+	} {
+		files := newMemory()
+		peers := maps.Clone(c.config)
+		maps.DeleteFunc(peers, func(id coterie.NodeID, address string) bool { return id == "a" || address == "" })
+		cfg := NodeConfig{ID: "a", Peers: c.config, Listen: "live:1", Log: slog.New(slog.DiscardHandler)}
+		b, err := cfg.addressBook(dialled{}, peers, Config{Snapshots: files})
+		require.NoError(t, err)
+		b.learn(time.Now(), c.logged.addresses())
+		b.markStart()
+		require.NoError(t, b.Close())
+		content, err := readMark(files)
+		require.NoError(t, err)
+		require.Equal(t, c.marks, content != nil, name)
 	}
 }

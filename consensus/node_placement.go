@@ -19,18 +19,33 @@ type placement struct {
 
 func (c placement) own() string { return c.all[c.self] }
 
+// namesCluster reports whether the Config says where the cluster is.
+func (c placement) namesCluster() bool {
+	listensAmongPeers := c.listen != "" && len(c.peers) > 0
+	return c.own() != "" || listensAmongPeers
+}
+
+// agreesOnPeer reports whether the Config and the log have the same address for another member.
+func (c placement) agreesOnPeer(logged map[coterie.NodeID]string) bool {
+	for id, address := range c.peers {
+		if logged[id] == address {
+			return true
+		}
+	}
+	return false
+}
+
 // allDiffer reports whether the Config and the log agree on no address.
 // See displacement.mayBeCopy for the failure if a copy goes unnoticed.
 func (c placement) allDiffer(logged map[coterie.NodeID]string) bool {
-	for id, address := range c.peers {
-		if logged[id] == address {
-			return false
-		}
-	}
 	own := logged[c.self]
-	listensAmongPeers := c.listen != "" && len(c.peers) > 0
-	placed := c.own() != "" || listensAmongPeers // the Config says where the cluster is
-	return own != "" && placed && own != c.own()
+	return own != "" && own != c.own() && c.namesCluster() && !c.agreesOnPeer(logged)
+}
+
+// anyPort reports whether an address has port 0. A node can listen there, but no peer can dial it.
+func anyPort(address string) bool {
+	_, port, _ := net.SplitHostPort(address) // a malformed address has no port
+	return port == "0"
 }
 
 // listensAt reports whether a listener gets the connections to an address.

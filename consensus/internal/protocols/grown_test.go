@@ -1,0 +1,396 @@
+package protocols
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/paxos"
+	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/testkit/replicatest"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
+	"github.com/coterie-go/coterie/transport"
+)
+
+// routedLink reaches a peer only at its address, such as "b.live:1". The network knows each node by that address.
+// Each site has its own port, so that no node looks up a host name.
+type routedLink struct {
+	coterie.Transport
+	g *growth
+
+	mu    sync.Mutex
+	peers map[id][]string
+}
+
+func nodeAt(address id) id { return address[:1] }
+
+func (l *routedLink) LocalID() id { return nodeAt(l.Transport.LocalID()) }
+
+func (l *routedLink) Receive(handle func(id, []byte)) {
+	if handle == nil {
+		l.Transport.Receive(nil)
+		return
+	}
+	l.Transport.Receive(func(from id, payload []byte) { handle(nodeAt(from), payload) })
+}
+
+func (l *routedLink) Send(to id, payload []byte) error {
+	l.mu.Lock()
+	addresses := l.peers[to]
+	l.mu.Unlock()
+	if len(addresses) == 0 {
+		return transport.ErrUnknownPeer
+	}
+	for _, address := range addresses {
+		if _, listens := l.g.listening.Load(address); listens {
+			if strings.Contains(string(l.Transport.LocalID()), "drill") && strings.Contains(address, "live") {
+				l.g.disturbed.Store(address, true)
+			}
+			return l.Transport.Send(id(address), payload)
+		}
+	}
+	return nil
+}
+
+func (l *routedLink) set(peer id, addresses []string) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !slices.Equal(addresses, []string{""}) {
+		l.peers[peer] = addresses
+	}
+	return nil
+}
+
+// settingLink holds one address for each peer, and does not say where it listens.
+type settingLink struct{ *routedLink }
+
+func (l settingLink) SetPeer(peer id, address string) error { return l.set(peer, []string{address}) }
+
+// locatingLink falls back to further addresses, as package tcp does. It does not say where it listens.
+type locatingLink struct{ *routedLink }
+
+func (l locatingLink) LocatePeer(peer id, addresses []string, _ bool) error {
+	return l.set(peer, addresses)
+}
+
+// listeningLink is also a transport.Listener.
+type listeningLink struct{ locatingLink }
+
+func (l listeningLink) Addr() net.Addr { return &net.UnixAddr{Name: string(l.Transport.LocalID())} }
+
+// growth is a cluster that begins as node a alone.
+type growth struct {
+	*cluster
+	link     string // "setting", "locating" or "listening"
+	snapshot bool   // node a takes a snapshot after each step
+
+	at                   map[id]string // the address of each running node
+	listening, disturbed sync.Map      // the keys are addresses
+}
+
+// onEachGrowth runs a test for each first address of node a, each kind of transport and each place of the mark.
+func onEachGrowth(t *testing.T, test func(g *growth, first string)) {
+	cases := 0
+	for _, first := range []string{"127.0.0.1:0", "", "a.laptop:3", "a.live:1"} {
+		for _, link := range []string{"setting", "locating", "listening"} {
+			if link == "setting" && first == "a.laptop:3" {
+				continue // without a fallback, the peers need Move
+			}
+			for _, options := range []string{"", "dir", "snapshot", "dir snapshot"} {
+				cases++
+				if testsize.Reduced() && cases%5 != 1 { // 5 shares no factor with the lengths of the lists
+					continue
+				}
+				t.Run(fmt.Sprint(first, ",", link, ",", options), func(t *testing.T) {
+					onEach(t, both, "a", func(c *cluster) {
+						c.withDirs = strings.Contains(options, "dir")
+						test(&growth{cluster: c, link: link, snapshot: strings.Contains(options, "snapshot"), at: map[id]string{}}, first)
+					})
+				})
+			}
+		}
+	}
+}
+
+// run starts a node that listens at an address.
+func (g *growth) run(n id, listen string, voters map[id]string) {
+	if g.disks[n] == nil {
+		g.disks[n] = new(disk)
+	}
+	d := g.disks[n]
+	if g.withDirs && d.dir == "" {
+		d.dir = g.TempDir()
+	}
+	routed := &routedLink{Transport: g.Network.Join(id(listen)), g: g, peers: map[id][]string{}}
+	link := map[string]coterie.Transport{
+		"setting": settingLink{routed}, "locating": locatingLink{routed}, "listening": listeningLink{locatingLink{routed}},
+	}[g.link]
+	g.links[n] = link
+	g.at[n] = listen
+	g.listening.Store(listen, true)
+	g.seed++
+	log := slog.New(slog.NewTextHandler(&g.warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	var err error
+	if g.Protocol == "raft" {
+		g.nodes[n], err = raft.Start(raft.Config{
+			ID: n, Voters: voters, Join: n != "a" || g.join, StateMachine: &counter{c: g.cluster, disk: d}, Seed: g.seed, Log: log,
+			Transport: link, Journal: &d.journal, Snapshots: &d.snapshots, Dir: d.dir,
+		})
+	} else {
+		g.nodes[n], err = paxos.Start(paxos.Config{
+			ID: n, Voters: voters, Join: n != "a" || g.join, StateMachine: &counter{c: g.cluster, disk: d}, Seed: g.seed, Log: log,
+			Transport: link, Journal: &d.journal, Snapshots: &d.snapshots, Dir: d.dir,
+		})
+	}
+	require.NoError(g, err)
+}
+
+// live starts nodes with the Config under which the cluster grows.
+func (g *growth) live(ids ...id) {
+	for _, n := range ids {
+		g.run(n, string(n)+".live:1", map[id]string{"a": "a.live:1"})
+	}
+}
+
+func (g *growth) halt(ids ...id) {
+	for _, n := range ids {
+		g.listening.Delete(g.at[n])
+	}
+	g.stop(ids...)
+}
+
+func (g *growth) endStep() {
+	g.write()
+	if g.snapshot {
+		require.NoError(g, g.nodes["a"].Snapshot(g.Context()))
+	}
+}
+
+// beginAlone runs node a at its first address, and restarts it at its fixed address.
+func (g *growth) beginAlone(first string) {
+	g.run("a", "a.laptop:3", map[id]string{"a": first})
+	g.endStep()
+	g.halt("a")
+	g.live("a")
+	g.endStep()
+}
+
+type adder interface {
+	AddVoter(context.Context, id, string) error
+}
+
+func (g *growth) add(ids ...id) {
+	for _, n := range ids {
+		g.live(n)
+		require.NoError(g, g.nodes["a"].(adder).AddVoter(g.Context(), n, g.at[n]))
+		g.endStep()
+	}
+	time.Sleep(time.Second) // all nodes learn the members
+}
+
+// forgetMark gives node a the directory of release 6, which wrote no mark unless the Config had peers.
+func (g *growth) forgetMark() {
+	d := g.disks["a"]
+	_ = d.snapshots.Remove("placed") // there may be none
+	if d.dir != "" {
+		require.NoError(g, os.RemoveAll(filepath.Join(d.dir, "placed")))
+	}
+}
+
+func (g *growth) requireAnyTwoCommit() {
+	for _, pair := range [][]id{{"a", "c"}, {"a", "b"}, {"b", "c"}} {
+		g.live(pair...)
+		g.write()
+		for _, n := range pair {
+			g.awaitRead(n)
+		}
+		g.halt(pair...)
+	}
+}
+
+func TestAnyTwoNodesOfAGrownClusterCommit(t *testing.T) {
+	onEachGrowth(t, func(g *growth, first string) {
+		g.beginAlone(first)
+		g.add("b", "c")
+		g.halt("a", "b", "c")
+		g.requireAnyTwoCommit()
+		require.NotContains(g, g.warnings.String(), "this node may be a copy")
+	})
+}
+
+func TestClusterGrowsFromAnUnmarkedDirectoryWithRestarts(t *testing.T) {
+	onEachGrowth(t, func(g *growth, first string) {
+		g.beginAlone(first)
+		g.halt("a")
+		g.forgetMark()
+		g.live("a")
+		g.write()
+		g.add("b")
+		g.halt("a", "b")
+		g.live("b", "a")
+		g.await("the leadership of a", func() bool {
+			leader, _ := g.write()
+			if leader != "a" {
+				g.halt(leader)
+				g.live(leader)
+			}
+			return leader == "a"
+		})
+		g.add("c")
+		g.halt("a", "b", "c")
+		g.requireAnyTwoCommit()
+	})
+}
+
+// Without a mark the first node looks like its copy. One run among a majority settles that.
+func TestClusterThatGrewWithoutAMarkNeedsOneRunOfAllNodes(t *testing.T) {
+	onEachGrowth(t, func(g *growth, first string) {
+		g.beginAlone(first)
+		g.add("b", "c")
+		g.halt("a")
+		g.forgetMark()
+		g.write()
+		g.live("a")
+		g.awaitRead("a")
+		g.halt("a", "b", "c")
+		g.requireAnyTwoCommit()
+	})
+}
+
+func TestUnmarkedFirstNodeThatListsAPeerIsNoCopy(t *testing.T) {
+	onEachGrowth(t, func(g *growth, first string) {
+		g.beginAlone(first)
+		g.add("b", "c")
+		g.halt("a", "b", "c")
+		g.forgetMark()
+		g.join = true
+		g.run("a", "a.live:1", map[id]string{"a": "a.live:1", "b": "b.live:1"})
+		g.live("c")
+		g.write()
+	})
+}
+
+// The directory of node a stands in for its copy, because only the peers can be disturbed.
+func TestCopyOfTheFirstNodeDialsNoOriginal(t *testing.T) {
+	for name, voters := range map[string]map[id]string{
+		"alone":     {"a": "a.drill:2"},
+		"on port 0": {"a": "127.0.0.1:0"},
+		"all":       {"a": "a.drill:2", "b": "b.drill:2", "c": "c.drill:2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onEachGrowth(t, func(g *growth, first string) {
+				g.beginAlone(first)
+				g.add("b", "c")
+				g.halt("a")
+				for range 2 {
+					g.run("a", "a.drill:2", voters)
+					time.Sleep(15 * time.Second)
+					g.halt("a")
+				}
+				g.disturbed.Range(func(address, _ any) bool { g.Errorf("the copy has dialled %s", address); return true })
+			})
+		})
+	}
+}
+
+func TestCopyOfASingleNodeWorksBesideTheGrownOriginal(t *testing.T) {
+	onEachGrowth(t, func(g *growth, first string) {
+		g.beginAlone(first)
+		g.halt("a")
+		original, copied := g.disks["a"], g.copyOf(g.disks["a"])
+		g.live("a")
+		g.write()
+		g.add("b", "c")
+		g.halt("a")
+		g.disks["a"] = copied
+		g.run("a", "a.drill:2", map[id]string{"a": "a.drill:2"})
+		g.awaitRead("a")
+		time.Sleep(15 * time.Second)
+		g.halt("a", "b", "c")
+		g.disturbed.Range(func(address, _ any) bool { g.Errorf("the copy has dialled %s", address); return true })
+		g.disks["a"] = original
+		g.requireAnyTwoCommit()
+	})
+}
+
+func (g *growth) copyOf(d *disk) *disk {
+	copied := new(disk)
+	require.NoError(g, d.journal.Replay(func(record []byte) error { return copied.journal.Append(record) }))
+	names, err := d.snapshots.Names()
+	require.NoError(g, err)
+	for _, name := range names {
+		from, err := d.snapshots.Open(name)
+		require.NoError(g, err)
+		to, err := copied.snapshots.Create(name)
+		require.NoError(g, err)
+		_, err = io.Copy(to, from)
+		require.NoError(g, errors.Join(err, from.Close(), to.Close()))
+	}
+	if d.dir != "" {
+		copied.dir = g.TempDir()
+		require.NoError(g, os.CopyFS(copied.dir, os.DirFS(d.dir)))
+	}
+	return copied
+}
+
+// This test has the library's own files and sockets. Without an address, the first run has no socket at all.
+func TestTwoOfThreeCommitOverTCPAfterTheFirstNodeGotItsAddress(t *testing.T) {
+	for _, protocol := range strings.Fields(both) {
+		for _, first := range []string{"127.0.0.1:0", ""} {
+			t.Run(protocol+","+first, func(t *testing.T) {
+				t.Parallel() // the elections take real time
+				env, ctx := replicatest.NewLoopback(t, "a", "b", "c"), replicatest.Context(t)
+				start := func(n id, seed string) (started node) {
+					var err error
+					voters, listen := map[id]string{"a": seed}, env.Address[n]
+					if n == "a" {
+						listen = ""
+					}
+					if protocol == "raft" {
+						started, err = raft.Start(raft.Config{ID: n, Voters: voters, Join: n != "a", Listen: listen, Dir: env.Dir(n), StateMachine: new(lastCommand)})
+					} else {
+						started, err = paxos.Start(paxos.Config{ID: n, Voters: voters, Join: n != "a", Listen: listen, Dir: env.Dir(n), StateMachine: new(lastCommand)})
+					}
+					require.NoError(t, err)
+					t.Cleanup(func() { _ = started.Close() })
+					return started
+				}
+				write := func(n node) {
+					_, err := consensus.NewProposer(n).Propose(ctx, []byte("command"))
+					require.NoError(t, err)
+				}
+				a := start("a", first)
+				write(a)
+				require.NoError(t, a.Snapshot(ctx))
+				require.NoError(t, a.Close())
+
+				fixed := env.Address["a"]
+				a = start("a", fixed)
+				b, c := start("b", fixed), start("c", fixed)
+				write(a)
+				for _, n := range []id{"b", "c"} {
+					require.NoError(t, a.(adder).AddVoter(ctx, n, env.Address[n]))
+				}
+				write(c)
+				require.NoError(t, errors.Join(b.Close(), c.Close(), a.Close()))
+
+				start("a", fixed)
+				write(start("c", fixed))
+			})
+		}
+	}
+}
