@@ -349,7 +349,7 @@ func (g *growth) copyOf(d *disk) *disk {
 
 // This test has the library's own files and sockets. Without an address, the first run has no socket at all.
 func TestTwoOfThreeCommitOverTCPAfterTheFirstNodeGotItsAddress(t *testing.T) {
-	for _, protocol := range strings.Fields(both) {
+	for protocol := range strings.FieldsSeq(both) {
 		for _, first := range []string{"127.0.0.1:0", ""} {
 			t.Run(protocol+","+first, func(t *testing.T) {
 				t.Parallel() // the elections take real time
