@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -55,6 +56,8 @@ type driver struct {
 
 	comparer       comparer  // the core, in a Byzantine group
 	forwardWarning sync.Once // see warnOfForward
+
+	redirect atomic.Pointer[redirect] // nil until a user's own core has sent a caller to the leader
 
 	fit   fit
 	pacer *replica.Pacer

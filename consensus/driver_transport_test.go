@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -248,5 +249,47 @@ func TestManyCallsWaitForASlowLeader(t *testing.T) {
 			require.NoError(t, <-ended)
 		}
 		assert.Equal(t, sessions*each, sm.total)
+	})
+}
+
+// counted is a solo that counts the proposals that it sees.
+type counted struct {
+	solo
+	proposals atomic.Int64
+}
+
+func (c *counted) Propose(now time.Time, id uint64, command []byte) {
+	c.proposals.Add(1)
+	c.solo.Propose(now, id, command)
+}
+
+func TestRedirectedCallsPassTheCoreOnlyNowAndThen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net := transport.NewNetwork(transport.NetworkConfig{})
+		startBeside(t, &solo{id: "b"}, net.Join("b"))
+		core := &counted{solo: solo{id: "a"}}
+		a, _ := startBeside(t, core, net.Join("a"))
+		follow := func(leader coterie.NodeID, reject error) {
+			require.NoError(t, a.Do(t.Context(), func(_ time.Time, c *counted) {
+				c.reject = reject
+				c.Emit(Leader{ID: leader})
+			}))
+			synctest.Wait()
+		}
+		seen := func(command string) int64 {
+			before := core.proposals.Load()
+			_, err := a.Propose(callopt.Forward(t.Context()), []byte(command))
+			require.NoError(t, err)
+			return core.proposals.Load() - before
+		}
+		follow("b", &coterie.NotLeaderError{Leader: "b"})
+		assert.EqualValues(t, 1, seen("1"))
+		assert.Zero(t, seen("1"))
+		assert.EqualValues(t, 1, seen("10"), "a longer command may be too large")
+		assert.Zero(t, seen("1"))
+		time.Sleep(redirectLifetime)
+		assert.EqualValues(t, 1, seen("1"), "a quiet group must wake")
+		follow("a", nil)
+		assert.EqualValues(t, 1, seen("1"), "this node leads now")
 	})
 }

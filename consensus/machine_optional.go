@@ -9,7 +9,8 @@ import "time"
 // does not know a command can only stop. The proposer gets the error of CheckCommand. Any goroutine may call that method.
 //
 // At a follower, the leader's verdict applies. If the follower's CheckCommand returns the same text, the proposer gets that error,
-// so errors.Is and errors.As work at each node. Through [Dial], errors.Is finds only an error whose text has the form "pkg: text".
+// so errors.Is and errors.As work there too, except at a witness.
+// Through [Dial], errors.Is finds only an error whose text has the form "pkg: text".
 //
 // The result must not depend on the state: in a Byzantine group each replica checks a command before it votes.
 type Checker interface {
