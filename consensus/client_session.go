@@ -36,10 +36,10 @@ type Replica interface {
 // Each later Propose then fails with [ErrSessionExpired]. A Proposer opens new sessions by itself.
 //
 // A Session is bound to one Replica. A Node of raft or paxos forwards the commands to its leader. It looks for a lost one after
-// about twice the time of the recent commands, and at least 20 ms. While it also sends or gets fragments, it waits 2 s.
+// about twice the time of the recent commands, and at least 20 ms. It waits 2 s while fragments travel, or a member runs release 6 or earlier.
 //
-// Your own Core needs Config.Forward to forward. Without forwarding, the Session waits until this node is the leader. The node then logs
-// the remedy once, and the error repeats it when the context is done.
+// Your own Core needs Config.Forward, and repeats a lost command after 2 s. Without forwarding, the Session waits until this node
+// is the leader. The node then logs the remedy once, and the error repeats it when the context is done.
 //
 // A follower sends many concurrent commands to the leader together. Their response has up to 256 KiB of long results. The others
 // come from its own state machine. If that lags, those results cost one more commit, and later responses have up to 4 MiB.

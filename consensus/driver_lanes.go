@@ -78,7 +78,8 @@ type forwardLink struct {
 }
 
 func (d *driver) newForwardLink(calls coterie.Transport) forwardLink {
-	l := forwardLink{Transport: fragment.New(calls), Order: new(resend.Order), fit: &d.fit, view: &d.view, builtin: d.builtin}
+	order := resend.NewOrder(func() bool { return d.fit.allHave(greeting.EarlyChecks) })
+	l := forwardLink{Transport: fragment.New(calls), Order: order, fit: &d.fit, view: &d.view, builtin: d.builtin}
 	l.Split = func(coterie.NodeID, int) { l.Break() }
 	l.Joining = l.Break
 	return l

@@ -44,9 +44,13 @@ const (
 	CallLane
 	// Bundles is the ability to serve many forwarded commands in one call. The node would reject the method as unknown.
 	Bundles
+
+	// EarlyChecks is the ability to report a forwarded call as running while its long response travels.
+	// On a link that reorders, a follower that checks early would make the node send that response again and again.
+	EarlyChecks
 )
 
-// release is the number of a release, as in CHANGELOG.md.
+// release is the number of a release, as in CHANGELOG.md. Unreleased code has the next number.
 type release uint64
 
 var introducedIn = [...]release{
@@ -54,10 +58,11 @@ var introducedIn = [...]release{
 	Gates:     3,
 	Fragments: 4, FirstLimits: 4, GapEntries: 4, Renewals: 4, NamedCalls: 4,
 	CallLane: 6, Bundles: 6,
+	EarlyChecks: 7,
 }
 
 // newestRelease is the last release that has added a feature.
-const newestRelease release = 6
+const newestRelease release = 7
 
 const releaseName = "coterie.release"
 

@@ -17,6 +17,7 @@ var releasedHandshakes = map[release]Handshake{
 	4: {Version: 1, Settings: []Setting{{Name: "coterie.release", Limit: 4}, {Name: "coterie.gate"}}},
 	5: {Version: 1, Settings: []Setting{{Name: "coterie.release", Limit: 4}, {Name: "coterie.gate"}}},
 	6: {Version: 1, Settings: []Setting{{Name: "coterie.release", Limit: 6}, {Name: "coterie.gate"}}},
+	7: {Version: 1, Settings: []Setting{{Name: "coterie.release", Limit: 7}, {Name: "coterie.gate"}}},
 }
 
 func TestEachReleaseHasItsFeaturesAndNoLaterOnes(t *testing.T) {

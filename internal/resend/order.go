@@ -2,9 +2,15 @@ package resend
 
 import "sync/atomic"
 
-// Order counts the moments at which a transport may let short payloads overtake a long one. The response to a probe proves
-// no loss then. A transport embeds an *Order to permit an rpc.Endpoint to look for losses early. It is safe for concurrent use.
-type Order struct{ breaks atomic.Uint64 }
+// Order tells an rpc.Endpoint whether the response to an inquiry can prove a loss before the fixed timeout.
+// A transport embeds an *Order to permit such early checks. It is safe for concurrent use.
+type Order struct {
+	permits func() bool
+	breaks  atomic.Uint64
+}
+
+// NewOrder takes a function that reports whether all peers know of early checks. That function must not block.
+func NewOrder(permits func() bool) *Order { return &Order{permits: permits} }
 
 func (o *Order) order() *Order { return o }
 
@@ -16,8 +22,11 @@ func OrderOf(transport any) *Order {
 	return nil
 }
 
-// Break notes that a long payload is on its way in fragments.
+// Permits reports whether a new call may be checked early. It is false for a nil Order.
+func (o *Order) Permits() bool { return o != nil && o.permits() }
+
+// Break notes that a long payload is on its way in fragments, which short payloads overtake.
 func (o *Order) Break() { o.breaks.Add(1) }
 
-// Breaks returns the number of calls of Break. Payloads have kept their order while the number has stayed the same.
+// Breaks returns the number of calls of Break. No fragments have traveled while the number has stayed the same.
 func (o *Order) Breaks() uint64 { return o.breaks.Load() }

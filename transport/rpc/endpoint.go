@@ -30,7 +30,7 @@ type Endpoint struct {
 	malformed atomic.Uint64
 	next      atomic.Uint64    // the id of the last outgoing call, below inquiryBit
 	prefix    groupname.Prefix // the prefix of ServerConfig.Group
-	order     *resend.Order    // nil unless the transport permits early checks; see endpointflow.go
+	order     *resend.Order    // nil unless the transport permits early checks; see endpointearly.go
 	warned    notice.Limiter
 
 	mu      sync.Mutex               // guards the fields below
@@ -38,6 +38,7 @@ type Endpoint struct {
 	calls   map[uint64]*datagramCall // the calls that the clients wait for
 	flows   map[coterie.NodeID]*flow // to the peers that were called lately
 	running map[remoteCall]*call     // the calls that the server runs
+	leaving map[remoteCall]bool      // see noteLongResponse
 	closed  bool
 }
 
@@ -52,6 +53,7 @@ func NewEndpoint(t coterie.Transport, s *Server) *Endpoint {
 	e := &Endpoint{
 		transport: t, server: s, order: resend.OrderOf(t),
 		calls: make(map[uint64]*datagramCall), flows: make(map[coterie.NodeID]*flow), running: make(map[remoteCall]*call),
+		leaving: make(map[remoteCall]bool),
 	}
 	e.next.Store(rand.Uint64() >> 3) // random, to differ from the numbers of an earlier incarnation
 	if s != nil {
@@ -174,7 +176,8 @@ func (e *Endpoint) request(from coterie.NodeID, body []byte) error {
 func (e *Endpoint) answerProbe(from coterie.NodeID, id uint64) *response {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if id&inquiryBit != 0 && e.running[remoteCall{from, id &^ inquiryBit}] != nil {
+	key := remoteCall{from, id &^ inquiryBit}
+	if id&inquiryBit != 0 && (e.running[key] != nil || e.leaving[key]) {
 		return &response{id: id}
 	}
 	return &response{id: id, err: rejection(UnknownMethod, "an Endpoint carries no streams")}
@@ -196,6 +199,7 @@ func (e *Endpoint) answer(c *call, buf []byte, failure *Error, payload []byte) [
 	if failure != nil {
 		p.payload = nil
 	}
+	e.noteLongResponse(remoteCall{c.peer, c.id}, len(p.payload))
 	if err := e.send(c.peer, &p); err != nil {
 		_ = e.send(c.peer, &response{id: c.id, err: &Error{Code: TooLarge, Message: clip("rpc: answer: "+err.Error(), 1<<10)}})
 	}

@@ -21,8 +21,7 @@ import (
 // The response to a later request also ends state 2, but proves no loss: handlers finish in any order, so the missing response
 // may be queued on the link. After Options.TryTimeout such a call sends an inquiry, whose response queues behind it.
 //
-// A fixed timeout is either slow after a loss, or wasteful while the handlers are slow. So on a transport with a resend.Order, a
-// call sends its inquiry early: after about twice the time that the recent calls took, and then at growing intervals.
+// Some transports permit a check before Options.TryTimeout; see endpointearly.go.
 
 const (
 	// queueDelay is a quarter of the default election timeout of the protocols that may share the transport.
@@ -40,9 +39,11 @@ const (
 // flow is the state of the link to one peer.
 type flow struct {
 	*resend.Link
-	calls int          // in Endpoint.calls
-	used  time.Time    // when the last call began
-	usual resend.Timer // measures whole calls, with their handlers; the Link also measures probes
+	calls int       // in Endpoint.calls
+	used  time.Time // when the last call began
+
+	usual       resend.Timer // measures whole calls, with their handlers; the Link also measures probes
+	nextInquiry time.Time    // see inquireEarly
 }
 
 func newLink() *resend.Link { return resend.NewLink(leastProbeInterval, queueDelay) }
@@ -62,31 +63,9 @@ type datagramCall struct {
 	flow    *flow
 	early   earlyCheck
 	sent    time.Time // zero while the request waits
-	overdue bool      // the call has been checked since then
+	overdue bool      // tryTimeout has passed since then
 	reply   response
 	err     error
-}
-
-// earlyCheck lets a try be overdue before its tryTimeout. The zero value does not.
-type earlyCheck struct {
-	after  time.Duration
-	began  time.Time
-	order  *resend.Order
-	breaks uint64 // order.Breaks at the beginning
-}
-
-// planEarlyCheck doubles the time for each repeat. On a link that reorders, each try could otherwise end before its response.
-func (c *datagramCall) planEarlyCheck(now time.Time, order *resend.Order) {
-	const mostDoublings = 8 // enough to reach any sensible tryTimeout, and too few to overflow
-	after := c.flow.usual.Timeout(len(c.payload), 1) << min(c.repeats, mostDoublings)
-	c.early = earlyCheck{after: min(after, c.tryTimeout), began: now, order: order, breaks: order.Breaks()}
-}
-
-// checksEarly reports whether an early check can prove a loss. It cannot after the transport has carried fragments.
-//
-// Suppose that the response to an inquiry overtakes a long response. The call would be repeated, and so would that long response.
-func (c *datagramCall) checksEarly() bool {
-	return c.early.after > 0 && c.early.order.Breaks() == c.early.breaks
 }
 
 // overdueAfter is the age from which the request may count as lost.
@@ -100,7 +79,7 @@ func (c *datagramCall) overdueAfter() time.Duration {
 // interval is the time until the next check. A call without a timeout may need probes too, to find room in the window.
 func (c *datagramCall) interval() time.Duration {
 	if c.checksEarly() {
-		return min(max(c.early.after, time.Since(c.early.began)/2), c.tryTimeout)
+		return c.earlyInterval(time.Now())
 	}
 	return cmp.Or(c.tryTimeout, datagramTimeout)
 }
@@ -121,7 +100,7 @@ func (e *Endpoint) start(c *datagramCall) error {
 	}
 	c.flow = e.flowTo(now, c.to)
 	c.flow.calls++
-	if e.order != nil {
+	if e.order.Permits() {
 		c.planEarlyCheck(now, e.order)
 	}
 	e.calls[c.id] = c
@@ -212,7 +191,9 @@ func (e *Endpoint) check(c *datagramCall) time.Duration {
 	case c.tryTimeout == 0:
 	case age < limit:
 		next = limit - age
-	case c.flow.InFlight(c.id) && !c.checksEarly(): // an early check would need an inquiry after the probe anyway
+	case c.checksEarly() && age < c.tryTimeout:
+		out = e.inquireEarly(now, c, out)
+	case c.flow.InFlight(c.id):
 		c.overdue = true
 		out = e.probe(now, c.flow, out)
 	default:
@@ -227,7 +208,7 @@ func (e *Endpoint) check(c *datagramCall) time.Duration {
 // waitsForHandler reports whether a try should go on while its handler is running.
 // After an early check the handler is likely to finish soon, and an ended try would miss its response.
 func (c *datagramCall) waitsForHandler() bool {
-	return c.tagged && (len(c.payload) >= longRequest || c.early.after > 0)
+	return c.tagged && (len(c.payload) >= longRequest || c.checksEarly())
 }
 
 func (e *Endpoint) inquire(c *datagramCall, out []outgoing) []outgoing {
@@ -274,9 +255,8 @@ func (e *Endpoint) deliver(now time.Time, from coterie.NodeID, p *response) {
 	case c.cutShort && p.err != nil && p.err.Code == DeadlineExceeded && now.Sub(c.sent) >= c.tryTimeout.Truncate(time.Microsecond):
 		e.finish(c, errTryTimeout)
 	default:
-		// A rejection, or the kept response to an earlier try, comes sooner than the response to a new call would.
-		if c.checksEarly() && c.tagged && c.repeats == 0 && p.err == nil {
-			c.flow.usual.Observe(len(c.payload), now.Sub(c.sent))
+		if p.err == nil {
+			c.measure(now)
 		}
 		c.reply = *p
 		e.finish(c, nil)

@@ -17,6 +17,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/callopt"
 )
 
 // callTap counts the payloads on the lane of the forwarded calls, and drops one of them on request.
@@ -145,6 +146,48 @@ func TestFragmentsOfAForwardedCallTravelOnce(t *testing.T) {
 			assert.Less(c, tap.bytes.Load(), int64(260<<10), "%+v", load)
 		})
 	}
+}
+
+// slowLink takes a second for each MiB of a payload. Shorter payloads overtake it.
+type slowLink struct{ coterie.Transport }
+
+func (l slowLink) Send(to id, payload []byte) error {
+	time.AfterFunc(time.Duration(len(payload))*time.Second>>20, func() { _ = l.Transport.Send(to, payload) })
+	return nil
+}
+
+func TestOvertakenResultTravelsOnce(t *testing.T) {
+	onEach(t, both, "abc", func(c *cluster) {
+		tap := new(callTap)
+		c.wrap = func(t coterie.Transport) coterie.Transport { return tappedLink{slowLink{t}, tap} }
+		_, followers := c.begin()
+		proposer := c.proposer(followers[0])
+		c.timed(proposer, 1)
+		c.resultBytes.Store(1 << 20)
+		assert.Less(c, c.timed(proposer, 1), 1100*time.Millisecond)
+		assert.Less(c, tap.bytes.Load(), int64(1<<20+4<<10))
+	})
+}
+
+func TestOneCallAsksForAllWhenCommitsBecomeSlow(t *testing.T) {
+	const callers = 200
+	onEach(t, both, "abc", func(c *cluster) {
+		tap := c.tapCalls()
+		_, followers := c.begin()
+		write := func() {
+			_, err := c.nodes[followers[0]].Propose(callopt.Forward(c.Context()), []byte{1}) // such calls share no bundle
+			assert.NoError(c, err)
+		}
+		write()
+		c.syncTime.Store(int64(150 * time.Millisecond))
+		before := tap.payloads.Load()
+		var all sync.WaitGroup
+		for range callers {
+			all.Go(write)
+		}
+		all.Wait()
+		assert.Less(c, tap.payloads.Load()-before, int64(2*callers+callers/2))
+	})
 }
 
 func TestFollowerWritesNothingToALeaderThatReturnsAsAnotherCluster(t *testing.T) {
