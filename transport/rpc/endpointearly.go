@@ -50,7 +50,7 @@ func (e *Endpoint) inquireEarly(now time.Time, c *datagramCall, out []outgoing) 
 
 // measure takes the successful response of a try. The kept response to an earlier try comes sooner than a new call's would.
 func (c *datagramCall) measure(now time.Time) {
-	if c.checksEarly() && c.tagged && c.repeats == 0 {
+	if c.checksEarly() && c.repeats == 0 {
 		c.flow.usual.Observe(len(c.payload), now.Sub(c.sent))
 	}
 }
