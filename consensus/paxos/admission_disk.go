@@ -32,6 +32,8 @@ import (
 // Only a member that has seen a later incarnation of a node detects an older copy of its disk. The other members count the
 // node's votes until it learns of its loss. A copy from the node's last run is never detected, nor is a copy in which the node
 // is the only member.
+//
+// A node outside the members may report a further loss, if two of its disks were confirmed at the same slot. It then abstains again.
 type Unsure struct {
 	Lost    bool             // a member knew a newer state of the disk, or the members have changed so that they cannot tell
 	Members []coterie.NodeID // the members that have not confirmed this node's disk

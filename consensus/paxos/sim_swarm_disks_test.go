@@ -20,6 +20,8 @@ type machine struct {
 	excused  *Core            // the last incarnation that was unaware
 	marks    uint64           // the Metrics.DiskLosses of that incarnation while it was unaware
 	deceiver []greeting.Tag   // the incarnations that have run unaware on a copy
+
+	proofs map[greeting.ID]uint64 // the newest proof of each of its disks
 }
 
 type backup struct {
@@ -30,7 +32,7 @@ type backup struct {
 
 func (s *swarm) machine(id coterie.NodeID) *machine {
 	if s.machines[id] == nil {
-		s.machines[id] = &machine{}
+		s.machines[id] = &machine{proofs: map[greeting.ID]uint64{}}
 		if slices.Contains(s.initialMembers, id) {
 			s.machines[id].voters = s.initialMembers
 		}
@@ -63,6 +65,10 @@ func (s *simCluster) savedDirectory(id coterie.NodeID) directory {
 func (s *swarm) checkDisk(c *Core) {
 	id := c.state.cfg.ID
 	m := s.machines[id]
+	if m.repeatsProof(c) && c.state.metrics.DiskLosses > 0 && !c.state.member() {
+		m.excused = c
+		m.marks = c.state.metrics.DiskLosses
+	}
 	if !m.unaware {
 		if c.state.metrics.DiskLosses > 0 && (c != m.excused || c.state.metrics.DiskLosses > m.marks) {
 			s.Broken("the healthy disk of %s is marked as lost: %s", id, s.describe())
@@ -76,6 +82,22 @@ func (s *swarm) checkDisk(c *Core) {
 	}
 	saved := s.savedDirectory(id)
 	m.unaware = !saved.unsure && (m.restored != nil || saved.Starts == 0)
+}
+
+// repeatsProof notes the proof of a node, and reports whether an earlier disk had the same proof.
+// A peer that knows the earlier disk cannot tell which is the newer one; see Unsure.
+func (m *machine) repeatsProof(c *Core) bool {
+	current, proof := c.admission.directory.Disk, c.admission.peers.Proved()
+	if proof == 0 {
+		return false
+	}
+	m.proofs[current] = proof
+	for disk, earlier := range m.proofs {
+		if disk != current && earlier == proof {
+			return true
+		}
+	}
+	return false
 }
 
 // copyDisk copies the disk of a node and restarts the node, because no peer recognises a copy from the last run.

@@ -88,7 +88,8 @@ func (op *simOperator) tolerates(m Membership, victim coterie.NodeID) bool {
 			_, destroyed := op.losses[member.ID]
 			switch {
 			case !member.votes() && !member.AutoPromote:
-			case member.Role == Witness || op.nodes[member.ID].core.state.witness:
+			// After a wipe, a voter that began as a witness takes itself for one again. It is still a lost voter.
+			case member.Role == Witness || (op.nodes[member.ID].core.state.witness && !destroyed):
 				witnesses++
 			case destroyed || member.ID == victim:
 				lost++
