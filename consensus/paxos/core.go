@@ -276,9 +276,6 @@ func (c *Core) Applied(now time.Time, index uint64) {
 	c.enter(now)
 	c.state.delivery.apply(index)
 	c.server.fetcher.resume()
-	if c.state.timer.turn.waiting && !c.state.stateMachineLags() {
-		c.state.timer.resumeTurn(c.state.now)
-	}
 }
 
 // Compact replaces the slots through index with a snapshot. It keeps some trailing slots for nodes that lag slightly. An

@@ -85,7 +85,8 @@
 //   - While a peer catches up, a Node spools the log to disk and may throttle writes; see [Config].TrailingEntries.
 //   - If the leader is closed or removed, writes pause for one election: a few round trips and fsyncs.
 //   - If its process is killed and its connections close, add a tenth of [Config].ElectionTimeout. LeaseReads adds a whole timeout.
-//   - A follower that is still applying its log lets the others campaign first. It waits until it has caught up, at most one timeout.
+//   - A follower lets the others campaign first if it replays its log, or lags by over a quarter of a timeout. If all followers do so,
+//     the election begins later: by a tenth of a timeout for each member, or by one timeout after a silent leader.
 //
 // # Papers
 //

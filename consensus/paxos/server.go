@@ -129,6 +129,9 @@ func (s *server) flush() {
 	}
 	emitted := s.state.delivery.emitted
 	s.state.metrics.Committed += s.state.delivery.emit(&s.state.out, &s.state.log, s.state.chosen, s.state.cfg.MaxUnapplied)
+	if s.state.cfg.driven { // only a Driver is sure to report each applied slot at once
+		s.state.delivery.lag.Note(s.state.now, s.state.delivery.loaded, s.state.chosen, s.state.cfg.ElectionTimeout)
+	}
 	s.compactNoops(emitted)
 	s.flushBook()
 	s.state.delivery.emitLeader(&s.state.out, consensus.Leader{ID: s.state.leader, Term: s.state.promised.Round})

@@ -12,7 +12,7 @@ import (
 
 // A follower campaigns before its election timeout in two cases: its leader has sent a step-down notice, or the leader's connection
 // has closed. The followers campaign in turn, so that their ballots rarely collide. In any election, a follower whose state machine
-// lags lets the others go first.
+// is far behind lets the others go first.
 
 // turnsPerTimeout is the number of turns in one election timeout.
 const turnsPerTimeout = 10
@@ -113,35 +113,27 @@ func (t *electionTimer) dropPromise() { t.heard = long }
 // hasten moves the campaign to a turn after the end of the promise. An earlier ballot could break a lease, see acceptor.owesLease.
 func (t *electionTimer) hasten(now instant, turn int) {
 	t.turn.early = true
-	t.turn.delay = time.Duration(turn) * (t.least / turnsPerTimeout)
 	free := max(now, t.heard+t.promiseTime(now))
-	t.due = min(t.due, free+t.turn.delay)
+	t.due = min(t.due, free+t.turns(turn))
+}
+
+// turns returns the length of so many turns.
+func (t *electionTimer) turns(n int) time.Duration {
+	return time.Duration(n) * (t.least / turnsPerTimeout)
 }
 
 // turn is a node's place in the election that follows the loss of its leader. Only the electionTimer writes it.
 type turn struct {
-	delay   time.Duration // the node's distance from the first turn
-	early   bool          // the election precedes the timeout
-	passed  bool          // the node has let the others go first, which it does only once
-	waiting bool          // the campaign waits for the state machine; implies passed
+	early  bool // the election precedes the timeout
+	passed bool // the node has let the others go first, which it does only once
 }
 
-// stateMachineLags reports whether the state machine lacks chosen slots. Without a leader their number stops growing, so a healthy
-// node lags only briefly, under any load. Only a Driver is sure to report each applied slot at once.
-func (s *state) stateMachineLags() bool { return s.cfg.driven && s.delivery.loaded < s.chosen }
-
-// passTurn postpones the campaign that is due, see part.LagWait.
-func (t *electionTimer) passTurn(now instant) {
-	if !t.turn.early {
-		t.turn.delay = t.timeout / turnsPerTimeout
+// passTurn postpones the campaign that is due, until all members have had their turn. The nodes that pass keep their order.
+func (t *electionTimer) passTurn(now instant, members int) {
+	wait := t.least // the spread of the random timeouts
+	if t.turn.early {
+		wait = t.turns(members)
 	}
 	t.turn.passed = true
-	t.turn.waiting = true
-	t.due = now + part.LagWait(t.least, t.turn.early)
-}
-
-// resumeTurn ends the wait of passTurn. The node keeps its distance, because the other nodes may have caught up at the same moment.
-func (t *electionTimer) resumeTurn(now instant) {
-	t.turn.waiting = false
-	t.due = min(t.due, now+t.turn.delay)
+	t.due = now + wait
 }

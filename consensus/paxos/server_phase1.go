@@ -30,8 +30,8 @@ func (s *server) campaign() {
 		}
 		return
 	}
-	if len(s.state.memberIDs()) > 1 && s.state.stateMachineLags() && !s.state.timer.turn.passed {
-		s.state.timer.passTurn(s.state.now)
+	if members := len(s.state.memberIDs()); members > 1 && s.state.delivery.lag.Long(s.state.now) && !s.state.timer.turn.passed {
+		s.state.timer.passTurn(s.state.now, members)
 		return
 	}
 	s.state.metrics.Polls++

@@ -168,7 +168,6 @@ func (t *electionTimer) randomize(now instant, source *rand.PCG) {
 // longer than a timeout. It would always arrive for a ballot that is over.
 func (t *electionTimer) restart(now instant) {
 	const freeBallots, doublings = 3, 5
-	t.turn.waiting = false
 	t.due = now + t.timeout<<min(max(t.fruitless-freeBallots, 0), doublings)
 }
 

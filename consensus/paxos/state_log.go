@@ -280,6 +280,7 @@ type delivery struct {
 	emitted   uint64           // the last slot that has gone out in a Committed or an Installed
 	applied   uint64           // the last slot that is applied, or is in a snapshot that the state machine loads
 	loaded    uint64           // the last slot that the driver has reported as applied
+	lag       part.Lag         // how long loaded trails the chosen slots
 	unapplied part.Backlog     // the commands between applied and emitted
 	pending   int              // the bytes of the commands in the leader's queue, and in the log after emitted
 	leader    consensus.Leader // the last event of this type

@@ -70,9 +70,6 @@ func (c *Core) Applied(now time.Time, index uint64) {
 	if advanced {
 		c.server.trim()
 	}
-	if c.server.timer.waiting && !c.state.stateMachineLags() {
-		c.server.timer.resumeTurn()
-	}
 }
 
 // Compact replaces the log through index with a snapshot (log compaction, §7).

@@ -113,8 +113,9 @@
 //   - After [Node.Close] on the leader, writes pause for a few milliseconds.
 //   - If the leader's process is killed, writes pause for a tenth to a fifth of [Config].ElectionTimeout. The round trips and
 //     fsyncs of one election add to that. [Config].LeaseReads adds one ElectionTimeout.
-//   - A follower that is still applying its log lets the others campaign first. It waits until it has caught up, at most about one
-//     ElectionTimeout. It still wins if no majority would elect another node, because its log is longer.
+//   - A follower lets the others campaign first if it replays its log, or lags by over a quarter of ElectionTimeout. If all followers
+//     do so, the election begins up to one ElectionTimeout later. Such a follower still wins if no majority would elect
+//     another node, because its log is longer.
 //
 // # Papers
 //

@@ -269,6 +269,9 @@ func (s *server) flush() {
 		s.state.saveState()
 	}
 	s.emitCommitted()
+	if s.state.cfg.driven { // only a Driver is sure to report each applied entry at once
+		s.state.apply.lag.Note(s.state.now, s.state.apply.applied, s.state.committed, s.state.cfg.ElectionTimeout)
+	}
 }
 
 // due returns the time of the next tick.

@@ -35,6 +35,7 @@ func (s *server) becomeFollower(term uint64, leader coterie.NodeID) {
 // campaign asks the voters whether they would elect this node (pre-vote, thesis §9.6). So a node that is cut off does not
 // raise its term, which would depose the leader at its return.
 func (s *server) campaign() {
+	lostLeader := s.state.leader
 	s.becomeFollower(s.state.term, "")
 	// As the leader, a witness would send entries without their commands. A lost disk could lead without an acknowledged entry.
 	if !s.state.mayLead {
@@ -51,7 +52,7 @@ func (s *server) campaign() {
 		return
 	}
 	attempts := s.election.countAttempt()
-	if s.state.stateMachineLags() && attempts == 1 && hasPeers {
+	if attempts == 1 && s.state.stateMachineLags() && s.state.anotherMaySucceed(lostLeader) {
 		s.timer.passTurn()
 		return
 	}
@@ -66,6 +67,14 @@ func (s *server) campaign() {
 	// A pre-vote promises nothing, so the node counts its own without a save.
 	s.election.noteBacker(s.state.cfg.ID)
 	s.countVote(s.state.cfg.ID, true)
+}
+
+// stateMachineLags reports whether this node, as the leader, would answer no call for a long time.
+func (s *state) stateMachineLags() bool { return s.apply.loading || s.apply.lag.Long(s.now) }
+
+// anotherMaySucceed reports whether a voter other than this node could take the place of a leader.
+func (s *state) anotherMaySucceed(leader coterie.NodeID) bool {
+	return slices.ContainsFunc(s.conf.Members, func(m Member) bool { return m.Role == Voter && m.ID != s.cfg.ID && m.ID != leader })
 }
 
 // becomeCandidate is the first rule for candidates of figure 2 (§5.2). forced is set if the leader asked for the election.

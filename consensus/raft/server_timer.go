@@ -1,10 +1,6 @@
 package raft
 
-import (
-	"time"
-
-	"github.com/coterie-go/coterie/consensus/internal/part"
-)
+import "time"
 
 // electionTimer decides when a node campaigns, and when it may vote against its leader. due is never on a leader. On a node
 // that must not lead, it is the time to forget a silent leader.
@@ -18,7 +14,6 @@ type electionTimer struct {
 	boundUntil instant // the end of a promise under a longer timeout; 0 if there is none
 	leaseless  bool    // the leader has said that it never answers reads by lease
 	orphaned   bool    // the connection from the last leader has closed; since then this node has heard no leader, nor given way
-	waiting    bool    // the campaign waits for the state machine, see passTurn
 }
 
 // reset chooses a random election timeout (§5.2), between one and two times the configured value. It adds half of that value
@@ -33,7 +28,6 @@ func (t *electionTimer) reset() {
 			}
 		}
 	}
-	t.waiting = false
 	t.due = never
 	if t.state.mayLead || t.state.leader != "" {
 		t.due = t.state.now + t.timeout
@@ -56,7 +50,6 @@ func (t *electionTimer) heardLeader(quiet bool) {
 	t.heard = t.state.now
 	t.noteContact(t.state.now)
 	t.orphaned = false
-	t.waiting = false
 	t.setQuiet(quiet)
 	t.postpone(t.state.now + t.maxWait(t.timeout))
 }
@@ -73,29 +66,18 @@ func (t *electionTimer) lostLeader() {
 	if t.leaseless {
 		t.dropPromise()
 	}
-	t.postpone(max(t.state.now, t.heard+t.state.cfg.ElectionTimeout) + t.jitter())
+	t.postpone(max(t.state.now, t.heard+t.state.cfg.ElectionTimeout) + t.timeout/orphanFactor)
 }
 
-// stateMachineLags reports whether the state machine lacks committed entries. Without a leader their number stops growing, so a
-// healthy node lags only briefly, under any load. Only a Driver is sure to report each applied entry at once.
-func (s *state) stateMachineLags() bool {
-	return s.apply.loading || (s.cfg.driven && s.apply.applied < s.committed)
-}
-
-// passTurn postpones the campaign that is due, see part.LagWait.
+// passTurn postpones the campaign that is due, until the other voters have had their turn. Their timeouts spread over one election
+// timeout, and over much less after a closed connection.
 func (t *electionTimer) passTurn() {
-	t.waiting = true
-	t.postpone(t.state.now + part.LagWait(t.state.cfg.ElectionTimeout, t.orphaned) + t.jitter())
+	wait := t.state.cfg.ElectionTimeout
+	if t.orphaned {
+		wait /= 2
+	}
+	t.postpone(t.state.now + wait)
 }
-
-// resumeTurn ends the wait of passTurn.
-func (t *electionTimer) resumeTurn() {
-	t.waiting = false
-	t.postpone(min(t.due, t.state.now+t.jitter()))
-}
-
-// jitter is a short random delay. It keeps apart the campaigns of nodes that react to the same event.
-func (t *electionTimer) jitter() time.Duration { return t.timeout / orphanFactor }
 
 // endRace notes that this node no longer races the other orphans of its last leader, see meetRival.
 func (t *electionTimer) endRace() { t.orphaned = false }

@@ -380,3 +380,16 @@ func TestEntriesOfAWitnessNeverReturnAsATail(t *testing.T) {
 		}
 	}
 }
+
+func TestLaggingVoterDoesNotWaitForAWitnessToCampaign(t *testing.T) {
+	g := newWitnessed(t)
+	a, b := g.elect("a"), g.nodes["b"]
+	b.state.cfg.driven = true
+	b.lazy = true
+	a.write("x")
+	g.advance(testTimeout)
+	require.True(t, b.state.stateMachineLags())
+
+	b.tick(b.server.timer.due - b.elapsed())
+	require.Equal(t, PreCandidate, b.Metrics().Role)
+}

@@ -163,6 +163,7 @@ type applyQueue struct {
 	loading   bool         // the state machine has not restored the snapshot of the last Installed yet
 	pending   int          // the bytes of the commands after emitted
 	unapplied part.Backlog // the bytes of the commands after applied, through emitted
+	lag       part.Lag     // how long applied trails the commit index
 }
 
 // restart begins after the snapshot that ends at index.

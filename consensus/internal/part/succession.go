@@ -37,14 +37,32 @@ func (r *Reminder) Next(now Instant) {
 	r.due = now + r.pause
 }
 
-// LagWait returns the longest time for which a node postpones its first campaign, while its state machine lacks committed entries.
-// As the leader it could answer no call until it has applied them, so the wait costs the callers nothing.
-//
-// The other nodes must get their turn within the wait. Their timeouts spread over one election timeout. An early election, after a
-// handover or a closed connection, needs less.
-func LagWait(electionTimeout time.Duration, early bool) time.Duration {
-	if early {
-		return electionTimeout / 2
-	}
-	return electionTimeout
+// Lag tells a state machine that is far behind from a state machine that is merely busy. It counts time, not entries, because under
+// load every state machine lacks some committed entries. The zero value has no lag.
+type Lag struct {
+	goal uint64  // a commit index that the state machine has not reached; 0 if it has caught up
+	due  Instant // a healthy state machine reaches the goal by then
+	late bool    // the lag began before this goal was set
 }
+
+// LagLimit returns the longest time that a healthy state machine takes to reach a commit index.
+func LagLimit(electionTimeout time.Duration) time.Duration { return electionTimeout / 4 }
+
+// Note takes the indexes at the end of a batch.
+func (l *Lag) Note(now Instant, applied, committed uint64, electionTimeout time.Duration) {
+	switch {
+	case applied >= committed:
+		*l = Lag{}
+	case applied >= l.goal:
+		// A node that has just started replays entries of an unknown age.
+		replays := now < electionTimeout
+		l.late = replays || l.overdue(now)
+		l.goal = committed
+		l.due = now + LagLimit(electionTimeout)
+	}
+}
+
+// Long reports whether the state machine is far behind. As the leader, its node could answer no call for a long time.
+func (l *Lag) Long(now Instant) bool { return l.late || l.overdue(now) }
+
+func (l *Lag) overdue(now Instant) bool { return l.goal != 0 && now > l.due }

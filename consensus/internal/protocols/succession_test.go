@@ -2,6 +2,7 @@ package protocols
 
 import (
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -84,25 +85,57 @@ func TestFollowersThatAllLagElectALeader(t *testing.T) {
 		c.slowApply(100*time.Millisecond, followers...)
 		defer c.slowApply(0, followers...)
 		c.writeAt(leader, 100)
+		time.Sleep(time.Second)
 		end(leader)
 		_, took := c.successor(followers)
 		require.Less(c, took, min(4*limit, limit+1200*time.Millisecond))
 	})
 }
 
-func TestFollowersCampaignOnceTheyHaveCaughtUp(t *testing.T) {
-	onEach(t, both, "abc", func(c *cluster) {
-		disconnect := c.watchLinks()
-		leader, followers := c.begin()
-		c.slowApply(10*time.Millisecond, followers...)
-		c.writeAt(leader, 25)
-		disconnect(leader)
-		next, took := c.successor(followers)
-		require.Less(c, took, 500*time.Millisecond)
-		if c.Protocol == "paxos" {
-			require.Equal(c, followers[0], next, "the first turn")
+// The election overlaps with the applying, so the followers must not wait for their state machines.
+func TestBriefLagDelaysNoElection(t *testing.T) {
+	elect := func(protocol string, applyTime time.Duration, closed bool) (took time.Duration) {
+		onEach(t, protocol, "abc", func(c *cluster) {
+			disconnect := c.watchLinks()
+			leader, followers := c.begin()
+			c.slowApply(applyTime, followers...)
+			c.writeAt(leader, 10)
+			if closed {
+				require.NoError(c, c.nodes[leader].Close())
+			}
+			disconnect(leader)
+			_, took = c.successor(followers)
+		})
+		return took
+	}
+	for _, protocol := range strings.Fields(both) {
+		for _, closed := range []bool{false, true} {
+			require.InDelta(t, elect(protocol, 0, closed), elect(protocol, 22*time.Millisecond, closed), float64(10*time.Millisecond))
 		}
-	})
+	}
+}
+
+func TestLaggingPaxosFollowersGoAfterAllTurns(t *testing.T) {
+	for position := range 8 {
+		for _, closed := range []bool{false, true} {
+			onEach(t, "paxos", "abcdefghi", func(c *cluster) {
+				disconnect := c.watchLinks()
+				leader, followers := c.begin()
+				ready := followers[position]
+				c.slowApply(100*time.Millisecond, followers...)
+				c.slowApply(0, ready)
+				defer c.slowApply(0, followers...)
+				c.writeAt(leader, 100)
+				time.Sleep(time.Second)
+				if closed {
+					require.NoError(c, c.nodes[leader].Close())
+				}
+				disconnect(leader)
+				next, _ := c.successor(followers)
+				require.Equal(c, ready, next)
+			})
+		}
+	}
 }
 
 func TestBusyPaxosFollowersKeepTheirTurns(t *testing.T) {
