@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/internal/part"
 )
 
 // tracker is the leader's volatile state of figure 2: nextIndex and matchIndex of each member. It computes the quorums.
@@ -254,14 +255,14 @@ func (p *applyPace) note(now instant, peer, leader uint64) {
 	}
 }
 
-// furthest returns the other fit voter with the longest log, "" if there is none. Among equal logs the newest response decides.
+// furthest returns the other fit voter that is best prepared to lead, "" if there is none.
 func (t *tracker) furthest() coterie.NodeID {
 	var best *peer
 	for _, p := range t.all {
 		if p == t.self || !p.eligible() || !t.fit(p) {
 			continue
 		}
-		if best == nil || cmp.Or(cmp.Compare(p.match, best.match), cmp.Compare(p.presence.heard, best.presence.heard)) > 0 {
+		if best == nil || t.betterSuccessor(p, best) {
 			best = p
 		}
 	}
@@ -269,6 +270,20 @@ func (t *tracker) furthest() coterie.NodeID {
 		return ""
 	}
 	return best.id
+}
+
+// betterSuccessor prefers a state machine that keeps up, then the longer log, then the newer response.
+// A peer whose Apply hangs stays fit for two election timeouts, and its log may well be the longest.
+func (t *tracker) betterSuccessor(p, other *peer) bool {
+	if t.appliesPromptly(p) != t.appliesPromptly(other) {
+		return t.appliesPromptly(p)
+	}
+	return cmp.Or(cmp.Compare(p.match, other.match), cmp.Compare(p.presence.heard, other.presence.heard)) > 0
+}
+
+// appliesPromptly reports whether the state machine of a peer was close behind the leader's at its last response.
+func (t *tracker) appliesPromptly(p *peer) bool {
+	return p.presence.heard-p.applyPace.metAt <= part.LagLimit(t.state.cfg.ElectionTimeout)
 }
 
 // eligible reports whether a peer could be the next leader: a voter of the newest configuration.

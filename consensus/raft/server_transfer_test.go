@@ -132,3 +132,15 @@ func TestClosingLeaderHandsOver(t *testing.T) {
 		}
 	})
 }
+
+func TestHandoverPassesOverAVoterWhoseApplyHangs(t *testing.T) {
+	for hung, ready := range map[coterie.NodeID]coterie.NodeID{"b": "c", "c": "b"} {
+		g, a, _ := settled(t, 3, nil)
+		g.nodes[hung].lazy = true
+		a.write("x")
+		g.advance(testTimeout / 2)
+		a.Transfer(g.now, 1, "")
+		require.NoError(t, a.await(1))
+		require.Equal(t, Leader, g.nodes[ready].Metrics().Role)
+	}
+}
