@@ -173,3 +173,27 @@ func TestImpossibleSnapshotIsAnError(t *testing.T) {
 	empty := firstChunk(1, Membership{})
 	require.ErrorContains(t, b.Step(g.now, "a", empty.encode(nil)), "with 0 voters")
 }
+
+func TestLateCopyOfASnapshotTakesNoEntryBack(t *testing.T) {
+	g, a, c := lagging(t)
+	var chunks []mail
+	g.lose = func(x mail) bool {
+		if x.kind() == kindSnapshot {
+			chunks = append(chunks, x)
+		}
+		return false
+	}
+	g.advance(testTimeout)
+	g.lose = nil
+	require.NotEmpty(t, chunks)
+	a.write("x")
+	g.heartbeat("a")
+	require.Contains(t, c.applied, "x")
+
+	for _, x := range chunks {
+		require.NoError(t, c.Core.Step(g.now, x.from, x.payload))
+		c.ready()
+	}
+	require.Equal(t, a.applied, c.applied)
+	require.Equal(t, a.Metrics().LastIndex, c.Metrics().LastIndex)
+}

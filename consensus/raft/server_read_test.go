@@ -196,3 +196,30 @@ func TestLeaderThatRemovesItselfHasNoLease(t *testing.T) {
 	a.ready()
 	require.Empty(t, find[consensus.ReadAt](a))
 }
+
+// The response to a round that began before a read says nothing about the time of the read.
+func TestLateResponseToAnEarlierRoundConfirmsNoRead(t *testing.T) {
+	g, a, b := settled(t, 3, nil)
+	late := g.intercept(ofKind(kindAppendReply))
+	g.heartbeat("a")
+	require.NotEmpty(t, *late)
+	g.lose = nil
+
+	// The clock of a stands still, so a does not resign.
+	paused := g.now
+	g.cut["a"] = true
+	g.now = g.now.Add(2 * testTimeout)
+	b.tick(0)
+	g.deliver()
+	require.Equal(t, Leader, b.Metrics().Role)
+	b.write("x")
+	require.Equal(t, []string{"x"}, b.applied)
+
+	a.Read(paused, 1)
+	for _, x := range *late {
+		require.NoError(t, a.Core.Step(paused, x.from, x.payload))
+	}
+	a.ready()
+	require.Equal(t, Leader, a.Metrics().Role)
+	require.Empty(t, find[consensus.ReadAt](a), "the read would miss x")
+}

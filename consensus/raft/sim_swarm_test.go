@@ -155,10 +155,8 @@ func TestSwarmAtCriticalSeeds(t *testing.T) {
 		{"count-unsaved", slowDisks, 19},
 		{"no-election-restriction", anyWeather, 3},
 		{"keep-conflict", anyWeather, 32},
-		{"install-old-snapshot", anyWeather, 165},
 		{"endless-lease", leasedHandovers, 1},
 		{"lease-outlives-transfer", leasedHandovers, 1},
-		{"read-by-old-round", handovers, 124},
 		{"read-before-commit", anyWeather, 86},
 	} {
 		t.Run(test.name, func(t *testing.T) {
