@@ -19,6 +19,9 @@ import (
 // Only a membership change alters an address in the log. So a node that first ran alone keeps its first address there, even with
 // port 0 or none. Its Config has no peers, so after the cluster has grown only the mark tells this node from its copy.
 //
+// A node is never displaced if its log or its Config gives nothing to compare; see placement.allDiffer. A copy then looks exactly
+// like a node that has moved, and that node must dial its peers at once.
+//
 // These are all transitions. Any other event leaves the state as it is.
 //
 //	from       event                                            method   to
@@ -133,19 +136,15 @@ func (p *displacement) wasDisplaced() bool {
 // From then on the original a would pass for an older copy, and would lose its vote. Writes that the copy acknowledges would
 // lose their majority at the end of the drill.
 func (p *displacement) mayBeCopy() bool {
-	self := p.config.self
-	marked := p.found.describes(p.logged)
-	switch {
-	case !p.logHasPeers(): // the log leads to no original
+	if !p.logHasPeers() || p.permitted() { // a log without peers leads to no original
 		return false
-	case marked && p.found.permits(self, p.config.all):
-		return false
-	case marked && p.logLacksOwnAddress() && p.found.Configured[self] != "":
-		// A copy on port 0 would agree with such a log. The mark has the address at which the node has last run.
-		stays := len(p.found.Former) == 0 && listensAt(p.config.listen, p.found.Configured[self])
-		return !stays && p.config.namesCluster() && !p.config.agreesOnPeer(p.logged)
 	}
-	return p.config.allDiffer(p.logged) && !listensAt(p.config.listen, p.logged[self])
+	return p.config.allDiffer(p.logged) && !listensAt(p.config.listen, p.logged[p.config.self])
+}
+
+// permitted reports whether the mark shows that this log has worked under this Config.
+func (p *displacement) permitted() bool {
+	return p.found.describes(p.logged) && p.found.permits(p.config.self, p.config.all)
 }
 
 // logHasPeers reports whether the log has the address of another node.
@@ -156,12 +155,6 @@ func (p *displacement) logHasPeers() bool {
 		}
 	}
 	return false
-}
-
-// logLacksOwnAddress reports whether the log lists this node without an address that a peer could dial.
-func (p *displacement) logLacksOwnAddress() bool {
-	address, listed := p.logged[p.config.self]
-	return listed && (address == "" || anyPort(address))
 }
 
 // learn takes the members of an event. It reports whether the event shows that a leader has reached the displaced node.
@@ -224,16 +217,26 @@ func (p *displacement) mark() placeMark {
 // needsMark reports whether the next start may depend on the mark; see wasDisplaced and mayBeCopy for the failures without it.
 func (p *displacement) needsMark(file *markFile) bool {
 	switch {
-	case p.found.exists(), file.content != nil: // an outdated mark would mislead the next start
-		return true
-	case p.displaced(), p.config.allDiffer(p.logged):
-		// A single node saves the mark before it grows. After a crash during its first AddVoter, it would otherwise look like a copy.
-		return true
 	case len(p.config.peers) == 0:
-		return p.config.own() != "" && p.logHasPeers() // the cluster has grown from this node
-	case file.dir != "":
+		return p.needsLoneMark(file)
+	case file.dir != "", p.found.isFull(p.config.self):
 		return true
 	}
-	// The Snapshots of the caller get a further file only if the listener and the log do not tell a copy from its original.
-	return p.config.listen == "" || p.config.own() != "" && p.logLacksOwnAddress()
+	// The Snapshots of the caller get a further file only if the listener does not tell a copy from its original.
+	return p.config.listen == "" || p.displaced() || p.config.allDiffer(p.logged)
+}
+
+// needsLoneMark is needsMark for a Config without peers.
+func (p *displacement) needsLoneMark(file *markFile) bool {
+	switch {
+	case p.config.own() == "": // such a Config never displaces the node
+		return false
+	case p.state == amongCopies: // a mark with Former would keep a moved node from some members at every start
+		return false
+	case file.dir != "" && p.found.isFull(p.config.self) && p.permitted(): // that mark holds back more copies; see mayHaveOldConfig
+		return false
+	}
+	// A single node saves the mark before it grows. After a crash during its first AddVoter, it would otherwise look like a copy.
+	// An outdated mark would permit a copy at a previous address.
+	return p.config.allDiffer(p.logged) || p.found.isLone(p.config.self)
 }

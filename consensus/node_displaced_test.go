@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
@@ -161,6 +162,67 @@ func TestMarkTellsACopyFromAnOldConfig(t *testing.T) {
 	}
 }
 
+// Release 6 wrote no mark for a Config without peers. Such a mark must not keep the node from its peers for longer.
+func TestLoneConfigDialsTheLogAsInRelease6(t *testing.T) {
+	for name, c := range map[string]struct {
+		first, logged, listen string // logged is the address of the node in the log of its last run
+		answered              bool   // an earlier run at the new address has heard a peer
+		wait                  time.Duration
+	}{
+		"no first address":      {first: "", logged: "", listen: "new:1"},
+		"port 0, and then NAT":  {first: "live:0", logged: "live:0", listen: ":11", wait: responseTime},
+		"an address, then NAT":  {first: "live:1", logged: "live:1", listen: ":11", wait: responseTime},
+		"the log has caught up": {first: "live:0", logged: "new:1", listen: "new:1", answered: true},
+		"an unknown listener":   {first: "live:0", logged: "live:0", wait: responseTime},
+	} {
+		for _, dir := range []string{"", t.TempDir()} {
+			synctest.Test(t, func(t *testing.T) {
+				files, link := newMemory(), transport.NewNetwork(transport.NetworkConfig{}).Join("a")
+				defer link.Close()
+				run := func(own, listen, logged string, answered bool) dialled {
+					book := dialled{}
+					cfg := NodeConfig{ID: "a", Dir: dir, Peers: moved{"a": own}, Listen: listen, Driver: Config{Transport: link}, Log: slog.New(slog.DiscardHandler)}
+					b, err := cfg.addressBook(book, nil, Config{Snapshots: files})
+					require.NoError(t, err)
+					defer b.Close()
+					b.learn(time.Now(), moved{"a": logged, "b": "live:2"}.addresses())
+					b.markStart()
+					if answered {
+						b.answered()
+					}
+					time.Sleep(c.wait)
+					synctest.Wait()
+					return book
+				}
+				run("live:1", "live:1", c.first, true)
+				if c.first == "live:0" { // the mark of the time before the growth
+					mark := placeMark{Configured: moved{"a": "live:1"}, Logged: moved{"a": c.first}}
+					require.NoError(t, (&markFile{dir: dir, files: files}).save(mark))
+				}
+				if c.answered {
+					run("new:1", c.listen, c.first, true)
+				}
+				assert.Contains(t, run("new:1", c.listen, c.logged, false)["b"], "live:2", name)
+			})
+		}
+	}
+}
+
+func TestLoneConfigKeepsAMarkWithPeers(t *testing.T) {
+	dir, logged := t.TempDir(), moved{"a": "live:0", "b": "live:2"}
+	full := placeMark{Configured: moved{"a": "live:1", "b": "live:2"}, Logged: logged}
+	require.NoError(t, (&markFile{dir: dir}).save(full))
+	cfg := NodeConfig{ID: "a", Dir: dir, Peers: moved{"a": "live:1"}, Log: slog.New(slog.DiscardHandler)}
+	b, err := cfg.addressBook(dialled{}, nil, Config{})
+	require.NoError(t, err)
+	b.learn(time.Now(), logged.addresses())
+	b.markStart()
+	require.NoError(t, b.Close())
+	_, found, err := openMark(dir, nil)
+	require.NoError(t, err)
+	require.Equal(t, full, found)
+}
+
 func TestWhichNodesMarkTheSnapshotsOfTheCaller(t *testing.T) {
 	for name, c := range map[string]struct {
 		config, logged moved
@@ -169,9 +231,9 @@ func TestWhichNodesMarkTheSnapshotsOfTheCaller(t *testing.T) {
 		"a single node":                   {moved{"a": "live:1"}, moved{"a": "live:1"}, false},
 		"a single node on port 0":         {moved{"a": "live:0"}, moved{"a": "live:0"}, false},
 		"a single node that has moved":    {moved{"a": "live:1"}, moved{"a": "live:0"}, true},
-		"a grown node":                    {moved{"a": "live:1"}, moved{"a": "live:1", "b": "live:2"}, true},
+		"a grown node":                    {moved{"a": "live:1"}, moved{"a": "live:1", "b": "live:2"}, false},
 		"a member that lists its peers":   {moved{"a": "live:1", "b": "live:2"}, moved{"a": "live:1", "b": "live:2"}, false},
-		"such a member with no address":   {moved{"a": "live:1", "b": "live:2"}, moved{"a": "", "b": "live:2"}, true},
+		"such a member with no address":   {moved{"a": "live:1", "b": "live:2"}, moved{"a": "", "b": "live:2"}, false},
 		"a cluster that has no addresses": {moved{"a": "", "b": ""}, moved{"a": "", "b": ""}, false},
 	} {
 		files := newMemory()

@@ -28,6 +28,20 @@ type placeMark struct {
 // exists reports whether a run has left a mark, even a damaged one.
 func (m *placeMark) exists() bool { return m.Configured != nil }
 
+// isLone reports whether the mark is from a Config with the address of this node only. Such a mark may permit a start, but
+// never delays one; see displacement.mayHaveOldConfig.
+func (m *placeMark) isLone(self coterie.NodeID) bool {
+	for id, address := range m.Configured {
+		if id != self && address != "" {
+			return false
+		}
+	}
+	return m.Configured[self] != ""
+}
+
+// isFull reports whether the mark is from a Config with peers, or is damaged.
+func (m *placeMark) isFull(self coterie.NodeID) bool { return m.exists() && !m.isLone(self) }
+
 // describes reports whether the mark belongs to a log. A restore may have replaced the log, and left the mark.
 //
 // The mark of another log could permit the Config of a copy; see displacement.mayBeCopy for the failure.

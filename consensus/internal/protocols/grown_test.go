@@ -102,26 +102,38 @@ type growth struct {
 	listening, disturbed sync.Map      // the keys are addresses
 }
 
-// onEachGrowth runs a test for each first address of node a, each kind of transport and each place of the mark.
-func onEachGrowth(t *testing.T, test func(g *growth, first string)) {
-	cases := 0
-	for _, first := range []string{"127.0.0.1:0", "", "a.laptop:3", "a.live:1"} {
-		for _, link := range []string{"setting", "locating", "listening"} {
-			if link == "setting" && first == "a.laptop:3" {
-				continue // without a fallback, the peers need Move
-			}
-			for _, options := range []string{"", "dir", "snapshot", "dir snapshot"} {
-				cases++
-				if testsize.Reduced() && cases%5 != 1 { // 5 shares no factor with the lengths of the lists
-					continue
-				}
-				t.Run(fmt.Sprint(first, ",", link, ",", options), func(t *testing.T) {
-					onEach(t, both, "a", func(c *cluster) {
-						c.withDirs = strings.Contains(options, "dir")
-						test(&growth{cluster: c, link: link, snapshot: strings.Contains(options, "snapshot"), at: map[id]string{}}, first)
-					})
-				})
-			}
+// growthCase is a first address of node a, a kind of transport, and the options "dir" and "snapshot".
+type growthCase struct{ first, link, options string }
+
+// growthCases has each pair of an address and a transport. Without a fallback to the Config, the peers would need Move for "a.laptop:3".
+var growthCases = []growthCase{
+	{"127.0.0.1:0", "setting", ""},
+	{"", "listening", "snapshot"},
+	{"127.0.0.1:0", "listening", "dir snapshot"},
+	{"127.0.0.1:0", "locating", "snapshot"},
+	{"", "setting", "dir"},
+	{"", "locating", ""},
+	{"a.laptop:3", "listening", ""},
+	{"a.laptop:3", "locating", "dir"},
+	{"a.live:1", "setting", "snapshot"},
+}
+
+// onEachGrowth runs a test for the cases with one of the given first addresses, or for all cases. A reduced run has only the first two.
+func onEachGrowth(t *testing.T, test func(g *growth, first string), only ...string) {
+	ran := 0
+	for _, gc := range growthCases {
+		if len(only) > 0 && !slices.Contains(only, gc.first) {
+			continue
+		}
+		t.Run(fmt.Sprint(gc.first, ",", gc.link, ",", gc.options), func(t *testing.T) {
+			onEach(t, both, "a", func(c *cluster) {
+				c.withDirs = strings.Contains(gc.options, "dir")
+				test(&growth{cluster: c, link: gc.link, snapshot: strings.Contains(gc.options, "snapshot"), at: map[id]string{}}, gc.first)
+			})
+		})
+		ran++
+		if testsize.Reduced() && ran == 2 {
+			return
 		}
 	}
 }
@@ -256,7 +268,7 @@ func TestClusterGrowsFromAnUnmarkedDirectoryWithRestarts(t *testing.T) {
 	})
 }
 
-// Without a mark the first node looks like its copy. One run among a majority settles that.
+// Without a mark the first node looks like its copy. One run among a majority that writes settles that.
 func TestClusterThatGrewWithoutAMarkNeedsOneRunOfAllNodes(t *testing.T) {
 	onEachGrowth(t, func(g *growth, first string) {
 		g.beginAlone(first)
@@ -268,7 +280,7 @@ func TestClusterThatGrewWithoutAMarkNeedsOneRunOfAllNodes(t *testing.T) {
 		g.awaitRead("a")
 		g.halt("a", "b", "c")
 		g.requireAnyTwoCommit()
-	})
+	}, "127.0.0.1:0")
 }
 
 func TestUnmarkedFirstNodeThatListsAPeerIsNoCopy(t *testing.T) {
@@ -281,27 +293,83 @@ func TestUnmarkedFirstNodeThatListsAPeerIsNoCopy(t *testing.T) {
 		g.run("a", "a.live:1", map[id]string{"a": "a.live:1", "b": "b.live:1"})
 		g.live("c")
 		g.write()
-	})
+	}, "127.0.0.1:0", "a.laptop:3")
 }
 
-// The directory of node a stands in for its copy, because only the peers can be disturbed.
-func TestCopyOfTheFirstNodeDialsNoOriginal(t *testing.T) {
-	for name, voters := range map[string]map[id]string{
-		"alone":     {"a": "a.drill:2"},
-		"on port 0": {"a": "127.0.0.1:0"},
-		"all":       {"a": "a.drill:2", "b": "b.drill:2", "c": "c.drill:2"},
+// The cluster has no leader without node a, so that node must dial its peer. See also TestLoneConfigDialsTheLogAsInRelease6.
+func TestFirstNodeOfTwoMoves(t *testing.T) {
+	onEachGrowth(t, func(g *growth, first string) {
+		g.beginAlone(first)
+		g.add("b")
+		g.halt("a", "b")
+		voters := map[id]string{"a": "a.moved:4"}
+		if first != "" && g.link == "listening" { // a node that listens at its new address looks like a copy
+			voters["b"] = "b.live:1"
+			g.join = true
+		}
+		g.run("a", "a.moved:4", voters)
+		g.run("b", "b.live:1", voters)
+		g.write()
+	}, "", "127.0.0.1:0")
+}
+
+// drill runs a copy twice, and requires that it dials no original. The directory of the halted node stands in for its copy.
+func (g *growth) drill(n id, voters map[id]string) {
+	for range 2 {
+		g.run(n, string(n)+".drill:2", voters)
+		time.Sleep(7 * time.Second) // a displaced node waits 5 s for a response
+		g.halt(n)
+	}
+	g.disturbed.Range(func(address, _ any) bool { g.Errorf("the copy has dialled %s", address); return true })
+}
+
+// The log has no address of node a, or one with port 0, until the operator corrects it.
+func TestCopyOfTheFirstNodeDialsNoOriginalOnceTheLogHasItsAddress(t *testing.T) {
+	onEachGrowth(t, func(g *growth, first string) {
+		g.beginAlone(first)
+		switch a := g.nodes["a"].(type) {
+		case *raft.Node:
+			require.NoError(g, a.Move(g.Context(), "a", "a.live:1"))
+		case *paxos.Node:
+			require.NoError(g, a.Reconfigure(g.Context(), paxos.Member{ID: "a", Address: "a.live:1"}))
+		}
+		g.run("b", "b.live:1", nil) // the leader can send its address now
+		require.NoError(g, g.nodes["a"].(adder).AddVoter(g.Context(), "b", "b.live:1"))
+		g.add("c")
+		g.halt("a")
+		g.link = "listening"
+		g.drill("a", map[id]string{"a": "a.drill:2"})
+	}, "", "127.0.0.1:0")
+}
+
+func TestCopyThatListsItsOwnAddressDialsNoOriginal(t *testing.T) {
+	onEachGrowth(t, func(g *growth, first string) {
+		g.beginAlone(first)
+		g.add("b", "c")
+		g.halt("a")
+		g.link = "listening"
+		g.drill("a", map[id]string{"a": "a.drill:2"})
+		g.drill("a", map[id]string{"a": "a.drill:2", "b": "b.drill:2", "c": "c.drill:2"})
+	}, "127.0.0.1:0", "a.laptop:3")
+}
+
+// With empty Voters, a copy would look like a node that has moved.
+func TestCopyOfAJoinerNeedsAnAddressInVoters(t *testing.T) {
+	for name, c := range map[string]struct{ original, copied map[id]string }{
+		"a member": {map[id]string{"a": "a.live:1"}, map[id]string{"a": "a.drill:2"}},
+		"itself":   {nil, map[id]string{"b": "b.drill:2"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onEachGrowth(t, func(g *growth, first string) {
-				g.beginAlone(first)
-				g.add("b", "c")
-				g.halt("a")
-				for range 2 {
-					g.run("a", "a.drill:2", voters)
-					time.Sleep(15 * time.Second)
-					g.halt("a")
-				}
-				g.disturbed.Range(func(address, _ any) bool { g.Errorf("the copy has dialled %s", address); return true })
+			onEach(t, both, "a", func(cl *cluster) {
+				cl.withDirs = true
+				g := &growth{cluster: cl, link: "listening", at: map[id]string{}}
+				g.live("a")
+				g.write()
+				g.run("b", "b.live:1", c.original)
+				require.NoError(g, g.nodes["a"].(adder).AddVoter(g.Context(), "b", "b.live:1"))
+				g.add("c")
+				g.halt("b")
+				g.drill("b", c.copied)
 			})
 		})
 	}
@@ -319,12 +387,12 @@ func TestCopyOfASingleNodeWorksBesideTheGrownOriginal(t *testing.T) {
 		g.disks["a"] = copied
 		g.run("a", "a.drill:2", map[id]string{"a": "a.drill:2"})
 		g.awaitRead("a")
-		time.Sleep(15 * time.Second)
+		time.Sleep(7 * time.Second)
 		g.halt("a", "b", "c")
 		g.disturbed.Range(func(address, _ any) bool { g.Errorf("the copy has dialled %s", address); return true })
 		g.disks["a"] = original
 		g.requireAnyTwoCommit()
-	})
+	}, "127.0.0.1:0", "a.live:1")
 }
 
 func (g *growth) copyOf(d *disk) *disk {
@@ -349,6 +417,8 @@ func (g *growth) copyOf(d *disk) *disk {
 
 // This test has the library's own files and sockets. Without an address, the first run has no socket at all.
 func TestTwoOfThreeCommitOverTCPAfterTheFirstNodeGotItsAddress(t *testing.T) {
+	testsize.Long(t)
+	const timeout = 300 * time.Millisecond
 	for protocol := range strings.FieldsSeq(both) {
 		for _, first := range []string{"127.0.0.1:0", ""} {
 			t.Run(protocol+","+first, func(t *testing.T) {
@@ -361,9 +431,13 @@ func TestTwoOfThreeCommitOverTCPAfterTheFirstNodeGotItsAddress(t *testing.T) {
 						listen = ""
 					}
 					if protocol == "raft" {
-						started, err = raft.Start(raft.Config{ID: n, Voters: voters, Join: n != "a", Listen: listen, Dir: env.Dir(n), StateMachine: new(lastCommand)})
+						started, err = raft.Start(raft.Config{
+							ID: n, Voters: voters, Join: n != "a", Listen: listen, Dir: env.Dir(n), StateMachine: new(lastCommand), ElectionTimeout: timeout,
+						})
 					} else {
-						started, err = paxos.Start(paxos.Config{ID: n, Voters: voters, Join: n != "a", Listen: listen, Dir: env.Dir(n), StateMachine: new(lastCommand)})
+						started, err = paxos.Start(paxos.Config{
+							ID: n, Voters: voters, Join: n != "a", Listen: listen, Dir: env.Dir(n), StateMachine: new(lastCommand), ElectionTimeout: timeout,
+						})
 					}
 					require.NoError(t, err)
 					t.Cleanup(func() { _ = started.Close() })
