@@ -30,6 +30,10 @@ type Config struct {
 	// before it is added. With an empty disk it does not vote, and reports Metrics.Unsure, until a leader adds it or confirms the disk.
 	// Also set Join on a member that has lost its disk, and keep the other members in its Voters.
 	//
+	// List at least one other member, and give a copy of this node only new addresses, including its own. With empty Voters a copy,
+	// as in a restore drill, looks like a node that has moved. It then dials the original cluster, and disturbs it.
+	// Voters must list the leader if the log has no address for the leader, or an address with port 0.
+	//
 	// Set Join on the first node once its cluster has grown, or it bootstraps a second cluster after a wipe. Such a lone voter
 	// rejects requests while it has no data and a cluster that lists it contacts it. With data it keeps serving. In either case
 	// both clusters log the conflict, and Metrics.Problem names it.

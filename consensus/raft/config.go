@@ -38,6 +38,10 @@ type Config struct {
 	Witnesses map[coterie.NodeID]string
 	// Join marks a node that joins a running cluster. The node starts without a configuration, and waits until the leader adds
 	// it with AddVoter, AddLearner or Reconfigure. Voters then lists the members to contact first.
+	//
+	// List at least one other member, and give a copy of this node only new addresses, including its own. With empty Voters a copy,
+	// as in a restore drill, looks like a node that has moved. It then dials the original cluster, and disturbs it.
+	// Voters must list the leader if the log has no address for the leader, or an address with port 0.
 	Join bool
 	// WaitForAllVoters lets empty nodes bootstrap a cluster only after every voter and witness has responded that it is empty too.
 	// Set it on all nodes. By default a majority is enough, so empty nodes can start a second cluster beside a voter that is down.
