@@ -45,7 +45,11 @@ func (c *Core) Propose(now time.Time, id uint64, command []byte) {
 // redirectBytes returns the longest command that Propose would only reject with the name of the leader, or 0.
 // A quiet follower must see the proposal. It then asks for a heartbeat, and so notices a dead leader.
 func (c *Core) redirectBytes() int {
-	if c.server.lead != nil || c.server.timer.quiet || c.server.follow.removed() || c.admission.conflict.Rejection() != nil {
+	if c.server.lead != nil || c.server.timer.quiet || c.admission.conflict.Rejection() != nil {
+		return 0
+	}
+	// This runs in each Ready. A node that may lead is in its configuration, which saves the search for it.
+	if f := &c.server.follow; f.expelled || (!c.state.mayLead && f.removed()) {
 		return 0
 	}
 	return c.admission.peers.maxCommand
