@@ -108,7 +108,7 @@ func TestBriefLagDelaysNoElection(t *testing.T) {
 		})
 		return took
 	}
-	for _, protocol := range strings.Fields(both) {
+	for protocol := range strings.FieldsSeq(both) {
 		for _, closed := range []bool{false, true} {
 			require.InDelta(t, elect(protocol, 0, closed), elect(protocol, 22*time.Millisecond, closed), float64(10*time.Millisecond))
 		}
