@@ -36,16 +36,29 @@ func (c *datagramCall) earlyInterval(now time.Time) time.Duration {
 	return min(max(c.early.after, now.Sub(c.early.began)/2), c.tryTimeout)
 }
 
-// inquireEarly asks about a late call. If no later call has its response, the server is probably slow for all calls.
-// One of them then asks for all. After a real loss, the response to its copy shows the others that they are lost too.
+// inquireEarly asks about a late call. Many late calls usually mean a slow server, so one of them asks for all.
+// If a call was lost since the last check, each late call asks for itself.
 func (e *Endpoint) inquireEarly(now time.Time, c *datagramCall, out []outgoing) []outgoing {
-	if c.flow.InFlight(c.id) {
-		if now.Before(c.flow.nextInquiry) {
-			return out
-		}
-		c.flow.nextInquiry = now.Add(c.early.after)
+	f := c.flow
+	lossy := now.Sub(f.lostAt) <= c.earlyInterval(now)
+	if !lossy && now.Before(f.nextInquiry) {
+		return out
 	}
+	f.nextInquiry = now.Add(c.early.after)
 	return e.inquire(c, out)
+}
+
+// endEarly ends a try that the server does not know, unless its response comes within about the time of one call.
+// On a link that reorders, that response may be just behind the response to the inquiry.
+func (e *Endpoint) endEarly(c *datagramCall) {
+	time.AfterFunc(c.early.after/2, func() {
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		if e.calls[c.id] != nil {
+			c.flow.lostAt = time.Now()
+			e.finish(c, errTryTimeout)
+		}
+	})
 }
 
 // measure takes the successful response of a try. The kept response to an earlier try comes sooner than a new call's would.

@@ -44,6 +44,7 @@ type flow struct {
 
 	usual       resend.Timer // measures whole calls, with their handlers; the Link also measures probes
 	nextInquiry time.Time    // see inquireEarly
+	lostAt      time.Time    // when an early check has last found a loss
 }
 
 func newLink() *resend.Link { return resend.NewLink(leastProbeInterval, queueDelay) }
@@ -248,10 +249,7 @@ func (e *Endpoint) deliver(now time.Time, from coterie.NodeID, p *response) {
 	switch {
 	case c == nil || c.to != from:
 	case p.id&inquiryBit != 0:
-		running := p.err == nil && c.waitsForHandler()
-		if !running && now.Sub(c.sent) >= c.overdueAfter() {
-			e.finish(c, errTryTimeout)
-		}
+		e.takeVerdict(now, c, p.err == nil)
 	case c.cutShort && p.err != nil && p.err.Code == DeadlineExceeded && now.Sub(c.sent) >= c.tryTimeout.Truncate(time.Microsecond):
 		e.finish(c, errTryTimeout)
 	default:
@@ -260,6 +258,17 @@ func (e *Endpoint) deliver(now time.Time, from coterie.NodeID, p *response) {
 		}
 		c.reply = *p
 		e.finish(c, nil)
+	}
+}
+
+// takeVerdict takes the response to an inquiry.
+func (e *Endpoint) takeVerdict(now time.Time, c *datagramCall, running bool) {
+	switch {
+	case running && c.waitsForHandler():
+	case now.Sub(c.sent) >= c.tryTimeout:
+		e.finish(c, errTryTimeout)
+	case c.checksEarly():
+		e.endEarly(c)
 	}
 }
 

@@ -169,13 +169,41 @@ func TestOvertakenResultTravelsOnce(t *testing.T) {
 	})
 }
 
+// lateResponses delays each payload of over 1 KiB on the lane of the calls. Shorter payloads overtake it.
+type lateResponses struct {
+	coterie.Transport
+	delay time.Duration
+}
+
+func (l lateResponses) Send(to id, payload []byte) error {
+	if payload[0] != 0xf6 || len(payload) < 1<<10 {
+		return l.Transport.Send(to, payload)
+	}
+	time.AfterFunc(l.delay, func() { _ = l.Transport.Send(to, payload) })
+	return nil
+}
+
+func TestResponseJustBehindAnInquiryIsNotAskedForAgain(t *testing.T) {
+	onEach(t, both, "abc", func(c *cluster) {
+		const delay = 28 * time.Millisecond // the inquiry leaves after 20 ms
+		tap := new(callTap)
+		c.wrap = func(t coterie.Transport) coterie.Transport { return tappedLink{lateResponses{t, delay}, tap} }
+		_, followers := c.begin()
+		proposer := c.proposer(followers[0])
+		c.timed(proposer, 1)
+		c.resultBytes.Store(8 << 10)
+		assert.Equal(c, delay, c.timed(proposer, 1))
+		assert.Less(c, tap.bytes.Load(), int64(9<<10))
+	})
+}
+
 func TestOneCallAsksForAllWhenCommitsBecomeSlow(t *testing.T) {
 	const callers = 200
 	onEach(t, both, "abc", func(c *cluster) {
 		tap := c.tapCalls()
 		_, followers := c.begin()
 		write := func() {
-			_, err := c.nodes[followers[0]].Propose(callopt.Forward(c.Context()), []byte{1}) // such calls share no bundle
+			_, err := c.nodes[followers[0]].Propose(callopt.Forward(c.Context()), make([]byte, 3<<10)) // such calls share no bundle
 			assert.NoError(c, err)
 		}
 		write()
