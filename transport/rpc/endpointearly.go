@@ -48,10 +48,11 @@ func (e *Endpoint) inquireEarly(now time.Time, c *datagramCall, out []outgoing) 
 	return e.inquire(c, out)
 }
 
-// endEarly ends a try that the server does not know, unless its response comes within about the time of one call.
+// endEarly ends a try that the server does not know, unless its response comes soon.
 // On a link that reorders, that response may be just behind the response to the inquiry.
 func (e *Endpoint) endEarly(c *datagramCall) {
-	time.AfterFunc(c.early.after/2, func() {
+	const mostReordering = 50 * time.Millisecond // the time of a call includes its handler, which says nothing about the link
+	time.AfterFunc(min(c.early.after/2, mostReordering), func() {
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		if e.calls[c.id] != nil {
