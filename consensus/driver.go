@@ -105,7 +105,8 @@ func (d *driver) start(core Core, cfg Config) error {
 	d.cfg = cfg
 	d.storage = medium.Of(cfg.Journal)
 	d.id = cfg.Transport.LocalID()
-	d.builtin = replica.BuiltinOf(core)
+	builtin, names := replica.Attached(core)
+	d.builtin = builtin
 	d.callbacks = waiting.NewCallbacks(cfg.Log)
 	d.pacer = replica.NewPacer()
 	d.intake = intake{requests: newRequests(cfg.MaxPending, cfg.MaxPendingBytes)}
@@ -158,7 +159,7 @@ func (d *driver) start(core Core, cfg Config) error {
 	if calls != nil {
 		d.results = newOwnResults()
 		d.run.machine.showResults(d.results.applied)
-		d.forward = newForwarder(d.newForwardLink(calls), d.serveForwarded)
+		d.forward = newForwarder(d.newForwardLink(calls, names), d.serveForwarded)
 	}
 	d.unwatch = d.watchPeers(core)
 	d.run.Run()

@@ -6,6 +6,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/fragment"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/groupname"
 	"github.com/coterie-go/coterie/internal/inlet"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/resend"
@@ -68,18 +69,18 @@ func (l *callLane) Close() error {
 }
 
 // forwardLink carries the forwarded calls and their responses, on the lane of the calls or on Config.Forward.
-// It names the cluster in each payload, and splits a long payload.
+// It names the receiver in each payload, and splits a long payload.
 type forwardLink struct {
 	*fragment.Transport
 	*resend.Order
-	fit     *fit
-	view    *clusterView
-	builtin *replica.Builtin // may be nil
+	fit   *fit
+	view  *clusterView
+	names *replica.CallNames // nil for a user's own core
 }
 
-func (d *driver) newForwardLink(calls coterie.Transport) forwardLink {
+func (d *driver) newForwardLink(calls coterie.Transport, names *replica.CallNames) forwardLink {
 	order := resend.NewOrder(func() bool { return d.fit.allHave(greeting.EarlyChecks) })
-	l := forwardLink{Transport: fragment.New(calls), Order: order, fit: &d.fit, view: &d.view, builtin: d.builtin}
+	l := forwardLink{Transport: fragment.New(calls), Order: order, fit: &d.fit, view: &d.view, names: names}
 	l.Split = func(coterie.NodeID, int) { l.Break() }
 	l.Joining = l.Break
 	return l
@@ -87,7 +88,7 @@ func (d *driver) newForwardLink(calls coterie.Transport) forwardLink {
 
 // Send returns the error for a long payload, unless all members are known to join fragments.
 func (l forwardLink) Send(to coterie.NodeID, payload []byte) error {
-	if prefix := l.builtin.Prefix(); prefix != nil && l.fit.allHave(greeting.NamedCalls) {
+	if prefix := groupname.PrefixOfIdentity(l.names.Of(to)); prefix != nil {
 		payload = slices.Concat(prefix, payload)
 	}
 	if !l.fit.allHave(greeting.Fragments) {
@@ -109,14 +110,15 @@ func (l forwardLink) Receive(handle func(coterie.NodeID, []byte)) {
 	})
 }
 
-// admit cuts off the name of the cluster, and reports whether the payload may come from this node's cluster.
+// admit cuts off the name of the receiver, and reports whether the payload may come from this node's cluster.
 //
 // Suppose that the leader is wiped, and returns as the only voter of a new cluster. Its followers still forward to it.
 // It would acknowledge writes that their cluster never gets.
 func (l forwardLink) admit(from coterie.NodeID, payload []byte) (message []byte, ok bool) {
-	own := l.builtin.Prefix()
+	own := groupname.PrefixOfIdentity(l.names.Own())
 	message, err := own.Cut(payload)
-	if named := len(message) < len(payload); named && own == nil {
+	// A user's own core never gets a name. It may wrap a core of this library, whose peers then send one.
+	if named := len(message) < len(payload); named && own == nil && l.names != nil {
 		// This node may be about to bootstrap. Or it joins, and has not yet loaded the snapshot with the identity.
 		leader, _ := l.view.currentLeader()
 		return message, from == leader

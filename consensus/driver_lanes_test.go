@@ -54,10 +54,10 @@ func TestForwardLinkAdmitsOnlyItsOwnCluster(t *testing.T) {
 		{0, 7, "other", false}, // this node may bootstrap a second cluster
 		{0, 7, "leader", true}, // this node joins
 	} {
-		d := &driver{builtin: new(replica.Builtin)}
-		d.builtin.Publish(c.own, 0)
+		d, names := new(driver), new(replica.CallNames)
+		names.SetOwn(c.own)
 		d.view.setLeader(Leader{ID: "leader"})
-		message, ok := d.newForwardLink(nil).admit(c.from, append(groupname.PrefixOfIdentity(c.theirs), "call"...))
+		message, ok := d.newForwardLink(nil, names).admit(c.from, append(groupname.PrefixOfIdentity(c.theirs), "call"...))
 		require.Equal(t, c.admitted, ok, "%+v", c)
 		require.Equal(t, "call", string(message))
 	}

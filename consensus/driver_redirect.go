@@ -10,7 +10,7 @@ import (
 // A follower's core would only send a proposer to the leader. On the way through the core, the caller would wait for this node's
 // sync, and would miss the leader's next batch. So the driver gives that rejection itself, if it can foresee it:
 //
-//   - A Node of Raft or Paxos says in advance which commands it would reject; see replica.Builtin.Publish.
+//   - A Node of Raft or Paxos says in advance which commands it would reject; see replica.Builtin.SetRedirects.
 //   - Any other core may take proposals at each node. The driver can only repeat its last rejection for a short time.
 
 // proposeOrRedirect is propose for a caller that goes on to the leader after a rejection.

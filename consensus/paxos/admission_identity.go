@@ -10,6 +10,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -66,6 +67,7 @@ type identity struct {
 	directory directory
 	peers     *greeting.Gate // nil before boot
 	settings  memberSettings
+	names     replica.CallNames
 	contacts  []coterie.NodeID // the nodes in Config.Voters, sorted
 
 	running map[coterie.NodeID]greeting.ID // the incarnations that have responded since the newest configuration was chosen
@@ -198,6 +200,7 @@ func (i *identity) handshakeWithMembers() {
 func (i *identity) reviewHandshakes() {
 	i.settings.measure(i.peers, i.state.memberIDs())
 	i.settings.rules.Report(i.peers.Without, nil)
+	i.names.SetPeers(i.peers.Peers, nil)
 	if i.state.cfg.driven {
 		i.state.out.Emit(i.peers.Oldest(i.directory.Starts > 0))
 	}

@@ -37,7 +37,7 @@ type Core struct {
 	in message // the message that Step handles
 }
 
-// attachment tells the driver that Start has made the Core.
+// attachment gives the driver the names for forwarded calls, and tells it whether Start has made the Core.
 type attachment = replica.Attachment
 
 // NewCore returns the Core of one node. Pass it the journal's records through Replay, and then call Tick.
@@ -51,10 +51,11 @@ func NewCore(cfg Config) (*Core, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Core{attachment: replica.Attach(cfg.builtin)}
+	c := new(Core)
 	c.state = newState(cfg, conf, &outerParts{&c.admission, &c.recovery, &c.diagnosis})
 	c.server = newServer(c.state, &cfg)
 	c.admission = newAdmission(&c.server, &cfg)
+	c.attachment = replica.Attach(cfg.builtin, &c.admission.names)
 	c.recovery = newRecovery(&c.server, c.admission.disk, &cfg)
 	c.diagnosis = diagnosis{identity: c.admission.identity, disk: c.admission.disk, recovery: &c.recovery, conflict: &c.admission.conflict}
 	return c, nil
@@ -366,7 +367,8 @@ func (c *Core) Ready() coterie.Ready {
 	}
 	c.server.flush()
 	c.admission.flushGate()
-	c.state.cfg.builtin.Publish(uint64(c.admission.group()), c.redirectBytes())
+	c.admission.names.SetOwn(uint64(c.admission.group()))
+	c.state.cfg.builtin.SetRedirects(c.redirectBytes())
 	if at := min(c.server.due(), c.admission.disk.bootstrap.due, c.recovery.due()); at != never {
 		c.state.out.Wake(c.state.origin.Add(at))
 	}

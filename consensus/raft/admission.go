@@ -9,6 +9,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // admission is the outer layer. Raft assumes that a name stands for one member of one cluster, and that a disk forgets nothing.
@@ -32,6 +33,7 @@ type admission struct {
 	peers     gate
 	roll      part.RollCall // the members that have spoken while no leader was known
 	veto      witnessVeto
+	names     replica.CallNames
 	renewedIn uint64 // the term in which this leader has asked all members for their version a second time
 }
 

@@ -28,6 +28,7 @@ func (a *admission) upgradeCluster(mayChangeMembers bool) *Membership {
 // reportVersions tells the state machine and the driver of the members that run earlier releases.
 func (a *admission) reportVersions() {
 	a.state.cfg.rules.Report(a.peers.Without, a.state.conf.isWitness)
+	a.names.SetPeers(a.peers.Peers, nil)
 	if a.state.cfg.driven {
 		a.state.out.Emit(a.peers.Oldest(a.ident.modern()))
 	}

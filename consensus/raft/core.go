@@ -36,7 +36,7 @@ type Core struct {
 	early earlyAppends
 }
 
-// attachment tells the driver that Start has made the Core.
+// attachment gives the driver the names for forwarded calls, and tells it whether Start has made the Core.
 type attachment = replica.Attachment
 
 // NewCore returns the Core of one node. Pass its saved records to [Core.Replay], then call [Core.Tick].
@@ -46,7 +46,8 @@ func NewCore(cfg Config) (*Core, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	c := &Core{attachment: replica.Attach(cfg.builtin)}
+	c := new(Core)
+	c.attachment = replica.Attach(cfg.builtin, &c.admission.names)
 	c.state = newState(cfg, &c.admission.ident.directory)
 	c.server.assemble(c.state, &c.admission, cfg.Seed, replica.Find(cfg.StateMachine).Durable != nil)
 	c.admission.assemble(c.state, &c.server.net)
@@ -222,7 +223,8 @@ func (c *Core) Ready() coterie.Ready {
 	if changed && c.state.leader != "" {
 		c.server.election.resetAttempts()
 	}
-	c.state.cfg.builtin.Publish(c.admission.ident.group(), c.redirectBytes())
+	c.admission.names.SetOwn(c.admission.ident.group())
+	c.state.cfg.builtin.SetRedirects(c.redirectBytes())
 	wake := min(c.server.due(), c.early.due())
 	if c.recovery != nil {
 		wake = min(wake, c.recovery.due())

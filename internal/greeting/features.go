@@ -25,6 +25,9 @@ const (
 	// Gates is the ability to read envelopes, to announce a lost disk, and to name the proof that ends the loss.
 	// The peers would wait for that proof forever.
 	Gates
+	// NamedCalls is the ability to read a forwarded call, or its response, behind the name of its receiver.
+	// The node would drop it as malformed.
+	NamedCalls
 
 	// Fragments is the ability to join fragments. A long entry would never reach the node, and would block all later entries.
 	Fragments
@@ -35,9 +38,6 @@ const (
 	GapEntries
 	// Renewals is the ability of Paxos to give up a ballot when a lost disk is renewed. The node could count a promise of the lost disk.
 	Renewals
-	// NamedCalls is the ability to read a forwarded call, or its response, behind the identity of the cluster.
-	// The node would drop it as malformed.
-	NamedCalls
 
 	// CallLane is the ability to read forwarded calls on the transport of the Core. The node would drop such a call,
 	// and leave its caller with an unknown outcome.
@@ -55,8 +55,8 @@ type release uint64
 
 var introducedIn = [...]release{
 	Identities: 2, Settings: 2, Bursts: 2,
-	Gates:     3,
-	Fragments: 4, FirstLimits: 4, GapEntries: 4, Renewals: 4, NamedCalls: 4,
+	Gates: 3, NamedCalls: 3,
+	Fragments: 4, FirstLimits: 4, GapEntries: 4, Renewals: 4,
 	CallLane: 6, Bundles: 6,
 	EarlyChecks: 7,
 }
@@ -66,7 +66,7 @@ const newestRelease release = 7
 
 const releaseName = "coterie.release"
 
-// AllFeatures returns the setting that announces the features after Gates. They belong to a Node, so a bare Core must not announce it.
+// AllFeatures returns the setting that announces the features of release 4 and later. They belong to a Node, so a bare Core must not announce it.
 func AllFeatures() Setting { return Least(releaseName, newestRelease) }
 
 // release returns the last release whose features a handshake proves. Each release shows itself in another way:
@@ -95,6 +95,16 @@ func (g *Handshake) Has(f Feature) bool { return g.release() >= introducedIn[f] 
 func (p *Peers) PeerHas(id coterie.NodeID, f Feature) bool {
 	q := p.find(id)
 	return q != nil && q.said.Has(f)
+}
+
+// Lacking returns the peers whose newest handshake lacks a feature. A peer without a handshake is not among them.
+func (p *Peers) Lacking(f Feature) (ids []coterie.NodeID) {
+	for _, q := range p.peers {
+		if q.heard != 0 && !q.said.Has(f) {
+			ids = append(ids, q.id)
+		}
+	}
+	return ids
 }
 
 // AllSaid reports whether the newest handshake of every peer shows a feature. A peer may have been downgraded since.

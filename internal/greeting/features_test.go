@@ -66,6 +66,10 @@ func TestSilentMemberIsOldestOnlyIfItMayRunRelease1(t *testing.T) {
 	require.False(t, p.PeerHas("c", Identities))
 }
 
+func TestLackingSkipsSilentPeers(t *testing.T) {
+	require.Equal(t, []coterie.NodeID{"c"}, peersOf(1, 2, 3, 7).Lacking(NamedCalls))
+}
+
 func TestOnlyAllHaveWaitsForRenewedHandshakes(t *testing.T) {
 	p := peersOf(6, 4)
 	require.True(t, p.AllHave(GapEntries))

@@ -56,27 +56,31 @@ func TestPlainTransportBesideRelease5(t *testing.T) {
 }
 
 // TestForwardingDuringAnUpgrade writes at each node, after each step of an upgrade and of the way back.
-// Releases 3 to 5 forward only on their own transport.
+// Releases 2 to 5 forward only on their own transport.
 func TestForwardingDuringAnUpgrade(t *testing.T) {
 	program, err := filepath.Abs("testdata/node/plain/main.go")
 	require.NoError(t, err)
-	sources := checkoutsSince(t, 3)
+	sources := checkoutsSince(t, 2)
 	t.Parallel()
 	for _, source := range sources {
 		previous, current := build(t, source.dir, program), build(t, today, program)
-		kinds := []string{"raft-own", "paxos-own"}
+		kinds := []string{"raft-own", "paxos-own", "raftcore-own", "paxoscore-own", "vsr-own"}
 		if source.release >= 6 {
 			kinds = append(kinds, "raft", "paxos")
 		}
+		upgraded := three
+		if source.release == 2 { // after the last upgrade, no node can go back to it
+			upgraded = three[:2]
+		}
 		for _, kind := range kinds {
 			t.Run(filepath.Base(source.dir)+"/"+kind, func(t *testing.T) {
-				forwardDuringUpgrade(t, linkAs(t, previous, kind), linkAs(t, current, kind))
+				forwardDuringUpgrade(t, linkAs(t, previous, kind), linkAs(t, current, kind), upgraded)
 			})
 		}
 	}
 }
 
-func forwardDuringUpgrade(t *testing.T, older, newer string) {
+func forwardDuringUpgrade(t *testing.T, older, newer string, upgraded []coterie.NodeID) {
 	c := &counterCluster{cluster: newCluster(t)}
 	for _, id := range three {
 		c.start(id, older)
@@ -86,7 +90,7 @@ func forwardDuringUpgrade(t *testing.T, older, newer string) {
 		c.awaitMetric(id, "votes:true")
 	}
 	for _, binary := range []string{newer, older} {
-		for _, replaced := range three {
+		for _, replaced := range upgraded {
 			c.restart(replaced, binary)
 			for _, id := range three {
 				c.acknowledge(c.ask(id, "propose"))

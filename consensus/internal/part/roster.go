@@ -250,6 +250,17 @@ func (r *Roster) Trusted() Set {
 // Handshakes returns the newest handshakes of the members, for a replica.Upgrade.
 func (r *Roster) Handshakes() *greeting.Peers { return r.gate.Peers }
 
+// NameCalls sets the names for forwarded calls. Call it after each handshake.
+// A Roster has no identity of a group, so each member goes by its known disk.
+func (r *Roster) NameCalls(names *replica.CallNames) {
+	disks := make(map[coterie.NodeID]uint64, len(r.IDs))
+	for member, id := range r.IDs {
+		disks[id] = uint64(r.known(member).Disk)
+	}
+	names.SetOwn(uint64(r.directory.Disk))
+	names.SetPeers(r.gate.Peers, disks)
+}
+
 // Wrap returns a copy of a message that names this node's disk. Send and Broadcast call it.
 func (r *Roster) Wrap(message []byte) []byte {
 	b := append(make([]byte, 0, envelopeBytes+len(message)), Format, kindEnvelope)

@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -50,6 +51,7 @@ type Protocol interface {
 type Replica struct {
 	Roster    *part.Roster
 	Transfer  *part.Transfer
+	CallNames replica.CallNames
 	PageBytes int // the most bytes of entries in one message
 
 	protocol Protocol
@@ -179,6 +181,9 @@ func (r *Replica) advance(now time.Time) {
 func (r *Replica) Step(now time.Time, sender coterie.NodeID, payload []byte) error {
 	r.advance(now)
 	from, ok, err := r.Roster.Admit(sender, payload)
+	if greeting.Is(payload) {
+		r.Roster.NameCalls(&r.CallNames)
+	}
 	payload, _ = part.Unwrap(payload)
 	switch {
 	case !ok:

@@ -58,6 +58,8 @@ type cluster struct {
 	disks    map[id]*disk
 	seed     uint64
 
+	forwardNetwork *transport.Network // only for bareCores
+
 	// Set these fields before a start.
 	limit         int // of a payload
 	delay, jitter time.Duration
@@ -71,6 +73,7 @@ type cluster struct {
 	withDirs      bool
 	waitForAll    bool
 	leases        bool
+	hideCore      bool    // a bare Core runs inside a wrapper
 	loss          float64 // the share of lost payloads; it needs jitter
 	check         func(id, []byte) error
 	wrap          func(coterie.Transport) coterie.Transport
@@ -91,18 +94,24 @@ type cluster struct {
 // onEach runs a test for each of the protocols. The nodes are named by single letters.
 func onEach(t *testing.T, protocols, names string, test func(*cluster)) {
 	replicatest.OnEach(t, protocols, names, func(g replicatest.Group) {
-		c := &cluster{
-			Group: g, random: rand.New(rand.NewPCG(1, 1)),
-			nodes: map[id]node{}, links: map[id]coterie.Transport{}, disks: map[id]*disk{},
-		}
-		defer func() {
-			c.stop(slices.Collect(maps.Keys(c.nodes))...)
-			if c.Failed() {
-				c.Log(c.warnings.String())
-			}
-		}()
+		c := newCluster(g)
+		defer c.end()
 		test(c)
 	})
+}
+
+func newCluster(g replicatest.Group) *cluster {
+	return &cluster{
+		Group: g, random: rand.New(rand.NewPCG(1, 1)), forwardNetwork: transport.NewNetwork(transport.NetworkConfig{}),
+		nodes: map[id]node{}, links: map[id]coterie.Transport{}, disks: map[id]*disk{},
+	}
+}
+
+func (c *cluster) end() {
+	c.stop(slices.Collect(maps.Keys(c.nodes))...)
+	if c.Failed() {
+		c.Log(c.warnings.String())
+	}
 }
 
 const both = "raft paxos"
@@ -134,20 +143,23 @@ func (c *cluster) start(ids ...id) {
 		}
 		journal := slowJournal{&cmp.Or(d.spare, d).journal, c, d}
 		var err error
-		if c.Protocol == "raft" {
+		switch c.Protocol {
+		case "raft":
 			c.nodes[n], err = raft.Start(raft.Config{
 				ID: n, Voters: voters, Join: c.join, StateMachine: app, Transport: link, Journal: journal, Snapshots: &d.snapshots,
 				Dir: d.dir, WaitForAllVoters: c.waitForAll, LeaseReads: c.leases,
 				Seed: c.seed, Log: log, Driver: driver, TrailingBytes: c.memory / 4, MaxPendingBytes: c.memory, MaxUnapplied: c.memory / 4,
 				MaxMessageBytes: c.memory / 128, MaxLogBytes: c.memory, QuiesceAfter: c.quiesce,
 			})
-		} else {
+		case "paxos":
 			c.nodes[n], err = paxos.Start(paxos.Config{
 				ID: n, Voters: voters, Join: c.join, StateMachine: app, Transport: link, Journal: journal, Snapshots: &d.snapshots,
 				Dir: d.dir, WaitForAllVoters: c.waitForAll, LeaseReads: c.leases,
 				Seed: c.seed, Log: log, Driver: driver, TrailingBytes: c.memory / 4, MaxPendingBytes: c.memory, MaxUnapplied: c.memory / 4,
 				MaxMessageBytes: c.memory / 128, Alpha: c.memory >> 12, Quorums: c.quorums,
 			})
+		default:
+			c.nodes[n], err = c.startBare(n, consensus.Config{Transport: link, Journal: journal, Snapshots: &d.snapshots, StateMachine: app, Log: log})
 		}
 		require.NoError(c, err)
 	}

@@ -219,7 +219,7 @@ func TestOneCallAsksForAllWhenCommitsBecomeSlow(t *testing.T) {
 }
 
 func TestFollowerWritesNothingToALeaderThatReturnsAsAnotherCluster(t *testing.T) {
-	onEach(t, both, "abc", func(c *cluster) {
+	onEach(t, both+" "+bareCores, "abc", func(c *cluster) {
 		leader, followers := c.begin()
 		proposer := c.proposer(followers[0])
 		c.timed(proposer, 1)

@@ -48,7 +48,7 @@ func TestProposersWorkAtEachNodeOnOneLossyTransport(t *testing.T) {
 }
 
 func TestMemberThatIsDownPreventsNoForwarding(t *testing.T) {
-	onEach(t, both, "abc", func(c *cluster) {
+	onEach(t, both+" "+bareCores, "abc", func(c *cluster) {
 		c.begin()
 		c.stop("a", "b", "c")
 		c.start("a", "b") // they have no handshake of c

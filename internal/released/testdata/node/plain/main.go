@@ -1,7 +1,8 @@
 // Command plain is one node with a counter, on a transport without a Mux. Its arguments and its dialogue are those of the command node.
 //
-// The name of its binary selects the protocol: raft or paxos. With the suffix -own, the node opens its own transport.
-// The program must compile with release 3.
+// The name of its binary selects the protocol: raft, paxos, or the bare Core raftcore, paxoscore or vsr.
+// With the suffix -own, the node opens its own transport.
+// The program must compile with release 2.
 package main
 
 import (
@@ -11,8 +12,11 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,6 +24,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/paxos"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/consensus/vsr"
 	"github.com/coterie-go/coterie/transport/tcp"
 )
 
@@ -78,14 +83,35 @@ func run(id coterie.NodeID, dir, peers string) error {
 
 func start(protocol string, id coterie.NodeID, link coterie.Transport, dir string, voters map[coterie.NodeID]string) (consensus.Replica, error) {
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-	if protocol == "raft" {
+	switch protocol {
+	case "raft":
 		return raft.Start(raft.Config{
 			ID: id, Voters: voters, Transport: link, Dir: dir, StateMachine: new(counter), ElectionTimeout: electionTimeout, Log: log,
 		})
+	case "paxos":
+		return paxos.Start(paxos.Config{
+			ID: id, Voters: voters, Transport: link, Dir: dir, StateMachine: new(counter), ElectionTimeout: electionTimeout, Log: log,
+		})
 	}
-	return paxos.Start(paxos.Config{
-		ID: id, Voters: voters, Transport: link, Dir: dir, StateMachine: new(counter), ElectionTimeout: electionTimeout, Log: log,
+	core, err := newCore(protocol, id, voters)
+	if err != nil {
+		return nil, err
+	}
+	return consensus.StartNode(core, consensus.NodeConfig{
+		Protocol: protocol, ID: id, Dir: dir, Peers: voters, MaxPayload: 4 << 20, Forward: true, Log: log,
+		Driver: consensus.Config{Transport: link, StateMachine: new(counter)},
 	})
+}
+
+func newCore(protocol string, id coterie.NodeID, voters map[coterie.NodeID]string) (consensus.Core, error) {
+	seed := rand.Uint64() | 1
+	switch protocol {
+	case "raftcore":
+		return raft.NewCore(raft.Config{ID: id, Voters: voters, Seed: seed, ElectionTimeout: electionTimeout})
+	case "paxoscore":
+		return paxos.NewCore(paxos.Config{ID: id, Voters: voters, Seed: seed, ElectionTimeout: electionTimeout})
+	}
+	return vsr.NewCore(vsr.Config{ID: id, Members: slices.Collect(maps.Keys(voters)), Seed: seed, Timeout: electionTimeout})
 }
 
 func answer(node consensus.Replica, command string) ([]byte, error) {
@@ -97,16 +123,36 @@ func answer(node consensus.Replica, command string) ([]byte, error) {
 	case "read":
 		return node.Read(ctx, nil)
 	case "propose":
-		return consensus.NewProposer(node).Propose(ctx, make([]byte, 100<<10))
+		session, err := consensus.NewSession(ctx, node)
+		if err != nil {
+			return nil, err
+		}
+		return session.Propose(ctx, make([]byte, 100<<10))
 	case "session": // one attempt, which a follower forwards if it can
 		_, err := node.OpenSession(ctx)
 		return fmt.Append(nil, "leader ", node.Status().Leader), err
 	case "metrics":
-		if n, ok := node.(*raft.Node); ok {
-			return fmt.Appendf(nil, "votes:%t", !n.Metrics().DiskLost), nil
-		}
-		m, err := node.(*paxos.Node).Metrics(ctx)
-		return fmt.Appendf(nil, "votes:%t", !m.Unsure), err
+		lost, err := diskLost(ctx, node)
+		return fmt.Appendf(nil, "votes:%t", !lost), err
 	}
 	return nil, errors.New("unknown command")
+}
+
+func diskLost(ctx context.Context, node consensus.Replica) (lost bool, err error) {
+	switch n := node.(type) {
+	case *raft.Node:
+		return n.Metrics().DiskLost, nil
+	case *paxos.Node:
+		m, err := n.Metrics(ctx)
+		return m.Unsure, err
+	}
+	err = node.(*consensus.Driver[consensus.Core]).Do(ctx, func(_ time.Time, core consensus.Core) {
+		switch c := core.(type) {
+		case *raft.Core:
+			lost = c.Metrics().DiskLost
+		case *paxos.Core:
+			lost = c.Metrics().Unsure
+		}
+	})
+	return lost, err
 }

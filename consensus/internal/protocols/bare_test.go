@@ -1,0 +1,101 @@
+package protocols
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/consensus/paxos"
+	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/consensus/vsr"
+	"github.com/coterie-go/coterie/consensus/zab"
+	"github.com/coterie-go/coterie/transport"
+)
+
+// bareCores are the protocols that run under consensus.Start, with Config.Forward. The last one is a user's type around a Core.
+const bareCores = "raft-core paxos-core vsr zab embedded"
+
+type bareNode struct {
+	*consensus.Driver[consensus.Core]
+	forward coterie.Transport
+}
+
+func (n bareNode) Close() error { return errors.Join(n.forward.Close(), n.Driver.Close()) }
+
+func (bareNode) UnsafeRecover(context.Context, ...id) error { return errors.ErrUnsupported }
+func (bareNode) AddVoter(context.Context, id, string) error { return errors.ErrUnsupported }
+
+// startBare adds Forward to a Config.
+func (c *cluster) startBare(n id, cfg consensus.Config) (node, error) {
+	core, err := c.newCore(n)
+	if err != nil {
+		return nil, err
+	}
+	if c.hideCore {
+		core = struct{ consensus.Core }{core}
+	}
+	cfg.Forward = c.forwardNetwork.Join(n)
+	d, err := consensus.Start(core, cfg)
+	return bareNode{d, cfg.Forward}, err
+}
+
+func (c *cluster) newCore(n id) (consensus.Core, error) {
+	switch c.Protocol {
+	case "embedded":
+		core, err := raft.NewCore(raft.Config{ID: n, Voters: c.Voters(), Seed: c.seed})
+		return struct{ *raft.Core }{core}, err
+	case "raft-core":
+		return raft.NewCore(raft.Config{ID: n, Voters: c.Voters(), Seed: c.seed})
+	case "paxos-core":
+		return paxos.NewCore(paxos.Config{ID: n, Voters: c.Voters(), Seed: c.seed})
+	case "vsr":
+		return vsr.NewCore(vsr.Config{ID: n, Members: c.InitialMembers, Seed: c.seed})
+	}
+	return zab.NewCore(zab.Config{ID: n, Members: c.InitialMembers, Seed: c.seed})
+}
+
+// A wrapper of the interface hides the names of a Core from its driver. The peers cannot tell, and still name their payloads.
+func TestWrappedCoreForwardsBesideBareCores(t *testing.T) {
+	for _, wrapped := range []id{"a", "b", "c"} {
+		onEach(t, bareCores, "abc", func(c *cluster) {
+			for _, n := range c.InitialMembers {
+				c.hideCore = n == wrapped
+				c.start(n)
+			}
+			c.write()
+			time.Sleep(5 * time.Second)
+			for _, n := range c.InitialMembers {
+				assert.Zero(c, c.timed(c.proposer(n), 1), "at %s", n)
+			}
+			c.requireCount(wrapped, 4)
+		})
+	}
+}
+
+func TestWrongAddressOfForwardMixesNoWrites(t *testing.T) {
+	onEach(t, bareCores, "abc", func(ours *cluster) {
+		theirs := newCluster(ours.Group)
+		defer theirs.end()
+		theirs.Network = transport.NewNetwork(transport.NetworkConfig{})
+		theirs.seed = 100
+		theirs.begin()
+		_, followers := ours.begin()
+
+		moved := followers[0]
+		theirs.stop(moved)
+		ours.stop(moved)
+		ours.forwardNetwork = theirs.forwardNetwork
+		ours.start(moved)
+		ours.awaitRead(moved)
+		_, err := call(ours.proposer(moved).Propose, 1)
+		require.ErrorContains(ours, err, "the leader has not responded to any forwarded call")
+		_, count := theirs.write()
+		require.EqualValues(ours, 2, count)
+	})
+}
