@@ -202,11 +202,12 @@ var otherGroup = regexp.MustCompile(`(?i)(other|foreign|different) (cluster|grou
 
 var addressRow = row{
 	6, "A wrong address", named,
-	"An address leads to another group with the same node names. Both groups have run before.",
+	"An address leads to another group with the same node names. Both groups have run before, or a wiped leader returns as a group of one.",
 	"No data mixes, and both groups work when the address is corrected.",
 	always(
 		scenario{"one way", peers, func(g *group) { g.wrongAddress(false) }},
 		scenario{"both ways", peers, func(g *group) { g.wrongAddress(true) }},
+		scenario{"wiped leader", leads | machine, (*group).leaderReturnsAlone},
 	),
 }
 
@@ -241,6 +242,27 @@ func (g *group) wrongAddress(responses bool) {
 	if responses && g.has&(state|values) == 0 && g.warnings(otherGroup)+other.warnings(otherGroup) == 0 {
 		fail("the groups exchange messages, and no node logs a rejection")
 	}
+}
+
+// leaderReturnsAlone starts the leader on an empty disk, as a group of its own, while its followers still take it for their leader.
+func (g *group) leaderReturnsAlone() {
+	ids := g.begin()
+	leader := ids[0]
+	g.kill(leader)
+	own := g.directories[leader]
+	delete(g.directories, leader)
+	g.setting = alone
+	g.try(leader) // a protocol may reject a group of one
+	g.setting = ""
+	g.noRedirects = true
+	for i := range 10 {
+		each(ids[1:], func(n id) error { return g.put(n, fmt.Sprint("forwarded", i, n), tiny) })
+		time.Sleep(50 * time.Millisecond)
+	}
+	g.noRedirects = false
+	g.kill(leader)
+	g.directories[leader] = own
+	g.start(leader)
 }
 
 var anyLine = regexp.MustCompile(``)
