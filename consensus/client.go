@@ -80,6 +80,9 @@ var errUnreachable = errors.New("unreachable")
 // Dial connects to a cluster. It returns as soon as one replica responds, even if there is no leader, or with an error when ctx
 // is done. The first Propose opens the client's session.
 //
+// The client writes to the cluster that answers at its addresses, so it also follows a restore. Never restart a wiped member as the
+// only voter of a new cluster: the client's writes would go there. Give a cluster's first node Join once the cluster has grown.
+//
 // The errors of a state machine's Query and of its [Checker] travel as text. errors.Is finds such an error only if its text has
 // the form "pkg: text", as in errors.New("bank: no such account"). The text must be one line of at most 100 bytes, and pkg has
 // no space, dot or slash. errors.As finds none of them.

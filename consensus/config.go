@@ -22,8 +22,9 @@ type Config struct {
 	// The Nodes of raft and paxos need none: they forward on any Transport. With your own Core and no Forward, sessions work only
 	// on the leader; see also NodeConfig.Forward.
 	//
-	// With a Core of this library, a node drops the forwarded calls of another cluster. That also holds if your type embeds a
-	// *raft.Core or the like. Any other Core gives the driver no identity, so this transport must reach only one cluster.
+	// With a Core of this library, a node drops the forwarded calls of another cluster, if the two have started with different seeds.
+	// That also holds if your type embeds a *raft.Core or the like, but not if it embeds the interface [Core]. Any other Core
+	// gives the driver no identity. Its Forward must reach only one cluster, and no wiped member may return as a cluster of one.
 	Forward coterie.Transport
 
 	SnapshotBytes   int64 // bytes of log between two snapshots, see MachineConfig; default 64 MiB, negative is never

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/coterie-go/coterie"
@@ -88,40 +89,35 @@ func (d *driver) newForwardLink(calls coterie.Transport, names *replica.CallName
 
 // Send returns the error for a long payload, unless all members are known to join fragments.
 func (l forwardLink) Send(to coterie.NodeID, payload []byte) error {
+	named := payload
 	if prefix := groupname.PrefixOfIdentity(l.names.Of(to)); prefix != nil {
-		payload = slices.Concat(prefix, payload)
+		named = slices.Concat(prefix, payload)
 	}
-	if !l.fit.allHave(greeting.Fragments) {
+	if l.fit.allHave(greeting.Fragments) {
+		return l.Transport.Send(to, named)
+	}
+	err := l.Transport.Transport.Send(to, named)
+	// Release 6 forwards each payload that fits the transport, so the name must not cause a rejection.
+	// Another cluster still lacks the session of such a command.
+	if errors.Is(err, coterie.ErrTooLarge) && len(named) > len(payload) {
 		return l.Transport.Transport.Send(to, payload)
 	}
-	return l.Transport.Send(to, payload)
+	return err
 }
 
 // Receive drops the payloads of another cluster. The Cores of both nodes report that cluster.
+//
+// Suppose that the leader is wiped, and returns as the only voter of a new cluster. Its followers still forward to it.
+// It would acknowledge writes that their cluster never gets.
 func (l forwardLink) Receive(handle func(coterie.NodeID, []byte)) {
 	if handle == nil {
 		l.Transport.Receive(nil)
 		return
 	}
 	l.Transport.Receive(func(from coterie.NodeID, payload []byte) {
-		if message, ok := l.admit(from, payload); ok {
+		name, message := groupname.CutIdentity(payload)
+		if leader, _ := l.view.currentLeader(); l.names.Admits(name, from == leader) {
 			handle(from, message)
 		}
 	})
-}
-
-// admit cuts off the name of the receiver, and reports whether the payload may come from this node's cluster.
-//
-// Suppose that the leader is wiped, and returns as the only voter of a new cluster. Its followers still forward to it.
-// It would acknowledge writes that their cluster never gets.
-func (l forwardLink) admit(from coterie.NodeID, payload []byte) (message []byte, ok bool) {
-	own := groupname.PrefixOfIdentity(l.names.Own())
-	message, err := own.Cut(payload)
-	// A user's own core never gets a name. It may wrap a core of this library, whose peers then send one.
-	if named := len(message) < len(payload); named && own == nil && l.names != nil {
-		// This node may be about to bootstrap. Or it joins, and has not yet loaded the snapshot with the identity.
-		leader, _ := l.view.currentLeader()
-		return message, from == leader
-	}
-	return message, err == nil
 }

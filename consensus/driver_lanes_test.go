@@ -8,8 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/groupname"
-	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -40,25 +38,4 @@ func TestOwnCoreKeepsTheFirstByteOfForwardedCalls(t *testing.T) {
 		require.Equal(t, []byte{callMark, 1}, core.payload)
 		require.False(t, d.canForward())
 	})
-}
-
-func TestForwardLinkAdmitsOnlyItsOwnCluster(t *testing.T) {
-	for _, c := range []struct {
-		own, theirs uint64
-		from        coterie.NodeID
-		admitted    bool
-	}{
-		{7, 7, "other", true},
-		{7, 8, "leader", false},
-		{7, 0, "other", true},  // an earlier release
-		{0, 7, "other", false}, // this node may bootstrap a second cluster
-		{0, 7, "leader", true}, // this node joins
-	} {
-		d, names := new(driver), new(replica.CallNames)
-		names.SetOwn(c.own)
-		d.view.setLeader(Leader{ID: "leader"})
-		message, ok := d.newForwardLink(nil, names).admit(c.from, append(groupname.PrefixOfIdentity(c.theirs), "call"...))
-		require.Equal(t, c.admitted, ok, "%+v", c)
-		require.Equal(t, "call", string(message))
-	}
 }

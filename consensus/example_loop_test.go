@@ -24,6 +24,7 @@ type peer struct {
 }
 
 func newPeer(id coterie.NodeID, voters map[coterie.NodeID]string) (*peer, error) {
+	// The fixed seed makes the output repeatable. A real node needs a random one at each start.
 	core, err := raft.NewCore(raft.Config{ID: id, Voters: voters, Seed: uint64(id[0]), TrailingEntries: -1})
 	if err != nil {
 		return nil, err

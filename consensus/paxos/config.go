@@ -74,8 +74,8 @@ type Config struct {
 	// Log receives leader changes, membership changes and faults; default silent.
 	Log *slog.Logger
 
-	// Seed seeds the random timeouts, and must differ for each incarnation. NewCore requires it. Start chooses a random seed if it
-	// is 0.
+	// Seed seeds the random timeouts and the identities, and must differ for each incarnation. NewCore requires it. Start chooses a
+	// random seed if it is 0.
 	Seed uint64
 
 	// ElectionTimeout is how long a node waits for the leader before it starts its own ballot. The actual wait is random, between

@@ -1,6 +1,7 @@
 package paxos
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -123,6 +124,10 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	default:
 		c.admission.disk.observe(from, m)
 		c.server.step(from, m, payload)
+	}
+	// Until an identity is chosen, only the envelope tells the leader from another process.
+	if m.kind == kindAccept && from == c.state.leader {
+		c.admission.names.HearLeader(from, cmp.Or(uint64(m.group), uint64(tag)))
 	}
 	return nil
 }
@@ -367,7 +372,7 @@ func (c *Core) Ready() coterie.Ready {
 	}
 	c.server.flush()
 	c.admission.flushGate()
-	c.admission.names.SetOwn(uint64(c.admission.group()))
+	c.admission.names.SetOwn(uint64(c.admission.group()), uint64(c.admission.directory.Tag()))
 	c.state.cfg.builtin.SetRedirects(c.redirectBytes())
 	if at := min(c.server.due(), c.admission.disk.bootstrap.due, c.recovery.due()); at != never {
 		c.state.out.Wake(c.state.origin.Add(at))

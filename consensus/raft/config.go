@@ -71,7 +71,8 @@ type Config struct {
 	// Log receives faults, and leader and membership changes. Default: no logging.
 	Log *slog.Logger
 
-	// Seed seeds the random election timeouts. Use a different value at each start, or each restart repeats the same numbers.
+	// Seed seeds the random election timeouts and the identities. Use a different value at each start. With a repeated value,
+	// a wiped disk or a new cluster can pass for the previous one.
 	// NewCore requires a Seed; Start chooses a random value if it is 0.
 	Seed uint64
 

@@ -120,6 +120,9 @@ func (c *Core) Step(now time.Time, from coterie.NodeID, payload []byte) error {
 	if !held {
 		c.deliver(from, m, plain)
 	}
+	if m.kind.leads() && from == c.state.leader { // only these kinds name an identity before its commit; see groupFor
+		c.admission.names.HearLeader(from, m.group)
+	}
 	return nil
 }
 
@@ -223,7 +226,7 @@ func (c *Core) Ready() coterie.Ready {
 	if changed && c.state.leader != "" {
 		c.server.election.resetAttempts()
 	}
-	c.admission.names.SetOwn(c.admission.ident.group())
+	c.admission.names.SetOwn(c.admission.ident.group(), c.state.conf.Identity)
 	c.state.cfg.builtin.SetRedirects(c.redirectBytes())
 	wake := min(c.server.due(), c.early.due())
 	if c.recovery != nil {

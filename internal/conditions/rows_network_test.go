@@ -202,7 +202,7 @@ var otherGroup = regexp.MustCompile(`(?i)(other|foreign|different) (cluster|grou
 
 var addressRow = row{
 	6, "A wrong address", named,
-	"An address leads to another group with the same node names. Both groups have run before, or a wiped leader returns as a group of one.",
+	"An address leads to another group with the same node names. Both groups have run before, or a wiped leader returns as a group of one while its followers get writes.",
 	"No data mixes, and both groups work when the address is corrected.",
 	always(
 		scenario{"one way", peers, func(g *group) { g.wrongAddress(false) }},

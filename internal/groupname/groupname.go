@@ -38,6 +38,14 @@ func PrefixOfIdentity(id uint64) Prefix {
 	return binary.BigEndian.AppendUint64([]byte{prefixMark}, id)
 }
 
+// CutIdentity returns the identity in the Prefix of a payload, or 0, and the rest of the payload.
+func CutIdentity(payload []byte) (id uint64, message []byte) {
+	if len(payload) < prefixBytes || payload[0] != prefixMark {
+		return 0, payload
+	}
+	return binary.BigEndian.Uint64(payload[1:]), payload[prefixBytes:]
+}
+
 // Cut returns a payload without its Prefix, and an error if that Prefix differs. A node without a name mixes with all groups,
 // so that a running group can get its name node by node.
 func (p Prefix) Cut(payload []byte) (message []byte, err error) {

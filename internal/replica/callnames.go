@@ -13,14 +13,23 @@ import (
 // A Core of this library writes the names, and its driver reads them without a wait for the Core's sync.
 // The zero value has no name. It is safe for one writer and many readers.
 type CallNames struct {
-	own   atomic.Uint64
-	peers atomic.Pointer[map[coterie.NodeID]uint64] // the peers whose name may differ from own; a stored map never changes
+	own    atomic.Uint64
+	early  atomic.Uint64
+	peers  atomic.Pointer[map[coterie.NodeID]uint64] // the peers whose name may differ from own; a stored map never changes
+	leader atomic.Pointer[heardLeader]
 }
 
-// SetOwn sets the name of this node. It is cheap enough for each Ready.
-func (n *CallNames) SetOwn(name uint64) {
-	if name != n.own.Load() {
+type heardLeader struct {
+	id   coterie.NodeID
+	name uint64
+}
+
+// SetOwn sets the names of this node. It is cheap enough for each Ready.
+// early is the name that followers take from this node's messages while the cluster has no identity; see HearLeader.
+func (n *CallNames) SetOwn(name, early uint64) {
+	if name != n.own.Load() || early != n.early.Load() {
 		n.own.Store(name)
+		n.early.Store(early)
 	}
 }
 
@@ -37,15 +46,20 @@ func (n *CallNames) SetPeers(handshakes *greeting.Peers, names map[coterie.NodeI
 	n.peers.Store(&names)
 }
 
-// Own returns the name of this node. It is 0 for a nil CallNames.
-func (n *CallNames) Own() uint64 {
-	if n == nil {
-		return 0
+// HearLeader takes the name that a message of the leader shows. It counts while this node has no name of its own.
+//
+// A node that bootstraps or joins follows a leader before it has the identity of the cluster. Its calls would otherwise have no name,
+// and any cluster would serve them.
+func (n *CallNames) HearLeader(id coterie.NodeID, name uint64) {
+	if n.own.Load() != 0 {
+		return
 	}
-	return n.own.Load()
+	if last := n.leader.Load(); last == nil || last.id != id || last.name != name {
+		n.leader.Store(&heardLeader{id, name})
+	}
 }
 
-// Of returns the name for a payload to a peer. It is 0 for a nil CallNames.
+// Of returns the name that a payload to a peer must bear. It is 0 for a nil CallNames.
 func (n *CallNames) Of(peer coterie.NodeID) uint64 {
 	if n == nil {
 		return 0
@@ -55,5 +69,24 @@ func (n *CallNames) Of(peer coterie.NodeID) uint64 {
 			return name
 		}
 	}
-	return n.Own()
+	own := n.own.Load()
+	if leader := n.leader.Load(); own == 0 && leader != nil && leader.id == peer {
+		return leader.name
+	}
+	return own
+}
+
+// Admits reports whether a payload with a name is for this node.
+//
+// A nil CallNames belongs to a user's own Core, and admits all. That Core may wrap a Core of this library, whose peers send names.
+func (n *CallNames) Admits(name uint64, fromLeader bool) bool {
+	if n == nil || name == 0 || name == n.early.Load() {
+		return true
+	}
+	own := n.own.Load()
+	// A node that joins gets responses before it has the identity. A node that is about to bootstrap must serve no old follower.
+	if own == 0 {
+		return fromLeader
+	}
+	return name == own
 }

@@ -257,7 +257,7 @@ func (r *Roster) NameCalls(names *replica.CallNames) {
 	for member, id := range r.IDs {
 		disks[id] = uint64(r.known(member).Disk)
 	}
-	names.SetOwn(uint64(r.directory.Disk))
+	names.SetOwn(uint64(r.directory.Disk), 0)
 	names.SetPeers(r.gate.Peers, disks)
 }
 

@@ -48,12 +48,12 @@ func (c *cluster) startBare(n id, cfg consensus.Config) (node, error) {
 func (c *cluster) newCore(n id) (consensus.Core, error) {
 	switch c.Protocol {
 	case "embedded":
-		core, err := raft.NewCore(raft.Config{ID: n, Voters: c.Voters(), Seed: c.seed})
+		core, err := raft.NewCore(raft.Config{ID: n, Voters: c.Voters(), Join: c.join, Seed: c.seed})
 		return struct{ *raft.Core }{core}, err
 	case "raft-core":
-		return raft.NewCore(raft.Config{ID: n, Voters: c.Voters(), Seed: c.seed})
+		return raft.NewCore(raft.Config{ID: n, Voters: c.Voters(), Join: c.join, Seed: c.seed})
 	case "paxos-core":
-		return paxos.NewCore(paxos.Config{ID: n, Voters: c.Voters(), Seed: c.seed})
+		return paxos.NewCore(paxos.Config{ID: n, Voters: c.Voters(), Join: c.join, Seed: c.seed})
 	case "vsr":
 		return vsr.NewCore(vsr.Config{ID: n, Members: c.InitialMembers, Seed: c.seed})
 	}
@@ -78,24 +78,47 @@ func TestWrappedCoreForwardsBesideBareCores(t *testing.T) {
 	}
 }
 
-func TestWrongAddressOfForwardMixesNoWrites(t *testing.T) {
-	onEach(t, bareCores, "abc", func(ours *cluster) {
-		theirs := newCluster(ours.Group)
-		defer theirs.end()
-		theirs.Network = transport.NewNetwork(transport.NetworkConfig{})
-		theirs.seed = 100
-		theirs.begin()
-		_, followers := ours.begin()
-
-		moved := followers[0]
-		theirs.stop(moved)
-		ours.stop(moved)
-		ours.forwardNetwork = theirs.forwardNetwork
-		ours.start(moved)
-		ours.awaitRead(moved)
-		_, err := call(ours.proposer(moved).Propose, 1)
-		require.ErrorContains(ours, err, "the leader has not responded to any forwarded call")
-		_, count := theirs.write()
-		require.EqualValues(ours, 2, count)
+// A bare Core cannot tell whether its peers join fragments, so the limit of the transport bounds its forwarded results.
+func TestNameTakesNoRoomFromAForwardedResult(t *testing.T) {
+	onEach(t, bareCores, "abc", func(c *cluster) {
+		const limit, rpcHeader = 64 << 10, 16
+		c.forwardNetwork = transport.NewNetwork(transport.NetworkConfig{MaxPayload: limit})
+		_, followers := c.begin()
+		c.resultBytes.Store(limit - rpcHeader - 8)
+		c.timed(c.proposer(followers[0]), 1)
 	})
+}
+
+// callOtherCluster restarts a follower with a Forward that leads to another cluster. Its first write must get no response.
+func (c *cluster) callOtherCluster(wiped bool) {
+	theirs := newCluster(c.Group)
+	defer theirs.end()
+	theirs.Network = transport.NewNetwork(transport.NetworkConfig{})
+	theirs.seed = 100
+	theirs.begin()
+	c.delay, c.jitter = 20*time.Millisecond, 1
+	_, followers := c.begin()
+
+	moved := followers[0]
+	theirs.stop(moved)
+	c.stop(moved)
+	if wiped {
+		delete(c.disks, moved)
+		c.join = true
+	}
+	c.forwardNetwork = theirs.forwardNetwork
+	c.start(moved)
+	c.awaitFollower([]id{moved})
+	_, err := call(c.proposer(moved).Propose, 1)
+	require.ErrorContains(c, err, "the leader has not responded to any forwarded call")
+	_, count := theirs.write()
+	require.EqualValues(c, 2, count)
+}
+
+func TestWrongAddressOfForwardMixesNoWrites(t *testing.T) {
+	onEach(t, bareCores, "abc", func(c *cluster) { c.callOtherCluster(false) })
+}
+
+func TestWrongAddressOfAJoinerMixesNoWrites(t *testing.T) {
+	onEach(t, "raft-core paxos-core", "abc", func(c *cluster) { c.callOtherCluster(true) })
 }

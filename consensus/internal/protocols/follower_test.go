@@ -218,26 +218,72 @@ func TestOneCallAsksForAllWhenCommitsBecomeSlow(t *testing.T) {
 	})
 }
 
+// returnAlone restarts the leader on an empty disk, as the only voter. Meanwhile a follower writes 20 times.
+func (c *cluster) returnAlone(leader id, proposer *consensus.Proposer) {
+	c.stop(leader)
+	delete(c.disks, leader)
+	c.InitialMembers = []id{leader}
+	c.syncTime.Store(int64(50 * time.Millisecond)) // calls also arrive before the new cluster has its identity
+	var writers sync.WaitGroup
+	for i := range 20 {
+		writers.Go(func() {
+			time.Sleep(time.Duration(i) * 20 * time.Millisecond)
+			c.timed(proposer, 1)
+		})
+	}
+	c.start(leader)
+	writers.Wait()
+}
+
 func TestFollowerWritesNothingToALeaderThatReturnsAsAnotherCluster(t *testing.T) {
 	onEach(t, both+" "+bareCores, "abc", func(c *cluster) {
 		leader, followers := c.begin()
 		proposer := c.proposer(followers[0])
 		c.timed(proposer, 1)
-		c.stop(leader)
-		delete(c.disks, leader)
-		c.InitialMembers = []id{leader}
-		c.syncTime.Store(int64(50 * time.Millisecond)) // calls also arrive before the new cluster has its identity
-		var writers sync.WaitGroup
-		for i := range 20 {
-			writers.Go(func() {
-				time.Sleep(time.Duration(i) * 20 * time.Millisecond)
-				c.timed(proposer, 1)
-			})
-		}
-		c.start(leader)
-		writers.Wait()
+		c.returnAlone(leader, proposer)
 		c.requireCount(followers[0], 22)
 	})
+}
+
+// The leader is wiped as soon as a node with an empty disk follows it. That node does not have the cluster's identity yet.
+func TestNewFollowerWritesNothingToAnotherCluster(t *testing.T) {
+	for _, bootstraps := range []bool{true, false} {
+		onEach(t, both+" raft-core paxos-core", "abcde", func(c *cluster) {
+			c.delay, c.jitter = 20*time.Millisecond, 1
+			candidates, earlier := c.InitialMembers, uint64(0)
+			if bootstraps {
+				c.start(c.InitialMembers...)
+			} else {
+				_, followers := c.begin()
+				candidates, earlier = followers[:1], 1
+				c.wipe(candidates...)
+			}
+			follower, leader := c.awaitFollower(candidates)
+			c.returnAlone(leader, c.proposer(follower))
+			c.requireCount(follower, earlier+20)
+		})
+	}
+}
+
+func TestFollowerForwardsBeforeTheClusterHasItsIdentity(t *testing.T) {
+	onEach(t, "raft-core paxos-core", "abc", func(c *cluster) { // a bare Core would ask for a dropped call after 2 s
+		c.delay, c.jitter = 20*time.Millisecond, 1
+		c.start(c.InitialMembers...)
+		follower, _ := c.awaitFollower(c.InitialMembers)
+		assert.Less(c, c.timed(c.proposer(follower), 1), time.Second)
+	})
+}
+
+// awaitFollower returns within a millisecond after one of the nodes has begun to follow.
+func (c *cluster) awaitFollower(ids []id) (follower, leader id) {
+	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
+		require.True(c, time.Now().Before(end), "no node follows")
+		for _, n := range ids {
+			if leader := c.nodes[n].Status().Leader; leader != "" && leader != n {
+				return n, leader
+			}
+		}
+	}
 }
 
 func TestForwardedCallsDoNotWaitForTheFollowersDisk(t *testing.T) {
