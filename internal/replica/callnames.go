@@ -46,6 +46,15 @@ func (n *CallNames) SetPeers(handshakes *greeting.Peers, names map[coterie.NodeI
 	n.peers.Store(&names)
 }
 
+// IfUsed returns nil unless a Core has called SetPeers. Each Core does that at its first Tick.
+// A user may have replaced the Core inside a wrapper of this library. The names of the unused Core would admit no call.
+func (n *CallNames) IfUsed() *CallNames {
+	if n == nil || n.peers.Load() == nil {
+		return nil
+	}
+	return n
+}
+
 // HearLeader takes the name that a message of the leader shows. It counts while this node has no name of its own.
 //
 // A node that bootstraps or joins follows a leader before it has the identity of the cluster. Its calls would otherwise have no name,

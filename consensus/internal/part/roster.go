@@ -250,7 +250,7 @@ func (r *Roster) Trusted() Set {
 // Handshakes returns the newest handshakes of the members, for a replica.Upgrade.
 func (r *Roster) Handshakes() *greeting.Peers { return r.gate.Peers }
 
-// NameCalls sets the names for forwarded calls. Call it after each handshake.
+// NameCalls sets the names for forwarded calls. Call it after Start, and after each handshake.
 // A Roster has no identity of a group, so each member goes by its known disk.
 func (r *Roster) NameCalls(names *replica.CallNames) {
 	disks := make(map[coterie.NodeID]uint64, len(r.IDs))

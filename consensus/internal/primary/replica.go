@@ -165,6 +165,7 @@ func (r *Replica) advance(now time.Time) {
 	if !r.started {
 		r.started, r.origin = true, now
 		r.questions = part.NewQuestions(r.Roster.Start())
+		r.Roster.NameCalls(&r.CallNames)
 		r.extend()
 		if r.view == 0 {
 			r.saveCheckpoint()

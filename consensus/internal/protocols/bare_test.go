@@ -54,6 +54,14 @@ func (c *cluster) newCore(n id) (consensus.Core, error) {
 		return raft.NewCore(raft.Config{ID: n, Voters: c.Voters(), Join: c.join, Seed: c.seed})
 	case "paxos-core":
 		return paxos.NewCore(paxos.Config{ID: n, Voters: c.Voters(), Join: c.join, Seed: c.seed})
+	case "replaced":
+		inner, err := vsr.NewCore(vsr.Config{ID: n, Members: c.InitialMembers, Seed: c.seed})
+		outer, outerErr := vsr.NewCore(vsr.Config{ID: n, Members: []id{n}, Seed: c.seed})
+		if err := errors.Join(err, outerErr); err != nil || n != "a" { // a is the first primary
+			return inner, err
+		}
+		outer.Core = inner
+		return outer, nil
 	case "vsr":
 		return vsr.NewCore(vsr.Config{ID: n, Members: c.InitialMembers, Seed: c.seed})
 	}
@@ -76,6 +84,14 @@ func TestWrappedCoreForwardsBesideBareCores(t *testing.T) {
 			c.requireCount(wrapped, 4)
 		})
 	}
+}
+
+func TestReplacedCoreServesForwardedCalls(t *testing.T) {
+	onEach(t, "replaced", "abc", func(c *cluster) {
+		leader, followers := c.begin()
+		require.EqualValues(c, "a", leader)
+		assert.Zero(c, c.timed(c.proposer(followers[0]), 1))
+	})
 }
 
 // A bare Core cannot tell whether its peers join fragments, so the limit of the transport bounds its forwarded results.
