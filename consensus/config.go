@@ -22,9 +22,13 @@ type Config struct {
 	// The Nodes of raft and paxos need none: they forward on any Transport. With your own Core and no Forward, sessions work only
 	// on the leader; see also NodeConfig.Forward.
 	//
-	// With a Core of this library, a node drops the forwarded calls of another cluster, if the two have started with different seeds.
-	// That also holds if your type embeds a *raft.Core or the like, but not if it embeds the interface [Core]. Any other Core
-	// gives the driver no identity. Its Forward must reach only one cluster, and no wiped member may return as a cluster of one.
+	// With a Core of this library, a node drops the forwarded calls of another cluster. Your type may embed a *raft.Core or the like.
+	// That guard does not work in these cases:
+	//   - The Core is your own, embeds the interface [Core], or has replaced the field Core of a vsr.Core or zab.Core.
+	//   - Both clusters have started with the same seeds, or a member runs release 1.
+	//   - A call without a session comes within 9 bytes of the transport's payload limit.
+	//
+	// So let Forward reach only one cluster, and never restart a wiped member as a cluster of one.
 	Forward coterie.Transport
 
 	SnapshotBytes   int64 // bytes of log between two snapshots, see MachineConfig; default 64 MiB, negative is never

@@ -98,7 +98,7 @@ func (l forwardLink) Send(to coterie.NodeID, payload []byte) error {
 	}
 	err := l.Transport.Transport.Send(to, named)
 	// Release 6 forwards each payload that fits the transport, so the name must not cause a rejection.
-	// Another cluster still lacks the session of such a command.
+	// Another cluster still rejects such a command if it has a session.
 	if errors.Is(err, coterie.ErrTooLarge) && len(named) > len(payload) {
 		return l.Transport.Transport.Send(to, payload)
 	}

@@ -68,7 +68,7 @@ func (n *CallNames) HearLeader(id coterie.NodeID, name uint64) {
 	}
 }
 
-// Of returns the name that a payload to a peer must bear. It is 0 for a nil CallNames.
+// Of names the receiver of a payload. The name is 0 for a nil CallNames.
 func (n *CallNames) Of(peer coterie.NodeID) uint64 {
 	if n == nil {
 		return 0
