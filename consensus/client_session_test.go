@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -255,7 +256,7 @@ func TestSessionsAgreeWithRememberingEverything(t *testing.T) {
 				k := key{rapid.SampledFrom(ids).Draw(t, "session"), uint64(rapid.IntRange(1, 8).Draw(t, "seq"))}
 				low := uint64(rapid.IntRange(1, int(k.seq)).Draw(t, "low"))
 				applied := len(sm.entries)
-				result, err := table.apply(Tag{k.session, k.seq, low}, now, replica.NewMachine("", sm, replica.Spacing{}), []byte("1"))
+				result, err := table.apply(Tag{k.session, k.seq, low}, now, replica.NewMachine("", sm, compaction.Spacing{}), []byte("1"))
 				before, repeated := results[k]
 				switch {
 				case err != nil:

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/dump"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/snap"
@@ -61,7 +62,7 @@ type Outcome struct {
 
 // NewMachine makes a Machine that has applied nothing.
 func NewMachine(cfg MachineConfig) *Machine {
-	spacing := replica.Spacing{Bytes: cmp.Or(cfg.SnapshotBytes, defaultSnapshotBytes), Entries: cfg.SnapshotEntries}
+	spacing := compaction.Spacing{Bytes: cmp.Or(cfg.SnapshotBytes, defaultSnapshotBytes), Entries: cfg.SnapshotEntries}
 	return &Machine{app: replica.NewMachine("consensus", cfg.StateMachine, spacing), sessions: newSessions()}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/snap"
@@ -57,7 +58,7 @@ func newApplier(cfg Config, o owner, simulator *replica.Simulator) (a *applier, 
 	unique, _ := cfg.StateMachine.(UniqueApplier)
 	a = &applier{
 		cfg: cfg, owner: o, sessions: make([]results, len(cfg.Peers)),
-		machine: replica.NewMachine("epaxos", unordered{cfg.StateMachine, unique}, replica.Spacing{}), // the Core spaces the snapshots
+		machine: replica.NewMachine("epaxos", unordered{cfg.StateMachine, unique}, compaction.Spacing{}), // the Core spaces the snapshots
 	}
 	a.Applier, err = replica.New(replica.Config{
 		Node: cfg.ID, Incarnation: cfg.Seed, Machine: a.machine, Log: cfg.Log, Simulator: simulator,

@@ -77,7 +77,7 @@ func (m *Machine) Recall(question uint64, ask func() []byte) []byte {
 		a.result = ask()
 		b.record(a)
 	}
-	m.growth.addBytes(len(a.result)) // so that the receipts have a bound
+	m.growth.Bytes += int64(len(a.result)) // so that the receipts have a bound
 	return a.result
 }
 

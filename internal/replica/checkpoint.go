@@ -26,7 +26,7 @@ func (m *Machine) Checkpoint() (take bool) {
 	c := &m.checkpoints
 	bytes := max(c.bytes, m.CheckpointBytes) // a batch can overshoot, and reads have no entries
 	maySkip := m.CheckpointBytes > 0 && m.Epoch != 0
-	take = !maySkip || c.takes(m.Index, bytes, m.size)
+	take = !maySkip || c.takes(m.Index, bytes, m.growth.State)
 	c.pass(m.Index, bytes)
 	return take
 }

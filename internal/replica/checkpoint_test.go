@@ -5,12 +5,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"github.com/coterie-go/coterie/internal/compaction"
 )
 
 // snapshotsAt returns the numbers of the checkpoints at which a state of a size takes snapshots. The replica has missed the
 // checkpoints before first. Each gap is the number of entries before a checkpoint.
 func snapshotsAt(size int64, gaps []uint64, first int) (taken []int) {
-	m := &Machine{Methods: Methods{CheckpointBytes: 1}, Epoch: 1, size: size}
+	m := &Machine{Methods: Methods{CheckpointBytes: 1}, Epoch: 1, growth: compaction.Growth{State: size}}
 	for i, gap := range gaps {
 		if m.Index += gap; i < first {
 			m.checkpoints.last = m.Index
@@ -48,7 +50,7 @@ func TestReplicasMeetAtSnapshotsWhateverTheyHaveMissed(t *testing.T) {
 }
 
 func TestCheckpointAfterLargeEntriesIsNotSkipped(t *testing.T) {
-	m := &Machine{Methods: Methods{CheckpointBytes: 1}, Epoch: 1, size: 1000}
+	m := &Machine{Methods: Methods{CheckpointBytes: 1}, Epoch: 1, growth: compaction.Growth{State: 1000}}
 	for range 10 {
 		require.NoError(t, m.Advance(m.Index+1, 1, func(int) (int, error) { return 1000, nil }))
 		require.True(t, m.Checkpoint())

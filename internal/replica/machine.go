@@ -9,12 +9,13 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/compaction"
 )
 
 // Machine is an application and its position in the log. It is deterministic, and not safe for concurrent use.
 type Machine struct {
 	Methods
-	Spacing Spacing
+	Spacing compaction.Spacing
 	Index   uint64 // the index of the last applied entry
 	Base    uint64 // added to the indexes that the application sees
 	Epoch   uint64 // added to an index to give Entry.Unique; while it is 0, entries have no Unique
@@ -24,9 +25,8 @@ type Machine struct {
 	reads    []read    // their index is not applied yet
 	last     time.Time // the time of the last entry that the application has got
 
-	growth      growth
+	growth      compaction.Growth // its State is the size of the last snapshot
 	limits      limitSource
-	size        int64 // the size of the last snapshot
 	checkpoints checkpoints
 	batches     batches
 	results     *results  // nil unless the application has a ValidateVersion
@@ -36,7 +36,7 @@ type Machine struct {
 type read struct{ id, index uint64 }
 
 // NewMachine returns a Machine that has applied nothing.
-func NewMachine(protocol string, app coterie.StateMachine, spacing Spacing) *Machine {
+func NewMachine(protocol string, app coterie.StateMachine, spacing compaction.Spacing) *Machine {
 	return &Machine{Methods: Find(app), Spacing: spacing, protocol: protocol, app: app}
 }
 
@@ -76,7 +76,7 @@ func (m *Machine) Advance(first uint64, n int, step func(i int) (size int, err e
 			return err
 		}
 		m.Index++
-		m.growth.addEntry(size)
+		m.growth.Add(size)
 		m.checkpoints.addEntry(size)
 		if err := m.results.reach(m.Index); err != nil {
 			return fmt.Errorf("%s: %w", m.protocol, err)
@@ -170,11 +170,11 @@ func (m *Machine) TickAt(ticked time.Time) time.Time {
 
 // SnapshotDue reports whether enough was applied since the last snapshot.
 func (m *Machine) SnapshotDue() bool {
-	s := &m.Spacing
+	s := m.Spacing
 	if m.limits.needsSnapshot() {
 		return s.Entries > 0 || s.Bytes > 0
 	}
-	return m.growth.reaches(s, m.size)
+	return m.growth.Due(s)
 }
 
 // replaying reports whether the state is not yet fit for a snapshot.
@@ -226,14 +226,14 @@ func (m *Machine) Capture(header []byte) (write func(io.Writer) error, err error
 
 // captured begins the count for the next snapshot.
 func (m *Machine) captured() {
-	m.growth = growth{}
+	m.growth = compaction.Growth{State: m.growth.State}
 	m.checkpoints.captured()
 	m.limits.captured()
 	m.results.captured(m.Index)
 }
 
 // Written notes the size of the newest snapshot.
-func (m *Machine) Written(size int64) { m.size = size }
+func (m *Machine) Written(size int64) { m.growth.State = size }
 
 // Replace replaces the state of the application at the entry at which Advance stands. Do not call it for an entry that is
 // skipped. After an error the Machine must not be used.
@@ -254,7 +254,7 @@ func (m *Machine) Restore(index uint64, r io.Reader) error {
 		}
 	}
 	m.Index = index
-	m.growth = growth{}
+	m.growth = compaction.Growth{State: m.growth.State}
 	m.checkpoints = checkpoints{last: index}
 	// Wrongly set, logged would prevent the snapshot of limitSource.needsSnapshot. A database that is ahead says nothing on this index.
 	m.limits = limitSource{logged: m.Settle != nil && m.current() && m.Settle() == nil}

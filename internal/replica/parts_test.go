@@ -86,14 +86,6 @@ func TestComparisonTakesOneDigestOfItsIndex(t *testing.T) {
 	require.False(t, c.awaits(8))
 }
 
-func TestGrowthMustReachTheSizeOfTheLastSnapshot(t *testing.T) {
-	var g growth
-	g.addEntry(100)
-	require.True(t, g.reaches(&Spacing{Bytes: 10}, 100))
-	require.False(t, g.reaches(&Spacing{Bytes: 10}, 101))
-	require.True(t, g.reaches(&Spacing{Bytes: 10, Entries: 1}, 101))
-}
-
 func TestInterruptedGapNamesTheRemedy(t *testing.T) {
 	var m Machine
 	m.batches.resume(receipt{index: 1, restoring: true}, nil, 7)

@@ -108,7 +108,7 @@ func (a *Applier) capture(done chan<- error) {
 	m := a.cfg.Machine
 	k := &a.keeper
 	asked := done != nil
-	if m.Spacing.Bytes > 0 && m.growth.bytes/transferSpacings > m.Spacing.Bytes {
+	if m.Spacing.Bytes > 0 && m.growth.Bytes/transferSpacings > m.Spacing.Bytes {
 		k.offer.overdue()
 	}
 	begun := false

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -86,8 +86,8 @@ func (c Config) roomForOne() int {
 
 // spacing returns the distance between snapshots. If the user has limited the log, the longest command must fit until a
 // snapshot is due.
-func (c Config) spacing(limited bool) replica.Spacing {
-	s := replica.Spacing{Bytes: int64(c.SnapshotBytes)}
+func (c Config) spacing(limited bool) compaction.Spacing {
+	s := compaction.Spacing{Bytes: int64(c.SnapshotBytes)}
 	if limited {
 		s.Most = int64(max(c.SnapshotBytes, min(c.MaxLogBytes/4, c.MaxLogBytes-c.MaxCommandBytes-entryOverhead)))
 	}

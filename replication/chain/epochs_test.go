@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport/sim"
 )
@@ -31,7 +31,7 @@ func TestFormatsOfEpochsArePinned(t *testing.T) {
 	payload := (&message{kind: kindUpdate, group: 7, term: term{1, 2}, wrote: term{1, 2}, time: 5, entries: entries}).encode()
 	decoded, err := decode(payload, nil)
 	require.NoError(t, err)
-	m, again := newMachine(registers{}, replica.Spacing{}), newMachine(registers{}, replica.Spacing{})
+	m, again := newMachine(registers{}, compaction.Spacing{}), newMachine(registers{}, compaction.Spacing{})
 	require.NoError(t, m.apply(1, decoded.entries, nil))
 	write, err := m.snapshot()
 	require.NoError(t, err)

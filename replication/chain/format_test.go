@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/greeting"
-	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -62,7 +62,7 @@ func namedSamples() []message {
 
 func sampleHeader(tb testing.TB) []byte {
 	tb.Helper()
-	m := newMachine(registers{}, replica.Spacing{})
+	m := newMachine(registers{}, compaction.Spacing{})
 	for id := range uint64(3) {
 		require.NoError(tb, m.apply(id+1, []Entry{{Origin: "b", Boot: 2, ID: 2*id + 1, Floor: id}}, func(*Entry, []byte) {}))
 	}
@@ -292,7 +292,7 @@ func FuzzMaster(f *testing.F) {
 func FuzzSnapshotHeader(f *testing.F) {
 	f.Add(wire.AppendBytes(nil, sampleHeader(f)))
 	f.Fuzz(func(t *testing.T, p []byte) {
-		m := newMachine(registers{}, replica.Spacing{})
+		m := newMachine(registers{}, compaction.Spacing{})
 		before := m.Index
 		if err := m.restore(bytes.NewReader(p)); err != nil && m.Index != before {
 			t.Errorf("an error changed something: %v", err)

@@ -10,6 +10,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -31,7 +32,7 @@ type session struct {
 
 const minDone = 64
 
-func newMachine(sm coterie.StateMachine, spacing replica.Spacing) *machine {
+func newMachine(sm coterie.StateMachine, spacing compaction.Spacing) *machine {
 	return &machine{Machine: replica.NewMachine("chain", sm, spacing), sessions: map[coterie.NodeID]*session{}}
 }
 

@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
@@ -29,7 +29,7 @@ func TestSessionsApplyEachRequestOnce(t *testing.T) {
 	testsize.Checks(t, 300, 20_000)
 	rapid.Check(t, func(t *rapid.T) {
 		sm := counting{registers{}, map[string]int{}}
-		m, again := newMachine(sm, replica.Spacing{}), newMachine(registers{}, replica.Spacing{})
+		m, again := newMachine(sm, compaction.Spacing{}), newMachine(registers{}, compaction.Spacing{})
 		type origin struct {
 			boot, next uint64
 			open       map[uint64]bool // asked for, not answered
@@ -66,7 +66,7 @@ func TestSessionsApplyEachRequestOnce(t *testing.T) {
 				if err := write(&b); err != nil {
 					t.Fatal(err)
 				}
-				fresh := newMachine(sm, replica.Spacing{})
+				fresh := newMachine(sm, compaction.Spacing{})
 				if err := fresh.restore(&b); err != nil {
 					t.Fatal(err)
 				}
@@ -106,7 +106,7 @@ func TestSessionsApplyEachRequestOnce(t *testing.T) {
 
 // A session's memory is bounded by what is in progress.
 func TestSessionsForget(t *testing.T) {
-	m := newMachine(registers{}, replica.Spacing{})
+	m := newMachine(registers{}, compaction.Spacing{})
 	for id := uint64(1); id <= 10_000; id++ {
 		require.NoError(t, m.apply(id, []Entry{{Origin: "a", Boot: 1, ID: id, Floor: max(id, 10) - 9, Command: []byte("x=1")}}, func(*Entry, []byte) {}))
 	}

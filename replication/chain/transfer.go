@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/snap"
 )
 
@@ -16,7 +16,7 @@ type snapshots struct {
 	damaged  bool      // a chunk of current could not be read
 	servedAt time.Time // when another node last asked for a chunk
 	fetches  int       // how many fetches this incarnation has begun
-	spacing  replica.Spacing
+	spacing  compaction.Spacing
 }
 
 // replace makes a snapshot the current one, and returns the snapshot before it.

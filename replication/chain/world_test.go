@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/replication/consistency"
 	"github.com/coterie-go/coterie/transport/sim"
@@ -210,7 +211,7 @@ func (a *simApp) Event(now time.Time, event any) {
 	case Outdated:
 		a.w.stats.outdated++
 	case Committed:
-		a.machine.Spacing = replica.Spacing{Entries: a.w.every}
+		a.machine.Spacing = compaction.Spacing{Entries: a.w.every}
 		a.committed(e)
 	case Installed:
 		a.w.stats.installed++

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -98,7 +98,9 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-func (c Config) spacing() replica.Spacing { return replica.Spacing{Bytes: int64(c.SnapshotBytes)} }
+func (c Config) spacing() compaction.Spacing {
+	return compaction.Spacing{Bytes: int64(c.SnapshotBytes)}
+}
 
 func (c Config) validate() error {
 	v := valid.New("primarybackup: Config.")

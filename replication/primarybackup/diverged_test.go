@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/replication/consistency"
 	"github.com/coterie-go/coterie/transport/sim"
 )
@@ -42,7 +42,7 @@ func TestDivergedBackupKeepsTheWindow(t *testing.T) {
 			require.NoError(t, w.RunUntil(w.named, 5*time.Second))
 			a, b := w.apps["a"], w.apps["b"]
 			w.commit("a", 50)
-			b.node.machine.Spacing = replica.Spacing{Entries: 1 << 20, Bytes: 1 << 30}
+			b.node.machine.Spacing = compaction.Spacing{Entries: 1 << 20, Bytes: 1 << 30}
 			w.commit("a", 100)
 			require.NoError(t, w.Run(time.Second))
 			w.Partition([]coterie.NodeID{"a"})

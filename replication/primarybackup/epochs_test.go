@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport/sim"
@@ -34,7 +35,7 @@ func TestFormatsOfEpochsArePinned(t *testing.T) {
 	payload := (&message{kind: kindAppend, group: 7, term: term, entries: entries}).encode()
 	decoded, err := decode(payload)
 	require.NoError(t, err)
-	m, again := machine{Machine: replica.NewMachine("", newStore(), replica.Spacing{})}, machine{Machine: replica.NewMachine("", newStore(), replica.Spacing{})}
+	m, again := machine{Machine: replica.NewMachine("", newStore(), compaction.Spacing{})}, machine{Machine: replica.NewMachine("", newStore(), compaction.Spacing{})}
 	require.NoError(t, m.apply(Committed{1, decoded.entries}, nil))
 	write, err := m.snapshot()
 	require.NoError(t, err)

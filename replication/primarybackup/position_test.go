@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/replication/internal/position"
@@ -30,7 +31,7 @@ func FuzzPosition(f *testing.F) {
 }
 
 func TestSnapshotKeepsTheEndsOfTerms(t *testing.T) {
-	fresh := func() *machine { return &machine{Machine: replica.NewMachine("", newStore(), replica.Spacing{})} }
+	fresh := func() *machine { return &machine{Machine: replica.NewMachine("", newStore(), compaction.Spacing{})} }
 	m := fresh()
 	applyAndSave := func(term Term, command string) []byte {
 		require.NoError(t, m.apply(Committed{m.Index + 1, []Entry{{Term: term, Internal: true, Command: []byte(command)}}}, nil))

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/replication/consistency"
 	"github.com/coterie-go/coterie/transport/sim"
@@ -160,7 +161,7 @@ func addWorld(t *testing.T, sw *sim.World, group string, n int, core Config) *wo
 				After: a.after, Fail: func(err error) { w.fail("%s: %v", id, err) }, WriteTime: 5 * time.Millisecond, ChunkTime: time.Millisecond,
 			})
 			require.NoError(t, err)
-			a.node.post, a.node.machine.Spacing = a.do, replica.Spacing{Entries: 40}
+			a.node.post, a.node.machine.Spacing = a.do, compaction.Spacing{Entries: 40}
 			if before := w.apps[id]; before != nil {
 				a.last = cmp.Or(before.last, before.core)
 			}
