@@ -3,6 +3,7 @@ package lock
 import (
 	"cmp"
 	"container/list"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -44,46 +46,34 @@ const defaultRetain = 7 * 24 * time.Hour
 type Fence struct {
 	retain time.Duration
 
-	mu       sync.Mutex // guards the fields below
-	journal  coterie.Journal
+	mu       sync.Mutex                      // guards the fields below
+	log      *groupcommit.Writer[savedToken] // nil without a journal
 	names    map[string]*fenced
 	byUse    list.List // the names, the least recently used first
 	byRecord list.List // the names in the journal, by their newest records, the oldest first
 	newest   uint64    // number of the newest record, from 1
 	dropped  uint64    // how many of the first records the journal need not keep
-	next     *flight   // the records that the journal gets next; nil if there are none
-	writing  bool      // a goroutine writes to the journal
-	failed   error
 }
 
 // fenced is one name at a Fence.
 type fenced struct {
 	name    string
-	writing sync.Mutex // held by Guard while it writes
-	guards  int        // calls of Guard that have the name
-	seen    uint64     // the largest token that is durable
-	coming  uint64     // the largest token that is being written to the journal
-	flight  *flight    // the write that carries that token; nil if there is none
-	record  uint64     // number of the newest record that has the name
-	used    time.Time  // when a token was last accepted
+	writing sync.Mutex         // held by Guard while it writes
+	guards  int                // calls of Guard that have the name
+	seen    uint64             // the largest token that is durable
+	coming  uint64             // the largest token that is being written to the journal
+	batch   *groupcommit.Batch // the batch that carries that token; nil if there is none
+	record  uint64             // number of the newest record that has the name
+	used    time.Time          // when a token was last accepted
 
 	inByUse, inByRecord *list.Element // its places in the lists of the Fence; inByRecord is nil without a record
 }
 
-// flight is one batched write to the journal.
-type flight struct {
-	records [][]byte
-	tokens  []savedToken
-	keep    uint64        // number of the oldest record that is needed after it; 0 if that is not known
-	last    uint64        // number of its last record
-	done    chan struct{} // closed when it is over, with err
-	err     error
-}
-
-// savedToken is a token of a flight. A newer token of its name may already wait for the next flight.
+// savedToken is a token on its way to the journal. A newer token of its name may already wait for the next batch.
 type savedToken struct {
-	name  *fenced
-	token uint64
+	name   *fenced
+	token  uint64
+	record []byte
 }
 
 // StaleError reports a rejected token. It matches [ErrStale].
@@ -107,15 +97,18 @@ func NewFence(cfg FenceConfig) (*Fence, error) {
 	if cfg.Retain < 0 {
 		return nil, fmt.Errorf("lock: FenceConfig.Retain %v is negative", cfg.Retain)
 	}
-	f := &Fence{journal: cfg.Journal, retain: cfg.Retain, names: map[string]*fenced{}}
-	if f.journal == nil {
+	f := &Fence{retain: cfg.Retain, names: map[string]*fenced{}}
+	if cfg.Journal == nil {
 		return f, nil
 	}
-	if err := f.journal.Replay(f.replay); err != nil {
-		return nil, fmt.Errorf("lock: fence: %w", err)
+	if err := cfg.Journal.Replay(f.replay); err != nil {
+		return nil, fenceError(err)
 	}
+	f.log = groupcommit.New(groupcommit.Config[savedToken]{Journal: cfg.Journal, Mutex: &f.mu, Write: f.write, Fail: fenceError})
 	return f, nil
 }
+
+func fenceError(err error) error { return fmt.Errorf("lock: fence: %w", err) }
 
 // Check accepts a token if no larger one was used for the name, and from then on rejects all smaller ones. It always
 // rejects the token 0. When Check returns nil, the token is durable. Errors: [*StaleError], or a journal error, after
@@ -125,25 +118,24 @@ func NewFence(cfg FenceConfig) (*Fence, error) {
 // token with it.
 func (f *Fence) Check(name string, token uint64) error {
 	f.mu.Lock()
-	flight, err := f.accept(name, token)
+	batch, err := f.accept(name, token)
 	f.mu.Unlock()
-	if flight == nil {
+	if err != nil {
 		return err
 	}
-	<-flight.done
-	return flight.err
+	return batch.Wait(context.Background())
 }
 
-// accept returns the write that the caller must wait for, or nil. The caller holds mu.
-func (f *Fence) accept(name string, token uint64) (*flight, error) {
+// accept returns the batch that the caller must wait for, or nil. The caller holds mu.
+func (f *Fence) accept(name string, token uint64) (*groupcommit.Batch, error) {
 	n := f.names[name]
 	var seen uint64
 	if n != nil {
 		seen = max(n.seen, n.coming)
 	}
 	switch {
-	case f.failed != nil:
-		return nil, f.failed
+	case f.log != nil && f.log.Err() != nil:
+		return nil, f.log.Err()
 	case token < seen || token == 0: // no holder ever gets 0, so the caller has no lock
 		return nil, &StaleError{Name: name, Token: token, Seen: seen}
 	case n == nil:
@@ -155,7 +147,7 @@ func (f *Fence) accept(name string, token uint64) (*flight, error) {
 		f.forget(n.used)
 		f.save(n, token)
 	}
-	return n.flight, nil
+	return n.batch, nil
 }
 
 // Guard checks a token and, if the token is accepted, calls write. Calls for one name run one at a time, so no newer
@@ -235,7 +227,7 @@ func (f *Fence) forget(now time.Time) {
 
 // inUse reports whether a call has the name now. Suppose that a name was forgotten during a slow write. The next Guard
 // would get another mutex, and would write at the same time.
-func (n *fenced) inUse() bool { return n.guards > 0 || n.flight != nil }
+func (n *fenced) inUse() bool { return n.guards > 0 || n.batch != nil }
 
 // A record is: format byte | kind | fields. A record of kind seen holds one name and its token. A record of kind
 // summary holds several names with their tokens. It replaces the earlier records of these names only.
@@ -251,31 +243,22 @@ const summaryBytes = 64 << 10
 
 // save hands a token to the journal. The caller holds mu.
 func (f *Fence) save(n *fenced, token uint64) {
-	if f.journal == nil {
+	if f.log == nil {
 		n.seen = token
 		return
 	}
-	if f.next == nil {
-		f.next = &flight{done: make(chan struct{})}
-	}
-	fl := f.next
-	n.coming, n.flight = token, fl
-	fl.tokens = append(fl.tokens, savedToken{n, token})
+	n.coming = token
 	short := f.newest-f.dropped < uint64(max(64, 2*len(f.names)))
 	f.newest++
 	f.noted(n)
+	var record []byte
 	if short {
-		fl.records = append(fl.records, appendToken([]byte{fenceFormat, kindSeen}, n.name, token))
+		record = appendToken([]byte{fenceFormat, kindSeen}, n.name, token)
 	} else {
-		fl.records = append(fl.records, f.summary(n))
-		fl.keep = f.byRecord.Front().Value.(*fenced).record
-		f.dropped = fl.keep - 1 // already now, or each further token of this batch would get a summary too
+		record = f.summary(n)
+		f.dropped = f.byRecord.Front().Value.(*fenced).record - 1 // already now, or each further token of this batch would get a summary too
 	}
-	fl.last = f.newest
-	if !f.writing {
-		f.writing = true
-		go f.write()
-	}
+	n.batch = f.log.Add(savedToken{n, token, record})
 }
 
 // summary is a record with a name and the names that have the oldest records, so that the journal can drop these records.
@@ -299,37 +282,25 @@ func (f *Fence) summary(n *fenced) []byte {
 	return record
 }
 
-// write is the goroutine that calls the journal. It ends when nothing waits.
-func (f *Fence) write() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for f.next != nil {
-		fl := f.next
-		f.next = nil
-		fl.err = f.failed
-		if fl.err == nil {
-			f.mu.Unlock()
-			err := f.journal.Append(fl.records...)
-			if err == nil && fl.keep > 0 {
-				err = f.journal.Keep(int(fl.last - fl.keep + 1))
-			}
-			f.mu.Lock()
-			if err != nil {
-				f.failed = fmt.Errorf("lock: fence: %w", err)
-				fl.err = f.failed
-			}
+// write makes a batch durable, and releases the records that its summaries replace. The caller holds mu.
+func (f *Fence) write(tokens []savedToken) error {
+	records, keep := make([][]byte, len(tokens)), 0
+	for i, saved := range tokens {
+		records[i] = saved.record
+		if saved.record[1] == kindSummary {
+			keep = int(f.newest - f.dropped)
 		}
-		for _, saved := range fl.tokens {
-			if fl.err == nil {
-				saved.name.seen = saved.token
-			}
-			if saved.name.flight == fl {
-				saved.name.flight = nil
-			}
-		}
-		close(fl.done)
 	}
-	f.writing = false
+	if err := f.log.Append(records, keep); err != nil {
+		return err
+	}
+	for _, saved := range tokens {
+		saved.name.seen = saved.token
+		if saved.token == saved.name.coming {
+			saved.name.batch = nil
+		}
+	}
+	return nil
 }
 
 func appendToken(b []byte, name string, token uint64) []byte {

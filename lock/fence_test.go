@@ -144,13 +144,14 @@ func (j *journal) Keep(newest int) error {
 func (j *journal) Close() error { return nil }
 
 func fenceRecords() [][]byte {
-	f := &Fence{journal: &journal{}, names: map[string]*fenced{}}
+	j := &journal{}
+	f, _ := NewFence(FenceConfig{Journal: j}) // an empty journal gives no error
 	for i := range 65 {
 		if err := f.Check([]string{"x", "a longer name"}[i%2], uint64(1000+i)); err != nil {
 			panic(err)
 		}
 	}
-	records := f.journal.(*journal).records
+	records := j.records
 	return [][]byte{{fenceFormat, kindSeen, 1, 'x', 0xe8, 7}, records[0]}
 }
 
@@ -231,7 +232,7 @@ func TestFenceBesideASlowDisk(t *testing.T) {
 			slow.Go(func() { assert.NoError(t, f.Check("b", 8+token)) })
 			synctest.Wait()
 		}
-		summaries := slices.DeleteFunc(slices.Clone(f.next.records), func(record []byte) bool { return record[1] != kindSummary })
+		summaries := slices.DeleteFunc(slices.Clone(f.log.Waiting()), func(s savedToken) bool { return s.record[1] != kindSummary })
 		assert.Equal(t, 1, len(summaries), "the callers of one batch share a summary")
 		close(j.Gate)
 		slow.Wait()
