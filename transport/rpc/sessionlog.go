@@ -4,75 +4,39 @@ import (
 	"bytes"
 	"container/list"
 	"fmt"
-	"sync"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/compaction"
+	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
-// log writes the changes of a table to its journal. If no other goroutine is flushing, a caller appends all waiting
-// records with one sync.
+// log is the journal of a table. The table's mutex guards it.
 type log struct {
-	journal  coterie.Journal
-	snapshot func() []byte // the whole table, as a record
-	owner    []byte        // the record of the owner; nil if the journal has none
-
-	// The table's mutex guards the fields below.
-	waiting  [][]byte
-	next     *batch        // the batch of the waiting records
-	flushing chan struct{} // nil if no goroutine flushes
-	size     int           // bytes of the records since the newest snapshot
-	large    int           // bytes of the newest snapshot
-	err      error         // the journal's error, which is final
-}
-
-// batch is a group of records that a single Append makes durable.
-type batch struct {
-	flushed chan struct{}
-	err     error // set before flushed is closed
-}
-
-func (l *log) add(record []byte) *batch {
-	if l.next == nil {
-		l.next = &batch{flushed: make(chan struct{})}
-	}
-	l.waiting = append(l.waiting, record)
-	l.size += len(record)
-	return l.next
+	*groupcommit.Writer[[]byte]
+	journal coterie.Journal
+	owner   []byte // the record of the owner; nil if the journal has none
+	growth  compaction.Growth
 }
 
 // minSnapshot is how many bytes of records there are before a snapshot, at least.
 const minSnapshot = 256 << 10
 
-// flush appends the waiting records until none is left.
-func (l *log) flush(mu *sync.Mutex) {
-	mu.Lock()
-	defer mu.Unlock()
-	for l.next != nil {
-		b, records := l.next, l.waiting
-		l.next, l.waiting, l.flushing = nil, nil, b.flushed
-		keep := 0
-		if l.size > max(minSnapshot, 2*l.large) {
-			record := l.snapshot()
-			records = append(records, record)
-			l.size, l.large, keep = 0, len(record), 1
-			if l.owner != nil {
-				records, keep = append(records, l.owner), 2
-			}
-		}
-		err := l.err
-		if err == nil {
-			mu.Unlock()
-			err = l.journal.Append(records...)
-			if err == nil && keep > 0 {
-				err = l.journal.Keep(keep)
-			}
-			mu.Lock()
-		}
-		l.err, b.err = err, err
-		close(b.flushed)
+// writeLocked makes a batch of records durable, and a snapshot behind them when one is due.
+func (t *table) writeLocked(records [][]byte) error {
+	l := t.log
+	for _, record := range records {
+		l.growth.Add(len(record))
 	}
-	l.flushing = nil
+	var state [][]byte
+	if l.growth.Due(compaction.Spacing{Bytes: minSnapshot}) {
+		state = append(state, t.encodeLocked())
+		l.growth.Compacted(len(state[0]))
+		if l.owner != nil {
+			state = append(state, l.owner)
+		}
+	}
+	return l.Append(append(records, state...), len(state))
 }
 
 // A record of a table has a format byte, a type byte and fields.
@@ -185,7 +149,7 @@ func (t *table) replay(b []byte) error {
 	if rec.what == recordSnapshot {
 		return t.decode(rec.payload)
 	}
-	t.log.size += len(b)
+	t.log.growth.Add(len(b))
 	s := t.findLocked(rec.tag.session)
 	if rec.what == recordOpened {
 		if s == nil {
@@ -284,6 +248,6 @@ func (t *table) decode(b []byte) error {
 		}
 	}
 	t.shrinkLocked()
-	t.log.size, t.log.large = 0, len(b)
+	t.log.growth.Compacted(len(b))
 	return nil
 }

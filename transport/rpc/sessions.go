@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -118,7 +119,8 @@ func newTable(journal coterie.Journal, maxSessions, maxBytes int) (*table, error
 	if journal == nil {
 		return t, nil
 	}
-	t.log = &log{journal: journal, snapshot: t.encodeLocked}
+	writer := groupcommit.New(groupcommit.Config[[]byte]{Journal: journal, Mutex: &t.mu, Write: t.writeLocked})
+	t.log = &log{Writer: writer, journal: journal}
 	if err := journal.Replay(t.replay); err != nil {
 		return nil, fmt.Errorf("rpc: replay ServerConfig.Journal: %w", err)
 	}
@@ -130,12 +132,7 @@ func (t *table) close() error {
 		return nil
 	}
 	t.mu.Lock()
-	for t.log.flushing != nil {
-		flushing := t.log.flushing
-		t.mu.Unlock()
-		<-flushing
-		t.mu.Lock()
-	}
+	_ = t.log.Drain() // the calls that needed the journal have got its error
 	t.mu.Unlock()
 	return t.log.journal.Close()
 }
@@ -152,7 +149,7 @@ func (t *table) open(durable bool) (uint64, error) {
 		t.mu.Unlock()
 		return id, nil
 	}
-	return id, t.save(record{what: recordOpened, tag: tag{session: id}}, true)
+	return id, t.save(record{what: recordOpened, tag: tag{session: id}})
 }
 
 func (t *table) addLocked(id uint64, durable bool) *session {
@@ -237,7 +234,7 @@ func (t *table) begin(g tag, c *call) (o *outcome, mine, durable bool, rejected 
 		t.mu.Unlock()
 		return o, true, s.durable, nil
 	}
-	if err := t.save(record{what: recordBegun, tag: tag{session: s.id, seq: g.seq, low: s.low}}, true); err != nil {
+	if err := t.save(record{what: recordBegun, tag: tag{session: s.id, seq: g.seq, low: s.low}}); err != nil {
 		failure := rejection(Unavailable, "journal: %v", err)
 		t.mu.Lock()
 		t.setLocked(g, o, failure, nil)
@@ -250,13 +247,13 @@ func (t *table) begin(g tag, c *call) (o *outcome, mine, durable bool, rejected 
 // end records the outcome of a call.
 func (t *table) end(g tag, o *outcome, failure *Error, payload []byte) {
 	t.mu.Lock()
+	defer t.mu.Unlock()
 	s := t.setLocked(g, o, failure, payload)
 	if s == nil || !s.durable || t.log == nil {
-		t.mu.Unlock()
 		return
 	}
 	// Do not wait until the response is durable. If a crash loses it, a repeated call gets ErrUnknownOutcome.
-	_ = t.save(record{what: recordEnded, tag: tag{session: g.session, seq: g.seq, low: 1}, caller: o.caller, failure: failure, payload: payload}, false)
+	t.log.Add(record{what: recordEnded, tag: tag{session: g.session, seq: g.seq, low: 1}, caller: o.caller, failure: failure, payload: payload}.encode())
 }
 
 // setLocked sets an outcome, and returns its session if that remembers it.
@@ -272,26 +269,11 @@ func (t *table) setLocked(g tag, o *outcome, failure *Error, payload []byte) *se
 	return s
 }
 
-// save journals a record. The caller holds t.mu, so that the journal has the order of the changes; save releases t.mu.
-func (t *table) save(r record, wait bool) error {
-	done := t.log.add(r.encode())
-	if t.log.flushing == nil {
-		t.log.flushing = done.flushed
-		if wait {
-			t.mu.Unlock()
-			t.log.flush(&t.mu)
-		} else {
-			t.mu.Unlock()
-			go t.log.flush(&t.mu)
-		}
-	} else {
-		t.mu.Unlock()
-	}
-	if !wait {
-		return nil
-	}
-	<-done.flushed
-	return done.err
+// save journals a record, and waits until it is durable. The caller holds t.mu, and save releases it.
+func (t *table) save(r record) error {
+	batch := t.log.Add(r.encode())
+	t.mu.Unlock()
+	return batch.Wait(context.Background())
 }
 
 // runOnce runs a call of a session unless that was done before.
