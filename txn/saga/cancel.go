@@ -27,7 +27,7 @@ func (e *Engine) Cancel(id string, reason error) error {
 	if l == nil || l.stuck {
 		rejection = ErrUnknown
 	}
-	if e.closed || e.failed != nil {
+	if e.closed || e.log.Err() != nil {
 		rejection = errors.Join(rejection, e.endLocked())
 	}
 	if rejection != nil {

@@ -12,10 +12,15 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/compaction"
+	"github.com/coterie-go/coterie/internal/groupcommit"
 )
 
-// checkpointAfter is the number of records before a checkpoint, in addition to eight for each saga.
-const checkpointAfter = 4096
+// A checkpoint is due by the number of records or by their bytes, whichever comes first.
+const (
+	checkpointAfter = 4096    // records, in addition to eight for each saga
+	checkpointBytes = 4 << 20 // or the size of the last checkpoint, if that is larger
+)
 
 // kind is a definition, checked.
 type kind struct {
@@ -56,8 +61,8 @@ type live struct {
 	trouble string
 }
 
-// Engine runs sagas. It owns one goroutine for each unfinished saga, and one for each running step. All have ended when
-// Close returns. Its methods are safe for concurrent use.
+// Engine runs sagas. It owns one goroutine for each unfinished saga, one for each running step, and one while it writes
+// the journal. All have ended when Close returns. Its methods are safe for concurrent use.
 type Engine struct {
 	cfg   Config
 	kinds map[string]*kind
@@ -65,17 +70,12 @@ type Engine struct {
 	stop  context.CancelFunc
 	work  sync.WaitGroup
 
-	mu      sync.Mutex // guards the fields below
-	wrote   *sync.Cond // a batch is written
-	book    book
-	live    map[string]*live
-	pending [][]byte // records of the batch being gathered
-	number  int      // the number of that batch
-	written int      // number of the last batch written
-	busy    bool     // a goroutine writes a batch
-	records int      // since the last checkpoint
-	failed  error    // the journal's error, which is final
-	closed  bool
+	mu     sync.Mutex // guards the fields below
+	book   book
+	live   map[string]*live
+	log    *groupcommit.Writer[[]byte]
+	growth compaction.Growth
+	closed bool
 
 	done, compensated, retries, syncs atomic.Uint64
 }
@@ -91,8 +91,8 @@ func Start(cfg Config) (*Engine, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	e := &Engine{cfg: cfg, kinds: map[string]*kind{}, live: map[string]*live{}, number: 1}
-	e.wrote = sync.NewCond(&e.mu)
+	e := &Engine{cfg: cfg, kinds: map[string]*kind{}, live: map[string]*live{}}
+	e.log = groupcommit.New(groupcommit.Config[[]byte]{Journal: cfg.Journal, Mutex: &e.mu, Write: e.writeLocked, Fail: e.failLocked})
 	e.book = book{owner: cfg.Owner, retain: cfg.Retain, sagas: map[string]*instance{}}
 	for i := range cfg.Definitions {
 		d := &cfg.Definitions[i]
@@ -112,7 +112,7 @@ func Start(cfg Config) (*Engine, error) {
 		return nil, err
 	}
 	e.book.read = true
-	if err := cfg.Journal.Append(e.book.checkpoint().encode()); err != nil {
+	if err := cfg.Journal.Append(e.checkpointLocked()); err != nil {
 		return nil, fmt.Errorf("saga: journal: %w", err)
 	}
 	if err := cfg.Journal.Keep(1); err != nil {
@@ -208,8 +208,7 @@ func (e *Engine) launchLocked(l *live, resumed bool) {
 	})
 }
 
-// commit applies a record and returns when it is durable. One of the goroutines that wait for a batch writes it for
-// all.
+// commit applies a record and returns when it is durable.
 func (e *Engine) commit(rec *record) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -221,54 +220,47 @@ func (e *Engine) commit(rec *record) error {
 
 // enterLocked applies a record and puts it into the batch being gathered.
 func (e *Engine) enterLocked(rec *record) error {
-	if e.failed != nil {
-		return e.failed
+	if err := e.log.Err(); err != nil {
+		return err
 	}
 	if err := e.book.apply(rec); err != nil {
 		return err
 	}
-	e.pending = append(e.pending, rec.encode())
+	e.log.Add(rec.encode())
 	return nil
 }
 
-// awaitLocked returns when everything entered so far is durable.
+// awaitLocked releases mu until everything entered so far is durable.
 func (e *Engine) awaitLocked() error {
-	mine := e.number
-	if len(e.pending) == 0 {
-		mine--
-	}
-	for e.written < mine && e.failed == nil {
-		if e.busy {
-			e.wrote.Wait()
-			continue
-		}
-		e.writeLocked()
-	}
-	return e.failed
+	batch := e.log.Last()
+	e.mu.Unlock()
+	defer e.mu.Lock()
+	return batch.Wait(context.Background())
 }
 
-// writeLocked writes the batch being gathered, and a checkpoint behind it when it is time.
-func (e *Engine) writeLocked() {
-	batch, number, keep := e.pending, e.number, false
-	e.pending, e.busy = nil, true
-	e.number++
-	e.records += len(batch)
-	if e.records > checkpointAfter+8*len(e.book.sagas) {
-		batch, keep, e.records = append(batch, e.book.checkpoint().encode()), true, 0
+// writeLocked writes a batch, and a checkpoint behind it when one is due.
+func (e *Engine) writeLocked(records [][]byte) error {
+	defer e.syncs.Add(1)
+	for _, record := range records {
+		e.growth.Add(len(record))
 	}
-	e.mu.Unlock()
-	err := e.cfg.Journal.Append(batch...)
-	if err == nil && keep {
-		err = e.cfg.Journal.Keep(1)
+	if e.growth.Due(compaction.Spacing{Bytes: checkpointBytes, Entries: checkpointAfter + 8*len(e.book.sagas)}) {
+		return e.log.Append(append(records, e.checkpointLocked()), 1)
 	}
-	e.mu.Lock()
-	e.busy, e.written = false, number
-	e.syncs.Add(1)
-	if err != nil {
-		e.failed = fmt.Errorf("saga: journal: %w", err)
-		e.stop() // work that cannot be recorded must not be done
-	}
-	e.wrote.Broadcast()
+	return e.log.Append(records, 0)
+}
+
+// checkpointLocked returns the record that replaces all earlier records.
+func (e *Engine) checkpointLocked() []byte {
+	record := e.book.checkpoint().encode()
+	e.growth.Compacted(len(record))
+	return record
+}
+
+// failLocked stops the engine for an error of its journal, because work that cannot be recorded must not be done.
+func (e *Engine) failLocked(err error) error {
+	e.stop()
+	return fmt.Errorf("saga: journal: %w", err)
 }
 
 // Begin records a saga under an ID of the caller's choice and starts it. When it returns nil, the saga will end, Done
@@ -302,7 +294,7 @@ func (e *Engine) Begin(ctx context.Context, definition, id string, input []byte)
 		}
 		return e.awaitLocked()
 	}
-	if e.closed || e.failed != nil {
+	if e.closed || e.log.Err() != nil {
 		return fmt.Errorf("saga: begin %q: %w", id, e.endLocked())
 	}
 	if e.book.openBytes > maxOpenBytes {
@@ -330,8 +322,8 @@ func (e *Engine) Begin(ctx context.Context, definition, id string, input []byte)
 
 // endLocked is why nothing can be begun.
 func (e *Engine) endLocked() error {
-	if e.failed != nil {
-		return fmt.Errorf("%w: %w", coterie.ErrClosed, e.failed)
+	if err := e.log.Err(); err != nil {
+		return fmt.Errorf("%w: %w", coterie.ErrClosed, err)
 	}
 	return coterie.ErrClosed
 }
@@ -364,9 +356,9 @@ func (e *Engine) Wait(ctx context.Context, id string) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	switch {
-	case e.failed == nil && in.state == Done:
+	case e.log.Err() == nil && in.state == Done:
 		return nil
-	case e.failed == nil && in.state == Compensated:
+	case e.log.Err() == nil && in.state == Compensated:
 		return &CompensatedError{in.id, in.failed, in.reason}
 	case l != nil && l.stuck:
 		return fmt.Errorf("saga: %q: %w: %s", id, ErrStuck, l.trouble)
@@ -381,7 +373,7 @@ func (e *Engine) Retry(id string) error {
 	defer e.mu.Unlock()
 	l := e.live[id]
 	switch {
-	case e.closed || e.failed != nil:
+	case e.closed || e.log.Err() != nil:
 		return fmt.Errorf("saga: retry %q: %w", id, e.endLocked())
 	case l == nil || !l.stuck:
 		return fmt.Errorf("saga: retry %q, which is not stuck: %w", id, ErrUnknown)
@@ -394,7 +386,7 @@ func (e *Engine) Retry(id string) error {
 func (e *Engine) Err() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.failed
+	return e.log.Err()
 }
 
 // Close ends the contexts of the running steps and waits for them. Their sagas continue at the next Start. It returns
@@ -407,8 +399,5 @@ func (e *Engine) Close() error {
 	e.work.Wait()
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for e.busy || len(e.pending) > 0 && e.failed == nil { // the goroutine that entered a record still has to write it
-		e.wrote.Wait()
-	}
-	return e.failed
+	return e.log.Drain()
 }
