@@ -18,7 +18,7 @@
 // Ranges that its transaction holds do not count at either side of the request. A scan also steps over the keys that
 // its transaction has deleted, but skips a run of them that an earlier scan has passed.
 // Concurrent commits share one sync, but a hot key commits once per sync.
-// Commits wait during a checkpoint of the journal. An error of the journal stops the store.
+// Commits continue during a checkpoint of the journal. An error of the journal stops the store.
 //
 // A restart loses the work of transactions that are not prepared. Join refuses to continue such work after a Close
 // or an Abort, for the newest 65,536 IDs. After a crash the store cannot know the work. Both commit protocols notice

@@ -4,9 +4,10 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"sync"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/compaction"
+	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/txn"
 )
@@ -52,27 +53,24 @@ func decodeRecord(data []byte) (*record, error) {
 	return rec, r.Done()
 }
 
-// journal is the state of the goroutine that writes the records.
+// journal is the state of a durable store's journal.
 type journal struct {
-	writer  sync.WaitGroup
-	running bool   // guarded by Store.mu
-	next    *batch // guarded by Store.mu
+	*groupcommit.Writer[logged]
 
+	// After the replay, only the Writer's goroutine uses these fields.
 	promises map[txn.ID]*record // durable and undecided
-	appended int                // bytes since the last checkpoint
-	err      error
+	growth   compaction.Growth
+	extra    int // the bytes of the aborted IDs and the promises in the last checkpoint
 }
 
-// batch is the records of one sync.
-type batch struct {
-	records []*record
-	decided []*Tx
-	err     error
-	done    chan struct{}
+// logged is a record of a transaction on its way to the journal.
+type logged struct {
+	tx     *Tx
+	record *record
 }
 
 func (j *journal) track(rec *record, size int) {
-	j.appended += size
+	j.growth.Add(size)
 	if len(rec.locks) > 0 {
 		j.promises[rec.id] = rec
 	} else {
@@ -81,6 +79,9 @@ func (j *journal) track(rec *record, size int) {
 }
 
 func (s *Store) replay() error {
+	s.journal.Writer = groupcommit.New(groupcommit.Config[logged]{
+		Journal: s.cfg.Journal, Mutex: &s.mu, Write: s.write, Checkpoint: s.checkpoint, Fail: s.fail,
+	})
 	if s.cfg.Journal == nil {
 		return nil
 	}
@@ -98,6 +99,7 @@ func (s *Store) replay() error {
 		}
 		return nil
 	})
+	s.journal.growth.Replayed(s.data.bytes)
 	for id, rec := range s.journal.promises {
 		s.joined[id] = &Tx{store: s, id: id, writes: rec.writes, prepared: true, err: ErrPrepared}
 		for _, c := range rec.locks {
@@ -109,92 +111,74 @@ func (s *Store) replay() error {
 
 // save queues a record of a transaction. The caller holds mu.
 func (s *Store) save(tx *Tx, rec *record) {
-	if s.cfg.Journal == nil {
-		return
-	}
-	j := &s.journal
-	if j.next == nil {
-		j.next = &batch{done: make(chan struct{})}
-	}
-	tx.saving, j.next.records = j.next, append(j.next.records, rec)
-	if rec == tx.decision {
-		j.next.decided = append(j.next.decided, tx)
-	}
-	if !j.running {
-		j.running = true
-		j.writer.Go(s.writeBatches)
+	if s.cfg.Journal != nil {
+		tx.saving = s.journal.Add(logged{tx, rec})
 	}
 }
 
 // awaitSaved releases mu until the newest record of a transaction is durable.
-func (s *Store) awaitSaved(ctx context.Context, tx *Tx) (err error) {
-	b := tx.saving
-	if b == nil {
+func (s *Store) awaitSaved(ctx context.Context, tx *Tx) error {
+	batch := tx.saving
+	if batch == nil {
 		return nil
 	}
 	s.mu.Unlock()
 	defer s.mu.Lock()
-	select {
-	case <-b.done:
-		err = b.err
-	case <-ctx.Done():
-		err = ctx.Err()
-	}
-	if err != nil {
+	if err := batch.Wait(ctx); err != nil {
 		return fmt.Errorf("locking: %w: %w", coterie.ErrUnknownOutcome, err)
 	}
 	return nil
 }
 
-func (s *Store) writeBatches() {
-	j := &s.journal
+// write makes a batch durable, and finishes the transactions that it decides. The caller holds mu.
+func (s *Store) write(batch []logged) error {
+	s.mu.Unlock() // a large transaction takes long to encode
+	records := make([][]byte, len(batch))
+	for i, l := range batch {
+		records[i] = l.record.encode()
+		s.journal.track(l.record, len(records[i]))
+	}
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	for b := j.next; b != nil; b = j.next {
-		j.next = nil
-		s.mu.Unlock()
-		if j.err == nil {
-			j.err = s.append(b.records)
-		}
-		s.mu.Lock()
-		if b.err = j.err; b.err != nil {
-			s.stop(fmt.Errorf("locking: journal: %w", b.err))
-		} else {
-			for _, tx := range b.decided {
-				s.finish(tx, tx.decision.writes)
-			}
-		}
-		close(b.done)
+	if err := s.journal.Append(records, 0); err != nil {
+		return err
 	}
-	j.running = false
+	for _, l := range batch {
+		if l.record == l.tx.decision {
+			s.finish(l.tx, l.record.writes)
+		}
+	}
+	return nil
 }
 
-func (s *Store) append(records []*record) error {
-	if s.journal.appended > max(s.cfg.CheckpointBytes, s.data.bytes) {
-		if err := s.checkpoint(); err != nil {
-			return err
-		}
-	}
-	encoded := make([][]byte, len(records))
-	for i, rec := range records {
-		encoded[i] = rec.encode()
-		s.journal.track(rec, len(encoded[i]))
-	}
-	return s.cfg.Journal.Append(encoded...)
+// fail stops the store for an error of its journal. The caller holds mu.
+func (s *Store) fail(err error) error {
+	s.stop(fmt.Errorf("locking: journal: %w", err))
+	return err
 }
 
-// checkpoint writes the whole state and releases the older records. It reads the data without the lock, because only
-// its own goroutine changes the data.
-func (s *Store) checkpoint() error {
+// checkpoint returns the whole state if a checkpoint is due. The caller holds mu.
+func (s *Store) checkpoint() groupcommit.State {
+	j := &s.journal
+	j.growth.State = int64(s.data.bytes + j.extra)
+	if !j.growth.Due(compaction.Spacing{Bytes: int64(s.cfg.CheckpointBytes)}) {
+		return nil
+	}
+	j.growth = compaction.Growth{}
+	return s.state
+}
+
+// state yields the data, and then the aborted IDs and the promises. It reads the data without the lock, because only its
+// own goroutine changes the data: between two chunks. The loop may miss a key that is added then, but its commit is kept.
+func (s *Store) state(yield func([][]byte) bool) [][]byte {
 	var chunk record
-	size, written := 0, 0
+	size := 0
 	for key, value := range s.data.values {
 		chunk.writes = with(chunk.writes, key, write{value: value})
 		if size += len(key) + len(value); size >= chunkBytes {
-			if err := s.cfg.Journal.Append(chunk.encode()); err != nil {
-				return err
+			if !yield([][]byte{chunk.encode()}) {
+				return nil
 			}
-			chunk, size, written = record{}, 0, written+1
+			chunk, size = record{}, 0
 		}
 	}
 	rest := [][]byte{chunk.encode()}
@@ -206,9 +190,6 @@ func (s *Store) checkpoint() error {
 	for _, promise := range s.journal.promises {
 		rest = append(rest, promise.encode())
 	}
-	if err := s.cfg.Journal.Append(rest...); err != nil {
-		return err
-	}
-	s.journal.appended = 0
-	return s.cfg.Journal.Keep(written + len(rest))
+	s.journal.extra = groupcommit.Size(rest[1:])
+	return rest
 }

@@ -148,13 +148,12 @@ func (s *Store) stop(reason error) {
 // Closing twice is harmless.
 func (s *Store) Close() error {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	if s.failure == nil {
 		s.saveDiscarded()
 	}
 	s.stop(errClosed)
-	s.mu.Unlock()
-	s.journal.writer.Wait()
-	return s.journal.err
+	return s.journal.Drain()
 }
 
 // Metrics counts the work and the contents of a Store.

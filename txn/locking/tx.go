@@ -8,6 +8,7 @@ import (
 	"iter"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/sorted"
 )
@@ -30,8 +31,8 @@ type Tx struct {
 	shared, exclusive sorted.Ranges // the ranges that it has locked at least in this mode
 	bytes             int
 	prepared          bool
-	decision          *record // set while the end of the transaction waits for the journal
-	saving            *batch  // holds its newest record
+	decision          *record            // set while the end of the transaction waits for the journal
+	saving            *groupcommit.Batch // holds its newest record
 
 	wanted     map[string]write // the keys that earlier tries wrote, or tried to write
 	released   chan struct{}    // closed when the locks go; nil unless another transaction waits for that

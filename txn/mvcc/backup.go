@@ -13,6 +13,7 @@ import (
 
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/dump"
+	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/backup"
 )
@@ -99,15 +100,15 @@ func (s *Store) awaitPrepared(ctx context.Context) error {
 		prepared = slices.DeleteFunc(prepared, func(tx *Tx) bool { return s.known[tx.id] != tx })
 		return prepared
 	})
-	var l *logged
+	var batch *groupcommit.Batch
 	if err == nil && s.visible.Load() < s.last {
-		l = s.enqueue(nil, 0)
+		batch = s.log.Last()
 	}
 	s.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	return l.await(ctx)
+	return batch.Wait(ctx)
 }
 
 // FreezeAt implements [backup.TimedSource]. It waits and fails as [Store.ReadAt] does.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/txn"
 )
 
@@ -25,15 +26,15 @@ func (s *Store) commit(ctx context.Context, tx *Tx) error {
 		}
 	}
 	s.lookAhead(tx)
-	l, err := s.accept(tx)
+	batch, err := s.accept(tx)
 	if err != nil {
 		return err
 	}
-	return s.awaitCommit(ctx, l, tx.stamp)
+	return s.awaitCommit(ctx, batch, tx.stamp)
 }
 
 // accept validates a transaction that is not prepared, and hands its writes to the journal.
-func (s *Store) accept(tx *Tx) (_ *logged, err error) {
+func (s *Store) accept(tx *Tx) (_ *groupcommit.Batch, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if tx.state.load() != stateOpen { // perhaps since a moment ago, by the Abort of a coordinator
@@ -71,7 +72,7 @@ func (s *Store) accept(tx *Tx) (_ *logged, err error) {
 		s.visible.Store(time)
 		return nil, nil
 	}
-	return s.enqueue(encodeCommit(time, tx.writes), time), nil
+	return s.enqueue(logged{record: encodeCommit(time, tx.writes), time: time}), nil
 }
 
 // checkSize rejects a transaction whose record the journal would reject, because an error of the journal ends the store.
@@ -246,9 +247,9 @@ func (s *Store) Prepare(ctx context.Context, id txn.ID) (txn.Vote, error) {
 		s.mu.Unlock()
 		return txn.No, fmt.Errorf("mvcc: prepare %q: %w", id, txn.ErrUnknown)
 	case tx.state.load() == statePrepared:
-		l := tx.promise
+		batch := tx.promise
 		s.mu.Unlock()
-		return txn.Yes, l.wait(ctx)
+		return txn.Yes, awaitDurable(ctx, batch)
 	}
 	s.mu.Unlock()
 	s.lookAhead(tx)
@@ -277,11 +278,11 @@ func (s *Store) Prepare(ctx context.Context, id txn.ID) (txn.Vote, error) {
 	}
 	s.promise(tx, foot)
 	if s.cfg.Journal != nil {
-		tx.promise = s.enqueue(encodePrepared(tx), 0)
+		tx.promise = s.enqueue(logged{record: encodePrepared(tx)})
 	}
-	l := tx.promise
+	batch := tx.promise
 	s.mu.Unlock()
-	if err := l.wait(ctx); err != nil {
+	if err := awaitDurable(ctx, batch); err != nil {
 		return txn.No, err
 	}
 	return txn.Yes, nil
@@ -319,12 +320,9 @@ func (s *Store) Commit(ctx context.Context, id txn.ID) error {
 		defer s.mu.Unlock()
 		return s.failure
 	case tx == nil:
-		var l *logged
-		if s.cfg.Journal != nil { // a Commit whose ctx was cancelled may have left the decision in the queue
-			l = s.enqueue(nil, 0)
-		}
+		batch := s.log.Last() // a Commit whose ctx was cancelled may have left the decision in the queue
 		s.mu.Unlock()
-		return l.wait(ctx)
+		return awaitDurable(ctx, batch)
 	case tx.state.load() != statePrepared:
 		s.mu.Unlock()
 		return fmt.Errorf("mvcc: commit of %q, which is not prepared: %w", id, txn.ErrContradiction)
@@ -340,15 +338,14 @@ func (s *Store) Commit(ctx context.Context, id txn.ID) error {
 	}
 	s.release(tx)
 	s.commits.Add(1)
-	var l *logged
+	var batch *groupcommit.Batch
 	if s.cfg.Journal == nil {
 		s.visible.Store(time)
 	} else {
-		l = s.enqueue(encodeDecided(id, time), time)
-		l.decides = tx
+		batch = s.enqueue(logged{record: encodeDecided(id, time), time: time, decides: tx})
 	}
 	s.mu.Unlock()
-	return s.awaitCommit(ctx, l, tx.stamp)
+	return s.awaitCommit(ctx, batch, tx.stamp)
 }
 
 // Abort ends the transaction under an ID without effect, whether or not it is prepared. For an unknown ID it returns
@@ -375,9 +372,9 @@ func (s *Store) Abort(ctx context.Context, id txn.ID) error {
 		s.mu.Unlock()
 		return nil
 	}
-	l := s.enqueue(encodeDecided(id, 0), 0)
+	batch := s.enqueue(logged{record: encodeDecided(id, 0)})
 	s.mu.Unlock()
-	return l.wait(ctx)
+	return awaitDurable(ctx, batch)
 }
 
 // discard aborts a transaction with an ID that is not prepared. The caller holds mu.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/txn"
 )
 
@@ -126,8 +127,8 @@ func (s *Store) commitWait(ctx context.Context, t uint64) error {
 }
 
 // awaitCommit waits until a commit is durable and its time has passed.
-func (s *Store) awaitCommit(ctx context.Context, l *logged, stamp uint64) error {
-	if err := l.wait(ctx); err != nil {
+func (s *Store) awaitCommit(ctx context.Context, batch *groupcommit.Batch, stamp uint64) error {
+	if err := awaitDurable(ctx, batch); err != nil {
 		return err
 	}
 	if err := s.commitWait(ctx, stamp); err != nil {

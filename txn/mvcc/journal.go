@@ -2,12 +2,13 @@ package mvcc
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/compaction"
+	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/txn"
 )
@@ -26,188 +27,125 @@ const (
 
 // logged is a record on its way to the journal.
 type logged struct {
-	record  []byte // nil if the caller only waits for the earlier records
+	record  []byte // nil if the item only starts a checkpoint
 	time    uint64 // the commit time that becomes visible with the record; 0 if none
 	decides *Tx    // the transaction that the record commits, or nil; the record depends on that transaction's promise
-	err     error  // written before done is closed
-	done    chan struct{}
 }
 
-// wait returns when the record is durable. A nil logged is: there is no journal.
-func (l *logged) wait(ctx context.Context) error {
-	if l == nil {
-		return nil
-	}
-	select {
-	case <-l.done:
-		return l.err
-	case <-ctx.Done():
-		return fmt.Errorf("mvcc: %w: %w", coterie.ErrUnknownOutcome, ctx.Err())
-	}
-}
-
-// enqueue passes a record to the journal's goroutine. The caller holds mu, so that the records have the order of their
-// commit times.
-func (s *Store) enqueue(record []byte, time uint64) *logged {
-	l := &logged{record: record, time: time, done: make(chan struct{})}
-	s.queue = append(s.queue, l)
-	s.appended += len(record)
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-	return l
-}
-
-// log is the journal's goroutine: all that waits goes in with one sync, and is seen after it.
-func (s *Store) log() {
-	defer close(s.ended)
-	for range s.wake {
-		for s.flush() {
-		}
-		s.mu.Lock()
-		closing, due := s.closing, s.appended > max(s.cfg.CheckpointBytes, s.live)
-		s.mu.Unlock()
-		if closing {
-			for s.flush() {
-			}
-			return
-		}
-		if due {
-			s.checkpoint()
-		}
-	}
-}
-
-// maxAppendBytes divides a long queue, such as the records of a restore. A journal may copy a whole Append into one buffer.
-const maxAppendBytes = 2 << 20
-
-// flush appends the waiting records, and returns false if there are none.
-func (s *Store) flush() bool {
-	s.mu.Lock()
-	queue, failure := s.queue, s.failure
-	s.queue = nil
-	s.mu.Unlock()
-	if len(queue) == 0 {
-		return false
-	}
-	records := make([][]byte, 0, len(queue))
-	for _, l := range queue {
-		if l.record != nil {
-			records = append(records, l.record)
-		}
-	}
-	err := failure
-	if errors.Is(failure, errClosed) { // records accepted before Close are still written
-		err = nil
-	}
-	for err == nil && len(records) > 0 {
-		n := 0
-		for size := 0; n < len(records) && size < maxAppendBytes; n++ {
-			size += len(records[n])
-		}
-		err, records = s.append(records[:n]), records[n:]
-	}
-	for _, l := range queue {
-		if l.err = err; err == nil && l.time > 0 {
-			s.visible.Store(l.time)
-		}
-	}
-	for _, l := range queue {
-		close(l.done)
-	}
-	return true
-}
-
-// append makes records durable; an error is the end of the store.
-func (s *Store) append(records [][]byte) error {
-	err := s.cfg.Journal.Append(records...)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.kept += len(records)
-	if err != nil {
-		err = fmt.Errorf("mvcc: journal: %w", err)
-		s.failure = err
-		s.history.wakeReaders()
+// awaitDurable returns when the batch of a change is durable. A nil batch means that there is nothing to wait for.
+func awaitDurable(ctx context.Context, batch *groupcommit.Batch) error {
+	err := batch.Wait(ctx)
+	if err != nil && err == ctx.Err() { //nolint:errorlint // an error of the journal is wrapped, and must not match
+		return fmt.Errorf("mvcc: %w: %w", coterie.ErrUnknownOutcome, err)
 	}
 	return err
 }
 
-// checkpoint writes the whole state again, prepared transactions first, and releases the older records. Commits
-// continue between its records.
-//
-// Each record contains the state that is durable when the record is written, not the state at the begin of the
-// checkpoint. Otherwise a deleted key could return, because a journal may keep more than requested: it could begin
-// between the deletion and an older value of the key.
-func (s *Store) checkpoint() {
-	s.mu.Lock()
-	s.appended, s.kept = 0, 0
+// enqueue passes a record to the journal. The caller holds mu, so that the records have the order of their commit times.
+func (s *Store) enqueue(l logged) *groupcommit.Batch {
+	s.growth.Add(len(l.record))
+	return s.log.Add(l)
+}
+
+// maxAppendBytes divides a long batch, such as the records of a restore. A journal may copy a whole Append into one buffer.
+const maxAppendBytes = 2 << 20
+
+// write makes a batch durable, and then visible. The caller holds mu.
+func (s *Store) write(batch []logged) error {
+	records := make([][]byte, 0, len(batch))
+	visible := s.visible.Load()
+	for _, l := range batch {
+		if l.record != nil {
+			records = append(records, l.record)
+		}
+		visible = max(visible, l.time)
+	}
+	for len(records) > 0 {
+		n := 0
+		for size := 0; n < len(records) && size < maxAppendBytes; n++ {
+			size += len(records[n])
+		}
+		if err := s.log.Append(records[:n], 0); err != nil {
+			return err
+		}
+		records = records[n:]
+	}
+	s.visible.Store(visible)
+	if s.checkpointDue() {
+		s.log.Add(logged{}) // the next commit may never come
+	}
+	return nil
+}
+
+// fail ends the store for an error of its journal. The caller holds mu.
+func (s *Store) fail(err error) error {
+	s.failure = fmt.Errorf("mvcc: journal: %w", err)
+	s.history.wakeReaders()
+	return s.failure
+}
+
+func (s *Store) checkpointDue() bool {
+	s.growth.State = int64(s.live) + s.copied
+	return s.failure == nil && s.growth.Due(compaction.Spacing{Bytes: int64(s.cfg.CheckpointBytes)})
+}
+
+// checkpoint begins to write the whole state again if that is due, prepared transactions first. The caller holds mu.
+func (s *Store) checkpoint() groupcommit.State {
+	if !s.checkpointDue() {
+		return nil
+	}
+	// The checkpoint releases the promises of the waiting decisions. Their copies must precede these decisions.
+	var promises [][]byte
+	for _, l := range s.log.Waiting() {
+		if l.decides != nil {
+			promises = append(promises, encodePrepared(l.decides))
+		}
+	}
+	before := s.growth.Bytes
 	for _, p := range s.known {
 		if p.state.load() == statePrepared {
-			s.enqueue(encodePrepared(p), 0)
+			s.enqueue(logged{record: encodePrepared(p)})
 		}
 	}
 	s.saveAborted(true)
-	s.appended = -s.appended // the copies are state, and must not make the next checkpoint due
-	if s.cfg.History > 0 {
-		s.reserve(max(s.history.reserved, s.last))
+	s.reserve(max(s.history.reserved, s.last)) // keeps the newest time, and gives an empty store a record to keep
+	s.copied = s.growth.Bytes - before
+	s.growth = compaction.Growth{}
+	return func(yield func([][]byte) bool) [][]byte {
+		chunk, next := promises, &s.index.first
+		for yield(chunk) && next != nil {
+			chunk, next = s.stateAfter(next)
+		}
+		return nil
 	}
-	s.repeatPromises()
-	s.mu.Unlock()
-	s.flush()
+}
+
+// stateAfter returns a record with the keys that follow a key, and the last of these keys, or nil at the end of the index.
+//
+// The record has the state that is durable now, not the state at the start of the checkpoint. Otherwise a deleted key
+// could return, because a journal may keep more than requested. It could begin between the deletion and an older value.
+func (s *Store) stateAfter(last *record) ([][]byte, *record) {
 	const size = 256 << 10
 	var chunk []byte
-	write := func() bool {
-		if chunk != nil && s.append([][]byte{chunk}) != nil {
-			return false
-		}
-		chunk = nil
-		s.flush()
-		return true
-	}
-	for r := s.index.first.next[0].Load(); r != nil; r = r.next[0].Load() {
-		v := r.at(s.visible.Load()) // which changes in flush alone
+	for r := last.next[0].Load(); r != nil; last, r = r, r.next[0].Load() {
+		v := r.at(s.visible.Load()) // only this goroutine changes visible
 		if v == nil {
 			continue
 		}
 		item := len(r.key) + len(v.value) + 32
-		if len(chunk)+item > size && !write() { // a large item gets a record of its own
-			return
-		}
 		if chunk == nil {
 			chunk = append(make([]byte, 0, max(size, item)), format, kindState)
+		} else if len(chunk)+item > size { // a large item gets a record of its own
+			return [][]byte{chunk}, last
 		}
 		chunk = wire.AppendString(chunk, r.key)
 		chunk = wire.AppendUvarint(chunk, v.time)
 		chunk = wire.AppendBytes(chunk, v.value)
 	}
-	if !write() {
-		return
+	if chunk == nil {
+		return nil, nil
 	}
-	s.mu.Lock()
-	kept := s.kept
-	s.mu.Unlock()
-	if kept == 0 {
-		return
-	}
-	if err := s.cfg.Journal.Keep(kept); err != nil {
-		s.mu.Lock()
-		s.failure = fmt.Errorf("mvcc: journal: %w", err)
-		s.history.wakeReaders()
-		s.mu.Unlock()
-	}
-}
-
-// repeatPromises queues copies of some promises, because the checkpoint releases the originals. It puts each copy
-// before the waiting decision that needs it. The caller holds mu.
-func (s *Store) repeatPromises() {
-	var again []*logged
-	for _, l := range s.queue {
-		if l.decides != nil {
-			again = append(again, &logged{record: encodePrepared(l.decides), done: make(chan struct{})})
-		}
-	}
-	s.queue = append(again, s.queue...)
+	return [][]byte{chunk}, nil
 }
 
 func appendWrites(b []byte, writes map[string]write) []byte {
@@ -276,8 +214,11 @@ func (s *Store) replay(record []byte) error {
 	if _, err := r.Format(format, "mvcc record"); err != nil {
 		return err
 	}
-	s.appended += len(record)
-	switch kind := r.Byte(); kind {
+	kind := r.Byte()
+	if kind != kindState {
+		s.growth.Add(len(record))
+	}
+	switch kind {
 	case kindCommit:
 		return s.replayCommit(&r)
 	case kindPrepared:

@@ -1,9 +1,12 @@
 package mvcc
 
 import (
+	"errors"
 	"fmt"
+	"math"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -12,45 +15,40 @@ import (
 	"github.com/coterie-go/coterie/txn"
 )
 
-// onTape returns a store whose journal's goroutine is the test, and a function that runs another one beside it until all
-// that waits is written.
-func onTape(t *testing.T) (*Store, *tape, func(f func() error)) {
+// checkpointBefore makes a checkpoint begin while the record of a call waits for the journal. The store must be on a
+// Tape whose syncs take time.
+func checkpointBefore(t *testing.T, s *Store, call func() error) {
 	t.Helper()
-	j := &tape{records: new([][]byte), kept: new([]int)}
-	s, err := Open(Config{})
-	require.NoError(t, err)
-	s.cfg.Journal = j
-	return s, j, func(f func() error) {
-		t.Helper()
-		done := make(chan error, 1)
-		go func() { done <- f() }()
-		synctest.Wait()
-		for s.flush() {
-		}
-		require.NoError(t, <-done)
-	}
+	done := make(chan error, 2)
+	go func() { done <- s.Update(ctx, func(tx *Tx) error { return tx.Put("other", nil) }) }()
+	synctest.Wait()
+	go func() { done <- call() }()
+	synctest.Wait()
+	s.mu.Lock()
+	s.growth.Bytes = math.MaxInt32
+	s.mu.Unlock()
+	require.NoError(t, errors.Join(<-done, <-done))
 }
 
 // A journal may keep more than it is asked to, from anywhere: its files end where they are full. A key that was deleted
 // while a checkpoint was written does not come back, wherever the journal begins after the next one.
 func TestDeletionDuringACheckpoint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, j, does := onTape(t)
-		does(func() error { return s.Update(ctx, func(tx *Tx) error { return tx.Put("k", []byte("old")) }) })
-		deleted := make(chan error, 1)
-		go func() { deleted <- s.Update(ctx, func(tx *Tx) error { return tx.Delete("k") }) }()
-		synctest.Wait()
-		s.checkpoint()
-		require.NoError(t, <-deleted)
-		does(func() error { return s.Update(ctx, func(tx *Tx) error { return tx.Put("other", nil) }) })
-		s.checkpoint()
-		records := *j.records
-		for from := range j.keptAt(len(records)) + 1 {
-			again, err := Open(Config{Journal: &tape{records: new(records[from:]), kept: new([]int)}})
+		j := &fakes.Tape{Sync: time.Millisecond}
+		s := open(t, Config{Journal: j})
+		put(t, s, "k", "old")
+		checkpointBefore(t, s, func() error { return s.Update(ctx, func(tx *Tx) error { return tx.Delete("k") }) })
+		time.Sleep(time.Second)
+		checkpointBefore(t, s, func() error { return nil })
+		time.Sleep(time.Second)
+		require.NoError(t, s.Close())
+		require.Equal(t, 2, j.Keeps)
+		for from := range j.First + 1 {
+			again, err := Open(Config{Journal: j.From(from)})
 			require.NoError(t, err)
 			_, ok := again.Get("k")
 			require.NoError(t, again.Close())
-			require.False(t, ok, "the journal begins at record %d of %d", from, len(records))
+			require.False(t, ok, "the journal begins at record %d of %d", from, len(j.Records))
 		}
 	})
 }

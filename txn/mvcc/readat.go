@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/txn"
 )
 
@@ -31,14 +32,14 @@ const (
 // stamp is the commit time that all stores share. Decisions arrive in any order, so stamps rise only within one key.
 // No stamp exceeds the time of its version. Therefore the removal of versions by time is also safe for ReadAt.
 type history struct {
-	high      uint64         // later proposals and local commits are above this time
-	horizon   uint64         // ReadAt rejects earlier times
-	needed    uint64         // at most the horizon, and at most the time of each open reader
-	reserved  uint64         // after a restart, commits are above this time ...
-	reserving *logged        // ... once this record is durable
-	undecided map[*Tx]uint64 // prepared transactions, with the earliest time at which each may commit
-	decided   chan struct{}  // closed at the next decision or failure; nil if no reader waits
-	readers   activeSet      // in no order
+	high      uint64             // later proposals and local commits are above this time
+	horizon   uint64             // ReadAt rejects earlier times
+	needed    uint64             // at most the horizon, and at most the time of each open reader
+	reserved  uint64             // after a restart, commits are above this time ...
+	reserving *groupcommit.Batch // ... once this record is durable
+	undecided map[*Tx]uint64     // prepared transactions, with the earliest time at which each may commit
+	decided   chan struct{}      // closed at the next decision or failure; nil if no reader waits
+	readers   activeSet          // in no order
 }
 
 // init makes a history that needs no version.
@@ -123,19 +124,6 @@ func (s *Store) awaitUndecided(ctx context.Context, undecided func() []*Tx) erro
 	return s.failure
 }
 
-// await is wait for a reader, whose outcome is never unknown.
-func (l *logged) await(ctx context.Context) error {
-	if l == nil {
-		return nil
-	}
-	select {
-	case <-l.done:
-		return l.err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
 // ReadAt returns a read-only transaction that sees exactly the commits at or below t. With one t over several stores,
 // a reader sees every transaction wholly or not at all. Take t from [Store.Now]. The Node of t is ignored. End the
 // transaction by Commit or Abort. It never conflicts, and its versions stay until its end.
@@ -170,16 +158,16 @@ func (s *Store) beginAt(ctx context.Context, tx *Tx) error {
 	if err := s.commitWait(ctx, tx.snapshot); err != nil {
 		return err
 	}
-	l, err := s.awaitDecisions(ctx, tx)
+	batch, err := s.awaitDecisions(ctx, tx)
 	if err != nil {
 		return err
 	}
-	return l.await(ctx)
+	return batch.Wait(ctx)
 }
 
 // awaitDecisions registers a reader and waits until all versions at its time are installed. It returns the record that
 // must be durable before the read, or nil.
-func (s *Store) awaitDecisions(ctx context.Context, tx *Tx) (*logged, error) {
+func (s *Store) awaitDecisions(ctx context.Context, tx *Tx) (*groupcommit.Batch, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.closeTime(tx.snapshot); err != nil {
@@ -191,7 +179,7 @@ func (s *Store) awaitDecisions(ctx context.Context, tx *Tx) (*logged, error) {
 		return nil, err
 	}
 	if s.visible.Load() < s.last {
-		return s.enqueue(nil, 0), nil
+		return s.log.Last(), nil
 	}
 	return h.reserving, nil
 }
@@ -218,7 +206,7 @@ func (s *Store) closeTime(t uint64) error {
 
 // reserve logs an empty commit at t, so that a restarted store commits above t. The caller holds mu.
 func (s *Store) reserve(t uint64) {
-	s.history.reserved, s.history.reserving = t, s.enqueue(encodeCommit(t, nil), 0)
+	s.history.reserved, s.history.reserving = t, s.enqueue(logged{record: encodeCommit(t, nil)})
 }
 
 // version returns the version of a key that the transaction sees, nil if there is none.

@@ -65,42 +65,19 @@ func TestPreparedHoldsWhatItHasRead(t *testing.T) {
 func TestCheckpointBetweenPromiseAndDecision(t *testing.T) {
 	for _, commit := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			var records [][]byte
-			var kept []int
-			j := &tape{records: &records, kept: &kept}
-			s, err := Open(Config{})
-			require.NoError(t, err)
-			s.cfg.Journal = j // whose goroutine is this test
-			does := func(f func() error) {
-				done := make(chan error, 1)
-				go func() { done <- f() }()
-				synctest.Wait()
-				for s.flush() {
-				}
-				require.NoError(t, <-done)
-			}
-			does(func() error { return s.Update(ctx, func(tx *Tx) error { return tx.Put("k", []byte("old")) }) })
-			tx, err := s.Join("p")
-			require.NoError(t, err)
-			require.NoError(t, tx.Put("k", []byte("new")))
-			does(func() error { _, err := s.Prepare(ctx, "p"); return err })
-			decided := make(chan error, 1)
-			want := "old"
+			j := &fakes.Tape{Sync: time.Millisecond}
+			s := open(t, Config{Journal: j})
+			put(t, s, "k", "old")
+			prepare(t, s, "p", func(tx *Tx) { require.NoError(t, tx.Put("k", []byte("new"))) })
+			want, decide := "old", s.Abort
 			if commit {
-				want = "new"
-				go func() { decided <- s.Commit(ctx, "p") }()
-			} else {
-				go func() { decided <- s.Abort(ctx, "p") }()
+				want, decide = "new", s.Commit
 			}
-			synctest.Wait()
-			s.checkpoint()
-			for s.flush() {
-			}
-			require.NoError(t, <-decided)
+			checkpointBefore(t, s, func() error { return decide(ctx, "p") })
+			require.NoError(t, s.Close())
 
-			from := j.keptAt(len(records))
-			require.Positive(t, from, "something is forgotten")
-			again, err := Open(Config{Journal: &tape{records: new(records[from:]), kept: new([]int)}})
+			require.Positive(t, j.First, "something is forgotten")
+			again, err := Open(Config{Journal: j.From(j.First)})
 			require.NoError(t, err)
 			v, _ := again.Get("k")
 			require.Equal(t, want, string(v))
@@ -205,7 +182,7 @@ func TestRestartWithinTheWork(t *testing.T) {
 		require.NoError(t, s.Close())
 		s = open(t, Config{Journal: journal})
 		s.mu.Lock()
-		s.appended = math.MaxInt // a checkpoint is due
+		s.growth.Bytes = math.MaxInt32 // a checkpoint is due
 		s.mu.Unlock()
 		put(t, s, "other", "")
 	}

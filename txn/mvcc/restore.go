@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/dump"
+	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/backup"
 	"github.com/coterie-go/coterie/txn"
@@ -62,11 +64,11 @@ func (s *Store) Restore(ctx context.Context, r io.Reader, gap uint64) error {
 	if err = cmp.Or(err, overflow, s.readInterval(ctx), ctx.Err()); err != nil {
 		return fmt.Errorf("mvcc: restore: %w", err)
 	}
-	l, time, err := s.installImage(&im, floor)
+	batch, time, err := s.installImage(&im, floor)
 	if err != nil {
 		return err
 	}
-	return s.awaitCommit(ctx, l, time)
+	return s.awaitCommit(ctx, batch, time)
 }
 
 func readRow(r *wire.Reader) (key []byte, w write) {
@@ -103,7 +105,7 @@ func (im *image) add(h dump.Header, r *wire.Reader) {
 }
 
 // installImage installs the full backup at one time, and the changes at the next. Only the second time becomes visible.
-func (s *Store) installImage(im *image, floor uint64) (_ *logged, time uint64, err error) {
+func (s *Store) installImage(im *image, floor uint64) (_ *groupcommit.Batch, time uint64, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	time, err = s.nextTime()
@@ -134,17 +136,17 @@ func (s *Store) installImage(im *image, floor uint64) (_ *logged, time uint64, e
 	return s.logImage(im, time), time, nil
 }
 
-func (s *Store) logImage(im *image, time uint64) *logged {
-	s.enqueue(encodePrepared(&Tx{id: restoreID}), 0)
+func (s *Store) logImage(im *image, time uint64) *groupcommit.Batch {
+	s.enqueue(logged{record: encodePrepared(&Tx{id: restoreID})})
 	for _, frame := range im.frames {
 		head := wire.AppendUvarint(wire.AppendUvarint([]byte{format, kindCommit}, time-1), uint64(frame.count))
 		record := frame.rows[headRoom-len(head):]
 		copy(record, head)
-		s.enqueue(record, 0)
+		s.enqueue(logged{record: record})
 	}
-	s.appended = 0 // these records are as small as a checkpoint
+	s.growth = compaction.Growth{} // these records are as small as a checkpoint
 	for key, w := range im.changes {
-		s.enqueue(encodeCommit(time, map[string]write{key: w}), 0)
+		s.enqueue(logged{record: encodeCommit(time, map[string]write{key: w})})
 	}
-	return s.enqueue(encodeDecided(restoreID, time), time)
+	return s.enqueue(logged{record: encodeDecided(restoreID, time), time: time})
 }

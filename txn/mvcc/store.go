@@ -11,7 +11,9 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/enum"
+	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/recent"
@@ -56,7 +58,7 @@ func (l Level) String() string { return enum.Name(l, "serializable", "snapshot")
 type Config struct {
 	Level Level // default Serializable
 	// Journal makes the store durable. Open replays it, and a commit is in it before the commit is visible or
-	// acknowledged. The Store calls it from one goroutine and does not close it. Default nil: in memory.
+	// acknowledged. The Store calls it from one goroutine at a time, and does not close it. Default nil: in memory.
 	Journal coterie.Journal
 	// Clock gives commits their timestamps; it may be shared with other stores of the node. Default: one of its own.
 	Clock *clock.HLC
@@ -72,7 +74,7 @@ type Config struct {
 }
 
 // Store is a multi-version key-value store. It is safe for concurrent use, but each of its transactions must be used by
-// one goroutine at a time. With a Journal it owns one goroutine, which has ended when Close returns.
+// one goroutine at a time. It owns one goroutine while it writes its Journal, which has ended when Close returns.
 type Store struct {
 	unshared //nolint:unused // package resource looks for its method
 
@@ -81,23 +83,20 @@ type Store struct {
 
 	visible atomic.Uint64 // commits up to this time are seen by those that begin now
 
-	mu       sync.Mutex       // guards the fields below, and all changes of the index
-	known    map[txn.ID]*Tx   // transactions with an ID, open and prepared
-	aborted  recent.Aborted   // the IDs that an Abort, a rejected Prepare or an earlier Close has ended
-	ranged   map[*Tx]struct{} // the prepared transactions that have searched a range
-	recent   []*footprint     // the committed serializable writers that still matter, by commit time
-	dropped  uint64           // the newest commit that recent has lost to its bound
-	gaps     gaps             // the readers of ranges
-	deleted  []tombstone      // in the order of their commits
-	last     uint64           // the newest commit time given out
-	failure  error            // why nothing is accepted any more
-	queue    []*logged        // records that wait for the journal
-	wake     chan struct{}    // one token: the queue is not empty, or the store closes
-	closing  bool
-	ended    chan struct{} // closed when the journal's goroutine has ended
-	appended int           // bytes of commits since the last checkpoint
-	kept     int           // records since the begin of the last checkpoint
-	live     int           // bytes of the newest versions, about
+	mu      sync.Mutex                  // guards the fields below, and all changes of the index
+	known   map[txn.ID]*Tx              // transactions with an ID, open and prepared
+	aborted recent.Aborted              // the IDs that an Abort, a rejected Prepare or an earlier Close has ended
+	ranged  map[*Tx]struct{}            // the prepared transactions that have searched a range
+	recent  []*footprint                // the committed serializable writers that still matter, by commit time
+	dropped uint64                      // the newest commit that recent has lost to its bound
+	gaps    gaps                        // the readers of ranges
+	deleted []tombstone                 // in the order of their commits
+	last    uint64                      // the newest commit time given out
+	failure error                       // why nothing is accepted any more
+	log     *groupcommit.Writer[logged] // gets no item without a journal
+	growth  compaction.Growth
+	copied  int64 // bytes of the promises and aborted IDs in the last checkpoint
+	live    int   // bytes of the newest versions, about
 
 	bounds
 
@@ -139,7 +138,10 @@ func Open(cfg Config) (*Store, error) {
 	if cfg.CheckpointBytes == 0 {
 		cfg.CheckpointBytes = 64 << 20
 	}
-	s := &Store{cfg: cfg, bounds: bounds{record: 1 << 30, few: 64, recent: 1 << 16, sparse: 16}, known: make(map[txn.ID]*Tx), ranged: make(map[*Tx]struct{}), wake: make(chan struct{}, 1), ended: make(chan struct{})}
+	s := &Store{cfg: cfg, bounds: bounds{record: 1 << 30, few: 64, recent: 1 << 16, sparse: 16}, known: make(map[txn.ID]*Tx), ranged: make(map[*Tx]struct{})}
+	s.log = groupcommit.New(groupcommit.Config[logged]{
+		Journal: cfg.Journal, Mutex: &s.mu, Write: s.write, Checkpoint: s.checkpoint, Fail: s.fail,
+	})
 	s.index.init()
 	s.gaps.init()
 	s.active.init()
@@ -157,11 +159,6 @@ func Open(cfg Config) (*Store, error) {
 	}
 	s.visible.Store(s.last)
 	s.startHistory()
-	if cfg.Journal == nil {
-		close(s.ended)
-		return s, nil
-	}
-	go s.log()
 	return s, nil
 }
 
@@ -256,14 +253,14 @@ const (
 // returns early when ctx is done or the journal fails, which the next try sees.
 func (s *Store) settle(ctx context.Context, pause time.Duration) {
 	s.mu.Lock()
-	var l *logged
+	var batch *groupcommit.Batch
 	if s.visible.Load() < s.last && s.failure == nil {
-		l = s.enqueue(nil, 0)
+		batch = s.log.Last()
 	}
 	prepared := len(s.known) > 0
 	s.mu.Unlock()
-	if l != nil {
-		_ = l.wait(ctx)
+	if batch != nil {
+		_ = batch.Wait(ctx)
 		return
 	}
 	if prepared {
@@ -324,22 +321,13 @@ func (s *Store) Err() error {
 // Close ends the store once the commits in progress are in the journal. Closing twice is harmless.
 func (s *Store) Close() error {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	if s.failure == nil {
 		s.failure = errClosed
 		s.noteOpen()
 	}
-	s.closing = true
 	s.history.wakeReaders()
-	s.mu.Unlock()
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-	<-s.ended
-	if err := s.Err(); !errors.Is(err, errClosed) {
-		return err
-	}
-	return nil
+	return s.log.Drain()
 }
 
 // noteOpen writes down which transactions with an ID lose their work by the Close of the store. If their work went on in
@@ -360,7 +348,7 @@ func (s *Store) noteOpen() {
 func (s *Store) saveAborted(all bool) {
 	for _, id := range s.aborted.Save(all) {
 		if tx := s.known[id]; tx == nil || tx.state.load() != statePrepared { // releases 1 and 2 let an aborted ID prepare again
-			s.enqueue(encodeDecided(id, 0), 0)
+			s.enqueue(logged{record: encodeDecided(id, 0)})
 		}
 	}
 }

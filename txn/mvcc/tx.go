@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/txn"
 	"github.com/coterie-go/coterie/txn/internal/sorted"
 )
@@ -41,7 +42,7 @@ type Tx struct {
 	newest  uint64  // the newest of those writes
 	writers writers // the writers of those writes
 
-	promise *logged // the journal record of the preparation
+	promise *groupcommit.Batch // the journal record of the preparation
 
 	before, after *Tx // the neighbours in the list of active transactions
 }
