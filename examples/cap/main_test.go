@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -56,5 +57,28 @@ causal store on broadcast                0.0      0.0
 quorum registers (ABD)                  40.0     20.0
 Raft                                    20.0     20.0
 `)
+	})
+}
+
+// On slow links the deposed primary knows the new epoch long before it has the new state. Its last index equals the index
+// of the new primary, so only the values tell whether the cut has healed.
+func TestHealWaitsForTheStateOfTheDeposedPrimary(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		s, err := startAsyncLocal(newWires(50 * time.Millisecond))
+		require.NoError(t, err)
+		defer s.close()
+		require.NoError(t, s.write(ctx, left, "x", "kept"))
+		time.Sleep(time.Second)
+		require.NoError(t, s.cut(ctx))
+		require.NoError(t, s.write(ctx, right, "y", "kept"))
+		time.Sleep(time.Second)
+		for nodes := s.(*primaryBackup).nodes; nodes["a"].Status().Applied < nodes["b"].Status().Applied; synctest.Wait() {
+			require.NoError(t, s.write(ctx, left, "x", "lost"))
+		}
+		require.NoError(t, s.heal(ctx))
+		value, err := s.read(ctx, left, "x")
+		require.NoError(t, err)
+		require.Equal(t, "kept", value)
 	})
 }

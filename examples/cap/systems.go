@@ -186,21 +186,28 @@ func (s *primaryBackup) cut(ctx context.Context) error {
 
 func (s *primaryBackup) heal(ctx context.Context) error {
 	s.rejoin()
-	for {
-		var applied []uint64
-		for _, id := range nodes {
-			st := s.nodes[id].Status()
-			applied = append(applied, st.Term, st.Applied)
-		}
-		if applied[1] > 0 && slices.Equal(applied[:2], applied[2:4]) && slices.Equal(applied[:2], applied[4:]) {
-			return nil
-		}
+	for !s.agree(ctx, "x") || !s.agree(ctx, "y") {
 		select {
 		case <-time.After(20 * time.Millisecond):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
+	return nil
+}
+
+// agree reports whether all nodes have the same value of a key. Equal indexes would not prove that: in Async a deposed
+// primary may have applied another entry at the same index.
+func (s *primaryBackup) agree(ctx context.Context, key string) bool {
+	values := map[string]bool{}
+	for _, n := range s.nodes {
+		value, _, err := n.ReadLocal(ctx, []byte(key))
+		if err != nil {
+			return false
+		}
+		values[string(value)] = true
+	}
+	return len(values) == 1
 }
 
 func (s *primaryBackup) close() error { return closeAll(s.nodes) }
