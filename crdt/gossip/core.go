@@ -13,6 +13,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/crdt"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/groupname"
 	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/internal/valid"
@@ -54,8 +55,8 @@ type Config struct {
 	// the full state. Default 1 MiB.
 	LogBytes int
 	// CompactBytes is the number of bytes to save before the node saves the whole state and truncates the journal;
-	// default 1 MiB. The node also keeps this much, and the encoded state, in memory. It needs them to undo a change
-	// that returned an error.
+	// default 1 MiB. It rises to the size of a larger state, and counts across restarts. The node also keeps this much,
+	// and the encoded state, in memory. It needs them to undo a change that returned an error.
 	CompactBytes int
 
 	Transport coterie.Transport // this node's transport; not closed by the Node
@@ -155,7 +156,7 @@ type Core struct {
 	numbered  uint64                 // the latest outgoing
 	records   [][]byte               // the records of the state, since the whole state was saved last
 	initial   []byte                 // the state before the first record
-	saved     int
+	growth    compaction.Growth
 	nextAE    time.Time
 	now       time.Time
 	rejection time.Time // when an evicted node may get the state again

@@ -9,6 +9,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -36,6 +37,7 @@ func (c *Core) Replay(record []byte) error {
 	if greeting.IsRecord(record) {
 		return nil
 	}
+	c.growth.Add(len(record))
 	if record[0] == recordOwner {
 		return c.checkOwner(record[1:])
 	}
@@ -52,6 +54,7 @@ func (c *Core) Replay(record []byte) error {
 		return nil
 	case recordState: // stands for all before it, which the journal may still have
 		c.records, c.unmerged = c.records[:0], nil
+		c.growth.Compacted(len(record))
 		if err := c.reset(); err != nil {
 			return err
 		}
@@ -140,14 +143,26 @@ func (c *Core) reload() error {
 	return nil
 }
 
-// save appends a record. When there are enough records, it compacts the journal.
+// save appends a record. When the journal has grown enough, it compacts the journal.
 func (c *Core) save(kind byte, b []byte) {
 	record := append([]byte{kind}, b...)
 	c.Save(record)
 	if kind == recordDelta || kind == recordStable {
 		c.records = append(c.records, record)
 	}
-	if c.saved += len(record); c.saved >= c.cfg.CompactBytes && c.stopped == nil { // recordOutdated must stay
+	if c.stopped != nil || c.unmerged != nil { // a compaction would drop the record that stops the node
+		return
+	}
+	spacing := compaction.Spacing{Bytes: int64(c.cfg.CompactBytes)}
+	steps := c.growth.Bytes / spacing.Bytes
+	c.growth.Add(len(record))
+	// Short deltas can remove most of a large state. Only its encoding shows that, so measure it after each CompactBytes.
+	if !c.growth.Due(spacing) && c.growth.Bytes/spacing.Bytes > steps {
+		if whole, err := c.cfg.State.AppendBinary(nil); err == nil {
+			c.growth.State = min(c.growth.State, int64(len(whole)))
+		}
+	}
+	if c.growth.Due(spacing) {
 		c.compact()
 	}
 }
@@ -181,7 +196,7 @@ func (c *Core) compact() {
 		}
 	}
 	c.Keep(len(c.records) + others)
-	c.saved = 0
+	c.growth.Compacted(len(whole))
 }
 
 // noJournal is the journal of a dynamic node without a disk.
