@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/enum"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/resend"
@@ -131,9 +132,9 @@ type Core struct {
 	nodes []coterie.NodeID // the servers, in the order in which they are asked
 
 	registers       map[string]register // the registers of this server
-	records         int                 // saved since the last compaction
+	journal         compaction.Growth   // Entries counts all records, Bytes the obsolete records, and State the current ones
 	chance          *rand.Rand          // spreads compactions
-	compactionScale float64             // scales the threshold of the next compaction, 0.75 to 1
+	compactionScale float64             // spaces the next compaction, 0.75 to 1
 
 	identity
 	recovery  *recovery                   // nil if this node has its data

@@ -250,7 +250,7 @@ func (c *Core) saveDirectory() {
 		b = c.memory.AppendDirectories(b)
 	}
 	c.out.Save(b)
-	c.records++
+	c.journal.Add(len(b))
 }
 
 func (c *Core) replayDirectory(record []byte) error {
@@ -282,6 +282,6 @@ func (c *Core) replayDirectory(record []byte) error {
 	if lost {
 		c.recovery = c.newRecovery()
 	}
-	c.records++
+	c.journal.Add(len(record))
 	return nil
 }

@@ -144,9 +144,12 @@ func readRegister(r *wire.Reader) register {
 	return reg
 }
 
+// recordSize estimates the length of a record.
+func recordSize(key string, r register) int { return 32 + len(key) + len(r.at.writer) + len(r.value) }
+
 // encodeRecord returns the journal record of a stored register.
 func encodeRecord(key string, r register) []byte {
-	b := make([]byte, 0, 32+len(key)+len(r.at.writer)+len(r.value))
+	b := make([]byte, 0, recordSize(key, r))
 	return appendRegister(wire.AppendString(append(b, format), key), r)
 }
 

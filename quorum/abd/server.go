@@ -5,7 +5,12 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/compaction"
 )
+
+// compactBytes is the least size of obsolete records that causes a compaction. It holds four values of the default
+// Config.MaxValue, so that a long value is not saved twice at each write.
+const compactBytes = 4 << 20
 
 // answerQuery reports this server's register. The report leaves only when the register is on disk. A read that finds
 // the same value at a whole quorum relies on all its servers to keep it.
@@ -37,24 +42,41 @@ func (c *Core) save(key string, r register) {
 	if r.value != nil {
 		r.value = record[len(record)-len(r.value):]
 	}
-	c.registers[key] = r
+	c.replace(key, r)
 	c.out.Save(record)
-	c.records++
-	if float64(c.records) > c.compactionScale*float64(1024+4*len(c.registers)) {
+	if c.compactionDue() {
 		c.compact()
 	}
 }
 
-// compact saves every register again and releases all older records. Between two compactions the journal grows to two
-// to three times as many records, so each record is written 1.4 times on average. All servers store the same registers.
+// replace counts the record of a newer register, which makes the previous record of its key obsolete. Overwriting a long
+// value therefore frees the disk soon. New keys alone cause no compaction.
+func (c *Core) replace(key string, r register) {
+	obsolete := 0
+	if previous, ok := c.registers[key]; ok {
+		obsolete = recordSize(key, previous)
+	}
+	c.journal.Add(obsolete)
+	c.journal.State += int64(recordSize(key, r) - obsolete)
+	c.registers[key] = r
+}
+
+func (c *Core) compactionDue() bool {
+	scaled := c.journal
+	scaled.Bytes = int64(c.compactionScale * float64(scaled.Bytes))
+	records := int(c.compactionScale * float64(1024+4*len(c.registers)))
+	return scaled.Due(compaction.Spacing{Bytes: compactBytes, Entries: records + 1})
+}
+
+// compact saves every register again and releases all older records. All servers store the same registers.
 // Random intervals keep them from compacting at the same time.
 func (c *Core) compact() {
 	for _, key := range slices.Sorted(maps.Keys(c.registers)) {
 		c.out.Save(encodeRecord(key, c.registers[key]))
 	}
-	c.records = len(c.registers)
+	c.journal.Entries, c.journal.Bytes = len(c.registers), 0
 	c.saveDirectory()
-	c.out.Keep(c.records)
+	c.out.Keep(c.journal.Entries)
 	c.compactionScale = 1 - c.chance.Float64()/4
 }
 
@@ -68,9 +90,10 @@ func (c *Core) Replay(record []byte) error {
 	if err != nil {
 		return err
 	}
-	c.records++
 	if r.at.after(c.registers[key].at) {
-		c.registers[key] = r
+		c.replace(key, r)
+	} else {
+		c.journal.Add(len(record))
 	}
 	return nil
 }
