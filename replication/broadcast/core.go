@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/greeting"
 	"github.com/coterie-go/coterie/internal/resend"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -64,9 +65,9 @@ type Core struct {
 	agree   agree
 
 	acks    dueAcks
-	notes   []span // the deliveries that this batch must save
-	journal journalGrowth
-	behind  uint64 // a bit for each node that a Behind event has named
+	notes   []span            // the deliveries that this batch must save
+	journal compaction.Growth // the records since the last compaction began
+	behind  uint64            // a bit for each node that a Behind event has named
 
 	identity
 	metrics Metrics
@@ -351,7 +352,7 @@ func (c *Core) Ready() coterie.Ready {
 
 func (c *Core) save(record []byte) {
 	c.out.Save(record)
-	c.journal.add(record)
+	c.journal.Add(len(record))
 }
 
 // Metrics returns the counters.

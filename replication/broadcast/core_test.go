@@ -418,7 +418,7 @@ func TestStateReplacesTheJournal(t *testing.T) {
 		for _, record := range records {
 			require.NoError(rt, whole.Replay(record))
 		}
-		c.journal.bytes = 1 << 40 // compacts now
+		c.journal.Bytes = 1 << 40 // compacts now
 		ready := c.Ready()
 		fresh := newCore(t, order)
 		rest := records[rapid.IntRange(0, len(records)).Draw(rt, "rest"):]

@@ -3,6 +3,7 @@ package broadcast
 import (
 	"fmt"
 
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -23,6 +24,7 @@ func (c *Core) Replay(record []byte) error {
 		c.bound = max(c.bound, m.round)
 	case kindState:
 		c.replayState(&m)
+		c.journal = compaction.Growth{}
 	case kindDirectory:
 		if err := c.replayDirectory(&m); err != nil {
 			return err
@@ -31,6 +33,7 @@ func (c *Core) Replay(record []byte) error {
 		return fmt.Errorf("broadcast: record of kind %d: %w", m.kind, wire.ErrMalformed)
 	}
 	c.replayed = true
+	c.journal.Add(len(record))
 	return nil
 }
 
@@ -108,15 +111,8 @@ func (c *Core) replayState(m *message) {
 	c.replayAgree(m)
 }
 
-// journalGrowth counts the records since the last compaction.
-type journalGrowth struct{ records, bytes int }
-
-func (g *journalGrowth) add(record []byte) { g.records, g.bytes = g.records+1, g.bytes+len(record) }
-
-// outweighs reports whether the journal has grown far beyond a state with so many messages and bytes.
-func (g *journalGrowth) outweighs(messages, bytes int) bool {
-	return g.bytes >= 1<<20+2*bytes || g.records >= 4096+4*messages
-}
+// compactBytes is the least size of obsolete records that causes a compaction, so that a small state is saved rarely.
+const compactBytes = 1 << 20
 
 // compact restarts the journal from the current state when most of it is no longer needed.
 func (c *Core) compact() {
@@ -126,10 +122,12 @@ func (c *Core) compact() {
 		bytes += l.bytes
 		kept += int(l.last() - l.base)
 	}
-	if c.cfg.Order == BestEffort || !c.journal.outweighs(kept, bytes) {
+	growth := c.journal
+	growth.Replayed(bytes) // the records of the kept messages are the state
+	if c.cfg.Order == BestEffort || !growth.Due(compaction.Spacing{Bytes: compactBytes, Entries: 4096 + 4*kept}) {
 		return
 	}
-	c.journal = journalGrowth{}
+	c.journal = compaction.Growth{}
 	c.save(c.encodeState())
 	records := 1
 	for i := range c.ledgers {

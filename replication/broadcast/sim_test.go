@@ -233,7 +233,7 @@ func (c *world) broadcast(id coterie.NodeID) (sent bool) {
 	payload := binary.BigEndian.AppendUint64(nil, c.serial)
 	payload = append(payload, make([]byte, c.Rand().IntN(40))...)
 	_ = c.Do(id, func(now time.Time, core coterie.Core) {
-		core.(*Core).journal.records += 1000 // the journal is compacted every few messages, so that crashes meet that
+		core.(*Core).journal.Entries += 1000 // the journal is compacted every few messages, so that crashes meet that
 		number, err := core.(*Core).Broadcast(now, payload)
 		if err != nil {
 			if !errors.Is(err, coterie.ErrOverloaded) {

@@ -39,7 +39,7 @@ func TestCrashWhileTheJournalIsBegunAgain(t *testing.T) {
 			}
 			records = append(records, c.Ready().Save...)
 		}
-		c.journal.bytes = 1 << 40 // compacts now
+		c.journal.Bytes = 1 << 40 // compacts now
 		fresh := c.Ready().Save
 		records = append(records, fresh[:rapid.IntRange(0, len(fresh)).Draw(rt, "written")]...)
 
