@@ -11,6 +11,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/replication/internal/link"
 )
@@ -68,8 +69,8 @@ type Core struct {
 	out   coterie.Outbox
 	table
 	resendDue time.Time
-	based     bool // the journal has a record of the table
-	budget    int  // bytes of records until the table is saved again
+	based     bool              // the journal has a record of the table
+	growth    compaction.Growth // its State leaves out the queued messages
 }
 
 // table is the durable state. Only Core.apply changes it.
@@ -138,7 +139,7 @@ func (c *Core) Tick(now time.Time) {
 
 // Ready returns the effects of the batch.
 func (c *Core) Ready() coterie.Ready {
-	if c.budget < 0 {
+	if c.tableDue() {
 		c.saveTable()
 	}
 	if c.links.Bytes() > 0 {

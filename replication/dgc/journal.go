@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/replication/internal/link"
 )
@@ -36,8 +37,8 @@ const (
 	msgUnpin // the owner has got the msgHold for one copy
 )
 
-// minBudget is the least number of bytes of records between two records of the table.
-const minBudget = 16 << 10
+// compactBytes is the least number of bytes of records between two records of the table.
+const compactBytes = 16 << 10
 
 type operation struct {
 	kind       byte
@@ -96,7 +97,7 @@ func (c *Core) do(op operation) error {
 		return nil
 	}
 	record := op.append([]byte{format})
-	c.budget -= len(record)
+	c.growth.Add(len(record))
 	c.out.Save(record)
 	return nil
 }
@@ -117,11 +118,21 @@ func (c *Core) Replay(record []byte) error {
 	} else if err == nil && c.based { // a journal may keep records from before its oldest table
 		err = c.apply(op)
 		c.out.Take()
+		c.growth.Add(len(record))
 	}
 	if err != nil {
 		return fmt.Errorf("dgc: record: %w", err)
 	}
 	return nil
+}
+
+func (t *table) queuedBytes() int { return t.links.Bytes() + t.waitingBytes }
+
+// tableDue counts the queued messages at their current size, because short acknowledgements remove long notes.
+func (c *Core) tableDue() bool {
+	growth := c.growth
+	growth.State += int64(c.queuedBytes())
+	return growth.Due(compaction.Spacing{Bytes: compactBytes})
 }
 
 func (c *Core) saveTable() {
@@ -153,7 +164,8 @@ func (c *Core) saveTable() {
 	}
 	c.out.Save(operation{kind: opTable, peer: c.cfg.ID, data: b}.append([]byte{format}))
 	c.out.Keep(1)
-	c.based, c.budget = true, max(minBudget, 2*len(b))
+	c.based = true
+	c.growth.Compacted(len(b) - c.queuedBytes())
 }
 
 func (c *Core) loadTable(op operation) error {
@@ -198,6 +210,7 @@ func (c *Core) loadTable(op operation) error {
 	}
 	if in.Err() == nil {
 		c.table, c.based = t, true
+		c.growth.Compacted(len(op.data) - c.queuedBytes())
 	}
 	return in.Err()
 }

@@ -28,7 +28,7 @@ func (c *Core) Send(to coterie.NodeID, id ID, note []byte) error {
 	if len(note) > MaxNoteBytes {
 		return fmt.Errorf("dgc: %w: a note of %d bytes is over %d", coterie.ErrTooLarge, len(note), MaxNoteBytes)
 	}
-	if waiting := c.links.Bytes() + c.waitingBytes; waiting > c.cfg.MaxBytes {
+	if waiting := c.queuedBytes(); waiting > c.cfg.MaxBytes {
 		return fmt.Errorf("dgc: %w: %d bytes wait and Config.MaxBytes is %d", coterie.ErrOverloaded, waiting, c.cfg.MaxBytes)
 	}
 	return c.do(operation{kind: opSend, peer: to, id: id, data: bytes.Clone(note)})
