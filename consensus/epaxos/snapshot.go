@@ -8,6 +8,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
+	"github.com/coterie-go/coterie/internal/compaction"
 )
 
 // A replica cannot simply delete executed instances: a later validation must know whether they are rivals. So it first
@@ -39,8 +40,8 @@ func (c *Core) snapshotDue() bool {
 	if c.now-c.transfer.Served < c.cfg.Timeout {
 		since /= 4 // a new snapshot would make the receiver of the current one begin again
 	}
-	// A large state is written less often, so that the work stays proportional to the commands.
-	return c.capturing == nil && (c.damaged || since >= max(c.cfg.SnapshotBytes, c.transfer.Current.Size))
+	spacing := compaction.Spacing{Bytes: c.cfg.SnapshotBytes}
+	return c.capturing == nil && (c.damaged || since >= spacing.After(c.transfer.Current.Size))
 }
 
 func (c *Core) needsBarrier() bool {
