@@ -5,6 +5,7 @@ import (
 	"encoding"
 	"errors"
 	"fmt"
+	"math/bits"
 	"slices"
 
 	"github.com/coterie-go/coterie"
@@ -154,10 +155,12 @@ func (c *Core) save(kind byte, b []byte) {
 		return
 	}
 	spacing := compaction.Spacing{Bytes: int64(c.cfg.CompactBytes)}
-	steps := c.growth.Bytes / spacing.Bytes
+	doublings := func() int { return bits.Len64(uint64(c.growth.Bytes / spacing.Bytes)) }
+	before := doublings()
 	c.growth.Add(len(record))
-	// Short deltas can remove most of a large state. Only its encoding shows that, so measure it after each CompactBytes.
-	if !c.growth.Due(spacing) && c.growth.Bytes/spacing.Bytes > steps {
+	// Short deltas can remove most of a large state, and only its encoding shows that. So measure the state after
+	// CompactBytes, and each time that the changes have doubled. Equal steps would cost the square of its size.
+	if doublings() > before && !c.growth.Due(spacing) {
 		if whole, err := c.cfg.State.AppendBinary(nil); err == nil {
 			c.growth.State = min(c.growth.State, int64(len(whole)))
 		}
