@@ -3,7 +3,6 @@ package mvcc
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/txn"
@@ -59,7 +58,7 @@ func (s *Store) accept(tx *Tx) (_ *groupcommit.Batch, err error) {
 	if len(tx.writes) == 0 {
 		if foot != nil {
 			s.remember(foot, 0, tx)
-			s.forget(s.active.oldest(&s.visible))
+			s.forget(s.active.oldest(&s.visible), 0)
 		}
 		return nil, nil
 	}
@@ -147,75 +146,13 @@ func (s *Store) install(tx *Tx, foot *footprint) (time uint64, err error) {
 	}
 	s.installed.Store(time)
 	s.remember(foot, time, tx)
-	s.forget(oldest)
+	s.forget(oldest, len(tx.writes))
 	return time, nil
 }
 
-// put adds a version to a key and removes versions that no transaction can see any more. The caller holds mu.
-func (s *Store) put(key string, v *version, oldest uint64) {
-	r := s.index.insert(key)
-	old := r.head.Load()
-	if old != nil {
-		v.writers.add(old.writers)
-	}
-	v.next.Store(old)
-	r.head.Store(v)
-	if s.changes != nil {
-		s.changes.add(r.key, v)
-	}
-	if old != nil && !old.deleted {
-		s.live -= len(key) + len(old.value)
-	}
-	if v.deleted {
-		s.deleted = append(s.deleted, tombstone{r, v.time})
-	} else {
-		s.live += len(key) + len(v.value)
-	}
-	r.versions++
-	if r.cut != oldest {
-		r.cut = oldest
-		r.versions = 1
-		for ; old != nil; old = old.next.Load() {
-			r.versions++
-			if old.time <= oldest {
-				old.next.Store(nil)
-				break
-			}
-		}
-	}
-	if r.versions > max(r.sparse, s.sparse) {
-		s.thin(r)
-	}
-}
-
-// thin drops the versions that no transaction sees or may see from now on. It runs when their number has doubled, so
-// that a write costs little, and a reader that stays long does not walk all newer versions. The caller holds mu.
-func (s *Store) thin(r *record) {
-	times, next := s.active.snapshots(&s.visible)
-	stamps := s.history.readTimes()
-	next = min(next, s.history.horizon)
-	newer := r.head.Load()
-	r.versions = 1
-	for v := newer.next.Load(); v != nil; v = v.next.Load() {
-		// A transaction sees v if its snapshot is at the time of v or later, and before the next version.
-		if newer.time > next || anyBetween(times, v.time, newer.time) || anyBetween(stamps, v.stamp, newer.stamp) {
-			r.versions++
-			newer = v
-			continue
-		}
-		newer.next.Store(v.next.Load())
-	}
-	r.sparse = 2*r.versions + len(times)/4
-}
-
-// anyBetween reports whether one of the sorted times is at least from and less than to.
-func anyBetween(times []uint64, from, to uint64) bool {
-	i, _ := slices.BinarySearch(times, from)
-	return i < len(times) && times[i] < to
-}
-
-// forget drops data that only finished transactions needed. The caller holds mu.
-func (s *Store) forget(oldest uint64) {
+// forget drops data that only finished transactions needed, after a commit of some writes. The caller holds mu.
+func (s *Store) forget(oldest uint64, writes int) {
+	s.overwritten.free(min(oldest, s.history.needed), writes+freedPerCommit)
 	s.gaps.forget(oldest, s.active.turn())
 	n := 0
 	for n < len(s.recent) && s.recent[n].commit <= oldest {

@@ -61,7 +61,8 @@
 // before another began, on any nodes, the first has the lower time. This holds while every clock is within its bound.
 // Each commit waits about as long as the clock's interval is wide.
 //
-// The store keeps all versions of the last 1.25 times Config.History in memory. A restart discards the history.
+// The store keeps all versions of the last 1.25 times Config.History in memory. A key that is not written again keeps its
+// versions for that long after its last write. A restart discards the history.
 //
 // # Backups
 //
@@ -84,4 +85,7 @@
 // read and written, and not with the number of commits since its begin. The store keeps the versions that open
 // transactions see, and a few between them. It also remembers the ranges that were read since the oldest open
 // transaction began, so end every transaction.
+//
+// Commits free the old versions, also of keys that they do not write: 256 keys for each commit, and one more for each
+// write. An idle store frees nothing.
 package mvcc

@@ -19,6 +19,8 @@ type record struct {
 	versions int    // the approximate number of versions
 	sparse   int    // with more versions, the invisible ones are searched
 
+	earlier, later *record // the neighbours in Store.overwritten
+
 	mark uint64 // in the index of gaps: the mark of the range that begins at the key
 }
 

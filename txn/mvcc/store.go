@@ -104,6 +104,8 @@ type Store struct {
 	history history
 	changes *changeLog // guarded by mu
 
+	overwritten overwritten
+
 	installed atomic.Uint64 // all versions of commits until this one are in the index
 
 	commits, conflicts, skews atomic.Uint64
