@@ -13,6 +13,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/shared"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -141,7 +142,7 @@ func readElem[E any](b []byte) (e E, err error) {
 		*v = string(b)
 		return e, nil
 	case *[]byte:
-		*v = bytes.Clone(b)
+		*v = shared.CloneBytes(b)
 		return e, nil
 	case *struct{}:
 		if len(b) > 0 {
@@ -155,7 +156,7 @@ func readElem[E any](b []byte) (e E, err error) {
 	}
 	other := new(E) // with &e, all cases would allocate
 	err = readOther(b, other)
-	return *other, err
+	return shared.Clip(*other), err
 }
 
 // readOther is the rest of readElem. It takes a pointer to a zero element.

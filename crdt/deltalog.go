@@ -97,7 +97,7 @@ func (l *DeltaLog) Since(peer coterie.NodeID) (first uint64, deltas [][]byte, co
 	case next < l.first:
 		return next, nil, false
 	}
-	return next, l.deltas[next-l.first:], true
+	return next, slices.Clip(l.deltas[next-l.first:]), true
 }
 
 // trim drops the deltas that all peers have, and the oldest deltas over the size limit.

@@ -96,7 +96,7 @@ func (n naming[N]) member(node N, weight float64) member[N] {
 	m := member[N]{node: node, name: n.name(node), weight: weight}
 	m.hash = n.hash(m.name)
 	if n.domains != nil {
-		m.domains = slices.Clone(n.domains(node))
+		m.domains = slices.Clip(slices.Clone(n.domains(node))) // callers of Domains share the list, and may append to it
 	}
 	return m
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -188,7 +189,7 @@ func (p *port) Send(to coterie.NodeID, payload []byte) error {
 			return fmt.Errorf("send to %q: %w", to, ErrUnknownPeer)
 		}
 	}
-	l.send(payload)
+	l.send(slices.Clip(payload)) // several receivers may get one payload, and append to it
 	return nil
 }
 

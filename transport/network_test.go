@@ -7,9 +7,11 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/transport"
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
+	"github.com/coterie-go/coterie/transport"
 )
 
 // both runs a test on a network that queues and on one that calls handlers directly.
@@ -214,4 +216,15 @@ func TestNetworkOfThousands(t *testing.T) {
 	for _, node := range nodes {
 		require.NoError(t, node.Close())
 	}
+}
+
+func TestNetworkDeliversNoSpareCapacity(t *testing.T) {
+	network := transport.NewNetwork(transport.NetworkConfig{})
+	a, b := network.Join("a"), network.Join("b")
+	defer a.Close()
+	defer b.Close()
+	got := make(chan []byte, 1)
+	b.Receive(func(_ coterie.NodeID, payload []byte) { got <- payload })
+	require.NoError(t, a.Send("b", habittest.Roomy("payload")))
+	habittest.Append(t, <-got)
 }

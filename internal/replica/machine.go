@@ -107,6 +107,8 @@ func (m *Machine) ApplyUnordered(unique uint64, command []byte) (result []byte) 
 
 func (m *Machine) apply(e coterie.Entry) (result []byte) {
 	m.last = e.Time
+	// The log shares the command, and the application may share the result. An append must not write behind either.
+	e.Command = slices.Clip(e.Command)
 	// The database may have this entry already, and would apply it twice; see Skips.
 	if m.Durable != nil {
 		result = m.applyDurably(e)
@@ -118,7 +120,7 @@ func (m *Machine) apply(e coterie.Entry) (result []byte) {
 	if m.awaitsLimits() && len(e.Command) > 0 {
 		m.limits.applied(m.Settle() == nil)
 	}
-	return result
+	return slices.Clip(result)
 }
 
 // awaitsLimits reports whether the Machine looks for the entry with its limits. A Byzantine replica does not, because it
@@ -134,7 +136,8 @@ func (m *Machine) Query(query []byte) ([]byte, error) {
 	if !m.current() { // a read waits for all committed entries, so the log lacks some that the application has
 		return nil, fmt.Errorf("%s: the state machine is at entry %d, and the log at %d; %s", m.protocol, m.batches.ended, m.Index, mismatchRemedy)
 	}
-	return m.app.Query(query)
+	result, err := m.app.Query(query)
+	return slices.Clip(result), err // see apply
 }
 
 // Await notes a read that needs the state at an index.

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 )
 
 func TestCloneBytesCopiesOnlySlicesOfBytes(t *testing.T) {
@@ -15,4 +17,11 @@ func TestCloneBytesCopiesOnlySlicesOfBytes(t *testing.T) {
 	require.Nil(t, CloneBytes([]byte(nil)))
 	require.NotNil(t, CloneBytes([]byte{}))
 	require.Zero(t, testing.AllocsPerRun(10, func() { numbers = CloneBytes(numbers) }))
+}
+
+func TestKeptSlicesHaveNoSpareCapacity(t *testing.T) {
+	numbers := make([]int, 1, 8)
+	habittest.Append(t, CloneBytes(json.RawMessage("1")))
+	habittest.Append(t, CloneBytes(numbers))
+	require.Nil(t, CloneBytes([]int(nil)))
 }

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/coterie-go/coterie"
@@ -51,7 +52,8 @@ func AppendString[S ~string](b []byte, s S) []byte {
 }
 
 // Reader reads fields from a byte slice. After its first error it returns only zero values. Bytes that it returns
-// are sub-slices of the input. It is a value: a copy continues from the same position.
+// are sub-slices of the input without spare capacity, so an append to them copies. It is a value: a copy continues from
+// the same position.
 type Reader struct {
 	rest []byte
 	err  error
@@ -85,7 +87,7 @@ func (r *Reader) Len() int { return len(r.rest) }
 
 // Rest reads all bytes that are left.
 func (r *Reader) Rest() []byte {
-	p := r.rest
+	p := slices.Clip(r.rest)
 	r.rest = nil
 	return p
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
@@ -150,4 +151,11 @@ func FuzzReader(f *testing.F) {
 			t.Fatal("Done failed, Err did not")
 		}
 	})
+}
+
+func TestReaderReturnsNoSpareCapacity(t *testing.T) {
+	r := NewReader(habittest.Roomy("\x01abc"))
+	habittest.Append(t, r.Bytes())
+	habittest.Append(t, r.Fixed(1))
+	habittest.Append(t, r.Rest())
 }

@@ -11,11 +11,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/testkit/testsize"
-	"github.com/coterie-go/coterie/membership"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
+	"github.com/coterie-go/coterie/membership"
 )
 
 var start = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -550,4 +552,11 @@ func TestIndexIsAMap(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestMetadataHasNoSpareCapacity(t *testing.T) {
+	c := newTestCore(t, Config{})
+	mustStep(t, c, packet(says{id: "x", life: 1, meta: "zone"}))
+	m, _ := c.Member("x")
+	habittest.Append(t, m.Meta)
 }

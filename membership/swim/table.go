@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/membership"
 )
@@ -142,7 +143,7 @@ func (c *Core) value(m *member) membership.Member[[]byte] {
 	if !m.complete() {
 		v.Err = membership.ErrPending
 	} else if m.metaSize > 0 {
-		v.Meta = []byte(m.meta())
+		v.Meta = slices.Clip([]byte(m.meta())) // all watchers share one event
 	}
 	return v
 }

@@ -1,6 +1,10 @@
 package locking
 
-import "github.com/coterie-go/coterie/txn/internal/sorted"
+import (
+	"slices"
+
+	"github.com/coterie-go/coterie/txn/internal/sorted"
+)
 
 // index holds the committed values, and their keys in order.
 type index struct {
@@ -15,7 +19,7 @@ func (x *index) apply(writes map[string]write) {
 		x.bytes += len(w.value) - len(old)
 		switch {
 		case !w.deleted:
-			x.values[key] = w.value
+			x.values[key] = slices.Clip(w.value) // with spare capacity, the appends of two readers would overwrite each other
 			if !exists {
 				x.bytes += len(key)
 				x.keys.Insert(key)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/groupcommit"
@@ -16,7 +17,7 @@ import (
 // Tx is a transaction. It holds its locks until its end. One goroutine at a time may use it.
 //
 // Each read and write may wait for a lock, and may return [ErrConflict]. If ctx is done during a wait, the transaction
-// is aborted. The store shares values with its callers, so no caller may change a value.
+// is aborted. The store shares values with its callers, so no caller may change a value. An append is safe.
 type Tx struct {
 	store    *Store
 	id       txn.ID // empty unless it is from Join
@@ -143,7 +144,7 @@ func (tx *Tx) lookup(key string) ([]byte, bool) {
 
 // Put takes an exclusive lock on a key, and sets the key at the commit.
 func (tx *Tx) Put(ctx context.Context, key string, value []byte) error {
-	return tx.write(ctx, key, write{value: value})
+	return tx.write(ctx, key, write{value: slices.Clip(value)}) // the transaction reads its own writes
 }
 
 // Delete takes an exclusive lock on a key, and removes the key at the commit. A missing key is not an error.

@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
+	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/txn"
 )
 
@@ -61,4 +63,24 @@ func TestRetryUnderWaitDieWaitsForTheWinner(t *testing.T) {
 		require.Empty(t, retried)
 		require.NoError(t, errors.Join(old.Commit(ctx), <-retried))
 	})
+}
+
+func TestNoValueHasSpareCapacity(t *testing.T) {
+	check := func(tx *Tx) error {
+		value, _, err := tx.Get(ctx, "k")
+		require.NoError(t, err)
+		habittest.Append(t, value)
+		entries, err := tx.Scan(ctx, "", "")
+		require.NoError(t, err)
+		habittest.Append(t, maps.Collect(entries)["k"])
+		return nil
+	}
+	cfg := Config{Journal: new(host.MemoryJournal)}
+	s := open(t, cfg)
+	require.NoError(t, s.Update(ctx, func(tx *Tx) error {
+		return errors.Join(tx.Put(ctx, "k", habittest.Roomy("v")), check(tx))
+	}))
+	require.NoError(t, s.View(ctx, check))
+	require.NoError(t, s.Close())
+	require.NoError(t, open(t, cfg).View(ctx, check))
 }

@@ -185,7 +185,7 @@ func (s *Store) startClock() error {
 }
 
 // Get returns a key's newest committed value, and whether there is one. It is a transaction of one read. It takes no
-// lock. The caller must not change the value.
+// lock. The caller must not change the value, but may append to it.
 func (s *Store) Get(key string) ([]byte, bool) {
 	r := s.index.find(key)
 	if r == nil {

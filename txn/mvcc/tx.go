@@ -114,8 +114,8 @@ func (tx *Tx) ID() txn.ID { return tx.id }
 // Snapshot is the time as of which the transaction reads.
 func (tx *Tx) Snapshot() clock.Timestamp { return clock.Timestamp{Time: tx.snapshot} }
 
-// Get returns a key's value, and whether there is one. The caller must not change the value. After the end of the
-// transaction it returns no value.
+// Get returns a key's value, and whether there is one. The caller must not change the value, but may append to it.
+// After the end of the transaction Get returns no value.
 func (tx *Tx) Get(key string) ([]byte, bool) {
 	if tx.state.load() != stateOpen {
 		return nil, false
@@ -175,6 +175,7 @@ func (tx *Tx) write(key string, w write) error {
 	if !w.deleted {
 		tx.emptied.Remove(key)
 	}
+	w.value = slices.Clip(w.value) // the transaction reads its own writes; see put
 	tx.writes[key] = w
 	return nil
 }

@@ -1,6 +1,8 @@
 package mvcc
 
-import "slices"
+import (
+	"slices"
+)
 
 // Old versions go in three ways:
 //
@@ -10,6 +12,8 @@ import "slices"
 
 // put adds a version to a key and removes versions that no transaction can see any more. The caller holds mu.
 func (s *Store) put(key string, v *version, oldest uint64) {
+	// All readers share the value. With spare capacity, one reader's append would overwrite the bytes that another has committed.
+	v.value = slices.Clip(v.value)
 	r := s.index.insert(key)
 	old := r.head.Load()
 	if old != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/internal/dump"
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -119,4 +120,13 @@ func TestWasteGivesEachRowOnce(t *testing.T) {
 	require.Empty(t, w.take(early))
 	require.Len(t, w.take(func(version) bool { return true }), 1)
 	require.True(t, w.empty())
+}
+
+func TestMemoryStoreSharesNoSpareCapacity(t *testing.T) {
+	var m MemoryStore
+	_, err := m.Swap(t.Context(), "k", 0, habittest.Roomy("v"))
+	require.NoError(t, err)
+	value, _, err := m.Get(t.Context(), "k")
+	require.NoError(t, err)
+	habittest.Append(t, value)
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -77,7 +78,7 @@ func (m *MemoryStore) Swap(ctx context.Context, key string, version uint64, valu
 	if m.cells == nil {
 		m.cells = make(map[string]cell)
 	}
-	m.cells[key] = cell{value, version + 1}
+	m.cells[key] = cell{slices.Clip(value), version + 1} // readers share the value, and may append to it
 	return true, nil
 }
 

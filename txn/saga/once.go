@@ -67,7 +67,7 @@ func OnceResult(ctx context.Context, store ResultStore, call Call, f func(contex
 		if err != nil {
 			return err
 		}
-		return store.SetResult(ctx, call.Key(), slices.Clone(result)) // a store in memory may keep it
+		return store.SetResult(ctx, call.Key(), slices.Clip(slices.Clone(result))) // a store in memory may keep it
 	})
 	if err != nil {
 		return nil, err

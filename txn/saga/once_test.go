@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/txn/saga"
 )
@@ -76,4 +77,26 @@ func TestLargerRetain(t *testing.T) {
 	}
 	require.Equal(t, 8, done, "all four are remembered")
 	require.NoError(t, e.Close())
+}
+
+func TestStepsShareNoSpareCapacity(t *testing.T) {
+	var last saga.Call
+	do := func(_ context.Context, call saga.Call) ([]byte, error) {
+		last = call
+		return habittest.Roomy("result"), nil
+	}
+	d := saga.Definition{Name: "d", Steps: []saga.Step{{Name: "a", Do: do}, {Name: "b", Do: do}}}
+	inBubble(t, saga.Config{Definitions: []saga.Definition{d}}, func(t *testing.T, e *saga.Engine) {
+		require.NoError(t, e.Run(t.Context(), "d", "1", habittest.Roomy("input")))
+	})
+	habittest.Append(t, last.Input)
+	habittest.Append(t, last.Results["a"])
+
+	table := bookings{}
+	book := func(ctx context.Context) ([]byte, error) { return do(ctx, last) }
+	_, err := saga.OnceResult(t.Context(), table, last, book)
+	require.NoError(t, err)
+	repeated, err := saga.OnceResult(t.Context(), table, last, book)
+	require.NoError(t, err)
+	habittest.Append(t, repeated)
 }

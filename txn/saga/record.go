@@ -202,6 +202,7 @@ func (b *book) apply(rec *record) error {
 		return b.replace(rec)
 	}
 	in := b.sagas[rec.id]
+	blob := slices.Clip(rec.blob) // steps share inputs and results, and may append to them
 	switch {
 	case !b.read:
 		return nil // the journal may begin earlier than Keep asked for: the checkpoint follows
@@ -214,7 +215,7 @@ func (b *book) apply(rec *record) error {
 		if in != nil { // it was forgotten then, by a smaller Config.Retain
 			b.forget(slices.Index(b.over, rec.id))
 		}
-		b.sagas[rec.id] = &instance{id: rec.id, def: rec.def, begun: time.Unix(0, rec.begun), input: rec.blob, state: Running, left: slices.Clone(rec.steps)}
+		b.sagas[rec.id] = &instance{id: rec.id, def: rec.def, begun: time.Unix(0, rec.begun), input: blob, state: Running, left: slices.Clone(rec.steps)}
 		b.openBytes += len(rec.blob)
 		return nil
 	case in == nil:
@@ -225,7 +226,7 @@ func (b *book) apply(rec *record) error {
 		if in.state != Running || !in.strike(rec.step) {
 			return fmt.Errorf("saga: step %q of %q, which is %v, done out of turn", rec.step, rec.id, in.state)
 		}
-		in.done = append(in.done, result{rec.step, rec.blob})
+		in.done = append(in.done, result{rec.step, blob})
 		b.openBytes += len(rec.blob)
 		if len(in.left) == 0 {
 			in.reason = "" // a cancellation has come too late

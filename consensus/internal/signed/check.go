@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
@@ -58,7 +59,7 @@ func executed(command []byte) []byte {
 	case command[0] == opLocal:
 		return command[1:]
 	case command[0] == OpExecute && len(command) >= clientHeader+ed25519.SignatureSize:
-		return command[clientHeader : len(command)-ed25519.SignatureSize]
+		return slices.Clip(command[clientHeader : len(command)-ed25519.SignatureSize])
 	}
 	return nil
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/internal/swarmtest"
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
@@ -207,4 +208,20 @@ func TestManyClientsAreKnown(t *testing.T) {
 	require.Contains(t, ask(0, now.Add(all)), "too old", "the reply is gone, and the command is not executed again")
 	require.Equal(t, byte(0), ask(0, now.Add(all+1))[0])
 	require.Equal(t, strconv.Itoa(all+1), string(app.Apply(coterie.Entry{})))
+}
+
+// appender appends to each command.
+type appender struct{ swarmtest.Sum }
+
+func (*appender) Apply(e coterie.Entry) []byte { return append(e.Command, '\n') }
+
+func TestAppendToACommandLeavesItsSignature(t *testing.T) {
+	_, keys := testKeys()
+	now := time.Unix(1000, 0)
+	command := Command(keys["a"], OpExecute, uint64(now.UnixNano()), []byte("1"))
+	logged := bytes.Clone(command)
+	reply := NewTable("pbft", new(appender), 0).Apply(coterie.Entry{Time: now, Command: logged})
+	require.Equal(t, "\x001\n", string(reply))
+	require.Equal(t, command, logged)
+	habittest.Append(t, executed(command))
 }

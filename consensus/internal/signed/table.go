@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -155,7 +156,7 @@ func (t *clients) Apply(e coterie.Entry) []byte {
 	}
 	r := wire.NewReader(rest[ed25519.PublicKeySize:])
 	timestamp := r.Uint64()
-	e.Command = e.Command[clientHeader:signed]
+	e.Command = slices.Clip(e.Command[clientHeader:signed]) // an append would overwrite the signature in the log
 	return t.execute(key, op, timestamp, e)
 }
 

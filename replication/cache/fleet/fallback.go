@@ -50,7 +50,7 @@ func (c *Core) fallBack(read *call) {
 	if e != nil && !e.Absent && !deadline.Passed(c.now, c.validUntil(&e.Item).Add(stale)) {
 		c.metrics.StaleAnswers++
 		c.store.policy.Touch(e)
-		r.Value, r.Err = e.Item.value, nil
+		r.Value, r.Err = e.Item.result()
 	}
 	c.out.Emit(r)
 }

@@ -38,7 +38,7 @@ func (i *item) result() ([]byte, error) {
 	if i.absent {
 		return nil, cache.ErrNotFound
 	}
-	return i.value, nil
+	return slices.Clip(i.value), nil // all reads share the value
 }
 
 func (i *item) weight() int64 {
