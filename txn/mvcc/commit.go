@@ -141,6 +141,7 @@ func (s *Store) install(tx *Tx, foot *footprint) (time uint64, err error) {
 		v := &version{time: time, stamp: tx.stamp, value: w.value, deleted: w.deleted}
 		if foot != nil {
 			v.writers = foot.asWriter(time)
+			v.precedes = foot.precedes
 		}
 		s.put(key, v, min(oldest, s.history.needed))
 	}

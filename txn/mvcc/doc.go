@@ -35,6 +35,9 @@
 // reject a transaction that would have been harmless. The store looks for antidependencies when a transaction ends, so
 // that a read costs little.
 //
+// A transaction that only reads fails only if its snapshot contains the commit at the end of such a structure. This is
+// the rule of PostgreSQL (Ports and Grittner, README-SSI). It lets a long [Store.View] finish under steady writes.
+//
 // # Transactions over several stores
 //
 // Transactions over several Serializable stores, committed by package txn/twophase, are serializable over all of them.

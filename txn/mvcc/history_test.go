@@ -359,6 +359,10 @@ func runOps(s *Store, id txn.ID, ops []consistency.TxnOp, prepare bool) ([]consi
 
 func list(tx *Tx, key string) []int64 {
 	v, _ := tx.Get(key)
+	return parseList(v)
+}
+
+func parseList(v []byte) []int64 {
 	var values []int64
 	for f := range strings.FieldsSeq(string(v)) {
 		var n int64

@@ -26,12 +26,13 @@ type record struct {
 
 // version is a value as of a commit. Only next ever changes: it is cut when no transaction can see the older versions.
 type version struct {
-	time    uint64
-	stamp   uint64 // the commit time that all stores of the transaction share; at most time
-	value   []byte
-	deleted bool
-	writers writers // the writers of the key, up to this version
-	next    atomic.Pointer[version]
+	time     uint64
+	stamp    uint64 // the commit time that all stores of the transaction share; at most time
+	value    []byte
+	deleted  bool
+	writers  writers // the writers of the key, up to this version
+	precedes uint64  // the earliest commit that overwrote a read of this version's writer; 0 if none
+	next     atomic.Pointer[version]
 }
 
 // at returns the version that a snapshot sees, nil if there is none.
@@ -45,6 +46,14 @@ func (r *record) at(snapshot uint64) *version {
 		}
 	}
 	return nil
+}
+
+// after returns the first kept version after a time, nil if there is none.
+func (r *record) after(time uint64) (first *version) {
+	for v := r.head.Load(); v != nil && v.time > time; v = v.next.Load() {
+		first = v
+	}
+	return first
 }
 
 // index finds records by key, and in order. Readers take no lock; changes are made under Store.mu.

@@ -14,13 +14,19 @@ import (
 //   - The transaction is not a pivot, with regard to the transactions that ended before.
 //   - No antidependency leads from it to a pivot that has committed.
 //
+// The second check is narrower for a transaction that only reads, as in PostgreSQL (Ports and Grittner, README-SSI). A cycle
+// can enter such a reader only from a commit that the reader sees. The transaction behind the pivot is the first of the cycle
+// to commit, so the reader sees that commit too. Therefore a pivot is harmless if all its antidependencies lead to commits
+// after the reader's snapshot.
+//
 // A distributed transaction may have one antidependency here and the other one in another store, so that no store sees both. So
 // no antidependency to or from such a transaction is allowed. Then a transaction that follows it in one store has begun after
 // the end there, hence after the begin everywhere, and no other store can order the two differently. There is one exception:
 // a transaction that only reads, in this store alone, may come before it. Otherwise it would have to wait for the decision.
 //
-// The cost of the checks does not depend on how many transactions have committed since the begin. Each key and each gap
-// between keys knows its newest readers, and each version knows the newest pivot among the writers of its key.
+// The time under the lock does not depend on how many transactions have committed since the begin. Each key and each gap
+// between keys knows its newest readers, and each version knows the newest pivot among the writers of its key. The first
+// version after each open snapshot stays, however many follow it.
 
 // role is the kind of a reader. It decides whether a later writer of the same key may commit.
 type role int
@@ -66,7 +72,7 @@ func (tx *Tx) concurrent(r role, mark uint64) bool {
 type footprint struct {
 	commit      uint64
 	distributed bool
-	pivot       bool     // an antidependency leads from this transaction to a transaction that committed earlier
+	precedes    uint64   // the earliest commit to which an antidependency leads from this transaction; 0 if it is not a pivot
 	writes      []string // in order
 	ranges      []span   // for a prepared transaction: its ranges in order, with gaps between them
 }
@@ -81,7 +87,7 @@ func (w *writers) add(other writers) {
 
 // asWriter describes the transaction as the only writer, at a commit time.
 func (f *footprint) asWriter(commit uint64) (w writers) {
-	if f.pivot {
+	if f.precedes > 0 {
 		w.pivot = commit
 	}
 	if f.distributed {
@@ -90,26 +96,65 @@ func (f *footprint) asWriter(commit uint64) (w writers) {
 	return w
 }
 
+// overwrites sums up the commits that overwrote the reads of one transaction. The zero value has no commit.
+type overwrites struct {
+	first    uint64 // the earliest of the commits
+	precedes uint64 // the earliest commit that a pivot among them precedes; 0 if there is no pivot
+	writers  writers
+}
+
+func (o *overwrites) add(commit, precedes uint64, by writers) {
+	o.first = earliest(o.first, commit)
+	o.precedes = earliest(o.precedes, precedes)
+	o.writers.add(by)
+}
+
+// addKey adds the commits of a key after a time. Only the first writer after a snapshot can precede a commit within the
+// snapshot, because the later writers of the key began after the first had committed.
+func (o *overwrites) addKey(r *record, since uint64) {
+	if v := r.after(since); v != nil {
+		o.add(v.time, v.precedes, r.head.Load().writers)
+	}
+}
+
+func (o *overwrites) addRanges(x *index, ranges []span, since uint64) {
+	for _, span := range ranges {
+		for r := x.seek(span.from); r != nil && span.contains(r.key); r = r.next[0].Load() {
+			o.addKey(r, since)
+		}
+	}
+}
+
+// earliest returns the earlier of two times, where 0 stands for none.
+func earliest(a, b uint64) uint64 {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}
+
 // edges collects the antidependencies of one transaction.
 type edges struct {
 	tx       *Tx
-	in, out  bool
+	in       bool
+	out      overwrites
 	rejected bool
 }
 
-// to records that the transaction read values that others overwrote, most recently at the time newest.
-func (e *edges) to(newest uint64, by writers) {
+// outForbidden reports whether an antidependency to a committed transaction rejects the transaction by itself.
+func (e *edges) outForbidden() bool {
 	since := e.tx.snapshot
-	if newest <= since {
-		return
+	switch {
+	case e.tx.distributed:
+		return e.out.first > 0
+	case e.tx.role() == localReader:
+		return e.out.precedes > 0 && e.out.precedes <= since
 	}
-	e.out = true
-	e.rejected = e.rejected || e.tx.distributed || by.pivot > since || by.distributed > since && e.tx.role() != localReader
+	return e.out.writers.pivot > since || e.out.writers.distributed > since
 }
 
 // toPrepared records that the transaction read a value that a prepared one will overwrite.
 func (e *edges) toPrepared() {
-	e.out = true
 	e.rejected = e.rejected || e.tx.role() != localReader
 }
 
@@ -127,11 +172,9 @@ func (e *edges) from(m marks) {
 // caller holds mu.
 func (s *Store) antidependencies(tx *Tx) (*footprint, bool) {
 	foot := &footprint{distributed: tx.distributed, writes: slices.Sorted(maps.Keys(tx.writes)), ranges: tx.ranges}
-	e := edges{tx: tx}
+	e := edges{tx: tx, out: tx.found}
 	for r := range tx.reads {
-		if v := r.head.Load(); v != nil {
-			e.to(v.time, v.writers)
-		}
+		e.out.addKey(r, tx.unchecked())
 		if r.prepared != nil {
 			e.toPrepared()
 		}
@@ -145,8 +188,9 @@ func (s *Store) antidependencies(tx *Tx) (*footprint, bool) {
 	}
 	s.rangesWritten(&e)
 	s.rangesPrepared(&e, foot)
-	foot.pivot = e.out
-	return foot, !e.rejected && (!e.in || !e.out)
+	foot.precedes = e.out.first
+	pivot := e.in && e.out.first > 0
+	return foot, !e.rejected && !pivot && !e.outForbidden()
 }
 
 // rangesWritten looks for those that have written into the ranges that the transaction read.
@@ -155,45 +199,39 @@ func (s *Store) rangesWritten(e *edges) {
 	if len(tx.ranges) == 0 {
 		return
 	}
-	since := max(tx.snapshot, tx.looked)
+	since := tx.unchecked()
 	if s.dropped > since { // so many have committed since that they are not remembered
-		s.look(tx)
-		since = s.last
+		e.out.addRanges(&s.index, tx.ranges, since)
+		return
 	}
-	e.to(tx.newest, tx.writers)
 	first := sort.Search(len(s.recent), func(i int) bool { return s.recent[i].commit > since })
 	for _, f := range s.recent[first:] {
 		if meet(tx.ranges, f.writes) {
-			e.to(f.commit, f.asWriter(f.commit))
+			e.out.add(f.commit, f.precedes, f.asWriter(f.commit))
 		}
 	}
 }
 
-// lookAhead looks at the ranges that a transaction read, without the lock, if many others have committed since its begin.
-// Later commits are checked under the lock.
+// lookAhead looks at the keys and ranges that a transaction read, without the lock, if many others have committed since
+// its begin. Later commits are checked under the lock.
 func (s *Store) lookAhead(tx *Tx) {
 	if s.cfg.Level == Snapshot || tx.state.load() != stateOpen {
 		return
 	}
 	tx.ranges = merge(tx.ranges)
-	if len(tx.ranges) > 0 && s.commits.Load()-tx.commits > uint64(s.few) {
-		installed := s.installed.Load()
-		s.look(tx)
-		tx.looked = installed
+	if s.commits.Load()-tx.commits <= uint64(s.few) {
+		return
 	}
+	installed := s.installed.Load()
+	for r := range tx.reads {
+		tx.found.addKey(r, tx.snapshot)
+	}
+	tx.found.addRanges(&s.index, tx.ranges, tx.snapshot)
+	tx.looked = installed
 }
 
-// look records the writes into the ranges that a transaction read.
-func (s *Store) look(tx *Tx) {
-	for _, span := range tx.ranges {
-		for r := s.index.seek(span.from); r != nil && span.contains(r.key); r = r.next[0].Load() {
-			if v := r.head.Load(); v != nil && v.time > tx.snapshot {
-				tx.newest = max(tx.newest, v.time)
-				tx.writers.add(v.writers)
-			}
-		}
-	}
-}
+// unchecked returns the time after which lookAhead has not checked the commits.
+func (tx *Tx) unchecked() uint64 { return max(tx.snapshot, tx.looked) }
 
 // rangesPrepared looks for antidependencies between a transaction and the prepared ones, through ranges that either has read.
 func (s *Store) rangesPrepared(e *edges, foot *footprint) {

@@ -272,6 +272,9 @@ func (s *Store) settle(ctx context.Context, pause time.Duration) {
 
 // View runs f in a read-only transaction. In a Serializable store it runs f again, as long as ctx allows, if the reads
 // of f fit no serial order. Only the last run counts, so no effect of an earlier run of f may remain.
+//
+// The length of f does not matter. Only a writer that had not committed at the begin of the View can cause another run.
+// That writer must have read a value that was overwritten before the begin, and must write a key that f reads.
 func (s *Store) View(ctx context.Context, f func(tx *Tx) error) error {
 	return s.try(ctx, true, f)
 }

@@ -37,10 +37,9 @@ type Tx struct {
 	ranges  []span               // the scanned ranges, and the keys that reads have not found
 	foot    *footprint           // set since the transaction was prepared
 
-	commits uint64  // the store's count of commits at the begin
-	looked  uint64  // commits up to this time were checked for writes into the ranges; 0 for none
-	newest  uint64  // the newest of those writes
-	writers writers // the writers of those writes
+	commits uint64     // the store's count of commits at the begin
+	looked  uint64     // commits up to this time were checked for overwrites of the reads; 0 for none
+	found   overwrites // the result of that check
 
 	promise *groupcommit.Batch // the journal record of the preparation
 

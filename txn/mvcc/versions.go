@@ -62,7 +62,8 @@ func (s *Store) thin(r *record) {
 	r.versions = 1
 	for v := newer.next.Load(); v != nil; v = v.next.Load() {
 		// A transaction sees v if its snapshot is at the time of v or later, and before the next version.
-		if newer.time > next || anyBetween(times, v.time, newer.time) || anyBetween(stamps, v.stamp, newer.stamp) {
+		seen := newer.time > next || anyBetween(times, v.time, newer.time) || anyBetween(stamps, v.stamp, newer.stamp)
+		if seen || s.cfg.Level == Serializable && v.followsAny(times) {
 			r.versions++
 			newer = v
 			continue
@@ -70,6 +71,15 @@ func (s *Store) thin(r *record) {
 		newer.next.Store(v.next.Load())
 	}
 	r.sparse = 2*r.versions + len(times)/4
+}
+
+// followsAny reports whether v is the first version after one of the sorted snapshots. Validation needs that version.
+func (v *version) followsAny(snapshots []uint64) bool {
+	var from uint64
+	if older := v.next.Load(); older != nil {
+		from = older.time
+	}
+	return anyBetween(snapshots, from, v.time)
 }
 
 // anyBetween reports whether one of the sorted times is at least from and less than to.
