@@ -143,7 +143,8 @@ type peer struct {
 	filled   bool          // since this node was emptied
 	rejected bool          // its current incarnation
 
-	memberSince time.Duration // local time since when a round with it can be expected; 0 for the start
+	graceFrom time.Duration // local time since when a round with it can be expected; 0 for the start
+	lastRound time.Duration // like synced, but it outlasts a new placement and a rebuild: it only shows that the two were in touch
 }
 
 // NewCore returns a node that remembers nothing until Replay. The error names the fields of Config that are wrong.

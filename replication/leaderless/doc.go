@@ -97,7 +97,8 @@
 // deletion or is rejected.
 //
 // A node rejects a replica if no round of anti-entropy with it could be ended for all that time, while rounds with most
-// other nodes could. A rejected node serves no requests until it was emptied and filled again: see [Node.Rebuild].
+// other nodes could. That time begins again when either node gets a new placement or is rebuilt.
+// A rejected node serves no requests until it was emptied and filled again: see [Node.Rebuild].
 // Clocks decide when this happens, not whether it is correct. Hints are the exception: see the fault model.
 //
 // # Space

@@ -201,7 +201,7 @@ func (c *Core) finishSync(p *peer) {
 	s.exchange = nil
 	c.metrics.SyncRounds++
 	c.metrics.SyncKeys += uint64(s.keys)
-	p.synced = s.begun
+	p.synced, p.lastRound = s.begun, s.begun
 	c.out.Emit(Synced{Peer: p.id, Keys: s.keys, Bytes: s.bytes})
 	if c.meta.refill && p.serving && s.begun >= c.refillFrom {
 		p.filled = true
@@ -212,8 +212,17 @@ func (c *Core) finishSync(p *peer) {
 // restartSync drops the rounds with a peer, because by a new placement the two nodes hold other keys in common.
 func (c *Core) restartSync(p *peer) {
 	c.endSync(p)
-	p.synced = 0
+	c.forgetRounds(p)
 	p.sync.at = c.now.Add(c.soon())
+}
+
+// forgetRounds notes that the ended rounds no longer show which keys a peer has, after a new placement or a rebuild.
+//
+// The peer gets a whole Grace for its next round. Otherwise it would seem absent since this node started, and the next due
+// tombstone would reject it. The delay is safe: a tombstone stays until the peer has ended a new round or is rejected.
+func (c *Core) forgetRounds(p *peer) {
+	p.synced = 0
+	p.graceFrom = c.local()
 }
 
 // endSync gives the round in progress up; the next one comes soon.

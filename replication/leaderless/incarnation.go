@@ -70,7 +70,8 @@ func (c *Core) heard(p *peer, h *header) bool {
 		}
 	}
 	if h.incarnation > p.incarnation {
-		p.incarnation, p.synced = h.incarnation, 0
+		p.incarnation = h.incarnation
+		c.forgetRounds(p)
 		if p.rejected {
 			c.accept(p)
 		}

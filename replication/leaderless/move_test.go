@@ -58,7 +58,7 @@ func (c *world) whenSynced(p Placement, then func()) {
 		if !slices.Contains(slices.Collect(p.Ring.Nodes()), id) && !slices.Contains(slices.Collect(p.Also.Nodes()), id) {
 			continue
 		}
-		if core == nil || len(core.Status().SyncedWith) < len(core.members)-(core.cfg.W-1) {
+		if core != nil && len(core.Status().SyncedWith) < len(core.members)-(core.cfg.W-1) || core == nil && id != c.absent {
 			c.After(20*time.Millisecond, func() { c.whenSynced(p, then) })
 			return
 		}
@@ -117,7 +117,12 @@ func TestRingChangesUnderFaults(t *testing.T) {
 				c.all = append(c.all, "d")
 			}
 			c.keepsConfig = seed%4 < 2
-			c.moveAround(c.cfg.Ring, ring(t, "b", "c", "d"), ring(t, "a", "c", "d"), ring(t, c.all...))
+			var age time.Duration
+			if c.cfg.Grace > 0 && seed%8 < 4 { // tombstones are due when the first change begins
+				age = c.cfg.Grace + 500*time.Millisecond
+				c.churn()
+			}
+			c.After(age, func() { c.moveAround(c.cfg.Ring, ring(t, "b", "c", "d"), ring(t, "a", "c", "d"), ring(t, c.all...)) })
 		})
 		require.NoError(t, err)
 		moves += c.moves

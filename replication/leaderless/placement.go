@@ -77,7 +77,7 @@ func (c *Core) SetPlacement(now time.Time, p Placement) error {
 	c.widen()
 	for _, p := range c.members {
 		p.sync.at = now.Add(c.soon())
-		p.memberSince = c.local()
+		p.graceFrom = c.local()
 		c.send(p, &message{kind: msgHello, ask: true}, true)
 	}
 	c.place()
@@ -148,8 +148,8 @@ func (c *Core) setMembers() {
 			if p.member || id == c.cfg.ID {
 				continue
 			}
-			if p.member = true; p.memberSince == 0 && !c.began.IsZero() {
-				p.memberSince = c.local()
+			if p.member = true; p.graceFrom == 0 && !c.began.IsZero() {
+				p.graceFrom = c.local()
 			}
 			c.members = append(c.members, p)
 		}
@@ -157,7 +157,7 @@ func (c *Core) setMembers() {
 	slices.SortFunc(c.members, func(a, b *peer) int { return cmpID(a.id, b.id) })
 	for _, p := range c.peers {
 		if !p.member {
-			p.memberSince = 0
+			p.graceFrom = 0
 			p.link = nil
 		}
 	}

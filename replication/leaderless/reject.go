@@ -26,7 +26,7 @@ func (c *Core) tellRejected(p *peer) {
 // accept ends the rejection of a peer.
 func (c *Core) accept(p *peer) {
 	p.rejected = false
-	p.memberSince = c.local()
+	p.graceFrom = c.local()
 	c.meta.rejected = slices.DeleteFunc(c.meta.rejected, func(o origin) bool { return o.node == p.id })
 	c.saveMeta()
 }
@@ -49,11 +49,14 @@ func (c *Core) onRejected(p *peer, m *message) {
 	c.out.Emit(Refused{By: p.id})
 }
 
-// amongMost reports whether this node has been in touch with most others within the grace, and rejects none of those.
+// amongMost reports whether this node has been in touch with most others within half of the grace, and rejects none of those.
+//
+// The whole grace would be too long. The last rounds of a node that is cut off lie up to Config.SyncEvery apart. When its
+// first peer is overdue, the others would still count, and the node would reject that healthy peer.
 func (c *Core) amongMost() bool {
 	near := 1
 	for _, p := range c.members {
-		if !p.rejected && p.synced > 0 && c.local()-p.synced < c.cfg.Grace {
+		if !p.rejected && p.lastRound > 0 && c.local()-p.lastRound < c.cfg.Grace/2 {
 			near++
 		}
 	}
@@ -109,8 +112,8 @@ func (c *Core) Rebuild(now time.Time) error {
 	}
 	for _, p := range c.members {
 		c.endSync(p)
-		p.filled, p.rejected, p.synced, p.sync.at = false, false, 0, now
-		p.memberSince = c.local()
+		c.forgetRounds(p)
+		p.filled, p.rejected, p.sync.at = false, false, now
 	}
 	c.forgetAll()
 	c.clearTrees()

@@ -122,6 +122,7 @@ func TestReplicaThatWasAwayForLessThanGrace(t *testing.T) {
 // quorum although all nodes were up.
 func TestNodesThatRejectEachOtherSettleIt(t *testing.T) {
 	w := quiet(t, 5, plain)
+	w.rejectsByHand = true
 	key := keyOf(t, w.core("a").read, "a", "d", "e")
 	w.must("a", key, "v", Got{})
 	w.settle()

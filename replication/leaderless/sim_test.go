@@ -80,7 +80,12 @@ type world struct {
 	placed  map[coterie.NodeID]Placement // by the operator
 	moving  bool
 
-	keepsConfig bool // the operator never edits Config.Ring
+	keepsConfig bool           // the operator never edits Config.Ring
+	absent      coterie.NodeID // the operator does not wait for this node while it is down
+
+	rounds        map[pair][2]time.Time // when the last two rounds of anti-entropy ended, the earlier one first
+	rejections    []pair
+	rejectsByHand bool // the test calls Core.reject itself
 
 	moves, reads, writes, unknown, rebuilt, accepted, hints, expired int
 }
@@ -92,7 +97,7 @@ func newWorld(tb testing.TB, n int, cfg Config, simulated sim.Config) *world {
 	c := &world{
 		World: w, t: tb, all: ids(n), cfg: cfg,
 		keys: map[string]*history{}, pending: map[coterie.NodeID]map[uint64]func(any){},
-		placed: map[coterie.NodeID]Placement{},
+		placed: map[coterie.NodeID]Placement{}, rounds: map[pair][2]time.Time{},
 	}
 	for _, id := range c.all {
 		c.add(id)
@@ -162,6 +167,10 @@ func (c *world) event(id coterie.NodeID, event any) {
 		c.hints++
 	case HintExpired:
 		c.expired++
+	case Synced:
+		c.noteRound(pair{id, e.Peer})
+	case PeerRefused:
+		c.judgeRejection(pair{id, e.Peer})
 	case Refused:
 		c.After(50*time.Millisecond, func() { c.rebuild(id, 0) })
 	case Rebuilt:

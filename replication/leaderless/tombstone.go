@@ -139,7 +139,7 @@ func (c *Core) known(it *item) bool {
 	for _, p := range c.spot(it.key).peers {
 		switch {
 		case p.id == c.cfg.ID || p.rejected || p.synced > it.heldSince:
-		case c.local()-max(p.synced, p.memberSince, c.base) >= c.cfg.Grace:
+		case c.local()-max(p.synced, p.graceFrom, c.base) >= c.cfg.Grace:
 			away = append(away, p)
 		default:
 			all = false

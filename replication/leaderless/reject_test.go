@@ -1,0 +1,170 @@
+package leaderless
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
+	"github.com/coterie-go/coterie/transport/sim"
+	"github.com/coterie-go/coterie/transport/sim/simtest"
+)
+
+// pair is a node and one of its peers.
+type pair struct{ node, peer coterie.NodeID }
+
+// noteRound records that a round of anti-entropy has ended.
+func (c *world) noteRound(p pair) { c.rounds[p] = [2]time.Time{c.rounds[p][1], c.Now()} }
+
+// judgeRejection fails the run if a node rejects a peer with which it has had a whole round within Grace. The last round
+// began after the previous one had ended. The margin is for the drift of clocks and for events that wait for the disk.
+func (c *world) judgeRejection(p pair) {
+	c.rejections = append(c.rejections, p)
+	ago := c.Now().Sub(c.rounds[p][0])
+	if ago < c.cfg.withDefaults().Grace*9/10 && c.broken == nil && !c.rejectsByHand {
+		c.broken = fmt.Errorf("%s rejects the healthy node %s: a whole round has ended within the last %v", p.node, p.peer, ago)
+	}
+}
+
+// churn writes and deletes one new key after another while the world is busy. After Grace, tombstones are due all the time.
+func (c *world) churn() {
+	if !c.busy {
+		return
+	}
+	c.After(100*time.Millisecond, c.churn)
+	id, key := c.all[c.Rand().IntN(len(c.all))], fmt.Sprint("churn", c.next)
+	c.put(id, key, "v", nil, nil, func(error) {
+		c.After(0, func() {
+			c.get(id, key, Quorum{}, func(got Got) {
+				if len(got.Values) > 0 {
+					c.After(0, func() { c.put(id, key, "", got.Values, got.Context, func(error) {}) })
+				}
+			})
+		})
+	})
+}
+
+const shortGrace = 3 * time.Second
+
+// aged returns a store of n nodes without faults. It deletes keys all the time, and has run for longer than Grace.
+func aged(t *testing.T, seed uint64, n int, members ...coterie.NodeID) *world {
+	t.Helper()
+	cfg := testConfig()
+	cfg.Grace, cfg.Ring = shortGrace, ring(t, members...)
+	w := newWorld(t, n, cfg, sim.Config{Seed: seed})
+	w.busy, w.keepsConfig = true, true
+	w.churn()
+	require.NoError(t, w.Run(shortGrace+time.Second))
+	return w
+}
+
+func (c *world) restart(id coterie.NodeID) {
+	c.Crash(id)
+	c.Restart(id)
+}
+
+// requireNoRejection lets Grace pass once more. All tombstones must then go, although no node was rejected.
+func (c *world) requireNoRejection() {
+	c.t.Helper()
+	c.busy = false
+	require.NoError(c.t, c.Run(2*shortGrace))
+	require.Empty(c.t, c.rejections)
+	for _, id := range c.all {
+		require.Zero(c.t, c.core(id).Status().Deleted, id)
+	}
+}
+
+// The operator is slow, so each node hears of the new placement of its peers before it gets the placement itself.
+func TestRingChangeOfAnAgedStoreRejectsNoNode(t *testing.T) {
+	all := ids(5)
+	for name, rings := range map[string][2][]coterie.NodeID{
+		"grow": {all[:4], all}, "shrink": {all, all[:4]}, "replace": {all[:4], all[1:]},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simtest.Seeds(t, testsize.N(20, 500), func(t *testing.T, seed uint64) {
+				t.Helper()
+				w := aged(t, seed, len(all), rings[0]...)
+				from, to := w.cfg.Ring, ring(t, rings[1]...)
+				for _, step := range []Placement{{from, to}, {from, to}, {to, from}, {Ring: to}} {
+					for _, id := range slices.Backward(all) {
+						w.placed[id] = step
+						w.place(id)
+						require.NoError(t, w.Run(200*time.Millisecond))
+					}
+					if seed%2 == 0 {
+						w.restart(all[w.Rand().IntN(len(all))])
+					}
+					require.NoError(t, w.Run(time.Duration(1+w.Rand().IntN(4))*time.Second))
+				}
+				w.requireNoRejection()
+			})
+		})
+	}
+}
+
+func TestRebuildInAnAgedStoreRejectsNoNode(t *testing.T) {
+	simtest.Seeds(t, testsize.N(20, 500), func(t *testing.T, seed uint64) {
+		t.Helper()
+		w := aged(t, seed, 3, ids(3)...)
+		for _, id := range w.all {
+			w.do(id, func(now time.Time, core *Core) { require.NoError(t, core.Rebuild(now)) })
+			require.NoError(t, w.Run(20*time.Millisecond))
+			if seed%2 == 0 {
+				w.restart(id)
+			}
+			require.NoError(t, w.Run(shortGrace+time.Second))
+			require.True(t, w.core(id).serving())
+		}
+		w.requireNoRejection()
+	})
+}
+
+// No round with c has ended for longer than Grace, but no tombstone was due. Its new incarnation has missed no deletion.
+func TestRebuiltNodeGetsAWholeGrace(t *testing.T) {
+	w := quiet(t, 3, func(c *Config) { c.Grace = shortGrace })
+	w.cutOff()
+	require.NoError(t, w.Run(time.Second))
+	w.must("a", "x", "v", Got{})
+	w.must("a", "x", "", w.mustGet("a", "x", Quorum{}))
+	require.NoError(t, w.Run(shortGrace-500*time.Millisecond))
+	w.Heal()
+	w.Cut("a", "c") // a hears of the new incarnation, but cannot end a round yet
+	w.Cut("b", "c")
+	w.do("c", func(now time.Time, core *Core) { require.NoError(t, core.Rebuild(now)) })
+	require.NoError(t, w.Run(time.Second))
+	w.Join("a", "c")
+	w.Join("b", "c")
+	w.requireNoRejection()
+}
+
+// Nodes a and c reject each other, and a is to go on. A new placement must not make a believe that it is the absent node.
+func TestNewPlacementDoesNotDecideAMutualRejection(t *testing.T) {
+	w := quiet(t, 3, plain)
+	w.rejectsByHand = true
+	require.NoError(t, w.Run(time.Second))
+	w.do("a", func(_ time.Time, core *Core) { core.reject(core.peer("c")) })
+	w.do("c", func(_ time.Time, core *Core) { core.reject(core.peer("a")) })
+	w.placed["a"] = Placement{Ring: ring(t, w.all...)}
+	w.place("a")
+	require.NoError(t, w.Run(5*time.Second))
+	require.Zero(t, w.core("a").meta.incarnation)
+	require.EqualValues(t, 1, w.core("c").meta.incarnation)
+}
+
+// The last rounds of c with its peers have ended at different times. So one peer is overdue while the others are not yet.
+func TestNodeThatIsCutOffRejectsNoNode(t *testing.T) {
+	simtest.Seeds(t, testsize.N(50, 500), func(t *testing.T, seed uint64) {
+		t.Helper()
+		w := aged(t, seed, 3, ids(3)...)
+		w.placed["c"] = Placement{Ring: w.cfg.Ring}
+		w.place("c") // spreads its rounds over SyncEvery
+		require.NoError(t, w.Run(time.Second))
+		w.cutOff()
+		require.NoError(t, w.Run(2*shortGrace))
+		require.ElementsMatch(t, []pair{{"a", "c"}, {"b", "c"}}, w.rejections)
+	})
+}
