@@ -94,7 +94,8 @@
 // # Deletion
 //
 // A deleted key leaves a tombstone. Its replicas drop the tombstone after Config.Grace, once each other replica has the
-// deletion or is rejected.
+// deletion or is rejected. A node of the ring that may have missed a change of the [Placement] counts as a replica of
+// every key. Tombstones also stay until Config.HintTTL after a change, while the former replicas hand their keys over.
 //
 // A node rejects a replica if no round of anti-entropy with it could be ended for all that time, while rounds with most
 // other nodes could. That time begins again when either node gets a new placement or is rebuilt.

@@ -80,6 +80,10 @@ func (c *Core) heard(p *peer, h *header) bool {
 		if p.ring != 0 {
 			c.restartSync(p)
 		}
+		// The first responses after a start are no news. Otherwise a node that restarts often would drop no tombstone.
+		if p.ring != 0 || c.local()-c.base > c.cfg.Timeout {
+			p.placedAt = c.local()
+		}
 		p.ring = h.ring
 	}
 	p.clock = max(p.clock, h.clock)

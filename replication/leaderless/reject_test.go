@@ -67,15 +67,24 @@ func (c *world) restart(id coterie.NodeID) {
 	c.Restart(id)
 }
 
-// requireNoRejection lets Grace pass once more. All tombstones must then go, although no node was rejected.
+// awaitNoTombstones may need several times Grace, because a node that takes a tombstone from a peer may keep it for a whole Grace.
+func (c *world) awaitNoTombstones() {
+	c.t.Helper()
+	for range 10 {
+		require.NoError(c.t, c.Run(shortGrace))
+		if !slices.ContainsFunc(c.all, func(id coterie.NodeID) bool { return c.core(id).Status().Deleted > 0 }) {
+			return
+		}
+	}
+	c.t.Fatal("tombstones stay")
+}
+
+// requireNoRejection ends the load. All tombstones must then go, although no node was rejected.
 func (c *world) requireNoRejection() {
 	c.t.Helper()
 	c.busy = false
-	require.NoError(c.t, c.Run(2*shortGrace))
+	c.awaitNoTombstones()
 	require.Empty(c.t, c.rejections)
-	for _, id := range c.all {
-		require.Zero(c.t, c.core(id).Status().Deleted, id)
-	}
 }
 
 // The operator is slow, so each node hears of the new placement of its peers before it gets the placement itself.
@@ -167,4 +176,53 @@ func TestNodeThatIsCutOffRejectsNoNode(t *testing.T) {
 		require.NoError(t, w.Run(2*shortGrace))
 		require.ElementsMatch(t, []pair{{"a", "c"}, {"b", "c"}}, w.rejections)
 	})
+}
+
+// Node c is away for longer than Grace. Meanwhile a key is deleted, and the ring grows. Node c returns either while the
+// tombstone waits for it, or after it was rejected.
+func TestNodeThatMissedARingChangeIsNoZombie(t *testing.T) {
+	from, to := ring(t, "a", "b", "c"), ring(t, "a", "b", "c", "d")
+	keys := map[string]string{"still a replica": keyOf(t, to, "a", "b", "c"), "a former replica": keyOf(t, to, "a", "b", "d")}
+	for name, key := range keys {
+		t.Run(name, func(t *testing.T) {
+			simtest.Seeds(t, testsize.N(80, 2000), func(t *testing.T, seed uint64) {
+				t.Helper()
+				cfg := testConfig()
+				cfg.Grace, cfg.Ring = shortGrace, from
+				w := newWorld(t, 4, cfg, sim.Config{Seed: seed})
+				w.keepsConfig, w.absent = seed%2 == 0, "c"
+				w.must("a", key, "zombie", Got{})
+				w.settle()
+				w.Crash("c")
+				w.must("a", key, "", w.mustGet("a", key, Quorum{}))
+				w.move(from, to, func() {})
+				require.NoError(t, w.Run(shortGrace-100*time.Millisecond))
+				require.False(t, w.moving)
+				if seed%4 < 2 {
+					w.restart("a")
+					w.restart("b")
+					require.NoError(t, w.Run(cfg.Timeout))
+				}
+				require.NoError(t, w.Run(time.Duration(1+w.Rand().IntN(40))*100*time.Millisecond))
+				w.Restart("c")
+				w.awaitNoTombstones()
+				for _, id := range w.all {
+					require.Empty(t, texts(w.mustGet(id, key, Quorum{R: 3}).Values))
+				}
+			})
+		})
+	}
+}
+
+// The node restarts more often than HintTTL, and one of its peers is not a replica of the key.
+func TestFrequentRestartsKeepNoTombstone(t *testing.T) {
+	w := quiet(t, 4, func(c *Config) { c.Grace = shortGrace })
+	key := keyOf(t, w.core("a").read, "a", "b", "c")
+	w.must("a", key, "v", Got{})
+	w.must("a", key, "", w.mustGet("a", key, Quorum{}))
+	for range 20 {
+		w.restart("a")
+		require.NoError(t, w.Run(w.core("b").cfg.HintTTL/2))
+	}
+	require.Empty(t, w.core("a").items)
 }

@@ -2,6 +2,7 @@ package leaderless
 
 import (
 	"container/heap"
+	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -132,13 +133,24 @@ func (c *Core) reap() {
 	t.postpone(waiting, c.local()+c.cfg.SyncEvery/4)
 }
 
-// known reports whether every other replica of a deleted key has the deletion or is rejected.
+// known reports whether every other member that may hold a deleted key has the deletion or is rejected.
+//
+// The replicas are not enough. Suppose that c is down while a key is deleted, and while a new ring moves the key from c
+// to d. If the replicas dropped the tombstone without regard to c, then c would come back and hand the value over to them.
+// So a member counts as a replica until it has this node's placement. It then holds the keys of others only with hints,
+// which expire within Config.HintTTL, and the tombstone waits for that time.
 func (c *Core) known(it *item) bool {
 	all := true
 	var away []*peer
-	for _, p := range c.spot(it.key).peers {
+	replicas := c.spot(it.key).peers
+	for _, p := range c.members {
 		switch {
-		case p.id == c.cfg.ID || p.rejected || p.synced > it.heldSince:
+		case p.rejected:
+		case p.ring == c.meta.ring && !slices.Contains(replicas, p):
+			if c.local()-p.placedAt < c.cfg.HintTTL {
+				all = false
+			}
+		case p.synced > it.heldSince:
 		case c.local()-max(p.synced, p.graceFrom, c.base) >= c.cfg.Grace:
 			away = append(away, p)
 		default:
