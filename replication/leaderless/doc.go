@@ -104,8 +104,8 @@
 //
 // # Space
 //
-//   - All keys are in memory and in the journal. The journal is kept at about twice its live content, by a little work
-//     with each write and without pauses.
+//   - All keys are in memory and in the journal. The journal is kept at about twice the bytes of its live content, plus
+//     1 MiB, by a little work with each write and without pauses.
 //   - A key's versions have one entry for each replica that wrote the key. There is one more for each restart after
 //     which a replica wrote the key before a round of anti-entropy had ended with the others.
 //   - The tombstone of a deleted key takes its name and versions for the time of Grace.

@@ -35,104 +35,6 @@ type meta struct {
 	rejected    []origin      // incarnations of other nodes that it rejects, by node
 }
 
-// link is one thing that is saved, in the order of its newest record.
-type link struct {
-	prev, next *link
-	at         uint64 // number of its newest record; 0 if it has none
-	of         any    // *item, *hint, *placements or *Core, for meta
-}
-
-// ledger knows the position of each thing's newest record in the journal. With it the journal is compacted a little at
-// a time. While the journal is over twice as long as its live records, each record that is saved is followed by the two
-// oldest live ones. No single moment pays for the whole compaction, however much is held.
-type ledger struct {
-	root  link // the root of the ring of links, oldest first
-	last  uint64
-	links int
-	fresh int // records saved in this batch
-}
-
-func (l *ledger) init() { l.root.prev, l.root.next = &l.root, &l.root }
-
-// saved notes that the thing's record is the newest one.
-func (l *ledger) saved(k *link) {
-	if k.at > 0 {
-		l.unlink(k)
-	}
-	l.last++
-	k.at = l.last
-	k.prev, k.next = l.root.prev, &l.root
-	k.prev.next, k.next.prev = k, k
-	l.links++
-}
-
-// forget takes a thing out.
-func (l *ledger) forget(k *link) {
-	if k.at > 0 {
-		l.unlink(k)
-		k.at = 0
-	}
-}
-
-func (l *ledger) unlink(k *link) {
-	k.prev.next, k.next.prev = k.next, k.prev
-	k.prev, k.next = nil, nil
-	l.links--
-}
-
-// slack is how many records more than twice what counts a journal may have.
-const slack = 1024
-
-// oldest returns the thing to save again, or nil if the journal is short enough.
-func (l *ledger) oldest() *link {
-	if k := l.root.next; k != &l.root && l.last-k.at >= uint64(2*l.links+slack) {
-		return k
-	}
-	return nil
-}
-
-// span is how many records must be kept.
-func (l *ledger) span() uint64 {
-	if k := l.root.next; k != &l.root {
-		return l.last - k.at + 1
-	}
-	return 0
-}
-
-// save writes a thing's record.
-func (c *Core) save(k *link) {
-	c.out.Save(c.encodeLink(k))
-	c.ledger.saved(k)
-	c.ledger.fresh++
-}
-
-// note writes a record about something that is gone. The record stays as long as the records before it.
-func (c *Core) note(record []byte) {
-	c.out.Save(record)
-	c.ledger.last++
-	c.ledger.fresh++
-}
-
-// trim saves the oldest things again, two for each record of this batch, and truncates the journal up to there.
-func (c *Core) trim() {
-	if c.ledger.fresh == 0 {
-		return
-	}
-	moved := false
-	for ; c.ledger.fresh > 0; c.ledger.fresh-- {
-		for range 2 {
-			if k := c.ledger.oldest(); k != nil {
-				c.out.Save(c.encodeLink(k))
-				c.ledger.saved(k)
-				moved = true
-			}
-		}
-	}
-	if moved {
-		c.out.Keep(int(c.ledger.span()))
-	}
-}
-
 func (c *Core) encodeLink(k *link) []byte {
 	switch of := k.of.(type) {
 	case *item:
@@ -227,7 +129,7 @@ func decodeRecord(p []byte) (rec record, err error) {
 // about a thing decides its state.
 func (c *Core) Replay(p []byte) error {
 	if greeting.IsRecord(p) {
-		c.ledger.last++
+		c.ledger.end.add(p)
 		return nil
 	}
 	rec, err := decodeRecord(p)
@@ -243,15 +145,15 @@ func (c *Core) Replay(p []byte) error {
 			c.forgetAll()
 		}
 		c.meta = rec.meta
-		c.ledger.saved(&c.metaLink)
+		c.ledger.saved(&c.metaLink, p)
 		return nil
 	case recordItem:
-		c.replayItem(&rec.item)
+		c.replayItem(&rec.item, p)
 		return nil
 	case recordHint:
 		d := c.hints.add(rec.hint.target, rec.hint.key, c.items[rec.hint.key])
 		d.born = rec.hint.born
-		c.ledger.saved(&d.link)
+		c.ledger.saved(&d.link, p)
 		return nil
 	case recordDrop:
 		if it := c.items[rec.key]; it != nil {
@@ -264,6 +166,6 @@ func (c *Core) Replay(p []byte) error {
 			err = c.placements.replay(rec.hint.key)
 		}
 	}
-	c.ledger.last++
+	c.ledger.end.add(p)
 	return err
 }

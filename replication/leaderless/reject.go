@@ -122,12 +122,13 @@ func (c *Core) Rebuild(now time.Time) error {
 	m.stale, m.refill, m.rejected, m.at = false, true, nil, c.local()
 	c.refillFrom = c.local()
 	c.self().incarnation = m.incarnation
-	c.out.Save(encodeMeta(recordWipe, m))
-	c.ledger.saved(&c.metaLink)
-	c.out.Keep(1)
-	if c.placements.at > 0 {
+	wipe := encodeMeta(recordWipe, m)
+	c.out.Save(wipe)
+	c.ledger.saved(&c.metaLink, wipe)
+	if c.placements.listed() {
 		c.save(&c.placements.link)
 	}
+	c.out.Keep(c.ledger.truncate())
 	c.newEpoch()
 	c.runSync()
 	return nil

@@ -103,8 +103,8 @@ func TestReplayFromEveryRecordAfterTwoTruncations(t *testing.T) {
 	for name, truncate := range map[string]func(*Core){
 		"rebuilds": func(c *Core) { require.NoError(t, c.Rebuild(now)) },
 		"rewrites": func(c *Core) { // of the oldest records, which come due when the journal is long enough
-			c.ledger.last += 2 * slack
-			c.ledger.fresh += c.ledger.links
+			c.ledger.end.records += 2 * slack
+			c.ledger.fresh.records += c.ledger.live.records
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -141,4 +141,99 @@ func TestReplayFromEveryRecordAfterTwoTruncations(t *testing.T) {
 			}
 		})
 	}
+}
+
+// disk runs one node that holds all keys, and counts the bytes of its journal.
+type disk struct {
+	t       *testing.T
+	core    *Core
+	journal [][]byte
+	held    int // bytes in the journal
+	written int // bytes that were ever saved
+	largest int // bytes of the largest batch
+}
+
+// restart replays the journal into a new Core.
+func (d *disk) restart() {
+	cfg := testCore("a")
+	cfg.Ring, cfg.N, cfg.R, cfg.W, cfg.MaxValue = ring(d.t, "a"), 1, 1, 1, 1<<20
+	core, err := NewCore(cfg)
+	require.NoError(d.t, err)
+	for _, record := range d.journal {
+		require.NoError(d.t, core.Replay(record))
+	}
+	if d.core != nil {
+		require.Equal(d.t, len(d.core.items), len(core.items))
+	}
+	d.core = core
+	core.Tick(time.Unix(5000, 0))
+	d.save()
+}
+
+// put replaces the value of a key by one of the given size.
+func (d *disk) put(key string, size int) {
+	var seen []byte
+	if it := d.core.items[key]; it != nil {
+		seen = it.set.context()
+	}
+	it, _ := d.core.mint(key, seen, make([]byte, size))
+	require.Equal(d.t, 1, it.set.len())
+	d.save()
+}
+
+func (d *disk) save() {
+	ready, batch := d.core.Ready(), 0
+	for _, record := range ready.Save {
+		d.journal = append(d.journal, record)
+		batch += len(record)
+	}
+	d.held, d.written, d.largest = d.held+batch, d.written+batch, max(d.largest, batch)
+	for ready.Keep > 0 && len(d.journal) > ready.Keep {
+		d.held -= len(d.journal[0])
+		d.journal = d.journal[1:]
+	}
+}
+
+// One long value is overwritten beside keys that stay. The bytes of the journal and of the rewrites follow the sizes.
+func TestJournalIsBoundedInBytes(t *testing.T) {
+	const long, writes = 64 << 10, 400
+	for name, c := range map[string]struct{ keys, size, restartEvery int }{
+		"alone":                    {0, 0, writes},
+		"alone, with restarts":     {0, 0, 5},
+		"short keys":               {5000, 10, writes},
+		"short keys with restarts": {5000, 10, 20},
+		"long keys":                {64, long, writes},
+		"long keys with restarts":  {64, long, 5},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := &disk{t: t}
+			d.restart()
+			for i := range c.keys {
+				d.put(fmt.Sprint(i), c.size)
+			}
+			state := d.held + long
+			d.written = 0
+			for i := 1; i <= writes; i++ {
+				d.put("hot", long)
+				if i%c.restartEvery == 0 {
+					d.restart()
+				}
+				require.Less(t, d.held, 3*state+slackBytes)
+			}
+			require.Less(t, d.written, writes*long*21/10)
+			require.Less(t, d.largest, 5*long, "one write pays for a whole compaction")
+		})
+	}
+}
+
+// Each start saves the node's own record again. So no live record ever grows old, and none has to be moved.
+func TestJournalIsTruncatedWhenAllRecordsAreYoung(t *testing.T) {
+	d := &disk{t: t}
+	for range 30 {
+		d.restart()
+		for range 100 {
+			d.put("hot", 1)
+		}
+	}
+	require.Less(t, len(d.journal), slack+10)
 }

@@ -108,7 +108,7 @@ func (c *Core) drop(it *item) {
 	}
 }
 
-func (c *Core) replayItem(from *item) {
+func (c *Core) replayItem(from *item, record []byte) {
 	it := c.items[from.key]
 	if it == nil {
 		it = &item{key: from.key, owned: c.owns(from.key)}
@@ -120,7 +120,7 @@ func (c *Core) replayItem(from *item) {
 	it.set, it.actor, it.deletedAt, it.origins = from.set, from.actor, from.deletedAt, from.origins
 	c.hints.charge(it)
 	c.latest = max(c.latest, it.deletedAt)
-	c.ledger.saved(&it.link)
+	c.ledger.saved(&it.link, record)
 }
 
 // forgetAll empties the node.
