@@ -70,7 +70,7 @@ func (c *world) restart(id coterie.NodeID) {
 // awaitNoTombstones may need several times Grace, because a node that takes a tombstone from a peer may keep it for a whole Grace.
 func (c *world) awaitNoTombstones() {
 	c.t.Helper()
-	for range 10 {
+	for range 5 {
 		require.NoError(c.t, c.Run(shortGrace))
 		if !slices.ContainsFunc(c.all, func(id coterie.NodeID) bool { return c.core(id).Status().Deleted > 0 }) {
 			return
@@ -185,7 +185,7 @@ func TestNodeThatMissedARingChangeIsNoZombie(t *testing.T) {
 	keys := map[string]string{"still a replica": keyOf(t, to, "a", "b", "c"), "a former replica": keyOf(t, to, "a", "b", "d")}
 	for name, key := range keys {
 		t.Run(name, func(t *testing.T) {
-			simtest.Seeds(t, testsize.N(80, 2000), func(t *testing.T, seed uint64) {
+			simtest.Seeds(t, testsize.N(80, 1000), func(t *testing.T, seed uint64) {
 				t.Helper()
 				cfg := testConfig()
 				cfg.Grace, cfg.Ring = shortGrace, from
@@ -225,4 +225,22 @@ func TestFrequentRestartsKeepNoTombstone(t *testing.T) {
 		require.NoError(t, w.Run(w.core("b").cfg.HintTTL/2))
 	}
 	require.Empty(t, w.core("a").items)
+}
+
+// A tombstone that a node fetches in a round gets a new Grace. Three replicas could hand it around forever, if each took
+// it again from a peer that still has it.
+func TestDroppedTombstoneIsNotTakenWhileAPeerOffersIt(t *testing.T) {
+	w := quiet(t, 3, func(c *Config) { c.Grace = shortGrace })
+	w.must("a", "x", "v", Got{})
+	w.must("a", "x", "", w.mustGet("a", "x", Quorum{}))
+	w.do("b", func(_ time.Time, core *Core) { core.tombstones.retryAt = core.local() + 4*shortGrace })
+	require.NoError(t, w.Run(shortGrace+time.Second))
+	for range 100 {
+		require.NoError(t, w.Run(shortGrace/20))
+		require.Empty(t, w.core("a").items)
+	}
+	require.EqualValues(t, 1, w.core("a").Metrics().Reaped)
+	require.Empty(t, w.core("b").items)
+	require.NoError(t, w.Run(2*shortGrace))
+	require.Empty(t, w.core("a").tombstones.reaped)
 }

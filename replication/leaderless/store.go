@@ -38,7 +38,7 @@ func (it *item) size() int { return overhead + len(it.key) + len(it.set) }
 // time since the deletion, if the key was deleted.
 func (c *Core) merge(key string, it *item, set siblings, age time.Duration, origins []origin) *item {
 	if it == nil {
-		if set == nil || c.tombstones.wasReaped(key, set) {
+		if set == nil || c.tombstones.noteOffer(key, set) {
 			return nil
 		}
 		it = &item{key: key}

@@ -8,13 +8,13 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// tombstones lists the deleted keys of a node, and remembers for one more grace the deletions whose tombstones it has dropped.
+// tombstones lists the deleted keys of a node, and remembers for at least one more grace the deletions whose tombstones it has dropped.
 //   - After the start, each owned item without values has an entry in queue. An entry that is out of date is skipped.
 //   - reaped has only deletions that are in reapedLog.
 type tombstones struct {
 	queue     tombstoneHeap
 	retryAt   time.Duration   // the local time before which the tombstones that wait for a replica are not looked at
-	reaped    map[uint64]bool // by reapedSum
+	reaped    map[uint64]bool // by reapedSum; true if a peer has offered the tombstone since its entry in reapedLog
 	reapedLog []reaped        // the oldest first
 }
 
@@ -44,23 +44,36 @@ func (t *tombstones) next(grace time.Duration) (at time.Duration, ok bool) {
 	return max(t.queue[0].at+grace, t.retryAt), true
 }
 
-// noteReaped remembers a deletion whose tombstone is dropped.
-func (t *tombstones) noteReaped(now time.Duration, it *item) {
-	sum := reapedSum(it.key, it.set)
-	t.reaped[sum] = true
+// remember keeps the reapedSum of a dropped tombstone for a grace.
+func (t *tombstones) remember(now time.Duration, sum uint64) {
+	t.reaped[sum] = false
 	t.reapedLog = append(t.reapedLog, reaped{now, sum})
 }
 
-// wasReaped reports whether a set is a deletion whose tombstone was dropped a short while ago.
-func (t *tombstones) wasReaped(key string, set siblings) bool {
-	return len(t.reaped) > 0 && set.len() == 0 && t.reaped[reapedSum(key, set)]
+// noteOffer reports whether a peer's set is a deletion whose tombstone this node has dropped, and then notes the offer.
+func (t *tombstones) noteOffer(key string, set siblings) bool {
+	if len(t.reaped) == 0 || set.len() > 0 {
+		return false
+	}
+	sum := reapedSum(key, set)
+	_, dropped := t.reaped[sum]
+	if dropped {
+		t.reaped[sum] = true
+	}
+	return dropped
 }
 
-// forgetReaped forgets the deletions whose tombstones were dropped up to the given local time.
-func (t *tombstones) forgetReaped(upTo time.Duration) {
-	for len(t.reapedLog) > 0 && t.reapedLog[0].at <= upTo {
-		delete(t.reaped, t.reapedLog[0].sum)
+// forgetReaped forgets the deletions that no peer has offered for a grace. A tombstone that this node fetches in a round
+// gets a new grace. So replicas that drop it at different times would otherwise hand it around forever.
+func (t *tombstones) forgetReaped(now, grace time.Duration) {
+	for len(t.reapedLog) > 0 && t.reapedLog[0].at <= now-grace {
+		sum := t.reapedLog[0].sum
 		t.reapedLog = t.reapedLog[1:]
+		if t.reaped[sum] {
+			t.remember(now, sum)
+		} else {
+			delete(t.reaped, sum)
+		}
 	}
 }
 
@@ -115,7 +128,7 @@ func reapedSum(key string, set siblings) uint64 { return xxhash.Sum64String(key)
 // replica.
 func (c *Core) reap() {
 	t, graceAgo := &c.tombstones, c.local()-c.cfg.Grace
-	t.forgetReaped(graceAgo)
+	t.forgetReaped(c.local(), c.cfg.Grace)
 	if !c.serving() || c.local() < t.retryAt {
 		return
 	}
@@ -169,7 +182,7 @@ func (c *Core) known(it *item) bool {
 }
 
 func (c *Core) forgetDeletion(it *item) {
-	c.tombstones.noteReaped(c.local(), it)
+	c.tombstones.remember(c.local(), reapedSum(it.key, it.set))
 	for _, id := range c.spot(it.key).nodes {
 		if d := c.hints.find(id, it.key); d != nil {
 			c.expire(d)
