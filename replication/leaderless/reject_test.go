@@ -216,7 +216,7 @@ func TestNodeThatMissedARingChangeIsNoZombie(t *testing.T) {
 
 // The node restarts more often than HintTTL, and one of its peers is not a replica of the key.
 func TestFrequentRestartsKeepNoTombstone(t *testing.T) {
-	w := quiet(t, 4, func(c *Config) { c.Grace = shortGrace })
+	w := quiet(t, 4, func(c *Config) { c.Grace, c.Timeout = shortGrace, 100*time.Millisecond })
 	key := keyOf(t, w.core("a").read, "a", "b", "c")
 	w.must("a", key, "v", Got{})
 	w.must("a", key, "", w.mustGet("a", key, Quorum{}))
@@ -234,13 +234,44 @@ func TestDroppedTombstoneIsNotTakenWhileAPeerOffersIt(t *testing.T) {
 	w.must("a", "x", "v", Got{})
 	w.must("a", "x", "", w.mustGet("a", "x", Quorum{}))
 	w.do("b", func(_ time.Time, core *Core) { core.tombstones.retryAt = core.local() + 4*shortGrace })
-	require.NoError(t, w.Run(shortGrace+time.Second))
+	require.NoError(t, w.Run(shortGrace+2*time.Second))
 	for range 100 {
 		require.NoError(t, w.Run(shortGrace/20))
 		require.Empty(t, w.core("a").items)
 	}
 	require.EqualValues(t, 1, w.core("a").Metrics().Reaped)
 	require.Empty(t, w.core("b").items)
-	require.NoError(t, w.Run(2*shortGrace))
+	require.NoError(t, w.Run(3*shortGrace))
 	require.Empty(t, w.core("a").tombstones.reaped)
+}
+
+// Node c answers a read with the old value, and gets the overdue deletion only afterwards. The other replicas answer last.
+// Their tombstones must still be there, or the read would return the deleted value and repair them with it.
+func TestTombstoneOutlastsTheReadsInProgress(t *testing.T) {
+	w := quiet(t, 4, func(c *Config) { c.Grace = shortGrace })
+	key := keyOf(t, w.core("a").read, "a", "b", "c") // d coordinates
+	w.must("a", key, "zombie", Got{})
+	w.settle()
+	w.cutOff()
+	w.must("a", key, "", w.mustGet("a", key, Quorum{}))
+	require.NoError(t, w.Run(shortGrace/2))
+	for _, id := range w.all { // so c gets a new Grace, and is not rejected
+		w.placed[id] = Placement{Ring: ring(t, w.all...)}
+		w.place(id)
+	}
+	require.NoError(t, w.Run(shortGrace/2))
+	w.Partition([]coterie.NodeID{"c", "d"}, []coterie.NodeID{"a", "b"})
+	require.NoError(t, w.Run(500*time.Millisecond))
+	var got *Got
+	w.get("d", key, Quorum{}, func(g Got) { got = &g })
+	require.NoError(t, w.Run(100*time.Millisecond))
+	w.Partition([]coterie.NodeID{"d"})
+	for _, id := range w.all {
+		w.do(id, func(now time.Time, core *Core) { core.Sync(now) })
+	}
+	require.NoError(t, w.Run(400*time.Millisecond))
+	w.Heal()
+	require.NoError(t, w.RunUntil(func() bool { return got != nil }, time.Second))
+	require.NoError(t, got.Err)
+	require.Empty(t, texts(got.Values))
 }

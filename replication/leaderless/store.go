@@ -18,6 +18,7 @@ type item struct {
 	sure      bool          // the set is known to have all events of that epoch
 	deletedAt time.Duration // local time when it lost its last value, wherever that was; 0 if it has some
 	heldSince time.Duration // local time since when this node has it as it is
+	knownAt   time.Duration // local time when the other nodes were found to have its overdue deletion; 0 before
 	origins   []origin      // for a stand-in's copy: the stores from which the copy comes
 	owned     bool          // this node is its replica
 	hints     int           // the number of hints for the key
@@ -81,7 +82,7 @@ func (c *Core) put(it *item, set siblings, deletedAt time.Duration) {
 	}
 	it.set = set
 	it.changes++
-	it.heldSince = c.local()
+	it.heldSince, it.knownAt = c.local(), 0
 	if it.deletedAt = deletedAt; deletedAt > 0 {
 		c.tombstones.add(it)
 	}

@@ -126,6 +126,9 @@ func reapedSum(key string, set siblings) uint64 { return xxhash.Sum64String(key)
 // after a round of anti-entropy that began when this node had it. If no round could be ended for the whole grace, the
 // replica may still have the value, and is rejected from now on. Only a node that is in touch with most others rejects a
 // replica.
+//
+// The tombstone then stays for Config.Timeout more. A replica may have got the deletion only now, after it has answered a
+// read with the old value. If this node answered the same read without the tombstone, the read would return that value.
 func (c *Core) reap() {
 	t, graceAgo := &c.tombstones, c.local()-c.cfg.Grace
 	t.forgetReaped(c.local(), c.cfg.Grace)
@@ -137,10 +140,16 @@ func (c *Core) reap() {
 		it := c.items[old.key]
 		switch {
 		case it == nil || it.deletedAt != old.at || !it.owned:
-		case c.known(it):
-			c.forgetDeletion(it)
-		default:
+		case !c.known(it):
+			it.knownAt = 0
 			waiting = append(waiting, old)
+		case it.knownAt == 0:
+			it.knownAt = c.local()
+			waiting = append(waiting, old)
+		case c.local()-it.knownAt < c.cfg.Timeout:
+			waiting = append(waiting, old)
+		default:
+			c.forgetDeletion(it)
 		}
 	}
 	t.postpone(waiting, c.local()+c.cfg.SyncEvery/4)
