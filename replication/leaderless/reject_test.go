@@ -189,6 +189,7 @@ func TestNodeThatMissedARingChangeIsNoZombie(t *testing.T) {
 				t.Helper()
 				cfg := testConfig()
 				cfg.Grace, cfg.Ring = shortGrace, from
+				cfg.Timeout, cfg.HintAfter = 100*time.Millisecond, 400*time.Millisecond // the handoff outlasts the wait for reads
 				w := newWorld(t, 4, cfg, sim.Config{Seed: seed})
 				w.keepsConfig, w.absent = seed%2 == 0, "c"
 				w.must("a", key, "zombie", Got{})

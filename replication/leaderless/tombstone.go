@@ -64,7 +64,7 @@ func (t *tombstones) noteOffer(key string, set siblings) bool {
 }
 
 // forgetReaped forgets the deletions that no peer has offered for a grace. A tombstone that this node fetches in a round
-// gets a new grace. So replicas that drop it at different times would otherwise hand it around forever.
+// gets a new grace. Replicas that drop it at different times could otherwise hand it around forever.
 func (t *tombstones) forgetReaped(now, grace time.Duration) {
 	for len(t.reapedLog) > 0 && t.reapedLog[0].at <= now-grace {
 		sum := t.reapedLog[0].sum
@@ -159,7 +159,7 @@ func (c *Core) reap() {
 //
 // The replicas are not enough. Suppose that c is down while a key is deleted, and while a new ring moves the key from c
 // to d. If the replicas dropped the tombstone without regard to c, then c would come back and hand the value over to them.
-// So a member counts as a replica until it has this node's placement. It then holds the keys of others only with hints,
+// A member therefore counts as a replica until it has this node's placement. It then holds the keys of others only with hints,
 // which expire within Config.HintTTL, and the tombstone waits for that time.
 func (c *Core) known(it *item) bool {
 	all := true
