@@ -33,9 +33,11 @@ type Config struct {
 	Prefix string // the prefix of the keys in the store; default "lock/"
 }
 
-// Client acquires locks and takes part in elections for one process. It owns a goroutine for each TTL in use, and
-// goroutines that clean up after cancelled calls. All have exited when Close returns. Its methods are safe for concurrent
-// use.
+// Client acquires locks and takes part in elections for one process. Its methods are safe for concurrent use.
+//
+// It keeps a lease of the store, and a goroutine, for each TTL in use. The lease for Config.TTL stays until Close. Any other
+// lease ends 10 to 20 s after its last use. A new lease costs one more command, so prefer a few fixed TTLs.
+// Further goroutines clean up after cancelled calls. All have exited when Close returns.
 type Client struct {
 	cfg   Config
 	kv    *kv.Client
@@ -104,6 +106,7 @@ func (c *Client) TryAcquire(ctx context.Context, name string, o lock.Options) (*
 	if err != nil {
 		return nil, err
 	}
+	defer s.done()
 	t, err := c.enter(ctx, s, q, q.tryTxn(s.lease.ID()))
 	if errors.Is(err, kv.ErrNoLease) {
 		c.abandon(s)
@@ -139,6 +142,7 @@ func (c *Client) Close() error {
 	defer cancel()
 	var errs []error
 	for _, s := range sessions {
+		s.idleTimer.Stop()
 		if err := s.lease.Close(ctx); !errors.Is(err, kv.ErrNoLease) {
 			errs = append(errs, err)
 		}
@@ -260,6 +264,7 @@ func (c *Client) acquireInSession(ctx context.Context, q *queue, value []byte) (
 	if err != nil {
 		return nil, err
 	}
+	defer s.done()
 	t, err := c.enter(ctx, s, q, q.enterTxn(s.lease.ID(), value))
 	if errors.Is(err, kv.ErrNoLease) {
 		c.abandon(s) // the store has already dropped the lease
@@ -323,7 +328,7 @@ func (c *Client) enter(ctx context.Context, s *session, q *queue, txn kv.Txn) (t
 	select {
 	case o = <-response:
 	case <-ctx.Done():
-		c.start(func() {
+		c.startIn(s, func() {
 			if o := <-response; o.err == nil && o.res.Succeeded {
 				c.remove(s, readTicket(&o.res).key)
 			}
@@ -365,10 +370,12 @@ func (c *Client) hold(s *session, q *queue, t ticket) *lock.Lease {
 	var lease *lock.Lease
 	tried := false
 	lease = s.hold(lock.LeaseConfig{Name: q.name, Token: t.token, Release: func(ctx context.Context) error {
+		s.use()
+		defer s.done()
 		s.forget(lease)
 		err := c.release(ctx, s, q, t)
-		if tried && errors.Is(err, lock.ErrLost) && s.lease.Err() == nil {
-			return nil // the session is alive: the previous try removed the key
+		if tried && errors.Is(err, lock.ErrLost) && (s.lease.Err() == nil || s.retired.Load()) {
+			return nil // the session was not lost: the previous try removed the key
 		}
 		tried = true
 		return err
@@ -391,7 +398,7 @@ func (c *Client) release(ctx context.Context, s *session, q *queue, t ticket) er
 
 // leave removes a key in the background, as long as its session is alive.
 func (c *Client) leave(s *session, key string) {
-	c.start(func() { c.remove(s, key) }) // closed: the key goes with its lease
+	c.startIn(s, func() { c.remove(s, key) }) // closed: the key goes with its lease
 }
 
 func (c *Client) remove(s *session, key string) {

@@ -84,5 +84,5 @@
 // Acquire is one command of the log, and so is Release. The release itself makes the next waiter the holder, and that
 // waiter's replica notifies it. So a handover costs one commit and wakes one waiter, however long the queue is. The
 // key belongs to a lease of the store that the Client keeps alive, one for each TTL in use, and is removed with the
-// lease. The fencing token is the revision that created the key.
+// lease. An unused lease ends: see [Client]. The fencing token is the revision that created the key.
 package leased

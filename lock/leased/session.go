@@ -3,6 +3,7 @@ package leased
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie/consensus/kv"
@@ -12,17 +13,23 @@ import (
 
 // session is a lease of the store and the locks that end with it.
 type session struct {
+	ttl   time.Duration
 	lease *kv.Lease
 	alive context.Context // ends with the lease, or with the Client
 	over  context.CancelFunc
 	meter *meter
 
+	idleTimer *time.Timer // runs retireIfIdle; guarded by Client.mu
+	retired   atomic.Bool // the session was alive until it ended for lack of use
+
 	mu      sync.Mutex // guards the fields below
 	expires time.Time
 	held    map[*lock.Lease]struct{} // nil when it is over
+	users   int                      // the calls and the background removals that use the session
+	used    bool                     // a use has ended since the last check for idleness
 }
 
-// session returns the live session of a TTL, and opens it if there is none.
+// session returns the live session of a TTL, and opens it if there is none. The caller ends its use by done.
 func (c *Client) session(ctx context.Context, ttl time.Duration) (*session, error) {
 	for {
 		c.mu.Lock()
@@ -33,12 +40,14 @@ func (c *Client) session(ctx context.Context, ttl time.Duration) (*session, erro
 			c.mu.Unlock()
 			return c.open(ctx, ttl, opening)
 		}
-		c.mu.Unlock()
-		switch {
-		case closed:
-			return nil, errClosed
-		case opening == nil:
+		if !closed && opening == nil {
+			s.use() // under c.mu, so that retireIfIdle cannot come between
+			c.mu.Unlock()
 			return s, nil
+		}
+		c.mu.Unlock()
+		if closed {
+			return nil, errClosed
 		}
 		select {
 		case <-opening:
@@ -56,10 +65,11 @@ func (c *Client) open(ctx context.Context, ttl time.Duration, opening chan struc
 		delete(c.opening, ttl)
 		close(opening)
 	}()
-	s := &session{meter: &c.meter, held: map[*lock.Lease]struct{}{}}
+	s := &session{ttl: ttl, meter: &c.meter, held: map[*lock.Lease]struct{}{}, users: 1}
 	s.alive, s.over = context.WithCancel(c.ctx)
 	lease, err := c.kv.KeepAlive(ctx, kv.LeaseConfig{TTL: ttl, Drift: c.cfg.Drift, Renewed: s.renewed, Ended: s.ended})
 	if err != nil {
+		s.over() // otherwise c.ctx keeps the context until Close
 		return nil, err
 	}
 	s.lease = lease
@@ -68,6 +78,7 @@ func (c *Client) open(ctx context.Context, ttl time.Duration, opening chan struc
 	old, closed := c.sessions[ttl], c.closed
 	if !closed {
 		c.sessions[ttl] = s
+		s.idleTimer = time.AfterFunc(idleTime, func() { c.retireIfIdle(s) })
 	}
 	c.mu.Unlock()
 	if old != nil {
