@@ -50,6 +50,7 @@
 //   - A producer's fast clock makes no event late that reaches the log within Wait. Without [Stamp.Logged], set [Window.MaxAhead].
 //   - After a crash at any point, each event has changed the state once.
 //   - An output leaves after its record is durable. After a crash the Task sends the recorded output again, with its number.
+//   - After an error of [Sink.Send], the next start repeats only the outputs of the failed call.
 //   - Damaged or foreign state is an error, and never an empty state.
 //
 // # Saved types

@@ -17,7 +17,7 @@ const format = 1
 // The kinds of frames. The first three are records of the journal.
 const (
 	kindHead  = iota + 1 // replaces all earlier records; its one section is a head
-	kindBatch            // has the changes of each part
+	kindBatch            // has the changes of each part, or is a receipt; see unsent.receipt
 	kindSent             // says that the outputs of all earlier batches have left
 	kindState            // has each part with its shape: a checkpoint, a savepoint, or the state of an Operator
 )

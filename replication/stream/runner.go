@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/coterie-go/coterie/internal/compaction"
 )
 
 const (
@@ -216,7 +218,9 @@ func (r *runner[T]) record() {
 	}
 	r.changed, r.recorded, r.lastBytes = false, time.Now(), len(record)
 	r.task.commits <- commit{data: record, report: r.report()}
-	if r.journalBytes += len(record); r.journalBytes >= max(r.SnapshotBytes, r.stateBytes) {
+	r.journalBytes += len(record)
+	spacing := compaction.Spacing{Bytes: int64(r.SnapshotBytes)}
+	if int64(r.journalBytes) >= spacing.After(int64(r.stateBytes)) {
 		r.checkpoint()
 	}
 }

@@ -13,7 +13,11 @@ import (
 // Sink takes outputs out of a Task. List it in [Config.Parts].
 type Sink[T any] struct {
 	// Send gets outputs in order, after they are durable. It may keep them. A slow Send holds up the Task, so it must not
-	// wait for the Task. An error stops the Task. The next start sends the outputs again, with the same numbers. Required.
+	// wait for the Task. Required.
+	//
+	// An error stops the Task. The next start goes on with the outputs of the failed call, under the same numbers.
+	// After a crash it may also repeat the outputs of earlier calls. A start reads the whole state, so retry in Send if
+	// the receiver fails often.
 	Send func(ctx context.Context, outputs []Output[T]) error
 	Max  int // the most outputs in one call; default 1,000
 	// AtMostOnce sends no output again after a crash or an error. Lost outputs leave a gap in the numbers.
@@ -44,8 +48,8 @@ type sender interface {
 	retype()
 	// canResend reports whether send can handle a result of save from before the start.
 	canResend(batch []byte) bool
-	// send delivers the outputs in results of save, and returns their number.
-	send(ctx context.Context, batches [][]byte, again bool) (int, error)
+	// send delivers the outputs that no receipt confirms. It returns the number that Send has taken, also after an error.
+	send(ctx context.Context, u unsent, again bool) (int, error)
 }
 
 // Emit adds a copy of a value to the batch. Call it only in the functions of a [Flow] or an operator.
@@ -71,9 +75,15 @@ func (s *Sink[T]) pendingBytes() int { return len(s.batch.Bytes) }
 func (s *Sink[T]) retype() { s.retyped = true }
 
 func (s *Sink[T]) canResend(batch []byte) bool {
+	before, last := outputRange(batch)
+	return !s.retyped || s.AtMostOnce || last == before
+}
+
+// outputRange returns the number of the last output before a result of save, and the number of its own last output.
+func outputRange(batch []byte) (before, last uint64) {
 	r := wire.NewReader(batch)
-	r.Uvarint() // the number of earlier outputs
-	return !s.retyped || s.AtMostOnce || r.Uvarint() == 0
+	before = r.Uvarint()
+	return before, before + r.Uvarint()
 }
 
 // save writes no outputs into a snapshot, because a snapshot directly follows a batch.
@@ -91,20 +101,24 @@ func (s *Sink[T]) load(r *wire.Reader) {
 
 func (s *Sink[T]) loaded() error { return nil }
 
-func (s *Sink[T]) send(ctx context.Context, batches [][]byte, again bool) (sent int, err error) {
+func (s *Sink[T]) send(ctx context.Context, u unsent, again bool) (sent int, err error) {
 	if again && s.AtMostOnce {
 		return 0, nil
 	}
 	var outputs []Output[T]
 	most := cmp.Or(s.Max, 1000)
-	for _, batch := range batches {
+	for _, batch := range u.batches {
 		r := wire.NewReader(batch)
 		for number, left := r.Uvarint()+1, r.Count(1); left > 0; number, left = number+1, left-1 {
 			if outputs == nil {
 				outputs = make([]Output[T], 0, min(left, most))
 			}
 			outputs = append(outputs, Output[T]{Number: number})
-			if s.values.Read(&r, &outputs[len(outputs)-1].Value); r.Err() == nil && len(outputs) == most {
+			s.values.Read(&r, &outputs[len(outputs)-1].Value)
+			if number <= u.taken { // only decoding finds the end of a value
+				outputs = outputs[:len(outputs)-1]
+			}
+			if r.Err() == nil && len(outputs) == most {
 				if err := s.Send(ctx, outputs); err != nil {
 					return sent, err
 				}
@@ -116,7 +130,9 @@ func (s *Sink[T]) send(ctx context.Context, batches [][]byte, again bool) (sent 
 		}
 	}
 	if len(outputs) > 0 {
-		err = s.Send(ctx, outputs)
+		if err := s.Send(ctx, outputs); err != nil {
+			return sent, err
+		}
 	}
-	return sent + len(outputs), err
+	return sent + len(outputs), nil
 }

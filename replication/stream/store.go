@@ -2,7 +2,6 @@ package stream
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -164,44 +163,6 @@ func (s *store) append(batches [][]byte) error {
 		return nil
 	}
 	return s.journal.Append(records...)
-}
-
-// unsentOf returns the data of a sink in the unsent batches.
-func (s *store) unsentOf(name string) (batches [][]byte) {
-	for _, f := range s.unsent {
-		if i := slices.IndexFunc(f.sections, func(s section) bool { return s.name == name }); i >= 0 {
-			batches = append(batches, f.sections[i].data)
-		}
-	}
-	return batches
-}
-
-// checkUnsent rejects outputs that a sink would decode as values of another type.
-func (s *store) checkUnsent() error {
-	for _, p := range s.parts {
-		sink, ok := p.Part.(sender)
-		if ok && slices.ContainsFunc(s.unsentOf(p.name), func(batch []byte) bool { return !sink.canResend(batch) }) {
-			return fmt.Errorf("%w: the sink %q has unsent outputs of its previous type; start and close the previous program once", ErrMismatch, p.name)
-		}
-	}
-	return nil
-}
-
-// send delivers the outputs of the recorded batches, and returns their number.
-func (s *store) send(ctx context.Context, again bool) (total int, err error) {
-	for _, p := range s.parts {
-		sink, ok := p.Part.(sender)
-		if !ok {
-			continue
-		}
-		if sent, failure := sink.send(ctx, s.unsentOf(p.name), again); failure == nil {
-			total += sent
-		} else { // the other sinks go on, because a sink with AtMostOnce gets no second chance
-			err = errors.Join(err, fmt.Errorf("sink %q: %w", p.name, failure))
-		}
-	}
-	s.unsent, s.sent = nil, total > 0
-	return total, err
 }
 
 func (s *store) write(name string, state []byte) (snap.File, error) {
