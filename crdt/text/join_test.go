@@ -8,6 +8,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // keystrokes returns the deltas of n edits, of which every fourth deletes.
@@ -39,6 +41,7 @@ func encodingOf(d Delta) []byte {
 }
 
 func TestRepeatedJoinTakesLinearMemory(t *testing.T) {
+	testsize.OneGoroutine(t)
 	for _, n := range []int{2000, 200_000} {
 		var typed Text
 		deltas := keystrokes(t, &typed, n)
