@@ -206,9 +206,11 @@ var ringAdapter = adapter{
 // A write gives the Fence a new token for a key. A read returns the value of the oldest token that the Fence accepts.
 // A Fence has no Close.
 var fenceAdapter = adapter{
-	name: "lock", size: 1, has: journal | kinds, settings: []string{"Retain"},
+	name: "lock", size: 1, has: journal | kinds | forgets, settings: []string{"Retain"}, compactBytes: 1 << 10,
 	start: either(func(p *process) (*node, error) {
-		f, err := lock.NewFence(lifted(p.lifter, lock.FenceConfig{Journal: p.disk, Retain: pick(p.setting != "", time.Hour)}))
+		f, err := lock.NewFence(lifted(p.lifter, lock.FenceConfig{
+			Journal: p.disk, Retain: pick(p.setting != "", time.Hour) + tuned(p, aged, "Retain", longestTime),
+		}))
 		if err != nil {
 			return nil, err
 		}

@@ -13,7 +13,7 @@ import (
 // So the history grows with the values, and the text stays within its limit.
 var otAdapter = adapter{
 	name: "crdt/ot", has: replicated&^(leases|bounded) | procedure,
-	restore: recoverRaft, swap: swapRaft, largest: 128 << 10, capacity: 1 << 20,
+	restore: recoverRaft, swap: swapRaft, largest: 128 << 10, capacity: 1 << 20, historyBytes: ot.MaxHistoryBytes,
 	start: func(p *process) (*node, error) {
 		s := new(ot.Server)
 		var sm coterie.StateMachine = s

@@ -89,7 +89,7 @@ func withDetector[R replica](open func(*process, coterie.StateMachine, coterie.D
 
 var chainAdapter = adapter{
 	name: "replication/chain", has: replicated | procedure, settings: storeSettings,
-	swap: swapChain, adminCalls: chainCalls, hops: 3,
+	swap: swapChain, adminCalls: chainCalls, hops: 3, compactBytes: 4 * smallLog,
 	start: withDetector(func(p *process, sm coterie.StateMachine, detector coterie.Detector) (*chain.Node, error) {
 		shared := beside(p, func() *views { return &views{StateMachine: must(chain.NewMaster(p.peers...))} })
 		return chain.Start(lifted(p.lifter, chain.Config{
@@ -115,7 +115,7 @@ var backupAdapter = adapter{
 }
 
 var abdAdapter = adapter{
-	name: "quorum/abd", has: peers | journal | state | values | procedure, settings: []string{"System"},
+	name: "quorum/abd", has: peers | journal | state | values | procedure, settings: []string{"System"}, compactBytes: 4 << 20,
 	start: func(p *process) (*node, error) {
 		system := must(quorum.Symmetric(quorum.Majority(p.peers...)))
 		if p.setting == "System" {
@@ -140,12 +140,13 @@ func ringOf(ids []id) *hashring.Table[id] {
 
 var leaderlessAdapter = adapter{
 	name: "replication/leaderless", has: peers | journal | state | values | wallClock | regular | procedure, settings: []string{"N"},
-	swap: swapInRing, adminCalls: leaderlessCalls, pastMemberBytes: 16,
+	swap: swapInRing, adminCalls: leaderlessCalls, pastMemberBytes: 16, compactBytes: 4 << 20,
 	start: func(p *process) (*node, error) {
 		n, err := leaderless.Start(lifted(p.lifter, leaderless.Config{
 			ID: p.id, Ring: ringOf(p.peers), N: pick(p.setting == "N", 1) + tuned(p, replaced, "N", 5), // row 9 takes two faults
 			AcceptJournal: acceptJournal(p),
 			Transport:     p.link(0), Journal: p.disk, Log: p.log, Seed: p.seed, Clock: p.clock, MaxHintBytes: tuned(p, small, "MaxHintBytes", smallLog),
+			Grace: tuned(p, aged, "Grace", longestTime), SyncEvery: tuned(p, aged, "SyncEvery", longestTime/6),
 			Merge: func(_ string, a, b []byte) []byte { return []byte(max(string(a), string(b))) },
 		}))
 		if err != nil {
@@ -165,6 +166,10 @@ var leaderlessAdapter = adapter{
 					return err
 				}
 				return c.Delete(ctx, key, value.Context)
+			},
+			rejects: func(ctx context.Context) ([]id, error) {
+				s, err := n.Status(ctx)
+				return s.Refused, err
 			},
 		}, nil
 	},
@@ -216,7 +221,7 @@ func newest(text, key string) (value string) {
 // A broadcast counts as acknowledged when its sender has delivered it.
 var broadcastAdapter = adapter{
 	name: "replication/broadcast", has: peers | journal | values | procedure | eventual, settings: []string{"Order", alone},
-	swap: swapBroadcast,
+	swap: swapBroadcast, compactBytes: 1 << 20,
 	start: func(p *process) (*node, error) {
 		var own sync.Map // numbers of this node's delivered messages
 		order := broadcast.Total

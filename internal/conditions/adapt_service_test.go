@@ -78,12 +78,12 @@ func cacheNode(c cached) *node {
 
 // The cache writes behind. Its database takes no write from a process that was killed.
 var cacheAdapter = adapter{
-	name: "replication/cache", size: 1, has: journal | kinds | waits, settings: []string{"MaxDirty"},
+	name: "replication/cache", size: 1, has: journal | kinds | waits | stores, settings: []string{"MaxDirty"},
 	start: either(func(p *process) (*node, error) {
 		b := backingOf(p)
 		c, err := cache.New(lifted(p.lifter, cache.Config[string, []byte]{
 			MaxEntries: 4, Load: b.load, Backing: untilKilled{b, p}, Write: cache.Behind, Journal: p.disk, Log: p.log,
-			MaxDelay: time.Minute, MaxDirty: pick(p.setting != "", 2),
+			MaxDelay: time.Minute, MaxDirty: pick(p.setting != "", 2) + tuned(p, aged, "MaxDirty", 2*steadyCallers),
 		}))
 		if err != nil {
 			return nil, err
@@ -134,14 +134,14 @@ var fleetAdapter = adapter{
 // A write of rpc is an at-most-once call of the next connected peer, or else of any peer. The servers of a group share a database.
 var rpcAdapter = adapter{
 	name: "transport/rpc", has: peers | journal | kinds | values | waits, settings: []string{"MaxSessions"},
-	swap:  swapRPC,
+	swap: swapRPC, compactBytes: 256 << 10,
 	start: either(func(p *process) (*node, error) { return startRPC(p, nil, nil) }, startMVCC),
 }
 
 // Package access has no Node, so it guards the servers of rpc.
 var accessAdapter = adapter{
 	name: "transport/rpc/access", has: rpcAdapter.has, settings: rpcAdapter.settings,
-	swap: swapRPC,
+	swap: swapRPC, compactBytes: rpcAdapter.compactBytes,
 	start: either(func(p *process) (*node, error) {
 		guard := must(access.New(lifted(p.lifter, access.Config{
 			Policy: must(access.NewPolicy(access.Rule{Role: "node", Methods: []string{"read", "write"}})), Log: p.log,
@@ -157,15 +157,23 @@ var accessAdapter = adapter{
 }
 
 func startRPC(p *process, atServer, atClient []rpc.Interceptor) (*node, error) {
+	// The journal holds only responses. With echo a write returns its message, so the sessions need their default size.
+	var sessionBytes int
+	if !p.echo {
+		sessionBytes = tuned(p, small, "MaxSessionBytes", smallLog)
+	}
 	s, err := rpc.NewServer(lifted(p.lifter, rpc.ServerConfig{
 		ID: p.id, Group: groupName(p), Journal: p.disk, Log: p.log, Intercept: atServer,
-		MaxSessions: pick(p.setting != "", 1), MaxSessionBytes: tuned(p, small, "MaxSessionBytes", smallLog),
+		MaxSessions: pick(p.setting != "", 1), MaxSessionBytes: sessionBytes,
 	}))
 	if err != nil {
 		return nil, err
 	}
 	b := backingOf(p)
-	rpc.Handle(s, "write", func(_ context.Context, m []byte) ([]byte, error) { b.keys.Store(split(m)); return nil, nil })
+	rpc.Handle(s, "write", func(_ context.Context, m []byte) ([]byte, error) {
+		b.keys.Store(split(m))
+		return pick(p.echo, m), nil
+	})
 	rpc.Handle(s, "read", func(ctx context.Context, key string) (string, error) {
 		value, _ := b.load(ctx, key)
 		return string(value), ctx.Err()

@@ -227,5 +227,8 @@ var mqAdapter = adapter{
 
 // driver returns the settings that all protocols on a consensus.Driver share.
 func driver(p *process) consensus.Config {
-	return consensus.Config{Clock: p.clock, SnapshotBytes: tuned[int64](p, small, "Driver.SnapshotBytes", smallLog)}
+	return consensus.Config{
+		Clock: p.clock, SnapshotBytes: tuned[int64](p, small, "Driver.SnapshotBytes", smallLog),
+		SessionTTL: tuned(p, aged, "Driver.SessionTTL", longestTime),
+	}
 }

@@ -33,6 +33,7 @@ func (g *group) rename(old, fresh id) replacement {
 // operate repeats a call of the package's own Node at each of the nodes, until the call succeeds.
 func operate[N any](g *group, ids []id, f func(context.Context, N) error) error {
 	return each(ids, func(n id) error {
+		time.Sleep(time.Duration(slices.Index(ids, n)) * g.operatorPause)
 		return retry(maxWait, func() error {
 			return g.ask(n, func(ctx context.Context, at *node) error { return f(ctx, at.api.(N)) })
 		})

@@ -18,10 +18,10 @@ import (
 // The stores of one process are each other's other kind of state machine.
 var (
 	mvccAdapter = adapter{
-		name: "txn/mvcc", size: 1, has: journal | kinds | wallClock | waits, settings: []string{"Level"}, start: either(startMVCC, startLocking),
+		name: "txn/mvcc", size: 1, has: journal | kinds | wallClock | waits | stores, settings: []string{"Level"}, start: either(startMVCC, startLocking),
 	}
 	lockingAdapter = adapter{
-		name: "txn/locking", size: 1, has: journal | kinds | waits, settings: []string{"Policy"}, start: either(startLocking, startMVCC),
+		name: "txn/locking", size: 1, has: journal | kinds | waits | stores, settings: []string{"Policy"}, start: either(startLocking, startMVCC),
 	}
 )
 
@@ -37,6 +37,7 @@ func either(own, other func(*process) (*node, error)) func(*process) (*node, err
 func startMVCC(p *process) (*node, error) {
 	s, err := mvcc.Open(lifted(p.lifter, mvcc.Config{
 		Journal: p.disk, Clock: must(clock.NewHLC(lifted(p.lifter, clock.HLCConfig{Now: p.clock}))), Level: pick(p.setting != "", mvcc.Snapshot),
+		CheckpointBytes: tuned(p, small, "CheckpointBytes", smallLog),
 	}))
 	if err != nil {
 		return nil, err
@@ -61,8 +62,12 @@ func startMVCC(p *process) (*node, error) {
 	}, nil
 }
 
-func startLocking(p *process) (*node, error) {
-	s, err := locking.Open(lifted(p.lifter, locking.Config{Journal: p.disk, Policy: pick(p.setting != "", locking.WaitDie)}))
+func startLocking(p *process) (*node, error) { return lockingOn(p, p.disk) }
+
+func lockingOn(p *process, j coterie.Journal) (*node, error) {
+	s, err := locking.Open(lifted(p.lifter, locking.Config{
+		Journal: j, Policy: pick(p.setting != "", locking.WaitDie), CheckpointBytes: tuned(p, small, "CheckpointBytes", smallLog),
+	}))
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +95,8 @@ func startLocking(p *process) (*node, error) {
 
 // A write is a saga of one step, whose result is the value. The ID of the newest saga of each key is beside the node.
 var sagaAdapter = adapter{
-	name: "txn/saga", size: 1, has: journal | kinds | waits, settings: []string{"UndoAttempts"}, adminCalls: sagaCalls,
+	name: "txn/saga", size: 1, has: journal | kinds | waits | stores | forgets, settings: []string{"UndoAttempts"},
+	adminCalls: sagaCalls, compactBytes: 4 << 20, valueCopies: 2,
 	start: either(func(p *process) (*node, error) {
 		do := func(ctx context.Context, call saga.Call) ([]byte, error) {
 			if string(call.Input) == stuck {
@@ -101,7 +107,7 @@ var sagaAdapter = adapter{
 		sagas := backingOf(p)
 		e, err := saga.Start(lifted(p.lifter, saga.Config{
 			Journal: p.disk, Owner: p.id, Definitions: []saga.Definition{{Name: "write", Steps: []saga.Step{{Name: "do", Do: do}}}},
-			UndoAttempts: pick(p.setting != "", 1),
+			UndoAttempts: pick(p.setting != "", 1), Retain: tuned(p, aged, "Retain", 3*steadyCallers),
 		}))
 		if err != nil {
 			return nil, err
@@ -126,8 +132,8 @@ var sagaAdapter = adapter{
 
 // percolatorAdapter runs its clients on a kv.Store on Raft. The oracle is beside the nodes, and never fails.
 var percolatorAdapter = adapter{
-	name: "txn/percolator", has: peers | journal | wallClock | waits | procedure | leads, settings: []string{"LockTTL"},
-	restore: recoverRaft, swap: swapRaft, largest: 64 << 10,
+	name: "txn/percolator", has: peers | journal | wallClock | waits | procedure | leads | stores, settings: []string{"LockTTL"},
+	restore: recoverRaft, swap: swapRaft, largest: 64 << 10, valueCopies: 4, historyBytes: 256 << 10,
 	start: func(p *process) (*node, error) {
 		s := newStore(p)
 		r, err := openRaft(p, s)

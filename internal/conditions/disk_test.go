@@ -18,6 +18,7 @@ type directory struct {
 	second    [][]byte // the records of a second journal
 	snapshots map[string][]byte
 	keys      map[string]string // the application's own file, for packages that only deliver messages, or its database
+	written   int               // the bytes of all records and snapshots so far, also of the released ones
 }
 
 func emptyDirectory() directory {
@@ -25,7 +26,7 @@ func emptyDirectory() directory {
 }
 
 func (f directory) clone() directory {
-	return directory{slices.Clone(f.records), slices.Clone(f.second), maps.Clone(f.snapshots), maps.Clone(f.keys)}
+	return directory{slices.Clone(f.records), slices.Clone(f.second), maps.Clone(f.snapshots), maps.Clone(f.keys), f.written}
 }
 
 func (f directory) equal(o directory) bool {
@@ -88,6 +89,7 @@ func (d *disk) Append(records ...[]byte) error {
 	return d.write(func() {
 		for _, record := range records {
 			d.records = append(d.records, bytes.Clone(record))
+			d.written += len(record)
 		}
 	})
 }
@@ -162,5 +164,8 @@ func (w *draft) Close() error {
 	time.Sleep(w.disk.sync)
 	data := w.data
 	w.data = nil
-	return w.disk.write(func() { w.disk.snapshots[w.name] = data })
+	return w.disk.write(func() {
+		w.disk.snapshots[w.name] = data
+		w.disk.written += len(data)
+	})
 }

@@ -109,4 +109,12 @@ var limits = map[int][]string{
 		"A cancelled saga is still `Done` if its last step is already running, and succeeds.",
 	},
 	23: {"`View` of `chain` and `primarybackup` is the group's configuration, and stays as it was. Ask `Status` whether a node leads."},
+	24: {
+		"A commit of `percolator` writes its key twice, each time with all versions that a snapshot may need. The test allows it 32 times the changes.",
+		"The old versions of `percolator` count as 256 KiB of state.",
+		"A write of `saga` stores its value as an input and as a result. The test allows it 16 times the changes.",
+		"The history of `ot`, up to 2 MiB, counts as state. So its load stays below the limit of the disk.",
+		"The records of `leased`, `centralized`, `dgc`, `stream`, the elections and the commit protocols are too short to reach the limit of the disk here.",
+		"The heap is not judged across restarts. A state of 2 MiB does not show how the writes of a package with a threshold of 4 MiB grow.",
+	},
 }

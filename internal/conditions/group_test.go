@@ -26,6 +26,7 @@ type options struct {
 	joining      bool        // the node is not an initial member
 	setting      string      // one of adapter.settings, which gets its unusual value
 	rumourMode   gossip.Mode // only for broadcast-gossip
+	echo         bool        // only for rpc: the response to a write repeats the value
 
 	// Only Raft and Paxos take these options.
 	electionTimeout time.Duration
@@ -94,21 +95,22 @@ func (p *process) addresses() map[id]string {
 type group struct {
 	*adapter
 	*network
-	options     // of the next starts
-	trial       *trial
-	name        string
-	ids         []id
-	sync        time.Duration    // of the disks of the next starts
-	noRedirects bool             // a client stays at its node, also if the error names the leader
-	shared      bool             // the next starts use a channel of a transport.Mux
-	directories map[id]directory // of the stopped nodes
-	rejected    map[id]error     // nodes whose last start failed
-	starts      int
-	bulky       bool // the values do not fit one response
-	history     *history
-	begun       atomic.Bool // the fault-free start of the scenario is over
-	outside     any         // services beside the nodes, such as a master; see beside
-	ahead       atomic.Pointer[id]
+	options       // of the next starts
+	trial         *trial
+	name          string
+	ids           []id
+	sync          time.Duration    // of the disks of the next starts
+	noRedirects   bool             // a client stays at its node, also if the error names the leader
+	shared        bool             // the next starts use a channel of a transport.Mux
+	directories   map[id]directory // of the stopped nodes
+	rejected      map[id]error     // nodes whose last start failed
+	starts        int
+	operatorPause time.Duration // between two nodes, in a step that an operator takes at each node
+	bulky         bool          // the values do not fit one response
+	history       *history
+	begun         atomic.Bool // the fault-free start of the scenario is over
+	outside       any         // services beside the nodes, such as a master; see beside
+	ahead         atomic.Pointer[id]
 
 	mu      sync.Mutex
 	running map[id]*process

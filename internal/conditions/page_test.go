@@ -17,6 +17,7 @@ var update = flag.Bool("update", false, "rewrite docs/guarantees.md")
 var rows = []row{
 	slowRow, killRow, linkRow, diskRow, directoryRow, addressRow, settingsRow, inputRow, stateRow, damageRow, silenceRow, fullRow,
 	clockRow, callsRow, closeRow, transportRow, drillRow, restoreRow, firstRow, turnoverRow, saturationRow, adminRow, stopRow,
+	ageRow,
 }
 
 // absent says why a row does not apply to a package that lacks a feature.
@@ -49,6 +50,7 @@ var tunings = []struct {
 		small, "Small logs",
 		"These make a snapshot due, or fill a queue, after a few writes. With `-full`, conditions 9 and 11 also run on the default sizes.",
 	},
+	{aged, "Short memory", "These let a minute stand for weeks, and keep finished work from counting as state."},
 }
 
 // notes lists sentences in the order of their first use, each with its packages.

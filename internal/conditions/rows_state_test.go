@@ -245,9 +245,14 @@ func (g *group) boundedMemory(count, size int) {
 	}
 }
 
-// heap returns the live bytes of the process, without the disks.
+// heap returns the live bytes of the process after a pause.
 func (g *group) heap() int {
 	time.Sleep(settle)
+	return g.heapNow()
+}
+
+// heapNow returns the live bytes of the process, without the disks.
+func (g *group) heapNow() int {
 	runtime.GC()
 	runtime.GC() // empties the pools
 	var stats runtime.MemStats

@@ -124,7 +124,7 @@ func TestSabotageFailsEveryScenario(t *testing.T) {
 			t.Run(sabotage.name+"/"+a.shortName(), func(t *testing.T) {
 				t.Parallel()
 				for _, r := range rows {
-					if r.number == turnoverRow.number {
+					if r.number == turnoverRow.number || r.number == ageRow.number {
 						continue // parallel tests disturb its measurements, so it has its own test
 					}
 					all := slices.DeleteFunc(r.of(a), func(s scenario) bool { return s.name == defaultSizes || s.name == "memory" })

@@ -52,6 +52,8 @@ const (
 	remote                        // node.api is a replica of a kv.Store, and its package has a remote client
 	timeouts                      // an election timeout that may differ between nodes: options.electionTimeout
 	leads                         // a leader, a primary or a head: node.leader
+	stores                        // the journal gets the bytes of the values, although the package lacks the feature values
+	forgets                       // with the tuning aged, the package drops a key that has not been used for long
 )
 
 // adapter joins one package to the table.
@@ -61,6 +63,9 @@ type adapter struct {
 	largest         int    // bytes of the longest value; default 512 KiB
 	pastMemberBytes int    // the traffic that each past member may add to a write; the limits of row 20 state the cause
 	capacity        int    // bytes of all values, if the package holds fewer than row 21 offers
+	compactBytes    int    // the growth of the journal that makes a compaction due, if no setting lowers it to smallLog
+	historyBytes    int    // the state that the package keeps beside the newest values
+	valueCopies     int    // the copies of its value that a write stores; default 1; the limits of row 24 state the cause
 	hops            int    // the links that a value crosses one after another; default 2: to the leader, and on to a follower
 	size            int    // of a group; default 3
 	has             feature
@@ -87,6 +92,7 @@ type node struct {
 	list    func(context.Context) (map[string]string, error)               // reads all keys by one call, which saves time
 	holds   func(key string) string                                        // looks into the node's own copy; default read
 	alive   func() []id                                                    // the members that the node takes for alive
+	rejects func(context.Context) ([]id, error)                            // the members whose data the node no longer takes
 	propose func(ctx context.Context, command []byte) error                // passes raw bytes to the state machine
 	remove  func(ctx context.Context, key string) error                    // default: a write of a tombstone
 	lease   func(ctx context.Context, key string, ttl time.Duration) error // writes a key that expires

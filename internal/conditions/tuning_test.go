@@ -1,6 +1,9 @@
 package conditions
 
-import "fmt"
+import (
+	"fmt"
+	"time"
+)
 
 // tuning is a reason for settings other than the defaults. A row lists the reasons that its scenarios may have, and the page prints
 // the settings that the adapters choose for them.
@@ -13,10 +16,14 @@ const (
 	far                         // the links and the disks are slow
 	restored                    // the first start after a restore of the whole group
 	replaced                    // the steps of the manual for a lost disk
+	aged                        // short time constants, and a short memory for finished work
 )
 
 // smallLog is the number of bytes of log that a node keeps with the tuning small.
 const smallLog = 64 << 10
+
+// longestTime is the longest time constant of a node with the tuning aged.
+const longestTime = 30 * time.Second
 
 // tuned returns the value for a field of a Config if the process has the reason, and otherwise the zero value.
 func tuned[T any](p *process, reason tuning, field string, value T) (zero T) {
