@@ -158,8 +158,8 @@ func (c *Core) save(kind byte, b []byte) {
 	doublings := func() int { return bits.Len64(uint64(c.growth.Bytes / spacing.Bytes)) }
 	before := doublings()
 	c.growth.Add(len(record))
-	// Short deltas can remove most of a large state, and only its encoding shows that. So measure the state after
-	// CompactBytes, and each time that the changes have doubled. Equal steps would cost the square of its size.
+	// Short deltas can remove most of a large state, and only its encoding shows that. The node measures the state after
+	// CompactBytes, and whenever the changes have doubled. Equal steps would cost the square of its size.
 	if doublings() > before && !c.growth.Due(spacing) {
 		if whole, err := c.cfg.State.AppendBinary(nil); err == nil {
 			c.growth.State = min(c.growth.State, int64(len(whole)))

@@ -140,7 +140,7 @@ func ringOf(ids []id) *hashring.Table[id] {
 
 var leaderlessAdapter = adapter{
 	name: "replication/leaderless", has: peers | journal | state | values | wallClock | regular | procedure, settings: []string{"N"},
-	swap: swapInRing, adminCalls: leaderlessCalls, pastMemberBytes: 16, compactBytes: 4 << 20,
+	swap: swapInRing, adminCalls: leaderlessCalls, pastMemberBytes: 16, compactBytes: 1 << 20,
 	start: func(p *process) (*node, error) {
 		n, err := leaderless.Start(lifted(p.lifter, leaderless.Config{
 			ID: p.id, Ring: ringOf(p.peers), N: pick(p.setting == "N", 1) + tuned(p, replaced, "N", 5), // row 9 takes two faults

@@ -39,7 +39,7 @@ var ageRow = row{
 		"Or keys are deleted for longer than the package's longest time constant, and then a member is replaced.",
 	"No call of the steady load takes over 0.5 s. No healthy node is rejected. " +
 		"A node's journal and snapshots stay within 1 MiB, plus four times the sum of the state and the compaction threshold. " +
-		"That threshold is 64 KiB here, but 256 KiB for `chain` and `rpc`, 1 MiB for `broadcast`, and 4 MiB for `abd`, `leaderless` and `saga`. " +
+		"That threshold is 64 KiB here, but 256 KiB for `chain` and `rpc`, 1 MiB for `broadcast` and `leaderless`, and 4 MiB for `abd` and `saga`. " +
 		"The node's heap grows by at most twice the limit of its disk. " +
 		"It writes at most eight times the bytes of the changes, plus 1 MiB, plus the state at each restart. A change counts 128 bytes beside its value.",
 	func(a *adapter) []scenario {

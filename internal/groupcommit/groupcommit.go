@@ -28,8 +28,8 @@ type Config[T any] struct {
 }
 
 // State produces the records that replace a journal. It runs without Config.Mutex, and yields chunks until yield returns
-// false. The waiting items are written within the first yield, and later items within later yields. So a chunk must be
-// made after the previous yield. The records that State returns come last.
+// false. The waiting items are written within the first yield, and later items within later yields. State must therefore make
+// each chunk after the previous yield. The records that State returns come last.
 type State func(yield func(chunk [][]byte) bool) (last [][]byte)
 
 // Writer gathers items into batches, and writes one batch at a time. The caller of each method holds Config.Mutex.
