@@ -1,8 +1,8 @@
 // Package groupcommit writes a journal for a store that runs outside a host. The changes that arrive during one sync
 // share the next sync.
 //
-// A goroutine of the [Writer] makes all calls of the journal, and runs only while there is work. If a caller wrote for
-// the others instead, it would return only when the load pauses.
+// The [Writer] has a goroutine only while there is work. A caller never writes the batches after its own, because it would
+// then return only when the load pauses.
 package groupcommit
 
 import (
@@ -12,7 +12,7 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
-// Config connects a Writer to its store. The Writer calls the functions on its goroutine, and holds Mutex meanwhile.
+// Config connects a Writer to its store. The Writer calls one function at a time, and holds Mutex meanwhile.
 type Config[T any] struct {
 	Journal coterie.Journal
 	// Mutex guards the store and the Writer, so that the journal has the order of the store's changes.
@@ -20,8 +20,8 @@ type Config[T any] struct {
 	// Write makes the items of a batch durable by [Writer.Append], and then shows them to the store's readers. At its
 	// start no further item waits, so the store's state can follow the batch as one record.
 	Write func(items []T) error
-	// Checkpoint is optional, and suits a state that is too large for one record. It precedes each batch, and returns
-	// nil unless a checkpoint is due.
+	// Checkpoint is optional, and suits a state that is too large for one record. It precedes each batch of the
+	// Writer's goroutine, and returns nil unless a checkpoint is due.
 	Checkpoint func() State
 	// Fail is optional. It gets the first error, which is final, and returns the error for the callers.
 	Fail func(error) error
@@ -37,11 +37,11 @@ type Writer[T any] struct {
 	cfg     Config[T]
 	waiting []T
 	last    *Batch // the batch of the newest item
-	running bool   // the goroutine exists
+	running bool   // a goroutine has the journal
 	idle    sync.Cond
 	err     error
 
-	// The goroutine alone uses these counts. Each checkpoint resets them.
+	// That goroutine alone uses these counts. Each checkpoint resets them.
 	records, bytes int
 }
 
@@ -70,17 +70,46 @@ func (b *Batch) Wait(ctx context.Context) error {
 	}
 }
 
-// Add queues an item, and returns its batch.
+// Add queues an item for the Writer's goroutine, and returns its batch.
 func (w *Writer[T]) Add(item T) *Batch {
+	w.Queue(item)
+	if !w.running {
+		w.handOver()
+	}
+	return w.last
+}
+
+// Queue only queues an item. The caller must call Sync before it releases Config.Mutex.
+func (w *Writer[T]) Queue(item T) {
 	if len(w.waiting) == 0 {
 		w.last = &Batch{done: make(chan struct{})}
 	}
 	w.waiting = append(w.waiting, item)
+}
+
+// Sync releases Config.Mutex until all items so far are durable. If the journal is idle, the caller writes their batch
+// itself. That saves a lone caller two switches of goroutines, but no context can end its wait.
+func (w *Writer[T]) Sync() error {
+	batch := w.last
 	if !w.running {
 		w.running = true
-		go w.run()
+		w.flush()
+		w.handOver()
+		return w.err
 	}
-	return w.last
+	w.cfg.Mutex.Unlock()
+	defer w.cfg.Mutex.Lock()
+	return batch.Wait(context.Background())
+}
+
+// handOver gives the journal to a new goroutine if items wait, and else marks it as idle.
+func (w *Writer[T]) handOver() {
+	w.running = len(w.waiting) > 0
+	if w.running {
+		go w.run()
+	} else {
+		w.idle.Broadcast()
+	}
 }
 
 // Last returns the batch of the newest item, for a caller that depends on the items of others.
@@ -130,8 +159,7 @@ func (w *Writer[T]) run() {
 		}
 		w.flush()
 	}
-	w.running = false
-	w.idle.Broadcast()
+	w.handOver()
 }
 
 // flush writes the waiting items, and wakes their callers.

@@ -54,6 +54,14 @@ func (s *store) add(record []byte) *groupcommit.Batch {
 	return s.log.Add(record)
 }
 
+func (s *store) commit(record []byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.added = append(s.added, record)
+	s.log.Queue(record)
+	return s.log.Sync()
+}
+
 func (s *store) drain() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -85,7 +93,11 @@ func TestCallerWaitsOnlyForItsOwnSync(t *testing.T) {
 				time.Sleep(time.Duration(pause))
 				callers.Go(func() {
 					began := time.Now()
-					errs[i] = s.add([]byte{byte(i)}).Wait(context.Background())
+					if pause%2 == 0 {
+						errs[i] = s.commit([]byte{byte(i)})
+					} else {
+						errs[i] = s.add([]byte{byte(i)}).Wait(context.Background())
+					}
 					waits[i] = time.Since(began)
 				})
 			}
@@ -112,6 +124,7 @@ func TestFailureIsFinal(t *testing.T) {
 			require.EqualError(t, batch.Wait(t.Context()), "store: disk full")
 		}
 		require.EqualError(t, s.drain(), "store: disk full")
+		require.EqualError(t, s.commit([]byte("d")), "store: disk full")
 		require.Equal(t, 1, s.failures)
 	})
 }

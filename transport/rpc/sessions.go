@@ -271,9 +271,9 @@ func (t *table) setLocked(g tag, o *outcome, failure *Error, payload []byte) *se
 
 // save journals a record, and waits until it is durable. The caller holds t.mu, and save releases it.
 func (t *table) save(r record) error {
-	batch := t.log.Add(r.encode())
-	t.mu.Unlock()
-	return batch.Wait(context.Background())
+	defer t.mu.Unlock()
+	t.log.Queue(r.encode())
+	return t.log.Sync()
 }
 
 // runOnce runs a call of a session unless that was done before.

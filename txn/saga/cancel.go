@@ -45,7 +45,7 @@ func (e *Engine) Cancel(id string, reason error) error {
 			}
 		}
 	}
-	if err := e.awaitLocked(); err != nil { // also for the record of an earlier Cancel, or of a failed step
+	if err := e.log.Sync(); err != nil { // also for the record of an earlier Cancel, or of a failed step
 		return fmt.Errorf("saga: cancel %q: %w: %w", id, coterie.ErrUnknownOutcome, err)
 	}
 	return nil

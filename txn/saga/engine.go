@@ -215,10 +215,10 @@ func (e *Engine) commit(rec *record) error {
 	if err := e.enterLocked(rec); err != nil {
 		return err
 	}
-	return e.awaitLocked()
+	return e.log.Sync()
 }
 
-// enterLocked applies a record and puts it into the batch being gathered.
+// enterLocked applies a record and queues it. The caller then calls log.Sync, before it releases mu.
 func (e *Engine) enterLocked(rec *record) error {
 	if err := e.log.Err(); err != nil {
 		return err
@@ -226,16 +226,8 @@ func (e *Engine) enterLocked(rec *record) error {
 	if err := e.book.apply(rec); err != nil {
 		return err
 	}
-	e.log.Add(rec.encode())
+	e.log.Queue(rec.encode())
 	return nil
-}
-
-// awaitLocked releases mu until everything entered so far is durable.
-func (e *Engine) awaitLocked() error {
-	batch := e.log.Last()
-	e.mu.Unlock()
-	defer e.mu.Lock()
-	return batch.Wait(context.Background())
 }
 
 // writeLocked writes a batch, and a checkpoint behind it when one is due.
@@ -292,7 +284,7 @@ func (e *Engine) Begin(ctx context.Context, definition, id string, input []byte)
 		if in.def != definition || !bytes.Equal(in.input, input) {
 			return fmt.Errorf("saga: begin %q: %w", id, ErrExists)
 		}
-		return e.awaitLocked()
+		return e.log.Sync()
 	}
 	if e.closed || e.log.Err() != nil {
 		return fmt.Errorf("saga: begin %q: %w", id, e.endLocked())
@@ -308,7 +300,7 @@ func (e *Engine) Begin(ctx context.Context, definition, id string, input []byte)
 		return err
 	}
 	l := e.admitLocked(e.book.sagas[id])
-	if err := e.awaitLocked(); err != nil {
+	if err := e.log.Sync(); err != nil {
 		e.dismissLocked(l, false)
 		return fmt.Errorf("saga: begin %q: %w: %w", id, coterie.ErrUnknownOutcome, err)
 	}
