@@ -19,8 +19,6 @@ type Delta struct {
 	base clock.Vector // in a Delta of Since: the version that the receiver must have,
 	upto clock.Vector // and its version afterwards; empty in other Deltas
 	gone clock.Vector // in a Delta of Since: the frontier passed to Stable at the sender
-	// rope holds the operations of a long result of Join, in place of op and more. Call flatten before you read these.
-	rope *rope
 }
 
 // op is one operation of a replica. It inserts a run of characters, each the right child of the previous one, or
@@ -84,11 +82,9 @@ func (d *Delta) ops(yield func(*op) bool) {
 func (d *Delta) isState() bool { return d.upto.Len() > 0 }
 
 // IsEmpty reports whether the Delta has no changes.
-func (d Delta) IsEmpty() bool {
-	return d.op.seq == 0 && len(d.more) == 0 && d.rope == nil && !d.isState()
-}
+func (d Delta) IsEmpty() bool { return d.op.seq == 0 && len(d.more) == 0 && !d.isState() }
 
-// add appends the changes of o to d. No other value may share the memory of d, and neither Delta may have a rope.
+// add appends the changes of o to d. No other value may share the memory of d.
 func (d *Delta) add(o *Delta) {
 	for p := range o.ops {
 		if d.op.seq == 0 {
@@ -105,7 +101,6 @@ func (d *Delta) add(o *Delta) {
 // from Since.
 func (t *Text) Merge(d Delta) error {
 	t.init()
-	d.flatten()
 	err := t.take(&d)
 	for len(t.ripe) > 0 {
 		last := len(t.ripe) - 1

@@ -64,7 +64,6 @@ func (c *columns) id(id coterie.NodeID) uint64 {
 // AppendBinary appends the encoding of d. A single edit takes some 10 bytes and its text; a whole text is compressed.
 // It never fails.
 func (d Delta) AppendBinary(b []byte) ([]byte, error) {
-	d.flatten()
 	c := columns{byID: make(map[coterie.NodeID]int)}
 	n, last, lastID, lastDel := uint64(0), uint32(0), coterie.NodeID(""), int64(0)
 	lastParent := map[coterie.NodeID]uint32{}

@@ -1,78 +1,42 @@
 package text
 
-// shortJoin is the most operations that Join copies. A usual edit, such as a replacement, then needs no rope.
-const shortJoin = 8
+import "sync/atomic"
 
 // Join returns one Delta with the changes of d followed by the changes of o, to send them together. It panics for a
-// Delta of Since, which cannot be joined.
+// Delta of Since, which cannot be joined. It changes neither d nor o.
 //
-// Join takes constant time and memory, so a Delta may collect keystrokes one by one. It changes neither d nor o.
+// The first Join that extends a Delta takes amortized time only for o, so d = d.Join(o) may collect keystrokes one by one.
+// A further Join on the same d copies d.
 func (d Delta) Join(o Delta) Delta {
 	if d.isState() || o.isState() {
 		panic("text: Join of a Delta of Since")
 	}
-	if d.rope != nil || o.rope != nil || 2+len(d.more)+len(o.more) > shortJoin {
-		return Delta{rope: concat(d.asRope(), o.asRope())}
+	if o.IsEmpty() {
+		return d
 	}
-	var j Delta
-	j.add(&d)
-	j.add(&o)
-	return j
+	if d.IsEmpty() {
+		return o
+	}
+	d.more = append(claim(d.more, 1+len(o.more)), o.op)
+	d.more = append(d.more, o.more...)
+	return d
 }
 
-// rope is an immutable sequence of operations: either a leaf with ops, or the concatenation of two ropes. Nil is empty.
+// claim returns the operations with spare capacity for n more, which no other Delta uses.
 //
-// A slice with spare capacity would grow at one end only, and would need a copy whenever two Joins extend the same Delta.
-type rope struct {
-	ops         []op
-	front, back *rope
-	size        int // the number of operations
-}
-
-func leafOf(ops []op) *rope {
-	if len(ops) == 0 {
-		return nil
+// Several Deltas may share one array, and only the longest may grow in place. The last slot of the array holds no
+// operation: its seq is the spare capacity of that longest Delta. A field for this number would make equal Deltas
+// differ for reflect.DeepEqual.
+func claim(ops []op, n int) []op {
+	spare := cap(ops) - len(ops)
+	if spare > n && atomic.CompareAndSwapUint32(&ops[:cap(ops)][cap(ops)-1].seq, uint32(spare), uint32(spare-n)) {
+		return ops
 	}
-	return &rope{ops: ops, size: len(ops)}
-}
-
-func concat(front, back *rope) *rope {
-	switch {
-	case front == nil:
-		return back
-	case back == nil:
-		return front
+	if len(ops) == 0 { // most Deltas stay short
+		return make([]op, 0, n)
 	}
-	return &rope{front: front, back: back, size: front.size + back.size}
-}
-
-func (d *Delta) asRope() *rope {
-	if d.op.seq == 0 {
-		return d.rope
-	}
-	return concat(leafOf([]op{d.op}), leafOf(d.more))
-}
-
-// flatten moves the operations of a rope to op and more. The rope, which other values share, does not change.
-func (d *Delta) flatten() {
-	if d.rope != nil {
-		ops := make([]op, d.rope.size)
-		d.rope.copyTo(ops)
-		*d = Delta{op: ops[0], more: ops[1:]}
-	}
-}
-
-// copyTo fills ops, whose length is the size of r. A rope can be as deep as it is long, so only the smaller part recurses.
-func (r *rope) copyTo(ops []op) {
-	for r.ops == nil {
-		front, back := ops[:r.front.size], ops[r.front.size:]
-		if len(front) < len(back) {
-			r.front.copyTo(front)
-			r, ops = r.back, back
-		} else {
-			r.back.copyTo(back)
-			r, ops = r.front, front
-		}
-	}
-	copy(ops, r.ops)
+	array := make([]op, 2*len(ops)+n+1)
+	copy(array, ops)
+	array[len(array)-1].seq = uint32(len(ops) + 1)
+	return array[:len(ops)]
 }
