@@ -23,10 +23,9 @@ func checkRegisterValue[S ~[]E, E any](t *testing.T, value S) {
 	}
 }
 
-func TestValuesHaveNoSpareCapacity(t *testing.T) {
+func TestByteValuesHaveNoSpareCapacity(t *testing.T) {
 	checkRegisterValue(t, habittest.Roomy("v"))
 	checkRegisterValue(t, json.RawMessage("1"))
-	checkRegisterValue(t, append(make([]string, 0, 8), "a", "b", "c"))
 }
 
 func TestDeltaLogSharesNoSpareCapacity(t *testing.T) {

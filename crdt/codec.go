@@ -156,7 +156,7 @@ func readElem[E any](b []byte) (e E, err error) {
 	}
 	other := new(E) // with &e, all cases would allocate
 	err = readOther(b, other)
-	return shared.Clip(*other), err
+	return shared.CloneBytes(*other), err
 }
 
 // readOther is the rest of readElem. It takes a pointer to a zero element.

@@ -19,9 +19,7 @@ func TestCloneBytesCopiesOnlySlicesOfBytes(t *testing.T) {
 	require.Zero(t, testing.AllocsPerRun(10, func() { numbers = CloneBytes(numbers) }))
 }
 
-func TestKeptSlicesHaveNoSpareCapacity(t *testing.T) {
-	numbers := make([]int, 1, 8)
+func TestCopiedBytesHaveNoSpareCapacity(t *testing.T) {
 	habittest.Append(t, CloneBytes(json.RawMessage("1")))
-	habittest.Append(t, CloneBytes(numbers))
-	require.Nil(t, CloneBytes([]int(nil)))
+	require.Nil(t, CloneBytes([]byte(nil)))
 }

@@ -20,7 +20,8 @@ import (
 var errClosed = fmt.Errorf("cache: %w", coterie.ErrClosed)
 
 // Cache is a bounded map that loads missing values. Its methods are safe for concurrent use. Callers share the values, so
-// nobody may change a value after the cache has it. If V is a slice type, an append to a value is safe.
+// nobody may change a value after the cache has it. That includes the spare capacity of a slice, as with a Go map. If several
+// callers may append to a value, pass it through [slices.Clip] in Config.Load and before Set.
 type Cache[K comparable, V any] struct {
 	cfg       Config[K, V]
 	seed      maphash.Seed

@@ -6,7 +6,6 @@ import (
 	"math"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/shared"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -82,7 +81,6 @@ func (b *writeBehind[K, V]) replay(record []byte) error {
 	if err != nil {
 		return err
 	}
-	u.value = shared.Clip(u.value)
 	u.weight = b.cache.cfg.weigh(u.key, u.value, u.absent)
 	b.push(&dirty[K, V]{update: u})
 	return nil

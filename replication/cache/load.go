@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/internal/backoff"
-	"github.com/coterie-go/coterie/internal/shared"
 	"github.com/coterie-go/coterie/replication/cache/internal/guard"
 )
 
@@ -258,7 +257,7 @@ func (c *Cache[K, V]) call(ctx context.Context, loads []*load[K, V]) error {
 
 func (c *Cache[K, V]) fill(l *load[K, V], value V, found bool) {
 	if found {
-		l.value, l.options = shared.Clip(value), c.cfg.options(l.key, value)
+		l.value, l.options = value, c.cfg.options(l.key, value)
 	} else {
 		l.absent, l.options.TTL = true, c.cfg.NotFoundTTL
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/coterie-go/coterie/internal/shared"
 	"github.com/coterie-go/coterie/replication/cache/internal/guard"
 )
 
@@ -22,7 +21,7 @@ func (c *Cache[K, V]) SetWith(ctx context.Context, key K, value V, options Optio
 	if options.TTL < 0 {
 		return fmt.Errorf("cache: Options.TTL is %v; it must not be negative", options.TTL)
 	}
-	return c.write(ctx, update[K, V]{key: key, value: shared.Clip(value), options: options, weight: c.cfg.weigh(key, value, false)})
+	return c.write(ctx, update[K, V]{key: key, value: value, options: options, weight: c.cfg.weigh(key, value, false)})
 }
 
 // Delete removes a key and its dependents from the cache. In each write mode but [Aside] it also deletes the key, and only
