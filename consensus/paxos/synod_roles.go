@@ -3,6 +3,7 @@ package paxos
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -228,7 +229,7 @@ func (l *Learner) Accepted(from coterie.NodeID, p Proposal) (chosen bool) {
 // Learn takes a chosen value from another learner.
 func (l *Learner) Learn(value []byte) {
 	l.chosen = true
-	l.value = value
+	l.value = slices.Clip(value) // callers share the value, and may append to it
 	l.ballots = nil
 }
 

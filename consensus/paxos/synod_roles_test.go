@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 )
 
 func TestRolesIgnoreTheZeroBallot(t *testing.T) {
@@ -42,4 +43,11 @@ func TestSynodTellsItsLearnersAndTellsOnceAfterARestart(t *testing.T) {
 	s.Tick(now)
 	s.Tick(now)
 	require.Equal(t, []any{Chosen{vote.value}}, s.Ready().Events)
+}
+
+func TestChosenValueHasNoSpareCapacity(t *testing.T) {
+	l := NewLearner(majority(t, "a"))
+	l.Learn(habittest.Roomy("v"))
+	value, _ := l.Chosen()
+	habittest.Append(t, value)
 }

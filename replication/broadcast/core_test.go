@@ -16,6 +16,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -523,4 +524,20 @@ func (c *Core) invariants() error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+func TestDeliveredPayloadHasNoSpareCapacity(t *testing.T) {
+	c := newCore(t, Reliable, func(cfg *Config) { cfg.Peers = []coterie.NodeID{"b"} })
+	c.Tick(start)
+	_, err := c.Broadcast(start, habittest.Roomy("v"))
+	require.NoError(t, err)
+	ready := c.Ready()
+	for len(ready.Events) == 0 && len(ready.Send) > 0 {
+		for _, m := range slices.Clone(ready.Send) {
+			require.NoError(t, c.Step(start, "b", m.Payload))
+		}
+		ready = c.Ready()
+	}
+	require.NotEmpty(t, ready.Events)
+	habittest.Append(t, ready.Events[0].(Delivered).Payload)
 }

@@ -1,5 +1,7 @@
 package broadcast
 
+import "slices"
+
 // deliver hands over the messages that are due, and has the deliveries recorded.
 func (c *Core) deliver() {
 	switch c.cfg.Order {
@@ -60,7 +62,7 @@ func (c *Core) follows(origin int, e *entry) bool {
 // handOver delivers a message.
 func (c *Core) handOver(origin int, number uint64, e *entry, position uint64) {
 	l := &c.ledgers[origin]
-	c.out.Emit(Delivered{From: c.peers[origin], Number: number, Payload: e.body, Position: position})
+	c.out.Emit(Delivered{From: c.peers[origin], Number: number, Payload: slices.Clip(e.body), Position: position})
 	c.metrics.Delivered++
 	e.told = true
 	switch c.cfg.Order {

@@ -121,7 +121,7 @@ func (c *Core) take(r *rumor) {
 	c.store.add(r, c.now, c.cfg.Remember)
 	c.metrics.Evicted += c.store.evict(c.now.Add(-c.cfg.Keep), c.cfg.MaxBytes)
 	c.metrics.Delivered++
-	c.out.Emit(Delivered{From: r.node, Incarnation: r.epoch, Number: r.number, Payload: r.body, Hops: r.hops})
+	c.out.Emit(Delivered{From: r.node, Incarnation: r.epoch, Number: r.number, Payload: slices.Clip(r.body), Hops: r.hops})
 	switch c.cfg.Mode {
 	case Push:
 		r.interest = c.cfg.Interest

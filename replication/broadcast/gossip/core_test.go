@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/sim"
@@ -395,4 +396,13 @@ func TestSilentSourceIsForgotten(t *testing.T) {
 	}
 	require.Contains(t, c.store.heard, source{"x", 7})
 	require.NotContains(t, c.store.heard, source{"y", 7})
+}
+
+func TestDeliveredPayloadHasNoSpareCapacity(t *testing.T) {
+	c := newCore(t, Push)
+	_, err := c.Broadcast(start, habittest.Roomy("v"))
+	require.NoError(t, err)
+	ready := c.Ready()
+	require.NotEmpty(t, ready.Events)
+	habittest.Append(t, ready.Events[0].(Delivered).Payload)
 }
