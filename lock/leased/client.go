@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
+	"slices"
 	"sync"
 	"time"
 
@@ -49,6 +51,7 @@ type Client struct {
 	mu       sync.Mutex // guards the fields below
 	sessions map[time.Duration]*session
 	opening  map[time.Duration]chan struct{} // closed when the opening is over
+	retiring map[*session]bool               // the idle sessions whose leases the store may still have
 	closed   bool
 }
 
@@ -79,6 +82,7 @@ func New(cfg Config) (*Client, error) {
 	}
 	c := &Client{
 		cfg: cfg, kv: store, sessions: map[time.Duration]*session{}, opening: map[time.Duration]chan struct{}{},
+		retiring: map[*session]bool{},
 	}
 	c.ctx, c.end = context.WithCancel(context.Background())
 	return c, nil
@@ -135,8 +139,8 @@ func (c *Client) Close() error {
 	c.end()
 	c.wg.Wait()
 	c.mu.Lock()
-	sessions := c.sessions
-	c.sessions = nil
+	sessions := slices.AppendSeq(slices.Collect(maps.Values(c.sessions)), maps.Keys(c.retiring))
+	c.sessions, c.retiring = nil, nil
 	c.mu.Unlock()
 	ctx, cancel := cleanup.Detach(context.Background(), closeTimeout)
 	defer cancel()

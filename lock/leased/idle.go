@@ -2,8 +2,10 @@ package leased
 
 import (
 	"context"
+	"errors"
 	"time"
 
+	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/internal/cleanup"
 )
 
@@ -41,7 +43,7 @@ func (s *session) checkIdle() bool {
 	s.used = false
 	if s.held == nil {
 		// The holders of a lost session have Config.Drift to stop. An early revocation would take that time from them.
-		return !used && time.Since(s.expires) > s.ttl
+		return !used && s.expiredInStore()
 	}
 	return !used
 }
@@ -51,17 +53,37 @@ func (c *Client) retireIfIdle(s *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case c.closed, c.sessions[s.ttl] != s: // Close or open ends the session
+	case c.closed: // Close ends the session
+	case c.retiring[s]:
+		c.wg.Go(func() { c.revoke(s) })
+	case c.sessions[s.ttl] != s: // open ends the session
 	case s.ttl == c.cfg.TTL: // one lease is cheap, and it saves the usual caller a command after each pause
 	case !s.checkIdle():
 		s.idleTimer.Reset(idleTime)
 	default:
 		delete(c.sessions, s.ttl)
 		s.retired.Store(s.lease.Err() == nil)
-		c.wg.Go(func() {
-			ctx, cancel := context.WithTimeout(cleanup.Final(c.ctx), closeTimeout)
-			defer cancel()
-			_ = s.lease.Close(ctx) // without renewals the lease expires by itself
-		})
+		c.retiring[s] = true
+		c.wg.Go(func() { c.revoke(s) })
 	}
 }
+
+// revoke removes the lease of a retired session from the store. After a failure the next check or Close tries again,
+// until the lease has expired by itself.
+func (c *Client) revoke(s *session) {
+	ctx, cancel := context.WithTimeout(cleanup.Final(c.ctx), closeTimeout)
+	defer cancel()
+	err := s.lease.Close(ctx)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil || errors.Is(err, kv.ErrNoLease) || s.expiredInStore() {
+		delete(c.retiring, s)
+		return
+	}
+	s.idleTimer.Reset(idleTime)
+}
+
+// expiredInStore reports whether the store has surely ended a lease that is no longer renewed. The caller holds s.mu.
+func (s *session) expiredInStore() bool { return time.Since(s.expires) > s.ttl }

@@ -174,3 +174,25 @@ func TestALostLeaseIsForgottenButItsHolderKeepsTheDrift(t *testing.T) {
 		requireLeases(t, a, 0)
 	})
 }
+
+func TestAFailedRevocationIsRepeated(t *testing.T) {
+	for _, byClose := range []bool{false, true} {
+		runCluster(t, 1, false, func(t *testing.T, c *cluster) {
+			observer, _ := c.client(Config{})
+			defer observer.Close()
+			a, link := c.client(Config{})
+			defer a.Close()
+			lockOnce(t, a, unusual)
+			link.cut.Store(true)
+			time.Sleep(2*idleTime + closeTimeout + time.Second)
+			link.cut.Store(false)
+			if byClose {
+				require.NoError(t, a.Close())
+			} else {
+				time.Sleep(2 * idleTime)
+				require.Empty(t, a.retiring)
+			}
+			requireLeases(t, observer, 0)
+		})
+	}
+}
