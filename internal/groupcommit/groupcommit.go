@@ -12,6 +12,9 @@ import (
 	"github.com/coterie-go/coterie"
 )
 
+// MaxAppendBytes is the size at which a long run of records is divided. A journal may copy a whole Append into one buffer.
+const MaxAppendBytes = 2 << 20
+
 // Config connects a Writer to its store. The Writer calls one function at a time, and holds Mutex meanwhile.
 type Config[T any] struct {
 	Journal coterie.Journal
@@ -179,22 +182,30 @@ func (w *Writer[T]) flush() {
 // checkpoint writes a state, with batches between its chunks, and releases the older records.
 func (w *Writer[T]) checkpoint(state State) {
 	w.records, w.bytes = 0, 0
+	var gathered [][]byte // chunks share a sync while no batch comes between them
 	stateBytes := 0
 	w.cfg.Mutex.Unlock()
 	last := state(func(chunk [][]byte) bool {
-		w.cfg.Mutex.Lock()
-		defer w.cfg.Mutex.Unlock()
-		w.fail(w.Append(chunk, 0))
+		gathered = append(gathered, chunk...)
 		stateBytes += Size(chunk)
 		// The chunks get half of the bytes. Large batches between small chunks would grow the journal to many times the state.
-		if 2*stateBytes >= w.bytes {
+		behind := 2*stateBytes < w.bytes+Size(gathered)
+		if behind && Size(gathered) < MaxAppendBytes {
+			return true
+		}
+		w.cfg.Mutex.Lock()
+		defer w.cfg.Mutex.Unlock()
+		w.fail(w.Append(gathered, 0))
+		gathered = nil
+		if !behind {
 			w.flush()
 		}
 		return w.err == nil
 	})
 	w.cfg.Mutex.Lock()
 	if w.err == nil {
-		w.fail(w.Append(last, w.records+len(last)))
+		gathered = append(gathered, last...)
+		w.fail(w.Append(gathered, w.records+len(gathered)))
 	}
 }
 

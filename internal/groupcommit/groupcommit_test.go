@@ -179,7 +179,7 @@ func TestCheckpointAndLoadShareTheJournal(t *testing.T) {
 				longest = max(longest, time.Since(began))
 			}
 			require.NoError(t, s.drain())
-			require.LessOrEqual(t, longest, time.Duration(3+recordSize/size)*syncTime, "a caller waits for chunks of its own size")
+			require.LessOrEqual(t, longest, 3*syncTime, "the chunks between two batches share a sync")
 			require.Equal(t, 1, tape.First, "the checkpoint has ended, and keeps the records between its chunks")
 			bytes := 0
 			for i := 1; string(tape.Records[i]) != "end"; i++ {
