@@ -17,7 +17,7 @@ import (
 // Tx is a transaction. It holds its locks until its end. One goroutine at a time may use it.
 //
 // Each read and write may wait for a lock, and may return [ErrConflict]. If ctx is done during a wait, the transaction
-// is aborted. The store shares values with its callers, so no caller may change a value. An append is safe.
+// is aborted. The store shares values with its callers, so no caller may change a value. An append is safe, because it copies.
 type Tx struct {
 	store    *Store
 	id       txn.ID // empty unless it is from Join

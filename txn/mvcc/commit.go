@@ -281,6 +281,7 @@ func (s *Store) Commit(ctx context.Context, id txn.ID) error {
 		s.visible.Store(time)
 	} else {
 		batch = s.enqueue(logged{record: encodeDecided(id, time), time: time, decides: tx})
+		s.repeatDeletions(tx, time)
 	}
 	s.mu.Unlock()
 	return s.awaitCommit(ctx, batch, tx.stamp)

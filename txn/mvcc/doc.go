@@ -85,9 +85,11 @@
 // # Costs
 //
 // [Store.Get], [Tx.Get] and [Tx.Scan] take no lock. The cost of a commit grows with the keys that its transaction has
-// read and written, and not with the number of commits since its begin. The store keeps the versions that open
-// transactions see, and a few between them. It also remembers the ranges that were read since the oldest open
-// transaction began, so end every transaction.
+// read and written, and with the newer versions that the store keeps of the keys read. Without Config.History these are
+// few, however many commits have followed the begin. The store keeps the versions that open transactions see, and a few
+// between them. It also remembers the ranges that were read since the oldest open transaction began, so end every transaction.
+//
+// Each append to a value from the store copies that value. To add many items, append to your own slice and Put it once.
 //
 // Commits free the old versions, also of keys that they do not write: 256 keys for each commit, and one more for each
 // write. An idle store frees nothing.

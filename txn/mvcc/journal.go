@@ -47,8 +47,21 @@ func (s *Store) enqueue(l logged) *groupcommit.Batch {
 	return s.log.Add(l)
 }
 
-// maxAppendBytes divides a long batch, such as the records of a restore. A journal may copy a whole Append into one buffer.
-const maxAppendBytes = 2 << 20
+// repeatDeletions follows the decision of a prepared transaction with a commit of its deletions. The caller holds mu.
+//
+// A journal may keep more than requested. Suppose that it begins after the promise, and before a checkpoint that still has
+// the key. The replay cannot apply the decision, and no later checkpoint mentions the key, so the key would return.
+func (s *Store) repeatDeletions(tx *Tx, time uint64) {
+	deletions := map[string]write{}
+	for key, w := range tx.writes {
+		if w.deleted {
+			deletions[key] = w
+		}
+	}
+	if len(deletions) > 0 {
+		s.enqueue(logged{record: encodeCommit(time, deletions)})
+	}
+}
 
 // write makes a batch durable, and then visible. The caller holds mu.
 func (s *Store) write(batch []logged) error {
@@ -62,7 +75,7 @@ func (s *Store) write(batch []logged) error {
 	}
 	for len(records) > 0 {
 		n := 0
-		for size := 0; n < len(records) && size < maxAppendBytes; n++ {
+		for size := 0; n < len(records) && size < groupcommit.MaxAppendBytes; n++ { // a restore is one long batch
 			size += len(records[n])
 		}
 		if err := s.log.Append(records[:n], 0); err != nil {
