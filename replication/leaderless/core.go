@@ -144,7 +144,7 @@ type peer struct {
 	rejected bool          // its current incarnation
 
 	graceFrom time.Duration // local time since when a round with it can be expected; 0 for the start
-	placedAt  time.Duration // local time when this node heard of its placement; 0 if that was right after the start
+	placedAt  time.Duration // local time when this node heard that its placement had changed; 0 for never
 	lastRound time.Duration // like synced, but it outlasts a new placement and a rebuild: it only shows that the two were in touch
 }
 

@@ -94,8 +94,9 @@
 // # Deletion
 //
 // A deleted key leaves a tombstone. Its replicas drop the tombstone after Config.Grace, once each other replica has the
-// deletion or is rejected. A node of the ring that may have missed a change of the [Placement] counts as a replica of
-// every key. Tombstones also stay until Config.HintTTL after a change, while the former replicas hand their keys over.
+// deletion or is rejected. Tombstones also stay while a node of the ring is known to have missed a change of the [Placement],
+// and until Config.HintTTL after it has the change. A restart ends that wait. A node that has missed a change, and was down
+// for longer than Grace, can then bring deleted keys back. Treat its disk as lost, if other replicas have its keys.
 //
 // A node rejects a replica if no round of anti-entropy with it could be ended for all that time, while rounds with most
 // other nodes could. That time begins again when either node gets a new placement or is rebuilt.

@@ -79,9 +79,6 @@ func (c *Core) heard(p *peer, h *header) bool {
 	if h.ring != p.ring && h.clock >= p.clock {
 		if p.ring != 0 {
 			c.restartSync(p)
-		}
-		// The first responses after a start are no news. Otherwise a node that restarts often would drop no tombstone.
-		if p.ring != 0 || c.local()-c.base > c.cfg.Timeout {
 			p.placedAt = c.local()
 		}
 		p.ring = h.ring

@@ -199,11 +199,6 @@ func TestNodeThatMissedARingChangeIsNoZombie(t *testing.T) {
 				w.move(from, to, func() {})
 				require.NoError(t, w.Run(shortGrace-100*time.Millisecond))
 				require.False(t, w.moving)
-				if seed%4 < 2 {
-					w.restart("a")
-					w.restart("b")
-					require.NoError(t, w.Run(cfg.Timeout))
-				}
 				require.NoError(t, w.Run(time.Duration(1+w.Rand().IntN(40))*100*time.Millisecond))
 				w.Restart("c")
 				w.awaitNoTombstones()
@@ -213,6 +208,19 @@ func TestNodeThatMissedARingChangeIsNoZombie(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A member is not rejected for the keys of others. With one replica for each key, its Rebuild would lose all its keys.
+func TestDeadMemberKeepsNoTombstoneOfOtherKeys(t *testing.T) {
+	w := quiet(t, 4, func(c *Config) { c.Grace = shortGrace })
+	key := keyOf(t, w.core("a").read, "a", "b", "c")
+	w.Crash("d")
+	w.restart("a")
+	w.must("a", key, "v", Got{})
+	w.must("a", key, "", w.mustGet("a", key, Quorum{}))
+	require.NoError(t, w.Run(3*shortGrace))
+	require.Empty(t, w.core("a").items)
+	require.Empty(t, w.rejections)
 }
 
 // The node restarts more often than HintTTL, and one of its peers is not a replica of the key.

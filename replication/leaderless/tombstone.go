@@ -155,12 +155,7 @@ func (c *Core) reap() {
 	t.postpone(waiting, c.local()+c.cfg.SyncEvery/4)
 }
 
-// known reports whether every other member that may hold a deleted key has the deletion or is rejected.
-//
-// The replicas are not enough. Suppose that c is down while a key is deleted, and while a new ring moves the key from c
-// to d. If the replicas dropped the tombstone without regard to c, then c would come back and hand the value over to them.
-// A member therefore counts as a replica until it has this node's placement. It then holds the keys of others only with hints,
-// which expire within Config.HintTTL, and the tombstone waits for that time.
+// known reports whether every other replica of a deleted key has the deletion or is rejected, and no other member may hold the key.
 func (c *Core) known(it *item) bool {
 	all := true
 	var away []*peer
@@ -168,10 +163,8 @@ func (c *Core) known(it *item) bool {
 	for _, p := range c.members {
 		switch {
 		case p.rejected:
-		case p.ring == c.meta.ring && !slices.Contains(replicas, p):
-			if c.local()-p.placedAt < c.cfg.HintTTL {
-				all = false
-			}
+		case !slices.Contains(replicas, p):
+			all = all && !c.mayHoldFormerKeys(p)
 		case p.synced > it.heldSince:
 		case c.local()-max(p.synced, p.graceFrom, c.base) >= c.cfg.Grace:
 			away = append(away, p)
@@ -188,6 +181,15 @@ func (c *Core) known(it *item) bool {
 		}
 	}
 	return all
+}
+
+// mayHoldFormerKeys reports whether a member may have keys of which it is no longer a replica.
+//
+// Suppose that c is down while a key is deleted, and while a new ring moves the key from c to d. If the replicas dropped
+// the tombstone, c would come back and hand the value over to them. With the new placement, c holds such keys for at most
+// Config.HintTTL. A member that was not heard since the start does not count, or one dead member would keep all tombstones.
+func (c *Core) mayHoldFormerKeys(p *peer) bool {
+	return p.ring != 0 && p.ring != c.meta.ring || p.placedAt > 0 && c.local()-p.placedAt < c.cfg.HintTTL
 }
 
 func (c *Core) forgetDeletion(it *item) {
