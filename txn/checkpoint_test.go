@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/txn/locking"
 	"github.com/coterie-go/coterie/txn/mvcc"
@@ -119,7 +118,7 @@ func TestCheckpointsKeepTheirSpacingAcrossRestarts(t *testing.T) {
 			require.NoError(t, s.close())
 		}
 		require.Less(t, tape.Longest, 4*keys*size, "two states, and the changes between them")
-		require.Less(t, groupcommit.Size(tape.Records), 3*changes*size)
+		require.Less(t, tape.Written, 3*changes*size)
 	})
 }
 

@@ -2,7 +2,6 @@ package gossip_test
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/crdt/gossip"
+	"github.com/coterie-go/coterie/internal/testkit/fakes"
 )
 
 const (
@@ -23,8 +23,7 @@ type loner struct {
 	t       *testing.T
 	core    *gossip.Core
 	values  *crdt.LWWMap[int, string]
-	journal [][]byte
-	written int
+	journal fakes.Tape
 }
 
 func newLoner(t *testing.T) *loner {
@@ -37,9 +36,7 @@ func (n *loner) restart() {
 	n.values = new(crdt.LWWMap[int, string])
 	core, err := gossip.NewCore(gossip.Config{ID: "a", State: gossip.State(n.values), Seed: 1, CompactBytes: compactBytes})
 	require.NoError(n.t, err)
-	for _, record := range n.journal {
-		require.NoError(n.t, core.Replay(record))
-	}
+	require.NoError(n.t, n.journal.Replay(core.Replay))
 	core.Tick(time.Unix(1, 0))
 	n.core = core
 }
@@ -48,22 +45,15 @@ func (n *loner) put(key, size int) {
 	now := time.Unix(1, 0)
 	delta := n.values.Put(n.values.NextTime("a", now), key, strings.Repeat("x", size))
 	require.NoError(n.t, n.core.Update(now, encode(n.t, delta)))
-	ready := n.core.Ready()
-	n.written += len(slices.Concat(ready.Save...))
-	n.journal = append(n.journal, ready.Save...)
-	if ready.Keep > 0 {
-		n.journal = n.journal[len(n.journal)-ready.Keep:]
-	}
+	n.journal.Save(n.core.Ready())
 }
-
-func (n *loner) journalBytes() int { return len(slices.Concat(n.journal...)) }
 
 func TestNodeThatRestartsOftenCompacts(t *testing.T) {
 	n := newLoner(t)
 	for range 100 {
 		n.put(0, valueBytes)
 		n.restart()
-		require.Less(t, n.journalBytes(), compactBytes+2*valueBytes)
+		require.Less(t, n.journal.Held, compactBytes+2*valueBytes)
 	}
 }
 
@@ -78,7 +68,7 @@ func TestWritesStayProportionalToChanges(t *testing.T) {
 				}
 				n.put(key, valueBytes)
 			}
-			require.Less(t, n.written, 3*keys*valueBytes)
+			require.Less(t, n.journal.Written, 3*keys*valueBytes)
 		})
 	}
 }
@@ -89,7 +79,7 @@ func TestJournalShrinksSoonAfterTheState(t *testing.T) {
 	for range compactBytes / valueBytes {
 		n.put(0, valueBytes)
 	}
-	require.Less(t, n.journalBytes(), compactBytes)
+	require.Less(t, n.journal.Held, compactBytes)
 }
 
 // A compaction would replace the journal by a state that lacks the change.

@@ -5,15 +5,16 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testkit/fakes"
 )
 
 // lonelyServer is a server whose journal drops released records at once.
 type lonelyServer struct {
 	t       *testing.T
 	core    *Core
-	journal [][]byte
+	journal fakes.Tape
 	stores  uint64
-	written int
 }
 
 func newLonelyServer(t *testing.T) *lonelyServer {
@@ -24,9 +25,7 @@ func newLonelyServer(t *testing.T) *lonelyServer {
 
 func (s *lonelyServer) restart() {
 	s.core = newNet(s.t, Atomic, "a").cores["a"]
-	for _, record := range s.journal {
-		require.NoError(s.t, s.core.Replay(record))
-	}
+	require.NoError(s.t, s.journal.Replay(s.core.Replay))
 }
 
 // store reports whether the server has compacted its journal.
@@ -35,19 +34,8 @@ func (s *lonelyServer) store(key, size int) bool {
 	m := message{kind: msgStore, round: 1, key: fmt.Sprint(key), register: register{timestamp{s.stores, "w", 1}, make([]byte, size)}}
 	require.NoError(s.t, s.core.Step(start, "w", m.encode()))
 	ready := s.core.Ready()
-	s.written += totalBytes(ready.Save)
-	s.journal = append(s.journal, ready.Save...)
-	if ready.Keep > 0 {
-		s.journal = s.journal[len(s.journal)-ready.Keep:]
-	}
+	s.journal.Save(ready)
 	return ready.Keep > 0
-}
-
-func totalBytes(records [][]byte) (total int) {
-	for _, record := range records {
-		total += len(record)
-	}
-	return total
 }
 
 const longValue = 256 << 10
@@ -57,7 +45,7 @@ func TestJournalOfLongValuesIsCompactedAcrossRestarts(t *testing.T) {
 	for range 100 {
 		s.store(0, longValue)
 		s.restart()
-		require.Less(t, totalBytes(s.journal), 6<<20)
+		require.Less(t, s.journal.Held, 6<<20)
 	}
 }
 
@@ -72,11 +60,11 @@ func TestLargeStateIsWrittenRarelyAndReleasedWhenItShrinks(t *testing.T) {
 			s.store(key, longValue)
 		}
 	}
-	require.Less(t, s.written, 2*rounds*keys*longValue)
+	require.Less(t, s.journal.Written, 2*rounds*keys*longValue)
 	for key := range keys {
 		s.store(key, 1)
 	}
-	require.Less(t, totalBytes(s.journal), 6<<20)
+	require.Less(t, s.journal.Held, 6<<20)
 }
 
 // All servers store the same registers. If they compacted together, no quorum would respond meanwhile.

@@ -8,15 +8,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/fakes"
 )
 
 // journaled is a node whose journal drops released records at once.
 type journaled struct {
 	*Core
-	t           *testing.T
-	id          coterie.NodeID
-	journal     [][]byte
-	compactions int
+	t       *testing.T
+	id      coterie.NodeID
+	journal fakes.Tape
 }
 
 func newJournaled(t *testing.T, id coterie.NodeID) *journaled {
@@ -28,20 +28,14 @@ func newJournaled(t *testing.T, id coterie.NodeID) *journaled {
 func (n *journaled) restart() {
 	core, err := NewCore(Config{ID: n.id, Members: members})
 	require.NoError(n.t, err)
-	for _, record := range n.journal {
-		require.NoError(n.t, core.Replay(record))
-	}
+	require.NoError(n.t, n.journal.Replay(core.Replay))
 	n.Core = core
 }
 
 // flush ends a batch, and returns its messages.
 func (n *journaled) flush() []coterie.Envelope {
 	ready := n.Ready()
-	n.journal = append(n.journal, ready.Save...)
-	if ready.Keep > 0 {
-		n.journal = n.journal[len(n.journal)-ready.Keep:]
-		n.compactions++
-	}
+	n.journal.Save(ready)
 	return slices.Clone(ready.Send)
 }
 
@@ -58,8 +52,8 @@ func TestRestartsNeitherCauseNorPreventACompaction(t *testing.T) {
 		}
 		n.flush()
 	}
-	require.Greater(t, n.compactions, 1)
-	require.Less(t, n.compactions, starts/10)
+	require.Greater(t, n.journal.Keeps, 1)
+	require.Less(t, n.journal.Keeps, starts/10)
 }
 
 // Short acknowledgements remove long notes from the table.
@@ -80,5 +74,5 @@ func TestJournalShrinksWhenAnAbsentPeerReturns(t *testing.T) {
 		a.Create()
 	}
 	a.flush()
-	require.Less(t, len(slices.Concat(a.journal...)), 100_000)
+	require.Less(t, a.journal.Held, 100_000)
 }

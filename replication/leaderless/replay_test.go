@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
@@ -147,9 +148,7 @@ func TestReplayFromEveryRecordAfterTwoTruncations(t *testing.T) {
 type disk struct {
 	t       *testing.T
 	core    *Core
-	journal [][]byte
-	held    int // bytes in the journal
-	written int // bytes that were ever saved
+	journal fakes.Tape
 	largest int // bytes of the largest batch
 }
 
@@ -159,9 +158,7 @@ func (d *disk) restart() {
 	cfg.Ring, cfg.N, cfg.R, cfg.W, cfg.MaxValue = ring(d.t, "a"), 1, 1, 1, 1<<20
 	core, err := NewCore(cfg)
 	require.NoError(d.t, err)
-	for _, record := range d.journal {
-		require.NoError(d.t, core.Replay(record))
-	}
+	require.NoError(d.t, d.journal.Replay(core.Replay))
 	if d.core != nil {
 		require.Equal(d.t, len(d.core.items), len(core.items))
 	}
@@ -182,16 +179,9 @@ func (d *disk) put(key string, size int) {
 }
 
 func (d *disk) save() {
-	ready, batch := d.core.Ready(), 0
-	for _, record := range ready.Save {
-		d.journal = append(d.journal, record)
-		batch += len(record)
-	}
-	d.held, d.written, d.largest = d.held+batch, d.written+batch, max(d.largest, batch)
-	for ready.Keep > 0 && len(d.journal) > ready.Keep {
-		d.held -= len(d.journal[0])
-		d.journal = d.journal[1:]
-	}
+	before := d.journal.Written
+	d.journal.Save(d.core.Ready())
+	d.largest = max(d.largest, d.journal.Written-before)
 }
 
 // One long value is overwritten beside keys that stay. The bytes of the journal and of the rewrites follow the sizes.
@@ -211,16 +201,16 @@ func TestJournalIsBoundedInBytes(t *testing.T) {
 			for i := range c.keys {
 				d.put(fmt.Sprint(i), c.size)
 			}
-			state := d.held + long
-			d.written = 0
+			state := d.journal.Held + long
+			d.journal.Written = 0
 			for i := 1; i <= writes; i++ {
 				d.put("hot", long)
 				if i%c.restartEvery == 0 {
 					d.restart()
 				}
-				require.Less(t, d.held, 3*state+slackBytes)
+				require.Less(t, d.journal.Held, 3*state+slackBytes)
 			}
-			require.Less(t, d.written, writes*long*21/10)
+			require.Less(t, d.journal.Written, writes*long*21/10)
 			require.Less(t, d.largest, 5*long, "one write pays for a whole compaction")
 		})
 	}
@@ -235,5 +225,5 @@ func TestJournalIsTruncatedWhenAllRecordsAreYoung(t *testing.T) {
 			d.put("hot", 1)
 		}
 	}
-	require.Less(t, len(d.journal), slack+10)
+	require.Less(t, len(d.journal.Records)-d.journal.First, slack+10)
 }

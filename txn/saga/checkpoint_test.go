@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/coterie-go/coterie/internal/groupcommit"
 	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/txn/saga"
 )
@@ -24,5 +23,5 @@ func TestCheckpointsFollowTheBytesOfTheSagas(t *testing.T) {
 	}
 	require.NoError(t, e.Close())
 	require.Less(t, tape.Longest, 4*retain*size, "two states, and the changes between them")
-	require.Less(t, groupcommit.Size(tape.Records), 5*count*size/2)
+	require.Less(t, tape.Written, 5*count*size/2)
 }

@@ -1,6 +1,10 @@
 package fakes
 
-import "time"
+import (
+	"time"
+
+	"github.com/coterie-go/coterie"
+)
 
 // Tape is a journal that never deletes a record. A test can open it again at each record where a real journal may begin.
 // Read its fields only while no store uses it.
@@ -10,8 +14,8 @@ type Tape struct {
 	First   int           // the index of the oldest record that must be kept; Replay begins there
 	Keeps   int           // the number of calls of Keep
 	Longest int           // the most bytes that had to be kept at one time
-
-	bytes int // the bytes from First on
+	Held    int           // the bytes from First on
+	Written int           // the bytes of all records
 }
 
 // From returns a journal that has only the records from an index on.
@@ -34,9 +38,10 @@ func (t *Tape) Append(records ...[]byte) error {
 	time.Sleep(t.Sync)
 	t.Records = append(t.Records, records...)
 	for _, record := range records {
-		t.bytes += len(record)
+		t.Held += len(record)
+		t.Written += len(record)
 	}
-	t.Longest = max(t.Longest, t.bytes)
+	t.Longest = max(t.Longest, t.Held)
 	return nil
 }
 
@@ -44,9 +49,17 @@ func (t *Tape) Append(records ...[]byte) error {
 func (t *Tape) Keep(newest int) error {
 	t.Keeps++
 	for ; t.First < len(t.Records)-newest; t.First++ {
-		t.bytes -= len(t.Records[t.First])
+		t.Held -= len(t.Records[t.First])
 	}
 	return nil
+}
+
+// Save does a host's part for the journal, in one batch of a Core.
+func (t *Tape) Save(ready coterie.Ready) {
+	_ = t.Append(ready.Save...) // never fails
+	if ready.Keep > 0 {
+		_ = t.Keep(ready.Keep)
+	}
 }
 
 // Close does nothing, so that the next store can use the Tape.
