@@ -232,10 +232,16 @@ func TestFenceBesideASlowDisk(t *testing.T) {
 			slow.Go(func() { assert.NoError(t, f.Check("b", 8+token)) })
 			synctest.Wait()
 		}
-		summaries := slices.DeleteFunc(slices.Clone(f.log.Waiting()), func(s savedToken) bool { return s.record[1] != kindSummary })
-		assert.Equal(t, 1, len(summaries), "the callers of one batch share a summary")
 		close(j.Gate)
 		slow.Wait()
+		summaries := 0
+		require.NoError(t, j.Replay(func(record []byte) error {
+			if record[1] == kindSummary {
+				summaries++
+			}
+			return nil
+		}))
+		require.Equal(t, 1, summaries, "the callers of one batch share a summary")
 	})
 }
 

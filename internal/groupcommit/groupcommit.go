@@ -118,9 +118,6 @@ func (w *Writer[T]) handOver() {
 // Last returns the batch of the newest item, for a caller that depends on the items of others.
 func (w *Writer[T]) Last() *Batch { return w.last }
 
-// Waiting returns the items whose batch has not begun, in order.
-func (w *Writer[T]) Waiting() []T { return w.waiting }
-
 // Err returns the failure of the Writer, or nil.
 func (w *Writer[T]) Err() error { return w.err }
 

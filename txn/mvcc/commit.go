@@ -216,6 +216,7 @@ func (s *Store) Prepare(ctx context.Context, id txn.ID) (txn.Vote, error) {
 	}
 	s.promise(tx, foot)
 	if s.cfg.Journal != nil {
+		tx.chunks = s.chunks.Load()
 		tx.promise = s.enqueue(logged{record: encodePrepared(tx)})
 	}
 	batch := tx.promise
@@ -281,7 +282,6 @@ func (s *Store) Commit(ctx context.Context, id txn.ID) error {
 		s.visible.Store(time)
 	} else {
 		batch = s.enqueue(logged{record: encodeDecided(id, time), time: time, decides: tx})
-		s.repeatDeletions(tx, time)
 	}
 	s.mu.Unlock()
 	return s.awaitCommit(ctx, batch, tx.stamp)

@@ -47,27 +47,18 @@ func (s *Store) enqueue(l logged) *groupcommit.Batch {
 	return s.log.Add(l)
 }
 
-// repeatDeletions follows the decision of a prepared transaction with a commit of its deletions. The caller holds mu.
-//
-// A journal may keep more than requested. Suppose that it begins after the promise, and before a checkpoint that still has
-// the key. The replay cannot apply the decision, and no later checkpoint mentions the key, so the key would return.
-func (s *Store) repeatDeletions(tx *Tx, time uint64) {
-	deletions := map[string]write{}
-	for key, w := range tx.writes {
-		if w.deleted {
-			deletions[key] = w
-		}
-	}
-	if len(deletions) > 0 {
-		s.enqueue(logged{record: encodeCommit(time, deletions)})
-	}
-}
-
 // write makes a batch durable, and then visible. The caller holds mu.
+//
+// If a checkpoint has written since a promise, the promise is repeated before its decision. The journal may begin at any
+// record up to the start of the last checkpoint, and a replay ignores a decision without its promise. It could then miss
+// the writes, or keep a key from that checkpoint which the transaction has deleted.
 func (s *Store) write(batch []logged) error {
 	records := make([][]byte, 0, len(batch))
 	visible := s.visible.Load()
 	for _, l := range batch {
+		if l.decides != nil && l.decides.chunks != s.chunks.Load() {
+			records = append(records, encodePrepared(l.decides))
+		}
 		if l.record != nil {
 			records = append(records, l.record)
 		}
@@ -107,13 +98,6 @@ func (s *Store) checkpoint() groupcommit.State {
 	if !s.checkpointDue() {
 		return nil
 	}
-	// The checkpoint releases the promises of the waiting decisions. Their copies must precede these decisions.
-	var promises [][]byte
-	for _, l := range s.log.Waiting() {
-		if l.decides != nil {
-			promises = append(promises, encodePrepared(l.decides))
-		}
-	}
 	before := s.growth.Bytes
 	for _, p := range s.known {
 		if p.state.load() == statePrepared {
@@ -125,11 +109,13 @@ func (s *Store) checkpoint() groupcommit.State {
 	s.copied = s.growth.Bytes - before
 	s.growth = compaction.Growth{}
 	return func(yield func([][]byte) bool) [][]byte {
-		chunk, next := promises, &s.index.first
-		for yield(chunk) && next != nil {
-			chunk, next = s.stateAfter(next)
+		var chunk [][]byte // the first is empty, and only lets the records above pass
+		for next := &s.index.first; ; chunk, next = s.stateAfter(next) {
+			s.chunks.Add(1)
+			if !yield(chunk) || next == nil {
+				return nil
+			}
 		}
-		return nil
 	}
 }
 

@@ -116,25 +116,31 @@ func TestTransactionOverTheRecordLimit(t *testing.T) {
 
 // A journal may begin after a promise, and before a checkpoint that still has a key which the transaction deletes.
 func TestPreparedDeletionOutlastsItsPromise(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		j := &fakes.Tape{Sync: time.Millisecond}
-		s := open(t, Config{Journal: j})
-		checkpoint := func() {
-			checkpointBefore(t, s, func() error { return nil })
-			time.Sleep(time.Second)
-		}
-		put(t, s, "k", "old")
-		prepare(t, s, "p", func(tx *Tx) { require.NoError(t, errors.Join(tx.Delete("k"), tx.Put("new", []byte("1")))) })
-		checkpoint()
-		require.NoError(t, s.Commit(ctx, "p"))
-		checkpoint()
-		require.NoError(t, s.Close())
-		require.Equal(t, 2, j.Keeps)
-		for from := range j.First + 1 {
-			again := open(t, Config{Journal: j.From(from)})
-			_, old := again.Get("k")
-			_, added := again.Get("new")
-			require.True(t, !old && added, "the journal begins at record %d", from)
-		}
-	})
+	for _, restarts := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			j := &fakes.Tape{Sync: time.Millisecond}
+			s := open(t, Config{Journal: j})
+			checkpoint := func() {
+				checkpointBefore(t, s, func() error { return nil })
+				time.Sleep(time.Second)
+			}
+			put(t, s, "k", "old")
+			prepare(t, s, "p", func(tx *Tx) { require.NoError(t, errors.Join(tx.Delete("k"), tx.Put("new", []byte("1")))) })
+			checkpoint()
+			if restarts {
+				require.NoError(t, s.Close())
+				s = open(t, Config{Journal: j})
+			}
+			require.NoError(t, s.Commit(ctx, "p"))
+			checkpoint()
+			require.NoError(t, s.Close())
+			require.Equal(t, 2, j.Keeps)
+			for from := range j.First + 1 {
+				again := open(t, Config{Journal: j.From(from)})
+				_, old := again.Get("k")
+				_, added := again.Get("new")
+				require.True(t, !old && added, "the journal begins at record %d", from)
+			}
+		})
+	}
 }

@@ -106,6 +106,7 @@ type Store struct {
 
 	overwritten overwritten
 
+	chunks    atomic.Uint64 // counts the chunks of all checkpoints, and the replay as one more
 	installed atomic.Uint64 // all versions of commits until this one are in the index
 
 	commits, conflicts, skews atomic.Uint64
@@ -153,6 +154,7 @@ func Open(cfg Config) (*Store, error) {
 			return nil, fmt.Errorf("mvcc: replay: %w", err)
 		}
 	}
+	s.chunks.Store(1)
 	if s.known[restoreID] != nil {
 		return nil, errHalfRestored
 	}

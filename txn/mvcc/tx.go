@@ -42,6 +42,7 @@ type Tx struct {
 	found   overwrites // the result of that check
 
 	promise *groupcommit.Batch // the journal record of the preparation
+	chunks  uint64             // Store.chunks at the preparation; 0 if that was replayed
 
 	before, after *Tx // the neighbours in the list of active transactions
 }
