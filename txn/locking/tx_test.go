@@ -66,7 +66,7 @@ func TestRetryUnderWaitDieWaitsForTheWinner(t *testing.T) {
 }
 
 func TestNoValueHasSpareCapacity(t *testing.T) {
-	check := func(tx *Tx) error {
+	check := func(tx *Tx) error { //nolint:unparam // Update and View take this type
 		value, _, err := tx.Get(ctx, "k")
 		require.NoError(t, err)
 		habittest.Append(t, value)

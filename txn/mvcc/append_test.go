@@ -28,7 +28,7 @@ func TestLoserOfAConflictAppendsToItsOwnCopy(t *testing.T) {
 }
 
 func TestNoValueHasSpareCapacity(t *testing.T) {
-	check := func(tx *Tx) error {
+	check := func(tx *Tx) error { //nolint:unparam // Update and View take this type
 		for key, scanned := range tx.Scan("", "") {
 			value, _ := tx.Get(key)
 			habittest.Append(t, value)

@@ -81,9 +81,9 @@ func TestLargerRetain(t *testing.T) {
 
 func TestStepsShareNoSpareCapacity(t *testing.T) {
 	var last saga.Call
-	do := func(_ context.Context, call saga.Call) ([]byte, error) {
+	do := func(ctx context.Context, call saga.Call) ([]byte, error) {
 		last = call
-		return habittest.Roomy("result"), nil
+		return habittest.Roomy("result"), ctx.Err()
 	}
 	d := saga.Definition{Name: "d", Steps: []saga.Step{{Name: "a", Do: do}, {Name: "b", Do: do}}}
 	inBubble(t, saga.Config{Definitions: []saga.Definition{d}}, func(t *testing.T, e *saga.Engine) {
