@@ -95,13 +95,16 @@
 //
 // A deleted key leaves a tombstone. Its replicas drop the tombstone after Config.Grace, once each other replica has the
 // deletion or is rejected. Tombstones also stay while a node of the ring is known to have missed a change of the [Placement],
-// and until Config.HintTTL after it has the change. A restart ends that wait. A node that has missed a change, and was down
-// for longer than Grace, can then bring deleted keys back. Treat its disk as lost, if other replicas have its keys.
+// and until Config.HintTTL after it has the change. So remove a dead node from the ring. Frequent restarts can delay the drop too.
 //
-// A node rejects a replica if no round of anti-entropy with it could be ended for all that time, while rounds with most
-// other nodes could. That time begins again when either node gets a new placement or is rebuilt.
+// A node rejects a replica if no round of anti-entropy with it could be ended for a whole Grace, while recent rounds with
+// most other nodes could. The Grace begins again when either node gets a new placement or is rebuilt.
 // A rejected node serves no requests until it was emptied and filled again: see [Node.Rebuild].
 // Clocks decide when this happens, not whether it is correct. Hints are the exception: see the fault model.
+//
+// A peer that has restarted or joined since a node went down knows too little of that node. If the node returns after
+// more than Grace, it can bring deleted keys back in two cases: it has missed a change of the ring, or it was ever rebuilt.
+// So replace such a node under a new name, if other replicas have its keys, and never start its disk again.
 //
 // # Space
 //

@@ -31,7 +31,7 @@ import (
 // A node stores its placement, and continues with it after a restart, also between two steps. It logs a warning while that
 // placement overrides Config.Ring. If you do not know which step a node has reached, repeat the call.
 // A node that was down during a step has missed it. Give it the current placement before clients use it.
-// If it runs without that placement for Config.Grace, its peers reject it.
+// If it runs without that placement for Config.Grace, its peers may reject it.
 //
 // Config.Ring need never change. If it differs from its value at the previous start, it replaces the stored placement in a
 // single step, and reads may miss keys. So edit it only after step 4, and restart the node before the next change.
