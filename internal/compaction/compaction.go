@@ -3,7 +3,7 @@
 // A compaction writes the whole state and releases the records before it. It is due after a configured number of bytes,
 // or after the size of the state if that is larger. That bounds both costs, whatever the sizes of the records:
 //   - The journal holds the state, and at most the larger of the two sizes in changes.
-//   - Compactions write at most about twice the bytes of the changes. A state that does not grow costs half of that.
+//   - Compactions write as many bytes as the changes while the state keeps its size, and at most three times as many.
 //
 // Replayed records count like new ones. Otherwise a process that restarts often would never compact.
 package compaction

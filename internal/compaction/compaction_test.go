@@ -49,7 +49,9 @@ func TestJournalAndWritesStayWithinTheirBounds(t *testing.T) {
 				rewritten += state
 			}
 			require.LessOrEqual(t, journal, largestState+max(largestState, int(spacing.Bytes)))
-			require.LessOrEqual(t, rewritten, 2*changes)
+			// A state is at most the last state plus the new changes. The last state is at most the counted bytes: these
+			// changes again, and after a restart also the values that they have replaced.
+			require.LessOrEqual(t, rewritten, 3*changes)
 		}
 	})
 }

@@ -95,7 +95,7 @@
 //
 // A deleted key leaves a tombstone. Its replicas drop the tombstone after Config.Grace, once each other replica has the
 // deletion or is rejected. Tombstones also stay while a node of the ring is known to have missed a change of the [Placement],
-// and until Config.HintTTL after it has the change. So remove a dead node from the ring. Frequent restarts can delay the drop too.
+// and until Config.HintTTL after it has the change. Remove a dead node from the ring. Frequent restarts can delay the drop too.
 //
 // A node rejects a replica if no round of anti-entropy with it could be ended for a whole Grace, while recent rounds with
 // most other nodes could. The Grace begins again when either node gets a new placement or is rebuilt.
