@@ -41,7 +41,7 @@
 //     siblings.
 //   - A write is never lost to a concurrent write: both stay, as siblings or merged.
 //   - When no faults occur for a while and all nodes are up, all replicas are equal.
-//   - Deleted values stay deleted: see Deletion.
+//   - Deleted values stay deleted, within the limits that Deletion states.
 //   - A hint is durable, and ends with exactly one [HintDelivered] or [HintExpired] event. If the process ends before
 //     the event, there is none.
 //   - With Config.Sloppy, writes succeed while any W nodes are up, and reads while any R nodes are. An acknowledged
@@ -102,9 +102,9 @@
 // A rejected node serves no requests until it was emptied and filled again: see [Node.Rebuild].
 // Clocks decide when this happens, not whether it is correct. Hints are the exception: see the fault model.
 //
-// A peer that has restarted or joined since a node went down knows too little of that node. If the node returns after
-// more than Grace, it can bring deleted keys back in two cases: it has missed a change of the ring, or it was ever rebuilt.
-// So replace such a node under a new name, if other replicas have its keys, and never start its disk again.
+// A peer knows too little of an absent node if the peer has restarted, has joined, or has missed the node's rebuild. After more
+// than Grace, the node can then bring deleted keys back in two cases: it has missed a change of the ring, or it was ever rebuilt.
+// Replace such a node under a new name, if other replicas have its keys, and never start its disk again.
 //
 // # Space
 //
