@@ -66,7 +66,7 @@ type (
 //   - a version of this node names one write forever, even if the node crashed while it saved the write. A node
 //     continues its count for a key only if it knows all of its versions that others may know. Else it counts in a new
 //     epoch
-//   - a tombstone is dropped only when each other member that may hold the key has the deletion or is rejected
+//   - a tombstone is dropped only when each other replica is known to have the deletion or is rejected
 //   - a hint is in the journal until its target has the key's current state, or until the hint expires
 //   - the hints take at most Config.MaxHintBytes
 //
