@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/replication/cache/internal/guard"
+	"github.com/coterie-go/coterie/internal/guard"
 )
 
 // dirty is a write that the store lacks.

@@ -3,7 +3,7 @@ package cache
 import (
 	"fmt"
 
-	"github.com/coterie-go/coterie/replication/cache/internal/guard"
+	"github.com/coterie-go/coterie/internal/guard"
 )
 
 // Cause says why a value has left the cache.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/internal/backoff"
-	"github.com/coterie-go/coterie/replication/cache/internal/guard"
+	"github.com/coterie-go/coterie/internal/guard"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/coterie-go/coterie/replication/cache/internal/guard"
+	"github.com/coterie-go/coterie/internal/guard"
 )
 
 // Set writes a value as Config.Write says, and removes the dependents of the key. A value larger than the capacity is not

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/guard"
 	"github.com/coterie-go/coterie/replication/cache"
-	"github.com/coterie-go/coterie/replication/cache/internal/guard"
 )
 
 var (

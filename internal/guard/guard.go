@@ -1,0 +1,40 @@
+// Package guard turns the panic of a user's function into an error that keeps the stack.
+//
+// It is for a function whose failure must not end the process: a cache's loader, or a step that would run again after each restart.
+// Elsewhere let the panic pass, and release locks in deferred calls.
+package guard
+
+import (
+	"errors"
+	"fmt"
+	"runtime/debug"
+)
+
+// ErrGoexit is the error of a function that has ended its goroutine, as testing.T.FailNow does.
+var ErrGoexit = errors.New("the function called runtime.Goexit")
+
+// PanicError is the error of a function that has panicked.
+type PanicError struct {
+	Value any // the argument of panic
+	Stack string
+}
+
+// Error returns the value and the stack.
+func (e *PanicError) Error() string { return fmt.Sprintf("panic: %v\n%s", e.Value, e.Stack) }
+
+// Call returns the error of f, or a [*PanicError].
+func Call(f func() error) (err error) {
+	defer func() {
+		if value := recover(); value != nil {
+			err = &PanicError{Value: value, Stack: string(debug.Stack())}
+		}
+	}()
+	return f()
+}
+
+// Run passes the result of [Call] to done. It also calls done if f ends its goroutine.
+func Run(f func() error, done func(error)) {
+	err := ErrGoexit
+	defer func() { done(err) }()
+	err = Call(f)
+}
