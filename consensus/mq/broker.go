@@ -94,7 +94,7 @@ type Batch struct {
 // Retry reports a failed delivery.
 type Retry struct {
 	Delivery  Delivery
-	After     time.Duration // default: the backoff of the queue
+	After     time.Duration // default: the backoff of the queue; a Broker that cannot delay returns errors.ErrUnsupported
 	Reason    string        // becomes Delivery.LastError; cut to 255 bytes
 	Permanent bool          // move the message to the dead letters now, if the queue has a dead-letter queue
 }

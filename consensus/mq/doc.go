@@ -14,8 +14,13 @@
 //	broker, err := mq.NewClient(mq.ClientConfig{Replica: mq.Watchable(node, store)})
 //	err = broker.Declare(ctx, mq.Queue{Name: "mail", Topics: []string{"order.*.paid"}})
 //	err = mq.Publish(ctx, broker, mq.Message{Topic: "order.7.paid", Body: body})
-//	err = mq.Work(ctx, broker, "mail", 8, func(ctx context.Context, d mq.Delivery) error {
-//		return send(ctx, d.Body) // nil acknowledges; an error tries again later
+//	worker := mq.Worker{Broker: broker, Queue: "mail", Workers: 8, Timeout: time.Minute, Grace: 20 * time.Second, Log: slog.Default()}
+//	err = worker.Work(ctx, func(ctx context.Context, d mq.Delivery) error {
+//		if err := send(ctx, d.Body); err != nil {
+//			// A random delay (jitter) keeps the jobs that have failed together from returning together.
+//			return errors.Join(err, mq.RetryAfter(rand.N(time.Second<<min(d.Attempt, 12))))
+//		}
+//		return nil // acknowledges the message
 //	})
 //
 // A message goes to every [Queue] and [Log] whose topics and [Filter] match. [Work], [Process] and [Worker] consume a queue,

@@ -15,15 +15,21 @@ import (
 const grace = 5 * time.Second
 
 // withGrace returns a context that outlives ctx by the grace period.
-func withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
-	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
+func withGrace(ctx context.Context) (context.Context, context.CancelFunc) { return outlive(ctx, grace) }
+
+// outlive returns a context that is cancelled a duration after ctx, with the same cause.
+func outlive(ctx context.Context, by time.Duration) (context.Context, context.CancelFunc) {
+	if by == 0 {
+		return ctx, func() {}
+	}
+	longer, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
-		_ = backoff.Sleep(longer, grace)
-		cancel()
+		_ = backoff.Sleep(longer, by)
+		cancel(context.Cause(ctx))
 	})
 	return longer, func() {
 		stop()
-		cancel()
+		cancel(nil)
 	}
 }
 

@@ -9,14 +9,31 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // ErrPermanent marks a failure that no retry can fix. If a handler's error wraps it, the message is dead at once.
 var ErrPermanent = errors.New("mq: permanent failure")
+
+// RetryAfter returns an error with which a handler of [Work] or [Process] chooses the pause before the next attempt.
+// The handler returns that error, alone or wrapped:
+//
+//	return errors.Join(err, mq.RetryAfter(time.Minute))
+//
+// The delay replaces the backoff of the queue, and may exceed [Queue].MaxBackoff. A delay under 1 ns counts as 1 ns, and one over
+// [MaxDuration] as MaxDuration. The attempt counts towards [Queue].MaxFailures, and [ErrPermanent] takes precedence.
+//
+// If the broker cannot delay a retry, Work gives the message back and returns [errors.ErrUnsupported].
+func RetryAfter(delay time.Duration) error {
+	return retryAfterError(min(max(delay, 1), MaxDuration))
+}
+
+type retryAfterError time.Duration
+
+func (e retryAfterError) Error() string { return fmt.Sprintf("mq: retry after %v", time.Duration(e)) }
 
 // Publish publishes all of the messages, or none.
 func Publish(ctx context.Context, b Broker, messages ...Message) error {
@@ -27,6 +44,7 @@ func Publish(ctx context.Context, b Broker, messages ...Message) error {
 // Work passes the messages of a queue to handle, with at most the given number of calls at a time.
 //   - If handle returns nil, Work acknowledges the message.
 //   - If handle returns an error, panics or ends its goroutine, the message comes again after the backoff, or is dead.
+//     With [RetryAfter] the handler chooses the pause itself.
 //   - While handle runs, Work extends the deadline, also after a change of AckWait. So AckWait can be short, but
 //     must exceed one and a half times the duration of a Commit.
 //   - A message whose next timeout is final runs alone, so that no other message kills it. Work gives it back, waits for
@@ -34,12 +52,13 @@ func Publish(ctx context.Context, b Broker, messages ...Message) error {
 //     not wait for a handler that has run for Worker.Timeout, or else for ten times AckWait.
 //   - If the delivery is lost nevertheless, or no extension is confirmed in time, the context of handle ends with the cause ErrStale.
 //
-// When ctx is done, Work waits for the running handlers and returns the cause of ctx. It gives unfinished messages back at once,
-// and counts no failure. Work returns earlier only for a lasting error of the broker, such as ErrNotFound.
+// When ctx is done, so are the contexts of the running handlers. Work waits for them, and returns the cause of ctx. It gives
+// unfinished messages back at once, and counts no failure.
+// Work returns earlier only for a lasting error of the broker, such as ErrNotFound.
 //
 // Work measures the deadline by the local clock. After each extension it calls Broker.Inspect, to learn the current AckWait.
 //
-// [Worker] adds a time limit for handle, and a log.
+// [Worker] adds a time limit for handle, a grace period for a stop, and a log. Only that log gets the stack of a panic.
 func Work(ctx context.Context, b Broker, queue string, workers int, handle func(context.Context, Delivery) error) error {
 	return Worker{Broker: b, Queue: queue, Workers: workers}.Work(ctx, handle)
 }
@@ -66,10 +85,18 @@ type Worker struct {
 	Queue   string // required
 	Workers int    // the most calls of the handler at a time; at least 1
 	// Timeout ends the context of a handler, whose error then counts as a failure. The deadline of the delivery is extended no
-	// longer, so the message of a handler that ignores its context comes again after AckWait. Default no limit.
+	// longer, so the message of a handler that ignores its context comes again after AckWait. Such a handler keeps its worker
+	// until it returns. Default no limit.
 	Timeout time.Duration
-	// Log gets the failures of handlers: each one at the level Debug, and one in ten minutes at Warn. It also gets a
-	// warning when results wait for space. Default silent.
+	// Grace is the time that the running handlers get to finish when Work stops. Work takes no new messages then, and returns as
+	// soon as the last handler is settled. The contexts of the handlers are cancelled only at the end of this time, and lack
+	// the deadline of Work's context. Keep it 5 s below the time after which your process is killed. Default 0.
+	Grace time.Duration
+	// Log gets each of these events at the level Debug, and one of each kind in ten minutes at a higher level. Default silent.
+	//   - Warn: a handler has failed, or has not returned a second after its Timeout.
+	//   - Error: a handler has panicked, with its stack; such overdue handlers hold all workers.
+	//
+	// It also gets a warning when results wait for space.
 	Log *slog.Logger
 }
 
@@ -88,9 +115,11 @@ func (cfg Worker) Process(ctx context.Context, handle Handler) error {
 	}
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	cleanup, cancel := withGrace(ctx)
+	working, abort := outlive(ctx, cfg.Grace)
+	defer abort()
+	cleanup, cancel := withGrace(working)
 	defer cancel()
-	w := worker{Worker: cfg, handle: handle, cleanup: cleanup, fail: fail}
+	w := worker{Worker: cfg, handle: handle, working: working, cleanup: cleanup, fail: fail}
 	defer w.running.Wait()
 	w.busy, w.jobs = make(chan struct{}, cfg.Workers), make(chan Delivery, min(cfg.Workers, 256))
 	defer close(w.jobs)
@@ -115,7 +144,7 @@ func (cfg Worker) Process(ctx context.Context, handle Handler) error {
 func (w *worker) dispatch(ctx context.Context, deliveries []Delivery, paused bool) bool {
 	last := slices.IndexFunc(deliveries, func(d Delivery) bool { return d.AckWait > 0 && strings.HasSuffix(d.LastError, lastChanceMark) })
 	if last >= 0 && !paused && len(deliveries)+len(w.busy) > 1 {
-		w.giveBack(ctx, deliveries)
+		w.giveBack(deliveries)
 		w.awaitHandlers(ctx, deliveries[last].AckWait)
 		return true
 	}
@@ -134,10 +163,10 @@ func (w *worker) dispatch(ctx context.Context, deliveries []Delivery, paused boo
 }
 
 // giveBack ignores errors, because the next Take reports a lasting error.
-func (w *worker) giveBack(ctx context.Context, deliveries []Delivery) {
-	if err := w.commit(ctx, Batch{Release: deliveries}); errors.Is(err, errors.ErrUnsupported) {
+func (w *worker) giveBack(deliveries []Delivery) {
+	if err := w.commit(Batch{Release: deliveries}); errors.Is(err, errors.ErrUnsupported) {
 		for i := range deliveries {
-			_ = w.commit(ctx, Batch{Release: deliveries[i : i+1]})
+			_ = w.commit(Batch{Release: deliveries[i : i+1]})
 		}
 	}
 }
@@ -196,6 +225,7 @@ func (cfg Worker) validate(handle Handler) error {
 	c := checker{owner: "Worker"}
 	c.require(cfg.Broker != nil, "Broker", "is required")
 	c.require(cfg.Timeout >= 0, "Timeout", "is negative")
+	c.require(cfg.Grace >= 0, "Grace", "is negative")
 	return c.err
 }
 
@@ -203,13 +233,15 @@ func (cfg Worker) validate(handle Handler) error {
 type worker struct {
 	Worker
 	handle  Handler
-	cleanup context.Context // outlives the context of Process by the grace period
+	working context.Context // the parent of the handlers' contexts; outlives the context of Process by Worker.Grace
+	cleanup context.Context // outlives working, so that the last deliveries can be settled
 	fail    context.CancelCauseFunc
 
 	jobs     chan Delivery
 	busy     chan struct{} // holds one value for each delivery that is not settled
 	started  int           // goroutines
 	starts   starts
+	overdue  atomic.Int64 // the handlers that run on after their timeout
 	running  sync.WaitGroup
 	warnings notice.Limiter
 }
@@ -228,137 +260,4 @@ func (w *worker) start(ctx context.Context) {
 		}
 		exited = false
 	})
-}
-
-// run handles and settles one delivery. It settles in a deferred call, which also follows runtime.Goexit.
-func (w *worker) run(ctx context.Context, d Delivery) {
-	held, stopExtending, stop := w.hold(ctx, d)
-	var results []Message
-	failure := errGoexit
-	defer func() {
-		if value := recover(); value != nil {
-			failure = fmt.Errorf("panic: %v", value)
-		}
-		if err := w.settle(ctx, held, d, results, failure); err != nil && !errors.Is(err, ErrStale) {
-			w.fail(err)
-		}
-		stop()
-		<-w.busy
-		w.starts.remove(d.Token)
-	}()
-	if ctx.Err() != nil && d.AckWait != 0 {
-		failure = ctx.Err()
-		return
-	}
-	limited := held
-	if w.Timeout > 0 {
-		var cancel context.CancelFunc
-		limited, cancel = context.WithTimeout(held, w.Timeout)
-		defer cancel()
-		defer time.AfterFunc(w.Timeout, stopExtending).Stop()
-	}
-	results, failure = w.handle(limited, d)
-}
-
-// settle takes the outcome of a handler. The context held has ended if the delivery is lost. The error comes from the broker.
-func (w *worker) settle(ctx, held context.Context, d Delivery, results []Message, failure error) error {
-	if d.AckWait == 0 {
-		if failure != nil {
-			w.report(d, failure)
-		} else if len(results) > 0 {
-			return w.publish(results)
-		}
-		return nil
-	}
-	if failure == nil {
-		failure = w.commit(ctx, Batch{Ack: []Delivery{d}, Publish: results})
-		if failure == nil || len(results) == 0 || errors.Is(failure, ErrStale) {
-			return failure
-		}
-		if errors.Is(failure, errors.ErrUnsupported) {
-			return errors.Join(failure, w.commit(ctx, Batch{Release: []Delivery{d}}))
-		}
-	}
-	permanent := errors.Is(failure, ErrPermanent)
-	if lost := context.Cause(held); !permanent && (ctx.Err() != nil || errors.Is(lost, ErrStale)) {
-		if ctx.Err() == nil {
-			w.report(d, lost)
-		}
-		return w.commit(ctx, Batch{Release: []Delivery{d}})
-	}
-	w.report(d, failure)
-	return w.commit(ctx, Batch{Retry: []Retry{{Delivery: d, Reason: failure.Error(), Permanent: permanent}}})
-}
-
-func (w *worker) report(d Delivery, failure error) {
-	if w.Log == nil {
-		return
-	}
-	level := slog.LevelDebug
-	if w.warnings.Due("failure") {
-		level = slog.LevelWarn
-	}
-	w.Log.Log(w.cleanup, level, "mq: handler failed", "queue", d.Queue, "topic", d.Topic, "id", d.ID, "attempt", d.Attempt, "err", failure)
-}
-
-// publish publishes results that no token guards. So it tries again only if the broker has certainly rejected them.
-func (w *worker) publish(results []Message) error {
-	for earlier := 0; ; earlier++ {
-		err := Publish(context.WithValue(w.cleanup, resultsKey{}, w.Queue), w.Broker, results...)
-		w.reportWait(err)
-		if !temporary(err) || errors.Is(err, coterie.ErrUnknownOutcome) || pauses().Wait(w.cleanup, earlier) != nil {
-			return err
-		}
-	}
-}
-
-// commit settles a delivery. A handler that ends during the shutdown gets a grace period of its own.
-func (w *worker) commit(ctx context.Context, b Batch) error {
-	cleanup := w.cleanup
-	if ctx.Err() != nil {
-		var cancel context.CancelFunc
-		cleanup, cancel = withGrace(ctx)
-		defer cancel()
-	}
-	return persist(cleanup, func() error {
-		_, err := w.Broker.Commit(cleanup, b)
-		w.reportWait(err)
-		return err
-	})
-}
-
-// reportWait takes the error of a Commit that is tried again if the error is temporary.
-func (w *worker) reportWait(err error) {
-	if w.Log != nil && temporary(err) && errors.Is(err, coterie.ErrOverloaded) && w.warnings.Due("full") {
-		w.Log.Warn("mq: results wait for space", "queue", w.Queue, "err", err)
-	}
-}
-
-// hold extends the deadline of a delivery until one of the two functions is called. The returned context is done if the delivery
-// is lost. Call stop in any case.
-func (w *worker) hold(ctx context.Context, d Delivery) (held context.Context, stopExtending, stop func()) {
-	if d.AckWait == 0 {
-		return ctx, func() {}, func() {}
-	}
-	held, lose := context.WithCancelCause(ctx)
-	extending, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	taken, done := time.Now(), make(chan struct{})
-	timer := time.AfterFunc(d.AckWait/3, func() { // most handlers end before
-		defer close(done)
-		l := newLease(taken.Add(d.AckWait), lose)
-		defer l.stop()
-		r := renewer{
-			broker: w.Broker, batch: Batch{Extend: []Delivery{d}}, name: d.Queue, length: d.AckWait, most: MaxDuration,
-			renewed: func(end time.Time, _ Receipt) { l.renew(end) }, shortened: l.renew,
-		}
-		if err := r.run(extending); extending.Err() == nil {
-			lose(err)
-		}
-	})
-	return held, cancel, func() {
-		lose(nil)
-		if cancel(); !timer.Stop() {
-			<-done
-		}
-	}
 }
