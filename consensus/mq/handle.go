@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/guard"
+	"github.com/coterie-go/coterie/internal/catch"
 )
 
 // This file has the way of one delivery through a worker.
@@ -29,7 +29,7 @@ func (w *worker) run(ctx context.Context, d Delivery) {
 		return
 	}
 	var results []Message
-	guard.Run(func() (err error) {
+	catch.Run(func() (err error) {
 		results, err = w.call(held, d, stopExtending)
 		return err
 	}, func(failure error) {
@@ -39,11 +39,11 @@ func (w *worker) run(ctx context.Context, d Delivery) {
 
 // shorten logs the stack of a handler's panic, and returns a failure that fits into Delivery.LastError.
 func (w *worker) shorten(d Delivery, failure error) error {
-	if panicked, ok := failure.(*guard.PanicError); ok { //nolint:errorlint // a wrapped panic is that of another callback
+	if panicked, ok := catch.Panicked(failure); ok {
 		failure = fmt.Errorf("panic: %v", panicked.Value)
 		w.log(slog.LevelError, "mq: handler panicked", d, "err", failure, "stack", panicked.Stack)
 	}
-	if failure == guard.ErrGoexit { //nolint:errorlint // likewise
+	if failure == catch.ErrGoexit { //nolint:errorlint // a wrapped error belongs to another callback
 		return errGoexit
 	}
 	return failure

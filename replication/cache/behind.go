@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/guard"
+	"github.com/coterie-go/coterie/internal/catch"
 )
 
 // dirty is a write that the store lacks.
@@ -199,7 +199,7 @@ func (b *writeBehind[K, V]) flush(ctx context.Context, batch []*dirty[K, V]) (st
 	for _, w := range batch {
 		newest[w.key] = &w.update
 	}
-	guard.Run(func() error { return b.cache.store(ctx, slices.Collect(maps.Values(newest))) },
+	catch.Run(func() error { return b.cache.store(ctx, slices.Collect(maps.Values(newest))) },
 		func(failure error) { stored, err = failure == nil, b.flushed(len(batch), failure) })
 	return stored, err
 }

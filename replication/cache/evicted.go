@@ -3,7 +3,7 @@ package cache
 import (
 	"fmt"
 
-	"github.com/coterie-go/coterie/internal/guard"
+	"github.com/coterie-go/coterie/internal/catch"
 )
 
 // Cause says why a value has left the cache.
@@ -64,7 +64,7 @@ func (c *Cache[K, V]) reportEvictions() {
 	}
 	c.mu.Unlock()
 	for _, e := range evictions {
-		guard.Run(func() error {
+		catch.Run(func() error {
 			c.cfg.OnEvict(e.entry.Item.key, e.entry.Item.value, e.cause)
 			return nil
 		}, func(err error) {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/internal/backoff"
-	"github.com/coterie-go/coterie/internal/guard"
+	"github.com/coterie-go/coterie/internal/catch"
 )
 
 const (
@@ -220,7 +220,7 @@ func (c *Cache[K, V]) launch(caller context.Context, loads []*load[K, V], renewa
 			defer c.reportEvictions()
 			defer cancel()
 			start := c.now()
-			guard.Run(func() error { return c.call(ctx, part) }, func(err error) {
+			catch.Run(func() error { return c.call(ctx, part) }, func(err error) {
 				if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 					err = fmt.Errorf("no result within Config.LoadTimeout of %v: %w", c.cfg.LoadTimeout, err)
 				}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/coterie-go/coterie/internal/guard"
+	"github.com/coterie-go/coterie/internal/catch"
 )
 
 // Set writes a value as Config.Write says, and removes the dependents of the key. A value larger than the capacity is not
@@ -79,7 +79,7 @@ func (c *Cache[K, V]) writeThrough(ctx context.Context, u update[K, V]) (err err
 	c.running.Add(1)
 	defer c.running.Done()
 	c.mu.Unlock()
-	guard.Run(func() error { return c.store(ctx, []*update[K, V]{&u}) }, func(failure error) {
+	catch.Run(func() error { return c.store(ctx, []*update[K, V]{&u}) }, func(failure error) {
 		c.mu.Lock()
 		if failure != nil {
 			c.metrics.StoreErrors++

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/internal/guard"
+	"github.com/coterie-go/coterie/internal/catch"
 	"github.com/coterie-go/coterie/replication/cache"
 )
 
@@ -149,7 +149,7 @@ func (n *Node[V]) handle(_ time.Time, event any) {
 func (n *Node[V]) run(ctx context.Context, job Job) {
 	var data []byte
 	var tags []string
-	guard.Run(func() (err error) {
+	catch.Run(func() (err error) {
 		if !job.Store {
 			data, tags, err = n.load(ctx, job.Key)
 			return err

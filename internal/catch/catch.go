@@ -1,8 +1,8 @@
-// Package guard turns the panic of a user's function into an error that keeps the stack.
+// Package catch turns the panic of a user's function into an error that keeps the stack.
 //
 // It is for a function whose failure must not end the process: a cache's loader, or a step that would run again after each restart.
 // Elsewhere let the panic pass, and release locks in deferred calls.
-package guard
+package catch
 
 import (
 	"errors"
@@ -21,6 +21,13 @@ type PanicError struct {
 
 // Error returns the value and the stack.
 func (e *PanicError) Error() string { return fmt.Sprintf("panic: %v\n%s", e.Value, e.Stack) }
+
+// Panicked returns the panic of the function whose [Call] has returned err. It does not unwrap err, because a wrapped
+// panic belongs to another callback, and the function has returned it as an ordinary error.
+func Panicked(err error) (panicked *PanicError, ok bool) {
+	panicked, ok = err.(*PanicError) //nolint:errorlint // see above
+	return panicked, ok
+}
 
 // Call returns the error of f, or a [*PanicError].
 func Call(f func() error) (err error) {

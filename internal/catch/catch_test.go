@@ -1,4 +1,4 @@
-package guard_test
+package catch_test
 
 import (
 	"errors"
@@ -8,12 +8,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/coterie-go/coterie/internal/guard"
+	"github.com/coterie-go/coterie/internal/catch"
 )
 
 func outcome(f func() error) error {
 	result := make(chan error)
-	go guard.Run(f, func(err error) { result <- err })
+	go catch.Run(f, func(err error) { result <- err })
 	return <-result
 }
 
@@ -22,12 +22,14 @@ func explode() error { panic(io.EOF) }
 func TestRunReportsEachEndOfAFunction(t *testing.T) {
 	require.NoError(t, outcome(func() error { return nil }))
 	require.Equal(t, io.EOF, outcome(func() error { return io.EOF }))
-	require.Equal(t, guard.ErrGoexit, outcome(func() error { runtime.Goexit(); return nil }))
+	require.Equal(t, catch.ErrGoexit, outcome(func() error { runtime.Goexit(); return nil }))
 
 	err := outcome(explode)
 	require.Regexp(t, `(?s)^panic: EOF\n.*explode`, err.Error())
 	require.NotErrorIs(t, err, io.EOF, "a caller would take the panic for an ordinary failure")
-	panicked, ok := errors.AsType[*guard.PanicError](err)
+	panicked, ok := catch.Panicked(err)
 	require.True(t, ok)
 	require.Equal(t, io.EOF, panicked.Value)
+	_, ok = catch.Panicked(errors.Join(err))
+	require.False(t, ok)
 }
