@@ -43,7 +43,8 @@ type Balancer[B comparable] interface {
 // Config holds the settings that all balancers share. The zero value never ejects a backend.
 type Config[B comparable] struct {
 	// Eject is called after each failure with the backend's failure counts. It returns the ejection time, or 0 to keep
-	// the backend. It must be safe for concurrent use. AfterFailures returns a common choice.
+	// the backend. It must be safe for concurrent use, but gets the failures of one backend one at a time. It may call Stats,
+	// and must not call Done. After its panic the failure counts, and the backend is not ejected. AfterFailures returns a common choice.
 	Eject func(backend B, s Stats) time.Duration
 	// Decay is the time in which a latency or a reported load loses most of its weight; default 10 s.
 	Decay time.Duration
@@ -116,6 +117,8 @@ type backend[B comparable] struct {
 
 	// The times of the first and the newest request since a request has ended, as pool.stamp gives them.
 	waitingSince, askedAt atomic.Int64 // waitingSince is 0 if there is no such request
+
+	judging sync.Mutex // is held from a failure to the verdict of Config.Eject; taken before the other mutexes
 
 	mu        sync.Mutex // guards the fields below
 	weight    float64
@@ -335,55 +338,81 @@ func (p *pool[B]) pick(choose func(live *lineup[B], now time.Time) *backend[B]) 
 }
 
 // done updates a backend after a request.
+//
+// A request to an ejected backend that is not a probe began before the ejection, perhaps with many others that fail
+// together. Such a request does not change the ejection.
 func (p *pool[B]) done(picked Picked[B], r Result) {
-	b, now := picked.b, p.cfg.Now()
-	b.mu.Lock()
-	b.end(r.Err == nil)
+	now := p.cfg.Now()
 	took := max(now.Sub(picked.began), 0).Seconds()
 	if r.Err == nil {
-		b.learn(now, took, r.Load, p.cfg.Decay)
-		p.lastLatency.Store(math.Float64bits(took))
-		p.lastLoad.Store(math.Float64bits(r.Load))
-		p.lastIndex.Store(b.index)
+		p.succeeded(picked, now, took, r.Load)
 	} else {
-		b.latency = max(b.latency, took, math.Float64frombits(p.lastLatency.Load()))
-		b.load = max(b.load, math.Float64frombits(p.lastLoad.Load()))
-		b.updated = now
+		p.failed(picked, now, took)
 	}
+}
+
+func (p *pool[B]) succeeded(picked Picked[B], now time.Time, took, load float64) {
+	b := picked.b
+	b.mu.Lock()
+	b.end(true)
+	b.learn(now, took, load, p.cfg.Decay)
+	p.lastLatency.Store(math.Float64bits(took))
+	p.lastLoad.Store(math.Float64bits(load))
+	p.lastIndex.Store(b.index)
 	wasEjected := !b.until.IsZero()
-	switch {
-	case wasEjected && !picked.probe:
-		// The request began before the ejection, perhaps with many others that fail together. Such requests are not
-		// probes and do not change the ejection.
-		if r.Err != nil {
-			b.failures++
-		}
-	case r.Err == nil:
-		if wasEjected {
-			b.misses = 0
-		}
+	returns := wasEjected && picked.probe
+	if returns {
+		b.misses = 0
+	}
+	if returns || !wasEjected {
 		b.failures, b.ejections, b.until = 0, 0, time.Time{}
-	default:
-		b.failures++
-		if p.cfg.Eject != nil {
-			s := b.stats()
-			if len(p.live.Load().backends) == 0 { // all have failed, and none is worse than the others
-				s.Ejections = min(s.Ejections, 1)
-				if len(*p.ejected.Load()) > 1 {
-					s.Ejections = 0
-				}
-			}
-			if d := p.cfg.Eject(b.id, s); d > 0 {
-				b.until, b.out = now.Add(d), d
-				b.ejections++
-			}
+	}
+	b.mu.Unlock()
+	if returns {
+		p.republish()
+	}
+}
+
+func (p *pool[B]) failed(picked Picked[B], now time.Time, took float64) {
+	b := picked.b
+	b.judging.Lock()
+	defer b.judging.Unlock()
+	b.mu.Lock()
+	b.end(false)
+	b.latency = max(b.latency, took, math.Float64frombits(p.lastLatency.Load()))
+	b.load = max(b.load, math.Float64frombits(p.lastLoad.Load()))
+	b.updated = now
+	b.failures++
+	s := b.stats()
+	b.mu.Unlock()
+	if p.cfg.Eject == nil || (s.Ejected && !picked.probe) {
+		return
+	}
+	if len(p.live.Load().backends) == 0 { // all have failed, and none is worse than the others
+		s.Ejections = min(s.Ejections, 1)
+		if len(*p.ejected.Load()) > 1 {
+			s.Ejections = 0
 		}
 	}
-	changed := wasEjected != !b.until.IsZero()
-	b.mu.Unlock()
-	if changed {
-		p.mu.Lock()
-		p.publish()
-		p.mu.Unlock()
+	if d := p.cfg.Eject(b.id, s); d > 0 {
+		p.eject(b, now, d)
 	}
+}
+
+func (p *pool[B]) eject(b *backend[B], now time.Time, d time.Duration) {
+	b.mu.Lock()
+	wasEjected := !b.until.IsZero()
+	b.until, b.out = now.Add(d), d
+	b.ejections++
+	b.mu.Unlock()
+	if !wasEjected {
+		p.republish()
+	}
+}
+
+// republish is publish for a caller that does not hold mu.
+func (p *pool[B]) republish() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.publish()
 }
