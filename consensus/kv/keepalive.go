@@ -21,8 +21,12 @@ type LeaseConfig struct {
 	// wall clocks and of the owner's monotonic clock. Default a fifth of the TTL.
 	Drift time.Duration
 
-	Renewed func(expires time.Time) // told of each renewal; must not block; default none
-	Ended   func()                  // told when the lease is lost or closed; must not block; default none
+	// Renewed is told of each renewal, and Ended is told once when the lease is lost or closed. Default none.
+	//
+	// They run one at a time, and Renewed never follows Ended. They must not block. They may call all methods of the Lease
+	// except Close, which waits for them. Ended has returned before Close revokes the lease, but Lost and Err may be earlier.
+	Renewed func(expires time.Time)
+	Ended   func()
 }
 
 func (cfg *LeaseConfig) prepare() error {
@@ -51,10 +55,12 @@ type Lease struct {
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the goroutine has ended
 	lost   chan struct{}
+	told   chan struct{} // closed when Ended has returned
 
 	mu      sync.Mutex // guards what follows
 	expires time.Time
 	ended   bool
+	telling bool        // Renewed is running, so its goroutine must call Ended
 	gone    bool        // by the word of the store
 	timer   *time.Timer // runs look when it expires
 
@@ -80,7 +86,8 @@ func (c *Client) KeepAlive(ctx context.Context, cfg LeaseConfig) (*Lease, error)
 	}
 	inner, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	l := &Lease{
-		c: c, cfg: cfg, id: id, cancel: cancel, done: make(chan struct{}), lost: make(chan struct{}), expires: endOf(sent, &cfg),
+		c: c, cfg: cfg, id: id, cancel: cancel, expires: endOf(sent, &cfg),
+		done: make(chan struct{}), lost: make(chan struct{}), told: make(chan struct{}),
 	}
 	l.mu.Lock() // the timer may be quicker than its assignment
 	l.timer = time.AfterFunc(deadline.Wait(time.Now(), l.expires), l.look)
@@ -131,7 +138,9 @@ func (l *Lease) Err() error {
 // when the lease expires in the store. A later Close cannot tell that revocation from another node's. It returns ErrNoLease
 // only if Lost is closed.
 func (l *Lease) Close(ctx context.Context) error {
+	defer l.cancel() // the renewals end even if Ended panics
 	l.end(false)
+	<-l.told
 	l.cancel()
 	<-l.done
 	l.mu.Lock()
@@ -193,26 +202,43 @@ func (l *Lease) run(ctx context.Context, sent time.Time, forget func()) {
 	}
 }
 
-// lose ends a lease that needs no revocation.
+// lose ends a lease that needs no revocation. It waits for Ended, because a LeaseKeeper revokes the lease next.
 func (l *Lease) lose() {
 	l.mu.Lock()
 	l.gone = true
 	l.mu.Unlock()
 	l.end(true)
+	<-l.told
 }
 
 // renewed moves the end, unless it has come already. That the renewal was tried several times does no harm: the store
 // counted the TTL from a later time than the first try.
 func (l *Lease) renewed(sent time.Time) {
 	l.look()
+	expires := endOf(sent, &l.cfg)
 	l.mu.Lock()
-	defer l.mu.Unlock()
 	if l.ended {
+		l.mu.Unlock()
 		return
 	}
-	l.expires = endOf(sent, &l.cfg)
+	l.expires = expires
+	l.telling = true
+	l.mu.Unlock()
+
+	defer l.afterRenewed() // also follows runtime.Goexit
 	if l.cfg.Renewed != nil {
-		l.cfg.Renewed(l.expires)
+		l.cfg.Renewed(expires)
+	}
+}
+
+// afterRenewed calls Ended if the lease has ended while Renewed was running.
+func (l *Lease) afterRenewed() {
+	l.mu.Lock()
+	l.telling = false
+	ended := l.ended
+	l.mu.Unlock()
+	if ended {
+		l.tellEnd()
 	}
 }
 
@@ -230,10 +256,11 @@ func (l *Lease) look() {
 	}
 }
 
+// end never waits for a callback, because that callback may be its caller.
 func (l *Lease) end(lost bool) {
 	l.mu.Lock()
-	defer l.mu.Unlock()
 	if l.ended {
+		l.mu.Unlock()
 		return
 	}
 	l.ended = true
@@ -241,6 +268,15 @@ func (l *Lease) end(lost bool) {
 	if lost {
 		close(l.lost)
 	}
+	postponed := l.telling
+	l.mu.Unlock()
+	if !postponed {
+		l.tellEnd()
+	}
+}
+
+func (l *Lease) tellEnd() {
+	defer close(l.told)
 	if l.cfg.Ended != nil {
 		l.cfg.Ended()
 	}
