@@ -60,6 +60,7 @@ func newMachine(cfg Config) (*machine, error) {
 	m := &machine{keys: keys, queues: queues, wanted: settingsOf(cfg), firstGrace: graceCommand(cmp.Or(cfg.KV.LeaseGrace, defaultLeaseGrace))}
 	for kind, sm := range map[byte]coterie.StateMachine{kindKeys: keys, kindQueues: queues, kindCustom: cfg.StateMachine} {
 		m.parts[kind] = part{sm, replica.Find(sm)}
+		m.parts[kind].can.ShareLog(cfg.Log)
 	}
 	return m, nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/internal/crowd"
 	"github.com/coterie-go/coterie/internal/dump"
+	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/wire"
@@ -31,6 +32,10 @@ type Config struct {
 	// Validate may reject a Txn. It gets the state before and after, and the changes. Its error goes to the client as
 	// ErrInvalid, with its text. It must be deterministic, change nothing, and not use the Store. It is not called for
 	// the keys that go with an ended lease. Default none.
+	//
+	// A panic rejects the Txn with ErrInvalid too. The stack goes to the log of the replica, or to slog.Default if a state machine
+	// of yours holds the Store in a named field. Mending that panic changes a result, so it needs a new ValidateVersion.
+	// Only a panic with a *coterie.FormatError stops the replica, as in [Store.Apply].
 	Validate func(before, after View, changes []Event) error
 	// ValidateVersion is the version of Validate, a number of your own. Change it whenever Validate decides differently than
 	// before. Replicas with different numbers reject each other, so end the writes and close all replicas for the change.
@@ -90,6 +95,8 @@ type Store struct {
 	segment int // segmentWeight, unless a test sets another value
 
 	news consensus.News
+	sharedLog
+	warnings notice.Limiter
 
 	mu crowd.Mutex // guards the fields below
 	state
@@ -100,6 +107,8 @@ type Store struct {
 	editions  edition        // the newest edition
 	counters  Metrics        // only the fields that count events
 }
+
+type sharedLog = replica.SharedLog
 
 // state is the content of a snapshot.
 type state struct {

@@ -149,7 +149,7 @@ func (s *Store) transact(t *Txn, maxResultBytes int64) ([]byte, error) {
 		return nil, fmt.Errorf("%w: %d bytes of %d", ErrFull, after, s.bounds.maxBytes)
 	}
 	if s.cfg.Validate != nil && !c.empty() {
-		if err := s.cfg.Validate(s.view(), View{c.number, c.root}, c.list(c.number)); err != nil {
+		if err := s.validate(c); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
 		}
 	}

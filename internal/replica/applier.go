@@ -116,6 +116,7 @@ func New(cfg Config) (*Applier, error) {
 	if err != nil {
 		return nil, err
 	}
+	cfg.Machine.ShareLog(cfg.Log)
 	if cfg.Simulator != nil {
 		a.runner = &inline{Simulator: *cfg.Simulator, applier: a}
 	} else {

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"fmt"
+	"log/slog"
 	"time"
 )
 
@@ -30,6 +31,8 @@ type Methods struct {
 	Byzantine bool
 	// CheckpointBytes is the size of the log between two snapshots that such a Core asks for; see [Machine.Checkpoint].
 	CheckpointBytes int64
+
+	useLog func(*slog.Logger) // see [SharedLog]
 }
 
 // Restorable is consensus.Restorable.
@@ -121,6 +124,9 @@ func Find(machine any) (m Methods) {
 	}
 	if x, ok := machine.(interface{ SnapshotsVary() bool }); ok {
 		m.SnapshotsVary = x.SnapshotsVary()
+	}
+	if x, ok := machine.(interface{ useLog(*slog.Logger) }); ok {
+		m.useLog = x.useLog
 	}
 	m.Durable, _ = machine.(Durable)
 	m.Restorable, _ = machine.(Restorable)

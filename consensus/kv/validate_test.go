@@ -1,0 +1,58 @@
+package kv
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/transport/host"
+)
+
+func needsAValue(_, _ View, changes []Event) error {
+	_ = changes[0].KV.Value[0]
+	return nil
+}
+
+// embedding is a state machine of a user around a Store.
+type embedding struct{ *Store }
+
+func TestPanicOfValidateRejectsTheWriteAndIsLoggedAlsoInAReplay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := raft.Config{ID: "a", Voters: map[coterie.NodeID]string{"a": ""}, Journal: new(host.MemoryJournal), Snapshots: new(host.MemorySnapshots)}
+		for range 2 {
+			var lines strings.Builder
+			cfg.StateMachine = embedding{newLog(t, Config{Validate: needsAValue}).s}
+			cfg.Log = slog.New(slog.NewTextHandler(&lines, &slog.HandlerOptions{Level: slog.LevelError}))
+			node, err := raft.Start(cfg)
+			require.NoError(t, err)
+			c := newClient(t, node)
+			for range 3 {
+				_, err = c.Txn(t.Context(), Txn{Then: []Op{Put{Key: "port", Value: []byte("80")}}})
+				require.NoError(t, err)
+				_, err = c.Txn(t.Context(), Txn{Then: []Op{Delete{Span: Key("port")}}})
+				require.ErrorIs(t, err, ErrInvalid)
+				require.NotContains(t, err.Error(), "index out of range", "the value of a panic may differ between replicas")
+			}
+			_, err = c.Get(t.Context(), "port")
+			require.NoError(t, err)
+			require.NoError(t, node.Close())
+			require.Regexp(t, `^[^\n]*Validate panicked.*index out of range.*needsAValue[^\n]*\n$`, lines.String())
+		}
+	})
+}
+
+func TestStoreWithoutAReplicaUsesTheDefaultLog(t *testing.T) {
+	require.Same(t, slog.Default(), replica.LogOf(&newLog(t, Config{}).s.sharedLog))
+}
+
+func TestFormatErrorOfValidateStopsTheReplica(t *testing.T) {
+	newer := &coterie.FormatError{}
+	l := newLog(t, Config{Validate: func(View, View, []Event) error { panic(newer) }})
+	require.PanicsWithValue(t, newer, func() { l.put("a", "1") })
+}
