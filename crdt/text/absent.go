@@ -88,11 +88,7 @@ func (t *Text) drop(s span, frontier clock.Vector) {
 	h := t.handle(by.Node)
 	t.hint.block = 0
 	t.each(s, func(at, k, m uint32) {
-		pos := t.rank(at) + int(k)
-		t.kill(at, k, m, death{h, uint32(by.Seq), t.blocks[at].gen + 1})
-		if len(t.watchers) > 0 {
-			t.notify(Change{Pos: pos, Deleted: int(m), By: by.Node, Remote: true})
-		}
+		t.killRemote(at, k, m, death{h, uint32(by.Seq), t.blocks[at].gen + 1})
 	})
 }
 

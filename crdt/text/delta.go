@@ -101,6 +101,8 @@ func (d *Delta) add(o *Delta) {
 // from Since.
 func (t *Text) Merge(d Delta) error {
 	t.init()
+	t.holdPanic()
+	defer t.releasePanic()
 	err := t.take(&d)
 	for len(t.ripe) > 0 {
 		last := len(t.ripe) - 1
@@ -192,6 +194,7 @@ func (t *Text) takeOp(o *op) error {
 	}
 	t.apply(h, o)
 	t.reach(h, o.last())
+	t.notifyDelayed()
 	return nil
 }
 
@@ -207,7 +210,7 @@ func (t *Text) apply(h uint32, o *op) {
 		t.restored = append(t.restored, restored{charID{t.known(o.span.id), o.span.seq}, o.span.n, death{h, o.seq, 0}})
 	default:
 		for s := range o.allSpans {
-			t.killSpan(s, death{h, o.seq, o.gen}, o.id)
+			t.killSpan(s, death{h, o.seq, o.gen})
 		}
 	}
 }
@@ -262,6 +265,9 @@ func (t *Text) checkParent(o *op) error {
 
 // integrate adds the characters of an insertion whose parent is there.
 func (t *Text) integrate(h uint32, o *op) {
+	if !o.dead {
+		t.beginChange()
+	}
 	parent := t.parentOf(o)
 	p, k := t.lookup(parent)
 	x := p
@@ -290,7 +296,7 @@ func (t *Text) integrate(h uint32, o *op) {
 	t.length += int(o.n)
 	if len(t.watchers) > 0 {
 		b := &t.blocks[x]
-		t.notify(Change{Pos: t.rank(x) + int(o.seq-b.seq), Inserted: o.text, By: o.id, Remote: true})
+		t.delayed = Change{Pos: t.rank(x) + int(o.seq-b.seq), Inserted: o.text, By: o.id, Remote: true}
 	}
 }
 
@@ -316,7 +322,7 @@ func (t *Text) tombstone(h uint32, o *op, parent charID) block {
 }
 
 // killSpan deletes the characters of a span, except characters that were restored since.
-func (t *Text) killSpan(s span, by death, byID coterie.NodeID) {
+func (t *Text) killSpan(s span, by death) {
 	h := t.known(s.id)
 	t.hint.block = 0
 	for s.n > 0 {
@@ -338,15 +344,17 @@ func (t *Text) killSpan(s span, by death, byID coterie.NodeID) {
 				t.tombstones = append(t.tombstones, b.first())
 			}
 		default:
-			pos := 0
-			if len(t.watchers) > 0 {
-				pos = t.rank(at) + int(k)
-			}
-			t.kill(at, k, m, by)
-			if len(t.watchers) > 0 {
-				t.notify(Change{Pos: pos, Deleted: int(m), By: byID, Remote: true})
-			}
+			t.killRemote(at, k, m, by)
 		}
 		s.seq, s.n = s.seq+m, s.n-m
 	}
+}
+
+// killRemote is kill for the deletion of another replica.
+func (t *Text) killRemote(at, k, m uint32, by death) {
+	if len(t.watchers) > 0 {
+		t.beginChange()
+		t.delayed = Change{Pos: t.rank(at) + int(k), Deleted: int(m), By: t.replicas[by.replica].id, Remote: true}
+	}
+	t.kill(at, k, m, by)
 }

@@ -197,7 +197,7 @@ func (d *Delta) UnmarshalBinary(b []byte) error {
 func (d *Delta) UnmarshalJSON([]byte) error { return wire.RefuseJSON(d) }
 
 // AppendBinary appends the encoding of the whole text. It is the same as the encoding of Since with the zero Vector. It
-// never fails.
+// fails only inside a watcher: see [Text.Watch].
 func (t *Text) AppendBinary(b []byte) ([]byte, error) {
 	d, err := t.Since(clock.Vector{})
 	if err != nil {

@@ -67,6 +67,8 @@ func NewHistory(t *Text, id coterie.NodeID) *History {
 
 // Insert inserts text like Text.Insert.
 func (h *History) Insert(pos int, s string) (Delta, error) {
+	h.text.holdPanic()
+	defer h.text.releasePanic()
 	h.forgetLost()
 	d, err := h.text.Insert(h.id, pos, s)
 	if err == nil && !d.IsEmpty() {
@@ -77,6 +79,8 @@ func (h *History) Insert(pos int, s string) (Delta, error) {
 
 // Delete deletes text like Text.Delete.
 func (h *History) Delete(pos, n int) (Delta, error) {
+	h.text.holdPanic()
+	defer h.text.releasePanic()
 	h.forgetLost()
 	d, c, err := h.erase(pos, n)
 	if err == nil && !d.IsEmpty() {
@@ -155,6 +159,8 @@ func (h *History) Redo() (d Delta, ok bool, err error) { return h.revert(&h.redo
 // revert reverts the last group of one stack, last edit first. It pushes the edits that would cancel this onto the
 // other stack.
 func (h *History) revert(from, to *[][]change) (d Delta, ok bool, err error) {
+	h.text.holdPanic()
+	defer h.text.releasePanic()
 	h.forgetLost()
 	if len(*from) == 0 {
 		return d, false, nil

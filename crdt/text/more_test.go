@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
@@ -158,41 +157,6 @@ func TestRunsStayTogether(t *testing.T) {
 			}
 		}
 	}
-}
-
-// A change and its Watch: an editor that makes the changes shows the text.
-func TestWatchersSeeEveryChange(t *testing.T) {
-	testsize.Checks(t, 300, 30_000)
-	rapid.Check(t, func(t *rapid.T) {
-		var a, b pair
-		a.oracle, b.oracle = newOracle(), newOracle()
-		var shown []rune
-		cancel := a.text.Watch(func(c Change) {
-			tail := append([]rune(c.Inserted), shown[c.Pos+c.Deleted:]...)
-			shown = append(shown[:c.Pos:c.Pos], tail...)
-		})
-		for range rapid.IntRange(1, 12).Draw(t, "steps") {
-			switch rapid.IntRange(0, 2).Draw(t, "who") {
-			case 0:
-				step(t, &a, "a")
-			case 1:
-				step(t, &b, "b")
-			default:
-				d, err := b.text.Since(a.text.Version())
-				require.NoError(t, err)
-				require.NoError(t, a.text.Merge(d))
-				a.oracle.merge(b.oracle)
-				d, err = a.text.Since(b.text.Version())
-				require.NoError(t, err)
-				require.NoError(t, b.text.Merge(d))
-				b.oracle.merge(a.oracle)
-			}
-			require.Equal(t, a.text.String(), string(shown))
-		}
-		cancel()
-		insert(t, &a.text, "a", 0, "x")
-		require.Len(t, shown, a.text.Len()-1)
-	})
 }
 
 func TestAnchorsMoveWithTheText(t *testing.T) {

@@ -54,6 +54,7 @@ func (t *Text) restore(id coterie.NodeID, s span, text string) (Delta, error) {
 	o := op{id: id, seq: t.replicas[h].upto, span: s, text: text}
 	t.each(s, func(at, _, _ uint32) { o.gen = max(o.gen, t.blocks[at].gen+1) })
 	t.revive(h, &o, false)
+	t.notifyDelayed()
 	return Delta{op: o}, nil
 }
 
@@ -107,6 +108,7 @@ func (t *Text) reviveBlock(at uint32, text string, o *op, remote bool) {
 	if !b.dead {
 		return
 	}
+	t.beginChange()
 	b.dead, b.fate = false, revocable
 	b.offset, b.size = uint32(len(t.bytes)), uint32(len(text))
 	t.bytes = append(t.bytes, text...)
@@ -114,7 +116,7 @@ func (t *Text) reviveBlock(at uint32, text string, o *op, remote bool) {
 	t.length += int(b.n)
 	t.count(at, int(b.n))
 	if len(t.watchers) > 0 {
-		t.notify(Change{Pos: t.rank(at), Inserted: text, By: o.id, Remote: remote})
+		t.delayed = Change{Pos: t.rank(at), Inserted: text, By: o.id, Remote: remote}
 	}
 }
 

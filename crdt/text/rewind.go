@@ -26,7 +26,12 @@ func (t *Text) Rewind(reload func() error) error {
 	old.replicas = slices.Clone(t.replicas)
 	t.watchers = nil
 	t.replaced = nil // the document stays the same, so the Histories need not compare
-	err := reload()
+	defer t.endRewind(&old, before)
+	return reload()
+}
+
+// endRewind tells the Histories and the watchers how t differs from its old state, which had the text before.
+func (t *Text) endRewind(old *Text, before string) {
 	t.watchers = old.watchers
 	t.replaced, t.loaded = old.replaced, old.loaded
 	t.init()
@@ -40,12 +45,11 @@ func (t *Text) Rewind(reload func() error) error {
 			}
 		}
 	}
-	t.keepCopies(&old)
+	t.keepCopies(old)
 	if c := difference([]rune(before), []rune(t.String())); c.Deleted > 0 || c.Inserted != "" {
 		c.By, c.Remote = by, true
 		t.notify(c)
 	}
-	return err
 }
 
 // keepCopies takes over the copies that a later state of the text knew, as far as they still exist.

@@ -13,6 +13,9 @@ import (
 // returns ErrBehind if v does not cover the events that Stable has collected, because their deletions are no longer
 // known. Send that replica the whole text instead.
 func (t *Text) Since(v clock.Vector) (Delta, error) {
+	if t.halfDone {
+		return Delta{}, errHalfDone
+	}
 	if behind(v, t.frontier) {
 		return Delta{}, fmt.Errorf("%w: %v lacks part of %v", ErrBehind, v, t.frontier)
 	}

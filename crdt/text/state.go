@@ -39,6 +39,7 @@ func (t *Text) takeState(d *Delta) error {
 		t.catchUp(d, version)
 	}
 	t.finish(d.gone) // events that are stable at the sender are now stable here
+	t.notifyDelayed()
 	return nil
 }
 
@@ -52,7 +53,7 @@ func (t *Text) applyNews(o *op, known uint32) {
 		return
 	}
 	if o.dead && o.seq <= known {
-		t.killSpan(o.upTo(known), death{t.handle(o.byID), o.bySeq, o.gen}, o.byID)
+		t.killSpan(o.upTo(known), death{t.handle(o.byID), o.bySeq, o.gen})
 	}
 	if o.last() > known {
 		o := o.trimmed(known)

@@ -63,6 +63,8 @@ type Text struct {
 	replaced   *replaced    // nil if no History was used since the last UnmarshalBinary
 	loaded     clock.Vector // the version after the last UnmarshalBinary
 
+	notifier
+
 	version clock.Vector // up to date, except for the replica ahead
 	ahead   uint32       // the replica of the latest change
 

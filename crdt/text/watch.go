@@ -1,12 +1,14 @@
 package text
 
 import (
-	"fmt"
+	"errors"
 	"slices"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/catch"
 )
+
+var errHalfDone = errors.New("text: an operation is half done; encode the text at its last change, or outside the watcher")
 
 // Change is one change of the visible text, in the form that an editor needs: at position Pos, replace Deleted
 // characters by Inserted. Apply changes in order: each position refers to the text after the previous changes.
@@ -18,8 +20,15 @@ type Change struct {
 	Remote   bool           // it arrived through Merge
 }
 
-// Watch calls f with every change, after the change is made and before the call that makes it returns. The function f
-// must not change the text. Call cancel to end the notifications.
+// Watch calls f with every change, after the change is made and before the call that makes it returns. Call cancel to
+// end the notifications.
+//
+// The function f may read the text, which shows this change and no later one. It must not change the text. One
+// operation may make several changes, as the merge of a whole text does. Before the last of them, Since and the
+// encoding return an error, and f must not call Clone.
+//
+// If f panics, the call still makes all its changes, and every watcher gets them. Then the panic reaches the caller.
+// Other replicas get the lost Delta through Since.
 func (t *Text) Watch(f func(Change)) (cancel func()) {
 	w := &f
 	t.watchers = append(t.watchers, w)
@@ -28,74 +37,51 @@ func (t *Text) Watch(f func(Change)) (cancel func()) {
 	}
 }
 
+// notifier delays each change within an operation until the next change begins or the operation ends. So the watchers
+// get the last change when the text is whole.
+type notifier struct {
+	delayed  Change // zero if there is none
+	halfDone bool   // the watchers run within an operation
+
+	holdsPanic bool // between holdPanic and releasePanic
+	panicked   *catch.PanicError
+}
+
+// beginChange must precede each change within an operation. The caller then stores that change in t.delayed.
+func (t *Text) beginChange() {
+	t.halfDone = true
+	t.notifyDelayed()
+	t.halfDone = false
+}
+
+// notifyDelayed must follow each operation.
+func (t *Text) notifyDelayed() {
+	if c := t.delayed; c.Deleted > 0 || c.Inserted != "" {
+		t.delayed = Change{}
+		t.notify(c)
+	}
+}
+
+// notify calls every watcher, also after the panic of one.
 func (t *Text) notify(c Change) {
 	for _, f := range t.watchers {
-		(*f)(c)
-	}
-}
-
-// Anchor is a place in the text that moves with the text: a cursor, or the end of a selection or comment. It stays
-// beside its character even if that character is deleted and restored by an undo. It is a value that can be sent to
-// other replicas. The zero Anchor is the beginning of the text.
-//
-// An Anchor does not name its document. Drop your anchors when you load another document, or an older state that you
-// then edit. Their names may belong to other characters there.
-type Anchor struct {
-	Char   clock.Dot `json:"char"`   // the character; zero is the beginning of the text or, if Before, its end
-	Before bool      `json:"before"` // the place is before the character, so text inserted there comes before the anchor too
-}
-
-// Anchor returns an anchor at position pos. If sticky is false, it is before the character at pos. If sticky is true,
-// it is after the previous character. The two differ when text is inserted at pos. Positions outside the text count as
-// the nearest end.
-func (t *Text) Anchor(pos int, sticky bool) Anchor {
-	pos = min(max(pos, 0), t.length)
-	if sticky {
-		if pos == 0 {
-			return Anchor{}
-		}
-		return Anchor{Char: t.CharAt(pos - 1)}
-	}
-	if pos == t.length {
-		return Anchor{Before: true}
-	}
-	return Anchor{Char: t.CharAt(pos), Before: true}
-}
-
-// CharAt returns the permanent name of the character at a position, or zero if there is none.
-func (t *Text) CharAt(pos int) clock.Dot {
-	if pos < 0 || pos >= t.length {
-		return clock.Dot{}
-	}
-	at, start := t.tree.find(pos)
-	b := &t.blocks[at]
-	return clock.Dot{Node: t.replicas[b.replica].id, Seq: uint64(b.seq) + uint64(pos-start)}
-}
-
-// Position returns the current position of an Anchor. It returns ErrRange for a character that is unknown here or was
-// collected.
-func (t *Text) Position(a Anchor) (int, error) {
-	if a.Char.IsZero() {
-		if a.Before {
-			return t.length, nil
-		}
-		return 0, nil
-	}
-	h := t.known(a.Char.Node)
-	if h == 0 || a.Char.Seq > maxSeq {
-		return 0, fmt.Errorf("%w: unknown character %v", ErrRange, a.Char)
-	}
-	name, _ := t.latest(charID{h, uint32(a.Char.Seq)}, 1)
-	at, k := t.lookup(name)
-	if at == 0 {
-		return 0, fmt.Errorf("%w: unknown character %v", ErrRange, a.Char)
-	}
-	pos := t.rank(at)
-	if !t.blocks[at].dead {
-		pos += int(k)
-		if !a.Before {
-			pos++
+		err := catch.Call(func() error { (*f)(c); return nil })
+		if t.panicked == nil {
+			t.panicked, _ = catch.Panicked(err)
 		}
 	}
-	return pos, nil
+	if !t.holdsPanic {
+		t.releasePanic()
+	}
+}
+
+// holdPanic keeps the first panic of a watcher back until releasePanic. It is for calls that have work left after a change.
+func (t *Text) holdPanic() { t.holdsPanic = true }
+
+func (t *Text) releasePanic() {
+	t.holdsPanic = false
+	if p := t.panicked; p != nil {
+		t.panicked = nil
+		p.Resume()
+	}
 }

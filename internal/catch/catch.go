@@ -1,6 +1,7 @@
 // Package catch turns the panic of a user's function into an error that keeps the stack.
 //
 // It is for a function whose failure must not end the process: a cache's loader, or a step that would run again after each restart.
+// It is also for a function that runs in the middle of a change, which must end before the panic goes on.
 // Elsewhere let the panic pass, and release locks in deferred calls.
 package catch
 
@@ -21,6 +22,13 @@ type PanicError struct {
 
 // Error returns the value and the stack.
 func (e *PanicError) Error() string { return fmt.Sprintf("panic: %v\n%s", e.Value, e.Stack) }
+
+// Resume panics with the original value, which is what recover then returns. If the process ends, it also prints the
+// original stack.
+func (e *PanicError) Resume() {
+	defer func() { panic(e.Value) }()
+	panic(e)
+}
 
 // Panicked returns the panic of the function whose [Call] has returned err. It does not unwrap err, because a wrapped
 // panic belongs to another callback, and the function has returned it as an ordinary error.

@@ -33,3 +33,8 @@ func TestRunReportsEachEndOfAFunction(t *testing.T) {
 	_, ok = catch.Panicked(errors.Join(err))
 	require.False(t, ok)
 }
+
+func TestResumeKeepsTheValue(t *testing.T) {
+	panicked, _ := catch.Panicked(catch.Call(explode))
+	require.PanicsWithValue(t, io.EOF, panicked.Resume)
+}
