@@ -100,7 +100,9 @@ type Config[K comparable, V any] struct {
 	KeyCodec     Codec[K]        // for the Journal; default DefaultCodec
 	ValueCodec   Codec[V]        // for the Journal; default DefaultCodec
 
-	Log *slog.Logger // reports when the store of Behind fails and recovers, and a panic of OnEvict; default silent
+	// Log reports when the store of Behind fails and recovers. It also reports failed renewals, and panics of a load or of
+	// OnEvict, each at most once in ten minutes. Default silent.
+	Log *slog.Logger
 }
 
 func (c *Config[K, V]) validate() error {

@@ -224,9 +224,22 @@ func (c *Cache[K, V]) launch(caller context.Context, loads []*load[K, V], renewa
 				if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 					err = fmt.Errorf("no result within Config.LoadTimeout of %v: %w", c.cfg.LoadTimeout, err)
 				}
+				c.warnOfLoad(ctx, renewal, err)
 				c.finish(b, c.now()-start, err)
 			})
 		})
+	}
+}
+
+// warnOfLoad logs a failure that may reach no caller: of a renewal, or a panic after the last caller has left.
+func (c *Cache[K, V]) warnOfLoad(ctx context.Context, renewal bool, err error) {
+	switch _, panicked := catch.Panicked(err); {
+	case panicked:
+		if c.warnings.Due("panic of a load") {
+			c.cfg.Log.Error("cache: a load panicked", "err", err)
+		}
+	case err != nil && renewal && !errors.Is(ctx.Err(), context.Canceled) && c.warnings.Due("renewal"):
+		c.cfg.Log.Warn("cache: a renewal failed, so readers get the stale value", "err", err)
 	}
 }
 

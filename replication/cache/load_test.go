@@ -1,8 +1,10 @@
 package cache
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"log/slog"
 	"runtime"
 	"strconv"
 	"sync"
@@ -294,4 +296,33 @@ func TestFailedRenewalsPauseUntilANewValueComes(t *testing.T) {
 		c.Clear()
 		require.Empty(t, c.failed)
 	})
+}
+
+func TestFailedRenewalsAreLogged(t *testing.T) {
+	for want, fail := range map[string]func(ctx context.Context) error{
+		"level=WARN.*no currency":            func(context.Context) error { return errors.New("no currency") },
+		"level=WARN.*deadline exceeded":      func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
+		"level=ERROR.*no currency.*_test.go": func(context.Context) error { panic("no currency") },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var logged bytes.Buffer
+			var loaded atomic.Bool
+			log := slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelWarn}))
+			load := func(ctx context.Context, _ string) (string, error) {
+				if loaded.Swap(true) {
+					return "", fail(ctx)
+				}
+				return "v", nil
+			}
+			c := open(t, config{MaxEntries: 1, TTL: time.Second, Stale: time.Hour, Load: load, Log: log})
+			for range 100 {
+				value, err := c.Get(t.Context(), "k")
+				require.NoError(t, err)
+				require.Equal(t, "v", value)
+				time.Sleep(time.Second)
+			}
+			require.NoError(t, c.Close())
+			require.Regexp(t, "^.*"+want+".*\n$", logged.String(), "one line")
+		})
+	}
 }

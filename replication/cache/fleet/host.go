@@ -160,9 +160,23 @@ func (n *Node[V]) run(ctx context.Context, job Job) {
 		}
 		return n.cfg.Store(ctx, job.Key, value)
 	}, func(err error) {
+		n.warnOfJob(ctx, job, err)
 		n.jobs.Delete(job.Key) // before Finish, which may begin the next job of the key
 		n.change(func(now time.Time, c *Core) { c.Finish(now, job.Key, data, tags, err) })
 	})
+}
+
+// warnOfJob logs a failure that may reach no caller: of a load that may be a renewal, or a panic after the last caller has left.
+func (n *Node[V]) warnOfJob(ctx context.Context, job Job, err error) {
+	switch _, panicked := catch.Panicked(err); {
+	case panicked:
+		if n.warnings.Due("panic") {
+			n.cfg.Log.Error("fleet: a load or a store panicked", "err", err)
+		}
+	case err == nil, errors.Is(err, cache.ErrNotFound), errors.Is(ctx.Err(), context.Canceled):
+	case !job.Store && n.cfg.Stale > 0 && n.warnings.Due("load"):
+		n.cfg.Log.Warn("fleet: a load failed, so readers may get a stale value", "err", err)
+	}
 }
 
 func (n *Node[V]) load(ctx context.Context, key string) (data []byte, tags []string, err error) {

@@ -58,7 +58,9 @@ type Config[V any] struct {
 	// Choose several round trips. Default never: Get waits, and stays linearizable.
 	FallbackAfter time.Duration
 
-	Log *slog.Logger // node lists, trouble with the master, fallbacks, malformed messages; default silent
+	// Log reports node lists, trouble with the master, fallbacks, malformed messages, and panics of Load or Store. With Stale
+	// it also reports failed loads. Default silent.
+	Log *slog.Logger
 }
 
 // Node is one process's part of a fleet. Its methods are safe for concurrent use. A call waits through failures of nodes
@@ -110,6 +112,7 @@ func Start[V any](cfg Config[V]) (*Node[V], error) {
 	n := &Node[V]{cfg: cfg, shared: sharedCore{core: core, callers: map[uint64]chan Result{}}, due: make(chan struct{}, 1)}
 	n.direct, err = cache.New(cache.Config[string, []byte]{
 		MaxBytes: 1, Size: func(string, []byte) int { return 2 }, Policy: cache.FIFO, Load: n.loadDirectly, LoadTimeout: cfg.Timeout,
+		Log: cfg.Log,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("fleet: %w", err)

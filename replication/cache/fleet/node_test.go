@@ -1,7 +1,10 @@
 package fleet
 
 import (
+	"bytes"
 	"context"
+	"errors"
+	"log/slog"
 	"slices"
 	"strconv"
 	"strings"
@@ -229,4 +232,33 @@ func TestOnlyAWriteThatHasBegunHasAnUnknownOutcome(t *testing.T) {
 		require.ErrorIs(t, err, coterie.ErrUnknownOutcome)
 		require.NotErrorIs(t, n.Clear(t.Context()), coterie.ErrUnknownOutcome)
 	})
+}
+
+func TestFailedRenewalsAreLogged(t *testing.T) {
+	for want, fail := range map[string]func(ctx context.Context) error{
+		"level=WARN.*no currency":            func(context.Context) error { return errors.New("no currency") },
+		"level=WARN.*deadline exceeded":      func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
+		"level=ERROR.*no currency.*_test.go": func(context.Context) error { panic("no currency") },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var logged bytes.Buffer
+			var loaded atomic.Bool
+			log := slog.New(slog.NewTextHandler(&logged, &slog.HandlerOptions{Level: slog.LevelWarn}))
+			load := func(ctx context.Context, _ string) (string, error) {
+				if loaded.Swap(true) {
+					return "", fail(ctx)
+				}
+				return "v", nil
+			}
+			c := startFleet(t, Config[string]{TTL: time.Second, Stale: time.Hour, Load: load, Log: log}, "a")[0]
+			for range 100 {
+				value, err := c.Get(t.Context(), "k")
+				require.NoError(t, err)
+				require.Equal(t, "v", value)
+				time.Sleep(time.Second)
+			}
+			require.NoError(t, c.Close())
+			require.Regexp(t, "^.*"+want+".*\n$", logged.String(), "one line")
+		})
+	}
 }
