@@ -42,6 +42,21 @@
 //   - One sync serves a whole batch.
 //   - A restart replays the saved records.
 //
+// # Callbacks
+//
+// A callback is a function that you hand to the library: in a Config, as an argument, or as a method of an interface.
+// These rules hold in all packages:
+//   - A callback may call the reading methods of the object that calls it, unless its comment forbids that.
+//     It must not call Close of that object or wait for the object's progress, unless its comment permits that.
+//   - If a callback runs in your own call, its panic reaches you. The object is whole, so you may recover and go on.
+//   - If it runs on a goroutine of the library, its panic ends the process, as in any Go program. Where its comment
+//     says so, the panic becomes an error or a log line instead, with the stack.
+//   - A panic in the Apply of a [StateMachine] stops the replica.
+//   - A failure that no caller gets goes to the Log of the Config. Without a Log the library is silent.
+//   - Callbacks that run one at a time also run in the order of their events.
+//
+// A pure function, such as a hash, a comparison or a codec, must not use the object that calls it.
+//
 // # Layers
 //
 // A package imports lower layers, its parent, and a few shared siblings, such as replication/wal:
