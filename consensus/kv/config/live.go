@@ -34,11 +34,13 @@ var (
 
 // Config configures a [Live].
 type Config[T any] struct {
-	Client   *kv.Client    // required; not closed by the Live
-	Name     string        // required: a path such as "shop/limits"; see [registry.CheckName]
-	Prefix   string        // the prefix of all keys; default "config/"
-	Default  T             // the value before the first Put, as version 0; it is not validated
-	Validate func(T) error // rejects a value; must be safe for concurrent use; default none
+	Client  *kv.Client // required; not closed by the Live
+	Name    string     // required: a path such as "shop/limits"; see [registry.CheckName]
+	Prefix  string     // the prefix of all keys; default "config/"
+	Default T          // the value before the first Put, as version 0; it is not validated
+	// Validate may reject a value. A panic rejects the value too, and the error then has the stack. Validate must be safe for
+	// concurrent use. It may call Get, Current and Err, but not History, which calls Validate. Default none.
+	Validate func(T) error
 	// Codec encodes the values. The default is JSON that rejects unknown fields. With membership.JSON, older readers ignore
 	// new fields instead. A field that the stored value lacks is zero: it does not come from Default.
 	Codec membership.Codec[T]

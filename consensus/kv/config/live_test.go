@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/kv/internal/storetest"
+	"github.com/coterie-go/coterie/internal/testkit"
 )
 
 type limits struct{ Low, High int }
@@ -82,6 +84,38 @@ func TestAnOlderReaderKeepsTheLastGoodValueAndReportsTheError(t *testing.T) {
 		_, err = l.Rollback(t.Context(), 1, 3)
 		require.NoError(t, err)
 		require.NoError(t, l.Err())
+	})
+}
+
+func TestPanicOfValidateRejectsTheValueAlsoAtARestart(t *testing.T) {
+	withLive(t, func(t *testing.T, s *storetest.Store, writer *Live[limits]) {
+		var log testkit.Log
+		var running atomic.Pointer[Live[limits]]
+		cfg := Config[limits]{Client: s.Client, Name: "limits", Log: log.Logger(), Validate: func(v limits) error {
+			if l := running.Load(); l != nil {
+				_, _, _ = l.Get(), l.Current(), l.Err()
+			}
+			_ = v.High / v.Low
+			return nil
+		}}
+		start := func() *Live[limits] {
+			l, err := Open(t.Context(), cfg)
+			require.NoError(t, err)
+			t.Cleanup(func() { l.Close() })
+			return l
+		}
+		put(t, writer, limits{1, 2})
+		running.Store(start())
+		put(t, writer, limits{0, 2})
+		require.Regexp(t, "last good value stays.*divide by zero.*live_test.go", log.String())
+		for _, reader := range []*Live[limits]{running.Load(), start()} {
+			require.Equal(t, limits{1, 2}, *reader.Get())
+			require.ErrorIs(t, reader.Err(), ErrInvalid)
+			_, err := reader.Put(t.Context(), limits{0, 3}, 2)
+			require.ErrorIs(t, err, ErrInvalid)
+		}
+		put(t, writer, limits{2, 4})
+		require.Equal(t, limits{2, 4}, *running.Load().Get())
 	})
 }
 

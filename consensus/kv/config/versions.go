@@ -13,6 +13,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/kv/internal/follow"
+	"github.com/coterie-go/coterie/internal/catch"
 	"github.com/coterie-go/coterie/internal/wire"
 )
 
@@ -158,7 +159,8 @@ func (l *Live[T]) decode(number uint64, stored []byte) Version[T] {
 		value, err = l.cfg.Codec.Decode(bytes.Clone(encoded)) // a Codec may work in place, and the watch or the Put needs the bytes
 	}
 	if err == nil && l.cfg.Validate != nil {
-		err = l.cfg.Validate(value)
+		// Otherwise one stored value could stop all readers, and stop them again at each restart.
+		err = catch.Call(func() error { return l.cfg.Validate(value) })
 	}
 	if err != nil {
 		return Version[T]{Number: number, Time: at, Err: fmt.Errorf("%w: version %d of %q: %w", ErrInvalid, number, l.cfg.Name, err)}
