@@ -57,15 +57,21 @@ func (f Directory) Save(name string, write func(io.Writer) error, stopped func()
 	if err != nil {
 		return File{}, f.wrong(name, err)
 	}
+	complete := false
+	defer func() {
+		if !complete { // also after a panic of write
+			f.abort(name, w)
+		}
+	}()
 	m := &meter{hash: xxhash.New(), stopped: stopped}
 	buffered := bufio.NewWriterSize(io.MultiWriter(m, w), 64<<10)
 	if err = write(buffered); err == nil {
 		err = buffered.Flush()
 	}
 	if err != nil {
-		f.abort(name, w)
 		return File{}, f.wrong(name, err)
 	}
+	complete = true
 	if err := w.Close(); err != nil {
 		return File{}, f.wrong(name, err)
 	}
@@ -94,10 +100,10 @@ func (f Directory) Load(s File, restore func(io.Reader) error) error {
 	if err != nil {
 		return f.wrong(s.Name, err)
 	}
+	defer r.Close() // read only: an error loses nothing
 	content := eof.NewReader(r)
 	err = restore(content)
 	err = cmp.Or(content.Err(), err) // restore may have taken a failed read for the end, or for damage
-	_ = r.Close()                    // read only: nothing is lost
 	if err != nil {
 		return f.wrong(s.Name, err)
 	}

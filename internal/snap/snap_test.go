@@ -89,6 +89,51 @@ func TestSaveThatIsGivenUpLeavesNothing(t *testing.T) {
 	f.mustHave(t)
 }
 
+// openFiles counts the files that are not closed yet.
+type openFiles struct {
+	coterie.Snapshots
+	open int
+}
+
+type closerFunc func() error
+
+func (f closerFunc) Close() error { return f() }
+
+func (o *openFiles) count(file io.Closer) io.Closer {
+	o.open++
+	return closerFunc(func() error {
+		o.open--
+		return file.Close()
+	})
+}
+
+func (o *openFiles) Create(name string) (io.WriteCloser, error) {
+	w, err := o.Snapshots.Create(name)
+	return struct {
+		io.Writer
+		io.Closer
+	}{w, o.count(w)}, err
+}
+
+func (o *openFiles) Open(name string) (io.ReadCloser, error) {
+	r, err := o.Snapshots.Open(name)
+	return struct {
+		io.Reader
+		io.Closer
+	}{r, o.count(r)}, err
+}
+
+func TestPanicInSaveOrLoadLeavesNoOpenFile(t *testing.T) {
+	f := newDirectory()
+	files := &openFiles{Snapshots: f.Files}
+	f.Files = files
+	saved := mustSave(t, f, "whole", "state")
+	require.Panics(t, func() { _, _ = f.Save("partial", func(io.Writer) error { panic("write") }, nil) })
+	require.Panics(t, func() { _ = f.Load(saved, func(io.Reader) error { panic("restore") }) })
+	require.Zero(t, files.open)
+	f.mustHave(t, "whole")
+}
+
 func TestChunkIORejectsWhatDoesNotFit(t *testing.T) {
 	content := []byte("0123456789")
 	s := File{Name: "s", Size: 10, Checksum: xxhash.Sum64(content)}
