@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -549,12 +550,19 @@ func runCommands(t *rapid.T, l *log, check func(command []byte, response []byte)
 func TestStoreAgreesWithModel(t *testing.T) {
 	testsize.Checks(t, 500, 20000)
 	rapid.Check(t, func(t *rapid.T) {
-		l := newLog(t, Config{})
+		var validate habittest.Callback
+		l := newValidatingLog(t, &validate)
 		l.s.bulk, l.s.segment = rapid.IntRange(1, 5).Draw(t, "bulk"), rapid.IntRange(1, 12).Draw(t, "segment")
 		m := newModel()
 		runCommands(t, l, func(command, a []byte) {
-			want := m.apply(l.index, l.now, command)
 			_, revision, err := readReply(a)
+			if validate.Panics > 0 {
+				require.ErrorIs(t, err, ErrInvalid)
+				command = nil // only the time has passed
+			}
+			validate.Panics = 0
+			validate.Draw(t)
+			want := m.apply(l.index, l.now, command)
 			if command == nil {
 				err, revision = nil, m.revision()
 			}

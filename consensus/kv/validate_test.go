@@ -2,21 +2,40 @@ package kv
 
 import (
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/replica"
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
 func needsAValue(_, _ View, changes []Event) error {
 	_ = changes[0].KV.Value[0]
 	return nil
+}
+
+// newValidatingLog makes a silent store whose Validate has the habits of a callback, and otherwise accepts each write.
+func newValidatingLog(t *rapid.T, habits *habittest.Callback) *log {
+	l := newLog(t, Config{Validate: func(before, after View, _ []Event) error {
+		habits.Read = func() {
+			for _, view := range []View{before, after} {
+				require.Len(t, slices.Collect(view.All(Span{})), view.Len(Span{}))
+			}
+		}
+		habits.Run()
+		return nil
+	}})
+	methods := replica.Find(l.s)
+	methods.ShareLog(nil)
+	return l
 }
 
 // embedding is a state machine of a user around a Store.

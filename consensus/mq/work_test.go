@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -16,27 +15,8 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/testkit"
 )
-
-// lines collects a log that several goroutines write.
-type lines struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (l *lines) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(p)
-}
-
-func (l *lines) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
-}
-
-func (l *lines) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
 
 func (c *cluster) run(w Worker, handle func(context.Context, Delivery) error) (stop func()) {
 	w.Broker, w.Queue = c, "q"
@@ -202,9 +182,9 @@ func TestHandlersThatIgnoreTheirTimeoutAreLogged(t *testing.T) {
 	onOneNode(t, func(c *cluster) {
 		c.queue(Queue{Name: "q", AckWait: time.Minute})
 		c.publish(Message{Topic: "q", ID: "stuck"})
-		var log lines
+		var log testkit.Log
 		freed := make(chan struct{})
-		stop := c.run(Worker{Workers: 2, Timeout: 5 * time.Second, Log: log.logger()}, func(context.Context, Delivery) error {
+		stop := c.run(Worker{Workers: 2, Timeout: 5 * time.Second, Log: log.Logger()}, func(context.Context, Delivery) error {
 			<-freed
 			return nil
 		})
@@ -224,8 +204,8 @@ func TestPanicOfAHandlerIsLoggedWithItsStack(t *testing.T) {
 		onOneNode(t, func(c *cluster) {
 			c.queue(Queue{Name: "q", AtMostOnce: atMostOnce})
 			c.publish(Message{Topic: "q"})
-			var log lines
-			stop := c.run(Worker{Workers: 1, Log: log.logger()}, func(context.Context, Delivery) error { panic("boom") })
+			var log testkit.Log
+			stop := c.run(Worker{Workers: 1, Log: log.Logger()}, func(context.Context, Delivery) error { panic("boom") })
 			time.Sleep(time.Minute)
 			stop()
 			c.Regexp(`ERROR.*panicked.*boom.*work_test.go`, log.String())
