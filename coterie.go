@@ -123,6 +123,8 @@ type Entry struct {
 // StateMachine is the application that a Replica keeps equal on every node. One goroutine calls all its methods. Only
 // the write function that Snapshot returned may run beside Apply. It works on the view that Snapshot froze.
 //
+// Its methods may call Status of the replica. They must not call Metrics or a method that takes a context, which may wait for them.
+//
 // A machine must be empty when its node starts, because the node restores its newest snapshot and applies the later
 // entries again. A machine that keeps its state on a disk of its own needs the methods of
 // [github.com/coterie-go/coterie/consensus.Durable]. Without them it would get these entries twice.

@@ -35,7 +35,8 @@ type ClientConfig struct {
 	HTTP *http.Client // replaces the client that is otherwise made from TLS
 
 	// Token returns the token for an attempt whose context has none from rpc.WithToken. Watches and leases outlive a token, so it
-	// should return a new token well before the old one expires. It must be safe for concurrent use. Default none.
+	// should return a new token well before the old one expires. It must be safe for concurrent use. It must not call this
+	// Client, which would ask for a token again. Default none.
 	//
 	// An error fails the call with rpc.ErrUnauthenticated. The Client retries instead if the error is coterie.ErrOverloaded, or if
 	// Token's context expires, after twice the TryTimeout. The packages lock/leased and kv/catalog need Token, because they make

@@ -57,7 +57,8 @@ type Config struct {
 	// Transport, which begin with the byte 0xf6.
 	Check func(from coterie.NodeID, payload []byte) error
 	// Event receives each event of the core except Committed, ReadAt, Rejected, ReadChunk and WriteChunk. It also receives
-	// Diverged and Matched. The calls come one at a time, in order. The node waits for each, so Event must not block or call Do.
+	// Diverged and Matched. The calls come one at a time, in order. The node waits for each, so Event must not block.
+	// It may call Status and DriverMetrics. It must not call Metrics or a method that takes a context, because they wait for the node.
 	// When a leader stops, its last Leader event names its successor, or has no ID.
 	//
 	// Close waits at most a second for a call, so you may call Close under a lock that Event takes.

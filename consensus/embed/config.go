@@ -75,7 +75,8 @@ type Config struct { //nolint:recvcheck // only the loaders change it
 	Hosts []string
 
 	Log *slog.Logger // default silent
-	// Warnings names the trouble of your own program, for [Overview].Warnings on all members. Any goroutine may call it. Default none.
+	// Warnings names the trouble of your own program, for [Overview].Warnings on all members. Any goroutine may call it.
+	// It must not call [Node.Metrics] or [Node.Overview], or read [Node.MetricsSet], because they call Warnings. Default none.
 	Warnings func() []string
 
 	// Transport is used instead of TCP. The node then opens no port, Dial cannot reach it, and the addresses in Peers may be empty.

@@ -135,7 +135,8 @@ type Config struct {
 	driven  bool             // a Driver runs the Core, which has no use for consensus.Appended; set by Start
 	builtin *replica.Builtin // shared with the Driver; set by Start
 
-	// Trace, if set, is called for every protocol event. It must not block or call the Core.
+	// Trace, if set, is called for every protocol event. It must not block, or call the Core.
+	// It may call Status of a Node, but not Metrics or a method that takes a context, because they wait for the Core.
 	Trace func(TraceEvent)
 }
 

@@ -154,7 +154,7 @@ func (n *Node[C]) Leader() (coterie.NodeID, uint64) {
 }
 
 // Watch calls f with the current leader if one is known, then with every change. It makes one call at a time. f must
-// not block, and must not call Watch or cancel. When cancel returns, f is not running and is not called again.
+// not block, and must not call Watch, cancel or Elect. When cancel returns, f is not running and is not called again.
 //
 // When a leader fails or is closed, f gets a last result without a Leader. Close and cancel wait at most a second
 // for that call, so an f that blocks can outlast both. If you hold a lock that f needs, call cancel before Close.
