@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/mq"
@@ -48,6 +49,28 @@ func Example() {
 	fmt.Println(err)
 	// Output:
 	// order.7.paid: Thank you
+	// context canceled
+}
+
+// The handler chooses the pause before its second attempt. That attempt finishes although the worker is stopped meanwhile.
+func ExampleWorker() {
+	broker, stop := open() // as in the package comment
+	defer stop()
+	ctx, cancel := context.WithCancel(context.Background()) // a service would use signal.NotifyContext
+	check(broker.Declare(ctx, mq.Queue{Name: "mail", Topics: []string{"mail"}}))
+	check(mq.Publish(ctx, broker, mq.Message{Topic: "mail"}))
+	worker := mq.Worker{Broker: broker, Queue: "mail", Workers: 8, Grace: 20 * time.Second}
+	err := worker.Work(ctx, func(ctx context.Context, d mq.Delivery) error {
+		if d.Attempt == 1 {
+			return fmt.Errorf("status 429: %w", mq.RetryAfter(10*time.Millisecond))
+		}
+		cancel()
+		fmt.Printf("attempt %d after %q goes on: %v\n", d.Attempt, d.LastError, ctx.Err() == nil)
+		return nil
+	})
+	fmt.Println(err)
+	// Output:
+	// attempt 2 after "status 429: mq: retry after 10ms" goes on: true
 	// context canceled
 }
 
