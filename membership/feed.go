@@ -46,12 +46,24 @@ type reader[T any] struct {
 }
 
 // Publish delivers events to all subscribers, in order. It waits for Watch callbacks, but not for readers of Events.
+// If a callback panics, all subscribers still get all events. Then the panic reaches the caller.
 func (f *Feed[T]) Publish(events ...Event[T]) {
 	f.deliver.Lock()
 	defer f.deliver.Unlock()
-	for i := range events {
-		e := &events[i]
-		for _, w := range f.watchers {
+	f.publish(events, 0)
+}
+
+// publish delivers events, and skips some watchers for the first event. The caller holds deliver.
+func (f *Feed[T]) publish(events []Event[T], skip int) {
+	defer func() {
+		if len(events) > 0 { // a watcher has panicked; no later event would tell the others of these changes
+			f.publish(events, skip)
+		}
+	}()
+	for ; len(events) > 0; events, skip = events[1:], 0 {
+		e := &events[0]
+		for _, w := range f.watchers[skip:] {
+			skip++
 			if e.Kind == EventForget {
 				delete(w.last, e.Member.ID)
 				continue
@@ -66,6 +78,8 @@ func (f *Feed[T]) Publish(events ...Event[T]) {
 
 // Watch implements the Watch method of [coterie.Detector]. It calls members for the current member list, which may
 // already reflect events that are about to be published.
+//
+// Both functions run under the lock of the Feed, so they must not call the Feed or iterate over Events.
 func (f *Feed[T]) Watch(members func() []Member[T], notify func(coterie.NodeID, coterie.Liveness)) (cancel func()) {
 	f.deliver.Lock()
 	defer f.deliver.Unlock()

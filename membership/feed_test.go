@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/membership"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
@@ -88,7 +89,7 @@ func TestSuspectMemberJoinsFirst(t *testing.T) {
 	expect("suspect b@2")
 }
 
-// Whoever applies the events to what it had ends up with what is.
+// Whoever applies the events to what it had ends up with what is. The panics of one watcher hide no event from anyone.
 func TestEventsLeadToTheSameView(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var f membership.Feed[int]
@@ -99,6 +100,17 @@ func TestEventsLeadToTheSameView(t *testing.T) {
 		e, ok := next()
 		require.True(t, ok)
 		seen[e.Member.ID], is[e.Member.ID] = e.Member, e.Member
+		var callback habittest.Callback
+		var told [2][]coterie.Liveness
+		f.Watch(nobody, func(_ coterie.NodeID, l coterie.Liveness) {
+			told[0] = append(told[0], l)
+			callback.Run()
+		})
+		f.Watch(nobody, func(_ coterie.NodeID, l coterie.Liveness) { told[1] = append(told[1], l) })
+		publish := func(events ...event) {
+			callback.Do(t, func() { f.Publish(events...) })
+			require.Equal(t, told[0], told[1])
+		}
 		take := func() {
 			switch e, ok := next(); {
 			case !ok:
@@ -114,10 +126,10 @@ func TestEventsLeadToTheSameView(t *testing.T) {
 				Incarnation: rapid.Uint64Range(0, 2).Draw(t, "incarnation"),
 			}
 			if rapid.IntRange(0, 9).Draw(t, "forget") == 0 {
-				f.Publish(event{Kind: membership.EventForget, Member: m})
+				publish(event{Kind: membership.EventUpdate, Member: m}, event{Kind: membership.EventForget, Member: m})
 				delete(is, m.ID)
 			} else {
-				f.Publish(event{Kind: membership.EventUpdate, Member: m})
+				publish(event{Kind: membership.EventUpdate, Member: m})
 				is[m.ID] = m
 			}
 			if rapid.Bool().Draw(t, "read") {
