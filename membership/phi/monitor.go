@@ -11,6 +11,8 @@ import (
 )
 
 // MonitorConfig configures a Monitor. The zero value gives each peer an [Accrual] with default settings.
+//
+// New and its detectors run under the lock of the Monitor, so they must not call the Monitor.
 type MonitorConfig struct {
 	New  func() Estimator // creates the detector for a peer; default an Accrual with the zero Config
 	Dead float64          // the level at which a suspected peer is considered dead; default 2
@@ -94,23 +96,31 @@ func NewMonitor[K cmp.Ordered](cfg MonitorConfig) (*Monitor[K], error) {
 
 // Heartbeat records a heartbeat from a peer, and marks the peer as alive. It adds an unknown peer.
 func (m *Monitor[K]) Heartbeat(peer K, at time.Time) {
-	m.mu.Lock()
-	p := m.peers[peer]
-	news := p == nil || p.opinion != coterie.Alive
-	if p != nil {
-		p.heartbeat(at)
-	}
-	m.mu.Unlock()
-	if news {
-		m.revive(peer, at, p == nil)
+	if known, alive := m.hear(peer, at); !alive {
+		m.tell.Lock()
+		defer m.tell.Unlock()
+		if m.revive(peer, at, !known) {
+			announce(m.watchers, peer, coterie.Alive)
+		}
 	}
 }
 
-// revive is the part of Heartbeat that calls the watchers.
-func (m *Monitor[K]) revive(peer K, at time.Time, unknown bool) {
-	m.tell.Lock()
-	defer m.tell.Unlock()
+// hear passes a heartbeat to the detector of a known peer.
+func (m *Monitor[K]) hear(peer K, at time.Time) (known, alive bool) {
 	m.mu.Lock()
+	defer m.mu.Unlock()
+	p := m.peers[peer]
+	if p == nil {
+		return false, false
+	}
+	p.heartbeat(at)
+	return true, p.opinion == coterie.Alive
+}
+
+// revive marks a peer as alive, and adds it if Heartbeat found it unknown. The caller holds tell.
+func (m *Monitor[K]) revive(peer K, at time.Time, unknown bool) (changed bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	p := m.peers[peer]
 	if p == nil && unknown {
 		p = &watched{detector: m.cfg.New(), opinion: coterie.Dead}
@@ -122,20 +132,18 @@ func (m *Monitor[K]) revive(peer K, at time.Time, unknown bool) {
 		i, _ := slices.BinarySearch(m.order, peer)
 		m.order = slices.Insert(m.order, i, peer)
 	}
-	changed := p != nil && p.opinion != coterie.Alive
+	changed = p != nil && p.opinion != coterie.Alive
 	if changed {
 		p.opinion = coterie.Alive
 	}
-	m.mu.Unlock()
-	if changed {
-		m.announce(peer, coterie.Alive)
-	}
+	return changed
 }
 
-// announce calls the watchers. The caller holds tell.
-func (m *Monitor[K]) announce(peer K, l coterie.Liveness) {
-	for _, f := range m.watchers {
-		(*f)(peer, l)
+// announce calls the watchers in order, also after the panic of one, because no later call repeats the change. The caller holds tell.
+func announce[K any](watchers []*func(K, coterie.Liveness), peer K, l coterie.Liveness) {
+	if len(watchers) > 0 {
+		defer announce(watchers[1:], peer, l)
+		(*watchers[0])(peer, l)
 	}
 }
 
@@ -155,7 +163,7 @@ func (m *Monitor[K]) Check(at time.Time) (next time.Time) {
 			return next
 		}
 		if changed {
-			m.announce(peer, opinion)
+			announce(m.watchers, peer, opinion)
 		}
 		if !again.IsZero() && (next.IsZero() || again.Before(next)) {
 			next = again

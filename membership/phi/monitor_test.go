@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/stretchr/testify/require"
 )
 
@@ -43,4 +44,43 @@ func TestMonitorIsSafeForConcurrentUse(t *testing.T) {
 	end := start.Add(time.Hour)
 	m.Check(end)
 	m.Watch(func(id coterie.NodeID, l coterie.Liveness) { require.Equal(t, coterie.Dead, l, id) })
+}
+
+// hookedEstimator calls a function before each heartbeat.
+type hookedEstimator struct {
+	Estimator
+	hook func()
+}
+
+func (h hookedEstimator) Heartbeat(at time.Time) {
+	h.hook()
+	h.Estimator.Heartbeat(at)
+}
+
+func TestMonitorSurvivesThePanicOfAnEstimator(t *testing.T) {
+	for call, name := range []string{"New", "first heartbeat", "second heartbeat"} {
+		t.Run(name, func(t *testing.T) {
+			callsLeft := -1
+			hook := func() {
+				if callsLeft--; callsLeft == 0 {
+					panic(habittest.ErrPanic)
+				}
+			}
+			m, err := NewMonitor[string](MonitorConfig{New: func() Estimator {
+				hook()
+				return hookedEstimator{&Fixed{timeout: time.Second}, hook}
+			}})
+			require.NoError(t, err)
+			callsLeft = call + 1
+			require.True(t, habittest.Survive(func() {
+				m.Heartbeat("a", start)
+				m.Heartbeat("a", start)
+			}))
+			require.True(t, m.mu.TryLock(), "the Monitor stays locked")
+			m.mu.Unlock()
+			m.Heartbeat("a", start)
+			require.Equal(t, []string{"a"}, m.Peers())
+			require.Equal(t, start.Add(time.Second), m.Check(start))
+		})
+	}
 }

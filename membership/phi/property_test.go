@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
@@ -139,6 +140,8 @@ type monitorMachine struct {
 	want    map[coterie.NodeID]coterie.Liveness
 	told    map[coterie.NodeID]coterie.Liveness
 	cancel  func()
+
+	callback habittest.Callback // the habits of an earlier watcher
 }
 
 var anyPeer = rapid.Map(rapid.IntRange(0, 7), func(i int) coterie.NodeID { return coterie.NodeID(fmt.Sprint(i)) })
@@ -150,6 +153,8 @@ func TestPropertyMonitor(t *testing.T) {
 			monitor: newFixedMonitor(t), now: start, cancel: func() {},
 			heard: map[coterie.NodeID]time.Time{}, want: map[coterie.NodeID]coterie.Liveness{},
 		}
+		m.callback.Read = func() { m.monitor.Level("0", m.now) }
+		m.monitor.Watch(func(coterie.NodeID, coterie.Liveness) { m.callback.Run() })
 		m.Watch(t)
 		t.Repeat(rapid.StateMachineActions(m))
 	})
@@ -178,7 +183,7 @@ func (m *monitorMachine) Watch(t *rapid.T) {
 
 func (m *monitorMachine) Heartbeat(t *rapid.T) {
 	for _, peer := range rapid.SliceOf(anyPeer).Draw(t, "peers") {
-		m.monitor.Heartbeat(peer, m.now)
+		m.callback.Do(t, func() { m.monitor.Heartbeat(peer, m.now) })
 		m.monitor.Heartbeat(peer, m.now.Add(-time.Minute))
 		m.heard[peer], m.want[peer] = m.now, coterie.Alive
 	}
@@ -196,7 +201,10 @@ func (m *monitorMachine) remove(peer coterie.NodeID) {
 func (m *monitorMachine) CheckLater(t *rapid.T) {
 	m.now = m.now.Add(rapid.SampledFrom([]time.Duration{300 * time.Millisecond, time.Second, 24 * time.Hour}).Draw(t, "later"))
 	peers := len(m.heard)
-	next := m.monitor.Check(m.now)
+	var next time.Time
+	if m.callback.Do(t, func() { next = m.monitor.Check(m.now) }) {
+		next = m.monitor.Check(m.now) // judges the remaining peers
+	}
 	var due []time.Time
 	for peer, heard := range m.heard {
 		switch silence := m.now.Sub(heard); {
