@@ -3,6 +3,7 @@ package registry
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/coterie-go/coterie/internal/notice"
 )
+
+var errWriteInterrupted = errors.New("registry: Entry.Write has panicked or ended its goroutine")
 
 // Options are the settings of every registry that accepts registrations.
 type Options struct {
@@ -83,8 +86,14 @@ func (r *Registrar) Register(ctx context.Context, in Instance, entry Entry) (*Re
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(wanted, cancel)()
-	if err := entry.Write(ctx, reg.instance); err != nil {
-		go reg.finish(err) // the write may have been applied
+	err = errWriteInterrupted
+	defer func() {
+		if err != nil {
+			go reg.finish(err) // the write may have been applied
+		}
+	}()
+	err = entry.Write(ctx, reg.instance)
+	if err != nil {
 		return nil, err
 	}
 	reg.log.Info("registry: instance registered", "address", in.Addr)

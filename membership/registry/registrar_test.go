@@ -3,9 +3,12 @@ package registry
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 )
 
 func TestNegativeOrHugeSettingsAreRejected(t *testing.T) {
@@ -75,4 +78,32 @@ func TestResetDropsTheOtherInstancesOfATable(t *testing.T) {
 	found, err := table.Find(t.Context(), orders)
 	require.NoError(t, err)
 	require.Equal(t, "y", ids(found))
+}
+
+// panickingEntry panics in Write, after it has stored the instance.
+type panickingEntry struct{ stored bool }
+
+func (e *panickingEntry) Write(context.Context, Instance) error {
+	e.stored = true
+	panic(habittest.ErrPanic)
+}
+
+func (e *panickingEntry) Wait(ctx context.Context) { <-ctx.Done() }
+
+func (e *panickingEntry) Delete(context.Context) error {
+	e.stored = false
+	return nil
+}
+
+func TestPanicOfTheFirstWriteEndsTheRegistration(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, err := NewRegistrar(Options{})
+		require.NoError(t, err)
+		var entry panickingEntry
+		require.True(t, habittest.Survive(func() { _, _ = r.Register(t.Context(), instance("x"), &entry) }))
+		synctest.Wait()
+		require.Zero(t, r.Metrics().Registered)
+		require.False(t, entry.stored)
+		r.Close(t.Context())
+	})
 }
