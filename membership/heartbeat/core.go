@@ -28,6 +28,7 @@ type Config struct {
 	Timeout  time.Duration // silence before a member is suspected; default 5 Interval, in a ring so many more as members
 	// New makes the estimator of a member; default a timeout of Timeout. A member is suspected at level 1 and given up
 	// at level 2. With an Interval of several seconds, set phi.Config.First to it, or the first heartbeats count as late.
+	// New and its estimators run within a step of the Core, so they must not call the Node. Their panic stops the node.
 	New func() membership.Estimator
 
 	// Group names the group. Members with different names reject each other, so a wrong address keeps no dead member alive. A

@@ -92,7 +92,8 @@ func (n *Node) Report() Report {
 // Events returns an iteration over the changes, preceded by a join of each member; see membership.Feed.Events.
 func (n *Node) Events() iter.Seq[membership.Event[struct{}]] { return n.feed.Events(n.Members) }
 
-// Watch implements coterie.Detector. It calls f on the node's goroutine.
+// Watch implements coterie.Detector. It calls f on the node's goroutine, where a panic stops the node; Close returns it.
+// The function f must not call Watch or iterate over Events, because both wait for f.
 func (n *Node) Watch(f func(coterie.NodeID, coterie.Liveness)) (cancel func()) {
 	return n.feed.Watch(n.Members, f)
 }

@@ -34,7 +34,8 @@ type Config struct {
 	MaxPacket int               // bytes, 1024 to 65,000; default 1400
 	Log       *slog.Logger      // malformed packets; default silent
 
-	// OnChange gets each Change of a Node, on the node's goroutine. It must not block or call the Node. Default none.
+	// OnChange gets each Change of a Node, on the node's goroutine. It must not block or call the Node.
+	// A panic stops the node, and Close returns it. Default none.
 	OnChange func(Change)
 
 	// Group names the group. Nodes with different names reject each other, so a wrong address mixes no keys. A node without a name

@@ -52,7 +52,7 @@ type Config struct {
 }
 
 // RoundTrips is a hook that measures network latency from the probes. The Core calls it within Step, so its methods must
-// not block or call the Node. Members without the hook ignore the notes.
+// not block or call the Node. Members without the hook ignore the notes. A panic stops the node: see [Node.Err].
 type RoundTrips interface {
 	// Note returns the bytes to add to an acknowledgement. A note over MaxNote bytes is left out.
 	Note() []byte

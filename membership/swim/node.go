@@ -271,12 +271,14 @@ func (n *Node) Member(id coterie.NodeID) (m membership.Member[[]byte], ok bool) 
 // changes of a member, but never the last one.
 func (n *Node) Events() iter.Seq[membership.Event[[]byte]] { return n.feed.Events(n.Members) }
 
-// Watch implements [coterie.Detector]. It calls f on the node's goroutine.
+// Watch implements [coterie.Detector]. It calls f on the node's goroutine, where a panic stops the node: see [Node.Err].
+// The function f must not call Watch or iterate over Events, because both wait for f.
 func (n *Node) Watch(f func(coterie.NodeID, coterie.Liveness)) (cancel func()) {
 	return n.feed.Watch(n.Members, f)
 }
 
 // Receive sets the handler for broadcasts, or removes it if handle is nil. The handler must not block.
+// Its panic stops the node: see [Node.Err].
 func (n *Node) Receive(handle func(Message)) {
 	if handle == nil {
 		n.receive.Store(nil)
