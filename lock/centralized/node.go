@@ -97,9 +97,16 @@ func Start(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	watching := false
+	defer func() {
+		if !watching {
+			_ = n.Close() // the panic of Watch is more important than this error
+		}
+	}()
 	unwatch := cfg.Election.Watch(func(e election.Elected) {
 		_ = n.Post(func(now time.Time, core *Core) { core.Follow(now, e.Leader) }) // it fails only at the end
 	})
+	watching = true
 	return &Node{Node: n, unwatch: sync.OnceFunc(unwatch), asks: cfg.TryWait == 0, resend: core.cfg.Resend}, nil
 }
 

@@ -193,3 +193,16 @@ func TestConfigErrorsNameTheField(t *testing.T) {
 	_, err = centralized.Start(cfg)
 	require.ErrorContains(t, err, "Config.Lost 1s is less")
 }
+
+// A node that kept running would be unreachable for Close, and would outlive the bubble.
+func TestPanicOfTheElectionLeavesNoNodeRunning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		endpoint := transport.NewNetwork(transport.NetworkConfig{}).Join("a")
+		defer endpoint.Close()
+		require.Panics(t, func() {
+			_, _ = centralized.Start(centralized.Config{
+				ID: "a", Peers: abc, Transport: endpoint, Journal: new(host.MemoryJournal), Election: (*bully.Node)(nil),
+			})
+		})
+	})
+}
