@@ -80,9 +80,13 @@ func (r *readers) begin(ctx context.Context, tx *Tx) error {
 			return err
 		}
 	}
+	defer func() {
+		if tx.start == 0 { // the oracle has failed or panicked
+			r.end(tx)
+		}
+	}()
 	start, err := r.nextTime(ctx)
 	if err != nil {
-		r.end(tx)
 		return err
 	}
 	r.mu.Lock()
@@ -161,8 +165,8 @@ func (r *readers) refreshIfAlone(ctx context.Context) {
 	}
 	select {
 	case r.turn <- struct{}{}:
+		defer func() { <-r.turn }()
 		_ = r.announce(ctx, true) // after an error more versions stay
-		<-r.turn
 	default:
 	}
 }
