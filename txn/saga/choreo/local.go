@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/coterie-go/coterie/internal/catch"
 	"github.com/coterie-go/coterie/txn/saga"
 )
 
@@ -24,14 +25,13 @@ func (s *Service[T]) update(ctx context.Context, f func(*local[T]) error) error 
 	}
 	l := &local[T]{Service: s, call: ctx, destinations: map[string][]string{}}
 	defer l.wake()
-	return s.cfg.Update(ctx, func(tx T) (err error) {
-		defer func() {
-			if r := recover(); r != nil { // the event would stop the process again after each restart
-				err = fmt.Errorf("choreo: a step panicked: %v", r)
-			}
-		}()
+	return s.cfg.Update(ctx, func(tx T) error {
 		l.tx = tx
-		return f(l)
+		err := catch.Call(func() error { return f(l) }) // the event would stop the process again after each restart
+		if p, ok := catch.Panicked(err); ok {
+			return fmt.Errorf("choreo: a step panicked: %v\n%s", p.Value, p.Stack)
+		}
+		return err
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/catch"
 	"github.com/coterie-go/coterie/txn/internal/timer"
 )
 
@@ -193,7 +194,11 @@ func (l *lane[T]) sendPage(keys []string) {
 	page := l.claim(keys)
 	for _, e := range page {
 		l.flying[e.key] = true
-		l.wg.Go(func() { l.results <- sendResult{e.key, l.send(e.value)} })
+		l.wg.Go(func() {
+			err := catch.ErrGoexit
+			defer func() { l.results <- sendResult{e.key, err} }()
+			err = l.send(e.value)
+		})
 	}
 	timeout := time.NewTimer(l.cfg.Resend)
 	defer timeout.Stop()

@@ -39,6 +39,9 @@ type Event struct {
 
 // Step is the reaction to an event. Both functions may run many times, so all their effects must be within tx.
 // The Call has the ID of the saga and, as Input, the data of the event. Its Key is unique for the step.
+//
+// The functions must not call the Service, because it would open a second transaction that may wait for tx.
+// A panic becomes an error with the stack.
 type Step[T Tx] struct {
 	// Do does the work and returns the next events. An error of [saga.Rejected] compensates the saga. After any other
 	// error the event comes again. Required.
@@ -51,7 +54,8 @@ type Step[T Tx] struct {
 type Config[T Tx] struct {
 	Name  string             // required
 	Steps map[string]Step[T] // by the name of the event
-	// Update runs f in a local transaction, and commits durably if f returns nil. It may run f again. Required.
+	// Update runs f in a local transaction, and commits durably if f returns nil. It may run f again.
+	// It must not call the Service, whose methods call Update. Required.
 	Update func(ctx context.Context, f func(tx T) error) error
 	// Send carries a payload to [Service.Handle] of another service. After an error Send is called again. It must return
 	// nil only if Handle has returned nil, or if a durable queue repeats the payload until then. Required.
