@@ -3,8 +3,10 @@ package saga_test
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/transport/host"
@@ -80,9 +82,44 @@ func TestStepThatPanics(t *testing.T) {
 	inBubble(t, saga.Config{Definitions: []saga.Definition{d}}, func(t *testing.T, e *saga.Engine) {
 		err := e.Run(t.Context(), "trip", "1", nil)
 		require.ErrorIs(t, err, saga.ErrCompensated)
-		require.ErrorContains(t, err, "index out of range")
+		require.ErrorContains(t, err, "panic: index out of range\ngoroutine ")
+		require.ErrorContains(t, err, "TestStepThatPanics")
 		require.Equal(t, []string{"a", "-a"}, s.log)
 	})
+}
+
+func TestStepThatEndsItsGoroutineHasFailed(t *testing.T) {
+	for _, parallel := range []bool{false, true} {
+		t.Run(fmt.Sprint("parallel=", parallel), func(t *testing.T) {
+			s := newServices()
+			bad := s.step("d", func(saga.Call) error { runtime.Goexit(); return nil })
+			undo, exits := bad.Undo, true
+			bad.Undo = func(ctx context.Context, c saga.Call) error {
+				if exits {
+					runtime.Goexit()
+				}
+				return undo(ctx, c)
+			}
+			if parallel {
+				idle := saga.Step{Name: "idle", Do: func(context.Context, saga.Call) ([]byte, error) { return nil, nil }}
+				bad = saga.Step{Parallel: []saga.Step{bad, idle}}
+			}
+			d := saga.Definition{Name: "trip", Steps: []saga.Step{s.step("a", nil), bad, s.step("z", nil)}}
+			inBubble(t, saga.Config{Definitions: []saga.Definition{d}}, func(t *testing.T, e *saga.Engine) {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+				defer cancel()
+				err := e.Run(ctx, "trip", "1", nil)
+				require.Equal(t, []string{"a"}, s.log, "neither a later step nor an earlier compensation")
+				require.ErrorIs(t, err, saga.ErrStuck)
+				exits = false
+				require.NoError(t, e.Retry("1"))
+				err = e.Wait(ctx, "1")
+				require.Equal(t, []string{"a", "-a"}, s.log)
+				require.ErrorIs(t, err, saga.ErrCompensated)
+				require.ErrorContains(t, err, "Goexit")
+			})
+		})
+	}
 }
 
 // When Close has returned nobody uses the journal any more, which the caller may close then.

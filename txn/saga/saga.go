@@ -14,8 +14,8 @@ import (
 type Step struct {
 	Name string // required but for Parallel; unique in its definition, and kept from version to version
 	// Do does the work. A copy of its result is shown to later steps and to compensations. Do is called again after an
-	// error, up to Attempts times, and after a crash. It must return when ctx is done. A panic is an error, here and in
-	// Undo. Do is required, unless Parallel is set.
+	// error, up to Attempts times, and after a crash. It must return when ctx is done. A panic is an error with the
+	// stack, here and in Undo. Do is required, unless Parallel is set.
 	Do func(ctx context.Context, call Call) (result []byte, err error)
 	// Undo compensates Do, even if Do may not have happened. nil if there is nothing to undo.
 	Undo func(ctx context.Context, call Call) error
