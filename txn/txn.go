@@ -46,6 +46,7 @@ func (v Vote) String() string {
 //
 // Every method must be idempotent, because a node that crashed before it recorded a response asks again. Many goroutines
 // call the methods at once, but only one at a time for each ID. Calls may block; their ctx is done when the node closes.
+// A panic counts as an error, and the node logs it with the stack.
 //
 // The calls of different transactions overlap. So a client's next Prepare can overtake its last Commit, and find a lock still held.
 // Let Prepare wait a bounded time for a lock before it votes No; an unbounded wait can deadlock. Meanwhile it must hold nothing
