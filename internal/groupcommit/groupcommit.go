@@ -7,6 +7,7 @@ package groupcommit
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	"github.com/coterie-go/coterie"
@@ -14,6 +15,8 @@ import (
 
 // MaxAppendBytes is the size at which a long run of records is divided. A journal may copy a whole Append into one buffer.
 const MaxAppendBytes = 2 << 20
+
+var errInterrupted = errors.New("a write has panicked or ended its goroutine")
 
 // Config connects a Writer to its store. The Writer calls one function at a time, and holds Mutex meanwhile.
 type Config[T any] struct {
@@ -96,8 +99,8 @@ func (w *Writer[T]) Sync() error {
 	batch := w.last
 	if !w.running {
 		w.running = true
+		defer w.handOver()
 		w.flush()
-		w.handOver()
 		return w.err
 	}
 	w.cfg.Mutex.Unlock()
@@ -169,11 +172,17 @@ func (w *Writer[T]) flush() {
 	}
 	items, batch := w.waiting, w.last
 	w.waiting = nil
+	err := errInterrupted
+	defer func() { // the caller of Sync may recover from a panic of the journal
+		if w.err == nil {
+			w.fail(err)
+		}
+		batch.err = w.err
+		close(batch.done)
+	}()
 	if w.err == nil {
-		w.fail(w.cfg.Write(items))
+		err = w.cfg.Write(items)
 	}
-	batch.err = w.err
-	close(batch.done)
 }
 
 // checkpoint writes a state, with batches between its chunks, and releases the older records.

@@ -189,3 +189,24 @@ func TestCheckpointAndLoadShareTheJournal(t *testing.T) {
 		})
 	}
 }
+
+// panicking is a journal whose Append panics after the time of a sync.
+type panicking struct{ coterie.Journal }
+
+func (panicking) Append(...[]byte) error {
+	time.Sleep(syncTime)
+	panic("disk")
+}
+
+func TestPanicOfTheJournalInACallFailsTheWriter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStore(panicking{})
+		var first sync.WaitGroup
+		first.Go(func() { assert.PanicsWithValue(t, "disk", func() { _ = s.commit([]byte("a")) }) })
+		synctest.Wait()
+		require.ErrorContains(t, s.commit([]byte("b")), "panicked")
+		first.Wait()
+		require.ErrorContains(t, s.drain(), "panicked")
+		require.Equal(t, 1, s.failures)
+	})
+}

@@ -201,16 +201,7 @@ func (e *Engine) launchLocked(l *live, resumed bool) {
 	}
 	compensating := l.in.state == Compensating
 	e.work.Go(func() {
-		returned := false
-		defer func() {
-			if !returned && w.exited.Load() { // a Do has ended this goroutine, so a new worker compensates
-				e.mu.Lock()
-				defer e.mu.Unlock()
-				e.launchLocked(l, true)
-			}
-		}()
 		stuck := w.run(compensating)
-		returned = true
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		e.dismissLocked(l, stuck)

@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie/internal/backoff"
-	"github.com/coterie-go/coterie/internal/catch"
 )
 
 var (
@@ -30,8 +29,6 @@ type worker struct {
 	input    []byte
 	deadline time.Time // for doing; zero is never
 	resumed  bool      // a step may have been tried before the start
-
-	exited atomic.Bool // a Do has called runtime.Goexit
 }
 
 // run continues the saga until the saga is over or stuck, or the engine stops. It reports whether it is stuck.
@@ -132,7 +129,6 @@ func (w *worker) together(ctx context.Context, todo []Step, results map[string][
 	for i := range todo {
 		wg.Go(func() {
 			var err error
-			attempted[i] = true // stays if Do ends the goroutine
 			attempted[i], err = w.do(ctx, &todo[i], results)
 			if err == nil {
 				return
@@ -189,27 +185,23 @@ func (w *worker) do(ctx context.Context, s *Step, results map[string][]byte) (at
 	}
 }
 
-// doOnce makes an error of a panic, as undoOnce does. An engine that went down by it would meet the same step, and the same
-// panic, at its next start, and no saga would come to its end. A Do that ends its goroutine cancels the saga.
 func (w *worker) doOnce(ctx context.Context, s *Step, call Call) (value []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
-	returned := false
-	defer func() {
-		if !returned {
-			w.exited.Store(true)
-			w.live.cancel(fmt.Errorf("step %q: %w", s.Name, catch.ErrGoexit))
-		}
-	}()
-	err = catch.Call(func() (err error) {
-		value, err = s.Do(ctx, call)
-		return err
-	})
-	returned = true
+	defer survive(&err)
+	value, err = s.Do(ctx, call)
 	if err == nil && len(value) > maxBlob {
 		return nil, fmt.Errorf("result of %d bytes: %w", len(value), ErrTooLarge)
 	}
 	return slices.Clone(value), err
+}
+
+// survive makes an error of a panic. An engine that went down by it would meet the same step, and the same panic, at its
+// next start, and no saga would come to its end.
+func survive(err *error) {
+	if r := recover(); r != nil {
+		*err = fmt.Errorf("panic: %v\n%s", r, debug.Stack())
+	}
 }
 
 // pause waits before the next try; false if ctx is done first.
@@ -243,7 +235,6 @@ func (w *worker) backward() (stuck bool) {
 		failed := make([]bool, len(stage))
 		for i := range stage {
 			if slices.Contains(left, stage[i].Name) {
-				failed[i] = true // stays if Undo ends the goroutine
 				wg.Go(func() { failed[i] = !w.undo(&stage[i], results) })
 			}
 		}
@@ -280,11 +271,12 @@ func (w *worker) undo(s *Step, results map[string][]byte) bool {
 }
 
 // undoOnce calls Undo under the engine's ctx: a cancelled saga still compensates.
-func (w *worker) undoOnce(s *Step, call Call) error {
+func (w *worker) undoOnce(s *Step, call Call) (err error) {
 	ctx, cancel := context.WithTimeout(w.e.ctx, s.Timeout)
 	defer cancel()
+	defer survive(&err)
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return catch.Call(func() error { return s.Undo(ctx, call) })
+	return s.Undo(ctx, call)
 }

@@ -5,13 +5,13 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"runtime/debug"
 	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/backoff"
-	"github.com/coterie-go/coterie/internal/catch"
 	"github.com/coterie-go/coterie/internal/enum"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/txn"
@@ -104,50 +104,18 @@ func (c *Caller) Cancel() { c.cancel() }
 func (c *Caller) Wait() { c.calls.wg.Wait() }
 
 func (c *Caller) serve(call Call) {
-	returned := false
-	defer func() {
-		if !returned {
-			c.exited(call)
+	if call.Method == Prepare {
+		if err := c.guard(func() error { return c.prepare(&call) }); err != nil {
+			call.Vote, call.Reason = txn.No, err.Error()
 		}
-	}()
-	if call.Method == Prepare {
-		err := c.guard(func() error { return c.prepare(&call) })
-		returned = true
-		c.vote(call, err)
-		return
+		c.order.voted(call)
+	} else {
+		defer c.order.decided(call)
+		done := c.cfg.Resource == nil || c.repeat(call.Method.String(), call.ID, func() error { return c.decide(call) })
+		if !done {
+			return
+		}
 	}
-	defer c.order.decided(call)
-	done := c.cfg.Resource == nil || c.repeat(call.Method.String(), call.ID, func() error { return c.decide(call) })
-	returned = true
-	if done {
-		c.report(call)
-	}
-}
-
-// exited treats a call that has ended its goroutine as a failed call. Otherwise its transaction would never end.
-func (c *Caller) exited(call Call) {
-	err := fmt.Errorf("%s: the resource called runtime.Goexit", c.cfg.Protocol)
-	if c.cfg.Log != nil && c.notices.Due(err.Error()) {
-		c.cfg.Log.Error(err.Error(), "node", c.cfg.Node, "method", call.Method, "id", call.ID)
-	}
-	if call.Method == Prepare {
-		c.vote(call, err)
-	} else if backoff.Sleep(c.ctx, time.Second) == nil {
-		c.retries.Add(1)
-		c.Add(call)
-	}
-}
-
-// vote reports the result of a Prepare. An error is a No.
-func (c *Caller) vote(call Call, err error) {
-	if err != nil {
-		call.Vote, call.Reason = txn.No, err.Error()
-	}
-	c.order.voted(call)
-	c.report(call)
-}
-
-func (c *Caller) report(call Call) {
 	first := c.results.add(call)
 	if first {
 		c.cfg.Notify()
@@ -178,16 +146,16 @@ func (c *Caller) decide(call Call) error {
 }
 
 // guard turns a panic of the resource into an error. A node that stopped would meet the same panic at its next start.
-// Only the log gets the stack, because the error of a Prepare travels to the coordinator.
-func (c *Caller) guard(f func() error) error {
-	err := catch.Call(f)
-	if p, ok := catch.Panicked(err); ok {
-		err = fmt.Errorf("%s: the resource panicked: %v", c.cfg.Protocol, p.Value)
-		if c.cfg.Log != nil && c.notices.Due(err.Error()) {
-			c.cfg.Log.Error(err.Error(), "node", c.cfg.Node, "stack", p.Stack)
+func (c *Caller) guard(f func() error) (err error) {
+	defer func() {
+		if r := recover(); r != nil {
+			err = fmt.Errorf("%s: the resource panicked: %v", c.cfg.Protocol, r)
+			if c.cfg.Log != nil && c.notices.Due(err.Error()) {
+				c.cfg.Log.Error(err.Error(), "node", c.cfg.Node, "stack", string(debug.Stack()))
+			}
 		}
-	}
-	return err
+	}()
+	return f()
 }
 
 // repeat calls f until it succeeds, with pauses that grow to a second. It returns false after Cancel.
