@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/catch"
 )
 
 // Feed delivers events to its subscribers. Membership protocols build their Events and Watch on it. Users of such a
@@ -50,30 +51,23 @@ type reader[T any] struct {
 func (f *Feed[T]) Publish(events ...Event[T]) {
 	f.deliver.Lock()
 	defer f.deliver.Unlock()
-	f.publish(events, 0)
+	catch.Each(events, f.publish)
 }
 
-// publish delivers events, and skips some watchers for the first event. The caller holds deliver.
-func (f *Feed[T]) publish(events []Event[T], skip int) {
+// publish delivers one event. The caller holds deliver.
+func (f *Feed[T]) publish(e Event[T]) {
 	defer func() {
-		if len(events) > 0 { // a watcher has panicked; no later event would tell the others of these changes
-			f.publish(events, skip)
+		for _, r := range f.readers {
+			r.put(&e)
 		}
 	}()
-	for ; len(events) > 0; events, skip = events[1:], 0 {
-		e := &events[0]
-		for _, w := range f.watchers[skip:] {
-			skip++
-			if e.Kind == EventForget {
-				delete(w.last, e.Member.ID)
-				continue
-			}
+	catch.Each(f.watchers, func(w *watcher) {
+		if e.Kind == EventForget {
+			delete(w.last, e.Member.ID)
+		} else {
 			w.notify(e.Member.ID, e.Member.State.Liveness())
 		}
-		for _, r := range f.readers {
-			r.put(e)
-		}
-	}
+	})
 }
 
 // Watch implements the Watch method of [coterie.Detector]. It calls members for the current member list, which may

@@ -53,3 +53,23 @@ func Run(f func() error, done func(error)) {
 	defer func() { done(err) }()
 	err = Call(f)
 }
+
+// Apart is [Call] on another goroutine. So it also returns if f ends its goroutine, with [ErrGoexit].
+func Apart(f func() error) error {
+	result := make(chan error, 1)
+	go Run(f, func(err error) { result <- err })
+	return <-result
+}
+
+// Each calls f for each item, in order, also after a panic. That panic then goes on with its stack, unless a later call panics.
+// It is for the watchers of a change, which no later call repeats.
+func Each[T any](items []T, f func(T)) {
+	defer func() {
+		if len(items) > 0 {
+			Each(items[1:], f)
+		}
+	}()
+	for ; len(items) > 0; items = items[1:] {
+		f(items[0])
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/catch"
 	"github.com/coterie-go/coterie/internal/valid"
 )
 
@@ -100,7 +101,7 @@ func (m *Monitor[K]) Heartbeat(peer K, at time.Time) {
 		m.tell.Lock()
 		defer m.tell.Unlock()
 		if m.revive(peer, at, !known) {
-			announce(m.watchers, peer, coterie.Alive)
+			m.announce(peer, coterie.Alive)
 		}
 	}
 }
@@ -139,12 +140,9 @@ func (m *Monitor[K]) revive(peer K, at time.Time, unknown bool) (changed bool) {
 	return changed
 }
 
-// announce calls the watchers in order, also after the panic of one, because no later call repeats the change. The caller holds tell.
-func announce[K any](watchers []*func(K, coterie.Liveness), peer K, l coterie.Liveness) {
-	if len(watchers) > 0 {
-		defer announce(watchers[1:], peer, l)
-		(*watchers[0])(peer, l)
-	}
+// announce calls the watchers. The caller holds tell.
+func (m *Monitor[K]) announce(peer K, l coterie.Liveness) {
+	catch.Each(m.watchers, func(f *func(K, coterie.Liveness)) { (*f)(peer, l) })
 }
 
 // Check evaluates all peers at a given time, and notifies the watchers of each peer that has become suspect or dead. It
@@ -163,7 +161,7 @@ func (m *Monitor[K]) Check(at time.Time) (next time.Time) {
 			return next
 		}
 		if changed {
-			announce(m.watchers, peer, opinion)
+			m.announce(peer, opinion)
 		}
 		if !again.IsZero() && (next.IsZero() || again.Before(next)) {
 			next = again
