@@ -14,6 +14,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/compaction"
 	"github.com/coterie-go/coterie/internal/groupcommit"
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // A checkpoint is due by the number of records or by their bytes, whichever comes first.
@@ -78,6 +79,7 @@ type Engine struct {
 	closed bool
 
 	done, compensated, retries, syncs atomic.Uint64
+	warnings                          notice.Limiter
 }
 
 // Start replays the journal, continues every unfinished saga in it, and accepts new ones.

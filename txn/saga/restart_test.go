@@ -2,12 +2,14 @@ package saga_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/testkit/fakes"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/txn/saga"
@@ -85,6 +87,24 @@ func TestStepThatPanics(t *testing.T) {
 		require.ErrorContains(t, err, "panic: index out of range\ngoroutine ")
 		require.ErrorContains(t, err, "TestStepThatPanics")
 		require.Equal(t, []string{"a", "-a"}, s.log)
+	})
+}
+
+func TestFailuresThatALaterAttemptMendsAreLogged(t *testing.T) {
+	var log testkit.Log
+	step := saga.Step{Name: "pay", Attempts: 5, Do: func(_ context.Context, c saga.Call) ([]byte, error) {
+		switch c.Attempt {
+		case 1, 2:
+			return nil, errors.New("status 503")
+		case 3, 4:
+			panic("index out of range")
+		}
+		return nil, nil
+	}}
+	cfg := saga.Config{Definitions: []saga.Definition{{Name: "trip", Steps: []saga.Step{step}}}, Log: log.Logger()}
+	inBubble(t, cfg, func(t *testing.T, e *saga.Engine) {
+		require.NoError(t, e.Run(t.Context(), "trip", "1", nil))
+		require.Regexp(t, `^.*WARN.*step=pay.*status 503.*\n.*ERROR.*index out of range.*restart_test.go.*\n$`, log.String())
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -214,6 +215,9 @@ type Config struct {
 	Retain       int             // finished sagas remembered, the newest, so that an ID is not done twice, and no more than 64 MiB of them; default 10,000
 	UndoAttempts int             // calls of one Undo before the saga is Stuck; default 10
 	MaxBackoff   time.Duration   // longest pause between tries; default 1 min
+	// Log gets each failed attempt of a step at the level Debug, apart from rejections. For each step, one failure in ten minutes
+	// gets the level Warn, and one panic the level Error. Default silent.
+	Log *slog.Logger
 }
 
 func (c Config) withDefaults() Config {

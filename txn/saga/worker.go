@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/catch"
 )
 
 var (
@@ -188,20 +189,35 @@ func (w *worker) do(ctx context.Context, s *Step, results map[string][]byte) (at
 func (w *worker) doOnce(ctx context.Context, s *Step, call Call) (value []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
-	defer survive(&err)
-	value, err = s.Do(ctx, call)
+	err = w.attempt(call, func() (err error) {
+		value, err = s.Do(ctx, call)
+		return err
+	})
 	if err == nil && len(value) > maxBlob {
 		return nil, fmt.Errorf("result of %d bytes: %w", len(value), ErrTooLarge)
 	}
 	return slices.Clone(value), err
 }
 
-// survive makes an error of a panic. An engine that went down by it would meet the same step, and the same panic, at its
-// next start, and no saga would come to its end.
-func survive(err *error) {
-	if r := recover(); r != nil {
-		*err = fmt.Errorf("panic: %v\n%s", r, debug.Stack())
+// attempt runs Do or Undo, and makes an error of a panic or of runtime.Goexit. An engine that went down by a panic would meet the
+// same step at its next start, and no saga would come to its end. A failure is logged, because a later attempt may hide it.
+func (w *worker) attempt(call Call, f func() error) error {
+	err := catch.Apart(f)
+	_, rejected := errors.AsType[*rejection](err)
+	if err == nil || rejected || w.e.cfg.Log == nil {
+		return err
 	}
+	level, text := slog.LevelWarn, "saga: step failed"
+	if _, ok := catch.Panicked(err); ok {
+		level, text = slog.LevelError, "saga: step panicked"
+	} else if w.e.ctx.Err() != nil {
+		return err // the next start repeats the step
+	}
+	if !w.e.warnings.Due(text + " " + call.Step) {
+		level = slog.LevelDebug
+	}
+	w.e.cfg.Log.Log(w.e.ctx, level, text, "id", call.Saga, "step", call.Step, "undo", call.Undo, "attempt", call.Attempt, "err", err)
+	return err
 }
 
 // pause waits before the next try; false if ctx is done first.
@@ -271,12 +287,11 @@ func (w *worker) undo(s *Step, results map[string][]byte) bool {
 }
 
 // undoOnce calls Undo under the engine's ctx: a cancelled saga still compensates.
-func (w *worker) undoOnce(s *Step, call Call) (err error) {
+func (w *worker) undoOnce(s *Step, call Call) error {
 	ctx, cancel := context.WithTimeout(w.e.ctx, s.Timeout)
 	defer cancel()
-	defer survive(&err)
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return s.Undo(ctx, call)
+	return w.attempt(call, func() error { return s.Undo(ctx, call) })
 }

@@ -5,13 +5,13 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"runtime/debug"
 	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/backoff"
+	"github.com/coterie-go/coterie/internal/catch"
 	"github.com/coterie-go/coterie/internal/enum"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/txn"
@@ -146,16 +146,16 @@ func (c *Caller) decide(call Call) error {
 }
 
 // guard turns a panic of the resource into an error. A node that stopped would meet the same panic at its next start.
-func (c *Caller) guard(f func() error) (err error) {
-	defer func() {
-		if r := recover(); r != nil {
-			err = fmt.Errorf("%s: the resource panicked: %v", c.cfg.Protocol, r)
-			if c.cfg.Log != nil && c.notices.Due(err.Error()) {
-				c.cfg.Log.Error(err.Error(), "node", c.cfg.Node, "stack", string(debug.Stack()))
-			}
+// Only the log gets the stack, because the error of a Prepare travels to the coordinator.
+func (c *Caller) guard(f func() error) error {
+	err := catch.Call(f)
+	if p, ok := catch.Panicked(err); ok {
+		err = fmt.Errorf("%s: the resource panicked: %v", c.cfg.Protocol, p.Value)
+		if c.cfg.Log != nil && c.notices.Due(err.Error()) {
+			c.cfg.Log.Error(err.Error(), "node", c.cfg.Node, "stack", p.Stack)
 		}
-	}()
-	return f()
+	}
+	return err
 }
 
 // repeat calls f until it succeeds, with pauses that grow to a second. It returns false after Cancel.
