@@ -7,6 +7,7 @@ import (
 	"math"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -92,6 +93,14 @@ type WideHLC struct {
 	renew  int64 // from this Wall on, the bound is to be moved
 	upper  int64 // every Wall is below it
 	err    error // the error of the newest Persist
+
+	frozen atomic.Pointer[wideStatus] // set during Persist, which may call String and Err
+}
+
+// wideStatus is the part of a WideHLC that its reading methods show.
+type wideStatus struct {
+	last WideTimestamp
+	err  error
 }
 
 // NewWideHLC starts a clock; see NewHLC.
@@ -148,18 +157,21 @@ func (h *WideHLC) Update(remote WideTimestamp) (WideTimestamp, error) {
 
 // String returns the text of the newest issued timestamp, and does not create one.
 func (h *WideHLC) String() string {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	last := h.last
+	last := h.status().last
 	last.Node = h.cfg.Node
 	return last.String()
 }
 
 // Err returns the error of the latest Persist call, nil if it succeeded.
-func (h *WideHLC) Err() error {
+func (h *WideHLC) Err() error { return h.status().err }
+
+func (h *WideHLC) status() wideStatus {
+	if s := h.frozen.Load(); s != nil {
+		return *s
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.err
+	return wideStatus{h.last, h.err}
 }
 
 // Metrics returns a snapshot of the clock's counters.
@@ -193,6 +205,8 @@ func (h *WideHLC) persist(now, wall int64) error {
 		h.err = errors.New("clock: upper bound overflows int64")
 		return h.err
 	}
+	h.frozen.Store(&wideStatus{h.last, h.err})
+	defer h.frozen.Store(nil)
 	h.err = h.cfg.Persist(Timestamp{upper, h.cfg.Node})
 	if h.err != nil {
 		h.skew.persistErrors.Add(1)

@@ -314,6 +314,8 @@ type hybridMachine struct {
 	wall  *fakeWall
 	disk  disk
 
+	habits habittest.Callback // the habits of Persist
+
 	last    WideTimestamp // the newest timestamp of all incarnations
 	outside int64         // the greatest wall time and received time
 	steps   int64
@@ -330,6 +332,7 @@ func TestPropertyHLC(t *testing.T) {
 				m.cfg = HLCConfig{Now: m.wall.now, Window: rapid.SampledFrom([]time.Duration{DefaultWindow, time.Millisecond}).Draw(t, "window")}
 				m.cfg.Persist = func(upper Timestamp) error {
 					require.GreaterOrEqual(t, upper.Time, m.disk.upper.Time, "the bound goes back")
+					m.habits.Run()
 					return m.disk.persist(upper)
 				}
 				m.Restart(t)
@@ -339,13 +342,36 @@ func TestPropertyHLC(t *testing.T) {
 	}
 }
 
-func (m *hybridMachine) Now(t *rapid.T) { m.issued(t, m.clock.Now()) }
+// call makes a call of the clock in which Persist may read the clock or panic. It reports whether the call has returned.
+func (m *hybridMachine) call(t *rapid.T, f func()) bool {
+	last, err := m.clock.String(), m.clock.Err()
+	m.habits.Read = func() {
+		require.Equal(t, last, m.clock.String())
+		require.Equal(t, err, m.clock.Err())
+	}
+	if m.habits.Do(t, f) {
+		m.habits.Read()
+		return false
+	}
+	return true
+}
+
+func (m *hybridMachine) Now(t *rapid.T) {
+	var ts WideTimestamp
+	if m.call(t, func() { ts = m.clock.Now() }) {
+		m.issued(t, ts)
+	}
+}
 
 func (m *hybridMachine) Update(t *rapid.T) {
 	ahead := rapid.SampledFrom([]time.Duration{-time.Hour, 0, 600 * time.Millisecond, 1900 * time.Millisecond, time.Hour}).Draw(t, "ahead")
 	remote := WideTimestamp{Wall: m.wall.now().Add(ahead).UnixNano()}
 	before := m.clock.String()
-	got, err := m.clock.Update(remote)
+	var got WideTimestamp
+	var err error
+	if !m.call(t, func() { got, err = m.clock.Update(remote) }) {
+		return
+	}
 	switch {
 	case ahead > DefaultMaxOffset:
 		require.ErrorIs(t, err, ErrOffset)
