@@ -36,7 +36,10 @@ type buckets[N comparable] struct {
 	version atomic.Uint64 // odd while a writer is at work
 	tables  atomic.Pointer[anchorTables[N]]
 
-	mu      sync.Mutex // serializes writers, guards the fields below
+	writing sync.Mutex // serializes writers; taken before mu
+
+	// mu guards the fields below; writing is enough to read where. Config.Domains runs without mu, so it may read the Anchor.
+	mu      sync.Mutex
 	where   map[string]uint32
 	removed []uint32 // buckets without a node, the last removed at the end
 	l, w    []uint32 // the paper's L and W: each bucket's position among the working buckets, and those buckets
@@ -145,8 +148,8 @@ func (a *Anchor[N]) bucket(t *anchorTables[N], hash, version uint64) uint32 {
 
 // Add adds all nodes or none. They get the buckets that were freed last, then new ones. The error is ErrDuplicate.
 func (a *Anchor[N]) Add(nodes ...N) error {
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	a.writing.Lock()
+	defer a.writing.Unlock()
 	members := make([]member[N], len(nodes))
 	names := make(map[string]bool, len(nodes))
 	for i, node := range nodes {
@@ -157,6 +160,8 @@ func (a *Anchor[N]) Add(nodes ...N) error {
 		names[m.name] = true
 		members[i] = m
 	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	a.version.Add(1)
 	defer a.version.Add(1)
 	for i := range members {
@@ -218,6 +223,8 @@ func (a *Anchor[N]) grow() {
 
 // Remove removes all given nodes or none. The error is ErrUnknown.
 func (a *Anchor[N]) Remove(nodes ...N) error {
+	a.writing.Lock()
+	defer a.writing.Unlock()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	t := a.tables.Load()
@@ -263,9 +270,9 @@ func (a *Anchor[N]) removeBucket(b uint32) {
 // matter, but the history does: Anchors agree only if they have seen the same sequence of lists. So do not let each
 // process follow its own view of the members. The error is ErrDuplicate.
 func (a *Anchor[N]) Set(nodes ...N) error {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	old := a.current().members
+	a.writing.Lock()
+	defer a.writing.Unlock()
+	old := a.members()
 	members, err := a.naming.replace(old, nodes)
 	if err != nil {
 		return err
@@ -278,6 +285,8 @@ func (a *Anchor[N]) Set(nodes ...N) error {
 	for i := range members {
 		listed[members[i].name] = true
 	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	a.version.Add(1)
 	defer a.version.Add(1)
 	for i := range old {
@@ -338,11 +347,14 @@ func (a *Anchor[N]) LocateN(key string, n int) []N {
 func (a *Anchor[N]) Order(hash uint64) iter.Seq[N] {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return nearThenRanked(a.near(hash), hash, func() []member[N] {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		return a.current().members
-	})
+	return nearThenRanked(a.near(hash), hash, a.members)
+}
+
+// members returns the current members; mu is not held.
+func (a *Anchor[N]) members() []member[N] {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.current().members
 }
 
 // near returns the distinct owners of a hash and of a few rehashes of it; mu is held.
@@ -384,7 +396,7 @@ func (a *Anchor[N]) Nodes() iter.Seq[N] {
 
 // Len returns the number of nodes.
 func (a *Anchor[N]) Len() int {
-	for { // takes no lock, because the functions of Config run under it and may call Len
+	for { // takes no lock, because Config.Name may run under it and call Len
 		version := a.version.Load()
 		n := a.tables.Load().working.Load()
 		if version&1 == 0 && a.version.Load() == version {

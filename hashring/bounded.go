@@ -34,6 +34,7 @@ type Bounded[N comparable] struct {
 }
 
 // NewBounded returns a Bounded over nodes. It returns an error if epsilon is not a positive number.
+// The methods of nodes and the functions of its Config run under the Bounded's lock, so they must not call Load or Limit.
 func NewBounded[N comparable](nodes Locator[N], epsilon float64) (*Bounded[N], error) {
 	if !(epsilon > 0) || math.IsInf(epsilon, 0) {
 		return nil, errors.New("hashring: NewBounded: epsilon is not a positive number")
@@ -136,9 +137,11 @@ func (b *Bounded[N]) limit(node N, total int) int {
 		return 0
 	}
 	if b.weight == 0 {
+		sum := 0.0 // a panic of the Locator must not leave a partial sum in b
 		for n := range b.Nodes() {
-			b.weight += b.Weight(n)
+			sum += b.Weight(n)
 		}
+		b.weight = sum
 	}
 	const most = math.MaxInt / 2 // a higher limit would overflow int
 	return int(min(math.Ceil((1+b.epsilon)*float64(total)*own/b.weight), most))

@@ -251,6 +251,8 @@ func (a *Anchor[N]) UnmarshalBinary(data []byte) error {
 	if err := r.Done(); err != nil {
 		return fmt.Errorf("hashring: state: %w", err)
 	}
+	a.writing.Lock()
+	defer a.writing.Unlock()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.version.Add(1)

@@ -23,6 +23,7 @@ type schemeMachine struct {
 	locator locator
 	nodes   []string // the oldest first
 	weights map[string]float64
+	habits  habittest.Callback // the habits of Config.Domains
 
 	previous map[string]float64 // the weights at the previous check
 	owners   []string           // the owners at the previous check
@@ -49,11 +50,13 @@ func TestPropertyScheme(t *testing.T) {
 				buffer := make([]string, 1)
 				m.cfg.Domains = func(node string) []string { // calls back in, and reuses its result
 					require.LessOrEqual(t, m.locator.Len(), 10)
+					m.habits.Run()
 					buffer[0] = fmt.Sprint(Hash(node) % 3)
 					return buffer
 				}
 			}
 			m.locator = m.create(t)
+			m.habits.Read = func() { m.read(t) }
 			t.Repeat(rapid.StateMachineActions(m))
 		})
 	})
@@ -65,9 +68,26 @@ func (m *schemeMachine) create(t *rapid.T, nodes ...string) locator {
 	return l
 }
 
+// read runs within a change, and must see the previous nodes.
+func (m *schemeMachine) read(t *rapid.T) {
+	l := m.locator
+	require.ElementsMatch(t, m.nodes, collect(l))
+	require.ElementsMatch(t, m.nodes, l.LocateN("key", 20))
+	require.ElementsMatch(t, m.nodes, slices.Collect(l.Order(1)))
+	for _, node := range m.nodes {
+		require.Equal(t, m.weights[node], l.Weight(node))
+		require.Len(t, l.Domains(node), 1)
+	}
+	_, err := l.AppendBinary(nil)
+	require.NoError(t, err)
+}
+
 func (m *schemeMachine) Add(t *rapid.T) {
 	nodes := rapid.SliceOfNDistinct(anyNode, 1, 3, rapid.ID).Draw(t, "nodes")
-	err := m.locator.Add(nodes...)
+	var err error
+	if m.habits.Do(t, func() { err = m.locator.Add(nodes...) }) {
+		return
+	}
 	if slices.ContainsFunc(nodes, func(node string) bool { return m.weights[node] > 0 }) {
 		require.ErrorIs(t, err, ErrDuplicate)
 		return
@@ -100,9 +120,12 @@ func (m *schemeMachine) remove(t *rapid.T, node string) {
 }
 
 func (m *schemeMachine) Set(t *rapid.T) {
-	m.setNodes(someOf(t, names(10)))
-	buffer := slices.Clone(m.nodes)
-	require.NoError(t, m.locator.Set(buffer...))
+	nodes := someOf(t, names(10))
+	buffer := slices.Clone(nodes)
+	if m.habits.Do(t, func() { require.NoError(t, m.locator.Set(buffer...)) }) {
+		return
+	}
+	m.setNodes(nodes)
 	clear(buffer)
 	if m.scheme.name == "jump" { // its keys belong to positions
 		m.owners = nil
@@ -304,4 +327,32 @@ func (m *boundedMachine) Check(t *rapid.T) {
 		require.Equal(t, load, m.bounded.Load(node))
 		require.Equal(t, limit, m.bounded.Limit(node))
 	}
+}
+
+// unreliableLocator is a user's Locator whose Weight panics for one node.
+type unreliableLocator struct {
+	Locator[string]
+	panicsAt string
+}
+
+func (l *unreliableLocator) Weight(node string) float64 {
+	if node == l.panicsAt {
+		panic(habittest.ErrPanic)
+	}
+	return l.Locator.Weight(node)
+}
+
+func TestBoundedKeepsItsLimitsAfterAPanicOfItsLocator(t *testing.T) {
+	nodes, err := NewJump(Config[string]{}, "a", "b")
+	require.NoError(t, err)
+	l := &unreliableLocator{Locator: nodes, panicsAt: "b"}
+	b, err := NewBounded(l, 0.25)
+	require.NoError(t, err)
+	require.True(t, habittest.Survive(func() { b.Limit("a") }))
+	l.panicsAt = ""
+	for range 8 {
+		_, err := b.Acquire("hot")
+		require.NoError(t, err)
+	}
+	require.Equal(t, 5, b.Limit("a"))
 }
