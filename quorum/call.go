@@ -214,8 +214,9 @@ func (c *call[T]) run(each func(coterie.NodeID, Result[T]) bool) {
 	arrived := 0
 	defer func() {
 		if c.cfg.Stragglers != nil && c.sys.root.opens(c.held) {
+			defer cancel()
 			c.handOver()
-			arrived = c.begun
+			return
 		}
 		c.abandon(cancel, results, c.begun-arrived)
 	}()
@@ -269,17 +270,21 @@ func (c *call[T]) ask(ctx context.Context, i int, results chan<- arrival[T], don
 	a.res.Value, a.res.Err = c.fn(ctx, c.asked[i])
 }
 
-// handOver gives the requests in progress, and the failures so far, to the Stragglers.
+// handOver gives the requests in progress, and the failures so far, to the Stragglers. The reports come last, so that a panic of
+// Stragglers.Report leaves no request behind.
 func (c *call[T]) handOver() {
+	var canceled []NodeError
 	for i, r := range c.requests {
 		if id := c.asked[i]; c.under.Has(c.sys.index(id)) {
-			c.cfg.Stragglers.adopt(id, r)
+			if err := c.cfg.Stragglers.adopt(id, r); err != nil {
+				canceled = append(canceled, NodeError{id, err})
+			}
 		} else {
 			r.detach() // saves the goroutine that would cancel it
 			r.cancel(nil)
 		}
 	}
-	for _, f := range c.failed {
+	for _, f := range slices.Concat(canceled, c.failed) {
 		c.cfg.Stragglers.report(f.Node, f.Err)
 	}
 }

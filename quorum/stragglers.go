@@ -79,13 +79,12 @@ func (r *request) wait() error {
 	return err
 }
 
-// adopt lets a request go on in the background. If that is not possible, it cancels the request and waits for it.
-func (s *Stragglers) adopt(node coterie.NodeID, r *request) {
+// adopt lets a request go on in the background. If that is not possible, it cancels the request and returns its result.
+func (s *Stragglers) adopt(node coterie.NodeID, r *request) error {
 	r.detach()
 	if err := s.enter(node); err != nil {
 		r.cancel(err)
-		s.report(node, r.wait())
-		return
+		return r.wait()
 	}
 	timer := time.AfterFunc(positiveOr(s.Timeout, defaultStragglerTimeout), func() { r.cancel(errTooSlow) })
 	go func() {
@@ -95,6 +94,7 @@ func (s *Stragglers) adopt(node coterie.NodeID, r *request) {
 		r.cancel(nil)
 		s.report(node, err)
 	}()
+	return nil
 }
 
 func (s *Stragglers) enter(node coterie.NodeID) error {

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/quorum"
 )
 
@@ -90,6 +91,26 @@ func TestStragglersReportEachMissingCopy(t *testing.T) {
 		require.NoError(t, w.write(0, 0, ms))
 		require.ErrorIs(t, <-w.reports, coterie.ErrClosed)
 		w.Close()
+	})
+}
+
+func TestPanicOfReportLeavesNoRequestBehind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stragglers := quorum.Stragglers{Report: func(quorum.NodeError) { panic(habittest.ErrPanic) }}
+		stragglers.Close() // so the caller's goroutine reports d and e
+		var running atomic.Int32
+		call := quorum.CallWith(t.Context(), quorum.CallConfig{Stragglers: &stragglers}, quorum.Majority("a", "b", "c", "d", "e"), nil,
+			func(ctx context.Context, id coterie.NodeID) (bool, error) {
+				running.Add(1)
+				defer running.Add(-1)
+				if id >= "d" {
+					<-ctx.Done()
+				}
+				return true, ctx.Err()
+			})
+		require.True(t, habittest.Survive(func() { _, _ = call.Wait() }))
+		synctest.Wait()
+		require.Zero(t, running.Load())
 	})
 }
 
