@@ -62,7 +62,7 @@ type Config struct {
 	Transport coterie.Transport // this node's transport; not closed by the Node
 	Journal   coterie.Journal   // not closed by the Node
 	// Handle receives the events Merged, Evicted and Outdated, on the node's goroutine. It may read the State. It must
-	// not block, and must not call the Node. If it is nil, events are dropped.
+	// not block, and must not call the Node. Its panic stops the node; see [Node.Err]. If it is nil, events are dropped.
 	Handle func(event any)
 	Log    *slog.Logger // default silent
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/catch"
 	"github.com/coterie-go/coterie/internal/gated"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/internal/waiting"
@@ -116,6 +117,9 @@ func (n *Node) Writer() coterie.NodeID { return n.writer }
 //		return set.Add(node.Writer(), "milk"), nil
 //	})
 //
+// If change panics, Update undoes the change too, and returns an error with the stack. A State without UnmarshalBinary
+// cannot be loaded again, so there the panic stops the node.
+//
 // It returns the error of change or of the element, ErrEvicted or ErrOutdated. If ctx is done or the node is closed before
 // change runs, it returns the error of ctx or coterie.ErrClosed. If that happens later, or the journal fails, the error
 // also wraps coterie.ErrUnknownOutcome. It returns coterie.ErrNoQuorum while the node has reached only peers of another
@@ -160,7 +164,10 @@ func (c *Core) change(now time.Time, writer coterie.NodeID, change func() (encod
 		c.before.CopyFrom(lentVersion(c.cfg.State))
 	}
 	c.summaries.changed()
-	delta, err := c.asWriter(writer, change)
+	delta, err := c.try(writer, change)
+	if _, panicked := catch.Panicked(err); panicked { // the version may not show half a change
+		return errors.Join(fmt.Errorf("gossip: Update: %w", err), c.takeBack())
+	}
 	var b []byte
 	switch {
 	case err == nil && delta == nil:
@@ -175,6 +182,19 @@ func (c *Core) change(now time.Time, writer coterie.NodeID, change func() (encod
 		return err // nothing was changed
 	}
 	return errors.Join(err, c.takeBack())
+}
+
+// try is asWriter, but returns a panic as an error if takeBack can undo the change. Otherwise the panic must stop the node,
+// or the peers would get half a change.
+func (c *Core) try(writer coterie.NodeID, change func() (encoding.BinaryMarshaler, error)) (delta encoding.BinaryMarshaler, err error) {
+	if _, undoable := c.cfg.State.(encoding.BinaryUnmarshaler); !undoable {
+		return c.asWriter(writer, change)
+	}
+	err = catch.Call(func() (err error) {
+		delta, err = c.asWriter(writer, change)
+		return err
+	})
+	return delta, err
 }
 
 // asWriter runs a change. A dynamic node rejects it if it uses another replica id. Suppose that a previous incarnation or
@@ -193,8 +213,16 @@ func (c *Core) asWriter(writer coterie.NodeID, change func() (encoding.BinaryMar
 
 // View runs f while no goroutine changes the State. The function f may read the State but must not change it. It must
 // not block, and must not call the Node. If View returns the error of ctx or coterie.ErrClosed, f has not run.
+// A panic of f becomes an error with the stack.
 func (n *Node) View(ctx context.Context, f func()) error {
-	return n.host.Do(ctx, func(time.Time, *Core) { f() })
+	var panicked error
+	err := n.host.Do(ctx, func(time.Time, *Core) {
+		panicked = catch.Call(func() error { f(); return nil })
+	})
+	if panicked != nil {
+		return fmt.Errorf("gossip: View: %w", panicked)
+	}
+	return err
 }
 
 // Join adds a node while the group runs, as Core.Join does, and returns when that is durable. After an error that wraps
@@ -289,8 +317,8 @@ func (n *Node) Metrics(ctx context.Context) (m Metrics, err error) {
 // reason.
 func (n *Node) Done() <-chan struct{} { return n.host.Done() }
 
-// Err returns the reason why the node stopped by itself: ErrOutdated, or the error of the journal. It returns nil if
-// the node did not stop by itself.
+// Err returns the reason why the node stopped by itself: ErrOutdated, the error of the journal, or a [*host.PanicError].
+// It returns nil if the node did not stop by itself.
 func (n *Node) Err() error {
 	if n.outdated.Load() {
 		return ErrOutdated

@@ -13,6 +13,8 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/crdt"
 	"github.com/coterie-go/coterie/crdt/gossip"
+	"github.com/coterie-go/coterie/crdt/text"
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -78,6 +80,61 @@ func TestNodeRejectsUpdates(t *testing.T) {
 		return nil, nil
 	})
 	require.ErrorIs(t, err, gossip.ErrEvicted)
+}
+
+func startAlone(t *testing.T, state gossip.Replicated) *gossip.Node {
+	t.Helper()
+	n, err := gossip.Start(gossip.Config{
+		ID: "a", State: state, Transport: transport.NewNetwork(transport.NetworkConfig{}).Join("a"), Journal: new(host.MemoryJournal),
+	})
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = n.Close() })
+	return n
+}
+
+func TestNodeOutlivesAPanicInUpdateOrView(t *testing.T) {
+	var set crdt.ORSet[string]
+	var doc text.Text
+	for _, c := range []struct {
+		state gossip.Replicated
+		add   func(string) (encoding.BinaryMarshaler, error)
+		show  func() string
+		want  string
+	}{
+		{
+			gossip.State(&set), func(s string) (encoding.BinaryMarshaler, error) { return set.Add("a", s), nil },
+			func() string { return set.String() }, `["1","3"]`,
+		},
+		{&doc, func(s string) (encoding.BinaryMarshaler, error) { return doc.Insert("a", doc.Len(), s) }, doc.String, "13"},
+	} {
+		n, ctx := startAlone(t, c.state), t.Context()
+		require.NoError(t, n.Update(ctx, func() (encoding.BinaryMarshaler, error) { return c.add("1") }))
+		inUpdate := n.Update(ctx, func() (encoding.BinaryMarshaler, error) {
+			_, _ = c.add("2")
+			panic(habittest.ErrPanic)
+		})
+		inView := n.View(ctx, func() { panic(habittest.ErrPanic) })
+		for _, err := range []error{inUpdate, inView} {
+			require.NotErrorIs(t, err, coterie.ErrClosed)
+			require.ErrorContains(t, err, habittest.ErrPanic.Error())
+			require.ErrorContains(t, err, "node_test.go", "the stack")
+		}
+		require.NoError(t, n.Update(ctx, func() (encoding.BinaryMarshaler, error) { return c.add("3") }))
+		var got string
+		require.NoError(t, n.View(ctx, func() { got = c.show() }))
+		require.Equal(t, c.want, got)
+	}
+}
+
+// The node cannot undo half a change of a State without UnmarshalBinary, and must not send it to the peers.
+func TestPanicInUpdateStopsANodeThatCannotUndo(t *testing.T) {
+	n := startAlone(t, struct{ gossip.Replicated }{gossip.State(new(crdt.ORSet[string]))})
+	err := n.Update(t.Context(), func() (encoding.BinaryMarshaler, error) { panic(habittest.ErrPanic) })
+	require.ErrorIs(t, err, coterie.ErrClosed)
+	panicked, ok := errors.AsType[*host.PanicError](n.Err())
+	require.True(t, ok)
+	require.Equal(t, habittest.ErrPanic, panicked.Value)
+	require.Contains(t, panicked.Stack, "node_test.go")
 }
 
 func TestStartNamesWhatIsWrong(t *testing.T) {

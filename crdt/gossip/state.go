@@ -13,6 +13,9 @@ import (
 
 // Replicated is the interface between a Core and a CRDT; all data passes as bytes. State converts any type of package
 // crdt to a Replicated. A *text.Text already is one.
+//
+// A Node calls the methods, and so the watchers of a text, on its own goroutine. They must not call the Node. Their panic stops
+// the node, except within the function of Update or View.
 type Replicated interface {
 	// AppendBinary appends the whole state.
 	AppendBinary(b []byte) ([]byte, error)
