@@ -44,8 +44,9 @@ func Edit[T any](change func(fields *T)) func(*Record[T]) Record[T] {
 	return func(r *Record[T]) Record[T] { return r.Edit(change) }
 }
 
-// Edit calls change and returns one delta with all its changes of the fields. The function must not keep a field, or
-// encode the document. The cost grows with the changes and the number of fields.
+// Edit calls change and returns one delta with all its changes of the fields. The function must not keep a field. It may
+// read the document's values, with the limits of [ORMap.Update]: it must not clone or encode the document. The cost grows
+// with the changes and the number of fields.
 //
 // Only the outermost Edit or Update returns the delta. Ignore the results of all calls inside it: they may be empty.
 //

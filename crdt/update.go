@@ -11,7 +11,9 @@ import (
 //  1. lend gives the map's context to the value, and runs the user's function.
 //  2. replace takes over a value that the function has assigned.
 //  3. adoptDrafts renumbers the changes of a copy from Get; see copies.go.
-//  4. settle stores the value, and brings the map's kernel up to date. It also runs after a panic.
+//  4. settle stores the value, and brings the map's kernel up to date.
+//
+// Steps 3 and 4 also run after a panic.
 //
 // Invariants:
 //
@@ -68,17 +70,20 @@ func (l *loan) heldUnchanged(d clock.Dot) bool {
 }
 
 // update runs the user's function on the value v of a key, and returns the dots that it has added or removed.
-func (s *ormap[K]) update(key K, v store, change callback) clock.DotSet {
+func (s *ormap[K]) update(key K, v store, change callback) (changed clock.DotSet) {
 	l := &loan{key: hashKey(key), lender: &s.kernel, outer: s.kernel.loan}
 	defer func() { s.settle(key, v, l.changed) }() // the map stays consistent after a panic
+	defer func() {
+		if l.foreign {
+			l.adoptDrafts(v, &s.kernel.seen)
+		}
+		changed = l.changed
+	}()
 	s.kernel.ownContext()
 	if result := l.lend(v, change); result != v {
 		v = l.replace(v, result, s.zero)
 	}
-	if l.foreign {
-		l.adoptDrafts(v, &s.kernel.seen)
-	}
-	return l.changed
+	return changed // the deferred call sets it
 }
 
 // lend calls change while v has the context of the map.

@@ -4,8 +4,11 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie/crdt"
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 type cart = crdt.ORSet[string]
@@ -204,4 +207,51 @@ func TestPanicAfterAssigningTheZeroValueNamesClear(t *testing.T) {
 			p.Price.Update("ann", func(c *cart) cart { *c = cart{}; return *c })
 		})
 	}), "Clear", "a map in a record")
+}
+
+// The callback changes a cart, and then reads the map or panics. The map stays equal to a twin whose callback returns.
+func TestUpdateMayReadTheMapAndPanic(t *testing.T) {
+	type shop = crdt.ORMap[string, cart]
+	testsize.Checks(t, 100, 10_000)
+	rapid.Check(t, func(t *rapid.T) {
+		var m, twin crdt.ORMap[string, shop]
+		var doc, docTwin crdt.Record[priced[shop]]
+		habits := habittest.Callback{Read: func() {
+			for _, s := range m.All() {
+				require.NotContains(t, s.String(), "crdt.")
+			}
+			require.NotContains(t, m.String()+doc.String()+doc.Value().Price.String(), "crdt.")
+		}}
+		for range 20 {
+			key := rapid.SampledFrom([]string{"ann", "bob"}).Draw(t, "key")
+			item := rapid.SampledFrom([]string{"milk", "tea"}).Draw(t, "item")
+			style := rapid.SampledFrom([]string{"add", "remove", "merge a copy"}).Draw(t, "style")
+			change := func(s *shop, then func()) shop {
+				copied, found := s.Get(key)
+				return s.Update(key, func(c *cart) cart {
+					switch {
+					case style == "remove":
+						c.Remove(item)
+					case style == "add" || !found:
+						c.Add("a", item)
+					default:
+						copied.Add("a", item)
+						c.Merge(copied)
+					}
+					then()
+					return *c
+				})
+			}
+			twin.Update("north", func(s *shop) shop { return change(s, func() {}) })
+			habits.Do(t, func() { m.Update("north", func(s *shop) shop { return change(s, habits.Run) }) })
+			require.Equal(t, twin.Context().String(), m.Context().String())
+			require.Equal(t, recoded(t, &twin).String(), recoded(t, &m).String())
+			if style != "merge a copy" { // a document forbids that
+				docTwin.Edit(func(p *priced[shop]) { change(&p.Price, func() {}) })
+				habits.Do(t, func() { doc.Edit(func(p *priced[shop]) { change(&p.Price, habits.Run) }) })
+				require.Equal(t, docTwin.Context().String(), doc.Context().String())
+				require.Equal(t, recoded(t, &docTwin).String(), recoded(t, &doc).String())
+			}
+		}
+	})
 }
