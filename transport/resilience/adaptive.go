@@ -57,6 +57,8 @@ type AdaptiveLimit struct {
 	cfg   ConcurrencyConfig
 	clock stopwatch
 
+	classifying sync.Mutex // makes the calls of Config.IsDrop serial; never taken under mu
+
 	mu         sync.Mutex // guards the fields below
 	limit      float64
 	inflight   int
@@ -176,6 +178,19 @@ func (c *AdaptiveLimit) permitted(now time.Duration) int {
 func (s Slot) Release(err error) {
 	c := s.c
 	now := c.clock.elapsed()
+	if err == nil {
+		s.release(now, nil, false)
+		return
+	}
+	c.classifying.Lock()
+	defer c.classifying.Unlock()
+	dropped := false
+	defer func() { s.release(now, err, dropped) }() // IsDrop may panic
+	dropped = c.cfg.IsDrop(err)
+}
+
+func (s Slot) release(now time.Duration, err error, dropped bool) {
+	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	latency := float64(max(now-s.began, 1))
@@ -193,7 +208,7 @@ func (s Slot) Release(err error) {
 	switch {
 	case err == nil:
 		c.grow(s.began, latency, now)
-	case c.cfg.IsDrop(err) && s.began > c.cut:
+	case dropped && s.began > c.cut:
 		c.shrink(0.9*c.limit, now)
 	}
 	c.inflight--

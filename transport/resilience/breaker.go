@@ -165,13 +165,18 @@ func (b *Breaker) become(s State, now time.Duration) uint64 {
 
 // Done reports the result of the call. A call that its caller cancelled (context.Canceled) counts as a failure only if
 // IsFailure says so. Otherwise it does not count, because it says nothing about the peer, and another probe may take
-// its place.
+// its place. A call at which IsFailure panics does not count either.
 func (p Pass) Done(err error) {
+	failed, givenUp := false, true
+	defer func() { p.count(failed, givenUp) }()
+	failed = p.breaker.cfg.IsFailure(err)
+	givenUp = !failed && errors.Is(err, context.Canceled)
+}
+
+func (p Pass) count(failed, givenUp bool) {
 	b := p.breaker
-	failed := b.cfg.IsFailure(err)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	givenUp := !failed && errors.Is(err, context.Canceled)
 	if b.word.Load() != p.word {
 		if b.State() == HalfOpen && p.word >= b.oldestProbe && !givenUp {
 			b.replacedProbeDone(p.word, failed)

@@ -3,6 +3,7 @@ package resilience
 import (
 	"container/list"
 	"sync"
+	"sync/atomic"
 
 	"github.com/coterie-go/coterie/internal/valid"
 )
@@ -16,7 +17,8 @@ type PerKeyConfig[K comparable, V any] struct {
 // PerKey keeps a value for each key: a limiter for each user, a breaker for each peer. The number of keys is bounded,
 // because keys may come from outside. A key that was evicted starts again with a new value.
 type PerKey[K comparable, V any] struct {
-	cfg PerKeyConfig[K, V]
+	cfg  PerKeyConfig[K, V]
+	size atomic.Int64 // len(byKey), so that New can call Len
 
 	mu    sync.Mutex // guards the fields below
 	byKey map[K]*list.Element
@@ -57,12 +59,9 @@ func (p *PerKey[K, V]) Get(key K) V {
 		delete(p.byKey, oldest.key)
 	}
 	p.byKey[key] = p.order.PushBack(keyed[K, V]{key, value})
+	p.size.Store(int64(len(p.byKey)))
 	return value
 }
 
 // Len is how many keys there are.
-func (p *PerKey[K, V]) Len() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return len(p.byKey)
-}
+func (p *PerKey[K, V]) Len() int { return int(p.size.Load()) }

@@ -159,11 +159,11 @@ func (p *Policy) try(ctx context.Context, fn func(context.Context) error) (err e
 		if panicked {
 			result = errPanicked
 		}
+		if p.Concurrency != nil {
+			defer slot.Release(result) // IsFailure may panic
+		}
 		if p.Breaker != nil {
 			pass.Done(result)
-		}
-		if p.Concurrency != nil {
-			slot.Release(result)
 		}
 	}()
 	if p.Timeout > 0 {

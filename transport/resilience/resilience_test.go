@@ -16,6 +16,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
@@ -167,6 +168,23 @@ func TestPerKey(t *testing.T) {
 	require.ErrorContains(t, err, "MaxKeys")
 }
 
+func TestNewOfPerKeyMayCallLen(t *testing.T) {
+	var p *PerKey[string, int]
+	p, err := NewPerKey(PerKeyConfig[string, int]{MaxKeys: 2, New: func(string) int { return p.Len() }})
+	require.NoError(t, err)
+	require.Equal(t, []int{0, 1, 2, 2}, []int{p.Get("a"), p.Get("b"), p.Get("c"), p.Get("d")})
+}
+
+func TestPolicyReturnsItsSlotWhenIsFailurePanics(t *testing.T) {
+	breaker, err := NewBreaker(BreakerConfig{IsFailure: func(error) bool { panic(habittest.ErrPanic) }})
+	require.NoError(t, err)
+	limit, err := NewConcurrency(ConcurrencyConfig{})
+	require.NoError(t, err)
+	p := Policy{Breaker: breaker, Concurrency: limit}
+	require.True(t, habittest.Survive(func() { _ = p.Do(t.Context(), func(context.Context) error { return nil }) }))
+	require.Zero(t, p.Metrics().Concurrency.InFlight)
+}
+
 var errFailed = errors.New("failed")
 
 // The breaker against the slow definition: all outcomes since it closed, with their times.
@@ -178,8 +196,14 @@ func TestBreakerAgreesWithCounting(t *testing.T) {
 			Window: 10 * time.Second, MinCalls: rapid.IntRange(1, 5).Draw(t, "min"), FailureRate: rapid.Float64Range(0.1, 1).Draw(t, "rate"),
 			OpenFor: 4 * time.Second, Probes: rapid.IntRange(1, 3).Draw(t, "probes"), Now: clock.now,
 		}
+		var habits habittest.Callback
+		cfg.IsFailure = func(err error) bool {
+			habits.Run()
+			return err != nil
+		}
 		b, err := NewBreaker(cfg)
 		require.NoError(t, err)
+		habits.Read = func() { b.Metrics() }
 		type outcome struct {
 			slice  int64
 			failed bool
@@ -230,12 +254,14 @@ func TestBreakerAgreesWithCounting(t *testing.T) {
 				failed := rapid.Bool().Draw(t, "failed")
 				pass := open[0]
 				open = open[1:]
+				var result error
 				if failed {
-					pass.Done(errFailed)
-				} else {
-					pass.Done(nil)
+					result = errFailed
 				}
+				panicked := habits.Do(t, func() { pass.Done(result) })
 				switch {
+				case panicked:
+					passed-- // the call does not count
 				case state == HalfOpen && failed:
 					become(Open)
 				case state == HalfOpen:
@@ -269,6 +295,27 @@ func TestBreakerAgreesWithCounting(t *testing.T) {
 			"": func(t *rapid.T) { require.Equal(t, state, b.State()) },
 		})
 	})
+}
+
+func TestProbeIsReplacedAfterAPanicOfIsFailure(t *testing.T) {
+	clock := newVirtual()
+	b, err := NewBreaker(BreakerConfig{MinCalls: 1, Now: clock.now, IsFailure: func(err error) bool {
+		if err == nil {
+			panic(habittest.ErrPanic)
+		}
+		return true
+	}})
+	require.NoError(t, err)
+	pass, err := b.Allow()
+	require.NoError(t, err)
+	pass.Done(errFailed)
+	clock.pass(time.Minute)
+	for range 2 {
+		probe, err := b.Allow()
+		require.NoError(t, err)
+		require.True(t, habittest.Survive(func() { probe.Done(nil) }))
+		require.Equal(t, HalfOpen, b.State())
+	}
 }
 
 func TestBreakerIgnoresCallersThatGiveUp(t *testing.T) {
@@ -336,8 +383,14 @@ func TestConcurrencyStaysWithinItsBounds(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		clock := newVirtual()
 		cfg := ConcurrencyConfig{Min: 2, Max: 12, Initial: 5, Memory: 10 * time.Second, Now: clock.now}
+		var habits habittest.Callback
+		cfg.IsDrop = func(err error) bool {
+			habits.Run()
+			return errors.Is(err, coterie.ErrOverloaded)
+		}
 		c, err := NewConcurrency(cfg)
 		require.NoError(t, err)
+		habits.Read = func() { require.Equal(t, c.Limit(), c.Metrics().Limit) }
 		var slots []Slot
 		t.Repeat(map[string]func(*rapid.T){
 			"pass": func(t *rapid.T) { clock.pass(drawPause(t)) },
@@ -354,7 +407,7 @@ func TestConcurrencyStaysWithinItsBounds(t *testing.T) {
 				}
 				before := c.limit
 				err := rapid.SampledFrom([]error{nil, nil, errFailed, coterie.ErrOverloaded}).Draw(t, "err")
-				slots[0].Release(err)
+				habits.Do(t, func() { slots[0].Release(err) })
 				slots = slots[1:]
 				if errors.Is(err, errFailed) {
 					require.Equal(t, before, c.limit, "tells nothing of the capacity")
