@@ -259,10 +259,8 @@ func (l *link) send(payload []byte) {
 	case l.direct && !l.running:
 		l.running = true
 		l.mu.Unlock()
-		delivered := to.inlet.Deliver(l.from, payload)
-		l.mu.Lock()
-		l.count(delivered)
-		l.drainOrRest()
+		l.deliverDirect(to, payload)
+		return
 	case l.bytes+len(payload)+messageOverhead > l.limit:
 		l.metrics.Dropped++
 	default:
@@ -273,6 +271,18 @@ func (l *link) send(payload []byte) {
 		}
 	}
 	l.mu.Unlock()
+}
+
+// deliverDirect calls the handler for a caller that has set running. The link goes on after a panic of the handler.
+func (l *link) deliverDirect(to *port, payload []byte) {
+	delivered := true
+	defer func() {
+		l.mu.Lock()
+		l.count(delivered)
+		l.drainOrRest()
+		l.mu.Unlock()
+	}()
+	delivered = to.inlet.Deliver(l.from, payload)
 }
 
 // drainOrRest starts a goroutine to deliver the queued messages, if there are any. The caller holds l.mu, and no other

@@ -228,3 +228,24 @@ func TestNetworkDeliversNoSpareCapacity(t *testing.T) {
 	require.NoError(t, a.Send("b", habittest.Roomy("payload")))
 	habittest.Append(t, <-got)
 }
+
+func TestDirectLinkSurvivesThePanicOfAHandler(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net := transport.NewNetwork(transport.NetworkConfig{Direct: true})
+		a, b := net.Join("a"), net.Join("b")
+		var got []string
+		b.Receive(func(_ coterie.NodeID, payload []byte) {
+			got = append(got, string(payload))
+			if len(got) == 1 {
+				_ = a.Send("b", []byte("queued"))
+				panic(habittest.ErrPanic)
+			}
+		})
+		require.True(t, habittest.Survive(func() { _ = a.Send("b", []byte("first")) }))
+		require.NoError(t, a.Send("b", []byte("later")))
+		synctest.Wait()
+		require.Equal(t, []string{"first", "queued", "later"}, got)
+		require.Equal(t, transport.NetworkMetrics{Sent: 3, Delivered: 3}, net.Metrics())
+		require.NoError(t, b.Close())
+	})
+}

@@ -12,6 +12,8 @@ import (
 	"math/big"
 	"slices"
 	"time"
+
+	"github.com/coterie-go/coterie/internal/catch"
 )
 
 // ErrRevoked is the error with which a connection is rejected or closed if the peer's certificate is on a revocation
@@ -178,11 +180,9 @@ func (i *Identity) remove(c *connection) bool {
 // endRevoked ends the connections of all revoked peers.
 func (i *Identity) endRevoked() {
 	i.mu.Lock()
-	open := maps.Clone(i.connections)
+	open := slices.Collect(maps.Keys(i.connections))
 	i.mu.Unlock()
-	for c := range open {
-		i.endIfRevoked(c)
-	}
+	catch.Each(open, i.endIfRevoked) // the panic of one function must not leave the other connections open
 }
 
 func (i *Identity) endIfRevoked(c *connection) {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/transport"
 )
 
@@ -147,6 +148,21 @@ func TestAfterRevokedCallsOnceUnlessItWasStopped(t *testing.T) {
 	}
 	watch("d", 2)
 	require.Equal(t, "ad", calls)
+}
+
+func TestRenewEndsAllRevokedConnectionsDespiteAPanic(t *testing.T) {
+	root := issued{}.issue("root", 1)
+	identity, ended := must(root.trusting(root)), 0
+	for range 3 {
+		identity.AfterRevoked(showing(root.issue("a", 2)), func(error) {
+			identity.Expires()
+			if ended++; ended == 1 {
+				panic(habittest.ErrPanic)
+			}
+		})
+	}
+	require.True(t, habittest.Survive(func() { _ = identity.Renew(must(root.trusting(root, root.list(1, 2)))) }))
+	require.Equal(t, 3, ended)
 }
 
 func TestFilesThatDoNotMatchLeaveTheOldIdentityInUse(t *testing.T) {

@@ -52,12 +52,11 @@ func (in *Of[T]) Deliver(from coterie.NodeID, v T) bool {
 // call calls the handler, unless the handler was replaced since the lookup. In that case the message is dropped, as if
 // it had arrived a little earlier without a handler.
 func (r *registration[T]) call(from coterie.NodeID, v T) bool {
+	defer r.leave()
 	if r.calls.Add(1) > retired {
-		r.leave()
 		return false
 	}
 	r.handle(from, v)
-	r.leave()
 	return true
 }
 
