@@ -62,7 +62,8 @@ type Config struct {
 	// them.
 	Handle func(now time.Time, event any)
 	// Check, if set, sees each message before the core does, on a goroutine of its sender's, order kept; an error drops
-	// the message and counts it. It is the place for signatures, and must be safe for concurrent use.
+	// the message and counts it. It is the place for signatures, and must be safe for concurrent use. Its panic drops
+	// the message too, and is logged.
 	Check func(from coterie.NodeID, payload []byte) error
 	// TooLarge, if set, is called after the transport has rejected a message of this size with coterie.ErrTooLarge. It runs
 	// as a function of Post does, so it may tell the core to send smaller chunks. Unless it returns true, the host logs a rare

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -233,8 +234,12 @@ func (in *inbox) check(from coterie.NodeID, s *sender) {
 func (in *inbox) reject(from coterie.NodeID, err error) {
 	l := in.host
 	l.metrics.rejected.Add(1)
-	if l.warned.rejected.Due(string(from)) {
-		l.cfg.Log.Warn("message rejected", "node", l.id, "from", from, "err", err)
+	warned := &l.warned.rejected
+	if _, panicked := errors.AsType[*PanicError](err); panicked {
+		warned = &l.warned.panicked
+	}
+	if warned.Due(string(from)) {
+		l.cfg.Log.Warn("message rejected", withStack(err, "node", l.id, "from", from, "err", err)...)
 	}
 }
 

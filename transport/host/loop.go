@@ -43,7 +43,7 @@ type loop struct {
 	overdue overdue.Counter // the Ticks that did nothing
 
 	// Each kind of warning has its own Limiter, so that many senders of one kind cannot hide another kind.
-	warned struct{ malformed, rejected, dropped, tooLarge, spinning notice.Limiter }
+	warned struct{ malformed, rejected, panicked, dropped, tooLarge, spinning notice.Limiter }
 
 	started time.Time    // just before the host was
 	writing atomic.Int64 // nanoseconds from started to the start of the journal's current call; 0 for none, or abandoned
@@ -197,7 +197,7 @@ func (l *loop) run() {
 		l.timer.Stop()
 		if err != nil {
 			l.err.Store(&err) // a caller whose call fails may ask Err at once
-			l.cfg.Log.Error("host stopped", "node", l.id, "err", err)
+			l.cfg.Log.Error("host stopped", withStack(err, "node", l.id, "err", err)...)
 		}
 		left := l.in.end()
 		close(l.done)

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"errors"
 	"fmt"
 	"runtime/debug"
 
@@ -24,6 +25,14 @@ func newPanicError(value any, input string) *PanicError {
 
 // Error returns the value and the input; Stack is left out.
 func (e *PanicError) Error() string { return fmt.Sprintf("host: panic on %s: %v", e.Input, e.Value) }
+
+// withStack adds the stack to the attributes of a log line, if err is from a panic.
+func withStack(err error, attributes ...any) []any {
+	if p, ok := errors.AsType[*PanicError](err); ok {
+		return append(attributes, "stack", p.Stack)
+	}
+	return attributes
+}
 
 // input describes the core's current work, for a PanicError.
 type input struct {

@@ -70,6 +70,30 @@ func TestBadMessagesAreAllCountedAndRarelyLogged(t *testing.T) {
 	})
 }
 
+func TestPanicThatStopsTheHostIsLoggedWithItsStack(t *testing.T) {
+	var log bytes.Buffer
+	core := &clockwork{tick: func(*coterie.Outbox, time.Time) { panic("bug") }}
+	h, err := host.Start(core, host.Config{Transport: &wire{diary: new(diary)}, Log: slog.New(slog.NewTextHandler(&log, nil))})
+	require.NoError(t, err)
+	require.Error(t, h.Close())
+	require.Contains(t, log.String(), "warnings_test.go")
+}
+
+func TestPanicOfCheckIsLoggedWithItsStack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &wire{diary: new(diary)}
+		_, lines := logged(t, &clockwork{}, host.Config{Transport: w, Check: func(_ coterie.NodeID, payload []byte) error {
+			if string(payload) == "crash" {
+				panic("bug")
+			}
+			return errors.New("no signature")
+		}})
+		w.deliver("b", "unsigned", "crash", "crash")
+		synctest.Wait()
+		require.Equal(t, 1, lines("warnings_test.go"), "an earlier rejection does not hide the panic")
+	})
+}
+
 func TestMessagesOverTheLimitAreReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		warnings := func(tooLarge func(time.Time, coterie.NodeID, int) bool) int {
