@@ -87,6 +87,7 @@ type ClientConfig struct {
 	Servers Servers
 	// Balance picks one of Servers for each call. It must be empty and belong to this Client alone. The default is
 	// balance.PowerOfTwo with a Decay of 200 ms. Servers report no load, so balance.ReportedLoad counts calls in flight.
+	// Its methods must not call [Client.BalanceMetrics], because the Client changes the backends under a lock.
 	Balance balance.Balancer[coterie.NodeID]
 	// Subset is the number of Servers that the Client connects to; default 32. Each failure domain has its share in the
 	// subset. The Client replaces servers that do not answer, and tries at most four times Subset servers at a time. Each

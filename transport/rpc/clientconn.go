@@ -4,13 +4,16 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/catch"
 	"github.com/coterie-go/coterie/internal/wire"
 	"github.com/coterie-go/coterie/transport/internal/frame"
 )
@@ -268,14 +271,14 @@ func (c *clientConn) end(reason error) {
 		cfg.Log.Info("rpc: server lost", "node", cfg.ID, "peer", cfg.Peer, "address", c.raw.RemoteAddr(), "error", reason)
 	}
 	err := fmt.Errorf("rpc: %w: %w (%w)", errBroken, coterie.ErrUnknownOutcome, reason)
-	for _, w := range calls {
+	catch.Each(slices.Collect(maps.Values(calls)), func(w *waiter) { // a function of WatchStream may panic
 		if w.stream != nil {
 			w.stream.finish(err)
-			continue
+			return
 		}
 		w.err = err
 		w.done <- struct{}{}
-	}
+	})
 }
 
 // maxUnused is after how many beats without a call the connection for large messages is closed, which leaves its place at

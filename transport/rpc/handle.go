@@ -25,7 +25,8 @@ type Next func(ctx context.Context, request any) (response any, err error)
 // Interceptor is called around every call, of a server or of a client. It may call next once, more often or not at all.
 // For a unary call it gets the request and returns the response, with the types of the handler, which it must keep. For a
 // stream both are nil. A server's next returns when the handler does, and a client's next when the stream is open. A
-// client's interceptor surrounds all the tries of a call. Many goroutines call it at once.
+// client's interceptor surrounds all the tries of a call. Many goroutines call it at once. A server treats its panic as a
+// panic of the handler.
 type Interceptor func(ctx context.Context, info Info, request any, next Next) (response any, err error)
 
 // intercept wraps next in the interceptors, the first outermost.
@@ -50,7 +51,7 @@ func as[T any](v any) (T, error) {
 // up, the deadline passes, the connection breaks or the Server closes. The context of an at-most-once call survives a
 // broken connection, because the caller will ask again. An error of the function reaches the caller with its code, see
 // [CodeOf]. Error.NotRun is cleared, even if the error comes from a call to another server. If the function panics, the
-// caller gets code Internal. Many goroutines call the function at once.
+// caller gets code Internal, and ServerConfig.Log gets the stack. Many goroutines call the function at once.
 //
 // Handle panics if the method is registered already, or its name is empty or longer than 255 bytes.
 func Handle[Req, Resp any](s *Server, method string, fn func(ctx context.Context, req Req) (Resp, error)) {

@@ -48,10 +48,12 @@ func invoke[Req, Resp any](ctx context.Context, c *Client, method string, req Re
 	m := c.method(method)
 	began := time.Now()
 	m.running.Add(1)
-	resp, err = encodeAndCall[Req, Resp](ctx, c, m, req)
-	m.running.Add(-1)
-	m.observe(time.Since(began), err != nil)
-	return resp, err
+	err = errPanicked
+	defer func() {
+		m.running.Add(-1)
+		m.observe(time.Since(began), err != nil)
+	}()
+	return encodeAndCall[Req, Resp](ctx, c, m, req)
 }
 
 // encodings are buffers that requests are encoded in.
@@ -152,21 +154,28 @@ func Open[Req, Resp any](ctx context.Context, c *Client, method string) (*Stream
 	}
 	var s *stream
 	var release func()
+	handedOver := false
+	defer func() {
+		if !handedOver && release != nil { // an interceptor has failed or panicked
+			release()
+		}
+	}()
 	open := func(ctx context.Context, _ any) (any, error) {
+		if release != nil { // an interceptor calls next again, and only the last stream reaches the caller
+			release()
+		}
 		var err error
 		s, release, err = l.open(ctx, m, formsOf[Req, Resp](c.cfg.Codec))
 		return nil, err
 	}
 	info := Info{Method: method, Peer: c.cfg.Peer, Stream: true, Addr: c.cfg.Addr}
 	if _, err := intercept(c.cfg.Intercept, info, open)(ctx, nil); err != nil {
-		if release != nil {
-			release()
-		}
 		return nil, err
 	}
 	if s == nil {
 		return nil, errors.New("rpc: an interceptor did not open the stream")
 	}
+	handedOver = true
 	return &Stream[Req, Resp]{s: s, codec: c.cfg.Codec, release: release}, nil
 }
 
@@ -217,10 +226,8 @@ func CallClientStream[Req, Resp any](ctx context.Context, c *Client, method stri
 		return resp, err
 	}
 	err = errPanicked
-	defer func() {
-		stream.s.finish(err) // Metrics and spans show the result that the caller gets.
-		_ = stream.Close()
-	}()
+	defer func() { _ = stream.Close() }()
+	defer func() { stream.s.finish(err) }() // Metrics and spans show the result that the caller gets.
 	for req := range reqs {
 		if err := stream.encode(req); err != nil {
 			return resp, err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/catch"
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/transport/internal/diagnose"
 	"github.com/coterie-go/coterie/transport/internal/frame"
@@ -108,10 +109,8 @@ func (l *connLink) close() {
 	}
 	l.mu.Unlock()
 	l.core.cancel()
-	for _, c := range conns {
-		c.end(coterie.ErrClosed)
-	}
-	l.wg.Wait()
+	defer l.wg.Wait()
+	catch.Each(conns, func(c *clientConn) { c.end(coterie.ErrClosed) }) // a function of WatchStream may panic
 }
 
 // connOf returns the connection of a lane that takes calls.
@@ -416,13 +415,15 @@ func (l *connLink) open(ctx context.Context, m *clientMethod, f forms) (s *strea
 	var once sync.Once
 	return s, func() {
 		once.Do(func() {
+			defer func() { // a function of WatchStream may panic
+				s.mu.Lock()
+				failed := s.failureLocked() != nil
+				s.mu.Unlock()
+				m.running.Add(-1)
+				m.observe(time.Since(began), failed)
+			}()
 			stop()
 			giveUp()
-			s.mu.Lock()
-			failed := s.failureLocked() != nil
-			s.mu.Unlock()
-			m.running.Add(-1)
-			m.observe(time.Since(began), failed)
 		})
 	}, nil
 }

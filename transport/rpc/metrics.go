@@ -110,9 +110,7 @@ func (s *Server) Metrics() ServerMetrics {
 			m.Methods[name] = method.metrics()
 		}
 	}
-	s.mu.Lock()
-	m.Connected = len(s.conns)
-	s.mu.Unlock()
+	m.Connected = int(s.open.Load())
 	return m
 }
 

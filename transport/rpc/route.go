@@ -86,10 +86,11 @@ func (p *pool) open(ctx context.Context, m *clientMethod, f forms) (s *stream, r
 			to.done(err, false)
 			return err
 		}
-		s, release = opened, sync.OnceFunc(func() {
+		cancel := sync.OnceFunc(to.cancel) // the duration of a stream is no latency
+		s, release = opened, func() {
+			defer cancel()
 			end()
-			to.cancel() // the duration of a stream is no latency
-		})
+		}
 		return nil
 	})
 	return s, release, err
@@ -158,6 +159,7 @@ type choice struct {
 // done ends the choice and reports the outcome to the balancer. A rejected caller and a code of the application are not
 // failures of the server. Neither is a canceled call, unless it lost against its hedge. They are not successes either.
 func (c choice) done(err error, hedged bool) {
+	defer c.release() // the balancer's Eject may panic
 	c.countTimeout(err)
 	switch code := CodeOf(err); {
 	case c.picked.Backend == "":
@@ -166,7 +168,6 @@ func (c choice) done(err error, hedged bool) {
 	default:
 		c.picked.Done(balance.Result{Err: err})
 	}
-	c.release()
 }
 
 // cancel ends the choice without an outcome.

@@ -60,7 +60,7 @@ type ServerConfig struct {
 	MaxSessions     int // clients whose calls are remembered; the least recently used is forgotten; default 4096
 	MaxSessionBytes int // bytes of remembered calls and responses, with the same eviction; default 64 MiB
 
-	Log *slog.Logger // connections rejected or cut off, handlers that panic, a certificate that ends; default silent
+	Log *slog.Logger // connections rejected or cut off, handlers that panic, a failed Journal, a certificate that ends; default silent
 
 	// Logger is the previous name of Log.
 	//
@@ -154,6 +154,7 @@ type Server struct {
 	table    *table
 	workers  *workers
 	counters counters
+	open     atomic.Int64 // len(conns); the Close of a user's listener or connection runs under mu, and may call Metrics
 	notices  notice.Limiter
 	methods  atomic.Pointer[map[string]*method] // copied on write, under mu
 
@@ -201,6 +202,11 @@ func NewServer(cfg ServerConfig) (*Server, error) {
 	}
 	if err := s.table.setOwner(cfg.Group, cfg.ID); err != nil {
 		return nil, err
+	}
+	if s.table.log != nil {
+		s.table.log.failed = func(err error) {
+			cfg.Log.Error("rpc: ServerConfig.Journal has failed, so the server rejects at-most-once calls", "node", cfg.ID, "error", err)
+		}
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.waits, s.endWaits = context.WithCancel(context.Background())

@@ -62,6 +62,7 @@ func (s *Server) admit(raw net.Conn) {
 	full := len(s.conns) >= s.cfg.MaxConns || s.handshake >= s.cfg.MaxHandshakes
 	if !over && !full {
 		s.conns[c] = struct{}{}
+		s.open.Add(1)
 		s.handshake++
 		s.wg.Add(1)
 		go c.serve()
@@ -116,6 +117,7 @@ func (c *serverConn) serve() {
 	c.end(fmt.Errorf("rpc: connection ended: %w", err))
 	s.mu.Lock()
 	delete(s.conns, c)
+	s.open.Add(-1)
 	s.mu.Unlock()
 }
 

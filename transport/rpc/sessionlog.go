@@ -17,6 +17,7 @@ type log struct {
 	journal coterie.Journal
 	owner   []byte // the record of the owner; nil if the journal has none
 	growth  compaction.Growth
+	failed  func(error) // gets the journal's first error, which is final; may be nil
 }
 
 // minSnapshot is how many bytes of records there are before a snapshot, at least.
@@ -37,6 +38,14 @@ func (t *table) writeLocked(records [][]byte) error {
 		}
 	}
 	return l.Append(append(records, state...), len(state))
+}
+
+// failLocked reports the failure of the journal. No call waits for the record of a response, so no caller may get the error.
+func (t *table) failLocked(err error) error {
+	if t.log.failed != nil {
+		t.log.failed(err)
+	}
+	return err
 }
 
 // A record of a table has a format byte, a type byte and fields.

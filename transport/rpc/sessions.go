@@ -119,7 +119,7 @@ func newTable(journal coterie.Journal, maxSessions, maxBytes int) (*table, error
 	if journal == nil {
 		return t, nil
 	}
-	writer := groupcommit.New(groupcommit.Config[[]byte]{Journal: journal, Mutex: &t.mu, Write: t.writeLocked})
+	writer := groupcommit.New(groupcommit.Config[[]byte]{Journal: journal, Mutex: &t.mu, Write: t.writeLocked, Fail: t.failLocked})
 	t.log = &log{Writer: writer, journal: journal}
 	if err := journal.Replay(t.replay); err != nil {
 		return nil, fmt.Errorf("rpc: replay ServerConfig.Journal: %w", err)

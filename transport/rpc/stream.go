@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/catch"
 	"github.com/coterie-go/coterie/internal/eof"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -124,12 +125,10 @@ func (s *stream) finish(err error) {
 		return
 	}
 	s.err = cmp.Or(eof.Mask(err), io.EOF)
-	for _, f := range s.onFinish {
-		f()
-	}
-	close(s.finished)
+	close(s.finished) // the waiters need s.mu, so they go on only after onFinish
 	nudge(s.readable)
 	nudge(s.writable)
+	catch.Each(s.onFinish, func(f func()) { f() })
 }
 
 // recv returns the next message. It returns io.EOF only after the last message of a peer that has ended the stream.

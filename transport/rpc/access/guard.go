@@ -35,6 +35,7 @@ func (c *Caller) expired(now time.Time) bool { return !c.Expires.IsZero() && !no
 type Config struct {
 	// Verify checks a token. Many goroutines call it at once, also for the same new token. If its issuer is down, it should
 	// return coterie.ErrOverloaded: the client may then try again. After other errors the caller is unauthenticated.
+	// Its panic goes on with its stack, but with another value, because the value may quote the token.
 	Verify func(ctx context.Context, token string) (Caller, error)
 	// Peers has the roles of the nodes that call without a token. It counts only on connections with TLS. A node's Name is its id.
 	Peers  map[coterie.NodeID][]string
