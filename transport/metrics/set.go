@@ -35,6 +35,7 @@ type family struct {
 }
 
 // Add exports the struct that snapshot returns. Each scrape calls snapshot on another goroutine, and the calls never overlap.
+// A panic of snapshot goes to Set.Log. It must not scrape the Set, because that scrape would wait for it until ScrapeTimeout.
 // Several sources may have one name if their labels differ. The package comment says how fields become metrics.
 //
 // Add returns an error, and adds nothing, for:

@@ -60,6 +60,7 @@ type Config struct {
 	// often, and gets IdleTimeout. Default IdleTimeout, which is also the most.
 	DialledIdleTimeout time.Duration
 
+	// The connections of Listener are closed under a lock, so their Close must not call the Transport.
 	Listener net.Listener                                                // accepts peers instead of Listen; Close closes it
 	Dial     func(ctx context.Context, address string) (net.Conn, error) // default a net.Dialer over tcp
 	Log      *slog.Logger                                                // peers found, lost and rejected; dropped payloads; default silent
