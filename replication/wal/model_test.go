@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/replication/internal/vfs"
 )
@@ -33,6 +34,11 @@ func TestLogAgreesWithLists(t *testing.T) {
 			},
 			"keep": func(t *rapid.T) {
 				must(w.keep(streams.Draw(t, "stream"), rapid.IntRange(0, 3).Draw(t, "newest")))
+			},
+			"replay": func(t *rapid.T) {
+				s := w.log.Stream(streams.Draw(t, "stream"))
+				f := habittest.Callback{Read: func() { must(s.Replay(func([]byte) error { return nil })) }}
+				f.Do(t, func() { must(s.Replay(func([]byte) error { f.Run(); return nil })) })
 			},
 			"close": func(*rapid.T) {
 				must(w.log.Close())

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -29,17 +30,16 @@ func (s *Stream) Replay(f func(record []byte) error) error {
 }
 
 // whileReading calls read without mu, and keeps all segments meanwhile; mu held on call and return.
-func (l *Log) whileReading(read func() error) error {
+func (l *Log) whileReading(read func() error) (err error) {
 	l.reading++
 	l.mu.Unlock()
-	err := read()
-	l.mu.Lock()
-	l.reading--
-	l.idle.Broadcast()
-	if gone := l.removeUnneeded(); err == nil {
-		err = gone
-	}
-	return err
+	defer func() {
+		l.mu.Lock()
+		l.reading--
+		l.idle.Broadcast()
+		err = cmp.Or(err, l.removeUnneeded())
+	}()
+	return read()
 }
 
 // part is the part of one segment that is to be read.
@@ -75,18 +75,7 @@ type replayer struct {
 
 func (p *replayer) run(l *Log, parts []part) error {
 	for _, part := range parts {
-		file, err := l.fs.Open(part.path)
-		if err != nil {
-			return fmt.Errorf("wal: %w", err)
-		}
-		err = p.segment(newReader(file, part.salt, part.end, true), part)
-		if _, ok := errors.AsType[*recordError](err); ok {
-			err = corrupt(part.path, err)
-		}
-		if closed := file.Close(); err == nil {
-			err = closed
-		}
-		if err != nil {
+		if err := p.file(l, part); err != nil {
 			return err // as it is, if it is f's
 		}
 	}
@@ -95,6 +84,19 @@ func (p *replayer) run(l *Log, parts []part) error {
 		return &CorruptionError{last.path, last.end, fmt.Sprintf("stream %q ends before record %d", p.name, p.next)}
 	}
 	return nil
+}
+
+func (p *replayer) file(l *Log, part part) (err error) {
+	file, err := l.fs.Open(part.path)
+	if err != nil {
+		return fmt.Errorf("wal: %w", err)
+	}
+	defer func() { err = cmp.Or(err, file.Close()) }()
+	err = p.segment(newReader(file, part.salt, part.end, true), part)
+	if _, ok := errors.AsType[*recordError](err); ok {
+		return corrupt(part.path, err)
+	}
+	return err
 }
 
 func (p *replayer) segment(r *reader, part part) error {
