@@ -18,6 +18,8 @@ var ErrNotFound = fmt.Errorf("cache: %w", coterie.ErrNotFound)
 
 // Local holds the values of a Cache in place of the built-in table, and evicts them by its own rules. It must be safe for
 // concurrent use. A Get after a Set returns the new value or none. Only the Cache may write to it.
+//
+// Its methods must not call the Cache, which may hold its lock. After a panic in Set or Delete, the Cache is empty.
 type Local[K comparable, V any] interface {
 	// Get returns the value of a key.
 	Get(key K) (V, bool)
@@ -31,7 +33,7 @@ type Local[K comparable, V any] interface {
 
 // Backing is the store behind a Cache. It must be safe for concurrent use, and its calls must end when their context is done.
 // After an error or a crash, [Behind] repeats a write, and all later writes wait for it. So under Behind, Store should
-// report a value that it can never accept in another way, and return nil.
+// report a value that it can never accept in another way, and return nil. A panic in a method becomes its error.
 type Backing[K comparable, V any] interface {
 	// Load returns the values of the keys that exist.
 	Load(ctx context.Context, keys []K) (map[K]V, error)
@@ -82,7 +84,8 @@ type Config[K comparable, V any] struct {
 	Options func(K, V) Options[K]
 	// OnEvict is called once for each value that leaves the cache. It is not called for a value that never entered. It runs
 	// without a lock, on the goroutine of a write, a load or the expiry, so calls may overlap and come in any order. It may
-	// call the Cache, but not Close. A reader, or the queue of Behind, may still hold the value. Default none.
+	// call the Cache, but not Close. A reader, or the queue of Behind, may still hold the value. Its panic is
+	// logged. Default none.
 	OnEvict func(key K, value V, cause Cause)
 
 	// Load fetches a missing value. It must return when its context is done. It may call the Cache, but must not wait for a

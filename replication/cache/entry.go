@@ -51,13 +51,10 @@ func (c *Cache[K, V]) put(u *update[K, V]) bool {
 	}
 	e := &entry[K, V]{Hash: hash, Weight: uint32(u.weight), Absent: u.absent}
 	e.Item.key = u.key
-	switch {
-	case c.cfg.Local == nil:
+	if c.cfg.Local == nil {
 		e.Item.value = u.value
-	case u.absent:
-		c.cfg.Local.Delete(u.key)
-	default:
-		c.cfg.Local.Set(u.key, u.value)
+	} else {
+		c.writeLocal(u.key, u.value, u.absent)
 	}
 	c.schedule(e, u.options)
 	c.links.remove(u.key)
@@ -81,20 +78,42 @@ func (c *Cache[K, V]) put(u *update[K, V]) bool {
 	return true
 }
 
-// remove takes an entry out of all indexes, and counts the cause. The entry may be nil.
+// writeLocal changes Config.Local. A panic there interrupts a write, which may not have removed all outdated entries yet.
+// So all entries leave.
+func (c *Cache[K, V]) writeLocal(key K, value V, absent bool) {
+	returned := false
+	defer func() {
+		if !returned {
+			c.removeAll(c.unlist)
+		}
+	}()
+	if absent {
+		c.cfg.Local.Delete(key)
+	} else {
+		c.cfg.Local.Set(key, value)
+	}
+	returned = true
+}
+
+// remove takes an entry out of the cache and out of Config.Local. The entry may be nil.
 func (c *Cache[K, V]) remove(e *entry[K, V], cause Cause) {
 	if e == nil {
 		return
 	}
+	c.unlist(e, cause)
+	if c.cfg.Local != nil {
+		c.writeLocal(e.Item.key, *new(V), true)
+	}
+}
+
+// unlist takes an entry out of all indexes, and counts the cause.
+func (c *Cache[K, V]) unlist(e *entry[K, V], cause Cause) {
 	c.noteEviction(e, cause)
 	c.table.remove(e)
 	c.policy.Remove(e)
 	c.expiry.Remove(e)
 	delete(c.failed, e.Item.key)
 	c.links.remove(e.Item.key)
-	if c.cfg.Local != nil {
-		c.cfg.Local.Delete(e.Item.key)
-	}
 }
 
 // evict removes an entry whose value has not changed. If the entry is in the middle of a chain of dependencies, its

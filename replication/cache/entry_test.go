@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 )
 
 // searched is a Local that counts the calls of Range.
@@ -105,5 +107,59 @@ func TestFailedRenewalOfAReplacedValueDelaysNoRenewal(t *testing.T) {
 		close(results)
 		require.Equal(t, "second", <-ask(t.Context(), c, "k"))
 		require.Equal(t, "loaded", <-ask(t.Context(), c, "k"))
+	})
+}
+
+// fragile is a Local that panics at one call.
+type fragile struct {
+	lastTen
+	calls int // until the panic
+}
+
+func (f *fragile) count() {
+	if f.calls--; f.calls == 0 {
+		panic(habittest.ErrPanic)
+	}
+}
+
+func (f *fragile) Get(key int) (int, bool) { f.count(); return f.lastTen.Get(key) }
+func (f *fragile) Set(key, value int)      { f.count(); f.lastTen.Set(key, value) }
+func (f *fragile) Delete(key int)          { f.count(); f.lastTen.Delete(key) }
+
+func TestAPanicOfALocalLeavesNoOutdatedValue(t *testing.T) {
+	for _, mode := range []WriteMode{Through, Behind, Around} {
+		for call := 1; call <= 3; call++ { // the two dependents, and the key
+			synctest.Test(t, func(t *testing.T) {
+				local := &fragile{lastTen: lastTen{}}
+				c := open(t, Config[int, int]{
+					Local: local, Write: mode, Backing: &rows{values: map[int]int{0: 1, 1: 1, 2: 1}},
+					Options: func(key, _ int) Options[int] { return Options[int]{DependsOn: []int{key - 1}} },
+				})
+				_, err := c.GetMany(t.Context(), []int{0, 1, 2})
+				require.NoError(t, err)
+				local.calls = call
+				require.True(t, habittest.Survive(func() { c.Set(t.Context(), 0, 2) }))
+				require.Zero(t, c.Len())
+				value, err := c.Get(t.Context(), 0)
+				require.NoError(t, err)
+				require.Equal(t, 2, value)
+			})
+		}
+	}
+}
+
+func TestAPanicOfALocalLeavesNoLoadThatNeverRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		local := &fragile{lastTen: lastTen{}}
+		c := open(t, Config[int, int]{
+			Local: local, TTL: time.Second, Stale: time.Hour, Backing: &rows{values: map[int]int{1: 10, 2: 20}},
+		})
+		require.NoError(t, c.Set(t.Context(), 2, 20))
+		time.Sleep(time.Minute)
+		local.calls = 1
+		require.True(t, habittest.Survive(func() { c.GetMany(t.Context(), []int{1, 2}) }))
+		value, err := c.Get(t.Context(), 1)
+		require.NoError(t, err)
+		require.Equal(t, 10, value)
 	})
 }

@@ -130,13 +130,18 @@ func (c *Cache[K, V]) Clear() {
 	defer c.reportEvictions()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.removeAll(c.remove)
+}
+
+// removeAll outdates all loads and writes in progress, and passes each entry to remove. The caller holds the lock.
+func (c *Cache[K, V]) removeAll(remove func(*entry[K, V], Cause)) {
 	c.applyHits()
 	for key := range c.loads {
 		c.outdateLoad(key)
 	}
 	c.changes.addAll()
 	for e := range c.table.all {
-		c.remove(e, ByDelete)
+		remove(e, ByDelete)
 	}
 }
 

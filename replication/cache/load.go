@@ -55,6 +55,7 @@ type read[K comparable, V any] struct {
 	key             K
 	value           V
 	found, answered bool
+	stale           bool        // the last join has answered with a stale value
 	load            *load[K, V] // for which the read waits
 }
 
@@ -93,16 +94,17 @@ func (c *Cache[K, V]) fetch(ctx context.Context, reads []read[K, V]) error {
 
 // join answers each open read from the cache, or attaches the read to a load.
 func (c *Cache[K, V]) join(ctx context.Context, reads []read[K, V], began uint64, repeated bool) {
+	for i := range reads { // before the first newLoad, because a panic of Config.Local would leave that load without a batch
+		r := &reads[i]
+		r.stale = !r.answered && !c.readFresh(r) && c.readStale(r)
+	}
 	var missing, stale []*load[K, V]
 	for i := range reads {
 		r := &reads[i]
-		if r.answered || c.readFresh(r) {
-			continue
+		if r.stale && c.loads[r.key] == nil && len(c.loads) < maxRenewals && c.now() >= c.failed[r.key].retryAt {
+			stale = append(stale, c.newLoad(r.key))
 		}
-		if c.readStale(r) {
-			if c.loads[r.key] == nil && len(c.loads) < maxRenewals && c.now() >= c.failed[r.key].retryAt {
-				stale = append(stale, c.newLoad(r.key))
-			}
+		if r.answered {
 			continue
 		}
 		if !repeated {

@@ -32,6 +32,7 @@ type Config[V any] struct {
 
 	// Load fetches a missing value at its home. It returns cache.ErrNotFound for a key that does not exist. Without Load,
 	// every miss is cache.ErrNotFound. The context is done when the key moves, and at most 4 s after the last reader has left.
+	// Load and Store must not wait for a call of the Node on their own key. A panic in either becomes its error.
 	Load func(ctx context.Context, key string) (V, error)
 	// Store writes the value of a Set to the database, at its home. Without Store, Set changes only the cache, and an
 	// eviction or a new home loses the value. All nodes need the same Load, Store, Tags and Codec.
