@@ -36,7 +36,7 @@ type SyncConfig struct {
 
 	Transport coterie.Transport // Start only: this node's transport; the Node does not close it
 	// Found receives the differences that a Node's periodic exchanges find. It runs on the node's goroutine, so it must
-	// not block or call the Node. It may keep the slice.
+	// not block or call the Node. It may keep the slice. Its panic stops the node.
 	Found func(peer coterie.NodeID, differences []Difference)
 	Log   *slog.Logger // Start only: logs malformed messages and failed exchanges; default silent
 }

@@ -137,24 +137,36 @@ func (x *Exchange) Differences() iter.Seq2[string, Side] {
 	}
 }
 
-// takeLefts yields the keys of a span. If yield returns false, the remaining keys come another time.
+// takeLefts yields the keys of a span. If yield returns false or panics, the remaining keys come another time.
 func (x *Exchange) takeLefts(s span, yield func(string, Side) bool) (more bool) {
-	more = true
-	var last uint64
-	x.tree.each(s, func(it item) bool {
-		switch {
-		case more:
-			x.stats.Differences++
-			more, last = yield(it.key, Left), it.place
-			return true
-		case it.place == last: // a span cannot begin between keys of one place
-			x.found = append(x.found, Difference{it.key, Left})
-			return true
+	var last item
+	defer func() {
+		if !more {
+			x.keepLefts(last, s.high)
 		}
-		x.lefts = append(x.lefts, span{it.place, s.high})
-		return false
+	}()
+	finished := true
+	x.tree.each(s, func(it item) bool {
+		x.stats.Differences++
+		last = it
+		finished = yield(it.key, Left)
+		return finished
 	})
-	return more
+	return finished
+}
+
+// keepLefts queues the keys after an item and below a place.
+func (x *Exchange) keepLefts(last item, high uint64) {
+	x.tree.each(span{last.place, high}, func(it item) bool {
+		switch {
+		case it.place != last.place:
+			x.lefts = append(x.lefts, span{it.place, high})
+			return false
+		case it.compare(last.place, last.key) > 0: // a span cannot begin between keys of one place
+			x.found = append(x.found, Difference{it.key, Left})
+		}
+		return true
+	})
 }
 
 func (x *Exchange) ask(q request) {

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 	"github.com/coterie-go/coterie/internal/wire"
 )
@@ -335,7 +336,7 @@ func TestLateAndRepeatedReplies(t *testing.T) {
 	require.ErrorIs(t, err, wire.ErrMalformed)
 }
 
-// Taking some differences and leaving the iterator loses none, also of those that are only known by their range.
+// Taking some differences and leaving the loop, by a break or a panic, loses none, also of those that are only known by their range.
 func TestDifferencesInPortions(t *testing.T) {
 	contents, _ := draw(seedOf(0), 3000, 0)
 	for i := range 100 {
@@ -357,14 +358,19 @@ func TestDifferencesInPortions(t *testing.T) {
 			require.NoError(t, err)
 		}
 		for range 3 {
-			for k, side := range x.Differences() {
-				_, twice := got[k]
-				require.False(t, twice)
-				got[k] = side
-				if len(got)%7 == 0 {
-					break
+			habittest.Survive(func() {
+				for k, side := range x.Differences() {
+					_, twice := got[k]
+					require.False(t, twice)
+					got[k] = side
+					if len(got)%7 == 0 {
+						break
+					}
+					if len(got)%11 == 0 {
+						panic(habittest.ErrPanic)
+					}
 				}
-			}
+			})
 		}
 	}
 	require.Equal(t, naive(contents, few), got)

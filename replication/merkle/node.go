@@ -99,8 +99,8 @@ func (n *Node) gather(e Found, c *call) {
 const differenceBytes = 32
 
 // Update calls f with the tree, between two steps of the node. The function must not block or call the Node. Batching
-// writes in one Update is faster. Update returns a wrapped ctx.Err() or coterie.ErrClosed only if f has not run and
-// never will.
+// writes in one Update is faster. A panic in f stops the node, and Update returns coterie.ErrClosed with a
+// [*host.PanicError]. Any other error means that f has not run and never will.
 func (n *Node) Update(ctx context.Context, f func(*Tree)) error {
 	return n.host.Do(ctx, func(_ time.Time, core *Core) { f(core.Tree()) })
 }
