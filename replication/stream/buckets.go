@@ -107,25 +107,48 @@ func (b *buckets[T, K, A]) admit(key K, cells int) error {
 	return nil
 }
 
-// edit returns a cell for a change, and makes the cell if necessary.
-func (b *buckets[T, K, A]) edit(s span, key K) (*cell[A], error) {
+// addToCell adds an event to a cell, and makes the cell if necessary. With revises, the value of the cell has left in a pane.
+// Add runs before any change, so that its panic leaves no cell without an event.
+func (b *buckets[T, K, A]) addToCell(s span, key K, event *T, revises bool) (*cell[A], error) {
+	var value A
 	in, i := b.find(s, key)
-	if i < 0 {
-		if err := b.admit(key, 1); err != nil {
-			return nil, err
-		}
-		if in == nil {
-			in = b.open(s)
-		}
+	if i >= 0 {
+		value = in.rows[i].value.value
+	} else if err := b.admit(key, 1); err != nil {
+		return nil, err
 	}
-	if in.tracked && len(in.changed) == 0 {
-		b.changed = append(b.changed, in)
+	if revises {
+		value = b.clone(value)
 	}
+	value = b.Add(value, *event)
+	if in == nil {
+		in = b.open(s)
+	}
+	b.noteChange(in)
 	if i < 0 {
 		i = in.insert(key)
 		b.cells++
 	}
-	return in.edit(i), nil
+	c := in.edit(i)
+	c.value = value
+	if revises {
+		c.revision++
+	}
+	return c, nil
+}
+
+// edit returns an existing cell for a change.
+func (b *buckets[T, K, A]) edit(s span, key K) *cell[A] {
+	in, i := b.find(s, key)
+	b.noteChange(in)
+	return in.edit(i)
+}
+
+// noteChange precedes a change of a bucket.
+func (b *buckets[T, K, A]) noteChange(in *bucket[K, A]) {
+	if in.tracked && len(in.changed) == 0 {
+		b.changed = append(b.changed, in)
+	}
 }
 
 // clone returns a value that Add and Combine may change.
@@ -138,12 +161,6 @@ func (b *buckets[T, K, A]) clone(value A) A {
 		b.op.broken = fmt.Errorf("stream: copy the value of a window: %w", err)
 	}
 	return value
-}
-
-// revise adds an event to a cell whose value has left in a pane.
-func (b *buckets[T, K, A]) revise(c *cell[A], event *T) {
-	c.value = b.Add(b.clone(c.value), *event)
-	c.revision++
 }
 
 func (b *buckets[T, K, A]) emit(s span, key K, value A, revision int64) {

@@ -62,13 +62,9 @@ func (f *fixed[T, K, A]) addCustom(event *T, t, mark instant) error {
 }
 
 func (f *fixed[T, K, A]) addTo(s span, key K, event *T) error {
-	c, err := f.edit(s, key)
-	switch {
-	case err != nil:
-	case s.end > f.op.reached:
-		c.value = f.Add(c.value, *event)
-	default:
-		f.revise(c, event)
+	revises := s.end <= f.op.reached
+	c, err := f.addToCell(s, key, event, revises)
+	if err == nil && revises {
 		f.emit(s, key, c.value, c.revision)
 	}
 	return err

@@ -12,8 +12,8 @@ import (
 
 // Flow is a sequence of values in a Task. It may have several consumers, which [Config.Build] connects.
 //
-// One goroutine calls the functions of all flows. They run again for events that a crash has undone, so they should
-// change only a [Part]. They must not call the Task.
+// One goroutine calls the functions of all flows and operators. They run again for events that a crash has undone, so they
+// should change only a [Part]. They must not call the Task.
 type Flow[T any] struct {
 	graph   *graph
 	arrival *arrival // describes the current value

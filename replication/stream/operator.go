@@ -14,6 +14,9 @@ import (
 
 // Operator is a running [Window] or [Pattern]. It keeps its state from one loop to the next.
 // It is not safe for concurrent use.
+//
+// A panic while the operator takes an event leaves that event out of the counters. With several spans, or in a revision of
+// a sliding window, the event may still be in some panes. Add and Combine run in the middle of a change, and must not call Save.
 type Operator[T, O any] struct {
 	time      func(T) time.Time
 	onLate    func(T, error)
@@ -172,7 +175,6 @@ var (
 
 // take passes an event to the engine, and counts it. It returns the error of a rejected event, or the report of a leap.
 func (o *Operator[T, O]) take(event *T, a *arrival) error {
-	o.counts.Read++
 	at := o.time(*event)
 	t := instantOf(at)
 	mark, err := o.watermark.event(a, t)
@@ -188,6 +190,7 @@ func (o *Operator[T, O]) take(event *T, a *arrival) error {
 			o.watermark.straggler(a, t, err == nil)
 		}
 	}
+	o.counts.Read++ // after the user's functions, so that their panic leaves the event uncounted
 	switch {
 	case err == nil:
 		o.counts.Taken++
@@ -231,15 +234,18 @@ func (o *Operator[T, O]) Restore(saved []byte) error {
 	if err != nil {
 		return fmt.Errorf("stream: %w", err)
 	}
-	before := *o
+	before, restored := *o, false
+	defer func() {
+		if !restored {
+			*o = before
+		}
+	}()
 	o.engine, o.broken = o.newEngine(o), nil
 	all := parts{{name: "operator", shape: shape, Part: &savedOperator[T, O]{operator: o}}}
 	if _, err = all.restore(saved, "", nil); err == nil {
 		err = all.loaded()
 	}
-	if err != nil {
-		*o = before
-	}
+	restored = err == nil
 	return err
 }
 

@@ -29,9 +29,9 @@ func (s *sessions[T, K, A]) add(event *T, t, mark instant, _ int) error {
 	if t < mark {
 		return ErrLate
 	}
-	c, err := s.edit(s.spanOf(t), s.Key(*event))
+	c, err := s.addToCell(s.spanOf(t), s.Key(*event), event, false)
 	if err == nil {
-		c.value, c.first, c.last = s.Add(c.value, *event), min(cmp.Or(c.first, t), t), max(c.last, t)
+		c.first, c.last = min(cmp.Or(c.first, t), t), max(c.last, t)
 	}
 	return err
 }
@@ -73,8 +73,8 @@ func (s *sessions[T, K, A]) closeAt(end instant) bool {
 			s.emit(span{c.first, end}, key, c.value, 0)
 			continue
 		}
-		next, _ := s.edit(s.spanOf(end), key) // both cells exist
-		c, _ = s.edit(s.closing.span, key)
+		next := s.edit(s.spanOf(end), key)
+		c = s.edit(s.closing.span, key)
 		next.first, next.value = c.first, s.Combine(c.value, next.value)
 		c.value = *new(A)
 	}

@@ -62,22 +62,33 @@ func (s *sliding[T, K, A]) add(event *T, t, mark instant, _ int) error {
 	if err := s.judge(end, mark); err != nil {
 		return err
 	}
-	key := s.Key(*event)
-	c, err := s.edit(span{max(lastStart, end-s.slide), min(lastStart+s.slide, end)}, key)
-	if err != nil {
-		return err
+	key, revises := s.Key(*event), end <= s.op.reached
+	_, err := s.addToCell(span{max(lastStart, end-s.slide), min(lastStart+s.slide, end)}, key, event, revises)
+	if err == nil && revises {
+		s.changeSums(func() { s.revise(key, end, min(s.op.reached, lastStart+s.size)) })
 	}
-	if end > s.op.reached {
-		c.value = s.Add(c.value, *event)
-		return nil
-	}
-	s.revise(c, event)
-	for ; end <= min(s.op.reached, lastStart+s.size); end += s.slide {
+	return err
+}
+
+// revise yields the panes of a key again, from one end to another, and recomputes the sums of the key.
+func (s *sliding[T, K, A]) revise(key K, first, last instant) {
+	*s.sumsOf(key), s.due = sums[A]{}, 0 // a new key can change nextEnd
+	for end := first; end <= last; end += s.slide {
 		s.emitAgain(span{end - s.size, end}, key)
 	}
-	*s.sumsOf(key), s.due = sums[A]{}, 0 // a new key can change nextEnd
 	s.fold(func(in *bucket[K, A]) (int, int) { i := in.find(key); return max(i, 0), i + 1 })
-	return nil
+}
+
+// changeSums calls change. If Combine panics there, the next window recomputes all sums, as after a restart.
+func (s *sliding[T, K, A]) changeSums(change func()) {
+	returned := false
+	defer func() {
+		if !returned {
+			s.end = 0
+		}
+	}()
+	change()
+	returned = true
 }
 
 func (s *sliding[T, K, A]) emitAgain(window span, key K) {
@@ -160,7 +171,7 @@ func (s *sliding[T, K, A]) nextEnd() instant {
 
 func (s *sliding[T, K, A]) closeAt(end instant) bool {
 	if s.end != end {
-		s.moveTo(end)
+		s.changeSums(func() { s.moveTo(end) })
 	}
 	from, to, ready := timeOf(end-s.size), timeOf(end), slices.Grow(s.op.ready, s.op.chunk)
 	i := s.cursor

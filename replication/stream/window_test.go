@@ -15,6 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
@@ -210,6 +211,82 @@ func TestWindowsAgreeWithTheOracleForEveryOrderThatWaitAllows(t *testing.T) {
 		require.Equal(t, want, finalPanes(t, panes))
 		require.Len(t, panes, len(want))
 	})
+}
+
+// The program recovers, and passes the event again unless the operator has counted it.
+func TestWindowsAgreeWithTheOracleAfterPanics(t *testing.T) {
+	testsize.Checks(t, 300, 50_000)
+	rapid.Check(t, func(t *rapid.T) {
+		w := drawWindow(t)
+		events := interleave(t, drawSources(t, w.Wait))
+		var user habittest.Callback
+		add, combine := w.Add, w.Combine
+		switch function := rapid.SampledFrom([]string{"Time", "Add", "Combine"}).Draw(t, "function"); {
+		case function == "Time":
+			w.Time = func(e event) time.Time { user.Run(); return eventTime(e) }
+		case function == "Add" && w.Assign.Func == nil:
+			w.Add = func(a []int, e event) []int { user.Run(); return add(a, e) }
+		default:
+			w.Combine = func(a, b []int) []int { user.Run(); return combine(a, b) }
+		}
+		o := must(w.Open())
+		user.Read = func() { o.Metrics() }
+		var panes []idsPane
+		for i, e := range events {
+			user.Do(t, func() {
+				for p, err := range o.Over(source([]event{e}, errPause)) {
+					if err == nil {
+						panes = append(panes, p)
+					}
+				}
+			})
+			panes = append(panes, feed(o)...)
+			if m := o.Metrics(); m.Taken == uint64(i) && rapid.Bool().Draw(t, "again") {
+				panes = append(panes, feed(o, e)...)
+			}
+			if o.Metrics().Taken == uint64(i) {
+				events = events[:i]
+				break
+			}
+		}
+		require.Equal(t, slowPanes(w.Assign, events), finalPanes(t, append(panes, collect(o.Over(source(at())))...)))
+		require.Equal(t, OperatorMetrics{Read: uint64(len(events)), Taken: uint64(len(events))}, o.Metrics())
+	})
+}
+
+func TestAPanicInARevisionSparesLaterWindows(t *testing.T) {
+	w, fails := ids(Sliding(seconds(4), seconds(1))), false
+	combine := w.Combine
+	w.Revise, w.Combine = time.Minute, func(a, b []int) []int {
+		if fails {
+			panic(habittest.ErrPanic)
+		}
+		return combine(a, b)
+	}
+	o := must(w.Open())
+	feed(o, at(1, 3, 5)...)
+	fails = true
+	require.True(t, habittest.Survive(func() { feed(o, at(2)...) }))
+	fails = false
+	require.Contains(t, show(collect(o.Over(source(at())))), "2-6[2 3 5]")
+}
+
+func TestAPanicInRestoreLeavesTheStateUnchanged(t *testing.T) {
+	fails := false
+	step := Is(func(event) bool {
+		if fails {
+			panic(habittest.ErrPanic)
+		}
+		return true
+	})
+	o := must(pattern(10, step, step, step).Open())
+	feed(o, at(1)...)
+	saved := must(o.Save())
+	feed(o, at(2)...)
+	before := must(o.Save())
+	fails = true
+	require.True(t, habittest.Survive(func() { o.Restore(saved) }))
+	require.Equal(t, before, must(o.Save()))
 }
 
 // risingwavelabs/risingwave#23270.
