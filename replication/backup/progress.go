@@ -21,7 +21,8 @@ type Progress struct {
 }
 
 // WithProgress returns a Set of the same backups, whose calls report to f after each block of at most 64 KiB.
-// The calls of f do not overlap, and the work waits for them. A nil f gets no reports.
+// The calls of f do not overlap, and the work waits for them. So f must not call the Set, apart from List, Info and Origin.
+// A nil f gets no reports.
 func (s *Set) WithProgress(f func(Progress)) *Set {
 	with := &Set{files: s.files, locks: s.locks}
 	if f != nil {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"runtime"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -222,4 +223,19 @@ func FuzzFile(f *testing.F) {
 			require.ErrorAs(t, err, new(*backup.FileError))
 		}
 	})
+}
+
+// exiting is a Source that ends its goroutine, as a mock does that calls testing.T.FailNow.
+type exiting struct{}
+
+func (exiting) Freeze(context.Context) (backup.View, error) {
+	runtime.Goexit()
+	return nil, nil
+}
+
+func TestTakeFailsIfASourceEndsItsGoroutine(t *testing.T) {
+	f := newDirectory()
+	_, err := f.Take(t.Context(), sources{"a": newMVCC(), "b": exiting{}})
+	require.ErrorContains(t, err, "Goexit")
+	require.Empty(t, must(f.files.Names()))
 }

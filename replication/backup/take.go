@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie/clock"
+	"github.com/coterie-go/coterie/internal/catch"
 	"github.com/coterie-go/coterie/replication/sealed"
 )
 
@@ -232,11 +233,14 @@ func eachGroup(ctx context.Context, groups []string, f func(ctx context.Context,
 	var wg sync.WaitGroup
 	for i, group := range groups {
 		wg.Go(func() {
-			err := f(running, i, group)
-			if stopped := running.Err() != nil && ctx.Err() == nil; err != nil && (!stopped || !errors.Is(err, context.Canceled)) {
-				errs[i] = groupError(group, err)
-				stop()
-			}
+			err := catch.ErrGoexit // a group that never returns must not pass for a success
+			defer func() {
+				if stopped := running.Err() != nil && ctx.Err() == nil; err != nil && (!stopped || !errors.Is(err, context.Canceled)) {
+					errs[i] = groupError(group, err)
+					stop()
+				}
+			}()
+			err = f(running, i, group)
 		})
 	}
 	wg.Wait()
