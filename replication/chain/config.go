@@ -27,7 +27,7 @@ type Config struct {
 	// updates of its own object. A command must change nothing of other objects, and a query must see nothing of them;
 	// nil stands for all objects. Without these functions the state is one object. Leave them out where any command may
 	// end expired data. They are called from several goroutines, and never with an empty command, which counts as one
-	// of all objects. CommandKey also gets the command of a consensus.Settler.
+	// of all objects. CommandKey also gets the command of a consensus.Settler. They must not call the Node.
 	CommandKey func(command []byte) []byte
 	QueryKey   func(query []byte) []byte
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // masterTimeout is how long one call of the master may take.
@@ -18,6 +19,7 @@ func (n *Node) attend() {
 	}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+	var failing notice.Lasting // a master fails for a moment at each of its elections
 	for {
 		select {
 		case <-n.ctx.Done():
@@ -27,6 +29,9 @@ func (n *Node) attend() {
 		}
 		if err := n.consult(); err != nil && n.ctx.Err() == nil {
 			n.cfg.Log.Debug("master", "node", n.cfg.ID, "err", err)
+			if failing.Due() {
+				n.cfg.Log.Warn("calls of Config.Master keep failing, so the view may not change", "node", n.cfg.ID, "err", err)
+			}
 		}
 		timer.Reset(n.cfg.Poll)
 	}

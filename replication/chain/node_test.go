@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -628,4 +630,25 @@ func TestRealNetworkAndFiles(t *testing.T) {
 			require.NoError(t, tr.Close())
 		}
 	}
+}
+
+// unreachable is a master whose reads fail.
+type unreachable struct{ alone }
+
+func (*unreachable) Read(context.Context, []byte) ([]byte, error) {
+	return nil, errors.New("no route to the master")
+}
+
+func TestALastingFailureOfTheMasterIsLogged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		c := newCluster(t, func(cfg *chain.Config) {
+			if cfg.Lease = 10 * time.Second; cfg.ID == "a" {
+				cfg.Master, cfg.Log = new(unreachable), slog.New(slog.NewTextHandler(&log, nil))
+			}
+		})
+		time.Sleep(3 * time.Minute)
+		c.close()
+		require.Equal(t, 1, strings.Count(log.String(), "no route to the master"), log.String())
+	})
 }
