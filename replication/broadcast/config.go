@@ -67,8 +67,8 @@ type Config struct {
 
 	Transport coterie.Transport // this node's transport; not closed by the Node
 	Journal   coterie.Journal   // not closed by the Node
-	// Handle receives the events Delivered, Missed and Behind, on the goroutine of the host. It must not block, and may
-	// not call the Node. nil drops them.
+	// Handle receives the events Delivered, Missed and Behind, on the goroutine of the host. It must not block, and must
+	// not call the Node, apart from Confirm. Its panic stops the node. nil drops the events.
 	Handle func(event any)
 	Log    *slog.Logger // default silent
 }

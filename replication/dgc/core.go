@@ -53,7 +53,7 @@ type Config struct {
 	// Only Start uses these fields.
 	Transport coterie.Transport // required; not closed by the Node
 	Journal   coterie.Journal   // required; not closed by the Node
-	Handle    func(event any)   // gets Received and Freed; must not block or call the Node; required
+	Handle    func(event any)   // gets Received and Freed; must not block or call the Node; a panic stops the node; required
 	Log       *slog.Logger      // default silent
 
 	// AcceptJournal makes the other nodes accept this node's journal, although they have met a later one; Start only. Set it for one

@@ -67,8 +67,9 @@ func (n *Node) handle(_ time.Time, event any) {
 }
 
 // Do runs f with the Core, and returns the error of f when its calls are durable. It is not a transaction: the calls before
-// an error or a crash may stay. The function f must not block. If ctx or the node ends after f has run, the error is also
-// [coterie.ErrUnknownOutcome]. Just after Start, Do waits for the peers to recognise the journal, for at most 1 s.
+// an error or a crash may stay. The function f must not block or call the Node, and its panic stops the node.
+// If ctx or the node ends after f has run, the error is also [coterie.ErrUnknownOutcome].
+// Just after Start, Do waits for the peers to recognise the journal, for at most 1 s.
 func (n *Node) Do(ctx context.Context, f func(*Core) error) (result error) {
 	if err := n.host.Admit(ctx); err != nil {
 		return fmt.Errorf("dgc: %w", err)

@@ -56,7 +56,7 @@ type Config struct {
 	Transport coterie.Transport // required by Start; not closed by the Node
 	Journal   coterie.Journal   // required by Start; not closed by the Node
 	// Handle receives the events about hints, rejection and anti-entropy, on the node's goroutine. It must not block and
-	// may not call the Node. If it is nil, the events are dropped.
+	// must not call the Node. Its panic stops the node. If it is nil, the events are dropped.
 	Handle func(event any)
 	Log    *slog.Logger // Start only; nil is silent
 

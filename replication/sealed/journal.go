@@ -62,6 +62,7 @@ func NewJournal(below coterie.Journal, cfg Config) (*Journal, error) {
 }
 
 // Replay implements coterie.Journal. A record that cannot be opened gives an [*Error], also at the end of the journal.
+// The function f must not call the Journal, whose methods run one at a time.
 func (j *Journal) Replay(f func(record []byte) error) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -56,8 +56,8 @@ type Config struct {
 	Remember   int           // senders of which it is remembered what came, those heard of last; default 65,536
 
 	Transport coterie.Transport // this node's transport; not closed by the Node
-	// Handle gets each Delivered, on the goroutine of the host. It must not block, and may not call the Node. nil drops
-	// them.
+	// Handle gets each Delivered, on the goroutine of the host. It must not block, and must not call the Node. Its panic
+	// stops the node. nil drops the messages.
 	Handle func(Delivered)
 	Log    *slog.Logger // default silent
 

@@ -29,6 +29,7 @@ type Config struct {
 	Root    coterie.NodeID   // the member that starts busy and learns the end; all others start idle; required
 	Job     uint64           // identifies the job; messages of another job are rejected
 	// Send queues a message for Received at another node or at this node. It must not call a Node. Required.
+	// A panic in Send can lose work or repeat a signal, so give up the job afterwards.
 	Send     func(to coterie.NodeID, message []byte)
 	MaxBytes int // limits the unacknowledged work; default 64 MiB
 }
