@@ -2,6 +2,7 @@ package cache
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/catch"
+	"github.com/coterie-go/coterie/internal/notice"
 )
 
 // dirty is a write that the store lacks.
@@ -148,6 +150,7 @@ func (b *writeBehind[K, V]) run(ctx context.Context) {
 	cfg := &b.cache.cfg
 	ticker := time.NewTicker(max(cfg.MaxDelay/2, time.Millisecond))
 	defer ticker.Stop()
+	var panics notice.Limiter
 	for failing := false; ; {
 		select {
 		case <-ctx.Done():
@@ -157,7 +160,9 @@ func (b *writeBehind[K, V]) run(ctx context.Context) {
 		}
 		// Close does not cancel a batch: a cancelled write could reach the store after a newer write.
 		err := b.cache.Flush(context.WithoutCancel(ctx))
-		if err != nil && !failing {
+		_, panicked := errors.AsType[*catch.PanicError](err)
+		newPanic := panicked && panics.Due("") // an outage must not hide a bug
+		if newPanic || err != nil && !failing {
 			cfg.Log.Warn("cache: writes to the store fail", "err", err)
 		} else if err == nil && failing {
 			cfg.Log.Info("cache: writes to the store succeed again")

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
@@ -50,5 +51,29 @@ func TestABatchHasThirtySecondsByDefault(t *testing.T) {
 		began := time.Now()
 		require.ErrorIs(t, c.Flush(t.Context()), context.DeadlineExceeded)
 		require.Equal(t, 30*time.Second, time.Since(began))
+	})
+}
+
+// worsening is a store whose first write fails, and whose later writes panic.
+type worsening struct {
+	rows
+	failed bool
+}
+
+func (w *worsening) Store(context.Context, map[int]int) error {
+	if w.failed {
+		panic("bug")
+	}
+	w.failed = true
+	return errors.New("down")
+}
+
+func TestAnOutageOfTheStoreHidesNoPanic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log testkit.Log
+		c := open(t, Config[int, int]{Write: Behind, Backing: new(worsening), Log: log.Logger()})
+		require.NoError(t, c.Set(t.Context(), 1, 1))
+		time.Sleep(time.Minute)
+		require.Regexp(t, `^.*down.*\n.*panic: bug.*behind_test.go.*\n$`, log.String())
 	})
 }
