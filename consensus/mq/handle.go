@@ -17,6 +17,9 @@ import (
 func (w *worker) run(ctx context.Context, d Delivery) {
 	held, stopExtending, stop := w.hold(d)
 	finish := func(err error) {
+		if err != nil { // Process returns only its first error, and none after a stop
+			w.log(slog.LevelWarn, "mq: the broker has not recorded an outcome, so the message may come again", d, "err", err)
+		}
 		if err != nil && !errors.Is(err, ErrStale) {
 			w.fail(err)
 		}
@@ -84,6 +87,13 @@ func (w *worker) watchOverdue(d Delivery, returned <-chan struct{}) {
 	}
 	w.log(level, text, d, "overdue", overdue, "workers", w.Workers)
 	<-returned
+}
+
+// reportSlowStop logs the handlers that still keep Process from returning, 5 s after their contexts were cancelled.
+func (w *worker) reportSlowStop() {
+	if w.Log != nil {
+		w.Log.Warn("mq: the stop waits for handlers whose contexts are done", "queue", w.Queue, "handlers", len(w.busy))
+	}
 }
 
 // settle takes the outcome of a handler. The context held has ended if the delivery is lost. The error comes from the broker.

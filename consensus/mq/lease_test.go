@@ -160,7 +160,7 @@ func TestWorkerLimitsTheTimeOfHandlersAndLogsRarely(t *testing.T) {
 		}
 		close(freed)
 		c.ErrorIs(stop(), context.Canceled)
-		c.Equal([]int{2, 2}, []int{strings.Count(log.String(), "WARN"), strings.Count(log.String(), "DEBUG")})
+		c.Equal([]int{3, 2}, []int{strings.Count(log.String(), "WARN"), strings.Count(log.String(), "DEBUG")})
 
 		err := Worker{Workers: 1, Timeout: -1}.Work(c.ctx, func(context.Context, Delivery) error { return errors.ErrUnsupported })
 		c.ErrorContains(err, "Worker.Broker")

@@ -26,7 +26,10 @@ var ErrPermanent = errors.New("mq: permanent failure")
 // The delay replaces the backoff of the queue, and may exceed [Queue].MaxBackoff. A delay under 1 ns counts as 1 ns, and one over
 // [MaxDuration] as MaxDuration. The attempt counts towards [Queue].MaxFailures, and [ErrPermanent] takes precedence.
 //
-// If the broker cannot delay a retry, Work gives the message back and returns [errors.ErrUnsupported].
+// The delay does not apply if a stop has cancelled the handler's context, or if the delivery is lost. Such an attempt is no
+// failure. A message of an AtMostOnce queue never comes again.
+//
+// If the broker cannot delay a retry, Work gives the message back and returns [errors.ErrUnsupported], unless it is already stopping.
 func RetryAfter(delay time.Duration) error {
 	return retryAfterError(min(max(delay, 1), MaxDuration))
 }
@@ -90,13 +93,16 @@ type Worker struct {
 	Timeout time.Duration
 	// Grace is the time that the running handlers get to finish when Work stops. Work takes no new messages then, and returns as
 	// soon as the last handler is settled. The contexts of the handlers are cancelled only at the end of this time, and lack
-	// the deadline of Work's context. Keep it 5 s below the time after which your process is killed. Default 0.
+	// the deadline of Work's context. Work still waits for a handler that ignores that cancellation.
+	// Keep Grace 5 s below the time after which your process is killed. Default 0.
 	Grace time.Duration
 	// Log gets each of these events at the level Debug, and one of each kind in ten minutes at a higher level. Default silent.
 	//   - Warn: a handler has failed, or has not returned a second after its Timeout.
-	//   - Error: a handler has panicked, with its stack; such overdue handlers hold all workers.
+	//   - Warn: the broker has not recorded the outcome of a handler, so a finished job may run again.
+	//   - Error: a handler has panicked, with its stack.
+	//   - Error: handlers that ignore their Timeout hold all workers.
 	//
-	// It also gets a warning when results wait for space.
+	// It also gets a warning when results wait for space, and when a stop takes 5 s longer than Grace.
 	Log *slog.Logger
 }
 
@@ -120,8 +126,9 @@ func (cfg Worker) Process(ctx context.Context, handle Handler) error {
 	cleanup, cancel := withGrace(working)
 	defer cancel()
 	w := worker{Worker: cfg, handle: handle, working: working, cleanup: cleanup, fail: fail}
-	defer w.running.Wait()
 	w.busy, w.jobs = make(chan struct{}, cfg.Workers), make(chan Delivery, min(cfg.Workers, 256))
+	defer context.AfterFunc(cleanup, w.reportSlowStop)()
+	defer w.running.Wait()
 	defer close(w.jobs)
 	for paused := false; ctx.Err() == nil; {
 		w.busy <- struct{}{} // waits for a free worker

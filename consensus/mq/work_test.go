@@ -213,3 +213,47 @@ func TestPanicOfAHandlerIsLoggedWithItsStack(t *testing.T) {
 		})
 	}
 }
+
+// unacknowledging is a Broker that rejects each acknowledgement.
+type unacknowledging struct {
+	Broker
+	err error
+}
+
+func (b unacknowledging) Commit(ctx context.Context, batch Batch) (Receipt, error) {
+	if len(batch.Ack) > 0 {
+		return Receipt{}, b.err
+	}
+	return b.Broker.Commit(ctx, batch)
+}
+
+func TestLostAcknowledgementIsLogged(t *testing.T) {
+	for _, failure := range []error{ErrStale, io.ErrClosedPipe} {
+		onOneNode(t, func(c *cluster) {
+			c.queue(Queue{Name: "q"})
+			c.publish(Message{Topic: "q", ID: "done"})
+			var log testkit.Log
+			ctx, cancel := context.WithCancel(c.ctx)
+			w := Worker{Broker: unacknowledging{c, failure}, Queue: "q", Workers: 1, Grace: time.Second, Log: log.Logger()}
+			c.Equal(context.Canceled, w.Work(ctx, func(context.Context, Delivery) error {
+				cancel()
+				return nil
+			}))
+			c.Regexp(`^[^\n]*WARN.*not recorded.*id=done.*`+failure.Error()+`"\n$`, log.String())
+		})
+	}
+}
+
+func TestHandlerThatHoldsUpAStopIsLogged(t *testing.T) {
+	onOneNode(t, func(c *cluster) {
+		c.queue(Queue{Name: "q"})
+		c.publish(Message{Topic: "q"})
+		var log testkit.Log
+		c.run(Worker{Workers: 2, Grace: time.Second, Log: log.Logger()}, func(context.Context, Delivery) error {
+			time.Sleep(time.Minute)
+			return nil
+		})()
+		c.Regexp(`^[^\n]*WARN.*the stop waits.*handlers=1\n$`, log.String())
+		c.EqualValues(1, c.info("q").Acknowledged)
+	})
+}
