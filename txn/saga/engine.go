@@ -62,8 +62,8 @@ type live struct {
 	trouble string
 }
 
-// Engine runs sagas. It owns one goroutine for each unfinished saga, one for each running step, and one while it writes
-// the journal. All have ended when Close returns. Its methods are safe for concurrent use.
+// Engine runs sagas. It owns one goroutine for each unfinished saga, up to two for each running step, and one while it
+// writes the journal. All have ended when Close returns. Its methods are safe for concurrent use.
 type Engine struct {
 	cfg   Config
 	kinds map[string]*kind

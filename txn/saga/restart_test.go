@@ -108,6 +108,20 @@ func TestFailuresThatALaterAttemptMendsAreLogged(t *testing.T) {
 	})
 }
 
+func TestStuckSagaIsLoggedAfterAFailureOfTheSameStep(t *testing.T) {
+	var log testkit.Log
+	step := saga.Step{
+		Name: "pay",
+		Do:   func(context.Context, saga.Call) ([]byte, error) { return make([]byte, 2<<20), nil },
+		Undo: func(context.Context, saga.Call) error { return saga.Rejected(errors.New("no refund")) },
+	}
+	cfg := saga.Config{Definitions: []saga.Definition{{Name: "trip", Steps: []saga.Step{step}}}, Log: log.Logger()}
+	inBubble(t, cfg, func(t *testing.T, e *saga.Engine) {
+		require.ErrorIs(t, e.Run(t.Context(), "trip", "1", nil), saga.ErrStuck)
+		require.Regexp(t, `^.*WARN.*definition=trip.*result of.*\n.*WARN.*undo=true.*no refund.*\n.*ERROR.*stuck.*no refund.*\n$`, log.String())
+	})
+}
+
 func TestStepThatEndsItsGoroutineHasFailed(t *testing.T) {
 	for _, parallel := range []bool{false, true} {
 		t.Run(fmt.Sprint("parallel=", parallel), func(t *testing.T) {

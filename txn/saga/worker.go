@@ -191,12 +191,15 @@ func (w *worker) doOnce(ctx context.Context, s *Step, call Call) (value []byte, 
 	defer cancel()
 	err = w.attempt(call, func() (err error) {
 		value, err = s.Do(ctx, call)
+		if err == nil && len(value) > maxBlob {
+			return fmt.Errorf("result of %d bytes: %w", len(value), ErrTooLarge)
+		}
 		return err
 	})
-	if err == nil && len(value) > maxBlob {
-		return nil, fmt.Errorf("result of %d bytes: %w", len(value), ErrTooLarge)
+	if err != nil {
+		return nil, err
 	}
-	return slices.Clone(value), err
+	return slices.Clone(value), nil
 }
 
 // attempt runs Do or Undo, and makes an error of a panic or of runtime.Goexit. An engine that went down by a panic would meet the
@@ -204,20 +207,27 @@ func (w *worker) doOnce(ctx context.Context, s *Step, call Call) (value []byte, 
 func (w *worker) attempt(call Call, f func() error) error {
 	err := catch.Apart(f)
 	_, rejected := errors.AsType[*rejection](err)
-	if err == nil || rejected || w.e.cfg.Log == nil {
-		return err
+	_, panicked := catch.Panicked(err)
+	switch {
+	case err == nil, rejected && !call.Undo:
+	case panicked:
+		w.log(slog.LevelError, "saga: step panicked", call, err)
+	case w.e.ctx.Err() == nil: // else the next start repeats the step
+		w.log(slog.LevelWarn, "saga: step failed", call, err)
 	}
-	level, text := slog.LevelWarn, "saga: step failed"
-	if _, ok := catch.Panicked(err); ok {
-		level, text = slog.LevelError, "saga: step panicked"
-	} else if w.e.ctx.Err() != nil {
-		return err // the next start repeats the step
+	return err
+}
+
+// log writes a line about a call. Repeats of the text for one function get the level Debug.
+func (w *worker) log(level slog.Level, text string, call Call, err error) {
+	if w.e.cfg.Log == nil {
+		return
 	}
-	if !w.e.warnings.Due(text + " " + call.Step) {
+	if !w.e.warnings.Due(fmt.Sprintf("%s %q %q %t", text, w.kind.name, call.Step, call.Undo)) {
 		level = slog.LevelDebug
 	}
-	w.e.cfg.Log.Log(w.e.ctx, level, text, "id", call.Saga, "step", call.Step, "undo", call.Undo, "attempt", call.Attempt, "err", err)
-	return err
+	w.e.cfg.Log.Log(w.e.ctx, level, text,
+		"definition", w.kind.name, "id", call.Saga, "step", call.Step, "undo", call.Undo, "attempt", call.Attempt, "err", err)
 }
 
 // pause waits before the next try; false if ctx is done first.
@@ -269,7 +279,8 @@ func (w *worker) backward() (stuck bool) {
 // undo compensates one step, with retries, and notes it; false if it failed too often or the engine stops.
 func (w *worker) undo(s *Step, results map[string][]byte) bool {
 	for attempt := 1; ; attempt++ {
-		err := w.undoOnce(s, Call{Saga: w.id, Step: s.Name, Undo: true, Attempt: attempt, Input: w.input, Results: results})
+		call := Call{Saga: w.id, Step: s.Name, Undo: true, Attempt: attempt, Input: w.input, Results: results}
+		err := w.undoOnce(s, call)
 		if err == nil {
 			return w.e.commit(&record{kind: recordUndone, id: w.id, step: s.Name}) == nil
 		}
@@ -277,6 +288,9 @@ func (w *worker) undo(s *Step, results map[string][]byte) bool {
 		w.live.trouble = fmt.Sprintf("undo of step %q: %v", s.Name, err)
 		w.e.mu.Unlock()
 		if attempt >= w.e.cfg.UndoAttempts {
+			if w.e.ctx.Err() == nil {
+				w.log(slog.LevelError, "saga: stuck; mend the cause, and call Retry", call, err)
+			}
 			return false
 		}
 		w.e.retries.Add(1)
