@@ -34,7 +34,8 @@ type Config struct {
 	// the keys that go with an ended lease. Default none.
 	//
 	// A panic rejects the Txn with ErrInvalid too. The stack goes to the log of the replica, or to slog.Default if a state machine
-	// of yours holds the Store in a named field. Mending that panic changes a result, so it needs a new ValidateVersion.
+	// of yours holds the Store in a named field. One panic in ten minutes has the level Error, and the others Debug.
+	// Mending a panic changes a result, so it needs a new ValidateVersion.
 	// Only a panic with a *coterie.FormatError stops the replica, as in [Store.Apply].
 	Validate func(before, after View, changes []Event) error
 	// ValidateVersion is the version of Validate, a number of your own. Change it whenever Validate decides differently than

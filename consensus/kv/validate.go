@@ -1,7 +1,9 @@
 package kv
 
 import (
+	"context"
 	"errors"
+	"log/slog"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/catch"
@@ -23,9 +25,11 @@ func (s *Store) validate(c *change) error {
 	if newer, ok := panicked.Value.(*coterie.FormatError); ok {
 		panic(newer) // replicas of a newer version may accept the change
 	}
+	level := slog.LevelDebug
 	if s.warnings.Due("Validate") {
-		replica.LogOf(&s.sharedLog).Error("kv: Config.Validate panicked, and the write is rejected",
-			"revision", before.Revision(), "panic", panicked.Value, "stack", panicked.Stack)
+		level = slog.LevelError
 	}
+	replica.LogOf(&s.sharedLog).Log(context.Background(), level, "kv: Config.Validate panicked, and the write is rejected",
+		"revision", before.Revision(), "panic", panicked.Value, "stack", panicked.Stack)
 	return errValidatePanicked
 }

@@ -47,7 +47,7 @@ func TestPanicOfValidateRejectsTheWriteAndIsLoggedAlsoInAReplay(t *testing.T) {
 		for range 2 {
 			var lines strings.Builder
 			cfg.StateMachine = embedding{newLog(t, Config{Validate: needsAValue}).s}
-			cfg.Log = slog.New(slog.NewTextHandler(&lines, &slog.HandlerOptions{Level: slog.LevelError}))
+			cfg.Log = slog.New(slog.NewTextHandler(&lines, &slog.HandlerOptions{Level: slog.LevelDebug}))
 			node, err := raft.Start(cfg)
 			require.NoError(t, err)
 			c := newClient(t, node)
@@ -61,7 +61,9 @@ func TestPanicOfValidateRejectsTheWriteAndIsLoggedAlsoInAReplay(t *testing.T) {
 			_, err = c.Get(t.Context(), "port")
 			require.NoError(t, err)
 			require.NoError(t, node.Close())
-			require.Regexp(t, `^[^\n]*Validate panicked.*index out of range.*needsAValue[^\n]*\n$`, lines.String())
+			require.Regexp(t, `ERROR.*Validate panicked.*index out of range.*needsAValue`, lines.String())
+			require.Equal(t, 1, strings.Count(lines.String(), "level=ERROR"))
+			require.Regexp(t, `DEBUG.*Validate panicked.*needsAValue`, lines.String())
 		}
 	})
 }

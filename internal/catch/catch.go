@@ -1,4 +1,4 @@
-// Package catch turns the panic of a user's function into an error that keeps the stack.
+// Package catch turns the panic of a user's function into an error that keeps the stack, or finishes a loop before the panic goes on.
 //
 // It is for a function whose failure must not end the process: a cache's loader, or a step that would run again after each restart.
 // It is also for a function that runs in the middle of a change, which must end before the panic goes on.
@@ -23,7 +23,7 @@ type PanicError struct {
 // Error returns the value and the stack.
 func (e *PanicError) Error() string { return fmt.Sprintf("panic: %v\n%s", e.Value, e.Stack) }
 
-// Resume panics with the original value, which is what recover then returns. If the process ends, it also prints the
+// Resume panics again, and recover then returns the original value. If the process ends, it also prints the
 // original stack.
 func (e *PanicError) Resume() {
 	defer func() { panic(e.Value) }()

@@ -100,7 +100,7 @@ func (f Directory) Load(s File, restore func(io.Reader) error) error {
 	if err != nil {
 		return f.wrong(s.Name, err)
 	}
-	defer r.Close() // read only: an error loses nothing
+	defer func() { _ = r.Close() }() // read only: nothing is lost
 	content := eof.NewReader(r)
 	err = restore(content)
 	err = cmp.Or(content.Err(), err) // restore may have taken a failed read for the end, or for damage

@@ -71,7 +71,7 @@ func (w *worsening) Store(context.Context, map[int]int) error {
 func TestAnOutageOfTheStoreHidesNoPanic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log testkit.Log
-		c := open(t, Config[int, int]{Write: Behind, Backing: new(worsening), Log: log.Logger()})
+		c := open(t, Config[int, int]{MaxEntries: 10, Write: Behind, Backing: new(worsening), Log: log.Logger()})
 		require.NoError(t, c.Set(t.Context(), 1, 1))
 		time.Sleep(time.Minute)
 		require.Regexp(t, `^.*down.*\n.*panic: bug.*behind_test.go.*\n$`, log.String())

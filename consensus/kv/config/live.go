@@ -39,7 +39,8 @@ type Config[T any] struct {
 	Prefix  string     // the prefix of all keys; default "config/"
 	Default T          // the value before the first Put, as version 0; it is not validated
 	// Validate may reject a value. A panic rejects the value too, and the error then has the stack. Validate must be safe for
-	// concurrent use. It may call Get, Current and Err, but not History, which calls Validate. Default none.
+	// concurrent use. It may call Get, Current and Err, but not History, which calls Validate.
+	// Open calls Validate too, before you have the Live. Default none.
 	Validate func(T) error
 	// Codec encodes the values. The default is JSON that rejects unknown fields. With membership.JSON, older readers ignore
 	// new fields instead. A field that the stored value lacks is zero: it does not come from Default.
