@@ -199,6 +199,9 @@ func (d *Delta) UnmarshalJSON([]byte) error { return wire.RefuseJSON(d) }
 // AppendBinary appends the encoding of the whole text. It is the same as the encoding of Since with the zero Vector. It
 // fails only inside a watcher: see [Text.Watch].
 func (t *Text) AppendBinary(b []byte) ([]byte, error) {
+	if t.halfDone { // within the first operation, Since would give an empty text
+		return b, errHalfDone
+	}
 	d, err := t.Since(clock.Vector{})
 	if err != nil {
 		return b, err

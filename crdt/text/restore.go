@@ -50,10 +50,10 @@ func (t *Text) restore(id coterie.NodeID, s span, text string) (Delta, error) {
 	if err := t.room(h, 1, len(text)); err != nil {
 		return Delta{}, err
 	}
-	t.advance(h, t.replicas[h].upto+1)
-	o := op{id: id, seq: t.replicas[h].upto, span: s, text: text}
+	o := op{id: id, seq: t.replicas[h].upto + 1, span: s, text: text}
 	t.each(s, func(at, _, _ uint32) { o.gen = max(o.gen, t.blocks[at].gen+1) })
 	t.revive(h, &o, false)
+	t.advance(h, o.seq) // a watcher must not see a version that covers half an operation
 	t.notifyDelayed()
 	return Delta{op: o}, nil
 }

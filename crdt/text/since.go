@@ -11,16 +11,16 @@ import (
 
 // Since returns the changes that a replica with version v lacks. For the zero Vector it returns the whole text. It
 // returns ErrBehind if v does not cover the events that Stable has collected, because their deletions are no longer
-// known. Send that replica the whole text instead.
+// known. Send that replica the whole text instead. Any other error occurs only inside a watcher: see [Text.Watch].
 func (t *Text) Since(v clock.Vector) (Delta, error) {
-	if t.halfDone {
-		return Delta{}, errHalfDone
-	}
 	if behind(v, t.frontier) {
 		return Delta{}, fmt.Errorf("%w: %v lacks part of %v", ErrBehind, v, t.frontier)
 	}
 	if v.Covers(t.Version()) {
 		return Delta{}, nil
+	}
+	if t.halfDone {
+		return Delta{}, errHalfDone
 	}
 	d := Delta{base: v.Clone(), upto: t.Version(), gone: t.frontier.Clone()}
 	known := make([]uint32, len(t.replicas))

@@ -23,9 +23,12 @@ type Change struct {
 // Watch calls f with every change, after the change is made and before the call that makes it returns. Call cancel to
 // end the notifications.
 //
-// The function f may read the text, which shows this change and no later one. It must not change the text. One
-// operation may make several changes, as the merge of a whole text does. Before the last of them, Since and the
-// encoding return an error, and f must not call Clone.
+// The function f may read the text, which shows this change and no later one. It must not change the text.
+//
+// One operation may make several changes: a remote deletion, an undo, or the merge of a Delta from Since. Before its last change:
+//   - Since gives an empty Delta for a replica that lacks only this operation, and an error for other replicas.
+//   - The encoding gives an error. Ignore these errors, because f is called again.
+//   - Clone gives a damaged copy. So call it in f only after the encoding has succeeded.
 //
 // If f panics, the call still makes all its changes, and every watcher gets them. Then the panic reaches the caller.
 // Other replicas get the lost Delta through Since.

@@ -62,6 +62,13 @@ func TestWatchersSeeEveryChange(t *testing.T) {
 				require.Equal(t, string(shown), saved.String())
 			}
 		})
+		var mirror Text
+		x.Watch(func(Change) { // a mirror that keeps up gets no error, and nothing of half an operation
+			keptUp := mirror.Version().Covers(x.Version())
+			d, err := x.Since(mirror.Version())
+			require.True(t, err == nil || !keptUp, err)
+			require.NoError(t, mirror.Merge(d))
+		})
 		var remote []Delta
 		for range rapid.IntRange(1, 30).Draw(t, "steps") {
 			switch rapid.IntRange(0, 5).Draw(t, "who") {
@@ -85,11 +92,25 @@ func TestWatchersSeeEveryChange(t *testing.T) {
 			require.Equal(t, whole(t, twin.text), whole(t, x))
 			require.Equal(t, x.String(), string(shown))
 			require.Equal(t, x.String(), saved.String())
+			require.Equal(t, x.String(), mirror.String())
 		}
 		cancel()
 		insert(t, x, "a", 0, "x")
 		require.Len(t, shown, x.Len()-1)
 	})
+}
+
+func TestWatcherThatSendsDeltasGetsNoError(t *testing.T) {
+	var source, hub, peer Text
+	insert(t, &source, "a", 0, "hello")
+	insert(t, &source, "a", 2, "XX")
+	hub.Watch(func(Change) {
+		d, err := hub.Since(peer.Version())
+		require.NoError(t, err)
+		require.NoError(t, peer.Merge(d))
+	})
+	require.NoError(t, hub.Merge(whole(t, &source)))
+	require.Equal(t, "heXXllo", peer.String())
 }
 
 func TestWatchersOutliveAPanicInRewind(t *testing.T) {
