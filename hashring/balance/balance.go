@@ -118,7 +118,7 @@ type backend[B comparable] struct {
 	// The times of the first and the newest request since a request has ended, as pool.stamp gives them.
 	waitingSince, askedAt atomic.Int64 // waitingSince is 0 if there is no such request
 
-	judging sync.Mutex // is held from a failure to the verdict of Config.Eject; taken before the other mutexes
+	judging sync.Mutex // keeps other results away until Config.Eject has judged a failure; taken before the other mutexes
 
 	mu        sync.Mutex // guards the fields below
 	weight    float64
@@ -344,6 +344,10 @@ func (p *pool[B]) pick(choose func(live *lineup[B], now time.Time) *backend[B]) 
 func (p *pool[B]) done(picked Picked[B], r Result) {
 	now := p.cfg.Now()
 	took := max(now.Sub(picked.began), 0).Seconds()
+	if p.cfg.Eject != nil {
+		picked.b.judging.Lock()
+		defer picked.b.judging.Unlock()
+	}
 	if r.Err == nil {
 		p.succeeded(picked, now, took, r.Load)
 	} else {
@@ -375,8 +379,6 @@ func (p *pool[B]) succeeded(picked Picked[B], now time.Time, took, load float64)
 
 func (p *pool[B]) failed(picked Picked[B], now time.Time, took float64) {
 	b := picked.b
-	b.judging.Lock()
-	defer b.judging.Unlock()
 	b.mu.Lock()
 	b.end(false)
 	b.latency = max(b.latency, took, math.Float64frombits(p.lastLatency.Load()))
@@ -401,6 +403,10 @@ func (p *pool[B]) failed(picked Picked[B], now time.Time, took float64) {
 
 func (p *pool[B]) eject(b *backend[B], now time.Time, d time.Duration) {
 	b.mu.Lock()
+	if b.failures == 0 { // SetHealthy has overruled the verdict meanwhile
+		b.mu.Unlock()
+		return
+	}
 	wasEjected := !b.until.IsZero()
 	b.until, b.out = now.Add(d), d
 	b.ejections++

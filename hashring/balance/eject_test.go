@@ -79,3 +79,33 @@ func TestRequestsThatFailTogetherEjectOnce(t *testing.T) {
 	stats, _ := r.Stats(0)
 	require.Equal(t, []int{1, 1, len(requests)}, []int{int(calls.Load()), stats.Ejections, stats.Failures})
 }
+
+// Each change that overlaps Eject must have the effect that it has after the ejection.
+func TestChangesDuringEjectCountAfterIt(t *testing.T) {
+	for name, wantFailures := range map[string]int{"SetHealthy": 0, "success": 1} {
+		t.Run(name, func(t *testing.T) {
+			var r *RoundRobin[int]
+			var success Picked[int]
+			var running sync.WaitGroup
+			r, err := NewRoundRobin(Config[int]{Eject: func(int, Stats) time.Duration {
+				if name == "SetHealthy" {
+					require.NoError(t, r.SetHealthy(0, true))
+				} else {
+					running.Go(func() { success.Done(Result{}) })
+					time.Sleep(time.Millisecond) // users' code takes time
+				}
+				return time.Hour
+			}}, 0)
+			require.NoError(t, err)
+			success, err = r.Pick("")
+			require.NoError(t, err)
+			failure, err := r.Pick("")
+			require.NoError(t, err)
+			failure.Done(Result{Err: io.EOF})
+			running.Wait()
+			stats, _ := r.Stats(0)
+			require.Equal(t, wantFailures, stats.Failures)
+			require.Equal(t, wantFailures > 0, stats.Ejected)
+		})
+	}
+}
