@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/catch"
 )
 
 // CallConfig configures CallWith. The zero value asks all nodes at once.
@@ -284,9 +285,7 @@ func (c *call[T]) handOver() {
 			r.cancel(nil)
 		}
 	}
-	for _, f := range slices.Concat(canceled, c.failed) {
-		c.cfg.Stragglers.report(f.Node, f.Err)
-	}
+	catch.Each(slices.Concat(canceled, c.failed), func(f NodeError) { c.cfg.Stragglers.report(f.Node, f.Err) })
 }
 
 // fill starts as many calls as a quorum needs if no more nodes fail. Without hedging it starts all calls.

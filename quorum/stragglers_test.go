@@ -96,7 +96,11 @@ func TestStragglersReportEachMissingCopy(t *testing.T) {
 
 func TestPanicOfReportLeavesNoRequestBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		stragglers := quorum.Stragglers{Report: func(quorum.NodeError) { panic(habittest.ErrPanic) }}
+		reports := 0
+		stragglers := quorum.Stragglers{Report: func(quorum.NodeError) {
+			reports++
+			panic(habittest.ErrPanic)
+		}}
 		stragglers.Close() // so the caller's goroutine reports d and e
 		var running atomic.Int32
 		call := quorum.CallWith(t.Context(), quorum.CallConfig{Stragglers: &stragglers}, quorum.Majority("a", "b", "c", "d", "e"), nil,
@@ -111,6 +115,7 @@ func TestPanicOfReportLeavesNoRequestBehind(t *testing.T) {
 		require.True(t, habittest.Survive(func() { _, _ = call.Wait() }))
 		synctest.Wait()
 		require.Zero(t, running.Load())
+		require.Equal(t, 2, reports)
 	})
 }
 
