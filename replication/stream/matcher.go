@@ -121,8 +121,7 @@ func (m *matcher[T, K]) add(event *T, t, mark instant, source int) error {
 	if err != nil {
 		return err
 	}
-	serial := m.op.counts.Read + 1 // the operator counts the event afterwards
-	e := &held[T, K]{savedEvent: savedEvent[T]{Event: *event, Time: t, Source: source}, serial: serial, passes: passes, history: h}
+	e := &held[T, K]{savedEvent: savedEvent[T]{Event: *event, Time: t, Source: source}, serial: m.op.counts.Read, passes: passes, history: h}
 	e.row = m.stored.push(e.serial)
 	m.stored.rows[e.row].value = e
 	m.hold(e, key)

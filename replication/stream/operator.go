@@ -175,6 +175,13 @@ var (
 
 // take passes an event to the engine, and counts it. It returns the error of a rejected event, or the report of a leap.
 func (o *Operator[T, O]) take(event *T, a *arrival) error {
+	o.counts.Read++
+	judged := false
+	defer func() {
+		if !judged { // a function of the user has panicked
+			o.counts.Read--
+		}
+	}()
 	at := o.time(*event)
 	t := instantOf(at)
 	mark, err := o.watermark.event(a, t)
@@ -190,7 +197,7 @@ func (o *Operator[T, O]) take(event *T, a *arrival) error {
 			o.watermark.straggler(a, t, err == nil)
 		}
 	}
-	o.counts.Read++ // after the user's functions, so that their panic leaves the event uncounted
+	judged = true
 	switch {
 	case err == nil:
 		o.counts.Taken++

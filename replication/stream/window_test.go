@@ -230,9 +230,9 @@ func TestWindowsAgreeWithTheOracleAfterPanics(t *testing.T) {
 			w.Combine = func(a, b []int) []int { user.Run(); return combine(a, b) }
 		}
 		o := must(w.Open())
-		user.Read = func() { o.Metrics() }
 		var panes []idsPane
 		for i, e := range events {
+			user.Read = func() { require.EqualValues(t, i+1, o.Metrics().Read) }
 			user.Do(t, func() {
 				for p, err := range o.Over(source([]event{e}, errPause)) {
 					if err == nil {
