@@ -33,8 +33,8 @@ func (m *ORMap[K, V]) init() *ormap[K] {
 //	delta := m.Update("k", func(v *crdt.ORSet[string]) crdt.ORSet[string] { v.Add(id, "x"); v.Add(id, "y"); return *v })
 //
 // The callback may read the map's keys and values. It must not clone, encode or merge from the map, or call its Context,
-// AppendDigest or Diff, because the change is half done. After a panic the changes through the pointer stay, as if
-// their delta was lost.
+// AppendDigest or Diff, because the change is half done. After a panic the changes by the value's methods stay, as if
+// their delta was lost. An assignment to *v is dropped then.
 //
 // Update ignores the callback's result. It records the changes to *v and builds the delta from them. Returning another
 // value does not store that value.

@@ -15,7 +15,7 @@ import (
 // crdt to a Replicated. A *text.Text already is one.
 //
 // A Node calls the methods, and so the watchers of a text, on its own goroutine. They must not call the Node. Their panic stops
-// the node, except within the function of Update or View.
+// the node, except within the function of Update or View. The undoing of a failed Update calls them outside that function.
 type Replicated interface {
 	// AppendBinary appends the whole state.
 	AppendBinary(b []byte) ([]byte, error)

@@ -20,6 +20,7 @@ var ErrNotFound = fmt.Errorf("cache: %w", coterie.ErrNotFound)
 // concurrent use. A Get after a Set returns the new value or none. Only the Cache may write to it.
 //
 // Its methods must not call the Cache, which may hold its lock. After a panic in Set or Delete, the Cache is empty.
+// The Local keeps its values until it evicts them, but the Cache does not serve them.
 type Local[K comparable, V any] interface {
 	// Get returns the value of a key.
 	Get(key K) (V, bool)
