@@ -26,7 +26,7 @@ func (t *Text) CheckBinary(b []byte) error {
 func (t *Text) AppendDigest(b []byte) ([]byte, error) { return t.Version().AppendBinary(b) }
 
 // AppendDiff appends the encoding of the changes that the replica with the given digest lacks. It appends
-// nothing if that replica has all changes.
+// nothing if that replica has all changes. Apart from a malformed digest, it has the errors of [Text.Since].
 func (t *Text) AppendDiff(b, digest []byte) ([]byte, error) {
 	var v clock.Vector
 	if err := v.UnmarshalBinary(digest); err != nil {

@@ -32,11 +32,11 @@ func (t *Text) takeState(d *Delta) error {
 	for o := range d.ops {
 		t.applyNews(o, uint32(version.Get(o.id)))
 	}
-	for id, n := range d.upto.All() {
-		t.reach(t.handle(id), uint32(n))
-	}
 	if version.Len() > 0 && !version.Covers(d.gone) {
 		t.catchUp(d, version)
+	}
+	for id, n := range d.upto.All() { // after all changes, so that no watcher sees a version that covers half a state
+		t.reach(t.handle(id), uint32(n))
 	}
 	t.finish(d.gone) // events that are stable at the sender are now stable here
 	t.notifyDelayed()

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/coterie-go/coterie/clock"
 	"github.com/coterie-go/coterie/internal/testkit/habittest"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
@@ -111,6 +112,22 @@ func TestWatcherThatSendsDeltasGetsNoError(t *testing.T) {
 	})
 	require.NoError(t, hub.Merge(whole(t, &source)))
 	require.Equal(t, "heXXllo", peer.String())
+}
+
+func TestVersionRisesWithTheLastChangeOfACatchUp(t *testing.T) {
+	var source, absent Text
+	insert(t, &source, "a", 0, "abcde")
+	require.NoError(t, absent.Merge(whole(t, &source)))
+	_, err := source.Delete("a", 3, 2)
+	require.NoError(t, err)
+	insert(t, &source, "a", 0, "Z")
+	all := source.Version()
+	source.Stable(all, clock.Vector{})
+	source.Stable(all, all)
+	var complete []bool
+	absent.Watch(func(Change) { complete = append(complete, absent.Version().Covers(all)) })
+	require.NoError(t, absent.Merge(whole(t, &source)))
+	require.Equal(t, []bool{false, true}, complete)
 }
 
 func TestWatchersOutliveAPanicInRewind(t *testing.T) {
