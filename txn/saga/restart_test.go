@@ -108,6 +108,21 @@ func TestFailuresThatALaterAttemptMendsAreLogged(t *testing.T) {
 	})
 }
 
+func TestRejectionAndTheStepsThatItCancelsAreNotLogged(t *testing.T) {
+	var log testkit.Log
+	steps := []saga.Step{{Parallel: []saga.Step{
+		{Name: "pay", Do: func(context.Context, saga.Call) ([]byte, error) { return nil, saga.Rejected(errors.New("no funds")) }},
+		{Name: "book", Do: func(ctx context.Context, _ saga.Call) ([]byte, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}},
+	}}}
+	inBubble(t, saga.Config{Definitions: []saga.Definition{{Name: "trip", Steps: steps}}, Log: log.Logger()}, func(t *testing.T, e *saga.Engine) {
+		require.ErrorIs(t, e.Run(t.Context(), "trip", "1", nil), saga.ErrCompensated)
+		require.Empty(t, log.String())
+	})
+}
+
 func TestStuckSagaIsLoggedAfterAFailureOfTheSameStep(t *testing.T) {
 	var log testkit.Log
 	step := saga.Step{

@@ -215,8 +215,9 @@ type Config struct {
 	Retain       int             // finished sagas remembered, the newest, so that an ID is not done twice, and no more than 64 MiB of them; default 10,000
 	UndoAttempts int             // calls of one Undo before the saga is Stuck; default 10
 	MaxBackoff   time.Duration   // longest pause between tries; default 1 min
-	// Log gets failed attempts at the level Warn, apart from the rejections of Do. It gets panics and stuck sagas at the level Error.
-	// Repeats for the same Do or Undo within ten minutes have the level Debug. Default silent.
+	// Log gets failed attempts at the level Warn, apart from cancelled attempts and the rejections of Do. It gets panics and
+	// stuck sagas at the level Error. Repeats for the same Do or Undo within ten minutes have the level Debug.
+	// Default silent.
 	Log *slog.Logger
 }
 

@@ -187,10 +187,10 @@ func (w *worker) do(ctx context.Context, s *Step, results map[string][]byte) (at
 }
 
 func (w *worker) doOnce(ctx context.Context, s *Step, call Call) (value []byte, err error) {
-	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
+	limited, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
-	err = w.attempt(call, func() (err error) {
-		value, err = s.Do(ctx, call)
+	err = w.attempt(ctx, call, func() (err error) {
+		value, err = s.Do(limited, call)
 		if err == nil && len(value) > maxBlob {
 			return fmt.Errorf("result of %d bytes: %w", len(value), ErrTooLarge)
 		}
@@ -204,7 +204,7 @@ func (w *worker) doOnce(ctx context.Context, s *Step, call Call) (value []byte, 
 
 // attempt runs Do or Undo, and makes an error of a panic or of runtime.Goexit. An engine that went down by a panic would meet the
 // same step at its next start, and no saga would come to its end. A failure is logged, because a later attempt may hide it.
-func (w *worker) attempt(call Call, f func() error) error {
+func (w *worker) attempt(ctx context.Context, call Call, f func() error) error {
 	err := catch.Apart(f)
 	_, rejected := errors.AsType[*rejection](err)
 	_, panicked := catch.Panicked(err)
@@ -212,7 +212,7 @@ func (w *worker) attempt(call Call, f func() error) error {
 	case err == nil, rejected && !call.Undo:
 	case panicked:
 		w.log(slog.LevelError, "saga: step panicked", call, err)
-	case w.e.ctx.Err() == nil: // else the next start repeats the step
+	case ctx.Err() == nil: // else the saga is cancelled or the engine stops, and the step is not to blame
 		w.log(slog.LevelWarn, "saga: step failed", call, err)
 	}
 	return err
@@ -307,5 +307,5 @@ func (w *worker) undoOnce(s *Step, call Call) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return w.attempt(call, func() error { return s.Undo(ctx, call) })
+	return w.attempt(w.e.ctx, call, func() error { return s.Undo(ctx, call) })
 }
