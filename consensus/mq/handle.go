@@ -89,10 +89,10 @@ func (w *worker) watchOverdue(d Delivery, returned <-chan struct{}) {
 	<-returned
 }
 
-// reportSlowStop logs the handlers that still keep Process from returning, 5 s after their contexts were cancelled.
+// reportSlowStop logs the deliveries that still keep Process from returning, 5 s after their contexts were cancelled.
 func (w *worker) reportSlowStop() {
-	if w.Log != nil {
-		w.Log.Warn("mq: the stop waits for handlers whose contexts are done", "queue", w.Queue, "handlers", len(w.busy))
+	if n := len(w.busy); n > 0 && w.Log != nil {
+		w.Log.Warn("mq: the stop waits for handlers that ignore their context, or for the broker", "queue", w.Queue, "deliveries", n)
 	}
 }
 

@@ -253,7 +253,7 @@ func TestHandlerThatHoldsUpAStopIsLogged(t *testing.T) {
 			time.Sleep(time.Minute)
 			return nil
 		})()
-		c.Regexp(`^[^\n]*WARN.*the stop waits.*handlers=1\n$`, log.String())
+		c.Regexp(`^[^\n]*WARN.*the stop waits.*deliveries=1\n$`, log.String())
 		c.EqualValues(1, c.info("q").Acknowledged)
 	})
 }
