@@ -123,6 +123,19 @@ func TestRejectionAndTheStepsThatItCancelsAreNotLogged(t *testing.T) {
 	})
 }
 
+func TestStepThatMissesTheDeadlineOfItsSagaIsLogged(t *testing.T) {
+	var log testkit.Log
+	step := saga.Step{Name: "book", Do: func(ctx context.Context, _ saga.Call) ([]byte, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}}
+	d := saga.Definition{Name: "trip", Steps: []saga.Step{step}, Timeout: time.Second}
+	inBubble(t, saga.Config{Definitions: []saga.Definition{d}, Log: log.Logger()}, func(t *testing.T, e *saga.Engine) {
+		require.ErrorIs(t, e.Run(t.Context(), "trip", "1", nil), saga.ErrCompensated)
+		require.Regexp(t, "WARN.*step=book", log.String())
+	})
+}
+
 func TestStuckSagaIsLoggedAfterAFailureOfTheSameStep(t *testing.T) {
 	var log testkit.Log
 	step := saga.Step{

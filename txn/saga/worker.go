@@ -212,7 +212,7 @@ func (w *worker) attempt(ctx context.Context, call Call, f func() error) error {
 	case err == nil, rejected && !call.Undo:
 	case panicked:
 		w.log(slog.LevelError, "saga: step panicked", call, err)
-	case ctx.Err() == nil: // else the saga is cancelled or the engine stops, and the step is not to blame
+	case !errors.Is(ctx.Err(), context.Canceled): // a cancelled step is not to blame
 		w.log(slog.LevelWarn, "saga: step failed", call, err)
 	}
 	return err
