@@ -102,7 +102,7 @@ type Worker struct {
 	//   - Error: a handler has panicked, with its stack.
 	//   - Error: handlers that ignore their Timeout hold all workers.
 	//
-	// It also gets a warning when results wait for space, and when a stop takes 5 s longer than Grace.
+	// It also gets a warning when results wait for space, and when deliveries hold up a stop for 5 s beyond Grace.
 	Log *slog.Logger
 }
 
