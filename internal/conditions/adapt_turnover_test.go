@@ -3,9 +3,11 @@ package conditions
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/embed"
 	"github.com/coterie-go/coterie/consensus/paxos"
 	"github.com/coterie-go/coterie/consensus/raft"
@@ -162,10 +164,18 @@ func swapRPC(g *group, r replacement) error {
 	})
 }
 
+// swapSwim waits until the departure is known. Otherwise members crash faster than the others can detect it, and most gossip
+// goes to crashed members.
 func swapSwim(g *group, r replacement) error {
 	return errors.Join(
 		g.joinWithKeys(r),
 		operate(g, without(g.up(), r.after...), func(ctx context.Context, n *swim.Node) error { return n.Leave(ctx) }),
+		operate(g, r.staying, func(_ context.Context, n *swim.Node) error {
+			if m, known := n.Member(r.old); known && m.State.Liveness() != coterie.Dead {
+				return fmt.Errorf("%s is still %v", r.old, m.State)
+			}
+			return nil
+		}),
 	)
 }
 

@@ -91,6 +91,7 @@ var limits = map[int][]string{
 		"`twophase` runs without `Peers` here. Its coordinator waits forever for a participant that crashes for good before its acknowledgement.",
 		"Each new member of `broadcast-gossip` keeps a message for `Keep` again. While members join more often than that, only `MaxBytes` bounds the messages.",
 		"With `swim`, `scuttlebutt` and both broadcasts, the application copies its data to a new member.",
+		"With `swim`, each replacement waits until the members have noticed the departure. If members crash faster than that, news can take over 30 s.",
 	},
 	21: {
 		"One message must cross a link within the election timeout, or within `Timeout` with `leaderless`. At 1 MiB/s, keep values below about 700 KiB, or raise the timeout.",
