@@ -19,14 +19,26 @@ import (
 // is an estimate, which leaves out data behind pointers and interfaces within a state. The error is about a malformed
 // history or model.
 func Linearizable[S, In, Out any](ctx context.Context, h History[In, Out], m Model[S, In, Out]) (Result, error) {
-	name := strings.TrimSpace("linearizable " + m.Name)
+	return judgeHistory(ctx, "linearizable", h, m, linearizable)
+}
+
+// judgeHistory validates a history and a model, and then judges by check. The property names the question in the result.
+func judgeHistory[S, In, Out any](ctx context.Context, property string, h History[In, Out], m Model[S, In, Out],
+	check func(context.Context, History[In, Out], *Model[S, In, Out]) finding,
+) (Result, error) {
+	name := strings.TrimSpace(property + " " + m.Name)
 	if err := m.check(); err != nil {
 		return Result{Model: name}, err
 	}
 	if err := h.Validate(); err != nil {
 		return Result{Model: name}, err
 	}
-	return linearizable(ctx, h, m.withDefaults()).on(len(h)).result(name), nil
+	model := m.withDefaults()
+	f := check(ctx, h, model)
+	if model.readsWrite { // the check has relied on a wrong ReadOnly
+		f = check(ctx, h, model)
+	}
+	return f.on(len(h)).result(name), nil
 }
 
 // linearizable judges a valid history by a model with its defaults set.
@@ -69,7 +81,7 @@ func linearizableKey[S, In, Out any](ctx context.Context, h History[In, Out], op
 func judgeKey[S, In, Out any](ctx context.Context, h History[In, Out], ops []int32, m *Model[S, In, Out]) (finding, *search[S, In, Out]) {
 	h.sortByCall(ops)
 	if m.decide != nil {
-		if f, ok := m.decide(h, ops); ok {
+		if f, ok := m.decide(h, ops, m.Init()); ok {
 			return f, nil
 		}
 	}

@@ -11,6 +11,10 @@ import (
 // of the data type, In is a request of a client, Out is the response. Step or Choices, and Init, are required; the rest
 // makes checking faster and reports clearer. Its functions must be pure, and must not change the states that they
 // receive.
+//
+// You may change the fields of a model of this package. After a change of Step or Key, registers and queues lose their
+// special algorithms, and take the general search. If your Step lets a read change the state, also set ReadOnly to nil.
+// A check corrects ReadOnly only after it has seen such a read with a response.
 type Model[S, In, Out any] struct {
 	Name string // for reports
 
@@ -42,8 +46,14 @@ type Model[S, In, Out any] struct {
 	// Describe, if set, says in a few words what an operation did. out is nil if unknown.
 	Describe func(in In, out *Out) string
 
+	// origin identifies the functions for which ReadOnly and the shortcuts below were written.
+	origin origin
+
+	// readsWrite is set when a changed Step has contradicted the built-in ReadOnly, which then reports false.
+	readsWrite bool
+
 	// decide, if set, judges the operations ops of one key by a faster way than search, unless it returns false.
-	decide func(h History[In, Out], ops []int32) (finding, bool)
+	decide func(h History[In, Out], ops []int32, initial S) (finding, bool)
 
 	// foresee, if set, changes a copy of the model for the search of the operations ops of one key. The Step of the
 	// copy also rejects states from which the later responses of ops cannot come.
@@ -60,7 +70,7 @@ type Model[S, In, Out any] struct {
 	memory int
 
 	// refute, if set, finds that a history is not sequential, without search, or returns false.
-	refute func(ctx context.Context, h History[In, Out]) (finding, bool)
+	refute func(ctx context.Context, h History[In, Out], initial S) (finding, bool)
 }
 
 // check returns an error that names the missing fields.
@@ -76,8 +86,9 @@ func (m *Model[S, In, Out]) check() error {
 	return nil
 }
 
-// withDefaults returns a copy with Equal, ReadOnly and Describe set.
+// withDefaults returns a copy for one check, with Equal, ReadOnly and Describe set.
 func (m Model[S, In, Out]) withDefaults() *Model[S, In, Out] {
+	m.adaptToChanges()
 	if m.Equal == nil {
 		m.Equal = func(a, b S) bool { return any(a) == any(b) }
 	}

@@ -1,7 +1,6 @@
 package consistency
 
 import (
-	"context"
 	"fmt"
 	"hash/maphash"
 	"maps"
@@ -62,25 +61,21 @@ func Register[V comparable](initial V) Model[V, Access[V], Answer[V]] {
 		}
 		return step(state, in, out)
 	}
-	return m
+	return builtIn(m)
 }
 
 // CASRegister is a register for each key with compare-and-set.
 func CASRegister[V comparable](initial V) Model[V, Access[V], Answer[V]] {
-	return Model[V, Access[V], Answer[V]]{
+	return builtIn(Model[V, Access[V], Answer[V]]{
 		Name:     "compare-and-set register",
 		Init:     func() V { return initial },
 		Equal:    func(a, b V) bool { return a == b },
 		Key:      func(in Access[V]) string { return in.Key },
 		ReadOnly: readOnlyAccess[V],
 		Describe: describeAccess[V],
-		decide: func(h History[Access[V], Answer[V]], ops []int32) (finding, bool) {
-			return decideRegister(h, ops, initial)
-		},
+		decide:   decideRegister[V],
 		clusters: registerClusters[V],
-		refute: func(ctx context.Context, h History[Access[V], Answer[V]]) (finding, bool) {
-			return refuteSequential(ctx, h, initial)
-		},
+		refute:   refuteSequential[V],
 		Step: func(state V, in Access[V], out *Answer[V]) (V, bool) {
 			switch in.Kind {
 			case Read:
@@ -100,7 +95,7 @@ func CASRegister[V comparable](initial V) Model[V, Access[V], Answer[V]] {
 			}
 			return state, false
 		},
-	}
+	})
 }
 
 // KV is a key-value store of strings with append; a key that was never written holds "".
@@ -117,7 +112,7 @@ func KV() Model[string, Access[string], Answer[string]] {
 		}
 		return step(state, in, out)
 	}
-	return m
+	return builtIn(m)
 }
 
 func readOnlyAccess[V comparable](in Access[V], out *Answer[V]) bool {
@@ -151,7 +146,7 @@ func MultiRegister[V comparable](initial V) Model[map[string]V, []Access[V], []V
 		}
 		return initial
 	}
-	return Model[map[string]V, []Access[V], []V]{
+	return builtIn(Model[map[string]V, []Access[V], []V]{
 		Name:  "multi-register",
 		Init:  func() map[string]V { return nil },
 		Equal: func(a, b map[string]V) bool { return maps.Equal(a, b) },
@@ -194,7 +189,7 @@ func MultiRegister[V comparable](initial V) Model[map[string]V, []Access[V], []V
 			}
 			return next, true
 		},
-	}
+	})
 }
 
 // CounterKind is the kind of a [CounterIn].
@@ -219,7 +214,7 @@ type CounterIn struct {
 
 // Counter is a counter for each key, from 0; Out is the count.
 func Counter() Model[int64, CounterIn, int64] {
-	return Model[int64, CounterIn, int64]{
+	return builtIn(Model[int64, CounterIn, int64]{
 		Name:  "counter",
 		Init:  func() int64 { return 0 },
 		Equal: func(a, b int64) bool { return a == b },
@@ -249,5 +244,5 @@ func Counter() Model[int64, CounterIn, int64] {
 			}
 			return state, false
 		},
-	}
+	})
 }

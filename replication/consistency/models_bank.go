@@ -21,7 +21,7 @@ type BankOut struct {
 // Bank is a bank whose accounts start with the given balances; a transfer that is not covered is rejected.
 func Bank(balances ...int64) Model[[]int64, BankIn, BankOut] {
 	balances = slices.Clone(balances)
-	return Model[[]int64, BankIn, BankOut]{
+	return builtIn(Model[[]int64, BankIn, BankOut]{
 		Name:     "bank",
 		Init:     func() []int64 { return balances },
 		Equal:    slices.Equal[[]int64],
@@ -52,5 +52,5 @@ func Bank(balances ...int64) Model[[]int64, BankIn, BankOut] {
 			next[in.To] += in.Amount
 			return next, out == nil || out.OK
 		},
-	}
+	})
 }

@@ -37,7 +37,7 @@ type SetOut[E cmp.Ordered] struct {
 
 // Set is a set; its state is sorted.
 func Set[E cmp.Ordered]() Model[[]E, SetIn[E], SetOut[E]] {
-	return Model[[]E, SetIn[E], SetOut[E]]{
+	return builtIn(Model[[]E, SetIn[E], SetOut[E]]{
 		Name:  "set",
 		Init:  func() []E { return nil },
 		Equal: slices.Equal[[]E],
@@ -77,7 +77,7 @@ func Set[E cmp.Ordered]() Model[[]E, SetIn[E], SetOut[E]] {
 			}
 			return state, false
 		},
-	}
+	})
 }
 
 // QueueIn is a client's request to a queue. It takes the oldest value out or, with Enqueue, adds Value.
@@ -95,7 +95,7 @@ type QueueOut[V comparable] struct {
 
 // Queue is a queue, first in, first out.
 func Queue[V comparable]() Model[[]V, QueueIn[V], QueueOut[V]] {
-	return Model[[]V, QueueIn[V], QueueOut[V]]{
+	return builtIn(Model[[]V, QueueIn[V], QueueOut[V]]{
 		Name:     "queue",
 		Init:     func() []V { return nil },
 		Equal:    slices.Equal[[]V],
@@ -125,7 +125,7 @@ func Queue[V comparable]() Model[[]V, QueueIn[V], QueueOut[V]] {
 			}
 			return state[1:], true
 		},
-	}
+	})
 }
 
 // hashList returns a Model.Hash for states that are lists.

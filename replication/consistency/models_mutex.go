@@ -49,7 +49,7 @@ func Mutex() Model[MutexState, MutexIn, MutexOut] { return mutex("mutex", false)
 func LeasedMutex() Model[MutexState, MutexIn, MutexOut] { return mutex("leased mutex", true) }
 
 func mutex(name string, leased bool) Model[MutexState, MutexIn, MutexOut] {
-	return Model[MutexState, MutexIn, MutexOut]{
+	return builtIn(Model[MutexState, MutexIn, MutexOut]{
 		Name:  name,
 		Init:  func() MutexState { return MutexState{} },
 		Equal: func(a, b MutexState) bool { return a == b },
@@ -81,7 +81,7 @@ func mutex(name string, leased bool) Model[MutexState, MutexIn, MutexOut] {
 			}
 			return s, false
 		},
-	}
+	})
 }
 
 func acquire(s MutexState, out *MutexOut, leased bool) (MutexState, bool) {

@@ -67,7 +67,10 @@ func tookOut[V comparable](h History[QueueIn[V], QueueOut[V]], i int32) string {
 // refuteQueue looks for two values of which one was enqueued first and the other taken out first. If no dequeue found
 // the queue empty, there is no other violation (Henzinger, Sezgin and Vafeiadis 2013, Aspect-Oriented Linearizability
 // Proofs, §4). It returns false if it finds no such pair, and a search must then decide.
-func refuteQueue[V comparable](h History[QueueIn[V], QueueOut[V]], ops []int32) (finding, bool) {
+func refuteQueue[V comparable](h History[QueueIn[V], QueueOut[V]], ops []int32, initial []V) (finding, bool) {
+	if len(initial) > 0 { // these values have no passage
+		return finding{}, false
+	}
 	q, f, ok := newQueueOrder(h, ops)
 	if !ok || f.verdict == Violated {
 		return f, ok
@@ -101,7 +104,7 @@ func refuteQueue[V comparable](h History[QueueIn[V], QueueOut[V]], ops []int32) 
 // search would notice the conflict only at the dequeues, after it had tried the orders of all enqueues in between.
 func foreseeQueue[V comparable](h History[QueueIn[V], QueueOut[V]], ops []int32, m *Model[[]V, QueueIn[V], QueueOut[V]]) {
 	q, _, ok := newQueueOrder(h, ops)
-	if !ok {
+	if !ok || len(m.Init()) > 0 {
 		return
 	}
 	step := m.Step

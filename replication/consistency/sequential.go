@@ -16,16 +16,14 @@ import (
 // unique writes are found without the search. The verdict is Unknown when ctx is done first, or when the search would need
 // more than 1 GiB.
 func Sequential[S, In, Out any](ctx context.Context, h History[In, Out], m Model[S, In, Out]) (Result, error) {
-	name := strings.TrimSpace("sequential " + m.Name)
-	if err := m.check(); err != nil {
-		return Result{Model: name}, err
-	}
-	if err := h.Validate(); err != nil {
-		return Result{Model: name}, err
-	}
-	if m.refute != nil && len(h)/8 <= m.withDefaults().memory/max(1, len(h)) { // refute takes n²/8 bytes
-		if f, ok := m.refute(ctx, h); ok {
-			return f.result(name), nil
+	return judgeHistory(ctx, "sequential", h, m, sequential)
+}
+
+// sequential judges a valid history by a model with its defaults set.
+func sequential[S, In, Out any](ctx context.Context, h History[In, Out], m *Model[S, In, Out]) finding {
+	if m.refute != nil && len(h)/8 <= m.memory/max(1, len(h)) { // refute takes n²/8 bytes
+		if f, ok := m.refute(ctx, h, m.Init()); ok {
+			return f
 		}
 	}
 	// A linearizable history is sequential, and the check for linearizability is fast. But that check judges each key
@@ -33,12 +31,11 @@ func Sequential[S, In, Out any](ctx context.Context, h History[In, Out], m Model
 	all := narrow(allOps(len(h)))
 	h.sortByCall(all)
 	if !touches(h, all) {
-		if f := linearizable(ctx, h, m.withDefaults()); f.verdict == Holds {
-			return f.on(len(h)).result(name), nil
+		if f := linearizable(ctx, h, m); f.verdict == Holds {
+			return f
 		}
 	}
-	s := newInterleaving(h, m.withDefaults())
-	return s.run(ctx).result(name), nil
+	return newInterleaving(h, m).run(ctx)
 }
 
 // interleaving looks for an order of all operations that keeps the order of each thread. Each client has a thread, and

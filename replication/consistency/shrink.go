@@ -13,34 +13,38 @@ import (
 //
 // When ctx is done first, the result holds the operations that are left at that moment.
 func Shrink[S, In, Out any](ctx context.Context, h History[In, Out], m Model[S, In, Out]) (Result, error) {
-	r, err := Linearizable(ctx, h, m)
-	if err != nil || r.Verdict != Violated {
-		return r, err
+	return judgeHistory(ctx, "linearizable", h, m, shrink)
+}
+
+// shrink is Shrink for a valid history, and a model with its defaults set.
+func shrink[S, In, Out any](ctx context.Context, h History[In, Out], m *Model[S, In, Out]) finding {
+	f := linearizable(ctx, h, m)
+	if f.verdict != Violated {
+		return f
 	}
-	r.Ops = slices.Sorted(slices.Values(r.Ops))
-	model := m.withDefaults()
+	all := slices.Sorted(slices.Values(f.result("").Ops))
 	var kept []int
 	var reason string
-	if units := clusters(h, r.Ops, model); units != nil {
-		judge := func(keep []int) finding { return linearizableKey(ctx, h, narrow(keep), model) }
-		kept = minimize(ctx, r.Ops, units, func(keep []int) bool { return judge(keep).verdict == Violated })
+	if units := clusters(h, all, m); units != nil {
+		judge := func(keep []int) finding { return linearizableKey(ctx, h, narrow(keep), m) }
+		kept = minimize(ctx, all, units, func(keep []int) bool { return judge(keep).verdict == Violated })
 		reason = judge(kept).reason
 	} else {
 		violated := func(keep []int) bool {
-			found, why := violatedEvenIf(ctx, h, keep, r.Ops, model)
+			found, why := violatedEvenIf(ctx, h, keep, all, m)
 			if found {
 				reason = why
 			}
 			return found
 		}
-		kept = minimize(ctx, r.Ops, nil, violated)
+		kept = minimize(ctx, all, nil, violated)
 	}
 	if reason != "" {
-		r.Reason = reason
+		f.reason = reason
 	}
 	slices.Sort(kept)
-	r.Ops = kept
-	return r, nil
+	f.ops = narrow(kept)
+	return f
 }
 
 // shrinkWork bounds a check in Shrink, in operations looked at. A check that takes longer counts as no violation.

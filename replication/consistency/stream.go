@@ -259,7 +259,7 @@ func (s *Stream[S, In, Out]) explain(k *streamKey[S, In, Out], o *streamOp[In, O
 func (s *Stream[S, In, Out]) absorb(k *streamKey[S, In, Out], w *streamWay[S]) {
 	for rest := k.used &^ w.done; rest != 0; rest &= rest - 1 {
 		o := k.under[bits.TrailingZeros64(rest)]
-		if o.pure && len(s.outcomes(o, w.state)) > 0 {
+		if o.pure && len(s.outcomes(o, w.state)) > 0 && !s.m.readsWrite { // outcomes may have set readsWrite
 			w.done |= 1 << o.slot
 		}
 	}
@@ -267,7 +267,7 @@ func (s *Stream[S, In, Out]) absorb(k *streamKey[S, In, Out], w *streamWay[S]) {
 
 // steps returns the states to which an operation that may change it leads.
 func (s *Stream[S, In, Out]) steps(o *streamOp[In, Out], state S) []S {
-	if o.pure {
+	if o.pure && !s.m.readsWrite {
 		return nil
 	}
 	return s.outcomes(o, state)
