@@ -27,7 +27,8 @@ func (op TxnOp) String() string {
 	return fmt.Sprintf("%v %s %d", op.Kind, op.Key, op.Value)
 }
 
-// TxnOut is the outcome of a transaction.
+// TxnOut is the outcome of a transaction. A committed transaction is judged by Ops alone, so Ops must list each step that
+// it did. The history is malformed if Ops lacks all requested steps, or all requested reads.
 type TxnOut struct {
 	Ops     []TxnOp `json:"ops,omitempty"`     // the operations in order, with the results of the reads
 	Aborted bool    `json:"aborted,omitempty"` // it was undone: it must leave no trace
@@ -123,7 +124,7 @@ func (r TxnResult) String() string {
 // it was written, so that the judgement of Serializable and above is exact: no false alarm and none missed. It takes
 // time linear in the size of the history (Kingsbury and Alvaro 2020, Elle, §4).
 //
-// The error is about a malformed history, such as one value appended twice.
+// The error is about a malformed history, such as one value appended twice, or a commit without its results.
 func ListAppend(ctx context.Context, h TxnHistory) (TxnResult, error) {
 	return judgeTxns(ctx, h, (*dependencies).inferLists)
 }
@@ -137,6 +138,9 @@ func ReadWrite(ctx context.Context, h TxnHistory) (TxnResult, error) {
 
 func judgeTxns(ctx context.Context, h TxnHistory, infer func(*dependencies) error) (TxnResult, error) {
 	if err := h.Validate(); err != nil {
+		return TxnResult{}, err
+	}
+	if err := checkResults(h); err != nil {
 		return TxnResult{}, err
 	}
 	d := newDependencies(h)
@@ -154,6 +158,22 @@ func judgeTxns(ctx context.Context, h TxnHistory, infer func(*dependencies) erro
 		r.Reason = nothingToJudge
 	}
 	return r, nil
+}
+
+// checkResults rejects a committed transaction whose results were not recorded, because it would fit every level.
+// A transaction may skip some requested steps, but only a read can give it the reason.
+func checkResults(h TxnHistory) error {
+	isRead := func(op TxnOp) bool { return op.Kind == Read }
+	for i := range h {
+		switch t := &h[i]; {
+		case t.Unknown || t.Out.Aborted:
+		case len(t.In) > 0 && len(t.Out.Ops) == 0:
+			return fmt.Errorf("%w: transaction %d has committed, but its TxnOut.Ops is empty; list its steps there, with their results", ErrHistory, i)
+		case slices.ContainsFunc(t.In, isRead) && !slices.ContainsFunc(t.Out.Ops, isRead):
+			return fmt.Errorf("%w: transaction %d has committed, but its TxnOut.Ops has none of its reads; list them with their results", ErrHistory, i)
+		}
+	}
+	return nil
 }
 
 // dataFlow knows the writer of each value in a history.
@@ -225,6 +245,9 @@ func (f dataFlow) project(txns []int) TxnHistory {
 			}
 		}
 		some[i].Out.Ops = ops
+		if !some[i].Unknown && !some[i].Out.Aborted {
+			some[i].In = ops // otherwise the dropped reads would count as missing results
+		}
 	}
 	return some
 }
