@@ -10,6 +10,24 @@ func (s *search[S, In, Out]) culprits() []int32 {
 	return s.ops[:s.known[s.deepest]]
 }
 
+// laterWrites returns the operations that may change the state, and were called while a culprit was still in progress.
+// Without them, the right response of such a culprit would look like a violation of its own.
+func (s *search[S, In, Out]) laterWrites() (later []int32) {
+	first := s.known[s.deepest]
+	end := first
+	for j := range first {
+		if rank := int(s.rank[j]); rank < len(s.returns) {
+			end = max(end, s.known[rank])
+		}
+	}
+	for j := first; j < end; j++ {
+		if !s.pure[j] {
+			later = append(later, s.ops[j])
+		}
+	}
+	return later
+}
+
 // explain says which response no order explains, and which states were possible before it.
 func (s *search[S, In, Out]) explain() string {
 	i := s.ops[s.returns[s.deepest]]

@@ -128,7 +128,7 @@ func (t *turns[S, In, Out]) next(ctx context.Context, s *search[S, In, Out]) fin
 	case verdict == Holds:
 		return finding{verdict: Holds}
 	case verdict == Violated:
-		return finding{verdict: Violated, ops: s.culprits(), reason: s.explain()}
+		return finding{verdict: Violated, ops: s.culprits(), later: s.laterWrites(), reason: s.explain()}
 	case ctx.Err() == nil && s.seen.bytes < s.memory:
 		t.open = append(t.open, s)
 		t.used += s.seen.bytes

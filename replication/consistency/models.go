@@ -218,6 +218,7 @@ func Counter() Model[int64, CounterIn, int64] {
 		Name:  "counter",
 		Init:  func() int64 { return 0 },
 		Equal: func(a, b int64) bool { return a == b },
+		Hash:  func(count int64) uint64 { return uint64(count) },
 		Key:   func(in CounterIn) string { return in.Key },
 		ReadOnly: func(in CounterIn, _ *int64) bool {
 			return in.Kind == CounterRead || in.Delta == 0

@@ -1,6 +1,9 @@
 package consistency
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // Verdict is the result of a check.
 type Verdict uint8
@@ -51,6 +54,7 @@ const nothingToJudge = "nothing to judge"
 type finding struct {
 	verdict Verdict
 	ops     []int32
+	later   []int32 // operations that were called after the violation, but may explain a response of ops
 	reason  string
 }
 
@@ -62,6 +66,16 @@ func (f finding) on(n int) finding {
 		return finding{verdict: Holds, reason: nothingToJudge}
 	}
 	return f
+}
+
+// withLater returns ops and later, sorted.
+func (f finding) withLater() []int {
+	var all []int
+	for _, op := range slices.Concat(f.ops, f.later) {
+		all = append(all, int(op))
+	}
+	slices.Sort(all)
+	return all
 }
 
 func (f finding) result(model string) Result {

@@ -22,7 +22,7 @@ func shrink[S, In, Out any](ctx context.Context, h History[In, Out], m *Model[S,
 	if f.verdict != Violated {
 		return f
 	}
-	all := slices.Sorted(slices.Values(f.result("").Ops))
+	all := f.withLater()
 	var kept []int
 	var reason string
 	if units := clusters(h, all, m); units != nil {

@@ -35,11 +35,12 @@ func TestShrinkKeepsTheVerdictAndIsMinimal(t *testing.T) {
 		require.Equal(t, Violated, mustLinearizable(t, small, m).Verdict, "seed %d: %+v", seed, h)
 		require.NotEmpty(t, r.Reason)
 
-		units := registerClusters(h, full.Ops)
+		all := linearizable(t.Context(), h, m.withDefaults()).withLater()
+		units := registerClusters(h, all)
 		for _, i := range r.Ops {
 			without := slices.DeleteFunc(slices.Clone(r.Ops), func(j int) bool { return i == j })
 			if units == nil {
-				found, _ := violatedEvenIf(context.Background(), h, without, full.Ops, m.withDefaults())
+				found, _ := violatedEvenIf(context.Background(), h, without, all, m.withDefaults())
 				require.False(t, found, "seed %d: %v of %v can go: %+v", seed, i, r.Ops, h)
 				continue
 			}
@@ -52,6 +53,33 @@ func TestShrinkKeepsTheVerdictAndIsMinimal(t *testing.T) {
 		}
 	}
 	require.Greater(t, shrunk, enough(100))
+}
+
+// The response of a slow operation may rest on operations that were called after the first wrong response.
+func TestShrinkBlamesNoRightOperation(t *testing.T) {
+	counter := History[CounterIn, int64]{
+		{Client: 1, In: CounterIn{Kind: CounterAddGet, Delta: 1}, Out: 1, Call: 0, Return: 1},
+		{Client: 1, Out: 0, Call: 2, Return: 4},
+		{Client: 0, In: CounterIn{Kind: CounterAddGet, Delta: 1}, Out: 3, Call: 3, Return: 100},
+		{Client: 1, In: CounterIn{Kind: CounterAddGet, Delta: 1}, Out: 2, Call: 5, Return: 6},
+	}
+	r, err := Shrink(t.Context(), counter, Counter())
+	require.NoError(t, err)
+	require.Equal(t, []int{0, 1}, r.Ops, "%v", r)
+
+	m := CASRegister(0)
+	for seed := range testsize.Seeds(t, 3000, 50_000) {
+		rng := rand.New(rand.NewPCG(seed, 8))
+		s := randomShape(rng)
+		s.wild, s.keys = 0.2, 1
+		h := randomRegister(rng, 1+rng.IntN(14), s)
+		r, err := Shrink(t.Context(), h, m)
+		require.NoError(t, err)
+		if r.Verdict == Violated {
+			found, _ := violatedEvenIf(t.Context(), h, r.Ops, allOps(len(h)), m.withDefaults())
+			require.True(t, found, "seed %d: the other operations explain %v of %+v", seed, r.Ops, h)
+		}
+	}
 }
 
 func TestShrinkFindsTheStaleReadAmongThousands(t *testing.T) {
