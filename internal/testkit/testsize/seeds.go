@@ -10,6 +10,9 @@ import (
 // FirstSeedVariable is the environment variable that moves every loop over seeds to other seeds.
 const FirstSeedVariable = "COTERIE_FIRST_SEED"
 
+// SeedVariable is the environment variable that selects one seed of a test kit.
+const SeedVariable = "COTERIE_SEED"
+
 // Reporter is the part of testing.TB that FirstSeed and Seeds need.
 type Reporter interface {
 	Helper()
@@ -36,10 +39,28 @@ func FirstSeed(t Reporter, usual uint64) uint64 {
 // subtest each; simulations use simtest.Seeds. A test that needs particular seeds, such as a search for a known bug, uses neither.
 func Seeds(t Reporter, usual, soak int) iter.Seq[uint64] {
 	t.Helper()
-	first := FirstSeed(t, 0)
+	return consecutive(FirstSeed(t, 0), N(usual, soak))
+}
+
+// KitSeeds yields the seeds of a public test kit, whose number is never reduced. These are n consecutive seeds, from 1 or from
+// COTERIE_FIRST_SEED, or else COTERIE_SEED alone.
+func KitSeeds(t Reporter, n int) iter.Seq[uint64] {
+	t.Helper()
+	text := os.Getenv(SeedVariable)
+	if text == "" {
+		return consecutive(FirstSeed(t, 1), n)
+	}
+	seed, err := strconv.ParseUint(text, 0, 64)
+	if err != nil || seed == 0 {
+		t.Fatalf("%s=%q is not a seed: it must be a number from 1", SeedVariable, text)
+	}
+	return consecutive(seed, 1)
+}
+
+func consecutive(first uint64, n int) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
-		for i := range uint64(N(usual, soak)) {
-			if !yield(first + i) {
+		for i := range n {
+			if !yield(first + uint64(i)) {
 				return
 			}
 		}
@@ -49,5 +70,5 @@ func Seeds(t Reporter, usual, soak int) iter.Seq[uint64] {
 // FixedSample reports whether the loops over seeds run all their usual seeds. Only then may a test make a claim about the sample,
 // such as "some run has a crash". Fewer seeds, or fresh ones, may miss such a case by chance.
 func FixedSample() bool {
-	return !Reduced() && os.Getenv(FirstSeedVariable) == "" && os.Getenv("COTERIE_SEED") == ""
+	return !Reduced() && os.Getenv(FirstSeedVariable) == "" && os.Getenv(SeedVariable) == ""
 }

@@ -13,10 +13,8 @@ package simtest
 import (
 	"bytes"
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -42,17 +40,8 @@ const SeedVariable = "COTERIE_SEED"
 //	COTERIE_FIRST_SEED=$(date +%s)000 go test ./...
 func Seeds(t *testing.T, n int, f func(t *testing.T, seed uint64)) {
 	t.Helper()
-	if text := os.Getenv(SeedVariable); text != "" {
-		seed, err := strconv.ParseUint(text, 0, 64)
-		if err != nil || seed == 0 {
-			t.Fatalf("simtest: %s=%q is not a seed: it must be a number from 1", SeedVariable, text)
-		}
-		runSeed(t, seed, f)
-		return
-	}
-	first := testsize.FirstSeed(t, 1)
-	for i := range uint64(max(n, 0)) {
-		if !runSeed(t, first+i, f) {
+	for seed := range testsize.KitSeeds(t, n) {
+		if !runSeed(t, seed, f) {
 			return
 		}
 	}
