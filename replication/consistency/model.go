@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"hash/maphash"
 	"reflect"
 )
 
@@ -33,7 +34,7 @@ type Model[S, In, Out any] struct {
 	Equal func(a, b S) bool
 
 	// Hash, if set, makes it faster to distinguish many states that follow the same operations. Equal states have equal
-	// hashes.
+	// hashes. A model without Equal has a Hash by default.
 	Hash func(S) uint64
 
 	// Key, if set, splits a history: operations on different keys do not touch each other, and each key has a state
@@ -91,6 +92,10 @@ func (m Model[S, In, Out]) withDefaults() *Model[S, In, Out] {
 	m.adaptToChanges()
 	if m.Equal == nil {
 		m.Equal = func(a, b S) bool { return any(a) == any(b) }
+		if m.Hash == nil {
+			seed := maphash.MakeSeed()
+			m.Hash = func(state S) uint64 { return maphash.Comparable(seed, any(state)) }
+		}
 	}
 	m.memory = cmp.Or(m.memory, searchMemory)
 	if m.ReadOnly == nil {
