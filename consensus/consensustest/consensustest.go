@@ -16,12 +16,10 @@ package consensustest
 import (
 	"bytes"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
-	"github.com/coterie-go/coterie/internal/replica"
 )
 
 // TB is the part of *testing.T and of *rapid.T that Check uses.
@@ -45,18 +43,30 @@ type Config struct {
 // start is the time of the first entry. Each command comes a second later.
 var start = time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// Check fails the test unless all of these conditions hold:
-//   - Two replicas that apply the same entries return the same results, and answer queries alike.
-//   - A query changes nothing.
-//   - A replica that was restored from a snapshot, taken after any of the entries, goes on like the others. The snapshot is
-//     written after the next entry was applied: it must be a frozen view. It replaces the state that was there.
+// Check fails the test unless all of these conditions hold. Its message names the mistake and the remedy.
+//   - Two replicas that apply the same entries return the same results, and answer queries alike after each entry.
+//   - Two replicas share no state.
+//   - Query and Snapshot change nothing.
+//   - A replica that was restored from a snapshot, taken after any of the entries, answers and goes on like the others.
+//   - A snapshot is a frozen view. Check writes it up to four entries later, which shows a live map or a shallow copy.
+//   - Restore works on a new machine, and replaces the whole state of a used machine.
+//   - Restore works with a reader that returns one byte at a time, or that returns the last bytes together with io.EOF.
 //   - The memory of a command does not change. A StateMachine may keep that memory.
-//   - The memory of a result does not change after Apply has returned it, because a session keeps the result.
+//   - The memory of a result does not change after Apply or Query has returned it, because the caller gets no copy.
 //   - If there is a method Deadline, an empty entry at that time moves the deadline on, or ends it.
 //   - The results of a [consensus.Batcher] do not depend on the length of the batches.
 //   - After a crash at any call, a [consensus.Durable] has the state at its last receipt, and all receipts that it must keep.
 //   - A consensus.Durable can repeat a Restore that a crash has interrupted. Restore leaves its receipts alone.
 //
+// Check cannot see these mistakes:
+//   - Apply uses the wall clock, the host name or the environment. All replicas run in one process, at nearly the same time.
+//   - A part of the state is wrong, but no result and no response shows it. Give Queries that read the whole state.
+//   - Restore does not rebuild the data of Deadline. Right replicas may differ in their deadlines, so Check does not compare them.
+//   - Restore or a snapshot's function hides an I/O error, unless the machine is a consensus.Durable.
+//   - A snapshot's function has a data race with Apply. Check calls both on one goroutine.
+//   - All replicas return the same wrong result.
+//
+// A result in map order shows only by chance, so put several keys into each map. Also delete keys, and change values that exist.
 // Give a durable machine at least 12 commands. The time grows with the square of the number of commands.
 func Check(t TB, cfg Config) {
 	t.Helper()
@@ -74,9 +84,10 @@ func Check(t TB, cfg Config) {
 		c.base = 250 // so that the order of the receipts takes a second byte
 	}
 	c.record(first)
-	c.memory()
-	c.compare("another replica", cfg.New(), 0)
-	c.restore()
+	c.separate()
+	c.deterministic(2)
+	c.reject("Query changes the state. It must only read", c.follow("a replica that got no queries before", cfg.New(), 0))
+	c.snapshots()
 	if c.batches {
 		c.longBatch()
 	}
@@ -94,20 +105,38 @@ type check struct {
 	batches   bool   // the state machine is a consensus.Batcher
 	base      uint64 // the index before the first entry
 	entries   []coterie.Entry
-	commands  [][]byte   // copies
-	results   [][]byte   // as they were returned
-	copies    [][]byte   // copies of results
-	responses []response // after the last entry
+	commands  []watched
+	results   []watched
+	responses [][]response // by the number of applied entries, and then by the query
 }
 
+// watched is memory that must not change.
+type watched struct{ now, was []byte }
+
+func watch(b []byte) watched { return watched{now: b, was: bytes.Clone(b)} }
+
+func (w watched) changed() bool { return !bytes.Equal(w.now, w.was) }
+
 type response struct {
-	result []byte
+	result watched
 	fault  string
+}
+
+func (r response) equal(other response) bool {
+	return bytes.Equal(r.result.was, other.result.was) && r.fault == other.fault
+}
+
+func (r response) String() string {
+	if r.fault != "" {
+		return fmt.Sprintf("%q and the error %q", r.result.was, r.fault)
+	}
+	return fmt.Sprintf("%q", r.result.was)
 }
 
 // record applies the commands to the first replica, and the ticks that a leader would propose.
 func (c *check) record(m coterie.StateMachine) {
 	c.t.Helper()
+	c.responses = append(c.responses, c.ask(m))
 	deadline, _ := m.(interface{ Deadline() time.Time })
 	for i, command := range c.cfg.Commands {
 		now := start.Add(time.Duration(i) * time.Second)
@@ -122,13 +151,12 @@ func (c *check) record(m coterie.StateMachine) {
 			}
 			c.apply(m, at, nil)
 			if deadline.Deadline().Equal(due) {
-				c.t.Fatalf("consensustest: Deadline is still %v after an entry of %v: a leader would propose empty entries forever", due, at)
+				c.t.Fatalf("consensustest: Deadline is still %v after an entry of %v: a leader would propose empty entries forever. "+
+					"Apply must expire everything that is due at Entry.Time, also for an empty command", due, at)
 			}
 		}
 		c.apply(m, now, command)
-		c.ask(m) // must change nothing: the other replicas are asked at the end only
 	}
-	c.responses = c.ask(m)
 }
 
 func (c *check) apply(m coterie.StateMachine, at time.Time, command []byte) {
@@ -136,92 +164,44 @@ func (c *check) apply(m coterie.StateMachine, at time.Time, command []byte) {
 	index := c.base + uint64(len(c.entries)) + 1
 	e := coterie.Entry{Index: index, Time: at, Command: command, Unique: 1<<40 + index}
 	c.entries = append(c.entries, e)
-	c.commands = append(c.commands, bytes.Clone(command))
-	result := m.Apply(e)
-	c.results = append(c.results, result)
-	c.copies = append(c.copies, bytes.Clone(result))
+	c.commands = append(c.commands, watch(command))
+	c.results = append(c.results, watch(m.Apply(e)))
 	c.endBatch(m, index)
+	c.responses = append(c.responses, c.ask(m))
+	c.memory() // a later entry could put the old bytes back
 }
 
 func (c *check) ask(m coterie.StateMachine) []response {
 	responses := make([]response, len(c.cfg.Queries))
 	for i, query := range c.cfg.Queries {
 		result, err := m.Query(query)
-		if responses[i].result = bytes.Clone(result); err != nil {
+		responses[i].result = watch(result)
+		if err != nil {
 			responses[i].fault = err.Error()
 		}
 	}
 	return responses
 }
 
-// expect applies entry i, and compares its result.
-func (c *check) expect(who string, m coterie.StateMachine, i int) {
-	c.t.Helper()
-	if result := m.Apply(c.entries[i]); !bytes.Equal(result, c.copies[i]) {
-		c.t.Fatalf("consensustest: %s returns %q for entry %d, command %q; the first replica returned %q",
-			who, result, i+1, c.commands[i], c.copies[i])
-	}
-}
-
-// compare applies the entries after the first ones, and compares results and responses.
-func (c *check) compare(who string, m coterie.StateMachine, after int) {
-	c.t.Helper()
-	for i := after; i < len(c.entries); i++ {
-		c.expect(who, m, i)
-		c.endBatch(m, c.entries[i].Index)
-	}
-	for i, got := range c.ask(m) {
-		if want := c.responses[i]; !bytes.Equal(got.result, want.result) || got.fault != want.fault {
-			c.t.Fatalf("consensustest: %s answers query %q with %q, %q; the first replica, which was also asked before, answers %q, %q",
-				who, c.cfg.Queries[i], got.result, got.fault, want.result, want.fault)
-		}
-	}
-}
-
-// restore takes a snapshot after each entry and has another replica go on from there.
-func (c *check) restore() {
-	c.t.Helper()
-	source := c.cfg.New()
-	for i := range len(c.entries) + 1 {
-		write, err := replica.SnapshotOf(source)
-		if err != nil {
-			c.t.Fatalf("consensustest: Snapshot after entry %d: %v", i, err)
-		}
-		if i < len(c.entries) {
-			source.Apply(c.entries[i])
-			c.endBatch(source, c.entries[i].Index)
-		}
-		var snapshot bytes.Buffer
-		if err := write(&snapshot); err != nil {
-			c.t.Fatalf("consensustest: the snapshot after entry %d cannot be written: %v", i, err)
-		}
-		target, before := c.cfg.New(), min(len(c.entries), 3)
-		if c.batches { // their indexes never go back
-			before = i / 2
-		}
-		for _, e := range c.entries[:before] { // a state that the snapshot must replace
-			target.Apply(e)
-			c.endBatch(target, e.Index)
-		}
-		if err := target.Restore(io.MultiReader(&snapshot)); err != nil { // a Reader and nothing more
-			c.t.Fatalf("consensustest: Restore of the snapshot after entry %d: %v", i, err)
-		}
-		if i > 0 {
-			c.endBatch(target, c.base+uint64(i))
-		}
-		c.compare(fmt.Sprintf("a replica that was restored from the snapshot after entry %d", i), target, i)
-	}
-}
-
-// memory looks at what must not have changed.
+// memory checks the memory that the first replica has got or returned.
 func (c *check) memory() {
 	c.t.Helper()
 	for i := range c.entries {
-		if !bytes.Equal(c.entries[i].Command, c.commands[i]) {
-			c.t.Fatalf("consensustest: the memory of command %d was %q and is now %q", i+1, c.commands[i], c.entries[i].Command)
+		if command := c.commands[i]; command.changed() {
+			c.t.Fatalf("consensustest: the memory of command %d was %q and is now %q. Copy a command before you change it",
+				i+1, command.was, command.now)
 		}
-		if !bytes.Equal(c.results[i], c.copies[i]) {
-			c.t.Fatalf("consensustest: the result of entry %d was %q and is now %q: return new memory for each", i+1, c.copies[i], c.results[i])
+		if result := c.results[i]; result.changed() {
+			c.t.Fatalf("consensustest: Apply reuses memory: the result of entry %d was %q and is now %q. Return new memory for each result",
+				i+1, result.was, result.now)
+		}
+	}
+	for _, responses := range c.responses {
+		for i, r := range responses {
+			if r.result.changed() {
+				c.t.Fatalf("consensustest: Query returns memory that changes later: the response to %q was %q and is now %q. Return a copy",
+					c.cfg.Queries[i], r.result.was, r.result.now)
+			}
 		}
 	}
 }

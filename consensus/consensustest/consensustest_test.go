@@ -2,148 +2,130 @@ package consensustest
 
 import (
 	"bytes"
-	"encoding/json"
-	"fmt"
-	"io"
-	"maps"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
-// words counts how often each command came. Each bug is one mistake of those that Check looks for.
-type words struct {
-	counts map[string]int
-	due    time.Time
-	bug    string
-	buf    []byte
-	asked  int
-	log    [][]byte
+func failure(t *testing.T, cfg Config) string {
+	t.Helper()
+	return testkit.Failure(t, func(s *testkit.StandIn) { Check(s, cfg) })
 }
 
-func (w *words) Apply(e coterie.Entry) []byte {
-	if w.counts == nil {
-		w.counts = map[string]int{}
-	}
-	if !w.due.IsZero() && !e.Time.Before(w.due) && w.bug != "deadline" {
-		w.due = time.Time{}
-	}
-	if len(e.Command) == 0 {
-		return nil
-	}
-	w.log = append(w.log, e.Command) // it may be kept
-	if strings.HasPrefix(string(e.Command), "timer") {
-		w.due = e.Time.Add(1500 * time.Millisecond)
-	}
-	w.counts[string(e.Command)]++
-	if w.bug == "command" {
-		clear(w.log[0])
-	}
-	if w.bug == "order" {
-		var all []string
-		for word := range w.counts {
-			all = append(all, word)
-		}
-		return []byte(strings.Join(all, " "))
-	}
-	w.buf = fmt.Append(w.buf[:0], w.counts[string(e.Command)]+w.asked)
-	if w.bug == "result" {
-		return w.buf
-	}
-	return bytes.Clone(w.buf)
+// with replaces the commands and the queries.
+func with(cfg Config, commands, queries string) Config {
+	cfg.Commands = bytes.Fields([]byte(commands))
+	cfg.Queries = bytes.Fields([]byte(queries))
+	return cfg
 }
 
-func (w *words) Deadline() time.Time { return w.due }
+func TestCheckNamesEachMistake(t *testing.T) {
+	for _, broken := range []struct {
+		quirk  string
+		config func(quirk string) Config
+		want   string
+	}{
+		{"result in map order", inMemory, "not deterministic"},
+		{"response in map order", inMemory, "not deterministic"},
+		{"random result", inMemory, "not deterministic"},
+		{"shared map", inMemory, "share their state"},
+		{"shared map that New clears", inMemory, "share their state"},
+		{"query that counts", inMemory, "Query changes the state"},
+		{"changed command", inMemory, "Copy a command"},
+		{"reused result", inMemory, "Apply reuses memory"},
+		{"reused response", inMemory, "Query returns memory that changes"},
+		{"deadline stays", inMemory, "Deadline is still"},
 
-func (w *words) Query(q []byte) ([]byte, error) {
-	if w.bug == "query" {
-		w.asked++
-	}
-	if len(q) == 0 {
-		return nil, io.ErrNoProgress
-	}
-	return fmt.Append(nil, w.counts[string(q)]), nil
-}
+		{"no function", inMemory, "nil function"},
+		{"snapshot takes the map", inMemory, "Snapshot changes the state"},
+		{"dropped field", inMemory, "lose a part of the state"},
+		{"live map", inMemory, "not frozen"},
+		{"live slice", inMemory, "not frozen"},
+		{"shallow snapshot", inMemory, "not frozen"},
+		{"copy in the function", inMemory, "not frozen"},
+		{"old keys", inMemory, "keeps a part of the old state"},
+		{"old keys", lateDelete, "keeps a part of the old state"},
+		{"old field", inMemory, "keeps a part of the old state"},
+		{"one Read", inMemory, "one Read fills its buffer"},
+		{"one Read and a panic", inMemory, "one Read fills its buffer"},
+		{"bytes dropped at EOF", inMemory, "together with io.EOF"},
 
-type saved struct {
-	Counts map[string]int
-	Due    time.Time
-}
-
-func (w *words) Snapshot() (func(io.Writer) error, error) {
-	s := saved{maps.Clone(w.counts), w.due}
-	if w.bug == "frozen" {
-		s.Counts = w.counts
-	}
-	if w.bug == "lost" {
-		s.Due, s.Counts = time.Time{}, map[string]int{}
-	}
-	return func(out io.Writer) error { return json.NewEncoder(out).Encode(s) }, nil
-}
-
-func (w *words) Restore(r io.Reader) error {
-	s := saved{}
-	if w.bug == "replace" {
-		s.Counts = w.counts
-	}
-	err := json.NewDecoder(r).Decode(&s)
-	w.counts, w.due = s.Counts, s.Due
-	return err
-}
-
-// recorder notes the first failure.
-type recorder struct{ failure string }
-
-func (*recorder) Helper() {}
-
-func (r *recorder) Fatalf(format string, args ...any) {
-	r.failure = fmt.Sprintf(format, args...)
-	panic(r)
-}
-
-func failure(f func(t TB)) (text string) {
-	r := &recorder{}
-	defer func() {
-		if p := recover(); p != nil && p != any(r) {
-			panic(p)
-		}
-		text = r.failure
-	}()
-	f(r)
-	return ""
-}
-
-func TestCheckFindsEachMistake(t *testing.T) {
-	for bug, want := range map[string]string{
-		"": "", "order": "returns", "command": "memory of command", "result": "result of entry", "query": "", "frozen": "snapshot after entry",
-		"lost": "snapshot after entry", "replace": "snapshot after entry", "deadline": "Deadline is still",
+		{"blind to the batch", onDisk(0), "depends on the batches"},
+		{"writes before the receipt", onDisk(100), "does not match the last receipt"},
+		{"two writes", onDisk(1), "does not match the last receipt"},
+		{"syncs the open batch", onDisk(0), "does not match the last receipt"},
+		{"wrong order", onDisk(0), "by index"},
+		{"no sync", onDisk(0), "crashed after SyncBatches"},
+		{"releases nothing", onDisk(0), "no older one"},
+		{"releases too much", onDisk(0), "each synced one"},
+		{"keeps the first receipt", onDisk(0), "replaced later"},
+		{"deletes the receipts", onDisk(0), "must not touch"},
+		{"hides the writer's error", onDisk(0), "hides the error of its writer"},
+		{"hides an error", onDisk(0), "hides the error of its reader"},
+		{"keeps old keys", onDisk(0), "keeps a part of the old state"},
 	} {
-		text := failure(func(t TB) {
-			var commands [][]byte
-			for word := range strings.FieldsSeq("b timer a b c d e f g b") {
-				commands = append(commands, []byte(word))
-			}
-			Check(t, Config{
-				New: func() coterie.StateMachine { return &words{bug: bug} }, Commands: commands, Queries: [][]byte{[]byte("b"), nil},
-			})
+		t.Run(broken.quirk, func(t *testing.T) {
+			require.Contains(t, failure(t, broken.config(broken.quirk)), broken.want)
 		})
-		switch bug {
-		case "":
-			require.Empty(t, text)
-		case "query":
-			require.NotEmpty(t, text)
-		default:
-			require.Contains(t, text, want, bug)
+	}
+}
+
+// lateDelete shows an old key only to a replica that is exactly one entry behind.
+func lateDelete(quirk string) Config {
+	return with(inMemory(quirk), "pop pop pop pop a=1 -a a=2", "a")
+}
+
+// Two keys often keep their order, so Check may pass. It must never blame another step.
+func TestRareMapOrderIsNotBlamedOnSnapshots(t *testing.T) {
+	failures := 0
+	for range 100 {
+		if message := failure(t, with(inMemory("result in map order"), "a=1 b=2", "")); message != "" {
+			require.Contains(t, message, "not deterministic")
+			failures++
 		}
 	}
-	require.Contains(t, failure(func(t TB) { Check(t, Config{}) }), "required")
+	require.Positive(t, failures)
+}
+
+func TestRightMachinesPass(t *testing.T) {
+	for name, cfg := range map[string]Config{
+		"plain":                   inMemory(""),
+		"one command":             with(inMemory(""), "a=1", ""),
+		"command as result":       inMemory("command as result"),
+		"response without a copy": inMemory("response without a copy"),
+		"empty Read":              inMemory("empty Read"),
+		"crash keeps no write":    onDisk(0)(""),
+		"crash keeps one write":   onDisk(1)(""),
+		"crash keeps all writes":  onDisk(100)(""),
+		"deletes after the sync":  onDisk(0)("deletes after the sync"),
+	} {
+		require.Empty(t, failure(t, cfg), name)
+	}
+}
+
+// The comment of Check names these mistakes.
+func TestMistakesThatCheckCannotSee(t *testing.T) {
+	for name, cfg := range map[string]Config{
+		"wall clock":               inMemory("wall clock"),
+		"field that nothing shows": with(inMemory("dropped field"), "a=1 b=2", "a b"),
+		"deadline not rebuilt":     inMemory("deadline not rebuilt"),
+		"hidden write error":       inMemory("hidden write error"),
+	} {
+		require.Empty(t, failure(t, cfg), name)
+	}
+}
+
+func TestCheckRejectsAnIncompleteConfig(t *testing.T) {
+	require.Contains(t, failure(t, Config{}), "required")
+	cfg := onDisk(0)("")
+	cfg.Crash = nil
+	require.Contains(t, failure(t, cfg), "set Config.Crash")
 }
 
 // The store of consensus/kv passes, with commands chosen at random.

@@ -41,16 +41,24 @@ func (c *check) must(err error, format string, args ...any) {
 	}
 }
 
+// The mistakes that batches and crashes show.
+const (
+	dependsOnBatch = "a result depends on the batches. Apply must see the earlier changes of its batch"
+	notAtReceipt   = "after a crash the state does not match the last receipt. " +
+		"Store the changes of a batch and its receipt in one atomic write, in EndBatch"
+	cannotRepeat = "Restore cannot be repeated after a crash. It must delete any state that is there, and SyncBatches must make it durable"
+)
+
 // longBatch applies all entries in one batch.
 func (c *check) longBatch() {
 	c.t.Helper()
 	const who = "a replica that gets all entries in one batch"
 	m := c.cfg.New()
 	for i := range c.entries {
-		c.expect(who, m, i)
+		c.reject(dependsOnBatch, c.expect(who, m, i))
 	}
 	c.endBatch(m, c.base+uint64(len(c.entries)))
-	c.compare(who, m, len(c.entries))
+	c.reject(dependsOnBatch, c.answers(who, m, len(c.entries)))
 }
 
 // history is the calls that a durable state machine has got.
@@ -78,7 +86,7 @@ func (c *check) step(h *history) (name string) {
 		h.released, h.synced, h.syncedAt = [2]uint64{h.released[1], h.synced}, slices.Max(h.ended), h.applied
 		return fmt.Sprintf("SyncBatches after entry %d", h.applied)
 	case h.applied < len(c.entries):
-		c.expect("a replica with batches of two entries", h.durable, h.applied)
+		c.reject(dependsOnBatch, c.expect("a replica with batches of two entries", h.durable, h.applied))
 		h.applied++
 		return fmt.Sprintf("Apply of entry %d", h.applied)
 	}
@@ -97,7 +105,7 @@ func (c *check) crashes() {
 		}
 		who := "a replica that crashed after " + last
 		h.durable = c.cfg.Crash(h.durable).(durable)
-		c.compare(who, h.durable, c.receipts(who, h))
+		c.reject(notAtReceipt, c.follow(who, h.durable, c.receipts(who, h)))
 	}
 }
 
@@ -131,7 +139,7 @@ func (brokenWriter) Write([]byte) (int, error) { return 0, errCrash }
 func (c *check) interruptedRestores() {
 	c.t.Helper()
 	source, index := c.cfg.New(), c.base+uint64(len(c.entries))
-	c.compare("another replica", source, 0)
+	c.reject(notDeterministic, c.advance("another replica", source, 0, len(c.entries)))
 	var snapshot bytes.Buffer
 	write, err := replica.SnapshotOf(source)
 	c.must(err, "Snapshot")
@@ -139,21 +147,22 @@ func (c *check) interruptedRestores() {
 	write, err = replica.SnapshotOf(source)
 	c.must(err, "Snapshot")
 	if write(brokenWriter{}) == nil && snapshot.Len() > 0 {
-		c.t.Fatalf("consensustest: the function of Snapshot hides the error of its writer")
+		c.t.Fatalf("consensustest: the function of Snapshot hides the error of its writer. It must return that error")
 	}
 	for quarter := range 5 {
 		h := &history{durable: c.cfg.New().(durable)}
-		for i := range len(c.entries) / 2 {
-			c.expect("another replica", h.durable, i)
-			c.endBatch(h.durable, c.entries[i].Index)
-			h.ended = append(h.ended, c.entries[i].Index)
+		half := len(c.entries) / 2
+		c.reject(notDeterministic, c.advance("another replica", h.durable, 0, half))
+		for _, e := range c.entries[:half] {
+			h.ended = append(h.ended, e.Index)
 		}
 		h.ended, h.synced = append(h.ended, index), index
 		c.must(h.EndBatch(index, []byte("replaced later")), "EndBatch without entries")
 		c.must(h.SyncBatches(0), "SyncBatches")
 		part := bytes.NewReader(snapshot.Bytes()[:snapshot.Len()*quarter/4])
 		if err := h.Restore(io.MultiReader(part, iotest.ErrReader(errCrash))); err == nil && part.Size() < int64(snapshot.Len()) {
-			c.t.Fatalf("consensustest: Restore hides the error of its reader, after %d of %d bytes", part.Size(), snapshot.Len())
+			c.t.Fatalf("consensustest: Restore hides the error of its reader, after %d of %d bytes. It must return that error",
+				part.Size(), snapshot.Len())
 		}
 		who := fmt.Sprintf("a replica that repeated a Restore after a crash at byte %d of %d", part.Size(), snapshot.Len())
 		h.durable = c.cfg.Crash(h.durable).(durable)
@@ -165,6 +174,6 @@ func (c *check) interruptedRestores() {
 		}
 		c.endBatch(h.durable, index)
 		c.receipts(who, h)
-		c.compare(who, h.durable, len(c.entries))
+		c.reject(cannotRepeat, c.answers(who, h.durable, len(c.entries)))
 	}
 }

@@ -8,9 +8,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"testing"
-
-	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/internal/testkit/durabletest"
@@ -76,7 +73,7 @@ func (f faulty) SyncBatches(release uint64) error {
 		release++
 	case "syncs the open batch":
 		_ = f.Disk.Write(maps.Clone(f.Batch))
-	case "right: deletes after the sync":
+	case "deletes after the sync":
 		return errors.Join(f.Disk.Write(nil), f.Disk.Write(f.Released(release)))
 	}
 	return f.Counter.SyncBatches(release)
@@ -98,42 +95,16 @@ func (f faulty) Restore(r io.Reader) error {
 	return f.Counter.Restore(r)
 }
 
-func TestCheckFindsEachMistakeOfADurableMachine(t *testing.T) {
-	commands := bytes.Fields([]byte("a a gone b a b -gone c a a b c"))
-	for _, c := range []struct {
-		bug  string
-		keep int // writes without a sync that survive a crash
-		want string
-	}{
-		{"", 0, ""}, {"", 1, ""}, {"", 100, ""},
-		{"blind to the batch", 0, "in one batch"},
-		{"writes before the receipt", 100, "crashed after Apply"},
-		{"wrong order", 0, "by index"},
-		{"no sync", 0, "crashed after SyncBatches"},
-		{"releases nothing", 0, "no older one"},
-		{"releases too much", 0, "each synced one"},
-		{"right: deletes after the sync", 0, ""},
-		{"two writes", 1, "crashed after EndBatch"},
-		{"syncs the open batch", 0, "crashed after SyncBatches after entry 3"},
-		{"hides the writer's error", 0, "error of its writer"},
-		{"deletes the receipts", 0, "must not touch"},
-		{"keeps the first receipt", 0, "replaced later"},
-		{"hides an error", 0, "hides the error"},
-		{"keeps old keys", 0, `query "gone"`},
-	} {
-		text := failure(func(t TB) {
-			Check(t, Config{
-				New: func() coterie.StateMachine { return faulty{&durabletest.Counter{Disk: new(durabletest.Disk)}, c.bug} },
-				Crash: func(m coterie.StateMachine) coterie.StateMachine {
-					return faulty{&durabletest.Counter{Disk: m.(faulty).Disk.Crash(c.keep)}, c.bug}
-				},
-				Commands: commands, Queries: bytes.Fields([]byte("a b c gone")),
-			})
-		})
-		require.Equal(t, c.want == "", text == "", "%s: %s", c.bug, text)
-		require.Contains(t, text, c.want, c.bug)
+// onDisk returns the Config of a faulty Counter. A crash keeps at most a number of writes without a sync.
+func onDisk(keep int) func(bug string) Config {
+	return func(bug string) Config {
+		return Config{
+			New: func() coterie.StateMachine { return faulty{&durabletest.Counter{Disk: new(durabletest.Disk)}, bug} },
+			Crash: func(m coterie.StateMachine) coterie.StateMachine {
+				return faulty{&durabletest.Counter{Disk: m.(faulty).Disk.Crash(keep)}, bug}
+			},
+			Commands: bytes.Fields([]byte("a a gone b a b -gone c a a b c")),
+			Queries:  bytes.Fields([]byte("a b c gone")),
+		}
 	}
-	require.Contains(t, failure(func(t TB) {
-		Check(t, Config{New: func() coterie.StateMachine { return new(durabletest.Counter) }, Commands: commands})
-	}), "set Config.Crash")
 }
