@@ -1,12 +1,14 @@
 // Package crdttest tests whether a state-based CRDT obeys the laws that make its replicas converge.
 //
-// Run takes a type, a few operations and a function that returns the visible value. It checks the following:
-//   - Merge is idempotent, commutative and associative.
+// Run takes a type, a few operations and a function that returns the visible value. Its message names the mistake and the
+// remedy. It checks the following:
+//   - Merge is idempotent, commutative and associative. It takes over all of its argument, and does not change it.
 //   - A delta has the same effect as the whole state.
 //   - Deltas that arrive late, twice, merged with others, or lost and repaired, lead to the same state.
-//   - Encodings round-trip.
+//   - Equal states have equal encodings, and encodings round-trip. UnmarshalBinary keeps no memory of its input.
+//   - An encoding drops nothing: a replica shows the same value whether it merges a state or the decoded state.
 //   - If the type has its own UnmarshalJSON, a state comes back whole from encoding/json, or Marshal or Unmarshal fails.
-//   - After a merge the two sides share no memory.
+//   - A clone is equal to its original. After Clone or Merge, a change of one side does not change the other side.
 //
 // With a model, Run also compares every state with its expected value. A model is the slow and obvious definition of
 // the type by its causal history (Burckhardt et al., "Replicated Data Types: Specification, Verification, Optimality",
@@ -20,6 +22,19 @@
 //
 // The types of package crdt pass these tests; use the package for your own types. It checks many cases, but it proves
 // nothing.
+//
+// # Mistakes that Run cannot see
+//
+//   - A register has no tie-break for equal timestamps. The number n is unique, so timestamps from n never tie. Add an Op
+//     with a constant timestamp.
+//   - An encoding drops a field that affects neither Value nor Merge. Let Value show the whole content, and not a random part.
+//   - UnmarshalBinary keeps old state, or AppendBinary ignores its argument. Run decodes into zero values, and appends to nil.
+//   - UnmarshalBinary accepts malformed input, or panics on it. Use a fuzz test.
+//
+// Only with a model, Run sees these mistakes:
+//   - The replicas converge to a wrong value.
+//   - An encoding loses only the order of the elements, or only data that Value returns behind an unexported pointer.
+//   - UnmarshalBinary does not rebuild a cache that Value reads and Merge ignores.
 package crdttest
 
 import (
@@ -88,10 +103,11 @@ func isAlive(history []Event, victim Event, kills func(by, victim Event) bool) b
 // Suite describes a type. Ops and Value are required.
 type Suite[T any] struct {
 	Ops []Op[T]
-	// Value returns the value that a reader sees. Values are compared by reflect.DeepEqual.
+	// Value returns the value that a reader sees, for any state, also an empty one. It is compared with the result of Model
+	// by reflect.DeepEqual. Without a Model, it may be in any order, such as map order.
 	Value func(state T) any
 	// Model returns the expected Value of a replica that has merged exactly these events, in any order. The events are
-	// sorted by N. If Model is nil, values are not checked.
+	// sorted by N. If Model is nil, values are compared only between replicas.
 	Model func(history []Event) any
 	// Small is the number of Ops, counted from the first, that the exhaustive test uses; default all, at most 3.
 	Small int
@@ -108,6 +124,10 @@ func Run[T any, P State[T]](t *testing.T, s Suite[T]) {
 
 func runLaws(t *testing.T, s subject) {
 	t.Helper()
+	// With shared memory, the other laws would compare a state with itself, or blame the wrong method.
+	if !t.Run("aliasing", func(t *testing.T) { aliasing(t, s) }) {
+		return
+	}
 	t.Run("random", func(t *testing.T) {
 		testsize.Checks(t, 1000, 100_000)
 		rapid.Check(t, func(t *rapid.T) {
@@ -118,14 +138,6 @@ func runLaws(t *testing.T, s subject) {
 			r.checkEncoding()
 			r.checkJSON()
 			r.checkDiff()
-		})
-	})
-	t.Run("aliasing", func(t *testing.T) {
-		testsize.Checks(t, 200, 20_000)
-		rapid.Check(t, func(t *rapid.T) {
-			r := newRun(t, s)
-			r.play(rapid.IntRange(1, 8).Draw(t, "steps"))
-			r.checkAliasing()
 		})
 	})
 	if _, ok := s.zero().pointer().(collector); ok {

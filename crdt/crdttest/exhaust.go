@@ -78,10 +78,17 @@ func redundant(mask int, merged []bool) bool {
 func (x *exhaustion) leaf(at [len(replicas)]replica, events []Event, deltas []state) {
 	x.t.Helper()
 	for i := range at {
-		checkModel(x.t, x.suite, events, at[i].merged, at[i].state)
+		x.checkModel(events, at[i].merged, at[i].state)
 	}
 	all := []bool{true, true, true, true}
-	checkModel(x.t, x.suite, events, all, join(at[0].state, at[1].state, at[2].state))
-	checkModel(x.t, x.suite, events, all, join(at[2].state, at[1].state, at[0].state))
-	checkModel(x.t, x.suite, events, all, join(deltas[3], deltas[1], deltas[2], deltas[0]))
+	x.checkModel(events, all, join(at[0].state, at[1].state, at[2].state))
+	x.checkModel(events, all, join(at[2].state, at[1].state, at[0].state))
+	x.checkModel(events, all, join(deltas[3], deltas[1], deltas[2], deltas[0]))
+}
+
+func (x *exhaustion) checkModel(events []Event, merged []bool, state state) {
+	x.t.Helper()
+	if message := x.suite.againstModel(events, merged, state); message != "" {
+		x.t.Fatal(message)
+	}
 }

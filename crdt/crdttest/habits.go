@@ -74,7 +74,7 @@ func (r *run) anyOp() Op[state] {
 
 // same also compares the visible values, because an encoding may omit a damaged length or index.
 func (r *run) same(a, b state) bool {
-	return bytes.Equal(encode(r.t, a), encode(r.t, b)) && reflect.DeepEqual(r.suite.Value(a), r.suite.Value(b))
+	return bytes.Equal(encode(r.t, a), encode(r.t, b)) && !r.suite.valuesDiffer(a, b)
 }
 
 // checkCopies changes each replica through an assigned copy.
@@ -108,7 +108,7 @@ func (r *run) checkRelay(relay func(...[]byte) ([]byte, error)) {
 	if err != nil {
 		r.t.Fatalf("relay: %v", err)
 	}
-	r.equal("a merge in this version, and in the other version", join(a, b, c), back)
+	r.equal("a merge in the other version differs from a merge in this version. Pass unknown fields on", join(a, b, c), back)
 }
 
 // checkGaps gives a reader some of the deltas of one writer.

@@ -69,12 +69,13 @@ func (r *run) operate(at, op int) {
 	to := &r.replicas[at]
 	before := to.state.Clone()
 	delta := r.suite.Ops[op].Do(&to.state, replicas[at], n)
-	before.Merge(delta)
-	r.equal("the state before merged with the delta, and the state after", before, to.state)
 	r.events = append(r.events, Event{n, replicas[at], r.suite.Ops[op].Name, of(r.events, to.merged)})
 	r.deltas = append(r.deltas, delta)
 	r.states = append(r.states, delta.Clone())
 	mark(&to.merged, n)
+	before.Merge(delta)
+	r.equal("the delta does not have the effect of its operation. Return each change in the delta, and merge each field",
+		before, to.state)
 }
 
 func (r *run) checkModel(at *replica) {
@@ -82,15 +83,18 @@ func (r *run) checkModel(at *replica) {
 	if r.suite.Model == nil {
 		return
 	}
-	checkModel(r.t, r.suite, r.events, at.merged, at.state)
+	if message := r.suite.againstModel(r.events, at.merged, at.state); message != "" {
+		r.reject(message)
+	}
 }
 
-func checkModel(t tester, s subject, events []Event, merged []bool, state state) {
-	t.Helper()
+// againstModel returns the message for a state that differs from the model, or "".
+func (s subject) againstModel(events []Event, merged []bool, state state) string {
 	history := of(events, merged)
 	if got, want := s.Value(state), s.Model(history); !reflect.DeepEqual(got, want) {
-		t.Fatalf("the value is %v, by the model %v\n%s", got, want, describe(history))
+		return fmt.Sprintf("an operation or Merge disagrees with Suite.Model: the value is %v, by the model %v\n%s", got, want, describe(history))
 	}
+	return ""
 }
 
 // of returns the merged events.
@@ -115,11 +119,38 @@ func describe(history []Event) string {
 	return b.String()
 }
 
-func (r *run) equal(what string, a, b state) {
+// equal fails the test unless two states have the same encoding.
+func (r *run) equal(mistake string, a, b state) {
 	r.t.Helper()
-	if x, y := encode(r.t, a), encode(r.t, b); !bytes.Equal(x, y) {
-		r.t.Fatalf("%s differ: %v and %v\n%x\n%x\n%s", what, r.suite.Value(a), r.suite.Value(b), x, y, describe(r.events))
+	if message := r.compare(mistake, a, b); message != "" {
+		r.reject(message)
 	}
+}
+
+// compare returns the message for two states with different encodings, or "".
+func (r *run) compare(mistake string, a, b state) string {
+	r.t.Helper()
+	x, y := encode(r.t, a), encode(r.t, b)
+	if bytes.Equal(x, y) {
+		return ""
+	}
+	requireOneEncoding(r.t, a)
+	requireOneEncoding(r.t, b)
+	return fmt.Sprintf("%s.\nThese states must be equal, and so must their encodings: %v and %v\n%x\n%x\n%s",
+		mistake, r.suite.Value(a), r.suite.Value(b), x, y, describe(r.events))
+}
+
+// reject fails the test. A wrong Merge makes most checks fail, so a broken law of Merge takes the place of the message.
+func (r *run) reject(message string) {
+	r.t.Helper()
+	for _, a := range r.states {
+		for _, b := range r.states {
+			if law := r.brokenLaw(a, b, r.states[len(r.states)-1]); law != "" {
+				r.t.Fatalf("%s", law)
+			}
+		}
+	}
+	r.t.Fatalf("%s", message)
 }
 
 func encode(t tester, s state) []byte {

@@ -1,19 +1,40 @@
 package crdttest
 
-import "pgregory.net/rapid"
+import (
+	"cmp"
+
+	"pgregory.net/rapid"
+)
 
 // checkLaws checks the laws of a semilattice.
 func (r *run) checkLaws() {
 	pick := func(name string) state { return r.states[rapid.IntRange(0, len(r.states)-1).Draw(r.t, name)] }
-	a, b, c := pick("a"), pick("b"), pick("c")
-	r.equal("a and a merged with a", a, join(a, a, a))
-	r.equal("a merged with b, and b with a", join(a, b), join(b, a))
-	r.equal("(a b) c and a (b c)", join(join(a, b), c), join(a, join(b, c)))
-	r.equal("a b and (a b) a", join(a, b), join(a, b, a))
+	if message := r.brokenLaw(pick("a"), pick("b"), pick("c")); message != "" {
+		r.reject(message)
+	}
+}
+
+// brokenLaw returns the message for the first law that three states break, or "".
+func (r *run) brokenLaw(a, b, c state) string {
+	const (
+		loses         = "Merge into an empty state does not give the argument. Merge each field"
+		notIdempotent = "Merge is not idempotent: a second merge of a state changes the result. Take a maximum or a union; do not add or append"
+		notCommutes   = "Merge is not commutative, or the encoding shows the order of the merges. Break each tie by a fixed rule, and encode in sorted order"
+		notAssociates = "Merge is not associative: (a b) c differs from a (b c). Choose each winner by one total order"
+	)
+	ab := join(a, b)
+	return cmp.Or(
+		r.compare(loses, a, join(a)),
+		r.compare(notIdempotent, a, join(a, a, a)),
+		r.compare(notCommutes, ab, join(b, a)),
+		r.compare(notAssociates, join(ab, c), join(a, join(b, c))),
+		r.compare(notIdempotent, ab, join(a, b, a)),
+	)
 }
 
 // checkDelivery checks that every way of delivering the deltas ends in the same state.
 func (r *run) checkDelivery() {
+	const diverge = " differ from the merged states. Merge must be commutative and associative, also if earlier deltas are missing"
 	if len(r.deltas) == 0 {
 		return
 	}
@@ -29,8 +50,8 @@ func (r *run) checkDelivery() {
 		}
 		group.Merge(r.deltas[n])
 	}
-	r.equal("all states, and all deltas in any order", all, late)
-	r.equal("all states, and all deltas as one group", all, join(group))
+	r.equal("the deltas in another order"+diverge, all, late)
+	r.equal("the deltas as one group"+diverge, all, join(group))
 	lost := rapid.IntRange(0, len(r.deltas)-1).Draw(r.t, "lost")
 	gap := r.suite.zero()
 	for n, d := range r.deltas {
@@ -39,7 +60,7 @@ func (r *run) checkDelivery() {
 		}
 	}
 	gap.Merge(r.deltas[lost])
-	r.equal("all states, and all deltas with one repaired", all, gap)
+	r.equal("the deltas with a late one"+diverge, all, gap)
 	everything := make([]bool, len(r.events))
 	for i := range everything {
 		everything[i] = true
@@ -66,5 +87,5 @@ func (r *run) checkDiff() {
 	if err != nil {
 		r.t.Fatalf("difference: %v", err)
 	}
-	r.equal("a merged with b, and with what it lacks of b", join(a, b), join(a, diff))
+	r.equal("Diff does not have the effect of the whole state. Return each change that the digest lacks", join(a, b), join(a, diff))
 }

@@ -2,7 +2,6 @@ package crdttest
 
 import (
 	"bytes"
-	"reflect"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -62,8 +61,9 @@ func stable(t *testing.T, s subject) {
 			default:
 				collect(at)
 			}
-			if got, want := s.Value(all[at].state), s.Value(all[at].plain); !reflect.DeepEqual(got, want) {
-				t.Fatalf("after a collection the value of %s is %v, without one %v", replicas[at], got, want)
+			if s.valuesDiffer(all[at].state, all[at].plain) {
+				t.Fatalf("Stable drops data that is still needed: after a collection the value of %s is %v, without one %v",
+					replicas[at], s.Value(all[at].state), s.Value(all[at].plain))
 			}
 		}
 		for range 3 {

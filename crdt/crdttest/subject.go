@@ -53,7 +53,10 @@ type subject struct {
 }
 
 func subjectOf[T any, P State[T]](s Suite[T]) subject {
-	boxed := Suite[state]{Model: s.Model, Small: s.Small, Value: func(of state) any { return s.Value(*unbox[T](of)) }}
+	boxed := Suite[state]{Model: s.Model, Small: s.Small, Value: func(state) any { return nil }}
+	if s.Value != nil { // suites without Value and Model have always passed
+		boxed.Value = func(of state) any { return s.Value(*unbox[T](of)) }
+	}
 	for _, op := range s.Ops {
 		boxed.Ops = append(boxed.Ops, Op[state]{op.Name, func(at *state, by coterie.NodeID, n int) state {
 			return &box[T, P]{op.Do(unbox[T](*at), by, n)}
