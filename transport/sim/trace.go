@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/transport/sim/internal/tap"
 )
 
 // Trace records what happens in the World whose Config names it: each message sent, received and lost, each save,
@@ -23,7 +24,11 @@ type Trace struct {
 	next    int     // where the ring's oldest entry is
 	dropped uint64
 	tellers []coterie.Describer // the latest core of each node, if it can describe payloads
+	tapped
 }
+
+// tapped keeps an embedded field unexported.
+type tapped = tap.Point
 
 const defaultTraceLimit = 200_000
 
@@ -90,6 +95,9 @@ func (t *Trace) begin(w *World) {
 }
 
 func (t *Trace) add(e entry) {
+	if listener := tap.Listener(&t.tapped); listener != nil && e.kind == traceSend {
+		listener(tap.Message{At: time.Duration(e.at), From: t.w.nodes[e.node].id, To: t.w.nodes[e.peer].id, Payload: e.payload})
+	}
 	if t.Limit < 0 || len(t.entries) < t.Limit {
 		t.entries = append(t.entries, e)
 		return

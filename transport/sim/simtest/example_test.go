@@ -13,23 +13,16 @@ import (
 	"github.com/coterie-go/coterie/transport/sim/simtest"
 )
 
-// ticker is a core that ticks, and sends a number to a neighbour.
+// ticker is a core that ticks once a second.
 type ticker struct {
 	coterie.Outbox
-	draw func() int
-	now  time.Time
+	now time.Time
 }
 
 func (c *ticker) Replay([]byte) error                          { return nil }
 func (c *ticker) Step(time.Time, coterie.NodeID, []byte) error { return nil }
 func (c *ticker) Ready() coterie.Ready                         { c.Wake(c.now.Add(time.Second)); return c.Take() }
-
-func (c *ticker) Tick(now time.Time) {
-	c.now = now
-	if c.draw != nil {
-		c.Send("b", fmt.Appendf(nil, "%d", c.draw()))
-	}
-}
+func (c *ticker) Tick(now time.Time)                           { c.now = now }
 
 func ExampleSeeds() {
 	test := func(t *testing.T) {

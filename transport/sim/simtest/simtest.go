@@ -11,7 +11,6 @@
 package simtest
 
 import (
-	"bytes"
 	"fmt"
 	"regexp"
 	"slices"
@@ -148,38 +147,4 @@ func someNodes(t *rapid.T, name string, nodes []coterie.NodeID, least int) []cot
 
 func others(nodes, not []coterie.NodeID) []coterie.NodeID {
 	return slices.DeleteFunc(slices.Clone(nodes), func(id coterie.NodeID) bool { return slices.Contains(not, id) })
-}
-
-// TB is the part of testing.TB, and of *rapid.T, that RequireDeterministic needs.
-type TB interface {
-	Helper()
-	Fatalf(format string, args ...any)
-}
-
-// RequireDeterministic calls run twice and fails the test at the first line in which the two traces differ. Each call
-// gets a Trace of its own, which run must put into Config.Trace. An empty trace fails too, because the run did not use
-// it.
-func RequireDeterministic(t TB, run func(trace *sim.Trace)) {
-	t.Helper()
-	var texts [2]bytes.Buffer
-	for i := range texts {
-		trace := &sim.Trace{}
-		run(trace)
-		if trace.Len() == 0 {
-			t.Fatalf("simtest: the trace is empty; the run must put it into sim.Config.Trace")
-		}
-		if err := trace.WriteJSON(&texts[i]); err != nil {
-			t.Fatalf("simtest: %v", err)
-		}
-	}
-	a, b := bytes.SplitAfter(texts[0].Bytes(), []byte("\n")), bytes.SplitAfter(texts[1].Bytes(), []byte("\n"))
-	a, b = a[:len(a)-1], b[:len(b)-1] // after the last newline is nothing
-	for i := range min(len(a), len(b)) {
-		if !bytes.Equal(a[i], b[i]) {
-			t.Fatalf("simtest: the same run gave two traces; they differ in line %d:\n%s%s", i+1, a[i], b[i])
-		}
-	}
-	if len(a) != len(b) {
-		t.Fatalf("simtest: the same run gave traces of %d and %d lines, one the beginning of the other", len(a), len(b))
-	}
 }

@@ -2,7 +2,6 @@ package simtest_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"slices"
@@ -133,44 +132,4 @@ func TestSchedulesStayWithinTheLimits(t *testing.T) {
 		}
 		require.NoError(rt, w.Play(s), "every drawn schedule can be applied")
 	})
-}
-
-func runTicker(t *testing.T, trace *sim.Trace, d time.Duration, draw func() int) {
-	t.Helper()
-	w, err := sim.New(sim.Config{Seed: 1, Trace: trace})
-	require.NoError(t, err)
-	require.NoError(t, w.Add("a", sim.Node{New: func(uint64) (coterie.Core, sim.App) { return &ticker{draw: draw}, nil }}))
-	require.NoError(t, w.Add("b", sim.Node{New: func(uint64) (coterie.Core, sim.App) { return &ticker{}, nil }}))
-	require.NoError(t, w.Run(d))
-}
-
-// failure is a TB that takes down the first failure.
-type failure struct{ text string }
-
-func (f *failure) Helper() {}
-func (f *failure) Fatalf(format string, args ...any) {
-	if f.text == "" {
-		f.text = fmt.Sprintf(format, args...)
-	}
-}
-
-func TestRequireDeterministic(t *testing.T) {
-	one := func() int { return 1 }
-	simtest.RequireDeterministic(t, func(trace *sim.Trace) { runTicker(t, trace, 10*time.Second, one) })
-
-	var f failure
-	simtest.RequireDeterministic(&f, func(trace *sim.Trace) { runTicker(t, trace, 10*time.Second, rand.Int) })
-	require.Contains(t, f.text, "differ in line")
-
-	f = failure{}
-	d := 5 * time.Second
-	simtest.RequireDeterministic(&f, func(trace *sim.Trace) {
-		d *= 2
-		runTicker(t, trace, d, one)
-	})
-	require.Contains(t, f.text, "lines")
-
-	f = failure{}
-	simtest.RequireDeterministic(&f, func(*sim.Trace) {})
-	require.Contains(t, f.text, "empty")
 }
