@@ -116,31 +116,16 @@ func testPayloadsAreKept(t *testing.T, c *Cluster) {
 
 func testSendErrors(t *testing.T, c *Cluster) {
 	a, b := c.Nodes[0], c.Nodes[1]
-	require.ErrorIs(t, a.Send("nobody", []byte("x")), transport.ErrUnknownPeer)
-	require.ErrorIs(t, a.Send("", []byte("x")), transport.ErrUnknownPeer)
+	require.ErrorIs(t, a.Send("nobody", []byte("x")), transport.ErrUnknownPeer, "Send to an unknown peer")
+	require.ErrorIs(t, a.Send("", []byte("x")), transport.ErrUnknownPeer, "Send to the empty id")
 	if c.MaxPayload > 0 {
-		require.ErrorIs(t, a.Send("b", make([]byte, c.MaxPayload+1)), transport.ErrTooLarge)
+		require.ErrorIs(t, a.Send("b", make([]byte, c.MaxPayload+1)), transport.ErrTooLarge, "Send of more than Cluster.MaxPayload")
 	}
 	arrived := make(chan struct{}, 1)
 	b.Receive(func(coterie.NodeID, []byte) { note(arrived) })
 	sendUntil(t, a, "b", []byte("it works all the same"), arrived)
 	require.NoError(t, a.Close())
-	require.ErrorIs(t, a.Send("b", []byte("x")), coterie.ErrClosed)
-}
-
-// Send to a closed node returns, however many payloads are sent.
-func testSendDoesNotBlock(t *testing.T, c *Cluster) {
-	a, b := c.Nodes[0], c.Nodes[1]
-	require.NoError(t, b.Close())
-	payload := random(32 << 10)
-	within(t, "Send to a closed node", func() {
-		for range testsize.N(2000, 20_000) {
-			_ = a.Send("b", payload) // it may say that the node is gone, if it knows
-		}
-	})
-	arrived := make(chan struct{}, 1)
-	c.Nodes[2].Receive(func(coterie.NodeID, []byte) { note(arrived) })
-	sendUntil(t, a, "c", []byte("others are not disturbed"), arrived)
+	require.ErrorIs(t, a.Send("b", []byte("x")), coterie.ErrClosed, "Send after Close")
 }
 
 func testOneGoroutineForEachPeer(t *testing.T, c *Cluster) {
@@ -188,7 +173,7 @@ func testHandlerMaySend(t *testing.T, c *Cluster) {
 		_ = c.Nodes[0].Send("b", []byte("ball"))
 		_ = c.Nodes[2].Send("b", []byte("ball"))
 		return responses.Load() > rounds
-	}, func() string { return "handlers do not answer each other" })
+	}, func() string { return "handlers do not answer each other; a handler must be able to call Send" })
 }
 
 func testNoCallAfterReceive(t *testing.T, c *Cluster) {

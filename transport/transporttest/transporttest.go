@@ -6,13 +6,23 @@
 // Run checks these rules:
 //
 //   - Payloads arrive whole and unchanged, with the right sender.
-//   - Send does not block, and returns the documented errors.
+//   - Send returns the documented errors.
+//   - Send does not block: not to dial, not for a closed peer, and not for a peer that takes nothing.
 //   - One goroutine at a time calls the handler for each peer. The handler may send and may keep the payload.
-//   - No call of a handler outlives Receive or Close.
+//   - No call of a handler outlives Receive(nil) or Close. The handler may send while they wait for it.
 //   - Every method is safe for concurrent use.
 //   - No goroutine is left after Close.
 //
 // Run requires neither order nor arrival: it sends lost payloads again.
+//
+// Run cannot see these mistakes:
+//
+//   - A Close or Receive(nil) that waits for the handler, but gives up after more than 100 ms.
+//   - A Send that blocks only behind a queue of more than 20,000 payloads or 16 MiB, or a queue without a limit.
+//   - A Send that dials while another goroutine of the process is always busy or in a system call.
+//   - Mistakes that need a bad network, such as a peer that vanishes and leaves its connections open.
+//   - A peer that can claim another node's id.
+//   - Data races, unless the test runs with -race.
 package transporttest
 
 import (
@@ -51,48 +61,61 @@ type Factory func(t *testing.T, ids ...coterie.NodeID) *Cluster
 // deadline bounds operations that should take milliseconds, on a busy machine.
 const deadline = 30 * time.Second
 
-// Run runs every test on clusters of its own.
+// test is one test of the suite. It gets the nodes a, b and c.
+type test struct {
+	name string
+	body func(t *testing.T, c *Cluster)
+}
+
+var tests = []test{
+	{"Delivers", testDelivers},
+	{"ToItself", testToItself},
+	{"SendDoesNotDial", testSendDoesNotDial},
+	{"SendToStalledPeer", testSendToStalledPeer},
+	{"ReceiveWaitsForHandler", testReceiveWaitsForHandler},
+	{"CloseWaitsForHandler", testCloseWaitsForHandler},
+	{"PayloadsAreKept", testPayloadsAreKept},
+	{"SendErrors", testSendErrors},
+	{"SendDoesNotBlock", testSendDoesNotBlock},
+	{"OneGoroutineForEachPeer", testOneGoroutineForEachPeer},
+	{"HandlerMaySend", testHandlerMaySend},
+	{"SendWhileLocked", testSendWhileLocked},
+	{"NoCallAfterReceive", testNoCallAfterReceive},
+	{"NoCallAfterClose", testNoCallAfterClose},
+	{"CloseWhileInUse", testCloseWhileInUse},
+	{"Move", testMove},
+	{"Garbage", testGarbage},
+}
+
+// Run runs every test on clusters of its own. It looks at all goroutines of the process, and sets GOMAXPROCS to 1 during
+// one short test. Do not run it in parallel with other tests.
 func Run(t *testing.T, factory Factory) {
 	t.Helper()
-	for _, test := range []struct {
-		name string
-		run  func(t *testing.T, c *Cluster)
-	}{
-		{"Delivers", testDelivers},
-		{"ToItself", testToItself},
-		{"PayloadsAreKept", testPayloadsAreKept},
-		{"SendErrors", testSendErrors},
-		{"SendDoesNotBlock", testSendDoesNotBlock},
-		{"OneGoroutineForEachPeer", testOneGoroutineForEachPeer},
-		{"HandlerMaySend", testHandlerMaySend},
-		{"SendWhileLocked", testSendWhileLocked},
-		{"NoCallAfterReceive", testNoCallAfterReceive},
-		{"NoCallAfterClose", testNoCallAfterClose},
-		{"CloseWhileInUse", testCloseWhileInUse},
-		{"Move", testMove},
-		{"Garbage", testGarbage},
-	} {
-		t.Run(test.name, func(t *testing.T) {
-			before := runtime.NumGoroutine()
-			c := factory(t, "a", "b", "c")
-			require.Len(t, c.Nodes, 3, "the factory made another number of nodes than it was asked for")
-			closeAll := func() {
-				for i, node := range c.Nodes {
-					require.NoError(t, node.Close(), "close node %d", i)
-				}
-				if c.Close != nil {
-					c.Close()
-				}
-			}
-			defer func() {
-				if t.Failed() || t.Skipped() {
-					closeAll()
-				}
-			}()
-			test.run(t, c)
-			closeAll()
-			requireNoMoreGoroutines(t, before)
-		})
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) { test.run(t, factory) })
+	}
+}
+
+func (test test) run(t *testing.T, factory Factory) {
+	before := runtime.NumGoroutine()
+	c := factory(t, "a", "b", "c")
+	require.Len(t, c.Nodes, 3, "the factory made another number of nodes than it was asked for")
+	func() {
+		defer c.closeAll(t)
+		test.body(t, c)
+	}()
+	requireNoMoreGoroutines(t, before)
+}
+
+func (c *Cluster) closeAll(t *testing.T) {
+	t.Helper()
+	for i, node := range c.Nodes {
+		var err error
+		within(t, "Close", func() { err = node.Close() }) // a hang here would hide the test's own failure
+		require.NoError(t, err, "close node %d", i)
+	}
+	if c.Close != nil {
+		c.Close()
 	}
 }
 
@@ -100,10 +123,18 @@ func Run(t *testing.T, factory Factory) {
 func requireNoMoreGoroutines(t *testing.T, before int) {
 	t.Helper()
 	eventually(t, func() bool { return runtime.NumGoroutine() <= before }, func() string {
-		stacks := make([]byte, 1<<20)
-		return fmt.Sprintf("%d goroutines, %d before:\n%s",
-			runtime.NumGoroutine(), before, stacks[:runtime.Stack(stacks, true)])
+		return fmt.Sprintf("goroutines are left after Close: %d, and %d before:\n%s", runtime.NumGoroutine(), before, stacks())
 	})
+}
+
+// stacks returns the stacks of all goroutines at one moment.
+func stacks() []byte {
+	for size := 64 << 10; ; size *= 4 {
+		buf := make([]byte, size)
+		if n := runtime.Stack(buf, true); n < size {
+			return buf[:n]
+		}
+	}
 }
 
 // eventually polls until a condition holds.
@@ -129,8 +160,7 @@ func within(t *testing.T, what string, call func()) {
 	select {
 	case <-done:
 	case <-time.After(deadline):
-		stacks := make([]byte, 1<<20)
-		t.Fatalf("%s did not return:\n%s", what, stacks[:runtime.Stack(stacks, true)])
+		t.Fatalf("%s did not return:\n%s", what, stacks())
 	}
 }
 
@@ -146,7 +176,7 @@ func sendUntil(t *testing.T, from coterie.Transport, to coterie.NodeID, payload 
 		case <-time.After(again):
 			again = min(2*again, 200*time.Millisecond)
 		}
-		require.True(t, time.Now().Before(end), "what %s sends to %s does not arrive", from.LocalID(), to)
+		require.True(t, time.Now().Before(end), "a payload of %d bytes from %s to %s does not arrive", len(payload), from.LocalID(), to)
 	}
 }
 
