@@ -17,8 +17,18 @@
 //   - a rejected command changes nothing: Refused, Full and Validate.
 //
 // The other checks follow the comments of the operations. Some checks wait for the end of a lease. That takes about 10 s
-// in all, and no real time with Config.Synctest. The suite causes no partitions, and does not set clocks wrong.
-// It ends a watch inside a revision only by its context, so it cannot see a revision that only a broken connection splits.
+// in all, and no real time with Config.Synctest.
+//
+// AtMostOnce and ExactlyOnce find a client that retries without a session. They need Store.StopLeader. They hold a committed
+// write in kv.Config.Validate while the leader stops, so that its response is lost. If the store lacks Validate, they rely on
+// 64 concurrent writers. They may then miss the mistake, and they usually do if StopLeader hands the leadership over.
+//
+// The suite cannot see these mistakes:
+//   - a retry that comes more than 3 s after the store works again, or that repeats only other commands than a Put;
+//   - a stale read at a deposed leader, because the suite causes no partitions;
+//   - a write that is acknowledged before it is durable, because the suite restarts no replica;
+//   - a lease that depends on synchronized clocks, because the suite does not set clocks wrong;
+//   - a revision that only a broken connection splits, because the suite ends a watch only by its context.
 package kvtest
 
 import (

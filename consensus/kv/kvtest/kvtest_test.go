@@ -19,15 +19,17 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/raft"
+	"github.com/coterie-go/coterie/internal/callopt"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-// defect breaks a store. Each field may be nil.
+// defect breaks a store. Each field is optional.
 type defect struct {
-	config  func(*kv.Config)
-	apply   func(*kv.Store, coterie.Entry) []byte
-	replica func(coterie.Replica) coterie.Replica
+	handsOver bool // StopLeader only closes the leader, which first hands the leadership over
+	config    func(*kv.Config)
+	apply     func(*kv.Store, coterie.Entry) []byte
+	replica   func(coterie.Replica) coterie.Replica
 }
 
 type machine struct {
@@ -37,14 +39,15 @@ type machine struct {
 
 func (m machine) Apply(e coterie.Entry) []byte { return m.apply(m.Store, e) }
 
-// cluster starts three replicas, and returns a follower and the leader.
-func (d defect) cluster(t *testing.T, cfg kv.Config) (follower, leader consensus.Replica, stop func()) {
+// cluster starts three replicas, and returns a follower.
+func (d defect) cluster(t *testing.T, cfg kv.Config) (follower consensus.Replica, stopLeader, stop func()) {
 	t.Helper()
 	if d.config != nil {
 		d.config(&cfg)
 	}
 	network, voters := transport.NewNetwork(transport.NetworkConfig{}), map[coterie.NodeID]string{"a": "", "b": "", "c": ""}
 	nodes := map[coterie.NodeID]consensus.Replica{}
+	stops := map[coterie.NodeID]func(){}
 	var started []*raft.Node
 	for id := range voters {
 		store, err := kv.New(cfg)
@@ -62,6 +65,12 @@ func (d defect) cluster(t *testing.T, cfg kv.Config) (follower, leader consensus
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, errors.Join(node.Close(), link.Close())) })
 		nodes[id] = kv.Watchable(node, store)
+		stops[id] = func() {
+			if !d.handsOver {
+				require.NoError(t, link.Close())
+			}
+			require.NoError(t, node.Close())
+		}
 		started = append(started, node)
 	}
 	stop = func() {
@@ -77,7 +86,7 @@ func (d defect) cluster(t *testing.T, cfg kv.Config) (follower, leader consensus
 		}
 		for id, node := range nodes {
 			if leader := node.Status().Leader; leader != "" && leader != id {
-				return node, nodes[leader], stop
+				return node, stops[leader], stop
 			}
 		}
 	}
@@ -100,7 +109,7 @@ func (s *switchable) Read(ctx context.Context, b []byte) ([]byte, error) {
 // withoutSessions is a Config.New.
 func (d defect) withoutSessions(t *testing.T, cfg kv.Config) (Store, error) {
 	t.Helper()
-	follower, leader, stop := d.cluster(t, cfg)
+	follower, stopLeader, stop := d.cluster(t, cfg)
 	route := &switchable{Replica: follower}
 	route.target.Store(&follower)
 	var replica coterie.Replica = route
@@ -108,7 +117,7 @@ func (d defect) withoutSessions(t *testing.T, cfg kv.Config) (Store, error) {
 		replica = d.replica(route)
 	}
 	client, err := kv.NewClient(kv.ClientConfig{Replica: replica})
-	return Store{Client: client, StopLeader: func() { require.NoError(t, leader.Close()) }, Replace: func() {
+	return Store{Client: client, StopLeader: stopLeader, Replace: func() {
 		stop()
 		next, _, _ := d.cluster(t, cfg)
 		route.target.Store(&next)
@@ -117,9 +126,9 @@ func (d defect) withoutSessions(t *testing.T, cfg kv.Config) (Store, error) {
 
 func TestStoreWithSessions(t *testing.T) {
 	Run(t, Config{Synctest: true, New: func(t *testing.T, cfg kv.Config) (Store, error) {
-		follower, leader, _ := defect{}.cluster(t, cfg)
+		follower, stopLeader, _ := defect{}.cluster(t, cfg)
 		client, err := kv.NewClient(kv.ClientConfig{Replica: follower})
-		return Store{Client: client, StopLeader: func() { require.NoError(t, leader.Close()) }}, err
+		return Store{Client: client, StopLeader: stopLeader}, err
 	}})
 }
 
@@ -198,6 +207,35 @@ func cached(kind byte, key func(query []byte) string) hook {
 	}
 }
 
+// retries repeats a command after each error, although the command may have been applied.
+func retries(b []byte, send func([]byte) ([]byte, error)) ([]byte, error) {
+	a, err := send(b)
+	for i := 0; err != nil && i < 50; i++ {
+		time.Sleep(100 * time.Millisecond)
+		a, err = send(b)
+	}
+	return a, err
+}
+
+// denies reports each failed command as not applied.
+func denies(b []byte, send func([]byte) ([]byte, error)) ([]byte, error) {
+	a, err := send(b)
+	if err != nil {
+		return nil, coterie.ErrNotLeader
+	}
+	return a, nil
+}
+
+// untagged claims to have sessions, but drops the tag by which the replicas would deduplicate.
+type untagged struct{ coterie.Replica }
+
+func (untagged) OpenSession(context.Context) (uint64, error) { return 1, nil }
+func (untagged) EndSession(context.Context, uint64) error    { return nil }
+
+func (u untagged) ProposeAs(ctx context.Context, _ consensus.Tag, b []byte) ([]byte, error) {
+	return u.Propose(callopt.Forward(ctx), b)
+}
+
 func TestChecksNoticeABrokenStore(t *testing.T) {
 	twice := defect{apply: func(s *kv.Store, e coterie.Entry) []byte {
 		s.Apply(e)
@@ -227,25 +265,31 @@ func TestChecksNoticeABrokenStore(t *testing.T) {
 			return send(b)
 		})
 	}
+	retriesAfterHandOver := tamper(pass, retries)
+	retriesAfterHandOver.handsOver = true
 	for _, c := range []struct {
 		check, failure string
 		defect
 	}{
-		{"Serializable", "Not equal", twice},
+		{"Serializable", "differ from a serial run", twice},
 		{"Linearizable", "a read has found revision", stale},
 		{"Validate", "refused by validation", defect{config: func(cfg *kv.Config) { cfg.Validate = nil }}},
 		{"Full", "store is full", defect{config: func(cfg *kv.Config) { cfg.MaxBytes = 0 }}},
 		{"Refused", "has changed the store", halfDone},
-		{"AtMostOnce", "the acknowledged write", twice},
-		{"Watch", "Not equal", repeats()},
-		{"WatchFailover", "Not equal", repeats()},
+		{"AtMostOnce", "applied twice", twice},
+		{"AtMostOnce", "without a session, nothing may retry", tamper(pass, retries)},
+		{"AtMostOnce", "without a session, nothing may retry", retriesAfterHandOver},
+		{"AtMostOnce", "its error is not coterie.ErrUnknownOutcome", tamper(pass, denies)},
+		{"ExactlyOnce", "applied twice", defect{replica: func(r coterie.Replica) coterie.Replica { return untagged{r} }}},
+		{"Watch", "skipped or repeated a change", repeats()},
+		{"WatchFailover", "skipped or repeated a change", repeats()},
 		{"WatchAfter", "the store was replaced", noDigests},
 		{"WatchReplaced", "the store was replaced", noDigests},
 		{"LeaseExpiry", "ended early", granting(ttl / 2)},
-		{"LeaseExpiry", "deadline exceeded", granting(time.Hour)},
+		{"LeaseExpiry", "the lease has not ended", granting(time.Hour)},
 		{"LeaseRenewal", "ended early", noRenewals},
-		{"LeaseFailover", "deadline exceeded", granting(time.Hour)},
-		{"Restore", "should not contain", sameIDs},
+		{"LeaseFailover", "the lease has not ended", granting(time.Hour)},
+		{"Restore", "the id of a lease again", sameIDs},
 	} {
 		t.Run(c.check, func(t *testing.T) {
 			require.Contains(t, failure(t, Config{New: c.withoutSessions}, c.check), c.failure)

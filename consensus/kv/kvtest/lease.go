@@ -2,6 +2,7 @@ package kvtest
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"time"
 
@@ -36,13 +37,16 @@ func (s *suite) ephemeral(ttl time.Duration) (id uint64, end time.Time, events f
 // ends requires that the keys of a lease go at one revision, not before a time, and that the lease does not come back.
 func (s *suite) ends(id uint64, notBefore time.Time, events feed) {
 	s.t.Helper()
-	a, b := events.next(nil), events.next(nil)
+	a, err, _ := events.pull()
+	s.NotErrorIs(err, context.DeadlineExceeded, "the lease has not ended")
+	s.is(err, nil)
+	b := events.next(nil)
 	s.False(time.Now().Before(notBefore), "the lease has ended early")
 	s.Equal([]any{"a", "b", true, true, a.Revision()}, []any{a.KV.Key, b.KV.Key, a.Deleted(), b.Deleted(), b.Revision()})
 	s.txn(kv.Txn{Then: []kv.Op{kv.Put{Key: "a", Lease: id}}}, kv.ErrNoLease)
 	s.is(s.Renew(s.ctx, id), kv.ErrNoLease)
 	s.is(s.Revoke(s.ctx, id), kv.ErrNoLease)
-	_, err := s.Lease(s.ctx, id)
+	_, err = s.Lease(s.ctx, id)
 	s.is(err, kv.ErrNoLease)
 }
 
@@ -107,6 +111,6 @@ func restore(s *suite) {
 	s.holds("a=1")
 	s.is(s.Renew(s.ctx, kept), nil)
 	for range 2 * grants {
-		s.NotContains(given, s.grant(long))
+		s.NotContains(given, s.grant(long), "the restored store has given the id of a lease again")
 	}
 }

@@ -6,13 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
-	"time"
 
-	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus/kv"
 )
 
@@ -35,7 +31,8 @@ func serializable(s *suite) {
 	slices.SortFunc(results, byRevision)
 	for i, res := range results {
 		taken := i % (seats + 1)
-		s.Equal([]any{before + uint64(i) + 1, taken, taken < seats}, []any{res.Revision, res.Results[0].Count, res.Succeeded})
+		s.Equal([]any{before + uint64(i) + 1, taken, taken < seats}, []any{res.Revision, res.Results[0].Count, res.Succeeded},
+			"the results differ from a serial run")
 	}
 }
 
@@ -106,72 +103,4 @@ func rejected(s *suite) {
 	_, err := s.Put(ended, "b", nil)
 	s.is(err, context.Canceled)
 	s.holds("a=1")
-}
-
-// atMostOnce checks that no write is doubled, and that its error tells the truth.
-func atMostOnce(s *suite) {
-	for key, err := range s.writeAcrossFailover(time.Second) {
-		var k kv.KV
-		if found := s.read(kv.Get{Span: kv.Key(key)}).KVs; len(found) > 0 {
-			k = found[0]
-		}
-		switch {
-		case err == nil:
-			s.EqualValues(1, k.Version, "the acknowledged write of %q", key)
-		case errors.Is(err, coterie.ErrUnknownOutcome):
-			s.LessOrEqual(k.Version, uint64(1), "the write of %q", key)
-		default:
-			s.Zero(k.Version, "the write of %q has returned: %v", key, err)
-		}
-	}
-}
-
-func exactlyOnce(s *suite) {
-	if !s.ExactlyOnce() {
-		s.is(fmt.Errorf("the client has no sessions: %w", errors.ErrUnsupported), nil)
-	}
-	for key, err := range s.writeAcrossFailover(timeout) {
-		s.is(err, nil)
-		s.EqualValues(1, s.get(key).Version, "the write of %q", key)
-	}
-}
-
-// writeAcrossFailover stops the leader amid concurrent writes, each of a new key and with a time limit. It returns their errors by key.
-func (s *suite) writeAcrossFailover(limit time.Duration) map[string]error {
-	s.needs(s.store.StopLeader, "StopLeader")
-	const writers, each = 4, 10 // each writer succeeds so often after the stop
-	var stopped atomic.Bool
-	var mu sync.Mutex // guards errs
-	errs, busy := map[string]error{}, make(chan struct{})
-	var waits []func()
-	for writer := range writers {
-		waits = append(waits, s.start(func() error {
-			for i, left := 0, each; left > 0 && s.ctx.Err() == nil; i++ {
-				key, late := strconv.Itoa(i*writers+writer), stopped.Load()
-				ctx, cancel := context.WithTimeout(s.ctx, limit)
-				_, err := s.Put(ctx, key, nil)
-				cancel()
-				mu.Lock()
-				if errs[key] = err; len(errs) == writers*each {
-					close(busy)
-				}
-				mu.Unlock()
-				if err == nil && late {
-					left--
-				}
-				time.Sleep(time.Millisecond) // else virtual time would stand still
-			}
-			return s.ctx.Err()
-		}))
-	}
-	select {
-	case <-busy:
-	case <-s.ctx.Done():
-	}
-	s.store.StopLeader()
-	stopped.Store(true)
-	for _, wait := range waits {
-		wait()
-	}
-	return errs
 }

@@ -37,7 +37,7 @@ func (f feed) next(want error) kv.Event {
 func (f feed) yields(key string, revision uint64) {
 	f.s.t.Helper()
 	e := f.next(nil)
-	f.s.Equal([]any{key, revision}, []any{e.KV.Key, e.Revision()})
+	f.s.Equal([]any{key, revision}, []any{e.KV.Key, e.Revision()}, "the watch has skipped or repeated a change")
 }
 
 // watch checks the events of a span, from the past, from the future and from now.
@@ -114,7 +114,7 @@ func watchFailover(s *suite) {
 		feeds[i] = s.follow(s.Watch(s.ctx, kv.Span{}, from))
 		feeds[i].yields("first", from)
 	}
-	s.writeAcrossFailover(time.Second)
+	s.writeAcrossFailover(s.store.StopLeader, time.Second)
 	var written []kv.KV
 	for k, err := range s.All(s.ctx, kv.Span{}, 0) {
 		s.is(err, nil)
