@@ -91,9 +91,9 @@ func Run(t *testing.T, cfg Config) {
 	for _, name := range Checks() {
 		t.Run(name, func(t *testing.T) {
 			if cfg.Synctest {
-				synctest.Test(t, func(t *testing.T) { run(t, t, cfg, name) })
+				synctest.Test(t, func(t *testing.T) { run(t, cfg, name) })
 			} else {
-				run(t, t, cfg, name)
+				run(t, cfg, name)
 			}
 		})
 	}
@@ -102,10 +102,10 @@ func Run(t *testing.T, cfg Config) {
 // timeout is the time limit of one check.
 const timeout = time.Minute
 
-// run runs one check, and reports its failure to verdict.
-func run(t *testing.T, verdict require.TestingT, cfg Config, name string) {
+// run runs one check.
+func run(t *testing.T, cfg Config, name string) {
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	s := &suite{Assertions: require.New(verdict), t: t, ctx: ctx, cfg: cfg, lacks: slices.Contains(cfg.Unsupported, name)}
+	s := &suite{Assertions: require.New(t), t: t, ctx: ctx, cfg: cfg, lacks: slices.Contains(cfg.Unsupported, name)}
 	defer s.running.Wait()
 	defer cancel()
 	s.open(kv.Config{})

@@ -4,13 +4,10 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -20,6 +17,7 @@ import (
 	"github.com/coterie-go/coterie/consensus/kv"
 	"github.com/coterie-go/coterie/consensus/raft"
 	"github.com/coterie-go/coterie/internal/callopt"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 )
@@ -136,22 +134,11 @@ func TestStoreWithoutSessions(t *testing.T) {
 	Run(t, Config{Synctest: true, New: defect{}.withoutSessions, Unsupported: []string{"ExactlyOnce"}})
 }
 
-// verdict keeps the first failure of a check.
-type verdict struct{ failure string }
-
-func (v *verdict) Errorf(format string, args ...any) { v.failure = fmt.Sprintf(format, args...) }
-func (v *verdict) FailNow()                          { runtime.Goexit() }
-
 // failure runs one check, and returns the text of its failure.
 func failure(t *testing.T, cfg Config, name string) string {
 	t.Helper()
-	var v verdict
-	synctest.Test(t, func(t *testing.T) {
-		var running sync.WaitGroup
-		running.Go(func() { run(t, &v, cfg, name) })
-		running.Wait()
-	})
-	return v.failure
+	cfg.Synctest = true
+	return testkit.SuiteFailure(t, name, func(t *testing.T) { Run(t, cfg) })
 }
 
 // tampered passes each query or command, and the function that answers it, to a hook.
@@ -299,8 +286,9 @@ func TestChecksNoticeABrokenStore(t *testing.T) {
 
 func TestUnsupportedMustBeTrue(t *testing.T) {
 	cfg := Config{New: defect{}.withoutSessions, Unsupported: []string{"Rollback"}}
-	require.Contains(t, failure(t, cfg, "Rollback"), "remove it from Config.Unsupported")
-	require.Contains(t, failure(t, cfg, "ExactlyOnce"), "unsupported operation")
+	for check, want := range map[string]string{"Rollback": "remove it from Config.Unsupported", "ExactlyOnce": "unsupported operation"} {
+		t.Run(check, func(t *testing.T) { require.Contains(t, failure(t, cfg, check), want) })
+	}
 }
 
 // splitting is a Backend that passes on one event at a time, and stops between two events if its context is done.
