@@ -49,8 +49,9 @@ func (s *suite) appliedAsReported(errs map[string]error) {
 	}
 }
 
-// retryTime is the time that an interrupted write gets to reach the new leader. A wrong retry needs that time to show.
-const retryTime = 3 * time.Second
+// retryTime is the time that an interrupted write gets to reach the new leader. A wrong retry needs that time to show:
+// its first attempt often goes to the stopped leader, and etcd gives such a write up only after 7 s.
+const retryTime = 10 * time.Second
 
 // loseResponses is writeAcrossFailover with a burst of writes, so that the leader stops between the commit of a write and its
 // response. The writes of the burst may go on for the time grace after the other writes have found the new leader.

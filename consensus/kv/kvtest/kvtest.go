@@ -22,9 +22,10 @@
 // AtMostOnce and ExactlyOnce find a client that retries without a session. They need Store.StopLeader. They hold a committed
 // write in kv.Config.Validate while the leader stops, so that its response is lost. If the store lacks Validate, they rely on
 // 64 concurrent writers. They may then miss the mistake, and they usually do if StopLeader hands the leadership over.
+// AtMostOnce waits up to 10 s for writes that the stop has left without a response.
 //
 // The suite cannot see these mistakes:
-//   - a retry that comes more than 3 s after the store works again, or that repeats only other commands than a Put;
+//   - a retry that comes more than 10 s after the store works again, or that repeats only other commands than a Put;
 //   - a stale read at a deposed leader, because the suite causes no partitions;
 //   - a write that is acknowledged before it is durable, because the suite restarts no replica;
 //   - a lease that depends on synchronized clocks, because the suite does not set clocks wrong;
