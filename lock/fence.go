@@ -63,7 +63,7 @@ type fenced struct {
 	seen    uint64             // the largest token that is durable
 	coming  uint64             // the largest token that is being written to the journal
 	batch   *groupcommit.Batch // the batch that carries that token; nil if there is none
-	record  uint64             // number of the newest record that has the name
+	record  uint64             // number of the newest record that has the name's largest token
 	used    time.Time          // when a token was last accepted
 
 	inByUse, inByRecord *list.Element // its places in the lists of the Fence; inByRecord is nil without a record
@@ -332,8 +332,11 @@ func (f *Fence) replay(record []byte) error {
 	f.newest++
 	for name, token := range tokens {
 		n := f.name(name)
-		n.seen = max(n.seen, token)
-		f.noted(n)
+		// A name that expired may have a smaller token in a later record. That record must not replace the earlier one.
+		if token >= n.seen {
+			n.seen = token
+			f.noted(n)
+		}
 	}
 	return nil
 }

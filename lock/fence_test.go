@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -308,4 +309,19 @@ func TestSeenShowsAnAcceptedTokenWhileANewerOneIsSaved(t *testing.T) {
 		require.NoError(t, <-newer)
 		require.Equal(t, []uint64{1, 2}, []uint64{seen, f.Seen("a")})
 	})
+}
+
+// A name expires and is used again with a smaller token. A restart then finds both records, and the larger token wins.
+// The journal must keep that token, although its record is the older one.
+func TestFenceKeepsTheLargerTokenOfAReusedName(t *testing.T) {
+	seen := func(name string, token uint64) []byte { return appendToken([]byte{fenceFormat, kindSeen}, name, token) }
+	fillsSummary := strings.Repeat("x", summaryBytes)
+	j := &journal{records: [][]byte{seen("reused", 13), seen(fillsSummary, 1), seen("other", 1), seen("reused", 4)}}
+	f := newFence(t, j)
+	require.ErrorIs(t, f.Check("reused", 12), ErrStale)
+	require.NoError(t, f.Check("reused", 13))
+	for token := uint64(1); j.records[len(j.records)-1][1] != kindSummary; token++ {
+		require.NoError(t, f.Check("busy", token))
+	}
+	require.EqualValues(t, 13, newFence(t, j).Seen("reused"))
 }
