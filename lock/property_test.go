@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,29 +18,63 @@ import (
 	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
-// fenceMachine runs a Fence for weeks, beside a map of the largest tokens.
+// fenceMachine runs a Fence for weeks, through summaries and crashes, beside a map of the largest tokens.
 type fenceMachine struct {
 	fence   *Fence
-	journal *journal // nil for a Fence in memory
+	disk    *disk         // nil for a Fence in memory
+	retain  time.Duration // FenceConfig.Retain
 	model   map[string]lastUse
 	largest map[string]uint64 // also of the expired names
 	guarded map[string]bool
+	waiting []waitingCheck
 }
 
 type lastUse struct {
-	token uint64
-	at    time.Time
+	token     uint64 // the largest accepted token
+	confirmed uint64 // the largest token for which a call has returned nil
+	at        time.Time
+}
+
+// waitingCheck is a call of Fence.Check that has not returned yet.
+type waitingCheck struct {
+	name   string
+	token  uint64
+	result chan error
+}
+
+// disk is a journal that can wait for the test, and can fail in the middle of an Append.
+type disk struct {
+	journal
+	gate chan int // if not nil, each Append takes from here how many of its records survive a crash, or noCrash
+}
+
+const noCrash = -1
+
+func (d *disk) Append(records ...[]byte) error {
+	if d.gate != nil {
+		if written := <-d.gate; written != noCrash {
+			d.records = append(d.records, records[:min(written, len(records))]...)
+			return errFull
+		}
+	}
+	return d.journal.Append(records...)
 }
 
 var anyName = rapid.SampledFrom([]string{"a", "b", ""})
 
+// longNames do not fit into one summary.
+var longNames = []string{
+	strings.Repeat("x", summaryBytes/2), strings.Repeat("y", summaryBytes/2), strings.Repeat("z", summaryBytes/2),
+}
+
 func TestPropertyFence(t *testing.T) {
-	testsize.Checks(t, 100, 5000)
+	testsize.Checks(t, 200, 5000)
 	rapid.Check(t, func(t *rapid.T) {
 		rapid.SyncTest(t, func(t *rapid.T) {
 			m := &fenceMachine{model: map[string]lastUse{}, largest: map[string]uint64{}, guarded: map[string]bool{}}
-			if rapid.Bool().Draw(t, "durable") {
-				m.journal = &journal{slack: rapid.IntRange(0, 5).Draw(t, "slack")}
+			m.retain = rapid.SampledFrom([]time.Duration{0, 2 * 24 * time.Hour}).Draw(t, "retain")
+			if rapid.IntRange(0, 3).Draw(t, "medium") < 3 {
+				m.disk = &disk{journal: journal{slack: rapid.IntRange(0, 5).Draw(t, "slack")}}
 			}
 			m.Restart(t)
 			t.Repeat(rapid.StateMachineActions(m))
@@ -46,19 +82,37 @@ func TestPropertyFence(t *testing.T) {
 	})
 }
 
-// expect applies a token to the model, and returns the error that the Fence must return.
-func (m *fenceMachine) expect(name string, token uint64) error {
-	seen := m.model[name].token
-	if token < seen || token == 0 {
-		return &StaleError{Name: name, Token: token, Seen: seen}
+// accept applies a token to the model, and returns the error that the Fence must return.
+func (m *fenceMachine) accept(name string, token uint64) error {
+	last := m.model[name]
+	if token < last.token || token == 0 {
+		return &StaleError{Name: name, Token: token, Seen: last.token}
 	}
-	m.model[name] = lastUse{token, time.Now()}
+	now := time.Now()
+	m.model[name] = lastUse{token: token, confirmed: last.confirmed, at: now}
 	m.largest[name] = max(m.largest[name], token)
-	if token > seen {
-		now := time.Now()
-		maps.DeleteFunc(m.model, func(name string, use lastUse) bool { return now.Sub(use.at) >= defaultRetain && !m.guarded[name] })
+	if token > last.token {
+		maps.DeleteFunc(m.model, func(name string, use lastUse) bool {
+			inUse := m.guarded[name] || use.confirmed < use.token
+			return now.Sub(use.at) >= cmp.Or(m.retain, 7*24*time.Hour) && !inUse
+		})
 	}
 	return nil
+}
+
+func (m *fenceMachine) confirm(name string, token uint64) {
+	use := m.model[name]
+	use.confirmed = max(use.confirmed, token)
+	m.model[name] = use
+}
+
+// expect is accept for a call that returns before the next call begins.
+func (m *fenceMachine) expect(name string, token uint64) error {
+	err := m.accept(name, token)
+	if err == nil {
+		m.confirm(name, token)
+	}
+	return err
 }
 
 func (m *fenceMachine) drawToken(t *rapid.T, name string) uint64 {
@@ -71,6 +125,11 @@ func (m *fenceMachine) Use(t *rapid.T) {
 	require.Equal(t, m.expect(name, token), m.fence.Check(name, token))
 }
 
+func (m *fenceMachine) raise(t *rapid.T, name string) {
+	token := m.largest[name] + 1
+	require.Equal(t, m.expect(name, token), m.fence.Check(name, token))
+}
+
 // UseMany writes enough records for a summary.
 func (m *fenceMachine) UseMany(t *rapid.T) {
 	newNames := rapid.Bool().Draw(t, "new names")
@@ -79,12 +138,83 @@ func (m *fenceMachine) UseMany(t *rapid.T) {
 		if newNames {
 			name = fmt.Sprint("order/", len(m.largest))
 		}
-		token := m.largest[name] + 1
-		require.Equal(t, m.expect(name, token), m.fence.Check(name, token))
+		m.raise(t, name)
 	}
-	if m.journal != nil {
-		require.LessOrEqual(t, len(m.journal.records), max(64, 2*len(m.model))+m.journal.slack)
+	hasLongNames := m.largest[longNames[0]] > 0 // the journal then needs several summaries to shrink
+	if m.disk != nil && !hasLongNames {
+		require.LessOrEqual(t, len(m.disk.records), max(64, 2*len(m.model))+m.disk.slack)
 	}
+}
+
+func (m *fenceMachine) UseLongNames(t *rapid.T) {
+	for _, name := range longNames {
+		m.raise(t, name)
+	}
+}
+
+// Overlap makes calls beside a slow disk, so that they share batches. It may end with a crash inside a batch.
+func (m *fenceMachine) Overlap(t *rapid.T) {
+	if m.disk == nil {
+		t.Skip("no disk")
+	}
+	m.disk.gate = make(chan int)
+	defer close(m.disk.gate) // after a failure, no call may stay in the bubble
+	for range rapid.SampledFrom([]int{3, 10, 70}).Draw(t, "calls") {
+		m.beginCheck(t)
+		switch step := rapid.IntRange(0, 7).Draw(t, "step"); {
+		case step == 7:
+			m.Sleep(t)
+		case step >= 5 && len(m.waiting) > 0:
+			m.sync(t)
+		}
+	}
+	if len(m.waiting) > 0 && rapid.Bool().Draw(t, "crash") {
+		m.disk.gate <- rapid.IntRange(0, 10).Draw(t, "records written")
+		for _, call := range m.waiting {
+			require.ErrorIs(t, <-call.result, errFull)
+		}
+		m.waiting = nil
+		require.ErrorIs(t, m.fence.Check("a", m.largest["a"]), errFull)
+		m.Check(t)
+		m.Restart(t)
+	}
+	for len(m.waiting) > 0 {
+		m.sync(t)
+	}
+	m.disk.gate = nil
+}
+
+func (m *fenceMachine) beginCheck(t *rapid.T) {
+	name := anyName.Draw(t, "name")
+	token := m.model[name].token + 1
+	if rapid.IntRange(0, 3).Draw(t, "any token") == 3 {
+		token = m.drawToken(t, name)
+	}
+	want, result := m.accept(name, token), make(chan error, 1)
+	go func() { result <- m.fence.Check(name, token) }()
+	synctest.Wait()
+	waits := want == nil && token > m.model[name].confirmed
+	require.Equal(t, waits, len(result) == 0, "whether token %d of %q waits for the disk", token, name)
+	if waits {
+		m.waiting = append(m.waiting, waitingCheck{name, token, result})
+	} else {
+		require.Equal(t, want, <-result)
+	}
+}
+
+// sync lets the disk finish one batch.
+func (m *fenceMachine) sync(t *rapid.T) {
+	m.disk.gate <- noCrash
+	synctest.Wait()
+	m.waiting = slices.DeleteFunc(m.waiting, func(call waitingCheck) bool {
+		if len(call.result) == 0 {
+			return false
+		}
+		require.NoError(t, <-call.result)
+		m.confirm(call.name, call.token)
+		return true
+	})
+	m.Check(t)
 }
 
 // Guard has a write that takes days, and calls the Fence meanwhile.
@@ -97,6 +227,11 @@ func (m *fenceMachine) Guard(t *rapid.T) {
 		defer clear(m.guarded)
 		m.Sleep(t)
 		m.Use(t)
+		// A second Guard cannot show this: synctest would wait forever for a goroutine that is blocked on a mutex.
+		if writing := &m.fence.names[name].writing; writing.TryLock() {
+			writing.Unlock()
+			t.Fatalf("a second Guard could write %q now", name)
+		}
 		return errFull
 	}))
 }
@@ -105,30 +240,43 @@ func (m *fenceMachine) Sleep(t *rapid.T) {
 	time.Sleep(time.Duration(rapid.IntRange(1, 8).Draw(t, "days")) * 24 * time.Hour)
 }
 
-// Restart resets the ages. An expired name returns if the journal still has one of its records.
+func (m *fenceMachine) open(t *rapid.T) *Fence {
+	cfg := FenceConfig{Retain: m.retain}
+	if m.disk != nil {
+		cfg.Journal = m.disk
+	}
+	fence, err := NewFence(cfg)
+	require.NoError(t, err)
+	return fence
+}
+
+// Restart resets the ages. An expired name or an unconfirmed token returns if the journal has one of its records.
+// Check has already compared these records with the model.
 func (m *fenceMachine) Restart(t *rapid.T) {
-	if m.journal == nil {
-		m.fence = newFence(t, nil)
-		clear(m.model)
+	synctest.Wait()
+	m.fence = m.open(t)
+	clear(m.model)
+	if m.disk == nil {
 		return
 	}
-	synctest.Wait()
-	m.fence = newFence(t, m.journal)
-	for name, largest := range m.largest {
-		seen := m.fence.Seen(name)
-		if seen < m.model[name].token || seen > largest {
-			t.Fatalf("%q returns with token %d, not from %d to %d", name, seen, m.model[name].token, largest)
-		}
-		if seen > 0 {
-			m.model[name] = lastUse{seen, time.Now()}
+	for name := range m.largest {
+		if seen := m.fence.Seen(name); seen > 0 {
+			m.model[name] = lastUse{token: seen, confirmed: seen, at: time.Now()}
 		}
 	}
 }
 
+// Check compares the model with the Fence, and with the Fence that a restart would give now.
 func (m *fenceMachine) Check(t *rapid.T) {
-	for name := range m.largest {
-		if seen := m.fence.Seen(name); seen != m.model[name].token {
-			t.Fatalf("%q has token %d at %v, but its last use is %+v", name, seen, time.Now(), m.model[name])
+	synctest.Wait()
+	restarted := m.open(t)
+	for name, largest := range m.largest {
+		use := m.model[name]
+		if seen := m.fence.Seen(name); seen != use.confirmed {
+			t.Fatalf("%.20q has token %d at %v, but its last use is %+v", name, seen, time.Now(), use)
+		}
+		if seen := restarted.Seen(name); m.disk != nil && (seen < use.confirmed || seen > largest) {
+			t.Fatalf("%.20q would return with token %d, not from %d to %d", name, seen, use.confirmed, largest)
 		}
 	}
 }
