@@ -284,8 +284,9 @@ func (m *fenceMachine) Check(t *rapid.T) {
 // leaseMachine has one Lease at a time, and the service behind it.
 type leaseMachine struct {
 	lease    *Lease
-	response error // the next response of the service
-	calls    int   // the releases that the service has received
+	response error     // the next response of the service
+	calls    int       // the releases that the service has received
+	deadline time.Time // the deadline of the last release
 
 	expires  time.Time
 	state    error // the result of Lease.Err
@@ -313,6 +314,7 @@ func (m *leaseMachine) Acquire(t *rapid.T) {
 	m.lease = NewLease(LeaseConfig{Name: "x", Token: 7, Expires: m.expires, Release: func(ctx context.Context) error {
 		m.lease.Lose() // a Locker may call back in; the lease is no longer held
 		m.calls++
+		m.deadline, _ = ctx.Deadline()
 		return cmp.Or(ctx.Err(), m.response)
 	}})
 }
@@ -340,7 +342,8 @@ func (m *leaseMachine) Lose(*rapid.T) {
 func (m *leaseMachine) Release(t *rapid.T) {
 	m.response = rapid.SampledFrom([]error{nil, errFull, ErrLost}).Draw(t, "response")
 	m.state = cmp.Or(m.state, ErrReleased)
-	if !m.final {
+	asks := !m.final
+	if asks {
 		m.expected++
 		m.result = m.response
 		if errors.Is(m.state, ErrLost) {
@@ -354,6 +357,16 @@ func (m *leaseMachine) Release(t *rapid.T) {
 		cancel()
 	}
 	require.ErrorIs(t, m.lease.Release(ctx), cmp.Or(ctx.Err(), m.result))
+	synctest.Wait()
+	if !asks {
+		return
+	}
+	// A release in the background may last until the lease expires, and at least releaseTimeout.
+	var deadline time.Time
+	if ctx.Err() != nil && !m.expires.IsZero() {
+		deadline = slices.MaxFunc([]time.Time{m.expires, time.Now().Add(releaseTimeout)}, time.Time.Compare)
+	}
+	require.Equal(t, deadline, m.deadline)
 }
 
 func (m *leaseMachine) Check(t *rapid.T) {
