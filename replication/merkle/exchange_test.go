@@ -274,8 +274,21 @@ func TestWritesDuringAnExchange(t *testing.T) {
 				}
 			}
 		}
+		// A key that vanishes when its name is requested makes the guess wrong. Its range is then split later, out of order.
+		vanishing := rapid.Bool().Draw(t, "requested keys vanish")
+		vanish := func(place uint64) {
+			if items := right.at(place); vanishing && len(items) > 0 {
+				k := items[0].key
+				touched[k] = true
+				right.Delete(k)
+				delete(b, k)
+			}
+		}
 		x := NewExchange(left, 1)
 		for !x.Done() {
+			for _, place := range x.asked.places {
+				vanish(place)
+			}
 			disturb(right, b)
 			reply, err := Answer(right, x.Request())
 			require.NoError(t, err)

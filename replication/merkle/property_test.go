@@ -151,6 +151,10 @@ func (m *treeMachine) Exchange(t *rapid.T) {
 	for !x.Done() {
 		reply, err := Answer(m.right.tree, x.Request())
 		require.NoError(t, err)
+		for cut := range min(len(reply), 16) {
+			_, err = Answer(m.right.tree, reply[:cut+1])
+			require.Error(t, err, "the start of a reply is not a request")
+		}
 		_, err = x.Receive(reply)
 		require.NoError(t, err)
 		habittest.Reuse(reply)
