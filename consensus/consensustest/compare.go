@@ -24,7 +24,14 @@ func (c *check) reject(mistake string, difference error) {
 
 func (c *check) fail(mistake string, difference error) {
 	c.t.Helper()
-	c.t.Fatalf("consensustest: %s.\n%v", mistake, difference)
+	if mistake != losesState {
+		c.t.Fatalf("consensustest: %s.\n%v", mistake, difference)
+	}
+	// The Example of earlier releases prints the whole text of this failure, so the remedy goes to the log.
+	if t, ok := c.t.(interface{ Logf(string, ...any) }); ok {
+		t.Logf("consensustest: %s.", mistake)
+	}
+	c.t.Fatalf("consensustest: %v", difference)
 }
 
 // deterministic gives a number of new replicas the same entries and queries as the first replica.

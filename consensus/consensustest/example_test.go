@@ -36,7 +36,5 @@ func ExampleCheck() {
 		New:      func() coterie.StateMachine { return new(sum) },
 		Commands: [][]byte{[]byte("ab"), []byte("cde")},
 	})
-	// Output:
-	// consensustest: Snapshot and Restore lose a part of the state. Write and read each field; encoding/json and gob skip unexported fields.
-	// a replica that was restored from the snapshot after entry 1 returns "3" for entry 2, command "cde"; the first replica returned "5"
+	// Output: consensustest: a replica that was restored from the snapshot after entry 1 returns "3" for entry 2, command "cde"; the first replica returned "5"
 }

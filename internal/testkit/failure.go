@@ -13,6 +13,7 @@ import (
 // StandIn takes the place of a test for a check that is expected to fail. See [Failure].
 type StandIn struct {
 	name    string
+	log     string
 	message string
 }
 
@@ -22,9 +23,12 @@ func (*StandIn) Helper() {}
 // Name returns the name of the real test.
 func (s *StandIn) Name() string { return s.name }
 
+// Logf adds a line to the message of a later failure.
+func (s *StandIn) Logf(format string, args ...any) { s.log += fmt.Sprintf(format, args...) + "\n" }
+
 // Fatalf ends the check, as it ends a test.
 func (s *StandIn) Fatalf(format string, args ...any) {
-	s.message = fmt.Sprintf(format, args...)
+	s.message = s.log + fmt.Sprintf(format, args...)
 	panic(s)
 }
 
