@@ -43,6 +43,8 @@ func (l Limits) WithDefaults() Limits {
 // DrawSchedule generates a schedule with rates of its own. Each kind of fault is included with an even chance, and its
 // frequency and duration are chosen once per schedule. A thousand schedules therefore differ more than a thousand samples
 // at one fixed rate (swarm testing: Groce et al., ISSTA 2012). It panics if Limits lacks nodes that it needs.
+//
+// Package live plays only some kinds, and has another MaxDown. Its package comment has the limits that fit.
 func DrawSchedule(seed uint64, limits Limits) Schedule {
 	if len(limits.Nodes) == 0 {
 		panic("sim: Limits.Nodes is empty")

@@ -2,6 +2,7 @@
 //
 // Use it to test a whole program with its goroutines, sockets and files, without a proxy and without privileges.
 // To test a protocol, use package sim: it is far faster, and it repeats a run exactly.
+// To check that a service stays linearizable, use [github.com/coterie-go/coterie/replication/consistency/consistencytest.RunService].
 //
 //	faults, err := live.NewFaults(live.Config{Seed: 1, Nodes: all, Targets: all[2:], Healthy: objective.Err})
 //	cfg.Transport, cfg.Journal = faults.Transport(tcp), faults.Journal(log) // before the node starts
@@ -39,4 +40,18 @@
 //
 // A fault touches its Nodes. A cut, link or far fault touches either its Nodes or its To: the shorter list that holds targets only.
 // The touched nodes play the fault in both directions, so only the targets need wrappers.
+//
+// # Random schedules
+//
+// Run rejects most schedules that [sim.DrawSchedule] makes with its default limits. These settings fit:
+//
+//	limits := sim.Limits{Nodes: nodes, MaxDown: 1, Kinds: []sim.FaultKind{
+//		sim.FaultCrash, sim.FaultStall, sim.FaultFull, sim.FaultPartition, sim.FaultCut, sim.FaultLink, sim.FaultFar,
+//	}}
+//	cfg := live.Config{Nodes: nodes, Targets: nodes, MaxDown: len(nodes), Crash: crash, Restart: restart}
+//
+// Leave out sim.FaultDisk, because DrawSchedule gives it a Disk.Crash. The two fields named MaxDown count different things:
+//
+//   - sim.Limits.MaxDown counts only the stopped nodes, such as a crashed one. DrawSchedule drops a fault beyond that limit.
+//   - Config.MaxDown counts each node that any fault touches, even a slow link. Run rejects a schedule beyond that limit.
 package live

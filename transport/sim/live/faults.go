@@ -20,7 +20,7 @@ type Config struct {
 	Nodes   []coterie.NodeID // all nodes of the cluster; required
 	Targets []coterie.NodeID // the nodes that faults may touch; required
 	Remote  []coterie.NodeID // targets whose own Faults plays the same schedule, as in another process; default none
-	MaxDown int              // nodes that faults may touch at once; default the largest minority of Nodes
+	MaxDown int              // nodes that faults of any kind may touch at once; default the largest minority of Nodes
 
 	// Healthy, if set, is called before the first fault and then every CheckInterval. Its first error ends the run.
 	// Run does not wait for a call that is in progress at the end.

@@ -12,6 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
+	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/host"
 	"github.com/coterie-go/coterie/transport/sim"
 	"github.com/coterie-go/coterie/transport/sim/live"
@@ -161,4 +163,38 @@ func TestRemoteTargetsNeedNoWrapperAndRunsDoNotOverlap(t *testing.T) {
 func TestNewFaultsNamesEachBadField(t *testing.T) {
 	_, err := live.NewFaults(live.Config{Targets: ids("xx"), MaxDown: -1, CheckInterval: -1, Crash: supervised(nil).Crash})
 	require.Regexp(t, "(?s)Nodes is required.*repeated.*unknown node.*MaxDown.*CheckInterval.*Restart", err)
+}
+
+// The package comment recommends these settings.
+func TestRunPlaysRandomSchedulesWithTheLimitsOfTheOverview(t *testing.T) {
+	nodes := ids("abc")
+	limits := sim.Limits{Nodes: nodes, MaxDown: 1, Kinds: []sim.FaultKind{
+		sim.FaultCrash, sim.FaultStall, sim.FaultFull, sim.FaultPartition, sim.FaultCut, sim.FaultLink, sim.FaultFar,
+	}}
+	for seed := range testsize.Seeds(t, 200, 10_000) {
+		synctest.Test(t, func(t *testing.T) {
+			down := 0
+			crash := func(context.Context, coterie.NodeID) error {
+				if down++; down > limits.MaxDown {
+					return errors.New("too many nodes are down")
+				}
+				return nil
+			}
+			restart := func(context.Context, coterie.NodeID) error {
+				down--
+				return nil
+			}
+			faults, err := live.NewFaults(live.Config{Nodes: nodes, Targets: nodes, MaxDown: len(nodes), Crash: crash, Restart: restart})
+			require.NoError(t, err)
+			network := transport.NewNetwork(transport.NetworkConfig{})
+			for _, id := range nodes {
+				defer faults.Transport(network.Join(id)).Close()
+				faults.JournalOf(id, &host.MemoryJournal{})
+			}
+			schedule := sim.DrawSchedule(seed, limits)
+			report, err := faults.Run(t.Context(), schedule)
+			require.NoError(t, err, "seed %d", seed)
+			require.Len(t, report.Played, len(schedule))
+		})
+	}
 }
