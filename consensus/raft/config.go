@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"log/slog"
 	"maps"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/internal/part"
 	"github.com/coterie-go/coterie/internal/greeting"
+	"github.com/coterie-go/coterie/internal/medium"
 	"github.com/coterie-go/coterie/internal/replica"
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport"
@@ -162,7 +164,7 @@ func (cfg Config) withDefaults() Config {
 	set(&cfg.MaxInflightMessages, 256)
 	set(&cfg.MaxPendingBytes, 64<<20)
 	set(&cfg.MaxUnapplied, 16<<20)
-	set(&cfg.TrailingEntries, defaultTrailingEntries)
+	set(&cfg.TrailingEntries, cmp.Or(medium.Entries(cfg.Journal), defaultTrailingEntries))
 	set(&cfg.TrailingBytes, 16<<20)
 	set(&cfg.MaxLogBytes, 64<<20)
 	set(&cfg.SnapshotChunkBytes, 256<<10)

@@ -1,4 +1,5 @@
-// Package medium tells a node where its journal keeps the records: in memory, or in a directory that an operator can move.
+// Package medium tells a node where its journal keeps the records: in memory, in a directory that an operator can move, or on
+// the small disk of a test.
 //
 // A journal of this library embeds [Memory] or a [Medium] under an unexported alias, which adds nothing to its API.
 // Any other journal counts as durable, and as never moved.
@@ -14,6 +15,7 @@ import (
 type Medium struct {
 	volatile  bool
 	directory Directory // may be nil
+	entries   int       // the length of the log that a small disk is made for; otherwise 0
 }
 
 func (m Medium) medium() Medium { return m }
@@ -32,6 +34,10 @@ type Directory interface {
 // In returns the Medium of a journal in a directory.
 func In(d Directory) Medium { return Medium{directory: d} }
 
+// Small returns the Medium of a test's durable journal that is made for a log of so many entries. With the usual defaults
+// a short test would never take a snapshot, or send one.
+func Small(entries int) Medium { return Medium{entries: entries} }
+
 // Of returns the Medium of a journal, which may be nil. A wrapper or an owner of a journal stands for it by embedding its Medium.
 func Of(journal any) Medium {
 	if j, ok := journal.(interface{ medium() Medium }); ok {
@@ -42,6 +48,10 @@ func Of(journal any) Medium {
 
 // Volatile reports whether a journal is meant to be empty in each new process.
 func Volatile(journal coterie.Journal) bool { return Of(journal).volatile }
+
+// Entries returns the default number of log entries between two snapshots, and behind a snapshot. It is 0 unless the
+// journal is [Small].
+func Entries(journal coterie.Journal) int { return Of(journal).entries }
 
 // CheckPlace returns an error if the directory of a journal was renamed, removed or replaced.
 func CheckPlace(journal any) error {
