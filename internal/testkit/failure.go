@@ -69,8 +69,8 @@ func SuiteFailure(t *testing.T, subtest string, suite func(*testing.T)) (output 
 		names[i] = "^" + regexp.QuoteMeta(name) + "$"
 	}
 	child := exec.CommandContext(t.Context(), self, "-test.run="+strings.Join(names, "/"), "-test.failfast", "-test.timeout=5m")
-	child.Dir = t.TempDir() // rapid stores each failure below the working directory
-	child.Env = append(os.Environ(), suiteVariable+"="+t.Name())
+	child.Dir = t.TempDir() // a failed suite leaves files, in the working directory or in the temporary one
+	child.Env = append(os.Environ(), suiteVariable+"="+t.Name(), "TMPDIR="+child.Dir)
 	out, err := child.CombinedOutput()
 	if err == nil {
 		return ""

@@ -2,7 +2,7 @@
 // weaker, and shows why not.
 //
 // Use it to test a system from the clients' side. In a test, use package consistencytest, which fails the test on a
-// violation. It does not prove a protocol correct: it judges runs, one at a time.
+// violation, and can run a whole service under faults. This package does not prove a protocol correct: it judges runs, one at a time.
 //
 // Record a history with a [Recorder], then check it against a model:
 //

@@ -1,11 +1,28 @@
 // Package consistencytest fails tests whose histories are not consistent, and shows why.
 //
-// Use it in tests of anything that clients call concurrently: record what they see with a consistency.Recorder, then
-// require a model of the history. A failure prints the fewest operations that show the violation. It also writes a page
-// with a picture of them, named after the test. The page goes to the test's artifact directory under go test -artifacts,
-// else to the system's directory for temporary files. A history that holds costs only its check, so that loops over many
-// seeds may call the helpers. The verdicts equal the verdicts of package consistency: only recorded operations are
-// judged, and a violation that no operation observed stays hidden.
+// Use it in tests of anything that clients call concurrently. [RunService] tests a whole service in one call. It runs the
+// nodes under partitions and crashes, makes the requests, and judges the responses. Its Example is a test to copy.
+//
+// To run the system yourself, record the calls with a [consistency.Recorder]. Then pass the history to one of these functions:
+//
+//   - [RequireLinearizable] and [RequireSequential] take any model.
+//   - [RequireRegisters] checks the weaker guarantees of registers, such as causal consistency.
+//   - [RequireTxns] checks an isolation level.
+//
+// Call them outside of a bubble of [testing/synctest]. Inside, their time limit never fires.
+//
+// A failure prints the fewest operations that show the violation. It also writes a page with a picture of them, named after
+// the test. The page goes to the test's artifact directory under go test -artifacts, else to the system's directory for
+// temporary files. A history that holds costs only its check, so loops over many seeds may call these functions.
+//
+// # Mistakes that the Require functions cannot see
+//
+// Their verdicts equal the verdicts of package consistency, which judges only the recorded operations. So these pass:
+//
+//   - A violation that no operation observed.
+//   - A history that is empty, or in which each outcome is unknown. Count the successful calls, as RunService does.
+//   - A write that was applied twice, if another write of unknown outcome can explain the result. Write unique values.
+//   - A committed transaction whose TxnOut.Ops lacks only some of its reads, because a transaction may skip steps.
 package consistencytest
 
 import (
@@ -98,8 +115,13 @@ func require[S, In, Out any](t TB, h consistency.History[In, Out], m consistency
 	case r.Verdict == consistency.Unknown:
 		t.Fatalf("%v", r)
 	case r.Verdict == consistency.Violated:
-		t.Fatalf("%v\n%spicture: %s", r, consistency.Lines(h, r.Ops, m), writePage(t, consistency.Draw(h, m, r)))
+		t.Fatalf("%s", violation(t, h, m, r))
 	}
+}
+
+// violation writes the picture of a violation, and returns the text of the failure.
+func violation[S, In, Out any](t TB, h consistency.History[In, Out], m consistency.Model[S, In, Out], r consistency.Result) string {
+	return fmt.Sprintf("%v\n%spicture: %s", r, consistency.Lines(h, r.Ops, m), writePage(t, consistency.Draw(h, m, r)))
 }
 
 // writePage writes the picture to a file named for the test and returns its path, or why it could not. One test has

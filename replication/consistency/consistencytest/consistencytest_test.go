@@ -115,6 +115,54 @@ func TestRequireTxns(t *testing.T) {
 	require.Contains(t, f.message, "malformed history")
 }
 
+type txn = consistency.Operation[[]consistency.TxnOp, consistency.TxnOut]
+
+var (
+	appendX = consistency.TxnOp{Kind: consistency.Append, Key: "x", Value: 1}
+	readX   = consistency.TxnOp{Kind: consistency.Read, Key: "x"}
+	readY   = consistency.TxnOp{Kind: consistency.Read, Key: "y"}
+)
+
+func requireSerializable(t consistencytest.TB, h ...txn) {
+	consistencytest.RequireTxns(t, h, consistency.StrictSerializable, consistency.ListAppend)
+}
+
+func TestRequireTxnsRejectsMissingResults(t *testing.T) {
+	for name, c := range map[string]struct {
+		in, out []consistency.TxnOp
+		want    string
+	}{
+		"no results":            {[]consistency.TxnOp{readX}, nil, "TxnOut.Ops is empty"},
+		"no results of a write": {[]consistency.TxnOp{appendX}, nil, "TxnOut.Ops is empty"},
+		"only the writes":       {[]consistency.TxnOp{readY, appendX}, []consistency.TxnOp{appendX}, "has none of its reads"},
+	} {
+		got := testkit.Failure(t, func(t *testkit.StandIn) { requireSerializable(t, txn{In: c.in, Out: consistency.TxnOut{Ops: c.out}}) })
+		require.Contains(t, got, c.want, name)
+	}
+	for _, right := range []txn{
+		{In: []consistency.TxnOp{readX, appendX}, Unknown: true},
+		{In: []consistency.TxnOp{readX, appendX}, Out: consistency.TxnOut{Aborted: true}},
+		{In: []consistency.TxnOp{readX, appendX}, Out: consistency.TxnOut{Ops: []consistency.TxnOp{readX}}}, // a conditional write
+		{Out: consistency.TxnOut{Ops: []consistency.TxnOp{appendX}}},
+		{},
+	} {
+		requireSerializable(t, right)
+	}
+}
+
+// The package comment names these mistakes.
+func TestMistakesThatTheRequireFunctionsCannotSee(t *testing.T) {
+	add := consistency.CounterIn{Kind: consistency.CounterAdd, Delta: 1}
+	for _, h := range []consistency.History[consistency.CounterIn, int64]{
+		nil,
+		{{In: add, Unknown: true}, {Client: 1, Unknown: true}},
+		{{In: add, Unknown: true}, {Client: 1, In: add, Call: 1, Return: 2}, {Client: 1, Out: 2, Call: 3, Return: 4}},
+	} {
+		consistencytest.RequireLinearizable(t, h, consistency.Counter())
+	}
+	requireSerializable(t, txn{In: []consistency.TxnOp{readX, readY}, Out: consistency.TxnOut{Ops: []consistency.TxnOp{readX}}})
+}
+
 func TestSecondUserGetsAPrivatePage(t *testing.T) {
 	f := newFakeT(t)
 	usual := filepath.Join(os.TempDir(), "coterie-consistency")

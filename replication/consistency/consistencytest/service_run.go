@@ -1,0 +1,112 @@
+package consistencytest
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/transport"
+	"github.com/coterie-go/coterie/transport/sim"
+	"github.com/coterie-go/coterie/transport/sim/live"
+)
+
+// A run has several hundred writes. With a log of this many entries, a restart restores a snapshot, and a long fault
+// makes a node fetch one.
+const (
+	shortestLog = 10
+	longestLog  = 100
+)
+
+// run is one cluster with its clients and faults.
+type run[N io.Closer, S, In, Out any] struct {
+	seed     uint64
+	ids      []coterie.NodeID
+	schedule sim.Schedule
+	cluster  *cluster[N]
+	clients  *clients[N, S, In, Out]
+
+	// faultsAt is the start of the schedule on the clock of the history, or nil before that.
+	// It is atomic because a run that hangs is described while its goroutines live.
+	faultsAt atomic.Pointer[time.Duration]
+}
+
+func newRun[N io.Closer, S, In, Out any](cfg ServiceConfig[N, S, In, Out], seed uint64, dir string) *run[N, S, In, Out] {
+	random := rand.New(rand.NewPCG(seed, 0))
+	r := &run[N, S, In, Out]{seed: seed}
+	r.cluster = &cluster[N]{startNode: cfg.Start, dir: dir, machines: map[coterie.NodeID]*machine[N]{}}
+	r.cluster.logEntries = shortestLog + random.IntN(longestLog-shortestLog+1)
+	for i := range cfg.Nodes {
+		id := coterie.NodeID(rune('a' + i))
+		r.ids = append(r.ids, id)
+		r.cluster.machines[id] = &machine[N]{}
+	}
+	r.schedule = drawFaults(random, r.ids)
+	r.clients = &clients[N, S, In, Out]{cfg: cfg, random: random}
+	return r
+}
+
+// play runs the cluster from its first start to its last Close. It must run in a bubble.
+func (r *run[N, S, In, Out]) play() error {
+	ctx, fail := context.WithCancelCause(context.Background())
+	faults, err := live.NewFaults(live.Config{
+		Seed: r.seed, Nodes: r.ids, Targets: r.ids, MaxDown: len(r.ids), Crash: r.cluster.crash, Restart: r.cluster.start,
+		CallbackTimeout: 2 * virtualLimit, // the bubble reports a callback that hangs, with its stack
+	})
+	if err != nil {
+		fail(err)
+		return err
+	}
+	r.cluster.faults = faults
+	r.cluster.network = transport.NewNetwork(transport.NetworkConfig{})
+	r.cluster.fail = fail
+
+	calling, stopCalling := context.WithCancel(ctx)
+	for i, id := range r.ids {
+		r.clients.spawn("ServiceConfig.Request or Model", fail, func() { r.clients.serve(calling, i, r.cluster.machines[id], fail) })
+	}
+	if err := r.playPhases(ctx); err != nil {
+		fail(err)
+	}
+	stopCalling()
+	r.cluster.stop()
+	r.clients.calls.Wait()
+	return context.Cause(ctx)
+}
+
+func (r *run[N, S, In, Out]) playPhases(ctx context.Context) error {
+	began := r.clients.startClock()
+	for _, id := range r.ids {
+		if err := r.cluster.start(ctx, id); err != nil {
+			return err
+		}
+	}
+	if err := r.clients.awaitProgress(ctx); err != nil {
+		return fmt.Errorf("before the first fault, %w", err)
+	}
+	r.faultsAt.Store(new(time.Since(began)))
+	if _, err := r.cluster.faults.Run(ctx, r.schedule); err != nil {
+		return err
+	}
+	if err := r.clients.awaitProgress(ctx); err != nil {
+		return fmt.Errorf("after the last fault, %w", err)
+	}
+	return nil
+}
+
+// describe lists the faults on the clock of the history.
+func (r *run[N, S, In, Out]) describe() string {
+	start := r.faultsAt.Load()
+	if start == nil {
+		return "faults: none had begun"
+	}
+	schedule := slices.Clone(r.schedule)
+	for i := range schedule {
+		schedule[i].At += *start
+	}
+	return "faults of this seed:\n" + schedule.String()
+}
