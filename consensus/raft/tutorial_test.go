@@ -44,16 +44,30 @@ func TestTutorial(t *testing.T) {
 	printed, _, _ := strings.Cut(string(out), "ok  \tvotes") // the time of go test follows
 	require.Equal(t, shown, printed)
 
-	machine := filepath.Join(dir, "votes.go")
-	source, err := os.ReadFile(machine)
+	bugs := regexp.MustCompile("In `(.+?)`, replace (.+?)\\. `(Test\\w+)` fails").FindAllStringSubmatch(page, -1)
+	require.Len(t, bugs, 2)
+	for _, bug := range bugs {
+		requireFailsWithBug(t, filepath.Join(dir, bug[1]), bug[2], bug[3])
+	}
+}
+
+// requireFailsWithBug makes the replacements of a sentence in a file, runs one test, and restores the file.
+func requireFailsWithBug(t *testing.T, file, replacements, test string) {
+	t.Helper()
+	source, err := os.ReadFile(file)
 	require.NoError(t, err)
-	bug := regexp.MustCompile("replace `(.+?)` by `(.+?)`, and `(.+?)` by `(.+?)`").FindStringSubmatch(page)[1:]
-	require.NoError(t, os.WriteFile(machine, []byte(strings.NewReplacer(bug...).Replace(string(source))), 0o600))
-	test := exec.CommandContext(t.Context(), "go", "test", "-run", "TestMachine")
-	test.Dir = dir
-	out, err = test.CombinedOutput()
+	broken := string(source)
+	for _, pair := range regexp.MustCompile("`(.+?)` by `(.+?)`").FindAllStringSubmatch(replacements, -1) {
+		broken = strings.Replace(broken, pair[1], pair[2], 1)
+	}
+	require.NoError(t, os.WriteFile(file, []byte(broken), 0o600))
+	command := exec.CommandContext(t.Context(), "go", "test", "-run", test)
+	command.Dir = filepath.Dir(file)
+	command.Env = append(os.Environ(), "TMPDIR="+t.TempDir()) // for the diagram
+	out, err := command.CombinedOutput()
 	require.Error(t, err)
-	require.Contains(t, string(out), "--- FAIL: TestMachine")
+	require.Contains(t, string(out), "--- FAIL: "+test)
+	require.NoError(t, os.WriteFile(file, source, 0o600))
 }
 
 // tutorialScript returns the steps of the reader as a script, and the output that the page shows.
