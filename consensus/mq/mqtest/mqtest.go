@@ -1,7 +1,6 @@
 // Package mqtest is the conformance suite of [mq.Broker].
 //
-// Use it in the tests of a Broker of your own, or of a wrapper around a Broker. It checks the behaviour that callers see. It
-// causes no crashes and no network faults.
+// Use it in the tests of a Broker of your own, or of a wrapper around a Broker. It checks the behaviour that callers see.
 //
 //	func TestConformance(t *testing.T) {
 //		mqtest.Run(t, mqtest.Config{New: newBroker, Unsupported: []string{"Priority"}})
@@ -9,6 +8,11 @@
 //
 // The checks follow the comments of [mq.Broker], [mq.Queue], [mq.Log], [mq.Message] and [mq.Delivery]. They wait for deadlines of
 // the broker. That takes about 30 s in all, and no real time with Config.Synctest.
+//
+// The suite causes no crashes and no network faults, so it cannot see these mistakes:
+//   - A commit returns before it is durable, or a restart loses a token or a position.
+//   - A retry after coterie.ErrUnknownOutcome applies a batch twice.
+//   - A node that is cut off still hands out messages.
 package mqtest
 
 import (
