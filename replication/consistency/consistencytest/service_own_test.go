@@ -70,7 +70,7 @@ func startCell(quirk string, env consistencytest.Env) (*cell, error) {
 }
 
 func leak() {
-	for range time.Tick(time.Second) { //nolint:revive // it only has to stay
+	for range time.Tick(time.Second) {
 	}
 }
 
