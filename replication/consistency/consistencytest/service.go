@@ -88,7 +88,7 @@ func (cfg ServiceConfig[N, S, In, Out]) validate() error {
 //   - One node crashes, or all nodes crash at once. A crash cuts the network and the disk before it calls Close.
 //     So a node can neither hand over its leadership nor flush a buffer.
 //
-// Each node has clients for two writes and for up to three reads at a time. A call gets 30 s, but some reads only 200 ms.
+// Each node gets up to four writes and three reads at a time. A call gets 30 s, but some reads only 200 ms.
 // A request is a read if the Model's ReadOnly says so. Without ReadOnly, a read is a request that leaves the initial state unchanged.
 //
 // On the given Journal, the nodes of Raft and Paxos change two defaults, so that they restore and send snapshots.

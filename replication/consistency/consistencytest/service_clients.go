@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -17,16 +18,16 @@ import (
 	"github.com/coterie-go/coterie/replication/consistency"
 )
 
-// Each node has clients for writes and clients for reads. If all clients made both, they would soon wait for a write at a
+// Each node has clients of its own for writes and for reads. If all clients made both, they would soon wait for a write at a
 // node that is cut off, and none would see its stale reads.
+//
+// Writers are few, because the check is exponential in the writes that overlap. Some of them are shared, and go only to
+// nodes that accept writes. They then overlap also in a service that writes only at its leader.
 const (
-	writersPerNode = 2 // few, because the check is exponential in the writes that overlap
-	readersPerNode = 1
-	hastyPerNode   = 2 // readers that give up soon, and so are free in the first moments of a new leader
-	clientsPerNode = writersPerNode + readersPerNode + hastyPerNode
-
-	longestPause = 50 * time.Millisecond // the longest time between two requests at one node
-	hastyTimeout = 200 * time.Millisecond
+	sharedWriters = 3
+	hastyReaders  = 2 // at each node; they give up soon, and so are free in the first moments of a new leader
+	hastyTimeout  = 200 * time.Millisecond
+	longestPause  = 50 * time.Millisecond // the longest time between two requests at one node
 )
 
 // Each write of unknown outcome slows the check, and may explain a wrong response. These two times keep such writes rare.
@@ -46,6 +47,7 @@ type clients[N io.Closer, S, In, Out any] struct {
 	cfg      ServiceConfig[N, S, In, Out]
 	recorder consistency.Recorder[In, Out]
 	calls    sync.WaitGroup
+	made     int // the number of clients
 
 	mu            sync.Mutex // guards the fields below, and the calls of cfg.Request
 	random        *rand.Rand
@@ -65,55 +67,96 @@ type client struct {
 	timeout time.Duration
 }
 
-// startClock makes the history count from now. A Recorder counts from its first Invoke.
-func (c *clients[N, S, In, Out]) startClock() time.Time {
+// pool holds idle clients.
+type pool chan client
+
+// newPool makes a client for each timeout.
+func (c *clients[N, S, In, Out]) newPool(timeouts ...time.Duration) pool {
+	p := make(pool, len(timeouts))
+	for _, timeout := range timeouts {
+		p <- client{c.made, timeout}
+		c.made++
+	}
+	return p
+}
+
+// take returns an idle client from the first pool that has one, and that pool. The pool is nil if all clients are busy.
+func take(pools ...pool) (client, pool) {
+	for _, p := range pools {
+		select {
+		case idle := <-p:
+			return idle, p
+		default:
+		}
+	}
+	return client{}, nil
+}
+
+// station is the clients of one node.
+type station[N io.Closer] struct {
+	machine                  *machine[N]
+	writers, shared, readers pool
+	acceptsWrites            atomic.Bool // the last write that ended here has succeeded
+}
+
+// start makes calls at the machines until ctx is done. It returns the time from which the history counts.
+func (c *clients[N, S, In, Out]) start(ctx context.Context, machines []*machine[N], fail func(error)) time.Time {
 	var none In
-	c.recorder.Fail(c.recorder.Invoke(0, none))
+	c.recorder.Fail(c.recorder.Invoke(0, none)) // a Recorder counts from its first Invoke
+
+	readers := []time.Duration{callTimeout}
+	if c.cfg.Model.ReadOnly != nil { // otherwise each abandoned read would slow the check
+		readers = append(readers, slices.Repeat([]time.Duration{hastyTimeout}, hastyReaders)...)
+	}
+	shared := c.newPool(slices.Repeat([]time.Duration{callTimeout}, sharedWriters)...)
+	for _, m := range machines {
+		s := &station[N]{machine: m, writers: c.newPool(callTimeout), shared: shared, readers: c.newPool(readers...)}
+		c.spawn("ServiceConfig.Request or Model", fail, func() {
+			for ctx.Err() == nil {
+				c.offer(s, fail)
+			}
+		})
+	}
 	return time.Now()
 }
 
-// clientsOf returns the idle clients of a node.
-func (c *clients[N, S, In, Out]) clientsOf(node int) (writers, readers chan client) {
-	number := node * clientsPerNode
-	add := func(idle chan client, n int, timeout time.Duration) {
-		for range n {
-			idle <- client{number, timeout}
-			number++
+// offer gives the next request to a client of the station. It discards the request if the node is down or its clients are busy.
+func (c *clients[N, S, In, Out]) offer(s *station[N], fail func(error)) {
+	in, kind, pause := c.draw()
+	time.Sleep(pause)
+	at := s.machine.running.Load()
+	if at == nil {
+		return
+	}
+	pools := []pool{s.writers}
+	switch {
+	case kind == &c.reads:
+		pools = []pool{s.readers}
+	case s.acceptsWrites.Load():
+		pools = append(pools, s.shared)
+	}
+	caller, home := take(pools...)
+	if home == nil {
+		return
+	}
+	c.spawn("ServiceConfig.Call", fail, func() {
+		err := c.call(caller, at, in, kind)
+		if kind == &c.writes {
+			s.acceptsWrites.Store(err == nil)
+			backOff(at.alive, err)
 		}
-	}
-	writers, readers = make(chan client, clientsPerNode), make(chan client, clientsPerNode)
-	add(writers, writersPerNode, callTimeout)
-	add(readers, readersPerNode, callTimeout)
-	if c.cfg.Model.ReadOnly != nil { // otherwise each abandoned read would slow the check
-		add(readers, hastyPerNode, hastyTimeout)
-	}
-	return writers, readers
+		home <- caller
+	})
 }
 
-// serve offers requests to the clients of one node until ctx is done. It discards a request if all clients for it are busy.
-func (c *clients[N, S, In, Out]) serve(ctx context.Context, node int, m *machine[N], fail func(error)) {
-	writers, readers := c.clientsOf(node)
-	for ctx.Err() == nil {
-		in, kind, pause := c.draw()
-		time.Sleep(pause)
-		idle := writers
-		if kind == &c.reads {
-			idle = readers
-		}
-		at := m.running.Load()
-		if at == nil || len(idle) == 0 {
-			continue
-		}
-		caller := <-idle
-		c.spawn("ServiceConfig.Call", fail, func() {
-			if unknown := c.call(caller, at, in, kind); unknown && kind == &c.writes {
-				select {
-				case <-time.After(writeBackoff):
-				case <-at.alive.Done():
-				}
-			}
-			idle <- caller
-		})
+// backOff pauses after a write of unknown outcome, unless the node has crashed.
+func backOff(alive context.Context, err error) {
+	if err == nil || hasNoEffect(err) {
+		return
+	}
+	select {
+	case <-time.After(writeBackoff):
+	case <-alive.Done():
 	}
 }
 
@@ -158,30 +201,30 @@ func isRead[S, In, Out any](m consistency.Model[S, In, Out], in In) bool {
 	return !ok || !differs(next)
 }
 
-// call makes and records one call, and reports whether its outcome is unknown.
-func (c *clients[N, S, In, Out]) call(caller client, at *incarnation[N], in In, kind *tally) (unknown bool) {
+// call makes and records one call.
+func (c *clients[N, S, In, Out]) call(caller client, at *incarnation[N], in In, kind *tally) error {
 	ctx, cancel := context.WithTimeout(at.alive, caller.timeout)
 	defer cancel()
 	op := c.recorder.Invoke(caller.number, in)
 	out, err := c.cfg.Call(ctx, at.node, in)
 	if at.alive.Err() != nil { // no response leaves a node that has crashed
 		c.recorder.Unknown(op)
-		return true
+		return errCrashed
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err == nil {
+	switch {
+	case err == nil:
 		c.recorder.Return(op, out)
 		kind.succeeded++
-		return false
+		return nil
+	case hasNoEffect(err):
+		c.recorder.Fail(op)
+	default:
+		c.recorder.Unknown(op)
 	}
 	kind.lastErr = err
-	if hasNoEffect(err) {
-		c.recorder.Fail(op)
-		return false
-	}
-	c.recorder.Unknown(op)
-	return true
+	return err
 }
 
 func hasNoEffect(err error) bool {

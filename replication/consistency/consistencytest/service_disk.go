@@ -10,7 +10,7 @@ import (
 	"github.com/coterie-go/coterie/transport/host"
 )
 
-// errCrashed is the error of a disk whose node has crashed.
+// errCrashed is the error of a disk or a call whose node has crashed.
 var errCrashed = errors.New("consistencytest: the node has crashed")
 
 // power lets one incarnation change its disk until the incarnation crashes.

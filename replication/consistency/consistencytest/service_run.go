@@ -66,10 +66,12 @@ func (r *run[N, S, In, Out]) play() error {
 	r.cluster.fail = fail
 
 	calling, stopCalling := context.WithCancel(ctx)
-	for i, id := range r.ids {
-		r.clients.spawn("ServiceConfig.Request or Model", fail, func() { r.clients.serve(calling, i, r.cluster.machines[id], fail) })
+	var machines []*machine[N]
+	for _, id := range r.ids {
+		machines = append(machines, r.cluster.machines[id])
 	}
-	if err := r.playPhases(ctx); err != nil {
+	began := r.clients.start(calling, machines, fail)
+	if err := r.playPhases(ctx, began); err != nil {
 		fail(err)
 	}
 	stopCalling()
@@ -78,8 +80,7 @@ func (r *run[N, S, In, Out]) play() error {
 	return context.Cause(ctx)
 }
 
-func (r *run[N, S, In, Out]) playPhases(ctx context.Context) error {
-	began := r.clients.startClock()
+func (r *run[N, S, In, Out]) playPhases(ctx context.Context, began time.Time) error {
 	for _, id := range r.ids {
 		if err := r.cluster.start(ctx, id); err != nil {
 			return err
