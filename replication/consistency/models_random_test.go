@@ -188,3 +188,19 @@ func TestSequentialKeepsTheOrderOfTouchingOperations(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, Violated, r.Verdict)
 }
+
+// Otherwise the search would notice its mistake only at the later dequeue, and would try all orders in between.
+func TestLostDequeueTakesNoValueThatWasReturned(t *testing.T) {
+	h := History[QueueIn[int], QueueOut[int]]{
+		{Client: 0, Unknown: true},
+		{Client: 1, In: QueueIn[int]{Enqueue: true, Value: 1}, Return: 1},
+		{Client: 2, In: QueueIn[int]{Enqueue: true, Value: 2}, Return: 1},
+		{Client: 1, Out: QueueOut[int]{Value: 1, OK: true}, Call: 8, Return: 9},
+	}
+	m := Queue[int]()
+	foreseeQueue(h, narrow(allOps(len(h))), &m)
+	for value, want := range map[int]bool{1: false, 2: true} {
+		_, ok := m.Step([]int{value}, QueueIn[int]{}, nil)
+		require.Equal(t, want, ok, "value %d", value)
+	}
+}

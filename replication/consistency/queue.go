@@ -102,6 +102,7 @@ func refuteQueue[V comparable](h History[QueueIn[V], QueueOut[V]], ops []int32, 
 
 // foreseeQueue makes Step refuse to enqueue a value behind a value that was taken out later. Without this rule the
 // search would notice the conflict only at the dequeues, after it had tried the orders of all enqueues in between.
+// For the same reason, a dequeue of unknown outcome must not take a value that another dequeue has returned.
 func foreseeQueue[V comparable](h History[QueueIn[V], QueueOut[V]], ops []int32, m *Model[[]V, QueueIn[V], QueueOut[V]]) {
 	q, _, ok := newQueueOrder(h, ops)
 	if !ok || len(m.Init()) > 0 {
@@ -116,6 +117,9 @@ func foreseeQueue[V comparable](h History[QueueIn[V], QueueOut[V]], ops []int32,
 					return state, false
 				}
 			}
+		}
+		if !in.Enqueue && out == nil && len(state) > 0 && q.passages[state[0]].dequeue != none {
+			return state, false
 		}
 		return step(state, in, out)
 	}
