@@ -13,7 +13,7 @@ import (
 // makes checking faster and reports clearer. Its functions must be pure, and must not change the states that they
 // receive.
 //
-// You may change the fields of a model of this package. After a change of Step or Key, registers and queues lose their
+// You may change the fields of a model of this package. After a change of Step, registers and queues lose their
 // special algorithms, and take the general search. If your Step lets a read change the state, also set ReadOnly to nil.
 // A check corrects ReadOnly only after it has seen such a read with a response.
 type Model[S, In, Out any] struct {

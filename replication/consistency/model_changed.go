@@ -26,8 +26,11 @@ func builtIn[S, In, Out any](m Model[S, In, Out]) Model[S, In, Out] {
 // A changed Init needs nothing, because each shortcut calls Init.
 func (m *Model[S, In, Out]) adaptToChanges() {
 	now := m.functions()
+	if now.step != m.origin.step {
+		m.decide, m.foresee = nil, nil
+	}
 	if now.step != m.origin.step || now.key != m.origin.key {
-		m.decide, m.foresee, m.clusters, m.refute = nil, nil, nil, nil
+		m.clusters, m.refute = nil, nil // these two split a history by Access.Key
 	}
 	if now.step != m.origin.step && m.ReadOnly != nil && now.readOnly == m.origin.readOnly {
 		m.watchReadOnly()

@@ -138,6 +138,7 @@ func TestChangedModelsKeepTheShortcutsThatStillHold(t *testing.T) {
 	const memory = 1 << 20
 	register := Register(0)
 	register.Init, register.memory = func() int { return -1 }, memory
+	register.Key = func(in Access[int]) string { return "tenant/" + in.Key }
 	require.Equal(t, Violated, mustLinearizable(t, writers, register).Verdict)
 
 	counter := Counter()

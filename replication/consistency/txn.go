@@ -28,7 +28,7 @@ func (op TxnOp) String() string {
 }
 
 // TxnOut is the outcome of a transaction. A committed transaction is judged by Ops alone, so Ops must list each step that
-// it did. The history is malformed if Ops lacks all requested steps, or all requested reads.
+// it did. The history is malformed if Ops is empty although the request has steps.
 type TxnOut struct {
 	Ops     []TxnOp `json:"ops,omitempty"`     // the operations in order, with the results of the reads
 	Aborted bool    `json:"aborted,omitempty"` // it was undone: it must leave no trace
@@ -161,16 +161,13 @@ func judgeTxns(ctx context.Context, h TxnHistory, infer func(*dependencies) erro
 }
 
 // checkResults rejects a committed transaction whose results were not recorded, because it would fit every level.
-// A transaction may skip some requested steps, but only a read can give it the reason.
+// A transaction may skip some of the requested steps, so a shorter list proves nothing.
 func checkResults(h TxnHistory) error {
-	isRead := func(op TxnOp) bool { return op.Kind == Read }
-	for i := range h {
-		switch t := &h[i]; {
-		case t.Unknown || t.Out.Aborted:
-		case len(t.In) > 0 && len(t.Out.Ops) == 0:
-			return fmt.Errorf("%w: transaction %d has committed, but its TxnOut.Ops is empty; list its steps there, with their results", ErrHistory, i)
-		case slices.ContainsFunc(t.In, isRead) && !slices.ContainsFunc(t.Out.Ops, isRead):
-			return fmt.Errorf("%w: transaction %d has committed, but its TxnOut.Ops has none of its reads; list them with their results", ErrHistory, i)
+	for i, t := range h {
+		committed := !t.Unknown && !t.Out.Aborted
+		if committed && len(t.In) > 0 && len(t.Out.Ops) == 0 {
+			return fmt.Errorf("%w: transaction %d has committed, but its TxnOut.Ops is empty; "+
+				"list its steps there with their results, or set TxnOut.Aborted if it did nothing", ErrHistory, i)
 		}
 	}
 	return nil

@@ -22,7 +22,7 @@
 //   - A violation that no operation observed.
 //   - A history that is empty, or in which each outcome is unknown. Count the successful calls, as RunService does.
 //   - A write that was applied twice, if another write of unknown outcome can explain the result. Write unique values.
-//   - A committed transaction whose TxnOut.Ops lacks only some of its reads, because a transaction may skip steps.
+//   - A committed transaction whose TxnOut.Ops lacks only some of its steps, because a transaction may skip steps.
 package consistencytest
 
 import (
@@ -80,7 +80,8 @@ func RequireRegisters[V comparable](t TB, h consistency.History[consistency.Acce
 }
 
 // RequireTxns fails the test unless the history of transactions shows nothing against a level; judge is
-// consistency.ListAppend or ReadWrite.
+// consistency.ListAppend or ReadWrite. It also fails if a committed transaction lists none of its steps in TxnOut.Ops.
+// It cannot notice that only some steps are missing there.
 func RequireTxns(t TB, h consistency.TxnHistory, level consistency.Level,
 	judge func(context.Context, consistency.TxnHistory) (consistency.TxnResult, error),
 ) {

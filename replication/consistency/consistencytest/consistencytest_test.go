@@ -128,16 +128,9 @@ func requireSerializable(t consistencytest.TB, h ...txn) {
 }
 
 func TestRequireTxnsRejectsMissingResults(t *testing.T) {
-	for name, c := range map[string]struct {
-		in, out []consistency.TxnOp
-		want    string
-	}{
-		"no results":            {[]consistency.TxnOp{readX}, nil, "TxnOut.Ops is empty"},
-		"no results of a write": {[]consistency.TxnOp{appendX}, nil, "TxnOut.Ops is empty"},
-		"only the writes":       {[]consistency.TxnOp{readY, appendX}, []consistency.TxnOp{appendX}, "has none of its reads"},
-	} {
-		got := testkit.Failure(t, func(t *testkit.StandIn) { requireSerializable(t, txn{In: c.in, Out: consistency.TxnOut{Ops: c.out}}) })
-		require.Contains(t, got, c.want, name)
+	for _, step := range []consistency.TxnOp{readX, appendX} {
+		got := testkit.Failure(t, func(t *testkit.StandIn) { requireSerializable(t, txn{In: []consistency.TxnOp{step}}) })
+		require.Contains(t, got, "transaction 0 has committed, but its TxnOut.Ops is empty")
 	}
 	for _, right := range []txn{
 		{In: []consistency.TxnOp{readX, appendX}, Unknown: true},
