@@ -67,6 +67,7 @@ var start = time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
 //   - All replicas return the same wrong result.
 //
 // A result in map order shows only by chance, so put several keys into each map. Also delete keys, and change values that exist.
+// A Restore that keeps a slice of its read buffer shows only with a state larger than that buffer, which often has 4 KiB.
 // Give a durable machine at least 12 commands. The time grows with the square of the number of commands.
 func Check(t TB, cfg Config) {
 	t.Helper()

@@ -52,6 +52,7 @@ func TestCheckNamesEachMistake(t *testing.T) {
 		{"old keys", inMemory, "keeps a part of the old state"},
 		{"old keys", lateDelete, "keeps a part of the old state"},
 		{"old field", inMemory, "keeps a part of the old state"},
+		{"old cache", inMemory, "keeps a part of the old state"},
 		{"one Read", inMemory, "one Read fills its buffer"},
 		{"one Read and a panic", inMemory, "one Read fills its buffer"},
 		{"bytes dropped at EOF", inMemory, "together with io.EOF"},

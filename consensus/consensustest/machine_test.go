@@ -29,6 +29,7 @@ type store struct {
 	state
 	quirk    string
 	buffer   []byte
+	cache    map[string][]byte // responses by key
 	started  time.Time
 	deadline time.Time // a copy of Due
 }
@@ -38,7 +39,7 @@ func inMemory(quirk string) Config {
 	shared := map[string][]byte{}
 	return Config{
 		New: func() coterie.StateMachine {
-			s := &store{state: state{Values: map[string][]byte{}}, quirk: quirk, started: time.Now()}
+			s := &store{state: state{Values: map[string][]byte{}}, quirk: quirk, cache: map[string][]byte{}, started: time.Now()}
 			switch quirk {
 			case "shared map":
 				s.Values = shared
@@ -58,6 +59,7 @@ func (s *store) Apply(e coterie.Entry) []byte {
 		s.Due = time.Time{}
 		s.deadline = s.Due
 	}
+	clear(s.cache)
 	command := string(e.Command)
 	key, value, isPut := strings.Cut(command, "=")
 	switch {
@@ -124,6 +126,11 @@ func (s *store) Query(query []byte) ([]byte, error) {
 	case "reused response":
 		s.buffer = append(s.buffer[:0], value...)
 		return s.buffer, nil
+	case "old cache":
+		if _, cached := s.cache[string(query)]; !cached {
+			s.cache[string(query)] = value
+		}
+		return s.cache[string(query)], nil
 	case "response without a copy":
 		return value, nil
 	}

@@ -15,7 +15,7 @@ const (
 	losesState      = "Snapshot and Restore lose a part of the state. Write and read each field; encoding/json and gob skip unexported fields"
 	notFrozen       = "the snapshot is not frozen: it shares memory with the live state. " +
 		"Copy the state before Snapshot returns, with each map, slice and pointer in it; maps.Clone and slices.Clone are shallow"
-	keepsOldState = "Restore keeps a part of the old state. Decode into new, empty values, and then replace each field"
+	keepsOldState = "Restore keeps a part of the old state. Decode into new, empty values, and then replace each field and cache"
 	needsFullRead = "Restore expects that one Read fills its buffer. Use io.ReadFull or io.ReadAll"
 	needsLateEOF  = "Restore fails if Read returns the last bytes together with io.EOF. Use io.ReadFull or io.ReadAll"
 )
@@ -102,6 +102,9 @@ func (c *check) restore(t trial) error {
 	c.t.Helper()
 	m := c.cfg.New()
 	c.reject(notDeterministic, c.advance("another replica", m, 0, t.old))
+	if t.old > 0 {
+		c.ask(m) // fills a cache of responses, which Restore must drop
+	}
 	if err := t.feed(m); err != nil {
 		return fmt.Errorf("the snapshot after entry %d cannot be restored: %w", t.after, err)
 	}
