@@ -34,7 +34,7 @@
 // Only with a model, Run sees these mistakes:
 //   - The replicas converge to a wrong value.
 //   - An encoding loses only the order of the elements, or only data that Value returns behind an unexported pointer.
-//   - UnmarshalBinary does not rebuild a cache that Value reads and Merge ignores.
+//   - A cache that Value reads is wrong, because UnmarshalBinary does not rebuild it or Merge does not drop it.
 package crdttest
 
 import (
@@ -104,7 +104,7 @@ func isAlive(history []Event, victim Event, kills func(by, victim Event) bool) b
 type Suite[T any] struct {
 	Ops []Op[T]
 	// Value returns the value that a reader sees, for any state, also an empty one. It is compared with the result of Model
-	// by reflect.DeepEqual. Without a Model, it may be in any order, such as map order.
+	// by reflect.DeepEqual. Without a Model, it may be in any order, such as map order. Leave out local data, such as a cache.
 	Value func(state T) any
 	// Model returns the expected Value of a replica that has merged exactly these events, in any order. The events are
 	// sorted by N. If Model is nil, values are compared only between replicas.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"math/big"
 	"slices"
 	"strings"
 	"testing"
@@ -136,6 +137,12 @@ func linked(a arrivals) any {
 	return l
 }
 
+// zonedFloat has a precision that depends on the time's zone, which the encoding drops.
+func zonedFloat(r register) any {
+	_, offset := r.at.Zone()
+	return new(big.Float).SetPrec(uint(64 + offset)).SetInt64(int64(r.at.Second()))
+}
+
 func TestUnusualValuesPassWithoutAModel(t *testing.T) {
 	now := func(int) time.Time { return time.Now() }
 	for name, suite := range map[string]func(*testing.T){
@@ -153,6 +160,7 @@ func TestUnusualValuesPassWithoutAModel(t *testing.T) {
 		"time in a zone":       running(registerSuite(seconds, func(r register) any { return r.at })),
 		"time in a field":      running(registerSuite(now, func(r register) any { return r })),
 		"time in a text":       running(registerSuite(now, func(r register) any { return r.at.String() })),
+		"time as a big.Float":  running(registerSuite(seconds, zonedFloat)),
 		"register with a tie":  running(registerSuite(stopped, textOf)),
 		"type with collection": running(setInMapOrder()),
 	} {

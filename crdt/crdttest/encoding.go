@@ -46,8 +46,12 @@ func (r *run) checkValues(build func() (original, decoded state)) {
 	if reflect.DeepEqual(want, got) {
 		return
 	}
-	// If the states have the same content, Value shows an accident, such as map order or the zone of a time.
+	// A value such as a big.Float has internals that no encoding keeps, but prints the same.
 	noModel := r.suite.Model == nil
+	if noModel && fmt.Sprint(want) == fmt.Sprint(got) {
+		return
+	}
+	// If the states have the same content, Value shows an accident, such as map order or the zone of a time.
 	content := fingerprinter{anyOrder: noModel}
 	if content.of(original.pointer()) == content.of(decoded.pointer()) {
 		return
@@ -58,7 +62,8 @@ func (r *run) checkValues(build func() (original, decoded state)) {
 	}
 	visible := fingerprinter{anyOrder: noModel, skipPrivate: noModel}
 	if visible.alwaysDiffer(sample) {
-		r.reject(fmt.Sprintf("%s.\nThe value is %v, and %v after AppendBinary and UnmarshalBinary\n%s", dropsState, want, got, describe(r.events)))
+		r.reject(fmt.Sprintf("%s.\nThe value is %v, and %v after AppendBinary and UnmarshalBinary. "+
+			"If that difference is harmless, let Suite.Value return only the replicated content\n%s", dropsState, want, got, describe(r.events)))
 	}
 }
 
