@@ -19,6 +19,7 @@ type burst struct {
 	due      chan struct{} // closed when the leader must stop
 	setDue   func()        // closes due, once
 	released chan struct{} // closed when the replicas may go on
+	held     atomic.Bool   // a replica has reached the hold
 	stopped  atomic.Bool   // Store.StopLeader has returned
 	writers  sync.WaitGroup
 
@@ -41,6 +42,7 @@ func newBurst() *burst {
 // hold is a kv.Config.Validate that rejects nothing.
 func (b *burst) hold(_, _ kv.View, changes []kv.Event) error {
 	if len(changes) > 0 && strings.HasPrefix(changes[0].KV.Key, stopPrefix) {
+		b.held.Store(true)
 		b.setDue()
 		<-b.released
 	}
@@ -60,7 +62,7 @@ func (b *burst) interrupt(ctx context.Context, store Store) {
 	// StopLeader may wait for the held replica, so the hold ends after 100 ms. A slow machine can only hide a wrong retry.
 	b.writers.Go(func() {
 		defer close(b.released)
-		for i := 0; i < 10 && !b.stopped.Load(); i++ {
+		for i := 0; i < 10 && b.held.Load() && !b.stopped.Load(); i++ {
 			<-realTicks
 		}
 	})

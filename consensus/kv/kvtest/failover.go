@@ -15,15 +15,18 @@ import (
 )
 
 // atMostOnce checks that no write is doubled, and that its error tells the truth.
-func atMostOnce(s *suite) { s.appliedAsReported(s.loseResponses(time.Second, retryTime)) }
+func atMostOnce(s *suite) { s.appliedAsReported(s.loseResponses(time.Second)) }
 
 func exactlyOnce(s *suite) {
 	if !s.ExactlyOnce() {
 		s.is(fmt.Errorf("the client has no sessions: %w", errors.ErrUnsupported), nil)
 	}
-	errs := s.loseResponses(timeout, timeout)
+	errs := s.loseResponses(timeout)
 	for _, err := range errs {
-		s.is(err, nil)
+		// The suite cancels a write of the burst that still waits at the stopped leader.
+		if !errors.Is(err, context.Canceled) {
+			s.is(err, nil)
+		}
 	}
 	s.appliedAsReported(errs)
 }
@@ -54,22 +57,28 @@ func (s *suite) appliedAsReported(errs map[string]error) {
 const retryTime = 10 * time.Second
 
 // loseResponses is writeAcrossFailover with a burst of writes, so that the leader stops between the commit of a write and its
-// response. The writes of the burst may go on for the time grace after the other writes have found the new leader.
-func (s *suite) loseResponses(limit, grace time.Duration) map[string]error {
+// response. The writes of the burst may go on for retryTime after the other writes have found the new leader.
+func (s *suite) loseResponses(limit time.Duration) map[string]error {
 	s.needs(s.store.StopLeader, "StopLeader")
 	b := newBurst()
-	if store, err := s.cfg.New(s.t, kv.Config{Validate: b.hold}); !errors.Is(err, errors.ErrUnsupported) {
-		s.is(err, nil)
-		s.store, s.Client = store, store.Client
+	if s.round == 0 { // the hold costs real time, and one try shows all that it can show
+		s.openIfSupported(kv.Config{Validate: b.hold})
 	}
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer b.writers.Wait()
 	defer cancel()
 	errs := s.writeAcrossFailover(func() { b.interrupt(ctx, s.store) }, limit)
-	defer time.AfterFunc(grace, cancel).Stop()
+	defer time.AfterFunc(retryTime, cancel).Stop()
 	b.writers.Wait()
 	maps.Copy(errs, b.errs)
 	return errs
+}
+
+func (s *suite) openIfSupported(cfg kv.Config) {
+	if store, err := s.cfg.New(s.t, cfg); !errors.Is(err, errors.ErrUnsupported) {
+		s.is(err, nil)
+		s.store, s.Client = store, store.Client
+	}
 }
 
 // writeAcrossFailover stops the leader amid concurrent writes, each of a new key and with a time limit. It returns their errors by key.

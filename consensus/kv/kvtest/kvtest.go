@@ -20,9 +20,11 @@
 // in all, and no real time with Config.Synctest.
 //
 // AtMostOnce and ExactlyOnce find a client that retries without a session. They need Store.StopLeader. They hold a committed
-// write in kv.Config.Validate while the leader stops, so that its response is lost. If the store lacks Validate, they rely on
-// 64 concurrent writers. They may then miss the mistake, and they usually do if StopLeader hands the leadership over.
-// AtMostOnce waits up to 10 s for writes that the stop has left without a response.
+// write in kv.Config.Validate while the leader stops, so that its response is lost. That works if the store obeys Validate, and
+// if the Client reaches the leader through another node. A leader that closes still responds to the callers in its own process.
+// In such cases the checks rely on a race of 64 writers with the stop. They run it 40 times with Config.Synctest, and otherwise once.
+// They may then miss the mistake, and they usually do if StopLeader hands the leadership over.
+// Both wait up to 10 s for writes that the stop has left without a response.
 //
 // The suite cannot see these mistakes:
 //   - a retry that comes more than 10 s after the store works again, or that repeats only other commands than a Put;
@@ -45,6 +47,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie/consensus/kv"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 // Config describes the store under test.
@@ -91,22 +94,33 @@ func Run(t *testing.T, cfg Config) {
 	require.Subset(t, Checks(), cfg.Unsupported, "kvtest: Config.Unsupported names an unknown check")
 	for _, name := range Checks() {
 		t.Run(name, func(t *testing.T) {
-			if cfg.Synctest {
-				synctest.Test(t, func(t *testing.T) { run(t, cfg, name) })
-			} else {
-				run(t, cfg, name)
+			if !cfg.Synctest {
+				run(t, cfg, name, 0)
+				return
+			}
+			for round := range rounds(name) {
+				synctest.Test(t, func(t *testing.T) { run(t, cfg, name, round) })
 			}
 		})
 	}
+}
+
+// rounds returns how often a check runs in virtual time, where a failover costs milliseconds. The checks of retries depend
+// on a race if they cannot hold a response back.
+func rounds(name string) int {
+	if name == "AtMostOnce" || name == "ExactlyOnce" {
+		return testsize.N(40, 400)
+	}
+	return 1
 }
 
 // timeout is the time limit of one check.
 const timeout = time.Minute
 
 // run runs one check.
-func run(t *testing.T, cfg Config, name string) {
+func run(t *testing.T, cfg Config, name string, round int) {
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	s := &suite{Assertions: require.New(t), t: t, ctx: ctx, cfg: cfg, lacks: slices.Contains(cfg.Unsupported, name)}
+	s := &suite{Assertions: require.New(t), t: t, ctx: ctx, cfg: cfg, round: round, lacks: slices.Contains(cfg.Unsupported, name)}
 	defer s.running.Wait()
 	defer cancel()
 	s.open(kv.Config{})
@@ -122,6 +136,7 @@ type suite struct {
 	t       *testing.T
 	ctx     context.Context
 	cfg     Config
+	round   int  // from 0; see rounds
 	lacks   bool // errors.ErrUnsupported skips the check
 	running sync.WaitGroup
 }

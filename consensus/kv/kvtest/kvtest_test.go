@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"path"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -282,6 +283,20 @@ func TestChecksNoticeABrokenStore(t *testing.T) {
 			require.Contains(t, failure(t, Config{New: c.withoutSessions}, c.check), c.failure)
 		})
 	}
+}
+
+// A leader that closes responds to its own callers, so a wrong retry of theirs shows only in a race.
+func TestChecksOfRetriesRepeatInVirtualTime(t *testing.T) {
+	stores := map[string]int{}
+	Run(t, Config{Synctest: true, New: func(t *testing.T, cfg kv.Config) (Store, error) {
+		stores[path.Base(t.Name())]++
+		follower, _, _ := defect{}.cluster(t, cfg)
+		client, err := kv.NewClient(kv.ClientConfig{Replica: follower})
+		return Store{Client: client}, err
+	}})
+	require.Greater(t, stores["AtMostOnce"], 1)
+	require.Greater(t, stores["ExactlyOnce"], 1)
+	require.Equal(t, 1, stores["Serializable"])
 }
 
 func TestUnsupportedMustBeTrue(t *testing.T) {
