@@ -106,6 +106,40 @@ func TestPropertySet(t *testing.T) {
 	})
 }
 
+// drawTwoLevels returns an expression of depth 2 that names each node once.
+func drawTwoLevels(t *rapid.T, ids []coterie.NodeID) quorum.System {
+	var groups []quorum.System
+	for _, group := range rapid.SampledFrom(splits(rapid.Permutation(ids).Draw(t, "order"))).Draw(t, "groups") {
+		groups = append(groups, quorum.Threshold(rapid.IntRange(1, len(group)).Draw(t, "nodes"), group...))
+	}
+	return quorum.Choose(rapid.IntRange(1, len(groups)).Draw(t, "k"), groups...)
+}
+
+func TestPropertySearchBeatsEachRival(t *testing.T) {
+	testsize.Checks(t, 100, 2000)
+	objectives := []func(quorum.Report) float64{quorum.Load: byLoad, quorum.Network: byNetwork, quorum.Latency: byLatency}
+	rapid.Check(t, func(t *rapid.T) {
+		ids := names(rapid.IntRange(2, 4).Draw(t, "n"))
+		m := quorum.Model{ReadFraction: float64(rapid.IntRange(0, 4).Draw(t, "fraction")) / 4, Nodes: profiles{}}
+		for _, id := range ids {
+			m.Nodes[id] = quorum.Profile{
+				Reads:   float64(rapid.IntRange(1, 3).Draw(t, "reads")),
+				Latency: time.Duration(rapid.IntRange(0, 3).Draw(t, "latency")) * time.Second,
+			}
+		}
+		rival, err := quorum.FromReads(drawTwoLevels(t, ids))
+		require.NoError(t, err)
+		for objective, cost := range objectives {
+			m.Optimize = quorum.Objective(objective)
+			_, report, err := rival.Analyse(m)
+			require.NoError(t, err)
+			found, err := quorum.Search(t.Context(), quorum.SearchConfig{Nodes: ids, Model: m, Resilience: rival.Resilience()})
+			require.NoError(t, err)
+			require.LessOrEqual(t, cost(found.Report), cost(report)+1e-6, "%v has less %v than %v", rival, m.Optimize, found.System)
+		}
+	})
+}
+
 // callMachine makes calls that share one Stragglers. Each call meets nodes with new delays, values and failures.
 type callMachine struct {
 	formula    formula
