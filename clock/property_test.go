@@ -85,6 +85,10 @@ func TestPropertyVector(t *testing.T) {
 				other = VectorOf(otherModel)
 			},
 			"Clone": func(*rapid.T) { other, otherModel = v.Clone(), maps.Clone(model) },
+			"swap": func(*rapid.T) {
+				v, other = other, v
+				model, otherModel = otherModel, model
+			},
 			"CopyFrom": func(*rapid.T) {
 				v.CopyFrom(other)
 				model = maps.Clone(otherModel)
@@ -160,6 +164,11 @@ func (m *dotSetMachine) Other(t *rapid.T) { m.other, m.otherModel = drawDots(t, 
 
 func (m *dotSetMachine) Clone(*rapid.T) { m.other, m.otherModel = m.set.Clone(), maps.Clone(m.model) }
 
+func (m *dotSetMachine) Swap(*rapid.T) {
+	m.set, m.other = m.other, m.set
+	m.model, m.otherModel = m.otherModel, m.model
+}
+
 func (m *dotSetMachine) Merge(*rapid.T) {
 	m.set.Merge(m.other)
 	m.set.Merge(m.set)
@@ -207,8 +216,8 @@ func (m *dotSetMachine) Check(t *rapid.T) {
 
 // siblingMachine has three replicas of one key, and the contexts that clients have read from them.
 type siblingMachine struct {
-	sets     [3]DVVSet[[]byte]
-	models   [3]*history
+	sets     [4]DVVSet[[]byte] // the replicas, and a spare set that no action changes
+	models   [4]*history
 	contexts []Vector
 }
 
@@ -216,13 +225,23 @@ var anyReplica = rapid.IntRange(0, 2)
 
 func TestPropertyDVVSet(t *testing.T) {
 	check(t, func(t *rapid.T) {
-		m := &siblingMachine{models: [3]*history{newHistory(), newHistory(), newHistory()}, contexts: []Vector{{}}}
+		m := &siblingMachine{models: [4]*history{newHistory(), newHistory(), newHistory(), newHistory()}, contexts: []Vector{{}}}
 		t.Repeat(rapid.StateMachineActions(m))
 	})
 }
 
 func (m *siblingMachine) Context(t *rapid.T) {
 	m.contexts = append(m.contexts, m.sets[anyReplica.Draw(t, "replica")].Context())
+}
+
+func (m *siblingMachine) Clone(t *rapid.T) {
+	const spare = 3
+	i := anyReplica.Draw(t, "replica")
+	m.sets[spare], m.models[spare] = m.sets[i].Clone(), newHistory()
+	m.models[spare].merge(m.models[i])
+	if rapid.Bool().Draw(t, "go on with the clone") {
+		m.sets[i], m.sets[spare] = m.sets[spare], m.sets[i]
+	}
 }
 
 func (m *siblingMachine) Write(t *rapid.T) {

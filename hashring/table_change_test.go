@@ -23,6 +23,12 @@ func requireFresh(t require.TestingT, table *Table[string]) {
 	require.True(t, slices.Equal(want.cutoffs, got.place.cutoffs), "cutoffs")
 }
 
+func stateOf(t require.TestingT, table *Table[string]) []byte {
+	state, err := table.AppendBinary(nil)
+	require.NoError(t, err)
+	return state
+}
+
 func TestChangedTableEqualsAFreshTable(t *testing.T) {
 	testsize.Checks(t, 200, 20_000)
 	rapid.Check(t, func(t *rapid.T) {
@@ -36,7 +42,7 @@ func TestChangedTableEqualsAFreshTable(t *testing.T) {
 		}
 		table, err := NewTable(cfg, names(rapid.SampledFrom([]int{0, 3, 12, 40, 256}).Draw(t, "nodes"))...)
 		require.NoError(t, err)
-		earlier := table.Clone()
+		earlier, earlierState := table.Clone(), stateOf(t, table)
 		added := 0
 		someNode := func(t *rapid.T) *rapid.Generator[string] {
 			if table.Len() == 0 {
@@ -60,13 +66,15 @@ func TestChangedTableEqualsAFreshTable(t *testing.T) {
 				weight := rapid.OneOf(rapid.Float64Range(0.5, 2), rapid.Float64Range(MinWeight, MaxWeight)).Draw(t, "weight")
 				require.NoError(t, table.SetWeight(someNode(t).Draw(t, "node"), weight))
 			},
-			"go on with the earlier copy": func(*rapid.T) { table, earlier = earlier, table.Clone() },
-			"restore the earlier copy": func(t *rapid.T) {
-				state, err := earlier.AppendBinary(nil)
-				require.NoError(t, err)
-				require.NoError(t, table.UnmarshalBinary(state))
+			"go on with the earlier copy": func(t *rapid.T) {
+				earlierState = stateOf(t, table)
+				table, earlier = earlier, table.Clone()
 			},
-			"": func(t *rapid.T) { requireFresh(t, table) },
+			"restore the earlier copy": func(t *rapid.T) { require.NoError(t, table.UnmarshalBinary(stateOf(t, earlier))) },
+			"": func(t *rapid.T) {
+				requireFresh(t, table)
+				require.Equal(t, earlierState, stateOf(t, earlier), "the earlier copy has changed")
+			},
 		})
 		requireFresh(t, earlier)
 	})
