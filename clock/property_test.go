@@ -348,7 +348,8 @@ func TestPropertyHLC(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			check(t, func(t *rapid.T) {
 				m := &hybridMachine{start: start, wall: newFakeWall(), outside: epoch.UnixNano()}
-				m.cfg = HLCConfig{Now: m.wall.now, Window: rapid.SampledFrom([]time.Duration{DefaultWindow, time.Millisecond}).Draw(t, "window")}
+				window := rapid.SampledFrom([]time.Duration{DefaultWindow, time.Millisecond, time.Hour}).Draw(t, "window")
+				m.cfg = HLCConfig{Now: m.wall.now, Window: window}
 				m.cfg.Persist = func(upper Timestamp) error {
 					require.GreaterOrEqual(t, upper.Time, m.disk.upper.Time, "the bound goes back")
 					m.habits.Run()
@@ -409,6 +410,7 @@ func (m *hybridMachine) Update(t *rapid.T) {
 
 func (m *hybridMachine) issued(t *rapid.T, ts WideTimestamp) {
 	require.True(t, m.last.Before(ts), "%v is not after %v", ts, m.last)
+	require.Greater(t, ts.Wall, int64(m.cfg.Floor.Time))
 	require.LessOrEqual(t, ts.Wall, int64(m.disk.upper.Time))
 	require.LessOrEqual(t, ts.Wall, max(m.outside, int64(m.cfg.Floor.Time))+m.steps, "each event adds at most a nanosecond")
 	if m.disk.fail == nil {
@@ -441,6 +443,23 @@ func (m *hybridMachine) Check(t *rapid.T) {
 	require.LessOrEqual(t, int64(m.disk.upper.Time), m.outside+int64(m.cfg.Window)+m.steps*int64(step+1), "restarts add up")
 }
 
+func TestPropertyHLCMetricsCountAWallClockThatIsBehind(t *testing.T) {
+	check(t, func(t *rapid.T) {
+		wall := newFakeWall()
+		h := mustWide(t, HLCConfig{Now: wall.now})
+		last, want := h.Now(), HLCMetrics{}
+		for _, halves := range rapid.SliceOf(rapid.IntRange(-3, 3)).Draw(t, "moves") {
+			wall.move(time.Duration(halves) * time.Millisecond / 2)
+			if behind := time.Duration(last.Wall - wall.ns.Load()); behind >= time.Millisecond {
+				want.Behind++
+				want.MaxBehind = max(want.MaxBehind, behind)
+			}
+			last = h.Now()
+			require.Equal(t, want, h.Metrics())
+		}
+	})
+}
+
 // The wall clock is right, so the time of an id stays within one Window of it, through any restarts.
 func TestPropertyIDs(t *testing.T) {
 	testsize.Checks(t, 20, 2000)
@@ -450,15 +469,21 @@ func TestPropertyIDs(t *testing.T) {
 			var ids *IDs
 			var last ID
 			saved := new(disk)
+			var hlc *HLC
+			newIDs := func(t *rapid.T) {
+				var err error
+				ids, err = NewIDs(IDsConfig{Worker: 7, Clock: hlc})
+				require.NoError(t, err)
+			}
 			restart := func(t *rapid.T) {
 				time.Sleep(time.Duration(rapid.IntRange(5, 100).Draw(t, "down")) * time.Millisecond)
-				var err error
-				ids, err = NewIDs(IDsConfig{Worker: 7, Clock: mustHLC(t, HLCConfig{Persist: saved.persist, Floor: saved.upper})})
-				require.NoError(t, err)
+				hlc = mustHLC(t, HLCConfig{Persist: saved.persist, Floor: saved.upper})
+				newIDs(t)
 			}
 			restart(t)
 			t.Repeat(map[string]func(*rapid.T){
 				"restart":   restart,
+				"NewIDs":    newIDs, // the clock is still in the millisecond of the last id
 				"days pass": func(*rapid.T) { time.Sleep(48 * time.Hour) },
 				"Next": func(t *rapid.T) {
 					for range rapid.SampledFrom([]int{1, idMaxCounter + 2}).Draw(t, "ids") {
