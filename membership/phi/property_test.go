@@ -82,6 +82,70 @@ func (m *accrualMachine) Check(t *rapid.T) {
 	require.InDelta(t, want, m.detector.Phi(at), 0.01)
 }
 
+// The sample of a peer that sends bursts has the recent gaps, and no interval from inside a burst.
+func TestPropertyAccrualSamplesTheGapsBetweenBursts(t *testing.T) {
+	testsize.Checks(t, 40, 2000)
+	rapid.Check(t, func(t *rapid.T) {
+		m := &accrualMachine{now: start, cfg: Config{Window: rapid.IntRange(2, 20).Draw(t, "window"), Pause: 3 * time.Second}}
+		var err error
+		m.detector, err = New(m.cfg)
+		require.NoError(t, err)
+		m.detector.Heartbeat(m.now)
+		for gaps := 1; gaps <= 30; gaps++ {
+			for range rapid.IntRange(1, 4).Draw(t, "more messages") {
+				m.arrive(time.Millisecond)
+			}
+			gap := time.Duration(rapid.IntRange(20_000, 22_000).Draw(t, "gap")) * time.Millisecond
+			m.arrive(gap)
+			m.sample = append(m.sample, gap)
+			if gaps >= lateAmongBursts {
+				m.Check(t)
+			}
+		}
+	})
+}
+
+// The model of Chen is the list of the delays since the sender's schedule last changed. The times are multiples of half an
+// Interval, so that heartbeats also come exactly at the limits.
+func TestPropertyChen(t *testing.T) {
+	const interval, margin = 600 * time.Millisecond, 300 * time.Millisecond
+	testsize.Checks(t, 200, 10_000)
+	rapid.Check(t, func(t *rapid.T) {
+		window := rapid.SampledFrom([]int{1, 2, 3, 1 << 20}).Draw(t, "window")
+		c, err := NewChen(ChenConfig{Interval: interval, Margin: margin, Window: window})
+		require.NoError(t, err)
+		c.Numbered(start, 0)
+		now, number, late := start, 0, 0
+		delays, mean := []time.Duration{0}, time.Duration(0)
+		for range 80 {
+			now = now.Add(time.Duration(rapid.IntRange(0, 8).Draw(t, "halves")) * interval / 2)
+			number += rapid.IntRange(1, 3).Draw(t, "steps")
+			c.Numbered(now, uint64(number))
+
+			scheduled := start.Add(time.Duration(number) * interval)
+			delay := now.Sub(scheduled)
+			late++
+			if delay-mean <= interval+margin {
+				late = 0
+			}
+			if early := mean-delay > interval+margin; early || late == 3 {
+				delays, late = nil, 0
+			}
+			delays = append(delays, delay)
+			mean = meanOf(delays[max(0, len(delays)-window):])
+			require.WithinDuration(t, scheduled.Add(mean+interval+margin), c.Deadline(), time.Microsecond)
+		}
+	})
+}
+
+func meanOf(durations []time.Duration) time.Duration {
+	var sum time.Duration
+	for _, d := range durations {
+		sum += d
+	}
+	return sum / time.Duration(len(durations))
+}
+
 // rhythm is a sender with a ticker. At each tick it sends a burst of messages.
 type rhythm struct {
 	period  time.Duration
