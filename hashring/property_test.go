@@ -222,6 +222,15 @@ func (m *schemeMachine) Check(t *rapid.T) {
 	require.Equal(t, collect(fresh), collect(l))
 }
 
+// The Config also has a Weight, which an Anchor rejects. So the test does not allocate 2^30 buckets.
+func TestPropertyAnchorAcceptsEachCapacityInRange(t *testing.T) {
+	for _, capacity := range []int{math.MinInt, -1, 0, 1, 1<<30 - 1, 1 << 30, 1<<30 + 1, math.MaxInt} {
+		_, err := NewAnchor(Config[string]{Capacity: capacity, Weight: func(string) float64 { return 1 }})
+		require.ErrorIs(t, err, ErrWeight)
+		require.Equal(t, capacity < 0 || capacity > 1<<30, strings.Contains(err.Error(), "Config.Capacity"), capacity)
+	}
+}
+
 // boundedMachine has requests in progress while the nodes change.
 type boundedMachine struct {
 	bounded  *Bounded[string]
