@@ -33,26 +33,31 @@ func (s step) newerElement() string { return fmt.Sprintf(`{"A":%d,"B":%d}`, s.ke
 
 // change is one way to change a state.
 type change[T any] struct {
-	do      func(*T, step)
+	do      func(*rapid.T, *T, step)
 	isEvent bool
 }
 
 // recorded is a change that the Context must show.
-func recorded[T any](do func(*T, step)) change[T] { return change[T]{do, true} }
+func recorded[T any](do func(*T, step)) change[T] {
+	return change[T]{isEvent: true, do: func(_ *rapid.T, state *T, s step) { do(state, s) }}
+}
 
-// dropping is a change that only drops earlier events, so the Context need not grow.
-func dropping[T any](do func(*T, step)) change[T] { return change[T]{do, false} }
+// dropping is a change that only drops earlier events, so the Context stays as it is.
+func dropping[T any](do func(*T, step)) change[T] {
+	return change[T]{do: recorded(do).do}
+}
 
-// byNewerProgram is a change by a program in which the state has the type N.
-func byNewerProgram[T, N any, PT crdttest.State[T], PN crdttest.State[N]](t *testing.T, do func(*N, step)) change[T] {
-	return recorded(func(state *T, s step) {
-		var newer N
-		require.NoError(t, PN(&newer).UnmarshalBinary(encoded(t, PT(state))))
-		do(&newer, s)
-		var received T
-		require.NoError(t, PT(&received).UnmarshalBinary(encoded(t, PN(&newer))))
-		PT(state).Merge(received)
-	})
+// byNewerProgram is a change by a program in which the state has the type N. The older program must pass on all its bytes.
+func byNewerProgram[T, N any, PT crdttest.State[T], PN crdttest.State[N]](do func(*N, step)) change[T] {
+	return change[T]{isEvent: true, do: func(t *rapid.T, state *T, s step) {
+		newer, received, relay := PN(new(N)), PT(new(T)), PT(new(T))
+		require.NoError(t, newer.UnmarshalBinary(encoded(t, PT(state))))
+		do(newer, s)
+		require.NoError(t, received.UnmarshalBinary(encoded(t, newer)))
+		relay.Merge(*received)
+		require.Equal(t, encoded(t, newer), encoded(t, relay), "a merge has changed the bytes of the newer program")
+		PT(state).Merge(*received)
+	}}
 }
 
 func encoded(t require.TestingT, state encoding.BinaryAppender) []byte {
@@ -113,7 +118,7 @@ func advance(context any, by id) {
 	}
 }
 
-// memoryOf describes all memory that a value reaches. An encoding would omit some fields.
+// memoryOf describes the memory that a value reaches. An encoding would omit some fields.
 func memoryOf(value any) string { return describe(reflect.ValueOf(value)) }
 
 func describe(v reflect.Value) string {
@@ -122,6 +127,9 @@ func describe(v reflect.Value) string {
 	case reflect.Pointer, reflect.Interface:
 		return describe(v.Elem())
 	case reflect.Struct:
+		if v.Type().Name() == "schema" { // all records of one type share it, and it has a cache
+			return ""
+		}
 		for i := range v.NumField() {
 			parts = append(parts, describe(v.Field(i)))
 		}
@@ -157,36 +165,36 @@ func checkCopies[T any, P crdttest.State[T]](t *testing.T, name string, changes 
 	})
 }
 
-func (l copyLaws[T, P]) apply(state P, steps ...step) {
+func (l copyLaws[T, P]) apply(t *rapid.T, state P, steps ...step) {
 	for _, s := range steps {
 		if !s.merged {
-			l[s.change].do(state, s)
+			l[s.change].do(t, state, s)
 			continue
 		}
 		peer := state.Clone()
-		l[s.change].do(&peer, s)
+		l[s.change].do(t, &peer, s)
 		state.Merge(peer)
 	}
 }
 
 func (l copyLaws[T, P]) copiesStay(t *rapid.T, before, after []step) {
 	state := P(new(T))
-	l.apply(state, before...)
+	l.apply(t, state, before...)
 	clone, context := P(new(state.Clone())), contextOf(state)
 	require.Equal(t, encoded(t, state), encoded(t, clone), "the Clone differs from its original")
 	require.Equal(t, fmt.Sprint(context), fmt.Sprint(contextOf(clone)), "the Clone has another Context")
 	wantClone, wantContext := memoryOf(clone), memoryOf(context)
-	l.apply(state, after...)
+	l.apply(t, state, after...)
 	require.Equal(t, wantClone, memoryOf(clone), "a change of the original has reached its Clone")
 	require.Equal(t, wantContext, memoryOf(context), "a change of the original has reached its Context")
 }
 
 func (l copyLaws[T, P]) originalStays(t *rapid.T, before, after []step) {
 	state := P(new(T))
-	l.apply(state, before...)
+	l.apply(t, state, before...)
 	clone, context := P(new(state.Clone())), contextOf(state)
 	want := memoryOf(state)
-	l.apply(clone, after...)
+	l.apply(t, clone, after...)
 	require.Equal(t, want, memoryOf(state), "a change of a Clone has reached the original")
 	advance(context, after[0].by)
 	require.Equal(t, want, memoryOf(state), "a change of a Context has reached the original")
@@ -200,7 +208,7 @@ func (l copyLaws[T, P]) contextCovers(t *rapid.T, steps []step) {
 	}
 	for _, s := range steps {
 		old, want := encoded(t, state), versionOf(contextOf(state))
-		l.apply(state, s)
+		l.apply(t, state, s)
 		got := versionOf(contextOf(state))
 		if l[s.change].isEvent && !slices.Equal(old, encoded(t, state)) {
 			require.Greater(t, got.Get(s.by), want.Get(s.by), "the Context misses %+v", s)
@@ -227,7 +235,7 @@ func TestPropertyCopiesOfCounters(t *testing.T) {
 func TestPropertyCopiesOfSets(t *testing.T) {
 	checkCopies(t, "GSet",
 		recorded(func(set *crdt.GSet[older], s step) { set.Add(s.element()) }),
-		byNewerProgram[crdt.GSet[older]](t, func(set *crdt.GSet[string], s step) { set.Add(s.newerElement()) }))
+		byNewerProgram[crdt.GSet[older]](func(set *crdt.GSet[string], s step) { set.Add(s.newerElement()) }))
 	checkCopies(t, "TwoPhaseSet",
 		recorded(func(set *crdt.TwoPhaseSet[string], s step) { set.Add(fmt.Sprint(s.key)) }),
 		recorded(func(set *crdt.TwoPhaseSet[string], s step) { set.Remove(fmt.Sprint(s.key)) }))
@@ -238,7 +246,7 @@ func TestPropertyCopiesOfSets(t *testing.T) {
 	checkCopies(t, "ORSet",
 		recorded(func(set *crdt.ORSet[older], s step) { set.Add(s.by, s.element()) }),
 		dropping(func(set *crdt.ORSet[older], s step) { set.Remove(s.element()) }),
-		byNewerProgram[crdt.ORSet[older]](t, func(set *crdt.ORSet[string], s step) { set.Add(s.by, s.newerElement()) }))
+		byNewerProgram[crdt.ORSet[older]](func(set *crdt.ORSet[string], s step) { set.Add(s.by, s.newerElement()) }))
 	checkCopies(t, "RWSet",
 		recorded(func(set *crdt.RWSet[string], s step) { set.Add(s.by, fmt.Sprint(s.key)) }),
 		recorded(func(set *crdt.RWSet[string], s step) { set.Remove(s.by, fmt.Sprint(s.key)) }),
@@ -264,7 +272,7 @@ func TestPropertyCopiesOfContainers(t *testing.T) {
 		recorded(func(m *lww, s step) { m.Put(s.at, s.element(), s.element()) }),
 		recorded(func(m *lww, s step) { m.Delete(s.at, s.element()) }),
 		dropping(func(m *lww, _ step) { m.Stable(m.Context()) }),
-		byNewerProgram[lww](t, func(m *crdt.LWWMap[string, string], s step) { m.Put(s.at, s.newerElement(), s.newerElement()) }))
+		byNewerProgram[lww](func(m *crdt.LWWMap[string, string], s step) { m.Put(s.at, s.newerElement(), s.newerElement()) }))
 	checkCopies(t, "List",
 		recorded(func(l *crdt.List[int], s step) { l.Insert(s.by, s.key, s.key) }),
 		dropping(func(l *crdt.List[int], s step) { l.Delete(s.key) }))
@@ -278,4 +286,17 @@ func TestPropertyCopiesOfContainers(t *testing.T) {
 	checkCopies(t, "Record",
 		recorded(func(r *crdt.Record[fields], s step) { r.Edit(func(f *fields) { f.Price.Add(s.by, 1) }) }),
 		dropping(func(r *crdt.Record[fields], _ step) { r.Edit(func(f *fields) { f.Price.Reset() }) }))
+}
+
+func TestPropertyCopiesOfDocuments(t *testing.T) {
+	type extended = struct{ A, B int }
+	type document = crdt.ORMap[string, crdt.Record[registerOf[older]]]
+	checkCopies(t, "ORMap of records",
+		recorded(func(d *document, s step) {
+			d.Update(fmt.Sprint(s.key), crdt.Edit(func(f *registerOf[older]) { f.Price.Set(s.by, s.element()) }))
+		}),
+		dropping(func(d *document, s step) { d.Remove(fmt.Sprint(s.key)) }),
+		byNewerProgram[document](func(d *crdt.ORMap[string, crdt.Record[registerOf[extended]]], s step) {
+			d.Update(fmt.Sprint(s.key), crdt.Edit(func(f *registerOf[extended]) { f.Price.Set(s.by, extended{s.key, 1}) }))
+		}))
 }
