@@ -68,10 +68,9 @@ func encoded(t require.TestingT, state encoding.BinaryAppender) []byte {
 
 // drawSteps returns the steps before a copy is taken, and the steps afterwards.
 func drawSteps(t *rapid.T, changes int) (before, after []step) {
-	var steps []step
 	writers := rapid.SampledFrom([]int{0, 2, 17}).Draw(t, "writers") // a state changes its layout at 2 and at 17 ids
 	for i := range writers {
-		steps = append(steps, step{by: id(fmt.Sprint(i)), key: i})
+		before = append(before, step{by: id(fmt.Sprint(i)), key: i})
 	}
 	anyStep := rapid.Custom(func(t *rapid.T) step {
 		return step{
@@ -81,12 +80,14 @@ func drawSteps(t *rapid.T, changes int) (before, after []step) {
 			merged: rapid.Bool().Draw(t, "merged"),
 		}
 	})
-	steps = append(steps, rapid.SliceOfN(anyStep, 20, 20).Draw(t, "steps")...)
+	// A plain SliceOf is too short for two collections of tombstones, and a fixed length would not shrink.
+	runs := rapid.SliceOfN(rapid.SliceOfN(anyStep, 1, 4), 1, 8)
+	before = append(before, slices.Concat(runs.Draw(t, "before")...)...)
+	steps := slices.Concat(before, slices.Concat(runs.Draw(t, "after")...))
 	for i := range steps {
 		steps[i].at = clock.Timestamp{Time: uint64(i + 1), Node: steps[i].by}
 	}
-	cut := writers + rapid.IntRange(0, 19).Draw(t, "steps before the copy")
-	return steps[:cut], steps[cut:]
+	return steps[:len(before)], steps[len(before):]
 }
 
 // contextOf returns the Context of a state, or nil if the type has none.
