@@ -55,6 +55,8 @@ type replica struct {
 	get     func(key string) []string
 	keys    func() (all iter.Seq[string], length int)
 
+	mergeIntoDelta func(*rapid.T, *write) // leaves the state unchanged
+
 	id      id
 	wall    time.Time
 	known   map[*write]bool
@@ -88,6 +90,12 @@ func runMachine[T any, P crdttest.State[T]](t *testing.T, s subject[T]) {
 			collect: func() { s.collect(state) },
 			get:     func(key string) []string { return s.get(*state, key) },
 			keys:    func() (iter.Seq[string], int) { return s.keys(*state), s.length(*state) },
+			mergeIntoDelta: func(t *rapid.T, w *write) {
+				delta := P(new(s.put(new(state.Clone()), w)))
+				before, assigned := encoded(t, delta), P(new(*delta))
+				assigned.Merge(*state)
+				require.Contains(t, [][]byte{before, encoded(t, assigned)}, encoded(t, delta), "the delta has seen a part of the merge")
+			},
 		}
 	})
 }
@@ -191,6 +199,12 @@ func (m *machine) MergeDeltas(t *rapid.T) {
 	for _, w := range missing {
 		to.merge(w.delta)
 	}
+}
+
+// MergeIntoDelta merges a state into an assigned copy of a delta. The delta must see all of that merge or nothing.
+func (m *machine) MergeIntoDelta(t *rapid.T) {
+	r := m.draw(t)
+	r.mergeIntoDelta(t, &write{by: r.id, key: "spare", wall: r.wall})
 }
 
 // transfer merges the models, and returns the writes that were missing.
