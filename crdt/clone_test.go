@@ -131,8 +131,8 @@ func describe(v reflect.Value) string {
 		if v.Type().Name() == "schema" { // all records of one type share it, and it has a cache
 			return ""
 		}
-		for i := range v.NumField() {
-			parts = append(parts, describe(v.Field(i)))
+		for _, field := range v.Fields() {
+			parts = append(parts, describe(field))
 		}
 	case reflect.Slice, reflect.Array:
 		for i := range v.Len() {
