@@ -172,6 +172,11 @@ func TestMalformedChangesNothing(t *testing.T) {
 		newer := append([]byte{2}, b[1:]...)
 		var format *coterie.FormatError
 		require.ErrorAs(t, s.full.UnmarshalBinary(newer), &format, name)
+		for kind := range 256 {
+			if changed := slices.Concat(b[:1], []byte{byte(kind)}, b[2:]); byte(kind) != b[1] {
+				require.Regexp(t, `another type: [\w ?-]+$`, s.full.UnmarshalBinary(changed), "%s as kind %d", name, kind)
+			}
+		}
 		for other, o := range all {
 			if other != name {
 				require.Error(t, o.full.UnmarshalBinary(b), "%s as %s", name, other)
