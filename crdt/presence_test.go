@@ -4,8 +4,10 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
 
 	"github.com/coterie-go/coterie/crdt"
+	"github.com/coterie-go/coterie/internal/testkit/testsize"
 )
 
 type directories = crdt.ORMap[string, crdt.Record[directory]]
@@ -46,4 +48,28 @@ func TestRecordThatSurvivedARemoveStaysAfterItsNextEdit(t *testing.T) {
 	own(&b, "b", "l")
 	disown(&b, "l")
 	require.JSONEq(t, `{"k":{"Owner":[],"Folders":{"l":{"Owner":[],"Folders":{}}}}}`, b.String())
+}
+
+// Each edit takes one dot, and the creation of a key takes one more for its mark.
+func TestPropertyRecordHasOneMark(t *testing.T) {
+	testsize.Checks(t, 50, 5000)
+	anyKey := rapid.SampledFrom([]string{"x", "y"})
+	rapid.Check(t, func(t *rapid.T) {
+		var m directories
+		dots := uint64(0)
+		t.Repeat(map[string]func(*rapid.T){
+			"Update": func(t *rapid.T) {
+				key := anyKey.Draw(t, "key")
+				if !m.Contains(key) {
+					dots++
+				}
+				m.Update(key, crdt.Edit(func(d *directory) { d.Owner.Set("a", 1) }))
+				dots++
+			},
+			"Remove":  func(t *rapid.T) { m.Remove(anyKey.Draw(t, "key")) },
+			"Clone":   func(*rapid.T) { m = m.Clone() },
+			"restart": func(t *rapid.T) { m = recoded(t, &m) },
+			"":        func(t *rapid.T) { require.Equal(t, dots, m.Context().Len()) },
+		})
+	})
 }
