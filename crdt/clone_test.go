@@ -271,7 +271,11 @@ func TestPropertyCopiesOfContainers(t *testing.T) {
 	type lww = crdt.LWWMap[older, older]
 	checkCopies(t, "LWWMap",
 		recorded(func(m *lww, s step) { m.Put(s.at, s.element(), s.element()) }),
-		recorded(func(m *lww, s step) { m.Delete(s.at, s.element()) }),
+		change[lww]{isEvent: true, do: func(t *rapid.T, m *lww, s step) {
+			peer := m.Clone()
+			peer.Merge(m.Delete(s.at, s.element()))
+			require.Equal(t, encoded(t, m), encoded(t, peer), "the delta must delete each variant of the key")
+		}},
 		dropping(func(m *lww, _ step) { m.Stable(m.Context()) }),
 		byNewerProgram[lww](func(m *crdt.LWWMap[string, string], s step) { m.Put(s.at, s.newerElement(), s.newerElement()) }))
 	checkCopies(t, "List",

@@ -188,6 +188,17 @@ func TestMalformedChangesNothing(t *testing.T) {
 	}
 }
 
+// Equal states have equal encodings, so a decoder accepts only entries that ascend without a repetition.
+func TestPropertyEntriesAscend(t *testing.T) {
+	for _, first := range []byte("xyz") {
+		for _, second := range []byte("xyz") {
+			b := []byte{1, 4, 2, 1, first, 1, second} // format 1, a GSet, two entries of one byte
+			err := new(GSet[string]).UnmarshalBinary(b)
+			require.Equal(t, first < second, err == nil, "%q: %v", b, err)
+		}
+	}
+}
+
 // Elements of every kind come out as they went in.
 func TestElements(t *testing.T) {
 	roundTrip(t, "text", "", "\x00ä")
