@@ -3,7 +3,6 @@ package consistencytest
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -92,21 +91,23 @@ func (cfg ServiceConfig[N, S, In, Out]) validate() error {
 // A request is a read if the Model's ReadOnly says so. Without ReadOnly, a read is a request that leaves the initial state unchanged.
 //
 // On the given Journal, the nodes of Raft and Paxos change two defaults, so that they restore and send snapshots.
-// SnapshotEntries and TrailingEntries are then at most 100. Give any other node a short snapshot interval yourself.
+// SnapshotEntries and TrailingEntries are then at most 100. If you wrap that Journal, or use another node,
+// set a short snapshot interval yourself. RunService logs a line if no node has ever opened a snapshot.
 //
 // # Failures
 //
 // RunService stops at the first seed that fails for one of these reasons:
 //
 //   - The history is not linearizable. The failure shows the shortest wrong part, and the path of its diagram.
-//   - The check is undecided after [Patience]. Use more keys, or let each write return something that shows its place
-//     in the order, such as a version or the length of a queue.
+//   - The check is undecided after [Patience], or within 1 GiB. Give the Model a Key and use more keys, or give it a Hash.
+//     It also helps if each write returns its place in the order, such as a version. Keep a queue short: dequeue more often than you enqueue.
 //   - Too few calls succeed. Before the faults and after them, 10 writes must succeed within a virtual minute.
 //     So must 10 reads, if Request makes any.
-//   - Start fails, a function panics, or a goroutine never ends.
+//   - Start fails, a function of the ServiceConfig or Close panics, or a goroutine never ends.
 //
 // Each failure prints the seed and the faults. COTERIE_SEED=7 runs seed 7 alone, and COTERIE_FIRST_SEED moves all seeds.
 // A seed fixes the faults, but not the order of goroutines. So the same seed may pass the next time; use go test -count.
+// A panic on a node's own goroutine, as in Apply, ends the process as usual. Then go test -v shows the seed.
 //
 // # Virtual time
 //
@@ -118,6 +119,10 @@ func (cfg ServiceConfig[N, S, In, Out]) validate() error {
 // # Mistakes that it cannot see
 //
 //   - A wrong state that no response shows, and a request that Request never makes.
+//   - A repeated write that leaves no trace, as a repeated put mostly does. Add appends or increments to the requests.
+//   - A repeated increment that an equal increment of unknown outcome explains. Vary the amounts.
+//   - A retry whose attempts wait for 5 s or more, because few faults last that long.
+//   - A snapshot that shares memory with the live state. Package consensustest finds that.
 //   - A dependence on the wall clock, because all nodes share one exact clock.
 //   - The handling of lost, damaged or full disks, of membership changes, and of upgrades.
 //   - A missing sync of a file in Env.Dir, and state that the nodes share through a variable.
@@ -142,6 +147,7 @@ func runService[N io.Closer, S, In, Out any](t *testing.T, cfg ServiceConfig[N, 
 	if err := cfg.validate(); err != nil {
 		t.Fatal(err)
 	}
+	restored := false
 	for seed := range testsize.KitSeeds(t, cfg.Seeds) {
 		passed := t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			r := newRun(cfg, seed, t.TempDir())
@@ -152,10 +158,14 @@ func runService[N io.Closer, S, In, Out any](t *testing.T, cfg ServiceConfig[N, 
 			if err != nil {
 				t.Fatalf("consistencytest: the service fails with %s=%d\n%v\n\n%s", testsize.SeedVariable, seed, err, r.describe())
 			}
+			restored = restored || len(r.opened) > 0
 		})
 		if !passed {
 			t.FailNow()
 		}
+	}
+	if !restored {
+		t.Log("consistencytest: no node has opened a snapshot, so Snapshot and Restore are untested; shorten the snapshot interval")
 	}
 }
 
@@ -168,7 +178,8 @@ func judgeService[S, In, Out any](t TB, h consistency.History[In, Out], m consis
 		return err
 	}
 	if result.Verdict == consistency.Unknown {
-		return fmt.Errorf("%v\nAn undecided history is no pass. Use more keys, or let each write return its place in the order. "+
+		return fmt.Errorf("%v\nAn undecided history is no pass. Give the Model a Key and use more keys, or give it a Hash. "+
+			"Keep a queue or a list short.\n"+
 			"If a call fails without an effect, return an error that matches coterie.ErrNotLeader or coterie.ErrOverloaded", result)
 	}
 	shrinking, cancel := context.WithTimeout(context.Background(), limits.shrink)
@@ -176,5 +187,6 @@ func judgeService[S, In, Out any](t TB, h consistency.History[In, Out], m consis
 	if shrunk, err := consistency.Shrink(shrinking, h, m); err == nil && shrunk.Verdict == consistency.Violated {
 		result = shrunk
 	}
-	return errors.New(violation(t, h, m, result))
+	return fmt.Errorf("%s\nThe other calls cannot explain these, whatever they returned. Look for a write that was lost or applied twice, "+
+		"or a stale read.\nA call that failed with coterie.ErrNotLeader or coterie.ErrOverloaded counts as never made", violation(t, h, m, result))
 }

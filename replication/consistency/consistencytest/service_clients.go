@@ -47,7 +47,6 @@ type clients[N io.Closer, S, In, Out any] struct {
 	cfg      ServiceConfig[N, S, In, Out]
 	recorder consistency.Recorder[In, Out]
 	calls    sync.WaitGroup
-	made     int // the number of clients
 
 	mu            sync.Mutex // guards the fields below, and the calls of cfg.Request
 	random        *rand.Rand
@@ -63,19 +62,21 @@ type tally struct {
 
 // client makes one call at a time.
 type client struct {
-	number  int
+	number  int // unique among the clients that call one node, and below clientNumbers
 	timeout time.Duration
 }
 
 // pool holds idle clients.
 type pool chan client
 
-// newPool makes a client for each timeout.
-func (c *clients[N, S, In, Out]) newPool(timeouts ...time.Duration) pool {
+// clientNumbers lets a client's number in the history show its node: 10 to 19 call the first node, and so on.
+const clientNumbers = 10
+
+// newPool makes a client for each timeout, with numbers from first on.
+func newPool(first int, timeouts ...time.Duration) pool {
 	p := make(pool, len(timeouts))
-	for _, timeout := range timeouts {
-		p <- client{c.made, timeout}
-		c.made++
+	for i, timeout := range timeouts {
+		p <- client{first + i, timeout}
 	}
 	return p
 }
@@ -95,6 +96,7 @@ func take(pools ...pool) (client, pool) {
 // station is the clients of one node.
 type station[N io.Closer] struct {
 	machine                  *machine[N]
+	firstNumber              int
 	writers, shared, readers pool
 	acceptsWrites            atomic.Bool // the last write that ended here has succeeded
 }
@@ -108,9 +110,12 @@ func (c *clients[N, S, In, Out]) start(ctx context.Context, machines []*machine[
 	if c.cfg.Model.ReadOnly != nil { // otherwise each abandoned read would slow the check
 		readers = append(readers, slices.Repeat([]time.Duration{hastyTimeout}, hastyReaders)...)
 	}
-	shared := c.newPool(slices.Repeat([]time.Duration{callTimeout}, sharedWriters)...)
-	for _, m := range machines {
-		s := &station[N]{machine: m, writers: c.newPool(callTimeout), shared: shared, readers: c.newPool(readers...)}
+	shared := newPool(1, slices.Repeat([]time.Duration{callTimeout}, sharedWriters)...)
+	for i, m := range machines {
+		s := &station[N]{
+			machine: m, firstNumber: (i + 1) * clientNumbers,
+			writers: newPool(0, callTimeout), shared: shared, readers: newPool(1+sharedWriters, readers...),
+		}
 		c.spawn("ServiceConfig.Request or Model", fail, func() {
 			for ctx.Err() == nil {
 				c.offer(s, fail)
@@ -140,7 +145,7 @@ func (c *clients[N, S, In, Out]) offer(s *station[N], fail func(error)) {
 		return
 	}
 	c.spawn("ServiceConfig.Call", fail, func() {
-		err := c.call(caller, at, in, kind)
+		err := c.call(s.firstNumber+caller.number, caller.timeout, at, in, kind)
 		if kind == &c.writes {
 			s.acceptsWrites.Store(err == nil)
 			backOff(at.alive, err)
@@ -202,10 +207,10 @@ func isRead[S, In, Out any](m consistency.Model[S, In, Out], in In) bool {
 }
 
 // call makes and records one call.
-func (c *clients[N, S, In, Out]) call(caller client, at *incarnation[N], in In, kind *tally) error {
-	ctx, cancel := context.WithTimeout(at.alive, caller.timeout)
+func (c *clients[N, S, In, Out]) call(number int, timeout time.Duration, at *incarnation[N], in In, kind *tally) error {
+	ctx, cancel := context.WithTimeout(at.alive, timeout)
 	defer cancel()
-	op := c.recorder.Invoke(caller.number, in)
+	op := c.recorder.Invoke(number, in)
 	out, err := c.cfg.Call(ctx, at.node, in)
 	if at.alive.Err() != nil { // no response leaves a node that has crashed
 		c.recorder.Unknown(op)

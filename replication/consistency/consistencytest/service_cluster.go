@@ -20,8 +20,9 @@ import (
 type cluster[N io.Closer] struct {
 	startNode  func(Env) (N, error)
 	dir        string
-	logEntries int         // see medium.Small
-	fail       func(error) // ends the run
+	logEntries int                  // see medium.Small
+	fail       func(error)          // ends the run
+	opened     func(coterie.NodeID) // notes that a node has opened a snapshot
 	network    *transport.Network
 	faults     *live.Faults
 	machines   map[coterie.NodeID]*machine[N]
@@ -55,7 +56,7 @@ func (c *cluster[N]) start(_ context.Context, id coterie.NodeID) error {
 	env := Env{
 		ID: id, Voters: map[coterie.NodeID]string{}, Transport: next.link, Dir: dir,
 		Journal:   c.faults.JournalOf(id, journal{medium.Small(c.logEntries), power{next.alive}, &m.journal}),
-		Snapshots: c.faults.SnapshotsOf(id, snapshots{power{next.alive}, &m.snapshots}),
+		Snapshots: c.faults.SnapshotsOf(id, snapshots{power{next.alive}, &m.snapshots, func() { c.opened(id) }}),
 	}
 	for voter := range c.machines {
 		env.Voters[voter] = ""

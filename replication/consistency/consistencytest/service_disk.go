@@ -53,7 +53,8 @@ func (journal) Close() error { return nil }
 // snapshots is the Snapshots of one incarnation.
 type snapshots struct {
 	power
-	below *host.MemorySnapshots
+	below  *host.MemorySnapshots
+	opened func()
 }
 
 func (s snapshots) Create(name string) (io.WriteCloser, error) {
@@ -64,7 +65,13 @@ func (s snapshots) Create(name string) (io.WriteCloser, error) {
 	return snapshotWriter{w.(abortable), s.power}, nil
 }
 
-func (s snapshots) Open(name string) (io.ReadCloser, error) { return s.below.Open(name) }
+func (s snapshots) Open(name string) (io.ReadCloser, error) {
+	r, err := s.below.Open(name)
+	if err == nil {
+		s.opened()
+	}
+	return r, err
+}
 
 func (s snapshots) Remove(name string) error {
 	return s.write(func() error { return s.below.Remove(name) })

@@ -6,7 +6,8 @@ import (
 	"io"
 	"math/rand/v2"
 	"slices"
-	"sync/atomic"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/coterie-go/coterie"
@@ -30,15 +31,17 @@ type run[N io.Closer, S, In, Out any] struct {
 	cluster  *cluster[N]
 	clients  *clients[N, S, In, Out]
 
-	// faultsAt is the start of the schedule on the clock of the history, or nil before that.
-	// It is atomic because a run that hangs is described while its goroutines live.
-	faultsAt atomic.Pointer[time.Duration]
+	// A run that hangs is described while its goroutines live.
+	mu       sync.Mutex    // guards the fields below
+	began    time.Time     // the start of the history's clock
+	faultsAt time.Duration // the start of the schedule on that clock; 0 before
+	opened   []string      // the nodes that have opened a snapshot, with the times
 }
 
 func newRun[N io.Closer, S, In, Out any](cfg ServiceConfig[N, S, In, Out], seed uint64, dir string) *run[N, S, In, Out] {
 	random := rand.New(rand.NewPCG(seed, 0))
 	r := &run[N, S, In, Out]{seed: seed}
-	r.cluster = &cluster[N]{startNode: cfg.Start, dir: dir, machines: map[coterie.NodeID]*machine[N]{}}
+	r.cluster = &cluster[N]{startNode: cfg.Start, dir: dir, opened: r.noteOpened, machines: map[coterie.NodeID]*machine[N]{}}
 	r.cluster.logEntries = shortestLog + random.IntN(longestLog-shortestLog+1)
 	for i := range cfg.Nodes {
 		id := coterie.NodeID(rune('a' + i))
@@ -70,8 +73,10 @@ func (r *run[N, S, In, Out]) play() error {
 	for _, id := range r.ids {
 		machines = append(machines, r.cluster.machines[id])
 	}
-	began := r.clients.start(calling, machines, fail)
-	if err := r.playPhases(ctx, began); err != nil {
+	r.mu.Lock()
+	r.began = r.clients.start(calling, machines, fail)
+	r.mu.Unlock()
+	if err := r.playPhases(ctx); err != nil {
 		fail(err)
 	}
 	stopCalling()
@@ -80,7 +85,7 @@ func (r *run[N, S, In, Out]) play() error {
 	return context.Cause(ctx)
 }
 
-func (r *run[N, S, In, Out]) playPhases(ctx context.Context, began time.Time) error {
+func (r *run[N, S, In, Out]) playPhases(ctx context.Context) error {
 	for _, id := range r.ids {
 		if err := r.cluster.start(ctx, id); err != nil {
 			return err
@@ -89,7 +94,9 @@ func (r *run[N, S, In, Out]) playPhases(ctx context.Context, began time.Time) er
 	if err := r.clients.awaitProgress(ctx); err != nil {
 		return fmt.Errorf("before the first fault, %w", err)
 	}
-	r.faultsAt.Store(new(time.Since(began)))
+	r.mu.Lock()
+	r.faultsAt = time.Since(r.began)
+	r.mu.Unlock()
 	if _, err := r.cluster.faults.Run(ctx, r.schedule); err != nil {
 		return err
 	}
@@ -99,15 +106,32 @@ func (r *run[N, S, In, Out]) playPhases(ctx context.Context, began time.Time) er
 	return nil
 }
 
-// describe lists the faults on the clock of the history.
+func (r *run[N, S, In, Out]) noteOpened(id coterie.NodeID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.opened = append(r.opened, fmt.Sprintf("%s at %v", id, time.Since(r.began).Truncate(time.Millisecond)))
+}
+
+// describe lists the clients, the faults and the opened snapshots, on the clock of the history.
 func (r *run[N, S, In, Out]) describe() string {
-	start := r.faultsAt.Load()
-	if start == nil {
-		return "faults: none had begun"
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var text strings.Builder
+	var ranges []string
+	for i, id := range r.ids {
+		first := (i + 1) * clientNumbers
+		ranges = append(ranges, fmt.Sprintf("%d to %d at %s", first, first+clientNumbers-1, id))
+	}
+	fmt.Fprintf(&text, "clients: %s\n", strings.Join(ranges, ", "))
+	if len(r.opened) > 0 {
+		fmt.Fprintf(&text, "snapshots opened, to restore or to send: %s\n", strings.Join(r.opened, ", "))
+	}
+	if r.faultsAt == 0 {
+		return text.String() + "faults: none had begun"
 	}
 	schedule := slices.Clone(r.schedule)
 	for i := range schedule {
-		schedule[i].At += *start
+		schedule[i].At += r.faultsAt
 	}
-	return "faults of this seed:\n" + schedule.String()
+	return text.String() + "faults of this seed:\n" + schedule.String()
 }

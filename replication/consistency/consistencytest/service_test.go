@@ -75,6 +75,9 @@ func TestRunServiceFindsMistakesWithItsDefaults(t *testing.T) {
 				}
 				output := testkit.SuiteFailure(t, "", func(t *testing.T) { consistencytest.RunService(t, m.service(start)) })
 				require.Contains(t, output, "linearizable counter: violated")
+				if m.dropsField {
+					require.Contains(t, output, "snapshots opened")
+				}
 			})
 		}
 	}
@@ -85,8 +88,9 @@ func TestFailureShowsSeedFaultsOperationsAndDiagram(t *testing.T) {
 	output := testkit.SuiteFailure(t, "", func(t *testing.T) { consistencytest.RunService(t, cellService("saves only in Close")) })
 	require.Regexp(t, `the service fails with COTERIE_SEED=\d+\n`, output)
 	require.NotContains(t, output, "replay")
+	require.Contains(t, output, "clients: 10 to 19 at a, 20 to 29 at b, 30 to 39 at c")
 
-	operations := regexp.MustCompile(`client \d+ +(\S+) to (\S+):`).FindAllStringSubmatch(output, -1)
+	operations := regexp.MustCompile(`client 1\d +(\S+) to (\S+):`).FindAllStringSubmatch(output, -1)
 	require.Len(t, operations, 2, "a write, and the read that misses it:\n%s", output)
 	// The faults are on the clock of the operations.
 	inBetween := false
@@ -250,6 +254,28 @@ func TestNodesGetTheEnvironmentThatTheCommentsPromise(t *testing.T) {
 	require.Positive(t, o.deliveries)
 	require.Greater(t, o.slowest, time.Second, "a disk hangs")
 	require.Empty(t, o.worksInClose)
+}
+
+// A wrapper hides the hint by which the Journal shortens the log.
+func TestRunServiceLogsThatNoSnapshotWasOpened(t *testing.T) {
+	for name, wrapped := range map[string]bool{"plain": false, "wrapped": true} {
+		t.Run(name, func(t *testing.T) {
+			defaultSeeds(t)
+			cfg := mistakes{}.service(func(env consistencytest.Env, m coterie.StateMachine) (replica, error) {
+				if wrapped {
+					env.Journal = struct{ coterie.Journal }{env.Journal}
+				}
+				return onRaft(env, m)
+			})
+			cfg.Seeds = 4
+			output := testkit.SuiteFailure(t, "", func(t *testing.T) {
+				consistencytest.RunService(t, cfg)
+				t.Error("this failure shows the log")
+			})
+			require.Contains(t, output, "this failure shows the log")
+			require.Equal(t, wrapped, strings.Contains(output, "no node has opened a snapshot"), output)
+		})
+	}
 }
 
 // The comment of RunService names this mistake: no response shows the lost votes.
