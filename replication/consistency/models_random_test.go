@@ -189,18 +189,34 @@ func TestSequentialKeepsTheOrderOfTouchingOperations(t *testing.T) {
 	require.Equal(t, Violated, r.Verdict)
 }
 
-// Otherwise the search would notice its mistake only at the later dequeue, and would try all orders in between.
-func TestLostDequeueTakesNoValueThatWasReturned(t *testing.T) {
+// Otherwise the search would notice each mistake only at a later dequeue, and would try all orders in between.
+func TestQueueForeseesItsDequeues(t *testing.T) {
+	enqueue := func(v int) QueueIn[int] { return QueueIn[int]{Enqueue: true, Value: v} }
 	h := History[QueueIn[int], QueueOut[int]]{
 		{Client: 0, Unknown: true},
-		{Client: 1, In: QueueIn[int]{Enqueue: true, Value: 1}, Return: 1},
-		{Client: 2, In: QueueIn[int]{Enqueue: true, Value: 2}, Return: 1},
-		{Client: 1, Out: QueueOut[int]{Value: 1, OK: true}, Call: 8, Return: 9},
+		{Client: 1, In: enqueue(1), Unknown: true},
+		{Client: 2, In: enqueue(2), Return: 1},
+		{Client: 3, In: enqueue(3), Return: 1},
+		{Client: 4, In: enqueue(4), Unknown: true},
+		{Client: 2, Out: QueueOut[int]{Value: 1, OK: true}, Call: 6, Return: 7},
+		{Client: 2, Out: QueueOut[int]{Value: 2, OK: true}, Call: 8, Return: 9},
 	}
 	m := Queue[int]()
 	foreseeQueue(h, narrow(allOps(len(h))), &m)
-	for value, want := range map[int]bool{1: false, 2: true} {
-		_, ok := m.Step([]int{value}, QueueIn[int]{}, nil)
-		require.Equal(t, want, ok, "value %d", value)
+	for name, c := range map[string]struct {
+		state []int
+		in    QueueIn[int]
+		want  bool
+	}{
+		"a lost dequeue takes a value that was returned": {[]int{1}, QueueIn[int]{}, false},
+		"a lost dequeue takes another value":             {[]int{3}, QueueIn[int]{}, true},
+		"a value overtakes an earlier one":               {nil, enqueue(2), false},
+		"a value follows an earlier one":                 {[]int{1}, enqueue(2), true},
+		"a value follows a later one":                    {[]int{2}, enqueue(1), false},
+		"a lost enqueue that was seen":                   {nil, enqueue(1), true},
+		"a lost enqueue that was not seen":               {nil, enqueue(4), false},
+	} {
+		_, ok := m.Step(c.state, c.in, nil)
+		require.Equal(t, c.want, ok, name)
 	}
 }

@@ -100,27 +100,59 @@ func refuteQueue[V comparable](h History[QueueIn[V], QueueOut[V]], ops []int32, 
 	return finding{}, false
 }
 
-// foreseeQueue makes Step refuse to enqueue a value behind a value that was taken out later. Without this rule the
-// search would notice the conflict only at the dequeues, after it had tried the orders of all enqueues in between.
-// For the same reason, a dequeue of unknown outcome must not take a value that another dequeue has returned.
+// foreseeQueue makes Step refuse the steps that the later dequeues contradict. Without these rules the search would
+// notice a conflict only at the dequeues, after it had tried the orders of all enqueues in between.
 func foreseeQueue[V comparable](h History[QueueIn[V], QueueOut[V]], ops []int32, m *Model[[]V, QueueIn[V], QueueOut[V]]) {
 	q, _, ok := newQueueOrder(h, ops)
 	if !ok || len(m.Init()) > 0 {
 		return
 	}
+	ahead := mustBeAhead(h, q)
+	mayEnqueue := func(state []V, value V) bool {
+		p := q.passages[value]
+		// An order with a value that nobody has seen also works without it, and without the dequeue that took it.
+		unseen := h[p.enqueue].Unknown && p.dequeue == none
+		behindLater := slices.ContainsFunc(state, func(v V) bool { return q.passages[v].leaves > p.left })
+		overtakes := slices.ContainsFunc(ahead[value], func(v V) bool { return !slices.Contains(state, v) })
+		return !unseen && !behindLater && !overtakes
+	}
 	step := m.Step
 	m.Step = func(state []V, in QueueIn[V], out *QueueOut[V]) ([]V, bool) {
-		if in.Enqueue {
-			left := q.passages[in.Value].left
-			for _, v := range state {
-				if q.passages[v].leaves > left {
-					return state, false
-				}
-			}
+		if in.Enqueue && !mayEnqueue(state, in.Value) {
+			return state, false
 		}
+		// A dequeue of unknown outcome has not taken a value that another dequeue returned.
 		if !in.Enqueue && out == nil && len(state) > 0 && q.passages[state[0]].dequeue != none {
 			return state, false
 		}
 		return step(state, in, out)
 	}
+}
+
+// mustBeAhead returns, for each value, the values of overlapping enqueues that must be in the queue when it enters.
+// These leave before the value does, but only after its enqueue has returned.
+func mustBeAhead[V comparable](h History[QueueIn[V], QueueOut[V]], q queueOrder[V]) map[V][]V {
+	returned := func(v V) time.Duration {
+		if op := &h[q.passages[v].enqueue]; !op.Unknown {
+			return op.Return
+		}
+		return never
+	}
+	ahead := make(map[V][]V)
+	note := func(first, second V) {
+		if a, b := q.passages[first], q.passages[second]; a.left < b.leaves && returned(second) < a.leaves {
+			ahead[second] = append(ahead[second], first)
+		}
+	}
+	var inProgress []V
+	for _, v := range q.values {
+		call := h[q.passages[v].enqueue].Call
+		inProgress = slices.DeleteFunc(inProgress, func(other V) bool { return returned(other) < call })
+		for _, other := range inProgress {
+			note(other, v)
+			note(v, other)
+		}
+		inProgress = append(inProgress, v)
+	}
+	return ahead
 }
