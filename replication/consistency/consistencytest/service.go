@@ -91,7 +91,7 @@ func (cfg ServiceConfig[N, S, In, Out]) validate() error {
 // A request is a read if the Model's ReadOnly says so. Without ReadOnly, a read is a request that leaves the initial state unchanged.
 //
 // On the given Journal, the nodes of Raft and Paxos change two defaults, so that they restore and send snapshots.
-// SnapshotEntries and TrailingEntries are then at most 100. If you wrap that Journal, or use another node,
+// SnapshotEntries and TrailingEntries are then at most 50. If you wrap that Journal, or use another node,
 // set a short snapshot interval yourself. RunService logs a line if no node has ever opened a snapshot.
 //
 // # Failures
@@ -100,7 +100,7 @@ func (cfg ServiceConfig[N, S, In, Out]) validate() error {
 //
 //   - The history is not linearizable. The failure shows the shortest wrong part, and the path of its diagram.
 //   - The check is undecided after [Patience], or within 1 GiB. Give the Model a Key and use more keys, or give it a Hash.
-//     It also helps if each write returns its place in the order, such as a version. Keep a queue short: dequeue more often than you enqueue.
+//     It also helps if each write returns its place in the order, such as a version or the length of a list.
 //   - Too few calls succeed. Before the faults and after them, 10 writes must succeed within a virtual minute.
 //     So must 10 reads, if Request makes any.
 //   - Start fails, a function of the ServiceConfig or Close panics, or a goroutine never ends.
@@ -121,7 +121,7 @@ func (cfg ServiceConfig[N, S, In, Out]) validate() error {
 //   - A wrong state that no response shows, and a request that Request never makes.
 //   - A repeated write that leaves no trace, as a repeated put mostly does. Add appends or increments to the requests.
 //   - A repeated increment that an equal increment of unknown outcome explains. Vary the amounts.
-//   - A retry whose attempts wait for 5 s or more, because few faults last that long.
+//   - A retry whose attempts wait for over 6 s, because no fault lasts that long.
 //   - A snapshot that shares memory with the live state. Package consensustest finds that.
 //   - A dependence on the wall clock, because all nodes share one exact clock.
 //   - The handling of lost, damaged or full disks, of membership changes, and of upgrades.
@@ -179,7 +179,7 @@ func judgeService[S, In, Out any](t TB, h consistency.History[In, Out], m consis
 	}
 	if result.Verdict == consistency.Unknown {
 		return fmt.Errorf("%v\nAn undecided history is no pass. Give the Model a Key and use more keys, or give it a Hash. "+
-			"Keep a queue or a list short.\n"+
+			"Let each write return its place in the order.\n"+
 			"If a call fails without an effect, return an error that matches coterie.ErrNotLeader or coterie.ErrOverloaded", result)
 	}
 	shrinking, cancel := context.WithTimeout(context.Background(), limits.shrink)

@@ -19,8 +19,8 @@ import (
 // A run has several hundred writes. With a log of this many entries, a restart restores a snapshot, and a long fault
 // makes a node fetch one.
 const (
-	shortestLog = 10
-	longestLog  = 100
+	shortestLog = 5
+	longestLog  = 50
 )
 
 // run is one cluster with its clients and faults.
