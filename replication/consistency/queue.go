@@ -132,27 +132,35 @@ func foreseeQueue[V comparable](h History[QueueIn[V], QueueOut[V]], ops []int32,
 // mustBeAhead returns, for each value, the values of overlapping enqueues that must be in the queue when it enters.
 // These leave before the value does, but only after its enqueue has returned.
 func mustBeAhead[V comparable](h History[QueueIn[V], QueueOut[V]], q queueOrder[V]) map[V][]V {
-	returned := func(v V) time.Duration {
-		if op := &h[q.passages[v].enqueue]; !op.Unknown {
-			return op.Return
-		}
-		return never
+	type entry struct {
+		*passage
+		value   V
+		entered time.Duration // the latest moment of its enqueue
 	}
 	ahead := make(map[V][]V)
-	note := func(first, second V) {
-		if a, b := q.passages[first], q.passages[second]; a.left < b.leaves && returned(second) < a.leaves {
-			ahead[second] = append(ahead[second], first)
+	note := func(first, second entry) {
+		if first.left < second.leaves && second.entered < first.leaves {
+			ahead[second.value] = append(ahead[second.value], first.value)
 		}
 	}
-	var inProgress []V
+	var inProgress []entry
 	for _, v := range q.values {
-		call := h[q.passages[v].enqueue].Call
-		inProgress = slices.DeleteFunc(inProgress, func(other V) bool { return returned(other) < call })
-		for _, other := range inProgress {
-			note(other, v)
-			note(v, other)
+		e := entry{passage: q.passages[v], value: v}
+		op := &h[e.enqueue]
+		switch {
+		case !op.Unknown:
+			e.entered = op.Return
+		case e.dequeue != none:
+			e.entered = e.left
+		default:
+			continue // the search never enqueues it
 		}
-		inProgress = append(inProgress, v)
+		inProgress = slices.DeleteFunc(inProgress, func(other entry) bool { return other.entered < op.Call })
+		for _, other := range inProgress {
+			note(other, e)
+			note(e, other)
+		}
+		inProgress = append(inProgress, e)
 	}
 	return ahead
 }
