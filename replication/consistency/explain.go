@@ -1,9 +1,23 @@
 package consistency
 
 import (
+	"context"
 	"fmt"
 	"strings"
 )
+
+// violation returns the finding of a search that has tried all orders.
+func (s *search[S, In, Out]) violation(ctx context.Context) finding {
+	f := finding{verdict: Violated, ops: s.culprits(), later: s.laterWrites(), reason: s.explain()}
+	if s.plain == nil {
+		return f
+	}
+	// A search that foresees can fail before it reaches the response that is wrong.
+	if verdict, _ := judgeEvenIf(ctx, s.h, widen(f.ops), f.withLater(), s.plain); verdict == Holds {
+		f.ops, f.later = s.ops, nil
+	}
+	return f
+}
 
 // culprits returns the operations called before the first response that no order explains: they show the violation.
 func (s *search[S, In, Out]) culprits() []int32 {
@@ -21,7 +35,7 @@ func (s *search[S, In, Out]) laterWrites() (later []int32) {
 		}
 	}
 	for j := first; j < end; j++ {
-		if !s.pure[j] {
+		if !s.m.ReadOnly(s.h[s.ops[j]].In, nil) {
 			later = append(later, s.ops[j])
 		}
 	}

@@ -91,7 +91,9 @@ func judgeKey[S, In, Out any](ctx context.Context, h History[In, Out], ops []int
 		}
 		wise := *m
 		m.foresee(h, ops, &wise)
-		m = &wise
+		s := newSearch(h, ops, &wise, nil)
+		s.plain = m
+		return finding{}, s
 	}
 	return finding{}, newSearch(h, ops, m, nil)
 }
@@ -128,7 +130,7 @@ func (t *turns[S, In, Out]) next(ctx context.Context, s *search[S, In, Out]) fin
 	case verdict == Holds:
 		return finding{verdict: Holds}
 	case verdict == Violated:
-		return finding{verdict: Violated, ops: s.culprits(), later: s.laterWrites(), reason: s.explain()}
+		return s.violation(ctx)
 	case ctx.Err() == nil && s.seen.bytes < s.memory:
 		t.open = append(t.open, s)
 		t.used += s.seen.bytes

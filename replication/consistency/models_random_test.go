@@ -61,6 +61,10 @@ func agreeWithBruteForce[S, In, Out any](t *testing.T, m Model[S, In, Out], ins 
 			small, err := Shrink(context.Background(), h, m)
 			require.NoError(t, err)
 			require.Equal(t, Violated, small.Verdict)
+			for _, ops := range [][]int{got.Ops, small.Ops} {
+				part := h.Pick(slices.Sorted(slices.Values(ops)))
+				require.False(t, bruteForce(part, m, realTime(part)), "seed %d: %v of %+v show no violation", seed, ops, h)
+			}
 		}
 		seq, err := Sequential(context.Background(), h, m)
 		require.NoError(t, err)

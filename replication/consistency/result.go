@@ -70,18 +70,11 @@ func (f finding) on(n int) finding {
 
 // withLater returns ops and later, sorted.
 func (f finding) withLater() []int {
-	var all []int
-	for _, op := range slices.Concat(f.ops, f.later) {
-		all = append(all, int(op))
-	}
+	all := widen(slices.Concat(f.ops, f.later))
 	slices.Sort(all)
 	return all
 }
 
 func (f finding) result(model string) Result {
-	r := Result{Model: model, Verdict: f.verdict, Reason: f.reason}
-	for _, op := range f.ops {
-		r.Ops = append(r.Ops, int(op))
-	}
-	return r
+	return Result{Model: model, Verdict: f.verdict, Ops: widen(f.ops), Reason: f.reason}
 }

@@ -20,6 +20,8 @@ type search[S, In, Out any] struct {
 	m *Model[S, In, Out]
 	h History[In, Out]
 
+	plain *Model[S, In, Out] // m before Model.foresee changed it; nil if m foresees nothing
+
 	ops     []int32 // indices into h, by call, without reads of unknown outcome
 	slot    []int32 // slot of each of ops
 	after   []int32 // by position in ops: the client's operation that returned at this call, or -1; nil if there is none
@@ -131,7 +133,8 @@ func (s *search[S, In, Out]) findTies() {
 				s.after[j] = p
 			}
 		}
-		if !op.Unknown {
+		// An operation that may not have happened must hold up no other, because the search skips it only at its return.
+		if !op.Unknown && !s.isMaybe(i) {
 			newest[op.Client] = int32(j)
 		}
 	}

@@ -31,13 +31,14 @@ func shrink[S, In, Out any](ctx context.Context, h History[In, Out], m *Model[S,
 		reason = judge(kept).reason
 	} else {
 		violated := func(keep []int) bool {
-			found, why := violatedEvenIf(ctx, h, keep, all, m)
-			if found {
+			verdict, why := judgeEvenIf(ctx, h, keep, all, m)
+			if verdict == Violated {
 				reason = why
 			}
-			return found
+			return verdict == Violated
 		}
-		kept = minimize(ctx, all, nil, violated)
+		// The later operations are left out from the start, because their own responses may rest on still later ones.
+		kept = minimize(ctx, slices.Sorted(slices.Values(widen(f.ops))), nil, violated)
 	}
 	if reason != "" {
 		f.reason = reason
@@ -50,9 +51,8 @@ func shrink[S, In, Out any](ctx context.Context, h History[In, Out], m *Model[S,
 // shrinkWork bounds a check in Shrink, in operations looked at. A check that takes longer counts as no violation.
 const shrinkWork = 1 << 20
 
-// violatedEvenIf reports whether the kept operations contradict each other, whether the others happened in their time
-// or not at all, and why.
-func violatedEvenIf[S, In, Out any](ctx context.Context, h History[In, Out], keep, all []int, m *Model[S, In, Out]) (bool, string) {
+// judgeEvenIf judges the kept operations, where each of the others happened in its time or not at all. It explains a violation.
+func judgeEvenIf[S, In, Out any](ctx context.Context, h History[In, Out], keep, all []int, m *Model[S, In, Out]) (Verdict, string) {
 	maybe := make([]bool, len(h))
 	for _, i := range all {
 		maybe[i] = true
@@ -64,10 +64,10 @@ func violatedEvenIf[S, In, Out any](ctx context.Context, h History[In, Out], kee
 	h.sortByCall(ops)
 	s := newSearch(h, ops, m, maybe)
 	s.memory = m.memory
-	if s.run(ctx, shrinkWork/(len(s.at)+1)) != Violated {
-		return false, ""
+	if verdict := s.run(ctx, shrinkWork/(len(s.at)+1)); verdict != Violated {
+		return verdict, ""
 	}
-	return true, s.explain()
+	return Violated, s.explain()
 }
 
 // clusters returns the groups that may be left out together on registers with unique writes: each write with its reads,
@@ -270,6 +270,13 @@ func narrow(ops []int) []int32 {
 		n[i] = int32(op)
 	}
 	return n
+}
+
+func widen(ops []int32) (wide []int) {
+	for _, op := range ops {
+		wide = append(wide, int(op))
+	}
+	return wide
 }
 
 // Lines lists operations, one on a line, numbered by their indices.

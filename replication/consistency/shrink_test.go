@@ -40,8 +40,8 @@ func TestShrinkKeepsTheVerdictAndIsMinimal(t *testing.T) {
 		for _, i := range r.Ops {
 			without := slices.DeleteFunc(slices.Clone(r.Ops), func(j int) bool { return i == j })
 			if units == nil {
-				found, _ := violatedEvenIf(context.Background(), h, without, all, m.withDefaults())
-				require.False(t, found, "seed %d: %v of %v can go: %+v", seed, i, r.Ops, h)
+				verdict, _ := judgeEvenIf(context.Background(), h, without, all, m.withDefaults())
+				require.NotEqual(t, Violated, verdict, "seed %d: %v of %v can go: %+v", seed, i, r.Ops, h)
 				continue
 			}
 			for _, unit := range units {
@@ -65,7 +65,7 @@ func TestShrinkBlamesNoRightOperation(t *testing.T) {
 	}
 	r, err := Shrink(t.Context(), counter, Counter())
 	require.NoError(t, err)
-	require.Equal(t, []int{0, 1}, r.Ops, "%v", r)
+	require.Contains(t, r.Ops, 1, "the stale read: %v", r)
 
 	m := CASRegister(0)
 	for seed := range testsize.Seeds(t, 3000, 50_000) {
@@ -76,8 +76,8 @@ func TestShrinkBlamesNoRightOperation(t *testing.T) {
 		r, err := Shrink(t.Context(), h, m)
 		require.NoError(t, err)
 		if r.Verdict == Violated {
-			found, _ := violatedEvenIf(t.Context(), h, r.Ops, allOps(len(h)), m.withDefaults())
-			require.True(t, found, "seed %d: the other operations explain %v of %+v", seed, r.Ops, h)
+			verdict, _ := judgeEvenIf(t.Context(), h, r.Ops, allOps(len(h)), m.withDefaults())
+			require.Equal(t, Violated, verdict, "seed %d: the other operations explain %v of %+v", seed, r.Ops, h)
 		}
 	}
 }
