@@ -13,8 +13,8 @@ import (
 // makes checking faster and reports clearer. Its functions must be pure, and must not change the states that they
 // receive.
 //
-// You may change the fields of a model of this package. After a change of Step, registers and queues lose their
-// special algorithms, and take the general search. If your Step lets a read change the state, also set ReadOnly to nil.
+// You may change the fields of a model of this package. After a change of Step, a check may need the general search,
+// which is slower. A register with unique writes stays fast if your Step accepts its history. If your Step lets a read change the state, also set ReadOnly to nil.
 // A check corrects ReadOnly only after it has seen such a read with a response.
 type Model[S, In, Out any] struct {
 	Name string // for reports
@@ -55,6 +55,9 @@ type Model[S, In, Out any] struct {
 
 	// decide, if set, judges the operations ops of one key by a faster way than search, unless it returns false.
 	decide func(h History[In, Out], ops []int32, initial S) (finding, bool)
+
+	// guess, if set, proposes an order of the operations ops of one key. Step checks it, so it suits a changed Step too.
+	guess func(h History[In, Out], ops []int32) []int32
 
 	// foresee, if set, changes a copy of the model for the search of the operations ops of one key. The Step of the
 	// copy also rejects states from which the later responses of ops cannot come.

@@ -27,7 +27,7 @@ func builtIn[S, In, Out any](m Model[S, In, Out]) Model[S, In, Out] {
 func (m *Model[S, In, Out]) adaptToChanges() {
 	now := m.functions()
 	if now.step != m.origin.step {
-		m.decide, m.foresee = nil, nil
+		m.decide, m.foresee = m.decideByGuess, nil
 	}
 	if now.step != m.origin.step || now.key != m.origin.key {
 		m.clusters, m.refute = nil, nil // these two split a history by Access.Key
@@ -35,6 +35,13 @@ func (m *Model[S, In, Out]) adaptToChanges() {
 	if now.step != m.origin.step && m.ReadOnly != nil && now.readOnly == m.origin.readOnly {
 		m.watchReadOnly()
 	}
+}
+
+// decideByGuess is the Model.decide for a changed Step. A wrong guess proves nothing, so it never finds a violation.
+// The times of operations that touch do not show their order.
+func (m *Model[S, In, Out]) decideByGuess(h History[In, Out], ops []int32, _ S) (finding, bool) {
+	holds := m.guess != nil && m.Step != nil && !touches(h, ops) && m.explains(h, m.guess(h, ops))
+	return finding{verdict: Holds}, holds
 }
 
 // watchReadOnly keeps the built-in ReadOnly until the user's Step changes a state for a read-only operation.

@@ -146,3 +146,22 @@ func TestChangedModelsKeepTheShortcutsThatStillHold(t *testing.T) {
 	counter.Step, counter.memory = func(state int64, in CounterIn, out *int64) (int64, bool) { return step(state, in, out) }, memory
 	require.Equal(t, Violated, mustLinearizable(t, readers, counter).Verdict)
 }
+
+func TestRegisterWithAWrappedStepNeedsNoSearchIfItHolds(t *testing.T) {
+	m, steps := Register(0), 0
+	step := m.Step
+	m.Step = func(state int, in Access[int], out *Answer[int]) (int, bool) {
+		steps++
+		return step(state, in, out)
+	}
+	m.memory = 1 << 20
+	for seed := range testsize.Seeds(t, 50, 2000) {
+		rng := rand.New(rand.NewPCG(seed, 24))
+		h := busy(rng, Register(0), 20, 2000, func(i int) Access[int] {
+			return Access[int]{Kind: []AccessKind{Read, Write}[rng.IntN(2)], Value: i + 1}
+		}, func(state int, _ Access[int]) Answer[int] { return Answer[int]{Value: state} })
+		steps = 0
+		require.Equal(t, Holds, mustLinearizable(t, h, m).Verdict, "seed %d", seed)
+		require.LessOrEqual(t, steps, len(h), "seed %d", seed)
+	}
+}

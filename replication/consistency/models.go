@@ -74,6 +74,7 @@ func CASRegister[V comparable](initial V) Model[V, Access[V], Answer[V]] {
 		ReadOnly: readOnlyAccess[V],
 		Describe: describeAccess[V],
 		decide:   decideRegister[V],
+		guess:    guessRegisterOrder[V],
 		clusters: registerClusters[V],
 		refute:   refuteSequential[V],
 		Step: func(state V, in Access[V], out *Answer[V]) (V, bool) {
