@@ -23,7 +23,7 @@
 // write in kv.Config.Validate while the leader stops, so that its response is lost. That works if the store obeys Validate, and
 // if the Client reaches the leader through another node. A leader that closes still responds to the callers in its own process.
 // In such cases the checks rely on a race of 64 writers with the stop. They run it 40 times with Config.Synctest, and otherwise once.
-// They may then miss the mistake, and they usually do if StopLeader hands the leadership over.
+// They may then miss the mistake, and they usually do if StopLeader hands the leadership over or only cuts the links.
 // Both wait up to 10 s for writes that the stop has left without a response.
 //
 // The suite cannot see these mistakes:

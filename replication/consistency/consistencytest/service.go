@@ -98,7 +98,8 @@ func (cfg ServiceConfig[N, S, In, Out]) validate() error {
 //
 // RunService stops at the first seed that fails for one of these reasons:
 //
-//   - The history is not linearizable. The failure shows the shortest wrong part, and the path of its diagram.
+//   - The history is not linearizable. The failure shows the shortest wrong part that a search of 15 s finds,
+//     and the path of its diagram.
 //   - The check is undecided after [Patience], or within 1 GiB. Give the Model a Key and use more keys, or give it a Hash.
 //     It also helps if each write returns its place in the order, such as a version or the length of a list.
 //   - Too few calls succeed. Before the faults and after them, 10 writes must succeed within a virtual minute.
