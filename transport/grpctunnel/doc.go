@@ -1,0 +1,54 @@
+// Package grpctunnel carries the traffic of a cluster through the gRPC server that a service already has.
+//
+// Use it if the service has one port, or must use its own TLS, credentials and interceptors. For a net/http server, use
+// [github.com/coterie-go/coterie/transport/httptunnel]. If the nodes can have a port of their own, package
+// [github.com/coterie-go/coterie/transport/tcp] alone is simpler and faster. This package is a module of its own.
+//
+// The package gives a tcp.Transport its Listener and its Dial. Each connection is one bidirectional stream of [Method],
+// and needs no generated code. Error checks are left out:
+//
+//	peers, err := grpctunnel.Listen(server, "10.0.0.1:443", checkToken) // the address at which the peers reach this server
+//	dial, err := grpctunnel.Dialer(grpc.WithTransportCredentials(clientTLS), grpc.WithPerRPCCredentials(token))
+//	link, err := tcp.Start(tcp.Config{ID: "a", Listener: peers, Dial: dial, AcceptUnknown: true})
+//	node, err := raft.Start(raft.Config{ID: "a", Transport: link /* and the other fields */})
+//	go server.Serve(listener)
+//
+// The addresses of the members are the "host:port" of their servers. Set AcceptUnknown, or a restarted member rejects a
+// leader that has joined meanwhile. Several protocols can share the link through a transport.Mux.
+//
+// [grpc.Server.GracefulStop] does not return while the link is open. Stop in this order, so that the calls in progress can
+// finish, and a leader can hand over. The example has the code.
+//  1. Call GracefulStop in a goroutine, and wait for your own calls.
+//  2. Close the node.
+//  3. Close the link, which closes the tunnels. GracefulStop then returns.
+//
+// # Security
+//
+// The port is public, so [Listen] requires a function that authorizes each caller. A rejected caller reaches no node, and its
+// stream ends. The function runs once for each stream, so a withdrawn token does not end an open tunnel.
+//
+// An admitted caller can pose as any node: it can vote, and send log entries. So admit only the nodes, and never the users
+// of your API. To prove the id of each node, set tcp.Config.TLS. That TLS runs inside the tunnel, and also hides the traffic from
+// proxies and interceptors.
+//
+// # Servers and proxies
+//
+// The log of the dialling node, tcp.Config.Log, says why a tunnel does not open, or has ended. Each cut can start an election.
+//   - The server's stream interceptors apply. Exempt [Method] from those that set a deadline, or that log or limit each message.
+//   - keepalive.ServerParameters.MaxConnectionAge cuts each tunnel when MaxConnectionAgeGrace has passed.
+//     Leave the grace at its default, which is infinite.
+//   - The messages are google.protobuf.BytesValue of up to 32 KiB. The server's codec and its size limit must accept them.
+//   - Each node needs an address that leads to it alone. A load balancer in front of all nodes does not work.
+//
+// nginx cuts the stream after each MiB, unless client_max_body_size is 0:
+//
+//	location = /coterie.Tunnel/Open {
+//		grpc_pass 127.0.0.1:9090;
+//		client_max_body_size 0;
+//	}
+//
+// # Guarantees and costs
+//
+// The guarantees, limits and metrics are those of package tcp. A new connection also takes the handshakes of gRPC, and one more round trip.
+// gRPC copies and frames all bytes, which costs processor time; benchmarks/RESULTS.md has the figures.
+package grpctunnel
