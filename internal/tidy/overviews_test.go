@@ -19,6 +19,7 @@ var primitives = []string{
 	"membership", "membership/swim", "membership/phi", "membership/heartbeat",
 	"txn/twophase", "txn/twophase/sqltxn", "txn/saga", "txn/mvcc",
 	"transport", "transport/tcp", "transport/udp", "transport/rpc", "transport/sim", "transport/resilience",
+	"transport/httptunnel",
 }
 
 // No compiler reads a comment, so each line of an overview's first code block must also be a line of an Example.

@@ -43,6 +43,8 @@ var elevated = map[string]int{
 	"internal/testkit/replicatest": 3, // it gives Nodes their transports and journals
 	"internal/testkit/fakes":       3, // likewise
 
+	"transport/internal/tunnel/tunneltest": 4, // it runs Raft through a tunnel
+
 	"quorum/abd": 3, "crdt/gossip": 3, "internal/replica": 3, "internal/gated": 3,
 }
 

@@ -17,8 +17,9 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-// maxMessageBytes is far below the usual size limit of a server, which is 4 MiB.
-const maxMessageBytes = 32 << 10
+// maxChunkBytes leaves room for the tag and the length in a message of 32 KiB. That is the size of one of gRPC's pooled buffers,
+// and far below the usual limit of a server.
+const maxChunkBytes = 32<<10 - 4
 
 // stream is the common part of grpc.ClientStream and grpc.ServerStream.
 type stream interface {
@@ -51,7 +52,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	for len(c.unread) == 0 {
 		var message wrapperspb.BytesValue
 		if err := c.call(&c.reading, c.stream.RecvMsg, &message); err != nil {
-			return 0, explain(err)
+			return 0, c.explain(err)
 		}
 		c.unread = message.GetValue()
 	}
@@ -63,14 +64,14 @@ func (c *conn) Read(b []byte) (int, error) {
 func (c *conn) Write(b []byte) (written int, err error) {
 	for written < len(b) {
 		// A stats handler may read the message after SendMsg has returned, and the caller reuses b.
-		chunk := bytes.Clone(b[written:min(written+maxMessageBytes, len(b))])
+		chunk := bytes.Clone(b[written:min(written+maxChunkBytes, len(b))])
 		err := c.call(&c.writing, c.stream.SendMsg, wrapperspb.Bytes(chunk))
 		if errors.Is(err, io.EOF) {
 			// The stream has ended, and only Read gets its status. After this error package tcp reports the error of Read.
-			return written, net.ErrClosed
+			err = net.ErrClosed
 		}
 		if err != nil {
-			return written, err
+			return written, c.causeOr(err)
 		}
 		written += len(chunk)
 	}
@@ -79,23 +80,28 @@ func (c *conn) Write(b []byte) (written int, err error) {
 
 // call sends or receives one message within a deadline.
 func (c *conn) call(limit *deadline, method func(any) error, message *wrapperspb.BytesValue) error {
-	if cause := c.cause.Load(); cause != nil {
-		return *cause
+	// After Close the handler has returned, and its interceptors expect no further call.
+	if err := c.causeOr(nil); err != nil {
+		return err
 	}
 	limit.setWaiting(true)
-	err := method(message)
-	limit.setWaiting(false)
-	if cause := c.cause.Load(); err != nil && cause != nil {
+	defer limit.setWaiting(false)
+	return method(message)
+}
+
+// causeOr returns why this side has ended the stream, else err.
+func (c *conn) causeOr(err error) error {
+	if cause := c.cause.Load(); cause != nil {
 		return *cause
 	}
 	return err
 }
 
-// explain adds the remedy to the error of a stream that was cut. gRPC has the cause only as text.
-func explain(err error) error {
+// explain translates an error of RecvMsg, and adds the remedy if the stream was cut. gRPC has the cause of a cut only as text.
+func (c *conn) explain(err error) error {
 	switch s := status.Convert(err); {
 	case s.Code() == codes.Canceled:
-		return io.EOF // the peer has closed its end, which is no fault
+		return c.causeOr(io.EOF) // one side has closed its end, which is no fault
 	case strings.Contains(s.Message(), `"max_age"`):
 		return fmt.Errorf("grpctunnel: the server's MaxConnectionAge has cut the tunnel; leave MaxConnectionAgeGrace unset: %w", err)
 	case s.Code() == codes.Internal && strings.Contains(s.Message(), "RST_STREAM"):

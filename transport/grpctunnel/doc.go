@@ -7,13 +7,15 @@
 // The package gives a tcp.Transport its Listener and its Dial. Each connection is one bidirectional stream of [Method],
 // and needs no generated code. Error checks are left out:
 //
-//	peers, err := grpctunnel.Listen(server, "10.0.0.1:443", checkToken) // the address at which the peers reach this server
+//	peers, err := grpctunnel.Listen(server, voters[id], checkToken) // the "host:port" at which the peers reach this server
 //	dial, err := grpctunnel.Dialer(grpc.WithTransportCredentials(clientTLS), grpc.WithPerRPCCredentials(token))
-//	link, err := tcp.Start(tcp.Config{ID: "a", Listener: peers, Dial: dial, AcceptUnknown: true})
-//	node, err := raft.Start(raft.Config{ID: "a", Transport: link /* and the other fields */})
-//	go server.Serve(listener)
+//	link, err := tcp.Start(tcp.Config{ID: id, Listener: peers, Dial: dial, AcceptUnknown: true})
+//	node, err := raft.Start(raft.Config{
+//		ID: id, Voters: voters, WaitForAllVoters: true, Dir: dir, StateMachine: store, Transport: link,
+//	})
+//	go server.Serve(socket)
 //
-// The addresses of the members are the "host:port" of their servers. Set AcceptUnknown, or a restarted member rejects a
+// Voters has the "host:port" of each member's server. Set AcceptUnknown, or a restarted member rejects a
 // leader that has joined meanwhile. Several protocols can share the link through a transport.Mux.
 //
 // [grpc.Server.GracefulStop] does not return while the link is open. Stop in this order, so that the calls in progress can

@@ -14,7 +14,7 @@ import (
 
 const (
 	maxResponseBytes = 64 << 10 // the header of a response, and the part of its body that is read
-	maxReasonBytes   = 200      // the part of a rejection's body that an error quotes
+	maxReasonBytes   = 200      // the part of a response that an error quotes
 )
 
 // Dialer returns the function for tcp.Config.Dial. The path, such as "/cluster", leads to the [Listener] on each peer's server.
@@ -115,5 +115,6 @@ func requestUpgrade(c net.Conn, request *http.Request) error {
 }
 
 func noResponse(err error) error {
-	return fmt.Errorf("no response in HTTP/1.1; a server with only HTTP/2 cannot upgrade a connection: %w", err)
+	// The text of the error may quote the whole response.
+	return fmt.Errorf("no response in HTTP/1.1; a server with only HTTP/2 cannot upgrade a connection: %.*s", maxReasonBytes, err)
 }

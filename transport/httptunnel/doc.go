@@ -6,13 +6,15 @@
 // The package gives a tcp.Transport its Listener and its Dial. Each connection begins as an HTTP/1.1 request with the header
 // Upgrade. Error checks are left out:
 //
-//	peers, err := httptunnel.Listen("10.0.0.1:443", checkToken) // the address at which the peers reach this server
+//	peers, err := httptunnel.Listen(voters[id], checkToken) // the "host:port" at which the peers reach this server
 //	routes.Handle("GET /cluster", peers)
 //	dial, err := httptunnel.Dialer("/cluster", clientTLS, addToken)
-//	link, err := tcp.Start(tcp.Config{ID: "a", Listener: peers, Dial: dial, AcceptUnknown: true})
-//	node, err := raft.Start(raft.Config{ID: "a", Transport: link /* and the other fields */})
+//	link, err := tcp.Start(tcp.Config{ID: id, Listener: peers, Dial: dial, AcceptUnknown: true})
+//	node, err := raft.Start(raft.Config{
+//		ID: id, Voters: voters, WaitForAllVoters: true, Dir: dir, StateMachine: store, Transport: link,
+//	})
 //
-// The addresses of the members are the "host:port" of their servers. Set AcceptUnknown, or a restarted member rejects a
+// Voters has the "host:port" of each member's server. Set AcceptUnknown, or a restarted member rejects a
 // leader that has joined meanwhile. Several protocols can share the link through a transport.Mux.
 // The program examples/httptransport is a whole service.
 //

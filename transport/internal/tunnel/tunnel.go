@@ -30,11 +30,19 @@ type Listener struct {
 
 // Listen returns an error if no peer could dial the address.
 func Listen(address string) (*Listener, error) {
-	host, port, err := net.SplitHostPort(address)
-	if err != nil || host == "" || net.ParseIP(host).IsUnspecified() || port == "" || port == "0" {
+	if !dialable(address) {
 		return nil, fmt.Errorf("address is %q; give the host:port at which the peers reach this server", address)
 	}
 	return &Listener{address: Addr(address), conns: make(chan net.Conn), accepting: make(chan struct{}), closed: make(chan struct{})}, nil
+}
+
+func dialable(address string) bool {
+	host, service, err := net.SplitHostPort(address)
+	if err != nil || host == "" || net.ParseIP(host).IsUnspecified() {
+		return false
+	}
+	port, err := net.LookupPort("tcp", service)
+	return err == nil && port != 0
 }
 
 // Addr returns the address that Listen got.
