@@ -26,6 +26,8 @@
 //   - Partition two nodes in a test: [Network.Cut] and [Network.Heal], each with the two node ids.
 //   - Run several protocols over one transport: [NewMux] wraps the transport, and [Mux.Channel] returns a transport for
 //     each channel number.
+//   - Use the port and the TLS of a server that you already have: [github.com/coterie-go/coterie/transport/httptunnel] or
+//     [github.com/coterie-go/coterie/transport/grpctunnel].
 //   - Load TLS certificates: [LoadIdentity], or [NewThrowawayCA] in tests.
 //   - Rotate or revoke certificates without a restart: [WatchIdentity] or [Identity.Renew].
 //   - Contact a node whose address is known, but not its id: [At].
@@ -43,6 +45,8 @@
 //
 //	package       purpose                                   choose it for
 //	tcp           Transport over TCP, with or without TLS   replication and messages of any size between known peers
+//	httptunnel    tcp inside a net/http server              a service with one port, and its own TLS and credentials
+//	grpctunnel    tcp inside a gRPC server                  the same, with the server's interceptors
 //	udp           Transport over UDP, one socket            small, loss-tolerant messages among many nodes, such as membership
 //	rpc           request-response calls, streams           services written in Go; unary calls also run over a Transport
 //	host          runs a coterie.Core in real time          every protocol in production, over any Transport
@@ -58,7 +62,9 @@
 //
 // # Your own Transport
 //
-// Implement the four methods of [coterie.Transport], and make them safe for concurrent use. A [coterie.NodeID] is a
+// To run inside an HTTP or gRPC server, use a tunnel instead. For another kind of connection, set Listener and Dial in tcp.Config.
+//
+// Otherwise implement the four methods of [coterie.Transport], and make them safe for concurrent use. A [coterie.NodeID] is a
 // string type.
 //
 //   - LocalID() coterie.NodeID returns the id of the local node.
@@ -69,8 +75,7 @@
 //   - Close() error stops the transport, and may be called twice. After Close or Receive(nil) returns, the old handler
 //     must not be running.
 //
-// Test it with [github.com/coterie-go/coterie/transport/transporttest.Run]. The program examples/httptransport implements
-// the methods on a net/http server.
+// Test it with [github.com/coterie-go/coterie/transport/transporttest.Run]. The example of that package has a whole Transport.
 //
 // If payloads have a size limit, Send must return [ErrTooLarge] beyond it. The Nodes of this library then send smaller
 // batches, or split a message of up to 128 MiB. For that they buffer about 8 MiB and two such messages per peer. A split

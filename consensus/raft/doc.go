@@ -50,6 +50,8 @@
 //   - Detect a stopped node: [consensus.Driver.Done], [consensus.Driver.Err]. [Inspect] checks its directory.
 //   - Recover from a permanent loss of quorum: [Node.UnsafeRecover].
 //   - Encrypt traffic: [Config].TLS.
+//   - Use the port of your HTTP or gRPC server: [github.com/coterie-go/coterie/transport/httptunnel],
+//     [github.com/coterie-go/coterie/transport/grpctunnel]. The program examples/httptransport is a whole service.
 //   - Run many groups in one process: share a [transport.Mux] and a [wal.Log], and set [Config].QuiesceAfter.
 //   - Connect from a process without a node: see package [consensus].
 //   - Bring your own event loop, or simulate: [Core].

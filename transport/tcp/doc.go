@@ -1,7 +1,8 @@
 // Package tcp is a coterie.Transport over TCP connections, unencrypted or with mutual TLS 1.3.
 //
 // Use it between the nodes of a cluster, for messages from bytes to megabytes. The peers have known addresses, which
-// may change. For small messages that are worthless when late, package udp may do.
+// may change. For small messages that are worthless when late, package udp may do. Packages httptunnel and grpctunnel
+// run this Transport inside a server that you already have.
 //
 // Two nodes learn each other's address, and one sends a message. Most error checks are omitted.
 //
