@@ -15,7 +15,7 @@ import (
 	"github.com/coterie-go/coterie/transport/internal/tunnel"
 )
 
-// Dialer returns the function for tcp.Config.Dial. The options are those of [grpc.NewClient], and must include the transport
+// Dialer returns the function for tcp.Config.Dial. The options go to [grpc.NewClient], and must include the transport
 // credentials. Dialer returns an error if gRPC rejects them.
 //
 // Each tunnel has a [grpc.ClientConn] of its own. With a shared one, gRPC's backoff would delay a restarted node by up to two minutes.

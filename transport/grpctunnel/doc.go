@@ -29,7 +29,7 @@
 // The port is public, so [Listen] requires a function that authorizes each caller. A rejected caller reaches no node, and its
 // stream ends. The function runs once for each stream, so a withdrawn token does not end an open tunnel.
 //
-// An admitted caller can pose as any node: it can vote, and send log entries. So admit only the nodes, and never the users
+// An admitted caller can pose as any node: it can vote, and send log entries. Therefore admit only the nodes, and never the users
 // of your API. To prove the id of each node, set tcp.Config.TLS. That TLS runs inside the tunnel, and also hides the traffic from
 // proxies and interceptors.
 //
@@ -51,6 +51,6 @@
 //
 // # Guarantees and costs
 //
-// The guarantees, limits and metrics are those of package tcp. A new connection also takes the handshakes of gRPC, and one more round trip.
+// Package tcp has the guarantees, limits and metrics. A new connection also takes the handshakes of gRPC, and one more round trip.
 // gRPC copies and frames all bytes, which costs processor time; benchmarks/RESULTS.md has the figures.
 package grpctunnel

@@ -50,24 +50,26 @@ func kind(secure bool, options ...grpc.ServerOption) tunneltest.Kind {
 		serverCredentials, clientCredentials = testTLS()
 	}
 	options = append(options, grpc.Creds(serverCredentials))
-	serve := func(t testing.TB, socket net.Listener, address string, authorize func(string) error) (net.Listener, func() func()) {
+	serve := func(tb testing.TB, socket net.Listener, address string, authorize func(string) error) (net.Listener, func() func()) {
+		tb.Helper()
 		server := grpc.NewServer(options...)
 		peers, err := grpctunnel.Listen(server, address, func(ctx context.Context) error {
 			return authorize(strings.Join(metadata.ValueFromIncomingContext(ctx, "authorization"), ""))
 		})
-		require.NoError(t, err)
+		require.NoError(tb, err)
 		served := make(chan error, 1)
 		go func() { served <- server.Serve(socket) }()
-		t.Cleanup(server.Stop)
+		tb.Cleanup(server.Stop)
 		return peers, func() func() {
 			go server.GracefulStop()
-			require.Eventually(t, func() bool { return refuses(socket.Addr()) }, 30*time.Second, time.Millisecond)
+			require.Eventually(tb, func() bool { return refuses(socket.Addr()) }, 30*time.Second, time.Millisecond)
 			return func() { <-served } // Serve returns with GracefulStop
 		}
 	}
-	dialer := func(t testing.TB, token string) tunneltest.Dial {
+	dialer := func(tb testing.TB, token string) tunneltest.Dial {
+		tb.Helper()
 		dial, err := grpctunnel.Dialer(grpc.WithTransportCredentials(clientCredentials), grpc.WithPerRPCCredentials(plainToken(token)))
-		require.NoError(t, err)
+		require.NoError(tb, err)
 		return dial
 	}
 	return tunneltest.Kind{Serve: serve, Dialer: dialer}

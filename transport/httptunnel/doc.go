@@ -1,7 +1,8 @@
 // Package httptunnel carries the traffic of a cluster through the net/http server that a service already has.
 //
 // Use it if the service has one port, or must use its own TLS and credentials. For a gRPC server, use the module
-// [github.com/coterie-go/coterie/transport/grpctunnel]. If the nodes can have a port of their own, package [github.com/coterie-go/coterie/transport/tcp] alone is simpler.
+// [github.com/coterie-go/coterie/transport/grpctunnel]. If the nodes can have a port of their own, package
+// [github.com/coterie-go/coterie/transport/tcp] alone is simpler.
 //
 // The package gives a tcp.Transport its Listener and its Dial. Each connection begins as an HTTP/1.1 request with the header
 // Upgrade. Error checks are left out:
@@ -28,7 +29,7 @@
 // The port is public, so [Listen] requires a function that authorizes each caller. A rejected caller reaches no node, and its
 // connection is closed. The function runs once for each connection, so a withdrawn token does not end an open tunnel.
 //
-// An admitted caller can pose as any node: it can vote, and send log entries. So admit only the nodes, and never the users
+// An admitted caller can pose as any node: it can vote, and send log entries. Therefore admit only the nodes, and never the users
 // of your API. To prove the id of each node, set tcp.Config.TLS. That TLS runs inside the tunnel, and also hides the traffic from a proxy.
 //
 // # Servers and proxies
@@ -51,6 +52,6 @@
 //
 // # Guarantees and costs
 //
-// The guarantees, limits and metrics are those of package [github.com/coterie-go/coterie/transport/tcp]. A new connection takes one more round trip, and the handshake
+// Package tcp has the guarantees, limits and metrics. A new connection takes one more round trip, and the handshake
 // of the server's TLS. After that the tunnel adds no bytes of its own.
 package httptunnel

@@ -38,9 +38,10 @@ func kind(https bool, adjust func(*http.Server)) tunneltest.Kind {
 	if https {
 		serverTLS, clientTLS = testTLS()
 	}
-	serve := func(t testing.TB, socket net.Listener, address string, authorize func(string) error) (net.Listener, func() func()) {
+	serve := func(tb testing.TB, socket net.Listener, address string, authorize func(string) error) (net.Listener, func() func()) {
+		tb.Helper()
 		peers, err := httptunnel.Listen(address, func(r *http.Request) error { return authorize(r.Header.Get("Authorization")) })
-		require.NoError(t, err)
+		require.NoError(tb, err)
 		routes := http.NewServeMux()
 		routes.Handle("GET /cluster", peers)
 		server := &http.Server{Handler: routes, TLSConfig: serverTLS.Clone(), ErrorLog: log.New(io.Discard, "", 0)}
@@ -52,18 +53,19 @@ func kind(https bool, adjust func(*http.Server)) tunneltest.Kind {
 		} else {
 			go server.Serve(socket)
 		}
-		t.Cleanup(func() { server.Close() })
+		tb.Cleanup(func() { server.Close() })
 		return peers, func() func() {
-			assert.NoError(t, server.Shutdown(context.Background()))
+			assert.NoError(tb, server.Shutdown(context.Background()))
 			return func() {}
 		}
 	}
-	dialer := func(t testing.TB, token string) tunneltest.Dial {
+	dialer := func(tb testing.TB, token string) tunneltest.Dial {
+		tb.Helper()
 		dial, err := httptunnel.Dialer("/cluster", clientTLS, func(r *http.Request) error {
 			r.Header.Set("Authorization", token)
 			return nil
 		})
-		require.NoError(t, err)
+		require.NoError(tb, err)
 		return dial
 	}
 	return tunneltest.Kind{Serve: serve, Dialer: dialer}

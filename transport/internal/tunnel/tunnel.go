@@ -16,6 +16,7 @@ type Addr string
 // Network returns "tcp".
 func (Addr) Network() string { return "tcp" }
 
+// String returns the "host:port".
 func (a Addr) String() string { return string(a) }
 
 // Listener is a net.Listener without a socket. It is safe for concurrent use.

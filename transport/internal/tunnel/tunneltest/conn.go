@@ -25,14 +25,15 @@ func accept(peers net.Listener) <-chan net.Conn {
 }
 
 // connect returns both ends of a tunnel. The context of the dial has ended by then.
-func (k Kind) connect(t testing.TB, peers net.Listener) (dialled, accepted net.Conn) {
+func (k Kind) connect(tb testing.TB, peers net.Listener) (dialled, accepted net.Conn) {
+	tb.Helper()
 	next := accept(peers)
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	ctx, cancel := context.WithTimeout(tb.Context(), timeout)
 	defer cancel()
-	dialled, err := k.Dialer(t, Secret)(ctx, peers.Addr().String())
-	require.NoError(t, err)
-	accepted = await(t, next)
-	t.Cleanup(func() {
+	dialled, err := k.Dialer(tb, Secret)(ctx, peers.Addr().String())
+	require.NoError(tb, err)
+	accepted = await(tb, next)
+	tb.Cleanup(func() {
 		_ = dialled.Close()
 		_ = accepted.Close()
 	})

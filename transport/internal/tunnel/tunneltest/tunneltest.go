@@ -27,9 +27,9 @@ type Dial = func(ctx context.Context, address string) (net.Conn, error)
 type Kind struct {
 	// Serve runs a server on a socket until the test ends, and returns the tunnel's listener. The peers dial the address.
 	// The function drain begins a graceful stop, and its result waits for the end of the server.
-	Serve func(t testing.TB, socket net.Listener, address string, authorize func(token string) error) (peers net.Listener, drain func() (wait func()))
+	Serve func(tb testing.TB, socket net.Listener, address string, authorize func(token string) error) (peers net.Listener, drain func() (wait func()))
 	// Dialer returns a Dial that presents a token.
-	Dialer func(t testing.TB, token string) Dial
+	Dialer func(tb testing.TB, token string) Dial
 }
 
 // Secret is the token that a [Member] admits and presents.
@@ -64,18 +64,20 @@ func Run(t *testing.T, kind Kind) {
 }
 
 // Socket listens on a free port of the loopback until the test ends.
-func Socket(t testing.TB) net.Listener {
+func Socket(tb testing.TB) net.Listener {
+	tb.Helper()
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = socket.Close() })
+	require.NoError(tb, err)
+	tb.Cleanup(func() { _ = socket.Close() })
 	return socket
 }
 
 // serve starts a server at a free port.
-func (k Kind) serve(t testing.TB, authorize func(string) error) net.Listener {
-	socket := Socket(t)
-	peers, _ := k.Serve(t, socket, socket.Addr().String(), authorize)
-	t.Cleanup(func() { _ = peers.Close() })
+func (k Kind) serve(tb testing.TB, authorize func(string) error) net.Listener {
+	tb.Helper()
+	socket := Socket(tb)
+	peers, _ := k.Serve(tb, socket, socket.Addr().String(), authorize)
+	tb.Cleanup(func() { _ = peers.Close() })
 	return peers
 }
 
@@ -94,28 +96,31 @@ type Member struct {
 }
 
 // Start starts a member at a free port, until the test ends. It sets the Listener, Dial, Log and AcceptUnknown of the Config.
-func (k Kind) Start(t testing.TB, cfg tcp.Config) *Member {
-	socket := Socket(t)
-	return k.startAt(t, cfg, socket, socket.Addr().String())
+func (k Kind) Start(tb testing.TB, cfg tcp.Config) *Member {
+	tb.Helper()
+	socket := Socket(tb)
+	return k.startAt(tb, cfg, socket, socket.Addr().String())
 }
 
-func (k Kind) startAt(t testing.TB, cfg tcp.Config, socket net.Listener, address string) *Member {
+func (k Kind) startAt(tb testing.TB, cfg tcp.Config, socket net.Listener, address string) *Member {
+	tb.Helper()
 	m := new(Member)
-	cfg.Listener, m.drain = k.Serve(t, socket, address, checkSecret)
-	cfg.Dial = k.Dialer(t, Secret)
+	cfg.Listener, m.drain = k.Serve(tb, socket, address, checkSecret)
+	cfg.Dial = k.Dialer(tb, Secret)
 	cfg.Log = slog.New(slog.NewTextHandler(&m.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	cfg.AcceptUnknown = true
 	var err error
 	m.Transport, err = tcp.Start(cfg)
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = m.Close() })
+	require.NoError(tb, err)
+	tb.Cleanup(func() { _ = m.Close() })
 	return m
 }
 
 // Pair starts the members a and b, of which a knows b.
-func (k Kind) Pair(t testing.TB) (a, b *Member) {
-	b = k.Start(t, tcp.Config{ID: "b"})
-	return k.Start(t, tcp.Config{ID: "a", Peers: b.asPeers()}), b
+func (k Kind) Pair(tb testing.TB) (a, b *Member) {
+	tb.Helper()
+	b = k.Start(tb, tcp.Config{ID: "b"})
+	return k.Start(tb, tcp.Config{ID: "a", Peers: b.asPeers()}), b
 }
 
 func (m *Member) asPeers() map[coterie.NodeID]string {
@@ -123,32 +128,32 @@ func (m *Member) asPeers() map[coterie.NodeID]string {
 }
 
 // Deliver sends a payload, waits until it has arrived, and returns the sender that the receiver has seen.
-func (m *Member) Deliver(t testing.TB, to *Member, payload []byte) coterie.NodeID {
-	t.Helper()
+func (m *Member) Deliver(tb testing.TB, to *Member, payload []byte) coterie.NodeID {
+	tb.Helper()
 	senders := make(chan coterie.NodeID, 1)
 	to.Receive(func(from coterie.NodeID, got []byte) {
 		if bytes.Equal(got, payload) {
 			senders <- from
 		}
 	})
-	require.NoError(t, m.Send(to.LocalID(), payload))
-	return await(t, senders)
+	require.NoError(tb, m.Send(to.LocalID(), payload))
+	return await(tb, senders)
 }
 
 // AwaitLog waits until the log of the link has a text.
-func (m *Member) AwaitLog(t testing.TB, text string) {
-	t.Helper()
-	require.Eventually(t, func() bool { return strings.Contains(m.log.String(), text) }, timeout, time.Millisecond,
+func (m *Member) AwaitLog(tb testing.TB, text string) {
+	tb.Helper()
+	require.Eventually(tb, func() bool { return strings.Contains(m.log.String(), text) }, timeout, time.Millisecond,
 		"the log lacks %q:\n%s", text, &m.log)
 }
 
-func await[T any](t testing.TB, events <-chan T) T {
-	t.Helper()
+func await[T any](tb testing.TB, events <-chan T) T {
+	tb.Helper()
 	select {
 	case event := <-events:
 		return event
 	case <-time.After(timeout):
-		require.FailNow(t, "the event has not happened")
+		require.FailNow(tb, "the event has not happened")
 		panic("unreachable")
 	}
 }
@@ -179,6 +184,7 @@ func Benchmark(b *testing.B, kind Kind) {
 
 // benchmark keeps a window of payloads in flight. One operation is a payload and its acknowledgement.
 func (k Kind) benchmark(b *testing.B, size, window int) {
+	b.Helper()
 	sender, receiver := k.Pair(b)
 	require.NoError(b, receiver.SetPeer("a", sender.Addr().String()))
 	payload, inFlight := make([]byte, size), make(chan struct{}, window)
