@@ -264,6 +264,8 @@ func callsAfterClose(n *node) {
 	}
 }
 
+func TestTransportOfTheExampleConforms(t *testing.T) { transporttest.Run(t, newLinks) }
+
 // Transports that are unusual, but keep the contract.
 func TestRunAcceptsRightTransports(t *testing.T) {
 	for name, change := range map[string]change{"loses and repeats": losesAndRepeats, "one dispatcher": oneDispatcher, "hands over": handsOver} {
