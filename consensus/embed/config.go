@@ -81,6 +81,10 @@ type Config struct { //nolint:recvcheck // only the loaders change it
 
 	// Transport is used instead of TCP. The node then opens no port, Dial cannot reach it, and the addresses in Peers may be empty.
 	// The node does not close it.
+	//
+	// On a tcp.Transport, set AcceptUnknown, or call SetPeer for each new member. Otherwise a restarted member can reject a
+	// leader that has joined meanwhile, and then does not catch up.
+	// With a Guard, use SetPeer: the node trusts each peer that the Transport accepts.
 	Transport coterie.Transport
 	// Raft may change the limits, the Journal and the Snapshots of the Raft node before it starts.
 	Raft func(*raft.Config)

@@ -66,6 +66,9 @@ type Config struct {
 	// if transport.Locator accepts it. If it is a transport.PeerWatcher, a closed connection speeds up the failover.
 	// If it has only SetPeer and is not a transport.PeerLocator, a restarted node uses the transport's own address for a peer,
 	// or Voters if it has none. Update both after a member has moved, before the next restart.
+	//
+	// On a tcp.Transport, set AcceptUnknown, or call SetPeer for each new member. Otherwise a restarted member can reject a
+	// leader that has joined meanwhile, and then does not catch up.
 	Transport coterie.Transport
 	// Journal and Snapshots are used instead of Dir; the node does not close them.
 	// For tests, package transport/host has MemoryJournal and MemorySnapshots.

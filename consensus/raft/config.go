@@ -62,6 +62,9 @@ type Config struct {
 	Listen string
 	// Transport replaces the built-in TCP transport; the node does not close it. It gets the members' addresses if
 	// transport.Locator supports it. Many groups can share a transport through transport.Mux.
+	//
+	// On a tcp.Transport, set AcceptUnknown, or call SetPeer for each new member. Otherwise a restarted member can reject a
+	// leader that has joined meanwhile, and then does not catch up.
 	Transport coterie.Transport
 	// Journal and Snapshots replace Dir; the node does not close them. Many groups can share a wal.Log, with one stream each.
 	// For tests, package transport/host has MemoryJournal and MemorySnapshots.

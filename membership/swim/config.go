@@ -11,8 +11,10 @@ import (
 
 // Config configures a member. Only ID and, for Start, Transport are required.
 type Config struct {
-	ID        coterie.NodeID    // required: this member's ID
-	Transport coterie.Transport // required by Start, usually from package udp; the Node does not close it
+	ID coterie.NodeID // required: this member's ID
+	// Transport is required by Start, and is usually from package udp. The Node does not close it.
+	// On a tcp.Transport, set AcceptUnknown. Otherwise a seed rejects each new member that is not among its peers.
+	Transport coterie.Transport
 	// Seed determines all random choices. It must be different for every member and every start, because the nonces of
 	// encrypted packets follow from it. Required by NewCore; if it is 0, Start chooses one at random.
 	Seed uint64

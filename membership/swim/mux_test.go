@@ -3,12 +3,15 @@ package swim_test
 import (
 	"context"
 	"errors"
+	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/coterie-go/coterie"
+	"github.com/coterie-go/coterie/internal/testkit"
 	"github.com/coterie-go/coterie/membership/swim"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/tcp"
@@ -29,4 +32,27 @@ func TestJoinOverAChannelOfAMux(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	require.NoError(t, b.Join(ctx, "a"))
+}
+
+func TestSeedOnTCPRejectsANewMemberWithoutAcceptUnknown(t *testing.T) {
+	for _, acceptUnknown := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			ports := map[string]*testkit.Pipes{"a:1": testkit.NewPipes(), "b:1": testkit.NewPipes()}
+			dial := func(ctx context.Context, address string) (net.Conn, error) { return ports[address].Dial(ctx) }
+			start := func(id coterie.NodeID, peers map[coterie.NodeID]string) *swim.Node {
+				address := string(id) + ":1"
+				link, err := tcp.Start(tcp.Config{ID: id, Listener: ports[address], Dial: dial, Peers: peers, AcceptUnknown: acceptUnknown})
+				require.NoError(t, err)
+				node, err := swim.Start(swim.Config{ID: id, Address: address, Transport: link})
+				require.NoError(t, err)
+				t.Cleanup(func() { require.NoError(t, errors.Join(node.Close(), link.Close())) })
+				return node
+			}
+			start("a", nil)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			err := start("b", map[coterie.NodeID]string{"a": "a:1"}).Join(ctx, "a")
+			require.Equal(t, acceptUnknown, err == nil, "Join: %v", err)
+		})
+	}
 }

@@ -245,7 +245,7 @@ func (t *Transport) register(in *inbound, h hello) (before *inbound, err error) 
 		return nil, elsewhere(t.cfg.ID, h.to)
 	}
 	if !t.accepts(h.from) {
-		return nil, fmt.Errorf("%s: %w", h.from, errStranger)
+		return nil, fmt.Errorf("%s: %w of %s; add it there with SetPeer, or set tcp.Config.AcceptUnknown", h.from, errStranger, t.cfg.ID)
 	}
 	before = t.inbound[h.from]
 	if before == nil && len(t.inbound) >= t.cfg.MaxConns {

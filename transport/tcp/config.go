@@ -28,6 +28,9 @@ type Config struct {
 
 	// AcceptUnknown accepts connections from nodes that are not among the peers. With TLS, their
 	// certificate must still name them. By default they are rejected.
+	//
+	// Set it for a group whose members can change, as in raft, paxos, embed and swim, or call SetPeer on each node for each new member.
+	// Otherwise a restarted member can reject a leader that has joined meanwhile, and a seed of swim rejects each new member.
 	AcceptUnknown bool
 
 	// InsecureSkipNameCheck is for a Listener and a Dial that bring their own TLS, with one certificate for all nodes.
