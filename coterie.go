@@ -129,6 +129,13 @@ type Entry struct {
 // entries again. A machine that keeps its state on a disk of its own needs the methods of
 // [github.com/coterie-go/coterie/consensus.Durable]. Without them it would get these entries twice.
 //
+// During a deploy, Apply may get a command that only a newer version of your program knows. The library cannot detect that:
+//   - If Apply ignores the command, or returns an error as its result, the replica goes on and diverges silently.
+//   - If Apply panics with a [*FormatError], only this replica stops. It catches up after a restart with the newer version.
+//   - Any other panic ends the process, even if its value wraps a FormatError.
+//
+// "Deploy a new command" in [github.com/coterie-go/coterie/consensus] has the steps that keep all replicas running and equal.
+//
 // A StateMachine may also have the method Deadline() time.Time, so that leases expire on an idle log. When the log's
 // clock reaches the deadline, the leader proposes an empty entry. The zero time means no deadline.
 type StateMachine interface {
@@ -242,13 +249,13 @@ func (e *NotLeaderError) Error() string {
 func (e *NotLeaderError) Is(target error) bool { return target == ErrNotLeader }
 
 // FormatError is returned by a reader of a frame, segment, snapshot or value. Its format byte is newer than this
-// version of the library knows.
+// version of the library knows. A [StateMachine] can use it for formats of its own.
 type FormatError struct {
 	What     string // the kind of data, "wal segment"
 	Got, Max byte   // the format found and the newest one known
 }
 
-// Error states both formats. The data is from a newer version of the library, is encrypted, or is damaged.
+// Error states both formats. The data is from a newer version, is encrypted, or is damaged.
 func (e *FormatError) Error() string {
 	const sealed = 0xe5 // the first byte of encrypted data
 	if e.Got == sealed {

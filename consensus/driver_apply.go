@@ -117,7 +117,7 @@ func (a *applier) compact(index uint64, file snap.File, done func()) {
 
 // check asks the state machine about a proposal.
 //
-// Suppose that a command of a newer format entered the log. Each replica that does not know it would stop there, also after a restart.
+// Suppose that a command of a newer format entered the log. Each replica that does not know it would stop there or diverge.
 func (a *applier) check(e *envelope, status func() coterie.Status) error {
 	if !a.needsCheck(e) {
 		return nil

@@ -5,8 +5,11 @@ import "time"
 // A coterie.StateMachine can have some of the methods below, and the method Deadline that its comment describes. The
 // applying goroutine calls them, unless a comment says otherwise.
 
-// Checker is a StateMachine that can reject a command before it reaches the log. In the log an error is fatal: a replica that
-// does not know a command can only stop. The proposer gets the error of CheckCommand. Any goroutine may call that method.
+// Checker is a StateMachine that can reject a command before it reaches the log. The proposer gets the error of CheckCommand.
+// Any goroutine may call that method.
+//
+// CheckCommand does not protect an old replica from a command that a newer version has admitted. Apply gets each committed command.
+// If Apply skips an unknown command, the replica diverges silently; see [coterie.StateMachine] and [Upgrader].
 //
 // At a follower, the leader's verdict applies. If the follower's CheckCommand returns the same text, the proposer gets that error,
 // so errors.Is and errors.As work there too, except at a witness.
@@ -40,7 +43,12 @@ type SettleChecker interface {
 // entries replay by the earlier rules, and a node can be downgraded until all nodes are upgraded.
 //
 // Nodes announce Rules to each other. When all members have announced the same number, a node proposes the command of Upgrade.
-// The command may be applied more than once.
+// The command may be applied more than once. An old version need not be an Upgrader: the switch also waits for a member that
+// announces nothing.
+//
+// After the switch, the library does not reject an old version. So make Apply panic with a [*coterie.FormatError] at a switch to
+// unknown rules, and make Restore reject a snapshot with such rules. The example does both. "Deploy a new command" in the package
+// comment has the steps.
 type Upgrader interface {
 	// Rules returns the number of the newest rules that this version knows. It is positive and constant. Any goroutine may call it.
 	Rules() int

@@ -147,7 +147,7 @@ func (m *Methods) CheckUnlessTick(command []byte) error {
 
 // Check asks the state machine about a command, before the log. Any goroutine may call it.
 //
-// In the log, a command of a newer format would stop each replica that does not know it; see Machine.Advance.
+// In the log, a command of a newer format would make each replica that does not know it stop or diverge; see Machine.Advance.
 func (m *Methods) Check(command []byte) error {
 	if m.CheckCommand == nil {
 		return nil

@@ -44,6 +44,8 @@ type tally struct {
 	rules   int    // the newest that it knows; default none
 	stub    bool   // its Snapshot returns nil, nil
 	state   tallyState
+
+	atNewer func(*tallyState) (result []byte) // applies "newer"; default a panic with a FormatError
 }
 
 type tallyState struct {
@@ -60,6 +62,8 @@ func (m *tally) Apply(e coterie.Entry) []byte {
 		m.state.Limit, _ = strconv.Atoi(limit)
 	case limit == "upgrade":
 		m.state.Rules = m.rules
+	case limit == "newer" && m.atNewer != nil:
+		return m.atNewer(&m.state)
 	case limit == "newer":
 		panic(&coterie.FormatError{What: "tally command", Got: 2, Max: 1})
 	case m.state.Count < cmp.Or(m.state.Limit, m.limit, math.MaxInt):

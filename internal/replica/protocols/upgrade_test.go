@@ -35,6 +35,25 @@ func TestRulesStartWhenAllMembersKnowThem(t *testing.T) {
 	})
 }
 
+func TestRulesWaitForAMemberThatHasGoneBack(t *testing.T) {
+	onEach(t, everyProtocol, "abcd", func(g *group) {
+		upgraded := &tally{rules: 2}
+		g.start("a", upgraded)
+		g.start("b", &tally{rules: 2})
+		g.start("c", &tally{rules: 2})
+		g.start("d", new(tally))
+		time.Sleep(10 * time.Second)
+		g.crash("c")
+		g.start("c", new(tally))
+		time.Sleep(10 * time.Second)
+		g.crash("d")
+		g.start("d", &tally{rules: 2})
+		time.Sleep(time.Minute)
+		g.crash("a")
+		require.Zero(g, upgraded.state.Rules)
+	})
+}
+
 func TestWitnessNeedsNoRules(t *testing.T) {
 	onEach(t, "raft", "abw", func(g *group) {
 		a, b := g.start("a", &tally{rules: 2}), g.start("b", &tally{rules: 2})
