@@ -1,90 +1,168 @@
-// Command httptransport runs Raft and Paxos on the net/http server that a service already has, so the nodes need no further port.
-// Each protocol stores a value that is longer than the transport's limit.
+// Command httptransport is a replicated service to copy: a small bank whose clients and whose Raft cluster share one HTTP port.
+// It has typed commands, a readiness probe and a graceful stop, and a new version can be deployed node by node.
 //
-// Copy transport.go and its test.
+//	typed.go     keep it unchanged: it makes a state machine from a struct, and begins with the rules for a deploy
+//	service.go   keep it: the server, the tunnel, the node, the probe and the shutdown
+//	main.go      keep it: the flags
+//	bank.go      replace it by your state, commands and queries
+//	api.go       replace its routes and statuses
+//	trial.go     delete it: without flags, the program runs three nodes and stops their leader
+//
+// To run three processes:
+//
+//	go build -o bank .
+//	export CLUSTER_SECRET=$(openssl rand -hex 32)
+//	peers=a=127.0.0.1:8081,b=127.0.0.1:8082,c=127.0.0.1:8083
+//	./bank -id a -dir data/a -listen 127.0.0.1:8081 -peers $peers &
+//	./bank -id b -dir data/b -listen 127.0.0.1:8082 -peers $peers &
+//	./bank -id c -dir data/c -listen 127.0.0.1:8083 -peers $peers &
+//
+//	curl 127.0.0.1:8081/deposit -d '{"to": "ann", "cents": 100}'
+//	curl 127.0.0.1:8082/transfer -d '{"from": "ann", "to": "bob", "cents": 30}'
+//	curl 127.0.0.1:8083/accounts/bob
+//	curl -X PUT 127.0.0.1:8081/frozen/ann
+//	curl -i 127.0.0.1:8082/ready
+//
+// After the status 503 nothing was applied. After 504, or without a response, the command may have been applied.
+//
+// Outside a private network add -cert, -key and -ca, because plain HTTP shows the cluster's credential to an eavesdropper.
+// Each certificate must name its node's host in -peers. The bank does not authenticate its clients.
 package main
 
 import (
 	"context"
-	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"flag"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
+	"log/slog"
+	"net"
 	"os"
-	"path/filepath"
+	"os/signal"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/coterie-go/coterie"
-	"github.com/coterie-go/coterie/consensus"
-	"github.com/coterie-go/coterie/consensus/kv"
-	"github.com/coterie-go/coterie/consensus/paxos"
-	"github.com/coterie-go/coterie/consensus/raft"
 )
 
+const secretVariable = "CLUSTER_SECRET"
+
+// options holds the flags.
+type options struct {
+	id, dir, listen, peers string
+	cert, key, ca          string
+	drain                  time.Duration
+}
+
 func main() {
-	flag.Usage = func() { fmt.Fprintln(os.Stderr, "Runs Raft and Paxos over a Transport on net/http. It has no flags.") }
+	var o options
+	flag.StringVar(&o.id, "id", "", "the `name` of this node")
+	flag.StringVar(&o.dir, "dir", "", "its data `directory`")
+	flag.StringVar(&o.listen, "listen", "", "its `host:port`, for clients and peers")
+	flag.StringVar(&o.peers, "peers", "", "the `addresses` of all nodes, including this node: a=host:port,b=host:port")
+	flag.StringVar(&o.cert, "cert", "", "the PEM `file` of its certificate, for HTTPS")
+	flag.StringVar(&o.key, "key", "", "the PEM `file` of its private key")
+	flag.StringVar(&o.ca, "ca", "", "the PEM `file` of the CA that has signed the certificates of all nodes")
+	flag.DurationVar(&o.drain, "drain", 0, "how long to accept requests after a signal, while /ready fails; for a load balancer")
+	flag.Usage = func() {
+		fmt.Fprintln(os.Stderr, "Runs a replicated bank whose clients and peers share one HTTP port. Without flags, it runs a short trial.")
+		fmt.Fprintf(os.Stderr, "A node needs -id, -dir, -listen, -peers, and the cluster's secret in $%s.\n", secretVariable)
+		flag.PrintDefaults()
+	}
 	flag.Parse()
-	if err := errors.Join(run("raft"), run("paxos")); err != nil {
-		fmt.Fprintln(os.Stderr, "httptransport:", err)
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // a second signal ends the process at once
+	var err error
+	switch {
+	case flag.NArg() > 0:
+		err = fmt.Errorf("%q is not a flag; see -h", flag.Arg(0))
+	case flag.NFlag() == 0:
+		err = trial(ctx, os.Stdout)
+	default:
+		err = runNode(ctx, o)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "error:", err)
 		os.Exit(1)
 	}
 }
 
-func run(protocol string) (err error) {
-	dir, err := os.MkdirTemp("", "httptransport")
+// runNode runs one node until ctx is done.
+func runNode(ctx context.Context, o options) error {
+	cfg, err := o.config()
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	secret, voters := rand.Text(), map[coterie.NodeID]string{}
-	var links []*httpTransport
-	for _, id := range []coterie.NodeID{"a", "b", "c"} {
-		routes := http.NewServeMux() // the routes and the server of your service
-		server := httptest.NewServer(routes)
-		defer server.Close()
-		link := newHTTPTransport(id, secret, server.Client())
-		routes.Handle("POST /cluster", link)
-		voters[id] = server.URL + "/cluster"
-		links = append(links, link)
+	listener, err := net.Listen("tcp", o.listen)
+	if err != nil {
+		return err
 	}
-	var last consensus.Replica
-	for _, link := range links {
-		defer func() { err = errors.Join(err, link.Close()) }()
-		node, failure := start(protocol, link, voters, filepath.Join(dir, string(link.id)))
-		if failure != nil {
-			return failure
+	s, err := newService(cfg)
+	if err != nil {
+		return errors.Join(err, listener.Close())
+	}
+	return s.run(ctx, listener)
+}
+
+func (o options) config() (config, error) {
+	if o.id == "" || o.dir == "" || o.listen == "" || o.peers == "" {
+		return config{}, errors.New("a node needs -id, -dir, -listen and -peers")
+	}
+	peers, err := o.parsePeers()
+	if err != nil {
+		return config{}, err
+	}
+	secure, err := o.loadTLS()
+	if err != nil {
+		return config{}, err
+	}
+	machine, err := bankSpec.NewMachine()
+	if err != nil {
+		return config{}, err
+	}
+	return config{
+		ID: coterie.NodeID(o.id), Dir: o.dir, Peers: peers, Secret: os.Getenv(secretVariable), TLS: secure, Drain: o.drain,
+		Machine: machine, API: addAPI, Log: slog.Default(),
+	}, nil
+}
+
+func (o options) parsePeers() (map[coterie.NodeID]string, error) {
+	peers := map[coterie.NodeID]string{}
+	for peer := range strings.SplitSeq(o.peers, ",") {
+		id, address, _ := strings.Cut(strings.TrimSpace(peer), "=")
+		if _, _, err := net.SplitHostPort(address); err != nil || peers[coterie.NodeID(id)] != "" {
+			return nil, fmt.Errorf("-peers has %q; list each node once, as id=host:port", peer)
 		}
-		defer func() { err = errors.Join(err, node.Close()) }()
-		last = node
+		peers[coterie.NodeID(id)] = address
 	}
-	return putAndGet(protocol, last)
+	if peers[coterie.NodeID(o.id)] == "" {
+		return nil, fmt.Errorf("-peers lacks this node, %s", o.id)
+	}
+	return peers, nil
 }
 
-func start(protocol string, link coterie.Transport, voters map[coterie.NodeID]string, dir string) (consensus.Replica, error) {
-	store, err := kv.New(kv.Config{})
+// loadTLS returns nil for plain HTTP.
+func (o options) loadTLS() (*tls.Config, error) {
+	if o.cert == "" && o.key == "" && o.ca == "" {
+		return nil, nil
+	}
+	if o.cert == "" || o.key == "" || o.ca == "" {
+		return nil, errors.New("HTTPS needs -cert, -key and -ca")
+	}
+	certificate, err := tls.LoadX509KeyPair(o.cert, o.key)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("-cert and -key: %w", err)
 	}
-	if protocol == "paxos" {
-		return paxos.Start(paxos.Config{ID: link.LocalID(), Voters: voters, WaitForAllVoters: true, Dir: dir, StateMachine: store, Transport: link})
-	}
-	return raft.Start(raft.Config{ID: link.LocalID(), Voters: voters, WaitForAllVoters: true, Dir: dir, StateMachine: store, Transport: link})
-}
-
-func putAndGet(protocol string, node consensus.Replica) (err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
-	defer cancel()
-	client, err := kv.NewClient(kv.ClientConfig{Replica: node})
+	pem, err := os.ReadFile(o.ca)
 	if err != nil {
-		return err
+		return nil, fmt.Errorf("-ca: %w", err)
 	}
-	defer func() { err = errors.Join(err, client.Close(ctx)) }()
-	if _, err := client.Put(ctx, "picture", make([]byte, 2*maxPayload)); err != nil {
-		return err
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("-ca: %s holds no PEM certificate", o.ca)
 	}
-	got, err := client.Get(ctx, "picture")
-	fmt.Printf("%s has stored %d bytes\n", protocol, len(got.Value))
-	return err
+	return &tls.Config{Certificates: []tls.Certificate{certificate}, RootCAs: roots}, nil
 }
