@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -62,13 +63,28 @@ func newCluster(t *testing.T) *cluster {
 		client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}},
 	}
 	for _, id := range ids {
-		listener, err := net.Listen("tcp", "127.0.0.1:0")
-		require.NoError(t, err)
+		listener := listen(t)
 		t.Cleanup(func() { listener.Close() })
 		c.listeners[id] = listener
 		c.peers[id] = listener.Addr().String()
 	}
 	return c
+}
+
+var lastPort atomic.Int32
+
+// listen takes a port below those that the system assigns. Otherwise another test could get the port while its node restarts.
+func listen(t *testing.T) net.Listener {
+	t.Helper()
+	var err error
+	for range 100 {
+		var listener net.Listener
+		if listener, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", 2000+(os.Getpid()*100+int(lastPort.Add(1)))%8000)); err == nil {
+			return listener
+		}
+	}
+	t.Fatal(err)
+	return nil
 }
 
 // version makes the state machine of one version of the program.
