@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/coterie-go/coterie/transport/grpctunnel"
 	"github.com/coterie-go/coterie/transport/internal/tunnel/tunneltest"
@@ -168,15 +169,7 @@ func TestMaxConnectionAgeCutsOnlyWithAGrace(t *testing.T) {
 func TestGracefulStopWaitsForTheTunnel(t *testing.T) {
 	k, socket := kind(false), tunneltest.Socket(t)
 	peers, drain := k.Serve(t, socket, socket.Addr().String(), func(string) error { return nil })
-	accepted := make(chan net.Conn, 1)
-	go func() {
-		conn, _ := peers.Accept()
-		accepted <- conn
-	}()
-	dialled, err := k.Dialer(t, "")(t.Context(), socket.Addr().String())
-	require.NoError(t, err)
-	defer dialled.Close()
-	conn := <-accepted
+	dialled, conn := k.Connect(t, peers)
 
 	wait, stopped := drain(), make(chan struct{})
 	go func() {
@@ -184,7 +177,7 @@ func TestGracefulStopWaitsForTheTunnel(t *testing.T) {
 		close(stopped)
 	}()
 	for range 100 {
-		_, err = dialled.Write([]byte{1})
+		_, err := dialled.Write([]byte{1})
 		require.NoError(t, err)
 		_, err = conn.Read(make([]byte, 1))
 		require.NoError(t, err)
@@ -196,6 +189,47 @@ func TestGracefulStopWaitsForTheTunnel(t *testing.T) {
 	}
 	require.NoError(t, conn.Close())
 	<-stopped
+}
+
+// keeping keeps the messages that a stream sends, as a tracer may.
+type keeping struct {
+	grpc.ServerStream
+	sent chan<- any
+}
+
+func (k keeping) SendMsg(m any) error {
+	k.sent <- m
+	return k.ServerStream.SendMsg(m)
+}
+
+func TestSentMessageOutlivesTheBuffer(t *testing.T) {
+	sent := make(chan any, 1)
+	intercept := func(service any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+		return next(service, keeping{stream, sent})
+	}
+	_, accepted := connect(t, kind(false, grpc.StreamInterceptor(intercept)))
+	buffer := []byte("pong")
+	_, err := accepted.Write(buffer)
+	require.NoError(t, err)
+	clear(buffer)
+	require.Equal(t, "pong", string((<-sent).(*wrapperspb.BytesValue).GetValue()))
+}
+
+// With another error, package tcp would not log the status that Read has returned.
+func TestWriteToAnEndedStreamReturnsErrClosed(t *testing.T) {
+	dialled, accepted := connect(t, kind(false))
+	require.NoError(t, accepted.Close())
+	var err error
+	for err == nil {
+		_, err = dialled.Write([]byte{1})
+	}
+	require.ErrorIs(t, err, net.ErrClosed)
+}
+
+func connect(t *testing.T, k tunneltest.Kind) (dialled, accepted net.Conn) {
+	socket := tunneltest.Socket(t)
+	peers, _ := k.Serve(t, socket, socket.Addr().String(), func(string) error { return nil })
+	return k.Connect(t, peers)
 }
 
 func TestDialDoesNotWaitForAnAbsentServer(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -201,10 +202,42 @@ func TestCertificateOfTheServerIsVerified(t *testing.T) {
 	require.Equal(t, []string{"h2", "http/1.1"}, trusting.NextProtos, "Dialer has changed the caller's Config")
 }
 
-// respond serves one connection: it reads a request, and writes a response until that fails.
-func respond(t *testing.T, response io.Reader) (address string) {
-	socket := tunneltest.Socket(t)
+// countingSocket counts the writes to its connections.
+type countingSocket struct {
+	net.Listener
+	writes atomic.Int64
+}
+
+type countingConn struct {
+	net.Conn
+	writes *atomic.Int64
+}
+
+func (s *countingSocket) Accept() (net.Conn, error) {
+	conn, err := s.Listener.Accept()
+	return countingConn{conn, &s.writes}, err
+}
+
+func (c countingConn) Write(b []byte) (int, error) {
+	c.writes.Add(1)
+	return c.Conn.Write(b)
+}
+
+// A write would block if the peer had stopped reading.
+func TestCloseWritesNothing(t *testing.T) {
+	k, socket := kind(true, nil), &countingSocket{Listener: tunneltest.Socket(t)}
+	peers, _ := k.Serve(t, socket, socket.Addr().String(), func(string) error { return nil })
+	_, accepted := k.Connect(t, peers)
+	before := socket.writes.Load()
+	require.NoError(t, accepted.Close())
+	require.Equal(t, before, socket.writes.Load())
+}
+
+// respond serves one connection: it reads a request, and writes a response until the client has closed the connection.
+func respond(t *testing.T, response io.Reader) (address string, closed <-chan struct{}) {
+	socket, done := tunneltest.Socket(t), make(chan struct{})
 	go func() {
+		defer close(done)
 		conn, err := socket.Accept()
 		if err != nil {
 			return
@@ -214,7 +247,7 @@ func respond(t *testing.T, response io.Reader) (address string) {
 			io.Copy(conn, response)
 		}
 	}()
-	return socket.Addr().String()
+	return socket.Addr().String(), done
 }
 
 type endless struct{}
@@ -226,12 +259,15 @@ func TestOtherResponsesFailWithAShortError(t *testing.T) {
 	require.NoError(t, err)
 	for _, head := range []string{
 		"",
+		strings.Repeat("x", 5000) + "\r\n",
 		"HTTP/1.1 200 OK\r\nEndless: ",
 		"HTTP/1.1 200 OK\r\n\r\n",
 		"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\r\n",
 	} {
-		_, err := dial(t.Context(), respond(t, io.MultiReader(strings.NewReader(head), endless{})))
+		address, closed := respond(t, io.MultiReader(strings.NewReader(head), endless{}))
+		_, err := dial(t.Context(), address)
 		require.Error(t, err, head)
 		require.Less(t, len(err.Error()), 1000, head)
+		<-closed
 	}
 }

@@ -24,8 +24,8 @@ func accept(peers net.Listener) <-chan net.Conn {
 	return accepted
 }
 
-// connect returns both ends of a tunnel. The context of the dial has ended by then.
-func (k Kind) connect(tb testing.TB, peers net.Listener) (dialled, accepted net.Conn) {
+// Connect returns both ends of a tunnel. The context of the dial has ended by then.
+func (k Kind) Connect(tb testing.TB, peers net.Listener) (dialled, accepted net.Conn) {
 	tb.Helper()
 	next := accept(peers)
 	ctx, cancel := context.WithTimeout(tb.Context(), timeout)
@@ -41,7 +41,7 @@ func (k Kind) connect(tb testing.TB, peers net.Listener) (dialled, accepted net.
 }
 
 func (k Kind) testBytesArriveInOrder(t *testing.T) {
-	dialled, accepted := k.connect(t, k.serve(t, checkSecret))
+	dialled, accepted := k.Connect(t, k.serve(t, checkSecret))
 	sizes := rapid.OneOf(rapid.IntRange(0, 100), rapid.IntRange(32<<10-2, 32<<10+2), rapid.IntRange(0, 100<<10))
 	rapid.Check(t, func(t *rapid.T) {
 		from, to := dialled, accepted
@@ -147,7 +147,7 @@ func (k Kind) testCloseEndsBothReads(t *testing.T) {
 	peers := k.serve(t, checkSecret)
 	for side := range 2 {
 		var ends [2]net.Conn
-		ends[0], ends[1] = k.connect(t, peers)
+		ends[0], ends[1] = k.Connect(t, peers)
 		own, other := make(chan error, 1), make(chan error, 1)
 		go func() { own <- read(ends[side]) }()
 		go func() { other <- read(ends[1-side]) }()
@@ -174,11 +174,12 @@ func (k Kind) testDeadlinesEndBlockedCalls(t *testing.T) {
 	for _, blocked := range []func(net.Conn) error{read, flood} {
 		for side := range 2 {
 			var ends [2]net.Conn
-			ends[0], ends[1] = k.connect(t, peers)
+			ends[0], ends[1] = k.Connect(t, peers)
 			conn, other := ends[side], ends[1-side]
 
 			// A deadline that passes between two calls does no harm.
 			require.NoError(t, conn.SetDeadline(time.Now().Add(-time.Second)))
+			k.Connect(t, peers) // some round trips pass
 			_, err := other.Write([]byte{1})
 			require.NoError(t, err)
 			require.NoError(t, conn.SetDeadline(time.Time{}))

@@ -86,7 +86,7 @@ func (k Kind) testWithdrawnTokenLeavesTunnelOpen(t *testing.T) {
 		}
 		return nil
 	})
-	dialled, accepted := k.connect(t, peers)
+	dialled, accepted := k.Connect(t, peers)
 	withdrawn.Store(true)
 	_, err := k.Dialer(t, Secret)(t.Context(), peers.Addr().String())
 	require.ErrorContains(t, err, "not authorized")
