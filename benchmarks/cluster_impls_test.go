@@ -34,6 +34,11 @@ var clusterImpls = map[string]clusterImpl{
 	"hashicorp":         oneGroup(clusterHashicorp),
 	"dragonboat":        clusterDragonboat,
 	"floor":             oneGroup(clusterFloor),
+
+	"coterie-tcp":        oneGroup(tunnelImpl(tunnelTCP).replica),
+	"coterie-httptunnel": oneGroup(tunnelImpl(tunnelHTTP).replica),
+	"coterie-grpctunnel": oneGroup(tunnelImpl(tunnelGRPC).replica),
+	"hashicorp-grpc":     oneGroup(clusterHashicorpGRPC),
 }
 
 func oneGroup(start func(clusterSettings, *clusterState) (clusterReplica, error)) clusterImpl {
@@ -72,6 +77,14 @@ func (v hashicorpView) Persist(sink hraft.SnapshotSink) error { return v(sink) }
 func (hashicorpView) Release()                                {}
 
 func clusterHashicorp(s clusterSettings, state *clusterState) (clusterReplica, error) {
+	link, err := hraft.NewTCPTransport(s.Addresses[s.Node], nil, 3, 10*time.Second, io.Discard)
+	if err != nil {
+		return clusterReplica{}, err
+	}
+	return hashicorpReplica(s, state, link)
+}
+
+func hashicorpReplica(s clusterSettings, state *clusterState, link hraft.Transport) (clusterReplica, error) {
 	var servers []hraft.Server
 	for i, address := range s.Addresses {
 		servers = append(servers, hraft.Server{ID: hraft.ServerID(fmt.Sprint(i)), Address: hraft.ServerAddress(address)})
@@ -85,10 +98,6 @@ func clusterHashicorp(s clusterSettings, state *clusterState) (clusterReplica, e
 		return clusterReplica{}, err
 	}
 	snapshots, err := hraft.NewFileSnapshotStore(s.Dir, 1, io.Discard)
-	if err != nil {
-		return clusterReplica{}, err
-	}
-	link, err := hraft.NewTCPTransport(s.Addresses[s.Node], nil, 3, 10*time.Second, io.Discard)
 	if err != nil {
 		return clusterReplica{}, err
 	}

@@ -26,6 +26,7 @@ type clusterSettings struct {
 	Snapshots    int // how many each node takes in the sample
 	LoadNode     int // the node that makes the load
 	Addresses    [3]string
+	Certificates tunnelCertificates // only for the columns with TLS
 
 	Node    int // this node's index in Addresses; node 0 leads all groups
 	Dir     string

@@ -20,22 +20,31 @@ const failoverTimeout = time.Second
 // failoverVariable makes a process of this test binary a node. It holds a failoverConfig as JSON.
 const failoverVariable = "COTERIE_FAILOVER"
 
-// failoverConfig describes one node of a cluster without disks.
+// failoverConfig describes one node of a cluster.
 type failoverConfig struct {
 	Impl      string
 	Index     int
 	Addresses []string // of all nodes
+
+	// Only the nodes of BenchmarkTunnelFailover have a disk and TLS.
+	Dir          string
+	Certificates tunnelCertificates
 }
 
 // failoverNode is a node of any library. write returns an error at once if the node does not lead. close hands leadership over, if
 // the library can do that, and stops the node.
 type failoverNode struct {
-	write func() error
-	close func()
+	write   func() error
+	forward func() error // writes at any node; only BenchmarkTunnelFailover has it
+	close   func()
 }
 
 var failoverImpls = map[string]func(failoverConfig) (failoverNode, error){
 	"coterie": failoverCoterie, "etcd": failoverEtcd, "hashicorp": failoverHashicorp,
+
+	"coterie-tcp":        tunnelImpl(tunnelTCP).failoverNode,
+	"coterie-httptunnel": tunnelImpl(tunnelHTTP).failoverNode,
+	"coterie-grpctunnel": tunnelImpl(tunnelGRPC).failoverNode,
 }
 
 // BenchmarkFailover measures how long a client cannot write when the leader's process is closed or killed. Each node is a
@@ -72,7 +81,7 @@ func failover(b *testing.B, impl, cause string) time.Duration {
 	}
 	var nodes []*failoverProcess
 	for i := range addresses {
-		p := startFailover(b, failoverConfig{impl, i, addresses})
+		p := startFailover(b, failoverConfig{Impl: impl, Index: i, Addresses: addresses})
 		defer p.kill()
 		nodes = append(nodes, p)
 	}
@@ -120,6 +129,7 @@ func startFailover(b *testing.B, cfg failoverConfig) *failoverProcess {
 	}
 	p := &failoverProcess{cmd: exec.Command(os.Args[0], "-test.run=^TestFailoverNode$")}
 	p.cmd.Env = append(os.Environ(), failoverVariable+"="+string(text))
+	p.cmd.Stderr = os.Stderr
 	in, err := p.cmd.StdinPipe()
 	if err != nil {
 		b.Fatal(err)
@@ -149,7 +159,7 @@ func (p *failoverProcess) kill() {
 	_ = p.cmd.Wait()
 }
 
-// TestFailoverNode is not a test: it is a node of BenchmarkFailover, in a process that the benchmark starts.
+// TestFailoverNode is not a test: it is a node of BenchmarkFailover or BenchmarkTunnelFailover, in a process that the benchmark starts.
 func TestFailoverNode(t *testing.T) {
 	text := os.Getenv(failoverVariable)
 	if text == "" {
@@ -168,7 +178,11 @@ func TestFailoverNode(t *testing.T) {
 			node.close()
 			return
 		}
-		if node.write() == nil {
+		write := node.write
+		if in.Text() == "forward" {
+			write = node.forward
+		}
+		if write() == nil {
 			fmt.Println("ok")
 		} else {
 			fmt.Println("no")

@@ -4,14 +4,18 @@ go 1.26.0
 
 replace github.com/coterie-go/coterie => ..
 
+replace github.com/coterie-go/coterie/transport/grpctunnel => ../transport/grpctunnel
+
 require (
+	github.com/Jille/raft-grpc-transport v1.6.1
 	github.com/VictoriaMetrics/metrics v1.18.1
 	github.com/Yiling-J/theine-go v0.6.3
 	github.com/anishathalye/porcupine v1.3.1
 	github.com/buraksezer/consistent v0.10.0
 	github.com/casbin/casbin/v2 v2.135.0
 	github.com/cespare/xxhash/v2 v2.3.0
-	github.com/coterie-go/coterie v0.0.0-00010101000000-000000000000
+	github.com/coterie-go/coterie v0.0.0-20270108174526-b034122b35e3
+	github.com/coterie-go/coterie/transport/grpctunnel v0.0.0-00010101000000-000000000000
 	github.com/dgraph-io/badger/v4 v4.9.6
 	github.com/dgraph-io/ristretto/v2 v2.2.0
 	github.com/dgryski/go-jump v0.0.0-20170409065014-e1f439676b57
