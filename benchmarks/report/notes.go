@@ -83,6 +83,15 @@ var notes = map[string][]string{
 		"A task with batches of 1 beats one appender, because its waiting batches share a sync. A task also encodes its panes and sends them to a sink.",
 	},
 	"BenchmarkTally": {"coterie records each vote, and knows the outcome after each. etcd evaluates a map of recorded votes once."},
+	"BenchmarkTunnel": {
+		"Each column has one layer of mutual TLS 1.3. The servers carry no other calls.",
+		"`hashicorp-grpc` is hashicorp/raft on Jille/raft-grpc-transport. It has the same gRPC options as `coterie-grpctunnel`.",
+	},
+	"BenchmarkTunnelFailover": {
+		"One caller at each follower writes through a `consensus.Proposer`. The pause is the longest time between two commits of a caller.",
+		"A write fails after 1 s, which is the election timeout. A failed write in a row `cause=close` fails the family.",
+		"A sample has about five kills, or eleven graceful stops. Each of them has a new cluster.",
+	},
 	"BenchmarkTwoPhase": {
 		"`floor` calls the same resources as `coterie` and `paxoscommit`, and `floor-redo` those of `coterie-redo`. " +
 			"A floor has both phases and the syncs of two-phase commit, but encodes no message and can recover nothing.",

@@ -54,9 +54,11 @@ func coteriePlan(root string) plan {
 		roundTime:   time.Second,
 		roundTimes: map[string]time.Duration{
 			"BenchmarkCluster": 2 * time.Second, "BenchmarkClusterFollower": 2 * time.Second, "BenchmarkClusterGroups": 2 * time.Second,
-			"BenchmarkEmbedWatch": 4 * time.Second, // its p99 needs some hundred writes
+			"BenchmarkEmbedWatch":     4 * time.Second, // its p99 needs some hundred writes
+			"BenchmarkTunnel":         2 * time.Second,
+			"BenchmarkTunnelFailover": 7 * time.Second, // about five kills
 		},
-		counts: map[string]string{"BenchmarkCurl": "3x", sustained: "1x"},
+		counts: map[string]string{"BenchmarkCurl": "3x", "BenchmarkTunnelFailover": "11x", sustained: "1x"},
 		limit:  10 * time.Minute,
 	}
 }
@@ -83,6 +85,11 @@ var headlines = slices.Concat(
 	clusterHeadlines("1 KiB, 2,048 callers", "size=1024/callers=2048", true),
 	clusterHeadlines("128 B, 64 callers", "size=128/callers=64", false),
 	otherHeadlines,
+	tunnelHeadlines("1 KiB, 1 caller", tunnelRate("size=1024/callers=1")),
+	tunnelHeadlines("1 KiB, 64 callers", tunnelRate("size=1024/callers=64")),
+	tunnelHeadlines("pause of writes after a kill of the leader", headline{
+		family: "BenchmarkTunnelFailover", work: "cause=kill", unit: "p50-us", peers: []string{"coterie-tcp"},
+	}),
 )
 
 // clusterHeadlines returns three rows for one work of BenchmarkCluster: the rate of Raft, its processor time, and the rate of Paxos.
@@ -99,6 +106,22 @@ func clusterHeadlines(load, work string, readme bool) []headline {
 	paxos.subject = "coterie-paxos"
 	paxos.peers = []string{"coterie-snapshots"}
 	return []headline{rate, cpu, paxos}
+}
+
+// tunnelHeadlines returns the row h once for each tunnel.
+// The row of gRPC comes first, because the list of wins compares the peer with the first column.
+func tunnelHeadlines(load string, h headline) []headline {
+	h.primitive = "transport"
+	grpc, http := h, h
+	grpc.label = "Raft inside a gRPC server, three processes, TLS, fsync, " + load
+	grpc.subject = "coterie-grpctunnel"
+	http.label = "the same inside an HTTP server"
+	http.subject = "coterie-httptunnel"
+	return []headline{grpc, http}
+}
+
+func tunnelRate(work string) headline {
+	return headline{family: "BenchmarkTunnel", work: work, unit: "commits/s", secondUnit: "cpu-us/op", peers: []string{"coterie-tcp", "hashicorp-grpc"}}
 }
 
 var otherHeadlines = []headline{
