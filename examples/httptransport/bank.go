@@ -20,10 +20,7 @@ var (
 	ErrFrozen    = errors.New("the account is frozen")
 )
 
-var bankSpec = &Spec[Bank]{
-	Clone:  func(b *Bank) *Bank { return &Bank{Balances: maps.Clone(b.Balances), Frozen: maps.Clone(b.Frozen)} },
-	Errors: []error{ErrInvalid, ErrNoAccount, ErrFunds, ErrOverflow, ErrFrozen},
-}
+var bankSpec = &Spec[Bank]{Errors: []error{ErrInvalid, ErrNoAccount, ErrFunds, ErrOverflow, ErrFrozen}}
 
 // The commands and queries, each with the version of the program that added it.
 var (

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"maps"
 	"net/http"
 	"sync"
 	"testing"
@@ -19,10 +18,7 @@ type oldBank struct {
 
 // oldSpec is version 1, which lacks Freeze and ListFrozen.
 func oldSpec() *Spec[oldBank] {
-	spec := &Spec[oldBank]{
-		Clone:  func(b *oldBank) *oldBank { return &oldBank{maps.Clone(b.Balances)} },
-		Errors: []error{ErrInvalid, ErrNoAccount, ErrFunds, ErrOverflow},
-	}
+	spec := &Spec[oldBank]{Errors: []error{ErrInvalid, ErrNoAccount, ErrFunds, ErrOverflow}}
 	Command(spec, "deposit", 1, onOldBank((*Bank).deposit))
 	Command(spec, "transfer", 1, onOldBank((*Bank).transfer))
 	Query(spec, "balance", 1, func(b *oldBank, account string) (int64, error) {

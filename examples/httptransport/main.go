@@ -3,10 +3,11 @@
 //
 //	typed.go     keep it unchanged: it makes a state machine from a struct, and begins with the rules for a deploy
 //	service.go   keep it: the server, the tunnel, the node, the probe and the shutdown
-//	main.go      keep it: the flags
+//	main.go      keep the flags, and name your Spec in place of bankSpec
 //	bank.go      replace it by your state, commands and queries
 //	api.go       replace its routes and statuses
-//	trial.go     delete it: without flags, the program runs three nodes and stops their leader
+//	trial.go     delete it, and its call in main: without flags, the program runs three nodes and stops their leader
+//	*_test.go    adapt or delete them: they all use the bank
 //
 // To run three processes:
 //
@@ -57,6 +58,7 @@ type options struct {
 }
 
 func main() {
+	time.Local = time.UTC // JSON decodes some times as local, and the replicas must not depend on the zone of their machines
 	var o options
 	flag.StringVar(&o.id, "id", "", "the `name` of this node")
 	flag.StringVar(&o.dir, "dir", "", "its data `directory`")

@@ -6,20 +6,26 @@ package main
 // Rules for the state:
 //   - Its zero value is the empty state, so a command makes a map before the first write.
 //   - Each field, at any depth, is exported, is not an interface, and has the tag `json:",omitzero"`. NewMachine checks that.
-//     A type with its own JSON encoding, such as time.Time, is exempt.
 //   - No two parts of it share a pointer, a map or a slice. A restored snapshot would hold two copies.
+//   - A type with its own JSON encoding, such as time.Time, needs no tags. That encoding must keep all that the commands use,
+//     so store times in UTC. If the type hides a pointer, replace its values, and never change them in place.
+//   - JSON must hold each value. NaN, an infinity or invalid UTF-8 fails each snapshot, until a command replaces that value.
+//     The node logs an error, its log grows, and a member with an empty disk cannot catch up.
+//   - A snapshot copies the state while Apply waits, and encodes the copy while Apply goes on. Plan for six times the state's memory.
 //
 // Rules for a command:
 //   - It is deterministic. It takes the time from the entry, and no result depends on the order of a map.
 //   - It checks before it writes, because its error undoes nothing.
+//   - It must not panic. That would end each node, and again at each restart, until you deploy a fix.
 //
 // Rules for the next version of your program:
-//   - A released command keeps its name, its types and its effect, because each start replays the log.
-//   - A new command or query gets a new name and the next version. It fails with ErrNotYet until all members have that version.
+//   - A released command keeps its name, its effect, and the fields of its argument and result, because each start replays the log.
+//     A changed effect makes the replicas diverge silently. The node's method CompareStates finds that.
+//   - A new command or query gets a new name and the next version. It fails with ErrNotYet until its version is switched on.
 //   - A released field of the state keeps its name. A new field stays zero until a new command sets it.
 //
-// The leader switches a version on as soon as all members have it. Until then a node can go back to the previous version.
-// After the switch, that version stops with an error. So does any replica that meets an unknown command or field.
+// The leader switches a version on as soon as all members run that same version. Until then a node can go back.
+// After the switch, an older version stops with an error. So does any replica that meets an unknown command or field.
 
 import (
 	"bytes"
@@ -29,7 +35,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"reflect"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
@@ -50,8 +58,9 @@ const (
 
 // Spec describes a state machine with the state S. Register all commands and queries before the first call of NewMachine.
 type Spec[S any] struct {
-	Clone  func(*S) *S // required: returns a copy that later commands do not change; Apply waits for it at each snapshot
-	Errors []error     // the errors that errors.Is finds on each node; their texts identify them, and must differ
+	// Errors lists the errors that errors.Is finds on each node. Their texts identify them, and must differ.
+	// Of each other error only the text travels, so errors.As does not find it.
+	Errors []error
 
 	version  int // the newest version of any handler
 	handlers map[operation]handler[S]
@@ -207,8 +216,8 @@ func (s *Spec[S]) encodeFailure(err error) []byte {
 
 // NewMachine returns the empty state machine of one node.
 func (s *Spec[S]) NewMachine() (coterie.StateMachine, error) {
-	if s.Clone == nil || len(s.handlers) == 0 {
-		return nil, errors.New("a Spec needs Clone, and at least one command")
+	if len(s.handlers) == 0 {
+		return nil, errors.New("a Spec needs at least one command")
 	}
 	texts := map[string]bool{}
 	for _, sentinel := range s.knownErrors() {
@@ -254,10 +263,16 @@ func (m *machine[S]) Apply(entry coterie.Entry) []byte {
 func (m *machine[S]) EndBatch(uint64, []byte) error { return m.fatal }
 
 // Query answers an empty query with an empty result, for the readiness probe.
-func (m *machine[S]) Query(query []byte) ([]byte, error) {
+func (m *machine[S]) Query(query []byte) (result []byte, err error) {
 	if len(query) == 0 {
 		return nil, nil
 	}
+	defer func() {
+		if r := recover(); r != nil { // a query changes nothing, so the state is whole
+			slog.Error("a query has panicked", "panic", r, "stack", string(debug.Stack()))
+			err = fmt.Errorf("the query has panicked: %v", r)
+		}
+	}()
 	run, err := m.prepare(query, true, m.version)
 	if err != nil {
 		return nil, err
@@ -309,7 +324,10 @@ func (m *machine[S]) Upgrade() []byte {
 
 // Snapshot only copies the state. The returned function encodes the copy while Apply goes on.
 func (m *machine[S]) Snapshot() (func(io.Writer) error, error) {
-	frozen := snapshot[*S]{Version: m.version, State: m.spec.Clone(m.state)}
+	frozen := snapshot[*S]{Version: m.version, State: m.state}
+	if err := unshare(reflect.ValueOf(&frozen).Elem()); err != nil {
+		return nil, err
+	}
 	return func(w io.Writer) error {
 		encoded, err := encodeWhole(frozen)
 		if err != nil {
@@ -360,32 +378,132 @@ func decodeStrictly(r io.Reader, into any) error {
 	}
 }
 
-// checkStateType finds at the start the mistakes that would otherwise show at a snapshot or a restore, perhaps weeks later.
+// checkStateType finds at the start the usual mistakes that would otherwise show at a snapshot, perhaps weeks later.
 func checkStateType(t reflect.Type, seen map[reflect.Type]bool) error {
-	pointer := reflect.PointerTo(t)
-	if seen[t] || pointer.Implements(reflect.TypeFor[json.Marshaler]()) || pointer.Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
+	if seen[t] || encodesItself(t) {
 		return nil
 	}
 	seen[t] = true
 	switch t.Kind() {
-	case reflect.Interface, reflect.Func, reflect.Chan:
+	case reflect.Interface, reflect.Func, reflect.Chan, reflect.Complex64, reflect.Complex128:
 		return fmt.Errorf("the state holds the type %v, which JSON cannot restore", t)
-	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+	case reflect.Map:
+		sample := reflect.MakeMap(t)
+		sample.SetMapIndex(reflect.Zero(t.Key()), reflect.Zero(t.Elem()))
+		if err := copyByJSON(reflect.New(t), sample); err != nil {
+			return fmt.Errorf("the state holds the type %v, which JSON cannot restore: %w", t, err)
+		}
+		return checkStateType(t.Elem(), seen)
+	case reflect.Pointer, reflect.Slice, reflect.Array:
 		return checkStateType(t.Elem(), seen)
 	case reflect.Struct:
 		for field := range t.Fields() {
-			// With omitzero, a new field is absent from snapshots until the switch, so the previous version can read them.
-			// With omitempty, an empty map would come back as nil.
-			_, options, _ := strings.Cut(field.Tag.Get("json"), ",")
-			if !field.IsExported() || options != "omitzero" {
-				return fmt.Errorf("the field %s of %v must be exported, and have the tag `json:\",omitzero\"`", field.Name, t)
-			}
-			if err := checkStateType(field.Type, seen); err != nil {
+			if err := errors.Join(checkTag(t, field), checkStateType(field.Type, seen)); err != nil {
 				return err
 			}
 		}
-		return nil
-	default:
-		return nil
 	}
+	return nil
+}
+
+func encodesItself(t reflect.Type) bool {
+	pointer := reflect.PointerTo(t)
+	return pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) || pointer.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
+}
+
+// checkTag demands that a zero field is absent from snapshots, so that the previous version can read them until the switch.
+func checkTag(t reflect.Type, field reflect.StructField) error {
+	want := "omitzero" // with omitempty, an empty map would come back as nil
+	if field.Type.Kind() == reflect.Pointer && encodesItself(field.Type.Elem()) {
+		want = "omitempty" // with omitzero, a pointer to a zero time would come back as nil
+	}
+	_, options, _ := strings.Cut(field.Tag.Get("json"), ",")
+	if !field.IsExported() || options != want {
+		return fmt.Errorf("the field %s of %v must be exported, and have the tag `json:\",%s\"`; if the type is not yours, store another type",
+			field.Name, t, want)
+	}
+	return nil
+}
+
+// unshare replaces the pointers, slices and maps in a value by deep copies. A function that is written by hand could forget a new field.
+func unshare(v reflect.Value) error {
+	switch kind := v.Kind(); {
+	case kind == reflect.Struct:
+		return unshareStruct(v)
+	case kind == reflect.Array:
+		return unshareElements(v)
+	case kind == reflect.Slice && !v.IsNil():
+		v.Set(reflect.AppendSlice(reflect.MakeSlice(v.Type(), 0, v.Len()), v))
+		return unshareElements(v)
+	case kind == reflect.Map && !v.IsNil():
+		return unshareMap(v)
+	case kind == reflect.Pointer && !v.IsNil():
+		copied := reflect.New(v.Type().Elem())
+		copied.Elem().Set(v.Elem())
+		v.Set(copied)
+		return unshare(copied.Elem())
+	}
+	return nil
+}
+
+func unshareElements(v reflect.Value) error {
+	if v.Type().Elem().Kind() == reflect.Uint8 {
+		return nil // only saves time
+	}
+	for i := range v.Len() {
+		if err := unshare(v.Index(i)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func unshareMap(v reflect.Value) error {
+	copied := reflect.MakeMapWithSize(v.Type(), v.Len())
+	key, element := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+	for entry := v.MapRange(); entry.Next(); {
+		key.SetIterKey(entry)
+		element.SetIterValue(entry)
+		if err := unshare(element); err != nil {
+			return err
+		}
+		copied.SetMapIndex(key, element)
+	}
+	v.Set(copied)
+	return nil
+}
+
+func unshareStruct(v reflect.Value) error {
+	for i := range v.NumField() {
+		if field := v.Field(i); field.CanSet() {
+			if err := unshare(field); err != nil {
+				return err
+			}
+		} else if holdsCollection(field) { // as big.Int does; only the type's own encoding reaches that field
+			copied := reflect.New(v.Type())
+			err := copyByJSON(copied, v.Addr())
+			v.Set(copied.Elem())
+			return err
+		}
+	}
+	return nil
+}
+
+func holdsCollection(v reflect.Value) bool {
+	if v.Kind() == reflect.Struct {
+		for i := range v.NumField() {
+			if holdsCollection(v.Field(i)) {
+				return true
+			}
+		}
+	}
+	return v.Kind() == reflect.Slice || v.Kind() == reflect.Map
+}
+
+func copyByJSON(pointer, from reflect.Value) error {
+	encoded, err := json.Marshal(from.Interface())
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(encoded, pointer.Interface())
 }

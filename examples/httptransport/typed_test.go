@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"math/big"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -120,7 +121,6 @@ func TestRestoreAtAnyPointGivesTheSameResults(t *testing.T) {
 	})
 }
 
-// This test also finds a Clone that is too shallow.
 func TestBankCanBeReplicated(t *testing.T) {
 	t.Parallel()
 	ctx, l := t.Context(), newLocal(t, bankSpec)
@@ -177,7 +177,7 @@ type cell[T any] struct {
 
 // cellSpec has a command that replaces the value, and a query that returns it.
 func cellSpec[T any]() (spec *Spec[cell[T]], set Call[T, bool], get Call[bool, T]) {
-	spec = &Spec[cell[T]]{Clone: func(c *cell[T]) *cell[T] { return new(*c) }}
+	spec = new(Spec[cell[T]])
 	set = Command(spec, "set", 1, func(c *cell[T], _ coterie.Entry, value T) (bool, error) {
 		c.Value = value
 		return true, nil
@@ -206,15 +206,66 @@ func TestNewMachineRejectsBadSpec(t *testing.T) {
 	assert.ErrorContains(t, newCellError[[]struct{ Untagged int }](), "the field Untagged")
 	assert.ErrorContains(t, newCellError[sparse](), "the field Tags")
 	assert.ErrorContains(t, newCellError[map[string]any](), "the type interface")
+	assert.ErrorContains(t, newCellError[map[[2]byte]int](), "the type map[[2]uint8]int")
+	assert.ErrorContains(t, newCellError[map[string]big.Int](), "the type map[string]big.Int")
+	assert.ErrorContains(t, newCellError[*time.Time](), "omitempty")
 
 	spec, _, _ := cellSpec[int]()
 	assert.Panics(t, func() { Query(spec, "get", 1, func(*cell[int], int) (int, error) { return 0, nil }) })
 	spec.Errors = []error{errors.New("twice"), errors.New("twice")}
 	_, err := spec.NewMachine()
 	assert.ErrorContains(t, err, `the text "twice"`)
-	spec.Clone = nil
-	_, err = spec.NewMachine()
-	assert.ErrorContains(t, err, "needs Clone")
+	_, err = new(Spec[Bank]).NewMachine()
+	assert.ErrorContains(t, err, "at least one command")
+}
+
+// rich has each kind of value that a snapshot must copy.
+type rich struct {
+	Lists  map[int][]*cell[int] `json:",omitzero"`
+	Pair   [2][]byte            `json:",omitzero"`
+	Empty  []string             `json:",omitzero"`
+	Large  *big.Int             `json:",omitempty"`
+	Ratios []big.Rat            `json:",omitzero"`
+	Never  *time.Time           `json:",omitempty"`
+}
+
+func TestSnapshotIsADeepCopy(t *testing.T) {
+	t.Parallel()
+	spec, set, _ := cellSpec[rich]()
+	change := Command(spec, "change", 1, func(c *cell[rich], _ coterie.Entry, _ bool) (bool, error) {
+		r := c.Value
+		r.Lists[1][0].Value++
+		r.Lists[1][1] = nil
+		r.Lists[2] = nil
+		r.Pair[1][0]++
+		r.Large.SetBit(r.Large, 0, 0)
+		r.Ratios[0].Num().SetInt64(5)
+		*r.Never = time.Unix(1, 0).UTC()
+		return true, nil
+	})
+	l := newLocal(t, spec)
+	_, err := set(t.Context(), l, rich{
+		Lists: map[int][]*cell[int]{1: {{1}, {2}}}, Pair: [2][]byte{nil, {1}}, Empty: []string{},
+		Large: big.NewInt(7), Ratios: []big.Rat{*big.NewRat(1, 3)}, Never: new(time.Time),
+	})
+	require.NoError(t, err)
+	write, err := l.Snapshot()
+	require.NoError(t, err)
+	_, err = change(t.Context(), l, true)
+	require.NoError(t, err)
+
+	var written bytes.Buffer
+	require.NoError(t, write(&written))
+	assert.JSONEq(t, `{"Version":1, "State":{"Value":{"Lists":{"1":[{"Value":1},{"Value":2}]}, "Pair":[null,"AQ=="], "Empty":[],
+		"Large":7, "Ratios":["1/3"], "Never":"0001-01-01T00:00:00Z"}}}`, written.String())
+}
+
+func TestPanicOfAQueryIsAnError(t *testing.T) {
+	t.Parallel()
+	spec, _, _ := cellSpec[[]int]()
+	first := Query(spec, "first", 1, func(c *cell[[]int], _ bool) (int, error) { return c.Value[0], nil })
+	_, err := first(t.Context(), newLocal(t, spec), true)
+	assert.ErrorContains(t, err, "index out of range")
 }
 
 func TestValuesThatJSONWouldChangeAreRejected(t *testing.T) {
@@ -238,6 +289,9 @@ func TestValuesThatJSONWouldChangeAreRejected(t *testing.T) {
 	write, err := l.Snapshot()
 	require.NoError(t, err)
 	assert.ErrorIs(t, write(io.Discard), errors.ErrUnsupported, "invalid UTF-8 in the state")
+
+	set(ctx, l, "e")
+	assert.Contains(t, snapshotOf(t, l).String(), `"e"`, "a command has replaced the value")
 }
 
 func TestMapsAreCopiedAndStayNonNil(t *testing.T) {
