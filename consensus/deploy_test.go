@@ -147,6 +147,17 @@ func TestDeploySwitchesTheCommandOnAfterTheLastNode(t *testing.T) {
 	})
 }
 
+func TestClientCannotSendTheSwitch(t *testing.T) {
+	onFirstVersion(t, func(d *deployment) {
+		for _, id := range d.InitialMembers {
+			d.deploy(id, new(counter))
+		}
+		_, err := consensus.NewProposer(d.nodes["a"]).Propose(replicatest.Context(d.T), []byte("rules 9"))
+		require.ErrorContains(d, err, "only the cluster switches rules on")
+		require.Equal(d, "0", d.propose("reset"))
+	})
+}
+
 func TestDeployCanGoBackBeforeTheLastNode(t *testing.T) {
 	onFirstVersion(t, func(d *deployment) {
 		d.deploy("a", new(counter))

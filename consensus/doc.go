@@ -68,11 +68,12 @@
 //  1. Make the new version an [Upgrader], with a higher number in Rules. The old version need not be an Upgrader.
 //  2. Keep the switch in the state, and in the snapshot. Before the switch, Apply must have the old version's effects and results,
 //     also for the new command. The old version must be able to restore the snapshots from before the switch.
-//  3. Restart the nodes with the new version, one at a time. When all members run it, the cluster commits the switch by itself.
-//     A member that is down can delay the switch.
+//  3. Restart the nodes with the new version, one at a time. When all members run that same version, the cluster commits the switch
+//     by itself. A member that is down can delay the switch.
 //  4. Let Query report the switch, and propose the new command only after a Read has seen it.
 //
 // A node can go back until the last member starts the new version. After that, an old version stops or diverges.
+// [Driver.CompareStates] finds a diverged replica.
 // The example of [Upgrader] has such a state machine. The program examples/httptransport is a whole service with typed commands
 // and such a deploy.
 //

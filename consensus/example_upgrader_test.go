@@ -1,8 +1,10 @@
 package consensus_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -34,10 +36,18 @@ func (c *counter) Upgrade() []byte {
 	return fmt.Appendf(nil, "rules %d", newestRules)
 }
 
+// CheckCommand keeps clients from sending the switch. The command of Upgrade is not checked.
+func (c *counter) CheckCommand(command []byte) error {
+	if bytes.HasPrefix(command, []byte("rules")) {
+		return errors.New("counter: only the cluster switches rules on")
+	}
+	return nil
+}
+
 func (c *counter) Apply(e coterie.Entry) []byte {
 	command := string(e.Command)
 	var rules byte
-	if _, err := fmt.Sscanf(command, "rules %d", &rules); err == nil { // do not let your clients send this command
+	if _, err := fmt.Sscanf(command, "rules %d", &rules); err == nil {
 		if rules > newestRules {
 			panic(&coterie.FormatError{What: "counter command", Got: rules, Max: newestRules}) // stops only this replica
 		}
