@@ -17,6 +17,7 @@ import (
 	"github.com/coterie-go/coterie/internal/notice"
 	"github.com/coterie-go/coterie/transport"
 	"github.com/coterie-go/coterie/transport/internal/guest"
+	"github.com/coterie-go/coterie/transport/internal/tunnel"
 )
 
 // These aliases keep the embedded fields of a Transport unexported.
@@ -99,7 +100,7 @@ func Start(cfg Config) (*Transport, error) {
 		t.wg.Go(func() { notice.Certificate(t.ctx, cfg.Log, string(cfg.ID), cfg.TLS) })
 	}
 	encryption := slog.Bool("tls", cfg.TLS != nil)
-	if cfg.InsecureSkipNameCheck {
+	if _, tunnelled := listener.Addr().(tunnel.Addr); cfg.InsecureSkipNameCheck || tunnelled && cfg.TLS == nil {
 		encryption = slog.String("tls", "left to Config.Listener")
 	}
 	cfg.Log.Info("tcp: listening", "node", cfg.ID, "address", listener.Addr(), encryption)

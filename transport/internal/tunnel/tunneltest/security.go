@@ -47,6 +47,7 @@ func (k Kind) testAdmittedCallerPosesAsAnyNode(t *testing.T) {
 	_, b := k.Pair(t)
 	impostor := k.Start(t, tcp.Config{ID: "a", Peers: b.asPeers()})
 	require.Equal(t, coterie.NodeID("a"), impostor.Deliver(t, b, []byte("a vote")))
+	b.AwaitLog(t, `tls="left to Config.Listener"`)
 }
 
 func (k Kind) testInnerTLSProvesIDs(t *testing.T) {
