@@ -16,7 +16,7 @@ import (
 )
 
 // Dialer returns the function for tcp.Config.Dial. The options go to [grpc.NewClient], and must include the transport
-// credentials. Dialer returns an error if gRPC rejects them.
+// credentials. Dialer returns an error if gRPC rejects them. They must set no timeout for the stream, and must not retry it.
 //
 // Each tunnel has a [grpc.ClientConn] of its own. With a shared one, gRPC's backoff would delay a restarted node by up to two minutes.
 func Dialer(options ...grpc.DialOption) (func(context.Context, string) (net.Conn, error), error) {
@@ -74,16 +74,9 @@ func openStream(ctx context.Context, client *grpc.ClientConn) (grpc.ClientStream
 	if err != nil {
 		return nil, err
 	}
-	header, err := stream.Header()
-	if err != nil {
-		return nil, err
+	err = stream.RecvMsg(new(wrapperspb.BytesValue))
+	if errors.Is(err, io.EOF) {
+		return nil, errors.New("the server has responded without a tunnel")
 	}
-	if len(header.Get(openHeader)) > 0 {
-		return stream, nil
-	}
-	// Only RecvMsg returns the status of a rejection.
-	if err := stream.RecvMsg(new(wrapperspb.BytesValue)); err != nil && !errors.Is(err, io.EOF) {
-		return nil, err
-	}
-	return nil, errors.New("the server has responded without a tunnel")
+	return stream, err
 }

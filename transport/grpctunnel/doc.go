@@ -22,7 +22,10 @@
 // finish, and a leader can hand over. The example has the code.
 //  1. Call GracefulStop in a goroutine, and wait for your own calls.
 //  2. Close the node.
-//  3. Close the link, which closes the tunnels. GracefulStop then returns.
+//  3. Close the link, which closes the tunnels. GracefulStop then returns, after some seconds if a peer is silent.
+//
+// A node with a tunnel cannot talk to a node without it. So if a running cluster moves to a tunnel, a node
+// serves only while a majority is of its kind.
 //
 // # Security
 //
@@ -35,15 +38,22 @@
 //
 // # Servers and proxies
 //
-// The log of the dialling node, tcp.Config.Log, says why a tunnel does not open, or has ended. Each cut can start an election.
+// The log of the dialling node, tcp.Config.Log, says why a tunnel does not open. At level Info it also says why a tunnel has ended.
+// Each cut can start an election.
 //   - The server's stream interceptors apply. Exempt [Method] from those that set a deadline, or that log or limit each message.
+//     A call of RecvMsg or SendMsg may outlive the handler, so an interceptor that wraps the stream must lock its state.
+//   - Between distant nodes, give the server [grpc.StaticStreamWindowSize] and [grpc.StaticConnWindowSize] of 4 MiB.
+//     The default window begins at 64 KiB for each round trip, so a burst of writes can start an election.
 //   - keepalive.ServerParameters.MaxConnectionAge cuts each tunnel when MaxConnectionAgeGrace has passed.
 //     Leave the grace at its default, which is infinite.
 //   - The messages are google.protobuf.BytesValue of up to 32 KiB. The server's codec and its size limit must accept them.
+//   - Below [grpc.Server.ServeHTTP], the timeouts of the HTTP server cut each tunnel. Use httptunnel there.
 //   - Each node needs an address that leads to it alone. A load balancer in front of all nodes does not work.
 //
-// nginx cuts the stream after each MiB, unless client_max_body_size is 0:
+// nginx needs these lines in its server block. By default it has a window of 64 KiB, and cuts the stream after each MiB.
+// After a reload, its old workers stay while their tunnels are open.
 //
+//	http2_body_preread_size 4m;
 //	location = /coterie.Tunnel/Open {
 //		grpc_pass 127.0.0.1:9090;
 //		client_max_body_size 0;

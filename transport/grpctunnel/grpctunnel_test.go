@@ -20,6 +20,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/reflection"
+	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -28,12 +30,12 @@ import (
 )
 
 // testTLS returns the two sides of the certificate in package httptest.
-var testTLS = sync.OnceValues(func() (server, client credentials.TransportCredentials) {
+var testTLS = sync.OnceValues(func() (server, client *tls.Config) {
 	s := httptest.NewTLSServer(nil)
 	defer s.Close()
 	roots := x509.NewCertPool()
 	roots.AddCert(s.Certificate())
-	return credentials.NewTLS(&tls.Config{Certificates: s.TLS.Certificates}), credentials.NewTLS(&tls.Config{RootCAs: roots})
+	return &tls.Config{Certificates: s.TLS.Certificates}, &tls.Config{RootCAs: roots}
 })
 
 // plainToken also travels without TLS.
@@ -48,7 +50,8 @@ func (plainToken) RequireTransportSecurity() bool { return false }
 func kind(secure bool, options ...grpc.ServerOption) tunneltest.Kind {
 	serverCredentials, clientCredentials := insecure.NewCredentials(), insecure.NewCredentials()
 	if secure {
-		serverCredentials, clientCredentials = testTLS()
+		server, client := testTLS()
+		serverCredentials, clientCredentials = credentials.NewTLS(server), credentials.NewTLS(client)
 	}
 	options = append(options, grpc.Creds(serverCredentials))
 	serve := func(tb testing.TB, socket net.Listener, address string, authorize func(string) error) (net.Listener, func() func()) {
@@ -90,11 +93,39 @@ func TestTLS(t *testing.T)   { tunneltest.Run(t, kind(true)) }
 func BenchmarkSend(b *testing.B) { tunneltest.Benchmark(b, kind(true)) }
 
 func TestBehindNginx(t *testing.T) {
-	tunneltest.RunBehindNginx(t, kind(false), tunneltest.Nginx{
-		Listen: "http2",
-		Needed: "client_max_body_size 0;",
-		Remedy: "nginx needs client_max_body_size 0",
+	serverTLS, _ := testTLS()
+	tunneltest.RunBehindNginx(t, tunneltest.Kind{Serve: kind(false).Serve, Dialer: kind(true).Dialer}, tunneltest.Nginx{
+		Certificate: serverTLS.Certificates[0],
+		Listen:      "http2",
+		Needed:      "client_max_body_size 0;",
+		Remedy:      "it needs client_max_body_size 0",
 	})
+}
+
+func TestStaticWindowsLetABurstPass(t *testing.T) {
+	k := kind(true, grpc.StaticStreamWindowSize(4<<20), grpc.StaticConnWindowSize(4<<20))
+	_, b := k.Pair(t)
+	k.RequireLargeWindow(t, b)
+}
+
+func TestReflectionDescribesTheService(t *testing.T) {
+	server, socket := grpc.NewServer(), tunneltest.Socket(t)
+	_, err := grpctunnel.Listen(server, "a:443", func(context.Context) error { return nil })
+	require.NoError(t, err)
+	reflection.Register(server)
+	go server.Serve(socket)
+	defer server.Stop()
+	client, err := grpc.NewClient("passthrough:///"+socket.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	require.NoError(t, err)
+	defer client.Close()
+	stream, err := reflectionpb.NewServerReflectionClient(client).ServerReflectionInfo(t.Context())
+	require.NoError(t, err)
+	require.NoError(t, stream.Send(&reflectionpb.ServerReflectionRequest{
+		MessageRequest: &reflectionpb.ServerReflectionRequest_FileContainingSymbol{FileContainingSymbol: "coterie.Tunnel.Open"},
+	}))
+	response, err := stream.Recv()
+	require.NoError(t, err)
+	require.Len(t, response.GetFileDescriptorResponse().GetFileDescriptorProto(), 2, "the file and its import; got %v", response)
 }
 
 func TestConstructorsNameEachMistake(t *testing.T) {
@@ -203,7 +234,7 @@ func (k keeping) SendMsg(m any) error {
 }
 
 func TestSentMessageOutlivesTheBuffer(t *testing.T) {
-	sent := make(chan any, 1)
+	sent := make(chan any, 2)
 	intercept := func(service any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 		return next(service, keeping{stream, sent})
 	}
@@ -212,6 +243,7 @@ func TestSentMessageOutlivesTheBuffer(t *testing.T) {
 	_, err := accepted.Write(buffer)
 	require.NoError(t, err)
 	clear(buffer)
+	<-sent // the admission
 	require.Equal(t, "pong", string((<-sent).(*wrapperspb.BytesValue).GetValue()))
 }
 

@@ -6,9 +6,9 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/coterie-go/coterie/internal/valid"
 	"github.com/coterie-go/coterie/transport/internal/tunnel"
@@ -16,14 +16,6 @@ import (
 
 // Method is the full name of the tunnel's method, as interceptors and proxies see it.
 const Method = "/coterie.Tunnel/Open"
-
-const (
-	serviceName = "coterie.Tunnel"
-	streamName  = "Open"
-
-	// openHeader is in the response if the tunnel is open. Other headers prove nothing, because an interceptor may send them.
-	openHeader = "coterie-tunnel"
-)
 
 // Listen registers [Method] on a server, and returns the listener for tcp.Config.Listener. It opens no port. Call it once for
 // each server, and before Serve: gRPC ends the process otherwise.
@@ -35,10 +27,11 @@ const (
 // It returns nil to admit the caller. Otherwise the caller gets [codes.PermissionDenied]. The error is neither sent nor logged,
 // because it may name a secret.
 //
-// Callers wait for the first Accept. After the listener's Close they get [codes.Unavailable].
+// Callers wait for the first Accept. The Close of the tcp.Transport closes the listener, and callers then get [codes.Unavailable].
+// So a new Transport needs a new server.
 func Listen(server grpc.ServiceRegistrar, address string, authorize func(context.Context) error) (net.Listener, error) {
 	conns, err := tunnel.Listen(address)
-	v := valid.New("grpctunnel: ")
+	v := valid.New("grpctunnel: ", registerDescriptor())
 	v.Refuse(server == nil, "server is nil")
 	v.Refuse(err != nil, "%w", err)
 	v.Refuse(authorize == nil, "authorize is nil; without it, each client of the server could pose as a node")
@@ -47,9 +40,10 @@ func Listen(server grpc.ServiceRegistrar, address string, authorize func(context
 	}
 	s := &service{conns: conns, authorize: authorize}
 	server.RegisterService(&grpc.ServiceDesc{
-		ServiceName: serviceName,
+		ServiceName: protoPackage + "." + protoService,
+		Metadata:    protoFile,
 		HandlerType: (*any)(nil),
-		Streams:     []grpc.StreamDesc{{StreamName: streamName, Handler: s.open, ClientStreams: true, ServerStreams: true}},
+		Streams:     []grpc.StreamDesc{{StreamName: protoMethod, Handler: s.open, ClientStreams: true, ServerStreams: true}},
 	}, s)
 	return conns, nil
 }
@@ -67,7 +61,8 @@ func (s *service) open(_ any, stream grpc.ServerStream) error {
 	if !s.conns.Ready(stream.Context()) {
 		return status.Error(codes.Unavailable, "the transport of this node is closed")
 	}
-	if err := stream.SendHeader(metadata.Pairs(openHeader, "open")); err != nil {
+	// An empty message tells the caller that it is admitted. A header would not do: nginx with TLS holds it back until data follows.
+	if err := stream.SendMsg(new(wrapperspb.BytesValue)); err != nil {
 		return err
 	}
 	closed := make(chan struct{})

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -115,6 +116,9 @@ func requestUpgrade(c net.Conn, request *http.Request) error {
 }
 
 func noResponse(err error) error {
+	if alert, ok := errors.AsType[*net.OpError](err); ok && alert.Op == "remote error" {
+		return err // the server's TLS has named the cause
+	}
 	// The text of the error may quote the whole response.
-	return fmt.Errorf("no response in HTTP/1.1; a server with only HTTP/2 cannot upgrade a connection: %.*s", maxReasonBytes, err)
+	return fmt.Errorf("no response in HTTP/1.1; is this the port of another service, or of a server with only HTTP/2? %.*s", maxReasonBytes, err)
 }

@@ -24,6 +24,9 @@
 //  2. Close the node.
 //  3. Close the link, which closes the tunnels.
 //
+// A node with a tunnel cannot talk to a node without it. So if a running cluster moves to a tunnel, a node
+// serves only while a majority is of its kind.
+//
 // # Security
 //
 // The port is public, so [Listen] requires a function that authorizes each caller. A rejected caller reaches no node, and its
@@ -41,7 +44,7 @@
 //   - Each node needs an address that leads to it alone. A load balancer in front of all nodes does not work.
 //   - A proxy must pass the upgrade on. The protocol is named "coterie", so support for WebSocket alone is not enough.
 //
-// nginx needs these lines:
+// nginx needs these lines. After a reload, its old workers stay while their tunnels are open.
 //
 //	location = /cluster {
 //		proxy_pass http://127.0.0.1:8080;

@@ -78,9 +78,11 @@ func TestHTTPS(t *testing.T) { tunneltest.Run(t, kind(true, nil)) }
 func BenchmarkSend(b *testing.B) { tunneltest.Benchmark(b, kind(true, nil)) }
 
 func TestBehindNginx(t *testing.T) {
-	tunneltest.RunBehindNginx(t, kind(false, nil), tunneltest.Nginx{
-		Needed: "proxy_set_header Upgrade $http_upgrade;",
-		Remedy: "a proxy must pass on Upgrade and Connection",
+	serverTLS, _ := testTLS()
+	tunneltest.RunBehindNginx(t, tunneltest.Kind{Serve: kind(false, nil).Serve, Dialer: kind(true, nil).Dialer}, tunneltest.Nginx{
+		Certificate: serverTLS.Certificates[0],
+		Needed:      "proxy_set_header Upgrade $http_upgrade;",
+		Remedy:      "a proxy must pass on Upgrade and Connection",
 	})
 }
 
@@ -106,10 +108,10 @@ func TestServerThatCannotUpgradeIsNamed(t *testing.T) {
 	withoutRoute := func(s *http.Server) { s.Handler = http.NotFoundHandler() }
 	redirecting := func(s *http.Server) { s.Handler = http.RedirectHandler("/login", http.StatusFound) }
 	for text, adjust := range map[string]func(*http.Server){
-		"a server with only HTTP/2 cannot upgrade": onlyHTTP2,
-		"http.TimeoutHandler, hides Hijack":        withTimeout,
-		"no upgrade at /cluster: status 404":       withoutRoute,
-		"no upgrade at /cluster: status 302":       redirecting,
+		"a server with only HTTP/2":          onlyHTTP2,
+		"http.TimeoutHandler, hides Hijack":  withTimeout,
+		"no upgrade at /cluster: status 404": withoutRoute,
+		"no upgrade at /cluster: status 302": redirecting,
 	} {
 		for _, https := range []bool{false, true} {
 			t.Run(fmt.Sprint(text, "/https=", https), func(t *testing.T) {
@@ -119,6 +121,14 @@ func TestServerThatCannotUpgradeIsNamed(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestMissingClientCertificateIsNamed(t *testing.T) {
+	k := kind(true, func(s *http.Server) { s.TLSConfig.ClientAuth = tls.RequireAnyClientCert })
+	_, b := k.Pair(t)
+	_, err := k.Dialer(t, tunneltest.Secret)(t.Context(), b.Addr().String())
+	require.ErrorContains(t, err, "certificate required")
+	require.NotContains(t, err.Error(), "HTTP/2")
 }
 
 func TestRequestInHTTP2IsNamed(t *testing.T) {

@@ -45,7 +45,7 @@ func (l *Listener) Addr() net.Addr { return l.conns.Addr() }
 func (l *Listener) Accept() (net.Conn, error) { return l.conns.Accept() }
 
 // Close makes the Listener reject further requests with status 503. The server and the accepted tunnels stay open.
-// The Close of the tcp.Transport calls it. Closing twice is harmless.
+// The Close of the tcp.Transport calls it, so a new Transport needs a new Listener. Closing twice is harmless.
 func (l *Listener) Close() error { return l.conns.Close() }
 
 // ServeHTTP turns the connection of an authorized request into a tunnel, and returns. The tunnel outlives the request.

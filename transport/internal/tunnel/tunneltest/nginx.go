@@ -1,6 +1,9 @@
 package tunneltest
 
 import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"net"
 	"os"
@@ -17,31 +20,34 @@ import (
 	"github.com/coterie-go/coterie/transport/tcp"
 )
 
-// Beside its paths and its one location, nginx keeps its defaults.
+// Beside its paths and TLS and the lines under test, nginx keeps its defaults.
 const nginxConfig = `daemon off; master_process off; pid pid; error_log stderr; events {}
 http {
 	access_log off; client_body_temp_path t; proxy_temp_path t; fastcgi_temp_path t; uwsgi_temp_path t; scgi_temp_path t;
 	server {
-		listen %s %s;
+		listen %s ssl %s;
+		ssl_certificate server.pem; ssl_certificate_key server.pem;
 		%s
 	}
 }`
 
-// Nginx describes nginx in front of each server. It has the location from the file doc.go of the package under test.
+// Nginx describes nginx in front of each server. It ends the TLS, and has the lines from the file doc.go of the package under test.
 type Nginx struct {
+	Certificate tls.Certificate
+
 	Listen string // the parameters of the directive listen, behind the address
 	Needed string // a directive of the location that nginx needs
 	Remedy string // the text in the dialling node's log if that directive is missing
 }
 
-// RunBehindNginx runs the tests with nginx, if COTERIE_TOOLS names it. The Kind must not use TLS.
+// RunBehindNginx runs the tests with nginx, if COTERIE_TOOLS names it. The Dialer of the Kind must use TLS, and its server must not.
 func RunBehindNginx(t *testing.T, kind Kind, nginx Nginx) {
 	if !slices.Contains(strings.Fields(os.Getenv("COTERIE_TOOLS")), "nginx") {
 		t.Skip("COTERIE_TOOLS does not name nginx; see the step proxy of .ci/run")
 	}
 	overview, err := os.ReadFile("doc.go")
 	require.NoError(t, err)
-	location := regexp.MustCompile(`(?s)location = .*?}`).FindString(strings.ReplaceAll(string(overview), "\n//", "\n"))
+	location := regexp.MustCompile(`(?s)(\t[^\n]*;\n)*\tlocation = .*?}`).FindString(strings.ReplaceAll(string(overview), "\n//", "\n"))
 	require.Contains(t, location, nginx.Needed)
 	pair := func(t *testing.T, location string) (a, b *Member) {
 		socket := Socket(t)
@@ -54,6 +60,10 @@ func RunBehindNginx(t *testing.T, kind Kind, nginx Nginx) {
 			a.Deliver(t, b, make([]byte, 8<<20))
 		}
 		require.Equal(t, uint64(1), a.Metrics().Dials)
+	})
+	t.Run("WindowIsLarge", func(t *testing.T) {
+		_, b := pair(t, location)
+		kind.RequireLargeWindow(t, b)
 	})
 	t.Run("GracefulStopFailsNoWrite", func(t *testing.T) {
 		kind.stopLeaderUnderLoad(t, func(socket net.Listener) string { return nginx.start(t, location, socket) })
@@ -76,6 +86,12 @@ func (n Nginx) start(t *testing.T, location string, server net.Listener) string 
 	location = regexp.MustCompile(`127\.0\.0\.1:\d+`).ReplaceAllString(location, server.Addr().String())
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, nginxConfig, address, n.Listen, location), 0o600))
+	key, err := x509.MarshalPKCS8PrivateKey(n.Certificate.PrivateKey)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "server.pem"), slices.Concat(
+		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: n.Certificate.Certificate[0]}),
+		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}),
+	), 0o600))
 	require.NoError(t, free.Close())
 
 	var log journal
