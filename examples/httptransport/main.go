@@ -6,7 +6,7 @@
 //	main.go      keep the flags, and name your Spec in place of bankSpec
 //	bank.go      replace it by your state, commands and queries
 //	api.go       replace its routes and statuses
-//	trial.go     delete it, and its call in main: without flags, the program runs three nodes and stops their leader
+//	trial.go     delete it, its case in main, and its usage text: it runs three nodes and stops their leader
 //	*_test.go    adapt or delete them: they all use the bank
 //
 // To run three processes:

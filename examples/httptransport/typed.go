@@ -5,13 +5,16 @@ package main
 //
 // Rules for the state:
 //   - Its zero value is the empty state, so a command makes a map before the first write.
-//   - Each field, at any depth, is exported, is not an interface, and has the tag `json:",omitzero"`. NewMachine checks that.
-//   - No two parts of it share a pointer, a map or a slice. A restored snapshot would hold two copies.
-//   - A type with its own JSON encoding, such as time.Time, needs no tags. That encoding must keep all that the commands use,
-//     so store times in UTC. If the type hides a pointer, replace its values, and never change them in place.
+//   - Each field, at any depth, is exported, is not an interface, and has the tag `json:",omitzero"`. NewMachine checks that,
+//     and names the few pointers that need omitempty instead.
+//   - No two parts of it share a pointer, a map or a slice, because a restored snapshot would hold two copies. It has no cycle.
+//   - A type with its own JSON encoding may have any fields. That encoding must keep all that the commands use. For example,
+//     time.Time loses its location, so store times in UTC. big.Float loses its precision, and json.RawMessage its spaces.
 //   - JSON must hold each value. NaN, an infinity or invalid UTF-8 fails each snapshot, until a command replaces that value.
 //     The node logs an error, its log grows, and a member with an empty disk cannot catch up.
-//   - A snapshot copies the state while Apply waits, and encodes the copy while Apply goes on. Plan for six times the state's memory.
+//
+// A snapshot copies the state while Apply waits, and encodes the copy while Apply goes on. Plan for eight times the state's memory.
+// A type such as big.Int or a decimal can only be copied through its own encoding, which is slow. In a large state, prefer int64.
 //
 // Rules for a command:
 //   - It is deterministic. It takes the time from the entry, and no result depends on the order of a map.
@@ -51,7 +54,7 @@ var ErrNotYet = errors.New("not yet available")
 const (
 	firstVersion = 1 // needs no switch
 
-	// A new cluster switches its version on just after its first election. So a call tries again before it returns ErrNotYet.
+	// A new cluster switches its version on just after its first election. Therefore a call tries again before it returns ErrNotYet.
 	notYetRetries = 10
 	notYetPause   = 100 * time.Millisecond
 )
@@ -59,7 +62,7 @@ const (
 // Spec describes a state machine with the state S. Register all commands and queries before the first call of NewMachine.
 type Spec[S any] struct {
 	// Errors lists the errors that errors.Is finds on each node. Their texts identify them, and must differ.
-	// Of each other error only the text travels, so errors.As does not find it.
+	// Only the text of an error travels, so errors.As finds no typed error.
 	Errors []error
 
 	version  int // the newest version of any handler
@@ -380,35 +383,63 @@ func decodeStrictly(r io.Reader, into any) error {
 
 // checkStateType finds at the start the usual mistakes that would otherwise show at a snapshot, perhaps weeks later.
 func checkStateType(t reflect.Type, seen map[reflect.Type]bool) error {
-	if seen[t] || encodesItself(t) {
+	if seen[t] {
 		return nil
 	}
 	seen[t] = true
+	if encodesItself(pointee(t)) {
+		return checkOwnEncoding(t)
+	}
 	switch t.Kind() {
 	case reflect.Interface, reflect.Func, reflect.Chan, reflect.Complex64, reflect.Complex128:
 		return fmt.Errorf("the state holds the type %v, which JSON cannot restore", t)
 	case reflect.Map:
-		sample := reflect.MakeMap(t)
-		sample.SetMapIndex(reflect.Zero(t.Key()), reflect.Zero(t.Elem()))
-		if err := copyByJSON(reflect.New(t), sample); err != nil {
-			return fmt.Errorf("the state holds the type %v, which JSON cannot restore: %w", t, err)
+		key := reflect.Zero(t.Key())
+		if key.Kind() != reflect.String && !key.CanInt() && !key.CanUint() && !encodesItself(key.Type()) {
+			return fmt.Errorf("the key of %v must be a string or an integer, or have MarshalText and UnmarshalText", t)
 		}
 		return checkStateType(t.Elem(), seen)
 	case reflect.Pointer, reflect.Slice, reflect.Array:
 		return checkStateType(t.Elem(), seen)
 	case reflect.Struct:
+		var errs []error
 		for field := range t.Fields() {
-			if err := errors.Join(checkTag(t, field), checkStateType(field.Type, seen)); err != nil {
-				return err
-			}
+			errs = append(errs, checkTag(t, field), checkStateType(field.Type, seen))
 		}
+		return errors.Join(errs...)
+	default:
+		return nil
 	}
-	return nil
 }
 
 func encodesItself(t reflect.Type) bool {
 	pointer := reflect.PointerTo(t)
 	return pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) || pointer.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
+}
+
+// pointee returns the type to which a pointer points, and each other type itself.
+func pointee(t reflect.Type) reflect.Type {
+	if t.Kind() == reflect.Pointer {
+		return t.Elem()
+	}
+	return t
+}
+
+// checkOwnEncoding takes a type with its own encoding, or a pointer to it.
+func checkOwnEncoding(t reflect.Type) error {
+	if !t.Implements(reflect.TypeFor[json.Marshaler]()) && !t.Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
+		return fmt.Errorf("the type %v has no MarshalJSON or MarshalText; if its pointer has one, store the pointer", t)
+	}
+	t = pointee(t)
+	if t.Kind() != reflect.Struct || t.NumField() == 1 {
+		return nil
+	}
+	for field := range t.Fields() {
+		if field.Anonymous && encodesItself(pointee(field.Type)) {
+			return fmt.Errorf("%v embeds %v, whose encoding would drop the other fields; give that field a name", t, field.Type)
+		}
+	}
+	return nil
 }
 
 // checkTag demands that a zero field is absent from snapshots, so that the previous version can read them until the switch.
@@ -419,7 +450,7 @@ func checkTag(t reflect.Type, field reflect.StructField) error {
 	}
 	_, options, _ := strings.Cut(field.Tag.Get("json"), ",")
 	if !field.IsExported() || options != want {
-		return fmt.Errorf("the field %s of %v must be exported, and have the tag `json:\",%s\"`; if the type is not yours, store another type",
+		return fmt.Errorf("the field %s of %v must be exported, and have only the option `json:\",%s\"`; if the type is not yours, store another type",
 			field.Name, t, want)
 	}
 	return nil
@@ -427,31 +458,50 @@ func checkTag(t reflect.Type, field reflect.StructField) error {
 
 // unshare replaces the pointers, slices and maps in a value by deep copies. A function that is written by hand could forget a new field.
 func unshare(v reflect.Value) error {
-	switch kind := v.Kind(); {
-	case kind == reflect.Struct:
-		return unshareStruct(v)
-	case kind == reflect.Array:
-		return unshareElements(v)
-	case kind == reflect.Slice && !v.IsNil():
-		v.Set(reflect.AppendSlice(reflect.MakeSlice(v.Type(), 0, v.Len()), v))
-		return unshareElements(v)
-	case kind == reflect.Map && !v.IsNil():
+	if isFlat(v.Type()) || v.IsZero() {
+		return nil
+	}
+	if encodesItself(v.Type()) {
+		return unshareByJSON(v) // only the type knows its hidden fields
+	}
+	switch v.Kind() {
+	case reflect.Map:
 		return unshareMap(v)
-	case kind == reflect.Pointer && !v.IsNil():
+	case reflect.Pointer:
 		copied := reflect.New(v.Type().Elem())
 		copied.Elem().Set(v.Elem())
 		v.Set(copied)
 		return unshare(copied.Elem())
+	case reflect.Slice:
+		v.Set(reflect.AppendSlice(reflect.MakeSlice(v.Type(), 0, v.Len()), v))
+		if isFlat(v.Type().Elem()) {
+			return nil
+		}
+		return unshareParts(v.Len(), v.Index)
+	case reflect.Array:
+		return unshareParts(v.Len(), v.Index)
+	default:
+		return unshareParts(v.NumField(), v.Field)
 	}
-	return nil
 }
 
-func unshareElements(v reflect.Value) error {
-	if v.Type().Elem().Kind() == reflect.Uint8 {
-		return nil // only saves time
+// isFlat reports whether an assignment is enough to copy the type. It does not look into structs.
+func isFlat(t reflect.Type) bool {
+	switch t.Kind() {
+	case reflect.Map, reflect.Pointer, reflect.Slice:
+		return false
+	case reflect.Array:
+		return isFlat(t.Elem())
+	case reflect.Struct:
+		return t == reflect.TypeFor[time.Time]()
+	default:
+		return true
 	}
-	for i := range v.Len() {
-		if err := unshare(v.Index(i)); err != nil {
+}
+
+func unshareParts(count int, part func(int) reflect.Value) error {
+	for i := range count {
+		if err := unshare(part(i)); err != nil {
 			return err
 		}
 	}
@@ -473,37 +523,11 @@ func unshareMap(v reflect.Value) error {
 	return nil
 }
 
-func unshareStruct(v reflect.Value) error {
-	for i := range v.NumField() {
-		if field := v.Field(i); field.CanSet() {
-			if err := unshare(field); err != nil {
-				return err
-			}
-		} else if holdsCollection(field) { // as big.Int does; only the type's own encoding reaches that field
-			copied := reflect.New(v.Type())
-			err := copyByJSON(copied, v.Addr())
-			v.Set(copied.Elem())
-			return err
-		}
-	}
-	return nil
-}
-
-func holdsCollection(v reflect.Value) bool {
-	if v.Kind() == reflect.Struct {
-		for i := range v.NumField() {
-			if holdsCollection(v.Field(i)) {
-				return true
-			}
-		}
-	}
-	return v.Kind() == reflect.Slice || v.Kind() == reflect.Map
-}
-
-func copyByJSON(pointer, from reflect.Value) error {
-	encoded, err := json.Marshal(from.Interface())
+func unshareByJSON(v reflect.Value) error {
+	encoded, err := json.Marshal(v.Addr().Interface())
 	if err != nil {
 		return err
 	}
-	return json.Unmarshal(encoded, pointer.Interface())
+	v.SetZero()
+	return json.Unmarshal(encoded, v.Addr().Interface())
 }

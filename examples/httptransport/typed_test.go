@@ -9,6 +9,7 @@ import (
 	"io"
 	"math"
 	"math/big"
+	"net/netip"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,6 +21,7 @@ import (
 	"github.com/coterie-go/coterie"
 	"github.com/coterie-go/coterie/consensus"
 	"github.com/coterie-go/coterie/consensus/consensustest"
+	"github.com/coterie-go/coterie/crdt"
 )
 
 // fullMachine has the optional methods, which a node finds only at run time.
@@ -206,8 +208,13 @@ func TestNewMachineRejectsBadSpec(t *testing.T) {
 	assert.ErrorContains(t, newCellError[[]struct{ Untagged int }](), "the field Untagged")
 	assert.ErrorContains(t, newCellError[sparse](), "the field Tags")
 	assert.ErrorContains(t, newCellError[map[string]any](), "the type interface")
-	assert.ErrorContains(t, newCellError[map[[2]byte]int](), "the type map[[2]uint8]int")
-	assert.ErrorContains(t, newCellError[map[string]big.Int](), "the type map[string]big.Int")
+	assert.ErrorContains(t, newCellError[map[[2]byte]int](), "the key of map[[2]uint8]int")
+	assert.ErrorContains(t, newCellError[map[string]big.Int](), "store the pointer")
+	assert.ErrorContains(t, newCellError[struct {
+		time.Time
+		Note string
+	}](), "would drop the other fields")
+	assert.NoError(t, newCellError[map[netip.Addr]netip.Prefix]())
 	assert.ErrorContains(t, newCellError[*time.Time](), "omitempty")
 
 	spec, _, _ := cellSpec[int]()
@@ -225,7 +232,7 @@ type rich struct {
 	Pair   [2][]byte            `json:",omitzero"`
 	Empty  []string             `json:",omitzero"`
 	Large  *big.Int             `json:",omitempty"`
-	Ratios []big.Rat            `json:",omitzero"`
+	Ratios []*big.Rat           `json:",omitzero"`
 	Never  *time.Time           `json:",omitempty"`
 }
 
@@ -246,7 +253,7 @@ func TestSnapshotIsADeepCopy(t *testing.T) {
 	l := newLocal(t, spec)
 	_, err := set(t.Context(), l, rich{
 		Lists: map[int][]*cell[int]{1: {{1}, {2}}}, Pair: [2][]byte{nil, {1}}, Empty: []string{},
-		Large: big.NewInt(7), Ratios: []big.Rat{*big.NewRat(1, 3)}, Never: new(time.Time),
+		Large: big.NewInt(7), Ratios: []*big.Rat{big.NewRat(1, 3)}, Never: new(time.Time),
 	})
 	require.NoError(t, err)
 	write, err := l.Snapshot()
@@ -258,6 +265,30 @@ func TestSnapshotIsADeepCopy(t *testing.T) {
 	require.NoError(t, write(&written))
 	assert.JSONEq(t, `{"Version":1, "State":{"Value":{"Lists":{"1":[{"Value":1},{"Value":2}]}, "Pair":[null,"AQ=="], "Empty":[],
 		"Large":7, "Ratios":["1/3"], "Never":"0001-01-01T00:00:00Z"}}}`, written.String())
+}
+
+// An ORSet hides its maps behind a pointer, and a GSet has no JSON that could copy it.
+func TestSnapshotCopiesStoredCRDTs(t *testing.T) {
+	t.Parallel()
+	type sets struct {
+		Items coterie.Stored[crdt.ORSet[string]] `json:",omitzero"`
+		Seen  coterie.Stored[crdt.GSet[string]]  `json:",omitzero"`
+	}
+	spec := new(Spec[sets])
+	add := Command(spec, "add", 1, func(s *sets, _ coterie.Entry, item string) (bool, error) {
+		s.Items.V.Add("cluster", item)
+		s.Seen.V.Add(item)
+		return true, nil
+	})
+	l := newLocal(t, spec)
+	add(t.Context(), l, "bread")
+	want := snapshotOf(t, l).String()
+	write, err := l.Snapshot()
+	require.NoError(t, err)
+	add(t.Context(), l, "milk")
+	var written bytes.Buffer
+	require.NoError(t, write(&written))
+	assert.Equal(t, want, written.String())
 }
 
 func TestPanicOfAQueryIsAnError(t *testing.T) {
@@ -311,30 +342,25 @@ func TestMapsAreCopiedAndStayNonNil(t *testing.T) {
 	assert.Equal(t, map[string]int{}, result)
 }
 
-// slow is a number whose encoding waits until the channel is closed, if it has a channel.
-type slow struct {
-	n       int
-	release chan struct{}
-}
+// slow is a number whose encoding waits until release is closed.
+type slow int
+
+var release chan struct{}
 
 func (s slow) MarshalJSON() ([]byte, error) {
-	if s.release != nil {
-		<-s.release
-	}
-	return json.Marshal(s.n)
+	<-release
+	return json.Marshal(int(s))
 }
-
-func (s *slow) UnmarshalJSON(text []byte) error { return json.Unmarshal(text, &s.n) }
 
 // If Snapshot or Apply waited for the encoder, synctest would report a deadlock.
 func TestApplyGoesOnWhileSnapshotEncodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		release := make(chan struct{})
+		release = make(chan struct{})
 		spec, _, _ := cellSpec[slow]()
 		add := Command(spec, "add", 1, func(c *cell[slow], _ coterie.Entry, n int) (int, error) {
-			c.Value = slow{c.Value.n + n, release}
-			return c.Value.n, nil
+			c.Value += slow(n)
+			return int(c.Value), nil
 		})
 		l := newLocal(t, spec)
 		add(t.Context(), l, 1)
