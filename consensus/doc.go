@@ -64,7 +64,7 @@
 //
 // # Deploy a new command
 //
-// An old replica that skips an unknown command diverges silently. So switch a new command on through the log:
+// An old replica that skips an unknown command diverges silently. To prevent that, switch a new command on through the log:
 //  1. Make the new version an [Upgrader], with a higher number in Rules. The old version need not be an Upgrader.
 //  2. Keep the switch in the state, and in the snapshot. Before the switch, Apply must have the old version's effects and results,
 //     also for the new command. The old version must be able to restore the snapshots from before the switch.

@@ -36,7 +36,7 @@ func (c *counter) Upgrade() []byte {
 	return fmt.Appendf(nil, "rules %d", newestRules)
 }
 
-// CheckCommand keeps clients from sending the switch. The command of Upgrade is not checked.
+// CheckCommand keeps clients from sending the switch. Raft does not check the command of Upgrade.
 func (c *counter) CheckCommand(command []byte) error {
 	if bytes.HasPrefix(command, []byte("rules")) {
 		return errors.New("counter: only the cluster switches rules on")

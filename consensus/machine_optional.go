@@ -44,7 +44,7 @@ type SettleChecker interface {
 //
 // Nodes announce Rules to each other. When all members have announced the same number, a node proposes the command of Upgrade.
 // The command may be applied more than once. An old version need not be an Upgrader: the switch also waits for a member that
-// announces nothing.
+// announces nothing. A [Checker] may reject the command, to keep clients from sending it. In a Byzantine group it must accept the command.
 //
 // After the switch, the library does not reject an old version. So make Apply panic with a [*coterie.FormatError] at a switch to
 // unknown rules, and make Restore reject a snapshot with such rules. The example does both. "Deploy a new command" in the package

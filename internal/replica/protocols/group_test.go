@@ -43,6 +43,7 @@ type tally struct {
 	lenient bool   // it rejects nothing
 	rules   int    // the newest that it knows; default none
 	stub    bool   // its Snapshot returns nil, nil
+	rejects string // the command that CheckCommand rejects; default "bad"
 	state   tallyState
 
 	atNewer func(*tallyState) (result []byte) // applies "newer"; default a panic with a FormatError
@@ -107,7 +108,7 @@ func (m *tally) Settings() map[string]string {
 }
 
 func (m *tally) CheckCommand(command []byte) error {
-	if string(command) == "bad" && !m.lenient {
+	if string(command) == cmp.Or(m.rejects, "bad") && !m.lenient {
 		return errBad
 	}
 	return nil

@@ -2,10 +2,13 @@ package protocols
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/coterie-go/coterie"
 )
 
 func TestRulesStartWhenAllMembersKnowThem(t *testing.T) {
@@ -32,6 +35,19 @@ func TestRulesStartWhenAllMembersKnowThem(t *testing.T) {
 		g.crash("d")
 		g.start("d", &tally{rules: 2})
 		require.Equal(g, "2", rules())
+	})
+}
+
+func TestOnlyByzantineGroupsCheckTheSwitch(t *testing.T) {
+	onEach(t, everyProtocol, "abcd", func(g *group) {
+		machines := map[coterie.NodeID]*tally{}
+		for _, id := range g.InitialMembers {
+			machines[id] = &tally{rules: 2, rejects: "upgrade"}
+			g.start(id, machines[id])
+		}
+		time.Sleep(time.Minute)
+		g.crash("a")
+		require.Equal(g, strings.Contains(byzantine, g.Protocol), machines["a"].state.Rules == 0)
 	})
 }
 
