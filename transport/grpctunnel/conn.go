@@ -105,7 +105,7 @@ func (c *conn) explain(err error) error {
 	case strings.Contains(s.Message(), `"max_age"`):
 		return fmt.Errorf("grpctunnel: the server's MaxConnectionAge has cut the tunnel; leave MaxConnectionAgeGrace unset: %w", err)
 	case s.Code() == codes.Internal && strings.Contains(s.Message(), "RST_STREAM"):
-		return fmt.Errorf("grpctunnel: the tunnel was reset; if nginx is in front of a healthy peer, it needs client_max_body_size 0: %w", err)
+		return fmt.Errorf("grpctunnel: the tunnel was reset; if the peer is healthy, check its timeouts; nginx needs client_max_body_size 0: %w", err)
 	}
 	return err
 }

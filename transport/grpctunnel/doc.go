@@ -24,8 +24,8 @@
 //  2. Close the node.
 //  3. Close the link, which closes the tunnels. GracefulStop then returns, after some seconds if a peer is silent.
 //
-// A node with a tunnel cannot talk to a node without it. So if a running cluster moves to a tunnel, a node
-// serves only while a majority is of its kind.
+// A node with a tunnel cannot talk to a node without it. If a running cluster moves to a tunnel, each node serves
+// only while a majority is of its kind, so the cluster pauses once.
 //
 // # Security
 //
@@ -43,10 +43,11 @@
 //   - The server's stream interceptors apply. Exempt [Method] from those that set a deadline, or that log or limit each message.
 //     A call of RecvMsg or SendMsg may outlive the handler, so an interceptor that wraps the stream must lock its state.
 //   - Between distant nodes, give the server [grpc.StaticStreamWindowSize] and [grpc.StaticConnWindowSize] of 4 MiB.
-//     The default window begins at 64 KiB for each round trip, so a burst of writes can start an election.
+//     The default window begins at 64 KiB for each round trip, so a burst of writes can start an election. Each proxy has a window too.
+//     In haproxy, the setting is tune.h2.initial-window-size.
 //   - keepalive.ServerParameters.MaxConnectionAge cuts each tunnel when MaxConnectionAgeGrace has passed.
 //     Leave the grace at its default, which is infinite.
-//   - The messages are google.protobuf.BytesValue of up to 32 KiB. The server's codec and its size limit must accept them.
+//   - The messages are google.protobuf.BytesValue of up to 32 KiB. The codecs and size limits of both sides must accept them.
 //   - Below [grpc.Server.ServeHTTP], the timeouts of the HTTP server cut each tunnel. Use httptunnel there.
 //   - Each node needs an address that leads to it alone. A load balancer in front of all nodes does not work.
 //

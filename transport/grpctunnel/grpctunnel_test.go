@@ -98,7 +98,7 @@ func TestBehindNginx(t *testing.T) {
 		Certificate: serverTLS.Certificates[0],
 		Listen:      "http2",
 		Needed:      "client_max_body_size 0;",
-		Remedy:      "it needs client_max_body_size 0",
+		Remedy:      "nginx needs client_max_body_size 0",
 	})
 }
 

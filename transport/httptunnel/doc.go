@@ -24,8 +24,8 @@
 //  2. Close the node.
 //  3. Close the link, which closes the tunnels.
 //
-// A node with a tunnel cannot talk to a node without it. So if a running cluster moves to a tunnel, a node
-// serves only while a majority is of its kind.
+// A node with a tunnel cannot talk to a node without it. If a running cluster moves to a tunnel, each node serves
+// only while a majority is of its kind, so the cluster pauses once.
 //
 // # Security
 //
