@@ -55,6 +55,7 @@ func TestWipedMajorityFoundsNoSecondCluster(t *testing.T) {
 		c := newCluster(t).start("abc", "abc").ready("abc")
 		require.NoError(t, c.nodes["c"].Queues().Declare(soon(t), orders))
 		place(t, &c.nodes["c"].stores, "1")
+		time.Sleep(time.Second) // a and b can commit without c, whose disk is the only one to survive
 		c.stop("c")
 		c.wipe("a", "b")
 		c.start("ab", "abc").waitsFor("a", "[c] have not answered")
