@@ -8,9 +8,11 @@ package main
 //   - Each field, at any depth, is exported, is not an interface, and has the tag `json:",omitzero"`. NewMachine checks that,
 //     and names the few pointers that need omitempty instead.
 //   - No two parts of it share a pointer, a map or a slice, because a restored snapshot would hold two copies. It has no cycle.
-//   - A type with its own JSON encoding may have any fields. That encoding must keep all that the commands use. For example,
-//     time.Time loses its location, so store times in UTC. big.Float loses its precision, and json.RawMessage its spaces.
-//   - JSON must hold each value. NaN, an infinity or invalid UTF-8 fails each snapshot, until a command replaces that value.
+//   - A type with its own JSON encoding may have any fields. That encoding must keep all that the commands use, or a restored
+//     replica diverges. Nothing checks that, not even CompareStates. time.Time loses its location, so store times in UTC.
+//     big.Float, decimals and json.RawMessage lose details. Inside such a type, invalid UTF-8 and the numbers in an interface change.
+//   - A CRDT or a clock stands in a coterie.Stored.
+//   - JSON must hold each other value. NaN, an infinity or invalid UTF-8 fails each snapshot, until a command replaces that value.
 //     The node logs an error, its log grows, and a member with an empty disk cannot catch up.
 //
 // A snapshot copies the state while Apply waits, and encodes the copy while Apply goes on. Plan for eight times the state's memory.
@@ -431,12 +433,14 @@ func checkOwnEncoding(t reflect.Type) error {
 		return fmt.Errorf("the type %v has no MarshalJSON or MarshalText; if its pointer has one, store the pointer", t)
 	}
 	t = pointee(t)
-	if t.Kind() != reflect.Struct || t.NumField() == 1 {
+	if t.Kind() != reflect.Struct {
 		return nil
 	}
 	for field := range t.Fields() {
-		if field.Anonymous && encodesItself(pointee(field.Type)) {
-			return fmt.Errorf("%v embeds %v, whose encoding would drop the other fields; give that field a name", t, field.Type)
+		// The embedded encoding would drop the other fields, or decode into a nil pointer.
+		harmful := t.NumField() > 1 || field.Type.Kind() == reflect.Pointer
+		if field.Anonymous && encodesItself(pointee(field.Type)) && harmful {
+			return fmt.Errorf("%v embeds %v, whose encoding cannot restore the struct; give that field a name", t, field.Type)
 		}
 	}
 	return nil

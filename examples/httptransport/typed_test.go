@@ -213,7 +213,8 @@ func TestNewMachineRejectsBadSpec(t *testing.T) {
 	assert.ErrorContains(t, newCellError[struct {
 		time.Time
 		Note string
-	}](), "would drop the other fields")
+	}](), "give that field a name")
+	assert.ErrorContains(t, newCellError[struct{ *big.Int }](), "give that field a name")
 	assert.NoError(t, newCellError[map[netip.Addr]netip.Prefix]())
 	assert.ErrorContains(t, newCellError[*time.Time](), "omitempty")
 
