@@ -8,11 +8,9 @@ package main
 //   - Each field, at any depth, is exported, is not an interface, and has the tag `json:",omitzero"`. NewMachine checks that,
 //     and names the few pointers that need omitempty instead.
 //   - No two parts of it share a pointer, a map or a slice, because a restored snapshot would hold two copies. It has no cycle.
-//   - A type with its own JSON encoding may have any fields. That encoding must keep all that the commands use, or a restored
-//     replica diverges. Nothing checks that, not even CompareStates. time.Time loses its location, so store times in UTC.
-//     big.Float, decimals and json.RawMessage lose details. Inside such a type, invalid UTF-8 and the numbers in an interface change.
-//   - A CRDT or a clock stands in a coterie.Stored.
-//   - JSON must hold each other value. NaN, an infinity or invalid UTF-8 fails each snapshot, until a command replaces that value.
+//   - A type with its own JSON encoding may have any fields. No snapshot can check hidden data, so NewMachine rejects a struct,
+//     map or slice with its own encoding, unless Spec.Lossless lists it. time.Time needs no entry, but store it in UTC.
+//   - JSON must hold each value. NaN, an infinity or invalid UTF-8 fails each snapshot, until a command replaces that value.
 //     The node logs an error, its log grows, and a member with an empty disk cannot catch up.
 //
 // A snapshot copies the state while Apply waits, and encodes the copy while Apply goes on. Plan for eight times the state's memory.
@@ -66,6 +64,9 @@ type Spec[S any] struct {
 	// Errors lists the errors that errors.Is finds on each node. Their texts identify them, and must differ.
 	// Only the text of an error travels, so errors.As finds no typed error.
 	Errors []error
+	// Lossless lists the types in the state whose own JSON encoding you have checked. If it drops a detail that a command uses, a
+	// restored replica diverges. big.Int and a CRDT in a coterie.Stored are safe. big.Float, decimals and json.RawMessage lose details.
+	Lossless []reflect.Type
 
 	version  int // the newest version of any handler
 	handlers map[operation]handler[S]
@@ -231,7 +232,7 @@ func (s *Spec[S]) NewMachine() (coterie.StateMachine, error) {
 		}
 		texts[sentinel.Error()] = true
 	}
-	if err := checkStateType(reflect.TypeFor[S](), map[reflect.Type]bool{}); err != nil {
+	if err := s.checkType(reflect.TypeFor[S](), map[reflect.Type]bool{}); err != nil {
 		return nil, err
 	}
 	return &machine[S]{spec: s, state: new(S), version: firstVersion}, nil
@@ -383,13 +384,16 @@ func decodeStrictly(r io.Reader, into any) error {
 	}
 }
 
-// checkStateType finds at the start the usual mistakes that would otherwise show at a snapshot, perhaps weeks later.
-func checkStateType(t reflect.Type, seen map[reflect.Type]bool) error {
+// checkType finds at the start the usual mistakes that would otherwise show at a snapshot, perhaps weeks later.
+func (s *Spec[S]) checkType(t reflect.Type, seen map[reflect.Type]bool) error {
 	if seen[t] {
 		return nil
 	}
 	seen[t] = true
-	if encodesItself(pointee(t)) {
+	if own := pointee(t); encodesItself(own) {
+		if !isFlat(own) && !slices.Contains(s.Lossless, own) {
+			return errors.Join(checkOwnEncoding(t), fmt.Errorf("%v has its own encoding; if that keeps all data, list it in Spec.Lossless", own))
+		}
 		return checkOwnEncoding(t)
 	}
 	switch t.Kind() {
@@ -400,13 +404,13 @@ func checkStateType(t reflect.Type, seen map[reflect.Type]bool) error {
 		if key.Kind() != reflect.String && !key.CanInt() && !key.CanUint() && !encodesItself(key.Type()) {
 			return fmt.Errorf("the key of %v must be a string or an integer, or have MarshalText and UnmarshalText", t)
 		}
-		return checkStateType(t.Elem(), seen)
+		return s.checkType(t.Elem(), seen)
 	case reflect.Pointer, reflect.Slice, reflect.Array:
-		return checkStateType(t.Elem(), seen)
+		return s.checkType(t.Elem(), seen)
 	case reflect.Struct:
 		var errs []error
 		for field := range t.Fields() {
-			errs = append(errs, checkTag(t, field), checkStateType(field.Type, seen))
+			errs = append(errs, checkTag(t, field), s.checkType(field.Type, seen))
 		}
 		return errors.Join(errs...)
 	default:
@@ -531,6 +535,10 @@ func unshareByJSON(v reflect.Value) error {
 	encoded, err := json.Marshal(v.Addr().Interface())
 	if err != nil {
 		return err
+	}
+	// Package json writes this escape only in place of invalid UTF-8. An escaped backslash does not begin it.
+	if strings.Contains(strings.ReplaceAll(string(encoded), `\\`, ""), `\ufffd`) {
+		return fmt.Errorf("%w: a %v in the state holds invalid UTF-8", errors.ErrUnsupported, v.Type())
 	}
 	v.SetZero()
 	return json.Unmarshal(encoded, v.Addr().Interface())

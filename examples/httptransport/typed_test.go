@@ -10,6 +10,7 @@ import (
 	"math"
 	"math/big"
 	"net/netip"
+	"reflect"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -215,7 +216,9 @@ func TestNewMachineRejectsBadSpec(t *testing.T) {
 		Note string
 	}](), "give that field a name")
 	assert.ErrorContains(t, newCellError[struct{ *big.Int }](), "give that field a name")
-	assert.NoError(t, newCellError[map[netip.Addr]netip.Prefix]())
+	assert.NoError(t, newCellError[map[netip.Addr]int]())
+	assert.ErrorContains(t, newCellError[*big.Float](), "big.Float has its own encoding; if that keeps all data, list it in Spec.Lossless")
+	assert.ErrorContains(t, newCellError[crdt.GSet[string]](), "Spec.Lossless")
 	assert.ErrorContains(t, newCellError[*time.Time](), "omitempty")
 
 	spec, _, _ := cellSpec[int]()
@@ -240,6 +243,7 @@ type rich struct {
 func TestSnapshotIsADeepCopy(t *testing.T) {
 	t.Parallel()
 	spec, set, _ := cellSpec[rich]()
+	spec.Lossless = []reflect.Type{reflect.TypeFor[big.Int](), reflect.TypeFor[big.Rat]()}
 	change := Command(spec, "change", 1, func(c *cell[rich], _ coterie.Entry, _ bool) (bool, error) {
 		r := c.Value
 		r.Lists[1][0].Value++
@@ -275,7 +279,7 @@ func TestSnapshotCopiesStoredCRDTs(t *testing.T) {
 		Items coterie.Stored[crdt.ORSet[string]] `json:",omitzero"`
 		Seen  coterie.Stored[crdt.GSet[string]]  `json:",omitzero"`
 	}
-	spec := new(Spec[sets])
+	spec := &Spec[sets]{Lossless: []reflect.Type{reflect.TypeOf(sets{}.Items), reflect.TypeOf(sets{}.Seen)}}
 	add := Command(spec, "add", 1, func(s *sets, _ coterie.Entry, item string) (bool, error) {
 		s.Items.V.Add("cluster", item)
 		s.Seen.V.Add(item)
@@ -290,6 +294,28 @@ func TestSnapshotCopiesStoredCRDTs(t *testing.T) {
 	var written bytes.Buffer
 	require.NoError(t, write(&written))
 	assert.Equal(t, want, written.String())
+}
+
+// label hides a text.
+type label struct{ text string }
+
+func (l label) MarshalJSON() ([]byte, error)  { return json.Marshal(l.text) }
+func (l *label) UnmarshalJSON(b []byte) error { return json.Unmarshal(b, &l.text) }
+
+func TestHiddenInvalidUTF8FailsTheSnapshot(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]error{"a\xc3": errors.ErrUnsupported, "\\\xc3": errors.ErrUnsupported, "\ufffd": nil, `\ufffd`: nil} {
+		spec, _, _ := cellSpec[label]()
+		spec.Lossless = []reflect.Type{reflect.TypeFor[label]()}
+		store := Command(spec, "store", 1, func(c *cell[label], _ coterie.Entry, raw []byte) (bool, error) {
+			c.Value.text = string(raw)
+			return true, nil
+		})
+		l := newLocal(t, spec)
+		store(t.Context(), l, []byte(text))
+		_, err := l.Snapshot()
+		assert.ErrorIs(t, err, want, "%q", text)
+	}
 }
 
 func TestPanicOfAQueryIsAnError(t *testing.T) {
