@@ -100,3 +100,15 @@ func TestErrors(t *testing.T) {
 	require.Equal(t, "alive suspect dead liveness(7)",
 		fmt.Sprint(coterie.Alive, " ", coterie.Suspect, " ", coterie.Dead, " ", coterie.Liveness(7)))
 }
+
+func TestStoredAcceptsTwoChangesOfJSON(t *testing.T) {
+	type document struct {
+		Number any
+		List   []int `json:",omitempty"`
+	}
+	text, err := coterie.Stored[document]{V: document{Number: 1, List: []int{}}}.MarshalJSON()
+	require.NoError(t, err)
+	var back coterie.Stored[document]
+	require.NoError(t, back.UnmarshalJSON(text))
+	require.Equal(t, document{Number: 1.0}, back.V)
+}

@@ -24,6 +24,9 @@ import (
 // a base64 string in JSON. Each other type is stored as its own JSON. A value that would not come back whole gives an error
 // when it is written. So wrap each CRDT by itself, and not the struct around it. Of a clock.HLC, store the result of Last.
 //
+// Two changes of JSON give no error: a number in an interface comes back as a float64, and an empty slice or map may come back as nil.
+// Stored cannot see the details that a type's own JSON encoding drops.
+//
 // Use a pointer for a type that must not be copied: Stored[*clock.Lamport], Stored[*text.Text]. A nil pointer is NULL, and NULL
 // reads as the zero T. Reading replaces V and does not merge. After an error V is as it was.
 //
