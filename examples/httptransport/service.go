@@ -116,6 +116,7 @@ func startLink(cfg config, routes *http.ServeMux) (*tcp.Transport, error) {
 // ready is the readiness probe. It makes a linearizable read, which needs a running node, a leader and a quorum.
 // The node's Status would not do: a node that is cut off still names its leader for a while.
 //
+// Let a load balancer tolerate several failures in a row, because on slow disks each node fails some probes during a handover.
 // Do not use it as a liveness probe. The peers must also reach a node that is not ready, or no cluster can form.
 func (s *service) ready(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), probeTimeout)

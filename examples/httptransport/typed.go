@@ -8,8 +8,8 @@ package main
 //   - Each field, at any depth, is exported, is not an interface, and has the tag `json:",omitzero"`. NewMachine checks that,
 //     and names the few pointers that need omitempty instead.
 //   - No two parts of it share a pointer, a map or a slice, because a restored snapshot would hold two copies. It has no cycle.
-//   - A type with its own JSON encoding may have any fields. No snapshot can check hidden data, so NewMachine rejects a struct,
-//     map or slice with its own encoding, unless Spec.Lossless lists it. time.Time needs no entry, but store it in UTC.
+//   - A type with its own JSON encoding may have any fields. No snapshot can check hidden data, so NewMachine rejects such a
+//     type, unless Spec.Lossless lists it. time.Time needs no entry, but store it in UTC.
 //   - JSON must hold each value. NaN, an infinity or invalid UTF-8 fails each snapshot, until a command replaces that value.
 //     The node logs an error, its log grows, and a member with an empty disk cannot catch up.
 //
@@ -65,7 +65,8 @@ type Spec[S any] struct {
 	// Only the text of an error travels, so errors.As finds no typed error.
 	Errors []error
 	// Lossless lists the types in the state whose own JSON encoding you have checked. If it drops a detail that a command uses, a
-	// restored replica diverges. big.Int and a CRDT in a coterie.Stored are safe. big.Float, decimals and json.RawMessage lose details.
+	// restored replica diverges. big.Int and a CRDT in a coterie.Stored are safe. big.Float loses its precision, a decimal may turn
+	// 1.50 into 1.5, and json.RawMessage changes its bytes. List no pointers: reflect.TypeFor[big.Int]() also covers *big.Int.
 	Lossless []reflect.Type
 
 	version  int // the newest version of any handler
@@ -391,8 +392,9 @@ func (s *Spec[S]) checkType(t reflect.Type, seen map[reflect.Type]bool) error {
 	}
 	seen[t] = true
 	if own := pointee(t); encodesItself(own) {
-		if !isFlat(own) && !slices.Contains(s.Lossless, own) {
-			return errors.Join(checkOwnEncoding(t), fmt.Errorf("%v has its own encoding; if that keeps all data, list it in Spec.Lossless", own))
+		if own != reflect.TypeFor[time.Time]() && !slices.Contains(s.Lossless, own) {
+			const advice = "if that keeps all data, list it in Spec.Lossless; wrap a CRDT in a coterie.Stored first"
+			return errors.Join(checkOwnEncoding(t), fmt.Errorf("%v has its own encoding; %s", own, advice))
 		}
 		return checkOwnEncoding(t)
 	}
@@ -498,6 +500,8 @@ func isFlat(t reflect.Type) bool {
 	switch t.Kind() {
 	case reflect.Map, reflect.Pointer, reflect.Slice:
 		return false
+	case reflect.String:
+		return t.NumMethod() == 0 || !encodesItself(t) // only unshareByJSON finds invalid UTF-8 in such a type
 	case reflect.Array:
 		return isFlat(t.Elem())
 	case reflect.Struct:

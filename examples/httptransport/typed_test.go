@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"math"
 	"math/big"
 	"net/netip"
@@ -217,8 +218,9 @@ func TestNewMachineRejectsBadSpec(t *testing.T) {
 	}](), "give that field a name")
 	assert.ErrorContains(t, newCellError[struct{ *big.Int }](), "give that field a name")
 	assert.NoError(t, newCellError[map[netip.Addr]int]())
-	assert.ErrorContains(t, newCellError[*big.Float](), "big.Float has its own encoding; if that keeps all data, list it in Spec.Lossless")
+	assert.ErrorContains(t, newCellError[*big.Float](), "big.Float has its own encoding")
 	assert.ErrorContains(t, newCellError[crdt.GSet[string]](), "Spec.Lossless")
+	assert.ErrorContains(t, newCellError[slog.Level](), "Spec.Lossless")
 	assert.ErrorContains(t, newCellError[*time.Time](), "omitempty")
 
 	spec, _, _ := cellSpec[int]()
@@ -296,11 +298,11 @@ func TestSnapshotCopiesStoredCRDTs(t *testing.T) {
 	assert.Equal(t, want, written.String())
 }
 
-// label hides a text.
-type label struct{ text string }
+// label has its own encoding.
+type label string
 
-func (l label) MarshalJSON() ([]byte, error)  { return json.Marshal(l.text) }
-func (l *label) UnmarshalJSON(b []byte) error { return json.Unmarshal(b, &l.text) }
+func (l label) MarshalJSON() ([]byte, error)  { return json.Marshal(string(l)) }
+func (l *label) UnmarshalJSON(b []byte) error { return json.Unmarshal(b, (*string)(l)) }
 
 func TestHiddenInvalidUTF8FailsTheSnapshot(t *testing.T) {
 	t.Parallel()
@@ -308,7 +310,7 @@ func TestHiddenInvalidUTF8FailsTheSnapshot(t *testing.T) {
 		spec, _, _ := cellSpec[label]()
 		spec.Lossless = []reflect.Type{reflect.TypeFor[label]()}
 		store := Command(spec, "store", 1, func(c *cell[label], _ coterie.Entry, raw []byte) (bool, error) {
-			c.Value.text = string(raw)
+			c.Value = label(raw)
 			return true, nil
 		})
 		l := newLocal(t, spec)
