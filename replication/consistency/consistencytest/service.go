@@ -85,7 +85,7 @@ func (cfg ServiceConfig[N, S, In, Out]) validate() error {
 //   - All links are cut.
 //   - The disk of a node hangs.
 //   - One node crashes, or all nodes crash at once. A crash cuts the network and the disk before it calls Close.
-//     So a node can neither hand over its leadership nor flush a buffer.
+//     So a node can neither hand over its leadership nor flush a buffer. The disk hangs for 100 ms before the crash.
 //
 // Each node gets up to four writes and three reads at a time. A call gets 30 s, but some reads only 200 ms.
 // A request is a read if the Model's ReadOnly says so. Without ReadOnly, a read is a request that leaves the initial state unchanged.

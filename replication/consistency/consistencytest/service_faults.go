@@ -54,6 +54,8 @@ func drawFaults(random *rand.Rand, nodes []coterie.NodeID) sim.Schedule {
 		next += max(0, faults[i].Duration+between(-time.Second, 2*time.Second))
 	}
 
+	faults = append(faults, stallsBeforeCrashes(faults)...)
+
 	// Messages and syncs take time throughout. Otherwise no fault would begin in the middle of an operation.
 	length := faults.End() + 2*time.Second
 	link := sim.Link{
@@ -67,4 +69,17 @@ func drawFaults(random *rand.Rand, nodes []coterie.NodeID) sim.Schedule {
 	)
 	slices.SortStableFunc(faults, func(a, b sim.Fault) int { return cmp.Compare(a.At, b.At) })
 	return faults
+}
+
+// stallsBeforeCrashes makes the disk of a node hang from shortly before its crash, so that the crash interrupts a sync.
+// Otherwise few crashes would, and a node that responds before its sync could pass all seeds.
+func stallsBeforeCrashes(faults sim.Schedule) sim.Schedule {
+	const lead = 2 * longestPause // enough for the next write to arrive
+	var stalls sim.Schedule
+	for _, f := range faults {
+		if f.Kind == sim.FaultCrash {
+			stalls = append(stalls, sim.Fault{Kind: sim.FaultStall, Nodes: f.Nodes, At: f.At - lead, Duration: lead + f.Duration})
+		}
+	}
+	return stalls
 }
