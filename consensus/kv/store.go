@@ -21,7 +21,7 @@ import (
 // Config tells a Store its bounds. The bounds of the leader count on every replica, for they travel in the log. To change
 // them, restart one replica after the other with the new Config. In a Byzantine group the bounds of a quorum count, once
 // all replicas have run at the same time. Until then, and while a member runs an earlier release, every replica must have
-// the same Config. Start a new group with one Config too: docs/guarantees.md gives the reason.
+// the same Config. Start a new group with one Config too: docs/conditions.md gives the reason.
 //
 // The live heap of a Store is at most about twice the sum of MaxBytes and HistoryBytes: see Memory in the package comment.
 type Config struct {

@@ -1,5 +1,5 @@
 // Package conditions runs the packages for services through hard conditions, as whole Nodes and in virtual time.
-// It has tests only. docs/guarantees.md shows their results.
+// It has tests only. They write their results to docs/conditions.md, and docs/guarantees.md sums them up.
 //
 // Each condition is a row of scenarios that name no package. A scenario sees a group of nodes that write, delete and read
 // keys. An adapter gives that shape to one package, and states which features the package has. A history judges each read.

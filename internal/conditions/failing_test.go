@@ -9,8 +9,9 @@ import (
 type mode int
 
 const (
-	everyRun mode = iota // it must fail
-	someRuns             // the order of goroutines decides, so either result passes
+	everyRun    mode = iota // it must fail
+	someRuns                // the order of goroutines decides, so either result passes
+	beyondLimit             // it must fail, because it exceeds a limit that the godoc states
 )
 
 // fault is a known fault of some packages in one row.
@@ -48,14 +49,15 @@ var failing = []fault{
 		"dgc", 19, "one Method, half Method, absent Method", someRuns,
 		"A node with another `Method` may create objects before it is rejected, and loses them. The package is for study.",
 	},
-	{"broadcast", 20, "all members, one stays", everyRun, "A group can use only 64 names in its lifetime. `Start` rejects the next one."},
+	{"broadcast", 20, "all members, one stays", beyondLimit, "A group can use only 64 names in its lifetime. `Start` rejects the next one."},
 	{
 		"hotstuff tendermint", 21, "64 at all nodes", everyRun,
 		"A link must carry the longest block in a tenth of `Timeout`, or copies fill it. The packages are for study.",
 	},
 	{
-		"pbft", 21, "reads of a remote client", everyRun,
-		"The client cannot see a response arrive. After `TryTimeout` it asks all replicas, so each sends the response. The reads finish in time.",
+		"pbft", 21, "reads of a remote client", beyondLimit,
+		"Set the client's `TryTimeout` above the time that its responses need. " +
+			"Otherwise the client asks all replicas, and each of them sends the response.",
 	},
 	{"epaxos", 21, "64 at all nodes", everyRun, "Commands that wait in a queue are sent again, until copies fill the link. The package is for study."},
 }
@@ -68,14 +70,17 @@ var limits = map[int][]string{
 	},
 	7: {
 		"Limits such as `MaxBytes` reach the log when all members have run together. Each replay decides earlier writes by its own Config.",
-		"A node of an election that restarts as its only peer leads when its former peers are silent, also if they are only cut off.",
+		"Do not restart a node of an election with only itself in `Peers`. " +
+			"If its former peers do not respond, it becomes the leader, even though they may have another leader behind a partition.",
 	},
 	11: {"A dead client keeps its locks until their time ends, in `leased` and `percolator`."},
 	12: {"The scenario of a full store runs on `kv.Store` and `mq.Store`. With `percolator` a full store can reject a delete too."},
 	13: {"While the clock of the leader is ahead, leases and the deadlines of messages can end early."},
 	16: {
-		"A node of release 3 or earlier joins no fragments. If they have met it since their start, the consensus protocols and `broadcast` reject a command over one payload.",
-		"A Byzantine replica can pose as such a node. With `abd`, `leaderless` and `fleet`, a longer value reaches only the upgraded nodes.",
+		"A node of release 3 or earlier cannot reassemble a message that was split into several payloads. " +
+			"A node of a consensus protocol or of `broadcast` therefore rejects such long commands, once it has met an old node. " +
+			"With `abd`, `leaderless` and `fleet`, a long value reaches only the upgraded nodes.",
+		"A Byzantine replica can pose as a node of release 3.",
 	},
 	17: {"Raft and Paxos take a node for a copy only if its Config and its log agree on no address."},
 	18: {

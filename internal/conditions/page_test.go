@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var update = flag.Bool("update", false, "rewrite docs/guarantees.md")
+var update = flag.Bool("update", false, "rewrite docs/conditions.md")
 
 var rows = []row{
 	slowRow, killRow, linkRow, diskRow, directoryRow, addressRow, settingsRow, inputRow, stateRow, damageRow, silenceRow, fullRow,
@@ -112,9 +112,14 @@ func (r row) write(page *strings.Builder) {
 		fmt.Fprintf(page, "- **Settings:** %s.\n", strings.Join(links, ", "))
 	}
 	for _, f := range failing {
-		if f.row == r.number {
-			fmt.Fprintf(page, "- **Fails** for %s. %s\n", codeList(strings.Fields(f.packages)), f.effect)
+		if f.row != r.number {
+			continue
 		}
+		verdict := "**Fails** for"
+		if f.mode == beyondLimit {
+			verdict = "**Limit** of"
+		}
+		fmt.Fprintf(page, "- %s %s. %s\n", verdict, codeList(strings.Fields(f.packages)), f.effect)
 	}
 	for _, limit := range limits[r.number] {
 		fmt.Fprintf(page, "- **Limit:** %s\n", limit)
@@ -187,13 +192,27 @@ func page(t *testing.T) string {
 
 // The page follows from the adapters and the list of faults. The tests of the rows compare that list with the results.
 func TestPageShowsTheResults(t *testing.T) {
-	const file = "../../docs/guarantees.md"
+	const file = "../../docs/conditions.md"
 	if *update {
 		require.NoError(t, os.WriteFile(file, []byte(page(t)), 0o644))
 	}
 	stored, err := os.ReadFile(file)
 	require.NoError(t, err)
 	require.Equal(t, page(t), string(stored), "run: go test ./internal/conditions -run Page -update")
+}
+
+// docs/guarantees.md has a line for each row, and says that only packages for study fail.
+func TestSummaryAgreesWithTheResults(t *testing.T) {
+	summary, err := os.ReadFile("../../docs/guarantees.md")
+	require.NoError(t, err)
+	for _, r := range rows {
+		require.Contains(t, string(summary), fmt.Sprintf("| [%s](conditions.md#%d-", r.title, r.number))
+	}
+	for _, f := range failing {
+		if f.mode != beyondLimit {
+			require.Contains(t, f.effect, "for study", "name this failure of %s in the summary", f.packages)
+		}
+	}
 }
 
 func TestPageListsOnlyScenariosThatRun(t *testing.T) {

@@ -43,7 +43,10 @@ func largeResponses(a *adapter) []scenario {
 	case &raftAdapter, &paxosAdapter, &chainAdapter:
 		return []scenario{reads, results}
 	case &pbftAdapter:
-		return []scenario{crowd("reads of a remote client", (*group).byzantineReads)}
+		return []scenario{
+			crowd("reads of a remote client", func(g *group) caller { return g.byzantineReads(0) }),
+			crowd("reads with a long TryTimeout", func(g *group) caller { return g.byzantineReads(maxWait) }),
+		}
 	case &kvAdapter:
 		return append(remoteCrowds("HTTP", (*group).serveHTTP), remoteCrowds("rpc", (*group).serveRPC)...)
 	case &embedAdapter:
@@ -170,13 +173,13 @@ func readsOnConnections(count int) scenario {
 	})
 }
 
-func (g *group) byzantineReads() caller {
+func (g *group) byzantineReads(tryTimeout time.Duration) caller {
 	ask := func(ctx context.Context, to id, request []byte) ([]byte, error) {
 		response, err := g.askByzantine(ctx, to, request)
 		g.transfer(ctx, link{to, "client"}, len(response))
 		return response, cmp.Or(err, ctx.Err())
 	}
-	cluster := must(pbft.Dial(g.trial.ctx, pbft.ClientConfig{Nodes: g.ids, Ask: ask}))
+	cluster := must(pbft.Dial(g.trial.ctx, pbft.ClientConfig{Nodes: g.ids, Ask: ask, TryTimeout: tryTimeout}))
 	return g.fetchingBy([]*kv.Client{must(kv.NewClient(kv.ClientConfig{Replica: cluster}))}, getByQuery)
 }
 

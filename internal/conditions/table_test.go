@@ -220,7 +220,7 @@ func check(t *testing.T, r row, a *adapter, s scenario) {
 	switch fault := play(t, a, s, r.tunings); {
 	case fault != "" && !listed:
 		t.Errorf("%s, row %d, %q fails: %s", a.shortName(), r.number, s.name, fault)
-	case fault == "" && listed && known.mode == everyRun:
+	case fault == "" && listed && known.mode != someRuns:
 		t.Errorf("%s, row %d, %q holds now: delete it from failing_test.go, and run the tests with -run Page -update", a.shortName(), r.number, s.name)
 	case fault != "":
 		t.Logf("%s, row %d, %q fails, as listed: %s", a.shortName(), r.number, s.name, fault)
