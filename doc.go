@@ -1,13 +1,22 @@
-// Package coterie defines the interfaces that connect this library's distributed-systems primitives.
+// Package coterie is a library of distributed-systems primitives. This package defines the interfaces that
+// connect them.
 //
-// Most programs begin in another package:
-//   - For keys, queues and locks on a cluster, call [github.com/coterie-go/coterie/consensus/embed.Start].
-//   - To replicate a [StateMachine] of your own, call [github.com/coterie-go/coterie/consensus/raft.Start].
-//   - For data that merges without coordination, use [github.com/coterie-go/coterie/crdt].
-//   - To learn which nodes are alive, use [github.com/coterie-go/coterie/membership].
+// Each primitive has its own package:
+//   - [github.com/coterie-go/coterie/clock] orders events with Lamport, vector and hybrid logical clocks.
+//   - [github.com/coterie-go/coterie/crdt] has counters, sets, registers and maps that merge.
+//   - [github.com/coterie-go/coterie/consensus] replicates a [StateMachine] by Raft, Paxos or PBFT.
+//   - [github.com/coterie-go/coterie/replication] has primary-backup, chain and leaderless replication,
+//     Merkle trees and a write-ahead log.
+//   - [github.com/coterie-go/coterie/quorum] defines read and write quorums, and calls them.
+//   - [github.com/coterie-go/coterie/membership] finds the live nodes by SWIM gossip, heartbeats and phi.
+//   - [github.com/coterie-go/coterie/hashring] places keys on nodes by consistent hashing.
+//   - [github.com/coterie-go/coterie/lock] has locks with leases and fencing tokens.
+//   - [github.com/coterie-go/coterie/txn] has two-phase commit, sagas and MVCC.
+//   - [github.com/coterie-go/coterie/transport] carries messages in memory, by TCP or UDP, or in a simulator.
 //
-// The directory examples/start has a short program to copy for each common need. The section Layers below lists the other
-// packages.
+// [The manual] begins with four tutorials, and the directory examples/start has a short program to copy for each
+// common need. For ready-made keys, queues and locks on a cluster, see
+// [github.com/coterie-go/coterie/consensus/embed].
 //
 // Read this package to write a protocol of your own, or to see how the others fit together:
 //   - [Core] is a protocol. Begin with its example.
@@ -76,4 +85,6 @@
 // retries. They are ordinary blocking Go: a context first, errors returned, goroutines joined before the call returns.
 //
 // Constructors take a Config. Their error may name several wrong fields.
+//
+// [The manual]: https://github.com/coterie-go/coterie/blob/main/docs/README.md
 package coterie

@@ -4,6 +4,16 @@
 // Use a CRDT if replicas must accept writes during a partition. Use [github.com/coterie-go/coterie/consensus] if
 // conflicting operations must be rejected, as for unique names, exact balances or locks.
 //
+// Choose a type by the value, and by the change that should win a conflict:
+//   - A count: [GCounter] only grows. [PNCounter] also goes down, and [BoundedCounter] never goes below zero.
+//   - A set: [ORSet] is the usual choice, and keeps an element that is added and removed concurrently.
+//     [RWSet] drops that element, and [LWWSet] follows the later change. [GSet] only grows.
+//   - One value: [LWWRegister] keeps the latest write. [MVRegister] keeps all concurrent writes for you to resolve.
+//   - A flag: [EWFlag] lets on win, and [DWFlag] lets off win.
+//   - A map: [LWWMap] keeps the latest value of each key. [ORMap] merges values that are CRDTs themselves.
+//   - A struct: [Record] merges each field by its own type.
+//   - A sequence: [List], or [github.com/coterie-go/coterie/crdt/text] for collaborative editing.
+//
 // Each change updates the local replica and returns a delta, a small value of the same type, for the others to merge:
 //
 //	var a, b crdt.ORSet[string] // two replicas; the zero value is ready to use
@@ -41,25 +51,21 @@
 //	fmt.Println(carts.Get("ann")) // ["milk"] true
 //	carts.Remove("ann")
 //
-// [ORMap.Update] ignores the callback's result: it builds the delta from the changes made through the pointer. To
-// replace a set there, call [ORSet.Clear] and add the new elements. Assigning the zero value and adding to it works
-// once and then panics. The values of an ORMap must be [Causal], so use [CausalCounter] and [MVRegister] instead of
-// PNCounter and LWWRegister.
-//
 // # Tasks
 //
 //   - Replicate a value over a network: [github.com/coterie-go/coterie/crdt/gossip] sends the deltas for you.
 //   - Send or save a state or delta yourself: MarshalBinary and UnmarshalBinary.
 //   - Put a CRDT in a JSON document or a database/sql column: [coterie.Stored].
 //   - Copy a value: always call Clone. An assigned copy may share its state with the original.
-//   - Merge a struct field by field: [Record] and [Edit].
+//   - Compare two replicas: compare the bytes of MarshalBinary. reflect.DeepEqual can tell equal replicas apart.
+//   - Change a [Record] inside an ORMap: [Edit].
 //   - Enforce a limit without consensus: [BoundedCounter] splits it among the replicas in advance.
 //   - Garbage-collect tombstones: [Stability] computes the causally stable events, called the frontier. Pass the
 //     frontier to the value's Stable method.
 //   - Edit text collaboratively: [github.com/coterie-go/coterie/crdt/text], or [github.com/coterie-go/coterie/crdt/ot]
 //     through a server. For rich text in browsers, use Yjs.
 //
-// # Which type?
+// # Conflicts and costs
 //
 //	type            concurrent operations                       memory beyond the value            source
 //	GCounter        all count                                   a count per replica                Shapiro et al. 2011
@@ -110,6 +116,13 @@
 // Replica ids must be unique, and a replica that restarts without its state must use a new id. Otherwise two operations
 // get the same dot, and the replicas diverge permanently. Replicas are trusted: a Byzantine replica can remove or forge
 // any data.
+//
+// # Values in an ORMap
+//
+// [ORMap.Update] ignores the callback's result: it builds the delta from the changes made through the pointer. To
+// replace a set there, call [ORSet.Clear] and add the new elements. Assigning the zero value and adding to it works
+// once and then panics. The values of an ORMap must be [Causal], so use [CausalCounter] and [MVRegister] instead of
+// PNCounter and LWWRegister.
 //
 // # Encoding
 //
