@@ -4,5 +4,5 @@
 //
 //   - A block of Go is saved under the file name that ends the paragraph before it, as in "Save this as `main.go`:".
 //   - A console block has commands, which begin with "$ ", and their whole standard output. All commands run in one shell.
-//   - A planted bug has the form "In `main.go`, replace `old` by `new`. `TestName` fails". A page has at least one.
+//   - Each page plants at least one bug, in these words: "In `main.go`, replace `old` by `new`. `TestName` fails".
 package tutorials
